@@ -117,7 +117,7 @@ static int extension_validate(const struct wal_commit *c) {
   unsigned last = 0;
   int rc;
   while ((rc = commit_next_ext(c, &off, &x)) == DW_OK) {
-    if (x.type <= last) return bad("extension items out of order", off);
+    if (x.type <= last) return bad("a commit's extension items are repeated or out of order", off);
     last = x.type;
   }
   return rc == DW_NOT_FOUND ? DW_OK : rc;
@@ -134,7 +134,7 @@ static bool range_ok(const struct wal_op *op) {
 }
 
 static int op_validate(const struct wal_op *op, unsigned version, size_t off) {
-  if (op->key[0] == NS_SYSTEM) return bad("key in the reserved system namespace", off);
+  if (op->key[0] == NS_SYSTEM) return bad("an operation on a key in the reserved system namespace", off);
   if (version == WAL_BLOCK_PLAIN && op->key[0] != NS_USER) return newer("key namespace", op->key[0], off);
   if (op->type != OP_DELETE_RANGE) return DW_OK;
   if (version == WAL_BLOCK_PLAIN) return newer("operation", op->type, off);
@@ -151,7 +151,7 @@ static int body_validate(const struct wal_commit *c, unsigned version) {
     ops++;
   }
   if (rc != DW_NOT_FOUND) return rc;
-  return ops == c->op_count ? DW_OK : bad("operation count does not match", off);
+  return ops == c->op_count ? DW_OK : bad("a commit's operation count does not match its contents", off);
 }
 
 int payload_validate(const uint8_t *payload, size_t n, uint32_t commit_count, unsigned version, uint64_t *ops) {

@@ -352,7 +352,7 @@ int look_behind(struct frame_scan *s, struct behind *b) {
 }
 
 static int refuse(const struct segment *s, const struct frame_scan *scan, const char *why) {
-  return dw_fail(DW_CORRUPT, "%s: offset %llu, LSN %llu: %s; nothing was changed", s->path,
+  return dw_fail(DW_CORRUPT, "%s: offset %llu, LSN %llu: %s; recovery stopped and nothing was changed", s->path,
                  (unsigned long long)scan->off, (unsigned long long)scan->pos.lsn + 1, why);
 }
 

@@ -247,10 +247,11 @@ static int give_one(struct wal_repair *r, const struct wal_block *b) {
   const struct block_header *h = &b->h;
   if (h->first_lsn != r->scan.pos.lsn + 1 || h->epoch < r->scan.pos.epoch ||
       !block_chain_ok(b->bytes, &r->scan.pos.chain))
-    return misfit(r, "the peer's block does not continue the log");
+    return misfit(r, "the peer's block does not continue the log (wrong LSN, epoch or chain hash): the two nodes' logs "
+                     "may have diverged");
   int rc = block_payload_check(h, b->bytes);
   if (rc == DW_OK && r->d.end_known && block_last_lsn(h) > r->d.end.lsn)
-    rc = misfit(r, "the peer's block extends past the end of the segment");
+    rc = misfit(r, "the peer's block extends past the last LSN that belongs in this segment");
   if (rc == DW_OK) rc = put(r, b->bytes, block_total_bytes(h));
   if (rc) return rc;
   r->scan.pos = (struct wal_pos){block_last_lsn(h), h->epoch, h->chain};
@@ -262,7 +263,7 @@ static int give_one(struct wal_repair *r, const struct wal_block *b) {
 int wal_repair_give(struct wal_repair *r, struct wal_block **blocks, size_t n) {
   int rc = DW_OK;
   if (n == 0 && r->hole) {
-    if (r->open_end) return misfit(r, "the peer has no block that continues the log");
+    if (r->open_end) return misfit(r, "the peer sent no blocks for the damaged range");
     rc = next_survivor(r, r->next.off + 8); /* this one was none of ours */
     return rc ? rc : try_join(r);
   }

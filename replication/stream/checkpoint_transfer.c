@@ -30,7 +30,7 @@ static void skip_held(struct ckpt_sender *s) {
 int ckpt_sender_want(struct ckpt_sender *s, const struct msg_ckpt_want *w) {
   if (s->want) return dw_fail(DW_CORRUPT, "protocol error: received a second CKPT_WANT");
   if (!hash128_eq(&w->id, &s->manifest.id) || w->count != s->manifest.count)
-    return dw_fail(DW_CORRUPT, "protocol error: CKPT_WANT refers to a different checkpoint");
+    return dw_fail(DW_CORRUPT, "protocol error: CKPT_WANT does not match the offered checkpoint's id or file count");
   for (uint32_t i = 0; i < w->count; i++) {
     uint64_t off = msg_want_offset(w, i);
     if (off != CKPT_HELD && off > s->manifest.files[i].bytes)
@@ -124,8 +124,10 @@ int ckpt_receiver_want(struct ckpt_receiver *r, const uint64_t *offsets) {
 int ckpt_receiver_chunk(struct ckpt_receiver *r, const struct msg_ckpt_chunk *c) {
   if (!r->want || r->file >= r->manifest.count || c->file != r->file || c->offset != r->offset ||
       c->bytes > r->manifest.files[r->file].bytes - r->offset)
-    return dw_fail(DW_CORRUPT, "protocol error: the CKPT_CHUNK for file %u at offset %llu is out of order", c->file,
-                   (ull)c->offset);
+    return dw_fail(
+        DW_CORRUPT,
+        "protocol error: the CKPT_CHUNK for file %u at offset %llu is out of order or extends past the end of the file",
+        c->file, (ull)c->offset);
   r->offset += c->bytes;
   r->received += c->bytes;
   return DW_OK;
@@ -133,7 +135,9 @@ int ckpt_receiver_chunk(struct ckpt_receiver *r, const struct msg_ckpt_chunk *c)
 
 int ckpt_receiver_file_end(struct ckpt_receiver *r, const struct msg_ckpt_file_end *e) {
   if (!r->want || r->file >= r->manifest.count || e->file != r->file || r->offset != r->manifest.files[r->file].bytes)
-    return dw_fail(DW_CORRUPT, "protocol error: CKPT_FILE_END arrived before file %u was complete", e->file);
+    return dw_fail(DW_CORRUPT,
+                   "protocol error: CKPT_FILE_END for file %u arrived out of order or before that file was complete",
+                   e->file);
   r->file++;
   settle(r);
   return DW_OK;

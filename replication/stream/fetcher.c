@@ -62,11 +62,15 @@ static int take_block(struct fetcher *f, const uint8_t *bytes, size_t n) {
   if (rc) return rc;
   const struct block_header *h = &b->h;
   if (h->first_lsn != f->from.lsn + 1 || h->epoch < f->from.epoch || !block_chain_ok(b->bytes, &f->from.chain))
-    rc = dw_fail(DW_DIVERGED, "the peer sent a block at LSN %llu that does not continue the log after LSN %llu",
+    rc = dw_fail(DW_DIVERGED,
+                 "the peer sent a block at LSN %llu that does not continue the log after LSN %llu (wrong LSN, epoch or "
+                 "chain hash): the two nodes' logs may have diverged",
                  (ull)h->first_lsn, (ull)f->from.lsn);
   else if (block_last_lsn(h) > f->upto)
-    rc = dw_fail(DW_CORRUPT, "the peer sent LSN %llu, but the request ended at LSN %llu", (ull)block_last_lsn(h),
-                 (ull)f->upto);
+    rc = dw_fail(DW_CORRUPT,
+                 "the peer sent more WAL than the log repair asked for: it sent up to LSN %llu, but the request ended "
+                 "at LSN %llu",
+                 (ull)block_last_lsn(h), (ull)f->upto);
   if (rc) {
     wal_block_unref(b);
     return rc;

@@ -157,12 +157,13 @@ static bool at_or_before(const struct wal_pos *a, const struct wal_pos *b) {
 static int case_a(const struct position_log *log, const struct msg_hello *h, struct position_decision *d) {
   struct wal_pos genesis = wal_genesis(&log->cluster_id);
   if (!hash128_zero(&h->cluster_id) && !hash128_eq(&h->tail.chain, &genesis.chain))
-    return refuse(d, 'A', DW_DIVERGED, 1,
-                  "the follower's log is empty, but its initial chain hash belongs to a different cluster");
+    return refuse(
+        d, 'A', DW_DIVERGED, 1,
+        "the follower's log is empty, but does not start where this cluster's log starts (the chain hashes differ)");
   int rc = find_boundary(log, &genesis);
   if (rc == DW_NOT_FOUND)
     return decide(d, POSITION_BOOTSTRAP, 'A', &genesis,
-                  "the new follower needs a checkpoint, because the start of the log has been trimmed");
+                  "the new follower needs a checkpoint, because the start of the upstream node's log has been trimmed");
   if (rc) return rc;
   return decide(d, POSITION_STREAM, 'A', &genesis, "streaming from the start of the log");
 }
@@ -174,7 +175,8 @@ static int case_d(const struct position_log *log, const struct msg_hello *h, str
   int rc = applied_is_ours(log, &h->applied);
   if (rc && rc != DW_DIVERGED) return rc;
   if (rc == DW_DIVERGED || !at_or_before(&h->applied, &h->at)) return case_g(log, h, d);
-  return decide(d, POSITION_TRUNCATE, 'D', &h->at, "the follower must drop the unapplied end of its log");
+  return decide(d, POSITION_TRUNCATE, 'D', &h->at,
+                "the follower must drop the unapplied end of its log, back to a position that both logs share");
 }
 
 static int case_ef(const struct position_log *log, const struct msg_hello *h, bool trimmed,
@@ -183,12 +185,17 @@ static int case_ef(const struct position_log *log, const struct msg_hello *h, bo
   if (rc == DW_DIVERGED) return case_g(log, h, d);
   if (rc) return rc;
   if (trimmed)
-    return part(log, h, "the follower is too far behind: the log that it needs has been trimmed", 'E', &h->applied, d);
+    return part(log, h,
+                "the follower is too far behind and needs a checkpoint: the log that it needs has been trimmed on the "
+                "upstream node",
+                'E', &h->applied, d);
   struct wal_pos p;
   rc = common_at_most(log, h->at.epoch, h->at.lsn, &p);
   if (rc == DW_NOT_FOUND)
-    return part(log, h, "the follower needs a checkpoint: its log diverges at a position that has been trimmed", 'F',
-                &h->applied, d);
+    return part(
+        log, h,
+        "the follower needs a checkpoint: its log diverges at a position that has been trimmed on the upstream node",
+        'F', &h->applied, d);
   if (rc) return rc;
   if (!at_or_before(&h->applied, &p)) return case_g(log, h, d);
   return decide(d, POSITION_TRUNCATE, 'F', &p,

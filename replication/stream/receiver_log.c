@@ -65,7 +65,8 @@ void recv_start_stream(struct receiver *r) {
 static int check_continues(const struct receiver *r, const struct wal_block *b) {
   if (b->h.epoch < r->expect.epoch)
     return dw_fail(DW_DIVERGED,
-                   "received a block of epoch %llu after epoch %llu: a newer primary has replaced the sender",
+                   "received a block of epoch %llu after epoch %llu had begun in the follower's log: a newer primary "
+                   "has replaced the sender",
                    (ull)b->h.epoch, (ull)r->expect.epoch);
   if (b->h.first_lsn != r->expect.lsn + 1)
     return dw_fail(DW_CORRUPT, "received an out-of-order block: LSN %llu after LSN %llu", (ull)b->h.first_lsn,

@@ -52,10 +52,10 @@ static int check_identity(const struct receiver *r, const struct msg_welcome *w)
 static int on_stream(struct receiver *r, const struct msg_welcome *w) {
   struct wal_pos from = r->pos.has_cluster ? r->pos.tail : wal_genesis(&w->cluster_id);
   if (w->pos.lsn != from.lsn || !hash128_eq(&w->pos.chain, &from.chain))
-    return dw_fail(
-        DW_CORRUPT,
-        "the primary offers blocks after LSN %llu, which does not match the end of the follower's log at LSN %llu",
-        (ull)w->pos.lsn, (ull)from.lsn);
+    return dw_fail(DW_CORRUPT,
+                   "the primary offers blocks after LSN %llu, which does not match the end of the follower's log at "
+                   "LSN %llu (the LSN or the chain hash differs)",
+                   (ull)w->pos.lsn, (ull)from.lsn);
   if (r->pos.has_cluster)
     recv_start_stream(r);
   else
@@ -140,7 +140,9 @@ void receiver_adopted(struct receiver *r, int rc, const struct receiver_position
   if (recv_answer(r, RS_ADOPT, rc, text, now_ns)) {
     r->pos = *pos;
     if (pos->tail.lsn != r->welcome.pos.lsn || !hash128_eq(&pos->tail.chain, &r->welcome.pos.chain))
-      recv_end(r, DW_CLOSED, true, "the follower's new log does not start at the cluster's initial position");
+      recv_end(r, DW_CLOSED, true,
+               "the new follower joined the cluster, but the log that it created does not start at the position that "
+               "the primary sent");
     else
       recv_start_stream(r);
   }
@@ -182,8 +184,8 @@ void receiver_truncated(struct receiver *r, int rc, const struct receiver_positi
                         const char *text, uint64_t now_ns) {
   if (rc == DW_NOT_FOUND && !at) {
     rc = DW_DIVERGED;
-    text = "cannot find where the logs diverge: the requested position is not in the follower's log, and the earlier "
-           "log has been trimmed";
+    text = "cannot find where the logs diverge: the follower's log does not contain the position that the primary "
+           "proposed, and its older part has been trimmed";
   }
   bool older = rc == DW_NOT_FOUND;
   if (recv_answer(r, RS_TRUNCATE, older ? DW_OK : rc, text, now_ns)) {
@@ -218,7 +220,9 @@ int recv_on_manifest(struct receiver *r, const struct frame *f) {
     return rc;
   }
   if (!r->parted && (m.pos.lsn < r->pos.applied.lsn || m.pos.epoch < r->pos.applied.epoch)) {
-    rc = dw_fail(DW_DIVERGED, "the primary's checkpoint is at LSN %llu, but the follower has already applied LSN %llu",
+    rc = dw_fail(DW_DIVERGED,
+                 "refused a checkpoint that is older (by LSN or epoch) than the follower's data: the primary's "
+                 "checkpoint is at LSN %llu, but the follower has already applied LSN %llu",
                  (ull)m.pos.lsn, (ull)r->pos.applied.lsn);
     ckpt_manifest_free(&m);
     return rc;

@@ -269,6 +269,6 @@ void ship_move_checkpoint(struct shipper *s) {
     case CKPT_FILE_END: rc = push_file_end(s); break;
     case CKPT_DONE: rc = push_done(s); break;
     }
-    if (rc) ship_end(s, DW_NO_MEMORY, 0, false, "out of memory for the checkpoint");
+    if (rc) ship_end(s, DW_NO_MEMORY, 0, false, "out of memory while sending a checkpoint");
   }
 }

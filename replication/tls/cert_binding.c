@@ -121,7 +121,7 @@ static int decode_entry(const uint8_t *p, struct cert_bindings *b) {
 
 int cert_bindings_decode(const uint8_t *in, size_t n, struct cert_bindings *out) {
   if (n < HEAD_BYTES + 8 || memcmp(in, magic, sizeof magic) != 0 || get_u64(in + n - 8) != hash64(in, n - 8))
-    return dw_fail(DW_CORRUPT, "not a BOUND file, or its checksum is wrong");
+    return dw_fail(DW_CORRUPT, "the file is damaged or of another type (wrong size, magic number or checksum)");
   if (get_u32(in + 8) != FILE_VERSION) return dw_fail(DW_UNSUPPORTED, "unsupported format version %u", get_u32(in + 8));
   const size_t count = get_u32(in + 12);
   if (count > CERT_BINDINGS_MAX || n != HEAD_BYTES + count * ENTRY_BYTES + 8)

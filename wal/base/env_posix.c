@@ -147,7 +147,7 @@ static int posix_rename(struct env *env, const char *from, const char *to) {
 static int posix_link(struct env *env, const char *from, const char *to) {
   (void)env;
   if (link(from, to) == 0) return DW_OK;
-  if (errno == ENOENT) return dw_fail(DW_NOT_FOUND, "link %s: No such file or directory", from);
+  if (errno == ENOENT) return dw_fail(DW_NOT_FOUND, "cannot create a hard link to %s: No such file or directory", from);
   return dw_fail_errno(errno, "link %s to %s", from, to);
 }
 
