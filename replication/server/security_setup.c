@@ -76,9 +76,10 @@ int security_open(struct security_setup *g, dw_engine *e, struct users *users) {
   warnings(g, &w);
   if (w.security[0]) logger_line(g->log, DW_LOG_WARN, "%s", w.security);
   if (!has_users && protected_mode_needs_login(&g->protected_mode) && cluster_id_is_protected(&id.cluster_id))
-    logger_line(g->log, DW_LOG_WARN,
-                "there are no users yet, so this node accepts only the client certificate named " USER_FIRST_ADMIN
-                " and connections on its local socket. To create users, see docs/operations/security/README.md");
+    logger_line(
+        g->log, DW_LOG_WARN,
+        "there are no users yet, so this node serves only clients that present the certificate named " USER_FIRST_ADMIN
+        " or connect to its local Unix socket. To create users, see docs/operations/security/README.md");
   record_start(g, w.security);
   return anchorer_start(e, g->audit, users, &g->anchorer);
 }

@@ -56,8 +56,8 @@ bool protected_mode_needs_login(const struct protected_mode *c) {
 static int refuse_if(const struct protected_mode *c, bool protected_mode) {
   if (!protected_mode || !protected_mode_exposed(c)) return DW_OK;
   return dw_fail(DW_INVALID,
-                 "the cluster is in protected mode (local connections only without TLS), so %s %s requires --tls-dir "
-                 "or --insecure",
+                 "%s %s is reachable from other machines, but the cluster is in protected mode, so this requires TLS "
+                 "(--tls-dir) or --insecure",
                  c->option, c->address);
 }
 
@@ -92,10 +92,10 @@ void protected_mode_refusal(const struct protected_mode *c, bool joins,
            "%s %.300s is reachable from other machines, but %s accepts only local connections until security is "
            "configured. Use --insecure to let anyone on the network read and write all data, or set up TLS "
            "(docs/operations/security/README.md):",
-           c->option, c->address, joins ? "the cluster that this node is joining" : "a new cluster");
+           c->option, c->address, joins ? "the cluster that this node is joining" : "this node's cluster");
   snprintf(lines[1], PROTECTED_MODE_LINE_BYTES, "  dabbawal certs init; dabbawal certs node %.64s %s", host, host);
   snprintf(lines[2], PROTECTED_MODE_LINE_BYTES, "  start %s with --tls-dir certs/node-%.64s",
-           joins ? "every node with its own certificate, and this one" : "again", host);
+           joins ? "every node with its own certificate; start this node" : "again", host);
 }
 
 void protected_mode_warning(const struct protected_mode *c, bool log_in_required, char *out, size_t cap) {

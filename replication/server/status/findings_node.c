@@ -64,16 +64,19 @@ static const struct problem {
      "Start the disconnected followers, or fix the network path to them. Writes resume automatically"},
     {"writes-in-doubt", FINDING_CRITICAL, "has writes in doubt (logged, but not acknowledged by enough followers)",
      "Bring the followers back, and these writes will commit. Until then, clients must not assume that the writes "
-     "failed, or retry them without an idempotency token"},
-    {"degraded", FINDING_WARNING, "confirms writes without waiting for followers",
-     "Bring the followers back. Do not fail over until then, because those writes would be lost"},
+     "failed, and must not retry them without an idempotency token"},
+    {"degraded", FINDING_WARNING,
+     "confirms writes without waiting for followers, because semi-sync mode has fallen back to async",
+     "Bring the followers back. Do not fail over until then, because the writes that only this node has would be lost"},
     {"refused", LEFT_OUT, "has been rejected by its primary",
      "Fix the reported cause. If the logs have diverged, run 'dabbawal rejoin', which saves the commits that only this "
      "node has to files"},
     {"not-following", LEFT_OUT, "is not receiving commits from a primary",
      "The node's data is becoming stale. Check that the cluster has a primary ('dabbawal doctor') and that this node "
      "can reach it"},
-    {"clock-wrong", FINDING_WARNING, "is not using its system clock for commit timestamps and key expiry",
+    {"clock-wrong", FINDING_WARNING,
+     "is not using its system clock for commit timestamps and key expiry, because the clock appears to be wrong or "
+     "expiry is frozen after a restore",
      "Correct the system clock (see timedatectl). If the cluster was restored from a backup, run 'dabbawal go-on' to "
      "resume key expiry"},
     {"log-newer", FINDING_CRITICAL, "has commits in its log that only a newer release can apply",
@@ -88,8 +91,10 @@ static const struct problem {
      "Make sure that the archive is reachable and has free space, before the node has to delete log that is not yet "
      "archived"},
     {"archive-loss", FINDING_CRITICAL, "reports that objects were deleted from the archive",
-     "Check the bucket's lifecycle rules and who may delete. 'dabbawal backups URL' shows what can still be restored. "
-     "Then delete the object CLUSTER.loss from the archive to acknowledge the loss"},
+     "Find and stop whatever deletes the objects, such as the bucket's lifecycle rules. 'dabbawal backups URL' shows "
+     "what can still be restored. "
+     "Then acknowledge the loss by deleting the marker object CLUSTER.loss from the archive, where CLUSTER is the "
+     "cluster id"},
     {"archive-maintenance", FINDING_WARNING, "cannot check or maintain the archive",
      "Fix the cause that the error names. The node must be allowed to list, read, write and delete objects in the "
      "archive"},
@@ -214,7 +219,9 @@ static void look_at_follower(const struct look *l, const cJSON *one) {
   }
   if (l->primary && field_false(one, "counts")) {
     f = findings_add(l->all, "follower-not-counted", FINDING_NOTE, id,
-                     "Node %s does not count toward write acknowledgements or failover votes", name);
+                     "Node %s does not count toward write acknowledgements or failover votes, because the primary has "
+                     "not identified it as one of its --peers",
+                     name);
     sentences_add(f->advice, "If the follower has just connected, check again in a moment. Otherwise add its address "
                              "to --peers on all nodes, unless it is meant only to serve reads");
   }
@@ -288,10 +295,12 @@ static void look_at_coordinator(const struct look *l) {
         l->all, "coordinator-stranger", FINDING_CRITICAL, l->id,
         "Node %s is excluded from failover because a different cluster uses the same --cluster-name in etcd", l->name);
     sentences_add(f->advice, "Check the node's --data and --cluster-name. If the other cluster is permanently gone, "
-                             "run 'dabbawal release' to free the name");
+                             "run 'dabbawal release' to free the name in etcd");
   } else if (field_false(c, "reachable")) {
     f = findings_add(l->all, "coordinator-away", FINDING_WARNING, l->id, "Node %s cannot reach etcd", l->name);
-    if (field_true(c, "restricted")) sentences_add(f->what, "The node rejects writes that do not wait for followers");
+    if (field_true(c, "restricted"))
+      sentences_add(f->what, "The node remains the primary without a renewed lease, so it accepts only writes that "
+                             "wait for acknowledgements from --acks followers");
     sentences_add(f->advice, "Check etcd and the network path to it. Until etcd responds, this node cannot acquire or "
                              "renew the primary's lease");
   } else if (field_false(c, "writable")) {
@@ -303,7 +312,7 @@ static void look_at_coordinator(const struct look *l) {
   }
   if (!field_true(c, "paused")) return;
   f = findings_add(l->all, "failover-paused", FINDING_WARNING, "", "Automatic failover is paused");
-  sentences_add(f->advice, "Run 'dabbawal resume' when the maintenance is over");
+  sentences_add(f->advice, "When the maintenance is over, run 'dabbawal resume' to turn automatic failover back on");
   COMMAND(l, f, "resume", "--coordinator", l->hints.coordinator, "--cluster-name", l->hints.cluster);
 }
 
@@ -327,8 +336,8 @@ static void look_at_disk(const struct look *l) {
       f->advice,
       "Enlarge the disk, remove unrelated files, or delete keys. The node rejects writes when the disk is full");
   if (*field_text(field_object(l->status, "delay"), "hold"))
-    sentences_add(f->advice,
-                  "The node's log keeps growing until you release its stop point with 'dabbawal hold NODE --release'");
+    sentences_add(f->advice, "The node is a delayed follower that applies no commits beyond a stop point. Its log "
+                             "keeps growing until you release the stop point with 'dabbawal hold NODE --release'");
 }
 
 static void look_at_limit(const struct look *l, const char *object, const char *used, const char *name,
@@ -350,7 +359,8 @@ static const struct remark {
   const char *what, *advice;
 } remarks[] = {
     {"settings_differ", "settings-differ", FINDING_WARNING, "reports that nodes have different settings",
-     "Give all nodes the same --mode, --acks and --peers, while all are connected"},
+     "Give all nodes the same --mode, --acks and --peers. To keep failover safe, change these options only while all "
+     "nodes are connected"},
     {"security_warning", "insecure", FINDING_WARNING, "is exposed to the network without full protection",
      "Set up TLS certificates and user accounts; see docs/operations/security/README.md"},
     {"audit_problem", "no-audit", FINDING_WARNING, "cannot write its audit log",
@@ -377,8 +387,9 @@ static void look_at_data(const struct look *l) {
   struct finding *f;
   if (field_number(s, "diverged_files") > 0) {
     f = findings_add(l->all, "diverged", FINDING_WARNING, l->id,
-                     "Node %s has set aside commits that the current primary does not have (%.0f in total)", l->name,
-                     field_number(s, "diverged_commits"));
+                     "Node %s has moved commits from its log to files in its 'diverged' directory, because the primary "
+                     "that it rejoined did not have them (%.0f commits in total)",
+                     l->name, field_number(s, "diverged_commits"));
     sentences_add(f->advice, "Clients may have received OK for some of them. Review the commits, reapply those that "
                              "you need with 'dabbawal diverged replay', then delete the files");
     COMMAND(l, f, "diverged", "list", l->hints.self);

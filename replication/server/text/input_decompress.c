@@ -170,7 +170,7 @@ int decompressor_run(struct decompressor *u, const uint8_t *in, size_t *used, bo
   bool over = file_end && s.in_bytes == *used && s.out_bytes < *n;
   if (rc == DW_OK && !u->between && !s.out_bytes && (over || (!s.in_bytes && *used)))
     rc = over ? dw_fail(DW_CORRUPT, "the file ends in the middle of its compressed data")
-              : damaged("the decompressor makes no progress");
+              : damaged("the remaining bytes cannot be decompressed");
   u->full = s.out_bytes == *n;
   *end = over && u->between;
   *used = s.in_bytes;

@@ -86,8 +86,8 @@ void tokens_job_answered(struct conn *c, const struct write_token *token, const 
   if (t->retries.len < RETRIES_MAX * sizeof r && buf_append(&t->retries, &r, sizeof r) == DW_OK) return;
   /* Without the entry, the script would be sent again and run without its token. */
   server_log(c->s, DW_LOG_WARN,
-             "RESP: closed the connection from %s: too many of its scripts failed with NOSCRIPT and were not sent "
-             "again, so the server cannot keep their idempotency tokens for a retry",
+             "RESP: closed the connection from %s: the server cannot keep more idempotency tokens for retries, because "
+             "the client did not resend scripts whose EVALSHA failed with NOSCRIPT",
              c->peer);
   conn_drop(c);
 }
@@ -208,7 +208,10 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
   dw_token id;
   if (!token_parse(cmd, 1, &id))
     return refuse(c, cmd, "the idempotency token must be a version 7 UUID, as text or as 16 bytes");
-  if (c->txn.open && !exec) return refuse(c, cmd, "inside MULTI, DW.ONCE can be used only with EXEC");
+  if (c->txn.open && !exec)
+    return refuse(
+        c, cmd,
+        "inside MULTI, DW.ONCE cannot wrap a single command. For the whole transaction, send DW.ONCE token EXEC");
   if (spec && !exec && (!(spec->flags & CMD_WRITE) || cmd_is(&inner, 0, "dw.once") || cmd_is(&inner, 0, "dw.outcome")))
     return refuse(c, cmd, "DW.ONCE can be used only with a command that writes keys, or with EXEC");
   if (t->next.source && memcmp(&t->next.id, &id, sizeof id) != 0)

@@ -126,7 +126,8 @@ void *bounded_realloc(void *p, size_t n) {
   if (n > had) limits_require_memory(n - had);
   if (n > BLOCK_MAX_BYTES)
     limits_stop(dw_fail(
-        DW_INVALID, "nothing was done: a string, table or buffer of the script would exceed %zu bytes, the size limit",
+        DW_INVALID,
+        "nothing was done: a string, table or buffer of the script would exceed the fixed size limit of %zu bytes",
         BLOCK_MAX_BYTES));
   if (old) LIST_REMOVE(old, link);
   struct vm_block *b = realloc(old, sizeof *b + n);
