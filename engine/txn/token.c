@@ -139,8 +139,8 @@ int token_check_not_revoked(struct write_view *v, const dw_token *t) {
   if (rc || memcmp(t->bytes, highest.bytes, TOKEN_BYTES) > 0) return rc;
   rc = token_floor(v, &floor);
   if (rc || memcmp(t->bytes, floor.bytes, TOKEN_BYTES) >= 0) return rc;
-  return dw_fail(DW_STALE, "nothing was done: the reservation id is older than the oldest remembered idempotency "
-                           "token, so dw_outcome may have revoked it. Use a new id");
+  return dw_fail(DW_STALE, "nothing was done: the reservation id (an idempotency token) is so old that the cluster no "
+                           "longer remembers whether dw_outcome revoked it. Use a new id");
 }
 
 /* ---- token age --------------------------------------------------------------------------------------- */

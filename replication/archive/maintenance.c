@@ -54,7 +54,7 @@ static void say_unrestorable(struct archive_maintenance *k, const struct catalog
   const struct wal_pos *begin = &h->spans[0].from;
   const struct catalog_gap *gap = c->gap_count ? &c->gaps[c->gap_count - 1] : NULL;
   uint64_t objects, bytes;
-  char why[190] = "no base backup matches the newest archived log";
+  char why[190] = "no base backup has archived log that leads from it to those commits";
   const int rc = timeline_cost(c, h, begin, &objects, &bytes);
   if (rc == DW_OK && begin->lsn == 0) return; /* the log is complete from the first commit */
   if (base_fault[0])
@@ -195,7 +195,8 @@ static int sync_loss_record(struct archive_maintenance *k) {
   if (k->unrecorded[0]) {
     rc = loss_record_write(k->bucket, &k->turn.cluster, env->ops->wall_ns(env), k->unrecorded);
     if (rc == DW_OK && k->marker_missing) rc = bucket_begin(k->bucket);
-    if (rc) return dw_fail_prefix(rc, "cannot record the data loss in the archive");
+    if (rc)
+      return dw_fail_prefix(rc, "objects were lost from the archive, and the record of that loss cannot be written");
     k->unrecorded[0] = '\0';
     k->marker_missing = false;
   } else if (k->rounds < k->next_marker_round) {

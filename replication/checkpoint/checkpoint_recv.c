@@ -72,10 +72,10 @@ static uint64_t record_hash(const struct ckpt_in *c, const uint8_t record[STATE_
 /* DW_NOT_FOUND, DW_CORRUPT: nothing to resume. */
 static int state_parse(struct ckpt_in *c, const uint8_t *p, size_t n) {
   if (n < STATE_HEAD_BYTES + 8 || memcmp(p, STATE_MAGIC, 8) != 0 || get_u32(p + 8) != 1)
-    return dw_fail(DW_CORRUPT, "cannot resume the checkpoint transfer: %s/STATE is not valid", c->dir);
+    return dw_fail(DW_CORRUPT, "cannot resume receiving a checkpoint: its progress file %s/STATE is not valid", c->dir);
   size_t head = STATE_HEAD_BYTES + get_u32(p + 12);
   if (head > n - 8 || get_u64(p + head) != hash64(p, head))
-    return dw_fail(DW_CORRUPT, "cannot resume the checkpoint transfer: %s/STATE is not valid", c->dir);
+    return dw_fail(DW_CORRUPT, "cannot resume receiving a checkpoint: its progress file %s/STATE is not valid", c->dir);
   int rc = ckpt_manifest_decode(p + STATE_HEAD_BYTES, head - STATE_HEAD_BYTES, &c->m);
   if (rc) return rc;
   c->complete = calloc(c->m.count + 1, sizeof *c->complete);
@@ -263,7 +263,8 @@ static void close_current(struct ckpt_in *c) {
 static int open_file(struct ckpt_in *c, uint32_t file) {
   char path[4400];
   if (c->file && c->file_no == file) return DW_OK;
-  if (file >= c->m.count) return dw_fail(DW_INVALID, "the checkpoint has no file number %u", file);
+  if (file >= c->m.count)
+    return dw_fail(DW_INVALID, "the manifest of the incoming checkpoint has no file number %u", file);
   if (c->file) c->env->ops->close(c->file);
   c->file = NULL;
   int rc = file_path(c, file, path, sizeof path);
@@ -360,12 +361,17 @@ int ckpt_in_take(struct ckpt_in *c, uint32_t file, const char *from, const struc
   if (rc == DW_OK && hash128_eq(&got, want)) return state_record(c, file, want);
   if (rc && rc != DW_CORRUPT) return rc;
   rc = c->env->ops->unlink(c->env, path);
-  return rc ? rc : dw_fail(DW_NOT_FOUND, "cannot reuse %s for the checkpoint: the file has changed", from);
+  return rc ? rc
+            : dw_fail(DW_NOT_FOUND,
+                      "cannot reuse the local file %s for the incoming checkpoint: it differs from the sender's file",
+                      from);
 }
 
 int ckpt_in_finish(struct ckpt_in *c) {
   for (uint32_t i = 0; i < c->m.count; i++)
-    if (!c->complete[i]) return dw_fail(DW_CORRUPT, "checkpoint file %s is not complete", c->m.files[i].name);
+    if (!c->complete[i])
+      return dw_fail(DW_CORRUPT, "file %s of the incoming checkpoint has not been received completely",
+                     c->m.files[i].name);
   close_files(c);
   int rc = c->env->ops->sync_dir(c->env, c->store);
   return rc ? rc : c->env->ops->sync_dir(c->env, c->dir);

@@ -133,16 +133,18 @@ static void print_success(const struct audit_check *c, const struct gathered *g)
   printf("sound: %llu lines in %llu files, %llu torn by crashes, last sha256 %s\n", (ull)c->lines, (ull)c->files,
          (ull)c->torn, sha);
   if (c->first_file > 1)
-    printf("the audit log starts at file %llu; %llu checkpoints refer to earlier files and were not checked\n",
-           (ull)c->first_file, (ull)c->too_old);
+    printf(
+        "the audit log starts at file %llu; %llu audit log checkpoints refer to earlier files and were not checked\n",
+        (ull)c->first_file, (ull)c->too_old);
   if (g->foreign)
     printf("the cluster also has audit log checkpoints of another data directory that used this node id\n");
   if (!c->agreed)
-    printf("NOT ANCHORED: no audit log checkpoint was matched, so a truncated log would go unnoticed. Only a cluster "
-           "with users stores checkpoints\n");
+    printf(
+        "NOT ANCHORED: the audit log was not compared with any audit log checkpoint (a hash that the cluster stores), "
+        "so a truncated log would go unnoticed. The cluster stores these hashes only if it has user accounts\n");
   else
-    printf("%llu audit log checkpoints match, from the local store and %u other nodes; the last %llu lines have no "
-           "checkpoint yet\n",
+    printf("%llu audit log checkpoints (stored hashes) match, from the local store and %u other nodes; the last %llu "
+           "lines have no checkpoint yet\n",
            (ull)c->agreed, g->from_others ? g->answered : 0, (ull)c->unanchored);
   if (c->agreed && !g->answered && !g->silent)
     printf("no other node was queried; use --with HOST:PORT,... to check against other nodes\n");
@@ -155,7 +157,8 @@ static int verify_dir(const char *dir, const char *with, uint64_t from) {
   if (with && !ask_named(&g, with)) return buf_free(&g.anchors), EXIT_CONFIG;
   if (!with) ask_members(&g, dir);
   if (ask_own_store(&g, dir) != DW_OK) {
-    cli_wrong("audit", "could not check the audit log against the node's own store: %s", dw_last_error());
+    cli_wrong("audit", "could not read the audit log checkpoints (stored hashes) from this node's own data: %s",
+              dw_last_error());
     g.silent += !g.answered;
   }
   struct audit_check c = {.anchors = (struct anchor *)g.anchors.data,

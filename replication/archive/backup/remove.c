@@ -137,7 +137,8 @@ int archive_remove_backup(struct bucket *bucket, const struct hash128 *cluster, 
     return dw_fail(DW_INVALID, "%zu base backups have that LSN; give one of the names above instead", search.count);
   const char *manifest = search.found.text;
   if (!o->allow_intact && (rc = check_intact(bucket, manifest, o, &intact)))
-    return dw_fail_prefix(rc, "nothing was removed: the backup could not be checked (--allow-intact skips the check)");
+    return dw_fail_prefix(
+        rc, "nothing was removed: the backup could not be checked for damage (--allow-intact skips the check)");
   if (intact)
     return dw_fail(DW_INVALID,
                    "nothing was removed: this base backup is intact. To remove it anyway, add --allow-intact");

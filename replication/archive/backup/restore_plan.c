@@ -159,7 +159,10 @@ static int check_end(const struct planning *p) {
       return dw_fail(DW_CORRUPT, "%s/%s cannot be used: %.150s", p->c->bucket->url, f->name, f->why);
   }
   if (!p->target->epoch && p->bases->unread_lsn > plan->stop_lsn)
-    return dw_fail(DW_CORRUPT, "the base backup of LSN %llu cannot be read", (ull)p->bases->unread_lsn);
+    return dw_fail(DW_CORRUPT,
+                   "the base backup of LSN %llu cannot be read, and it is newer than the last commit that can be "
+                   "restored without it",
+                   (ull)p->bases->unread_lsn);
   return DW_OK;
 }
 
@@ -171,10 +174,11 @@ static int choose(const struct planning *p) {
   if (base && (rc == DW_NOT_FOUND || (rc == DW_CORRUPT && p->target->kind == TIMELINE_TO_LSN)))
     return base_alone(p, base);
   if (rc == DW_NOT_FOUND && !p->c->run_count)
-    return dw_fail(rc, "%s holds no log, and %s", p->c->bucket->url,
-                   p->bases->count
-                       ? "no base backup of that point in time; `dabbawal backups` lists what can be restored"
-                       : "no base backup");
+    return dw_fail(
+        rc, "%s holds no log, and %s", p->c->bucket->url,
+        p->bases->count
+            ? "no base backup that matches the recovery target; `dabbawal backups` lists what can be restored"
+            : "no base backup");
   if (rc || !base || timeline_has(h, &base->pos)) return rc ? rc : base_and_log(p);
 
   /* The base backup is on another timeline, or after the end of the log. */

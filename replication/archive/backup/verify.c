@@ -337,9 +337,9 @@ int verify_cluster(struct bucket *bucket, const struct hash128 *cluster, const s
   if (rc == DW_OK) rc = check_log(&v, cluster);
   for (int round = 1; rc == DW_NOT_FOUND; round++) {
     report->lines.len = said, report->problems = problems;
-    rc = round < ROUNDS
-             ? check_log(&v, cluster)
-             : dw_fail(DW_STALE, "%s changed %d times during the verification; try again", bucket->url, ROUNDS);
+    rc = round < ROUNDS ? check_log(&v, cluster)
+                        : dw_fail(DW_STALE, "the archive %s changed %d times during the verification; try again",
+                                  bucket->url, ROUNDS);
   }
   if (rc == DW_OK) sum_up(&v.catalog, report);
   catalog_free(&v.catalog);

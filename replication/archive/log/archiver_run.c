@@ -125,7 +125,7 @@ static int put_object(struct archiver_runner *d, struct object_builder *object, 
   if (leaves_gap)
     engine_log(d->engine, DW_LOG_ERROR,
                "the archive %s has a gap: LSN %" PRIu64 " to %" PRIu64
-               " were deleted from the log before they were archived",
+               " were deleted from this node's log before they were archived",
                d->bucket->url, d->machine.archived.lsn + 1, h->from.lsn);
   d->beginnings += leaves_gap || first;
   return archiver_put(&d->machine, h);

@@ -67,7 +67,7 @@ static int check_block(const uint8_t *in, size_t n, const struct wal_pos *before
   if (block_total_bytes(b) > n) return dw_fail(DW_CORRUPT, "a log block is truncated");
   if (b->first_lsn != before->lsn + 1 || block_last_lsn(b) < before->lsn || b->epoch < before->epoch ||
       !block_chain_ok(in, &before->chain))
-    return dw_fail(DW_CORRUPT, "a log block does not continue the previous block");
+    return dw_fail(DW_CORRUPT, "a log block's LSN, epoch or chain hash does not follow from the log before it");
   return block_payload_check(b, in);
 }
 
@@ -81,7 +81,7 @@ int object_check(const uint8_t *in, size_t n, struct object_header *h) {
   for (size_t offset = OBJECT_HEADER_BYTES; offset < n; offset += block_total_bytes(&b)) {
     rc = check_block(in + offset, n - offset, &at, &b);
     if (rc == DW_OK && (b.kind == BLOCK_COMMITS ? b.epoch != h->to.epoch : at.lsn != h->from.lsn))
-      rc = dw_fail(DW_CORRUPT, "a log block belongs to another epoch");
+      rc = dw_fail(DW_CORRUPT, "a log block belongs to another epoch than the object's header states");
     if (rc) return dw_fail_prefix(rc, "at byte %zu, after LSN %" PRIu64, offset, at.lsn);
     at = (struct wal_pos){block_last_lsn(&b), b.epoch, b.chain};
     if (b.kind == BLOCK_COMMITS) count_commits(&found, &b);

@@ -51,7 +51,7 @@ int archive_reader_open(struct catalog *c, const struct timeline *h, const struc
   if (!timeline_has(h, from))
     return dw_fail(DW_DIVERGED,
                    "%s: the archived log that leads to LSN %" PRIu64 " does not continue from LSN %" PRIu64
-                   " of epoch %" PRIu64,
+                   " of epoch %" PRIu64 ": that position is on another timeline or outside the archived range",
                    c->bucket->url, h->stop_lsn, from->lsn, from->epoch);
   if (!(*out = malloc(sizeof **out))) return dw_fail_nomem(sizeof **out);
   **out = (struct archive_reader){.catalog = c, .timeline = h, .pos = *from};

@@ -33,7 +33,7 @@ static int add_window(struct shown *s, const struct wal_pos *pos, uint64_t from_
   s->windows[s->count++] =
       (struct window){pos->lsn, restore_range.lsn, from_ns, restore_range.ns > from_ns ? restore_range.ns : from_ns};
   if (restore_range.lsn == pos->lsn)
-    printf("    restores only %s: no archived log follows this backup\n", rfc3339_format(from_ns).text);
+    printf("    restores only %s: no readable archived log follows this backup\n", rfc3339_format(from_ns).text);
   else
     printf("    restores %s to %s, up to LSN %llu: %s of log, about %s of replay\n", rfc3339_format(from_ns).text,
            rfc3339_format(s->windows[s->count - 1].to_ns).text, (ull)restore_range.lsn,

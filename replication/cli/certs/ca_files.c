@@ -22,7 +22,7 @@ int pem_fail(int rc, const char *what) {
 
 int pem_path(char out[PATH_MAX], const char *dir, const char *name) {
   if (snprintf(out, PATH_MAX, "%s%s%s", dir ? dir : "", dir ? "/" : "", name) < PATH_MAX) return DW_OK;
-  return dw_fail(DW_INVALID, "the path of %.100s is too long", name);
+  return dw_fail(DW_INVALID, "the full path of the file or directory %.100s is too long", name);
 }
 
 bool pem_exists(const char *dir, const char *name) {

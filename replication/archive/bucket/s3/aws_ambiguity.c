@@ -87,7 +87,8 @@ static int check_selected_section(struct scan *scan, bool is_services) {
     return refuse(scan, is_services ? "is not understood. Write \"s3 =\", and indent \"endpoint_url = URL\" below it"
                                     : "is not understood. Write \"endpoint_url = URL\" or \"services = NAME\"");
   if (!scan->s->has_endpoint || (given->n && !aws_span_equal(*given, l->value)))
-    return refuse(scan, "has an endpoint_url that another line contradicts. Remove one of them");
+    return refuse(
+        scan, "has an endpoint_url that is empty or that another line contradicts. Keep one line with the right URL");
   *given = l->value;
   return DW_OK;
 }
@@ -106,8 +107,8 @@ static int check_other_section(struct scan *scan) {
   const struct aws_selection *s = scan->s;
   const struct aws_span selected = aws_span_of(s->profile), services = services_of(scan), other = profile_of(scan);
   if (++scan->other_endpoints > MAX_OTHER_ENDPOINTS)
-    return refuse(
-        scan, "exceeds the limit on endpoints in other sections that can be checked. Set endpoint_url in the profile");
+    return refuse(scan, "sets one endpoint too many: at most 256 endpoints outside this profile can be checked for "
+                        "mistakes. Set endpoint_url in the profile");
   if (!scan->line.section.n || scan->line.is_header)
     return refuse(scan,
                   "has an endpoint that is not inside a section. Put it on its own line below the profile's header");
