@@ -11,9 +11,9 @@
 
 /* clang-format off */
 #define CLUSTER {"--cluster", "ID", "the cluster to use, if the archive holds several"}
-#define KEEP {"--keep", "7d,4w,12m,7y", "retention policy; this example keeps every point in time of the last 7 " \
-                                        "days and the start of the last 4 weeks, 12 months and 7 years, and deletes " \
-                                        "the rest"}
+#define KEEP {"--keep", "7d,4w,12m,7y", "retention policy; 7d,4w,12m,7y keeps every point in time of the last 7 " \
+                                        "days and the start of each of the last 4 weeks, 12 months and 7 years, and " \
+                                        "deletes the rest"}
 
 static const struct cli_command watching[] = {
   {"status", NULL, "HOST:PORT", cli_status, CLI_DIALS, "show the health of a node and its followers",
@@ -85,7 +85,8 @@ static const struct cli_command roles[] = {
    "promise to reject the old primary and none of them has a more recent log than this follower.",
    FLAGS({"--force", NULL, "promote even if too few nodes agree or another node has a more recent log; acknowledged "
                            "writes may be lost"},
-         {"--max-lag", "MS", "refuse to promote if the follower's data is more than MS milliseconds old"},
+         {"--max-lag", "MS", "refuse to promote unless the follower is known to have been caught up with the primary "
+                             "within the last MS milliseconds"},
          {"--timeout", "MS", "time limit for the whole promotion; on timeout, the command reports which node is the "
                              "primary [30000]"})},
 
@@ -216,7 +217,8 @@ static const struct cli_command backups[] = {
    "from a data directory, such as that of a paused delayed follower. See docs/operations/backup/restoring-keys.md.",
    FLAGS({"--to-time", "TIME", "restore to this time, which must include a time zone: 2026-12-19T14:05:00+05:30"},
          {"--to-lsn", "N", "restore up to and including the commit with this LSN"},
-         {"--epoch", "N", "the epoch of the timeline to restore, if several timelines match"},
+         {"--epoch", "N", "the epoch of the timeline to restore, if a failover left several timelines (branches of "
+                          "the log) that match the requested time or LSN"},
          CLUSTER,
          {"--dry-run", NULL, "report what would be restored, but change nothing"},
          {"--node-id", "N", "node id for the restored directory; random by default"},
@@ -262,12 +264,13 @@ static const struct cli_command backups[] = {
    "have that LSN, give the name LSN-ID instead. See docs/operations/backup/backups.md.",
    FLAGS({"--dry-run", NULL, "check and report, but delete nothing"},
          {"--allow-intact", NULL, "delete the backup even if it is not broken"},
-         {"--allow-last", NULL, "delete the backup even if no other intact backup restores as far"},
+         {"--allow-last", NULL, "delete the backup even if no other intact backup can restore to an equally recent "
+                                "point"},
          CLUSTER)},
   {"archive", "retire", "URL --cluster ID", cli_archive, 0, "delete all backups and log of an old cluster",
    "Deletes all objects of a cluster that no longer runs, such as the one that a restore has replaced. See "
    "docs/operations/backup/backups.md.",
-   FLAGS({"--cluster", "ID", "the cluster to delete; all 32 digits"},
+   FLAGS({"--cluster", "ID", "the id of the cluster to delete, with all 32 digits, as `dabbawal backups` shows it"},
          {"--dry-run", NULL, "check and report, but delete nothing"},
          {"--allow-live", NULL, "delete the cluster even if it was active in the last 7 days"},
          {"--allow-last", NULL, "delete the cluster even if no more recently active cluster has an intact backup in "
@@ -332,8 +335,8 @@ static const struct cli_command security[] = {
 
   {"audit", "verify", "DIR\nFILE", cli_audit, CLI_DIALS, "check the audit log for tampering",
    "With DIR, checks the audit log of a data directory against its checkpoints, which are hashes of the log that other nodes store. With FILE, checks only the hash chain of that one file. See docs/operations/security/audit.md.",
-   FLAGS({"--with", "HOST:PORT,...", "the nodes to get hashes from (their --resp ports); by default, all nodes known "
-                                     "to the daemon running in DIR"},
+   FLAGS({"--with", "HOST:PORT,...", "the --resp ports of the other nodes that store hashes of this audit log; by "
+                                     "default, all nodes known to the daemon running in DIR"},
          {"--from", "N", "start the check at the audit file with this number"})},
   {0}};
 
@@ -364,8 +367,8 @@ const struct cli_flag cli_exit_codes[] = {
   {"0", NULL, "success"},
   {"1", NULL, "the command failed, or load skipped some records"},
   {"2", NULL, "invalid arguments"},
-  {"3", NULL, "another process has the data directory open (wal repair), or an object in the bucket is locked "
-              "(archive)"},
+  {"3", NULL, "another process has the data directory open, or an `archive` command could not delete an object "
+              "because the bucket has locked it"},
   {"4", NULL, "the log, audit log or archive is corrupt, or has a newer format than this release can read"},
   {"5", NULL, "doctor found warnings"},
   {"6", NULL, "doctor found a critical problem, or the restart or removal is unsafe"},

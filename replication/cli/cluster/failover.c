@@ -45,8 +45,8 @@ static int set_paused(const char *command, int argc, char **argv, bool on) {
   struct coord_change change = {.key = key, .value = on ? "\"dabbawal pause\"" : NULL};
   int rc = n.c->ops->txn(n.c, NULL, 0, &change, 1, TIMEOUT_MS, &done);
   if (rc || !done)
-    code = cli_fail(command, EXIT_RUNTIME, "%s",
-                    rc ? dw_last_error() : "the coordinator rejected the request; nothing was changed");
+    code =
+        cli_fail(command, EXIT_RUNTIME, "%s", rc ? dw_last_error() : "etcd rejected the request; nothing was changed");
   else
     printf("automatic failover of cluster %s is %s\n", n.cluster, on ? "paused" : "on");
   n.c->ops->destroy(n.c);

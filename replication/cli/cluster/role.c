@@ -190,8 +190,8 @@ static int settle(const char *from, const char *to, bool silent, const struct de
   if (s.coordinated || !s.fenced)
     return cli_fail("switchover", EXIT_RUNTIME, "%s; %s is no longer the primary%s: check with dabbawal status %s", why,
                     from, s.coordinated ? ", and automatic failover will choose a new one" : "", to);
-  cli_fail("switchover", EXIT_RUNTIME, "%s; the old primary %s is already fenced, so trying to promote %s directly",
-           why, from, to);
+  cli_fail("switchover", EXIT_RUNTIME,
+           "%s; the old primary %s has already given up its role, so trying to promote %s directly", why, from, to);
   if (ask(to, "DW.PROMOTE", false, d) == DW_OK) return EXIT_OK;
   cli_fail("switchover", EXIT_RUNTIME, "%s", dw_last_error());
   if (says_ok(from, "DW.FOLLOW NOBODY", d) && says_ok(from, "DW.PROMOTE", d))

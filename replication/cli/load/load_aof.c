@@ -164,7 +164,7 @@ int aof_dir_next(struct aof_dir *d, const uint8_t **bytes, size_t *n, enum aof_r
   int rc = open_new_files(d);
   if (rc) return rc;
   const ssize_t got = read(d->fds[0], d->chunk, sizeof d->chunk);
-  if (got < 0) return dw_fail_errno(errno, "read an append-only file in %s", d->dir);
+  if (got < 0) return dw_fail_errno(errno, "cannot read an append-only file in %s", d->dir);
   *bytes = d->chunk;
   *n = (size_t)got;
   d->read_bytes += *n;

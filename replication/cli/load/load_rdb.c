@@ -129,7 +129,9 @@ static int skip_module_field(struct rdb *r, struct bytes *in) {
   case FLOAT: r->skip = 4; return DW_OK;
   case DOUBLE: r->skip = 8; return DW_OK;
   case STRING: return skip_string(r, in);
-  default: return dw_fail(DW_CORRUPT, "a Redis module value has a field of unknown type");
+  default:
+    return dw_fail(DW_CORRUPT,
+                   "a Redis module value has a field of unknown type, so the rest of the RDB data cannot be read");
   }
 }
 

@@ -179,7 +179,10 @@ static int send_first_select(struct load *l, uint64_t line, const uint8_t *bytes
   if (rc == DW_OK) rc = send_command(l, line, bytes, n);
   if (rc == DW_OK) rc = wait_until(l, 0, 0, 0);
   l->has_databases = l->refused == refused;
-  return rc || l->has_databases ? rc : dw_fail(DW_UNSUPPORTED, "the server has no database %u", l->parser.database);
+  return rc || l->has_databases
+             ? rc
+             : dw_fail(DW_UNSUPPORTED, "the input uses database %u, but the server rejected the SELECT command for it",
+                       l->parser.database);
 }
 
 static int on_command(void *arg, uint64_t line, const uint8_t *bytes, size_t n) {
@@ -293,7 +296,8 @@ static bool restore_deadlines(const struct load *l, const char *address) {
   uint64_t count;
   if (load_restore_deadlines(address, (unsigned)l->timeout_ms, &count))
     return cli_wrong(
-        "load", "could not set the expiry times, so the loaded keys will not expire; empty the node and load again: %s",
+        "load",
+        "could not set all expiry times, so some loaded keys may never expire; empty the node and load again: %s",
         dw_last_error());
   printf("set the expiry times of %llu keys\n", (unsigned long long)count);
   return true;

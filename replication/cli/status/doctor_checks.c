@@ -119,7 +119,7 @@ static void ask_for_names(struct diagnosis *d) {
       findings_add(d->findings, "not-logged-in", FINDING_WARNING, "",
                    "Some nodes were not checked because they require a password, which was not sent to them: %s", list);
   sentences_add(f->advice, "Without TLS, the password is sent only to addresses on the command line. If you trust "
-                           "these addresses, add them");
+                           "these addresses, add them to the command line");
   commands_add(&f->commands, d->findings->options, words);
 }
 
@@ -140,7 +140,9 @@ static void look_at_silent(struct diagnosis *d, const struct doctor_node *n) {
     sentences_add(f->what, "A different node responds at %s", n->address);
   else
     add_query_error(f, n);
-  if (primary) sentences_add(f->what, "Node %s is still connected to the primary", hears->name);
+  if (primary)
+    sentences_add(f->what, "Node %s is still connected to the primary, so the primary may still be running",
+                  hears->name);
   sentences_add(
       f->advice,
       "Check that the node is running and not hung, and that its --client-address is reachable from this machine");
@@ -195,7 +197,7 @@ static void correct_advice(struct diagnosis *d) {
 }
 
 static void conclude(struct diagnosis *d) {
-  char well[240] = "The nodes that respond follow a primary that was not checked";
+  char well[240] = "The nodes that respond follow a primary whose status the doctor could not get";
   if (d->leader && d->count == 1)
     snprintf(well, sizeof well, "Node %s accepts writes and is the only node", d->leader->name);
   else if (d->leader)

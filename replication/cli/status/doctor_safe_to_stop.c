@@ -141,7 +141,7 @@ static void weigh_writes(const struct question *q, const struct others *o) {
   } else if (o->ready + o->unsure < need) {
     weigh_too_few(q, o, need);
   } else if (doctor_has_problem(q->d->leader, "writes-in-doubt") || field_true(q->primary, "degraded")) {
-    weigh(q, SAFETY_NO, "Writes are already missing acknowledgements from followers");
+    weigh(q, SAFETY_NO, "Writes are already missing acknowledgements from followers, so no follower can be spared");
   } else if (o->ready < need) {
     weigh(q, SAFETY_UNKNOWN, "Writes would depend on %s %s, whose state could not be verified",
           doctor_noun(o->unsure_names), o->unsure_names);
@@ -150,12 +150,14 @@ static void weigh_writes(const struct question *q, const struct others *o) {
           "The primary's settings would let writes continue, but its release does not report whether individual writes "
           "wait for more followers");
   } else if (need == 0) {
-    weigh(q, SAFETY_YES, "No write waits for a follower");
+    weigh(q, SAFETY_YES, "No write waits for a follower's acknowledgement");
   } else {
     weigh(q, SAFETY_YES, "Writes wait for %.0f follower%s and can continue, because %s %s %s up", need,
           need == 1 ? "" : "s", doctor_noun(o->ready_names), o->ready_names, o->ready == 1 ? "keeps" : "keep");
     if (o->prompt < need)
-      weigh(q, SAFETY_YES, "Individual writes that request the acknowledgement level 'applied' would time out");
+      weigh(q, SAFETY_YES,
+            "Without this node, individual writes that request the acknowledgement level 'applied' would time out, "
+            "because too few followers without --apply-delay would remain");
   }
 }
 
@@ -208,7 +210,7 @@ static void weigh_coming_back(const struct question *q) {
   const cJSON *one, *settings = field_list(q->x->config, "settings");
   char list[SENTENCES_BYTES] = "";
   if (certificate_expired(q->x->status) || certificate_expired(q->primary))
-    weigh(q, SAFETY_NO, "The node could not reconnect, because %s certificate has expired",
+    weigh(q, SAFETY_NO, "After a restart, the node would be unable to reconnect, because %s certificate has expired",
           certificate_expired(q->primary) ? "the primary's" : "its");
   if (field_number(q->x->status, "damage_now") > 0 || doctor_has_problem(q->x, "log-damaged"))
     weigh(q, SAFETY_UNKNOWN,
@@ -292,8 +294,8 @@ static void weigh_mode_to_come(const struct question *q, const struct others *o)
   const double acks = field_number(q->primary, "acks");
   if (field_is(q->primary, "mode", "async") && *later && o->ready + o->unsure < acks)
     weigh(q, SAFETY_NO,
-          "The primary is in async mode only until it restarts. In %s mode, writes will wait for %.0f of its "
-          "followers, but only %.0f would keep up",
+          "The primary is in async mode only until it restarts. In %s mode, writes will then wait for %.0f of its "
+          "followers, but without this node only %.0f would keep up",
           later, acks, o->ready + o->unsure);
 }
 
@@ -304,7 +306,8 @@ static void weigh_those_left(const struct question *q, const struct others *o) {
   const double need = field_number(quorum, "promises_needed"), need_then = need > 1 ? need - 1 : 1;
   if (there && o->copies == 0)
     weigh(q, o->unsure_copies > 0 ? SAFETY_UNKNOWN : SAFETY_NO,
-          "No other follower is known to keep up, so the primary would have the only copy of the newest writes");
+          "No other follower is known to keep up, so without this node the primary would have the only copy of the "
+          "newest writes");
   else if (peer && there && o->promisers < need_then)
     weigh(q, SAFETY_NO,
           "Failover would become impossible: a promotion would need votes from %.0f nodes, and only %.0f could vote",
@@ -345,8 +348,8 @@ static void weigh_follower(const struct question *q) {
   weigh_writes(q, &o);
   if (!q->x->status && q->removing)
     weigh(q, SAFETY_UNKNOWN,
-          "Writes do not need the node, but it does not respond, so it may hold commits that no other node has. Keep "
-          "its data directory if you can");
+          "The node does not respond, and it may hold commits that no other node has. Keep its data directory if you "
+          "can");
   else if (!q->x->status && !field_is(q->entry, "state", "disconnected"))
     weigh(q, SAFETY_UNKNOWN, "The node does not respond, so it is unknown what else depends on it");
   weigh_its_followers(q);
@@ -393,7 +396,9 @@ static void weigh_primary(const struct question *q) {
           "--mode at least as strict as the primary's");
   } else if (o.ready + o.unsure - 1 < acks_needed(q->primary) ||
              o.ready + o.unsure - 1 < acks_needed(successor->status)) {
-    weigh(q, SAFETY_NO, "A switchover would not help, because the new primary would have too few followers");
+    weigh(q, SAFETY_NO,
+          "A switchover would not help, because without this node the new primary would have too few followers to "
+          "acknowledge writes");
   } else {
     weigh(q, SAFETY_NO, "Switch over to node %s first, then check again", successor->name);
     COMMANDS_ADD(&q->answer->commands, options, "switchover", q->x->resp, successor->resp);
@@ -434,7 +439,7 @@ static void answer(const struct diagnosis *d, const struct doctor_node *x, bool 
           "The node at this address cannot be identified, because no responding node knows the address. Use the node "
           "id instead");
   else if (d->duplicate_id)
-    weigh(&q, SAFETY_UNKNOWN, "Two nodes have the same node id");
+    weigh(&q, SAFETY_UNKNOWN, "Two nodes have the same node id, so the doctor cannot tell them apart");
   else if (!d->leader)
     weigh_without_leader(&q);
   else if (x == d->leader)
