@@ -90,9 +90,10 @@ static void describe_missing(const struct promotion *p, char *out, size_t cap) {
   out[0] = '\0';
   for (size_t i = 0; i < p->cfg.peers && at < cap; i++) {
     const struct promotion_peer *peer = &p->peer[i];
-    const char *why = peer->unreachable                     ? peer->why
-                      : !peer->answered                     ? "no answer yet"
-                      : !peer->last.has_data && lacks(peer) ? "lacks commits that it had before it rejoined"
+    const char *why = peer->unreachable ? peer->why
+                      : !peer->answered ? "no answer yet"
+                      : !peer->last.has_data && lacks(peer)
+                          ? "lacks commits that it had before it rejoined, so it cannot vote"
                       : !peer->last.has_data                ? "has no data"
                       : peer->last.verdict == FENCE_REFUSED ? peer->last.text
                                                             : NULL;
@@ -234,8 +235,8 @@ static void drained(struct promotion *p) {
     lost_the_primary(p);
   } else if (p->now_ns - p->start_ns >= p->cfg.timeout_ns && m->writing) {
     fail(p, DW_TIMEOUT,
-         "the primary has not finished its writes in time: they wait for its disk or for acknowledgements. Check its "
-         "status and try again");
+         "the switchover timed out: writes in progress on the primary still wait for its disk or for acknowledgements. "
+         "Check the primary's status and try again");
   } else if (p->now_ns - p->start_ns >= p->cfg.timeout_ns) {
     fail(p, DW_TIMEOUT,
          "this node did not catch up in time: the primary's log ends at LSN %llu, this node's at LSN %llu",

@@ -34,7 +34,8 @@ int base64_encode(struct buf *out, const void *bytes, size_t n) {
 int base64_decode(const char *text, size_t max, uint8_t *out, size_t *n) {
   size_t len = strlen(text), pad = 0, got = 0;
   while (pad < len && pad < 2 && text[len - 1 - pad] == '=') pad++;
-  if (len % 4 || len / 4 * 3 - pad > max) return dw_fail(DW_CORRUPT, "etcd's response contains invalid base64");
+  if (len % 4 || len / 4 * 3 - pad > max)
+    return dw_fail(DW_CORRUPT, "etcd's response contains invalid base64, or a key or value that is too long");
   uint32_t v = 0;
   for (size_t i = 0; i < len - pad; i++) {
     const char *at = strchr(letters, text[i]);

@@ -147,7 +147,8 @@ static void watch_leading(struct failover *f) {
   else if (!kept && f->now >= f->valid_until_ns)
     lose_lease(f, "the lease could not be renewed, and may expire soon");
   else if (kept && !may_keep(f))
-    step_down(f, false, "the coordinator is unreachable, and too few followers acknowledge writes");
+    step_down(f, false,
+              "this primary has no valid lease, and too few followers acknowledge writes to continue without one");
 }
 
 static void give_way(struct failover *f, const struct failover_member *newer) {
@@ -174,7 +175,7 @@ static void check_leading(struct failover *f) {
   } else if (newer) {
     give_way(f, newer);
   } else if (f->state == FO_LEADING && (!v->has_leader || v->leader.lease != f->lease)) {
-    lose_lease(f, "the leader key no longer exists in the coordinator");
+    lose_lease(f, "the coordinator's leader key, which names the primary, is gone or belongs to another lease");
   } else if (f->state == FO_KEPT) {
     if (v->has_record && v->record.node_id != f->opt.node_id) {
       snprintf(why, sizeof why, "node %llu was promoted meanwhile", (ull)v->record.node_id);
@@ -355,7 +356,7 @@ void failover_step(struct failover *f, uint64_t now_ns, uint64_t wall_ms, const 
     f->want_promote = false;
   if (f->say_promoted && f->state == FO_LEADING) {
     audit(f, "promoted", f->lost_ns, "%s; %.150s",
-          f->stamp ? "failover" : "this node is the previous or the first primary", f->score);
+          f->stamp ? "failover" : "this node was already the last primary, or is the cluster's first", f->score);
     f->audits[f->audit_count - 1].routine = !f->stamp;
   }
   f->say_promoted = false;
@@ -415,14 +416,14 @@ static void took(struct failover *f) {
     f->state = FO_LEADING;
     f->want_restricted = f->stamp = false;
     f->want_record = true;
-    audit(f, "back", 0, "the coordinator is reachable again, and no other node took the lease");
+    audit(f, "back", 0, "this primary holds the lease again, and no other node took over in the meantime");
     return;
   }
   f->state = FO_PROMOTING;
   f->want_promote = !f->st.primary;
   audit(f, "lease-taken", f->lost_ns, "%s; %.150s",
         f->stamp ? "the primary is gone, and this node is the best candidate"
-                 : "there is no primary, and this node was the last primary",
+                 : "the lease was free, and this node was the last primary or is the cluster's first",
         f->score);
   f->audits[f->audit_count - 1].routine = !f->stamp;
 }
@@ -449,7 +450,7 @@ static void publish_answer(struct failover *f, const struct failover_answer *a) 
     f->published_ns = f->asked_ns;
     f->publish_at = f->asked_ns + f->opt.renew_ns;
   } else if (a->rc == DW_OK && f->state == FO_LEADING) {
-    lose_lease(f, "this node no longer owns the leader key in the coordinator");
+    lose_lease(f, "this node no longer owns the coordinator's leader key, which names the primary");
   }
 }
 
@@ -461,7 +462,7 @@ static void record_answer(struct failover *f, const struct failover_answer *a) {
     if (f->anew) f->valid_until_ns = f->anew_until_ns; /* who would take the lease compares the leader key, too */
     f->anew = false;
   } else if (f->state == FO_LEADING) {
-    lose_lease(f, "this node no longer owns the leader key in the coordinator");
+    lose_lease(f, "this node no longer owns the coordinator's leader key, which names the primary");
   }
 }
 

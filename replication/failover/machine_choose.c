@@ -262,7 +262,8 @@ bool failover_held(const struct failover *f, char why[FAILOVER_WHY]) {
   else if (f->view.paused && !failover_returns(f))
     text = "failover is paused";
   else if (f->now < f->unsure_until_ns && !f->refused && !failover_returns(f))
-    text = "the last primary's lease ended early, but that node is unreachable and may still act as primary";
+    text = "the coordinator dropped the last primary's lease before it was due to expire, and that node is unreachable "
+           "and may still act as primary";
   else if (f->opt.keep && primary_talks(f) && !failover_returns(f))
     text = "this node is still connected to the old primary, which may keep running without the coordinator";
   if (text) snprintf(why, FAILOVER_WHY, "%s", text);

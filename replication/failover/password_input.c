@@ -74,7 +74,7 @@ int secret_from_terminal(const char *prompt, struct secret *s) {
   hidden.c_lflag = (hidden.c_lflag & ~(tcflag_t)ECHO) | ECHONL;
   sigaction(SIGINT, &(struct sigaction){.sa_handler = on_interrupt}, &usual);
   int rc = tcsetattr(fd, TCSAFLUSH, &hidden) || write(fd, prompt, strlen(prompt)) < 0
-               ? dw_fail_errno(errno, "can't ask for the password")
+               ? dw_fail_errno(errno, "cannot show the password prompt on the terminal")
                : read_from(fd, true, "the terminal", s);
   tcsetattr(fd, TCSAFLUSH, &before);
   sigaction(SIGINT, &usual, NULL);

@@ -32,7 +32,7 @@ static void judge_disk(const dw_status *s, const struct engine_condition *c, str
   if (c->hangs)
     add(h, DW_PROBLEM_DISK_HANGS, "%s", why);
   else if (c->stopped || (s->failed && !mild))
-    add(h, DW_PROBLEM_LOG_STOPPED, "%s", why[0] ? why : "the log or the store has stopped");
+    add(h, DW_PROBLEM_LOG_STOPPED, "%s", why[0] ? why : "the log or the store has stopped after an error");
   if (c->store_rc && c->store_rc != DW_NO_SPACE) add(h, DW_PROBLEM_STORE, "the store is refusing writes: %s", why);
   if (c->damaged) add(h, DW_PROBLEM_LOG_DAMAGED, "the log is damaged: %s", why);
   if (c->newer)

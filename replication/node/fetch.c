@@ -86,7 +86,7 @@ void fetch_start(struct peer *p, const struct msg_fetch *ask) {
   j->ask = *ask;
   j->wal = engine_wal(n->e);
   if (n->serve_blocked || n->stopping || !j->wal)
-    rc = dw_fail(DW_STALE, "the source node's log is being replaced; try again shortly");
+    rc = dw_fail(DW_STALE, "the source node is replacing its log or shutting down; try again shortly");
   else if (fetchers(n) > NODE_MAX_FETCHERS)
     rc = dw_fail(DW_STALE, "the source node is already serving its limit of %u log repairs; try again later",
                  NODE_MAX_FETCHERS);

@@ -370,8 +370,8 @@ static int part(struct follow_job *j) {
   j->older = position_older_wal(engine_wal(j->n->e), &j->parting.at, &j->asked, &j->pos) == DW_OK;
   return j->older ? rc
                   : dw_fail(DW_IO,
-                            "cannot find where the logs diverge: LSN %llu is not a position in the follower's log, and "
-                            "the earlier log has been trimmed",
+                            "cannot find where the logs diverge: the follower's log does not match the primary's at "
+                            "LSN %llu, and its earlier part is trimmed or unreadable",
                             (unsigned long long)j->parting.at.lsn);
 }
 

@@ -122,7 +122,7 @@ void peer_identity_pump(struct node *n, uint64_t now_ns, bool tick) {
   const struct quorum_follower *f;
   while (n->role == DW_PRIMARY && (f = quorum_untold(&n->quorum)))
     engine_log(n->e, n->opt->mode == DW_ASYNC ? DW_LOG_INFO : DW_LOG_WARN,
-               "follower %s (node %llu): its acknowledgements do not count, because it was not found at any address in "
-               "--peers; add its address to --peers on all nodes",
+               "follower %s (node %llu): its acknowledgements do not count, because this follower was not found at any "
+               "address in --peers; add its address to --peers on all nodes",
                node_label(n, f->node_id).text, (ull)f->node_id);
 }

@@ -46,6 +46,7 @@ int position_older_wal(struct wal *wal, const struct wal_pos *pos, const struct 
   bool known = asked ? hash128_eq(&at->chain, &asked->chain) : at->lsn == pos->lsn && at->epoch == pos->epoch;
   if (rc || !known) return rc;
   if (pos->epoch == 0)
-    return dw_fail(DW_NOT_FOUND, "the log has no earlier epoch in which to look for a common position");
+    return dw_fail(DW_NOT_FOUND,
+                   "this node's log has no earlier epoch in which it could still match the primary's log");
   return wal_boundary_at_most(wal, pos->epoch - 1, pos->lsn, at);
 }

@@ -37,11 +37,12 @@ static void check_doubt(struct diagnosis *d) {
     const cJSON *doubt = field_object(n->status, "in_doubt");
     const double commit = field_number(n->status, "commit_lsn"), written = field_number(n->status, "written_lsn");
     const bool ahead = commit >= 0 && written > commit, fenced = field_true(n->status, "fenced");
-    const char *fate =
-        fenced && field_is(n->status, "role", "primary") ? "Those of these writes that reached the new primary are "
-                                                           "kept; the rest are saved to files when this node rejoins"
-        : field_is(n->status, "role", "primary")         ? "These writes will commit when followers acknowledge them"
-                                                         : "These writes are kept if the next primary has them";
+    const char *fate = fenced && field_is(n->status, "role", "primary")
+                           ? "Those of these writes that reached the new primary are "
+                             "kept; the rest are saved to files when the node rejoins as a follower"
+                       : field_is(n->status, "role", "primary")
+                           ? "These writes will commit when followers acknowledge them"
+                           : "These writes are kept if the next primary has them";
     if (doubt)
       add_doubt(d, n, field_number(doubt, "first_lsn"), field_number(doubt, "last_lsn"), fate);
     else if (ahead && (no_primary || doctor_has_problem(n, "writes-in-doubt")))
@@ -272,8 +273,8 @@ static void check_settings(struct diagnosis *d) {
   if (!text[0] && d->answering > 1)
     sentences_add(text, "All settings match, apart from node-specific ones such as addresses");
   if (unreported[0] && d->answering > 1)
-    sentences_add(text, "For %s %s, only --mode, --acks and --ack could be compared", doctor_noun(unreported),
-                  unreported);
+    sentences_add(text, "No list of settings came from %s %s, so only --mode, --acks and --ack could be compared there",
+                  doctor_noun(unreported), unreported);
   if (!serious[0]) return;
   struct finding *f =
       findings_add(d->findings, "settings-differ", FINDING_WARNING, "",

@@ -154,8 +154,8 @@ static void archive_line(FILE *f, const cJSON *status) {
   const cJSON *o = cJSON_GetObjectItemCaseSensitive(status, "archive");
   char a[32], b[32], c[32];
   if (!cJSON_IsObject(o)) return;
-  fprintf(f, "  archive  %s; up to LSN %s, age %s; headroom %s", text_of(o, "state"), number_of(o, "archived_lsn", a),
-          time_of(o, "age_ms", b), bytes_of(o, "headroom_bytes", c));
+  fprintf(f, "  archive  %s; up to LSN %s, age %s; headroom before the archive gets a gap: %s", text_of(o, "state"),
+          number_of(o, "archived_lsn", a), time_of(o, "age_ms", b), bytes_of(o, "headroom_bytes", c));
   if (double_of(o, "headroom_ms") > 0) fprintf(f, " or %.0f min", double_of(o, "headroom_ms") / 60000);
   if (double_of(o, "gaps") > 0) fprintf(f, "; GAPS %s: see dabbawal backups", number_of(o, "gaps", a));
   fputc('\n', f);

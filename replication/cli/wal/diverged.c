@@ -71,7 +71,8 @@ static int show(const char *path, bool values) {
   int rc = diverged_open(env_posix(), path, &h, &f);
   if (rc) return rc;
   print_header(path, &h);
-  printf("diverged after LSN %llu of epoch %llu; %s\n", (ull)h.parted.lsn, (ull)h.parted.epoch,
+  printf("diverged after LSN %llu of epoch %llu from the log of the new primary; %s\n", (ull)h.parted.lsn,
+         (ull)h.parted.epoch,
          h.complete ? "complete"
                     : "NOT complete: some diverged writes are missing from this file, because that part of the log had "
                       "already been deleted");

@@ -194,7 +194,7 @@ static void print_ranges(dw_lsn lsn, const struct wal_commit *c) {
     if (op.type != OP_DELETE_RANGE || !ns_is_database(op.key[0])) continue;
     printf("LSN %llu: ", (ull)lsn);
     cli_print_database(op.key[0]);
-    printf("%s deleted by this commit; the replay deletes only those of the keys that this file also writes\n",
+    printf("%s deleted by this commit; the replay applies this deletion only to keys that this file also writes\n",
            v2_is_flush(&op) ? "all keys were" : "a range was");
   }
 }

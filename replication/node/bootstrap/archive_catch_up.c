@@ -58,7 +58,7 @@ static void give_up(struct catch_up *c, enum recv_archive outcome, const char *w
   engine_log(c->n->e, outcome == RECV_ARCHIVE_CANNOT ? DW_LOG_WARN : DW_LOG_INFO,
              "cannot catch up from the archive after LSN %" PRIu64 " (%s): %s", c->reached,
              outcome == RECV_ARCHIVE_CANNOT ? "will copy a checkpoint, unless the primary has the rest of the log"
-                                            : "will try the primary again",
+                                            : "will ask the primary for the log again",
              why);
   end(c, outcome);
 }
@@ -234,7 +234,8 @@ static int check_worth(struct catch_up *c) {
     (void)store.env->ops->list(store.env, store.dir, add_size, &store);
   if (c->backlog.bytes / WORTH_STORES <= store.bytes) return DW_OK;
   return dw_fail(DW_UNSUPPORTED,
-                 "a checkpoint is faster than reading %" PRIu64 " MB of log for a store of %" PRIu64 " MB",
+                 "copying a checkpoint from the primary is faster than reading %" PRIu64
+                 " MB of log for a store of %" PRIu64 " MB",
                  c->backlog.bytes / 1000000, store.bytes / 1000000);
 }
 
