@@ -143,8 +143,9 @@ static void log_end(struct peer *p, int code, const char *why) {
     engine_log(n->e, level, "follower %s (node %llu): disconnected: %s", shipper_peer_name(p->ship),
                (unsigned long long)h->node_id, why);
   else if (f)
-    engine_log(n->e, level, "node %s has stopped repairing its log from this node: %s", node_label(n, f->node_id).text,
-               why);
+    engine_log(n->e, level,
+               "node %s, which was fetching blocks from this node to repair its own log, has disconnected: %s",
+               node_label(n, f->node_id).text, why);
   else
     engine_log(n->e, level, "%s: disconnected before identifying itself: %s", p->address, why);
 }
@@ -240,7 +241,8 @@ static void go_around_damage(struct locate_job *j) {
   if (d->kind != POSITION_STREAM || d->pos.lsn >= j->lost) return;
   *d = (struct position_decision){.kind = POSITION_BOOTSTRAP, .which = d->which, .pos = j->hello.applied};
   snprintf(d->text, sizeof d->text,
-           "the follower needs a checkpoint: the log before LSN %llu is damaged and could not be repaired (case %c)",
+           "the follower needs a checkpoint: the upstream node's log before LSN %llu is damaged and could not be "
+           "repaired (case %c)",
            (unsigned long long)j->lost + 1, d->which);
 }
 
@@ -250,7 +252,8 @@ static void begin_with_users(struct locate_job *j) {
   if (d->kind != POSITION_STREAM || d->pos.lsn || !engine_has_users(j->peer->n->e)) return;
   *d = (struct position_decision){.kind = POSITION_BOOTSTRAP, .which = d->which, .pos = j->hello.applied};
   snprintf(d->text, sizeof d->text,
-           "the new follower gets a checkpoint, so that it never serves data without the user accounts (case %c)",
+           "the new follower gets a checkpoint, because while replaying the log from the start it would have no user "
+           "accounts yet and serve reads to anyone (case %c)",
            d->which);
 }
 
@@ -259,7 +262,8 @@ static void begin_with_users(struct locate_job *j) {
 static void begin_above(struct locate_job *j) {
   struct position_decision *d = &j->decision;
   const int rc = j->peer->guest
-                     ? dw_fail(DW_INVALID, "the follower has a client certificate, so its epoch is not trusted")
+                     ? dw_fail(DW_INVALID, "the follower has only a client certificate, not a node certificate, so the "
+                                           "primary does not trust the epoch that it reports")
                      : engine_begin_above(j->peer->n->e, d->above);
   if (rc != DW_INVALID) return;
   dw_error_copy(j->why, sizeof j->why);
@@ -295,7 +299,9 @@ static void leave_it_to_the_successor(struct position_decision *d) {
   char which = d->which;
   *d = (struct position_decision){.kind = POSITION_REFUSE, .which = which, .code = DW_STALE};
   snprintf(d->text, sizeof d->text,
-           "the upstream node is a fenced primary; the follower must resume from the new primary (case %c)", which);
+           "the upstream node is a fenced primary (a newer epoch has superseded it); the follower must resume from the "
+           "new primary (case %c)",
+           which);
 }
 
 /* Before a copy of the store is made for it; what the copy really is decides in the end. */
@@ -380,7 +386,9 @@ static void on_locate(struct peer *p, const struct msg_hello *hello) {
   else if (!p->admitted && admitted(n, false) >= NODE_MAX_FOLLOWERS)
     rc = dw_fail(DW_NO_SPACE, "the limit of %u connected followers has been reached", NODE_MAX_FOLLOWERS);
   else if (!p->admitted && p->guest && admitted(n, true) >= MAX_GUESTS)
-    rc = dw_fail(DW_NO_SPACE, "the limit of %u connected followers with client certificates has been reached",
+    rc = dw_fail(DW_NO_SPACE,
+                 "the limit of %u connected followers that use a client certificate instead of a node certificate has "
+                 "been reached",
                  MAX_GUESTS);
   else if (hello->at.lsn < n->crowded)
     rc = dw_fail(
@@ -612,6 +620,6 @@ void serve_pin_log(struct node *n) {
   for (struct peer *p = n->peers; p; p = p->next)
     if (p->conn && p->pin < n->crowded)
       peer_close(p, DW_NO_SPACE,
-                 "the disk is full, so the old log that this follower needs will be deleted; the follower will get a "
-                 "checkpoint instead");
+                 "the disk is full on this node, so the old log that the follower needs will be deleted; the follower "
+                 "will get a checkpoint instead");
 }

@@ -64,7 +64,8 @@ int strong_await(void *ctx, uint32_t wait_ms, dw_lsn *lsn) {
   bool done = strong_poll(n, &w, lsn);
   strong_end(n, &w);
   return done ? DW_OK
-              : dw_fail(DW_STALE, "cannot serve a strong read: the primary did not report its commit_lsn within %u ms",
+              : dw_fail(DW_STALE,
+                        "cannot serve a strong read: the primary did not report its last committed LSN within %u ms",
                         wait_ms);
 }
 

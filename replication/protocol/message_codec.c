@@ -155,16 +155,18 @@ int msg_get_hello(const struct frame *f, struct msg_hello *m) {
   }
   if (m->role != DW_PRIMARY && m->role != DW_FOLLOWER) return bad(f, "unknown role");
   if (!all_zero(p + 5, 3) || !all_zero(p + 164, 4)) return bad(f, "reserved bytes are not zero");
-  if (m->node_id == 0 || m->node_id != f->h.sender) return bad(f, "node id is zero or not the frame's sender");
+  if (m->node_id == 0 || m->node_id != f->h.sender)
+    return bad(f, "the sender's node id is zero, or differs from the one in the frame header");
   if (hash128_zero(&m->incarnation)) return bad(f, "no incarnation id");
-  if (m->heartbeat_ms == 0 || m->heartbeat_ms > MSG_MAX_HEARTBEAT_MS) return bad(f, "heartbeat interval out of bounds");
+  if (m->heartbeat_ms == 0 || m->heartbeat_ms > MSG_MAX_HEARTBEAT_MS)
+    return bad(f, "the sender's heartbeat interval is zero or too long");
   size_t region = strnlen(m->region, MSG_REGION_BYTES);
   if (region == MSG_REGION_BYTES) return bad(f, "region is not terminated");
   if (!all_zero(p + 168 + region, MSG_REGION_BYTES - region)) return bad(f, "nonzero bytes after the region name");
   if (m->applied.lsn > m->tail.lsn || m->at.lsn > m->tail.lsn)
     return bad(f, "a position is past the end of the sender's log");
   if (m->applied.epoch > m->tail.epoch || m->at.epoch > m->tail.epoch)
-    return bad(f, "an epoch is newer than the sender's log");
+    return bad(f, "a position has a newer epoch than the end of the sender's log");
   if (hash128_zero(&m->cluster_id) && m->tail.lsn) return bad(f, "the sender has a log but no cluster id");
   if ((rc = get_epochs(f, m)) ||
       (rc = get_formats(f, HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES, &m->formats)))
@@ -177,10 +179,12 @@ int msg_get_hello(const struct frame *f, struct msg_hello *m) {
   m->member.formats = m->formats;
   if (f->h.body_len >= hello_name_at(m) + DW_NAME_BYTES) node_name_decode(p + hello_name_at(m), m->member.name);
   m->member.delayed = f->h.body_len >= HELLO_LONG_BYTES && get_u32(p + HELLO_FLAGS_AT) & HELLO_DELAYED;
-  if (m->member.settings.mode) return bad(f, "the settings in the member entry are not zero");
+  if (m->member.settings.mode)
+    return bad(f, "the replication settings in the sender's member entry must be zero in this message");
   if (f->h.body_len >= HELLO_LONG_BYTES && !msg_settings_decode(p + HELLO_SETTINGS_AT, &m->member.settings))
     return bad(f, "invalid replication settings");
-  return m->member.node_id == m->node_id ? DW_OK : bad(f, "the member entry has a different node id");
+  return m->member.node_id == m->node_id ? DW_OK
+                                         : bad(f, "the node id in the sender's member entry is not the sender's");
 }
 
 /* ---- WELCOME ------------------------------------------------------------------------------- */
@@ -222,9 +226,11 @@ int msg_get_welcome(const struct frame *f, struct msg_welcome *m) {
                    m->version);
   if (m->follows < FOLLOWS_STREAM || m->follows > FOLLOWS_BOOTSTRAP) return bad(f, "unknown resume mode");
   if (m->role != DW_PRIMARY && m->role != DW_FOLLOWER) return bad(f, "unknown role");
-  if (m->heartbeat_ms == 0 || m->heartbeat_ms > MSG_MAX_HEARTBEAT_MS) return bad(f, "heartbeat interval out of bounds");
+  if (m->heartbeat_ms == 0 || m->heartbeat_ms > MSG_MAX_HEARTBEAT_MS)
+    return bad(f, "the sender's heartbeat interval is zero or too long");
   if (hash128_zero(&m->cluster_id)) return bad(f, "no cluster id");
-  if (m->node_id == 0 || m->node_id != f->h.sender) return bad(f, "node id is zero or not the frame's sender");
+  if (m->node_id == 0 || m->node_id != f->h.sender)
+    return bad(f, "the sender's node id is zero, or differs from the one in the frame header");
   if (m->epoch != f->h.epoch) return bad(f, "the epoch differs from the frame header");
   if (m->pos.lsn > m->tail_lsn) return bad(f, "the position is past the end of the sender's log");
   return DW_OK;
@@ -415,7 +421,8 @@ int msg_get_fetch(const struct frame *f, struct msg_fetch *m) {
   m->upto = get_u64(p + 72);
   if (!all_zero(p + 80, 8)) return bad(f, "reserved bytes are not zero");
   if (hash128_zero(&m->cluster_id)) return bad(f, "no cluster id");
-  if (m->node_id == 0 || m->node_id != f->h.sender) return bad(f, "node id is zero or not the frame's sender");
+  if (m->node_id == 0 || m->node_id != f->h.sender)
+    return bad(f, "the sender's node id is zero, or differs from the one in the frame header");
   if (m->id == 0) return bad(f, "the request id is zero");
   if (m->upto < m->from.lsn) return bad(f, "the LSN range ends before it begins");
   return DW_OK;
@@ -490,7 +497,8 @@ int msg_get_fence(const struct frame *f, struct msg_fence *m) {
   if (!get_text(p + 48, m->address, MSG_ADDRESS_BYTES)) return bad(f, "the address is not terminated");
   if (m->what > FENCE_PAUSE) return bad(f, "unknown request type");
   if (hash128_zero(&m->cluster_id)) return bad(f, "no cluster id");
-  if (m->node_id == 0 || m->node_id != f->h.sender) return bad(f, "node id is zero or not the frame's sender");
+  if (m->node_id == 0 || m->node_id != f->h.sender)
+    return bad(f, "the sender's node id is zero, or differs from the one in the frame header");
   if (m->id == 0) return bad(f, "the request id is zero");
   if ((m->what == FENCE_ASK || m->what == FENCE_PAUSE) != (m->epoch == 0))
     return bad(f, "the epoch is missing, or not allowed for this request type");
@@ -549,7 +557,8 @@ int msg_get_fenced(const struct frame *f, struct msg_fenced *m) {
   if (n > MSG_TEXT_BYTES || n > f->h.body_len - 216u) return bad(f, "invalid text length");
   if (m->verdict > FENCE_REFUSED) return bad(f, "unknown result code");
   if (m->role != DW_PRIMARY && m->role != DW_FOLLOWER) return bad(f, "unknown role");
-  if (m->node_id == 0 || m->node_id != f->h.sender) return bad(f, "node id is zero or not the frame's sender");
+  if (m->node_id == 0 || m->node_id != f->h.sender)
+    return bad(f, "the sender's node id is zero, or differs from the one in the frame header");
   if ((m->promised_epoch == 0) != (m->promised_node == 0))
     return bad(f, "only one of the promised epoch and the promised node is set");
   if (!get_text(p + 136, m->primary, MSG_ADDRESS_BYTES)) return bad(f, "the address is not terminated");

@@ -67,18 +67,19 @@ static int promise(struct node *n, const struct msg_fence *ask, bool begun, cons
   if (pos.tail.epoch == 0) return dw_fail(DW_STALE, "the voting node has no data yet");
   if (n->serve_blocked) return dw_fail(DW_STALE, "the voting node's log is being truncated or replaced");
   if (!begun && !ask->force && pos.lacks)
-    return dw_fail(DW_STALE,
-                   "the voting node cannot vote until it has received the commits that it dropped when it rejoined");
+    return dw_fail(DW_STALE, "the voting node cannot vote until it has received the commits that it dropped when it "
+                             "installed a checkpoint older than its own log");
   /* Who lacks something of ours can't win with our promise: then nothing is disturbed for it. */
   if (!begun && !ask->force && promotion_has_more(&pos.tail, &ask->durable))
     return dw_fail(DW_STALE,
                    "the voting node is ahead, at LSN %llu (epoch %llu); the candidate is at LSN %llu (epoch %llu)",
                    (ull)pos.tail.lsn, (ull)pos.tail.epoch, (ull)ask->durable.lsn, (ull)ask->durable.epoch);
   if (!begun && !ask->force && another_epoch(n, ask, &pos.tail))
-    return dw_fail(DW_DIVERGED,
-                   "the voting node has another history for epoch %llu than the candidate; only a forced promotion can "
-                   "override this refusal",
-                   (ull)pos.tail.epoch);
+    return dw_fail(
+        DW_DIVERGED,
+        "the voting node has another history for epoch %llu than the candidate: their logs have diverged, perhaps "
+        "because an old copy of a data directory was put back; only a forced promotion can override this refusal",
+        (ull)pos.tail.epoch);
   uint64_t known = now.epoch > pos.tail.epoch ? now.epoch : pos.tail.epoch;
   bool would = epoch > pos.tail.epoch && (epoch > now.epoch || (epoch == now.epoch && node_id == now.node_id)) &&
                epoch_plausible(epoch, known);
@@ -95,8 +96,9 @@ static int promise(struct node *n, const struct msg_fence *ask, bool begun, cons
   if (!begun && !ask->force) handed_over(n, epoch, node_id);
   if (epoch != now.epoch) /* FENCE_BEGUN repeats the promise */
     engine_log(n->e, ask->force ? DW_LOG_WARN : DW_LOG_INFO,
-               "promised epoch %llu to node %s (%s); this node no longer accepts writes from older epochs", (ull)epoch,
-               node_label(n, node_id).text, address);
+               "promised epoch %llu to node %s (%s), a vote for its promotion; this node no longer accepts writes from "
+               "older epochs",
+               (ull)epoch, node_label(n, node_id).text, address);
   n->report_urgent = true;
   return DW_OK;
 }
@@ -112,7 +114,8 @@ static int promise_at_rest(struct peer *p, const struct msg_fence *ask, const ch
     n->hands_over_until_ns = node_now(n) + FENCE_REST_NS;
     engine_pause(n->e, n->hands_over_until_ns, writing);
   }
-  int rc = *writing ? dw_fail(DW_STALE, "the primary still has writes in progress") : promise(n, ask, false, address);
+  int rc = *writing ? dw_fail(DW_STALE, "the primary cannot hand over yet: it still has writes in progress")
+                    : promise(n, ask, false, address);
   if (!rc) p->asked_pause = false; /* a pause is for one epoch */
   if (!rc || !pauses) return rc;
   const struct dw_message why = dw_error_keep();
@@ -187,7 +190,8 @@ void fence_answer(struct peer *p, const struct msg_fence *ask) {
     /* In a switchover the candidate asks again until the paused primary has finished its writes. */
     const bool retries = rc == DW_STALE && p->asked_pause;
     if (rc)
-      engine_log(n->e, retries ? DW_LOG_INFO : DW_LOG_WARN, "%s the request of node %s (%s) for epoch %llu: %s",
+      engine_log(n->e, retries ? DW_LOG_INFO : DW_LOG_WARN,
+                 "%s the request of node %s (%s) to be accepted as primary of epoch %llu: %s",
                  retries ? "postponed" : "refused", node_label(n, ask->node_id).text, address[0] ? address : p->address,
                  (ull)ask->epoch, m.text);
   }
@@ -205,12 +209,13 @@ void fence_heard(struct node *n, uint64_t epoch, uint64_t node_id) {
   char why[300];
   dw_error_copy(why, sizeof why);
   if (rc == DW_INVALID) { /* nobody can have promised that */
-    engine_log(n->e, DW_LOG_WARN, "ignoring a follower's report that it has promised a newer epoch: %s", why);
+    engine_log(n->e, DW_LOG_WARN,
+               "ignoring a follower's report that it has voted for another primary in a newer epoch: %s", why);
     return;
   }
   engine_log(n->e, DW_LOG_ERROR,
-             "a follower has promised epoch %llu to node %s; this primary cannot save that to disk and stops accepting "
-             "writes: %s",
+             "a follower has promised epoch %llu to node %s (voted for its promotion), so this primary stops accepting "
+             "writes; saving the new epoch to disk failed: %s",
              (ull)epoch, node_label(n, node_id).text, why);
   engine_cease(n->e); /* what it can't note it knows all the same */
 }

@@ -24,7 +24,7 @@ static int check(const char *address) {
 
 static int decode(const uint8_t *in, size_t n, struct follow_file *t) {
   if (n != FILE_BYTES || memcmp(in, magic, sizeof magic) != 0 || get_u64(in + n - 8) != hash64(in, n - 8))
-    return dw_fail(DW_CORRUPT, "not a FOLLOW file, or its checksum is wrong");
+    return dw_fail(DW_CORRUPT, "the file is damaged: its size, magic number or checksum is wrong");
   if (get_u32(in + 8) != FILE_VERSION) return dw_fail(DW_UNSUPPORTED, "unsupported format version %u", get_u32(in + 8));
   *t = (struct follow_file){.role = get_u32(in + 12) & SET_FOLLOWER ? DW_FOLLOWER : DW_PRIMARY,
                             .promoted = (get_u32(in + 12) & PROMOTED) != 0,

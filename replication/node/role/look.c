@@ -124,8 +124,8 @@ static void found(struct look *k, size_t i) {
       char why[300];
       dw_error_copy(why, sizeof why);
       engine_log(n->e, DW_LOG_ERROR,
-                 "%s (node %llu) is the primary of epoch %llu; this node cannot save that to disk and stops accepting "
-                 "writes: %s",
+                 "%s (node %llu) is the primary of epoch %llu, so this node stops accepting writes; saving that epoch "
+                 "to disk failed: %s",
                  p->address, (ull)seen->node_id, (ull)seen->epoch, why);
       engine_cease(n->e);
       return;

@@ -98,8 +98,8 @@ static int check_start(struct node *n, const dw_promote_options *opt, dw_mode mo
                                           : "this node is already the primary");
   if (pos.tail.epoch == 0) return dw_fail(DW_INVALID, "cannot promote this follower: it has no data yet");
   if (pos.lacks && !opt->force && mode != DW_ASYNC) /* there nobody has waited for its acks */
-    return dw_fail(DW_STALE,
-                   "cannot promote this node until it has received the commits that it dropped when it rejoined");
+    return dw_fail(DW_STALE, "cannot promote this node until it has received the commits that it dropped when it "
+                             "installed a checkpoint older than its own log");
   if (!n->opt->peers && !opt->force)
     return dw_fail(DW_INVALID, "cannot promote this node: no peers are configured, so no other node can vote. List the "
                                "other nodes in the peers option, or force the promotion");

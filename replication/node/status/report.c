@@ -231,7 +231,7 @@ int dw_forget(dw_engine *e, uint64_t node_id) {
   if (rc) return rc;
   struct node *n = engine_replication(e);
   if (engine_refuse_read_only(e)) return DW_READ_ONLY;
-  if (!n) return dw_fail(DW_NOT_FOUND, "this engine has no followers");
+  if (!n) return dw_fail(DW_NOT_FOUND, "cannot forget a node: this engine was opened without replication");
   char address[DW_ADDRESS_BYTES] = "";
   struct node_report *r = &n->report;
   pthread_mutex_lock(&n->report_mu);

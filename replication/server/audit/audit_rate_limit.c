@@ -43,8 +43,8 @@ bool audit_rate_limit_admit(struct audit_rate_limit *t, const struct audit_entry
   t->others.kind = e->kind;
   snprintf(t->others.event, sizeof t->others.event, "%s", t->others_event);
   snprintf(t->others.why, sizeof t->others.why,
-           "events were only counted, because more than %u distinct events occurred in one minute; the last one came "
-           "from %s",
+           "these events were counted but not logged individually, because more than %u distinct events occurred in "
+           "one minute; the last one came from %s",
            t->most, e->address[0] ? e->address : "this machine");
   return false;
 }

@@ -156,7 +156,7 @@ int live_config_change(struct live_config *r, const struct config_change *change
   int rc = await_begin(r);
   struct config_merge after = r->merge;
   if (rc == DW_OK) rc = merge_change(&after, changes, count, &warnings);
-  const char *how = count && changes->value ? "set until the node stops" : "reset";
+  const char *how = count && changes->value ? "set at run time (lasts until the node stops)" : "reset";
   if (rc == DW_OK) rc = apply_change(r, &after, who, how, &changed);
   if (rc == DW_OK) log_lines(r, DW_LOG_WARN, &warnings);
   pthread_mutex_unlock(&r->mu);

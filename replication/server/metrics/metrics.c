@@ -95,7 +95,7 @@ static void node_metrics(struct exposition *x) {
                "1 while semi-sync mode has fallen back to async, so writes do not wait for followers.");
   expose_counter(x, "degraded_commits_total", s->degraded_commits,
                  "Commits in semi-sync mode that succeeded without the required follower acknowledgements.");
-  expose_counter(x, "degradations_total", s->degraded_count, "How often semi-sync fell back to async.");
+  expose_counter(x, "degradations_total", s->degraded_count, "Number of times that semi-sync mode fell back to async.");
   expose_gauge(x, "failed", s->failed != 0, "1 if the log or the store stopped after an error.");
   expose_counter(
       x, "bootstraps_total", s->bootstraps,
