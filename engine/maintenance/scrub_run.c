@@ -176,7 +176,7 @@ static void end_pass(dw_engine *e) {
   s->done = s->total;
   bool sound = !s->pass_damaged && !s->list.count; /* damage that was known before the pass is not counted in it */
   pthread_mutex_unlock(&e->mu);
-  if (sound) say_result(e, "no damage in old log segments"); /* no figures: it is a label in the metrics */
+  if (sound) say_result(e, "all old segments are sound"); /* no figures: it is a label in the metrics */
 }
 
 static void step_pass(dw_engine *e, struct wal *w, const struct node_file *node, uint64_t budget) {
