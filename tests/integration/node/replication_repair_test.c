@@ -439,7 +439,7 @@ START_TEST(an_answer_keeps_to_its_bound_and_a_third_asker_at_once_is_refused) {
   pos = wal_genesis(&cluster);
   ck_assert_int_eq(ask(&more, &pos, s.written_lsn), PEER_REQUEST_FAILED);
   ck_assert_int_eq(fetcher_error(more.f, &why), DW_STALE);
-  ck_assert_msg(strstr(why, "already serving 2 log repairs") != NULL, "%s", why);
+  ck_assert_msg(strstr(why, "already serving its limit of 2 log repairs") != NULL, "%s", why);
   ask_end(&more);
   ask_end(&a); /* makes room, as soon as its end is seen */
   bool ready = false;

@@ -230,7 +230,7 @@ START_TEST(a_line_of_any_length_is_no_trace_of_a_crash_and_is_not_read_into_memo
   text_n += 5000;
   save();
   ck_assert_int_eq(audit_verify(path, &s), DW_CORRUPT);
-  ck_assert_msg(strstr(dw_last_error(), "line 3 is too long") != NULL, "%s", dw_last_error());
+  ck_assert_msg(strstr(dw_last_error(), "line 3 is damaged: it is longer than") != NULL, "%s", dw_last_error());
 }
 END_TEST
 

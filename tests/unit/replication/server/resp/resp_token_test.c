@@ -306,7 +306,7 @@ START_TEST(exec_fails_after_a_watch_that_was_too_large_to_read) {
   talk_send(fd, "*2\r\n$5\r\nWATCH\r\n$68157440\r\n");
   for (int i = 0; i < 65; i++) talk_send_n(fd, chunk, sizeof chunk);
   talk_send(fd, "\r\n");
-  ck_assert_ptr_nonnull(strstr(next_reply(), "-ERR argument of"));
+  ck_assert_ptr_nonnull(strstr(next_reply(), "-ERR argument too long"));
   EXPECT("-EXECABORT", "MULTI\nINCR n\nEXEC");
 }
 END_TEST
