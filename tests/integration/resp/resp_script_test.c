@@ -109,7 +109,7 @@ START_TEST(test_no_memory_limit_lets_a_string_grow_too_long_for_cjson) {
   restart();
   is_stopped(
       MEGABYTE("0123456789abcdef") "return #cjson.encode(loadstring('local s = ... return s' .. ('..s'):rep(21))(s))",
-      "would exceed 268435456 bytes");
+      "would exceed the fixed size limit of 268435456 bytes");
 }
 END_TEST
 
