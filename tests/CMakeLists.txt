@@ -101,8 +101,8 @@ if(DW_SANITIZE STREQUAL "thread")
   # simulated seeds show.
   list(FILTER TEST_SOURCES EXCLUDE REGEX "/wal_(clock|format|pack|repair|repair_failure|shorten|cow_reserve)_test")
   list(FILTER TEST_SOURCES EXCLUDE REGEX
-    "/replication_(failover_.*|fence|fetch|formats|golden|lookout|members|message|pubsub|pair|peer_ids|position|position_wal|promotion|promotion_model|quorum|receiver|shipper|readiness)_test")
-  list(FILTER TEST_SOURCES EXCLUDE REGEX "/(engine_commit_clock|engine_expiry_map|engine_store_admission|engine_calls|engine_replica_calls|replication_checkpoint_calls)_test")
+    "/replication_(failover_.*|fence|fetch|formats|golden|lookout|members|message|pubsub|pair|peer_ids|position|position_wal|promotion|promotion_model|quorum|staleness|checkpoint_transfer|receiver|shipper|readiness)_test")
+  list(FILTER TEST_SOURCES EXCLUDE REGEX "/(engine_commit_clock|engine_primary_clock|engine_expiry_map|engine_store_admission|engine_calls|engine_replica_calls|replication_checkpoint_calls)_test")
   list(FILTER TEST_SOURCES EXCLUDE REGEX "/(server_config|server_config_table|replication_(history|exact)_check|cli_load|resp_codec|resp_cursors|resp_table|users_login_throttle)_test")
 endif()
 if(NOT DW_LUA)
@@ -407,6 +407,7 @@ endif()
 set(COSTS faults.engine_replica_calls_test 146 faults.engine_calls_test 140 integration.server_promises_test 102 contract.engine_store_iter_test 100
   unit.resp_server_test 94 faults.replication_memory_test 92 integration.cli_tools_test 74
   integration.replication_slow_test 74 contract.engine_store_test 60 unit.resp_commands_test 50
+  unit.resp_limits_test 94 integration.server_exit_test 74
   unit.resp_large_test 103 unit.resp_threads_test 45 unit.engine_trim_test 45 unit.engine_answers_test 40)
 while(COSTS)
   list(POP_FRONT COSTS name cost)

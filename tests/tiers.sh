@@ -13,6 +13,7 @@ slow_tests=(
   faults.replication_memory_test
   integration.replication_slow_test
   unit.resp_large_test
+  unit.resp_limits_test
   unit.resp_server_test
 )
 

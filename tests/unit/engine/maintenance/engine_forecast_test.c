@@ -1,9 +1,7 @@
-/* Tests the forecast of when a disk will be full (disk_forecast.h) with realistic usage patterns, and the age of
- * in-doubt writes (in_doubt_timer.h). */
+/* Tests the forecast of when a disk will be full (disk_forecast.h) with realistic usage patterns. */
 #include <string.h>
 
 #include "engine/maintenance/disk_forecast.h"
-#include "engine/commit/in_doubt_timer.h"
 #include "engine/maintenance/forecast.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -136,20 +134,6 @@ START_TEST(another_disk_and_a_long_pause_begin_anew) {
 }
 END_TEST
 
-START_TEST(doubts_age_until_what_was_remembered_commits) {
-  struct in_doubt_timer w = {0};
-  ck_assert_uint_eq(in_doubt_timer(&w, 1, 10, 0, 5 * SEC), 0);
-  ck_assert_uint_eq(in_doubt_timer(&w, 1, 10, 12, 6 * SEC), 0);
-  ck_assert_uint_eq(in_doubt_timer(&w, 1, 10, 15, 8 * SEC), 2 * SEC);
-  ck_assert_uint_eq(in_doubt_timer(&w, 1, 11, 15, 9 * SEC), 3 * SEC);
-  ck_assert_uint_eq(in_doubt_timer(&w, 1, 12, 15, 10 * SEC), 0); /* 13 may have been answered just now */
-  ck_assert_uint_eq(in_doubt_timer(&w, 1, 12, 15, 11 * SEC), SEC);
-  ck_assert_uint_eq(in_doubt_timer(&w, 2, 12, 15, 12 * SEC), 0); /* other writes under the same numbers */
-  ck_assert_uint_eq(in_doubt_timer(&w, 2, 15, 15, 13 * SEC), 0);
-  ck_assert_uint_eq(in_doubt_timer(&w, 2, 15, 15, 14 * SEC), 0);
-}
-END_TEST
-
 /* ---- in an engine ----------------------------------------------------------------------------- */
 
 static const struct disk filling = {.left = 60 * GB, .per_s = 50 * MB};
@@ -210,7 +194,7 @@ START_TEST(nothing_is_left_while_writes_are_refused_whatever_the_disk_says) {
 END_TEST
 
 int main(void) {
-  Suite *s = suite_create("outlook");
+  Suite *s = suite_create("engine_forecast");
   TCase *c = tcase_create("core");
   tcase_add_checked_fixture(c, setup, NULL);
   tcase_add_test(c, a_disk_that_fills_quickly_is_foreseen_after_a_minute);
@@ -222,7 +206,6 @@ int main(void) {
   tcase_add_test(c, room_that_is_made_ends_the_forecast_at_once_and_growth_brings_it_back);
   tcase_add_test(c, a_load_that_has_ended_is_forgotten);
   tcase_add_test(c, another_disk_and_a_long_pause_begin_anew);
-  tcase_add_test(c, doubts_age_until_what_was_remembered_commits);
   tcase_add_loop_test(c, an_engine_watches_its_disk_whether_anybody_asks_or_not, 0, 2);
   tcase_add_test(c, nothing_is_left_while_writes_are_refused_whatever_the_disk_says);
   suite_add_tcase(s, c);

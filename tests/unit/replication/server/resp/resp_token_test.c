@@ -1,57 +1,17 @@
-/* Tests DW.ONCE and DW.TOKEN: which write a token applies to, and the reply to a retry. Also tests WATCH and
- * reservations. */
-#include <stdarg.h>
+/* Tests DW.ONCE, DW.TOKEN and DW.OUTCOME: which write a token applies to, and the reply to a retry. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "replication/server/resp/exec/token.h"
-#include "replication/server/resp/commands/watch.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
-#include "tests/support/fixtures/resp_fixture.h"
-#include "tests/support/resp_talk.h"
+#include "tests/unit/replication/server/resp/resp_ask.h"
 
-#define OK "+OK\r\n"
 #define QUEUED "+QUEUED\r\n"
 #define NIL "$-1\r\n"
 #define DIFFERENT "-ERR nothing was done: this idempotency token was already used with a different command"
-
-struct token {
-  char text[37];
-};
-
-static char reply[2 * TOKEN_REPLY_BYTES];
-
-static const char *next_reply(void) {
-  reply[talk_reply(fd, reply, sizeof reply - 1)] = 0;
-  return reply;
-}
-
-/* Sends the lines in one piece and returns the reply to the last of them. */
-__attribute__((format(printf, 1, 2))) static const char *ask(const char *format, ...) {
-  char *text;
-  va_list ap;
-  va_start(ap, format);
-  ck_assert_int_gt(vasprintf(&text, format, ap), 0);
-  va_end(ap);
-  talk_send(fd, text);
-  talk_send(fd, "\r\n");
-  for (const char *line = text; (line = strchr(line, '\n')); line++) next_reply();
-  free(text);
-  return next_reply();
-}
-
-#define EXPECT(start, ...)                                                                                             \
-  ck_assert_msg(strncmp(ask(__VA_ARGS__), start, strlen(start)) == 0, "expected %s, got %.200s", start, reply)
-
-static struct token new_token(void) {
-  struct token t = {{0}};
-  EXPECT("$36\r\n", "DW.TOKEN");
-  memcpy(t.text, reply + 5, 36);
-  return t;
-}
 
 static bool has_lua(void) {
   return ask("EVAL 'return 1' 0")[0] == ':';
@@ -259,86 +219,6 @@ START_TEST(the_outcome_covers_reservations_and_messages) {
 }
 END_TEST
 
-/* ---- reservations ---------------------------------------------------------------------------------- */
-
-START_TEST(a_reservation_goes_back_to_its_own_counter_only) {
-  static const struct {
-    const char *between;
-    long long left;
-  } rows[] = {{"INCRBY n 4", 14},
-              {"INCRBYFLOAT n 4", 14},
-              {"EXPIRE n 1000\nINCRBY n 4\nPERSIST n", 14},
-              {"SETRANGE big 300000 x\nMULTI\nAPPEND big x\nINCRBY n 1\nINCRBY n 3\nEXEC", 14},
-              {"SETRANGE big 2000000 x\nMULTI\nAPPEND big x\nINCRBY n 1\nINCRBY n 3\nEXEC", 14},
-              {"DEL n\nSET n 10", 10},
-              {"DEL n\nINCRBY n 10", 10},
-              {"FLUSHALL\nSET n 10", 10},
-              {"PEXPIREAT n 1\nINCRBY n 10", 10},
-              {"SET n 10", 10},
-              {"RENAME n m\nRENAME m n\nINCRBY n 4", 10},
-              {"COPY n m\nDEL n\nCOPY m n\nINCRBY n 4", 10}};
-  const struct token old = new_token(), new = new_token();
-  EXPECT(":6\r\n", "SET n 10\nDW.RESERVE %s n 4 60000", old.text);
-  ask("%s", rows[_i].between);
-  EXPECT(":9\r\n", "DW.RESERVE %s n 1 60000", new.text);
-  EXPECT(OK, "DW.CANCEL %s\nDW.CANCEL %s", old.text, new.text);
-  ck_assert_int_eq(talk_int(fd, "GET n\r\n"), rows[_i].left);
-}
-END_TEST
-
-/* ---- WATCH ----------------------------------------------------------------------------------------- */
-
-#define LONG_KEY 60000
-
-START_TEST(exec_fails_after_a_refused_watch) {
-  static const char *const endings[] = {"MULTI\nEXEC", "UNWATCH", "MULTI\nDISCARD", "RESET"};
-  const int fit = WATCHED_MAX / (LONG_KEY + WATCH_HEAD_BYTES);
-  for (int i = 0; i < 3 * fit; i++) EXPECT(OK, "WATCH %0*d", LONG_KEY, i % fit); /* a key counts once */
-  EXPECT("-ERR too many watched keys", "WATCH %0*d", LONG_KEY, fit);
-  if (_i == 0) EXPECT("-EXECABORT", "WATCH n\nMULTI\nINCR n\nEXEC");
-  ask("%s", endings[_i]);
-  EXPECT("*1\r\n:1\r\n", "MULTI\nINCR n\nEXEC");
-}
-END_TEST
-
-START_TEST(exec_fails_after_a_watch_that_was_too_large_to_read) {
-  static char chunk[1 << 20];
-  talk_send(fd, "*2\r\n$5\r\nWATCH\r\n$68157440\r\n");
-  for (int i = 0; i < 65; i++) talk_send_n(fd, chunk, sizeof chunk);
-  talk_send(fd, "\r\n");
-  ck_assert_ptr_nonnull(strstr(next_reply(), "-ERR argument too long"));
-  EXPECT("-EXECABORT", "MULTI\nINCR n\nEXEC");
-}
-END_TEST
-
-/* The C API can delete a key that is not there, as the primary does with one that has expired. */
-START_TEST(deleting_a_key_that_was_missing_when_it_was_watched_is_not_a_change) {
-  dw_engine *e = cluster.node[0].e;
-  EXPECT(OK, "SET other 1 EX 1000\nINCR n\nWATCH k");
-  ck_assert_int_eq(dw_delete(e, NULL, "k", 1, NULL), DW_OK);
-  EXPECT("*1\r\n:2\r\n", "MULTI\nINCR n\nEXEC");
-  EXPECT("*-1\r\n", "WATCH k\nSET k 1\nDEL k\nWATCH k\nMULTI\nINCR n\nEXEC");
-  EXPECT("*-1\r\n", "SET k 1\nWATCH k\nDEL k\nMULTI\nINCR n\nEXEC");
-}
-END_TEST
-
-static uint64_t expired_keys(void) {
-  const char *field = strstr(ask("INFO stats"), "expired_keys:");
-  ck_assert_ptr_nonnull(field);
-  return strtoull(field + strlen("expired_keys:"), NULL, 10);
-}
-
-START_TEST(watching_an_expired_key_does_not_abort_the_transaction) {
-  for (uint64_t round = 0; round < 5; round++) {
-    EXPECT(OK, "INCR n\nSET k 1 PX 20");
-    AWAIT("the key to expire", talk_int(fd, "EXISTS k\r\n") == 0);
-    EXPECT(OK, "WATCH k");
-    AWAIT("its delete", expired_keys() > round);
-    EXPECT("*1\r\n" OK, "MULTI\nSET other 1\nEXEC");
-  }
-}
-END_TEST
-
 int main(void) {
   Suite *s = suite_create("resp_token");
   TCase *t = tcase_create("token");
@@ -357,11 +237,6 @@ int main(void) {
   tcase_add_test(t, after_noscript_the_token_waits_for_the_same_call_only);
   tcase_add_test(t, a_retry_with_dw_token_may_have_other_values);
   tcase_add_test(t, the_outcome_covers_reservations_and_messages);
-  tcase_add_loop_test(t, a_reservation_goes_back_to_its_own_counter_only, 0, 12);
-  tcase_add_loop_test(t, exec_fails_after_a_refused_watch, 0, 4);
-  tcase_add_test(t, exec_fails_after_a_watch_that_was_too_large_to_read);
-  tcase_add_test(t, deleting_a_key_that_was_missing_when_it_was_watched_is_not_a_change);
-  tcase_add_test(t, watching_an_expired_key_does_not_abort_the_transaction);
   suite_add_tcase(s, t);
   return check_main(s);
 }
