@@ -95,7 +95,7 @@ START_TEST(a_store_that_failed_is_opened_anew_and_nothing_of_it_is_lost) {
   ck_assert_int_eq(dw_iter_status(it), DW_OK);
   ck_assert(there("store-000001") && there("store-000001.1"));
   dw_iter_destroy(it);
-  ck_assert(!there("store-000001")); /* with its last user */
+  AWAIT("the old store to be deleted", !there("store-000001")); /* a background thread may be its last user */
   ck_assert(old.size == 1 && *old.data == '2');
   close_engine();
   dw_value_release(&old);
