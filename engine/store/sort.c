@@ -7,14 +7,17 @@
  *
  * Equal keys keep their order (the last one must win). Eight bytes of each key, the first that not all have in common
  * ("user:0000" tells nothing), are sorted by radix as a number, and of those only as many as tell nearly all keys
- * apart: a comparison sort took a third of the time of an insertion. Where they do not decide, the whole keys do.
+ * apart: a comparison sort took a third of the time of an insertion. A large group that these bytes do not tell apart
+ * is sorted again in the same way, by the bytes that follow its own common prefix. Small groups compare whole keys.
  */
 #include "engine/store/sort.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#define APART 16 /* more values than items, so that few of them are equal */
+#define APART 16       /* more values than items, so that few of them are equal */
+#define GROUP_MIN 256u /* a smaller group is not worth another radix sort */
+#define MAX_DEPTH 4u   /* bounds the work for keys that differ only little by little */
 
 /* Of keys that begin with the same `common` bytes. */
 static uint64_t prefix_of(const uint8_t *key, uint32_t klen, uint32_t common) {
@@ -52,17 +55,9 @@ static int telling(size_t count[8][256], size_t n) {
   return bytes;
 }
 
-/* Runs that are equal in what `mask` says, by everything. */
-static void by_rest(struct sort_item *items, size_t n, uint64_t mask) {
-  for (size_t i = 0, end; i < n; i = end) {
-    for (end = i + 1; end < n && ((items[end].prefix ^ items[i].prefix) & mask) == 0;) end++;
-    if (end - i > 1) qsort(items + i, end - i, sizeof *items, by_key);
-  }
-}
-
 /* By radix, stable, from the last byte that is looked at to the first; one that all have in common is passed over.
- * Returns which of the two arrays has the result. */
-static struct sort_item *sort(struct sort_item *from, struct sort_item *to, size_t n) {
+ * Returns which of the two arrays has the result. *mask gets the bits of the prefixes that are in order. */
+static struct sort_item *radix_sort(struct sort_item *from, struct sort_item *to, size_t n, uint64_t *mask) {
   size_t count[8][256] = {{0}};
   for (size_t i = 0; i < n; i++)
     for (int byte = 0; byte < 8; byte++) count[byte][from[i].prefix >> 8 * byte & 255]++;
@@ -80,8 +75,51 @@ static struct sort_item *sort(struct sort_item *from, struct sort_item *to, size
     from = to;
     to = swap;
   }
-  by_rest(from, n, UINT64_MAX << 8 * last);
+  *mask = UINT64_MAX << 8 * last;
   return from;
+}
+
+static void set_prefixes(struct sort_item *items, size_t n, uint32_t common) {
+  for (size_t i = 0; i < n; i++) items[i].prefix = prefix_of(items[i].op->key, items[i].op->klen, common);
+}
+
+/* Returns the length of the prefix that all keys share, or UINT32_MAX if the keys are equal. */
+static uint32_t common_prefix(const struct sort_item *items, size_t n) {
+  const struct sort_op *first = items[0].op;
+  uint32_t common = first->klen, longest = first->klen;
+  for (size_t i = 1; i < n; i++) {
+    const struct sort_op *op = items[i].op;
+    common = same_bytes(op->key, first->key, op->klen < common ? op->klen : common);
+    if (op->klen > longest) longest = op->klen;
+  }
+  return common == longest ? UINT32_MAX : common;
+}
+
+/* Sorts items whose prefixes start at key byte `common`, and returns which of the two arrays has the result. */
+/* NOLINTNEXTLINE(misc-no-recursion): at most MAX_DEPTH levels */
+static struct sort_item *sort(struct sort_item *items, struct sort_item *spare, size_t n, uint32_t common,
+                              unsigned depth) {
+  uint64_t mask;
+  struct sort_item *sorted = radix_sort(items, spare, n, &mask);
+  if (sorted == spare) spare = items;
+  for (size_t i = 0, size; i < n; i += size) {
+    struct sort_item *group = sorted + i;
+    for (size = 1; i + size < n && ((group[size].prefix ^ group->prefix) & mask) == 0;) size++;
+    if (size < GROUP_MIN || depth == MAX_DEPTH) {
+      if (size > 1) qsort(group, size, sizeof *group, by_key);
+      continue;
+    }
+    const uint32_t longer = common_prefix(group, size);
+    if (longer == UINT32_MAX) continue;
+    const uint64_t shared = group->prefix;
+    set_prefixes(group, size, longer);
+    if (sort(group, spare, size, longer, depth + 1) != group) memcpy(group, spare, size * sizeof *group);
+    if (longer >= common + 8) /* restore the prefixes, if possible without reading the keys again */
+      for (size_t j = 0; j < size; j++) group[j].prefix = shared;
+    else
+      set_prefixes(group, size, common);
+  }
+  return sorted;
 }
 
 int store_sort_items(const struct store_body *bodies, size_t n, size_t ops, struct buf *scratch,
@@ -109,7 +147,7 @@ int store_sort_items(const struct store_body *bodies, size_t n, size_t ops, stru
   }
   for (size_t i = 0; i < found; i++) items[i] = (struct sort_item){prefix_of(all[i].key, all[i].klen, common), &all[i]};
   if (found >= STORE_SORT_MIN) {
-    items = sort(items, items + ops, found);
+    items = sort(items, items + ops, found, common, 0);
   } else if (found > 1) {
     qsort(items, found, sizeof *items, by_key);
   }

@@ -114,12 +114,50 @@ START_TEST(operations_on_one_key_keep_their_order) {
 }
 END_TEST
 
+/* Builds a key from pieces, so that large groups share prefixes of many lengths, at more levels than the sort follows.
+ */
+static size_t nested_key(char *key, unsigned *seed) {
+  size_t n = 0;
+  for (int level = 0; level < 8 && rand_r(seed) % 16; level++) {
+    const size_t piece = level % 2 ? 3 : 11;
+    memset(key + n, rand_r(seed) % 8 ? 'a' : rand_r(seed) % 3, piece);
+    n += piece;
+  }
+  key[n] = (char)(rand_r(seed) % 4);
+  return n + 1;
+}
+
+START_TEST(large_groups_with_common_prefixes_are_sorted_stably) {
+  enum { OPS = 6000 };
+  unsigned seed = (unsigned)_i;
+  struct buf body = {0}, scratch = {0};
+  char key[100];
+  for (int i = 0; i < OPS; i++) ck_assert_int_eq(batch_add_put(&body, key, nested_key(key, &seed), "", 0), DW_OK);
+  const struct sort_item *items;
+  size_t count, wrong = 0;
+  ck_assert_int_eq(store_sort_items(&(struct store_body){body.data, body.len, OPS}, 1, OPS, &scratch, &items, &count),
+                   DW_OK);
+  ck_assert_uint_eq(count, OPS);
+  for (size_t i = 0; i < count; i++) {
+    const struct sort_op *op = items[i].op, *before = i ? items[i - 1].op : NULL;
+    const int order = before ? key_cmp(before->key, before->klen, op->key, op->klen) : -1;
+    uint64_t prefix = 0; /* all keys share only the namespace byte */
+    for (uint32_t at = 1; at <= 8; at++) prefix = prefix << 8 | (at < op->klen ? op->key[at] : 0);
+    wrong += order > 0 || (order == 0 && before->record >= op->record) || items[i].prefix != prefix;
+  }
+  ck_assert_uint_eq(wrong, 0);
+  buf_free(&body);
+  buf_free(&scratch);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("store_sort");
   TCase *t = tcase_create("store_sort");
   tcase_add_test(t, keys_come_in_byte_order_whatever_their_length);
   tcase_add_test(t, keys_that_begin_alike_are_sorted_by_what_comes_then);
   tcase_add_test(t, operations_on_one_key_keep_their_order);
+  tcase_add_loop_test(t, large_groups_with_common_prefixes_are_sorted_stably, 0, 8);
   suite_add_tcase(s, t);
   return check_main(s);
 }
