@@ -23,20 +23,28 @@
 static void pin_table_format(rocksdb_block_based_table_options_t *t) {
   rocksdb_block_based_options_set_format_version(t, TABLE_FORMAT_VERSION);
   rocksdb_block_based_options_set_checksum(t, CHECKSUM_XXH3);
-  rocksdb_block_based_options_set_index_type(t, rocksdb_block_based_table_index_type_binary_search);
   rocksdb_block_based_options_set_data_block_index_type(t,
                                                         rocksdb_block_based_table_data_block_index_type_binary_search);
   rocksdb_block_based_options_set_block_size(t, 4096);
   rocksdb_block_based_options_set_block_restart_interval(t, 16);
   rocksdb_block_based_options_set_index_block_restart_interval(t, 1);
   rocksdb_block_based_options_set_use_delta_encoding(t, 1);
-  rocksdb_block_based_options_set_partition_filters(t, 0);
   rocksdb_block_based_options_set_whole_key_filtering(t, 1);
 }
 
-static void set_tables(rocksdb_options_t *o, rocksdb_cache_t *cache) {
+/* RocksDB keeps the whole index and Bloom filter of each open file on the heap, so that memory would grow with the
+ * data. If they are partitioned, only a small top level stays there, and the partitions are read through the block
+ * cache. Ingested files are few and short-lived, so they keep the unpartitioned form, which is faster to search. */
+enum table_index { INDEX_WHOLE, INDEX_PARTITIONED };
+
+static void set_tables(rocksdb_options_t *o, rocksdb_cache_t *cache, enum table_index index) {
   rocksdb_block_based_table_options_t *t = rocksdb_block_based_options_create();
   pin_table_format(t);
+  rocksdb_block_based_options_set_index_type(t, index == INDEX_PARTITIONED
+                                                    ? rocksdb_block_based_table_index_type_two_level_index_search
+                                                    : rocksdb_block_based_table_index_type_binary_search);
+  rocksdb_block_based_options_set_partition_filters(t, index == INDEX_PARTITIONED);
+  rocksdb_block_based_options_set_metadata_block_size(t, 4096);
   rocksdb_block_based_options_set_filter_policy(t, rocksdb_filterpolicy_create_bloom_full(10)); /* takes ownership */
   rocksdb_block_based_options_set_block_size_deviation(t, BLOCK_DEVIATION);
   if (cache)
@@ -133,13 +141,13 @@ rocksdb_options_t *rocks_options(const struct store_options *opt, rocksdb_cache_
   rocksdb_options_set_keep_log_file_num(o, 1);
   rocksdb_options_set_stats_dump_period_sec(o, 0);
   rocksdb_options_set_stats_persist_period_sec(o, 0);
-  set_tables(o, cache);
+  set_tables(o, cache, INDEX_PARTITIONED);
   return set_text(set_text(set_text(pin_file_formats(o), HINT_INSERTS), FLUSH_NOT_AT_END), LATE_READAHEAD);
 }
 
 rocksdb_options_t *rocks_bulk_options(void) {
   rocksdb_options_t *o = rocksdb_options_create();
-  set_tables(o, NULL);
+  set_tables(o, NULL, INDEX_WHOLE);
   return pin_file_formats(o);
 }
 

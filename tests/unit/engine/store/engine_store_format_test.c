@@ -19,7 +19,7 @@ rocksdb_block_based_table_options_t *rocksdb_block_based_options_create(void) {
   rocksdb_block_based_table_options_t *t = real();
   rocksdb_block_based_options_set_format_version(t, 4);
   rocksdb_block_based_options_set_checksum(t, 1);
-  rocksdb_block_based_options_set_index_type(t, rocksdb_block_based_table_index_type_two_level_index_search);
+  rocksdb_block_based_options_set_index_type(t, rocksdb_block_based_table_index_type_hash_search);
   return t;
 }
 
@@ -51,9 +51,9 @@ START_TEST(table_files_have_format_5_and_xxh3_checksums) {
 END_TEST
 
 START_TEST(rocksdb_has_accepted_the_pinned_settings) {
-  static const char *const pinned[] = {" index_type=kBinarySearch\n", " optimize_filters_for_memory=false\n",
-                                       " write_dbid_to_manifest=false\n", " compression=kNoCompression\n",
-                                       " filter_policy=bloomfilter"};
+  static const char *const pinned[] = {" index_type=kTwoLevelIndexSearch\n",   " partition_filters=true\n",
+                                       " optimize_filters_for_memory=false\n", " write_dbid_to_manifest=false\n",
+                                       " compression=kNoCompression\n",        " filter_policy=bloomfilter"};
   static char text[65536];
   glob_t options;
   fixture_init(&f, FIXTURE_ROCKSDB);
