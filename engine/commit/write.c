@@ -200,6 +200,7 @@ static bool serve_step(dw_engine *e, struct write_request *r, struct request_lis
 }
 
 #define TAKEN_POLL_NS 20000000u
+#define PACING_POLL_NS 5000000u /* how often a paced writer checks whether pacing has ended */
 
 /* Nothing to do for this writer: times it out, or says how long it may sleep; 0: it should look again. mu held. */
 static uint64_t sleep_deadline(dw_engine *e, struct write_request *r, struct request_list *done) {
@@ -273,6 +274,25 @@ static int prepare_large(dw_engine *e, struct write_request *r) {
   return rc;
 }
 
+/* While the store is behind, makes a thread that writes in bulk wait for its turn, for at most half of its timeout. */
+__attribute__((noinline)) static void pace_thread(dw_engine *e, const struct write_request *r) {
+  static _Thread_local struct paced_writer mine;
+  if (pipeline_in_callback()) return;
+  uint64_t now = engine_now_ns(e);
+  const uint64_t until = mine.next_ns < now + r->timeout_ns / 2 ? mine.next_ns : now + r->timeout_ns / 2;
+  if (now < until) {
+    pthread_mutex_lock(&e->mu);
+    for (; now < until && pacing_active(&e->pacing) && !e->stopping; now = engine_now_ns(e))
+      pipeline_wait_moved(e, until - now < PACING_POLL_NS ? until : now + PACING_POLL_NS);
+    pthread_mutex_unlock(&e->mu);
+  }
+  pacing_charge(&e->pacing, &mine, r->body_bytes, now);
+}
+
+struct pacing *engine_pacing(dw_engine *e) {
+  return &e->pacing;
+}
+
 static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_batch *b,
                           const struct conditional_write *x, dw_lsn *lsn) {
   if (lsn) *lsn = 0;
@@ -293,6 +313,7 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
   if (b->body.len >= LARGE_WRITE_BYTES && (rc = prepare_large(e, &r))) return rc;
   r.queued_ns = engine_now_ns(e);
   r.deadline_ns = request_deadline(&r, r.queued_ns);
+  if (pacing_active(&e->pacing)) pace_thread(e, &r);
 
   pthread_mutex_lock(&e->mu);
   rc = refuse_now(e, &r.need);
@@ -452,6 +473,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
     free(r);
     return rc;
   }
+  if (kind == BODY_PREPARED && may_wait && pacing_active(&e->pacing)) pace_thread(e, r);
 
   pthread_mutex_lock(&e->mu);
   if (may_wait) rc = await_queue_space(e, &need, timeout_ns);

@@ -15,4 +15,7 @@ void write_time_outs(dw_engine *, uint64_t now_ns, struct request_list *done);
 /* Returns the user id to record with a write that this thread submits now (write_user.h). */
 uint32_t write_user(dw_engine *);
 
+/* For callers that must not block and therefore pace their writers themselves. Valid until the engine is closed. */
+struct pacing *engine_pacing(dw_engine *);
+
 #endif

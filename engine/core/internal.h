@@ -64,6 +64,7 @@
 #include "engine/maintenance/archive_hooks.h"
 #include "engine/role/epochs.h"
 #include "engine/store/readers.h"
+#include "engine/store/write_pacing.h"
 #include "wal/base/thread_pool.h"
 
 #define LAG_SAMPLES 512u
@@ -197,6 +198,7 @@ struct dw_engine {
   struct handle_list *holders;       /* of it, by iterators and snapshots */
   struct readers calls;            /* see engine_call_begin */
   struct large_values *large;      /* in it */
+  struct pacing pacing;            /* of bulk writers, while the store is behind */
   pthread_mutex_t retire_mu;       /* one at a time waits for them; taken without mu */
 
   struct wal *wal; /* see engine_wal */

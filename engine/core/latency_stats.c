@@ -27,7 +27,9 @@ void latency_stats_read(dw_engine *e, struct latency_snapshot *out) {
                                    .store_bytes = store.sst_bytes,
                                    .merge_backlog_bytes = store.merge_backlog_bytes,
                                    .unmerged_files = store.unmerged_files,
-                                   .block_cache_bytes = store.block_cache_bytes};
+                                   .block_cache_bytes = store.block_cache_bytes,
+                                   .pacing_rate = atomic_load(&e->pacing.rate),
+                                   .pacing_delays = atomic_load(&e->pacing.delays)};
   for (unsigned i = 0; i < LATENCY_MODES; i++) latency_read(&m->commits[i], &out->commits[i]);
   latency_read(&m->applies, &out->applies);
   latency_read(&m->syncs, &out->syncs);

@@ -33,6 +33,7 @@ struct latency_snapshot {
   struct latency_counts commits[LATENCY_MODES], applies, syncs;
   uint64_t block_hits, block_misses;
   uint64_t store_bytes, merge_backlog_bytes, unmerged_files, block_cache_bytes; /* from the last poll of the store */
+  uint64_t pacing_rate, pacing_delays;                                          /* engine/store/write_pacing.h */
 };
 bool latency_stats_enabled(const dw_engine *);
 void latency_stats_read(dw_engine *,

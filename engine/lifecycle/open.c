@@ -65,6 +65,7 @@ static void wal_damaged(void *arg) {
 static int open_store_as(dw_engine *e, const char *dir, bool must_exist, bool loading, struct store **out) {
   struct store_options so = {.env = e->env,
                              .large = e->large,
+                             .pacing = &e->pacing,
                              .counts = e->latency_stats.on ? &e->latency_stats.blocks : NULL,
                              .loading = loading,
                              .pause_compactions = disk_space_pauses_compactions(e),

@@ -23,6 +23,7 @@
 struct block_counts;
 struct large_values;
 struct memtable;
+struct pacing;
 struct store;
 struct store_file;
 struct store_iter;
@@ -31,6 +32,7 @@ struct store_snap;
 struct store_options {
   struct env *env;            /* store_mem keeps its flushed image through it; RocksDB ignores it */
   struct large_values *large; /* store_front notes in it what has large values, and keeps it; NULL: nowhere */
+  struct pacing *pacing;      /* store_front sets its rate, and keeps the pointer; NULL: writers are not paced */
   struct block_counts *counts; /* RocksDB adds to them, and keeps the pointer; NULL: nothing is counted */
   uint64_t block_cache_bytes; /* 0: no cache */
   uint64_t record_cache_bytes; /* of these, at most, store_front keeps for records that were read lately; 0: half of them */

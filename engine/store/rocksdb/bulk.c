@@ -38,7 +38,7 @@
 #include "engine/store/rocksdb/exit_guard.h"
 #include "wal/base/status.h"
 
-#define LEVEL0_FILES 32 /* rocksdb_options.c says from how many on RocksDB slows writers down */
+#define LEVEL0_FILES 32 /* well below the number at which RocksDB stalls writes (rocksdb_options.c) */
 #define FILES 2         /* that are made side by side */
 #define AHEAD 8         /* see add_items */
 #define FETCH_BYTES (128 << 10)
@@ -131,8 +131,12 @@ int bulk_level0_files(rocksdb_t *db) {
   return n;
 }
 
+bool bulk_usable(const struct bulk *b, rocksdb_t *db) {
+  return !b->failed && !had_error(db);
+}
+
 unsigned bulk_room(const struct bulk *b, rocksdb_t *db) {
-  if (b->failed || had_error(db)) return 0;
+  if (!bulk_usable(b, db)) return 0;
   int n = bulk_level0_files(db);
   return n < LEVEL0_FILES ? (unsigned)(LEVEL0_FILES - n) : 0;
 }
@@ -209,9 +213,23 @@ void bulk_drop(struct store_file *f) {
   atomic_store(&f->used, false);
 }
 
+/* RocksDB ingests files however far its compactions are behind, but it stalls ordinary writes. An empty write thus
+ * waits for compactions without using memory. If it fails, RocksDB has a background error, which the caller checks. */
+static void await_compactions(rocksdb_t *db) {
+  char *err = NULL;
+  rocksdb_writeoptions_t *options = rocksdb_writeoptions_create();
+  rocksdb_writebatch_t *empty = rocksdb_writebatch_create();
+  rocksdb_writeoptions_disable_WAL(options, 1);
+  rocksdb_write(db, options, empty, &err);
+  rocksdb_free(err);
+  rocksdb_writebatch_destroy(empty);
+  rocksdb_writeoptions_destroy(options);
+}
+
 int bulk_take(struct bulk *b, rocksdb_t *db, struct store_file *f) {
   const char *path = b->path;
   int rc = DW_OK;
+  if (bulk_usable(b, db)) await_compactions(db);
   if (b->failed)
     rc = dw_fail(DW_IO,
                  "cannot ingest %s: an earlier RocksDB file ingestion failed, and the store must be reopened first",

@@ -22,8 +22,8 @@ bool bulk_restore(const char *dir, const char *why);
 
 int bulk_level0_files(rocksdb_t *); /* any thread */
 
-/* How many more it takes. None while RocksDB has to merge what it got already: ordinary writes are slowed down then, a
- * file would not be. Any thread. */
+bool bulk_usable(const struct bulk *, rocksdb_t *); /* false after an error, until the store is reopened; any thread */
+/* Returns how many more files RocksDB ingests without any risk of waiting for a compaction. Any thread. */
 unsigned bulk_room(const struct bulk *, rocksdb_t *);
 
 /* One write made into a file: `head`, in any order, whose keys are below all others, and what store_sort_items gave; of
@@ -35,7 +35,7 @@ struct store_file *bulk_make(struct bulk *, const struct wal_op *head, size_t n,
  * go on: for the newest records, which gets and the next merge ask for. A backlog would take a sixth longer by it. */
 void bulk_fetch_back(const struct store_file *);
 void bulk_drop(struct store_file *);
-/* Writes it, as a whole, and durable at once; for one writer at a time. The file is gone in any case. On an error
+/* Writes it, as a whole, and durable at once; for one writer at a time. Blocks while RocksDB stalls writes. The file is gone in any case. On an error
  * nothing is written, and an ordinary write may still succeed. */
 int bulk_take(struct bulk *, rocksdb_t *, struct store_file *);
 

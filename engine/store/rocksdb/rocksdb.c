@@ -240,7 +240,7 @@ static struct store_file *rocks_make(struct store *s, const struct store_body *b
                                      const struct wal_op *system, size_t n_system, const struct wal_pos *pos) {
   struct rocks *r = rocks_of(s);
   if (r->read_only || bytes_of(bodies, n) < r->file_bytes || store_check_system_ops(system, n_system) ||
-      bulk_room(r->bulk, r->db) == 0)
+      !bulk_usable(r->bulk, r->db))
     return NULL;
   uint8_t marker[STORE_MARKER_BYTES];
   store_marker_make(s, pos, marker);

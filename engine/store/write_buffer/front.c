@@ -105,6 +105,17 @@ static int see_large(void *large, const char *val, size_t n) {
 
 /* ---- on to the store ----------------------------------------------------------------------- */
 
+/* Publishes the rate at which bulk writers may continue. Requires mu. */
+static void set_pace(struct front *f) {
+  if (!f->pacing) return;
+  const struct memtable *p = f->active;
+  const uint64_t by_count = (uint64_t)p->count * p->cap / p->size.ops; /* small records use up the entries first */
+  f->load.buffer_size = p->cap;
+  f->load.buffer_used = !f->full ? 0 : p->len > by_count ? p->len : by_count;
+  const uint64_t rate = f->rc ? 0 : pacing_rate(&f->load); /* a failed store refuses writes instead */
+  atomic_store_explicit(&f->pacing->rate, rate, memory_order_relaxed);
+}
+
 /* Is there anything for front_run? mu held, as below. */
 static bool has_work(const struct front *f) {
   return !f->busy && !f->rc && !f->closing &&
@@ -172,6 +183,7 @@ static int drain(struct front *f) {
     pthread_mutex_lock(&f->mu);
   }
   f->busy = false;
+  set_pace(f);
   front_moved(f);
   return rc;
 }
@@ -339,6 +351,7 @@ static int front_write(struct store *s, const struct store_body *bodies, size_t 
     const bool sorted = p->count >= f->sort_from; /* or about to be */
     memtable_add(p, bodies, n, f->large);
     if (!sorted && p->count >= f->sort_from) front_moved(f);
+    if (f->full) set_pace(f);
     f->end = *marker;
     f->written++;
   }
@@ -489,6 +502,10 @@ static void front_health(struct store *s, struct store_health *h) {
     h->memtable_bytes += memtables[i]->len;
     h->approximate_keys += memtables[i]->count;
   }
+  const bool compacts = !h->compactions_paused && !h->background_errors; /* otherwise waiting would not help */
+  f->load.level0_files = compacts ? h->unmerged_files : 0;
+  f->load.compaction_backlog_bytes = compacts ? h->merge_backlog_bytes : 0;
+  set_pace(f);
   pthread_mutex_unlock(&f->mu);
 }
 
@@ -542,6 +559,7 @@ static int front_open(const char *dir, const struct store_options *opt, struct s
   f->base.ops = &front_ops;
   f->read_only = opt->read_only;
   f->large = opt->large;
+  f->pacing = opt->read_only || opt->loading ? NULL : opt->pacing;
   f->active = &f->memtables[0];
   f->size = memtable_size_for((opt->memtable_bytes ? opt->memtable_bytes : MEMTABLE_BYTES) / 2);
   f->sort_from = SORT_OPS;

@@ -12,6 +12,7 @@
 #include "engine/store/readers.h"
 #include "engine/store/store.h"
 #include "engine/store/write_buffer/memtable.h"
+#include "engine/store/write_pacing.h"
 #include "wal/base/bytes.h"
 #include "wal/base/hash.h"
 #include "wal/base/thread_pool.h"
@@ -53,6 +54,8 @@ struct front {
   enum store_reclaim reclaim_how; /* the most urgent request while `reclaiming` */
   int flush_rc;                   /* the result of the last flush */
   char flush_why[300];
+  struct pacing *pacing; /* may be NULL */
+  struct pacing_load load;
 };
 
 static inline struct front *front_of(struct store *s) {

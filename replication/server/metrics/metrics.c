@@ -171,6 +171,10 @@ static void store_metrics(struct exposition *x) {
                "Estimated bytes that compaction still has to rewrite.");
   expose_gauge(x, "store_unmerged_files", m->unmerged_files,
                "Number of level-0 table files, which are waiting for compaction.");
+  expose_gauge(x, "write_pacing_bytes_per_second", m->pacing_rate,
+               "Rate to which bulk writers are limited while the store is behind, or 0 if they are not limited.");
+  expose_counter(x, "write_pacing_delays_total", m->pacing_delays,
+                 "Writes after which a bulk writer had to wait, because the store was behind.");
   expose_counter(x, "block_cache_hits_total", m->block_hits,
                  "Estimated number of blocks that key reads found in the block cache.");
   expose_counter(

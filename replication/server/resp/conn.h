@@ -16,6 +16,7 @@
 #include <uv.h>
 
 #include "dabbawal.h"
+#include "engine/store/write_pacing.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/commands/watch.h"
@@ -99,6 +100,7 @@ enum block {
   BLOCK_WORK,      /* a work item */
   BLOCK_WAIT,      /* followers, for WAIT */
   BLOCK_READ,      /* the consistency that DW.READ ... WAIT asked for, or anything else that the timer retries */
+  BLOCK_PACING,    /* its turn to write, while the store is behind */
   BLOCK_MEMORY,    /* memory for the rest of the command, or for its reply */
   BLOCK_END        /* the client to disconnect; no more commands will run */
 };
@@ -112,6 +114,7 @@ struct conn_blocking {
   uint64_t deadline_ns;               /* for those reasons; UINT64_MAX: no limit, 0: not set */
   uint32_t wait_replicas;             /* BLOCK_WAIT */
   struct work *work;                  /* BLOCK_WORK */
+  struct paced_writer paced;          /* BLOCK_PACING */
 };
 
 struct conn_pubsub {

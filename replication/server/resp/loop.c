@@ -65,7 +65,7 @@ static void on_timer(uv_timer_t *t) {
   dw_status *status = NULL;
   for (unsigned n = l->polling_count; n && l->polling.head; n--) {
     struct conn *c = l->polling.head;
-    if (c->blocking.reason == BLOCK_READ) {
+    if (c->blocking.reason == BLOCK_READ || c->blocking.reason == BLOCK_PACING) {
       conn_resume(c);
       continue;
     }
@@ -156,7 +156,8 @@ static bool writes_left(const struct resp_loop *l) {
   if (l->inflight) return true;
   for (const struct conn *c = l->conns; c; c = c->next)
     if (!c->closing && (c->queue.count || c->input.pinned || c->current.large_write || c->current.large_command ||
-                        (c->blocking.work && c->blocking.work->writes) || c->blocking.reason == BLOCK_ADMISSION))
+                        (c->blocking.work && c->blocking.work->writes) || c->blocking.reason == BLOCK_ADMISSION ||
+                        c->blocking.reason == BLOCK_PACING))
       return true;
   return false;
 }

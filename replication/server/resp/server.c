@@ -4,6 +4,7 @@
  */
 #include "replication/server/resp/server.h"
 
+#include "engine/commit/write.h"
 #include "replication/net/listener.h"
 #include "replication/server/process/process_memory_limit.h"
 #include "replication/server/resp/accept.h"
@@ -119,6 +120,7 @@ static struct resp_server *server_create(dw_engine *e, const struct resp_options
   struct resp_server *s = calloc(1, sizeof *s);
   if (!s) return NULL;
   s->e = e;
+  s->room.pacing = engine_pacing(e);
   s->opt = *opt;
   if (!s->opt.watch_ms) s->opt.watch_ms = 100;
   if (!s->opt.memory_wait_ms) s->opt.memory_wait_ms = 5000;

@@ -3,7 +3,9 @@
  * The limits are lower than the engine's own, so an event loop never blocks in the engine. A connection that finds
  * no capacity joins its loop's waiting line. While any connection on any loop is waiting, new writers also join a
  * line; otherwise busy clients would take all freed capacity and starve the waiting ones. When writes complete, the
- * loops are woken and resume as many connections as the limits allow. */
+ * loops are woken and resume as many connections as the limits allow.
+ *
+ * While the store is behind, a connection that writes in bulk also waits for its turn (engine/store/write_pacing.h). */
 #include "replication/server/resp/exec/write_admission.h"
 
 #include "replication/server/resp/conn.h"
@@ -17,9 +19,19 @@ bool admission_has_capacity(const struct resp_server *s) {
   return atomic_load(&s->room.inflight) < SERVER_INFLIGHT_MAX && atomic_load(&s->room.bytes) < SERVER_INFLIGHT_BYTES;
 }
 
+static bool waits_for_pacing(struct conn *c) {
+  if (!pacing_active(c->s->room.pacing) || c->l->finishing || server_now_ns() >= c->blocking.paced.next_ns) {
+    c->blocking.paced.next_ns = 0;
+    return false;
+  }
+  poll_begin(c, BLOCK_PACING);
+  return true;
+}
+
 bool admission_request(struct conn *c) {
   struct room *r = &c->s->room;
   struct conn_list *line = &c->l->line;
+  if (c->blocking.paced.next_ns && waits_for_pacing(c)) return false;
   if (admission_has_capacity(c->s) &&
       (c->blocking.has_turn || !atomic_load_explicit(&r->waiters, memory_order_relaxed)))
     return true;
@@ -47,6 +59,7 @@ void admission_leave_line(struct conn *c) {
 void admission_write_started(struct resp_server *s, const struct pending_write *p) {
   atomic_fetch_add(&s->room.inflight, 1);
   atomic_fetch_add(&s->room.bytes, p->bytes);
+  if (pacing_active(s->room.pacing)) pacing_charge(s->room.pacing, &p->c->blocking.paced, p->bytes, server_now_ns());
 }
 
 void admission_write_ended(struct resp_server *s, const struct pending_write *p) {

@@ -15,9 +15,10 @@ struct resp_loop;
 struct resp_server;
 
 struct room {
-  atomic_uint inflight; /* writes that the engine has not completed */
-  atomic_size_t bytes;  /* their total size */
-  atomic_uint waiters;  /* connections in the waiting lines of all loops */
+  atomic_uint inflight;  /* writes that the engine has not completed */
+  atomic_size_t bytes;   /* their total size */
+  atomic_uint waiters;   /* connections in the waiting lines of all loops */
+  struct pacing *pacing; /* the engine's */
 };
 
 bool admission_has_capacity(const struct resp_server *); /* true if both limits allow another write */
