@@ -225,7 +225,8 @@ endif()
 file(GLOB BENCHES CONFIGURE_DEPENDS bench/bench_*.c)
 file(GLOB BENCH_SUPPORT CONFIGURE_DEPENDS bench/support/*.c)
 if(TARGET dw_replication AND DW_BENCHES AND BENCH_SUPPORT AND NOT DW_SANITIZE AND NOT DW_FUZZ)
-  add_library(dw_bench_support STATIC ${BENCH_SUPPORT} tests/support/ports.c)
+  add_library(dw_bench_support STATIC ${BENCH_SUPPORT} tests/support/ports.c
+    replication/server/resp/protocol/codec.c replication/server/resp/protocol/reply.c)
   target_include_directories(dw_bench_support PUBLIC ${ROCKSDB_INCLUDE})
   target_link_libraries(dw_bench_support PRIVATE dw_flags PUBLIC dw_replication_all)
   pkg_check_modules(LMDB IMPORTED_TARGET lmdb) # a peer of the benches, nothing else
@@ -238,6 +239,9 @@ if(TARGET dw_replication AND DW_BENCHES AND BENCH_SUPPORT AND NOT DW_SANITIZE AN
     add_executable(${name} ${bench})
     target_link_libraries(${name} PRIVATE dw_flags dw_bench_support)
   endforeach()
+  add_library(bench_slow_disk MODULE bench/preload/slow_disk.c)
+  target_link_libraries(bench_slow_disk PRIVATE dw_flags)
+  add_dependencies(bench_servers bench_slow_disk)
 endif()
 
 # What is linked from here on is linked for tests: 150 programs, a third of a cold build. gold takes a quarter of ld's time.

@@ -30,20 +30,29 @@ pid_t program_start(const char *const *argv, const char *log) {
   if (pid < 0) bench_die("fork: %s", strerror(errno));
   if (pid) return pid;
   prctl(PR_SET_PDEATHSIG, SIGKILL);
+  sigset_t none;
+  sigemptyset(&none);
+  sigprocmask(SIG_SETMASK, &none, NULL); /* the benchmark blocks SIGTERM, and exec keeps the mask */
   const int fd = open(log, O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
   if (getppid() != parent || fd < 0 || dup2(fd, STDOUT_FILENO) < 0 || dup2(fd, STDERR_FILENO) < 0) _exit(1);
   execvp(argv[0], (char *const *)(uintptr_t)argv);
   _exit(127);
 }
 
-int program_connect(pid_t pid, uint16_t port, const char *log) {
+int program_try_connect(pid_t pid, uint16_t port) {
   const struct sockaddr_in at = loopback(port);
   for (const double until = bench_s() + START_S;; bench_sleep(0.02)) {
     const int fd = tcp_socket();
     if (connect(fd, (const struct sockaddr *)&at, sizeof at) == 0) return fd;
     close(fd);
-    if (bench_s() > until || waitpid(pid, NULL, WNOHANG)) bench_die("the server did not start: see %s", log);
+    if (bench_s() > until || waitpid(pid, NULL, WNOHANG)) return -1;
   }
+}
+
+int program_connect(pid_t pid, uint16_t port, const char *log) {
+  const int fd = program_try_connect(pid, port);
+  if (fd < 0) bench_die("the server did not start: see %s", log);
+  return fd;
 }
 
 void program_beside(char path[BENCH_PATH_BYTES], const char *name) {
