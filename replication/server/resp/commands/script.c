@@ -8,7 +8,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "engine/commit/batch.h"
 #include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/conn.h"
@@ -80,7 +79,7 @@ static int run_command(struct key_command *e, const struct cmd *cmd, bool read_o
 }
 
 static size_t written(const struct key_command *e) {
-  return (e->out ? e->out->body.len : 0) + e->job->news.len;
+  return key_command_bytes_written(e) + e->job->news.len;
 }
 
 static int call(struct vm_task *t, const struct cmd *cmd, enum resp_proto proto, size_t room, struct buf *reply) {
@@ -94,7 +93,8 @@ static int call(struct vm_task *t, const struct cmd *cmd, enum resp_proto proto,
   e->script = t;
   const int rc = run_command(e, cmd, r->read_only);
   e->script = NULL;
-  t->outside += e->bytes_needed > OUT_HARD ? room + 1 : written(e) - before;
+  const size_t after = written(e); /* less than before if a shorter value has replaced a buffered one */
+  t->outside += e->bytes_needed > OUT_HARD ? room + 1 : after > before ? after - before : 0;
   return rc;
 }
 

@@ -168,10 +168,10 @@ static struct cmd_spec specs[] = {
     COMMAND("pttl", 2, CMD_READ, PERM_READ, run_read_command, ttl, ONE_KEY, "generic", "key", "Returns the number of milliseconds until a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
     COMMAND("expiretime", 2, CMD_READ, PERM_READ, run_read_command, ttl, ONE_KEY, "generic", "key", "Returns the Unix time in seconds at which a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
     COMMAND("pexpiretime", 2, CMD_READ, PERM_READ, run_read_command, ttl, ONE_KEY, "generic", "key", "Returns the Unix time in milliseconds at which a key expires, -1 if the key has no expiry time, or -2 if it does not exist.", SAME),
-    COMMAND("persist", 2, CMD_WRITES, PERM_WRITE, run_write_command, persist, ONE_KEY, "generic", "key", "Removes a key's expiry time, so that the key no longer expires.", SAME),
+    COMMAND("persist", 2, CMD_WRITES, PERM_WRITE, run_write_command, persist, ONE_KEY, "generic", "key", "Removes a key's expiry time, so that the key no longer expires.", "Writes the whole value to the WAL again, as EXPIRE does."),
     COMMAND("getex", -2, CMD_WRITES, READ_AND_WRITE, run_write_command, getex, ONE_KEY, "string",
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
-            "Returns the value of a key, and optionally sets its expiry time or removes it (PERSIST).", SAME),
+            "Returns the value of a key, and optionally sets its expiry time or removes it (PERSIST).", "Changing the expiry time writes the whole value to the WAL again."),
 };
 /* clang-format on */
 COMMAND_LIST(expire_commands, specs);

@@ -116,7 +116,7 @@ static struct cmd_spec specs[] = {
     COMMAND("exists", -2, CMD_READ, PERM_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "Returns how many of the given keys exist.", SAME),
     COMMAND("touch", -2, CMD_READ, PERM_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "Returns how many of the given keys exist. An alias of EXISTS.", SAME),
     COMMAND("type", 2, CMD_READ, PERM_READ, cmd_type, type, ONE_KEY, "generic", "key", "Returns `string` if the key exists, and `none` if it does not.", SAME),
-    COMMAND("rename", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, rename_key, TWO_KEYS, "generic", "key newkey", "Renames a key. An existing key with the new name is overwritten.", SAME),
+    COMMAND("rename", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, rename_key, TWO_KEYS, "generic", "key newkey", "Renames a key. An existing key with the new name is overwritten.", "Writes the whole value to the WAL again."),
     COMMAND("renamenx", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, renamenx, TWO_KEYS, "generic", "key newkey", "Renames a key, unless a key with the new name exists.", SAME),
     COMMAND("copy", -3, CMD_WRITES, READ_AND_WRITE | SOURCE_READ | TARGET_WRITTEN, run_write_command, copy, TWO_KEYS, "generic", "source destination [DB destination-db] [REPLACE]",
             "Copies a key's value and expiry time to another key. An existing destination is overwritten only with REPLACE.", SAME),

@@ -33,9 +33,8 @@ static int mget(struct key_command *e, const struct cmd *cmd) {
 }
 
 static int length(struct key_command *e, const struct cmd *cmd) {
-  const uint8_t *val;
   size_t n;
-  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  int rc = key_length(e, cmd->argv[1], cmd->argl[1], &n);
   return rc && rc != DW_NOT_FOUND ? rc : resp_int(e->reply, (long long)n);
 }
 
@@ -44,19 +43,16 @@ static int getrange(struct key_command *e, const struct cmd *cmd) {
   const uint8_t *val;
   size_t n;
   if (!cmd_int(cmd, 2, &start) || !cmd_int(cmd, 3, &end)) return resp_error(e->reply, NOT_AN_INTEGER);
-  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &val, &n);
-  if (rc && rc != DW_NOT_FOUND) return rc;
-  const char *part = (const char *)val;
-  value_range(start, end, &part, &n);
-  return key_reply_value(e, DW_OK, (const uint8_t *)part, n);
+  int rc = key_get_range(e, cmd->argv[1], cmd->argl[1], start, end, &val, &n);
+  return key_reply_value(e, rc == DW_NOT_FOUND ? DW_OK : rc, val, n);
 }
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("get", 2, CMD_READ, PERM_READ, cmd_get, get, ONE_KEY, "string", "key", "Returns the value of a key, or nil if the key does not exist.", SAME),
     COMMAND("mget", -2, CMD_READ, PERM_READ, cmd_mget, mget, ALL_KEYS, "string", "key [key ...]", "Returns the values of several keys, all read at the same point in time.", SAME),
-    COMMAND("strlen", 2, CMD_READ, PERM_READ, cmd_strlen, length, ONE_KEY, "string", "key", "Returns the length of a key's value, in bytes.", SAME),
-    COMMAND("getrange", 4, CMD_READ, PERM_READ, cmd_getrange, getrange, ONE_KEY, "string", "key start end", "Returns the bytes of a key's value from offset start to offset end, inclusive. Negative offsets count from the end.", SAME),
+    COMMAND("strlen", 2, CMD_READ, PERM_READ, cmd_strlen, length, ONE_KEY, "string", "key", "Returns the length of a key's value, in bytes.", "Reads the whole value from disk if it is not cached."),
+    COMMAND("getrange", 4, CMD_READ, PERM_READ, cmd_getrange, getrange, ONE_KEY, "string", "key start end", "Returns the bytes of a key's value from offset start to offset end, inclusive. Negative offsets count from the end.", "Reads the whole value from disk if it is not cached."),
     COMMAND("substr", 4, CMD_READ, PERM_READ, cmd_getrange, getrange, ONE_KEY, "string", "key start end", "Returns a part of a key's value. An alias of GETRANGE.", SAME),
 };
 /* clang-format on */

@@ -12,7 +12,6 @@
 
 #include "replication/server/resp/data_commands/expire.h"
 #include "replication/server/resp/exec/command_context.h"
-#include "wal/base/status.h"
 
 #define TOO_LONG "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
 
@@ -98,17 +97,10 @@ static int msetnx(struct key_command *e, const struct cmd *cmd) {
 /* ---- parts of values ------------------------------------------------------------------------------- */
 
 /* Writes `n` bytes at offset `from` of the value, padding a shorter value with zeros. Replies with the new length. */
-static int write_part(struct key_command *e, const struct cmd *cmd, const uint8_t *old, size_t old_n, size_t from,
-                      const uint8_t *bytes, size_t n) {
-  const size_t len = from + n > old_n ? from + n : old_n;
-  uint8_t *made = malloc(len + 1);
-  if (!made) return dw_fail_nomem(len);
-  if (old_n) memcpy(made, old, old_n);
-  if (from > old_n) memset(made + old_n, 0, from - old_n);
-  if (n) memcpy(made + from, bytes, n);
-  int rc = key_put_modified(e, cmd->argv[1], cmd->argl[1], made, len, e->deadline_ms);
-  free(made);
-  return rc ? rc : resp_int(e->reply, (long long)len);
+static int write_part(struct key_command *e, const struct cmd *cmd, size_t old_n, size_t from, const uint8_t *bytes,
+                      size_t n) {
+  const int rc = key_put_part(e, cmd->argv[1], cmd->argl[1], old_n, from, bytes, n);
+  return rc ? rc : resp_int(e->reply, (long long)(from + n > old_n ? from + n : old_n));
 }
 
 static int append(struct key_command *e, const struct cmd *cmd) {
@@ -117,7 +109,7 @@ static int append(struct key_command *e, const struct cmd *cmd) {
   int rc = key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (old_n + cmd->argl[2] > DW_MAX_VALUE_BYTES) return resp_error(e->reply, TOO_LONG);
-  return write_part(e, cmd, old, old_n, old_n, cmd->argv[2], cmd->argl[2]);
+  return write_part(e, cmd, old_n, old_n, cmd->argv[2], cmd->argl[2]);
 }
 
 static int setrange(struct key_command *e, const struct cmd *cmd) {
@@ -130,7 +122,7 @@ static int setrange(struct key_command *e, const struct cmd *cmd) {
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (!cmd->argl[3]) return resp_int(e->reply, (long long)old_n);
   if ((unsigned long long)from > DW_MAX_VALUE_BYTES - cmd->argl[3]) return resp_error(e->reply, TOO_LONG);
-  return write_part(e, cmd, old, old_n, (size_t)from, cmd->argv[3], cmd->argl[3]);
+  return write_part(e, cmd, old_n, (size_t)from, cmd->argv[3], cmd->argl[3]);
 }
 
 /* ---- counters -------------------------------------------------------------------------------------- */
@@ -145,8 +137,7 @@ static int step(struct key_command *e, const struct cmd *cmd, long long by) {
   if (rc == DW_OK && !whole_number(old, old_n, &now)) return resp_error(e->reply, NOT_AN_INTEGER);
   if (__builtin_add_overflow(now, by, &now)) return resp_error(e->reply, "ERR increment or decrement would overflow");
   const int n = snprintf(text, sizeof text, "%lld", now);
-  rc = key_put_modified(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, (size_t)n, e->deadline_ms);
-  if (rc == DW_OK) key_record_increment(e, by);
+  rc = key_put_incremented(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, (size_t)n, by);
   return rc ? rc : resp_int(e->reply, now);
 }
 
@@ -215,9 +206,9 @@ static struct cmd_spec specs[] = {
             "Sets the values of several keys in one commit.", SAME),
     COMMAND("msetnx", -3, CMD_WRITES, PERM_WRITE, run_write_command, msetnx, KEYS_AND_VALUES, "string", "key value [key value ...]",
             "Sets the values of several keys in one commit, but only if none of the keys exists.", SAME),
-    COMMAND("append", 3, CMD_WRITES, PERM_WRITE, run_write_command, append, ONE_KEY, "string", "key value", "Appends bytes to a key's value and returns the new length.", SAME),
-    COMMAND("setrange", 4, CMD_WRITES, PERM_WRITE, run_write_command, setrange, ONE_KEY, "string", "key offset value",
-            "Overwrites a key's value from the given byte offset and returns the new length.", SAME),
+    COMMAND("append", 3, CMD_WRITES, PERM_WRITE, run_mergeable_write, append, ONE_KEY, "string", "key value", "Appends bytes to a key's value and returns the new length.", "Writes the whole value to the WAL again, once for each transaction, script or run of pipelined APPENDs. See [Cost of large values](../guides/from-redis.md#cost-of-large-values-and-many-keys)."),
+    COMMAND("setrange", 4, CMD_WRITES, PERM_WRITE, run_mergeable_write, setrange, ONE_KEY, "string", "key offset value",
+            "Overwrites a key's value from the given byte offset and returns the new length.", "Writes the whole value to the WAL again, as APPEND does."),
     COMMAND("incr", 2, CMD_WRITES, READ_AND_WRITE, run_write_command, incr, ONE_KEY, "string", "key", "Adds 1 to the integer stored at a key and returns the result.", SAME),
     COMMAND("decr", 2, CMD_WRITES, READ_AND_WRITE, run_write_command, decr, ONE_KEY, "string", "key", "Subtracts 1 from the integer stored at a key and returns the result.", SAME),
     COMMAND("incrby", 3, CMD_WRITES, READ_AND_WRITE, run_write_command, incrby, ONE_KEY, "string", "key increment", "Adds the increment to the integer stored at a key and returns the result.", SAME),

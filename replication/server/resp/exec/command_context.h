@@ -32,23 +32,26 @@ struct key_command {
   dw_batch *out;          /* NULL: the command may not write */
   struct write_view *log; /* keys are read either in log order, through this view, or at `point` */
   struct engine_point *point;
-  struct conn *c;                /* set only on the event loop: large replies ask this connection's memory budget */
-  size_t room;                   /* otherwise the reply may have this many bytes; 0: no limit */
-  size_t bytes_needed;           /* the bytes that the reply needs; if this exceeds `room`, the reply is incomplete */
-  struct overlay over;           /* at a point: the job's own writes */
-  struct buf *seen;              /* at a point: collects the keys that were read (klen:u32 ns:u8 key); may be NULL */
-  struct buf value;              /* the value that was read last */
-  uint64_t holds_ms;             /* the earliest expiry time of all keys that were read; 0: none */
-  uint32_t looks, hits;          /* stored keys that were read, and found */
-  struct vm_task *script;        /* the calling script, whose time limit is checked at each key; may be NULL */
-  struct value_copy *value_copy; /* the copies that key_put_modified has made */
-  struct counter_deltas *sums;   /* in log order: what key_record_increment has recorded */
+  struct conn *c;              /* set only on the event loop: large replies ask this connection's memory budget */
+  size_t room;                 /* otherwise the reply may have this many bytes; 0: no limit */
+  size_t bytes_needed;         /* the bytes that the reply needs; if this exceeds `room`, the reply is incomplete */
+  struct overlay over;         /* the values that are not yet in `out`; at a point also the job's deletes */
+  struct buf *seen;            /* at a point: collects the keys that were read (klen:u32 ns:u8 key); may be NULL */
+  struct buf value;            /* the value that was read last */
+  uint64_t holds_ms;           /* the earliest expiry time of all keys that were read; 0: none */
+  uint32_t looks, hits;        /* stored keys that were read, and found */
+  struct vm_task *script;      /* the calling script, whose time limit is checked at each key; may be NULL */
+  struct counter_deltas *sums; /* in log order: what key_put_incremented has recorded */
 };
 
-/* Reads a key, including the job's own writes. The value is valid until the next read. Returns DW_OK, DW_NOT_FOUND
- * (with *vlen 0), or an error that the command must return. */
+/* Reads a key, including the job's own writes. The value is valid until the next read or write. Returns DW_OK,
+ * DW_NOT_FOUND (with *vlen 0), or an error that the command must return. */
 int key_get(struct key_command *, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen);
 int key_exists(struct key_command *, const uint8_t *key, size_t klen); /* the same without copying the value */
+int key_length(struct key_command *, const uint8_t *key, size_t klen, size_t *vlen); /* key_exists, with the length */
+/* Like key_get, but returns and copies only the bytes from offset `start` to `end`, as GETRANGE counts them. */
+int key_get_range(struct key_command *, const uint8_t *key, size_t klen, long long start, long long end,
+                  const uint8_t **val, size_t *vlen);
 
 /* These replace a value. They borrow the key and the value until the job ends, which is safe for the command's
  * arguments. A deadline_ms of 0 means no expiry, and one in the past deletes the key. */
@@ -58,8 +61,13 @@ int key_put_until(struct key_command *, const uint8_t *key, size_t klen, const u
 /* Stores a modified version of the value that was read last, so a counter keeps its reservations. Copies the value. */
 int key_put_modified(struct key_command *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                      uint64_t deadline_ms);
-void key_record_increment(struct key_command *,
-                          int64_t by); /* records in the log that the last put was an increment by this amount */
+/* Like key_put_modified with an unchanged expiry time. The log records that the value is the old one plus `by`. */
+int key_put_incremented(struct key_command *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
+                        int64_t by);
+/* Writes n bytes at offset `from` of the value that key_get has just returned, whose length is old_n. A shorter or
+ * missing value is padded with zeros. Further calls for the key in the same job change the value in place. */
+int key_put_part(struct key_command *, const uint8_t *key, size_t klen, size_t old_n, size_t from, const uint8_t *bytes,
+                 size_t n);
 int key_delete(struct key_command *, const uint8_t *key, size_t klen);
 int key_flush_database(struct key_command *, unsigned db); /* deletes all keys of that database */
 uint64_t

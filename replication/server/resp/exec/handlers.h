@@ -7,6 +7,9 @@
 
 /* Runs the command's key_command_fn in log order and commits its writes. */
 enum handled run_write_command(struct conn *, const struct cmd *);
+/* Like run_write_command, but also runs the same commands for the same key that follow in the pipeline, in the same
+ * commit (merged_writes.h). The command's first argument must be its only key, and its reply must be one line. */
+enum handled run_mergeable_write(struct conn *, const struct cmd *);
 /* Runs a read-only key_command_fn at one consistent point. The command's first argument must be its only key. */
 enum handled run_read_command(struct conn *, const struct cmd *);
 

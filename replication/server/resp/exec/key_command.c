@@ -12,6 +12,7 @@
 #include "replication/server/resp/commands/watch.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/data_commands/read.h"
 #include "replication/server/resp/exec/overlay.h"
 #include "replication/server/resp/exec/point.h"
 #include "replication/server/resp/exec/scripts.h"
@@ -21,13 +22,19 @@
 
 /* ---- reading and writing keys ---------------------------------------------------------------------- */
 
+/* What a lookup copies of the value. */
 struct looking {
   struct key_command *e;
   bool keeps; /* copy the value */
+  bool part;  /* but only the value_range from `start` to `end` */
+  long long start, end;
+  size_t vlen; /* the length of the value, or of that range */
 };
 
 static int see(void *arg, const char *val, size_t n) {
-  const struct looking *l = arg;
+  struct looking *l = arg;
+  if (l->part) value_range(l->start, l->end, &val, &n);
+  l->vlen = n;
   if (!l->keeps) return DW_OK;
   l->e->value.len = 0;
   int rc = buf_reserve(&l->e->value, n + 1);
@@ -58,95 +65,158 @@ static int look_at_point(struct key_command *e, const uint8_t *key, size_t klen,
   return rc;
 }
 
-static int look(struct key_command *e, const uint8_t *key, size_t klen, bool keeps, const uint8_t **val, size_t *vlen) {
-  const struct overlay_entry *own = e->log ? NULL : overlay_find(&e->over, e->db, key, klen);
-  struct looking l = {e, keeps};
+/* Returns the value that this job has put and not yet added to its batch, or NULL. */
+static const struct overlay_entry *buffered_value(const struct key_command *e, const uint8_t *key, size_t klen) {
+  const struct overlay_entry *own = e->over.count ? overlay_find(&e->over, e->db, key, klen) : NULL;
+  return own && own->val ? own : NULL;
+}
+
+static int look(struct looking *l, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen) {
+  struct key_command *e = l->e;
+  /* In log order, the view shows the job's deletes. */
+  const struct overlay_entry *own = e->log ? buffered_value(e, key, klen) : overlay_find(&e->over, e->db, key, klen);
   e->deadline_ms = own ? own->deadline_ms : 0;
   e->first_reserved = own ? own->first_reserved : 0;
-  if (own) {
-    *val = own->val;
-    *vlen = own->vlen;
-    return own->val ? DW_OK : DW_NOT_FOUND;
-  }
   int rc = e->script ? vm_check_interrupt(e->script) : DW_OK;
+  if (rc == DW_OK && own) {
+    const char *bytes = (const char *)own->val;
+    *vlen = own->vlen;
+    if (l->part && bytes) value_range(l->start, l->end, &bytes, vlen);
+    *val = (const uint8_t *)bytes;
+    return bytes ? DW_OK : DW_NOT_FOUND;
+  }
   if (rc == DW_OK)
-    rc = e->log ? write_view_get(e->log, database_ns(e->db), key, klen, see_logged, &l)
-                : look_at_point(e, key, klen, &l);
+    rc = e->log ? write_view_get(e->log, database_ns(e->db), key, klen, see_logged, l) : look_at_point(e, key, klen, l);
   e->looks++;
   e->hits += rc == DW_OK;
   *val = e->value.data;
-  *vlen = rc == DW_OK ? e->value.len : 0;
+  *vlen = rc == DW_OK ? l->vlen : 0;
   return rc;
 }
 
 int key_get(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen) {
-  return look(e, key, klen, true, val, vlen);
+  return look(&(struct looking){.e = e, .keeps = true}, key, klen, val, vlen);
+}
+
+int key_get_range(struct key_command *e, const uint8_t *key, size_t klen, long long start, long long end,
+                  const uint8_t **val, size_t *vlen) {
+  return look(&(struct looking){.e = e, .keeps = true, .part = true, .start = start, .end = end}, key, klen, val, vlen);
+}
+
+int key_length(struct key_command *e, const uint8_t *key, size_t klen, size_t *vlen) {
+  const uint8_t *val;
+  return look(&(struct looking){.e = e}, key, klen, &val, vlen);
 }
 
 int key_exists(struct key_command *e, const uint8_t *key, size_t klen) {
-  const uint8_t *val;
   size_t vlen;
-  return look(e, key, klen, false, &val, &vlen);
+  return key_length(e, key, klen, &vlen);
 }
 
 uint64_t key_command_now_ms(const struct key_command *e) {
   return e->log ? write_view_now_ms(e->log) : engine_point_now_ms(e->point);
 }
 
-static int put(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
-               const struct value_head *head) {
-  const uint8_t ns = database_ns(e->db);
+/* A job that may write a key several times keeps its values in the overlay, and adds the last value of each key to the
+ * batch when it ends. So does every job that runs at a point, because it cannot read from its batch. */
+static bool buffers_puts(const struct key_command *e) {
+  return !e->log || e->script || e->job->count > 1;
+}
+
+static int add_to_batch(struct key_command *e, const struct overlay_entry *v) {
+  const struct value_head head = {.deadline_ms = v->deadline_ms, .first_reserved = v->first_reserved};
+  const uint8_t ns = database_ns(v->db);
   int rc = DW_OK;
-  if (head->deadline_ms && deadline_passed(head->deadline_ms, key_command_now_ms(e))) return key_delete(e, key, klen);
-  if (head->deadline_ms && e->log && !head->first_reserved)
-    return ttl_put(e->log, e->out, ns, key, klen, val, vlen, head->deadline_ms);
-  if (head->deadline_ms && e->log) rc = ttl_add_hint(e->log, e->out, ns, key);
+  if (head.deadline_ms && e->log && !e->out->tag) return write_view_require_format_2(e->log);
+  if (head.deadline_ms && e->log) rc = ttl_add_hint(e->log, e->out, ns, v->key);
   if (rc == DW_OK)
-    rc = value_needs_head(head) ? batch_put_head(e->out, e->out->tag, ns, key, klen, head, val, vlen)
-                                : batch_put_in(e->out, ns, key, klen, val, vlen);
-  if (rc || e->log) return rc;
-  if (!val) val = (const uint8_t *)"";
-  return overlay_set(
-      &e->over, &(struct overlay_entry){key, val, klen, vlen, head->deadline_ms, head->first_reserved, .db = e->db});
+    rc = value_needs_head(&head) ? batch_put_head(e->out, e->out->tag, ns, v->key, v->klen, &head, v->val, v->vlen)
+                                 : batch_put_in(e->out, ns, v->key, v->klen, v->val, v->vlen);
+  if (rc == DW_OK && v->is_increment && e->sums) counter_record_delta(e->sums, dw_batch_count(e->out) - 1, v->delta);
+  return rc;
+}
+
+static int add_buffered_values(struct key_command *e) {
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < e->over.count; i++)
+    if (overlay_is_live(&e->over, &e->over.entries[i])) rc = add_to_batch(e, &e->over.entries[i]);
+  return rc;
+}
+
+size_t key_command_bytes_written(const struct key_command *e) {
+  return (e->out ? e->out->body.len : 0) + e->over.bytes;
+}
+
+/* Stops a job before it buffers much more than it can commit. */
+static int check_batch_size(const struct key_command *e) {
+  if (e->over.bytes <= DW_MAX_BATCH_BYTES) return DW_OK;
+  return dw_fail(DW_INVALID, "the batch would exceed the size limit of %u bytes", DW_MAX_BATCH_BYTES);
+}
+
+/* `copy` means that the value does not outlive the command. A script's arguments never do. */
+static int put(struct key_command *e, struct overlay_entry *v, bool copy) {
+  if (v->deadline_ms && deadline_passed(v->deadline_ms, key_command_now_ms(e))) return key_delete(e, v->key, v->klen);
+  int rc = batch_check_key(v->key, v->klen);
+  if (rc) return rc;
+  v->db = e->db;
+  if (!v->val) v->val = (const uint8_t *)"";
+  if (!buffers_puts(e)) return add_to_batch(e, v);
+  rc = overlay_set(&e->over, v, copy || e->script);
+  return rc ? rc : check_batch_size(e);
 }
 
 int key_put_until(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                   uint64_t deadline_ms) {
-  return put(e, key, klen, val, vlen, &(struct value_head){.deadline_ms = deadline_ms});
+  return put(e, &(struct overlay_entry){key, val, klen, vlen, .deadline_ms = deadline_ms}, false);
 }
 
 int key_put(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen) {
   return key_put_until(e, key, klen, val, vlen, 0);
 }
 
-struct value_copy {
-  struct value_copy *next;
-  uint8_t bytes[];
-};
-
 int key_put_modified(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                      uint64_t deadline_ms) {
-  const struct value_head head = {.deadline_ms = deadline_ms, .first_reserved = e->first_reserved};
-  if (e->log) return put(e, key, klen, val, vlen, &head);
-  struct value_copy *m = malloc(sizeof *m + vlen);
-  if (!m) return dw_fail_nomem(vlen);
-  m->next = e->value_copy;
-  e->value_copy = m;
-  if (vlen) memcpy(m->bytes, val, vlen);
-  return put(e, key, klen, m->bytes, vlen, &head);
+  return put(e, &(struct overlay_entry){key, val, klen, vlen, deadline_ms, .first_reserved = e->first_reserved}, true);
 }
 
-void key_record_increment(struct key_command *e, int64_t by) {
-  if (e->sums) counter_record_delta(e->sums, dw_batch_count(e->out) - 1, by);
+int key_put_incremented(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
+                        int64_t by) {
+  const struct overlay_entry *own = buffered_value(e, key, klen);
+  struct overlay_entry v = {key, val, klen, vlen, e->deadline_ms, e->first_reserved, .delta = by};
+  v.is_increment = !own || (own->is_increment && !__builtin_add_overflow(own->delta, by, &v.delta));
+  return put(e, &v, true);
 }
 
+int key_put_part(struct key_command *e, const uint8_t *key, size_t klen, size_t old_n, size_t from,
+                 const uint8_t *bytes, size_t n) {
+  const struct overlay_entry *own = buffered_value(e, key, klen);
+  const size_t len = from + n > old_n ? from + n : old_n;
+  uint8_t *val;
+  if (own) {
+    if (!(val = overlay_extend(&e->over, own, len))) return DW_NO_MEMORY;
+  } else {
+    e->value.len = old_n;
+    const int rc = buf_reserve(&e->value, len - old_n + 1);
+    if (rc) return rc;
+    val = e->value.data;
+  }
+  if (from > old_n) memset(val + old_n, 0, from - old_n);
+  if (n) memcpy(val + from, bytes, n);
+  return own ? check_batch_size(e) : key_put_modified(e, key, klen, val, len, e->deadline_ms);
+}
+
+/* A buffered value is logged before the delete. Otherwise a client that watches the key while it is missing would not
+ * notice that it was created. */
 int key_delete(struct key_command *e, const uint8_t *key, size_t klen) {
-  int rc = batch_delete_in(e->out, database_ns(e->db), key, klen);
-  return rc || e->log ? rc : overlay_set(&e->over, &(struct overlay_entry){.key = key, .klen = klen, .db = e->db});
+  const struct overlay_entry *own = buffered_value(e, key, klen);
+  int rc = own ? add_to_batch(e, own) : DW_OK;
+  if (rc == DW_OK) rc = batch_delete_in(e->out, database_ns(e->db), key, klen);
+  if (rc || (e->log && !own)) return rc;
+  return overlay_set(&e->over, &(struct overlay_entry){.key = key, .klen = klen, .db = e->db}, e->script != NULL);
 }
 
 int key_flush_database(struct key_command *e, unsigned db) {
-  if (!e->log) overlay_flush(&e->over, db);
+  overlay_flush(&e->over, db);
   return batch_delete_range(e->out, database_ns(db), NULL);
 }
 
@@ -170,10 +240,6 @@ int key_reply_value(struct key_command *e, int rc, const uint8_t *val, size_t vl
 }
 
 void key_command_end(struct key_command *e) {
-  for (struct value_copy *m; (m = e->value_copy);) {
-    e->value_copy = m->next;
-    free(m);
-  }
   overlay_free(&e->over);
   buf_free(&e->value);
 }
@@ -277,6 +343,7 @@ int job_run(struct job *j, struct key_command *e) {
     if (rc == DW_OK && e->reply->len > OUT_HARD)
       rc = dw_fail(DW_INVALID, "the reply would exceed the limit of %u bytes; request less data at once", OUT_HARD);
   }
+  if (rc == DW_OK) rc = add_buffered_values(e);
   if (rc == DW_OK && sums.n) rc = counter_write_deltas(e->log, e->out, &sums);
   e->sums = NULL;
   return rc;

@@ -23,6 +23,7 @@
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/large_write.h"
+#include "replication/server/resp/exec/merged_writes.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
@@ -209,8 +210,7 @@ static unsigned flags_of(const struct job *j) {
 bool large_job_needed(const struct conn *c, const struct job *j, size_t bytes) {
   if (c->tokens.current.source) return false; /* an idempotency token must be looked up in log order */
   const unsigned flags = flags_of(j);
-  /* Scripts never run on an event loop. A script that writes cannot run at a point, because the overlay borrows the
-   * written values and a script's values do not outlive the call. */
+  /* Scripts never run on an event loop. A script that writes runs in log order, so a conflict never repeats it. */
   if (flags & CMD_SCRIPT) return !(flags & CMD_WRITE) && !j->watched.len;
   if (c->current.large_command) return true;
   return bytes >= LARGE_COMMAND || large_values(c, j, false);
@@ -253,6 +253,10 @@ static enum handled ends(struct conn *c) {
     buf_free(&c->output.buf);
     c->output.buf = k->reply;
     k->reply = (struct buf){0};
+  }
+  if (k->job->merged_bytes) {
+    merged_job_consume(c, k->job);
+    merged_job_reply(c, k->job, &c->output.buf, k->rc, k->lsn, k->error);
   }
   large_command_free(c);
   return HANDLED;

@@ -10,27 +10,42 @@
 #include "wal/format.h"
 
 struct overlay_entry {
-  const uint8_t *key, *val; /* borrowed; key NULL: an empty place; val NULL: deleted */
+  const uint8_t *key, *val; /* val NULL: deleted */
   size_t klen, vlen;
   uint64_t deadline_ms;
   uint64_t first_reserved;
+  int64_t delta; /* with is_increment: the sum of the increments */
   unsigned db;
+  bool is_increment; /* only increments have changed the value */
   /* overlay.c's */
   uint32_t flushes; /* of its database, before it */
-  uint64_t hash;
+  uint32_t hash;
+  uint8_t *copy; /* the key followed by the value; NULL: both are borrowed */
+  size_t copy_cap;
 };
 
 /* Zero-initialise. An open hash table, never more than half full. */
 struct overlay {
-  struct overlay_entry *entries;
+  struct overlay_entry *entries; /* in the order in which the keys were first written */
+  uint32_t *slots;               /* `cap` indexes into `entries`, counted from 1; 0: an empty place */
   size_t count, cap;
+  size_t bytes; /* the total length of the keys and values in `entries` */
   uint32_t flushes[DATABASES];
 };
 
 /* NULL: not written. Valid until the next overlay_set. */
 const struct overlay_entry *overlay_find(const struct overlay *, unsigned db, const uint8_t *key, size_t klen);
-/* DW_OK or DW_NO_MEMORY. Key and value are borrowed until overlay_free. */
-int overlay_set(struct overlay *, const struct overlay_entry *);
+/* DW_OK or DW_NO_MEMORY. Without `copy`, key and value are borrowed until overlay_free. With it, the value may be one
+ * that the overlay holds; setting a key's own value again does not copy it. */
+int overlay_set(struct overlay *, const struct overlay_entry *, bool copy);
+/* Changes the length of an entry's value and returns its bytes for writing, or NULL if memory runs out. Added bytes are
+ * not initialized. The entry must have a value and `vlen` must not be less than its length. Growing a value step by
+ * step takes linear time. */
+uint8_t *overlay_extend(struct overlay *, const struct overlay_entry *, size_t vlen);
+/* True if an element of `entries` has a value, and its database has not been flushed since. */
+static inline bool overlay_is_live(const struct overlay *o, const struct overlay_entry *e) {
+  return e->val && e->flushes == o->flushes[e->db];
+}
 void overlay_flush(struct overlay *, unsigned db); /* all of its keys are deleted */
 void overlay_free(struct overlay *);
 

@@ -24,6 +24,7 @@
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/large_command.h"
 #include "replication/server/resp/exec/large_write.h"
+#include "replication/server/resp/exec/merged_writes.h"
 #include "replication/server/resp/exec/pipeline_reads.h"
 #include "replication/server/resp/exec/token.h"
 #include "replication/server/resp/exec/write_admission.h"
@@ -120,6 +121,8 @@ void queue_drain(struct conn *c) {
     c->queue.bytes -= p->counted;
     publish(c, p);
     if (!c->closing) say(c, p);
+    if (p->job && p->job->merged_bytes && !c->closing)
+      merged_job_reply(c, p->job, &p->reply, p->rc, p->lsn, p->error ? p->error : "");
     pending_free(p);
     conn_unref(c);
   }
@@ -178,6 +181,10 @@ static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch
     return;
   }
   count_up(&c->l->counts.writes);
+  if (p->job && p->job->merged_bytes) {
+    merged_job_consume(c, p->job);
+    count_more(&c->l->counts.writes, p->job->count - 1);
+  }
   c->was_master = true;
   if (p->bytes > c->queue.ordered.largest_write) c->queue.ordered.largest_write = p->bytes;
   queue_append(c, p);
@@ -247,6 +254,20 @@ enum handled run_write_command(struct conn *c, const struct cmd *cmd) {
     write_job(c, j, cmd, cmd_bytes(cmd));
   else
     conn_error(c, "OOM out of memory; nothing was written");
+  return HANDLED;
+}
+
+enum handled run_mergeable_write(struct conn *c, const struct cmd *cmd) {
+  if (c->current.large_command) return large_command_run(c, cmd);
+  if (format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
+  struct job *j = merged_job_create(c, cmd);
+  if (!j) return run_write_command(c, cmd);
+  if (large_command_needed(c, cmd)) return large_job_run(c, j, 1, true);
+  if (!admission_request(c)) {
+    job_free(j);
+    return HANDLE_LATER;
+  }
+  write_job(c, j, cmd, j->bytes.len);
   return HANDLED;
 }
 
