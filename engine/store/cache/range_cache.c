@@ -355,6 +355,13 @@ void range_cache_free(struct range_cache *c) {
   free(c);
 }
 
+size_t range_cache_bytes(struct range_cache *c) {
+  pthread_mutex_lock(&c->mu);
+  const size_t bytes = c->bytes;
+  pthread_mutex_unlock(&c->mu);
+  return bytes;
+}
+
 size_t range_cache_set_limit(struct range_cache *c, size_t bytes) {
   pthread_mutex_lock(&c->mu);
   c->limit = bytes;

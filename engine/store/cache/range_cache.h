@@ -94,6 +94,7 @@ void range_cache_free(struct range_cache *);
 /* Sets the capacity, which is initially 0, and evicts down to it. Returns the number of bytes in use. */
 size_t range_cache_set_limit(struct range_cache *, size_t bytes);
 bool range_cache_any(struct range_cache *);
+size_t range_cache_bytes(struct range_cache *); /* the memory in use */
 
 /* Returns the range that covers `key` and is valid for `generation`, or NULL. The caller must unref it. */
 struct cached_range *range_cache_find(struct range_cache *, uint64_t generation, const void *key, size_t klen);

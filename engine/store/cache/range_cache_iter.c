@@ -428,6 +428,10 @@ void range_iters_set_row_cache_bytes(struct range_iters *a, uint64_t bytes) {
   rebalance(a, -(int64_t)part_of(a, STEP_SHARE), bytes);
 }
 
+uint64_t range_iters_cached_bytes(struct range_iters *a) {
+  return range_cache_bytes(a->all);
+}
+
 struct range_iters *range_iters_new(struct store *under, uint64_t cache_bytes) {
   struct range_iters *a = cache_bytes < MIN_BYTES ? NULL : calloc(1, sizeof *a);
   if (!a) return NULL;

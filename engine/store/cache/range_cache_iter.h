@@ -39,6 +39,7 @@ int range_iters_create_iter(struct range_iters *, const dw_range *, struct store
  * have changed. */
 void range_iters_changed(struct range_iters *, struct run *const *, unsigned n);
 bool range_iters_any_cached(struct range_iters *); /* returns true if any range is cached */
+uint64_t range_iters_cached_bytes(struct range_iters *);
 void range_iters_suspend(struct range_iters *);
 void range_iters_resume(struct range_iters *);
 
