@@ -77,6 +77,7 @@ enum store_reclaim {
 struct store_cache_state {
   uint64_t hits, misses; /* nearly all: nobody waits to be counted */
   uint64_t bytes;        /* of memory in use */
+  uint64_t range_bytes;  /* memory that the range cache uses */
 };
 
 /* store_front's: what was in front of RocksDB when it began. */

@@ -495,6 +495,7 @@ static void front_health(struct store *s, struct store_health *h) {
 static void front_cached(struct store *s, struct store_cache_state *state) {
   *state = (struct store_cache_state){0};
   if (front_of(s)->cache) row_cache_stats(front_of(s)->cache, state);
+  if (front_of(s)->range_iters) state->range_bytes = range_iters_cached_bytes(front_of(s)->range_iters);
 }
 
 /* ---- open and close ------------------------------------------------------------------------ */
