@@ -387,6 +387,7 @@ void wal_stat(struct wal *w, struct wal_stat *st) {
                           .end_bytes = last->base_bytes + last->end - WAL_SEGMENT_HEADER_BYTES,
                           .segments = w->count,
                           .segment_bytes = w->segment_bytes,
+                          .tail_cache_bytes = w->tail_bytes,
                           .syncs = w->syncs,
                           .appended_blocks = w->appended_blocks,
                           .appended_commits = w->appended_commits,

@@ -165,6 +165,7 @@ struct wal_stat {
   uint64_t log_bytes;        /* size of segment files in use */
   uint64_t segments;
   uint64_t segment_bytes;    /* size of the next one */
+  uint64_t tail_cache_bytes; /* memory that the tail cache uses */
   uint64_t syncs, appended_blocks, appended_commits, raw_bytes, stored_bytes; /* since open */
   bool stopped;
 };

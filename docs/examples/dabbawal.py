@@ -126,6 +126,7 @@ class Options(Structure):
         ("archive_ms", c_uint64),
         ("apply_delay_ms", c_uint64),
         ("name", c_char_p),
+        ("memory_bytes", c_uint64),
     ]
 
 

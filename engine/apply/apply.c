@@ -144,7 +144,7 @@ void apply_step(dw_engine *e, struct request_list *done) {
   uint64_t start = engine_now_ns(e);
   /* Far behind nobody waits; and after an error it should not cost so much to try again. */
   bool in_bulk = e->far_behind.behind && !is_primary(e) && !e->trouble.store_error_rc;
-  size_t max_bytes = in_bulk ? REPLAY_MAX_BYTES : APPLY_MAX_BYTES;
+  size_t max_bytes = in_bulk ? e->memory.replay : APPLY_MAX_BYTES;
   const struct delay delay = e->delay.machine;
   pthread_mutex_unlock(&e->mu);
 
@@ -207,7 +207,7 @@ int apply_to_new_store(dw_engine *e, struct store *to, struct wal_pos *at, const
   const dw_lsn limit = part->lsn ? part->end.lsn : end->lsn;
   while (rc == DW_OK && c && at->lsn < limit) {
     struct apply_batch b = {0};
-    rc = apply_batch_collect(e->wal, &c, &b, at, limit, &up_to_part, REPLAY_MAX_BYTES, to);
+    rc = apply_batch_collect(e->wal, &c, &b, at, limit, &up_to_part, e->memory.replay, to);
     if (rc == DW_OK && !b.n) break;
     b.upto = e->stored_time; /* of all that is applied */
     if (rc == DW_OK) rc = apply_batch_write(to, &b);
@@ -253,7 +253,7 @@ static int replay_read(struct replay *r, struct apply_batch *b, uint64_t *number
   dw_engine *e = r->e;
   int rc = DW_OK;
   if (r->read < r->batches && e->apply_cursor)
-    rc = apply_batch_collect(e->wal, &e->apply_cursor, b, &r->from, r->limit, &r->delay, e->replay_bytes,
+    rc = apply_batch_collect(e->wal, &e->apply_cursor, b, &r->from, r->limit, &r->delay, e->memory.replay,
                              e->store->store);
   if (b->n) r->from = b->end;
   apply_batch_time(b, r->upto);

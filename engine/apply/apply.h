@@ -9,7 +9,8 @@
 /* The limit for one store write. Its writers are answered together, and one memtable of the write buffer
  * (engine/store/write_buffer/front.c) holds several such writes. */
 #define APPLY_MAX_BYTES (4u << 20)
-/* The limit when no writer waits: at open, and on a follower that is far behind. See engine/store/rocksdb/bulk.h. */
+/* When no writer waits (at open, and on a follower that is far behind), the limit is memory_plan.replay, which is at
+ * most this. See engine/store/rocksdb/bulk.h. */
 #define REPLAY_MAX_BYTES (64u << 20)
 
 /* Applies one batch. Requires mu and a free apply role. Releases mu during the store write. */
@@ -29,7 +30,7 @@ void apply_newer_release(dw_engine *);
 void format_shown(dw_engine *);
 
 /* Replays the log at open, before other threads use the engine. Stops at `limit`, or after `batches` batches of
- * REPLAY_MAX_BYTES. */
+ * memory_plan.replay bytes. */
 int apply_until(dw_engine *, dw_lsn limit, uint64_t batches);
 /* Applies the log from *at to `end` to a store that has no readers yet, and advances *at. Requires the apply role, and
  * mu must not be held. Returns DW_CLOSED if the engine closes or its log is about to be replaced. */

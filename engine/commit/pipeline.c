@@ -31,8 +31,13 @@ static size_t list_bytes(const struct request_list *l) {
 }
 
 bool pipeline_full(const dw_engine *e) {
-  return e->writers.queue.count >= QUEUE_MAX_COUNT || e->writers.queue.bytes >= QUEUE_MAX_BYTES ||
-         e->writers.unheard_bytes >= QUEUE_MAX_BYTES;
+  return e->writers.queue.count >= e->memory.queue_count || e->writers.queue.bytes >= e->memory.queue ||
+         e->writers.unheard_bytes >= e->memory.queue;
+}
+
+size_t pipeline_memory(const dw_engine *e) {
+  const struct writers *w = &e->writers;
+  return list_bytes(&w->queue) + list_bytes(&w->pending) + list_bytes(&w->lingering) + w->unheard_bytes;
 }
 
 void pipeline_finish(dw_engine *e, struct write_request *r, int rc, struct request_list *done) {
@@ -159,7 +164,7 @@ bool pipeline_can_log(const dw_engine *e) {
       e->applied.lsn < e->gate.written)
     return false;
   return e->unapplied_bytes < UNAPPLIED_MAX_BYTES &&
-         list_bytes(&e->writers.pending) + list_bytes(&e->writers.lingering) < UNAPPLIED_MAX_BYTES;
+         list_bytes(&e->writers.pending) + list_bytes(&e->writers.lingering) < e->memory.pending;
 }
 
 bool pipeline_can_apply(const dw_engine *e) {

@@ -8,9 +8,10 @@
 #include "engine/commit/request.h"
 #include "engine/core/engine.h"
 
-#define QUEUE_MAX_BYTES (64u << 20)
-#define QUEUE_MAX_COUNT 65536u
-#define UNAPPLIED_MAX_BYTES (256u << 20)
+#define UNAPPLIED_MAX_BYTES (256u << 20) /* of log on disk; memory_plan.h has the limits on memory */
+
+/* Returns the memory of the writes that are queued, logged but not answered, or waiting for a callback. Requires mu. */
+size_t pipeline_memory(const dw_engine *);
 
 /* Set up and release the request lists and the commit gate, while no other thread uses the engine. */
 void pipeline_init(dw_engine *);

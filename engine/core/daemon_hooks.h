@@ -23,6 +23,8 @@ struct replay_progress { /* Progress of the log replay while the engine opens. A
   _Atomic dw_lsn lsn, end;
 };
 
+struct memory_plan;
+
 struct daemon_hooks {
   bool protects; /* A cluster that this engine creates is in protected mode. */
   /* Called before a directory without a cluster joins one. Returns DW_OK, or the error with which joining fails. Any
@@ -31,6 +33,7 @@ struct daemon_hooks {
   void (*warnings)(void *arg, struct daemon_warnings *); /* Fills in warnings for the status. Any thread. */
   void *arg;
   struct replay_progress *replay; /* Receives the replay progress. May be NULL. */
+  const struct memory_plan *memory; /* Includes the daemon's own parts. If NULL, the engine makes its own plan. */
 };
 
 /* These use the engine's hooks. Without hooks, any cluster may be joined and there are no warnings. */

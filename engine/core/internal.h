@@ -60,6 +60,7 @@
 #include "engine/core/engine.h"
 #include "engine/core/latency_stats.h"
 #include "engine/core/live_options.h"
+#include "engine/core/memory_plan.h"
 #include "engine/lifecycle/identity.h"
 #include "engine/maintenance/archive_hooks.h"
 #include "engine/role/epochs.h"
@@ -183,7 +184,7 @@ struct dw_engine {
   const struct block_source *source; /* NULL: nobody to repair from */
   const struct daemon_hooks *host;    /* NULL: none */
   uint8_t reads;                     /* the newest format */
-  size_t replay_bytes;               /* of a batch at open */
+  struct memory_plan memory;         /* the sizes of caches, buffers and queues */
 
   atomic_int role; /* dw_role; changes with mu held */
   pthread_mutex_t node_mu; /* held while NODE is replaced; taken before mu */

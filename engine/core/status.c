@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "engine/clock/cluster_time.h"
+#include "engine/commit/pipeline.h"
 #include "engine/core/access.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
@@ -42,6 +43,10 @@ struct env *engine_env(dw_engine *e) {
 }
 const dw_options *engine_options(dw_engine *e) {
   return &e->opt;
+}
+
+const struct memory_plan *engine_memory_plan(const dw_engine *e) {
+  return &e->memory;
 }
 
 const char *engine_dir(const dw_engine *e) {
@@ -188,7 +193,24 @@ struct acks_required engine_acks_asked(dw_engine *e) {
 /* Fields that are added behind `followers` are filled in only where `size` has them. */
 #define FIRST_BYTES (offsetof(dw_status, followers) + sizeof((dw_status *)0)->followers)
 
-static void status_cache(dw_engine *e, dw_status *s) {
+static void status_memory(dw_engine *e, dw_status *s, const struct store_cache_state *cached) {
+  const struct memory_plan *plan = &e->memory;
+  struct wal_stat log = {0};
+  pthread_mutex_lock(&e->mu);
+  if (e->wal) wal_stat(e->wal, &log);
+  s->cache_bytes = e->trouble.health.block_cache_bytes + cached->bytes + cached->range_bytes;
+  s->write_buffer_bytes = e->trouble.health.memtable_bytes;
+  s->write_queue_bytes = pipeline_memory(e);
+  pthread_mutex_unlock(&e->mu);
+  s->log_cache_bytes = log.tail_cache_bytes;
+  s->memory_limit_bytes = plan->limit;
+  s->cache_limit_bytes = plan->cache;
+  s->write_buffer_limit_bytes = 2 * plan->memtable;
+  s->log_cache_limit_bytes = plan->log_cache;
+  s->write_queue_limit_bytes = 2 * plan->queue + plan->pending;
+}
+
+static void status_cache(dw_engine *e, dw_status *s, size_t size) {
   struct store_cache_state state = {0};
   struct store_ref *ref = store_ref_get(e);
   if (ref->store->ops->cached) ref->store->ops->cached(ref->store, &state);
@@ -196,6 +218,8 @@ static void status_cache(dw_engine *e, dw_status *s) {
   s->record_cache_hits = state.hits;
   s->record_cache_misses = state.misses;
   s->record_cache_bytes = state.bytes;
+  if (size >= offsetof(dw_status, write_queue_limit_bytes) + sizeof s->write_queue_limit_bytes)
+    status_memory(e, s, &state);
 }
 
 int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
@@ -246,7 +270,7 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
   status_members(e, s);
   if (e->rops) e->rops->status(e->rctx, s);
   pthread_mutex_unlock(&e->mu);
-  if (size >= offsetof(dw_status, record_cache_bytes) + sizeof s->record_cache_bytes) status_cache(e, s);
+  if (size >= offsetof(dw_status, record_cache_bytes) + sizeof s->record_cache_bytes) status_cache(e, s, size);
   if (size >= offsetof(dw_status, format_reads) + sizeof s->format_reads) {
     s->format = engine_format(e);
     s->format_reads = engine_reads(e);

@@ -269,6 +269,10 @@ typedef struct {
   /* The name that logs and status show for this node, here and on other nodes: 1 to 47 ASCII letters, digits and . _ - : [ ]. It must not
    * start with '-' or consist only of digits. NULL: the node is shown by `listen`, or else by `client_address` or its id. */
   const char *name;
+  /* A limit on the engine's memory, at least 128 MiB, from which all its caches, buffers and queues are sized. block_cache_bytes and
+   * memtable_bytes are kept if they differ from their defaults; dw_open fails with DW_INVALID if they do not fit. 0, the default: each
+   * part has its own default size. docs/operations/deploy/memory.md says what the limit does not cover. */
+  uint64_t memory_bytes;
 } dw_options;
 
 typedef enum {
@@ -419,6 +423,12 @@ typedef struct {
   char archive_loss[256];              /* what was deleted from the archive other than by retention; "" if nothing */
   char archive_maintenance_error[512]; /* why checking, merging or making a base backup keeps failing; "" if it works */
   uint64_t applied_time_ns;            /* applied_time_ms at full precision, as a hold or a restore needs it */
+  /* Memory in use, by part, and the size to which each part may grow. */
+  uint64_t memory_limit_bytes;                           /* dw_options.memory_bytes; 0: none */
+  uint64_t cache_bytes, cache_limit_bytes;               /* the read caches, including record_cache_bytes */
+  uint64_t write_buffer_bytes, write_buffer_limit_bytes; /* recent writes that are not yet in the store's files */
+  uint64_t log_cache_bytes, log_cache_limit_bytes;       /* the newest part of the log */
+  uint64_t write_queue_bytes, write_queue_limit_bytes;   /* writes that are not yet answered */
 } dw_status;
 
 /* ---- life cycle ---------------------------------------------------------------------------- */

@@ -105,7 +105,7 @@ int engine_open_wal(dw_engine *e, const struct node_file *of, const struct wal_p
                            .node_id = of->node_id,
                            .segment_bytes = segment_bytes,
                            .most_bytes = most,
-                           .tail_cache_bytes = 32u << 20,
+                           .tail_cache_bytes = e->memory.log_cache,
                            .base = *base,
                            .must_reach = *must_reach,
                            .sync_later = is_primary(e), /* open_log does, mostly with its epoch's record */
@@ -442,6 +442,20 @@ static int open_to_write(dw_engine *e, const char *const *own_files) {
   return rc;
 }
 
+static int plan_memory(dw_engine *e, const struct engine_config *config) {
+  if (e->host && e->host->memory) {
+    e->memory = *e->host->memory;
+  } else {
+    const struct memory_request request = memory_request_of(&e->opt);
+    const int rc = memory_plan_make(&request, &e->memory);
+    if (rc) return dw_fail_prefix(rc, "option memory_bytes");
+  }
+  if (config && config->replay_bytes) e->memory.replay = config->replay_bytes;
+  e->opt.block_cache_bytes = e->memory.cache;
+  e->opt.memtable_bytes = e->memory.memtable;
+  return DW_OK;
+}
+
 int engine_open(const char *dir, const dw_options *opt, const struct engine_config *config, dw_engine **out) {
   if (!dir || !*dir || strlen(dir) > 3000) return dw_fail(DW_INVALID, "data directory path is empty or too long");
   dw_engine *e = calloc(1, sizeof *e);
@@ -451,7 +465,6 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
   e->latency_stats.on = e->host != NULL;
   e->threads = config ? config->threads : true;
   e->reads = config && config->reads ? config->reads : ENGINE_READS;
-  e->replay_bytes = config && config->replay_bytes ? config->replay_bytes : REPLAY_MAX_BYTES;
   atomic_init(&e->format, 1);
   atomic_init(&e->value_tag, 0);
   e->forks = atomic_load(&fork_guard_count);
@@ -463,6 +476,7 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
   if (e->threads) e->large = large_values_create();
   int rc = init_state(e);
   if (rc == DW_OK) rc = options_copy(&e->opt, opt);
+  if (rc == DW_OK && (rc = plan_memory(e, config)) != DW_OK) options_free(&e->opt);
   if (rc) {
     free_engine(e);
     return rc;

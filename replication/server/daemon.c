@@ -30,6 +30,7 @@
 #include "replication/protocol/node_name.h"
 #include "replication/server/audit/audit_writer.h"
 #include "replication/server/config/config_live.h"
+#include "replication/server/config/config_memory.h"
 #include "replication/server/data_dir.h"
 #include "replication/server/handover.h"
 #include "replication/server/http/http.h"
@@ -37,6 +38,7 @@
 #include "replication/server/process/dir_owner.h"
 #include "replication/server/process/log.h"
 #include "replication/server/process/oom_retry.h"
+#include "replication/server/process/process_memory_limit.h"
 #include "replication/server/resp/client/dial.h"
 #include "replication/server/resp/server.h"
 #include "replication/server/security_setup.h"
@@ -249,6 +251,22 @@ static void share_file_limit(struct daemon *d) {
   d->c.max_clients = (uint32_t)clients;
 }
 
+static void log_memory_plan(struct daemon *d) {
+  const struct memory_plan *p = &d->c.memory;
+  if (!p->limit) return;
+  logger_line(
+      d->log, DW_LOG_INFO,
+      "memory limit %lluMiB: block-cache %lluMiB, memtable %lluMiB, client-memory %lluMiB, script-memory %lluMiB",
+      (unsigned long long)p->limit >> 20, (unsigned long long)p->cache >> 20, (unsigned long long)p->memtable >> 20,
+      (unsigned long long)p->clients >> 20, (unsigned long long)p->script >> 20);
+  const uint64_t available = memory_limit();
+  if (p->limit > available)
+    logger_line(d->log, DW_LOG_WARN,
+                "--memory is more than the %lluMiB that the machine, the container or ulimit allows; the process may "
+                "run out of memory when its caches fill",
+                (unsigned long long)available >> 20);
+}
+
 /* Was it this address that the engine could not get? Asked only after it failed, for the exit code. */
 static bool cannot_bind(const char *address) {
   uint16_t port;
@@ -419,6 +437,7 @@ static int open_engine(struct daemon *d) {
     if (code) return code;
   }
   d->security_setup.host.replay = notify_opening(d->notify);
+  d->security_setup.host.memory = &d->c.memory;
   d->c.engine.name = choose_name(d);
   int rc = node_open_beside(d->c.data, &d->c.engine, d->own.list, &d->security_setup.host, &d->engine);
   if (d->failover) failover_run_attach(d->failover, d->engine, rc, rc ? dw_last_error() : "");
@@ -498,10 +517,11 @@ static int open_front_ends(struct daemon *d) {
   return rc == DW_IO ? EXIT_BIND : daemon_exit_code(rc);
 }
 
-/* Only the engine can refuse, so it comes first. */
+/* The steps that can refuse a change come first. */
 static int apply_settings(void *arg, const struct config *c) {
   const struct daemon *d = arg;
-  const int rc = engine_set_live_options(d->engine, &c->engine);
+  int rc = config_memory_check(c);
+  if (rc == DW_OK) rc = engine_set_live_options(d->engine, &c->engine);
   if (rc) return rc;
   if (d->resp)
     resp_server_tune(d->resp, &(struct resp_options){.login_ms = c->login_ms,
@@ -672,6 +692,7 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
   } else {
     log_warnings(&d);
     share_file_limit(&d);
+    log_memory_plan(&d);
     code = run(&d);
     stop_signals(&d);
     end_reload(&d, code);

@@ -162,6 +162,35 @@ static void archive_line(FILE *f, const cJSON *status) {
   if (*text_of(o, "last_error")) fprintf(f, "           %s\n", text_of(o, "last_error"));
 }
 
+/* A node of an earlier release does not report its memory. */
+static void memory_lines(FILE *f, const cJSON *status) {
+  const cJSON *o = cJSON_GetObjectItemCaseSensitive(status, "memory");
+  const cJSON *clients = cJSON_GetObjectItemCaseSensitive(status, "clients");
+  const struct {
+    const char *label;
+    const cJSON *object;
+    const char *used, *limit;
+  } parts[] = {{"cache", o, "cache_bytes", "cache_limit_bytes"},
+               {"write buffers", o, "write_buffer_bytes", "write_buffer_limit_bytes"},
+               {"log cache", o, "log_cache_bytes", "log_cache_limit_bytes"},
+               {"write queue", o, "write_queue_bytes", "write_queue_limit_bytes"},
+               {"clients", clients, "memory_bytes", "memory_limit_bytes"}};
+  char a[32], b[32];
+  if (!cJSON_IsObject(o)) return;
+  fprintf(f, "  memory   %s resident, %s%s", bytes_of(status, "resident_bytes", a),
+          double_of(o, "limit_bytes") > 0 ? "limit " : "no limit",
+          double_of(o, "limit_bytes") > 0 ? bytes_of(o, "limit_bytes", b) : "");
+  double other = double_of(status, "resident_bytes");
+  for (size_t i = 0; i < sizeof parts / sizeof *parts; i++) {
+    if (!parts[i].object) continue;
+    fprintf(f, "%s%s %s of %s", i % 3 ? ", " : "\n           ", parts[i].label,
+            bytes_of(parts[i].object, parts[i].used, a), bytes_of(parts[i].object, parts[i].limit, b));
+    other -= double_of(parts[i].object, parts[i].used);
+  }
+  text_bytes(a, sizeof a, other > 0 ? other : 0);
+  fprintf(f, ", other %s\n", a);
+}
+
 static void node_lines(FILE *f, const cJSON *o) {
   char a[32], b[32], c[32];
   bool follower = strcmp(text_of(o, "role"), "follower") == 0;
@@ -199,6 +228,7 @@ static void node_lines(FILE *f, const cJSON *o) {
   tls_line(f, o);
   archive_line(f, o);
   traffic_line(f, o, follower);
+  memory_lines(f, o);
   if (double_of(o, "degraded_count") > 0)
     fprintf(f, "  degraded %s times; %s commits were confirmed without enough acknowledgements\n",
             number_of(o, "degraded_count", a), number_of(o, "degraded_commits", b));

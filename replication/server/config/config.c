@@ -20,6 +20,7 @@
 #include "replication/failover/coordinator.h"
 #include "replication/failover/keys.h"
 #include "replication/server/config/client_defaults.h"
+#include "replication/server/config/config_memory.h"
 #include "replication/server/text/input.h"
 #include "replication/server/text/line_reader.h"
 #include "replication/protocol/node_name.h"
@@ -546,6 +547,7 @@ int config_load(struct config *c, enum daemon_kind kind, int argc, char **argv, 
   forget_self(&c->peers, c->advertise);
   cross_checks(&l);
   failover_checks(&l);
+  if (!l.failed && config_memory_plan(c)) complain(&l, &(struct place){.name = "memory"}, "%s", dw_last_error());
   c->engine.listen = c->listen;
   c->engine.primary = c->primary;
   c->engine.repair_from = c->repair_from;

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "dabbawal.h"
+#include "engine/core/memory_plan.h"
 #include "replication/failover/coordinator.h"
 #include "replication/util/values.h"
 #include "wal/base/bytes.h"
@@ -51,7 +52,8 @@ struct config {
   uint32_t max_clients, resp_threads;
   uint32_t script_timeout_ms, login_ms;
   uint64_t script_memory;
-  uint64_t client_memory; /* 0: a quarter of the process' */
+  uint64_t client_memory; /* 0: the server chooses, or takes its share of --memory */
+  struct memory_plan memory; /* the division of --memory; see config_memory.h */
   uint64_t audit_keep_bytes;
   uint32_t log_level; /* dw_log_level */
   bool help, version, auto_rejoin, open_metrics, insecure;

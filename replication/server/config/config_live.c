@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "replication/server/config/config_json.h"
+#include "replication/server/config/config_memory.h"
 #include "replication/server/process/log.h"
 #include "wal/base/status.h"
 
@@ -216,6 +217,7 @@ static int take_file(struct live_config *r, struct config **next, const struct l
   unsigned changed = 0;
   const bool too_many = read->resp && after.client_limit && read->max_clients > after.client_limit;
   if (too_many) read->max_clients = after.client_limit;
+  config_memory_keep(read, r->start);
   int rc = merge_reload(&after, read);
   if (rc == DW_OK) rc = apply_change(r, &after, who, "changed by a reload", &changed);
   if (rc) return rc;

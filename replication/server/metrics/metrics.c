@@ -179,6 +179,28 @@ static void store_metrics(struct exposition *x) {
   expose_gauge(x, "block_cache_bytes", m->block_cache_bytes, "Memory used by the block cache.");
 }
 
+static void memory_metrics(struct exposition *x) {
+  const dw_status *s = &x->v->status;
+  const struct {
+    const char *name;
+    uint64_t used, limit;
+  } parts[] = {{"cache", s->cache_bytes, s->cache_limit_bytes},
+               {"write_buffer", s->write_buffer_bytes, s->write_buffer_limit_bytes},
+               {"log_cache", s->log_cache_bytes, s->log_cache_limit_bytes},
+               {"write_queue", s->write_queue_bytes, s->write_queue_limit_bytes}};
+  expose_gauge(x, "memory_limit_bytes", s->memory_limit_bytes,
+               "Memory limit of the process (--memory), or 0 if there is none.");
+  expose_family(x, "memory_part_bytes", "gauge",
+                "Memory in use, by part: cache, write_buffer, log_cache or write_queue.");
+  for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)
+    expose_print(x, "dabbawal_memory_part_bytes{%s,part=\"%s\"} %llu\n", x->base, parts[i].name,
+                 (unsigned long long)parts[i].used);
+  expose_family(x, "memory_part_limit_bytes", "gauge", "Size to which each part may grow.");
+  for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)
+    expose_print(x, "dabbawal_memory_part_limit_bytes{%s,part=\"%s\"} %llu\n", x->base, parts[i].name,
+                 (unsigned long long)parts[i].limit);
+}
+
 static void archive_metrics(struct exposition *x) {
   const dw_status *s = &x->v->status;
   if (s->archive_state == DW_ARCHIVE_NONE) return;
@@ -387,6 +409,7 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   node_metrics(&x);
   storage_metrics(&x);
   store_metrics(&x);
+  memory_metrics(&x);
   archive_metrics(&x);
   follower_metrics(&x);
   forecast_metrics(&x);

@@ -11,6 +11,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "replication/server/process/process_memory_limit.h"
+
 /* Fields of /proc/self/stat, as proc(5) numbers them. */
 enum { STAT_NAME = 2, STAT_START_TICKS = 22, STAT_RESIDENT_PAGES = 24 };
 
@@ -44,6 +46,7 @@ void process_info_get(struct process_info *p) {
   struct rlimit files;
   if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur != RLIM_INFINITY) p->file_limit = files.rlim_cur;
   p->open_files = open_files(p->file_limit);
+  p->memory_limit = memory_limit();
   char line[1024];
   FILE *f = fopen("/proc/self/stat", "re");
   if (!f) return;

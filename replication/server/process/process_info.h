@@ -8,6 +8,7 @@
 struct process_info {
   uint64_t pid, wall_ms, uptime_ms;
   uint64_t open_files, file_limit, resident_bytes;
+  uint64_t memory_limit; /* what the machine, the cgroup and ulimit allow; see process_memory_limit.h */
 };
 
 /* Safe in any thread. Does no disk I/O. */

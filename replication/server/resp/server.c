@@ -2,6 +2,7 @@
  *
  * The first loop has the listener. A new connection goes to the loop that has fewest.
  */
+#include "engine/core/memory_plan.h"
 #include "replication/server/resp/server.h"
 
 #include "replication/net/listener.h"
@@ -122,7 +123,9 @@ static struct resp_server *server_create(dw_engine *e, const struct resp_options
   s->opt = *opt;
   if (!s->opt.watch_ms) s->opt.watch_ms = 100;
   if (!s->opt.memory_wait_ms) s->opt.memory_wait_ms = 5000;
-  s->usual_memory = budget_default(memory_limit());
+  const struct memory_plan *plan = engine_memory_plan(e);
+  s->usual_memory = plan->limit && plan->clients ? plan->clients : budget_default(memory_limit());
+  admission_init(&s->room, plan);
   resp_server_tune(s, opt);
   if (!s->opt.threads) s->opt.threads = default_threads();
   if (s->opt.threads > RESP_MAX_THREADS) s->opt.threads = RESP_MAX_THREADS;

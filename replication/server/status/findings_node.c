@@ -351,6 +351,27 @@ static void look_at_limit(const struct look *l, const char *object, const char *
   sentences_add(f->advice, "%s", advice);
 }
 
+static void look_at_memory(const struct look *l) {
+  const cJSON *memory = field_object(l->status, "memory");
+  const double limit = field_number(memory, "limit_bytes"), available = field_number(memory, "system_limit_bytes");
+  const double resident = field_number(l->status, "resident_bytes");
+  struct finding *f;
+  if (limit <= 0) return;
+  if (available > 0 && limit > available) {
+    f = findings_add(l->all, "memory-limit-too-high", FINDING_WARNING, l->id,
+                     "Node %s may run out of memory: --memory is %s, but its machine or container allows only %s",
+                     l->name, words_bytes(limit).text, words_bytes(available).text);
+    sentences_add(f->advice, "Lower --memory and restart the node, or give it more memory");
+  }
+  if (resident > limit) {
+    f = findings_add(l->all, "memory-above-limit", FINDING_WARNING, l->id,
+                     "Node %s uses %s of memory, which is more than its --memory of %s", l->name,
+                     words_bytes(resident).text, words_bytes(limit).text);
+    sentences_add(f->advice, "Look for very large values, many connections or many concurrent scripts, which need "
+                             "additional memory; see docs/operations/deploy/memory.md");
+  }
+}
+
 /* ---- other checks ---- */
 
 static const struct remark {
@@ -453,6 +474,7 @@ void findings_of_node(struct findings *all, const cJSON *status, const struct fi
                 "Raise the limit on open files (LimitNOFILE in the systemd unit)");
   look_at_limit(&l, "clients", "connected", "clients-near-limit", "clients",
                 "Use CLIENT LIST to find the clients that keep connections open, or raise --max-clients");
+  look_at_memory(&l);
   look_at_data(&l);
   look_at_remarks(&l);
   copy_newer_findings(&l);

@@ -354,6 +354,20 @@ static bool add_process(cJSON *status, const struct process_info *p) {
          add_if(status, "resident_bytes", p->resident_bytes, p->resident_bytes);
 }
 
+static bool add_memory(cJSON *status, const dw_status *s, const struct status_epochs *e) {
+  const uint64_t available = e ? e->process.memory_limit : 0;
+  cJSON *o = cJSON_AddObjectToObject(status, "memory");
+  return o && add_if(o, "limit_bytes", s->memory_limit_bytes, s->memory_limit_bytes) &&
+         add_if(o, "system_limit_bytes", available && available != UINT64_MAX, available) &&
+         add_u64(o, "cache_bytes", s->cache_bytes) && add_u64(o, "cache_limit_bytes", s->cache_limit_bytes) &&
+         add_u64(o, "write_buffer_bytes", s->write_buffer_bytes) &&
+         add_u64(o, "write_buffer_limit_bytes", s->write_buffer_limit_bytes) &&
+         add_u64(o, "log_cache_bytes", s->log_cache_bytes) &&
+         add_u64(o, "log_cache_limit_bytes", s->log_cache_limit_bytes) &&
+         add_u64(o, "write_queue_bytes", s->write_queue_bytes) &&
+         add_u64(o, "write_queue_limit_bytes", s->write_queue_limit_bytes);
+}
+
 static bool add_outlook(cJSON *o, const struct status_epochs *e) {
   return !e ||
          (add_disk(o, &e->node_forecast.disk) && add_doubt(o, &e->node_forecast.doubt) && add_process(o, &e->process));
@@ -366,7 +380,7 @@ char *status_json(const dw_status *s, const struct uncounted *u, const struct st
   char *text = o && add_identity(o, s) && add_name(o, "name", e, s->node_id) &&
                        add_name(o, "primary_name", e, s->primary_node) && add_followers(o, s, u, e) &&
                        add_members(o, s, e) && add_upgrade(o, s, e) && add_epochs(o, e) && add_archive(o, s) &&
-                       add_delay(o, s) && add_text(o, "copy_of", s->copy_of) && add_outlook(o, e) &&
+                       add_delay(o, s) && add_text(o, "copy_of", s->copy_of) && add_outlook(o, e) && add_memory(o, s, e) &&
                        add_state(o, s, &health)
                    ? cJSON_PrintUnformatted(o)
                    : NULL;

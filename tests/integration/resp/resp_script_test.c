@@ -216,11 +216,12 @@ START_TEST(test_a_full_cache_keeps_what_is_loaded_or_used) {
   static struct script_cache cache;
   static uint8_t text[SCRIPT_MAX_BYTES];
   char sha[SHA_DIGITS + 1];
-  script_cache_init(&cache);
+  const size_t max_bytes = 32u << 20;
+  script_cache_init(&cache, max_bytes);
   for (unsigned i = 0; i < SCRIPT_CACHE_COUNT + 50; i++) {
     vm_sha(&i, sizeof i, sha);
     const int rc = script_cache_add(&cache, sha, text, i < SCRIPT_CACHE_COUNT + 10 ? 1 : sizeof text, i == 0);
-    if (rc || (i && !knows(&cache, 1)) || cache.count > SCRIPT_CACHE_COUNT || cache.bytes > SCRIPT_CACHE_BYTES)
+    if (rc || (i && !knows(&cache, 1)) || cache.count > SCRIPT_CACHE_COUNT || cache.bytes > max_bytes)
       ck_abort_msg("after script %u", i);
   }
   ck_assert(knows(&cache, 0) && !knows(&cache, 2));

@@ -321,11 +321,40 @@ def failover_goes_by_what_is_set(processes):
     await_("the failover", lambda: d.ask("SET taken over") == OK)
 
 
+def memory_is_divided_and_reported(node):
+    mib = 1 << 20
+    node.write("memory = 256MiB\nmemtable = 8MiB\n")
+    node.start()
+    has(node.log(), "memory limit 256MiB: block-cache 94MiB, memtable 8MiB, client-memory 32MiB")
+    has(node.ask("CONFIG GET memory"), "256MiB")
+    assert node.setting("block-cache") == ("94MiB", "default")
+    status = node.status()
+    assert status["clients"]["memory_limit_bytes"] == 32 * mib
+    limits = {name: size // mib for name, size in status["memory"].items() if name.endswith("limit_bytes") and name != "system_limit_bytes"}
+    assert limits == {"limit_bytes": 256, "cache_limit_bytes": 94, "write_buffer_limit_bytes": 16, "log_cache_limit_bytes": 8,
+                      "write_queue_limit_bytes": 24}, limits
+    has(node.ask("INFO memory"), f"dw_memory_limit:{256 * mib}\r", f"dw_mem_cache_limit:{94 * mib}\r", "dw_mem_write_queue:")
+    has(node.tool("status"), "resident, limit 268 MB", "of 98.6 MB, write buffers", "clients 0 B of 33.6 MB, other")
+    with urllib.request.urlopen(f"http://{HOST}:{node.http}/metrics", timeout=PATIENCE_S) as reply:
+        has(reply.read().decode(), f'part="log_cache"}} {8 * mib}\n', "dabbawal_memory_limit_bytes{")
+
+    has(node.config("client-memory=33MiB", code=1), "cannot be raised above 32MiB")
+    has(node.config("script-memory=9MiB", code=1), "cannot be raised above 8MiB")
+    node.config("client-memory=16MiB")
+    assert node.status()["clients"]["memory_limit_bytes"] == 16 * mib
+    node.write("memory = 1GiB\nmemtable = 8MiB\n")
+    node.hang_up("reloaded")
+    has(node.config("--changed"), "RESTART NEEDED to change to 1GiB")
+    assert node.setting("script-memory") == ("8MiB", "default")
+    node.kill()
+
+
 with Processes("settings") as all_of_them:
     alone = Node(all_of_them, "alone", "primary")
     sources_and_reloads(alone)
     changes_take_effect(alone)
     alone.kill()
+    memory_is_divided_and_reported(Node(all_of_them, "memory", "primary"))
     the_log_goes_by_what_is_set(Node(all_of_them, "log", "primary"))
     the_log_is_kept_for_a_follower_as_long_as_is_set(all_of_them, "retain=1ms")
     the_log_is_kept_for_a_follower_as_long_as_is_set(all_of_them, "retain-bytes=1MiB")

@@ -185,7 +185,13 @@ static void info_clients(struct conn *c, struct buf *b, const dw_status *s) {
 }
 
 static void info_memory(struct conn *c, struct buf *b, const dw_status *s) {
-  (void)s;
+  const struct {
+    const char *name;
+    uint64_t used, limit;
+  } parts[] = {{"cache", s->cache_bytes, s->cache_limit_bytes},
+               {"write_buffer", s->write_buffer_bytes, s->write_buffer_limit_bytes},
+               {"log_cache", s->log_cache_bytes, s->log_cache_limit_bytes},
+               {"write_queue", s->write_queue_bytes, s->write_queue_limit_bytes}};
   const long long used = memory_resident();
   add(b, "# Memory\r\n");
   add_bytes(b, "used_memory", used);
@@ -195,6 +201,10 @@ static void info_memory(struct conn *c, struct buf *b, const dw_status *s) {
   add_bytes(b, "maxmemory", (long long)engine_options(c->s->e)->max_bytes);
   add(b, "maxmemory_policy:%s\r\nmem_fragmentation_ratio:1.00\r\n", eviction_policy(c->s));
   add(b, "mem_clients_normal:%zu\r\nmaxmemory_clients:%zu\r\n", atomic_load(&c->s->memory.used), c->s->memory.limit);
+  add_bytes(b, "dw_memory_limit", (long long)s->memory_limit_bytes);
+  for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)
+    add(b, "dw_mem_%s:%llu\r\ndw_mem_%s_limit:%llu\r\n", parts[i].name, (unsigned long long)parts[i].used,
+        parts[i].name, (unsigned long long)parts[i].limit);
 }
 
 static void info_persistence(struct conn *c, struct buf *b, const dw_status *s) {

@@ -6,8 +6,9 @@
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
-void script_cache_init(struct script_cache *c) {
+void script_cache_init(struct script_cache *c, size_t max_bytes) {
   memset(c, 0, sizeof *c);
+  c->max_bytes = max_bytes;
   TAILQ_INIT(&c->oldest[0]);
   TAILQ_INIT(&c->oldest[1]);
 }
@@ -19,7 +20,7 @@ void script_unref(struct script *s) {
 static void evict(struct script_cache *c, size_t count, size_t bytes) {
   for (int loaded = 0; loaded < 2; loaded++) {
     for (struct script *s = TAILQ_FIRST(&c->oldest[loaded]), *next; s; s = next) {
-      if (c->count + count <= SCRIPT_CACHE_COUNT && c->bytes + bytes <= SCRIPT_CACHE_BYTES) return;
+      if (c->count + count <= SCRIPT_CACHE_COUNT && c->bytes + bytes <= c->max_bytes) return;
       next = TAILQ_NEXT(s, by_age);
       TAILQ_REMOVE(&c->oldest[loaded], s, by_age);
       LIST_REMOVE(s, in_bucket);

@@ -11,7 +11,6 @@
 
 #define SCRIPT_MAX_BYTES (1u << 20)
 #define SCRIPT_CACHE_COUNT 10000u
-#define SCRIPT_CACHE_BYTES (32u << 20)
 #define SCRIPT_CACHE_BUCKETS 4096u
 
 struct script {
@@ -27,10 +26,10 @@ struct script {
 struct script_cache {
   LIST_HEAD(, script) buckets[SCRIPT_CACHE_BUCKETS];
   TAILQ_HEAD(, script) oldest[2]; /* LRU lists, indexed by `loaded` */
-  size_t count, bytes;
+  size_t count, bytes, max_bytes;
 };
 
-void script_cache_init(struct script_cache *);
+void script_cache_init(struct script_cache *, size_t max_bytes); /* at least SCRIPT_MAX_BYTES */
 void script_cache_clear(struct script_cache *);
 /* Copies the text into the cache. `loaded` is true for SCRIPT LOAD. Returns DW_OK or DW_NO_MEMORY. */
 int script_cache_add(struct script_cache *, const char *sha, const uint8_t *text, size_t n, bool loaded);

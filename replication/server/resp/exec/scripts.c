@@ -4,6 +4,7 @@
 #include <ctype.h>
 #include <stdlib.h>
 
+#include "engine/core/memory_plan.h"
 #include "replication/server/resp/exec/script_cache.h"
 #include "replication/server/resp/memory_budget.h"
 #include "replication/server/resp/server_state.h"
@@ -27,7 +28,7 @@ int scripts_create(struct resp_server *server, struct scripts **out) {
   if (!s) return dw_fail_nomem(sizeof *s);
   s->server = server;
   pthread_mutex_init(&s->mu, NULL);
-  script_cache_init(&s->cache);
+  script_cache_init(&s->cache, engine_memory_plan(server->e)->script_cache);
   return DW_OK;
 }
 

@@ -6,15 +6,21 @@
  * loops are woken and resume as many connections as the limits allow. */
 #include "replication/server/resp/exec/write_admission.h"
 
+#include "engine/core/memory_plan.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/server_state.h"
 
+void admission_init(struct room *r, const struct memory_plan *plan) {
+  r->max_count = plan->queue_count / 2 < SERVER_INFLIGHT_MAX ? plan->queue_count / 2 : SERVER_INFLIGHT_MAX;
+  r->max_bytes = plan->queue / 2;
+}
+
 bool admission_has_capacity(const struct resp_server *s) {
   /* Sequentially consistent with `waiters`: a new waiter either sees a completed write, or is seen by its
    * completion. */
-  return atomic_load(&s->room.inflight) < SERVER_INFLIGHT_MAX && atomic_load(&s->room.bytes) < SERVER_INFLIGHT_BYTES;
+  return atomic_load(&s->room.inflight) < s->room.max_count && atomic_load(&s->room.bytes) < s->room.max_bytes;
 }
 
 bool admission_request(struct conn *c) {

@@ -6,10 +6,10 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#define SERVER_INFLIGHT_MAX 16384u        /* below the engine's own limit */
-#define SERVER_INFLIGHT_BYTES (32u << 20) /* likewise; the last admitted write may exceed it */
+#define SERVER_INFLIGHT_MAX 16384u /* a small --memory lowers the limit */
 
 struct conn;
+struct memory_plan;
 struct pending_write;
 struct resp_loop;
 struct resp_server;
@@ -18,8 +18,11 @@ struct room {
   atomic_uint inflight; /* writes that the engine has not completed */
   atomic_size_t bytes;  /* their total size */
   atomic_uint waiters;  /* connections in the waiting lines of all loops */
+  size_t max_count;     /* constant; below the engine's own limit */
+  size_t max_bytes;     /* likewise; the last admitted write may exceed it */
 };
 
+void admission_init(struct room *, const struct memory_plan *);
 bool admission_has_capacity(const struct resp_server *); /* true if both limits allow another write */
 /* Asks to start one write. False: the handler must return HANDLE_LATER, and runs again when there is capacity. */
 bool admission_request(struct conn *);

@@ -324,11 +324,11 @@ START_TEST(who_queues_more_waits_where_callbacks_are_slower_than_the_log) {
   pthread_mutex_lock(&slow.mu); /* its callback gets no further */
   ck_assert_int_eq(put_async(NULL, "first", on_commit, &slow), DW_OK);
   AWAIT("it is answered", called_back());
-  pretend_unheard(QUEUE_MAX_BYTES); /* and many others */
+  pretend_unheard(e->memory.queue); /* and many others */
   pthread_create(&t, NULL, queue_one_more, &f);
   for (int i = 0; i < 3000; i++) ck_assert_int_eq(dw_put(e, NULL, "k", 1, "v", 1, NULL), DW_OK);
   ck_assert(!atomic_load(&queued));
-  pretend_unheard(-(size_t)QUEUE_MAX_BYTES);
+  pretend_unheard(-(size_t)e->memory.queue);
   pthread_mutex_unlock(&slow.mu); /* it is heard, and makes room */
   void *rc = NULL;
   pthread_join(t, &rc);
@@ -377,7 +377,7 @@ START_TEST(what_is_unanswered_counts_with_all_that_a_request_takes) {
   size_t pending = e->writers.pending.count;
   request_list_push(&e->writers.queue, &r);
   bool before = pipeline_can_log(e);
-  e->writers.pending.count = UNAPPLIED_MAX_BYTES / sizeof r + 1; /* of no bytes each */
+  e->writers.pending.count = e->memory.pending / sizeof r + 1; /* of no bytes each */
   bool then = pipeline_can_log(e);
   e->writers.pending.count = pending;
   request_list_remove(&e->writers.queue, &r);

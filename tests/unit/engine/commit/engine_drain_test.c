@@ -62,7 +62,7 @@ START_TEST(who_must_not_wait_is_refused_by_a_full_queue_behind_a_disk_that_hangs
   while ((rc = try_one(on_commit, NULL)) == DW_OK) taken++;
   ck_assert_int_eq(rc, DW_WOULD_BLOCK);
   ck_assert_str_eq(dw_rc_name(rc), "DW_WOULD_BLOCK");
-  ck_assert_int_eq(taken, QUEUE_MAX_COUNT);
+  ck_assert_int_eq(taken, 65536);
   hold_writes(false);
   ck_assert_int_eq(dw_drain(e, 10 * MINUTE), DW_OK);
   ck_assert_int_eq(atomic_load(&called), taken + 1); /* the refused one is not called back */
@@ -81,13 +81,13 @@ START_TEST(the_last_callback_finds_room) {
   open_engine();
   atomic_store(&tried, 0);
   pthread_mutex_lock(&e->mu);
-  e->writers.unheard_bytes += QUEUE_MAX_BYTES - 1; /* full as soon as one more is answered */
+  e->writers.unheard_bytes += e->memory.queue - 1; /* full as soon as one more is answered */
   pthread_mutex_unlock(&e->mu);
   ck_assert_int_eq(try_one(try_again, NULL), DW_OK);
   AWAIT("the callback", atomic_load(&tried));
   ck_assert_int_eq(atomic_load(&tried) - 1, DW_OK);
   pthread_mutex_lock(&e->mu);
-  e->writers.unheard_bytes -= QUEUE_MAX_BYTES - 1;
+  e->writers.unheard_bytes -= e->memory.queue - 1;
   pthread_mutex_unlock(&e->mu);
 }
 END_TEST

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "replication/server/config/config.h"
+#include "replication/server/config/config_memory.h"
 #include "replication/util/text.h"
 #include "tests/support/check_main.h"
 #include "wal/base/status.h"
@@ -597,6 +598,52 @@ START_TEST(a_coordinator_needs_a_name_an_id_peers_and_an_address) {
 }
 END_TEST
 
+START_TEST(memory_sizes_the_settings_that_are_not_given) {
+  ck_assert_int_eq(LOAD(PRIMARY_BASE, "--resp", "6379", "--memory", "256MiB"), DW_OK);
+  ck_assert_uint_eq(config.engine.memtable_bytes, 24 << 20);
+  ck_assert_uint_eq(config.engine.block_cache_bytes, config.memory.cache);
+  ck_assert_uint_eq(config.script_memory, 8 << 20);
+  done();
+  /* These values equal the defaults, and are kept because they are given. */
+  ck_assert_int_eq(LOAD(PRIMARY_BASE, "--resp", "6379", "--memory", "4GiB", "--block-cache", "64MiB"), DW_OK);
+  ck_assert_uint_eq(config.engine.block_cache_bytes, 64 << 20);
+  done();
+  ck_assert_int_eq(LOAD(PRIMARY_BASE, "--resp", "6379", "--memory", "320MiB", "--memtable", "64MiB", "--script-memory",
+                        "64MiB", "--client-memory", "5MiB"),
+                   DW_OK);
+  ck_assert(config.memory.memtable == 64 << 20 && config.memory.script == 64 << 20 && config.memory.clients == 5 << 20);
+  done();
+}
+END_TEST
+
+START_TEST(settings_that_do_not_fit_into_memory_are_refused) {
+  static const char *const cases[][4] = {{"127MiB", "--acks", "1", "must be from 128MiB"},
+                                         {"256MiB", "--block-cache", "200MiB", "cache 200MiB"},
+                                         {"256MiB", "--memtable", "100MiB", "twice the memtable 200MiB"},
+                                         {"256MiB", "--client-memory", "192MiB", "clients and scripts 194MiB"},
+                                         {"128MiB", "--archive", "file:///a", "including the archive"}};
+  for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    const char *const *c = cases[i];
+    ck_assert_int_eq(LOAD(PRIMARY_BASE, "--resp", "6379", "--memory", c[0], c[1], c[2]), DW_INVALID);
+    const char *text = (const char *)errors.data;
+    ck_assert_msg(lines() == 1 && strncmp(text, "--memory: ", 10) == 0 && strstr(text, c[3]), "%s", text);
+    done();
+  }
+}
+END_TEST
+
+START_TEST(a_reload_does_not_change_the_division_of_memory) {
+  ck_assert_int_eq(LOAD(PRIMARY_BASE, "--resp", "6379", "--memory", "256MiB"), DW_OK);
+  struct config running = config;
+  ck_assert_int_eq(LOAD(PRIMARY_BASE, "--resp", "6379", "--memory", "1GiB"), DW_OK);
+  ck_assert_uint_gt(config.script_memory, running.script_memory);
+  config_memory_keep(&config, &running);
+  ck_assert_uint_eq(config.script_memory, running.script_memory);
+  config_free(&running);
+  done();
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("config");
   TCase *t = tcase_create("config");
@@ -621,6 +668,9 @@ int main(void) {
   tcase_add_test(t, foreign_text_is_made_harmless);
   tcase_add_test(t, one_list_of_peers_is_for_all_nodes);
   tcase_add_test(t, a_coordinator_needs_a_name_an_id_peers_and_an_address);
+  tcase_add_test(t, memory_sizes_the_settings_that_are_not_given);
+  tcase_add_test(t, settings_that_do_not_fit_into_memory_are_refused);
+  tcase_add_test(t, a_reload_does_not_change_the_division_of_memory);
   suite_add_tcase(s, t);
   return check_main(s);
 }
