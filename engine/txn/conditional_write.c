@@ -29,7 +29,6 @@ struct conditional_writes {
   uint32_t hinted[256]; /* by a key's first byte: a bit for each namespace that has a hint in the log (ttl.h) */
 };
 
-#define LOGGED_BYTES ((size_t)32 << 20) /* the memory limit for tracking recent writes */
 #define KEPT_VALUE_BYTES 4096u /* larger values are not tracked; a write that reads one waits until it is applied */
 #define SLOW_GROUP_NS 20000000u
 #define USED_NS 600000000000ull /* tracking stops after this long without use */
@@ -93,7 +92,7 @@ static int sync_with_log(dw_engine *e, const struct conditional_group *turn) {
   struct conditional_writes *x = e->conditional_writes;
   if (x->on && x->end == turn->written && x->epoch == turn->epoch) return DW_OK;
   x->on = false;
-  if (!x->logged) x->logged = recent_writes_create(LOGGED_BYTES, KEPT_VALUE_BYTES);
+  if (!x->logged) x->logged = recent_writes_create(e->memory.recent_writes, KEPT_VALUE_BYTES);
   if (!x->logged) return dw_fail_nomem(1);
   recent_writes_clear(x->logged, turn->applied.lsn);
   int rc = record_tail(e, x->logged, turn);
