@@ -32,7 +32,7 @@ struct daemon_hooks {
   int (*may_join)(void *arg, const struct hash128 *cluster_id);
   void (*warnings)(void *arg, struct daemon_warnings *); /* Fills in warnings for the status. Any thread. */
   void *arg;
-  struct replay_progress *replay; /* Receives the replay progress. May be NULL. */
+  struct replay_progress *replay;   /* Receives the replay progress. May be NULL. */
   const struct memory_plan *memory; /* Includes the daemon's own parts. If NULL, the engine makes its own plan. */
 };
 

@@ -380,8 +380,8 @@ char *status_json(const dw_status *s, const struct uncounted *u, const struct st
   char *text = o && add_identity(o, s) && add_name(o, "name", e, s->node_id) &&
                        add_name(o, "primary_name", e, s->primary_node) && add_followers(o, s, u, e) &&
                        add_members(o, s, e) && add_upgrade(o, s, e) && add_epochs(o, e) && add_archive(o, s) &&
-                       add_delay(o, s) && add_text(o, "copy_of", s->copy_of) && add_outlook(o, e) && add_memory(o, s, e) &&
-                       add_state(o, s, &health)
+                       add_delay(o, s) && add_text(o, "copy_of", s->copy_of) && add_outlook(o, e) &&
+                       add_memory(o, s, e) && add_state(o, s, &health)
                    ? cJSON_PrintUnformatted(o)
                    : NULL;
   cJSON_Delete(o);
