@@ -37,6 +37,7 @@
 #include "replication/server/process/build_info.h"
 #include "replication/server/process/dir_owner.h"
 #include "replication/server/process/log.h"
+#include "replication/server/process/allocator.h"
 #include "replication/server/process/oom_retry.h"
 #include "replication/server/process/process_memory_limit.h"
 #include "replication/server/resp/client/dial.h"
@@ -669,6 +670,7 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
   standard_fds_reserve(); /* before anything is opened; for good */
   clock_gettime(CLOCK_REALTIME, &now);
   d.started_s = (double)now.tv_sec + (double)now.tv_nsec / 1e9;
+  allocator_configure();
   oom_retry_install();
   int rc = config_load(&d.c, kind, argc, argv, &errors), code = EXIT_OK;
   if (rc == DW_INVALID) {
