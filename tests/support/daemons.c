@@ -222,17 +222,32 @@ int resp_connect_to(const char *host, int port, unsigned patience_ms) {
   return -1;
 }
 
-static bool read_byte(int fd, char *c) {
+/* Returns the number of bytes read, or 0 at the end of the stream and after an error. */
+static size_t read_some(int fd, char *to, size_t cap) {
   ssize_t n;
-  do n = recv(fd, c, 1, 0);
+  do n = recv(fd, to, cap, 0);
   while (n < 0 && errno == EINTR);
-  return n == 1;
+  return n > 0 ? (size_t)n : 0;
+}
+
+/* Reads a bulk string of n bytes and its line end. What does not fit into `out` is dropped. */
+static bool read_bulk(int fd, size_t n, char *out, size_t cap) {
+  const size_t kept = n < cap ? n : cap - 1;
+  char dropped[4096];
+  for (size_t at = 0, got; at < n + 2; at += got) {
+    const size_t left = n + 2 - at;
+    got = at < kept ? read_some(fd, out + at, kept - at)
+                    : read_some(fd, dropped, left < sizeof dropped ? left : sizeof dropped);
+    if (!got) return false;
+  }
+  out[kept] = 0;
+  return true;
 }
 
 static bool read_line(int fd, char *out, size_t cap) {
   size_t n = 0;
   char c;
-  while (read_byte(fd, &c)) {
+  while (read_some(fd, &c, 1)) {
     if (c == '\n') {
       out[n && out[n - 1] == '\r' ? n - 1 : n] = 0;
       return true;
@@ -258,14 +273,7 @@ static bool ask(int fd, char *reply, size_t cap, const char *line) {
     snprintf(reply, cap, "(nil)");
     return true;
   }
-  size_t at = 0;
-  char c;
-  for (long i = 0; i < n + 2; i++) {
-    if (!read_byte(fd, &c)) return false;
-    if (i < n && at + 1 < cap) reply[at++] = c;
-  }
-  reply[at] = 0;
-  return true;
+  return read_bulk(fd, (size_t)n, reply, cap);
 }
 
 bool resp_ask(int fd, char *reply, size_t cap, const char *fmt, ...) {

@@ -41,13 +41,17 @@ void talk_send(int fd, const char *text) {
 }
 
 /* Bytes received; 0 at the end. */
-static size_t receive(int fd, void *to, size_t n) {
+static size_t receive_with(int fd, void *to, size_t n, int flags) {
   ssize_t got;
-  do got = recv(fd, to, n, 0);
+  do got = recv(fd, to, n, flags);
   while (got < 0 && errno == EINTR);
   if (got < 0 && errno == ECONNRESET) return 0;
   ck_assert_msg(got >= 0, "recv: %s", strerror(errno));
   return (size_t)got;
+}
+
+static size_t receive(int fd, void *to, size_t n) {
+  return receive_with(fd, to, n, 0);
 }
 
 void talk_expect(int fd, const char *text) {
@@ -67,12 +71,17 @@ void talk(int fd, const char *text, const char *answer) {
   talk_expect(fd, answer);
 }
 
-/* One line with its end, at out + at. Returns where it ends. */
+/* One line with its end, at out + at. Returns where it ends. Peeks first, so that what follows stays unread. */
 static size_t line(int fd, char *out, size_t at, size_t cap) {
   for (;;) {
     ck_assert_uint_lt(at + 1, cap);
-    ck_assert_msg(receive(fd, out + at, 1) == 1, "connection closed inside a reply");
-    if (out[at++] == '\n') return at;
+    char ahead[128];
+    size_t n = receive_with(fd, ahead, cap - at - 1 < sizeof ahead ? cap - at - 1 : sizeof ahead, MSG_PEEK);
+    const char *end = memchr(ahead, '\n', n);
+    if (end) n = (size_t)(end - ahead) + 1;
+    ck_assert_msg(n > 0 && receive(fd, out + at, n) == n, "connection closed inside a reply");
+    at += n;
+    if (end) return at;
   }
 }
 
