@@ -2,6 +2,7 @@
 
 import os
 import random
+import resource
 import shutil
 import socket
 import subprocess
@@ -38,13 +39,21 @@ def _hold_port():
         return s.getsockname()[1]
 
 
+def _cpu_seconds():
+    children = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return time.thread_time() + children.ru_utime + children.ru_stime
+
+
 def await_(what, condition):
+    """A condition that starts a program is polled less often, so that waiting takes about a fifth of a CPU at most."""
     until = time.monotonic() + PATIENCE_S
-    while not (seen := condition()):
+    while True:
+        cpu_before = _cpu_seconds()
+        if seen := condition():
+            return seen
         if time.monotonic() > until:
             sys.exit(f"waited in vain: {what}")
-        time.sleep(0.02)
-    return seen
+        time.sleep(min(max(0.02, 4 * (_cpu_seconds() - cpu_before)), 0.2))
 
 
 def http_ok(port, path):
