@@ -17,6 +17,9 @@ seeds=${SEEDS:-5000}
 work=$(mktemp -d "${TMPDIR:-/tmp}/dw-mutants.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 bad=0 caught=0
+# Mutants are compiled with paths relative to $work, so that ccache finds them again in the next run.
+ln -s "$SOURCE" "$work/.source"
+launcher=$(command -v ccache)
 
 mutant() {
   local name=$1 patch=$patches/$1.patch dir=$work/$1 file obj objects=() out o known line rc
@@ -33,7 +36,7 @@ mutant() {
     return 1
   fi
   # shellcheck disable=SC2086
-  if ! out=$($CC $FLAGS -Wno-error -w -std=c17 -I"$SOURCE" -I"$SOURCE/engine/include" -c "$dir/$file" -o "$dir/mutant.o" 2>&1); then
+  if ! out=$(cd "$work" && $launcher $CC $FLAGS -Wno-error -w -std=c17 -I.source -I.source/engine/include -c "$name/$file" -o "$name/mutant.o" 2>&1); then
     echo "mutant $name: does not compile: $out"
     return 1
   fi
@@ -70,10 +73,11 @@ hunt() {
   missed=" within $seeds seeds$([ "$rc" != 124 ] || echo ", nor within the time for them")"
 }
 
-# A time limit is no failed check.
+# A time limit is no failed check. Check logs each result as it arrives. sed exits at the first failure, and the program then gets
+# SIGPIPE between two tests.
 try() {
-  timeout 300 "$dir/program" >"$dir/out" 2>&1
-  line=$(sed -n "/:F:/{s/^[^:]*:[0-9]*:F:/mutant $name: caught by /p;q}" "$dir/out")
+  line=$(CK_LOG_FILE_NAME=- TMPDIR=$dir timeout 300 "$dir/program" 2>&1 |
+    sed -n -e "w $dir/out" -e "/:F:/{s/^[^:]*:[0-9]*:F:/mutant $name: caught by /p;q}")
   missed=": $(tail -n 1 "$dir/out")"
 }
 
