@@ -23,6 +23,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -344,12 +345,22 @@ static void work(int worker, const char *dir) {
   _exit(0);
 }
 
+/* An image is computed from the recording and needs no disk, so it is built in memory if there is room. A replay builds
+ * it next to the recording, for inspection. */
+static bool make_memory_dir(char *template) {
+  struct statvfs fs;
+  return !replay && statvfs("/dev/shm", &fs) == 0 && (uint64_t)fs.f_bavail * fs.f_frsize >= 4ull << 30 &&
+         mkdtemp(template);
+}
+
 static void run_images(const char *dir) {
   pid_t pids[WORKERS];
+  char memory_dir[] = "/dev/shm/dw-powercut-XXXXXX";
+  const bool in_memory = make_memory_dir(memory_dir);
   fflush(stdout);
   for (int w = 0; w < WORKERS; w++) {
     pids[w] = fork();
-    if (pids[w] == 0) work(w, dir);
+    if (pids[w] == 0) work(w, in_memory ? memory_dir : dir);
   }
   for (int w = 0; w < WORKERS; w++) {
     int status = 0;
@@ -359,6 +370,7 @@ static void run_images(const char *dir) {
       snprintf(reports[w].failed, sizeof reports[w].failed, "worker %d died (status %d) at about image %ld", w, status,
                WORKERS * (reports[w].images - 1) + w);
   }
+  if (in_memory) env_remove_tree(env_posix(), memory_dir);
   for (int w = 0; w < WORKERS; w++)
     ck_assert_msg(!reports[w].failed[0], "%s; see %s: --replay %s --seed %llu", reports[w].failed, dir, dir,
                   (unsigned long long)seed);
