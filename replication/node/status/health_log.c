@@ -18,10 +18,10 @@ static const struct {
             {DW_PROBLEM_IN_DOUBT, "followers are acknowledging writes again"}};
 
 static void log_write_problems(struct node *n, bool settled) {
-  struct health_facts facts = {0};
-  struct health h = {0};
-  const dw_status s = {.role = DW_PRIMARY, .acks = n->opt->acks};
   if (n->role != DW_PRIMARY) return;
+  struct health_facts facts = {0};
+  struct health h;
+  const dw_status s = {.role = DW_PRIMARY, .acks = n->opt->acks};
   engine_condition(n->e, &facts.engine);
   health_evaluate(&s, &facts, &h);
   for (size_t i = 0; i < sizeof told / sizeof *told; i++) {

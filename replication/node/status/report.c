@@ -126,13 +126,32 @@ static void fill_followers(struct node *n, struct node_report *r) {
   if (n->role == DW_PRIMARY) fill_missing(n, &pos, r);
 }
 
+/* Copies only the entries in use. The tables are large and mostly empty, and this runs every few milliseconds. */
+static void copy_report(struct node_report *to, const struct node_report *from) {
+  to->follower_count = from->follower_count;
+  memcpy(to->followers, from->followers, from->follower_count * sizeof *from->followers);
+  to->uncounted.count = from->uncounted.count;
+  memcpy(to->uncounted.node, from->uncounted.node, from->uncounted.count * sizeof *from->uncounted.node);
+  to->reasons.count = from->reasons.count;
+  memcpy(to->reasons.at, from->reasons.at, from->reasons.count * sizeof *from->reasons.at);
+  to->outlooks.count = from->outlooks.count;
+  memcpy(to->outlooks.at, from->outlooks.at, from->outlooks.count * sizeof *from->outlooks.at);
+  to->primary_state = from->primary_state;
+  memcpy(to->primary, from->primary, sizeof to->primary);
+  to->bootstraps = from->bootstraps;
+  to->bootstrap_bytes = from->bootstrap_bytes;
+  to->bootstrap_reused = from->bootstrap_reused;
+  memcpy(to->error, from->error, sizeof to->error);
+}
+
 uint64_t report_pump(struct node *n, uint64_t now_ns, bool tick) {
   bool due = tick || n->report_urgent || (n->report_changed && now_ns - n->reported_ns >= REPORT_NS);
   if (!due) return n->report_changed ? n->reported_ns + REPORT_NS : UINT64_MAX;
   n->report_changed = n->report_urgent = false;
   n->reported_ns = now_ns;
+  static const struct node_report empty;
   struct node_report r;
-  memset(&r, 0, sizeof r);
+  copy_report(&r, &empty);
   r.bootstraps = n->bootstraps;
   r.bootstrap_bytes = n->bootstrap_bytes;
   r.bootstrap_reused = n->bootstrap_reused;
@@ -142,7 +161,7 @@ uint64_t report_pump(struct node *n, uint64_t now_ns, bool tick) {
   if (n->follow) follow_report(n, &r);
   if (n->role == DW_FOLLOWER) memcpy(r.primary, n->primary, sizeof r.primary);
   pthread_mutex_lock(&n->report_mu);
-  n->report = r;
+  copy_report(&n->report, &r);
   pthread_mutex_unlock(&n->report_mu);
   return UINT64_MAX;
 }
