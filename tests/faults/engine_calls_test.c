@@ -46,10 +46,12 @@ static struct written *expect_key(size_t bytes, unsigned batch) {
 
 static void value_of(const struct written *x, char *out) {
   uint64_t v = 88172645463325252ull + (uint64_t)(x - written);
-  for (size_t i = 0; i < x->bytes; i++) {
+  const size_t half = x->bytes / 2;
+  for (size_t i = 0; i < half; i++) {
     v ^= v << 13, v ^= v >> 7, v ^= v << 17;
-    out[i] = (char)(i < x->bytes / 2 ? v : 'v');
+    out[i] = (char)v;
   }
+  memset(out + half, 'v', x->bytes - half);
 }
 
 /* ---- judging ---------------------------------------------------------------------------------- */
