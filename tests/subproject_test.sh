@@ -9,7 +9,9 @@ source=$1
 dir=$(mktemp -d "${TMPDIR:-/tmp}/dw-sub.XXXXXX")
 trap 'rm -rf "$dir"' EXIT
 export CMAKE_BUILD_PARALLEL_LEVEL=2
-# What the first build has compiled the last one need not compile again.
+# ccache sees only paths inside $dir, at the same depth in the first and the last build. These two builds then share their objects,
+# also with other checkouts.
+ln -s "$source" "$dir/source"
 ! command -v ccache >/dev/null || export CMAKE_C_COMPILER_LAUNCHER=ccache CCACHE_BASEDIR=$dir CCACHE_NOHASHDIR=1
 
 cat >"$dir/app.c" <<'C'
@@ -59,10 +61,11 @@ run() {
   done
 }
 
-project sub "add_subdirectory($source dabbawal)"
+project sub "add_subdirectory($dir/source dabbawal)"
 CC=gcc CFLAGS=$(dpkg-buildflags --get CFLAGS) CPPFLAGS=$(dpkg-buildflags --get CPPFLAGS) LDFLAGS=$(dpkg-buildflags --get LDFLAGS)
-export CC CFLAGS="$CFLAGS $CPPFLAGS" LDFLAGS
-cmake -G "Unix Makefiles" -S "$dir/sub" -B "$dir/sub/b" -DCMAKE_BUILD_TYPE=Release -DDW_WERROR=ON -DDW_PROGRAMS=ON >/dev/null
+export CC CFLAGS="$CFLAGS $CPPFLAGS -g0" LDFLAGS # nothing here reads debug information
+with_make=(-G "Unix Makefiles" -DCMAKE_RULE_MESSAGES=OFF) # each progress message would start cmake
+cmake "${with_make[@]}" -S "$dir/sub" -B "$dir/sub/b" -DCMAKE_BUILD_TYPE=Release -DDW_WERROR=ON -DDW_PROGRAMS=ON >/dev/null
 # The static library first and by itself: make then builds only what the library declares as its dependencies.
 cmake --build "$dir/sub/b" --target dabbawal_static >"$dir/log"
 cmake --build "$dir/sub/b" >"$dir/log"
@@ -94,8 +97,9 @@ for folder in "${folders[@]}"; do
     esac
   done
 done
-PKG_CONFIG_LIBDIR=$dir/pc cmake -G "Unix Makefiles" -S "$source" -B "$dir/alone" -DCMAKE_BUILD_TYPE=Release -DDW_WERROR=ON -DDW_TESTS=OFF -DDW_BENCHES=OFF \
+alone=$dir/alone/b/dabbawal
+PKG_CONFIG_LIBDIR=$dir/pc cmake "${with_make[@]}" -S "$dir/source" -B "$alone" -DCMAKE_BUILD_TYPE=Release -DDW_WERROR=ON -DDW_TESTS=OFF -DDW_BENCHES=OFF \
   >/dev/null 2>"$dir/log"
 grep -q 'The library is built alone' "$dir/log"
-cmake --build "$dir/alone" >"$dir/log"
-[ -e "$dir/alone/libdabbawal.so" ] && [ ! -e "$dir/alone/dabbawal" ]
+cmake --build "$alone" >"$dir/log"
+[ -e "$alone/libdabbawal.so" ] && [ ! -e "$alone/dabbawal" ]
