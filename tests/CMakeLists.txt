@@ -7,12 +7,12 @@ list(FILTER SUPPORT_SOURCES EXCLUDE REGEX "/sanitizer_speed\\.c$")
 if(SUPPORT_SOURCES)
   add_library(dw_test_support STATIC ${SUPPORT_SOURCES})
   target_link_libraries(dw_test_support PRIVATE dw_flags PkgConfig::OPENSSL)
+  target_compile_definitions(dw_test_support PUBLIC _mark_point=sampled_mark_point) # support/sampled_marks.c
   set_source_files_properties(support/doc.c support/s3_servers.c PROPERTIES COMPILE_DEFINITIONS DW_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
 endif()
 if(DW_SANITIZE) # an object file, not a member of the archive: it has to take precedence over the sanitizer's library
   add_library(dw_sanitizer_speed OBJECT support/sanitizer_speed.c)
   target_link_libraries(dw_sanitizer_speed PRIVATE dw_flags)
-  target_compile_definitions(dw_sanitizer_speed PUBLIC _mark_point=sampled_mark_point)
 endif()
 
 # What tests/faults/ can make fail: support/faults/fault_calls.c has a wrapper for each (the linker complains if not).

@@ -8,7 +8,7 @@ add_executable(dw_sim ${sim_objects})
 set_target_properties(dw_sim PROPERTIES LINKER_LANGUAGE C)
 target_link_libraries(dw_sim PRIVATE dw_flags ${DW_LIBS})
 if(DW_SANITIZE)
-  target_link_libraries(dw_sim PRIVATE dw_sanitizer_speed PkgConfig::CHECK)
+  target_link_libraries(dw_sim PRIVATE dw_sanitizer_speed)
 endif()
 
 # CI's share; bigger runs: ./dw sim --count N. In a program of one thread TSan finds no races, but wrong uses of mutexes and locks

@@ -1,23 +1,5 @@
-/* Linked into the sanitized test programs. Removes two costs that check nothing and took a third of their CPU time. */
-#include <stdatomic.h>
+/* Linked into the sanitized test programs. Replaces a slow function of the sanitizer's library. */
 #include <stddef.h>
-
-#ifdef _mark_point
-#undef _mark_point
-#define EXACT_MARKS 4096u
-#define MARK_INTERVAL 256u
-
-void _mark_point(const char *file, int line);
-
-/* For every assertion that holds, Check writes its source line to a file, to report "after this point" for a crash.
- * tests/CMakeLists.txt redirects those calls here, and after the first EXACT_MARKS only a sample is written. A failed
- * assertion reports its own line, and a sanitizer prints the stack of a crash. */
-void sampled_mark_point(const char *file, int line) {
-  static atomic_uint marks;
-  const unsigned n = atomic_fetch_add(&marks, 1);
-  if (n < EXACT_MARKS || n % MARK_INTERVAL == 0) _mark_point(file, line);
-}
-#endif
 
 #if defined(__SANITIZE_ADDRESS__) && !defined(__clang__) && __GNUC__ <= 12
 #include <sanitizer/asan_interface.h>
