@@ -1,5 +1,7 @@
 /* RocksDB's configuration: each setting that differs from the default, with the reason. Settings that determine the
  * file format are pinned even if they equal the default, because defaults change between RocksDB releases. */
+#include <stdatomic.h>
+
 #include "engine/store/rocksdb/rocksdb_internal.h"
 
 #define DEFAULT_MEMTABLE_BYTES (64u << 20)
@@ -47,8 +49,9 @@ static void set_tables(rocksdb_options_t *o, rocksdb_cache_t *cache) {
   rocksdb_block_based_options_destroy(t);
 }
 
-/* Sets options that the C API accepts only as text. They are ignored if this RocksDB does not know them. Takes
- * ownership of `o` and returns the options to use. */
+/* Sets options that the C API accepts only as text. The whole text is ignored if this RocksDB does not know one of
+ * them. Each call serializes all options, which is slow, so texts are combined where
+ * possible. Takes ownership of `o` and returns the options to use: `o` itself only if the text was ignored. */
 static rocksdb_options_t *set_text(rocksdb_options_t *o, const char *text) {
   char *err = NULL;
   rocksdb_options_t *more = rocksdb_options_create();
@@ -59,21 +62,28 @@ static rocksdb_options_t *set_text(rocksdb_options_t *o, const char *text) {
   return o;
 }
 
-/* Pins the format settings that pin_table_format does not cover. Each text is applied separately, because RocksDB
- * rejects the whole text if one option is unknown. Takes ownership of `o`. */
+/* Pins the format settings that pin_table_format does not cover. Takes ownership of `o`. */
 static rocksdb_options_t *pin_file_formats(rocksdb_options_t *o) {
-  static const char *const texts[] = {
-      "write_dbid_to_manifest=false;track_and_verify_wals_in_manifest=false;wal_compression=kNoCompression",
-      "block_based_table_factory={optimize_filters_for_memory=false;enable_index_compression=true;block_align=false}",
-      /* RocksDB 7.8 does not have the following options, and behaves as these values say. */
-      "write_identity_file=true", "track_and_verify_wals=false", "persist_user_defined_timestamps=true",
-      "block_based_table_factory={separate_key_value_in_data_block=false}",
-      "block_based_table_factory={uniform_cv_threshold=-1}"};
+  static const char common[] =
+      "write_dbid_to_manifest=false;track_and_verify_wals_in_manifest=false;wal_compression=kNoCompression;"
+      "block_based_table_factory={optimize_filters_for_memory=false;enable_index_compression=true;block_align=false}";
+  /* RocksDB 7.8 does not have these options, and behaves as these values say. Each is applied separately. */
+  static const char *const newer[] = {"write_identity_file=true", "track_and_verify_wals=false",
+                                      "persist_user_defined_timestamps=true",
+                                      "block_based_table_factory={separate_key_value_in_data_block=false}",
+                                      "block_based_table_factory={uniform_cv_threshold=-1}"};
+  static atomic_bool unknown[sizeof newer / sizeof *newer];
   rocksdb_options_set_compression(o, rocksdb_no_compression); /* unless compression_per_level is set */
   rocksdb_options_set_compaction_style(o, rocksdb_level_compaction);
   rocksdb_options_set_num_levels(o, 7);
   rocksdb_options_set_enable_blob_files(o, 0);
-  for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) o = set_text(o, texts[i]);
+  o = set_text(o, common);
+  for (size_t i = 0; i < sizeof newer / sizeof *newer; i++) {
+    if (atomic_load(&unknown[i])) continue;
+    const uintptr_t before = (uintptr_t)o;
+    o = set_text(o, newer[i]);
+    atomic_store(&unknown[i], (uintptr_t)o == before);
+  }
   return o;
 }
 
@@ -134,7 +144,7 @@ rocksdb_options_t *rocks_options(const struct store_options *opt, rocksdb_cache_
   rocksdb_options_set_stats_dump_period_sec(o, 0);
   rocksdb_options_set_stats_persist_period_sec(o, 0);
   set_tables(o, cache);
-  return set_text(set_text(set_text(pin_file_formats(o), HINT_INSERTS), FLUSH_NOT_AT_END), LATE_READAHEAD);
+  return set_text(pin_file_formats(o), HINT_INSERTS ";" FLUSH_NOT_AT_END ";" LATE_READAHEAD);
 }
 
 rocksdb_options_t *rocks_bulk_options(void) {
