@@ -84,14 +84,17 @@ other_tests_of() { tests_of "$1" | while read -r name; do is_quick "$name" || ec
 
 # run_ctest VARIANT PART NAMES. Each part has a directory of its own for ctest's logs, so that two parts can run at the same time.
 run_ctest() {
-  local variant=$1 names=$3 dir=build/runs/$1-$2 rc=0 prefix=() counts
+  local variant=$1 names=$3 dir=build/runs/$1-$2 rc=0 prefix=() counts stacks=2
   local logs=$dir/Testing/Temporary jobs=$(($(nproc) * 3)) # tests mostly wait: for disks, leases and each other
   rm -rf "$dir"
   mkdir -p "$dir"
   echo "subdirs(\"$PWD/build/$variant\")" >"$dir/CTestTestfile.cmake"
   # The sanitizers of gcc 12 crash at random where the kernel randomizes addresses with more than 28 bits.
   if [[ $variant == ?san && $(cat /proc/sys/vm/mmap_rnd_bits 2>/dev/null) != 28 ]] && setarch -R true 2>/dev/null; then prefix=(setarch -R); fi
-  ASAN_OPTIONS=detect_leaks=1:abort_on_error=0 UBSAN_OPTIONS=print_stacktrace=1 "${prefix[@]}" \
+  # Recording the full stack of each allocation takes an eighth of the CPU time under ASan. Only `./dw test FILTER` does it.
+  # Do not go below 2 frames: LeakSanitizer ignores a block whose caller is unknown.
+  [ "$2" != matching ] || stacks=30
+  ASAN_OPTIONS=detect_leaks=1:abort_on_error=0:malloc_context_size=$stacks UBSAN_OPTIONS=print_stacktrace=1 "${prefix[@]}" \
     ctest --test-dir "$dir" -j "$jobs" --output-on-failure --no-tests=error -R "^($(paste -sd'|' <<<"${names//./\\.}"))\$" || rc=$?
   mkdir -p "$logs"
   touch "$logs/LastTestsFailed.log" "$logs/LastTest.log"
