@@ -18,6 +18,7 @@
 #include "engine/commit/large_write.h"
 #include "engine/commit/log_step.h"
 #include "engine/commit/pipeline.h"
+#include "engine/commit/write_burst.h"
 #include "engine/commit/write_user.h"
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
@@ -466,8 +467,8 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
     hold_cancel(&e->writers.hold);
     if (held)
       pipeline_kick(e);
-    else if (pipeline_can_log(e) && e->writers.queue.head == r)
-      background_log(e);
+    else
+      write_burst_queued(e, r);
   }
   pthread_mutex_unlock(&e->mu);
   if (rc && !taken) wal_block_unref(r->built);

@@ -2,7 +2,8 @@
  *
  *   log     logs groups whose first request is asynchronous
  *   apply   applies when no synchronous writer is there to do it: always on a follower; stands aside there for a thread
- *           that gives way to others while a backlog is applied (far_behind.h)
+ *           that gives way to others while a backlog is applied (far_behind.h); also logs small groups that it
+ *           can apply at once
  *   tick    time-outs of asynchronous requests, semi-sync deadlines, samples for lag
  *   maint   background sync of OS-durable writes, next segments, room on the disk (disk_space.c), the store's health,
  *           reservations whose time is over (reservations_expire.c), commits whose delay is (delay_run.c)
@@ -29,6 +30,7 @@
 #include "engine/commit/log_step.h"
 #include "engine/commit/pipeline.h"
 #include "engine/commit/write.h"
+#include "engine/commit/write_burst.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
@@ -84,10 +86,36 @@ void background_apply(dw_engine *e) {
   call(e, &e->background.apply);
 }
 
-pthread_cond_t *background_apply_soon(dw_engine *e) {
-  if (e->background.apply.there) return &e->background.apply.cond;
-  call(e, &e->background.apply);
+static pthread_cond_t *call_soon(dw_engine *e, struct standby *s) {
+  if (s->there) return &s->cond;
+  call(e, s);
   return NULL;
+}
+
+pthread_cond_t *background_apply_soon(dw_engine *e) {
+  return call_soon(e, &e->background.apply);
+}
+
+/* mu held. */
+static bool log_job_has_work(const dw_engine *e) {
+  return pipeline_can_log(e) && e->writers.queue.head->fn;
+}
+
+/* A small group that waits for neither a sync nor a follower can be applied as soon as it is appended. If the apply job
+ * has nothing else to do, it logs that group itself, which saves a thread switch. mu held. */
+static bool apply_job_may_log(const dw_engine *e) {
+  const struct writers *w = &e->writers;
+  if (e->apply_busy || e->applied.lsn < e->gate.written || w->pending.head || w->lingering.head || w->answers.head ||
+      w->delivering || w->queue.count >= BURST_MAX_COUNT || w->queue.bytes >= BURST_MAX_BYTES)
+    return false;
+  for (const struct write_request *r = w->queue.head; r; r = r->next)
+    if (r->need.mode != DW_ASYNC || r->need.durability != DW_DURABILITY_OS) return false;
+  return true;
+}
+
+pthread_cond_t *background_log_soon(dw_engine *e) {
+  if (!log_job_has_work(e)) return NULL;
+  return call_soon(e, apply_job_may_log(e) ? &e->background.apply : &e->background.log);
 }
 
 /* Nothing to do. False: nor has there been for a while, so `there` has ended. mu held; dropped and retaken. */
@@ -106,7 +134,7 @@ static void log_run(void *arg) {
   bool waited = false;
   pthread_mutex_lock(&e->mu);
   while (!e->closing) {
-    if (pipeline_can_log(e) && e->writers.queue.head->fn) {
+    if (log_job_has_work(e)) {
       log_step(e, false, &done);
       if (pipeline_can_apply(e) || pipeline_can_log(e)) pipeline_kick(e);
       flush_done(e, &done);
@@ -174,7 +202,12 @@ static bool apply_some(dw_engine *e, struct request_list *done) {
     pipeline_deliver(e);
   } else if (e->writers.answers.head && !e->writers.delivering) {
     pipeline_deliver(e);
+  } else if (log_job_has_work(e) && apply_job_may_log(e)) {
+    log_step(e, false, done);
+    if (pipeline_can_log(e)) pipeline_kick(e);
+    flush_done(e, done);
   } else {
+    if (log_job_has_work(e)) background_log(e); /* the queue has changed since background_log_soon chose this job */
     return false;
   }
   return true;

@@ -9,6 +9,9 @@ void background_stop(dw_engine *);
 
 /* Wakes the log job, for queued requests that no writer thread will log. Requires mu. */
 void background_log(dw_engine *);
+/* Chooses the job that will log the queued asynchronous requests. Returns a condition variable to signal, or NULL, as
+ * background_apply_soon does. Requires mu. */
+pthread_cond_t *background_log_soon(dw_engine *);
 /* Wakes the apply job, to apply commits, run callbacks or reopen the store. Requires mu. */
 void background_apply(dw_engine *);
 /* Like background_apply, but if the job's thread is waiting, returns its condition variable. The caller signals it

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "engine/commit/write_burst.h"
 #include "replication/net/listener.h"
 #include "replication/server/resp/accept.h"
 #include "replication/server/resp/clients.h"
@@ -219,14 +220,17 @@ static void look_out(struct resp_loop *l) {
 /* Before each poll, for what timers and libuv's late news of writes have left: a write that the kernel took whole after
  * all is reported before the loop polls, and what waited for it would else wait for the next event. */
 static void on_prepare(uv_prepare_t *p) {
-  flush_dirty(p->data);
-  look_out(p->data);
+  struct resp_loop *l = p->data;
+  flush_dirty(l);
+  write_burst_end(l->s->e);
+  look_out(l);
 }
 
 /* After each poll: one write per connection that has something to say. */
 static void on_check(uv_check_t *k) {
   struct resp_loop *l = k->data;
   if (l->dirty && l->dirty->output.dirty_next) l->busy = true;
+  write_burst_end(l->s->e); /* first, so that the engine works while the replies are sent */
   flush_dirty(l);
   if (l->finishing && !l->finished && !writes_left(l)) end_finish(l);
   if (!l->stopping || l->conns || l->inflight || l->work_under_way || uv_is_closing((uv_handle_t *)&l->wake)) return;
@@ -236,7 +240,9 @@ static void on_check(uv_check_t *k) {
 
 static void *loop_thread(void *arg) {
   struct resp_loop *l = arg;
+  write_burst_enable(true);
   uv_run(&l->uv, UV_RUN_DEFAULT);
+  write_burst_enable(false);
   return NULL;
 }
 

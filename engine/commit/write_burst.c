@@ -1,0 +1,31 @@
+/* See write_burst.h. */
+#include "engine/commit/write_burst.h"
+
+#include "engine/commit/pipeline.h"
+#include "engine/core/background.h"
+#include "engine/core/internal.h"
+
+static _Thread_local bool enabled, deferred;
+
+void write_burst_enable(bool on) {
+  enabled = on;
+}
+
+void write_burst_queued(dw_engine *e, const struct write_request *r) {
+  const struct request_list *queue = &e->writers.queue;
+  if (enabled && queue->count < BURST_MAX_COUNT && queue->bytes < BURST_MAX_BYTES) {
+    deferred = true;
+    return;
+  }
+  if ((deferred || queue->head == r) && pipeline_can_log(e)) background_log(e);
+  deferred = false;
+}
+
+void write_burst_end(dw_engine *e) {
+  if (!deferred) return;
+  deferred = false;
+  pthread_mutex_lock(&e->mu);
+  pthread_cond_t *job = background_log_soon(e);
+  pthread_mutex_unlock(&e->mu);
+  if (job) pthread_cond_signal(job);
+}
