@@ -22,6 +22,7 @@
 #include "engine/maintenance/disk_reserve.h"
 #include "engine/maintenance/disk_space.h"
 #include "engine/role/lease_end.h"
+#include "engine/role/role.h"
 #include "engine/txn/conditional_write_internal.h"
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
@@ -357,8 +358,7 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   if (e->trouble.failed_rc)
     pipeline_fail_all(e, DW_CLOSED, e->trouble.failed, done); /* it stopped while we wrote */
   else if (e->tenure.fenced)
-    pipeline_fail_all(e, DW_FENCED, "this node lost the primary role (it was fenced) while it was appending to the WAL",
-                      done);
+    role_fail_writes(e, "this primary was fenced while it was appending to the WAL", done);
   if (ships) {
     const struct replication_ops *rops = e->rops;
     void *ctx = e->rctx;

@@ -175,14 +175,18 @@ static void stop_acknowledging(dw_engine *e) {
   atomic_store_explicit(&e->commit_lsn, UINT64_MAX, memory_order_release);
 }
 
-/* From here on nothing is acknowledged. mu held. */
-static void cease(dw_engine *e, const char *what, struct request_list *done) {
+void role_fail_writes(dw_engine *e, const char *what, struct request_list *done) {
   char why[160];
-  stop_acknowledging(e);
-  e->tenure.paused_until_ns = 0;
   role_refuse_fenced(e, what);
   dw_error_copy(why, sizeof why);
   pipeline_fail_all(e, DW_FENCED, why, done);
+}
+
+/* From here on nothing is acknowledged. mu held. */
+static void cease(dw_engine *e, const char *what, struct request_list *done) {
+  stop_acknowledging(e);
+  e->tenure.paused_until_ns = 0;
+  role_fail_writes(e, what, done);
   pipeline_wake_queuers(e);
   pipeline_moved(e);
 }

@@ -124,6 +124,24 @@ START_TEST(a_fenced_primary_acknowledges_nothing_though_acks_come_later) {
 }
 END_TEST
 
+static void promise_to_other(void *arg) {
+  (void)arg;
+  ck_assert_int_eq(engine_promise(e, TERM1, 7, "other:7000"), DW_OK);
+}
+
+START_TEST(a_write_that_is_fenced_during_its_append_names_the_new_primary) {
+  dw_lsn lsn;
+  config.threads = false;
+  open_node(DW_PRIMARY);
+  fault_env_only(faults, "/wal-");
+  fault_env_meanwhile(faults, FAULT_PWRITEV, 1, promise_to_other, NULL);
+  ck_assert_int_eq(dw_put(e, &async, "k", 1, "v", 1, &lsn), DW_FENCED);
+  ck_assert_uint_eq(lsn, 1);
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "in doubt"));
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "primary=other:7000"));
+}
+END_TEST
+
 START_TEST(asynchronous_writes_in_doubt_are_called_back_once_when_a_primary_is_fenced) {
   open_node(DW_PRIMARY);
   acks(e, 0, 0);
@@ -178,6 +196,7 @@ int main(void) {
   tcase_add_test(t, an_epoch_that_leaves_no_numbers_to_those_after_it_is_not_promised);
   tcase_add_test(t, nothing_is_promised_when_node_can_not_be_written);
   tcase_add_test(t, a_fenced_primary_acknowledges_nothing_though_acks_come_later);
+  tcase_add_test(t, a_write_that_is_fenced_during_its_append_names_the_new_primary);
   tcase_add_test(t, asynchronous_writes_in_doubt_are_called_back_once_when_a_primary_is_fenced);
   tcase_add_test(t, what_is_just_being_logged_is_in_doubt_and_what_is_queued_is_not_done);
   suite_add_tcase(s, t);
