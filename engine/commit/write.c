@@ -219,6 +219,10 @@ static uint64_t sleep_deadline(dw_engine *e, struct write_request *r, struct req
     }
   }
   if (r->deadline_ns > now) return r->deadline_ns;
+  if (r->need.mode == DW_SEMI_SYNC && r->lsn > e->gate.commit) {
+    pipeline_advance(e); /* degrades to async, in case the tick is late */
+    if (r->lsn <= e->gate.commit) return 0;
+  }
   if (time_out(e, r, done)) return UINT64_MAX;
   return now + TAKEN_POLL_NS; /* being logged just now: then it is in doubt, not withdrawn; or shown just now */
 }
