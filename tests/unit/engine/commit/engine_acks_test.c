@@ -7,6 +7,8 @@
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
 
+#define LONG_MS 30000u /* For waits that must succeed. Short timeouts are only for those that must expire. */
+
 START_TEST(sync_mode_without_followers_refuses_before_logging) {
   open_engine();
   dw_write_options wo = {.mode = DW_SYNC, .acks = 1};
@@ -28,6 +30,7 @@ START_TEST(a_sync_write_that_gets_no_ack_is_in_doubt_invisible_and_can_be_asked_
   expect("k", NULL);
   ck_assert_int_eq(dw_wait(e, lsn, &wo), DW_TIMEOUT);
   acks(e, 1, 0);
+  wo.timeout_ms = LONG_MS;
   ck_assert_int_eq(dw_wait(e, lsn, &wo), DW_OK);
   expect("k", "v");
   ck_assert_int_eq(dw_wait(e, 2, &wo), DW_NOT_FOUND);
@@ -49,7 +52,7 @@ START_TEST(a_pending_sync_tail_stays_pending_over_a_restart_until_it_is_acked) {
   ck_assert_uint_eq(s.written_lsn, 1);
   ck_assert_uint_eq(s.commit_lsn, 0);
   acks(e, 1, 1);
-  ck_assert_int_eq(dw_wait(e, 1, NULL), DW_OK);
+  ck_assert_int_eq(dw_wait(e, 1, &(dw_write_options){.timeout_ms = LONG_MS}), DW_OK);
   expect("k", "v");
 }
 END_TEST
@@ -61,8 +64,10 @@ START_TEST(the_applied_level_answers_once_followers_have_applied) {
   dw_lsn lsn;
   acks(e, 1, 0); /* durable there already: commits, but is not applied there */
   ck_assert_int_eq(dw_put(e, &wo, "k", 1, "v", 1, &lsn), DW_TIMEOUT);
+  ck_assert_int_eq(dw_wait(e, lsn, &(dw_write_options){.mode = DW_ASYNC, .timeout_ms = LONG_MS}), DW_OK);
   expect("k", "v");
   acks(e, 1, 1);
+  wo.timeout_ms = LONG_MS;
   ck_assert_int_eq(dw_wait(e, lsn, &wo), DW_OK);
 }
 END_TEST
@@ -71,15 +76,33 @@ START_TEST(semi_sync_degrades_after_its_time_out_and_says_so) {
   options.mode = DW_SEMI_SYNC;
   options.ack_timeout_ms = 60;
   open_engine();
+  /* Applying the first commit of an epoch can take longer than this timeout allows. */
+  const dw_write_options first = {.mode = DW_ASYNC, .timeout_ms = LONG_MS};
+  ck_assert_int_eq(dw_put(e, &first, "first", 5, "v", 1, NULL), DW_OK);
   put("k", "v");
   dw_status s;
   dw_status_get(e, &s);
   ck_assert_int_eq(s.degraded, 1);
   ck_assert_uint_eq(s.degraded_commits, 1);
   ck_assert_uint_eq(s.degraded_count, 1);
-  acks(e, 1, 1);
+  acks(e, 2, 2);
   dw_status_get(e, &s);
   ck_assert_int_eq(s.degraded, 0);
+}
+END_TEST
+
+/* An engine without threads stands for one whose timer thread is starved or blocked in a callback. */
+START_TEST(a_semi_sync_write_degrades_even_if_the_timer_is_late) {
+  options.mode = DW_SEMI_SYNC;
+  options.durability = DW_DURABILITY_OS;
+  options.ack_timeout_ms = 60;
+  config.threads = false;
+  open_engine();
+  put("k", "v");
+  expect("k", "v");
+  dw_status s;
+  dw_status_get(e, &s);
+  ck_assert_uint_eq(s.degraded_commits, 1);
 }
 END_TEST
 
@@ -91,6 +114,7 @@ static void write_and_die(dw_mode as, int rc) {
   if (pid == 0) {
     options.ack_timeout_ms = 30;
     options.durability = DW_DURABILITY_OS; /* a busy disk may take longer than that */
+    config.threads = false;                /* and so may a background thread that applies the write */
     if (engine_open(dir, &options, &config, &e)) _exit(2);
     acks(e, 0, 0);
     dw_write_options wo = {.mode = as};
@@ -180,6 +204,7 @@ int main(void) {
   tcase_add_test(t, a_pending_sync_tail_stays_pending_over_a_restart_until_it_is_acked);
   tcase_add_test(t, the_applied_level_answers_once_followers_have_applied);
   tcase_add_test(t, semi_sync_degrades_after_its_time_out_and_says_so);
+  tcase_add_test(t, a_semi_sync_write_degrades_even_if_the_timer_is_late);
   tcase_add_test(t, what_semi_sync_answered_without_acks_is_there_when_the_engine_is_open_again);
   tcase_add_loop_test(t, what_only_a_primary_has_that_was_succeeded_meanwhile_waits_instead, 0, 2);
   tcase_add_loop_test(t, what_was_answered_stays_readable_where_the_settings_ask_for_more_than_they_did, 0, 2);
