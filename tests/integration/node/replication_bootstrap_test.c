@@ -361,7 +361,8 @@ START_TEST(a_follower_may_be_closed_in_the_middle_of_a_bootstrap) {
   write_until_trimmed(6000, 1);
   for (unsigned i = 0; i < 6; i++) {
     node_open(f1);
-    if (i % 2) await_primary_state(f1, DW_PEER_BOOTSTRAPPING);
+    /* The bootstrap may finish between two polls, or during the close. */
+    if (i % 2) await_status(f1, "a bootstrap to have begun", gets_data, 0);
     node_close(f1);
   }
   node_open(f1);

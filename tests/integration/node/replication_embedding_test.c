@@ -74,13 +74,16 @@ START_TEST(a_program_that_waits_for_its_signals_gets_each_of_them) {
   for (unsigned from = 0; from < 20000; from += 500) { /* flushes and merges */
     dw_status s;
     node_fill(p, from, 500, 600);
+    check_threads(); /* idle workers exit, so they may be gone by the end */
     node_status(p, &s);
     if (s.oldest_lsn > 1) break;
   }
   await_status(p, "the log trimmed", is_trimmed, 1);
   node_open(f);
+  check_threads();
   await_same(p, f); /* by a checkpoint: jobs in libuv's threads */
-  ck_assert_uint_gt(check_threads(), 15);
+  /* These never exit: two event loops, four of libuv and at least two of RocksDB. */
+  ck_assert_uint_ge(check_threads(), 8);
   sigemptyset(&ours);
   sigaddset(&ours, SIGTERM); /* it ends a process in which any thread takes it */
   pthread_sigmask(SIG_BLOCK, &ours, &before);

@@ -395,6 +395,7 @@ END_TEST
 
 /* The pause has ended and the writes have gone on: whoever asked for it is nobody special any more. */
 START_TEST(a_primary_whose_handover_failed_does_not_follow_that_candidate_later) {
+  p->opt.peer_timeout_ms = f1->opt.peer_timeout_ms = AWAIT_MS; /* the candidate stays on its stalled connection */
   node_open(p);
   node_open(f2);
   proxy = proxy_start(p->port);
@@ -405,7 +406,7 @@ START_TEST(a_primary_whose_handover_failed_does_not_follow_that_candidate_later)
   await_same(p, f1);
   proxy_mode(proxy, PROXY_STALL);
   node_fill(p, 10, 15, 100);
-  refused(f1, &(dw_promote_options){.handover = 1, .timeout_ms = 500}, DW_TIMEOUT, "");
+  refused(f1, &(dw_promote_options){.handover = 1, .timeout_ms = 2000}, DW_TIMEOUT, "");
   node_put(p, "more", "1"); /* once the pause has ended */
   ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.force = 1}), DW_OK);
   refused(f1, NULL, DW_INVALID, "this node is already the primary");

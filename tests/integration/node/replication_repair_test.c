@@ -510,6 +510,7 @@ START_TEST(a_follower_that_needs_a_damaged_segment_gets_it_after_the_repair) {
   flip_block(path, 4096 + 20000);
   node_open(f2); /* reads the primary's log from the beginning; nothing scrubs it */
   await_same(p, f2);
+  await_status(p, "the repair to be counted", repaired, 1);
   dw_status s;
   node_status(p, &s);
   ck_assert_uint_eq(s.damage_repaired, 1);

@@ -208,6 +208,7 @@ START_TEST(a_follower_drops_an_unapplied_tail_that_the_primary_does_not_have) {
   copy_dir(p, other); /* what a power cut might leave of the primary a moment later: its log without the newest block */
   proxy_mode(proxy, PROXY_STALL); /* f2 gets nothing, stays connected */
   ck_assert_int_eq(dw_put(p->e, &impatient, "tail", 4, "lost", 4, NULL), DW_TIMEOUT);
+  await_status(f1, "the tail in its log", written_is, 2);
   node_close(p);
   node_close(f2);
   other->opt.node_id = p->opt.node_id;

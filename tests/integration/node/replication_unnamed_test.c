@@ -49,7 +49,6 @@ static bool is_alone(struct cluster_node *n, const dw_status *s, uint64_t node_i
 }
 
 START_TEST(a_write_that_only_an_unnamed_follower_has_is_not_acknowledged) {
-  p->opt.ack_timeout_ms = 500;
   node_open(p);
   node_open(f1);
   node_open(f2);
@@ -64,12 +63,12 @@ START_TEST(a_write_that_only_an_unnamed_follower_has_is_not_acknowledged) {
   await_status(p, "only the stranger is left", is_alone, 4);
   static const dw_ack levels[] = {DW_ACK_RECEIVED, DW_ACK_DURABLE, DW_ACK_APPLIED};
   for (size_t i = 0; i < 3; i++) {
-    ck_assert_int_eq(put(p, &(dw_write_options){.mode = DW_SYNC, .ack = levels[i], .acks = 1}, "b"),
+    ck_assert_int_eq(put(p, &(dw_write_options){.mode = DW_SYNC, .ack = levels[i], .acks = 1, .timeout_ms = 500}, "b"),
                      DW_NOT_ENOUGH_FOLLOWERS);
     ck_assert_msg(strstr(dw_last_error(), "acks of node 4 are ignored: add it to --peers on all nodes") != NULL, "%s",
                   dw_last_error());
   }
-  ck_assert_int_eq(put(p, &(dw_write_options){.mode = DW_SEMI_SYNC, .acks = 1}, "c"), DW_OK);
+  ck_assert_int_eq(put(p, &(dw_write_options){.mode = DW_SEMI_SYNC, .acks = 1, .timeout_ms = 500}, "c"), DW_OK);
   dw_status s;
   node_status(p, &s);
   ck_assert_uint_eq(s.degraded_commits, 1); /* nobody whose word counts has acknowledged it */

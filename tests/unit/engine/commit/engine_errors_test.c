@@ -109,6 +109,7 @@ START_TEST(a_store_write_that_ends_well_does_not_hide_why_the_log_stopped) {
   held_store.write = held_store_write;
   held_store.open = held_open;
   config.store = &held_store;
+  options.sync_interval_ms = 3600000; /* the write must meet the failing sync, not the background job */
   open_engine();
   hold_writes(true);
   ck_assert_int_eq(put_async(&(dw_write_options){.durability = DW_DURABILITY_OS}, "a", on_commit, NULL), DW_OK);

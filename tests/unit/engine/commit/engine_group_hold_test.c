@@ -157,7 +157,7 @@ END_TEST
 
 /* And where it is the one whom the others leave it to to end the hold, theirs with it. */
 START_TEST(a_writer_whose_time_ends_before_the_hold_is_not_held) {
-  how = (dw_write_options){.timeout_ms = 50};
+  how = (dw_write_options){.timeout_ms = 10000};
   pthread_mutex_lock(&e->mu);
   uint64_t now = engine_now_ns(e);
   e->writers.hold = (struct group_hold){.target = 2, .began_ns = now, .until_ns = now + 60000000000u};

@@ -143,8 +143,8 @@ START_TEST(what_was_written_last_is_in_files_soon_and_not_in_memory) {
   e->store->store->ops->health(e->store->store, &health);
   ck_assert_uint_ge(health.memtable_bytes, 64 * sizeof value);
   AWAIT("the store's files", (fault_env_advance(faults, 100000000), at(e).persisted_lsn == 64));
-  e->store->store->ops->health(e->store->store, &health);
-  ck_assert_uint_lt(health.memtable_bytes, 1 << 20);
+  AWAIT("the write buffer to be freed",
+        (e->store->store->ops->health(e->store->store, &health), health.memtable_bytes < 1 << 20));
   ck_assert_uint_ge(health.sst_bytes, 64 * sizeof value);
   close_engine();
 }

@@ -244,6 +244,8 @@ START_TEST(a_step_that_is_in_doubt_is_not_made_again) {
   ck_assert_int_eq(engine_upgrade(e, false, &lsn), DW_STALE);
   ck_assert_uint_eq(written(), 1);
   acks(e, 1, 1);
+  options.ack_timeout_ms = 30000; /* this wait must succeed */
+  ck_assert_int_eq(engine_set_live_options(e, &options), DW_OK);
   ck_assert_int_eq(engine_upgrade(e, false, &lsn), DW_OK);
   ck_assert(written() == 1 && engine_format(e) == 2);
 }

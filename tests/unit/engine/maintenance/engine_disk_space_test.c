@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "engine/core/internal.h"
+#include "engine/maintenance/forecast.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
@@ -147,6 +148,8 @@ END_TEST
 START_TEST(a_refused_write_says_what_is_needed_and_writes_come_back_by_themselves) {
   open_engine();
   write_some(3);
+  struct disk_usage_report usage; /* until the first measurement is recorded, a refusal cannot state an amount */
+  AWAIT("the first measurement of the disk", (engine_disk_usage(e, &usage), usage.total_bytes));
   free_bytes = SEGMENT / 2;
   int rc = DW_OK;
   AWAIT("a refusal", (rc = write_one()) != DW_OK);

@@ -12,6 +12,7 @@
 #include "engine/core/engine.h"
 #include "engine/maintenance/repair.h"
 #include "engine/maintenance/scrub.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 
 #define S 1000000000ull
@@ -413,7 +414,7 @@ START_TEST(an_applier_that_meets_damage_waits_for_the_repair_and_goes_on) {
   peers[0] = PEER_GOOD;
   for (int i = 0; i < 20000 && s.applied_lsn < BLOCKS; i++, pause_ms()) status(&s);
   ck_assert_uint_eq(s.applied_lsn, BLOCKS);
-  status(&s);
+  AWAIT("the repair to be counted", (status(&s), s.damage_repaired > 0)); /* the applier resumes before that */
   ck_assert_int_eq(s.failed, 0);
   ck_assert_str_eq(s.error, "");
   ck_assert_uint_eq(s.damage_found, 1);

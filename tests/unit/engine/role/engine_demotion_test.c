@@ -8,6 +8,7 @@
 
 #include "engine/core/internal.h"
 #include "engine/core/testing.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/role_fixture.h"
 
@@ -104,7 +105,8 @@ START_TEST(whoever_waits_for_an_lsn_of_a_demoted_primary_never_gets_anothers_ok)
   acks(e, 3, 3);
   struct answer a = {0};
   ck_assert_int_eq(put_async(&sync1, "lost", on_commit, &a), DW_OK);
-  await_lsn(written, 4);
+  /* The status shows an LSN a moment before dw_wait accepts it. */
+  AWAIT("the write to be pending", dw_wait(e, 4, &(dw_write_options){.timeout_ms = 1}) == DW_TIMEOUT);
   pthread_t t;
   dw_lsn lsn = 4;
   pthread_create(&t, NULL, wait_for_lsn, &lsn);

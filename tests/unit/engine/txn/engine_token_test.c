@@ -338,7 +338,14 @@ START_TEST(tokens_that_are_too_old_or_too_new_are_refused) {
   ck_assert_int_eq(pay(&good, "a", "1", NULL), DW_OK);
   ck_assert_int_eq(pay(&soon, "b", "1", NULL), DW_OK);
   ck_assert_int_eq(pay(&old, "c", "1", &lsn), DW_STALE);
-  ck_assert_ptr_nonnull(strstr(dw_last_error(), "token is 90000 s old, and tokens are remembered for only 86400 s"));
+  const char *age = strstr(dw_last_error(), "token is ");
+  ck_assert_ptr_nonnull(age);
+  char *rest;
+  const uint64_t age_s = strtoull(age + strlen("token is "), &rest, 10);
+  const uint64_t elapsed_s = (env_posix()->ops->wall_ns(env_posix()) - wall_ns) / 1000000000u;
+  ck_assert_uint_ge(age_s, 90000);
+  ck_assert_uint_le(age_s, 90000 + elapsed_s + 1); /* it has aged while the test ran */
+  ck_assert_ptr_nonnull(strstr(rest, " s old, and tokens are remembered for only 86400 s"));
   ck_assert_int_eq(dw_outcome(e, NULL, &old, &lsn), DW_STALE);
   ck_assert_int_eq(pay(&far, "c", "1", &lsn), DW_STALE);
   ck_assert_ptr_nonnull(strstr(dw_last_error(), "ahead of the cluster's clock, and the limit is 3600 s"));

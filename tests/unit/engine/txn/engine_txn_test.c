@@ -527,20 +527,24 @@ START_TEST(money_that_eight_threads_move_stays_the_same_sum_at_each_point) {
 }
 END_TEST
 
+#define RETRY_MS 30000u
+
+/* The third attempt uses up the time. */
 static int always_in_the_way(void *arg, dw_txn *t) {
-  ++*(int *)arg;
   read_in(t, "a");
   put("a", "1");
   write_in(t, "a", "2");
+  if (++*(int *)arg == 3) fault_env_advance(faults, RETRY_MS * 1000000ull);
   return DW_OK;
 }
 
 START_TEST(who_conflicts_again_and_again_hears_it_when_his_time_is_up) {
+  config.env = fault_env_env(faults);
   open_engine();
   int calls = 0;
-  const dw_write_options wo = {.timeout_ms = 50};
+  const dw_write_options wo = {.timeout_ms = RETRY_MS};
   ck_assert_int_eq(dw_transact(e, &wo, always_in_the_way, &calls, NULL), DW_CONFLICT);
-  ck_assert_int_gt(calls, 1);
+  ck_assert_int_eq(calls, 3);
   expect("a", "1");
 }
 END_TEST

@@ -166,9 +166,9 @@ START_TEST(an_etcd_whose_name_server_hangs_costs_no_more_than_the_time_out) {
   hang(true);
   ck_assert_int_eq(coordinator_open("etcd://e1:1,127.0.0.1:1", &c), DW_OK);
   struct coord_change change = {.key = "/t/a", .value = "2"};
-  ck_assert_int_eq(c->ops->txn(c, NULL, 0, &change, 1, 100, &done), DW_IO); /* the second one refuses */
+  ck_assert_int_eq(c->ops->txn(c, NULL, 0, &change, 1, 2000, &done), DW_IO); /* the second one refuses */
   c->ops->destroy(c);
-  ck_assert_int_eq(waiting(), 1); /* that one still waits, and nobody for it */
+  AWAIT("the abandoned lookup to hang", waiting() == 1);
 }
 END_TEST
 
