@@ -82,9 +82,12 @@ static void *put_sync(void *arg) {
   return (void *)(intptr_t)(rc * 1000 + (int)lsn);
 }
 
-static void await_queued(uint64_t n) { /* nothing tells how many are queued: give them time to get there */
-  struct timespec ts = {0, 50000000};
-  for (uint64_t i = 0; i < n; i++) nanosleep(&ts, NULL);
+/* Returns how many writes have been queued since the engine was opened. */
+static uint64_t accepted(void) {
+  pthread_mutex_lock(&e->mu);
+  const uint64_t n = e->writers.accepted;
+  pthread_mutex_unlock(&e->mu);
+  return n;
 }
 
 /* ---- time-outs --------------------------------------------------------------------------------- */
@@ -101,7 +104,7 @@ START_TEST(a_write_whose_deadline_passes_while_it_is_being_logged_still_times_ou
   pthread_t a, b;
   pthread_create(&a, NULL, put_sync, &wo);
   pthread_create(&b, NULL, put_sync, &wo);
-  await_queued(2);
+  AWAIT("both writes to be queued", accepted() == 3);
   let_one_through(); /* the next, the group of both, is held */
   await_held();
   struct timespec past = {2, 600000000}; /* both deadlines pass while their leader is writing */
@@ -244,9 +247,10 @@ START_TEST(a_callback_does_not_wait_for_another_writers_followers) {
     ck_assert_int_eq(put_async(NULL, "first", on_commit, &first), DW_OK);
     await_held();
     dw_write_options wo = {.mode = DW_SYNC, .ack = DW_ACK_APPLIED, .acks = 1, .timeout_ms = FOR_EVER_MS};
+    const uint64_t before = accepted();
     pthread_t t;
     pthread_create(&t, NULL, put_sync, &wo);
-    await_queued(1);
+    AWAIT("its write to be queued", accepted() > before);
     ck_assert_int_eq(put_async(NULL, "second", on_commit, &second), DW_OK);
     hold_writes(false);
     ck_assert(await_calls(&first, 1));
