@@ -42,6 +42,8 @@
 #define FILES 2         /* that are made side by side */
 #define AHEAD 8         /* see add_items */
 #define FETCH_BYTES (128 << 10)
+#define MEDIUM_FROM_BYTES (2u << 10)
+#define MEDIUM_TO_BYTES (256u << 10)
 /* RocksDB reads the first and the last block of a file that it takes over, for the keys. The first one has the marker.
  * If the last one has a large value, a deletion of what is in no namespace stands behind it, in a block of its own. */
 #define END_KEY "\xff"
@@ -54,7 +56,7 @@ struct store_file {
 
 struct bulk {
   atomic_bool failed; /* an ingestion has: its file must stay */
-  rocksdb_options_t *options;
+  rocksdb_options_t *options, *compressing;
   rocksdb_envoptions_t *env;
   rocksdb_ingestexternalfileoptions_t *ingest;
   struct store_file files[FILES];
@@ -77,6 +79,8 @@ struct bulk *bulk_create(const char *dir, rocksdb_options_t *options) {
   }
   b->env = rocksdb_envoptions_create();
   b->options = options;
+  b->compressing = rocksdb_options_create_copy(options);
+  rocksdb_options_set_compression(b->compressing, rocksdb_lz4_compression);
   b->ingest = rocksdb_ingestexternalfileoptions_create();
   rocksdb_ingestexternalfileoptions_set_move_files(b->ingest, 1);
   return b;
@@ -86,6 +90,7 @@ void bulk_destroy(struct bulk *b) {
   if (!b) return;
   rocksdb_ingestexternalfileoptions_destroy(b->ingest);
   rocksdb_options_destroy(b->options);
+  rocksdb_options_destroy(b->compressing);
   rocksdb_envoptions_destroy(b->env);
   free(b);
 }
@@ -190,13 +195,25 @@ void bulk_fetch_back(const struct store_file *f) {
   close(fd);
 }
 
+/* Writing medium values is limited by the disk, so compression speeds it up. Small values are limited by the CPU, and
+ * compressing a large one would need another copy of it. */
+static bool worth_compressing(const struct sort_item *items, size_t count) {
+  size_t bytes = 0;
+  for (size_t i = 0; i < count; i++) {
+    if (items[i].op->record_bytes >= MEDIUM_TO_BYTES) return false;
+    bytes += items[i].op->record_bytes;
+  }
+  return bytes > count * MEDIUM_FROM_BYTES;
+}
+
 struct store_file *bulk_make(struct bulk *b, const struct wal_op *head, size_t n, const struct sort_item *items,
                              size_t count) {
   struct store_file *f = b->files;
   while (f < b->files + FILES && atomic_exchange(&f->used, true)) f++;
   if (f == b->files + FILES) return NULL;
   char *err = NULL;
-  rocksdb_sstfilewriter_t *w = rocksdb_sstfilewriter_create(b->env, b->options);
+  rocksdb_sstfilewriter_t *w =
+      rocksdb_sstfilewriter_create(b->env, worth_compressing(items, count) ? b->compressing : b->options);
   rocksdb_sstfilewriter_open(w, f->path, &err);
   if (!err) add_head(w, head, n, &err);
   if (!err) add_items(w, items, count, &err);

@@ -136,9 +136,9 @@ rocksdb_options_t *rocks_options(const struct store_options *opt, rocksdb_cache_
   rocksdb_options_set_level0_stop_writes_trigger(o, 64);
   rocksdb_options_set_bytes_per_sync(o, 1 << 20); /* avoids a burst of dirty pages that would delay WAL syncs */
   rocksdb_options_set_level_compaction_dynamic_level_bytes(o, 1);
-  /* Level 0 is rewritten soon, so only lower levels are compressed. The first of them holds at most 256 MiB, which
-   * is all of a small store, and uses LZ4 for fast reads. Half-random records take 5% more space there than with
-   * zstd. */
+  /* Level 0 is rewritten soon, so only lower levels are compressed (but see bulk.c). The first of them holds at most
+   * 256 MiB, which is all of a small store, and uses LZ4 for fast reads. Half-random records take 5% more space there
+   * than with zstd. */
   static const int compression[] = {rocksdb_no_compression,   rocksdb_lz4_compression,  rocksdb_zstd_compression,
                                     rocksdb_zstd_compression, rocksdb_zstd_compression, rocksdb_zstd_compression,
                                     rocksdb_zstd_compression};

@@ -80,6 +80,15 @@ START_TEST(files_count_in_the_order_in_which_they_are_taken) {
 }
 END_TEST
 
+START_TEST(a_file_of_medium_values_is_compressed) {
+  struct store_health health;
+  take(make(1), 1);
+  f.ops->health(f.store, &health);
+  ck_assert_uint_lt(health.sst_bytes, KEYS * VALUE_BYTES / 10);
+  assert_all_from(1);
+}
+END_TEST
+
 START_TEST(a_dropped_file_leaves_nothing) {
   take(make(1), 1);
   f.ops->drop(make(2));
@@ -118,6 +127,7 @@ int main(void) {
   tcase_set_timeout(t, 120);
   tcase_add_checked_fixture(t, setup, teardown);
   tcase_add_test(t, files_count_in_the_order_in_which_they_are_taken);
+  tcase_add_test(t, a_file_of_medium_values_is_compressed);
   tcase_add_test(t, a_dropped_file_leaves_nothing);
   tcase_add_test(t, what_a_crash_left_is_gone_after_the_next_open);
   tcase_add_test(t, a_store_that_is_loading_merges_nothing_until_it_is_opened_anew);
