@@ -4,6 +4,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/core/access.h"
 #include "engine/read/read.h"
+#include "engine/store/prefetch_set.h"
 #include "engine/txn/batch_plan.h"
 #include "wal/base/status.h"
 
@@ -20,8 +21,10 @@ static int see_hint(void *arg, const char *val, size_t n) {
 
 int ttl_add_hint_to_batch(dw_engine *e, dw_batch *b, uint8_t ns, const void *key) {
   const uint8_t hint[TTL_HINT_BYTES] = {ns, *(const uint8_t *)key};
-  if (engine_look(e, NULL, NS_DEADLINES, hint, sizeof hint, see_hint, NULL) == DW_OK) return DW_OK;
-  return batch_put_in(b, NS_DEADLINES, hint, sizeof hint, NULL, 0);
+  memory_reads_begin(NULL); /* writing the hint again is cheaper than reading it from disk */
+  const int rc = engine_look(e, NULL, NS_DEADLINES, hint, sizeof hint, see_hint, NULL);
+  memory_reads_end();
+  return rc == DW_OK ? DW_OK : batch_put_in(b, NS_DEADLINES, hint, sizeof hint, NULL, 0);
 }
 
 uint64_t ttl_value_tag(const dw_engine *e) {

@@ -23,6 +23,8 @@
 struct block_counts;
 struct large_values;
 struct memtable;
+struct prefetch_entry;
+struct prefetch_set;
 struct store;
 struct store_file;
 struct store_iter;
@@ -119,6 +121,10 @@ struct store_ops {
   /* Keys with these hashes (hash64) are about to be looked up: what that takes of memory is fetched for all of them at once. Has
    * no other effect, and waits for nothing. NULL: there is nothing to fetch. */
   void (*ahead)(struct store *, const uint64_t *hashes, size_t n);
+  /* See prefetch_set.h; a store has both of these or neither. `in_memory` returns true if a lookup of the key would not
+   * reach RocksDB. `prefetch` reads the entry's key and returns DW_OK, or the error of the lookup. */
+  bool (*in_memory)(struct store *, const void *key, size_t klen);
+  int (*prefetch)(struct store *, struct prefetch_set *, struct prefetch_entry *);
   /* DW_NOT_FOUND, DW_NO_MEMORY, or a malloc'd copy that the caller frees through free_value. */
   int (*get)(struct store *, const void *key, size_t klen, char **val, size_t *vlen);
   void (*free_value)(char *val);

@@ -6,6 +6,7 @@
 
 #include "engine/commit/batch.h"
 #include "engine/expiry/ttl.h"
+#include "engine/read/prefetch.h"
 #include "engine/txn/token_internal.h"
 #include "engine/txn/txn_read_set.h"
 #include "wal/base/status.h"
@@ -104,6 +105,7 @@ uint32_t dw_added(int64_t *values, uint32_t cap) {
 struct run {
   const struct plan *plan;
   struct plan_result result;
+  struct prefetch_set *prefetched; /* NULL for an asynchronous write, whose caller must not wait for the disk */
 };
 
 static int decide(void *arg, struct write_view *v, dw_batch *out) {
@@ -111,6 +113,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   const struct plan *p = r->plan;
   bool repeats = false;
   r->result = (struct plan_result){.failed = UINT32_MAX};
+  write_view_use_prefetched(v, r->prefetched);
   int rc = p->has_token ? token_check(v, &p->token, &r->result, NULL, &repeats) : DW_OK;
   if (rc || repeats) return rc;
   if (p->reads && (rc = read_set_validate(p->reads, v))) return rc;
@@ -123,13 +126,22 @@ static bool needs_format_2(const struct plan *p) {
   return p->has_token || p->ttls.len;
 }
 
+static void prefetch_keys(dw_engine *e, struct run *r) {
+  const struct plan *p = r->plan;
+  if (p->has_token) prefetch_now(e, &r->prefetched, NS_TOKENS, p->token.bytes, TOKEN_BYTES);
+  conditions_prefetch(p, e, &r->prefetched);
+  adds_prefetch(p, e, &r->prefetched);
+}
+
 int plan_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, dw_lsn *lsn) {
-  struct run r = {b->plan, {.failed = UINT32_MAX}};
+  struct run r = {b->plan, {.failed = UINT32_MAX}, NULL};
   dw_lsn at = 0;
   const unsigned call = engine_call_begin(e);
   int rc = needs_format_2(b->plan) ? engine_format_ahead(e, true) : DW_OK;
+  if (rc == DW_OK) prefetch_keys(e, &r);
   if (rc == DW_OK) rc = conditional_write(e, wo, b, &(struct conditional_write){decide, &r}, &at);
   engine_call_end(e, call);
+  prefetch_set_free(r.prefetched);
   plan_result_finish(&r.result, rc, at);
   if (lsn) *lsn = at;
   return rc;

@@ -47,6 +47,9 @@ struct plan_own {
 };
 int plan_copy_own(struct plan_own *, uint32_t ops, dw_batch *out); /* stops at `ops` operations in total */
 
+/* These load the keys that the conditions and the increments will read (prefetch_now). */
+void conditions_prefetch(const struct plan *, dw_engine *, struct prefetch_set **);
+void adds_prefetch(const struct plan *, dw_engine *, struct prefetch_set **);
 /* Checks the conditions (condition.c). On DW_CONFLICT, sets *failed to the index of the condition that failed. */
 int conditions_check(const struct plan *, struct write_view *, uint32_t *failed);
 /* Adds the counter increments to `out`, interleaved in order with the batch's own operations (counter.c). */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "engine/commit/batch.h"
+#include "engine/read/prefetch.h"
 #include "engine/txn/batch_plan.h"
 #include "wal/base/status.h"
 
@@ -92,6 +93,15 @@ static int holds(struct write_view *v, struct condition *c) {
   int rc = write_view_get(v, NS_USER, c->key, c->klen, see, c);
   if (rc != DW_NOT_FOUND) return rc;
   return c->kind == ABSENT ? DW_OK : dw_fail(DW_CONFLICT, "nothing was done: the key does not exist");
+}
+
+void conditions_prefetch(const struct plan *p, dw_engine *e, struct prefetch_set **set) {
+  const uint8_t *at = p->conditions.data;
+  for (uint32_t i = 0; i < p->conditions_n; i++) {
+    struct condition c;
+    at = take(at, &c);
+    if (c.kind != UNCHANGED) prefetch_now(e, set, NS_USER, c.key, c.klen);
+  }
 }
 
 int conditions_check(const struct plan *p, struct write_view *v, uint32_t *failed) {

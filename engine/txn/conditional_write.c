@@ -11,6 +11,7 @@
 #include "engine/expiry/sweep.h"
 #include "engine/read/read.h"
 #include "engine/read/snapshot.h"
+#include "engine/store/prefetch_set.h"
 #include "engine/txn/conditional_write_internal.h"
 #include "engine/txn/recent_writes.h"
 #include "wal/base/hash.h"
@@ -46,6 +47,7 @@ struct write_view {
   bool drop;
   bool ends_group;
   bool reads_group; /* set by write_view_read_from_group */
+  const struct prefetch_set *prefetched; /* may be NULL */
   dw_lsn repeats;
   dw_lsn waits_for; /* if not 0, the write must wait until this LSN is applied */
   bool next_group;  /* the write does not fit, and moves to the next group */
@@ -221,7 +223,9 @@ static int look(struct write_view *v, const uint8_t *key, size_t klen, struct se
   if (recent_writes_floor(logged) > applied) return not_yet(v, recent_writes_floor(logged));
   unsigned ticket;
   struct store *store = store_enter(v->e, &ticket);
+  store_reads.prefetched = v->prefetched;
   rc = store->ops->look(store, key, klen, see_stored, s);
+  store_reads.prefetched = NULL;
   store_leave(v->e, ticket);
   return rc;
 }
@@ -235,6 +239,10 @@ int write_view_get(struct write_view *v, uint8_t ns, const void *key, size_t kle
   if (rc == DW_OK) sweep_read(v->e, k.internal, klen + 1);
   read_key_free(&k);
   return rc;
+}
+
+void write_view_use_prefetched(struct write_view *v, const struct prefetch_set *set) {
+  v->prefetched = set;
 }
 
 void write_view_read_from_group(struct write_view *v) {

@@ -19,6 +19,7 @@
 #include "engine/core/engine.h"
 #include "engine/format/value_header.h"
 
+struct prefetch_set;
 struct write_view;
 
 /* Decides what a write does. It fills `out`, which starts empty. The write's own operations are logged before those of
@@ -37,6 +38,9 @@ typedef int (*write_decide_fn)(void *arg, struct write_view *, dw_batch *out);
  * treats expired keys as missing. Returns the result of `see`, DW_NOT_FOUND, or an error. */
 typedef int (*write_view_value_fn)(void *arg, const struct value_head *head, const char *val, size_t n);
 int write_view_get(struct write_view *, uint8_t ns, const void *key, size_t klen, write_view_value_fn see, void *arg);
+/* Makes write_view_get use keys that were loaded in advance (read/prefetch.h). Without that, all writers wait while the
+ * log leader reads a key from disk. The set may be NULL, and must stay valid until `decide` returns. */
+void write_view_use_prefetched(struct write_view *, const struct prefetch_set *);
 /* Makes write_view_get read large values from earlier writes of the same group, instead of waiting until they are
  * applied. */
 void write_view_read_from_group(struct write_view *);

@@ -9,6 +9,7 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
+#include "engine/read/prefetch.h"
 #include "wal/base/status.h"
 
 static const dw_bounds unbounded = {INT64_MIN, INT64_MAX};
@@ -144,6 +145,15 @@ static const uint8_t *take(const uint8_t *p, struct add *a) {
   return a->key + a->klen;
 }
 
+void adds_prefetch(const struct plan *p, dw_engine *e, struct prefetch_set **set) {
+  const uint8_t *at = p->adds.data;
+  for (uint32_t i = 0; i < p->adds_n; i++) {
+    struct add a;
+    at = take(at, &a);
+    prefetch_now(e, set, NS_USER, a.key, a.klen);
+  }
+}
+
 static void show(struct plan_result *r, uint32_t i, int64_t value) {
   if (i >= DW_MAX_ADDED) return;
   r->added[i] = value;
@@ -179,12 +189,14 @@ struct one {
   int64_t delta;
   const dw_bounds *bounds;
   struct plan_result result;
+  struct prefetch_set *prefetched;
 };
 
 static int decide(void *arg, struct write_view *v, dw_batch *out) {
   struct one *o = arg;
   struct counter_deltas notes = {.n = 0};
   o->result = (struct plan_result){.failed = UINT32_MAX};
+  write_view_use_prefetched(v, o->prefetched);
   int rc = counter_add(v, out, NS_USER, o->key, o->klen, o->delta, o->bounds, &o->result.added[0], &notes);
   o->result.added_n = rc == DW_OK || rc == DW_CONFLICT;
   return rc ? rc : counter_write_deltas(v, out, &notes);
@@ -193,13 +205,17 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
 int dw_add(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, int64_t delta,
            const dw_bounds *bounds, int64_t *value, dw_lsn *lsn) {
   CANCEL_GUARD;
-  struct one o = {key, klen, delta, bounds, {.failed = UINT32_MAX}};
+  struct one o = {key, klen, delta, bounds, {.failed = UINT32_MAX}, NULL};
   dw_lsn at = 0;
   if (lsn) *lsn = 0;
   if (!e) return dw_fail_null("dw_add", "the engine");
   int rc = batch_check_key(key, klen);
   if (rc == DW_OK) rc = check_bounds(bounds);
+  const unsigned call = engine_call_begin(e);
+  if (rc == DW_OK) prefetch_now(e, &o.prefetched, NS_USER, key, klen);
   if (rc == DW_OK) rc = conditional_write(e, wo, NULL, &(struct conditional_write){decide, &o}, &at);
+  engine_call_end(e, call);
+  prefetch_set_free(o.prefetched);
   plan_result_finish(&o.result, rc, at);
   if (lsn) *lsn = at;
   if (value && o.result.added_n) *value = o.result.added[0];

@@ -5,6 +5,7 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
+#include "engine/read/prefetch.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
@@ -147,6 +148,7 @@ struct asked {
   enum reservation_state end; /* the new state, when confirming or cancelling */
   struct plan_result result;
   const struct conditional_write *also;
+  struct prefetch_set *prefetched;
 };
 
 static void show_left(struct asked *a, int64_t left) {
@@ -202,6 +204,7 @@ static int decide_reserve(void *arg, struct write_view *v, dw_batch *out) {
   struct asked *a = arg;
   struct reservation r = {.state = 0};
   a->result = (struct plan_result){.failed = UINT32_MAX};
+  write_view_use_prefetched(v, a->prefetched);
   int rc = reservation_get(v, a->id->bytes, &r);
   if (rc == DW_OK)
     rc = again(v, a, &r);
@@ -219,6 +222,7 @@ static int check_id(const dw_token *id) {
 static int run(struct asked *a, const dw_write_options *wo, write_decide_fn decide, dw_lsn *lsn) {
   dw_lsn at = 0;
   int rc = conditional_write(a->e, wo, NULL, &(struct conditional_write){decide, a}, &at);
+  prefetch_set_free(a->prefetched);
   plan_result_finish(&a->result, rc, at);
   if (lsn) *lsn = at;
   return rc;
@@ -226,7 +230,7 @@ static int run(struct asked *a, const dw_write_options *wo, write_decide_fn deci
 
 int reservation_take(dw_engine *e, const dw_write_options *wo, const dw_token *id, const void *key, size_t klen,
                      int64_t amount, uint64_t hold_ms, const struct conditional_write *also, dw_lsn *lsn) {
-  struct asked a = {e, id, key, klen, amount, hold_ms, 0, {.failed = UINT32_MAX}, also};
+  struct asked a = {e, id, key, klen, amount, hold_ms, 0, {.failed = UINT32_MAX}, also, NULL};
   if (lsn) *lsn = 0;
   if (!e || !id) return dw_fail_null("dw_reserve", e ? "the id" : "the engine");
   int rc = check_id(id);
@@ -239,6 +243,7 @@ int reservation_take(dw_engine *e, const dw_write_options *wo, const dw_token *i
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
   if (engine_role(e) == DW_PRIMARY) rc = engine_format_ahead(e, true);
+  if (rc == DW_OK) prefetch_now(e, &a.prefetched, NS_USER, key, klen);
   if (rc == DW_OK) rc = run(&a, wo, decide_reserve, lsn);
   engine_call_end(e, call);
   return rc;

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/store/prefetch_set.h"
 #include "wal/base/hash.h"
 #include "wal/base/page_alloc.h"
 
@@ -123,23 +124,37 @@ static void count(atomic_uint_fast64_t *n) {
   atomic_store_explicit(n, atomic_load_explicit(n, memory_order_relaxed) + 1, memory_order_relaxed);
 }
 
-bool row_cache_find(struct row_cache *c, unsigned seat, uint64_t hash, const void *key, size_t klen, const char **val,
-                    size_t *vlen) {
+static inline struct record *find(const struct row_cache *c, uint64_t hash, const void *key, size_t klen) {
   atomic_uint_fast64_t *slots = bucket_of(c, hash);
   for (unsigned i = 0; i < WAYS; i++) {
     const uint64_t slot = atomic_load_explicit(&slots[i], memory_order_acquire);
     if (!may_be(slot, hash)) continue;
     struct record *r = record_at(c, slot);
-    if (r->klen != klen || memcmp(r->data, key, klen) != 0) continue;
-    if (!atomic_load_explicit(&r->found, memory_order_relaxed))
-      atomic_store_explicit(&r->found, 1, memory_order_relaxed);
-    *val = r->vlen == ABSENT ? NULL : (const char *)r->data + klen;
-    *vlen = value_bytes(r);
-    count(&c->seats[seat].hits);
-    return true;
+    if (r->klen == klen && memcmp(r->data, key, klen) == 0) return r;
   }
+  return NULL;
+}
+
+bool row_cache_has(struct row_cache *c, uint64_t hash, const void *key, size_t klen) {
+  return find(c, hash, key, klen) != NULL;
+}
+
+void row_cache_count_miss(struct row_cache *c, unsigned seat) {
   count(&c->seats[seat].misses);
-  return false;
+}
+
+bool row_cache_find(struct row_cache *c, unsigned seat, uint64_t hash, const void *key, size_t klen, const char **val,
+                    size_t *vlen) {
+  struct record *r = find(c, hash, key, klen);
+  if (!r) {
+    if (!store_reads.memory_only) row_cache_count_miss(c, seat);
+    return false;
+  }
+  if (!atomic_load_explicit(&r->found, memory_order_relaxed)) atomic_store_explicit(&r->found, 1, memory_order_relaxed);
+  *val = r->vlen == ABSENT ? NULL : (const char *)r->data + klen;
+  *vlen = value_bytes(r);
+  count(&c->seats[seat].hits);
+  return true;
 }
 
 void row_cache_prefetch(struct row_cache *c, unsigned step, const uint64_t *hashes, size_t n) {

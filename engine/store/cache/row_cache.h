@@ -34,6 +34,11 @@ void row_cache_free(struct row_cache *); /* accepts NULL */
  * must be registered as a reader in slot `seat` (readers.h); the value stays valid until the caller leaves. */
 bool row_cache_find(struct row_cache *, unsigned seat, uint64_t hash, const void *key, size_t klen, const char **val,
                     size_t *vlen);
+/* Like row_cache_find, but does not count as a use of the record or in the statistics. */
+bool row_cache_has(struct row_cache *, uint64_t hash, const void *key, size_t klen);
+/* row_cache_find does not count the misses of a memory-only read (prefetch_set.h), because the read may be repeated.
+ * Call this if such a read was answered. */
+void row_cache_count_miss(struct row_cache *, unsigned seat);
 /* Prefetches for store_ops.ahead: the buckets in step 0, and the records in step 1. The caller must be registered as
  * a reader. */
 void row_cache_prefetch(struct row_cache *, unsigned step, const uint64_t *hashes, size_t n);

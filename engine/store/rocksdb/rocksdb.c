@@ -23,6 +23,7 @@
  *
  * Threads: one writer at a time owns `batch`; the option objects are read-only after open; RocksDB does the
  * rest. */
+#include "engine/store/prefetch_set.h"
 #include "engine/store/rocksdb/bulk.h"
 #include "engine/store/rocksdb/cache_admission.h"
 #include "engine/store/rocksdb/rocksdb_internal.h"
@@ -72,7 +73,9 @@ static int code_of(const char *msg) {
 
 int rocks_fail(const char *dir, char *err) {
   if (!err) return DW_OK;
-  int rc = dw_fail(code_of(err), "%s: RocksDB: %s", dir, err);
+  int rc = store_reads.memory_only && starts_with(err, "Result incomplete")
+               ? DW_WOULD_BLOCK
+               : dw_fail(code_of(err), "%s: RocksDB: %s", dir, err);
   rocksdb_free(err);
   return rc;
 }
@@ -345,6 +348,7 @@ static int rocks_write_emptying(struct store *s, const struct store_body *bodies
 static void rocks_free(struct rocks *r) {
   if (r->read) rocksdb_readoptions_destroy(r->read);
   if (r->read_passing) rocksdb_readoptions_destroy(r->read_passing);
+  if (r->read_cached) rocksdb_readoptions_destroy(r->read_cached);
   if (r->read_persisted) rocksdb_readoptions_destroy(r->read_persisted);
   if (r->write) rocksdb_writeoptions_destroy(r->write);
   if (r->cache) rocksdb_cache_destroy(r->cache);
@@ -378,6 +382,8 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
   r->read = rocksdb_readoptions_create();
   r->read_passing = rocksdb_readoptions_create();
   rocksdb_readoptions_set_fill_cache(r->read_passing, 0);
+  r->read_cached = rocksdb_readoptions_create();
+  rocksdb_readoptions_set_read_tier(r->read_cached, BLOCK_CACHE_TIER);
   r->read_persisted = rocksdb_readoptions_create();
   rocksdb_readoptions_set_read_tier(r->read_persisted, PERSISTED_TIER);
   r->write = rocksdb_writeoptions_create();
@@ -484,11 +490,28 @@ int rocks_look_with(struct rocks *r, const rocksdb_readoptions_t *o, const void 
   rocksdb_pinnableslice_t *pinned = rocksdb_get_pinned(r->db, o, key, klen, &err);
   if (pinned) {
     const char *val = rocksdb_pinnableslice_value(pinned, &n);
-    rc = see(arg, val, n);
+    /* If a table file is not open, a read without I/O reports success and an empty value, whatever the file holds. */
+    rc = !n && store_reads.memory_only ? DW_WOULD_BLOCK : see(arg, val, n);
     rocksdb_pinnableslice_destroy(pinned);
   }
   process_leave();
   return err ? rocks_fail(r->dir, err) : rc;
+}
+
+#define PROBE_MISSES 32u /* the highest miss score */
+#define PROBE_EVERY 16u  /* from half of that score on, only one lookup in this many tries the block cache */
+
+/* A miss costs a third of a read from the kernel's page cache, and an I/O thread then repeats the work. So a thread
+ * whose lookups mostly miss stops trying. A hit counts double, because it saves the handoff to another thread. */
+static int look_without_io(struct rocks *r, const void *key, size_t klen, store_see_fn see, void *arg) {
+  static _Thread_local unsigned misses, skipped;
+  if (misses >= PROBE_MISSES / 2 && ++skipped % PROBE_EVERY) return DW_WOULD_BLOCK;
+  const int rc = rocks_look_counted(r, r->read_cached, key, klen, see, arg);
+  if (rc == DW_WOULD_BLOCK)
+    misses += misses < PROBE_MISSES;
+  else
+    misses -= misses < 2 ? misses : 2;
+  return rc;
 }
 
 #define LOOKS_A_GLANCE 256u /* at how full the cache is, which takes its locks */
@@ -497,6 +520,7 @@ static int rocks_look(struct store *s, const void *key, size_t klen, store_see_f
   static _Thread_local struct admit mine;
   static _Thread_local unsigned looks;
   struct rocks *r = rocks_of(s);
+  if (store_reads.memory_only) return look_without_io(r, key, klen, see, arg);
   if (++looks % LOOKS_A_GLANCE == 0 && r->cache)
     atomic_store_explicit(&r->cache_full,
                           rocksdb_cache_get_usage(r->cache) > rocksdb_cache_get_capacity(r->cache) / 16 * 15,

@@ -45,11 +45,14 @@ struct deletes {
 };
 #define DELETES_MIN_BYTES (64u << 10) /* less is not worth a compaction even on a full disk */
 
+#define BLOCK_CACHE_TIER 1 /* rocksdb::kBlockCacheTier, which does no I/O; the C API has no name for it */
+
 struct rocks {
   struct store base;
   rocksdb_t *db;
   rocksdb_readoptions_t *read, *read_persisted;
   rocksdb_readoptions_t *read_passing; /* does not fill the block cache; see cache_admission.h */
+  rocksdb_readoptions_t *read_cached;  /* does no I/O */
   atomic_bool cache_full;
   rocksdb_writeoptions_t *write;
   rocksdb_cache_t *cache; /* the block cache, or NULL */

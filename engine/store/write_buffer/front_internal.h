@@ -40,7 +40,9 @@ struct front {
   struct wal_pos end, full_end;
   uint64_t written, full_written, settled,
       asked;                 /* write counts: total; up to full_end; in the store; requested to be there */
-  atomic_uint_fast64_t sent; /* changes before each store write; odd during one that bypasses the buffer */
+  /* Changes before each store write, and is odd during one that bypasses the buffer. No two stores of a process share a
+   * value, so it also serves as the version of a prefetch_entry. */
+  atomic_uint_fast64_t sent;
   uint32_t sort_from;        /* the job sorts the active memtable once it has this many entries */
   bool many_runs;            /* an iterator found runs that should be merged */
   int rc;                    /* the error if the store refused the last write */
@@ -69,6 +71,8 @@ void front_moved(struct front *); /* Wakes the waiting threads, and schedules th
 /* front_read.c: store_ops */
 int front_look(struct store *, const void *key, size_t klen, store_see_fn, void *arg);
 void front_ahead(struct store *, const uint64_t *hashes, size_t n);
+bool front_in_memory(struct store *, const void *key, size_t klen);
+int front_prefetch(struct store *, struct prefetch_set *, struct prefetch_entry *);
 bool front_point_begin(struct store *, struct store_point *);
 int front_point_look(struct store *, const struct store_point *, const void *key, size_t klen, store_see_fn, void *arg);
 bool front_point_end(struct store *, const struct store_point *);

@@ -2,6 +2,7 @@
  * snapshots. Readers search these places in the order in which records move through them; front.c describes that
  * order. */
 #include "engine/store/over.h"
+#include "engine/store/prefetch_set.h"
 #include "engine/store/run.h"
 #include "engine/store/write_buffer/front_internal.h"
 #include "wal/base/status.h"
@@ -95,21 +96,37 @@ static int look_under(struct front *f, uint64_t hash, const void *key, size_t kl
     seen.ticket = row_cache_ticket(f->cache, hash);
   }
   int rc = f->under->ops->look(f->under, key, klen, see_file, &seen);
+  if (rc == DW_WOULD_BLOCK) return rc;
   if (rc == DW_NOT_FOUND && !seen.there) keep(&seen, NULL);
   front_note_size(f, key, klen, seen.n); /* the value may predate the hints, or come from a checkpoint */
   return rc;
 }
 
+/* Reads a key that look_in_memory did not find. A prefetched record is current if `sent` is unchanged: the key was in
+ * no memtable when it was read, and a later write of it can leave the memtables only after `sent` has changed. */
+static int look_beyond_memory(struct front *f, unsigned seat, uint64_t hash, const void *key, size_t klen,
+                              store_see_fn see, void *arg) {
+  const struct store_reads reads = store_reads;
+  const struct prefetch_entry *e = reads.prefetched ? prefetch_set_find(reads.prefetched, key, klen) : NULL;
+  int rc;
+  if (e && e->loaded && e->version == atomic_load(&f->sent))
+    rc = e->val ? see(arg, e->val, e->vlen) : DW_NOT_FOUND;
+  else
+    rc = look_under(f, hash, key, klen, see, arg);
+  if (reads.memory_only && rc != DW_WOULD_BLOCK && is_for_cache(f, key, klen)) row_cache_count_miss(f->cache, seat);
+  return rc;
+}
+
 int front_look(struct store *s, const void *key, size_t klen, store_see_fn see, void *arg) {
   struct front *f = front_of(s);
-  if (front_empty(f)) return look_under(f, 0, key, klen, see, arg);
+  if (front_empty(f)) return look_beyond_memory(f, 0, 0, key, klen, see, arg);
   const uint64_t hash = hash64(key, klen);
   struct store_point p;
   look_begins(f, &p);
   int rc = look_in_memory(f, &p, hash, key, klen, see, arg);
   readers_leave(&f->readers, p.ticket);
   if (rc != ASK_FILES) return rc;
-  rc = look_under(f, hash, key, klen, see, arg);
+  rc = look_beyond_memory(f, p.ticket / 2, hash, key, klen, see, arg);
   if (atomic_load_explicit(&f->chunk_full, memory_order_relaxed)) chunk_full(f);
   return rc;
 }
@@ -127,6 +144,45 @@ void front_ahead(struct store *s, const uint64_t *hashes, size_t n) {
     if (f->cache) row_cache_prefetch(f->cache, step, hashes, n);
   }
   readers_leave(&f->readers, p.ticket);
+}
+
+/* ---- prefetching from the files ------------------------------------------------------------- */
+
+/* Sets *sent to the value that `sent` had before the search. */
+static inline bool is_in_memory(struct front *f, uint64_t hash, const void *key, size_t klen, uint64_t *sent) {
+  struct store_point p;
+  struct wal_op op;
+  look_begins(f, &p);
+  const bool found = memtable_find_in(p.active, p.visible, hash, key, klen, &op) ||
+                     (p.full && memtable_find(p.full, hash, key, klen, &op)) ||
+                     (is_for_cache(f, key, klen) && row_cache_has(f->cache, hash, key, klen));
+  readers_leave(&f->readers, p.ticket);
+  *sent = p.sent;
+  return found;
+}
+
+bool front_in_memory(struct store *s, const void *key, size_t klen) {
+  uint64_t sent;
+  return is_in_memory(front_of(s), hash64(key, klen), key, klen, &sent);
+}
+
+struct prefetching {
+  struct prefetch_set *set;
+  struct prefetch_entry *entry;
+};
+
+static int see_prefetched(void *arg, const char *val, size_t n) {
+  const struct prefetching *p = arg;
+  return prefetch_set_keep(p->set, p->entry, val, n) ? DW_OK : DW_NO_MEMORY;
+}
+
+int front_prefetch(struct store *s, struct prefetch_set *set, struct prefetch_entry *e) {
+  struct front *f = front_of(s);
+  if (is_in_memory(f, e->hash, e->key, e->klen, &e->version)) return DW_OK;
+  const int rc = look_under(f, e->hash, e->key, e->klen, see_prefetched, &(struct prefetching){set, e});
+  e->loaded = (rc == DW_OK || rc == DW_NOT_FOUND) && e->version % 2 == 0;
+  if (atomic_load_explicit(&f->chunk_full, memory_order_relaxed)) chunk_full(f);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
 /* ---- consistent multi-key reads -------------------------------------------------------------
@@ -149,7 +205,7 @@ int front_point_look(struct store *s, const struct store_point *p, const void *k
   struct front *f = front_of(s);
   const uint64_t hash = p->visible || p->full || f->cache ? hash64(key, klen) : 0;
   int rc = look_in_memory(f, p, hash, key, klen, see, arg);
-  return rc == ASK_FILES ? look_under(f, hash, key, klen, see, arg) : rc;
+  return rc == ASK_FILES ? look_beyond_memory(f, p->ticket / 2, hash, key, klen, see, arg) : rc;
 }
 
 bool front_point_end(struct store *s, const struct store_point *p) {
