@@ -20,6 +20,7 @@
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/commands/watch.h"
 #include "replication/server/resp/exec/token.h"
+#include "replication/server/resp/io/cold_keys.h"
 #include "replication/server/resp/protocol/codec.h"
 #include "replication/server/resp/protocol/discard.h"
 #include "replication/server/resp/reply_mode.h"
@@ -181,6 +182,7 @@ struct conn {
   struct conn_pubsub pubsub;
   struct conn_memory memory;
   struct conn_command current;
+  struct conn_prefetch prefetch;
 
   /* What other threads use (clients.h) */
   struct conn *all_prev, *all_next; /* guarded by clients.mu */

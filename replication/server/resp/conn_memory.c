@@ -31,7 +31,8 @@ static size_t more(size_t a, size_t b) {
 static size_t size_of(const struct conn *c, const struct buf *without) {
   return (without == &c->input.buf ? 0 : more(c->input.buf.cap, c->input.reserved)) +
          (without == &c->output.buf ? 0 : c->output.buf.cap) + c->output.sending + c->output.encrypted.cap +
-         c->queue.bytes + c->memory.for_worker + (without == &c->txn.commands ? 0 : c->txn.commands.cap) +
+         c->queue.bytes + c->memory.for_worker + c->prefetch.bytes +
+         (without == &c->txn.commands ? 0 : c->txn.commands.cap) +
          (c->pubsub.subscriber ? subscriber_bytes(c->pubsub.subscriber) : 0);
 }
 

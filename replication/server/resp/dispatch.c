@@ -166,7 +166,9 @@ bool read_later(struct conn *c, int rc) {
 bool may_count(struct conn *c, enum handled *h) {
   dw_read_options ro = read_now(c);
   dw_value v;
+  memory_reads_begin(NULL); /* only the consistency check matters */
   int rc = dw_get(c->s->e, &ro, "-", 1, &v);
+  memory_reads_end();
   if (rc == DW_OK) dw_value_release(&v);
   *h = read_later(c, rc) ? HANDLE_LATER : HANDLED;
   return *h == HANDLED;
@@ -324,6 +326,7 @@ enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
   }
   if (h != HANDLED && !c->current.first_try_ns) c->current.first_try_ns = c->l->now_ns;
   if (h != HANDLED) return h;
+  if (c->prefetch.keys) cold_keys_command_ended(c);
   if (c->current.large_write) large_write_discard(c);
   if (c->current.large_read) large_read_discard(c);
   if (c->current.large_command) large_command_free(c);

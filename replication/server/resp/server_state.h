@@ -55,6 +55,7 @@ struct resp_server {
   struct statistics stats;
   struct cursors cursors;
   struct work_pool *pool;
+  struct io_pool *io;
   struct scripts *scripts;
 };
 

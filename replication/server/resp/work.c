@@ -46,14 +46,14 @@ struct work_pool {
   bool stop;
 };
 
-static void push(struct work_list *l, struct work *w) {
+void work_list_push(struct work_list *l, struct work *w) {
   w->next = NULL;
   *l->tail = w;
   l->tail = &w->next;
   l->count++;
 }
 
-static struct work *pop(struct work_list *l) {
+struct work *work_list_pop(struct work_list *l) {
   struct work *w = l->head;
   if (!w) return NULL;
   if (!(l->head = w->next)) l->tail = &l->head;
@@ -74,7 +74,7 @@ static void *worker(void *arg) {
   pthread_mutex_lock(&p->mu);
   for (;;) {
     struct work *w;
-    while (!(w = pop(&k->queue)) && !p->stop) {
+    while (!(w = work_list_pop(&k->queue)) && !p->stop) {
       k->idle++;
       pthread_cond_wait(&k->cond, &p->mu);
       k->idle--;
@@ -83,7 +83,7 @@ static void *worker(void *arg) {
     pthread_mutex_unlock(&p->mu);
     bool again = run_for_user(w) && !atomic_load(&w->cancel);
     pthread_mutex_lock(&p->mu);
-    push(again ? &k->queue : &w->l->done_work, w);
+    work_list_push(again ? &k->queue : &w->l->done_work, w);
     if (!again) uv_async_send(&w->l->wake);
   }
   pthread_mutex_unlock(&p->mu);
@@ -133,13 +133,13 @@ void work_pool_stop(struct resp_server *s) {
 /* False: there is no thread that could ever run it. */
 static bool give(struct crew *k, struct work *w) {
   pthread_mutex_lock(&k->pool->mu);
-  push(&k->queue, w);
+  work_list_push(&k->queue, w);
   /* A thread that can't be started is no harm while there is another; the first one has to. */
   if (k->queue.count > k->idle && k->thread_count < k->most &&
       thread_start(&k->threads[k->thread_count], worker, k, "dw-work") == DW_OK)
     k->thread_count++;
   bool given = k->thread_count > 0;
-  if (!given) pop(&k->queue);
+  if (!given) work_list_pop(&k->queue);
   pthread_cond_signal(&k->cond);
   pthread_mutex_unlock(&k->pool->mu);
   return given;
@@ -159,9 +159,19 @@ void work_await(struct conn *c, struct work *w) {
 void work_is_done(struct work *w) {
   struct resp_loop *l = w->l;
   pthread_mutex_lock(&l->s->pool->mu);
-  push(&l->done_work, w);
+  work_list_push(&l->done_work, w);
   uv_async_send(&l->wake);
   pthread_mutex_unlock(&l->s->pool->mu);
+}
+
+void work_all_done(struct work_list *done) {
+  struct work_pool *p = done->head->l->s->pool;
+  pthread_mutex_lock(&p->mu);
+  for (struct work *w; (w = work_list_pop(done));) {
+    work_list_push(&w->l->done_work, w);
+    if (!done->head || done->head->l != w->l) uv_async_send(&w->l->wake);
+  }
+  pthread_mutex_unlock(&p->mu);
 }
 
 static void submit(struct work_pool *p, struct work *w) {
@@ -192,7 +202,7 @@ void work_completed(struct resp_loop *l) {
   if (!l->work_under_way) return;
   for (;;) {
     pthread_mutex_lock(&p->mu);
-    struct work *w = pop(&l->done_work);
+    struct work *w = work_list_pop(&l->done_work);
     pthread_mutex_unlock(&p->mu);
     if (!w) return;
     struct conn *c = w->c;

@@ -37,6 +37,9 @@ struct work_list {
   unsigned count;
 };
 
+void work_list_push(struct work_list *, struct work *);
+struct work *work_list_pop(struct work_list *); /* NULL: the list is empty */
+
 int work_pool_start(struct resp_server *);
 void work_pool_stop(struct resp_server *);     /* no work may be in progress */
 void work_start(struct conn *, struct work *); /* blocks the connection until `after` has run */
@@ -46,6 +49,7 @@ void work_start_detached(struct conn *, struct work *);
  * so before work_await is called. */
 void work_await(struct conn *, struct work *);
 void work_is_done(struct work *);
+void work_all_done(struct work_list *); /* work_is_done for each item of a list that is not empty; empties it */
 void work_completed(struct resp_loop *); /* call after a wake-up; runs `after` for the finished items */
 
 #endif

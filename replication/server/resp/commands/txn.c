@@ -158,7 +158,16 @@ static int read_at_point(struct engine_point *point, void *arg) {
 static enum handled read_here(struct conn *c, struct job *j, size_t keys) {
   struct reads r = {.job = j, .c = c};
   const dw_read_options ro = read_now(c);
+  memory_reads_begin(c->prefetch.set);
   int rc = engine_at_point(c->s->e, &ro, keys, read_at_point, &r);
+  memory_reads_end();
+  if (rc == DW_WOULD_BLOCK) {
+    buf_free(&r.reply);
+    /* `said`: commands without keys have run, and must not run again. */
+    if (j->said || !cold_keys_missed_job(c, j)) return large_job_run(c, j, keys, false);
+    job_free(j);
+    return HANDLE_LATER;
+  }
   const bool later = read_later(c, rc);
   if (rc == DW_OK) delivery_publish_all(c->s, &j->news);
   if (rc == DW_OK && j->news.len) delivery_after_publish(c);
@@ -206,14 +215,14 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
   if (c->queue.count &&
       (f.others || !in_log_order)) { /* GET, DW.LSN, INFO and so on must see earlier pipelined writes */
     job_free(j);
-    set_block(c, BLOCK_WRITES);
+    if (c->blocking.reason == BLOCK_NONE) set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
   }
   if (f.writes && f.newer) {
     job_free(j);
     return format_upgrade_await(c);
   }
-  if (in_log_order && !admission_request(c)) {
+  if (((in_log_order || f.others) && cold_keys_before_job(c, j)) || (in_log_order && !admission_request(c))) {
     job_free(j);
     return HANDLE_LATER;
   }

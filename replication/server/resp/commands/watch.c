@@ -49,8 +49,8 @@ static int add_key(struct watches *w, const dw_point *at, uint8_t ns, const uint
   return rc ? rc : treap_put(&w->index, name, (uint32_t)(1 + klen), NULL, 0);
 }
 
-/* Looks up the keys that one WATCH has added, to find their expiry times. If a value is large, a worker thread does
- * the lookup while the connection waits. */
+/* Looks up the keys that one WATCH has added, to find their expiry times. If a value is large or not in memory, a
+ * worker thread does the lookup while the connection waits. */
 struct lookup {
   struct work w;
   uint8_t *keys;
@@ -100,12 +100,14 @@ static int look_up_keys(struct conn *c, const struct cmd *cmd, size_t from) {
                        .bytes = keys->len - from,
                        .count = cmd->argc - 1,
                        .db = c->db};
-  if (any_large(c, cmd, cmd->argc - 1)) {
-    work_start(c, &k->w);
-  } else {
-    lookup_run(&k->w);
+  memory_reads_begin(c->prefetch.set);
+  const bool done =
+      !any_large(c, cmd, cmd->argc - 1) && engine_at_point(c->s->e, NULL, k->count, look_at_point, k) == DW_OK;
+  memory_reads_end();
+  if (done)
     lookup_after(&k->w);
-  }
+  else
+    work_start(c, &k->w);
   return DW_OK;
 }
 
@@ -114,6 +116,7 @@ enum handled cmd_watch(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "ERR WATCH inside MULTI is not allowed");
     return HANDLED;
   }
+  if (engine_format(c->s->e) >= 2 && cold_keys_before(c, cmd)) return HANDLE_LATER;
   const dw_point at = engine_read_point(c->s->e);
   const size_t before = c->txn.watches.keys.len;
   int rc = server_role(c->s) == DW_PRIMARY ? DW_OK : DW_READ_ONLY; /* only the primary knows what is logged */

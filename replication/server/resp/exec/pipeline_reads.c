@@ -42,6 +42,7 @@
 #define ANSWERED DW_NOT_FOUND
 #define WALK_ESTIMATE ((size_t)16 << 10) /* bytes, for a walk's snapshot and reply */
 #define TOO_LARGE SIZE_MAX
+#define NOT_IN_MEMORY (SIZE_MAX - 1)
 
 static const struct cmd_spec *spec_of(const struct cmd *cmd) {
   return resp_find(cmd->argv[0], cmd->argl[0]);
@@ -85,6 +86,7 @@ static int run_key_command(struct pending_write *p, struct key_command *e) {
 static int run_in_log_order(void *entry, struct write_view *view, dw_batch *out) {
   struct pending_write *p = entry;
   write_view_read_from_group(view);
+  if (p->loaded) write_view_use_prefetched(view, loaded_keys_set(p->loaded));
   const int rc = is_walk(p) ? write_view_key_snapshot(view, database_ns(p->job->db), &p->ordered.snapshot)
                             : run_key_command(p, &(struct key_command){.log = view, .out = out});
   return p->ordered.verdict = rc ? rc : ANSWERED;
@@ -147,36 +149,41 @@ static int add_length(void *total, const char *val, size_t n) {
   return DW_OK;
 }
 
-/* Adds the sizes that the command's values have now. This also brings them into the cache, so that the log leader need
- * not wait for the disk. False: they are too large for the log leader. */
-static bool add_values(const struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, size_t *bytes) {
+/* Returns `bytes` plus the sizes that the command's values have now, or TOO_LARGE or NOT_IN_MEMORY if the log leader
+ * should not read them. */
+static size_t add_values(const struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, size_t bytes) {
   const uint8_t ns = database_ns(c->db);
   const struct key_range keys = command_keys(cmd, spec, subcommand_of(cmd, spec));
   for (size_t i = keys.first; i < keys.end; i += keys.step) {
-    if (engine_large_value(c->s->e, ns, cmd->argv[i], cmd->argl[i])) return false;
-    (void)engine_look(c->s->e, NULL, ns, cmd->argv[i], cmd->argl[i], add_length, bytes); /* the read reports errors */
-    *bytes += VALUE_FRAMING_BYTES;
-    if (*bytes > OUT_SOFT) return false;
-  }
-  return true;
-}
-
-/* The expected size of the job's reply, or TOO_LARGE if the job is to wait for the queue instead. */
-static size_t estimate(const struct conn *c, const struct job *j) {
-  size_t bytes = c->queue.ordered.largest_write; /* it may read what one of them has written */
-  for (uint32_t k = 0; k < j->count; k++) {
-    const struct cmd cmd = job_command(j, k);
-    const struct cmd_spec *spec = spec_of(&cmd);
-    if (spec->flags & CMD_WALKS && !j->array) return WALK_ESTIMATE;
-    if (!ordered_is_read(spec) || !key_command_of(&cmd) || !add_values(c, &cmd, spec, &bytes)) return TOO_LARGE;
+    if (engine_large_value(c->s->e, ns, cmd->argv[i], cmd->argl[i])) return TOO_LARGE;
+    memory_reads_begin(c->prefetch.set);
+    const int rc = engine_look(c->s->e, NULL, ns, cmd->argv[i], cmd->argl[i], add_length, &bytes);
+    memory_reads_end();
+    if (rc == DW_WOULD_BLOCK) return NOT_IN_MEMORY; /* the read itself reports other errors */
+    bytes += VALUE_FRAMING_BYTES;
+    if (bytes > OUT_SOFT) return TOO_LARGE;
   }
   return bytes;
 }
 
-/* True: the job is taken over. */
+/* The expected size of the job's reply, or TOO_LARGE or NOT_IN_MEMORY if the job cannot join the queue. */
+static size_t estimate(const struct conn *c, const struct job *j) {
+  size_t bytes = c->queue.ordered.largest_write; /* it may read what one of them has written */
+  for (uint32_t k = 0; k < j->count && bytes < NOT_IN_MEMORY; k++) {
+    const struct cmd cmd = job_command(j, k);
+    const struct cmd_spec *spec = spec_of(&cmd);
+    if (spec->flags & CMD_WALKS && !j->array) return WALK_ESTIMATE;
+    if (!ordered_is_read(spec) || !key_command_of(&cmd)) return TOO_LARGE;
+    bytes = add_values(c, &cmd, spec, bytes);
+  }
+  return bytes;
+}
+
+/* True: the job is taken over. Otherwise the connection may now wait for the job's keys (BLOCK_WORK). */
 static bool join(struct conn *c, const struct cmd *cmd, struct job *j, size_t argument_bytes) {
   const size_t expected = estimate(c, j);
-  struct pending_write *p = expected == TOO_LARGE ? NULL : malloc(sizeof *p);
+  if (expected == NOT_IN_MEMORY && cold_keys_missed_job(c, j)) c->queue.ordered.reads_ahead++; /* undoes may_join */
+  struct pending_write *p = expected >= NOT_IN_MEMORY ? NULL : malloc(sizeof *p);
   if (!p) return false;
   *p = (struct pending_write){.c = c,
                               .job = j,
@@ -185,9 +192,11 @@ static bool join(struct conn *c, const struct cmd *cmd, struct job *j, size_t ar
                               .ordered = {.state = ORDERED_FINAL, .estimate = expected}};
   stats_write_begins(p, cmd, 1);
   job_attach(j, c);
+  p->loaded = loaded_keys_ref(c);
   if (conditional_write_async(c->s->e, &c->write, NULL, &(struct conditional_write){run_in_log_order, p}, true,
                               on_answer, p)) {
     c->current.answers_later = false;
+    loaded_keys_unref(p->loaded);
     free(p);
     return false;
   }
@@ -204,7 +213,7 @@ enum handled ordered_read(struct conn *c, const struct cmd *cmd) {
   struct job *j = bytes < LARGE_COMMAND && may_join(c) ? job_copy(cmd) : NULL;
   if (j && join(c, cmd, j, bytes)) return HANDLED;
   job_free(j);
-  set_block(c, BLOCK_WRITES);
+  if (c->blocking.reason == BLOCK_NONE) set_block(c, BLOCK_WRITES);
   return HANDLE_LATER;
 }
 

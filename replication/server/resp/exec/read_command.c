@@ -1,8 +1,9 @@
 /* Runs read-only commands outside a transaction.
  *
  * All keys of one command are read at one consistent point (engine_at_point), so an MGET never sees half of an MSET.
- * Reads run on the event loop, except those of large values (large_read.c). A read whose consistency level is not met
- * yet is retried later (dispatch.c). */
+ * Reads run on the event loop, from memory. If a key is not in memory, the I/O threads load it and the read runs again
+ * (io/cold_keys.h). A worker reads large values, and keys that are still missing then (large_read.c). A read whose
+ * consistency level is not met yet is retried later (dispatch.c). */
 #include "replication/server/resp/exec/point.h"
 
 #include <stdlib.h>
@@ -167,9 +168,13 @@ enum handled read_as(struct conn *c, struct reading *r) {
   r->out = &c->output.buf;
   r->c = c;
   int rc = memory_refuses(c);
-  if (rc == DW_OK && (c->current.large_read || r->walks || any_large(c, cmd, cmd->argc - 1 - r->non_keys)))
-    return large_read_run(c, r);
-  if (rc == DW_OK) rc = reading_run(r);
+  if (rc) return reading_ends(c, r, rc, dw_last_error());
+  const size_t keys = cmd->argc - 1 - r->non_keys;
+  if (c->current.large_read || r->walks || any_large(c, cmd, keys)) return large_read_run(c, r);
+  memory_reads_begin(c->prefetch.set);
+  rc = reading_run(r);
+  memory_reads_end();
+  if (rc == DW_WOULD_BLOCK) return cold_keys_missed(c, cmd, keys) ? HANDLE_LATER : large_read_run(c, r);
   return reading_ends(c, r, rc, rc ? dw_last_error() : "");
 }
 

@@ -1,4 +1,5 @@
-/* Runs the commands that iterate over a database (data_commands/scan.c), on a worker thread if they may take long. */
+/* Runs the commands that iterate over a database (data_commands/scan.c), on a worker thread if they may take long or
+ * need the disk. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -70,7 +71,13 @@ enum handled cmd_scan(struct conn *c, const struct cmd *cmd) {
   int rc = k.o.cursor ? cursors_find(&c->s->cursors, k.o.cursor, &k.from, &k.n) : DW_OK;
   /* Skipping forbidden keys may take long, and stepping over a large value reads all of it. */
   if (rc == DW_OK && (k.user || engine_any_large_value(c->s->e))) return scan_on_worker(c, &k);
+  memory_reads_begin(NULL);
   if (rc == DW_OK) rc = scan_some(c->s->e, &k);
+  memory_reads_end();
+  if (rc == DW_WOULD_BLOCK) {
+    k.keys.len = k.next.len = k.found = 0;
+    return scan_on_worker(c, &k);
+  }
   if (rc == DW_OK) rc = scan_reply(&c->s->cursors, &c->output.buf, &k);
   scan_free(&k);
   if (read_later(c, rc)) return HANDLE_LATER;

@@ -11,6 +11,7 @@
 #define NOTED_BYTES 32u
 
 struct job;
+struct loaded_keys;
 struct pubsub_item;
 struct resp_loop;
 
@@ -36,6 +37,7 @@ struct pending_write {
   bool publishes;   /* `reply` is a Pub/Sub message (pubsub_item.h), published when the entry reaches the head */
   size_t counted;   /* this entry's share of the connection's queue.bytes */
   struct job *job;  /* produces the reply; NULL if the reply already exists */
+  struct loaded_keys *loaded; /* a reference to the keys that were loaded for the job; may be NULL */
   enum resp_proto proto;
   struct write_token token;
   size_t bytes;
