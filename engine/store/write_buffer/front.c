@@ -537,9 +537,11 @@ static uint64_t cache_bytes(const struct store_options *opt) {
 }
 
 static int front_open(const char *dir, const struct store_options *opt, struct store **out) {
+  static atomic_uint_fast64_t opened;
   struct front *f = calloc(1, sizeof *f);
   if (!f) return dw_fail_nomem(sizeof *f);
   f->base.ops = &front_ops;
+  f->sent = atomic_fetch_add(&opened, 1) << 40;
   f->read_only = opt->read_only;
   f->large = opt->large;
   f->active = &f->memtables[0];
@@ -589,6 +591,8 @@ static const struct store_ops front_ops = {
     .drop = front_drop,
     .look = front_look,
     .ahead = front_ahead,
+    .in_memory = front_in_memory,
+    .prefetch = front_prefetch,
     .get = store_get_copy,
     .free_value = store_free_copy,
     .marker = front_marker,

@@ -363,6 +363,8 @@ static void front_end_metrics(struct exposition *x) {
     expose_counter(x, "resp_writes_total", r->writes_total, "Commits made by Redis clients.");
     expose_counter(x, "resp_stale_reads_total", r->stale_total,
                    "Reads refused because this node's data was older than the read's consistency level allows.");
+    expose_counter(x, "resp_io_thread_reads_total", r->io_reads_total,
+                   "Keys that were not in memory and were handed to the I/O threads to be read.");
     expose_counter(x, "resp_indoubt_writes_total", r->indoubt_total,
                    "Writes that returned an INDOUBT error, which means that they may or may not be committed.");
     expose_gauge(x, "resp_channels", r->channels, "Pub/Sub channels that have subscribers.");

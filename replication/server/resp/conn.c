@@ -54,6 +54,7 @@ static void run_commands(struct conn *c);
 void conn_unref(struct conn *c) {
   if (--c->refs) return;
   budget_update(&c->s->memory, &c->memory.held, 0);
+  cold_keys_discard(c);
   large_read_discard(c);
   large_write_discard(c);
   large_command_free(c);
@@ -526,6 +527,7 @@ static bool run_get(struct conn *c, const struct get_ahead *g) {
   size_t argl[2] = {3, g->n};
   const struct cmd cmd = {2, argv, argl};
   begin_command(c);
+  c->input.parsed_bytes = g->bytes;
   if (resp_dispatch(c, &cmd) == HANDLE_LATER) {
     const uint8_t *data = c->input.buf.data + c->input.used;
     c->input.parsed =

@@ -210,7 +210,8 @@ static void on_wake(uv_async_t *a) {
 
 static void look_out(struct resp_loop *l) {
   struct pollfd events = {.fd = uv_backend_fd(&l->uv), .events = POLLIN};
-  if (l->inflight || !l->s->processor_to_spare) l->busy = false; /* others need the processor more */
+  if (l->inflight || l->work_under_way || !l->s->processor_to_spare)
+    l->busy = false; /* others need the processor more */
   if (!l->busy) return;
   const uint64_t until_ns = server_now_ns() + LOOK_OUT_NS;
   while (l->busy && poll(&events, 1, 0) == 0) l->busy = server_now_ns() < until_ns;
@@ -220,6 +221,7 @@ static void look_out(struct resp_loop *l) {
  * all is reported before the loop polls, and what waited for it would else wait for the next event. */
 static void on_prepare(uv_prepare_t *p) {
   flush_dirty(p->data);
+  cold_keys_submit(p->data);
   look_out(p->data);
 }
 
@@ -227,6 +229,7 @@ static void on_prepare(uv_prepare_t *p) {
 static void on_check(uv_check_t *k) {
   struct resp_loop *l = k->data;
   if (l->dirty && l->dirty->output.dirty_next) l->busy = true;
+  cold_keys_submit(l);
   flush_dirty(l);
   if (l->finishing && !l->finished && !writes_left(l)) end_finish(l);
   if (!l->stopping || l->conns || l->inflight || l->work_under_way || uv_is_closing((uv_handle_t *)&l->wake)) return;
@@ -248,6 +251,7 @@ int loop_create(struct resp_server *s, struct resp_loop **out) {
   l->s = s;
   l->index = s->loop_count;
   l->done_work.tail = &l->done_work.head;
+  l->cold_reads.tail = &l->cold_reads.head;
   l->view = malloc(sizeof *l->view);
   int err = l->view ? uv_loop_init(&l->uv) : UV_ENOMEM;
   if (err) {

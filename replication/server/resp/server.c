@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "replication/server/resp/exec/scripts.h"
+#include "replication/server/resp/io/io_pool.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/memory_budget.h"
 #include "replication/server/resp/pubsub/delivery.h"
@@ -143,6 +144,7 @@ static void server_end(struct resp_server *s) {
   if (s->scripts) scripts_kill(s->scripts);
   for (unsigned i = 0; i < s->loop_count; i++) uv_async_send(&s->loops[i]->wake);
   for (unsigned i = 0; i < s->loop_count; i++) loop_end(s->loops[i]);
+  io_pool_free(s->io);
   work_pool_stop(s);
   for (unsigned i = 0; i < s->loop_count; i++) loop_free(s->loops[i]);
   free(s->local);
@@ -160,6 +162,7 @@ static void server_end(struct resp_server *s) {
 static int start_all(struct resp_server *s) {
   int rc = init_identity(s);
   if (rc == DW_OK) rc = work_pool_start(s);
+  if (rc == DW_OK) rc = io_pool_create(processors(), &s->io);
   if (rc == DW_OK) rc = scripts_create(s, &s->scripts);
   while (rc == DW_OK && s->loop_count < s->opt.threads) {
     rc = loop_create(s, &s->loops[s->loop_count]);
@@ -237,6 +240,7 @@ void resp_server_metrics(struct resp_server *s, struct resp_metrics *m) {
     m->thread_connections[i] = atomic_load(&s->loops[i]->load);
     add_counts(m, s->loops[i]);
   }
+  m->io_reads_total = io_pool_reads(s->io);
   delivery_metrics(s, m);
   stats_totals(s, all);
   for (size_t i = 0; i < resp_command_count(); i++) {

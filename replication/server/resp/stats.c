@@ -292,6 +292,7 @@ void stats_metrics(struct resp_server *s, struct resp_metrics *m, uint64_t *per_
     m->errors_total -= k->before->errors_total;
     m->reads_total -= k->before->reads_total;
     m->hits_total -= k->before->hits_total;
+    m->io_reads_total -= k->before->io_reads_total;
     m->slow_subscribers_total -= k->before->slow_subscribers_total;
     m->messages_dropped_total -= k->before->messages_dropped_total;
   }

@@ -218,6 +218,7 @@ static void info_stats(struct conn *c, struct buf *b, const dw_status *st) {
       (unsigned long long)st->evicted_keys);
   add(b, "keyspace_hits:%llu\r\nkeyspace_misses:%llu\r\n", (unsigned long long)m.hits_total,
       (unsigned long long)(m.reads_total > m.hits_total ? m.reads_total - m.hits_total : 0));
+  add(b, "dw_io_thread_reads:%llu\r\n", (unsigned long long)m.io_reads_total);
   add(b, "total_error_replies:%llu\r\ndw_commits:%llu\r\ndw_syncs:%llu\r\ndw_log_bytes:%llu\r\n",
       (unsigned long long)m.errors_total, (unsigned long long)st->commits, (unsigned long long)st->syncs,
       (unsigned long long)st->log_bytes);

@@ -38,6 +38,7 @@
 static void pending_free(struct pending_write *p) {
   buf_free(&p->reply);
   job_free(p->job);
+  if (p->loaded) loaded_keys_unref(p->loaded);
   free(p->error);
   free(p);
 }
@@ -154,6 +155,7 @@ enum sending { SEND_COPY, SEND_TAKING, SEND_JOB };
 static int decide(void *arg, struct write_view *view, dw_batch *out) {
   struct pending_write *p = arg;
   struct key_command e = {.proto = p->proto, .reply = &p->reply, .log = view, .out = out};
+  if (p->loaded) write_view_use_prefetched(view, loaded_keys_set(p->loaded));
   int rc = p->token.source ? token_run_job(&p->token, p->job, &e) : job_run(p->job, &e);
   key_command_end(&e);
   return resp_lost() && rc == DW_OK ? dw_fail_nomem(p->reply.len) : rc;
@@ -241,7 +243,7 @@ enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint
 enum handled run_write_command(struct conn *c, const struct cmd *cmd) {
   if (format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
   if (large_command_needed(c, cmd)) return large_command_run(c, cmd);
-  if (!admission_request(c)) return HANDLE_LATER;
+  if (cold_keys_before(c, cmd) || !admission_request(c)) return HANDLE_LATER;
   struct job *j = job_copy(cmd);
   if (j)
     write_job(c, j, cmd, cmd_bytes(cmd));
@@ -257,6 +259,7 @@ void write_job(struct conn *c, struct job *j, const struct cmd *cmd, size_t byte
     return;
   }
   p->job = j;
+  if (c->prefetch.keys) p->loaded = loaded_keys_ref(c);
   job_attach(j, c);
   write_start(c, p, NULL, SEND_JOB);
 }
