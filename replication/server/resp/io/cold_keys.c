@@ -208,6 +208,10 @@ static bool before(struct conn *c, const struct cmd *cmd, const struct job *j) {
 }
 
 bool cold_keys_before(struct conn *c, const struct cmd *cmd) {
+  const struct cmd_spec *spec = c->current.spec;
+  const bool one_key = spec->first_key == 1 && spec->last_key == 1 && !c->tokens.current.source;
+  if (one_key && !prefetch_needed(c->s->e, NULL, database_ns(c->db), cmd->argv[1], cmd->argl[1]))
+    return false; /* a shortcut for the usual case */
   return before(c, cmd, NULL);
 }
 

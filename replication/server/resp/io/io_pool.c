@@ -6,10 +6,11 @@
  * keep the CPUs busy. A thread wakes another one only if keys are still queued and that limit allows it.
  *
  * The measurement is known only when a read ends. A monitor thread covers the time before that: if keys or results wait
- * and no read has started for STALL_NS, it raises the limit and delivers the results. */
+ * and no read has started for STALL_NS, it doubles the limit and delivers the results. */
 #include "replication/server/resp/io/io_pool.h"
 
 #include <stdlib.h>
+#include <sys/resource.h>
 
 #include "engine/read/prefetch.h"
 #include "engine/store/store.h"
@@ -19,7 +20,7 @@
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
-#define CPU_READ_NS 40000u /* a read that takes longer than this probably waits for the disk */
+#define CPU_READ_NS 25000u /* the CPU time of a read, generously estimated */
 #define STALL_NS 1000000u
 #define SLOWEST_NS ((uint64_t)2 * IO_THREADS * CPU_READ_NS) /* longer reads count as this long */
 #define MEAN_READS 16u                                      /* about this many recent reads make up the mean */
@@ -77,6 +78,20 @@ static bool is_wanted(const struct io_request *r, size_t index) {
                                  !budget_is_used_up(&r->w.l->s->memory));
 }
 
+/* Returns true if this thread has lost its CPU since the last call. More threads do not help with that kind of delay.
+ */
+static bool was_preempted(void) {
+  static _Thread_local long seen;
+  struct rusage usage;
+  if (getrusage(RUSAGE_THREAD, &usage) || usage.ru_nivcsw == seen) return false;
+  seen = usage.ru_nivcsw;
+  return true;
+}
+
+static uint64_t capped(uint64_t ns) {
+  return ns < SLOWEST_NS ? ns : SLOWEST_NS;
+}
+
 /* Reads the first entry in the queue. Releases mu meanwhile. */
 static void read_one(struct io_pool *p) {
   struct io_request *r = (struct io_request *)p->queue.head;
@@ -94,8 +109,9 @@ static void read_one(struct io_pool *p) {
     const uint64_t begun_ns = server_now_ns();
     (void)prefetch_load(r->w.e, r->set, entry);
     const uint64_t ns = server_now_ns() - begun_ns;
+    const bool counts = ns < 4 * CPU_READ_NS || !was_preempted();
     pthread_mutex_lock(&p->mu);
-    p->mean_ns = (p->mean_ns * (MEAN_READS - 1) + (ns < SLOWEST_NS ? ns : SLOWEST_NS)) / MEAN_READS;
+    if (counts) p->mean_ns = (p->mean_ns * (MEAN_READS - 1) + capped(ns)) / MEAN_READS;
   }
   if (!--r->unfinished) work_list_push(&p->done, &r->w);
   if (!p->queue.head || p->done.count >= RESULT_BATCH || !reads_are_fast(p) || !p->has_monitor) deliver(p);
@@ -125,7 +141,7 @@ static void *monitor(void *arg) {
     while (!p->stop && env_cond_wait(env_posix(), &p->wake_monitor, &p->mu, until_ns)) continue;
     if (p->taken != taken) continue;
     deliver(p);
-    if (p->queue.head && !p->starting) p->mean_ns = SLOWEST_NS;
+    if (p->queue.head && !p->starting) p->mean_ns = capped(2 * (reads_are_fast(p) ? CPU_READ_NS : p->mean_ns));
     add_reader(p);
     p->monitor_sleeps = !p->queue.head;
     while (p->monitor_sleeps && !p->stop) pthread_cond_wait(&p->wake_monitor, &p->mu);
