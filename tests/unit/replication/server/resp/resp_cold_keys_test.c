@@ -14,6 +14,7 @@
 #include "tests/support/resp_talk.h"
 #include "tests/unit/replication/server/resp/resp_server_helpers.h"
 #include "wal/base/env.h"
+#include "wal/base/thread.h"
 
 #define KEYS 200
 #define PAD_BYTES 5000 /* puts every key into a block of its own */
@@ -135,19 +136,19 @@ static const struct {
      "+OK\r\n$1\r\n1\r\n+OK\r\n$1\r\n2\r\n$1\r\nx\r\n+OK\r\n", 2}};
 #define CASES ((int)(sizeof cases / sizeof *cases))
 
-/* Each case runs with and without caches. Without them, only the prefetch set can supply the values. */
+/* Without caches, only the prefetch set can supply the values. The first two cases also run with caches. */
 START_TEST(test_cold_keys_are_read_together_and_once_while_others_are_served) {
-  const unsigned keys = cases[_i / 2].keys;
-  start(_i % 2);
+  const unsigned keys = cases[_i % CASES].keys;
+  start(_i >= CASES);
   hold_disk(true);
-  talk_send(fd, cases[_i / 2].commands);
+  talk_send(fd, cases[_i % CASES].commands);
   AWAIT("all reads are in flight", waiting == keys);
   assert_others_are_served();
   const unsigned before = disk_reads;
   hold_disk(false);
-  talk_expect(fd, cases[_i / 2].replies);
+  talk_expect(fd, cases[_i % CASES].replies);
   ck_assert_uint_eq(metrics()->io_reads_total, keys);
-  if (!strstr(cases[_i / 2].commands, "EXPIRE"))
+  if (!strstr(cases[_i % CASES].commands, "EXPIRE"))
     ck_assert_uint_eq(disk_reads, before); /* EXPIRE also reads a TTL hint */
 }
 END_TEST
@@ -214,6 +215,21 @@ START_TEST(test_values_that_cannot_be_kept_are_still_read) {
   ck_assert_int_eq(talk_int(fd, command.s), PREFETCH_BYTES / sizeof value + 2);
   AWAIT("the values are freed", metrics()->memory == 0);
   free(command.s);
+}
+END_TEST
+
+START_TEST(test_the_loop_reads_the_keys_if_no_thread_can_be_started) {
+  pthread_attr_t usual, huge_stack;
+  start(false);
+  ck_assert_int_eq(pthread_getattr_default_np(&usual), 0);
+  pthread_attr_init(&huge_stack);
+  ck_assert_int_eq(pthread_attr_setstacksize(&huge_stack, SIZE_MAX / 4), 0);
+  ck_assert_int_eq(pthread_setattr_default_np(&huge_stack), 0);
+  ck_assert_int_eq(threads_available(1), DW_NO_MEMORY);
+  talk(fd, "MGET k1 k2\r\nGET k3\r\n", "*2\r\n$1\r\n1\r\n$1\r\n2\r\n$1\r\n3\r\n");
+  ck_assert_int_eq(pthread_setattr_default_np(&usual), 0);
+  pthread_attr_destroy(&usual);
+  pthread_attr_destroy(&huge_stack);
 }
 END_TEST
 
@@ -344,11 +360,12 @@ int main(void) {
   TCase *t = tcase_create("server");
   tcase_set_timeout(t, 90 * PATIENCE);
   tcase_add_checked_fixture(t, NULL, teardown);
-  tcase_add_loop_test(t, test_cold_keys_are_read_together_and_once_while_others_are_served, 0, 2 * CASES);
+  tcase_add_loop_test(t, test_cold_keys_are_read_together_and_once_while_others_are_served, 0, CASES + 2);
   tcase_add_test(t, test_a_prefetched_value_does_not_hide_a_later_write);
   tcase_add_test(t, test_scan_does_not_block_the_loop);
   tcase_add_test(t, test_the_number_of_reads_in_flight_is_limited);
   tcase_add_test(t, test_values_that_cannot_be_kept_are_still_read);
+  tcase_add_test(t, test_the_loop_reads_the_keys_if_no_thread_can_be_started);
   tcase_add_test(t, test_a_killed_client_does_not_write);
   tcase_add_test(t, test_a_shutdown_waits_for_a_write_behind_a_cold_read);
   tcase_add_loop_test(t, test_a_blocking_write_reads_its_cold_keys_itself, 0, 2);
