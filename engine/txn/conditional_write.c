@@ -46,7 +46,7 @@ struct write_view {
   bool unsettled;                   /* the write has seen data that is logged but not applied */
   bool drop;
   bool ends_group;
-  bool reads_group; /* set by write_view_read_from_group */
+  bool reads_group;                      /* set by write_view_read_from_group */
   const struct prefetch_set *prefetched; /* may be NULL */
   dw_lsn repeats;
   dw_lsn waits_for; /* if not 0, the write must wait until this LSN is applied */

@@ -39,14 +39,14 @@ struct front {
   bool closing;
   struct wal_pos end, full_end;
   uint64_t written, full_written, settled,
-      asked;                 /* write counts: total; up to full_end; in the store; requested to be there */
+      asked; /* write counts: total; up to full_end; in the store; requested to be there */
   /* Changes before each store write, and is odd during one that bypasses the buffer. No two stores of a process share a
    * value, so it also serves as the version of a prefetch_entry. */
   atomic_uint_fast64_t sent;
-  uint32_t sort_from;        /* the job sorts the active memtable once it has this many entries */
-  bool many_runs;            /* an iterator found runs that should be merged */
-  int rc;                    /* the error if the store refused the last write */
-  bool there;                /* `job` is running or scheduled */
+  uint32_t sort_from; /* the job sorts the active memtable once it has this many entries */
+  bool many_runs;     /* an iterator found runs that should be merged */
+  int rc;             /* the error if the store refused the last write */
+  bool there;         /* `job` is running or scheduled */
   struct thread_pool_job job;
   struct thread_pool_job flusher; /* runs asynchronous flushes */
   bool flushing;
