@@ -1,6 +1,7 @@
 /* Keys that are not in memory: neither an event loop nor the log leader waits for the disk.
  *
  * This program replaces pread, so a test can hold every read of the store's files and count the reads that wait. */
+#include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <sys/syscall.h>
@@ -23,6 +24,11 @@ static pthread_mutex_t disk_mu = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t disk_released = PTHREAD_COND_INITIALIZER;
 static bool disk_held;
 static atomic_uint waiting, disk_reads;
+static struct {
+  int file;
+  off_t at;
+} held_blocks[KEYS]; /* guarded by disk_mu */
+static size_t held_count;
 
 static bool is_table_file(int file) {
   char link[64], path[4096];
@@ -38,11 +44,25 @@ static bool is_background_thread(void) {
   return store_thread_is_uncounted() && strcmp(name, "dw-io") != 0;
 }
 
+static bool was_held(int file, off_t at) {
+  bool found = false;
+  pthread_mutex_lock(&disk_mu);
+  for (size_t i = 0; i < held_count; i++) found |= held_blocks[i].file == file && held_blocks[i].at == at;
+  pthread_mutex_unlock(&disk_mu);
+  return found;
+}
+
+/* The log leader is a background thread too. Its write fails if it reads a block that was loaded for it. */
 static ssize_t read_at(int file, void *to, size_t n, off_t at) {
+  if (is_table_file(file) && is_background_thread() && was_held(file, at)) {
+    errno = EIO;
+    return -1;
+  }
   if (is_table_file(file) && !is_background_thread()) {
     pthread_mutex_lock(&disk_mu);
     disk_reads++;
     waiting++;
+    if (disk_held && held_count < KEYS) held_blocks[held_count].file = file, held_blocks[held_count++].at = at;
     while (disk_held) pthread_cond_wait(&disk_released, &disk_mu);
     waiting--;
     pthread_mutex_unlock(&disk_mu);
@@ -91,6 +111,7 @@ static void start(bool caches) {
     put(key, pad, sizeof pad);
   }
   put("z-empty", "", 0);
+  put("z-pad", pad, sizeof pad);
   node_reopen(&cluster.node[0]);
   put("first", "", 0); /* the first write after opening bypasses the write buffer */
   server_options.threads = 1;
@@ -100,6 +121,9 @@ static void start(bool caches) {
 
 static void teardown(void) {
   hold_disk(false);
+  pthread_mutex_lock(&disk_mu);
+  held_count = 0;
+  pthread_mutex_unlock(&disk_mu);
   resp_fixture_end();
 }
 
@@ -129,8 +153,8 @@ static const struct {
     {"MULTI\r\nPING\r\nMGET k1 k2\r\nEXEC\r\n",
      "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+PONG\r\n*2\r\n$1\r\n1\r\n$1\r\n2\r\n", 2},
     {"WATCH k1 k2\r\n", "+OK\r\n", 2},
-    {"INCR k1\r\nSET k2 x NX\r\nSET k9 blind\r\nDEL k3 k4\r\nEXPIRE k5 1000\r\nAPPEND k6 x\r\nINCR k1\r\nGET k1\r\n",
-     ":2\r\n$-1\r\n+OK\r\n:2\r\n:1\r\n:2\r\n:3\r\n$1\r\n3\r\n", 6},
+    {"INCR k1\r\nSET k2 x NX\r\nSET k9 blind\r\nDEL k3 k4\r\nPERSIST k5\r\nAPPEND k6 x\r\nINCR k1\r\nGET k1\r\n",
+     ":2\r\n$-1\r\n+OK\r\n:2\r\n:0\r\n:2\r\n:3\r\n$1\r\n3\r\n", 6},
     {"MULTI\r\nINCR k1\r\nINCR k2\r\nEXEC\r\n", "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:2\r\n:3\r\n", 2},
     {"SET a 1\r\nGET k1\r\nSET k1 x\r\nGET k2\r\nGET k1\r\nSET a 2\r\n",
      "+OK\r\n$1\r\n1\r\n+OK\r\n$1\r\n2\r\n$1\r\nx\r\n+OK\r\n", 2}};
@@ -148,8 +172,7 @@ START_TEST(test_cold_keys_are_read_together_and_once_while_others_are_served) {
   hold_disk(false);
   talk_expect(fd, cases[_i % CASES].replies);
   ck_assert_uint_eq(metrics()->io_reads_total, keys);
-  if (!strstr(cases[_i % CASES].commands, "EXPIRE"))
-    ck_assert_uint_eq(disk_reads, before); /* EXPIRE also reads a TTL hint */
+  ck_assert_uint_eq(disk_reads, before);
 }
 END_TEST
 
