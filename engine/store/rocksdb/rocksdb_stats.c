@@ -22,9 +22,15 @@ static __attribute__((noinline)) int look_and_count(struct rocks *r, const rocks
   return rc;
 }
 
+/* The library's own threads share one counter. There may be many I/O threads, each with fewer than EVERY reads. */
+static unsigned next_look(void) {
+  static _Thread_local unsigned looks;
+  static atomic_uint shared_looks;
+  return store_thread_is_uncounted() ? atomic_fetch_add_explicit(&shared_looks, 1, memory_order_relaxed) + 1 : ++looks;
+}
+
 int rocks_look_counted(struct rocks *r, const rocksdb_readoptions_t *o, const void *key, size_t klen, store_see_fn see,
                        void *arg) {
-  static _Thread_local unsigned looks;
-  if (r->counts && ++looks % EVERY == 0) return look_and_count(r, o, key, klen, see, arg);
+  if (r->counts && next_look() % EVERY == 0) return look_and_count(r, o, key, klen, see, arg);
   return rocks_look_with(r, o, key, klen, see, arg);
 }

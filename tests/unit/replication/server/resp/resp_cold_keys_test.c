@@ -348,7 +348,7 @@ static char from_memory(struct store *s, const struct prefetch_set *set, char na
 START_TEST(test_a_key_in_a_file_that_is_not_open_is_cold) {
   cluster_init(&cluster);
   struct store *s = open_store("one");
-  for (char name = 'a'; name < 'a' + 18; name++) write_file(s, name, 'x');
+  for (int i = 0; i < 18; i++) write_file(s, (char)('a' + i), 'x');
   s->ops->close(s);
   s = open_store("one");
   const unsigned before = disk_reads;
