@@ -9,6 +9,7 @@
  * and no read has started for STALL_NS, it doubles the limit and delivers the results. */
 #include "replication/server/resp/io/io_pool.h"
 
+#include <sched.h>
 #include <stdlib.h>
 #include <sys/resource.h>
 
@@ -24,8 +25,10 @@
 #define STALL_NS 1000000u
 #define SLOWEST_NS ((uint64_t)2 * IO_THREADS * CPU_READ_NS) /* longer reads count as this long */
 #define MEAN_READS 16u                                      /* about this many recent reads make up the mean */
-#define RESULT_BATCH 16u /* while reads are fast, this many finished requests share one wake-up of the loops */
-#define TURN_READS 16u   /* a request goes to the end of the queue after this many reads */
+#define RESULT_BATCH 16u  /* while reads are fast, this many finished requests share one wake-up of the loops */
+#define BACKLOG_READS 32u /* while reads are fast, a thread joins only if more are queued per running thread */
+#define LINGER_YIELDS 40u
+#define TURN_READS 16u /* a request goes to the end of the queue after this many reads */
 
 struct io_pool {
   pthread_mutex_t mu; /* guards all fields */
@@ -60,6 +63,7 @@ static void *reader(void *arg);
  * thread can be started, the existing ones do the work. */
 static void add_reader(struct io_pool *p) {
   if (!p->queue.head || p->starting || p->thread_count - p->idle >= thread_limit(p)) return;
+  if (reads_are_fast(p) && p->submitted - p->taken <= (uint64_t)BACKLOG_READS * (p->thread_count - p->idle)) return;
   if (p->idle) {
     p->idle--;
     p->wakeups++;
@@ -78,14 +82,15 @@ static bool is_wanted(const struct io_request *r, size_t index) {
                                  !budget_is_used_up(&r->w.l->s->memory));
 }
 
-/* Returns true if this thread has lost its CPU since the last call. More threads do not help with that kind of delay.
- */
-static bool was_preempted(void) {
+/* Returns true if this thread has slept since the last call. A read that was slow without sleeping has only lost its
+ * CPU, and more threads do not help with that. */
+static bool has_slept(void) {
   static _Thread_local long seen;
   struct rusage usage;
-  if (getrusage(RUSAGE_THREAD, &usage) || usage.ru_nivcsw == seen) return false;
-  seen = usage.ru_nivcsw;
-  return true;
+  if (getrusage(RUSAGE_THREAD, &usage)) return true;
+  const bool slept = usage.ru_nvcsw != seen;
+  seen = usage.ru_nvcsw;
+  return slept;
 }
 
 static uint64_t capped(uint64_t ns) {
@@ -109,12 +114,24 @@ static void read_one(struct io_pool *p) {
     const uint64_t begun_ns = server_now_ns();
     (void)prefetch_load(r->w.e, r->set, entry);
     const uint64_t ns = server_now_ns() - begun_ns;
-    const bool counts = ns < 4 * CPU_READ_NS || !was_preempted();
+    const bool counts = ns < 2 * CPU_READ_NS || has_slept();
     pthread_mutex_lock(&p->mu);
     if (counts) p->mean_ns = (p->mean_ns * (MEAN_READS - 1) + capped(ns)) / MEAN_READS;
   }
   if (!--r->unfinished) work_list_push(&p->done, &r->w);
   if (!p->queue.head || p->done.count >= RESULT_BATCH || !reads_are_fast(p) || !p->has_monitor) deliver(p);
+}
+
+/* Under load the next request is microseconds away, and waking a thread costs more than waiting for it. So the last
+ * running thread offers its CPU to others a few times before it sleeps. Releases mu meanwhile. */
+static bool more_arrives(struct io_pool *p) {
+  for (unsigned i = 0; i < LINGER_YIELDS && !p->queue.head && reads_are_fast(p) && p->thread_count - p->idle == 1;
+       i++) {
+    pthread_mutex_unlock(&p->mu);
+    sched_yield();
+    pthread_mutex_lock(&p->mu);
+  }
+  return p->queue.head && p->thread_count - p->idle <= thread_limit(p);
 }
 
 static void *reader(void *arg) {
@@ -123,11 +140,14 @@ static void *reader(void *arg) {
   pthread_mutex_lock(&p->mu);
   while (!p->stop) {
     p->starting = false;
-    while (p->queue.head && p->thread_count - p->idle <= thread_limit(p)) read_one(p);
-    deliver(p);
+    do {
+      while (p->queue.head && p->thread_count - p->idle <= thread_limit(p)) read_one(p);
+      deliver(p);
+    } while (more_arrives(p));
     p->idle++;
     while (!p->wakeups && !p->stop) pthread_cond_wait(&p->wake_reader, &p->mu);
     if (p->wakeups) p->wakeups--;
+    (void)has_slept(); /* that sleep was not part of a read */
   }
   pthread_mutex_unlock(&p->mu);
   return NULL;
