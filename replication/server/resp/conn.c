@@ -501,18 +501,32 @@ static bool next_command(struct conn *c) {
   return r == RESP_COMMAND;
 }
 
+/* A connection that waits for the I/O threads keeps only its few bytes of input, and gives the buffer to the next one.
+ * Otherwise each cold read would allocate and free a whole buffer. */
+static void lend_input_buffer(struct conn *c) {
+  struct buf rest = {0};
+  if (c->input.buf.cap < IN_CHUNK || c->input.buf.cap > (1u << 20) || c->l->spare_in.data ||
+      buf_append(&rest, c->input.buf.data + c->input.used, c->input.buf.len - c->input.used))
+    return;
+  c->l->spare_in = c->input.buf;
+  c->l->spare_in.len = c->input.used = 0;
+  c->input.buf = rest;
+}
+
 /* An input buffer without input goes to the next connection that needs one. */
 static void tidy_input(struct conn *c) {
   if (c->input.pinned) return;
   if (c->input.used == c->input.buf.len) {
     c->input.used = c->input.buf.len = 0;
     if (c->input.parser.cap > 4096) resp_parser_free(&c->input.parser); /* once there was a command of many arguments */
-    if (!c->l->spare_in.data && c->input.buf.cap <= (1u << 20) && !c->needs_login) {
+    if (!c->l->spare_in.data && c->input.buf.cap >= IN_CHUNK && c->input.buf.cap <= (1u << 20) && !c->needs_login) {
       c->l->spare_in = c->input.buf;
       c->input.buf = (struct buf){0};
     } else {
       buf_free(&c->input.buf);
     }
+  } else if (c->prefetch.begun_ns && c->input.buf.len - c->input.used < IN_CHUNK / 16) {
+    lend_input_buffer(c);
   } else if (c->input.used > IN_CHUNK && c->input.used > c->input.buf.len / 2) {
     buf_consume(&c->input.buf, c->input.used);
     c->input.used = 0;
