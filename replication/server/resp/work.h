@@ -49,7 +49,7 @@ void work_start_detached(struct conn *, struct work *);
  * so before work_await is called. */
 void work_await(struct conn *, struct work *);
 void work_is_done(struct work *);
-void work_all_done(struct work_list *); /* work_is_done for each item of a list that is not empty; empties it */
+void work_all_done(struct work_list *);  /* work_is_done for each item of a list that is not empty; empties it */
 void work_completed(struct resp_loop *); /* call after a wake-up; runs `after` for the finished items */
 
 #endif

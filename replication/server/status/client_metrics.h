@@ -18,7 +18,7 @@ struct resp_metrics {
   uint64_t memory, memory_limit; /* in bytes; see memory_budget.h */
   uint64_t commands_total, errors_total;
   uint64_t reads_total, hits_total, writes_total, stale_total, indoubt_total;
-  uint64_t io_reads_total; /* keys handed to the I/O threads */
+  uint64_t io_reads_total;         /* keys handed to the I/O threads */
   uint64_t channels, patterns;     /* only those with subscribers */
   uint64_t slow_subscribers_total; /* subscribers disconnected for being slow */
   uint64_t messages_dropped_total; /* Pub/Sub messages dropped between nodes */
