@@ -76,6 +76,7 @@ struct job *merged_job_create(const struct conn *c, const struct cmd *cmd) {
 
 void merged_job_consume(struct conn *c, const struct job *j) {
   c->input.parsed_bytes += j->merged_bytes;
+  for (uint32_t k = 1; k < j->count && c->prefetch.commands > 1; k++) c->prefetch.commands--;
   count_more(&c->l->counts.by_command[c->current.spec->index].calls, j->count - 1);
 }
 
