@@ -11,6 +11,9 @@
 /* RocksDB ends a block before a record that would overflow it, provided that the block is more than 1% full. A large
  * value thus gets its own block, and reading a small neighbor does not load it. A value of 100 would disable this. */
 #define BLOCK_DEVIATION 99
+/* RocksDB reduces the configured size of a filter partition by BLOCK_DEVIATION percent, so set_tables compensates. An
+ * index partition ends together with its filter partition, after about 3,000 keys. */
+#define FILTER_PARTITION_BYTES 4096
 #define INFO_LOG_FATAL 4 /* rocksdb::InfoLogLevel::FATAL_LEVEL; the C API has no name for it */
 /* Two nodes in one process, each with sockets and log segments, fit under the usual limit of 1024. */
 #define MAX_OPEN_FILES 400
@@ -29,7 +32,7 @@ static void pin_table_format(rocksdb_block_based_table_options_t *t) {
                                                         rocksdb_block_based_table_data_block_index_type_binary_search);
   rocksdb_block_based_options_set_block_size(t, 4096);
   rocksdb_block_based_options_set_block_restart_interval(t, 16);
-  rocksdb_block_based_options_set_index_block_restart_interval(t, 1);
+  rocksdb_block_based_options_set_index_block_restart_interval(t, 8); /* halves the index */
   rocksdb_block_based_options_set_use_delta_encoding(t, 1);
   rocksdb_block_based_options_set_whole_key_filtering(t, 1);
 }
@@ -46,7 +49,7 @@ static void set_tables(rocksdb_options_t *o, rocksdb_cache_t *cache, enum table_
                                                     ? rocksdb_block_based_table_index_type_two_level_index_search
                                                     : rocksdb_block_based_table_index_type_binary_search);
   rocksdb_block_based_options_set_partition_filters(t, index == INDEX_PARTITIONED);
-  rocksdb_block_based_options_set_metadata_block_size(t, 4096);
+  rocksdb_block_based_options_set_metadata_block_size(t, FILTER_PARTITION_BYTES * 100 / (100 - BLOCK_DEVIATION));
   rocksdb_block_based_options_set_filter_policy(t, rocksdb_filterpolicy_create_bloom_full(10)); /* takes ownership */
   rocksdb_block_based_options_set_block_size_deviation(t, BLOCK_DEVIATION);
   if (cache)
@@ -74,10 +77,12 @@ static rocksdb_options_t *set_text(rocksdb_options_t *o, const char *text) {
 static rocksdb_options_t *pin_file_formats(rocksdb_options_t *o) {
   static const char common[] =
       "write_dbid_to_manifest=false;track_and_verify_wals_in_manifest=false;wal_compression=kNoCompression;"
-      "block_based_table_factory={optimize_filters_for_memory=false;enable_index_compression=true;block_align=false}";
+      "block_based_table_factory={optimize_filters_for_memory=false;enable_index_compression=false;block_align=false}";
   /* RocksDB 7.8 does not have these options, and behaves as these values say. Each is applied separately. */
-  static const char *const newer[] = {"write_identity_file=true", "track_and_verify_wals=false",
+  static const char *const newer[] = {"write_identity_file=true",
+                                      "track_and_verify_wals=false",
                                       "persist_user_defined_timestamps=true",
+                                      "block_based_table_factory={decouple_partitioned_filters=false}",
                                       "block_based_table_factory={separate_key_value_in_data_block=false}",
                                       "block_based_table_factory={uniform_cv_threshold=-1}"};
   static atomic_bool unknown[sizeof newer / sizeof *newer];
