@@ -278,7 +278,8 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
         "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this "
         "context",
         spec->name);
-  } else if (spec->flags & CMD_WRITE && server_role(c->s) == DW_FOLLOWER) {
+  } else if (spec->flags & CMD_WRITE && server_role(c->s) == DW_FOLLOWER && !c->current.large_command) {
+    /* A command that a worker has run reports its own result: READONLY would make the client repeat the write. */
     reply_rc(c, &c->output.buf, DW_READ_ONLY, 0, "");
   } else if (queueing && (rc = queue_command(c, cmd)) != DW_OK) {
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());

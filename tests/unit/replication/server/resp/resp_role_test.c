@@ -3,6 +3,7 @@
  * with. */
 #include <errno.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,7 +12,9 @@
 
 #include "engine/core/engine.h"
 #include "replication/net/net.h"
+#include "replication/server/resp/exec/large_write.h"
 #include "replication/server/resp/server.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/resp_talk.h"
 
@@ -72,9 +75,12 @@ static const struct replication_ops ops = {.log_grew = nothing_told,
                                            .status = fill_status};
 
 static struct store_ops store;
+static atomic_bool read_held; /* a read of a key that ends in '?' sets this, and waits until it is cleared */
 
 static int look(struct store *s, const void *key, size_t n, store_see_fn see, void *arg) {
   if (n && ((const char *)key)[n - 1] == '!') return dw_fail_errno(EMFILE, "open 000012.sst");
+  if (n && ((const char *)key)[n - 1] == '?')
+    for (read_held = true; read_held;) usleep(1000);
   return store_mem()->look(s, key, n, see, arg);
 }
 
@@ -117,12 +123,13 @@ static void setup(void) {
   know(1, "*:6379", DW_PEER_DISCONNECTED);
   engine_attach(e, &ops, NULL);
   engine_fresh_as_of(e, UINT64_MAX - 1); /* never stale */
-  struct resp_options ro = {.listen = "127.0.0.1:0", .cluster_name = "shop", .watch_ms = 1};
+  struct resp_options ro = {.listen = "127.0.0.1:0", .cluster_name = "shop", .watch_ms = 1, .threads = 1};
   ck_assert_int_eq(resp_server_start(e, &ro, &server), DW_OK);
   fd = talk_connect(resp_server_port(server));
 }
 
 static void teardown(void) {
+  read_held = false;
   close(fd);
   dw_stop(e);
   resp_server_stop(server);
@@ -233,6 +240,34 @@ START_TEST(a_write_in_flight_when_its_primary_is_fenced_is_in_doubt) {
   struct resp_metrics rm;
   resp_server_metrics(server, &rm);
   ck_assert_uint_eq(rm.indoubt_total, 2); /* writes, not questions about them */
+}
+END_TEST
+
+static dw_lsn written_lsn(void) {
+  dw_status s;
+  dw_status_get(e, &s);
+  return s.written_lsn;
+}
+
+/* A worker runs the large command. The loop is busy until the node is a follower, and only then sees the result. */
+START_TEST(a_large_write_is_still_in_doubt_after_a_demotion) {
+  static const char value[LARGE_COMMAND];
+  char head[100];
+  const int other = talk_connect(resp_server_port(server));
+  engine_acks(e, &(struct ack_marks){.connected = 1});
+  talk(fd, "DW.MODE SYNC 1 TIMEOUT 60000\r\n", "+OK\r\n");
+  snprintf(head, sizeof head, "*3\r\n$6\r\nAPPEND\r\n$1\r\na\r\n$%zu\r\n", sizeof value);
+  talk_send(fd, head);
+  talk_send_n(fd, value, sizeof value);
+  talk_send(fd, "\r\n");
+  AWAIT("the write is logged", written_lsn() == 1);
+  talk_send(other, "GET b?\r\n");
+  AWAIT("the loop is busy", read_held);
+  fence();
+  ck_assert_int_eq(engine_demote(e), DW_OK);
+  read_held = false;
+  talk_expect(fd, "-FENCED epoch=4294967296 primary=10.0.0.2:6379 INDOUBT lsn=1:");
+  close(other);
 }
 END_TEST
 
@@ -577,6 +612,7 @@ int main(void) {
   tcase_add_test(t, a_transaction_ends_where_its_reads_are_refused);
   tcase_add_test(t, a_fenced_primary_names_epoch_and_successor_and_hangs_up);
   tcase_add_test(t, a_write_in_flight_when_its_primary_is_fenced_is_in_doubt);
+  tcase_add_test(t, a_large_write_is_still_in_doubt_after_a_demotion);
   tcase_add_loop_test(t, a_switchover_holds_writes_and_then_answers_as_a_follower, 0, 2);
   tcase_add_loop_test(t, a_paused_primary_reports_a_write_that_is_not_answered_yet, 0, 2);
   tcase_add_test(t, a_new_primary_holds_sync_writes_until_its_followers_connect_or_are_overdue);
