@@ -414,6 +414,7 @@ static int await_queue_space(dw_engine *e, const struct block_need *need, uint64
   int rc = refuse_now(e, need);
   if (rc || !pipeline_full(e)) return rc;
   const uint64_t deadline_ns = engine_now_ns(e) + timeout_ns;
+  pipeline_kick(e); /* this thread may have deferred the wake-up for the queued writes (write_burst.h) */
   while (rc == DW_OK && pipeline_full(e)) {
     if (engine_now_ns(e) >= deadline_ns)
       return dw_fail(DW_TIMEOUT, "nothing was queued: the queue stayed full because the log or the callbacks are too "
