@@ -52,8 +52,8 @@ struct memory_request memory_request_of(const dw_options *o) {
 }
 
 uint64_t memory_plan_total(const struct memory_plan *p) {
-  /* Only a primary queues writes, and only a follower catches up. A batch is held as stored, decompressed and sorted.
-   */
+  /* Only a primary queues writes, and only a follower catches up, so the larger of the two counts. A follower holds a
+   * batch three times: as stored, decompressed and sorted. */
   const uint64_t primary = 2 * p->queue + p->pending + p->recent_writes, follower = 3 * p->replay;
   return p->reserve + p->cache + 2 * p->memtable + p->log_cache + most(primary, follower) + p->clients + p->script +
          p->script_cache;

@@ -35,8 +35,8 @@ struct store_file *bulk_make(struct bulk *, const struct wal_op *head, size_t n,
  * go on: for the newest records, which gets and the next merge ask for. A backlog would take a sixth longer by it. */
 void bulk_fetch_back(const struct store_file *);
 void bulk_drop(struct store_file *);
-/* Writes it, as a whole, and durable at once; for one writer at a time. Blocks while RocksDB stalls writes. The file is gone in any case. On an error
- * nothing is written, and an ordinary write may still succeed. */
+/* Ingests the file, atomically and durably. Only one thread may call this at a time. Blocks while RocksDB stalls
+ * writes. Always consumes the file. On an error nothing is written, and an ordinary write may still succeed. */
 int bulk_take(struct bulk *, rocksdb_t *, struct store_file *);
 
 #endif

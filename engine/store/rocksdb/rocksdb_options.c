@@ -61,8 +61,8 @@ static void set_tables(rocksdb_options_t *o, rocksdb_cache_t *cache, enum table_
 }
 
 /* Sets options that the C API accepts only as text. The whole text is ignored if this RocksDB does not know one of
- * them. Each call serializes all options, which is slow, so texts are combined where
- * possible. Takes ownership of `o` and returns the options to use: `o` itself only if the text was ignored. */
+ * them. Each call serializes all options, which is slow, so texts are combined where possible. Takes ownership of `o`
+ * and returns the options to use: `o` itself only if the text was ignored. */
 static rocksdb_options_t *set_text(rocksdb_options_t *o, const char *text) {
   char *err = NULL;
   rocksdb_options_t *more = rocksdb_options_create();

@@ -1,5 +1,5 @@
-/* Keys that a command at hand has written, laid over what is stored: a transaction reads its own writes, and DEL a a
- * counts once. */
+/* The keys that a job has written, each with its last value. They take precedence over the stored keys, so a
+ * transaction reads its own writes. They are also the values that the job adds to its batch when it ends. */
 #ifndef DW_RESP_OVERLAY_H
 #define DW_RESP_OVERLAY_H
 

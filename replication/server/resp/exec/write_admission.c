@@ -1,9 +1,11 @@
 /* Admission control for the writes of all clients.
  *
- * The limits are lower than the engine's own, so an event loop never blocks in the engine. A connection that finds
- * no capacity joins its loop's waiting line. While any connection on any loop is waiting, new writers also join a
- * line; otherwise busy clients would take all freed capacity and starve the waiting ones. When writes complete, the
- * loops are woken and resume as many connections as the limits allow.
+ * The limits are lower than the engine's own, so the loops' writes never fill the engine's queue. The writes of workers
+ * (large_command.c) are not counted. If they fill that queue, a loop's next write blocks until there is space.
+ *
+ * A connection that finds no capacity joins its loop's waiting line. While any connection on any loop is waiting, new
+ * writers also join a line; otherwise busy clients would take all freed capacity and starve the waiting ones. When
+ * writes complete, the loops are woken and resume as many connections as the limits allow.
  *
  * While the store is behind, a connection that writes in bulk also waits for its turn (engine/store/write_pacing.h). */
 #include "replication/server/resp/exec/write_admission.h"
