@@ -122,11 +122,12 @@ static void read_one(struct io_pool *p) {
   if (!p->queue.head || p->done.count >= RESULT_BATCH || !reads_are_fast(p) || !p->has_monitor) deliver(p);
 }
 
-/* Under load the next request is microseconds away, and waking a thread costs more than waiting for it. So the last
- * running thread offers its CPU to others a few times before it sleeps. Releases mu meanwhile. */
-static bool more_arrives(struct io_pool *p) {
-  for (unsigned i = 0; i < LINGER_YIELDS && !p->queue.head && reads_are_fast(p) && p->thread_count - p->idle == 1;
-       i++) {
+/* Under load the next request is microseconds away, and waking a thread costs more than waiting for it. So after
+ * several reads in a row, the last running thread offers its CPU to others a few times before it sleeps. Releases mu
+ * meanwhile. */
+static bool more_arrives(struct io_pool *p, uint64_t reads) {
+  const unsigned yields = reads > 1 ? LINGER_YIELDS : 0;
+  for (unsigned i = 0; i < yields && !p->queue.head && reads_are_fast(p) && p->thread_count - p->idle == 1; i++) {
     pthread_mutex_unlock(&p->mu);
     sched_yield();
     pthread_mutex_lock(&p->mu);
@@ -139,11 +140,12 @@ static void *reader(void *arg) {
   store_thread_uncounted();
   pthread_mutex_lock(&p->mu);
   while (!p->stop) {
+    const uint64_t taken_before = p->taken;
     p->starting = false;
     do {
       while (p->queue.head && p->thread_count - p->idle <= thread_limit(p)) read_one(p);
       deliver(p);
-    } while (more_arrives(p));
+    } while (more_arrives(p, p->taken - taken_before));
     p->idle++;
     while (!p->wakeups && !p->stop) pthread_cond_wait(&p->wake_reader, &p->mu);
     if (p->wakeups) p->wakeups--;
