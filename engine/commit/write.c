@@ -414,7 +414,6 @@ static int await_queue_space(dw_engine *e, const struct block_need *need, uint64
   int rc = refuse_now(e, need);
   if (rc || !pipeline_full(e)) return rc;
   const uint64_t deadline_ns = engine_now_ns(e) + timeout_ns;
-  pipeline_kick(e); /* this thread may have deferred the wake-up for the queued writes (write_burst.h) */
   while (rc == DW_OK && pipeline_full(e)) {
     if (engine_now_ns(e) >= deadline_ns)
       return dw_fail(DW_TIMEOUT, "nothing was queued: the queue stayed full because the log or the callbacks are too "
@@ -443,7 +442,8 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
   uint64_t timeout_ns;
   rc = need_from_options(e, wo, &need, &timeout_ns);
   if (rc) return rc;
-  const bool taken = kind == BODY_TAKEN, tries = kind == BODY_TRIED;
+  const bool in_loop = write_burst_enabled(); /* an event loop limits its own writes, and must not block */
+  const bool taken = kind == BODY_TAKEN, tries = kind == BODY_TRIED && !in_loop;
   if (b->ops == 0 && !x) {
     fn(arg, DW_OK, 0);
     if (taken) free(b->body.data);
@@ -474,7 +474,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
                               .plan = x ? x->arg : NULL};
   if (behind) memcpy(r + 1, b->body.data, behind);
   /* A callback never waits here: it runs in the thread that makes room, and each answer leaves room for one. */
-  const bool may_wait = e->threads && !tries && kind != BODY_FIRST && !pipeline_in_callback();
+  const bool may_wait = e->threads && !tries && !in_loop && kind != BODY_FIRST && !pipeline_in_callback();
   if (kind == BODY_PREPARED && behind >= LARGE_WRITE_BYTES && may_wait && (rc = prepare_large(e, r))) {
     free(r);
     return rc;

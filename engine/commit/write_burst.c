@@ -11,6 +11,10 @@ void write_burst_enable(bool on) {
   enabled = on;
 }
 
+bool write_burst_enabled(void) {
+  return enabled;
+}
+
 void write_burst_queued(dw_engine *e, const struct write_request *r) {
   const struct request_list *queue = &e->writers.queue;
   if (enabled && queue->count < BURST_MAX_COUNT && queue->bytes < BURST_MAX_BYTES) {

@@ -15,8 +15,10 @@ struct write_request;
 #define BURST_MAX_BYTES 65536u
 
 /* Turns deferred wake-ups on or off for the calling thread. While they are on, the thread must write to one engine
- * only, and must call write_burst_end before it sleeps. Otherwise its writes wait for the engine's next tick. */
+ * only, and must call write_burst_end before it sleeps. Otherwise its writes wait for the engine's next tick. The
+ * thread must also limit its own writes in flight, because they are queued even if the queue is full. */
 void write_burst_enable(bool);
+bool write_burst_enabled(void);
 /* Wakes the engine if the calling thread has queued writes since its last call. Call it without the engine's mutex. */
 void write_burst_end(dw_engine *);
 

@@ -78,16 +78,19 @@ START_TEST(a_long_burst_wakes_the_log_job_before_it_ends) {
 }
 END_TEST
 
-START_TEST(a_writer_wakes_the_log_job_before_it_waits_for_queue_space) {
+/* Another thread's large write can fill the queue at any time. */
+START_TEST(an_event_loop_does_not_wait_for_queue_space) {
   const dw_write_options impatient = {.mode = DW_ASYNC, .durability = DW_DURABILITY_OS, .timeout_ms = 1};
   open_with_inert_jobs();
   e->memory.queue_count = 1;
   ck_assert_int_eq(put_async(&unsynced, "a", ignore_answer, NULL), DW_OK);
   e->threads = true; /* without threads, a writer never waits */
-  const int rc = put_async(&impatient, "b", ignore_answer, NULL);
+  const int in_loop = put_async(&impatient, "b", ignore_answer, NULL);
+  write_burst_enable(false);
+  const int elsewhere = put_async(&impatient, "c", ignore_answer, NULL);
   e->threads = false;
-  ck_assert_int_eq(rc, DW_TIMEOUT);
-  expect_woken(true, false);
+  ck_assert_int_eq(in_loop, DW_OK);
+  ck_assert_int_eq(elsewhere, DW_TIMEOUT);
 }
 END_TEST
 
@@ -120,7 +123,7 @@ int main(void) {
   tcase_add_loop_test(t, the_end_of_a_burst_wakes_the_apply_job_unless_a_write_must_wait, 0, 3);
   tcase_add_test(t, the_apply_job_does_not_log_while_an_earlier_write_waits_for_it);
   tcase_add_test(t, a_long_burst_wakes_the_log_job_before_it_ends);
-  tcase_add_test(t, a_writer_wakes_the_log_job_before_it_waits_for_queue_space);
+  tcase_add_test(t, an_event_loop_does_not_wait_for_queue_space);
   tcase_add_test(t, bursts_are_answered_in_order_whichever_job_logs_them);
   suite_add_tcase(s, t);
   return check_main(s);
