@@ -73,11 +73,20 @@ static int code_of(const char *msg) {
 
 int rocks_fail(const char *dir, char *err) {
   if (!err) return DW_OK;
-  int rc = store_reads.memory_only && starts_with(err, "Result incomplete")
+  int rc = store_reads.memory_only && (starts_with(err, "Result incomplete") || starts_with(err, "Operation timed out"))
                ? DW_WOULD_BLOCK
                : dw_fail(code_of(err), "%s: RocksDB: %s", dir, err);
   rocksdb_free(err);
   return rc;
+}
+
+#define BLOCK_CACHE_TIER 1 /* rocksdb::kBlockCacheTier; the C API has no name for it */
+
+/* RocksDB ignores the read tier when it needs an index partition. It does check the deadline before it reads one from
+ * the file, so a deadline in the past prevents that read. */
+void rocks_forbid_io(rocksdb_readoptions_t *o) {
+  rocksdb_readoptions_set_read_tier(o, BLOCK_CACHE_TIER);
+  rocksdb_readoptions_set_deadline(o, 1);
 }
 
 static int fail_read_only(const struct rocks *r, const char *what) {
@@ -383,7 +392,7 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
   r->read_passing = rocksdb_readoptions_create();
   rocksdb_readoptions_set_fill_cache(r->read_passing, 0);
   r->read_cached = rocksdb_readoptions_create();
-  rocksdb_readoptions_set_read_tier(r->read_cached, BLOCK_CACHE_TIER);
+  rocks_forbid_io(r->read_cached);
   r->read_persisted = rocksdb_readoptions_create();
   rocksdb_readoptions_set_read_tier(r->read_persisted, PERSISTED_TIER);
   r->write = rocksdb_writeoptions_create();

@@ -45,8 +45,6 @@ struct deletes {
 };
 #define DELETES_MIN_BYTES (64u << 10) /* less is not worth a compaction even on a full disk */
 
-#define BLOCK_CACHE_TIER 1 /* rocksdb::kBlockCacheTier, which does no I/O; the C API has no name for it */
-
 struct rocks {
   struct store base;
   rocksdb_t *db;
@@ -77,6 +75,7 @@ static inline struct rocks *rocks_of(struct store *s) {
 /* rocksdb.c */
 /* Converts RocksDB's error text to a DW_* code and message, and frees it. NULL means success. */
 int rocks_fail(const char *dir, char *err);
+void rocks_forbid_io(rocksdb_readoptions_t *); /* for reads under store_reads.memory_only */
 int rocks_look_with(struct rocks *, const rocksdb_readoptions_t *, const void *key, size_t klen, store_see_fn,
                     void *arg);
 int rocks_read_marker(struct rocks *, const rocksdb_readoptions_t *, struct wal_pos *);

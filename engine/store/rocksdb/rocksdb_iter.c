@@ -70,7 +70,7 @@ static int iter_at(struct rocks *r, const rocksdb_snapshot_t *at, uint8_t ns, co
   it->read = rocksdb_readoptions_create();
   if (store_thread_is_uncounted())
     rocksdb_readoptions_set_fill_cache(it->read, 0); /* keep the cache for the application's reads */
-  if (store_reads.memory_only) rocksdb_readoptions_set_read_tier(it->read, BLOCK_CACHE_TIER);
+  if (store_reads.memory_only) rocks_forbid_io(it->read);
   set_bounds(it, range);
   if (at) rocksdb_readoptions_set_snapshot(it->read, at);
   it->it = rocksdb_create_iterator(it->db->db, it->read); /* never NULL: an error shows in its status */
@@ -245,7 +245,7 @@ int rocks_snap_look(struct store_snap *base, const void *key, size_t klen, store
   if (!store_reads.memory_only) return rocks_look_counted(snap->db, snap->read, key, klen, see, arg);
   rocksdb_readoptions_t *cached = rocksdb_readoptions_create(); /* other threads may be using snap->read */
   rocksdb_readoptions_set_snapshot(cached, snap->at);
-  rocksdb_readoptions_set_read_tier(cached, BLOCK_CACHE_TIER);
+  rocks_forbid_io(cached);
   const int rc = rocks_look_counted(snap->db, cached, key, klen, see, arg);
   rocksdb_readoptions_destroy(cached);
   return rc;

@@ -110,6 +110,10 @@ static void start(bool caches) {
     snprintf(key, sizeof key, "k%d-pad", i);
     put(key, pad, sizeof pad);
   }
+  for (int i = 0; i < 16; i++) { /* opening the store reads the first blocks into the cache */
+    snprintf(key, sizeof key, "a%d-pad", i);
+    put(key, pad, sizeof pad);
+  }
   put("z-empty", "", 0);
   put("z-pad", pad, sizeof pad);
   node_reopen(&cluster.node[0]);
@@ -164,6 +168,7 @@ static const struct {
 START_TEST(test_cold_keys_are_read_together_and_once_while_others_are_served) {
   const unsigned keys = cases[_i % CASES].keys;
   start(_i >= CASES);
+  const uint64_t reads_at_start = metrics()->io_reads_total;
   hold_disk(true);
   talk_send(fd, cases[_i % CASES].commands);
   AWAIT("all reads are in flight", waiting == keys);
@@ -171,7 +176,7 @@ START_TEST(test_cold_keys_are_read_together_and_once_while_others_are_served) {
   const unsigned before = disk_reads;
   hold_disk(false);
   talk_expect(fd, cases[_i % CASES].replies);
-  ck_assert_uint_eq(metrics()->io_reads_total, keys);
+  ck_assert_uint_eq(metrics()->io_reads_total - reads_at_start, keys);
   ck_assert_uint_eq(disk_reads, before);
 }
 END_TEST
@@ -360,6 +365,37 @@ START_TEST(test_a_key_in_a_file_that_is_not_open_is_cold) {
 }
 END_TEST
 
+/* RocksDB reads an index partition from its file even if it is told to use only the block cache. */
+START_TEST(test_an_index_partition_that_is_not_cached_is_cold) {
+  const struct store_ops *ops = store_rocksdb();
+  const struct store_options opt = {.env = env_posix(), .block_cache_bytes = 8u << 20};
+  char dir[400], value;
+  struct store *s;
+  struct store_snap *snap;
+  struct store_iter *it;
+  cluster_init(&cluster);
+  snprintf(dir, sizeof dir, "%s/partitioned", cluster.root);
+  ck_assert_int_eq(ops->open(dir, &opt, &s), DW_OK);
+  write_file(s, 'a', 'x');
+  ck_assert_int_eq(ops->snap_create(s, &snap), DW_OK);
+  ops->cached_in_front(s, opt.block_cache_bytes); /* empties the block cache */
+  const unsigned before = disk_reads;
+  ck_assert_int_eq(from_memory(s, NULL, 'a'), 0);
+  memory_reads_begin(NULL);
+  ck_assert_int_eq(ops->snap_look(snap, (const char[]){NS_USER, 'a'}, 2, see_byte, &value), DW_WOULD_BLOCK);
+  ck_assert_int_eq(ops->iter_create(s, NS_USER, &it), DW_OK);
+  ops->iter_first(it);
+  ck_assert(!ops->iter_valid(it));
+  ck_assert_int_eq(ops->iter_status(it), DW_WOULD_BLOCK);
+  memory_reads_end();
+  ck_assert_uint_eq(disk_reads, before);
+  ops->iter_destroy(it);
+  ops->snap_destroy(snap);
+  ops->close(s);
+  cluster_free(&cluster);
+}
+END_TEST
+
 START_TEST(test_a_prefetched_value_is_valid_only_for_the_same_files) {
   cluster_init(&cluster);
   struct store *s = open_store("one"), *other = open_store("other");
@@ -396,6 +432,7 @@ int main(void) {
   t = tcase_create("store");
   tcase_set_timeout(t, 90 * PATIENCE);
   tcase_add_test(t, test_a_key_in_a_file_that_is_not_open_is_cold);
+  tcase_add_test(t, test_an_index_partition_that_is_not_cached_is_cold);
   tcase_add_test(t, test_a_prefetched_value_is_valid_only_for_the_same_files);
   suite_add_tcase(s, t);
   return check_main(s);
