@@ -41,6 +41,7 @@ struct pending_write {
   enum resp_proto proto;
   struct write_token token;
   size_t bytes;
+  size_t logged_bytes; /* the size of the operations that the job produced; set by the log leader */
 
   struct {
     enum ordered_state state;

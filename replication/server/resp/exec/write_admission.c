@@ -71,6 +71,9 @@ void admission_write_started(struct resp_server *s, const struct pending_write *
 void admission_write_ended(struct resp_server *s, const struct pending_write *p) {
   atomic_fetch_sub(&s->room.inflight, 1);
   atomic_fetch_sub(&s->room.bytes, p->bytes);
+  /* A short command such as APPEND or EXPIRE can log a long value, whose size was unknown when the write started. */
+  if (p->logged_bytes > p->bytes && pacing_active(s->room.pacing))
+    pacing_charge(s->room.pacing, &p->c->blocking.paced, p->logged_bytes - p->bytes, server_now_ns());
 }
 
 void admission_wake_loops(struct resp_server *s) {

@@ -16,7 +16,8 @@
 
 #define WRITES 200 /* each takes a second while pacing lasts */
 
-enum api { REDIS, BLOCKING, ASYNCHRONOUS };
+/* REDIS_REWRITE sends short commands that each log a long value. */
+enum api { REDIS, REDIS_REWRITE, BLOCKING, ASYNCHRONOUS };
 
 static char value[70001];
 static int bulk;
@@ -37,10 +38,12 @@ static void *write_in_bulk(void *arg) {
       talk_send(bulk, value);
       talk(bulk, "\r\n", "+OK\r\n");
     }
+    if (api == REDIS_REWRITE)
+      talk(bulk, i % 2 ? "SETRANGE bulk 69999 a\r\n" : "SETRANGE bulk 69999 b\r\n", ":70000\r\n");
     if (api == ASYNCHRONOUS)
       ck_assert_int_eq(dw_write_async(e, NULL, b, count, NULL), DW_OK);
     else
-      count(NULL, api == REDIS ? DW_OK : dw_write(e, NULL, b, NULL), 0);
+      count(NULL, api == BLOCKING ? dw_write(e, NULL, b, NULL) : DW_OK, 0);
   }
   dw_batch_destroy(b);
   return NULL;
