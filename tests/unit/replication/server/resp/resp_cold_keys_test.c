@@ -97,8 +97,10 @@ static void put(const char *key, const char *val, size_t n) {
 /* Key "kN" has the value N and is only in a table file. The key "hot" is in the write buffer. The server has one loop.
  */
 static void start(bool caches) {
-  static const char pad[PAD_BYTES];
-  char key[16], val[16];
+  char pad[PAD_BYTES], key[16], val[16];
+  /* The padding must not compress. Opening a small store counts its keys, which loads them all into the cache. */
+  uint32_t noise = 1;
+  for (size_t i = 0; i < sizeof pad; i++) pad[i] = (char)((noise = noise * 1664525u + 1013904223u) >> 24);
   cluster_init(&cluster);
   cluster.node[0].opt.durability = DW_DURABILITY_OS;
   cluster.node[0].opt.block_cache_bytes = caches ? 8u << 20 : 0;
@@ -108,10 +110,6 @@ static void start(bool caches) {
     snprintf(key, sizeof key, "k%d", i);
     put(key, val, (size_t)snprintf(val, sizeof val, "%d", i));
     snprintf(key, sizeof key, "k%d-pad", i);
-    put(key, pad, sizeof pad);
-  }
-  for (int i = 0; i < 16; i++) { /* opening the store reads the first blocks into the cache */
-    snprintf(key, sizeof key, "a%d-pad", i);
     put(key, pad, sizeof pad);
   }
   put("z-empty", "", 0);
