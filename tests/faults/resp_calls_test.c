@@ -20,6 +20,7 @@ static const struct {
   const char *say;
   bool varies; /* then only its kind is compared */
 } script[] = {{"PING one", false},
+              {"CONFIG SET slowlog-log-slower-than 0", false}, /* the slow log allocates too */
               {"GET here", false},
               {"SET new 1", false},
               {"DEL new", true}, /* has to wait for that */
@@ -75,6 +76,7 @@ static struct {
 } right[COMMANDS];
 static size_t answered;
 static bool learning;
+static bool store_failed; /* by the previous fault; writes are refused until the engine retries */
 
 static void setup(void) {
   fault_dir(dir, sizeof dir);
@@ -102,7 +104,7 @@ static int on_reply(void *arg, const struct resp_reader *r) {
     right[i].text = strndup(r->text.len ? (const char *)r->text.data : "", r->text.len);
     return DW_OK;
   }
-  if (r->kind == '-' && faults_hit()) return DW_OK; /* an honest error */
+  if (r->kind == '-' && (faults_hit() || store_failed)) return DW_OK; /* an honest error */
   FAULT_CHECK(r->kind == right[i].kind && (script[i].varies || (strlen(right[i].text) == r->text.len &&
                                                                 memcmp(right[i].text, r->text.data, r->text.len) == 0)),
               "'%s' is answered %c%.*s", script[i].say, r->kind, (int)r->text.len, (const char *)r->text.data);
@@ -129,6 +131,9 @@ static int converse(size_t commands) {
 
 static void one_life(const struct fault_walk *w, uint32_t threads) {
   struct resp_options o = {.listen = "127.0.0.1:0", .threads = threads};
+  static dw_status status;
+  ck_assert_int_eq(dw_status_get(e, &status), DW_OK);
+  store_failed = status.failed;
   faults_arm(w);
   fault_forget_message();
   int rc = resp_server_start(e, &o, &server);

@@ -188,6 +188,7 @@ void stats_ran(struct conn *c, const struct cmd *cmd, bool rejected, uint64_t er
   count_answer(l, spec, now - begun, failed);
   if (!is_slow(c->s, now - begun) || !may_log_arguments(spec) || (c->txn.open && !(spec->flags & CMD_NO_MULTI))) return;
   struct buf args = {0};
+  conn_said(c); /* `remember` would take a lost reply for a lost entry */
   note_command(&args, failed ? &(struct cmd){subcommand_of(cmd, spec) ? 2 : 1, cmd->argv, cmd->argl} : cmd);
   remember(c, &args, now - begun);
   buf_free(&args);

@@ -216,6 +216,7 @@ void work_completed(struct resp_loop *l) {
     const uint64_t errors = atomic_load_explicit(&l->counts.errors, memory_order_relaxed);
     w->after(w);
     if (c->current.spec->flags & CMD_READ) auth_recheck_after_read(c);
+    conn_said(c); /* first, because the slow log would take a lost reply for a lost entry */
     stats_work_ends(c, errors);
     conn_said(c);
     conn_dirty(c);
