@@ -30,7 +30,9 @@ static bool is_passing(const char *text) {
                                         "TIMEOUT",  "NOSPACE", "IOERR",   "OOM"};
   for (size_t i = 0; i < sizeof passing / sizeof *passing; i++)
     if (strncmp(text, passing[i], strlen(passing[i])) == 0) return true;
-  return strstr(text, "the upgrade cannot start while earlier writes are in doubt") != NULL;
+  /* The first reservation upgrades the data format, which has to wait until every node has reported its formats. */
+  return strstr(text, "the upgrade cannot start while earlier writes are in doubt") ||
+         strstr(text, "the cluster stays on data format 1 until all nodes support format 2");
 }
 
 static void wrong(struct exact_client *c, const char *what) {

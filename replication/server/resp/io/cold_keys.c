@@ -186,7 +186,7 @@ static bool load_unless_cached(struct collector *k) {
 static void collect_own(struct collector *k, const struct cmd *cmd, const struct job *j) {
   const struct write_token *token = &k->c->tokens.current;
   if (token->source) collect_key(k, NS_TOKENS, token->id.bytes, sizeof token->id.bytes);
-  if (!cmd)
+  if (j)
     collect_job(k, j);
   else if (token->source == FROM_DW_ONCE) /* current.spec is that of DW.ONCE */
     collect_next(k, cmd);
@@ -195,7 +195,7 @@ static void collect_own(struct collector *k, const struct cmd *cmd, const struct
 }
 
 static bool before(struct conn *c, const struct cmd *cmd, const struct job *j) {
-  struct collector k = {.c = c, .db = c->db, .expected = cmd ? cmd->argc : 0, .have = c->prefetch.set};
+  struct collector k = {.c = c, .db = c->db, .expected = j ? 0 : cmd->argc, .have = c->prefetch.set};
   if (c->prefetch.begun_ns) return false;
   collect_own(&k, cmd, j);
   if (!k.set) return false;

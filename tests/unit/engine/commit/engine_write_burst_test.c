@@ -103,7 +103,8 @@ static void count_in_order(void *arg, int rc, dw_lsn lsn) {
 }
 
 START_TEST(bursts_are_answered_in_order_whichever_job_logs_them) {
-  dw_lsn sent = last_answered = 0;
+  dw_lsn sent = 0;
+  last_answered = 0;
   open_engine();
   write_burst_enable(true);
   for (unsigned burst = 1; burst <= 80; burst++) {
