@@ -215,7 +215,7 @@ bool cold_keys_before(struct conn *c, const struct cmd *cmd) {
   return before(c, cmd, NULL);
 }
 
-bool cold_keys_before_job(struct conn *c, const struct job *j) {
+__attribute__((nonnull)) bool cold_keys_before_job(struct conn *c, const struct job *j) {
   return before(c, NULL, j);
 }
 
