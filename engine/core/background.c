@@ -1,9 +1,8 @@
 /* What no writer does in its own thread: jobs for the crew (thread_pool.h), so an engine at rest has no threads.
  *
  *   log     logs groups whose first request is asynchronous
- *   apply   applies when no synchronous writer is there to do it: always on a follower; stands aside there for a thread
- *           that gives way to others while a backlog is applied (far_behind.h); also logs small groups that it
- *           can apply at once
+ *   apply   applies commits when no blocking writer does, which is always the case on a follower. It hands a large
+ *           backlog to a low-priority thread (far_behind.h), and logs small groups that it can apply at once
  *   tick    time-outs of asynchronous requests, semi-sync deadlines, samples for lag
  *   maint   background sync of OS-durable writes, next segments, room on the disk (disk_space.c), the store's health,
  *           reservations whose time is over (reservations_expire.c), commits whose delay is (delay_run.c)

@@ -1,7 +1,7 @@
 /* Admission control for the writes of all clients.
  *
- * The limits are lower than the engine's own, so the loops' writes never fill the engine's queue. The writes of workers
- * (large_command.c) are not counted. If they fill that queue, a loop's next write blocks until there is space.
+ * The engine queues a loop's writes even if its queue is full (engine/commit/write_burst.h), so these limits are what
+ * bounds them. The writes of workers (large_command.c) are not counted.
  *
  * A connection that finds no capacity joins its loop's waiting line. While any connection on any loop is waiting, new
  * writers also join a line; otherwise busy clients would take all freed capacity and starve the waiting ones. When
