@@ -96,6 +96,11 @@ struct block_need {
  * like any other. */
 #define BLOCK_SEALED 1u
 
+/* Required features (engine/format/features.h). They use the upper 24 bits of the flags, in blocks of version 3. */
+#define BLOCK_FEATURES 0xffffff00u
+#define BLOCK_FEATURE_MEMBERSHIP 0x100u /* the block holds one commit, which writes a membership record */
+#define WAL_BLOCK_FEATURED 3u           /* the version of a block that requires features */
+
 struct block_header {
   uint8_t version; /* 0 is taken for WAL_BLOCK_PLAIN by who encodes it */
   uint32_t flags;  /* BLOCK_SEALED */

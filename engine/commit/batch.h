@@ -21,6 +21,7 @@ struct dw_batch {
   uint32_t ops;
   uint32_t ext_bytes;
   enum batch_kind kind;
+  uint32_t features; /* BLOCK_FEATURE_* that a node must support to accept this commit */
   uint64_t tag; /* the values are as a cluster with this value tag stores them; 0: as users gave them */
   uint32_t clears; /* times that it was emptied */
   struct plan *plan; /* batch_plan.h; NULL: it asks for nothing else */

@@ -44,6 +44,7 @@
 #include "replication/membership/uncounted_followers.h"
 #include "replication/node/link/link.h"
 #include "replication/node/link/trust.h"
+#include "replication/node/membership/membership_run.h"
 #include "replication/node/role/follow_file.h"
 #include "replication/stream/ack_quorum.h"
 #include "replication/stream/follower_reasons.h"
@@ -238,6 +239,7 @@ struct node {
   dw_lsn crowded;               /* the disk is full, and nobody may hold the log before this boundary; else 0 */
   unsigned cuts;                /* how often the log was cut or replaced: positions found before that are void */
   struct ack_quorum quorum;
+  struct node_membership membership;
   struct peer_ids ids;          /* in the order of asker_peers */
   bool judge;                   /* whose word counts may have changed */
   uint64_t unnamed_primary;     /* node id; said already that no promotion here would ask it; 0: nobody */

@@ -1,0 +1,22 @@
+/* Format 3: the log and the store carry a set of required features (BLOCK_FEATURE_* in wal/format.h).
+ *
+ * A feature is enabled by the first commit that uses it. That commit's block names the feature in its header, so a
+ * node without the feature refuses the block before it can acknowledge it. The commit also adds the feature to the
+ * store, so such a node cannot open the store or a checkpoint of it. */
+#ifndef DW_ENGINE_FORMAT_FEATURES_H
+#define DW_ENGINE_FORMAT_FEATURES_H
+
+#include "engine/commit/batch.h"
+
+/* Returns the features that the applied part of the log requires. Any thread; takes no lock. */
+uint32_t engine_features(const dw_engine *);
+
+/* Returns DW_OK if `feature` is enabled, or if all nodes have reported that they support it. Otherwise returns
+ * DW_UNSUPPORTED with a message that names a node. Does not block. Call it without the engine's mutex. */
+int features_check(dw_engine *, uint32_t feature);
+
+/* Marks the batch as requiring `feature` (dw_batch.features). If the feature is not enabled yet, also adds the
+ * operations that enable it. The cluster must be at format 2 or later. Errors: DW_UNSUPPORTED, DW_NO_MEMORY. */
+int features_require(dw_engine *, dw_batch *, uint32_t feature);
+
+#endif

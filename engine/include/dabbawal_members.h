@@ -1,0 +1,91 @@
+/* Adding, removing and configuring the members of a running cluster. The conventions of dabbawal.h apply.
+ *
+ * A cluster's members come from each node's `peers` option until the first change. That change stores the members and
+ * `acks` in a replicated record, and upgrades the cluster to data format 3. From then on every node uses the record
+ * and ignores its own `peers` and `acks` options. */
+#ifndef DABBAWAL_MEMBERS_H
+#define DABBAWAL_MEMBERS_H
+
+#include "dabbawal.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+#define DW_MAX_MEMBERS 64
+
+typedef enum {
+  DW_MEMBER_LEARNER = 1, /* receives the log, but its acknowledgements and votes do not count yet */
+  DW_MEMBER_VOTER = 2,
+  DW_MEMBER_REMOVED = 3 /* listed only while its removal is pending */
+} dw_member_state;
+
+typedef struct {
+  uint64_t node_id;        /* 0 if no node has answered at the address yet */
+  uint8_t incarnation[16]; /* identifies the node's data directory; all zero if unknown */
+  dw_member_state state;
+  uint32_t priority; /* the failover priority; 0 means that the node is never promoted automatically */
+  char name[DW_NAME_BYTES];
+  char address[DW_ADDRESS_BYTES];        /* where other nodes connect */
+  char client_address[DW_ADDRESS_BYTES]; /* empty if unknown */
+  char region[DW_REGION_BYTES];
+  uint64_t reserved[4];
+} dw_member_info;
+
+typedef struct {
+  uint64_t version; /* increases with each change; 0 if the members still come from the `peers` option */
+  dw_mode mode;     /* the replication mode that promotions assume */
+  uint32_t acks;
+  int pending; /* this version is in the log, but this node does not know it to be committed */
+  int removed; /* this node has been removed from the cluster */
+  uint32_t count;
+  dw_member_info member[DW_MAX_MEMBERS + 1]; /* with room for one member whose removal is pending */
+  uint64_t reserved[8];
+} dw_membership;
+
+/* Copies the newest membership that this node knows. Any thread, on any node; does not wait for disk or network.
+ * Errors: DW_INVALID (a NULL argument), DW_NO_MEMORY. */
+DW_API int dw_member_list(dw_engine *, dw_membership *);
+
+/* Options of a change. Zero-initialize the struct, or pass NULL for the defaults. */
+typedef struct {
+  /* Commits the change without the acknowledgements that make it safe, also while another change is pending. Nodes
+   * that miss a forced change can elect a second primary, so use it only if the missing nodes will not return. */
+  int force;
+  uint32_t timeout_ms; /* how long to wait for the commit; 0 means 5000 */
+  uint64_t reserved[2];
+} dw_member_options;
+
+/* The following calls change the membership. Call them on the primary, from any thread. They copy their strings and
+ * block until the change is committed. A change that is already in effect returns DW_OK and writes nothing.
+ *
+ * After these errors nothing has changed:
+ *   DW_READ_ONLY, DW_FENCED  This node is not the primary.
+ *   DW_INVALID               An argument is wrong, or the cluster could not work with the result.
+ *   DW_NOT_FOUND             There is no such member.
+ *   DW_LOCKED                Another change is in progress or pending.
+ *   DW_NOT_ENOUGH_FOLLOWERS  The connected members cannot commit the change.
+ *   DW_UNSUPPORTED           A node runs a release that does not support membership changes.
+ *   DW_NO_SPACE, DW_NO_MEMORY
+ * After DW_TIMEOUT, DW_IO and DW_CLOSED the change may still be committed; dw_member_list shows the result. */
+
+/* Adds the node that listens at `address` ("host:port") as a learner. The primary gives it a vote by itself once it
+ * has caught up. The node must be started as a follower of the primary, before or after this call. */
+DW_API int dw_member_add(dw_engine *, const char *address, const dw_member_options *);
+
+/* Removes a member, given by name, address or decimal node id. A primary cannot remove itself (DW_INVALID). To remove
+ * the primary, call this on the follower that is to replace it: that node switches over first, and can also fail with
+ * the errors of dw_promote. */
+DW_API int dw_member_remove(dw_engine *, const char *member, const dw_member_options *);
+
+/* Changes one setting of a member: "priority", "region" or "address". */
+DW_API int dw_member_set(dw_engine *, const char *member, const char *name, const char *value,
+                         const dw_member_options *);
+
+/* Changes one setting of the cluster: "acks". */
+DW_API int dw_cluster_set(dw_engine *, const char *name, const char *value, const dw_member_options *);
+
+#ifdef __cplusplus
+}
+#endif
+#endif

@@ -1,0 +1,52 @@
+/* The membership record: the members of a cluster and its quorum settings. No I/O.
+ *
+ * A record also describes the version before it (`was_voter`, `old_acks`, `old_mode`), because both versions count
+ * while it is pending. A node therefore needs only the newest record in its log. docs/internals/membership.md has the
+ * byte layout and the safety argument. */
+#ifndef DW_ENGINE_MEMBERSHIP_MEMBER_RECORD_H
+#define DW_ENGINE_MEMBERSHIP_MEMBER_RECORD_H
+
+#include <stdbool.h>
+
+#include "dabbawal_members.h"
+#include "wal/base/bytes.h"
+#include "wal/base/hash.h"
+
+/* Removed nodes stay in the record so that they can be refused. A full record drops the oldest of them. */
+#define MEMBER_ENTRIES_MAX 128u
+
+struct member_entry {
+  uint64_t node_id; /* 0 for a learner that has not caught up yet */
+  struct hash128 incarnation;
+  uint8_t state;              /* a dw_member_state */
+  bool was_member, was_voter; /* in the previous version */
+  bool priority_set;          /* an operator set `priority`, so it overrides the node's own option */
+  uint32_t priority;
+  char name[DW_NAME_BYTES], address[DW_ADDRESS_BYTES], client[DW_ADDRESS_BYTES], region[DW_REGION_BYTES];
+};
+
+/* About 32 KiB, so keep it off the stack. */
+struct member_record {
+  struct hash128 cluster_id; /* a restored cluster has a new id, and ignores the record of its source */
+  uint64_t version;          /* starts at 1 */
+  uint8_t mode, old_mode;    /* the dw_mode that promotions assume */
+  uint8_t acks, old_acks;
+  bool forced; /* the previous version does not count, and the record commits without acknowledgements */
+  uint32_t count;
+  struct member_entry entry[MEMBER_ENTRIES_MAX];
+};
+
+/* Appends the encoded record to `out`. Returns DW_NO_MEMORY on failure. */
+int member_record_encode(const struct member_record *, struct buf *out);
+/* Returns DW_CORRUPT, or DW_UNSUPPORTED for the layout of a newer release. */
+int member_record_decode(const void *bytes, size_t n, struct member_record *);
+
+static inline bool member_is(const struct member_entry *m, uint64_t node_id, const struct hash128 *incarnation) {
+  return m->node_id == node_id && hash128_eq(&m->incarnation, incarnation);
+}
+/* Returns the entry of this node id and data directory, which may be a removed one, or NULL. */
+const struct member_entry *member_record_find(const struct member_record *, uint64_t node_id,
+                                              const struct hash128 *incarnation);
+uint32_t member_record_count(const struct member_record *, dw_member_state);
+
+#endif

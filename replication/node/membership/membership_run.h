@@ -1,0 +1,54 @@
+/* Drives membership in a node: follows the engine's newest record, and carries out changes on a primary.
+ * docs/internals/membership.md explains the rules. Everything runs in the loop thread unless stated otherwise. */
+#ifndef DW_NODE_MEMBERSHIP_RUN_H
+#define DW_NODE_MEMBERSHIP_RUN_H
+
+#include <pthread.h>
+
+#include "engine/membership/membership.h"
+#include "replication/membership/member_change.h"
+
+struct node;
+
+/* An operator's change. It belongs to the caller, and must stay in place from member_request_begin to
+ * member_request_end. The node's role_mu guards the fields after `timeout_ms`. */
+struct member_request {
+  struct member_change change;
+  uint32_t timeout_ms; /* 0 selects the default */
+  bool done;
+  int rc;
+  char why[500];
+  uint64_t deadline_ns;
+  pthread_cond_t cond;
+};
+
+struct node_membership {
+  struct member_record *record; /* the newest record, or NULL */
+  uint64_t changes;             /* engine_membership_changes when `record` was copied */
+  dw_lsn pending_lsn;           /* the LSN of the record until it is known to be committed, then 0 */
+
+  /* member_request.c */
+  _Atomic(struct member_request *) request; /* changes under role_mu */
+  bool writing;                             /* the engine is writing a record */
+  bool for_request;                         /* that record is the change of `request` */
+  uint64_t retry_ns;                        /* no automatic change starts before this time */
+  dw_lsn round_lsn, last_round_lsn;         /* the end of the log when this and the previous catch-up round began */
+  uint64_t round_ns;
+};
+
+/* membership_run.c. Takes over the engine's newest record if it has changed; cheap otherwise. Returns DW_NO_MEMORY if
+ * it could not, and then the caller must not count acknowledgements or promises. */
+int membership_refresh(struct node *);
+/* Returns this node's entry, which may be a removed one. Returns NULL if there is no record or no such entry. */
+const struct member_entry *membership_self(const struct node *);
+
+/* member_request.c. Carries out an operator's change, and the primary's own: it gives a vote to a learner that has
+ * caught up, and records a node that has replaced a voter. */
+void member_request_pump(struct node *, uint64_t now_ns, bool tick);
+/* Any thread. member_request_begin returns DW_LOCKED while another request is in progress. Otherwise poll until the
+ * result is true, and then end the request. A failed request sets the polling thread's error message. */
+int member_request_begin(struct node *, struct member_request *);
+bool member_request_poll(struct node *, struct member_request *, int *rc);
+void member_request_end(struct node *, struct member_request *);
+
+#endif
