@@ -5,6 +5,7 @@
 #include "engine/core/memory_plan.h"
 
 #include "engine/apply/apply.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 #define MIB (1ull << 20)
@@ -23,14 +24,6 @@
 #define RESERVE_SHARE 16u          /* the allocator's overhead grows with the memory in use */
 #define ARCHIVE_RESERVE (48 * MIB) /* one object that is uploaded, and the input and output of one merge */
 #define MAX_EVICTION_TABLE (16 * MIB)
-
-static uint64_t least(uint64_t a, uint64_t b) {
-  return a < b ? a : b;
-}
-
-static uint64_t most(uint64_t a, uint64_t b) {
-  return a > b ? a : b;
-}
 
 static uint64_t given_or(uint64_t given, uint64_t otherwise) {
   return given == MEMORY_AUTO ? otherwise : given;
@@ -51,12 +44,20 @@ struct memory_request memory_request_of(const dw_options *o) {
                                  .eviction_limit = o->max_bytes};
 }
 
+uint64_t memory_plan_write_buffers(const struct memory_plan *p) {
+  return 2 * p->memtable;
+}
+
+uint64_t memory_plan_write_queue(const struct memory_plan *p) {
+  return 2 * p->queue + p->pending;
+}
+
 uint64_t memory_plan_total(const struct memory_plan *p) {
   /* Only a primary queues writes, and only a follower catches up, so the larger of the two counts. A follower holds a
    * batch three times: as stored, decompressed and sorted. */
-  const uint64_t primary = 2 * p->queue + p->pending + p->recent_writes, follower = 3 * p->replay;
-  return p->reserve + p->cache + 2 * p->memtable + p->log_cache + most(primary, follower) + p->clients + p->script +
-         p->script_cache;
+  const uint64_t primary = memory_plan_write_queue(p) + p->recent_writes, follower = 3 * p->replay;
+  return p->reserve + p->cache + memory_plan_write_buffers(p) + p->log_cache + greatest(primary, follower) +
+         p->clients + p->script + p->script_cache;
 }
 
 static uint64_t reserve_for(const struct memory_request *r) {
@@ -79,7 +80,7 @@ static struct memory_plan plan_with_unit(const struct memory_request *r, uint64_
                               .replay = least(unit, REPLAY_MAX_BYTES),
                               .clients = given_or(r->clients, least(4 * unit, MAX_CLIENTS)),
                               .script = given_or(r->script, least(unit, 64 * MIB)),
-                              .script_cache = least(most(unit / 4, MIB), 32 * MIB)};
+                              .script_cache = least(greatest(unit / 4, MIB), 32 * MIB)};
 }
 
 int memory_plan_make(const struct memory_request *r, struct memory_plan *p) {
@@ -101,12 +102,12 @@ int memory_plan_make(const struct memory_request *r, struct memory_plan *p) {
     if (r->cache == MEMORY_AUTO) p->cache += (r->limit - total) / MIB * MIB;
     return DW_OK;
   }
-  const uint64_t total = memory_plan_total(p), clients = p->clients + p->script;
+  const uint64_t total = memory_plan_total(p), buffers = memory_plan_write_buffers(p), clients = p->clients + p->script;
   return dw_fail(DW_INVALID,
                  "the memory limit of %lluMiB is too small: these settings need %lluMiB (cache %lluMiB, twice the "
                  "memtable %lluMiB, clients and scripts %lluMiB, everything else %lluMiB%s). Raise the limit, or lower "
                  "or remove the sizes that are set explicitly",
-                 r->limit / MIB, mib_rounded_up(total), mib_rounded_up(p->cache), mib_rounded_up(2 * p->memtable),
-                 mib_rounded_up(clients), mib_rounded_up(total - p->cache - 2 * p->memtable - clients),
+                 r->limit / MIB, mib_rounded_up(total), mib_rounded_up(p->cache), mib_rounded_up(buffers),
+                 mib_rounded_up(clients), mib_rounded_up(total - p->cache - buffers - clients),
                  r->archives ? " including the archive" : "");
 }

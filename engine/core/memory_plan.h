@@ -43,6 +43,9 @@ struct memory_request memory_request_of(const dw_options *);
  * or DW_INVALID if the limit is out of range or too small for the request. */
 int memory_plan_make(const struct memory_request *, struct memory_plan *);
 
+/* These return the most memory of the write buffers with their indexes, and of the writes that are not yet answered. */
+uint64_t memory_plan_write_buffers(const struct memory_plan *);
+uint64_t memory_plan_write_queue(const struct memory_plan *);
 /* Returns the memory that the process needs if all parts are full at the same time. */
 uint64_t memory_plan_total(const struct memory_plan *);
 

@@ -205,9 +205,9 @@ static void status_memory(dw_engine *e, dw_status *s, const struct store_cache_s
   s->log_cache_bytes = log.tail_cache_bytes;
   s->memory_limit_bytes = plan->limit;
   s->cache_limit_bytes = plan->cache;
-  s->write_buffer_limit_bytes = 2 * plan->memtable;
+  s->write_buffer_limit_bytes = memory_plan_write_buffers(plan);
   s->log_cache_limit_bytes = plan->log_cache;
-  s->write_queue_limit_bytes = 2 * plan->queue + plan->pending;
+  s->write_queue_limit_bytes = memory_plan_write_queue(plan);
 }
 
 static void status_cache(dw_engine *e, dw_status *s, size_t size) {

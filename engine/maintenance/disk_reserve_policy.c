@@ -1,6 +1,8 @@
 /* See disk_reserve_policy.h. */
 #include "engine/maintenance/disk_reserve_policy.h"
 
+#include "wal/base/minmax.h"
+
 #define MIB (1ull << 20)
 #define SECOND 1000000000ull
 #define BASE_BYTES (2 * MIB)       /* for state files, a few small log segments and opening the store */
@@ -12,10 +14,6 @@
 #define RETRY_SOON_NS (2 * SECOND)
 #define IDLE_NS (4 * SECOND) /* a node is idle if its log grows by less than IDLE_BYTES in this time */
 #define IDLE_BYTES MIB
-
-static uint64_t least(uint64_t a, uint64_t b) {
-  return a < b ? a : b;
-}
 
 static uint64_t minus(uint64_t a, uint64_t b) {
   return a > b ? a - b : 0;

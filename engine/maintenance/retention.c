@@ -24,18 +24,12 @@
 
 #include <stdio.h>
 
+#include "wal/base/minmax.h"
+
 #define FLUSH_MIN_BYTES (16u << 20)
 #define IDLE_MIN_BYTES (1u << 20) /* of memory, for which it is worth a file */
 #define SEGMENT_MIN_BYTES (256u << 10)
 #define SEGMENT_SHARE_BYTES (8u << 20) /* however small the disk is */
-
-static uint64_t least(uint64_t a, uint64_t b) {
-  return a < b ? a : b;
-}
-
-static uint64_t greatest(uint64_t a, uint64_t b) {
-  return a > b ? a : b;
-}
 
 static dw_lsn needed_from(const struct retention_in *in) {
   return least(in->persisted, in->pinned);

@@ -1,6 +1,8 @@
 /* See write_pacing.h. */
 #include "engine/store/write_pacing.h"
 
+#include "wal/base/minmax.h"
+
 #define SECOND_NS 1000000000ull
 #define HALFWAY_RATE (128u << 20) /* the rate halfway between the start of pacing and its limit */
 #define BURST_NS 2000000u         /* writers sleep for whole milliseconds, and may make up for oversleeping */
@@ -12,10 +14,6 @@ static uint64_t rate_between(uint64_t load, uint64_t from, uint64_t to) {
   if (load <= from) return UINT64_MAX;
   if (load >= to) return PACING_MIN_RATE;
   return PACING_MIN_RATE + (uint64_t)(HALFWAY_RATE * (double)(to - load) / (double)(load - from));
-}
-
-static uint64_t least(uint64_t a, uint64_t b) {
-  return a < b ? a : b;
 }
 
 uint64_t pacing_rate(const struct pacing_load *l) {

@@ -35,6 +35,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "engine/store/large_values.h"
 #include "engine/store/rocksdb/exit_guard.h"
 #include "wal/base/status.h"
 
@@ -43,7 +44,6 @@
 #define AHEAD 8         /* see add_items */
 #define FETCH_BYTES (128 << 10)
 #define MEDIUM_FROM_BYTES (2u << 10)
-#define MEDIUM_TO_BYTES (256u << 10)
 /* RocksDB reads the first and the last block of a file that it takes over, for the keys. The first one has the marker.
  * If the last one has a large value, a deletion of what is in no namespace stands behind it, in a block of its own. */
 #define END_KEY "\xff"
@@ -200,7 +200,7 @@ void bulk_fetch_back(const struct store_file *f) {
 static bool worth_compressing(const struct sort_item *items, size_t count) {
   size_t bytes = 0;
   for (size_t i = 0; i < count; i++) {
-    if (items[i].op->record_bytes >= MEDIUM_TO_BYTES) return false;
+    if (items[i].op->record_bytes >= LARGE_VALUE_BYTES) return false;
     bytes += items[i].op->record_bytes;
   }
   return bytes > count * MEDIUM_FROM_BYTES;

@@ -9,9 +9,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-static uint64_t least(uint64_t a, uint64_t b) {
-  return a < b ? a : b;
-}
+#include "wal/base/minmax.h"
 
 /* "max", or no such file: no limit. */
 static uint64_t read_limit(const char *dir, const char *group, const char *name) {

@@ -5,6 +5,7 @@
 #include "replication/health/lag_diagnosis.h"
 #include "replication/protocol/message.h"
 #include "tests/support/check_main.h"
+#include "wal/base/minmax.h"
 
 #define MS 1000000ull
 #define TICK_MS 100u
@@ -29,10 +30,6 @@ static void setup(void) {
   look = (struct lag_watch_sample){.at_ns = 77000 * MS};
   stall = (struct stall){0};
   durable = applied = syncing = named = 0;
-}
-
-static uint64_t least(uint64_t a, uint64_t b) {
-  return a < b ? a : b;
 }
 
 static void follow(const struct world *w) {
