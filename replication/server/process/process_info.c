@@ -3,6 +3,7 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +13,8 @@
 #include <unistd.h>
 
 #include "replication/server/process/process_memory_limit.h"
+
+#define MEMORY_LIMIT_MAX_AGE_MS 5000u
 
 /* Fields of /proc/self/stat, as proc(5) numbers them. */
 enum { STAT_NAME = 2, STAT_START_TICKS = 22, STAT_RESIDENT_PAGES = 24 };
@@ -41,12 +44,23 @@ static uint64_t stat_field(const char *line, int number) {
   return at ? strtoull(at, NULL, 10) : 0;
 }
 
+/* Finding the limit takes several files. It is not read only once, because a running container can be resized. */
+static uint64_t recent_memory_limit(void) {
+  static atomic_uint_fast64_t limit, expires_ms;
+  const uint64_t now_ms = clock_ms(CLOCK_MONOTONIC);
+  if (now_ms >= atomic_load(&expires_ms)) {
+    atomic_store(&limit, memory_limit());
+    atomic_store(&expires_ms, now_ms + MEMORY_LIMIT_MAX_AGE_MS);
+  }
+  return atomic_load(&limit);
+}
+
 void process_info_get(struct process_info *p) {
   *p = (struct process_info){.pid = (uint64_t)getpid(), .wall_ms = clock_ms(CLOCK_REALTIME)};
   struct rlimit files;
   if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur != RLIM_INFINITY) p->file_limit = files.rlim_cur;
   p->open_files = open_files(p->file_limit);
-  p->memory_limit = memory_limit();
+  p->memory_limit = recent_memory_limit();
   char line[1024];
   FILE *f = fopen("/proc/self/stat", "re");
   if (!f) return;
