@@ -6,6 +6,7 @@
 
 #include "replication/health/delay_status.h"
 #include "replication/server/metrics/exposition.h"
+#include "replication/server/status/memory_parts.h"
 #include "replication/server/status/status_json.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
@@ -185,22 +186,17 @@ static void store_metrics(struct exposition *x) {
 
 static void memory_metrics(struct exposition *x) {
   const dw_status *s = &x->v->status;
-  const struct {
-    const char *name;
-    uint64_t used, limit;
-  } parts[] = {{"cache", s->cache_bytes, s->cache_limit_bytes},
-               {"write_buffer", s->write_buffer_bytes, s->write_buffer_limit_bytes},
-               {"log_cache", s->log_cache_bytes, s->log_cache_limit_bytes},
-               {"write_queue", s->write_queue_bytes, s->write_queue_limit_bytes}};
+  struct memory_part parts[MEMORY_PARTS];
+  memory_parts_get(s, parts);
   expose_gauge(x, "memory_limit_bytes", s->memory_limit_bytes,
                "Memory limit of the process (--memory), or 0 if there is none.");
   expose_family(x, "memory_part_bytes", "gauge",
                 "Memory in use, by part: cache, write_buffer, log_cache or write_queue.");
-  for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)
+  for (size_t i = 0; i < MEMORY_PARTS; i++)
     expose_print(x, "dabbawal_memory_part_bytes{%s,part=\"%s\"} %llu\n", x->base, parts[i].name,
                  (unsigned long long)parts[i].used);
   expose_family(x, "memory_part_limit_bytes", "gauge", "Size to which each part may grow.");
-  for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)
+  for (size_t i = 0; i < MEMORY_PARTS; i++)
     expose_print(x, "dabbawal_memory_part_limit_bytes{%s,part=\"%s\"} %llu\n", x->base, parts[i].name,
                  (unsigned long long)parts[i].limit);
 }

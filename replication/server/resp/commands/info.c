@@ -18,6 +18,7 @@
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
+#include "replication/server/status/memory_parts.h"
 #include "replication/util/text.h"
 
 static void add(struct buf *b, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -185,13 +186,8 @@ static void info_clients(struct conn *c, struct buf *b, const dw_status *s) {
 }
 
 static void info_memory(struct conn *c, struct buf *b, const dw_status *s) {
-  const struct {
-    const char *name;
-    uint64_t used, limit;
-  } parts[] = {{"cache", s->cache_bytes, s->cache_limit_bytes},
-               {"write_buffer", s->write_buffer_bytes, s->write_buffer_limit_bytes},
-               {"log_cache", s->log_cache_bytes, s->log_cache_limit_bytes},
-               {"write_queue", s->write_queue_bytes, s->write_queue_limit_bytes}};
+  struct memory_part parts[MEMORY_PARTS];
+  memory_parts_get(s, parts);
   const long long used = memory_resident();
   add(b, "# Memory\r\n");
   add_bytes(b, "used_memory", used);
@@ -202,7 +198,7 @@ static void info_memory(struct conn *c, struct buf *b, const dw_status *s) {
   add(b, "maxmemory_policy:%s\r\nmem_fragmentation_ratio:1.00\r\n", eviction_policy(c->s));
   add(b, "mem_clients_normal:%zu\r\nmaxmemory_clients:%zu\r\n", atomic_load(&c->s->memory.used), c->s->memory.limit);
   add_bytes(b, "dw_memory_limit", (long long)s->memory_limit_bytes);
-  for (size_t i = 0; i < sizeof parts / sizeof *parts; i++)
+  for (size_t i = 0; i < MEMORY_PARTS; i++)
     add(b, "dw_mem_%s:%llu\r\ndw_mem_%s_limit:%llu\r\n", parts[i].name, (unsigned long long)parts[i].used,
         parts[i].name, (unsigned long long)parts[i].limit);
 }
