@@ -21,12 +21,15 @@ int config_memory_plan(struct config *c) {
   c->engine.block_cache_bytes = c->memory.cache;
   c->engine.memtable_bytes = c->memory.memtable;
   if (c->resp) c->script_memory = c->memory.script;
+  if (c->resp && !is_given(c, "client-memory")) c->client_memory = c->memory.clients;
   return DW_OK;
 }
 
 void config_memory_keep(struct config *reloaded, const struct config *running) {
-  if (is_given(reloaded, "script-memory") || !running->resp) return;
-  if (running->memory.limit || reloaded->memory.limit) reloaded->script_memory = running->memory.script;
+  if (!running->resp || (!running->memory.limit && !reloaded->memory.limit)) return;
+  if (!is_given(reloaded, "script-memory")) reloaded->script_memory = running->memory.script;
+  if (!is_given(reloaded, "client-memory"))
+    reloaded->client_memory = running->memory.limit ? running->memory.clients : 0;
 }
 
 static int check_share(const char *name, uint64_t value, uint64_t share) {

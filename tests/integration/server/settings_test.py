@@ -328,6 +328,7 @@ def memory_is_divided_and_reported(node):
     has(node.log(), "memory limit 256MiB: block-cache 94MiB, memtable 8MiB, client-memory 32MiB")
     has(node.ask("CONFIG GET memory"), "256MiB")
     assert node.setting("block-cache") == ("94MiB", "default")
+    assert node.setting("client-memory") == ("32MiB", "default")
     status = node.status()
     assert status["clients"]["memory_limit_bytes"] == 32 * mib
     limits = {name: size // mib for name, size in status["memory"].items() if name.endswith("limit_bytes") and name != "system_limit_bytes"}

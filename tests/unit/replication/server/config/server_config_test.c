@@ -639,6 +639,7 @@ START_TEST(a_reload_does_not_change_the_division_of_memory) {
   ck_assert_uint_gt(config.script_memory, running.script_memory);
   config_memory_keep(&config, &running);
   ck_assert_uint_eq(config.script_memory, running.script_memory);
+  ck_assert_uint_eq(config.client_memory, 32 << 20);
   config_free(&running);
   done();
 }
