@@ -79,6 +79,35 @@ bool segment_name_parse(const char *name, dw_lsn *first_lsn, uint64_t *seq) {
 
 /* ---- block header ---------------------------------------------------------------------------- */
 
+static const struct {
+  uint32_t flag;
+  const char *name;
+} known_features[] = {
+    {BLOCK_FEATURE_MEMBERSHIP, "membership"},
+};
+#define KNOWN_FEATURES (sizeof known_features / sizeof *known_features)
+
+uint32_t block_features_known(void) {
+  uint32_t all = 0;
+  for (size_t i = 0; i < KNOWN_FEATURES; i++) all |= known_features[i].flag;
+  return all;
+}
+
+struct feature_names block_feature_names(uint32_t features) {
+  struct feature_names out = {""};
+  for (unsigned bit = 0; bit < 32; bit++) {
+    if (!(features & BLOCK_FEATURES & 1u << bit)) continue;
+    char number[8];
+    const char *name = number;
+    snprintf(number, sizeof number, "bit-%u", bit);
+    for (size_t i = 0; i < KNOWN_FEATURES; i++)
+      if (known_features[i].flag == 1u << bit) name = known_features[i].name;
+    const size_t n = strlen(out.text);
+    snprintf(out.text + n, sizeof out.text - n, "%s%s", n ? ", " : "", name);
+  }
+  return out;
+}
+
 #define NEED_FROM_DEFAULT 0x80u
 
 static void block_header_encode(const struct block_header *h, uint8_t out[WAL_BLOCK_HEADER_BYTES]) {
@@ -166,7 +195,8 @@ int block_header_decode(const uint8_t in[WAL_BLOCK_HEADER_BYTES], struct block_h
   h->codec = in[12];
   h->kind = in[13];
   const bool plain = version == WAL_BLOCK_PLAIN;
-  if (h->flags & ~(plain ? 0 : BLOCK_SEALED) || h->codec > BLOCK_ZSTD || h->kind > BLOCK_EPOCH)
+  const uint32_t features = version == WAL_BLOCK_FEATURED ? h->flags & BLOCK_FEATURES : 0;
+  if (h->flags & ~(plain ? 0 : BLOCK_SEALED | features) || h->codec > BLOCK_ZSTD || h->kind > BLOCK_EPOCH)
     return dw_fail(DW_UNSUPPORTED,
                    "the WAL block was written by a newer release: this release does not support its flags (%x), codec "
                    "(%u) or kind (%u)",
@@ -175,6 +205,8 @@ int block_header_decode(const uint8_t in[WAL_BLOCK_HEADER_BYTES], struct block_h
     return dw_fail(
         DW_UNSUPPORTED,
         "the WAL block was written by a newer release: its header uses bytes that this release treats as reserved");
+  if (version == WAL_BLOCK_FEATURED && !features)
+    return dw_fail(DW_CORRUPT, "corrupt WAL block header: a block of version %u must require a feature", version);
   h->need = (struct block_need){.mode = (uint8_t)(in[36] & ~NEED_FROM_DEFAULT),
                                 .ack = in[37],
                                 .durability = in[14],

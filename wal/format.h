@@ -35,7 +35,7 @@
 
 /* A block says the lowest version that reads it, so that what uses nothing new stays readable for everybody. */
 #define WAL_BLOCK_PLAIN 1u   /* puts and deletes of users' keys */
-#define WAL_BLOCK_VERSION 2u /* the newest that this code reads: all that is below */
+#define WAL_BLOCK_VERSION 3u /* the newest that this code reads: all that is below */
 
 /* ---- limits -------------------------------------------------------------------------------- */
 #define WAL_MAX_KEY_BYTES (65536u + 1u) /* with the namespace byte */
@@ -96,14 +96,23 @@ struct block_need {
  * like any other. */
 #define BLOCK_SEALED 1u
 
-/* Required features (engine/format/features.h). They use the upper 24 bits of the flags, in blocks of version 3. */
+/* Required features (engine/format/features.h). They use the upper 24 bits of the flags. A block has version 3 if and
+ * only if it requires a feature. This layer stores and verifies blocks with any features; the engine refuses those that
+ * it does not support. To add a feature, define its flag here and its name in format.c. */
 #define BLOCK_FEATURES 0xffffff00u
 #define BLOCK_FEATURE_MEMBERSHIP 0x100u /* the block holds one commit, which writes a membership record */
 #define WAL_BLOCK_FEATURED 3u           /* the version of a block that requires features */
 
+uint32_t block_features_known(void); /* the features of this release */
+/* Returns the features' names, separated by ", ". A feature of a newer release is named by its bit, as in "bit-9". */
+struct feature_names {
+  char text[256];
+};
+struct feature_names block_feature_names(uint32_t features);
+
 struct block_header {
   uint8_t version; /* 0 is taken for WAL_BLOCK_PLAIN by who encodes it */
-  uint32_t flags;  /* BLOCK_SEALED */
+  uint32_t flags;  /* BLOCK_SEALED, BLOCK_FEATURE_* */
   uint8_t codec, kind;
   struct block_need need;
   uint64_t epoch;
@@ -202,9 +211,10 @@ static inline uint8_t database_ns(unsigned db) { return (uint8_t)(db ? NS_DATABA
 static inline bool ns_is_database(uint8_t ns) { return ns == NS_USER || (ns >= NS_DATABASE_1 && ns <= database_ns(DATABASES - 1)); }
 
 /* NS_CLUSTER: u32 format (2), u32 zero, the 8 bytes that stored values with a header begin with (engine/format/value_header.h). The first
- * commit of version 2 in a cluster's log writes it. */
+ * commit of version 2 in a cluster's log writes it. A commit that enables a feature writes it again, with format 3. */
 #define CLUSTER_FORMAT_KEY "format"
 #define CLUSTER_FORMAT_BYTES 16u
+#define CLUSTER_FEATURE_KEY "feature" /* NS_CLUSTER, followed by one byte, the feature's bit number; the value is its name */
 #define USERS_STAMP_KEY 's'         /* NS_USERS: there from the first user on: replication/server/users/user_record.h */
 #define CLUSTER_TOKENS_KEY "tokens" /* NS_CLUSTER: the first token that the table may hold: engine/txn/token_internal.h */
 #define CLUSTER_GIVEN_UP_KEY "given-up" /* NS_CLUSTER: the highest token that was given up: engine/txn/token_internal.h */

@@ -227,6 +227,7 @@ static int walk_segment(struct wal *w, struct segment *s, struct frame_scan *sca
     check_reached(w, walk, &scan->pos);
     if (scan->h.kind != BLOCK_EPOCH) walk->commits_end = scan->off;
     walk->rec->blocks++;
+    walk->rec->block_flags |= scan->h.flags;
     if (scan->h.commit_lsn > walk->rec->max_commit_lsn) walk->rec->max_commit_lsn = scan->h.commit_lsn;
     if (scan->h.wall_ns > walk->rec->max_wall_ns) walk->rec->max_wall_ns = scan->h.wall_ns;
   }

@@ -87,6 +87,7 @@ struct wal_recovery {
   struct wal_pos end;      /* last boundary */
   dw_lsn max_commit_lsn;   /* highest commit_lsn in any valid block header seen */
   uint64_t max_wall_ns;    /* likewise their time */
+  uint32_t block_flags;    /* the OR of their flags; covers at least all blocks after must_reach */
   dw_lsn oldest_lsn;       /* first LSN held, 0 if none */
   uint64_t torn_bytes;     /* cut, reported */
   uint64_t torn_blocks;    /* whole blocks behind the hole that were cut (case D) */

@@ -251,6 +251,7 @@ struct store {
   /* What stored values with a header begin with (value_header.h); 0: its cluster is in format 1. Whoever opens or writes the store
    * sets it, before there is such a value (format_key.h). */
   atomic_uint_fast64_t value_tag;
+  uint32_t features; /* the features that the store required when it was opened (format_key.h) */
 };
 static inline uint64_t store_value_tag(const struct store *s) {
   return atomic_load_explicit(&s->value_tag, memory_order_relaxed);
