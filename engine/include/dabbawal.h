@@ -888,7 +888,8 @@ enum {
   DW_PROBLEM_ARCHIVE_GAP = 1 << 15,   /* the archive could not restore the newest commits, until a base has been made */
   DW_PROBLEM_ARCHIVE_BEHIND = 1 << 16, /* commits have been waiting to be archived for too long */
   DW_PROBLEM_ARCHIVE_LOSS = 1 << 17,   /* objects were deleted from the archive other than by retention */
-  DW_PROBLEM_ARCHIVE_MAINTENANCE = 1 << 18 /* checking the archive, merging its objects or making a base backup keeps failing */
+  DW_PROBLEM_ARCHIVE_MAINTENANCE = 1 << 18, /* checking the archive, merging its objects or making a base backup keeps failing */
+  DW_PROBLEM_REMOVED = 1 << 19 /* this node was removed from the cluster; it no longer replicates and cannot be promoted */
 };
 
 /* Returns the bits of all that is wrong, 0: nothing. text (may be NULL) gets the reasons, most serious first, at most `cap` bytes

@@ -42,10 +42,15 @@ char *path_store_new(const char *dir, uint32_t generation) {
   return path_join(dir, name);
 }
 
+/* Returns the lowest version that can hold the fields, so that an older release opens what it can. */
+static uint32_t lowest_version(const struct node_file *n) {
+  return n->removed ? 3 : n->lacks_epoch ? 2 : 1;
+}
+
 void node_file_encode(const struct node_file *n, uint8_t out[NODE_FILE_BYTES]) {
   memset(out, 0, NODE_FILE_BYTES);
   memcpy(out, node_magic, 8);
-  put_u32(out + 8, n->lacks_epoch ? 2 : 1); /* the lowest that says it all: an older program opens what it can */
+  put_u32(out + 8, lowest_version(n));
   put_u32(out + 12, NODE_FILE_BYTES);
   memcpy(out + 16, n->cluster_id.b, 16);
   memcpy(out + 32, n->incarnation.b, 16);
@@ -56,6 +61,7 @@ void node_file_encode(const struct node_file *n, uint8_t out[NODE_FILE_BYTES]) {
   put_u64(out + 80, n->promised_node);
   put_u64(out + 88, n->own_epoch);
   out[96] = n->follows;
+  out[97] = n->removed;
   put_u64(out + 104, n->lacks_lsn);
   put_u64(out + 112, n->lacks_epoch);
   put_u64(out + 120, hash64(out, 120));
@@ -72,8 +78,8 @@ int node_file_decode(const uint8_t *in, size_t n, struct node_file *node) {
                    get_u32(in + 8), NODE_FILE_VERSION);
   if (n != NODE_FILE_BYTES || get_u32(in + 8) == 0)
     return dw_fail(DW_CORRUPT, "the file's size or format version is invalid");
-  bool reserved = get_u32(in + 60) != 0 || in[96] > 1;
-  for (size_t i = 97; i < 104; i++) reserved |= in[i] != 0;
+  bool reserved = get_u32(in + 60) != 0 || in[96] > 1 || in[97] > 1;
+  for (size_t i = 98; i < 104; i++) reserved |= in[i] != 0;
   if (reserved) return dw_fail(DW_CORRUPT, "the file's reserved bytes are not zero");
   memcpy(node->cluster_id.b, in + 16, 16);
   memcpy(node->incarnation.b, in + 32, 16);
@@ -84,6 +90,7 @@ int node_file_decode(const uint8_t *in, size_t n, struct node_file *node) {
   node->promised_node = get_u64(in + 80);
   node->own_epoch = get_u64(in + 88);
   node->follows = in[96] != 0;
+  node->removed = in[97] != 0;
   node->lacks_lsn = get_u64(in + 104);
   node->lacks_epoch = get_u64(in + 112);
   if (node->node_id == 0 || node->generation == 0) return dw_fail(DW_CORRUPT, "the file's node id or generation is 0");
@@ -91,7 +98,7 @@ int node_file_decode(const uint8_t *in, size_t n, struct node_file *node) {
     return dw_fail(DW_CORRUPT, "the file's election promise lacks its epoch or its node id");
   if ((node->lacks_lsn == 0) != (node->lacks_epoch == 0))
     return dw_fail(DW_CORRUPT, "the file's record of missing log data lacks its LSN or its epoch");
-  if ((node->lacks_epoch != 0) != (get_u32(in + 8) > 1))
+  if (get_u32(in + 8) != lowest_version(node))
     return dw_fail(DW_CORRUPT, "the file's fields do not match its format version");
   return DW_OK;
 }
@@ -147,6 +154,7 @@ out:
 
 int node_file_renew(struct env *env, struct node_file *node, uint64_t node_id) {
   int rc = env->ops->random(env, node->incarnation.b, sizeof node->incarnation.b);
+  node->removed = false;
   for (node->node_id = node_id; rc == DW_OK && node->node_id == 0;)
     rc = env->ops->random(env, &node->node_id, sizeof node->node_id);
   return rc;

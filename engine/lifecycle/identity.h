@@ -23,7 +23,7 @@
 #include "wal/base/hash.h"
 
 #define NODE_FILE_BYTES 128u
-#define NODE_FILE_VERSION 2u
+#define NODE_FILE_VERSION 3u
 
 struct node_file {
   struct hash128 cluster_id;  /* zero: a follower that has not met its primary yet */
@@ -35,6 +35,7 @@ struct node_file {
   uint64_t promised_node;  /* whom it was promised to; 0 with no promise */
   uint64_t own_epoch;      /* the last one begun by this directory, also if its record has left the log since; 0: none */
   bool follows;            /* made as a follower, or told to follow, and has begun no epoch since */
+  bool removed;            /* this incarnation was removed from the cluster (engine/membership/removed.h) */
   uint64_t lacks_lsn, lacks_epoch; /* it had the log up to here, and a checkpoint from before that took its place: until
                                       that is here again its word is worth nothing. 0: nothing is lacking */
 };
@@ -48,7 +49,8 @@ int node_file_decode(const uint8_t *in, size_t n, struct node_file *);
 int node_file_load(struct env *, const char *dir, struct node_file *);
 /* Likewise, beside files that the program keeps there itself: their names, ended by NULL; or NULL. */
 int node_file_load_beside(struct env *, const char *dir, const char *const *own, struct node_file *);
-/* Another incarnation, and this node id or, with 0, a random one. What it has promised, and which epochs it has begun, holds on. */
+/* Another incarnation, and this node id or, with 0, a random one. What it has promised, and which epochs it has begun, holds on.
+ * The new incarnation is not a removed one. */
 int node_file_renew(struct env *, struct node_file *, uint64_t node_id);
 /* own_epoch; but 0 where the very first opening has died before there was a log: such a node has still to begin its cluster. */
 uint64_t node_epoch_begun(struct env *, const char *dir, const struct node_file *);

@@ -55,7 +55,8 @@ static int ask_peers(struct attempt *a, const struct block_ask *ask, struct wal_
 
 /* DW_DIVERGED: what the peers gave does not lead to what survived. */
 static int fill(struct attempt *a, struct wal_repair *r) {
-  struct block_ask ask = {.cluster_id = a->run->cluster_id, .node_id = a->run->node_id};
+  struct block_ask ask = {
+      .cluster_id = a->run->cluster_id, .node_id = a->run->node_id, .incarnation = a->run->incarnation};
   int rc;
   while ((rc = wal_repair_need(r, &ask.from, &ask.upto)) == DW_OK) {
     struct wal_block **blocks = NULL;

@@ -17,6 +17,7 @@ struct block_ask {
   uint64_t node_id; /* the asker's */
   struct wal_pos from;
   dw_lsn upto;
+  struct hash128 incarnation; /* the asker's; zero if unknown */
 };
 
 /* Where blocks come from. Filled in by the layer above; used by one thread at a time. */
@@ -37,6 +38,7 @@ struct repair_run {
   const char *dir; /* of the log */
   struct hash128 cluster_id;
   uint64_t node_id;
+  struct hash128 incarnation; /* zero if unknown */
   const struct block_source *source;
   const atomic_bool *stop; /* NULL: never */
   uint64_t deadline_ns;    /* no new question after it; UINT64_MAX: none */

@@ -146,6 +146,7 @@ static void try_repair(dw_engine *e, struct wal *w, const struct node_file *node
                            .dir = dir,
                            .cluster_id = node->cluster_id,
                            .node_id = node->node_id,
+                           .incarnation = node->incarnation,
                            .source = e->source,
                            .stop = &e->stop_asking,
                            .deadline_ns = UINT64_MAX};

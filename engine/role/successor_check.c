@@ -34,7 +34,7 @@ bool role_has_successor(dw_engine *e) {
   bool newer = false;
   const size_t peers = e->source ? e->source->count : 0;
   for (size_t i = 0; i < peers && !newer; i++) {
-    struct block_ask ask = {e->node.cluster_id, e->node.node_id, e->applied, e->gate.written};
+    struct block_ask ask = {e->node.cluster_id, e->node.node_id, e->applied, e->gate.written, e->node.incarnation};
     for (int k = 0; k < MAX_REQUESTS && fetch_next(e, i, &ask, &newer); k++) {
     }
   }

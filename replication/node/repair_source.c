@@ -111,7 +111,7 @@ static int dial(struct repair_source *s, size_t peer, const struct block_ask *as
   }
   freeaddrinfo(found);
   s->at = peer;
-  struct fetcher_config cfg = {.node_id = ask->node_id, .cluster_id = ask->cluster_id};
+  struct fetcher_config cfg = {.node_id = ask->node_id, .cluster_id = ask->cluster_id, .incarnation = ask->incarnation};
   return rc ? rc : fetcher_create(&cfg, &s->f);
 }
 

@@ -217,10 +217,19 @@ struct msg_welcome {
                          or where its history leaves ours: to be kept first */
 };
 
+/* The node that a REFUSE reports as removed from the cluster. */
+#define MSG_REMOVAL_BYTES 40u
+struct msg_removal {
+  struct hash128 cluster_id;
+  uint64_t node_id; /* 0 if the refusal has another reason */
+  struct hash128 incarnation;
+};
+
 struct msg_refuse {
   uint16_t code;  /* DW_* */
   dw_lsn lsn;     /* since which LSN, 0: does not apply. DW_FENCED: the node that the frame's epoch was promised to */
   char text[MSG_TEXT_BYTES + 1];
+  struct msg_removal removal; /* appended later; only with DW_INVALID */
 };
 
 struct msg_blocks {
@@ -255,6 +264,7 @@ struct msg_fetch {
   uint64_t id;      /* rising; the answer carries it */
   struct wal_pos from;
   dw_lsn upto;
+  struct hash128 incarnation; /* appended later; zero if the sender did not report it */
 };
 struct msg_fetched {
   uint16_t version;
@@ -285,6 +295,7 @@ struct msg_fence {
   struct wal_pos durable; /* end of the candidate's log */
   uint64_t epoch_hash;    /* appended later: epoch_record_hash() of the epoch that it is of; 0: an older candidate */
   struct msg_formats formats; /* appended later */
+  struct hash128 incarnation; /* appended later; zero if the sender did not report it */
 };
 enum fence_verdict { FENCE_TOLD = 0, FENCE_PROMISED = 1, FENCE_REFUSED = 2 };
 struct msg_fenced {

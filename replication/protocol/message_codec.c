@@ -239,13 +239,16 @@ int msg_get_welcome(const struct frame *f, struct msg_welcome *m) {
 /* ---- REFUSE -------------------------------------------------------------------------------- */
 
 int msg_put_refuse(struct buf *b, const struct msg_sender *s, const struct msg_refuse *m) {
-  uint8_t p[16 + MSG_TEXT_BYTES] = {0};
+  uint8_t p[16 + MSG_TEXT_BYTES + MSG_REMOVAL_BYTES] = {0};
   size_t n = strnlen(m->text, MSG_TEXT_BYTES);
   put_u16(p, m->code);
   put_u32(p + 4, (uint32_t)n);
   put_u64(p + 8, m->lsn);
   memcpy(p + 16, m->text, n);
-  return msg_put(b, s, MSG_REFUSE, p, 16 + n);
+  put_hash(p + 16 + n, &m->removal.cluster_id);
+  put_u64(p + 32 + n, m->removal.node_id);
+  put_hash(p + 40 + n, &m->removal.incarnation);
+  return msg_put(b, s, MSG_REFUSE, p, 16 + n + (may_grow(s) && m->removal.node_id ? MSG_REMOVAL_BYTES : 0));
 }
 
 int msg_get_refuse(const struct frame *f, struct msg_refuse *m) {
@@ -259,6 +262,8 @@ int msg_get_refuse(const struct frame *f, struct msg_refuse *m) {
   m->text[n] = 0;
   if (strlen(m->text) != n) return bad(f, "NUL in the text");
   printable(m->text);
+  if (m->code == DW_INVALID && f->h.body_len >= 16 + n + MSG_REMOVAL_BYTES)
+    m->removal = (struct msg_removal){get_hash(p + 16 + n), get_u64(p + 32 + n), get_hash(p + 40 + n)};
   return DW_OK;
 }
 
@@ -395,8 +400,10 @@ int msg_get_heartbeat(const struct frame *f, struct msg_heartbeat *m) {
 
 /* ---- fetching blocks ----------------------------------------------------------------------- */
 
+#define FETCH_BYTES 88u /* without what later versions appended */
+
 int msg_put_fetch(struct buf *b, const struct msg_sender *s, const struct msg_fetch *m) {
-  uint8_t p[88] = {0};
+  uint8_t p[FETCH_BYTES + 16] = {0};
   put_u16(p, m->version_min);
   put_u16(p + 2, m->version_max);
   put_u32(p + 4, m->max_bytes);
@@ -405,7 +412,8 @@ int msg_put_fetch(struct buf *b, const struct msg_sender *s, const struct msg_fe
   put_u64(p + 32, m->id);
   wal_pos_put(p + 40, &m->from);
   put_u64(p + 72, m->upto);
-  return msg_put(b, s, MSG_FETCH, p, sizeof p);
+  put_hash(p + FETCH_BYTES, &m->incarnation);
+  return msg_put(b, s, MSG_FETCH, p, hash128_zero(&m->incarnation) ? FETCH_BYTES : sizeof p);
 }
 
 int msg_get_fetch(const struct frame *f, struct msg_fetch *m) {
@@ -419,6 +427,7 @@ int msg_get_fetch(const struct frame *f, struct msg_fetch *m) {
   m->id = get_u64(p + 32);
   m->from = wal_pos_get(p + 40);
   m->upto = get_u64(p + 72);
+  if (f->h.body_len >= FETCH_BYTES + 16) m->incarnation = get_hash(p + FETCH_BYTES);
   if (!all_zero(p + 80, 8)) return bad(f, "reserved bytes are not zero");
   if (hash128_zero(&m->cluster_id)) return bad(f, "no cluster id");
   if (m->node_id == 0 || m->node_id != f->h.sender)
@@ -462,9 +471,16 @@ static bool get_text(const uint8_t *p, char *out, size_t cap) {
 }
 
 #define FENCE_BYTES 160u /* without what later versions appended */
+#define FENCE_INCARNATION_AT (FENCE_BYTES + 8 + MSG_FORMATS_BYTES)
+
+static size_t fence_bytes(const struct msg_fence *m) {
+  if (!hash128_zero(&m->incarnation)) return FENCE_INCARNATION_AT + 16;
+  if (m->formats.reads) return FENCE_INCARNATION_AT;
+  return m->epoch_hash ? FENCE_BYTES + 8 : FENCE_BYTES;
+}
 
 int msg_put_fence(struct buf *b, const struct msg_sender *s, const struct msg_fence *m) {
-  uint8_t p[FENCE_BYTES + 8 + MSG_FORMATS_BYTES] = {0};
+  uint8_t p[FENCE_INCARNATION_AT + 16] = {0};
   put_u16(p, m->version_min);
   put_u16(p + 2, m->version_max);
   p[4] = m->what;
@@ -477,7 +493,8 @@ int msg_put_fence(struct buf *b, const struct msg_sender *s, const struct msg_fe
   wal_pos_put(p + 112, &m->durable);
   put_u64(p + FENCE_BYTES, m->epoch_hash);
   msg_formats_encode(&m->formats, p + FENCE_BYTES + 8);
-  return msg_put(b, s, MSG_FENCE, p, m->formats.reads ? sizeof p : m->epoch_hash ? FENCE_BYTES + 8 : FENCE_BYTES);
+  put_hash(p + FENCE_INCARNATION_AT, &m->incarnation);
+  return msg_put(b, s, MSG_FENCE, p, fence_bytes(m));
 }
 
 int msg_get_fence(const struct frame *f, struct msg_fence *m) {
@@ -493,6 +510,7 @@ int msg_get_fence(const struct frame *f, struct msg_fence *m) {
   m->epoch = get_u64(p + 40);
   m->durable = wal_pos_get(p + 112);
   if (f->h.body_len >= FENCE_BYTES + 8) m->epoch_hash = get_u64(p + FENCE_BYTES);
+  if (f->h.body_len >= FENCE_INCARNATION_AT + 16) m->incarnation = get_hash(p + FENCE_INCARNATION_AT);
   if (p[5] > 1 || !all_zero(p + 6, 2) || !all_zero(p + 144, 16)) return bad(f, "reserved bytes are not zero");
   if (!get_text(p + 48, m->address, MSG_ADDRESS_BYTES)) return bad(f, "the address is not terminated");
   if (m->what > FENCE_PAUSE) return bad(f, "unknown request type");

@@ -20,6 +20,7 @@ struct peer_request {
   int code;         /* If FAILED: the peer's or a local error code. `text` has the reason. */
   uint64_t refuser; /* If FAILED: the id of the node that refused, or 0. */
   char text[MSG_TEXT_BYTES + 32];
+  struct msg_removal removal; /* If FAILED: the node that the peer reported as removed, if any. */
 };
 
 void peer_request_init(struct peer_request *, const struct hash128 *cluster_id, uint16_t answer);

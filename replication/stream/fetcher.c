@@ -47,7 +47,8 @@ void fetcher_ask(struct fetcher *f, const struct wal_pos *from, dw_lsn upto) {
                         .node_id = f->cfg.node_id,
                         .id = ++f->q.id,
                         .from = *from,
-                        .upto = upto};
+                        .upto = upto,
+                        .incarnation = f->cfg.incarnation};
   struct buf b = {0};
   f->from = *from;
   f->upto = upto;

@@ -21,6 +21,7 @@ struct fetcher_config {
   uint64_t node_id; /* ours, not 0 */
   struct hash128 cluster_id;
   uint32_t max_bytes; /* of blocks in an answer; 0: MSG_FETCH_BYTES */
+  struct hash128 incarnation; /* ours; zero if unknown */
 };
 
 int fetcher_create(const struct fetcher_config *, struct fetcher **); /* DW_NO_MEMORY */
