@@ -4,7 +4,6 @@
 #include "engine/txn/counter.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
@@ -26,6 +25,17 @@ bool counter_parse(const char *text, size_t n, int64_t *value) {
   if (v > (uint64_t)INT64_MAX + minus) return false;
   *value = minus ? (int64_t)(0 - v) : (int64_t)v;
   return true;
+}
+
+size_t counter_format(int64_t value, char text[COUNTER_TEXT_BYTES]) {
+  char digits[COUNTER_TEXT_BYTES], *const end = digits + sizeof digits, *p = end;
+  uint64_t rest = value < 0 ? 0 - (uint64_t)value : (uint64_t)value;
+  do {
+    *--p = (char)('0' + rest % 10);
+  } while (rest /= 10);
+  if (value < 0) *--p = '-';
+  memcpy(text, p, (size_t)(end - p));
+  return (size_t)(end - p);
 }
 
 /* ---- for decide functions ---------------------------------------------------------------------------- */
@@ -70,7 +80,7 @@ static int change(struct write_view *v, dw_batch *out, uint8_t ns, const void *k
   if (__builtin_add_overflow(s.value, delta, &sum) || sum < bounds->min || sum > bounds->max)
     return refuse(s.value, delta, bounds);
   *value = sum;
-  const size_t n = (size_t)snprintf(text, sizeof text, "%" PRId64, sum);
+  const size_t n = counter_format(sum, text);
   if (reserves && !s.head.first_reserved) s.head.first_reserved = write_view_lsn(v);
   rc = value_needs_head(&s.head) ? batch_put_head(out, write_view_tag(v), ns, key, klen, &s.head, text, n)
                                  : batch_put_in(out, ns, key, klen, text, n);

@@ -34,5 +34,7 @@ int counter_write_deltas(struct write_view *, dw_batch *out, const struct counte
 
 #define COUNTER_TEXT_BYTES 21u                                  /* includes the terminating NUL */
 bool counter_parse(const char *text, size_t n, int64_t *value); /* like Redis, accepts only the canonical form */
+/* Writes the canonical form without a NUL, and returns its length. Much faster than snprintf. */
+size_t counter_format(int64_t value, char text[COUNTER_TEXT_BYTES]);
 
 #endif

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/txn/counter.h"
 #include "replication/server/resp/data_commands/expire.h"
 #include "replication/server/resp/exec/command_context.h"
 
@@ -131,13 +132,12 @@ static int step(struct key_command *e, const struct cmd *cmd, long long by) {
   const uint8_t *old;
   size_t old_n;
   long long now = 0;
-  char text[24];
+  char text[COUNTER_TEXT_BYTES];
   int rc = key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (rc == DW_OK && !whole_number(old, old_n, &now)) return resp_error(e->reply, NOT_AN_INTEGER);
   if (__builtin_add_overflow(now, by, &now)) return resp_error(e->reply, "ERR increment or decrement would overflow");
-  const int n = snprintf(text, sizeof text, "%lld", now);
-  rc = key_put_incremented(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, (size_t)n, by);
+  rc = key_put_incremented(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, counter_format(now, text), by);
   return rc ? rc : resp_int(e->reply, now);
 }
 
