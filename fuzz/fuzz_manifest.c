@@ -28,6 +28,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   built.id = m.id;
   built.pos = m.pos;
   built.format = m.format;
+  built.features = m.features;
   for (uint32_t i = 0; i < m.count; i++) CHECK(ckpt_manifest_add(&built, m.files[i].name, m.files[i].bytes) == DW_OK);
   again.len = 0;
   CHECK(ckpt_manifest_encode(&again, &built) == DW_OK);

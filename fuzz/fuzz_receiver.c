@@ -527,7 +527,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
                                 .heartbeat_ms = 500,
                                 .peer_timeout_ms = 5000,
                                 .seed = 1,
-                                .formats = {t.reads, 1, 1},
+                                .formats = {.reads = t.reads, .holds = 1, .lowest = 1},
                                 .primary = "fuzz"};
   CHECK(receiver_create(&cfg, t.now, &t.r) == DW_OK);
   receiver_wall(t.r, SIM_WALL_NS, t.now);

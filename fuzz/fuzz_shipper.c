@@ -332,7 +332,7 @@ static void say(struct talk *t, struct feed *f, struct buf *b) {
     h.has_member = x & 2;
     h.member = (struct msg_member){.node_id = t->node_id, .role = DW_FOLLOWER, .client = "127.0.0.1:6379"};
     t->takes_members |= h.has_member;
-    if (x & 4) h.formats = (struct msg_formats){x & 8 ? 2 : 1, 1, 1};
+    if (x & 4) h.formats = (struct msg_formats){.reads = x & 8 ? 2 : 1, .holds = 1, .lowest = 1};
     CHECK(msg_put_hello(b, &me, &h) == DW_OK);
     break;
   }
@@ -341,7 +341,7 @@ static void say(struct talk *t, struct feed *f, struct buf *b) {
     CHECK(msg_put_probe(b, &me, &(struct msg_probe){.id = x, .mono_ns = ~x, .hops = how >> 4, .wall_ns = x}) == DW_OK);
     break;
   case 3: {
-    struct msg_heartbeat m = {.formats = {x & 3, x & 3, x & 3}};
+    struct msg_heartbeat m = {.formats = {.reads = x & 3, .holds = x & 3, .lowest = x & 3}};
     CHECK(msg_put_heartbeat(b, &me, &m) == DW_OK);
     break;
   }

@@ -59,7 +59,7 @@ static void dial(struct sink *s, unsigned port, uint64_t id) {
                         .heartbeat_ms = 500,
                         .node_id = id,
                         .region = "sink",
-                        .formats = {2, 1, 2}};
+                        .formats = {.reads = 2, .holds = 1, .lowest = 2}};
   memcpy(&h.incarnation, &id, sizeof id);
   struct buf b = {0};
   if (msg_put_hello(&b, &s->me, &h)) bench_die("sink: no memory");

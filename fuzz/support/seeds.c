@@ -357,7 +357,7 @@ static void long_hello(void) {
   CHECK(msg_put_hello(&b, &s, &h) == DW_OK);
   seed("message", "hello-epochs", &b);
   h.version_max = 3;
-  h.formats = (struct msg_formats){2, 1, 1};
+  h.formats = (struct msg_formats){.reads = 2, .holds = 1, .lowest = 1};
   b.len = 1;
   CHECK(msg_put_hello(&b, &s, &h) == DW_OK);
   seed("message", "hello-formats", &b);
@@ -367,7 +367,7 @@ static void long_hello(void) {
 /* What version 3 appends. Bit 1 of the first byte is not set: version 3 is negotiated. */
 static void longer_messages(void) {
   const struct msg_sender s = {.version = 3, .epoch = 2, .node_id = 7};
-  const struct msg_formats formats = {2, 2, 1};
+  const struct msg_formats formats = {.reads = 2, .holds = 2, .lowest = 1};
   struct msg_members all = {.count = 1, .member = {{.node_id = 7, .role = DW_PRIMARY, .formats = formats}}};
   struct buf b = {0};
   add_u8(&b, 0);

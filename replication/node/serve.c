@@ -307,7 +307,8 @@ static void leave_it_to_the_successor(struct position_decision *d) {
 /* Before a copy of the store is made for it; what the copy really is decides in the end. */
 static void refuse_an_older(struct node *n, const struct msg_hello *hello, dw_lsn applied,
                             struct position_decision *d) {
-  if (d->kind != POSITION_BOOTSTRAP || shipper_reads(hello, engine_format(n->e), applied) == DW_OK) return;
+  if (d->kind != POSITION_BOOTSTRAP) return;
+  if (shipper_reads(hello, engine_format(n->e), 0, applied) == DW_OK) return;
   char which = d->which;
   *d = (struct position_decision){.kind = POSITION_REFUSE, .which = which, .code = DW_UNSUPPORTED};
   dw_error_copy(d->text, sizeof d->text);

@@ -1,6 +1,6 @@
 /* Manifest bytes: id 16, pos 32, total_bytes u64, count u32, flags u32 (bit 0: with hashes), then per file: bytes u64,
- * name length u8, name, and the hash 16 if there are hashes. Behind the files: the store's format u32, if it is not 1.
- * What later versions append behind that is passed over. */
+ * name length u8, name, and the hash 16 if there are hashes. Behind the files: the store's format u32, if it is not 1,
+ * and from format 3 on its required features u32. What later versions append behind that is passed over. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -48,7 +48,8 @@ int ckpt_manifest_add(struct ckpt_manifest *m, const char *name, uint64_t bytes)
 }
 
 int ckpt_manifest_encode(struct buf *b, const struct ckpt_manifest *m) {
-  size_t n = HEAD_BYTES + (m->format > 1 ? 4 : 0), tail = m->hashes ? sizeof m->files->hash.b : 0;
+  const bool featured = m->format >= WAL_BLOCK_FEATURED;
+  size_t n = HEAD_BYTES + (featured ? 8 : m->format > 1 ? 4 : 0), tail = m->hashes ? sizeof m->files->hash.b : 0;
   for (uint32_t i = 0; i < m->count; i++) n += 9 + strlen(m->files[i].name) + tail;
   if (n > MSG_MANIFEST_BYTES)
     return dw_fail(DW_UNSUPPORTED, "the checkpoint manifest is too large: %zu bytes; the limit is %u", n,
@@ -73,6 +74,7 @@ int ckpt_manifest_encode(struct buf *b, const struct ckpt_manifest *m) {
     p += 9 + len + tail;
   }
   if (m->format > 1) put_u32(p, m->format);
+  if (featured) put_u32(p + 4, m->features);
   b->len += n;
   return DW_OK;
 }
@@ -112,6 +114,7 @@ static int decode_files(const uint8_t *p, const uint8_t *end, uint32_t count, st
     p += 9 + p[8] + tail;
   }
   m->format = end - p >= 4 ? get_u32(p) : 1;
+  m->features = m->format >= WAL_BLOCK_FEATURED && end - p >= 8 ? get_u32(p + 4) : 0;
   return m->format ? DW_OK : dw_fail(DW_CORRUPT, "checkpoint manifest: invalid store format 0");
 }
 

@@ -22,6 +22,7 @@ struct ckpt_manifest {
   uint64_t total_bytes;
   uint32_t count;
   uint32_t format;         /* of the store (engine_format); 0 stands for 1 */
+  uint32_t features;       /* that the store requires (engine_features); only from format 3 on */
   bool hashes;             /* for a follower that has files of its own to compare */
   struct ckpt_file *files; /* owned */
 };

@@ -139,10 +139,25 @@ struct msg_formats {
   uint8_t reads;  /* the newest that the node itself reads */
   uint8_t holds;  /* what its log and store hold by now */
   uint8_t lowest; /* the newest that it and all who follow it read: a relay answers for them */
+  uint8_t zero;   /* avoids padding, because the struct is compared as bytes */
+  /* Appended later, at the end of each message, and omitted if `features` is 0. */
+  uint32_t features;        /* the BLOCK_FEATURE_* flags that the node supports */
+  uint32_t shared_features; /* those that all of its followers support too */
 };
+#define MSG_FEATURES_BYTES 8u
 static inline uint8_t msg_reads(const struct msg_formats *f) {
   return f->reads ? f->reads : 1;
 }
+/* Returns true if the node can read a block or a store of this format. `flags` holds the required features; other bits
+ * are ignored. */
+static inline bool msg_can_read(const struct msg_formats *f, uint32_t format, uint32_t flags) {
+  return format <= msg_reads(f) && !(flags & BLOCK_FEATURES & ~f->features);
+}
+/* Explains why it cannot, as two phrases: "the log <needs>, but the node <has>". */
+struct format_gap {
+  char needs[128], has[48];
+};
+struct format_gap msg_format_gap(const struct msg_formats *, uint32_t format, uint32_t flags);
 
 /* A wall clock: whose, and what it said. 0: not told. */
 struct msg_clock {
@@ -371,6 +386,9 @@ struct msg_ckpt_ack {
 /* message_members.c. Decoding says false to impossible ones. */
 void msg_formats_encode(const struct msg_formats *, uint8_t out[MSG_FORMATS_BYTES]);
 bool msg_formats_decode(const uint8_t in[MSG_FORMATS_BYTES], struct msg_formats *);
+/* The two feature sets. Decode them after the formats; they are ignored if the node does not read format 3. */
+void msg_features_encode(const struct msg_formats *, uint8_t out[MSG_FEATURES_BYTES]);
+void msg_features_decode(const uint8_t in[MSG_FEATURES_BYTES], struct msg_formats *);
 /* The three bytes of an entry's settings. */
 void msg_settings_encode(const struct node_settings *, uint8_t out[3]);
 bool msg_settings_decode(const uint8_t in[3], struct node_settings *); /* false: impossible ones */

@@ -32,10 +32,12 @@ static struct hash128 get_hash(const uint8_t *p) {
   return h;
 }
 
-/* At `at`, if the body reaches that far: an older node's does not. */
-static int get_formats(const struct frame *f, size_t at, struct msg_formats *m) {
+/* Reads the formats and the feature sets, as far as the body contains them. An older node's body ends earlier. */
+static int get_formats(const struct frame *f, size_t at, size_t features_at, struct msg_formats *m) {
   if (f->h.body_len < at + MSG_FORMATS_BYTES) return DW_OK;
-  return msg_formats_decode(f->body + at, m) ? DW_OK : bad(f, "invalid data format numbers");
+  if (!msg_formats_decode(f->body + at, m)) return bad(f, "invalid data format numbers");
+  if (f->h.body_len >= features_at + MSG_FEATURES_BYTES) msg_features_decode(f->body + features_at, m);
+  return DW_OK;
 }
 
 /* Bulk: how many bytes later versions put behind the prefix, which says it at `at`. */
@@ -66,15 +68,21 @@ static size_t hello_name_at(const struct msg_hello *m) {
   return HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES + MSG_FORMATS_BYTES;
 }
 
+static size_t hello_features_at(const struct msg_hello *m) {
+  return hello_name_at(m) + DW_NAME_BYTES;
+}
+
 static size_t hello_bytes(const struct msg_hello *m, uint32_t flags) {
-  if (m->member.name[0]) return hello_name_at(m) + DW_NAME_BYTES;
+  if (m->formats.features) return hello_features_at(m) + MSG_FEATURES_BYTES;
+  if (m->member.name[0]) return hello_features_at(m);
   if (m->formats.reads) return hello_name_at(m);
   if (m->epoch_count) return HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES;
   return flags || m->member.settings.mode ? HELLO_LONG_BYTES : m->has_member ? HELLO_FLAGS_AT : MSG_HELLO_BYTES;
 }
 
 int msg_put_hello(struct buf *b, const struct msg_sender *s, const struct msg_hello *m) {
-  uint8_t p[HELLO_EPOCHS_AT + MSG_HELLO_EPOCHS * HELLO_EPOCH_BYTES + MSG_FORMATS_BYTES + DW_NAME_BYTES] = {0};
+  uint8_t p[HELLO_EPOCHS_AT + MSG_HELLO_EPOCHS * HELLO_EPOCH_BYTES + MSG_FORMATS_BYTES + DW_NAME_BYTES +
+            MSG_FEATURES_BYTES] = {0};
   uint32_t flags = (m->rejoin ? HELLO_REJOIN : 0) | (m->hashes ? HELLO_HASHES : 0) | (m->news ? HELLO_NEWS : 0);
   if (m->member.delayed) flags |= HELLO_DELAYED;
   put_u16(p, m->version_min);
@@ -102,6 +110,7 @@ int msg_put_hello(struct buf *b, const struct msg_sender *s, const struct msg_he
   }
   msg_formats_encode(&m->formats, p + HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES);
   memcpy(p + hello_name_at(m), m->member.name, strnlen(m->member.name, DW_NAME_BYTES - 1));
+  msg_features_encode(&m->formats, p + hello_features_at(m));
   return msg_put(b, s, MSG_HELLO, p, hello_bytes(m, flags));
 }
 
@@ -169,7 +178,7 @@ int msg_get_hello(const struct frame *f, struct msg_hello *m) {
     return bad(f, "a position has a newer epoch than the end of the sender's log");
   if (hash128_zero(&m->cluster_id) && m->tail.lsn) return bad(f, "the sender has a log but no cluster id");
   if ((rc = get_epochs(f, m)) ||
-      (rc = get_formats(f, HELLO_EPOCHS_AT + m->epoch_count * HELLO_EPOCH_BYTES, &m->formats)))
+      (rc = get_formats(f, hello_name_at(m) - MSG_FORMATS_BYTES, hello_features_at(m), &m->formats)))
     return rc;
   printable(m->region);
   m->has_member = f->h.body_len >= HELLO_FLAGS_AT && !all_zero(p + MSG_HELLO_BYTES, MSG_MEMBER_BYTES);
@@ -381,21 +390,23 @@ int msg_get_probe_answer(const struct frame *f, struct msg_probe_answer *m) {
 }
 
 int msg_put_heartbeat(struct buf *b, const struct msg_sender *s, const struct msg_heartbeat *m) {
-  uint8_t p[24 + ANCHORS_MAX * ANCHOR_BYTES];
+  uint8_t p[24 + ANCHORS_MAX * ANCHOR_BYTES + MSG_FEATURES_BYTES];
   const size_t anchors = (size_t)m->anchor_count * ANCHOR_BYTES;
   put_u64(p, m->commit_lsn);
   put_u64(p + 8, m->tail_lsn);
   msg_formats_encode(&m->formats, p + 16);
   put_u32(p + 20, m->anchor_count);
   if (anchors) memcpy(p + 24, m->anchors, anchors);
-  return msg_put(b, s, MSG_HEARTBEAT, p, !may_grow(s) || !m->formats.reads ? 16 : anchors ? 24 + anchors : 20);
+  msg_features_encode(&m->formats, p + 24 + anchors);
+  const size_t tail = anchors + (m->formats.features ? MSG_FEATURES_BYTES : 0);
+  return msg_put(b, s, MSG_HEARTBEAT, p, !may_grow(s) || !m->formats.reads ? 16 : tail ? 24 + tail : 20);
 }
 int msg_get_heartbeat(const struct frame *f, struct msg_heartbeat *m) {
   *m = (struct msg_heartbeat){.commit_lsn = get_u64(f->body), .tail_lsn = get_u64(f->body + 8)};
   const uint32_t count = f->h.body_len < 24 ? 0 : get_u32(f->body + 20);
   if (count && count <= ANCHORS_MAX && count * ANCHOR_BYTES <= f->h.body_len - 24)
     m->anchor_count = count, m->anchors = f->body + 24;
-  return get_formats(f, 16, &m->formats);
+  return get_formats(f, 16, 24 + (count <= ANCHORS_MAX ? count * ANCHOR_BYTES : f->h.body_len), &m->formats);
 }
 
 /* ---- fetching blocks ----------------------------------------------------------------------- */
@@ -472,15 +483,17 @@ static bool get_text(const uint8_t *p, char *out, size_t cap) {
 
 #define FENCE_BYTES 160u /* without what later versions appended */
 #define FENCE_INCARNATION_AT (FENCE_BYTES + 8 + MSG_FORMATS_BYTES)
+#define FENCE_FEATURES_AT (FENCE_INCARNATION_AT + 16)
 
 static size_t fence_bytes(const struct msg_fence *m) {
-  if (!hash128_zero(&m->incarnation)) return FENCE_INCARNATION_AT + 16;
+  if (m->formats.features) return FENCE_FEATURES_AT + MSG_FEATURES_BYTES;
+  if (!hash128_zero(&m->incarnation)) return FENCE_FEATURES_AT;
   if (m->formats.reads) return FENCE_INCARNATION_AT;
   return m->epoch_hash ? FENCE_BYTES + 8 : FENCE_BYTES;
 }
 
 int msg_put_fence(struct buf *b, const struct msg_sender *s, const struct msg_fence *m) {
-  uint8_t p[FENCE_INCARNATION_AT + 16] = {0};
+  uint8_t p[FENCE_FEATURES_AT + MSG_FEATURES_BYTES] = {0};
   put_u16(p, m->version_min);
   put_u16(p + 2, m->version_max);
   p[4] = m->what;
@@ -494,6 +507,7 @@ int msg_put_fence(struct buf *b, const struct msg_sender *s, const struct msg_fe
   put_u64(p + FENCE_BYTES, m->epoch_hash);
   msg_formats_encode(&m->formats, p + FENCE_BYTES + 8);
   put_hash(p + FENCE_INCARNATION_AT, &m->incarnation);
+  msg_features_encode(&m->formats, p + FENCE_FEATURES_AT);
   return msg_put(b, s, MSG_FENCE, p, fence_bytes(m));
 }
 
@@ -520,11 +534,11 @@ int msg_get_fence(const struct frame *f, struct msg_fence *m) {
   if (m->id == 0) return bad(f, "the request id is zero");
   if ((m->what == FENCE_ASK || m->what == FENCE_PAUSE) != (m->epoch == 0))
     return bad(f, "the epoch is missing, or not allowed for this request type");
-  return get_formats(f, FENCE_BYTES + 8, &m->formats);
+  return get_formats(f, FENCE_BYTES + 8, FENCE_FEATURES_AT, &m->formats);
 }
 
 int msg_put_fenced(struct buf *b, const struct msg_sender *s, const struct msg_fenced *m) {
-  uint8_t p[216 + MSG_TEXT_BYTES + MSG_FORMATS_BYTES] = {0};
+  uint8_t p[216 + MSG_TEXT_BYTES + MSG_FORMATS_BYTES + MSG_FEATURES_BYTES] = {0};
   size_t n = strnlen(m->text, MSG_TEXT_BYTES);
   put_u16(p, m->version);
   p[2] = m->verdict;
@@ -545,7 +559,9 @@ int msg_put_fenced(struct buf *b, const struct msg_sender *s, const struct msg_f
   put_text(p + 136, m->primary, MSG_ADDRESS_BYTES);
   memcpy(p + 216, m->text, n);
   msg_formats_encode(&m->formats, p + 216 + n);
-  return msg_put(b, s, MSG_FENCED, p, 216 + n + (may_grow(s) && m->formats.reads ? MSG_FORMATS_BYTES : 0));
+  msg_features_encode(&m->formats, p + 216 + n + MSG_FORMATS_BYTES);
+  const size_t tail = MSG_FORMATS_BYTES + (m->formats.features ? MSG_FEATURES_BYTES : 0);
+  return msg_put(b, s, MSG_FENCED, p, 216 + n + (may_grow(s) && m->formats.reads ? tail : 0));
 }
 
 int msg_get_fenced(const struct frame *f, struct msg_fenced *m) {
@@ -582,7 +598,7 @@ int msg_get_fenced(const struct frame *f, struct msg_fenced *m) {
   if (!get_text(p + 136, m->primary, MSG_ADDRESS_BYTES)) return bad(f, "the address is not terminated");
   memcpy(m->text, p + 216, n);
   printable(m->text);
-  return get_formats(f, 216 + n, &m->formats);
+  return get_formats(f, 216 + n, 216 + n + MSG_FORMATS_BYTES, &m->formats);
 }
 
 /* ---- checkpoint ---------------------------------------------------------------------------- */

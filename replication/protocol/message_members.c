@@ -2,6 +2,7 @@
  * the texts: addresses end up in replies to clients, in messages of fields with blanks between, and in log lines, so
  * one with other characters than an address has is taken for none.
  */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -53,10 +54,33 @@ void msg_formats_encode(const struct msg_formats *m, uint8_t out[MSG_FORMATS_BYT
   out[3] = 0;
 }
 bool msg_formats_decode(const uint8_t in[MSG_FORMATS_BYTES], struct msg_formats *m) {
-  *m = (struct msg_formats){in[0], in[1], in[2]};
+  *m = (struct msg_formats){.reads = in[0], .holds = in[1], .lowest = in[2]};
   if (in[3]) return false;
   if (!m->reads) return !m->holds && !m->lowest;
   return m->holds >= 1 && m->holds <= m->reads && m->lowest >= 1 && m->lowest <= m->reads;
+}
+
+void msg_features_encode(const struct msg_formats *m, uint8_t out[MSG_FEATURES_BYTES]) {
+  put_u32(out, m->features);
+  put_u32(out + 4, m->shared_features);
+}
+
+void msg_features_decode(const uint8_t in[MSG_FEATURES_BYTES], struct msg_formats *m) {
+  if (m->reads < WAL_BLOCK_FEATURED) return;
+  m->features = get_u32(in) & BLOCK_FEATURES;
+  m->shared_features = get_u32(in + 4) & m->features;
+}
+
+struct format_gap msg_format_gap(const struct msg_formats *m, uint32_t format, uint32_t flags) {
+  struct format_gap gap = {.has = "does not support it"};
+  const uint32_t missing = flags & BLOCK_FEATURES & ~m->features;
+  if (missing)
+    snprintf(gap.needs, sizeof gap.needs, "requires the feature '%.80s' (format %u)", block_feature_names(missing).text,
+             format);
+  else
+    snprintf(gap.needs, sizeof gap.needs, "uses format %u", format);
+  if (format > msg_reads(m)) snprintf(gap.has, sizeof gap.has, "reads only up to format %u", msg_reads(m));
+  return gap;
 }
 
 void msg_member_encode(const struct msg_member *m, uint8_t out[MSG_MEMBER_BYTES]) {
@@ -89,8 +113,9 @@ int msg_member_decode(const uint8_t in[MSG_MEMBER_BYTES], struct msg_member *m) 
 }
 
 #define MEMBER_DELAYED 1u /* in a byte behind the formats, which is sent only where somebody needs it */
-#define MEMBER_NAME_AT (MSG_FORMATS_BYTES + 1u) /* after that byte; sent only if some member has a name */
-#define MEMBER_MORE_BYTES (MEMBER_NAME_AT + DW_NAME_BYTES)
+#define MEMBER_NAME_AT (MSG_FORMATS_BYTES + 1u)             /* after that byte; sent only if some member has a name */
+#define MEMBER_FEATURES_AT (MEMBER_NAME_AT + DW_NAME_BYTES) /* sent only if some member supports features */
+#define MEMBER_MORE_BYTES (MEMBER_FEATURES_AT + MSG_FEATURES_BYTES)
 _Static_assert((MEMBER_MORE_BYTES - MSG_FORMATS_BYTES) * MSG_MEMBERS_MAX <= MSG_GROWTH_BYTES,
                "older nodes must accept a full list");
 
@@ -104,13 +129,16 @@ int msg_put_members(struct buf *b, const struct msg_sender *s, const struct msg_
     for (uint32_t i = 0; i < m->count; i++)
       if (m->member[i].delayed) each = MSG_FORMATS_BYTES + 1;
     for (uint32_t i = 0; i < m->count; i++)
-      if (m->member[i].name[0]) each = MEMBER_MORE_BYTES;
+      if (m->member[i].name[0]) each = MEMBER_FEATURES_AT;
+    for (uint32_t i = 0; i < m->count; i++)
+      if (m->member[i].formats.features) each = MEMBER_MORE_BYTES;
     put_u32(p + n, each);
     n += 4;
     for (uint32_t i = 0; i < m->count; i++, n += each) {
       msg_formats_encode(&m->member[i].formats, p + n);
       if (m->member[i].delayed) p[n + MSG_FORMATS_BYTES] = MEMBER_DELAYED;
       memcpy(p + n + MEMBER_NAME_AT, m->member[i].name, strnlen(m->member[i].name, DW_NAME_BYTES - 1));
+      if (each == MEMBER_MORE_BYTES) msg_features_encode(&m->member[i].formats, p + n + MEMBER_FEATURES_AT);
     }
   }
   return msg_put(b, s, MSG_MEMBERS, p, n);
@@ -128,7 +156,8 @@ static int get_more(const struct frame *f, struct msg_members *m) {
     const uint8_t *more = f->body + at + 4 + (size_t)i * each;
     if (!msg_formats_decode(more, &m->member[i].formats)) return bad("invalid data format numbers");
     m->member[i].delayed = each > MSG_FORMATS_BYTES && more[MSG_FORMATS_BYTES] & MEMBER_DELAYED;
-    if (each >= MEMBER_MORE_BYTES) node_name_decode(more + MEMBER_NAME_AT, m->member[i].name);
+    if (each >= MEMBER_FEATURES_AT) node_name_decode(more + MEMBER_NAME_AT, m->member[i].name);
+    if (each >= MEMBER_MORE_BYTES) msg_features_decode(more + MEMBER_FEATURES_AT, &m->member[i].formats);
   }
   return DW_OK;
 }

@@ -88,7 +88,7 @@ struct receiver {
   struct msg_formats told_formats; /* on this connection */
   uint64_t wall_ns, wall_at_ns;    /* the wall clock, and when it said so; 0: never */
   struct recv_batch batch, appending;
-  char unread[256]; /* why it takes no more blocks: it leaves when what came before is in the log. "": it does */
+  char unread[320]; /* why it takes no more blocks: it leaves when what came before is in the log. "": it does */
   struct wal_unpacker *unpacker; /* made with the first pack of a stream */
   struct wal_pos expect; /* end of the log with all that was gathered */
   struct wal_pos cut;    /* to be cut back to, or kept from */

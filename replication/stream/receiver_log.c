@@ -80,12 +80,11 @@ static int check_continues(const struct receiver *r, const struct wal_block *b) 
 
 /* Who sends it should have known from our HELLO. What came before it is kept, so that we get on. */
 static bool leave_unread(struct receiver *r, const struct wal_block *b) {
-  const uint8_t reads = msg_reads(&r->cfg.formats);
-  if (b->h.version <= reads) return false;
+  if (msg_can_read(&r->cfg.formats, b->h.version, b->h.flags)) return false;
+  const struct format_gap gap = msg_format_gap(&r->cfg.formats, b->h.version, b->h.flags);
   snprintf(r->unread, sizeof r->unread,
-           "the log uses format %u from LSN %llu on, but the follower reads only up to format %u; upgrade the "
-           "follower. Its data is kept",
-           b->h.version, (ull)b->h.first_lsn, reads);
+           "the log %s from LSN %llu on, but the follower %s; upgrade the follower. Its data is kept", gap.needs,
+           (ull)b->h.first_lsn, gap.has);
   return true;
 }
 

@@ -211,11 +211,11 @@ int recv_on_manifest(struct receiver *r, const struct frame *f) {
   if (r->ckpt.active) return dw_fail(DW_CORRUPT, "protocol error: received a second CKPT_MANIFEST");
   int rc = msg_get_ckpt_manifest(f, &m);
   if (rc) return rc;
-  if (m.format > msg_reads(&r->cfg.formats)) {
+  if (!msg_can_read(&r->cfg.formats, m.format, m.features)) {
+    const struct format_gap gap = msg_format_gap(&r->cfg.formats, m.format, m.features);
     rc = dw_fail(DW_UNSUPPORTED,
-                 "the checkpoint at LSN %llu uses format %u, but the follower reads only up to format %u; upgrade the "
-                 "follower. Its data is kept",
-                 (ull)m.pos.lsn, m.format, msg_reads(&r->cfg.formats));
+                 "the checkpoint at LSN %llu %s, but the follower %s; upgrade the follower. Its data is kept",
+                 (ull)m.pos.lsn, gap.needs, gap.has);
     ckpt_manifest_free(&m);
     return rc;
   }

@@ -181,8 +181,9 @@ bool shipper_wants_input(const struct shipper *);
 uint64_t shipper_next_tick(const struct shipper *); /* when a tick is due at the latest */
 
 /* ---- looking ------------------------------------------------------------------------------- */
-/* Can it be sent a checkpoint of a store of this format? DW_UNSUPPORTED, with the text for its REFUSE. */
-int shipper_reads(const struct msg_hello *, uint32_t format, dw_lsn lsn);
+/* Checks that the follower can read a checkpoint with this format and these features. Otherwise returns DW_UNSUPPORTED,
+ * with the text for its REFUSE. */
+int shipper_reads(const struct msg_hello *, uint32_t format, uint32_t features, dw_lsn lsn);
 dw_peer_state shipper_state(const struct shipper *); /* CONNECTING, BOOTSTRAPPING, CATCHING_UP, STREAMING, DISCONNECTED */
 const struct msg_hello *shipper_hello(const struct shipper *); /* NULL: none came yet */
 /* What the log calls the peer: member_label once it has sent HELLO, else its source address. Owned by the shipper. */

@@ -54,6 +54,7 @@ struct shipper {
   bool want_log; /* there may be blocks beyond `sent` */
   dw_lsn unread; /* what begins here it can't read: refused once it has confirmed all before; 0: nothing */
   uint8_t unread_format;
+  uint32_t unread_flags;
   uint64_t unread_ns;  /* since when */
   dw_lsn said_durable; /* as in its last ACK on this stream, of whatever epoch; LSN_UNSAID: none came */
   bool live;

@@ -75,11 +75,11 @@ static int push_blocks(struct shipper *s, struct wal_block **blocks, size_t n) {
 
 /* How many of them it can read; what begins behind them is kept for ship_refuse_unread. */
 static size_t readable(struct shipper *s, struct wal_block **blocks, size_t n) {
-  const uint8_t reads = msg_reads(&s->hello.formats);
   for (size_t i = 0; i < n; i++) {
-    if (blocks[i]->h.version <= reads) continue;
+    if (msg_can_read(&s->hello.formats, blocks[i]->h.version, blocks[i]->h.flags)) continue;
     s->unread = blocks[i]->h.first_lsn;
     s->unread_format = blocks[i]->h.version;
+    s->unread_flags = blocks[i]->h.flags;
     s->unread_ns = s->now_ns;
     return i;
   }
@@ -91,18 +91,17 @@ void ship_refuse_unread(struct shipper *s) {
   if (s->phase != SHIP_STREAMING || !s->unread) return;
   const bool has_all = s->said_durable != LSN_UNSAID && s->said_durable >= s->sent.lsn;
   if (!has_all && s->now_ns - s->unread_ns < ship_timeout_ns(s)) return;
+  const struct format_gap gap = msg_format_gap(&s->hello.formats, s->unread_format, s->unread_flags);
   ship_end(s, DW_UNSUPPORTED, s->unread, true,
-           "the log uses format %u from LSN %llu on, but node %llu reads only up to format %u; upgrade that node. Its "
-           "data is kept",
-           s->unread_format, (ull)s->unread, (ull)s->hello.node_id, msg_reads(&s->hello.formats));
+           "the log %s from LSN %llu on, but node %llu %s; upgrade that node. Its data is kept", gap.needs,
+           (ull)s->unread, (ull)s->hello.node_id, gap.has);
 }
 
-int shipper_reads(const struct msg_hello *h, uint32_t format, dw_lsn lsn) {
-  if (format <= msg_reads(&h->formats)) return DW_OK;
-  return dw_fail(DW_UNSUPPORTED,
-                 "the data at LSN %llu uses format %u, but node %llu reads only up to format %u; upgrade that node. "
-                 "Its data is kept",
-                 (ull)lsn, format, (ull)h->node_id, msg_reads(&h->formats));
+int shipper_reads(const struct msg_hello *h, uint32_t format, uint32_t features, dw_lsn lsn) {
+  if (msg_can_read(&h->formats, format, features)) return DW_OK;
+  const struct format_gap gap = msg_format_gap(&h->formats, format, features);
+  return dw_fail(DW_UNSUPPORTED, "the data at LSN %llu %s, but node %llu %s; upgrade that node. Its data is kept",
+                 (ull)lsn, gap.needs, (ull)h->node_id, gap.has);
 }
 
 void shipper_blocks(struct shipper *s, int rc, struct wal_block **blocks, size_t n, bool at_end, bool live,
@@ -190,7 +189,7 @@ void shipper_checkpoint(struct shipper *s, int rc, struct ckpt_manifest *m, cons
     return;
   }
   struct buf b = {0};
-  rc = shipper_reads(&s->hello, m->format, m->pos.lsn);
+  rc = shipper_reads(&s->hello, m->format, m->features, m->pos.lsn);
   if (rc == DW_OK) rc = msg_put_ckpt_manifest(&b, &s->me, m);
   if (rc == DW_OK) {
     ship_log(s, DW_LOG_INFO, "sending a checkpoint at LSN %llu: %u files, %llu bytes", (ull)m->pos.lsn, m->count,

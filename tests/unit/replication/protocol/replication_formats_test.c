@@ -6,7 +6,7 @@
 #include "tests/support/check_main.h"
 #include "tests/support/models/repl_sim.h"
 
-static const struct msg_formats newer = {2, 1, 2};
+static const struct msg_formats newer = {.reads = 2, .holds = 1, .lowest = 2};
 static struct sim sim;
 static void setup(void) {
   sim_init(&sim, 7);
@@ -58,7 +58,7 @@ START_TEST(a_newer_checkpoint_is_not_sent_to_an_older_follower) {
   struct sim_node *p = sim_primary(&sim, "p", 1);
   for (int i = 0; i < 20; i++) sim_write(p, sim_async, 100);
   memlog_trim(&p->log, 10);
-  p->formats = (struct msg_formats){2, 2, 2};
+  p->formats = (struct msg_formats){.reads = 2, .holds = 2, .lowest = 2};
   struct sim_node *f = sim_follower(&sim, "f", 2, p);
   sim_pass(&sim, 1000);
   ck_assert_int_eq(f->last_close_code, DW_UNSUPPORTED);
@@ -79,7 +79,7 @@ START_TEST(what_has_changed_behind_a_relay_is_told_upwards) {
   sim_pass(&sim, 1000);
   ck_assert_uint_eq(shipper_hello(f->link.ship)->formats.lowest, 2);
   ck_assert_uint_eq(f->link.formats_heard, 0); /* the HELLO said it */
-  receiver_formats(f->recv, &(struct msg_formats){2, 1, 1}, sim.now);
+  receiver_formats(f->recv, &(struct msg_formats){.reads = 2, .holds = 1, .lowest = 1}, sim.now);
   sim_pass(&sim, 100);
   ck_assert_uint_eq(f->link.formats_heard, 1);
   ck_assert_uint_eq(shipper_hello(f->link.ship)->formats.lowest, 1);

@@ -235,7 +235,8 @@ static void encode_version_3(struct buf *b) {
                                            .text = "no",
                                            .formats = stated_formats}));
   struct msg_members all = {.count = 2};
-  all.member[0] = (struct msg_member){.node_id = 8, .role = DW_PRIMARY, .formats = {2, 2, 2}};
+  all.member[0] =
+      (struct msg_member){.node_id = 8, .role = DW_PRIMARY, .formats = {.reads = 2, .holds = 2, .lowest = 2}};
   all.member[1] = (struct msg_member){.node_id = NODE_ID, .role = DW_FOLLOWER, .formats = stated_formats};
   must(msg_put_members(b, &me, &all));
   struct ckpt_manifest m = {.id = {{9, 8, 7}}, .pos = pos, .format = 2};

@@ -9,7 +9,7 @@
 #define ALL 0xffffffffu
 static struct msg_sender me = {.version = 1, .epoch = 9, .node_id = 77};
 static bool newest; /* with all that version 3 appends */
-static const struct msg_formats formats_ = {3, 2, 1};
+static const struct msg_formats formats_ = {.reads = 3, .holds = 2, .lowest = 1};
 
 static void speak(uint16_t version) {
   me.version = version;

@@ -266,7 +266,7 @@ START_TEST(a_primary_of_an_older_version_hears_nothing_new) {
   for (unsigned i = 0; i < 20; i++) {
     struct iovec iov[8];
     now += 50 * SIM_MS;
-    if (i == 10) receiver_formats(recv_, &(struct msg_formats){2, 1, 1}, now);
+    if (i == 10) receiver_formats(recv_, &(struct msg_formats){.reads = 2, .holds = 1, .lowest = 1}, now);
     receiver_tick(recv_, now);
     int n = receiver_output(recv_, iov, 8);
     for (int k = 0; k < n; k++) { /* a frame each */
