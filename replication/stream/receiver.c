@@ -147,6 +147,7 @@ void receiver_connected(struct receiver *r, const struct receiver_position *pos,
   else
     r->seek.rounds = 0;
   r->welcome = (struct msg_welcome){0};
+  r->removal = (struct msg_removal){0};
   r->peer_epoch = 0;
   r->rounds = 0;
   r->parted = r->heard = r->streamed = false;
@@ -372,6 +373,11 @@ void receiver_fence(struct receiver *r, uint64_t epoch, uint64_t node_id, uint64
              (unsigned long long)epoch, (unsigned long long)node_id, (unsigned long long)theirs);
 }
 
+void receiver_shut(struct receiver *r, int code, const char *why, uint64_t now_ns) {
+  recv_clock(r, now_ns);
+  if (recv_talking(r)) recv_end(r, code, true, "%s", why);
+}
+
 void receiver_priority(struct receiver *r, uint32_t priority) {
   r->cfg.self.priority = priority;
 }
@@ -533,6 +539,10 @@ dw_peer_state receiver_state(const struct receiver *r) {
 const char *receiver_refusal(const struct receiver *r) {
   return r->end_text;
 }
+const struct msg_removal *receiver_removal(const struct receiver *r, uint64_t *sender) {
+  *sender = r->refuser;
+  return &r->removal;
+}
 uint64_t receiver_staleness_ns(const struct receiver *r, uint64_t now_ns) {
   return staleness_ns(&r->stale, now_ns);
 }
@@ -545,5 +555,6 @@ void receiver_upstream(const struct receiver *r, struct receiver_upstream *u) {
                                   .epoch = r->peer_epoch,
                                   .commit_lsn = r->upstream_commit,
                                   .tail_lsn = r->upstream_tail,
-                                  .role = r->welcome.role};
+                                  .role = r->welcome.role,
+                                  .incarnation = r->welcome.incarnation};
 }

@@ -187,6 +187,8 @@ void receiver_tick(struct receiver *, uint64_t now_ns);
 void receiver_applied(struct receiver *, dw_lsn applied, uint64_t now_ns);
 /* This node is about to promise `epoch` to `node_id`: a stream below it ends at once, no ack for it leaves after this. */
 void receiver_fence(struct receiver *, uint64_t epoch, uint64_t node_id, uint64_t now_ns);
+/* Ends an established connection with a REFUSE, before anything more is written to the log. It is dialled again later. */
+void receiver_shut(struct receiver *, int code, const char *why, uint64_t now_ns);
 void receiver_formats(struct receiver *, const struct msg_formats *, uint64_t now_ns);
 void receiver_priority(struct receiver *, uint32_t priority); /* for the next HELLO */
 /* At most ANCHORS_MAX, encoded; sent if that can be done now. */
@@ -234,6 +236,8 @@ uint64_t receiver_next_tick(const struct receiver *);
 /* ---- looking ------------------------------------------------------------------------------- */
 dw_peer_state receiver_state(const struct receiver *);
 const char *receiver_refusal(const struct receiver *); /* text of the last refusal or error, "" once streaming */
+/* Returns the removal that a REFUSE on the last connection reported (node_id 0 if none did), and the sender's id. */
+const struct msg_removal *receiver_removal(const struct receiver *, uint64_t *sender);
 uint64_t receiver_staleness_ns(const struct receiver *, uint64_t now_ns);
 /* For readers on other threads: UINT64_MAX: unknown, else monotonic time; staleness = now - that. */
 uint64_t receiver_fresh_as_of(const struct receiver *);
@@ -241,6 +245,7 @@ struct receiver_upstream {
   uint64_t node_id, epoch;
   dw_lsn commit_lsn, tail_lsn; /* as last heard */
   dw_role role;
+  struct hash128 incarnation;
 };
 void receiver_upstream(const struct receiver *, struct receiver_upstream *);
 

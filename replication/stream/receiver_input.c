@@ -56,6 +56,8 @@ static void on_refuse(struct receiver *r, const struct frame *f) {
     recv_end(r, DW_CORRUPT, false, "protocol error: the primary sent an invalid REFUSE message");
     return;
   }
+  r->removal = m.removal;
+  r->refuser = f->h.sender;
   if (m.lsn)
     recv_end(r, m.code, false, "refused (%s, since LSN %llu): %s", dw_rc_name(m.code), (ull)m.lsn, m.text);
   else if (m.code == DW_STALE) /* temporary, and routine during a switchover */

@@ -34,24 +34,28 @@ bool ship_push(struct shipper *s, struct buf *b) {
   return false;
 }
 
-void ship_end(struct shipper *s, int code, dw_lsn lsn, bool tell, const char *fmt, ...) {
+static void begin_closing(struct shipper *s, const struct msg_refuse *m, bool tell) {
   if (!ship_open(s)) return;
-  va_list ap;
-  va_start(ap, fmt);
-  vsnprintf(s->close_text, sizeof s->close_text, fmt, ap);
-  va_end(ap);
-  s->close_code = code;
+  memcpy(s->close_text, m->text, sizeof s->close_text);
+  s->close_code = m->code;
   s->phase = SHIP_CLOSING;
   s->linger_ns = s->now_ns;
   ship_set_state(s, DW_PEER_DISCONNECTED);
   if (!tell) return;
-  struct msg_refuse m = {.code = (uint16_t)code, .lsn = lsn};
-  snprintf(m.text, sizeof m.text, "%s", s->close_text);
   struct buf b = {0};
   s->linger_ns += SHIP_LINGER_NS;
   if (s->out.bytes == 0) s->out_ns = s->now_ns;
-  if (msg_put_refuse(&b, &s->me, &m) || outq_push_buf(&s->out, &b)) s->linger_ns = s->now_ns; /* then without it */
+  if (msg_put_refuse(&b, &s->me, m) || outq_push_buf(&s->out, &b)) s->linger_ns = s->now_ns; /* then without it */
   buf_free(&b);
+}
+
+void ship_end(struct shipper *s, int code, dw_lsn lsn, bool tell, const char *fmt, ...) {
+  struct msg_refuse m = {.code = (uint16_t)code, .lsn = lsn};
+  va_list ap;
+  va_start(ap, fmt);
+  vsnprintf(m.text, sizeof m.text, fmt, ap);
+  va_end(ap);
+  begin_closing(s, &m, tell);
 }
 
 void ship_end_detail(struct shipper *s, int code) {
@@ -255,6 +259,14 @@ void shipper_eof(struct shipper *s, const char *why, uint64_t now_ns) {
 void shipper_shut(struct shipper *s, int code, const char *why, uint64_t now_ns) {
   ship_clock(s, now_ns);
   ship_end(s, code, 0, true, "%s", why);
+}
+
+void shipper_refuse_removed(struct shipper *s, uint64_t node_id, const struct hash128 *incarnation, const char *why,
+                            uint64_t now_ns) {
+  struct msg_refuse m = {.code = DW_INVALID, .removal = {s->cfg.cluster_id, node_id, *incarnation}};
+  snprintf(m.text, sizeof m.text, "%s", why);
+  ship_clock(s, now_ns);
+  begin_closing(s, &m, true);
 }
 
 /* ---- what to do ---------------------------------------------------------------------------- */

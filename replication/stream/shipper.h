@@ -154,6 +154,9 @@ void shipper_pack_rate(struct shipper *, uint64_t bytes_per_s);
 void shipper_eof(struct shipper *, const char *why, uint64_t now_ns);
 /* Say goodbye and close (this node stops, or the connection was superseded): REFUSE, then SHIP_CLOSE when it is out. */
 void shipper_shut(struct shipper *, int code, const char *why, uint64_t now_ns);
+/* The same with DW_INVALID, and the REFUSE names the node as removed from the cluster. */
+void shipper_refuse_removed(struct shipper *, uint64_t node_id, const struct hash128 *incarnation, const char *why,
+                            uint64_t now_ns);
 
 /* ---- answers to actions; rc other than DW_OK: it failed, the text is dw_last_error()-like ------- */
 void shipper_located(struct shipper *, int rc, const struct position_decision *, const char *text, uint64_t now_ns);
