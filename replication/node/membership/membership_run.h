@@ -8,6 +8,7 @@
 #include "engine/membership/membership.h"
 #include "replication/membership/member_change.h"
 
+struct audit;
 struct node;
 
 /* An operator's change. It belongs to the caller, and must stay in place from member_request_begin to
@@ -34,6 +35,7 @@ struct node_membership {
   uint64_t retry_ns;                        /* no automatic change starts before this time */
   dw_lsn round_lsn, last_round_lsn;         /* the end of the log when this and the previous catch-up round began */
   uint64_t round_ns;
+  _Atomic(struct audit *) audit; /* receives the automatic changes; may be NULL */
 };
 
 /* membership_run.c. Takes over the engine's newest record if it has changed; cheap otherwise. Returns DW_NO_MEMORY if
