@@ -119,6 +119,7 @@ static void lease_gone(struct failover *f) {
 }
 
 static const char *trouble(const struct failover *f) {
+  if (f->st.removed) return "this node was removed from the cluster";
   if (f->yield.active) return "this node's disk is full, and a follower has space";
   return f->st.hangs ? "this node's disk does not respond" : "this node's WAL or store has failed";
 }

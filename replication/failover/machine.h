@@ -86,6 +86,7 @@ struct failover_status {
   bool fenced;   /* a primary that is: it must become a follower before it can be promoted */
   bool healthy;  /* log and store work */
   bool hangs;    /* ... they do not because the disk does not answer */
+  bool removed;  /* it was removed from the cluster; `healthy` is then false, too */
   bool disk_full;  /* writes that add data are refused */
   bool store_full; /* deletes are refused, too */
   enum failover_space space;

@@ -214,7 +214,7 @@ static bool follow_next(struct failover *f, struct failover_action *a) {
   if (f->promoting || f->stopping || f->st.primary || f->want_demote || f->now < f->follow_at) return false;
   if (f->state != FO_WAITING && f->state != FO_STANDING) return false;
   bool other = f->seen && v->has_leader && v->leader.node_id != f->opt.node_id && !failover_stranger(f);
-  bool leads = other && v->leader.epoch;
+  bool leads = other && v->leader.epoch && !f->st.removed;
   if (f->st.open ? !leads || strcmp(v->leader.address, f->st.following) == 0 : !open_as_follower(f, other))
     return false;
   /* Promoted by hand, and talking to us: the key tells of its predecessor for a moment longer. */

@@ -216,6 +216,7 @@ const struct failover_member *failover_superseded(const struct failover *f) {
  * new directory in its place: what it would come back with is another cluster. Nor if it has followed a newer epoch of
  * another node since, which an operator's promotion began and nobody put on record. */
 bool failover_returns(const struct failover *f) {
+  if (f->st.removed) return false;
   if (f->st.primary) return true;
   /* Without a record the first primary is who is called so; or who was it until just now, if it is the coordinator that
    * has lost its data. That one is open, so it asks for promises like any other. */
@@ -241,7 +242,9 @@ static bool record_lost(const struct failover *f) {
 bool failover_held(const struct failover *f, char why[FAILOVER_WHY]) {
   const char *text = NULL;
   why[0] = 0;
-  if (f->yield.active)
+  if (f->st.removed)
+    text = "it was removed from the cluster";
+  else if (f->yield.active)
     text = "its disk is full, and it has stepped down for a follower that has space";
   else if (!f->st.healthy)
     text = f->st.hangs ? "its disk does not respond" : "its WAL or store has failed";

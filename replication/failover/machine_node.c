@@ -48,6 +48,11 @@ void failover_see_disk(const struct disk_usage_report *d, struct failover_status
   if (st->primary && d->only_store_full) st->healthy = true;
 }
 
+void failover_see_removed(struct failover_status *st) {
+  st->removed = true;
+  st->healthy = false; /* so the other nodes, of any release, neither wait for it nor hand over to it */
+}
+
 bool failover_opening_hangs(struct failover_opening *o, uint64_t now_ns, uint64_t cpu_ns) {
   if (!o->moved_ns || cpu_ns >= o->cpu_ns + OPENING_CPU_NS) *o = (struct failover_opening){now_ns, cpu_ns};
   return now_ns >= o->moved_ns + DISK_HANG_NS;

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "engine/core/engine.h"
+#include "engine/membership/removed.h"
 #include "replication/failover/coordinator.h"
 #include "replication/failover/coordinator_health.h"
 #include "replication/failover/keys.h"
@@ -132,6 +133,7 @@ static void take_status(struct failover_run *r) {
   }
   r->status.hangs = e ? engine_disk_hangs(e) : opening_hangs(r);
   if (r->status.hangs) r->status.healthy = false;
+  if (e ? engine_removed(e) : r->opt.removed) failover_see_removed(&r->status);
   r->status.load = machine_load();
 }
 

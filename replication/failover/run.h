@@ -22,6 +22,7 @@ struct failover_run_options {
   struct audit *audit;       /* borrowed until failover_run_stop; may be NULL */
   struct failover_options machine; /* its strings are borrowed for the run's life */
   bool has_data;                   /* the data directory is not new */
+  bool removed;                    /* its NODE file says that it was removed from the cluster */
   uint64_t own_epoch;              /* the last one that it has begun; 0: none */
   struct hash128 own_cluster;      /* what its data is of; zero: of none yet */
   _Atomic uint64_t max_lag_ms;             /* as in dw_promote_options */

@@ -354,6 +354,7 @@ static int start_failover(struct daemon *d) {
                                    .cluster = c->cluster_name,
                                    .audit = d->audit,
                                    .has_data = found != DW_NOT_FOUND,
+                                   .removed = node.removed,
                                    .own_epoch = node_epoch_begun(env_posix(), c->data, &node),
                                    .own_cluster = node.cluster_id,
                                    .max_lag_ms = f->max_lag_ms,
