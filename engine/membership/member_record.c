@@ -116,6 +116,12 @@ const struct member_entry *member_record_find(const struct member_record *r, uin
   return NULL;
 }
 
+const struct member_entry *member_record_by_id(const struct member_record *r, uint64_t node_id) {
+  for (uint32_t i = 0; r && node_id && i < r->count; i++)
+    if (r->entry[i].node_id == node_id && r->entry[i].state != DW_MEMBER_REMOVED) return &r->entry[i];
+  return NULL;
+}
+
 uint32_t member_record_count(const struct member_record *r, dw_member_state state) {
   uint32_t count = 0;
   for (uint32_t i = 0; i < r->count; i++) count += r->entry[i].state == state;

@@ -47,6 +47,8 @@ static inline bool member_is(const struct member_entry *m, uint64_t node_id, con
 /* Returns the entry of this node id and data directory, which may be a removed one, or NULL. */
 const struct member_entry *member_record_find(const struct member_record *, uint64_t node_id,
                                               const struct hash128 *incarnation);
+/* Returns the current member with this node id, or NULL. The record may be NULL. */
+const struct member_entry *member_record_by_id(const struct member_record *, uint64_t node_id);
 uint32_t member_record_count(const struct member_record *, dw_member_state);
 
 #endif
