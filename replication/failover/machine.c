@@ -92,7 +92,8 @@ static void step_down(struct failover *f, bool resign, const char *why) {
 }
 
 static bool may_keep(const struct failover *f) {
-  return f->opt.keep && f->opt.acks && f->st.all_sync && f->st.sync_followers >= f->opt.acks;
+  const uint32_t acks = failover_acks(f);
+  return f->opt.keep && acks && f->st.all_sync && f->st.sync_followers >= acks && !f->st.membership.old_acks_short;
 }
 
 /* The lease can't be renewed, or is not ours any more. Nobody else is known to lead. */
@@ -103,7 +104,7 @@ static void lose_lease(struct failover *f, const char *why) {
   }
   if (f->state == FO_KEPT) return;
   audit(f, "kept", 0, "%s; this node stays primary because %u followers acknowledge its writes (%u needed)", why,
-        f->st.sync_followers, f->opt.acks);
+        f->st.sync_followers, failover_acks(f));
   f->state = FO_KEPT;
   f->want_restricted = true;
   f->look_at = f->now;
@@ -540,7 +541,7 @@ void failover_answer(struct failover *f, uint64_t now_ns, const struct failover_
 /* Others wait longer the worse they are, and begin anew whenever somebody has the key. So who fails again and again
  * rests twice as long each time, until everybody has had a turn. */
 static uint64_t rest_after_failure(struct failover *f) {
-  uint64_t all = (f->opt.nodes + 1) * f->opt.candidate_wait_ns + 2 * f->opt.poll_ns;
+  uint64_t all = (failover_nodes(f) + 1) * f->opt.candidate_wait_ns + 2 * f->opt.poll_ns;
   uint64_t rest = (2 * f->opt.candidate_wait_ns) << (f->failed < 16 ? f->failed : 16);
   f->failed++;
   return rest < all ? rest : all;
@@ -605,7 +606,7 @@ uint64_t failover_serves_until(const struct failover *f) {
 
 uint64_t failover_writes_until(const struct failover *f, uint32_t *acks) {
   bool leased = f->state == FO_LEADING || f->state == FO_PROMOTING || f->state == FO_KEPT;
-  *acks = !f->want_demote && may_keep(f) ? f->opt.acks : 0;
+  *acks = !f->want_demote && may_keep(f) ? failover_acks(f) : 0;
   /* A demotion takes its time, and so may a promotion whose lease was given back. */
   return f->want_demote || (f->promoting && !leased) ? 0 : leased ? f->valid_until_ns : UINT64_MAX;
 }

@@ -65,7 +65,7 @@ struct failover_options {
   const char *address;                   /* that other nodes connect to */
   const char *client_address;            /* "": unknown */
   uint32_t priority;                     /* 0: never promoted */
-  uint32_t nodes, acks;                  /* of the cluster, this one included */
+  uint32_t nodes, acks;                  /* of the cluster, this one included; but see failover_membership */
   bool first;                            /* takes the lease of a cluster that has no record yet */
   bool keep;                             /* serves on without the coordinator, as long as enough followers confirm */
   bool early;                            /* see above */
@@ -77,6 +77,17 @@ struct failover_options {
 
 /* Does a node have enough free disk space to work as the primary? */
 enum failover_space { FO_SPACE_UNKNOWN, FO_SPACE_OK, FO_SPACE_LOW };
+
+/* What the node's membership record says. If there is one, it overrides `nodes`, `acks`, `priority` and `region` of the
+ * options, and the coordinator keys of nodes that are not its voters are ignored. */
+struct failover_membership {
+  uint32_t voter_count; /* 0: there is no record, or the engine is not open */
+  uint64_t voters[FAILOVER_MEMBERS];
+  uint32_t acks, priority;
+  char region[FAILOVER_TEXT];
+  bool no_vote;        /* this node is not a voter; also set without a record, if it has no peers */
+  bool old_acks_short; /* the record is pending, and too few voters of the previous version follow this node */
+};
 
 /* The node as its engine reports it. */
 struct failover_status {
@@ -103,6 +114,7 @@ struct failover_status {
   uint32_t load;   /* of its machine: processes that want to run, per hundred processors */
   char following[FAILOVER_TEXT];
   struct hash128 cluster; /* its data is of this one; zero: of none yet */
+  struct failover_membership membership;
 };
 
 struct failover_leader {
@@ -227,6 +239,9 @@ bool failover_heirs(struct failover *, uint64_t since_ns, uint64_t ids[FAILOVER_
 void failover_tune(struct failover *, const struct failover_options *);
 /* Steps down, gives the lease back; then the state is FO_STOPPED. */
 void failover_stop(struct failover *);
+
+/* Returns how many followers must acknowledge a write while the primary has no lease. */
+uint32_t failover_acks(const struct failover *);
 
 /* May this node acknowledge writes at this moment, as far as its lease is concerned? */
 bool failover_may_acknowledge(const struct failover *, uint64_t now_ns);

@@ -179,6 +179,11 @@ static bool routine_next(struct failover *f, struct failover_action *a) {
   return true;
 }
 
+/* A removed node keeps no lease and so no member key, because a new member may have its id. */
+static bool stays_out(const struct failover *f) {
+  return f->st.removed && f->state == FO_WAITING && !f->want_resign;
+}
+
 static bool request_next(struct failover *f, struct failover_action *a) {
   if (f->stopping) return stop_next(f, a);
   if (failover_stranger(f)) return stranger_next(f, a);
@@ -187,6 +192,7 @@ static bool request_next(struct failover *f, struct failover_action *a) {
     if (f->lease) return ask(f, FO_RESIGN, a);
     f->want_resign = false; /* it went with the lease */
   }
+  if (stays_out(f)) return f->lease ? ask(f, FO_REVOKE, a) : routine_next(f, a);
   if (urgent(f) && !f->anew && due(f, FO_RENEW)) return ask(f, time_to_look(f) ? FO_LOOK : FO_RENEW, a);
   if (f->state == FO_TAKING || (f->state == FO_KEPT && f->seen && valid && f->reachable)) {
     if (valid) return take(f, a);
@@ -277,7 +283,7 @@ uint64_t failover_wake(const struct failover *f) {
   if (f->asking || f->stopping || f->state == FO_STOPPED) return at; /* an answer, or the end of a promotion, is next */
   if (f->want_resign || (f->want_record && f->state == FO_LEADING)) at = min64(at, f->retry_at);
   if (failover_stranger(f)) return min64(at, f->look_at);
-  if (!f->lease) at = min64(at, f->grant_at);
+  if (!f->lease && !stays_out(f)) at = min64(at, f->grant_at);
   for (size_t i = 0; i < ROUTINES; i++) at = min64(at, due_at(f, routine[i]));
   return at;
 }

@@ -53,7 +53,7 @@ void failover_self(const struct failover *f, struct failover_member *m) {
                                 .epoch = f->st.epoch,
                                 .durable_lsn = f->st.durable_lsn,
                                 .lag_ms = f->st.lag_ms,
-                                .priority = f->opt.priority,
+                                .priority = failover_priority(f),
                                 .load = f->st.load,
                                 .primary = f->st.primary,
                                 .healthy = f->st.healthy,
@@ -61,7 +61,7 @@ void failover_self(const struct failover *f, struct failover_member *m) {
                                 .space = f->st.space,
                                 .by_lease = true,
                                 .cluster = f->st.cluster};
-  snprintf(m->region, sizeof m->region, "%s", f->opt.region);
+  snprintf(m->region, sizeof m->region, "%s", failover_region(f));
   snprintf(m->address, sizeof m->address, "%s", f->opt.address);
 }
 
@@ -113,8 +113,9 @@ uint64_t failover_publish_due(const struct failover *f) {
   const struct failover_member *p = &f->published;
   if (!f->lease || !f->view_sent_ns) return UINT64_MAX; /* whose the name is comes first */
   bool news = f->unpublished || f->anew || p->epoch != f->st.epoch || p->primary != f->st.primary ||
-              p->healthy != f->st.healthy || p->has_data != f->st.has_data || p->priority != f->opt.priority ||
-              p->space != f->st.space || !hash128_eq(&p->cluster, &f->st.cluster) ||
+              p->healthy != f->st.healthy || p->has_data != f->st.has_data || p->priority != failover_priority(f) ||
+              strcmp(p->region, failover_region(f)) != 0 || p->space != f->st.space ||
+              !hash128_eq(&p->cluster, &f->st.cluster) ||
               (f->lost && (f->published_ns < f->lost_ns || p->durable_lsn != f->st.durable_lsn));
   uint64_t again = f->published_ns + (rewritten_for_others(f) ? f->opt.renew_ns : REFRESH_NS);
   return news || again < f->publish_at ? f->publish_at : again;
@@ -128,10 +129,11 @@ uint32_t failover_rank(const struct failover *f, char score[FAILOVER_WHY], uint3
     const struct failover_member *m = &f->view.members[i];
     bool leads = f->view.has_leader && f->view.leader.node_id == m->node_id;
     if (m->node_id == self.node_id || !failover_fresh(f, m) || (leads && f->lost)) continue;
+    if (!leads && !failover_is_voter(f, m->node_id)) continue;
     alive++;
-    better += leads || (m->healthy && m->has_data && m->priority && failover_compare(&f->opt, m, &self) > 0);
+    better += leads || (failover_eligible(f, m) && failover_compare(&f->opt, m, &self) > 0);
   }
-  uint32_t expected = f->opt.nodes > 1 ? f->opt.nodes - 1 : 1; /* without the primary that is gone */
+  uint32_t expected = failover_nodes(f) > 1 ? failover_nodes(f) - 1 : 1; /* without the primary that is gone */
   *missing = alive < expected ? expected - alive : 0;
   char lag[24] = "unknown";
   if (self.lag_ms != UINT64_MAX) snprintf(lag, sizeof lag, "%llu", (ull)self.lag_ms);
@@ -159,6 +161,7 @@ static uint64_t last_leader(const struct failover *f, const struct failover_view
 static bool last_may_return(const struct failover *f) {
   const struct failover_view *v = &f->view;
   if (f->refused && last_leader(f, v) == v->record.node_id) return false;
+  if (!failover_is_voter(f, v->record.node_id)) return false;
   /* Somebody was promoted since by a person, or by a primary that was stopped, and never had the lease. */
   bool superseded = f->st.epoch > v->record.epoch && f->opt.node_id != v->record.node_id;
   for (uint32_t i = 0; i < v->member_count; i++)
@@ -207,7 +210,7 @@ static bool virgin(const struct failover *f) {
 const struct failover_member *failover_superseded(const struct failover *f) {
   for (uint32_t i = 0; i < f->view.member_count; i++) {
     const struct failover_member *m = &f->view.members[i];
-    if (m->node_id != f->opt.node_id && m->epoch > f->st.epoch) return m;
+    if (m->node_id != f->opt.node_id && m->epoch > f->st.epoch && failover_is_voter(f, m->node_id)) return m;
   }
   return NULL;
 }
@@ -257,8 +260,10 @@ bool failover_held(const struct failover *f, char why[FAILOVER_WHY]) {
            "release' and restart this node";
   else if (!f->st.has_data && !(f->opt.first && virgin(f) && !f->st.open))
     text = f->st.open ? "it has no data" : "it is still starting, and was never a primary";
-  else if (f->opt.priority == 0 && !failover_returns(f))
-    text = "its --priority is 0";
+  else if (f->st.membership.no_vote && !f->st.primary)
+    text = "it is not a voting member of the cluster; see 'dabbawal member list'";
+  else if (failover_priority(f) == 0 && !failover_returns(f))
+    text = f->st.membership.voter_count ? "its priority is 0" : "its --priority is 0";
   else if (virgin(f) && !failover_returns(f) && !record_lost(f))
     text =
         "the coordinator has no record of a primary yet, and the first primary must be started with dabbawal-primary";
@@ -340,7 +345,7 @@ bool failover_heirs(struct failover *f, uint64_t since_ns, uint64_t ids[FAILOVER
   }
   for (uint32_t i = 0; i < v->member_count && !v->paused; i++) {
     struct failover_member m = v->members[i];
-    if (m.node_id == f->opt.node_id || !m.healthy || !m.has_data || !m.priority) continue;
+    if (m.node_id == f->opt.node_id || !failover_eligible(f, &m)) continue;
     m.epoch = m.durable_lsn = 0; /* as it was published, long ago */
     uint32_t at = n++;
     for (; at && failover_compare(&f->opt, &m, &best[at - 1]) > 0; at--) best[at] = best[at - 1];

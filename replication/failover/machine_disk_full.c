@@ -23,7 +23,7 @@ static bool has_successor(const struct failover *f) {
   for (uint32_t i = 0; i < f->view.member_count; i++) {
     const struct failover_member *m = &f->view.members[i];
     const bool space = m->space == FO_SPACE_OK || (m->space == FO_SPACE_UNKNOWN && f->st.store_full);
-    if (space && m->healthy && m->has_data && m->priority && caught_up(&f->st, m->node_id)) return true;
+    if (space && failover_eligible(f, m) && caught_up(&f->st, m->node_id)) return true;
   }
   return false;
 }

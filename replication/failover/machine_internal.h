@@ -107,6 +107,14 @@ bool failover_fresh(const struct failover *, const struct failover_member *);
 uint32_t failover_count_last_hour(const struct failover *);
 /* machine_disk_full.c. Called with each new status; clears st.healthy while this node steps aside because its disk is full. */
 void failover_judge_space(struct failover *);
+/* machine_membership.c. These return the value from the membership record if there is one, else from the options. */
+uint32_t failover_nodes(const struct failover *);
+uint32_t failover_priority(const struct failover *);
+const char *failover_region(const struct failover *);
+/* Returns true if the node is a voter of the record, or if there is no record. */
+bool failover_is_voter(const struct failover *, uint64_t node_id);
+/* Returns true if the node with this key could be promoted automatically. */
+bool failover_eligible(const struct failover *, const struct failover_member *);
 /* machine_cluster_name.c. Another cluster has the name: this node takes no part. */
 bool failover_stranger(const struct failover *);
 /* It can say whose the name is, and nobody has yet. */

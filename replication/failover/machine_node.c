@@ -1,9 +1,12 @@
 #include "replication/failover/machine_node.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "engine/core/disk_watchdog.h"
+#include "engine/core/engine.h"
+#include "engine/membership/membership.h"
 #include "wal/base/status.h"
 
 #define CAUGHT_UP_MS 1000u
@@ -36,6 +39,49 @@ void failover_see(const dw_status *s, const struct uncounted *u, struct failover
         !uncounted_has(u, s->followers[i].node_id))
       st->caught_up[st->caught_up_count++] = s->followers[i].node_id;
   snprintf(st->following, sizeof st->following, "%s", s->role == DW_FOLLOWER ? s->primary : "");
+}
+
+static bool is_streaming(const dw_status *s, uint64_t node_id) {
+  for (uint32_t i = 0; i < s->follower_count && i < DW_STATUS_MAX_FOLLOWERS; i++)
+    if (s->followers[i].node_id == node_id) return s->followers[i].state == DW_PEER_STREAMING;
+  return false;
+}
+
+void failover_see_record(const struct member_record *r, bool pending, const struct hash128 *incarnation,
+                         const dw_status *s, struct failover_status *st) {
+  struct failover_membership *out = &st->membership;
+  const struct member_entry *self = member_record_find(r, s->node_id, incarnation);
+  uint32_t old_others = 0, old_streaming = 0;
+  out->acks = r->acks;
+  out->no_vote = !self || self->state != DW_MEMBER_VOTER;
+  for (const struct member_entry *m = r->entry; m < r->entry + r->count; m++) {
+    if (m->state == DW_MEMBER_VOTER && out->voter_count < FAILOVER_MEMBERS)
+      out->voters[out->voter_count++] = m->node_id;
+    if (!pending || r->forced || !m->was_voter || m == self) continue;
+    old_others++;
+    if (!is_streaming(s, m->node_id)) continue;
+    old_streaming++;
+    /* The acknowledgements of a voter that is being removed count only for the previous version. */
+    if (!member_record_by_id(r, m->node_id) && st->sync_followers) st->sync_followers--;
+  }
+  out->old_acks_short = old_streaming < r->old_acks && old_streaming < old_others;
+}
+
+void failover_see_membership(dw_engine *e, const dw_status *s, struct failover_status *st) {
+  struct failover_membership *out = &st->membership;
+  struct engine_identity id;
+  dw_lsn lsn;
+  out->no_vote = !engine_clustered(e);
+  if (!engine_voters(e)) return;
+  struct member_record *record = malloc(sizeof *record);
+  engine_identity(e, &id);
+  if (record && engine_membership_get(e, record, &lsn))
+    failover_see_record(record, !engine_membership_committed(e, lsn), &id.incarnation, s, st);
+  else /* until the next call, the node neither becomes a candidate nor serves without a lease */
+    out->no_vote = out->old_acks_short = true;
+  out->priority = engine_priority(e);
+  snprintf(out->region, sizeof out->region, "%s", s->region);
+  free(record);
 }
 
 void failover_see_disk(const struct disk_usage_report *d, struct failover_status *st) {

@@ -1,15 +1,23 @@
-/* What the failover machine needs to know of its node, from what the engine reports of itself. Pure. */
+/* What the failover machine needs to know of its node, from what the engine reports of itself. Only
+ * failover_see_membership calls the engine. */
 #ifndef DW_REPLICATION_FAILOVER_NODE_H
 #define DW_REPLICATION_FAILOVER_NODE_H
 
 #include "dabbawal.h"
 #include "engine/maintenance/forecast.h"
+#include "engine/membership/member_record.h"
 #include "replication/failover/machine.h"
 #include "replication/membership/uncounted_followers.h"
 
 /* The engine is not open yet. has_data: its directory is not new; epoch: the last one that it has begun, 0: none. */
 void failover_see_closed(bool has_data, uint64_t epoch, struct failover_status *);
 void failover_see(const dw_status *, const struct uncounted *, struct failover_status *);
+
+/* Adds the engine's membership to the result of failover_see, which was given the same status. */
+void failover_see_membership(dw_engine *, const dw_status *, struct failover_status *);
+/* The part of it that evaluates a record, for the node with this incarnation. */
+void failover_see_record(const struct member_record *, bool pending, const struct hash128 *incarnation,
+                         const dw_status *, struct failover_status *);
 
 /* Adds the state of the disk to the result of failover_see. */
 void failover_see_disk(const struct disk_usage_report *, struct failover_status *);

@@ -126,6 +126,7 @@ static void take_status(struct failover_run *r) {
     struct uncounted u;
     uncounted_get(e, &u);
     failover_see(r->engine_status, &u, &r->status);
+    failover_see_membership(e, r->engine_status, &r->status);
     r->status.promised_epoch = r->engine_status->promised_epoch;
     struct disk_usage_report disk;
     engine_disk_usage(e, &disk);
@@ -269,15 +270,16 @@ static void demote(struct failover_run *r) {
 }
 
 static void restrict_writes(struct failover_run *r, bool on) {
+  const uint32_t acks = failover_acks(r->machine);
   pthread_mutex_lock(&r->mu);
   r->restricted = on;
-  if (r->engine) engine_restrict(r->engine, on ? r->opt.machine.acks : 0);
+  if (r->engine) engine_restrict(r->engine, on ? acks : 0);
   pthread_mutex_unlock(&r->mu);
   say(r, DW_LOG_WARN,
       on ? "coordinator: this primary has no valid lease, so it now accepts only writes that wait for %u followers to "
            "acknowledge them"
          : "coordinator: this node accepts all writes again",
-      r->opt.machine.acks);
+      acks);
 }
 
 /* ---- does its host refuse? ------------------------------------------------------------------------------ */

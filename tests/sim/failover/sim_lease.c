@@ -136,6 +136,7 @@ static void status_of(struct lease_run *r, struct failover_status *st) {
   struct uncounted u;
   uncounted_get(r->n->e, &u);
   failover_see(s, &u, st);
+  failover_see_membership(r->n->e, s, st);
   st->promised_epoch = s->promised_epoch;
   st->hangs = engine_disk_hangs(r->n->e);
 }
@@ -282,7 +283,7 @@ static void carry_out(struct world *w, struct lease_run *r, const struct failove
   case FO_RESTRICT:
     world_trace(w, r->n, "lease: %s", a->on ? "only writes that followers confirm" : "all writes");
     r->restricted = a->on;
-    if (r->n->state == NODE_UP) engine_restrict(r->n->e, a->on ? w->plan.opt.acks : 0);
+    if (r->n->state == NODE_UP) engine_restrict(r->n->e, a->on ? failover_acks(r->f) : 0);
     break;
   case FO_AUDIT: world_trace(w, r->n, "lease: %s: %s", a->audit.event, a->audit.why); break;
   case FO_PROBE: probe(w, r, a); break;

@@ -1,0 +1,37 @@
+/* Chooses between the node's own options and its membership record (struct failover_membership). No I/O.
+ *
+ * A node that is not a voter publishes priority 0. That alone is not enough, because a removed node may not know yet
+ * that it was removed. Each node therefore checks the other nodes' keys against its own record. */
+#include "replication/failover/machine_internal.h"
+
+static bool has_record(const struct failover *f) {
+  return f->st.membership.voter_count != 0;
+}
+
+uint32_t failover_nodes(const struct failover *f) {
+  return has_record(f) ? f->st.membership.voter_count : f->opt.nodes;
+}
+
+uint32_t failover_acks(const struct failover *f) {
+  return has_record(f) ? f->st.membership.acks : f->opt.acks;
+}
+
+uint32_t failover_priority(const struct failover *f) {
+  if (f->st.membership.no_vote) return 0;
+  return has_record(f) ? f->st.membership.priority : f->opt.priority;
+}
+
+const char *failover_region(const struct failover *f) {
+  return has_record(f) ? f->st.membership.region : f->opt.region;
+}
+
+bool failover_is_voter(const struct failover *f, uint64_t node_id) {
+  const struct failover_membership *m = &f->st.membership;
+  for (uint32_t i = 0; i < m->voter_count; i++)
+    if (m->voters[i] == node_id) return true;
+  return !has_record(f);
+}
+
+bool failover_eligible(const struct failover *f, const struct failover_member *m) {
+  return m->healthy && m->has_data && m->priority && failover_is_voter(f, m->node_id);
+}
