@@ -357,6 +357,22 @@ START_TEST(a_last_primary_that_lost_its_directory_opens_no_empty_one_as_primary)
 }
 END_TEST
 
+START_TEST(a_removed_node_never_takes_the_lease_and_follows_nobody) {
+  failover_see_closed(true, 5, &st);
+  failover_see_removed(&st);
+  view.has_record = true;
+  view.record = (struct failover_record){.node_id = 1, .epoch = 5, .revision = 8}; /* it was the last primary */
+  ck_assert(until(FO_FOLLOW));
+  ck_assert_str_eq(act.address, "");
+  st.open = true;
+  ck_assert(!until(FO_PROMOTE));
+  view.has_leader = true;
+  view.leader = (struct failover_leader){.node_id = 2, .lease = 5, .epoch = 6, .revision = 41, .address = "b:7400"};
+  ck_assert(!until(FO_FOLLOW));
+  ck_assert_uint_eq(asked[FO_TAKE], 0);
+}
+END_TEST
+
 START_TEST(a_leader_that_has_just_taken_its_key_again_is_not_taken_for_dead) {
   view.has_leader = view.has_record = true;
   view.record = (struct failover_record){.node_id = 2, .epoch = 1, .revision = 40};
@@ -632,6 +648,7 @@ int main(void) {
   tcase_add_test(t, a_leader_key_that_lacks_its_epoch_is_written_again);
   tcase_add_test(t, an_unfinished_claim_of_its_own_makes_nobody_the_last_primary);
   tcase_add_test(t, a_last_primary_that_lost_its_directory_opens_no_empty_one_as_primary);
+  tcase_add_test(t, a_removed_node_never_takes_the_lease_and_follows_nobody);
   tcase_add_test(t, a_leader_that_has_just_taken_its_key_again_is_not_taken_for_dead);
   tcase_add_test(t, a_last_primary_that_was_replaced_off_the_record_is_none);
   tcase_add_test(t, a_last_primary_that_has_followed_a_newer_epoch_is_a_candidate_like_any_other);

@@ -570,6 +570,20 @@ START_TEST(a_node_file_is_of_version_2_only_while_something_is_lacking) {
 }
 END_TEST
 
+/* An older release would ignore the removal, so it must not open the directory. */
+START_TEST(a_node_file_is_of_version_3_only_while_its_incarnation_is_removed) {
+  struct node_file n = {.incarnation = {{1}}, .node_id = 2, .generation = 1, .removed = true}, got;
+  uint8_t bytes[NODE_FILE_BYTES];
+  node_file_encode(&n, bytes);
+  ck_assert(get_u32(bytes + 8) == 3 && bytes[97] == 1);
+  ck_assert_int_eq(node_file_decode(bytes, sizeof bytes, &got), DW_OK);
+  ck_assert(got.removed);
+  ck_assert_int_eq(node_file_renew(env_posix(), &got, 2), DW_OK);
+  node_file_encode(&got, bytes);
+  ck_assert(get_u32(bytes + 8) == 1 && bytes[97] == 0);
+}
+END_TEST
+
 START_TEST(golden_files_of_a_newer_version_are_unsupported_not_corrupt) {
   struct buf b = load("segment-header");
   struct segment_header s;
@@ -643,6 +657,7 @@ int main(int argc, char **argv) {
   tcase_add_test(t, the_golden_messages_of_version_3_decode_to_the_stated_values);
   tcase_add_test(t, news_has_the_golden_bytes);
   tcase_add_test(t, a_node_file_is_of_version_2_only_while_something_is_lacking);
+  tcase_add_test(t, a_node_file_is_of_version_3_only_while_its_incarnation_is_removed);
   tcase_add_test(t, golden_files_of_a_newer_version_are_unsupported_not_corrupt);
   suite_add_tcase(s, t);
   return check_main(s);
