@@ -185,7 +185,7 @@ groups:
           runbook: docs/operations/restart.md#a-node-is-down
 
       - alert: DabbawalNotFollowing
-        expr: dabbawal_problem{problem=~"refused|not-following|fenced|lease-over|log-newer"} == 1
+        expr: dabbawal_problem{problem=~"refused|not-following|fenced|lease-over|log-newer|removed"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "engine/membership/removed.h"
 #include "replication/stream/follower_reasons.h"
 #include "replication/tls/cert_name.h"
 
@@ -105,18 +106,19 @@ void health_evaluate(const dw_status *s, const struct health_facts *f, struct he
   judge_disk(s, &f->engine, h);
   if (s->tls != DW_TLS_DEFAULT) judge_certificate(s, h);
   judge_archive(s, h);
+  if (f->removed) add(h, DW_PROBLEM_REMOVED, "this node was removed from the cluster. " REMOVED_ADVICE);
   if (s->role == DW_PRIMARY)
     judge_primary(s, &f->engine, h);
-  else if (!f->engine.read_only)
+  else if (!f->engine.read_only && !f->removed)
     judge_follower(s, f, h);
 }
 
 const char *health_name(unsigned bit) {
   static const char *const names[HEALTH_PROBLEMS] = {
-      "log-stopped", "disk-hangs",     "store-refuses", "log-damaged",        "disk-full",
-      "fenced",      "lease-over",     "few-followers", "writes-in-doubt",    "degraded",
-      "refused",     "not-following",  "clock-wrong",   "log-newer",          "certificate",
-      "archive-gap", "archive-behind", "archive-loss",  "archive-maintenance"};
+      "log-stopped", "disk-hangs",     "store-refuses", "log-damaged",         "disk-full",
+      "fenced",      "lease-over",     "few-followers", "writes-in-doubt",     "degraded",
+      "refused",     "not-following",  "clock-wrong",   "log-newer",           "certificate",
+      "archive-gap", "archive-behind", "archive-loss",  "archive-maintenance", "removed"};
   return bit < HEALTH_PROBLEMS ? names[bit] : "unknown";
 }
 

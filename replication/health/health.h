@@ -14,8 +14,8 @@
  *   wrong clock          no              yes              yes            yes
  *   archive problems     no              yes              yes            yes
  *
- * If a follower receives nothing, or meets a log format that needs an upgrade, its data becomes stale. The staleness
- * limit then decides whether it serves reads.
+ * If a follower receives nothing, was removed from the cluster, or meets a log format that needs an upgrade, its data
+ * becomes stale. The staleness limit then decides whether it serves reads.
  *
  * Load balancers use the primary check, and they close all connections to a node that fails it, including those of
  * readers. The check therefore fails only if another node could serve the clients better. That is not the case for a
@@ -25,7 +25,7 @@
 
 #include "engine/core/engine.h"
 
-#define HEALTH_PROBLEMS 19u /* The number of bits in dw_problems. */
+#define HEALTH_PROBLEMS 20u /* The number of bits in dw_problems. */
 #define HEALTH_WHY_BYTES 320u
 /* All problems except the warnings that have their own status fields. */
 #define HEALTH_SERIOUS (~(uint32_t)(DW_PROBLEM_DEGRADED | DW_PROBLEM_CERTIFICATE))
@@ -33,6 +33,7 @@
 /* Inputs that are not part of dw_status. A zeroed struct adds no information. */
 struct health_facts {
   struct engine_condition engine;
+  bool removed;   /* The node was removed from the cluster. */
   char link[256]; /* On a follower: why the last connection to the primary ended, or "" while replication works. */
 };
 

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/membership/removed.h"
 #include "replication/health/health.h"
 #include "replication/node/node.h"
 #include "wal/base/status.h"
@@ -210,6 +211,7 @@ void follower_reasons_get(dw_engine *e, struct follower_reasons *out) {
 void health_facts_get(dw_engine *e, struct health_facts *f) {
   struct node *n = engine_replication(e);
   engine_condition(e, &f->engine);
+  f->removed = engine_removed(e);
   f->link[0] = '\0';
   if (!n) return;
   pthread_mutex_lock(&n->report_mu);

@@ -98,6 +98,9 @@ static const struct problem {
     {"archive-maintenance", FINDING_WARNING, "cannot check or maintain the archive",
      "Fix the cause that the error names. The node must be allowed to list, read, write and delete objects in the "
      "archive"},
+    {"removed", LEFT_OUT, "was removed from the cluster",
+     "Its data is becoming stale, so send its clients to other nodes and stop it. A new identity keeps the data, but "
+     "empty the directory instead if the node was promoted after its removal"},
 };
 
 static const struct problem *problem_called(const char *name) {
@@ -248,7 +251,7 @@ static void look_at_own_link(const struct look *l) {
   const cJSON *s = l->status;
   const double staleness_ms = field_number(s, "staleness_ms");
   struct finding *f;
-  if (l->primary || findings_have(l->all, "refused", l->id)) return;
+  if (l->primary || findings_have(l->all, "refused", l->id) || findings_have(l->all, "removed", l->id)) return;
   if (field_is(s, "primary_state", "bootstrapping")) {
     f = findings_add(l->all, "bootstrapping", FINDING_WARNING, l->id, "Node %s is receiving a full copy of the data",
                      l->name);
@@ -270,6 +273,7 @@ static void look_at_failover(const struct look *l) {
   const char *text = field_text(l->status, "failover");
   const cJSON *followers = field_list(l->status, "followers");
   struct finding *f;
+  if (findings_have(l->all, "removed", l->id)) return; /* it no longer knows the cluster */
   if (!*text || strncmp(text, "ready", 5) == 0 || strncmp(text, "unknown", 7) == 0 || field_true(l->status, "fenced"))
     return;
   if (strncmp(text, "no --peers", 10) != 0) {

@@ -120,6 +120,13 @@ START_TEST(every_problem_of_health_has_words_of_its_own) {
 }
 END_TEST
 
+START_TEST(a_removed_node_gets_no_advice_about_replication_or_failover) {
+  judge(FOLLOWER("'problems':[{'problem':'removed'}],'primary_state':'disconnected','failover':'not ready',"), NULL);
+  ck_assert_uint_eq(all->count, 1);
+  ck_assert_str_eq(all->at[0].name, "removed");
+}
+END_TEST
+
 #define FENCED(self, other)                                                                                            \
   PRIMARY("'fenced':true,'promised_node':'2','problems':[{'problem':'fenced'}],'members':[{'node_id':'1',"             \
           "'client_address':'" self "'}],'quorum':{'peers':[{'node_id':'2','address':'" other "'}]},")
@@ -188,6 +195,7 @@ int main(void) {
   TCase *t = tcase_create("findings");
   tcase_add_test(t, each_state_has_its_finding_and_advice);
   tcase_add_test(t, every_problem_of_health_has_words_of_its_own);
+  tcase_add_test(t, a_removed_node_gets_no_advice_about_replication_or_failover);
   tcase_add_test(t, commands_are_made_of_addresses_and_nothing_else);
   tcase_add_test(t, of_too_many_findings_the_least_serious_give_way);
   tcase_add_test(t, the_status_keeps_its_text_and_gains_both_fields);
