@@ -28,7 +28,9 @@ static void name_missing(const struct failover_readiness_input *in, struct failo
       continue;
     }
     const char *before = named++ ? ", " : "";
-    if (p->self)
+    if (p->replaced)
+      add(t, at, "%sanother node answers at %.64s", before, p->address);
+    else if (p->self)
       add(t, at, "%s%.64s in --peers is this node itself: set --advertise to that address", before, p->address);
     else if (p->name && strcmp(p->name, p->address) != 0)
       add(t, at, "%snode %s is unavailable (%.64s)", before, p->name, p->address);
@@ -42,7 +44,7 @@ static void name_missing(const struct failover_readiness_input *in, struct failo
 
 /* A write is certain to survive a promotion only if it is on enough followers to overlap every set of voters. */
 static void name_uncovered(const struct failover_readiness_input *in, struct failover_readiness *t, size_t *at) {
-  const size_t covered = in->peers + 1 > in->need ? in->peers + 1 - in->need : 0;
+  const size_t voters = in->peers + !in->no_vote, covered = voters > in->need ? voters - in->need : 0;
   if (in->least_acks >= covered) return;
   if (covered == 1)
     add(t, at, "; a failover may lose writes that wait for no follower");
@@ -51,10 +53,13 @@ static void name_uncovered(const struct failover_readiness_input *in, struct fai
 }
 
 void failover_readiness_check(const struct failover_readiness_input *in, struct failover_readiness *t) {
-  size_t at = 0, givers = in->follower;
+  size_t at = 0, givers = in->follower && !in->no_vote;
   *t = (struct failover_readiness){.state = READINESS_READY};
   for (size_t i = 0; i < in->peers; i++) givers += in->peer[i].there && !in->peer[i].primary && !in->peer[i].self;
-  if (!in->peers) {
+  if (in->recorded && in->peers + !in->no_vote < 2) {
+    t->state = READINESS_NO_PEERS;
+    add(t, &at, "only one member has a vote, so no node could take over");
+  } else if (!in->peers) {
     t->state = READINESS_NO_PEERS;
     add(t, &at, "no --peers are configured: a promotion cannot collect votes, so it needs --force");
   } else if (in->blind) {

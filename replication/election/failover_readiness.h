@@ -16,12 +16,13 @@
 
 #define READINESS_TEXT_BYTES 400u
 
-/* One for each address in `peers`. */
+/* One for each other voter, or without a membership record, for each address in `peers`. */
 struct failover_readiness_peer {
   const char *address;
   uint64_t node_id; /* the node at this address; 0 if none has ever answered */
   bool self;        /* the address leads to this node, which does not know it as its own */
   bool primary;
+  bool replaced;    /* another node answers at this voter's address */
   bool there;       /* connected, and has data */
   const char *name; /* NULL: it has none, or it is not known */
 };
@@ -29,7 +30,9 @@ struct failover_readiness_peer {
 struct failover_readiness_input {
   const struct failover_readiness_peer *peer;
   size_t peers;
-  bool follower; /* this node gives a promise itself */
+  bool recorded; /* the peers come from a membership record */
+  bool no_vote;  /* this node is not one of the voters */
+  bool follower; /* this node gives a promise itself, if it is a voter */
   bool blind;    /* no primary is telling this follower which nodes are available */
   size_t need;   /* promises needed */
   uint32_t
@@ -43,7 +46,7 @@ struct failover_readiness {
     READINESS_UNKNOWN,
     READINESS_NOT_READY,
     READINESS_READY
-  } state;                         /* UNNAMED: `peers` is not set */
+  } state;
   char text[READINESS_TEXT_BYTES]; /* begins with "ready", or gives the obstacle */
 };
 

@@ -21,8 +21,11 @@ static bool has_more(const cJSON *a, const cJSON *b) {
   return epoch > other || (epoch == other && field_number(a, "durable_lsn") > field_number(b, "durable_lsn"));
 }
 
+/* Only a voter's log is usable, because no other node can be promoted or give a vote. */
 static bool has_usable_log(const struct doctor_node *n) {
-  return !field_true(n->status, "failed") && field_number(n->status, "epoch") > 0;
+  return !field_true(n->status, "failed") && field_number(n->status, "epoch") > 0 &&
+         !field_false(field_object(n->status, "quorum"), "votes") &&
+         !field_true(field_object(n->status, "membership"), "removed");
 }
 
 /* If logs are equal, prefers a node that can be promoted without further steps. */
@@ -46,8 +49,9 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
     const struct doctor_node *n = doctor_node_by_id(d, field_id(one, "node_id"));
     promises += n && n != best && has_usable_log(n);
   }
-  sentences_add(f->what, "Among the nodes that respond, node %s has the longest log", best->name);
-  if (peers && !peers->child) {
+  sentences_add(f->what, "Among the %s that respond, node %s has the longest log",
+                field_has_record(best->status) ? "voters" : "nodes", best->name);
+  if (peers && !peers->child && !field_has_record(best->status)) {
     sentences_add(
         f->advice,
         "Restart the primary. Because --peers is not set, promoting a follower needs --force and may lose writes");

@@ -138,6 +138,7 @@ static void add_those_missed_by(struct diagnosis *d, const struct doctor_node *n
   add_all_of(d, followers);
   add_all_of(d, field_list(n->status, "members"));
   add_all_of(d, field_list(field_object(n->status, "quorum"), "peers"));
+  add_all_of(d, field_list(field_object(n->status, "quorum"), "learners"));
 }
 
 static bool same_host(const char *a, const char *b) {

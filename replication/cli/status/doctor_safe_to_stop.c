@@ -326,9 +326,13 @@ static void weigh_those_left(const struct question *q, const struct others *o) {
 
 /* Appends the removal steps unless the result is "not safe". Does not change the result. */
 static void add_removal_steps(const struct question *q) {
-  const cJSON *peer = field_find(field_object(q->primary, "quorum"), "peers", "node_id", q->x->id);
+  const cJSON *peer = field_member(q->primary, q->x->id);
   if (q->answer->safety == SAFETY_NO) return;
-  if (peer) {
+  if (peer && field_has_record(q->primary)) {
+    sentences_add(q->answer->why, "To remove the node, run 'dabbawal member remove' and then stop it");
+    COMMANDS_ADD(&q->answer->commands, q->d->findings->options, "member", "remove", q->d->leader->resp,
+                 field_text(peer, "address"));
+  } else if (peer) {
     sentences_add(q->answer->why,
                   "To remove the node, stop it, wait until the other followers have no lag, and delete %s from --peers "
                   "on all nodes",
@@ -392,8 +396,9 @@ static void weigh_primary(const struct question *q) {
         q->removing ? "" : "it is back or ");
   if (!successor) {
     weigh(q, SAFETY_NO,
-          "No follower is ready to take over. A follower must respond, keep up, have --listen and --peers, and use a "
-          "--mode at least as strict as the primary's");
+          "No follower is ready to take over. A follower must respond, keep up, %s, and use a --mode at least as "
+          "strict as the primary's",
+          field_has_record(q->primary) ? "be a voter" : "have --listen and --peers");
   } else if (o.ready + o.unsure - 1 < acks_needed(q->primary) ||
              o.ready + o.unsure - 1 < acks_needed(successor->status)) {
     weigh(q, SAFETY_NO,
@@ -448,6 +453,8 @@ static void answer(const struct diagnosis *d, const struct doctor_node *x, bool 
     weigh(&q, SAFETY_UNKNOWN,
           "The primary may be about to change: a node knows of a newer epoch, or etcd has not confirmed the current "
           "primary");
+  else if (field_true(field_object(primary, "membership"), "pending"))
+    weigh(&q, SAFETY_UNKNOWN, "A membership change is pending, and it may need this node in order to commit");
   else
     weigh_follower(&q);
 }

@@ -211,6 +211,7 @@ static const char *value_of(const struct doctor_node *n, const char *name, char 
   const cJSON *one = field_find(n->config, "settings", "name", name);
   if (n->status && (strcmp(name, "mode") == 0 || strcmp(name, "ack") == 0)) return field_text(n->status, name);
   if (n->status && strcmp(name, "acks") == 0) {
+    if (field_has_record(n->status)) return NULL; /* the value is replicated, so it cannot be set differently */
     snprintf(number, 32, "%.0f", field_number(n->status, name));
     return number;
   }

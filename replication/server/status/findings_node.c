@@ -22,6 +22,7 @@ struct look {
   struct findings_hints hints; /* no string is NULL */
   const char *id, *name;
   bool primary;
+  bool recorded; /* the members come from a membership record, so --peers and --acks have no effect */
 };
 
 #define COMMAND(l, f, ...) COMMANDS_ADD(&(f)->commands, (l)->all->options, __VA_ARGS__)
@@ -51,7 +52,8 @@ static const struct problem {
     {"store-refuses", FINDING_CRITICAL, "cannot write to its store",
      "Check the node's disk and its log messages. The node keeps reopening the store until writes succeed"},
     {"log-damaged", FINDING_CRITICAL, "has a damaged log",
-     "The node repairs its log from the nodes in --peers or --repair-from, so keep those running. Then check its disk"},
+     "The node repairs its log from the other members and from --repair-from, so keep those nodes running. Then check "
+     "its disk"},
     {"disk-full", FINDING_CRITICAL, "has a full disk",
      "Delete keys, enlarge the disk, or remove unrelated files. Never delete files of the log or the store. Writes "
      "resume automatically"},
@@ -180,7 +182,7 @@ static bool is_behind(const cJSON *follower) {
 }
 
 static void follower_away(const struct look *l, const cJSON *one, const char *id) {
-  const cJSON *quorum = field_object(l->status, "quorum"), *peer = field_find(quorum, "peers", "node_id", id);
+  const cJSON *peer = field_member(l->status, id);
   const char *error = field_text(one, "error"), *name = field_node_label(l->status, id);
   const char *address = field_is(peer, "address", name) ? "" : field_text(peer, "address");
   const bool refused = field_is(one, "state", "refused");
@@ -193,11 +195,30 @@ static void follower_away(const struct look *l, const cJSON *one, const char *id
   else
     sentences_add(f->advice, refused ? "Run 'dabbawal status' on the follower to see why"
                                      : "Start the follower, or fix the network path to it");
-  if (peer)
+  if (peer && l->recorded)
+    sentences_add(f->advice, "If the follower is permanently gone, run 'dabbawal member remove %s %s'",
+                  or_else(l->hints.self, "HOST:PORT"), field_text(peer, "address"));
+  else if (peer)
     sentences_add(f->advice, "If the follower is permanently gone, delete its address from --peers on all nodes");
   else /* not offered as a command to paste, because it would hide the warning without fixing the cause */
     sentences_add(f->advice, "If the follower is permanently gone, run 'dabbawal forget %s %s'",
                   or_else(l->hints.self, "HOST:PORT"), id);
+}
+
+static void follower_not_counted(const struct look *l, const cJSON *one, const char *id) {
+  const char *address = address_or_none(field_text(one, "listen_address"));
+  if (l->recorded && field_member(l->status, id)) return; /* findings_of_membership reports it */
+  struct finding *f = findings_add(l->all, "follower-not-counted", FINDING_NOTE, id,
+                                   "Node %s does not count toward write acknowledgements or failover votes, because %s",
+                                   field_node_label(l->status, id),
+                                   l->recorded ? "it is not a member of the cluster"
+                                               : "the primary has not identified it as one of its --peers");
+  if (l->recorded)
+    sentences_add(f->advice, "Unless the follower is meant only to serve reads, run 'dabbawal member add %s %s'",
+                  or_else(l->hints.self, "HOST:PORT"), or_else(address, "ADDRESS"));
+  else
+    sentences_add(f->advice, "If the follower has just connected, check again in a moment. Otherwise add its address "
+                             "to --peers on all nodes, unless it is meant only to serve reads");
 }
 
 static void look_at_follower(const struct look *l, const cJSON *one) {
@@ -220,14 +241,7 @@ static void look_at_follower(const struct look *l, const cJSON *one) {
     sentences_add(f->advice, "%s",
                   field_true(one, "catches_up") ? "Wait: the follower is catching up" : advice_for_lag(one));
   }
-  if (l->primary && field_false(one, "counts")) {
-    f = findings_add(l->all, "follower-not-counted", FINDING_NOTE, id,
-                     "Node %s does not count toward write acknowledgements or failover votes, because the primary has "
-                     "not identified it as one of its --peers",
-                     name);
-    sentences_add(f->advice, "If the follower has just connected, check again in a moment. Otherwise add its address "
-                             "to --peers on all nodes, unless it is meant only to serve reads");
-  }
+  if (l->primary && field_false(one, "counts")) follower_not_counted(l, one, id);
   if (field_signed(one, "clock_ahead_ms", &ahead_ms) && (ahead_ms >= CLOCK_APART_MS || ahead_ms <= -CLOCK_APART_MS)) {
     f = findings_add(l->all, "clock-differs", FINDING_WARNING, id, "The clock of node %s is %s %s the clock of node %s",
                      name, words_time(ahead_ms < 0 ? -ahead_ms : ahead_ms).text, ahead_ms < 0 ? "behind" : "ahead of",
@@ -276,15 +290,20 @@ static void look_at_failover(const struct look *l) {
   if (findings_have(l->all, "removed", l->id)) return; /* it no longer knows the cluster */
   if (!*text || strncmp(text, "ready", 5) == 0 || strncmp(text, "unknown", 7) == 0 || field_true(l->status, "fenced"))
     return;
-  if (strncmp(text, "no --peers", 10) != 0) {
+  if (strncmp(text, "only one member", 15) == 0) {
+    f = findings_add(l->all, "no-peers", FINDING_NOTE, "", "Only one member has a vote, so no node could take over");
+    sentences_add(f->advice, "To allow a failover, start another node and add it with 'dabbawal member add'");
+  } else if (strncmp(text, "no --peers", 10) != 0) {
     f = findings_add(l->all, "no-failover", FINDING_WARNING, "", "No node could take over if the primary failed");
     const char *loss = strstr(text, LOSS); /* the first sentence already says this */
     if (loss)
       sentences_add(f->what, "Node %s reports: %.*s; %s", l->name, (int)(loss - text), text, loss + strlen(LOSS));
     else
       sentences_add(f->what, "Node %s reports: %s", l->name, text);
-    sentences_add(f->advice, "If nodes have just started, check again in a moment. Otherwise bring the missing nodes "
-                             "back, or delete those that are permanently gone from --peers");
+    sentences_add(f->advice,
+                  "If nodes have just started, check again in a moment. Otherwise bring the missing nodes back, or %s",
+                  l->recorded ? "remove those that are permanently gone with 'dabbawal member remove'"
+                              : "delete those that are permanently gone from --peers");
   } else if (!l->primary || (followers && followers->child)) {
     f = findings_add(l->all, "no-peers", FINDING_NOTE, l->id, "Node %s has no --peers", l->name);
     sentences_add(f->advice, "To allow a promotion without --force, list all nodes in --peers on every node");
@@ -378,6 +397,9 @@ static void look_at_memory(const struct look *l) {
 
 /* ---- other checks ---- */
 
+#define SAME_MODE_ADVICE                                                                                               \
+  "Give all voters the same --mode. To keep failover safe, change it only while all of them are connected"
+
 static const struct remark {
   const char *field, *name;
   enum finding_level level;
@@ -402,7 +424,7 @@ static void look_at_remarks(const struct look *l) {
     if (!*text || (waits && !l->primary)) continue;
     struct finding *f = findings_add(l->all, r->name, r->level, of_all ? "" : l->id, "Node %s %s. %s %s", l->name,
                                      r->what, waits ? "The upgrade waits for" : "Details:", text);
-    sentences_add(f->advice, "%s", r->advice);
+    sentences_add(f->advice, "%s", of_all && l->recorded ? SAME_MODE_ADVICE : r->advice);
   }
 }
 
@@ -461,7 +483,8 @@ void findings_of_node(struct findings *all, const cJSON *status, const struct fi
                    .status = status,
                    .hints = hints ? *hints : (struct findings_hints){0},
                    .id = or_else(field_id(status, "node_id"), "?"),
-                   .primary = field_is(status, "role", "primary")};
+                   .primary = field_is(status, "role", "primary"),
+                   .recorded = field_has_record(status)};
   l.name = field_node_label(status, l.id);
   const cJSON *self = field_find(status, "members", "node_id", l.id);
   l.hints.self = or_else(l.hints.self, address_or_none(field_text(self, "client_address")));
@@ -472,6 +495,7 @@ void findings_of_node(struct findings *all, const cJSON *status, const struct fi
   look_at_own_link(&l);
   look_at_disk(&l);
   look_at_followers(&l);
+  findings_of_membership(all, status, l.hints.self);
   look_at_coordinator(&l);
   look_at_failover(&l);
   look_at_limit(&l, "files", "open", "files-near-limit", "files open",

@@ -67,13 +67,22 @@ const cJSON *field_find(const cJSON *o, const char *list, const char *key, const
   return NULL;
 }
 
+bool field_has_record(const cJSON *status) {
+  return field_number(field_object(status, "membership"), "version") > 0;
+}
+
+const cJSON *field_member(const cJSON *status, const char *id) {
+  const cJSON *quorum = field_object(status, "quorum"), *voter = field_find(quorum, "peers", "node_id", id);
+  return voter ? voter : field_find(quorum, "learners", "node_id", id);
+}
+
 static bool is_label(const char *text) {
   return node_name_valid(text) || (strlen(text) < NODE_LABEL_BYTES && field_is_address(text));
 }
 
 const char *field_node_label(const cJSON *status, const char *id) {
   const cJSON *member = field_find(status, "members", "node_id", id);
-  const cJSON *peer = field_find(field_object(status, "quorum"), "peers", "node_id", id);
+  const cJSON *peer = field_member(status, id);
   const char *const labels[] = {field_is(status, "node_id", id) ? field_text(status, "name") : "",
                                 field_is(status, "primary_node", id) ? field_text(status, "primary_name") : "",
                                 field_text(field_find(status, "followers", "node_id", id), "name"),

@@ -28,6 +28,9 @@ const char *field_node_label(const cJSON *status, const char *id);
 
 bool field_gets_log(const cJSON *, const char *name); /* the state in this field is streaming or catching-up */
 bool field_connected(const cJSON *follower);          /* this entry of `followers` receives the log or a checkpoint */
+bool field_has_record(const cJSON *status);           /* the node's members come from a membership record */
+/* Returns the entry of another member in `quorum.peers` or `quorum.learners`, or NULL. */
+const cJSON *field_member(const cJSON *status, const char *id);
 bool field_is_status(const cJSON *);
 /* Returns true for a HOST:PORT that another machine could connect to, and that the CLI cannot mistake for a path or
  * an option. */
