@@ -38,6 +38,8 @@ int cli_diverged(int argc, char **argv);
 int cli_rejoin(int argc, char **argv);
 int cli_hold(int argc, char **argv);
 int cli_forget(int argc, char **argv);
+int cli_member(int argc, char **argv);
+int cli_cluster(int argc, char **argv);
 int cli_upgrade(int argc, char **argv);
 int cli_backup(int argc, char **argv);
 int cli_backups(int argc, char **argv);
@@ -55,5 +57,9 @@ int cli_release(int argc, char **argv);
 int cli_audit(int argc, char **argv);
 int cli_certs(int argc, char **argv);
 int cli_user(int argc, char **argv);
+
+/* Does what `dabbawal switchover` does, between two client addresses. A timeout of 0 selects the default. Prints the
+ * result and returns the exit code. */
+int cli_hand_over(const char *from, const char *to, unsigned timeout_ms);
 
 #endif

@@ -71,6 +71,13 @@ static const struct cli_flag coordinator_flags[] = {
                                           "by default"},
   {0}};
 
+#define MEMBER_NODE " NODE is the --resp port or data directory of any node; the command finds the primary."
+#define MEMBER_NAME " MEMBER is a name, an address or a node id."
+#define MEMBER_GUIDE " See docs/operations/members.md."
+#define MEMBER_FORCE {"--force", NULL, "commit the change even if too few voters can store it, or another change is " \
+                                       "pending; nodes that miss it can elect a second primary"}
+#define MEMBER_FLAGS FLAGS(MEMBER_FORCE, {"--timeout", "TIME", "time limit for the whole command [30s]"})
+
 static const struct cli_command roles[] = {
   {"switchover", NULL, "FROM TO", cli_switchover, CLI_ACTS | CLI_DIALS, "move the primary role to a follower without "
           "data loss",
@@ -103,11 +110,37 @@ static const struct cli_command roles[] = {
    FLAGS({"--primary", "HOST:PORT", "the primary's --listen port; by default, the node's current upstream"},
          {"--timeout", "TIME", "how long to wait for the node to start replicating [10m]"})},
 
-  {"forget", NULL, "HOST:PORT NODE", cli_forget, CLI_ACTS | CLI_DIALS, "drop a removed follower from status and "
+  {"member", "list", "NODE", cli_member, CLI_ACTS | CLI_DIALS, "list the members of the cluster",
+   "Lists the members as NODE knows them, and shows whether a change is pending. NODE is a node's --resp port or data "
+   "directory.",
+   FLAGS({"--json", NULL, "print the membership as JSON"})},
+  {"member", "add", "NODE ADDRESS", cli_member, CLI_ACTS | CLI_DIALS, "add a node to the running cluster",
+   "Adds the node whose --listen address is ADDRESS. Start that node as a follower of the primary. It joins as a "
+   "learner, which has no vote, and the primary gives it a vote once it has caught up. The command waits for that, "
+   "but interrupting it does not stop the node from joining." MEMBER_NODE MEMBER_GUIDE,
+   FLAGS({"--no-wait", NULL, "return as soon as the node is a learner"},
+         MEMBER_FORCE,
+         {"--timeout", "TIME", "time limit for the whole command; by default 10m, or 30s if the new node is not "
+                               "replicating"})},
+  {"member", "remove", "NODE MEMBER", cli_member, CLI_ACTS | CLI_DIALS, "remove a node from the running cluster",
+   "Removes a member, which may be running or down. The other nodes refuse it from then on. If the member is the "
+   "primary, the command first switches over to another voter." MEMBER_NAME MEMBER_NODE MEMBER_GUIDE,
+   MEMBER_FLAGS},
+  {"member", "set", "NODE MEMBER priority=N\nNODE MEMBER region=NAME\nNODE MEMBER address=HOST:PORT", cli_member,
+   CLI_ACTS | CLI_DIALS, "change a member's priority, region or address",
+   "Changes a member's failover priority, its region, or the address at which other nodes connect to it. The value is "
+   "replicated, and overrides the node's own option." MEMBER_NAME MEMBER_NODE MEMBER_GUIDE,
+   MEMBER_FLAGS},
+  {"cluster", "set", "NODE acks=N", cli_cluster, CLI_ACTS | CLI_DIALS, "change how many followers a write waits for",
+   "Sets the number of followers that must acknowledge a write. The value is replicated, and overrides --acks on all "
+   "nodes." MEMBER_NODE MEMBER_GUIDE,
+   MEMBER_FLAGS},
+
+  {"forget", NULL, "HOST:PORT NODE", cli_forget, CLI_ACTS | CLI_DIALS, "drop a follower that is gone from status and "
           "metrics",
-   "Drops a permanently removed follower from the status and metrics of the node at HOST:PORT and of all nodes that "
-   "it knows. NODE is the follower's name or node id. A follower that is listed in --peers remains until you remove it from "
-   "that setting.",
+   "Drops a follower that is permanently gone from the status and metrics of the node at HOST:PORT and of all nodes "
+   "that it knows. NODE is the follower's name or node id. For a member of the cluster, use `dabbawal member remove` "
+   "instead.",
    NO_FLAGS},
 
   {"new-identity", NULL, "DIR", cli_new_identity, CLI_ACTS, "give a copied data directory a new node id",

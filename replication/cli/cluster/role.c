@@ -202,7 +202,7 @@ static int settle(const char *from, const char *to, bool silent, const struct de
       dw_last_error());
 }
 
-static int hand_over(const char *from, const char *to, unsigned given_ms) {
+int cli_hand_over(const char *from, const char *to, unsigned given_ms) {
   const struct deadline d = deadline_in(given_ms);
   struct seen s = {0}, other;
   if (look(from, &d, &s) != DW_OK)
@@ -227,7 +227,8 @@ int cli_switchover(int argc, char **argv) {
   if (!cli_arguments("switchover", argc, argv, options, 1, rest, 2, 2, &n)) return EXIT_CONFIG;
   if (!take_ms("switchover", "--timeout", timeout, &timeout_ms)) return EXIT_CONFIG;
   char *from = cli_node(rest[0]), *to = cli_node(rest[1]);
-  int code = from && to ? hand_over(from, to, timeout_ms) : cli_fail("switchover", EXIT_CONFIG, "%s", dw_last_error());
+  int code =
+      from && to ? cli_hand_over(from, to, timeout_ms) : cli_fail("switchover", EXIT_CONFIG, "%s", dw_last_error());
   free(from);
   free(to);
   return code;

@@ -8,6 +8,7 @@
 
 #include <string.h>
 
+#include "replication/cli/cluster/member.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 
@@ -141,6 +142,20 @@ static void format_line(FILE *f, const cJSON *o) {
   fputc('\n', f);
 }
 
+/* Shows only the members that are joining or leaving; `dabbawal member list` shows all. */
+static void membership_lines(FILE *f, const cJSON *status) {
+  const cJSON *o = field_object(status, "membership"), *members = field_list(o, "members"), *one;
+  if (field_number(o, "version") <= 0) return;
+  fprintf(f, "  members  ");
+  member_summary_print(f, o);
+  cJSON_ArrayForEach(one, members) {
+    const char *name = *field_text(one, "name") ? text_of(one, "name") : "the node";
+    if (field_is(one, "state", "voter")) continue;
+    fprintf(f, "           %s at %s %s\n", name, text_of(one, "address"),
+            field_is(one, "state", "learner") ? "is a learner" : "is being removed");
+  }
+}
+
 static void tls_line(FILE *f, const cJSON *o) {
   const cJSON *tls = cJSON_GetObjectItemCaseSensitive(o, "tls");
   char a[32], b[32], c[32];
@@ -208,6 +223,7 @@ static void node_lines(FILE *f, const cJSON *o) {
           is_true(o, "fenced") ? "  FENCED" : "");
   id_line(f, o);
   role_line(f, o);
+  membership_lines(f, o);
   const char *differ = text_of(o, "settings_differ");
   if (*differ && strcmp(differ, "?") != 0) fprintf(f, "  SETTINGS DIFFER  %s\n", differ);
   const char *open = text_of(o, "security_warning"), *audit = text_of(o, "audit_problem");

@@ -7,6 +7,7 @@
 #include "replication/health/delay_status.h"
 #include "replication/server/metrics/exposition.h"
 #include "replication/server/status/memory_parts.h"
+#include "replication/server/status/membership_json.h"
 #include "replication/server/status/status_json.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
@@ -323,6 +324,17 @@ static void delay_metrics(struct exposition *x) {
       "1 if this delayed follower has reached the stop point set by dabbawal hold and has paused applying commits.");
 }
 
+static void membership_metrics(struct exposition *x) {
+  const dw_membership *m = &x->v->epochs.membership;
+  expose_gauge(x, "membership_version", m->version,
+               "Version of the newest membership record in this node's log. 0 while the members come from --peers.");
+  expose_gauge(x, "membership_voters", membership_count(m, DW_MEMBER_VOTER), "Number of members that have a vote.");
+  expose_gauge(x, "membership_learners", membership_count(m, DW_MEMBER_LEARNER),
+               "Number of members that were added but do not have a vote yet.");
+  expose_gauge(x, "membership_pending", m->pending != 0,
+               "1 while this node does not know that the newest membership change is committed.");
+}
+
 static void failover_metrics(struct exposition *x) {
   const struct failover_report *r = &x->v->failover;
   if (!x->v->has_failover) return;
@@ -416,6 +428,7 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   follower_metrics(&x);
   forecast_metrics(&x);
   delay_metrics(&x);
+  membership_metrics(&x);
   failover_metrics(&x);
   front_end_metrics(&x);
   latency_metrics(&x);

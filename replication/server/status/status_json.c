@@ -11,6 +11,7 @@
 #include "engine/apply/delay.h"
 #include "replication/health/delay_status.h"
 #include "replication/server/process/build_info.h"
+#include "replication/server/status/membership_json.h"
 #include "replication/server/status/quorum_json.h"
 #include "replication/util/text.h"
 #include "wal/base/hash.h"
@@ -202,7 +203,8 @@ static bool add_epochs(cJSON *o, const struct status_epochs *e) {
   return list && add_u64(o, "epochs_total", e->total) && add_u64(o, "log_lines_lost", e->log_lines_lost) &&
          add_text(o, "security_warning", e->warnings.security) && add_text(o, "audit_problem", e->warnings.audit) &&
          add_text(o, "settings_differ", e->settings_differ) && add_text(o, "failover", e->failover) &&
-         quorum_json_add(o, &e->quorum, &e->known);
+         quorum_json_add(o, &e->quorum, &e->known) &&
+         membership_json_fill(cJSON_AddObjectToObject(o, "membership"), &e->membership);
 }
 
 int status_epochs_get(dw_engine *e, struct status_epochs *out) {
@@ -225,7 +227,7 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   out->count = there < STATUS_EPOCHS ? there : STATUS_EPOCHS;
   memcpy(out->last, all + there - out->count, out->count * sizeof *all);
   free(all);
-  return DW_OK;
+  return dw_member_list(e, &out->membership);
 }
 
 static bool add_identity(cJSON *o, const dw_status *s) {

@@ -6,6 +6,7 @@
 
 #include <stdbool.h>
 
+#include "dabbawal_members.h"
 #include "engine/core/engine.h"
 #include "replication/health/forecast.h"
 #include "replication/health/health.h"
@@ -30,6 +31,7 @@ struct status_epochs {
   struct daemon_warnings warnings;
   struct quorum_report quorum;
   struct msg_members known; /* for names and listening addresses, also of nodes that have left */
+  dw_membership membership;
   size_t total, count;
   struct epoch_record last[STATUS_EPOCHS]; /* oldest first */
 };
