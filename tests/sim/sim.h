@@ -21,6 +21,7 @@
  *   sim_news.c       messages that are published
  *   sim_archive*.c   archivers, and readings of what they wrote: sim_archive.h
  *   sim_delay.c      a follower that lags on purpose, and is held
+ *   membership/      changes of the members: sim_members.h
  *   sim_model.c      what was written: every block ever made, as a tree of histories
  *   sim_epochs.c     who began which epoch, and what a promotion must not lose
  *   sim_check.c      the invariants
@@ -51,6 +52,7 @@ struct rec;
 struct wreq;
 struct sim_exact;
 struct sim_adds;
+struct sim_config;
 
 /* ---- what a seed draws ------------------------------------------------------------------------ */
 
@@ -113,6 +115,7 @@ struct rec {
   uint32_t depth, branch, commits, life; /* life: node_life of the primary that made it */
   uint8_t version;
   uint64_t tag;                       /* the value tag of the history up to it; 0: still of format 1 */
+  struct sim_config *config;          /* the newest membership record up to it; NULL if there is none */
   struct block_need need;
   struct wreq **who;                  /* per commit */
   uint16_t written, durable, applied; /* nodes that ever had it so; bit: node */
@@ -199,6 +202,7 @@ struct begun {
   int node;
   int from; /* handed over by this node; -1: not */
   bool forced;
+  bool outside;  /* a removed node began it in async mode, and the cluster must ignore it */
   uint32_t acks; /* promoted: the fewest that it knew of */
 };
 /* A block that begins an epoch is about to be written for the first time. */
@@ -324,7 +328,8 @@ struct sim_stats {
       refollows, leases_taken, lease_failovers, etcd_cuts, by_hand, partings, partial, rejoined, kept_commits,
       rejoin_trouble, restores, trims, trims_for_room, stores_mended, hangs, steps, finished, held_up, newer, stepped,
       conflicts, named, repeats, never, added, ending, swept, heard, archived, merged, restored, two_histories, archive_gaps,
-      delayed, holds, held_inside,
+      delayed, holds, held_inside, changes_asked, records, changes, changes_forced, votes, removals, replacements,
+      acks_changes, mode_changes, promoted_pending, promoted_removed,
       guarded; /* acknowledged sync writes that a promotion had to have, each counted with each promotion */
 };
 
@@ -337,6 +342,7 @@ struct committed_at {
 struct link;
 struct sim_lease;
 struct sim_archive;
+struct sim_members;
 
 #define SIM_NAMES 6
 
@@ -381,6 +387,7 @@ struct world {
   size_t begun_n, begun_cap;
 
   struct sim_archive *archive; /* NULL: there is none */
+  struct sim_members *members; /* NULL if the members never change */
   struct sim_lag {
     struct rng r;
     dw_hold hold; /* that it was told, and has noted */
@@ -492,6 +499,7 @@ void heard_look(struct world *, struct sim_node *); /* after anything it did */
 /* sim_settings.c */
 void settings_plan(struct world *);
 void settings_start(struct world *);
+void settings_change(struct world *, struct sim_node *); /* gives the node a random mode */
 bool settings_lowered(const struct sim_node *); /* what goes by its settings may be committed without followers */
 void settings_acked(struct world *, struct sim_node *, const struct wreq *, unsigned holders); /* answered OK just now */
 
@@ -551,6 +559,9 @@ void roles_gone(struct sim_node *);
 void roles_primary_lost(struct world *);
 bool roles_take_over(struct world *, struct sim_node *, uint32_t timeout_ms); /* from a primary that asks for it */
 bool roles_promote(struct world *, struct sim_node *, bool handover);
+bool roles_promote_within(struct world *, struct sim_node *, uint32_t timeout_ms);
+bool roles_follow(struct world *, struct sim_node *, const struct sim_node *primary); /* NULL: no node */
+bool roles_has_more(const struct sim_node *a, const struct sim_node *b);              /* a's log is longer than b's */
 void roles_kill(struct world *, struct sim_node *);
 void roles_isolate(struct world *, const struct sim_node *);
 dw_role roles_configured(struct world *, const struct sim_node *); /* what its settings say when it starts */
@@ -594,6 +605,7 @@ void lease_print(const struct world *);
 void lease_print_node(const struct sim_node *);
 void lease_start(struct world *);
 void lease_faults_start(struct world *);
+void lease_cut_off(struct world *, const struct sim_node *, uint64_t until_ns); /* from the coordinator */
 void lease_faults_end(struct world *);
 void lease_end(struct world *); /* all processes, but for their engines */
 void lease_free(struct world *);

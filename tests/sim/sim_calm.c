@@ -67,7 +67,7 @@ static void lose_event(struct world *w, struct sim_node *none, void *arg) {
 
 /* Not at once: what the nodes have told the coordinator is of the trouble yet. */
 bool calm_begin(struct world *w) {
-  if (!w->lease || !rng_percent(&w->r_hang, 40)) return false;
+  if (!w->lease || w->members || !rng_percent(&w->r_hang, 40)) return false;
   w->calm.waits = true;
   world_at(w, w->now + w->lease->plan.opt.ttl_ns, NULL, lose_event, NULL);
   return true;

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "engine/core/testing.h"
-#include "tests/sim/sim.h"
+#include "tests/sim/membership/sim_members.h"
 #include "wal/base/status.h"
 
 #define LATE_NS (2 * SEC) /* an answer may come so much after its time-out: engine steps and stalls */
@@ -41,6 +41,7 @@ static struct block_need need_of(const struct world *w, const struct sim_node *n
     if (r->need.mode < need.mode) need = r->need; /* it may have been answered so */
   }
   if (need.from_default && settings_lowered(n)) need.mode = DW_ASYNC; /* settings_acked sees to the answers */
+  if (members_lowers(n, r)) need.mode = DW_ASYNC;
   if (r->life != node_life(n)) need.durability = DW_DURABILITY_OS; /* the disk's own rules hold for it: check_opened */
   return need;
 }
@@ -88,6 +89,7 @@ static void commit_moved(struct world *w, struct sim_node *n, struct rec *to) {
         world_violation(w, n, "certainly not done", "write %u was answered so, and LSN %llu committed it",
                         r->who[i]->id, (ull)r->first_lsn + i);
     if (r->commits) check_commit(w, n, r);
+    members_committed(n, r);
   }
   free(stack);
   note_history(w, to, n->idx);
@@ -208,6 +210,7 @@ void check_node(struct world *w, struct sim_node *n) {
                     (ull)p.oldest.lsn, (ull)p.persisted_lsn);
   check_held(w, n, p.oldest.lsn);
   lag_watch_sample(w, n);
+  members_check_node(n);
 }
 
 static struct rec *certain(struct sim_node *n) {
@@ -227,7 +230,7 @@ static void check_shown_again(struct world *w, struct sim_node *n, struct rec *s
   if (now && model_before(w, shown, now)) return;
   for (const struct rec *r = shown; r && r != now; r = r->parent)
     if (r->commits) missing = r;
-  if (missing && missing->need.mode != DW_SYNC)
+  if (missing && missing->need.mode != DW_SYNC && missing->config == missing->parent->config)
     world_violation(w, n, "shown is shown again", "LSN %llu was visible before the restart, now LSN %llu is not",
                     (ull)shown->last_lsn, (ull)missing->first_lsn);
 }

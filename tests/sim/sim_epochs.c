@@ -19,7 +19,7 @@
  * still: it promises nothing before that is there again (`away`). A handover loses nothing at all: everything that the
  * old primary acknowledged and still has, in whatever mode, is on the path.
  */
-#include "tests/sim/sim.h"
+#include "tests/sim/membership/sim_members.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -35,6 +35,7 @@ const struct begun *epochs_find(const struct world *w, uint64_t epoch) {
 /* acks: that promotions count with. */
 static bool guarded(const struct world *w, const struct wreq *q, uint32_t acks) {
   const dw_options *o = &w->plan.opt;
+  if (w->members) return q->state == WRITE_OK && q->rec && members_protects(w, q);
   if ((q->state != WRITE_OK && !q->relied) || q->lost || !q->rec || o->mode == DW_ASYNC) return false;
   if (q->rec->need.mode != DW_SYNC || q->rec->need.acks < o->acks) return false;
   /* Copies that nobody asks for are none, unless they are what the answer stood on: no named node has lost one. */
@@ -56,7 +57,7 @@ static bool handed_over(const struct world *w, const struct wreq *q, const struc
 }
 
 static void must_have(struct world *w, struct sim_node *n, struct wreq *q, const struct begun *b) {
-  if (q->rec && q->rec->epoch >= b->epoch) return;
+  if (b->outside || (q->rec && q->rec->epoch >= b->epoch)) return;
   if (q->state != WRITE_OK && q->relied > b->epoch) return; /* in doubt until a later epoch had committed it */
   bool promoted = b->reason == EPOCH_PROMOTED, sync = promoted && guarded(w, q, b->acks);
   q->lost |= promoted && !sync && guarded(w, q, w->plan.opt.acks) && !model_before(w, q->rec, b->rec);
@@ -113,6 +114,7 @@ void epochs_begun(struct world *w, struct sim_node *n, struct rec *r, uint32_t r
     b->acks = all.acks;
   }
   b->forced = n->asking && n->ask.promote && n->ask.opt.force;
+  members_begun(n, b);
   lease_begun(w, n, r, reason);
   if (reason == EPOCH_PROMOTED && n->asking && n->ask.promote && n->ask.opt.handover) {
     const struct begun *before = epochs_find(w, r->parent->epoch);
@@ -126,6 +128,7 @@ void epochs_begun(struct world *w, struct sim_node *n, struct rec *r, uint32_t r
 
 void epochs_acked(struct world *w, struct sim_node *n, struct wreq *q) {
   for (size_t i = 0; i < w->begun_n; i++) must_have(w, n, q, &w->begun[i]);
+  members_acked(n, q);
 }
 
 void epochs_relied(struct world *w, struct sim_node *n, struct wreq *q) {

@@ -1,6 +1,6 @@
 /* What goes wrong, and the operator who clears up: restarts what is down or stopped, restores damaged sectors, lets a
  * follower rejoin that was refused because it had applied what the primary has not. */
-#include "tests/sim/sim.h"
+#include "tests/sim/membership/sim_members.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -36,6 +36,7 @@ void faults_wipe(struct world *w, struct sim_node *n) {
   disk_wipe(n->disk);
   roles_wiped(w, n);
   rejoin_wiped(w, n);
+  members_wiped(n);
   n->tail = n->durable = n->applied = n->commit = NULL;
   n->tail_inode = NULL;
   n->cut_to = NULL;
@@ -238,6 +239,7 @@ static void look_at_refused(struct world *w, struct sim_node *n, const dw_status
 }
 
 static void operate(struct world *w, struct sim_node *n) {
+  if (members_stays_off(n) && !node_up(n)) return;
   if (n->state == NODE_DOWN) {
     if (w->now - n->down_ns > (w->healing ? 0 : rng_below(&w->r_fault, 3 * SEC))) node_start(w, n);
     return;

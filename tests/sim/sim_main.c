@@ -21,7 +21,8 @@ static void usage(FILE *to) {
               "  --count N    N seeds from 1 on, or from --seed on\n"
               "  --jobs N     so many processes\n"
               "  --trace      every event in words\n"
-              "  --twice      run each seed twice and compare the hash of all that happened\n");
+              "  --twice      run each seed twice and compare the hash of all that happened\n"
+              "Seeds from 10000000 to 29999999 change the members of the cluster.\n");
 }
 
 static double seconds(void) {
@@ -110,6 +111,11 @@ static void report(const struct sim_stats *s, double took) {
       (ull)s->stepped, (ull)s->conflicts, (ull)s->added, (ull)s->named, (ull)s->repeats, (ull)s->never);
   printf("delayed followers %llu: %llu holds, %llu of them reached inside a block\n", (ull)s->delayed, (ull)s->holds,
          (ull)s->held_inside);
+  printf("membership: %llu requests, %llu records, %llu committed (forced %llu): votes %llu, removals %llu, replaced "
+         "nodes %llu, acks %llu, mode %llu; promotions with a pending record %llu, of a removed node %llu\n",
+         (ull)s->changes_asked, (ull)s->records, (ull)s->changes, (ull)s->changes_forced, (ull)s->votes,
+         (ull)s->removals, (ull)s->replacements, (ull)s->acks_changes, (ull)s->mode_changes, (ull)s->promoted_pending,
+         (ull)s->promoted_removed);
   printf("deadlines: %llu values given one or none, %llu swept; messages heard %llu\n", (ull)s->ending, (ull)s->swept,
          (ull)s->heard);
   printf("archive: %llu puts, %llu merged away, gaps %llu; readings %llu, two histories fitted %llu\n",

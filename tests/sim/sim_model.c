@@ -10,7 +10,7 @@
  * disk
  * (`tail`, `durable` of struct sim_node), independently of the node's own marks.
  */
-#include "tests/sim/sim.h"
+#include "tests/sim/membership/sim_members.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -90,6 +90,7 @@ static struct rec *add(struct world *w, const struct hash128 *chain, struct rec 
     r->depth = parent->depth + 1;
     memcpy(r->state, parent->state, sizeof r->state);
     r->tag = parent->tag;
+    r->config = parent->config;
     memcpy(r->count, parent->count, sizeof r->count);
     memcpy(r->ends, parent->ends, sizeof r->ends);
     r->counted = parent->counted;
@@ -252,7 +253,7 @@ static struct wreq *step(struct sim_node *n, struct rec *r, const struct wal_com
   struct wal_op op;
   if (c->op_count != 1 || body_next_op(c->body, c->body_bytes, &off, &op) || !format_key_is(&op)) return NULL;
   if (r->tag) world_violation(w, n, "one value tag", "LSN %llu is a second step", (unsigned long long)r->first_lsn);
-  struct wreq *q = newer_step_of(w, n);
+  struct wreq *q = w->members ? members_upgrade(n) : newer_step_of(w, n);
   if (format_key_read(op.val, op.vlen, &r->tag) || r->commits != 1 || c->ext || !q)
     world_violation(w, n, "releases", "LSN %llu is no step that anybody asked for", (unsigned long long)r->first_lsn);
   return q;
@@ -273,6 +274,7 @@ static void decode(struct sim_node *n, struct rec *r, struct wal_block *b) {
     if (payload_next_commit(raw, bytes, &off, &c))
       world_violation(w, n, "block", "it holds fewer commits than it says");
     struct wreq *q = step(n, r, &c);
+    if (!q) q = members_own_commit(n, r, &c);
     if (!q) q = expiry_swept(w, &c);
     if (!q) q = who_wrote(w, &c);
     if (!q)

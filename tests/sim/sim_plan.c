@@ -1,5 +1,5 @@
 /* What a seed draws. Ranges are wide and skewed to what hurts: small segments, short time-outs, small retention. */
-#include "tests/sim/sim.h"
+#include "tests/sim/membership/sim_members.h"
 
 #include <stdio.h>
 
@@ -110,6 +110,7 @@ void plan_draw(struct world *w) {
   draw_options(p, r);
   draw_load(p, r);
   draw_faults(p, r);
+  if (members_plan(w)) return;
   if (rng_percent(r, 15)) plan_churn(p, r);
   p->promotions = p->failover || rng_percent(&w->r_role, 30);
   p->role_gap_ns = PICK(&w->r_role, 300 * MS, 1 * SEC, 3 * SEC);
@@ -137,7 +138,7 @@ void plan_draw(struct world *w) {
 }
 
 uint16_t plan_named(const struct world *w) {
-  return (uint16_t)((1u << w->plan.named) - 1);
+  return (uint16_t)((1u << (w->members ? w->plan.nodes : w->plan.named)) - 1); /* members_acked counts voters */
 }
 
 void plan_print(const struct world *w) {
@@ -180,4 +181,5 @@ void plan_print(const struct world *w) {
   if (p->archive) printf("  plan: an archive, every %llu ms\n", (unsigned long long)o->archive_ms);
   if (p->disk_bytes) printf("  plan: disks of %llu B\n", (unsigned long long)p->disk_bytes);
   lease_print(w);
+  members_print(w);
 }

@@ -9,7 +9,7 @@
  * of what the newest primary can't take back (faults_operate). He never forces a promotion, unless too few nodes have
  * data.
  */
-#include "tests/sim/sim.h"
+#include "tests/sim/membership/sim_members.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -89,6 +89,10 @@ bool roles_newest(const struct world *w, const struct sim_node *p) {
   if (!node_up(p) || p->role != DW_PRIMARY || p->fenced || !p->tail) return false;
   for (unsigned i = 0; i < w->plan.nodes; i++) {
     const struct sim_node *n = &w->node[i];
+    if (members_removed(n)) {
+      if (n == p) return false;
+      continue;
+    }
     if (n->tail && n->tail->epoch > p->tail->epoch) return false;
     /* Under a coordinator nobody but the node itself, once it streams, tells the primary of a promise that came to
      * nothing. */
@@ -124,10 +128,19 @@ static bool ask(struct world *w, struct sim_node *n, const struct role_request *
   return true;
 }
 
+static bool may_promote(const struct world *w, const struct sim_node *n) {
+  return w->members ? members_may_promote(n) : n->idx < (int)w->plan.named;
+}
+
+bool roles_promote_within(struct world *w, struct sim_node *n, uint32_t timeout_ms) {
+  struct role_request r = {.promote = true, .opt.timeout_ms = timeout_ms};
+  return n->role == DW_FOLLOWER && has_data(n) && may_promote(w, n) && ask(w, n, &r);
+}
+
 bool roles_promote(struct world *w, struct sim_node *n, bool handover) {
   static const uint32_t times[] = {200, 1000, 3000, 0};
   struct role_request r = {.promote = true};
-  if (n->role != DW_FOLLOWER || !has_data(n) || n->idx >= (int)w->plan.named) return false;
+  if (n->role != DW_FOLLOWER || !has_data(n) || !may_promote(w, n)) return false;
   r.opt.handover = handover;
   r.opt.timeout_ms = times[rng_below(&w->r_role, 4)];
   r.opt.max_lag_ms = rng_percent(&w->r_role, 20) ? 2000 : 0;
@@ -139,7 +152,7 @@ bool roles_take_over(struct world *w, struct sim_node *n, uint32_t timeout_ms) {
   return ask(w, n, &r);
 }
 
-static bool ask_follow(struct world *w, struct sim_node *n, const struct sim_node *whom) {
+bool roles_follow(struct world *w, struct sim_node *n, const struct sim_node *whom) {
   struct role_request r = {0};
   if (whom) snprintf(r.primary, sizeof r.primary, "%s", whom->listen);
   if (!ask(w, n, &r)) return false;
@@ -157,7 +170,7 @@ static void promoted(struct world *w, struct sim_node *n) {
   w->st.promotions += !n->ask.opt.handover;
   w->st.handovers += n->ask.opt.handover != 0;
   w->st.forced += n->ask.opt.force != 0;
-  if (n->role != DW_PRIMARY || n->fenced || !n->tail) return; /* beaten since */
+  if (n->role != DW_PRIMARY || n->fenced || !n->tail || members_removed(n)) return; /* beaten since */
   w->primary = n->idx;
   w->primary_epoch = n->tail->epoch;
 }
@@ -165,6 +178,7 @@ static void promoted(struct world *w, struct sim_node *n) {
 void roles_poll(struct world *w, struct sim_node *n) {
   int rc;
   lease_poll(w, n);
+  members_poll(n);
   if (!n->asking || !node_up(n)) return;
   if (!change_role_poll(node_driver(n), &n->ask, &rc)) {
     bool well = w->now > n->freeze_ns + 10 * SEC && !n->hung_ns && w->now > n->answers_ns + 10 * SEC;
@@ -212,6 +226,7 @@ static bool has_synced(const struct sim_node *n) {
 }
 
 bool roles_may_wipe(const struct world *w, const struct sim_node *n) {
+  if (w->members) return members_may_wipe(n);
   for (unsigned i = 0; i < w->plan.named; i++)
     if (&w->node[i] != n && has_synced(&w->node[i])) return true;
   return false;
@@ -322,7 +337,7 @@ static void two_at_once(struct world *w) {
 static void point_elsewhere(struct world *w) {
   struct sim_node *n = draw_node(w), *whom = draw_node(w);
   if (n == whom || (n->role == DW_PRIMARY && rng_percent(&w->r_role, 70))) return;
-  ask_follow(w, n, rng_percent(&w->r_role, 10) ? NULL : whom);
+  roles_follow(w, n, rng_percent(&w->r_role, 10) ? NULL : whom);
 }
 
 void roles_primary_lost(struct world *w) {
@@ -377,7 +392,7 @@ void roles_start(struct world *w) {
 static void learn(struct world *w) {
   for (unsigned i = 0; i < w->plan.nodes; i++) {
     struct sim_node *n = &w->node[i];
-    if (!node_up(n) || n->role != DW_PRIMARY || n->fenced || !n->tail) continue;
+    if (!node_up(n) || n->role != DW_PRIMARY || n->fenced || !n->tail || members_removed(n)) continue;
     if (n->tail->epoch < w->primary_epoch && !(w->healing && w->lease && roles_newest(w, n))) continue;
     if (w->primary != (int)i) world_trace(w, n, "is known as the primary");
     w->primary = (int)i;
@@ -389,7 +404,7 @@ static bool serves(const struct world *w) {
   const struct sim_node *p = &w->node[w->primary];
   if (!node_up(p) || p->role != DW_PRIMARY || p->fenced || !p->tail) return false;
   for (unsigned i = 0; i < w->plan.nodes; i++)
-    if (node_up(&w->node[i]) && w->node[i].promised > p->tail->epoch) return false;
+    if (node_up(&w->node[i]) && w->node[i].promised > p->tail->epoch && !members_removed(&w->node[i])) return false;
   return true;
 }
 
@@ -399,17 +414,18 @@ static bool changing(const struct world *w) {
   return false;
 }
 
+bool roles_has_more(const struct sim_node *a, const struct sim_node *b) {
+  return a->tail->epoch > b->tail->epoch || (a->tail->epoch == b->tail->epoch && a->tail->last_lsn > b->tail->last_lsn);
+}
+
 static struct sim_node *longest(struct world *w, unsigned *with_data) {
   struct sim_node *best = NULL;
   *with_data = 0;
-  for (unsigned i = 0; i < w->plan.named; i++) {
+  for (unsigned i = 0; i < w->plan.nodes; i++) {
     struct sim_node *n = &w->node[i];
-    if (!has_data(n)) continue;
+    if (!has_data(n) || !may_promote(w, n) || (w->members && (!members_is_voter(n) || members_removed(n)))) continue;
     *with_data += roles_may_promise(n);
-    if (!node_up(n)) continue;
-    bool more = !best || n->tail->epoch > best->tail->epoch ||
-                (n->tail->epoch == best->tail->epoch && n->tail->last_lsn > best->tail->last_lsn);
-    if (more) best = n;
+    if (node_up(n) && (!best || roles_has_more(n, best))) best = n;
   }
   return best;
 }
@@ -434,12 +450,14 @@ static void look_for_primary(struct world *w) {
   if (!best || best->on_stack) return;
   w->headless_ns = w->now;
   if (best->role == DW_PRIMARY) { /* it has to ask for promises like any other */
-    ask_follow(w, best, NULL);
+    roles_follow(w, best, NULL);
     return;
   }
   struct role_request r = {.promote = true};
   const dw_options *o = &w->plan.opt;
-  r.opt.force = w->healing && all_up(w) && o->mode != DW_ASYNC && with_data + o->acks < w->plan.named;
+  const bool too_few =
+      w->members ? members_needs_force(best) : o->mode != DW_ASYNC && with_data + o->acks < w->plan.named;
+  r.opt.force = w->healing && all_up(w) && too_few;
   if (ask(w, best, &r)) w->st.by_hand += w->lease != NULL;
 }
 
@@ -459,7 +477,7 @@ static void steer(struct world *w, struct sim_node *n) {
   }
   if (w->now - n->astray_ns < n->astray_wait_ns) return;
   n->astray_ns = 0;
-  ask_follow(w, n, p);
+  roles_follow(w, n, p);
 }
 
 /* What only a node has that is never promoted the cluster has lost with its disks, and it follows no older epoch. */
@@ -472,7 +490,8 @@ static void let_go(struct world *w, struct sim_node *n) {
 
 void roles_operate(struct world *w) {
   if (!w->plan.promotions) return;
-  for (unsigned i = w->plan.named; i < w->plan.nodes; i++) let_go(w, &w->node[i]);
+  if (w->members) members_operate(w);
+  for (unsigned i = w->plan.named; i < w->plan.nodes && !w->members; i++) let_go(w, &w->node[i]);
   learn(w);
   if (lease_leaves_it_to_hands(w)) look_for_primary(w);
   for (unsigned i = 0; i < w->plan.nodes && !w->lease; i++) steer(w, &w->node[i]);

@@ -20,19 +20,22 @@ void settings_acked(struct world *w, struct sim_node *n, const struct wreq *q, u
                     need->acks, holders);
 }
 
+void settings_change(struct world *w, struct sim_node *n) {
+  if (!node_up(n) || n->freeze_ns > w->now) return;
+  dw_options o = *engine_options(n->e);
+  o.mode = (dw_mode)PICK(&w->r_settings, DW_ASYNC, DW_SEMI_SYNC, DW_SYNC, DW_SYNC);
+  const uint64_t token_ms = n->e->tuned.token_ms; /* sim_token.c has one beyond the bounds */
+  if (o.mode != DW_SYNC) n->lowered = true, n->lowered_life = n->life;
+  if (engine_set_live_options(n->e, &o) != DW_OK) world_violation(w, n, "answered as asked", "%s", dw_last_error());
+  n->e->tuned.token_ms = token_ms;
+}
+
 static void change_event(struct world *w, struct sim_node *none, void *arg) {
   struct rng *r = &w->r_settings;
   struct sim_node *n = rng_percent(r, 70) ? workload_target(w, r) : &w->node[rng_below(r, w->plan.nodes)];
   (void)none, (void)arg;
   if (w->healing) return;
-  if (node_up(n) && n->freeze_ns <= w->now) {
-    dw_options o = *engine_options(n->e);
-    o.mode = (dw_mode)PICK(r, DW_ASYNC, DW_SEMI_SYNC, DW_SYNC, DW_SYNC);
-    const uint64_t token_ms = n->e->tuned.token_ms; /* sim_token.c has one beyond the bounds */
-    if (o.mode != DW_SYNC) n->lowered = true, n->lowered_life = n->life;
-    if (engine_set_live_options(n->e, &o) != DW_OK) world_violation(w, n, "answered as asked", "%s", dw_last_error());
-    n->e->tuned.token_ms = token_ms;
-  }
+  settings_change(w, n);
   world_at(w, w->now + rng_skewed(r, 1000, 1500 * MS), NULL, change_event, NULL);
 }
 

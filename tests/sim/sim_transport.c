@@ -58,6 +58,7 @@ struct link {
   int node[2];
   struct tp_conn end[2];
   struct pipe pipe[2]; /* pipe[s]: from side s */
+  bool nowhere;        /* no node has the address that was dialled */
   bool silent[2];      /* this side's machine died without a word */
 };
 
@@ -462,7 +463,7 @@ static void dial_event(struct world *w, struct sim_node *n, void *arg) {
   if (c->closed || !c->t) return;
   if (w->blocked_until[l->node[0]][l->node[1]] > w->now || w->blocked_until[l->node[1]][l->node[0]] > w->now)
     end_conn(c, "connection timed out");
-  else if (!to || !to->listening || to->finished || !node_up(&w->node[l->node[1]]))
+  else if (l->nowhere || !to || !to->listening || to->finished || !node_up(&w->node[l->node[1]]))
     end_conn(c, "connection refused");
   else if (to->accepts_n == 16) /* a frozen process has a host that lives: it drops what no queue takes */
     end_conn(c, "connection timed out");
@@ -481,7 +482,8 @@ struct tp_conn *transport_connect(struct transport *t, const char *address, cons
   struct link *l = calloc(1, sizeof *l);
   l->w = w;
   l->node[0] = t->n->idx;
-  l->node[1] = address[1] - '0';
+  l->nowhere = address[1] - '0' >= (int)w->plan.nodes;
+  l->node[1] = l->nowhere ? t->n->idx : address[1] - '0';
   l->next = w->links;
   w->links = l;
   for (int s = 0; s < 2; s++) {

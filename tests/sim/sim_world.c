@@ -1,7 +1,7 @@
 /* Time and nodes. Everything that happens is an event; an event runs to its end, except that inside an fdatasync of a
  * log file others may run for a while (as threads would): see in_fdatasync. What belongs to a node runs only if no code
  * of the same thread of that node is further down the stack. */
-#include "tests/sim/sim.h"
+#include "tests/sim/membership/sim_members.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -52,6 +52,7 @@ static void print_node(const struct sim_node *n) {
            (unsigned long long)p.epoch, (int)s.primary_state, s.error);
   }
   lease_print_node(n);
+  members_print_node(n);
   printf("\n");
 }
 
@@ -275,7 +276,7 @@ void node_start(struct world *w, struct sim_node *n) {
   n->peers[0] = '\0';
   for (unsigned i = 0; i < w->plan.named; i++)
     snprintf(n->peers + strlen(n->peers), sizeof n->peers - strlen(n->peers), "%sn%u:7400", i ? "," : "", i);
-  o.peers = n->peers;
+  o.peers = members_has_peers(n) ? n->peers : NULL;
   o.listen = n->listen;
   o.auto_rejoin = (w->plan.auto_rejoin >> n->idx) & 1;
   o.primary = o.role == DW_FOLLOWER && n->upstream >= 0 ? n->primary : NULL;
@@ -330,6 +331,7 @@ static void gone(struct world *w, struct sim_node *n) {
 static void closed(struct world *w, struct sim_node *n) {
   n->e = NULL;
   n->asking = false;
+  members_closed(n);
   n->state = NODE_DOWN;
   n->life++; /* what closing planned is void */
   n->down_ns = w->now;
@@ -457,7 +459,7 @@ static void settle(struct world *w) {
     if (w->now < next_look) continue;
     next_look = w->now + 200 * MS;
     faults_operate(w);
-    if (!w->calm.waits && workload_idle(w) && check_converged(w) && archive_converged(w)) break;
+    if (!w->calm.waits && workload_idle(w) && check_converged(w) && archive_converged(w) && members_converged(w)) break;
     if (w->now > patience)
       world_violation(w, NULL, "liveness",
                       "180 s after the last fault not everybody has caught up, or a write is pending");
@@ -485,6 +487,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   settings_start(w);
   archive_start(w);
   lag_start(w);
+  members_start(w);
   uint64_t end = w->now + w->plan.run_ns;
   while (w->now < end && w->heap_n) run_one(w);
 
@@ -503,6 +506,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   restore_end(w);
   net_free(w);
   lease_free(w);
+  members_free(w);
   model_free(w);
   free(w->heap);
 }

@@ -7,6 +7,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "tests/sim/membership/sim_members.h"
+
 #define PATIENCE_NS (60 * SEC)
 
 /* ---- the plan ------------------------------------------------------------------------------------ */
@@ -23,7 +25,7 @@ void lease_draw(struct world *w) {
                                      .preferred_region = "",
                                      .client_address = "",
                                      .priority = 100,
-                                     .nodes = p->nodes,
+                                     .nodes = w->members ? p->named : p->nodes,
                                      .acks = p->opt.acks,
                                      .keep = rng_percent(r, 35),
                                      .early = rng_percent(r, 70),
@@ -94,6 +96,11 @@ static void cut_from_etcd(struct world *w, struct sim_node *n) {
   if (rng_percent(&w->r_lease, 40)) roles_isolate(w, n);
   /* Whoever has to step down may find that he can't write it down. */
   if ((w->plan.disk_errors || w->plan.full) && rng_percent(&w->r_lease, 30)) faults_disk(w, n, !w->plan.disk_errors);
+}
+
+void lease_cut_off(struct world *w, const struct sim_node *n, uint64_t until_ns) {
+  w->lease->etcd.cut_to[n->idx] = w->lease->etcd.cut_from[n->idx] = until_ns;
+  w->st.etcd_cuts++;
 }
 
 static void kill_it(struct world *w, struct sim_node *n) {
@@ -188,5 +195,7 @@ bool lease_leaves_it_to_hands(const struct world *w) {
   unsigned with_data = 0;
   for (unsigned i = 0; i < w->plan.nodes; i++) with_data += roles_may_promise(&w->node[i]);
   bool capped = o->max_per_hour && last->count >= o->max_per_hour;
-  return capped || (w->plan.opt.mode != DW_ASYNC && with_data + o->acks < w->plan.nodes);
+  for (unsigned i = 0; w->members && i < w->plan.nodes; i++)
+    if (members_is_voter(&w->node[i]) && members_needs_force(&w->node[i])) return true;
+  return capped || (!w->members && w->plan.opt.mode != DW_ASYNC && with_data + o->acks < w->plan.nodes);
 }

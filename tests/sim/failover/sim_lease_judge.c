@@ -12,6 +12,7 @@
  */
 #include "tests/sim/failover/sim_lease.h"
 
+#include "tests/sim/membership/sim_members.h"
 #include "wal/base/status.h"
 
 #define WAKE_NS (2 * SEC)  /* to find out, and to step down, after it stood still */
@@ -191,6 +192,7 @@ void lease_acked(struct world *w, struct sim_node *n, const struct wreq *q) {
   struct lease_run *r = &l->run[n->idx];
   const struct block_need *need = &q->rec->need;
   bool sync = o->mode != DW_ASYNC && need->mode == DW_SYNC && need->acks >= o->acks;
+  if (w->members) sync = members_protects(w, q);
   if (sync) not_after_a_newer_one(w, r, q);
   uint64_t lost = lost_since(w, r, given_ns(w, n));
   bool excused = lost && (r->by_hand || just_woke(w, r, lost));

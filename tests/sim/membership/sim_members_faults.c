@@ -1,0 +1,163 @@
+/* Aims faults at membership changes. Random faults would rarely hit the few milliseconds in which nodes disagree about
+ * the record.
+ *
+ * When a record is written or committed, the network splits in two. During the partition, clients write to every
+ * primary, both sides try to promote a node, and the old primary restarts, changes its mode or gets further changes. */
+#include "tests/sim/membership/sim_members.h"
+
+static void block_links(struct world *w, unsigned near, uint64_t until) {
+  for (unsigned a = 0; a < w->plan.nodes; a++)
+    for (unsigned b = 0; b < w->plan.nodes; b++)
+      if (((near >> a) & 1) != ((near >> b) & 1)) w->blocked_until[a][b] = until;
+}
+
+static void split(struct world *w, unsigned near, uint64_t ns) {
+  struct sim_members *m = w->members;
+  m->near = near;
+  m->split_ns = w->now + ns;
+  block_links(w, near, m->split_ns);
+  w->st.partitions++;
+  world_trace(w, NULL, "the nodes %02x are cut off from the others for %.3f s", near, (double)ns / 1e9);
+}
+
+static void soon(struct world *w, uint64_t from_ns, uint64_t to_ns,
+                 void (*fn)(struct world *, struct sim_node *, void *), void *arg) {
+  world_at(w, w->now + rng_skewed(&w->members->rng, from_ns, to_ns), NULL, fn, arg);
+}
+
+/* ---- during a partition ------------------------------------------------------------------------ */
+
+static void write_event(struct world *w, struct sim_node *none, void *arg) {
+  (void)none, (void)arg;
+  if (w->healing || w->now > w->members->split_ns) return;
+  for (unsigned i = 0; i < w->plan.nodes; i++) {
+    struct sim_node *n = &w->node[i];
+    if (node_up(n) && n->role == DW_PRIMARY && !n->fenced) workload_write(w, n);
+  }
+  soon(w, 1 * MS, 400 * MS, write_event, NULL);
+}
+
+/* Mostly the voter with the longest log, but sometimes a node that has to refuse. */
+static struct sim_node *draw_candidate(struct world *w, unsigned side) {
+  struct rng *r = &w->members->rng;
+  struct sim_node *best = NULL;
+  const bool any = rng_percent(r, 25);
+  const uint64_t first = rng_below(r, w->plan.nodes);
+  for (unsigned i = 0; i < w->plan.nodes; i++) {
+    struct sim_node *n = &w->node[(first + i) % w->plan.nodes];
+    if (!(side & node_bit(n)) || !node_up(n) || !n->tail) continue;
+    if (any) return n;
+    if (members_is_voter(n) && (!best || roles_has_more(n, best))) best = n;
+  }
+  return best;
+}
+
+static void promote_event(struct world *w, struct sim_node *none, void *arg) {
+  (void)none;
+  if (!w->healing) roles_promote_within(w, arg, (uint32_t)PICK(&w->members->rng, 200, 200, 500));
+}
+
+static void promote_far_event(struct world *w, struct sim_node *none, void *arg) {
+  struct sim_node *n = draw_candidate(w, ~w->members->near);
+  (void)arg;
+  if (n) promote_event(w, none, n);
+}
+
+static void promote_near_event(struct world *w, struct sim_node *none, void *arg) {
+  struct sim_node *n = draw_candidate(w, w->members->near);
+  (void)none, (void)arg;
+  if (w->healing || !n) return;
+  if (n->role == DW_PRIMARY) roles_follow(w, n, NULL);
+  soon(w, 50 * MS, 300 * MS, promote_event, n);
+}
+
+static void start_event(struct world *w, struct sim_node *none, void *arg) {
+  (void)none;
+  if (!members_stays_off(arg)) node_start(w, arg);
+}
+
+static void restart_event(struct world *w, struct sim_node *none, void *arg) {
+  (void)none;
+  if (w->healing) return;
+  roles_kill(w, arg);
+  soon(w, 1 * MS, 300 * MS, start_event, arg);
+}
+
+static void change_event(struct world *w, struct sim_node *none, void *arg) {
+  (void)none;
+  if (!w->healing) members_change(w, arg);
+}
+
+static void mode_event(struct world *w, struct sim_node *none, void *arg) {
+  (void)none;
+  if (!w->healing) settings_change(w, arg);
+}
+
+void members_aim(struct sim_node *primary, unsigned with) {
+  struct world *w = primary->w;
+  struct sim_members *m = w->members;
+  struct rng *r = &m->rng;
+  if (w->healing || m->split_ns > w->now || !rng_percent(r, m->aim_pct)) return;
+  unsigned near = node_bit(primary);
+  for (unsigned i = 0; i < w->plan.nodes; i++)
+    if (rng_percent(r, (with >> i) & 1 ? 75 : 25)) near |= 1u << i;
+  const uint64_t ns = rng_between(r, 200 * MS, w->lease ? 6 * SEC : 1500 * MS);
+  split(w, near, ns);
+  soon(w, 1000, 1 * MS, write_event, NULL);
+  if (rng_percent(r, 25)) soon(w, 1000, ns, restart_event, primary);
+  if (rng_percent(r, 40)) soon(w, 1 * MS, ns, change_event, primary);
+  if (w->plan.tuned && rng_percent(r, 60)) soon(w, 1 * MS, ns, mode_event, primary);
+  if (w->lease) {
+    if (rng_percent(r, 70)) lease_cut_off(w, primary, m->split_ns);
+    return;
+  }
+  if (rng_percent(r, 85)) soon(w, 1 * MS, ns, promote_far_event, NULL);
+  if (rng_percent(r, 35)) soon(w, ns / 3, ns, promote_near_event, NULL);
+}
+
+/* ---- a replaced node --------------------------------------------------------------------------- */
+
+/* A node on the primary's side has acknowledged writes that the other side lacks. It loses its disk, and gets its data
+ * from the other side, where its promise must not complete a quorum. */
+static void defect_event(struct world *w, struct sim_node *none, void *arg) {
+  struct sim_members *m = w->members;
+  struct sim_node *n = arg, *source = draw_candidate(w, ~m->near);
+  const uint32_t wipes = n->wipes;
+  (void)none;
+  if (w->healing || !source || m->split_ns <= w->now) return;
+  faults_wipe(w, n);
+  if (n->wipes == wipes) return;
+  block_links(w, m->near, 0);
+  split(w, m->near & ~node_bit(n), 1500 * MS);
+  n->upstream = source->idx;
+  start_event(w, NULL, n);
+  soon(w, 300 * MS, 1 * SEC, promote_event, source);
+}
+
+static void replace_event(struct world *w, struct sim_node *none, void *arg) {
+  struct sim_members *m = w->members;
+  struct sim_node *p = &w->node[w->primary], *n = &w->node[rng_below(&m->rng, w->plan.nodes)];
+  (void)none, (void)arg;
+  if (w->healing) return;
+  soon(w, 1 * SEC, 10 * SEC, replace_event, NULL);
+  if (n == p || m->split_ns > w->now || !members_is_voter(n) || !members_may_wipe(n)) return;
+  split(w, node_bit(p) | node_bit(n), 1 * SEC);
+  soon(w, 1000, 1 * MS, write_event, NULL);
+  soon(w, 100 * MS, 500 * MS, defect_event, n);
+}
+
+/* ---- a removed node ---------------------------------------------------------------------------- */
+
+static void promote_removed_event(struct world *w, struct sim_node *none, void *arg) {
+  (void)arg;
+  if (w->healing) return;
+  soon(w, 100 * MS, 3 * SEC, promote_removed_event, NULL);
+  for (unsigned i = 0; i < w->plan.nodes; i++)
+    if (members_removed(&w->node[i])) promote_event(w, none, &w->node[i]);
+}
+
+void members_faults_start(struct world *w) {
+  if (w->lease) return;
+  if (w->plan.wipes) soon(w, 1 * SEC, 10 * SEC, replace_event, NULL);
+  soon(w, 1 * SEC, 3 * SEC, promote_removed_event, NULL);
+}
