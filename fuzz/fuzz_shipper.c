@@ -60,7 +60,7 @@ static void said_blocks(struct talk *t, const struct frame *f) {
   for (uint32_t i = 0; i < m.count; i++) {
     struct wal_block *b;
     CHECK(msg_blocks_next(&m, &off, &block, &n) == DW_OK && wal_block_parse(block, n, &b) == DW_OK);
-    CHECK(b->h.version <= msg_reads(&shipper_hello(t->ship)->formats));
+    CHECK(msg_can_read(&shipper_hello(t->ship)->formats, b->h.version, b->h.flags));
     CHECK(b->h.first_lsn == t->sent.lsn + 1 && block_chain_ok(block, &t->sent.chain));
     t->sent = (struct wal_pos){block_last_lsn(&b->h), b->h.epoch, b->h.chain};
     wal_block_unref(b);

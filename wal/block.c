@@ -125,7 +125,7 @@ static int check_payload(size_t n) {
 
 static void describe(struct wal_block *b, const struct block_header *like, size_t n) {
   b->h = *like;
-  b->h.flags = 0;
+  b->h.flags &= BLOCK_FEATURES;
   if (!b->h.version) b->h.version = WAL_BLOCK_PLAIN;
   b->h.raw_bytes = (uint32_t)n;
 }

@@ -377,6 +377,12 @@ static void longer_messages(void) {
   CHECK(msg_put_members(&b, &s, &all) == DW_OK);
   CHECK(msg_put(&b, &s, MSG_ACK, "0123456789abcdef0123456789abcdef, and more", 42) == DW_OK);
   seed("message", "version-3", &b);
+  all.member[0].formats =
+      (struct msg_formats){.reads = 3, .holds = 3, .lowest = 3, .features = 0x300, .shared_features = 0x100};
+  b.len = 1;
+  CHECK(msg_put_heartbeat(&b, &s, &(struct msg_heartbeat){.formats = all.member[0].formats}) == DW_OK);
+  CHECK(msg_put_members(&b, &s, &all) == DW_OK);
+  seed("message", "features", &b);
   buf_free(&b);
 }
 

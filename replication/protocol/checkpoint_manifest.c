@@ -48,7 +48,7 @@ int ckpt_manifest_add(struct ckpt_manifest *m, const char *name, uint64_t bytes)
 }
 
 int ckpt_manifest_encode(struct buf *b, const struct ckpt_manifest *m) {
-  const bool featured = m->format >= WAL_BLOCK_FEATURED;
+  const bool featured = m->format >= WAL_BLOCK_FEATURED && m->features;
   size_t n = HEAD_BYTES + (featured ? 8 : m->format > 1 ? 4 : 0), tail = m->hashes ? sizeof m->files->hash.b : 0;
   for (uint32_t i = 0; i < m->count; i++) n += 9 + strlen(m->files[i].name) + tail;
   if (n > MSG_MANIFEST_BYTES)

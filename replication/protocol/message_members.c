@@ -67,8 +67,8 @@ void msg_features_encode(const struct msg_formats *m, uint8_t out[MSG_FEATURES_B
 
 void msg_features_decode(const uint8_t in[MSG_FEATURES_BYTES], struct msg_formats *m) {
   if (m->reads < WAL_BLOCK_FEATURED) return;
-  m->features = get_u32(in) & BLOCK_FEATURES;
-  m->shared_features = get_u32(in + 4) & m->features;
+  m->features = get_u32(in);
+  m->shared_features = get_u32(in + 4);
 }
 
 struct format_gap msg_format_gap(const struct msg_formats *m, uint32_t format, uint32_t flags) {

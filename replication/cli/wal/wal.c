@@ -200,8 +200,10 @@ static void print_block(const char *path, uint64_t off, const struct wal_block *
     printf("block LSN %llu..%llu epoch %llu commit_lsn %llu", (unsigned long long)h->first_lsn,
            (unsigned long long)block_last_lsn(h), (unsigned long long)h->epoch, (unsigned long long)h->commit_lsn);
   printf(" %s", rfc3339_format(wall_ns).text);
-  printf(" origin %llu %s %u/%u bytes chain %s\n", (unsigned long long)h->origin_id,
+  printf(" origin %llu %s %u/%u bytes chain %s", (unsigned long long)h->origin_id,
          h->codec == BLOCK_ZSTD ? "zstd" : "raw", h->stored_bytes, h->raw_bytes, chain);
+  if (h->flags & BLOCK_FEATURES) printf(" requires %s", block_feature_names(h->flags).text);
+  putchar('\n');
 }
 
 static int dump_block(struct dump *d, const char *path, uint64_t off, const struct wal_block *b, struct buf *scratch) {

@@ -83,7 +83,7 @@ START_TEST(a_newer_version_or_an_unknown_flag_is_unsupported_not_corrupt) {
   struct {
     size_t at;
     uint8_t val;
-  } cases[] = {{4, 3}, {8, 1}, {12, 9}, {13, 7}, {15, 1}, {72, 1}};
+  } cases[] = {{4, WAL_BLOCK_VERSION + 1}, {8, 1}, {9, 1}, {12, 9}, {13, 7}, {15, 1}, {72, 1}};
   for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
     memcpy(bytes, b->bytes, sizeof bytes);
     bytes[cases[i].at] = cases[i].val;
@@ -91,6 +91,47 @@ START_TEST(a_newer_version_or_an_unknown_flag_is_unsupported_not_corrupt) {
     ck_assert_int_eq(block_header_decode(bytes, &h), DW_UNSUPPORTED);
   }
   wal_block_unref(b);
+}
+END_TEST
+
+START_TEST(a_block_has_version_3_if_and_only_if_it_requires_a_feature) {
+  static const struct {
+    uint8_t version;
+    uint32_t flags;
+    int rc;
+  } cases[] = {{3, BLOCK_FEATURE_MEMBERSHIP, DW_OK},
+               {3, 0x80000000u, DW_OK}, /* the engine, not the log, refuses unknown features */
+               {3, 0, DW_CORRUPT},
+               {3, BLOCK_FEATURE_MEMBERSHIP | 2, DW_UNSUPPORTED},
+               {2, BLOCK_FEATURE_MEMBERSHIP, DW_UNSUPPORTED}};
+  struct wal_block *b = a_block(100, 0);
+  struct block_header h;
+  for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    b->bytes[4] = cases[i].version;
+    put_u32(b->bytes + 8, cases[i].flags);
+    put_u64(b->bytes + 120, hash64(b->bytes, 120));
+    ck_assert_int_eq(block_header_decode(b->bytes, &h), cases[i].rc);
+    if (cases[i].rc == DW_OK) ck_assert_uint_eq(h.flags, cases[i].flags);
+  }
+  wal_block_unref(b);
+}
+END_TEST
+
+/* A restore makes such a copy when it stops inside a block. */
+START_TEST(a_block_made_like_another_keeps_its_features) {
+  const struct block_header like = {.version = 3, .flags = BLOCK_FEATURE_MEMBERSHIP | BLOCK_SEALED};
+  struct wal_block *b;
+  ck_assert_int_eq(wal_block_create(&like, "payload", 7, 0, &b), DW_OK);
+  ck_assert(b->h.version == 3 && b->h.flags == BLOCK_FEATURE_MEMBERSHIP);
+  wal_block_unref(b);
+}
+END_TEST
+
+START_TEST(features_are_listed_by_name_or_else_by_bit) {
+  ck_assert_str_eq(block_feature_names(BLOCK_SEALED).text, "");
+  ck_assert_str_eq(block_feature_names(BLOCK_FEATURE_MEMBERSHIP | 0x80000000u).text, "membership, bit-31");
+  ck_assert_ptr_null(strstr(block_feature_names(block_features_known()).text, "bit-"));
+  ck_assert_ptr_nonnull(strstr(block_feature_names(BLOCK_FEATURES).text, "bit-31")); /* all names fit */
 }
 END_TEST
 
@@ -378,6 +419,9 @@ int main(void) {
   tcase_add_test(t, every_flipped_bit_of_a_block_is_noticed);
   tcase_add_test(t, small_or_incompressible_payloads_are_stored_raw);
   tcase_add_test(t, a_newer_version_or_an_unknown_flag_is_unsupported_not_corrupt);
+  tcase_add_test(t, a_block_has_version_3_if_and_only_if_it_requires_a_feature);
+  tcase_add_test(t, a_block_made_like_another_keeps_its_features);
+  tcase_add_test(t, features_are_listed_by_name_or_else_by_bit);
   tcase_add_test(t, a_header_that_lies_about_sizes_is_refused_before_anything_is_allocated);
   tcase_add_test(t, a_decompression_bomb_is_cut_at_what_the_header_says);
   tcase_add_test(t, a_header_that_lies_about_the_raw_size_costs_no_memory);

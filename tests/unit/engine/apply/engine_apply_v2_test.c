@@ -101,7 +101,7 @@ static void ship_as(uint8_t version, uint64_t sealed_with) {
   commits = 0;
 }
 static void ship(void) {
-  ship_as(WAL_BLOCK_VERSION, 0);
+  ship_as(2, 0);
 }
 
 static void apply(void) {
@@ -434,12 +434,12 @@ START_TEST(a_follower_that_does_not_know_what_comes_next_shows_what_it_has) {
   switch (_i) {
   case 0: commit_extended(must, sizeof must); break;
   case 1:
-    op_format(3);
+    op_format(ENGINE_READS + 1);
     commit();
     break;
   default: commit();
   }
-  ship_as(WAL_BLOCK_VERSION, _i == 2 ? 5 : 0);
+  ship_as(2, _i == 2 ? 5 : 0);
   engine_replica_commit(e, end.lsn);
   struct engine_condition c;
   AWAIT("it says so", (engine_condition(e, &c), c.newer));

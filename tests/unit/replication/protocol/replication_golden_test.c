@@ -162,7 +162,7 @@ static struct hash128 put_block(struct buf *b, struct block_header h, const stru
 
 struct golden {
   struct buf segment, header, mark, epoch_block, raw_block, zstd_block, new_block, node, state, marker, marker_2, hello,
-      hello_epochs, hello_settings, hello_formats, version_3;
+      hello_epochs, hello_settings, hello_formats, version_3, featured_block, features;
 };
 
 static void encode_log(struct golden *g, const void *zstd_stored, uint32_t zstd_bytes) {
@@ -178,6 +178,10 @@ static void encode_log(struct golden *g, const void *zstd_stored, uint32_t zstd_
   struct hash128 chain = put_block(&g->epoch_block, stated_epoch_block(), &genesis, record);
   chain = put_block(&g->raw_block, stated_raw_block(), &chain, raw_payload);
   put_block(&g->new_block, stated_new_block(), &genesis, new_payload);
+  struct block_header featured = stated_new_block();
+  featured.version = 3;
+  featured.flags = BLOCK_FEATURE_MEMBERSHIP;
+  put_block(&g->featured_block, featured, &genesis, new_payload);
   m.chain = chain;
   mark_encode(&m, mark);
   buf_append(&g->mark, mark, sizeof mark);
@@ -245,9 +249,42 @@ static void encode_version_3(struct buf *b) {
   ckpt_manifest_free(&m);
 }
 
+static const struct msg_formats stated_features = {
+    .reads = 3, .holds = 2, .lowest = 3, .features = 0x80000100u, .shared_features = 0x100};
+
+/* Every message that carries features, as consecutive frames. */
+static void encode_features(struct buf *b) {
+  static const uint8_t anchor[ANCHOR_BYTES] = {1};
+  const struct msg_sender me = {.version = 3, .epoch = 5, .node_id = NODE_ID};
+  struct msg_hello hello = stated_hello(true);
+  hello.formats = stated_features;
+  must(msg_put_hello(b, &me, &hello));
+  for (uint32_t n = 0; n < 2; n++)
+    must(msg_put_heartbeat(b, &me,
+                           &(struct msg_heartbeat){.formats = stated_features, .anchor_count = n, .anchors = anchor}));
+  must(msg_put_fence(b, &me,
+                     &(struct msg_fence){.version_min = 1,
+                                         .version_max = 3,
+                                         .cluster_id = cluster,
+                                         .node_id = NODE_ID,
+                                         .id = 1,
+                                         .formats = stated_features}));
+  must(msg_put_fenced(
+      b, &me, &(struct msg_fenced){.version = 3, .node_id = NODE_ID, .text = "no", .formats = stated_features}));
+  struct msg_members all = {.count = 2};
+  all.member[0] = (struct msg_member){.node_id = 8, .role = DW_PRIMARY, .formats = stated_formats, .name = "old"};
+  all.member[1] = (struct msg_member){.node_id = NODE_ID, .role = DW_FOLLOWER, .formats = stated_features};
+  must(msg_put_members(b, &me, &all));
+  struct ckpt_manifest m = {.id = {{9, 8, 7}}, .format = 3, .features = BLOCK_FEATURE_MEMBERSHIP};
+  must(ckpt_manifest_add(&m, "CURRENT", 16));
+  must(msg_put_ckpt_manifest(b, &me, &m));
+  ckpt_manifest_free(&m);
+}
+
 static void encode_rest(struct golden *g, const char *tmp) {
   encode_hellos(g);
   encode_version_3(&g->version_3);
+  encode_features(&g->features);
   uint8_t node[NODE_FILE_BYTES], marker[STORE_MARKER_BYTES];
   struct node_file n = {.cluster_id = cluster,
                         .incarnation = {{7, 7, 7, 7}},
@@ -339,6 +376,8 @@ START_TEST(what_is_encoded_today_has_the_golden_bytes) {
   same("hello-settings", &g.hello_settings);
   same("hello-formats", &g.hello_formats);
   same("version-3", &g.version_3);
+  same("block-version-3", &g.featured_block);
+  same("features", &g.features);
   free(zstd.data);
   golden_free(&g);
 }
@@ -401,6 +440,10 @@ START_TEST(golden_blocks_decode_to_the_stated_values) {
   ck_assert_int_eq(wal_block_raw(b, &scratch, &raw, &n), DW_OK);
   ck_assert_int_eq(payload_validate(raw, n, 1, 2, &ops), DW_OK);
   ck_assert_uint_eq(ops, 2);
+  wal_block_unref(b);
+
+  b = parse("block-version-3", stated_new_block());
+  ck_assert(b->h.version == 3 && b->h.flags == BLOCK_FEATURE_MEMBERSHIP);
   wal_block_unref(b);
 
   uint8_t text[600];
@@ -552,6 +595,45 @@ START_TEST(the_golden_messages_of_version_3_decode_to_the_stated_values) {
 END_TEST
 
 /* So the release before says that it is too old for such a directory, and opens all others. */
+static void expect_features(const struct msg_formats *got) {
+  ck_assert_mem_eq(got, &stated_features, sizeof *got);
+}
+
+START_TEST(the_golden_messages_with_features_decode_to_the_stated_values) {
+  struct buf b = load("features");
+  struct frame f;
+  struct frame_reader r;
+  struct msg_hello hello;
+  struct msg_heartbeat beat;
+  struct msg_fence fence;
+  struct msg_fenced fenced;
+  struct msg_members all;
+  struct ckpt_manifest m;
+  frame_reader_init(&r, UINT32_MAX);
+  r.version = 3;
+  ck_assert_int_eq(frame_reader_feed(&r, b.data, b.len), DW_OK);
+  NEXT(msg_get_hello, hello);
+  expect_features(&hello.formats);
+  for (uint32_t n = 0; n < 2; n++) {
+    NEXT(msg_get_heartbeat, beat);
+    ck_assert_uint_eq(beat.anchor_count, n);
+    expect_features(&beat.formats);
+  }
+  NEXT(msg_get_fence, fence);
+  expect_features(&fence.formats);
+  NEXT(msg_get_fenced, fenced);
+  expect_features(&fenced.formats);
+  NEXT(msg_get_members, all);
+  ck_assert(all.member[0].formats.features == 0 && strcmp(all.member[0].name, "old") == 0);
+  expect_features(&all.member[1].formats);
+  NEXT(msg_get_ckpt_manifest, m);
+  ck_assert(m.format == 3 && m.features == BLOCK_FEATURE_MEMBERSHIP);
+  ckpt_manifest_free(&m);
+  frame_reader_free(&r);
+  free(b.data);
+}
+END_TEST
+
 START_TEST(a_node_file_is_of_version_2_only_while_something_is_lacking) {
   struct buf b = load("NODE");
   struct node_file n, got;
@@ -636,7 +718,8 @@ static int make(const char *to) {
             write_new(to, "store-marker", &g.marker) | write_new(to, "store-marker-2", &g.marker_2) |
             write_new(to, "hello", &g.hello) | write_new(to, "hello-epochs", &g.hello_epochs) |
             write_new(to, "hello-settings", &g.hello_settings) | write_new(to, "block-version-2", &g.new_block) |
-            write_new(to, "hello-formats", &g.hello_formats) | write_new(to, "version-3", &g.version_3);
+            write_new(to, "hello-formats", &g.hello_formats) | write_new(to, "version-3", &g.version_3) |
+            write_new(to, "block-version-3", &g.featured_block) | write_new(to, "features", &g.features);
   remove_dir();
   wal_block_unref(b);
   golden_free(&g);
@@ -655,6 +738,7 @@ int main(int argc, char **argv) {
   tcase_add_test(t, the_golden_node_file_marker_and_state_decode_to_the_stated_values);
   tcase_add_test(t, the_golden_hellos_decode_to_the_stated_values);
   tcase_add_test(t, the_golden_messages_of_version_3_decode_to_the_stated_values);
+  tcase_add_test(t, the_golden_messages_with_features_decode_to_the_stated_values);
   tcase_add_test(t, news_has_the_golden_bytes);
   tcase_add_test(t, a_node_file_is_of_version_2_only_while_something_is_lacking);
   tcase_add_test(t, a_node_file_is_of_version_3_only_while_its_incarnation_is_removed);
