@@ -29,6 +29,9 @@ struct block_source {
    * other code: the peer can't help, the message says why. Blocks, but not for long: time-outs are its own, and it
    * gives up soon after *stop (may be NULL) turns true. The caller releases the blocks and frees the array. */
   int (*fetch)(void *ctx, size_t peer, const struct block_ask *, const atomic_bool *stop, struct wal_block ***, size_t *n);
+  /* Replaces the configured `peers` with these addresses, and returns the new `count`. Not while a fetch runs. May be
+   * NULL. */
+  size_t (*set_members)(void *ctx, const char *const *addresses, size_t n);
   void (*rest)(void *ctx);    /* nothing more for a while: connections may go */
   void (*destroy)(void *ctx); /* NULL: nothing to do */
 };

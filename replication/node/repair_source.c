@@ -22,6 +22,7 @@ struct repair_source {
   struct env *env;
   uint32_t timeout_ms;
   size_t count;
+  size_t kept; /* the peers before those of the last list */
   char peer[PEERS_MAX][ADDRESS_BYTES];
   struct tls_context *context; /* NULL: no TLS */
   bool tls_optional;
@@ -222,6 +223,14 @@ static int fetch(void *ctx, size_t peer, const struct block_ask *ask, const atom
   return dw_fail_again(rc, &why);
 }
 
+static size_t set_members(void *ctx, const char *const *addresses, size_t n) {
+  struct repair_source *s = ctx;
+  hang_up(s);
+  s->count = s->kept;
+  for (size_t i = 0; i < n; i++) (void)add_list(s, addresses[i]); /* a bad address only leaves that member out */
+  return s->count;
+}
+
 /* ---- life ------------------------------------------------------------------------------------------- */
 
 static void destroy(void *ctx) {
@@ -239,13 +248,21 @@ int repair_source_create(struct env *env, const char *const *lists, size_t n, ui
   s->timeout_ms = timeout_ms;
   s->fd = -1;
   int rc = DW_OK;
-  for (size_t i = 0; rc == DW_OK && i < n; i++) rc = add_list(s, lists[i]);
+  for (size_t i = 0; rc == DW_OK && i < n; i++) {
+    s->kept = s->count;
+    rc = add_list(s, lists[i]);
+  }
   if (rc) {
     free(s);
     return rc;
   }
-  *out = (struct block_source){
-      .ctx = s, .count = s->count, .name = peer_name, .fetch = fetch, .rest = hang_up, .destroy = destroy};
+  *out = (struct block_source){.ctx = s,
+                               .count = s->count,
+                               .name = peer_name,
+                               .fetch = fetch,
+                               .set_members = set_members,
+                               .rest = hang_up,
+                               .destroy = destroy};
   return DW_OK;
 }
 

@@ -12,7 +12,7 @@
 
 /* lists: "host:port[,host:port...]" each, NULL or "": none. A peer named twice is asked once. DW_INVALID with a message that
  * quotes what is wrong; with no peer at all: DW_OK, count 0. timeout_ms: for connecting, and of silence.
- * block_source_free (or its destroy) releases it. */
+ * block_source_free (or its destroy) releases it. set_members replaces the last list. */
 int repair_source_create(struct env *, const char *const *lists, size_t n, uint32_t timeout_ms, struct block_source *);
 /* With TLS, if these options ask for it. Errors of tls_context_open; the source is still to be released. */
 int repair_source_secure(struct block_source *, const dw_options *);

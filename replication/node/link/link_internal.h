@@ -56,6 +56,9 @@ struct trust {
   uint64_t lines_ns;
   unsigned lines; /* Refusals logged in the current second. */
   char *dir;
+  bool started;                /* trust_pump has run. */
+  uint64_t membership_changes; /* The membership record whose removals have been handled, */
+  struct hash128 last_removed; /* and the incarnation of its newest removed node. */
   struct {
     bool running, failed;
     uint64_t changes, saved;

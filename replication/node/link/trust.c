@@ -132,10 +132,20 @@ static struct cert_binding bound_id_of(uint64_t node_id, const struct cert_name 
   return id;
 }
 
+/* Returns true if the id was that of a removed member, and no member has it now. */
+static bool is_freed(const struct node *n, uint64_t node_id) {
+  const struct member_record *r = n->membership.record;
+  bool removed = false;
+  for (uint32_t i = 0; r && i < r->count; i++) removed |= r->entry[i].node_id == node_id;
+  return removed && !member_record_by_id(r, node_id) && node_id != n->members.self.node_id;
+}
+
 static int bind_id(struct node_link *l, uint64_t node_id) {
   struct node *n = l->n;
   struct trust *t = n->trust;
   struct tls_info facts;
+  /* Otherwise the removed node would bind its id again when it connects and is told of its removal. */
+  if (tls_peer(l->tls)->who.kind == CERT_NODE && is_freed(n, node_id)) return DW_OK;
   tls_context_info(t->tls, &facts);
   const struct cert_binding self = bound_id_of(n->members.self.node_id, &facts.own),
                             claim = bound_id_of(node_id, &tls_peer(l->tls)->who);
@@ -157,6 +167,7 @@ static int bind_id(struct node_link *l, uint64_t node_id) {
 /* A node that has connected only without TLS has no binding yet, but a client must not take its id. */
 static bool is_a_node(const struct node *n, uint64_t node_id) {
   if (peer_ids_has(&n->ids, node_id) || members_find(&n->members.list, node_id)) return true;
+  if (member_record_by_id(n->membership.record, node_id)) return true;
   for (const struct peer *p = n->peers; p; p = p->next)
     if (p->conn && p->admitted && !p->guest && shipper_hello(p->ship)->node_id == node_id) return true;
   return false;
@@ -200,6 +211,24 @@ bool trust_forget(struct node *n, uint64_t node_id) {
 
 /* ---- periodic checks ----------------------------------------------------------------------- */
 
+/* A follower can receive the removal of a member together with the addition of one that has the same id. So an id that
+ * is in use is unbound too, if its removal is new here. The record lists removed nodes in the order of their removal.
+ */
+static void unbind_removed(struct node *n) {
+  struct trust *t = n->trust;
+  const struct member_record *r = n->membership.record;
+  const struct hash128 handled = t->last_removed;
+  bool is_new = t->started && hash128_zero(&handled);
+  t->membership_changes = n->membership.changes;
+  for (uint32_t i = 0; r && i < r->count; i++) {
+    const struct member_entry *m = &r->entry[i];
+    if (m->state != DW_MEMBER_REMOVED) continue;
+    if (is_new || is_freed(n, m->node_id)) (void)trust_forget(n, m->node_id);
+    is_new |= hash128_eq(&m->incarnation, &handled);
+    t->last_removed = m->incarnation;
+  }
+}
+
 /* Certificates may have been revoked, permissions removed, or a guest's id claimed by a node. */
 static void review_links(struct trust *t) {
   for (struct node_link *l = t->links; l; l = l->next) {
@@ -229,6 +258,8 @@ static void warn_of_expiry(struct node *n, uint64_t now_ns) {
 uint64_t trust_pump(struct node *n, uint64_t now_ns, bool tick) {
   struct trust *t = n->trust;
   if (!t) return UINT64_MAX;
+  if (t->membership_changes != n->membership.changes) unbind_removed(n);
+  t->started = true;
   if (now_ns >= t->review_ns || t->reviewed_trust != tls_context_trust(t->tls)) {
     t->review_ns = now_ns + SECOND_NS;
     t->reviewed_trust = tls_context_trust(t->tls);

@@ -14,8 +14,8 @@ struct node;
 /* Call before the loop starts. Returns the errors of tls_context_open, or DW_CORRUPT for a damaged DIR/BOUND. */
 int trust_create(struct node *);
 void trust_destroy(struct node *); /* Call after the loop has ended. */
-/* Advances handshakes and ends links that are no longer trusted. Returns the time of the next required call, apart
- * from ticks. Loop thread only. */
+/* Advances handshakes, ends links that are no longer trusted, and unbinds the ids of removed members. Returns the time
+ * of the next required call, apart from ticks. Loop thread only. */
 uint64_t trust_pump(struct node *, uint64_t now_ns, bool tick);
 
 /* Any thread. */

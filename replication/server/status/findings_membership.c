@@ -22,18 +22,24 @@ static void look_at_pending(const struct look *l) {
                    "A membership change has been pending for %s, and no later write can commit before it does. Too few "
                    "voters have acknowledged version %.0f",
                    words_time(l->age_ms).text, field_number(membership, "version"));
-  sentences_add(f->advice, "Bring the missing voters back, and the change will commit. If they are permanently gone, "
-                           "repeat the 'dabbawal member' or 'dabbawal cluster set' command with --force");
+  sentences_add(f->advice,
+                "Bring the missing voters back, and the change will commit. If they are permanently gone, "
+                "repeat the change with --force, or run 'dabbawal member remove %s MEMBER --force' for each of them",
+                l->self);
   sentences_add(f->advice, "Nodes that miss a forced change can elect a second primary if they return, and "
                            "acknowledged writes are then lost");
 }
+
+static const char too_slow[] = "it has not caught up with the primary";
 
 /* Returns why a learner is not getting its vote, or NULL if it may still get it. */
 static const char *obstacle(const struct look *l, const char *id, const cJSON *follower) {
   if (l->age_ms < START_MS) return NULL;
   if (!*id) return "no node has answered at its address";
+  if (field_is(l->status, "node_id", id) || field_find(field_object(l->status, "quorum"), "peers", "node_id", id))
+    return "the node at its address has the id of another member";
   if (!field_connected(follower)) return "it does not follow the primary";
-  return l->age_ms < CATCH_UP_MS ? NULL : "it has not caught up with the primary";
+  return l->age_ms < CATCH_UP_MS ? NULL : too_slow;
 }
 
 static void look_at_learner(const struct look *l, const cJSON *learner) {
@@ -50,9 +56,9 @@ static void look_at_learner(const struct look *l, const cJSON *learner) {
                    "The new member %s still has no vote after %s, because %s", address, words_time(l->age_ms).text,
                    why);
   sentences_add(f->advice, "%s",
-                field_connected(follower)
-                    ? "Check the node's disk, CPU and network"
-                    : "Start the node as a follower of the primary, and check that this is its --listen address");
+                why == too_slow ? "Check the node's disk, CPU and network"
+                                : "Check that the new node runs as a follower of the primary, with this --listen "
+                                  "address and a node id of its own");
   sentences_add(f->advice, "To cancel the addition, run 'dabbawal member remove %s %s'", l->self, address);
 }
 
