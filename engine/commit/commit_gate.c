@@ -73,6 +73,16 @@ uint64_t gate_let_go(struct commit_gate *g, dw_mode mode, dw_lsn before, uint64_
   return commits;
 }
 
+void gate_force(struct commit_gate *g, dw_lsn lsn, uint16_t default_acks, uint16_t most_acks) {
+  for (size_t i = 0; i < g->count; i++) {
+    struct gate_entry *e = &g->entries[(g->head + i) % g->cap];
+    const uint16_t acks = e->need.from_default ? default_acks : most_acks;
+    if (e->last_lsn > lsn) break;
+    e->membership = false;
+    if (e->need.acks > acks) e->need.acks = acks;
+  }
+}
+
 void gate_local(struct commit_gate *g, dw_lsn written, dw_lsn durable, uint64_t now_ns) {
   if (written > g->written) g->written = written;
   if (durable > g->durable) g->durable = durable;
@@ -114,6 +124,7 @@ bool gate_acked(const struct commit_gate *g, const struct block_need *need, dw_l
 }
 
 static bool entry_acked(const struct commit_gate *g, const struct gate_entry *e) {
+  if (e->membership) return g->marks.membership_lsn >= e->last_lsn;
   return e->need.mode == DW_ASYNC || mark_of(g, commit_level(&e->need), e->need.acks) >= e->last_lsn;
 }
 

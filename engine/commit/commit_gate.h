@@ -40,6 +40,7 @@ struct ack_marks {
   uint32_t known;
   uint32_t unnamed;      /* connected as well, but no promotion asks them: their word does not count */
   uint64_t unnamed_node; /* one of these */
+  dw_lsn membership_lsn; /* the LSN of the pending membership record once enough voters have stored it, else 0 */
   dw_lsn mark[3][DW_MAX_ACKS];
 };
 
@@ -49,6 +50,7 @@ struct gate_entry {
   struct block_need need;
   uint64_t deadline_ns; /* semi-sync: degrade when it waits longer; UINT64_MAX: never */
   bool answered;        /* perhaps, before this opening */
+  bool membership;      /* a membership record: only ack_marks.membership_lsn or gate_force commits it */
 };
 
 #define GATE_SAMPLES 64
@@ -85,6 +87,10 @@ bool gate_waits_by_default(const struct commit_gate *);
 /* Such entries get `mode` instead, with their time over, as far as they end before `before` and no other one in mode sync
  * stands between. Returns how many commits they have. */
 uint64_t gate_let_go(struct commit_gate *, dw_mode mode, dw_lsn before, uint64_t now_ns);
+
+/* For a forced membership record at `lsn`. Up to there, records wait for nothing, and writes wait for at most
+ * `default_acks` followers if they took the engine's settings, or else for at most `most_acks`. */
+void gate_force(struct commit_gate *, dw_lsn lsn, uint16_t default_acks, uint16_t most_acks);
 
 /* Each takes in news; call gate_advance afterwards. */
 void gate_local(struct commit_gate *, dw_lsn written, dw_lsn durable, uint64_t now_ns);

@@ -40,7 +40,12 @@ void commit_follow(dw_engine *e) {
 
 void commit_take_tail(dw_engine *e, struct commit_gate *tail, bool answered) {
   gate_take(&e->gate, tail, engine_now_ns(e) + e->tuned.ack_timeout_ms * 1000000ull, answered);
+  membership_release_forced(e);
   gate_advance(&e->gate, engine_now_ns(e));
+}
+
+void commit_force_membership(dw_engine *e, dw_lsn lsn, uint16_t default_acks, uint16_t most_acks) {
+  gate_force(&e->gate, lsn, default_acks, most_acks);
 }
 
 struct sleeper engine_take_acks(dw_engine *e, const struct ack_marks *marks) {

@@ -16,6 +16,8 @@ void commit_follow(dw_engine *);
 /* Moves the entries of `tail` into the empty gate and commits those that are ready. The acknowledgement timeout starts
  * now. `answered` is described at struct gate_entry. */
 void commit_take_tail(dw_engine *, struct commit_gate *tail, bool answered);
+/* See gate_force. */
+void commit_force_membership(dw_engine *, dw_lsn lsn, uint16_t default_acks, uint16_t most_acks);
 /* Applies a changed acknowledgement timeout. */
 void commit_update_timeout(dw_engine *);
 /* For the tick. After the mode has changed from sync, writes in doubt that got that mode from the settings would block

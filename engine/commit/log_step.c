@@ -45,7 +45,8 @@ static int refuse_newer(const dw_engine *e, const struct write_request *r) {
 /* What "certainly not done" promises is checked right before logging. past_lease: the lease has ended meanwhile. mu
  * held. */
 static bool refuse(dw_engine *e, struct write_request *r, bool past_lease, struct request_list *done) {
-  int rc = past_lease ? write_refuse_past_lease(e, &r->need) : DW_OK;
+  int rc = e->membership.newest.record ? membership_admit(e, r) : DW_OK;
+  if (rc == DW_OK && past_lease) rc = write_refuse_past_lease(e, &r->need);
   if (rc == DW_OK && r->need.mode == DW_SYNC && e->gate.marks.connected < r->need.acks)
     rc = write_refuse_few(e, &r->need);
   if (rc == DW_OK) rc = refuse_newer(e, r);
@@ -137,6 +138,10 @@ static int run_block(dw_engine *e, struct run *run, uint64_t wall_ns) {
   if (rc || !run->block) return rc ? rc : DW_NO_MEMORY;
   run->block->h.need = run->first->need;
   if (run->first->need.regions) run->block->h.version = BATCH_NEWER_BLOCK;
+  if (run->first->features) {
+    run->block->h.version = WAL_BLOCK_FEATURED;
+    run->block->h.flags |= run->first->features;
+  }
   run->block->h.wall_ns = wall_ns;
   run->block->h.origin_id = e->node.node_id;
   return DW_OK;
@@ -146,7 +151,8 @@ static int run_block(dw_engine *e, struct run *run, uint64_t wall_ns) {
  * who can't read it still has all that is before. */
 static bool joins(const struct run *run, const struct write_request *r) {
   return same_need(&run->first->need, &r->need) && run->timeout_ns == r->timeout_ns && !r->built &&
-         !run->first->built && r->kind != BATCH_STEP && run->first->kind != BATCH_STEP;
+         !run->first->built && r->kind != BATCH_STEP && run->first->kind != BATCH_STEP &&
+         r->features == run->first->features;
 }
 
 static size_t add_to_runs(struct run *runs, size_t n, struct write_request *r) {
@@ -176,6 +182,7 @@ static size_t take_group(dw_engine *e, struct request_list *group, struct run *r
     r->state = REQUEST_TAKEN;
     n = add_to_runs(runs, n, r);
     request_list_push(group, r);
+    if (r->features & BLOCK_FEATURE_MEMBERSHIP) break; /* the next write must use the new record's acks */
   }
   return n;
 }
@@ -188,6 +195,7 @@ static bool logged(dw_engine *e, struct request_list *group, const struct run *r
     gate_push(&e->gate, &(struct gate_entry){.last_lsn = block_last_lsn(h),
                                              .commits = h->commit_count,
                                              .need = h->need,
+                                             .membership = block_has_membership(h),
                                              .deadline_ns = now + runs[i].timeout_ns});
     e->unapplied_bytes += block_total_bytes(h);
     pipeline_await(e, h);
@@ -335,6 +343,7 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   if (rc == DW_OK && n) sync = logged(e, &group, runs, n, now);
   if (exact) decided(e, &turn, rc, done);
   if (rc == DW_OK && n) {
+    if (block_has_membership(&runs[n - 1].block->h)) membership_logged(e, runs[n - 1].block->h.first_lsn, done);
     const bool awaited = e->awaited_lsn >= runs[0].block->h.first_lsn;
     ships = awaited && in_call && bytes <= SHIP_BYTES && e->rops && e->rops->ship;
     if (e->rops && !ships) e->rops->log_grew(e->rctx, awaited);

@@ -11,6 +11,7 @@ void acks_required_merge(struct acks_required *a, const struct acks_required *b)
 }
 
 void acks_required_add(struct acks_required *a, const struct block_need *need) {
+  if (need->mode == DW_SYNC && !need->acks) return; /* a membership record, which is not a client's write */
   const struct acks_required one = {.any = true,
                                     .least = need->mode == DW_ASYNC ? 0 : need->acks,
                                     .most_synced = need->mode == DW_SYNC ? need->acks : 0};

@@ -44,7 +44,7 @@ static int need_from_options(const dw_engine *e, const dw_write_options *wo, str
   *need = (struct block_need){0};
   need->mode = (uint8_t)(wo->mode ? wo->mode : usual.mode);
   need->ack = (uint8_t)(wo->ack ? wo->ack : usual.ack);
-  need->acks = (uint16_t)(wo->acks ? wo->acks : e->opt.acks);
+  need->acks = (uint16_t)(wo->acks ? wo->acks : atomic_load_explicit(&e->membership.acks, memory_order_relaxed));
   need->durability = (uint8_t)(wo->durability ? wo->durability : usual.durability);
   need->from_default = wo->mode == DW_MODE_DEFAULT && wo->ack == DW_ACK_DEFAULT && wo->acks == 0;
   if (need->mode == DW_ASYNC) need->acks = 0;
@@ -309,6 +309,8 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
                             .ops = b->ops,
                             .ext_bytes = b->ext_bytes,
                             .kind = b->kind,
+                            .features = b->features,
+                            .default_acks = !wo || !wo->acks,
                             .user = write_user(e),
                             .decide = x ? x->decide : NULL,
                             .plan = x ? x->arg : NULL};
@@ -442,6 +444,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
   uint64_t timeout_ns;
   rc = need_from_options(e, wo, &need, &timeout_ns);
   if (rc) return rc;
+  if (b->features & BLOCK_FEATURE_MEMBERSHIP) need.acks = 0; /* the commit gate has its own rule for a record */
   const bool in_loop = write_burst_enabled(); /* an event loop limits its own writes, and must not block */
   const bool taken = kind == BODY_TAKEN, tries = kind == BODY_TRIED && !in_loop;
   if (b->ops == 0 && !x) {
@@ -464,6 +467,8 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
                               .ops = b->ops,
                               .ext_bytes = b->ext_bytes,
                               .kind = b->kind,
+                              .features = b->features,
+                              .default_acks = !wo || !wo->acks,
                               .user = write_user(e),
                               .built = taken ? b->built : NULL,
                               .need = need,

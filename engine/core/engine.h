@@ -21,6 +21,7 @@
 #include "engine/core/daemon_hooks.h"
 #include "engine/format/format_upgrade_policy.h"
 #include "engine/maintenance/repair.h"
+#include "engine/membership/membership.h"
 #include "engine/role/diverged.h"
 #include "engine/role/known_nodes.h"
 #include "engine/store/store.h"
@@ -36,6 +37,8 @@ struct replication_ops {
   /* commit_lsn rose. awaited: over a block that somebody waits for followers to have applied. */
   void (*commit_moved)(void *ctx, bool awaited);
   void (*applied_moved)(void *ctx); /* applied LSN rose */
+  /* Another membership record took effect, or the write of one has its result. May be NULL. */
+  void (*membership_changed)(void *ctx);
   /* Follower: asks the primary for its commit_lsn, waits for the answer. DW_OK or DW_STALE. */
   int (*strong_point)(void *ctx, uint32_t wait_ms, dw_lsn *lsn);
   void (*stopping)(void *ctx); /* dw_stop: strong_point is to end its waiting. NULL: nothing waits there */

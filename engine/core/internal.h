@@ -63,6 +63,7 @@
 #include "engine/core/memory_plan.h"
 #include "engine/lifecycle/identity.h"
 #include "engine/maintenance/archive_hooks.h"
+#include "engine/membership/membership_state.h"
 #include "engine/role/epochs.h"
 #include "engine/store/readers.h"
 #include "engine/store/write_pacing.h"
@@ -215,6 +216,7 @@ struct dw_engine {
   struct writers writers; /* only engine/commit/ changes it */
   struct tenure tenure;   /* only engine/role/ changes it */
   bool apply_busy;        /* mu; a thread holds the apply role. Only engine/apply/ changes it */
+  struct membership_state membership; /* only engine/membership/ changes it */
   struct trouble trouble;
   struct log_users log_users;
   struct archiving archiving;
@@ -327,6 +329,6 @@ static inline dw_point applied_point(const dw_engine *e) {
 }
 
 /* No other node, and no coordinator, goes by what NODE says of this one's epochs. */
-static inline bool engine_alone(const dw_engine *e) { return !e->opt.peers && !e->opt.stay_follower; }
+static inline bool engine_alone(const dw_engine *e) { return !engine_clustered(e) && !e->opt.stay_follower; }
 
 #endif

@@ -57,7 +57,7 @@ typedef struct {
 } dw_member_options;
 
 /* The following calls change the membership. Call them on the primary, from any thread. They copy their strings and
- * block until the change is committed. A change that is already in effect returns DW_OK and writes nothing.
+ * block until the change is committed. A change that the record already has returns DW_OK and writes nothing.
  *
  * After these errors nothing has changed:
  *   DW_READ_ONLY, DW_FENCED  This node is not the primary.

@@ -267,7 +267,8 @@ static int replay(dw_engine *e, dw_lsn commit) {
 /* Applies what is known to be committed, and puts the rest into the commit gate. */
 static int engine_replay(dw_engine *e, const struct wal_recovery *rec) {
   store_marker_at_genesis(&e->applied, &e->node.cluster_id);
-  int rc = role_decide(e, rec);
+  int rc = membership_open(e, rec->block_flags & BLOCK_FEATURE_MEMBERSHIP);
+  if (rc == DW_OK) rc = role_decide(e, rec);
   if (rc) return rc;
   role_forget_lack(e, &rec->end);
   const bool none = !rec->blocks || rec->which == WAL_REC_STORE_AHEAD; /* that the store has last */
@@ -406,6 +407,7 @@ static void free_engine(dw_engine *e) {
   free(e->reservations);
   conditional_writes_destroy(e);
   known_destroy(e);
+  membership_free(e);
   free(e->key_count);
   free(e->scrub);
   free(e->space);
@@ -484,6 +486,7 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
   }
   live_options_store(&e->tuned, &e->opt);
   atomic_init(&e->role, (int)e->opt.role);
+  atomic_init(&e->membership.acks, e->opt.acks);
   e->name = strdup(dir);
   scrub_init(e);
   rc = e->name ? engine_logger_open(e) : dw_fail_nomem(strlen(dir));

@@ -106,9 +106,12 @@ static int show(dw_engine *e, const struct wal_overlay *log) {
   commit_log_reached(e, log->log_end.lsn, 0, engine_now_ns(e));
   applied_show(e);
   atomic_store(&e->commit_lsn, UINT64_MAX);
-  if (!log->newer[0]) return DW_OK;
-  dw_fail(DW_UNSUPPORTED, "%s", log->newer);
-  apply_newer_release(e);
+  if (log->newer[0]) {
+    dw_fail(DW_UNSUPPORTED, "%s", log->newer);
+    apply_newer_release(e);
+  }
+  /* The data must stay readable in any case, and nothing depends on the members here. */
+  (void)membership_open(e, false);
   return DW_OK;
 }
 

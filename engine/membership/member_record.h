@@ -16,7 +16,7 @@
 #define MEMBER_ENTRIES_MAX 128u
 
 struct member_entry {
-  uint64_t node_id; /* 0 for a learner that has not caught up yet */
+  uint64_t node_id; /* 0 for a learner whose address has not answered yet */
   struct hash128 incarnation;
   uint8_t state;              /* a dw_member_state */
   bool was_member, was_voter; /* in the previous version */

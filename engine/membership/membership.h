@@ -10,6 +10,8 @@
 
 struct wal_block;
 
+#define MEMBERSHIP_RECORD_KEY "record" /* in NS_MEMBERS */
+
 /* ---- These take no lock, so the caller may hold any. ------------------------------------------ */
 
 /* Increases whenever another record, or none, takes effect. */

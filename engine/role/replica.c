@@ -67,13 +67,10 @@ static int reserve_epochs(dw_engine *e, struct wal_block **blocks, size_t n) {
   return rc;
 }
 
-int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
-  int rc = check_follower(e);
-  if (rc || n == 0) return rc;
-  rc = reserve_epochs(e, blocks, n);
-  if (rc) return rc;
+/* `members` is the newest membership record in the blocks, if they have one. It gets the record that it replaces. */
+static int append_blocks(dw_engine *e, struct wal_block **blocks, size_t n, struct logged_record *members) {
   disk_begin(e, DISK_APPEND);
-  rc = wal_append_sealed(e->wal, blocks, n);
+  int rc = wal_append_sealed(e->wal, blocks, n);
   if (rc == DW_NO_SPACE && reserve_borrow(e, blocks, n)) rc = wal_append_sealed(e->wal, blocks, n);
   disk_end(e, DISK_APPEND);
   if (rc) return replica_failed(e, disk_space_refused(e, rc, true));
@@ -90,6 +87,7 @@ int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
   cluster_time_seen(e, time);
   pthread_mutex_lock(&e->mu);
   commit_log_reached(e, block_last_lsn(last), 0, engine_now_ns(e));
+  if (members->record) membership_swap(e, members);
   e->tenure.epoch = last->epoch;
   e->unapplied_bytes += bytes;
   if (commit > e->known_commit) e->known_commit = commit;
@@ -103,6 +101,17 @@ int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
   if (e->rops) e->rops->log_grew(e->rctx, awaited);
   pthread_mutex_unlock(&e->mu);
   return DW_OK;
+}
+
+int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
+  struct logged_record members = {0};
+  int rc = check_follower(e);
+  if (rc || n == 0) return rc;
+  rc = reserve_epochs(e, blocks, n);
+  if (rc == DW_OK) rc = membership_find_in(&e->node.cluster_id, blocks, n, &members);
+  if (rc == DW_OK) rc = append_blocks(e, blocks, n, &members);
+  free(members.record);
+  return rc;
 }
 
 int engine_replica_sync(dw_engine *e, dw_lsn *durable) {
@@ -178,9 +187,13 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
   pthread_mutex_lock(&e->mu);
   apply_role_take(e);
   dw_lsn from = e->gate.written;
+  const bool cuts_members = e->membership.newest.lsn > pos->lsn;
   pthread_mutex_unlock(&e->mu);
+  struct logged_record members = {0};
   rc = check_unapplied(e, pos);
   if (rc == DW_OK) rc = check_boundary(e, pos);
+  if (rc == DW_OK && cuts_members)
+    rc = membership_find(&e->node.cluster_id, e->store->store, e->wal, &e->applied, pos->lsn, &members);
   if (rc == DW_OK) rc = parting_keep(e, p, NULL);
   if (rc == DW_OK) {
     wal_cursor_close(e->apply_cursor);
@@ -198,6 +211,7 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
                  (unsigned long long)from);
     e->parting.parted = false;
     commit_log_truncated(e, pos->lsn);
+    if (cuts_members) membership_swap(e, &members);
     e->known_commit = e->gate.commit; /* what was heard was about the dropped tail */
     e->tenure.epoch = pos->epoch;
     e->trouble.log_newer = false;       /* or it is met again */
@@ -208,6 +222,7 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
   }
   apply_role_release(e);
   pthread_mutex_unlock(&e->mu);
+  free(members.record);
   return rc ? replica_failed(e, rc) : DW_OK;
 }
 
@@ -288,6 +303,7 @@ struct install {
   struct wal *wal;
   uint64_t carried; /* bytes that the log holds beyond the store's boundary */
   struct epoch_list epochs;
+  struct logged_record members;
   uint64_t time; /* no block that the store has is later */
   bool named;    /* NODE may name it */
 };
@@ -296,6 +312,7 @@ static void install_free(struct install *in) {
   store_ref_put(in->store);
   if (in->wal) (void)wal_close(in->wal);
   free(in->epochs.records);
+  free(in->members.record);
   free(in->staged);
   free(in->store_dir);
   free(in->wal_dir);
@@ -351,6 +368,7 @@ static int install_build(dw_engine *e, struct install *in, const struct wal_pos 
   struct wal_pos lacks = {.lsn = in->node.lacks_lsn, .epoch = in->node.lacks_epoch};
   if (rc == DW_OK) rc = parting_carry(e, pos, in->wal, &in->carried, &lacks);
   if (rc == DW_OK) rc = epochs_read(in->wal, pos, &in->epochs);
+  if (rc == DW_OK) rc = membership_find(&in->node.cluster_id, store, in->wal, pos, UINT64_MAX, &in->members);
   in->node.lacks_lsn = lacks.lsn;
   in->node.lacks_epoch = lacks.epoch;
   return rc;
@@ -410,6 +428,7 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
   e->epochs = in->epochs;
   in->epochs = old_epochs;
   e->node = in->node;
+  membership_swap(e, &in->members);
   e->applied = *pos;
   e->stored_time = in->time;
   cluster_time_set_bound(e, in->time);

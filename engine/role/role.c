@@ -39,7 +39,7 @@ static struct block_need tail_need(const dw_engine *e, const struct block_header
   if (need.from_default)
     need = (struct block_need){.mode = (uint8_t)usual.mode,
                                .ack = (uint8_t)usual.ack,
-                               .acks = (uint16_t)(usual.mode == DW_ASYNC ? 0 : e->opt.acks),
+                               .acks = (uint16_t)(usual.mode == DW_ASYNC ? 0 : membership_acks_at(e, h->first_lsn)),
                                .from_default = true};
   if (ours && need.mode > h->need.mode) need = h->need;
   need.durability = DW_DURABILITY_OS; /* recovery synced it */
@@ -71,8 +71,10 @@ static int tail_add(const dw_engine *e, struct log_tail *t, const struct wal_blo
   }
   int rc = gate_reserve(&t->gate, 1);
   if (rc) return rc;
-  gate_push(&t->gate, &(struct gate_entry){
-                          .last_lsn = block_last_lsn(h), .commits = h->commit_count, .need = tail_need(e, h, t->ours)});
+  gate_push(&t->gate, &(struct gate_entry){.last_lsn = block_last_lsn(h),
+                                           .commits = h->commit_count,
+                                           .need = tail_need(e, h, t->ours),
+                                           .membership = membership_gates(e, h)});
   t->bytes += block_total_bytes(h);
   t->semi_sync |= h->need.mode == DW_SEMI_SYNC;
   return DW_OK;
@@ -394,7 +396,7 @@ void role_log_recovered(dw_engine *e, const struct wal_pos *end) {
  * always did. */
 int role_decide(dw_engine *e, const struct wal_recovery *rec) {
   uint64_t owner;
-  if (!e->opt.peers || rec->end.epoch == 0 || (e->opt.stay_follower && !is_primary(e))) return DW_OK;
+  if (!engine_clustered(e) || rec->end.epoch == 0 || (e->opt.stay_follower && !is_primary(e))) return DW_OK;
   int rc = last_owner(e, rec->end.epoch, &owner);
   if (rc || owner == 0) return rc;
   bool candidate = e->node.promised_epoch > rec->end.epoch && e->node.promised_node == e->node.node_id;

@@ -27,6 +27,10 @@ static void fail(struct promotion *p, int code, const char *fmt, ...) {
   p->phase = PROMOTING_FAILED;
 }
 
+static bool is_learner(const struct promotion *p, size_t i) {
+  return p->cfg.voters && !p->cfg.voters->other[i].sets;
+}
+
 /* The next question goes to everybody who can be reached. */
 static void ask_all(struct promotion *p) {
   for (size_t i = 0; i < p->cfg.peers; i++) p->peer[i].asked = p->peer[i].answered = false;
@@ -39,6 +43,7 @@ void promotion_start(struct promotion *p, const struct promotion_config *cfg, co
   if (p->cfg.peers > PROMOTION_PEERS) p->cfg.peers = PROMOTION_PEERS;
   p->self = *self;
   p->start_ns = p->now_ns = now_ns;
+  for (size_t i = 0; i < p->cfg.peers; i++) p->peer[i].unreachable = is_learner(p, i); /* until the epoch has begun */
   promotion_tick(p, now_ns);
 }
 
@@ -46,10 +51,17 @@ void promotion_name(struct promotion *p, size_t i, const char *address) {
   if (i < p->cfg.peers) snprintf(p->peer[i].name, sizeof p->peer[i].name, "%.63s", address);
 }
 
+/* A record in async mode may be older than a restart of the nodes in another mode. */
+static struct voter_set voter_set(const struct promotion_config *cfg, unsigned s) {
+  if (!cfg->voters) return (struct voter_set){(uint32_t)cfg->peers + 1, cfg->acks, cfg->mode, true};
+  struct voter_set set = cfg->voters->set[s];
+  if (set.mode == DW_ASYNC) set.mode = cfg->mode;
+  return set;
+}
+
 size_t promotion_need(const struct promotion_config *cfg) {
-  size_t nodes = cfg->peers + 1;
-  if (cfg->force || cfg->mode == DW_ASYNC) return 1; /* nobody's word protects what nobody waited for */
-  return cfg->acks < nodes ? nodes - cfg->acks : 1;
+  const struct voter_set all = voter_set(cfg, VOTERS_NEW);
+  return cfg->force ? 1 : voters_promises(&all);
 }
 
 /* ---- who has what ---------------------------------------------------------------------------- */
@@ -67,17 +79,36 @@ static bool settled(const struct promotion *p) {
 
 /* Peers whose answers count: with data, and without more than we have. verdict -1: those who could promise, once we
  * have what they have. */
-static size_t count(const struct promotion *p, int verdict) {
+static size_t count(const struct promotion *p, unsigned set, int verdict) {
   size_t n = 0;
   for (size_t i = 0; i < p->cfg.peers; i++) {
     const struct promotion_peer *peer = &p->peer[i];
     if (!peer->answered || !peer->last.has_data) continue;
+    if (p->cfg.voters && !(p->cfg.voters->other[i].sets >> set & 1)) continue;
     if (verdict >= 0 && promotion_has_more(&peer->last.durable, &p->self.durable)) continue;
     bool twice = peer->last.node_id == p->cfg.node_id; /* one node under two addresses */
     for (size_t k = 0; k < i; k++) twice |= p->peer[k].answered && p->peer[k].last.node_id == peer->last.node_id;
     if (!twice) n += verdict < 0 || peer->last.verdict == verdict;
   }
   return n;
+}
+
+/* The promises from one set of voters, including this node's own. */
+struct tally {
+  struct voter_set set;
+  size_t have, need;
+};
+
+/* Returns the tally of a set that has too few promises, or that of the last set if all have enough. */
+static struct tally tally(const struct promotion *p, int verdict) {
+  const unsigned sets = p->cfg.voters ? p->cfg.voters->sets : 1;
+  struct tally t = {0};
+  for (unsigned s = 0; s < sets && t.have >= t.need; s++) {
+    t.set = voter_set(&p->cfg, s);
+    t.have = count(p, s, verdict) + (t.set.self || p->cfg.force);
+    t.need = p->cfg.force ? 1 : voters_promises(&t.set);
+  }
+  return t;
 }
 
 /* A log that ends somewhere, and no data to speak of. */
@@ -97,7 +128,7 @@ static void describe_missing(const struct promotion *p, char *out, size_t cap) {
                       : !peer->last.has_data                ? "has no data"
                       : peer->last.verdict == FENCE_REFUSED ? peer->last.text
                                                             : NULL;
-    if (!why) continue;
+    if (!why || is_learner(p, i)) continue;
     int n = peer->name[0] ? snprintf(out + at, cap - at, "; %s: %.100s", peer->name, why)
                           : snprintf(out + at, cap - at, "; peer %zu: %.100s", i + 1, why);
     at += n > 0 ? (size_t)n : 0;
@@ -285,13 +316,13 @@ static void handed(struct promotion *p) {
 static void asked_around(struct promotion *p) {
   char missing[300];
   if (!settled(p) && p->now_ns - p->start_ns < p->cfg.timeout_ns / 2) return;
-  size_t need = promotion_need(&p->cfg);
+  const struct tally t = tally(p, -1);
   if (p->cfg.handover ? !find_primary(p) : !p->cfg.force && (somebody_has_more(p) || too_stale(p))) return;
-  if (count(p, -1) + 1 < need) {
+  if (t.have < t.need) {
     describe_missing(p, missing, sizeof missing);
     fail(p, DW_NOT_ENOUGH_FOLLOWERS,
-         "the promotion needs %zu promises (votes) with %zu nodes and %u acks, but only %zu nodes can give one%s", need,
-         p->cfg.peers + 1, p->cfg.acks, count(p, -1) + 1, missing);
+         "the promotion needs %zu promises (votes) with %u nodes and %u acks, but only %zu nodes can give one%s",
+         t.need, t.set.voters, t.set.acks, t.have, missing);
     return;
   }
   if (!p->cfg.handover && depends_on_primary(p)) {
@@ -333,7 +364,8 @@ static void end_handover_try(struct promotion *p) {
 
 static void collected(struct promotion *p) {
   char missing[300];
-  size_t need = promotion_need(&p->cfg), have = count(p, FENCE_PROMISED) + 1;
+  const struct tally t = tally(p, FENCE_PROMISED);
+  const size_t need = t.need, have = t.have;
   const struct promotion_peer *from = &p->peer[p->primary];
   /* Who hands over is fenced before we begin, and has no more than we then: its pause runs out, and what it
    * acknowledged after that would be lost. */
@@ -400,10 +432,20 @@ void promotion_asked(struct promotion *p, size_t i) {
   p->peer[i].asked = true;
 }
 
+/* A node that replaced a voter does not have what that voter acknowledged, so its promise must not count. */
+static bool is_stranger(const struct promotion *p, size_t i, const struct msg_fenced *m) {
+  const struct voter *expected = p->cfg.voters ? &p->cfg.voters->other[i] : NULL;
+  return expected && (expected->node_id != m->node_id || !hash128_eq(&expected->incarnation, &m->incarnation));
+}
+
 void promotion_answer(struct promotion *p, size_t i, const struct msg_fenced *m, uint64_t now_ns) {
   clock_to(p, now_ns);
   struct promotion_peer *peer = &p->peer[i];
   if (i >= p->cfg.peers || !peer->asked) return;
+  if (is_stranger(p, i, m)) {
+    promotion_unreachable(p, i, "the node there is not the member that had this address", now_ns);
+    return;
+  }
   peer->answered = peer->known = true;
   peer->last = *m;
   advance(p);
@@ -467,6 +509,12 @@ void promotion_begun(struct promotion *p, int rc, const char *text, uint64_t now
   for (size_t i = 0; i < p->cfg.peers; i++) p->peer[i].unreachable = false; /* once more: it is worth knowing */
   ask_all(p);
   p->phase = PROMOTING_BEGUN;
+}
+
+void promotion_members_changed(struct promotion *p) {
+  if (p->phase > PROMOTING_SELF) return;
+  p->tries_handover = false;
+  fail(p, DW_STALE, "the cluster's members changed during the promotion; try again");
 }
 
 void promotion_beaten(struct promotion *p, uint64_t epoch, uint64_t node_id) {

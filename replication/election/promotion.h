@@ -24,6 +24,7 @@
 #ifndef DW_REPLICATION_PROMOTION_H
 #define DW_REPLICATION_PROMOTION_H
 
+#include "replication/membership/voters.h"
 #include "replication/protocol/message.h"
 
 #define PROMOTION_PEERS 64u
@@ -40,6 +41,9 @@ struct promotion_config {
   uint32_t min_term;   /* of the epoch; 0: the next one of what nodes know */
   uint64_t timeout_ns;
   uint32_t draw; /* random, for the epoch */
+  /* The voters of the membership record, or NULL without one. Peer i is then voters->other[i], and the record's acks
+   * replace `acks`. Must stay valid and unchanged during the promotion. */
+  const struct voters *voters;
 };
 
 /* What this node has. Before PROMISING_SELF it may still follow; after that the driver has ended the stream, synced,
@@ -114,6 +118,8 @@ void promotion_count_with(struct promotion *, dw_mode, uint32_t acks); /* as of 
 void promotion_promised(struct promotion *, int rc, const char *text, const struct promotion_self *self,
                         uint64_t now_ns);
 void promotion_begun(struct promotion *, int rc, const char *text, uint64_t now_ns);
+/* The node's membership record is no longer the one in the configuration. The promotion fails unless it is over. */
+void promotion_members_changed(struct promotion *);
 void promotion_beaten(struct promotion *, uint64_t epoch, uint64_t node_id); /* by another candidate */
 
 /* ---- looking ------------------------------------------------------------------------------- */

@@ -28,6 +28,23 @@ static bool is(const struct peer_id *a, uint64_t node_id, const struct hash128 *
   return a->known && a->node_id == node_id && hash128_eq(&a->incarnation, incarnation);
 }
 
+static bool same_voter(const struct voter *a, const struct voter *b) {
+  return a->node_id == b->node_id && hash128_eq(&a->incarnation, &b->incarnation) &&
+         strcmp(a->address, b->address) == 0;
+}
+
+void peer_ids_add_voters(struct peer_ids *p, const struct voters *v, const struct peer_ids *before) {
+  p->voters = *v;
+  for (size_t i = 0; i < v->count; i++) {
+    const struct voter *member = &v->other[i];
+    peer_ids_add(p, member->address);
+    if (member->node_id) know(&p->at[i], member->node_id, &member->incarnation);
+    for (size_t k = 0; k < before->voters.count; k++)
+      if (before->at[k].known && same_voter(member, &before->voters.other[k]))
+        know(&p->at[i], before->at[k].node_id, &before->at[k].incarnation);
+  }
+}
+
 bool peer_ids_remember(struct peer_ids *p, const char *address, uint64_t node_id, const struct hash128 *incarnation) {
   for (size_t i = 0; i < p->count; i++) {
     if (strcmp(p->at[i].address, address) != 0) continue;

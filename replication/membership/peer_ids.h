@@ -22,6 +22,7 @@
 #include <stdint.h>
 
 #include "dabbawal.h"
+#include "replication/membership/voters.h"
 #include "wal/base/hash.h"
 
 #define PEER_IDS_MAX 64u
@@ -47,10 +48,14 @@ struct peer_ids {
   size_t count;
   uint64_t timeout_ns;
   struct peer_id at[PEER_IDS_MAX];
+  struct voters voters; /* If there is a membership record, voters.other[i] is the member at address i. */
 };
 
 void peer_ids_init(struct peer_ids *, bool named, uint64_t timeout_ns, uint64_t now_ns);
 void peer_ids_add(struct peer_ids *, const char *address);
+/* Takes the addresses from a membership record instead. An address maps to its member, unless `before` has learned
+ * something else about the same member. */
+void peer_ids_add_voters(struct peer_ids *, const struct voters *, const struct peer_ids *before);
 /* Restores a mapping saved by an earlier run. Returns false if the address is no longer in the list. */
 bool peer_ids_remember(struct peer_ids *, const char *address, uint64_t node_id, const struct hash128 *incarnation);
 

@@ -51,6 +51,10 @@ void members_heard(struct node *n, const struct msg_members *m, uint64_t epoch) 
 void members_careful(struct node *n, struct node_settings *all) {
   own_settings(n, all);
   engine_known_careful(n->e, all);
+  const struct member_record *record = n->membership.record;
+  if (!record) return;
+  all->acks = record->acks;
+  if (record->mode != DW_ASYNC) all->mode = record->mode;
 }
 
 /* For a promotion here, perhaps one that reaches nobody. Under a setting that asked for fewer acks writes may have been

@@ -51,6 +51,10 @@ static void hook_applied_moved(void *ctx) {
   if (atomic_load(&n->following)) node_wake(n, WAKE_APPLIED);
 }
 
+static void hook_membership_changed(void *ctx) {
+  node_wake(ctx, WAKE_ROLE);
+}
+
 static void hook_stopping(void *ctx) {
   struct node *n = ctx;
   strong_stop(n);
@@ -62,6 +66,7 @@ static const struct replication_ops node_hooks = {.log_grew = hook_log_grew,
                                                   .ship = hook_ship,
                                                   .commit_moved = hook_commit_moved,
                                                   .applied_moved = hook_applied_moved,
+                                                  .membership_changed = hook_membership_changed,
                                                   .delayed = members_delayed,
                                                   .strong_point = strong_await,
                                                   .stopping = hook_stopping,
@@ -140,12 +145,14 @@ static void node_pump(void *ctx) {
     if ((wake & WAKE_STRONG) || tick) strong_pump(n);
     next = sooner(next, follow_pump(n, wake, tick, now));
   }
+  (void)membership_refresh(n); /* after a failure, a pending record does not commit and promotions fail */
   if (wake & WAKE_NEWS) pubsub_relay_pump(n);
   next = sooner(next, serve_pump(n, wake, now));
   change_role_pump(n, now);
   next = sooner(next, promote_pump(n, now));
   if (tick || n->look) next = sooner(next, look_pump(n, now));
   peer_identity_pump(n, now, tick);
+  member_request_pump(n, now, tick);
   flush_acks(n);
   if (tick || n->pins_changed) {
     bootstrap_expire(n, now);
@@ -172,6 +179,7 @@ static void node_free(struct node *n) {
   bootstrap_expire(n, UINT64_MAX);
   follow_destroy(n);
   look_destroy(n);
+  free(n->membership.record);
   free(n->cycle_check); /* NULL, unless the loop never ran */
   quorum_free(&n->quorum);
   pthread_mutex_destroy(&n->strong_mu);
@@ -207,7 +215,8 @@ static int node_build(dw_engine *e, struct node **out) {
   if (rc == DW_OK && n->opt->listen) rc = transport_listen(n->t, n->opt->listen, &n->listen_port);
   if (rc == DW_OK) members_setup(n);
   if (rc == DW_OK && n->primary[0] && n->role == DW_FOLLOWER) rc = follow_create(n);
-  if (rc == DW_OK) rc = look_create(n);
+  if (rc == DW_OK) rc = membership_refresh(n);
+  if (rc == DW_OK && !n->look) rc = look_create(n);
   if (rc) {
     const struct dw_message why = dw_error_keep();
     node_free(n);
@@ -255,7 +264,7 @@ static void take_told(struct node *n, const dw_options *opt, const struct option
     return;
   }
   n->moved = o->told.moved;
-  n->alone = !o->told.primary[0] && !opt->peers;
+  n->alone = !o->told.primary[0] && !engine_clustered(n->e);
   if (n->moved && strcmp(o->told.primary, o->told.setting) == 0) return;
   engine_log(n->e, DW_LOG_INFO,
              "following %s: an earlier follow command or promotion overrides the configured role and primary",

@@ -416,12 +416,13 @@ void promote_end_news(struct node *); /* of an epoch that has begun; else nothin
 void promote_own_address(const struct node *, char out[MSG_ADDRESS_BYTES]);
 
 /* look.c: loop thread */
-int look_create(struct node *);
+int look_create(struct node *); /* call it again when the membership changes */
 void look_destroy(struct node *);
 void look_stop(struct node *);
 uint64_t look_pump(struct node *, uint64_t now_ns); /* when the next one is due, besides ticks */
 
 /* peer_ids_run.c: loop thread, but for peer_identity_setup. i: the peer, in the order of asker_peers */
+void peer_identity_reset(struct node *); /* starts over with the members of the record, or with no addresses */
 int peer_identity_setup(struct node *, const struct asker *peers, size_t count);
 void peer_identity_answered(struct node *, size_t i, const struct msg_fenced *);
 void peer_identity_learned(struct node *, size_t i, const struct msg_fenced *); /* by a promotion */

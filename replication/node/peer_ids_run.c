@@ -10,15 +10,41 @@
 
 typedef unsigned long long ull;
 
-int peer_identity_setup(struct node *n, const struct asker *peers, size_t count) {
+void peer_identity_reset(struct node *n) {
+  const struct node_membership *m = &n->membership;
+  const struct peer_ids before = n->ids;
   const char *list = n->opt->peers ? n->opt->peers : "";
   char name[ADDRESS_BYTES];
-  peer_ids_init(&n->ids, address_next(&list, name), n->opt->peer_timeout_ms * 1000000ull, node_now(n));
-  for (size_t i = 0; i < count; i++) peer_ids_add(&n->ids, peers[i].address);
+  peer_ids_init(&n->ids, m->record || address_next(&list, name), n->opt->peer_timeout_ms * 1000000ull, node_now(n));
+  if (!m->record) return;
+  struct engine_identity id;
+  struct voters voters;
+  engine_identity(n->e, &id);
+  voters_of(m->record, m->pending_lsn, id.node_id, &id.incarnation, &voters);
+  peer_ids_add_voters(&n->ids, &voters, &before);
+}
+
+/* Makes the peers in the list of known nodes match the record. */
+static void note_members(struct node *n, const struct known_nodes *known) {
+  for (uint32_t i = 0; i < known->count; i++)
+    if (known->node[i].peer && !peer_ids_has(&n->ids, known->node[i].node_id))
+      engine_known_no_peer(n->e, known->node[i].node_id);
+  for (size_t i = 0; i < n->ids.count; i++) {
+    const struct peer_id *peer = &n->ids.at[i];
+    const bool leaving = n->ids.voters.other[i].sets == 1u << VOTERS_OLD;
+    if (peer->known && !leaving && peer->node_id != n->members.self.node_id)
+      engine_known_peer(n->e, peer->node_id, &peer->incarnation, peer->address);
+  }
+}
+
+int peer_identity_setup(struct node *n, const struct asker *peers, size_t count) {
+  const bool recorded = n->membership.record != NULL;
+  for (size_t i = 0; i < count && !recorded; i++) peer_ids_add(&n->ids, peers[i].address);
   struct known_nodes *known = malloc(sizeof *known);
   if (!known) return dw_fail_nomem(sizeof *known);
   engine_known_nodes(n->e, known);
-  for (uint32_t i = 0; i < known->count; i++) {
+  if (recorded) note_members(n, known);
+  for (uint32_t i = 0; i < known->count && !recorded; i++) {
     const struct known_node *k = &known->node[i];
     if (!k->peer || peer_ids_remember(&n->ids, k->address, k->node_id, &k->incarnation)) continue;
     engine_known_no_peer(n->e, k->node_id);
@@ -73,6 +99,8 @@ void peer_identity_answered(struct node *n, size_t i, const struct msg_fenced *m
   for (size_t k = 0; m->role == DW_FOLLOWER && k < n->ids.count; k++)
     relayed |= strcmp(n->ids.at[k].address, m->primary) == 0;
   n->ids.at[i].relayed = relayed;
+  if (m->role == DW_FOLLOWER && follows(n, m->node_id) && membership_needs_own_address(n))
+    memcpy(n->membership.own_address, m->primary, sizeof n->membership.own_address);
   answered(n, i, m->node_id, &m->incarnation);
   formats_heard(n, m->node_id, &m->formats);
 }
@@ -95,7 +123,7 @@ void peer_identity_new_follower(struct node *n, const struct peer *p) {
   uint64_t now = node_now(n);
   if (!n->ids.named) return;
   n->acks_changed |= quorum_judge(&n->quorum, &n->ids, now);
-  if (!quorum_open(&n->quorum, p)) return;
+  if (!quorum_open(&n->quorum, p) && !membership_needs_own_address(n)) return;
   peer_ids_newcomer(&n->ids, now);
   n->judge = true;
 }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "replication/stream/ack_quorum.h"
+#include "replication/stream/ack_voters.h"
 
 void quorum_init(struct ack_quorum *q) {
   *q = (struct ack_quorum){0};
@@ -175,12 +176,13 @@ void quorum_guest(struct ack_quorum *q, const void *conn, bool guest) {
 }
 
 bool quorum_judge(struct ack_quorum *q, const struct peer_ids *ids, uint64_t now_ns) {
-  bool changed = false;
+  bool changed = quorum_assign_voters(q, ids);
   q->peers = ids->named ? ids->count : 0;
   for (size_t i = 0; i < q->count; i++) {
     struct quorum_follower *f = &q->followers[i];
     enum ack_standing word =
         f->guest ? ACKS_IGNORED : peer_ids_ack_standing(ids, f->node_id, &f->incarnation, f->came_ns, now_ns);
+    if (q->sets) word = quorum_member_standing(f, word);
     changed |= word != f->word;
     f->word = word;
     if (word == ACKS_COUNTED) f->told = false;
@@ -197,7 +199,7 @@ bool quorum_open(const struct ack_quorum *q, const void *conn) {
 const struct quorum_follower *quorum_untold(struct ack_quorum *q) {
   for (size_t i = 0; i < q->count; i++) {
     struct quorum_follower *f = &q->followers[i];
-    if (f->word != ACKS_IGNORED || f->guest || f->told || !f->conn) continue;
+    if (f->word != ACKS_IGNORED || f->guest || f->learner || f->told || !f->conn) continue;
     f->told = true;
     return f;
   }
@@ -216,25 +218,30 @@ static void insert(dw_lsn mark[DW_MAX_ACKS], size_t have, dw_lsn lsn) {
   if (at < DW_MAX_ACKS) mark[at] = lsn;
 }
 
+void quorum_add_marks(const struct quorum_follower *f, struct ack_marks *out) {
+  insert(out->mark[LEVEL_RECEIVED], out->known, f->received);
+  insert(out->mark[LEVEL_DURABLE], out->known, f->durable);
+  insert(out->mark[LEVEL_APPLIED], out->known, f->delayed ? 0 : f->applied);
+  out->known += out->known < DW_MAX_ACKS;
+}
+
 void quorum_boil(const struct ack_quorum *q, struct ack_marks *out) {
-  size_t have = 0;
+  if (q->sets) {
+    quorum_voter_marks(q, out);
+    return;
+  }
   *out = (struct ack_marks){0};
   for (size_t i = 0; i < q->count; i++) {
     const struct quorum_follower *f = &q->followers[i];
     if (f->guest) continue;
-    bool there = f->state == DW_PEER_CATCHING_UP || f->state == DW_PEER_STREAMING;
+    bool there = quorum_is_streaming(f);
     if (there && f->word == ACKS_IGNORED) {
       out->unnamed++;
       out->unnamed_node = f->node_id;
     } else {
       out->connected += there;
     }
-    if (f->word != ACKS_COUNTED) continue;
-    insert(out->mark[LEVEL_RECEIVED], have, f->received);
-    insert(out->mark[LEVEL_DURABLE], have, f->durable);
-    insert(out->mark[LEVEL_APPLIED], have, f->delayed ? 0 : f->applied);
-    have++;
+    if (f->word == ACKS_COUNTED) quorum_add_marks(f, out);
   }
   if (q->peers && out->connected > q->peers) out->connected = (uint32_t)q->peers;
-  out->known = (uint32_t)(have < DW_MAX_ACKS ? have : DW_MAX_ACKS);
 }

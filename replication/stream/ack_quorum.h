@@ -37,6 +37,9 @@ struct quorum_follower {
   uint64_t staleness_ms; /* as last reported; UINT64_MAX: unknown */
   uint64_t last_seen_ns;
   enum ack_standing word; /* as last judged */
+  uint8_t sets;           /* with a membership record: bit s is set if it counts as a voter of set s */
+  bool learner;           /* with a membership record: it is a member, but counts in no set */
+  bool stands_in;         /* it counts for an old voter that is among ack_quorum.excused */
   uint64_t came_ns;    /* when it last said HELLO */
   unsigned rivals;     /* how often another connection took over from one that was alive, ... */
   uint64_t rival_ns;   /* ... the last time here */
@@ -49,6 +52,12 @@ struct ack_quorum {
   struct quorum_follower *followers;
   size_t count, cap;
   size_t peers; /* addresses that are named: no more followers can ever count; 0: any number */
+
+  /* The membership record, as of the last quorum_judge (ack_voters.h). */
+  unsigned sets; /* 0 if there is none */
+  struct voter_set set[VOTER_SETS];
+  dw_lsn pending_lsn;
+  uint32_t excused; /* old voters that a pending record does not wait for */
 };
 
 void quorum_init(struct ack_quorum *);
@@ -83,5 +92,11 @@ const struct quorum_follower *quorum_untold(struct ack_quorum *);
  * or streaming, and whose word counts or may turn out to; never more than there are peers, or a write would be let in that
  * holds up the log for ever. */
 void quorum_boil(const struct ack_quorum *, struct ack_marks *);
+/* Adds a follower's positions to the marks. */
+void quorum_add_marks(const struct quorum_follower *, struct ack_marks *);
+
+static inline bool quorum_is_streaming(const struct quorum_follower *f) {
+  return f->state == DW_PEER_CATCHING_UP || f->state == DW_PEER_STREAMING;
+}
 
 #endif

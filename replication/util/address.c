@@ -42,6 +42,10 @@ int address_parse(const char *text, struct address *out) {
   return copy_port(text, port, out);
 }
 
+bool address_is_wildcard(const struct address *a) {
+  return !a->host[0] || strcmp(a->host, "0.0.0.0") == 0 || strcmp(a->host, "::") == 0;
+}
+
 bool address_join(const struct address *a, char *out, size_t cap) {
   int n = snprintf(out, cap, strchr(a->host, ':') ? "[%s]:%s" : "%s:%s", a->host, a->port);
   if (n > 0 && (size_t)n < cap) return true;

@@ -15,6 +15,8 @@ struct address {
 };
 /* DW_INVALID with a message that quotes the text and says what is wrong with it. */
 int address_parse(const char *text, struct address *out);
+/* Returns true if the host is empty, 0.0.0.0 or ::, which other nodes cannot connect to. */
+bool address_is_wildcard(const struct address *);
 /* The other way round. False, and "", if it does not fit: half a name is somebody else's. */
 bool address_join(const struct address *, char *out, size_t cap);
 

@@ -17,6 +17,7 @@ struct member_request {
   struct member_change change;
   uint32_t timeout_ms; /* 0 selects the default */
   bool done;
+  bool needs_switchover; /* it failed because it asks a follower to remove the primary */
   int rc;
   char why[500];
   uint64_t deadline_ns;
@@ -24,18 +25,20 @@ struct member_request {
 };
 
 struct node_membership {
-  struct member_record *record; /* the newest record, or NULL */
-  uint64_t changes;             /* engine_membership_changes when `record` was copied */
-  dw_lsn pending_lsn;           /* the LSN of the record until it is known to be committed, then 0 */
+  struct member_record *record;       /* the newest record, or NULL */
+  uint64_t changes;                   /* engine_membership_changes when `record` was copied */
+  dw_lsn pending_lsn;                 /* the LSN of the record until it is known to be committed, then 0 */
+  bool outdated;                      /* the node's peers do not match the record yet */
+  unsigned views;                     /* counts how often the peers were replaced */
+  char own_address[DW_ADDRESS_BYTES]; /* the address at which a follower reaches this node, if `listen` cannot tell */
 
   /* member_request.c */
   _Atomic(struct member_request *) request; /* changes under role_mu */
   bool writing;                             /* the engine is writing a record */
   bool for_request;                         /* that record is the change of `request` */
   uint64_t retry_ns;                        /* no automatic change starts before this time */
-  dw_lsn round_lsn, last_round_lsn;         /* the end of the log when this and the previous catch-up round began */
-  uint64_t round_ns;
-  _Atomic(struct audit *) audit; /* receives the automatic changes; may be NULL */
+  uint64_t followers_due_ns;                /* until then, a change waits for a new primary's followers */
+  _Atomic(struct audit *) audit;            /* receives the automatic changes; may be NULL */
 };
 
 /* membership_run.c. Takes over the engine's newest record if it has changed; cheap otherwise. Returns DW_NO_MEMORY if
@@ -43,6 +46,9 @@ struct node_membership {
 int membership_refresh(struct node *);
 /* Returns this node's entry, which may be a removed one. Returns NULL if there is no record or no such entry. */
 const struct member_entry *membership_self(const struct node *);
+
+/* member_proposal.c. Returns true if `own_address` is needed and not known yet. */
+bool membership_needs_own_address(const struct node *);
 
 /* member_request.c. Carries out an operator's change, and the primary's own: it gives a vote to a learner that has
  * caught up, and records a node that has replaced a voter. */

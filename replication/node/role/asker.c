@@ -38,9 +38,13 @@ static const struct conn_events asker_events = {
     .connected = on_connected, .input = on_input, .drained = on_drained, .eof = on_eof};
 
 size_t asker_peers(struct node *n, struct asker *askers, size_t cap) {
-  const char *list = n->opt->peers ? n->opt->peers : "";
+  const char *list = n->opt->peers && !n->ids.voters.sets ? n->opt->peers : "";
   size_t count = 0;
   char name[ADDRESS_BYTES];
+  for (; count < cap && count < n->ids.voters.count; count++) {
+    askers[count] = (struct asker){.n = n};
+    memcpy(askers[count].address, n->ids.at[count].address, DW_ADDRESS_BYTES);
+  }
   while (count < cap && address_next(&list, name)) {
     if (n->opt->listen && strcmp(name, n->opt->listen) == 0) continue;
     struct asker *a = &askers[count++];

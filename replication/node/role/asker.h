@@ -26,9 +26,10 @@ struct asker {
   struct fencer f;
 };
 
-/* One for each of the node's peers but itself (one list for all nodes is fine); how many. */
+/* Prepares one asker for each other member, from the membership record or else from the `peers` option, which may
+ * include this node. Returns their number. */
 size_t asker_peers(struct node *, struct asker *, size_t cap);
-size_t asker_count(const struct node *); /* of all of them */
+size_t asker_count(const struct node *); /* the other nodes in the `peers` option */
 void asker_dial(struct asker *);
 void asker_ask(struct asker *, const struct msg_fence *); /* only when IDLE */
 enum asker_state asker_pump(struct asker *);

@@ -69,7 +69,10 @@ static void peer_pump(struct look *k, size_t i, uint64_t now_ns) {
 /* ---- life --------------------------------------------------------------------------------------- */
 
 int look_create(struct node *n) {
-  if (!n->opt->peers) return DW_OK;
+  look_stop(n);
+  look_destroy(n);
+  peer_identity_reset(n);
+  if (!n->opt->peers && !n->membership.record) return DW_OK;
   struct look *k = calloc(1, sizeof *k);
   if (!k) return dw_fail_nomem(sizeof *k);
   k->n = n;

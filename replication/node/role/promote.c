@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/membership/removed.h"
 #include "replication/election/promotion.h"
 #include "replication/node/node.h"
 #include "replication/node/role/asker.h"
@@ -24,6 +25,9 @@
 
 struct candidate {
   struct promotion p;
+  struct voters voters; /* of the membership record when the promotion began */
+  uint64_t changes;     /* engine_membership_changes at that time */
+  unsigned views;       /* node_membership.views; while it is the same, peer i is n->ids.at[i] */
   struct engine_identity id;
   char own[MSG_ADDRESS_BYTES];
   struct engine_promise before; /* what this node had promised when it promised itself the new epoch */
@@ -37,8 +41,7 @@ void promote_own_address(const struct node *n, char out[MSG_ADDRESS_BYTES]) {
   struct address a;
   out[0] = '\0';
   if (!n->opt->listen || address_parse(n->opt->listen, &a)) return;
-  bool any = !a.host[0] || strcmp(a.host, "0.0.0.0") == 0 || strcmp(a.host, "::") == 0;
-  if (any) a.host[0] = '\0';
+  if (address_is_wildcard(&a)) a.host[0] = '\0';
   snprintf(a.port, sizeof a.port, "%u", n->listen_port);
   (void)address_join(&a, out, MSG_ADDRESS_BYTES);
 }
@@ -64,7 +67,7 @@ static void peer_pump(struct node *n, struct candidate *c, size_t i) {
   }
   if (state == ASKER_ANSWERED) {
     const struct msg_fenced *m = asker_take(a);
-    peer_identity_learned(n, i, m);
+    if (c->views == n->membership.views) peer_identity_learned(n, i, m);
     promotion_answer(&c->p, i, m, node_now(n));
     state = ASKER_IDLE;
   }
@@ -100,7 +103,11 @@ static int check_start(struct node *n, const dw_promote_options *opt, dw_mode mo
   if (pos.lacks && !opt->force && mode != DW_ASYNC) /* there nobody has waited for its acks */
     return dw_fail(DW_STALE, "cannot promote this node until it has received the commits that it dropped when it "
                              "installed a checkpoint older than its own log");
-  if (!n->opt->peers && !opt->force)
+  if (engine_removed(n->e)) return engine_refuse_removed(n->e);
+  if (n->membership.record && !n->ids.voters.set[VOTERS_NEW].self && !opt->force)
+    return dw_fail(DW_INVALID, "cannot promote this node: it is not a voter of the cluster. A new member gets its vote "
+                               "from the primary once it has caught up; see 'dabbawal member list'");
+  if (!n->membership.record && !n->opt->peers && !opt->force)
     return dw_fail(DW_INVALID, "cannot promote this node: no peers are configured, so no other node can vote. List the "
                                "other nodes in the peers option, or force the promotion");
   return engine_sound(n->e); /* else the old primary would be fenced for nothing */
@@ -137,7 +144,8 @@ static void failed(struct node *n, int code, const char *why) {
 
 void promote_start(struct node *n, const struct role_request *r, uint64_t now_ns) {
   const dw_promote_options *opt = &r->opt;
-  char why[300];
+  char why[400];
+  int rc = membership_refresh(n);
   struct node_settings all; /* a primary with fewer acks than we ask for may have acknowledged what we lack */
   members_careful(n, &all);
   struct promotion_config cfg = {.mode = (dw_mode)all.mode,
@@ -148,7 +156,7 @@ void promote_start(struct node *n, const struct role_request *r, uint64_t now_ns
                                  .min_term = opt->min_term,
                                  .timeout_ns = (opt->timeout_ms ? opt->timeout_ms : PROMOTE_TIMEOUT_MS) * 1000000ull};
   struct candidate *c = NULL;
-  int rc = check_start(n, opt, cfg.mode);
+  if (rc == DW_OK) rc = check_start(n, opt, cfg.mode);
   /* The lease that it was asked for under may be another's by now. */
   if (rc == DW_OK && opt->min_term && now_ns > r->asked_ns + cfg.timeout_ns)
     rc = dw_fail(DW_TIMEOUT, "the promotion timed out before it could start. Nothing was changed");
@@ -167,6 +175,10 @@ void promote_start(struct node *n, const struct role_request *r, uint64_t now_ns
   fill_self(n, &self);
   cfg.node_id = c->id.node_id;
   cfg.peers = c->count;
+  c->voters = n->ids.voters;
+  c->changes = n->membership.changes;
+  c->views = n->membership.views;
+  cfg.voters = c->voters.sets ? &c->voters : NULL;
   promotion_start(&c->p, &cfg, &self, now_ns);
   for (size_t i = 0; i < c->count; i++) promotion_name(&c->p, i, c->peer[i].address);
   engine_log(n->e, opt->force ? DW_LOG_WARN : DW_LOG_INFO,
@@ -208,11 +220,20 @@ void promote_begun(struct node *n, int rc, const char *why) {
 
 /* ---- driving ---------------------------------------------------------------------------------- */
 
+/* The log may gain or lose a membership record until the stream has ended. */
+static bool same_members(struct node *n) {
+  struct candidate *c = n->candidate;
+  if (engine_membership_changes(n->e) == c->changes) return true;
+  promotion_members_changed(&c->p);
+  return false;
+}
+
 /* Promises the epoch to ourselves: durable before anybody else is asked for it. */
 static void promise_self(struct node *n) {
   struct candidate *c = n->candidate;
   struct promotion_self self;
   char why[300] = "";
+  if (!same_members(n)) return;
   engine_promised(n->e, &c->before);
   int rc = engine_replica_sync(n->e, NULL);
   if (rc == DW_OK) rc = engine_promise(n->e, promotion_epoch(&c->p), c->id.node_id, c->own);
@@ -260,6 +281,7 @@ uint64_t promote_pump(struct node *n, uint64_t now_ns) {
   struct node_settings all; /* the primary may still tell who has others */
   members_careful(n, &all);
   promotion_count_with(&c->p, (dw_mode)all.mode, all.acks);
+  (void)same_members(n);
   promotion_tick(&c->p, now_ns);
   for (size_t i = 0; i < c->count; i++) peer_pump(n, c, i);
   switch (promotion_next(&c->p)) {

@@ -1,0 +1,144 @@
+/* Writes membership records on a primary, and applies them to its other writes. See membership_state.h. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/commit/batch_v2.h"
+#include "engine/commit/commit_gate_run.h"
+#include "engine/commit/pipeline.h"
+#include "engine/core/internal.h"
+#include "engine/format/features.h"
+#include "engine/membership/membership_state.h"
+#include "wal/base/status.h"
+
+#define CONFIRM_KEY "committed"
+
+static void end_write(dw_engine *e, int rc, dw_lsn lsn) {
+  struct membership_state *m = &e->membership;
+  pthread_mutex_lock(&e->mu);
+  free(m->proposed);
+  m->proposed = NULL;
+  m->writing = false;
+  m->rc = rc;
+  m->lsn = lsn;
+  if (rc) dw_error_copy(m->why, sizeof m->why);
+  if (e->rops && e->rops->membership_changed) e->rops->membership_changed(e->rctx);
+  pthread_mutex_unlock(&e->mu);
+}
+
+static void answered(void *engine, int rc, dw_lsn lsn) {
+  end_write(engine, rc, lsn);
+}
+
+/* The copy is made now, because nothing may fail once the record is in the log. */
+static int begin_write(dw_engine *e, const struct member_record *record) {
+  struct member_record *copy = malloc(sizeof *copy);
+  if (!copy) return dw_fail_nomem(sizeof *copy);
+  *copy = *record;
+  pthread_mutex_lock(&e->mu);
+  const bool busy = e->membership.writing;
+  if (!busy) e->membership.proposed = copy;
+  e->membership.writing = true;
+  pthread_mutex_unlock(&e->mu);
+  if (!busy) return DW_OK;
+  free(copy);
+  return dw_fail(DW_LOCKED, "another membership change is in progress; try again");
+}
+
+int engine_membership_write(dw_engine *e, const struct member_record *record, uint32_t timeout_ms) {
+  /* These options make followers sync and acknowledge the block at once. The commit gate decides by itself. */
+  const dw_write_options options = {
+      .mode = DW_SYNC, .ack = DW_ACK_DURABLE, .durability = DW_DURABILITY_DISK, .timeout_ms = timeout_ms};
+  struct buf value = {0};
+  dw_batch batch = {0};
+  int rc = begin_write(e, record);
+  if (rc) return rc;
+  rc = member_record_encode(record, &value);
+  if (rc == DW_OK)
+    rc = batch_put_in(&batch, NS_MEMBERS, MEMBERSHIP_RECORD_KEY, strlen(MEMBERSHIP_RECORD_KEY), value.data, value.len);
+  if (rc == DW_OK) rc = features_require(e, &batch, BLOCK_FEATURE_MEMBERSHIP);
+  if (rc == DW_OK) rc = dw_write_try(e, &options, &batch, answered, e);
+  if (rc) end_write(e, rc, 0);
+  buf_free(&batch.body);
+  buf_free(&value);
+  return rc;
+}
+
+bool engine_membership_written(dw_engine *e, int *rc, dw_lsn *lsn) {
+  const struct membership_state *m = &e->membership;
+  pthread_mutex_lock(&e->mu);
+  const bool done = !m->writing;
+  *rc = m->rc;
+  *lsn = m->lsn;
+  if (done && m->rc) dw_fail(m->rc, "%s", m->why);
+  pthread_mutex_unlock(&e->mu);
+  return done;
+}
+
+static void ignore_result(void *arg, int rc, dw_lsn lsn) {
+  (void)arg, (void)rc, (void)lsn;
+}
+
+int engine_membership_confirm(dw_engine *e, uint64_t version) {
+  uint8_t value[8];
+  dw_batch batch = {0};
+  put_u64(value, version);
+  int rc = batch_put_in(&batch, NS_MEMBERS, CONFIRM_KEY, strlen(CONFIRM_KEY), value, sizeof value);
+  if (rc == DW_OK) rc = dw_write_try(e, NULL, &batch, ignore_result, NULL);
+  buf_free(&batch.body);
+  return rc;
+}
+
+int membership_admit(dw_engine *e, struct write_request *r) {
+  const uint32_t acks = engine_default_acks(e), voters = engine_voters(e);
+  if (r->default_acks && r->need.acks) r->need.acks = (uint16_t)acks;
+  /* Such a write could never commit, and would block the log. Any follower counts while voters <= acks. */
+  if (r->need.mode != DW_SYNC || r->need.acks < voters || voters <= acks) return DW_OK;
+  return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
+                 "nothing was written: the write requires %u followers, but the cluster has only %u that vote",
+                 r->need.acks, voters - 1);
+}
+
+uint32_t membership_acks_at(const dw_engine *e, dw_lsn lsn) {
+  const struct logged_record *newest = &e->membership.newest;
+  return lsn < newest->lsn ? newest->record->old_acks : engine_default_acks(e);
+}
+
+bool membership_gates(const dw_engine *e, const struct block_header *h) {
+  return block_has_membership(h) && h->first_lsn <= e->membership.newest.lsn; /* else it is of another cluster */
+}
+
+/* The most acknowledgements that a write before a forced record may still wait for. */
+static uint16_t forced_acks(const dw_engine *e, bool from_default) {
+  const uint32_t followers = engine_voters(e) - 1, acks = engine_default_acks(e);
+  return (uint16_t)(from_default && acks < followers ? acks : followers);
+}
+
+void membership_release_forced(dw_engine *e) {
+  const struct logged_record *newest = &e->membership.newest;
+  if (newest->record && newest->record->forced)
+    commit_force_membership(e, newest->lsn, forced_acks(e, true), forced_acks(e, false));
+}
+
+/* An OK would tell these writers that their followers have the write. */
+static void fail_overridden_writes(dw_engine *e, struct request_list *done) {
+  for (struct write_request *r = e->writers.pending.head, *next; r; r = next) {
+    next = r->next;
+    if (r->need.mode != DW_SYNC || r->lsn <= e->gate.commit || r->need.acks <= forced_acks(e, r->need.from_default))
+      continue;
+    request_list_remove(&e->writers.pending, r);
+    dw_fail(DW_TIMEOUT,
+            "the write is in doubt (logged at LSN %llu, may still commit): a forced membership change ended its wait "
+            "for %u followers",
+            (unsigned long long)r->lsn, r->need.acks);
+    pipeline_finish(e, r, DW_TIMEOUT, done);
+  }
+}
+
+void membership_logged(dw_engine *e, dw_lsn lsn, struct request_list *done) {
+  struct logged_record other = {e->membership.proposed, lsn};
+  e->membership.proposed = NULL;
+  membership_swap(e, &other);
+  free(other.record);
+  if (e->membership.newest.record->forced) fail_overridden_writes(e, done);
+  membership_release_forced(e);
+}
