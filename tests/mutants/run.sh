@@ -69,7 +69,8 @@ mutant() {
 hunt() {
   known=$(sed -n "s/^$name //p" "$sim/seeds.txt")
   [ -z "$known" ] || search 60 --seed "$known"
-  [ -n "$line" ] || search 300 --count "$seeds" # the simulator has changed since
+  # The simulator has changed since. Each range of 10000000 seeds selects one kind of world.
+  [ -n "$line" ] || search 300 --seed $((${known:-0} / 10000000 * 10000000 + 1)) --count "$seeds"
   missed=" within $seeds seeds$([ "$rc" != 124 ] || echo ", nor within the time for them")"
 }
 

@@ -48,6 +48,7 @@ struct sim_members {
   struct rng rng;
   bool check_rules;
   bool forces;          /* machines are lost for good, and the operator forces changes */
+  bool other_modes;     /* all nodes are restarted in another mode from time to time */
   bool peers_on_spares; /* spare and replaced nodes are started with the original `peers` option */
   uint32_t aim_pct;     /* the probability of a partition at each step of a change */
   uint64_t change_gap_ns;

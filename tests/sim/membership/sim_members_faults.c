@@ -156,8 +156,28 @@ static void promote_removed_event(struct world *w, struct sim_node *none, void *
     if (members_removed(&w->node[i])) promote_event(w, none, &w->node[i]);
 }
 
+/* ---- restarts in another mode ------------------------------------------------------------------ */
+
+/* Without a record, nodes in different modes do not agree on the quorums. */
+static bool all_voters_have_record(const struct world *w) {
+  for (unsigned i = 0; i < w->plan.nodes; i++)
+    if (members_is_voter(&w->node[i]) && !members_at(w, w->node[i].durable)->commit_epoch) return false;
+  return members_at(w, w->node[w->primary].durable)->commit_epoch != 0;
+}
+
+static void other_mode_event(struct world *w, struct sim_node *none, void *arg) {
+  (void)none, (void)arg;
+  if (w->healing) return;
+  soon(w, 500 * MS, 10 * SEC, other_mode_event, NULL);
+  if (!all_voters_have_record(w)) return;
+  w->plan.opt.mode = w->plan.opt.mode == DW_ASYNC ? DW_SYNC : DW_ASYNC;
+  world_trace(w, NULL, "the operator restarts all nodes in mode %d", (int)w->plan.opt.mode);
+  for (unsigned i = 0; i < w->plan.nodes; i++) soon(w, 1 * MS, 1 * SEC, restart_event, &w->node[i]);
+}
+
 void members_faults_start(struct world *w) {
   if (w->lease) return;
+  if (w->members->other_modes) soon(w, 1 * SEC, 5 * SEC, other_mode_event, NULL);
   if (w->plan.wipes) soon(w, 1 * SEC, 10 * SEC, replace_event, NULL);
   soon(w, 1 * SEC, 3 * SEC, promote_removed_event, NULL);
 }

@@ -65,8 +65,9 @@ bool members_plan(struct world *w) {
   /* In async mode, a coordinator could promote a node that does not know yet that it is removed. */
   if (p->named > 1 && p->opt.mode != DW_ASYNC && rng_percent(r, 60)) lease_draw(w);
   lag_plan(w);
-  p->tuned = !w->lease && rng_percent(r, 30);
-  m->forces = p->wipes && !p->tuned && rng_percent(r, 50);
+  m->other_modes = !w->lease && rng_percent(r, 25);
+  p->tuned = !w->lease && !m->other_modes && p->opt.mode != DW_ASYNC && rng_percent(r, 30);
+  m->forces = p->wipes && !m->other_modes && rng_percent(r, 50);
   m->peers_on_spares = !w->lease && rng_percent(r, 50);
   m->aim_pct = (uint32_t)PICK(r, 10, 30, 60);
   m->change_gap_ns = PICK(r, 100 * MS, 300 * MS, 1 * SEC);
@@ -77,9 +78,10 @@ bool members_plan(struct world *w) {
 void members_print(const struct world *w) {
   const struct sim_members *m = w->members;
   if (!m) return;
-  printf("  plan: a membership change every %.1f s, a partition at %u%% of their steps%s%s%s\n",
+  printf("  plan: a membership change every %.1f s, a partition at %u%% of their steps%s%s%s%s\n",
          (double)m->change_gap_ns / 1e9, m->aim_pct, m->forces ? ", forced changes" : "",
-         m->peers_on_spares ? ", spares have peers" : "", m->check_rules ? "" : ", rules are not checked");
+         m->other_modes ? ", restarts in other modes" : "", m->peers_on_spares ? ", spares have peers" : "",
+         m->check_rules ? "" : ", rules are not checked");
 }
 
 void members_print_node(const struct sim_node *n) {
