@@ -19,6 +19,7 @@
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
+#include "engine/format/features.h"
 #include "engine/lifecycle/store_reopen.h"
 #include "engine/maintenance/disk_space.h"
 #include "engine/read/key_count.h"
@@ -92,9 +93,17 @@ static void apply_once(dw_engine *e, dw_lsn limit, const struct delay *delay, si
   dw_fail_again(out->rc, &why);
 }
 
+static void publish_format(dw_engine *e, uint32_t features) {
+  const uint64_t tag = store_value_tag(e->store->store);
+  atomic_store_explicit(&e->value_tag, tag, memory_order_relaxed);
+  atomic_store_explicit(&e->features, features, memory_order_release);
+  atomic_store_explicit(&e->format, features ? WAL_BLOCK_FEATURED : tag ? BATCH_NEWER_BLOCK : 1, memory_order_release);
+}
+
 /* Takes the result over into the engine's state. mu held. */
 static void apply_took(dw_engine *e, const struct apply_batch *b) {
-  if (b->newer.tag) format_shown(e); /* first: who sees the step applied and not done would make a second one */
+  /* First: a thread that saw the upgrade's LSN applied with the old format would start a second upgrade. */
+  if (b->newer.tag) publish_format(e, engine_features(e) | b->newer.features);
   e->applied = b->end;
   delay_batch_applied(e, b->commit_time, b->part.lsn ? &b->part : NULL);
   applied_show(e);
@@ -106,9 +115,7 @@ static void apply_took(dw_engine *e, const struct apply_batch *b) {
 }
 
 void format_shown(dw_engine *e) {
-  const uint64_t tag = store_value_tag(e->store->store);
-  atomic_store_explicit(&e->value_tag, tag, memory_order_relaxed);
-  atomic_store_explicit(&e->format, tag ? 2 : 1, memory_order_release);
+  publish_format(e, e->store->store->features);
 }
 
 void apply_works(dw_engine *e) {

@@ -24,6 +24,7 @@ struct v2_summary {
   bool flushes;  /* one of the ranges covers a whole database */
   bool users;    /* a key of NS_USERS changes */
   uint64_t tag;  /* the value tag of an upgrade to format 2 in this batch; 0 if there is none */
+  uint32_t features; /* the features that this batch enables */
 };
 /* Adds bodies[first] to bodies[n - 1], which are those of one block, to the summary. Returns DW_UNSUPPORTED if they
  * need a newer release. */

@@ -130,7 +130,7 @@ int batch_escape_copy(const dw_batch **batch, uint64_t tag, dw_batch *room) {
   struct wal_op op;
   if (b->tag) return dw_fail(DW_INVALID, "nothing was written: the batch was built for a different cluster");
   if (needs_no_escaping(b, tag)) return DW_OK;
-  *room = (dw_batch){.ops = b->ops, .ext_bytes = b->ext_bytes, .kind = b->kind, .tag = tag};
+  *room = (dw_batch){.ops = b->ops, .ext_bytes = b->ext_bytes, .kind = b->kind, .features = b->features, .tag = tag};
   int rc = buf_reserve(&room->body, b->body.len + 64);
   if (rc == DW_OK && at) rc = buf_append(&room->body, b->body.data, at);
   while (rc == DW_OK && body_next_op(b->body.data, b->body.len, &at, &op) == DW_OK) {

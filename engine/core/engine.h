@@ -58,11 +58,12 @@ struct engine_config {
   bool threads; /* false: no thread is started; the simulator calls engine_step() and uses dw_write_async */
   bool read_only; /* as dw_open_read_only; without threads. Of `env` it calls nothing that writes */
   uint8_t reads;  /* the newest format that it reads, to play an earlier release in a cluster of several; 0: ENGINE_READS */
+  uint32_t features; /* likewise the BLOCK_FEATURE_* flags that it supports, if it reads format 3; 0: those of this release */
   size_t replay_bytes; /* of the log, that a replay at open puts into the store at once, about; 0: 64 MiB */
 };
 
 /* Formats of log, store and checkpoints together; docs/operations/deploy/upgrading.md. 1: the first release. */
-#define ENGINE_READS 2u
+#define ENGINE_READS 3u
 uint8_t engine_reads(const dw_engine *);  /* the newest that this node reads */
 uint8_t engine_format(const dw_engine *); /* what its log and store hold. Any thread */
 /* To be called before the first write of what only format 2 has: what batch_v2.h adds, values with a header included. DW_OK: log
@@ -161,6 +162,7 @@ void engine_known_peer(dw_engine *, uint64_t node_id, const struct hash128 *inca
 void engine_known_member(dw_engine *, uint64_t node_id, const char *address);
 /* A node that is known has said which formats are read by itself, and by it and all who follow it. */
 void engine_known_reads(dw_engine *, uint64_t node_id, uint8_t reads, uint8_t all_read);
+void engine_known_features(dw_engine *, uint64_t node_id, uint32_t features, uint32_t shared); /* likewise its features */
 void engine_known_applied(dw_engine *, uint64_t node_id, dw_lsn); /* a follower is there, and has so much */
 /* Who is to follow the primary, there or not: known_node_expected. Returns how many were copied. */
 size_t engine_known_expected(dw_engine *, struct known_node *out, size_t cap);

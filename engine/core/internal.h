@@ -186,6 +186,7 @@ struct dw_engine {
   const struct block_source *source; /* NULL: nobody to repair from */
   const struct daemon_hooks *host;    /* NULL: none */
   uint8_t reads;                     /* the newest format */
+  uint32_t supported_features;       /* BLOCK_FEATURE_* */
   struct memory_plan memory;         /* the sizes of caches, buffers and queues */
 
   atomic_int role; /* dw_role; changes with mu held */
@@ -263,7 +264,8 @@ struct dw_engine {
   atomic_uint_fast64_t fresh_as_of; /* follower: see engine_fresh_as_of */
 
   /* What log and store hold, from the first block of version 2 on; set when it is opened and as it is applied. */
-  atomic_uint format;             /* 1 or 2 */
+  atomic_uint format;             /* 1 to 3 */
+  atomic_uint features;           /* engine_features; not 0 if and only if the format is 3 */
   atomic_uint_fast64_t value_tag; /* value_header.h; 0: none yet */
   pthread_mutex_t upgrade_mu;     /* format_upgrade.c: who makes the step, and waits for it; taken without mu */
   atomic_int upgrading;           /* UPGRADE_*: it is under way */

@@ -10,6 +10,7 @@
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
+#include "engine/format/features.h"
 #include "engine/maintenance/disk_space.h"
 #include "engine/maintenance/scrub_run.h"
 #include "engine/read/key_count.h"
@@ -275,6 +276,8 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
     s->format = engine_format(e);
     s->format_reads = engine_reads(e);
   }
+  if (size >= offsetof(dw_status, features) + sizeof s->features)
+    snprintf(s->features, sizeof s->features, "%s", block_feature_names(engine_features(e)).text);
   if (size >= offsetof(dw_status, token_reach_ms) + sizeof s->token_reach_ms) token_table_status(e, s);
   if (size >= offsetof(dw_status, measured_bytes) + sizeof s->measured_bytes) sweep_status(e, s);
   if (size >= offsetof(dw_status, archive_error) + sizeof s->archive_error) archiving_status(e, s, size);

@@ -11,12 +11,20 @@
 /* Returns the features that the applied part of the log requires. Any thread; takes no lock. */
 uint32_t engine_features(const dw_engine *);
 
+/* Returns the features that this node supports. */
+uint32_t engine_supported_features(const dw_engine *);
+
+/* Returns DW_UNSUPPORTED if `flags`, such as a block's, require a feature that is not in `supported`. The message names
+ * the feature, and begins with `what`, such as "the log". */
+int features_readable(uint32_t supported, uint32_t flags, const char *what);
+
 /* Returns DW_OK if `feature` is enabled, or if all nodes have reported that they support it. Otherwise returns
  * DW_UNSUPPORTED with a message that names a node. Does not block. Call it without the engine's mutex. */
 int features_check(dw_engine *, uint32_t feature);
 
 /* Marks the batch as requiring `feature` (dw_batch.features). If the feature is not enabled yet, also adds the
- * operations that enable it. The cluster must be at format 2 or later. Errors: DW_UNSUPPORTED, DW_NO_MEMORY. */
+ * operations that enable it. The cluster must be at format 2 or later. Does not check the other nodes. Errors:
+ * DW_UNSUPPORTED, DW_NO_MEMORY; discard the batch after an error. */
 int features_require(dw_engine *, dw_batch *, uint32_t feature);
 
 #endif

@@ -15,6 +15,7 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
+#include "engine/membership/membership.h"
 #include "engine/read/consistency.h"
 #include "engine/role/known_nodes_run.h"
 #include "wal/base/bytes.h"
@@ -33,11 +34,12 @@ static int check_nodes(dw_engine *e, bool finish) {
   if (e->reads < BATCH_NEWER_BLOCK)
     return dw_fail(DW_UNSUPPORTED, "nothing was written: this node supports only data formats up to %u", e->reads);
   known_check_upgrade(e, finish, &v);
-  if (finish && live_commit_defaults(&e->tuned).mode == DW_SYNC && v.readers < e->opt.acks)
+  const uint32_t acks = engine_default_acks(e);
+  if (finish && live_commit_defaults(&e->tuned).mode == DW_SYNC && v.readers < acks)
     return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
                    "cannot upgrade to data format 2: sync mode requires %u followers, but only %u other nodes are "
                    "known to support format 2, so no write could complete afterwards. Nothing was written",
-                   e->opt.acks, v.readers);
+                   acks, v.readers);
   if (v.may) return DW_OK;
   return dw_fail(DW_UNSUPPORTED,
                  "nothing was written: the cluster stays on data format 1 until all nodes support format 2 or you run "

@@ -4,18 +4,25 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "wal/format.h"
+
 #define SEPARATORS ", \t\n"
 
+static bool supports(const struct upgrade_input *q, uint8_t reads, uint32_t features) {
+  return reads >= q->format && !(q->feature & ~features);
+}
+
+/* `all_support` is true if the node and all of its followers support the upgrade. */
 static void check_node(const struct upgrade_input *q, struct upgrade_decision *v, const struct upgrade_node *who,
-                       uint8_t all_read, bool blockers) {
-  const bool holds = !q->finish && all_read < q->format;
+                       bool all_support, bool blockers) {
+  const bool holds = !q->finish && !all_support;
   if (holds != blockers) return;
   v->blockers += holds;
-  v->readers += who->reads >= q->format;
+  v->readers += supports(q, who->reads, who->features);
   if (v->count == UPGRADE_NODES_MAX) return;
   v->node[v->count] = *who;
   v->node[v->count].holds = holds;
-  v->node[v->count++].behind = holds && who->reads >= q->format;
+  v->node[v->count++].behind = holds && supports(q, who->reads, who->features);
 }
 
 /* Returns true if the peer with this address in `peers` has ever answered. Known addresses may be truncated. */
@@ -36,7 +43,7 @@ static void check_unanswered_peers(const struct upgrade_input *q, struct upgrade
     const size_t n = strcspn(at, SEPARATORS);
     struct upgrade_node who = {0};
     snprintf(who.address, sizeof who.address, "%.*s", (int)n, at);
-    if (!is(q->listen, at, n) && !answered(q->known, at, n)) check_node(q, v, &who, 0, blockers);
+    if (!is(q->listen, at, n) && !answered(q->known, at, n)) check_node(q, v, &who, false, blockers);
     at += n;
   }
 }
@@ -45,14 +52,14 @@ static void check_known_nodes(const struct upgrade_input *q, struct upgrade_deci
   for (uint32_t i = 0; i < q->known->count; i++) {
     const struct known_node *k = &q->known->node[i];
     if (!known_node_expected(k, q->wall_ns, q->retain_ms, q->peers != NULL)) continue;
-    struct upgrade_node who = {.node_id = k->node_id, .reads = k->reads};
+    struct upgrade_node who = {.node_id = k->node_id, .reads = k->reads, .features = k->features};
     memcpy(who.address, k->address, sizeof who.address);
-    check_node(q, v, &who, k->all_read, blockers);
+    check_node(q, v, &who, supports(q, k->all_read, k->shared_features), blockers);
   }
 }
 
 void upgrade_evaluate(const struct upgrade_input *q, struct upgrade_decision *v) {
-  *v = (struct upgrade_decision){.unsure = q->unsure && !q->finish};
+  *v = (struct upgrade_decision){.feature = q->feature, .unsure = q->unsure && !q->finish};
   for (int blockers = 1; blockers >= 0; blockers--) {
     check_known_nodes(q, v, blockers);
     check_unanswered_peers(q, v, blockers);
@@ -68,6 +75,9 @@ const char *upgrade_describe_blockers(const struct upgrade_decision *v, char out
   if (v->blockers > 1) snprintf(more, sizeof more, ", and %u more node%s", v->blockers - 1, v->blockers > 2 ? "s" : "");
   if (v->blockers && !who->node_id)
     snprintf(out, UPGRADE_TEXT_BYTES, "the node at %s, which has never responded%s", at, more);
+  else if (v->blockers && v->feature && !who->behind)
+    snprintf(out, UPGRADE_TEXT_BYTES, "node %llu (%s), which has not reported support for '%.40s'%s",
+             (unsigned long long)who->node_id, at, block_feature_names(v->feature).text, more);
   else if (v->blockers && !who->reads)
     snprintf(out, UPGRADE_TEXT_BYTES, "node %llu (%s), which has not reported support for format 2%s",
              (unsigned long long)who->node_id, at, more);

@@ -1,5 +1,5 @@
-/* Decides whether a cluster may upgrade to a format that only newer releases can read. The module does no I/O: the
- * caller supplies the known-nodes list and the time.
+/* Decides whether a cluster may upgrade to a format, or enable a feature, that only newer releases can read. The module
+ * does no I/O: the caller supplies the known-nodes list and the time.
  *
  * The upgrade is allowed once every node that may have to read the log has reported support for the format. That
  * includes every expected follower, connected or not, and every node in `peers`, even one that has never answered. If
@@ -10,8 +10,11 @@
 
 #include "engine/role/known_nodes.h"
 
+#define UPGRADE_FORMAT 2 /* where the format upgrade ends; only enabling a feature leads to format 3 */
+
 struct upgrade_input {
   uint8_t format;     /* the target format */
+  uint32_t feature;   /* the feature to enable, with format 3; otherwise 0 */
   bool finish;        /* no node can block the upgrade */
   bool unsure;        /* there may be followers that this node does not know */
   const char *peers;  /* dw_options.peers, or NULL */
@@ -24,6 +27,7 @@ struct upgrade_node {
   uint64_t node_id;                  /* 0 if the node has never answered */
   char address[KNOWN_ADDRESS_BYTES]; /* empty if unknown */
   uint8_t reads;                     /* the newest format that the node itself supports; 0 if not reported */
+  uint32_t features;                 /* the features that the node itself supports */
   bool holds;                        /* the node blocks the upgrade */
   bool behind;                       /* it blocks only because one of its own followers lacks support */
 };
@@ -31,6 +35,7 @@ struct upgrade_node {
 #define UPGRADE_NODES_MAX 130u
 struct upgrade_decision {
   bool may;
+  uint32_t feature;  /* from the input */
   bool unsure;       /* possible unknown followers block the upgrade */
   uint32_t blockers; /* number of nodes that block the upgrade */
   uint32_t readers;  /* number of nodes that have reported support for the format */

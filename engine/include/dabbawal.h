@@ -387,7 +387,7 @@ typedef struct {
   /* Of reads that memory did not answer as recent writes, since the store was opened: those that found their record in the cache of
    * records, and those that went to the store's files. And how much memory it takes now. */
   uint64_t record_cache_hits, record_cache_misses, record_cache_bytes;
-  uint32_t format;       /* what log and store hold: 1, or 2 once the cluster has gone over to it (dw_upgrade_finish) */
+  uint32_t format;       /* of the log and the store: 1, 2 after the upgrade (dw_upgrade_finish), 3 once `features` is not "" */
   uint32_t format_reads; /* the newest that this node reads */
   uint64_t tokens;         /* of writes that are remembered, counted some seconds ago; of more than 20,000 an estimate */
   uint64_t token_reach_ms; /* so old a token may be */
@@ -429,6 +429,7 @@ typedef struct {
   uint64_t write_buffer_bytes, write_buffer_limit_bytes; /* recent writes that are not yet in the store's files */
   uint64_t log_cache_bytes, log_cache_limit_bytes;       /* the newest part of the log */
   uint64_t write_queue_bytes, write_queue_limit_bytes;   /* writes that are not yet answered */
+  char features[256]; /* the features that a node needs to read the data, separated by ", ", such as "membership"; or "" */
 } dw_status;
 
 /* ---- life cycle ---------------------------------------------------------------------------- */

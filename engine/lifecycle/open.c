@@ -30,6 +30,7 @@
 #include "engine/core/options.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
+#include "engine/format/features.h"
 #include "engine/format/format_key.h"
 #include "engine/lifecycle/copy_detect.h"
 #include "engine/lifecycle/open_parallel_sync.h"
@@ -75,7 +76,7 @@ static int open_store_as(dw_engine *e, const char *dir, bool must_exist, bool lo
                              .must_exist = must_exist};
   int rc = e->sops->open(dir, &so, out);
   if (rc) return rc;
-  if ((rc = format_key_find(*out)) == DW_OK) return DW_OK;
+  if ((rc = format_key_find(*out, e->supported_features)) == DW_OK) return DW_OK;
   char why[400];
   dw_error_copy(why, sizeof why);
   e->sops->close(*out);
@@ -372,6 +373,8 @@ static int open_log(dw_engine *e) {
   struct wal_recovery rec;
   int rc = open_or_repair(e, &genesis, &reach, &rec);
   if (rc) return rc;
+  rc = features_readable(e->supported_features, rec.block_flags, "the log");
+  if (rc) return dw_fail_prefix(rc, "%s", e->dir);
   rc = engine_replay(e, &rec);
   if (rc == DW_OK && !is_primary(e)) rc = epochs_read(e->wal, &e->applied, &e->epochs);
   if (rc == DW_OK && is_primary(e)) rc = role_open(e, &rec);
@@ -468,7 +471,10 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
   e->latency_stats.on = e->host != NULL;
   e->threads = config ? config->threads : true;
   e->reads = config && config->reads ? config->reads : ENGINE_READS;
+  if (e->reads >= WAL_BLOCK_FEATURED)
+    e->supported_features = config && config->features ? config->features : block_features_known();
   atomic_init(&e->format, 1);
+  atomic_init(&e->features, 0);
   atomic_init(&e->value_tag, 0);
   e->forks = atomic_load(&fork_guard_count);
   e->sops = config && config->store ? config->store : e->threads ? store_front() : store_rocksdb();

@@ -118,13 +118,13 @@ static int show(dw_engine *e, const struct wal_overlay *log) {
 /* Makes one attempt. If `patient`, returns DW_TIMEOUT when a short wait may reveal more commits. */
 static int try_open(dw_engine *e, bool patient) {
   struct store *files = NULL;
-  struct wal_overlay log = {.env = e->env};
+  struct wal_overlay log = {.env = e->env, .supported_features = e->supported_features};
   int rc = node_file_load(e->env, e->dir, &e->node);
   if (rc == DW_OK) rc = open_files(e, &files);
   if (rc || !files) return rc;
   log.store = files;
   (void)applied_lsn_file_read(e->env, e->dir, &log.applied); /* read it first, so that the log contains that position */
-  rc = format_key_find(files);
+  rc = format_key_find(files, e->supported_features);
   if (rc == DW_OK) rc = files->ops->marker(files, true, &log.from);
   if (rc == DW_OK) rc = epochs_load(e, files, &e->epochs);
   if (rc == DW_OK) rc = cluster_time_load(e, files, &e->stored_time);

@@ -224,7 +224,7 @@ static int open_store(struct restore_dir *r, bool must_exist, struct store **out
   const struct store_options so = {.env = r->env, .block_cache_bytes = 1u << 20, .must_exist = must_exist};
   int rc = store_rocksdb()->open(r->store, &so, out);
   if (rc) return rc;
-  rc = format_key_find(*out);
+  rc = format_key_find(*out, block_features_known());
   if (rc == DW_OK) rc = (*out)->ops->marker(*out, true, &r->stored);
   if (rc) (*out)->ops->close(*out);
   store_marker_at_genesis(&r->stored, &r->node.cluster_id);

@@ -20,6 +20,7 @@
 #include <string.h>
 
 #include "engine/apply/apply_v2.h"
+#include "engine/format/features.h"
 #include "engine/role/epochs.h"
 #include "engine/store/readonly_overlay.h"
 #include "wal/base/status.h"
@@ -116,6 +117,7 @@ static int take_v2(struct reading *r, uint32_t commits, const uint8_t *raw, size
     bodies[count++] = (struct store_body){c.body, c.body_bytes, c.op_count};
   int rc = v2_summarize(&newer, bodies, 0, count);
   if (rc == DW_OK && newer.tag) atomic_store_explicit(&r->v->store->value_tag, newer.tag, memory_order_relaxed);
+  if (rc == DW_OK) r->v->store->features |= newer.features;
   if (rc == DW_OK && newer.ranged && !r->keys.store) rc = begin_ranges(r);
   if (rc == DW_OK && r->keys.store) {
     rc = v2_resolve(&r->keys, bodies, count, count, &made);
@@ -147,7 +149,8 @@ static int take(struct reading *r, const struct wal_block *b, dw_lsn last) {
     r->v->end = end;
     return DW_OK;
   }
-  int rc = wal_block_raw(b, &r->raw, &raw, &n);
+  int rc = features_readable(r->v->supported_features, b->h.flags, "the log");
+  if (rc == DW_OK) rc = wal_block_raw(b, &r->raw, &raw, &n);
   if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, &ops);
   const bool newer = b->h.version != WAL_BLOCK_PLAIN || r->keys.store;
   if (rc == DW_OK) rc = newer ? take_v2(r, commits, raw, n) : ensure_capacity(r, n);

@@ -56,7 +56,7 @@ int store_checksum_of(struct env *env, const char *dir, int (*progress)(void *),
   if (rc) return rc;
   struct hash_stream *h = hash_stream_create();
   *out = (struct store_checksum){0};
-  rc = h ? format_key_find(s) : dw_fail_nomem(0);
+  rc = h ? format_key_find(s, block_features_known()) : dw_fail_nomem(0);
   if (rc == DW_OK) rc = time_freeze_read_bound(s, &out->time_ns);
   for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) rc = add_database(h, s, db, progress, arg, &out->records);
   if (rc == DW_OK) out->hash = hash_stream_digest(h);

@@ -29,6 +29,8 @@ static void encode_entry(const struct known_node *k, uint8_t *p) {
   p[107] = k->reads;
   p[108] = k->all_read;
   put_u64(p + 112, k->applied_lsn);
+  put_u32(p + 120, k->features);
+  put_u32(p + 124, k->shared_features);
 }
 
 static void decode_entry(const uint8_t *p, struct known_node *k) {
@@ -40,7 +42,9 @@ static void decode_entry(const uint8_t *p, struct known_node *k) {
                            .applied_lsn = get_u64(p + 112),
                            .settings = {p[104], p[105], p[106]},
                            .reads = p[107],
-                           .all_read = p[108]};
+                           .all_read = p[108],
+                           .features = get_u32(p + 120),
+                           .shared_features = get_u32(p + 124)};
   memcpy(k->incarnation.b, p + 8, 16);
   memcpy(k->address, p + 40, KNOWN_ADDRESS_BYTES - 1);
 }

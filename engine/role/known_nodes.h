@@ -32,6 +32,8 @@ struct known_node {
   struct node_settings settings; /* for a peer; see engine_known_settings */
   uint8_t reads;                 /* the newest format that the node reads; 0 (not reported) means 1 */
   uint8_t all_read;              /* the same for the node and all of its followers */
+  uint32_t features;             /* the BLOCK_FEATURE_* flags that the node has reported support for */
+  uint32_t shared_features;      /* those that all of its followers support too */
   uint64_t applied_lsn;          /* a follower's applied LSN when it was last seen; 0 if not reported */
   /* NUL-terminated. For a peer, its entry in `peers`; otherwise the remote address, for display */
   char address[KNOWN_ADDRESS_BYTES];

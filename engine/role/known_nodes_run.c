@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "engine/core/internal.h"
+#include "engine/membership/membership.h"
 #include "wal/base/status.h"
 
 #define SAVE_NS 1000000000ull
@@ -150,6 +151,18 @@ void engine_known_reads(dw_engine *e, uint64_t node_id, uint8_t reads, uint8_t a
   unlock_and_wake(e);
 }
 
+void engine_known_features(dw_engine *e, uint64_t node_id, uint32_t features, uint32_t shared) {
+  struct known *k = e->known;
+  pthread_mutex_lock(&k->mu);
+  struct known_node *n = known_nodes_find(&k->list, node_id);
+  if (n && (n->features != features || n->shared_features != shared)) {
+    n->features = features;
+    n->shared_features = shared;
+    k->changed = true;
+  }
+  unlock_and_wake(e);
+}
+
 size_t engine_known_expected(dw_engine *e, struct known_node *out, size_t cap) {
   struct known *k = e->known;
   const uint64_t now = e->env->ops->wall_ns(e->env);
@@ -261,20 +274,54 @@ bool known_followers(dw_engine *e) {
   return any;
 }
 
-void known_check_upgrade(dw_engine *e, bool finish, struct upgrade_decision *out) {
+/* Appends the addresses of the membership record's other members, in the form of the `peers` option. Appends nothing if
+ * there is no record. */
+static int member_addresses(dw_engine *e, struct buf *out) {
+  struct engine_identity self;
+  dw_lsn lsn;
+  if (!engine_voters(e)) return DW_OK;
+  struct member_record *record = malloc(sizeof *record);
+  if (!record) return dw_fail_nomem(sizeof *record);
+  engine_identity(e, &self);
+  const bool found = engine_membership_get(e, record, &lsn);
+  int rc = DW_OK;
+  for (uint32_t i = 0; found && rc == DW_OK && i < record->count; i++) {
+    const struct member_entry *m = &record->entry[i];
+    if (m->state == DW_MEMBER_REMOVED || member_is(m, self.node_id, &self.incarnation)) continue;
+    rc = buf_append(out, m->address, strlen(m->address));
+    if (rc == DW_OK) rc = buf_append(out, ",", 1);
+  }
+  if (found && rc == DW_OK) rc = buf_append(out, "", 1);
+  free(record);
+  return rc;
+}
+
+static void check_support(dw_engine *e, uint32_t feature, bool finish, struct upgrade_decision *out) {
   struct known *k = e->known;
   const bool unsure = e->opt.listen && known_followers(e);
-  struct upgrade_input q = {.format = ENGINE_READS,
+  struct buf members = {0};
+  const bool members_unknown = member_addresses(e, &members) != DW_OK;
+  struct upgrade_input q = {.format = feature ? WAL_BLOCK_FEATURED : UPGRADE_FORMAT,
+                            .feature = feature,
                             .finish = finish,
-                            .peers = e->opt.peers,
+                            .peers = members.len && !members_unknown ? (const char *)members.data : e->opt.peers,
                             .listen = e->opt.listen,
                             .known = &k->list,
                             .wall_ns = e->env->ops->wall_ns(e->env),
                             .retain_ms = e->tuned.retain_ms};
   pthread_mutex_lock(&k->mu);
-  q.unsure = unsure && k->unsure_ns;
+  q.unsure = (unsure && k->unsure_ns) || members_unknown;
   upgrade_evaluate(&q, out);
   pthread_mutex_unlock(&k->mu);
+  buf_free(&members);
+}
+
+void known_check_upgrade(dw_engine *e, bool finish, struct upgrade_decision *out) {
+  check_support(e, 0, finish, out);
+}
+
+void known_check_feature(dw_engine *e, uint32_t feature, struct upgrade_decision *out) {
+  check_support(e, feature, false, out);
 }
 
 static bool due(const struct known *k, uint64_t now_ns) {

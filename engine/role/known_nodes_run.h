@@ -24,7 +24,9 @@ bool known_first_save_pending(dw_engine *);
 
 /* Returns true if any node has, or may have, followed this one. */
 bool known_followers(dw_engine *);
-/* Evaluates whether the known nodes allow the upgrade to the newest format. */
+/* Evaluates whether the known nodes allow the upgrade to format 2. Call it without the engine's mutex. */
 void known_check_upgrade(dw_engine *, bool finish, struct upgrade_decision *);
+/* Evaluates whether the known nodes allow a feature to be enabled. */
+void known_check_feature(dw_engine *, uint32_t feature, struct upgrade_decision *);
 
 #endif

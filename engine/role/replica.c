@@ -18,6 +18,7 @@
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
+#include "engine/format/features.h"
 #include "engine/lifecycle/open.h"
 #include "engine/lifecycle/store_reopen.h"
 #include "engine/maintenance/disk_reserve.h"
@@ -107,7 +108,10 @@ int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
   struct logged_record members = {0};
   int rc = check_follower(e);
   if (rc || n == 0) return rc;
-  rc = reserve_epochs(e, blocks, n);
+  uint32_t flags = 0;
+  for (size_t i = 0; i < n; i++) flags |= blocks[i]->h.flags;
+  rc = features_readable(e->supported_features, flags, "the received log");
+  if (rc == DW_OK) rc = reserve_epochs(e, blocks, n);
   if (rc == DW_OK) rc = membership_find_in(&e->node.cluster_id, blocks, n, &members);
   if (rc == DW_OK) rc = append_blocks(e, blocks, n, &members);
   free(members.record);

@@ -79,7 +79,7 @@ int readonly_overlay_create(struct store *under, struct run *const *runs, unsign
     release_layers(under, runs, n);
     return dw_fail_nomem(sizeof *v);
   }
-  *v = (struct view){.base = {.ops = &view_ops}, .under = under, .end = *end, .count = n};
+  *v = (struct view){.base = {.ops = &view_ops, .features = under->features}, .under = under, .end = *end, .count = n};
   atomic_init(&v->base.value_tag, store_value_tag(under));
   for (unsigned i = 0; i < n; i++) v->runs[i] = runs[i];
   *out = &v->base;

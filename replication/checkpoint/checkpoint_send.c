@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/format/features.h"
 #include "replication/checkpoint/checkpoint_reuse.h"
 #include "replication/checkpoint/checkpoint_send.h"
 #include "wal/base/status.h"
@@ -67,6 +68,7 @@ static int describe(struct ckpt_out *c, bool hashes, const atomic_bool *stop) {
   struct ckpt_manifest m = {.id = c->id, .pos = c->made.pos, .hashes = hashes};
   struct listing l = {.env = c->env, .dir = c->made.path, .m = &m};
   m.format = engine_format(c->engine); /* it never falls, so it is not below that of the copy */
+  m.features = engine_features(c->engine);
   int rc = c->env->ops->list(c->env, c->made.path, list_file, &l);
   if (rc == DW_OK) rc = l.rc;
   if (rc == DW_OK && m.count == 0) rc = dw_fail(DW_IO, "%s: the checkpoint contains no files", c->made.path);

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/format/features.h"
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/node/node.h"
 #include "replication/node/status/ack_latency_stats.h"
@@ -308,7 +309,7 @@ static void leave_it_to_the_successor(struct position_decision *d) {
 static void refuse_an_older(struct node *n, const struct msg_hello *hello, dw_lsn applied,
                             struct position_decision *d) {
   if (d->kind != POSITION_BOOTSTRAP) return;
-  if (shipper_reads(hello, engine_format(n->e), 0, applied) == DW_OK) return;
+  if (shipper_reads(hello, engine_format(n->e), engine_features(n->e), applied) == DW_OK) return;
   char which = d->which;
   *d = (struct position_decision){.kind = POSITION_REFUSE, .which = which, .code = DW_UNSUPPORTED};
   dw_error_copy(d->text, sizeof d->text);

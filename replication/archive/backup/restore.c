@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "engine/core/engine.h"
+#include "engine/format/features.h"
 #include "engine/lifecycle/identity.h"
 #include "engine/lifecycle/restore_dir.h"
 #include "engine/read/store_checksum.h"
@@ -159,6 +160,7 @@ static int fetch_base(struct run *r) {
   if (rc == DW_OK && b.copy.format > ENGINE_READS)
     rc = dw_fail(DW_UNSUPPORTED, "%s/%s has data format %u, but this release reads only up to format %u",
                  r->bucket->url, r->plan.base->name.text, b.copy.format, ENGINE_READS);
+  if (rc == DW_OK) rc = features_readable(block_features_known(), b.copy.features, "the base backup");
   if (rc == DW_OK) rc = restore_dir_keep_files(r->restore_dir, is_file_of, &b);
   for (uint32_t i = 0; rc == DW_OK && i < b.copy.count; i++) rc = fetch_file(r, &b, i, &chunk, &bytes);
   if (rc == DW_OK && r->reused)

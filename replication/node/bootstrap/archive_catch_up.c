@@ -88,9 +88,10 @@ static int append(struct catch_up *c) {
   const struct backlog *b = &c->backlog;
   for (size_t i = 0; i < b->count; i++) {
     const struct block_header *h = &b->blocks[i]->h;
-    if (h->version > msg_reads(&c->n->members.self.formats))
-      return dw_fail(DW_UNSUPPORTED, "LSN %" PRIu64 " uses format %u, which this release cannot read", h->first_lsn,
-                     h->version);
+    const struct msg_formats *own = &c->n->members.self.formats;
+    if (!msg_can_read(own, h->version, h->flags))
+      return dw_fail(DW_UNSUPPORTED, "LSN %" PRIu64 " %s, which this release cannot read", h->first_lsn,
+                     msg_format_gap(own, h->version, h->flags).needs);
     c->lead_bytes += block_total_bytes(h);
   }
   int rc = engine_replica_append(c->n->e, b->blocks, b->count);
