@@ -160,11 +160,11 @@ static const struct cli_command roles[] = {
    coordinator_flags},
 
   {"upgrade", NULL, "HOST:PORT", cli_upgrade, CLI_DIALS, "show the data format and what blocks an upgrade",
-   "Shows the format version of the log and the store, the newest format that each node can read, and which nodes "
-   "block the format upgrade. See docs/operations/deploy/upgrading.md.",
+   "Shows the format version of the log and the store, the enabled features, what each node supports, and which "
+   "nodes block the format upgrade. See docs/operations/deploy/upgrading.md.",
    NO_FLAGS},
-  {"upgrade", "finish", "HOST:PORT", cli_upgrade, CLI_DIALS, "force the upgrade to the next data format",
-   "Makes the primary upgrade to the next data format now, without waiting for all nodes to support it. Nodes that "
+  {"upgrade", "finish", "HOST:PORT", cli_upgrade, CLI_DIALS, "force the upgrade to data format 2",
+   "Makes the primary upgrade to data format 2 now, without waiting for all nodes to support it. Nodes that "
    "cannot read the new format stop replicating until their software is upgraded. This cannot be undone.",
    NO_FLAGS},
   {0}};

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/format/format_upgrade_policy.h"
 #include "replication/cli/connect_options.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
@@ -25,7 +26,7 @@ static int number_of(const cJSON *o, const char *name) {
   return cJSON_IsNumber(v) ? v->valueint : 0;
 }
 
-static void show_node(const cJSON *n, int newest) {
+static void show_node(const cJSON *n) {
   const int reads = number_of(n, "format_reads");
   const bool met = strcmp(text_of(n, "node_id"), "0") != 0;
   printf("  node %s at %s: ", met ? text_of(n, "node_id") : "unknown",
@@ -34,9 +35,10 @@ static void show_node(const cJSON *n, int newest) {
     printf("reads up to format %d", reads);
   else
     printf(met ? "has not reported which formats it can read" : "has never answered");
+  if (*text_of(n, "features")) printf("; supports %s", text_of(n, "features"));
   if (cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(n, "holds_up")))
-    printf(reads < newest ? "  BLOCKS THE UPGRADE"
-                          : ", but one of its followers does not read that format, which BLOCKS THE UPGRADE");
+    printf(reads < UPGRADE_FORMAT ? "  BLOCKS THE UPGRADE"
+                                  : ", but one of its followers does not read that format, which BLOCKS THE UPGRADE");
   printf("\n");
 }
 
@@ -55,13 +57,15 @@ static int show(const char *address) {
     const char *who = text_of(o, "upgrade_waits_for");
     printf("%s %s: the log and the store use format %d; this node reads up to format %d\n", text_of(o, "role"),
            text_of(o, *text_of(o, "name") ? "name" : "node_id"), format, reads);
-    cJSON_ArrayForEach(one, cJSON_GetObjectItemCaseSensitive(o, "upgrade_nodes")) show_node(one, reads);
-    if (format >= reads)
-      printf("The upgrade to format %d is complete.\n", reads);
+    cJSON_ArrayForEach(one, cJSON_GetObjectItemCaseSensitive(o, "upgrade_nodes")) show_node(one);
+    if (*text_of(o, "features"))
+      printf("Format %d is in use. Every node must support these features: %s.\n", format, text_of(o, "features"));
+    else if (format >= UPGRADE_FORMAT)
+      printf("The upgrade to format %d is complete.\n", format);
     else if (*who)
-      printf("The upgrade to format %d is waiting for %s.\n", reads, who);
+      printf("The upgrade to format %d is waiting for %s.\n", UPGRADE_FORMAT, who);
     else
-      printf("The upgrade to format %d will happen when a feature first needs it.\n", reads);
+      printf("The upgrade to format %d will happen when a feature first needs it.\n", UPGRADE_FORMAT);
   }
   cJSON_Delete(o);
   buf_free(&json);

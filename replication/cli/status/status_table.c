@@ -135,9 +135,11 @@ static void reason_lines(FILE *f, const cJSON *o, const cJSON *followers) {
 /* A node of an earlier release has none. */
 static void format_line(FILE *f, const cJSON *o) {
   char a[32], b[32];
-  const char *who = text_of(o, "upgrade_waits_for");
+  const char *who = text_of(o, "upgrade_waits_for"), *features = text_of(o, "features");
   if (double_of(o, "format") == 0) return;
-  fprintf(f, "  format   %s; this release reads up to %s", number_of(o, "format", a), number_of(o, "format_reads", b));
+  fprintf(f, "  format   %s", number_of(o, "format", a));
+  if (*features && strcmp(features, "?") != 0) fprintf(f, " (features: %s)", features);
+  fprintf(f, "; this release reads up to %s", number_of(o, "format_reads", b));
   if (*who && strcmp(who, "?") != 0) fprintf(f, "; the upgrade to the next format waits for %s", who);
   fputc('\n', f);
 }

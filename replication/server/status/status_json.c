@@ -156,7 +156,9 @@ static bool add_members(cJSON *o, const dw_status *s, const struct status_epochs
 /* Whoever holds the next format up, by name; what the others read stands in `followers`. */
 static bool add_upgrade(cJSON *o, const dw_status *s, const struct status_epochs *e) {
   char who[UPGRADE_TEXT_BYTES] = "";
-  if (!add_u64(o, "format", s->format) || !add_u64(o, "format_reads", s->format_reads)) return false;
+  if (!add_u64(o, "format", s->format) || !add_u64(o, "format_reads", s->format_reads) ||
+      !add_text(o, "features", s->features))
+    return false;
   if (!e) return true;
   cJSON *list = cJSON_AddArrayToObject(o, "upgrade_nodes");
   for (uint32_t i = 0; list && i < e->upgrade.count; i++) {
@@ -167,10 +169,11 @@ static bool add_upgrade(cJSON *o, const dw_status *s, const struct status_epochs
       return false;
     }
     if (!add_id(one, "node_id", n->node_id) || !add_text(one, "address", n->address) ||
-        !add_known(one, "format_reads", n->reads ? n->reads : UINT64_MAX) || !add_bool(one, "holds_up", n->holds))
+        !add_known(one, "format_reads", n->reads ? n->reads : UINT64_MAX) ||
+        !add_text(one, "features", block_feature_names(n->features).text) || !add_bool(one, "holds_up", n->holds))
       return false;
   }
-  return list && add_bool(o, "upgrade_done", s->format >= s->format_reads) &&
+  return list && add_bool(o, "upgrade_done", s->format >= UPGRADE_FORMAT) &&
          add_text(o, "upgrade_waits_for", upgrade_describe_blockers(&e->upgrade, who));
 }
 

@@ -341,7 +341,7 @@ START_TEST(the_tool_shows_who_holds_a_new_format_up_and_has_the_last_word) {
   const int peer = test_pick_port();
   pid_t a = start("a", run_primary, fmt("--data a --listen 127.0.0.1:0 --peers 127.0.0.1:%d --resp 0", peer));
   const int ra = port_of("a.err", "resp");
-  succeeds(cli_upgrade, fmt("%d", ra), "the log and the store use format 1; this node reads up to format 2\n");
+  succeeds(cli_upgrade, fmt("%d", ra), "the log and the store use format 1; this node reads up to format 3\n");
   ck_assert_ptr_nonnull(
       strstr(slurp("x.out"), fmt("node unknown at 127.0.0.1:%d: has never answered  BLOCKS THE UPGRADE\n", peer)));
   succeeds(cli_status, fmt("%d", ra), "the upgrade to the next format waits for the node at 127.0.0.1:");
