@@ -245,7 +245,20 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }}: no follower could be promoted if the primary {{ $labels.instance }} failed."
           action: Do not restart the primary now. The failover line of dabbawal status shows what prevents a promotion.
-          runbook: docs/operations/nodes.md
+          runbook: docs/operations/members.md
+
+      # A follower that is cut off may never learn that a change was committed, so only the primary counts.
+      - alert: DabbawalMembershipPending
+        expr: |
+          dabbawal_membership_pending == 1
+            and on (cluster, instance) dabbawal_node_info{role="primary"}
+            unless on (cluster, instance) dabbawal_fenced == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: a membership change on the primary {{ $labels.instance }} has not committed, and all writes wait behind it."
+          action: Bring the missing voters back. If they will never return, repeat the change with --force.
+          runbook: docs/operations/members.md#when-a-change-stays-pending
 
       - alert: DabbawalFailedOver
         # increase() needs a sample from before the failover. The other two conditions cover nodes that have no such sample

@@ -410,6 +410,24 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalNoFailover", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
 
+  - name: a membership change stays pending on the primary; a brief one, a follower and a fenced primary do not count
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_membership_pending{cluster="shop", instance="db1"}', values: 0 1 0 1 1 1}
+      - {series: 'dabbawal_node_info{cluster="shop", instance="db1", role="primary"}', values: 1x5}
+      - {series: 'dabbawal_membership_pending{cluster="shop", instance="db2"}', values: 1x5}
+      - {series: 'dabbawal_node_info{cluster="shop", instance="db2", role="follower"}', values: 1x5}
+      - {series: 'dabbawal_membership_pending{cluster="shop", instance="db3"}', values: 1x5}
+      - {series: 'dabbawal_node_info{cluster="shop", instance="db3", role="primary"}', values: 1x5}
+      - {series: 'dabbawal_fenced{cluster="shop", instance="db3"}', values: 1x5}
+    alert_rule_test:
+      - {alertname: DabbawalMembershipPending, eval_time: 3m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing", alertname="DabbawalMembershipPending"}
+        eval_time: 5m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalMembershipPending", alertstate="firing", severity="critical", cluster="shop", instance="db1"}'}
+
   - name: a node is restarted long after its last failover, and then takes over again
     interval: 1m
     input_series:

@@ -144,14 +144,41 @@ def primary_is_dead(site, page):
     back_to_db1(site)
 
 
-def nodes(site, page):
+def members(site, page):
+    def add_emptied(host):
+        site.do(f"ssh {host} 'rm -r {DATA} && systemctl start dabbawal@shop'")
+        site.do(f"dabbawal member add db1:6400 {host}:7400")
+
+    def incarnation(name):
+        membership = site.status("db1")["membership"]
+        return not membership["pending"] and next(m["incarnation"] for m in membership["members"] if m["name"] == name)
+
+    page.run("List the members")
     page.run("Add a node")
     page.run("Add a node")
-    site.await_followers("db1", 3)
-    page.run("Replace a node")
     site.await_followers("db1", 3)
     page.run("Remove a node")
-    assert sorted(f["node_id"] for f in site.status("db1")["followers"]) == ["2", "3"]
+    site.do(f"ssh db4 rm -r {DATA}")
+    site.signal("db3", signal.SIGKILL)
+    page.run("Replace a dead node")
+    add_emptied("db3")
+    site.do("dabbawal member remove db1:6400 db4 && ssh db4 systemctl stop dabbawal@shop")
+    old = await_("the data directory of db3 is known", lambda: incarnation("db3"))
+    page.run("Replace an emptied node")
+    await_("db3 has taken its old place", lambda: incarnation("db3") not in (False, old))
+    page.run("Move a node")
+    page.run("Change a member's priority or region")
+    site.await_followers("db1", 2)
+    page.run("Change acks")
+    site.do("dabbawal cluster set db1:6400 acks=1")
+    for host in "db2", "db3":
+        site.signal(host, signal.SIGKILL)
+    page.run("Force a change")
+    site.do(f"ssh db3 sed -i s/7401/7400/ {CONF}")
+    for host in "db2", "db3":
+        site.do(f"ssh {host} \"sed -i '/^primary/d' {CONF} && echo 'primary = db1:7400' >> {CONF}\"")
+        add_emptied(host)
+    await_("only the members are expected", lambda: sorted(f["node_id"] for f in site.status("db1")["followers"]) == ["2", "3"])
 
 
 def certificates(site, page):
@@ -244,8 +271,8 @@ def backup(site, page):
     page.run("Restore the whole cluster")
 
 
-SCENES = (one_machine, bulk_input, logs, settings, switch_over, restart, upgrade, follower_behind, writes_in_doubt, primary_is_dead, nodes,
-          certificates, damage, full_disk, automatic_failover, backup)
+SCENES = (one_machine, bulk_input, logs, settings, switch_over, restart, upgrade, follower_behind, writes_in_doubt, primary_is_dead,
+          members, certificates, damage, full_disk, automatic_failover, backup)
 
 
 @contextlib.contextmanager
