@@ -179,7 +179,7 @@ void newer_block(struct world *w, struct sim_node *n, const struct rec *r) {
 void newer_check(struct world *w, struct sim_node *n) {
   if (!w->plan.newer) return;
   const uint64_t tag = tag_of(n), want = n->applied ? n->applied->tag : 0;
-  if (tag != want || engine_format(n->e) != (want ? 2 : 1))
+  if (tag != want || (engine_format(n->e) >= UPGRADE_FORMAT) != (want != 0))
     world_violation(w, n, "one value tag",
                     "it is of format %u with the tag %016llx, its history at LSN %llu has %016llx", engine_format(n->e),
                     (ull)tag, n->applied ? (ull)n->applied->last_lsn : 0ull, (ull)want);

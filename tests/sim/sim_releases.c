@@ -45,6 +45,9 @@ static bool knows(struct world *w, struct sim_node *n) {
     if (k->reads > of->reads)
       world_violation(w, n, "releases", "takes node %llu for one that reads format %u, but it reads format %u",
                       (unsigned long long)k->node_id, k->reads, of->reads);
+    if (k->features && of->reads < WAL_BLOCK_FEATURED)
+      world_violation(w, n, "releases", "assumes that node %llu supports features, but it reads only format %u",
+                      (unsigned long long)k->node_id, of->reads);
     if (k->peer || follows(n, k->node_id)) all &= k->reads == of->reads;
   }
   return all;
@@ -55,8 +58,8 @@ void releases_may_step(struct world *w, struct sim_node *n) {
   const bool all_asked = w->plan.opt.retain_ms >= 86400000 && !w->plan.lost_clocks;
   for (unsigned i = 0; i < w->plan.nodes; i++) {
     const struct sim_node *of = &w->node[i];
-    if (of->reads < ENGINE_READS && (i < w->plan.named || (all_asked && follows(n, i + 1))))
-      world_violation(w, n, "releases", "it makes the step to format %u, and n%u reads format %u", ENGINE_READS, i,
+    if (of->reads < UPGRADE_FORMAT && (i < w->plan.named || (all_asked && follows(n, i + 1))))
+      world_violation(w, n, "releases", "it makes the step to format %u, and n%u reads format %u", UPGRADE_FORMAT, i,
                       of->reads);
   }
 }

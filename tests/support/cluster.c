@@ -95,7 +95,8 @@ int node_try_open(struct cluster_node *n) {
   if (n->opt.role == DW_FOLLOWER && !n->primary[0]) node_follow(n, &n->c->node[0]);
   if (n->opt.role == DW_FOLLOWER) n->opt.primary = n->primary;
   if (!n->reads) return dw_open(n->dir, &n->opt, &n->e);
-  return node_open_engine(n->dir, &n->opt, &(struct engine_config){.threads = true, .reads = n->reads}, &n->e);
+  return node_open_engine(n->dir, &n->opt,
+                          &(struct engine_config){.threads = true, .reads = n->reads, .features = n->features}, &n->e);
 }
 
 void node_open(struct cluster_node *n) {

@@ -31,6 +31,7 @@ struct cluster_node {
   char peers[200];
   uint16_t port; /* bound; kept over a reopening */
   uint8_t reads; /* the newest format, from its next opening on, to play an older release; 0: today's */
+  uint32_t features; /* with `reads`: the features that it supports; 0: today's */
   pthread_mutex_t log_mu;
   char log[CLUSTER_LOG_BYTES]; /* lines, the oldest fall out */
   size_t log_n;
