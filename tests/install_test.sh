@@ -24,14 +24,15 @@ rm -rf data
 cc example.c $(pkg-config --cflags dabbawal) "$libdir/libdabbawal.a" $(pkg-config --static --libs-only-l dabbawal | sed 's/-ldabbawal//') -o static
 ./static | grep -q '^Mumbai$'
 rm -rf data
-# A C++ program can include the header too.
+# A C++ program can include the headers too.
 echo '#include <dabbawal.h>
-int main() { return dw_rc_name(DW_OK)[0] == 68 ? 0 : 1; }' >header.cc
+#include <dabbawal_members.h>
+int main() { return dw_rc_name(DW_OK)[0] == 68 && dw_member_list(nullptr, nullptr) == DW_INVALID ? 0 : 1; }' >header.cc
 # shellcheck disable=SC2046
 c++ header.cc $(pkg-config --cflags --libs dabbawal) -Wl,-rpath,"$libdir" -o header
 ./header
 # Generators of bindings get the header as the preprocessor leaves it, and know plain C alone.
-cc -E -P -std=c99 "$(pkg-config --variable=includedir dabbawal)/dabbawal.h" >plain.h
+cc -E -P -std=c99 "$(pkg-config --variable=includedir dabbawal)/dabbawal_members.h" >plain.h # includes dabbawal.h
 grep -q 'int dw_put(' plain.h
 if grep -E '__attribute__|__extension__|__inline|__asm__|_Static_assert|__restrict' plain.h; then
   echo "the header has more than plain C"

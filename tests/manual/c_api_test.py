@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks docs/reference/c-api.md against the shared library and its header.   usage: c_api_test.py SOURCE_DIR BUILD_DIR
 
-The page must have a prototype for every exported function and for no other, and each prototype must agree with dabbawal.h.
+The page must have a prototype for every exported function and for no other, and each prototype must agree with the headers.
 A prototype is a declaration that starts in the first column of a ```c block. Callback typedefs are compiled too.
 """
 
@@ -35,7 +35,7 @@ def declarations(page):
 
 def compiler_errors(declared):
     """Repeats the declarations after the header. C allows that only if the types agree."""
-    source = ["#include <dabbawal.h>"]
+    source = ["#include <dabbawal.h>", "#include <dabbawal_members.h>"]
     for line, text, function in declared:
         if function:
             # The header also defines some functions as macros. The sizeof fails if the header does not declare the function.
@@ -44,7 +44,7 @@ def compiler_errors(declared):
     compiler = shlex.split(os.environ.get("CC") or "cc")
     flags = ["-std=c11", "-fsyntax-only", "-Wall", "-Wstrict-prototypes", "-Werror", f"-I{SOURCE}/engine/include"]
     ran = subprocess.run([*compiler, *flags, "-xc", "-"], input="\n".join(source) + "\n", capture_output=True, text=True, timeout=TIMEOUT_S)
-    return [f"the prototypes do not compile against dabbawal.h:\n{ran.stderr}"] if ran.returncode else []
+    return [f"the prototypes do not compile against the headers:\n{ran.stderr}"] if ran.returncode else []
 
 
 def main():
