@@ -168,6 +168,9 @@ void engine_known_applied(dw_engine *, uint64_t node_id, dw_lsn); /* a follower 
 size_t engine_known_expected(dw_engine *, struct known_node *out, size_t cap);
 /* It is expected no more, and no log is kept for it. DW_NOT_FOUND; DW_INVALID: `peers` names it. */
 int engine_known_forget(dw_engine *, uint64_t node_id);
+/* Forgets all nodes for which `gone` returns true, peers included. `gone` must not call the engine. Returns true if there
+ * were any. */
+bool engine_known_forget_if(dw_engine *, bool (*gone)(void *arg, const struct known_node *), void *arg);
 /* What a peer says of its settings; of others, and of a peer that does not say, nothing is noted. What it said before counts
  * on where that is more careful, unless `only`: say that once this node has, durably, all that may have been acknowledged
  * under the old ones. False: it does count on. */

@@ -39,6 +39,7 @@
 #include "engine/maintenance/disk_reserve.h"
 #include "engine/maintenance/disk_space.h"
 #include "engine/maintenance/scrub_run.h"
+#include "engine/membership/removed.h"
 #include "engine/read/key_count.h"
 #include "engine/read/open_handles.h"
 #include "engine/role/epochs.h"
@@ -432,6 +433,7 @@ static int open_to_write(dw_engine *e, const char *const *own_files) {
   bool there = false;
   int rc = open_directory(e, own_files, &there);
   if (rc == DW_OK && there) reserve_open(e);
+  if (rc == DW_OK) removed_open(e);
   if (rc == DW_OK) rc = known_open(e);
   if (rc == DW_OK) rc = parting_count(e);
   struct parallel_sync beside;

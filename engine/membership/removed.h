@@ -12,6 +12,10 @@
 #define REMOVED_ADVICE                                                                                                 \
   "To use it again, stop it, empty its data directory or run 'dabbawal new-identity DIR', start it as a follower, "    \
   "and run 'dabbawal member add'"
+#define REMOVED_TEXT "this node was removed from the cluster. " REMOVED_ADVICE
+
+/* At open, after NODE has been read and before the role is decided. */
+void removed_open(dw_engine *);
 
 /* These two take no lock, and may be called from any thread. */
 bool engine_removed(const dw_engine *);

@@ -194,6 +194,18 @@ int engine_known_forget(dw_engine *e, uint64_t node_id) {
   return rc;
 }
 
+bool engine_known_forget_if(dw_engine *e, bool (*gone)(void *arg, const struct known_node *), void *arg) {
+  struct known *k = e->known;
+  pthread_mutex_lock(&k->mu);
+  const uint32_t before = k->list.count;
+  for (uint32_t i = before; i-- > 0;)
+    if (gone(arg, &k->list.node[i])) known_nodes_forget(&k->list, k->list.node[i].node_id);
+  const bool forgot = k->list.count != before;
+  k->changed |= forgot;
+  unlock_and_wake(e);
+  return forgot;
+}
+
 bool engine_known_settings(dw_engine *e, uint64_t node_id, const struct node_settings *s, bool only) {
   struct known *k = e->known;
   bool holds = true;

@@ -384,6 +384,7 @@ static int install_build(dw_engine *e, struct install *in, const struct wal_pos 
 static int install_name(dw_engine *e, struct install *in) {
   in->node.promised_epoch = e->node.promised_epoch; /* perhaps given since the copy was made */
   in->node.promised_node = e->node.promised_node;
+  in->node.removed = e->node.removed;
   int rc = node_file_save(e->env, e->dir, &in->node);
   if (rc == DW_OK) return DW_OK;
   const struct dw_message why = dw_error_keep();

@@ -25,6 +25,7 @@
 #include "engine/commit/commit_gate_run.h"
 #include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
+#include "engine/membership/removed.h"
 #include "engine/role/epochs.h"
 #include "engine/role/successor_check.h"
 #include "wal/base/status.h"
@@ -240,6 +241,12 @@ void engine_cease(dw_engine *e) {
   pipeline_wake(&done);
 }
 
+void role_cease_if_removed(dw_engine *e, struct request_list *done) {
+  if (!engine_removed(e) || !is_primary(e)) return;
+  e->tenure.ceased = true;
+  if (!e->tenure.fenced) cease(e, "this node was removed from the cluster", done);
+}
+
 /* Blocks of a later epoch stand behind all that any history has of the one before it. */
 bool role_lacks(const struct node_file *n, const struct wal_pos *end) {
   return end->epoch < n->lacks_epoch || (end->epoch == n->lacks_epoch && end->lsn < n->lacks_lsn);
@@ -396,6 +403,10 @@ void role_log_recovered(dw_engine *e, const struct wal_pos *end) {
  * always did. */
 int role_decide(dw_engine *e, const struct wal_recovery *rec) {
   uint64_t owner;
+  if (engine_removed(e)) {
+    atomic_store(&e->role, DW_FOLLOWER);
+    return DW_OK;
+  }
   if (!engine_clustered(e) || rec->end.epoch == 0 || (e->opt.stay_follower && !is_primary(e))) return DW_OK;
   int rc = last_owner(e, rec->end.epoch, &owner);
   if (rc || owner == 0) return rc;
@@ -540,6 +551,7 @@ int engine_sound(dw_engine *e) {
 static int check_promotion(dw_engine *e, uint64_t epoch) {
   if (is_primary(e) && !e->tenure.fenced) return dw_fail(DW_INVALID, "this node is the primary already");
   if (is_primary(e)) return dw_fail(DW_INVALID, "cannot promote a fenced primary; make it a follower first");
+  if (engine_removed(e)) return engine_refuse_removed(e);
   if (!e->wal) return dw_fail(DW_INVALID, "cannot promote: this follower has no data yet");
   if (e->trouble.failed_rc) return dw_fail(DW_CLOSED, "the engine stopped: %s", e->trouble.failed);
   if (e->node.promised_epoch != epoch || e->node.promised_node != e->node.node_id || epoch <= e->tenure.epoch)
@@ -617,6 +629,9 @@ int engine_promote(dw_engine *e, uint64_t epoch) {
   if (rc == DW_OK && e->node.promised_epoch > epoch) { /* somebody was faster while our record was written */
     fence(e, &done);
     rc = role_refuse_fenced(e, "this node was promoted, but a newer promotion fenced it immediately");
+  } else if (rc == DW_OK && engine_removed(e)) { /* it was told while the epoch record was written */
+    role_cease_if_removed(e, &done);
+    rc = engine_refuse_removed(e);
   } else if (rc == DW_OK) {
     if (e->rops) { /* the epoch's record, and what of the tail is committed by it */
       e->rops->log_grew(e->rctx, true);

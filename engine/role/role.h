@@ -38,6 +38,8 @@ void role_not_begun(dw_engine *, int rc, struct request_list *done);
 int role_refuse_fenced(const dw_engine *, const char *what);
 /* Answers all unanswered writes with DW_FENCED and the message of role_refuse_fenced. */
 void role_fail_writes(dw_engine *, const char *what, struct request_list *done);
+/* Makes a primary stop acknowledging writes for good if this node was removed from the cluster. */
+void role_cease_if_removed(dw_engine *, struct request_list *done);
 /* Records that the write with this LSN was answered as in doubt. */
 void role_note_in_doubt(dw_engine *, dw_lsn);
 /* For the tick: refuses the writes that a switchover still holds if the new primary is overdue. */

@@ -231,6 +231,9 @@ static void on_close(struct node *n, int code, const char *why, uint64_t retry_n
   link_close(f->conn);
   f->conn = NULL;
   f->connected = false;
+  uint64_t sender;
+  const struct msg_removal *removal = receiver_removal(f->r, &sender);
+  if (removal_reported(n, sender, removal)) return;
   bool refused = receiver_state(f->r) == DW_PEER_REFUSED, again = strcmp(f->last_end, why) == 0;
   snprintf(f->last_end, sizeof f->last_end, "%s", why);
   if (retry_ns == UINT64_MAX) {
@@ -608,6 +611,14 @@ static void note_state(struct node *n) {
   n->report_urgent = true;
 }
 
+/* A removed node may have promoted itself, and would then tell this node to truncate committed blocks. */
+static void reject_removed_upstream(struct node *n, uint64_t now_ns) {
+  struct receiver_upstream upstream;
+  receiver_upstream(n->follow->r, &upstream);
+  if (removal_committed(n, upstream.node_id, &upstream.incarnation))
+    receiver_shut(n->follow->r, DW_STALE, UPSTREAM_REMOVED, now_ns);
+}
+
 uint64_t follow_pump(struct node *n, unsigned wake, bool tick, uint64_t now_ns) {
   struct follow *f = n->follow;
   struct recv_action a;
@@ -631,6 +642,7 @@ uint64_t follow_pump(struct node *n, unsigned wake, bool tick, uint64_t now_ns) 
     if (f->relays_wait) relays_send(n);
     receiver_wall(f->r, n->env->ops->wall_ns(n->env), now_ns);
     receiver_tick(f->r, now_ns);
+    if (n->membership.record) reject_removed_upstream(n, now_ns);
     for (int step = 0;; step++) {
       flush(n);
       if (step == NODE_STEPS) { /* cascaded followers first */

@@ -146,6 +146,7 @@ static void node_pump(void *ctx) {
     next = sooner(next, follow_pump(n, wake, tick, now));
   }
   (void)membership_refresh(n); /* after a failure, a pending record does not commit and promotions fail */
+  removal_pump(n, tick);
   if (wake & WAKE_NEWS) pubsub_relay_pump(n);
   next = sooner(next, serve_pump(n, wake, now));
   change_role_pump(n, now);
@@ -214,7 +215,7 @@ static int node_build(dw_engine *e, struct node **out) {
   if (rc == DW_OK) rc = trust_create(n);
   if (rc == DW_OK && n->opt->listen) rc = transport_listen(n->t, n->opt->listen, &n->listen_port);
   if (rc == DW_OK) members_setup(n);
-  if (rc == DW_OK && n->primary[0] && n->role == DW_FOLLOWER) rc = follow_create(n);
+  if (rc == DW_OK && n->primary[0] && n->role == DW_FOLLOWER && !engine_removed(e)) rc = follow_create(n);
   if (rc == DW_OK) rc = membership_refresh(n);
   if (rc == DW_OK && !n->look) rc = look_create(n);
   if (rc) {

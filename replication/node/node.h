@@ -45,6 +45,7 @@
 #include "replication/node/link/link.h"
 #include "replication/node/link/trust.h"
 #include "replication/node/membership/membership_run.h"
+#include "replication/node/membership/removal.h"
 #include "replication/node/role/follow_file.h"
 #include "replication/stream/ack_quorum.h"
 #include "replication/stream/follower_reasons.h"
@@ -139,6 +140,7 @@ struct peer {
   dw_lsn pin; /* the log is needed from this boundary on; UINT64_MAX: not */
   bool dirty, admitted, caught_up;
   bool guest;             /* link_is_guest */
+  bool withheld;          /* the cursor has reached the record that removes this follower, so it gets no more blocks */
   bool spoke;             /* it has acknowledged something since its last HELLO */
   atomic_bool gone;       /* what a worker still does for it is of no use */
   bool fence_waits;       /* a candidate's question, until the log was cut */

@@ -136,7 +136,8 @@ static void log_end(struct peer *p, int code, const char *why) {
   const struct msg_fetch *f = shipper_fetch(p->ship);
   if (shipper_fence(p->ship)) return; /* its questions were logged */
   if (!h && !f && !may_log_stranger(n)) return;
-  const bool routine = code == DW_OK || code == DW_CLOSED || code == DW_STALE || code == DW_FENCED;
+  const bool routine =
+      code == DW_OK || code == DW_CLOSED || code == DW_STALE || code == DW_FENCED || removal_of_peer(p);
   int level = routine ? DW_LOG_INFO : DW_LOG_WARN;
   if (!h && code == DW_STALE) level = DW_LOG_DEBUG; /* peers routinely query a new follower before it has data */
   if (h && level == DW_LOG_WARN && log_dedup_is_repeat(&n->warned, h->node_id, why, node_now(n))) level = DW_LOG_DEBUG;
@@ -154,6 +155,7 @@ static void log_end(struct peer *p, int code, const char *why) {
 static void close_cursor(struct peer *p) {
   wal_cursor_close(p->cursor);
   p->cursor = NULL;
+  p->withheld = false;
   if (!p->jobs) fetch_drop_cursor(p); /* or when the job is back */
 }
 
@@ -424,8 +426,14 @@ static bool on_read_log(struct peer *p, size_t max) {
   size_t count = 0, bytes = 0;
   char why[MSG_TEXT_BYTES] = "";
   int rc = p->cursor ? DW_OK : dw_fail(DW_CLOSED, "internal error: no log cursor is open for this follower");
+  if (p->withheld) rc = DW_NOT_FOUND;
   while (rc == DW_OK && count < READ_BLOCKS && (count == 0 || bytes < max)) {
     rc = wal_cursor_next(p->cursor, UINT64_MAX, &blocks[count]);
+    if (rc == DW_OK && block_has_membership(&blocks[count]->h) && removal_withholds(p, blocks[count])) {
+      wal_block_unref(blocks[count]);
+      p->withheld = true;
+      rc = DW_NOT_FOUND; /* the log ends here for this follower */
+    }
     if (rc == DW_OK) bytes += block_total_bytes(&blocks[count++]->h);
   }
   bool at_end = rc == DW_NOT_FOUND;
@@ -500,11 +508,15 @@ static void peer_flush(struct peer *p) {
 static void peer_do(struct peer *p, const struct ship_action *a) {
   struct node *n = p->n;
   switch (a->type) {
-  case SHIP_LOCATE: on_locate(p, a->hello); break;
-  case SHIP_FETCH: fetch_start(p, a->fetch); break;
+  case SHIP_LOCATE:
+    if (!removal_refuse(p)) on_locate(p, a->hello);
+    break;
+  case SHIP_FETCH:
+    if (!removal_refuse(p)) fetch_start(p, a->fetch);
+    break;
   case SHIP_FENCE: fence_answer(p, a->fence); break;
   case SHIP_FENCE_HEARD:
-    if (!p->guest) fence_heard(n, a->heard.epoch, a->heard.node_id);
+    if (!p->guest && !removal_of_peer(p)) fence_heard(n, a->heard.epoch, a->heard.node_id);
     break;
   case SHIP_READ_LOG: (void)on_read_log(p, a->read.max_bytes); break;
   case SHIP_MAKE_CHECKPOINT: bootstrap_make(p, &a->make.resume, a->make.hashes); break;

@@ -165,6 +165,13 @@ void quorum_gone(struct ack_quorum *q, void *conn, uint64_t now_ns) {
   bound_absent(q);
 }
 
+bool quorum_forget(struct ack_quorum *q, uint64_t node_id, const struct hash128 *incarnation) {
+  struct quorum_follower *f = by_node(q, node_id);
+  if (!f || !hash128_eq(&f->incarnation, incarnation)) return false;
+  forget(q, f);
+  return true;
+}
+
 /* ---- whose word counts ----------------------------------------------------------------------- */
 
 void quorum_guest(struct ack_quorum *q, const void *conn, bool guest) {

@@ -80,6 +80,8 @@ bool quorum_marks(struct ack_quorum *, void *conn, const struct msg_ack *, uint6
 /* The connection ended; why: quorum_ended, before it. */
 void quorum_gone(struct ack_quorum *, void *conn, uint64_t now_ns);
 void quorum_ended(struct ack_quorum *, const void *conn, const char *why);
+/* Drops the entry of a removed node, also if its connection is still closing. Returns true if there was one. */
+bool quorum_forget(struct ack_quorum *, uint64_t node_id, const struct hash128 *incarnation);
 
 /* Whose word counts by now; call it when the answers of peers have changed, when somebody came, and at ticks. True:
  * something changed. */

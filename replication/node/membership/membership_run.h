@@ -32,6 +32,8 @@ struct node_membership {
   unsigned views;                     /* counts how often the peers were replaced */
   char own_address[DW_ADDRESS_BYTES]; /* the address at which a follower reaches this node, if `listen` cannot tell */
 
+  unsigned removal_views; /* removal.c: `views` when it last acted on the record */
+
   /* member_request.c */
   _Atomic(struct member_request *) request; /* changes under role_mu */
   bool writing;                             /* the engine is writing a record */

@@ -87,7 +87,10 @@ static void flush(struct asker *a) {
 
 void asker_ask(struct asker *a, const struct msg_fence *ask) {
   struct msg_fence m = *ask;
+  struct engine_identity id;
+  engine_identity(a->n->e, &id);
   m.formats = a->n->members.self.formats;
+  m.incarnation = id.incarnation;
   fencer_ask(&a->f, &m);
   flush(a);
 }
@@ -95,8 +98,10 @@ void asker_ask(struct asker *a, const struct msg_fence *ask) {
 enum asker_state asker_pump(struct asker *a) {
   if (!a->dialled) return ASKER_NONE;
   flush(a);
+  if (a->f.q.state == PEER_REQUEST_ANSWERED && removal_ignores_answer(a->n, a->address, &a->f.answer))
+    fencer_eof(&a->f, "the node at this address was removed from the cluster");
   switch (a->f.q.state) {
-  case PEER_REQUEST_FAILED: return ASKER_FAILED;
+  case PEER_REQUEST_FAILED: (void)removal_reported(a->n, a->f.q.refuser, &a->f.q.removal); return ASKER_FAILED;
   case PEER_REQUEST_ANSWERED: return ASKER_ANSWERED;
   case PEER_REQUEST_IDLE: return a->connected ? ASKER_IDLE : ASKER_BUSY;
   default: return ASKER_BUSY;

@@ -138,7 +138,7 @@ static void role_changed(struct node *n, const char *why) {
 }
 
 void change_role_resume(struct node *n) {
-  if (!n->primary[0] || n->stopping || n->role != DW_FOLLOWER) return;
+  if (!n->primary[0] || n->stopping || n->role != DW_FOLLOWER || engine_removed(n->e)) return;
   /* A promotion that has failed may have stopped it, and its jobs are not back yet: then with a later pump. */
   if (n->follow && (!follow_stopped(n) || !change_role_stream_ended(n))) return;
   if (follow_create(n) == DW_OK) return;
@@ -288,6 +288,8 @@ static void take_request(struct node *n, uint64_t now_ns) {
   } else if (r->promote) {
     c->step = ROLE_PROMOTING;
     promote_start(n, r, now_ns);
+  } else if (engine_removed(n->e) && (r->primary[0] || r->rejoin)) {
+    change_role_answer(n, DW_INVALID, REMOVED_TEXT);
   } else {
     c->rejoin = r->rejoin;
     bool as_before = r->rejoin && !r->primary[0] && n->role == DW_FOLLOWER;

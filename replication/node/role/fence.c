@@ -154,7 +154,7 @@ static int begun(struct peer *p, const struct msg_fence *ask, const char *addres
   /* An old primary whose log may hold more waits to be told (dw_follow, dw_rejoin), unless it is to rejoin by itself;
    * one that handed over has nothing more. */
   bool follows = n->role == DW_FOLLOWER || ask->epoch == n->handed_over_epoch || n->opt->auto_rejoin;
-  if (rc == DW_OK && follows && address[0] && !change_role_follow_told(n, address))
+  if (rc == DW_OK && follows && address[0] && !engine_removed(n->e) && !change_role_follow_told(n, address))
     rc = dw_fail(DW_LOCKED, "another role change is in progress on the voting node");
   return rc;
 }
@@ -174,6 +174,7 @@ static void pause_for(struct peer *p, uint64_t node_id, bool *writing) {
 
 void fence_answer(struct peer *p, const struct msg_fence *ask) {
   struct node *n = p->n;
+  if (removal_refuse(p)) return;
   p->fence_waits = (ask->what == FENCE_PROMISE || ask->what == FENCE_BEGUN) && follow_cutting(n); /* not for long */
   if (p->fence_waits) return;
   struct msg_fenced m = {.verdict = FENCE_TOLD};
@@ -204,6 +205,13 @@ void fence_heard(struct node *n, uint64_t epoch, uint64_t node_id) {
   struct engine_positions pos;
   engine_positions(n->e, &pos);
   if (n->role != DW_PRIMARY || epoch <= pos.epoch) return; /* a relay is no primary */
+  if (removal_committed(n, node_id, NULL)) {
+    const char *why = "it can replicate again after the next promotion or switchover";
+    if (!log_dedup_is_repeat(&n->warned, node_id, why, node_now(n)))
+      engine_log(n->e, DW_LOG_WARN, "a follower has promised epoch %llu to the removed node %llu; %s", (ull)epoch,
+                 (ull)node_id, why);
+    return;
+  }
   int rc = engine_promise(n->e, epoch, node_id, "");
   if (rc == DW_OK) return;
   char why[300];

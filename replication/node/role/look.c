@@ -148,7 +148,7 @@ uint64_t look_pump(struct node *n, uint64_t now_ns) {
   struct engine_positions pos;
   struct engine_promise promise;
   size_t which;
-  if (!k || n->stopping) return UINT64_MAX;
+  if (!k || n->stopping || engine_removed(n->e)) return UINT64_MAX;
   engine_positions(n->e, &pos);
   if (pos.tail.epoch == 0) return UINT64_MAX; /* of no cluster yet */
   engine_promised(n->e, &promise);

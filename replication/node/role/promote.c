@@ -196,14 +196,18 @@ bool promote_yield(struct node *n, uint64_t epoch, uint64_t node_id) {
   return true;
 }
 
-void promote_stop(struct node *n) {
+static void give_up(struct node *n, int code, const char *why) {
   if (!n->candidate || n->role_change.job) return;
   if (promotion_next(&n->candidate->p) != PROMOTION_BEGUN) {
-    failed(n, DW_CLOSED, "the engine is closing");
+    failed(n, code, why);
     return;
   }
   if (!n->candidate->answered) change_role_answer(n, DW_OK, "");
   finish(n); /* the news is all that is left of it */
+}
+
+void promote_stop(struct node *n) {
+  give_up(n, DW_CLOSED, "the engine is closing");
 }
 
 void promote_begun(struct node *n, int rc, const char *why) {
@@ -283,7 +287,11 @@ uint64_t promote_pump(struct node *n, uint64_t now_ns) {
   promotion_count_with(&c->p, (dw_mode)all.mode, all.acks);
   (void)same_members(n);
   promotion_tick(&c->p, now_ns);
-  for (size_t i = 0; i < c->count; i++) peer_pump(n, c, i);
+  for (size_t i = 0; i < c->count && !engine_removed(n->e); i++) peer_pump(n, c, i);
+  if (engine_removed(n->e)) {
+    give_up(n, DW_INVALID, REMOVED_TEXT);
+    return UINT64_MAX;
+  }
   switch (promotion_next(&c->p)) {
   case PROMOTION_WAIT: break;
   case PROMOTION_PROMISE_SELF:
