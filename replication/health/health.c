@@ -106,7 +106,7 @@ void health_evaluate(const dw_status *s, const struct health_facts *f, struct he
   judge_disk(s, &f->engine, h);
   if (s->tls != DW_TLS_DEFAULT) judge_certificate(s, h);
   judge_archive(s, h);
-  if (f->removed) add(h, DW_PROBLEM_REMOVED, "this node was removed from the cluster. " REMOVED_ADVICE);
+  if (f->removed) add(h, DW_PROBLEM_REMOVED, REMOVED_TEXT);
   if (s->role == DW_PRIMARY)
     judge_primary(s, &f->engine, h);
   else if (!f->engine.read_only && !f->removed)
