@@ -26,6 +26,7 @@
 #include "engine/role/epochs.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
+#include "engine/membership/member_options.h"
 
 /* The cursor must stand at the applied boundary again: after a failed store write its blocks were consumed. */
 static int cursor_reset(dw_engine *e) {
@@ -84,8 +85,8 @@ static void apply_once(dw_engine *e, dw_lsn limit, const struct delay *delay, si
   }
   if (out->rc == DW_OK) return;
   if (out->rc == DW_NO_MEMORY) out->again = true;
-  out->repairable = (out->rc == DW_CORRUPT || out->rc == DW_IO) && !out->again && e->source && e->source->count &&
-                    e->threads && wal_met_damage_is_old(e->wal);
+  out->repairable = (out->rc == DW_CORRUPT || out->rc == DW_IO) && !out->again && e->source &&
+                    (e->source->count || engine_has_peers(e)) && e->threads && wal_met_damage_is_old(e->wal);
   /* Keep this thread's message: closing the cursor may overwrite it. */
   const struct dw_message why = dw_error_keep();
   wal_cursor_close(e->apply_cursor);

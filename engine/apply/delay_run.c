@@ -137,7 +137,7 @@ int delay_after_open(dw_engine *e) {
                "this node is a delayed follower: it applies commits %.10g s after their commit time%s%s; its failover "
                "priority is %u",
                (double)d->delay_ns / 1e9, d->hold.kind ? ", and it is held at " : "",
-               d->hold.kind ? delay_hold_text(&d->hold).text : "", e->tuned.priority);
+               d->hold.kind ? delay_hold_text(&d->hold).text : "", engine_priority(e));
   if (delay_lags(d) && shown_lsn(e) >= d->shown_before) delay_publish_applied(e, &e->applied, &e->delay.part);
   return e->delay.noted == delay_lags(d) ? DW_OK : save_delay_file(e, delay_lags(d), &d->hold);
 }

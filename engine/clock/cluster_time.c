@@ -17,6 +17,7 @@
 #include "wal/base/bytes.h"
 #include "wal/base/rfc3339.h"
 #include "wal/base/status.h"
+#include "engine/membership/member_options.h"
 
 #define MS 1000000u
 
@@ -47,7 +48,7 @@ static void publish_estimate(dw_engine *e, uint64_t mono) {
 }
 
 void cluster_time_begin(dw_engine *e) {
-  const bool others = e->opt.peers || known_followers(e);
+  const bool others = engine_has_peers(e) || known_followers(e);
   pthread_mutex_lock(&e->time->mu);
   const uint64_t mono = engine_now_ns(e);
   if (e->time->frozen) e->time->primary = (struct primary_clock){.time = e->time->frozen, .mono = mono};

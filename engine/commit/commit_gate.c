@@ -186,10 +186,10 @@ unsigned gate_advance(struct commit_gate *g, uint64_t now_ns) {
   return events;
 }
 
-const char *gate_unnamed(const struct commit_gate *g, char out[GATE_UNNAMED_BYTES]) {
+const char *gate_unnamed(const struct commit_gate *g, bool recorded, char out[GATE_UNNAMED_BYTES]) {
   out[0] = '\0';
   if (g->marks.unnamed)
-    snprintf(out, GATE_UNNAMED_BYTES, "; acks of node %llu are ignored: add it to --peers on all nodes",
-             (unsigned long long)g->marks.unnamed_node);
+    snprintf(out, GATE_UNNAMED_BYTES, "; acks of node %llu are ignored: %s", (unsigned long long)g->marks.unnamed_node,
+             recorded ? "it has no vote; see dabbawal member list" : "add it to --peers on all nodes");
   return out;
 }

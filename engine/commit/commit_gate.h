@@ -107,6 +107,6 @@ bool gate_is_degraded(const struct commit_gate *, const struct block_need *);
 
 /* For messages that say how many followers are connected: whose word does not count, and what mends that; or "". */
 #define GATE_UNNAMED_BYTES 96
-const char *gate_unnamed(const struct commit_gate *, char out[GATE_UNNAMED_BYTES]);
+const char *gate_unnamed(const struct commit_gate *, bool recorded, char out[GATE_UNNAMED_BYTES]);
 
 #endif

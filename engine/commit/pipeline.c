@@ -137,7 +137,8 @@ void pipeline_advance(dw_engine *e) {
     engine_log(e, DW_LOG_WARN,
                "semi-sync replication degraded to async at LSN %llu: followers did not acknowledge in time (%u "
                "followers connected%s); writes now commit without acknowledgements",
-               (unsigned long long)e->gate.commit, e->gate.marks.connected, gate_unnamed(&e->gate, unnamed));
+               (unsigned long long)e->gate.commit, e->gate.marks.connected,
+               gate_unnamed(&e->gate, engine_voters(e), unnamed));
   if (events & GATE_RECOVERED && !e->gate.degraded_pairs)
     engine_log(e, DW_LOG_INFO,
                "semi-sync replication resumed at LSN %llu: followers have caught up; %llu commits in total were made "

@@ -58,13 +58,19 @@ static int refuse_follower(const dw_engine *e) {
                  e->opt.primary ? e->opt.primary : "");
 }
 
+/* Returns the acknowledgements that a write needs without a lease. The failover thread supplies `acks`, but it sees a
+ * new membership record only some time after the record has taken effect. */
+static uint32_t acks_without_lease(const dw_engine *e, uint32_t acks) {
+  return engine_voters(e) ? engine_default_acks(e) : acks;
+}
+
 /* Will so many followers have it on disk before it is answered? */
-static bool confirmed_by(const struct block_need *need, uint32_t acks) {
-  return need->mode == DW_SYNC && need->ack != DW_ACK_RECEIVED && need->acks >= acks;
+static bool confirmed_by(const dw_engine *e, const struct block_need *need, uint32_t acks) {
+  return need->mode == DW_SYNC && need->ack != DW_ACK_RECEIVED && need->acks >= acks_without_lease(e, acks);
 }
 
 int write_refuse_past_lease(const dw_engine *e, const struct block_need *need) {
-  if (e->tenure.writes_acks && confirmed_by(need, e->tenure.writes_acks)) return DW_OK;
+  if (e->tenure.writes_acks && confirmed_by(e, need, e->tenure.writes_acks)) return DW_OK;
   return dw_fail(DW_FENCED, "nothing was written: this primary's leadership lease has expired");
 }
 
@@ -72,7 +78,7 @@ int write_refuse_few(const dw_engine *e, const struct block_need *need) {
   char unnamed[GATE_UNNAMED_BYTES];
   return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
                  "nothing was written: sync mode requires %u followers, but %u are connected%s", need->acks,
-                 e->gate.marks.connected, gate_unnamed(&e->gate, unnamed));
+                 e->gate.marks.connected, gate_unnamed(&e->gate, engine_voters(e), unnamed));
 }
 
 /* Reasons to refuse before anything is queued. mu held. */
@@ -83,11 +89,11 @@ static int refuse_now(dw_engine *e, const struct block_need *need) {
   if (e->tenure.fenced)
     return role_refuse_fenced(e, "nothing was written because this node is no longer the primary (it is fenced)");
   if (!is_primary(e)) return refuse_follower(e);
-  if (!confirmed_by(need, e->tenure.restrict_acks) && e->tenure.restrict_acks)
+  if (e->tenure.restrict_acks && !confirmed_by(e, need, e->tenure.restrict_acks))
     return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
                    "nothing was written: while the failover coordinator (etcd) is unreachable, the primary accepts "
                    "only sync writes that wait for at least %u followers to have them on disk",
-                   e->tenure.restrict_acks);
+                   acks_without_lease(e, e->tenure.restrict_acks));
   if (lease_writes_over(e) && write_refuse_past_lease(e, need)) return DW_FENCED;
   if (e->trouble.store_error_rc)
     return dw_fail(e->trouble.store_error_rc, "nothing was written: the store is refusing writes: %s",
@@ -148,7 +154,7 @@ static bool time_out(dw_engine *e, struct write_request *r, struct request_list 
                    "the write timed out and is in doubt (logged at LSN %llu, may still commit): the last committed LSN "
                    "is %llu, %u followers connected%s",
                    (unsigned long long)r->lsn, (unsigned long long)e->gate.commit, e->gate.marks.connected,
-                   gate_unnamed(&e->gate, unnamed));
+                   gate_unnamed(&e->gate, engine_voters(e), unnamed));
   } else {
     return false; /* being logged or applied just now: its leader will say */
   }

@@ -4,8 +4,9 @@
  * Changing the mode is safe for this reason. A promotion counts promises using the mode and `acks` that the nodes were
  * opened with, which are also the values that they report to each other (quorum_settings.h). The mode here is only the
  * default for writes that specify none. A change therefore does nothing that a single write could not request, and
- * earlier acknowledged writes stay protected. Two limits follow: `acks` cannot change, and an engine that was opened in
- * async mode must stay in it, because its promotions may assume that no write was acknowledged. */
+ * earlier acknowledged writes stay protected. Two limits follow: `acks` changes only through the membership record,
+ * and an engine that was opened in async mode must stay in it, because its promotions may assume that no write was
+ * acknowledged. */
 #ifndef DW_ENGINE_CORE_LIVE_OPTIONS_H
 #define DW_ENGINE_CORE_LIVE_OPTIONS_H
 

@@ -17,6 +17,7 @@
 #include "engine/role/role.h"
 #include "engine/txn/token_gc.h"
 #include "wal/base/status.h"
+#include "engine/membership/member_options.h"
 
 void engine_identity(dw_engine *e, struct engine_identity *out) {
   pthread_mutex_lock(&e->mu);
@@ -25,7 +26,7 @@ void engine_identity(dw_engine *e, struct engine_identity *out) {
                                   .cluster_id = e->node.cluster_id,
                                   .incarnation = e->node.incarnation,
                                   .node_id = e->node.node_id};
-  snprintf(out->region, sizeof out->region, "%s", e->opt.region);
+  snprintf(out->region, sizeof out->region, "%s", membership_region(e));
   pthread_mutex_unlock(&e->mu);
 }
 
@@ -138,8 +139,8 @@ static void status_log(dw_engine *e, dw_status *s) {
 static void status_members(const dw_engine *e, dw_status *s) {
   dw_member *self = &s->members[0];
   s->member_count = 1;
-  *self = (dw_member){.node_id = s->node_id, .role = s->role, .priority = e->tuned.priority};
-  snprintf(self->region, sizeof self->region, "%s", e->opt.region);
+  *self = (dw_member){.node_id = s->node_id, .role = s->role, .priority = engine_priority(e)};
+  snprintf(self->region, sizeof self->region, "%s", membership_region(e));
   if (e->opt.client_address) snprintf(self->client_address, sizeof self->client_address, "%s", e->opt.client_address);
   if (s->role != DW_PRIMARY) return;
   s->primary_node = s->fenced ? s->promised_node : s->node_id;
@@ -173,9 +174,10 @@ void engine_condition(dw_engine *e, struct engine_condition *c) {
   const char *no_space = disk_space_refusal(e);
   if (no_space) snprintf(c->no_space, sizeof c->no_space, "%s", no_space);
   const dw_mode mode = live_commit_defaults(&e->tuned).mode;
-  if (is_primary(e) && !e->tenure.fenced && mode == DW_SYNC && e->gate.marks.connected < e->opt.acks) {
-    c->lacking = e->opt.acks - e->gate.marks.connected;
-    (void)gate_unnamed(&e->gate, c->unnamed);
+  const uint32_t acks = engine_default_acks(e);
+  if (is_primary(e) && !e->tenure.fenced && mode == DW_SYNC && e->gate.marks.connected < acks) {
+    c->lacking = acks - e->gate.marks.connected;
+    (void)gate_unnamed(&e->gate, engine_voters(e), c->unnamed);
   }
   c->doubt_lsn = doubt_lsn(e);
   c->commit_lsn = e->gate.commit;
@@ -237,7 +239,7 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
   s->role = (dw_role)atomic_load(&e->role);
   s->node_id = e->node.node_id;
   memcpy(s->cluster_id, e->node.cluster_id.b, 16);
-  snprintf(s->region, sizeof s->region, "%s", e->opt.region);
+  snprintf(s->region, sizeof s->region, "%s", membership_region(e));
   s->epoch = e->tenure.epoch;
   s->promised_epoch = e->node.promised_epoch;
   s->promised_node = e->node.promised_node;
@@ -245,7 +247,7 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
   const struct commit_defaults usual = live_commit_defaults(&e->tuned);
   s->mode = usual.mode;
   s->ack = usual.ack;
-  s->acks = e->opt.acks;
+  s->acks = engine_default_acks(e);
   s->degraded = e->gate.degraded_pairs > 0;
   s->degraded_commits = e->gate.degraded_commits;
   s->degraded_count = e->gate.degraded_count;

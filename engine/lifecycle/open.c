@@ -39,6 +39,7 @@
 #include "engine/maintenance/disk_reserve.h"
 #include "engine/maintenance/disk_space.h"
 #include "engine/maintenance/scrub_run.h"
+#include "engine/membership/member_options.h"
 #include "engine/membership/removed.h"
 #include "engine/read/key_count.h"
 #include "engine/read/open_handles.h"
@@ -313,7 +314,8 @@ static int engine_replay(dw_engine *e, const struct wal_recovery *rec) {
 /* ---- a log that does not open ------------------------------------------------------------------- */
 
 /* Repairs what the finder names. DW_OK: at least one segment was. why: what was tried. */
-static int repair_log(dw_engine *e, const struct wal_pos *reach, uint64_t deadline_ns, char *why, size_t cap) {
+static int repair_log(dw_engine *e, const struct block_source *source, const struct wal_pos *reach,
+                      uint64_t deadline_ns, char *why, size_t cap) {
   char *dir = path_generation(e->dir, "wal", e->node.generation);
   if (!dir) return DW_NO_MEMORY;
   struct wal_damage *all = NULL;
@@ -328,7 +330,7 @@ static int repair_log(dw_engine *e, const struct wal_pos *reach, uint64_t deadli
                            .dir = dir,
                            .cluster_id = e->node.cluster_id,
                            .node_id = e->node.node_id,
-                           .source = e->source,
+                           .source = source,
                            .deadline_ns = deadline_ns};
   int rc = wal_list_damage(&find, &all, &n);
   for (size_t i = 0; rc == DW_OK && i < n; i++) {
@@ -356,9 +358,10 @@ static int open_or_repair(dw_engine *e, const struct wal_pos *base, const struct
     int rc = engine_open_wal(e, &e->node, base, reach, rec, &e->wal);
     if (rc != DW_CORRUPT && rc != DW_IO) return rc; /* DW_IO: perhaps a sector that can't be read any more */
     if (round == 0) dw_error_copy(first, sizeof first);
-    bool peers = e->source && e->source->count;
-    if (!peers) return rc == DW_IO ? rc : dw_fail(rc, "%s; no peer is configured to repair the log from", first);
-    if (round < REPAIR_ROUNDS && repair_log(e, reach, deadline, why, sizeof why) == DW_OK) continue;
+    (void)membership_open(e, false); /* the store's record is the newest that can be read */
+    const struct block_source source = membership_block_source(e);
+    if (!source.count) return rc == DW_IO ? rc : dw_fail(rc, "%s; no peer is configured to repair the log from", first);
+    if (round < REPAIR_ROUNDS && repair_log(e, &source, reach, deadline, why, sizeof why) == DW_OK) continue;
     if (rc == DW_IO && !why[0]) return dw_fail(rc, "%s", first);
     return dw_fail(rc, "%.250s; repair failed: %s", first,
                    why[0] ? why : "the problem is not one that copying log blocks from a peer can fix");

@@ -9,6 +9,7 @@
 #include "engine/core/internal.h"
 #include "engine/maintenance/disk_space_internal.h"
 #include "engine/maintenance/retention.h"
+#include "engine/membership/member_options.h"
 
 #define MET_FILE "ARCHIVE"
 #define MET_MAX_BYTES 4096u
@@ -41,7 +42,7 @@ int engine_committed_log(dw_engine *e, struct committed_log *out) {
     out->oldest = st.oldest;
     out->end_bytes = st.end_bytes;
     out->primary = is_primary(e);
-    out->alone = out->primary && !followers && !e->opt.peers;
+    out->alone = out->primary && !followers && !engine_has_peers(e);
     out->epochs.len = 0;
     const size_t epochs = epochs_before(e, e->gate.commit);
     if (epochs) rc = buf_append(&out->epochs, e->epochs.records, epochs * sizeof *e->epochs.records);

@@ -23,6 +23,7 @@
 #include "engine/maintenance/retention.h"
 #include "engine/role/known_nodes_run.h"
 #include "wal/base/status.h"
+#include "engine/membership/member_options.h"
 
 #define IDLE_NS 5000000000ull
 #define LOOK_NS 250000000u /* between measurements while there are writes */
@@ -228,7 +229,7 @@ static bool promoted_recently(dw_engine *e) {
  * its primary needs for replay, because the primary may have to repair its log from here. */
 static uint64_t retain_bytes(dw_engine *e) {
   const uint64_t most = e->tuned.retain_bytes, replay = 2 * e->opt.memtable_bytes;
-  if (e->opt.peers || known_followers(e)) return most;
+  if (engine_has_peers(e) || known_followers(e)) return most;
   if (is_primary(e)) return promoted_recently(e) ? most : 0;
   return most < replay ? most : replay;
 }

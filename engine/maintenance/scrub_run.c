@@ -20,6 +20,7 @@
 #include "engine/read/key_count.h"
 #include "engine/txn/token_gc.h"
 #include "wal/base/status.h"
+#include "engine/membership/member_options.h"
 
 struct scrub {
   /* Only the scrub job uses these. */
@@ -142,12 +143,13 @@ static void try_repair(dw_engine *e, struct wal *w, const struct node_file *node
     pthread_mutex_unlock(&e->mu);
   }
   char *dir = path_generation(e->dir, "wal", node->generation);
+  const struct block_source source = membership_block_source(e);
   struct repair_run run = {.env = e->env,
                            .dir = dir,
                            .cluster_id = node->cluster_id,
                            .node_id = node->node_id,
                            .incarnation = node->incarnation,
-                           .source = e->source,
+                           .source = &source,
                            .stop = &e->stop_asking,
                            .deadline_ns = UINT64_MAX};
   rc = dir ? repair_segment(&run, &d, w, &r) : DW_NO_MEMORY;

@@ -169,8 +169,7 @@ size_t engine_known_expected(dw_engine *e, struct known_node *out, size_t cap) {
   size_t n = 0;
   pthread_mutex_lock(&k->mu);
   for (uint32_t i = 0; i < k->list.count && n < cap; i++)
-    if (known_node_expected(&k->list.node[i], now, e->tuned.retain_ms, e->opt.peers != NULL))
-      out[n++] = k->list.node[i];
+    if (known_node_expected(&k->list.node[i], now, e->tuned.retain_ms, engine_clustered(e))) out[n++] = k->list.node[i];
   pthread_mutex_unlock(&k->mu);
   return n;
 }
@@ -182,6 +181,9 @@ int engine_known_forget(dw_engine *e, uint64_t node_id) {
   const struct known_node *n = known_nodes_find(&k->list, node_id);
   if (!n)
     rc = dw_fail(DW_NOT_FOUND, "cannot forget the node: no follower %llu is known here", (unsigned long long)node_id);
+  else if (n->peer && engine_voters(e))
+    rc = dw_fail(DW_INVALID, "cannot forget node %llu: it is a member (%s). Remove it with 'dabbawal member remove'",
+                 (unsigned long long)node_id, n->address);
   else if (n->peer && e->opt.peers)
     rc = dw_fail(DW_INVALID,
                  "cannot forget node %llu: it is listed in --peers (%s). Remove it from --peers on all nodes",

@@ -407,7 +407,7 @@ int role_decide(dw_engine *e, const struct wal_recovery *rec) {
     atomic_store(&e->role, DW_FOLLOWER);
     return DW_OK;
   }
-  if (!engine_clustered(e) || rec->end.epoch == 0 || (e->opt.stay_follower && !is_primary(e))) return DW_OK;
+  if (engine_alone(e) || rec->end.epoch == 0 || (e->opt.stay_follower && !is_primary(e))) return DW_OK;
   int rc = last_owner(e, rec->end.epoch, &owner);
   if (rc || owner == 0) return rc;
   bool candidate = e->node.promised_epoch > rec->end.epoch && e->node.promised_node == e->node.node_id;

@@ -59,9 +59,13 @@ static struct voter_set voter_set(const struct promotion_config *cfg, unsigned s
   return set;
 }
 
-size_t promotion_need(const struct promotion_config *cfg) {
-  const struct voter_set all = voter_set(cfg, VOTERS_NEW);
+size_t promotion_need_of(const struct promotion_config *cfg, unsigned set) {
+  const struct voter_set all = voter_set(cfg, set);
   return cfg->force ? 1 : voters_promises(&all);
+}
+
+size_t promotion_need(const struct promotion_config *cfg) {
+  return promotion_need_of(cfg, VOTERS_NEW);
 }
 
 /* ---- who has what ---------------------------------------------------------------------------- */

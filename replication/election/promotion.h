@@ -102,6 +102,7 @@ void promotion_name(struct promotion *, size_t i, const char *address); /* what 
 /* How many promises it takes, ours among them: an acknowledged write is on acks + 1 nodes, and so many meet all such
  * sets. */
 size_t promotion_need(const struct promotion_config *);
+size_t promotion_need_of(const struct promotion_config *, unsigned set); /* from one set of cfg->voters */
 
 /* The question that peer i should be asked now; false: none. promotion_asked once it is on its way. */
 bool promotion_wants(const struct promotion *, size_t i, enum fence_what *what);

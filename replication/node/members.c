@@ -80,12 +80,11 @@ static void note_settings(struct node *n) {
 
 static void look_at_settings(struct node *n) {
   char text[SETTINGS_TEXT_BYTES];
-  settings_differ(&n->members.list, text);
+  settings_differ(&n->members.list, n->membership.record, text);
   if (text[0] && strcmp(text, n->settings_said) != 0) {
     engine_log(n->e, DW_LOG_WARN,
-               "the nodes of this cluster have different settings: %s. Use the same values on all nodes; until then, "
-               "promotions assume the lowest --acks",
-               text);
+               "the nodes of this cluster have different settings: %s. Use the same values on all nodes%s", text,
+               n->membership.record ? "" : "; until then, promotions assume the lowest --acks");
     memcpy(n->settings_said, text, sizeof text);
   }
   pthread_mutex_lock(&n->report_mu);
@@ -119,22 +118,52 @@ static void note_priority(struct node *n) {
   if (n->follow) follow_priority(n);
 }
 
+static void log_override(struct node *n) {
+  const struct member_record *r = n->membership.record;
+  if (!r || n->membership.logged_override || (!n->opt->peers && n->opt->acks == r->acks)) return;
+  n->membership.logged_override = true;
+  engine_log(n->e, DW_LOG_INFO,
+             "the cluster's membership record overrides --peers and --acks, so these options have no effect; see "
+             "'dabbawal member list'");
+}
+
+/* Nodes report their own options, and only when they connect. The record may override those at any time. */
+static void apply_record(const struct node *n, struct msg_members *list) {
+  const struct member_record *r = n->membership.record;
+  for (struct msg_member *one = list->member; r && one < list->member + list->count; one++) {
+    const struct member_entry *m = member_record_by_id(r, one->node_id);
+    if (one->node_id == n->members.self.node_id)
+      one->priority = engine_priority(n->e);
+    else if (!m || m->state != DW_MEMBER_VOTER)
+      one->priority = 0;
+    else if (m->priority_set)
+      one->priority = m->priority;
+    if (!m || !m->region[0]) continue;
+    memset(one->region, 0, sizeof one->region);
+    snprintf(one->region, sizeof one->region, "%s", m->region);
+  }
+}
+
 void members_pump(struct node *n, bool tick) {
   struct msg_members next;
   dw_role role = (dw_role)n->role;
   if (n->settings_due && tick) note_settings(n);
   if (tick) note_priority(n);
-  if (!n->members_changed && n->members.self.role == role) return;
+  const bool new_record = n->membership.listed_views != n->membership.views;
+  if (!n->members_changed && !new_record && n->members.self.role == role) return;
   n->members_changed = false;
+  n->membership.listed_views = n->membership.views;
+  log_override(n);
   members_begin(&n->members, role, &next);
   for (const struct peer *p = n->peers; p; p = p->next)
     if (connected(p)) members_add(&n->members, &next, &shipper_hello(p->ship)->member, p->address);
+  apply_record(n, &next);
   bool changed = members_end(&n->members, &next);
   pthread_mutex_lock(&n->report_mu);
   n->members_report = n->members;
   pthread_mutex_unlock(&n->report_mu);
+  if (changed || new_record) look_at_settings(n);
   if (!changed) return;
-  look_at_settings(n);
   note_settings(n);
   for (struct peer *p = n->peers; p; p = p->next) {
     if (!p->conn) continue;

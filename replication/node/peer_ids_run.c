@@ -132,7 +132,7 @@ void peer_identity_new_follower(struct node *n, const struct peer *p) {
  * acknowledged write, so a promotion must ask it. Only the follower can detect that its own list lacks the primary. */
 static void check_primary_is_peer(struct node *n) {
   const struct msg_member *p = n->role == DW_FOLLOWER ? members_primary(&n->members.list) : NULL;
-  if (!p || p->node_id == n->unnamed_primary) return;
+  if (!p || p->node_id == n->unnamed_primary || n->membership.record) return;
   bool unnamed = peer_ids_lacks(&n->ids, p->node_id);
   n->unnamed_primary = unnamed ? p->node_id : 0;
   if (unnamed)
@@ -148,9 +148,11 @@ void peer_identity_pump(struct node *n, uint64_t now_ns, bool tick) {
   check_primary_is_peer(n);
   if (quorum_judge(&n->quorum, &n->ids, now_ns)) n->acks_changed = n->report_urgent = true;
   const struct quorum_follower *f;
+  const bool recorded = n->membership.record != NULL; /* then every new member begins without a vote */
   while (n->role == DW_PRIMARY && (f = quorum_untold(&n->quorum)))
-    engine_log(n->e, n->opt->mode == DW_ASYNC ? DW_LOG_INFO : DW_LOG_WARN,
-               "follower %s (node %llu): its acknowledgements do not count, because this follower was not found at any "
-               "address in --peers; add its address to --peers on all nodes",
-               node_label(n, f->node_id).text, (ull)f->node_id);
+    engine_log(n->e, n->opt->mode == DW_ASYNC || recorded ? DW_LOG_INFO : DW_LOG_WARN,
+               "follower %s (node %llu): its acknowledgements do not count, because this follower %s",
+               node_label(n, f->node_id).text, (ull)f->node_id,
+               recorded ? "is not a voter; see 'dabbawal member list' and 'dabbawal member add'"
+                        : "was not found at any address in --peers; add its address to --peers on all nodes");
 }

@@ -51,6 +51,7 @@
 #include "wal/base/standard_fds.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
+#include "engine/membership/member_options.h"
 
 #define FINISH_MS 2000u    /* for writes under way, at the end */
 #define HEAR_MS 500u       /* for their answers, once nothing is waited for any more */
@@ -338,9 +339,16 @@ static bool asked_to_stop(void *arg) {
 }
 
 static uint32_t count_addresses(const char *list) {
-  uint32_t n = 1;
-  for (; *list; list++) n += *list == ',';
+  uint32_t n = list != NULL;
+  for (; list && *list; list++) n += *list == ',';
   return n;
+}
+
+/* A primary without peers would count the acknowledgements of any follower, and could not be promoted again. A node
+ * that only joins needs none: it is not a candidate until a membership record gives it a vote. */
+static int refuse_without_peers(void) {
+  return dw_fail(DW_INVALID, "a primary with --coordinator needs --peers until the first 'dabbawal member' change. To "
+                             "join an existing cluster, use dabbawal-follower");
 }
 
 static int start_failover(struct daemon *d) {
@@ -349,6 +357,7 @@ static int start_failover(struct daemon *d) {
   struct node_file node = {0};
   int found = node_file_load_beside(env_posix(), c->data, d->own.list,
                                     &node); /* what is wrong with it, opening the engine will say */
+  if (d->kind == DAEMON_PRIMARY && found == DW_NOT_FOUND && !c->peers) return refuse_without_peers();
   struct failover_run_options o = {.url = c->coordinator,
                                    .access = c->coordinator_access,
                                    .cluster = c->cluster_name,
@@ -442,6 +451,8 @@ static int open_engine(struct daemon *d) {
   d->security_setup.host.memory = &d->c.memory;
   d->c.engine.name = choose_name(d);
   int rc = node_open_beside(d->c.data, &d->c.engine, d->own.list, &d->security_setup.host, &d->engine);
+  if (rc == DW_OK && d->failover && !engine_clustered(d->engine) && d->c.engine.role == DW_PRIMARY)
+    rc = refuse_without_peers();
   if (d->failover) failover_run_attach(d->failover, d->engine, rc, rc ? dw_last_error() : "");
   if (rc == DW_OK) trust_audit(d->engine, d->audit);
   if (rc == DW_OK) return EXIT_OK;
@@ -544,10 +555,16 @@ static int apply_settings(void *arg, const struct config *c) {
   return DW_OK;
 }
 
+static const char *option_override(void *arg, const char *option) {
+  return engine_option_override(((const struct daemon *)arg)->engine, option);
+}
+
 static void begin_running(struct daemon *d) {
-  live_config_begin(d->live_config,
-                    &(struct live_config_hooks){
-                        .apply = apply_settings, .arg = d, .audit = d->audit, .client_limit = d->client_limit});
+  live_config_begin(d->live_config, &(struct live_config_hooks){.apply = apply_settings,
+                                                                .override = option_override,
+                                                                .arg = d,
+                                                                .audit = d->audit,
+                                                                .client_limit = d->client_limit});
 }
 
 static int write_pid(struct daemon *d) {

@@ -34,6 +34,10 @@ struct node_membership {
 
   unsigned removal_views; /* removal.c: `views` when it last acted on the record */
 
+  /* members.c */
+  unsigned listed_views; /* `views` when the list of connected nodes was last renewed */
+  bool logged_override;  /* the log has said that the record overrides options */
+
   /* member_request.c */
   _Atomic(struct member_request *) request; /* changes under role_mu */
   bool writing;                             /* the engine is writing a record */

@@ -224,7 +224,7 @@ static void promote_done(void *arg) {
     n->role = DW_PRIMARY;
     role_changed(n, "the upstream node has become the primary; reconnect shortly");
     /* Without peers nobody could tell it after a restart, while others were told to follow it. */
-    note_told(n, !n->opt->peers && n->settings_of_open.role == DW_FOLLOWER, NULL);
+    note_told(n, !engine_clustered(n->e) && n->settings_of_open.role == DW_FOLLOWER, NULL);
   }
   promote_begun(n, c->rc, c->why);
 }

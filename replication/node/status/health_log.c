@@ -21,7 +21,7 @@ static void log_write_problems(struct node *n, bool settled) {
   if (n->role != DW_PRIMARY) return;
   struct health_facts facts = {0};
   struct health h;
-  const dw_status s = {.role = DW_PRIMARY, .acks = n->opt->acks};
+  const dw_status s = {.role = DW_PRIMARY, .acks = engine_default_acks(n->e)};
   engine_condition(n->e, &facts.engine);
   health_evaluate(&s, &facts, &h);
   for (size_t i = 0; i < sizeof told / sizeof *told; i++) {
@@ -65,16 +65,34 @@ static bool is_there(const struct node *n, uint64_t node_id) {
   return health_elsewhere(n, node_id);
 }
 
-static void note_quorum(struct node *n, const struct failover_readiness_input *in, uint32_t sync_acks) {
+/* Describes the node at address i. A voter keeps the id that the record gives it, whatever answers at its address. */
+static struct quorum_peer describe_peer(const struct node *n, size_t i) {
+  const struct peer_id *id = &n->ids.at[i];
+  const struct voter *member = n->ids.voters.sets ? &n->ids.voters.other[i] : NULL;
+  struct quorum_peer p = {.node_id = id->known ? id->node_id : 0, .learner = member && !member->sets};
+  memcpy(p.address, id->address, sizeof p.address);
+  if (!member || p.learner) return p;
+  if (p.node_id != member->node_id || !hash128_eq(&id->incarnation, &member->incarnation)) p.replaced_by = p.node_id;
+  p.node_id = member->node_id;
+  return p;
+}
+
+static void note_quorum(struct node *n, size_t promises, uint32_t sync_acks, uint64_t now_ns) {
+  const struct voters *v = &n->ids.voters;
+  const uint64_t version = n->membership.record ? n->membership.record->version : 0;
   struct quorum_report *q = &n->quorum_report;
   pthread_mutex_lock(&n->report_mu);
-  q->promises = (uint32_t)in->need;
+  q->promises = (uint32_t)promises;
   q->sync_acks = sync_acks;
   q->ack_timeout_ms = engine_live_options(n->e)->ack_timeout_ms;
-  q->count = (uint32_t)in->peers;
-  for (size_t i = 0; i < in->peers; i++) {
-    memcpy(q->peer[i].address, n->ids.at[i].address, sizeof q->peer[i].address);
-    q->peer[i].node_id = in->peer[i].node_id;
+  if (q->version != version) q->version_ns = now_ns;
+  q->version = version;
+  q->version_age_ms = (now_ns - q->version_ns) / 1000000;
+  q->votes = v->set[VOTERS_NEW].self;
+  q->count = 0;
+  for (size_t i = 0; n->ids.named && i < n->ids.count; i++) {
+    const bool leaving = v->sets && v->other[i].sets == 1u << VOTERS_OLD;
+    if (!leaving) q->peer[q->count++] = describe_peer(n, i);
   }
   pthread_mutex_unlock(&n->report_mu);
 }
@@ -88,43 +106,59 @@ void quorum_report_get(dw_engine *e, struct quorum_report *out) {
   pthread_mutex_unlock(&n->report_mu);
 }
 
-static void look(struct node *n, struct failover_readiness *out) {
+/* Checks one set of voters, or all peers if there is no record. */
+static void check_set(const struct node *n, const struct promotion_config *cfg, unsigned set,
+                      const struct acks_required *asked, struct failover_readiness *out) {
   struct failover_readiness_peer peer[PEER_IDS_MAX];
   const struct msg_member *primary = members_primary(&n->members.list);
   const dw_peer_state state = n->report.primary_state; /* Only this thread writes it, so no lock is needed. */
+  struct failover_readiness_input in = {.peer = peer,
+                                        .recorded = cfg->voters != NULL,
+                                        .no_vote = cfg->voters && !cfg->voters->set[set].self,
+                                        .follower = n->role == DW_FOLLOWER,
+                                        .need = promotion_need_of(cfg, set),
+                                        .sync_acks = asked->most_synced,
+                                        .least_acks = asked->least};
+  in.blind = in.follower && state != DW_PEER_STREAMING && state != DW_PEER_CATCHING_UP;
+  for (size_t i = 0; n->ids.named && i < n->ids.count; i++) {
+    if (cfg->voters && !(cfg->voters->other[i].sets >> set & 1)) continue;
+    const struct quorum_peer p = describe_peer(n, i);
+    const struct msg_member *member = members_find(&n->members.known, p.node_id);
+    peer[in.peers++] =
+        (struct failover_readiness_peer){.address = n->ids.at[i].address,
+                                         .name = member && member->name[0] ? member->name : NULL,
+                                         .node_id = p.node_id,
+                                         .self = !in.recorded && p.node_id && p.node_id == n->members.self.node_id,
+                                         .primary = in.follower && primary && p.node_id == primary->node_id,
+                                         .replaced = p.replaced_by != 0,
+                                         .there = p.node_id && !p.replaced_by && is_there(n, p.node_id)};
+  }
+  failover_readiness_check(&in, out);
+}
+
+static void look(struct node *n, uint64_t now_ns, struct failover_readiness *out) {
+  const struct voters *v = &n->ids.voters;
   struct node_settings all;
   members_careful(n, &all);
   const struct acks_required lately = engine_acks_asked(n->e);
   struct acks_required asked = lately;
   const dw_mode mode = live_commit_defaults(engine_live_options(n->e)).mode;
-  acks_required_add(&asked, &(struct block_need){.mode = (uint8_t)mode, .acks = (uint16_t)n->opt->acks});
-  const struct promotion_config cfg = {.mode = (dw_mode)all.mode, .acks = all.acks, .peers = n->ids.count};
-  struct failover_readiness_input in = {.peer = peer,
-                                        .peers = n->ids.named ? n->ids.count : 0,
-                                        .follower = n->role == DW_FOLLOWER,
-                                        .need = promotion_need(&cfg),
-                                        .sync_acks = asked.most_synced,
-                                        .least_acks = asked.least};
-  in.blind = in.follower && state != DW_PEER_STREAMING && state != DW_PEER_CATCHING_UP;
-  for (size_t i = 0; i < in.peers; i++) {
-    const struct peer_id *id = &n->ids.at[i];
-    const uint64_t node_id = id->known ? id->node_id : 0;
-    const struct msg_member *member = members_find(&n->members.known, node_id);
-    peer[i] = (struct failover_readiness_peer){.address = id->address,
-                                               .name = member && member->name[0] ? member->name : NULL,
-                                               .node_id = node_id,
-                                               .self = node_id && node_id == n->members.self.node_id,
-                                               .primary = in.follower && primary && node_id == primary->node_id,
-                                               .there = node_id && is_there(n, node_id)};
+  acks_required_add(&asked, &(struct block_need){.mode = (uint8_t)mode, .acks = (uint16_t)engine_default_acks(n->e)});
+  const struct promotion_config cfg = {
+      .mode = (dw_mode)all.mode, .acks = all.acks, .peers = n->ids.count, .voters = v->sets ? v : NULL};
+  check_set(n, &cfg, VOTERS_NEW, &asked, out);
+  if (v->sets == VOTER_SETS && out->state == READINESS_READY) { /* a pending record needs the promises of both sets */
+    struct failover_readiness old;
+    check_set(n, &cfg, VOTERS_OLD, &asked, &old);
+    if (old.state != READINESS_READY) *out = old;
   }
-  failover_readiness_check(&in, out);
-  note_quorum(n, &in, lately.most_synced);
+  note_quorum(n, promotion_need(&cfg), lately.most_synced, now_ns);
 }
 
 /* Waits SETTLE_NS before it warns, so that a quick restart of a peer is not logged. */
 static void log_failover_readiness(struct node *n, uint64_t now_ns) {
   struct failover_readiness now;
-  look(n, &now);
+  look(n, now_ns, &now);
   const bool no = now.state == READINESS_NOT_READY, ready = now.state == READINESS_READY;
   if (!no) n->alone_since_ns = 0;
   if (no && !n->alone_since_ns) n->alone_since_ns = now_ns;

@@ -50,7 +50,8 @@ static void fill_follower(struct node *n, const struct quorum_follower *q, const
                             .applied_lsn = q->applied,
                             .staleness_ms = q->staleness_ms,
                             .sent_bytes = p ? shipper_sent_bytes(p->ship) : 0};
-  snprintf(f->region, sizeof f->region, "%s", q->region);
+  const struct member_entry *member = member_record_by_id(n->membership.record, q->node_id);
+  snprintf(f->region, sizeof f->region, "%s", member && member->region[0] ? member->region : q->region);
   snprintf(f->address, sizeof f->address, "%s", q->address);
   f->lag_lsns = pos->tail.lsn > q->applied ? pos->tail.lsn - q->applied : 0;
   f->lag_bytes = lag_bytes(n, p, q->node_id, pos->end_bytes);
@@ -92,6 +93,11 @@ void report_note_followers(struct node *n) {
   for (uint32_t i = 0; heard && i < told->count; i++) note_member(n, &told->member[i]);
 }
 
+static bool would_count(const struct node *n, const struct known_node *k) {
+  const struct member_entry *member = member_record_by_id(n->membership.record, k->node_id);
+  return n->membership.record ? member && member->state == DW_MEMBER_VOTER : k->peer;
+}
+
 /* Since before this opening, or since another node was the primary: nobody has heard of them here yet. */
 static void fill_missing(struct node *n, const struct engine_positions *pos, struct node_report *r) {
   for (size_t i = 0; i < n->expected_count && r->follower_count < DW_STATUS_MAX_FOLLOWERS; i++) {
@@ -102,7 +108,7 @@ static void fill_missing(struct node *n, const struct engine_positions *pos, str
     dw_follower_status *f = &r->followers[r->follower_count++];
     fill_follower(n, &q, pos, f);
     snprintf(f->address, sizeof f->address, "%s", k->address);
-    if (n->ids.named && !k->peer) r->uncounted.node[r->uncounted.count++] = k->node_id;
+    if (n->ids.named && !would_count(n, k)) r->uncounted.node[r->uncounted.count++] = k->node_id;
   }
 }
 

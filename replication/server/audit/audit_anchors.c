@@ -11,6 +11,7 @@
 #include "replication/server/users/users.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
+#include "engine/membership/member_options.h"
 
 #define KEY_BYTES (8u + ANCHOR_CURSOR_BYTES)
 #define ROW_VERSION 1u
@@ -99,7 +100,7 @@ static bool may_write(struct anchorer *k) {
   for (uint32_t i = 0; i < k->status.follower_count; i++)
     if (k->status.followers[i].state == DW_PEER_STREAMING) return true;
   engine_known_count(k->e, &followers, &peers);
-  return !followers && !engine_options(k->e)->peers;
+  return !followers && !engine_has_peers(k->e);
 }
 
 /* Errors are not logged: whatever fails this write fails all writes and is reported there. The next round retries. */

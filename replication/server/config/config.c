@@ -497,7 +497,6 @@ static void failover_checks(struct loading *l) {
   if (!c->coordinator) return;
   if (!c->cluster_name && ok(l, "cluster-name")) complain(l, &at, "needs --cluster-name");
   if (!c->engine.node_id && ok(l, "node-id")) complain(l, &at, "needs --node-id");
-  if (!c->peers && ok(l, "peers")) complain(l, &at, "needs --peers");
   if (!c->listen && ok(l, "listen")) complain(l, &at, "needs --listen");
   if (c->listen && !c->advertise && (c->listen[0] == '*' || strcmp(strrchr(c->listen, ':'), ":0") == 0))
     complain(l, &at,

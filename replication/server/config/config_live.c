@@ -48,6 +48,8 @@ void live_config_begin(struct live_config *r, const struct live_config_hooks *pa
   pthread_mutex_lock(&r->mu);
   r->parts = *parts;
   r->merge.client_limit = parts->client_limit;
+  r->merge.override = parts->override;
+  r->merge.arg = parts->arg;
   r->state = RUNS;
   const bool sighup_pending = r->sighup_pending;
   pthread_cond_broadcast(&r->begun);
@@ -58,6 +60,7 @@ void live_config_begin(struct live_config *r, const struct live_config_hooks *pa
 void live_config_end(struct live_config *r) {
   pthread_mutex_lock(&r->mu);
   r->state = ENDED;
+  r->merge.override = NULL;
   pthread_cond_broadcast(&r->begun);
   pthread_mutex_unlock(&r->mu);
 }
@@ -193,7 +196,13 @@ static unsigned log_unapplied(const struct live_config *r, const struct config *
     const struct option *o = &option_table[k];
     char room[OPTION_TEXT_BYTES];
     const char *text = option_text(m->next, o, room);
-    if (merge_needs_restart(m, o)) {
+    const char *command = merge_override(m, o);
+    if (command && !option_same(last, m->next, o)) {
+      logger_line(r->log, DW_LOG_WARN,
+                  "setting %s has changed in the configuration file, but the cluster's membership record overrides it; "
+                  "run '%s' instead",
+                  o->name, command);
+    } else if (merge_needs_restart(m, o)) {
       logger_line(r->log, DW_LOG_WARN,
                   "setting %s has changed in the configuration file, but needs a restart to become %.200s", o->name,
                   text ? text : "its default");

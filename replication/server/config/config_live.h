@@ -17,6 +17,7 @@ struct logger;
 struct live_config_hooks { /* all pointers must stay valid until live_config_end */
   /* Applies changed settings to the engine and the servers. If it returns an error, it has changed nothing. */
   int (*apply)(void *arg, const struct config *);
+  const char *(*override)(void *arg, const char *option); /* see struct config_merge */
   void *arg;
   struct audit *audit;
   uint32_t client_limit; /* see struct config_merge */

@@ -29,6 +29,10 @@ bool merge_has(const struct config_merge *m, const struct option *o) {
   return (o->kinds & m->kind) && option_is_setting(o);
 }
 
+const char *merge_override(const struct config_merge *m, const struct option *o) {
+  return m->override ? m->override(m->arg, o->name) : NULL;
+}
+
 bool merge_needs_restart(const struct config_merge *m, const struct option *o) {
   return merge_has(m, o) && !follows_next(m, o) && !option_same(m->start, m->next, o);
 }
@@ -91,6 +95,10 @@ static int change_one(struct config_merge *m, const struct config_change *c, boo
   seen[k] = true;
   m->is_set[k] = c->value != NULL;
   if (!c->value) return DW_OK;
+  const char *command = merge_override(m, o);
+  if (command)
+    return dw_fail(DW_INVALID, "nothing was changed: the cluster's membership record overrides %s; run '%s' instead",
+                   o->name, command);
   if (!o->live)
     return dw_fail(DW_INVALID,
                    "nothing was changed: %s needs a restart; change it in the configuration file or on the command "

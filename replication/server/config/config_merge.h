@@ -17,6 +17,9 @@ struct config_merge { /* may be copied */
   enum daemon_kind kind;
   const struct config *start, *next; /* borrowed; equal until the first reload */
   uint32_t client_limit;             /* client limit that the open file limit allows; 0 means unlimited */
+  /* If a membership record overrides the option, returns the command to use instead, else NULL. May be NULL. */
+  const char *(*override)(void *arg, const char *option);
+  void *arg;
   bool is_set[OPTIONS_MAX];
   uint64_t set[OPTIONS_MAX];
 };
@@ -30,6 +33,7 @@ struct config_change {
 /* Fills `now` with the values in effect. It borrows the strings of `start`, so do not free it. */
 void merge_now(const struct config_merge *, struct config *now);
 bool merge_has(const struct config_merge *, const struct option *); /* true if the option is a setting of this daemon */
+const char *merge_override(const struct config_merge *, const struct option *); /* calls `override`, if it is set */
 /* Returns true if `next` has a different value that needs a restart to take effect. */
 bool merge_needs_restart(const struct config_merge *, const struct option *);
 

@@ -121,7 +121,7 @@ static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, 
          add_u64(o, "sent_bytes", f->sent_bytes) && add_reads(o, u, f->node_id) && add_bool(o, "counts", counts) &&
          add_bool(o, "delayed", delayed) && add_text(o, "error", why) && add_lag(o, f, e) &&
          add_name(o, "name", e, f->node_id) && add_listen_address(o, e, f->node_id) &&
-         (counts || add_text(o, "does_not_count", STATUS_UNCOUNTED));
+         (counts || add_text(o, "does_not_count", e && e->membership.version ? STATUS_NOT_A_VOTER : STATUS_UNCOUNTED));
 }
 
 /* Before the node's own fields, so that a reader that greps for the last "applied_lsn" gets the node's. */

@@ -39,6 +39,7 @@ int status_epochs_get(dw_engine *, struct status_epochs *); /* DW_NO_MEMORY */
 
 /* malloc'd text, *n its length without the terminator; NULL: no memory. Epochs may be NULL: then they are left out. */
 char *status_json(const dw_status *, const struct uncounted *, const struct status_epochs *, size_t *n);
+#define STATUS_NOT_A_VOTER "the follower is not a voter; see 'dabbawal member list' and 'dabbawal member add'"
 #define STATUS_UNCOUNTED "the follower was not found at any address in --peers; add its address to --peers on all nodes"
 /* health_evaluate; epochs may be NULL. */
 void status_health(const dw_status *, const struct status_epochs *, struct health *);

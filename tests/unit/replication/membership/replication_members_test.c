@@ -118,32 +118,49 @@ static struct msg_members with(struct node_settings a, struct node_settings b, s
   return m;
 }
 
+START_TEST(with_a_record_only_the_modes_of_voters_are_compared) {
+  static struct member_record record = {.count = 3};
+  char text[SETTINGS_TEXT_BYTES];
+  const struct node_settings one = {DW_SYNC, 1, 2}, stale = {DW_SYNC, 2, 4}, added = {DW_ASYNC, 1, 0};
+  const struct msg_members m = with(one, stale, added);
+  for (int i = 0; i < 3; i++)
+    record.entry[i] =
+        (struct member_entry){.node_id = m.member[i].node_id, .state = i < 2 ? DW_MEMBER_VOTER : DW_MEMBER_LEARNER};
+  settings_differ(&m, &record, text);
+  ck_assert_str_eq(text, "");
+  record.entry[2].state = DW_MEMBER_VOTER;
+  settings_differ(&m, &record, text);
+  ck_assert_ptr_nonnull(strstr(text, "async on node 10.0.0.79:7400"));
+  ck_assert_ptr_null(strstr(text, "--acks"));
+}
+END_TEST
+
 START_TEST(different_settings_are_put_into_words) {
   char text[SETTINGS_TEXT_BYTES];
   const struct node_settings one = {DW_SYNC, 1, 2}, two = {DW_SYNC, 2, 2}, none = {0}, async = {DW_ASYNC, 2, 2},
                              reader = {DW_ASYNC, 1, 0}, more = {DW_SYNC, 1, 3};
   struct msg_members m = with(one, one, none);
-  settings_differ(&m, text);
+  settings_differ(&m, NULL, text);
   ck_assert_str_eq(text, "");
   m = with(one, one, reader); /* names nobody, and is never promoted */
-  settings_differ(&m, text);
+  settings_differ(&m, NULL, text);
   ck_assert_str_eq(text, "");
   m = with(one, two, two);
-  settings_differ(&m, text);
+  settings_differ(&m, NULL, text);
   ck_assert_str_eq(text, "--acks is 1 on node 10.0.0.77:7400, 2 on node 10.0.0.78:7400, "
                          "2 on node 10.0.0.79:7400");
   m = with(one, none, async);
-  settings_differ(&m, text);
+  settings_differ(&m, NULL, text);
   ck_assert_str_eq(text, "--mode is sync on node 10.0.0.77:7400, async on node 10.0.0.79:7400");
   m = with(one, more, none);
-  settings_differ(&m, text);
+  settings_differ(&m, NULL, text);
   ck_assert_str_eq(text, "--peers: the number of other nodes is 2 on node 10.0.0.77:7400, 3 on node 10.0.0.78:7400");
   m.count = MSG_MEMBERS_MAX;
   for (uint32_t i = 0; i < m.count; i++) {
     m.member[i] = member(UINT64_MAX - i, DW_FOLLOWER, "");
     m.member[i].settings = i ? one : two;
   }
-  settings_differ(&m, text); /* cut */
+  settings_differ(&m, NULL, text); /* cut */
   ck_assert_uint_eq(strlen(text), SETTINGS_TEXT_BYTES - 1);
 }
 END_TEST
@@ -505,6 +522,7 @@ int main(void) {
   tcase_add_test(t, the_bytes_of_members_are_the_documented_ones);
   tcase_add_test(t, settings_travel_where_older_nodes_do_not_look);
   tcase_add_test(t, different_settings_are_put_into_words);
+  tcase_add_test(t, with_a_record_only_the_modes_of_voters_are_compared);
   tcase_add_test(t, hello_carries_the_senders_entry_behind_what_older_nodes_read);
   tcase_add_test(t, hello_names_the_last_epochs_in_order_and_none_beyond_its_log);
   tcase_add_test(t, a_list_that_is_none_is_refused);

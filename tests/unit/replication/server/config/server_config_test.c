@@ -577,8 +577,7 @@ START_TEST(a_coordinator_needs_a_name_an_id_peers_and_an_address) {
   ck_assert_int_eq(LOAD(PRIMARY_BASE, "--coordinator", "etcd://a:2379"), DW_INVALID);
   ck_assert(strstr((char *)errors.data, "--coordinator: needs --cluster-name") != NULL);
   ck_assert(strstr((char *)errors.data, "--coordinator: needs --node-id") != NULL);
-  ck_assert(strstr((char *)errors.data, "--coordinator: needs --peers") != NULL);
-  ck_assert_uint_eq(lines(), 3);
+  ck_assert_uint_eq(lines(), 2);
   done();
   ck_assert_int_eq(LOAD(DAEMON_PRIMARY, "--data", "d", "--listen", "*:7400", COORDINATED), DW_INVALID);
   ck_assert(strstr((char *)errors.data, "needs --advertise") != NULL);
