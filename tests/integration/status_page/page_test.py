@@ -292,6 +292,25 @@ def a_primary_that_takes_no_writes(p, page):
     new.kill()
 
 
+def a_learner_and_a_pending_change(p, page):
+    primary = Node(p, "v1", "--name=n1", "--peer-timeout=60s", program="primary")
+    voter = Node(p, "v2", "--name=n2", f"--primary={HOST}:{primary.listen}", "--peer-timeout=60s")
+    (unused,) = free_ports(1)
+    run(TOOL, "member", "add", primary.resp, voter.listen)
+    run(TOOL, "member", "add", primary.resp, unused, "--no-wait")
+    page.open(primary)
+    page.shows("#membership", "2 voters, 1 learner", "Node n2", f"{HOST}:{unused}")
+    assert "pending" not in page.text("#membership")
+    voter.process.send_signal(signal.SIGSTOP)
+    os.waitpid(voter.process.pid, os.WUNTRACED)
+    run("redis-cli", "-h", HOST, "-p", primary.resp, "DW.MEMBER", "SET", "n2", "priority", 7, "TIMEOUT", 200)
+    page.shows("#membership", "Change pending")
+    page.look("membership")
+    page.leave()
+    primary.kill()
+    voter.kill()
+
+
 def markup_stays_text(p, page):
     primary = Node(p, "m1", f"--region={REGION}", f"--cluster-name={CLUSTER}", program="primary")
     follower = Node(p, "m2", f"--region={REGION}", f"--primary={HOST}:{primary.listen}")
@@ -364,7 +383,8 @@ with Processes("page") as processes:
     run(TOOL, "certs", "node", "t1", HOST)
     with Browser(processes.dir, f"--ignore-certificate-errors-spki-list={key_pin('certs/node-t1/tls.crt')}") as chromium:
         tab = Page(chromium)
-        tests = [three_nodes_with_a_coordinator, a_primary_that_takes_no_writes, markup_stays_text, with_tls_and_users]
+        tests = [three_nodes_with_a_coordinator, a_primary_that_takes_no_writes, a_learner_and_a_pending_change, markup_stays_text,
+                 with_tls_and_users]
         for test in [*tests, twenty_followers] if ARGS.shots else tests:
             test(processes, tab)
             tab.leave()

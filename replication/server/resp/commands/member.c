@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/core/engine.h"
 #include "replication/membership/member_change.h"
 #include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/auth.h"
@@ -48,14 +49,18 @@ struct member_work {
   dw_membership result;
 };
 
+static int apply(dw_engine *e, const struct member_work *k) {
+  /* On a follower, dw_member_remove may start a switchover. A daemon does that only for DW.PROMOTE. */
+  if (engine_role(e) != DW_PRIMARY) return dw_fail(DW_READ_ONLY, "this node is not the primary");
+  if (k->kind == MEMBER_ADD) return dw_member_add(e, k->word[0], &k->opt);
+  if (k->kind == MEMBER_REMOVE) return dw_member_remove(e, k->word[0], &k->opt);
+  if (k->kind == MEMBER_SET) return dw_member_set(e, k->word[0], k->word[1], k->word[2], &k->opt);
+  return dw_cluster_set(e, k->word[0], k->word[1], &k->opt);
+}
+
 static bool change_run(struct work *w) {
   struct member_work *k = (struct member_work *)w;
-  switch (k->kind) {
-  case MEMBER_ADD: k->rc = dw_member_add(w->e, k->word[0], &k->opt); break;
-  case MEMBER_REMOVE: k->rc = dw_member_remove(w->e, k->word[0], &k->opt); break;
-  case MEMBER_SET: k->rc = dw_member_set(w->e, k->word[0], k->word[1], k->word[2], &k->opt); break;
-  case CLUSTER_SET: k->rc = dw_cluster_set(w->e, k->word[0], k->word[1], &k->opt); break;
-  }
+  k->rc = apply(w->e, k);
   if (k->rc) k->why = dw_error_keep();
   if (k->rc == DW_OK) (void)dw_member_list(w->e, &k->result); /* only for the version in the reply */
   return false;
@@ -160,7 +165,7 @@ static enum handled cluster_set(struct conn *c, const struct cmd *cmd) {
 static const struct subcommand member_subs[] = {
     {"list", 2, PERM_ADMIN, member_list, "", "Returns the members of the cluster as JSON, as this node knows them.", 0},
     {"add", -3, CHANGES, member_add, "<address> [FORCE] [TIMEOUT <ms>]", "Adds the node with this --listen address as a learner. The primary gives it a vote once it has caught up.", 0},
-    {"remove", -3, CHANGES, member_remove, "<member> [FORCE] [TIMEOUT <ms>]", "Removes the member with this name, address or node ID. To remove the primary, send the command to the follower that is to replace it.", 0},
+    {"remove", -3, CHANGES, member_remove, "<member> [FORCE] [TIMEOUT <ms>]", "Removes the member with this name, address or node ID. The primary cannot remove itself; switch over first.", 0},
     {"set", -5, CHANGES, member_set, "<member> PRIORITY|REGION|ADDRESS <value> [FORCE] [TIMEOUT <ms>]", "Changes one setting of a member.", 0},
 };
 static const struct subcommand cluster_subs[] = {
