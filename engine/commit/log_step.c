@@ -56,6 +56,7 @@ static bool refuse(dw_engine *e, struct write_request *r, bool past_lease, struc
 
 /* A run of requests with equal needs and what becomes of it. */
 struct run {
+  uint32_t features; /* that its commits require */
   struct write_request *first;
   uint32_t commits;
   uint64_t timeout_ns;
@@ -138,9 +139,9 @@ static int run_block(dw_engine *e, struct run *run, uint64_t wall_ns) {
   if (rc || !run->block) return rc ? rc : DW_NO_MEMORY;
   run->block->h.need = run->first->need;
   if (run->first->need.regions) run->block->h.version = BATCH_NEWER_BLOCK;
-  if (run->first->features) {
+  if (run->features) {
     run->block->h.version = WAL_BLOCK_FEATURED;
-    run->block->h.flags |= run->first->features;
+    run->block->h.flags |= run->features;
   }
   run->block->h.wall_ns = wall_ns;
   run->block->h.origin_id = e->node.node_id;
@@ -158,6 +159,7 @@ static bool joins(const struct run *run, const struct write_request *r) {
 static size_t add_to_runs(struct run *runs, size_t n, struct write_request *r) {
   if (n == 0 || !joins(&runs[n - 1], r)) runs[n++] = (struct run){.first = r, .timeout_ns = r->timeout_ns};
   runs[n - 1].commits++;
+  runs[n - 1].features |= r->features | r->decided_features;
   return n;
 }
 

@@ -457,6 +457,7 @@ static int make_body(dw_engine *e, struct write_view *v, struct write_request *r
   r->ext_bytes = (uint32_t)ext + out->ext_bytes;
   r->ops = (own_n ? r->ops : 0) + out->ops;
   if (out->kind != BATCH_PLAIN) r->kind = out->kind;
+  r->decided_features = out->features;
   return DW_OK;
 }
 

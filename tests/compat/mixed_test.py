@@ -1,8 +1,11 @@
 """Release 3a33994 follows this one and is then promoted: it must ignore what it does not know, and lose or double nothing.
+It must also block a feature of data format 3, and refuse all data that requires one.
 
 usage: mixed_test.py SOURCE_DIR BUILD_DIR [OLD_BIN_DIR]      without OLD_BIN_DIR, that release is built from the project's history
 """
 
+import json
+import pathlib
 import subprocess
 import sys
 
@@ -17,11 +20,11 @@ class Node:
         self.processes, self.name = processes, name
         self.listen, self.resp, self.http = free_ports(3)
 
-    def start(self, programs, primary=None):
+    def start(self, programs, primary=None, *options):
         role = ["follower", f"--primary={HOST}:{primary.listen}"] if primary else ["primary"]
         self.process = self.processes.run(
             self.name, f"{programs}/dabbawal-{role[0]}", *role[1:], f"--data={self.processes.dir}/{self.name}",
-            f"--listen={HOST}:{self.listen}", f"--resp={HOST}:{self.resp}", f"--http={HOST}:{self.http}")
+            f"--listen={HOST}:{self.listen}", f"--resp={HOST}:{self.resp}", f"--http={HOST}:{self.http}", *options)
         await_(f"{self.name} to start", lambda: http_ok(self.http, "/healthz"))
         return self
 
@@ -38,6 +41,14 @@ class Node:
     def expect(self, start, *lines):
         said = self.ask(*lines)
         assert said.startswith(start) and (start or not said), f"{self.name}: {lines}: expected {start!r}, got {said!r}"
+
+    def status(self):
+        return json.loads(self.ask("DW.STATUS"))
+
+    def files(self):
+        """Returns the contents of the data directory, without the files that RocksDB rewrites whenever it opens a store."""
+        paths = pathlib.Path(self.processes.dir, self.name).rglob("*")
+        return {p: p.read_bytes() for p in paths if p.is_file() and (not p.parent.name.startswith("store") or p.suffix == ".sst")}
 
     def await_equal(self, other):
         await_("both nodes to hold the same data", lambda: self.ask("DW.CHECKSUM") == other.ask("DW.CHECKSUM") != "")
@@ -79,10 +90,63 @@ def tokens_and_reservations(processes, old):
     b.expect("1", "GET later")
 
 
+def dabbawal(*arguments, code=0):
+    done = subprocess.run([f"{BUILD}/dabbawal", *map(str, arguments)], capture_output=True, text=True, timeout=60)
+    assert done.returncode == code, (arguments, done.returncode, done.stdout, done.stderr)
+    return done.stdout + done.stderr
+
+
+def refuses_directory(node, old, reason):
+    before = node.files()
+    done = subprocess.run([f"{old}/dabbawal-follower", f"--data={node.processes.dir}/{node.name}", f"--primary={HOST}:{node.listen}"],
+                          capture_output=True, text=True, timeout=60)
+    assert done.returncode == 4 and reason in done.stderr, (done.returncode, done.stderr)
+    assert node.files() == before, "the old release changed the directory"
+
+
+def required_features(processes, old):
+    a, b, c = (Node(processes, name) for name in ("new", "old", "added"))
+    options = (f"--peers={HOST}:{a.listen},{HOST}:{b.listen}", "--segment-bytes=1MiB")
+    a.start(BUILD, None, "--node-id=1", *options)
+    b.start(old, a, "--node-id=2", *options)
+    await_("the old node's report", lambda: [n["format_reads"] for n in a.status()["upgrade_nodes"]] == [2])
+    a.expect("OK", "SET before 1 EX 1000")  # the upgrade to format 2 does not wait for support of format 3
+    b.await_equal(a)
+    last_lsn = a.status()["written_lsn"]
+
+    refusal = dabbawal("member", "add", a.resp, f"{HOST}:{c.listen}", "--no-wait", code=1)
+    assert "'membership'" in refusal and f"node 2 ({HOST}:{b.listen})" in refusal, refusal
+    status = a.status()
+    assert (status["format"], status["features"], status["upgrade_done"], status["upgrade_waits_for"]) == (2, "", True, ""), status
+
+    dabbawal("member", "add", a.resp, f"{HOST}:{c.listen}", "--no-wait", "--force")
+    a.expect("OK", "SET after 1")
+    await_("the old node to name the feature", lambda: "requires the feature 'membership'" in b.status()["error"])
+    assert "Every node must support these features: membership." in dabbawal("upgrade", a.resp)
+    assert "3 (features: membership)" in dabbawal("status", a.resp)
+    a.expect("0", "SET unacknowledged 1", "WAIT 1 100")
+    assert b.status()["written_lsn"] == last_lsn
+    b.expect("1", "GET before")
+    b.expect("", "GET after")
+
+    b.kill()
+    b.start(BUILD, a, "--node-id=2", *options)
+    b.await_equal(a)
+    b.kill()  # only the log has the feature so far
+    refuses_directory(b, old, "version 3")
+    b.start(BUILD, a, "--node-id=2", *options)
+    b.process.terminate()  # now the store has it too
+    b.process.wait()
+    refuses_directory(b, old, "format 3")
+    b.start(BUILD, a, "--node-id=2", *options)
+    b.expect("1", "GET after")
+
+
 with Processes("mixed") as running:
     old_programs = sys.argv[3] if len(sys.argv) > 3 else build_release(SOURCE, "3a33994", running.dir)
     if not old_programs:
         print("NO HISTORY in this copy: nodes of release 3a33994 were not tried")
         sys.exit(0)
     tokens_and_reservations(running, old_programs)
+    required_features(running, old_programs)
     subprocess.run([sys.executable, f"{SOURCE}/tests/clients/users_test.py", SOURCE, BUILD, f"--older-bin={old_programs}"], check=True)

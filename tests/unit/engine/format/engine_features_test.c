@@ -5,6 +5,7 @@
 #include "engine/commit/large_write.h"
 #include "engine/core/internal.h"
 #include "engine/format/features.h"
+#include "engine/txn/conditional_write.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
@@ -117,6 +118,21 @@ START_TEST(a_batch_keeps_its_feature_when_it_is_escaped_or_built_ahead) {
   ck_assert_int_eq(dw_batch_put(b, "large", 5, large, sizeof large), DW_OK);
   if (_i) engine_write_ahead(e, b);
   expect_block(commit(b), 3, FIRST);
+}
+END_TEST
+
+static int decide_with_feature(void *arg, struct write_view *view, dw_batch *out) {
+  (void)arg, (void)view;
+  return features_require(e, out, FIRST);
+}
+
+START_TEST(a_conditional_write_can_require_a_feature) {
+  dw_lsn lsn;
+  upgrade();
+  ck_assert_int_eq(conditional_write(e, NULL, NULL, &(struct conditional_write){.decide = decide_with_feature}, &lsn),
+                   DW_OK);
+  expect_block(lsn, 3, FIRST);
+  ck_assert_uint_eq(engine_features(e), FIRST);
 }
 END_TEST
 
@@ -242,6 +258,7 @@ int main(void) {
   tcase_add_test(t, only_a_commit_that_uses_a_feature_raises_the_format_to_3);
   tcase_add_test(t, features_that_are_enabled_at_the_same_time_are_both_stored);
   tcase_add_loop_test(t, a_batch_keeps_its_feature_when_it_is_escaped_or_built_ahead, 0, 2);
+  tcase_add_test(t, a_conditional_write_can_require_a_feature);
   tcase_add_test(t, a_feature_waits_for_all_known_nodes_but_the_upgrade_to_format_2_does_not);
   tcase_add_loop_test(t, a_release_without_the_feature_does_not_open_the_store, 0, 2);
   tcase_add_test(t, a_read_only_engine_finds_the_feature_in_the_log);
