@@ -25,6 +25,7 @@
 #include <string.h>
 
 #include "engine/apply/apply_v2.h"
+#include "engine/format/features.h"
 #include "engine/format/format_key.h"
 #include "engine/format/value_header.h"
 #include "engine/role/diverged.h"
@@ -206,6 +207,7 @@ static int walk_block(struct walk *w, const struct wal_block *b) {
   size_t n, off = 0;
   struct wal_commit c;
   int rc = wal_block_raw(b, &w->scratch, &raw, &n);
+  if (rc == DW_OK) rc = features_readable(block_features_known(), b->h.flags, "a saved commit");
   if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, NULL);
   while (rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK) {
     if (!w->names->whole) print_ranges(lsn, &c);
