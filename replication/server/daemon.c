@@ -455,6 +455,7 @@ static int open_engine(struct daemon *d) {
     rc = refuse_without_peers();
   if (d->failover) failover_run_attach(d->failover, d->engine, rc, rc ? dw_last_error() : "");
   if (rc == DW_OK) trust_audit(d->engine, d->audit);
+  if (rc == DW_OK) membership_audit(d->engine, d->audit);
   if (rc == DW_OK) return EXIT_OK;
   say_failure(d, "%s: %s", dw_rc_name(rc), dw_last_error());
   if (rc == DW_IO && data_dir_is_wrong(d->c.data)) return EXIT_CONFIG;

@@ -9,6 +9,7 @@
 #include "engine/format/features.h"
 #include "replication/node/membership/member_proposal.h"
 #include "replication/node/node.h"
+#include "replication/util/audit.h"
 #include "wal/base/status.h"
 
 #define REQUEST_TIMEOUT_MS 5000u
@@ -151,6 +152,11 @@ static void serve_request(struct node *n, struct member_request *r, uint64_t now
     answer(n, r, rc);
 }
 
+void membership_audit(dw_engine *e, struct audit *audit) {
+  struct node *n = engine_replication(e);
+  if (n) atomic_store(&n->membership.audit, audit);
+}
+
 static void start_automatic(struct node *n, uint64_t now_ns) {
   struct node_membership *m = &n->membership;
   char what[MEMBER_PROPOSAL_TEXT_BYTES];
@@ -159,10 +165,12 @@ static void start_automatic(struct node *n, uint64_t now_ns) {
   struct member_record *next = member_proposal_automatic(n, what);
   if (!next) return;
   m->writing = engine_membership_write(n->e, next, AUTOMATIC_TIMEOUT_MS) == DW_OK;
-  if (m->writing)
+  if (m->writing) {
     engine_log(n->e, DW_LOG_INFO, "writing membership version %llu: %s", (ull)next->version, what);
-  else
+    audit_record(atomic_load(&m->audit), &(struct audit_event){.event = "membership", .via = "node", .what = what});
+  } else {
     m->retry_ns = now_ns + AUTOMATIC_RETRY_NS;
+  }
   free(next);
 }
 

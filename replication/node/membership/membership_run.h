@@ -59,6 +59,8 @@ bool membership_needs_own_address(const struct node *);
 /* member_request.c. Carries out an operator's change, and the primary's own: it gives a vote to a learner that has
  * caught up, and records a node that has replaced a voter. */
 void member_request_pump(struct node *, uint64_t now_ns, bool tick);
+/* Sets the audit log for the primary's own changes. It must outlive the engine. Any thread. */
+void membership_audit(dw_engine *, struct audit *);
 /* Any thread. member_request_begin returns DW_LOCKED while another request is in progress. Otherwise poll until the
  * result is true, and then end the request. A failed request sets the polling thread's error message. */
 int member_request_begin(struct node *, struct member_request *);
