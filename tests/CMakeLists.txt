@@ -345,6 +345,12 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   endforeach()
 endif()
 
+# The commands that change the members: docs/operations/members.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE)
+  add_test(NAME integration.member_commands COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/membership/member_commands_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.member_commands PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+
 # The commands of docs/operations/, and the files of docs/monitoring/ in a real Prometheus.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   foreach(name pages monitoring)

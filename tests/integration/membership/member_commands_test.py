@@ -1,0 +1,217 @@
+"""Tests `dabbawal member`, `dabbawal cluster` and their Redis commands.   usage: member_commands_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+
+import json
+import pathlib
+import signal
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
+from common import HOST, await_, freeze, play, pretender, start, with_status  # noqa: E402
+from nodes import dabbawal, free_ports, refusal, says  # noqa: E402
+
+
+def address(node):
+    return f"{HOST}:{node.listen}"
+
+
+def states(node):
+    return {m["name"] or m["address"]: m["state"] for m in node.status()["membership"]["members"]}
+
+
+def await_followers(primary, count):
+    await_(f"{count} followers", lambda: sum(f["state"] == "streaming" and f["counts"] for f in primary.status()["followers"]) == count)
+
+
+def start_cluster(cluster, *flags):
+    start(cluster, "--mode", "sync", *flags)
+    await_followers(cluster[0], len(cluster) - 1)
+    for node in cluster[1:]:
+        await_("the primary to be known", lambda n=node: len(n.status()["members"]) == len(cluster))
+
+
+def audited(node, **fields):
+    """Awaits a line of the audit log whose fields contain these texts. None stands for a field that is absent."""
+    def matches(line):
+        return all(name not in line if text is None else text in line.get(name, "") for name, text in fields.items())
+
+    def lines():
+        return [json.loads(line) for line in pathlib.Path(node.dir, "audit.log").read_text().split("\n")[:-1]]
+    await_(f"{fields} in the audit log", lambda: any(map(matches, lines())))
+
+
+def bad_input_changes_nothing(n1, old):
+    n1.start("--name", "n1")
+    for words, text in ((("member",), "expected list, add, remove or set"),
+                        (("cluster", "list", n1.resp), "expected set"),
+                        (("member", "add", n1.resp), "too few arguments"),
+                        (("member", "add", n1.resp, "*:7400"), "not a wildcard"),
+                        (("member", "add", n1.resp, "0.0.0.0:7400"), "not a wildcard"),
+                        (("member", "add", n1.resp, HOST), "expected host:port"),
+                        (("member", "add", n1.resp, f"[{'0' * 60}::1]:7400"), "at most 63 bytes"),
+                        (("member", "add", n1.resp, old.listen, "--timeout", "soon"), "is not a duration"),
+                        (("member", "remove", n1.resp, "n1", "--no-wait"), "unknown option"),
+                        (("member", "set", n1.resp, "n1", "colour=red"), "is not priority=N"),
+                        (("member", "set", n1.resp, "n1", "priority=-1"), "is not a valid number"),
+                        (("member", "set", n1.resp, "n1", "address=[::]:7400"), "not a wildcard"),
+                        (("cluster", "set", n1.resp, "mode=sync"), "is not acks=N")):
+        says(dabbawal(*words, code=2), text)
+    for words, text in ((("member", "add", n1.resp, n1.resp), f"give its --listen address instead ({address(n1)})"),
+                        (("member", "remove", n1.resp, "nobody"), "no member has the name"),
+                        (("member", "remove", n1.resp, "n1"), "the last voter"),
+                        (("member", "set", n1.resp, "n1", "region=two words"), "without spaces"),
+                        (("cluster", "set", n1.resp, "acks=2"), "add members first"),
+                        (("member", "remove", old.resp, "n1"), "nothing was changed")):
+        says(dabbawal(*words, code=1), text)
+    for words, text in ((("ADD",), "wrong number of arguments"),
+                        (("ADD", "x" * 64), "at most 63 bytes"),
+                        (("ADD", address(old) + "\0"), "must be text"),
+                        (("ADD", f"me:secret@{address(old)}"), "must not contain '@'"),
+                        (("ADD", address(old), "TIMEOUT"), "the options are"),
+                        (("ADD", address(old), "TIMEOUT", 0), "the options are"),
+                        (("SET", "n1", "colour", "red"), "is not a setting")):
+        says(refusal(n1.redis, "DW.MEMBER", *words), text)
+    with pretender(old.resp, with_status(b'{"role":"primary","node_id":"1"}')):
+        says(dabbawal("member", "list", old.resp, code=1), "older release")
+        says(dabbawal("member", "add", old.resp, n1.listen, code=1), "older release")
+    status = n1.status()
+    assert (status["membership"]["version"], status["format"]) == (0, 1), status
+    audited(n1, event="membership", what="dw.member|set n1 colour red")
+    assert "secret" not in pathlib.Path(n1.dir, "audit.log").read_text()
+
+
+def one_node_grows_to_three(n1, n2, n3):
+    n1.start("--name", "n1", "--region", "pune")
+    says(dabbawal("member", "list", n1.resp), "version 0 (from --peers): 1 voter")
+    n2.start("--name", "n2", "--primary", n1.listen, "--priority", 7)
+    says(dabbawal("member", "add", n1.dir, n2.listen), "OK version=", "n2 is a voter")
+    audited(n1, event="membership", what=f"dw.member|add {address(n2)}", via="resp", why=None)
+    audited(n1, event="membership", what="gets its vote", via="node")
+    says(dabbawal("member", "add", n2.resp, n2.listen), "is already a voter")
+
+    says(dabbawal("member", "add", n2.resp, n3.listen, "--timeout", "1s", code=1),
+         "has answered the primary", "Check that the node runs", f"dabbawal member remove {HOST}:{n2.resp} {address(n3)}")
+    says(dabbawal("status", n1.resp), "2 voters, 1 learner", f"at {address(n3)} is a learner")
+    assert [n1.metric(f"membership_{name}") for name in ("voters", "learners", "pending")] == [[2], [1], [0]]
+    n3.start("--name", "n3", "--primary", n1.listen)
+    says(dabbawal("member", "add", n1.resp, n3.listen), "n3 is a voter")
+
+    dabbawal("member", "set", n3.resp, n3.status()["node_id"], "priority=0")
+    dabbawal("member", "set", n3.resp, address(n3), "region=delhi")
+    n1.redis.execute_command("DW.CLUSTER", "set", "ACKS", 2)
+    version = n1.metric("membership_version")[0]
+    await_("n2 to have it", lambda: (m := n2.status()["membership"])["version"] == version and not m["pending"])
+    listed = json.loads(dabbawal("member", "list", n2.resp, "--json"))
+    assert listed == n2.status()["membership"] and (listed["acks"], listed["voters"], listed["learners"]) == (2, 3, 0), listed
+    rows = [line.split() for line in dabbawal("member", "list", n2.resp).splitlines()[2:]]
+    assert rows == [[n.name, "voter", address(n), f"{HOST}:{n.resp}", region, priority, n.status()["node_id"]]
+                    for n, region, priority in ((n1, "pune", "100"), (n2, "-", "7"), (n3, "delhi", "0"))], rows
+    assert len({m["incarnation"] for m in listed["members"]} - {None}) == 3, listed
+    says(refusal(n2.redis, "DW.MEMBER", "REMOVE", "n1"), f"primary={HOST}:{n1.resp}")
+
+
+def a_wrong_address_is_explained_and_taken_back(n1, n2, other):
+    start_cluster((n1, n2))
+    other.start()
+    says(dabbawal("member", "add", n1.resp, other.resp, "--timeout", "1s", code=1), "is a client port", "dabbawal member remove")
+    dabbawal("member", "remove", n1.resp, f"{HOST}:{other.resp}")
+    alias = f"localhost:{n2.listen}"
+    says(dabbawal("member", "add", n1.resp, alias, code=1), f"like the member at {address(n2)}")
+    n1.set("a", 1)
+    dabbawal("member", "remove", n1.resp, alias)
+    assert states(n1) == {"n1": "voter", "n2": "voter"}
+    n1.set("b", 1)
+
+
+def changes_need_the_admin_permission(n1):
+    n1.start("--name", "n1")
+    logins = {}
+    for user, rights in ("root", "all"), ("watch", "monitor"):
+        password = pathlib.Path(n1.processes.dir, user)
+        password.write_text(f"the-password-of-{user}")
+        password.chmod(0o600)
+        dabbawal("user", "add", n1.dir, user, rights, "--new-password-file", password)
+        logins[user] = ("--user", user, "--password-file", password)
+    (unused,) = free_ports(1)
+    for words in (("member", "list", n1.resp), ("member", "add", n1.resp, unused), ("member", "remove", n1.resp, "n1"),
+                  ("member", "set", n1.resp, "n1", "priority=1"), ("cluster", "set", n1.resp, "acks=1")):
+        says(dabbawal(*words, code=1), "NOAUTH")
+        says(dabbawal(*words, *logins["watch"], code=1), "NOPERM")
+        audited(n1, event="refused", user="watch", what=f"dw.{words[0]}|{words[1]}")
+    assert json.loads(dabbawal("status", n1.resp, "--json", *logins["watch"]))["membership"]["version"] == 0
+    says(dabbawal("member", "set", n1.resp, "n1", "priority=5", *logins["root"]), "OK version=1")
+    audited(n1, event="membership", user="root", what="dw.member|set n1 priority 5", why=None)
+
+
+def a_pending_change_blocks_others_until_it_is_forced(n1, n2, n3):
+    start_cluster((n1, n2, n3))
+    dabbawal("cluster", "set", n1.resp, "acks=2")
+    await_("an idle log", lambda: (s := n1.status())["written_lsn"] == s["commit_lsn"])
+    freeze(n3)
+    says(dabbawal("member", "set", n1.resp, "n2", "priority=1", "--timeout", "1s", code=1), "INDOUBT", "dabbawal member list")
+    audited(n1, event="membership", what="priority 1", why="in doubt")
+    says(dabbawal("member", "list", n1.resp), "CHANGE PENDING")
+    assert n1.metric("membership_pending") == [1]
+    says(dabbawal("member", "set", n1.resp, "n2", "priority=2", "--timeout", "1s", code=1), "LOCKED", "--force")
+    audited(n1, event="membership", what="priority 2", why="refused")
+    n3.process.send_signal(signal.SIGCONT)
+    await_("the commit", lambda: n1.metric("membership_pending") == [0])
+
+    n3.end(kill=True)
+    await_followers(n1, 1)
+    says(dabbawal("cluster", "set", n2.resp, "acks=1", code=1), "NOREPLICAS", "second primary")
+    dabbawal("cluster", "set", n2.resp, "acks=1", "--force")
+    audited(n1, event="membership", what="dw.cluster|set acks 1 FORCE", why=None)
+    n1.set("a", 1)
+
+
+def only_a_brief_refusal_is_retried(node):
+    replies = [b"-LOCKED busy", b"-READONLY moved", b"+OK version=9", b"-NOREPLICAS too few", b"-INDOUBT pending"]
+    status = with_status(b'{"role":"primary","node_id":"1","membership":{}}')
+
+    def answer(connection, request):
+        return status(connection, request) if b"DW.STATUS" in request else connection.sendall(replies.pop(0) + b"\r\n")
+    with pretender(node.resp, answer):
+        says(dabbawal("cluster", "set", node.resp, "acks=1"), "OK version=9")
+        says(dabbawal("cluster", "set", node.resp, "acks=1", code=1), "too few")
+        says(dabbawal("cluster", "set", node.resp, "acks=1", code=1), "The outcome is unknown")
+
+
+def remove_the_primary(n1, n2, n3):
+    """The voter with the highest priority takes over, and the old primary learns that it was removed."""
+    dabbawal("member", "set", n2.resp, "n3", "priority=200")
+    n1.set("a", 1)
+    says(dabbawal("member", "remove", n2.resp, "n1"), "switching over to n3", "OK version=")
+    assert states(n3) == {"n2": "voter", "n3": "voter"} and n3.redis.get("a") == b"1"
+    n3.set("b", 1)
+    await_("n1 to know", lambda: n1.status()["membership"]["removed"])
+    says(dabbawal("member", "list", n1.resp), "THIS NODE WAS REMOVED")
+
+    says(dabbawal("member", "remove", n2.resp, "n3", code=1), "Add another member")
+    assert n3.status()["writable"]
+
+
+def the_primary_is_removed_after_a_switchover(n1, n2, n3):
+    start_cluster((n1, n2, n3))
+    n3.end()
+    await_followers(n1, 1)
+    says(dabbawal("member", "remove", n1.resp, "n1", code=1), "NOREPLICAS")
+    n3.start()
+    await_followers(n1, 2)
+    for name in "n2", "n3":
+        dabbawal("member", "set", n1.resp, name, "priority=0")
+    says(dabbawal("member", "remove", n1.resp, "n1", code=1), "no voter can replace the primary")
+    assert n1.status()["term"] == 0
+    dabbawal("member", "set", n1.resp, "n2", "priority=100")
+    remove_the_primary(n1, n2, n3)
+
+
+def the_primary_is_removed_under_etcd(n1, n2, n3):
+    etcd = ("--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop", "--lease-ttl", "60s")
+    start_cluster((n1, n2, n3), *etcd)
+    remove_the_primary(n1, n2, n3)
+    await_("n3 to hold the lease", lambda: n3.status()["coordinator"]["leader"] == "3")
+
+
+play(bad_input_changes_nothing, one_node_grows_to_three, a_wrong_address_is_explained_and_taken_back, changes_need_the_admin_permission,
+     a_pending_change_blocks_others_until_it_is_forced, only_a_brief_refusal_is_retried, the_primary_is_removed_after_a_switchover,
+     the_primary_is_removed_under_etcd)
