@@ -17,6 +17,7 @@
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
 #include "tests/support/faults/proxy.h"
+#include "tests/support/member_changes.h"
 #include "tests/support/models/raw_peer.h"
 #include "tests/support/ports.h"
 
@@ -39,20 +40,6 @@ static void teardown(void) {
   proxy = NULL;
   cluster_free(&c);
 }
-
-/* The first change is refused until the primary has heard from all peers. */
-static bool decided(int rc) {
-  return rc != DW_UNSUPPORTED && rc != DW_NOT_ENOUGH_FOLLOWERS && rc != DW_LOCKED && rc != DW_NOT_FOUND;
-}
-
-#define CHANGE(call)                                                                                                   \
-  do {                                                                                                                 \
-    int rc_;                                                                                                           \
-    AWAIT(dw_last_error(), decided(rc_ = (call)));                                                                     \
-    ck_assert_msg(rc_ == DW_OK, "%s: %s", dw_rc_name(rc_), dw_last_error());                                           \
-  } while (0)
-
-static const dw_member_options patient = {.timeout_ms = AWAIT_MS};
 
 static dw_membership *membership(struct cluster_node *n) {
   static dw_membership m;

@@ -13,8 +13,10 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "engine/membership/membership.h"
 #include "replication/stream/fetcher.h"
 #include "tests/support/cluster.h"
+#include "tests/support/member_changes.h"
 #include "wal/base/bytes.h"
 #include "wal/base/env.h"
 #include "wal/wal.h"
@@ -561,6 +563,25 @@ START_TEST(what_cannot_be_repaired_now_is_tried_again_until_a_peer_is_back) {
 }
 END_TEST
 
+/* While it runs, and at open. Its options name no other node. */
+START_TEST(a_primary_is_repaired_from_a_member_that_was_added) {
+  char path[900];
+  const bool running = _i == 0;
+  if (running) p->opt.scrub_bytes_per_s = 1u << 30;
+  node_open(p);
+  node_open(f1);
+  CHANGE(dw_member_add(p->e, f1->listen, &patient));
+  AWAIT("two voters", engine_voters(p->e) == 2);
+  fill(p, 0, 1500, 400);
+  await_same(p, f1);
+  if (!running) node_close(p);
+  segment_path(p, running ? 3 : -1, path);
+  flip_block(path, 4096 + 300);
+  if (!running) node_open(p);
+  await_status(p, "a repaired segment", repaired, 1);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("repair");
   TCase *t = tcase_create("repair");
@@ -579,6 +600,7 @@ int main(void) {
   tcase_add_test(t, a_follower_that_needs_a_damaged_segment_gets_it_after_the_repair);
   tcase_add_test(t, a_follower_that_needs_what_nobody_can_give_back_gets_a_checkpoint);
   tcase_add_test(t, what_cannot_be_repaired_now_is_tried_again_until_a_peer_is_back);
+  tcase_add_loop_test(t, a_primary_is_repaired_from_a_member_that_was_added, 0, 2);
   suite_add_tcase(s, t);
   SRunner *r = srunner_create(s);
   srunner_run_all(r, CK_NORMAL);

@@ -28,6 +28,8 @@ static const char SILENT[] = "silent";
 #define LEADING "'coordinator':{'state':'leading','reachable':true,'writable':true},"
 #define CUT_OFF "'primary_state':'disconnected',"
 #define NEW_EPOCH "'epoch':9,'epochs':[{'epoch':1,'start_lsn':0},{'epoch':9,'start_lsn':90}],"
+#define RECORD "'membership':{'version':4},"
+#define NO_VOTE RECORD "'quorum':{'votes':false},"
 #define SETTING(name, more) "{'settings':[{'name':'" name "'," more "}]}"
 
 static struct asked asked[4];
@@ -168,6 +170,8 @@ static const struct {
   {"its log is damaged", MAYBE, YES, "start again only if", {.status[2] = "'damage_now':1,"}},
   {"its certificate has expired", NO, YES, "its certificate", {.status[2] = "'tls':{'days_left':-1},"}},
   {"the primary's has", NO, YES, "the primary's certificate", {.status[1] = "'tls':{'days_left':-1},"}},
+  {"there is a membership record", YES, YES, "run 'dabbawal member remove' and then stop it", {.status[1] = RECORD}},
+  {"a membership change is pending", MAYBE, MAYBE, "change is pending", {.status[1] = "'membership':{'version':4,'pending':true},"}},
   {"its file is wrong", MAYBE, YES, "line 3", {.config[2] = "{'reload_error':'line 3'}"}},
   {"its file has changed", YES, YES, "change these settings: acks", {.config[2] = SETTING("acks", "'after_restart':null")}},
 };
@@ -254,6 +258,9 @@ static const struct {
   {"warning", "settings-differ", "", "not set on node db2:7400", {.config = {[1] = SETTING("archive", "'value':'a'"), SETTING("archive", "'value':null")}}},
   {"ok", NULL, "", "--retain is 1h on node db1:7400, 2h on node db2:7400", {.config = {[1] = SETTING("retain", "'value':'1h'"), SETTING("retain", "'value':'2h'")}}},
   {"ok", NULL, "", "All settings match", {.config = {[1] = SETTING("data", "'value':'a'"), SETTING("data", "'value':'b'")}}},
+  {"ok", NULL, "", "All settings match", {.status[2] = RECORD "'acks':2,"}},
+  {"critical", "no-primary", "", "voters that respond, node db2:7400 has the longest", {.status = {[1] = SILENT, RECORD CUT_OFF, NO_VOTE CUT_OFF "'durable_lsn':101,"}}},
+  {"critical", "no-primary", "", "votes from 2 nodes, and only 1", {.status = {[1] = SILENT, RECORD CUT_OFF, NO_VOTE CUT_OFF}}},
   {"warning", "reload-failed", "dabbawal config db2:6400 --reload", "", {.config[2] = "{'reload_error':'line 3'}"}},
   {"ok", "restart-pending", "dabbawal doctor db2:6400 --restart 2", "", {.config[2] = SETTING("peers", "'waits_for_restart':true")}},
 };

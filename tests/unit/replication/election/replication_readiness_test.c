@@ -103,6 +103,21 @@ START_TEST(what_writes_asked_for_is_forgotten_after_a_minute_or_two) {
 }
 END_TEST
 
+START_TEST(a_follower_without_a_vote_does_not_count_itself) {
+  struct failover_readiness t;
+  in.recorded = in.no_vote = in.follower = peer[0].primary = true;
+  in.peers = 3;
+  peer[2] = (struct failover_readiness_peer){.address = "db:7000", .node_id = 4, .there = true};
+  ck_assert_str_eq(judged(), "ready");
+  peer[2].there = false;
+  failover_readiness_check(&in, &t);
+  ck_assert_int_eq(t.state, READINESS_NOT_READY);
+  in.peers = 1;
+  failover_readiness_check(&in, &t);
+  ck_assert_str_eq(t.text, "only one member has a vote, so no node could take over");
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("replication_takeover");
   TCase *t = tcase_create("takeover");
@@ -113,6 +128,7 @@ int main(void) {
   tcase_add_test(t, writes_that_wait_for_more_than_the_settings_say_would_wait_for_another_node);
   tcase_add_test(t, of_many_writes_the_weakest_and_the_strongest_are_remembered);
   tcase_add_test(t, what_writes_asked_for_is_forgotten_after_a_minute_or_two);
+  tcase_add_test(t, a_follower_without_a_vote_does_not_count_itself);
   suite_add_tcase(s, t);
   return check_main(s);
 }

@@ -628,6 +628,107 @@ START_TEST(the_lease_of_another_is_taken_only_if_it_has_not_renewed_since) {
 }
 END_TEST
 
+/* ---- with a membership record ------------------------------------------------------------------ */
+
+/* Nodes 1 to 3 are the voters, and node 2 was the last primary. */
+static void with_record(void) {
+  st.membership =
+      (struct failover_membership){.voter_count = 3, .voters = {1, 2, 3}, .acks = 2, .priority = 7, .region = "pune"};
+  view.has_record = true;
+  view.record = (struct failover_record){.node_id = 2, .epoch = 1, .revision = 40};
+}
+
+static void other_key(uint64_t node_id, uint64_t epoch) {
+  view.members[view.member_count++] = (struct failover_member){.node_id = node_id,
+                                                               .epoch = epoch,
+                                                               .durable_lsn = 1000,
+                                                               .priority = 100,
+                                                               .healthy = true,
+                                                               .has_data = true,
+                                                               .by_lease = true,
+                                                               .revision = 42};
+}
+
+START_TEST(a_node_without_a_vote_publishes_priority_0_and_never_takes_the_lease) {
+  with_record();
+  st.membership.no_vote = true;
+  view.record.node_id = (uint64_t)_i + 1; /* not even if it was the last primary */
+  alone->own_epoch = st.epoch;
+  ck_assert(!until(FO_TAKE));
+  ck_assert_ptr_nonnull(strstr(alone->held, "not a voting member"));
+  ck_assert_uint_eq(alone->published.priority, 0);
+  st.membership.no_vote = false;
+  ck_assert(until(FO_PUBLISH));
+  ck_assert_uint_eq(act.member.priority, 7);
+  ck_assert_str_eq(act.member.region, "pune");
+  failover_answer(alone, now, &(struct failover_answer){.rc = DW_OK, .done = true, .why = ""});
+  ck_assert(alone->state == FO_PROMOTING || until(FO_PROMOTE));
+}
+END_TEST
+
+START_TEST(only_voters_are_waited_for) {
+  char score[FAILOVER_WHY];
+  uint32_t missing;
+  with_record();
+  other_key(4, 1);
+  ck_assert(until(FO_TAKE));
+  ck_assert_uint_eq(failover_rank(alone, score, &missing), 0);
+  ck_assert_uint_eq(missing, 1);
+  alone->st.membership.voters[2] = 4;
+  ck_assert_uint_eq(failover_rank(alone, score, &missing), 1);
+  ck_assert_uint_eq(missing, 0);
+}
+END_TEST
+
+START_TEST(a_primary_neither_hands_over_nor_gives_way_to_a_node_without_a_vote) {
+  uint64_t ids[FAILOVER_MEMBERS];
+  uint32_t count;
+  with_record();
+  leads();
+  other_key(4, st.epoch + 1);
+  other_key(3, st.epoch);
+  ck_assert(!until(FO_DEMOTE));
+  ck_assert(failover_heirs(alone, 0, ids, &count));
+  ck_assert(count == 1 && ids[0] == 3);
+}
+END_TEST
+
+START_TEST(a_primary_stays_without_a_lease_only_with_the_acks_of_both_versions) {
+  static struct member_record record = {.acks = 1, .old_acks = 1, .count = 4};
+  static dw_status s = {.node_id = 1, .role = DW_PRIMARY, .mode = DW_SYNC, .epoch = 1, .follower_count = 1};
+  static const struct {
+    uint64_t streaming;
+    bool pending;
+    uint32_t acks, kept_with;
+  } cases[] = {{2, true, 1, 1}, {3, true, 1, 0}, {4, true, 1, 0}, {4, false, 1, 1}, {2, false, 2, 0}};
+  for (uint32_t i = 0; i < 4; i++) /* node 4 replaces node 3 */
+    record.entry[i] = (struct member_entry){
+        .node_id = i + 1, .state = i == 2 ? DW_MEMBER_REMOVED : DW_MEMBER_VOTER, .was_voter = i < 3};
+  alone->opt.keep = true;
+  for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+    uint32_t acks;
+    record.acks = (uint8_t)cases[i].acks;
+    s.followers[0] = (dw_follower_status){.node_id = cases[i].streaming, .state = DW_PEER_STREAMING};
+    failover_see(&s, &(struct uncounted){0}, &alone->st);
+    failover_see_record(&record, cases[i].pending, &(struct hash128){0}, &s, &alone->st);
+    (void)failover_writes_until(alone, &acks);
+    ck_assert_msg(acks == cases[i].kept_with, "case %zu: %u", i, acks);
+  }
+}
+END_TEST
+
+START_TEST(a_removed_node_gives_up_its_member_key) {
+  with_record();
+  st.membership.no_vote = true;
+  ck_assert(!until(FO_TAKE));
+  failover_see_removed(&st);
+  ck_assert(until(FO_REVOKE));
+  failover_answer(alone, now, &(struct failover_answer){.rc = DW_OK, .why = ""});
+  ck_assert(!until(FO_GRANT));
+  ck_assert_uint_gt(failover_wake(alone), now - 20 * FSIM_MS); /* it does not wait for a time that is long past */
+}
+END_TEST
+
 int main(void) {
   Suite *suite = suite_create("failover_machine");
   TCase *t = tcase_create("machine");
@@ -664,6 +765,11 @@ int main(void) {
   tcase_add_test(t, who_is_being_opened_as_a_follower_does_not_stand);
   tcase_add_test(t, candidates_are_compared_by_position_then_priority_region_lag_load);
   tcase_add_test(t, the_lease_of_another_is_taken_only_if_it_has_not_renewed_since);
+  tcase_add_loop_test(t, a_node_without_a_vote_publishes_priority_0_and_never_takes_the_lease, 0, 2);
+  tcase_add_test(t, only_voters_are_waited_for);
+  tcase_add_test(t, a_primary_neither_hands_over_nor_gives_way_to_a_node_without_a_vote);
+  tcase_add_test(t, a_primary_stays_without_a_lease_only_with_the_acks_of_both_versions);
+  tcase_add_test(t, a_removed_node_gives_up_its_member_key);
   suite_add_tcase(suite, t);
   return check_main(suite);
 }

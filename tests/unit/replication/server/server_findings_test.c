@@ -14,6 +14,10 @@
 #define FOLLOWER(more) "{" more "'role':'follower','node_id':'2','problems':[],'primary_state':'streaming'}"
 #define FOLLOWS(more) "{" more "'node_id':'2','state':'streaming','lag_ms':0,'counts':true}"
 #define WITH(follower) PRIMARY("'followers':[" FOLLOWS(follower) "],")
+#define RECORD(pending, age_ms, quorum)                                                                                \
+  "'membership':{'version':4,'pending':" #pending "},'quorum':{'version_age_ms':" #age_ms "," quorum "},"
+#define VOTER(more) "'peers':[{" more "'node_id':'2','address':'db2:7400'}]"
+#define LEARNER(id) "'learners':[{'node_id':" id ",'address':'db2:7400'}]"
 
 static struct findings *all;
 static struct verdict verdict;
@@ -83,6 +87,17 @@ static const struct {
     {PRIMARY("'write_stalled':true,'disk':{'full_in_ms':1},"), "critical", "disk-soon-full", "One more issue"},
     {PRIMARY("'problems':[{'problem':'certificate'}],'tls':{'days_left':3},"), "warning", "certificate", ""},
     {PRIMARY("'problems':[{'problem':'certificate'}],'tls':{'days_left':-1},"), "critical", "certificate", ""},
+    {PRIMARY(RECORD(true, 100, VOTER(""))), "ok", NULL, ""},
+    {PRIMARY(RECORD(true, 9000, VOTER(""))), "critical", "membership-pending", "has been pending for 9.0 s"},
+    {FOLLOWER(RECORD(true, 9000, VOTER(""))), "ok", NULL, ""},
+    {PRIMARY(RECORD(false, 100, LEARNER("null"))), "ok", "learner", ""},
+    {PRIMARY(RECORD(false, 6e4, LEARNER("null"))), "warning", "learner-stalled", "no node has answered"},
+    {PRIMARY(RECORD(false, 6e4, LEARNER("'3'"))), "warning", "learner-stalled", "does not follow the primary"},
+    {PRIMARY(RECORD(false, 6e4, LEARNER("'2'") "," VOTER(""))), "warning", "learner-stalled", "id of another member"},
+    {PRIMARY(RECORD(false, 6e4, LEARNER("'2'")) "'followers':[" FOLLOWS("'counts':false,") "],"), "ok", "learner", ""},
+    {PRIMARY(RECORD(false, 4e6, LEARNER("'2'"))), "warning", "learner-stalled", "has not caught up"},
+    {PRIMARY(RECORD(false, 100, VOTER("'replaced_by':'9',"))), "warning", "member-replaced", "Voter db2:7400 cannot"},
+    {PRIMARY("'failover':'only one member has a vote',"), "ok", "no-peers", ""},
     /* Of a newer release. */
     {PRIMARY("'problems':[{'problem':'on-fire','why':'smoke'}],"), "warning", "on-fire", "has a problem"},
     {PRIMARY("'findings':[{'finding':'wet','level':'critical','what':'It rains.'}],"), "critical", "wet", "It rains."},
@@ -190,6 +205,25 @@ START_TEST(both_nodes_advise_comparing_builds_when_a_checkpoint_cannot_be_opened
 }
 END_TEST
 
+START_TEST(with_a_record_the_advice_names_member_commands_instead_of_options) {
+  static const char *const advice[][2] = {
+      {PRIMARY(RECORD(false, 1, VOTER("")) "'followers':[" FOLLOWS("'state':'disconnected',") "],"),
+       "'dabbawal member remove db1:6400 db2:7400'"},
+      {PRIMARY(
+           RECORD(false, 1, "'peers':[]") "'followers':[" FOLLOWS("'counts':false,'listen_address':'db2:7400',") "],"),
+       "'dabbawal member add db1:6400 db2:7400'"},
+      {PRIMARY(RECORD(false, 1, VOTER("")) "'failover':'node 3 is unavailable',"), "'dabbawal member remove'"},
+      {PRIMARY(RECORD(false, 1, VOTER("")) "'settings_differ':'x',"), "the same --mode"},
+      {PRIMARY(RECORD(true, 9000, VOTER(""))), "--force' for each of them. Nodes that miss a forced change can elect"}};
+  for (size_t i = 0; i < sizeof advice / sizeof *advice; i++) {
+    judge(advice[i][0], &(struct findings_hints){.self = "db1:6400"});
+    const char *text = all->at[0].advice;
+    ck_assert_msg(all->count == 1 && strstr(text, advice[i][1]) && !strstr(text, "--peers") && !strstr(text, "--acks"),
+                  "row %zu: %s", i, text);
+  }
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("findings");
   TCase *t = tcase_create("findings");
@@ -200,6 +234,7 @@ int main(void) {
   tcase_add_test(t, of_too_many_findings_the_least_serious_give_way);
   tcase_add_test(t, the_status_keeps_its_text_and_gains_both_fields);
   tcase_add_loop_test(t, both_nodes_advise_comparing_builds_when_a_checkpoint_cannot_be_opened, 0, 2);
+  tcase_add_test(t, with_a_record_the_advice_names_member_commands_instead_of_options);
   suite_add_tcase(s, t);
   return check_main(s);
 }
