@@ -146,6 +146,12 @@ void quorum_voter_marks(const struct ack_quorum *q, struct ack_marks *out) {
   if (old.connected < out->connected) out->connected = old.connected;
   for (unsigned level = 0; level <= LEVEL_APPLIED; level++)
     for (uint32_t k = 0; k < out->known; k++) lower(&out->mark[level][k], old.mark[level][k]);
+  /* A write before the record may have asked for more followers than the new set has. It must not block the log. */
+  for (unsigned level = 0; level <= LEVEL_APPLIED; level++)
+    for (uint32_t k = q->set[VOTERS_NEW].voters - 1; k < old.known; k++) {
+      out->mark[level][k] = old.mark[level][k];
+      lower(&out->mark[level][k], q->pending_lsn - 1);
+    }
   if (record_is_stored(q)) out->membership_lsn = q->pending_lsn;
 }
 
