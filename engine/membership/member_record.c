@@ -71,7 +71,7 @@ static bool get_entry(struct input *in, struct member_entry *m) {
   in->at += ENTRY_BYTES;
   if (m->state < DW_MEMBER_LEARNER || m->state > DW_MEMBER_REMOVED || p[29] > ALL_FLAGS) return false;
   if (m->was_voter && (!m->was_member || !m->node_id)) return false;
-  if (m->state != DW_MEMBER_LEARNER && !m->node_id) return false;
+  if (m->state == DW_MEMBER_VOTER && !m->node_id) return false;
   return get_text(in, m->name, sizeof m->name) && get_text(in, m->address, sizeof m->address) &&
          get_text(in, m->client, sizeof m->client) && get_text(in, m->region, sizeof m->region);
 }

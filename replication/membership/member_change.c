@@ -44,7 +44,7 @@ static void remove_entry(struct member_record *r, uint32_t i) {
   erase(r, i);
   gone.state = DW_MEMBER_REMOVED;
   if (r->forced) gone.was_member = gone.was_voter = false;
-  if (gone.node_id) append(r, &gone);
+  append(r, &gone);
 }
 
 static struct member_entry *at_address(struct member_record *r, const char *address) {

@@ -222,7 +222,7 @@ static void unbind_removed(struct node *n) {
   t->membership_changes = n->membership.changes;
   for (uint32_t i = 0; r && i < r->count; i++) {
     const struct member_entry *m = &r->entry[i];
-    if (m->state != DW_MEMBER_REMOVED) continue;
+    if (m->state != DW_MEMBER_REMOVED || !m->node_id) continue;
     if (is_new || is_freed(n, m->node_id)) (void)trust_forget(n, m->node_id);
     is_new |= hash128_eq(&m->incarnation, &handled);
     t->last_removed = m->incarnation;
