@@ -22,6 +22,10 @@ int features_readable(uint32_t supported, uint32_t flags, const char *what);
  * DW_UNSUPPORTED with a message that names a node. Does not block. Call it without the engine's mutex. */
 int features_check(dw_engine *, uint32_t feature);
 
+/* Starts the upgrade to format 2 for a forced change: no node can block it, and it commits without acknowledgements.
+ * Does not block. Errors: those of engine_upgrade_async. */
+int features_force_format_2(dw_engine *);
+
 /* Marks the batch as requiring `feature` (dw_batch.features). If the feature is not enabled yet, also adds the
  * operations that enable it. The cluster must be at format 2 or later. Does not check the other nodes. Errors:
  * DW_UNSUPPORTED, DW_NO_MEMORY; discard the batch after an error. */

@@ -15,6 +15,7 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
+#include "engine/format/features.h"
 #include "engine/membership/membership.h"
 #include "engine/read/consistency.h"
 #include "engine/role/known_nodes_run.h"
@@ -119,6 +120,7 @@ struct asked {
   dw_engine *e;
   dw_commit_fn fn;
   void *arg;
+  const dw_write_options *options;
 };
 
 static void answered(void *arg, int rc, dw_lsn lsn) {
@@ -136,18 +138,18 @@ static int queue_upgrade(dw_engine *e, const struct asked *a) {
   if (!copy) return dw_fail_nomem(sizeof *copy);
   *copy = *a;
   int rc = build_upgrade(e, &b);
-  if (rc == DW_OK) rc = (a->fn ? dw_write_async : dw_write_try)(e, NULL, &b, answered, copy);
+  if (rc == DW_OK) rc = (a->fn ? dw_write_async : dw_write_try)(e, a->options, &b, answered, copy);
   if (rc) free(copy);
   buf_free(&b.body);
   return rc;
 }
 
 /* The caller has set the state to UPGRADE_STARTING. */
-static int start_async(dw_engine *e, bool finish, dw_commit_fn fn, void *arg) {
-  int rc = engine_settled(e, NULL), asked = UPGRADE_STARTING;
+static int start_async(dw_engine *e, bool finish, const struct asked *a) {
+  int rc = engine_settled(e, a->options), asked = UPGRADE_STARTING;
   if (rc == DW_OK && done(e)) rc = dw_fail(DW_INVALID, "the cluster already uses data format 2");
   if (rc == DW_OK) rc = check_nodes(e, finish);
-  if (rc == DW_OK) rc = queue_upgrade(e, &(struct asked){e, fn, arg});
+  if (rc == DW_OK) rc = queue_upgrade(e, a);
   if (rc || !atomic_compare_exchange_strong(&e->upgrading, &asked, UPGRADE_QUEUED))
     atomic_store(&e->upgrading, UPGRADE_NONE);
   return rc;
@@ -155,7 +157,13 @@ static int start_async(dw_engine *e, bool finish, dw_commit_fn fn, void *arg) {
 
 int engine_upgrade_async(dw_engine *e, bool finish, dw_commit_fn fn, void *arg) {
   const int rc = enter(e, UPGRADE_STARTING);
-  return rc ? rc : start_async(e, finish, fn, arg);
+  return rc ? rc : start_async(e, finish, &(struct asked){e, fn, arg, NULL});
+}
+
+int features_force_format_2(dw_engine *e) {
+  static const dw_write_options alone = {.mode = DW_ASYNC};
+  const int rc = enter(e, UPGRADE_STARTING);
+  return rc ? rc : start_async(e, true, &(struct asked){.e = e, .options = &alone});
 }
 
 int engine_format_ahead(dw_engine *e, bool may_wait) {
@@ -167,7 +175,7 @@ int engine_format_ahead(dw_engine *e, bool may_wait) {
       continue;
     }
     if (state == UPGRADE_NONE && enter(e, UPGRADE_STARTING)) continue; /* another thread was faster */
-    int rc = state == UPGRADE_NONE ? start_async(e, false, NULL, NULL) : DW_STALE;
+    int rc = state == UPGRADE_NONE ? start_async(e, false, &(struct asked){.e = e}) : DW_STALE;
     if (rc == DW_OK) return DW_OK;
     if (rc == DW_INVALID && done(e)) return DW_OK;
     if (state == UPGRADE_WAITED && atomic_load(&e->upgrading) != state) continue;

@@ -39,6 +39,9 @@ int engine_membership_write(dw_engine *, const struct member_record *, uint32_t 
 /* Returns false while that write is in progress. Otherwise stores its result and LSN, as of dw_write, and sets this
  * thread's error message. */
 bool engine_membership_written(dw_engine *, int *rc, dw_lsn *lsn);
+/* Stops the logged writes from waiting for more followers than the forced record allows, before that record is logged.
+ * The first record needs this, because the upgrade to format 2 comes first and waits for those writes. */
+void engine_membership_override(dw_engine *, const struct member_record *forced);
 /* Queues a small write, whose block header tells the followers durably that the record is committed. */
 int engine_membership_confirm(dw_engine *, uint64_t version);
 

@@ -8,6 +8,7 @@
 #include "engine/core/internal.h"
 #include "engine/format/features.h"
 #include "engine/membership/membership_state.h"
+#include "engine/role/lease_end.h"
 #include "wal/base/status.h"
 
 #define CONFIRM_KEY "committed"
@@ -29,11 +30,15 @@ static void answered(void *engine, int rc, dw_lsn lsn) {
   end_write(engine, rc, lsn);
 }
 
-/* The copy is made now, because nothing may fail once the record is in the log. */
-static int begin_write(dw_engine *e, const struct member_record *record) {
+/* The copy is made now, because nothing may fail once the record is in the log. Decoding it keeps a malformed record
+ * out of the log, where it would stop every node. */
+static int begin_write(dw_engine *e, const struct buf *encoded) {
   struct member_record *copy = malloc(sizeof *copy);
-  if (!copy) return dw_fail_nomem(sizeof *copy);
-  *copy = *record;
+  const int rc = copy ? member_record_decode(encoded->data, encoded->len, copy) : dw_fail_nomem(sizeof *copy);
+  if (rc) {
+    free(copy);
+    return rc;
+  }
   pthread_mutex_lock(&e->mu);
   const bool busy = e->membership.writing;
   if (!busy) e->membership.proposed = copy;
@@ -50,14 +55,14 @@ int engine_membership_write(dw_engine *e, const struct member_record *record, ui
       .mode = DW_SYNC, .ack = DW_ACK_DURABLE, .durability = DW_DURABILITY_DISK, .timeout_ms = timeout_ms};
   struct buf value = {0};
   dw_batch batch = {0};
-  int rc = begin_write(e, record);
-  if (rc) return rc;
-  rc = member_record_encode(record, &value);
+  int rc = member_record_encode(record, &value);
+  if (rc == DW_OK) rc = begin_write(e, &value);
+  const bool begun = rc == DW_OK;
   if (rc == DW_OK)
     rc = batch_put_in(&batch, NS_MEMBERS, MEMBERSHIP_RECORD_KEY, strlen(MEMBERSHIP_RECORD_KEY), value.data, value.len);
   if (rc == DW_OK) rc = features_require(e, &batch, BLOCK_FEATURE_MEMBERSHIP);
   if (rc == DW_OK) rc = dw_write_try(e, &options, &batch, answered, e);
-  if (rc) end_write(e, rc, 0);
+  if (rc && begun) end_write(e, rc, 0);
   buf_free(&batch.body);
   buf_free(&value);
   return rc;
@@ -108,22 +113,26 @@ bool membership_gates(const dw_engine *e, const struct block_header *h) {
 }
 
 /* The most acknowledgements that a write before a forced record may still wait for. */
-static uint16_t forced_acks(const dw_engine *e, bool from_default) {
-  const uint32_t followers = engine_voters(e) - 1, acks = engine_default_acks(e);
-  return (uint16_t)(from_default && acks < followers ? acks : followers);
+static uint16_t forced_acks(const struct member_record *forced, bool from_default) {
+  const uint32_t followers = member_record_count(forced, DW_MEMBER_VOTER) - 1;
+  return (uint16_t)(from_default && forced->acks < followers ? forced->acks : followers);
+}
+
+static void release(dw_engine *e, const struct member_record *forced, dw_lsn upto) {
+  commit_force_membership(e, upto, forced_acks(forced, true), forced_acks(forced, false));
 }
 
 void membership_release_forced(dw_engine *e) {
   const struct logged_record *newest = &e->membership.newest;
-  if (newest->record && newest->record->forced)
-    commit_force_membership(e, newest->lsn, forced_acks(e, true), forced_acks(e, false));
+  if (newest->record && newest->record->forced) release(e, newest->record, newest->lsn);
 }
 
 /* An OK would tell these writers that their followers have the write. */
-static void fail_overridden_writes(dw_engine *e, struct request_list *done) {
+static void fail_overridden_writes(dw_engine *e, const struct member_record *forced, struct request_list *done) {
   for (struct write_request *r = e->writers.pending.head, *next; r; r = next) {
     next = r->next;
-    if (r->need.mode != DW_SYNC || r->lsn <= e->gate.commit || r->need.acks <= forced_acks(e, r->need.from_default))
+    if (r->need.mode != DW_SYNC || r->lsn <= e->gate.commit ||
+        r->need.acks <= forced_acks(forced, r->need.from_default))
       continue;
     request_list_remove(&e->writers.pending, r);
     dw_fail(DW_TIMEOUT,
@@ -139,6 +148,22 @@ void membership_logged(dw_engine *e, dw_lsn lsn, struct request_list *done) {
   e->membership.proposed = NULL;
   membership_swap(e, &other);
   free(other.record);
-  if (e->membership.newest.record->forced) fail_overridden_writes(e, done);
+  if (e->membership.newest.record->forced) fail_overridden_writes(e, e->membership.newest.record, done);
   membership_release_forced(e);
+}
+
+void engine_membership_override(dw_engine *e, const struct member_record *forced) {
+  struct request_list done;
+  request_list_init(&done);
+  pthread_mutex_lock(&e->mu);
+  /* A primary without a lease commits only what followers acknowledge. */
+  if (is_primary(e) && !e->tenure.fenced && !e->tenure.restrict_acks && !lease_writes_over(e)) {
+    fail_overridden_writes(e, forced, &done);
+    release(e, forced, e->gate.written);
+    pipeline_advance(e);
+    pipeline_kick(e);
+    pipeline_moved(e);
+  }
+  pthread_mutex_unlock(&e->mu);
+  pipeline_wake(&done);
 }

@@ -82,10 +82,11 @@ static int check_primary(struct node *n) {
 }
 
 /* Features build on format 2. Returns DW_WOULD_BLOCK while the upgrade to it is in progress. */
-static int reach_format_2(struct node *n, bool force) {
+static int reach_format_2(struct node *n, const struct member_record *next) {
   if (engine_format(n->e) >= BATCH_NEWER_BLOCK) return DW_OK;
-  const int rc = force ? engine_upgrade_async(n->e, true, NULL, NULL) : engine_format_ahead(n->e, false);
+  const int rc = next->forced ? features_force_format_2(n->e) : engine_format_ahead(n->e, false);
   if (rc && rc != DW_WOULD_BLOCK && rc != DW_STALE && rc != DW_INVALID) return rc;
+  if (next->forced) engine_membership_override(n->e, next);
   return dw_fail(DW_WOULD_BLOCK, "the upgrade to data format 2, which must come first, has not committed");
 }
 
@@ -130,7 +131,7 @@ static int start_request(struct node *n, struct member_request *r, uint64_t now_
   if (rc == DW_OK) rc = check_request(n, &r->change, next, &needed);
   const bool early = now_ns < n->membership.followers_due_ns && now_ns < r->deadline_ns;
   if (early && (rc == DW_NOT_ENOUGH_FOLLOWERS || rc == DW_LOCKED)) rc = DW_WOULD_BLOCK;
-  if (rc == DW_OK && needed) rc = reach_format_2(n, r->change.force);
+  if (rc == DW_OK && needed) rc = reach_format_2(n, next);
   if (rc == DW_OK && needed) rc = engine_membership_write(n->e, next, left_ms);
   n->membership.writing = n->membership.for_request = rc == DW_OK && needed;
   free(next);
