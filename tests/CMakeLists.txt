@@ -306,7 +306,7 @@ endif()
 
 # Real daemons that lag on purpose, keys that are put back, and the commands of docs/operations/backup/copying.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  foreach(name delayed_follower restoring_keys copying)
+  foreach(name delayed_follower restoring_keys restoring_members copying)
     add_test(NAME integration.${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/recovery/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
     set_tests_properties(integration.${name} PROPERTIES TIMEOUT 300 LABELS integration)
   endforeach()
@@ -348,7 +348,8 @@ endif()
 # The commands that change the members: docs/operations/members.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE)
   add_test(NAME integration.member_commands COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/membership/member_commands_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.member_commands PROPERTIES TIMEOUT 300 LABELS integration)
+  add_test(NAME integration.member_secure_failover COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/membership/member_secure_failover_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.member_commands integration.member_secure_failover PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
 # The commands of docs/operations/, and the files of docs/monitoring/ in a real Prometheus.

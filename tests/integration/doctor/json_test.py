@@ -4,6 +4,7 @@ prints, and those that have been released (fields.txt). Add a new field to both 
 import json
 import os
 import re
+import shutil
 
 from common import HOST, SOURCE, await_, doctor, eventually, freeze, leave_in_doubt, play, pretender, with_status
 from nodes import dabbawal
@@ -89,13 +90,27 @@ def a_fenced_node_with_a_certificate(n1, n2):
     eventually("a command", lambda: status(n1), lambda s: any(f["commands"] for f in s["findings"]))
 
 
+def a_learner_and_a_replaced_voter(n1, n2, learner):
+    n1.start()
+    n2.start("--primary", n1.listen)
+    await_("the follower", lambda: n2.status()["primary_state"] == "streaming")
+    dabbawal("member", "add", n1.resp, f"{HOST}:{n2.listen}")
+    dabbawal("member", "add", n1.resp, f"{HOST}:{learner.listen}", "--no-wait")
+    n2.end()
+    shutil.rmtree(n2.dir)
+    n2.start("--primary", learner.listen)  # so it never catches up
+    n1.end()
+    n1.start()
+    eventually("both findings", lambda: status(n1), lambda s: {"learner", "member-replaced"} <= {f["finding"].removesuffix("-stalled") for f in s["findings"]})
+
+
 def a_disk_that_fills_up(node):
     """A forecast takes a node a minute."""
     with pretender(node.resp, with_status(b'{"role":"primary","node_id":"1","writable":true,"disk":{"full_in_ms":60000}}')):
         eventually("the forecast", lambda: report(node.resp), lambda r: r["fills_first"] == {"node_id": "1", "what": "disk", "in_ms": 60000})
 
 
-play(a_cluster_with_all_that_there_is, a_fenced_node_with_a_certificate, a_disk_that_fills_up)
+play(a_cluster_with_all_that_there_is, a_fenced_node_with_a_certificate, a_learner_and_a_replaced_voter, a_disk_that_fills_up)
 with open(f"{SOURCE}/tests/integration/doctor/fields.txt") as f:
     released = {line.strip() for line in f if not line.startswith("#")}
 listed = {f"{page} {name} {types}" for page in seen for name, types in documented(page).items()}
