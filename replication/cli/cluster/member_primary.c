@@ -14,7 +14,7 @@
 #include "wal/base/status.h"
 
 #define STATUS_MS 5000u /* the longest wait for one status */
-#define LEAST_MS 200u   /* the time for a request when --timeout has already run out */
+#define LEAST_MS 1000u  /* a request gets this much time even if --timeout is about to run out */
 #define RETRY_MS 3000u  /* how long a temporary refusal is retried */
 #define HOPS 4u
 
@@ -26,15 +26,19 @@ void member_sleep_ms(unsigned ms) {
   nanosleep(&(struct timespec){ms / 1000, (long)(ms % 1000) * 1000000}, NULL);
 }
 
+static unsigned limit_ms(const struct member_session *s) {
+  return s->timeout_ms ? s->timeout_ms : MEMBER_TIMEOUT_MS;
+}
+
 static unsigned left_ms(const struct member_session *s) {
-  const uint64_t all = s->timeout_ms ? s->timeout_ms : MEMBER_TIMEOUT_MS, used = member_elapsed_ms(s);
+  const uint64_t all = limit_ms(s), used = member_elapsed_ms(s);
   return all > used + LEAST_MS ? (unsigned)(all - used) : LEAST_MS;
 }
 
 /* Sleeps before the next attempt, twice as long each time. Returns false if there is no time for one. */
 static bool back_off(const struct member_session *s, unsigned *slept_ms) {
   const unsigned pause = *slept_ms ? *slept_ms : 50;
-  if (*slept_ms >= RETRY_MS || left_ms(s) <= pause + LEAST_MS) return false;
+  if (*slept_ms >= RETRY_MS || member_elapsed_ms(s) + pause >= limit_ms(s)) return false;
   member_sleep_ms(pause);
   *slept_ms += pause;
   return true;

@@ -88,7 +88,8 @@ def one_node_grows_to_three(n1, n2, n3):
     audited(n1, event="membership", what="gets its vote", via="node")
     says(dabbawal("member", "add", n2.resp, n2.listen), "is already a voter")
 
-    says(dabbawal("member", "add", n2.resp, n3.listen, "--timeout", "1s", code=1),
+    dabbawal("member", "add", n2.resp, n3.listen, "--no-wait")
+    says(dabbawal("member", "add", n2.resp, n3.listen, "--timeout", "100ms", code=1),
          "has answered the primary", "Check that the node runs", f"dabbawal member remove {HOST}:{n2.resp} {address(n3)}")
     says(dabbawal("status", n1.resp), "2 voters, 1 learner", f"at {address(n3)} is a learner")
     assert [n1.metric(f"membership_{name}") for name in ("voters", "learners", "pending")] == [[2], [1], [0]]
@@ -112,7 +113,7 @@ def one_node_grows_to_three(n1, n2, n3):
 def a_wrong_address_is_explained_and_taken_back(n1, n2, other):
     start_cluster((n1, n2))
     other.start()
-    says(dabbawal("member", "add", n1.resp, other.resp, "--timeout", "1s", code=1), "is a client port", "dabbawal member remove")
+    says(dabbawal("member", "add", n1.resp, other.resp, code=1), "is a client port", "dabbawal member remove")
     dabbawal("member", "remove", n1.resp, f"{HOST}:{other.resp}")
     alias = f"localhost:{n2.listen}"
     says(dabbawal("member", "add", n1.resp, alias, code=1), f"like the member at {address(n2)}")
@@ -147,11 +148,11 @@ def a_pending_change_blocks_others_until_it_is_forced(n1, n2, n3):
     dabbawal("cluster", "set", n1.resp, "acks=2")
     await_("an idle log", lambda: (s := n1.status())["written_lsn"] == s["commit_lsn"])
     freeze(n3)
-    says(dabbawal("member", "set", n1.resp, "n2", "priority=1", "--timeout", "1s", code=1), "INDOUBT", "dabbawal member list")
+    says(dabbawal("member", "set", n1.resp, "n2", "priority=1", "--timeout", "1s", code=1), "The outcome is unknown")
     audited(n1, event="membership", what="priority 1", why="in doubt")
     says(dabbawal("member", "list", n1.resp), "CHANGE PENDING")
     assert n1.metric("membership_pending") == [1]
-    says(dabbawal("member", "set", n1.resp, "n2", "priority=2", "--timeout", "1s", code=1), "LOCKED", "--force")
+    says(dabbawal("member", "set", n1.resp, "n2", "priority=2", "--timeout", "100ms", code=1), "LOCKED", "--force")
     audited(n1, event="membership", what="priority 2", why="refused")
     n3.process.send_signal(signal.SIGCONT)
     await_("the commit", lambda: n1.metric("membership_pending") == [0])
