@@ -137,7 +137,7 @@ static bool is_freed(const struct node *n, uint64_t node_id) {
   const struct member_record *r = n->membership.record;
   bool removed = false;
   for (uint32_t i = 0; r && i < r->count; i++) removed |= r->entry[i].node_id == node_id;
-  return removed && !member_record_by_id(r, node_id) && node_id != n->members.self.node_id;
+  return removed && node_id && !member_record_by_id(r, node_id) && node_id != n->members.self.node_id;
 }
 
 static int bind_id(struct node_link *l, uint64_t node_id) {
