@@ -156,6 +156,8 @@ END_TEST
 START_TEST(a_directory_with_a_record_opens_without_replication) {
   dw_options plain;
   dw_options_init(&plain);
+  plain.log = p->opt.log;
+  plain.log_arg = p;
   CHANGE(dw_cluster_set(p->e, "acks", "1", &patient));
   node_put(p, "k", "v");
   await_same(p, f1);

@@ -658,11 +658,10 @@ START_TEST(a_node_without_a_vote_publishes_priority_0_and_never_takes_the_lease)
   ck_assert_ptr_nonnull(strstr(alone->held, "not a voting member"));
   ck_assert_uint_eq(alone->published.priority, 0);
   st.membership.no_vote = false;
-  ck_assert(until(FO_PUBLISH));
-  ck_assert_uint_eq(act.member.priority, 7);
-  ck_assert_str_eq(act.member.region, "pune");
-  failover_answer(alone, now, &(struct failover_answer){.rc = DW_OK, .done = true, .why = ""});
-  ck_assert(alone->state == FO_PROMOTING || until(FO_PROMOTE));
+  leads();
+  ck_assert(!until(FO_DEMOTE));
+  ck_assert_uint_eq(alone->published.priority, 7);
+  ck_assert_str_eq(alone->published.region, "pune");
 }
 END_TEST
 
