@@ -8,6 +8,7 @@
 
 #include "engine/role/diverged.h"
 #include "engine/lifecycle/identity.h"
+#include "engine/membership/member_record.h"
 #include "engine/store/store.h"
 #include "fuzz/support/seeds.h"
 #include "replication/protocol/checkpoint_manifest.h"
@@ -540,6 +541,38 @@ static void small_files(void) {
   seed_bytes("node", "name", bytes, 1 + strlen((char *)bytes + 1));
 }
 
+/* A record, and one change of each kind in the form that fuzz_members.c reads. */
+static void membership(const char *name, unsigned voters, unsigned removed) {
+  static const char changes[] = "\x00[::1]:9\0\0\0"
+                                "\x05\x03\x50\x09"
+                                "\x04\x03\x50\x09"
+                                "\x03\0acks\0"
+                                "2\0"
+                                "\x02n2\0priority\0"
+                                "7\0"
+                                "\x02n2\0region\0east\0"
+                                "\x02n2\0address\0[::1]:2\0"
+                                "\x06\x00\x01\x01name\0[::1]:1\0west\0"
+                                "\x04\x01\x02\x51"
+                                "\x81n3\0\0";
+  static struct member_record r;
+  struct buf b = {0};
+  r = (struct member_record){.version = 1, .mode = DW_SYNC, .old_mode = DW_SYNC, .acks = 1, .old_acks = 1};
+  while (r.count < voters + removed) {
+    struct member_entry *m = &r.entry[r.count++];
+    m->node_id = m->incarnation.b[0] = (uint8_t)r.count;
+    m->state = r.count <= voters ? DW_MEMBER_VOTER : DW_MEMBER_REMOVED;
+    snprintf(m->name, sizeof m->name, "n%u", r.count);
+    snprintf(m->address, sizeof m->address, "127.0.0.1:%u", r.count);
+  }
+  add(&b, "\0", 2);
+  CHECK(member_record_encode(&r, &b) == DW_OK);
+  put_u16(b.data, (uint16_t)(b.len - 2));
+  add(&b, changes, sizeof changes);
+  seed("members", name, &b);
+  buf_free(&b);
+}
+
 static void text(void) {
   texts("resp", resp_rows, sizeof resp_rows / sizeof *resp_rows);
   texts("commands", commands_rows, sizeof commands_rows / sizeof *commands_rows);
@@ -564,6 +597,8 @@ int main(int argc, char **argv) {
   text();
   http();
   small_files();
+  membership("three", 3, 0);
+  membership("full", DW_MAX_MEMBERS, MEMBER_ENTRIES_MAX - DW_MAX_MEMBERS);
   seeds_log();
   seeds_talk();
   return 0;

@@ -189,6 +189,54 @@ START_TEST(the_ring_of_entries_grows_and_wraps_without_losing_order) {
 }
 END_TEST
 
+static void push_record(dw_lsn lsn) {
+  const struct block_need stored = need(DW_SYNC, DW_ACK_DURABLE, 0, DW_DURABILITY_DISK);
+  ck_assert_int_eq(gate_reserve(&gate, 1), DW_OK);
+  gate_push(&gate, &(struct gate_entry){.last_lsn = lsn, .commits = 1, .need = stored, .membership = true});
+}
+
+static struct block_need by_default(int acks) {
+  struct block_need n = need(DW_SYNC, DW_ACK_DURABLE, acks, DW_DURABILITY_OS);
+  n.from_default = true;
+  return n;
+}
+
+static dw_lsn commit_at(uint64_t now_ns) {
+  gate_advance(&gate, now_ns);
+  return gate.commit;
+}
+
+START_TEST(a_membership_record_commits_only_when_its_voters_and_this_node_have_stored_it) {
+  push(1, by_default(1), UINT64_MAX);
+  push_record(2);
+  push(3, need(DW_ASYNC, DW_ACK_DURABLE, 0, DW_DURABILITY_OS), UINT64_MAX);
+  gate_local(&gate, 3, _i ? 1 : 3, 0);
+  ck_assert_uint_eq(gate_let_go(&gate, DW_SEMI_SYNC, UINT64_MAX, 0), 1);
+  ck_assert_uint_eq(commit_at(1000 * MS), 1); /* degraded */
+  ck_assert(!gate_waits_by_default(&gate));
+  marks(5, 3, 3, 3);
+  ck_assert_uint_eq(commit_at(1000 * MS), 1);
+  gate_marks(&gate, &(struct ack_marks){.membership_lsn = 2});
+  ck_assert_uint_eq(commit_at(1000 * MS), _i ? 1 : 3);
+}
+END_TEST
+
+START_TEST(a_forced_record_lowers_only_what_comes_before_it) {
+  push(1, by_default(3), UINT64_MAX);
+  push_record(2);
+  push(3, need(DW_SYNC, DW_ACK_DURABLE, 3, DW_DURABILITY_OS), UINT64_MAX);
+  push_record(4);
+  push_record(5);
+  gate_local(&gate, 5, 5, 0);
+  gate_force(&gate, 4, 1, 2);
+  ck_assert_uint_eq(commit_at(0), 0);
+  marks(1, 5, 5, 5);
+  ck_assert_uint_eq(commit_at(0), 2);
+  marks(2, 5, 5, 5);
+  ck_assert_uint_eq(commit_at(0), 4);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("commit gate");
   TCase *t = tcase_create("gate");
@@ -202,6 +250,8 @@ int main(void) {
   tcase_add_test(t, what_may_have_been_answered_goes_without_acks_and_degrades_nothing);
   tcase_add_test(t, a_write_that_asks_for_too_many_followers_does_not_degrade_the_others);
   tcase_add_test(t, the_ring_of_entries_grows_and_wraps_without_losing_order);
+  tcase_add_loop_test(t, a_membership_record_commits_only_when_its_voters_and_this_node_have_stored_it, 0, 2);
+  tcase_add_test(t, a_forced_record_lowers_only_what_comes_before_it);
   suite_add_tcase(s, t);
   return check_main(s);
 }
