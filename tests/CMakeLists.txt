@@ -101,8 +101,8 @@ if(DW_SANITIZE STREQUAL "thread")
   # simulated seeds show.
   list(FILTER TEST_SOURCES EXCLUDE REGEX "/wal_(clock|format|pack|repair|repair_failure|shorten|cow_reserve)_test")
   list(FILTER TEST_SOURCES EXCLUDE REGEX
-    "/replication_(failover_.*|fence|fetch|formats|golden|lookout|members|message|pubsub|pair|peer_ids|position|position_wal|promotion|promotion_model|quorum|staleness|checkpoint_transfer|receiver|shipper|readiness)_test")
-  list(FILTER TEST_SOURCES EXCLUDE REGEX "/(engine_commit_clock|engine_primary_clock|engine_expiry_map|engine_store_admission|engine_calls|engine_replica_calls|replication_checkpoint_calls)_test")
+    "/replication_(failover_.*|fence|fetch|formats|golden|lookout|members|member_change|voters|message|pubsub|pair|peer_ids|position|position_wal|promotion|promotion_model|quorum|staleness|checkpoint_transfer|receiver|shipper|readiness)_test")
+  list(FILTER TEST_SOURCES EXCLUDE REGEX "/(engine_commit_clock|engine_member_record|engine_primary_clock|engine_expiry_map|engine_store_admission|engine_calls|engine_replica_calls|replication_checkpoint_calls)_test")
   list(FILTER TEST_SOURCES EXCLUDE REGEX "/(server_config|server_config_table|replication_(history|exact)_check|cli_load|resp_codec|resp_cursors|resp_table|users_login_throttle)_test")
 endif()
 if(NOT DW_LUA)
@@ -349,7 +349,8 @@ endif()
 if(TARGET dabbawal AND NOT DW_SANITIZE)
   add_test(NAME integration.member_commands COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/membership/member_commands_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   add_test(NAME integration.member_secure_failover COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/membership/member_secure_failover_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.member_commands integration.member_secure_failover PROPERTIES TIMEOUT 300 LABELS integration)
+  add_test(NAME integration.member_kills COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/membership/member_kills_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.member_commands integration.member_secure_failover integration.member_kills PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
 # The commands of docs/operations/, and the files of docs/monitoring/ in a real Prometheus.
