@@ -1,6 +1,5 @@
 """Tests restores and copies of a cluster that has a membership record."""
 
-import json
 import os
 import shutil
 
@@ -35,7 +34,9 @@ def a_restored_cluster_starts_without_a_record(n1, n2, restored, added):
     dabbawal("archive", "drill", url, "--temp", n1.processes.dir)
 
     dabbawal("restore", url, added.dir, "--rejoin")
-    assert json.loads(dabbawal("status", added.dir, "--json"))["membership"]["version"] == n1.status()["membership"]["version"]
+    added.start("--primary", restored.listen)  # nothing listens there, so it has only what was restored
+    assert members(added) == members(n1)
+    added.end()
     shutil.rmtree(added.dir)
 
     # The second target is the record itself, which no later block marks as committed.
