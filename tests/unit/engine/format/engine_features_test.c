@@ -110,6 +110,11 @@ START_TEST(features_that_are_enabled_at_the_same_time_are_both_stored) {
 }
 END_TEST
 
+static void expect_success(void *arg, int rc, dw_lsn lsn) {
+  (void)arg, (void)lsn;
+  ck_assert_int_eq(rc, DW_OK);
+}
+
 START_TEST(a_batch_keeps_its_feature_when_it_is_escaped_or_built_ahead) {
   static char large[LARGE_WRITE_BYTES];
   upgrade();
@@ -117,7 +122,10 @@ START_TEST(a_batch_keeps_its_feature_when_it_is_escaped_or_built_ahead) {
   dw_batch *b = batch_with(FIRST, "a");
   ck_assert_int_eq(dw_batch_put(b, "large", 5, large, sizeof large), DW_OK);
   if (_i) engine_write_ahead(e, b);
-  expect_block(commit(b), 3, FIRST);
+  ck_assert_int_eq(engine_write_taking(e, NULL, b, expect_success, NULL), DW_OK);
+  ck_assert_int_eq(dw_drain(e, 60000), DW_OK);
+  dw_batch_destroy(b);
+  expect_block(2, 3, FIRST);
 }
 END_TEST
 

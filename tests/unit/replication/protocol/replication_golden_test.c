@@ -120,6 +120,13 @@ static struct block_header stated_new_block(void) {
                                .origin_id = NODE_ID};
 }
 
+static struct block_header stated_featured_block(void) {
+  struct block_header h = stated_new_block();
+  h.version = 3;
+  h.flags = BLOCK_FEATURE_MEMBERSHIP;
+  return h;
+}
+
 static const struct msg_formats stated_formats = {.reads = 2, .holds = 2, .lowest = 1};
 
 /* A follower's first message, as whole frame. Later versions only append: an older node's HELLO ends before the epochs.
@@ -178,10 +185,7 @@ static void encode_log(struct golden *g, const void *zstd_stored, uint32_t zstd_
   struct hash128 chain = put_block(&g->epoch_block, stated_epoch_block(), &genesis, record);
   chain = put_block(&g->raw_block, stated_raw_block(), &chain, raw_payload);
   put_block(&g->new_block, stated_new_block(), &genesis, new_payload);
-  struct block_header featured = stated_new_block();
-  featured.version = 3;
-  featured.flags = BLOCK_FEATURE_MEMBERSHIP;
-  put_block(&g->featured_block, featured, &genesis, new_payload);
+  put_block(&g->featured_block, stated_featured_block(), &genesis, new_payload);
   m.chain = chain;
   mark_encode(&m, mark);
   buf_append(&g->mark, mark, sizeof mark);
@@ -404,7 +408,7 @@ static struct wal_block *parse(const char *name, struct block_header stated) {
   struct wal_block *block;
   ck_assert_int_eq(wal_block_parse(b.data, b.len, &block), DW_OK);
   const struct block_header *h = &block->h;
-  ck_assert(h->codec == stated.codec && h->kind == stated.kind && h->flags == 0);
+  ck_assert(h->codec == stated.codec && h->kind == stated.kind && h->flags == stated.flags);
   ck_assert(h->need.mode == stated.need.mode && h->need.ack == stated.need.ack && h->need.acks == stated.need.acks);
   ck_assert(h->need.durability == stated.need.durability && h->need.from_default == stated.need.from_default);
   ck_assert_uint_eq(h->need.regions, stated.need.regions);
@@ -442,8 +446,8 @@ START_TEST(golden_blocks_decode_to_the_stated_values) {
   ck_assert_uint_eq(ops, 2);
   wal_block_unref(b);
 
-  b = parse("block-version-3", stated_new_block());
-  ck_assert(b->h.version == 3 && b->h.flags == BLOCK_FEATURE_MEMBERSHIP);
+  b = parse("block-version-3", stated_featured_block());
+  ck_assert_uint_eq(b->h.version, 3);
   wal_block_unref(b);
 
   uint8_t text[600];
