@@ -20,7 +20,8 @@ static dw_lsn caught_up_lsn(struct node *n) {
   dw_lsn lowest = UINT64_MAX;
   for (size_t i = 0; i < n->quorum.count; i++) {
     const struct quorum_follower *f = &n->quorum.followers[i];
-    if (f->conn && f->received && f->received < lowest && engine_commit_age_ns(n->e, f->received) <= CAUGHT_UP_NS)
+    if (f->conn && quorum_is_streaming(f) && f->received < lowest &&
+        engine_commit_age_ns(n->e, f->received) <= CAUGHT_UP_NS)
       lowest = f->received;
   }
   struct engine_positions pos;
