@@ -36,6 +36,7 @@ struct sim_member {
   bool knows_removed;         /* the node has reported that */
   uint64_t off_until_ns;      /* the operator does not start the node before this time */
   bool asking;
+  bool races; /* a write is to be queued right after the record of the request */
   struct member_request request;
 
   /* The state in which the node's record was last compared with its log. */

@@ -88,6 +88,7 @@ static unsigned read_entries(struct sim_node *n, struct sim_config *c) {
       c->learners |= 1u << (e->address[1] - '0');
       continue;
     }
+    if (e->state == DW_MEMBER_REMOVED && !e->node_id) continue; /* a learner that never answered */
     if (e->node_id > n->w->plan.nodes)
       world_violation(n->w, n, "valid records", "version %llu lists the unknown node %llu", (ull)c->version,
                       (ull)e->node_id);
@@ -281,8 +282,10 @@ void members_check_node(struct sim_node *n) {
     engine_identity(n->e, &id);
     me->incarnation = id.incarnation;
   }
+  if (n->on_stack) return;
+  if (n->openings && (w->plan.disk_errors || w->plan.full)) me->knows_removed = false; /* it may not have been stored */
   me->knows_removed |= engine_removed(n->e);
-  if (!w->members->check_rules || n->on_stack) return;
+  if (!w->members->check_rules) return;
   check_newest_record(n, c);
   if (c->version && !c->commit_epoch && engine_membership_committed(n->e, c->rec->last_lsn))
     world_violation(w, n, "newest record", "it treats the pending version %llu as committed", (ull)c->version);

@@ -175,6 +175,7 @@ static bool survives_loss(const struct sim_node *n, const struct sim_config *c) 
 
 bool members_may_wipe(const struct sim_node *n) {
   const struct world *w = n->w;
+  if (!w->members->configs && n->idx < (int)w->plan.named) return false;
   for (unsigned i = 0; i < w->plan.nodes && !members_removed(n); i++) {
     const struct sim_node *other = &w->node[i];
     if (!other->tail || members_removed(other)) continue;
@@ -204,6 +205,7 @@ static void request(struct world *w, struct sim_node *n, const struct member_cha
       (struct member_request){.change = *change, .timeout_ms = (uint32_t)PICK(&w->members->rng, 50, 300, 1000, 0)};
   if (member_request_begin(node_driver(n), &me->request)) return;
   me->asking = true;
+  me->races = rng_percent(&w->members->rng, 50);
   w->st.changes_asked++;
   world_trace(w, n, "is asked to %s %s %s %s%s", kinds[change->kind], change->member, change->name, change->value,
               change->force ? ", forced" : "");
@@ -311,7 +313,12 @@ void members_poll(struct sim_node *n) {
   struct world *w = n->w;
   struct sim_member *me = w->members ? member_of(n) : NULL;
   int rc;
-  if (!me || !me->asking || !node_up(n) || !member_request_poll(node_driver(n), &me->request, &rc)) return;
+  if (!me || !me->asking || !node_up(n)) return;
+  if (me->races && node_driver(n)->membership.for_request && !w->healing) {
+    me->races = false;
+    workload_write(w, n);
+  }
+  if (!member_request_poll(node_driver(n), &me->request, &rc)) return;
   world_trace(w, n, "membership change: %s%s%s", dw_rc_name(rc), rc ? ": " : "", rc ? dw_last_error() : "");
   member_request_end(node_driver(n), &me->request);
   me->asking = false;
@@ -372,7 +379,7 @@ static bool is_stranded(const struct sim_node *n) {
 void members_operate(struct world *w) {
   for (unsigned i = 0; i < w->plan.nodes; i++) {
     struct sim_node *n = &w->node[i];
-    if (members_removed(n) ? member_of(n)->knows_removed && rng_percent(&w->members->rng, 30) : is_stranded(n))
+    if (members_removed(n) ? member_of(n)->knows_removed && rng_percent(&w->members->rng, 20) : is_stranded(n))
       faults_wipe(w, n);
   }
 }
