@@ -81,7 +81,7 @@ class Cluster(Processes):
             f"--name={node.name}", f"--listen={node.listen}", f"--resp={node.client}", "--mode=sync", "--acks=1",
             f"--peers={','.join(member.listen for member in self.members)}", f"--coordinator=etcd://{HOST}:{self.etcd}",
             "--lease-ttl=3s", "--renew-interval=200ms", "--candidate-wait=200ms", "--failover-cooldown=0",
-            "--max-failovers-per-hour=0")
+            "--max-failovers-per-hour=0", "--cluster-name=shop", f"--node-id={node.number}")
         node.process = self.run(node.name, *node.command)
 
     def primary(self):

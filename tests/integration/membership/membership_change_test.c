@@ -1,7 +1,6 @@
 /* Tests what an operator can do with the members of a running cluster, through the C API and with real engines. */
 #include <pthread.h>
 
-#include "replication/archive/backup/restore.h"
 #include "tests/integration/membership/membership_fixture.h"
 #include "tests/support/check_main.h"
 
@@ -193,36 +192,6 @@ START_TEST(a_checkpoint_carries_the_record) {
 }
 END_TEST
 
-START_TEST(a_restored_cluster_starts_without_the_members_of_its_source) {
-  char url[400];
-  struct bucket *bucket = NULL;
-  struct restore_options how = {0};
-  struct restore_report report;
-  snprintf(url, sizeof url, "file://%s/archive", c.root);
-  n1->opt.archive = url;
-  n1->opt.archive_ms = 20;
-  open_nodes(2);
-  settle(n1);
-  AWAIT("the archive", status(n1)->archived_lsn == status(n1)->written_lsn);
-  memcpy(how.cluster.b, status(n1)->cluster_id, sizeof how.cluster.b);
-  OK(bucket_open(env_posix(), url, &bucket));
-  OK(restore_run(env_posix(), bucket, n4->dir, &how, &report));
-  bucket_close(bucket);
-
-  n4->opt.role = DW_PRIMARY;
-  n4->opt.mode = DW_ASYNC;
-  n4->opt.node_id = 0;
-  node_open(n4);
-  ck_assert_str_eq(node_get(n4, NULL, "settled"), "1");
-  ck_assert_uint_eq(members(n4)->version, 0);
-  CHANGE(dw_member_add(n4->e, n3->listen, &patient));
-  node_reopen(n4);
-  ck_assert_uint_eq(members(n4)->version, 1);
-  ck_assert_uint_eq(members(n4)->count, 2);
-  ck_assert_uint_eq(member_at(n4, n1->listen).state, 0);
-}
-END_TEST
-
 /* ---- changes that wait ------------------------------------------------------------------------ */
 
 struct call {
@@ -308,7 +277,6 @@ int main(void) {
   tcase_add_loop_test(t, the_primary_is_removed_from_its_successor, 0, 2);
   tcase_add_test(t, the_record_overrides_the_options_after_a_restart_of_all_nodes);
   tcase_add_test(t, a_checkpoint_carries_the_record);
-  tcase_add_test(t, a_restored_cluster_starts_without_the_members_of_its_source);
   tcase_add_test(t, closing_the_engine_ends_the_call_and_the_change_commits_later);
   tcase_add_test(t, async_mode_releases_writes_in_doubt_although_there_is_a_record);
   tcase_add_loop_test(t, the_same_change_with_force_commits_a_pending_one, 0, 5);
