@@ -144,8 +144,8 @@ static const struct cli_command roles[] = {
    NO_FLAGS},
 
   {"new-identity", NULL, "DIR", cli_new_identity, CLI_ACTS, "give a copied data directory a new node id",
-   "Gives a copied data directory a new node id, so that it can run as a separate node. The data is kept. The "
-   "directory must not be in use.",
+   "Gives a copied data directory a new node id, so that it can run as a separate node. It also lets a node that "
+   "was removed from its cluster be added again. The data is kept. The directory must not be in use.",
    NO_FLAGS},
 
   {"pause", NULL, COORDINATOR_USAGE, cli_pause, CLI_ACTS, "turn automatic failover off",

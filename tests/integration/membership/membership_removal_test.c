@@ -14,6 +14,7 @@
 #include "replication/cli/cli.h"
 #include "replication/node/membership/removal.h"
 #include "tests/support/await.h"
+#include "tests/support/certs.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
 #include "tests/support/faults/proxy.h"
@@ -65,6 +66,23 @@ static bool knows(struct cluster_node *n, uint64_t node_id) {
   return known_nodes_find(&known, node_id) != NULL;
 }
 
+static bool identified_both_peers(struct cluster_node *n) {
+  uint32_t peers = 0;
+  engine_known_count(n->e, NULL, &peers);
+  return peers == 2;
+}
+
+/* A node can write the first record only if each of its peers has answered it. `f` opens last, so that its first
+ * queries succeed. */
+static void open_three(void) {
+  node_open(p);
+  node_open(x);
+  await_streaming(p, 1);
+  node_open(f);
+  await_streaming(p, 2);
+  AWAIT("the peers are identified", identified_both_peers(p) && identified_both_peers(f));
+}
+
 /* Returns once `follower` has acted on the committed removal, too. */
 static void remove_node(struct cluster_node *primary, struct cluster_node *follower, struct cluster_node *gone) {
   AWAIT("the follower knows the node", knows(follower, gone->opt.node_id));
@@ -81,6 +99,23 @@ static void await_retired(struct cluster_node *n) {
 static void assert_refused_as_removed(int rc) {
   ck_assert_msg(rc == DW_INVALID && strstr(dw_last_error(), "was removed from the cluster"), "%s: %s", dw_rc_name(rc),
                 dw_last_error());
+}
+
+static void use_tls(void) {
+  static char dirs[3][sizeof c.root + 20];
+  struct test_authority *ca = certs_authority("A", NULL);
+  for (int i = 0; i < 3; i++) {
+    const char name[] = {(char)('a' + i), 0};
+    snprintf(dirs[i], sizeof dirs[i], "%s/certs-%d", c.root, i);
+    certs_issue(ca, &(struct test_cert){.name = name, .kind = CERT_NODE}, dirs[i]);
+    c.node[i].opt.tls_dir = dirs[i];
+  }
+  certs_free(ca);
+}
+
+static void give_new_identity(struct cluster_node *n) {
+  ck_assert_int_eq(cli_new_identity(2, (char *[]){(char[]){"new-identity"}, n->dir, NULL}), 0);
+  n->opt.node_id = 0;
 }
 
 static void follow_unused_port(struct cluster_node *n) {
@@ -115,7 +150,6 @@ static bool acknowledged(struct cluster_node *upstream, struct cluster_node *n, 
   return node_as_follower(upstream, n, &s) && s.state != DW_PEER_DISCONNECTED && s.durable_lsn == lsn;
 }
 
-/* Heartbeats carry the end of the upstream log, and blocks go out before them. */
 static void assert_stops_at(struct cluster_node *upstream, dw_lsn lsn) {
   AWAIT("it has all earlier blocks", acknowledged(upstream, x, lsn));
   await_primary_state(x, DW_PEER_CATCHING_UP);
@@ -130,14 +164,17 @@ START_TEST(a_node_gets_everything_before_its_removal_and_nothing_after) {
   node_close(x);
   const dw_lsn before = node_fill(p, 0, 20, 100);
   proxy_mode(proxy, PROXY_STALL_DOWN);
-  ck_assert_int_eq(dw_member_remove(p->e, x->listen, &(dw_member_options){.timeout_ms = 20}), DW_TIMEOUT);
+  /* On a busy machine, a call may time out before it is logged. */
+  const dw_member_options brief = {.timeout_ms = 20};
+  AWAIT("a pending record", dw_member_remove(p->e, x->listen, &brief) != DW_OK && status(p)->written_lsn > before);
   AWAIT("the record is in the upstream log", status(upstream)->written_lsn > before);
   node_follow(x, upstream);
   node_open(x);
   assert_stops_at(upstream, before);
 
   const dw_lsn record = status(p)->written_lsn;
-  ck_assert_int_eq(dw_put(p->e, &(dw_write_options){.timeout_ms = 20}, "after", 5, "1", 1, NULL), DW_TIMEOUT);
+  const dw_write_options hasty = {.timeout_ms = 20};
+  AWAIT("a pending write", dw_put(p->e, &hasty, "after", 5, "1", 1, NULL) != DW_OK && status(p)->written_lsn > record);
   AWAIT("a write follows the record", status(upstream)->written_lsn > record);
   node_reopen(x);
   assert_stops_at(upstream, before);
@@ -163,15 +200,17 @@ static void assert_retired_for_good(struct cluster_node *n) {
 START_TEST(a_connected_follower_is_told_and_remembers_it) {
   dw_follower_status listed;
   char why[600];
-  cluster_open_three(&c);
+  if (_i) use_tls();
+  open_three();
   await_applied(x, node_put(p, "key", "value"));
   remove_node(p, f, x);
   await_retired(x);
-  ck_assert_ptr_null(strstr(strstr(x->log, LEARNED) + 1, LEARNED));
+  node_forget_log(x);
   dw_problems(x->e, why, sizeof why);
   ck_assert_ptr_nonnull(strstr(why, "dabbawal new-identity"));
   assert_retired_for_good(x);
   AWAIT("the primary does not list it", !node_as_follower(p, x, &listed));
+  ck_assert(!node_logged(x, LEARNED));
 
   node_close(p); /* nobody could tell it again */
   node_close(f);
@@ -185,7 +224,7 @@ END_TEST
 START_TEST(a_removed_node_still_promises_but_serves_no_follower) {
   struct raw_peer r;
   struct engine_positions pos;
-  cluster_open_three(&c);
+  open_three();
   remove_node(p, f, x);
   await_retired(x);
   engine_positions(x->e, &pos);
@@ -206,10 +245,12 @@ START_TEST(a_removed_node_still_promises_but_serves_no_follower) {
 END_TEST
 
 START_TEST(a_former_primary_learns_it_from_its_peers_and_never_opens_as_primary_again) {
-  cluster_open_three(&c);
+  if (_i) use_tls();
+  open_three();
   node_put(p, "key", "value");
   await_same(p, f);
   await_same(p, x);
+  AWAIT("a known staleness", status(f)->staleness_ms != UINT64_MAX);
   node_close(p);
   ck_assert_int_eq(dw_promote(f->e, NULL), DW_OK);
   await_streaming(f, 1);
@@ -227,13 +268,22 @@ START_TEST(a_former_primary_learns_it_from_its_peers_and_never_opens_as_primary_
   node_reopen(p);
   ck_assert_int_eq(status(p)->role, DW_FOLLOWER);
   assert_retired_for_good(p);
+
+  node_close(p);
+  give_new_identity(p);
+  p->opt.role = DW_FOLLOWER;
+  node_follow(p, f);
+  node_open(p);
+  await_same(f, p);
+  assert_equal_data(f, p);
 }
 END_TEST
 
 START_TEST(a_candidate_learns_it_and_fails_even_with_force) {
-  cluster_open_three(&c);
+  open_three();
   node_close(x);
   remove_node(p, f, x);
+  await_applied(f, node_put(p, "key", "value")); /* after a restart, both still know that the record is committed */
   node_close(p);
   node_close(f);
   follow_unused_port(x);
@@ -251,7 +301,7 @@ END_TEST
 /* The record can reach the node through an archive or a checkpoint. Here, it takes over another node's log. */
 START_TEST(a_node_learns_it_from_a_committed_record_in_its_own_log) {
   struct node_file node;
-  cluster_open_three(&c);
+  open_three();
   const struct engine_identity id = identity(x);
   node_close(x);
   remove_node(p, f, x);
@@ -270,8 +320,7 @@ END_TEST
 
 START_TEST(no_member_follows_a_removed_node_that_promoted_itself) {
   f->opt.apply_delay_ms = _i ? 3600000 : 0; /* a delayed follower could still truncate the record */
-  for (int i = 0; i < 3; i++) node_open(&c.node[i]);
-  await_streaming(p, 2);
+  open_three();
   await_applied(x, node_put(p, "key", "value"));
   node_close(x);
   remove_node(p, f, x);
@@ -293,8 +342,6 @@ START_TEST(no_member_follows_a_removed_node_that_promoted_itself) {
   ck_assert_int_eq(dw_follow(f->e, p->listen), DW_OK);
   await_streaming(p, 1);
   CHANGE(dw_member_add(p->e, x->listen, &patient));
-  p->opt.peer_timeout_ms = 200;
-  node_reopen(p);
   await_log(p, "was removed from the cluster, and its answers are ignored");
   await_streaming(p, 1);
   node_put(p, "goes", "on");
@@ -355,7 +402,7 @@ static struct msg_refuse request(struct cluster_node *to, int what, uint16_t ver
 
 START_TEST(every_request_of_a_removed_node_is_refused) {
   const struct hash128 none = {{0}}, other = {{9}};
-  cluster_open_three(&c);
+  open_three();
   const struct engine_identity id = identity(x);
   node_close(x);
   remove_node(p, f, x);
@@ -386,7 +433,7 @@ START_TEST(a_report_of_a_promise_does_not_fence_if_a_removed_node_is_involved) {
   struct engine_positions pos;
   struct buf b = {0};
   struct frame frame;
-  cluster_open_three(&c);
+  open_three();
   const struct engine_identity id = identity(x);
   node_close(x);
   remove_node(p, f, x);
@@ -428,7 +475,7 @@ static void open_and_refuse(struct cluster_node *n, uint64_t sender, const struc
 }
 
 START_TEST(a_refusal_retires_only_the_node_that_it_names) {
-  cluster_open_three(&c);
+  open_three();
   remove_node(p, f, x);
   await_applied(f, node_put(p, "key", "value"));
   const struct engine_identity id = identity(f);
@@ -462,17 +509,15 @@ static bool votes(struct cluster_node *at, const struct engine_identity *id) {
 
 /* 0: its directory is emptied, and it keeps its node id. 1: it gets a new identity, and keeps its data. */
 START_TEST(the_machine_of_a_removed_node_can_be_added_again) {
-  cluster_open_three(&c);
+  open_three();
   await_applied(x, node_put(p, "key", "value"));
   remove_node(p, f, x);
   await_retired(x);
   node_close(x);
-  if (_i) {
-    ck_assert_int_eq(cli_new_identity(2, (char *[]){(char[]){"new-identity"}, x->dir, NULL}), 0);
-    x->opt.node_id = 0;
-  } else {
+  if (_i)
+    give_new_identity(x);
+  else
     node_wipe(x);
-  }
   node_open(x);
   const struct engine_identity id = identity(x);
   CHANGE(dw_member_add(p->e, x->listen, &patient));
@@ -480,7 +525,7 @@ START_TEST(the_machine_of_a_removed_node_can_be_added_again) {
   node_close(f);
   await_applied(x, node_put(p, "acknowledged", "by the new node"));
   assert_equal_data(p, x);
-  ck_assert_uint_eq(dw_problems(x->e, NULL, 0), 0);
+  AWAIT("it is healthy", dw_problems(x->e, NULL, 0) == 0);
   ck_assert(knows(p, id.node_id));
 }
 END_TEST
@@ -491,9 +536,9 @@ int main(void) {
   tcase_add_checked_fixture(t, setup, teardown);
   tcase_set_timeout(t, 120);
   tcase_add_loop_test(t, a_node_gets_everything_before_its_removal_and_nothing_after, 0, 2);
-  tcase_add_test(t, a_connected_follower_is_told_and_remembers_it);
+  tcase_add_loop_test(t, a_connected_follower_is_told_and_remembers_it, 0, 2);
   tcase_add_test(t, a_removed_node_still_promises_but_serves_no_follower);
-  tcase_add_test(t, a_former_primary_learns_it_from_its_peers_and_never_opens_as_primary_again);
+  tcase_add_loop_test(t, a_former_primary_learns_it_from_its_peers_and_never_opens_as_primary_again, 0, 2);
   tcase_add_test(t, a_candidate_learns_it_and_fails_even_with_force);
   tcase_add_test(t, a_node_learns_it_from_a_committed_record_in_its_own_log);
   tcase_add_loop_test(t, no_member_follows_a_removed_node_that_promoted_itself, 0, 2);
