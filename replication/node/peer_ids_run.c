@@ -10,6 +10,12 @@
 
 typedef unsigned long long ull;
 
+/* The record has no id for a new learner. That node must not query itself, which would log a refused connection. */
+static void drop_own_address(const struct node *n, struct voters *v) {
+  for (size_t i = 0; n->opt->listen && i < v->count; i++)
+    if (!v->other[i].sets && strcmp(v->other[i].address, n->opt->listen) == 0) v->other[i] = v->other[--v->count];
+}
+
 void peer_identity_reset(struct node *n) {
   const struct node_membership *m = &n->membership;
   const struct peer_ids before = n->ids;
@@ -21,6 +27,7 @@ void peer_identity_reset(struct node *n) {
   struct voters voters;
   engine_identity(n->e, &id);
   voters_of(m->record, m->pending_lsn, id.node_id, &id.incarnation, &voters);
+  drop_own_address(n, &voters);
   peer_ids_add_voters(&n->ids, &voters, &before);
 }
 
