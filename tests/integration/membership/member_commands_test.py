@@ -83,7 +83,7 @@ def one_node_grows_to_three(n1, n2, n3):
     n1.start("--name", "n1", "--region", "pune")
     says(dabbawal("member", "list", n1.resp), "version 0 (from --peers): 1 voter")
     n2.start("--name", "n2", "--primary", n1.listen, "--priority", 7)
-    says(dabbawal("member", "add", n1.dir, n2.listen), "OK version=", "n2 is a voter")
+    says(dabbawal("member", "add", n1.resp, n2.listen), "OK version=", "n2 is a voter")
     audited(n1, event="membership", what=f"dw.member|add {address(n2)}", via="resp", why=None)
     audited(n1, event="membership", what="gets its vote", via="node")
     says(dabbawal("member", "add", n2.resp, n2.listen), "is already a voter")
@@ -130,7 +130,7 @@ def changes_need_the_admin_permission(n1):
         password = pathlib.Path(n1.processes.dir, user)
         password.write_text(f"the-password-of-{user}")
         password.chmod(0o600)
-        dabbawal("user", "add", n1.dir, user, rights, "--new-password-file", password)
+        dabbawal("user", "add", n1.resp, user, rights, "--new-password-file", password, *logins.get("root", ()))
         logins[user] = ("--user", user, "--password-file", password)
     (unused,) = free_ports(1)
     for words in (("member", "list", n1.resp), ("member", "add", n1.resp, unused), ("member", "remove", n1.resp, "n1"),
@@ -141,6 +141,8 @@ def changes_need_the_admin_permission(n1):
     assert json.loads(dabbawal("status", n1.resp, "--json", *logins["watch"]))["membership"]["version"] == 0
     says(dabbawal("member", "set", n1.resp, "n1", "priority=5", *logins["root"]), "OK version=1")
     audited(n1, event="membership", user="root", what="dw.member|set n1 priority 5", why=None)
+    await_("the local socket", pathlib.Path(n1.dir, "admin.sock").exists)
+    says(dabbawal("member", "set", n1.dir, "n1", "priority=6"), "OK version=2")
 
 
 def a_pending_change_blocks_others_until_it_is_forced(n1, n2, n3):
