@@ -96,11 +96,11 @@ def dabbawal(*arguments, code=0):
     return done.stdout + done.stderr
 
 
-def refuses_directory(node, old, reason):
+def refuses_directory(node, old, *reasons):
     before = node.files()
     done = subprocess.run([f"{old}/dabbawal-follower", f"--data={node.processes.dir}/{node.name}", f"--primary={HOST}:{node.listen}"],
                           capture_output=True, text=True, timeout=60)
-    assert done.returncode == 4 and reason in done.stderr, (done.returncode, done.stderr)
+    assert done.returncode == 4 and any(r in done.stderr for r in reasons), (done.returncode, done.stderr)
     assert node.files() == before, "the old release changed the directory"
 
 
@@ -132,8 +132,8 @@ def required_features(processes, old):
     b.kill()
     b.start(BUILD, a, "--node-id=2", *options)
     b.await_equal(a)
-    b.kill()  # only the log has the feature so far
-    refuses_directory(b, old, "version 3")
+    b.kill()  # unless the store was flushed, only the log has the feature
+    refuses_directory(b, old, "version 3", "format 3")
     b.start(BUILD, a, "--node-id=2", *options)
     b.process.terminate()  # now the store has it too
     b.process.wait()
