@@ -149,9 +149,9 @@ def members(site, page):
         site.do(f"ssh {host} 'rm -r {DATA} && systemctl start dabbawal@shop'")
         site.do(f"dabbawal member add db1:6400 {host}:7400")
 
-    def incarnation(name):
+    def incarnation_of_db3():
         membership = site.status("db1")["membership"]
-        return not membership["pending"] and next(m["incarnation"] for m in membership["members"] if m["name"] == name)
+        return not membership["pending"] and next(m["incarnation"] for m in membership["members"] if m["node_id"] == "3")
 
     page.run("List the members")
     page.run("Add a node")
@@ -163,9 +163,9 @@ def members(site, page):
     page.run("Replace a dead node")
     add_emptied("db3")
     site.do("dabbawal member remove db1:6400 db4 && ssh db4 systemctl stop dabbawal@shop")
-    old = await_("the data directory of db3 is known", lambda: incarnation("db3"))
+    old = await_("the data directory of db3 is known", incarnation_of_db3)
     page.run("Replace an emptied node")
-    await_("db3 has taken its old place", lambda: incarnation("db3") not in (False, old))
+    await_("db3 has taken its old place", lambda: incarnation_of_db3() not in (False, old))
     page.run("Move a node")
     page.run("Change a member's priority or region")
     site.await_followers("db1", 2)

@@ -90,8 +90,11 @@ static enum stage assess(const cJSON *status, const char *address, char *text, s
              words_bytes(field_number(follower, "sent_bytes")).text);
     return COPYING;
   }
-  snprintf(text, cap, "%s is catching up: %s of log to go", name,
-           words_bytes(field_number(follower, "lag_bytes")).text);
+  const double lag = field_number(follower, "lag_bytes");
+  if (lag > 0)
+    snprintf(text, cap, "%s is catching up: %s of log to go", name, words_bytes(lag).text);
+  else
+    snprintf(text, cap, "%s has caught up; waiting for its vote", name);
   return CATCHING_UP;
 }
 
