@@ -42,11 +42,22 @@ static bool is_excused(const struct ack_quorum *q, const struct peer_ids *ids, s
   return quorum_replaced(q, ids, i) || (v->set[VOTERS_OLD].mode == DW_ASYNC && is_leaving(&v->other[i]));
 }
 
+/* Returns true if this node has replaced the old voter at address i. It was promoted before that record committed. */
+static bool replaced_by_self(const struct peer_ids *ids, size_t i) {
+  const struct voters *v = &ids->voters;
+  const struct peer_id *answer = &ids->at[i];
+  const bool recorded =
+      answer->node_id == v->other[i].node_id && hash128_eq(&answer->incarnation, &v->other[i].incarnation);
+  return is_leaving(&v->other[i]) && !v->set[VOTERS_OLD].self && answer->known && answer->node_id == v->self_id &&
+         !recorded;
+}
+
 bool quorum_assign_voters(struct ack_quorum *q, const struct peer_ids *ids) {
   const struct voters *v = &ids->voters;
   if (!q->sets && !v->sets) return false;
   uint8_t before[QUORUM_MAX + QUORUM_ABSENT + 1] = {0};
   const uint32_t excused = q->excused;
+  bool old_self = v->set[VOTERS_OLD].self;
   for (size_t k = 0; k < q->count; k++) {
     struct quorum_follower *f = &q->followers[k];
     before[k] = f->sets;
@@ -55,6 +66,10 @@ bool quorum_assign_voters(struct ack_quorum *q, const struct peer_ids *ids) {
   }
   q->excused = 0;
   for (size_t i = 0; i < v->count; i++) {
+    if (replaced_by_self(ids, i)) {
+      old_self = true;
+      continue;
+    }
     struct quorum_follower *f = follower_for(q, ids, i);
     const bool skip = is_excused(q, ids, i);
     q->excused += skip;
@@ -63,10 +78,12 @@ bool quorum_assign_voters(struct ack_quorum *q, const struct peer_ids *ids) {
     f->learner |= !v->other[i].sets;
     f->stands_in |= skip;
   }
-  bool changed = q->sets != v->sets || q->pending_lsn != v->pending_lsn || q->excused != excused;
+  bool changed = q->sets != v->sets || q->pending_lsn != v->pending_lsn || q->excused != excused ||
+                 q->set[VOTERS_OLD].self != old_self;
   for (size_t k = 0; k < q->count; k++) changed |= before[k] != q->followers[k].sets;
   q->sets = v->sets;
   memcpy(q->set, v->set, sizeof q->set);
+  q->set[VOTERS_OLD].self = old_self;
   q->pending_lsn = v->pending_lsn;
   return changed;
 }

@@ -136,6 +136,21 @@ START_TEST(a_replaced_voter_is_not_waited_for_and_the_new_node_counts_in_its_pla
 }
 END_TEST
 
+START_TEST(a_primary_counts_in_the_place_of_the_voter_that_it_has_replaced) {
+  start_record(2, DW_SYNC, 1);
+  r.entry[0].node_id = _i ? 1 : 9;
+  r.entry[0].incarnation = *directory(11);
+  ck_assert(give_vote(1));
+  start_primary(RECORD_LSN);
+  acknowledge(2, RECORD_LSN - 1);
+  ck_assert(marks.membership_lsn == 0 && durable_on(1) == 0);
+  answers_at(1, 1, 1);
+  ck_assert(marks.membership_lsn == 0 && durable_on(1) == RECORD_LSN - 1);
+  acknowledge(2, RECORD_LSN);
+  ck_assert(marks.membership_lsn == RECORD_LSN && marks.connected == 1);
+}
+END_TEST
+
 START_TEST(a_voter_is_not_replaced_while_it_is_connected_or_by_another_voter) {
   start_record(3, DW_SYNC, 1);
   start_primary(0);
@@ -266,6 +281,7 @@ int main(void) {
   tcase_add_test(t, a_write_needs_both_sets_while_a_new_vote_is_pending);
   tcase_add_test(t, a_leaving_voter_counts_only_for_earlier_writes_that_cannot_do_without_it);
   tcase_add_loop_test(t, a_replaced_voter_is_not_waited_for_and_the_new_node_counts_in_its_place, 0, 2);
+  tcase_add_loop_test(t, a_primary_counts_in_the_place_of_the_voter_that_it_has_replaced, 0, 2);
   tcase_add_test(t, a_voter_is_not_replaced_while_it_is_connected_or_by_another_voter);
   tcase_add_test(t, with_too_few_voters_a_write_needs_all_of_them_and_any_other_follower);
   tcase_add_test(t, a_change_is_checked_against_both_sets);
