@@ -25,6 +25,7 @@ def a_restored_cluster_starts_without_a_record(n1, n2, restored, added):
     url = f"file://{n1.dir}.archive"
     os.mkdir(url[7:])
     start_pair(n1, n2, "--archive", url, "--archive-interval", "20ms")
+    await_("the automatic base backup", lambda: "is complete" in n1.log())
     n1.set("k", "v")
     dabbawal("backup", url, "--from", n1.resp, "--max-replay", 0)
     in_backup = n1.set("k", "v")
