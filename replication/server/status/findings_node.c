@@ -102,7 +102,7 @@ static const struct problem {
      "archive"},
     {"removed", LEFT_OUT, "was removed from the cluster",
      "Its data is becoming stale, so send its clients to other nodes and stop it. A new identity keeps the data, but "
-     "empty the directory instead if the node was promoted after its removal"},
+     "empty the directory instead if the node was promoted or accepted writes after its removal"},
 };
 
 static const struct problem *problem_called(const char *name) {
