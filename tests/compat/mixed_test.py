@@ -124,6 +124,7 @@ def required_features(processes, old):
     await_("the old node to name the feature", lambda: "requires the feature 'membership'" in b.status()["error"])
     assert "Every node must support these features: membership." in dabbawal("upgrade", a.resp)
     assert "3 (features: membership)" in dabbawal("status", a.resp)
+    assert " requires membership\n" in dabbawal("wal", "dump", f"{processes.dir}/{a.name}")
     a.expect("0", "SET unacknowledged 1", "WAIT 1 100")
     assert b.status()["written_lsn"] == last_lsn
     b.expect("1", "GET before")
