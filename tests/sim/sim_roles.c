@@ -103,7 +103,7 @@ bool roles_newest(const struct world *w, const struct sim_node *p) {
 
 /* Settings are often older than the last promotion; a directory with data goes by its history. */
 dw_role roles_configured(struct world *w, const struct sim_node *n) {
-  if (!members_has_peers(n) && !members_at(w, n->durable)->commit_epoch) return n->role;
+  if (!members_has_peers(n) && (lag_of(n) || !members_at(w, n->durable)->commit_epoch)) return n->role;
   if (!w->plan.promotions || !has_data(n) || w->healing || !rng_percent(&w->r_role, 20)) return n->role;
   return n->role == DW_PRIMARY ? DW_FOLLOWER : DW_PRIMARY;
 }

@@ -115,6 +115,8 @@ bool members_may_wipe(const struct sim_node *);
 bool members_needs_force(const struct sim_node *);
 
 void members_change(struct world *, struct sim_node *); /* requests a random change */
+/* Requests the removal of a node. Returns false if that would not be within the guarantees now. */
+bool members_remove(struct sim_node *primary, const struct sim_node *);
 void members_poll(struct sim_node *);
 void members_closed(struct sim_node *); /* its engine is closed, so no request is in progress */
 void members_operate(struct world *);

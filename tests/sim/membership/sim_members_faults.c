@@ -13,11 +13,11 @@ static void block_links(struct world *w, unsigned near, uint64_t until) {
 
 static void split(struct world *w, unsigned near, uint64_t ns) {
   struct sim_members *m = w->members;
-  m->near = near;
+  m->near = near & ((1u << w->plan.nodes) - 1);
   m->split_ns = w->now + ns;
   block_links(w, near, m->split_ns);
   w->st.partitions++;
-  world_trace(w, NULL, "the nodes %02x are cut off from the others for %.3f s", near, (double)ns / 1e9);
+  world_trace(w, NULL, "the nodes %02x are cut off from the others for %.3f s", m->near, (double)ns / 1e9);
 }
 
 static void soon(struct world *w, uint64_t from_ns, uint64_t to_ns,
@@ -156,6 +156,29 @@ static void promote_removed_event(struct world *w, struct sim_node *none, void *
     if (members_removed(&w->node[i])) promote_event(w, none, &w->node[i]);
 }
 
+static void follow_removed_event(struct world *w, struct sim_node *none, void *arg) {
+  struct sim_node *removed = arg, *n = &w->node[rng_below(&w->members->rng, w->plan.nodes)];
+  (void)none;
+  if (w->healing || n == removed || !members_removed(removed)) return;
+  w->blocked_until[n->idx][removed->idx] = w->blocked_until[removed->idx][n->idx] = 0;
+  roles_follow(w, n, removed);
+}
+
+/* A node is removed while it is cut off. It is promoted, which succeeds in async mode, and a member is pointed to it.
+ */
+static void remove_unaware_event(struct world *w, struct sim_node *none, void *arg) {
+  struct sim_members *m = w->members;
+  struct sim_node *p = &w->node[w->primary], *n = &w->node[rng_below(&m->rng, w->plan.nodes)];
+  const bool async = members_at(w, p->tail)->mode == DW_ASYNC;
+  (void)none, (void)arg;
+  if (w->healing) return;
+  soon(w, 1 * SEC, async ? 4 * SEC : 30 * SEC, remove_unaware_event, NULL);
+  if (n == p || m->split_ns > w->now || !members_is_voter(n) || !members_remove(p, n)) return;
+  split(w, ~node_bit(n), 1500 * MS);
+  soon(w, 300 * MS, 700 * MS, promote_event, n);
+  soon(w, 1 * SEC, 1400 * MS, follow_removed_event, n);
+}
+
 /* ---- restarts in another mode ------------------------------------------------------------------ */
 
 /* Without a record, nodes in different modes do not agree on the quorums. */
@@ -180,4 +203,5 @@ void members_faults_start(struct world *w) {
   if (w->members->other_modes) soon(w, 1 * SEC, 5 * SEC, other_mode_event, NULL);
   if (w->plan.wipes) soon(w, 1 * SEC, 10 * SEC, replace_event, NULL);
   soon(w, 1 * SEC, 3 * SEC, promote_removed_event, NULL);
+  soon(w, 1 * SEC, 10 * SEC, remove_unaware_event, NULL);
 }

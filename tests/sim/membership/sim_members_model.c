@@ -58,10 +58,10 @@ static bool holds_record(const struct rec *r) {
   return r->config && r->config->rec == r;
 }
 
-/* A write that a primary inherits, or that is queued while `acks` changes, may get the new value. */
+/* A primary limits the writes that it inherits, or that precede a forced record, to the voters that remain. */
 bool members_lowers(const struct sim_node *n, const struct rec *r) {
   const struct sim_members *m = n->w->members;
-  return m && (m->any_forced || holds_record(r) || r->life != node_life(n));
+  return m && (m->any_forced || holds_record(r) || r->epoch != n->tail->epoch);
 }
 
 /* ---- records ---------------------------------------------------------------------------------- */

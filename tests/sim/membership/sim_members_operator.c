@@ -150,26 +150,40 @@ static bool has_candidate(const struct world *w) {
   return false;
 }
 
+static uint64_t own_epoch(const struct sim_node *n) {
+  return n->tail && n->tail->epoch > n->promised ? n->tail->epoch : n->promised;
+}
+
 /* The emptied node would forget its promise, and could then acknowledge the writes of a replaced primary. It would
  * also not know that a primary is a removed node. */
 static bool promise_is_needed(const struct sim_node *n) {
   const struct world *w = n->w;
-  const uint64_t own = n->tail && n->tail->epoch > n->promised ? n->tail->epoch : n->promised;
   for (unsigned i = 0; i < w->plan.nodes; i++) {
     const struct sim_node *p = &w->node[i];
     const struct begun *b = p->tail ? epochs_find(w, p->tail->epoch) : NULL;
     if (p == n || !b) continue;
-    if (b->outside || (p->role == DW_PRIMARY && !p->fenced && b->epoch < own))
+    if (b->outside || (p->role == DW_PRIMARY && !p->fenced && b->epoch < own_epoch(n)))
       return !members_removed(n) || !b->outside;
   }
   return has_candidate(w);
+}
+
+/* Returns the nodes that could start an epoch below the one that `n` has promised or started. */
+static unsigned unaware_of(const struct sim_node *n) {
+  unsigned nodes = 0;
+  for (unsigned i = 0; i < n->w->plan.nodes; i++) {
+    const struct sim_node *other = &n->w->node[i];
+    if (other->promised < own_epoch(n) && (!other->durable || other->durable->epoch < own_epoch(n))) nodes |= 1u << i;
+  }
+  return nodes & ~node_bit(n);
 }
 
 /* Without a record, an emptied node can promise in the place of the old one. */
 static bool survives_loss(const struct sim_node *n, const struct sim_config *c) {
   const unsigned intact = members_intact(n->w, c), lost = count_nodes(c->voters & ~intact);
   if (!(intact & node_bit(n))) return true;
-  if (!c->version || lost >= c->acks || count_nodes(intact) < 2) return false;
+  if (!c->version || lost >= c->acks || count_nodes(intact) < 2 || members_can_elect(n->w, c, unaware_of(n)))
+    return false;
   return c->commit_epoch || survives_loss(n, c->previous);
 }
 
@@ -263,6 +277,33 @@ static bool draw_forced(struct world *w, struct sim_node *n, const struct sim_co
   return true;
 }
 
+/* See could_undo_removal. */
+static bool may_remove(const struct sim_node *primary) {
+  const struct world *w = primary->w;
+  return members_at(w, primary->tail)->mode != DW_ASYNC || (roles_newest(w, primary) && !has_candidate(w));
+}
+
+bool members_remove(struct sim_node *primary, const struct sim_node *n) {
+  struct member_change change = {.kind = MEMBER_REMOVE};
+  if (!may_remove(primary)) return false;
+  snprintf(change.member, sizeof change.member, "%d", n->idx + 1);
+  request(primary->w, primary, &change);
+  return true;
+}
+
+static void draw_setting(struct world *w, const struct sim_config *c, struct member_change *change) {
+  struct rng *r = &w->members->rng;
+  if (rng_percent(r, 60)) {
+    draw_member(w, c, change);
+    set_value(change, MEMBER_SET, "priority", rng_between(r, w->lease != NULL, 3));
+    return;
+  }
+  const int node = draw_from(w, c->voters);
+  *change = (struct member_change){.kind = MEMBER_SET, .name = "address"};
+  snprintf(change->member, sizeof change->member, "%d", node + 1);
+  snprintf(change->value, sizeof change->value, "n%d:%d", node, rng_percent(r, 50) ? 7401 : 7400);
+}
+
 void members_change(struct world *w, struct sim_node *n) {
   struct rng *r = &w->members->rng;
   const struct sim_config *c = members_at(w, n->tail);
@@ -276,14 +317,13 @@ void members_change(struct world *w, struct sim_node *n) {
   if (kind < 4 && !(full && kind)) {
     draw_add(w, c, &change);
   } else if (kind < 7) {
-    if (c->mode == DW_ASYNC && (!roles_newest(w, n) || has_candidate(w))) return; /* see could_undo_removal */
+    if (!may_remove(n)) return;
     change.kind = MEMBER_REMOVE;
     draw_member(w, c, &change);
   } else if (kind < 9) {
-    set_value(&change, CLUSTER_SET, "acks", PICK(r, 1, 1, 2, 2, 3));
+    set_value(&change, CLUSTER_SET, "acks", c->acks > 1 && rng_percent(r, 70) ? c->acks - 1 : c->acks + 1);
   } else {
-    draw_member(w, c, &change);
-    set_value(&change, MEMBER_SET, "priority", rng_between(r, w->lease != NULL, 3));
+    draw_setting(w, c, &change);
   }
   request(w, n, &change);
 }
@@ -295,8 +335,9 @@ static bool in_effect(const struct member_record *r, const struct member_change 
     const struct member_entry *e = &r->entry[i];
     const bool named = change->member[0] == 'n' ? strcmp(e->address, change->member) == 0
                                                 : e->node_id == strtoull(change->member, NULL, 10);
-    if (named && e->state != DW_MEMBER_REMOVED)
-      return change->kind == MEMBER_ADD || (change->kind == MEMBER_SET && e->priority == value);
+    if (!named || e->state == DW_MEMBER_REMOVED) continue;
+    if (change->kind != MEMBER_SET) return change->kind == MEMBER_ADD;
+    return strcmp(change->name, "address") == 0 ? strcmp(e->address, change->value) == 0 : e->priority == value;
   }
   return change->kind == MEMBER_REMOVE;
 }
