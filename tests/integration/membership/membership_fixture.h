@@ -84,6 +84,7 @@ static inline void await_voter(struct cluster_node *n, struct cluster_node *vote
   struct engine_identity id;
   dw_member_info m;
   engine_identity(voter->e, &id);
+  AWAIT("a record", members(n)->version); /* without one, a node lists itself as a voter */
   AWAIT("the vote", (m = member_at(n, voter->listen)).state == DW_MEMBER_VOTER &&
                         memcmp(m.incarnation, id.incarnation.b, sizeof m.incarnation) == 0 && !members(n)->pending);
 }

@@ -24,10 +24,11 @@ static void lose_the_primary(void) {
 START_TEST(a_new_voter_cannot_acknowledge_a_write_while_the_old_voters_lack_its_record) {
   open_nodes(3);
   CHANGE(dw_member_add(n1->e, n4->listen, &patient));
-  settle(n1);
+  const uint64_t version = settle(n1);
   stall_n2_and_n3();
   open_follower(n4);
-  AWAIT("the record that gives n4 its vote", member_at(n4, n4->listen).state == DW_MEMBER_VOTER);
+  AWAIT("the record that gives n4 its vote", members(n4)->version == version + 1);
+  ck_assert_uint_eq(member_at(n4, n4->listen).state, DW_MEMBER_VOTER);
   const dw_lsn lsn = leave_in_doubt(n1, (dw_write_options){0}, "doubt");
   await_acknowledged(n4, lsn);
   FAILS(dw_wait(n1->e, lsn, &(dw_write_options){.timeout_ms = 50}), DW_TIMEOUT, "");

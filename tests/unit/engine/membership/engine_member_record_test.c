@@ -14,7 +14,7 @@ static const char golden[] = "\x01\x00\x03\x02\x02\x01\x03\x00"     /* layout, f
                              "\x03one\x06h:7400\x06h:6400\x02us"
                              "\0\0\0\0\0\0\0\0" /* a learner that has not answered */
                              "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"
-                             "\0\0\0\0\x01\x00"
+                             "\0\0\0\0\x01\x01"
                              "\x00\x03l:1\x00\x00"
                              "\x03\0\0\0\0\0\0\0" /* a voter that this version removes */
                              "\xa3\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xff"
@@ -42,7 +42,7 @@ static const struct member_record example = {
                "h:7400",
                "h:6400",
                "us"},
-              {.state = DW_MEMBER_LEARNER, .address = "l:1"},
+              {.state = DW_MEMBER_LEARNER, .was_member = true, .address = "l:1"},
               {3, {{0xa3, [15] = 0xff}}, DW_MEMBER_REMOVED, true, true, false, 100, "", "r:1", "", ""}}};
 
 static struct member_record r, decoded;
