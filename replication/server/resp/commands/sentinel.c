@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/membership/removed.h"
 #include "replication/health/delay_status.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
@@ -47,6 +48,7 @@ struct cluster {
   char host[DW_ADDRESS_BYTES]; /* of the primary */
   int port;
   bool known, down;
+  bool removed; /* this node's knowledge is outdated for good, so it names no node, and clients ask the next one */
 };
 
 static void look(struct conn *c, struct cluster *k) {
@@ -54,7 +56,8 @@ static void look(struct conn *c, struct cluster *k) {
   c->asked_sentinel = true;
   k->v = loop_view(c->l, true);
   conn_reach(c, k->v->primary_client, at);
-  k->known = address_split(at, k->host, &k->port);
+  k->removed = engine_removed(c->s->e);
+  k->known = address_split(k->removed ? "" : at, k->host, &k->port);
   bool linked = k->v->primary_state == DW_PEER_STREAMING || k->v->primary_state == DW_PEER_CATCHING_UP ||
                 k->v->primary_state == DW_PEER_BOOTSTRAPPING;
   k->down = !k->known || (k->v->role == DW_FOLLOWER && !linked);
@@ -82,6 +85,7 @@ static bool counts(struct conn *c, const struct cluster *k, uint32_t i, bool rep
                    int *port) {
   char at[DW_ADDRESS_BYTES];
   const dw_member *m = &k->v->members[i];
+  if (k->removed) return false;
   if (replicas ? m->role == DW_PRIMARY || m->node_id == k->v->primary_node : m->node_id == k->v->node_id) return false;
   if (replicas && delay_status_has(k->v, m->node_id)) return false; /* clients read from whoever is named */
   conn_reach(c, m->client_address, at);
