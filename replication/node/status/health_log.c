@@ -65,6 +65,13 @@ static bool is_there(const struct node *n, uint64_t node_id) {
   return health_elsewhere(n, node_id);
 }
 
+/* Returns true if a member replicates from this node, but does not answer at address i, where a candidate would ask
+ * for its promise. A query and the pause before it each last up to one timeout, so the failure is not an old one. */
+static bool has_wrong_address(const struct node *n, size_t i) {
+  const struct quorum_follower *q = n->ids.voters.sets ? as_follower(n, n->ids.voters.other[i].node_id) : NULL;
+  return q && q->conn && n->ids.at[i].wait_ns && node_now(n) > q->came_ns + 2 * n->ids.timeout_ns;
+}
+
 /* Describes the node at address i. A voter keeps the id that the record gives it, whatever answers at its address. */
 static struct quorum_peer describe_peer(const struct node *n, size_t i) {
   const struct peer_id *id = &n->ids.at[i];
@@ -124,6 +131,7 @@ static void check_set(const struct node *n, const struct promotion_config *cfg, 
     if (cfg->voters && !(cfg->voters->other[i].sets >> set & 1)) continue;
     const struct quorum_peer p = describe_peer(n, i);
     const struct msg_member *member = members_find(&n->members.known, p.node_id);
+    const bool answers = p.node_id && !p.replaced_by && !has_wrong_address(n, i);
     peer[in.peers++] =
         (struct failover_readiness_peer){.address = n->ids.at[i].address,
                                          .name = member && member->name[0] ? member->name : NULL,
@@ -131,7 +139,7 @@ static void check_set(const struct node *n, const struct promotion_config *cfg, 
                                          .self = !in.recorded && p.node_id && p.node_id == n->members.self.node_id,
                                          .primary = in.follower && primary && p.node_id == primary->node_id,
                                          .replaced = p.replaced_by != 0,
-                                         .there = p.node_id && !p.replaced_by && is_there(n, p.node_id)};
+                                         .there = answers && is_there(n, p.node_id)};
   }
   failover_readiness_check(&in, out);
 }
