@@ -167,7 +167,11 @@ static int set_address(struct member_record *r, struct member_entry *m, const ch
   const int rc = check_address(address);
   if (rc) return rc;
   const struct member_entry *other = at_address(r, address);
-  if (other && other != m) return dw_fail(DW_INVALID, "another member already has the address %s", address);
+  if (other && other != m)
+    return dw_fail(DW_INVALID,
+                   "another member already has the address %s; change that member's address first. If members have "
+                   "swapped addresses, give one of them an unused address until the others are corrected",
+                   address);
   return set_text(m->address, sizeof m->address, address, changed);
 }
 

@@ -116,8 +116,9 @@ static int give_up(const struct member_session *s, const char *address, const ch
 static void say_what_to_check(const struct member_session *s, const struct progress *p) {
   cli_wrong(s->command, "%s. %s", p->text,
             p->stage == SILENT
-                ? "Check that the node runs, that this is its --listen address, that the primary can connect to it, "
-                  "and that it is new or belongs to this cluster"
+                ? "Check that the node runs, that the primary can connect to it, and that this is its --listen "
+                  "address, which any TLS certificate must cover. The node needs an id of its own, and an empty data "
+                  "directory if it was removed or is from another cluster"
                 : "Start it with --primary set to the primary's --listen address, or run dabbawal follow. A node that "
                   "was removed needs an empty data directory first");
 }

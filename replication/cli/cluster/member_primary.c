@@ -122,6 +122,15 @@ static bool is_better(const cJSON *member, const cJSON *follower, const cJSON *b
   return field_number(follower, "lag_lsns") < field_number(best_follower, "lag_lsns");
 }
 
+/* With automatic failover, a node that does not use etcd cannot take the lease, so it would be replaced at once. */
+static bool can_stay_primary(const struct member_session *s, const char *client) {
+  struct member_session candidate = {.timeout_ms = s->timeout_ms, .began_ms = s->began_ms};
+  const bool can = !field_object(s->status, "coordinator") || fetch_status(&candidate, client) != DW_OK ||
+                   field_object(candidate.status, "coordinator");
+  cJSON_Delete(candidate.status);
+  return can;
+}
+
 /* Returns the voter that should replace the primary, and its client address. Returns NULL if there is none. */
 static const cJSON *choose_successor(const struct member_session *s, char address[MSG_ADDRESS_BYTES]) {
   const cJSON *members = field_list(field_object(s->status, "membership"), "members"), *member;
@@ -132,7 +141,7 @@ static const cJSON *choose_successor(const struct member_session *s, char addres
     if (!field_is(member, "state", "voter") || field_number(member, "priority") <= 0 ||
         !field_gets_log(follower, "state") || field_true(follower, "delayed") ||
         !reachable_address(field_text(member, "client_address"), s->primary, client) ||
-        !is_better(member, follower, best, best_follower))
+        !is_better(member, follower, best, best_follower) || !can_stay_primary(s, client))
       continue;
     best = member;
     best_follower = follower;
@@ -149,7 +158,8 @@ static int switch_over(struct member_session *s) {
   if (!successor)
     return cli_fail(s->command, EXIT_RUNTIME,
                     "no voter can replace the primary: a successor must be connected, not delayed, and have a priority "
-                    "above 0 and a client port. Nothing was changed. To choose one yourself, run dabbawal switchover");
+                    "above 0, a client port, and --coordinator if the primary has it. Nothing was changed. To choose "
+                    "one yourself, run dabbawal switchover");
   printf("%s is the primary; switching over to %s\n", field_node_label(s->status, field_id(s->status, "node_id")),
          field_node_label(s->status, field_id(successor, "node_id")));
   fflush(stdout);

@@ -101,7 +101,8 @@ static int check_voters(struct node *n, const struct engine_identity *id, const 
   const struct quorum_shortage s = quorum_check_change(&n->quorum, &ids, caught_up_lsn(n));
   if (s.have >= s.need) return DW_OK;
   return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
-                 "nothing was changed: %s %u voters, but only %u are connected and caught up%s%s. With --force, the "
+                 "nothing was changed: %s %u voters, but only %u are connected to the primary and caught up%s%s. With "
+                 "--force, the "
                  "change is made anyway, and %s",
                  s.set == VOTERS_OLD ? "the change must be stored on" : "after the change, writes would need", s.need,
                  s.have, s.missing ? "; missing is " : "", s.missing ? s.missing : "",

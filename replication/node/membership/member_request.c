@@ -183,11 +183,12 @@ static void poll_write(struct node *n, struct member_request *r, uint64_t now_ns
   m->writing = false;
   if (rc) m->retry_ns = now_ns + AUTOMATIC_RETRY_NS;
   if (rc == DW_TIMEOUT && lsn && !engine_membership_committed(n->e, lsn))
-    dw_fail(
-        rc,
-        "the change is logged at LSN %llu but still pending, and later writes wait behind it. It commits when its "
-        "voters have stored it and all earlier writes are committed. If they will not return, repeat it with --force",
-        (ull)lsn);
+    dw_fail(rc, "the change is logged at LSN %llu but still pending, and later writes wait behind it. %s", (ull)lsn,
+            r && m->for_request && r->change.force
+                ? "Earlier writes in doubt still need other voters. Bring those voters back, remove them with --force "
+                  "too, or run 'dabbawal config NODE mode=async'"
+                : "It commits when its voters have stored it and all earlier writes are committed. If they will not "
+                  "return, repeat it with --force");
   if (r && m->for_request)
     answer(n, r, rc);
   else if (rc)
