@@ -387,7 +387,7 @@ static void show(const struct bench_case *c, struct rounds *ours, struct rounds 
     printf("%s", c->name);
     if (c->theirs.name) printf(": %.2f times (%.2f to %.2f)", mid, low, high);
     if (c->reach > 0)
-      printf("   [%s: %s %g %s]", c->line, c->at_most ? "at most" : "at least", c->reach,
+      printf("   [%s%s%s %g %s]", c->line, *c->line ? ": " : "", c->at_most ? "at most" : "at least", c->reach,
              c->reach_value ? c->unit : "times");
     putchar('\n');
     show_side(&c->ours, ours, c->unit);
