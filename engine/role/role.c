@@ -45,7 +45,7 @@ static struct block_need tail_need(const dw_engine *e, const struct block_header
   if (ours && need.mode > h->need.mode) need = h->need;
   /* A voter that a later record removes never receives this primary's epoch, so it cannot acknowledge the block. */
   const uint32_t voters = engine_voters(e);
-  if (h->first_lsn < e->membership.newest.lsn && voters > 1 && need.acks >= voters) need.acks = (uint16_t)(voters - 1);
+  if (h->first_lsn < e->membership.newest.lsn && need.acks >= voters) need.acks = (uint16_t)(voters - 1);
   need.durability = DW_DURABILITY_OS; /* recovery synced it */
   return need;
 }

@@ -191,8 +191,8 @@ void lease_acked(struct world *w, struct sim_node *n, const struct wreq *q) {
   struct sim_lease *l = w->lease;
   struct lease_run *r = &l->run[n->idx];
   const struct block_need *need = &q->rec->need;
-  bool sync = o->mode != DW_ASYNC && need->mode == DW_SYNC && need->acks >= o->acks;
-  if (w->members) sync = members_protects(w, q);
+  const uint32_t acks = w->members ? members_at(w, q->rec)->acks : o->acks;
+  bool sync = o->mode != DW_ASYNC && need->mode == DW_SYNC && need->acks >= acks;
   if (sync) not_after_a_newer_one(w, r, q);
   uint64_t lost = lost_since(w, r, given_ns(w, n));
   bool excused = lost && (r->by_hand || just_woke(w, r, lost));

@@ -162,8 +162,10 @@ static bool promise_is_needed(const struct sim_node *n) {
     const struct sim_node *p = &w->node[i];
     const struct begun *b = p->tail ? epochs_find(w, p->tail->epoch) : NULL;
     if (p == n || !b) continue;
-    if (b->outside || (p->role == DW_PRIMARY && !p->fenced && b->epoch < own_epoch(n)))
-      return !members_removed(n) || !b->outside;
+    const struct sim_config *c = members_at(w, p->tail);
+    const unsigned counted = c->voters | (c->version && !c->commit_epoch ? c->previous->voters : 0);
+    const bool leads = p->role == DW_PRIMARY && !p->fenced;
+    if (b->outside ? !members_removed(n) : leads && b->epoch < own_epoch(n) && (counted & node_bit(n))) return true;
   }
   return has_candidate(w);
 }
