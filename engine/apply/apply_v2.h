@@ -20,10 +20,10 @@ struct wal_op;
 bool v2_is_flush(const struct wal_op *); /* true if the operation deletes a whole database */
 
 struct v2_summary {
-  size_t ranged; /* number of bodies up to and including the last with a range delete; 0 if none */
-  bool flushes;  /* one of the ranges covers a whole database */
-  bool users;    /* a key of NS_USERS changes */
-  uint64_t tag;  /* the value tag of an upgrade to format 2 in this batch; 0 if there is none */
+  size_t ranged;     /* number of bodies up to and including the last with a range delete; 0 if none */
+  bool flushes;      /* one of the ranges covers a whole database */
+  bool users;        /* a key of NS_USERS changes */
+  uint64_t tag;      /* the value tag of an upgrade to format 2 in this batch; 0 if there is none */
   uint32_t features; /* the features that this batch enables */
 };
 /* Adds bodies[first] to bodies[n - 1], which are those of one block, to the summary. Returns DW_UNSUPPORTED if they

@@ -21,10 +21,10 @@ struct write_request {
   uint32_t body_bytes, ops;
   uint32_t ext_bytes; /* bytes of the body that precede the operations */
   enum batch_kind kind;
-  uint32_t features;       /* as in dw_batch */
+  uint32_t features;         /* as in dw_batch */
   uint32_t decided_features; /* added by `decide`, when the group can no longer be split into more blocks */
-  uint32_t user;           /* user id (write_user.h), or 0 */
-  struct wal_block *built; /* the prebuilt block of a large write until the log leader takes it, or NULL */
+  uint32_t user;             /* user id (write_user.h), or 0 */
+  struct wal_block *built;   /* the prebuilt block of a large write until the log leader takes it, or NULL */
   struct block_need need;
   bool default_acks; /* the writer did not choose need.acks, so a membership change may replace it */
   uint64_t queued_ns, timeout_ns, deadline_ns;

@@ -12,7 +12,7 @@ struct wal_overlay {
   /* Inputs. */
   struct env *env;
   uint32_t supported_features; /* the overlay ends before a block that requires another feature */
-  struct wal_pos from; /* the store's applied position */
+  struct wal_pos from;         /* the store's applied position */
   /* The store's files. If the log deletes a range, this is replaced by a view that also has the operations before
    * that delete. NULL after an error that closed the store. */
   struct store *store;
