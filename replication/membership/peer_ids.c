@@ -105,6 +105,7 @@ bool peer_ids_silent(struct peer_ids *p, size_t i, uint64_t refuser, uint64_t no
   struct peer_id *a = &p->at[i];
   bool gone = refuser && a->known && a->node_id != refuser;
   if (gone) a->known = false;
+  a->refuser = refuser;
   a->wait_ns = a->wait_ns ? 2 * a->wait_ns : PEER_IDS_GAP_NS;
   if (a->wait_ns > p->timeout_ns) a->wait_ns = p->timeout_ns;
   ended(a, now_ns, a->wait_ns);

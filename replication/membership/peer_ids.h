@@ -36,6 +36,7 @@ struct peer_id {
   bool known; /* Whether node_id and incarnation are valid. */
   uint64_t node_id;
   struct hash128 incarnation;
+  uint64_t refuser;   /* If not `known`: the node that refused the last query, such as an empty one; or 0. */
   bool asking, again; /* A query is in flight; another one must follow it. */
   uint64_t asked_ns;  /* When the last query was sent. */
   uint64_t told_ns;   /* When the last answered query was sent. */

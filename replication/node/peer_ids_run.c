@@ -73,8 +73,11 @@ static bool follows(const struct node *n, uint64_t node_id) {
  * also no longer expected as a follower, unless it is connected. */
 static void replaced(struct node *n, const struct peer_id *old, ull by) {
   if (!old->known || peer_ids_has(&n->ids, old->node_id)) return;
-  engine_known_no_peer(n->e, old->node_id);
-  if (!follows(n, old->node_id)) (void)engine_known_forget(n->e, old->node_id);
+  const struct member_entry *member = member_record_by_id(n->membership.record, old->node_id);
+  if (!member || member->state != DW_MEMBER_VOTER) { /* a voter is expected until a record removes it */
+    engine_known_no_peer(n->e, old->node_id);
+    if (!follows(n, old->node_id)) (void)engine_known_forget(n->e, old->node_id);
+  }
   engine_log(n->e, DW_LOG_WARN,
              "the node at %s now has id %llu instead of %llu; acknowledgements from the old id no longer count",
              old->address, by, (ull)old->node_id);

@@ -79,7 +79,10 @@ static struct quorum_peer describe_peer(const struct node *n, size_t i) {
   struct quorum_peer p = {.node_id = id->known ? id->node_id : 0, .learner = member && !member->sets};
   memcpy(p.address, id->address, sizeof p.address);
   if (!member || p.learner) return p;
-  if (p.node_id != member->node_id || !hash128_eq(&id->incarnation, &member->incarnation)) p.replaced_by = p.node_id;
+  if (!id->known)
+    p.replaced_by = id->refuser == member->node_id ? 0 : id->refuser;
+  else if (id->node_id != member->node_id || !hash128_eq(&id->incarnation, &member->incarnation))
+    p.replaced_by = id->node_id;
   p.node_id = member->node_id;
   return p;
 }

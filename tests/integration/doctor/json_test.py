@@ -101,7 +101,8 @@ def a_learner_and_a_replaced_voter(n1, n2, learner):
     n2.start("--primary", learner.listen)  # so it never catches up
     n1.end()
     n1.start()
-    eventually("both findings", lambda: status(n1), lambda s: {"learner", "member-replaced"} <= {f["finding"].removesuffix("-stalled") for f in s["findings"]})
+    expected = {"learner", "member-replaced", "follower-away"}
+    eventually("the findings", lambda: status(n1), lambda s: expected <= {f["finding"].removesuffix("-stalled") for f in s["findings"]})
 
 
 def a_disk_that_fills_up(node):
