@@ -6,7 +6,7 @@ import signal
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
-from common import HOST, await_, freeze, play, pretender, start, with_status  # noqa: E402
+from common import HOST, await_, freeze, leave_in_doubt, play, pretender, start, tool, with_status  # noqa: E402
 from nodes import dabbawal, free_ports, refusal, says  # noqa: E402
 
 
@@ -167,6 +167,29 @@ def a_pending_change_blocks_others_until_it_is_forced(n1, n2, n3):
     n1.set("a", 1)
 
 
+def a_forced_change_says_what_it_still_waits_for(n1, n2, n3):
+    start_cluster((n1, n2, n3))
+    dabbawal("cluster", "set", n1.resp, "acks=1")
+    freeze(n2)
+    freeze(n3)
+    leave_in_doubt(n1)
+    says(dabbawal("member", "remove", n1.resp, "n2", "--force", "--timeout", "1s", code=1), "remove them with --force too")
+    dabbawal("member", "remove", n1.resp, "n3", "--force")
+    assert states(n1) == {"n1": "voter"}
+
+
+def a_voter_with_a_wrong_address_cannot_vote(n1, n2, n3):
+    def failover():
+        return n1.status()["failover"]
+    start_cluster((n1, n2, n3), "--peer-timeout", "1s")
+    (unused,) = free_ports(1)
+    says(dabbawal("member", "set", n1.resp, "n3", f"address={n2.listen}", code=1), "swapped addresses")
+    await_("the change", lambda: tool("member", "set", n1.resp, "n3", f"address={unused}").returncode == 0)
+    await_("the warning", lambda: f"n3 is unavailable ({HOST}:{unused})" in failover() and all(f["state"] == "streaming" for f in n1.status()["followers"]))
+    await_("the correction", lambda: tool("member", "set", n1.resp, "n3", f"address={n3.listen}").returncode == 0)
+    await_("a failover to be possible", lambda: failover().startswith("ready"))
+
+
 def only_a_brief_refusal_is_retried(node):
     replies = [b"-LOCKED busy", b"-READONLY moved", b"+OK version=9", b"-NOREPLICAS too few", b"-INDOUBT pending"]
     status = with_status(b'{"role":"primary","node_id":"1","membership":{}}')
@@ -188,6 +211,11 @@ def remove_the_primary(n1, n2, n3):
     n3.set("b", 1)
     await_("n1 to know", lambda: n1.status()["membership"]["removed"])
     says(dabbawal("member", "list", n1.resp), "THIS NODE WAS REMOVED")
+    for path in "/readyz", "/replica":
+        await_(f"{path} to fail", lambda p=path: n1.page(p).startswith("503"))
+    name = n3.redis.sentinel_masters().popitem()[0]
+    assert n1.redis.execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", name) is None
+    assert n1.redis.sentinel_slaves(name) == n1.redis.sentinel_sentinels(name) == []
 
     says(dabbawal("member", "remove", n2.resp, "n3", code=1), "Add another member")
     assert n3.status()["writable"]
@@ -215,6 +243,15 @@ def the_primary_is_removed_under_etcd(n1, n2, n3):
     await_("n3 to hold the lease", lambda: n3.status()["coordinator"]["leader"] == "3")
 
 
+def a_voter_without_etcd_does_not_succeed_the_primary(n1, n2, n3):
+    etcd = ("--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop", "--lease-ttl", "60s")
+    start_cluster((n1, n2), *etcd)
+    n3.start("--name", "n3", "--mode", "sync", "--primary", n1.listen, "--priority", 200)
+    dabbawal("member", "add", n1.resp, n3.listen)
+    says(dabbawal("member", "remove", n1.resp, "n1"), "switching over to n2", "OK version=")
+
+
 play(bad_input_changes_nothing, one_node_grows_to_three, a_wrong_address_is_explained_and_taken_back, changes_need_the_admin_permission,
      a_pending_change_blocks_others_until_it_is_forced, only_a_brief_refusal_is_retried, the_primary_is_removed_after_a_switchover,
-     the_primary_is_removed_under_etcd)
+     the_primary_is_removed_under_etcd, a_voter_without_etcd_does_not_succeed_the_primary, a_forced_change_says_what_it_still_waits_for,
+     a_voter_with_a_wrong_address_cannot_vote)
