@@ -112,42 +112,49 @@ int member_begin(struct member_session *s) {
 
 /* ---- removing the primary ---------------------------------------------------------------------- */
 
+struct successor {
+  const cJSON *member, *follower; /* in the primary's status */
+  double priority;
+};
+
 /* Prefers a follower that is nearly caught up, because writes pause until it is. Then priority decides, then lag. */
-static bool is_better(const cJSON *member, const cJSON *follower, const cJSON *best, const cJSON *best_follower) {
-  const bool close = field_number(follower, "lag_ms") < 1000;
-  const double priority = field_number(member, "priority"), best_priority = field_number(best, "priority");
-  if (!best) return true;
-  if (close != (field_number(best_follower, "lag_ms") < 1000)) return close;
-  if (priority != best_priority) return priority > best_priority;
-  return field_number(follower, "lag_lsns") < field_number(best_follower, "lag_lsns");
+static bool is_better(const struct successor *a, const struct successor *b) {
+  const bool close = field_number(a->follower, "lag_ms") < 1000;
+  if (close != (field_number(b->follower, "lag_ms") < 1000)) return close;
+  if (a->priority != b->priority) return a->priority > b->priority;
+  return field_number(a->follower, "lag_lsns") < field_number(b->follower, "lag_lsns");
 }
 
-/* With automatic failover, a node that does not use etcd cannot take the lease, so it would be replaced at once. */
-static bool can_stay_primary(const struct member_session *s, const char *client) {
-  struct member_session candidate = {.timeout_ms = s->timeout_ms, .began_ms = s->began_ms};
-  const bool can = !field_object(s->status, "coordinator") || fetch_status(&candidate, client) != DW_OK ||
-                   field_object(candidate.status, "coordinator");
-  cJSON_Delete(candidate.status);
-  return can;
+/* Asks the voter itself, because the primary does not see a change made with `dabbawal config`. Returns 0 if the voter
+ * lacks the primary's coordinator: it could not take the lease, so a failover would replace it at once. */
+static double priority_of(const struct member_session *s, const cJSON *member, const char *client) {
+  struct member_session voter = {.timeout_ms = s->timeout_ms, .began_ms = s->began_ms};
+  if (fetch_status(&voter, client) != DW_OK) return field_number(member, "priority"); /* the switchover reports it */
+  const cJSON *view = field_object(voter.status, "membership");
+  if (field_number(view, "version") == field_number(field_object(s->status, "membership"), "version"))
+    member = field_find(view, "members", "node_id", field_id(member, "node_id"));
+  const bool lacks_lease = field_object(s->status, "coordinator") && !field_object(voter.status, "coordinator");
+  const double priority = lacks_lease ? 0 : field_number(member, "priority");
+  cJSON_Delete(voter.status);
+  return priority;
 }
 
 /* Returns the voter that should replace the primary, and its client address. Returns NULL if there is none. */
 static const cJSON *choose_successor(const struct member_session *s, char address[MSG_ADDRESS_BYTES]) {
   const cJSON *members = field_list(field_object(s->status, "membership"), "members"), *member;
-  const cJSON *best = NULL, *best_follower = NULL;
+  struct successor best = {0};
   cJSON_ArrayForEach(member, members) {
     const cJSON *follower = field_find(s->status, "followers", "node_id", field_id(member, "node_id"));
     char client[MSG_ADDRESS_BYTES];
-    if (!field_is(member, "state", "voter") || field_number(member, "priority") <= 0 ||
-        !field_gets_log(follower, "state") || field_true(follower, "delayed") ||
-        !reachable_address(field_text(member, "client_address"), s->primary, client) ||
-        !is_better(member, follower, best, best_follower) || !can_stay_primary(s, client))
+    if (!field_is(member, "state", "voter") || !field_gets_log(follower, "state") || field_true(follower, "delayed") ||
+        !reachable_address(field_text(member, "client_address"), s->primary, client))
       continue;
-    best = member;
-    best_follower = follower;
+    const struct successor one = {member, follower, priority_of(s, member, client)};
+    if (one.priority <= 0 || (best.member && !is_better(&one, &best))) continue;
+    best = one;
     memcpy(address, client, sizeof client);
   }
-  return best;
+  return best.member;
 }
 
 static int switch_over(struct member_session *s) {

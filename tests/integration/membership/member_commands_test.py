@@ -228,8 +228,9 @@ def the_primary_is_removed_after_a_switchover(n1, n2, n3):
     says(dabbawal("member", "remove", n1.resp, "n1", code=1), "NOREPLICAS")
     n3.start()
     await_followers(n1, 2)
-    for name in "n2", "n3":
-        dabbawal("member", "set", n1.resp, name, "priority=0")
+    dabbawal("member", "set", n1.resp, "n2", "priority=0")
+    dabbawal("config", n3.resp, "priority=0")
+    await_("n3 to list both", lambda: [m["priority"] for m in n3.status()["membership"]["members"]].count(0) == 2)
     says(dabbawal("member", "remove", n1.resp, "n1", code=1), "no voter can replace the primary")
     assert n1.status()["term"] == 0
     dabbawal("member", "set", n1.resp, "n2", "priority=100")
