@@ -22,7 +22,7 @@ void failover_see_record(const struct member_record *, bool pending, const struc
 /* Adds the state of the disk to the result of failover_see. */
 void failover_see_disk(const struct disk_usage_report *, struct failover_status *);
 
-/* Adds that the node was removed from the cluster. It then never takes the lease, and follows no primary. Call it last. */
+/* Adds that the node was removed from the cluster. It then takes no lease and follows no primary. Call it last. */
 void failover_see_removed(struct failover_status *);
 
 /* Opening may take an hour, as long as the thread that does it gets on: one that waits for a disk that hangs uses no
