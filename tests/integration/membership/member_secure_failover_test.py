@@ -1,6 +1,7 @@
 """Membership changes in a cluster with TLS and etcd.   usage: member_secure_failover_test.py SOURCE_DIR BUILD_DIR"""
 
 import json
+import pathlib
 import signal
 import sys
 
@@ -43,8 +44,10 @@ def a_node_without_peers_joins_and_wins_a_failover(processes):
                 "--cluster-name=shop", "--lease-ttl=30s", "--renew-interval=200ms", "--candidate-wait=200ms", "--failover-cooldown=0")
 
     assert "needs --peers" in run(*n1.command(*flags(n1, 1)), code=2)
+    config = pathlib.Path("shop.conf")
+    config.write_text("priority = 100\n")
     for node_id, node in enumerate((n1, n2, n3), 1):
-        node.start(*flags(node, node_id), peers)
+        node.start(*flags(node, node_id), peers, f"--config={config}")
     n4.start(*flags(n4, 4))
     await_("three followers", lambda: [f["state"] for f in n1.status()["followers"]] == ["streaming"] * 3)
     await_("no priority", lambda: "priority=0 " in n4.status()["coordinator"]["score"])
@@ -55,7 +58,10 @@ def a_node_without_peers_joins_and_wins_a_failover(processes):
     member("set", n1, "n3", "priority=0")
     member("set", n1, "n4", "region=pune")
     await_("the priority of the record", lambda: "priority=0 " in n2.status()["coordinator"]["score"])
-    assert "slave_priority:0" in command(n2, "INFO", "replication")
+    await_("Sentinel to show it", lambda: command(n1, "SENTINEL", "REPLICAS", "shop").count("slave-priority\n0\n") == 2)
+    config.write_text("priority = 50\n")
+    n2.process.send_signal(signal.SIGHUP)
+    await_("a warning", lambda: "priority has changed in the configuration file, but the cluster's membership record" in n2.log())
     assert "dabbawal member set" in command(n2, "CONFIG", "SET", "priority", 5)
     assert "dabbawal cluster set" in command(n2, "CONFIG", "SET", "acks", 2)
     assert command(n4, "CONFIG", "SET", "priority", 5) == "OK"
