@@ -41,12 +41,7 @@ struct failover_readiness_input {
 };
 
 struct failover_readiness {
-  enum {
-    READINESS_NO_PEERS,
-    READINESS_UNKNOWN,
-    READINESS_NOT_READY,
-    READINESS_READY
-  } state;
+  enum { READINESS_NO_PEERS, READINESS_UNKNOWN, READINESS_NOT_READY, READINESS_READY } state;
   char text[READINESS_TEXT_BYTES]; /* begins with "ready", or gives the obstacle */
 };
 
