@@ -3,10 +3,11 @@
 import json
 import pathlib
 import signal
+import socket
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
-from common import HOST, await_, freeze, leave_in_doubt, play, pretender, start, tool, with_status  # noqa: E402
+from common import HOST, PATIENCE_S, await_, freeze, leave_in_doubt, play, pretender, start, tool, with_status  # noqa: E402
 from nodes import dabbawal, free_ports, refusal, says  # noqa: E402
 
 
@@ -240,7 +241,10 @@ def the_primary_is_removed_after_a_switchover(n1, n2, n3):
 def the_primary_is_removed_under_etcd(n1, n2, n3):
     etcd = ("--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop", "--lease-ttl", "60s")
     start_cluster((n1, n2, n3), *etcd)
-    remove_the_primary(n1, n2, n3)
+    with socket.create_connection((HOST, n1.resp), PATIENCE_S) as subscriber:
+        subscriber.sendall(b"SUBSCRIBE news\r\n")
+        remove_the_primary(n1, n2, n3)
+        says(subscriber.makefile().read(), "news")  # returns when the removed node disconnects its subscribers
     await_("n3 to hold the lease", lambda: n3.status()["coordinator"]["leader"] == "3")
 
 

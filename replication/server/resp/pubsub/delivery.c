@@ -153,7 +153,8 @@ static bool cut_off(const struct resp_server *s, const dw_status *v) {
   struct failover_report report;
   if (v->role == DW_PRIMARY) return v->fenced;
   if (v->primary_state == DW_PEER_REFUSED) return true;
-  if (dw_problems(s->e, NULL, 0) & (DW_PROBLEM_LOG_STOPPED | DW_PROBLEM_LOG_NEWER | DW_PROBLEM_DISK_FULL)) return true;
+  const uint32_t lasting = DW_PROBLEM_LOG_STOPPED | DW_PROBLEM_LOG_NEWER | DW_PROBLEM_DISK_FULL | DW_PROBLEM_REMOVED;
+  if (dw_problems(s->e, NULL, 0) & lasting) return true;
   if (v->primary[0]) return false;
   if (!s->opt.failover) return true;
   s->opt.failover(s->opt.failover_arg, &report); /* the coordinator names the next primary */
