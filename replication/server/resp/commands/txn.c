@@ -72,23 +72,27 @@ struct queue_summary {
   size_t keys;
 };
 
+static size_t queued_arguments(const struct conn *c) {
+  const struct buf *queue = &c->txn.commands;
+  size_t args = 0;
+  for (size_t at = 0; at < queue->len;) {
+    const uint32_t argc = get_u32(queue->data + at);
+    at += 4;
+    for (uint32_t i = 0; i < argc; i++) at += 4 + (size_t)get_u32(queue->data + at);
+    args += argc;
+  }
+  return args;
+}
+
 /* Builds a job from the queued commands. The job's arguments point into the queue. Returns NULL if memory runs out. */
 static struct job *job_from_queue(const struct conn *c, struct queue_summary *f) {
-  const size_t cap = c->txn.commands.len / 4 + 1;
   size_t at = 0, args = 0;
-  struct job *j = calloc(1, sizeof *j);
+  struct job *j = job_create(c->txn.count, queued_arguments(c), 0);
   if (!j) return NULL;
   j->array = true;
   j->channels = c->s->delivery.channels;
   j->db = c->db;
   j->watched_ms = c->txn.watches.expires_ms;
-  j->argv = calloc(cap, sizeof *j->argv);
-  j->argl = calloc(cap, sizeof *j->argl);
-  j->begin = malloc((c->txn.count + 1) * sizeof *j->begin);
-  if (!j->argv || !j->argl || !j->begin) {
-    job_free(j);
-    return NULL;
-  }
   for (; j->count < c->txn.count; j->count++) {
     const uint32_t argc = get_u32(c->txn.commands.data + at);
     j->begin[j->count] = args;

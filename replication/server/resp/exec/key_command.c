@@ -255,15 +255,21 @@ struct cmd job_command(const struct job *j, uint32_t k) {
   return (struct cmd){j->begin[k + 1] - j->begin[k], j->argv + j->begin[k], j->argl + j->begin[k]};
 }
 
-static struct job *make(const struct cmd *cmd, bool copies) {
-  const size_t bytes = copies ? cmd->argl[0] + cmd_bytes(cmd) : 0;
-  const size_t lists = cmd->argc * (sizeof *cmd->argv + sizeof *cmd->argl) + 2 * sizeof(size_t);
-  struct job *j = malloc(sizeof *j + lists + bytes);
+struct job *job_create(uint32_t commands, size_t args, size_t extra_bytes) {
+  struct job *j = malloc(sizeof *j + args * (sizeof *j->argv + sizeof *j->argl) +
+                         ((size_t)commands + 1) * sizeof *j->begin + extra_bytes);
   if (!j) return NULL;
-  *j = (struct job){.count = 1, .argv = (const uint8_t **)(j + 1)};
-  j->argl = (size_t *)(j->argv + cmd->argc);
-  j->begin = j->argl + cmd->argc;
+  *j = (struct job){.argv = (const uint8_t **)(j + 1)};
+  j->argl = (size_t *)(j->argv + args);
+  j->begin = j->argl + args;
   j->begin[0] = 0;
+  return j;
+}
+
+static struct job *make(const struct cmd *cmd, bool copies) {
+  struct job *j = job_create(1, cmd->argc, copies ? cmd->argl[0] + cmd_bytes(cmd) : 0);
+  if (!j) return NULL;
+  j->count = 1;
   j->begin[1] = cmd->argc;
   uint8_t *at = (uint8_t *)(j->begin + 2);
   for (size_t i = 0; i < cmd->argc; i++) {
@@ -295,11 +301,6 @@ void job_free(struct job *j) {
   if (j->scripts_held) scripts_reserve_reply(j->scripts, &j->scripts_held, 0);
   for (uint32_t k = 0; j->said && k < j->count; k++) buf_free(&j->said[k]);
   free(j->said);
-  if (j->argv != (const uint8_t **)(j + 1)) {
-    free(j->argv);
-    free(j->argl);
-    free(j->begin);
-  }
   buf_free(&j->bytes);
   buf_free(&j->watched);
   buf_free(&j->news);

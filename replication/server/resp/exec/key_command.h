@@ -47,6 +47,9 @@ struct job {
 static inline uint64_t earlier_expiry(uint64_t a_ms, uint64_t b_ms) {
   return a_ms && (!b_ms || a_ms < b_ms) ? a_ms : b_ms;
 }
+/* Makes an empty job with space for that many commands and arguments, followed by `extra_bytes`. NULL: out of memory.
+ */
+struct job *job_create(uint32_t commands, size_t args, size_t extra_bytes);
 struct cmd job_command(const struct job *, uint32_t k);
 key_command_fn key_command_of(const struct cmd *); /* NULL: the command does not access keys */
 struct job *job_copy(const struct cmd *);          /* makes a job from a copy of one command; NULL: out of memory */

@@ -1,8 +1,6 @@
 /* See merged_writes.h. */
 #include "replication/server/resp/exec/merged_writes.h"
 
-#include <stdlib.h>
-
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/large_write.h"
@@ -33,13 +31,10 @@ static size_t parse_same_write(struct resp_parser *parser, const uint8_t *data, 
 /* Builds the job from the `count` commands in the `bytes` of input that begin with `first`. */
 static struct job *build_job(struct resp_parser *parser, struct command_prefix first, size_t bytes, uint32_t count,
                              size_t argc) {
-  struct job *j = calloc(1, sizeof *j);
+  struct job *j = job_create(count, count * argc, 0);
   if (!j) return NULL;
-  j->argv = malloc(count * argc * sizeof *j->argv);
-  j->argl = malloc(count * argc * sizeof *j->argl);
-  j->begin = calloc(count + 1, sizeof *j->begin);
   size_t at = 0, args = 0, used;
-  const bool allocated = j->argv && j->argl && j->begin && buf_append(&j->bytes, first.data, bytes) == DW_OK;
+  const bool allocated = buf_append(&j->bytes, first.data, bytes) == DW_OK;
   for (; allocated && (used = parse_same_write(parser, j->bytes.data + at, bytes - at, first)); at += used) {
     for (size_t i = 0; i < argc; i++, args++)
       j->argv[args] = resp_arg_at(parser, j->bytes.data + at, i, &j->argl[args]);

@@ -84,6 +84,7 @@ static void collect_key(struct collector *k, uint8_t ns, const void *key, size_t
 /* False for the writes that replace a value without looking at it (exec/blind_write.c). */
 static bool reads_its_keys(const struct cmd *cmd, const struct cmd_spec *spec) {
   if (spec->fn != cmd_set) return spec->fn != cmd_mset && spec->fn != cmd_setex && spec->fn != cmd_psetex;
+  if (cmd->argc == 3) return false;
   const struct value_options o = value_options(cmd, true);
   return o.nx || o.xx || o.get || o.keep_ttl;
 }
