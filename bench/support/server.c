@@ -238,10 +238,14 @@ double server_cpu_s(const struct server *s) {
 
 void server_await_idle(const struct server *s) {
   const double step_s = bench.seconds < 1 ? bench.seconds : 1; /* short runs do not wait a whole second */
+  /* A compaction uses no CPU while it syncs a file, so a server that has worked for long must be quiet for longer. */
+  const int needed = server_cpu_s(s) > 30 ? 10 : 1;
+  int quiet = 0;
   for (const double until = bench_s() + WAIT_S; bench_s() < until;) {
     const double before = server_cpu_s(s);
     bench_sleep(step_s);
-    if (server_cpu_s(s) - before < 0.05 * step_s) return;
+    quiet = server_cpu_s(s) - before < 0.05 * step_s ? quiet + 1 : 0;
+    if (quiet == needed) return;
   }
   bench_progress("%s is still busy after %d s; measuring anyway", server_names[s->kind], WAIT_S);
 }
