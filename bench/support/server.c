@@ -18,7 +18,7 @@
 
 #define PATH_BYTES (BENCH_PATH_BYTES + 64)
 #define MAX_ARGS 32
-#define WAIT_S 120
+#define WAIT_S 300
 
 const char *const server_names[SERVER_KINDS] = {"dabbawal", "kvrocks", "valkey"};
 struct server_options server_options = {.cgroup_mb = 512};

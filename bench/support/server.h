@@ -41,7 +41,7 @@ int server_connect(const struct server *);    /* returns a blocking socket that 
 _Noreturn void server_die(const struct server *, const char *what); /* prints the end of the server's log and exits */
 
 void server_await_follower(const struct server *follower); /* until it has all earlier writes of its primary */
-void server_await_idle(const struct server *);             /* until compactions end, for at most two minutes */
+void server_await_idle(const struct server *);             /* until compactions end, for at most five minutes */
 
 double server_cpu_s(const struct server *);
 double server_disk_mb(const struct server *);
