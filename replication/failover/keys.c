@@ -69,6 +69,7 @@ char *failover_member_json(const struct failover_member *m) {
 char *failover_record_json(const struct failover_record *r) {
   cJSON *o = cJSON_CreateObject(), *list = NULL;
   bool whole = o && add_id(o, "term", r->term) && add_id(o, "epoch", r->epoch) && add_id(o, "node", r->node_id) &&
+               (!r->members_version || add_id(o, "members_version", r->members_version)) &&
                (list = cJSON_AddArrayToObject(o, "failovers_ms"));
   for (uint32_t i = 0; whole && i < r->count; i++) {
     cJSON *v = cJSON_CreateNumber((double)r->stamps_ms[i]);
@@ -141,6 +142,7 @@ static bool record(const cJSON *o, const struct coord_entry *e, struct failover_
   r->revision = e->revision;
   if (!id(o, "term", &r->term) || !id(o, "epoch", &r->epoch) || !id(o, "node", &r->node_id) || !cJSON_IsArray(list))
     return false;
+  if (!id(o, "members_version", &r->members_version)) r->members_version = 0;
   cJSON_ArrayForEach(v, list) {
     if (!cJSON_IsNumber(v) || !(v->valuedouble >= 0 && v->valuedouble < 9e15) || r->count == FAILOVER_STAMPS)
       return false;

@@ -191,6 +191,8 @@ static void check_leading(struct failover *f) {
   }
   /* A request that had been given up, and was carried out, took the key once more. */
   if (f->state == FO_LEADING && v->has_leader && v->leader.epoch != f->st.epoch) f->want_record = true;
+  if (f->state == FO_LEADING && v->has_record && v->record.members_version != failover_members_version(f))
+    f->want_record = true;
 }
 
 /* Another cluster has the name. What leads by a lease stops: it is the other's. A primary that a person made goes on,

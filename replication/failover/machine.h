@@ -83,6 +83,8 @@ enum failover_space { FO_SPACE_UNKNOWN, FO_SPACE_OK, FO_SPACE_LOW };
 struct failover_membership {
   uint32_t voter_count; /* 0: there is no record, or the engine is not open */
   uint64_t voters[FAILOVER_MEMBERS];
+  uint64_t version;
+  bool pending;
   uint32_t acks, priority;
   char region[FAILOVER_TEXT];
   bool no_vote;        /* this node is not a voter; also set without a record, if it has no peers */
@@ -134,6 +136,7 @@ struct failover_member {
 };
 struct failover_record {
   uint64_t term, epoch, node_id;
+  uint64_t members_version; /* the newest committed membership version; 0 if there is none */
   uint32_t count; /* of stamps, oldest first */
   uint64_t stamps_ms[FAILOVER_STAMPS]; /* wall clock: failovers only, not first starts and returns */
   int64_t revision;

@@ -83,6 +83,7 @@ static bool record(struct failover *f, struct failover_action *a) {
   bool written = r->node_id == f->opt.node_id && r->epoch == f->st.epoch; /* and only the answer was lost */
   r->epoch = f->st.epoch;
   r->node_id = f->opt.node_id;
+  r->members_version = failover_members_version(f);
   if (f->stamp && !written) {
     if (r->count == FAILOVER_STAMPS) memmove(r->stamps_ms, r->stamps_ms + 1, --r->count * sizeof *r->stamps_ms);
     r->stamps_ms[r->count++] = f->wall_ms;

@@ -115,6 +115,10 @@ const char *failover_region(const struct failover *);
 bool failover_is_voter(const struct failover *, uint64_t node_id);
 /* Returns true if the node with this key could be promoted automatically. */
 bool failover_eligible(const struct failover *, const struct failover_member *);
+/* Returns the membership version that a leader puts into the coordinator's record. */
+uint64_t failover_members_version(const struct failover *);
+/* Returns true if this node lacks a committed membership change, which may be its own removal. */
+bool failover_members_outdated(const struct failover *);
 /* machine_cluster_name.c. Another cluster has the name: this node takes no part. */
 bool failover_stranger(const struct failover *);
 /* It can say whose the name is, and nobody has yet. */

@@ -32,6 +32,15 @@ bool failover_is_voter(const struct failover *f, uint64_t node_id) {
   return !has_record(f);
 }
 
+uint64_t failover_members_version(const struct failover *f) {
+  if (has_record(f) && !f->st.membership.pending) return f->st.membership.version;
+  return f->view.has_record ? f->view.record.members_version : 0;
+}
+
+bool failover_members_outdated(const struct failover *f) {
+  return f->view.has_record && f->st.membership.version < f->view.record.members_version;
+}
+
 bool failover_eligible(const struct failover *f, const struct failover_member *m) {
   return m->healthy && m->has_data && m->priority && failover_is_voter(f, m->node_id);
 }

@@ -52,6 +52,8 @@ void failover_see_record(const struct member_record *r, bool pending, const stru
   struct failover_membership *out = &st->membership;
   const struct member_entry *self = member_record_find(r, s->node_id, incarnation);
   uint32_t old_others = 0, old_streaming = 0;
+  out->version = r->version;
+  out->pending = pending;
   out->acks = r->acks;
   out->no_vote = !self || self->state != DW_MEMBER_VOTER;
   for (const struct member_entry *m = r->entry; m < r->entry + r->count; m++) {

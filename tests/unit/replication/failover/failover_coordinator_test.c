@@ -305,6 +305,7 @@ START_TEST(what_a_node_writes_others_read) {
                               .address = "h:1"};
   struct failover_record r = {
       .term = 4, .epoch = 8, .node_id = 5, .count = 2, .stamps_ms = {1700000000001ull, 1700000000002ull}};
+  r.members_version = 9;
   e[0] = (struct coord_entry){"leader", failover_leader_json(&l), 10, 77};
   e[1] = (struct coord_entry){"members/5", failover_member_json(&m), 11, 78};
   e[2] = (struct coord_entry){"epoch", failover_record_json(&r), 12, 0};
@@ -316,6 +317,7 @@ START_TEST(what_a_node_writes_others_read) {
   ck_assert(hash128_eq(&v.members[0].cluster, &m.cluster));
   free(e[5].value);
   ck_assert(v.has_leader && v.has_record && v.paused);
+  ck_assert_uint_eq(v.record.members_version, 9);
   ck_assert_uint_eq(v.leader.node_id, UINT64_MAX);
   ck_assert_uint_eq(v.leader.epoch, 1ull << 63);
   ck_assert_uint_eq(v.leader.lease, 77);

@@ -665,6 +665,30 @@ START_TEST(a_node_without_a_vote_publishes_priority_0_and_never_takes_the_lease)
 }
 END_TEST
 
+START_TEST(a_node_that_missed_a_membership_change_does_not_take_the_lease) {
+  with_record();
+  view.record.members_version = 5;
+  st.membership.version = 4;
+  ck_assert(!until(FO_TAKE));
+  ck_assert_ptr_nonnull(strstr(alone->held, "may have been removed"));
+  st.membership.version = 5;
+  ck_assert(until(FO_TAKE));
+}
+END_TEST
+
+START_TEST(the_leader_records_a_membership_version_once_it_is_committed) {
+  with_record();
+  leads();
+  view.record.members_version = 4;
+  st.membership.version = 5;
+  st.membership.pending = true;
+  ck_assert(!until(FO_RECORD));
+  st.membership.pending = false;
+  ck_assert(until(FO_RECORD));
+  ck_assert_uint_eq(act.record.members_version, 5);
+}
+END_TEST
+
 START_TEST(only_voters_are_waited_for) {
   char score[FAILOVER_WHY];
   uint32_t missing;
@@ -765,6 +789,8 @@ int main(void) {
   tcase_add_test(t, candidates_are_compared_by_position_then_priority_region_lag_load);
   tcase_add_test(t, the_lease_of_another_is_taken_only_if_it_has_not_renewed_since);
   tcase_add_loop_test(t, a_node_without_a_vote_publishes_priority_0_and_never_takes_the_lease, 0, 2);
+  tcase_add_test(t, a_node_that_missed_a_membership_change_does_not_take_the_lease);
+  tcase_add_test(t, the_leader_records_a_membership_version_once_it_is_committed);
   tcase_add_test(t, only_voters_are_waited_for);
   tcase_add_test(t, a_primary_neither_hands_over_nor_gives_way_to_a_node_without_a_vote);
   tcase_add_test(t, a_primary_stays_without_a_lease_only_with_the_acks_of_both_versions);
