@@ -65,6 +65,7 @@ bool members_plan(struct world *w) {
   /* In async mode, a coordinator could promote a node that does not know yet that it is removed. */
   if (p->named > 1 && p->opt.mode != DW_ASYNC && rng_percent(r, 60)) lease_draw(w);
   lag_plan(w);
+  if (p->delay_ms && p->opt.ack == DW_ACK_APPLIED) p->opt.ack = DW_ACK_DURABLE; /* it may be the only follower */
   m->other_modes = !w->lease && rng_percent(r, 25);
   p->tuned = !w->lease && !m->other_modes && p->opt.mode != DW_ASYNC && rng_percent(r, 30);
   m->forces = p->wipes && !m->other_modes && rng_percent(r, 50);
@@ -194,7 +195,7 @@ bool members_may_wipe(const struct sim_node *n) {
   if (!w->members->configs && n->idx < (int)w->plan.named) return false;
   for (unsigned i = 0; i < w->plan.nodes && !members_removed(n); i++) {
     const struct sim_node *other = &w->node[i];
-    if (!other->tail || members_removed(other)) continue;
+    if (!other->tail || (members_removed(other) && members_at(w, other->durable)->version)) continue;
     if (!survives_loss(n, members_at(w, other->tail)) || !survives_loss(n, members_at(w, other->durable))) return false;
   }
   return !promise_is_needed(n);
