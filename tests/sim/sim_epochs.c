@@ -35,7 +35,7 @@ const struct begun *epochs_find(const struct world *w, uint64_t epoch) {
 /* acks: that promotions count with. */
 static bool guarded(const struct world *w, const struct wreq *q, uint32_t acks) {
   const dw_options *o = &w->plan.opt;
-  if (w->members) return q->state == WRITE_OK && q->rec && members_protects(w, q);
+  if (w->members) return q->state == WRITE_OK && !q->lost && q->rec && members_protects(w, q);
   if ((q->state != WRITE_OK && !q->relied) || q->lost || !q->rec || o->mode == DW_ASYNC) return false;
   if (q->rec->need.mode != DW_SYNC || q->rec->need.acks < o->acks) return false;
   /* Copies that nobody asks for are none, unless they are what the answer stood on: no named node has lost one. */
@@ -57,7 +57,8 @@ static bool handed_over(const struct world *w, const struct wreq *q, const struc
 }
 
 static void must_have(struct world *w, struct sim_node *n, struct wreq *q, const struct begun *b) {
-  if (b->outside || (q->rec && q->rec->epoch >= b->epoch)) return;
+  if (b->outside || !q->rec || q->rec->epoch >= b->epoch) return;
+  q->lost |= b->reason == EPOCH_PROMOTED && members_missed_force(w, q->rec, b);
   if (q->state != WRITE_OK && q->relied > b->epoch) return; /* in doubt until a later epoch had committed it */
   bool promoted = b->reason == EPOCH_PROMOTED, sync = promoted && guarded(w, q, b->acks);
   q->lost |= promoted && !sync && guarded(w, q, w->plan.opt.acks) && !model_before(w, q->rec, b->rec);

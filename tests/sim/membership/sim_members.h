@@ -83,6 +83,8 @@ bool members_is_voter(const struct sim_node *); /* in the newest record of its o
 bool members_removed(const struct sim_node *);
 /* Returns true if no promotion may lose the write once it is acknowledged. */
 bool members_protects(const struct world *, const struct wreq *);
+/* Returns true if the block follows a forced record that the epoch lacks. No guarantee applies then. */
+bool members_missed_force(const struct world *, const struct rec *, const struct begun *);
 /* Returns true if the block may commit with fewer acknowledgements than its header asks for. */
 bool members_lowers(const struct sim_node *, const struct rec *);
 

@@ -54,6 +54,12 @@ bool members_protects(const struct world *w, const struct wreq *q) {
   return synced || !(w->plan.power || w->plan.disk_errors);
 }
 
+bool members_missed_force(const struct world *w, const struct rec *r, const struct begun *b) {
+  for (const struct sim_config *c = r->config; c && c->version; c = c->previous)
+    if (c->record.forced && !model_before(w, c->rec, b->rec)) return true;
+  return false;
+}
+
 static bool holds_record(const struct rec *r) {
   return r->config && r->config->rec == r;
 }
@@ -171,6 +177,7 @@ struct wreq *members_own_commit(struct sim_node *n, struct rec *r, const struct 
 static void check_epoch_has(struct sim_node *n, const struct sim_config *c, const struct begun *b) {
   if (!n->w->members->check_rules || b->reason != EPOCH_PROMOTED || b->outside) return;
   if (c->forced || !c->commit_epoch || c->commit_epoch >= b->epoch || model_before(n->w, c->rec, b->rec)) return;
+  if (members_missed_force(n->w, c->rec, b)) return;
   world_violation(n->w, n, "a committed record survives", "epoch %llu of n%d began without version %llu at LSN %llu",
                   (ull)b->epoch, b->node, (ull)c->version, (ull)c->rec->first_lsn);
 }
@@ -255,6 +262,15 @@ void members_begun(struct sim_node *n, struct begun *b) {
 
 /* ---- nodes ------------------------------------------------------------------------------------ */
 
+static bool same_record(const struct member_record *a, const struct member_record *b) {
+  struct buf x = {0}, y = {0};
+  const bool same = member_record_encode(a, &x) == DW_OK && member_record_encode(b, &y) == DW_OK && x.len == y.len &&
+                    memcmp(x.data, y.data, x.len) == 0;
+  buf_free(&x);
+  buf_free(&y);
+  return same;
+}
+
 static void check_newest_record(struct sim_node *n, const struct sim_config *c) {
   struct sim_members *m = n->w->members;
   struct sim_member *me = &m->node[n->idx];
@@ -266,7 +282,7 @@ static void check_newest_record(struct sim_node *n, const struct sim_config *c) 
   dw_lsn lsn = 0;
   const bool has = engine_membership_get(n->e, &m->scratch, &lsn);
   const bool same = has && c->version && (lsn ? lsn == c->rec->last_lsn : c->commit_epoch != 0) &&
-                    memcmp(&m->scratch, &c->record, sizeof c->record) == 0;
+                    same_record(&m->scratch, &c->record);
   if (has ? !same : c->version != 0)
     world_violation(n->w, n, "newest record", "it uses version %llu from LSN %llu, but its log ends with version %llu",
                     has ? (ull)m->scratch.version : 0, (ull)lsn, (ull)c->version);

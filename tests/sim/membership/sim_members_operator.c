@@ -190,8 +190,19 @@ static bool survives_loss(const struct sim_node *n, const struct sim_config *c) 
   return c->commit_epoch || survives_loss(n, c->previous);
 }
 
+/* A node that has no vote cannot lead the others to an epoch that only it has. */
+static bool is_stranded(const struct sim_node *n) {
+  const struct world *w = n->w;
+  for (unsigned i = 0; n->tail && i < w->plan.nodes; i++) {
+    const struct sim_node *v = &w->node[i];
+    if (v->tail && v->tail->epoch >= n->tail->epoch && members_is_voter(v) && !members_removed(v)) return false;
+  }
+  return n->tail && n->tail->epoch;
+}
+
 bool members_may_wipe(const struct sim_node *n) {
   const struct world *w = n->w;
+  if (w->healing && is_stranded(n)) return !has_candidate(w);
   if (!w->members->configs && n->idx < (int)w->plan.named) return false;
   for (unsigned i = 0; i < w->plan.nodes && !members_removed(n); i++) {
     const struct sim_node *other = &w->node[i];
@@ -406,16 +417,6 @@ void members_start(struct world *w) {
   world_at(w, w->now + rng_skewed(r, 1 * MS, 2 * SEC), NULL, change_event, NULL);
   world_at(w, w->now + rng_between(r, 1 * SEC, 10 * SEC), NULL, outage_event, NULL);
   members_faults_start(w);
-}
-
-/* A node that has no vote cannot lead the others to an epoch that only it has. */
-static bool is_stranded(const struct sim_node *n) {
-  const struct world *w = n->w;
-  for (unsigned i = 0; n->tail && i < w->plan.nodes; i++) {
-    const struct sim_node *v = &w->node[i];
-    if (v->tail && v->tail->epoch >= n->tail->epoch && members_is_voter(v) && !members_removed(v)) return false;
-  }
-  return n->tail && n->tail->epoch;
 }
 
 /* Empties removed nodes, which then become spares. The operator waits until the node reports its removal, so the
