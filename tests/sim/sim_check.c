@@ -380,7 +380,8 @@ void check_pending(struct world *w) {
     if (n->hung_ns || (n->answers_ns && n->answers_ns + timeout * MS + LATE_NS > w->now)) continue;
     /* Semi-sync waits from when it is logged on, and a write that can't be decided yet may hold that up. */
     const dw_mode mode = q->wo.mode ? q->wo.mode : w->plan.opt.mode;
-    const uint64_t queued = w->plan.exact && (mode == DW_SEMI_SYNC || w->plan.tuned) ? timeout * MS + LATE_NS : 0;
+    const bool held_up = w->plan.exact || w->members; /* there, by a switchover that waits for a pending record */
+    const uint64_t queued = held_up && (mode == DW_SEMI_SYNC || w->plan.tuned) ? timeout * MS + LATE_NS : 0;
     if (node_mono(n) > q->at_mono + timeout * MS + LATE_NS + queued)
       world_violation(w, n, "every write is answered", "write %u has waited %.3f s, its time-out is %u ms", q->id,
                       (double)(node_mono(n) - q->at_mono) / 1e9, timeout);
