@@ -47,7 +47,7 @@ int membership_refresh(struct node *n) {
   struct node_membership *m = &n->membership;
   const uint64_t changes = engine_membership_changes(n->e);
   int rc = changes == m->changes ? DW_OK : load(n, changes);
-  if (rc == DW_OK && m->pending_lsn && is_committed(n)) committed(n);
+  if (rc == DW_OK && m->record && m->pending_lsn && is_committed(n)) committed(n);
   if (rc || !m->outdated) return rc;
   m->views++;
   rc = look_create(n);
