@@ -62,6 +62,9 @@ extern "C" {
 #define DW_MAX_VALUE_BYTES 67108864u
 #define DW_MAX_BATCH_BYTES 134217728u
 #define DW_MAX_ACKS 64u
+/* Add this to dw_write_options.acks to wait for voters in `n` other regions, 1 to 7. It implies DW_SYNC, and needs a
+ * membership record (dabbawal_members.h), which says where the nodes are. */
+#define DW_ACK_REGIONS(n) ((uint32_t)(n) << 16)
 
 typedef struct dw_engine dw_engine;
 typedef struct dw_batch dw_batch;
@@ -144,7 +147,7 @@ typedef enum {
 typedef struct {
   dw_mode mode;
   dw_ack ack;
-  uint32_t acks;       /* followers to wait for, 1 to DW_MAX_ACKS; 0: the engine's */
+  uint32_t acks;       /* followers to wait for, 1 to DW_MAX_ACKS; 0: the engine's. See also DW_ACK_REGIONS */
   uint32_t timeout_ms; /* how long to wait for the commit; 0: the engine's ack_timeout_ms */
   dw_durability durability;
 } dw_write_options;

@@ -13,6 +13,7 @@ extern "C" {
 #endif
 
 #define DW_MAX_MEMBERS 64
+#define DW_MAX_REGIONS 8 /* among the voters, if "ack-regions" is set */
 
 typedef enum {
   DW_MEMBER_LEARNER = 1, /* receives the log, but its acknowledgements and votes do not count yet */
@@ -29,13 +30,22 @@ typedef struct {
   char address[DW_ADDRESS_BYTES];        /* where other nodes connect */
   char client_address[DW_ADDRESS_BYTES]; /* empty if unknown */
   char region[DW_REGION_BYTES];
+  uint32_t max_lag_ms; /* the lag at which this member counts as unhealthy; 0 if it has no limit of its own */
   uint64_t reserved[4];
 } dw_member_info;
+
+typedef enum {
+  DW_REGION_LOSS_WAIT,    /* sync writes fail until enough regions are back */
+  DW_REGION_LOSS_CONTINUE /* the primary records the loss in the coordinator, and then continues without the region */
+} dw_region_loss;
 
 typedef struct {
   uint64_t version; /* increases with each change; 0 if the members still come from the `peers` option */
   dw_mode mode;     /* the replication mode that promotions assume */
   uint32_t acks;
+  uint32_t ack_regions; /* a sync write waits for voters in this many other regions */
+  dw_region_loss on_region_loss;
+  uint32_t region_timeout_ms; /* a region is lost when none of its voters has kept up for this long */
   int pending; /* this version is in the log, but this node does not know it to be committed */
   int removed; /* this node has been removed from the cluster */
   uint32_t count;
@@ -46,6 +56,32 @@ typedef struct {
 /* Copies the newest membership that this node knows. Any thread, on any node; does not wait for disk or network.
  * Errors: DW_INVALID (a NULL argument), DW_NO_MEMORY. */
 DW_API int dw_member_list(dw_engine *, dw_membership *);
+
+typedef enum {
+  DW_PROTECTION_OFF,     /* "ack-regions" is 0 */
+  DW_PROTECTION_FULL,    /* every acknowledged sync write is in as many regions as "ack-regions" asks for */
+  DW_PROTECTION_REDUCED, /* the cluster has continued without a region, and sync writes are in fewer */
+  DW_PROTECTION_UNKNOWN  /* the coordinator's record of the regions is missing, or this node has not read it */
+} dw_protection;
+
+typedef struct {
+  char name[DW_REGION_BYTES];
+  uint32_t voters;
+  uint32_t connected; /* of the voters, including the primary itself; only a primary knows this */
+  int in_sync;        /* its voters count, and may be promoted; always set with DW_REGION_LOSS_WAIT */
+} dw_region_info;
+
+typedef struct {
+  dw_protection protection;
+  int blocked; /* on a primary: too few regions are connected, so sync writes fail */
+  uint32_t count;
+  dw_region_info region[DW_MAX_REGIONS];
+  uint64_t reserved[8];
+} dw_regions;
+
+/* Copies the state of the voters' regions; there are none without a membership record. Any thread, on any node; does
+ * not wait for disk or network. Errors: DW_INVALID (a NULL argument). */
+DW_API int dw_regions_get(dw_engine *, dw_regions *);
 
 /* Options of a change. Zero-initialize the struct, or pass NULL for the defaults. */
 typedef struct {
@@ -78,11 +114,13 @@ DW_API int dw_member_add(dw_engine *, const char *address, const dw_member_optio
  * the errors of dw_promote. */
 DW_API int dw_member_remove(dw_engine *, const char *member, const dw_member_options *);
 
-/* Changes one setting of a member: "priority", "region" or "address". */
+/* Changes one setting of a member: "priority", "region", "address" or "max-lag" (a duration such as "5s"; "0"
+ * removes the limit). */
 DW_API int dw_member_set(dw_engine *, const char *member, const char *name, const char *value,
                          const dw_member_options *);
 
-/* Changes one setting of the cluster: "acks". */
+/* Changes one setting of the cluster: "acks", "ack-regions", "region-timeout" (a duration such as "2s") or
+ * "on-region-loss" ("wait" or "continue"). "continue" needs a coordinator, which only the daemons have. */
 DW_API int dw_cluster_set(dw_engine *, const char *name, const char *value, const dw_member_options *);
 
 #ifdef __cplusplus

@@ -22,15 +22,29 @@ struct member_entry {
   bool was_member, was_voter; /* in the previous version */
   bool priority_set;          /* an operator set `priority`, so it overrides the node's own option */
   uint32_t priority;
+  uint32_t max_lag_ms; /* 0: it has no limit of its own */
   char name[DW_NAME_BYTES], address[DW_ADDRESS_BYTES], client[DW_ADDRESS_BYTES], region[DW_REGION_BYTES];
+  char old_region[DW_REGION_BYTES]; /* in the previous version */
 };
 
-/* About 32 KiB, so keep it off the stack. */
+#define REGION_TIMEOUT_MS 2000u /* the default */
+
+struct region_rule {
+  uint8_t acks; /* the setting "ack-regions" */
+  /* The version since which only the regions in the coordinator's record count. It is 0 unless `acks` is set and
+   * "on-region-loss" is "continue". */
+  uint64_t since;
+};
+
+/* About 36 KiB, so keep it off the stack. */
 struct member_record {
   struct hash128 cluster_id; /* a restored cluster has a new id, and ignores the record of its source */
   uint64_t version;          /* starts at 1 */
   uint8_t mode, old_mode;    /* the dw_mode that promotions assume */
   uint8_t acks, old_acks;
+  struct region_rule regions, old_regions;
+  bool continues;             /* "on-region-loss" is "continue" */
+  uint32_t region_timeout_ms; /* 0 selects REGION_TIMEOUT_MS */
   bool forced; /* the previous version does not count, and the record commits without acknowledgements */
   uint32_t count;
   struct member_entry entry[MEMBER_ENTRIES_MAX];
