@@ -128,6 +128,10 @@ struct lag_diagnosis lag_watch_diagnose(const struct lag_watch *w, dw_peer_state
   struct lag_diagnosis v = {.cause = LAG_NONE, .trend = LAG_CATCHES_UP};
   if (w->behind) v = (struct lag_diagnosis){.cause = why(w, delayed)};
   estimate_rates(w, &v);
+  for (unsigned i = 0; i < w->count; i++) {
+    const uint64_t ns = back(w, i)->heard.round_trip_ns;
+    if (ns && (!v.round_trip_ns || ns < v.round_trip_ns)) v.round_trip_ns = ns;
+  }
   return v;
 }
 

@@ -46,6 +46,7 @@ enum lag_trend { LAG_TREND_UNKNOWN, LAG_CATCHES_UP, LAG_STAYS_BEHIND };
 struct lag_probe {
   uint64_t its_ns; /* The follower's monotonic clock. */
   struct stall_totals stall;
+  uint64_t round_trip_ns; /* 0 if unknown */
 };
 
 struct lag_watch_sample {
@@ -69,6 +70,7 @@ struct lag_diagnosis {
   int64_t gains_per_s; /* LSNs per second by which the lag shrinks. */
   enum lag_trend trend;
   uint64_t caught_up_in_ms; /* Valid only with LAG_CATCHES_UP. */
+  uint64_t round_trip_ns;   /* The shortest in the samples, which excludes queueing. 0 if unknown. */
 };
 
 /* Records a sample. Call at any frequency while the follower streams or catches up. `lag_ns` is the age of the

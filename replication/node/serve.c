@@ -454,7 +454,7 @@ static void on_formats(struct peer *p) {
 
 static void on_probe(struct peer *p, const struct msg_probe *probe) {
   struct node *n = p->n;
-  p->heard = (struct lag_probe){probe->mono_ns, probe->stall};
+  p->heard = (struct lag_probe){probe->mono_ns, probe->stall, probe->round_trip_ns};
   if (probe->wall_ns && !p->guest) engine_clock_heard(n->e, shipper_hello(p->ship)->node_id, probe->wall_ns, 0);
   if (n->follow) {
     follow_relay(n, p, probe);

@@ -340,6 +340,7 @@ struct msg_probe {
   uint8_t hops;
   uint64_t wall_ns; /* appended later: the sender's wall clock; 0: not told */
   struct stall_totals stall; /* appended later */
+  uint64_t round_trip_ns;    /* appended later: of the last answered probe on this connection; 0 if there is none */
 };
 struct msg_probe_answer {
   uint64_t id, mono_ns; /* echoed */

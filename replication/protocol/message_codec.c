@@ -349,14 +349,16 @@ int msg_get_ack(const struct frame *f, struct msg_ack *m) {
 }
 
 int msg_put_probe(struct buf *b, const struct msg_sender *s, const struct msg_probe *m) {
-  uint8_t p[48] = {0};
+  uint8_t p[56] = {0};
   put_u64(p, m->id);
   put_u64(p + 8, m->mono_ns);
   p[16] = m->hops;
   put_u64(p + 24, m->wall_ns);
   put_u64(p + 32, m->stall.disk_ns);
   put_u64(p + 40, m->stall.apply_ns);
-  return msg_put(b, s, MSG_PROBE, p, !may_grow(s) ? 24 : m->stall.told ? sizeof p : m->wall_ns ? 32 : 24);
+  put_u64(p + 48, m->round_trip_ns);
+  const size_t grown = m->stall.told ? (m->round_trip_ns ? sizeof p : 48) : m->wall_ns ? 32 : 24;
+  return msg_put(b, s, MSG_PROBE, p, may_grow(s) ? grown : 24);
 }
 int msg_get_probe(const struct frame *f, struct msg_probe *m) {
   const uint8_t *p = f->body;
@@ -364,6 +366,7 @@ int msg_get_probe(const struct frame *f, struct msg_probe *m) {
   if (!all_zero(p + 17, 7)) return bad(f, "reserved bytes are not zero");
   if (f->h.body_len >= 32) m->wall_ns = get_u64(p + 24);
   if (f->h.body_len >= 48) m->stall = (struct stall_totals){true, get_u64(p + 32), get_u64(p + 40)};
+  if (f->h.body_len >= 56) m->round_trip_ns = get_u64(p + 48);
   return DW_OK;
 }
 

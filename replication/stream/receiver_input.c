@@ -43,6 +43,7 @@ static int on_answer(struct receiver *r, const struct frame *f) {
   r->done[i].commit_lsn = m.commit_lsn;
   r->done[i].clock = m.mono_ns <= r->now_ns ? m.clock : (struct msg_clock){0};
   r->done[i].round_trip_ns = r->now_ns - m.mono_ns;
+  if (m.mono_ns <= r->now_ns) r->round_trip_ns = r->now_ns - m.mono_ns;
   if (r->done_count < STALENESS_PROBES)
     r->done_count++;
   else

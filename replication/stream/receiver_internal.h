@@ -116,6 +116,7 @@ struct receiver {
   uint64_t commit_ns; /* the engine is to be told of it since; 0: no, or it was not looked at yet */
   bool acks_awaited;  /* of the blocks that were appended last */
   struct staleness stale;
+  uint64_t round_trip_ns; /* of the last answered probe on this connection, or 0 */
   bool fresh_changed, probes_lost, members_changed;
   struct msg_members members;
   uint64_t members_epoch; /* of the log of who sent them */

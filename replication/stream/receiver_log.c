@@ -55,6 +55,7 @@ void recv_start_stream(struct receiver *r) {
   r->ack_now = true;
   r->ack_ns = 0;
   r->probe_ns = r->now_ns > r->cfg.probe_ns ? r->now_ns - r->cfg.probe_ns : 0; /* due */
+  r->round_trip_ns = 0;
   r->fresh_changed = true;
   recv_log(r, DW_LOG_INFO, "connected; following epoch %llu from LSN %llu", (ull)r->welcome.epoch,
            (ull)r->pos.tail.lsn + 1);
@@ -223,6 +224,7 @@ static uint64_t send_probe(struct receiver *r, uint8_t hops, bool awaited) {
   if (r->phase != RP_STREAMING || r->out.bytes > 65536) return 0;
   struct msg_probe m = {.id = staleness_sent(&r->stale, r->now_ns, awaited), .mono_ns = r->now_ns, .hops = hops};
   m.stall = r->stall.sums;
+  m.round_trip_ns = r->round_trip_ns;
   if (r->wall_ns) m.wall_ns = r->wall_ns + (r->now_ns - r->wall_at_ns);
   struct buf b = {0};
   return recv_push(r, msg_put_probe(&b, &r->me, &m), &b) ? m.id : 0;

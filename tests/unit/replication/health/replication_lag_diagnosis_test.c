@@ -14,6 +14,7 @@
 /* LSNs in a tick. */
 struct world {
   uint64_t writes, link, applies;
+  uint64_t round_trip_ns;
   unsigned sync_ticks; /* for so long its loop stands in each sync, and nothing is heard */
   bool old_release, delayed, cut, commits_wait, store_waits;
 };
@@ -43,7 +44,7 @@ static void follow(const struct world *w) {
   if (w->cut) return;
   look.durable = durable;
   look.applied = applied;
-  look.heard = (struct lag_probe){its_ns, stall.sums};
+  look.heard = (struct lag_probe){its_ns, stall.sums, w->round_trip_ns};
 }
 
 static struct lag_diagnosis run(struct world w, unsigned seconds) {
@@ -181,8 +182,16 @@ START_TEST(a_follower_that_syncs_all_the_time_and_gets_little_is_not_held_up) {
 }
 END_TEST
 
+START_TEST(the_round_trip_is_the_shortest_of_the_last_ten_seconds) {
+  ck_assert_uint_eq(run((struct world){0}, 1).round_trip_ns, 0);
+  ck_assert_uint_eq(run((struct world){.round_trip_ns = 35 * MS}, 1).round_trip_ns, 35 * MS);
+  ck_assert_uint_eq(run((struct world){.round_trip_ns = 90 * MS}, 5).round_trip_ns, 35 * MS);
+  ck_assert_uint_eq(run((struct world){.round_trip_ns = 90 * MS}, 10).round_trip_ns, 90 * MS);
+}
+END_TEST
+
 START_TEST(hindrances_are_told_only_to_who_passes_over_what_he_does_not_know) {
-  const struct msg_probe sent = {.id = 1, .mono_ns = 2, .stall = {true, 3, 4}};
+  const struct msg_probe sent = {.id = 1, .mono_ns = 2, .stall = {true, 3, 4}, .round_trip_ns = 5};
   for (uint16_t version = MSG_VERSION_MIN; version <= MSG_VERSION_MAX; version++) {
     struct buf b = {0};
     struct msg_probe got;
@@ -194,6 +203,7 @@ START_TEST(hindrances_are_told_only_to_who_passes_over_what_he_does_not_know) {
       ck_assert(f.h.body_len == 24 && !got.stall.told);
     else
       ck_assert(get_u64(f.body + 32) == 3 && got.stall.disk_ns == 3 && got.stall.apply_ns == 4);
+    ck_assert_uint_eq(got.round_trip_ns, version < MSG_VERSION_GROWS ? 0 : 5);
     buf_free(&b);
   }
 }
@@ -216,6 +226,7 @@ int main(void) {
   tcase_add_test(c, a_delayed_follower_is_late_on_purpose_unless_the_log_does_not_get_there);
   tcase_add_test(c, one_that_comes_back_to_an_old_backlog_is_behind_at_once);
   tcase_add_test(c, a_follower_that_syncs_all_the_time_and_gets_little_is_not_held_up);
+  tcase_add_test(c, the_round_trip_is_the_shortest_of_the_last_ten_seconds);
   tcase_add_test(c, hindrances_are_told_only_to_who_passes_over_what_he_does_not_know);
   suite_add_tcase(s, c);
   return check_main(s);
