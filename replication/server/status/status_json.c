@@ -94,6 +94,7 @@ static bool add_lag(cJSON *o, const dw_follower_status *f, const struct status_e
          (v->trend == LAG_TREND_UNKNOWN ? cJSON_AddNullToObject(o, "catches_up") != NULL
                                         : add_bool(o, "catches_up", v->trend == LAG_CATCHES_UP)) &&
          add_if(o, "caught_up_in_ms", v->trend == LAG_CATCHES_UP, v->caught_up_in_ms) &&
+         add_if(o, "round_trip_us", v->round_trip_ns != 0, v->round_trip_ns / 1000) &&
          add_signed_if(o, "clock_ahead_ms", one.clock_heard, one.clock_ahead_ms);
 }
 
