@@ -204,6 +204,13 @@ typedef enum { DW_LOG_DEBUG, DW_LOG_INFO, DW_LOG_WARN, DW_LOG_ERROR } dw_log_lev
  * 2 s: a call that hangs may then still be under way, so `arg` must outlive it; no other call follows. */
 typedef void (*dw_log_fn)(void *arg, dw_log_level level, const char *line);
 
+/* Receives the role changes of this node; dw_role_event is declared below. Events come one at a time and in order, from a thread that
+ * does nothing else, so the function may be slow. It must not call the engine, and the event is valid only during the call. The first
+ * call may come before dw_open returns. If 64 events are waiting, the oldest is dropped. dw_close waits at most 2 s for the remaining
+ * events: a call may then still be running, so `arg` must outlive it; no other call follows. */
+struct dw_role_event;
+typedef void (*dw_role_fn)(void *arg, const struct dw_role_event *);
+
 /* Call dw_options_init first, then set what differs. Strings are borrowed during dw_open only. */
 typedef struct {
   dw_role role;              /* default DW_PRIMARY; with peers: of a new directory, an old one goes by its history */
@@ -276,6 +283,10 @@ typedef struct {
    * memtable_bytes are kept if they differ from their defaults; dw_open fails with DW_INVALID if they do not fit. 0, the default: each
    * part has its own default size. docs/operations/deploy/memory.md says what the limit does not cover. */
   uint64_t memory_bytes;
+  /* Called when this node's role changes, if it has `listen`, `primary` or `peers`. Setting it also switches on dw_status.last_failover
+   * and the probe write after a failover, which takes one LSN. NULL: none of these. docs/operations/role-change-hook.md */
+  dw_role_fn on_role_change;
+  void *on_role_change_arg;
 } dw_options;
 
 typedef enum {
@@ -335,6 +346,55 @@ typedef struct {
   char address[DW_ADDRESS_BYTES];        /* where nodes connect, "": it does not listen */
   char region[DW_REGION_BYTES];
 } dw_member;
+
+typedef enum {
+  DW_FAILOVER_NONE,
+  DW_FAILOVER_AUTOMATIC, /* a coordinator chose this node: dw_promote_options.min_term */
+  DW_FAILOVER_MANUAL,
+  DW_FAILOVER_SWITCHOVER /* the old primary handed over */
+} dw_failover_cause;
+
+/* A promotion of this node. This struct does not grow. */
+typedef struct {
+  dw_failover_cause cause;
+  int forced;
+  uint64_t wall_ms;      /* when the promotion started, since 1970 */
+  uint64_t old_primary;  /* node id; 0: unknown */
+  uint64_t epoch;        /* the new epoch. It and all fields below are 0 until the promotion has completed */
+  dw_lsn start_lsn;      /* the last LSN that this node took over */
+  uint64_t promotion_ms; /* how long the promotion took */
+  dw_lsn probe_lsn;      /* 0: the probe write has not committed */
+  /* From the old primary's last message to this node (in a switchover: from the start of the promotion) to the commit of the probe
+   * write, rounded up. 0: it has not committed, or this node has not heard from the old primary since dw_open. */
+  uint64_t rto_ms;
+  /* The LSNs after start_lsn that another node is known to have logged before the failover, and that this node lacks. 0: none. */
+  dw_lsn lost_first_lsn, lost_last_lsn;
+  int loss_final;       /* the old primary has reported the end of its log; until then the range may grow */
+  int sync_writes_safe; /* no write that was acknowledged with the cluster's sync settings is lost */
+} dw_failover;
+
+/* Later versions may add kinds; ignore those that you do not know. */
+typedef enum {
+  DW_ROLE_STARTUP,   /* the engine was opened */
+  DW_ROLE_STARTED,   /* a promotion of this node has started */
+  DW_ROLE_COMPLETED, /* this node has become the primary */
+  DW_ROLE_FAILED,    /* the promotion has failed */
+  DW_ROLE_VERIFIED,  /* the probe write after a failover has committed */
+  DW_ROLE_DEMOTED,   /* this node is no longer the primary: it was fenced, follows another node, or is being closed */
+  DW_ROLE_LOSS       /* a returning node has revealed more lost LSNs */
+} dw_role_event_kind;
+
+/* Later versions may add fields at the end. */
+typedef struct dw_role_event {
+  dw_role_event_kind kind;
+  dw_role role; /* after the event. A fenced primary counts as DW_FOLLOWER */
+  uint64_t node_id, epoch;
+  uint64_t dropped;     /* events that were dropped immediately before this one */
+  dw_failover failover; /* all 0 for DW_ROLE_STARTUP and DW_ROLE_DEMOTED */
+  char name[DW_NAME_BYTES], region[DW_REGION_BYTES], client_address[DW_ADDRESS_BYTES]; /* of this node; "": unknown */
+  char old_primary_name[DW_NAME_BYTES];                                                /* "": unknown */
+  char text[512]; /* what happened, in one line for people */
+} dw_role_event;
 
 typedef struct {
   dw_role role;
@@ -433,6 +493,8 @@ typedef struct {
   uint64_t log_cache_bytes, log_cache_limit_bytes;       /* the newest part of the log */
   uint64_t write_queue_bytes, write_queue_limit_bytes;   /* writes that are not yet answered */
   char features[256]; /* the features that a node needs to read the data, separated by ", ", such as "membership"; or "" */
+  /* The last promotion since dw_open by which this node replaced another primary; all 0 without one. Needs dw_options.on_role_change. */
+  dw_failover last_failover;
 } dw_status;
 
 /* ---- life cycle ---------------------------------------------------------------------------- */

@@ -69,6 +69,7 @@ struct candidate;
 struct look;
 struct asker;
 struct cycle_check;
+struct role_watch;
 
 /* ---- serving --------------------------------------------------------------------------------- */
 
@@ -284,6 +285,7 @@ struct node {
   bool alone;                     /* it was told to follow nobody */
   struct look *look;              /* look.c's; NULL: no peers are named */
   struct candidate *candidate;    /* promote.c's; NULL: no promotion is under way */
+  struct role_watch *role_watch;  /* role_watch.h; NULL without dw_options.on_role_change */
 
   pthread_mutex_t strong_mu;
   struct strong_wait *strong; /* strong_mu */
