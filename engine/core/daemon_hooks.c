@@ -25,6 +25,10 @@ void daemon_hooks_get_warnings(dw_engine *e, struct daemon_warnings *w) {
   if (e->host) e->host->warnings(e->host->arg, w);
 }
 
+const char *daemon_hooks_preferred_region(const dw_engine *e) {
+  return e->host && e->host->preferred_region ? e->host->preferred_region : "";
+}
+
 void daemon_hooks_report_replay(dw_engine *e, dw_lsn lsn, dw_lsn end) {
   if (!e->host || !e->host->replay) return;
   e->host->replay->lsn = lsn;

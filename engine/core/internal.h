@@ -255,6 +255,8 @@ struct dw_engine {
   struct epoch_list epochs;   /* a hole in it could take a stranger's log for ours, so adding must not fail */
   struct lag_sample lag[LAG_SAMPLES];
   unsigned next_lag;
+  struct lag_sample long_lag[LAG_SAMPLES]; /* far fewer samples per second, for a lag that is older than `lag` */
+  unsigned next_long_lag;
   pthread_cond_t moved_cond;  /* readers and dw_wait: applied, marks or freshness moved */
   unsigned moved_waiters;
   /* What reads without mu go by (read.c), set under mu. */

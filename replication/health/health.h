@@ -23,6 +23,7 @@
 #ifndef DW_HEALTH_HEALTH_H
 #define DW_HEALTH_HEALTH_H
 
+#include "dabbawal_members.h"
 #include "engine/core/engine.h"
 
 #define HEALTH_PROBLEMS 20u /* The number of bits in dw_problems. */
@@ -33,6 +34,7 @@
 /* Inputs that are not part of dw_status. A zeroed struct adds no information. */
 struct health_facts {
   struct engine_condition engine;
+  dw_regions regions;
   bool removed;   /* The node was removed from the cluster. */
   char link[256]; /* On a follower: why the last connection to the primary ended, or "" while replication works. */
 };

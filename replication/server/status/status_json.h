@@ -32,6 +32,7 @@ struct status_epochs {
   struct quorum_report quorum;
   struct msg_members known; /* for names and listening addresses, also of nodes that have left */
   dw_membership membership;
+  char region_option[DW_REGION_BYTES], preferred_region[DW_REGION_BYTES]; /* --region and --prefer-region */
   size_t total, count;
   struct epoch_record last[STATUS_EPOCHS]; /* oldest first */
 };
@@ -49,5 +50,6 @@ const char *status_role(dw_role);
 const char *status_mode(dw_mode);
 const char *status_ack(dw_ack);
 const char *status_peer_state(dw_peer_state);
+const char *status_protection(dw_protection);
 
 #endif
