@@ -136,6 +136,17 @@ static const struct cli_command roles[] = {
    "nodes." MEMBER_NODE MEMBER_GUIDE,
    MEMBER_FLAGS},
 
+  {"plan", NULL, "FILE|-\n--from NODE", cli_plan, CLI_DIALS, "rank placements of nodes and etcd votes across sites",
+   "Ranks placements of nodes and etcd votes, each with its commit latency, what it survives, and the commands that "
+   "create it. FILE is CSV with the columns from, to and rtt_ms, and optionally risk and permitted. A missing round "
+   "trip is reported, not estimated. The command changes nothing. See docs/operations/planning.md.",
+   FLAGS({"--from", "NODE", "measure a running cluster instead; NODE is the --resp port or data directory of any node"},
+         {"--primary", "SITE", "only list placements with the primary in this site"},
+         {"--max-latency", "TIME", "only list placements that commit within this time"},
+         {"--sync-time", "TIME", "duration of one disk sync, such as 0.4ms; --from measures it by default [1ms]"},
+         {"--top", "N", "number of placements to list, up to 100 [3]"},
+         {"--json", NULL, "print the plan as JSON"})},
+
   {"forget", NULL, "HOST:PORT NODE", cli_forget, CLI_ACTS | CLI_DIALS, "drop a follower that is gone from status and "
           "metrics",
    "Drops a follower that is permanently gone from the status and metrics of the node at HOST:PORT and of all nodes "
