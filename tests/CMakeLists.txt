@@ -353,6 +353,12 @@ if(TARGET dabbawal AND NOT DW_SANITIZE)
   set_tests_properties(integration.member_commands integration.member_secure_failover integration.member_kills PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
+# The planner, and the commands that it prints: docs/operations/planning.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE)
+  add_test(NAME integration.plan COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/cli/plan_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.plan PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+
 # The commands of docs/operations/, and the files of docs/monitoring/ in a real Prometheus.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   foreach(name pages monitoring)

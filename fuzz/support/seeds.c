@@ -521,6 +521,11 @@ static const char *const load_rows[][2] = {
     {"resp", "2*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\nDEL k\r\n\r\n*1\r\n$-1\r\n"},
 };
 
+static const char *const plan_rows[][2] = {
+    {"sites", "from,to,rtt_ms,risk,permitted\nA,B,35,1%\nA,C,4.5,0.1\nB,C,,\nA,,,,yes\nB,,,,yes\nC,,,,no\n"},
+    {"tabs", "from\tto\trtt\nA\tB\t1\nB\tC\t2\nC\tA\t3\nC\tD\t4\n"},
+};
+
 static const char *const reply_rows[][2] = {
     {"kinds", "\1+OK\r\n-ERR no\r\n:42\r\n$5\r\nhello\r\n$-1\r\n$0\r\n\r\n*-1\r\n*0\r\n"},
     {"nested", "\2*2\r\n*2\r\n:1\r\n$1\r\nx\r\n*1\r\n+y\r\n+after\r\n"},
@@ -577,6 +582,7 @@ static void text(void) {
   texts("resp", resp_rows, sizeof resp_rows / sizeof *resp_rows);
   texts("commands", commands_rows, sizeof commands_rows / sizeof *commands_rows);
   texts("load", load_rows, sizeof load_rows / sizeof *load_rows);
+  texts("plan", plan_rows, sizeof plan_rows / sizeof *plan_rows);
   texts("reply", reply_rows, sizeof reply_rows / sizeof *reply_rows);
   texts("config", config_rows, sizeof config_rows / sizeof *config_rows);
 }

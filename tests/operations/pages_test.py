@@ -48,6 +48,10 @@ def bulk_input(site, page):
     site.do("cli db1 GET item:1000\n#> 1000")
 
 
+def planning(site, page):
+    page.run_rest()
+
+
 def logs(site, page):
     page.run_rest()
     site.do(f"ssh db3 'sed -i /^log-file/d {CONF} && systemctl restart dabbawal@shop'")
@@ -274,7 +278,7 @@ def backup(site, page):
     page.run("Restore the whole cluster")
 
 
-SCENES = (one_machine, bulk_input, logs, settings, switch_over, restart, upgrade, follower_behind, writes_in_doubt, primary_is_dead,
+SCENES = (one_machine, planning, bulk_input, logs, settings, switch_over, restart, upgrade, follower_behind, writes_in_doubt, primary_is_dead,
           members, certificates, damage, full_disk, automatic_failover, backup)
 
 
