@@ -8,7 +8,7 @@ typedef unsigned long long ull;
 /* ---- sender -------------------------------------------------------------------------------- */
 
 int ckpt_sender_init(struct ckpt_sender *s, struct ckpt_manifest *m) {
-  *s = (struct ckpt_sender){0};
+  *s = (struct ckpt_sender){.chunk_bytes = MSG_CHUNK_BYTES};
   s->hash = hash_stream_create();
   if (!s->hash) return dw_fail_nomem(512);
   s->manifest = *m;
@@ -58,6 +58,8 @@ enum ckpt_step ckpt_sender_next(const struct ckpt_sender *s, uint32_t *file, uin
   uint64_t left = s->manifest.files[s->file].bytes - s->offset;
   if (left == 0) return CKPT_FILE_END;
   if (s->sent - s->acked + MSG_CHUNK_BYTES > CKPT_WINDOW_BYTES) return CKPT_WAIT;
+  const uint64_t held = s->want[s->file] > s->offset ? s->want[s->file] - s->offset : 0; /* read, but not sent */
+  if (left > held + s->chunk_bytes) left = held + s->chunk_bytes;
   *file = s->file;
   *off = s->offset;
   *n = left < MSG_CHUNK_BYTES ? (uint32_t)left : MSG_CHUNK_BYTES;

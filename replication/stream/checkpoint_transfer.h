@@ -22,6 +22,7 @@ struct ckpt_sender {
   uint64_t offset;               /* next byte to read of it */
   struct hash_stream *hash;
   uint64_t sent, acked; /* chunk bytes since WANT */
+  uint32_t chunk_bytes; /* the most that a chunk sends, 1 to MSG_CHUNK_BYTES; may change between chunks */
 };
 enum ckpt_step { CKPT_WAIT, CKPT_READ, CKPT_FILE_END, CKPT_DONE };
 /* Takes the manifest over (zeroed), on DW_OK. */

@@ -114,6 +114,7 @@ int shipper_create(const struct shipper_config *cfg, const struct wal_pos *tail,
 
 void shipper_destroy(struct shipper *s) {
   if (!s) return;
+  shipper_limit(s, NULL);
   frame_reader_free(&s->in);
   outq_free(&s->out);
   ckpt_sender_free(&s->ckpt);
@@ -183,6 +184,10 @@ static void advance(struct shipper *s) {
   ship_move_checkpoint(s);
 }
 
+static bool can_read_log(const struct shipper *s) {
+  return s->phase == SHIP_STREAMING && ship_wants_log(s) && s->read == ASK_NO && s->out.bytes < s->cfg.max_output_bytes;
+}
+
 uint64_t shipper_next_tick(const struct shipper *s) {
   uint64_t limit = ship_timeout_ns(s), at = s->in_ns + limit;
   if (s->phase == SHIP_CLOSED) return UINT64_MAX;
@@ -194,6 +199,10 @@ uint64_t shipper_next_tick(const struct shipper *s) {
   if (!s->have_hello) return s->born_ns + limit < at ? s->born_ns + limit : at;
   uint64_t next_beat = s->beat_ns + ms(s->cfg.heartbeat_ms);
   if (next_beat < at) at = next_beat;
+  if (s->limit && (can_read_log(s) || s->chunk == ASK_WANTED)) {
+    const uint64_t due = rate_limit_due(s->limit, &s->share);
+    if (due < at) at = due;
+  }
   if (s->out.bytes && s->out_ns + limit < at) at = s->out_ns + limit;
   return at;
 }
@@ -321,10 +330,15 @@ static bool next_news(struct shipper *s, struct ship_action *a) {
   return false;
 }
 
+/* Returns how many of `wanted` bytes the rate limit allows now. */
+static size_t allowed(struct shipper *s, size_t wanted) {
+  const size_t most = s->limit ? rate_limit_allowance(s->limit, &s->share, s->now_ns) : wanted;
+  return most < wanted ? most : wanted;
+}
+
 bool shipper_next_read(struct shipper *s, struct ship_action *a) {
-  if (s->phase != SHIP_STREAMING || !ship_wants_log(s) || s->read != ASK_NO || s->out.bytes >= s->cfg.max_output_bytes)
-    return false;
-  size_t room = s->cfg.max_output_bytes - s->out.bytes;
+  size_t room = can_read_log(s) ? allowed(s, s->cfg.max_output_bytes - s->out.bytes) : 0;
+  if (!room) return false;
   if (s->packing && room > SHIP_PACK_READ_BYTES) room = SHIP_PACK_READ_BYTES;
   s->read = ASK_OPEN;
   s->want_log = false; /* log_grew during the read sets it again */
@@ -355,7 +369,9 @@ static bool next_question(struct shipper *s, struct ship_action *a) {
     *a = (struct ship_action){.type = SHIP_MAKE_CHECKPOINT, .make = {s->hello.resume, s->hello.hashes}};
     return true;
   }
-  if (s->chunk == ASK_WANTED) {
+  const size_t chunk_bytes = s->chunk == ASK_WANTED ? allowed(s, MSG_CHUNK_BYTES) : 0;
+  if (chunk_bytes) {
+    s->ckpt.chunk_bytes = (uint32_t)chunk_bytes;
     uint32_t file = 0, bytes = 0;
     uint64_t off = 0;
     s->chunk = ASK_OPEN;

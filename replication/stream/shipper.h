@@ -43,6 +43,7 @@
 #include "replication/protocol/message.h"
 #include "replication/protocol/outq.h"
 #include "replication/stream/position_on_reconnect.h"
+#include "replication/stream/rate_limit.h"
 
 struct shipper;
 
@@ -151,6 +152,9 @@ bool shipper_news(struct shipper *, const struct pubsub_item *);
 /* From now on at most so many bytes of blocks a second go out as packs (message PACKED), which costs time on this side;
  * what is beyond that goes out as it is. 0, the state after shipper_create: no packs. */
 void shipper_pack_rate(struct shipper *, uint64_t bytes_per_s);
+/* From now on checkpoint chunks, and blocks until the follower has caught up, count against `limit`, which must outlive
+ * the shipper. Other messages never wait for it. NULL, the state after shipper_create: no limit. */
+void shipper_limit(struct shipper *, struct rate_limit *limit);
 void shipper_eof(struct shipper *, const char *why, uint64_t now_ns);
 /* Say goodbye and close (this node stops, or the connection was superseded): REFUSE, then SHIP_CLOSE when it is out. */
 void shipper_shut(struct shipper *, int code, const char *why, uint64_t now_ns);
@@ -196,5 +200,8 @@ const struct msg_fence *shipper_fence(const struct shipper *); /* the last FENCE
 struct wal_pos shipper_sent(const struct shipper *);           /* last boundary sent; for lag */
 bool shipper_packing(const struct shipper *);                  /* the blocks read last went out as a pack */
 uint64_t shipper_sent_bytes(const struct shipper *);           /* that the socket took */
+/* Returns true once the stream has reached the end of the log, also if it falls behind again. */
+bool shipper_caught_up(const struct shipper *);
+bool shipper_is_limited(const struct shipper *); /* the limit is slowing the follower down right now */
 
 #endif

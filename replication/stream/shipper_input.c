@@ -99,7 +99,8 @@ static void start_stream(struct shipper *s, const struct wal_pos *from) {
   s->want_log = true;
   s->unread = 0;
   s->said_durable = LSN_UNSAID;
-  s->live = false;
+  s->live = s->caught_up = false;
+  ship_check_caught_up(s, false);
   s->rounds = 0;
   s->marks = (struct msg_ack){.staleness_ms = UINT64_MAX};
   ship_set_state(s, DW_PEER_CATCHING_UP);

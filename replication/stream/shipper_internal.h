@@ -63,6 +63,10 @@ struct shipper {
   uint64_t pack_rate;        /* bytes of blocks a second, 0: none */
   uint64_t pack_due_ns;      /* the packs so far are paid for at */
 
+  struct rate_limit *limit; /* the driver's; NULL: none, or the follower has caught up */
+  struct rate_share share;
+  bool caught_up;
+
   const struct msg_members *members; /* the driver's */
   bool members_due;
 
@@ -126,6 +130,7 @@ void ship_on_fence(struct shipper *, const struct frame *);
 static inline bool ship_wants_log(const struct shipper *s) { return s->want_log && !s->unread; }
 
 /* shipper_send.c */
+void ship_check_caught_up(struct shipper *, bool at_end);
 void ship_refuse_unread(struct shipper *);
 void ship_tell_commit(struct shipper *);
 void ship_tell_members(struct shipper *);

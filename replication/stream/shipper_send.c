@@ -1,11 +1,39 @@
 /* What goes to the follower: blocks in frames, commit_lsn, checkpoint chunks. All of it stops while the output is full;
- * that is the whole of the flow control towards the socket.
+ * that is the whole of the flow control towards the socket. A rate limit delays only the reading of blocks and chunks,
+ * so other messages never queue behind data that waits for it.
  */
 #include <stdio.h>
 
 #include "replication/stream/shipper_internal.h"
 
 typedef unsigned long long ull;
+
+/* ---- the rate limit ------------------------------------------------------------------------ */
+
+void shipper_limit(struct shipper *s, struct rate_limit *limit) {
+  if (s->caught_up) limit = NULL;
+  if (s->limit && s->limit != limit) rate_limit_leave(s->limit, &s->share);
+  s->limit = limit;
+}
+
+void ship_check_caught_up(struct shipper *s, bool at_end) {
+  if (s->caught_up || (!at_end && s->sent.lsn < s->tail.lsn)) return;
+  s->caught_up = true;
+  shipper_limit(s, NULL);
+}
+
+bool shipper_caught_up(const struct shipper *s) {
+  return s->caught_up;
+}
+
+bool shipper_is_limited(const struct shipper *s) {
+  return s->share.debt > 0;
+}
+
+/* Charges what was queued since the output had `before` bytes, which is the size after compression. */
+static void charge(struct shipper *s, size_t before) {
+  if (s->limit) rate_limit_charge(s->limit, &s->share, s->out.bytes - before, s->now_ns);
+}
 
 /* ---- blocks -------------------------------------------------------------------------------- */
 
@@ -114,11 +142,13 @@ void shipper_blocks(struct shipper *s, int rc, struct wal_block **blocks, size_t
       ship_end(s, DW_CLOSED, 0, true, "the upstream node cannot read its log after LSN %llu: %s", (ull)s->sent.lsn,
                text ? text : dw_rc_name(rc));
     } else {
-      const size_t fit = readable(s, blocks, n);
+      const size_t fit = readable(s, blocks, n), before = s->out.bytes;
       if (fit && push_blocks(s, blocks, fit))
         ship_end(s, DW_NO_MEMORY, 0, false, "out of memory while sending log blocks");
       if (n && !at_end) s->want_log = true;
-      s->live = live && !s->unread;
+      charge(s, before);
+      ship_check_caught_up(s, at_end);
+      s->live = live && !s->unread && !s->limit; /* the log's cache can hold minutes of a limited stream */
       if (ship_open(s)) ship_set_state(s, s->live ? DW_PEER_STREAMING : DW_PEER_CATCHING_UP);
     }
   }
@@ -233,7 +263,9 @@ void shipper_chunk(struct shipper *s, int rc, const void *data, const char *text
       msg_chunk_head(&s->me, file, off + skip, p, n - skip, b.data);
       memcpy(b.data + MSG_HEADER_BYTES + MSG_CHUNK_PREFIX_BYTES, p, n - skip);
       b.len = MSG_HEADER_BYTES + MSG_CHUNK_PREFIX_BYTES + n - skip;
+      const size_t before = s->out.bytes;
       ship_push(s, &b);
+      charge(s, before);
     }
   }
   shipper_tick(s, now_ns);
