@@ -21,6 +21,7 @@ void live_options_store(struct live_options *t, const dw_options *o) {
   t->scrub_interval_ms = o->scrub_interval_ms;
   t->token_ms = o->token_ms;
   t->token_bytes = o->token_bytes;
+  t->catch_up_bytes_per_s = o->catch_up_bytes_per_s;
 }
 
 int engine_set_live_options(dw_engine *e, const dw_options *wanted) {

@@ -20,6 +20,7 @@ struct live_options {  /* The fields have the same meaning as in dw_options. */
   _Atomic uint32_t ack_timeout_ms, sync_interval_ms, priority;
   atomic_int zstd_level;
   _Atomic uint64_t retain_bytes, retain_ms, scrub_bytes_per_s, scrub_interval_ms, token_ms, token_bytes;
+  _Atomic uint64_t catch_up_bytes_per_s;
 };
 
 struct commit_defaults {

@@ -98,6 +98,7 @@ static int options_check(const dw_options *o) {
       {"apply_delay_ms", o->apply_delay_ms, 0, 366ull * 24 * 3600 * 1000},
       {"max_bytes", o->max_bytes, 0, 1ull << 50},
       {"archive_ms", o->archive_ms, 20, 60000},
+      {"catch_up_bytes_per_s", o->catch_up_bytes_per_s, 0, 1ull << 40},
       {"peer_timeout_ms", o->peer_timeout_ms, 2ull * o->heartbeat_ms, 3600000},
   };
   for (size_t i = 0; i < sizeof ranges / sizeof *ranges; i++) {

@@ -287,6 +287,10 @@ typedef struct {
    * and the probe write after a failover, which takes one LSN. NULL: none of these. docs/operations/role-change-hook.md */
   dw_role_fn on_role_change;
   void *on_role_change_arg;
+  /* The most bytes per second that this node sends for catch-up and checkpoints, in total over all followers. 0, the default: no limit.
+   * It does not apply to a follower that has caught up, is in the same region, or is needed by waiting writes or by a switchover.
+   * docs/operations/follower-behind.md */
+  uint64_t catch_up_bytes_per_s;
 } dw_options;
 
 typedef enum {
@@ -495,6 +499,9 @@ typedef struct {
   char features[256]; /* the features that a node needs to read the data, separated by ", ", such as "membership"; or "" */
   /* The last promotion since dw_open by which this node replaced another primary; all 0 without one. Needs dw_options.on_role_change. */
   dw_failover last_failover;
+  uint64_t catch_up_bytes_per_s; /* the limit of dw_options that is in effect; 0: none */
+  uint64_t catch_up_sent_bytes;  /* sent under that limit, since open */
+  uint32_t catch_up_limited;     /* the number of followers that the limit is slowing down */
 } dw_status;
 
 /* ---- life cycle ---------------------------------------------------------------------------- */

@@ -148,6 +148,7 @@ static void node_pump(void *ctx) {
   (void)membership_refresh(n); /* after a failure, a pending record does not commit and promotions fail */
   removal_pump(n, tick);
   if (wake & WAKE_NEWS) pubsub_relay_pump(n);
+  if (tick) catch_up_limit_pump(n, now);
   next = sooner(next, serve_pump(n, wake, now));
   change_role_pump(n, now);
   next = sooner(next, promote_pump(n, now));

@@ -5,6 +5,7 @@
  *     links         its connections, with TLS or without; whom they believe   link.c, link_handshake.c, trust.c
  *     serve         connections of followers, one shipper each          serve.c, bootstrap.c
  *                   blocks for somebody who repairs his log             fetch.c
+ *                   whose catch-up is rate limited                      catch_up_limit.c
  *     follow        the connection to the primary, one receiver         follow.c
  *     fence         answers to candidates                              fence.c
  *     role          becoming primary, or following somebody else       change_role.c, promote.c
@@ -164,6 +165,13 @@ struct sent_mark {
   uint64_t node_id, end_bytes;
 };
 
+struct catch_up_limit {
+  struct rate_limit limit;
+  bool writes_wait;    /* writes are refused or delayed for lack of followers, as of the last tick */
+  dw_lsn watched_lsn;  /* the write whose commit is being timed, ... */
+  uint64_t watched_ns; /* ... and when that began */
+};
+
 /* ---- changing roles --------------------------------------------------------------------------- */
 
 /* What somebody asked for; all but the first four fields under role_mu. The asker's, in place until it is done. */
@@ -213,6 +221,8 @@ struct node_report {
   char primary[DW_ADDRESS_BYTES];
   uint32_t bootstraps;
   uint64_t bootstrap_bytes, bootstrap_reused;
+  uint64_t catch_up_sent_bytes;
+  uint32_t catch_up_limited;
   char error[256]; /* why it does not get what it needs from its primary, "" if it does */
 };
 
@@ -252,6 +262,7 @@ struct node {
   unsigned stranger_logs; /* lines about strangers in this second */
   struct log_dedup warned;  /* of followers, by node id */
   struct node_ckpt *ckpts;
+  struct catch_up_limit catch_up;
   struct sent_mark sent[DW_STATUS_MAX_FOLLOWERS];
   unsigned sent_count;
   uint32_t bootstraps;
@@ -337,6 +348,10 @@ void serve_end_all(struct node *, int code, const char *why);
 /* The log is about to be cut or replaced: the same for all but candidates, until serve_unblock. */
 void serve_block(struct node *, const char *why);
 void serve_unblock(struct node *); /* if it was blocked */
+
+/* catch_up_limit.c: loop thread */
+void catch_up_limit_pump(struct node *, uint64_t now_ns);   /* at ticks, before serve_pump */
+void catch_up_limit_assign(struct peer *, uint64_t now_ns); /* before the first block or chunk for an admitted peer */
 
 /* fetch.c */
 void fetch_start(struct peer *, const struct msg_fetch *);

@@ -348,6 +348,7 @@ static void locate_done(void *arg) {
     if (j->decision.kind == POSITION_STREAM || j->decision.kind == POSITION_TRUNCATE) p->pin = j->decision.pos.lsn;
     if (j->decision.kind == POSITION_BOOTSTRAP) p->pin = UINT64_MAX; /* its checkpoint will say */
   }
+  catch_up_limit_assign(p, node_now(n));
   shipper_located(p->ship, j->rc, &j->decision, j->why, node_now(n));
   n->acks_changed = n->pins_changed = n->report_urgent = true;
 }

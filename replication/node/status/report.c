@@ -148,6 +148,8 @@ static void copy_report(struct node_report *to, const struct node_report *from) 
   to->bootstraps = from->bootstraps;
   to->bootstrap_bytes = from->bootstrap_bytes;
   to->bootstrap_reused = from->bootstrap_reused;
+  to->catch_up_sent_bytes = from->catch_up_sent_bytes;
+  to->catch_up_limited = from->catch_up_limited;
   memcpy(to->error, from->error, sizeof to->error);
 }
 
@@ -162,6 +164,8 @@ uint64_t report_pump(struct node *n, uint64_t now_ns, bool tick) {
   r.bootstraps = n->bootstraps;
   r.bootstrap_bytes = n->bootstrap_bytes;
   r.bootstrap_reused = n->bootstrap_reused;
+  r.catch_up_sent_bytes = n->catch_up.limit.charged_bytes;
+  r.catch_up_limited = n->catch_up.limit.debtor_count;
   if (now_ns >= n->note_ns) report_note_followers(n);
   n->expected_count = engine_known_expected(n->e, n->expected, EXPECTED_MAX);
   fill_followers(n, &r);
@@ -184,9 +188,12 @@ void report_status(void *ctx, dw_status *s) {
   members_status(&n->members_report, s);
   s->bootstrap_bytes = n->report.bootstrap_bytes;
   s->bootstrap_reused_bytes = n->report.bootstrap_reused;
+  s->catch_up_sent_bytes = n->report.catch_up_sent_bytes;
+  s->catch_up_limited = n->report.catch_up_limited;
   if (!s->error[0]) memcpy(s->error, n->report.error, sizeof s->error);
   pthread_mutex_unlock(&n->report_mu);
   s->listen_port = n->listen_port;
+  s->catch_up_bytes_per_s = engine_live_options(n->e)->catch_up_bytes_per_s;
   trust_status(n, s);
 }
 
