@@ -127,7 +127,7 @@ static void over_floor(const void *arg, struct measured *ours, struct measured *
   const struct setting *s = arg;
   static struct floor f;
   cluster_open(&cluster, followers, NULL);
-  floor_open(&f);
+  floor_open(&f, NULL);
   for (double done = 0; done < bench.seconds; done += SLICE_S) {
     struct load_result r;
     struct engine_put put = {

@@ -5,8 +5,6 @@ Runs real daemons with their default settings in a new directory under $TMPDIR. 
 """
 
 import argparse
-import asyncio
-import contextlib
 import csv
 import json
 import os
@@ -15,7 +13,6 @@ import platform
 import socket
 import subprocess
 import sys
-import threading
 import time
 import urllib.request
 from collections.abc import Iterable, Iterator
@@ -23,6 +20,7 @@ from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "tests/support"))
 from processes import HOST, PATIENCE_S, Processes, await_, free_ports, http_ok  # noqa: E402
+from wan import Wan  # noqa: E402
 
 MILLION = 1_000_000
 KEY_BYTES = 16
@@ -38,37 +36,6 @@ Process = subprocess.Popen[bytes]
 Row = tuple[str, ...]
 
 
-class LongLine:
-    """A TCP relay that holds everything back for half of the round trip, each way. It limits no bandwidth and loses nothing."""
-
-    def __init__(self, target: int, round_trip_ms: float) -> None:
-        self.target, self.delay_s, self.loop = target, round_trip_ms / 2000, asyncio.new_event_loop()
-        server = self.loop.run_until_complete(asyncio.start_server(self.serve, HOST, 0))
-        self.port = server.sockets[0].getsockname()[1]
-        threading.Thread(target=self.loop.run_forever, daemon=True).start()
-
-    async def serve(self, near_in: asyncio.StreamReader, near_out: asyncio.StreamWriter) -> None:
-        with contextlib.suppress(OSError):
-            far_in, far_out = await asyncio.open_connection(HOST, self.target)
-            await asyncio.gather(self.carry(near_in, far_out), self.carry(far_in, near_out))
-
-    async def carry(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
-        due: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
-
-        async def deliver() -> None:
-            while (piece := await due.get())[1] and not sink.is_closing():
-                await asyncio.sleep(piece[0] - self.loop.time())
-                sink.write(piece[1])
-            sink.close()
-
-        delivering = asyncio.create_task(deliver())
-        with contextlib.suppress(OSError):
-            while data := await source.read(1 << 20):
-                due.put_nowait((self.loop.time() + self.delay_s, data))
-        due.put_nowait((0, b""))
-        await delivering
-
-
 class Pair:
     """A primary and a follower that streams."""
 
@@ -78,7 +45,7 @@ class Pair:
         self.primary = self.start("primary", 1, "--listen", f"{HOST}:{self.listen}", "--resp", f"{HOST}:{self.resp}",
                                   "--http", f"{HOST}:{self.http}", *MODES[mode])
         await_("the primary", lambda: http_ok(self.http, "/healthz"))
-        self.follower = self.follow(2, LongLine(self.listen, round_trip_ms).port if round_trip_ms else self.listen)
+        self.follower = self.follow(2, Wan(round_trip_ms).expose("primary", self.listen) if round_trip_ms else self.listen)
 
     def start(self, role: str, node: int, *flags: str) -> Process:
         return self.processes.run(node, f"{self.binaries}/dabbawal-{role}", "--data", f"{self.processes.dir}/{node}",

@@ -49,6 +49,7 @@ def each_command_has_its_own_list():
     build = asked_by("setup")
     assert "librocksdb-dev" in build and not build & SERVERS, build
     assert asked_by("setup", "demo") - build == {"redis-tools"}
+    assert asked_by("setup", "disaster") - build == {"etcd-server", "python3"}
     assert asked_by("setup", "test") - build == {"check", "libasan8", "libubsan1"}
     assert asked_by("setup", "full") >= build | SERVERS | {"mypy"}
 

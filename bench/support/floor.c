@@ -51,15 +51,15 @@ static void make_file(struct floor *f) {
   unlink(path);
 }
 
-void floor_open(struct floor *f) {
+void floor_open(struct floor *f, uint16_t (*route)(uint16_t port)) {
   memset(f, 0, sizeof *f);
   make_file(f);
   char port[16];
   child_start(&f->echo, "echo", NULL);
   child_answer(&f->echo, port, sizeof port);
-  struct sockaddr_in a = {.sin_family = AF_INET,
-                          .sin_port = htons((uint16_t)strtoul(port, NULL, 10)),
-                          .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+  const uint16_t echo = (uint16_t)strtoul(port, NULL, 10);
+  struct sockaddr_in a = {
+      .sin_family = AF_INET, .sin_port = htons(route ? route(echo) : echo), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
   f->tcp = tcp_socket();
   if (connect(f->tcp, (struct sockaddr *)&a, sizeof a)) bench_die("connect: %s", strerror(errno));
 }

@@ -16,7 +16,9 @@ struct floor {
   struct histogram sync, trip, both;
 };
 
-void floor_open(struct floor *); /* in the bench's scratch directory */
+/* Creates the file in the bench's scratch directory. If `route` is not NULL, it gets the port of the other process and
+ * returns the port to connect to instead. */
+void floor_open(struct floor *, uint16_t (*route)(uint16_t port));
 void floor_run(struct floor *, double seconds);
 void floor_close(struct floor *);
 

@@ -1,0 +1,141 @@
+"""Destroys the main site of a two-site cluster under load, measures the RPO and the RTO, and fails back.
+
+Run by `./dw demo disaster`. It exits with code 1 if an acknowledged write is lost. A slow recovery is only reported.
+"""
+
+import argparse
+import itertools
+import pathlib
+import signal
+import statistics
+import sys
+import time
+
+SOURCE = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, f"{SOURCE}/tests/support")
+from processes import await_  # noqa: E402
+from sites import MAIN, RECOVERY, THIRD, Sites  # noqa: E402
+
+ROUND_TRIP_MS = 35
+RTO_TARGET_S = 10
+WRITERS_PER_SITE = 8
+STOP_SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
+
+
+def step(title):
+    print(f"\n\033[1m{title}\033[0m", flush=True)
+
+
+def say(text):
+    print(f"  {text}", flush=True)
+
+
+def run(sites, *words):
+    """Shows and runs a dabbawal command. A node among the words stands for its address."""
+    say(f"$ dabbawal {' '.join(getattr(word, 'name', word) for word in words)}")
+    sites.cli(*(getattr(word, "client", word) for word in words))
+
+
+def show_protection(sites, state):
+    primary = sites.await_protection(state)
+    in_sync = [region["name"] for region in primary.status()["regions"]["list"] if region["in_sync"]]
+    say(f"the primary is {primary.name} in {primary.site}; protection is {state}; in sync: {', '.join(in_sync)}")
+
+
+def show_load(sites, site):
+    sites.await_writes(site, 200)
+    latency_s = statistics.median(replied - sent for _, sent, replied in sites.acknowledged(site)[-200:])
+    say(f"{len(sites.acknowledged())} writes acknowledged so far; a commit takes {latency_s * 1000:.1f} ms")
+
+
+def acknowledged_keys(sites, site=""):
+    return [key for key, _, _ in sites.acknowledged(site)]
+
+
+def set_up(sites):
+    step(f"1. Two sites and a third etcd vote, each {ROUND_TRIP_MS} ms from the others (round trip)")
+    sites.start_all()
+    sites.move_etcd_leader(MAIN)
+    for site in MAIN, RECOVERY, THIRD:
+        say(f"{site:10} " + ", ".join(f"{'node' if server in sites.nodes else 'etcd'} {server.name}" for server in sites.at(site)))
+    say(f"etcd's leader is in {MAIN}, which is the slowest case; all timeouts have their defaults")
+    run(sites, "cluster", "set", sites.nodes[0], "ack-regions=1", "on-region-loss=continue")
+    show_protection(sites, "full")
+
+    step(f"2. Load: {WRITERS_PER_SITE} clients at each site write whenever their site has the primary")
+    sites.start_writers(WRITERS_PER_SITE)
+    show_load(sites, MAIN)
+
+
+def lose_main_site(sites):
+    step(f"3. Disaster: {MAIN} goes silent, and its nodes and its etcd member get kill -9")
+    sites.await_protection("full")
+    lost_at = time.monotonic()
+    sites.lose(MAIN)
+    say("it neither closes nor refuses connections, so the survivors wait for the primary's lease to expire")
+    first_reply = await_(f"a write in {RECOVERY}", lambda: [replied for _, _, replied in sites.acknowledged(RECOVERY) if replied > lost_at])[0]
+    show_protection(sites, "reduced")
+    rto_s, keys = first_reply - lost_at, acknowledged_keys(sites, MAIN)
+    say(f"RTO {rto_s:.1f} s from the disaster to the first acknowledged write ({'within' if rto_s < RTO_TARGET_S else 'MISSED'} "
+        f"the target of {RTO_TARGET_S} s)")
+    if missing := sites.primary().missing(keys):
+        sys.exit(f"{len(missing)} of {len(keys)} acknowledged writes are lost, such as {missing[:5]}")
+    say(f"RPO 0: all {len(keys)} writes that {MAIN} acknowledged were read back in {RECOVERY}")
+    show_load(sites, RECOVERY)
+    return rto_s
+
+
+def fail_back(sites):
+    step(f"4. {MAIN} returns and catches up")
+    returned_at = time.monotonic()
+    sites.restore(MAIN)
+    show_protection(sites, "full")
+    say(f"that took {time.monotonic() - returned_at:.1f} s")
+
+    step(f"5. Fail back to {MAIN}, under load")
+    primary = sites.await_followers(3)
+    sites.await_writes(RECOVERY)
+    before = len(sites.acknowledged())
+    run(sites, "switchover", primary, sites.nodes[0])
+    sites.await_writes(MAIN)
+    replies = [replied for _, _, replied in sites.acknowledged()[before - 1:]]
+    say(f"writes paused for {max(b - a for a, b in itertools.pairwise(replies)):.1f} s")
+    show_protection(sites, "full")
+    show_load(sites, MAIN)
+
+
+def verify(sites):
+    step("6. Read every acknowledged write from every node")
+    sites.stop_writers()
+    keys = acknowledged_keys(sites)
+    for node in sites.nodes:
+        await_(f"all writes on {node.name}", lambda node=node: not node.missing(keys))
+        say(f"{node.name} in {node.site} has all {len(keys)}")
+
+
+def stop(*_):
+    for number in STOP_SIGNALS:
+        signal.signal(number, signal.SIG_IGN)  # a second Ctrl-C must not interrupt the cleanup
+    raise KeyboardInterrupt
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="./dw demo disaster", description=__doc__)
+    parser.add_argument("--bin", default=f"{SOURCE}/build/release", help="the directory of the dabbawal programs")
+    binaries = parser.parse_args().bin
+    for number in STOP_SIGNALS:
+        signal.signal(number, stop)
+    began = time.monotonic()
+    with Sites("disaster", binaries, ROUND_TRIP_MS) as sites:
+        try:
+            set_up(sites)
+            rto_s = lose_main_site(sites)
+            fail_back(sites)
+            verify(sites)
+        except KeyboardInterrupt:
+            return 130
+    print(f"\nRPO 0, RTO {rto_s:.1f} s; done in {time.monotonic() - began:.0f} s. docs/operations/two-sites.md explains this set-up.")
+    return 0
+
+
+sys.exit(main())

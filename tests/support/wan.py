@@ -1,0 +1,186 @@
+"""Simulates the network between distant sites on loopback, without root.
+
+Each server is reached through a relay port. The relay finds out which process made a connection, so one address serves
+callers at all sites. Between two sites, it delays a new connection by one round trip and all data by half of one. It
+limits no bandwidth and loses no single packets.
+
+usage: wan.py ROUND_TRIP_MS PORT TARGET_PORT      runs one relay that delays all its connections
+"""
+
+import asyncio
+import contextlib
+import ctypes
+import os
+import selectors
+import socket
+import struct
+import sys
+import threading
+
+HOST = "127.0.0.1"
+SO_ATTACH_FILTER, SO_DETACH_FILTER = 26, 27
+DROP_ALL = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))  # the BPF program "return 0"
+
+
+def _socket_name(port, peer_port):
+    """Returns the name under which /proc/PID/fd lists the socket of a loopback connection."""
+    with open("/proc/net/tcp") as table:
+        for line in table:
+            if f":{port:04X} " in line and (row := line.split())[1].endswith(f":{port:04X}") and row[2].endswith(f":{peer_port:04X}"):
+                return f"socket:[{row[9]}]"
+    return None
+
+
+def _has_file(pid, name):
+    with contextlib.suppress(OSError), os.scandir(f"/proc/{pid}/fd") as files:
+        for file in files:
+            with contextlib.suppress(OSError):
+                if os.readlink(file.path) == name:
+                    return True
+    return False
+
+
+class _Relay:
+    def __init__(self, site, port, target):
+        self.site, self.port, self.target = site, port, target
+        self.server, self.silent = None, False
+
+
+class Wan:
+    """A process that was not placed at a site, such as an operator's command, is remote from all sites."""
+
+    def __init__(self, round_trip_ms):
+        self.one_way_s = round_trip_ms / 2000
+        self._relays, self._sites, self._connections = {}, {}, {}
+        self._lost, self._cut, self._changed = set(), set(), asyncio.Event()
+        self._loop = asyncio.SelectorEventLoop(selectors.SelectSelector())  # epoll rounds each timeout up to a millisecond
+        threading.Thread(target=self._loop.run_forever, daemon=True).start()
+
+    def expose(self, site, target, port=0):
+        """Makes the server at port `target` of a site reachable. Returns the relay's port."""
+        relay = _Relay(site, port, target)
+        self._call(self._listen, relay)
+        self._relays[relay.port] = relay
+        return relay.port
+
+    def place(self, pid, site):
+        self._sites = self._sites | {pid: site}
+
+    def refuse(self, port, on=True):
+        """Refuses connections to a relay port, as a running host does after the server's process has ended."""
+        self._call(self._refuse, self._relays[port], on)
+
+    def lose(self, site):
+        """Nothing reaches or leaves the site any more, not even a refusal or a reset."""
+        self._call(self._lose, site)
+
+    def restore(self, site):
+        """The site's hosts have restarted, so its old connections are reset and their undelivered data is gone."""
+        self._call(self._restore, site)
+
+    def cut(self, a, b, on=True):
+        """Holds back all traffic between two sites. Unlike on a real network, connect() still succeeds."""
+        self._call(self._cut_link, frozenset((a, b)), on)
+
+    def _call(self, function, *args):
+        async def run():
+            await function(*args)
+            self._changed.set()
+            self._changed = asyncio.Event()
+
+        asyncio.run_coroutine_threadsafe(run(), self._loop).result()
+
+    async def _listen(self, relay):
+        if not relay.server:
+            relay.server = await asyncio.start_server(lambda *streams: self._accept(relay, *streams), HOST, relay.port)
+            relay.port, relay.silent = relay.server.sockets[0].getsockname()[1], False
+
+    async def _refuse(self, relay, on):
+        if not on:
+            await self._listen(relay)
+        elif relay.server and not relay.silent:
+            relay.server.close()
+            relay.server = None
+
+    async def _lose(self, site):
+        self._lost.add(site)
+        for relay in self._relays.values():
+            if relay.site == site:
+                await self._listen(relay)
+                relay.server.sockets[0].setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HP", 1, ctypes.addressof(DROP_ALL)))
+                relay.silent = True
+
+    async def _restore(self, site):
+        for task, ends in self._connections.items():
+            if site in ends:
+                task.cancel()
+        self._lost.discard(site)
+        for relay in self._relays.values():
+            if relay.site == site and relay.silent:
+                relay.server.sockets[0].setsockopt(socket.SOL_SOCKET, SO_DETACH_FILTER, 0)
+                relay.silent = False
+
+    async def _cut_link(self, ends, on):
+        self._cut = self._cut | {ends} if on else self._cut - {ends}
+
+    async def _await_link(self, ends):
+        while ends & self._lost or ends in self._cut:
+            await self._changed.wait()
+
+    def _site_of(self, port, relay):
+        """Raises ConnectionError if the caller has closed its socket, because its site is then unknown."""
+        if not self._sites:
+            return None
+        name = _socket_name(port, relay.port) or _socket_name(port, relay.port)  # a read can miss a row while the table changes
+        site = next((site for pid, site in self._sites.items() if _has_file(pid, name)), None)
+        if site is None and (name in (None, "socket:[0]") or _socket_name(port, relay.port) != name):
+            raise ConnectionError
+        return site
+
+    def _accept(self, relay, reader, writer):
+        task = self._loop.create_task(self._serve(relay, reader, writer))
+        self._connections[task] = ()
+        task.add_done_callback(self._connections.pop)
+
+    async def _serve(self, relay, caller_in, caller_out):
+        accepted = self._loop.time()
+        with contextlib.suppress(OSError), contextlib.closing(caller_out):
+            port = (caller_out.get_extra_info("peername") or (HOST, 0))[1]
+            ends = frozenset((relay.site, await asyncio.to_thread(self._site_of, port, relay)))
+            self._connections[asyncio.current_task()] = ends
+            delay_s = self.one_way_s if len(ends) > 1 else 0
+            await asyncio.sleep(accepted + 2 * delay_s - self._loop.time())
+            await self._await_link(ends)
+            if caller_out.get_extra_info("socket").getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) != b"\1":
+                return  # no longer established: the caller gave up before a real handshake would have finished
+            server_in, server_out = await asyncio.open_connection(HOST, relay.target)
+            with contextlib.closing(server_out):
+                await asyncio.gather(self._carry(caller_in, server_out, ends, delay_s), self._carry(server_in, caller_out, ends, delay_s))
+
+    async def _carry(self, source, sink, ends, delay_s):
+        in_flight = asyncio.Queue()
+
+        async def receive():
+            with contextlib.suppress(OSError):
+                while data := await source.read(1 << 20):
+                    in_flight.put_nowait((self._loop.time() + delay_s, data))
+                    await self._await_link(ends)
+            in_flight.put_nowait((self._loop.time() + delay_s, b""))
+
+        receiving = asyncio.create_task(receive())
+        try:
+            while True:
+                due, data = await in_flight.get()
+                await asyncio.sleep(due - self._loop.time())
+                await self._await_link(ends)
+                if not data or sink.is_closing():
+                    break
+                sink.write(data)
+        finally:
+            receiving.cancel()
+            sink.close()
+
+
+if __name__ == "__main__":
+    Wan(float(sys.argv[1])).expose("remote", int(sys.argv[3]), int(sys.argv[2]))
+    threading.Event().wait()
