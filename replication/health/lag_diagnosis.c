@@ -78,6 +78,13 @@ static enum lag_cause cause_from_stalls(const struct lag_watch *w, bool delayed)
   return silent(w) ? LAG_UNKNOWN : LAG_NETWORK;
 }
 
+static bool mostly_limited(const struct lag_watch *w) {
+  const uint64_t since_ns = from(w, RECENT_NS)->at_ns;
+  unsigned samples = 0, limited = 0;
+  for (; samples < w->count && back(w, samples)->at_ns >= since_ns; samples++) limited += back(w, samples)->limited;
+  return limited >= samples * HALF;
+}
+
 static enum lag_cause why(const struct lag_watch *w, bool delayed) {
   const struct lag_watch_sample *now = back(w, 0), *then = ago(w, LAG_WATCH_BEHIND_NS);
   if (!then) then = now;
@@ -85,6 +92,7 @@ static enum lag_cause why(const struct lag_watch *w, bool delayed) {
   if (has_all && delayed) return LAG_ON_PURPOSE;
   if (has_all && now->applied >= then->commit && then->commit < then->tail && now->commit < then->tail)
     return LAG_COMMIT;
+  if (mostly_limited(w)) return LAG_RATE_LIMIT;
   return now->heard.stall.told ? cause_from_stalls(w, delayed) : cause_from_lsns(w, delayed);
 }
 
@@ -149,6 +157,7 @@ static const struct {
     [LAG_ON_PURPOSE] = {"on-purpose", "The follower has the whole log and is configured to apply it with a delay."},
     [LAG_AWAY] = {"away", "The follower is not connected."},
     [LAG_BOOTSTRAP] = {"bootstrap", "The follower is receiving a full copy of the data."},
+    [LAG_RATE_LIMIT] = {"rate-limit", "The upstream node's catch-up-rate limits how fast the follower gets the log."},
     [LAG_UNKNOWN] = {"unknown", "The cause of the lag is unknown."}};
 
 const char *lag_cause_name(enum lag_cause cause) {

@@ -6,6 +6,7 @@
  *
  *   on-purpose   it is a delayed follower, and the log is on its disk
  *   commit       it has the whole log and has applied all commits; the writes wait for other followers
+ *   rate-limit   this node's limit on catch-up held the log back for half of the time
  *   processor    its applier had a backlog nearly all the time, so receiving the log faster would not help
  *   disk         its disk stalled it for half of the time (follower_stall.h)
  *   processor    its applier had a backlog for half of the time
@@ -37,6 +38,7 @@ enum lag_cause {
   LAG_ON_PURPOSE,
   LAG_AWAY,
   LAG_BOOTSTRAP,
+  LAG_RATE_LIMIT,
   LAG_UNKNOWN,
   LAG_CAUSES
 };
@@ -53,6 +55,7 @@ struct lag_watch_sample {
   uint64_t at_ns;
   dw_lsn tail, commit;     /* on this node */
   dw_lsn durable, applied; /* on the follower */
+  bool limited;            /* The limit on catch-up is slowing the follower down. */
   struct lag_probe heard;
 };
 

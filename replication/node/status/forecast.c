@@ -15,6 +15,7 @@ void forecast_sample_follower(struct peer *p, const dw_follower_status *f, const
                                           .commit = pos->commit_lsn,
                                           .durable = f->durable_lsn,
                                           .applied = f->applied_lsn,
+                                          .limited = shipper_is_limited(p->ship),
                                           .heard = p->heard};
     lag_watch_record(&p->lag, &look, f->lag_ms * 1000000);
   } else if (p->lag.count) {

@@ -79,6 +79,7 @@ const struct option option_table[] = {
   {"evict", NULL, OPTION_WORD, BOTH, 0, "WHAT", "Which keys to evict first when --max-bytes is exceeded. deadline evicts the keys that expire soonest, then the least recently used keys. unused evicts the least recently used keys regardless of expiry.", NULL, FIELD(engine.evict), 0, 0, evict_words, FIXED},
 
   {"heartbeat", NULL, OPTION_TIME, BOTH, 0, "MS", "How often nodes exchange heartbeats, and how often a follower measures the age of its data.", "Connections between nodes", FIELD(engine.heartbeat_ms), 10, 60000, NULL, FIXED},
+  {"catch-up-rate", NULL, OPTION_SIZE, BOTH, 0, "SIZE", "The maximum number of bytes per second that this node sends to followers that are catching up or receiving a full copy, in total. It does not apply to followers in the same --region, or to followers that writes are waiting for. 0 means no limit.", NULL, FIELD(engine.catch_up_bytes_per_s), 0, 1ull << 40, NULL, LIVE},
   {"peer-timeout", NULL, OPTION_TIME, BOTH, 0, "MS", "Close the connection to another node if nothing has been received from that node for this long.", NULL, FIELD(engine.peer_timeout_ms), 20, 3600000, NULL, FIXED},
 
   {"tls-dir", NULL, OPTION_PATH, BOTH, 0, "DIR", "Enable TLS with the files in DIR: ca.crt, tls.crt, tls.key and optionally ca.crl, as created by `dabbawal certs node`. The files are reloaded when they change.", "TLS", FIELD(engine.tls_dir), 0, 0, NULL, FIXED},

@@ -102,6 +102,12 @@ static void node_metrics(struct exposition *x) {
   expose_counter(
       x, "bootstraps_total", s->bootstraps,
       "Full copies of the database (checkpoints) that this node has sent to followers or installed as a follower.");
+  expose_gauge(x, "catch_up_limit_bytes_per_second", s->catch_up_bytes_per_s,
+               "The limit on what this node sends for catch-up and checkpoints (--catch-up-rate). 0 if there is none.");
+  expose_counter(x, "catch_up_sent_bytes_total", s->catch_up_sent_bytes,
+                 "Bytes of log and checkpoints that this node has sent under the limit on catch-up.");
+  expose_gauge(x, "catch_up_limited_followers", s->catch_up_limited,
+               "Number of followers that the limit on catch-up is slowing down.");
   expose_gauge(x, "bootstrap_received_bytes", s->bootstrap_bytes,
                "Bytes downloaded for the last full copy of the database (checkpoint) that this follower installed.");
   expose_gauge(x, "bootstrap_reused_bytes", s->bootstrap_reused_bytes,

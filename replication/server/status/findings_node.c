@@ -169,6 +169,8 @@ static void look_at_problems(const struct look *l) {
 static const char *advice_for_lag(const cJSON *follower) {
   if (field_is(follower, "behind", "network"))
     return "Check the bandwidth and packet loss of the network path to the follower";
+  if (field_is(follower, "behind", "rate-limit"))
+    return "Raise catch-up-rate on the upstream node above the rate at which its log grows, or set it to 0";
   if (field_is(follower, "behind", "disk"))
     return "Check the follower's disk (iostat -x). The follower needs a faster disk or less load";
   if (field_is(follower, "behind", "processor")) return "Give the follower more CPU, or send it fewer reads";
@@ -234,6 +236,8 @@ static void look_at_follower(const struct look *l, const cJSON *one) {
                      name);
     sentences_add(f->advice,
                   "Wait for the copy to finish. Until then, the follower cannot acknowledge writes or be promoted");
+    if (field_number(l->status, "catch_up_limited") > 0)
+      sentences_add(f->advice, "Node %s is limiting transfers; raise its catch-up-rate to speed them up", l->name);
   } else if (is_behind(one)) {
     f = findings_add(l->all, "follower-behind", FINDING_WARNING, id, "Node %s is %s behind", name,
                      words_time(field_number(one, "lag_ms")).text);

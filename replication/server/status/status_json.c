@@ -290,6 +290,9 @@ static bool add_state(cJSON *o, const dw_status *s, const struct health *h) {
               add_u64(o, "approximate_keys", s->approximate_keys) && add_bool(o, "write_stalled", s->write_stalled) &&
               add_bool(o, "failed", s->failed) && add_problems(o, s, h) && add_tls(o, s) &&
               add_u64(o, "listen_port", s->listen_port) && add_u64(o, "bootstraps", s->bootstraps) &&
+              add_u64(o, "catch_up_bytes_per_s", s->catch_up_bytes_per_s) &&
+              add_u64(o, "catch_up_sent_bytes", s->catch_up_sent_bytes) &&
+              add_u64(o, "catch_up_limited", s->catch_up_limited) &&
               add_u64(o, "scrub_done_bytes", s->scrub_done_bytes) &&
               add_u64(o, "scrub_total_bytes", s->scrub_total_bytes) && add_u64(o, "scrub_passes", s->scrub_passes) &&
               add_text(o, "scrub_result", s->scrub_result) && add_u64(o, "damage_found", s->damage_found) &&
