@@ -46,6 +46,8 @@ def show_load(sites, site):
     sites.await_writes(site, 200)
     latency_s = statistics.median(replied - sent for _, sent, replied in sites.acknowledged(site)[-200:])
     say(f"{len(sites.acknowledged())} writes acknowledged so far; a commit takes {latency_s * 1000:.1f} ms")
+    if site == MAIN and latency_s * 1000 < ROUND_TRIP_MS:
+        sys.exit("the commits did not wait for the other site")
 
 
 def acknowledged_keys(sites, site=""):

@@ -133,8 +133,8 @@ static void reach(const struct peer *p, const char *said, char out[DW_ADDRESS_BY
   (void)address_join(&a, out, DW_ADDRESS_BYTES);
 }
 
-/* A certificate names the hosts that people have written down, and need not name the address that its node listens on
- * or comes from. */
+/* Uses the candidate's configured address. Its certificate need not name the address that it listens on or connects
+ * from, and that address is unreachable if a port is forwarded between sites. */
 static void reach_as_named(const struct node *n, uint64_t node_id, char out[DW_ADDRESS_BYTES]) {
   for (size_t i = 0; out[0] && i < n->ids.count; i++)
     if (n->ids.at[i].known && n->ids.at[i].node_id == node_id) memcpy(out, n->ids.at[i].address, DW_ADDRESS_BYTES);
@@ -181,7 +181,7 @@ void fence_answer(struct peer *p, const struct msg_fence *ask) {
   formats_heard(n, ask->node_id, &ask->formats);
   char address[DW_ADDRESS_BYTES];
   reach(p, ask->address, address);
-  if (n->trust) reach_as_named(n, ask->node_id, address);
+  if (n->trust || n->membership.record) reach_as_named(n, ask->node_id, address);
   if (ask->what == FENCE_PAUSE) {
     pause_for(p, ask->node_id, &m.writing);
   } else if (ask->what != FENCE_ASK) {
