@@ -90,6 +90,7 @@ struct block_need {
   bool from_default; /* it was the engine's setting, not the write's own: a reopened engine's settings replace it */
   uint16_t acks;
   uint8_t regions; /* so many other regions have to be among them; 0: any will do. Version 2 */
+  bool default_acks; /* not stored: the writer did not choose `acks`, so the cluster's rules may replace it */
 };
 
 /* The payload, compressed before, is sealed: nonce, what was there, tag. Version 2; stored, verified, shipped and repaired

@@ -43,7 +43,7 @@ static void identity_put(uint8_t p[IDENTITY_BYTES], const struct block_header *h
   p[0] = h->kind;
   p[1] = (uint8_t)(h->need.mode | (h->need.from_default ? 0x80 : 0));
   p[2] = h->need.ack;
-  p[3] = h->need.durability;
+  p[3] = (uint8_t)(h->need.regions << 4 | h->need.durability);
   put_u16(p + 4, h->need.acks);
   put_u64(p + 6, h->epoch);
   put_u64(p + 14, h->origin_id);
@@ -51,8 +51,12 @@ static void identity_put(uint8_t p[IDENTITY_BYTES], const struct block_header *h
 
 static void identity_get(const uint8_t p[IDENTITY_BYTES], struct block_header *h) {
   h->kind = p[0];
-  h->need = (struct block_need){
-      .mode = p[1] & 0x7f, .from_default = (p[1] & 0x80) != 0, .ack = p[2], .durability = p[3], .acks = get_u16(p + 4)};
+  h->need = (struct block_need){.mode = p[1] & 0x7f,
+                                .from_default = (p[1] & 0x80) != 0,
+                                .ack = p[2],
+                                .durability = p[3] & 15,
+                                .regions = p[3] >> 4,
+                                .acks = get_u16(p + 4)};
   h->epoch = get_u64(p + 6);
   h->origin_id = get_u64(p + 14);
 }

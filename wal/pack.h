@@ -16,7 +16,8 @@
  *
  *   record := shape:u8                        bit 0: codec zstd; bit 1: the identity differs from the last record's;
  *                                             bit 2: a block of version 2, else 1
- *             [kind:u8 mode:u8 ack:u8 durability:u8 acks:u16 epoch:u64 origin:u64]    if bit 1; at first all zero
+ *             [kind:u8 mode:u8 ack:u8 regions:u4 durability:u4 acks:u16 epoch:u64 origin:u64]
+ *                                             if bit 1; at first all zero
  *             commit_count:varint
  *             lag:varint        (first LSN - 1 - commit_lsn, zigzag)
  *             later:varint      (wall_ns - that of the last record, zigzag)
@@ -32,9 +33,10 @@
 #define WAL_PACK_BLOCKS (WAL_PACK_BYTES / (WAL_BLOCK_HEADER_BYTES + 8)) /* so many at most */
 #define WAL_PACK_BOUND (WAL_PACK_BYTES + 8192u)                         /* bytes of a pack at most */
 
-/* May it go into a pack? */
+/* May it go into a pack? Only releases with the membership feature unpack a block that needs regions, and a log has
+ * such blocks only after it requires that feature. */
 static inline bool wal_packs(const struct wal_block *b) {
-  return block_total_bytes(&b->h) <= WAL_PACK_BLOCK_BYTES && !b->h.flags && !b->h.need.regions;
+  return block_total_bytes(&b->h) <= WAL_PACK_BLOCK_BYTES && !b->h.flags && b->h.need.regions < 16;
 }
 
 struct wal_packer;

@@ -117,15 +117,39 @@ bool gate_is_degraded(const struct commit_gate *g, const struct block_need *need
   return need->mode == DW_SEMI_SYNC && *degraded_slot((struct commit_gate *)g, need);
 }
 
+static dw_lsn region_mark(const struct commit_gate *g, uint32_t regions) {
+  if (regions == 0) return UINT64_MAX;
+  return regions < DW_MAX_REGIONS ? g->marks.regions.durable[regions - 1] : 0;
+}
+
+static bool exceeds_in_sync(const struct commit_gate *g, const struct block_need *need) {
+  return g->marks.regions.reduced && need->acks > g->marks.regions.followers;
+}
+
+uint32_t gate_lacking(const struct commit_gate *g, const struct block_need *need) {
+  const struct region_marks *r = &g->marks.regions;
+  if (need->mode != DW_SYNC || !need->acks) return 0;
+  const uint32_t acks = need->default_acks && exceeds_in_sync(g, need) ? r->followers : need->acks;
+  if (g->marks.connected < acks) return acks - g->marks.connected;
+  return r->state != REGIONS_ENOUGH || r->connected < need->regions;
+}
+
+bool gate_waived(const struct commit_gate *g, const struct block_need *need, dw_lsn lsn) {
+  return lsn <= g->waived && need->mode == DW_SYNC && (!need->default_acks || need->regions);
+}
+
 bool gate_acked(const struct commit_gate *g, const struct block_need *need, dw_lsn lsn) {
   if (need->mode == DW_ASYNC || gate_is_degraded(g, need)) return true;
   int level = need->ack == DW_ACK_APPLIED ? LEVEL_APPLIED : commit_level(need);
-  return mark_of(g, level, need->acks) >= lsn;
+  if (!need->default_acks && exceeds_in_sync(g, need)) return false;
+  return mark_of(g, level, need->acks) >= lsn && region_mark(g, need->regions) >= lsn;
 }
 
 static bool entry_acked(const struct commit_gate *g, const struct gate_entry *e) {
   if (e->membership) return g->marks.membership_lsn >= e->last_lsn;
-  return e->need.mode == DW_ASYNC || mark_of(g, commit_level(&e->need), e->need.acks) >= e->last_lsn;
+  if (e->need.mode == DW_ASYNC) return true;
+  const uint32_t regions = e->need.regions < g->marks.regions.others ? e->need.regions : g->marks.regions.others;
+  return mark_of(g, commit_level(&e->need), e->need.acks) >= e->last_lsn && region_mark(g, regions) >= e->last_lsn;
 }
 
 /* What was written a window ago; 0 if no sample is that old. */
@@ -168,8 +192,8 @@ unsigned gate_advance(struct commit_gate *g, uint64_t now_ns) {
   unsigned events = g->degraded_pairs ? recover_caught_up(g, now_ns) : 0;
   while (g->count) {
     const struct gate_entry *e = &g->entries[g->head];
-    dw_lsn local = e->need.durability == DW_DURABILITY_DISK ? g->durable : g->written;
-    if (local < e->last_lsn) break;
+    const bool to_disk = e->need.durability == DW_DURABILITY_DISK || (gate_is_alone(g) && e->need.mode == DW_SYNC);
+    if ((to_disk ? g->durable : g->written) < e->last_lsn) break;
     if (!entry_acked(g, e)) {
       if (e->need.mode != DW_SEMI_SYNC) break;
       if (!e->answered && !gate_is_degraded(g, &e->need)) {
@@ -179,6 +203,7 @@ unsigned gate_advance(struct commit_gate *g, uint64_t now_ns) {
       }
       g->degraded_commits += e->commits;
     }
+    if (g->marks.regions.reduced || e->need.regions > g->marks.regions.others) g->waived = e->last_lsn;
     if (e->last_lsn > g->commit) g->commit = e->last_lsn;
     g->head = (g->head + 1) % g->cap;
     g->count--;

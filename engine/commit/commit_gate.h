@@ -29,18 +29,31 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "dabbawal.h"
+#include "dabbawal_members.h"
 #include "wal/format.h"
 
 /* What followers have, boiled down: mark[level][k] is the LSN that at least k+1 followers whose word counts have reached
  * at the level; non-increasing in k; entries from `known` on are 0. */
 enum ack_level { LEVEL_RECEIVED, LEVEL_DURABLE, LEVEL_APPLIED };
+
+/* What regions add to the marks (docs/internals/regions.md). All zero in a cluster with one region. */
+struct region_marks {
+  bool required; /* the cluster has "ack-regions"; the marks already include that rule */
+  enum { REGIONS_ENOUGH, REGIONS_TOO_FEW, REGIONS_NEED_ALL_VOTERS } state; /* are enough connected for that rule? */
+  /* Only `followers` voters are in sync. So that the log can go on, the marks for more followers stand for these. */
+  bool reduced;
+  uint32_t followers;
+  uint32_t others, connected;        /* the other regions that count, and those of them that are connected */
+  dw_lsn durable[DW_MAX_REGIONS - 1]; /* [k] is durable in at least k + 1 other regions */
+};
+
 struct ack_marks {
   uint32_t connected; /* followers connected and streaming (they count for the sync mode's refusal rule) */
   uint32_t known;
   uint32_t unnamed;      /* connected as well, but no promotion asks them: their word does not count */
   uint64_t unnamed_node; /* one of these */
   dw_lsn membership_lsn; /* the LSN of the pending membership record once enough voters have stored it, else 0 */
+  struct region_marks regions;
   dw_lsn mark[3][DW_MAX_ACKS];
 };
 
@@ -63,6 +76,7 @@ struct commit_gate {
   struct gate_entry *entries; /* ring: [head, head + count) modulo cap */
   size_t head, count, cap;
   dw_lsn written, durable, commit;
+  dw_lsn waived; /* the last LSN that may have committed with fewer followers or regions than it asked for */
   struct ack_marks marks;
   uint64_t catch_up_ns;
   bool degraded[2][DW_MAX_ACKS + 1]; /* [received|durable][acks] */
@@ -103,6 +117,15 @@ unsigned gate_advance(struct commit_gate *, uint64_t now_ns);
 /* Do the followers' marks fulfil `need` for lsn, at the need's own level (applied too)? Async: always. A degraded
  * semi-sync need: yes. */
 bool gate_acked(const struct commit_gate *, const struct block_need *, dw_lsn lsn);
+/* Returns true if a committed write must not be confirmed until gate_acked: it asked for followers or regions that the
+ * cluster has since continued without. */
+bool gate_waived(const struct commit_gate *, const struct block_need *, dw_lsn lsn);
+/* Returns how many more followers must connect before a write can be acknowledged; at least 1 if a region is missing. */
+uint32_t gate_lacking(const struct commit_gate *, const struct block_need *);
+/* Returns true if the primary's own copy is the only one that a sync write gets. */
+static inline bool gate_is_alone(const struct commit_gate *g) {
+  return g->marks.regions.reduced && !g->marks.regions.followers;
+}
 bool gate_is_degraded(const struct commit_gate *, const struct block_need *);
 
 /* For messages that say how many followers are connected: whose word does not count, and what mends that; or "". */

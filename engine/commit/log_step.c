@@ -47,8 +47,7 @@ static int refuse_newer(const dw_engine *e, const struct write_request *r) {
 static bool refuse(dw_engine *e, struct write_request *r, bool past_lease, struct request_list *done) {
   int rc = e->membership.newest.record ? membership_admit(e, r) : DW_OK;
   if (rc == DW_OK && past_lease) rc = write_refuse_past_lease(e, &r->need);
-  if (rc == DW_OK && r->need.mode == DW_SYNC && e->gate.marks.connected < r->need.acks)
-    rc = write_refuse_few(e, &r->need);
+  if (rc == DW_OK && r->need.mode == DW_SYNC && gate_lacking(&e->gate, &r->need)) rc = write_refuse_few(e, &r->need);
   if (rc == DW_OK) rc = refuse_newer(e, r);
   if (rc) pipeline_finish(e, r, rc, done);
   return rc != DW_OK;
@@ -138,6 +137,7 @@ static int run_block(dw_engine *e, struct run *run, uint64_t wall_ns) {
   }
   if (rc || !run->block) return rc ? rc : DW_NO_MEMORY;
   run->block->h.need = run->first->need;
+  run->block->h.need.default_acks = false;
   if (run->first->need.regions) run->block->h.version = BATCH_NEWER_BLOCK;
   if (run->features) {
     run->block->h.version = WAL_BLOCK_FEATURED;

@@ -69,7 +69,8 @@ void pipeline_complete(dw_engine *e, struct request_list *done) {
     struct write_request *r = request_list_pop(&e->writers.pending);
     if (r->decided && !r->lsn)
       pipeline_decided(e, r, done);
-    else if (gate_acked(&e->gate, &r->need, r->lsn) || (r->need.ack != DW_ACK_APPLIED && !r->decided))
+    else if (gate_acked(&e->gate, &r->need, r->lsn) ||
+             (r->need.ack != DW_ACK_APPLIED && !r->decided && !gate_waived(&e->gate, &r->need, r->lsn)))
       pipeline_finish(e, r, DW_OK, done);
     else
       request_list_push(&e->writers.lingering, r);

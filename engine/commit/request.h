@@ -26,7 +26,6 @@ struct write_request {
   uint32_t user;             /* user id (write_user.h), or 0 */
   struct wal_block *built;   /* the prebuilt block of a large write until the log leader takes it, or NULL */
   struct block_need need;
-  bool default_acks; /* the writer did not choose need.acks, so a membership change may replace it */
   uint64_t queued_ns, timeout_ns, deadline_ns;
   enum request_state state;
   uint64_t number; /* sequence number for drain.c */

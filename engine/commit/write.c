@@ -38,13 +38,19 @@ static int need_from_options(const dw_engine *e, const dw_write_options *wo, str
     return dw_fail(DW_INVALID, "write option ack has the invalid value %d", (int)wo->ack);
   if ((unsigned)wo->durability > DW_DURABILITY_DISK)
     return dw_fail(DW_INVALID, "write option durability has the invalid value %d", (int)wo->durability);
-  if (wo->acks > DW_MAX_ACKS)
-    return dw_fail(DW_INVALID, "write option acks is %u, but must be at most %u", wo->acks, DW_MAX_ACKS);
+  const uint32_t regions = wo->acks / DW_ACK_REGIONS(1), acks = wo->acks % DW_ACK_REGIONS(1);
+  if (acks > DW_MAX_ACKS || regions >= DW_MAX_REGIONS)
+    return dw_fail(DW_INVALID, "write option acks is %u, but must be at most %u, plus DW_ACK_REGIONS of at most %d",
+                   wo->acks, DW_MAX_ACKS, DW_MAX_REGIONS - 1);
+  if (regions && wo->mode && wo->mode != DW_SYNC)
+    return dw_fail(DW_INVALID, "only a write in sync mode can wait for other regions");
   const struct commit_defaults usual = live_commit_defaults(&e->tuned);
   *need = (struct block_need){0};
-  need->mode = (uint8_t)(wo->mode ? wo->mode : usual.mode);
+  need->mode = (uint8_t)(wo->mode ? wo->mode : regions ? DW_SYNC : usual.mode);
   need->ack = (uint8_t)(wo->ack ? wo->ack : usual.ack);
-  need->acks = (uint16_t)(wo->acks ? wo->acks : atomic_load_explicit(&e->membership.acks, memory_order_relaxed));
+  need->acks = (uint16_t)(acks ? acks : atomic_load_explicit(&e->membership.acks, memory_order_relaxed));
+  need->default_acks = !acks;
+  need->regions = (uint8_t)regions;
   need->durability = (uint8_t)(wo->durability ? wo->durability : usual.durability);
   need->from_default = wo->mode == DW_MODE_DEFAULT && wo->ack == DW_ACK_DEFAULT && wo->acks == 0;
   if (need->mode == DW_ASYNC) need->acks = 0;
@@ -76,6 +82,21 @@ int write_refuse_past_lease(const dw_engine *e, const struct block_need *need) {
 
 int write_refuse_few(const dw_engine *e, const struct block_need *need) {
   char unnamed[GATE_UNNAMED_BYTES];
+  const struct region_marks *r = &e->gate.marks.regions;
+  if (need->regions > r->connected)
+    return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
+                   "nothing was written: the write requires voters in %u other regions, but %u regions are connected "
+                   "and in sync; see 'dabbawal member list'",
+                   need->regions, r->connected);
+  if (r->state == REGIONS_TOO_FEW)
+    return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
+                   "nothing was written: sync writes require voters in other regions (ack-regions), but only %u other "
+                   "regions are connected",
+                   r->connected);
+  if (r->state == REGIONS_NEED_ALL_VOTERS)
+    return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
+                   "nothing was written: this primary has no valid record from the coordinator of the regions that are "
+                   "in sync, so sync writes require all voters, and not all are connected");
   return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
                  "nothing was written: sync mode requires %u followers, but %u are connected%s", need->acks,
                  e->gate.marks.connected, gate_unnamed(&e->gate, engine_voters(e), unnamed));
@@ -98,7 +119,7 @@ static int refuse_now(dw_engine *e, const struct block_need *need) {
   if (e->trouble.store_error_rc)
     return dw_fail(e->trouble.store_error_rc, "nothing was written: the store is refusing writes: %s",
                    e->trouble.failed);
-  if (need->mode == DW_SYNC && e->gate.marks.connected < need->acks && !role_awaits_followers(e, need))
+  if (need->mode == DW_SYNC && gate_lacking(&e->gate, need) && !role_awaits_followers(e, need))
     return write_refuse_few(e, need);
   return DW_OK;
 }
@@ -146,6 +167,11 @@ static bool time_out(dw_engine *e, struct write_request *r, struct request_list 
                    "nothing was written: timed out waiting for an earlier write that this one depends on (LSN %llu) "
                    "and that is still in doubt; the last committed LSN is %llu",
                    (unsigned long long)r->after, (unsigned long long)e->gate.commit);
+    else if (r->lsn <= e->applied.lsn && r->need.ack != DW_ACK_APPLIED && gate_waived(&e->gate, &r->need, r->lsn))
+      rc = dw_fail(DW_TIMEOUT,
+                   "the write was committed at LSN %llu, but without the followers or regions that it asked for: the "
+                   "cluster has continued without them",
+                   (unsigned long long)r->lsn);
     else if (r->lsn <= e->gate.commit)
       rc = dw_fail(DW_TIMEOUT, "the write was committed at LSN %llu, but %s did not apply it before the timeout",
                    (unsigned long long)r->lsn, late);
@@ -316,7 +342,6 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
                             .ext_bytes = b->ext_bytes,
                             .kind = b->kind,
                             .features = b->features,
-                            .default_acks = !wo || !wo->acks,
                             .user = write_user(e),
                             .decide = x ? x->decide : NULL,
                             .plan = x ? x->arg : NULL};
@@ -474,7 +499,6 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
                               .ext_bytes = b->ext_bytes,
                               .kind = b->kind,
                               .features = b->features,
-                              .default_acks = !wo || !wo->acks,
                               .user = write_user(e),
                               .built = taken ? b->built : NULL,
                               .need = need,

@@ -174,9 +174,10 @@ void engine_condition(dw_engine *e, struct engine_condition *c) {
   const char *no_space = disk_space_refusal(e);
   if (no_space) snprintf(c->no_space, sizeof c->no_space, "%s", no_space);
   const dw_mode mode = live_commit_defaults(&e->tuned).mode;
-  const uint32_t acks = engine_default_acks(e);
-  if (is_primary(e) && !e->tenure.fenced && mode == DW_SYNC && e->gate.marks.connected < acks) {
-    c->lacking = acks - e->gate.marks.connected;
+  const struct block_need usual = {
+      .mode = (uint8_t)mode, .acks = (uint16_t)engine_default_acks(e), .default_acks = true};
+  if (is_primary(e) && !e->tenure.fenced && gate_lacking(&e->gate, &usual)) {
+    c->lacking = gate_lacking(&e->gate, &usual);
     (void)gate_unnamed(&e->gate, engine_voters(e), c->unnamed);
   }
   c->doubt_lsn = doubt_lsn(e);

@@ -6,8 +6,8 @@
 #include "wal/base/status.h"
 
 #define LAYOUT 1u
-#define HEAD_BYTES 32u
-#define ENTRY_BYTES 30u /* without the four strings */
+#define HEAD_BYTES 56u
+#define ENTRY_BYTES 34u /* without the five strings */
 
 enum { WAS_MEMBER = 1, WAS_VOTER = 2, PRIORITY_SET = 4, ALL_FLAGS = 7 };
 
@@ -25,7 +25,9 @@ static uint8_t *put_entry(uint8_t *p, const struct member_entry *m) {
   p[28] = m->state;
   p[29] = (uint8_t)((m->was_member ? WAS_MEMBER : 0) | (m->was_voter ? WAS_VOTER : 0) |
                     (m->priority_set ? PRIORITY_SET : 0));
-  return put_text(put_text(put_text(put_text(p + ENTRY_BYTES, m->name), m->address), m->client), m->region);
+  put_u32(p + 30, m->max_lag_ms);
+  p = put_text(put_text(put_text(p + ENTRY_BYTES, m->name), m->address), m->client);
+  return put_text(put_text(p, m->region), m->old_region);
 }
 
 int member_record_encode(const struct member_record *r, struct buf *out) {
@@ -36,6 +38,11 @@ int member_record_encode(const struct member_record *r, struct buf *out) {
   memcpy(p, head, sizeof head);
   put_u64(p + 8, r->version);
   memcpy(p + 16, r->cluster_id.b, sizeof r->cluster_id.b);
+  const uint8_t regions[4] = {r->regions.acks, r->old_regions.acks, r->continues};
+  memcpy(p + 32, regions, sizeof regions);
+  put_u32(p + 36, r->region_timeout_ms);
+  put_u64(p + 40, r->regions.since);
+  put_u64(p + 48, r->old_regions.since);
   p += HEAD_BYTES;
   for (uint32_t i = 0; i < r->count; i++) p = put_entry(p, &r->entry[i]);
   out->len = (size_t)(p - out->data);
@@ -68,16 +75,22 @@ static bool get_entry(struct input *in, struct member_entry *m) {
   m->was_member = p[29] & WAS_MEMBER;
   m->was_voter = p[29] & WAS_VOTER;
   m->priority_set = p[29] & PRIORITY_SET;
+  m->max_lag_ms = get_u32(p + 30);
   in->at += ENTRY_BYTES;
   if (m->state < DW_MEMBER_LEARNER || m->state > DW_MEMBER_REMOVED || p[29] > ALL_FLAGS) return false;
   if (m->was_voter && (!m->was_member || !m->node_id)) return false;
   if (m->state == DW_MEMBER_VOTER && !m->node_id) return false;
   return get_text(in, m->name, sizeof m->name) && get_text(in, m->address, sizeof m->address) &&
-         get_text(in, m->client, sizeof m->client) && get_text(in, m->region, sizeof m->region);
+         get_text(in, m->client, sizeof m->client) && get_text(in, m->region, sizeof m->region) &&
+         get_text(in, m->old_region, sizeof m->old_region);
 }
 
 static bool valid_quorum(uint8_t mode, uint8_t acks) {
   return mode >= DW_ASYNC && mode <= DW_SYNC && acks >= 1 && acks <= DW_MAX_ACKS;
+}
+
+static bool valid_rule(const struct region_rule *rule, uint64_t version) {
+  return rule->acks < DW_MAX_REGIONS && rule->since <= version && (rule->acks || !rule->since);
 }
 
 /* One change removes at most one member. */
@@ -102,9 +115,14 @@ int member_record_decode(const void *bytes, size_t n, struct member_record *r) {
   r->count = p[6];
   r->version = get_u64(p + 8);
   memcpy(r->cluster_id.b, p + 16, sizeof r->cluster_id.b);
+  r->regions = (struct region_rule){.acks = p[32], .since = get_u64(p + 40)};
+  r->old_regions = (struct region_rule){.acks = p[33], .since = get_u64(p + 48)};
+  r->continues = p[34];
+  r->region_timeout_ms = get_u32(p + 36);
   struct input in = {p + HEAD_BYTES, p + n};
   bool valid = p[0] == LAYOUT && p[1] <= 1 && !p[7] && r->version && r->count <= MEMBER_ENTRIES_MAX &&
-               valid_quorum(r->mode, r->acks) && valid_quorum(r->old_mode, r->old_acks);
+               valid_quorum(r->mode, r->acks) && valid_quorum(r->old_mode, r->old_acks) && p[34] <= 1 && !p[35] &&
+               valid_rule(&r->regions, r->version) && valid_rule(&r->old_regions, r->version);
   for (uint32_t i = 0; valid && i < r->count; i++) valid = get_entry(&in, &r->entry[i]);
   return valid && in.at == in.end && valid_size(r) ? DW_OK : dw_fail(DW_CORRUPT, "the membership record is malformed");
 }

@@ -95,7 +95,11 @@ int engine_membership_confirm(dw_engine *e, uint64_t version) {
 
 int membership_admit(dw_engine *e, struct write_request *r) {
   const uint32_t acks = engine_default_acks(e), voters = engine_voters(e);
-  if (r->default_acks && r->need.acks) r->need.acks = (uint16_t)acks;
+  if (r->need.default_acks && r->need.acks) r->need.acks = (uint16_t)acks;
+  /* Such writes wait for a disk anyway. Saying so in the block makes that disk sync at once. */
+  if (r->need.ack == DW_ACK_RECEIVED && r->need.acks && (r->need.regions || e->membership.newest.record->regions.acks))
+    r->need.ack = DW_ACK_DURABLE;
+  if (r->need.mode == DW_SYNC && gate_is_alone(&e->gate)) r->need.durability = DW_DURABILITY_DISK;
   /* Such a write could never commit, and would block the log. Any follower counts while voters <= acks. */
   if (r->need.mode != DW_SYNC || r->need.acks < voters || voters <= acks) return DW_OK;
   return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
@@ -131,9 +135,9 @@ void membership_release_forced(dw_engine *e) {
 static void fail_overridden_writes(dw_engine *e, const struct member_record *forced, struct request_list *done) {
   for (struct write_request *r = e->writers.pending.head, *next; r; r = next) {
     next = r->next;
-    if (r->need.mode != DW_SYNC || r->lsn <= e->gate.commit ||
-        r->need.acks <= forced_acks(forced, r->need.from_default))
-      continue;
+    const bool overridden =
+        r->need.acks > forced_acks(forced, r->need.from_default) || (r->need.acks && e->gate.marks.regions.required);
+    if (r->need.mode != DW_SYNC || r->lsn <= e->gate.commit || !overridden) continue;
     request_list_remove(&e->writers.pending, r);
     dw_fail(DW_TIMEOUT,
             "the write is in doubt (logged at LSN %llu, may still commit): a forced membership change ended its wait "

@@ -382,8 +382,7 @@ void engine_expect_followers(dw_engine *e, uint64_t until_ns) {
 }
 
 bool role_awaits_followers(const dw_engine *e, const struct block_need *need) {
-  return need->mode == DW_SYNC && e->gate.marks.connected < need->acks &&
-         e->env->ops->mono_ns(e->env) < e->tenure.followers_due_ns;
+  return gate_lacking(&e->gate, need) && e->env->ops->mono_ns(e->env) < e->tenure.followers_due_ns;
 }
 
 /* ---- opening -------------------------------------------------------------------------------- */
