@@ -93,6 +93,8 @@ def follower_behind(site, page):
     site.do("cli db1 -r 20 INCR visits")
     page.run("Find the cause of the lag")
     site.signal("db3", signal.SIGCONT)
+    page.run("Limit the bandwidth of catch-up")
+    site.do("dabbawal config db1:6400 --reset catch-up-rate")
     page.run("Limit stale reads")
     site.do("dabbawal config db3:6400 --reset max-staleness")
     site.do("dabbawal follow db3:6400 nobody")

@@ -16,7 +16,7 @@ struct world {
   uint64_t writes, link, applies;
   uint64_t round_trip_ns;
   unsigned sync_ticks; /* for so long its loop stands in each sync, and nothing is heard */
-  bool old_release, delayed, cut, commits_wait, store_waits;
+  bool old_release, delayed, cut, commits_wait, store_waits, limited;
 };
 
 static struct lag_watch watch;
@@ -53,6 +53,7 @@ static struct lag_diagnosis run(struct world w, unsigned seconds) {
     look.at_ns += TICK_MS * MS;
     look.tail += w.writes;
     if (!w.commits_wait) look.commit = look.tail;
+    look.limited = w.limited;
     follow(&w);
     lag_watch_record(&watch, &look, 0);
     v = lag_watch_diagnose(&watch, DW_PEER_STREAMING, w.delayed);
@@ -101,6 +102,16 @@ START_TEST(a_slow_link_never_catches_up_until_writes_slow_down) {
   ck_assert_ptr_nonnull(strstr(text, "will catch up in about 51 s."));
   ck_assert_int_eq(run(calmer, 45).cause, LAG_NETWORK);
   ck_assert_int_eq(run(calmer, 6).cause, LAG_NONE);
+}
+END_TEST
+
+START_TEST(a_limit_below_the_write_rate_is_named_and_never_lets_the_follower_catch_up) {
+  char text[LAG_TEXT_BYTES];
+  const struct lag_diagnosis v =
+      is_named((struct world){.writes = 100, .link = 40, .applies = ANY, .limited = true}, LAG_RATE_LIMIT);
+  lag_diagnosis_format(&v, text);
+  ck_assert_msg(strstr(text, "catch-up-rate") && strstr(text, "will not catch up"), "%s", text);
+  ck_assert_int_eq(run((struct world){.writes = 100, .link = 40, .applies = ANY}, 3).cause, LAG_NETWORK);
 }
 END_TEST
 
@@ -215,6 +226,7 @@ int main(void) {
   tcase_add_checked_fixture(c, setup, NULL);
   tcase_add_test(c, one_that_keeps_up_has_a_rate_and_nothing_to_say);
   tcase_add_test(c, a_slow_link_never_catches_up_until_writes_slow_down);
+  tcase_add_test(c, a_limit_below_the_write_rate_is_named_and_never_lets_the_follower_catch_up);
   tcase_add_test(c, a_lag_that_hardly_shrinks_has_no_end);
   tcase_add_loop_test(c, a_slow_disk_is_not_taken_for_the_network_or_the_applier, 0, 3);
   tcase_add_loop_test(c, a_slow_applier_is_the_limit_even_where_the_link_is_slow_too, 0, 2);

@@ -122,6 +122,14 @@ START_TEST(each_state_has_its_finding_and_advice) {
 }
 END_TEST
 
+START_TEST(the_advice_names_the_limit_on_catch_up) {
+  judge(WITH("'lag_ms':4000,'behind':'rate-limit','catches_up':false,"), NULL);
+  ck_assert_ptr_nonnull(strstr(all->at[0].advice, "Raise catch-up-rate"));
+  judge(PRIMARY("'catch_up_limited':1,'followers':[" FOLLOWS("'state':'bootstrapping',") "],"), NULL);
+  ck_assert_ptr_nonnull(strstr(all->at[0].advice, "raise its catch-up-rate"));
+}
+END_TEST
+
 START_TEST(every_problem_of_health_has_words_of_its_own) {
   for (unsigned bit = 0; bit < HEALTH_PROBLEMS; bit++) {
     char status[300];
@@ -228,6 +236,7 @@ int main(void) {
   Suite *s = suite_create("findings");
   TCase *t = tcase_create("findings");
   tcase_add_test(t, each_state_has_its_finding_and_advice);
+  tcase_add_test(t, the_advice_names_the_limit_on_catch_up);
   tcase_add_test(t, every_problem_of_health_has_words_of_its_own);
   tcase_add_test(t, a_removed_node_gets_no_advice_about_replication_or_failover);
   tcase_add_test(t, commands_are_made_of_addresses_and_nothing_else);

@@ -53,11 +53,14 @@ START_TEST(a_resumed_file_is_hashed_whole_and_sent_from_where_it_stopped) {
   uint32_t file, n, skip;
   uint64_t off, sent = 0;
   ckpt_sender_init(&s, &m);
+  if (_i) s.chunk_bytes = 1000; /* under a rate limit */
   struct msg_ckpt_want w = want(store, 300000, 0, CKPT_HELD);
   ck_assert_int_eq(ckpt_sender_want(&s, &w), DW_OK);
   while (ckpt_sender_next(&s, &file, &off, &n) == CKPT_READ) {
     ckpt_sender_read(&s, data + off, n, &skip);
     sent += n - skip;
+    ck_assert_uint_le(n - skip, s.chunk_bytes);
+    if (skip == n) ck_assert_uint_eq(n, MSG_CHUNK_BYTES); /* what is not sent is read at full speed */
   }
   ck_assert_uint_eq(sent, 300000);
   struct hash128 got, whole = hash128(data, 600000), nothing = hash128("", 0);
@@ -125,7 +128,7 @@ int main(void) {
   Suite *s = suite_create("replication_checkpoint_transfer");
   TCase *t = tcase_create("transfer");
   tcase_add_test(t, at_most_a_window_of_chunks_is_unacknowledged);
-  tcase_add_test(t, a_resumed_file_is_hashed_whole_and_sent_from_where_it_stopped);
+  tcase_add_loop_test(t, a_resumed_file_is_hashed_whole_and_sent_from_where_it_stopped, 0, 2);
   tcase_add_test(t, a_want_that_does_not_fit_the_manifest_is_refused);
   tcase_add_test(t, only_the_next_bytes_are_taken);
   suite_add_tcase(s, t);

@@ -353,6 +353,40 @@ START_TEST(a_bootstrap_that_does_not_move_ends_although_its_peer_lives) {
 }
 END_TEST
 
+/* _i: the follower needs a checkpoint instead of the log. */
+START_TEST(a_follower_that_waits_for_the_rate_limit_gets_heartbeats_and_no_timeout) {
+  static struct rate_limit limit;
+  const struct hash128 id = sim_id(50);
+  rate_limit_set(&limit, 1, now);
+  shipper_limit(ship, &limit);
+  max_read = 1;
+  checkpoint_bytes = 1u << 20;
+  bootstrap = _i;
+  say_hello();
+  if (bootstrap) msg_put_ckpt_want(&out, &peer, &id, (const uint64_t[]){0}, 1);
+  ship_say();
+  const uint64_t first = limit.charged_bytes;
+  ck_assert(first > 0 && first < 2 * RATE_MIN_ALLOWANCE);
+  for (uint64_t beats = 0; beats < (first - 1) * 1000 / HB; beats++) { /* one byte per second pays for the first one */
+    const uint64_t sent = shipper_sent_bytes(ship);
+    msg_put_heartbeat(&out, &peer, &(struct msg_heartbeat){0});
+    ship_say();
+    ship_pass(HB);
+    ck_assert_msg(!did_close, "%s", closed);
+    ck_assert_uint_gt(shipper_sent_bytes(ship), sent);
+    ck_assert_uint_gt(shipper_next_tick(ship), now);
+  }
+  ck_assert(reads + chunks == 1 && shipper_is_limited(ship));
+  ck_assert_int_eq(shipper_state(ship), bootstrap ? DW_PEER_BOOTSTRAPPING : DW_PEER_CATCHING_UP);
+
+  rate_limit_set(&limit, 1u << 20, now);
+  ck_assert_uint_le(shipper_next_tick(ship), now);
+  ship_drive();
+  ck_assert_uint_gt(reads + chunks, 1);
+  ck_assert(shipper_caught_up(ship) == !bootstrap && shipper_is_limited(ship) == bootstrap);
+}
+END_TEST
+
 START_TEST(a_checkpoint_is_not_dropped_for_a_lie) {
   bootstrap = true;
   say_hello();
@@ -699,6 +733,7 @@ int main(void) {
   tcase_add_test(t, a_follower_that_never_finds_its_place_is_refused_after_bounded_rounds);
   tcase_add_test(t, another_node_can_not_take_over_a_connection);
   tcase_add_loop_test(t, a_bootstrap_that_does_not_move_ends_although_its_peer_lives, 0, 2);
+  tcase_add_loop_test(t, a_follower_that_waits_for_the_rate_limit_gets_heartbeats_and_no_timeout, 0, 2);
   tcase_add_test(t, a_checkpoint_is_not_dropped_for_a_lie);
   tcase_add_test(t, members_are_not_told_behind_the_end_of_a_checkpoint);
   tcase_add_test(t, a_silent_follower_is_closed_and_a_beating_one_is_not);
