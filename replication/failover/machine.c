@@ -630,6 +630,7 @@ void failover_report(const struct failover *f, uint64_t now_ns, struct failover_
     memcpy(r->leader_client, f->view.leader.client, sizeof r->leader_client);
   }
   memcpy(r->decision, f->decision, sizeof r->decision);
+  failover_report_limits(f, r);
   uint32_t missing;
   if (f->seen) failover_rank(f, r->score, &missing);
 }

@@ -198,6 +198,15 @@ static bool limited(const struct failover *f, char why[FAILOVER_WHY]) {
   return true;
 }
 
+void failover_report_limits(const struct failover *f, struct failover_report *out) {
+  const struct failover_record *r = &f->view.record;
+  const uint32_t cap = f->opt.max_per_hour, recent = failover_count_last_hour(f);
+  const uint64_t cooldown_ms = f->opt.cooldown_ns / MS;
+  const uint64_t age_ms = r->count ? stamp_age_ms(f, r->stamps_ms[r->count - 1]) : UINT64_MAX;
+  out->cooldown_left_ms = cooldown_ms > age_ms ? cooldown_ms - age_ms : 0;
+  out->failovers_left = !cap ? UINT32_MAX : cap > recent ? cap - recent : 0;
+}
+
 /* Nobody has ever been primary; but for a first start of this node's that was cut off. */
 static bool virgin(const struct failover *f) {
   const struct failover_record *r = &f->view.record;

@@ -105,6 +105,7 @@ void failover_take_age(struct failover *, uint64_t idle_ns);
 bool failover_suspect(const struct failover *);
 bool failover_fresh(const struct failover *, const struct failover_member *);
 uint32_t failover_count_last_hour(const struct failover *);
+void failover_report_limits(const struct failover *, struct failover_report *); /* the cool-down and the cap */
 /* machine_disk_full.c. Called with each new status; clears st.healthy while this node steps aside because its disk is full. */
 void failover_judge_space(struct failover *);
 /* machine_membership.c. These return the value from the membership record if there is one, else from the options. */

@@ -55,6 +55,7 @@ struct failover_run {
   struct failover_options tuned; /* not yet told to the machine, if tuned_anew */
   bool tuned_anew;
   bool stop, restricted;
+  atomic_bool isolated; /* may be read without mu */
   bool open_as_known, found_none;
   dw_role open_as;
   char open_follow[FAILOVER_TEXT];
@@ -400,6 +401,11 @@ static void ask(struct failover_run *r, const struct failover_action *a) {
   uint64_t ttl_ms = 0, idle_ms = 0;
   struct coord_survey survey = {0};
   if (ms == 0) ms = 1;
+  if (r->isolated) {
+    failover_answer(r->machine, now_ns(),
+                    &(struct failover_answer){.rc = DW_IO, .why = "this node is isolated by a drill"});
+    return;
+  }
   switch (a->kind) {
   case FO_GRANT: answer.rc = c->ops->grant(c, r->opt.machine.ttl_ns / MS, ms, &answer.lease, &ttl_ms); break;
   case FO_RENEW: answer.rc = c->ops->keepalive(c, a->lease, ms, &ttl_ms); break;
@@ -479,8 +485,8 @@ static bool hear(struct failover_run *r) {
   pthread_mutex_lock(&r->mu);
   r->writes_until_ns = writes;
   r->writes_acks = acks;
+  if (r->engine && !r->isolated) engine_lease(r->engine, failover_serves_until(r->machine), writes, acks);
   pthread_mutex_unlock(&r->mu);
-  if (engine_of(r)) engine_lease(engine_of(r), failover_serves_until(r->machine), writes, acks);
   struct failover_report report;
   failover_report(r->machine, now_ns(), &report);
   coordinator_health_report(&r->health, &report);
@@ -588,6 +594,14 @@ void failover_run_tune(struct failover_run *r, const struct failover_options *o,
   pthread_mutex_lock(&r->mu);
   r->tuned = *o;
   r->tuned_anew = true;
+  pthread_cond_signal(&r->wake);
+  pthread_mutex_unlock(&r->mu);
+}
+
+void failover_run_isolate(struct failover_run *r, bool on) {
+  pthread_mutex_lock(&r->mu);
+  r->isolated = on;
+  if (on && r->engine) engine_lease(r->engine, 0, 0, 0);
   pthread_cond_signal(&r->wake);
   pthread_mutex_unlock(&r->mu);
 }

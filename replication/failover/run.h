@@ -44,6 +44,8 @@ void failover_run_attach(struct failover_run *, dw_engine *, int rc, const char 
 /* Any thread. As failover_tune, and max_lag_ms of the options. */
 void failover_run_tune(struct failover_run *, const struct failover_options *, uint64_t max_lag_ms);
 void failover_run_report(struct failover_run *, struct failover_report *); /* any thread */
+/* For drills: while `on`, the node accepts no writes, and its requests to the coordinator fail. Any thread. */
+void failover_run_isolate(struct failover_run *, bool on);
 /* Who may take over from this node when it stops: ids, the best first; returns how many. Waits for a fresh look at the
  * coordinator, a second at most. One thread at a time, before failover_run_stop. */
 uint32_t failover_run_heirs(struct failover_run *, uint64_t ids[FAILOVER_MEMBERS]);

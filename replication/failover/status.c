@@ -26,7 +26,10 @@ static bool add_report(cJSON *o, const struct failover_report *r) {
          add_u64(o, "failovers", r->failovers, false) && add_text(o, "decision", r->decision) &&
          add_text(o, "score", r->score) && cJSON_AddBoolToObject(o, "writable", r->writable) &&
          cJSON_AddBoolToObject(o, "never_compacted", r->never_compacted) &&
-         add_u64(o, "database_bytes", r->database_bytes, false) && cJSON_AddBoolToObject(o, "stranger", r->stranger);
+         add_u64(o, "database_bytes", r->database_bytes, false) && cJSON_AddBoolToObject(o, "stranger", r->stranger) &&
+         add_u64(o, "cooldown_left_ms", r->cooldown_left_ms, false) &&
+         (r->failovers_left == UINT32_MAX ? cJSON_AddNullToObject(o, "failovers_left") != NULL
+                                          : add_u64(o, "failovers_left", r->failovers_left, false));
 }
 
 char *failover_json_join(char *status, const struct failover_report *r, size_t *n) {

@@ -26,6 +26,8 @@
 #define READ_BYTES 262144u
 #define REST_BYTES 65536u /* of one asynchronous write: its end is the sign of progress that time-outs look at */
 #define SEND_IOVECS 256
+#define SILENT_SOCKETS 128u /* held open during an isolation; a new one replaces the oldest */
+#define ISOLATED_TEXT "this node is isolated by a drill"
 
 struct transport {
   uv_loop_t loop;
@@ -45,6 +47,12 @@ struct transport {
   struct transport_events ev;
   uint64_t armed_ns; /* what the timer is set to */
   char *read_buf;    /* READ_BYTES, shared: input is handed over before the next read */
+  struct {
+    uv_async_t changed; /* separate from `wake`, so that ordinary wake-ups check nothing */
+    atomic_bool on;
+    int fd[SILENT_SOCKETS];
+    size_t count; /* of all that were put into fd */
+  } isolation;
 };
 
 struct tp_conn {
@@ -54,8 +62,9 @@ struct tp_conn {
   void *owner;
   int fd;                              /* of tcp */
   bool closed, reading, writing, dead; /* dead: eof was said */
-  unsigned holds;                      /* libuv requests under way */
-  size_t rest;                         /* bytes of the write under way */
+  bool established;
+  unsigned holds; /* libuv requests under way */
+  size_t rest;    /* bytes of the write under way */
   uv_write_t write;
   uv_connect_t connect;
   uv_getaddrinfo_t resolve;
@@ -73,6 +82,10 @@ struct job {
 static int fail_uv(int err, const char *what) {
   return dw_fail_errno(-err, "%s", what); /* libuv's errors are the system's, negative */
 }
+
+static void on_isolation_changed(uv_async_t *);
+static void close_silent_sockets(struct transport *);
+static void hold_silent_socket(struct transport *, int fd);
 
 /* ---- the loop ------------------------------------------------------------------------------ */
 
@@ -169,6 +182,7 @@ int transport_create(const struct transport_events *ev, struct transport **out) 
   uv_check_init(&t->loop, &t->check);
   uv_timer_init(&t->loop, &t->timer);
   uv_idle_init(&t->loop, &t->again);
+  (void)uv_async_init(&t->loop, &t->isolation.changed, on_isolation_changed); /* uses the loop's own descriptor */
   t->loop.data = t->wake.data = t->prepare.data = t->check.data = t->timer.data = t->again.data = t;
   uv_poll_start(&t->wake, UV_READABLE, on_wake);
   uv_prepare_start(&t->prepare, on_prepare);
@@ -216,8 +230,8 @@ void transport_finish(struct transport *t) {
   if (t->finished) return;
   t->finished = true;
   transport_stop_listening(t);
-  uv_handle_t *handles[] = {(uv_handle_t *)&t->wake, (uv_handle_t *)&t->prepare, (uv_handle_t *)&t->check,
-                            (uv_handle_t *)&t->timer, (uv_handle_t *)&t->again};
+  uv_handle_t *handles[] = {(uv_handle_t *)&t->wake,  (uv_handle_t *)&t->prepare, (uv_handle_t *)&t->check,
+                            (uv_handle_t *)&t->timer, (uv_handle_t *)&t->again,   (uv_handle_t *)&t->isolation.changed};
   for (size_t i = 0; i < sizeof handles / sizeof *handles; i++) uv_close(handles[i], NULL);
 }
 
@@ -231,6 +245,7 @@ void transport_destroy(struct transport *t) {
     fall_asleep(t);
   }
   uv_loop_close(&t->loop);
+  close_silent_sockets(t);
   close(t->wake_fd);
   pthread_mutex_destroy(&t->turn);
   free(t->read_buf);
@@ -291,6 +306,7 @@ static int conn_socket(struct tp_conn *c) {
 
 static void conn_tune(struct tp_conn *c) {
   if (uv_fileno((const uv_handle_t *)c->tcp, &c->fd)) c->fd = -1;
+  c->established = true;
   uv_tcp_nodelay(c->tcp, 1);
   uv_tcp_keepalive(c->tcp, 1, 30);
 }
@@ -319,6 +335,10 @@ static int on_taken(void *ctx, int fd, const struct sockaddr *from) {
   wake_up(t);
   struct tp_conn *c;
   char name[ADDRESS_SOCKET_BYTES];
+  if (t->isolation.on) {
+    hold_silent_socket(t, fd);
+    return 0;
+  }
   int err = take_over(t, fd, &c);
   if (err) return err;
   address_format(from, name, sizeof name);
@@ -512,8 +532,8 @@ static void on_connect(uv_connect_t *req, int status) {
   c->holds--;
   if (c->closed) {
     conn_release(c);
-  } else if (status) {
-    dial_failed(c, status);
+  } else if (status || c->t->isolation.on) {
+    dial_failed(c, status ? status : UV_ENETUNREACH);
   } else {
     conn_tune(c);
     c->ev->connected(c->owner, NULL);
@@ -521,7 +541,9 @@ static void on_connect(uv_connect_t *req, int status) {
 }
 
 static void dial_next(struct tp_conn *c) {
-  struct addrinfo *ai = c->next;
+  const bool isolated = c->t->isolation.on;
+  struct addrinfo *ai = isolated ? NULL : c->next;
+  if (isolated) snprintf(c->why, sizeof c->why, ISOLATED_TEXT);
   if (!ai) {
     c->dead = true;
     c->holds++; /* the owner closes it while it reads why */
@@ -564,4 +586,41 @@ struct tp_conn *transport_connect(struct transport *t, const char *address, cons
   }
   c->holds++;
   return c;
+}
+
+/* ---- isolation ----------------------------------------------------------------------------- */
+
+/* A closed socket would tell the peer at once, which a lost site does not. */
+static void hold_silent_socket(struct transport *t, int fd) {
+  int *slot = &t->isolation.fd[t->isolation.count % SILENT_SOCKETS];
+  if (t->isolation.count++ >= SILENT_SOCKETS) close(*slot);
+  *slot = fd;
+}
+
+static void close_silent_sockets(struct transport *t) {
+  for (size_t i = 0; i < t->isolation.count && i < SILENT_SOCKETS; i++) close(t->isolation.fd[i]);
+  t->isolation.count = 0;
+}
+
+static void cut_connection(uv_handle_t *h, void *transport) {
+  if (h->type != UV_TCP || uv_is_closing(h)) return;
+  struct tp_conn *c = h->data;
+  if (!c->established) return;
+  const int copy = fcntl(c->fd, F_DUPFD_CLOEXEC, 0);
+  if (copy >= 0) hold_silent_socket(transport, copy);
+  say_eof(c, ISOLATED_TEXT);
+}
+
+static void on_isolation_changed(uv_async_t *h) {
+  struct transport *t = h->loop->data;
+  wake_up(t);
+  if (t->isolation.on)
+    uv_walk(&t->loop, cut_connection, t);
+  else
+    close_silent_sockets(t);
+}
+
+void transport_isolate(struct transport *t, bool on) {
+  t->isolation.on = on;
+  (void)uv_async_send(&t->isolation.changed);
 }

@@ -32,6 +32,7 @@
 #include "replication/server/config/config_live.h"
 #include "replication/server/config/config_memory.h"
 #include "replication/server/data_dir.h"
+#include "replication/server/drill/drill.h"
 #include "replication/server/handover.h"
 #include "replication/server/http/http.h"
 #include "replication/server/process/allocator.h"
@@ -70,6 +71,7 @@ struct daemon {
   struct resp_server *resp;
   struct http_server *http;
   struct failover_run *failover; /* NULL: no coordinator */
+  struct drill *drill;
   struct audit *audit;
   struct security_setup security_setup;
   struct tls_context *tls;     /* of the front ends; NULL: none */
@@ -485,7 +487,8 @@ static void report_failover(void *arg, struct failover_report *r) {
 }
 
 static int open_front_ends(struct daemon *d) {
-  int rc = tls_context_of(&d->c.engine, NULL, NULL, &d->tls);
+  d->drill = drill_create(d->engine, d->failover, d->audit);
+  int rc = d->drill ? tls_context_of(&d->c.engine, NULL, NULL, &d->tls) : dw_fail_nomem(0);
   const bool tls_required = d->c.engine.tls != DW_TLS_OPTIONAL;
   if (rc == DW_OK && d->c.resp) {
     struct resp_options ro = {.listen = d->c.resp,
@@ -507,6 +510,7 @@ static int open_front_ends(struct daemon *d) {
                               .audit = d->audit,
                               .users = d->users,
                               .live_config = d->live_config,
+                              .drill = d->drill,
                               .failover_arg = d->failover};
     rc = resp_server_start(d->engine, &ro, &d->resp);
   }
@@ -605,6 +609,7 @@ static void say_ready(struct daemon *d) {
 
 static int close_all(struct daemon *d, int code) {
   live_config_end(d->live_config);
+  drill_stop(d->drill);
   if (d->failover) failover_run_stop(d->failover); /* first: others may go on at once */
   http_server_stop(d->http);
   if (d->engine) dw_stop(d->engine);                 /* nobody's patience with followers holds up the end */
@@ -617,6 +622,7 @@ static int close_all(struct daemon *d, int code) {
     say_failure(d, "error while closing the database: %s: %s", dw_rc_name(rc), dw_last_error());
     if (code == EXIT_OK) code = daemon_exit_code(rc);
   }
+  drill_free(d->drill);
   failover_run_free(d->failover);
   users_close(d->users);
   audit_writer_end(d->audit);
@@ -654,6 +660,7 @@ static int run(struct daemon *d) {
     if (d->security_setup.refused) return close_all(d, not_guarded(d, EXIT_CONFIG));
     logger_line(d->log, DW_LOG_INFO, "stopping: %s", strsignal(sig));
     security_stopping(&d->security_setup, strsignal(sig));
+    drill_stop(d->drill); /* the handover needs the other nodes */
     const struct dial_access as_node = {.tls = d->tls, .tls_optional = d->c.engine.tls == DW_TLS_OPTIONAL};
     if (code == EXIT_OK && d->failover) handover_before_stop(d->engine, d->failover, &as_node, logger_engine, d->log);
     if (code == EXIT_OK) finish_writes(d); /* before the lease is given back */

@@ -30,6 +30,7 @@ struct resp_options {
   /* What DW.STATUS says about failover; NULL: nothing. Any of the threads calls it. */
   void (*failover)(void *arg, struct failover_report *);
   void *failover_arg;
+  struct drill *drill; /* replication/server/drill/drill.h; NULL: DW.DRILL is refused */
   struct users *users; /* replication/server/users/users.h; NULL: everybody is served */
   struct audit *audit; /* replication/util/audit.h; may be NULL */
   struct live_config *live_config; /* replication/server/config/config_live.h; NULL: CONFIG knows none of the daemon's settings */
