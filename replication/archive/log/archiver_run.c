@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "engine/core/engine.h"
+#include "engine/membership/removed.h"
 #include "replication/archive/log/catalog.h"
 
 static uint64_t now_ns(const struct archiver_runner *d) {
@@ -154,6 +155,8 @@ uint64_t archiver_runner_step(struct archiver_runner *d) {
   struct archiver *a = &d->machine;
   const uint64_t soon = now_ns(d) + a->config.interval_ns / ARCHIVER_TICKS;
   if (engine_committed_log(d->engine, &d->log)) return soon;
+  /* A removed node gets no more commits, so it would never notice that another node has taken over. */
+  if (engine_removed(d->engine)) a->archived.by_us = false;
   const bool failed_before = a->archived.error[0];
   const struct archiver_action action = archiver_next(a, &d->log, now_ns(d));
   engine_archived(d->engine, &a->archived);
