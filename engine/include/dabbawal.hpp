@@ -116,7 +116,10 @@ struct write_options {
   std::uint32_t acks = 0;
   std::uint32_t timeout_ms = 0;
   dw_durability durability = DW_DURABILITY_DEFAULT;
-  operator dw_write_options() const noexcept { return {mode, ack, acks, timeout_ms, durability}; }
+  std::uint16_t regions = 0; /* wait for voters in this many other regions; see DW_ACK_REGIONS */
+  operator dw_write_options() const noexcept {
+    return {mode, ack, acks | static_cast<std::uint32_t>(regions) << 16, timeout_ms, durability};
+  }
 };
 
 struct read_options {

@@ -202,6 +202,7 @@ static void print_block(const char *path, uint64_t off, const struct wal_block *
   printf(" %s", rfc3339_format(wall_ns).text);
   printf(" origin %llu %s %u/%u bytes chain %s", (unsigned long long)h->origin_id,
          h->codec == BLOCK_ZSTD ? "zstd" : "raw", h->stored_bytes, h->raw_bytes, chain);
+  if (h->need.regions) printf(" regions %u", h->need.regions);
   if (h->flags & BLOCK_FEATURES) printf(" requires %s", block_feature_names(h->flags).text);
   putchar('\n');
 }

@@ -81,11 +81,12 @@ static enum handled cmd_dw_read(struct conn *c, const struct cmd *cmd) {
 }
 
 static const char mode_usage[] =
-    "ERR usage: DW.MODE <ASYNC|SEMISYNC n|SYNC n|DEFAULT> [RECEIVED|DURABLE|APPLIED] [OS|DISK] [TIMEOUT ms]";
+    "ERR usage: DW.MODE <ASYNC|SEMISYNC n|SYNC n [REGIONS r]|REGIONS r|DEFAULT> [RECEIVED|DURABLE|APPLIED] [OS|DISK] "
+    "[TIMEOUT ms]";
 
 static enum handled cmd_dw_mode(struct conn *c, const struct cmd *cmd) {
   dw_write_options wo = {0};
-  unsigned long long v = 0;
+  unsigned long long v = 0, regions = 0;
   size_t i = 2;
   bool ok = true;
   if (cmd_is(cmd, 1, "ASYNC")) {
@@ -94,6 +95,9 @@ static enum handled cmd_dw_mode(struct conn *c, const struct cmd *cmd) {
     wo.mode = cmd_is(cmd, 1, "SYNC") ? DW_SYNC : DW_SEMI_SYNC;
     ok = number(cmd, i++, DW_MAX_ACKS, &v) && v > 0;
     wo.acks = (uint32_t)v;
+  } else if (cmd_is(cmd, 1, "REGIONS")) {
+    wo.mode = DW_SYNC;
+    i = 1;
   } else {
     ok = cmd_is(cmd, 1, "DEFAULT");
   }
@@ -108,6 +112,8 @@ static enum handled cmd_dw_mode(struct conn *c, const struct cmd *cmd) {
       wo.durability = DW_DURABILITY_OS;
     else if (cmd_is(cmd, i, "DISK"))
       wo.durability = DW_DURABILITY_DISK;
+    else if (cmd_is(cmd, i, "REGIONS"))
+      ok = wo.mode == DW_SYNC && number(cmd, ++i, DW_MAX_REGIONS - 1, &regions) && regions > 0;
     else if (cmd_is(cmd, i, "TIMEOUT") && number(cmd, ++i, 86400000, &v) && v > 0)
       wo.timeout_ms = (uint32_t)v;
     else
@@ -117,6 +123,7 @@ static enum handled cmd_dw_mode(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "%s", mode_usage);
     return HANDLED;
   }
+  wo.acks += DW_ACK_REGIONS(regions);
   c->write = wo;
   resp_simple(&c->output.buf, "OK");
   return HANDLED;
@@ -353,7 +360,7 @@ static struct cmd_spec specs[] = {
     COMMAND("wait", 3, CMD_BAD_MULTI, ANY_USER, cmd_wait, NULL, NO_KEY, "generic", "numreplicas timeout", "Waits until the given number of followers have this connection's writes, or until the timeout (in milliseconds) ends. Returns how many followers have the writes.", "Not allowed inside MULTI."),
     COMMAND("dw.lsn", 1, CMD_PIPELINE, ANY_USER, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "Returns the log sequence number (LSN) of this connection's last write.", "Not in Redis."),
     COMMAND("dw.read", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_read, NULL, NO_KEY, "dabbawal", "level [WAIT ms]", "Sets the consistency level for this connection's reads: `EVENTUAL`, `BOUNDED ms`, `SESSION lsn`, `STRONG`, `SETTLED` or `DEFAULT`. WAIT sets how long a read may wait for the node to reach that level.", "Not in Redis."),
-    COMMAND("dw.mode", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [level] [OS | DISK] [TIMEOUT ms]", "Sets what this connection's writes wait for before they are acknowledged. The mode is `ASYNC`, `SEMISYNC n`, `SYNC n` or `DEFAULT`, where n is a number of followers. The level is the state that a write must reach on those followers: `RECEIVED`, `DURABLE` or `APPLIED`. DISK waits for an fsync on the primary, and OS only for the write to the operating system.", "Not in Redis."),
+    COMMAND("dw.mode", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [REGIONS r] [level] [OS | DISK] [TIMEOUT ms]", "Sets what this connection's writes wait for before they are acknowledged. The mode is `ASYNC`, `SEMISYNC n`, `SYNC n` or `DEFAULT`, where n is a number of followers. `REGIONS r` makes `SYNC n` also wait for voters in r other regions, from 1 to 7. In place of the mode, it selects sync mode with the cluster's number of followers. The level is the state that a write must reach on those followers: `RECEIVED`, `DURABLE` or `APPLIED`. DISK waits for an fsync on the primary, and OS only for the write to the operating system.", "Not in Redis."),
     COMMAND("dw.status", 1, 0, PERM_MONITOR, cmd_dw_status, NULL, NO_KEY, "dabbawal", "", "Returns the full status of this node as JSON.", "Not in Redis."),
     COMMAND("dw.checksum", 1, CMD_BAD_MULTI | CMD_READ, PERM_READ | EVERY_KEY, cmd_dw_checksum, NULL, NO_KEY, "dabbawal", "", "Hashes all stored keys, values and expiry times in all databases. Returns the number of records, the LSN at which the data was read, and the hash.", "Not in Redis."),
     COMMAND("dw.booked", -2, CMD_READ, PERM_WRITE, cmd_dw_booked, NULL, NO_KEY, "dabbawal", "token [CONFIRMED]", "Used by `dabbawal diverged replay` to check whether a write was already applied. Returns the LSN of the write with this 16-byte idempotency token or, with CONFIRMED, the LSN at which this reservation was confirmed. Returns nil if there is no such write, or a status reply that explains why the write must not be replayed.", "Not in Redis."),
