@@ -43,7 +43,33 @@ static void judge_disk(const dw_status *s, const struct engine_condition *c, str
     add(h, DW_PROBLEM_DISK_FULL, "writes are refused: %s", c->no_space[0] ? c->no_space : why);
 }
 
-static void judge_primary(const dw_status *s, const struct engine_condition *c, struct health *h) {
+static void add_missing_regions(const dw_regions *all, struct health *h) {
+  char names[DW_MAX_REGIONS * (DW_REGION_BYTES + 2)] = "";
+  size_t n = 0;
+  for (const dw_region_info *r = all->region; r < all->region + all->count; r++)
+    if (r->in_sync && !r->connected) n += (size_t)snprintf(names + n, sizeof names - n, "%s%s", n ? ", " : "", r->name);
+  add(h, DW_PROBLEM_FEW_FOLLOWERS, "writes are refused: sync writes must reach other regions (ack-regions)%s%s",
+      n ? "; no voter is connected in " : ", and too few are connected", names);
+}
+
+static void add_few_followers(const dw_status *s, const struct health_facts *f, struct health *h) {
+  const struct engine_condition *c = &f->engine;
+  if (f->regions.protection == DW_PROTECTION_UNKNOWN)
+    add(h, DW_PROBLEM_FEW_FOLLOWERS,
+        "writes are refused: it is unknown which regions are in sync, so sync writes require all voters");
+  else if (f->regions.blocked)
+    add_missing_regions(&f->regions, h);
+  else if (f->regions.protection != DW_PROTECTION_OFF) /* `acks` may be lowered, and not every voter may count */
+    add(h, DW_PROBLEM_FEW_FOLLOWERS,
+        "writes are refused: sync mode requires %u more connected followers in regions that are in sync%s", c->lacking,
+        c->unnamed);
+  else
+    add(h, DW_PROBLEM_FEW_FOLLOWERS, "writes are refused: sync mode requires %u followers; connected: %u%s", s->acks,
+        s->acks - c->lacking, c->unnamed);
+}
+
+static void judge_primary(const dw_status *s, const struct health_facts *f, struct health *h) {
+  const struct engine_condition *c = &f->engine;
   if (s->fenced) {
     add(h, DW_PROBLEM_FENCED,
         "this node is fenced and no longer accepts writes: node %llu is the primary, or is being promoted",
@@ -51,9 +77,7 @@ static void judge_primary(const dw_status *s, const struct engine_condition *c, 
     return;
   }
   if (c->lease_over) add(h, DW_PROBLEM_LEASE_OVER, "this node's lease as primary has expired");
-  if (c->lacking)
-    add(h, DW_PROBLEM_FEW_FOLLOWERS, "writes are refused: sync mode requires %u followers; connected: %u%s", s->acks,
-        s->acks - c->lacking, c->unnamed);
+  if (c->lacking) add_few_followers(s, f, h);
   if (c->doubt_lsn)
     add(h, DW_PROBLEM_IN_DOUBT,
         "followers are not acknowledging writes, so writes time out with an unknown outcome: commit_lsn is %llu, and "
@@ -108,7 +132,7 @@ void health_evaluate(const dw_status *s, const struct health_facts *f, struct he
   judge_archive(s, h);
   if (f->removed) add(h, DW_PROBLEM_REMOVED, REMOVED_TEXT);
   if (s->role == DW_PRIMARY)
-    judge_primary(s, &f->engine, h);
+    judge_primary(s, f, h);
   else if (!f->engine.read_only && !f->removed)
     judge_follower(s, f, h);
 }

@@ -68,7 +68,7 @@ static int page_ready(const struct http_server *h, struct node_view *v, struct p
   char why[512];
   struct health health;
   status_health(&v->status, &v->epochs, &health);
-  bool good = node_ready(&v->status, &health, h->opt.max_staleness_ms, why, sizeof why);
+  bool good = node_ready(&v->status, &health, node_staleness_bound(v, h->opt.max_staleness_ms), why, sizeof why);
   return page_why(p, good, why);
 }
 
@@ -126,8 +126,8 @@ static int page_replica(const struct http_server *h, struct node_view *v, struct
   if (v->status.apply_delay_ms)
     return page_role(p, v, false,
                      "this is a delayed follower (--apply-delay), so its data is intentionally out of date");
-  bool good =
-      v->status.role == DW_FOLLOWER && node_ready(&v->status, &health, h->opt.max_staleness_ms, why, sizeof why);
+  const uint64_t bound = node_staleness_bound(v, h->opt.max_staleness_ms);
+  bool good = v->status.role == DW_FOLLOWER && node_ready(&v->status, &health, bound, why, sizeof why);
   return page_role(p, v, good, good || v->status.role == DW_PRIMARY ? "" : why);
 }
 

@@ -435,6 +435,8 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   forecast_metrics(&x);
   delay_metrics(&x);
   membership_metrics(&x);
+  region_metrics(&x);
+  max_lag_metrics(&x);
   failover_metrics(&x);
   front_end_metrics(&x);
   latency_metrics(&x);
@@ -481,6 +483,11 @@ static bool follower_ready(const dw_status *s, uint64_t bound, char *why, size_t
   if (bound && n > 0 && (size_t)n < cap)
     snprintf(why + n, cap - (size_t)n, " bound_ms=%llu", (unsigned long long)bound);
   return ready;
+}
+
+uint64_t node_staleness_bound(const struct node_view *v, uint64_t max_staleness_ms) {
+  const uint64_t own = v->status.apply_delay_ms ? 0 : membership_max_lag_ms(&v->epochs.membership, v->status.node_id);
+  return own && (!max_staleness_ms || own < max_staleness_ms) ? own : max_staleness_ms;
 }
 
 bool node_ready(const dw_status *s, const struct health *h, uint64_t bound, char *why, size_t cap) {

@@ -35,6 +35,9 @@ int metrics_render(const struct node_view *, struct buf *out);
 /* What probes say; `why` gets a line in any case, with whatever is wrong. */
 /* False: it does not work, and a restart may help: orchestrators restart on that. */
 bool node_healthy(const struct health *, char *why, size_t cap);
+/* Returns the bound for node_ready: the member's own lag limit, unless it is a delayed follower. A lower
+ * --max-staleness still applies, because the node refuses reads beyond it. */
+uint64_t node_staleness_bound(const struct node_view *, uint64_t max_staleness_ms);
 /* May it get reads? A follower within its bound (0: none given; then as soon as it is known how old its data is). */
 bool node_ready(const dw_status *, const struct health *, uint64_t max_staleness_ms, char *why, size_t cap);
 

@@ -61,6 +61,8 @@ struct findings *findings_new(const char *options);
 void findings_of_node(struct findings *, const cJSON *status, const struct findings_hints *);
 /* The part of that which checks the membership record. `self` is the node's client address, or "". */
 void findings_of_membership(struct findings *, const cJSON *status, const char *self);
+/* The part that checks regions. Call it first, because its findings explain others. */
+void findings_of_regions(struct findings *, const cJSON *status, const char *self);
 
 /* Adds a finding and returns it, so that the caller can add advice. The pointer is never NULL and is valid until the
  * next call. A finding with the same name and `about` as an earlier one is discarded. */

@@ -47,6 +47,13 @@ static void look_at_learner(const struct look *l, const cJSON *learner) {
   const cJSON *follower = field_find(l->status, "followers", "node_id", id);
   const char *why = obstacle(l, id, follower);
   struct finding *f;
+  if (field_connected(follower) && field_lacks_region(l->status, field_membership_entry(l->status, id))) {
+    f = findings_add(l->all, "learner-no-region", FINDING_WARNING, id,
+                     "The new member %s gets no vote, because it has no region and the cluster uses ack-regions",
+                     address);
+    sentences_add(f->advice, "Run 'dabbawal member set %s %s region=NAME'", l->self, address);
+    return;
+  }
   if (!why) {
     f = findings_add(l->all, "learner", FINDING_NOTE, id, "The new member %s has no vote yet", address);
     sentences_add(f->advice, "Wait: the member gets its vote when it follows the primary and has caught up");

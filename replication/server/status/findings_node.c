@@ -7,7 +7,7 @@
 #include "replication/server/status/status_fields.h"
 #include "replication/stream/follower_reasons.h"
 
-#define BEHIND_MS 10000.0        /* a lag that is always reported */
+#define BEHIND_MS 10000.0        /* a lag that is reported unless the member has its own limit */
 #define FALLING_BEHIND_MS 3000.0 /* a lag that is reported if it is growing */
 #define CLOCK_APART_MS 5000.0    /* half the difference at which clocks are considered to disagree */
 #define FULL_WARNING_MS 86400e3
@@ -135,6 +135,8 @@ static void add_problem(const struct look *l, const char *name, const char *why)
   const struct problem *p = problem_called(name);
   enum finding_level level = l->hints.others_write ? FINDING_WARNING : FINDING_CRITICAL;
   double days_left = 0;
+  /* findings_of_regions has reported this with the right advice. */
+  if (strcmp(name, "few-followers") == 0 && field_true(field_object(l->status, "regions"), "blocked")) return;
   if (p->level != LEFT_OUT) level = (enum finding_level)p->level;
   field_signed(field_object(l->status, "tls"), "days_left", &days_left);
   if (strcmp(name, "certificate") == 0 && days_left < 0) level = FINDING_CRITICAL;
@@ -177,9 +179,22 @@ static const char *advice_for_lag(const cJSON *follower) {
   return "Check the follower's disk, CPU and network";
 }
 
-static bool is_behind(const cJSON *follower) {
+/* Returns the member's own lag limit, which is not positive if it has none. */
+static double max_lag_ms(const struct look *l, const char *id) {
+  return field_number(field_membership_entry(l->status, id), "max_lag_ms");
+}
+
+static struct finding *add_behind(const struct look *l, const char *id, double lag_ms) {
+  struct finding *f = findings_add(l->all, "follower-behind", FINDING_WARNING, id, "Node %s is %s behind",
+                                   field_node_label(l->status, id), words_time(lag_ms).text);
+  if (max_lag_ms(l, id) > 0) sentences_add(f->what, "Its limit (max-lag) is %s", words_time(max_lag_ms(l, id)).text);
+  return f;
+}
+
+static bool is_behind(const cJSON *follower, double limit_ms) {
   const double lag_ms = field_number(follower, "lag_ms");
   if (field_true(follower, "delayed") || field_is(follower, "behind", "commit")) return false;
+  if (limit_ms > 0) return lag_ms > limit_ms;
   return lag_ms >= BEHIND_MS || (lag_ms >= FALLING_BEHIND_MS && field_false(follower, "catches_up"));
 }
 
@@ -238,9 +253,8 @@ static void look_at_follower(const struct look *l, const cJSON *one) {
                   "Wait for the copy to finish. Until then, the follower cannot acknowledge writes or be promoted");
     if (field_number(l->status, "catch_up_limited") > 0)
       sentences_add(f->advice, "Node %s is limiting transfers; raise its catch-up-rate to speed them up", l->name);
-  } else if (is_behind(one)) {
-    f = findings_add(l->all, "follower-behind", FINDING_WARNING, id, "Node %s is %s behind", name,
-                     words_time(field_number(one, "lag_ms")).text);
+  } else if (is_behind(one, max_lag_ms(l, id))) {
+    f = add_behind(l, id, field_number(one, "lag_ms"));
     sentences_add(f->what, "%s", field_text(one, "behind_text"));
     sentences_add(f->advice, "%s",
                   field_true(one, "catches_up") ? "Wait: the follower is catching up" : advice_for_lag(one));
@@ -267,7 +281,7 @@ static void look_at_followers(const struct look *l) {
 
 static void look_at_own_link(const struct look *l) {
   const cJSON *s = l->status;
-  const double staleness_ms = field_number(s, "staleness_ms");
+  const double staleness_ms = field_number(s, "staleness_ms"), limit_ms = max_lag_ms(l, l->id);
   struct finding *f;
   if (l->primary || findings_have(l->all, "refused", l->id) || findings_have(l->all, "removed", l->id)) return;
   if (field_is(s, "primary_state", "bootstrapping")) {
@@ -276,9 +290,8 @@ static void look_at_own_link(const struct look *l) {
     sentences_add(f->advice, "Wait for the copy to finish, and send reads to other nodes until then");
   } else if (!field_gets_log(s, "primary_state")) {
     add_problem(l, "not-following", field_text(s, "error"));
-  } else if (staleness_ms >= BEHIND_MS && !field_object(s, "delay")) {
-    f = findings_add(l->all, "follower-behind", FINDING_WARNING, l->id, "Node %s is %s behind", l->name,
-                     words_time(staleness_ms).text);
+  } else if ((limit_ms > 0 ? staleness_ms > limit_ms : staleness_ms >= BEHIND_MS) && !field_object(s, "delay")) {
+    f = add_behind(l, l->id, staleness_ms);
     sentences_add(f->advice, "Run 'dabbawal status' on the primary to see why");
   }
 }
@@ -495,6 +508,7 @@ void findings_of_node(struct findings *all, const cJSON *status, const struct fi
   l.hints.primary = or_else(l.hints.primary, "");
   l.hints.coordinator = or_else(l.hints.coordinator, "");
   l.hints.cluster = or_else(l.hints.cluster, "");
+  findings_of_regions(all, status, l.hints.self);
   look_at_problems(&l);
   look_at_own_link(&l);
   look_at_disk(&l);

@@ -11,5 +11,7 @@
 bool membership_json_fill(cJSON *object, const dw_membership *);
 
 uint32_t membership_count(const dw_membership *, dw_member_state);
+/* Returns the member's own lag limit, or 0 if it has none or is not a member. */
+uint32_t membership_max_lag_ms(const dw_membership *, uint64_t node_id);
 
 #endif

@@ -76,6 +76,24 @@ const cJSON *field_member(const cJSON *status, const char *id) {
   return voter ? voter : field_find(quorum, "learners", "node_id", id);
 }
 
+const cJSON *field_membership_entry(const cJSON *status, const char *id) {
+  return field_find(field_object(status, "membership"), "members", "node_id", id);
+}
+
+bool field_uses_regions(const cJSON *status) {
+  return field_number(field_object(status, "membership"), "ack_regions") > 0;
+}
+
+bool field_region_out_of_sync(const cJSON *status, const char *region) {
+  const cJSON *regions = field_object(status, "regions");
+  return !field_is(regions, "protection", "unknown") &&
+         field_false(field_find(regions, "list", "name", region), "in_sync");
+}
+
+bool field_lacks_region(const cJSON *status, const cJSON *member) {
+  return member && field_uses_regions(status) && !*field_text(member, "region");
+}
+
 static bool is_label(const char *text) {
   return node_name_valid(text) || (strlen(text) < NODE_LABEL_BYTES && field_is_address(text));
 }

@@ -31,6 +31,12 @@ bool field_connected(const cJSON *follower);          /* this entry of `follower
 bool field_has_record(const cJSON *status);           /* the node's members come from a membership record */
 /* Returns the entry of another member in `quorum.peers` or `quorum.learners`, or NULL. */
 const cJSON *field_member(const cJSON *status, const char *id);
+/* Returns the entry of any member, including the node itself, in `membership.members`, or NULL. */
+const cJSON *field_membership_entry(const cJSON *status, const char *id);
+bool field_uses_regions(const cJSON *status); /* the cluster setting ack-regions is 1 or more */
+/* Returns true if the node knows that the cluster has continued without this region. */
+bool field_region_out_of_sync(const cJSON *status, const char *region);
+bool field_lacks_region(const cJSON *status, const cJSON *member); /* it cannot get a vote until it has a region */
 bool field_is_status(const cJSON *);
 /* Returns true for a HOST:PORT that another machine could connect to, and that the CLI cannot mistake for a path or
  * an option. */

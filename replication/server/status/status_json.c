@@ -13,6 +13,7 @@
 #include "replication/server/process/build_info.h"
 #include "replication/server/status/membership_json.h"
 #include "replication/server/status/quorum_json.h"
+#include "replication/server/status/regions_json.h"
 #include "replication/util/text.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
@@ -33,6 +34,11 @@ const char *status_peer_state(dw_peer_state s) {
   static const char *const names[] = {"disconnected", "connecting", "bootstrapping",
                                       "catching-up",  "streaming",  "refused"};
   return (unsigned)s < sizeof names / sizeof *names ? names[s] : "unknown";
+}
+
+const char *status_protection(dw_protection p) {
+  static const char *const names[] = {"off", "full", "reduced"};
+  return (unsigned)p < sizeof names / sizeof *names ? names[p] : "unknown";
 }
 
 /* The add_* functions return false without memory, so that one && chain checks everything. */
@@ -224,6 +230,8 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   process_info_get(&out->process);
   quorum_report_get(e, &out->quorum);
   members_known_get(e, &out->known);
+  snprintf(out->region_option, sizeof out->region_option, "%s", engine_options(e)->region);
+  snprintf(out->preferred_region, sizeof out->preferred_region, "%s", daemon_hooks_preferred_region(e));
   engine_upgrade_look(e, &out->upgrade);
   out->failover_ready = dw_failover_ready(e, out->failover, sizeof out->failover);
   (void)dw_settings_differ(e, out->settings_differ, sizeof out->settings_differ);
@@ -388,7 +396,7 @@ char *status_json(const dw_status *s, const struct uncounted *u, const struct st
   status_health(s, e, &health);
   char *text = o && add_identity(o, s) && add_name(o, "name", e, s->node_id) &&
                        add_name(o, "primary_name", e, s->primary_node) && add_followers(o, s, u, e) &&
-                       add_members(o, s, e) && add_upgrade(o, s, e) && add_epochs(o, e) && add_archive(o, s) &&
+                       add_members(o, s, e) && add_upgrade(o, s, e) && add_epochs(o, e) && (!e || regions_json_add(o, s, e)) && add_archive(o, s) &&
                        add_delay(o, s) && add_text(o, "copy_of", s->copy_of) && add_outlook(o, e) &&
                        add_memory(o, s, e) && add_state(o, s, &health)
                    ? cJSON_PrintUnformatted(o)
