@@ -126,14 +126,20 @@ static const struct cli_command roles[] = {
    "Removes a member, which may be running or down. The other nodes refuse it from then on. If the member is the "
    "primary, the command first switches over to another voter." MEMBER_NAME MEMBER_NODE MEMBER_GUIDE,
    MEMBER_FLAGS},
-  {"member", "set", "NODE MEMBER priority=N\nNODE MEMBER region=NAME\nNODE MEMBER address=HOST:PORT", cli_member,
-   CLI_ACTS | CLI_DIALS, "change a member's priority, region or address",
+  {"member", "set", "NODE MEMBER priority=N\nNODE MEMBER region=NAME\nNODE MEMBER address=HOST:PORT\n"
+   "NODE MEMBER max-lag=TIME", cli_member,
+   CLI_ACTS | CLI_DIALS, "change a member's priority, region, address or lag limit",
    "Changes a member's failover priority, its region, or the address at which other nodes connect to it. The value is "
-   "replicated, and overrides the node's own option." MEMBER_NAME MEMBER_NODE MEMBER_GUIDE,
+   "replicated, and overrides the node's own option. max-lag is the lag at which health checks and alerts report the "
+   "member as behind; 0 removes the limit." MEMBER_NAME MEMBER_NODE MEMBER_GUIDE,
    MEMBER_FLAGS},
-  {"cluster", "set", "NODE acks=N", cli_cluster, CLI_ACTS | CLI_DIALS, "change how many followers a write waits for",
-   "Sets the number of followers that must acknowledge a write. The value is replicated, and overrides --acks on all "
-   "nodes." MEMBER_NODE MEMBER_GUIDE,
+  {"cluster", "set", "NODE NAME=VALUE...", cli_cluster, CLI_ACTS | CLI_DIALS, "change which followers a write waits for",
+   "Changes replicated settings of the cluster. acks=N is the number of followers that must acknowledge a write, and "
+   "overrides --acks on all nodes. ack-regions=N makes a sync write wait for voters in N other regions. If a region is "
+   "lost, sync writes fail with on-region-loss=wait (the default), and resume without it with on-region-loss=continue, "
+   "which needs --coordinator. A region is lost after region-timeout=TIME (2s by default). Several settings are applied "
+   "one by one: lower numbers first, and higher numbers last." MEMBER_NODE " See docs/operations/members.md and "
+   "docs/operations/two-sites.md.",
    MEMBER_FLAGS},
 
   {"plan", NULL, "FILE|-\n--from NODE", cli_plan, CLI_DIALS, "rank placements of nodes and etcd votes across sites",

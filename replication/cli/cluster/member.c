@@ -15,9 +15,11 @@
 #include "wal/base/status.h"
 
 #define LIST_MS 5000u
+#define DOUBTFUL_MS 600000u /* a duration without a unit draws a warning if it is at most this as seconds */
 
 struct arguments {
-  const char *word[3]; /* the first is NODE */
+  const char *word[1 + CLUSTER_SETTINGS]; /* the first is NODE */
+  size_t words;
   bool json, no_wait;
 };
 
@@ -62,16 +64,23 @@ static bool take_address(const char *command, const char *text, char out[DW_ADDR
   return fits || cli_wrong(command, "a member's address can have at most %d bytes", DW_ADDRESS_BYTES - 1);
 }
 
-/* Returns the value if `text` is NAME=VALUE, and otherwise NULL. */
-static const char *value_of(const char *text, const char *name) {
+const char *member_value_of(const char *word, const char *name) {
   const size_t n = strlen(name);
-  return strncmp(text, name, n) == 0 && text[n] == '=' ? text + n + 1 : NULL;
+  return strncmp(word, name, n) == 0 && word[n] == '=' ? word + n + 1 : NULL;
 }
 
-static bool check_number(const char *command, const char *name, const char *text) {
-  uint64_t value;
-  return parse_number(text, 0, UINT32_MAX, &value) ||
-         cli_wrong(command, "%s: '%.50s' is not a valid number", name, text);
+bool member_check_number(const char *command, const char *name, const char *value) {
+  uint64_t number;
+  return parse_number(value, 0, UINT32_MAX, &number) ||
+         cli_wrong(command, "%s: '%.50s' is not a valid number", name, value);
+}
+
+bool member_check_duration(const char *command, const char *name, const char *value) {
+  uint64_t ms;
+  if (!parse_duration_ms(value, &ms))
+    return cli_wrong(command, "%s: '%.50s' is not a duration such as 2s", name, value);
+  cli_doubt(command, name, value, DOUBTFUL_MS);
+  return true;
 }
 
 static int begin_and_send(struct member_session *s, const char *const *words) {
@@ -99,29 +108,27 @@ static int move_member(struct member_session *s, const char *member, const char 
 }
 
 static int run_set(struct member_session *s, const struct arguments *a) {
-  const char *priority = value_of(a->word[2], "priority"), *region = value_of(a->word[2], "region"),
-             *address = value_of(a->word[2], "address");
+  const char *priority = member_value_of(a->word[2], "priority"), *region = member_value_of(a->word[2], "region"),
+             *address = member_value_of(a->word[2], "address"), *max_lag = member_value_of(a->word[2], "max-lag");
   if (address) return move_member(s, a->word[1], address);
-  if (!priority && !region)
-    return cli_fail(s->command, EXIT_CONFIG, "'%.50s' is not priority=N, region=NAME or address=HOST:PORT", a->word[2]);
-  if (priority && !check_number(s->command, "priority", priority)) return EXIT_CONFIG;
-  return begin_and_send(s, (const char *[]){"DW.MEMBER", "SET", a->word[1], priority ? "priority" : "region",
-                                            priority ? priority : region, NULL});
+  if (!priority && !region && !max_lag)
+    return cli_fail(s->command, EXIT_CONFIG,
+                    "'%.50s' is not priority=N, region=NAME, address=HOST:PORT or max-lag=TIME", a->word[2]);
+  if (priority && !member_check_number(s->command, "priority", priority)) return EXIT_CONFIG;
+  if (max_lag && !member_check_duration(s->command, "max-lag", max_lag)) return EXIT_CONFIG;
+  const char *name = priority ? "priority" : region ? "region" : "max-lag";
+  return begin_and_send(
+      s, (const char *[]){"DW.MEMBER", "SET", a->word[1], name, member_value_of(a->word[2], name), NULL});
 }
 
 static int run_cluster_set(struct member_session *s, const struct arguments *a) {
-  const char *acks = value_of(a->word[1], "acks");
-  if (!acks)
-    return cli_fail(s->command, EXIT_CONFIG, "'%.50s' is not acks=N; for other settings, see dabbawal config --help",
-                    a->word[1]);
-  if (!check_number(s->command, "acks", acks)) return EXIT_CONFIG;
-  return begin_and_send(s, (const char *[]){"DW.CLUSTER", "SET", "acks", acks, NULL});
+  return cluster_set(s, a->word + 1, a->words - 1);
 }
 
 struct verb {
   const char *name, *command;
   int (*run)(struct member_session *, const struct arguments *);
-  size_t words, first_option, options;
+  size_t least_words, most_words, first_option, options;
 };
 
 /* argv[0] is the verb. */
@@ -135,8 +142,8 @@ static int run_verb(const struct verb *v, int argc, char **argv) {
                                        {"--timeout", &timeout, NULL},
                                        {"--no-wait", NULL, &a.no_wait}};
   uint64_t ms = 0;
-  size_t n;
-  if (!cli_arguments(v->command, argc, argv, options + v->first_option, v->options, a.word, v->words, v->words, &n))
+  if (!cli_arguments(v->command, argc, argv, options + v->first_option, v->options, a.word, v->least_words,
+                     v->most_words, &a.words))
     return EXIT_CONFIG;
   if (timeout && (!parse_duration_ms(timeout, &ms) || ms == 0 || ms > 86400000))
     return cli_fail(v->command, EXIT_CONFIG, "--timeout: '%.50s' is not a duration from 1 ms to 24 h", timeout);
@@ -154,17 +161,17 @@ static int run_verb(const struct verb *v, int argc, char **argv) {
 }
 
 int cli_member(int argc, char **argv) {
-  static const struct verb verbs[] = {{"list", "member list", run_list, 1, 0, 1},
-                                      {"add", "member add", run_add, 2, 1, 3},
-                                      {"remove", "member remove", run_remove, 2, 1, 2},
-                                      {"set", "member set", run_set, 3, 1, 2}};
+  static const struct verb verbs[] = {{"list", "member list", run_list, 1, 1, 0, 1},
+                                      {"add", "member add", run_add, 2, 2, 1, 3},
+                                      {"remove", "member remove", run_remove, 2, 2, 1, 2},
+                                      {"set", "member set", run_set, 3, 3, 1, 2}};
   for (size_t i = 0; argc > 1 && i < sizeof verbs / sizeof *verbs; i++)
     if (strcmp(argv[1], verbs[i].name) == 0) return run_verb(&verbs[i], argc - 1, argv + 1);
   return cli_fail("member", EXIT_CONFIG, "expected list, add, remove or set: see dabbawal member --help");
 }
 
 int cli_cluster(int argc, char **argv) {
-  static const struct verb set = {"set", "cluster set", run_cluster_set, 2, 1, 2};
+  static const struct verb set = {"set", "cluster set", run_cluster_set, 2, 1 + CLUSTER_SETTINGS, 1, 2};
   if (argc > 1 && strcmp(argv[1], set.name) == 0) return run_verb(&set, argc - 1, argv + 1);
   return cli_fail("cluster", EXIT_CONFIG, "expected set: see dabbawal cluster --help");
 }

@@ -14,6 +14,7 @@
 struct member_session {
   const char *command; /* "member add" */
   const char *node;    /* the node that the user named */
+  const char *label;   /* printed before the reply to a change; may be NULL */
   bool force;
   unsigned timeout_ms;         /* --timeout; 0 if it was not given */
   uint64_t began_ms;           /* monotonic */
@@ -22,6 +23,15 @@ struct member_session {
 };
 
 #define MEMBER_TIMEOUT_MS 30000u /* the default of --timeout */
+
+/* member.c. The checks print an error and return false if the value of the setting `name` is malformed. */
+const char *member_value_of(const char *word, const char *name); /* the value if `word` is NAME=VALUE, else NULL */
+bool member_check_number(const char *command, const char *name, const char *value);
+bool member_check_duration(const char *command, const char *name, const char *value);
+
+/* cluster_set.c. Takes up to CLUSTER_SETTINGS words of the form NAME=VALUE, and returns an exit code. */
+#define CLUSTER_SETTINGS 4u
+int cluster_set(struct member_session *, const char *const *words, size_t count);
 
 /* member_primary.c */
 uint64_t member_elapsed_ms(const struct member_session *);

@@ -16,7 +16,7 @@
 #define PROBE_MS 1000u
 #define POLL_MAX_MS 500u
 
-enum stage { NO_PRIMARY, SILENT, NOT_FOLLOWING, COPYING, CATCHING_UP, VOTING, VOTER, DUPLICATE, GONE };
+enum stage { NO_PRIMARY, SILENT, NOT_FOLLOWING, COPYING, CATCHING_UP, VOTING, VOTER, DUPLICATE, NO_REGION, GONE };
 
 struct progress {
   enum stage stage;
@@ -85,6 +85,13 @@ static enum stage assess(const cJSON *status, const char *address, char *text, s
              *field_text(follower, "error") ? ": " : "", field_text(follower, "error"));
     return NOT_FOLLOWING;
   }
+  if (field_lacks_region(status, member)) {
+    snprintf(text, cap,
+             "%s gets no vote, because it has no region and the cluster uses ack-regions. Give it one with 'dabbawal "
+             "member set NODE %s region=NAME'",
+             name, address);
+    return NO_REGION;
+  }
   if (field_is(follower, "state", "bootstrapping")) {
     snprintf(text, cap, "%s is copying the data: %s so far", name,
              words_bytes(field_number(follower, "sent_bytes")).text);
@@ -132,7 +139,7 @@ static int await_vote(struct member_session *s, const char *address) {
     const uint64_t now = member_elapsed_ms(s);
     const bool absent = p.stage == SILENT || p.stage == NOT_FOLLOWING, connected = p.stage > NOT_FOLLOWING;
     if (p.stage == GONE) return cli_fail(s->command, EXIT_RUNTIME, "%s", p.text);
-    if (p.stage == DUPLICATE) return give_up(s, address, p.text, false);
+    if (p.stage == DUPLICATE || p.stage == NO_REGION) return give_up(s, address, p.text, false);
     if (connected) connected_ms = now;
     const bool over =
         s->timeout_ms ? now >= s->timeout_ms : now >= CATCH_UP_MS || now - connected_ms >= MEMBER_TIMEOUT_MS;

@@ -147,6 +147,7 @@ static const cJSON *choose_successor(const struct member_session *s, char addres
     const cJSON *follower = field_find(s->status, "followers", "node_id", field_id(member, "node_id"));
     char client[MSG_ADDRESS_BYTES];
     if (!field_is(member, "state", "voter") || !field_gets_log(follower, "state") || field_true(follower, "delayed") ||
+        field_region_out_of_sync(s->status, field_text(member, "region")) ||
         !reachable_address(field_text(member, "client_address"), s->primary, client))
       continue;
     const struct successor one = {member, follower, priority_of(s, member, client)};
@@ -164,7 +165,8 @@ static int switch_over(struct member_session *s) {
   const cJSON *successor = choose_successor(s, to);
   if (!successor)
     return cli_fail(s->command, EXIT_RUNTIME,
-                    "no voter can replace the primary: a successor must be connected, not delayed, and have a priority "
+                    "no voter can replace the primary: a successor must be connected, not delayed, not in a region "
+                    "that is out of sync, and have a priority "
                     "above 0, a client port, and --coordinator if the primary has it. Nothing was changed. To choose "
                     "one yourself, run dabbawal switchover");
   printf("%s is the primary; switching over to %s\n", field_node_label(s->status, field_id(s->status, "node_id")),
@@ -241,7 +243,7 @@ int member_send(struct member_session *s, const char *const *words) {
   }
   if (code == EXIT_OK) {
     text_printable((char *)reply.data);
-    printf("%s\n", (const char *)reply.data);
+    printf("%s%s%s\n", s->label ? s->label : "", s->label ? ": " : "", (const char *)reply.data);
   }
   buf_free(&reply);
   return code;

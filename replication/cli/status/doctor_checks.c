@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "replication/cli/status/doctor_internal.h"
+#include "replication/cli/status/doctor_regions.h"
 
 #define COMMAND(d, f, ...) COMMANDS_ADD(&(f)->commands, (d)->findings->options, __VA_ARGS__)
 
@@ -28,15 +29,33 @@ static bool has_usable_log(const struct doctor_node *n) {
          !field_true(field_object(n->status, "membership"), "removed");
 }
 
+/* Any node may be the one that has heard of it. */
+static bool is_out_of_sync(const struct diagnosis *d, const struct doctor_node *n) {
+  EACH_NODE(other, d) if (doctor_out_of_sync(other->status, n->id)) return true;
+  return false;
+}
+
 /* If logs are equal, prefers a node that can be promoted without further steps. */
 static const struct doctor_node *longest_log(const struct diagnosis *d) {
   const struct doctor_node *best = NULL;
   EACH_NODE(n, d) {
-    if (!has_usable_log(n)) continue;
+    if (!has_usable_log(n) || is_out_of_sync(d, n)) continue;
     const bool handy = field_is(n->status, "role", "follower") && !field_object(n->status, "delay");
     if (!best || has_more(n->status, best->status) || (handy && !has_more(best->status, n->status))) best = n;
   }
   return best;
+}
+
+/* With ack-regions, a promotion fails if the voters that cannot vote could have acknowledged a write by themselves. */
+static bool lacks_regional_votes(const struct diagnosis *d, const cJSON *status) {
+  const cJSON *one, *members = field_list(field_object(status, "membership"), "members");
+  const struct voter_group all = voter_group_all(status, "");
+  struct voter_group silent = {0};
+  cJSON_ArrayForEach(one, members) {
+    const struct doctor_node *n = doctor_node_by_id(d, field_id(one, "node_id"));
+    if (!n || !has_usable_log(n)) voter_group_add(&silent, status, field_id(one, "node_id"));
+  }
+  return voter_group_is_quorum(&silent, status, &all);
 }
 
 /* Never suggests a command with --force, because that can lose acknowledged writes. */
@@ -44,6 +63,7 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
   const cJSON *quorum = field_object(best->status, "quorum"), *peers = field_list(quorum, "peers"), *one;
   const cJSON *coordinator = field_object(best->status, "coordinator");
   const double need = field_number(quorum, "promises_needed");
+  const bool by_region = field_uses_regions(best->status) && !field_is(best->status, "mode", "async");
   double promises = 1;
   cJSON_ArrayForEach(one, peers) {
     const struct doctor_node *n = doctor_node_by_id(d, field_id(one, "node_id"));
@@ -55,7 +75,10 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
     sentences_add(
         f->advice,
         "Restart the primary. Because --peers is not set, promoting a follower needs --force and may lose writes");
-  } else if (promises < need) {
+  } else if (by_region && lacks_regional_votes(d, best->status)) {
+    sentences_add(f->advice, "Start the nodes that are down. They span enough regions to have acknowledged writes by "
+                             "themselves, so a promotion needs more of their votes");
+  } else if (!by_region && promises < need) {
     sentences_add(f->advice,
                   "Start the nodes that are down: a promotion needs votes from %.0f nodes, and only %.0f can vote",
                   need, promises);
@@ -102,6 +125,9 @@ static void look_for_primary(struct diagnosis *d) {
     f = findings_add(d->findings, "no-primary", FINDING_CRITICAL, "", "The cluster has no primary, so writes fail");
     if (best)
       advise_promotion(d, f, best);
+    else if (is_out_of_sync(d, &d->node[0]))
+      sentences_add(f->advice, "Start the nodes of a region that is in sync. The cluster had continued without the "
+                               "region of the nodes that respond, so promoting one needs --force and may lose writes");
     else
       sentences_add(f->advice, "Start the primary, or another node that has the cluster's data");
   }

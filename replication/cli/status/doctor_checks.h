@@ -3,6 +3,7 @@
  *  doctor_nodes.c         lists the nodes, including absent ones, and finds the primary
  *  doctor_checks.c        collects the health issues of each node and of the whole cluster
  *  doctor_safe_to_stop.c  decides whether a node can be restarted or removed
+ *  doctor_regions.c       counts voters by region, for those two
  *  doctor_topics.c        checks writes in doubt, disk space, clocks, versions and settings
  *
  * Responses may come from any release or from several clusters, may be malformed, and are taken at slightly

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "replication/cli/status/doctor_internal.h"
+#include "replication/cli/status/doctor_regions.h"
 
 #define KEEPS_UP_MS 1000.0 /* the lag that a stopping primary accepts in its successor */
 
@@ -44,8 +45,9 @@ static bool gets_log(const cJSON *entry) {
   return field_gets_log(entry, "state");
 }
 
-static bool counts(const cJSON *entry) {
-  return gets_log(entry) && !field_false(entry, "counts");
+static bool counts(const struct question *q, const cJSON *entry) {
+  return gets_log(entry) && !field_false(entry, "counts") &&
+         !doctor_out_of_sync(q->primary, field_id(entry, "node_id"));
 }
 
 static bool is_unhealthy(const struct doctor_node *n) {
@@ -80,6 +82,9 @@ struct others {
   double copies, unsure_copies; /* the same as ready and unsure, including uncounted followers */
   double promisers, eligible;   /* followers that can vote, and those that automatic failover could choose */
   char ready_names[SENTENCES_BYTES], unsure_names[SENTENCES_BYTES];
+  /* For ack-regions. The first two include the primary unless it is x. */
+  struct voter_group sure, possible; /* the ready followers, and those together with the unsure ones */
+  struct voter_group silent;         /* the followers that cannot vote */
 };
 
 /* Prefers the node's own report, because the primary learns the priority only when the node connects. */
@@ -91,30 +96,60 @@ static double priority_of(const struct question *q, const struct doctor_node *n)
 static void count_others(const struct question *q, struct others *o) {
   const cJSON *peers = field_object(q->primary, "quorum");
   *o = (struct others){0};
+  if (q->x != q->d->leader) voter_group_add(&o->sure, q->primary, q->d->leader->id);
+  o->possible = o->sure;
   EACH_NODE(n, q->d) {
     const cJSON *entry = field_find(q->primary, "followers", "node_id", n->id);
     if (n == q->x || n == q->d->leader) continue;
-    if (field_find(peers, "peers", "node_id", n->id) && (gets_log(entry) || doctor_follows(n))) {
+    if (field_find(peers, "peers", "node_id", n->id) && (gets_log(entry) || doctor_follows(n)) &&
+        !doctor_out_of_sync(q->primary, n->id)) {
       o->promisers++;
       o->eligible += priority_of(q, n) != 0;
+    } else {
+      voter_group_add(&o->silent, q->primary, n->id);
     }
     const enum safety keeps = keeps_up(q, entry);
     o->copies += keeps == SAFETY_YES;
     o->unsure_copies += keeps == SAFETY_UNKNOWN;
-    if (keeps == SAFETY_NO || !counts(entry) ||
+    if (keeps == SAFETY_NO || !counts(q, entry) ||
         (field_true(entry, "delayed") && field_is(q->primary, "ack", "applied")))
       continue;
     *(keeps == SAFETY_YES ? &o->ready : &o->unsure) += 1;
+    voter_group_add(&o->possible, q->primary, n->id);
+    if (keeps == SAFETY_YES) voter_group_add(&o->sure, q->primary, n->id);
     o->prompt += keeps == SAFETY_YES && !field_true(entry, "delayed");
     doctor_list_add(keeps == SAFETY_YES ? o->ready_names : o->unsure_names, n->name);
   }
 }
 
 /* The higher of the primary's setting and the number that individual writes have recently requested. */
-static double acks_needed(const cJSON *primary) {
+static double acks_asked(const cJSON *primary) {
   const double own = field_is(primary, "mode", "async") ? 0 : field_number(primary, "acks");
   const double recent = field_number(field_object(primary, "quorum"), "sync_acks_lately");
   return own < 0 || own > recent ? own : recent;
+}
+
+/* While a region is out of sync, the cluster's `acks` is lowered to the followers that remain. */
+static double acks_needed(const cJSON *primary) {
+  const double asked = acks_asked(primary), remaining = (double)voter_group_all(primary, "").voters - 1;
+  const bool lowered = field_uses_regions(primary) && asked <= field_number(primary, "acks") && remaining < asked;
+  return lowered ? remaining : asked;
+}
+
+/* Returns the number of regions that a write must reach, including the primary's, or 0 if regions do not matter. */
+static unsigned regions_needed(const cJSON *primary) {
+  const struct voter_group all = voter_group_all(primary, "");
+  return field_uses_regions(primary) && acks_asked(primary) > 0 ? voter_group_needed(primary, &all).regions : 0;
+}
+
+/* Would a promotion get enough votes if the primary failed while x is down, or after x has been removed? */
+static bool could_fail_over(const struct question *q, const struct others *o, double votes_needed) {
+  if (!field_uses_regions(q->primary) || field_is(q->primary, "mode", "async")) return o->promisers >= votes_needed;
+  const struct voter_group all = voter_group_all(q->primary, q->removing ? q->x->id : "");
+  struct voter_group silent = o->silent;
+  voter_group_add(&silent, q->primary, q->d->leader->id);
+  if (!q->removing) voter_group_add(&silent, q->primary, q->x->id);
+  return !voter_group_is_quorum(&silent, q->primary, &all);
 }
 
 /* ---- rules for a follower ------------------------------------------------------------------------ */
@@ -128,21 +163,42 @@ static void weigh_too_few(const struct question *q, const struct others *o, doub
         refused ? "writes would fail" : "writes would stall, and then succeed without enough acknowledgements");
 }
 
+static const char *after_region_loss(const cJSON *primary) {
+  return field_is(field_object(primary, "membership"), "on_region_loss", "continue")
+             ? "writes would pause, and then continue with reduced protection"
+             : "writes would fail";
+}
+
+static void weigh_too_few_regions(const struct question *q, const struct others *o) {
+  const unsigned need = regions_needed(q->primary) - 1;
+  weigh(
+      q, SAFETY_NO,
+      "Sync writes wait for voters in %u other region%s, but without this node only %.0f would have a voter that keeps "
+      "up, so %s",
+      need, need == 1 ? "" : "s", o->possible.regions - 1.0, after_region_loss(q->primary));
+}
+
 static void weigh_writes(const struct question *q, const struct others *o) {
   const double need = acks_needed(q->primary);
   const bool just_came = doctor_follows(q->x) && !doctor_relay_of(q->d, q->x); /* or its relay does not respond */
   const bool away = (!q->entry || field_is(q->entry, "state", "disconnected")) && !just_came;
   if (away && !q->removing) {
     weigh(q, SAFETY_YES, "The node is not connected to the primary, so no write depends on it now");
-    if (o->ready + o->unsure < need)
-      weigh(q, SAFETY_YES, "Too few followers are left to acknowledge writes, so bring the node back soon");
+    if (o->ready + o->unsure < need || o->possible.regions < regions_needed(q->primary))
+      weigh(q, SAFETY_YES, "Too few %s are left to acknowledge writes, so bring the node back soon",
+            o->possible.regions < regions_needed(q->primary) ? "regions" : "followers");
+  } else if (field_is(field_object(q->primary, "regions"), "protection", "unknown") &&
+             !field_false(q->entry, "counts")) {
+    weigh(q, SAFETY_NO, "The primary does not know which regions are in sync, so sync writes need every voter");
+  } else if (o->possible.regions < regions_needed(q->primary)) {
+    weigh_too_few_regions(q, o);
   } else if (need < 0) {
     weigh(q, SAFETY_UNKNOWN, "The primary does not report how many followers writes wait for");
   } else if (o->ready + o->unsure < need) {
     weigh_too_few(q, o, need);
   } else if (doctor_has_problem(q->d->leader, "writes-in-doubt") || field_true(q->primary, "degraded")) {
     weigh(q, SAFETY_NO, "Writes are already missing acknowledgements from followers, so no follower can be spared");
-  } else if (o->ready < need) {
+  } else if (o->ready < need || o->sure.regions < regions_needed(q->primary)) {
     weigh(q, SAFETY_UNKNOWN, "Writes would depend on %s %s, whose state could not be verified",
           doctor_noun(o->unsure_names), o->unsure_names);
   } else if (!field_object(q->primary, "quorum")) {
@@ -230,9 +286,14 @@ static void weigh_coming_back(const struct question *q) {
 static void weigh_meanwhile(const struct question *q, const struct others *o) {
   const cJSON *quorum = field_object(q->primary, "quorum");
   if (!gets_log(q->entry)) return;
+  if (doctor_out_of_sync(q->primary, q->x->id)) {
+    weigh(q, SAFETY_YES, "The node's region is out of sync, and a restart may delay its return");
+    return;
+  }
   if (o->copies + o->unsure_copies == 0)
     weigh(q, SAFETY_YES, "While this node is down, new writes exist only on the primary");
-  else if (field_find(quorum, "peers", "node_id", q->x->id) && o->promisers < field_number(quorum, "promises_needed"))
+  else if (field_find(quorum, "peers", "node_id", q->x->id) &&
+           !could_fail_over(q, o, field_number(quorum, "promises_needed")))
     weigh(q, SAFETY_YES, "While this node is down, no failover is possible");
 }
 
@@ -308,7 +369,10 @@ static void weigh_those_left(const struct question *q, const struct others *o) {
     weigh(q, o->unsure_copies > 0 ? SAFETY_UNKNOWN : SAFETY_NO,
           "No other follower is known to keep up, so without this node the primary would have the only copy of the "
           "newest writes");
-  else if (peer && there && o->promisers < need_then)
+  else if (peer && there && field_uses_regions(q->primary) && !could_fail_over(q, o, need_then))
+    weigh(q, SAFETY_NO,
+          "Failover would become impossible, because too few voters in regions that are in sync could vote");
+  else if (peer && there && !could_fail_over(q, o, need_then))
     weigh(q, SAFETY_NO,
           "Failover would become impossible: a promotion would need votes from %.0f nodes, and only %.0f could vote",
           need_then, o->promisers);
@@ -322,6 +386,19 @@ static void weigh_those_left(const struct question *q, const struct others *o) {
   }
   if (o->ready > 0 && o->ready == acks_needed(q->primary))
     weigh(q, SAFETY_YES, "After the removal, restarting any node will block writes");
+}
+
+/* The primary refuses a removal after which the voters could not satisfy ack-regions, even if all were in sync. */
+static void weigh_regions_left(const struct question *q) {
+  const cJSON *regions = field_object(q->primary, "regions"), *member = field_membership_entry(q->primary, q->x->id);
+  const cJSON *region = field_find(regions, "list", "name", field_text(member, "region"));
+  const double others = cJSON_GetArraySize(field_list(regions, "list")) - 1;
+  if (field_uses_regions(q->primary) && field_is(member, "state", "voter") && field_number(region, "voters") == 1 &&
+      others <= field_number(field_object(q->primary, "membership"), "ack_regions"))
+    weigh(q, SAFETY_NO,
+          "The node is the last voter of region %s, which ack-regions needs. Add a voter there or lower ack-regions "
+          "first",
+          field_text(member, "region"));
 }
 
 /* Appends the removal steps unless the result is "not safe". Does not change the result. */
@@ -361,6 +438,7 @@ static void weigh_follower(const struct question *q) {
   if (q->removing) {
     if (q->x->status) weigh_only_copy(q);
     weigh_those_left(q, &o);
+    weigh_regions_left(q);
     weigh_mode_to_come(q, &o);
     add_removal_steps(q);
   } else {
@@ -378,9 +456,15 @@ static int mode_strictness(const cJSON *status) {
 static bool could_lead(const struct question *q, const struct doctor_node *n) {
   const cJSON *entry = field_find(q->primary, "followers", "node_id", n->id);
   const cJSON *peers = field_list(field_object(n->status, "quorum"), "peers");
-  return n != q->x && counts(entry) && keeps_up(q, entry) == SAFETY_YES && !field_true(entry, "delayed") &&
+  return n != q->x && counts(q, entry) && keeps_up(q, entry) == SAFETY_YES && !field_true(entry, "delayed") &&
          priority_of(q, n) != 0 && *n->resp && field_number(n->status, "listen_port") > 0 && (!peers || peers->child) &&
          mode_strictness(n->status) >= mode_strictness(q->primary);
+}
+
+/* Among equal priorities, the primary should stay in its region. */
+static double rank_of(const struct question *q, const struct doctor_node *n) {
+  const char *region = doctor_region_of(q->primary, n->id);
+  return 2 * priority_of(q, n) + (*region && field_is(q->primary, "region", region));
 }
 
 /* With a coordinator, SIGTERM also triggers a switchover, but the doctor cannot tell whether that would succeed. */
@@ -390,7 +474,7 @@ static void weigh_primary(const struct question *q) {
   struct others o;
   count_others(q, &o);
   EACH_NODE(n, q->d) {
-    if (could_lead(q, n) && (!successor || priority_of(q, n) > priority_of(q, successor))) successor = n;
+    if (could_lead(q, n) && (!successor || rank_of(q, n) > rank_of(q, successor))) successor = n;
   }
   weigh(q, SAFETY_NO, "The node is the primary, so writes would fail until %sanother node has taken over",
         q->removing ? "" : "it is back or ");
@@ -398,7 +482,14 @@ static void weigh_primary(const struct question *q) {
     weigh(q, SAFETY_NO,
           "No follower is ready to take over. A follower must respond, keep up, %s, and use a --mode at least as "
           "strict as the primary's",
-          field_has_record(q->primary) ? "be a voter" : "have --listen and --peers");
+          field_uses_regions(q->primary) ? "be a voter in a region that is in sync"
+          : field_has_record(q->primary) ? "be a voter"
+                                         : "have --listen and --peers");
+  } else if (o.possible.regions < regions_needed(q->primary)) {
+    weigh(q, SAFETY_NO,
+          "A switchover would not help, because without this node too few regions would have a voter that keeps up, so "
+          "%s",
+          after_region_loss(q->primary));
   } else if (o.ready + o.unsure - 1 < acks_needed(q->primary) ||
              o.ready + o.unsure - 1 < acks_needed(successor->status)) {
     weigh(q, SAFETY_NO,

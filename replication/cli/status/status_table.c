@@ -158,6 +158,19 @@ static void membership_lines(FILE *f, const cJSON *status) {
   }
 }
 
+static void region_lines(FILE *f, const cJSON *status) {
+  const cJSON *o = field_object(status, "regions"), *list = field_list(o, "list"), *one;
+  const bool unknown = field_is(o, "protection", "unknown");
+  char a[32], b[32];
+  if (!o || field_is(o, "protection", "off")) return;
+  fprintf(f, "  regions  protection %s%s\n", text_of(o, "protection"), is_true(o, "blocked") ? "  SYNC WRITES FAIL" : "");
+  cJSON_ArrayForEach(one, list) {
+    fprintf(f, "           %s: voters %s", text_of(one, "name"), number_of(one, "voters", a));
+    if (field_number(one, "connected") >= 0) fprintf(f, ", connected %s", number_of(one, "connected", b));
+    fprintf(f, "%s\n", unknown ? "" : is_true(one, "in_sync") ? ", in sync" : "  OUT OF SYNC");
+  }
+}
+
 static void tls_line(FILE *f, const cJSON *o) {
   const cJSON *tls = cJSON_GetObjectItemCaseSensitive(o, "tls");
   char a[32], b[32], c[32];
@@ -214,7 +227,10 @@ static void node_lines(FILE *f, const cJSON *o) {
   const char *region = text_of(o, "region"), *mode = text_of(o, "mode");
   fprintf(f, "%s %s%s%s%s  epoch %s", text_of(o, "role"), label_of(o, o, "node_id"), *region ? " (" : "", region,
           *region ? ")" : "", number_of(o, "epoch", a));
-  if (follower)
+  if (follower && !*text_of(o, "primary"))
+    fprintf(f, "  %s  staleness %s", is_true(field_object(o, "membership"), "removed") ? "REMOVED" : "of no primary",
+            time_of(o, "staleness_ms", b));
+  else if (follower)
     fprintf(f, "  of %s: %s  staleness %s", text_of(o, "primary"), text_of(o, "primary_state"),
             time_of(o, "staleness_ms", b));
   else if (strcmp(mode, "async") == 0)
@@ -226,6 +242,7 @@ static void node_lines(FILE *f, const cJSON *o) {
   id_line(f, o);
   role_line(f, o);
   membership_lines(f, o);
+  region_lines(f, o);
   const char *differ = text_of(o, "settings_differ");
   if (*differ && strcmp(differ, "?") != 0) fprintf(f, "  SETTINGS DIFFER  %s\n", differ);
   const char *open = text_of(o, "security_warning"), *audit = text_of(o, "audit_problem");
