@@ -55,6 +55,7 @@
 #define GIVE_WAY_NS 1000000000u /* ... but the log holds what has to go as soon as others fill the disk */
 #define STORE_POLL_NS 250000000u
 #define LAG_SAMPLE_NS 100000000u
+#define LONG_LAG_SAMPLE_NS 10000000000ull /* under steady writes, a lag can be measured up to 85 minutes */
 #define BACKLOG_NICE 10 /* a tenth of the processor beside a thread that does not give way, if it wants all of it */
 
 /* Wakes the writers that were answered, outside mu. */
@@ -270,6 +271,10 @@ static void background_tick(dw_engine *e, struct request_list *done) {
   if (now - last->at_ns >= LAG_SAMPLE_NS && e->gate.commit != last->commit) {
     e->lag[e->next_lag] = (struct lag_sample){now, e->gate.commit};
     e->next_lag = (e->next_lag + 1) % LAG_SAMPLES;
+    if (now - e->long_lag[(e->next_long_lag + LAG_SAMPLES - 1) % LAG_SAMPLES].at_ns >= LONG_LAG_SAMPLE_NS) {
+      e->long_lag[e->next_long_lag] = (struct lag_sample){now, e->gate.commit};
+      e->next_long_lag = (e->next_long_lag + 1) % LAG_SAMPLES;
+    }
   }
   pipeline_kick(e);
 }

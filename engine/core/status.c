@@ -107,20 +107,28 @@ void engine_positions(dw_engine *e, struct engine_positions *out) {
   pthread_mutex_unlock(&e->mu);
 }
 
-uint64_t engine_commit_age_ns(dw_engine *e, dw_lsn applied) {
-  uint64_t age = 0, now = engine_now_ns(e);
-  pthread_mutex_lock(&e->mu);
+/* Requires mu. */
+static uint64_t age_in(const dw_engine *e, const struct lag_sample *ring, unsigned next, dw_lsn applied, uint64_t now) {
+  uint64_t age = 0;
   /* The first sample that shows a commit above `applied` is at most one sample period too late. From the newest one
    * back: those that are higher than what came later are of a history that this node has given up. */
   dw_lsn later = e->gate.commit;
   for (unsigned i = LAG_SAMPLES; i-- > 0;) {
-    const struct lag_sample *s = &e->lag[(e->next_lag + i) % LAG_SAMPLES];
+    const struct lag_sample *s = &ring[(next + i) % LAG_SAMPLES];
     if (s->commit <= applied || s->commit > later) break;
     later = s->commit;
     age = now - s->at_ns;
   }
-  pthread_mutex_unlock(&e->mu);
   return age;
+}
+
+uint64_t engine_commit_age_ns(dw_engine *e, dw_lsn applied) {
+  pthread_mutex_lock(&e->mu);
+  const uint64_t now = engine_now_ns(e), age = age_in(e, e->lag, e->next_lag, applied, now);
+  const bool beyond = e->lag[e->next_lag].commit > applied; /* it lacks even the oldest sample */
+  const uint64_t long_age = beyond ? age_in(e, e->long_lag, e->next_long_lag, applied, now) : 0;
+  pthread_mutex_unlock(&e->mu);
+  return age > long_age ? age : long_age;
 }
 
 static void status_log(dw_engine *e, dw_status *s) {
