@@ -64,5 +64,8 @@ const struct member_entry *member_record_find(const struct member_record *, uint
 /* Returns the current member with this node id, or NULL. The record may be NULL. */
 const struct member_entry *member_record_by_id(const struct member_record *, uint64_t node_id);
 uint32_t member_record_count(const struct member_record *, dw_member_state);
+static inline uint32_t member_record_region_timeout_ms(const struct member_record *r) {
+  return r->region_timeout_ms ? r->region_timeout_ms : REGION_TIMEOUT_MS;
+}
 
 #endif

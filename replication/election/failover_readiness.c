@@ -65,7 +65,7 @@ void failover_readiness_check(const struct failover_readiness_input *in, struct 
   } else if (in->blind) {
     t->state = READINESS_UNKNOWN;
     add(t, &at, "unknown: this node is not connected to the primary");
-  } else if (givers < in->need) {
+  } else if (givers < in->need && !in->by_region) {
     t->state = READINESS_NOT_READY;
     name_missing(in, t, &at);
     add(t, &at,

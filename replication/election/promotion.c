@@ -9,6 +9,7 @@
 #include "wal/base/status.h"
 
 #define TERMS_AHEAD (1u << 20)
+#define READ_REGIONS_NS 3000000000ull
 #define FOLLOWING_MS 2000u /* a follower whose data is older may be unable to follow */
 
 typedef unsigned long long ull;
@@ -27,8 +28,19 @@ static void fail(struct promotion *p, int code, const char *fmt, ...) {
   p->phase = PROMOTING_FAILED;
 }
 
+static bool votes_in(const struct promotion *p, size_t i, unsigned set) {
+  const struct voters *v = p->cfg.voters;
+  return !v || (v->other[i].sets >> set & 1 && region_counts(&v->set[set], p->in_sync, v->other[i].region[set]));
+}
+
+/* A voter in a region that is out of sync is treated as a learner. */
 static bool is_learner(const struct promotion *p, size_t i) {
-  return p->cfg.voters && !p->cfg.voters->other[i].sets;
+  return !votes_in(p, i, VOTERS_NEW) && !votes_in(p, i, VOTERS_OLD);
+}
+
+static void begin_asking(struct promotion *p) {
+  p->phase = PROMOTING_ASKING;
+  for (size_t i = 0; i < p->cfg.peers; i++) p->peer[i].unreachable = is_learner(p, i); /* until the epoch has begun */
 }
 
 /* The next question goes to everybody who can be reached. */
@@ -43,7 +55,8 @@ void promotion_start(struct promotion *p, const struct promotion_config *cfg, co
   if (p->cfg.peers > PROMOTION_PEERS) p->cfg.peers = PROMOTION_PEERS;
   p->self = *self;
   p->start_ns = p->now_ns = now_ns;
-  for (size_t i = 0; i < p->cfg.peers; i++) p->peer[i].unreachable = is_learner(p, i); /* until the epoch has begun */
+  p->in_sync = REGIONS_ALL;
+  if (!cfg->voters || !voters_since(cfg->voters)) begin_asking(p);
   promotion_tick(p, now_ns);
 }
 
@@ -52,20 +65,17 @@ void promotion_name(struct promotion *p, size_t i, const char *address) {
 }
 
 /* A record in async mode may be older than a restart of the nodes in another mode. */
-static struct voter_set voter_set(const struct promotion_config *cfg, unsigned s) {
-  if (!cfg->voters) return (struct voter_set){(uint32_t)cfg->peers + 1, cfg->acks, cfg->mode, true};
-  struct voter_set set = cfg->voters->set[s];
+struct voter_set promotion_voters(const struct promotion_config *cfg, unsigned s, region_mask in_sync) {
+  if (!cfg->voters)
+    return (struct voter_set){.voters = (uint32_t)cfg->peers + 1, .acks = cfg->acks, .mode = cfg->mode, .self = true};
+  struct voter_set set = voters_within(&cfg->voters->set[s], in_sync);
   if (set.mode == DW_ASYNC) set.mode = cfg->mode;
   return set;
 }
 
-size_t promotion_need_of(const struct promotion_config *cfg, unsigned set) {
-  const struct voter_set all = voter_set(cfg, set);
-  return cfg->force ? 1 : voters_promises(&all);
-}
-
 size_t promotion_need(const struct promotion_config *cfg) {
-  return promotion_need_of(cfg, VOTERS_NEW);
+  const struct voter_set all = promotion_voters(cfg, VOTERS_NEW, REGIONS_ALL);
+  return cfg->force ? 1 : voters_promises(&all);
 }
 
 /* ---- who has what ---------------------------------------------------------------------------- */
@@ -83,16 +93,18 @@ static bool settled(const struct promotion *p) {
 
 /* Peers whose answers count: with data, and without more than we have. verdict -1: those who could promise, once we
  * have what they have. */
-static size_t count(const struct promotion *p, unsigned set, int verdict) {
+static size_t count(const struct promotion *p, unsigned set, int verdict, uint8_t by_region[REGION_IDS]) {
   size_t n = 0;
   for (size_t i = 0; i < p->cfg.peers; i++) {
     const struct promotion_peer *peer = &p->peer[i];
     if (!peer->answered || !peer->last.has_data) continue;
-    if (p->cfg.voters && !(p->cfg.voters->other[i].sets >> set & 1)) continue;
+    if (!votes_in(p, i, set)) continue;
     if (verdict >= 0 && promotion_has_more(&peer->last.durable, &p->self.durable)) continue;
     bool twice = peer->last.node_id == p->cfg.node_id; /* one node under two addresses */
     for (size_t k = 0; k < i; k++) twice |= p->peer[k].answered && p->peer[k].last.node_id == peer->last.node_id;
-    if (!twice) n += verdict < 0 || peer->last.verdict == verdict;
+    if (twice || (verdict >= 0 && peer->last.verdict != verdict)) continue;
+    n++;
+    if (p->cfg.voters) by_region[p->cfg.voters->other[i].region[set]]++;
   }
   return n;
 }
@@ -108,9 +120,12 @@ static struct tally tally(const struct promotion *p, int verdict) {
   const unsigned sets = p->cfg.voters ? p->cfg.voters->sets : 1;
   struct tally t = {0};
   for (unsigned s = 0; s < sets && t.have >= t.need; s++) {
-    t.set = voter_set(&p->cfg, s);
-    t.have = count(p, s, verdict) + (t.set.self || p->cfg.force);
+    uint8_t by_region[REGION_IDS] = {0};
+    t.set = promotion_voters(&p->cfg, s, p->in_sync);
+    by_region[t.set.self_region] = t.set.self;
+    t.have = count(p, s, verdict, by_region) + (t.set.self || p->cfg.force);
     t.need = p->cfg.force ? 1 : voters_promises(&t.set);
+    if (t.have < t.need && voters_outnumber_by_region(&t.set, by_region)) t.need = t.have;
   }
   return t;
 }
@@ -156,7 +171,8 @@ static void choose_epoch(struct promotion *p) {
     if (m->durable.epoch > last && epoch_plausible(m->durable.epoch, own)) last = m->durable.epoch;
     if (m->promised_epoch > last && epoch_plausible(m->promised_epoch, own)) last = m->promised_epoch;
   }
-  p->epoch = epoch_next_term(above_claim(last, p->cfg.min_term), p->cfg.draw);
+  last = above_claim(above_claim(last, p->cfg.min_term), (uint32_t)(p->regions.term + 1));
+  p->epoch = epoch_next_term(last, p->cfg.draw);
 }
 
 /* ---- reasons to refuse -------------------------------------------------------------------------- */
@@ -251,7 +267,9 @@ static bool depends_on_primary(struct promotion *p) {
     if (m->role == DW_PRIMARY && !m->fenced) found = i;
     followers += m->role == DW_FOLLOWER && m->staleness_ms <= FOLLOWING_MS;
   }
-  if (found == p->cfg.peers || (followers >= p->cfg.acks && promotion_need(&p->cfg) <= 2)) return false;
+  const bool regions =
+      p->cfg.voters && p->cfg.voters->set[VOTERS_NEW].regions.acks; /* it may be needed for its region */
+  if (found == p->cfg.peers || (!regions && followers >= p->cfg.acks && promotion_need(&p->cfg) <= 2)) return false;
   p->primary = found;
   return true;
 }
@@ -315,6 +333,55 @@ static void handed(struct promotion *p) {
   }
 }
 
+/* ---- the coordinator's record of the regions ---------------------------------------------------- */
+
+static uint64_t read_end_ns(const struct promotion *p) {
+  return p->start_ns + (p->cfg.timeout_ns / 4 < READ_REGIONS_NS ? p->cfg.timeout_ns / 4 : READ_REGIONS_NS);
+}
+
+static void await_regions(struct promotion *p) {
+  if (p->now_ns < read_end_ns(p)) return;
+  if (p->cfg.force)
+    begin_asking(p);
+  else
+    fail(
+        p, DW_TIMEOUT,
+        "cannot promote this node: with on-region-loss=continue it must read from the coordinator (etcd) which regions "
+        "are in sync, and it has no answer. Check --coordinator. A forced promotion can lose acknowledged writes");
+}
+
+static bool region_is_behind(struct promotion *p) {
+  const struct voters *v = p->cfg.voters;
+  const struct voter_set *own = &v->set[VOTERS_NEW];
+  const struct wal_pos recorded = {.lsn = p->regions.lsn, .epoch = p->regions.epoch};
+  if (!region_counts(own, p->in_sync, own->self_region))
+    fail(p, DW_STALE,
+         "cannot promote this node: its region '%s' is recorded as out of sync, so it may lack acknowledged writes. "
+         "Wait until the region is in sync, or promote a node in %.200s. A forced promotion loses those writes",
+         v->region[own->self_region], region_names_text(&p->regions.in_sync).text);
+  else if (!p->cfg.handover && promotion_has_more(&recorded, &p->self.durable))
+    fail(p, DW_STALE, "cannot promote this node: its log ends before LSN %llu of epoch %llu, which its region has had",
+         (ull)recorded.lsn, (ull)recorded.epoch);
+  return p->phase == PROMOTING_FAILED;
+}
+
+/* Nothing needs to be claimed if all voters have promised, as they must without a record. */
+static void claim_or_begin(struct promotion *p) {
+  const struct wal_pos recorded = {.lsn = p->regions.lsn, .epoch = p->regions.epoch};
+  p->phase = PROMOTING_BEGINNING;
+  if (!p->regions.since || p->cfg.force) return;
+  if (epoch_term(p->epoch) <= p->regions.term || promotion_has_more(&recorded, &p->self.durable)) {
+    fail(p, DW_STALE, "cannot promote this node: the coordinator's record of the regions is of a newer term or log");
+    return;
+  }
+  p->regions.term = epoch_term(p->epoch);
+  p->phase = PROMOTING_CLAIMING;
+}
+
+static uint64_t claim_end_ns(const struct promotion *p) {
+  return p->start_ns + p->cfg.timeout_ns + (p->cfg.handover ? p->cfg.timeout_ns / 2 : 0);
+}
+
 /* ---- asking ---------------------------------------------------------------------------------- */
 
 static void asked_around(struct promotion *p) {
@@ -325,8 +392,9 @@ static void asked_around(struct promotion *p) {
   if (t.have < t.need) {
     describe_missing(p, missing, sizeof missing);
     fail(p, DW_NOT_ENOUGH_FOLLOWERS,
-         "the promotion needs %zu promises (votes) with %u nodes and %u acks, but only %zu nodes can give one%s",
-         t.need, t.set.voters, t.set.acks, t.have, missing);
+         "the promotion needs %zu promises (votes) with %u nodes and %u acks, but only %zu nodes can give one%s%s",
+         t.need, t.set.voters, t.set.acks, t.have,
+         t.set.all ? "; all must vote, because the coordinator does not record any region as in sync" : "", missing);
     return;
   }
   if (!p->cfg.handover && depends_on_primary(p)) {
@@ -379,7 +447,7 @@ static void collected(struct promotion *p) {
     return;
   if (p->cfg.handover && !p->cfg.force && outdated(p, p->primary, p->self.durable.epoch)) return;
   if (have >= need && fenced) {
-    p->phase = PROMOTING_BEGINNING;
+    claim_or_begin(p);
     return;
   }
   bool late = p->now_ns - p->start_ns >= p->cfg.timeout_ns;
@@ -408,12 +476,14 @@ static void ended_in_time(struct promotion *p) {
 }
 
 static void advance(struct promotion *p) {
+  if (p->phase == PROMOTING_READING) await_regions(p);
   if (p->phase == PROMOTING_ASKING) asked_around(p);
   if (p->phase == PROMOTING_DRAINING) drained(p);
   if (p->phase == PROMOTING_HANDING) handed(p);
   if (p->tries_handover) end_handover_try(p);
   if (p->phase == PROMOTING_SELF) ended_in_time(p);
   if (p->phase == PROMOTING_PROMISING) collected(p);
+  if (p->phase == PROMOTING_CLAIMING && p->now_ns >= claim_end_ns(p)) promotion_claimed(p, DW_TIMEOUT, p->now_ns);
 }
 
 /* ---- events ---------------------------------------------------------------------------------- */
@@ -479,6 +549,29 @@ void promotion_count_with(struct promotion *p, dw_mode mode, uint32_t acks) {
   p->cfg.acks = acks;
 }
 
+void promotion_regions_read(struct promotion *p, const struct region_record *record, uint64_t now_ns) {
+  clock_to(p, now_ns);
+  if (p->phase != PROMOTING_READING) return;
+  const bool valid = record->since == voters_since(p->cfg.voters);
+  if (valid) p->regions = *record;
+  if (!p->cfg.force) p->in_sync = valid ? voters_mask(p->cfg.voters, &record->in_sync) : REGIONS_UNKNOWN;
+  if (!p->cfg.force && region_is_behind(p)) return;
+  begin_asking(p);
+  advance(p);
+}
+
+void promotion_claimed(struct promotion *p, int rc, uint64_t now_ns) {
+  clock_to(p, now_ns);
+  if (p->phase != PROMOTING_CLAIMING) return;
+  if (rc == DW_OK)
+    p->phase = PROMOTING_BEGINNING;
+  else if (rc == DW_CONFLICT)
+    fail(p, DW_FENCED,
+         "the coordinator's record of the regions, or its lease, changed during the promotion; try again");
+  else
+    fail(p, DW_TIMEOUT, "the promotion could not write its term to the coordinator (etcd); try again");
+}
+
 void promotion_tick(struct promotion *p, uint64_t now_ns) {
   clock_to(p, now_ns);
   advance(p);
@@ -531,6 +624,8 @@ void promotion_beaten(struct promotion *p, uint64_t epoch, uint64_t node_id) {
 
 enum promotion_step promotion_next(const struct promotion *p) {
   switch (p->phase) {
+  case PROMOTING_READING: return PROMOTION_READ_REGIONS;
+  case PROMOTING_CLAIMING: return PROMOTION_CLAIM;
   case PROMOTING_SELF: return PROMOTION_PROMISE_SELF;
   case PROMOTING_BEGINNING: return PROMOTION_BEGIN;
   case PROMOTING_BEGUN: return PROMOTION_BEGUN;
@@ -556,7 +651,17 @@ bool promotion_lonely(const struct promotion *p) {
   return true;
 }
 
+struct region_names promotion_regions_heard(const struct promotion *p) {
+  const struct voters *v = p->cfg.voters;
+  struct region_names heard = {0};
+  for (size_t i = 0; v && i < p->cfg.peers; i++)
+    if (p->peer[i].known) (void)region_names_add(&heard, v->region[v->other[i].region[VOTERS_NEW]]);
+  return heard;
+}
+
 uint64_t promotion_next_tick(const struct promotion *p) {
+  if (p->phase == PROMOTING_READING) return read_end_ns(p);
+  if (p->phase == PROMOTING_CLAIMING) return claim_end_ns(p);
   if (p->phase == PROMOTING_ASKING) return p->start_ns + p->cfg.timeout_ns / 2;
   uint64_t end = p->tries_handover ? try_end_ns(p) : end_ns(p);
   if (p->phase == PROMOTING_DRAINING) return p->peer[p->primary].answered && p->pause_ns < end ? p->pause_ns : end;

@@ -12,6 +12,9 @@
  *   FAILED: somebody has more, too few answer, too stale, another candidate was faster, out of time (also while the driver
  *           still ends this node's own stream)
  *
+ * If only the regions that are in sync count (docs/internals/regions.md), READING comes first: it waits for the
+ * coordinator's record of them. CLAIMING then comes before BEGINNING, and writes the new term to that record.
+ *
  * A plain promotion turns into a handover if the primary answers and the cluster could take no writes without it.
  *
  * Until PROMISING_SELF nothing has changed anywhere: a promotion that can't succeed disturbs nobody. From then on those
@@ -56,6 +59,8 @@ struct promotion_self {
 
 enum promotion_step {
   PROMOTION_WAIT,         /* for answers or time */
+  PROMOTION_READ_REGIONS, /* read the coordinator's record of the regions, promotion_regions_read */
+  PROMOTION_CLAIM,        /* write `regions` to the coordinator, promotion_claimed */
   PROMOTION_PROMISE_SELF, /* end the stream, promise promotion_epoch to ourselves durably, promotion_promised */
   PROMOTION_BEGIN,        /* begin promotion_epoch in the log, promotion_begun */
   PROMOTION_BEGUN,        /* tell the peers (promotion_wants: FENCE_BEGUN), then done */
@@ -74,11 +79,13 @@ struct promotion {
   struct promotion_config cfg;
   struct promotion_self self;
   enum {
+    PROMOTING_READING,
     PROMOTING_ASKING,
     PROMOTING_DRAINING,
     PROMOTING_HANDING,
     PROMOTING_SELF,
     PROMOTING_PROMISING,
+    PROMOTING_CLAIMING,
     PROMOTING_BEGINNING,
     PROMOTING_BEGUN,
     PROMOTING_FAILED
@@ -89,6 +96,8 @@ struct promotion {
   /* cfg.handover was not requested: the promotion tries one first, and goes on without it if the primary fails to
    * promise. Until then cfg.force is off, and was_forced holds it. */
   bool tries_handover, was_forced;
+  struct region_record regions; /* as it was read, and from CLAIMING on with the new term; zero if there is none */
+  region_mask in_sync;
   struct promotion_peer peer[PROMOTION_PEERS];
   int code;
   char text[400];
@@ -102,7 +111,8 @@ void promotion_name(struct promotion *, size_t i, const char *address); /* what 
 /* How many promises it takes, ours among them: an acknowledged write is on acks + 1 nodes, and so many meet all such
  * sets. */
 size_t promotion_need(const struct promotion_config *);
-size_t promotion_need_of(const struct promotion_config *, unsigned set); /* from one set of cfg->voters */
+/* Returns the voters that count in one set of cfg->voters, or all nodes if there is no record. */
+struct voter_set promotion_voters(const struct promotion_config *, unsigned set, region_mask in_sync);
 
 /* The question that peer i should be asked now; false: none. promotion_asked once it is on its way. */
 bool promotion_wants(const struct promotion *, size_t i, enum fence_what *what);
@@ -111,6 +121,8 @@ void promotion_asked(struct promotion *, size_t i);
 /* ---- events -------------------------------------------------------------------------------- */
 void promotion_answer(struct promotion *, size_t i, const struct msg_fenced *, uint64_t now_ns);
 void promotion_unreachable(struct promotion *, size_t i, const char *why, uint64_t now_ns);
+void promotion_regions_read(struct promotion *, const struct region_record *, uint64_t now_ns);
+void promotion_claimed(struct promotion *, int rc, uint64_t now_ns); /* rc: as in struct region_reply */
 void promotion_tick(struct promotion *, uint64_t now_ns);
 /* What this node has now; before each tick while it still follows. */
 void promotion_self_now(struct promotion *, const struct promotion_self *);
@@ -129,6 +141,7 @@ bool promotion_settled(const struct promotion *);                          /* be
 bool promotion_has_more(const struct wal_pos *a, const struct wal_pos *b); /* a than b */
 uint64_t promotion_epoch(const struct promotion *);
 bool promotion_lonely(const struct promotion *); /* nobody else can have promised that epoch */
+struct region_names promotion_regions_heard(const struct promotion *); /* those from which a voter has answered */
 uint64_t promotion_next_tick(const struct promotion *);
 int promotion_error(const struct promotion *, const char **text);
 

@@ -43,7 +43,7 @@ static void failed(struct coordinator_health *h, bool adds, int rc, const char *
 }
 
 void coordinator_health_record(struct coordinator_health *h, enum failover_action_kind kind, int rc, const char *why) {
-  bool adds = kind == FO_GRANT || kind == FO_PUBLISH || kind == FO_TAKE || kind == FO_RECORD;
+  bool adds = kind == FO_GRANT || kind == FO_PUBLISH || kind == FO_TAKE || kind == FO_RECORD || kind == FO_REGIONS;
   if (kind == FO_PROBE) return;
   if (rc && rc != DW_NOT_FOUND && rc != DW_NO_SPACE) {
     failed(h, adds, rc, why);

@@ -78,6 +78,15 @@ char *failover_record_json(const struct failover_record *r) {
   return finish(o, whole);
 }
 
+char *failover_regions_json(const struct region_record *r) {
+  cJSON *o = cJSON_CreateObject(), *list = cJSON_AddArrayToObject(o, "in_sync");
+  bool whole = list && add_id(o, "since", r->since) && add_id(o, "term", r->term) && add_id(o, "epoch", r->epoch) &&
+               add_id(o, "lsn", r->lsn);
+  for (uint32_t i = 0; whole && i < r->in_sync.count; i++)
+    whole = cJSON_AddItemToArray(list, cJSON_CreateString(r->in_sync.name[i]));
+  return finish(o, whole);
+}
+
 /* ---- reading ------------------------------------------------------------------------------------------------- */
 
 static bool id(const cJSON *o, const char *name, uint64_t *out) {
@@ -151,6 +160,25 @@ static bool record(const cJSON *o, const struct coord_entry *e, struct failover_
   return true;
 }
 
+static bool region_names(const cJSON *list, struct region_names *out) {
+  const cJSON *v;
+  cJSON_ArrayForEach(v, list) {
+    if (!cJSON_IsString(v) || strlen(v->valuestring) >= DW_REGION_BYTES || !region_names_add(out, v->valuestring))
+      return false;
+  }
+  return cJSON_IsArray(list) && out->count;
+}
+
+static struct region_record regions(const struct coord_entry *e) {
+  struct region_record r = {.revision = e->revision};
+  cJSON *o = cJSON_Parse(e->value);
+  const bool good = id(o, "since", &r.since) && id(o, "term", &r.term) && r.term < UINT32_MAX &&
+                    id(o, "epoch", &r.epoch) && id(o, "lsn", &r.lsn) &&
+                    region_names(cJSON_GetObjectItemCaseSensitive(o, "in_sync"), &r.in_sync);
+  cJSON_Delete(o);
+  return good ? r : (struct region_record){.revision = e->revision};
+}
+
 static bool known(const struct failover_view *v, uint64_t node_id) {
   for (uint32_t i = 0; i < v->member_count; i++)
     if (v->members[i].node_id == node_id) return true;
@@ -166,6 +194,7 @@ int failover_view_parse(const struct coord_entries *l, struct failover_view *v, 
     bool is_member = strncmp(e->key, KEY_MEMBERS, strlen(KEY_MEMBERS)) == 0, good = true;
     bool is_cluster = strcmp(e->key, KEY_CLUSTER) == 0;
     if (strcmp(e->key, KEY_PAUSE) == 0) v->paused = true;
+    if (strcmp(e->key, KEY_REGIONS) == 0) v->regions = regions(e);
     if (!is_leader && !is_record && !is_member && !is_cluster) continue;
     cJSON *o = cJSON_Parse(e->value);
     if (is_leader) good = v->has_leader = !v->has_leader && leader(o, e, &v->leader);

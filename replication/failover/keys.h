@@ -9,6 +9,7 @@
 #define KEY_LEADER "leader"
 #define KEY_RECORD "epoch"
 #define KEY_CLUSTER "cluster"
+#define KEY_REGIONS "regions"
 #define KEY_PAUSE "pause"
 #define KEY_MEMBERS "members/"
 
@@ -16,10 +17,12 @@
 char *failover_leader_json(const struct failover_leader *);
 char *failover_member_json(const struct failover_member *);
 char *failover_record_json(const struct failover_record *);
+char *failover_regions_json(const struct region_record *);
 char *failover_cluster_json(const struct hash128 *);
 
 /* Keys of other names are ignored; so is a member's key that can't be read (a newer version's; *bad counts them). DW_CORRUPT: the
- * leader, the epoch or the cluster can't be read, or comes twice: then nothing can be decided. A member that comes twice counts once. */
+ * leader, the epoch or the cluster can't be read, or comes twice: then nothing can be decided. A member that comes twice counts once.
+ * A record of the regions that cannot be read counts as missing. */
 int failover_view_parse(const struct coord_entries *, struct failover_view *, unsigned *bad);
 
 /* "/dabbawal/CLUSTER/"; DW_INVALID: letters, digits, - _ . and at most 64 of them. */

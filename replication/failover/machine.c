@@ -93,7 +93,9 @@ static void step_down(struct failover *f, bool resign, const char *why) {
 
 static bool may_keep(const struct failover *f) {
   const uint32_t acks = failover_acks(f);
-  return f->opt.keep && acks && f->st.all_sync && f->st.sync_followers >= acks && !f->st.membership.old_acks_short;
+  const struct failover_membership *m = &f->st.membership;
+  const bool enough = m->by_region ? m->has_quorum : f->st.sync_followers >= acks && !m->old_acks_short;
+  return f->opt.keep && acks && f->st.all_sync && enough;
 }
 
 /* The lease can't be renewed, or is not ours any more. Nobody else is known to lead. */
@@ -176,6 +178,8 @@ static void check_leading(struct failover *f) {
     step_down(f, false, why);
   } else if (newer) {
     give_way(f, newer);
+  } else if (failover_term_claimed(f)) {
+    step_down(f, true, "another promotion has claimed a newer term in the coordinator's record of the regions");
   } else if (f->state == FO_LEADING && (!v->has_leader || v->leader.lease != f->lease)) {
     lose_lease(f, "the coordinator's leader key, which names the primary, is gone or belongs to another lease");
   } else if (f->state == FO_KEPT) {
@@ -342,6 +346,7 @@ void failover_step(struct failover *f, uint64_t now_ns, uint64_t wall_ms, const 
   if (f->st.open && st->promised_epoch > f->st.promised_epoch) f->follow_at = f->now + 2 * f->opt.renew_ns;
   f->st = *st;
   failover_judge_space(f);
+  failover_regions_step(f);
   if ((!st->open || st->primary || st->fenced) && st->epoch > f->own_epoch) f->own_epoch = st->epoch;
   if (!st->at_tail || st->lag_ms < f->opt.ttl_ns / MS) f->heard_ns = now_ns;
   if (st->open) f->opening = false;
@@ -484,6 +489,7 @@ static void look_answer(struct failover *f, const struct failover_answer *a) {
   bool by_hand = f->st.primary && (f->state == FO_WAITING || f->state == FO_STANDING);
   if (!v->has_leader || v->leader.epoch == 0 || by_hand || failover_suspect(f))
     f->look_at = f->now + f->opt.poll_ns / 5;
+  failover_regions_viewed(f);
 }
 
 static void age_answer(struct failover *f, const struct failover_answer *a) {
@@ -496,7 +502,7 @@ static void age_answer(struct failover *f, const struct failover_answer *a) {
 /* Does it take writes? Only what adds something tells. */
 static void note_space(struct failover *f, const struct failover_answer *a) {
   bool adds = f->asked == FO_GRANT || f->asked == FO_PUBLISH || f->asked == FO_TAKE || f->asked == FO_RECORD ||
-              f->asked == FO_CLAIM;
+              f->asked == FO_CLAIM || f->asked == FO_REGIONS;
   if (a->rc == DW_NO_SPACE)
     f->full = true;
   else if (a->rc == DW_OK && (adds || f->asked == FO_SURVEY))
@@ -518,6 +524,7 @@ void failover_answer(struct failover *f, uint64_t now_ns, const struct failover_
   case FO_PUBLISH: publish_answer(f, a); break;
   case FO_TAKE: take_answer(f, a); break;
   case FO_RECORD: record_answer(f, a); break;
+  case FO_REGIONS: failover_regions_written(f, a); break;
   case FO_RESIGN:
     if (f->stopping) {
       f->want_resign = false;

@@ -14,6 +14,7 @@
  *   members/ID   what each node has, with its lease: published when something of it changes, and when nobody leads
  *   record       the last promotion: term, node, and when the last failovers were. Has no lease
  *   cluster      whose name it is: the id of the cluster that had the lease first under it
+ *   regions      which regions are in sync (machine_regions.c). Has no lease
  *   pause        while it exists nobody takes over from somebody else
  *
  * THE DEADLINE. A lease is counted from the moment when its last successful renewal was *sent*, by this node's monotonic
@@ -49,6 +50,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "replication/membership/region_record.h"
 #include "wal/base/hash.h"
 
 #define FAILOVER_MEMBERS 64u
@@ -89,6 +91,9 @@ struct failover_membership {
   char region[FAILOVER_TEXT];
   bool no_vote;        /* this node is not a voter; also set without a record, if it has no peers */
   bool old_acks_short; /* the record is pending, and too few voters of the previous version follow this node */
+  bool by_region;      /* "ack-regions" is set, so only `has_quorum` tells whether enough followers are connected */
+  bool has_quorum;
+  uint64_t regions_since; /* member_record.regions.since */
 };
 
 /* The node as its engine reports it. */
@@ -117,6 +122,7 @@ struct failover_status {
   char following[FAILOVER_TEXT];
   struct hash128 cluster; /* its data is of this one; zero: of none yet */
   struct failover_membership membership;
+  struct region_request regions;
 };
 
 struct failover_leader {
@@ -148,6 +154,7 @@ struct failover_view {
   int64_t cluster_revision;
   struct failover_leader leader;
   struct failover_record record;
+  struct region_record regions;
   uint32_t member_count;
   struct failover_member members[FAILOVER_MEMBERS];
 };
@@ -163,6 +170,7 @@ enum failover_action_kind {
   FO_TAKE,    /* put `leader` with `lease`, `record`, and `cluster` if it is not zero, if all `expect` */
   FO_RECORD,  /* likewise, if the leader key has this lease */
   FO_CLAIM,   /* put `cluster` if there is none, and the leader key is as expected */
+  FO_REGIONS, /* put `regions` if the key has its revision; if if_leading: only while the leader key has this lease */
   FO_RESIGN,  /* delete the leader key if it has this lease */
   FO_REVOKE,  /* `lease`: leader and member go with it */
   FO_PROBE,   /* does `address` refuse connections? */
@@ -171,6 +179,7 @@ enum failover_action_kind {
   FO_FOLLOW,   /* follow `address`; "": nobody, only for one that is not open */
   FO_DEMOTE,   /* acknowledge nothing, follow nobody */
   FO_RESTRICT, /* `on`: take no writes but those that wait for `acks` followers */
+  FO_REGIONS_REPLY, /* pass `reply` to the node */
   FO_AUDIT
 };
 
@@ -202,6 +211,8 @@ struct failover_action {
   struct failover_member member;
   struct failover_record record;
   struct failover_audit audit;
+  struct region_record regions;
+  struct region_reply reply;
   struct hash128 cluster;
   char address[FAILOVER_TEXT];
 };

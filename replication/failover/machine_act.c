@@ -16,7 +16,7 @@ static uint64_t max64(uint64_t a, uint64_t b) {
  * reach the disks of the coordinator. */
 static uint64_t request_timeout(const struct failover *f, enum failover_action_kind kind) {
   bool puts = kind == FO_GRANT || kind == FO_PUBLISH || kind == FO_TAKE || kind == FO_RECORD || kind == FO_CLAIM ||
-              kind == FO_RESIGN || kind == FO_SURVEY; /* which asks twice */
+              kind == FO_REGIONS || kind == FO_RESIGN || kind == FO_SURVEY; /* which asks twice */
   uint64_t t = f->opt.ttl_ns / 5 * (puts ? 2 : 1);
   if (f->state == FO_LEADING && f->valid_until_ns > f->now && f->valid_until_ns - f->now < t)
     t = f->valid_until_ns - f->now;
@@ -28,6 +28,7 @@ static bool ask(struct failover *f, enum failover_action_kind kind, struct failo
   a->lease = f->lease;
   a->timeout_ns = request_timeout(f, kind);
   f->asking = true;
+  f->regions.asked = kind == FO_LOOK || kind == FO_REGIONS;
   f->asked = kind;
   f->asked_ns = f->last_ns[kind] = f->now;
   return true;
@@ -95,6 +96,13 @@ static bool claim_name(struct failover *f, struct failover_action *a) {
   a->cluster = f->st.cluster;
   a->expect.leader_revision = f->view.leader.revision;
   return ask(f, FO_CLAIM, a);
+}
+
+/* An automatic promotion claims its term under its lease. A manual one has none. */
+static bool write_regions(struct failover *f, struct failover_action *a) {
+  a->regions = f->st.regions.record;
+  a->if_leading = f->st.regions.leased || f->promoting;
+  return ask(f, FO_REGIONS, a);
 }
 
 static bool publish(struct failover *f, struct failover_action *a) {
@@ -200,6 +208,7 @@ static bool request_next(struct failover *f, struct failover_action *a) {
     f->state = FO_WAITING;
   }
   if (f->want_record && valid && f->state == FO_LEADING && f->now >= f->retry_at) return record(f, a);
+  if (failover_regions_due(f) && f->now >= f->retry_at) return write_regions(f, a);
   if (!f->lease && f->now >= f->grant_at) return ask(f, FO_GRANT, a);
   if (f->anew && f->lease && f->now >= f->publish_at) return publish(f, a);
   if (failover_may_claim(f) && !urgent(f)) return claim_name(f, a);
@@ -245,6 +254,12 @@ static bool local_next(struct failover *f, struct failover_action *a) {
     a->kind = FO_RESTRICT;
     return true;
   }
+  if (f->regions.answered) {
+    f->regions.answered = false;
+    a->kind = FO_REGIONS_REPLY;
+    a->reply = f->regions.reply;
+    return true;
+  }
   if (f->audit_count) {
     a->kind = FO_AUDIT;
     a->audit = f->audits[0];
@@ -284,6 +299,7 @@ uint64_t failover_wake(const struct failover *f) {
   if (f->asking || f->stopping || f->state == FO_STOPPED) return at; /* an answer, or the end of a promotion, is next */
   if (f->want_resign || (f->want_record && f->state == FO_LEADING)) at = min64(at, f->retry_at);
   if (failover_stranger(f)) return min64(at, f->look_at);
+  if (failover_regions_due(f) && !stays_out(f)) at = min64(at, f->retry_at);
   if (!f->lease && !stays_out(f)) at = min64(at, f->grant_at);
   for (size_t i = 0; i < ROUTINES; i++) at = min64(at, due_at(f, routine[i]));
   return at;

@@ -20,12 +20,22 @@ struct failover_yield {
   bool active; /* st.healthy is false only so that another node takes over */
 };
 
+/* machine_regions.c's. */
+struct failover_regions {
+  uint64_t id;   /* of the node's current request */
+  bool open;     /* it has no reply yet */
+  bool asked;    /* the request that is out was sent for it */
+  bool answered; /* `reply` is to be passed on */
+  struct region_reply reply;
+};
+
 struct failover {
   struct failover_options opt;
   enum failover_state state;
   uint64_t now, wall_ms;
   struct failover_status st;
   struct failover_yield yield;
+  struct failover_regions regions;
   uint64_t own_epoch; /* the last one that it has begun, as far as it was seen */
 
   /* the request that is out */
@@ -120,6 +130,14 @@ bool failover_eligible(const struct failover *, const struct failover_member *);
 uint64_t failover_members_version(const struct failover *);
 /* Returns true if this node lacks a committed membership change, which may be its own removal. */
 bool failover_members_outdated(const struct failover *);
+/* machine_regions.c. These take each new status, each view, and the answer to FO_REGIONS. */
+void failover_regions_step(struct failover *);
+void failover_regions_viewed(struct failover *);
+void failover_regions_written(struct failover *, const struct failover_answer *);
+bool failover_regions_due(const struct failover *); /* returns true if FO_REGIONS may be sent */
+bool failover_out_of_sync(const struct failover *, const char *region);
+/* Returns true if a promotion has claimed a higher term than that of this node's log. */
+bool failover_term_claimed(const struct failover *);
 /* machine_cluster_name.c. Another cluster has the name: this node takes no part. */
 bool failover_stranger(const struct failover *);
 /* It can say whose the name is, and nobody has yet. */

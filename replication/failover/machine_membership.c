@@ -42,5 +42,6 @@ bool failover_members_outdated(const struct failover *f) {
 }
 
 bool failover_eligible(const struct failover *f, const struct failover_member *m) {
-  return m->healthy && m->has_data && m->priority && failover_is_voter(f, m->node_id);
+  return m->healthy && m->has_data && m->priority && failover_is_voter(f, m->node_id) &&
+         !failover_out_of_sync(f, m->region);
 }

@@ -7,6 +7,7 @@
 #include "engine/core/disk_watchdog.h"
 #include "engine/core/engine.h"
 #include "engine/membership/membership.h"
+#include "replication/node/regions/regions_run.h"
 #include "wal/base/status.h"
 
 #define CAUGHT_UP_MS 1000u
@@ -55,6 +56,8 @@ void failover_see_record(const struct member_record *r, bool pending, const stru
   out->version = r->version;
   out->pending = pending;
   out->acks = r->acks;
+  out->by_region = r->regions.acks || (pending && r->old_regions.acks);
+  out->regions_since = r->regions.since;
   out->no_vote = !self || self->state != DW_MEMBER_VOTER;
   for (const struct member_entry *m = r->entry; m < r->entry + r->count; m++) {
     if (m->state == DW_MEMBER_VOTER && out->voter_count < FAILOVER_MEMBERS)
@@ -81,6 +84,8 @@ void failover_see_membership(dw_engine *e, const dw_status *s, struct failover_s
     failover_see_record(record, !engine_membership_committed(e, lsn), &id.incarnation, s, st);
   else /* until the next call, the node neither becomes a candidate nor serves without a lease */
     out->no_vote = out->old_acks_short = true;
+  out->has_quorum = regions_have_quorum(e);
+  regions_request(e, &st->regions);
   out->priority = engine_priority(e);
   snprintf(out->region, sizeof out->region, "%s", s->region);
   free(record);

@@ -17,6 +17,7 @@
 #include "replication/failover/keys.h"
 #include "replication/failover/machine_node.h"
 #include "replication/failover/resolver.h"
+#include "replication/node/regions/regions_run.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
@@ -28,7 +29,7 @@
 
 typedef unsigned long long ull;
 
-enum promotion { PROMOTION_NONE, PROMOTION_RUNS, PROMOTION_DONE };
+enum promotion_state { PROMOTION_NONE, PROMOTION_RUNS, PROMOTION_DONE };
 
 struct failover_run {
   struct failover_run_options opt;
@@ -55,6 +56,7 @@ struct failover_run {
   struct failover_options tuned; /* not yet told to the machine, if tuned_anew */
   bool tuned_anew;
   bool stop, restricted;
+  bool woken;           /* the node has a request for the coordinator */
   atomic_bool isolated; /* may be read without mu */
   bool open_as_known, found_none;
   dw_role open_as;
@@ -66,7 +68,7 @@ struct failover_run {
   char follow_whom[FAILOVER_TEXT]; /* "": nobody */
   int follow_rc;
   char follow_why[300];
-  enum promotion promotion;
+  enum promotion_state promotion;
   uint32_t promote_timeout_ms, promote_term;
   int promote_rc;
   char promote_why[400];
@@ -318,8 +320,8 @@ struct txn {
   struct coord_change change[TXN_MAX];
   size_t compares, changes;
   char leader_key[COORD_KEY_BYTES + 40], record_key[COORD_KEY_BYTES + 40], member_key[COORD_KEY_BYTES + 40],
-      pause_key[COORD_KEY_BYTES + 40], cluster_key[COORD_KEY_BYTES + 40];
-  char *leader, *record, *member, *cluster;
+      pause_key[COORD_KEY_BYTES + 40], cluster_key[COORD_KEY_BYTES + 40], regions_key[COORD_KEY_BYTES + 40];
+  char *leader, *record, *member, *cluster, *regions;
 };
 
 static void txn_keys(const struct failover_run *r, struct txn *t, uint64_t member) {
@@ -327,6 +329,7 @@ static void txn_keys(const struct failover_run *r, struct txn *t, uint64_t membe
   snprintf(t->leader_key, sizeof t->leader_key, "%s" KEY_LEADER, r->prefix);
   snprintf(t->record_key, sizeof t->record_key, "%s" KEY_RECORD, r->prefix);
   snprintf(t->cluster_key, sizeof t->cluster_key, "%s" KEY_CLUSTER, r->prefix);
+  snprintf(t->regions_key, sizeof t->regions_key, "%s" KEY_REGIONS, r->prefix);
   snprintf(t->pause_key, sizeof t->pause_key, "%s" KEY_PAUSE, r->prefix);
   snprintf(t->member_key, sizeof t->member_key, "%s" KEY_MEMBERS "%llu", r->prefix, (ull)member);
 }
@@ -353,11 +356,14 @@ static void build_txn(const struct failover_run *r, const struct failover_action
   } else if (a->kind == FO_CLAIM) {
     if_revision(t, t->leader_key, x->leader_revision);
     if_revision(t, t->cluster_key, 0);
-  } else if (a->kind != FO_PUBLISH || a->if_leading) {
+  } else if ((a->kind != FO_PUBLISH && a->kind != FO_REGIONS) || a->if_leading) {
     if_mine(t, a->lease);
   }
   if (a->kind == FO_PUBLISH) {
     then_put(t, t->member_key, t->member = failover_member_json(&a->member), a->lease);
+  } else if (a->kind == FO_REGIONS) {
+    if_revision(t, t->regions_key, a->regions.revision);
+    then_put(t, t->regions_key, t->regions = failover_regions_json(&a->regions), 0);
   } else if (a->kind == FO_RESIGN) {
     t->change[t->changes++] = (struct coord_change){.key = t->leader_key};
   } else if (a->kind != FO_CLAIM) {
@@ -379,6 +385,7 @@ static int run_txn(struct failover_run *r, const struct failover_action *a, unsi
   free(t.record);
   free(t.member);
   free(t.cluster);
+  free(t.regions);
   return rc;
 }
 
@@ -439,6 +446,7 @@ static void carry_out(struct failover_run *r, const struct failover_action *a) {
   case FO_FOLLOW: follow(r, a->address); break;
   case FO_DEMOTE: demote(r); break;
   case FO_RESTRICT: restrict_writes(r, a->on); break;
+  case FO_REGIONS_REPLY: regions_reply(engine_of(r), &a->reply); break;
   case FO_AUDIT:
     say(r, a->audit.routine ? DW_LOG_INFO : DW_LOG_WARN, "failover: %s: %s", a->audit.event, a->audit.why);
     audit_record(r->opt.audit, &(struct audit_event){.decision = &a->audit});
@@ -501,7 +509,8 @@ static void rest(struct failover_run *r) {
   uint64_t at = failover_wake(r->machine), soon = now_ns() + 100 * MS;
   if (at > soon) at = soon; /* a failed log, a lost stream: the engine does not call us */
   pthread_mutex_lock(&r->mu);
-  if (r->promotion != PROMOTION_DONE) env_cond_wait(env_posix(), &r->wake, &r->mu, at);
+  if (r->promotion != PROMOTION_DONE && !r->woken) env_cond_wait(env_posix(), &r->wake, &r->mu, at);
+  r->woken = false;
   pthread_mutex_unlock(&r->mu);
 }
 
@@ -571,7 +580,16 @@ static int still_last(const struct failover_run *r, dw_engine *e) {
   return failover_still_last(pos.epoch, r->opt.own_epoch);
 }
 
+static void wake_for_regions(void *arg) {
+  struct failover_run *r = arg;
+  pthread_mutex_lock(&r->mu);
+  r->woken = true;
+  pthread_cond_signal(&r->wake);
+  pthread_mutex_unlock(&r->mu);
+}
+
 void failover_run_attach(struct failover_run *r, dw_engine *e, int rc, const char *why) {
+  if (rc == DW_OK) regions_attach(e, wake_for_regions, r);
   pthread_mutex_lock(&r->mu);
   if (rc == DW_OK) {
     engine_lease(e, 0, r->writes_until_ns, r->writes_acks); /* until the machine says more */
@@ -633,6 +651,7 @@ void failover_run_stop(struct failover_run *r) {
   pthread_cond_signal(&r->wake);
   pthread_mutex_unlock(&r->mu);
   pthread_join(r->thread, NULL);
+  if (engine_of(r)) regions_attach(engine_of(r), NULL, NULL);
   pthread_mutex_lock(&r->mu);
   while (r->following) pthread_cond_wait(&r->followed, &r->mu); /* it needs the engine; the lease is given back */
   pthread_mutex_unlock(&r->mu);

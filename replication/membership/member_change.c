@@ -5,10 +5,13 @@
 #include <string.h>
 
 #include "replication/membership/members.h"
+#include "replication/membership/region_settings.h"
 #include "replication/util/address.h"
+#include "replication/util/values.h"
 #include "wal/base/status.h"
 
-#define PRIORITY_MAX 1000000u /* as for --priority */
+#define PRIORITY_MAX 1000000u  /* as for --priority */
+#define MAX_LAG_MS 2592000000u /* 30 days */
 
 static bool is_member(const struct member_entry *m) {
   return m->state != DW_MEMBER_REMOVED;
@@ -18,11 +21,13 @@ void member_change_begin(struct member_record *r, dw_mode mode, bool force) {
   r->version++;
   r->old_mode = r->mode;
   r->old_acks = r->acks;
+  r->old_regions = r->regions;
   r->mode = (uint8_t)mode;
   r->forced = force;
   for (uint32_t i = 0; i < r->count; i++) {
     r->entry[i].was_member = is_member(&r->entry[i]);
     r->entry[i].was_voter = r->entry[i].state == DW_MEMBER_VOTER;
+    memcpy(r->entry[i].old_region, r->entry[i].region, DW_REGION_BYTES);
   }
 }
 
@@ -94,11 +99,9 @@ static int check_address(const char *text) {
   return rc;
 }
 
-static int parse_number(const struct member_change *c, uint32_t least, uint32_t most, uint32_t *out) {
+static int parse_value(const struct member_change *c, uint32_t least, uint32_t most, uint32_t *out) {
   uint64_t value = 0;
-  const char *p = c->value;
-  for (; *p >= '0' && *p <= '9' && value <= most; p++) value = value * 10 + (uint64_t)(*p - '0');
-  if (p == c->value || *p || value < least || value > most)
+  if (!parse_number(c->value, least, most, &value))
     return dw_fail(DW_INVALID, "%s must be a whole number from %u to %u", c->name, least, most);
   *out = (uint32_t)value;
   return DW_OK;
@@ -147,7 +150,7 @@ static int set_text(char *field, size_t cap, const char *value, bool *changed) {
 
 static int set_priority(struct member_entry *m, const struct member_change *c, bool *changed) {
   uint32_t priority = 0;
-  const int rc = parse_number(c, 0, PRIORITY_MAX, &priority);
+  const int rc = parse_value(c, 0, PRIORITY_MAX, &priority);
   if (rc) return rc;
   *changed = !m->priority_set || m->priority != priority;
   m->priority_set = true;
@@ -161,6 +164,15 @@ static int set_region(struct member_entry *m, const char *region, bool *changed)
                    "a region must have 1 to %d ASCII characters, without spaces, commas, quotes or backslashes",
                    DW_REGION_BYTES - 1);
   return set_text(m->region, sizeof m->region, region, changed);
+}
+
+static int set_max_lag(struct member_entry *m, const char *value, bool *changed) {
+  uint64_t ms = 0;
+  if (!parse_duration_ms(value, &ms) || ms > MAX_LAG_MS)
+    return dw_fail(DW_INVALID, "max-lag must be a duration of at most 30d, such as 5s, or 0 to remove the limit");
+  *changed = ms != m->max_lag_ms;
+  m->max_lag_ms = (uint32_t)ms;
+  return DW_OK;
 }
 
 static int set_address(struct member_record *r, struct member_entry *m, const char *address, bool *changed) {
@@ -182,16 +194,15 @@ static int set_member(struct member_record *r, const struct member_change *c, bo
   if (strcmp(c->name, "priority") == 0) return set_priority(&r->entry[i], c, changed);
   if (strcmp(c->name, "region") == 0) return set_region(&r->entry[i], c->value, changed);
   if (strcmp(c->name, "address") == 0) return set_address(r, &r->entry[i], c->value, changed);
-  return dw_fail(DW_INVALID, "'%s' is not a setting of a member; the settings are priority, region and address",
-                 c->name);
+  if (strcmp(c->name, "max-lag") == 0) return set_max_lag(&r->entry[i], c->value, changed);
+  return dw_fail(DW_INVALID,
+                 "'%s' is not a setting of a member; the settings are priority, region, address and max-lag", c->name);
 }
 
-static int set_cluster(struct member_record *r, const struct member_change *c, bool *changed) {
+static int set_acks(struct member_record *r, const struct member_change *c, bool *changed) {
   const uint32_t voters = member_record_count(r, DW_MEMBER_VOTER);
   uint32_t acks = 0;
-  if (strcmp(c->name, "acks") != 0)
-    return dw_fail(DW_INVALID, "'%s' is not a setting of the cluster; the only setting is acks", c->name);
-  const int rc = parse_number(c, 1, DW_MAX_ACKS, &acks);
+  const int rc = parse_value(c, 1, DW_MAX_ACKS, &acks);
   if (rc) return rc;
   if (acks >= voters && acks > r->acks)
     return dw_fail(DW_INVALID, "acks=%u needs %u voters, but the cluster has %u; add members first", acks, acks + 1,
@@ -201,8 +212,17 @@ static int set_cluster(struct member_record *r, const struct member_change *c, b
   return DW_OK;
 }
 
-int member_change_apply(struct member_record *r, const struct member_change *c, bool *changed) {
-  *changed = false;
+static int set_cluster(struct member_record *r, const struct member_change *c, bool *changed) {
+  if (strcmp(c->name, "acks") == 0) return set_acks(r, c, changed);
+  const int rc = region_setting_apply(r, c->name, c->value, changed);
+  if (rc != DW_NOT_FOUND) return rc;
+  return dw_fail(DW_INVALID,
+                 "'%s' is not a setting of the cluster; the settings are acks, ack-regions, on-region-loss and "
+                 "region-timeout",
+                 c->name);
+}
+
+static int apply(struct member_record *r, const struct member_change *c, bool *changed) {
   switch (c->kind) {
   case MEMBER_ADD: return add(r, c->member, changed);
   case MEMBER_REMOVE: return remove_member(r, c->member, changed);
@@ -210,6 +230,12 @@ int member_change_apply(struct member_record *r, const struct member_change *c, 
   case CLUSTER_SET: return set_cluster(r, c, changed);
   }
   return dw_fail(DW_INVALID, "unknown kind of membership change");
+}
+
+int member_change_apply(struct member_record *r, const struct member_change *c, bool *changed) {
+  *changed = false;
+  const int rc = apply(r, c, changed);
+  return rc ? rc : region_settings_check(r);
 }
 
 /* ---- the primary's own changes ---------------------------------------------------------------- */

@@ -15,6 +15,12 @@ struct region_names {
 
 bool region_names_has(const struct region_names *, const char *name);
 bool region_names_equal(const struct region_names *, const struct region_names *); /* in any order */
+bool region_names_add(struct region_names *, const char *name); /* returns false if the list is full */
+/* The names, separated by ", ". Returned by value for use in printf arguments. */
+struct region_text {
+  char text[DW_MAX_REGIONS * (DW_REGION_BYTES + 2)];
+};
+struct region_text region_names_text(const struct region_names *);
 
 struct region_record {
   int64_t revision;    /* 0: the key does not exist */

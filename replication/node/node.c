@@ -154,6 +154,7 @@ static void node_pump(void *ctx) {
   next = sooner(next, promote_pump(n, now));
   if (tick || n->look) next = sooner(next, look_pump(n, now));
   peer_identity_pump(n, now, tick);
+  regions_pump(n, now, tick || wake & WAKE_ROLE);
   member_request_pump(n, now, tick);
   flush_acks(n);
   if (tick || n->pins_changed) {
@@ -187,6 +188,7 @@ static void node_free(struct node *n) {
   pthread_mutex_destroy(&n->strong_mu);
   pthread_mutex_destroy(&n->report_mu);
   pthread_mutex_destroy(&n->role_mu);
+  pthread_mutex_destroy(&n->regions.mu);
   pthread_mutex_destroy(&n->pubsub_relay.mu);
   buf_free(&n->pubsub_relay.told);
   buf_free(&n->pubsub_relay.heard);
@@ -208,6 +210,7 @@ static int node_build(dw_engine *e, struct node **out) {
   pthread_mutex_init(&n->strong_mu, NULL);
   pthread_mutex_init(&n->report_mu, NULL);
   pthread_mutex_init(&n->role_mu, NULL);
+  pthread_mutex_init(&n->regions.mu, NULL);
   pthread_mutex_init(&n->pubsub_relay.mu, NULL);
   quorum_init(&n->quorum);
   struct transport_events events = {
@@ -219,6 +222,7 @@ static int node_build(dw_engine *e, struct node **out) {
   if (rc == DW_OK && n->primary[0] && n->role == DW_FOLLOWER && !engine_removed(e)) rc = follow_create(n);
   if (rc == DW_OK) rc = membership_refresh(n);
   if (rc == DW_OK && !n->look) rc = look_create(n);
+  if (rc == DW_OK) regions_report(n);
   if (rc) {
     const struct dw_message why = dw_error_keep();
     node_free(n);

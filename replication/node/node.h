@@ -47,6 +47,7 @@
 #include "replication/node/link/trust.h"
 #include "replication/node/membership/membership_run.h"
 #include "replication/node/membership/removal.h"
+#include "replication/node/regions/regions_run.h"
 #include "replication/node/role/follow_file.h"
 #include "replication/stream/ack_quorum.h"
 #include "replication/stream/follower_reasons.h"
@@ -253,6 +254,7 @@ struct node {
   unsigned cuts;                /* how often the log was cut or replaced: positions found before that are void */
   struct ack_quorum quorum;
   struct node_membership membership;
+  struct node_regions regions;
   struct peer_ids ids;          /* in the order of asker_peers */
   bool judge;                   /* whose word counts may have changed */
   uint64_t unnamed_primary;     /* node id; said already that no promotion here would ask it; 0: nobody */
@@ -431,6 +433,7 @@ void promote_begun(struct node *, int rc, const char *why); /* the engine's answ
 /* Another candidate is about to be promised `epoch`: ours gives up. False: it is too late, its epoch is being begun. */
 bool promote_yield(struct node *, uint64_t epoch, uint64_t node_id);
 void promote_stop(struct node *);
+const struct promotion *promote_current(const struct node *); /* NULL if none is under way */
 void promote_end_news(struct node *); /* of an epoch that has begun; else nothing happens */
 void promote_own_address(const struct node *, char out[MSG_ADDRESS_BYTES]);
 

@@ -38,6 +38,7 @@ struct quorum_follower {
   uint64_t last_seen_ns;
   enum ack_standing word; /* as last judged */
   uint8_t sets;           /* with a membership record: bit s is set if it counts as a voter of set s */
+  uint8_t region_of[VOTER_SETS]; /* its region's id in those sets */
   bool learner;           /* with a membership record: it is a member, but counts in no set */
   bool stands_in;         /* it counts for an old voter that is among ack_quorum.excused */
   uint64_t came_ns;    /* when it last said HELLO */
@@ -48,6 +49,13 @@ struct quorum_follower {
   char why[FOLLOWER_WHY_BYTES]; /* its last connection ended, "" once it is at the live tail again */
 };
 
+/* The regions that a primary takes to be in sync (region_sync.h). */
+struct region_list {
+  enum { LIST_UNKNOWN, LIST_ALL, LIST_NAMED } kind;
+  struct region_names names;
+};
+enum { LIST_RECORDED, LIST_WANTED, REGION_LISTS };
+
 struct ack_quorum {
   struct quorum_follower *followers;
   size_t count, cap;
@@ -57,7 +65,10 @@ struct ack_quorum {
   unsigned sets; /* 0 if there is none */
   struct voter_set set[VOTER_SETS];
   dw_lsn pending_lsn;
-  uint32_t excused; /* old voters that a pending record does not wait for */
+  uint8_t excused[REGION_IDS]; /* old voters that a pending record does not wait for, by region */
+  bool changing;               /* writes need a quorum of the wanted list, too */
+  struct region_list in_sync[REGION_LISTS];
+  region_mask mask[REGION_LISTS]; /* the same by id */
 };
 
 void quorum_init(struct ack_quorum *);

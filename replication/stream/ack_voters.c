@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "replication/stream/ack_regions.h"
+
 static struct quorum_follower *find(const struct ack_quorum *q, uint64_t node_id, const struct hash128 *incarnation) {
   for (size_t i = 0; i < q->count; i++) {
     struct quorum_follower *f = &q->followers[i];
@@ -52,38 +54,60 @@ static bool replaced_by_self(const struct peer_ids *ids, size_t i) {
          !recorded;
 }
 
+region_mask region_list_mask(const struct region_list *list, const struct voters *v) {
+  return list->kind == LIST_NAMED ? voters_mask(v, &list->names)
+         : list->kind == LIST_ALL ? REGIONS_ALL
+                                  : REGIONS_UNKNOWN;
+}
+
+static void find_masks(struct ack_quorum *q, const struct voters *v) {
+  for (unsigned i = 0; i < REGION_LISTS; i++) q->mask[i] = region_list_mask(&q->in_sync[i], v);
+}
+
+void quorum_require(struct ack_quorum *q, const struct voters *v, const struct region_list *recorded,
+                    const struct region_list *wanted) {
+  const struct region_list lists[REGION_LISTS] = {*recorded, wanted ? *wanted : *recorded};
+  memcpy(q->in_sync, lists, sizeof lists);
+  q->changing = wanted != NULL;
+  find_masks(q, v);
+}
+
 bool quorum_assign_voters(struct ack_quorum *q, const struct peer_ids *ids) {
   const struct voters *v = &ids->voters;
   if (!q->sets && !v->sets) return false;
   uint8_t before[QUORUM_MAX + QUORUM_ABSENT + 1] = {0};
-  const uint32_t excused = q->excused;
-  bool old_self = v->set[VOTERS_OLD].self;
+  uint8_t excused[REGION_IDS] = {0};
+  struct voter_set old = v->set[VOTERS_OLD];
   for (size_t k = 0; k < q->count; k++) {
     struct quorum_follower *f = &q->followers[k];
     before[k] = f->sets;
     f->sets = 0;
     f->learner = f->stands_in = false;
   }
-  q->excused = 0;
   for (size_t i = 0; i < v->count; i++) {
     if (replaced_by_self(ids, i)) {
-      old_self = true;
+      old.self = true;
+      old.self_region = v->other[i].region[VOTERS_OLD];
       continue;
     }
     struct quorum_follower *f = follower_for(q, ids, i);
     const bool skip = is_excused(q, ids, i);
-    q->excused += skip;
+    excused[v->other[i].region[VOTERS_OLD]] += skip;
     if (!f) continue;
     f->sets |= v->other[i].sets;
+    for (unsigned s = 0; s < VOTER_SETS; s++)
+      if (v->other[i].sets >> s & 1) f->region_of[s] = v->other[i].region[s];
     f->learner |= !v->other[i].sets;
     f->stands_in |= skip;
   }
-  bool changed = q->sets != v->sets || q->pending_lsn != v->pending_lsn || q->excused != excused ||
-                 q->set[VOTERS_OLD].self != old_self;
+  bool changed = q->sets != v->sets || q->pending_lsn != v->pending_lsn ||
+                 memcmp(q->excused, excused, sizeof excused) != 0 || q->set[VOTERS_OLD].self != old.self;
   for (size_t k = 0; k < q->count; k++) changed |= before[k] != q->followers[k].sets;
   q->sets = v->sets;
   memcpy(q->set, v->set, sizeof q->set);
-  q->set[VOTERS_OLD].self = old_self;
+  q->set[VOTERS_OLD] = old;
+  memcpy(q->excused, excused, sizeof excused);
+  find_masks(q, v);
   q->pending_lsn = v->pending_lsn;
   return changed;
 }
@@ -123,13 +147,13 @@ static void drop_first(struct ack_marks *out) {
   }
 }
 
-static void marks_of_set(const struct ack_quorum *q, unsigned s, struct ack_marks *out) {
-  const struct voter_set *set = &q->set[s];
+static void marks_of_set(const struct ack_quorum *q, unsigned s, region_mask in_sync, struct ack_marks *out) {
+  const struct voter_set within = voters_within(&q->set[s], in_sync), *set = &within;
   const uint32_t followers = set->voters - set->self;
   *out = (struct ack_marks){0};
   for (size_t i = 0; i < q->count; i++) {
     const struct quorum_follower *f = &q->followers[i];
-    const bool votes = f->sets >> s & 1;
+    const bool votes = quorum_votes(q, f, s, in_sync);
     if (votes) quorum_add_marks(f, out);
     if (!quorum_is_streaming(f) || f->guest) continue;
     out->connected += votes || f->word == ACKS_UNDECIDED;
@@ -138,38 +162,80 @@ static void marks_of_set(const struct ack_quorum *q, unsigned s, struct ack_mark
     out->unnamed_node = f->node_id;
   }
   if (out->connected > followers) out->connected = followers;
-  if (set->voters <= set->acks)
+  if (set->voters && set->voters <= set->acks)
     fill_up(q, followers, out);
   else if (!set->self)
     drop_first(out);
+  quorum_add_regions(q, s, in_sync, set, out);
+}
+
+/* Returns what `have` lacks to intersect every set of promises. It counts the voters that count in each region. */
+static struct quorum_shortage shortage(const struct voter_set *set, unsigned s, const uint8_t have[REGION_IDS]) {
+  struct quorum_shortage result = {.set = s, .need = set->voters ? voters_blocking(set) : 1};
+  for (unsigned id = 0; id < REGION_IDS; id++) result.have += have[id];
+  if (result.have < result.need || !set->regions.acks || regions_spanned(have) > set->regions.acks) return result;
+  return (struct quorum_shortage){
+      .set = s, .have = regions_spanned(have), .need = set->regions.acks + 1u, .regions = true};
 }
 
 /* Returns true if the pending record is durable on enough old voters to block every promotion that lacks it. */
-static bool record_is_stored(const struct ack_quorum *q) {
-  const struct voter_set *old = &q->set[VOTERS_OLD];
-  uint32_t have = old->self + q->excused;
+static bool record_is_stored(const struct ack_quorum *q, region_mask in_sync) {
+  const struct voter_set old = voters_within(&q->set[VOTERS_OLD], in_sync);
+  uint8_t have[REGION_IDS];
+  for (unsigned id = 0; id < REGION_IDS; id++) have[id] = old.in_region[id] ? q->excused[id] : 0;
+  have[old.self_region] += old.self;
   for (size_t i = 0; i < q->count; i++) {
     const struct quorum_follower *f = &q->followers[i];
-    have += f->sets >> VOTERS_OLD & 1 && !f->stands_in && f->durable >= q->pending_lsn;
+    if (quorum_votes(q, f, VOTERS_OLD, in_sync) && !f->stands_in && f->durable >= q->pending_lsn)
+      have[f->region_of[VOTERS_OLD]]++;
   }
-  return have >= voters_blocking(old);
+  const struct quorum_shortage s = shortage(&old, VOTERS_OLD, have);
+  return s.have >= s.need;
 }
 
-void quorum_voter_marks(const struct ack_quorum *q, struct ack_marks *out) {
-  marks_of_set(q, VOTERS_NEW, out);
+static void intersect(struct ack_marks *out, const struct ack_marks *other) {
+  if (other->connected < out->connected) out->connected = other->connected;
+  for (unsigned level = 0; level <= LEVEL_APPLIED; level++)
+    for (uint32_t k = 0; k < out->known; k++) lower(&out->mark[level][k], other->mark[level][k]);
+  region_marks_intersect(&out->regions, &other->regions);
+}
+
+static void marks_of_list(const struct ack_quorum *q, region_mask in_sync, struct ack_marks *out) {
+  marks_of_set(q, VOTERS_NEW, in_sync, out);
   if (q->sets < VOTER_SETS) return;
   struct ack_marks old;
-  marks_of_set(q, VOTERS_OLD, &old);
-  if (old.connected < out->connected) out->connected = old.connected;
-  for (unsigned level = 0; level <= LEVEL_APPLIED; level++)
-    for (uint32_t k = 0; k < out->known; k++) lower(&out->mark[level][k], old.mark[level][k]);
+  const bool reduced = out->regions.reduced;
+  marks_of_set(q, VOTERS_OLD, in_sync, &old);
+  intersect(out, &old);
   /* A write before the record may have asked for more followers than the new set has. It must not block the log. */
-  for (unsigned level = 0; level <= LEVEL_APPLIED; level++)
+  for (unsigned level = 0; !reduced && level <= LEVEL_APPLIED; level++)
     for (uint32_t k = q->set[VOTERS_NEW].voters - 1; k < old.known; k++) {
       out->mark[level][k] = old.mark[level][k];
       lower(&out->mark[level][k], q->pending_lsn - 1);
     }
-  if (record_is_stored(q)) out->membership_lsn = q->pending_lsn;
+  if (record_is_stored(q, in_sync)) out->membership_lsn = q->pending_lsn;
+}
+
+void quorum_voter_marks(const struct ack_quorum *q, struct ack_marks *out) {
+  marks_of_list(q, q->mask[LIST_RECORDED], out);
+  if (!q->changing) return;
+  struct ack_marks wanted;
+  marks_of_list(q, q->mask[LIST_WANTED], &wanted);
+  out->known = DW_MAX_ACKS;
+  intersect(out, &wanted);
+  lower(&out->membership_lsn, wanted.membership_lsn);
+}
+
+dw_lsn quorum_list_reached(const struct ack_quorum *q, region_mask in_sync, enum ack_level level) {
+  dw_lsn lsn = q->sets ? UINT64_MAX : 0;
+  for (unsigned s = 0; s < q->sets; s++) {
+    const uint32_t acks = voters_within(&q->set[s], in_sync).acks;
+    struct ack_marks marks;
+    marks_of_set(q, s, in_sync, &marks);
+    if (marks.connected < acks || marks.regions.state != REGIONS_ENOUGH) return 0;
+    lower(&lsn, marks.mark[level][acks ? acks - 1 : 0]);
+  }
+  return lsn;
 }
 
 /* ---- checking a change ------------------------------------------------------------------------ */
@@ -186,15 +252,21 @@ bool quorum_caught_up(const struct ack_quorum *q, uint64_t node_id, const struct
 static struct quorum_shortage available(const struct ack_quorum *q, const struct peer_ids *ids, unsigned s,
                                         dw_lsn lsn) {
   const struct voters *v = &ids->voters;
-  struct quorum_shortage result = {.set = s, .have = v->set[s].self, .need = voters_blocking(&v->set[s])};
+  const struct voter_set set = voters_within(&v->set[s], region_list_mask(&q->in_sync[LIST_RECORDED], v));
+  const char *missing = NULL;
+  uint8_t have[REGION_IDS] = {0};
+  have[set.self_region] = set.self;
   for (size_t i = 0; i < v->count; i++) {
-    if (!(v->other[i].sets >> s & 1)) continue;
+    const uint8_t region = v->other[i].region[s];
+    if (!(v->other[i].sets >> s & 1) || !set.in_region[region]) continue;
     const bool leaving = is_leaving(&v->other[i]);
     if ((s == VOTERS_OLD && is_excused(q, ids, i)) || (!leaving && has_received(follower_for(q, ids, i), lsn)))
-      result.have++;
+      have[region]++;
     else if (!leaving)
-      result.missing = ids->at[i].address;
+      missing = ids->at[i].address;
   }
+  struct quorum_shortage result = shortage(&set, s, have);
+  result.missing = missing;
   return result;
 }
 

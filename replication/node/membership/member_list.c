@@ -66,11 +66,17 @@ static void list_record(struct sources *s, dw_membership *out) {
   out->version = r->version;
   out->mode = (dw_mode)r->mode;
   out->acks = r->acks;
+  out->ack_regions = r->regions.acks;
+  out->on_region_loss = r->continues ? DW_REGION_LOSS_CONTINUE : DW_REGION_LOSS_WAIT;
+  out->region_timeout_ms = member_record_region_timeout_ms(r);
   for (uint32_t i = 0; i < r->count && out->count <= DW_MAX_MEMBERS; i++) {
     const struct member_entry *from = &r->entry[i];
     if (from->state == DW_MEMBER_REMOVED && !(out->pending && from->was_member)) continue;
     dw_member_info *m = &out->member[out->count++];
-    *m = (dw_member_info){.node_id = from->node_id, .state = (dw_member_state)from->state, .priority = from->priority};
+    *m = (dw_member_info){.node_id = from->node_id,
+                          .state = (dw_member_state)from->state,
+                          .priority = from->priority,
+                          .max_lag_ms = from->max_lag_ms};
     memcpy(m->incarnation, from->incarnation.b, sizeof m->incarnation);
     memcpy(m->name, from->name, sizeof m->name);
     memcpy(m->address, from->address, sizeof m->address);
@@ -87,6 +93,7 @@ static void list_peers(struct sources *s, const dw_options *opt, dw_membership *
   dw_member_info *self = &out->member[out->count++];
   out->mode = opt->mode;
   out->acks = opt->acks;
+  out->region_timeout_ms = REGION_TIMEOUT_MS;
   self->state = DW_MEMBER_VOTER;
   memcpy(self->address, s->self.listen, sizeof self->address);
   identify(s, self, s->id.node_id);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/membership/region_settings.h"
 #include "replication/node/node.h"
 #include "replication/stream/ack_voters.h"
 #include "replication/util/address.h"
@@ -101,11 +102,11 @@ static int check_voters(struct node *n, const struct engine_identity *id, const 
   const struct quorum_shortage s = quorum_check_change(&n->quorum, &ids, caught_up_lsn(n));
   if (s.have >= s.need) return DW_OK;
   return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
-                 "nothing was changed: %s %u voters, but only %u are connected to the primary and caught up%s%s. With "
+                 "nothing was changed: %s %u %s, but only %u are connected to the primary and caught up%s%s. With "
                  "--force, the "
                  "change is made anyway, and %s",
                  s.set == VOTERS_OLD ? "the change must be stored on" : "after the change, writes would need", s.need,
-                 s.have, s.missing ? "; missing is " : "", s.missing ? s.missing : "",
+                 s.regions ? "regions" : "voters", s.have, s.missing ? "; missing is " : "", s.missing ? s.missing : "",
                  s.set == VOTERS_OLD ? "nodes that miss it can elect a second primary, which loses acknowledged "
                                        "writes. Force it only if they will not return"
                                      : "sync writes stop until enough voters are connected");
@@ -127,6 +128,8 @@ int member_proposal_for(struct node *n, const struct member_change *c, struct me
   const bool joined = c->force && n->role == DW_PRIMARY && give_own_vote(n, &id, r);
   describe(n, &id, r);
   rc = member_change_apply(r, c, needed);
+  if (rc == DW_OK && r->continues && !(m->record && m->record->continues) && !regions_have_coordinator(n))
+    return dw_fail(DW_INVALID, "on-region-loss=continue needs etcd; start all voters with --coordinator");
   *needed |= joined || !m->record || m->pending_lsn;
   return rc || !*needed || c->force || n->role != DW_PRIMARY ? rc : check_voters(n, &id, r);
 }
@@ -152,7 +155,7 @@ static struct member_record *next_version(struct node *n) {
 static struct member_record *finish(struct node *n, const struct engine_identity *id, struct member_record *r,
                                     bool changed) {
   if (changed) describe(n, id, r);
-  if (changed && check_voters(n, id, r) == DW_OK) return r;
+  if (changed && region_settings_check(r) == DW_OK && check_voters(n, id, r) == DW_OK) return r;
   free(r);
   return NULL;
 }

@@ -117,6 +117,7 @@ void change_role_answer(struct node *n, int rc, const char *why) {
   struct role_change *c = &n->role_change;
   c->step = ROLE_IDLE;
   members_pump(n, false);
+  regions_report(n);
   report_pump(n, node_now(n), true);
   pthread_mutex_lock(&n->role_mu);
   if (c->request) {
@@ -134,6 +135,7 @@ static void role_changed(struct node *n, const char *why) {
   serve_end_all(n, DW_STALE, why);
   quorum_free(&n->quorum);
   quorum_init(&n->quorum);
+  regions_role_changed(n, n->role == DW_PRIMARY ? promote_current(n) : NULL);
   n->acks_changed = n->pins_changed = n->report_urgent = true;
 }
 

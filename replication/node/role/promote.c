@@ -117,6 +117,7 @@ static void finish(struct node *n) {
   struct candidate *c = n->candidate;
   for (size_t i = 0; i < c->count; i++) asker_drop(&c->peer[i]);
   n->candidate = NULL;
+  regions_end_promotion(n);
   free(c);
   change_role_resume(n);
 }
@@ -204,6 +205,10 @@ static void give_up(struct node *n, int code, const char *why) {
   }
   if (!n->candidate->answered) change_role_answer(n, DW_OK, "");
   finish(n); /* the news is all that is left of it */
+}
+
+const struct promotion *promote_current(const struct node *n) {
+  return n->candidate ? &n->candidate->p : NULL;
 }
 
 void promote_stop(struct node *n) {
@@ -294,6 +299,8 @@ uint64_t promote_pump(struct node *n, uint64_t now_ns) {
   }
   switch (promotion_next(&c->p)) {
   case PROMOTION_WAIT: break;
+  case PROMOTION_READ_REGIONS:
+  case PROMOTION_CLAIM: regions_serve_promotion(n, &c->p); break;
   case PROMOTION_PROMISE_SELF:
     if (change_role_stream_ended(n)) {
       promise_self(n);

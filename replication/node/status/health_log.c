@@ -122,16 +122,19 @@ static void check_set(const struct node *n, const struct promotion_config *cfg, 
   struct failover_readiness_peer peer[PEER_IDS_MAX];
   const struct msg_member *primary = members_primary(&n->members.list);
   const dw_peer_state state = n->report.primary_state; /* Only this thread writes it, so no lock is needed. */
+  const struct voter_set voters = promotion_voters(cfg, set, regions_in_sync(n));
+  uint8_t givers[REGION_IDS] = {0};
   struct failover_readiness_input in = {.peer = peer,
                                         .recorded = cfg->voters != NULL,
-                                        .no_vote = cfg->voters && !cfg->voters->set[set].self,
+                                        .no_vote = !voters.self,
                                         .follower = n->role == DW_FOLLOWER,
-                                        .need = promotion_need_of(cfg, set),
+                                        .need = voters_promises(&voters),
                                         .sync_acks = asked->most_synced,
                                         .least_acks = asked->least};
   in.blind = in.follower && state != DW_PEER_STREAMING && state != DW_PEER_CATCHING_UP;
   for (size_t i = 0; n->ids.named && i < n->ids.count; i++) {
-    if (cfg->voters && !(cfg->voters->other[i].sets >> set & 1)) continue;
+    const uint8_t region = cfg->voters ? cfg->voters->other[i].region[set] : 0;
+    if (cfg->voters && (!(cfg->voters->other[i].sets >> set & 1) || !voters.in_region[region])) continue;
     const struct quorum_peer p = describe_peer(n, i);
     const struct msg_member *member = members_find(&n->members.known, p.node_id);
     const bool answers = p.node_id && !p.replaced_by && !has_wrong_address(n, i);
@@ -143,7 +146,10 @@ static void check_set(const struct node *n, const struct promotion_config *cfg, 
                                          .primary = in.follower && primary && p.node_id == primary->node_id,
                                          .replaced = p.replaced_by != 0,
                                          .there = answers && is_there(n, p.node_id)};
+    if (peer[in.peers - 1].there && !peer[in.peers - 1].primary) givers[region]++;
   }
+  if (in.follower && voters.self) givers[voters.self_region]++;
+  in.by_region = voters_outnumber_by_region(&voters, givers);
   failover_readiness_check(&in, out);
 }
 

@@ -1,0 +1,96 @@
+/* The state of the regions, for dw_regions_get, the log and the audit log. */
+#include <stdio.h>
+#include <string.h>
+
+#include "replication/node/node.h"
+#include "replication/stream/ack_voters.h"
+#include "replication/util/audit.h"
+#include "wal/base/status.h"
+
+static uint32_t connected_in(const struct node *n, unsigned id) {
+  const struct voter_set *set = &n->ids.voters.set[VOTERS_NEW];
+  uint32_t count = set->self && set->self_region == id;
+  for (size_t i = 0; i < n->quorum.count; i++) {
+    const struct quorum_follower *f = &n->quorum.followers[i];
+    count += f->sets >> VOTERS_NEW & 1 && f->region_of[VOTERS_NEW] == id && quorum_is_streaming(f);
+  }
+  return count;
+}
+
+/* A primary knows what it requires before the coordinator's record says so, but no follower can be promoted until then.
+ */
+static bool is_unknown(const struct node *n, const struct voter_set *within) {
+  return within->all || (within->regions.since && n->role == DW_PRIMARY && !n->regions.sync.intact);
+}
+
+static void describe(const struct node *n, dw_regions *out) {
+  const struct voters *v = &n->ids.voters;
+  const struct voter_set *set = &v->set[VOTERS_NEW], within = voters_within(set, regions_in_sync(n));
+  const bool primary = n->role == DW_PRIMARY;
+  out->protection = !set->regions.acks                        ? DW_PROTECTION_OFF
+                    : is_unknown(n, &within)                  ? DW_PROTECTION_UNKNOWN
+                    : within.regions.acks < set->regions.acks ? DW_PROTECTION_REDUCED
+                                                              : DW_PROTECTION_FULL;
+  for (unsigned id = 1; id < REGION_IDS && out->count < DW_MAX_REGIONS; id++) {
+    if (!set->in_region[id]) continue;
+    dw_region_info *r = &out->region[out->count++];
+    memcpy(r->name, v->region[id], sizeof r->name);
+    r->voters = set->in_region[id];
+    r->connected = primary ? connected_in(n, id) : 0;
+    r->in_sync = within.in_region[id] && !within.all;
+  }
+  struct ack_marks marks;
+  if (!primary || !set->regions.acks) return;
+  quorum_boil(&n->quorum, &marks);
+  out->blocked = marks.regions.state != REGIONS_ENOUGH;
+}
+
+static void log_changes(struct node *n, const dw_regions *now) {
+  const struct region_list *recorded = &n->quorum.in_sync[LIST_RECORDED];
+  struct region_names *logged = &n->regions.logged;
+  char what[sizeof(struct region_text) + 120];
+  if (n->role != DW_PRIMARY || recorded->kind != LIST_NAMED || region_names_equal(logged, &recorded->names)) return;
+  *logged = recorded->names;
+  const bool reduced = now->protection == DW_PROTECTION_REDUCED;
+  snprintf(what, sizeof what, "the regions in sync are now: %s%s", region_names_text(logged).text,
+           reduced ? ". Protection is reduced: sync writes no longer wait for as many regions as ack-regions says"
+                   : "");
+  engine_log(n->e, reduced ? DW_LOG_WARN : DW_LOG_INFO, "%s", what);
+  audit_record(atomic_load(&n->membership.audit),
+               &(struct audit_event){.event = "regions", .via = "node", .what = what});
+}
+
+void regions_report(struct node *n) {
+  dw_regions now = {0};
+  if (n->membership.record) describe(n, &now);
+  log_changes(n, &now);
+  const bool has_quorum = n->membership.record && n->role == DW_PRIMARY &&
+                          quorum_list_reached(&n->quorum, regions_in_sync(n), LEVEL_RECEIVED) != 0;
+  pthread_mutex_lock(&n->regions.mu);
+  n->regions.report = now;
+  n->regions.has_quorum = has_quorum;
+  pthread_mutex_unlock(&n->regions.mu);
+}
+
+bool regions_have_quorum(dw_engine *e) {
+  struct node *n = engine_replication(e);
+  if (!n) return false;
+  pthread_mutex_lock(&n->regions.mu);
+  const bool has = n->regions.has_quorum;
+  pthread_mutex_unlock(&n->regions.mu);
+  return has;
+}
+
+int dw_regions_get(dw_engine *e, dw_regions *out) {
+  CANCEL_GUARD;
+  if (!e || !out) return dw_fail_null("dw_regions_get", e ? "the output pointer" : "the engine");
+  const int rc = engine_ours(e);
+  if (rc) return rc;
+  struct node *n = engine_replication(e);
+  memset(out, 0, sizeof *out);
+  if (!n) return DW_OK;
+  pthread_mutex_lock(&n->regions.mu);
+  *out = n->regions.report;
+  pthread_mutex_unlock(&n->regions.mu);
+  return DW_OK;
+}
