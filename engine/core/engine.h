@@ -46,6 +46,7 @@ struct replication_ops {
    * bootstraps. */
   void (*status)(void *ctx, dw_status *);
   void (*delayed)(void *ctx, dw_status *); /* fills delayed_nodes[] and their count. May be NULL */
+  void (*last_failover)(void *ctx, dw_failover *); /* May be NULL. */
 };
 
 struct engine_config {

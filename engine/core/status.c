@@ -281,6 +281,8 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
   if (e->opt.primary && !e->rops) snprintf(s->primary, sizeof s->primary, "%s", e->opt.primary);
   status_members(e, s);
   if (e->rops) e->rops->status(e->rctx, s);
+  if (e->rops && e->rops->last_failover && size >= offsetof(dw_status, last_failover) + sizeof s->last_failover)
+    e->rops->last_failover(e->rctx, &s->last_failover);
   pthread_mutex_unlock(&e->mu);
   if (size >= offsetof(dw_status, record_cache_bytes) + sizeof s->record_cache_bytes) status_cache(e, s, size);
   if (size >= offsetof(dw_status, format_reads) + sizeof s->format_reads) {
