@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "engine/apply/delay.h"
+#include "replication/election/failover_outcome.h"
 #include "replication/health/delay_status.h"
 #include "replication/server/process/build_info.h"
 #include "replication/server/status/membership_json.h"
@@ -277,38 +278,37 @@ static bool add_problems(cJSON *o, const dw_status *s, const struct health *h) {
 }
 
 static bool add_state(cJSON *o, const dw_status *s, const struct health *h) {
-  bool done = add_u64(o, "epoch", s->epoch) && add_u64(o, "term", epoch_term(s->epoch)) &&
-              add_u64(o, "promised_epoch", s->promised_epoch) && add_id(o, "promised_node", s->promised_node) &&
-              add_bool(o, "fenced", s->fenced) && add_bool(o, "writable", health_leads(s, h)) &&
-              add_bool(o, "takes_writes", health_takes_writes(s, h)) && add_id(o, "primary_node", s->primary_node) &&
-              add_text(o, "primary_client", s->primary_client) && add_text(o, "mode", status_mode(s->mode)) &&
-              add_text(o, "ack", status_ack(s->ack)) && add_u64(o, "acks", s->acks) &&
-              add_bool(o, "degraded", s->degraded) && add_u64(o, "degraded_commits", s->degraded_commits) &&
-              add_u64(o, "degraded_count", s->degraded_count) && add_u64(o, "written_lsn", s->written_lsn) &&
-              add_u64(o, "durable_lsn", s->durable_lsn) && add_u64(o, "commit_lsn", s->commit_lsn) &&
-              add_u64(o, "applied_lsn", s->applied_lsn) && add_u64(o, "persisted_lsn", s->persisted_lsn) &&
-              add_u64(o, "oldest_lsn", s->oldest_lsn) && add_known(o, "staleness_ms", s->staleness_ms) &&
-              add_u64(o, "commits", s->commits) && add_u64(o, "raw_bytes", s->raw_bytes) &&
-              add_u64(o, "stored_bytes", s->stored_bytes) && add_u64(o, "syncs", s->syncs) &&
-              add_u64(o, "log_bytes", s->log_bytes) && add_u64(o, "record_cache_hits", s->record_cache_hits) &&
-              add_u64(o, "record_cache_misses", s->record_cache_misses) &&
-              add_u64(o, "record_cache_bytes", s->record_cache_bytes) && add_u64(o, "tokens", s->tokens) &&
-              add_u64(o, "token_reach_ms", s->token_reach_ms) && add_u64(o, "expired_keys", s->expired_keys) &&
-              add_u64(o, "evicted_keys", s->evicted_keys) && add_u64(o, "measured_bytes", s->measured_bytes) &&
-              add_u64(o, "approximate_keys", s->approximate_keys) && add_bool(o, "write_stalled", s->write_stalled) &&
-              add_bool(o, "failed", s->failed) && add_problems(o, s, h) && add_tls(o, s) &&
-              add_u64(o, "listen_port", s->listen_port) && add_u64(o, "bootstraps", s->bootstraps) &&
-              add_u64(o, "catch_up_bytes_per_s", s->catch_up_bytes_per_s) &&
-              add_u64(o, "catch_up_sent_bytes", s->catch_up_sent_bytes) &&
-              add_u64(o, "catch_up_limited", s->catch_up_limited) &&
-              add_u64(o, "scrub_done_bytes", s->scrub_done_bytes) &&
-              add_u64(o, "scrub_total_bytes", s->scrub_total_bytes) && add_u64(o, "scrub_passes", s->scrub_passes) &&
-              add_text(o, "scrub_result", s->scrub_result) && add_u64(o, "damage_found", s->damage_found) &&
-              add_u64(o, "damage_repaired", s->damage_repaired) && add_u64(o, "damage_now", s->damage_now) &&
-              add_u64(o, "repaired_blocks", s->repaired_blocks) && add_u64(o, "diverged_files", s->diverged_files) &&
-              add_u64(o, "diverged_commits", s->diverged_commits) &&
-              add_u64(o, "bootstrap_bytes", s->bootstrap_bytes) &&
-              add_u64(o, "bootstrap_reused_bytes", s->bootstrap_reused_bytes);
+  bool done =
+      add_u64(o, "epoch", s->epoch) && add_u64(o, "term", epoch_term(s->epoch)) &&
+      add_u64(o, "promised_epoch", s->promised_epoch) && add_id(o, "promised_node", s->promised_node) &&
+      add_bool(o, "fenced", s->fenced) && add_bool(o, "writable", health_leads(s, h)) &&
+      add_bool(o, "takes_writes", health_takes_writes(s, h)) && add_id(o, "primary_node", s->primary_node) &&
+      add_text(o, "primary_client", s->primary_client) && add_text(o, "mode", status_mode(s->mode)) &&
+      add_text(o, "ack", status_ack(s->ack)) && add_u64(o, "acks", s->acks) && add_bool(o, "degraded", s->degraded) &&
+      add_u64(o, "degraded_commits", s->degraded_commits) && add_u64(o, "degraded_count", s->degraded_count) &&
+      add_u64(o, "written_lsn", s->written_lsn) && add_u64(o, "durable_lsn", s->durable_lsn) &&
+      add_u64(o, "commit_lsn", s->commit_lsn) && add_u64(o, "applied_lsn", s->applied_lsn) &&
+      add_u64(o, "persisted_lsn", s->persisted_lsn) && add_u64(o, "oldest_lsn", s->oldest_lsn) &&
+      add_known(o, "staleness_ms", s->staleness_ms) && add_u64(o, "commits", s->commits) &&
+      add_u64(o, "raw_bytes", s->raw_bytes) && add_u64(o, "stored_bytes", s->stored_bytes) &&
+      add_u64(o, "syncs", s->syncs) && add_u64(o, "log_bytes", s->log_bytes) &&
+      add_u64(o, "record_cache_hits", s->record_cache_hits) &&
+      add_u64(o, "record_cache_misses", s->record_cache_misses) &&
+      add_u64(o, "record_cache_bytes", s->record_cache_bytes) && add_u64(o, "tokens", s->tokens) &&
+      add_u64(o, "token_reach_ms", s->token_reach_ms) && add_u64(o, "expired_keys", s->expired_keys) &&
+      add_u64(o, "evicted_keys", s->evicted_keys) && add_u64(o, "measured_bytes", s->measured_bytes) &&
+      add_u64(o, "approximate_keys", s->approximate_keys) && add_bool(o, "write_stalled", s->write_stalled) &&
+      add_bool(o, "failed", s->failed) && add_problems(o, s, h) && add_tls(o, s) &&
+      add_u64(o, "listen_port", s->listen_port) && add_u64(o, "bootstraps", s->bootstraps) &&
+      add_u64(o, "catch_up_bytes_per_s", s->catch_up_bytes_per_s) &&
+      add_u64(o, "catch_up_sent_bytes", s->catch_up_sent_bytes) &&
+      add_u64(o, "catch_up_limited", s->catch_up_limited) && add_u64(o, "scrub_done_bytes", s->scrub_done_bytes) &&
+      add_u64(o, "scrub_total_bytes", s->scrub_total_bytes) && add_u64(o, "scrub_passes", s->scrub_passes) &&
+      add_text(o, "scrub_result", s->scrub_result) && add_u64(o, "damage_found", s->damage_found) &&
+      add_u64(o, "damage_repaired", s->damage_repaired) && add_u64(o, "damage_now", s->damage_now) &&
+      add_u64(o, "repaired_blocks", s->repaired_blocks) && add_u64(o, "diverged_files", s->diverged_files) &&
+      add_u64(o, "diverged_commits", s->diverged_commits) && add_u64(o, "bootstrap_bytes", s->bootstrap_bytes) &&
+      add_u64(o, "bootstrap_reused_bytes", s->bootstrap_reused_bytes);
   if (done && s->role == DW_FOLLOWER)
     done = add_text(o, "primary", s->primary) && add_text(o, "primary_state", status_peer_state(s->primary_state));
   return done;
@@ -363,6 +363,20 @@ static bool add_doubt(cJSON *status, const struct in_doubt_report *d) {
          add_bool(o, "since_open", d->since_open);
 }
 
+static bool add_last_failover(cJSON *status, const dw_failover *f, const struct status_epochs *e) {
+  if (!f->epoch) return cJSON_AddNullToObject(status, "last_failover") != NULL;
+  cJSON *o = cJSON_AddObjectToObject(status, "last_failover");
+  return o && add_text(o, "cause", failover_cause_name(f->cause)) && add_bool(o, "forced", f->forced) &&
+         add_u64(o, "epoch", f->epoch) && add_u64(o, "wall_ms", f->wall_ms) &&
+         add_id(o, "old_primary", f->old_primary) && add_name(o, "old_primary_name", e, f->old_primary) &&
+         add_u64(o, "start_lsn", f->start_lsn) && add_u64(o, "promotion_ms", f->promotion_ms) &&
+         add_bool(o, "verified", f->probe_lsn != 0) && add_if(o, "probe_lsn", f->probe_lsn, f->probe_lsn) &&
+         add_if(o, "rto_ms", f->rto_ms, f->rto_ms) && add_bool(o, "sync_writes_safe", f->sync_writes_safe) &&
+         add_if(o, "lost_first_lsn", f->lost_last_lsn, f->lost_first_lsn) &&
+         add_if(o, "lost_last_lsn", f->lost_last_lsn, f->lost_last_lsn) && add_bool(o, "loss_final", f->loss_final) &&
+         add_text(o, "loss_text", failover_loss_text(f).text);
+}
+
 static bool add_process(cJSON *status, const struct process_info *p) {
   cJSON *files = cJSON_AddObjectToObject(status, "files");
   return files && add_if(files, "open", p->open_files, p->open_files) &&
@@ -396,9 +410,10 @@ char *status_json(const dw_status *s, const struct uncounted *u, const struct st
   status_health(s, e, &health);
   char *text = o && add_identity(o, s) && add_name(o, "name", e, s->node_id) &&
                        add_name(o, "primary_name", e, s->primary_node) && add_followers(o, s, u, e) &&
-                       add_members(o, s, e) && add_upgrade(o, s, e) && add_epochs(o, e) && (!e || regions_json_add(o, s, e)) && add_archive(o, s) &&
-                       add_delay(o, s) && add_text(o, "copy_of", s->copy_of) && add_outlook(o, e) &&
-                       add_memory(o, s, e) && add_state(o, s, &health)
+                       add_members(o, s, e) && add_upgrade(o, s, e) && add_epochs(o, e) &&
+                       (!e || regions_json_add(o, s, e)) && add_archive(o, s) && add_delay(o, s) &&
+                       add_text(o, "copy_of", s->copy_of) && add_outlook(o, e) && add_memory(o, s, e) &&
+                       add_state(o, s, &health) && add_last_failover(o, &s->last_failover, e)
                    ? cJSON_PrintUnformatted(o)
                    : NULL;
   cJSON_Delete(o);
