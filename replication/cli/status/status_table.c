@@ -116,6 +116,19 @@ static void failover_lines(FILE *f, const cJSON *o) {
   if (*text_of(c, "score")) fprintf(f, "  score    %s\n", text_of(c, "score"));
 }
 
+static void last_failover_lines(FILE *f, const cJSON *status) {
+  const cJSON *o = cJSON_GetObjectItemCaseSensitive(status, "last_failover");
+  char rto[32];
+  if (!cJSON_IsObject(o)) return;
+  fprintf(f, "  promoted in place of %s (%s%s); ", text_of(o, "old_primary_name"), text_of(o, "cause"),
+          is_true(o, "forced") ? ", forced" : "");
+  if (is_true(o, "verified"))
+    fprintf(f, "verified by a probe write; RTO %s\n", time_of(o, "rto_ms", rto));
+  else
+    fprintf(f, "NOT VERIFIED: no probe write has committed\n");
+  fprintf(f, "           %s\n", text_of(o, "loss_text"));
+}
+
 static bool problem_lines(FILE *f, const cJSON *o) {
   const cJSON *list = cJSON_GetObjectItemCaseSensitive(o, "problems"), *one;
   cJSON_ArrayForEach(one, list) fprintf(f, "  PROBLEM  %s: %s\n", text_of(one, "problem"), text_of(one, "why"));
@@ -251,6 +264,7 @@ static void node_lines(FILE *f, const cJSON *o) {
   const char *takeover = text_of(o, "failover");
   if (*takeover && strcmp(takeover, "?") != 0) fprintf(f, "  failover: %s\n", takeover);
   failover_lines(f, o);
+  last_failover_lines(f, o);
   fprintf(f, "  LSN      written %s  durable %s", number_of(o, "written_lsn", a), number_of(o, "durable_lsn", b));
   fprintf(f, "  commit %s  applied %s", number_of(o, "commit_lsn", a), number_of(o, "applied_lsn", b));
   fprintf(f, "  persisted %s  oldest in log %s\n", number_of(o, "persisted_lsn", a), number_of(o, "oldest_lsn", b));
