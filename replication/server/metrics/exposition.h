@@ -30,6 +30,7 @@ void expose_seconds(struct exposition *, const char *name, uint64_t ms, const ch
 /* Parts of metrics_render. */
 void latency_metrics(struct exposition *);  /* metrics_latency.c */
 void forecast_metrics(struct exposition *); /* metrics_forecast.c */
+void last_failover_metrics(struct exposition *); /* metrics_last_failover.c */
 void process_metrics(struct exposition *);  /* metrics_process.c */
 void region_metrics(struct exposition *);   /* metrics_regions.c */
 void max_lag_metrics(struct exposition *);  /* metrics_regions.c */

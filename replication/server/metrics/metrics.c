@@ -438,6 +438,7 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   region_metrics(&x);
   max_lag_metrics(&x);
   failover_metrics(&x);
+  last_failover_metrics(&x);
   front_end_metrics(&x);
   latency_metrics(&x);
   process_metrics(&x);

@@ -30,6 +30,7 @@ static void fill_view(void) {
   view.epochs.node_forecast.followers.count = 1;
   view.epochs.node_forecast.followers.at[0] = (struct follower_forecast){
       .node_id = 11, .lag = {.has_rates = true, .trend = LAG_CATCHES_UP}, .clock_heard = true, .clock_ahead_ms = -1500};
+  view.status.last_failover = (dw_failover){.epoch = 1, .rto_ms = 1};
   view.has_failover = view.has_resp = true;
   view.resp.command_count = 1;
   view.resp.by_command[0].name = "get";
