@@ -43,6 +43,7 @@
 #include "replication/server/process/process_memory_limit.h"
 #include "replication/server/resp/client/dial.h"
 #include "replication/server/resp/server.h"
+#include "replication/server/role_hook.h"
 #include "replication/server/security_setup.h"
 #include "replication/server/status/status_json.h"
 #include "replication/server/systemd_notify.h"
@@ -445,6 +446,7 @@ static int open_engine(struct daemon *d) {
   d->c.engine.may_follow = may_follow;
   d->c.engine.may_follow_arg = d;
   logger_options(d->log, &d->c.engine);
+  role_hook_install(&d->c, d->log, d->audit);
   if (d->c.coordinator) {
     int code = await_role(d);
     if (code) return code;
@@ -609,6 +611,7 @@ static void say_ready(struct daemon *d) {
 
 static int close_all(struct daemon *d, int code) {
   live_config_end(d->live_config);
+  role_hook_stopping();
   drill_stop(d->drill);
   if (d->failover) failover_run_stop(d->failover); /* first: others may go on at once */
   http_server_stop(d->http);
@@ -623,6 +626,7 @@ static int close_all(struct daemon *d, int code) {
     if (code == EXIT_OK) code = daemon_exit_code(rc);
   }
   drill_free(d->drill);
+  role_hook_end();
   failover_run_free(d->failover);
   users_close(d->users);
   audit_writer_end(d->audit);
@@ -653,6 +657,7 @@ static int run(struct daemon *d) {
   if (code == EXIT_OK) begin_running(d);
   if (code == EXIT_OK) code = write_pid(d);
   if (code == EXIT_OK) say_ready(d);
+  if (code == EXIT_OK) role_hook_ready();
   if (code == EXIT_OK) notify_ready(d->notify, d->engine);
   if (code == EXIT_OK || code == ASKED_TO_STOP) {
     int sig = wait_for_signal(d);

@@ -516,6 +516,7 @@ void config_init(struct config *c, enum daemon_kind kind) {
                        .login_ms = RESP_LOGIN_MS,
                        .script_timeout_ms = RESP_SCRIPT_TIMEOUT_MS,
                        .audit_keep_bytes = 1u << 30,
+                       .role_hook_timeout_ms = 30000,
                        .script_memory = RESP_SCRIPT_MEMORY};
   c->failover = (struct config_failover){.lease_ttl_ms = 5000,
                                          .renew_ms = 500,

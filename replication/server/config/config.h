@@ -48,6 +48,8 @@ struct config {
   char *coordinator, *advertise; /* coordinator NULL: no automatic failover */
   struct coord_access coordinator_access;
   struct config_failover failover;
+  char *role_hook; /* --on-role-change */
+  uint64_t role_hook_timeout_ms;
   uint64_t max_staleness_ms; /* 0: no bound */
   uint32_t max_clients, resp_threads;
   uint32_t script_timeout_ms, login_ms;

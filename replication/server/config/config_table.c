@@ -111,6 +111,9 @@ const struct option option_table[] = {
   {"max-failovers-per-hour", NULL, OPTION_NUMBER, BOTH, 0, "N", "The maximum number of automatic failovers in one hour. 0 means no limit.", NULL, FIELD(failover.max_per_hour), 0, 16, NULL, LIVE},
   {"on-coordinator-loss", NULL, OPTION_WORD, BOTH, 0, "WHAT", "What the primary does if it cannot reach etcd to renew its lease. With stop, it stops accepting writes. With keep, a primary in sync mode with --ack durable or applied continues as long as enough followers acknowledge each write.", NULL, FIELD(failover.keep), 0, 0, loss_words, FIXED},
   {"auto-rejoin", NULL, OPTION_FLAG, BOTH, 0, NULL, "After a failover, make the old primary follow the new primary automatically. Commits that only the old primary has are moved to files in the diverged subdirectory of its data directory.", NULL, FIELD(auto_rejoin), 0, 1, NULL, FIXED},
+  /* Never make this option LIVE: a client could then run commands on the host. */
+  {"on-role-change", NULL, OPTION_TEXT, BOTH, 0, "COMMAND", "Run COMMAND with /bin/sh when this node starts, when its promotion starts, completes or fails, and when it stops being the primary. Environment variables such as DABBAWAL_EVENT and DABBAWAL_ROLE describe the event. A failover never waits for the command.", NULL, FIELD(role_hook), 0, 512, NULL, FIXED},
+  {"on-role-change-timeout", NULL, OPTION_TIME, BOTH, 0, "TIME", "Kill the --on-role-change command and its process group if it runs longer than this.", NULL, FIELD(role_hook_timeout_ms), 100, 3600000, NULL, FIXED},
 
   {"config", NULL, OPTION_PATH, BOTH, 0, "FILE", "Read options from FILE, which has one `name = value` line for each option, without the leading dashes. Command-line options override the file. SIGHUP reloads the file.", "Process", FIELD(file), 0, 0, NULL, FIXED},
   {"log-level", NULL, OPTION_WORD, BOTH, 0, "LEVEL", "The lowest severity of the messages that are logged.", NULL, FIELD(log_level), 0, 0, level_words, LIVE},
