@@ -16,6 +16,7 @@
 #include "replication/checkpoint/checkpoint_reuse.h"
 #include "replication/node/bootstrap/archive_catch_up.h"
 #include "replication/node/node.h"
+#include "replication/node/role/role_watch.h"
 #include "replication/stream/follower_reasons.h"
 #include "replication/stream/position_on_reconnect.h"
 #include "wal/base/status.h"
@@ -200,7 +201,9 @@ static void on_connected(void *owner, const char *why) {
 static void on_input(void *owner, const void *bytes, size_t count) {
   struct node *n = owner;
   struct follow *f = n->follow;
-  receiver_input(f->r, bytes, count, node_now(n));
+  const uint64_t now_ns = node_now(n);
+  receiver_input(f->r, bytes, count, now_ns);
+  role_watch_input(n, f->r, now_ns);
   link_read(f->conn, receiver_wants_input(f->r));
   f->dirty = true;
 }

@@ -13,6 +13,7 @@
 #include "replication/archive/service.h"
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/node/node.h"
+#include "replication/node/role/role_watch.h"
 #include "replication/protocol/node_name.h"
 #include "replication/node/repair_source.h"
 #include "replication/util/address.h"
@@ -68,6 +69,7 @@ static const struct replication_ops node_hooks = {.log_grew = hook_log_grew,
                                                   .applied_moved = hook_applied_moved,
                                                   .membership_changed = hook_membership_changed,
                                                   .delayed = members_delayed,
+                                                  .last_failover = role_watch_last_failover,
                                                   .strong_point = strong_await,
                                                   .stopping = hook_stopping,
                                                   .status = report_status};
@@ -165,6 +167,7 @@ static void node_pump(void *ctx) {
   if (tick) anchors_pump(n);
   members_pump(n, tick);
   if (tick) health_pump(n, now);
+  next = sooner(next, role_watch_pump(n, now, tick));
   next = sooner(next, report_pump(n, now, tick));
   if (n->stopping && !n->peers && (!n->follow || follow_idle(n)) && change_role_idle(n)) {
     transport_finish(n->t);
@@ -178,6 +181,7 @@ static void node_pump(void *ctx) {
 
 static void node_free(struct node *n) {
   transport_destroy(n->t); /* joins the thread */
+  role_watch_destroy(n);
   trust_destroy(n);
   bootstrap_expire(n, UINT64_MAX);
   follow_destroy(n);
@@ -217,6 +221,7 @@ static int node_build(dw_engine *e, struct node **out) {
       .ctx = n, .accepted = link_accepted, .accept_failed = serve_accept_failed, .pump = node_pump, .rest = node_rest};
   int rc = transport_create(&events, &n->t);
   if (rc == DW_OK) rc = trust_create(n);
+  if (rc == DW_OK) rc = role_watch_create(n);
   if (rc == DW_OK && n->opt->listen) rc = transport_listen(n->t, n->opt->listen, &n->listen_port);
   if (rc == DW_OK) members_setup(n);
   if (rc == DW_OK && n->primary[0] && n->role == DW_FOLLOWER && !engine_removed(e)) rc = follow_create(n);

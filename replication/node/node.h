@@ -441,6 +441,7 @@ void promote_own_address(const struct node *, char out[MSG_ADDRESS_BYTES]);
 int look_create(struct node *); /* call it again when the membership changes */
 void look_destroy(struct node *);
 void look_stop(struct node *);
+bool look_asked_all(const struct node *); /* a round of questions has ended and none is running, or there are no peers */
 uint64_t look_pump(struct node *, uint64_t now_ns); /* when the next one is due, besides ticks */
 
 /* peer_ids_run.c: loop thread, but for peer_identity_setup. i: the peer, in the order of asker_peers */

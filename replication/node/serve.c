@@ -14,6 +14,7 @@
 #include "engine/format/features.h"
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/node/node.h"
+#include "replication/node/role/role_watch.h"
 #include "replication/node/status/ack_latency_stats.h"
 #include "wal/base/status.h"
 
@@ -406,6 +407,7 @@ static void on_locate(struct peer *p, const struct msg_hello *hello) {
     if (old) peer_close(old, DW_OK, "replaced by a newer connection from the same follower");
     engine_known_follower(n->e, hello->node_id, &hello->incarnation, p->address);
     formats_heard(n, hello->node_id, &hello->formats);
+    if (!p->guest) role_watch_log_end(n, hello->node_id, &hello->tail, true);
     p->admitted = n->members_changed = true;
     p->spoke = false;
     peer_identity_new_follower(n, p);

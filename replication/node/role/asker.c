@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "replication/node/node.h"
+#include "replication/node/role/role_watch.h"
 
 #define OUT_IOVECS 4
 
@@ -109,7 +110,9 @@ enum asker_state asker_pump(struct asker *a) {
 }
 
 const struct msg_fenced *asker_take(struct asker *a) {
-  return fencer_take(&a->f);
+  const struct msg_fenced *m = fencer_take(&a->f);
+  if (m->has_data) role_watch_log_end(a->n, m->node_id, &m->durable, m->fenced || m->role == DW_FOLLOWER);
+  return m;
 }
 
 const char *asker_why(const struct asker *a) {

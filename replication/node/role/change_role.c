@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "replication/node/node.h"
+#include "replication/node/role/role_watch.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
 
@@ -116,6 +117,7 @@ int dw_rejoin(dw_engine *e, const char *primary) {
 void change_role_answer(struct node *n, int rc, const char *why) {
   struct role_change *c = &n->role_change;
   c->step = ROLE_IDLE;
+  role_watch_promoted(n, rc, why);
   members_pump(n, false);
   regions_report(n);
   report_pump(n, node_now(n), true);
@@ -289,6 +291,7 @@ static void take_request(struct node *n, uint64_t now_ns) {
     change_role_answer(n, DW_CLOSED, "the engine is closing");
   } else if (r->promote) {
     c->step = ROLE_PROMOTING;
+    role_watch_promoting(n, &r->opt, now_ns);
     promote_start(n, r, now_ns);
   } else if (engine_removed(n->e) && (r->primary[0] || r->rejoin)) {
     change_role_answer(n, DW_INVALID, REMOVED_TEXT);

@@ -9,6 +9,7 @@
 
 #include "replication/election/promotion.h"
 #include "replication/node/node.h"
+#include "replication/node/role/role_watch.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
 
@@ -179,6 +180,7 @@ void fence_answer(struct peer *p, const struct msg_fence *ask) {
   if (p->fence_waits) return;
   struct msg_fenced m = {.verdict = FENCE_TOLD};
   formats_heard(n, ask->node_id, &ask->formats);
+  role_watch_log_end(n, ask->node_id, &ask->durable, false);
   char address[DW_ADDRESS_BYTES];
   reach(p, ask->address, address);
   if (n->trust || n->membership.record) reach_as_named(n, ask->node_id, address);

@@ -143,6 +143,10 @@ static void found(struct look *k, size_t i) {
   (void)change_role_follow_told(n, p->address); /* if another change is under way: in the next round */
 }
 
+bool look_asked_all(const struct node *n) {
+  return !n->look || !n->look->count || (n->look->l.end_ns && !n->look->l.asking);
+}
+
 uint64_t look_pump(struct node *n, uint64_t now_ns) {
   struct look *k = n->look;
   struct engine_positions pos;

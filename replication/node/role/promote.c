@@ -16,6 +16,7 @@
 #include "replication/election/promotion.h"
 #include "replication/node/node.h"
 #include "replication/node/role/asker.h"
+#include "replication/node/role/role_watch.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
 
@@ -311,6 +312,7 @@ uint64_t promote_pump(struct node *n, uint64_t now_ns) {
     if (!c->beginning) {
       c->beginning = true;
       if (c->p.cfg.handover) engine_expect_followers(n->e, now_ns + FOLLOWERS_NS);
+      role_watch_elected(n, &c->p.cfg);
       change_role_begin_epoch(n, promotion_epoch(&c->p));
     }
     break;
