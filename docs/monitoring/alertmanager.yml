@@ -30,7 +30,7 @@ inhibit_rules:
   - source_matchers: [alertname="DabbawalNoPrimary"]
     target_matchers: [alertname=~"DabbawalNotFollowing|DabbawalDelayedFollowerCutOff"]
     equal: [cluster]
-  - source_matchers: [alertname="DabbawalTooFewFollowers"]
+  - source_matchers: [alertname=~"DabbawalTooFewFollowers|DabbawalRegionLost"]
     target_matchers: [alertname=~"DabbawalNoFailover|DabbawalSlowCommits"]
     equal: [cluster]
   - source_matchers: [alertname=~"DabbawalWritesInDoubt|DabbawalDegraded"]

@@ -27,13 +27,44 @@ groups:
           runbook: docs/operations/primary-is-dead.md#two-primaries
 
       - alert: DabbawalTooFewFollowers
-        expr: dabbawal_problem{problem="few-followers"} == 1
+        expr: dabbawal_problem{problem="few-followers"} == 1 unless on (cluster, instance) dabbawal_region_blocked == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: {{ $labels.instance }} is rejecting writes because too few followers are connected."
           action: Start or reconnect a follower. Writes then resume automatically.
           runbook: docs/operations/restart.md#a-node-is-down
+
+      - alert: DabbawalRegionLost
+        expr: dabbawal_region_blocked == 1 and on (cluster, instance) dabbawal_problem{problem="few-followers"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: {{ $labels.instance }} is rejecting writes because too few regions are connected."
+          action: Run dabbawal status to see which region is missing. Reconnect it, or continue without it.
+          runbook: docs/operations/two-sites.md#losses
+
+      - alert: DabbawalProtectionReduced
+        expr: dabbawal_region_protection{state=~"reduced|unknown"} == 1 and on (cluster, instance) dabbawal_writable == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: the protection against the loss of a region is {{ $labels.state }}."
+          action: If it is reduced, bring the lost region back, because new writes are stored in too few regions. If it is unknown, check etcd.
+          runbook: docs/operations/two-sites.md#losses
+
+      # With three or more regions, the others may still give full protection.
+      - alert: DabbawalRegionOutOfSync
+        expr: |
+          dabbawal_region_in_sync == 0
+            and on (cluster, instance) dabbawal_region_protection{state="full"} == 1
+            and on (cluster, instance) dabbawal_writable == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: region {{ $labels.voter_region }} is out of sync, so its nodes cannot be promoted."
+          action: Bring the region's voters back. The region is in sync again once they have caught up.
+          runbook: docs/operations/two-sites.md#the-way-back
 
       - alert: DabbawalWritesInDoubt
         expr: dabbawal_problem{problem="writes-in-doubt"} == 1
@@ -193,9 +224,13 @@ groups:
           action: Run dabbawal status against this node to see the reason and the command that fixes it.
           runbook: docs/operations/follower-behind.md#a-follower-is-not-replicating
 
+      # The threshold is the member's own limit (dabbawal member set ... max-lag=TIME), or else 30 seconds.
       - alert: DabbawalFollowerBehind
         expr: |
-          dabbawal_follower_lag_seconds > 30
+          (
+            dabbawal_follower_lag_seconds > on (cluster, instance, follower) group_left () (dabbawal_follower_max_lag_seconds > 0)
+            or (dabbawal_follower_lag_seconds > 30 unless on (cluster, instance, follower) dabbawal_follower_max_lag_seconds > 0)
+          )
             and on (cluster, instance, follower) dabbawal_follower_connected == 1
             unless on (cluster, instance, follower) dabbawal_follower_delayed == 1
         for: 5m

@@ -352,6 +352,79 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalFollowerBehind", alertstate="firing", severity="warning", cluster="shop", instance="db1", follower="2"}'}
 
+  - name: a member's own lag limit replaces the general one, except on a delayed follower
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_follower_lag_seconds{cluster="shop", instance="db1", follower="2", follower_region="pune"}', values: 0x2 2x8}
+      - {series: 'dabbawal_follower_max_lag_seconds{cluster="shop", instance="db1", follower="2"}', values: 1x11}
+      - {series: 'dabbawal_follower_connected{cluster="shop", instance="db1", follower="2"}', values: 1x11}
+      - {series: 'dabbawal_follower_lag_seconds{cluster="shop", instance="db1", follower="3", follower_region="pune"}', values: 200x11}
+      - {series: 'dabbawal_follower_max_lag_seconds{cluster="shop", instance="db1", follower="3"}', values: 300x11}
+      - {series: 'dabbawal_follower_connected{cluster="shop", instance="db1", follower="3"}', values: 1x11}
+      - {series: 'dabbawal_follower_lag_seconds{cluster="shop", instance="db1", follower="4", follower_region="pune"}', values: 31x11}
+      - {series: 'dabbawal_follower_max_lag_seconds{cluster="shop", instance="db1", follower="4"}', values: 0x11}
+      - {series: 'dabbawal_follower_connected{cluster="shop", instance="db1", follower="4"}', values: 1x11}
+      - {series: 'dabbawal_follower_lag_seconds{cluster="shop", instance="db1", follower="5", follower_region="pune"}', values: 3600x11}
+      - {series: 'dabbawal_follower_max_lag_seconds{cluster="shop", instance="db1", follower="5"}', values: 1x11}
+      - {series: 'dabbawal_follower_connected{cluster="shop", instance="db1", follower="5"}', values: 1x11}
+      - {series: 'dabbawal_follower_delayed{cluster="shop", instance="db1", follower="5"}', values: 1x11}
+    alert_rule_test:
+      - {alertname: DabbawalFollowerBehind, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalFollowerBehind", alertstate="firing", severity="warning", cluster="shop", instance="db1", follower="2", follower_region="pune"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalFollowerBehind", alertstate="firing", severity="warning", cluster="shop", instance="db1", follower="4", follower_region="pune"}'}
+
+  - name: a lost region blocks writes, which is not reported as a lack of followers
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_region_blocked{cluster="shop", instance="db1"}', values: 0 1 0 1 1 1}
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="few-followers"}', values: 0 1 0 1 1 1}
+      - {series: 'dabbawal_region_blocked{cluster="shop", instance="db2"}', values: 1x5}
+      - {series: 'dabbawal_problem{cluster="shop", instance="db2", problem="few-followers"}', values: 0x5}
+    alert_rule_test:
+      - {alertname: DabbawalRegionLost, eval_time: 3m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalRegionLost", alertstate="firing", severity="critical", cluster="shop", instance="db1"}'}
+
+  - name: the cluster continues without its second region; a follower's view does not count
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1x8}
+      - {series: 'dabbawal_region_protection{cluster="shop", instance="db1", state="reduced"}', values: 0 0 1x6}
+      - {series: 'dabbawal_region_protection{cluster="shop", instance="db1", state="full"}', values: 1 1 0x6}
+      - {series: 'dabbawal_region_in_sync{cluster="shop", instance="db1", voter_region="delhi"}', values: 1 1 0x6}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db2"}', values: 0x8}
+      - {series: 'dabbawal_region_protection{cluster="shop", instance="db2", state="unknown"}', values: 1x8}
+    alert_rule_test:
+      - {alertname: DabbawalProtectionReduced, eval_time: 6m, exp_alerts: []}
+      - {alertname: DabbawalRegionOutOfSync, eval_time: 8m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalProtectionReduced", alertstate="firing", severity="critical", cluster="shop", instance="db1", state="reduced"}'}
+
+  - name: the cluster continues without one of three regions
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1x8}
+      - {series: 'dabbawal_region_protection{cluster="shop", instance="db1", state="full"}', values: 1x8}
+      - {series: 'dabbawal_region_in_sync{cluster="shop", instance="db1", voter_region="pune"}', values: 1x8}
+      - {series: 'dabbawal_region_in_sync{cluster="shop", instance="db1", voter_region="delhi"}', values: 1 1 0x6}
+    alert_rule_test:
+      - {alertname: DabbawalRegionOutOfSync, eval_time: 6m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalRegionOutOfSync", alertstate="firing", severity="warning", cluster="shop", instance="db1", voter_region="delhi"}'}
+
   - name: a delayed follower loses its primary
     interval: 1m
     input_series:

@@ -91,7 +91,7 @@ def a_fenced_node_with_a_certificate(n1, n2):
 
 
 def a_learner_and_a_replaced_voter(n1, n2, learner):
-    n1.start()
+    n1.start("--region", "pune")
     n2.start("--primary", n1.listen)
     await_("the follower", lambda: n2.status()["primary_state"] == "streaming")
     dabbawal("member", "add", n1.resp, f"{HOST}:{n2.listen}")
