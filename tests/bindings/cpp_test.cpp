@@ -213,6 +213,10 @@ START_TEST(an_error_says_whether_the_write_is_in_doubt) {
     ck_assert(!e.in_doubt());
   }
 
+  dabbawal::write_options remote = sync;
+  remote.regions = 2;
+  ck_assert_uint_eq(dw_write_options(remote).acks, 1 + (2u << 16));
+
   proxy *link = proxy_start(primary.status().listen_port);
   const std::string address = "127.0.0.1:" + std::to_string(proxy_port(link));
   dabbawal::options f;

@@ -54,7 +54,11 @@ def bad_input_changes_nothing(n1, old):
                         (("member", "set", n1.resp, "n1", "colour=red"), "is not priority=N"),
                         (("member", "set", n1.resp, "n1", "priority=-1"), "is not a valid number"),
                         (("member", "set", n1.resp, "n1", "address=[::]:7400"), "not a wildcard"),
-                        (("cluster", "set", n1.resp, "mode=sync"), "is not acks=N")):
+                        (("cluster", "set", n1.resp, "mode=sync"), "is not acks=N"),
+                        (("member", "set", n1.resp, "n1", "max-lag=soon"), "is not a duration"),
+                        (("cluster", "set", n1.resp, "acks=1", "acks=2"), "given twice"),
+                        (("cluster", "set", n1.resp, "acks=1", "on-region-loss=stop"), "is not wait or continue"),
+                        (("cluster", "set", n1.resp, "acks=1", "region-timeout=soon"), "is not a duration")):
         says(dabbawal(*words, code=2), text)
     for words, text in ((("member", "add", n1.resp, n1.resp), f"give its --listen address instead ({address(n1)})"),
                         (("member", "remove", n1.resp, "nobody"), "no member has the name"),
@@ -212,6 +216,7 @@ def remove_the_primary(n1, n2, n3):
     n3.set("b", 1)
     await_("n1 to know", lambda: n1.status()["membership"]["removed"])
     says(dabbawal("member", "list", n1.resp), "THIS NODE WAS REMOVED")
+    await_("n1 to follow nobody", lambda: "  REMOVED  staleness" in dabbawal("status", n1.resp))
     for path in "/readyz", "/replica":
         await_(f"{path} to fail", lambda p=path: n1.page(p).startswith("503"))
     name = n3.redis.sentinel_masters().popitem()[0]
@@ -256,7 +261,100 @@ def a_voter_without_etcd_does_not_succeed_the_primary(n1, n2, n3):
     says(dabbawal("member", "remove", n1.resp, "n1"), "switching over to n2", "OK version=")
 
 
+def a_removed_node_stops_being_the_archiver(n1, n2):
+    archive = pathlib.Path(n1.processes.dir, "archive")
+    archive.mkdir()
+    n1.start()
+    n2.start("--name", "n2", "--primary", n1.listen, "--archive", f"file://{archive}", "--archive-interval", "100ms")
+    dabbawal("member", "add", n1.resp, n2.listen)
+    await_("n2 to archive", lambda: n2.status()["archive"]["state"] == "active")
+    dabbawal("member", "remove", n1.resp, "n2")
+    await_("n2 to stand by", lambda: n2.status()["archive"]["state"] == "standby")
+
+
+def settings_are_lowered_first_and_raised_last(node):
+    status = with_status(b'{"role":"primary","node_id":"1","membership":{"acks":2,"ack_regions":1}}')
+
+    def answer(connection, request):
+        if b"DW.STATUS" in request:
+            return status(connection, request)
+        return connection.sendall(b"-ERR no coordinator\r\n" if b"continue" in request else b"+OK\r\n")
+
+    def applied(*settings):
+        return [line.removesuffix(": OK") for line in dabbawal("cluster", "set", node.resp, *settings).splitlines()]
+    with pretender(node.resp, answer) as heard:
+        for order in (["ack-regions=0", "acks=1", "on-region-loss=wait"], ["region-timeout=1s", "on-region-loss=wait", "acks=3", "ack-regions=2"]):
+            assert applied(*reversed(order)) == order
+        says(dabbawal("cluster", "set", node.resp, "ack-regions=2", "on-region-loss=continue", "acks=1", code=1),
+             "acks=1: OK", "no coordinator", "concerns on-region-loss=continue", "stay in effect", "ack-regions=2 was not tried")
+        assert b"continue" in heard[-1]
+
+
+def finding(node, name):
+    return await_(name, lambda: next((f for f in node.status()["findings"] if f["finding"] == name), None))
+
+
+def start_regions(cluster, regions, *flags):
+    peers = ",".join(str(n.listen) for n in cluster)
+    for node, region in zip(cluster, regions, strict=True):
+        role = () if node is cluster[0] else ("--primary", cluster[0].listen)
+        node.start("--name", node.name, "--mode", "sync", "--peers", peers, "--region", region, *role, *flags)
+    await_followers(cluster[0], len(cluster) - 1)
+
+
+def a_lost_region_blocks_writes_and_is_named(n1, n2, n3, n4):
+    start_regions((n1, n2, n3), ("pune", "pune", "delhi"), "--prefer-region", "delhi")
+    says(finding(n1, "regions-unused")["advice"], "ack-regions=1")
+    assert finding(n1, "outside-preferred-region")["commands"] == [f"dabbawal switchover {HOST}:{n1.resp} {HOST}:{n3.resp}"]
+    dabbawal("member", "set", n2.resp, "n3", "max-lag=1 min")
+    says(dabbawal("member", "list", n1.resp), "MAX LAG", "60.0 s")
+    assert sorted(n1.metric("follower_max_lag_seconds")) == [0, 60]
+    await_("n3 to use its limit", lambda: "bound_ms=60000" in n3.page("/readyz") and n3.page("/replica").startswith("200"))
+
+    remote = n1.client().client()
+    remote.execute_command("DW.MODE", "REGIONS", 1)
+    remote.set("far", 1)
+    assert n3.status()["durable_lsn"] >= remote.execute_command("DW.LSN")
+    says(dabbawal("wal", "dump", n1.dir), " regions 1")
+
+    says(dabbawal("cluster", "set", n2.resp, "ack-regions=1", "region-timeout=3s"), "ack-regions=1: OK version=")
+    says(dabbawal("status", n1.resp), "ack-regions 1, on-region-loss wait", "protection full", "delhi: voters 1, connected 1, in sync")
+    n4.start("--name", "n4", "--mode", "sync", "--primary", n1.listen)
+    says(dabbawal("member", "add", n1.resp, n4.listen, code=1), "has no region")
+    finding(n1, "learner-no-region")
+    dabbawal("member", "remove", n1.resp, address(n4))
+    await_("the doctor", lambda: "other region" in tool("doctor", n1.resp, "--restart", "n3").stdout)
+
+    n3.end(kill=True)
+    says(finding(n1, "region-lost")["what"], "region delhi")
+    await_("the problem", lambda: "no voter is connected in delhi" in n1.page("/primary"))
+    says(refusal(n1.redis, "SET", "a", 1), "region")
+    assert (n1.metric("region_blocked"), n1.metric("takes_writes"), n1.redis.info()["dw_region_blocked"]) == ([1], [0], 1)
+
+
+def reduced_protection_is_shown_and_wait_counts_no_absent_follower(n1, n2):
+    etcd = ("--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop", "--lease-ttl", "60s")
+    start_regions((n1, n2), ("pune", "delhi"), *etcd)
+    dabbawal("cluster", "set", n1.resp, "ack-regions=1", "on-region-loss=continue", "region-timeout=500ms")
+    await_("full protection", lambda: n1.redis.info()["dw_region_protection"] == "full")
+    freeze(n2)
+    client = n1.client().client()
+    client.execute_command("DW.MODE", "DEFAULT", "TIMEOUT", 1000 * PATIENCE_S)
+    client.set("alone", 1)
+    assert client.execute_command("WAIT", 1, 1) == 0
+    says(finding(n1, "protection-reduced")["what"], "Region delhi is out of sync")
+    says(dabbawal("status", n1.resp), "protection reduced", "OUT OF SYNC")
+    says(n1.page("/metrics"), 'state="reduced"} 1', 'voter_region="delhi"} 0')
+    for mode in ("REGIONS", 1), ("SYNC", 1):
+        client.execute_command("DW.MODE", *mode, "TIMEOUT", 100)
+        refusal(client, "SET", "far", 1)
+        refusal(client, "EVAL", "return redis.call('INCR', KEYS[1])", 1, "count")
+        merged = client.pipeline(transaction=False).execute_command("DW.MODE", *mode, "TIMEOUT", 100).incr("count").incr("count")
+        assert all(isinstance(reply, Exception) for reply in merged.execute(raise_on_error=False)[1:])
+
+
 play(bad_input_changes_nothing, one_node_grows_to_three, a_wrong_address_is_explained_and_taken_back, changes_need_the_admin_permission,
      a_pending_change_blocks_others_until_it_is_forced, only_a_brief_refusal_is_retried, the_primary_is_removed_after_a_switchover,
      the_primary_is_removed_under_etcd, a_voter_without_etcd_does_not_succeed_the_primary, a_forced_change_says_what_it_still_waits_for,
-     a_voter_with_a_wrong_address_cannot_vote)
+     a_voter_with_a_wrong_address_cannot_vote, a_removed_node_stops_being_the_archiver, settings_are_lowered_first_and_raised_last,
+     a_lost_region_blocks_writes_and_is_named, reduced_protection_is_shown_and_wait_counts_no_absent_follower)

@@ -31,6 +31,14 @@ static const char SILENT[] = "silent";
 #define RECORD "'membership':{'version':4},"
 #define NO_VOTE RECORD "'quorum':{'votes':false},"
 #define SETTING(name, more) "{'settings':[{'name':'" name "'," more "}]}"
+#define IN(n, region) "{'node_id':'" #n "','state':'voter','region':'" #region "'}"
+#define SITES(one, two, three, more)                                                                                   \
+  "'region':'" #one "','membership':{" more                                                                            \
+  "'version':4,'acks':1,'ack_regions':1,'members':[" IN(1, one) "," IN(2, two) "," IN(3, three) "]},"
+#define CONTINUES "'on_region_loss':'continue',"
+#define REGIONS(protection, a_voters, b_voters, b_in_sync)                                                             \
+  "'regions':{'protection':'" #protection "','list':[{'name':'a','in_sync':true,'voters':" #a_voters                   \
+  "},{'name':'b','in_sync':" #b_in_sync ",'voters':" #b_voters "}]},"
 
 static struct asked asked[4];
 static size_t asked_count;
@@ -172,6 +180,18 @@ static const struct {
   {"the primary's has", NO, YES, "the primary's certificate", {.status[1] = "'tls':{'days_left':-1},"}},
   {"there is a membership record", YES, YES, "run 'dabbawal member remove' and then stop it", {.status[1] = RECORD}},
   {"a membership change is pending", MAYBE, MAYBE, "change is pending", {.status[1] = "'membership':{'version':4,'pending':true},"}},
+  {"it is the only voter of the other region", NO, NO, "only 0 would have a voter that keeps up, so writes would fail", {.status[1] = SITES(a, b, a, "")}},
+  {"... and the cluster would continue", NO, NO, "continue with reduced protection", {.status[1] = SITES(a, b, a, CONTINUES)}},
+  {"... and it is down", YES, NO, "Too few regions are left", {.status = {[1] = SITES(a, b, a, ""), SILENT}, .entry[2] = AWAY}},
+  {"... and no write waits", YES, NO, "last voter of region b", {.status[1] = ASYNC SITES(a, b, a, "") REGIONS(full, 2, 1, true)}},
+  {"... and that is out of sync", YES, NO, "may delay its return", {.status[1] = SITES(a, b, a, CONTINUES) REGIONS(reduced, 2, 1, false)}},
+  {"the other region has a second voter", YES, YES, "no failover is possible", {.status[1] = SITES(a, b, b, "") REGIONS(full, 1, 2, true)}},
+  {"... which may hang", MAYBE, MAYBE, "depend on node db3", {.status = {[1] = SITES(a, b, b, ""), [3] = SILENT}}},
+  {"... and the primary goes on alone", YES, NO, "No write waits", {.status[1] = SITES(a, b, b, CONTINUES) REGIONS(reduced, 1, 2, false)}},
+  {"there is a third region", YES, YES, "", {.status[1] = SITES(a, b, c, "")}},
+  {"it is beside the primary", YES, YES, "because node db3:7400 keeps up", {.status[1] = SITES(a, a, b, "")}},
+  {"... and the other region is out of sync", NO, NO, "would leave 0 that can keep up", {.status[1] = SITES(a, a, b, CONTINUES) REGIONS(reduced, 2, 1, false)}},
+  {"... and it is unknown what is in sync", NO, NO, "need every voter", {.status[1] = SITES(a, a, b, CONTINUES) REGIONS(unknown, 2, 1, false)}},
   {"its file is wrong", MAYBE, YES, "line 3", {.config[2] = "{'reload_error':'line 3'}"}},
   {"its file has changed", YES, YES, "change these settings: acks", {.config[2] = SETTING("acks", "'after_restart':null")}},
 };
@@ -187,6 +207,12 @@ START_TEST(a_follower_is_called_safe_only_where_that_is_known) {
                   n->remove.safety, n->remove.why);
     ck_assert_msg(node("1")->restart.safety != YES && node("1")->remove.safety != YES, "%s", stops[i].title);
   }
+}
+END_TEST
+
+START_TEST(the_voters_of_one_region_are_enough_for_a_failover) {
+  judge(&(struct cluster){.status[1] = SITES(a, a, b, "")});
+  ck_assert_msg(!strstr(node("2")->restart.why, "no failover"), "%s", node("2")->restart.why);
 }
 END_TEST
 
@@ -206,6 +232,9 @@ START_TEST(a_primary_hands_over_first_to_one_that_can_take_over) {
                {NULL, {.status[1] = ASYNC, .entry[2] = AWAY}},
                {NULL, {.entry[2] = AWAY}},
                {NULL, {.status[1] = "'acks':2,"}},
+               {"db3:6400", {.status[1] = SITES(a, b, a, "")}},
+               {NULL, {.status[1] = SITES(a, b, b, "")}},
+               {NULL, {.status[1] = SITES(a, b, a, CONTINUES) REGIONS(reduced, 2, 1, false)}},
                {NULL, {.status = {[2] = SILENT, SILENT}}}};
   for (size_t i = 0; i < sizeof heirs / sizeof *heirs; i++) {
     char command[80] = "";
@@ -261,6 +290,9 @@ static const struct {
   {"ok", NULL, "", "All settings match", {.status[2] = RECORD "'acks':2,"}},
   {"critical", "no-primary", "", "voters that respond, node db2:7400 has the longest", {.status = {[1] = SILENT, RECORD CUT_OFF, NO_VOTE CUT_OFF "'durable_lsn':101,"}}},
   {"critical", "no-primary", "", "votes from 2 nodes, and only 1", {.status = {[1] = SILENT, RECORD CUT_OFF, NO_VOTE CUT_OFF}}},
+  {"critical", "no-primary", "dabbawal promote db3:6400", "", {.status = {[1] = SILENT, SILENT, CUT_OFF SITES(a, a, b, "")}}},
+  {"critical", "no-primary", "", "span enough regions", {.status = {[1] = SILENT, SILENT, CUT_OFF SITES(a, b, b, "")}}},
+  {"critical", "no-primary", "", "a region that is in sync", {.status = {[1] = SILENT, SILENT, CUT_OFF SITES(a, a, b, CONTINUES) REGIONS(reduced, 2, 1, false)}}},
   {"warning", "reload-failed", "dabbawal config db2:6400 --reload", "", {.config[2] = "{'reload_error':'line 3'}"}},
   {"ok", "restart-pending", "dabbawal doctor db2:6400 --restart 2", "", {.config[2] = SETTING("peers", "'waits_for_restart':true")}},
 };
@@ -323,6 +355,7 @@ int main(void) {
   TCase *t = tcase_create("judgement");
   tcase_add_checked_fixture(t, NULL, forget);
   tcase_add_test(t, a_follower_is_called_safe_only_where_that_is_known);
+  tcase_add_test(t, the_voters_of_one_region_are_enough_for_a_failover);
   tcase_add_test(t, a_primary_hands_over_first_to_one_that_can_take_over);
   tcase_add_test(t, what_only_all_answers_together_show_is_found);
   tcase_add_test(t, another_node_at_an_address_is_not_taken_for_the_one_that_is_expected);

@@ -18,6 +18,17 @@
   "'membership':{'version':4,'pending':" #pending "},'quorum':{'version_age_ms':" #age_ms "," quorum "},"
 #define VOTER(more) "'peers':[{" more "'node_id':'2','address':'db2:7400'}]"
 #define LEARNER(id) "'learners':[{'node_id':" id ",'address':'db2:7400'}]"
+/* Node 1 is in region a, and node 2 in region b. */
+#define SITES(settings, member)                                                                                        \
+  "'mode':'sync','region':'a','members':[{'node_id':'2','client_address':'db2:6400'}],'membership':{" settings         \
+  "'version':4,'ack_regions':1,'members':[{'node_id':'1','state':'voter','region':'a'},{" member                       \
+  "'node_id':'2','state':'voter','region':'b','priority':100}]},"
+#define REGIONS(more, b)                                                                                               \
+  "'regions':{" more "'protection':'full','list':[{'name':'a','voters':1,'connected':1,'in_sync':true},{" b            \
+  "'name':'b','voters':1,'connected':1,'in_sync':true}]},"
+#define FEW "'problems':[{'problem':'few-followers'}],"
+#define LIMIT(ms) SITES("", "'max_lag_ms':" #ms ",")
+#define LAGS(follower) "'followers':[" FOLLOWS(follower) "],"
 
 static struct findings *all;
 static struct verdict verdict;
@@ -98,6 +109,36 @@ static const struct {
     {PRIMARY(RECORD(false, 4e6, LEARNER("'2'"))), "warning", "learner-stalled", "has not caught up"},
     {PRIMARY(RECORD(false, 100, VOTER("'replaced_by':'9',"))), "warning", "member-replaced", "Voter db2:7400 cannot"},
     {PRIMARY("'failover':'only one member has a vote',"), "ok", "no-peers", ""},
+    {PRIMARY(SITES("", "") REGIONS("", "")), "ok", NULL, ""},
+    {PRIMARY(FEW SITES("", "") REGIONS("", "")), "critical", "few-followers", ""},
+    {PRIMARY(FEW SITES("", "") REGIONS("'blocked':true,", "'connected':0,")), "critical", "region-lost",
+     "too few regions are connected to the primary."},
+    {PRIMARY(SITES("", "") REGIONS("'protection':'reduced',", "'in_sync':false,")), "warning", "protection-reduced",
+     ""},
+    {PRIMARY(SITES("", "") REGIONS("", "'in_sync':false,")), "warning", "region-out-of-sync", ""},
+    {PRIMARY(SITES("", "") REGIONS("'protection':'unknown',", "'in_sync':false,")), "warning", "protection-unknown",
+     "wait for all voters."},
+    {PRIMARY(FEW SITES("", "") REGIONS("'protection':'unknown','blocked':true,", "")), "critical", "protection-unknown",
+     "fail until all voters"},
+    {FOLLOWER(SITES("", "") REGIONS("'protection':'unknown',", "")), "ok", NULL, ""},
+    {PRIMARY(SITES("'ack_regions':0,", "")), "ok", "regions-unused", ""},
+    {PRIMARY(SITES("'ack_regions':0,", "'region':'a',")), "ok", NULL, ""},
+    {PRIMARY(SITES("'ack_regions':0,", "'state':'learner',")), "ok", NULL, ""},
+    {PRIMARY("'mode':'async'," SITES("'ack_regions':0,", "")), "ok", NULL, ""},
+    {PRIMARY("'mode':'async'," SITES("", "")), "ok", "regions-unused", ""},
+    {FOLLOWER(SITES("", "") REGIONS("'option':'a',", "")), "ok", NULL, ""},
+    {FOLLOWER(SITES("", "") REGIONS("'option':'c',", "")), "warning", "region-differs", "--region c, but counts as"},
+    {FOLLOWER(SITES("'ack_regions':0,", "") REGIONS("'option':'c',", "")), "ok", "region-differs", ""},
+    {PRIMARY(SITES("", "'state':'learner','region':'',") "'quorum':{" LEARNER("'2'") "},"), "warning",
+     "learner-no-region", ""},
+    {PRIMARY(SITES("", "") REGIONS("'preferred':'a',", "")), "ok", NULL, ""},
+    {PRIMARY(LIMIT(1000) LAGS("'lag_ms':1000,")), "ok", NULL, ""},
+    {PRIMARY(LIMIT(1000) LAGS("'lag_ms':1500,")), "warning", "follower-behind", "Node 2 is 1.5 s behind."},
+    {PRIMARY(LIMIT(1000) LAGS("'lag_ms':3600000,'delayed':true,")), "ok", NULL, ""},
+    {PRIMARY(LIMIT(300000) LAGS("'lag_ms':200000,'catches_up':false,")), "ok", NULL, ""},
+    {FOLLOWER(LIMIT(1000) "'staleness_ms':1500,"), "warning", "follower-behind", ""},
+    {FOLLOWER(LIMIT(1000) "'staleness_ms':1500,'delay':{},"), "ok", NULL, ""},
+    {FOLLOWER(LIMIT(300000) "'staleness_ms':200000,"), "ok", NULL, ""},
     /* Of a newer release. */
     {PRIMARY("'problems':[{'problem':'on-fire','why':'smoke'}],"), "warning", "on-fire", "has a problem"},
     {PRIMARY("'findings':[{'finding':'wet','level':'critical','what':'It rains.'}],"), "critical", "wet", "It rains."},
@@ -232,6 +273,48 @@ START_TEST(with_a_record_the_advice_names_member_commands_instead_of_options) {
 }
 END_TEST
 
+START_TEST(a_lost_region_is_named_and_is_not_reported_as_a_lack_of_followers) {
+  judge(PRIMARY(FEW SITES("", "") REGIONS("'blocked':true,", "'connected':0,")), NULL);
+  ck_assert_uint_eq(all->count, 1);
+  ck_assert_ptr_nonnull(strstr(all->at[0].what, "No voter in region b is connected."));
+
+  struct health h;
+  const struct health_facts facts = {
+      .engine.lacking = 1,
+      .regions = {
+          .protection = DW_PROTECTION_FULL, .blocked = 1, .count = 2, .region = {{"a", 2, 2, 1}, {"b", 2, 0, 1}}}};
+  static const dw_status s = {.role = DW_PRIMARY, .acks = 1};
+  health_evaluate(&s, &facts, &h);
+  ck_assert_str_eq(
+      health_first(&h, DW_PROBLEM_FEW_FOLLOWERS),
+      "writes are refused: sync writes must reach other regions (ack-regions); no voter is connected in b");
+}
+END_TEST
+
+#define PREFERS_B "'preferred':'b',"
+
+START_TEST(a_primary_outside_the_preferred_region_gets_a_switchover_or_the_reason_to_wait) {
+  static const char *const rows[][3] = {
+      {PRIMARY(SITES("", "") REGIONS(PREFERS_B, "")), "switch over to node 2", "dabbawal switchover db1:6400 db2:6400"},
+      {PRIMARY("'members':[]," SITES("", "") REGIONS(PREFERS_B, "")), "with the --resp addresses of both", ""},
+      {PRIMARY(SITES("", "") REGIONS(PREFERS_B, "'in_sync':false,")), "until region b is in sync", ""},
+      {PRIMARY(SITES("", "") REGIONS(PREFERS_B "'protection':'unknown',", "")), "until region b is in sync", ""},
+      {PRIMARY(SITES("", "'state':'learner',") REGIONS(PREFERS_B, "")), "No voter is known to be in region b", ""},
+      {PRIMARY(SITES("", "'priority':0,") REGIONS(PREFERS_B, "")), "must wait until a voter", ""},
+      {PRIMARY(SITES("", "") REGIONS(PREFERS_B, "") LAGS("'lag_ms':2000,")), "must wait until a voter", ""},
+      {PRIMARY(SITES("", "") REGIONS(PREFERS_B, "") LAGS("'delayed':true,")), "must wait until a voter", ""},
+      {PRIMARY(SITES("", "") REGIONS(PREFERS_B, "") LAGS("'state':'disconnected',")), "must wait until a voter", ""}};
+  for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+    judge(rows[i][0], &(struct findings_hints){.self = "db1:6400"});
+    ck_assert_uint_gt(all->count, 0);
+    const struct finding *f = &all->at[all->count - 1];
+    ck_assert_str_eq(f->name, "outside-preferred-region");
+    ck_assert_msg(strstr(f->advice, rows[i][1]), "row %zu: %s", i, f->advice);
+    ck_assert_str_eq(f->commands.count ? f->commands.line[0] : "", rows[i][2]);
+  }
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("findings");
   TCase *t = tcase_create("findings");
@@ -244,6 +327,8 @@ int main(void) {
   tcase_add_test(t, the_status_keeps_its_text_and_gains_both_fields);
   tcase_add_loop_test(t, both_nodes_advise_comparing_builds_when_a_checkpoint_cannot_be_opened, 0, 2);
   tcase_add_test(t, with_a_record_the_advice_names_member_commands_instead_of_options);
+  tcase_add_test(t, a_lost_region_is_named_and_is_not_reported_as_a_lack_of_followers);
+  tcase_add_test(t, a_primary_outside_the_preferred_region_gets_a_switchover_or_the_reason_to_wait);
   suite_add_tcase(s, t);
   return check_main(s);
 }

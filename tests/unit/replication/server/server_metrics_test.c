@@ -31,6 +31,7 @@ static void fill_view(void) {
   view.epochs.node_forecast.followers.at[0] = (struct follower_forecast){
       .node_id = 11, .lag = {.has_rates = true, .trend = LAG_CATCHES_UP}, .clock_heard = true, .clock_ahead_ms = -1500};
   view.status.last_failover = (dw_failover){.epoch = 1, .rto_ms = 1};
+  view.epochs.facts.regions.count = 1;
   view.has_failover = view.has_resp = true;
   view.resp.command_count = 1;
   view.resp.by_command[0].name = "get";
@@ -90,6 +91,25 @@ START_TEST(the_status_has_all_modes_together) {
                    json);
   ck_assert_ptr_nonnull(strstr(json, "\"read\":{\"count\":0,"));
   free(json);
+}
+END_TEST
+
+START_TEST(a_members_own_lag_limit_is_exported_and_bounds_its_readiness) {
+  fill_view();
+  view.epochs.membership.count = 2;
+  view.epochs.membership.member[0] = (dw_member_info){.node_id = 11, .state = DW_MEMBER_VOTER, .max_lag_ms = 300000};
+  view.epochs.membership.member[1] = (dw_member_info){.node_id = 7, .state = DW_MEMBER_VOTER, .max_lag_ms = 1500};
+  char *m = metrics();
+  ck_assert_ptr_nonnull(strstr(m, "\ndabbawal_max_lag_seconds" BASE "} 1.500\n"));
+  ck_assert_ptr_nonnull(strstr(m, "\ndabbawal_follower_max_lag_seconds" BASE ",follower=\"11\"} 300.000\n"));
+  free(m);
+  ck_assert_uint_eq(node_staleness_bound(&view, 0), 0); /* a delayed follower */
+  view.status.apply_delay_ms = 0;
+  ck_assert_uint_eq(node_staleness_bound(&view, 0), 1500);
+  ck_assert_uint_eq(node_staleness_bound(&view, 9000), 1500);
+  ck_assert_uint_eq(node_staleness_bound(&view, 200), 200);
+  view.epochs.membership.count = 1;
+  ck_assert_uint_eq(node_staleness_bound(&view, 9000), 9000);
 }
 END_TEST
 
@@ -166,6 +186,7 @@ int main(void) {
   TCase *t = tcase_create("metrics");
   tcase_add_test(t, a_bucket_has_all_up_to_its_bound);
   tcase_add_test(t, the_status_has_all_modes_together);
+  tcase_add_test(t, a_members_own_lag_limit_is_exported_and_bounds_its_readiness);
   tcase_add_test(t, the_backlog_is_what_waits_to_be_merged);
   tcase_add_test(t, the_page_has_every_metric);
   suite_add_tcase(s, t);

@@ -232,9 +232,14 @@ static const struct {
     {"DW.MODE ASYNC\r\nDW.MODE SEMISYNC 1 RECEIVED\r\nDW.MODE SYNC 2 APPLIED TIMEOUT 50\r\nDW.MODE DEFAULT\r\nSET a "
      "1\r\n",
      "+OK\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n"},
-    {"DW.MODE SYNC\r\nDW.MODE SYNC 0\r\n",
-     "-ERR usage: DW.MODE <ASYNC|SEMISYNC n|SYNC n|DEFAULT> [RECEIVED|DURABLE|APPLIED] [OS|DISK] [TIMEOUT ms]\r\n"
-     "-ERR usage: DW.MODE <ASYNC|SEMISYNC n|SYNC n|DEFAULT> [RECEIVED|DURABLE|APPLIED] [OS|DISK] [TIMEOUT ms]\r\n"},
+#define MODE_USAGE \
+  "-ERR usage: DW.MODE <ASYNC|SEMISYNC n|SYNC n [REGIONS r]|REGIONS r|DEFAULT> [RECEIVED|DURABLE|APPLIED] [OS|DISK] " \
+  "[TIMEOUT ms]\r\n"
+    {"DW.MODE SYNC\r\nDW.MODE SYNC 0\r\n", MODE_USAGE MODE_USAGE},
+    {"DW.MODE REGIONS 1 DISK\r\nDW.MODE SYNC 2 APPLIED REGIONS 7\r\n", "+OK\r\n+OK\r\n"},
+    {"DW.MODE REGIONS\r\nDW.MODE REGIONS 0\r\nDW.MODE REGIONS 8\r\nDW.MODE ASYNC REGIONS 1\r\n"
+     "DW.MODE SEMISYNC 1 REGIONS 1\r\n",
+     MODE_USAGE MODE_USAGE MODE_USAGE MODE_USAGE MODE_USAGE},
     {"DW.MODE SYNC 1\r\nSET a 1\r\nGET a\r\n",
      "+OK\r\n-NOREPLICAS Not enough good replicas to write. (nothing was written: sync mode requires 1 followers, but "
      "0 are connected)\r\n$-1\r\n"},
