@@ -216,5 +216,10 @@ const char *gate_unnamed(const struct commit_gate *g, bool recorded, char out[GA
   if (g->marks.unnamed)
     snprintf(out, GATE_UNNAMED_BYTES, "; acks of node %llu are ignored: %s", (unsigned long long)g->marks.unnamed_node,
              recorded ? "it has no vote; see dabbawal member list" : "add it to --peers on all nodes");
+  else if (g->marks.regions.reduced)
+    snprintf(out, GATE_UNNAMED_BYTES, "; voters in a region that is out of sync do not count");
+  else if (g->marks.regions.required)
+    snprintf(out, GATE_UNNAMED_BYTES, "; writes also wait for other regions (ack-regions), of which %u are connected",
+             g->marks.regions.connected);
   return out;
 }

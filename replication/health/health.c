@@ -56,12 +56,13 @@ static void add_few_followers(const dw_status *s, const struct health_facts *f, 
   const struct engine_condition *c = &f->engine;
   if (f->regions.protection == DW_PROTECTION_UNKNOWN)
     add(h, DW_PROBLEM_FEW_FOLLOWERS,
-        "writes are refused: it is unknown which regions are in sync, so sync writes require all voters");
+        "writes are refused: etcd's record of the regions that are in sync is missing or has not been read, and too "
+        "few "
+        "voters are connected to do without it");
   else if (f->regions.blocked)
     add_missing_regions(&f->regions, h);
-  else if (f->regions.protection != DW_PROTECTION_OFF) /* `acks` may be lowered, and not every voter may count */
-    add(h, DW_PROBLEM_FEW_FOLLOWERS,
-        "writes are refused: sync mode requires %u more connected followers in regions that are in sync%s", c->lacking,
+  else if (f->regions.protection != DW_PROTECTION_OFF) /* `acks` may have been lowered */
+    add(h, DW_PROBLEM_FEW_FOLLOWERS, "writes are refused: sync mode requires %u more connected followers%s", c->lacking,
         c->unnamed);
   else
     add(h, DW_PROBLEM_FEW_FOLLOWERS, "writes are refused: sync mode requires %u followers; connected: %u%s", s->acks,

@@ -189,7 +189,8 @@ static void weigh_writes(const struct question *q, const struct others *o) {
             o->possible.regions < regions_needed(q->primary) ? "regions" : "followers");
   } else if (field_is(field_object(q->primary, "regions"), "protection", "unknown") &&
              !field_false(q->entry, "counts")) {
-    weigh(q, SAFETY_NO, "The primary does not know which regions are in sync, so sync writes need every voter");
+    weigh(q, SAFETY_NO,
+          "The primary lacks etcd's record of the regions that are in sync, so writes can need every voter");
   } else if (o->possible.regions < regions_needed(q->primary)) {
     weigh_too_few_regions(q, o);
   } else if (need < 0) {

@@ -23,6 +23,7 @@ static void log_write_problems(struct node *n, bool settled) {
   struct health h;
   const dw_status s = {.role = DW_PRIMARY, .acks = engine_default_acks(n->e)};
   engine_condition(n->e, &facts.engine);
+  if (facts.engine.lacking) (void)dw_regions_get(n->e, &facts.regions);
   health_evaluate(&s, &facts, &h);
   for (size_t i = 0; i < sizeof told / sizeof *told; i++) {
     const uint32_t p = told[i].problem;

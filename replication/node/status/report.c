@@ -225,7 +225,7 @@ void health_facts_get(dw_engine *e, struct health_facts *f) {
   struct node *n = engine_replication(e);
   engine_condition(e, &f->engine);
   f->removed = engine_removed(e);
-  f->regions = (dw_regions){0};
+  if (dw_regions_get(e, &f->regions) != DW_OK) f->regions = (dw_regions){0};
   f->link[0] = '\0';
   if (!n) return;
   pthread_mutex_lock(&n->report_mu);

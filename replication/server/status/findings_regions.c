@@ -54,8 +54,9 @@ static void add_blocked(const struct look *l) {
 static void add_unknown(const struct look *l) {
   const bool fails = field_true(l->regions, "blocked") && field_is(l->status, "mode", "sync");
   struct finding *f = findings_add(l->all, "protection-unknown", fails ? FINDING_CRITICAL : FINDING_WARNING, "",
-                                   "The primary does not know which regions are in sync, so sync writes %s",
-                                   fails ? "fail until all voters are connected" : "wait for all voters");
+                                   "%s etcd's record of the regions that are in sync is missing or has not been read",
+                                   fails ? "Sync writes fail, because" : "Protection is unknown, because");
+  sentences_add(f->what, "Without the record, sync writes and promotions can need all voters");
   sentences_add(f->advice, "Check etcd and the network path to it. If etcd has lost its record of the regions, connect "
                            "all voters, and the primary writes the record again");
 }

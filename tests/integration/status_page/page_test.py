@@ -293,12 +293,14 @@ def a_primary_that_takes_no_writes(p, page):
 
 
 def a_learner_and_a_pending_change(p, page):
-    primary = Node(p, "v1", "--name=n1", "--peer-timeout=60s", program="primary")
-    voter = Node(p, "v2", "--name=n2", f"--primary={HOST}:{primary.listen}", "--peer-timeout=60s")
+    primary = Node(p, "v1", "--name=n1", "--region=pune", "--peer-timeout=60s", program="primary")
+    voter = Node(p, "v2", "--name=n2", "--region=delhi", f"--primary={HOST}:{primary.listen}", "--peer-timeout=60s")
     (unused,) = free_ports(1)
     run(TOOL, "member", "add", primary.resp, voter.listen)
     run(TOOL, "member", "add", primary.resp, unused, "--no-wait")
+    run(TOOL, "cluster", "set", primary.resp, "ack-regions=1")
     page.open(primary)
+    page.shows("#regions", "full protection", "delhi", "1 of 1 voter connected")
     page.shows("#membership", "2 voters, 1 learner", "Node n2", f"{HOST}:{unused}")
     assert "pending" not in page.text("#membership")
     voter.process.send_signal(signal.SIGSTOP)

@@ -19,6 +19,7 @@
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
 #include "replication/server/status/memory_parts.h"
+#include "replication/server/status/status_json.h"
 #include "replication/util/text.h"
 
 static void add(struct buf *b, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -134,6 +135,9 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   add_text(b, "dw_problem", why);
   dw_failover_ready(c->s->e, why, sizeof why);
   add_text(b, "dw_failover", why);
+  dw_regions regions;
+  if (dw_regions_get(c->s->e, &regions) == DW_OK)
+    add(b, "dw_region_protection:%s\r\ndw_region_blocked:%d\r\n", status_protection(regions.protection), regions.blocked);
 }
 
 const char *conn_mode(const struct conn *c) {
