@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 
 struct cli_option {
   const char *name;   /* "--from" */
@@ -51,6 +52,7 @@ int cli_archive_drill(int argc, char **argv);
 int cli_new_identity(int argc, char **argv);
 int cli_promote(int argc, char **argv);
 int cli_switchover(int argc, char **argv);
+int cli_drill(int argc, char **argv);
 int cli_follow(int argc, char **argv);
 int cli_pause(int argc, char **argv);
 int cli_resume(int argc, char **argv);
@@ -60,7 +62,7 @@ int cli_certs(int argc, char **argv);
 int cli_user(int argc, char **argv);
 
 /* Does what `dabbawal switchover` does, between two client addresses. A timeout of 0 selects the default. Prints the
- * result and returns the exit code. */
-int cli_hand_over(const char *from, const char *to, unsigned timeout_ms);
+ * new primary's answer to `out`, which may be NULL, and returns the exit code. */
+int cli_hand_over(const char *from, const char *to, unsigned timeout_ms, FILE *out);
 
 #endif

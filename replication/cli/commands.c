@@ -78,6 +78,20 @@ static const struct cli_flag coordinator_flags[] = {
                                        "pending; nodes that miss it can elect a second primary"}
 #define MEMBER_FLAGS FLAGS(MEMBER_FORCE, {"--timeout", "TIME", "time limit for the whole command [30s]"})
 
+#define DRILL_TEXT " The command first checks that the drill is safe. It measures the recovery time (RTO) and any lost " \
+                   "writes (RPO) with probe writes, restores the original state, and prints a report." MEMBER_NODE "\n" \
+                   "The exit code is 0 if the drill passed, 1 if it failed, 6 if it was refused as unsafe, and 130 " \
+                   "after Ctrl-C. See docs/operations/drills.md."
+#define DRILL_FLAGS \
+  {"--dry-run", NULL, "check the cluster and show the steps, but change nothing"}, \
+  {"--max-rto", "TIME", "the drill fails if writes stop for longer than this [30s]"}, \
+  {"--max-rpo", "TIME", "the drill fails if it loses the acknowledged writes of a longer period [0]"}, \
+  {"--hold", "TIME", "how long to keep the fault after writes have resumed [5s]"}, \
+  {"--deadline", "TIME", "the nodes undo the drill by themselves after this time, at most 1h [1m]"}, \
+  {"--timeout", "TIME", "how long to wait for the original state after the fault has ended [2m]"}, \
+  {"--json", NULL, "print the report as JSON"}, \
+  {"--report", "FILE", "also write the report to this file, as JSON"}
+
 static const struct cli_command roles[] = {
   {"switchover", NULL, "FROM TO", cli_switchover, CLI_ACTS | CLI_DIALS, "move the primary role to a follower without "
           "data loss",
@@ -109,6 +123,18 @@ static const struct cli_command roles[] = {
    "replicating.",
    FLAGS({"--primary", "HOST:PORT", "the primary's --listen port; by default, the node's current upstream"},
          {"--timeout", "TIME", "how long to wait for the node to start replicating [10m]"})},
+
+  {"drill", "failover", "NODE", cli_drill, CLI_DIALS, "rehearse the loss of the primary",
+   "Cuts the primary off from the other nodes and from etcd, so that automatic failover replaces it. Writes fail until "
+   "then. In a cluster without etcd, the drill uses a switchover instead." DRILL_TEXT,
+   FLAGS({"--switchover", NULL, "rehearse a planned switchover instead, which only pauses writes briefly"},
+         DRILL_FLAGS)},
+  {"drill", "region", "NODE REGION", cli_drill, CLI_DIALS, "rehearse the loss of a region",
+   "Cuts all members in REGION off from the other nodes and from etcd, as if the region were gone." DRILL_TEXT,
+   FLAGS(DRILL_FLAGS)},
+  {"drill", "stop", "NODE", cli_drill, CLI_DIALS, "end a drill without waiting for its deadline",
+   "Tells NODE and all members that it knows to undo any drill now. Use it if the drill's own command was killed.",
+   NO_FLAGS},
 
   {"member", "list", "NODE", cli_member, CLI_ACTS | CLI_DIALS, "list the members of the cluster",
    "Lists the members as NODE knows them, and shows whether a change is pending. NODE is a node's --resp port or data "
@@ -421,9 +447,9 @@ const struct cli_flag cli_exit_codes[] = {
               "because the bucket has locked it"},
   {"4", NULL, "the log, audit log or archive is corrupt, or has a newer format than this release can read"},
   {"5", NULL, "doctor found warnings"},
-  {"6", NULL, "doctor found a critical problem, or the restart or removal is unsafe"},
+  {"6", NULL, "doctor found a critical problem, or the restart, removal or drill is unsafe"},
   {"7", NULL, "doctor cannot determine whether the restart or removal is safe"},
-  {"130", NULL, "load was interrupted by Ctrl-C"},
+  {"130", NULL, "load or drill was interrupted by Ctrl-C"},
   {0}};
 /* clang-format on */
 

@@ -57,8 +57,7 @@ static int fetch_status(struct member_session *s, const char *address) {
   return rc ? rc : s->status ? DW_OK : DW_CORRUPT;
 }
 
-/* Copies a client address that the node at `from` has reported. Returns false if it is not one to connect to. */
-static bool reachable_address(const char *reported, const char *from, char out[MSG_ADDRESS_BYTES]) {
+bool member_reachable_address(const char *reported, const char *from, char out[MSG_ADDRESS_BYTES]) {
   snprintf(out, MSG_ADDRESS_BYTES, "%s", reported);
   members_fill_host(out, dial_is_local(from) ? "127.0.0.1:1" : from);
   return field_is_address(out);
@@ -81,7 +80,7 @@ static int follow_hops(struct member_session *s, const char *start) {
     const int rc = fetch_status(s, at);
     if (rc) return hop ? dw_fail_prefix(DW_READ_ONLY, "cannot reach the primary") : rc;
     if (field_is(s->status, "role", "primary") && !field_true(s->status, "fenced")) break;
-    if (hop == HOPS || !reachable_address(field_text(s->status, "primary_client"), at, next))
+    if (hop == HOPS || !member_reachable_address(field_text(s->status, "primary_client"), at, next))
       return no_primary(s->status, at);
     snprintf(at, sizeof at, "%s", next);
   }
@@ -139,8 +138,7 @@ static double priority_of(const struct member_session *s, const cJSON *member, c
   return priority;
 }
 
-/* Returns the voter that should replace the primary, and its client address. Returns NULL if there is none. */
-static const cJSON *choose_successor(const struct member_session *s, char address[MSG_ADDRESS_BYTES]) {
+const cJSON *member_choose_successor(const struct member_session *s, char address[MSG_ADDRESS_BYTES]) {
   const cJSON *members = field_list(field_object(s->status, "membership"), "members"), *member;
   struct successor best = {0};
   cJSON_ArrayForEach(member, members) {
@@ -148,7 +146,7 @@ static const cJSON *choose_successor(const struct member_session *s, char addres
     char client[MSG_ADDRESS_BYTES];
     if (!field_is(member, "state", "voter") || !field_gets_log(follower, "state") || field_true(follower, "delayed") ||
         field_region_out_of_sync(s->status, field_text(member, "region")) ||
-        !reachable_address(field_text(member, "client_address"), s->primary, client))
+        !member_reachable_address(field_text(member, "client_address"), s->primary, client))
       continue;
     const struct successor one = {member, follower, priority_of(s, member, client)};
     if (one.priority <= 0 || (best.member && !is_better(&one, &best))) continue;
@@ -162,7 +160,7 @@ static int switch_over(struct member_session *s) {
   char to[MSG_ADDRESS_BYTES];
   const int code = member_begin(s);
   if (code) return code;
-  const cJSON *successor = choose_successor(s, to);
+  const cJSON *successor = member_choose_successor(s, to);
   if (!successor)
     return cli_fail(s->command, EXIT_RUNTIME,
                     "no voter can replace the primary: a successor must be connected, not delayed, not in a region "
@@ -172,7 +170,7 @@ static int switch_over(struct member_session *s) {
   printf("%s is the primary; switching over to %s\n", field_node_label(s->status, field_id(s->status, "node_id")),
          field_node_label(s->status, field_id(successor, "node_id")));
   fflush(stdout);
-  if (cli_hand_over(s->primary, to, s->timeout_ms ? left_ms(s) : 0) != EXIT_OK)
+  if (cli_hand_over(s->primary, to, s->timeout_ms ? left_ms(s) : 0, stdout) != EXIT_OK)
     return cli_fail(s->command, EXIT_RUNTIME, "the switchover failed, so the member was not removed");
   snprintf(s->primary, sizeof s->primary, "%s", to);
   return EXIT_OK;

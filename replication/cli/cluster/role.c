@@ -84,8 +84,9 @@ static int look(const char *address, const struct deadline *d, struct seen *out)
   return rc;
 }
 
-/* Sends words, with the time that the node has if the user gave one; prints the answer. */
-static int ask(const char *address, const char *words, bool timed, const struct deadline *d) {
+/* Sends words, with the time that the node has if the user gave one; prints the answer to `out`, unless that is NULL.
+ */
+static int ask(const char *address, const char *words, bool timed, const struct deadline *d, FILE *out) {
   struct buf text = {0};
   char kind = 0, whole[240];
   const unsigned wait = answer_ms(d);
@@ -94,7 +95,7 @@ static int ask(const char *address, const char *words, bool timed, const struct 
   else
     snprintf(whole, sizeof whole, "%s", words);
   int rc = resp_call(address, wait, whole, &kind, &text);
-  if (rc == DW_OK) printf("%.*s\n", (int)text.len, (const char *)text.data);
+  if (rc == DW_OK && out) fprintf(out, "%.*s\n", (int)text.len, (const char *)text.data);
   buf_free(&text);
   return rc;
 }
@@ -105,7 +106,7 @@ static int call(const char *command, const char *address, const char *words, uns
   struct seen s;
   if (look(address, &d, &s) != DW_OK)
     return cli_fail(command, EXIT_RUNTIME, "%s; nothing was changed", dw_last_error());
-  int rc = ask(address, words, given_ms != 0, &d);
+  int rc = ask(address, words, given_ms != 0, &d, stdout);
   if (rc == DW_TIMEOUT)
     return cli_fail(command, EXIT_RUNTIME,
                     "%s; the node may still carry out the request: check with dabbawal status %s", dw_last_error(),
@@ -176,7 +177,7 @@ static bool says_ok(const char *address, const char *words, const struct deadlin
 
 /* The handover failed. Mostly nothing has changed; but a primary that had promised is fenced, and if nobody has begun
  * an epoch the cluster has none: then it is this tool's business to get it one, without a write lost. */
-static int settle(const char *from, const char *to, bool silent, const struct deadline *d) {
+static int settle(const char *from, const char *to, bool silent, const struct deadline *d, FILE *out) {
   struct seen s = {0};
   char why[400];
   dw_error_copy(why, sizeof why);
@@ -192,7 +193,7 @@ static int settle(const char *from, const char *to, bool silent, const struct de
                     from, s.coordinated ? ", and automatic failover will choose a new one" : "", to);
   cli_fail("switchover", EXIT_RUNTIME,
            "%s; the old primary %s has already given up its role, so trying to promote %s directly", why, from, to);
-  if (ask(to, "DW.PROMOTE", false, d) == DW_OK) return EXIT_OK;
+  if (ask(to, "DW.PROMOTE", false, d, out) == DW_OK) return EXIT_OK;
   cli_fail("switchover", EXIT_RUNTIME, "%s", dw_last_error());
   if (says_ok(from, "DW.FOLLOW NOBODY", d) && says_ok(from, "DW.PROMOTE", d))
     return cli_fail("switchover", EXIT_RUNTIME, "the switchover failed; %s is the primary again", from);
@@ -202,7 +203,7 @@ static int settle(const char *from, const char *to, bool silent, const struct de
       dw_last_error());
 }
 
-int cli_hand_over(const char *from, const char *to, unsigned given_ms) {
+int cli_hand_over(const char *from, const char *to, unsigned given_ms, FILE *out) {
   const struct deadline d = deadline_in(given_ms);
   struct seen s = {0}, other;
   if (look(from, &d, &s) != DW_OK)
@@ -215,8 +216,8 @@ int cli_hand_over(const char *from, const char *to, unsigned given_ms) {
   if (look(to, &d, &other) != DW_OK)
     return cli_fail("switchover", EXIT_RUNTIME, "%s; nothing was changed: %s %s", dw_last_error(), from,
                     s.writable ? "is still the primary" : "is still a primary that does not accept writes");
-  int rc = ask(to, "DW.PROMOTE HANDOVER", given_ms != 0, &d);
-  return rc ? settle(from, to, rc == DW_TIMEOUT, &d) : EXIT_OK;
+  int rc = ask(to, "DW.PROMOTE HANDOVER", given_ms != 0, &d, out);
+  return rc ? settle(from, to, rc == DW_TIMEOUT, &d, out) : EXIT_OK;
 }
 
 int cli_switchover(int argc, char **argv) {
@@ -227,8 +228,8 @@ int cli_switchover(int argc, char **argv) {
   if (!cli_arguments("switchover", argc, argv, options, 1, rest, 2, 2, &n)) return EXIT_CONFIG;
   if (!take_ms("switchover", "--timeout", timeout, &timeout_ms)) return EXIT_CONFIG;
   char *from = cli_node(rest[0]), *to = cli_node(rest[1]);
-  int code =
-      from && to ? cli_hand_over(from, to, timeout_ms) : cli_fail("switchover", EXIT_CONFIG, "%s", dw_last_error());
+  int code = from && to ? cli_hand_over(from, to, timeout_ms, stdout)
+                        : cli_fail("switchover", EXIT_CONFIG, "%s", dw_last_error());
   free(from);
   free(to);
   return code;

@@ -1,0 +1,185 @@
+/* Decides from the nodes' statuses whether a drill is safe. See drill.h. */
+#include <stdarg.h>
+#include <string.h>
+
+#include "replication/cli/drill/drill.h"
+#include "replication/server/status/status_fields.h"
+#include "replication/util/text.h"
+
+#define LAG_MS 1000.0 /* the lag limit of a member that has no higher one of its own */
+
+const char *drill_lines_add(struct drill_lines *all, const char *fmt, ...) {
+  if (all->count == DRILL_LINES) return "";
+  char *line = all->line[all->count++];
+  va_list ap;
+  va_start(ap, fmt);
+  vsnprintf(line, DRILL_LINE_BYTES, fmt, ap);
+  va_end(ap);
+  text_printable(line);
+  return line;
+}
+
+static const cJSON *coordinator_of(const struct drill_node *n) {
+  return field_object(n->status, "coordinator");
+}
+
+/* ---- health -------------------------------------------------------------------------------------- */
+
+static void check_node(const struct drill_node *n, struct drill_lines *reasons) {
+  if (!n->status)
+    drill_lines_add(reasons, "%s does not answer: %s", n->name, n->error);
+  else if (field_is(n->status, "primary_state", "refused"))
+    drill_lines_add(reasons,
+                    "the primary refuses %s as a follower. If their logs have diverged, run 'dabbawal rejoin %s'",
+                    n->name, n->address);
+  else if (field_false(coordinator_of(n), "reachable"))
+    drill_lines_add(reasons, "%s cannot reach etcd", n->name);
+}
+
+static void check_follower(const cJSON *primary, const struct drill_node *n, struct drill_lines *reasons) {
+  const cJSON *member = field_membership_entry(primary, n->id);
+  const cJSON *follower = field_find(primary, "followers", "node_id", n->id);
+  const double lag = field_true(follower, "delayed") ? 0 : field_number(follower, "lag_ms");
+  if (!n->status) return;
+  if (!field_is(member, "state", "voter"))
+    drill_lines_add(reasons, "%s has no vote; finish or cancel the membership change first", n->name);
+  else if (!field_is(follower, "state", "streaming") || !field_is(n->status, "primary_state", "streaming"))
+    drill_lines_add(reasons, "%s is not streaming from the primary", n->name);
+  else if (!field_true(follower, "counts"))
+    drill_lines_add(reasons, "the primary does not count the acknowledgements of %s", n->name);
+  else if (lag > LAG_MS && lag > field_number(member, "max_lag_ms"))
+    drill_lines_add(reasons, "%s lags behind the primary by %s", n->name, words_time(lag).text);
+}
+
+void drill_check_health(const struct drill_cluster *c, struct drill_lines *reasons) {
+  const struct drill_node *primary = &c->node[0];
+  const cJSON *status = primary->status, *regions = field_object(status, "regions");
+  for (size_t i = 0; i < c->count; i++) check_node(&c->node[i], reasons);
+  if (!status) return;
+  if (!field_true(status, "writable") ||
+      (coordinator_of(primary) && !field_is(coordinator_of(primary), "state", "leading"))) {
+    drill_lines_add(reasons, "%s is not working as the primary", primary->name);
+    return;
+  }
+  for (size_t i = 1; i < c->count; i++) check_follower(status, &c->node[i], reasons);
+  if (!field_true(status, "takes_writes")) drill_lines_add(reasons, "the primary %s accepts no writes", primary->name);
+  if (field_true(status, "degraded")) drill_lines_add(reasons, "semi-sync replication is degraded");
+  if (field_true(field_object(status, "membership"), "pending"))
+    drill_lines_add(reasons, "a membership change is pending");
+  if (field_uses_regions(status) && !field_is(regions, "protection", "full"))
+    drill_lines_add(reasons, "the protection against the loss of a region is %s", field_text(regions, "protection"));
+}
+
+void drill_check_idle(const struct drill_cluster *c, struct drill_lines *reasons) {
+  for (const struct drill_node *n = c->node; n < c->node + c->count; n++) {
+    if (n->status && !cJSON_GetObjectItemCaseSensitive(n->status, "drill"))
+      drill_lines_add(reasons, "%s runs an older release that does not support drills", n->name);
+    if (!field_object(n->status, "drill")) continue;
+    drill_lines_add(reasons, "another drill is running on %s; wait for it, or run 'dabbawal drill stop %s'", n->name,
+                    n->address);
+    return;
+  }
+}
+
+/* ---- isolation ----------------------------------------------------------------------------------- */
+
+struct group {
+  double voters, regions;
+};
+
+static bool region_has(const struct drill_cluster *c, size_t among, const char *region, bool target) {
+  for (size_t i = 0; i < among; i++)
+    if (c->node[i].target == target && strcmp(c->node[i].region, region) == 0) return true;
+  return false;
+}
+
+static struct group group_of(const struct drill_cluster *c, bool target) {
+  struct group g = {0};
+  for (size_t i = 0; i < c->count; i++) {
+    if (c->node[i].target != target) continue;
+    g.voters++;
+    g.regions += !region_has(c, i, c->node[i].region, target);
+  }
+  return g;
+}
+
+/* docs/internals/regions.md defines write quorums, and how "continue" lowers them. */
+static bool is_write_quorum(const cJSON *membership, struct group g) {
+  return g.voters > field_number(membership, "acks") && g.regions > field_number(membership, "ack_regions");
+}
+
+static void check_writes_continue(const struct drill_cluster *c, struct drill_lines *reasons) {
+  const cJSON *status = c->node[0].status, *membership = field_object(status, "membership");
+  const struct group rest = group_of(c, false);
+  const bool by_region = field_uses_regions(status);
+  bool whole_regions = true;
+  for (size_t i = 0; i < c->count; i++)
+    whole_regions &= !c->node[i].target || !region_has(c, c->count, c->node[i].region, false);
+  if (!field_is(status, "mode", "sync") || is_write_quorum(membership, rest)) return;
+  if (!by_region || !whole_regions)
+    drill_lines_add(reasons, "writes would stop: a write needs %.0f voters (acks=%.0f), and only %.0f would remain",
+                    field_number(membership, "acks") + 1, field_number(membership, "acks"), rest.voters);
+  else if (!field_is(membership, "on_region_loss", "continue"))
+    drill_lines_add(reasons, "writes would stop, because on-region-loss is wait");
+}
+
+static void check_writes_survive(const struct drill_cluster *c, struct drill_lines *reasons) {
+  const cJSON *status = c->node[0].status;
+  if (!field_is(status, "mode", "sync"))
+    drill_lines_add(reasons, "the cluster is in %s mode, so a failover could lose acknowledged writes",
+                    field_text(status, "mode"));
+  else if (strstr(field_text(status, "failover"), "may lose writes"))
+    drill_lines_add(reasons, "clients have recently sent writes that wait for fewer followers than the cluster's "
+                             "setting, and a failover could lose such writes");
+  if (is_write_quorum(field_object(status, "membership"), group_of(c, true)))
+    drill_lines_add(reasons, "no other node could take over, because the isolated nodes acknowledge writes among "
+                             "themselves; set ack-regions=1");
+}
+
+/* Uses the node's own status, because the primary does not see a change made with `dabbawal config`. */
+static bool is_candidate(const struct drill_node *n) {
+  return !n->target && coordinator_of(n) && !field_true(coordinator_of(n), "stranger") &&
+         field_number(field_membership_entry(n->status, n->id), "priority") > 0;
+}
+
+/* Returns true if the node would not fail over promptly. */
+static bool check_limits(const struct drill_node *n, struct drill_lines *reasons) {
+  const cJSON *etcd = coordinator_of(n);
+  const double cooldown = field_number(etcd, "cooldown_left_ms"), left = field_number(etcd, "failovers_left");
+  const size_t before = reasons->count;
+  if (field_true(etcd, "paused")) drill_lines_add(reasons, "automatic failover is paused");
+  if (field_false(etcd, "writable")) drill_lines_add(reasons, "etcd does not accept writes");
+  if (cooldown > 0)
+    drill_lines_add(reasons, "--failover-cooldown would delay the failover; try again in %s",
+                    words_time(cooldown).text);
+  if (left == 0 || left == 1)
+    drill_lines_add(reasons, "--max-failovers-per-hour leaves no failover for %s",
+                    left == 0 ? "the drill" : "a real failure after the drill");
+  return reasons->count > before;
+}
+
+static void check_takeover(const struct drill_cluster *c, struct drill_lines *reasons) {
+  bool found = false;
+  if (!coordinator_of(&c->node[0])) {
+    drill_lines_add(reasons, "no other node could take over, because the primary has no --coordinator");
+    return;
+  }
+  for (size_t i = 1; i < c->count; i++) {
+    if (!is_candidate(&c->node[i])) continue;
+    found = true;
+    if (check_limits(&c->node[i], reasons)) return;
+  }
+  if (!found)
+    drill_lines_add(reasons, "no other node could take over: a candidate needs --coordinator and a priority above 0");
+}
+
+void drill_check_isolation(const struct drill_cluster *c, struct drill_lines *reasons) {
+  if (group_of(c, false).voters == 0) {
+    drill_lines_add(reasons, "no other node could take over, because the drill would isolate every member");
+    return;
+  }
+  check_writes_continue(c, reasons);
+  if (!c->node[0].target) return;
+  check_writes_survive(c, reasons);
+  check_takeover(c, reasons);
+}
