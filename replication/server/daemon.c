@@ -478,6 +478,7 @@ static int collect(void *arg, struct node_view *v) {
   int rc = status_epochs_get(d->engine, &v->epochs);
   v->has_failover = d->failover != NULL;
   if (d->failover) failover_run_report(d->failover, &v->failover);
+  drill_report(d->drill, &v->drill);
   uncounted_get(d->engine, &v->uncounted);
   latency_stats_read(d->engine, &v->meters);
   ack_stats_read(d->engine, &v->acks);

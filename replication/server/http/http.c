@@ -78,6 +78,7 @@ static int page_status(const struct http_server *h, struct node_view *v, struct 
   if (json && v->has_failover) json = failover_json_join(json, &v->failover, NULL);
   if (json && v->has_resp) json = client_json_join(json, &v->resp, NULL);
   if (json) json = latency_json_join(json, &v->meters, v->has_resp ? &v->resp : NULL, NULL);
+  if (json) json = drill_json_join(json, &v->drill, NULL);
   if (json) json = findings_json_join(json, NULL);
   if (!json) return DW_NO_MEMORY;
   p->type = "application/json";

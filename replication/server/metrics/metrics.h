@@ -7,6 +7,7 @@
 #include "dabbawal.h"
 #include "engine/core/latency_stats.h"
 #include "replication/node/status/ack_latency_stats.h"
+#include "replication/server/drill/drill.h"
 #include "replication/server/resp/server.h"
 #include "replication/server/status/status_json.h"
 #include "wal/base/bytes.h"
@@ -16,6 +17,7 @@ struct node_view {
   struct uncounted uncounted; /* of its followers */
   bool has_failover; /* there is a coordinator */
   struct failover_report failover;
+  struct drill_report drill;
   struct status_epochs epochs;
   struct latency_snapshot meters;
   struct ack_readings acks;

@@ -445,6 +445,23 @@ static void look_at_remarks(const struct look *l) {
   }
 }
 
+static void look_at_drill(const struct look *l) {
+  const cJSON *drill = field_object(l->status, "drill");
+  const bool isolated = field_is(drill, "state", "isolated");
+  const struct words left = words_time(field_number(drill, "deadline_in_ms"));
+  if (!drill) return;
+  struct finding *f = findings_add(l->all, "drill", isolated ? FINDING_WARNING : FINDING_NOTE, l->id,
+                                   isolated ? "Node %s is cut off from the other nodes and from etcd by a drill"
+                                            : "Node %s is taking part in a drill",
+                                   l->name);
+  if (field_is(drill, "state", "ending"))
+    sentences_add(f->advice,
+                  "The drill is ending. If this node was the primary, it takes its role back when it has caught up");
+  else
+    sentences_add(f->advice, "The drill undoes itself within %s. To end it now, run 'dabbawal drill stop %s'",
+                  left.text, or_else(l->hints.self, "HOST:PORT"));
+}
+
 static void look_at_data(const struct look *l) {
   const cJSON *s = l->status;
   const char *hold = field_text(field_object(s, "delay"), "hold");
@@ -509,6 +526,7 @@ void findings_of_node(struct findings *all, const cJSON *status, const struct fi
   l.hints.coordinator = or_else(l.hints.coordinator, "");
   l.hints.cluster = or_else(l.hints.cluster, "");
   findings_of_regions(all, status, l.hints.self);
+  look_at_drill(&l);
   look_at_problems(&l);
   look_at_own_link(&l);
   look_at_disk(&l);

@@ -8,6 +8,7 @@
 #include "engine/core/engine.h"
 #include "engine/txn/reservations.h"
 #include "replication/failover/status.h"
+#include "replication/server/drill/drill.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/pipeline_reads.h"
@@ -151,6 +152,9 @@ static enum handled cmd_dw_status(struct conn *c, const struct cmd *cmd) {
     latency_stats_read(c->s->e, &meters);
     if (json) json = latency_json_join(json, &meters, &clients, &n);
   }
+  struct drill_report drill;
+  drill_report(c->s->opt.drill, &drill);
+  if (json) json = drill_json_join(json, &drill, &n);
   if (json) json = findings_json_join(json, &n);
   if (json)
     resp_bulk(&c->output.buf, json, n);
