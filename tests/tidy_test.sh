@@ -45,6 +45,7 @@ pure=(
   engine/format/format_upgrade_policy.c
   engine/maintenance/{disk_forecast,retention,scrub}.c
   replication/archive/log/{archiver,day_index,merge_plan,object}.c
+  replication/cli/drill/drill_check.c
   replication/cli/load/{load_rdb,load_resp}.c
   replication/cli/status/{doctor_checks,doctor_nodes,doctor_safe_to_stop,doctor_topics,top_screen}.c
   replication/election/*.c
@@ -52,6 +53,7 @@ pure=(
   replication/health/*.c
   replication/membership/*.c
   replication/protocol/*.c
+  replication/server/drill/drill_machine.c
   replication/server/process/watchdog.c
   replication/server/resp/{memory_budget,acl_check}.c
   replication/server/resp/protocol/{codec,glob,discard}.c

@@ -258,6 +258,11 @@ def automatic_failover(site, page):
     back_to_db1(site)
 
 
+def drills(site, page):
+    site.do("dabbawal drill failover db1:6400 --dry-run || true\n#> drill failover: SAFE ...")
+    page.run_rest()
+
+
 def backup(site, page):
     def archive_all():
         """Returns the time of the last commit."""
@@ -280,7 +285,7 @@ def backup(site, page):
     page.run("Restore the whole cluster")
 
 
-SCENES = (one_machine, planning, bulk_input, logs, settings, switch_over, restart, upgrade, follower_behind, writes_in_doubt, primary_is_dead,
+SCENES = (one_machine, planning, bulk_input, logs, settings, switch_over, drills, restart, upgrade, follower_behind, writes_in_doubt, primary_is_dead,
           members, certificates, damage, full_disk, automatic_failover, backup)
 
 

@@ -39,7 +39,7 @@ static void record(const struct drill *d, dw_log_level level, const char *what, 
   char text[DRILL_ID_BYTES + 100];
   snprintf(text, sizeof text, "%s: %s", d->m.id, what);
   engine_log(d->e, level, "drill %s%s%s", text, why ? ": " : "", why ? why : "");
-  audit_record(d->audit, &(struct audit_event){.event = "drill", .via = "node", .what = text, .why = why});
+  audit_record(d->audit, &(struct audit_event){.event = "failover-drill", .via = "node", .what = text, .why = why});
 }
 
 /* mu. A primary stops accepting writes before it loses its followers, so that few writes are left in doubt. */
