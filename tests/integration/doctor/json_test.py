@@ -61,6 +61,7 @@ def a_cluster_with_all_that_there_is(n1, n2, reader):
     eventually("all three", lambda: report(n1.resp), lambda r: sum(n["answers"] for n in r["nodes"]) == 3)
     eventually("an heir", lambda: report(n1.resp, "--restart", 1), lambda r: r["question"]["commands"])
     eventually("a way to remove it", lambda: report(n1.resp, "--remove", 3), lambda r: r["question"]["commands"])
+    reader.client().execute_command("DW.DRILL", "START", "a", 3600000)
     status(reader)
 
     dabbawal("pause", *etcd)
