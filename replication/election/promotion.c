@@ -10,6 +10,7 @@
 
 #define TERMS_AHEAD (1u << 20)
 #define READ_REGIONS_NS 3000000000ull
+#define SILENCE_NS 500000000ull
 #define FOLLOWING_MS 2000u /* a follower whose data is older may be unable to follow */
 
 typedef unsigned long long ull;
@@ -40,6 +41,7 @@ static bool is_learner(const struct promotion *p, size_t i) {
 
 static void begin_asking(struct promotion *p) {
   p->phase = PROMOTING_ASKING;
+  p->asking_ns = p->now_ns;
   for (size_t i = 0; i < p->cfg.peers; i++) p->peer[i].unreachable = is_learner(p, i); /* until the epoch has begun */
 }
 
@@ -384,9 +386,17 @@ static uint64_t claim_end_ns(const struct promotion *p) {
 
 /* ---- asking ---------------------------------------------------------------------------------- */
 
+/* A lost region neither answers nor refuses, so it gets only a short time once the other voters are enough. */
+static uint64_t asking_end_ns(const struct promotion *p) {
+  const uint64_t end = p->start_ns + p->cfg.timeout_ns / 2, early = p->asking_ns + SILENCE_NS;
+  if (!p->cfg.voters || !p->cfg.voters->set[VOTERS_NEW].regions.acks || p->cfg.handover || p->cfg.force) return end;
+  const struct tally t = tally(p, -1);
+  return t.have >= t.need && early < end ? early : end;
+}
+
 static void asked_around(struct promotion *p) {
   char missing[300];
-  if (!settled(p) && p->now_ns - p->start_ns < p->cfg.timeout_ns / 2) return;
+  if (!settled(p) && p->now_ns < asking_end_ns(p)) return;
   const struct tally t = tally(p, -1);
   if (p->cfg.handover ? !find_primary(p) : !p->cfg.force && (somebody_has_more(p) || too_stale(p))) return;
   if (t.have < t.need) {
@@ -662,7 +672,7 @@ struct region_names promotion_regions_heard(const struct promotion *p) {
 uint64_t promotion_next_tick(const struct promotion *p) {
   if (p->phase == PROMOTING_READING) return read_end_ns(p);
   if (p->phase == PROMOTING_CLAIMING) return claim_end_ns(p);
-  if (p->phase == PROMOTING_ASKING) return p->start_ns + p->cfg.timeout_ns / 2;
+  if (p->phase == PROMOTING_ASKING) return asking_end_ns(p);
   uint64_t end = p->tries_handover ? try_end_ns(p) : end_ns(p);
   if (p->phase == PROMOTING_DRAINING) return p->peer[p->primary].answered && p->pause_ns < end ? p->pause_ns : end;
   if (p->phase == PROMOTING_SELF && p->cfg.handover) return UINT64_MAX;

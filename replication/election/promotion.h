@@ -90,7 +90,7 @@ struct promotion {
     PROMOTING_BEGUN,
     PROMOTING_FAILED
   } phase;
-  uint64_t start_ns, now_ns, epoch;
+  uint64_t start_ns, asking_ns, now_ns, epoch;
   size_t primary;    /* from DRAINING on: the peer that hands over */
   uint64_t pause_ns; /* when it is asked again */
   /* cfg.handover was not requested: the promotion tries one first, and goes on without it if the primary fails to

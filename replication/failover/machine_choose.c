@@ -123,17 +123,21 @@ uint64_t failover_publish_due(const struct failover *f) {
 
 uint32_t failover_rank(const struct failover *f, char score[FAILOVER_WHY], uint32_t *missing) {
   struct failover_member self;
-  uint32_t better = 0, alive = 1;
+  uint32_t better = 0, alive = 1, registered = 1;
   failover_self(f, &self);
   for (uint32_t i = 0; i < f->view.member_count; i++) {
     const struct failover_member *m = &f->view.members[i];
     bool leads = f->view.has_leader && f->view.leader.node_id == m->node_id;
-    if (m->node_id == self.node_id || !failover_fresh(f, m) || (leads && f->lost)) continue;
+    if (m->node_id == self.node_id || (leads && f->lost)) continue;
     if (!leads && !failover_is_voter(f, m->node_id)) continue;
+    registered++;
+    if (!failover_fresh(f, m)) continue;
     alive++;
     better += leads || (failover_eligible(f, m) && failover_compare(&f->opt, m, &self) > 0);
   }
   uint32_t expected = failover_nodes(f) > 1 ? failover_nodes(f) - 1 : 1; /* without the primary that is gone */
+  /* The nodes of a lost region have already been waited for: their leases have expired together with the primary's. */
+  if (f->st.membership.by_region && registered < expected) expected = registered;
   *missing = alive < expected ? expected - alive : 0;
   char lag[24] = "unknown";
   if (self.lag_ms != UINT64_MAX) snprintf(lag, sizeof lag, "%llu", (ull)self.lag_ms);
