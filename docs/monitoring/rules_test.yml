@@ -355,6 +355,8 @@ tests:
   - name: a member's own lag limit replaces the general one, except on a delayed follower
     interval: 1m
     input_series:
+      - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1x11}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1x11}
       - {series: 'dabbawal_follower_lag_seconds{cluster="shop", instance="db1", follower="2", follower_region="pune"}', values: 0x2 2x8}
       - {series: 'dabbawal_follower_max_lag_seconds{cluster="shop", instance="db1", follower="2"}', values: 1x11}
       - {series: 'dabbawal_follower_connected{cluster="shop", instance="db1", follower="2"}', values: 1x11}
@@ -380,6 +382,8 @@ tests:
   - name: a lost region blocks writes, which is not reported as a lack of followers
     interval: 1m
     input_series:
+      - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1x11}
+      - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1x11}
       - {series: 'dabbawal_region_blocked{cluster="shop", instance="db1"}', values: 0 1 0 1 1 1}
       - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="few-followers"}', values: 0 1 0 1 1 1}
       - {series: 'dabbawal_region_blocked{cluster="shop", instance="db2"}', values: 1x5}
@@ -395,6 +399,7 @@ tests:
   - name: the cluster continues without its second region; a follower's view does not count
     interval: 1m
     input_series:
+      - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1x11}
       - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1x8}
       - {series: 'dabbawal_region_protection{cluster="shop", instance="db1", state="reduced"}', values: 0 0 1x6}
       - {series: 'dabbawal_region_protection{cluster="shop", instance="db1", state="full"}', values: 1 1 0x6}
@@ -413,6 +418,7 @@ tests:
   - name: the cluster continues without one of three regions
     interval: 1m
     input_series:
+      - {series: 'up{cluster="shop", instance="db1", job="dabbawal"}', values: 1x11}
       - {series: 'dabbawal_writable{cluster="shop", instance="db1"}', values: 1x8}
       - {series: 'dabbawal_region_protection{cluster="shop", instance="db1", state="full"}', values: 1x8}
       - {series: 'dabbawal_region_in_sync{cluster="shop", instance="db1", voter_region="pune"}', values: 1x8}
