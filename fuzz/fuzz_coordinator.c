@@ -10,7 +10,7 @@ static void check_text(const char *s) {
 }
 
 static void check_view(const struct failover_view *v) {
-  struct coord_entry e[FAILOVER_MEMBERS + 2];
+  struct coord_entry e[FAILOVER_MEMBERS + 3];
   struct coord_entries l = {e, 0};
   char keys[FAILOVER_MEMBERS][40];
   struct failover_view *again = malloc(sizeof *again);
@@ -24,6 +24,9 @@ static void check_view(const struct failover_view *v) {
   }
   if (v->has_record)
     e[l.count++] = (struct coord_entry){(char *)KEY_RECORD, failover_record_json(&v->record), v->record.revision, 0};
+  if (v->regions.revision || v->regions.in_sync.count)
+    e[l.count++] =
+        (struct coord_entry){(char *)KEY_REGIONS, failover_regions_json(&v->regions), v->regions.revision, 0};
   for (uint32_t i = 0; i < v->member_count; i++) {
     check_text(v->members[i].region);
     check_text(v->members[i].address);

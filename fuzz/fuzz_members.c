@@ -34,9 +34,12 @@ static void operator_change(struct feed *f, enum member_change_kind kind) {
   feed_text(f, c.name, sizeof c.name);
   feed_text(f, c.value, sizeof c.value);
   CHECK(member_record_encode(&record, &before) == DW_OK);
+  other = record;
   const int rc = member_change_apply(&record, &c, &changed);
-  CHECK(rc == DW_OK || (!changed && (rc == DW_INVALID || rc == DW_NOT_FOUND)));
-  CHECK(changed != encodes_to(&record, before.data, before.len));
+  CHECK(rc == DW_OK || rc == DW_INVALID || rc == DW_NOT_FOUND);
+  if (rc) record = other;
+  CHECK(!changed || rc || !encodes_to(&record, before.data, before.len));
+  CHECK(changed || encodes_to(&record, before.data, before.len));
   buf_free(&before);
 }
 

@@ -122,7 +122,8 @@ int member_record_decode(const void *bytes, size_t n, struct member_record *r) {
   struct input in = {p + HEAD_BYTES, p + n};
   bool valid = p[0] == LAYOUT && p[1] <= 1 && !p[7] && r->version && r->count <= MEMBER_ENTRIES_MAX &&
                valid_quorum(r->mode, r->acks) && valid_quorum(r->old_mode, r->old_acks) && p[34] <= 1 && !p[35] &&
-               valid_rule(&r->regions, r->version) && valid_rule(&r->old_regions, r->version);
+               (r->continues && r->regions.acks) == (r->regions.since != 0) && valid_rule(&r->regions, r->version) &&
+               valid_rule(&r->old_regions, r->version);
   for (uint32_t i = 0; valid && i < r->count; i++) valid = get_entry(&in, &r->entry[i]);
   return valid && in.at == in.end && valid_size(r) ? DW_OK : dw_fail(DW_CORRUPT, "the membership record is malformed");
 }

@@ -22,7 +22,7 @@ struct member_change {
 void member_change_begin(struct member_record *, dw_mode mode, bool force);
 
 /* Applies an operator's change. Sets *changed to false if the change is already in effect.
- * Errors: DW_INVALID, DW_NOT_FOUND. */
+ * Errors: DW_INVALID, DW_NOT_FOUND; discard the record after an error. */
 int member_change_apply(struct member_record *, const struct member_change *, bool *changed);
 
 /* Records which node answers at the address of a learner. Does nothing if the node is a removed one or another member

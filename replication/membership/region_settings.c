@@ -32,7 +32,7 @@ static int set_timeout(struct member_record *r, const char *value, bool *changed
   if (!parse_duration_ms(value, &ms) || ms < TIMEOUT_MIN_MS || ms > TIMEOUT_MAX_MS)
     return dw_fail(DW_INVALID, "region-timeout must be a duration from 100ms to 1h, such as 2s");
   *changed = ms != member_record_region_timeout_ms(r);
-  r->region_timeout_ms = (uint32_t)ms;
+  if (*changed) r->region_timeout_ms = (uint32_t)ms;
   return DW_OK;
 }
 

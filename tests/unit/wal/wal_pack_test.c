@@ -109,6 +109,8 @@ START_TEST(blocks_come_out_byte_for_byte_pack_after_pack) {
     b[n++] = make(&like, raw, WAL_EPOCH_RECORD_BYTES, 0);
     like = plain_like();
     like.commit_count = (uint32_t)(1 + round);
+    like.need.regions = (uint8_t)(round % 7);
+    like.version = like.need.regions ? 2 : 0;
     for (size_t bytes = 1 + round; n < 8; bytes += 3) b[n++] = make(&like, raw, bytes + round, 0);
     comes_out(&before, b, round % 8 + 1);
     for (size_t i = round % 8 + 1; i < n; i++) wal_block_unref(b[i]); /* never sent: go back before them */

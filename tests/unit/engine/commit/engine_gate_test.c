@@ -237,6 +237,28 @@ START_TEST(a_forced_record_lowers_only_what_comes_before_it) {
 }
 END_TEST
 
+START_TEST(a_primary_that_continues_alone_commits_from_its_disk_and_confirms_only_default_writes) {
+  struct block_need usual = need(DW_SYNC, DW_ACK_DURABLE, 1, DW_DURABILITY_OS), own_acks = usual;
+  usual.default_acks = true;
+  struct block_need own_regions = usual;
+  own_regions.regions = 1;
+  push(1, own_acks, UINT64_MAX);
+  push(2, own_regions, UINT64_MAX);
+  push(3, usual, UINT64_MAX);
+  gate_marks(&gate, &(struct ack_marks){.regions.reduced = true, .mark[LEVEL_DURABLE][0] = UINT64_MAX});
+  gate_local(&gate, 3, 0, 0);
+  gate_advance(&gate, 0);
+  ck_assert_uint_eq(gate.commit, 0);
+  gate_local(&gate, 3, 3, 0);
+  gate_advance(&gate, 0);
+  ck_assert_uint_eq(gate.commit, 3);
+  ck_assert(gate_acked(&gate, &usual, 3) && !gate_waived(&gate, &usual, 3) && !gate_lacking(&gate, &usual));
+  ck_assert(!gate_acked(&gate, &own_acks, 1) && gate_waived(&gate, &own_acks, 1) && gate_lacking(&gate, &own_acks));
+  ck_assert(!gate_acked(&gate, &own_regions, 2) && gate_waived(&gate, &own_regions, 2));
+  ck_assert(gate_lacking(&gate, &own_regions));
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("commit gate");
   TCase *t = tcase_create("gate");
@@ -252,6 +274,7 @@ int main(void) {
   tcase_add_test(t, the_ring_of_entries_grows_and_wraps_without_losing_order);
   tcase_add_loop_test(t, a_membership_record_commits_only_when_its_voters_and_this_node_have_stored_it, 0, 2);
   tcase_add_test(t, a_forced_record_lowers_only_what_comes_before_it);
+  tcase_add_test(t, a_primary_that_continues_alone_commits_from_its_disk_and_confirms_only_default_writes);
   suite_add_tcase(s, t);
   return check_main(s);
 }

@@ -289,6 +289,20 @@ static int parse(size_t n) {
   return failover_view_parse(&l, &v, &bad_members);
 }
 
+START_TEST(a_record_of_the_regions_that_cannot_be_read_counts_as_missing) {
+  const struct region_record r = {.since = 3, .term = 4, .epoch = 1ull << 63, .lsn = 6, .in_sync = {2, {"a", "b\""}}};
+  char *json = failover_regions_json(&r);
+  e[0] = (struct coord_entry){"regions", json, 10, 0};
+  ck_assert_int_eq(parse(1), DW_OK);
+  ck_assert(v.regions.revision == 10 && v.regions.since == 3 && v.regions.term == 4 && v.regions.lsn == 6);
+  ck_assert(v.regions.epoch == r.epoch && region_names_equal(&v.regions.in_sync, &r.in_sync));
+  json[strlen(json) / 2] = 0;
+  ck_assert_int_eq(parse(1), DW_OK);
+  ck_assert(v.regions.revision == 10 && !v.regions.since && !v.regions.in_sync.count);
+  free(json);
+}
+END_TEST
+
 START_TEST(what_a_node_writes_others_read) {
   struct failover_leader l = {.node_id = UINT64_MAX, .epoch = 1ull << 63, .address = "h:1", .client = "h:2"};
   struct failover_member m = {.node_id = 5,
@@ -427,6 +441,7 @@ int main(void) {
   tcase_add_test(t, a_coordinator_that_nobody_compacts_is_warned_of_once);
   tcase_add_test(t, an_address_of_etcd_is_checked);
   tcase_add_test(t, what_a_node_writes_others_read);
+  tcase_add_test(t, a_record_of_the_regions_that_cannot_be_read_counts_as_missing);
   tcase_add_test(t, a_leader_or_record_that_can_not_be_read_stops_decisions_a_member_is_left_out);
   tcase_add_test(t, what_comes_twice_counts_once_or_stops_decisions);
   tcase_add_test(t, the_status_gets_one_more_object);

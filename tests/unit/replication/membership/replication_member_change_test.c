@@ -46,7 +46,7 @@ START_TEST(an_invalid_change_leaves_the_record_as_it_was) {
                {MEMBER_REMOVE, DW_NOT_FOUND, "n4", "", "", "'n4'"},
                {MEMBER_REMOVE, DW_NOT_FOUND, "", "", "", "no member"},
                {MEMBER_SET, DW_NOT_FOUND, "0", "priority", "1", "no member"},
-               {MEMBER_SET, DW_INVALID, "n2", "vote", "1", "priority, region and address"},
+               {MEMBER_SET, DW_INVALID, "n2", "vote", "1", "priority, region, address and max-lag"},
                {MEMBER_SET, DW_INVALID, "n2", "priority", "", "0 to 1000000"},
                {MEMBER_SET, DW_INVALID, "n2", "priority", "-1", "0 to 1000000"},
                {MEMBER_SET, DW_INVALID, "n2", "priority", "1000001", "0 to 1000000"},
@@ -55,7 +55,7 @@ START_TEST(an_invalid_change_leaves_the_record_as_it_was) {
                {MEMBER_SET, DW_INVALID, "n2", "region", "a b", "1 to 31"},
                {MEMBER_SET, DW_INVALID, "n2", "region", "abcdefghijklmnopqrstuvwxyz012345", "1 to 31"},
                {MEMBER_SET, DW_INVALID, "n2", "address", "127.0.0.1:3", "another member"},
-               {CLUSTER_SET, DW_INVALID, "", "mode", "sync", "only setting is acks"},
+               {CLUSTER_SET, DW_INVALID, "", "mode", "sync", "the settings are acks, ack-regions"},
                {CLUSTER_SET, DW_INVALID, "", "acks", "0", "1 to 64"},
                {CLUSTER_SET, DW_INVALID, "", "acks", "3", "needs 4 voters"}};
   static struct member_record before;

@@ -1,21 +1,6 @@
 /* Tests how acknowledgements and promises are counted by the voters of a membership record. Node 1 is the primary. */
-#include "replication/election/promotion.h"
-#include "replication/stream/ack_voters.h"
 #include "tests/support/check_main.h"
-#include "tests/unit/replication/membership/member_records.h"
-
-#define RECORD_LSN 10
-#define BIT(node) (1u << (node))
-
-static struct voters voters;
-static struct peer_ids ids;
-static struct ack_quorum q;
-static struct ack_marks marks;
-static char connections[100];
-
-static void teardown(void) {
-  quorum_free(&q);
-}
+#include "tests/unit/replication/membership/voter_fixture.h"
 
 /* ---- the sets --------------------------------------------------------------------------------- */
 
@@ -38,39 +23,6 @@ START_TEST(only_a_pending_record_has_two_sets) {
 END_TEST
 
 /* ---- acknowledgements ------------------------------------------------------------------------- */
-
-static void count_marks(void) {
-  (void)quorum_judge(&q, &ids, UINT64_MAX / 2);
-  quorum_boil(&q, &marks);
-}
-
-static void use_record(dw_lsn pending_lsn) {
-  static struct peer_ids before;
-  before = ids;
-  voters_of(&r, pending_lsn, 1, directory(1), &voters);
-  peer_ids_init(&ids, true, 1, 0);
-  peer_ids_add_voters(&ids, &voters, &before);
-  count_marks();
-}
-
-static void start_primary(dw_lsn pending_lsn) {
-  quorum_free(&q);
-  peer_ids_init(&ids, true, 1, 0);
-  use_record(pending_lsn);
-}
-
-static void acknowledge_from(unsigned node, unsigned number, dw_lsn received, dw_lsn durable) {
-  const struct msg_hello hello = {.node_id = node, .incarnation = *directory(number)};
-  void *superseded = NULL;
-  ck_assert_int_eq(quorum_admit(&q, &connections[number], &hello, "", 1, &superseded), DW_OK);
-  quorum_state(&q, &connections[number], DW_PEER_STREAMING, 1);
-  (void)quorum_marks(&q, &connections[number], &(struct msg_ack){.received = received, .durable = durable}, 1);
-  count_marks();
-}
-
-static void acknowledge(unsigned node, dw_lsn lsn) {
-  acknowledge_from(node, node, lsn, lsn);
-}
 
 static void answers_at(unsigned address, unsigned node, unsigned number) {
   for (size_t i = 0; i < ids.count; i++)
@@ -193,41 +145,6 @@ START_TEST(a_change_is_checked_against_both_sets) {
 END_TEST
 
 /* ---- promises --------------------------------------------------------------------------------- */
-
-static struct promotion p;
-
-/* Runs a promotion by `r`, in which the nodes in `reachable` promise, and those in `emptied` have a new directory. */
-static bool is_elected(unsigned candidate, dw_lsn pending_lsn, unsigned reachable, unsigned emptied) {
-  const struct promotion_self self = {.durable = {.epoch = 1, .lsn = 5}};
-  voters_of(&r, pending_lsn, candidate, directory(candidate), &voters);
-  promotion_start(
-      &p,
-      &(struct promotion_config){
-          .node_id = candidate, .peers = voters.count, .mode = (dw_mode)r.mode, .timeout_ns = 1000, .voters = &voters},
-      &self, 0);
-  for (int round = 0; round < 2; round++) {
-    for (size_t i = 0; i < voters.count; i++) {
-      const unsigned node = (unsigned)voters.other[i].node_id;
-      enum fence_what what;
-      if (!promotion_wants(&p, i, &what)) continue;
-      ck_assert_msg(voters.other[i].sets, "a learner is asked");
-      promotion_asked(&p, i);
-      const struct msg_fenced answer = {.node_id = node,
-                                        .incarnation = *directory(emptied & BIT(node) ? 99 : node),
-                                        .role = DW_FOLLOWER,
-                                        .has_data = true,
-                                        .verdict = what == FENCE_ASK ? FENCE_TOLD : FENCE_PROMISED,
-                                        .durable = self.durable};
-      if (reachable & BIT(node))
-        promotion_answer(&p, i, &answer, 1);
-      else
-        promotion_unreachable(&p, i, "down", 1);
-    }
-    if (promotion_next(&p) == PROMOTION_PROMISE_SELF) promotion_promised(&p, DW_OK, "", &self, 1);
-  }
-  ck_assert_int_ne(promotion_next(&p), PROMOTION_WAIT);
-  return promotion_next(&p) == PROMOTION_BEGIN;
-}
 
 START_TEST(a_candidate_needs_the_promises_of_both_sets_while_its_record_is_pending) {
   start_record(3, DW_SYNC, 1);
