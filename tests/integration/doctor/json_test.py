@@ -87,6 +87,7 @@ def a_fenced_node_with_a_certificate(n1, n2):
     await_("each to know the other", lambda: all(n.status()["failover"].startswith("ready") for n in (n1, n2)))
     n1.end()
     dabbawal("promote", n2.resp)
+    eventually("the probe write", lambda: status(n2), lambda s: s["last_failover"]["verified"])
     n1.start()
     eventually("a command", lambda: status(n1), lambda s: any(f["commands"] for f in s["findings"]))
 
