@@ -91,7 +91,9 @@ bool field_region_out_of_sync(const cJSON *status, const char *region) {
 }
 
 bool field_lacks_region(const cJSON *status, const cJSON *member) {
-  return member && field_uses_regions(status) && !*field_text(member, "region");
+  /* A follower's own region is known as soon as it connects, and reaches `membership` a moment later. */
+  const cJSON *follower = field_find(status, "followers", "node_id", field_id(member, "node_id"));
+  return member && field_uses_regions(status) && !*field_text(member, "region") && !*field_text(follower, "region");
 }
 
 static bool is_label(const char *text) {

@@ -298,14 +298,15 @@ def start_regions(cluster, regions, *flags):
     peers = ",".join(str(n.listen) for n in cluster)
     for node, region in zip(cluster, regions, strict=True):
         role = () if node is cluster[0] else ("--primary", cluster[0].listen)
-        node.start("--name", node.name, "--mode", "sync", "--peers", peers, "--region", region, *role, *flags)
+        node.start("--node-id", node.name[1:], "--name", node.name, "--mode", "sync", "--peers", peers, "--region", region, *role, *flags)
     await_followers(cluster[0], len(cluster) - 1)
 
 
 def a_lost_region_blocks_writes_and_is_named(n1, n2, n3, n4):
     start_regions((n1, n2, n3), ("pune", "pune", "delhi"), "--prefer-region", "delhi")
     says(finding(n1, "regions-unused")["advice"], "ack-regions=1")
-    assert finding(n1, "outside-preferred-region")["commands"] == [f"dabbawal switchover {HOST}:{n1.resp} {HOST}:{n3.resp}"]
+    switchover = f"dabbawal switchover {HOST}:{n1.resp} {HOST}:{n3.resp}"
+    await_("the way back to delhi", lambda: finding(n1, "outside-preferred-region")["commands"] == [switchover])
     dabbawal("member", "set", n2.resp, "n3", "max-lag=1 min")
     says(dabbawal("member", "list", n1.resp), "MAX LAG", "60.0 s")
     assert sorted(n1.metric("follower_max_lag_seconds")) == [0, 60]
@@ -318,6 +319,7 @@ def a_lost_region_blocks_writes_and_is_named(n1, n2, n3, n4):
     says(dabbawal("wal", "dump", n1.dir), " regions 1")
 
     says(dabbawal("cluster", "set", n2.resp, "ack-regions=1", "region-timeout=3s"), "ack-regions=1: OK version=")
+    await_("full protection", lambda: n1.status()["regions"]["protection"] == "full")
     says(dabbawal("status", n1.resp), "ack-regions 1, on-region-loss wait", "protection full", "delhi: voters 1, connected 1, in sync")
     n4.start("--name", "n4", "--mode", "sync", "--primary", n1.listen)
     says(dabbawal("member", "add", n1.resp, n4.listen, code=1), "has no region")
