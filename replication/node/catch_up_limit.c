@@ -2,7 +2,8 @@
  * (shipper_limit), and stop doing so when their follower has caught up.
  *
  * The limit protects the writes that share a link with the catch-up. It therefore does not apply to a follower in this
- * node's own region, which does not use that link, nor to a follower that writes are waiting for. */
+ * node's own region, which does not use that link, nor to a follower that writes depend on. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "replication/node/node.h"
@@ -10,8 +11,8 @@
 /* A commit that takes this long is presumably waiting for a follower that is behind. */
 #define COMMIT_WAIT_NS 500000000u
 
-/* Watches one write at a time, which covers every reason to wait: the cluster's settings, a write that asks for more
- * acknowledgements, a membership record, and a voter that hangs but is still connected. */
+/* Times one write at a time. This covers a write that asks for more acknowledgements than usual, a membership record,
+ * and a voter that hangs but is still connected. */
 static bool commit_is_overdue(struct node *n, uint64_t now_ns) {
   struct catch_up_limit *c = &n->catch_up;
   struct engine_positions pos;
@@ -24,11 +25,27 @@ static bool commit_is_overdue(struct node *n, uint64_t now_ns) {
   return false;
 }
 
+/* Returns true if a sync write would be refused without the followers that have not caught up yet. */
+static bool lacks_live_followers(const struct node *n) {
+  struct ack_quorum live = n->quorum;
+  live.followers = calloc(live.count + 1, sizeof *live.followers);
+  if (!live.followers) return true;
+  for (size_t i = 0; i < live.count; i++) {
+    const struct peer *p = n->quorum.followers[i].conn;
+    live.followers[i] = n->quorum.followers[i];
+    if (p && !shipper_caught_up(p->ship)) live.followers[i].state = DW_PEER_CONNECTING;
+  }
+  struct commit_gate gate = {0};
+  quorum_boil(&live, &gate.marks);
+  free(live.followers);
+  const struct block_need usual = {.mode = (uint8_t)live_commit_defaults(engine_live_options(n->e)).mode,
+                                   .acks = (uint16_t)engine_default_acks(n->e),
+                                   .default_acks = true};
+  return gate_lacking(&gate, &usual);
+}
+
 static bool writes_need_followers(struct node *n, uint64_t now_ns) {
-  if (n->role != DW_PRIMARY) return false;
-  struct engine_condition condition;
-  engine_condition(n->e, &condition);
-  return commit_is_overdue(n, now_ns) || condition.lacking;
+  return n->role == DW_PRIMARY && (commit_is_overdue(n, now_ns) || lacks_live_followers(n));
 }
 
 static bool acks_count(const struct peer *p) {

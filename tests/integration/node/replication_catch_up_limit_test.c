@@ -105,6 +105,7 @@ START_TEST(a_follower_that_a_write_waits_for_is_exempt) {
 START_TEST(the_target_of_a_switchover_is_exempt) {
   join_late(LOG);
   await_limited(LOG);
+  await_applied(late, 1);
   OK(dw_promote(late->e, &(dw_promote_options){.handover = 1, .timeout_ms = AWAIT_MS}));
   ck_assert_uint_eq(node_records(late, &(struct hash128){0}), RECORDS);
 }

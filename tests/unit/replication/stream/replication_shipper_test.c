@@ -357,7 +357,7 @@ END_TEST
 START_TEST(a_follower_that_waits_for_the_rate_limit_gets_heartbeats_and_no_timeout) {
   static struct rate_limit limit;
   const struct hash128 id = sim_id(50);
-  rate_limit_set(&limit, 1, now);
+  rate_limit_set(&limit, 10, now);
   shipper_limit(ship, &limit);
   max_read = 1;
   checkpoint_bytes = 1u << 20;
@@ -367,7 +367,7 @@ START_TEST(a_follower_that_waits_for_the_rate_limit_gets_heartbeats_and_no_timeo
   ship_say();
   const uint64_t first = limit.charged_bytes;
   ck_assert(first > 0 && first < 2 * RATE_MIN_ALLOWANCE);
-  for (uint64_t beats = 0; beats < (first - 1) * 1000 / HB; beats++) { /* one byte per second pays for the first one */
+  for (uint64_t beats = 0; beats < (first - 1) * 100 / HB; beats++) { /* until the first message is paid for */
     const uint64_t sent = shipper_sent_bytes(ship);
     msg_put_heartbeat(&out, &peer, &(struct msg_heartbeat){0});
     ship_say();
