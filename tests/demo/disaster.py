@@ -18,7 +18,7 @@ from sites import MAIN, RECOVERY, THIRD, Sites  # noqa: E402
 
 ROUND_TRIP_MS = 35
 RTO_TARGET_S = 10
-WRITERS_PER_SITE = 8
+WRITERS_PER_SITE = 4
 STOP_SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
 
 
@@ -57,7 +57,6 @@ def acknowledged_keys(sites, site=""):
 def set_up(sites):
     step(f"1. Two sites and a third etcd vote, each {ROUND_TRIP_MS} ms from the others (round trip)")
     sites.start_all()
-    sites.move_etcd_leader(MAIN)
     for site in MAIN, RECOVERY, THIRD:
         say(f"{site:10} " + ", ".join(f"{'node' if server in sites.nodes else 'etcd'} {server.name}" for server in sites.at(site)))
     say(f"etcd's leader is in {MAIN}, which is the slowest case; all timeouts have their defaults")

@@ -19,16 +19,22 @@ import threading
 
 HOST = "127.0.0.1"
 SO_ATTACH_FILTER, SO_DETACH_FILTER = 26, 27
+NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST = 4, 20, 1
 DROP_ALL = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))  # the BPF program "return 0"
 
 
 def _socket_name(port, peer_port):
-    """Returns the name under which /proc/PID/fd lists the socket of a loopback connection."""
-    with open("/proc/net/tcp") as table:
-        for line in table:
-            if f":{port:04X} " in line and (row := line.split())[1].endswith(f":{port:04X}") and row[2].endswith(f":{peer_port:04X}"):
-                return f"socket:[{row[9]}]"
-    return None
+    """Returns the name under which /proc/PID/fd lists the socket of a loopback connection, or None if it is closed.
+
+    It asks through sock_diag(7), because reading /proc/net/tcp can take longer than a round trip.
+    """
+    host, any_state, no_cookie = socket.inet_aton(HOST), -1, -1
+    request = struct.pack("!BBxxiHH16s16sIq", socket.AF_INET, socket.IPPROTO_TCP, any_state, port, peer_port, host, host, 0, no_cookie)
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, NETLINK_SOCK_DIAG) as kernel:
+        kernel.send(struct.pack("IHHII", 16 + len(request), SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0) + request)
+        reply = kernel.recv(4096)
+    kind, inode = struct.unpack_from("4xH78xI", reply.ljust(88))
+    return f"socket:[{inode}]" if kind == SOCK_DIAG_BY_FAMILY and inode else None
 
 
 def _has_file(pid, name):
@@ -131,9 +137,9 @@ class Wan:
         """Raises ConnectionError if the caller has closed its socket, because its site is then unknown."""
         if not self._sites:
             return None
-        name = _socket_name(port, relay.port) or _socket_name(port, relay.port)  # a read can miss a row while the table changes
+        name = _socket_name(port, relay.port)
         site = next((site for pid, site in self._sites.items() if _has_file(pid, name)), None)
-        if site is None and (name in (None, "socket:[0]") or _socket_name(port, relay.port) != name):
+        if site is None and not _socket_name(port, relay.port):
             raise ConnectionError
         return site
 
@@ -146,7 +152,7 @@ class Wan:
         accepted = self._loop.time()
         with contextlib.suppress(OSError), contextlib.closing(caller_out):
             port = (caller_out.get_extra_info("peername") or (HOST, 0))[1]
-            ends = frozenset((relay.site, await asyncio.to_thread(self._site_of, port, relay)))
+            ends = frozenset((relay.site, self._site_of(port, relay)))
             self._connections[asyncio.current_task()] = ends
             delay_s = self.one_way_s if len(ends) > 1 else 0
             await asyncio.sleep(accepted + 2 * delay_s - self._loop.time())
