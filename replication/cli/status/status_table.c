@@ -176,7 +176,8 @@ static void region_lines(FILE *f, const cJSON *status) {
   const bool unknown = field_is(o, "protection", "unknown");
   char a[32], b[32];
   if (!o || field_is(o, "protection", "off")) return;
-  fprintf(f, "  regions  protection %s%s\n", text_of(o, "protection"), is_true(o, "blocked") ? "  SYNC WRITES FAIL" : "");
+  fprintf(f, "  regions  protection %s%s\n", text_of(o, "protection"),
+          is_true(o, "blocked") ? "  SYNC WRITES FAIL" : "");
   cJSON_ArrayForEach(one, list) {
     fprintf(f, "           %s: voters %s", text_of(one, "name"), number_of(one, "voters", a));
     if (field_number(one, "connected") >= 0) fprintf(f, ", connected %s", number_of(one, "connected", b));

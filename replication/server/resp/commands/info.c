@@ -137,7 +137,8 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   add_text(b, "dw_failover", why);
   dw_regions regions;
   if (dw_regions_get(c->s->e, &regions) == DW_OK)
-    add(b, "dw_region_protection:%s\r\ndw_region_blocked:%d\r\n", status_protection(regions.protection), regions.blocked);
+    add(b, "dw_region_protection:%s\r\ndw_region_blocked:%d\r\n", status_protection(regions.protection),
+        regions.blocked);
 }
 
 const char *conn_mode(const struct conn *c) {
