@@ -32,7 +32,7 @@ HOSTS = "db1", "db2", "db3", "db4"
 PORTS = "7400", "7401", "7402", "6400", "6401", "6402", "8400", "8401", "8402"
 STAND_INS = "ssh", "scp", "systemctl", "journalctl", "apt", "chown", "runuser"
 FOLDERS = "etc/dabbawal", "etc/prometheus", "var/lib/dabbawal", "var/log/dabbawal", "run", "root"
-LOOKS = re.compile(r"\bdabbawal (status|doctor|backups|diverged list|member list|config \S+( [a-z-]+)*$)|\b(curl|journalctl|tail|ls) |cli .* GET ")
+LOOKS = re.compile(r"\bdabbawal (status|doctor|backups|diverged list|member list|drill .* --dry-run|config \S+( [a-z-]+)*$)|\b(curl|journalctl|tail|ls) |cli .* GET ")
 VERDICTS = 0, 5, 6  # of a doctor that is asked no question: they go by this machine's disk and load, too
 
 

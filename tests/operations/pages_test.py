@@ -259,7 +259,6 @@ def automatic_failover(site, page):
 
 
 def drills(site, page):
-    site.do("dabbawal drill failover db1:6400 --dry-run || true\n#> drill failover: SAFE ...")
     page.run_rest()
 
 

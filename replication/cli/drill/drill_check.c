@@ -75,8 +75,11 @@ void drill_check_idle(const struct drill_cluster *c, struct drill_lines *reasons
     if (n->status && !cJSON_GetObjectItemCaseSensitive(n->status, "drill"))
       drill_lines_add(reasons, "%s runs an older release that does not support drills", n->name);
     if (!field_object(n->status, "drill")) continue;
-    drill_lines_add(reasons, "another drill is running on %s; wait for it, or run 'dabbawal drill stop %s'", n->name,
-                    n->address);
+    if (field_is(field_object(n->status, "drill"), "state", "ending"))
+      drill_lines_add(reasons, "another drill is still ending on %s", n->name);
+    else
+      drill_lines_add(reasons, "another drill is running on %s; wait for it, or run 'dabbawal drill stop %s'", n->name,
+                      n->address);
     return;
   }
 }

@@ -55,8 +55,9 @@ static bool has_ended(const struct steps *s, const struct drill_node *n) {
   return n->status && (!*state_on(s, n) || is_in(s, n, DRILL_ENDING));
 }
 
-static int send_with_deadline(const struct steps *s, size_t i, const char *step, uint64_t ms) {
-  return drill_node_send(&s->cluster->node[i], "DW.DRILL %s %s %llu%s", step, s->run->id, (ull)ms, i ? "" : " PRIMARY");
+static int send_start(const struct steps *s, size_t i) {
+  return drill_node_send(&s->cluster->node[i], "DW.DRILL START %s %llu%s", s->run->id, (ull)s->run->deadline_ms,
+                         i ? "" : " PRIMARY");
 }
 
 static bool interrupted(struct steps *s) {
@@ -71,7 +72,7 @@ static bool start(struct steps *s) {
   s->until_ms = async_query_now_ms() + s->run->deadline_ms - s->run->deadline_ms / 10;
   for (size_t i = 0; i < s->cluster->count; i++) {
     s->diverged_files[i] = field_number(s->cluster->node[i].status, "diverged_files");
-    if (send_with_deadline(s, i, "START", s->run->deadline_ms) == DW_OK) continue;
+    if (send_start(s, i) == DW_OK) continue;
     drill_lines_add(&s->run->reasons, "%s cannot start the drill: %s", s->cluster->node[i].name, dw_last_error());
     while (i--) (void)drill_node_send(&s->cluster->node[i], "DW.DRILL END %s", s->run->id);
     return false;
@@ -163,8 +164,10 @@ static void watch(struct steps *s) {
 
 /* ---- the way back -------------------------------------------------------------------------------- */
 
+/* The next status shows a failure. */
 static void send_restore(struct steps *s, size_t i) {
-  (void)send_with_deadline(s, i, "RESTORE", s->run->timeout_ms + SPARE_MS); /* the next status shows a failure */
+  (void)drill_node_send(&s->cluster->node[i], "DW.DRILL RESTORE %s %llu", s->run->id,
+                        (ull)s->run->timeout_ms + SPARE_MS);
   s->probes.avoid[i] = false;
 }
 
@@ -179,6 +182,7 @@ static void check_restored(struct steps *s, struct drill_lines *missing) {
     s->ended_early |= has_ended(s, n);
     if (!n->status || is_in(s, n, DRILL_RESTORING) || is_in(s, n, DRILL_ENDING)) continue;
     drill_lines_add(missing, "%s has not confirmed the end of the fault", n->name);
+    if (has_ended(s, n)) (void)send_start(s, i);
     send_restore(s, i);
   }
   drill_check_health(s->cluster, missing);

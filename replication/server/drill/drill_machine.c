@@ -22,8 +22,8 @@ const char *drill_machine_request(struct drill_machine *m, const struct drill_re
     end(m, now_ms);
     return NULL;
   }
-  /* Only RESTORE can skip START, for a node that has restarted. A delayed ISOLATE must not cut a node off again. */
-  if (r->state == DRILL_ISOLATED && m->state == DRILL_IDLE) return "this drill is not running on this node";
+  /* A delayed ISOLATE must not cut a node off again. */
+  if (r->state != DRILL_RUNNING && m->state == DRILL_IDLE) return "this drill is not running on this node";
   if (r->state < m->state) return "this drill is already past that step on this node";
   if (m->state == DRILL_IDLE) {
     *m = (struct drill_machine){.wants_role = r->was_primary};

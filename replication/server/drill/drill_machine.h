@@ -23,7 +23,7 @@ struct drill_request {
   enum drill_state state;  /* RUNNING for START, ISOLATED for ISOLATE, RESTORING for RESTORE, ENDING for END */
   char id[DRILL_ID_BYTES]; /* END: "" means any drill */
   uint32_t deadline_ms;    /* START and RESTORE: from now */
-  bool was_primary;        /* START and RESTORE: this node was the primary before the drill */
+  bool was_primary;        /* START: this node was the primary before the drill */
 };
 
 struct drill_facts {

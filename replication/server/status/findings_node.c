@@ -450,7 +450,7 @@ static void look_at_drill(const struct look *l) {
   const bool isolated = field_is(drill, "state", "isolated");
   const struct words left = words_time(field_number(drill, "deadline_in_ms"));
   if (!drill) return;
-  struct finding *f = findings_add(l->all, "drill", isolated ? FINDING_WARNING : FINDING_NOTE, l->id,
+  struct finding *f = findings_add(l->all, "drill", isolated ? FINDING_CRITICAL : FINDING_NOTE, l->id,
                                    isolated ? "Node %s is cut off from the other nodes and from etcd by a drill"
                                             : "Node %s is taking part in a drill",
                                    l->name);

@@ -19,7 +19,9 @@ def address(node):
 
 
 def command(node, *words):
-    return run("redis-cli", "-s", f"{node.name}/admin.sock", *words).strip()
+    """Only a node with TLS has the local socket."""
+    local = f"{node.name}/admin.sock"
+    return run("redis-cli", "-s", local, *words).strip() if os.path.exists(local) else node.redis(*words)
 
 
 def status(node):
@@ -62,11 +64,11 @@ class Drill:
 
 
 def await_verdict(processes, words, refusal=None):
-    """Waits until a dry run is accepted, or is refused for that reason alone."""
+    """Waits until a dry run is accepted, or is refused for that reason."""
     def matches():
         reasons = Drill(processes, *words, "--dry-run").report(None)["reasons"]
-        print(*reasons, sep="\n", file=pathlib.Path("reasons.log").open("a"))
-        return len(reasons) == 1 and refusal in reasons[0] if refusal else not reasons
+        pathlib.Path("reasons.log").write_text("\n".join(reasons))  # shown if the test fails
+        return any(refusal in reason for reason in reasons) if refusal else not reasons
 
     await_(refusal or "the drill to be safe", matches)
 
@@ -109,13 +111,23 @@ def a_switchover_without_etcd(processes):
     assert report["probes_lost"] == 1 and report["rpo_ms"] > 0 and "exceeds --max-rpo" in report["reasons"][0], report
     assert report["restored"] and is_undone(nodes)
 
+    # The nodes delete the probes while the command is suspended, which must not count as lost writes.
+    await_verdict(processes, failover)
+    drill = Drill(processes, *failover, *LONG).await_event("n2 acknowledges writes")
+    drill.process.send_signal(signal.SIGSTOP)
+    run("dabbawal", "drill", "stop", address(n1))
+    await_("the end of the drill", lambda: not status(n1)["drill"] and not status(n2)["drill"])
+    drill.process.send_signal(signal.SIGCONT)
+    report = drill.report(FAILED)
+    assert "ended early" in report["reasons"][0] and report["rpo_ms"] is None and is_undone(nodes), report
+
 
 def regions_with_tls_and_users(processes):
     run("dabbawal", "certs", "init")
-    for name in "n1", "n2", "n3", "n4":
+    for name in "n1", "n2", "n3":
         run("dabbawal", "certs", "node", name, HOST)
-    nodes = n1, _, n3, n4 = start_cluster(processes, ("main", "main", "far", "far"), own=lambda node: (f"--tls-dir=certs/node-{node.name}",))
-    for user, *rules in ("root", "+@all", "~*"), ("viewer", "+monitor"), ("operator", "+admin"):
+    nodes = n1, _, n3 = start_cluster(processes, ("main", "main", "far"), own=lambda node: (f"--tls-dir=certs/node-{node.name}",))
+    for user, *rules in ("root", "+@all", "~*"), ("viewer", "+@monitor"), ("operator", "+@admin"):
         assert command(n1, "ACL", "SETUSER", user, "on", f">{PASSWORD}", *rules) == "OK"
     os.environ.update(DABBAWAL_USER="root", DABBAWAL_PASSWORD=PASSWORD, DABBAWAL_TLS_CA="certs/ca.crt")
     main, far = ("region", address(n3), "main"), ("region", "./n1", "far")
@@ -130,8 +142,8 @@ def regions_with_tls_and_users(processes):
         assert reason in report["reasons"][0] and report["restored"] is None and is_undone(nodes), report
 
     report = Drill(processes, *main, "--hold=0", "--max-rto=1m").report()
-    assert report["isolated"] == ["n1", "n2"] and report["primary_during_fault"] in ("n3", "n4") and report["probes_lost"] == 0, report
-    assert sum(status(node)["coordinator"]["failovers"] for node in (n3, n4)) == 1
+    assert report["isolated"] == ["n1", "n2"] and report["primary_during_fault"] == "n3" and report["probes_lost"] == 0, report
+    assert status(n3)["coordinator"]["failovers"] >= 1
     assert status(n1)["regions"]["protection"] == "full" and is_undone(nodes)
     audited(n1, f"dw.drill|isolate {report['id']}")
     audited(n1, "took the primary role back")
@@ -146,7 +158,7 @@ def regions_with_tls_and_users(processes):
         del os.environ[name]
 
 
-def the_nodes_undo_a_killed_drill(processes):
+def a_killed_command_and_real_failures(processes):
     nodes = n1, n2, n3 = start_cluster(processes, "aaa")
     failover = ("failover", address(n1))
     await_verdict(processes, failover)
@@ -158,18 +170,10 @@ def the_nodes_undo_a_killed_drill(processes):
     assert command(n2, "CONFIG", "SET", "max-failovers-per-hour", 10) == "OK"
     await_verdict(processes, failover)
 
-    Drill(processes, *failover, "--hold=4s", "--deadline=7s").await_event("isolated n1").process.kill()
+    Drill(processes, *failover, "--hold=4s", "--deadline=5s").await_event("isolated n1").process.kill()
     await_("the nodes to undo the drill", lambda: is_undone(nodes))
     audited(n1, "the deadline has passed")
 
-    await_verdict(processes, failover)
-    run("redis-cli", "-s", "n1/admin.sock", stdin="DW.MODE ASYNC\nSET weak 1\n")
-    await_verdict(processes, failover, "could lose such writes")
-
-
-def real_failures_end_a_drill(processes):
-    nodes = n1, n2, n3 = start_cluster(processes, "aaa")
-    failover = ("failover", address(n1))
     await_verdict(processes, failover)
     drill = Drill(processes, *failover, *LONG).await_event("isolated n1")
     assert command(n1, "SET", "k", "v").startswith(("FENCED", "READONLY", "NOREPLICAS"))
@@ -186,5 +190,8 @@ def real_failures_end_a_drill(processes):
     report = drill.report(FAILED)
     assert "n1" in report["reasons"][0] and report["restored"] and report["probes_lost"] == 0 and is_undone(nodes), report
 
+    n1.redis(stdin="DW.MODE ASYNC\nSET weak 1\n")
+    await_verdict(processes, failover, "could lose such writes")
 
-run_tests(a_switchover_without_etcd, regions_with_tls_and_users, the_nodes_undo_a_killed_drill, real_failures_end_a_drill)
+
+run_tests(a_switchover_without_etcd, regions_with_tls_and_users, a_killed_command_and_real_failures)

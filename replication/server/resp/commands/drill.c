@@ -22,7 +22,7 @@ static const char *parse(const struct cmd *cmd, struct drill_request *r) {
   if (cmd->argc > 2 && !parse_id(cmd, r->id)) return "a drill id consists of 1 to 32 letters and digits";
   if (timed && (!cmd_int(cmd, 3, &ms) || ms < 1 || ms > DRILL_MAX_MS)) return "the deadline must be 1 to 3600000 ms";
   r->deadline_ms = (uint32_t)ms;
-  r->was_primary = timed && cmd->argc == 5 && cmd_is(cmd, 4, "PRIMARY");
+  r->was_primary = r->state == DRILL_RUNNING && cmd->argc == 5 && cmd_is(cmd, 4, "PRIMARY");
   return cmd->argc > 3u + timed + r->was_primary ? "syntax error" : NULL;
 }
 
@@ -53,7 +53,7 @@ static enum handled cmd_end(struct conn *c, const struct cmd *cmd) {
 static const struct subcommand subs[] = {
     {"start", -4, PERM_ADMIN, cmd_start, "<id> <ms> [PRIMARY]", "Joins a drill that ends by itself after this many milliseconds. With PRIMARY, this node takes the primary role back at the end.", 0},
     {"isolate", 3, PERM_ADMIN, cmd_isolate, "<id>", "Cuts this node off from the other nodes and from etcd until the drill is restored or ends. The node accepts no writes meanwhile.", 0},
-    {"restore", -4, PERM_ADMIN, cmd_restore, "<id> <ms> [PRIMARY]", "Ends the isolation and sets a new deadline. The original primary takes its role back.", 0},
+    {"restore", 4, PERM_ADMIN, cmd_restore, "<id> <ms>", "Ends the isolation and sets a new deadline. The original primary takes its role back.", 0},
     {"end", -2, PERM_ADMIN, cmd_end, "[<id>]", "Restores this node and ends the drill, as its deadline would. The primary deletes the drill's probe keys.", 0},
 };
 static const struct subcommands subcommands = {subs, sizeof subs / sizeof *subs};

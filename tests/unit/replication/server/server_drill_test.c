@@ -75,9 +75,11 @@ START_TEST(attempts_and_waiting_are_bounded) {
 }
 END_TEST
 
-START_TEST(after_a_restart_only_the_original_primary_takes_over_and_probes_stay_until_the_end) {
+START_TEST(only_the_original_primary_takes_over_and_probes_stay_until_the_end) {
   m = (struct drill_machine){0};
-  ck_assert_ptr_null(request(DRILL_RESTORING, "a", _i));
+  ck_assert_ptr_nonnull(request(DRILL_RESTORING, "a", false)); /* so the CLI notices that the node has left the drill */
+  ck_assert_ptr_null(request(DRILL_RUNNING, "a", _i));
+  ck_assert_ptr_null(request(DRILL_RESTORING, "a", false));
   ck_assert_int_eq(count_failing(DRILL_DELETE_PROBES, &leading), 0);
   ck_assert_int_eq(count_failing(DRILL_TAKE_OVER, &ready), _i ? DRILL_TRIES : 0);
   ck_assert_int_eq(m.state, DRILL_RESTORING);
@@ -91,7 +93,7 @@ int main(void) {
   tcase_add_test(t, the_deadline_undoes_the_drill);
   tcase_add_test(t, another_drill_or_a_late_request_changes_nothing);
   tcase_add_loop_test(t, attempts_and_waiting_are_bounded, 0, 3);
-  tcase_add_loop_test(t, after_a_restart_only_the_original_primary_takes_over_and_probes_stay_until_the_end, 0, 2);
+  tcase_add_loop_test(t, only_the_original_primary_takes_over_and_probes_stay_until_the_end, 0, 2);
   suite_add_tcase(s, t);
   return check_main(s);
 }
