@@ -71,13 +71,13 @@ class Node:
 
 
 class Cluster:
-    """One writer, so commit n is the n-th write: it sets `last` to n."""
+    """One writer, whose commit n sets `last` to n. The only other commit is the probe write after the failover."""
 
     def __init__(self, processes):
         self.processes, self.folder = processes, f"{processes.dir}/archive"
         self.url = f"file://{self.folder}"
         self.nodes = [Node(processes, name) for name in "abc"]
-        self.primary, self.answered_at = self.nodes[0], []
+        self.primary, self.answered_at, self.probe_lsn = self.nodes[0], [], None
         peers = ",".join(f"{HOST}:{n.listen}" for n in self.nodes)
         self.options = [f"--archive={self.url}", f"--peers={peers}", "--mode=sync", "--segment-bytes=64KiB", "--memtable=64KiB",
                         "--retain-bytes=1MiB", *([] if REAL_TIME else ["--archive-interval=200ms"])]
@@ -137,6 +137,8 @@ def the_primary_is_lost(c):
     c.primary = new
     c.nodes.remove(old)
     c.await_followers(1)
+    c.probe_lsn = await_("the probe write", lambda: new.status()["last_failover"]["probe_lsn"])
+    c.answered_at.append(time.monotonic())
     for _ in range(5):
         c.write()
     c.await_archived()
@@ -180,7 +182,7 @@ def main():
         missing_s = c.answered_at[-1] - c.answered_at[min(last, c.lsn() - 1)]
         expect(missing_s <= 10 or not REAL_TIME, f"at most 10 s of commits are missing: {missing_s:.1f} s")
         for lsn in (random.randint(1, whole), whole):
-            expect(c.restored_last("--to-lsn", lsn) == lsn, f"a restore to LSN {lsn} shows that commit")
+            expect(c.restored_last("--to-lsn", lsn) == lsn - (lsn == c.probe_lsn), f"a restore to LSN {lsn} shows that commit")
         print(f"{c.lsn()} commits; after the loss of all nodes those of the last {missing_s:.1f} s were missing")
 
 

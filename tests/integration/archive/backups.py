@@ -225,6 +225,8 @@ class Cluster:
     def promote(self):
         old, self.primary = self.primary, self.rng.choice(self.followers())
         tool("promote", self.resp[self.primary])
+        await_("the probe write", lambda: status(self.resp[self.primary])["last_failover"]["verified"])
+        self.log.append(self.log[-1])
         return old
 
     # ---- events ----
@@ -251,8 +253,8 @@ class Cluster:
         self.kill(self.primary)
         for i in self.followers():
             self.start(i)
-        old = self.promote()
         del self.log[shared:]
+        old = self.promote()
         self.write()
         self.await_archive()
         assert f"not restored: LSN {shared} to" in self.plan()

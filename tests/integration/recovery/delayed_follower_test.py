@@ -127,10 +127,10 @@ def a_hold_is_exact_inside_a_block_and_outlives_kill_9(p, f):
     assert f.redis.dbsize() == mistake
     dabbawal("hold", f.resp, "--release")
     assert f.redis.dbsize() == mistake
-    expected = dabbawal("checksum", p.resp)
+    records, lsn, checksum = dabbawal("checksum", p.resp).split()
     p.end(kill=True)
     dabbawal("promote", f.resp, "--force")
-    await_("all that the primary had", lambda: dabbawal("checksum", f.resp) == expected)
+    await_("all that the primary had, and the probe write", lambda: dabbawal("checksum", f.resp).split() == [records, str(int(lsn) + 1), checksum])
 
 
 def its_deadlines_stand_with_its_log(p, f):
