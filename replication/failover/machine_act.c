@@ -157,11 +157,16 @@ static bool time_to_look(const struct failover *f) {
          f->now + f->look_took_ns + (f->now - f->renewed_ns) < f->valid_until_ns;
 }
 
+/* A slow coordinator has time for only one put during a promotion. */
+static bool will_write_term(const struct failover *f) {
+  return f->state == FO_PROMOTING && f->promoting && f->st.membership.regions_since;
+}
+
 /* From when on it may be asked for; UINT64_MAX: not as things are. */
 static uint64_t due_at(const struct failover *f, enum failover_action_kind kind) {
   switch (kind) {
   case FO_RENEW: return f->lease ? f->renew_at : UINT64_MAX;
-  case FO_PUBLISH: return failover_publish_due(f);
+  case FO_PUBLISH: return will_write_term(f) ? UINT64_MAX : failover_publish_due(f);
   case FO_LOOK: return f->look_at;
   case FO_AGE: return doubts_leader(f) && !failover_suspect(f) ? f->age_at : UINT64_MAX;
   case FO_PROBE: return whom_to_probe(f) ? f->probe_at : UINT64_MAX;

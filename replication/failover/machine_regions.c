@@ -2,17 +2,23 @@
  * other regions from taking the lease. No I/O. The node itself checks the record again when it is promoted. */
 #include "replication/failover/machine_internal.h"
 
-void failover_regions_step(struct failover *f) {
-  const struct region_request *request = &f->st.regions;
-  if (request->id == f->regions.id) return;
-  f->regions = (struct failover_regions){.id = request->id, .open = request->id != 0};
-  if (request->urgent && !request->write) f->look_at = f->now;
-}
-
 static void reply(struct failover *f, int rc) {
   f->regions.open = false;
   f->regions.answered = true;
   f->regions.reply = (struct region_reply){.id = f->regions.id, .rc = rc, .record = f->view.regions};
+}
+
+/* An automatic promotion has little time, so it gets the view with which the lease was taken. If the key has changed
+ * since, the promotion fails when it writes its term. */
+void failover_regions_step(struct failover *f) {
+  const struct region_request *request = &f->st.regions;
+  if (request->id == f->regions.id) return;
+  f->regions = (struct failover_regions){.id = request->id, .open = request->id != 0};
+  if (!request->urgent || request->write) return;
+  if (f->promoting && f->seen && !request->leased)
+    reply(f, DW_OK);
+  else
+    f->look_at = f->now;
 }
 
 /* A primary reads only under its own lease. No transaction of an earlier lease can be carried out after that. */
