@@ -19,6 +19,7 @@ from hosts import SOURCE, Site, await_
 
 DATA = "/var/lib/dabbawal/shop"
 CONF = "/etc/dabbawal/shop.conf"
+TESTED_ELSEWHERE = {"role-change-hook": "tests/integration/failover/role_hook_test.py"}
 
 
 def back_to_db1(site):
@@ -311,7 +312,8 @@ def small_disk(path):
 def main():
     scenes = {scene.__name__.replace("_", "-"): scene for scene in SCENES}
     pages = {name.removesuffix(".md") for name in os.listdir(f"{SOURCE}/docs/operations") if name.endswith(".md")} - {"README"}
-    assert pages == {"three-nodes", *scenes}, f"a page without a scene, or the other way round: {pages ^ {'three-nodes', *scenes}}"
+    covered = {"three-nodes", *scenes, *TESTED_ELSEWHERE}
+    assert pages == covered, f"a page without a scene, or the other way round: {pages ^ covered}"
     with open(f"{SOURCE}/docs/operations/README.md") as index:
         missing = pages - set(re.findall(r"\(([a-z-]+)\.md", index.read()))
     assert not missing, f"docs/operations/README.md does not lead to {missing}"
