@@ -42,7 +42,7 @@ static void start_over(struct region_watch *w, const struct region_sync_input *i
 
 static void watch(struct region_watch *w, bool reached, const struct region_sync_input *in) {
   const uint64_t waited_ns = in->now_ns - w->awaited_ns;
-  if (w->lost || waited_ns > in->timeout_ns / 2) start_over(w, in);
+  if (w->lost || (!reached && waited_ns > in->timeout_ns / 2)) start_over(w, in);
   w->lost = !reached && (w->lost || waited_ns > in->timeout_ns);
   if (!reached) return;
   w->awaited = in->tail.lsn;

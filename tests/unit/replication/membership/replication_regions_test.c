@@ -282,6 +282,16 @@ START_TEST(a_region_is_waited_for_before_it_is_recorded_as_back) {
 }
 END_TEST
 
+START_TEST(a_region_returns_also_if_the_timeout_is_as_short_as_a_tick) {
+  start_sync();
+  in.timeout_ns = 100 * MS;
+  store("a");
+  reply(DW_OK);
+  for (int i = 0; i < 3; i++) step(101);
+  ck_assert(q.changing);
+}
+END_TEST
+
 START_TEST(a_deleted_record_is_written_again_only_while_its_quorum_is_connected) {
   start_sync();
   acknowledge(2, 20);
@@ -315,6 +325,7 @@ int main(void) {
   tcase_add_test(t, a_loss_is_recorded_when_the_remaining_voters_have_everything);
   tcase_add_loop_test(t, a_write_without_an_answer_is_repeated_until_the_revision_has_changed, 0, 2);
   tcase_add_test(t, a_region_is_waited_for_before_it_is_recorded_as_back);
+  tcase_add_test(t, a_region_returns_also_if_the_timeout_is_as_short_as_a_tick);
   tcase_add_test(t, a_deleted_record_is_written_again_only_while_its_quorum_is_connected);
   suite_add_tcase(s, t);
   return check_main(s);
