@@ -356,7 +356,7 @@ static bool region_is_behind(struct promotion *p) {
   const struct voters *v = p->cfg.voters;
   const struct voter_set *own = &v->set[VOTERS_NEW];
   const struct wal_pos recorded = {.lsn = p->regions.lsn, .epoch = p->regions.epoch};
-  if (!region_counts(own, p->in_sync, own->self_region))
+  if (!region_counts(own, p->in_sync, own->self_region) && !region_names_has(&p->regions.in_sync, p->cfg.old_region))
     fail(p, DW_STALE,
          "cannot promote this node: its region '%s' is recorded as out of sync, so it may lack acknowledged writes. "
          "Wait until the region is in sync, or promote a node in %.200s. A forced promotion loses those writes",
@@ -388,7 +388,8 @@ static uint64_t claim_end_ns(const struct promotion *p) {
 
 /* A lost region neither answers nor refuses, so it gets only a short time once the other voters are enough. */
 static uint64_t asking_end_ns(const struct promotion *p) {
-  const uint64_t end = p->start_ns + p->cfg.timeout_ns / 2, early = p->asking_ns + SILENCE_NS;
+  const uint64_t silence_ns = p->cfg.timeout_ns / 8 < SILENCE_NS ? p->cfg.timeout_ns / 8 : SILENCE_NS;
+  const uint64_t end = p->start_ns + p->cfg.timeout_ns / 2, early = p->asking_ns + silence_ns;
   if (!p->cfg.voters || !p->cfg.voters->set[VOTERS_NEW].regions.acks || p->cfg.handover || p->cfg.force) return end;
   const struct tally t = tally(p, -1);
   return t.have >= t.need && early < end ? early : end;

@@ -47,6 +47,9 @@ struct promotion_config {
   /* The voters of the membership record, or NULL without one. Peer i is then voters->other[i], and the record's acks
    * replace `acks`. Must stay valid and unchanged during the promotion. */
   const struct voters *voters;
+  /* This node's region in the previous version, or "". The other voters may still count it there, and would then all
+   * refuse to be promoted if it has the longest log. So it may be a candidate while that region is in sync. */
+  char old_region[DW_REGION_BYTES];
 };
 
 /* What this node has. Before PROMISING_SELF it may still follow; after that the driver has ended the stream, synced,

@@ -89,6 +89,7 @@ struct failover_membership {
   bool pending;
   uint32_t acks, priority;
   char region[FAILOVER_TEXT];
+  char old_region[FAILOVER_TEXT]; /* as in promotion_config */
   bool no_vote;        /* this node is not a voter; also set without a record, if it has no peers */
   bool old_acks_short; /* the record is pending, and too few voters of the previous version follow this node */
   bool by_region;      /* "ack-regions" is set, so only `has_quorum` tells whether enough followers are connected */

@@ -277,7 +277,8 @@ bool failover_held(const struct failover *f, char why[FAILOVER_WHY]) {
     text = "it is not a voting member of the cluster; see 'dabbawal member list'";
   else if (failover_members_outdated(f) && !failover_returns(f))
     text = "it has missed a change of the cluster's members, and may have been removed";
-  else if (failover_out_of_sync(f, failover_region(f)) && !f->st.primary)
+  else if (failover_out_of_sync(f, failover_region(f)) && failover_out_of_sync(f, f->st.membership.old_region) &&
+           !f->st.primary)
     text = "its region is recorded as out of sync, so it may lack acknowledged writes";
   else if (failover_priority(f) == 0 && !failover_returns(f))
     text = f->st.membership.voter_count ? "its priority is 0" : "its --priority is 0";

@@ -59,6 +59,7 @@ void failover_see_record(const struct member_record *r, bool pending, const stru
   out->by_region = r->regions.acks || (pending && r->old_regions.acks);
   out->regions_since = r->regions.since;
   out->no_vote = !self || self->state != DW_MEMBER_VOTER;
+  if (self && self->was_voter) snprintf(out->old_region, sizeof out->old_region, "%s", self->old_region);
   for (const struct member_entry *m = r->entry; m < r->entry + r->count; m++) {
     if (m->state == DW_MEMBER_VOTER && out->voter_count < FAILOVER_MEMBERS)
       out->voters[out->voter_count++] = m->node_id;

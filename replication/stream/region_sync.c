@@ -114,13 +114,19 @@ static bool begin(struct region_sync *s, struct ack_quorum *q, const struct vote
   return true;
 }
 
-/* Without an intact key, only a connected quorum of the recorded regions shows that this primary is still current. That
- * quorum may include a voter that a pending record removes, which receives only the log before that record. */
+/* Without an intact key, only a connected quorum of the recorded regions shows that this primary is still current. A
+ * voter that a pending record removes is sent nothing that it could acknowledge, so its connection has to do. */
+static bool is_current(const struct ack_quorum *q, const struct voters *v, dw_lsn lsn) {
+  if (!v->pending_lsn) return list_has(q, v, &q->in_sync[LIST_RECORDED], LEVEL_DURABLE, lsn);
+  struct ack_marks marks;
+  quorum_voter_marks(q, &marks);
+  return marks.regions.state == REGIONS_ENOUGH;
+}
+
 static bool caught_up(const struct region_sync *s, const struct ack_quorum *q, const struct voters *v,
                       const struct region_sync_input *in) {
-  const dw_lsn sent_to_all = v->pending_lsn && v->pending_lsn <= s->next.lsn ? v->pending_lsn - 1 : s->next.lsn;
   return in->durable_lsn >= s->next.lsn && list_has(q, v, &q->in_sync[LIST_WANTED], LEVEL_DURABLE, s->next.lsn) &&
-         (s->intact || list_has(q, v, &q->in_sync[LIST_RECORDED], LEVEL_DURABLE, sent_to_all));
+         (s->intact || is_current(q, v, s->next.lsn));
 }
 
 static bool await_quorum(struct region_sync *s, struct ack_quorum *q, const struct voters *v,

@@ -181,6 +181,8 @@ void promote_start(struct node *n, const struct role_request *r, uint64_t now_ns
   c->changes = n->membership.changes;
   c->views = n->membership.views;
   cfg.voters = c->voters.sets ? &c->voters : NULL;
+  const struct member_entry *me = membership_self(n);
+  if (me && me->was_voter) memcpy(cfg.old_region, me->old_region, sizeof cfg.old_region);
   promotion_start(&c->p, &cfg, &self, now_ns);
   for (size_t i = 0; i < c->count; i++) promotion_name(&c->p, i, c->peer[i].address);
   engine_log(n->e, opt->force ? DW_LOG_WARN : DW_LOG_INFO,
