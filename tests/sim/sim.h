@@ -22,6 +22,7 @@
  *   sim_archive*.c   archivers, and readings of what they wrote: sim_archive.h
  *   sim_delay.c      a follower that lags on purpose, and is held
  *   membership/      changes of the members: sim_members.h
+ *   regions/         the loss of regions: sim_regions.h
  *   sim_model.c      what was written: every block ever made, as a tree of histories
  *   sim_epochs.c     who began which epoch, and what a promotion must not lose
  *   sim_check.c      the invariants
@@ -204,6 +205,7 @@ struct begun {
   bool forced;
   bool outside;  /* a removed node began it in async mode, and the cluster must ignore it */
   uint32_t acks; /* promoted: the fewest that it knew of */
+  uint64_t acked_ns; /* in region worlds, when a sync write of this epoch was first acknowledged; else 0 */
 };
 /* A block that begins an epoch is about to be written for the first time. */
 void epochs_begun(struct world *, struct sim_node *, struct rec *, uint32_t reason);
@@ -329,7 +331,8 @@ struct sim_stats {
       rejoin_trouble, restores, trims, trims_for_room, stores_mended, hangs, steps, finished, held_up, newer, stepped,
       conflicts, named, repeats, never, added, ending, swept, heard, archived, merged, restored, two_histories, archive_gaps,
       delayed, holds, held_inside, changes_asked, records, changes, changes_forced, votes, removals, replacements,
-      acks_changes, mode_changes, promoted_pending, promoted_removed,
+      acks_changes, mode_changes, promoted_pending, promoted_removed, region_losses, reductions, region_returns,
+      region_promotions, reduced_writes, region_writes, keys_deleted, survivals,
       guarded; /* acknowledged sync writes that a promotion had to have, each counted with each promotion */
 };
 
@@ -343,6 +346,7 @@ struct link;
 struct sim_lease;
 struct sim_archive;
 struct sim_members;
+struct sim_regions;
 
 #define SIM_NAMES 6
 
@@ -388,6 +392,7 @@ struct world {
 
   struct sim_archive *archive; /* NULL: there is none */
   struct sim_members *members; /* NULL if the members never change */
+  struct sim_regions *regions; /* NULL if the nodes have no regions */
   struct sim_lag {
     struct rng r;
     dw_hold hold; /* that it was told, and has noted */

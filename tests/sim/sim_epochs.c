@@ -19,7 +19,7 @@
  * still: it promises nothing before that is there again (`away`). A handover loses nothing at all: everything that the
  * old primary acknowledged and still has, in whatever mode, is on the path.
  */
-#include "tests/sim/membership/sim_members.h"
+#include "tests/sim/regions/sim_regions.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -115,6 +115,7 @@ void epochs_begun(struct world *w, struct sim_node *n, struct rec *r, uint32_t r
     b->acks = all.acks;
   }
   b->forced = n->asking && n->ask.promote && n->ask.opt.force;
+  if (reason == EPOCH_PROMOTED) regions_begun(n, b);
   members_begun(n, b);
   lease_begun(w, n, r, reason);
   if (reason == EPOCH_PROMOTED && n->asking && n->ask.promote && n->ask.opt.handover) {
@@ -129,6 +130,7 @@ void epochs_begun(struct world *w, struct sim_node *n, struct rec *r, uint32_t r
 
 void epochs_acked(struct world *w, struct sim_node *n, struct wreq *q) {
   for (size_t i = 0; i < w->begun_n; i++) must_have(w, n, q, &w->begun[i]);
+  regions_acked(n, q);
   members_acked(n, q);
 }
 

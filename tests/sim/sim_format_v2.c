@@ -161,7 +161,7 @@ void newer_start(struct world *w) {
 /* ---- invariants -------------------------------------------------------------------------------- */
 
 void newer_block(struct world *w, struct sim_node *n, const struct rec *r) {
-  bool newer = false, step = false;
+  bool newer = r->need.regions != 0, step = false;
   for (uint32_t i = 0; i < r->commits; i++) {
     newer |= r->who[i]->newer;
     step |= r->who[i]->step;

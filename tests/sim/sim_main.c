@@ -22,7 +22,8 @@ static void usage(FILE *to) {
               "  --jobs N     so many processes\n"
               "  --trace      every event in words\n"
               "  --twice      run each seed twice and compare the hash of all that happened\n"
-              "Seeds from 10000000 to 29999999 change the members of the cluster.\n");
+              "Seeds from 10000000 to 29999999 change the members of the cluster.\n"
+              "Seeds from 30000000 to 49999999 also lose whole regions.\n");
 }
 
 static double seconds(void) {
@@ -116,6 +117,11 @@ static void report(const struct sim_stats *s, double took) {
          (ull)s->changes_asked, (ull)s->records, (ull)s->changes, (ull)s->changes_forced, (ull)s->votes,
          (ull)s->removals, (ull)s->replacements, (ull)s->acks_changes, (ull)s->mode_changes, (ull)s->promoted_pending,
          (ull)s->promoted_removed);
+  printf(
+      "regions: lost %llu, recorded as out of sync %llu, as back %llu, key deleted %llu; promotions %llu, final losses "
+      "survived %llu; writes with reduced protection %llu, with their own regions %llu\n",
+      (ull)s->region_losses, (ull)s->reductions, (ull)s->region_returns, (ull)s->keys_deleted,
+      (ull)s->region_promotions, (ull)s->survivals, (ull)s->reduced_writes, (ull)s->region_writes);
   printf("deadlines: %llu values given one or none, %llu swept; messages heard %llu\n", (ull)s->ending, (ull)s->swept,
          (ull)s->heard);
   printf("archive: %llu puts, %llu merged away, gaps %llu; readings %llu, two histories fitted %llu\n",

@@ -1,5 +1,5 @@
 /* What a seed draws. Ranges are wide and skewed to what hurts: small segments, short time-outs, small retention. */
-#include "tests/sim/membership/sim_members.h"
+#include "tests/sim/regions/sim_regions.h"
 
 #include <stdio.h>
 
@@ -182,4 +182,5 @@ void plan_print(const struct world *w) {
   if (p->disk_bytes) printf("  plan: disks of %llu B\n", (unsigned long long)p->disk_bytes);
   lease_print(w);
   members_print(w);
+  regions_print(w);
 }

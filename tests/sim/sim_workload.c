@@ -27,6 +27,8 @@ static void draw_needs(struct world *w, struct rng *r, dw_write_options *wo) {
   wo->acks = rng_percent(r, 70) ? 0 : (uint32_t)rng_between(r, 1, 2);
   wo->durability = (dw_durability)rng_below(r, 3);
   wo->timeout_ms = rng_percent(r, 70) ? 0 : (uint32_t)rng_between(r, 5, 2000);
+  if (w->regions && (!wo->mode || wo->mode == DW_SYNC) && rng_percent(r, 40))
+    wo->acks += DW_ACK_REGIONS(PICK(r, 1, 1, 1, 2));
 }
 
 static void draw_ops(struct world *w, struct wreq *q) {

@@ -1,7 +1,7 @@
 /* Time and nodes. Everything that happens is an event; an event runs to its end, except that inside an fdatasync of a
  * log file others may run for a while (as threads would): see in_fdatasync. What belongs to a node runs only if no code
  * of the same thread of that node is further down the stack. */
-#include "tests/sim/membership/sim_members.h"
+#include "tests/sim/regions/sim_regions.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -269,6 +269,7 @@ void node_start(struct world *w, struct sim_node *n) {
   o.node_id = (uint64_t)n->idx + 1;
   o.acks = plan_acks(w, n->idx);
   o.apply_delay_ms = lag_of(n);
+  o.region = regions_option(n);
   o.log = log_line;
   o.log_arg = n;
   snprintf(n->listen, sizeof n->listen, "n%d:7400", n->idx);
@@ -459,7 +460,9 @@ static void settle(struct world *w) {
     if (w->now < next_look) continue;
     next_look = w->now + 200 * MS;
     faults_operate(w);
-    if (!w->calm.waits && workload_idle(w) && check_converged(w) && archive_converged(w) && members_converged(w)) break;
+    if (!w->calm.waits && workload_idle(w) && check_converged(w) && archive_converged(w) && members_converged(w) &&
+        regions_converged(w))
+      break;
     if (w->now > patience)
       world_violation(w, NULL, "liveness",
                       "180 s after the last fault not everybody has caught up, or a write is pending");
@@ -488,6 +491,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   archive_start(w);
   lag_start(w);
   members_start(w);
+  regions_start(w);
   uint64_t end = w->now + w->plan.run_ns;
   while (w->now < end && w->heap_n) run_one(w);
 
@@ -496,7 +500,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   faults_end(w);
   world_trace(w, NULL, "faults end");
   settle(w);
-  if (calm_begin(w)) settle(w);
+  if (w->regions ? regions_lose_one(w) : calm_begin(w)) settle(w);
   archive_end(w);
   for (unsigned i = 0; i < w->plan.nodes; i++) check_files(w, &w->node[i]);
   lease_end(w);
@@ -507,6 +511,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   net_free(w);
   lease_free(w);
   members_free(w);
+  free(w->regions);
   model_free(w);
   free(w->heap);
 }

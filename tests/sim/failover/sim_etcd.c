@@ -7,7 +7,7 @@
  * Leases run by etcd's own clock and are revoked up to half a second late, never early. After an outage they may have
  * their whole time again (as with a new leader of etcd), or end at once.
  */
-#include "tests/sim/failover/sim_lease.h"
+#include "tests/sim/regions/sim_regions.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -201,6 +201,13 @@ static void transaction(struct world *w, struct lease_request *q) {
     return;
   }
   bool mine = e->kv.has_leader && e->kv.leader.lease == a->lease;
+  if (a->kind == FO_REGIONS) {
+    q->answer.done = e->kv.regions.revision == a->regions.revision && (mine || !a->if_leading);
+    if (!q->answer.done) return;
+    regions_put(w, q);
+    e->kv.regions.revision = ++e->revision;
+    return;
+  }
   bool done = a->kind == FO_TAKE ? holds(e, &a->expect) : a->kind == FO_PUBLISH ? mine || !a->if_leading : mine;
   q->answer.done = done;
   if (!done) return;
@@ -224,7 +231,8 @@ static void transaction(struct world *w, struct lease_request *q) {
 }
 
 static bool adds(const struct failover_action *a) {
-  return a->kind == FO_GRANT || a->kind == FO_PUBLISH || a->kind == FO_TAKE || a->kind == FO_RECORD;
+  return a->kind == FO_GRANT || a->kind == FO_PUBLISH || a->kind == FO_TAKE || a->kind == FO_RECORD ||
+         a->kind == FO_REGIONS;
 }
 
 static void carry_out(struct world *w, struct lease_request *q) {
@@ -327,6 +335,7 @@ void etcd_send(struct world *w, struct lease_run *r, const struct failover_actio
   bool cut = e->cut_to[q->node] > w->now;
   uint64_t way = rng_skewed(&w->r_lease, 200000, 20 * MS);
   if (rng_percent(&w->r_lease, e->loss_pct ? 5 : 0)) way = rng_below(&w->r_lease, 6 * SEC);
+  if (a->kind == FO_REGIONS) way += regions_aim_at_put(w, q);
   if (cut) { /* TCP sends again when the way is free; mostly nobody cares by then */
     way += e->cut_to[q->node] - w->now;
     q->lost = true;

@@ -9,7 +9,7 @@
  * The machine's thread stands still when the process does (SIGSTOP) and when its machine stalls, and finds out
  * afterwards, like the thread that it stands for.
  */
-#include "tests/sim/failover/sim_lease.h"
+#include "tests/sim/regions/sim_regions.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,6 +17,7 @@
 
 #include "engine/lifecycle/identity.h"
 #include "replication/failover/machine_node.h"
+#include "replication/node/regions/regions_run.h"
 #include "wal/base/status.h"
 
 #define REST_NS (100 * MS)
@@ -107,6 +108,10 @@ static void start_promoter(struct lease_run *r) {
     r->promoting = true;
 }
 
+static void wake(void *run) {
+  turn_soon(run);
+}
+
 void lease_opened(struct world *w, struct sim_node *n, int rc) {
   if (!w->lease) return;
   struct lease_run *r = run_of(w, n);
@@ -116,6 +121,8 @@ void lease_opened(struct world *w, struct sim_node *n, int rc) {
   }
   engine_lease(n->e, 0, r->writes_until_ns, r->writes_acks); /* until the machine says more */
   engine_restrict(n->e, r->restricted ? w->plan.opt.acks : 0);
+  if (w->regions) regions_attach(n->e, wake, r);
+  regions_aim_at_open(n);
   if (!r->promoting) return;
   bool follows = engine_role(n->e) == DW_FOLLOWER; /* stopped in good order, it has noted so */
   struct engine_positions pos;
@@ -286,6 +293,9 @@ static void carry_out(struct world *w, struct lease_run *r, const struct failove
     if (r->n->state == NODE_UP) engine_restrict(r->n->e, a->on ? failover_acks(r->f) : 0);
     break;
   case FO_AUDIT: world_trace(w, r->n, "lease: %s: %s", a->audit.event, a->audit.why); break;
+  case FO_REGIONS_REPLY:
+    if (r->n->state == NODE_UP) regions_reply(r->n->e, &a->reply);
+    break;
   case FO_PROBE: probe(w, r, a); break;
   case FO_TAKE: lease_takes_over(w, r->n); /* fall through */
   default: etcd_send(w, r, a); break;
@@ -325,10 +335,9 @@ static void stopped(struct world *w, struct lease_run *r) {
 }
 
 static void rest(struct world *w, struct lease_run *r) {
-  uint64_t now = node_mono(r->n), wake = failover_wake(r->f);
-  if (wake <= now)
-    world_violation(w, r->n, "it rests", "the machine has nothing to do, and wants to be called at once");
-  uint64_t at = wake < now + REST_NS ? node_true_after(r->n, wake) : w->now + REST_NS;
+  uint64_t now = node_mono(r->n), due = failover_wake(r->f);
+  if (due <= now) world_violation(w, r->n, "it rests", "the machine has nothing to do, and wants to be called at once");
+  uint64_t at = due < now + REST_NS ? node_true_after(r->n, due) : w->now + REST_NS;
   lease_turn_at(r, at);
 }
 
@@ -396,6 +405,7 @@ void lease_start(struct world *w) {
     r->opt.node_id = i + 1;
     r->opt.address = r->address;
     r->opt.first = i == 0;
+    if (w->regions) r->opt.region = regions_option(r->n);
   }
 }
 

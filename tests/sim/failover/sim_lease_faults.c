@@ -16,11 +16,11 @@
 void lease_draw(struct world *w) {
   struct plan *p = &w->plan;
   struct rng *r = &w->r_lease;
-  if (!rng_percent(r, 33)) return;
+  if (!w->regions && !rng_percent(r, 33)) return;
   w->lease = calloc(1, sizeof *w->lease);
   struct lease_plan *l = &w->lease->plan;
   /* A machine whose workers are slow steps down slowly; its lease has to be as long. */
-  uint64_t ttl = p->job_ns_max > 100 * MS ? 5 : PICK(r, 2, 3, 5);
+  uint64_t ttl = w->regions ? 2 : p->job_ns_max > 100 * MS ? 5 : PICK(r, 2, 3, 5);
   l->opt = (struct failover_options){.region = "",
                                      .preferred_region = "",
                                      .client_address = "",

@@ -160,7 +160,11 @@ void lease_begun(struct world *w, struct sim_node *n, const struct rec *rec, uin
   if (lost && !gave_back && !just_woke(w, r, lost))
     world_violation(w, n, "the claim comes first", "it begins epoch %llu, and the lease is not its own",
                     (ull)rec->epoch);
-  bool claimed = e->claimed_by == n->idx && (reason != EPOCH_PROMOTED || e->kv.record.term > rec->parent->epoch >> 32);
+  /* The stream of a node that an operator promoted at the same time may have used up the claimed term. */
+  const struct begun *last = epochs_find(w, rec->parent->epoch);
+  bool raced = last && last->node != n->idx && w->lease->run[last->node].by_hand && last->epoch != e->kv.record.epoch;
+  bool claimed =
+      e->claimed_by == n->idx && (reason != EPOCH_PROMOTED || raced || e->kv.record.term > rec->parent->epoch >> 32);
   if (!claimed && !lost)
     world_violation(w, n, "the claim comes first", "it begins epoch %llu, the term at the coordinator is %llu of n%d",
                     (ull)rec->epoch, (ull)e->kv.record.term, e->claimed_by);

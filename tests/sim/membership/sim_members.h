@@ -23,9 +23,11 @@ struct sim_config {
   uint64_t version;
   uint64_t commit_epoch; /* the epoch of the primary that committed the record; 0 if it is pending */
   dw_mode mode;
-  uint32_t acks;
+  uint32_t acks, ack_regions;
+  uint64_t since; /* as in struct region_rule */
   bool forced; /* the record is forced, or a forced record has committed it */
   unsigned voters, learners, leaving;
+  unsigned region[SIM_NODES];            /* of each voter, as a set of regions (sim_regions.h) */
   struct hash128 incarnation[SIM_NODES]; /* of the voters and the leaving node */
   struct member_record record;
 };
@@ -81,6 +83,9 @@ unsigned members_intact(const struct world *, const struct sim_config *);
 bool members_can_elect(const struct world *, const struct sim_config *, unsigned nodes);
 bool members_is_voter(const struct sim_node *); /* in the newest record of its own log */
 bool members_removed(const struct sim_node *);
+/* Returns true if the write is synchronous and asks for at least the followers that promotions assume. */
+bool members_waits_for_all_acks(const struct world *, const struct wreq *);
+bool members_waits_for_disks(const struct world *, const struct wreq *); /* of the primary and the followers */
 /* Returns true if no promotion may lose the write once it is acknowledged. */
 bool members_protects(const struct world *, const struct wreq *);
 /* Returns true if the block follows a forced record that the epoch lacks. No guarantee applies then. */
@@ -102,6 +107,7 @@ void members_wiped(struct sim_node *);
 
 /* Completes the plan. Returns false if the seed selects another kind of world. */
 bool members_plan(struct world *);
+void members_draw_basics(struct world *); /* the load and the faults, for the plan's number of nodes */
 void members_print(const struct world *);
 void members_print_node(const struct sim_node *);
 void members_start(struct world *);
@@ -111,11 +117,13 @@ bool members_has_peers(const struct sim_node *); /* true in other worlds */
 bool members_stays_off(const struct sim_node *);
 /* Returns true if the operator may ask the node to become the primary. The node may have to refuse. */
 bool members_may_promote(const struct sim_node *);
+bool members_has_candidate(const struct world *); /* some node is being promoted, or changes its role */
 /* Returns true if the guarantees still hold when the node loses its disk. */
 bool members_may_wipe(const struct sim_node *);
 /* Returns true if too many voters are lost for an unforced promotion of the node. */
 bool members_needs_force(const struct sim_node *);
 
+void members_request(struct world *, struct sim_node *, const struct member_change *);
 void members_change(struct world *, struct sim_node *); /* requests a random change */
 /* Requests the removal of a node. Returns false if that would not be within the guarantees now. */
 bool members_remove(struct sim_node *primary, const struct sim_node *);
@@ -128,6 +136,10 @@ bool members_converged(struct world *);
 
 /* A change on this primary has reached another step. The nodes in `with` are likely to stay connected to it. */
 void members_aim(struct sim_node *primary, unsigned with);
+/* Cuts the nodes in `near` off from the others. Clients write to every primary meanwhile. */
+void members_split(struct world *, unsigned near, uint64_t ns);
+/* Mostly returns the voter with the longest log among `side`, but sometimes a node that has to refuse, or NULL. */
+struct sim_node *members_draw_candidate(struct world *, unsigned side);
 void members_faults_start(struct world *);
 
 #endif

@@ -3,7 +3,7 @@
  *
  * When a record is written or committed, the network splits in two. During the partition, clients write to every
  * primary, both sides try to promote a node, and the old primary restarts, changes its mode or gets further changes. */
-#include "tests/sim/membership/sim_members.h"
+#include "tests/sim/regions/sim_regions.h"
 
 static void block_links(struct world *w, unsigned near, uint64_t until) {
   for (unsigned a = 0; a < w->plan.nodes; a++)
@@ -37,8 +37,12 @@ static void write_event(struct world *w, struct sim_node *none, void *arg) {
   soon(w, 1 * MS, 400 * MS, write_event, NULL);
 }
 
-/* Mostly the voter with the longest log, but sometimes a node that has to refuse. */
-static struct sim_node *draw_candidate(struct world *w, unsigned side) {
+void members_split(struct world *w, unsigned near, uint64_t ns) {
+  split(w, near, ns);
+  soon(w, 1000, 1 * MS, write_event, NULL);
+}
+
+struct sim_node *members_draw_candidate(struct world *w, unsigned side) {
   struct rng *r = &w->members->rng;
   struct sim_node *best = NULL;
   const bool any = rng_percent(r, 25);
@@ -58,13 +62,13 @@ static void promote_event(struct world *w, struct sim_node *none, void *arg) {
 }
 
 static void promote_far_event(struct world *w, struct sim_node *none, void *arg) {
-  struct sim_node *n = draw_candidate(w, ~w->members->near);
+  struct sim_node *n = members_draw_candidate(w, ~w->members->near);
   (void)arg;
   if (n) promote_event(w, none, n);
 }
 
 static void promote_near_event(struct world *w, struct sim_node *none, void *arg) {
-  struct sim_node *n = draw_candidate(w, w->members->near);
+  struct sim_node *n = members_draw_candidate(w, w->members->near);
   (void)none, (void)arg;
   if (w->healing || !n) return;
   if (n->role == DW_PRIMARY) roles_follow(w, n, NULL);
@@ -97,13 +101,12 @@ void members_aim(struct sim_node *primary, unsigned with) {
   struct world *w = primary->w;
   struct sim_members *m = w->members;
   struct rng *r = &m->rng;
-  if (w->healing || m->split_ns > w->now || !rng_percent(r, m->aim_pct)) return;
+  if (w->healing || m->split_ns > w->now || !rng_percent(r, m->aim_pct) || regions_aim(primary)) return;
   unsigned near = node_bit(primary);
   for (unsigned i = 0; i < w->plan.nodes; i++)
     if (rng_percent(r, (with >> i) & 1 ? 75 : 25)) near |= 1u << i;
   const uint64_t ns = rng_between(r, 200 * MS, w->lease ? 6 * SEC : 1500 * MS);
-  split(w, near, ns);
-  soon(w, 1000, 1 * MS, write_event, NULL);
+  members_split(w, near, ns);
   if (rng_percent(r, 25)) soon(w, 1000, ns, restart_event, primary);
   if (rng_percent(r, 40)) soon(w, 1 * MS, ns, change_event, primary);
   if (w->plan.tuned && rng_percent(r, 60)) soon(w, 1 * MS, ns, mode_event, primary);
@@ -121,7 +124,7 @@ void members_aim(struct sim_node *primary, unsigned with) {
  * from the other side, where its promise must not complete a quorum. */
 static void defect_event(struct world *w, struct sim_node *none, void *arg) {
   struct sim_members *m = w->members;
-  struct sim_node *n = arg, *source = draw_candidate(w, ~m->near);
+  struct sim_node *n = arg, *source = members_draw_candidate(w, ~m->near);
   const uint32_t wipes = n->wipes;
   (void)none;
   if (w->healing || !source || m->split_ns <= w->now) return;
@@ -141,8 +144,7 @@ static void replace_event(struct world *w, struct sim_node *none, void *arg) {
   if (w->healing) return;
   soon(w, 1 * SEC, 10 * SEC, replace_event, NULL);
   if (n == p || m->split_ns > w->now || !members_is_voter(n) || !members_may_wipe(n)) return;
-  split(w, node_bit(p) | node_bit(n), 1 * SEC);
-  soon(w, 1000, 1 * MS, write_event, NULL);
+  members_split(w, node_bit(p) | node_bit(n), 1 * SEC);
   soon(w, 100 * MS, 500 * MS, defect_event, n);
 }
 

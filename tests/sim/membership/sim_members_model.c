@@ -2,7 +2,7 @@
  *
  * The versions come from the blocks that primaries write, and the copies of a block from the simulated disks. The
  * quorums are computed here, so an error in the production code's counting cannot hide itself. */
-#include "tests/sim/membership/sim_members.h"
+#include "tests/sim/regions/sim_regions.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -32,6 +32,7 @@ unsigned members_intact(const struct world *w, const struct sim_config *c) {
 }
 
 bool members_can_elect(const struct world *w, const struct sim_config *c, unsigned nodes) {
+  if (c->ack_regions) return regions_can_elect(w, c, regions_listed(w, c), nodes);
   const unsigned voters = count_nodes(c->voters);
   const unsigned promises = c->mode == DW_ASYNC || voters <= c->acks ? 1 : voters - c->acks;
   return count_nodes(members_intact(w, c) & nodes) >= promises;
@@ -46,12 +47,20 @@ bool members_removed(const struct sim_node *n) {
 }
 
 /* The acknowledgements come from the request, because the block header is the production code's claim. */
-bool members_protects(const struct world *w, const struct wreq *q) {
+bool members_waits_for_all_acks(const struct world *w, const struct wreq *q) {
   const struct sim_config *c = members_at(w, q->rec);
+  const uint32_t acks = q->wo.acks % DW_ACK_REGIONS(1);
+  return c->mode != DW_ASYNC && q->rec->need.mode == DW_SYNC && (!acks || acks >= c->acks);
+}
+
+bool members_waits_for_disks(const struct world *w, const struct wreq *q) {
   const struct block_need *need = &q->rec->need;
-  const bool synced = need->durability == DW_DURABILITY_DISK && need->ack != DW_ACK_RECEIVED;
-  if (c->mode == DW_ASYNC || need->mode != DW_SYNC || (q->wo.acks && q->wo.acks < c->acks)) return false;
-  return synced || !(w->plan.power || w->plan.disk_errors);
+  const bool followers_sync = need->ack != DW_ACK_RECEIVED || members_at(w, q->rec)->ack_regions;
+  return need->durability == DW_DURABILITY_DISK && followers_sync;
+}
+
+bool members_protects(const struct world *w, const struct wreq *q) {
+  return members_waits_for_all_acks(w, q) && (members_waits_for_disks(w, q) || !(w->plan.power || w->plan.disk_errors));
 }
 
 bool members_missed_force(const struct world *w, const struct rec *r, const struct begun *b) {
@@ -64,10 +73,11 @@ static bool holds_record(const struct rec *r) {
   return r->config && r->config->rec == r;
 }
 
-/* A primary limits the writes that it inherits, or that precede a forced record, to the voters that remain. */
+/* A primary limits the writes that it inherits, or that precede a forced record, to the voters that remain. So
+ * does one that continues without a region; regions_acked checks its answers. */
 bool members_lowers(const struct sim_node *n, const struct rec *r) {
   const struct sim_members *m = n->w->members;
-  return m && (m->any_forced || holds_record(r) || r->epoch != n->tail->epoch);
+  return m && (m->any_forced || holds_record(r) || members_at(n->w, r)->since || r->epoch != n->tail->epoch);
 }
 
 /* ---- records ---------------------------------------------------------------------------------- */
@@ -104,6 +114,7 @@ static unsigned read_entries(struct sim_node *n, struct sim_config *c) {
       if (c->voters & bit)
         world_violation(n->w, n, "valid records", "n%u has two votes in version %llu", node, (ull)c->version);
       c->voters |= bit;
+      c->region[node] = regions_bit(e->region);
       c->incarnation[node] = e->incarnation;
     } else if (e->was_member && hash128_eq(&e->incarnation, &n->w->members->node[node].incarnation)) {
       c->leaving |= bit;
@@ -140,10 +151,15 @@ static void add_record(struct sim_node *n, struct rec *r, const struct wal_op *o
   c->version = c->record.version;
   c->mode = (dw_mode)c->record.mode;
   c->acks = c->record.acks;
+  c->ack_regions = c->record.regions.acks;
+  c->since = c->record.regions.since;
   c->forced = c->record.forced;
   const unsigned old_voters = read_entries(n, c);
   world_trace(w, n, "writes version %llu at LSN %llu: voters %02x, learners %02x, mode %d, acks %u%s", (ull)c->version,
               (ull)r->first_lsn, c->voters, c->learners, (int)c->mode, c->acks, c->forced ? ", forced" : "");
+  if (w->regions)
+    world_trace(w, n, "its voters are in the regions %x %x %x %x %x, ack-regions %u, continue since %llu", c->region[0],
+                c->region[1], c->region[2], c->region[3], c->region[4], c->ack_regions, (ull)c->since);
   check_record(n, c, old_voters);
   if (c->forced && r->config && !r->config->commit_epoch) r->config->forced = true;
   r->config = c;
@@ -201,7 +217,8 @@ void members_committed(struct sim_node *n, const struct rec *r) {
   const unsigned excused = c->previous->mode == DW_ASYNC ? leaving : 0;
   c->commit_epoch = n->tail->epoch;
   world_trace(w, n, "commits version %llu, which is durable on %02x", (ull)c->version, copies);
-  if (w->members->check_rules && !c->forced && members_can_elect(w, c->previous, ~(copies | excused)))
+  if (w->members->check_rules && !c->forced && !(c->previous->since && regions_covers(w, r)) &&
+      members_can_elect(w, c->previous, ~(copies | excused)))
     world_violation(w, n, "record quorum",
                     "version %llu is committed and durable on %02x, but the rest of the old voters %02x can elect a "
                     "primary",
@@ -217,7 +234,7 @@ void members_acked(struct sim_node *n, const struct wreq *q) {
   if (!w->members || !w->members->check_rules || !q->rec || !members_protects(w, q)) return;
   const struct sim_config *c = members_at(w, q->rec);
   const unsigned copies = q->rec->kept | q->rec->away;
-  if (members_can_elect(w, c, ~copies))
+  if (!(c->since && regions_covers(w, q->rec)) && members_can_elect(w, c, ~copies))
     world_violation(w, n, "write quorum",
                     "write %u is acknowledged and stored on %02x, but the rest of the voters %02x of version %llu can "
                     "elect a primary",
@@ -236,7 +253,8 @@ static unsigned may_have_promised(const struct world *w, uint64_t epoch) {
 
 static void check_promises(struct sim_node *n, const struct sim_config *c, uint64_t epoch) {
   const unsigned promised = may_have_promised(n->w, epoch);
-  if (!members_can_elect(n->w, c, promised))
+  if (!(c->since ? regions_can_elect(n->w, c, regions_claimed(n, c, epoch), promised)
+                 : members_can_elect(n->w, c, promised)))
     world_violation(n->w, n, "promise quorum",
                     "epoch %llu begins with promises from %02x, but version %llu has the voters %02x and acks %u",
                     (ull)epoch, promised, (ull)c->version, c->voters, c->acks);

@@ -1,7 +1,7 @@
 /* The operator of a membership world adds and removes nodes, changes settings and replaces lost machines. The operator
  * also makes mistakes, but stays within the guarantees: disks are lost only while enough copies remain, and a change is
  * forced only for machines that are gone. */
-#include "tests/sim/membership/sim_members.h"
+#include "tests/sim/regions/sim_regions.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -49,19 +49,20 @@ static void draw_faults(struct plan *p, struct rng *r) {
   p->auto_rejoin = rng_percent(r, 70) ? (1u << p->nodes) - 1 : 0;
 }
 
-bool members_plan(struct world *w) {
-  const uint64_t range = w->seed / MEMBERS_FIRST_SEED;
-  if (range != 1 && range != 2) return false;
+void members_draw_basics(struct world *w) {
   struct plan *p = &w->plan;
-  struct sim_members *m = w->members = calloc(1, sizeof *m);
+  for (unsigned i = 0; i < p->nodes; i++) p->upstream[i] = i ? 0 : -1;
+  draw_load(p, &w->members->rng);
+  draw_faults(p, &w->members->rng);
+}
+
+static void draw_world(struct world *w) {
+  struct plan *p = &w->plan;
+  struct sim_members *m = w->members;
   struct rng *r = &m->rng;
-  m->rng = rng_make(w->seed, 29);
-  m->check_rules = range == 1;
   p->nodes = (unsigned)PICK(r, 3, 4, 4, 5, 5);
   p->named = (unsigned)PICK(r, 1, 2, 3, 3, 3);
-  for (unsigned i = 0; i < p->nodes; i++) p->upstream[i] = i ? 0 : -1;
-  draw_load(p, r);
-  draw_faults(p, r);
+  members_draw_basics(w);
   /* In async mode, a coordinator could promote a node that does not know yet that it is removed. */
   if (p->named > 1 && p->opt.mode != DW_ASYNC && rng_percent(r, 60)) lease_draw(w);
   lag_plan(w);
@@ -72,6 +73,16 @@ bool members_plan(struct world *w) {
   m->peers_on_spares = !w->lease && rng_percent(r, 50);
   m->aim_pct = (uint32_t)PICK(r, 10, 30, 60);
   m->change_gap_ns = PICK(r, 100 * MS, 300 * MS, 1 * SEC);
+}
+
+bool members_plan(struct world *w) {
+  const uint64_t range = w->seed / MEMBERS_FIRST_SEED;
+  const struct plan *p = &w->plan;
+  if (range < 1 || range > 4) return false;
+  struct sim_members *m = w->members = calloc(1, sizeof *m);
+  m->rng = rng_make(w->seed, 29);
+  m->check_rules = range % 2;
+  (w->seed < REGIONS_FIRST_SEED ? draw_world : regions_plan)(w);
   m->first = (struct sim_config){.mode = p->opt.mode, .acks = p->opt.acks, .voters = (1u << p->named) - 1};
   return true;
 }
@@ -91,6 +102,9 @@ void members_print_node(const struct sim_node *n) {
   printf("; membership version %llu%s: voters %02x (intact %02x), learners %02x, mode %d, acks %u%s", (ull)c->version,
          c->version && !c->commit_epoch ? " (pending)" : "", c->voters, members_intact(n->w, c), c->learners,
          (int)c->mode, c->acks, members_removed(n) ? "; removed" : "");
+  if (c->ack_regions)
+    printf("; region %x, ack-regions %u since %llu, listed %x", c->region[n->idx], c->ack_regions, (ull)c->since,
+           regions_listed(n->w, c));
 }
 
 void members_free(struct world *w) {
@@ -145,7 +159,7 @@ bool members_may_promote(const struct sim_node *n) {
   return n->w->healing || !could_undo_removal(n);
 }
 
-static bool has_candidate(const struct world *w) {
+bool members_has_candidate(const struct world *w) {
   for (unsigned i = 0; i < w->plan.nodes; i++)
     if (w->node[i].asking || (node_up(&w->node[i]) && node_driver(&w->node[i])->candidate)) return true;
   return false;
@@ -168,7 +182,7 @@ static bool promise_is_needed(const struct sim_node *n) {
     const bool leads = p->role == DW_PRIMARY && !p->fenced;
     if (b->outside ? !members_removed(n) : leads && b->epoch < own_epoch(n) && (counted & node_bit(n))) return true;
   }
-  return has_candidate(w);
+  return members_has_candidate(w);
 }
 
 /* Returns the nodes that could start an epoch below the one that `n` has promised or started. */
@@ -202,14 +216,14 @@ static bool is_stranded(const struct sim_node *n) {
 
 bool members_may_wipe(const struct sim_node *n) {
   const struct world *w = n->w;
-  if (w->healing && is_stranded(n)) return !has_candidate(w);
+  if (w->healing && is_stranded(n)) return !members_has_candidate(w);
   if (!w->members->configs && n->idx < (int)w->plan.named) return false;
   for (unsigned i = 0; i < w->plan.nodes && !members_removed(n); i++) {
     const struct sim_node *other = &w->node[i];
     if (!other->tail || (members_removed(other) && members_at(w, other->durable)->version)) continue;
     if (!survives_loss(n, members_at(w, other->tail)) || !survives_loss(n, members_at(w, other->durable))) return false;
   }
-  return !promise_is_needed(n);
+  return !promise_is_needed(n) && regions_may_wipe(n);
 }
 
 bool members_needs_force(const struct sim_node *n) {
@@ -225,7 +239,7 @@ bool members_needs_force(const struct sim_node *n) {
 
 /* ---- changes ---------------------------------------------------------------------------------- */
 
-static void request(struct world *w, struct sim_node *n, const struct member_change *change) {
+void members_request(struct world *w, struct sim_node *n, const struct member_change *change) {
   static const char *const kinds[] = {"add", "remove", "set for", "set"};
   struct sim_member *me = member_of(n);
   if (!node_up(n) || me->asking || n->freeze_ns > w->now) return;
@@ -279,7 +293,7 @@ static bool draw_forced(struct world *w, struct sim_node *n, const struct sim_co
   unsigned gone = 0;
   for (unsigned i = 0; i < w->plan.nodes; i++) gone |= (unsigned)(w->members->node[i].off_until_ns == FOR_GOOD) << i;
   const unsigned left = count_nodes(c->voters & ~gone);
-  if (!(gone & c->voters) || !c->version || !roles_newest(w, n) || has_candidate(w)) return false;
+  if (!(gone & c->voters) || !c->version || !roles_newest(w, n) || members_has_candidate(w)) return false;
   if (!c->commit_epoch && (c->leaving || c->acks != c->previous->acks)) return false;
   change->force = true;
   if (left > 1 && left <= c->acks) {
@@ -294,14 +308,14 @@ static bool draw_forced(struct world *w, struct sim_node *n, const struct sim_co
 /* See could_undo_removal. */
 static bool may_remove(const struct sim_node *primary) {
   const struct world *w = primary->w;
-  return members_at(w, primary->tail)->mode != DW_ASYNC || (roles_newest(w, primary) && !has_candidate(w));
+  return members_at(w, primary->tail)->mode != DW_ASYNC || (roles_newest(w, primary) && !members_has_candidate(w));
 }
 
 bool members_remove(struct sim_node *primary, const struct sim_node *n) {
   struct member_change change = {.kind = MEMBER_REMOVE};
   if (!may_remove(primary)) return false;
   snprintf(change.member, sizeof change.member, "%d", n->idx + 1);
-  request(primary->w, primary, &change);
+  members_request(primary->w, primary, &change);
   return true;
 }
 
@@ -325,7 +339,11 @@ void members_change(struct world *w, struct sim_node *n) {
   const uint64_t kind = rng_below(r, 10);
   struct member_change change = {0};
   if (w->members->forces && rng_percent(r, 50) && draw_forced(w, n, c, &change)) {
-    request(w, n, &change);
+    members_request(w, n, &change);
+    return;
+  }
+  if (regions_draw_change(w, c, &change)) {
+    members_request(w, n, &change);
     return;
   }
   if (kind < 4 && !(full && kind)) {
@@ -339,18 +357,25 @@ void members_change(struct world *w, struct sim_node *n) {
   } else {
     draw_setting(w, c, &change);
   }
-  request(w, n, &change);
+  members_request(w, n, &change);
+}
+
+static bool setting_in_effect(const struct member_record *r, const struct member_change *change, uint32_t value) {
+  if (strcmp(change->name, "on-region-loss") == 0) return r->continues == (strcmp(change->value, "continue") == 0);
+  if (strcmp(change->name, "region-timeout") == 0) return r->region_timeout_ms == value;
+  return (strcmp(change->name, "acks") == 0 ? r->acks : r->regions.acks) == value;
 }
 
 static bool in_effect(const struct member_record *r, const struct member_change *change) {
   const uint32_t value = (uint32_t)strtoul(change->value, NULL, 10);
-  if (change->kind == CLUSTER_SET) return r->acks == value;
+  if (change->kind == CLUSTER_SET) return setting_in_effect(r, change, value);
   for (uint32_t i = 0; i < r->count; i++) {
     const struct member_entry *e = &r->entry[i];
     const bool named = change->member[0] == 'n' ? strcmp(e->address, change->member) == 0
                                                 : e->node_id == strtoull(change->member, NULL, 10);
     if (!named || e->state == DW_MEMBER_REMOVED) continue;
     if (change->kind != MEMBER_SET) return change->kind == MEMBER_ADD;
+    if (strcmp(change->name, "region") == 0) return strcmp(e->region, change->value) == 0;
     return strcmp(change->name, "address") == 0 ? strcmp(e->address, change->value) == 0 : e->priority == value;
   }
   return change->kind == MEMBER_REMOVE;
