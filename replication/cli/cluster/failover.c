@@ -53,20 +53,22 @@ static int set_paused(const char *command, int argc, char **argv, bool on) {
   return code;
 }
 
-/* Deletes the records of which cluster owns the name and of its last primary, so that another cluster can use the
- * name. Fails while a primary holds the lease, because that primary would write the records again. */
+/* Deletes the records of which cluster owns the name, of its last primary and of its regions, so that another cluster
+ * can use the name. Fails while a primary holds the lease, because that primary would write the records again. */
 int cli_release(int argc, char **argv) {
   struct named n = {0};
-  char leader[COORD_KEY_BYTES + 8], record[COORD_KEY_BYTES + 8], owner[COORD_KEY_BYTES + 8];
+  char leader[COORD_KEY_BYTES + 8], record[COORD_KEY_BYTES + 8], owner[COORD_KEY_BYTES + 8],
+      regions[COORD_KEY_BYTES + 8];
   int code = find_cluster("release", argc, argv, &n);
   if (code) return code;
   snprintf(leader, sizeof leader, "%s" KEY_LEADER, n.prefix);
   snprintf(record, sizeof record, "%s" KEY_RECORD, n.prefix);
   snprintf(owner, sizeof owner, "%s" KEY_CLUSTER, n.prefix);
+  snprintf(regions, sizeof regions, "%s" KEY_REGIONS, n.prefix);
   bool done = false;
   struct coord_compare nobody = {.key = leader};
-  struct coord_change forget[2] = {{.key = record}, {.key = owner}};
-  int rc = n.c->ops->txn(n.c, &nobody, 1, forget, 2, TIMEOUT_MS, &done);
+  struct coord_change forget[] = {{.key = record}, {.key = owner}, {.key = regions}};
+  int rc = n.c->ops->txn(n.c, &nobody, 1, forget, sizeof forget / sizeof *forget, TIMEOUT_MS, &done);
   if (rc)
     code = cli_fail("release", EXIT_RUNTIME, "%s", dw_last_error());
   else if (!done)

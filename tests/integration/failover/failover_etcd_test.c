@@ -327,7 +327,11 @@ START_TEST(a_name_is_one_cluster_s_until_it_is_released) {
   ck_assert(status_has(&node, "\"stranger\":false") && status_has(&node, "\"state\":\"leading\""));
   ck_assert_int_eq(daemon_stop(&node), 0);
   ck_assert(status_has(&stranger, "\"stranger\":true"));
+  const struct coord_compare absent = {.key = "/dabbawal/shop/regions"};
+  ck_assert_int_eq(put(absent.key, "{}", 0), DW_OK);
   ck_assert_int_eq(release_name(), EXIT_OK);
+  ck_assert_int_eq(c->ops->txn(c, &absent, 1, &(struct coord_change){.key = absent.key}, 1, 2000, &done), DW_OK);
+  ck_assert_msg(done, "the next cluster would inherit the record of the regions");
   AWAIT("the name is its own", status_has(&stranger, "\"state\":\"leading\""));
   daemon_start(&node);
   AWAIT("and no more the first one's", status_has(&node, "\"stranger\":true"));
