@@ -85,8 +85,8 @@ int write_refuse_few(const dw_engine *e, const struct block_need *need) {
   const struct region_marks *r = &e->gate.marks.regions;
   if (need->regions > r->connected)
     return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
-                   "nothing was written: the write requires voters in %u other regions, but %u regions are connected "
-                   "and in sync; see 'dabbawal member list'",
+                   "nothing was written: the write requires voters in %u other regions, but only %u other regions are "
+                   "connected and in sync; see 'dabbawal status'",
                    need->regions, r->connected);
   if (r->state == REGIONS_TOO_FEW)
     return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,

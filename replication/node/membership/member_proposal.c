@@ -101,6 +101,10 @@ static int check_voters(struct node *n, const struct engine_identity *id, const 
   peer_ids_add_voters(&ids, &voters, &n->ids);
   const struct quorum_shortage s = quorum_check_change(&n->quorum, &ids, caught_up_lsn(n));
   if (s.have >= s.need) return DW_OK;
+  if (s.set == VOTERS_NEW && !s.have && !s.missing && voters_since(&voters))
+    return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
+                   "nothing was changed: after the change, no voter would be in a region that is in sync. Try again "
+                   "when 'dabbawal status' shows another region as in sync");
   return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
                  "nothing was changed: %s %u %s, but only %u are connected to the primary and caught up%s%s. With "
                  "--force, the "

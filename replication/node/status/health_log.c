@@ -152,6 +152,8 @@ static void check_set(const struct node *n, const struct promotion_config *cfg, 
   if (in.follower && voters.self) givers[voters.self_region]++;
   in.by_region = voters_outnumber_by_region(&voters, givers);
   failover_readiness_check(&in, out);
+  if (out->state == READINESS_NO_PEERS && cfg->voters && cfg->voters->set[set].voters > 1)
+    *out = (struct failover_readiness){READINESS_NOT_READY, "only one voter is in a region that is in sync"};
 }
 
 static void look(struct node *n, uint64_t now_ns, struct failover_readiness *out) {

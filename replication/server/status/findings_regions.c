@@ -65,8 +65,10 @@ static void look_at_sync(const struct look *l) {
   const cJSON *one, *list = field_list(l->regions, "list");
   const bool reduced = field_is(l->regions, "protection", "reduced");
   struct finding *f = NULL;
+  bool absent = false;
   cJSON_ArrayForEach(one, list) {
     if (!field_false(one, "in_sync")) continue;
+    absent |= field_number(one, "connected") == 0;
     if (!f)
       f = findings_add(l->all, reduced ? "protection-reduced" : "region-out-of-sync", FINDING_WARNING, "", "%s",
                        reduced ? "Protection is reduced: sync writes are stored in fewer regions than ack-regions "
@@ -76,8 +78,14 @@ static void look_at_sync(const struct look *l) {
                   field_text(one, "name"), field_number(one, "connected"), field_number(one, "voters"));
   }
   if (!f) return;
-  sentences_add(f->advice, "Bring the region's voters back. The region is in sync again once they have caught up. "
-                           "Until then it may lack acknowledged writes, and its nodes are not promoted");
+  if (absent)
+    sentences_add(f->advice, "Bring the region's voters back. The region is in sync again once they have caught up");
+  else
+    sentences_add(f->advice,
+                  "The region is in sync again once a voter stays less than %s behind, which is half of "
+                  "region-timeout. If its link or disks are too slow for that, raise region-timeout",
+                  words_time(field_number(l->membership, "region_timeout_ms") / 2).text);
+  sentences_add(f->advice, "Until then the region may lack acknowledged writes, and its nodes are not promoted");
 }
 
 static bool has_voters_elsewhere(const struct look *l) {

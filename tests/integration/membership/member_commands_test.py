@@ -347,6 +347,8 @@ def reduced_protection_is_shown_and_wait_counts_no_absent_follower(n1, n2):
     says(finding(n1, "protection-reduced")["what"], "Region delhi is out of sync")
     says(dabbawal("status", n1.resp), "protection reduced", "OUT OF SYNC")
     says(n1.page("/metrics"), 'state="reduced"} 1', 'voter_region="delhi"} 0')
+    await_("the reason why no node could take over", lambda: "in sync" in n1.status()["failover"])
+    says(dabbawal("member", "set", n1.resp, "n1", "region=poona", code=1), "no voter would be in a region that is in sync")
     for mode in ("REGIONS", 1), ("SYNC", 1):
         client.execute_command("DW.MODE", *mode, "TIMEOUT", 100)
         refusal(client, "SET", "far", 1)

@@ -171,6 +171,14 @@ START_TEST(the_advice_names_the_limit_on_catch_up) {
 }
 END_TEST
 
+START_TEST(the_advice_tells_a_slow_region_from_an_absent_one) {
+  judge(PRIMARY(SITES("'region_timeout_ms':8000,", "") REGIONS("", "'in_sync':false,")), NULL);
+  ck_assert_ptr_nonnull(strstr(all->at[0].advice, "less than 4.0 s behind"));
+  judge(PRIMARY(SITES("", "") REGIONS("", "'in_sync':false,'connected':0,")), NULL);
+  ck_assert_ptr_nonnull(strstr(all->at[0].advice, "Bring the region's voters back"));
+}
+END_TEST
+
 START_TEST(every_problem_of_health_has_words_of_its_own) {
   for (unsigned bit = 0; bit < HEALTH_PROBLEMS; bit++) {
     char status[300];
@@ -320,6 +328,7 @@ int main(void) {
   TCase *t = tcase_create("findings");
   tcase_add_test(t, each_state_has_its_finding_and_advice);
   tcase_add_test(t, the_advice_names_the_limit_on_catch_up);
+  tcase_add_test(t, the_advice_tells_a_slow_region_from_an_absent_one);
   tcase_add_test(t, every_problem_of_health_has_words_of_its_own);
   tcase_add_test(t, a_removed_node_gets_no_advice_about_replication_or_failover);
   tcase_add_test(t, commands_are_made_of_addresses_and_nothing_else);
