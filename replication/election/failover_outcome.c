@@ -59,7 +59,7 @@ void outcome_complete(struct failover_outcome *o, const struct epoch_record *beg
                       uint64_t now_ns) {
   dw_failover *r = &o->report;
   o->old_epoch = previous->epoch;
-  r->old_primary = previous->node_id;
+  if (previous->node_id != begun->node_id) r->old_primary = previous->node_id;
   r->epoch = begun->epoch;
   r->start_lsn = begun->start.lsn;
   r->promotion_ms = ms_between(o->started_ns, now_ns);

@@ -27,7 +27,8 @@ void outcome_start(struct failover_outcome *, const dw_promote_options *, uint64
 /* The promotion has its promises. It may have turned into a handover, or may no longer be forced. `sync`: writes wait
  * until followers have them on disk. */
 void outcome_elected(struct failover_outcome *, bool handover, bool forced, bool sync);
-/* `previous` is the last epoch before `begun`; all zero if it is unknown. */
+/* `previous` is the last epoch before `begun`; all zero if it is unknown. If another node began it, that node is the old
+ * primary. */
 void outcome_complete(struct failover_outcome *, const struct epoch_record *begun, const struct epoch_record *previous,
                       uint64_t now_ns);
 void outcome_verify(struct failover_outcome *, dw_lsn probe_lsn, uint64_t committed_ns);

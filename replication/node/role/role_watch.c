@@ -129,13 +129,20 @@ static void check_role(struct node *n) {
 
 /* ---- promotions ---- */
 
+/* A former primary that was fenced may never have received its successor's epoch. */
+static uint64_t last_primary(struct node *n) {
+  struct epoch_record last = {0};
+  struct engine_promise promise;
+  (void)engine_last_epochs(n->e, &last, 1);
+  engine_promised(n->e, &promise);
+  return last.node_id == n->members.self.node_id && promise.epoch > last.epoch ? promise.node_id : last.node_id;
+}
+
 void role_watch_promoting(struct node *n, const dw_promote_options *opt, uint64_t now_ns) {
   struct role_watch *w = n->role_watch;
-  struct epoch_record last = {0};
   if (!w || n->role == DW_PRIMARY) return;
   check_role(n);
-  (void)engine_last_epochs(n->e, &last, 1);
-  outcome_start(&w->outcome, opt, last.node_id, n->env->ops->wall_ns(n->env) / 1000000, now_ns);
+  outcome_start(&w->outcome, opt, last_primary(n), n->env->ops->wall_ns(n->env) / 1000000, now_ns);
   w->promoting = true;
   w->replaced = false;
   emit(n, DW_ROLE_STARTED, &w->outcome.report, "the promotion of this node has started (%s%s)",
@@ -165,7 +172,7 @@ void role_watch_promoted(struct node *n, int rc, const char *why) {
   w->epoch = r->epoch;
   w->replaced = r->old_primary != n->members.self.node_id;
   if (!w->replaced) {
-    emit(n, DW_ROLE_COMPLETED, r, "this node is the primary again; no other node was the primary in between");
+    emit(n, DW_ROLE_COMPLETED, r, "this node is the primary again");
     return;
   }
   publish(n);

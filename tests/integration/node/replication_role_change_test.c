@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "engine/commit/probe_write.h"
+#include "engine/core/engine.h"
 #include "replication/node/role/role_events.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -144,6 +146,36 @@ START_TEST(the_probe_waits_for_followers_without_holding_up_the_log) {
 }
 END_TEST
 
+static struct probe_result poll_probe(struct probe_write *probe) {
+  return probe_write_poll(probe, env_posix()->ops->mono_ns(env_posix()));
+}
+
+static void acknowledge(dw_engine *e, dw_lsn lsn) {
+  engine_acks(e, &(struct ack_marks){.connected = 1, .known = 1, .mark = {{lsn}, {lsn}, {lsn}}});
+}
+
+START_TEST(a_probe_in_doubt_is_not_repeated_and_lets_a_switchover_go_on) {
+  dw_options opt;
+  bool writing;
+  dw_options_init(&opt);
+  opt.mode = DW_SYNC;
+  ck_assert_int_eq(dw_open(p->dir, &opt, &p->e), DW_OK); /* without replication: the test plays the follower */
+  ck_assert_int_eq(dw_put(p->e, &(dw_write_options){.mode = DW_ASYNC}, "a", 1, "1", 1, NULL), DW_OK);
+  struct probe_write *probe = probe_write_create(p->e, 1, 1);
+  acknowledge(p->e, 0);
+  ck_assert(!poll_probe(probe).in_progress);
+  acknowledge(p->e, 1);
+  ck_assert(poll_probe(probe).in_progress);
+  AWAIT("the timeout", !poll_probe(probe).in_progress && written_lsn(p) == 2);
+  engine_pause(p->e, 0, &writing);
+  ck_assert(!writing && !poll_probe(probe).lsn);
+  acknowledge(p->e, 2);
+  AWAIT("the commit", poll_probe(probe).lsn == 2);
+  ck_assert_uint_eq(written_lsn(p), 2);
+  probe_write_destroy(probe);
+}
+END_TEST
+
 START_TEST(a_returning_primary_reveals_the_loss_and_does_not_claim_the_role) {
   open_with_ten_writes();
   node_close(f1);
@@ -165,6 +197,27 @@ START_TEST(a_returning_primary_reveals_the_loss_and_does_not_claim_the_role) {
   f = &expect(f1, DW_ROLE_LOSS, DW_PRIMARY)->failover;
   ck_assert(f->lost_first_lsn == 11 && f->lost_last_lsn == 13);
   AWAIT("the final loss", last_failover(f1).loss_final);
+}
+END_TEST
+
+START_TEST(a_primary_that_returns_to_its_role_reports_a_failover_only_if_it_was_replaced) {
+  open_with_ten_writes();
+  ck_assert_int_eq(dw_follow(p->e, NULL), DW_OK);
+  expect(p, DW_ROLE_DEMOTED, DW_FOLLOWER);
+  ck_assert_uint_eq(promote(p, (dw_promote_options){0})->old_primary, 1);
+  await_streaming(p, 2);
+  ck_assert_uint_eq(node_put(p, "a", "1"), 11);
+  ck_assert_uint_eq(last_failover(p).epoch, 0);
+
+  await_same(p, f1);
+  await_same(p, f2);
+  promote(f1, (dw_promote_options){0});
+  expect(f1, DW_ROLE_VERIFIED, DW_PRIMARY);
+  expect(p, DW_ROLE_DEMOTED, DW_FOLLOWER);
+  node_close(f1);
+  ck_assert_int_eq(dw_follow(p->e, NULL), DW_OK);
+  const dw_failover *f = promote(p, (dw_promote_options){.force = 1});
+  ck_assert(f->old_primary == 2 && f->lost_first_lsn == 12 && f->lost_last_lsn == 12 && !f->sync_writes_safe);
 }
 END_TEST
 
@@ -206,7 +259,9 @@ int main(void) {
   tcase_add_test(t, a_switchover_is_verified_and_changes_no_data);
   tcase_add_test(t, without_the_callback_there_is_no_probe);
   tcase_add_test(t, the_probe_waits_for_followers_without_holding_up_the_log);
+  tcase_add_test(t, a_probe_in_doubt_is_not_repeated_and_lets_a_switchover_go_on);
   tcase_add_test(t, a_returning_primary_reveals_the_loss_and_does_not_claim_the_role);
+  tcase_add_test(t, a_primary_that_returns_to_its_role_reports_a_failover_only_if_it_was_replaced);
   tcase_add_test(t, a_callback_that_hangs_does_not_hold_up_a_failover);
   tcase_add_test(t, a_full_queue_drops_its_oldest_events);
   suite_add_tcase(s, t);
