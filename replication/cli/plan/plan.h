@@ -45,6 +45,7 @@ bool plan_parse_ms(const char *text, double *ms); /* "35", "0.4ms", "0,4 ms" or 
 
 /* plan_rank.c. Returns the index of a new site that may hold data, or -1 if the plan is full. */
 int plan_add_site(struct plan *, const char *name);
+bool plan_names_look_alike(const char *, const char *); /* they differ only in case, accents or punctuation */
 /* Keeps the `top` best placements that commit within max_ms. `primary` is the index of the primary's site, or -1. */
 void plan_rank(struct plan *, int primary, double max_ms, int top);
 /* Returns whether the cluster goes on by itself after the loss of site[i]. */

@@ -35,7 +35,8 @@ static void clean_cell(char *cell) {
   size_t in_left = strlen(cell), out_left = sizeof text - 1, n = 0;
   if (text_is_foreign(cell, in_left)) {
     const iconv_t converter = iconv_open("UTF-8", "WINDOWS-1252");
-    if ((intptr_t)converter != -1 && iconv(converter, &in, &in_left, &out, &out_left) == 0) strcpy(cell, text);
+    if ((intptr_t)converter != -1 && iconv(converter, &in, &in_left, &out, &out_left) == 0)
+      memcpy(cell, text, sizeof text);
     if ((intptr_t)converter != -1) iconv_close(converter);
   }
   for (const char *p = cell; *p;) {
@@ -150,6 +151,10 @@ static int find_site(struct reader *r, struct plan *p, const char *name, int *si
   if (!*name || strlen(name) >= PLAN_NAME_BYTES || !text_is_utf8(name, strlen(name)))
     return WRONG(r, "the site name '%.40s' must be 1 to %d bytes of text without control characters", name,
                  PLAN_NAME_BYTES - 1);
+  for (int i = 0; i < p->sites; i++) /* one city under two names would count as two independent sites */
+    if (plan_names_look_alike(p->site[i].name, name))
+      return WRONG(r, "'%s' looks like '%s' in line %u; spell one site the same way, or name two sites differently",
+                   name, p->site[i].name, r->named_at[i]);
   if (plan_add_site(p, name) < 0) return WRONG(r, "the file has more than %d sites", PLAN_SITES);
   r->named_at[*site] = r->line;
   return DW_OK;

@@ -4,9 +4,10 @@
 
 #include "replication/cli/plan/plan.h"
 
-#define EACH_PAIR(p, a, b)                                                                                             \
-  for (int a = 0; (a) < (p)->sites; (a)++)                                                                             \
-    for (int b = (a) + 1; (b) < (p)->sites; (b)++)
+/* Loops over the pairs of sites, as `a` and `b`. */
+#define EACH_PAIR(p)                                                                                                   \
+  for (int a = 0; a < (p)->sites; a++)                                                                                 \
+    for (int b = a + 1; b < (p)->sites; b++)
 
 static int nodes_per_site(const struct plan_placement *x) {
   return x->data_sites == 2 ? 2 : 1;
@@ -25,6 +26,9 @@ __attribute__((format(printf, 5, 6))) static void command(FILE *f, bool json, co
 }
 
 static void print_commands(FILE *f, bool json, const struct plan *p, const struct plan_placement *x) {
+  /* A node tries its own site's etcd member first, so that it does not wait for a lost site. */
+  static const char *const endpoints[] = {"$E1:2379,$E3:2379,$E2:2379", "$E2:2379,$E3:2379,$E1:2379",
+                                          "$E3:2379,$E2:2379,$E1:2379"};
   const int nodes = x->data_sites * nodes_per_site(x);
   const char *comma = json ? "," : "";
   command(f, json, "admin", 0,
@@ -33,22 +37,23 @@ static void print_commands(FILE *f, bool json, const struct plan *p, const struc
           nodes == 4 ? " && dabbawal certs node db4 $DB4" : "");
   for (int i = 1; i <= 3; i++) {
     fputs(comma, f);
-    command(f, json, "E", i,
-            "etcd --name e%d --listen-client-urls http://0.0.0.0:2379 --listen-peer-urls http://0.0.0.0:2380 "
-            "--advertise-client-urls http://$E%d:2379 --initial-advertise-peer-urls http://$E%d:2380 "
-            "--initial-cluster e1=http://$E1:2380,e2=http://$E2:2380,e3=http://$E3:2380 --auto-compaction-retention 1h",
-            i, i, i);
+    command(
+        f, json, "E", i,
+        "etcd --name e%d --pre-vote --listen-client-urls http://0.0.0.0:2379 --listen-peer-urls http://0.0.0.0:2380 "
+        "--advertise-client-urls http://$E%d:2379 --initial-advertise-peer-urls http://$E%d:2380 "
+        "--initial-cluster e1=http://$E1:2380,e2=http://$E2:2380,e3=http://$E3:2380 --auto-compaction-retention 1h",
+        i, i, i);
   }
   for (int i = 1; i <= nodes; i++) {
+    const int site = (i - 1) / nodes_per_site(x);
     fputs(comma, f);
     command(f, json, "DB", i,
             "dabbawal-%s --data db%d --name db%d --node-id %d --region %s --prefer-region %s --tls-dir certs/node-db%d "
             "--listen '*:7400' --advertise $DB%d:7400 --resp '*:6400' --client-address $DB%d:6400 --mode sync "
-            "--peers $DB1:7400,$DB2:7400,$DB3:7400%s --coordinator etcd://$E1:2379,$E2:2379,$E3:2379 "
+            "--peers $DB1:7400,$DB2:7400,$DB3:7400%s --coordinator etcd://%s "
             "--cluster-name main --auto-rejoin",
-            i == 1 ? "primary" : "follower --primary $DB1:7400", i, i, i,
-            p->site[x->site[(i - 1) / nodes_per_site(x)]].region, p->site[x->site[0]].region, i, i, i,
-            nodes == 4 ? ",$DB4:7400" : "");
+            i == 1 ? "primary" : "follower --primary $DB1:7400", i, i, i, p->site[x->site[site]].region,
+            p->site[x->site[0]].region, i, i, i, nodes == 4 ? ",$DB4:7400" : "", endpoints[site]);
   }
   fputs(comma, f);
   command(f, json, "admin", 0, "dabbawal cluster set $DB1:6400 ack-regions=1%s --tls-dir certs/client-admin",
@@ -88,8 +93,8 @@ static void print_placement(FILE *f, const struct plan *p, const struct plan_pla
 
 void plan_print_text(FILE *f, const struct plan *p) {
   bool has_risks = false;
-  EACH_PAIR(p, a, b) has_risks |= !isinf(p->risk[a][b]);
-  EACH_PAIR(p, a, b) {
+  EACH_PAIR(p) has_risks |= !isinf(p->risk[a][b]);
+  EACH_PAIR(p) {
     const char *from = p->site[a].name, *to = p->site[b].name;
     if (isinf(p->round_trip[a][b]))
       fprintf(f, "Missing round trip: %s to %s\n", from, to);
@@ -103,6 +108,8 @@ void plan_print_text(FILE *f, const struct plan *p) {
   fprintf(f, "Sync time: %.3g ms (%s)\n", p->sync_ms, p->sync_source);
   if (p->measured && !isinf(p->current_ms))
     fprintf(f, "With ack-regions=1, a commit on the running cluster takes %.1f ms.\n", p->current_ms);
+  if (p->measured && p->placements)
+    fputs("The placements below are proposals. Nodes do not know where your etcd members are.\n", f);
   for (int i = 0; i < p->placements; i++) {
     fprintf(f, "\n%d. ", i + 1);
     print_placement(f, p, &p->placement[i]);
@@ -128,7 +135,7 @@ static void json_number(FILE *f, const char *field, double value) {
 
 static void json_pairs(FILE *f, const struct plan *p, bool missing) {
   int count = 0;
-  EACH_PAIR(p, a, b) {
+  EACH_PAIR(p) {
     if (isinf(p->round_trip[a][b]) ? !missing : missing) continue;
     json_name(f, count++ ? ",{\"from\":" : "{\"from\":", p, a);
     json_name(f, ",\"to\":", p, b);

@@ -14,12 +14,32 @@ static bool region_is_taken(const struct plan *p, const char *region) {
   return false;
 }
 
+/* Takes the next byte of a name, without the accents of Latin letters. The name must be valid UTF-8. */
+static unsigned char next_unaccented(const char **name) {
+  static const char latin1[] = "AAAAAAACEEEEIIIIDNOOOOO-OUUUUYTsaaaaaaaceeeeiiiidnooooo-ouuuuyty"; /* from U+00C0 */
+  unsigned char c = (unsigned char)*(*name)++;
+  if (c == 0xc3) c = (unsigned char)latin1[*(*name)++ & 0x3f];
+  while (c && (unsigned char)**name == 0xcc) *name += 2; /* combining accents */
+  return c;
+}
+
+static int next_letter(const char **name) {
+  unsigned char c;
+  while ((c = next_unaccented(name)) && c < 0x80 && !isalnum(c)) continue;
+  return tolower(c);
+}
+
+bool plan_names_look_alike(const char *a, const char *b) {
+  for (int c; (c = next_letter(&a)) == next_letter(&b);)
+    if (!c) return true;
+  return false;
+}
+
 /* Derives a region name that needs no quoting in a shell or a configuration file: "São Paulo" becomes Sao-Paulo. */
 static void name_region(const struct plan *p, const char *name, char region[DW_REGION_BYTES]) {
-  static const char latin1[] = "AAAAAAACEEEEIIIIDNOOOOO-OUUUUYTsaaaaaaaceeeeiiiidnooooo-ouuuuyty"; /* from U+00C0 */
   size_t n = 0;
-  for (const unsigned char *s = (const unsigned char *)name; *s && n < DW_REGION_BYTES - 1; s++) {
-    const unsigned char c = *s == 0xc3 ? (unsigned char)latin1[*++s & 0x3f] : *s;
+  while (*name && n < DW_REGION_BYTES - 1) {
+    const unsigned char c = next_unaccented(&name);
     if (isalnum(c) || (n && (c == '_' || c == '.')))
       region[n++] = (char)c;
     else if (n && region[n - 1] != '-')

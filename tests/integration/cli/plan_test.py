@@ -88,6 +88,7 @@ def bad_input_is_refused_with_its_line():
         ('"A\nA",B,1\n"C,D,1\n', "line 4: a quoted cell"), ("A,B,1,,,5", "line 2: the row has more cells"),
         ("A,B,1,,no", "line 2: `permitted` belongs"), ("A,,,,maybe", "line 2: `permitted` must be"),
         ("A,,,,yes\nA,,,,no", "line 3: line 2 says the opposite"), ("A,,,,no\nA,B,1", "line 3: no row says whether 'B'"),
+        ("Genève,B,1\nB,Gene\u0300ve,1", "line 3: 'Gene\u0300ve' looks like"), ("A B,C,1\nC,a-b.,1", "looks like 'A B' in line 2"),
         ("Total,,380", "line 2: the row of 'Total'"), ("A\x1b[2J,B,1", "line 2: the site name 'A?[2J'"),
         ("A\0B,B,1", "line 2: the site name"), (",B,1", "line 2: the site name"), ("A" * 128 + ",B,1", "1 to 127 bytes"),
         ("".join(f"A,{i},1\n" for i in range(32)), "line 33: the file has more than 32 sites"), ("\n" * 2**20, "more than 1 MiB"),
