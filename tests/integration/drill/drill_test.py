@@ -4,11 +4,13 @@ import json
 import os
 import pathlib
 import signal
+import socket
 import subprocess
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/security")
 from cluster import HOST, PASSWORD, PATIENCE_S, Node, await_, run, run_tests  # noqa: E402
+from sites import Client, Refused  # noqa: E402
 
 FAILED, REFUSED, INTERRUPTED = 1, 6, 130
 LONG = ("--hold=10m", "--deadline=1h")
@@ -18,10 +20,21 @@ def address(node):
     return f"{HOST}:{node.resp}"
 
 
+class LocalClient(Client):
+    def __init__(self, path):
+        self.socket = socket.socket(socket.AF_UNIX)
+        self.socket.connect(path)
+        self.replies = self.socket.makefile("rb")
+
+
 def command(node, *words):
-    """Only a node with TLS has the local socket."""
+    """Returns the reply, or the text of an error reply. Only a node with TLS has the local socket."""
     local = f"{node.name}/admin.sock"
-    return run("redis-cli", "-s", local, *words).strip() if os.path.exists(local) else node.redis(*words)
+    with LocalClient(local) if os.path.exists(local) else Client(node.resp) as client:
+        try:
+            return client.call(*map(str, words))
+        except Refused as error:
+            return str(error)
 
 
 def status(node):
@@ -75,7 +88,7 @@ def await_verdict(processes, words, refusal=None):
 
 def is_undone(nodes):
     statuses = [status(node) for node in nodes]
-    return statuses[0]["takes_writes"] and not any(s["drill"] for s in statuses) and command(nodes[0], "KEYS", "*") == "dabbawal:drill:mine"
+    return statuses[0]["takes_writes"] and not any(s["drill"] for s in statuses) and command(nodes[0], "KEYS", "*") == ["dabbawal:drill:mine"]
 
 
 def a_switchover_without_etcd(processes):
