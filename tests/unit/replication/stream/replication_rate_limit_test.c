@@ -4,14 +4,14 @@
 
 #define MS 1000000ull
 #define RATE 1000000u
-#define SLICE (RATE / 100)
+#define SLICE 10000u /* bytes in RATE_SLICE_NS */
 #define SENDERS 3u
 
 static struct rate_limit limit;
 static uint64_t now;
 static struct sender {
   struct rate_share share;
-  size_t message; /* the size of each message; 0: as much as is allowed */
+  size_t message;              /* the size of each message; 0: as much as is allowed */
   uint64_t pause_ns, ready_ns; /* a slow sender pauses after each message */
   uint64_t sent, wakeups;
 } senders[SENDERS];
@@ -40,7 +40,7 @@ static void run(unsigned count, unsigned ms) {
       if (now >= s->ready_ns && now >= rate_limit_due(&limit, &s->share)) wake(s);
 }
 
-#define assert_about(value, expected) ck_assert_double_eq_tol((double)(value), (expected), (expected) * 0.02)
+#define assert_about(value, expected) ck_assert_double_eq_tol((double)(value), (expected), (expected)*0.02)
 
 START_TEST(a_sender_gets_the_rate_without_polling) {
   static const uint64_t rates[] = {20000, RATE, 1ull << 30};
