@@ -96,10 +96,12 @@ int engine_membership_confirm(dw_engine *e, uint64_t version) {
 int membership_admit(dw_engine *e, struct write_request *r) {
   const uint32_t acks = engine_default_acks(e), voters = engine_voters(e);
   if (r->need.default_acks && r->need.acks) r->need.acks = (uint16_t)acks;
-  /* Such writes wait for a disk anyway. Saying so in the block makes that disk sync at once. */
-  if (r->need.ack == DW_ACK_RECEIVED && r->need.acks && (r->need.regions || e->membership.newest.record->regions.acks))
-    r->need.ack = DW_ACK_DURABLE;
-  if (r->need.mode == DW_SYNC && gate_is_alone(&e->gate)) r->need.durability = DW_DURABILITY_DISK;
+  /* A copy counts for its region only when it is on disk. The primary's sync overlaps with the round trip. */
+  if (r->need.acks &&
+      (r->need.regions || e->membership.newest.record->regions.acks || e->gate.marks.regions.required)) {
+    if (r->need.ack == DW_ACK_RECEIVED) r->need.ack = DW_ACK_DURABLE;
+    if (r->need.mode == DW_SYNC) r->need.durability = DW_DURABILITY_DISK;
+  }
   /* Such a write could never commit, and would block the log. Any follower counts while voters <= acks. */
   if (r->need.mode != DW_SYNC || r->need.acks < voters || voters <= acks) return DW_OK;
   return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,

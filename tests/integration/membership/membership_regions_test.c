@@ -57,6 +57,16 @@ START_TEST(no_sync_write_undercuts_the_setting) {
 }
 END_TEST
 
+START_TEST(the_primary_syncs_its_own_copy_too) {
+  n1->opt.durability = DW_DURABILITY_OS;
+  n1->opt.sync_interval_ms = 3600000;
+  open_two_sites();
+  require_region();
+  const dw_lsn lsn = node_put(n1, "a", "1");
+  ck_assert_uint_ge(status(n1)->durable_lsn, lsn);
+}
+END_TEST
+
 START_TEST(the_surviving_region_has_every_write_and_goes_on_by_force) {
   open_two_sites();
   require_region();
@@ -98,6 +108,7 @@ int main(void) {
   tcase_set_timeout(t, 120);
   tcase_add_test(t, a_single_write_can_wait_for_another_region);
   tcase_add_loop_test(t, no_sync_write_undercuts_the_setting, 0, 3);
+  tcase_add_test(t, the_primary_syncs_its_own_copy_too);
   tcase_add_test(t, the_surviving_region_has_every_write_and_goes_on_by_force);
   tcase_add_test(t, a_learner_without_a_region_gets_its_vote_when_it_has_one);
   suite_add_tcase(s, t);
