@@ -232,8 +232,8 @@ static const struct {
     {"DW.MODE ASYNC\r\nDW.MODE SEMISYNC 1 RECEIVED\r\nDW.MODE SYNC 2 APPLIED TIMEOUT 50\r\nDW.MODE DEFAULT\r\nSET a "
      "1\r\n",
      "+OK\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n"},
-#define MODE_USAGE \
-  "-ERR usage: DW.MODE <ASYNC|SEMISYNC n|SYNC n [REGIONS r]|REGIONS r|DEFAULT> [RECEIVED|DURABLE|APPLIED] [OS|DISK] " \
+#define MODE_USAGE                                                                                                     \
+  "-ERR usage: DW.MODE <ASYNC|SEMISYNC n|SYNC n [REGIONS r]|REGIONS r|DEFAULT> [RECEIVED|DURABLE|APPLIED] [OS|DISK] "  \
   "[TIMEOUT ms]\r\n"
     {"DW.MODE SYNC\r\nDW.MODE SYNC 0\r\n", MODE_USAGE MODE_USAGE},
     {"DW.MODE REGIONS 1 DISK\r\nDW.MODE SYNC 2 APPLIED REGIONS 7\r\n", "+OK\r\n+OK\r\n"},
