@@ -18,8 +18,6 @@ static uint64_t request_timeout(const struct failover *f, enum failover_action_k
   bool puts = kind == FO_GRANT || kind == FO_PUBLISH || kind == FO_TAKE || kind == FO_RECORD || kind == FO_CLAIM ||
               kind == FO_REGIONS || kind == FO_RESIGN || kind == FO_SURVEY; /* which asks twice */
   uint64_t t = f->opt.ttl_ns / 5 * (puts ? 2 : 1);
-  /* A refusal takes one round trip. A lost region never answers, and all other requests wait for the probe. */
-  if (kind == FO_PROBE && f->st.membership.by_region) t /= 4;
   if (f->state == FO_LEADING && f->valid_until_ns > f->now && f->valid_until_ns - f->now < t)
     t = f->valid_until_ns - f->now;
   return max64(t, MIN_TIMEOUT_NS);
@@ -143,7 +141,8 @@ static const char *whom_to_probe(const struct failover *f) {
   const struct failover_view *v = &f->view;
   if (f->refused || !f->opt.early || !f->seen) return NULL;
   if (v->has_leader) return doubts_leader(f) && failover_suspect(f) ? v->leader.address : NULL;
-  if (f->st.membership.by_region && f->state != FO_WAITING) return NULL; /* no rule holds this candidate back */
+  /* No rule holds this candidate back, and its other requests would wait for a lost region that never answers. */
+  if (f->st.membership.by_region && f->state != FO_WAITING) return NULL;
   bool last = f->lost && f->before.node_id != f->opt.node_id && f->before.node_id == v->record.node_id;
   return last && f->before.address[0] ? f->before.address : NULL; /* the cool-down wants to know */
 }
