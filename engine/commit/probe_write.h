@@ -1,8 +1,9 @@
 /* The write with which a new primary checks that it can commit.
  *
- * The probe deletes a key that does not exist. That changes no data, and every release can read it. It uses the engine's
- * write options, so it would hold up later writes if its acknowledgements did not come. It is therefore queued only when
- * the required followers have acknowledged the log that the primary took over, and at most one probe is logged. */
+ * The probe deletes a key that does not exist. That changes no data, and every release can read it. It uses the
+ * engine's write options, so it would hold up later writes if its acknowledgements did not come. It is therefore queued
+ * only when the required followers have acknowledged the log that the primary took over, and at most one probe is
+ * logged. */
 #ifndef DW_ENGINE_COMMIT_PROBE_WRITE_H
 #define DW_ENGINE_COMMIT_PROBE_WRITE_H
 

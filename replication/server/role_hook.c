@@ -10,9 +10,9 @@
 
 #include "replication/election/failover_outcome.h"
 #include "replication/server/status/status_json.h"
-#include "replication/util/subprocess.h"
 #include "replication/util/text.h"
 #include "wal/base/env.h"
+#include "wal/base/subprocess.h"
 
 #define MS 1000000ull
 #define STOPPING_NS (1000 * MS)

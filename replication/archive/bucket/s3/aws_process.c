@@ -5,8 +5,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "replication/util/subprocess.h"
 #include "wal/base/status.h"
+#include "wal/base/subprocess.h"
 
 /* Reads what is available. Returns false at the end of the output, or when `out` is full. */
 static bool read_available(int fd, struct buf *out) {

@@ -1,5 +1,5 @@
 /* See subprocess.h. */
-#include "replication/util/subprocess.h"
+#include "wal/base/subprocess.h"
 
 #include <errno.h>
 #include <fcntl.h>

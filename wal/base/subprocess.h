@@ -1,6 +1,6 @@
 /* Runs a shell command as a child process, and lets the caller poll for its output and its end. */
-#ifndef DW_UTIL_SUBPROCESS_H
-#define DW_UTIL_SUBPROCESS_H
+#ifndef DW_WAL_BASE_SUBPROCESS_H
+#define DW_WAL_BASE_SUBPROCESS_H
 
 #include <stdbool.h>
 #include <sys/types.h>
@@ -16,7 +16,8 @@ struct subprocess {
  * without this process's file descriptors. Its standard error goes to `output` if `with_errors`, and is otherwise
  * discarded. After DW_OK, call subprocess_end. */
 int subprocess_start(struct subprocess *, const char *command, char *const *environment, bool with_errors);
-/* Never blocks. Wait for this, not for the end of the output: the command may leave a process that has the pipe open. */
+/* Never blocks. Wait for this, not for the end of the output: the command may leave a process that has the pipe open.
+ */
 bool subprocess_exited(struct subprocess *);
 /* Sleeps for 10 ms, or until there is output if `until_output`. */
 void subprocess_pause(const struct subprocess *, bool until_output);
