@@ -225,6 +225,17 @@ if(TARGET dabbawal AND NOT DW_SANITIZE)
   set_tests_properties(integration.demo PROPERTIES TIMEOUT 180 LABELS integration)
 endif()
 
+# The loss of a site, with real daemons and etcd: docs/operations/two-sites.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  add_test(NAME integration.demo_disaster COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/demo/disaster.py --bin ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.demo_disaster PROPERTIES TIMEOUT 300 LABELS integration)
+  foreach(scenario continue_without_either_site wait_for_either_site lose_the_second_site lose_etcd run_without_etcd)
+    add_test(NAME operations.${scenario} COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/operations/two_sites_test.py
+      ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR} ${scenario})
+    set_tests_properties(operations.${scenario} PROPERTIES TIMEOUT 300 LABELS integration)
+  endforeach()
+endif()
+
 # Redis clients against a real daemon. What clients see does not depend on the build, so one is enough.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.clients COMMAND ${CMAKE_SOURCE_DIR}/tests/clients/clients_test.sh ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})

@@ -43,8 +43,8 @@ def show_protection(sites, state):
 
 
 def show_load(sites, site):
-    sites.await_writes(site, 200)
-    latency_s = statistics.median(replied - sent for _, sent, replied in sites.acknowledged(site)[-200:])
+    sites.await_writes(site, 100)
+    latency_s = statistics.median(replied - sent for _, sent, replied in sites.acknowledged(site)[-100:])
     say(f"{len(sites.acknowledged())} writes acknowledged so far; a commit takes {latency_s * 1000:.1f} ms")
     if site == MAIN and latency_s * 1000 < ROUND_TRIP_MS:
         sys.exit("the commits did not wait for the other site")
@@ -59,7 +59,8 @@ def set_up(sites):
     sites.start_all()
     for site in MAIN, RECOVERY, THIRD:
         say(f"{site:10} " + ", ".join(f"{'node' if server in sites.nodes else 'etcd'} {server.name}" for server in sites.at(site)))
-    say(f"etcd's leader is in {MAIN}, which is the slowest case; all timeouts have their defaults")
+    say(f"etcd's leader is in {MAIN}, which is the slowest case")
+    say("the nodes use their default timeouts; etcd's election timeout is 500 ms, to suit the link")
     run(sites, "cluster", "set", sites.nodes[0], "ack-regions=1", "on-region-loss=continue")
     show_protection(sites, "full")
 

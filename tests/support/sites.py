@@ -15,6 +15,7 @@ from processes import HOST, PATIENCE_S, Processes, await_, free_ports, http_ok
 from wan import Wan
 
 MAIN, RECOVERY, THIRD = "mumbai", "chennai", "bangalore"
+WRITE_PAUSE_S, RETRY_PAUSE_S = 0.04, 0.1
 
 
 class Refused(Exception):
@@ -69,6 +70,11 @@ class Node(Server):
             return json.loads(self.call("DW.STATUS"))
         return {}
 
+    def is_primary(self):
+        with contextlib.suppress(OSError, Refused):
+            return self.call("ROLE")[0] == "master"
+        return False
+
     def missing(self, keys):
         """Returns those of the writers' keys that this node does not have."""
         chunks = (keys[at:at + 1000] for at in range(0, len(keys), 1000))
@@ -92,10 +98,10 @@ class Writer(threading.Thread):
 
     def run(self):
         attempts = 0
-        while not self.stopping.wait(0.05):
+        while not self.stopping.wait(RETRY_PAUSE_S):
             self.nodes = self.nodes[1:] + self.nodes[:1]
             with contextlib.suppress(OSError, Refused), Client(self.nodes[0].client_port) as client:
-                while not self.stopping.wait(0.005):
+                while not self.stopping.wait(WRITE_PAUSE_S):
                     attempts += 1
                     key, sent = f"{self.name}:{attempts}", time.monotonic()
                     client.call("SET", key, key)
@@ -114,7 +120,7 @@ class Sites(Processes):
             node.command = (*self._node_command(node, number), *options)
 
     def _etcd_command(self, member):
-        return ("etcd", f"--name={member.name}", f"--data-dir={self.dir}/{member.name}", "--pre-vote",
+        return ("etcd", f"--name={member.name}", f"--data-dir={self.dir}/{member.name}", "--pre-vote", "--election-timeout=500",
                 f"--listen-client-urls=http://{HOST}:{member.client_port}", f"--advertise-client-urls=http://{member.client}",
                 f"--listen-peer-urls=http://{HOST}:{member.peer_port}", f"--initial-advertise-peer-urls=http://{member.peer}",
                 f"--initial-cluster={','.join(f'{m.name}=http://{m.peer}' for m in self.etcd)}")
@@ -148,10 +154,13 @@ class Sites(Processes):
             self.start(member)
         for member in self.etcd:
             await_(f"etcd member {member.name}", lambda member=member: http_ok(member.client_port, "/health"))
+        if len(self.etcd) > 1:
+            self.move_etcd_leader(MAIN)
         for node in self.nodes:
             self.start(node)
         self.await_followers(3)
         await_("all members to be known", lambda: self.nodes[0].status()["failover"].startswith("ready"))
+        self.cli("member", "set", self.nodes[0].client, "db1", f"address={self.nodes[0].peer}")
 
     def at(self, site):
         return [server for server in (*self.nodes, *self.etcd) if server.site == site]
@@ -186,7 +195,7 @@ class Sites(Processes):
         return done.stdout
 
     def primary(self):
-        return next((node for node in self.nodes if node.status().get("writable")), None)
+        return next((node for node in self.nodes if node.is_primary()), None)
 
     def await_followers(self, count):
         """Returns the primary, when that many followers stream from it."""
