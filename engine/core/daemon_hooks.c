@@ -29,6 +29,11 @@ const char *daemon_hooks_preferred_region(const dw_engine *e) {
   return e->host && e->host->preferred_region ? e->host->preferred_region : "";
 }
 
+const char *daemon_hooks_advertise(const dw_engine *e) {
+  const char *address = e->host ? e->host->advertise : NULL;
+  return address && strlen(address) < DW_ADDRESS_BYTES ? address : NULL;
+}
+
 void daemon_hooks_report_replay(dw_engine *e, dw_lsn lsn, dw_lsn end) {
   if (!e->host || !e->host->replay) return;
   e->host->replay->lsn = lsn;

@@ -35,12 +35,14 @@ struct daemon_hooks {
   struct replay_progress *replay;   /* Receives the replay progress. May be NULL. */
   const struct memory_plan *memory; /* Includes the daemon's own parts. If NULL, the engine makes its own plan. */
   const char *preferred_region;     /* Where the primary should be, for the status. May be NULL. */
+  const char *advertise;            /* The address at which other nodes reach `listen`. May be NULL. */
 };
 
 /* These use the engine's hooks. Without hooks, any cluster may be joined and there are no warnings. */
 int daemon_hooks_may_join(dw_engine *, const struct hash128 *cluster_id);
 void daemon_hooks_get_warnings(dw_engine *, struct daemon_warnings *);
 const char *daemon_hooks_preferred_region(const dw_engine *); /* "" if there is none */
+const char *daemon_hooks_advertise(const dw_engine *); /* NULL if there is none, or if it is too long for a message */
 void daemon_hooks_report_replay(dw_engine *, dw_lsn lsn, dw_lsn end);
 
 #endif

@@ -32,6 +32,7 @@ int security_begin(struct security_setup *g, const char *const *own_files) {
   struct node_file node = {0};
   g->host = (struct daemon_hooks){.protects = !c->insecure, .may_join = may_join, .warnings = warnings, .arg = g};
   g->host.preferred_region = c->preferred_region;
+  g->host.advertise = c->advertise;
   const int rc = protected_mode_init(c, &g->protected_mode);
   if (rc) return rc;
   const int found = node_file_load_beside(env_posix(), c->data, own_files, &node);

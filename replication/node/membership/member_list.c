@@ -31,6 +31,7 @@ static void read_sources(dw_engine *e, struct sources *s) {
   if (n->members_report.self.node_id) s->self = n->members_report.self;
   s->reported = n->members_report.known;
   pthread_mutex_unlock(&n->report_mu);
+  if (daemon_hooks_advertise(e)) snprintf(s->self.listen, sizeof s->self.listen, "%s", daemon_hooks_advertise(e));
 }
 
 /* Returns the id of the node at `address`, or 0 if it is unknown. */

@@ -42,6 +42,8 @@ bool membership_needs_own_address(const struct node *n) {
 /* The address at which the others reach this node. Its `listen` option may be a wildcard, or not be the name in its
  * certificate. */
 static const char *own_address(const struct node *n) {
+  const char *advertised = daemon_hooks_advertise(n->e);
+  if (advertised && has_host(advertised)) return advertised;
   for (size_t i = 0; !n->membership.record && i < n->ids.count; i++)
     if (n->ids.at[i].known && n->ids.at[i].node_id == n->members.self.node_id) return n->ids.at[i].address;
   return n->membership.own_address[0] ? n->membership.own_address : n->members.self.listen;

@@ -173,6 +173,7 @@ void promote_start(struct node *n, const struct role_request *r, uint64_t now_ns
   n->candidate = c;
   engine_identity(n->e, &c->id);
   promote_own_address(n, c->own);
+  if (daemon_hooks_advertise(n->e)) snprintf(c->own, sizeof c->own, "%s", daemon_hooks_advertise(n->e));
   c->count = asker_peers(n, c->peer, PROMOTION_PEERS);
   fill_self(n, &self);
   cfg.node_id = c->id.node_id;

@@ -302,6 +302,13 @@ def start_regions(cluster, regions, *flags):
     await_followers(cluster[0], len(cluster) - 1)
 
 
+def the_primary_is_recorded_under_its_advertised_address(n1):
+    advertised = f"localhost:{n1.listen}"
+    n1.start("--name", "n1", "--advertise", advertised)
+    dabbawal("member", "set", n1.resp, "n1", "priority=5")
+    assert [m["address"] for m in n1.status()["membership"]["members"]] == [advertised]
+
+
 def a_lost_region_blocks_writes_and_is_named(n1, n2, n3, n4):
     start_regions((n1, n2, n3), ("pune", "pune", "delhi"), "--prefer-region", "delhi")
     says(finding(n1, "regions-unused")["advice"], "ack-regions=1")
@@ -361,4 +368,5 @@ play(bad_input_changes_nothing, one_node_grows_to_three, a_wrong_address_is_expl
      a_pending_change_blocks_others_until_it_is_forced, only_a_brief_refusal_is_retried, the_primary_is_removed_after_a_switchover,
      the_primary_is_removed_under_etcd, a_voter_without_etcd_does_not_succeed_the_primary, a_forced_change_says_what_it_still_waits_for,
      a_voter_with_a_wrong_address_cannot_vote, a_removed_node_stops_being_the_archiver, settings_are_lowered_first_and_raised_last,
+     the_primary_is_recorded_under_its_advertised_address,
      a_lost_region_blocks_writes_and_is_named, reduced_protection_is_shown_and_wait_counts_no_absent_follower)
