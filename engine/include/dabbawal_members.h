@@ -46,8 +46,8 @@ typedef struct {
   uint32_t ack_regions; /* a sync write waits for voters in this many other regions */
   dw_region_loss on_region_loss;
   uint32_t region_timeout_ms; /* a region is lost when none of its voters has kept up for this long */
-  int pending; /* this version is in the log, but this node does not know it to be committed */
-  int removed; /* this node has been removed from the cluster */
+  int pending;                /* this version is in the log, but this node does not know it to be committed */
+  int removed;                /* this node has been removed from the cluster */
   uint32_t count;
   dw_member_info member[DW_MAX_MEMBERS + 1]; /* with room for one member whose removal is pending */
   uint64_t reserved[8];

@@ -45,7 +45,7 @@ struct member_record {
   struct region_rule regions, old_regions;
   bool continues;             /* "on-region-loss" is "continue" */
   uint32_t region_timeout_ms; /* 0 selects REGION_TIMEOUT_MS */
-  bool forced; /* the previous version does not count, and the record commits without acknowledgements */
+  bool forced;                /* the previous version does not count, and the record commits without acknowledgements */
   uint32_t count;
   struct member_entry entry[MEMBER_ENTRIES_MAX];
 };

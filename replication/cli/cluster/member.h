@@ -43,7 +43,8 @@ int member_find_primary(struct member_session *);
 int member_begin(struct member_session *);
 /* Copies a client address that the node at `from` has reported. Returns false if it is not one to connect to. */
 bool member_reachable_address(const char *reported, const char *from, char out[MSG_ADDRESS_BYTES]);
-/* Returns the member in `status` that should replace the primary, and its client address. Returns NULL if there is none. */
+/* Returns the member in `status` that should replace the primary, and its client address. Returns NULL if there is
+ * none. */
 const cJSON *member_choose_successor(const struct member_session *, char address[MSG_ADDRESS_BYTES]);
 /* Sends a DW.MEMBER or DW.CLUSTER command, given as up to 5 words and a NULL, and adds the session's options. If the
  * command removes the primary, this switches over first. Returns an exit code. */

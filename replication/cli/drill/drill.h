@@ -79,8 +79,8 @@ void drill_check_idle(const struct drill_cluster *, struct drill_lines *reasons)
 void drill_check_isolation(const struct drill_cluster *, struct drill_lines *reasons);
 
 /* drill_cluster.c. Functions that return an error code set dw_last_error. */
-/* Finds the members, starting at any node, and fetches their statuses. Sets *successor to the follower that a switchover
- * would promote, if there is one. */
+/* Finds the members, starting at any node, and fetches their statuses. Sets *successor to the follower that a
+ * switchover would promote, if there is one. */
 int drill_cluster_find(struct drill_cluster *, const char *node, const struct drill_node **successor);
 /* Only lists the members as this node knows them, with the node itself first. It needs no primary. */
 int drill_cluster_list(struct drill_cluster *, const char *node);
