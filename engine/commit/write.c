@@ -83,6 +83,9 @@ int write_refuse_past_lease(const dw_engine *e, const struct block_need *need) {
 int write_refuse_few(const dw_engine *e, const struct block_need *need) {
   char unnamed[GATE_UNNAMED_BYTES];
   const struct region_marks *r = &e->gate.marks.regions;
+  if (need->regions && !r->required && !r->others)
+    return dw_fail(DW_NOT_ENOUGH_FOLLOWERS, "nothing was written: the write requires voters in other regions, but no "
+                                            "membership record names one; see 'dabbawal member set'");
   if (need->regions > r->connected)
     return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
                    "nothing was written: the write requires voters in %u other regions, but only %u other regions are "

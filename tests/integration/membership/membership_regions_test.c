@@ -27,7 +27,7 @@ static void require_region(void) {
 
 START_TEST(a_single_write_can_wait_for_another_region) {
   open_two_sites();
-  FAILS(put(n1, &remote, "a"), DW_NOT_ENOUGH_FOLLOWERS, "other regions"); /* there is no record yet */
+  FAILS(put(n1, &remote, "a"), DW_NOT_ENOUGH_FOLLOWERS, "member set"); /* there is no record yet */
   settle(n1);
   FAILS(put(n1, &(dw_write_options){.mode = DW_ASYNC, .acks = DW_ACK_REGIONS(1)}, "a"), DW_INVALID, "sync mode");
   FAILS(put(n1, &(dw_write_options){.acks = DW_ACK_REGIONS(8)}, "a"), DW_INVALID, "at most 7");
