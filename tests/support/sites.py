@@ -160,7 +160,6 @@ class Sites(Processes):
             self.start(node)
         self.await_followers(3)
         await_("all members to be known", lambda: self.nodes[0].status()["failover"].startswith("ready"))
-        self.cli("member", "set", self.nodes[0].client, "db1", f"address={self.nodes[0].peer}")
 
     def at(self, site):
         return [server for server in (*self.nodes, *self.etcd) if server.site == site]
