@@ -13,13 +13,13 @@ struct failover_outcome {
   uint64_t heard_epoch, heard_ns; /* the last sign of life of a primary; 0 if there was none */
   dw_point longest;               /* the most advanced log end that another node has reported */
   uint64_t old_epoch, started_ns;
-  bool handover, sync;            /* as given to outcome_elected */
+  bool handover, sync; /* as given to outcome_elected */
 };
 
 /* The primary of `epoch` was alive at `at_ns`. */
 void outcome_primary_alive(struct failover_outcome *, uint64_t epoch, uint64_t at_ns);
-/* Another node's log ends at `end`. `stopped`: that node does not write to it any more. Returns true if this changes the
- * report of a completed promotion. */
+/* Another node's log ends at `end`. `stopped`: that node does not write to it any more. Returns true if this changes
+ * the report of a completed promotion. */
 bool outcome_log_end(struct failover_outcome *, uint64_t node_id, dw_point end, bool stopped);
 
 void outcome_start(struct failover_outcome *, const dw_promote_options *, uint64_t old_primary, uint64_t wall_ms,
@@ -27,8 +27,8 @@ void outcome_start(struct failover_outcome *, const dw_promote_options *, uint64
 /* The promotion has its promises. It may have turned into a handover, or may no longer be forced. `sync`: writes wait
  * until followers have them on disk. */
 void outcome_elected(struct failover_outcome *, bool handover, bool forced, bool sync);
-/* `previous` is the last epoch before `begun`; all zero if it is unknown. If another node began it, that node is the old
- * primary. */
+/* `previous` is the last epoch before `begun`; all zero if it is unknown. If another node began it, that node is the
+ * old primary. */
 void outcome_complete(struct failover_outcome *, const struct epoch_record *begun, const struct epoch_record *previous,
                       uint64_t now_ns);
 void outcome_verify(struct failover_outcome *, dw_lsn probe_lsn, uint64_t committed_ns);

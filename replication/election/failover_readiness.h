@@ -30,11 +30,11 @@ struct failover_readiness_peer {
 struct failover_readiness_input {
   const struct failover_readiness_peer *peer;
   size_t peers;
-  bool recorded; /* the peers come from a membership record */
-  bool no_vote;  /* this node is not one of the voters */
-  bool follower; /* this node gives a promise itself, if it is a voter */
-  bool blind;    /* no primary is telling this follower which nodes are available */
-  size_t need;   /* promises needed, unless `by_region` */
+  bool recorded;  /* the peers come from a membership record */
+  bool no_vote;   /* this node is not one of the voters */
+  bool follower;  /* this node gives a promise itself, if it is a voter */
+  bool blind;     /* no primary is telling this follower which nodes are available */
+  size_t need;    /* promises needed, unless `by_region` */
   bool by_region; /* the available voters are enough because of their regions (voters_outnumber_by_region) */
   uint32_t
       sync_acks; /* most acknowledgements that a sync write waits for, by node or per-write settings; 0 if none waits */

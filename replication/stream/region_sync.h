@@ -6,7 +6,8 @@
  *     +------------- too slow, or no longer wanted --------+    unclear v   | not done yet
  *     +------------------------------------------------------------- CHECKING
  *
- * From TIGHTENED on, writes need a quorum of the recorded regions and one of the wanted regions (ack_quorum.in_sync). */
+ * From TIGHTENED on, writes need a quorum of the recorded regions and one of the wanted regions (ack_quorum.in_sync).
+ */
 #ifndef DW_REPLICATION_REGION_SYNC_H
 #define DW_REPLICATION_REGION_SYNC_H
 

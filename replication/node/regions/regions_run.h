@@ -13,10 +13,10 @@ struct promotion;
 
 struct node_regions {
   /* Loop thread. */
-  struct region_sync sync;   /* on a primary */
-  struct region_record seen; /* from the last read */
+  struct region_sync sync;                                               /* on a primary */
+  struct region_record seen;                                             /* from the last read */
   enum { ASKS_NOTHING, ASKS_ROUTINE, ASKS_TO_READ, ASKS_TO_CLAIM } asks; /* the last two are for a promotion */
-  unsigned views;            /* node_membership.views at the last step */
+  unsigned views;                                                        /* node_membership.views at the last step */
   struct region_names logged;
 
   pthread_mutex_t mu; /* guards the rest; a leaf, except that `wake` is called with it */

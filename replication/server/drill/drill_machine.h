@@ -3,18 +3,18 @@
  *   IDLE --START--> RUNNING --ISOLATE--> ISOLATED --RESTORE--> RESTORING --END--> ENDING --> IDLE
  *
  * The node is cut off exactly while the state is ISOLATED. The deadline has the same effect as END, in every state, so
- * nothing depends on the CLI. While RESTORING or ENDING, the original primary takes its role back. Whichever node is the
- * primary at the end deletes the probe keys. Nothing is stored on disk, so a restart ends the node's part. */
+ * nothing depends on the CLI. While RESTORING or ENDING, the original primary takes its role back. Whichever node is
+ * the primary at the end deletes the probe keys. Nothing is stored on disk, so a restart ends the node's part. */
 #ifndef DW_DRILL_MACHINE_H
 #define DW_DRILL_MACHINE_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#define DRILL_ID_BYTES 33u        /* 1 to 32 letters and digits, and the NUL */
-#define DRILL_MAX_MS 3600000u     /* the latest deadline */
-#define DRILL_TRIES 5u            /* for the switchover, and for deleting the probe keys */
-#define DRILL_RETURN_MS 600000u   /* how long an ENDING node waits for a chance to take its role back */
+#define DRILL_ID_BYTES 33u              /* 1 to 32 letters and digits, and the NUL */
+#define DRILL_MAX_MS 3600000u           /* the latest deadline */
+#define DRILL_TRIES 5u                  /* for the switchover, and for deleting the probe keys */
+#define DRILL_RETURN_MS 600000u         /* how long an ENDING node waits for a chance to take its role back */
 #define DRILL_KEYS "dabbawal:drill:%s:" /* with the id: the prefix of a drill's probe keys */
 
 enum drill_state { DRILL_IDLE, DRILL_RUNNING, DRILL_ISOLATED, DRILL_RESTORING, DRILL_ENDING };

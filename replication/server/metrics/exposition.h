@@ -28,11 +28,11 @@ void expose_counter(struct exposition *, const char *name, uint64_t value, const
 void expose_seconds(struct exposition *, const char *name, uint64_t ms, const char *help); /* a gauge; see expose_ms */
 
 /* Parts of metrics_render. */
-void latency_metrics(struct exposition *);  /* metrics_latency.c */
-void forecast_metrics(struct exposition *); /* metrics_forecast.c */
+void latency_metrics(struct exposition *);       /* metrics_latency.c */
+void forecast_metrics(struct exposition *);      /* metrics_forecast.c */
 void last_failover_metrics(struct exposition *); /* metrics_last_failover.c */
-void process_metrics(struct exposition *);  /* metrics_process.c */
-void region_metrics(struct exposition *);   /* metrics_regions.c */
-void max_lag_metrics(struct exposition *);  /* metrics_regions.c */
+void process_metrics(struct exposition *);       /* metrics_process.c */
+void region_metrics(struct exposition *);        /* metrics_regions.c */
+void max_lag_metrics(struct exposition *);       /* metrics_regions.c */
 
 #endif
