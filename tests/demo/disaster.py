@@ -75,9 +75,9 @@ def lose_main_site(sites):
     lost_at = time.monotonic()
     sites.lose(MAIN)
     say("it neither closes nor refuses connections, so the survivors wait for the primary's lease to expire")
-    first_reply = await_(f"a write in {RECOVERY}", lambda: [replied for _, _, replied in sites.acknowledged(RECOVERY) if replied > lost_at])[0]
+    replies = await_(f"a write in {RECOVERY}", lambda: [replied for _, _, replied in sites.acknowledged(RECOVERY) if replied > lost_at])
     show_protection(sites, "reduced")
-    rto_s, keys = first_reply - lost_at, acknowledged_keys(sites, MAIN)
+    rto_s, keys = replies[0] - lost_at, acknowledged_keys(sites, MAIN)
     say(f"RTO {rto_s:.1f} s from the disaster to the first acknowledged write ({'within' if rto_s < RTO_TARGET_S else 'MISSED'} "
         f"the target of {RTO_TARGET_S} s)")
     if missing := sites.primary().missing(keys):

@@ -189,7 +189,8 @@ class Sites(Processes):
 
     def cli(self, *words):
         """Runs the dabbawal command, which must succeed, and returns its output."""
-        done = subprocess.run([f"{self.binaries}/dabbawal", *words], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+        done = subprocess.run([f"{self.binaries}/dabbawal", *words], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                              check=False)
         assert done.returncode == 0, f"dabbawal {' '.join(words)}: {done.stdout}"
         return done.stdout
 
