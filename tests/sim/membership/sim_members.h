@@ -140,6 +140,8 @@ void members_aim(struct sim_node *primary, unsigned with);
 void members_split(struct world *, unsigned near, uint64_t ns);
 /* Mostly returns the voter with the longest log among `side`, but sometimes a node that has to refuse, or NULL. */
 struct sim_node *members_draw_candidate(struct world *, unsigned side);
+/* Soon promotes a node on the `near` side of the partition, after it has stepped down if it is the primary. */
+void members_promote_near(struct world *, uint64_t within_ns);
 void members_faults_start(struct world *);
 
 #endif

@@ -75,6 +75,10 @@ static void promote_near_event(struct world *w, struct sim_node *none, void *arg
   soon(w, 50 * MS, 300 * MS, promote_event, n);
 }
 
+void members_promote_near(struct world *w, uint64_t within_ns) {
+  soon(w, within_ns / 3, within_ns, promote_near_event, NULL);
+}
+
 static void start_event(struct world *w, struct sim_node *none, void *arg) {
   (void)none;
   if (!members_stays_off(arg)) node_start(w, arg);
@@ -101,7 +105,7 @@ void members_aim(struct sim_node *primary, unsigned with) {
   struct world *w = primary->w;
   struct sim_members *m = w->members;
   struct rng *r = &m->rng;
-  if (w->healing || m->split_ns > w->now || !rng_percent(r, m->aim_pct) || regions_aim(primary)) return;
+  if (w->healing || m->split_ns > w->now || regions_aim(primary) || !rng_percent(r, m->aim_pct)) return;
   unsigned near = node_bit(primary);
   for (unsigned i = 0; i < w->plan.nodes; i++)
     if (rng_percent(r, (with >> i) & 1 ? 75 : 25)) near |= 1u << i;
@@ -115,7 +119,7 @@ void members_aim(struct sim_node *primary, unsigned with) {
     return;
   }
   if (rng_percent(r, 85)) soon(w, 1 * MS, ns, promote_far_event, NULL);
-  if (rng_percent(r, 35)) soon(w, ns / 3, ns, promote_near_event, NULL);
+  if (rng_percent(r, 35)) members_promote_near(w, ns);
 }
 
 /* ---- a replaced node --------------------------------------------------------------------------- */

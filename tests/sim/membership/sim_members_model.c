@@ -55,8 +55,7 @@ bool members_waits_for_all_acks(const struct world *w, const struct wreq *q) {
 
 bool members_waits_for_disks(const struct world *w, const struct wreq *q) {
   const struct block_need *need = &q->rec->need;
-  const bool followers_sync = need->ack != DW_ACK_RECEIVED || members_at(w, q->rec)->ack_regions;
-  return need->durability == DW_DURABILITY_DISK && followers_sync;
+  return members_at(w, q->rec)->ack_regions || (need->durability == DW_DURABILITY_DISK && need->ack != DW_ACK_RECEIVED);
 }
 
 bool members_protects(const struct world *w, const struct wreq *q) {

@@ -24,6 +24,7 @@ struct sim_regions {
   uint32_t ack_regions, timeout_ms;
   bool continues; /* with the two above, the settings that the operator makes first */
   bool deletes;   /* the operator deletes the key from time to time */
+  bool flaps;     /* regions come and go quickly, and there are few other faults, so that the key changes often */
   uint32_t aim_pct;
   uint64_t fault_gap_ns;
 
@@ -61,6 +62,7 @@ void regions_plan(struct world *); /* makes the world a region world */
 void regions_print(const struct world *);
 void regions_start(struct world *);
 const char *regions_option(const struct sim_node *); /* NULL in other worlds */
+struct member_change regions_move(int node, unsigned region_index);
 /* Draws a change of a region setting. Returns false if another kind of change is to be made. */
 bool regions_draw_change(struct world *, const struct sim_config *, struct member_change *);
 /* Returns true if the loss of the node's disk leaves a copy of each protected write; true in other worlds. */
@@ -73,7 +75,7 @@ bool regions_lose_one(struct world *);
 
 unsigned regions_neighbors(const struct sim_node *); /* the nodes of its region, including itself */
 void regions_faults_start(struct world *);
-/* A change on this primary has reached another step. Returns false if no fault of a region was aimed at it. */
+/* A change on this primary has reached another step. Returns false if members_aim is to decide. */
 bool regions_aim(struct sim_node *primary);
 void regions_aim_at_open(struct sim_node *);
 /* A node sends a write of the key. Returns by how much the request is delayed. */

@@ -75,10 +75,6 @@ bool regions_covers(const struct world *w, const struct rec *r) {
   return key && key->since && !is_after(r, key->epoch, key->lsn);
 }
 
-static unsigned synced_copies(const struct rec *r) {
-  return r->durable & (r->kept | r->away);
-}
-
 /* ---- candidates that would lose a write ---------------------------------------------------------- */
 
 static bool may_stand(const struct world *w, const struct sim_node *n, const struct sim_config *c, unsigned promises) {
@@ -128,11 +124,10 @@ static const struct rec *block_at(const struct world *w, const struct region_rec
 
 static void check_barrier(struct sim_node *n, const struct region_record *key, const struct rec *r) {
   const struct sim_config *c = members_at(n->w, r);
-  const unsigned copies = r->durable | (r->need.durability == DW_DURABILITY_DISK ? 0 : node_bit(n));
-  if (c->since == key->since && !regions_is_quorum(c, list_of(key), copies))
+  if (c->since == key->since && !regions_is_quorum(c, list_of(key), r->durable))
     world_violation(n->w, n, "listed regions have the log",
                     "it lists the regions %x, but LSN %llu is only on the disks %02x of version %llu", list_of(key),
-                    (ull)r->last_lsn, copies, (ull)c->version);
+                    (ull)r->last_lsn, r->durable, (ull)c->version);
 }
 
 static void check_list(struct sim_node *n, const struct region_record *key) {
@@ -179,15 +174,10 @@ void regions_put(struct world *w, const struct lease_request *q) {
 
 /* ---- writes and promotions ---------------------------------------------------------------------- */
 
-/* The primary's own copy needs no sync under OS durability, unless it is the only one. */
-static unsigned copies_of(const struct sim_node *n, const struct rec *r, bool alone) {
-  return synced_copies(r) | (r->need.durability == DW_DURABILITY_DISK || alone ? 0 : node_bit(n));
-}
-
 static bool satisfies(const struct sim_node *n, const struct rec *r, const struct region_record *key) {
   const struct sim_config *c = members_at(n->w, r);
   const unsigned listed = key->since == c->since ? listed_in(key, c) : ALL_REGIONS;
-  return spans_enough(c, listed, copies_of(n, r, count_nodes(voters_in(c, listed)) == 1));
+  return spans_enough(c, listed, r->durable);
 }
 
 /* After the key is deleted, the primary goes on with the last list that it knew to be recorded. */
@@ -199,11 +189,11 @@ static void check_setting(struct sim_node *n, const struct wreq *q, const struct
   world_violation(n->w, n, "region quorum",
                   "write %u is acknowledged and on the disks %02x, but version %llu has ack-regions %u and the regions "
                   "%x count",
-                  q->id, synced_copies(q->rec), (ull)c->version, c->ack_regions, listed);
+                  q->id, q->rec->durable, (ull)c->version, c->ack_regions, listed);
 }
 
 static unsigned other_regions(const struct sim_node *n, const struct sim_config *c, const struct rec *r) {
-  return count_nodes(regions_of(c, synced_copies(r)) & ~c->region[n->idx]);
+  return count_nodes(regions_of(c, r->durable) & ~c->region[n->idx]);
 }
 
 /* The write may have waited until a later version was in effect. */
@@ -215,10 +205,10 @@ static void check_options(struct sim_node *n, const struct wreq *q) {
     enough = other_regions(n, c, q->rec) >= regions;
     if (c == q->rec->config) break;
   }
-  if (!enough || followers < acks)
+  if (!enough || followers < acks || (regions && !(q->rec->durable & node_bit(n))))
     world_violation(n->w, n, "answered as asked",
                     "write %u asked for %u followers and %u other regions, but is acknowledged with the disks %02x",
-                    q->id, acks, regions, synced_copies(q->rec));
+                    q->id, acks, regions, q->rec->durable);
   n->w->st.region_writes += regions != 0;
 }
 

@@ -17,7 +17,7 @@ static const char *const names[SIM_REGIONS] = {"r0", "r1", "r2"};
 
 /* A layout has one digit for each voter, which is its region. Node 0 is the first primary. */
 static unsigned draw_layout(struct world *w) {
-  static const char *const layouts[] = {"01", "01", "001", "001", "011", "0011", "0011", "012", "012", "00112"};
+  static const char *const layouts[] = {"01", "01", "001", "001", "011", "0001", "0011", "012", "012", "00112"};
   struct sim_regions *g = w->regions;
   struct plan *p = &w->plan;
   const char *layout = layouts[rng_below(&g->rng, sizeof layouts / sizeof *layouts)];
@@ -36,6 +36,18 @@ static void draw_coordinator(struct world *w) {
   l->opt.cooldown_ns = PICK(r, 0, 0, 2) * SEC;
   l->hand = rng_percent(r, 60);
   l->gap_ns = PICK(r, 2, 5, 15) * SEC;
+}
+
+static void make_flap(struct world *w) {
+  struct sim_regions *g = w->regions;
+  struct lease_plan *l = &w->lease->plan;
+  g->flaps = l->hand = true;
+  g->timeout_ms = (uint32_t)PICK(&g->rng, 200, 300);
+  g->aim_pct = (uint32_t)PICK(&g->rng, 30, 60);
+  g->fault_gap_ns = 4 * SEC;
+  w->plan.fault_gap_ns = l->put_ns = l->answer_ns = 0;
+  w->plan.wipes = false;
+  w->members->change_gap_ns = 20 * SEC;
 }
 
 void regions_plan(struct world *w) {
@@ -57,11 +69,12 @@ void regions_plan(struct world *w) {
   m->aim_pct = (uint32_t)PICK(r, 5, 15, 40);
   m->change_gap_ns = PICK(r, 300 * MS, 1 * SEC, 10 * SEC);
   g->ack_regions = regions > 2 && rng_percent(r, 40) ? 2 : 1;
-  g->timeout_ms = (uint32_t)PICK(r, 500, 500, 1000);
+  g->timeout_ms = (uint32_t)PICK(r, 200, 500, 500, 1000);
   g->continues = w->lease && rng_percent(r, 85);
   g->deletes = w->lease && rng_percent(r, 30);
   g->aim_pct = (uint32_t)PICK(r, 15, 30, 50);
   g->fault_gap_ns = PICK(r, 4, 8) * SEC;
+  if (g->continues && rng_percent(r, 50)) make_flap(w);
 }
 
 void regions_print(const struct world *w) {
@@ -69,8 +82,9 @@ void regions_print(const struct world *w) {
   if (!g) return;
   printf("  plan: nodes in the regions");
   for (unsigned i = 0; i < w->plan.nodes; i++) printf(" %s", names[g->site[i]]);
-  printf(", ack-regions %u, %s after %u ms, faults at %u%% of the writes of the key%s\n", g->ack_regions,
-         g->continues ? "continue" : "wait", g->timeout_ms, g->aim_pct, g->deletes ? ", the key is deleted" : "");
+  printf(", ack-regions %u, %s after %u ms, faults at %u%% of the writes of the key%s%s\n", g->ack_regions,
+         g->continues ? "continue" : "wait", g->timeout_ms, g->aim_pct, g->deletes ? ", the key is deleted" : "",
+         g->flaps ? ", regions flap" : "");
 }
 
 const char *regions_option(const struct sim_node *n) {
@@ -92,18 +106,24 @@ static struct member_change loss_policy(bool continues) {
   return change;
 }
 
+struct member_change regions_move(int node, unsigned region_index) {
+  struct member_change change = {.kind = MEMBER_SET, .name = "region"};
+  snprintf(change.member, sizeof change.member, "n%d:7400", node);
+  snprintf(change.value, sizeof change.value, "%s", names[region_index]);
+  return change;
+}
+
 bool regions_draw_change(struct world *w, const struct sim_config *c, struct member_change *change) {
   struct rng *r = w->regions ? &w->regions->rng : NULL;
   if (!r || rng_percent(r, 40)) return false;
   const uint64_t kind = rng_below(r, 3);
   if (!c->ack_regions || kind == 0) {
     *change = setting("ack-regions", PICK(r, 0, 1, 1, 2), "");
-  } else if (kind == 1) {
+  } else if (kind == 1 || (w->regions->continues && !c->since)) {
     *change = loss_policy(!c->since || rng_percent(r, 40));
   } else {
-    *change = (struct member_change){.kind = MEMBER_SET, .name = "region"};
-    snprintf(change->member, sizeof change->member, "n%u:7400", (unsigned)rng_below(r, w->plan.nodes));
-    snprintf(change->value, sizeof change->value, "%s", names[rng_below(r, SIM_REGIONS)]);
+    const int node = (int)rng_below(r, w->plan.nodes);
+    *change = regions_move(node, (unsigned)rng_below(r, SIM_REGIONS));
   }
   return true;
 }
@@ -116,7 +136,7 @@ static void setup_event(struct world *w, struct sim_node *none, void *arg) {
   (void)none, (void)arg;
   if (c->record.region_timeout_ms != g->timeout_ms)
     change = setting("region-timeout", g->timeout_ms, "ms");
-  else if (c->record.continues != g->continues)
+  else if (c->record.continues != g->continues && (c->ack_regions || w->seed % 2))
     change = loss_policy(g->continues);
   else if (!c->ack_regions)
     change = setting("ack-regions", g->ack_regions, "");
