@@ -122,7 +122,7 @@ def lose_the_second_site():
         c.wan.cut(MAIN, RECOVERY)
         c.await_protection("reduced")
         c.await_writes(MAIN, 5)
-        c.lose(MAIN)
+        Sites.lose(c, MAIN, silent=REAL)  # etcd's leader cannot be moved while the link is cut
         if not REAL:
             c.wan.restore(MAIN)  # resets the connections, so that Chennai need not wait for a timeout
         c.wan.cut(MAIN, RECOVERY, False)
