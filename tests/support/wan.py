@@ -9,7 +9,6 @@ usage: wan.py ROUND_TRIP_MS PORT TARGET_PORT      runs one relay that delays all
 
 import asyncio
 import contextlib
-import ctypes
 import os
 import selectors
 import socket
@@ -18,9 +17,7 @@ import sys
 import threading
 
 HOST = "127.0.0.1"
-SO_ATTACH_FILTER, SO_DETACH_FILTER = 26, 27
 NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST = 4, 20, 1
-DROP_ALL = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))  # the BPF program "return 0"
 
 
 def _socket_name(port, peer_port):
@@ -49,7 +46,16 @@ def _has_file(pid, name):
 class _Relay:
     def __init__(self, site, port, target):
         self.site, self.port, self.target = site, port, target
-        self.server, self.silent = None, False
+        self.server, self.silent = None, ()
+
+    def fall_silent(self):
+        """Fills the port's queue of connections and accepts none, so that the kernel drops new ones without an answer."""
+        listener, filler = self.server.sockets[0].dup(), socket.socket()
+        self.server.close()
+        listener.listen(0)
+        filler.setblocking(False)
+        filler.connect_ex((HOST, self.port))
+        self.server, self.silent = None, (listener, filler)
 
 
 class Wan:
@@ -97,24 +103,23 @@ class Wan:
         asyncio.run_coroutine_threadsafe(run(), self._loop).result()
 
     async def _listen(self, relay):
-        if not relay.server:
+        if not relay.server and not relay.silent:
             relay.server = await asyncio.start_server(lambda *streams: self._accept(relay, *streams), HOST, relay.port)
-            relay.port, relay.silent = relay.server.sockets[0].getsockname()[1], False
+            relay.port = relay.server.sockets[0].getsockname()[1]
 
     async def _refuse(self, relay, on):
         if not on:
             await self._listen(relay)
-        elif relay.server and not relay.silent:
+        elif relay.server:
             relay.server.close()
             relay.server = None
 
     async def _lose(self, site):
         self._lost.add(site)
         for relay in self._relays.values():
-            if relay.site == site:
+            if relay.site == site and not relay.silent:
                 await self._listen(relay)
-                relay.server.sockets[0].setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HP", 1, ctypes.addressof(DROP_ALL)))
-                relay.silent = True
+                relay.fall_silent()
 
     async def _restore(self, site):
         for task, ends in self._connections.items():
@@ -123,8 +128,10 @@ class Wan:
         self._lost.discard(site)
         for relay in self._relays.values():
             if relay.site == site and relay.silent:
-                relay.server.sockets[0].setsockopt(socket.SOL_SOCKET, SO_DETACH_FILTER, 0)
-                relay.silent = False
+                for held in relay.silent:
+                    held.close()
+                relay.silent = ()
+                await self._listen(relay)
 
     async def _cut_link(self, ends, on):
         self._cut = self._cut | {ends} if on else self._cut - {ends}
