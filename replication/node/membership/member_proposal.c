@@ -118,6 +118,13 @@ static int check_voters(struct node *n, const struct engine_identity *id, const 
                                      : "sync writes stop until enough voters are connected");
 }
 
+/* `describe` fills in a reported region, so setting the same one looks like no change although the record has none. */
+static bool lacks_region(const struct member_record *r, const struct member_change *c) {
+  uint32_t i = 0;
+  return c->kind == MEMBER_SET && strcmp(c->name, "region") == 0 && member_lookup(r, c->member, &i) == DW_OK &&
+         !r->entry[i].region[0];
+}
+
 int member_proposal_for(struct node *n, const struct member_change *c, struct member_record *r, bool *needed) {
   const struct node_membership *m = &n->membership;
   struct engine_identity id;
@@ -136,7 +143,7 @@ int member_proposal_for(struct node *n, const struct member_change *c, struct me
   rc = member_change_apply(r, c, needed);
   if (rc == DW_OK && r->continues && !(m->record && m->record->continues) && !regions_have_coordinator(n))
     return dw_fail(DW_INVALID, "on-region-loss=continue needs etcd; start all voters with --coordinator");
-  *needed |= joined || !m->record || m->pending_lsn;
+  *needed |= joined || !m->record || m->pending_lsn || (rc == DW_OK && lacks_region(m->record, c));
   return rc || !*needed || c->force || n->role != DW_PRIMARY ? rc : check_voters(n, &id, r);
 }
 
