@@ -338,7 +338,8 @@ static void handed(struct promotion *p) {
 /* ---- the coordinator's record of the regions ---------------------------------------------------- */
 
 static uint64_t read_end_ns(const struct promotion *p) {
-  return p->start_ns + (p->cfg.timeout_ns / 4 < READ_REGIONS_NS ? p->cfg.timeout_ns / 4 : READ_REGIONS_NS);
+  const uint64_t share_ns = p->cfg.timeout_ns / (p->cfg.force ? 4 : 3);
+  return p->start_ns + (share_ns < READ_REGIONS_NS ? share_ns : READ_REGIONS_NS);
 }
 
 static void await_regions(struct promotion *p) {
