@@ -8,20 +8,22 @@
 static const char golden[] = "\x01\x00\x03\x02\x02\x01\x03\x00"     /* layout, forced, two quorums, entries */
                              "\x08\x07\x06\x05\x04\x03\x02\x01"     /* version */
                              "\xc1\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xff" /* cluster id */
+                             "\x02\x01\x01\x00\xb8\x0b\0\0"         /* ack-regions twice, continue, region-timeout */
+                             "\x05\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0" /* since, twice */
                              "\x01\0\0\0\0\0\0\x80"                 /* a voter */
                              "\xa1\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xff"
-                             "\x40\x42\x0f\x00\x02\x07"
-                             "\x03one\x06h:7400\x06h:6400\x02us"
+                             "\x40\x42\x0f\x00\x02\x07\x88\x13\0\0"
+                             "\x03one\x06h:7400\x06h:6400\x02us\x02in"
                              "\0\0\0\0\0\0\0\0" /* a learner that has not answered */
                              "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"
-                             "\0\0\0\0\x01\x01"
-                             "\x00\x03l:1\x00\x00"
+                             "\0\0\0\0\x01\x01\0\0\0\0"
+                             "\x00\x03l:1\x00\x00\x00"
                              "\x03\0\0\0\0\0\0\0" /* a voter that this version removes */
                              "\xa3\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xff"
-                             "\x64\0\0\0\x03\x03"
-                             "\x00\x03r:1\x00\x00";
+                             "\x64\0\0\0\x03\x03\0\0\0\0"
+                             "\x00\x03r:1\x00\x00\x00";
 
-enum { GOLDEN_BYTES = sizeof golden - 1, VOTER = 32, LEARNER = VOTER + 51, REMOVED = LEARNER + 37 };
+enum { GOLDEN_BYTES = sizeof golden - 1, VOTER = 56, LEARNER = VOTER + 58, REMOVED = LEARNER + 42 };
 
 static const struct member_record example = {
     .cluster_id = {{0xc1, [15] = 0xff}},
@@ -30,6 +32,10 @@ static const struct member_record example = {
     .acks = 2,
     .old_mode = DW_SEMI_SYNC,
     .old_acks = 1,
+    .regions = {.acks = 2, .since = 5},
+    .old_regions = {.acks = 1, .since = 4},
+    .continues = true,
+    .region_timeout_ms = 3000,
     .count = 3,
     .entry = {{0x8000000000000001,
                {{0xa1, [15] = 0xff}},
@@ -38,12 +44,14 @@ static const struct member_record example = {
                true,
                true,
                1000000,
+               5000,
                "one",
                "h:7400",
                "h:6400",
-               "us"},
+               "us",
+               "in"},
               {.state = DW_MEMBER_LEARNER, .was_member = true, .address = "l:1"},
-              {3, {{0xa3, [15] = 0xff}}, DW_MEMBER_REMOVED, true, true, false, 100, "", "r:1", "", ""}}};
+              {3, {{0xa3, [15] = 0xff}}, DW_MEMBER_REMOVED, true, true, false, 100, 0, "", "r:1", "", "", ""}}};
 
 static struct member_record r, decoded;
 
@@ -94,14 +102,19 @@ START_TEST(each_invalid_field_is_refused) {
                  {5, 0},
                  {6, MEMBER_ENTRIES_MAX + 1},
                  {7, 1},
+                 {32, DW_MAX_REGIONS},
+                 {33, 0}, /* `since` without ack-regions */
+                 {34, 0}, /* `since` without continue */
+                 {35, 1},
+                 {47, 2}, /* `since` is after the version */
                  {VOTER + 28, 0},
                  {VOTER + 28, DW_MEMBER_REMOVED + 1},
                  {VOTER + 28, DW_MEMBER_LEARNER}, /* no voter is left */
                  {VOTER + 29, 8},
                  {VOTER + 29, 2}, /* it was a voter, but not a member */
-                 {VOTER + 30, DW_NAME_BYTES},
-                 {VOTER + 31, '\n'},
-                 {VOTER + 31, 0},
+                 {VOTER + 34, DW_NAME_BYTES},
+                 {VOTER + 35, '\n'},
+                 {VOTER + 35, 0},
                  {LEARNER + 28, DW_MEMBER_VOTER}, /* without a node id */
                  {REMOVED, 0}};
   char bytes[GOLDEN_BYTES];
@@ -129,6 +142,7 @@ START_TEST(the_largest_record_has_64_members) {
     memset(m->address, 'a', sizeof m->address - 1);
     memset(m->client, 'c', sizeof m->client - 1);
     memset(m->region, 'r', sizeof m->region - 1);
+    memset(m->old_region, 'o', sizeof m->old_region - 1);
   }
   ck_assert_int_eq(round_trip(), DW_OK);
   ck_assert_uint_eq(member_record_count(&decoded, DW_MEMBER_VOTER), DW_MAX_MEMBERS);
