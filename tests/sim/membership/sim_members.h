@@ -25,7 +25,7 @@ struct sim_config {
   dw_mode mode;
   uint32_t acks, ack_regions;
   uint64_t since; /* as in struct region_rule */
-  bool forced; /* the record is forced, or a forced record has committed it */
+  bool forced;    /* the record is forced, or a forced record has committed it */
   unsigned voters, learners, leaving;
   unsigned region[SIM_NODES];            /* of each voter, as a set of regions (sim_regions.h) */
   struct hash128 incarnation[SIM_NODES]; /* of the voters and the leaving node */

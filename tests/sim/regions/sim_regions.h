@@ -39,7 +39,7 @@ struct sim_regions {
 
 /* ---- sim_regions_model.c ---------------------------------------------------------------------- */
 
-unsigned regions_bit(const char *name);                              /* 0 if the name is empty */
+unsigned regions_bit(const char *name);                         /* 0 if the name is empty */
 unsigned regions_of(const struct sim_config *, unsigned nodes); /* by the voters among the nodes */
 /* Returns the regions that count for the version, or 0 if etcd has no list for it. */
 unsigned regions_listed(const struct world *, const struct sim_config *);
