@@ -201,6 +201,13 @@ static void probe_event(struct world *w, struct sim_node *none, void *arg) {
   world_at(w, w->now + PROBE_GAP_NS, NULL, probe_event, NULL);
 }
 
+/* A delayed write from the time of the faults may still record the survivors as out of sync. */
+static bool list_may_change(const struct world *w) {
+  for (const struct lease_request *q = w->lease->requests; q; q = q->next)
+    if (q->action.kind == FO_REGIONS) return true;
+  return false;
+}
+
 bool regions_lose_one(struct world *w) {
   struct sim_regions *g = w->regions;
   const struct sim_config *c = members_at(w, w->node[w->primary].tail);
@@ -208,7 +215,7 @@ bool regions_lose_one(struct world *w) {
   const bool crashes = rng_percent(&g->rng, 50);
   g->lost = regions_neighbors(&w->node[victim]);
   if (!w->lease || !c->ack_regions || !(c->voters & ~g->lost) || rng_percent(&g->rng, 50)) return false;
-  if (!c->since && !regions_is_quorum(c, ALL_REGIONS, ~g->lost)) return false;
+  if (c->since ? list_may_change(w) : !regions_is_quorum(c, ALL_REGIONS, ~g->lost)) return false;
   w->calm.waits = true;
   w->calm.since_ns = w->now;
   w->calm.until_ns = w->now + SURVIVAL_NS;
