@@ -145,6 +145,8 @@ if(TARGET dw_engine AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   dw_unit_mutants(reservations engine_reservations_test)
   dw_unit_mutants(cert_binding replication_cert_binding_test "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
   dw_unit_mutants(catch_up replication_catch_up_test "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
+  dw_unit_mutants(commit_gate engine_gate_test)
+  dw_unit_mutants(regions replication_regions_test "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
   dw_unit_mutants(backup_retention replication_backup_retention_test "$<TARGET_OBJECTS:dw_replication>;${UV_LINK_LIBRARIES}")
 endif()
 

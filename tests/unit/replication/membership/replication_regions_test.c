@@ -112,6 +112,15 @@ START_TEST(a_write_is_acknowledged_exactly_when_the_nodes_that_lack_it_cannot_el
 }
 END_TEST
 
+START_TEST(a_region_has_a_write_only_when_it_is_on_disk_there) {
+  start_regions("aab", 1, "1", "wait");
+  start_primary(0);
+  acknowledge(2, 20);
+  acknowledge_from(3, 3, 20, 10);
+  ck_assert(acknowledged() == 10 && marks.mark[LEVEL_RECEIVED][0] == 10 && marks.regions.durable[0] == 10);
+}
+END_TEST
+
 START_TEST(one_region_can_elect_a_primary_only_once_the_setting_is_committed) {
   start_regions("aabb", 1, "0", "wait");
   ck_assert(!is_elected(3, 0, BIT(4), 0));
@@ -317,6 +326,7 @@ int main(void) {
   tcase_add_test(t, each_period_of_continuing_has_its_own_number);
   tcase_add_loop_test(t, a_write_is_acknowledged_exactly_when_the_nodes_that_lack_it_cannot_elect_a_primary, 0,
                       sizeof clusters / sizeof *clusters);
+  tcase_add_test(t, a_region_has_a_write_only_when_it_is_on_disk_there);
   tcase_add_test(t, one_region_can_elect_a_primary_only_once_the_setting_is_committed);
   tcase_add_test(t, a_member_that_moves_counts_in_both_regions_until_the_move_is_committed);
   tcase_add_loop_test(t, a_candidate_obeys_the_record_of_the_regions, 0, 2);
