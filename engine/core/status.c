@@ -234,14 +234,8 @@ static void status_cache(dw_engine *e, dw_status *s, size_t size) {
     status_memory(e, s, &state);
 }
 
-int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
-  CANCEL_GUARD;
-  if (!e || !s) return dw_fail_null("dw_status_get", e ? "the status" : "the engine");
-  if (size < FIRST_BYTES)
-    return dw_fail(DW_INVALID, "the struct size passed for dw_status is %zu bytes, but must be at least %zu", size,
-                   FIRST_BYTES);
-  int rc = engine_ours(e);
-  if (rc) return rc;
+/* `s` is a whole struct. `size` only saves the work for fields that the caller does not have. */
+static void fill_status(dw_engine *e, dw_status *s, size_t size) {
   const unsigned call = engine_call_begin(e);
   memset(s, 0, size);
   pthread_mutex_lock(&e->mu);
@@ -297,6 +291,26 @@ int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
   if (size >= offsetof(dw_status, delayed_nodes) + sizeof s->delayed_nodes) delay_status(e, s, size);
   if (size >= offsetof(dw_status, copy_of) + sizeof s->copy_of) memcpy(s->copy_of, e->copy_of, sizeof s->copy_of);
   engine_call_end(e, call);
+}
+
+int dw_status_get_sized(dw_engine *e, dw_status *s, size_t size) {
+  CANCEL_GUARD;
+  if (!e || !s) return dw_fail_null("dw_status_get", e ? "the status" : "the engine");
+  if (size < FIRST_BYTES)
+    return dw_fail(DW_INVALID, "the struct size passed for dw_status is %zu bytes, but must be at least %zu", size,
+                   FIRST_BYTES);
+  const int rc = engine_ours(e);
+  if (rc) return rc;
+  /* An older program's struct is shorter. With a copy, no module can write beyond it by forgetting to check. */
+  dw_status *whole = size < sizeof *s ? calloc(1, sizeof *s) : s;
+  if (!whole) {
+    memset(s, 0, size);
+    return dw_fail_nomem(sizeof *s);
+  }
+  fill_status(e, whole, size);
+  if (whole == s) return DW_OK;
+  memcpy(s, whole, size);
+  free(whole);
   return DW_OK;
 }
 
