@@ -127,6 +127,9 @@ class Options(Structure):
         ("apply_delay_ms", c_uint64),
         ("name", c_char_p),
         ("memory_bytes", c_uint64),
+        ("on_role_change", c_void_p),
+        ("on_role_change_arg", c_void_p),
+        ("catch_up_bytes_per_s", c_uint64),
     ]
 
 

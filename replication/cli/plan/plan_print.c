@@ -29,7 +29,7 @@ static void print_commands(FILE *f, bool json, const struct plan *p, const struc
   /* A node tries its own site's etcd member first, so that it does not wait for a lost site. */
   static const char *const endpoints[] = {"$E1:2379,$E3:2379,$E2:2379", "$E2:2379,$E3:2379,$E1:2379",
                                           "$E3:2379,$E2:2379,$E1:2379"};
-  const int nodes = x->data_sites * nodes_per_site(x);
+  const int nodes = x->data_sites == 2 ? 4 : 3;
   const char *comma = json ? "," : "";
   command(f, json, "admin", 0,
           "dabbawal certs init && dabbawal certs client admin && dabbawal certs node db1 $DB1 && "
@@ -45,7 +45,7 @@ static void print_commands(FILE *f, bool json, const struct plan *p, const struc
         i, i, i);
   }
   for (int i = 1; i <= nodes; i++) {
-    const int site = (i - 1) / nodes_per_site(x);
+    const int site = nodes == 4 ? (i - 1) / 2 : i - 1;
     fputs(comma, f);
     command(f, json, "DB", i,
             "dabbawal-%s --data db%d --name db%d --node-id %d --region %s --prefer-region %s --tls-dir certs/node-db%d "

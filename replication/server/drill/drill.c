@@ -38,7 +38,7 @@ static uint64_t now_ms(void) {
 static void record(const struct drill *d, dw_log_level level, const char *what, const char *why) {
   char text[DRILL_ID_BYTES + 100];
   snprintf(text, sizeof text, "%s: %s", d->m.id, what);
-  engine_log(d->e, level, "drill %s%s%s", text, why ? ": " : "", why ? why : "");
+  engine_log(d->e, (int)level, "drill %s%s%s", text, why ? ": " : "", why ? why : "");
   audit_record(d->audit, &(struct audit_event){.event = "failover-drill", .via = "node", .what = text, .why = why});
 }
 
