@@ -52,9 +52,28 @@ static void join_late(enum backlog backlog) {
   node_open(late);
 }
 
+static bool is_limited(enum backlog backlog) {
+  return primary_status()->catch_up_limited == 1 &&
+         state_of_late() == (backlog == LOG ? DW_PEER_CATCHING_UP : DW_PEER_BOOTSTRAPPING);
+}
+
 static void await_limited(enum backlog backlog) {
-  AWAIT("the limit", primary_status()->catch_up_limited == 1 &&
-                         state_of_late() == (backlog == LOG ? DW_PEER_CATCHING_UP : DW_PEER_BOOTSTRAPPING));
+  AWAIT("the limit", is_limited(backlog));
+}
+
+/* A voter is rightly exempt while `live` is slow or seems absent, and this backlog takes only a moment. On a busy
+ * machine, `late` may therefore have to start over. */
+static void join_limited_voter(enum backlog backlog) {
+  join_late(backlog);
+  for (int attempt = 0; attempt < 5; attempt++) {
+    AWAIT("the limit, or the end of the backlog", is_limited(backlog) || state_of_late() == DW_PEER_STREAMING);
+    if (state_of_late() != DW_PEER_STREAMING) return;
+    node_close(late);
+    AWAIT("the disconnection", state_of_late() == DW_PEER_DISCONNECTED);
+    node_wipe(late);
+    node_open(late);
+  }
+  ck_abort_msg("the voter is never limited");
 }
 
 static void assert_catches_up(void) {
@@ -88,23 +107,20 @@ START_TEST(a_follower_catches_up_under_a_limit) {
 }
 
 START_TEST(the_last_voter_is_exempt) {
-  join_late((enum backlog)_i);
-  await_limited((enum backlog)_i);
+  join_limited_voter((enum backlog)_i);
   node_close(live);
   assert_catches_up();
   AWAIT("a sync write", dw_put(p->e, NULL, "k", 1, "v", 1, NULL) == DW_OK);
 }
 
 START_TEST(a_follower_that_a_write_waits_for_is_exempt) {
-  join_late(LOG);
-  await_limited(LOG);
+  join_limited_voter(LOG);
   const dw_write_options both = {.acks = 2};
   AWAIT("a write to both followers", dw_put(p->e, &both, "k", 1, "v", 1, NULL) == DW_OK);
 }
 
 START_TEST(the_target_of_a_switchover_is_exempt) {
-  join_late(LOG);
-  await_limited(LOG);
+  join_limited_voter(LOG);
   await_applied(late, 1);
   OK(dw_promote(late->e, &(dw_promote_options){.handover = 1, .timeout_ms = AWAIT_MS}));
   ck_assert_uint_eq(node_records(late, &(struct hash128){0}), RECORDS);
@@ -113,8 +129,7 @@ START_TEST(the_target_of_a_switchover_is_exempt) {
 START_TEST(only_a_follower_in_another_region_is_limited) {
   p->opt.region = "mumbai";
   late->opt.region = "chennai";
-  join_late(LOG);
-  await_limited(LOG);
+  join_limited_voter(LOG);
   node_close(late);
   late->opt.region = "mumbai";
   node_open(late);
