@@ -28,7 +28,7 @@
  *                 Cancellation: a thread that is cancelled in a call ends after it, so no call is a cancellation point.
  *                 exit: may come while other threads are in calls; they, and later ones, answer DW_CLOSED. What is not dw_closed is as
  *                 after a crash of the program: the next dw_open replays it.
- *                 Stacks: 64 KiB are enough for a thread that calls; a dw_status alone takes 24 of them.
+ *                 Stacks: 64 KiB are enough for a thread that calls; a dw_status alone takes 26 of them.
  *                 Threads that can't be had are DW_NO_MEMORY.
  *                 Names: an open engine keeps to its directory, not to the name: the program may change its working directory or
  *                 rename DIR (where /proc is not mounted: not rename it). The umask is never changed.

@@ -74,7 +74,7 @@ void regions_plan(struct world *w) {
   g->deletes = w->lease && rng_percent(r, 30);
   g->aim_pct = (uint32_t)PICK(r, 15, 30, 50);
   g->fault_gap_ns = PICK(r, 4, 8) * SEC;
-  if (g->continues && rng_percent(r, 50)) make_flap(w);
+  if (w->lease && g->continues && rng_percent(r, 50)) make_flap(w);
 }
 
 void regions_print(const struct world *w) {
