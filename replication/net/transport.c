@@ -171,6 +171,10 @@ int transport_create(const struct transport_events *ev, struct transport **out) 
   }
   t->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
   err = t->wake_fd < 0 ? -errno : uv_poll_init(&t->loop, &t->wake, t->wake_fd);
+  if (!err && (err = uv_async_init(&t->loop, &t->isolation.changed, on_isolation_changed))) {
+    uv_close((uv_handle_t *)&t->wake, NULL);
+    uv_run(&t->loop, UV_RUN_DEFAULT); /* finishes that close */
+  }
   if (err) {
     if (t->wake_fd >= 0) close(t->wake_fd);
     uv_loop_close(&t->loop);
@@ -182,7 +186,6 @@ int transport_create(const struct transport_events *ev, struct transport **out) 
   uv_check_init(&t->loop, &t->check);
   uv_timer_init(&t->loop, &t->timer);
   uv_idle_init(&t->loop, &t->again);
-  (void)uv_async_init(&t->loop, &t->isolation.changed, on_isolation_changed); /* uses the loop's own descriptor */
   t->loop.data = t->wake.data = t->prepare.data = t->check.data = t->timer.data = t->again.data = t;
   uv_poll_start(&t->wake, UV_READABLE, on_wake);
   uv_prepare_start(&t->prepare, on_prepare);
