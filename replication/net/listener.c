@@ -36,7 +36,7 @@ int listener_port(int fd, uint16_t *port) {
   struct sockaddr_storage at = {0};
   socklen_t n = sizeof at;
   if (getsockname(fd, (struct sockaddr *)&at, &n))
-    return dw_fail_errno(errno, "cannot determine the port that was bound");
+    return dw_fail_errno(errno, "cannot determine the network port that was bound");
   *port = address_port((struct sockaddr *)&at);
   return DW_OK;
 }
