@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "engine/membership/removed.h"
+#include "replication/membership/region_record.h"
 #include "replication/stream/follower_reasons.h"
 #include "replication/tls/cert_name.h"
 
@@ -44,12 +45,11 @@ static void judge_disk(const dw_status *s, const struct engine_condition *c, str
 }
 
 static void add_missing_regions(const dw_regions *all, struct health *h) {
-  char names[DW_MAX_REGIONS * (DW_REGION_BYTES + 2)] = "";
-  size_t n = 0;
+  struct region_names missing = {0};
   for (const dw_region_info *r = all->region; r < all->region + all->count; r++)
-    if (r->in_sync && !r->connected) n += (size_t)snprintf(names + n, sizeof names - n, "%s%s", n ? ", " : "", r->name);
+    if (r->in_sync && !r->connected) (void)region_names_add(&missing, r->name);
   add(h, DW_PROBLEM_FEW_FOLLOWERS, "writes are refused: sync writes must reach other regions (ack-regions)%s%s",
-      n ? "; no voter is connected in " : ", and too few are connected", names);
+      missing.count ? "; no voter is connected in " : ", and too few are connected", region_names_text(&missing).text);
 }
 
 static void add_few_followers(const dw_status *s, const struct health_facts *f, struct health *h) {
@@ -57,8 +57,7 @@ static void add_few_followers(const dw_status *s, const struct health_facts *f, 
   if (f->regions.protection == DW_PROTECTION_UNKNOWN)
     add(h, DW_PROBLEM_FEW_FOLLOWERS,
         "writes are refused: etcd's record of the regions that are in sync is missing or has not been read, and too "
-        "few "
-        "voters are connected to do without it");
+        "few voters are connected to do without it");
   else if (f->regions.blocked)
     add_missing_regions(&f->regions, h);
   else if (f->regions.protection != DW_PROTECTION_OFF) /* `acks` may have been lowered */

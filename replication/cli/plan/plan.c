@@ -48,7 +48,7 @@ static int site_of(struct plan *p, const char *region) {
 
 /* A member's region in the membership record overrides the one that the node reports. */
 static const char *region_of(const cJSON *status, const cJSON *node) {
-  const cJSON *member = field_find(field_object(status, "membership"), "members", "node_id", field_id(node, "node_id"));
+  const cJSON *member = field_membership_entry(status, field_id(node, "node_id"));
   return field_text(*field_text(member, "region") ? member : node, "region");
 }
 
