@@ -8,7 +8,7 @@ bool far_behind(struct far_behind *f, uint64_t unapplied, uint64_t distance, uin
   }
   if (!f->behind) *f = (struct far_behind){.behind = true, .distance = distance, .since_ns = now_ns};
   if (now_ns - f->since_ns >= FAR_BEHIND_GAIN_NS) {
-    f->lost = distance < f->distance ? 0 : f->lost + 1;
+    f->lost = distance <= f->distance / 2 ? 0 : f->lost + 1;
     if (f->lost == FAR_BEHIND_LOST) f->hurries = true;
     f->distance = distance;
     f->since_ns = now_ns;

@@ -12,10 +12,10 @@
  *   unapplied   ...... BEGIN ............. END ......
  *   applies     apply  |  a thread that gives way  |  apply
  *
- * On a busy machine giving way could mean to fall behind for good, where its fair share would have kept the follower
- * going. So it must gain: if the distance to the primary has not shrunk in each of LOST times GAIN_NS, the apply job
- * takes over, and stays until the backlog is gone. Once is not enough: a follower hears of commits with the blocks they
- * are in, so while a backlog arrives it seems to grow.
+ * On a busy machine the low-priority thread may get so little CPU time that the follower stays behind for minutes,
+ * although its fair share would be enough. So the distance to the primary must halve every GAIN_NS. If it fails to do
+ * so LOST times in a row, the apply job takes over until the backlog is gone. Once is not enough: a follower learns of
+ * commits from the blocks that hold them, so a backlog seems to grow while it arrives.
  *
  * Pure: arithmetic on sizes and times. The engine calls it with `mu` held.
  */
@@ -31,7 +31,7 @@
 #define FAR_BEHIND_LOST 2
 
 struct far_behind {
-  bool behind, hurries;        /* in a backlog; and it did not shrink while giving way */
+  bool behind, hurries;        /* in a backlog; and it did not halve while giving way */
   unsigned lost;               /* times in a row that it did not */
   uint64_t distance, since_ns; /* what was left at the last look, and when that was */
 };
