@@ -84,6 +84,7 @@ static const struct {
   const char *name;
 } known_features[] = {
     {BLOCK_FEATURE_MEMBERSHIP, "membership"},
+    {BLOCK_FEATURE_COLLECTIONS, "collections"},
 };
 #define KNOWN_FEATURES (sizeof known_features / sizeof *known_features)
 

@@ -20,6 +20,7 @@
 #include "engine/core/cancel_guard.h"
 #include "engine/core/daemon_hooks.h"
 #include "engine/format/format_upgrade_policy.h"
+#include "engine/format/value_header.h"
 #include "engine/maintenance/repair.h"
 #include "engine/membership/membership.h"
 #include "engine/role/diverged.h"
@@ -336,6 +337,12 @@ int engine_look(dw_engine *, const dw_read_options *, uint8_t ns, const void *ke
  * passes those himself (deadline_passed): one step may else have to pass a million. */
 int engine_iter(dw_engine *, const dw_read_options *, uint8_t ns, const dw_range *, bool stored, dw_iter **);
 int engine_snapshot_iter(dw_snapshot *, uint8_t ns, const dw_range *, bool stored, dw_iter **); /* likewise dw_snapshot_iter */
+/* Unlike public iterators, those two also show collections, with their metadata as the value. This returns the VALUE_*
+ * type of the current key. */
+uint8_t engine_iter_type(const dw_iter *);
+/* Like engine_point_look_any, in a snapshot. Sets *head, which is all zero for a value without a header. */
+int engine_snapshot_look(dw_snapshot *, uint8_t ns, const void *key, size_t klen, struct value_head *head, engine_see_fn see,
+                         void *arg);
 
 /* Rises before and behind whatever may change what the store of the open engine has in NS_USERS: it is odd in between. So who has read
  * anything that came with such a change, or later, finds that it has risen. Valid until the engine is closed. */
@@ -367,8 +374,13 @@ struct engine_point;
 int engine_at_point(dw_engine *, const dw_read_options *, size_t keys, int (*reads)(struct engine_point *, void *arg),
                     void *arg);
 int engine_point_look(struct engine_point *, uint8_t ns, const void *key, size_t klen, engine_see_fn see, void *arg); /* as engine_look */
-uint64_t engine_point_deadline(const struct engine_point *); /* of the value that `see` has, or had last; 0: none */
-dw_lsn engine_point_first_reserved(const struct engine_point *); /* of the same value: struct value_head */
+/* The same, but passes the metadata of a collection to `see` instead of returning DW_WRONG_TYPE. */
+int engine_point_look_any(struct engine_point *, uint8_t ns, const void *key, size_t klen, engine_see_fn see, void *arg);
+struct value_head engine_point_head(const struct engine_point *); /* of the value that `see` has, or had last */
+/* Call after each read of `bytes` if the number of reads was not known in advance, and pass on its error. Returns
+ * DW_WOULD_BLOCK if the reads take too long for this kind of point. They then start again on a snapshot or, if the
+ * thread may read only from memory (prefetch_set.h), engine_at_point returns that error. */
+int engine_point_charge(struct engine_point *, size_t bytes);
 uint64_t engine_point_now_ms(struct engine_point *);         /* the one time by which all its looks are judged */
 
 /* A primary confirms nothing (STRONG and BOUNDED reads, probes) from until_ns (monotonic) on, and from writes_until_ns

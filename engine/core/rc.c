@@ -20,7 +20,8 @@ const char *dw_rc_name(int rc) {
                                       "DW_UNSUPPORTED",
                                       "DW_FENCED",
                                       "DW_WOULD_BLOCK",
-                                      "DW_CONFLICT"};
+                                      "DW_CONFLICT",
+                                      "DW_WRONG_TYPE"};
   if (rc < 0 || (unsigned)rc >= sizeof names / sizeof *names) return "DW_UNKNOWN";
   return names[rc];
 }

@@ -95,8 +95,8 @@ static int see(void *arg, const char *val, size_t n) {
 
 static int look(struct engine_point *p, void *arg) {
   struct asked *a = arg;
-  const int rc = engine_point_look(p, NS_USER, a->key, a->klen, see, a);
-  a->deadline_ms = engine_point_deadline(p);
+  const int rc = (a->copies ? engine_point_look : engine_point_look_any)(p, NS_USER, a->key, a->klen, see, a);
+  a->deadline_ms = engine_point_head(p).deadline_ms;
   return rc;
 }
 

@@ -2,8 +2,19 @@
 #include "engine/format/value_header.h"
 
 #include "wal/base/bytes.h"
+#include "wal/base/status.h"
 
 #define FIXED_BYTES 10u /* tag, type, length of the fields */
+
+const char *value_type_name(uint8_t type) {
+  static const char *const names[] = {"string", "hash", "list", "set", "zset", "stream"};
+  return type < sizeof names / sizeof *names ? names[type] : "unknown";
+}
+
+int value_wrong_type(uint8_t type) {
+  return dw_fail(DW_WRONG_TYPE, "the key holds a value of the type '%s', which this operation does not accept",
+                 value_type_name(type));
+}
 
 size_t value_head_get(uint64_t tag, const void *val, size_t n, struct value_head *head) {
   const uint8_t *p = val;

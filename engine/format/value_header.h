@@ -19,7 +19,11 @@
 
 #define VALUE_HEAD_BYTES 26u /* the largest header that this release writes; one that it reads can have 265 bytes */
 
-enum { VALUE_BYTES = 0 }; /* value types; this is the only one so far */
+/* The types of values. The numbers are stored. All but VALUE_BYTES, a string, are collections (engine/collections/). */
+enum { VALUE_BYTES = 0, VALUE_HASH, VALUE_LIST, VALUE_SET, VALUE_ZSET, VALUE_STREAM };
+
+const char *value_type_name(uint8_t type); /* as the Redis command TYPE reports it */
+int value_wrong_type(uint8_t type);        /* returns DW_WRONG_TYPE, with a message that names the key's type */
 
 struct value_head {
   uint8_t type;
@@ -28,7 +32,7 @@ struct value_head {
 };
 
 static inline bool value_needs_head(const struct value_head *head) {
-  return head->deadline_ms || head->first_reserved;
+  return head->type || head->deadline_ms || head->first_reserved;
 }
 
 /* Returns true if the value has expired. A value is still valid during the millisecond of its expiry time, so that

@@ -104,8 +104,9 @@ enum {
   DW_FENCED,               /* a newer epoch has begun elsewhere: this node acknowledges nothing any more; the message
                               names the epoch and, if known, the new primary. In doubt if an LSN came with it */
   DW_WOULD_BLOCK,          /* dw_write_try: there is no room in the queue now; nothing was queued */
-  DW_CONFLICT              /* exact writes: a condition does not hold, or others have changed what was read; nothing was done. What
+  DW_CONFLICT,             /* exact writes: a condition does not hold, or others have changed what was read; nothing was done. What
                               stands in the way is committed */
+  DW_WRONG_TYPE            /* the key holds another type than the call needs, such as a hash for dw_get; nothing was done */
 };
 #endif
 

@@ -22,7 +22,8 @@ struct dw_iter {
   struct store_iter *it;
   dw_point point;
   uint64_t now_ms, deadline_ms; /* the iterator's creation time; the current value's expiry time */
-  bool valid;
+  uint8_t type;                 /* of the current value */
+  bool valid, shows_collections;
   int wrong; /* the last seek had an invalid argument */
   const char *key, *val;
   size_t klen, vlen;
@@ -84,7 +85,13 @@ static int create(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_
 
 int dw_iter_create_range(dw_engine *e, const dw_read_options *ro, const dw_range *range, dw_iter **out) {
   CANCEL_GUARD;
-  return engine_iter(e, ro, NS_USER, range, false, out);
+  const int rc = engine_iter(e, ro, NS_USER, range, false, out);
+  if (rc == DW_OK) iter_show_collections(*out, false);
+  return rc;
+}
+
+void iter_show_collections(dw_iter *i, bool show) {
+  i->shows_collections = show;
 }
 
 int engine_iter(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_range *range, bool stored,
@@ -95,6 +102,7 @@ int engine_iter(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_ra
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
   rc = create(e, ro, ns, &r, stored, out);
+  if (rc == DW_OK) iter_show_collections(*out, true);
   engine_call_end(e, call);
   return rc;
 }
@@ -132,19 +140,21 @@ static bool begin(dw_iter *i) {
   return i && handle_enter(&i->open_handle);
 }
 
-/* Caches the current record. Returns false if it has expired. */
+/* Caches the current record. Returns false if it has expired or is a hidden collection. */
 static bool take_record(dw_iter *i) {
   const uint64_t tag = store_value_tag(i->ref->store);
   struct value_head head;
   i->key = i->it->ops->iter_key(i->it, &i->klen);
   i->val = i->it->ops->iter_value(i->it, &i->vlen);
   i->deadline_ms = 0;
+  i->type = VALUE_BYTES;
   if (!value_tagged(tag, i->val, i->vlen)) return true;
   const size_t skip = value_head_get(tag, i->val, i->vlen, &head);
   i->val += skip;
   i->vlen -= skip;
   i->deadline_ms = head.deadline_ms;
-  return !deadline_passed(head.deadline_ms, i->now_ms);
+  i->type = head.type;
+  return !deadline_passed(head.deadline_ms, i->now_ms) && (!head.type || i->shows_collections);
 }
 
 enum way { FORWARDS, BACKWARDS };
@@ -215,6 +225,10 @@ const char *dw_iter_value(const dw_iter *i, size_t *n) {
 
 uint64_t dw_iter_deadline(const dw_iter *i) {
   return dw_iter_valid(i) ? i->deadline_ms : 0;
+}
+
+uint8_t engine_iter_type(const dw_iter *i) {
+  return dw_iter_valid(i) ? i->type : VALUE_BYTES;
 }
 
 int dw_iter_status(const dw_iter *i) {

@@ -10,10 +10,12 @@
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
 #include "engine/read/read.h"
+#include "engine/store/prefetch_set.h"
 #include "wal/base/status.h"
 
 #define POINT_TRIES 3
 #define MAX_POINT_KEYS 1024u /* the write buffer cannot reuse memory during these reads */
+#define MAX_POINT_WORK 4096u /* see engine_point_charge: one unit for each read and for each KiB */
 
 struct engine_point {
   dw_engine *e;
@@ -24,6 +26,7 @@ struct engine_point {
   struct store_point at;
   struct store_ref *ref; /* `ref` and `snap` are used only with a snapshot */
   struct store_snap *snap;
+  size_t work;
   struct read_plain plain; /* the state of the last read; now_ms is kept across reads */
 };
 
@@ -66,17 +69,22 @@ int engine_at_point(dw_engine *e, const dw_read_options *ro, size_t keys,
     struct engine_point p = {.e = e, .ro = ro, .by_snapshot = left == 0, .plain.asks = e};
     int rc = reads(&p, arg);
     if (!end(&p)) continue;
+    if (p.work > MAX_POINT_WORK && !p.by_snapshot && !store_reads.memory_only) {
+      left = 1;
+      continue;
+    }
     engine_call_end(e, call);
     return rc;
   }
 }
 
-int engine_point_look(struct engine_point *p, uint8_t ns, const void *key, size_t klen, engine_see_fn see, void *arg) {
+static int look(struct engine_point *p, uint8_t ns, const void *key, size_t klen, engine_see_fn see, void *arg,
+                bool any_type) {
   struct read_key k;
   int rc = read_key(&k, ns, key, klen);
   if (rc) return rc;
   if (!p->store) rc = begin(p);
-  p->plain = (struct read_plain){p->store, see, arg, p->plain.asks, p->plain.now_ms, 0, 0};
+  p->plain = (struct read_plain){p->store, see, arg, p->plain.asks, p->plain.now_ms, any_type, {0}};
   if (rc == DW_OK)
     rc = p->by_snapshot ? p->snap->ops->snap_look(p->snap, k.internal, klen + 1, read_see_plain, &p->plain)
                         : p->store->ops->point_look(p->store, &p->at, k.internal, klen + 1, read_see_plain, &p->plain);
@@ -85,12 +93,22 @@ int engine_point_look(struct engine_point *p, uint8_t ns, const void *key, size_
   return rc;
 }
 
-uint64_t engine_point_deadline(const struct engine_point *p) {
-  return p->plain.deadline_ms;
+int engine_point_look(struct engine_point *p, uint8_t ns, const void *key, size_t klen, engine_see_fn see, void *arg) {
+  return look(p, ns, key, klen, see, arg, false);
 }
 
-dw_lsn engine_point_first_reserved(const struct engine_point *p) {
-  return p->plain.first_reserved;
+int engine_point_look_any(struct engine_point *p, uint8_t ns, const void *key, size_t klen, engine_see_fn see,
+                          void *arg) {
+  return look(p, ns, key, klen, see, arg, true);
+}
+
+struct value_head engine_point_head(const struct engine_point *p) {
+  return p->plain.head;
+}
+
+int engine_point_charge(struct engine_point *p, size_t bytes) {
+  p->work += 1 + bytes / 1024;
+  return p->work > MAX_POINT_WORK && (!p->by_snapshot || store_reads.memory_only) ? DW_WOULD_BLOCK : DW_OK;
 }
 
 uint64_t engine_point_now_ms(struct engine_point *p) {
@@ -130,7 +148,7 @@ static int get_each(struct engine_point *p, void *arg) {
     m->rcs[i] = engine_point_look(p, NS_USER, m->keys[i], m->klens[i], store_copy_value, &copy);
     if (m->rcs[i] == DW_OK)
       read_give(&m->values[i], &copy);
-    else if (m->rcs[i] != DW_NOT_FOUND)
+    else if (m->rcs[i] != DW_NOT_FOUND && m->rcs[i] != DW_WRONG_TYPE)
       return m->rcs[i];
   }
   return DW_OK;

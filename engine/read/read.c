@@ -51,8 +51,8 @@ __attribute__((noinline)) static int see_headed(struct read_plain *p, const char
   const size_t skip = value_head_get(store_value_tag(p->store), val, n, &head);
   if (head.deadline_ms && p->asks) p->now_ms = cluster_time_now_ms(p->asks), p->asks = NULL;
   if (deadline_passed(head.deadline_ms, p->now_ms)) return DW_NOT_FOUND;
-  p->deadline_ms = head.deadline_ms;
-  p->first_reserved = head.first_reserved;
+  p->head = head;
+  if (head.type && !p->any_type) return value_wrong_type(head.type);
   return p->see(p->arg, val + skip, n - skip);
 }
 

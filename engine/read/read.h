@@ -3,6 +3,7 @@
 #define DW_ENGINE_READ_READ_H
 
 #include "engine/core/engine.h"
+#include "engine/format/value_header.h"
 
 /* Waits for the requested consistency. After DW_OK, the store stays valid until store_leave. */
 int read_enter(dw_engine *, const dw_read_options *, struct store **, unsigned *ticket);
@@ -15,10 +16,11 @@ struct read_plain {
   void *arg;
   dw_engine *asks; /* supplies now_ms at the first value that has a TTL; NULL if now_ms is already set */
   uint64_t now_ms;
-  uint64_t deadline_ms, first_reserved; /* set from the value's header, if it has one */
+  bool any_type;          /* pass on the metadata of a collection */
+  struct value_head head; /* set if the value has a header */
 };
 /* The store_see_fn for every read of a user's value. Strips the value header, if there is one, and passes the rest to
- * `see`. Returns DW_NOT_FOUND if the value has expired. */
+ * `see`. Returns DW_NOT_FOUND if the value has expired, and DW_WRONG_TYPE for a collection. */
 int read_see_plain(void *plain, const char *val, size_t n);
 
 /* A user's key as it is stored, with its namespace as a prefix. */

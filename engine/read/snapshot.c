@@ -207,9 +207,27 @@ int dw_snapshot_get(dw_snapshot *s, const void *key, size_t klen, dw_value *out)
   return rc;
 }
 
+int engine_snapshot_look(dw_snapshot *s, uint8_t ns, const void *key, size_t klen, struct value_head *head,
+                         engine_see_fn see, void *arg) {
+  struct read_key k;
+  int rc = read_key(&k, ns, key, klen);
+  if (rc) return rc;
+  rc = handle_enter(&s->open_handle) ? DW_OK : over();
+  if (rc == DW_OK) {
+    struct read_plain plain = {s->at.ref->store, see, arg, .now_ms = s->at.now_ms, .any_type = true};
+    rc = s->at.snap->ops->snap_look(s->at.snap, k.internal, klen + 1, read_see_plain, &plain);
+    *head = plain.head;
+    handle_leave(&s->open_handle);
+  }
+  read_key_free(&k);
+  return rc;
+}
+
 int dw_snapshot_iter(dw_snapshot *s, const dw_range *range, dw_iter **out) {
   CANCEL_GUARD;
-  return engine_snapshot_iter(s, NS_USER, range, false, out);
+  const int rc = engine_snapshot_iter(s, NS_USER, range, false, out);
+  if (rc == DW_OK) iter_show_collections(*out, false);
+  return rc;
 }
 
 int engine_snapshot_iter(dw_snapshot *s, uint8_t ns, const dw_range *range, bool stored, dw_iter **out) {
@@ -223,6 +241,7 @@ int engine_snapshot_iter(dw_snapshot *s, uint8_t ns, const dw_range *range, bool
   if (stored) at.now_ms = 0;
   rc = at.snap->ops->snap_iter(at.snap, ns, &r, &it);
   if (rc == DW_OK) rc = snap_point_adopt(&at, s->open_handle.in, it, out);
+  if (rc == DW_OK) iter_show_collections(*out, true);
   handle_leave(&s->open_handle);
   return rc;
 }

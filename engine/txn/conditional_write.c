@@ -9,6 +9,7 @@
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
+#include "engine/format/features.h"
 #include "engine/read/read.h"
 #include "engine/read/snapshot.h"
 #include "engine/store/prefetch_set.h"
@@ -160,6 +161,7 @@ struct seeing {
   uint64_t tag, now_ms;
   write_view_value_fn see;
   void *arg;
+  bool any_type;
 };
 
 static int see_stored(void *arg, const char *val, size_t n) {
@@ -167,6 +169,7 @@ static int see_stored(void *arg, const char *val, size_t n) {
   struct value_head head = {0};
   const size_t skip = value_tagged(s->tag, val, n) ? value_head_get(s->tag, val, n, &head) : 0;
   if (deadline_passed(head.deadline_ms, s->now_ms)) return DW_NOT_FOUND;
+  if (head.type && !s->any_type) return value_wrong_type(head.type);
   return s->see(s->arg, &head, val + skip, n - skip);
 }
 
@@ -229,15 +232,25 @@ static int look(struct write_view *v, const uint8_t *key, size_t klen, struct se
   return rc;
 }
 
-int write_view_get(struct write_view *v, uint8_t ns, const void *key, size_t klen, write_view_value_fn see, void *arg) {
+static int get(struct write_view *v, uint8_t ns, const void *key, size_t klen, struct seeing *s) {
   struct read_key k;
-  struct seeing s = {write_view_tag(v), write_view_now_ms(v), see, arg};
+  s->tag = write_view_tag(v);
+  s->now_ms = write_view_now_ms(v);
   int rc = read_key(&k, ns, key, klen);
   if (rc) return rc;
-  rc = look(v, k.internal, klen + 1, &s);
+  rc = look(v, k.internal, klen + 1, s);
   if (rc == DW_OK) sweep_read(v->e, k.internal, klen + 1);
   read_key_free(&k);
   return rc;
+}
+
+int write_view_get(struct write_view *v, uint8_t ns, const void *key, size_t klen, write_view_value_fn see, void *arg) {
+  return get(v, ns, key, klen, &(struct seeing){.see = see, .arg = arg});
+}
+
+int write_view_get_any(struct write_view *v, uint8_t ns, const void *key, size_t klen, write_view_value_fn see,
+                       void *arg) {
+  return get(v, ns, key, klen, &(struct seeing){.see = see, .arg = arg, .any_type = true});
 }
 
 void write_view_use_prefetched(struct write_view *v, const struct prefetch_set *set) {
@@ -391,6 +404,14 @@ int write_view_require_format_2(struct write_view *v) {
   return dw_fail(DW_UNSUPPORTED,
                  "nothing was written: this write requires data format 2, but the cluster still uses format 1; "
                  "see `dabbawal upgrade`");
+}
+
+/* Once the feature is enabled, no node without it receives the log, so later commits need not name it. */
+int write_view_require_feature(struct write_view *v, dw_batch *out, uint32_t feature) {
+  if (!out->tag) return write_view_require_format_2(v);
+  if (engine_features(v->e) & feature) return DW_OK;
+  const int rc = features_check(v->e, feature);
+  return rc ? rc : features_require(v->e, out, feature);
 }
 
 /* ---- evaluating a group ---------------------------------------------------------------------------- */

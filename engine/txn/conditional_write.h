@@ -35,9 +35,11 @@ typedef int (*write_decide_fn)(void *arg, struct write_view *, dw_batch *out);
 
 /* write_view_get looks up a key and passes its value to `see` without copying it. The value is valid until `see`
  * returns. `head` is the value's header, all zero if it has none. The lookup includes the operations in `out`, and
- * treats expired keys as missing. Returns the result of `see`, DW_NOT_FOUND, or an error. */
+ * treats expired keys as missing. Returns the result of `see`, DW_NOT_FOUND, DW_WRONG_TYPE for a collection, or
+ * another error. write_view_get_any also passes the metadata of a collection to `see`. */
 typedef int (*write_view_value_fn)(void *arg, const struct value_head *head, const char *val, size_t n);
 int write_view_get(struct write_view *, uint8_t ns, const void *key, size_t klen, write_view_value_fn see, void *arg);
+int write_view_get_any(struct write_view *, uint8_t ns, const void *key, size_t klen, write_view_value_fn, void *arg);
 /* Makes write_view_get use keys that were loaded in advance (read/prefetch.h). Without that, all writers wait while the
  * log leader reads a key from disk. The set may be NULL, and must stay valid until `decide` returns. */
 void write_view_use_prefetched(struct write_view *, const struct prefetch_set *);
@@ -86,6 +88,9 @@ uint64_t write_view_tag(const struct write_view *);
 /* Call this if the write needs format 2 but `out` has no value tag, and return its error. The write is retried if
  * the upgrade is already logged, and rejected otherwise. */
 int write_view_require_format_2(struct write_view *);
+/* Call this before adding data that needs a BLOCK_FEATURE_* to `out`. Enables the feature if necessary. Returns
+ * DW_UNSUPPORTED until all nodes support it. */
+int write_view_require_feature(struct write_view *, dw_batch *out, uint32_t feature);
 /* Returns the commit's timestamp, in ms since the Unix epoch. */
 uint64_t write_view_now_ms(const struct write_view *);
 const struct live_options *write_view_options(const struct write_view *); /* the engine's live options */

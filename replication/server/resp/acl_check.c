@@ -37,7 +37,7 @@ static enum denial check_subscriptions(const struct user_record *u, const struct
 }
 
 static enum denial check_script_keys(const struct user_record *u, const struct cmd *cmd, struct key_range keys) {
-  for (size_t i = keys.first; i < keys.end; i += keys.step)
+  for (size_t i = keys.first; i < keys.end; i = key_next(keys, i))
     if (!user_may_key(u, PERM_READ, cmd->argv[i], cmd->argl[i]) &&
         !user_may_key(u, PERM_WRITE, cmd->argv[i], cmd->argl[i]))
       return ACL_DENIED_KEY;
@@ -46,10 +46,11 @@ static enum denial check_script_keys(const struct user_record *u, const struct c
 
 static enum denial check_keys(const struct user_record *u, const struct cmd *cmd, unsigned asks,
                               struct key_range keys) {
-  for (size_t i = keys.first; i < keys.end; i += keys.step) {
+  for (size_t i = keys.first; i < keys.end; i = key_next(keys, i)) {
     unsigned needs = asks & READ_AND_WRITE;
     if (asks & SOURCE_READ && i == 1) needs = PERM_READ;
     if (asks & TARGET_WRITTEN && i == 2) needs = PERM_WRITE;
+    if (asks & STORES_RESULT) needs = i == keys.first ? PERM_WRITE : PERM_READ;
     if (asks & GET_READS && cmd->argc > 3 && value_options(cmd, true).get) needs |= PERM_READ;
     if (!user_may_key(u, needs, cmd->argv[i], cmd->argl[i])) return ACL_DENIED_KEY;
   }

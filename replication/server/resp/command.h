@@ -14,7 +14,7 @@
 
 #include "replication/server/users/permissions.h"
 
-#define COMMANDS_MAX 192u
+#define COMMANDS_MAX 320u
 #define OUT_SOFT (1u << 20)   /* unsent reply bytes above which commands wait (but see conn_unread_replies.c) */
 #define OUT_HARD (256u << 20) /* a reply that would leave more bytes unsent is refused */
 
@@ -41,6 +41,9 @@ bool whole_number(const uint8_t *text, size_t n, long long *v);
 bool cmd_int(const struct cmd *, size_t i, long long *v); /* the same for argument i */
 #define WRONGPASS "WRONGPASS invalid username-password pair or user is disabled."
 #define EXEC_ABORTED "EXECABORT Transaction discarded because of:"
+#define WRONGTYPE "WRONGTYPE Operation against a key holding the wrong kind of value"
+#define SYNTAX_ERROR "ERR syntax error"
+#define NOT_A_FLOAT "ERR value is not a valid float"
 #define NOT_AN_INTEGER "ERR value is not an integer or out of range"
 /* Parses argument i as a database number. Returns NULL, or the error to send. */
 const char *cmd_database(const struct cmd *, size_t i, unsigned *db);
@@ -83,6 +86,7 @@ enum cmd_permissions {
   SOURCE_READ = 1 << 12,     /* the first key is only read */
   TARGET_WRITTEN = 1 << 13,  /* the second key is only written */
   GET_READS = 1 << 14,       /* with the GET option, the key is also read */
+  STORES_RESULT = 1 << 23,   /* the first key is only written, and the others are only read */
   ON_CHANNEL = 1 << 15,      /* the first argument is a channel */
   ON_CHANNELS = 1 << 16,     /* the command subscribes to each of its arguments */
   ON_PATTERNS = 1 << 17,     /* the same, and the arguments are patterns */
@@ -112,6 +116,21 @@ struct subcommands {
   size_t count;
 };
 
+/* The arguments of a command that are keys: for (i = keys.first; i < keys.end; i = key_next(keys, i)). */
+struct key_range {
+  size_t first, end, step; /* first is 0 if the command never has keys */
+  size_t skip;             /* an argument after the first key that is not a key; 0: none */
+};
+static inline size_t key_next(struct key_range keys, size_t i) {
+  return i + keys.step == keys.skip ? i + 2 * keys.step : i + keys.step;
+}
+/* Finds the keys of a command whose arity fits. It must include every key that the command might access, however
+ * invalid the other arguments are, because permissions are checked for these keys only. */
+typedef struct key_range (*find_keys_fn)(const struct cmd *);
+/* These are for commands that state their number of keys in argument 1 or 2. The last has a destination before that. */
+struct key_range keys_counted_at_1(const struct cmd *), keys_counted_at_2(const struct cmd *);
+struct key_range keys_stored_and_counted(const struct cmd *);
+
 struct cmd_spec {
   const char *name;
   int arity; /* as in Redis: includes the name; negative: the minimum */
@@ -120,6 +139,7 @@ struct cmd_spec {
   cmd_fn fn;
   key_command_fn key_command;        /* NULL: the command does not access keys */
   int first_key, last_key, key_step; /* argument indexes, as COMMAND reports them */
+  find_keys_fn find_keys;            /* if set, it decides which arguments are keys */
   const char *group;                 /* the command group, as Redis names it */
   const char *args, *summary;        /* help text: the arguments, and what the command does */
   const char *differs;               /* help text: the differences from Redis; "": none */
@@ -133,31 +153,29 @@ struct command_list { /* the commands of one file */
   size_t count;
 };
 
-/* The arguments of a command that are keys: for (i = first; i < end; i += step). */
-struct key_range {
-  size_t first, end, step; /* first is 0 if the command never has keys */
-};
 /* The command's arity must fit. `sub` is the subcommand that it names, or NULL. */
 static inline struct key_range command_keys(const struct cmd *cmd, const struct cmd_spec *spec,
                                             const struct subcommand *sub) {
-  if (spec->flags & CMD_SCRIPT) {
-    long long count;
-    const bool valid = cmd_int(cmd, 2, &count) && count >= 0 && (size_t)count <= cmd->argc - 3;
-    return (struct key_range){3, valid ? 3 + (size_t)count : 3, 1};
-  }
+  if (spec->flags & CMD_SCRIPT) return keys_counted_at_2(cmd);
+  if (spec->find_keys) return spec->find_keys(cmd);
   const size_t first = (size_t)(sub ? sub->key : spec->first_key);
-  if (!first || first >= cmd->argc) return (struct key_range){0, 0, 1};
-  if (sub) return (struct key_range){first, first + 1, 1};
-  return (struct key_range){first, spec->last_key < 0 ? cmd->argc : (size_t)spec->last_key + 1, (size_t)spec->key_step};
+  if (!first || first >= cmd->argc) return (struct key_range){0, 0, 1, 0};
+  if (sub) return (struct key_range){first, first + 1, 1, 0};
+  const size_t end = (spec->last_key < 0 ? cmd->argc : 0) + (size_t)(spec->last_key + 1);
+  return (struct key_range){first, end, (size_t)spec->key_step, 0};
 }
 
 #define SAME ""
-#define NO_KEY 0, 0, 0
-#define ONE_KEY 1, 1, 1
-#define TWO_KEYS 1, 2, 1
-#define ALL_KEYS 1, -1, 1
-#define SECOND_KEY 2, 2, 1
-#define KEYS_AND_VALUES 1, -1, 2
+#define NO_KEY 0, 0, 0, NULL
+#define ONE_KEY 1, 1, 1, NULL
+#define TWO_KEYS 1, 2, 1, NULL
+#define ALL_KEYS 1, -1, 1, NULL
+#define ALL_KEYS_BUT_LAST 1, -2, 1, NULL
+#define SECOND_KEY 2, 2, 1, NULL
+#define KEYS_FROM_SECOND 2, -1, 1, NULL
+#define KEYS_AND_VALUES 1, -1, 2, NULL
+#define KEYS_FOUND_BY(fn) 0, 0, 0, fn
+#define FIRST_KEY_AND(fn) 1, 1, 1, fn /* fn also returns the first key */
 #define COMMAND(name, arity, flags, rights, fn, key_command, keys, group, args, summary, differs)                      \
   { name, arity, flags, rights, fn, key_command, keys, group, args, summary, differs, NULL, 0, 0 }
 #define CONTAINER(name, flags, key_command, group, summary, differs, subs)                                             \

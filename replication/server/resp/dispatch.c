@@ -41,6 +41,24 @@ bool cmd_int(const struct cmd *c, size_t i, long long *v) {
   return whole_number(c->argv[i], c->argl[i], v);
 }
 
+static struct key_range keys_counted_at(const struct cmd *cmd, size_t at) {
+  long long count;
+  const bool valid = cmd_int(cmd, at, &count) && count >= 0 && (size_t)count < cmd->argc - at;
+  return (struct key_range){at + 1, at + 1 + (valid ? (size_t)count : 0), 1, 0};
+}
+
+struct key_range keys_counted_at_1(const struct cmd *cmd) {
+  return keys_counted_at(cmd, 1);
+}
+
+struct key_range keys_counted_at_2(const struct cmd *cmd) {
+  return keys_counted_at(cmd, 2);
+}
+
+struct key_range keys_stored_and_counted(const struct cmd *cmd) {
+  return (struct key_range){1, keys_counted_at(cmd, 2).end, 1, 2};
+}
+
 const char *cmd_database(const struct cmd *c, size_t i, unsigned *db) {
   long long n;
   if (!cmd_int(c, i, &n)) return NOT_AN_INTEGER;
@@ -83,6 +101,7 @@ void reply_rc(struct conn *c, struct buf *out, int rc, dw_lsn lsn, const char *m
   case DW_NO_SPACE: resp_error(out, "NOSPACE %s", message); break;
   case DW_NO_MEMORY: resp_error(out, is_about_files(message) ? "IOERR nothing was done: %s" : "OOM %s", message); break;
   case DW_INVALID: resp_error(out, "ERR %s", message); break;
+  case DW_WRONG_TYPE: resp_error(out, WRONGTYPE); break;
   case DW_CONFLICT: resp_error(out, "CONFLICT %s", message); break;
   case DW_TIMEOUT:
   case DW_CLOSED:

@@ -278,8 +278,8 @@ static enum handled getkeys(struct conn *c, const struct cmd *cmd, bool flags) {
   } else if (!(keys = command_keys(&inner, s, subcommand_of(&inner, s))).first) {
     conn_error(c, "ERR The command has no key arguments");
   } else if (reserve_echo_reply(c, &inner, 0)) {
-    resp_array(&c->output.buf, (keys.end - 1 + keys.step - keys.first) / keys.step);
-    for (size_t i = keys.first; i < keys.end; i += keys.step) {
+    resp_array(&c->output.buf, (keys.end - 1 + keys.step - keys.first) / keys.step - (keys.skip != 0));
+    for (size_t i = keys.first; i < keys.end; i = key_next(keys, i)) {
       if (flags) resp_array(&c->output.buf, 2);
       resp_bulk(&c->output.buf, inner.argv[i], inner.argl[i]);
       if (flags) key_flags_reply(&c->output.buf, c->proto, s, &inner, i);

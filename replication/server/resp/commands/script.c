@@ -75,7 +75,7 @@ static int run_command(struct key_command *e, const struct cmd *cmd, bool read_o
   if (denial) return refuse(e, cmd, spec, denial);
   if (read_only && (spec->flags & CMD_WRITE || cmd_is(cmd, 0, "publish")))
     return resp_error(e->reply, "ERR Write commands are not allowed from read-only scripts.");
-  return key_command(e, cmd);
+  return key_command_run(key_command, e, cmd);
 }
 
 static size_t written(const struct key_command *e) {

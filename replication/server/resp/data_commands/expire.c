@@ -4,7 +4,7 @@
  * current time is the engine's time at the point where the key is read, never this machine's clock. */
 #include "replication/server/resp/data_commands/expire.h"
 
-#include "replication/server/resp/exec/command_context.h"
+#include "replication/server/resp/exec/collection_context.h"
 
 /* ---- arguments ------------------------------------------------------------------------------------- */
 
@@ -59,11 +59,22 @@ struct value_options value_options(const struct cmd *cmd, bool of_set) {
 
 /* ---- changing an expiry time ----------------------------------------------------------------------- */
 
-/* Rewrites the command's key with the value `val` and a new expiry time, or deletes the key if that time has passed. */
+/* Gives the command's key, which has just been read as `val`, a new expiry time. 0 means none. */
+static int rewrite(struct key_command *e, const struct cmd *cmd, const uint8_t *val, size_t n, uint64_t deadline_ms) {
+  struct collection c;
+  if (e->type == VALUE_BYTES) return key_put_modified(e, cmd->argv[1], cmd->argl[1], val, n, deadline_ms);
+  int rc = key_open(e, cmd_arg(cmd, 1), VALUE_BYTES, &c);
+  c.deadline_ms = deadline_ms;
+  if (rc == DW_OK) rc = key_save(e, &c, deadline_ms ? DID_EXPIRE : DID_PERSIST);
+  collection_close(&c);
+  return rc;
+}
+
+/* Like rewrite, but deletes the key if the time has passed. */
 static int set_expiry(struct key_command *e, const struct cmd *cmd, const uint8_t *val, size_t n,
                       long long deadline_ms) {
   if (deadline_ms <= (long long)key_command_now_ms(e)) return key_delete(e, cmd->argv[1], cmd->argl[1]);
-  return key_put_modified(e, cmd->argv[1], cmd->argl[1], val, n, (uint64_t)deadline_ms);
+  return rewrite(e, cmd, val, n, (uint64_t)deadline_ms);
 }
 
 enum { NX = 1, XX = 2, GT = 4, LT = 8 };
@@ -98,7 +109,7 @@ static int expire_as(struct key_command *e, const struct cmd *cmd, struct expiry
   if (all & GT && all & LT) return resp_error(e->reply, "ERR GT and LT options at the same time are not compatible");
   if (!cmd_int(cmd, w.at, &deadline_ms) || !to_unix_ms(w, key_command_now_ms(e), &deadline_ms))
     return expiry_arg_error(e->reply, cmd, w);
-  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  int rc = key_get_any(e, cmd->argv[1], cmd->argl[1], &val, &n);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (rc || !conditions_check(all, (long long)e->deadline_ms, deadline_ms)) return resp_int(e->reply, 0);
   rc = set_expiry(e, cmd, val, n, deadline_ms);
@@ -121,10 +132,10 @@ static int pexpireat(struct key_command *e, const struct cmd *cmd) {
 static int persist(struct key_command *e, const struct cmd *cmd) {
   const uint8_t *val;
   size_t n;
-  int rc = key_get(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  int rc = key_get_any(e, cmd->argv[1], cmd->argl[1], &val, &n);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (!e->deadline_ms) return resp_int(e->reply, 0);
-  rc = key_put_modified(e, cmd->argv[1], cmd->argl[1], val, n, 0);
+  rc = rewrite(e, cmd, val, n, 0);
   return rc ? rc : resp_int(e->reply, 1);
 }
 

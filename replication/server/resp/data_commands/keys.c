@@ -1,6 +1,6 @@
 /* Commands that work on keys regardless of their values: DEL, UNLINK, EXISTS, TOUCH, TYPE, RENAME, RENAMENX, COPY
  * and MOVE. */
-#include "replication/server/resp/exec/command_context.h"
+#include "replication/server/resp/exec/collection_context.h"
 
 /* A key that is given twice counts once for DEL, but twice for EXISTS. */
 static int del(struct key_command *e, const struct cmd *cmd) {
@@ -27,7 +27,7 @@ static int exists(struct key_command *e, const struct cmd *cmd) {
 
 static int type(struct key_command *e, const struct cmd *cmd) {
   int rc = key_exists(e, cmd->argv[1], cmd->argl[1]);
-  return rc && rc != DW_NOT_FOUND ? rc : resp_simple(e->reply, rc ? "none" : "string");
+  return rc && rc != DW_NOT_FOUND ? rc : resp_simple(e->reply, rc ? "none" : value_type_name(e->type));
 }
 
 /* The key that a value is copied or moved to. */
@@ -44,6 +44,25 @@ static int destination_exists(struct key_command *e, const struct cmd *cmd, stru
   return rc;
 }
 
+static int copy_collection(struct key_command *e, const struct cmd *cmd, struct destination to, bool move) {
+  const unsigned own = e->db;
+  struct collection from, copy = {0};
+  int rc = key_open(e, cmd_arg(cmd, 1), VALUE_BYTES, &from);
+  e->db = to.db;
+  if (rc == DW_OK && move) {
+    rc = key_rename_collection(e, &from, cmd_arg(cmd, to.key), to.db == own ? DID_RENAME : DID_MOVE);
+  } else if (rc == DW_OK) {
+    rc = key_replace(e, cmd_arg(cmd, to.key), from.type, &copy);
+    copy.deadline_ms = from.deadline_ms;
+    if (rc == DW_OK) rc = collection_copy(&copy, &from);
+    if (rc == DW_OK) rc = key_save(e, &copy, DID_COPY);
+  }
+  e->db = own;
+  collection_close(&from);
+  collection_close(&copy);
+  return rc;
+}
+
 /* Copies the value and expiry time of the command's first key to `to`. With `move`, also deletes the source. Returns
  * DW_NOT_FOUND if the source does not exist. */
 static int copy_value(struct key_command *e, const struct cmd *cmd, struct destination to, bool move) {
@@ -51,6 +70,7 @@ static int copy_value(struct key_command *e, const struct cmd *cmd, struct desti
   const uint8_t *val;
   size_t n;
   int rc = key_get(e, cmd->argv[1], cmd->argl[1], &val, &n);
+  if (rc == DW_WRONG_TYPE) return copy_collection(e, cmd, to, move);
   e->db = to.db;
   e->first_reserved = 0; /* reservations name their counter by its key, so the copy is a new counter */
   if (rc == DW_OK) rc = key_put_modified(e, cmd->argv[to.key], cmd->argl[to.key], val, n, e->deadline_ms);
@@ -115,8 +135,8 @@ static struct cmd_spec specs[] = {
     COMMAND("unlink", -2, CMD_WRITES, PERM_WRITE, run_write_command, del, ALL_KEYS, "generic", "key [key ...]", "Deletes the given keys. An alias of DEL.", SAME),
     COMMAND("exists", -2, CMD_READ, PERM_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "Returns how many of the given keys exist.", SAME),
     COMMAND("touch", -2, CMD_READ, PERM_READ, cmd_exists, exists, ALL_KEYS, "generic", "key [key ...]", "Returns how many of the given keys exist. An alias of EXISTS.", SAME),
-    COMMAND("type", 2, CMD_READ, PERM_READ, cmd_type, type, ONE_KEY, "generic", "key", "Returns `string` if the key exists, and `none` if it does not.", SAME),
-    COMMAND("rename", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, rename_key, TWO_KEYS, "generic", "key newkey", "Renames a key. An existing key with the new name is overwritten.", "Writes the whole value to the WAL again."),
+    COMMAND("type", 2, CMD_READ, PERM_READ, run_read_command, type, ONE_KEY, "generic", "key", "Returns the type of a key: `string`, `hash`, `list`, `set`, `zset` or `stream`, or `none` if the key does not exist.", SAME),
+    COMMAND("rename", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, rename_key, TWO_KEYS, "generic", "key newkey", "Renames a key. An existing key with the new name is overwritten.", "Writes the whole value of a string to the WAL again. Renaming a collection takes constant time."),
     COMMAND("renamenx", 3, CMD_WRITES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, renamenx, TWO_KEYS, "generic", "key newkey", "Renames a key, unless a key with the new name exists.", SAME),
     COMMAND("copy", -3, CMD_WRITES, READ_AND_WRITE | SOURCE_READ | TARGET_WRITTEN, run_write_command, copy, TWO_KEYS, "generic", "source destination [DB destination-db] [REPLACE]",
             "Copies a key's value and expiry time to another key. An existing destination is overwritten only with REPLACE.", SAME),

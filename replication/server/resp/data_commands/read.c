@@ -27,7 +27,7 @@ static int mget(struct key_command *e, const struct cmd *cmd) {
     const uint8_t *val;
     size_t n;
     rc = key_get(e, cmd->argv[i], cmd->argl[i], &val, &n);
-    rc = key_reply_value(e, rc, val, n);
+    rc = key_reply_value(e, rc == DW_WRONG_TYPE ? DW_NOT_FOUND : rc, val, n);
   }
   return rc;
 }

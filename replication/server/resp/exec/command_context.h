@@ -5,7 +5,8 @@
  * run_read_command as the handler (handlers.h). The same function then runs on its own, in a pipeline, in a
  * transaction and in a script, and is atomic in each case. The server has already checked the arity and the user's
  * permissions for the keys that the table names. The function may be run again from the start, so it must have no
- * effects other than through its context. */
+ * effects other than through its context. If it returns DW_WRONG_TYPE, which it may do only before it has written
+ * anything, its reply is replaced with a WRONGTYPE error. */
 #ifndef DW_RESP_EXEC_COMMAND_CONTEXT_H
 #define DW_RESP_EXEC_COMMAND_CONTEXT_H
 
@@ -26,6 +27,7 @@ struct key_command {
   unsigned db;           /* the database that the functions below use; a command that changes it must restore it */
   uint64_t deadline_ms;  /* the expiry time of the key that was read last; 0: it has none, or does not exist */
   dw_lsn first_reserved; /* of the same key; see struct value_head */
+  uint8_t type;          /* of the same key: VALUE_BYTES, VALUE_HASH and so on */
 
   /* The rest belongs to the executor (key_command.h). */
   struct job *job;        /* the job that the command is part of; set by job_run */
@@ -41,14 +43,17 @@ struct key_command {
   uint64_t holds_ms;           /* the earliest expiry time of all keys that were read; 0: none */
   uint32_t looks, hits;        /* stored keys that were read, and found */
   struct vm_task *script;      /* the calling script, whose time limit is checked at each key; may be NULL */
+  bool needs_log_order;        /* at a point: the job has failed because it must run in log order */
   struct counter_deltas *sums; /* in log order: what key_put_incremented has recorded */
 };
 
 /* Reads a key, including the job's own writes. The value is valid until the next read or write. Returns DW_OK,
- * DW_NOT_FOUND (with *vlen 0), or an error that the command must return. */
+ * DW_NOT_FOUND (with *vlen 0), or an error that the command must return, such as DW_WRONG_TYPE for a collection. */
 int key_get(struct key_command *, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen);
-int key_exists(struct key_command *, const uint8_t *key, size_t klen); /* the same without copying the value */
-int key_length(struct key_command *, const uint8_t *key, size_t klen, size_t *vlen); /* key_exists, with the length */
+/* The same for a key of any type. The value of a collection is its metadata. */
+int key_get_any(struct key_command *, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen);
+int key_exists(struct key_command *, const uint8_t *key, size_t klen); /* key_get_any without copying the value */
+int key_length(struct key_command *, const uint8_t *key, size_t klen, size_t *vlen); /* the length of a string */
 /* Like key_get, but returns and copies only the bytes from offset `start` to `end`, as GETRANGE counts them. */
 int key_get_range(struct key_command *, const uint8_t *key, size_t klen, long long start, long long end,
                   const uint8_t **val, size_t *vlen);
@@ -69,6 +74,9 @@ int key_put_incremented(struct key_command *, const uint8_t *key, size_t klen, c
 int key_put_part(struct key_command *, const uint8_t *key, size_t klen, size_t old_n, size_t from, const uint8_t *bytes,
                  size_t n);
 int key_delete(struct key_command *, const uint8_t *key, size_t klen);
+/* Adds the value that the job has put for the key, if any, to its batch, so that a write that goes straight to the
+ * batch comes after it. */
+int key_settle(struct key_command *, const uint8_t *key, size_t klen);
 int key_flush_database(struct key_command *, unsigned db); /* deletes all keys of that database */
 uint64_t
 key_command_now_ms(const struct key_command *); /* the time that decides expiry; it does not advance during a job */

@@ -10,7 +10,8 @@ enum handled run_write_command(struct conn *, const struct cmd *);
 /* Like run_write_command, but also runs the same commands for the same key that follow in the pipeline, in the same
  * commit (merged_writes.h). The command's first argument must be its only key, and its reply must be one line. */
 enum handled run_mergeable_write(struct conn *, const struct cmd *);
-/* Runs a read-only key_command_fn at one consistent point. The command's first argument must be its only key. */
+/* Runs a read-only key_command_fn at one consistent point. Only the first argument is loaded in advance if it
+ * is not in memory; a worker runs the command if another key is not. */
 enum handled run_read_command(struct conn *, const struct cmd *);
 
 /* Fast paths that write without reading first (blind_write.c). Each must have the same effect as its key_command_fn. */
@@ -25,7 +26,6 @@ enum handled cmd_mget(struct conn *, const struct cmd *);
 enum handled cmd_strlen(struct conn *, const struct cmd *);
 enum handled cmd_getrange(struct conn *, const struct cmd *);
 enum handled cmd_exists(struct conn *, const struct cmd *);
-enum handled cmd_type(struct conn *, const struct cmd *);
 
 /* Commands that iterate over a database (scan_command.c). */
 enum handled cmd_scan(struct conn *, const struct cmd *);

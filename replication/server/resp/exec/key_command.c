@@ -25,6 +25,7 @@
 /* What a lookup copies of the value. */
 struct looking {
   struct key_command *e;
+  bool any_type;
   bool keeps; /* copy the value */
   bool part;  /* but only the value_range from `start` to `end` */
   long long start, end;
@@ -41,9 +42,14 @@ static int see(void *arg, const char *val, size_t n) {
   return rc || !n ? rc : buf_append(&l->e->value, val, n);
 }
 
+static void take_head(struct key_command *e, struct value_head head) {
+  e->deadline_ms = head.deadline_ms;
+  e->first_reserved = head.first_reserved;
+  e->type = head.type;
+}
+
 static int see_logged(void *arg, const struct value_head *head, const char *val, size_t n) {
-  ((struct looking *)arg)->e->deadline_ms = head->deadline_ms;
-  ((struct looking *)arg)->e->first_reserved = head->first_reserved;
+  take_head(((struct looking *)arg)->e, *head);
   return see(arg, val, n);
 }
 
@@ -58,9 +64,8 @@ static int note(struct key_command *e, const uint8_t *key, size_t klen) {
 
 static int look_at_point(struct key_command *e, const uint8_t *key, size_t klen, struct looking *l) {
   int rc = note(e, key, klen);
-  if (rc == DW_OK) rc = engine_point_look(e->point, database_ns(e->db), key, klen, see, l);
-  if (rc == DW_OK) e->deadline_ms = engine_point_deadline(e->point);
-  if (rc == DW_OK) e->first_reserved = engine_point_first_reserved(e->point);
+  if (rc == DW_OK) rc = engine_point_look_any(e->point, database_ns(e->db), key, klen, see, l);
+  if (rc == DW_OK) take_head(e, engine_point_head(e->point));
   e->holds_ms = earlier_expiry(e->holds_ms, e->deadline_ms);
   return rc;
 }
@@ -77,6 +82,7 @@ static int look(struct looking *l, const uint8_t *key, size_t klen, const uint8_
   const struct overlay_entry *own = e->log ? buffered_value(e, key, klen) : overlay_find(&e->over, e->db, key, klen);
   e->deadline_ms = own ? own->deadline_ms : 0;
   e->first_reserved = own ? own->first_reserved : 0;
+  e->type = VALUE_BYTES;
   int rc = e->script ? vm_check_interrupt(e->script) : DW_OK;
   if (rc == DW_OK && own) {
     const char *bytes = (const char *)own->val;
@@ -86,16 +92,21 @@ static int look(struct looking *l, const uint8_t *key, size_t klen, const uint8_
     return bytes ? DW_OK : DW_NOT_FOUND;
   }
   if (rc == DW_OK)
-    rc = e->log ? write_view_get(e->log, database_ns(e->db), key, klen, see_logged, l) : look_at_point(e, key, klen, l);
+    rc = e->log ? write_view_get_any(e->log, database_ns(e->db), key, klen, see_logged, l)
+                : look_at_point(e, key, klen, l);
   e->looks++;
   e->hits += rc == DW_OK;
   *val = e->value.data;
   *vlen = rc == DW_OK ? l->vlen : 0;
-  return rc;
+  return e->type && !l->any_type && rc == DW_OK ? value_wrong_type(e->type) : rc;
 }
 
 int key_get(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen) {
   return look(&(struct looking){.e = e, .keeps = true}, key, klen, val, vlen);
+}
+
+int key_get_any(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t **val, size_t *vlen) {
+  return look(&(struct looking){.e = e, .any_type = true, .keeps = true}, key, klen, val, vlen);
 }
 
 int key_get_range(struct key_command *e, const uint8_t *key, size_t klen, long long start, long long end,
@@ -109,8 +120,9 @@ int key_length(struct key_command *e, const uint8_t *key, size_t klen, size_t *v
 }
 
 int key_exists(struct key_command *e, const uint8_t *key, size_t klen) {
+  const uint8_t *val;
   size_t vlen;
-  return key_length(e, key, klen, &vlen);
+  return look(&(struct looking){.e = e, .any_type = true}, key, klen, &val, &vlen);
 }
 
 uint64_t key_command_now_ms(const struct key_command *e) {
@@ -215,6 +227,13 @@ int key_delete(struct key_command *e, const uint8_t *key, size_t klen) {
   return overlay_set(&e->over, &(struct overlay_entry){.key = key, .klen = klen, .db = e->db}, e->script != NULL);
 }
 
+int key_settle(struct key_command *e, const uint8_t *key, size_t klen) {
+  const struct overlay_entry *own = buffered_value(e, key, klen);
+  const int rc = own ? add_to_batch(e, own) : DW_OK;
+  if (rc || !own) return rc;
+  return overlay_set(&e->over, &(struct overlay_entry){.key = key, .klen = klen, .db = e->db}, true);
+}
+
 int key_flush_database(struct key_command *e, unsigned db) {
   overlay_flush(&e->over, db);
   return batch_delete_range(e->out, database_ns(db), NULL);
@@ -237,6 +256,14 @@ int key_reply_value(struct key_command *e, int rc, const uint8_t *val, size_t vl
   if (rc == DW_NOT_FOUND) return resp_nil(e->reply, e->proto);
   if (rc == DW_OK) rc = key_reply_reserve(e, vlen, &fits);
   return rc || !fits ? rc : resp_bulk(e->reply, val, vlen);
+}
+
+int key_command_run(key_command_fn fn, struct key_command *e, const struct cmd *cmd) {
+  const size_t before = e->reply->len;
+  const int rc = fn(e, cmd);
+  if (rc != DW_WRONG_TYPE) return rc;
+  e->reply->len = before;
+  return resp_error(e->reply, WRONGTYPE);
 }
 
 void key_command_end(struct key_command *e) {
@@ -340,7 +367,7 @@ int job_run(struct job *j, struct key_command *e) {
   for (uint32_t k = 0; rc == DW_OK && k < j->count; k++) {
     const struct cmd cmd = job_command(j, k);
     const key_command_fn key_command = key_command_of(&cmd);
-    rc = key_command ? key_command(e, &cmd) : resp_raw(e->reply, j->said[k].data, j->said[k].len);
+    rc = key_command ? key_command_run(key_command, e, &cmd) : resp_raw(e->reply, j->said[k].data, j->said[k].len);
     if (rc == DW_OK && e->reply->len > OUT_HARD)
       rc = dw_fail(DW_INVALID, "the reply would exceed the limit of %u bytes; request less data at once", OUT_HARD);
   }

@@ -16,6 +16,8 @@
 #include "engine/txn/conditional_write.h"
 #include "replication/server/resp/exec/command_context.h"
 
+/* Runs one command, and turns DW_WRONG_TYPE into its reply. */
+int key_command_run(key_command_fn, struct key_command *, const struct cmd *);
 void key_command_end(struct key_command *);                   /* frees what the context has allocated */
 size_t key_command_bytes_written(const struct key_command *); /* the size of the job's writes so far */
 

@@ -3,7 +3,7 @@
  * Reading 50 MB takes about 100 ms, which is too long to block an event loop or the log leader. So a worker runs the
  * command at one consistent point of the applied data, and commits the resulting writes on the condition that no key
  * it read has changed. After a conflict the worker starts again. After TRIES conflicts the log leader runs the
- * command instead.
+ * command instead. It also runs every command that changes a collection.
  *
  *   large_command_run -> reserve memory for the reply -> worker: run and commit -> the handler runs again -> reply
  *
@@ -36,7 +36,7 @@
 struct large_command {
   struct work w;
   struct job *job;
-  bool writes;
+  bool writes, needs_log_order;
   size_t keys;
   dw_write_options wo;
   dw_read_options ro;
@@ -70,6 +70,7 @@ static int at_point(struct engine_point *point, void *arg) {
   int rc = job_run(k->job, &e);
   k->bytes_needed = e.bytes_needed;
   k->holds_ms = e.holds_ms;
+  k->needs_log_order = e.needs_log_order;
   key_command_end(&e);
   return resp_lost() && rc == DW_OK ? dw_fail_nomem(k->reply.len) : rc;
 }
@@ -115,6 +116,7 @@ static int write_it(dw_engine *e, struct large_command *k) {
   for (int i = 0; i < TRIES; i++) {
     k->at = engine_read_point(e);
     int rc = engine_at_point(e, NULL, k->keys, at_point, k);
+    if (k->needs_log_order) break;
     if (rc || k->bytes_needed > k->room) return rc;
     if (atomic_load(&k->w.cancel)) return gone();
     rc = conditional_write(e, &k->wo, k->batch, &(struct conditional_write){verify, k}, &k->lsn);
@@ -194,7 +196,7 @@ static size_t large_values(const struct conn *c, const struct job *j, bool answe
     if (cmd_is(&cmd, 0, "select")) (void)cmd_database(&cmd, 1, &db);
     if (spec->flags & CMD_SCRIPT || (answered && !answers(&cmd, spec->name))) continue;
     const struct key_range keys = command_keys(&cmd, spec, NULL);
-    for (size_t i = keys.first; i < keys.end; i += keys.step)
+    for (size_t i = keys.first; i < keys.end; i = key_next(keys, i))
       bytes += engine_large_value(c->s->e, database_ns(db), cmd.argv[i], cmd.argl[i]);
   }
   return bytes;

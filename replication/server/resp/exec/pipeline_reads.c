@@ -154,7 +154,7 @@ static int add_length(void *total, const char *val, size_t n) {
 static size_t add_values(const struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, size_t bytes) {
   const uint8_t ns = database_ns(c->db);
   const struct key_range keys = command_keys(cmd, spec, subcommand_of(cmd, spec));
-  for (size_t i = keys.first; i < keys.end; i += keys.step) {
+  for (size_t i = keys.first; i < keys.end; i = key_next(keys, i)) {
     if (engine_large_value(c->s->e, ns, cmd->argv[i], cmd->argl[i])) return TOO_LARGE;
     memory_reads_begin(c->prefetch.set);
     const int rc = engine_look(c->s->e, NULL, ns, cmd->argv[i], cmd->argl[i], add_length, &bytes);

@@ -28,7 +28,6 @@ int value_reply(struct buf *out, enum resp_proto proto, const char *name, size_t
   if (rc && rc != DW_NOT_FOUND) return rc;
   switch (name[0]) {
   case 's': return resp_int(out, found ? (long long)vlen : 0);                                      /* strlen */
-  case 't': return resp_simple(out, found ? "string" : "none");                                     /* type */
   case 'e': return found ? value_encoding(out, val, vlen) : resp_nil(out, proto);                   /* encoding */
   case 'i': return found ? resp_int(out, 0) : resp_nil(out, proto);                                 /* idletime */
   case 'r': return found ? resp_int(out, 1) : resp_nil(out, proto);                                 /* refcount */
@@ -134,6 +133,7 @@ static int read_keys(struct engine_point *p, void *arg) {
     r->klen = cmd->argl[i];
     rc = p ? engine_point_look(p, database_ns(r->db), cmd->argv[i], cmd->argl[i], see_value, r)
            : engine_look(r->e, &r->ro, database_ns(r->db), cmd->argv[i], cmd->argl[i], see_value, r);
+    if (rc == DW_WRONG_TYPE && (r->counts || r->array)) rc = r->counts ? DW_OK : DW_NOT_FOUND; /* EXISTS, MGET */
     r->hits += rc == DW_OK;
     if (rc == DW_NOT_FOUND) rc = r->counts ? DW_OK : value_reply(r->out, r->proto, r->name, 0, DW_NOT_FOUND, NULL, 0);
   }
@@ -220,7 +220,4 @@ enum handled cmd_getrange(struct conn *c, const struct cmd *cmd) {
 }
 enum handled cmd_exists(struct conn *c, const struct cmd *cmd) {
   return read_command(c, cmd, "exists", false, true);
-}
-enum handled cmd_type(struct conn *c, const struct cmd *cmd) {
-  return read_command(c, cmd, "type", false, false);
 }

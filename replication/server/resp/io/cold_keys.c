@@ -92,7 +92,7 @@ static bool reads_its_keys(const struct cmd *cmd, const struct cmd_spec *spec) {
 static void collect_command(struct collector *k, const struct cmd *cmd, const struct cmd_spec *spec) {
   if (!reads_its_keys(cmd, spec)) return;
   const struct key_range keys = command_keys(cmd, spec, spec->subs ? subcommand_of(cmd, spec) : NULL);
-  for (size_t i = keys.first; i < keys.end; i += keys.step)
+  for (size_t i = keys.first; i < keys.end; i = key_next(keys, i))
     collect_key(k, database_ns(k->db), cmd->argv[i], cmd->argl[i]);
 }
 

@@ -1,0 +1,147 @@
+/* Opening and saving collections, and their metadata. See collection.h.
+ *
+ *   metadata := operation:u8 flags:u8 count:varint bytes:varint pages:varint n:u8 state:varint{n} (id | record*) */
+#include "engine/collections/collection.h"
+
+#include "engine/collections/encoding.h"
+#include "engine/collections/records.h"
+#include "engine/commit/batch_v2.h"
+#include "engine/expiry/ttl.h"
+#include "wal/base/status.h"
+
+enum { FLAG_LARGE = 1, FLAG_COMPLETE = 2 };
+
+#define METADATA_HEAD_BYTES (3 + (3 + COLLECTION_STATE_FIELDS) * VARINT64_BYTES)
+
+int collection_damaged(const struct collection *c) {
+  return dw_fail(DW_CORRUPT, "the stored %s is damaged", value_type_name(c->type));
+}
+
+int collection_check_size(const char *what, size_t n, size_t limit) {
+  return n <= limit ? DW_OK : dw_fail(DW_INVALID, "a %s of %zu bytes is too large; the limit is %zu", what, n, limit);
+}
+
+/* ---- opening --------------------------------------------------------------------------------------- */
+
+void collection_init(struct collection *c, const struct keyspace *k, uint8_t ns, struct slice key, uint8_t type) {
+  *c = (struct collection){.type = type, .keyspace = *k, .ns = ns, .key = key};
+}
+
+int collection_load(struct collection *c, const struct value_head *head, struct slice in) {
+  uint64_t operation, flags, fields;
+  if (head->type == VALUE_BYTES || (c->type != VALUE_BYTES && c->type != head->type))
+    return value_wrong_type(head->type);
+  c->type = head->type;
+  c->deadline_ms = head->deadline_ms;
+  c->exists = true;
+  if (c->type > VALUE_STREAM || !take_varint(&in, &operation) || operation > UINT8_MAX || !take_varint(&in, &flags) ||
+      !take_varint(&in, &c->count) || !take_varint(&in, &c->bytes) || !take_varint(&in, &c->pages) ||
+      !take_varint(&in, &fields) || fields > COLLECTION_STATE_FIELDS)
+    return collection_damaged(c);
+  for (size_t i = 0; i < fields; i++)
+    if (!take_varint(&in, &c->state[i])) return collection_damaged(c);
+  c->operation = (enum collection_operation)operation;
+  c->large = flags & FLAG_LARGE;
+  c->complete = flags & FLAG_COMPLETE;
+  if (!c->large) return buf_splice(&c->inline_records, 0, 0, &in, 1);
+  if (!in.n || in.n > COLLECTION_ID_BYTES) return collection_damaged(c);
+  memcpy(c->id, in.data, c->id_n = in.n);
+  return DW_OK;
+}
+
+int collection_open(struct collection *c, const struct keyspace *k, uint8_t ns, struct slice key, uint8_t type) {
+  struct value_head head;
+  collection_init(c, k, ns, key, type);
+  const int rc = keyspace_get(k, ns, key, &head, &c->value);
+  return rc == DW_NOT_FOUND ? DW_OK : rc ? rc : collection_load(c, &head, buf_slice(&c->value));
+}
+
+void collection_close(struct collection *c) {
+  records_free(c);
+  buf_free(&c->value);
+}
+
+/* The old records lose their owner when the collection is saved, and are then deleted in the background. */
+void collection_clear(struct collection *c) {
+  records_free(c);
+  c->large = false;
+  c->count = c->bytes = c->pages = c->id_n = 0;
+  memset(c->state, 0, sizeof c->state);
+}
+
+/* ---- saving ---------------------------------------------------------------------------------------- */
+
+/* The owner record lets the background cleanup find out whether a key still refers to the id. */
+static int put_owner(struct collection *c) {
+  struct buf owner = {0};
+  int rc = buf_splice(&owner, 0, 0, (const struct slice[]){{&c->ns, 1}, c->key}, 2);
+  if (rc == DW_OK) rc = batch_put_in(c->keyspace.out, NS_OWNERS, c->id, c->id_n, owner.data, owner.len);
+  buf_free(&owner);
+  return rc;
+}
+
+/* The id is the position of its owner record in the log. So it is never reused, and no id is a prefix of another. */
+static int assign_id(struct collection *c) {
+  c->id_n = varint64_put(c->id, write_view_lsn(c->keyspace.log));
+  c->id_n += varint64_put(c->id + c->id_n, dw_batch_count(c->keyspace.out));
+  return put_owner(c);
+}
+
+static int put_metadata(struct collection *c, uint64_t deadline_ms) {
+  const struct value_head head = {.type = c->type, .deadline_ms = deadline_ms};
+  dw_batch *out = c->keyspace.out;
+  uint8_t bytes[METADATA_HEAD_BYTES + COLLECTION_ID_BYTES];
+  uint8_t fields = COLLECTION_STATE_FIELDS;
+  size_t n = 0;
+  while (fields && !c->state[fields - 1]) fields--;
+  bytes[n++] = (uint8_t)c->operation;
+  bytes[n++] = (uint8_t)((c->large ? FLAG_LARGE : 0) | (c->complete ? FLAG_COMPLETE : 0));
+  n += varint64_put(bytes + n, c->count);
+  n += varint64_put(bytes + n, c->bytes);
+  n += varint64_put(bytes + n, c->pages);
+  bytes[n++] = fields;
+  for (size_t i = 0; i < fields; i++) n += varint64_put(bytes + n, c->state[i]);
+  if (c->large) {
+    memcpy(bytes + n, c->id, c->id_n);
+    return batch_put_head(out, out->tag, c->ns, c->key.data, c->key.n, &head, bytes, n + c->id_n);
+  }
+  struct buf *all = &c->inline_records;
+  int rc = buf_splice(all, 0, 0, &(struct slice){bytes, n}, 1);
+  if (rc == DW_OK) rc = batch_put_head(out, out->tag, c->ns, c->key.data, c->key.n, &head, all->data, all->len);
+  return rc ? rc : buf_splice(all, 0, n, NULL, 0);
+}
+
+static int delete_key(struct collection *c) {
+  int rc = c->large ? batch_delete_in(c->keyspace.out, NS_OWNERS, c->id, c->id_n) : DW_OK;
+  if (rc == DW_OK) rc = batch_delete_in(c->keyspace.out, c->ns, c->key.data, c->key.n);
+  collection_clear(c);
+  c->deadline_ms = 0;
+  return rc;
+}
+
+/* The metadata is logged even if the key is then deleted, because it names the type and the operation. */
+int collection_save(struct collection *c, enum collection_operation operation) {
+  const struct keyspace *k = &c->keyspace;
+  const bool empty = !c->count && c->type != VALUE_STREAM;
+  if (empty && !c->exists) return DW_OK;
+  c->operation = operation;
+  c->complete = !c->id_n;
+  c->exists = !empty;
+  int rc = batch_check_key(c->key.data, c->key.n);
+  if (rc == DW_OK) rc = write_view_require_feature(k->log, k->out, BLOCK_FEATURE_COLLECTIONS);
+  if (rc == DW_OK && c->deadline_ms && !empty) rc = ttl_add_hint(k->log, k->out, c->ns, c->key.data);
+  if (rc == DW_OK && c->large && !c->id_n) rc = assign_id(c);
+  if (rc == DW_OK && c->large) rc = records_write(c);
+  if (rc == DW_OK) rc = put_metadata(c, empty ? 0 : c->deadline_ms);
+  return rc || !empty ? rc : delete_key(c);
+}
+
+int collection_rename(struct collection *c, uint8_t ns, struct slice key, enum collection_operation operation) {
+  const uint8_t old_ns = c->ns;
+  const struct slice old_key = c->key;
+  c->ns = ns;
+  c->key = key;
+  int rc = c->id_n ? put_owner(c) : DW_OK;
+  if (rc == DW_OK) rc = collection_save(c, operation);
+  return rc ? rc : batch_delete_in(c->keyspace.out, old_ns, old_key.data, old_key.n);
+}

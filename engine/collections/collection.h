@@ -1,0 +1,104 @@
+/* Collections: hashes, lists, sets, sorted sets and streams. docs/internals/collections.md describes the stored form.
+ *
+ * A collection is a metadata value under the user's key, plus records that only the collection's type understands
+ * (records.h). A small collection keeps its records inside that value. A large one stores each record under its own
+ * key, which begins with the collection's id. Records are only ever read by key, so deleted ones never slow a read.
+ *
+ *   collection_open -> the functions of map.h, list.h, zset.h or stream.h -> collection_save -> collection_close
+ *
+ * Changes stay in the handle until collection_save, so an operation that fails halfway writes nothing. One thread uses
+ * a handle, and only while its keyspace is valid. Two handles that are open at the same time must not both change the
+ * same key. Unless a comment says otherwise, every function in this folder may return DW_NO_MEMORY, DW_CORRUPT,
+ * DW_INVALID for a size limit, and the errors of a read. The caller must pass those on unchanged, and may then only
+ * close the handle. */
+#ifndef DW_ENGINE_COLLECTIONS_COLLECTION_H
+#define DW_ENGINE_COLLECTIONS_COLLECTION_H
+
+#include "dabbawal.h"
+#include "engine/collections/operation.h"
+#include "engine/format/value_header.h"
+#include "wal/base/bytes.h"
+
+#define COLLECTION_MEMBER_BYTES (1u << 20) /* the largest field of a hash, or member of a set or sorted set */
+#define COLLECTION_VALUE_BYTES (62u << 20) /* the largest value of a hash, element of a list, or entry of a stream */
+#define COLLECTION_ID_BYTES 15u
+#define COLLECTION_STATE_FIELDS 6u
+
+struct engine_point;
+struct write_view;
+
+/* Borrowed bytes. */
+struct slice {
+  const uint8_t *data;
+  size_t n;
+};
+static inline bool slice_equal(struct slice a, struct slice b) {
+  return a.n == b.n && (!a.n || memcmp(a.data, b.data, a.n) == 0);
+}
+
+/* Where collections are read. Set one of `log`, `point` and `snapshot`. Saving needs `log` and `out`. */
+struct keyspace {
+  struct write_view *log;
+  dw_batch *out;
+  struct engine_point *point;
+  dw_snapshot *snapshot;
+};
+
+/* The records of a large collection that have changed since it was opened. Private to records.c. */
+struct record_changes {
+  struct buf bytes;
+  struct record_change *entries;
+  uint32_t *slots;
+  size_t count, cap;
+};
+
+struct collection {
+  uint8_t type;         /* VALUE_HASH and so on */
+  uint64_t count;       /* elements; the type's functions maintain this and `bytes` */
+  uint64_t bytes;       /* the total size of the elements, as users gave them */
+  uint64_t deadline_ms; /* the key's expiry time, or 0; the caller may change it before collection_save */
+  bool exists;          /* the key exists */
+  bool large;
+  uint64_t state[COLLECTION_STATE_FIELDS]; /* belongs to the type; 0 in a new collection */
+
+  /* Of the stored metadata: what wrote it, and whether that commit holds all of the collection's records. */
+  enum collection_operation operation;
+  bool complete;
+
+  /* The rest is private to this folder. */
+  struct keyspace keyspace;
+  uint8_t ns;
+  struct slice key;                /* borrowed */
+  uint8_t id[COLLECTION_ID_BYTES]; /* of a large collection that has been saved */
+  size_t id_n;
+  uint64_t pages; /* the highest page number that tree.c has used */
+  struct buf inline_records;
+  struct record_changes changes;
+  struct buf value; /* the record that was read last */
+};
+
+/* Starts an empty collection for the key, which is borrowed. Saving it replaces whatever the key holds. */
+void collection_init(struct collection *, const struct keyspace *, uint8_t ns, struct slice key, uint8_t type);
+/* Fills a handle from collection_init with the key's stored header and value. Returns DW_WRONG_TYPE if the key holds a
+ * string, or if the handle's type is neither the key's type nor VALUE_BYTES, which accepts any collection. */
+int collection_load(struct collection *, const struct value_head *, struct slice value);
+/* collection_init, and collection_load if the key exists. A missing key gives DW_OK and an empty collection. Close the
+ * handle whatever the result. */
+int collection_open(struct collection *, const struct keyspace *, uint8_t ns, struct slice key, uint8_t type);
+void collection_close(struct collection *); /* discards unsaved changes; accepts a zeroed handle */
+
+/* Adds the changes to the keyspace's batch. An empty collection is deleted, unless it is a stream. Call it only if
+ * something has changed, because it always counts as a write of the key. The handle stays usable. Returns
+ * DW_UNSUPPORTED until all nodes support collections. */
+int collection_save(struct collection *, enum collection_operation);
+/* Saves the collection under another key, which is borrowed, and deletes its old key. Takes constant time. */
+int collection_rename(struct collection *, uint8_t ns, struct slice key, enum collection_operation);
+/* Removes all elements in constant time. */
+void collection_clear(struct collection *);
+/* Adds all elements of `from` to `to`, an empty collection of the same type (copy.c). */
+int collection_copy(struct collection *to, struct collection *from);
+
+/* Returns DW_INVALID if `n` exceeds `limit`. `what` is a noun for the message, such as "list element". */
+int collection_check_size(const char *what, size_t n, size_t limit);
+
+#endif

@@ -1,0 +1,182 @@
+/* See map.h.
+ *
+ *   'e' field          -> (slot << 1 | moved):varint value
+ *   'h' hash128(field) -> (slot << 1 | moved):varint length:varint field value
+ *   's' slot:u48       -> the key of the field's record
+ *
+ * A small map has no slot records. Its slots are the positions of its field records, which store the slot 0. */
+#include "engine/collections/map.h"
+
+#include "engine/collections/encoding.h"
+#include "engine/collections/records.h"
+#include "wal/base/hash.h"
+#include "wal/base/status.h"
+
+#define SLOT_KEY_BYTES 7u
+#define ELEMENT_OVERHEAD_BYTES 16u
+
+static struct slice slot_key(uint64_t slot, uint8_t out[SLOT_KEY_BYTES]) {
+  out[0] = RECORD_SLOT;
+  put_big_endian(out + 1, slot, SLOT_KEY_BYTES - 1);
+  return (struct slice){out, SLOT_KEY_BYTES};
+}
+
+static struct slice key_of(const struct map_entry *e) {
+  return (struct slice){e->key, e->key_n};
+}
+
+bool map_parse_record(struct slice key, struct slice value, struct map_record *r) {
+  if (!key.n || key.n > 1 + MAP_SHORT_FIELD_BYTES || !take_varint(&value, &r->slot)) return false;
+  r->field = (struct slice){key.data + 1, key.n - 1};
+  if (key.data[0] != RECORD_FIELD && (key.data[0] != RECORD_LONG_FIELD || !take_bytes(&value, &r->field))) return false;
+  r->value = value;
+  r->moved = r->slot & 1;
+  r->slot >>= 1;
+  return true;
+}
+
+typedef int (*put_fn)(struct collection *, struct slice key, const struct slice *parts, size_t count);
+
+static int put_record(struct collection *c, put_fn put, struct slice key, const struct map_record *r) {
+  uint8_t head[2 * VARINT64_BYTES];
+  const bool is_long = key.data[0] == RECORD_LONG_FIELD;
+  size_t n = varint64_put(head, r->slot << 1 | r->moved);
+  if (is_long) n += varint64_put(head + n, r->field.n);
+  return put(c, key, (const struct slice[]){{head, n}, {r->field.data, is_long ? r->field.n : 0}, r->value}, 3);
+}
+
+/* Writes the field's record, and points its slot at it. */
+static int put_in_slot(struct collection *c, struct slice key, const struct map_record *r) {
+  uint8_t slot[SLOT_KEY_BYTES];
+  const int rc = put_record(c, records_put, key, r);
+  return rc ? rc : records_put(c, slot_key(r->slot, slot), &key, 1);
+}
+
+/* ---- reading --------------------------------------------------------------------------------------- */
+
+static int read_record(struct collection *c, const struct map_entry *e, struct map_record *r) {
+  struct slice value;
+  const int rc = records_get(c, key_of(e), &value);
+  return rc || map_parse_record(key_of(e), value, r) ? rc : collection_damaged(c);
+}
+
+int map_find(struct collection *c, struct slice field, struct map_entry *e) {
+  struct map_record r = {0};
+  e->field = field;
+  e->value = (struct slice){0};
+  e->found = e->collides = false;
+  if (field.n <= MAP_SHORT_FIELD_BYTES) {
+    e->key[0] = RECORD_FIELD;
+    if (field.n) memcpy(e->key + 1, field.data, field.n);
+    e->key_n = 1 + field.n;
+  } else {
+    const struct hash128 hash = hash128(field.data, field.n);
+    e->key[0] = RECORD_LONG_FIELD;
+    memcpy(e->key + 1, &hash, sizeof hash);
+    e->key_n = 1 + sizeof hash;
+  }
+  const int rc = read_record(c, e, &r);
+  if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  e->found = slice_equal(r.field, field);
+  e->collides = !e->found;
+  e->slot = r.slot;
+  if (e->found) e->value = r.value;
+  return DW_OK;
+}
+
+static int find_inline_slot(const struct collection *c, uint64_t slot, struct slice *key) {
+  struct slice rest = buf_slice(&c->inline_records), value;
+  while (records_next_inline(&rest, key, &value))
+    if (key->data[0] != RECORD_PAGE && !slot--) return DW_OK;
+  return DW_NOT_FOUND;
+}
+
+int map_at(struct collection *c, uint64_t slot, struct map_entry *e) {
+  uint8_t room[SLOT_KEY_BYTES];
+  struct slice key;
+  int rc = c->large ? records_get(c, slot_key(slot, room), &key) : find_inline_slot(c, slot, &key);
+  if (rc) return rc == DW_NOT_FOUND ? collection_damaged(c) : rc;
+  if (!key.n || key.n > sizeof e->key) return collection_damaged(c);
+  memcpy(e->key, key.data, e->key_n = key.n);
+  struct map_record r = {.field = {e->key + 1, key.n - 1}, .value = {e->key, 0}};
+  if (c->type != VALUE_SET || e->key[0] != RECORD_FIELD) rc = read_record(c, e, &r);
+  e->field = r.field;
+  e->value = r.value;
+  e->slot = slot;
+  e->found = true;
+  e->collides = false;
+  return rc == DW_NOT_FOUND ? collection_damaged(c) : rc;
+}
+
+/* ---- changing -------------------------------------------------------------------------------------- */
+
+/* Makes a small map large, and finds the slot of the entry. */
+static int make_large(struct collection *c, struct map_entry *e) {
+  struct buf old = c->inline_records;
+  struct slice rest = buf_slice(&old), key, value;
+  struct map_record r;
+  int rc = DW_OK;
+  c->inline_records = (struct buf){0};
+  c->large = true;
+  for (uint64_t slot = 0; rc == DW_OK && records_next_inline(&rest, &key, &value);) {
+    if (!map_parse_record(key, value, &r)) {
+      rc = records_put(c, key, &value, 1); /* the page of a sorted set */
+      continue;
+    }
+    r.slot = slot++;
+    if (slice_equal(key, key_of(e))) e->slot = r.slot;
+    rc = put_in_slot(c, key, &r);
+  }
+  buf_free(&old);
+  return rc;
+}
+
+int map_store(struct collection *c, struct map_entry *e, struct slice value) {
+  int rc = collection_check_size(c->type == VALUE_HASH ? "hash field" : "member", e->field.n, COLLECTION_MEMBER_BYTES);
+  if (rc == DW_OK) rc = collection_check_size("hash value", value.n, COLLECTION_VALUE_BYTES);
+  if (rc) return rc;
+  if (e->collides)
+    return dw_fail(DW_INVALID, "cannot add the element: the %s has another one with the same 128-bit hash",
+                   value_type_name(c->type));
+  const size_t size = e->field.n + value.n + ELEMENT_OVERHEAD_BYTES;
+  const bool grows = !e->found || value.n > e->value.n;
+  if (grows && !records_fit(c, c->type == VALUE_ZSET ? 2 * size : size) && (rc = make_large(c, e))) return rc;
+  const struct map_record r = {e->field, value, !c->large ? 0 : e->found ? e->slot : c->count, false};
+  c->bytes += e->found ? value.n - e->value.n : e->field.n + value.n;
+  c->count += !e->found;
+  return c->large && !e->found ? put_in_slot(c, key_of(e), &r) : put_record(c, records_put, key_of(e), &r);
+}
+
+/* Moves the field in the highest slot, whose number is the new count, into a gap. */
+static int fill_gap(struct collection *c, uint64_t gap) {
+  uint8_t room[SLOT_KEY_BYTES];
+  struct map_entry last;
+  int rc = gap == c->count ? DW_OK : map_at(c, c->count, &last);
+  if (rc == DW_OK && gap != c->count)
+    rc = put_in_slot(c, key_of(&last), &(struct map_record){last.field, last.value, gap, true});
+  return rc ? rc : records_delete(c, slot_key(c->count, room));
+}
+
+int map_erase(struct collection *c, struct map_entry *e) {
+  c->bytes -= e->field.n + e->value.n;
+  c->count--;
+  const int rc = e->key[0] == RECORD_FIELD ? records_delete(c, key_of(e))
+                                           : put_record(c, records_put_and_delete, key_of(e),
+                                                        &(struct map_record){.field = e->field, .moved = true});
+  return rc || !c->large ? rc : fill_gap(c, e->slot);
+}
+
+int map_put(struct collection *c, struct slice field, struct slice value, uint64_t *added) {
+  struct map_entry e;
+  const int rc = map_find(c, field, &e);
+  if (rc == DW_OK && added) *added += !e.found;
+  return rc ? rc : map_store(c, &e, value);
+}
+
+int map_remove(struct collection *c, struct slice field, uint64_t *removed) {
+  struct map_entry e;
+  const int rc = map_find(c, field, &e);
+  if (rc || !e.found) return rc;
+  if (removed) ++*removed;
+  return map_erase(c, &e);
+}

@@ -1,0 +1,50 @@
+/* The fields of a hash and the members of a set, which are fields with empty values. A sorted set also keeps its scores
+ * in a map, but is changed only through zset.h.
+ *
+ * Each field has a slot number from 0 to count - 1, so fields can be listed or picked at random without a scan. A new
+ * field gets the highest slot. In a large map, removing a field moves the one with the highest slot into the gap; in a
+ * small map, all later fields move down. A field's slot therefore never increases, and a scan that goes downwards
+ * misses no field. */
+#ifndef DW_ENGINE_COLLECTIONS_MAP_H
+#define DW_ENGINE_COLLECTIONS_MAP_H
+
+#include "engine/collections/collection.h"
+
+#define MAP_SHORT_FIELD_BYTES 256u /* the record of a longer field has the field's hash as its key */
+
+/* The result of a lookup. Its slices are valid until the next read or change of the collection. Do not copy it. */
+struct map_entry {
+  struct slice field, value;
+  bool found;
+  /* The rest is private. */
+  uint64_t slot;
+  bool collides; /* a different field has the same record key */
+  size_t key_n;
+  uint8_t key[1 + MAP_SHORT_FIELD_BYTES];
+};
+
+/* Looks up a field, which the entry borrows. Returns DW_OK whether or not it exists; see `found`. */
+int map_find(struct collection *, struct slice field, struct map_entry *);
+/* Reads the field in a slot, which must be less than the count. */
+int map_at(struct collection *, uint64_t slot, struct map_entry *);
+
+/* These two use up the entry, which must be the result of the collection's latest lookup. */
+int map_store(struct collection *, struct map_entry *, struct slice value); /* `value` must not be from this map */
+int map_erase(struct collection *, struct map_entry *);                     /* the field must exist */
+
+/* map_find and map_store. Adds 1 to *added, which may be NULL, if the field is new. */
+int map_put(struct collection *, struct slice field, struct slice value, uint64_t *added);
+/* map_find and map_erase. Adds 1 to *removed, which may be NULL, if the field existed. */
+int map_remove(struct collection *, struct slice field, uint64_t *removed);
+
+/* A field's record, for readers of the log. */
+struct map_record {
+  struct slice field, value;
+  uint64_t slot;
+  bool moved; /* the put changed only the slot, or announces the field's deletion */
+};
+/* Parses a record of the kind RECORD_FIELD or RECORD_LONG_FIELD. The result points into the arguments. Returns false
+ * for other kinds and for malformed records. */
+bool map_parse_record(struct slice key, struct slice value, struct map_record *);
+
+#endif

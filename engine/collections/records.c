@@ -1,0 +1,224 @@
+/* See records.h. A small collection is edited in place. A large one collects its changes in a hash table, so that a
+ * record that one command changes many times, such as a tree page, is logged once. */
+#include "engine/collections/records.h"
+
+#include <stdlib.h>
+
+#include "engine/collections/encoding.h"
+#include "engine/commit/batch_v2.h"
+#include "engine/core/engine.h"
+#include "engine/txn/conditional_write.h"
+#include "wal/base/hash.h"
+#include "wal/base/status.h"
+
+/* Every change logs a small collection again, and every lookup searches it from the start. */
+#define SMALL_BYTES 1024u
+#define SMALL_ELEMENTS 64u
+
+enum { CHANGE_PUT = 1, CHANGE_DELETE = 2 }; /* with both, the put is logged first */
+
+struct record_change {
+  size_t at; /* the offset of the key in `bytes`; the value follows it */
+  uint32_t klen, vlen, room, hash;
+  uint8_t does;
+};
+
+/* ---- stored values --------------------------------------------------------------------------------- */
+
+struct copying {
+  struct value_head *head;
+  struct buf *value;
+};
+
+static int copy_value(void *arg, const char *val, size_t n) {
+  struct buf *value = ((struct copying *)arg)->value;
+  return buf_splice(value, 0, value->len, &(struct slice){(const uint8_t *)val, n}, 1);
+}
+
+static int copy_with_head(void *arg, const struct value_head *head, const char *val, size_t n) {
+  *((struct copying *)arg)->head = *head;
+  return copy_value(arg, val, n);
+}
+
+int keyspace_get(const struct keyspace *k, uint8_t ns, struct slice key, struct value_head *head, struct buf *value) {
+  struct copying to = {head, value};
+  if (k->log) return write_view_get_any(k->log, ns, key.data, key.n, copy_with_head, &to);
+  if (k->snapshot) return engine_snapshot_look(k->snapshot, ns, key.data, key.n, head, copy_value, &to);
+  const int rc = engine_point_look_any(k->point, ns, key.data, key.n, copy_value, &to);
+  *head = engine_point_head(k->point);
+  const int spent = engine_point_charge(k->point, rc ? 0 : value->len);
+  return spent && (rc == DW_OK || rc == DW_NOT_FOUND) ? spent : rc;
+}
+
+static struct slice stored_key(const struct collection *c, struct slice key, uint8_t *out) {
+  memcpy(out, c->id, c->id_n);
+  memcpy(out + c->id_n, key.data, key.n);
+  return (struct slice){out, c->id_n + key.n};
+}
+
+/* ---- the changes of a large collection ------------------------------------------------------------- */
+
+/* Returns the key's slot, or the empty one where it would go. The table is never more than half full. */
+static uint32_t *find_slot(const struct record_changes *t, uint32_t hash, struct slice key) {
+  for (size_t i = hash & (t->cap - 1);; i = (i + 1) & (t->cap - 1)) {
+    if (!t->slots[i]) return &t->slots[i];
+    const struct record_change *e = &t->entries[t->slots[i] - 1];
+    if (e->hash == hash && slice_equal(key, (struct slice){t->bytes.data + e->at, e->klen})) return &t->slots[i];
+  }
+}
+
+/* The slots follow the entries in one allocation. */
+static int grow_table(struct record_changes *t) {
+  const size_t cap = t->cap ? 2 * t->cap : 16, bytes = cap / 2 * sizeof *t->entries + cap * sizeof *t->slots;
+  struct record_change *entries = realloc(t->entries, bytes);
+  if (!entries) return dw_fail_nomem(bytes);
+  t->entries = entries;
+  t->slots = memset(entries + cap / 2, 0, cap * sizeof *t->slots);
+  t->cap = cap;
+  for (uint32_t i = 0; i < t->count; i++)
+    *find_slot(t, entries[i].hash, (struct slice){t->bytes.data + entries[i].at, entries[i].klen}) = i + 1;
+  return DW_OK;
+}
+
+static size_t total_size(const struct slice *parts, size_t count) {
+  size_t n = 0;
+  for (size_t i = 0; i < count; i++) n += parts[i].n;
+  return n;
+}
+
+static int add_change(struct record_changes *t, uint8_t does, struct slice key, const struct slice *parts,
+                      size_t count) {
+  const size_t n = total_size(parts, count);
+  if (t->bytes.len + n > 2 * (size_t)DW_MAX_BATCH_BYTES) /* about half of the bytes may be outgrown copies */
+    return dw_fail(DW_INVALID, "the batch would exceed the size limit of %u bytes", DW_MAX_BATCH_BYTES);
+  int rc = 2 * (t->count + 1) > t->cap ? grow_table(t) : DW_OK;
+  if (rc) return rc;
+  const uint32_t hash = (uint32_t)hash64(key.data, key.n);
+  uint32_t *slot = find_slot(t, hash, key);
+  struct record_change *e = &t->entries[*slot ? *slot - 1 : t->count];
+  if (!*slot || n > e->room) {
+    const size_t room = *slot ? 2 * n : n; /* a record that has grown once will probably grow again */
+    if ((rc = buf_reserve(&t->bytes, key.n + room))) return rc;
+    *e = (struct record_change){.at = t->bytes.len, .klen = (uint32_t)key.n, .room = (uint32_t)room, .hash = hash};
+    memcpy(t->bytes.data + e->at, key.data, key.n);
+    t->bytes.len += key.n + room;
+    if (!*slot) *slot = (uint32_t)++t->count;
+  }
+  e->does = does;
+  e->vlen = (uint32_t)n;
+  uint8_t *to = t->bytes.data + e->at + key.n;
+  for (size_t i = 0; i < count; to += parts[i++].n)
+    if (parts[i].n) memcpy(to, parts[i].data, parts[i].n);
+  return DW_OK;
+}
+
+static void free_changes(struct record_changes *t) {
+  buf_free(&t->bytes);
+  free(t->entries);
+  *t = (struct record_changes){0};
+}
+
+int records_write(struct collection *c) {
+  const struct record_changes *t = &c->changes;
+  uint8_t room[COLLECTION_ID_BYTES + RECORD_KEY_BYTES];
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < t->count; i++) {
+    const struct record_change *e = &t->entries[i];
+    const uint8_t *bytes = t->bytes.data + e->at;
+    const struct slice key = stored_key(c, (struct slice){bytes, e->klen}, room);
+    if (e->does & CHANGE_PUT)
+      rc = batch_put_in(c->keyspace.out, NS_ELEMENTS, key.data, key.n, bytes + e->klen, e->vlen);
+    if (rc == DW_OK && e->does & CHANGE_DELETE) rc = batch_delete_in(c->keyspace.out, NS_ELEMENTS, key.data, key.n);
+  }
+  free_changes(&c->changes);
+  return rc;
+}
+
+/* ---- the records of a small collection ------------------------------------------------------------- */
+
+bool records_next_inline(struct slice *rest, struct slice *key, struct slice *value) {
+  return take_bytes(rest, key) && key->n && key->n <= RECORD_KEY_BYTES && take_bytes(rest, value);
+}
+
+/* Sets *at and *size to the record's extent. A missing record has the size 0, at the end. */
+static bool find_inline(const struct collection *c, struct slice key, struct slice *value, size_t *at, size_t *size) {
+  struct slice rest = buf_slice(&c->inline_records), other;
+  for (*at = 0; records_next_inline(&rest, &other, value); *at += *size) {
+    *size = c->inline_records.len - rest.n - *at;
+    if (other.n == key.n && other.data[key.n - 1] == key.data[key.n - 1] && slice_equal(other, key)) return true;
+  }
+  *size = 0;
+  return false;
+}
+
+static int put_inline(struct collection *c, struct slice key, const struct slice *parts, size_t count) {
+  uint8_t klen[VARINT64_BYTES], vlen[VARINT64_BYTES];
+  struct slice old;
+  size_t at, size;
+  (void)find_inline(c, key, &old, &at, &size);
+  const struct slice head[] = {
+      {klen, varint64_put(klen, key.n)}, key, {vlen, varint64_put(vlen, total_size(parts, count))}};
+  const int rc = buf_splice(&c->inline_records, at, size, parts, count);
+  return rc ? rc : buf_splice(&c->inline_records, at, 0, head, 3);
+}
+
+bool records_fit(const struct collection *c, size_t bytes) {
+  return c->large || (c->count < SMALL_ELEMENTS && c->inline_records.len + bytes <= SMALL_BYTES);
+}
+
+int records_make_room(struct collection *c, size_t bytes) {
+  struct slice rest = buf_slice(&c->inline_records), key, value;
+  int rc = DW_OK;
+  if (records_fit(c, bytes)) return DW_OK;
+  while (rc == DW_OK && records_next_inline(&rest, &key, &value))
+    rc = add_change(&c->changes, CHANGE_PUT, key, &value, 1);
+  c->large = true;
+  c->inline_records.len = 0;
+  return rc;
+}
+
+/* ---- both ------------------------------------------------------------------------------------------ */
+
+static int give(struct collection *c, struct slice found, struct slice *value) {
+  const int rc = buf_splice(&c->value, 0, c->value.len, &found, 1);
+  *value = buf_slice(&c->value);
+  return rc;
+}
+
+int records_get(struct collection *c, struct slice key, struct slice *value) {
+  size_t at, size;
+  if (!c->large) return find_inline(c, key, value, &at, &size) ? give(c, *value, value) : DW_NOT_FOUND;
+  const struct record_changes *t = &c->changes;
+  const uint32_t slot = t->count ? *find_slot(t, (uint32_t)hash64(key.data, key.n), key) : 0;
+  if (slot) {
+    const struct record_change *e = &t->entries[slot - 1];
+    if (e->does & CHANGE_DELETE) return DW_NOT_FOUND;
+    return give(c, (struct slice){t->bytes.data + e->at + e->klen, e->vlen}, value);
+  }
+  if (!c->id_n) return DW_NOT_FOUND;
+  uint8_t room[COLLECTION_ID_BYTES + RECORD_KEY_BYTES];
+  struct value_head head;
+  const int rc = keyspace_get(&c->keyspace, NS_ELEMENTS, stored_key(c, key, room), &head, &c->value);
+  *value = buf_slice(&c->value);
+  return rc;
+}
+
+int records_put(struct collection *c, struct slice key, const struct slice *parts, size_t count) {
+  return c->large ? add_change(&c->changes, CHANGE_PUT, key, parts, count) : put_inline(c, key, parts, count);
+}
+
+int records_delete(struct collection *c, struct slice key) {
+  struct slice old;
+  size_t at, size;
+  if (c->large) return add_change(&c->changes, CHANGE_DELETE, key, NULL, 0);
+  return find_inline(c, key, &old, &at, &size) ? buf_splice(&c->inline_records, at, size, NULL, 0) : DW_OK;
+}
+
+int records_put_and_delete(struct collection *c, struct slice key, const struct slice *parts, size_t count) {
+  return c->large ? add_change(&c->changes, CHANGE_PUT | CHANGE_DELETE, key, parts, count) : records_delete(c, key);
+}
+
+void records_free(struct collection *c) {
+  free_changes(&c->changes);
+  buf_free(&c->inline_records);
+}

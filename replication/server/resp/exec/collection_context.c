@@ -1,0 +1,73 @@
+/* See collection_context.h.
+ *
+ * Collections are changed only in log order, where a job reads its own writes from its batch. Every change also writes
+ * the collection's key, so WATCH and the conflict check of large_command.c need to know nothing about elements. */
+#include "replication/server/resp/exec/collection_context.h"
+
+#include <stdio.h>
+
+#include "engine/collections/encoding.h"
+#include "wal/base/env.h"
+#include "wal/base/hash.h"
+#include "wal/base/status.h"
+
+static void init(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {
+  collection_init(c, &(struct keyspace){.log = e->log, .out = e->out, .point = e->point}, database_ns(e->db), key,
+                  type);
+}
+
+int key_open(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {
+  struct slice value;
+  init(e, key, type, c);
+  const int rc = key_get_any(e, key.data, key.n, &value.data, &value.n);
+  if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  return collection_load(c, &(struct value_head){.type = e->type, .deadline_ms = e->deadline_ms}, value);
+}
+
+int key_replace(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {
+  init(e, key, type, c);
+  const int rc = key_exists(e, key.data, key.n);
+  c->exists = rc == DW_OK;
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+static int before_write(struct key_command *e, struct slice key) {
+  if (e->log) return key_settle(e, key.data, key.n);
+  e->needs_log_order = true;
+  return dw_fail(DW_INVALID, "a collection cannot be changed by a read-only command");
+}
+
+int key_save(struct key_command *e, struct collection *c, enum collection_operation operation) {
+  const int rc = before_write(e, c->key);
+  return rc ? rc : collection_save(c, operation);
+}
+
+int key_rename_collection(struct key_command *e, struct collection *c, struct slice key,
+                          enum collection_operation operation) {
+  const int rc = before_write(e, key);
+  return rc ? rc : collection_rename(c, database_ns(e->db), key, operation);
+}
+
+int key_with_collection(struct key_command *e, const struct cmd *cmd, uint8_t type, collection_command_fn run) {
+  struct collection c;
+  int rc = key_open(e, cmd_arg(cmd, 1), type, &c);
+  if (rc == DW_OK) rc = run(e, cmd, &c);
+  collection_close(&c);
+  return rc;
+}
+
+int key_reply_element(struct key_command *e, struct slice element) {
+  return key_reply_value(e, DW_OK, element.data, element.n);
+}
+
+int key_reply_array_at(struct key_command *e, size_t at, size_t count) {
+  char header[32];
+  const size_t n = (size_t)snprintf(header, sizeof header, "*%zu\r\n", count);
+  return buf_splice(e->reply, at, 0, &(struct slice){(const uint8_t *)header, n}, 1);
+}
+
+uint64_t random_below(uint64_t limit) {
+  static _Thread_local uint64_t state[2]; /* a random seed and a counter */
+  if (!state[1]++) (void)env_posix()->ops->random(env_posix(), state, sizeof *state);
+  return hash64(state, sizeof state) % limit;
+}
