@@ -1,6 +1,6 @@
 /* Hash commands. */
 #include "engine/collections/map.h"
-#include "replication/server/resp/exec/collection_context.h"
+#include "replication/server/resp/collection_commands/collection_context.h"
 
 static int put_fields(struct key_command *e, const struct cmd *cmd, struct collection *c) {
   uint64_t added = 0;

@@ -4,7 +4,7 @@
  * current time is the engine's time at the point where the key is read, never this machine's clock. */
 #include "replication/server/resp/data_commands/expire.h"
 
-#include "replication/server/resp/exec/collection_context.h"
+#include "replication/server/resp/collection_commands/collection_context.h"
 
 /* ---- arguments ------------------------------------------------------------------------------------- */
 

@@ -1,6 +1,6 @@
 /* Commands that work on keys regardless of their values: DEL, UNLINK, EXISTS, TOUCH, TYPE, RENAME, RENAMENX, COPY
  * and MOVE. */
-#include "replication/server/resp/exec/collection_context.h"
+#include "replication/server/resp/collection_commands/collection_context.h"
 
 /* A key that is given twice counts once for DEL, but twice for EXISTS. */
 static int del(struct key_command *e, const struct cmd *cmd) {

@@ -1,6 +1,6 @@
 /* What a data command (command_context.h) needs in order to work on collections (engine/collections/collection.h). */
-#ifndef DW_RESP_EXEC_COLLECTION_CONTEXT_H
-#define DW_RESP_EXEC_COLLECTION_CONTEXT_H
+#ifndef DW_RESP_COLLECTION_COMMANDS_COLLECTION_CONTEXT_H
+#define DW_RESP_COLLECTION_COMMANDS_COLLECTION_CONTEXT_H
 
 #include "engine/collections/collection.h"
 #include "replication/server/resp/exec/command_context.h"

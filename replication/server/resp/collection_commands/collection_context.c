@@ -2,7 +2,7 @@
  *
  * Collections are changed only in log order, where a job reads its own writes from its batch. Every change also writes
  * the collection's key, so WATCH and the conflict check of large_command.c need to know nothing about elements. */
-#include "replication/server/resp/exec/collection_context.h"
+#include "replication/server/resp/collection_commands/collection_context.h"
 
 #include <stdio.h>
 
