@@ -1,31 +1,38 @@
 """Sends the same random commands to Redis and to a node. Apart from times, the replies must be identical byte for byte.
 
 Each seed generates a sequence of string, key and transaction commands from two connections over a few keys, in RESP2 or RESP3, one
-at a time or pipelined, some with invalid arguments. Half of the sequences use TTLs and several databases. The differences that
+at a time or pipelined, some with invalid arguments. Half of the sequences use TTLs and several databases. Two thirds also use the
+commands of one module in versus_types/ or of all of them, some inside scripts. The differences that
 docs/reference/commands.md documents are left out: WATCH together with a flush, empty keys, and values over 64 MiB.
 
 The two servers never receive a command at the same moment. Expiry times are therefore far in the past or the future, relative TTLs
 are distinct multiples of STEP, and a time in a reply may differ by less than half a STEP. A key that is meant to expire gets a TTL
 of one millisecond, and the test waits until it has expired on both servers.
 
-usage: versus.py SOURCE_DIR BUILD_DIR [--seed FIRST] [--count SEQUENCES]
+usage: versus.py SOURCE_DIR BUILD_DIR [--seed FIRST] [--count SEQUENCES] [--types MODULE,...]
 """
 
 import argparse
+import importlib
+import pkgutil
 import random
-import re
 import sys
 
 parser = argparse.ArgumentParser()
 parser.add_argument("source")
 parser.add_argument("build")
 parser.add_argument("--seed", type=int, default=1)
-parser.add_argument("--count", type=int, default=100)
+parser.add_argument("--count", type=int, default=200)
+parser.add_argument("--types", help="use only these modules of versus_types/, in every sequence")
 options = parser.parse_args()
 sys.path.insert(0, f"{options.source}/tests/support")
+import versus_types  # noqa: E402
 from beside_redis import Connection, start_both  # noqa: E402
 from processes import Processes, await_  # noqa: E402
+from versus_replies import any_order, elements, header  # noqa: E402
 
+TYPES = [importlib.import_module(f"versus_types.{name}")
+         for name in (options.types.split(",") if options.types else sorted(m.name for m in pkgutil.iter_modules(versus_types.__path__)))]
 KEYS = [b"a", b"b", b"c", b"d", b"\0\r\n\xff", b"k" * 300]
 WHOLE = [b"0", b"1", b"-1", b"7", b"-30", b"9223372036854775807", b"-9223372036854775808", b"9223372036854775806", b"-9223372036854775807"]
 ODD = [b"", b" 1", b"1 ", b"+1", b"01", b"-0", b"-", b"9223372036854775808", b"-9223372036854775809", b"1e3", b"0x10", b"1\0", b"1" * 40, b"x"]
@@ -40,11 +47,29 @@ NO_TIME = [b"0", b"-1", b"x", b"", b"1.5", b"-9223372036854775808"]
 DATABASES = [b"0", b"1", b"15"]
 PATTERNS = [b"*", b"a", b"a*", b"?", b"[a-c]", b"[^a]*", b"k*k", b"\\a", b"\0\r*", b"\xff*", b"\0\r\n\xff*", b""]
 TIMES = {b"TTL": 1, b"EXPIRETIME": 1, b"PTTL": 1000, b"PEXPIRETIME": 1000}  # units in a second
+ODD_MEMBERS = [b"", b"\0", b"\r\n", b"\xff", b"m", b"0", b"-1", b"7", b"01", b"y" * 256, b"y" * 257, b"y" * 300 + b"a", b"y" * 300 + b"b", b"w" * 1500]
+# Runs the commands in ARGV, each of which follows its number of words.
+SCRIPT = b"""redis.setresp(tonumber(ARGV[1]))
+local replies, n, at = {}, 1, 2
+while ARGV[at] do
+  replies[n] = redis.pcall(unpack(ARGV, at + 1, at + ARGV[at]))
+  n, at = n + 1, at + ARGV[at] + 1
+end
+return replies"""
+NOT_IN_SCRIPTS = {b"MULTI", b"EXEC", b"DISCARD", b"WATCH", b"UNWATCH", b"EVAL", b"EVAL_RO"}
 
 
 class Generator:
-    def __init__(self, seed):
+    WHOLE, ODD, REAL, BINARY = WHOLE, ODD, REAL, BINARY
+
+    def __init__(self, seed, scripts):
         self.r = random.Random(seed)
+        self.scripts = scripts
+        choice = seed // 3 % (len(TYPES) + 1)
+        self.types = [] if seed % 3 == 0 and not options.types else TYPES[choice:choice + 1] or TYPES
+        self.generic_share = 0.5 if choice == len(TYPES) else 0.2
+        self.member_count = self.r.choice([6, 6, 70, 200])
+        self.state = {}  # what the modules remember during one sequence
         self.large = self.r.random() < 0.2  # in some sequences, since they take most of the time
         self.timed = self.r.random() < 0.5
         self.watches = not self.timed or self.r.random() < 0.5  # else it flushes, and writes what has ended already
@@ -63,6 +88,21 @@ class Generator:
         if self.large and self.r.random() < 0.1:
             return self.r.choice(LARGE)
         return self.any_of(WHOLE, WHOLE, ODD, REAL, BINARY)
+
+    def member(self):
+        """Returns a field or member. Each sequence draws from a small pool, so that commands often find it."""
+        return self.r.choice(ODD_MEMBERS) if self.r.random() < 0.1 else b"m%d" % self.r.randrange(self.member_count)
+
+    def members(self, count=None):
+        """Returns a few members, which may repeat, or `count` distinct ones."""
+        if count is None:
+            return [self.member() for _ in range(self.r.choice([1, 1, 2, 3, 8]))]
+        found = [b"m%d" % i for i in self.r.sample(range(max(count, self.member_count)), count)]
+        return found if self.r.random() < 0.7 else [*found[1:], self.r.choice(ODD_MEMBERS)]
+
+    def size(self):
+        """Returns a number of elements, on either side of the limit of a small collection."""
+        return self.r.choice([1, 2, 4, 6] if self.member_count < 64 else [3, 30, 63, 64, 65, 70, self.member_count])
 
     def whole(self):
         return self.any_of(WHOLE, WHOLE, WHOLE, ODD)
@@ -116,9 +156,9 @@ class Generator:
             return [b"WATCH", *self.keys()]
         return [self.r.choice([b"FLUSHDB", b"FLUSHDB", b"FLUSHALL"]), *self.r.choice([[], [], [b"ASYNC"], [b"sync"], [b"nosuch"]])]
 
-    def command(self):
+    def generic_command(self):
         k, v, keys, w = self.key, self.value, self.keys, self.whole
-        name, *args = self.timed_command() if self.timed and self.r.random() < 0.5 else self.r.choice([
+        return self.timed_command() if self.timed and self.r.random() < 0.5 else self.r.choice([
             lambda: [b"GET", k()], lambda: [b"GET", k()], lambda: [b"SET", k(), v(), *self.set_options()],
             lambda: [b"SET", k(), v(), *self.set_options()], lambda: [b"SET", k(), w()], lambda: [b"SETNX", k(), v()],
             lambda: [b"GETSET", k(), v()], lambda: [b"GETDEL", k()], lambda: [b"MGET", *keys()], lambda: [b"MSET", *self.pairs()],
@@ -131,21 +171,52 @@ class Generator:
             lambda: [b"MULTI"], lambda: [b"MULTI"], lambda: [b"EXEC"], lambda: [b"EXEC"], lambda: [b"EXEC"], lambda: [b"DISCARD"],
             self.watch_or_flush, self.watch_or_flush, lambda: [b"UNWATCH"],
         ])()
+
+    def vary(self, command):
+        name, *args = command
         if self.r.random() < 0.03:  # a word too many or too few
             args = args[:-1] if self.r.random() < 0.5 else [*args, self.r.choice([b"a", b"0"])]
         return [name.lower() if self.r.random() < 0.1 else name, *args]
 
+    def fill(self, key):
+        return [[b"DEL", key], *self.r.choice(self.types if self.r.random() < 0.85 else TYPES).fill(self, key)]
+
+    def group(self):
+        """Returns commands that run with nothing in between."""
+        if not self.types or self.r.random() < self.generic_share:
+            return [self.vary(self.generic_command())]
+        if self.r.random() < 0.08:
+            return self.fill(self.key())
+        made = self.r.choice(self.types).command(self)
+        return made if isinstance(made[0], list) else [self.vary(made)]
+
+    def commands(self, groups):
+        commands = []
+        for _ in range(groups):
+            in_script = self.types and self.scripts and self.r.random() < 0.07
+            made = [command for _ in range(self.r.randrange(1, 6) if in_script else 1) for command in self.group()]
+            if in_script and not any(command[0].upper() in NOT_IN_SCRIPTS for command in made):
+                words = [word for command in made for word in (b"%d" % len(command), *command)]
+                made = [[b"EVAL", SCRIPT, b"0", self.r.choice([b"2", b"2", b"3"]), *words]]
+            elif self.types and self.r.random() < 0.03:
+                made = [[b"MULTI"], *made, *self.group(), *self.group(), [b"EXEC"]]
+            commands += made
+        return commands
+
     def steps(self):
         """Connection and commands that are sent at once. Of None: a key that runs out in database 0."""
         if self.r.random() < 0.5:
-            steps = [(self.r.randrange(2), [self.command()]) for _ in range(60)]
+            steps = [(self.r.randrange(2), self.commands(1)) for _ in range(60)]
         else:
-            steps = [(self.r.randrange(2), [self.command() for _ in range(self.r.randrange(1, 25))]) for _ in range(8)]
+            steps = [(self.r.randrange(2), self.commands(self.r.randrange(1, 25))) for _ in range(8)]
+        if self.types:
+            steps.insert(0, (0, [command for key in KEYS[:3] for command in self.fill(key)]))
         if not self.watches:
             steps.insert(self.r.randrange(len(steps)), (None, self.key()))
         for database in DATABASES if self.timed else DATABASES[:1]:
             steps.append((0, [[b"EXEC"], [b"SELECT", database], [b"MGET", *KEYS], [b"KEYS", self.r.choice(PATTERNS)], [b"DBSIZE"],
-                              *([b"PEXPIRETIME", key] for key in KEYS[:3])]))
+                              *([b"PEXPIRETIME", key] for key in KEYS[:3]),
+                              *(command for module in self.types for key in KEYS[:3] for command in module.contents(key))]))
         return steps
 
 
@@ -153,31 +224,60 @@ def short(data):
     return repr(data) if len(data) < 400 else f"{data[:40]!r}... ({len(data)} bytes, hash {hash(data) & 0xffff:x})"
 
 
-def alike(names, redis, ours):
-    """The replies to one command, or to the EXEC of several."""
-    if names == [b"KEYS"]:  # in any order
-        return sorted(redis.split(b"$")) == sorted(ours.split(b"$"))
-    slack = max((TIMES.get(name, 0) for name in names), default=0) * STEP_S // 2
-    if redis == ours or not slack:
-        return redis == ours
-    a, b = (re.split(rb"(?m)^:(\d{4,13})\r$", reply) for reply in (redis, ours))
-    return a[::2] == b[::2] and all(abs(int(x) - int(y)) < slack for x, y in zip(a[1::2], b[1::2], strict=True))
+def show(command):
+    return " ".join("SCRIPT" if word == SCRIPT else short(word)[1:] for word in command)
+
+
+def close_in_time(command, redis, ours, _earlier):
+    if redis[:1] != b":" or ours[:1] != b":":
+        return False
+    a, b = int(redis[1:]), int(ours[1:])
+    return min(a, b) > 0 and max(a, b) < 10**13 and abs(a - b) < TIMES[command[0].upper()] * STEP_S // 2
+
+
+COMPARE = {b"KEYS": any_order, **dict.fromkeys(TIMES, close_in_time), **{k: v for module in TYPES for k, v in module.COMPARE.items()}}
+
+
+def commands_in_script(command):
+    words, found = command[4:], []
+    while words:
+        found.append(words[1:int(words[0]) + 1])
+        words = words[int(words[0]) + 1:]
+    return found
+
+
+def difference(command, redis, ours, earlier, queued=()):
+    """Returns None, or the command and the two replies that differ. For EXEC, `queued` lists the commands of the transaction."""
+    inner = commands_in_script(command) if command[1:2] == [SCRIPT] else queued
+    if inner and redis[:1] == b"*" and header(redis) == header(ours):
+        each = zip(inner, elements(redis), elements(ours), strict=False)  # a nil ends a script's reply early
+        return next(filter(None, (difference(*one, earlier) for one in each)), None)
+    compare = None if b"-" in (redis[:1], ours[:1]) else COMPARE.get(command[0].upper())
+    if redis != ours and not (compare and compare(command, redis, ours, earlier)):
+        return command, redis, ours
+    earlier.append((command, ours))
+    return None
+
+
+def ask(port, command):
+    connection = Connection(port, 2)
+    connection.send([command])
+    reply = connection.reply()
+    connection.close()
+    return reply
 
 
 def run_out(port, key):
-    connection = Connection(port, 2)
-    connection.send([[b"PEXPIRE", key, b"1"]])
-    connection.reply()
-    await_("the end of a key", lambda: connection.send([[b"EXISTS", key]]) or connection.reply() == b":0\r\n")
-    connection.close()
+    ask(port, [b"PEXPIRE", key, b"1"])
+    await_("the end of a key", lambda: ask(port, [b"EXISTS", key]) == b":0\r\n")
 
 
-def run(seed, ports):
+def run(seed, ports, scripts):
     """Returns how many commands both have answered in the same way. Ends the program if they have not."""
-    generator = Generator(seed)
+    generator = Generator(seed, scripts)
     protocol, sent = generator.r.choice([2, 3]), []
     both = [[Connection(port, protocol) for _ in range(2)] for port in ports]
-    queued = [[], []]
+    queued, earlier = [[], []], []
     for who, commands in [(0, [[b"FLUSHALL"]]), *generator.steps()]:
         if who is None:
             sent.append(f"\t{short(commands)[1:]} runs out")
@@ -187,17 +287,19 @@ def run(seed, ports):
         for server in both:
             server[who].send(commands)
         for command in commands:
-            sent.append(f"{'AB'[who]}{'' if command is commands[0] else '+'}\t{' '.join(short(word)[1:] for word in command)}")
+            sent.append(f"{'AB'[who]}{'' if command is commands[0] else '+'}\t{show(command)}")
             redis, ours = (server[who].reply() for server in both)
-            names = [command[0].upper()]
-            if redis == b"+QUEUED\r\n":
-                queued[who] += names
-            elif names == [b"EXEC"]:
-                names, queued[who] = queued[who], []
-            if not alike(names, redis, ours):
+            name = command[0].upper()
+            if redis == ours == b"+QUEUED\r\n":
+                queued[who].append(command)
+                continue
+            found = difference(command, redis, ours, earlier, queued[who] if name == b"EXEC" else ())
+            if name == b"EXEC" or (name == b"DISCARD" and redis == b"+OK\r\n"):
+                queued[who] = []
+            if found:
                 print(*sent, sep="\n")
-                sys.exit(f"seed {seed}, RESP{protocol}: to the last of these commands of connections A and B (+: sent with the one before)\n"
-                         f"Redis says    {short(redis)}\ndabbawal says {short(ours)}")
+                sys.exit(f"seed {seed}, RESP{protocol}: in the last of these commands of connections A and B (+: sent with the one before)\n"
+                         f"the command   {show(found[0])}\nRedis says    {short(found[1])}\ndabbawal says {short(found[2])}")
     for connection in (*both[0], *both[1]):
         connection.close()
     return len(sent)
@@ -205,5 +307,6 @@ def run(seed, ports):
 
 with Processes("versus") as processes:
     ports = start_both(processes, options.build)
-    total = sum(run(seed, ports) for seed in range(options.seed, options.seed + options.count))
+    has_lua = ask(ports[1], [b"EVAL", b"return 1", b"0"]) == b":1\r\n"
+    total = sum(run(seed, ports, has_lua) for seed in range(options.seed, options.seed + options.count))
     print(f"{total} commands in {options.count} sequences: the same replies")
