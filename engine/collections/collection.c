@@ -1,6 +1,7 @@
 /* Opening and saving collections, and their metadata. See collection.h.
  *
- *   metadata := operation:u8 flags:u8 count:varint bytes:varint pages:varint n:u8 state:varint{n} (id | record*) */
+ *   metadata := operation:u8 flags:u8 count:varint previous:varint put:varint bytes:varint pages:varint
+ *               n:u8 state:varint{n} (id | record*) */
 #include "engine/collections/collection.h"
 
 #include "engine/collections/encoding.h"
@@ -11,7 +12,7 @@
 
 enum { FLAG_LARGE = 1, FLAG_COMPLETE = 2 };
 
-#define METADATA_HEAD_BYTES (3 + (3 + COLLECTION_STATE_FIELDS) * VARINT64_BYTES)
+#define METADATA_HEAD_BYTES (3 + (5 + COLLECTION_STATE_FIELDS) * VARINT64_BYTES)
 
 int collection_damaged(const struct collection *c) {
   return dw_fail(DW_CORRUPT, "the stored %s is damaged", value_type_name(c->type));
@@ -35,12 +36,14 @@ int collection_load(struct collection *c, const struct value_head *head, struct 
   c->deadline_ms = head->deadline_ms;
   c->exists = true;
   if (c->type > VALUE_STREAM || !take_varint(&in, &operation) || operation > UINT8_MAX || !take_varint(&in, &flags) ||
-      !take_varint(&in, &c->count) || !take_varint(&in, &c->bytes) || !take_varint(&in, &c->pages) ||
-      !take_varint(&in, &fields) || fields > COLLECTION_STATE_FIELDS)
+      !take_varint(&in, &c->count) || !take_varint(&in, &c->previous_count) || !take_varint(&in, &c->put_records) ||
+      !take_varint(&in, &c->bytes) || !take_varint(&in, &c->pages) || !take_varint(&in, &fields) ||
+      fields > COLLECTION_STATE_FIELDS)
     return collection_damaged(c);
   for (size_t i = 0; i < fields; i++)
     if (!take_varint(&in, &c->state[i])) return collection_damaged(c);
   c->operation = (enum collection_operation)operation;
+  c->saved_count = c->count;
   c->large = flags & FLAG_LARGE;
   c->complete = flags & FLAG_COMPLETE;
   if (!c->large) return buf_splice(&c->inline_records, 0, 0, &in, 1);
@@ -65,7 +68,7 @@ void collection_close(struct collection *c) {
 void collection_clear(struct collection *c) {
   records_free(c);
   c->large = false;
-  c->count = c->bytes = c->pages = c->id_n = 0;
+  c->count = c->bytes = c->pages = c->id_n = c->unsaved_records = 0;
   memset(c->state, 0, sizeof c->state);
 }
 
@@ -97,6 +100,8 @@ static int put_metadata(struct collection *c, uint64_t deadline_ms) {
   bytes[n++] = (uint8_t)c->operation;
   bytes[n++] = (uint8_t)((c->large ? FLAG_LARGE : 0) | (c->complete ? FLAG_COMPLETE : 0));
   n += varint64_put(bytes + n, c->count);
+  n += varint64_put(bytes + n, c->previous_count);
+  n += varint64_put(bytes + n, c->put_records);
   n += varint64_put(bytes + n, c->bytes);
   n += varint64_put(bytes + n, c->pages);
   bytes[n++] = fields;
@@ -126,6 +131,10 @@ int collection_save(struct collection *c, enum collection_operation operation) {
   if (empty && !c->exists) return DW_OK;
   c->operation = operation;
   c->complete = !c->id_n;
+  c->previous_count = c->saved_count;
+  c->put_records = c->large ? 0 : c->unsaved_records;
+  c->saved_count = c->count;
+  c->unsaved_records = 0;
   c->exists = !empty;
   int rc = batch_check_key(c->key.data, c->key.n);
   if (rc == DW_OK) rc = write_view_require_feature(k->log, k->out, BLOCK_FEATURE_COLLECTIONS);

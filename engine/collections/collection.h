@@ -61,9 +61,11 @@ struct collection {
   bool large;
   uint64_t state[COLLECTION_STATE_FIELDS]; /* belongs to the type; 0 in a new collection */
 
-  /* Of the stored metadata: what wrote it, and whether that commit holds all of the collection's records. */
+  /* What the stored metadata says about the command that wrote it, for readers of the log (changes.h). */
   enum collection_operation operation;
-  bool complete;
+  bool complete;           /* its commit holds all of the collection's records */
+  uint64_t previous_count; /* the count before the command */
+  uint64_t put_records;    /* if small: bit i is set if the command wrote record i */
 
   /* The rest is private to this folder. */
   struct keyspace keyspace;
@@ -71,7 +73,8 @@ struct collection {
   struct slice key;                /* borrowed */
   uint8_t id[COLLECTION_ID_BYTES]; /* of a large collection that has been saved */
   size_t id_n;
-  uint64_t pages; /* the highest page number that tree.c has used */
+  uint64_t pages;                        /* the highest page number that tree.c has used */
+  uint64_t saved_count, unsaved_records; /* become previous_count and put_records */
   struct buf inline_records;
   struct record_changes changes;
   struct buf value; /* the record that was read last */

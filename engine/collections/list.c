@@ -141,6 +141,7 @@ static int rebuild(struct collection *c, uint64_t index, uint64_t count) {
   int rc = DW_OK;
   collection_init(&kept, &c->keyspace, c->ns, c->key, VALUE_LIST);
   kept.exists = c->exists;
+  kept.saved_count = c->saved_count;
   kept.deadline_ms = c->deadline_ms;
   for (uint64_t i = 0; rc == DW_OK && i < count; i++)
     if ((rc = list_get(c, index + i, &element)) == DW_OK) rc = list_push(&kept, LIST_RIGHT, element);

@@ -118,12 +118,13 @@ static int make_large(struct collection *c, struct map_entry *e) {
   int rc = DW_OK;
   c->inline_records = (struct buf){0};
   c->large = true;
-  for (uint64_t slot = 0; rc == DW_OK && records_next_inline(&rest, &key, &value);) {
+  for (uint64_t slot = 0, bit = 1; rc == DW_OK && records_next_inline(&rest, &key, &value); bit <<= 1) {
     if (!map_parse_record(key, value, &r)) {
       rc = records_put(c, key, &value, 1); /* the page of a sorted set */
       continue;
     }
     r.slot = slot++;
+    r.moved = !(c->unsaved_records & bit);
     if (slice_equal(key, key_of(e))) e->slot = r.slot;
     rc = put_in_slot(c, key, &r);
   }

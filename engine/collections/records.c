@@ -140,26 +140,32 @@ bool records_next_inline(struct slice *rest, struct slice *key, struct slice *va
   return take_bytes(rest, key) && key->n && key->n <= RECORD_KEY_BYTES && take_bytes(rest, value);
 }
 
-/* Sets *at and *size to the record's extent. A missing record has the size 0, at the end. */
-static bool find_inline(const struct collection *c, struct slice key, struct slice *value, size_t *at, size_t *size) {
+/* Where a record is in inline_records. A missing record has the size 0, at the end. */
+struct place {
+  size_t at, size;
+  uint64_t bit; /* in unsaved_records */
+};
+
+static bool find_inline(const struct collection *c, struct slice key, struct slice *value, struct place *p) {
   struct slice rest = buf_slice(&c->inline_records), other;
-  for (*at = 0; records_next_inline(&rest, &other, value); *at += *size) {
-    *size = c->inline_records.len - rest.n - *at;
+  for (*p = (struct place){.bit = 1}; records_next_inline(&rest, &other, value); p->at += p->size, p->bit <<= 1) {
+    p->size = c->inline_records.len - rest.n - p->at;
     if (other.n == key.n && other.data[key.n - 1] == key.data[key.n - 1] && slice_equal(other, key)) return true;
   }
-  *size = 0;
+  p->size = 0;
   return false;
 }
 
 static int put_inline(struct collection *c, struct slice key, const struct slice *parts, size_t count) {
   uint8_t klen[VARINT64_BYTES], vlen[VARINT64_BYTES];
   struct slice old;
-  size_t at, size;
-  (void)find_inline(c, key, &old, &at, &size);
+  struct place p;
+  (void)find_inline(c, key, &old, &p);
+  c->unsaved_records |= p.bit;
   const struct slice head[] = {
       {klen, varint64_put(klen, key.n)}, key, {vlen, varint64_put(vlen, total_size(parts, count))}};
-  const int rc = buf_splice(&c->inline_records, at, size, parts, count);
-  return rc ? rc : buf_splice(&c->inline_records, at, 0, head, 3);
+  const int rc = buf_splice(&c->inline_records, p.at, p.size, parts, count);
+  return rc ? rc : buf_splice(&c->inline_records, p.at, 0, head, 3);
 }
 
 bool records_fit(const struct collection *c, size_t bytes) {
@@ -186,8 +192,8 @@ static int give(struct collection *c, struct slice found, struct slice *value) {
 }
 
 int records_get(struct collection *c, struct slice key, struct slice *value) {
-  size_t at, size;
-  if (!c->large) return find_inline(c, key, value, &at, &size) ? give(c, *value, value) : DW_NOT_FOUND;
+  struct place p;
+  if (!c->large) return find_inline(c, key, value, &p) ? give(c, *value, value) : DW_NOT_FOUND;
   const struct record_changes *t = &c->changes;
   const uint32_t slot = t->count ? *find_slot(t, (uint32_t)hash64(key.data, key.n), key) : 0;
   if (slot) {
@@ -209,9 +215,12 @@ int records_put(struct collection *c, struct slice key, const struct slice *part
 
 int records_delete(struct collection *c, struct slice key) {
   struct slice old;
-  size_t at, size;
+  struct place p;
   if (c->large) return add_change(&c->changes, CHANGE_DELETE, key, NULL, 0);
-  return find_inline(c, key, &old, &at, &size) ? buf_splice(&c->inline_records, at, size, NULL, 0) : DW_OK;
+  if (!find_inline(c, key, &old, &p)) return DW_OK;
+  const uint64_t before = p.bit - 1;
+  c->unsaved_records = (c->unsaved_records & before) | (c->unsaved_records >> 1 & ~before);
+  return buf_splice(&c->inline_records, p.at, p.size, NULL, 0);
 }
 
 int records_put_and_delete(struct collection *c, struct slice key, const struct slice *parts, size_t count) {
