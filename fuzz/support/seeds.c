@@ -578,6 +578,17 @@ static void membership(const char *name, unsigned voters, unsigned removed) {
   buf_free(&b);
 }
 
+/* A hash, a list and a sorted set of one element each, in the form that fuzz_collection.c reads. */
+static void collections(void) {
+  static const char hash[] = "\1\7\2\1\2\0\0\2ef\2\0v";
+  static const char list[] = "\x82\14\2\1\1\0\0\11i\x80\0\0\0\0\0\0\0\1v";
+  static const char zset[] = "\4\32\2\1\11\0\0\2em\11\0\x80\0\0\0\0\0\0\0"
+                             "\7t\0\0\0\0\0\0\13\0\11\x80\0\0\0\0\0\0\0m";
+  seed_bytes("collection", "hash", hash, sizeof hash - 1);
+  seed_bytes("collection", "list", list, sizeof list - 1);
+  seed_bytes("collection", "zset", zset, sizeof zset - 1);
+}
+
 static void text(void) {
   texts("resp", resp_rows, sizeof resp_rows / sizeof *resp_rows);
   texts("commands", commands_rows, sizeof commands_rows / sizeof *commands_rows);
@@ -595,6 +606,7 @@ int main(int argc, char **argv) {
   dir = argv[1];
   make_dir(dir);
   blocks_and_payloads();
+  collections();
   diverged();
   manifests();
   messages();
