@@ -1,18 +1,14 @@
 /* Runs dabbawal, Kvrocks and Valkey in turn under the same client, mostly on data that is larger than their memory.
- *
- * In each round, a case runs once on a new instance of each server and records several results. After the last round,
- * each result is printed once for each peer. bench/README.md describes the cases.
- */
+ * bench/README.md describes the cases. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "bench/support/records.h"
-#include "bench/support/traffic.h"
+#include "bench/support/trials.h"
 #include "bench/support/zipf.h"
 #include "replication/server/resp/protocol/codec.h"
 
-#define MAX_RESULTS 4
 #define CLIENTS 50
 #define SCAN_GROUP 100 /* YCSB records that share a key prefix; also the longest scan */
 #define YCSB_PREFIX_BYTES 20
@@ -21,45 +17,16 @@
 
 static int keys_option;
 static double minutes;
-static const char *rate_option = "0", *peers = "kvrocks,valkey";
+static const char *rate_option = "0";
 
 /* ---- results --------------------------------------------------------------------------------- */
 
-/* One run of a case on one server. */
-struct trial {
-  struct server server;
-  char conditions[160];
-  int count;
-  struct result {
-    const char *name, *unit;
-    struct measured measured;
-  } results[MAX_RESULTS];
-};
-
-static struct measured *record(struct trial *t, const char *name, const char *unit, double value) {
-  if (t->count == MAX_RESULTS) bench_die("more than %d results in a case", MAX_RESULTS);
-  t->results[t->count] = (struct result){name, unit, {.value = value}};
-  return &t->results[t->count++].measured;
-}
-
-/* Runs the traffic. Records the rate of its load, and the CPU time that shows which side limited the rate. */
-static struct measured *measure(struct trial *t, const char *name, struct traffic traffic) {
-  const double server_cpu = server_cpu_s(&t->server), client_cpu = bench_cpu_s(CLOCK_THREAD_CPUTIME_ID);
-  const double seconds = traffic_run(&t->server, &traffic), operations = (double)traffic.load->sent;
-  struct measured *m = record(t, name, "ops/s", operations / seconds);
-  m->latency = traffic.load->latency;
-  measured_extra(m, "server_us_per_op", (server_cpu_s(&t->server) - server_cpu) * 1e6 / operations);
-  measured_extra(m, "client_cpu_percent", (bench_cpu_s(CLOCK_THREAD_CPUTIME_ID) - client_cpu) * 100 / seconds);
-  if (traffic.load->nils) measured_extra(m, "nil_percent", (double)traffic.load->nils * 100 / operations);
-  return m;
-}
-
 static struct measured *measure_for_seconds(struct trial *t, const char *name, struct stream *load) {
-  return measure(t, name, (struct traffic){.load = load, .seconds = bench.seconds});
+  return trial_measure(t, name, (struct traffic){.load = load, .seconds = bench.seconds});
 }
 
 static void record_probe(struct trial *t, const char *name, const struct stream *probe, double quantile) {
-  struct measured *m = record(t, name, "ms", histogram_us(&probe->latency, quantile) / 1e3);
+  struct measured *m = trial_record(t, name, "ms", histogram_us(&probe->latency, quantile) / 1e3);
   m->latency = probe->latency;
   measured_extra(m, "longest_ms", (double)probe->latency.max / 1e6);
 }
@@ -80,12 +47,6 @@ static struct workload {
 
 static uint64_t random_below(uint64_t n) {
   return rnd_next(&work.random) % n;
-}
-
-/* Starts a command that has `args` arguments after its name. */
-static void put_command(struct buf *out, const char *name, size_t args) {
-  resp_array(out, args + 1);
-  resp_bulk_str(out, name);
 }
 
 /* The key of a counter has one more character, so it is stored next to the value with the same number. */
@@ -187,8 +148,8 @@ static void slow_disk(struct trial *t, bool counters) {
   server_await_idle(&t->server);
   fill(t, set_probe, 1);
   server_slow_down(&t->server);
-  measure(t, counters ? "INCR of uncached keys" : "GET of uncached keys",
-          (struct traffic){.load = &load, .probe = &probe, .seconds = bench.seconds});
+  trial_measure(t, counters ? "INCR of uncached keys" : "GET of uncached keys",
+                (struct traffic){.load = &load, .probe = &probe, .seconds = bench.seconds});
   record_probe(t, counters ? "SET meanwhile, median" : "GET of a cached key meanwhile, median", &probe, 0.5);
 }
 
@@ -215,7 +176,7 @@ static void bulk_load(struct trial *t) {
   begin(t, 1000000, bytes, 50, "1 writer, then 50 readers");
   struct stream load = bulk_stream(set_random, work.keys), probe = {.next = set_probe, .pause_s = 0.005};
   if (t->server.kind == DABBAWAL) load.rate = paced_by_kvrocks() ? kvrocks_rate : strtod(rate_option, NULL);
-  struct measured *m = measure(t, "SET", (struct traffic){.load = &load, .probe = &probe});
+  struct measured *m = trial_measure(t, "SET", (struct traffic){.load = &load, .probe = &probe});
   if (t->server.kind == KVROCKS) kvrocks_rate = m->value;
   if (load.rate > 0) measured_extra(m, "paced_at", load.rate);
   record_probe(t, "small SET meanwhile, p99", &probe, 0.99);
@@ -274,7 +235,7 @@ static void cost(struct trial *t, bool appends) {
   const double once = cpu_ms(t, appends);
   work.keys *= 10;
   const double tenfold = cpu_ms(t, appends);
-  struct measured *m = record(t, "CPU time for 10 times as many", "times", tenfold / once);
+  struct measured *m = trial_record(t, "CPU time for 10 times as many", "times", tenfold / once);
   measured_extra(m, "cpu_ms_1x", once);
   measured_extra(m, "cpu_ms_10x", tenfold);
 }
@@ -426,7 +387,7 @@ static void record_trend(struct trial *t, const char *name, const char *unit, co
     first += samples[WARM_UP_INTERVALS + i] / third;
     last += samples[INTERVALS - 1 - i] / third;
   }
-  struct measured *m = record(t, name, unit, last);
+  struct measured *m = trial_record(t, name, unit, last);
   measured_extra(m, "first_third", first);
   if (first > 0) measured_extra(m, "last_to_first", last / first);
 }
@@ -443,81 +404,14 @@ static void mixed(struct trial *t) {
                                   .intervals = INTERVALS,
                                   .on_interval = sample_interval,
                                   .arg = &line};
-  struct measured *m = measure(t, "rate", traffic);
+  struct measured *m = trial_measure(t, "rate", traffic);
   memset(&m->latency, 0, sizeof m->latency); /* it only covers the replies after the last interval */
   record_trend(t, "RSS in the last third", "MiB", line.rss_mb);
   record_trend(t, "disk use in the last third", "MiB", line.disk_mb);
   record_trend(t, "p99 in the last third", "ms", line.p99_ms);
 }
 
-/* ---- rounds and output ----------------------------------------------------------------------- */
-
-/* Passes the recorded rounds of one result to bench_compare, which computes and prints the medians. */
-struct replay {
-  const struct trial *ours, *theirs; /* arrays of rounds; `theirs` may be NULL */
-  int result, *round;
-};
-
-static void replay_round(const void *arg, struct measured *ours, struct measured *theirs) {
-  const struct replay *r = arg;
-  *ours = r->ours[*r->round].results[r->result].measured;
-  if (r->theirs) *theirs = r->theirs[*r->round].results[r->result].measured;
-  ++*r->round;
-}
-
-static const char *describe(char text[96], const struct server *s) {
-  char memory[32] = "64 MiB cache", cgroup[32] = "no cgroup";
-  if (s->kind == VALKEY) return "valkey (all data in memory)";
-  if (s->kind == DABBAWAL) snprintf(memory, sizeof memory, "default memory");
-  if (server_options.memory_mb) snprintf(memory, sizeof memory, "%d MiB memory", server_options.memory_mb);
-  if (s->cache_mb) snprintf(memory, sizeof memory, "%d MiB cache", s->cache_mb);
-  if (s->in_cgroup) snprintf(cgroup, sizeof cgroup, "%d MiB cgroup", server_options.cgroup_mb);
-  snprintf(text, 96, "%s (%s, %s)", server_names[s->kind], memory, cgroup);
-  return text;
-}
-
-static void print_results(const char *case_name, const struct trial *ours, const struct trial *theirs) {
-  for (int i = 0; i < ours->count; i++) {
-    char name[256], our_name[96], their_name[96];
-    const struct replay replay = {ours, theirs, i, &(int){0}};
-    snprintf(name, sizeof name, "%s: %s (%s)", case_name, ours->results[i].name, ours->conditions);
-    bench_compare(&(struct bench_case){.line = "",
-                                       .name = name,
-                                       .unit = ours->results[i].unit,
-                                       .ours = {describe(our_name, &ours->server), NULL, &replay},
-                                       .theirs.name = theirs ? describe(their_name, &theirs->server) : NULL,
-                                       .both = replay_round});
-  }
-}
-
-static void run_case(const char *name, void (*run)(struct trial *), bool kvrocks, bool valkey) {
-  const bool takes_part[SERVER_KINDS] = {true, kvrocks, valkey};
-  if (!bench_wants(name)) return;
-  struct trial(*trials)[BENCH_MAX_ROUNDS] = calloc(SERVER_KINDS, sizeof *trials);
-  if (!trials) bench_die("out of memory");
-  for (int round = 0; round < bench.rounds; round++) {
-    for (int i = 0; i < SERVER_KINDS; i++) {
-      const int kind = round % 2 && !paced_by_kvrocks() ? i : SERVER_KINDS - 1 - i;
-      if (!takes_part[kind]) continue;
-      struct trial *t = &trials[kind][round];
-      bench_progress("%s: round %d of %d, %s", name, round + 1, bench.rounds, server_names[kind]);
-      t->server.kind = (enum server_kind)kind;
-      run(t);
-      server_remove(&t->server);
-    }
-  }
-  if (kvrocks) print_results(name, trials[DABBAWAL], trials[KVROCKS]);
-  if (valkey) print_results(name, trials[DABBAWAL], trials[VALKEY]);
-  if (!kvrocks && !valkey) print_results(name, trials[DABBAWAL], NULL);
-  free(trials);
-}
-
-static bool use_peer(enum server_kind kind) {
-  if (bench.alone || !strstr(peers, server_names[kind])) return false;
-  if (server_installed(kind)) return true;
-  fprintf(stderr, "%s: skipping %s, which is not installed\n", bench.name, server_names[kind]);
-  return false;
-}
+/* ---- options --------------------------------------------------------------------------------- */
 
 static void check_options(bool kvrocks) {
   char *end;
@@ -535,7 +429,7 @@ int main(int argc, char **argv) {
       {"memory-mb", BENCH_INT, &server_options.memory_mb, "caches plus write buffers; 0 selects the defaults"},
       {"rate", BENCH_TEXT, &rate_option, "ops/s of the mixed case and of dabbawal's load, or 'kvrocks' for the load"},
       {"minutes", BENCH_DOUBLE, &minutes, "duration of the mixed case; 0 selects 30 with --case, else skips it"},
-      {"peers", BENCH_TEXT, &peers, "servers to compare with"},
+      {"peers", BENCH_TEXT, &trial_options.peers, "servers to compare with"},
       {"peer-dir", BENCH_TEXT, &server_options.peer_dir, "directory of the peers, instead of PATH"},
       {"bin", BENCH_TEXT, &server_options.bin_dir, "directory of dabbawal's daemons, instead of this program's"},
       {"cgroup", BENCH_TEXT, &server_options.cgroup_dir, "cgroup directory in which to create one for each server"},
@@ -547,16 +441,17 @@ int main(int argc, char **argv) {
              "how does the server compare with Kvrocks and Valkey?\n"
              "Cases: slow-get, slow-incr, load, small, cost-append, cost-del, ycsb, mixed",
              flags, NULL);
-  const bool kvrocks = use_peer(KVROCKS), valkey = use_peer(VALKEY);
+  const bool kvrocks = trials_use_peer(KVROCKS), valkey = trials_use_peer(VALKEY);
   check_options(kvrocks);
+  trial_options.peers_first = paced_by_kvrocks();
   if (minutes == 0 && bench.only) minutes = 30;
-  run_case("slow-get", slow_get, kvrocks, false); /* Valkey does not read from disk */
-  run_case("slow-incr", slow_incr, kvrocks, false);
-  run_case("load", bulk_load, kvrocks, valkey);
-  run_case("small", small_data, kvrocks, valkey);
-  run_case("cost-append", cost_append, kvrocks, valkey);
-  run_case("cost-del", cost_del, kvrocks, valkey);
-  run_case("ycsb", ycsb, kvrocks, valkey);
-  if (minutes > 0) run_case("mixed", mixed, kvrocks, valkey);
+  trials_run("slow-get", slow_get, kvrocks, false); /* Valkey does not read from disk */
+  trials_run("slow-incr", slow_incr, kvrocks, false);
+  trials_run("load", bulk_load, kvrocks, valkey);
+  trials_run("small", small_data, kvrocks, valkey);
+  trials_run("cost-append", cost_append, kvrocks, valkey);
+  trials_run("cost-del", cost_del, kvrocks, valkey);
+  trials_run("ycsb", ycsb, kvrocks, valkey);
+  if (minutes > 0) trials_run("mixed", mixed, kvrocks, valkey);
   return bench_end();
 }

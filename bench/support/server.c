@@ -104,7 +104,7 @@ static void add_dabbawal_options(struct args *a, const struct server *s) {
   add(a, "--data", "%s/data", s->dir);
   add(a, "--resp", "127.0.0.1:%u", s->port);
   add(a, "--listen", "127.0.0.1:%u", s->replication_port);
-  add(a, "--durability", "os");
+  add(a, "--durability", "%s", s->synced ? "disk" : "os");
   if (s->primary) add(a, "--primary", "127.0.0.1:%u", s->primary->replication_port);
   if (s->cache_mb)
     add(a, "--block-cache", "%dMiB", s->cache_mb);
@@ -121,7 +121,7 @@ static void add_peer_options(struct args *a, const struct server *s) {
   if (s->kind == VALKEY) {
     add(a, "--save", "%s", "");
     add(a, "--appendonly", "yes");
-    add(a, "--appendfsync", "everysec");
+    add(a, "--appendfsync", "%s", s->synced ? "always" : "everysec");
     add(a, "--repl-diskless-sync-delay", "0");
     return;
   }

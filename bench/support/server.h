@@ -1,5 +1,5 @@
-/* Runs dabbawal, Kvrocks or Valkey on loopback with comparable settings, and reads their resource use. No server syncs
- * its log for each write. All functions exit on an error. */
+/* Runs dabbawal, Kvrocks or Valkey on loopback with comparable settings, and reads their resource use. All
+ * functions exit on an error. */
 #ifndef BENCH_SUPPORT_SERVER_H
 #define BENCH_SUPPORT_SERVER_H
 
@@ -24,6 +24,7 @@ struct server {
   enum server_kind kind;
   const struct server *primary; /* NULL: this server is a primary */
   int cache_mb;                 /* if not 0, the cache size; overrides memory_mb */
+  bool synced;                  /* sync the log before each reply; not for Kvrocks */
   bool slow_disk;               /* allows server_slow_down */
 
   pid_t pid;
