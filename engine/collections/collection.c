@@ -28,7 +28,8 @@ void collection_init(struct collection *c, const struct keyspace *k, uint8_t ns,
   *c = (struct collection){.type = type, .keyspace = *k, .ns = ns, .key = key};
 }
 
-int collection_load(struct collection *c, const struct value_head *head, struct slice in) {
+int collection_parse(struct collection *c, const struct value_head *head, struct slice *value) {
+  struct slice in = *value;
   uint64_t operation, flags, fields;
   if (head->type == VALUE_BYTES || (c->type != VALUE_BYTES && c->type != head->type))
     return value_wrong_type(head->type);
@@ -46,10 +47,16 @@ int collection_load(struct collection *c, const struct value_head *head, struct 
   c->saved_count = c->count;
   c->large = flags & FLAG_LARGE;
   c->complete = flags & FLAG_COMPLETE;
-  if (!c->large) return buf_splice(&c->inline_records, 0, 0, &in, 1);
+  *value = in;
+  if (!c->large) return DW_OK;
   if (!in.n || in.n > COLLECTION_ID_BYTES) return collection_damaged(c);
   memcpy(c->id, in.data, c->id_n = in.n);
   return DW_OK;
+}
+
+int collection_load(struct collection *c, const struct value_head *head, struct slice in) {
+  const int rc = collection_parse(c, head, &in);
+  return rc || c->large ? rc : buf_splice(&c->inline_records, 0, 0, &in, 1);
 }
 
 int collection_open(struct collection *c, const struct keyspace *k, uint8_t ns, struct slice key, uint8_t type) {

@@ -39,6 +39,9 @@ void records_free(struct collection *);
 /* Copies a stored value of any type into *value. Returns DW_NOT_FOUND if the key is missing or has expired. */
 int keyspace_get(const struct keyspace *, uint8_t ns, struct slice key, struct value_head *, struct buf *value);
 
+/* Like collection_load, but allocates nothing. The records of a small collection are left in *value. */
+int collection_parse(struct collection *, const struct value_head *, struct slice *value);
+
 /* Returns DW_CORRUPT, with a message that the collection is damaged. */
 int collection_damaged(const struct collection *);
 
