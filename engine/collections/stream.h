@@ -100,8 +100,8 @@ int stream_remove_pending(struct collection *, struct slice group, struct stream
 
 /* Advances last_id and entries_read in *group past an entry that is being delivered. Stores nothing. */
 int stream_advance_group(struct collection *, struct stream_group *group, struct stream_id);
-/* Finds the number of entries that have not been delivered to the group, or STREAM_UNKNOWN. */
-int stream_group_lag(struct collection *, const struct stream_group *, int64_t *lag);
+/* Finds the number of entries that have not been delivered to the group. Deleted entries can make it unknown. */
+int stream_group_lag(struct collection *, const struct stream_group *, int64_t *lag, bool *known);
 
 /* ---- cursors --------------------------------------------------------------------------------------- */
 

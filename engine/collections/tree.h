@@ -12,8 +12,8 @@
 int tree_insert(struct collection *, struct slice key);
 int tree_remove(struct collection *, struct slice key);
 
-/* A position in the tree. The caller may remove the keys that it has been given, but must seek again after any other
- * change. Zero-initialize the struct; its fields are private. */
+/* A position in the tree. The tree may change while the cursor is in use, but the cursor may then miss a new key
+ * or return a removed one that is still ahead of it. Zero-initialize the struct; its fields are private. */
 struct tree_cursor {
   struct collection *c;
   bool reverse, more;
