@@ -99,6 +99,7 @@ enum block {
   BLOCK_WRITES,    /* the connection's queue to become empty */
   BLOCK_ADMISSION, /* fewer writes in flight on the server */
   BLOCK_WORK,      /* a work item */
+  BLOCK_KEYS,      /* a change of the keys that a blocking read waits for */
   BLOCK_WAIT,      /* followers, for WAIT */
   BLOCK_READ,      /* the consistency that DW.READ ... WAIT asked for, or anything else that the timer retries */
   BLOCK_PACING,    /* its turn to write, while the store is behind */
@@ -116,6 +117,8 @@ struct conn_blocking {
   uint32_t wait_replicas;             /* BLOCK_WAIT */
   struct work *work;                  /* BLOCK_WORK */
   struct paced_writer paced;          /* BLOCK_PACING */
+  struct waiter *waiter;              /* the blocking command in progress (blocking/blocking.h), or NULL */
+  atomic_int wait_state;              /* its enum wait_state; any thread */
 };
 
 struct conn_pubsub {

@@ -57,6 +57,9 @@ struct resp_loop {
   _Atomic(struct pending_write *) done; /* stack of completed writes, pushed by engine threads */
   atomic_uint in_callback;              /* engine threads that may still use this loop */
 
+  struct waiters *waiters; /* its connections' blocking commands (blocking/blocking.h) */
+  unsigned waiting_writes; /* those of them that are counted in `inflight` */
+
   struct work_list done_work;  /* guarded by the worker pool's mutex */
   struct work_list cold_reads; /* requests for the I/O threads that are not submitted yet */
   unsigned work_under_way;     /* work items whose `after` has not been called yet */

@@ -45,6 +45,7 @@ struct key_command {
   struct vm_task *script;      /* the calling script, whose time limit is checked at each key; may be NULL */
   bool needs_log_order;        /* at a point: the job has failed because it must run in log order */
   struct counter_deltas *sums; /* in log order: what key_put_incremented has recorded */
+  struct waiter *waiter;       /* NULL: the command may not wait for keys (blocking/key_block.h) */
 };
 
 /* Reads a key, including the job's own writes. The value is valid until the next read or write. Returns DW_OK,
@@ -115,6 +116,8 @@ struct reading {
   uint64_t hits;
   size_t klen;  /* the length of the current key */
   size_t begun; /* out->len before the command */
+
+  struct waiter *waiter; /* as in struct key_command */
 };
 
 #endif

@@ -38,6 +38,7 @@ struct pending_write {
   size_t counted;   /* this entry's share of the connection's queue.bytes */
   struct job *job;  /* produces the reply; NULL if the reply already exists */
   struct loaded_keys *loaded; /* a reference to the keys that were loaded for the job; may be NULL */
+  struct waiter *waiter;      /* set if the job may wait for keys (blocking/blocking.h) */
   enum resp_proto proto;
   struct write_token token;
   size_t bytes;
