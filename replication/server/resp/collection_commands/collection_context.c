@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "engine/collections/encoding.h"
+#include "engine/core/engine.h"
 #include "wal/base/env.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
@@ -58,6 +59,18 @@ int key_with_collection(struct key_command *e, const struct cmd *cmd, uint8_t ty
 
 int key_reply_element(struct key_command *e, struct slice element) {
   return key_reply_value(e, DW_OK, element.data, element.n);
+}
+
+int key_reply_expect(struct key_command *e, uint64_t elements, uint64_t bytes, bool *fits) {
+  const uint64_t total = elements > OUT_HARD ? OUT_HARD + 1 : elements * VALUE_FRAMING_BYTES + bytes;
+  if (e->bytes_needed + total > OUT_HARD) return key_reply_reserve(e, total, fits); /* reports the limit */
+  *fits = !total || !e->room || e->bytes_needed + total <= e->room;
+  if (!*fits) e->bytes_needed += total;
+  return DW_OK;
+}
+
+int key_count_work(struct key_command *e) {
+  return e->point ? engine_point_charge(e->point, 0) : DW_OK;
 }
 
 int key_reply_array_at(struct key_command *e, size_t at, size_t count) {

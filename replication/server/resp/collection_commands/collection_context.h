@@ -36,6 +36,12 @@ int key_with_collection(struct key_command *, const struct cmd *, uint8_t type, 
 
 /* Appends an element to the reply as a bulk string, within the limits on memory and reply size. */
 int key_reply_element(struct key_command *, struct slice);
+/* For a read-only command that knows a lower bound of its reply's size. Fails at once if the reply would be too large.
+ * If *fits is false, return DW_OK without replying: the command will run again with more memory. */
+int key_reply_expect(struct key_command *, uint64_t elements, uint64_t bytes, bool *fits);
+/* Call in each round of a long loop that may read nothing from the store, and pass an error on. This moves the command
+ * from the event loop to a worker. */
+int key_count_work(struct key_command *);
 /* Inserts an array header at offset `at` of the reply, for elements whose number was not known in advance. */
 int key_reply_array_at(struct key_command *, size_t at, size_t count);
 /* Returns a random number below `limit`, which must not be 0. */

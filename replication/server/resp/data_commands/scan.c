@@ -11,8 +11,6 @@
  * on a worker thread. */
 #include "replication/server/resp/data_commands/scan.h"
 
-#include <ctype.h>
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -21,6 +19,7 @@
 #include "engine/format/value_header.h"
 #include "engine/read/key_count.h"
 #include "engine/store/store.h"
+#include "replication/server/resp/data_commands/numbers.h"
 #include "replication/server/resp/exec/scan_cursors.h"
 #include "replication/server/resp/protocol/glob.h"
 #include "replication/server/users/user_record.h"
@@ -75,20 +74,9 @@ static bool at_readable(dw_iter *it, const struct user_record *user, const atomi
 /* ---- SCAN ------------------------------------------------------------------------------------------ */
 
 /* Like Redis, accepts whatever strtoul accepts, except leading whitespace. */
-static bool parse_cursor(const struct cmd *cmd, uint64_t *cursor) {
-  char text[24], *end;
-  size_t n = cmd->argl[1];
-  if (n >= sizeof text) return false;
-  memcpy(text, cmd->argv[1], n);
-  text[n] = 0;
-  errno = 0;
-  *cursor = strtoull(text, &end, 10);
-  return !isspace((unsigned char)text[0]) && end == text + n && !errno;
-}
-
 struct scan_options parse_scan(const struct cmd *cmd) {
   struct scan_options o = {.count = 10, .strings = true};
-  if (!parse_cursor(cmd, &o.cursor)) o.error = "ERR invalid cursor";
+  if (!cmd_cursor(cmd, 1, &o.cursor)) o.error = INVALID_CURSOR;
   for (size_t i = 2; i < cmd->argc && !o.error; i += 2) {
     const bool pair = i + 1 < cmd->argc;
     if (pair && cmd_is(cmd, i, "MATCH")) {

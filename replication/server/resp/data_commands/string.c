@@ -3,15 +3,12 @@
  *
  * A write that does not depend on the current value (MSET, or SET with at most an expiry option) normally goes straight
  * to the engine (exec/blind_write.c). All other writes use the functions in this file. */
-#include <ctype.h>
-#include <errno.h>
 #include <limits.h>
 #include <math.h>
-#include <stdio.h>
-#include <stdlib.h>
 
 #include "engine/txn/counter.h"
 #include "replication/server/resp/data_commands/expire.h"
+#include "replication/server/resp/data_commands/numbers.h"
 #include "replication/server/resp/exec/command_context.h"
 
 #define TOO_LONG "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
@@ -136,7 +133,7 @@ static int step(struct key_command *e, const struct cmd *cmd, long long by) {
   int rc = key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (rc == DW_OK && !whole_number(old, old_n, &now)) return resp_error(e->reply, NOT_AN_INTEGER);
-  if (__builtin_add_overflow(now, by, &now)) return resp_error(e->reply, "ERR increment or decrement would overflow");
+  if (__builtin_add_overflow(now, by, &now)) return resp_error(e->reply, INCREMENT_OVERFLOWS);
   rc = key_put_incremented(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, counter_format(now, text), by);
   return rc ? rc : resp_int(e->reply, now);
 }
@@ -157,39 +154,20 @@ static int decrby(struct key_command *e, const struct cmd *cmd) {
   return by == LLONG_MIN ? resp_error(e->reply, "ERR decrement would overflow") : step(e, cmd, -by);
 }
 
-static bool parse_float(const uint8_t *text, size_t n, long double *v) {
-  char copy[5 * 1024], *end;
-  if (!n || n >= sizeof copy || isspace(text[0])) return false;
-  memcpy(copy, text, n);
-  copy[n] = 0;
-  errno = 0;
-  *v = strtold(copy, &end);
-  return (size_t)(end - copy) == n && !isnan(*v) && !(errno == ERANGE && (*v == 0 || isinf(*v)));
-}
-
-/* Formats with up to 17 decimal places and no trailing zeros. */
-static int format_float(long double v, char *out, size_t cap) {
-  int n = snprintf(out, cap, "%.17Lf", v);
-  while (n > 0 && out[n - 1] == '0') n--;
-  if (n > 0 && out[n - 1] == '.') n--;
-  if (n == 2 && out[0] == '-' && out[1] == '0') out[0] = '0', n = 1;
-  return n;
-}
-
 static int incrbyfloat(struct key_command *e, const struct cmd *cmd) {
   const uint8_t *old;
   size_t old_n;
   long double now = 0, by;
-  char text[5 * 1024]; /* the largest long double has 4,933 integer digits */
+  char text[LONG_DOUBLE_TEXT_BYTES];
   int rc = key_get(e, cmd->argv[1], cmd->argl[1], &old, &old_n);
   if (rc && rc != DW_NOT_FOUND) return rc;
-  if ((rc == DW_OK && !parse_float(old, old_n, &now)) || !parse_float(cmd->argv[2], cmd->argl[2], &by))
-    return resp_error(e->reply, "ERR value is not a valid float");
+  if ((rc == DW_OK && !parse_long_double(old, old_n, &now)) || !parse_long_double(cmd->argv[2], cmd->argl[2], &by))
+    return resp_error(e->reply, NOT_A_FLOAT);
   now += by;
-  if (isnan(now) || isinf(now)) return resp_error(e->reply, "ERR increment would produce NaN or Infinity");
-  const int n = format_float(now, text, sizeof text);
-  rc = key_put_modified(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, (size_t)n, e->deadline_ms);
-  return rc ? rc : resp_bulk(e->reply, text, (size_t)n);
+  if (isnan(now) || isinf(now)) return resp_error(e->reply, INCREMENT_NOT_FINITE);
+  const size_t n = format_long_double(now, text);
+  rc = key_put_modified(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, n, e->deadline_ms);
+  return rc ? rc : resp_bulk(e->reply, text, n);
 }
 
 /* clang-format off */

@@ -1,0 +1,200 @@
+/* Commands that only sets have. The others are in map_commands.c. */
+#include <stdlib.h>
+
+#include "engine/collections/map.h"
+#include "replication/server/resp/collection_commands/collection_context.h"
+#include "wal/base/status.h"
+
+/* Unlike map_put, this writes nothing for a member that exists. Adds 1 to *added if the member is new. */
+static int add_member(struct collection *c, struct slice member, uint64_t *added) {
+  struct map_entry entry;
+  const int rc = map_find(c, member, &entry);
+  if (rc || entry.found) return rc;
+  ++*added;
+  return map_store(c, &entry, (struct slice){0});
+}
+
+COLLECTION_COMMAND(sadd, VALUE_SET) {
+  uint64_t added = 0;
+  int rc = DW_OK;
+  for (size_t i = 2; rc == DW_OK && i < cmd->argc; i++) rc = add_member(c, cmd_arg(cmd, i), &added);
+  if (rc == DW_OK && added) rc = key_save(e, c, DID_SADD);
+  return rc ? rc : resp_int(e->reply, (long long)added);
+}
+
+COLLECTION_COMMAND(smove, VALUE_SET) {
+  struct collection to;
+  uint64_t removed = 0, added = 0;
+  if (!c->exists) return resp_int(e->reply, 0);
+  int rc = key_open(e, cmd_arg(cmd, 2), VALUE_SET, &to);
+  if (rc == DW_OK) rc = map_remove(c, cmd_arg(cmd, 3), &removed);
+  if (rc == DW_OK && removed && !slice_equal(cmd_arg(cmd, 1), cmd_arg(cmd, 2))) {
+    rc = add_member(&to, cmd_arg(cmd, 3), &added);
+    if (rc == DW_OK) rc = key_save(e, c, DID_SREM);
+    if (rc == DW_OK && added) rc = key_save(e, &to, DID_SADD);
+  }
+  collection_close(&to);
+  return rc ? rc : resp_int(e->reply, (long long)removed);
+}
+
+/* Replies with n members, which must not be more than the set has, and removes them. */
+static int pop_members(struct key_command *e, struct collection *c, uint64_t n) {
+  const bool clears = n > 1 && n == c->count;
+  int rc = DW_OK;
+  for (uint64_t i = 0; rc == DW_OK && i < n; i++) {
+    struct map_entry entry;
+    rc = map_at(c, clears ? i : random_below(c->count), &entry);
+    if (rc == DW_OK) rc = key_reply_element(e, entry.field);
+    if (rc == DW_OK && !clears) rc = map_erase(c, &entry);
+  }
+  if (clears) collection_clear(c);
+  return rc || !n ? rc : key_save(e, c, DID_SPOP);
+}
+
+static int spop(struct key_command *e, const struct cmd *cmd) {
+  struct collection c;
+  long long count = 1;
+  if (cmd->argc > 3) return resp_error(e->reply, SYNTAX_ERROR);
+  if (cmd->argc == 3 && (!cmd_int(cmd, 2, &count) || count < 0))
+    return resp_error(e->reply, "ERR value is out of range, must be positive");
+  int rc = key_open(e, cmd_arg(cmd, 1), VALUE_SET, &c);
+  const uint64_t n = (uint64_t)count < c.count ? (uint64_t)count : c.count;
+  if (rc == DW_OK) rc = cmd->argc == 3 ? resp_set(e->reply, e->proto, n) : n ? DW_OK : resp_nil(e->reply, e->proto);
+  if (rc == DW_OK) rc = pop_members(e, &c, n);
+  collection_close(&c);
+  return rc;
+}
+
+/* ---- intersection, union and difference ------------------------------------------------------------ */
+
+enum set_operator { INTERSECTION, UNION, DIFFERENCE };
+
+struct combination {
+  enum set_operator op;
+  bool replies, stores;
+  uint64_t limit;          /* stop after this many members; 0: no limit */
+  struct collection *sets; /* the open sources */
+  size_t set_count;
+  struct collection result; /* filled if it is stored, and for a union, which must recognize repeats */
+  uint64_t found;
+};
+
+static int by_bytes(const void *a, const void *b) {
+  const struct slice *x = a, *y = b;
+  return x->n != y->n ? (x->n > y->n) - (x->n < y->n) : x->n ? memcmp(x->data, y->data, x->n) : 0;
+}
+
+static int by_count(const void *a, const void *b) {
+  const struct collection *x = a, *y = b;
+  return (x->count > y->count) - (x->count < y->count);
+}
+
+/* A repeated key is opened only once, so that repeats cost neither time nor memory. The first key of a difference keeps
+ * its place. An intersection starts with its smallest set. */
+static int open_sources(struct key_command *e, const struct cmd *cmd, size_t first, size_t n, struct combination *k) {
+  const size_t fixed = k->op == DIFFERENCE;
+  struct slice *keys = malloc(n * sizeof *keys);
+  if (!keys || !(k->sets = calloc(n, sizeof *k->sets))) {
+    free(keys);
+    return dw_fail_nomem(n * sizeof *k->sets);
+  }
+  for (size_t i = 0; i < n; i++) keys[i] = cmd_arg(cmd, first + i);
+  qsort(keys + fixed, n - fixed, sizeof *keys, by_bytes);
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < n; i++)
+    if (i <= fixed || !slice_equal(keys[i], keys[i - 1]))
+      rc = key_open(e, keys[i], VALUE_SET, &k->sets[k->set_count++]);
+  free(keys);
+  if (k->op == INTERSECTION) qsort(k->sets, k->set_count, sizeof *k->sets, by_count);
+  return rc;
+}
+
+/* Adds a member of a source to the result, unless another source rules it out. */
+static int consider(struct key_command *e, struct combination *k, struct slice member) {
+  const uint64_t before = k->found;
+  int rc = key_count_work(e);
+  for (size_t i = 1; rc == DW_OK && k->op != UNION && i < k->set_count; i++) {
+    struct map_entry entry;
+    rc = map_find(&k->sets[i], member, &entry);
+    if (rc == DW_OK && entry.found != (k->op == INTERSECTION)) return DW_OK;
+  }
+  if (rc) return rc;
+  if (k->stores || k->op == UNION)
+    rc = add_member(&k->result, member, &k->found);
+  else
+    k->found++;
+  return rc || !k->replies || k->found == before ? rc : key_reply_element(e, member);
+}
+
+static int find_members(struct key_command *e, struct combination *k) {
+  int rc = DW_OK;
+  for (size_t i = 0; i < k->set_count && (i == 0 || k->op == UNION); i++) {
+    for (uint64_t slot = 0; rc == DW_OK && slot < k->sets[i].count && (!k->limit || k->found < k->limit); slot++) {
+      struct map_entry entry;
+      rc = map_at(&k->sets[i], slot, &entry);
+      if (rc == DW_OK) rc = consider(e, k, entry.field);
+    }
+  }
+  return rc;
+}
+
+/* The sources are the n arguments from `first`. A result is stored at argument 1. */
+static int combine(struct key_command *e, const struct cmd *cmd, size_t first, size_t n, struct combination *k) {
+  static const enum collection_operation did[] = {DID_SINTERSTORE, DID_SUNIONSTORE, DID_SDIFFSTORE};
+  const size_t at = e->reply->len;
+  collection_init(&k->result, &(struct keyspace){0}, 0, (struct slice){0}, VALUE_SET);
+  int rc = open_sources(e, cmd, first, n, k);
+  if (rc == DW_OK && k->stores) rc = key_replace(e, cmd_arg(cmd, 1), VALUE_SET, &k->result);
+  if (rc == DW_OK) rc = find_members(e, k);
+  if (rc == DW_OK && k->stores && (k->found || k->result.exists)) rc = key_save(e, &k->result, did[k->op]);
+  if (rc == DW_OK) rc = k->replies ? key_reply_array_at(e, at, k->found) : resp_int(e->reply, (long long)k->found);
+  if (rc == DW_OK && k->replies && e->proto == RESP3) e->reply->data[at] = '~'; /* a set instead of an array */
+  for (size_t i = 0; i < k->set_count; i++) collection_close(&k->sets[i]);
+  free(k->sets);
+  collection_close(&k->result);
+  return rc;
+}
+
+/* The second letter of the command's name is the operator. */
+static enum set_operator operator_of(const struct cmd *cmd) {
+  const int letter = cmd->argv[0][1] | 32;
+  return letter == 'i' ? INTERSECTION : letter == 'u' ? UNION : DIFFERENCE;
+}
+
+static int combine_and_reply(struct key_command *e, const struct cmd *cmd) {
+  return combine(e, cmd, 1, cmd->argc - 1, &(struct combination){.op = operator_of(cmd), .replies = true});
+}
+
+static int combine_and_store(struct key_command *e, const struct cmd *cmd) {
+  return combine(e, cmd, 2, cmd->argc - 2, &(struct combination){.op = operator_of(cmd), .stores = true});
+}
+
+static int sintercard(struct key_command *e, const struct cmd *cmd) {
+  long long keys, limit = 0;
+  if (!cmd_int(cmd, 1, &keys) || keys < 1) return resp_error(e->reply, "ERR numkeys should be greater than 0");
+  if ((size_t)keys > cmd->argc - 2)
+    return resp_error(e->reply, "ERR Number of keys can't be greater than number of args");
+  for (size_t i = 2 + (size_t)keys; i < cmd->argc; i += 2) {
+    if (!cmd_is(cmd, i, "LIMIT") || i + 1 == cmd->argc) return resp_error(e->reply, SYNTAX_ERROR);
+    if (!cmd_int(cmd, i + 1, &limit) || limit < 0) return resp_error(e->reply, "ERR LIMIT can't be negative");
+  }
+  return combine(e, cmd, 2, (size_t)keys, &(struct combination){.op = INTERSECTION, .limit = (uint64_t)limit});
+}
+
+#define STORE_ARGS "destination key [key ...]"
+
+/* clang-format off */
+static struct cmd_spec specs[] = {
+    COMMAND("sadd", -3, CMD_CHANGES, PERM_WRITE, run_write_command, sadd, ONE_KEY, "set", "key member [member ...]", "Adds members to a set, and returns how many of them are new.", SAME),
+    COMMAND("smove", 4, CMD_CHANGES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, smove, TWO_KEYS, "set", "source destination member", "Moves a member from one set to another.", SAME),
+    COMMAND("spop", -2, CMD_CHANGES, READ_AND_WRITE, run_write_command, spop, ONE_KEY, "set", "key [count]", "Removes and returns random members of a set.", SAME),
+    COMMAND("sinter", -2, CMD_READ, PERM_READ, run_read_command, combine_and_reply, ALL_KEYS, "set", "key [key ...]", "Returns the members that are in all of the sets.", SAME),
+    COMMAND("sintercard", -3, CMD_READ, PERM_READ, run_read_command, sintercard, KEYS_FOUND_BY(keys_counted_at_1), "set", "numkeys key [key ...] [LIMIT limit]", "Counts the members that are in all of the sets, up to the limit.", SAME),
+    COMMAND("sunion", -2, CMD_READ, PERM_READ, run_read_command, combine_and_reply, ALL_KEYS, "set", "key [key ...]", "Returns the members that are in any of the sets.", "The result must be small enough for SUNIONSTORE."),
+    COMMAND("sdiff", -2, CMD_READ, PERM_READ, run_read_command, combine_and_reply, ALL_KEYS, "set", "key [key ...]", "Returns the members of the first set that are in none of the others.", "Looks up each member of the first set in each of the other sets."),
+    COMMAND("sinterstore", -3, CMD_CHANGES, READ_AND_WRITE | STORES_RESULT, run_write_command, combine_and_store, ALL_KEYS, "set", STORE_ARGS, "Stores the result of SINTER in the destination, and returns its size.", SAME),
+    COMMAND("sunionstore", -3, CMD_CHANGES, READ_AND_WRITE | STORES_RESULT, run_write_command, combine_and_store, ALL_KEYS, "set", STORE_ARGS, "Stores the result of SUNION in the destination, and returns its size.", SAME),
+    COMMAND("sdiffstore", -3, CMD_CHANGES, READ_AND_WRITE | STORES_RESULT, run_write_command, combine_and_store, ALL_KEYS, "set", STORE_ARGS, "Stores the result of SDIFF in the destination, and returns its size.", "Costs as much as SDIFF."),
+};
+/* clang-format on */
+COMMAND_LIST(set_commands, specs);
