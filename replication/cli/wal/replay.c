@@ -13,6 +13,8 @@
  * of the increments is applied with INCRBY. Only confirmed reservations count; the others have been or will be
  * returned.
  *
+ * A collection gets the net effect of the file's changes to its elements (lost_collections.h).
+ *
  * Values keep their database and expiry time. The effects of time are not replayed, because the key may have a newer
  * value: the old primary's expiry and eviction deletes are skipped, and so is a put that has expired by the new
  * primary's clock.
@@ -26,14 +28,13 @@
 
 #include "engine/apply/apply_v2.h"
 #include "engine/format/features.h"
-#include "engine/format/format_key.h"
-#include "engine/format/value_header.h"
 #include "engine/role/diverged.h"
 #include "engine/txn/counter.h"
 #include "engine/txn/reservations.h"
 #include "engine/txn/token_internal.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/wal/diverged.h"
+#include "replication/cli/wal/lost_collections.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
@@ -53,8 +54,14 @@ struct sum {
   int64_t delta;
 };
 
-/* `sum` is NULL if the operation sets an absolute value. */
-typedef int (*op_fn)(void *arg, uint64_t ordinal, const struct wal_op *, const struct sum *, uint64_t deadline_ms);
+/* An operation on a user's key. */
+struct step {
+  struct wal_op op;                /* a string's value is without its header */
+  const struct sum *sum;           /* NULL if the operation sets an absolute value */
+  const struct change *collection; /* set for a change of a collection, and for the delete that completes its rename */
+  uint64_t deadline_ms, wall_ms;
+};
+typedef int (*op_fn)(void *arg, uint64_t ordinal, const struct step *);
 
 /* A write that has an idempotency token. They are listed in file order. */
 struct named {
@@ -73,6 +80,7 @@ struct walk {
   struct names *names;
   size_t name;
   uint64_t tag, ordinal; /* tag: the prefix of values that have a header */
+  uint64_t wall_ms;      /* of the current block */
   struct v2_keys keys;   /* the keys in the file; range deletes affect only these */
   struct buf scratch;
   struct buf sums; /* the increments of one commit, in operation order */
@@ -122,28 +130,30 @@ static int reservation_counts(struct walk *w, const struct wal_op *op) {
   const struct sum sum = {NULL, r.state == RESERVATION_HELD ? r.amount : -r.amount};
   const bool counts = r.state == RESERVATION_HELD || r.state == RESERVATION_CONFIRMED || w->gave_back;
   w->gave_back = false;
-  if (rc == DW_OK && counts) rc = w->fn(w->arg, w->ordinal++, &put, &sum, 0);
+  if (rc == DW_OK && counts) rc = w->fn(w->arg, w->ordinal++, &(struct step){.op = put, .sum = &sum});
   buf_free(&r.key);
   buf_free(&key);
   return rc;
 }
 
+static int walk_change(struct walk *w, const struct change *c) {
+  struct step s = {c->op, sum_of(w, &c->op), c->kind == CHANGE_COLLECTION ? c : NULL, c->head.deadline_ms, w->wall_ms};
+  if (c->kind == CHANGE_INTERNAL) return c->op.key[0] == NS_RESERVATIONS ? reservation_counts(w, &c->op) : DW_OK;
+  w->gave_back = s.sum != NULL;
+  s.op.val = c->value.data;
+  s.op.vlen = (uint32_t)c->value.n;
+  const int rc = w->fn(w->arg, w->ordinal++, &s);
+  if (rc || !s.collection || !c->old_ns) return rc;
+  const struct wal_op old = {.type = OP_DELETE, .key = c->old_key.data - 1, .klen = (uint32_t)c->old_key.n + 1};
+  return w->fn(w->arg, w->ordinal++, &(struct step){.op = old, .collection = c});
+}
+
 static int walk_body(struct walk *w, const struct store_body *b) {
-  size_t at = 0;
-  struct wal_op op;
+  struct change_reader reader = changes_begin(w->tag, b->data, b->n);
+  struct change c;
   int rc = DW_OK;
-  while (rc == DW_OK && (rc = body_next_op(b->data, b->n, &at, &op)) == DW_OK) {
-    if (format_key_is(&op)) (void)format_key_read(op.val, op.vlen, &w->tag);
-    const struct sum *sum = sum_of(w, &op);
-    if (!ns_is_database(op.key[0]) && op.key[0] != NS_RESERVATIONS) continue;
-    struct value_head stored = {0};
-    const size_t head = op.type == OP_PUT ? value_head_get(w->tag, op.val, op.vlen, &stored) : 0;
-    if (ns_is_database(op.key[0])) w->gave_back = sum != NULL;
-    op.val += head;
-    op.vlen -= (uint32_t)head;
-    rc = ns_is_database(op.key[0]) ? w->fn(w->arg, w->ordinal++, &op, sum, stored.deadline_ms)
-                                   : reservation_counts(w, &op);
-  }
+  while (rc == DW_OK && (rc = changes_next(&reader, &c)) == DW_OK) rc = walk_change(w, &c);
+  w->tag = reader.tag;
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
@@ -206,6 +216,7 @@ static int walk_block(struct walk *w, const struct wal_block *b) {
   const uint8_t *raw;
   size_t n, off = 0;
   struct wal_commit c;
+  w->wall_ms = b->h.wall_ns / 1000000;
   int rc = wal_block_raw(b, &w->scratch, &raw, &n);
   if (rc == DW_OK) rc = features_readable(block_features_known(), b->h.flags, "a saved commit");
   if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, NULL);
@@ -248,12 +259,13 @@ struct entry {
   uint32_t klen;
   uint64_t ordinal;
   bool value, stands; /* value: not an increment. stands: a real operation, not derived from a reservation */
+  bool collection;
   int64_t delta;
 };
 
-/* What to write for an operation: nothing, because a later one on the key supersedes it; the operation itself; or
- * the sum of all increments of the key. */
-enum outcome_kind { NOTHING, AS_IT_IS, ADDED };
+/* What to write for an operation: nothing, because a later one on the key supersedes it; the operation itself;
+ * the sum of all increments of the key; or the changes of the key's collection. */
+enum outcome_kind { NOTHING, AS_IT_IS, ADDED, COLLECTION };
 struct outcome {
   enum outcome_kind what;
   int64_t sum;
@@ -264,11 +276,23 @@ struct index {
   struct entry *entry;
   size_t n, cap;
   struct outcome *outcome; /* per ordinal */
-  uint64_t now_ms;         /* by the new primary's clock */
+  size_t ordinals;
+  struct lost_collections collections;
+  bool renamed;    /* the last change of a collection was a rename that can be repeated */
+  uint64_t now_ms; /* by the new primary's clock */
 };
 
-static int note(void *arg, uint64_t ordinal, const struct wal_op *op, const struct sum *sum, uint64_t deadline_ms) {
+static int note(void *arg, uint64_t ordinal, const struct step *s) {
   struct index *x = arg;
+  const struct wal_op *op = &s->op;
+  const struct sum *sum = s->sum;
+  const bool collection = s->collection && op->type == OP_PUT, stands = !sum || sum->key;
+  x->ordinals = ordinal + 1;
+  if (s->collection && !collection && !x->renamed) return DW_OK;
+  const int rc = collection ? lost_collections_add(&x->collections, s->collection, s->wall_ms, &x->renamed)
+                 : stands   ? lost_collections_forget(&x->collections, (struct slice){op->key, op->klen})
+                            : DW_OK;
+  if (rc) return rc;
   if (x->n == x->cap) {
     size_t cap = x->cap ? 2 * x->cap : 1024;
     struct entry *grown = realloc(x->entry, cap * sizeof *grown);
@@ -276,8 +300,8 @@ static int note(void *arg, uint64_t ordinal, const struct wal_op *op, const stru
     x->entry = grown;
     x->cap = cap;
   }
-  const bool counts = sum && !deadline_passed(deadline_ms, x->now_ms); /* otherwise it expired with its counter */
-  x->entry[x->n++] = (struct entry){x->keys.len, op->klen, ordinal, !sum, !sum || sum->key, counts ? sum->delta : 0};
+  const bool counts = sum && !deadline_passed(s->deadline_ms, x->now_ms); /* otherwise it expired with its counter */
+  x->entry[x->n++] = (struct entry){x->keys.len, op->klen, ordinal, !sum, stands, collection, counts ? sum->delta : 0};
   return buf_append(&x->keys, op->key, op->klen);
 }
 
@@ -297,18 +321,22 @@ static bool same_key(const struct index *x, const struct entry *a, const struct 
 /* Decides what to write for the n operations on one key. The sum is unsigned, so intermediate overflow is harmless. */
 static void decide(struct index *x, const struct entry *op, size_t n) {
   uint64_t sum = 0;
-  bool value = false;
+  bool value = false, overwritten = false;
   for (size_t i = 0; i < n; i++) {
     value |= op[i].value;
+    overwritten |= op[i].stands && !op[i].collection;
     sum += (uint64_t)op[i].delta;
   }
   while (value && !op[n - 1].stands) n--;
   x->outcome[op[n - 1].ordinal] = value ? (struct outcome){.what = AS_IT_IS} : (struct outcome){ADDED, (int64_t)sum};
+  if (!op[n - 1].collection) return;
+  x->outcome[op[n - 1].ordinal].what = COLLECTION;
+  lost_collections_find(&x->collections, (struct slice){x->keys.data + op->key, op->klen})->replaces |= overwritten;
 }
 
 static int find_last(struct index *x) {
-  x->outcome = calloc(x->n + 1, sizeof *x->outcome);
-  if (!x->outcome) return dw_fail_nomem((x->n + 1) * sizeof *x->outcome);
+  x->outcome = calloc(x->ordinals + 1, sizeof *x->outcome);
+  if (!x->outcome) return dw_fail_nomem((x->ordinals + 1) * sizeof *x->outcome);
   if (x->n) qsort_r(x->entry, x->n, sizeof *x->entry, by_key, x->keys.data);
   for (size_t i = 0, first = 0; i < x->n; i++) {
     if (i + 1 < x->n && same_key(x, &x->entry[i], &x->entry[i + 1])) continue;
@@ -323,8 +351,10 @@ static int find_last(struct index *x) {
 struct group_op {
   uint8_t type, ns;
   uint64_t deadline_ms, deadline_there_ms;
-  bool adds;       /* the value is an increment */
-  size_t key, val; /* offsets in replay.bytes */
+  const struct lost_collection *collection; /* or NULL */
+  bool counted, rejected; /* the primary has accepted or rejected one of the commands that write the key */
+  bool adds;              /* the value is an increment */
+  size_t key, val;        /* offsets in replay.bytes */
   uint32_t klen, vlen;
   bool there, write; /* the key exists on the primary; the operation is to be written */
 };
@@ -338,7 +368,9 @@ struct question {
     ASKED_TIME,
     ASKED_DEADLINE,
     ASKED_VALUE,
+    ASKED_TYPE,
     ASKED_WRITE,
+    ASKED_WRITE_THAT_MAY_FAIL,
     ASKED_ELSE
   } what;
   struct group_op *op;
@@ -352,11 +384,12 @@ struct replay {
   bool older_release; /* the primary cannot be asked about confirmations, or record tokens */
   uint8_t ns;         /* namespace of the selected database */
   uint64_t now_ms;    /* by the primary's clock */
-  struct question questions[3 * GROUP_OPS + 1];
+  struct question questions[4 * GROUP_OPS + 1];
   struct buf bytes;
   struct group_op op[GROUP_OPS];
   size_t n, answered, expected;
-  uint64_t written, same, left;
+  struct group_op *writing; /* the collection whose commands are being sent */
+  uint64_t written, same, left, incomplete;
   size_t named; /* number of tokens looked up so far */
 };
 
@@ -412,11 +445,14 @@ static void report_op(struct replay *r, struct group_op *op, bool there, const s
   }
   bool put = op->type == OP_PUT;
   const uint8_t *val = r->bytes.data + op->val;
-  bool same = put ? there && op->deadline_ms == op->deadline_there_ms && reply->text.len == op->vlen &&
+  bool same = put ? reply->kind == '$' && op->deadline_ms == op->deadline_there_ms && reply->text.len == op->vlen &&
                         !reply->text_cut && memcmp(reply->text.data, val, op->vlen) == 0
                   : !there;
   bool leave = !same && r->only_missing && (there || !put);
   op->write = !same && !leave;
+  const char *would = leave || !r->dry_run ? "" : "would be ", *action = leave ? "skipped"
+                                                                         : put ? "replaced"
+                                                                               : "deleted";
   r->same += same;
   r->left += leave;
   r->written += op->write && r->dry_run; /* a real write is counted when its reply arrives */
@@ -427,11 +463,55 @@ static void report_op(struct replay *r, struct group_op *op, bool there, const s
     printf(": %s\n", put ? "the primary already has this value" : "not on the primary");
   else if (!there)
     printf(": not on the primary%s\n", r->dry_run ? ", would be written" : "");
+  else if (reply->kind == '-')
+    printf(": the primary has a collection, %s%s\n", would, action);
   else
-    printf(": the primary has a value of %zu bytes, %s%s\n", reply->text.len, leave || !r->dry_run ? "" : "would be ",
-           leave ? "skipped"
-           : put ? "replaced"
-                 : "deleted");
+    printf(": the primary has a value of %zu bytes, %s%s\n", reply->text.len, would, action);
+}
+
+static void report_skipped(struct replay *r, const struct group_op *op) {
+  const struct lost_collection *l = op->collection;
+  r->incomplete++;
+  printf("%s ", value_type_name(l->type));
+  print_key(r, op);
+  printf(": cannot fully replay %llu commands:", (ull)l->skipped);
+  for (unsigned i = 0; i < 64; i++)
+    if (l->skipped_operations >> i & 1) printf(" %s", collection_operation_name((enum collection_operation)i));
+  putchar('\n');
+}
+
+static bool text_begins(const struct resp_reader *reply, const char *text) {
+  return reply->text.len >= strlen(text) && memcmp(reply->text.data, text, strlen(text)) == 0;
+}
+
+/* Decides on a collection and reports it. `type` is the reply to TYPE. */
+static void report_collection(struct replay *r, struct group_op *op, const struct resp_reader *type) {
+  const struct lost_collection *l = op->collection;
+  const char *name = value_type_name(l->type), *skipped = NULL;
+  uint64_t written, removed;
+  lost_collection_count(l, &written, &removed);
+  op->there = !text_begins(type, "none");
+  const bool changes = written || (op->there && (removed || l->replaces || l->sets_expiry));
+  if (deadline_passed(op->deadline_ms, r->now_ms))
+    skipped = "the key has expired";
+  else if (changes && op->there && r->only_missing)
+    skipped = "the key exists on the primary";
+  else if (changes && op->there && !l->replaces && !text_begins(type, name))
+    skipped = "the key has another type on the primary";
+  op->write = changes && !skipped;
+  r->left += skipped || (!changes && l->skipped);
+  r->same += !skipped && !changes && !l->skipped;
+  r->written += op->write && r->dry_run;
+  printf("%s ", name);
+  print_key(r, op);
+  printf(" with %llu elements to write and %llu to remove: ", (ull)written, (ull)removed);
+  if (skipped)
+    printf("skipped, %s\n", skipped);
+  else if (!changes)
+    printf("nothing to do\n");
+  else
+    printf("%s%s\n", r->dry_run ? "would be " : "", !op->there ? "created" : l->replaces ? "replaced" : "merged");
+  if (l->skipped) report_skipped(r, op);
 }
 
 /* Returns the number, or 0 if the text is not a positive integer. */
@@ -465,7 +545,15 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
     r->older_release = true;
     return DW_OK;
   }
-  if (reply->kind == '-')
+  if (reply->kind == '-' && q->what == ASKED_WRITE_THAT_MAY_FAIL && text_begins(reply, "ERR ")) {
+    r->incomplete += !q->op->collection->skipped && !q->op->rejected;
+    q->op->rejected = true;
+    printf("%s ", value_type_name(q->op->collection->type));
+    print_key(r, q->op);
+    printf(": cannot replay one element: %.*s\n", (int)reply->text.len, (const char *)reply->text.data);
+    return DW_OK;
+  }
+  if (reply->kind == '-' && !(q->what == ASKED_VALUE && text_begins(reply, "WRONGTYPE")))
     return dw_fail(DW_INVALID, "the primary rejected a command: %.*s", (int)reply->text.len,
                    (const char *)reply->text.data);
   switch (q->what) {
@@ -473,8 +561,13 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   case ASKED_NAME: report_token(&r->names->list[r->named++], reply); break;
   case ASKED_TIME: return take_time(r, reply);
   case ASKED_DEADLINE: q->op->deadline_there_ms = positive(reply->text.data, reply->text.len); break;
-  case ASKED_VALUE: report_op(r, q->op, reply->kind == '$', reply); break;
-  case ASKED_WRITE: r->written++; break;
+  case ASKED_VALUE: report_op(r, q->op, reply->kind != '_', reply); break;
+  case ASKED_TYPE: report_collection(r, q->op, reply); break;
+  case ASKED_WRITE_THAT_MAY_FAIL:
+  case ASKED_WRITE:
+    r->written += !q->op->counted;
+    q->op->counted = true;
+    break;
   case ASKED_RECORD:
   case ASKED_ELSE: break;
   }
@@ -505,6 +598,8 @@ static int select_database(struct replay *r, uint8_t ns) {
 static int look(struct replay *r, struct group_op *op) {
   const void *key = r->bytes.data + op->key;
   int rc = select_database(r, op->ns);
+  if (rc == DW_OK && op->collection)
+    return ask(r, (struct question){ASKED_TYPE, op}, 2, (const void *[]){"TYPE", key}, (size_t[]){4, op->klen});
   if (rc == DW_OK)
     rc = ask(r, (struct question){ASKED_DEADLINE, op}, 2, (const void *[]){"PEXPIRETIME", key},
              (size_t[]){11, op->klen});
@@ -533,12 +628,26 @@ static int await(struct replay *r) {
   return rc;
 }
 
+static int send_command(void *arg, bool may_fail, size_t argc, const void *const *argv, const size_t *argl) {
+  struct replay *r = arg;
+  const int rc = r->expected >= GROUP_OPS || resp_client_queued(r->client) >= GROUP_BYTES ? await(r) : DW_OK;
+  const struct question q = {may_fail ? ASKED_WRITE_THAT_MAY_FAIL : ASKED_WRITE, r->writing};
+  return rc ? rc : ask(r, q, argc, argv, argl);
+}
+
+static int write_collection(struct replay *r, struct group_op *op) {
+  const struct slice key = {r->bytes.data + op->key, op->klen};
+  const int rc = select_database(r, op->ns);
+  r->writing = op;
+  return rc ? rc : lost_collection_write(op->collection, key, op->there, send_command, r);
+}
+
 static int flush(struct replay *r) {
   int rc = ask_time(r);
   for (size_t i = 0; rc == DW_OK && i < r->n; i++) rc = look(r, &r->op[i]);
   if (rc == DW_OK) rc = await(r);
   for (size_t i = 0; rc == DW_OK && i < r->n; i++)
-    if (r->op[i].write && !r->dry_run) rc = write_again(r, &r->op[i]);
+    if (r->op[i].write && !r->dry_run) rc = (r->op[i].collection ? write_collection : write_again)(r, &r->op[i]);
   if (rc == DW_OK) rc = await(r);
   r->n = 0;
   r->bytes.len = 0;
@@ -573,22 +682,23 @@ static int record_tokens(struct replay *r) {
   return rc;
 }
 
-static int replay_op(void *arg, uint64_t ordinal, const struct wal_op *op, const struct sum *sum,
-                     uint64_t deadline_ms) {
+static int replay_op(void *arg, uint64_t ordinal, const struct step *s) {
   struct replay *r = arg;
+  const struct wal_op *op = &s->op;
   const struct outcome *o = &r->index->outcome[ordinal];
   char text[COUNTER_TEXT_BYTES];
   const void *val = op->val;
-  (void)sum;
   if (o->what == NOTHING) return DW_OK;
   struct group_op *g = &r->op[r->n];
   *g = (struct group_op){.type = op->type,
                          .ns = op->key[0],
-                         .deadline_ms = deadline_ms,
+                         .deadline_ms = s->deadline_ms,
                          .adds = o->what == ADDED,
                          .key = r->bytes.len,
                          .klen = op->klen - 1,
                          .vlen = op->type == OP_PUT ? op->vlen : 0};
+  if (o->what == COLLECTION)
+    g->collection = lost_collections_find(&r->index->collections, (struct slice){op->key, op->klen});
   if (g->adds) {
     g->vlen = (uint32_t)snprintf(text, sizeof text, "%" PRId64, o->sum);
     val = text;
@@ -625,12 +735,16 @@ int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing
     buf_free(&r->bytes);
     printf("%llu keys %s, %llu already the same, %llu skipped\n", (ull)r->written,
            dry_run ? "would be written" : "written", (ull)r->same, (ull)r->left);
+    if (r->incomplete)
+      printf("%llu collections have changes that cannot be replayed; `dabbawal diverged show` lists their commands\n",
+             (ull)r->incomplete);
   }
   free(r);
   free(address);
   free(names.list);
   free(x.entry);
   free(x.outcome);
+  lost_collections_free(&x.collections);
   buf_free(&x.keys);
   return rc;
 }

@@ -9,9 +9,11 @@
 #include <time.h>
 
 #include "engine/apply/apply_v2.h"
+#include "engine/collections/changes.h"
+#include "engine/collections/list.h"
+#include "engine/collections/zset.h"
 #include "engine/commit/write_user.h"
 #include "engine/format/format_key.h"
-#include "engine/format/value_header.h"
 #include "engine/lifecycle/identity.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/wal/wal.h"
@@ -23,6 +25,7 @@
 #include "wal/wal.h"
 
 #define SHOWN_BYTES 64u
+#define SHOWN_ELEMENTS 8u
 
 /* ---- which log --------------------------------------------------------------------------------- */
 
@@ -129,24 +132,69 @@ bool cli_swept(const struct wal_commit *c) {
   return false;
 }
 
-/* Without the line's end. */
-static void print_op(bool whole, dw_lsn lsn, const struct wal_op *op, uint64_t tag) {
-  static const char *const names[] = {[OP_DELETE] = "delete", [OP_PUT] = "put", [OP_DELETE_RANGE] = "delete-range"};
-  const bool user = ns_is_database(op->key[0]), range = op->type == OP_DELETE_RANGE,
-             ends = range && user && op->vlen > 1;
-  struct value_head stored = {0};
-  const size_t head = op->type == OP_PUT && user ? value_head_get(tag, op->val, op->vlen, &stored) : ends;
-  printf("  %llu %s ", (unsigned long long)lsn, names[op->type]);
-  if (user)
-    cli_print_database(op->key[0]);
-  else
-    fputs("(system) ", stdout);
-  cli_print_bytes(op->key + user, op->klen - user, whole);
-  if (op->type == OP_PUT || ends || (range && !user)) {
-    putchar(' ');
-    cli_print_bytes(op->val + head, op->vlen - head, whole);
+static void print_slice(struct slice s, bool whole) {
+  putchar(' ');
+  cli_print_bytes(s.data, s.n, whole);
+}
+
+static void print_key(uint8_t ns, struct slice key, bool whole) {
+  cli_print_database(ns);
+  cli_print_bytes(key.data, key.n, whole);
+}
+
+static void print_element(const struct change *c, const struct changed_element *e, bool whole) {
+  const uint8_t type = c->head.type;
+  const bool deleted = e->state == ELEMENT_DELETED;
+  struct slice strings = e->entry.strings, string;
+  printf("    %s", deleted ? "removed" : e->state == ELEMENT_PUT ? "written" : "has");
+  if (type == VALUE_STREAM)
+    printf(" %llu-%llu", (unsigned long long)e->entry.id.ms, (unsigned long long)e->entry.id.seq);
+  else if (type != VALUE_LIST)
+    print_slice(e->field, whole);
+  else if (!deleted)
+    printf(" [%llu]", (unsigned long long)e->position - (unsigned long long)list_first_position(&c->metadata));
+  while (stream_take_string(&strings, &string)) print_slice(string, whole);
+  if (!deleted && (type == VALUE_HASH || type == VALUE_LIST)) print_slice(e->value, whole);
+  if (!deleted && type == VALUE_ZSET) printf(" %.17g", zset_score_of(e->value));
+  putchar('\n');
+}
+
+/* The log does not have the value of a removed list element, so the counts are all that can be shown of it. */
+static void print_elements(const struct change *c, bool whole) {
+  struct changed_element e;
+  unsigned long long n = 0;
+  for (struct element_cursor at = {0}; change_next_element(c, &at, &e);) {
+    if (e.state == ELEMENT_DELETED ? c->head.type == VALUE_LIST : e.state == ELEMENT_UNCHANGED && !whole) continue;
+    if (++n <= SHOWN_ELEMENTS || whole) print_element(c, &e, whole);
   }
-  cli_print_deadline(stored.deadline_ms);
+  if (n > SHOWN_ELEMENTS && !whole) printf("    and %llu more\n", n - SHOWN_ELEMENTS);
+}
+
+static void print_collection(const struct change *c, bool whole) {
+  const struct collection *m = &c->metadata;
+  printf("%s ", collection_operation_name(m->operation));
+  print_key(c->ns, c->key, whole);
+  if (c->old_ns) {
+    fputs(" from ", stdout);
+    print_key(c->old_ns, c->old_key, whole);
+  }
+  printf(" (%s, ", value_type_name(m->type));
+  if (!c->replaces && m->previous_count != m->count) printf("%llu -> ", (unsigned long long)m->previous_count);
+  printf("%llu elements%s)", (unsigned long long)m->count, c->emptied ? ", deleted" : "");
+}
+
+static void print_op(const struct change *c, bool whole) {
+  static const char *const names[] = {[OP_DELETE] = "delete", [OP_PUT] = "put", [OP_DELETE_RANGE] = "delete-range"};
+  const struct wal_op *op = &c->op;
+  printf("%s ", names[op->type]);
+  if (c->kind == CHANGE_INTERNAL) {
+    fputs("(system)", stdout);
+    print_slice((struct slice){op->key, op->klen}, whole);
+    if (op->type != OP_DELETE) print_slice((struct slice){op->val, op->vlen}, whole);
+    return;
+  }
+  print_key(c->ns, c->key, whole);
+  if (c->kind == CHANGE_STRING || c->value.n) print_slice(c->value, whole);
   if (v2_is_flush(op)) fputs(" (all keys)", stdout);
 }
 
@@ -165,20 +213,23 @@ static int print_commits(struct dump *d, const struct block_header *h, const uin
   struct wal_commit c;
   int rc;
   for (dw_lsn lsn = h->first_lsn; (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK; lsn++) {
-    size_t at = 0;
-    struct wal_op op;
+    struct change_reader reader = changes_begin(d->tag, c.body, c.body_bytes);
+    struct change change;
     struct added_walk sums;
     int64_t added;
     if (lsn < d->from) continue;
     added_walk_begin(&sums, &c);
     const bool swept = cli_swept(&c);
-    for (uint32_t i = 0; (rc = body_next_op(c.body, c.body_bytes, &at, &op)) == DW_OK; i++) {
-      if (format_key_is(&op)) (void)format_key_read(op.val, op.vlen, &d->tag);
-      print_op(d->values, lsn, &op, d->tag);
-      if (added_walk_has(&sums, i, &added)) printf(" (%+lld)", (long long)added);
+    while ((rc = changes_next(&reader, &change)) == DW_OK) {
+      printf("  %llu ", (unsigned long long)lsn);
+      (change.kind == CHANGE_COLLECTION ? print_collection : print_op)(&change, d->values);
+      cli_print_deadline(change.head.deadline_ms);
+      if (added_walk_has(&sums, change.index, &added)) printf(" (%+lld)", (long long)added);
       if (d->who) print_writer(d->who, write_user_of_commit(&c));
-      puts(swept && ns_is_database(op.key[0]) ? " (expired or evicted)" : "");
+      puts(swept && change.kind != CHANGE_INTERNAL ? " (expired or evicted)" : "");
+      if (change.kind == CHANGE_COLLECTION) print_elements(&change, d->values);
     }
+    d->tag = reader.tag;
     if (rc != DW_NOT_FOUND) return rc;
   }
   return rc == DW_NOT_FOUND ? DW_OK : rc;
