@@ -26,6 +26,7 @@ bool convert_field(lua_State *L, const char *field, int type) {
 /* Pushes one reply and returns a pointer past it. Handles all reply types that key commands produce. */
 static const char *push_reply(lua_State *L, const char *at, const char *end) {
   const char *text = at + 1, *next = (const char *)memchr(at, '\r', (size_t)(end - at)) + 2;
+  luaL_checkstack(L, 3, "a reply is nested too deeply");
   if (*at == '+' || *at == '-') {
     lua_pushlstring(L, text, (size_t)(next - 2 - text));
     convert_wrap(L, *at == '+' ? "ok" : "err");
@@ -33,6 +34,11 @@ static const char *push_reply(lua_State *L, const char *at, const char *end) {
   }
   if (*at == '_') {
     lua_pushnil(L);
+    return next;
+  }
+  if (*at == ',') {
+    lua_pushnumber(L, strtod(text, NULL));
+    convert_wrap(L, "double");
     return next;
   }
   const long long n = strtoll(text, NULL, 10);
@@ -49,6 +55,17 @@ static const char *push_reply(lua_State *L, const char *at, const char *end) {
       next = push_reply(L, next, end);
       lua_rawseti(L, -2, i);
     }
+  } else if (*at == '%' || *at == '~') {
+    lua_newtable(L);
+    for (long long i = 0; i < n; i++) {
+      next = push_reply(L, next, end);
+      if (*at == '%')
+        next = push_reply(L, next, end);
+      else
+        lua_pushboolean(L, true);
+      lua_rawset(L, -3);
+    }
+    convert_wrap(L, *at == '%' ? "map" : "set");
   } else {
     luaL_error(L, "cannot convert a reply of RESP type '%c' to a Lua value", *at);
   }
