@@ -71,6 +71,7 @@ START_TEST(test_time_is_bounded_wherever_it_is_spent) {
       MEGABYTE("0000") "local t = {} for i = 1, 7000 do t[i] = s end return math.max(unpack(t))",
       "return loadstring('return ' .. ('a or '):rep(100):rep(600) .. 'a')",
       "local t = {0.1} for i = 1, 60 do t = {t, t} end return cjson.encode(t)",
+      "local t = {} for i = 1, 60 do t[i] = t end return cmsgpack.pack(t)",
   };
   server_options.script_timeout_ms = 30;
   server_options.script_memory = 256u << 20;
@@ -169,6 +170,9 @@ START_TEST(test_depth_and_odd_numbers_are_errors) {
   answers("return ('a'):rep(1e4):find(('a?'):rep(1e4))", "pattern too complex");
   answers("cjson.decode_max_depth(1e9) return cjson.decode(('['):rep(1e5))", "nest");
   answers("return unpack({}, -2^31, 2^31 - 1)", "too many results");
+  answers("return cmsgpack.unpack(string.char(0x91):rep(1e5))", "nest");
+  answers("return cmsgpack.unpack(string.char(0xdd, 255, 255, 255, 255))", "Missing bytes");
+  answers("return struct.unpack('bc0', string.char(255))", "too short");
   answers("return bit.tohex(255, -2^31)", "000000FF");
   answers("error({})", "-ERR unknown error");
   answers("return 0/0", ":-9223372036854775808");
@@ -258,9 +262,9 @@ START_TEST(test_there_is_no_bytecode_and_no_way_out) {
   answers("return type(string.dump)", "nil");
   answers(
       "local t = {} for k in pairs(_G) do t[#t + 1] = k end table.sort(t) return table.concat(t, ' ')",
-      "\nARGV KEYS _G _VERSION assert bit cjson collectgarbage coroutine error gcinfo getmetatable ipairs loadstring "
-      "math next pairs pcall rawequal rawget rawset redis select setmetatable string table tonumber tostring type "
-      "unpack xpcall\r");
+      "\nARGV KEYS _G _VERSION assert bit cjson cmsgpack collectgarbage coroutine error gcinfo getmetatable ipairs "
+      "loadstring math next pairs pcall rawequal rawget rawset redis select setmetatable string struct table tonumber "
+      "tostring type unpack xpcall\r");
 }
 END_TEST
 

@@ -52,9 +52,9 @@ void sandbox_open(lua_State *); /* pushes the real globals table */
 int sandbox_load(lua_State *, const char *text, size_t n,
                  const char *name); /* like luaL_loadbuffer, but rejects bytecode */
 
-/* ---- pattern.c, redis_api.c ---- */
+/* ---- pattern.c, msgpack.c, struct.c, redis_api.c ---- */
 
-extern const luaL_Reg pattern_functions[];
+extern const luaL_Reg pattern_functions[], msgpack_functions[], struct_functions[];
 void redis_open(lua_State *); /* pushes the `redis` table */
 
 /* ---- convert.c ---- */

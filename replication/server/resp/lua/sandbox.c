@@ -192,6 +192,8 @@ static void open_libraries(lua_State *L) {
   redis_open(L);
   lua_setglobal(L, "redis");
   luaL_register(L, "string", pattern_functions);
+  luaL_register(L, "cmsgpack", msgpack_functions);
+  luaL_register(L, "struct", struct_functions);
   for (size_t i = 0; i < sizeof changes / sizeof *changes; i++) apply(L, &changes[i]);
   lua_getglobal(L, "pairs"); /* holds its own reference to `next` */
   lua_getglobal(L, "next");
