@@ -9,6 +9,8 @@
 #include "replication/server/users/user_record.h"
 
 #define DANGEROUS_CATEGORY "dangerous"
+/* The categories that are not permissions. Rules can deny them, and undo a denial. */
+#define RULE_CATEGORIES DANGEROUS_CATEGORY, "hash", "list", "set", "sortedset", "stream", "bitmap", "blocking"
 #define ACL_COMMAND_NAME_BYTES 64u
 #define ACL_COMMANDS_MAX 512u
 
@@ -27,6 +29,7 @@ struct acl_command {
   enum command_needs needs;
   unsigned rights; /* enum permission */
   bool dangerous;
+  unsigned categories; /* bit i: it is in the category at index i of RULE_CATEGORIES */
 };
 struct acl_catalog {
   size_t count;

@@ -17,7 +17,7 @@
 struct channels;
 struct subscriber; /* only the thread of its loop creates, changes and frees it */
 
-enum topic_kind { TOPIC_CHANNEL, TOPIC_PATTERN };
+enum topic_kind { TOPIC_CHANNEL, TOPIC_PATTERN, TOPIC_SHARDED, TOPIC_KINDS };
 struct topic_name {
   enum topic_kind kind;
   const uint8_t *bytes;
