@@ -198,7 +198,7 @@ struct conn {
     atomic_size_t input, output, multi_bytes;
     atomic_int multi; /* queued commands; -1: no transaction is open */
     atomic_int proto, db;
-    atomic_int channels, patterns; /* subscriptions */
+    atomic_int channels, patterns, sharded_channels; /* subscriptions */
     atomic_int command;            /* the catalog_position of the last command; -1: none */
     atomic_bool blocked;
     atomic_uint_fast64_t active_ns; /* when the client last sent something */

@@ -45,6 +45,7 @@ struct key_command {
   struct vm_task *script;      /* the calling script, whose time limit is checked at each key; may be NULL */
   bool needs_log_order;        /* at a point: the job has failed because it must run in log order */
   struct counter_deltas *sums; /* in log order: what key_put_incremented has recorded */
+  long long keys_walked;       /* how many keys the job's KEYS, SCAN, DBSIZE and RANDOMKEY have examined */
   struct waiter *waiter;       /* NULL: the command may not wait for keys (blocking/key_block.h) */
 };
 
@@ -99,6 +100,8 @@ struct reading {
   dw_engine *e;
   dw_read_options ro;
   dw_snapshot *snapshot;     /* if set, read this instead of the store */
+  struct engine_point *point; /* likewise */
+  long long *keys_left;      /* NULL: no limit. Otherwise decreases with each key; the walk stops once it is negative */
   const atomic_bool *cancel; /* becomes true when the reply is no longer needed */
   size_t room;               /* on a worker: `out` may have this many bytes */
   size_t bytes_needed;       /* the approximate bytes needed; if this exceeds `room`, the command runs again */

@@ -41,6 +41,7 @@ struct job {
   uint64_t scripts_began_ns; /* when this run's first script started; its scripts share one time limit */
   size_t scripts_held;       /* bytes reserved with scripts_reserve_reply */
   struct channels *channels; /* borrowed from the server */
+  struct resp_server *server; /* set by job_attach */
   struct user *user;         /* a reference to the user whose permissions scripts have; NULL: no restrictions */
   const struct conn *audit_conn; /* the connection to name in the audit log if a script is denied a command */
   struct buf news;               /* messages from the last run, to pass to delivery_publish_all after the commit */
