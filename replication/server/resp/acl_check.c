@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "replication/server/resp/collection_commands/sort.h"
 #include "replication/server/resp/command_catalog.h"
 #include "replication/server/resp/data_commands/expire.h"
 #include "replication/server/resp/pubsub/delivery.h"
@@ -49,7 +50,7 @@ static enum denial check_keys(const struct user_record *u, const struct cmd *cmd
   for (size_t i = keys.first; i < keys.end; i = key_next(keys, i)) {
     unsigned needs = asks & READ_AND_WRITE;
     if (asks & SOURCE_READ && i == 1) needs = PERM_READ;
-    if (asks & TARGET_WRITTEN && i == 2) needs = PERM_WRITE;
+    if (asks & TARGET_WRITTEN && i != keys.first) needs = PERM_WRITE;
     if (asks & STORES_RESULT) needs = i == keys.first ? PERM_WRITE : PERM_READ;
     if (asks & GET_READS && cmd->argc > 3 && value_options(cmd, true).get) needs |= PERM_READ;
     if (!user_may_key(u, needs, cmd->argv[i], cmd->argl[i])) return ACL_DENIED_KEY;
@@ -73,6 +74,7 @@ enum denial acl_check_command(const struct user_record *u, const struct cmd *cmd
   if (asks & EVERY_KEY) return user_may_every_key(u, rights) ? ACL_ALLOWED : ACL_DENIED_COMMAND;
   if (asks & ON_CHANNEL)
     return user_may_channel(u, cmd->argv[1], cmd->argl[1], false) ? ACL_ALLOWED : ACL_DENIED_CHANNEL;
+  if (asks & SORT_PATTERNS && sort_reads_any_key(cmd) && !user_may_every_key(u, PERM_READ)) return ACL_DENIED_KEY;
   const struct key_range keys = command_keys(cmd, spec, sub);
   return spec->flags & CMD_SCRIPT ? check_script_keys(u, cmd, keys) : check_keys(u, cmd, asks, keys);
 }

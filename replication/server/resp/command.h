@@ -87,6 +87,7 @@ enum cmd_permissions {
   TARGET_WRITTEN = 1 << 13,  /* the second key is only written */
   GET_READS = 1 << 14,       /* with the GET option, the key is also read */
   STORES_RESULT = 1 << 23,   /* the first key is only written, and the others are only read */
+  SORT_PATTERNS = 1 << 24,   /* with a BY or GET pattern, every key may be read */
   ON_CHANNEL = 1 << 15,      /* the first argument is a channel */
   ON_CHANNELS = 1 << 16,     /* the command subscribes to each of its arguments */
   ON_PATTERNS = 1 << 17,     /* the same, and the arguments are patterns */

@@ -330,7 +330,16 @@ int resp_bool(struct buf *out, enum resp_proto proto, bool v) {
   return proto == RESP3 ? resp_raw(out, v ? "#t\r\n" : "#f\r\n", 4) : resp_int(out, v);
 }
 
+/* Formats a whole number as "%.17g" does, but much faster. */
+static int whole_double(struct buf *out, enum resp_proto proto, long long v) {
+  if (proto == RESP3) return header(out, ',', v);
+  char line[HEADER_BYTES], *end = line + sizeof line, *digits = header_before(end, ',', v) + 1;
+  return resp_bulk(out, digits, (size_t)(end - digits) - 2);
+}
+
 int resp_double(struct buf *out, enum resp_proto proto, double v) {
+  if (v > -1e17 && v < 1e17 && v == (double)(long long)v && (v != 0 || !signbit(v)))
+    return whole_double(out, proto, (long long)v);
   char line[48] = ",";
   int n = isinf(v)   ? snprintf(line + 1, sizeof line - 1, v < 0 ? "-inf" : "inf")
           : isnan(v) ? snprintf(line + 1, sizeof line - 1, "nan") /* without a sign */

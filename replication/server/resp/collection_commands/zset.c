@@ -1,0 +1,192 @@
+/* Sorted set commands that name their members, and the pops. */
+#include <math.h>
+
+#include "replication/server/resp/collection_commands/zset_pop.h"
+#include "replication/server/resp/collection_commands/zset_walk.h"
+
+/* ---- ZADD ------------------------------------------------------------------------------------------ */
+
+struct add_options {
+  bool nx, xx, gt, lt, ch, incr;
+  size_t first; /* the argument index of the first score */
+};
+
+static bool take_option(const struct cmd *cmd, struct add_options *o) {
+  const size_t i = o->first;
+  bool *option = cmd_is(cmd, i, "nx")     ? &o->nx
+                 : cmd_is(cmd, i, "xx")   ? &o->xx
+                 : cmd_is(cmd, i, "gt")   ? &o->gt
+                 : cmd_is(cmd, i, "lt")   ? &o->lt
+                 : cmd_is(cmd, i, "ch")   ? &o->ch
+                 : cmd_is(cmd, i, "incr") ? &o->incr
+                                          : NULL;
+  if (option) *option = true;
+  return option != NULL;
+}
+
+/* Returns NULL, or the error to send. */
+static const char *parse_add(const struct cmd *cmd, struct add_options *o) {
+  double score;
+  while (o->first < cmd->argc && take_option(cmd, o)) o->first++;
+  const size_t rest = cmd->argc - o->first;
+  if (!rest || rest % 2) return SYNTAX_ERROR;
+  if (o->nx && o->xx) return "ERR XX and NX options at the same time are not compatible";
+  if (o->nx + o->gt + o->lt > 1) return "ERR GT, LT, and/or NX options at the same time are not compatible";
+  if (o->incr && rest > 2) return "ERR INCR option supports a single increment-element pair";
+  for (size_t i = o->first; i < cmd->argc; i += 2)
+    if (!parse_score(cmd_arg(cmd, i), &score)) return NOT_A_FLOAT;
+  return NULL;
+}
+
+static int add_members(struct key_command *e, const struct cmd *cmd, const struct add_options *o,
+                       struct collection *c) {
+  long long added = 0, changed = 0;
+  double score = 0;
+  bool accepted = false;
+  for (size_t i = o->first; i < cmd->argc; i += 2) {
+    struct map_entry entry;
+    int rc = map_find(c, cmd_arg(cmd, i + 1), &entry);
+    if (rc) return rc;
+    if (entry.found ? o->nx : o->xx) continue;
+    const double old = zset_score_of(entry.value);
+    (void)parse_score(cmd_arg(cmd, i), &score);
+    if (entry.found && o->incr) score += old;
+    if (isnan(score)) return resp_error(e->reply, "ERR resulting score is not a number (NaN)");
+    if (entry.found && ((o->gt && score <= old) || (o->lt && score >= old))) continue;
+    accepted = true;
+    if (entry.found && score == old) continue;
+    added += !entry.found;
+    changed++;
+    if ((rc = zset_store(c, &entry, score))) return rc;
+  }
+  const int rc = changed ? key_save(e, c, o->incr ? DID_ZINCR : DID_ZADD) : DW_OK;
+  if (rc) return rc;
+  if (!o->incr) return resp_int(e->reply, o->ch ? changed : added);
+  return accepted ? resp_double(e->reply, e->proto, score) : resp_nil(e->reply, e->proto);
+}
+
+static int add(struct key_command *e, const struct cmd *cmd, bool incr) {
+  struct add_options o = {.incr = incr, .first = 2};
+  struct collection c;
+  const char *error = parse_add(cmd, &o);
+  if (error) return resp_error(e->reply, "%s", error);
+  int rc = key_open(e, cmd_arg(cmd, 1), VALUE_ZSET, &c);
+  if (rc == DW_OK) rc = add_members(e, cmd, &o, &c);
+  collection_close(&c);
+  return rc;
+}
+
+static int zadd(struct key_command *e, const struct cmd *cmd) {
+  return add(e, cmd, false);
+}
+static int zincrby(struct key_command *e, const struct cmd *cmd) {
+  return add(e, cmd, true);
+}
+
+/* ---- single members -------------------------------------------------------------------------------- */
+
+COLLECTION_COMMAND(zrem, VALUE_ZSET) {
+  const uint64_t before = c->count;
+  int rc = DW_OK;
+  for (size_t i = 2; rc == DW_OK && i < cmd->argc; i++) {
+    struct map_entry entry;
+    rc = map_find(c, cmd_arg(cmd, i), &entry);
+    if (rc == DW_OK && entry.found) rc = zset_erase(c, &entry);
+  }
+  const uint64_t removed = before - c->count;
+  if (rc == DW_OK && removed) rc = key_save(e, c, DID_ZREM);
+  return rc ? rc : resp_int(e->reply, (long long)removed);
+}
+
+COLLECTION_COMMAND(zcard, VALUE_ZSET) {
+  return resp_int(e->reply, (long long)c->count);
+}
+
+static int reply_score(struct key_command *e, struct collection *c, struct slice member) {
+  struct map_entry entry;
+  bool fits;
+  int rc = map_find(c, member, &entry);
+  if (rc == DW_OK) rc = key_reply_reserve(e, 0, &fits);
+  if (rc || !fits) return rc;
+  return entry.found ? resp_double(e->reply, e->proto, zset_score_of(entry.value)) : resp_nil(e->reply, e->proto);
+}
+
+COLLECTION_COMMAND(zscore, VALUE_ZSET) {
+  return reply_score(e, c, cmd_arg(cmd, 2));
+}
+
+COLLECTION_COMMAND(zmscore, VALUE_ZSET) {
+  int rc = resp_array(e->reply, cmd->argc - 2);
+  for (size_t i = 2; rc == DW_OK && i < cmd->argc; i++) rc = reply_score(e, c, cmd_arg(cmd, i));
+  return rc;
+}
+
+COLLECTION_COMMAND(zrank, VALUE_ZSET) {
+  struct map_entry entry;
+  uint64_t rank;
+  int rc = map_find(c, cmd_arg(cmd, 2), &entry);
+  if (rc || !entry.found) return rc ? rc : resp_nil(e->reply, e->proto);
+  rc = zset_rank(c, cmd_arg(cmd, 2), zset_score_of(entry.value), &rank);
+  return rc ? rc : resp_int(e->reply, (long long)(cmd_is(cmd, 0, "zrank") ? rank : c->count - 1 - rank));
+}
+
+/* ---- pops ------------------------------------------------------------------------------------------ */
+
+/* Appends the members to the reply, without a header. The count must be from 1 to the size of the set. */
+static int pop(struct key_command *e, struct collection *c, bool highest, uint64_t count, enum score_layout layout) {
+  const struct zset_range range = zset_ranks(0, (long long)count - 1, highest);
+  const int rc = zset_remove_range(c, &range, zset_reply_member, &(struct member_reply){e, layout}, &count);
+  return rc ? rc : key_save(e, c, highest ? DID_ZPOPMAX : DID_ZPOPMIN);
+}
+
+static int pop_array(struct key_command *e, struct collection *c, bool highest, uint64_t count,
+                     enum score_layout layout) {
+  if (count > c->count) count = c->count;
+  const int rc = resp_array(e->reply, reply_length(layout, count));
+  return rc || !count ? rc : pop(e, c, highest, count, layout);
+}
+
+int zset_pop_one(struct key_command *e, struct collection *c, bool highest) {
+  int rc = resp_array(e->reply, 3);
+  if (rc == DW_OK) rc = key_reply_element(e, c->key);
+  return rc ? rc : pop(e, c, highest, 1, FLAT_SCORES);
+}
+
+int zset_pop_many(struct key_command *e, struct collection *c, bool highest, uint64_t count) {
+  int rc = resp_array(e->reply, 2);
+  if (rc == DW_OK) rc = key_reply_element(e, c->key);
+  return rc ? rc : pop_array(e, c, highest, count, NESTED_SCORES);
+}
+
+static int zpop(struct key_command *e, const struct cmd *cmd) {
+  const bool counted = cmd->argc == 3;
+  long long count = 1;
+  struct collection c;
+  if (cmd->argc > 3) return resp_error(e->reply, SYNTAX_ERROR);
+  if (counted && (!cmd_int(cmd, 2, &count) || count < 0))
+    return resp_error(e->reply, "ERR value is out of range, must be positive");
+  int rc = key_open(e, cmd_arg(cmd, 1), VALUE_ZSET, &c);
+  if (rc == DW_OK)
+    rc = pop_array(e, &c, cmd_is(cmd, 0, "zpopmax"), (uint64_t)count, counted ? with_scores(e) : FLAT_SCORES);
+  collection_close(&c);
+  return rc;
+}
+
+#define GROUP "sorted-set"
+#define RANK_COST "The cost follows the member's distance from the nearer end of the set."
+/* clang-format off */
+static struct cmd_spec specs[] = {
+    COMMAND("zadd", -4, CMD_CHANGES, PERM_WRITE, run_write_command, zadd, ONE_KEY, GROUP, "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]",
+            "Adds members to a sorted set or changes their scores, and returns how many are new. NX only adds, and XX only changes. GT and LT change a score only to a greater or a lesser one. CH also counts changed scores. INCR works like ZINCRBY.", "A score of -0 is always stored as 0."),
+    COMMAND("zincrby", 4, CMD_CHANGES, READ_AND_WRITE, run_write_command, zincrby, ONE_KEY, GROUP, "key increment member", "Adds the increment to the score of a member of a sorted set, and returns the result.", SAME),
+    COMMAND("zrem", -3, CMD_CHANGES, PERM_WRITE, run_write_command, zrem, ONE_KEY, GROUP, "key member [member ...]", "Removes members from a sorted set, and returns how many of them existed.", SAME),
+    COMMAND("zcard", 2, CMD_READ, PERM_READ, run_read_command, zcard, ONE_KEY, GROUP, "key", "Returns the number of members of a sorted set.", SAME),
+    COMMAND("zscore", 3, CMD_READ, PERM_READ, run_read_command, zscore, ONE_KEY, GROUP, "key member", "Returns the score of a member of a sorted set, or nil.", SAME),
+    COMMAND("zmscore", -3, CMD_READ, PERM_READ, run_read_command, zmscore, ONE_KEY, GROUP, "key member [member ...]", "Returns the score of each of the members of a sorted set, or nil.", SAME),
+    COMMAND("zrank", 3, CMD_READ, PERM_READ, run_read_command, zrank, ONE_KEY, GROUP, "key member", "Returns the rank of a member of a sorted set, or nil. The lowest score has rank 0.", RANK_COST),
+    COMMAND("zrevrank", 3, CMD_READ, PERM_READ, run_read_command, zrank, ONE_KEY, GROUP, "key member", "Returns the rank of a member of a sorted set, or nil. The highest score has rank 0.", RANK_COST),
+    COMMAND("zpopmin", -2, CMD_CHANGES, READ_AND_WRITE, run_write_command, zpop, ONE_KEY, GROUP, "key [count]", "Removes the members with the lowest scores from a sorted set, and returns them with their scores.", SAME),
+    COMMAND("zpopmax", -2, CMD_CHANGES, READ_AND_WRITE, run_write_command, zpop, ONE_KEY, GROUP, "key [count]", "Removes the members with the highest scores from a sorted set, and returns them with their scores.", SAME),
+};
+/* clang-format on */
+COMMAND_LIST(zset_commands, specs);
