@@ -4,7 +4,8 @@
  *   extra    strict:u8  fingerprint:u64  reply
  *
  * strict is 1 if a different command must be refused whichever way the token is given. The reply is in RESP3, which
- * loses nothing when it is converted to RESP2. It is left out if it is +OK or an integer, or longer than
+ * loses nothing when it is converted to RESP2, or in the first client's protocol if the job has collection commands.
+ * It is left out if it is +OK or an integer, or longer than
  * TOKEN_REPLY_BYTES. Records written through the C API have no extra bytes, so their command cannot be compared. */
 #include <ctype.h>
 #include <stdlib.h>
@@ -122,11 +123,23 @@ static int repeat(struct key_command *e, const struct plan_result *result, const
   return rc ? rc : resp_convert(e->reply, e->proto);
 }
 
+/* The RESP2 reply of such a command cannot always be derived from its RESP3 reply. ZPOPMIN, for example, nests its
+ * pairs only in RESP3, and LPOP has two kinds of nil only in RESP2. */
+static bool has_collection_command(const struct job *j) {
+  static const char *const groups[] = {"hash", "list", "set", "sorted-set", "stream"};
+  for (uint32_t k = 0; k < j->count; k++) {
+    const char *group = resp_find(j->argv[j->begin[k]], j->argl[j->begin[k]])->group;
+    for (size_t i = 0; i < sizeof groups / sizeof *groups; i++)
+      if (strcmp(group, groups[i]) == 0) return true;
+  }
+  return false;
+}
+
 static int first_try(const struct write_token *t, struct job *j, struct key_command *e, uint64_t fingerprint,
                      struct buf *extra) {
   const enum resp_proto proto = e->proto;
   struct plan_result result;
-  e->proto = RESP3;
+  if (!has_collection_command(j)) e->proto = RESP3;
   int rc = job_run(j, e);
   if (rc) return rc;
   const bool had_effect = dw_batch_count(e->out) || j->news.len;
