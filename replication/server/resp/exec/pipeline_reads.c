@@ -13,12 +13,14 @@
  * discarded. The read waits until all of the connection's writes have ended, and a worker repeats it on committed data.
  * That result is wrong only if one of the later writes was committed all the same; the client then gets -TRYAGAIN.
  *
- * A read that has no write after it, or that involves large values, waits until the queue is empty (BLOCK_WRITES).
+ * A read that has no write after it, that involves large values, or that may read much of a large collection, waits
+ * until the queue is empty (BLOCK_WRITES).
  */
 #include "replication/server/resp/exec/pipeline_reads.h"
 
 #include <stdlib.h>
 
+#include "engine/collections/collection.h"
 #include "engine/core/engine.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/conn.h"
@@ -149,6 +151,31 @@ static int add_length(void *total, const char *val, size_t n) {
   return DW_OK;
 }
 
+/* True if the command reads at most one element of a collection for each argument. Others may read all elements. */
+static bool reads_few_elements(const struct cmd_spec *spec) {
+  static const char *const names[] = {"hget",   "hmget",     "hexists",    "hstrlen", "hlen",    "scard",
+                                      "zcard",  "sismember", "smismember", "zscore",  "zmscore", "llen",
+                                      "lindex", "xlen",      "exists",     "type",    "ttl",     "pttl"};
+  for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+    if (strcmp(spec->name, names[i]) == 0) return true;
+  return false;
+}
+
+struct collection_size {
+  uint8_t ns;
+  struct slice key;
+  size_t bytes; /* of a reply with all elements */
+};
+
+static int measure_collection(struct engine_point *point, void *arg) {
+  struct collection_size *size = arg;
+  struct collection c;
+  const int rc = collection_open(&c, &(struct keyspace){.point = point}, size->ns, size->key, VALUE_BYTES);
+  size->bytes = c.bytes + c.count * VALUE_FRAMING_BYTES;
+  collection_close(&c);
+  return rc;
+}
+
 /* Returns `bytes` plus the sizes that the command's values have now, or TOO_LARGE or NOT_IN_MEMORY if the log leader
  * should not read them. */
 static size_t add_values(const struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, size_t bytes) {
@@ -156,11 +183,14 @@ static size_t add_values(const struct conn *c, const struct cmd *cmd, const stru
   const struct key_range keys = command_keys(cmd, spec, subcommand_of(cmd, spec));
   for (size_t i = keys.first; i < keys.end; i = key_next(keys, i)) {
     if (engine_large_value(c->s->e, ns, cmd->argv[i], cmd->argl[i])) return TOO_LARGE;
+    struct collection_size size = {ns, {cmd->argv[i], cmd->argl[i]}, 0};
     memory_reads_begin(c->prefetch.set);
-    const int rc = engine_look(c->s->e, NULL, ns, cmd->argv[i], cmd->argl[i], add_length, &bytes);
+    int rc = engine_look(c->s->e, NULL, ns, cmd->argv[i], cmd->argl[i], add_length, &bytes);
+    if (rc == DW_WRONG_TYPE && !reads_few_elements(spec))
+      rc = engine_at_point(c->s->e, NULL, 1, measure_collection, &size);
     memory_reads_end();
     if (rc == DW_WOULD_BLOCK) return NOT_IN_MEMORY; /* the read itself reports other errors */
-    bytes += VALUE_FRAMING_BYTES;
+    bytes += size.bytes + VALUE_FRAMING_BYTES;
     if (bytes > OUT_SOFT) return TOO_LARGE;
   }
   return bytes;
