@@ -5,10 +5,12 @@
 #include <string.h>
 
 #include "engine/clock/cluster_time.h"
+#include "engine/collections/peek.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 #define AGAIN_NS 1000000000ull /* after an error */
@@ -42,31 +44,44 @@ void sweep_status(dw_engine *e, dw_status *out) {
   out->measured_bytes = atomic_load(&e->sweep->measured_size);
 }
 
-static void take_value(struct sweep_record *r, uint64_t tag, const void *val, size_t n) {
+/* Returns the stored size of the key and the value. `sizes` is true if r->bytes must count a collection's elements. */
+static uint64_t take_value(struct sweep_record *r, uint64_t tag, const void *val, size_t n, bool sizes) {
   struct value_head head;
-  r->bytes = r->klen + n - value_head_get(tag, val, n, &head);
+  struct collection_summary c;
+  const size_t skip = value_head_get(tag, val, n, &head);
+  const bool collection = sizes && head.type && collection_peek(&head, (const uint8_t *)val + skip, n - skip, &c);
+  r->bytes = r->klen + (collection ? c.bytes : n - skip);
+  r->renamed = collection && c.renamed;
   r->deadline_ms = head.deadline_ms;
+  return r->klen + n - skip;
 }
 
 void sweep_applied(dw_engine *e, const struct store_body *bodies, size_t n) {
   struct sweep *s = e->sweep;
   const uint64_t tag = store_value_tag(e->store->store);
+  uint64_t element_work = 0, element_bytes = 0; /* a collection's elements are logged just before its key */
   struct wal_op op;
   bool locked = false;
   if (!tag && !s->eviction) return;
   for (size_t i = 0; i < n; i++)
     for (size_t at = 0; body_next_op(bodies[i].data, bodies[i].n, &at, &op) == DW_OK;) {
+      if (op.type == OP_PUT && op.key[0] == NS_ELEMENTS) {
+        element_bytes += op.klen + op.vlen;
+        element_work += 1 + (op.klen + op.vlen) / 1024;
+      }
       if (op.type != OP_PUT || !(s->eviction || value_tagged(tag, op.val, op.vlen)) || !ns_is_database(op.key[0]))
         continue;
       struct sweep_record r = {.ns = op.key[0], .key = (const char *)op.key + 1, .klen = op.klen - 1};
-      take_value(&r, tag, op.val, op.vlen);
-      if (s->eviction) sweep_evict_put(e, &r);
+      const uint64_t stored = take_value(&r, tag, op.val, op.vlen, s->eviction != NULL);
+      if (s->eviction) sweep_evict_put(e, &r, stored + element_bytes);
+      element_bytes = 0;
       if (!r.deadline_ms) continue;
       if (!locked) pthread_mutex_lock(&s->mu);
       locked = true;
       sweep_expired_add(s, &r);
     }
   if (locked) pthread_mutex_unlock(&s->mu);
+  if (element_work) atomic_fetch_add(&s->orphans.put, element_work);
 }
 
 /* ---- finding ----------------------------------------------------------------------------------------- */
@@ -117,8 +132,7 @@ int sweep_walk(struct sweep *s, struct store *store, struct sweep_walk *w, dw_ra
       break;
     }
     const char *val = it->ops->iter_value(it, &n);
-    take_value(&r, store_value_tag(store), val, n);
-    const uint64_t work = 1 + r.bytes / 1024;
+    const uint64_t work = 1 + take_value(&r, store_value_tag(store), val, n, s->eviction_turn) / 1024;
     s->work += work;
     if (!should_delete(arg, &r)) continue;
     s->useful += work;
@@ -149,6 +163,7 @@ static void finish_step(dw_engine *e, int rc) {
   struct sweep *s = e->sweep;
   uint64_t expired = 0, evicted = 0;
   size_t at = 0;
+  if (s->orphans_turn) sweep_orphans_finish(e, rc);
   pthread_mutex_lock(&s->mu);
   for (struct candidates *d; (d = next_candidate(s, &at));) {
     if (rc == DW_OK && d->should_delete) {
@@ -196,6 +211,7 @@ static bool is_active_primary(dw_engine *e) {
   pthread_mutex_unlock(&e->mu);
   if (!primary || s->epoch == epoch) return primary;
   s->epoch = epoch;
+  sweep_orphans_reset(&s->orphans);
   if (s->eviction) s->eviction->known = false, s->eviction->phase = EVICTION_IDLE;
   pthread_mutex_lock(&s->mu);
   s->unknown |= engine_format(e) >= BATCH_NEWER_BLOCK;
@@ -218,11 +234,14 @@ static void step(dw_engine *e, bool behind) {
   s->now_ms = cluster_time_expiry_ms(e);
   s->point = applied_point(e); /* tracking starts with the first write, so that write may delete nothing */
   struct store_ref *ref = store_ref_get(e);
-  int rc = s->eviction_turn ? sweep_evict_step(e, ref->store) : sweep_expired_step(e, ref->store);
+  int rc = (s->orphans_turn    ? sweep_orphans_step
+            : s->eviction_turn ? sweep_evict_step
+                               : sweep_expired_step)(e, ref->store);
   store_ref_put(ref);
-  if (rc == DW_OK && (s->candidates.len || behind)) {
+  if (rc == DW_OK && (s->candidates.len || s->orphans.deletes.ops || behind)) {
+    const struct conditional_write write = {s->orphans_turn ? sweep_orphans_decide : decide, s};
     atomic_store(&s->writing, true);
-    rc = conditional_write_first(e, &(struct conditional_write){decide, s}, answered, e);
+    rc = conditional_write_first(e, &write, answered, e);
     if (rc == DW_OK) return;
     atomic_store(&s->writing, false);
   }
@@ -236,11 +255,17 @@ void sweep_run(void *arg) {
   if (atomic_load(&s->writing) || !is_active_primary(e)) return;
   const uint64_t due = sweep_expired_next(e),
                  eviction = s->eviction ? eviction_next(s->eviction, atomic_load(&s->put_bytes)) : UINT64_MAX;
-  const uint64_t first = due < eviction ? due : eviction, next = first > s->again_ns ? first : s->again_ns;
+  const uint64_t keys = least(due, eviction), orphans = sweep_orphans_next(e);
+  const uint64_t next = greatest(least(keys, orphans), s->again_ns);
   if (next == UINT64_MAX) return;
   const uint64_t now = engine_now_ns(e);
   if (next > now) {
     call_at(e, next);
+    return;
+  }
+  s->orphans_turn = orphans <= now && (keys > now || !s->orphans_turn);
+  if (s->orphans_turn) {
+    step(e, false);
     return;
   }
   s->eviction_turn = eviction <= now && (due > now || !s->eviction_turn);

@@ -1,5 +1,5 @@
-/* The sweep runs on the primary. It deletes expired keys, and evicts keys when the size limit is exceeded. Readers
- * never wait for it.
+/* The sweep runs on the primary. It deletes expired keys, evicts keys when the size limit is exceeded, and deletes the
+ * records that deleted collections leave behind (sweep_orphans.c). Readers never wait for it.
  *
  *   applier --puts---> expiry_map.h ------> sweep_expired.c --+
  *           \-bytes--> eviction_policy.h -> sweep_evict.c ----+--> keys --> one conditional write
@@ -8,14 +8,17 @@
  * at a time, and the log leader does not read the store for it, so it barely delays other writers. Writers are
  * throttled only if they outpace eviction; they then alternate with longer sweep steps.
  *
- * The sweep has no persistent state. After an open or a promotion, it scans all ranges that have had TTLs (ttl.h) and
- * measures the size again. */
+ * The sweep has no persistent state. After an open or a promotion, it scans all ranges that have had TTLs (ttl.h),
+ * measures the size again and looks for orphaned collections. */
 #ifndef DW_ENGINE_EXPIRY_SWEEP_H
 #define DW_ENGINE_EXPIRY_SWEEP_H
 
+#include "engine/collections/records.h"
+#include "engine/commit/batch.h"
 #include "engine/core/engine.h"
 #include "engine/expiry/eviction_policy.h"
 #include "engine/expiry/expiry_map.h"
+#include "engine/expiry/orphan_policy.h"
 
 int sweep_open(dw_engine *);                                          /* returns DW_NO_MEMORY on failure */
 void sweep_close(dw_engine *);                                        /* no sweep write may be in progress */
@@ -40,7 +43,25 @@ struct sweep_record {
   uint8_t ns;
   const char *key;
   size_t klen;
-  uint64_t deadline_ms, bytes; /* bytes: the size of the key plus the value */
+  uint64_t deadline_ms, bytes; /* bytes: the size of the key plus the value, or plus a collection's elements */
+  bool renamed;                /* a collection got this key through its last change */
+};
+
+/* A position in the search for orphaned collections. */
+struct orphan_cursor {
+  uint8_t key[COLLECTION_ID_BYTES + RECORD_KEY_BYTES]; /* an id, or the key of one of its records */
+  size_t id_n, n;                                      /* id_n is 0 at the start and at the end of a pass */
+};
+
+struct orphans {
+  atomic_uint_fast64_t put;                  /* the total work of element puts; the applier updates it */
+  atomic_uint_fast64_t collections, records; /* these three are for orphan_stats.h */
+  atomic_bool active;
+  struct orphan_plan plan;
+  struct orphan_cursor from, to; /* where the current step began and ended */
+  struct orphan_step step;
+  dw_batch deletes;
+  size_t owners_deleted; /* among `deletes` */
 };
 
 struct sweep {
@@ -59,7 +80,7 @@ struct sweep {
   uint64_t now_ms, budget, work, useful; /* for the current step */
   dw_point point;                        /* the scan has seen all writes up to this position */
   struct buf candidates;                 /* the keys to delete; private to sweep.c */
-  bool eviction_turn;
+  bool eviction_turn, orphans_turn;
 
   struct expiry_span span; /* the span being scanned, removed from the map; none if its due_ms is 0 */
   struct sweep_walk due_walk;
@@ -67,6 +88,8 @@ struct sweep {
 
   struct eviction *eviction; /* NULL if there is no size limit */
   struct sweep_walk eviction_walk;
+
+  struct orphans orphans;
 };
 
 /* Continues a scan until the step's budget is used. Queues a record for deletion if `should_delete` returns true.
@@ -81,7 +104,16 @@ int sweep_expired_step(dw_engine *, struct store *);
 
 /* sweep_evict.c */
 int sweep_evict_open(dw_engine *);
-void sweep_evict_put(dw_engine *, const struct sweep_record *);
+/* `written` is the size of the put, plus that of the element puts that belong to it. */
+void sweep_evict_put(dw_engine *, const struct sweep_record *, uint64_t written);
 int sweep_evict_step(dw_engine *, struct store *);
+
+/* sweep_orphans.c. A step fills `deletes`, sweep_orphans_decide writes them, and sweep_orphans_finish takes the result
+ * of the write, or of the step if there was no write. */
+void sweep_orphans_reset(struct orphans *); /* for a new epoch */
+uint64_t sweep_orphans_next(dw_engine *);   /* a monotonic time; UINT64_MAX if nothing is due */
+int sweep_orphans_step(dw_engine *, struct store *);
+int sweep_orphans_decide(void *sweep, struct write_view *, dw_batch *out);
+void sweep_orphans_finish(dw_engine *, int rc);
 
 #endif

@@ -49,10 +49,12 @@ void sweep_read(dw_engine *e, const uint8_t *key, size_t klen) {
   if (ns_is_database(*key)) use(e, &(struct sweep_record){.ns = *key, .key = (const char *)key + 1, .klen = klen - 1});
 }
 
-void sweep_evict_put(dw_engine *e, const struct sweep_record *r) {
+/* A rename writes no elements, but may move all of them under the prefix. */
+void sweep_evict_put(dw_engine *e, const struct sweep_record *r, uint64_t written) {
   struct sweep *s = e->sweep;
   if (!use(e, r)) return;
-  const uint64_t put = atomic_fetch_add(&s->put_bytes, r->bytes) + r->bytes;
+  if (r->renamed && s->prefix_n) written = r->bytes;
+  const uint64_t put = atomic_fetch_add(&s->put_bytes, written) + written;
   atomic_store_explicit(&s->tick, (unsigned)(1 + put / (1 + e->opt.max_bytes / TICKS)), memory_order_relaxed);
 }
 

@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "engine/collections/peek.h"
+#include "engine/core/access.h"
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
 #include "engine/lifecycle/store_reopen.h"
@@ -74,9 +76,19 @@ void reserve_step(dw_engine *e, struct store *store, const struct store_health *
   disk->store_refused |= blocked;
 }
 
+/* Removing elements from a collection also puts its metadata, and may move other elements. */
+static bool op_adds_data(uint64_t tag, const struct wal_op *op) {
+  struct value_head head;
+  struct collection_summary c;
+  if (op->type != OP_PUT || !ns_is_database(op->key[0])) return false;
+  const size_t skip = value_head_get(tag, op->val, op->vlen, &head);
+  return !collection_peek(&head, op->val + skip, op->vlen - skip, &c) || !c.shrinks;
+}
+
 /* Puts into the engine's own namespaces do not count: they are small, and deletes need some of them, such as an
- * idempotency token or the upgrade to format 2. A block that cannot be read counts as data. */
-static bool block_adds_data(const struct wal_block *b, struct buf *scratch) {
+ * idempotency token or the upgrade to format 2. Puts of elements are judged by the put of their collection's key, which
+ * is in the same commit. A block that cannot be read counts as data. */
+static bool block_adds_data(uint64_t tag, const struct wal_block *b, struct buf *scratch) {
   const uint8_t *raw;
   size_t raw_n;
   struct wal_commit c;
@@ -85,14 +97,14 @@ static bool block_adds_data(const struct wal_block *b, struct buf *scratch) {
   if (wal_block_raw(b, scratch, &raw, &raw_n)) return true;
   for (size_t at = 0; payload_next_commit(raw, raw_n, &at, &c) == DW_OK;)
     for (size_t off = 0; body_next_op(c.body, c.body_bytes, &off, &op) == DW_OK;)
-      if (op.type == OP_PUT && ns_is_database(op.key[0])) return true;
+      if (op_adds_data(tag, &op)) return true;
   return false;
 }
 
-static bool adds_data(struct wal_block **blocks, size_t n) {
+static bool adds_data(dw_engine *e, struct wal_block **blocks, size_t n) {
   struct buf scratch = {0};
   bool adds = false;
-  for (size_t i = 0; i < n && !adds; i++) adds = block_adds_data(blocks[i], &scratch);
+  for (size_t i = 0; i < n && !adds; i++) adds = block_adds_data(engine_value_tag(e), blocks[i], &scratch);
   buf_free(&scratch);
   return adds;
 }
@@ -101,7 +113,7 @@ bool reserve_borrow(dw_engine *e, struct wal_block **blocks, size_t n) {
   struct reserve *r = &e->space->reserve;
   if (!e->sops->reclaim) return false;
   const struct dw_message why = dw_error_keep();
-  const bool adds = adds_data(blocks, n);
+  const bool adds = adds_data(e, blocks, n);
   uint64_t bytes = 0;
   for (size_t i = 0; i < n; i++) bytes += block_total_bytes(&blocks[i]->h);
   if (bytes < WAL_SMALL_SEGMENT_BYTES) bytes = WAL_SMALL_SEGMENT_BYTES;
@@ -122,5 +134,5 @@ int reserve_refuse(dw_engine *e) {
 }
 
 int reserve_admit(dw_engine *e, struct wal_block **blocks, size_t n) {
-  return adds_data(blocks, n) ? reserve_refuse(e) : DW_OK;
+  return adds_data(e, blocks, n) ? reserve_refuse(e) : DW_OK;
 }

@@ -46,6 +46,7 @@ struct write_view {
   bool unsettled;                   /* the write has seen data that is logged but not applied */
   bool drop;
   bool ends_group;
+  bool untracked;                        /* set by write_view_skip_tracking */
   bool reads_group;                      /* set by write_view_read_from_group */
   const struct prefetch_set *prefetched; /* may be NULL */
   dw_lsn repeats;
@@ -366,6 +367,14 @@ dw_lsn write_view_lsn(const struct write_view *v) {
   return v->lsn;
 }
 
+uint64_t write_view_epoch(const struct write_view *v) {
+  return v->turn->epoch;
+}
+
+void write_view_skip_tracking(struct write_view *v) {
+  v->untracked = true;
+}
+
 void write_view_mark_retry(struct write_view *v, dw_lsn lsn) {
   v->repeats = lsn;
   v->unsettled = false; /* the result depends only on that write */
@@ -554,7 +563,7 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
       request_list_push(&t->decided, r);
     } else {
       lsn++;
-      if (x->on) record(e, r, lsn);
+      if (x->on && !v.untracked) record(e, r, lsn);
       request_list_push(&kept, r);
     }
     if (v.ends_group) request_list_join(&t->later, t->group);

@@ -72,6 +72,11 @@ int write_view_check_since(struct write_view *, const dw_point *,
                            bool (*conflicts)(void *arg, const struct logged_op *), void *arg);
 /* Returns the LSN that this write gets if it is logged. */
 dw_lsn write_view_lsn(const struct write_view *);
+/* Returns the epoch in which this write is logged. */
+uint64_t write_view_epoch(const struct write_view *);
+/* Call this if no decide function will ever read or check the keys of this write. They are then not tracked, so that
+ * many of them do not push out the recent writes that conflict checks need. */
+void write_view_skip_tracking(struct write_view *);
 /* Marks this write as a retry of the write at this LSN. Nothing is logged, and the result carries that LSN. */
 void write_view_mark_retry(struct write_view *, dw_lsn);
 /* Call this at the end of a decide function that may be slow. If the group has taken too long, the writes after this

@@ -482,6 +482,7 @@ static int collect(void *arg, struct node_view *v) {
   uncounted_get(d->engine, &v->uncounted);
   latency_stats_read(d->engine, &v->meters);
   ack_stats_read(d->engine, &v->acks);
+  v->orphans = orphan_stats_get(d->engine);
   return rc ? rc : dw_status_get(d->engine, &v->status);
 }
 

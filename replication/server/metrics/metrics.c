@@ -189,6 +189,12 @@ static void store_metrics(struct exposition *x) {
       x, "block_cache_misses_total", m->block_misses,
       "Estimated number of blocks that key reads loaded from files because they were not in the block cache.");
   expose_gauge(x, "block_cache_bytes", m->block_cache_bytes, "Memory used by the block cache.");
+  expose_gauge(x, "cleanup_active", x->v->orphans.active,
+               "1 while the primary is deleting the records of large collections whose keys are gone.");
+  expose_counter(x, "cleanup_collections_total", x->v->orphans.collections,
+                 "Large collections whose records were deleted in the background after their keys were gone.");
+  expose_counter(x, "cleanup_records_total", x->v->orphans.records,
+                 "Records of large collections that were deleted in the background. An element has one or two.");
 }
 
 static void memory_metrics(struct exposition *x) {

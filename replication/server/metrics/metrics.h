@@ -6,6 +6,7 @@
 
 #include "dabbawal.h"
 #include "engine/core/latency_stats.h"
+#include "engine/expiry/orphan_stats.h"
 #include "replication/node/status/ack_latency_stats.h"
 #include "replication/server/drill/drill.h"
 #include "replication/server/resp/server.h"
@@ -21,6 +22,7 @@ struct node_view {
   struct status_epochs epochs;
   struct latency_snapshot meters;
   struct ack_readings acks;
+  struct orphan_stats orphans;
   bool has_resp;
   struct resp_metrics resp;
   uint64_t http_requests;

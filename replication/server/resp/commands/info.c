@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "engine/core/engine.h"
+#include "engine/expiry/orphan_stats.h"
 #include "engine/read/key_count.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/clients.h"
@@ -227,6 +228,9 @@ static void info_stats(struct conn *c, struct buf *b, const dw_status *st) {
   add(b, "instantaneous_ops_per_sec:%llu\r\nrejected_connections:%llu\r\nexpired_keys:%llu\r\nevicted_keys:%llu\r\n",
       (unsigned long long)rate, (unsigned long long)m.rejected_total, (unsigned long long)st->expired_keys,
       (unsigned long long)st->evicted_keys);
+  const struct orphan_stats orphans = orphan_stats_get(c->s->e);
+  add(b, "dw_cleanup_active:%d\r\ndw_cleanup_collections:%llu\r\ndw_cleanup_records:%llu\r\n", orphans.active,
+      (unsigned long long)orphans.collections, (unsigned long long)orphans.records);
   add(b, "keyspace_hits:%llu\r\nkeyspace_misses:%llu\r\n", (unsigned long long)m.hits_total,
       (unsigned long long)(m.reads_total > m.hits_total ? m.reads_total - m.hits_total : 0));
   add(b, "dw_io_thread_reads:%llu\r\n", (unsigned long long)m.io_reads_total);

@@ -1,0 +1,21 @@
+/* Inspects a stored collection without opening it, for background jobs that scan the store or the log. */
+#ifndef DW_ENGINE_COLLECTIONS_PEEK_H
+#define DW_ENGINE_COLLECTIONS_PEEK_H
+
+#include "engine/collections/collection.h"
+
+struct collection_summary {
+  uint64_t bytes;  /* the total size of the elements */
+  struct slice id; /* points into the metadata; empty if the collection is small */
+  bool renamed;    /* the operation that wrote the metadata has renamed the key */
+  bool shrinks;    /* that operation can only remove data */
+};
+
+/* Parses the metadata, which is the stored value after its header. Returns false for a string, and for metadata that is
+ * damaged or from a newer release. May change this thread's error message. */
+bool collection_peek(const struct value_head *, const void *metadata, size_t n, struct collection_summary *);
+
+/* Returns the range of NS_ELEMENTS that holds a large collection's records. It points to the id and to `end`. */
+dw_range collection_record_range(struct slice id, uint8_t end[COLLECTION_ID_BYTES]);
+
+#endif
