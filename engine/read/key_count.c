@@ -21,6 +21,7 @@
 #include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
+#include "engine/format/features.h"
 #include "engine/format/value_header.h"
 #include "wal/base/status.h"
 
@@ -265,8 +266,10 @@ void key_count_expire(dw_engine *e) {
   e->key_count->next_ns = 0;
 }
 
+/* The store's estimate includes the elements of collections, so it can be wrong by any factor. */
 uint64_t key_count_total(const dw_engine *e, uint64_t estimate) {
-  return e->key_count->known ? e->key_count->keys : estimate;
+  if (e->key_count->known) return e->key_count->keys;
+  return engine_features(e) & BLOCK_FEATURE_COLLECTIONS ? 0 : estimate;
 }
 
 int key_count_now(dw_engine *e, uint8_t ns, const atomic_bool *stop, uint64_t *keys) {

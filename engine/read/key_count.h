@@ -33,7 +33,8 @@ void key_count_step(dw_engine *);
 uint64_t key_count_next(const dw_engine *);
 /* Makes the next count due at once. Requires mu. */
 void key_count_expire(dw_engine *);
-/* Returns the number of keys in all databases, or `estimate` before the first count. Requires mu. */
+/* Returns the number of keys in all databases. Before the first count, returns `estimate`, or 0 if there may be
+ * collections. Requires mu. */
 uint64_t key_count_total(const dw_engine *, uint64_t estimate);
 /* At open, before the background jobs start: counts at once if the store is small. */
 void key_count_if_small(dw_engine *);

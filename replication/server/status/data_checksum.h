@@ -9,7 +9,7 @@
 
 /* Hashes all databases at one snapshot, and also returns the number of records and the snapshot's LSN. Expired keys
  * that are not yet deleted are included, so the result does not depend on a clock. If `cancel` is not NULL and
- * becomes true, the function stops early and the hash is incomplete. Fails with the same errors as a read. */
+ * becomes true, the function stops early with DW_CLOSED. Also fails with the same errors as a read. */
 int records_hash(dw_engine *, const dw_read_options *, const atomic_bool *cancel, uint64_t *records, dw_lsn *,
                  struct hash128 *);
 
