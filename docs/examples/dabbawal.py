@@ -71,6 +71,7 @@ Unsupported = _kind(14, "Unsupported")
 Fenced = _kind(15, "Fenced")
 WouldBlock = _kind(16, "WouldBlock")
 Conflict = _kind(17, "Conflict")
+WrongType = _kind(18, "WrongType", TypeError)  # the key holds a hash, a list or another collection
 _KINDS = {kind.code: kind for kind in Error.__subclasses__()}
 
 
@@ -294,6 +295,13 @@ def _read(get: Callable[..., int], key: Data, default: Any, *where: Any) -> Any:
         _lib.dw_value_release(value)
 
 
+def _exists(source: Transaction | Engine, key: Data) -> bool:
+    try:
+        return source.get(key) is not None
+    except WrongType:
+        return True
+
+
 class Transaction:
     """Reads from one snapshot and sees its own writes. Engine.transact passes one to your function."""
 
@@ -316,7 +324,7 @@ class Transaction:
         return value
 
     def __contains__(self, key: Data) -> bool:
-        return self.get(key) is not None
+        return _exists(self, key)
 
     def __setitem__(self, key: Data, value: Data) -> None:
         key, value = _bytes(key), _bytes(value)
@@ -479,7 +487,7 @@ class Engine:
         self.delete(key)
 
     def __contains__(self, key: Data) -> bool:
-        return self.get(key) is not None
+        return _exists(self, key)
 
     def prefix(self, start: Data, **how: Any) -> Records:
         """Yields (key, value) for each key with the prefix `start`, in byte order, from a snapshot taken when iteration begins."""

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "dabbawal_collections.h"
 #include "engine/clock/cluster_time.h"
 #include "engine/core/access.h"
 #include "engine/core/engine.h"
@@ -23,7 +24,7 @@ struct dw_iter {
   dw_point point;
   uint64_t now_ms, deadline_ms; /* the iterator's creation time; the current value's expiry time */
   uint8_t type;                 /* of the current value */
-  bool valid, shows_collections;
+  bool valid, shows_collections, shows_metadata;
   int wrong; /* the last seek had an invalid argument */
   const char *key, *val;
   size_t klen, vlen;
@@ -91,7 +92,11 @@ int dw_iter_create_range(dw_engine *e, const dw_read_options *ro, const dw_range
 }
 
 void iter_show_collections(dw_iter *i, bool show) {
-  i->shows_collections = show;
+  i->shows_collections = i->shows_metadata = show;
+}
+
+void dw_iter_show_collections(dw_iter *i, int show) {
+  if (i) i->shows_collections = show != 0;
 }
 
 int engine_iter(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_range *range, bool stored,
@@ -154,6 +159,7 @@ static bool take_record(dw_iter *i) {
   i->vlen -= skip;
   i->deadline_ms = head.deadline_ms;
   i->type = head.type;
+  if (head.type && !i->shows_metadata) i->val = "", i->vlen = 0;
   return !deadline_passed(head.deadline_ms, i->now_ms) && (!head.type || i->shows_collections);
 }
 
@@ -229,6 +235,10 @@ uint64_t dw_iter_deadline(const dw_iter *i) {
 
 uint8_t engine_iter_type(const dw_iter *i) {
   return dw_iter_valid(i) ? i->type : VALUE_BYTES;
+}
+
+dw_type dw_iter_type(const dw_iter *i) {
+  return (dw_type)engine_iter_type(i);
 }
 
 int dw_iter_status(const dw_iter *i) {

@@ -11,7 +11,8 @@ int range_check(const dw_range *, dw_range *out);
 /* Takes ownership of the store reference and the store iterator, also on failure. */
 int iter_adopt(struct handle_list *, struct store_ref *, struct store_iter *, const dw_point *, uint64_t now_ms,
                dw_iter **);
-/* Makes the iterator show or skip the keys that hold collections, from its next move on. A new one skips them. */
+/* Makes the iterator show or skip the keys that hold collections, with their metadata as the value, from its next move
+ * on. A new one skips them. */
 void iter_show_collections(dw_iter *, bool show);
 
 #endif

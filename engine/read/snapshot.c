@@ -217,6 +217,7 @@ int engine_snapshot_look(dw_snapshot *s, uint8_t ns, const void *key, size_t kle
     struct read_plain plain = {s->at.ref->store, see, arg, .now_ms = s->at.now_ms, .any_type = true};
     rc = s->at.snap->ops->snap_look(s->at.snap, k.internal, klen + 1, read_see_plain, &plain);
     *head = plain.head;
+    if (rc == DW_OK) sweep_read(s->at.e, k.internal, klen + 1);
     handle_leave(&s->open_handle);
   }
   read_key_free(&k);

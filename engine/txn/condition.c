@@ -81,7 +81,9 @@ static const uint8_t *take(const uint8_t *p, struct condition *c) {
 
 static int see(void *arg, const struct value_head *head, const char *val, size_t n) {
   const struct condition *c = arg;
-  (void)head;
+  if (c->kind == VALUE && head->type)
+    return dw_fail(DW_CONFLICT, "nothing was done: the key holds a %s, not the expected value",
+                   value_type_name(head->type));
   if (c->kind == ABSENT) return dw_fail(DW_CONFLICT, "nothing was done: the key already exists");
   if (c->kind == PRESENT || (n == c->vlen && (n == 0 || memcmp(val, c->val, n) == 0))) return DW_OK;
   return dw_fail(DW_CONFLICT, "nothing was done: the key's current value (%zu bytes) differs from the expected value",
@@ -90,7 +92,7 @@ static int see(void *arg, const struct value_head *head, const char *val, size_t
 
 static int holds(struct write_view *v, struct condition *c) {
   if (c->kind == UNCHANGED) return write_view_check_unchanged(v, NS_USER, c->key, c->klen, &c->point);
-  int rc = write_view_get(v, NS_USER, c->key, c->klen, see, c);
+  int rc = write_view_get_any(v, NS_USER, c->key, c->klen, see, c);
   if (rc != DW_NOT_FOUND) return rc;
   return c->kind == ABSENT ? DW_OK : dw_fail(DW_CONFLICT, "nothing was done: the key does not exist");
 }

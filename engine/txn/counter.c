@@ -185,7 +185,7 @@ int adds_apply(const struct plan *p, struct write_view *v, dw_batch *out, struct
     if (rc) break;
     rc = counter_add(v, out, NS_USER, a.key, a.klen, a.delta, &a.bounds, &value, &notes);
     if (rc == DW_OK || rc == DW_CONFLICT) show(result, i, value);
-    if (rc == DW_CONFLICT || rc == DW_INVALID) dw_fail_prefix(rc, "add %u", i);
+    if (rc == DW_CONFLICT || rc == DW_INVALID || rc == DW_WRONG_TYPE) dw_fail_prefix(rc, "add %u", i);
   }
   if (rc == DW_OK) rc = plan_copy_own(&own, UINT32_MAX, out);
   return rc ? rc : counter_write_deltas(v, out, &notes);

@@ -96,7 +96,7 @@ static int refund(struct write_view *v, dw_batch *out, const struct reservation 
   int rc = write_view_get(v, NS_USER, r->key.data, r->key.len, see_head, &head);
   if (rc == DW_OK && (!head.first_reserved || head.first_reserved > r->reserved))
     rc = write_view_get(v, NS_RESERVATIONS, key, reservation_due_key(r, key), see_bound, &bound);
-  if (rc || bound) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  if (rc || bound) return rc == DW_NOT_FOUND || rc == DW_WRONG_TYPE ? DW_OK : rc;
   return counter_add(v, out, NS_USER, r->key.data, r->key.len, r->amount, NULL, &left, notes);
 }
 
