@@ -14,6 +14,12 @@ const struct subcommand *subcommand_of(const struct cmd *cmd, const struct cmd_s
   return NULL;
 }
 
+bool bad_key_subcommand(const struct cmd *cmd, const struct cmd_spec *spec) {
+  if (!spec->subs || !spec->key_command) return false;
+  const struct subcommand *sub = subcommand_of(cmd, spec);
+  return sub ? !arity_fits(sub->arity, cmd->argc) : cmd->argc != 2 || !cmd_is(cmd, 1, "help");
+}
+
 void command_name(const struct cmd *cmd, const struct cmd_spec *spec, char out[COMMAND_NAME_BYTES]) {
   const struct subcommand *sub = subcommand_of(cmd, spec);
   snprintf(out, COMMAND_NAME_BYTES, "%s%s%s", spec->name, sub ? "|" : "", sub ? sub->name : "");

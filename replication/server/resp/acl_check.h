@@ -17,6 +17,8 @@ bool acl_may_subscribe(const struct user_record *, const uint8_t *channel, size_
 
 const struct subcommand *subcommand_of(const struct cmd *,
                                        const struct cmd_spec *); /* NULL: no known subcommand is named */
+/* True for a command whose subcommands have keys, if it names no subcommand or has the wrong arity for it. */
+bool bad_key_subcommand(const struct cmd *, const struct cmd_spec *);
 #define COMMAND_NAME_BYTES 64u
 void command_name(const struct cmd *, const struct cmd_spec *,
                   char out[COMMAND_NAME_BYTES]); /* such as "get", "config|set" */

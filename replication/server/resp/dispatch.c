@@ -10,6 +10,7 @@
 
 #include "engine/core/engine.h"
 #include "engine/txn/counter.h"
+#include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/commands/txn.h"
 #include "replication/server/resp/commands/watch.h"
@@ -300,6 +301,8 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
   } else if (spec->flags & CMD_WRITE && server_role(c->s) == DW_FOLLOWER && !c->current.large_command) {
     /* A command that a worker has run reports its own result: READONLY would make the client repeat the write. */
     reply_rc(c, &c->output.buf, DW_READ_ONLY, 0, "");
+  } else if (queueing && bad_key_subcommand(cmd, spec)) {
+    (void)cmd_container(c, cmd); /* only sends the error */
   } else if (queueing && (rc = queue_command(c, cmd)) != DW_OK) {
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
   } else if (queueing) {

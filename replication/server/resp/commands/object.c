@@ -137,6 +137,7 @@ const char *about_value(const struct cmd *cmd) {
 static int about(struct key_command *e, const struct cmd *cmd) {
   const uint8_t *val;
   size_t n;
+  if (!about_value(cmd)) return resp_error(e->reply, "%s", usage_error(cmd));
   int rc = key_get(e, cmd->argv[2], cmd->argl[2], &val, &n);
   return value_reply(e->reply, e->proto, about_value(cmd), cmd->argl[2], rc, val, n);
 }

@@ -66,8 +66,10 @@ static bool permits(struct vm_task *t, const struct cmd *cmd) {
 
 static int run_command(struct key_command *e, const struct cmd *cmd, bool read_only) {
   const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
-  if (!spec) return resp_error(e->reply, "ERR Unknown Redis command called from script");
-  if (!arity_fits(spec->arity, cmd->argc))
+  const bool bad_subcommand = spec && cmd->argc > 1 && bad_key_subcommand(cmd, spec);
+  if (!spec || (bad_subcommand && !subcommand_of(cmd, spec)))
+    return resp_error(e->reply, "ERR Unknown Redis command called from script");
+  if (bad_subcommand || !arity_fits(spec->arity, cmd->argc))
     return resp_error(e->reply, "ERR Wrong number of args calling Redis command from script");
   const key_command_fn key_command = spec->flags & CMD_SCRIPT ? NULL : edit_for_script(cmd);
   if (!key_command) return resp_error(e->reply, "ERR This Redis command is not allowed from script");

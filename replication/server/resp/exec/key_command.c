@@ -8,6 +8,7 @@
 #include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
 #include "engine/txn/counter.h"
+#include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/commands/watch.h"
 #include "replication/server/resp/conn.h"
@@ -275,7 +276,9 @@ void key_command_end(struct key_command *e) {
 
 key_command_fn key_command_of(const struct cmd *cmd) {
   const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
-  return spec->subs && !about_value(cmd) ? NULL : spec->key_command;
+  if (!spec->subs) return spec->key_command;
+  const struct subcommand *sub = subcommand_of(cmd, spec);
+  return sub && sub->key && arity_fits(sub->arity, cmd->argc) ? spec->key_command : NULL;
 }
 
 struct cmd job_command(const struct job *j, uint32_t k) {

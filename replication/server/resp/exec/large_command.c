@@ -8,6 +8,7 @@
  *   large_command_run -> reserve memory for the reply -> worker: run and commit -> the handler runs again -> reply
  *
  * Read-only scripts also run here. The connection waits in the meantime, so its replies stay in order. */
+#include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/exec/large_command.h"
 
 #include <stdio.h>
@@ -195,7 +196,7 @@ static size_t large_values(const struct conn *c, const struct job *j, bool answe
     const struct cmd_spec *spec = resp_find(cmd.argv[0], cmd.argl[0]);
     if (cmd_is(&cmd, 0, "select")) (void)cmd_database(&cmd, 1, &db);
     if (spec->flags & CMD_SCRIPT || (answered && !answers(&cmd, spec->name))) continue;
-    const struct key_range keys = command_keys(&cmd, spec, NULL);
+    const struct key_range keys = command_keys(&cmd, spec, subcommand_of(&cmd, spec));
     for (size_t i = keys.first; i < keys.end; i = key_next(keys, i))
       bytes += engine_large_value(c->s->e, database_ns(db), cmd.argv[i], cmd.argl[i]);
   }
