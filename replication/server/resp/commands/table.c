@@ -13,6 +13,7 @@ extern const struct command_list hash_commands, set_commands, map_commands;
 extern const struct command_list list_commands, list_pop_commands;
 extern const struct command_list zset_commands, zset_range_commands, zset_combine_commands, sort_commands;
 extern const struct command_list stream_commands, stream_pending_commands, stream_admin_commands;
+extern const struct command_list bit_commands, lcs_commands;
 static const struct command_list *const lists[] = {&read_commands,
                                                    &string_commands,
                                                    &key_commands,
@@ -39,7 +40,7 @@ static const struct command_list *const lists[] = {&read_commands,
                                                    &backup_commands,
                                                    &hold_commands,
                                                    &member_commands,
-                                                   &drill_commands,
+                                                   &drill_commands, &bit_commands, &lcs_commands,
                                                    &hash_commands,
                                                    &set_commands,
                                                    &map_commands,
