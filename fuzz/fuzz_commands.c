@@ -81,9 +81,10 @@ static bool slow(const struct resp_parser *p, const uint8_t *data) {
 }
 
 static bool subscribes(const struct resp_parser *p, const uint8_t *data) {
-  static const char *const words[] = {"subscribe", "psubscribe", "unsubscribe", "punsubscribe"};
+  static const char *const words[] = {"subscribe",   "psubscribe",   "ssubscribe",
+                                      "unsubscribe", "punsubscribe", "sunsubscribe"};
   bool yes = false;
-  for (size_t i = 0; i < 4; i++) yes |= is(p, data, 0, words[i]);
+  for (size_t i = 0; i < sizeof words / sizeof *words; i++) yes |= is(p, data, 0, words[i]);
   return yes;
 }
 

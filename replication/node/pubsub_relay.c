@@ -2,6 +2,7 @@
 #include "replication/node/pubsub_relay.h"
 
 #include "replication/node/node.h"
+#include "replication/protocol/pubsub_sharded.h"
 
 static struct buf take(struct node *n, struct buf *queue) {
   pthread_mutex_lock(&n->pubsub_relay.mu);
@@ -64,7 +65,7 @@ void pubsub_relay_pump(struct node *n) {
 void pubsub_relay_received(struct node *n, const struct buf *items) {
   struct pubsub_item m;
   for (size_t at = 0; pubsub_item_next(items, &at, &m) == DW_OK;)
-    if (m.hops++ < MSG_MAX_HOPS) pass_on(n, &m); /* More hops mean that the followers form a cycle. */
+    if (m.hops++ % PUBSUB_SHARDED < MSG_MAX_HOPS) pass_on(n, &m); /* More hops mean that the followers form a cycle. */
   pthread_mutex_lock(&n->pubsub_relay.mu);
   for (size_t at = 0; n->pubsub_relay.wake && pubsub_item_next(items, &at, &m) == DW_OK;)
     if (!pubsub_item_offer(&n->pubsub_relay.heard, &m)) atomic_fetch_add(&n->pubsub_relay.dropped, 1);

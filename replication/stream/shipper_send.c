@@ -4,6 +4,7 @@
  */
 #include <stdio.h>
 
+#include "replication/protocol/pubsub_sharded.h"
 #include "replication/stream/shipper_internal.h"
 
 typedef unsigned long long ull;
@@ -186,6 +187,7 @@ void ship_tell_members(struct shipper *s) {
 /* ---- news ---------------------------------------------------------------------------------- */
 
 bool shipper_news(struct shipper *s, const struct pubsub_item *m) {
+  if (pubsub_is_sharded(m) && !(s->hello.formats.features & PUBSUB_SHARDED_FEATURE)) return true;
   return s->phase != SHIP_STREAMING || !s->hello.news || pubsub_out_offer(&s->news, m);
 }
 

@@ -205,7 +205,7 @@ bool auth_has_permissions(const struct conn *c, unsigned rights) {
 bool auth_permits_subscriptions(struct conn *c) {
   if (login_state(c) != ACCESS_GRANTED) return false;
   const struct user_record *u = user_is(c->access.login.user);
-  for (enum topic_kind kind = TOPIC_CHANNEL; u && c->access.changed && kind <= TOPIC_PATTERN; kind++)
+  for (enum topic_kind kind = TOPIC_CHANNEL; u && c->access.changed && kind < TOPIC_KINDS; kind++)
     for (const struct topic_name *t = NULL; (t = subscriber_next(c->pubsub.subscriber, kind, t));)
       if (!acl_may_subscribe(u, t->bytes, t->n, kind == TOPIC_PATTERN)) return false;
   c->access.changed = false;

@@ -83,6 +83,8 @@ void clients_show(struct conn *c) {
   atomic_store_explicit(&c->shown.db, (int)c->db, memory_order_relaxed);
   const size_t patterns = c->pubsub.subscriber ? subscriber_count(c->pubsub.subscriber, TOPIC_PATTERN) : 0;
   const size_t channels = c->pubsub.subscriber ? subscriber_count(c->pubsub.subscriber, TOPIC_CHANNEL) : 0;
+  const size_t sharded = c->pubsub.subscriber ? subscriber_count(c->pubsub.subscriber, TOPIC_SHARDED) : 0;
+  atomic_store_explicit(&c->shown.sharded_channels, (int)sharded, memory_order_relaxed);
   atomic_store_explicit(&c->shown.patterns, (int)patterns, memory_order_relaxed);
   atomic_store_explicit(&c->shown.channels, (int)channels, memory_order_relaxed);
   atomic_store_explicit(&c->shown.command, c->current.spec ? (int)catalog_position(c->current.spec, c->subcommand) : -1,

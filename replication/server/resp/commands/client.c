@@ -35,7 +35,7 @@ static void local_address(const struct conn *c, char out[DW_ADDRESS_BYTES]) {
 }
 
 static bool is_subscribed(const struct conn *c) {
-  return load(&c->shown.channels) + load(&c->shown.patterns) > 0;
+  return load(&c->shown.channels) + load(&c->shown.patterns) + load(&c->shown.sharded_channels) > 0;
 }
 
 /* Returns a reference that the caller must release, or NULL if there are no users or they cannot be read. */
@@ -71,13 +71,13 @@ static void client_line(const struct conn *c, const struct user_table *users, st
   if (c->name) resp_raw(out, c->name, strlen(c->name));
   /* Client libraries expect every field that Redis has. Fields without an equivalent here are 0. */
   n = snprintf(line, sizeof line,
-               " age=%llu idle=%llu flags=%s db=%d sub=%d psub=%d ssub=0 multi=%d qbuf=%zu qbuf-free=0 argv-mem=0 "
+               " age=%llu idle=%llu flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d qbuf=%zu qbuf-free=0 argv-mem=0 "
                "multi-mem=%zu rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r cmd=%s user=%s redir=-1 "
                "resp=%d\n",
                (unsigned long long)((now - c->since_ns) / 1000000000u),
                (unsigned long long)(now > active ? (now - active) / 1000000000u : 0), *flags ? flags : "N",
-               load(&c->shown.db), load(&c->shown.channels), load(&c->shown.patterns), multi, input, queued, sent, sent,
-               input + queued + sent, command, user, load(&c->shown.proto));
+               load(&c->shown.db), load(&c->shown.channels), load(&c->shown.patterns), load(&c->shown.sharded_channels),
+               multi, input, queued, sent, sent, input + queued + sent, command, user, load(&c->shown.proto));
   resp_raw(out, line, (size_t)n);
 }
 

@@ -4,6 +4,7 @@
  * messages and confirmations are sent as pushes, which clients can distinguish from replies. */
 #include <stdio.h>
 
+#include "replication/protocol/pubsub_sharded.h"
 #include "replication/server/resp/commands/session.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
@@ -28,23 +29,26 @@ static int check_name(const struct topic_name *name) {
 
 /* ---- subscriptions --------------------------------------------------------------------------------- */
 
+static size_t subscriptions_of(const struct conn *c, enum topic_kind kind) {
+  return c->pubsub.subscriber ? subscriber_count(c->pubsub.subscriber, kind) : 0;
+}
+
 static size_t subscriptions(const struct conn *c) {
-  return c->pubsub.subscriber ? subscriber_count(c->pubsub.subscriber, TOPIC_CHANNEL) +
-                                    subscriber_count(c->pubsub.subscriber, TOPIC_PATTERN)
-                              : 0;
+  return subscriptions_of(c, TOPIC_CHANNEL) + subscriptions_of(c, TOPIC_PATTERN) + subscriptions_of(c, TOPIC_SHARDED);
 }
 
 /* Confirms a subscribe or unsubscribe. name->bytes is NULL if there was no subscription to remove. */
 static void confirm(struct conn *c, const char *what, const struct topic_name *name) {
   char word[16];
-  snprintf(word, sizeof word, "%s%s", name->kind == TOPIC_PATTERN ? "p" : "", what);
+  const size_t sharded = subscriptions_of(c, TOPIC_SHARDED); /* Redis counts these separately */
+  snprintf(word, sizeof word, "%s%s", name->kind == TOPIC_PATTERN ? "p" : name->kind == TOPIC_SHARDED ? "s" : "", what);
   resp_push(&c->output.buf, c->proto, 3);
   resp_bulk_str(&c->output.buf, word);
   if (name->bytes)
     resp_bulk(&c->output.buf, name->bytes, name->n);
   else
     resp_nil(&c->output.buf, c->proto);
-  resp_int(&c->output.buf, (long long)subscriptions(c));
+  resp_int(&c->output.buf, (long long)(name->kind == TOPIC_SHARDED ? sharded : subscriptions(c) - sharded));
 }
 
 static int add(struct conn *c, const struct topic_name *name) {
@@ -82,9 +86,8 @@ static void drop(struct conn *c, const struct topic_name *name) {
 
 static void drop_all(struct conn *c, enum topic_kind kind) {
   uint8_t copy[PUBSUB_CHANNEL_MAX];
-  if (!c->pubsub.subscriber || !subscriber_count(c->pubsub.subscriber, kind))
-    confirm(c, "unsubscribe", &(struct topic_name){.kind = kind});
-  while (c->pubsub.subscriber && subscriber_count(c->pubsub.subscriber, kind)) {
+  if (!subscriptions_of(c, kind)) confirm(c, "unsubscribe", &(struct topic_name){.kind = kind});
+  while (subscriptions_of(c, kind)) {
     const struct topic_name *name = subscriber_next(c->pubsub.subscriber, kind, NULL);
     memcpy(copy, name->bytes, name->n);
     drop(c, &(struct topic_name){kind, copy, name->n});
@@ -113,6 +116,12 @@ static enum handled cmd_unsubscribe(struct conn *c, const struct cmd *cmd) {
 }
 static enum handled cmd_punsubscribe(struct conn *c, const struct cmd *cmd) {
   return unsubscribe(c, cmd, TOPIC_PATTERN);
+}
+static enum handled cmd_ssubscribe(struct conn *c, const struct cmd *cmd) {
+  return subscribe(c, cmd, TOPIC_SHARDED);
+}
+static enum handled cmd_sunsubscribe(struct conn *c, const struct cmd *cmd) {
+  return unsubscribe(c, cmd, TOPIC_SHARDED);
 }
 
 /* ---- PUBLISH --------------------------------------------------------------------------------------- */
@@ -159,6 +168,7 @@ bool is_sentinel_channel(const uint8_t *channel, size_t n) {
 static int message_of(const struct cmd *cmd, struct pubsub_item *m) {
   *m = (struct pubsub_item){
       .channel = cmd->argv[1], .channel_n = cmd->argl[1], .text = cmd->argv[2], .text_n = cmd->argl[2]};
+  if (cmd_is(cmd, 0, "spublish")) m->hops = PUBSUB_SHARDED;
   int rc = pubsub_item_check(m);
   if (rc || !is_sentinel_channel(m->channel, m->channel_n)) return rc;
   return dw_fail(DW_INVALID,
@@ -197,9 +207,10 @@ static enum handled pubsub_channels(struct conn *c, const struct cmd *cmd) {
     return HANDLED;
   }
   const struct topic_name pattern = name_at(cmd, cmd->argc - 1, TOPIC_PATTERN);
+  const enum topic_kind kind = cmd_is(cmd, 1, "channels") ? TOPIC_CHANNEL : TOPIC_SHARDED;
   struct buf names = {0};
   int rc = check_name(&pattern);
-  const size_t n = rc ? 0 : channels_list(c->s->delivery.channels, cmd->argc == 3 ? &pattern : NULL, &names);
+  const size_t n = rc ? 0 : channels_list(c->s->delivery.channels, kind, cmd->argc == 3 ? &pattern : NULL, &names);
   if (rc == DW_OK) rc = memory_reserve(c, &c->output.buf, names.len);
   if (rc)
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
@@ -213,7 +224,7 @@ static enum handled pubsub_numsub(struct conn *c, const struct cmd *cmd) {
   if (!reserve_echo_reply(c, cmd, 2)) return HANDLED;
   resp_array(&c->output.buf, 2 * (cmd->argc - 2));
   for (size_t i = 2; i < cmd->argc; i++) {
-    const struct topic_name name = name_at(cmd, i, TOPIC_CHANNEL);
+    const struct topic_name name = name_at(cmd, i, cmd_is(cmd, 1, "numsub") ? TOPIC_CHANNEL : TOPIC_SHARDED);
     resp_bulk(&c->output.buf, name.bytes, name.n);
     resp_int(&c->output.buf, (long long)channels_subscribers(c->s->delivery.channels, &name));
   }
@@ -233,6 +244,10 @@ static const struct subcommand pubsub_subs[] = {
      "Returns the number of subscribers of each channel on this node, not counting pattern subscriptions.", 0},
     {"numpat", 2, PERM_MONITOR, pubsub_numpat, "",
      "Returns the number of distinct patterns that have subscribers on this node.", 0},
+    {"shardchannels", -2, PERM_MONITOR, pubsub_channels, "[<pattern>]",
+     "Lists the sharded channels that have subscribers on this node.", 0},
+    {"shardnumsub", -2, PERM_MONITOR, pubsub_numsub, "[<shardchannel> ...]",
+     "Returns the number of subscribers of each sharded channel on this node.", 0},
 };
 static const struct subcommands pubsub_subcommands = {pubsub_subs, sizeof pubsub_subs / sizeof *pubsub_subs};
 
@@ -246,7 +261,10 @@ static struct cmd_spec specs[] = {
     COMMAND("punsubscribe", -1, SUBSCRIBE_FLAGS, ANY_USER, cmd_punsubscribe, NULL, NO_KEY, "pubsub", "[pattern [pattern ...]]", "Ends this connection's subscriptions to the given patterns, or to all patterns.", "Not allowed inside MULTI."),
     COMMAND("publish", 3, CMD_PIPELINE | CMD_SENTINEL, PERM_WRITE | ON_CHANNEL, cmd_publish, edit_publish, NO_KEY, "pubsub", "channel message",
             "Sends a message to the channel's subscribers on this node. A primary also sends it to the subscribers on its followers.", "A message can have at most 16 MiB. Clients cannot publish to the channels that Sentinel uses for its events."),
-    CONTAINER("pubsub", 0, NULL, "pubsub", "Reports the channels and subscriptions on this node.", "Sharded channels are not supported.", &pubsub_subcommands),
+    COMMAND("ssubscribe", -2, CMD_BAD_MULTI | CMD_PUBSUB, PERM_READ | ON_CHANNELS, cmd_ssubscribe, NULL, NO_KEY, "pubsub", "shardchannel [shardchannel ...]", "Subscribes this connection to the given sharded channels.", "Not allowed inside MULTI. A channel name can have at most 1024 bytes."),
+    COMMAND("sunsubscribe", -1, CMD_BAD_MULTI | CMD_PUBSUB, ANY_USER, cmd_sunsubscribe, NULL, NO_KEY, "pubsub", "[shardchannel [shardchannel ...]]", "Ends this connection's subscriptions to the given sharded channels, or to all of them.", "Not allowed inside MULTI."),
+    COMMAND("spublish", 3, CMD_PIPELINE, PERM_WRITE | ON_CHANNEL, cmd_publish, edit_publish, NO_KEY, "pubsub", "shardchannel message", "Sends a message to the subscribers of a sharded channel, in the same way as PUBLISH.", "The limits of PUBLISH apply."),
+    CONTAINER("pubsub", 0, NULL, "pubsub", "Reports the channels and subscriptions on this node.", SAME, &pubsub_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(pubsub_commands, specs);

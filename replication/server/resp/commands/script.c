@@ -75,7 +75,7 @@ static int run_command(struct key_command *e, const struct cmd *cmd, bool read_o
   if (!key_command) return resp_error(e->reply, "ERR This Redis command is not allowed from script");
   const enum denial denial = e->job->user ? acl_check_command(user_is(e->job->user), cmd, spec) : ACL_ALLOWED;
   if (denial) return refuse(e, cmd, spec, denial);
-  if (read_only && (spec->flags & CMD_WRITE || cmd_is(cmd, 0, "publish")))
+  if (read_only && (spec->flags & CMD_WRITE || spec->rights & ON_CHANNEL))
     return resp_error(e->reply, "ERR Write commands are not allowed from read-only scripts.");
   return key_command_run(key_command, e, cmd);
 }

@@ -105,7 +105,7 @@ static struct job *job_from_queue(const struct conn *c, struct queue_summary *f)
     const struct cmd cmd = {argc, j->argv + j->begin[j->count], j->argl + j->begin[j->count]};
     const bool has_keys = key_command_of(&cmd);
     f->writes |= resp_find(cmd.argv[0], cmd.argl[0])->flags & CMD_WRITE;
-    f->publishes |= cmd_is(&cmd, 0, "publish");
+    f->publishes |= cmd_is(&cmd, 0, "publish") || cmd_is(&cmd, 0, "spublish");
     f->others |= !has_keys;
     f->newer |= format_upgrade_needed(c, &cmd);
     j->selects |= cmd_is(&cmd, 0, "select") && !cmd_database(&cmd, 1, &j->selected);

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <sys/queue.h>
 
+#include "replication/protocol/pubsub_sharded.h"
 #include "replication/server/resp/protocol/glob.h"
 #include "wal/base/status.h"
 
@@ -52,8 +53,8 @@ struct subscriber {
   void *owner;
   unsigned loop;
   void *tree; /* only the subscriber's loop uses this field and the next three */
-  struct subscriptions subscriptions[2];
-  size_t count[2], bytes;
+  struct subscriptions subscriptions[TOPIC_KINDS];
+  size_t count[TOPIC_KINDS], bytes;
   struct inbox inbox; /* channels.mu guards this field and the next two */
   bool woken;
   TAILQ_ENTRY(subscriber) in_line;
@@ -69,8 +70,8 @@ struct channels {
   void *arg;
   pthread_mutex_t mu; /* guards the fields below and the topics */
   void *tree;
-  LIST_HEAD(, topic) topics[2];
-  size_t count[2];
+  LIST_HEAD(, topic) topics[TOPIC_KINDS];
+  size_t count[TOPIC_KINDS];
   struct line lines[];
 };
 
@@ -142,10 +143,10 @@ size_t channels_subscribers(struct channels *all, const struct topic_name *name)
   return n;
 }
 
-size_t channels_list(struct channels *all, const struct topic_name *pattern, struct buf *out) {
+size_t channels_list(struct channels *all, enum topic_kind kind, const struct topic_name *pattern, struct buf *out) {
   size_t n = 0;
   pthread_mutex_lock(&all->mu);
-  for (const struct topic *t = LIST_FIRST(&all->topics[TOPIC_CHANNEL]); t; t = LIST_NEXT(t, of_kind)) {
+  for (const struct topic *t = LIST_FIRST(&all->topics[kind]); t; t = LIST_NEXT(t, of_kind)) {
     if (pattern && !resp_glob(pattern->bytes, pattern->n, t->bytes, t->name.n)) continue;
     resp_bulk(out, t->bytes, t->name.n);
     n++;
@@ -199,11 +200,12 @@ static void add_to_inboxes(struct channels *all, const struct topic *t, struct m
 
 static size_t reach(struct channels *all, const struct pubsub_item *news, bool posts) {
   struct message *m = posts ? message_create(news) : NULL;
+  const enum topic_kind kind = pubsub_is_sharded(news) ? TOPIC_SHARDED : TOPIC_CHANNEL;
   pthread_mutex_lock(&all->mu);
-  const struct topic *t = find(&all->tree, &(struct topic_name){TOPIC_CHANNEL, news->channel, news->channel_n});
+  const struct topic *t = find(&all->tree, &(struct topic_name){kind, news->channel, news->channel_n});
   size_t n = t ? t->count : 0;
   if (t && posts) add_to_inboxes(all, t, m);
-  for (t = LIST_FIRST(&all->topics[TOPIC_PATTERN]); t; t = LIST_NEXT(t, of_kind)) {
+  for (t = LIST_FIRST(&all->topics[TOPIC_PATTERN]); t && kind == TOPIC_CHANNEL; t = LIST_NEXT(t, of_kind)) {
     if (!resp_glob(t->bytes, t->name.n, news->channel, news->channel_n)) continue;
     n += t->count;
     if (posts) add_to_inboxes(all, t, m);
@@ -309,8 +311,8 @@ void subscriber_remove(struct subscriber *who, const struct topic_name *name) {
 }
 
 void subscriber_free(struct subscriber *who) {
-  for (const struct topic_name *name; (name = subscriber_next(who, TOPIC_CHANNEL, NULL));) subscriber_remove(who, name);
-  for (const struct topic_name *name; (name = subscriber_next(who, TOPIC_PATTERN, NULL));) subscriber_remove(who, name);
+  for (enum topic_kind kind = TOPIC_CHANNEL; kind < TOPIC_KINDS; kind++)
+    for (const struct topic_name *name; (name = subscriber_next(who, kind, NULL));) subscriber_remove(who, name);
   (void)subscriber_collect(who, NULL);
   free(who);
 }

@@ -55,8 +55,8 @@ void *channels_next_woken(struct channels *, unsigned loop); /* the owner of the
 
 size_t channels_topics(struct channels *, enum topic_kind);
 size_t channels_subscribers(struct channels *, const struct topic_name *);
-/* Appends, as bulk strings, the channels that have subscribers and match the pattern (NULL: all). Returns their
- * number. */
-size_t channels_list(struct channels *, const struct topic_name *pattern, struct buf *out);
+/* Appends, as bulk strings, the channels of one kind that have subscribers and match the pattern (NULL: all). Returns
+ * their number. */
+size_t channels_list(struct channels *, enum topic_kind, const struct topic_name *pattern, struct buf *out);
 
 #endif

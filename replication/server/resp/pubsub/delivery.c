@@ -6,6 +6,7 @@
 #include "engine/core/engine.h"
 #include "replication/failover/machine.h"
 #include "replication/node/pubsub_relay.h"
+#include "replication/protocol/pubsub_sharded.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
@@ -92,7 +93,7 @@ static bool hear(void *conn, const struct topic_name *pattern, const struct pubs
   if (!keeps_up(c, bytes) || memory_reserve(c, &c->output.buf, bytes)) return false;
   c->memory.wanted = asks;
   resp_push(&c->output.buf, c->proto, pattern ? 4 : 3);
-  resp_bulk_str(&c->output.buf, pattern ? "pmessage" : "message");
+  resp_bulk_str(&c->output.buf, pattern ? "pmessage" : pubsub_is_sharded(m) ? "smessage" : "message");
   if (pattern) resp_bulk(&c->output.buf, pattern->bytes, pattern->n);
   resp_bulk(&c->output.buf, m->channel, m->channel_n);
   resp_bulk(&c->output.buf, m->text, m->text_n);
@@ -178,7 +179,7 @@ static bool hears_only_sentinel(const struct conn *c) {
     if (!is_sentinel_channel(t->bytes, t->n)) return false;
   for (const struct topic_name *t = NULL; (t = subscriber_next(c->pubsub.subscriber, TOPIC_PATTERN, t));)
     if (!is_sentinel_pattern(c, t)) return false;
-  return true;
+  return !subscriber_count(c->pubsub.subscriber, TOPIC_SHARDED);
 }
 
 /* A subscriber cannot tell a quiet channel from a node that gets no messages. Disconnected, it looks for the primary.
