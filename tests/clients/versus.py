@@ -181,12 +181,22 @@ class Generator:
     def fill(self, key):
         return [[b"DEL", key], *self.r.choice(self.types if self.r.random() < 0.85 else TYPES).fill(self, key)]
 
+    def whole_key_commands(self):
+        """Returns a command that moves, copies, replaces or deletes a key of any type, and reads that show the result."""
+        source, target, r = self.key(), self.key(), self.r
+        choices = [[b"RENAME", source, target], [b"RENAMENX", source, target], [b"COPY", source, target], [b"COPY", source, target, b"REPLACE"],
+                   [b"SET", target, b"1", *r.choice([[], [b"XX"], [b"KEEPTTL"], [b"GET"]])], [b"DEL", target]]
+        if self.timed:
+            choices += [[b"MOVE", target, r.choice(DATABASES)], [b"COPY", source, target, b"DB", r.choice(DATABASES), b"REPLACE"],
+                        [b"EXPIREAT", target, self.time(b"EXPIREAT")], [b"PERSIST", target]]
+        return [r.choice(choices), [b"TYPE", target], [b"EXISTS", source, target], [b"PEXPIRETIME", target], *r.choice(self.types).contents(target)]
+
     def group(self):
         """Returns commands that run with nothing in between."""
         if not self.types or self.r.random() < self.generic_share:
             return [self.vary(self.generic_command())]
-        if self.r.random() < 0.08:
-            return self.fill(self.key())
+        if self.r.random() < 0.15:
+            return self.fill(self.key()) if self.r.random() < 0.5 else self.whole_key_commands()
         made = self.r.choice(self.types).command(self)
         return made if isinstance(made[0], list) else [self.vary(made)]
 

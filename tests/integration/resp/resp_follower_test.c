@@ -95,6 +95,19 @@ START_TEST(test_an_applied_write_is_read_at_the_follower_at_once) {
 }
 END_TEST
 
+START_TEST(test_a_follower_reads_collections_and_refuses_to_change_them) {
+  char say[64];
+  talk(p, "DW.MODE SYNC 1 APPLIED\r\nSADD s a b\r\n", "+OK\r\n:2\r\n");
+  for (int i = 0; i < 70; i++) { /* the hash becomes large */
+    snprintf(say, sizeof say, "HSET h f%d %d\r\n", i, i % 10);
+    talk(p, say, ":1\r\n");
+  }
+  talk(f, "DW.READ BOUNDED 2000 WAIT 10000\r\n", "+OK\r\n");
+  talk(f, "HLEN h\r\nHGET h f69\r\nSINTERCARD 1 s\r\n", ":70\r\n$1\r\n9\r\n:2\r\n");
+  talk(f, "SPOP s\r\n", "-READONLY You can't write against a read only replica. primary=10.9.8.7:6379\r\n");
+}
+END_TEST
+
 START_TEST(test_a_session_token_reads_ones_own_writes_anywhere) {
   for (int i = 0; i < 20; i++) {
     char say[128], hear[64];
@@ -158,7 +171,8 @@ START_TEST(test_a_cut_link_makes_reads_stale_by_the_default_bound) {
     talk_reply(f, got, sizeof got);
   }
   ck_assert_msg(strstr(got, " bound_ms=2000\r\n") != NULL, "%s", got);
-  static const char *const reads[] = {"MGET a b\r\n", "SCAN 0\r\n", "DBSIZE\r\n", "EXISTS a b\r\n", "DW.CHECKSUM\r\n"};
+  static const char *const reads[] = {"MGET a b\r\n",    "SCAN 0\r\n",    "DBSIZE\r\n",    "EXISTS a b\r\n",
+                                      "DW.CHECKSUM\r\n", "HGETALL a\r\n", "SINTER a b\r\n"};
   for (size_t i = 0; i < sizeof reads / sizeof *reads; i++) {
     talk_send(f, reads[i]);
     talk_reply(f, got, sizeof got);
@@ -454,6 +468,7 @@ int main(void) {
   tcase_add_checked_fixture(t, setup, teardown);
   tcase_add_test(t, test_writes_at_a_follower_are_refused_in_redis_words);
   tcase_add_test(t, test_an_applied_write_is_read_at_the_follower_at_once);
+  tcase_add_test(t, test_a_follower_reads_collections_and_refuses_to_change_them);
   tcase_add_test(t, test_a_session_token_reads_ones_own_writes_anywhere);
   tcase_add_test(t, test_a_strong_read_at_the_follower_sees_what_was_committed_before);
   tcase_add_test(t, test_a_get_as_an_array_waits_once_and_no_longer_than_it_may);
