@@ -98,6 +98,32 @@ START_TEST(test_each_key_of_a_command_needs_its_pattern) {
 }
 END_TEST
 
+START_TEST(test_sorted_set_commands_and_sort_need_each_key_that_they_may_access) {
+  /* clang-format off */
+  static const char *const allowed[] = {
+      "ZADD w:z 1 1", "ZREM w:z 1", "ZRANGESTORE w:z r:z 0 -1", "ZUNIONSTORE w:z 2 r:z a:z WEIGHTS 1 2", "ZINTER 2 r:z a:z",
+      "SORT r:z", "SORT r:z STORE w:1 DESC", "SORT r:z STORE r:1 STORE w:1", "SORT_RO r:z BY nosort GET #"};
+  static const char *const refused[] = {
+      "ZINCRBY w:z 1 1", "ZPOPMIN w:z", "ZPOPMAX r:z", "ZRANGESTORE a:z w:z 0 -1", "ZRANGESTORE r:z a:z 0 -1",
+      "ZDIFF 2 r:z w:z", "ZINTERCARD 1 w:z", "ZINTERSTORE r:z 1 a:z", "ZUNIONSTORE a:z 2 r:z w:z",
+      "SORT w:z", "SORT a:z STORE r:1 ALPHA", "SORT a:z STORE w:1 STORE r:1", "SORT a:z STORE get STORE r:1",
+      "SORT a:z GET store STORE r:1", "SORT a:z BY a:*", "SORT a:z GET # GET a:*->f", "SORT_RO a:z BY a:*", "SORT_RO a:z GET *"};
+  /* clang-format on */
+  const int app = user("app", PATTERNS " ~get"), reader = user("reader", "%R~* +@read");
+  talk(fd, "ZADD r:z 1 1\r\nSET w:secret:1 x\r\n", ":1\r\n" OK);
+  for (size_t i = 0; i < sizeof allowed / sizeof *allowed; i++)
+    ck_assert_msg(*ask(app, "%s", allowed[i]) != '-', "%s: %s", allowed[i], reply);
+  for (size_t i = 0; i < sizeof refused / sizeof *refused; i++)
+    ck_assert_msg(strcmp(ask(app, "%s", refused[i]), NOT_HIS_KEY) == 0, "%s: %s", refused[i], reply);
+  ANSWERS(reader, "*1\r\n$1\r\nx\r\n", "SORT_RO r:z GET w:secret:*");
+  talk(app, "MULTI\r\nSORT_RO r:z GET w:secret:*\r\nDISCARD\r\n", OK NOT_HIS_KEY OK);
+  if (strstr(ask(fd, "EVAL \"return 7\" 0"), ":7")) /* the build has Lua */
+    MENTIONS(app, "can't access", "EVAL_RO \"return redis.call('sort_ro','r:z','get','w:secret:*')\" 0");
+  close(app);
+  close(reader);
+}
+END_TEST
+
 START_TEST(test_walks_show_no_trace_of_other_keys) {
   const int app = user("app", PATTERNS " ~*:end"), blind = user("blind", "~none:* +@read");
   ANSWERS(fd, OK, "MSET 0 x a:1 x b:1 x b:2 x b:3 x m:end x r:1 x w:1 x z x");
@@ -365,6 +391,7 @@ int main(void) {
   tcase_add_checked_fixture(some, setup, teardown);
   tcase_add_test(some, test_without_its_right_each_command_of_the_table_is_refused);
   tcase_add_test(some, test_each_key_of_a_command_needs_its_pattern);
+  tcase_add_test(some, test_sorted_set_commands_and_sort_need_each_key_that_they_may_access);
   tcase_add_test(some, test_walks_show_no_trace_of_other_keys);
   tcase_add_test(some, test_a_transaction_is_checked_when_it_is_queued_and_when_it_runs);
   tcase_add_test(some, test_a_script_has_the_rights_of_who_runs_it);
