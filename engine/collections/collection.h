@@ -42,6 +42,8 @@ struct keyspace {
   dw_batch *out;
   struct engine_point *point;
   dw_snapshot *snapshot;
+  int (*before_read)(const void *arg); /* may be NULL; if it returns an error, the read fails with that error */
+  const void *arg;
 };
 
 /* The records of a large collection that have changed since it was opened. Private to records.c. */

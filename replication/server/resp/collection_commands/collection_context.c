@@ -8,13 +8,24 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/core/engine.h"
+#include "replication/server/resp/lua/vm.h"
 #include "wal/base/env.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
+/* One command may read millions of elements, so a script's time limit is checked at each of them. */
+static int check_script(const void *script) {
+  return vm_check_interrupt(script);
+}
+
 static void init(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {
-  collection_init(c, &(struct keyspace){.log = e->log, .out = e->out, .point = e->point}, database_ns(e->db), key,
-                  type);
+  collection_init(c,
+                  &(struct keyspace){.log = e->log,
+                                     .out = e->out,
+                                     .point = e->point,
+                                     .before_read = e->script ? check_script : NULL,
+                                     .arg = e->script},
+                  database_ns(e->db), key, type);
 }
 
 int key_open(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {
@@ -70,7 +81,8 @@ int key_reply_expect(struct key_command *e, uint64_t elements, uint64_t bytes, b
 }
 
 int key_count_work(struct key_command *e) {
-  return e->point ? engine_point_charge(e->point, 0) : DW_OK;
+  const int rc = e->script ? check_script(e->script) : DW_OK;
+  return rc || !e->point ? rc : engine_point_charge(e->point, 0);
 }
 
 int key_reply_array_at(struct key_command *e, size_t at, size_t count) {

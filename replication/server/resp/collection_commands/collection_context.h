@@ -40,7 +40,7 @@ int key_reply_element(struct key_command *, struct slice);
  * If *fits is false, return DW_OK without replying: the command will run again with more memory. */
 int key_reply_expect(struct key_command *, uint64_t elements, uint64_t bytes, bool *fits);
 /* Call in each round of a long loop that may read nothing from the store, and pass an error on. This moves the command
- * from the event loop to a worker. */
+ * from the event loop to a worker, and checks a script's time limit. */
 int key_count_work(struct key_command *);
 /* Inserts an array header at offset `at` of the reply, for elements whose number was not known in advance. */
 int key_reply_array_at(struct key_command *, size_t at, size_t count);
