@@ -290,14 +290,14 @@ def run(seed, ports, scripts):
     queued, earlier = [[], []], []
     for who, commands in [(0, [[b"FLUSHALL"]]), *generator.steps()]:
         if who is None:
-            sent.append(f"\t{short(commands)[1:]} runs out")
+            sent.append(("(runs out)", [commands]))
             for port in ports:
                 run_out(port, commands)
             continue
         for server in both:
             server[who].send(commands)
         for command in commands:
-            sent.append(f"{'AB'[who]}{'' if command is commands[0] else '+'}\t{show(command)}")
+            sent.append(("AB"[who] + ("" if command is commands[0] else "+"), command))
             redis, ours = (server[who].reply() for server in both)
             name = command[0].upper()
             if redis == ours == b"+QUEUED\r\n":
@@ -307,7 +307,7 @@ def run(seed, ports, scripts):
             if name == b"EXEC" or (name == b"DISCARD" and redis == b"+OK\r\n"):
                 queued[who] = []
             if found:
-                print(*sent, sep="\n")
+                print(*(f"{label}\t{show(words)}" for label, words in sent), sep="\n", flush=True)
                 sys.exit(f"seed {seed}, RESP{protocol}: in the last of these commands of connections A and B (+: sent with the one before)\n"
                          f"the command   {show(found[0])}\nRedis says    {short(found[1])}\ndabbawal says {short(found[2])}")
     for connection in (*both[0], *both[1]):
