@@ -24,6 +24,7 @@
 #include "engine/maintenance/disk_space.h"
 #include "engine/read/key_count.h"
 #include "engine/role/epochs.h"
+#include "engine/txn/wait_table.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 #include "engine/membership/member_options.h"
@@ -82,6 +83,8 @@ static void apply_once(dw_engine *e, dw_lsn limit, const struct delay *delay, si
     out->again = out->rc != DW_OK;
     if (out->rc == DW_OK && delay_lags(delay)) delay_publish_applied(e, &out->batch.end, &out->batch.part);
     if (out->rc == DW_OK && is_primary(e)) sweep_applied(e, out->batch.bodies, out->batch.bodies_n);
+    if (out->rc == DW_OK && engine_features(e) | out->batch.newer.features) /* only collections are waited for */
+      wait_table_tell(waiting_readers(e), out->batch.bodies, out->batch.bodies_n);
   }
   if (out->rc == DW_OK) return;
   if (out->rc == DW_NO_MEMORY) out->again = true;

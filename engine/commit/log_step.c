@@ -24,6 +24,7 @@
 #include "engine/role/lease_end.h"
 #include "engine/role/role.h"
 #include "engine/txn/conditional_write_internal.h"
+#include "engine/txn/wait_table.h"
 #include "wal/base/bytes.h"
 #include "wal/base/status.h"
 #include "wal/pack.h"
@@ -44,11 +45,16 @@ static int refuse_newer(const dw_engine *e, const struct write_request *r) {
 
 /* What "certainly not done" promises is checked right before logging. past_lease: the lease has ended meanwhile. mu
  * held. */
-static bool refuse(dw_engine *e, struct write_request *r, bool past_lease, struct request_list *done) {
+static int check_request(dw_engine *e, struct write_request *r, bool past_lease) {
   int rc = e->membership.newest.record ? membership_admit(e, r) : DW_OK;
   if (rc == DW_OK && past_lease) rc = write_refuse_past_lease(e, &r->need);
   if (rc == DW_OK && r->need.mode == DW_SYNC && gate_lacking(&e->gate, &r->need)) rc = write_refuse_few(e, &r->need);
   if (rc == DW_OK) rc = refuse_newer(e, r);
+  return rc;
+}
+
+static bool refuse(dw_engine *e, struct write_request *r, bool past_lease, struct request_list *done) {
+  const int rc = check_request(e, r, past_lease);
   if (rc) pipeline_finish(e, r, rc, done);
   return rc != DW_OK;
 }
@@ -228,7 +234,7 @@ static void fail_group(dw_engine *e, struct request_list *group, int rc, struct 
   while ((r = request_list_pop(group))) pipeline_finish(e, r, rc, done);
 }
 
-/* Exact writes are decided, so the group has fewer, and no more runs than before. */
+/* Decides the conditional writes. Only woken writes can give the group more runs than it had. */
 static size_t decide(dw_engine *e, struct conditional_group *turn, struct run *runs) {
   size_t n = 0;
   conditional_writes_decide(e, turn);
@@ -242,6 +248,7 @@ static void decided(dw_engine *e, struct conditional_group *turn, int rc, struct
   struct write_request *r;
   char why[400];
   if (rc) dw_error_copy(why, sizeof why);
+  if (rc) wait_table_note_all(waiting_writes(e));
   while ((r = request_list_pop(&turn->decided))) {
     r->state = REQUEST_LOGGED;
     if (rc && r->after > turn->written) {
@@ -290,11 +297,29 @@ static int append(dw_engine *e, struct wal_block **blocks, size_t n, uint64_t ep
 }
 
 #define RUNS_MAX 64
+#define WOKEN_RUNS_MAX 64 /* further runs that woken writes may add */
 #define SHIP_BYTES 65536u /* more is sent by the loop while we sync */
 
+int log_admit_woken(dw_engine *e, const dw_write_options *wo, struct write_request *r) {
+  pthread_mutex_lock(&e->mu);
+  r->state = REQUEST_TAKEN;
+  int rc = write_accept(e, wo, r);
+  if (rc == DW_OK) rc = check_request(e, r, lease_writes_over(e));
+  if (rc == DW_OK) rc = gate_reserve(&e->gate, RUNS_MAX + WOKEN_RUNS_MAX);
+  pthread_mutex_unlock(&e->mu);
+  return rc;
+}
+
+/* A write that does not join the run before it has its own, and may split that run in two. */
+bool log_fits_woken(struct conditional_group *turn, size_t count, struct write_request *last,
+                    const struct write_request *r) {
+  if (!last || !joins(&(struct run){.first = last, .timeout_ns = last->timeout_ns}, r)) turn->added_runs += 2;
+  return count < turn->max_count && turn->added_runs <= WOKEN_RUNS_MAX;
+}
+
 void log_step(dw_engine *e, bool in_call, struct request_list *done) {
-  struct run runs[RUNS_MAX];
-  struct wal_block *blocks[RUNS_MAX];
+  struct run runs[RUNS_MAX + WOKEN_RUNS_MAX];
+  struct wal_block *blocks[RUNS_MAX + WOKEN_RUNS_MAX];
   struct request_list group;
   request_list_init(&group);
   assert(!e->writers.log_busy);
@@ -318,8 +343,11 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   const bool exact = conditional_writes_active(e, &group);
   struct conditional_group turn;
   if (exact)
-    turn =
-        (struct conditional_group){.group = &group, .applied = e->applied, .written = e->gate.written, .epoch = epoch};
+    turn = (struct conditional_group){.group = &group,
+                                      .applied = e->applied,
+                                      .written = e->gate.written,
+                                      .epoch = epoch,
+                                      .max_count = group_max_count(e)};
   pthread_mutex_unlock(&e->mu);
 
   const uint64_t start = engine_now_ns(e), wall = cluster_time_stamp(e, start);

@@ -127,6 +127,14 @@ static int refuse_now(dw_engine *e, const struct block_need *need) {
   return DW_OK;
 }
 
+int write_accept(dw_engine *e, const dw_write_options *wo, struct write_request *r) {
+  const int rc = need_from_options(e, wo, &r->need, &r->timeout_ns);
+  drain_accepted(e, r);
+  r->queued_ns = engine_now_ns(e);
+  r->deadline_ns = request_deadline(r, r->queued_ns);
+  return rc ? rc : refuse_now(e, &r->need);
+}
+
 int engine_settled(dw_engine *e, const dw_write_options *wo) {
   dw_lsn doubt = e->tenure.doubt_lsn, recovered = e->tenure.recovered_lsn;
   bool fenced = e->commit_lsn == UINT64_MAX;

@@ -10,6 +10,9 @@ int write_refuse_few(const dw_engine *, const struct block_need *);
 /* Checks a write after the lease has expired. Returns DW_OK if the write waits for enough followers, because followers
  * acknowledge only one primary. Otherwise returns DW_FENCED. Requires mu. */
 int write_refuse_past_lease(const dw_engine *, const struct block_need *);
+/* Gives an asynchronous request that bypasses the queue its requirements and its deadline. It must then be answered,
+ * with the returned error if there is one. Requires mu. */
+int write_accept(dw_engine *, const dw_write_options *, struct write_request *);
 /* Answers the asynchronous requests that have timed out. Requires mu. */
 void write_time_outs(dw_engine *, uint64_t now_ns, struct request_list *done);
 /* Returns the user id to record with a write that this thread submits now (write_user.h). */

@@ -14,11 +14,13 @@
 #include "engine/read/snapshot.h"
 #include "engine/store/prefetch_set.h"
 #include "engine/txn/conditional_write_internal.h"
+#include "engine/txn/key_waits_internal.h"
 #include "engine/txn/recent_writes.h"
+#include "engine/txn/wait_table.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
-/* Only the holder of the log role uses these fields, except for `asked`. */
+/* Only the holder of the log role uses these fields, except for `asked` and the two tables. */
 struct conditional_writes {
   atomic_bool asked; /* a thread has made a read that a write will depend on */
   bool on;           /* `logged` has everything that is logged but not applied, up to `end` in `epoch` */
@@ -29,6 +31,7 @@ struct conditional_writes {
   dw_batch out;                 /* the operations of the write that is being decided */
   struct buf bodies, scratch;
   uint32_t hinted[256]; /* by a key's first byte: a bit for each namespace that has a hint in the log (ttl.h) */
+  struct wait_table writes, readers;
 };
 
 #define KEPT_VALUE_BYTES 4096u /* larger values are not tracked; a write that reads one waits until it is applied */
@@ -52,6 +55,8 @@ struct write_view {
   dw_lsn repeats;
   dw_lsn waits_for; /* if not 0, the write must wait until this LSN is applied */
   bool next_group;  /* the write does not fit, and moves to the next group */
+
+  struct key_wait *wait; /* set by write_view_wait */
 };
 
 /* ---- what is logged -------------------------------------------------------------------------------- */
@@ -105,6 +110,7 @@ static int sync_with_log(dw_engine *e, const struct conditional_group *turn) {
   x->end = turn->written;
   memset(x->hinted, 0, sizeof x->hinted);
   x->epoch = turn->epoch;
+  wait_table_note_all(&x->writes);
   return DW_OK;
 }
 
@@ -120,12 +126,26 @@ static void conditional_writes_reset(dw_engine *e) {
 
 int conditional_writes_create(dw_engine *e) {
   e->conditional_writes = calloc(1, sizeof *e->conditional_writes);
-  return e->conditional_writes ? DW_OK : dw_fail_nomem(sizeof *e->conditional_writes);
+  if (!e->conditional_writes) return dw_fail_nomem(sizeof *e->conditional_writes);
+  wait_table_init(waiting_writes(e));
+  wait_table_init(waiting_readers(e));
+  return DW_OK;
 }
 
 void conditional_writes_destroy(dw_engine *e) {
-  if (e->conditional_writes) conditional_writes_reset(e);
+  if (!e->conditional_writes) return;
+  conditional_writes_reset(e);
+  wait_table_free(waiting_writes(e));
+  wait_table_free(waiting_readers(e));
   free(e->conditional_writes);
+}
+
+struct wait_table *waiting_writes(dw_engine *e) {
+  return &e->conditional_writes->writes;
+}
+
+struct wait_table *waiting_readers(dw_engine *e) {
+  return &e->conditional_writes->readers;
 }
 
 void conditional_writes_track(dw_engine *e) {
@@ -142,6 +162,7 @@ void conditional_writes_trim(dw_engine *e, uint64_t now_ns) {
   struct conditional_writes *x = e->conditional_writes;
   struct buf *each[] = {&x->bodies, &x->scratch, &x->out.body};
   if (e->writers.log_busy) return;
+  if (wait_table_in_use(&x->writes)) x->used_ns = now_ns;
   if (x->logged && now_ns - x->used_ns > USED_NS) conditional_writes_reset(e);
   for (size_t i = 0; i < 3; i++)
     if (each[i]->cap > GROUP_MAX_BYTES) buf_free(each[i]); /* one large write needed it */
@@ -384,6 +405,10 @@ void write_view_end_group_if_slow(struct write_view *v) {
   v->ends_group = engine_now_ns(v->e) - v->turn->now_ns > SLOW_GROUP_NS;
 }
 
+void write_view_wait(struct write_view *v, struct key_wait *w) {
+  v->wait = w;
+}
+
 void write_view_drop_batch(struct write_view *v) {
   v->drop = true;
 }
@@ -445,7 +470,7 @@ static int own_body(dw_engine *e, const struct write_request *r, const uint8_t *
 /* Returns true if `bytes` more would not fit in the group's block (log_step.c). A decide function can make a write
  * larger than it was in the queue. */
 static bool group_full(const struct request_list *kept, size_t bytes) {
-  return kept->count && kept->bytes + bytes > GROUP_MAX_BYTES;
+  return kept->count && (kept->bytes + bytes > GROUP_MAX_BYTES || kept->count >= GROUP_MAX_COUNT);
 }
 
 int write_view_batch(struct write_view *v, const uint8_t **body, size_t *n) {
@@ -519,14 +544,34 @@ static void answer_later(struct write_request *r, int rc, dw_lsn repeats, dw_lsn
   if (rc) dw_error_copy(r->error, sizeof r->error);
 }
 
-static void record(dw_engine *e, struct write_request *r, dw_lsn lsn) {
+static void record(dw_engine *e, struct write_request *r, dw_lsn lsn, bool wakes) {
   const uint8_t *body = r->made ? e->conditional_writes->bodies.data + r->made_at + r->ext_bytes : NULL;
   size_t n = r->body_bytes - r->ext_bytes;
-  if (body || own_body(e, r, &body, &n) == DW_OK)
-    record_body(e->conditional_writes->logged, lsn, body, n);
-  else
-    recent_writes_clear(e->conditional_writes->logged,
-                        lsn); /* no memory to decompress it; lookups wait until it is applied */
+  struct conditional_writes *x = e->conditional_writes;
+  if (body || own_body(e, r, &body, &n) == DW_OK) {
+    record_body(x->logged, lsn, body, n);
+    if (wakes) wait_table_note(&x->writes, body, n);
+  } else { /* no memory to decompress it; lookups wait until it is applied */
+    recent_writes_clear(x->logged, lsn);
+    wait_table_note_all(&x->writes);
+  }
+}
+
+/* Writes that have been woken come before the rest of the group. */
+static struct write_request *next_request(dw_engine *e, struct conditional_group *t, bool any_waiting,
+                                          struct key_wait **woken) {
+  *woken = NULL;
+  struct write_request *r = any_waiting && !t->later.head ? key_waits_next(e, woken) : NULL;
+  return r ? r : request_list_pop(t->group);
+}
+
+/* rc is the result of the request's decide function. Returns the request's result. */
+static int settle_wait(const struct write_view *v, struct write_request *r, struct key_wait *woken, int rc) {
+  const bool postponed = v->waits_for || v->next_group;
+  const enum wait_outcome outcome = postponed ? WAIT_POSTPONED : rc == DW_OK && v->wait ? WAIT_GOES_ON : WAIT_ENDS;
+  if (!woken && outcome != WAIT_GOES_ON) return rc;
+  const int error = key_waits_decided(v->e, woken ? woken : v->wait, woken != NULL, outcome, r);
+  return error ? error : rc;
 }
 
 void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
@@ -542,18 +587,28 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
   request_list_init(&t->decided);
   request_list_init(&t->later);
   x->bodies.len = 0;
-  while ((r = request_list_pop(t->group))) {
+  struct key_wait *woken;
+  struct write_request *last_kept = NULL;
+  bool any_waiting = x->on && wait_table_in_use(&x->writes);
+  while ((r = next_request(e, t, any_waiting, &woken))) {
     struct write_view v = {.e = e, .turn = t, .kept = &kept, .request = r, .lsn = lsn + 1};
     bool ends = false;
     int rc = DW_OK;
-    if (t->later.head || group_full(&kept, r->body_bytes)) {
+    if (woken) {
+      rc = log_admit_woken(e, &woken->options, r);
+      v.next_group = rc == DW_OK && !log_fits_woken(t, kept.count, last_kept, r);
+    } else if (t->later.head || group_full(&kept, r->body_bytes)) {
       request_list_push(&t->later, r);
       continue;
     }
-    if (r->decide) {
+    if (r->decide && rc == DW_OK && !v.next_group) {
       x->used_ns = t->now_ns;
       rc = known ? dw_fail(known, "nothing was done: %s", why) : decide(e, &v, r, &ends);
       recent_writes_destroy(v.own_writes);
+    }
+    if (woken || v.wait) {
+      rc = settle_wait(&v, r, woken, rc);
+      any_waiting = true;
     }
     if (v.waits_for || v.next_group) {
       t->waits_for = v.waits_for;
@@ -563,7 +618,8 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
       request_list_push(&t->decided, r);
     } else {
       lsn++;
-      if (x->on && !v.untracked) record(e, r, lsn);
+      if (x->on && !v.untracked) record(e, r, lsn, any_waiting && !v.wait);
+      last_kept = r;
       request_list_push(&kept, r);
     }
     if (v.ends_group) request_list_join(&t->later, t->group);
