@@ -46,7 +46,7 @@ pure=(
   engine/maintenance/{disk_forecast,retention,scrub}.c
   replication/archive/log/{archiver,day_index,merge_plan,object}.c
   replication/cli/drill/drill_check.c
-  replication/cli/load/{load_rdb,load_resp}.c
+  replication/cli/load/{load_command,load_resp,load_rewrite,load_value}.c
   replication/cli/status/{doctor_checks,doctor_nodes,doctor_safe_to_stop,doctor_topics,top_screen}.c
   replication/election/*.c
   replication/failover/{machine,machine_act,machine_choose,machine_cluster_name,machine_node,machine_disk_full,keys,etcd_json}.c
@@ -55,6 +55,7 @@ pure=(
   replication/protocol/*.c
   replication/server/drill/drill_machine.c
   replication/server/process/watchdog.c
+  replication/server/rdb/*.c
   replication/server/resp/{memory_budget,acl_check}.c
   replication/server/resp/protocol/{codec,glob,discard}.c
   replication/server/resp/pubsub/channels.c

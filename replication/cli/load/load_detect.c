@@ -27,7 +27,7 @@ static bool has_key(const uint8_t *s, size_t n) {
 }
 
 enum load_format load_guess(const uint8_t *s, size_t n, bool end) {
-  if (rdb_begins(s, n)) return LOAD_RESP;
+  if (rdb_file_begins(s, n)) return LOAD_RESP;
   end |= n >= LOOK_BYTES;
   while (n) {
     const uint8_t *lf = memchr(s, '\n', n);

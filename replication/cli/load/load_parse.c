@@ -19,7 +19,7 @@ static void begin(struct load_parser *p, enum load_format format) {
 void load_parser_init(struct load_parser *p, enum load_format format, const struct load_sink *sink) {
   *p = (struct load_parser){.sink = *sink, .lines = {.max = LINE_MAX_BYTES}};
   begin(p, format);
-  resp_parser_init(&p->resp);
+  load_resp_init(p);
 }
 
 void load_parser_free(struct load_parser *p) {
@@ -30,7 +30,11 @@ void load_parser_free(struct load_parser *p) {
   buf_free(&p->value);
   buf_free(&p->pending);
   resp_parser_free(&p->resp);
-  rdb_free(&p->rdb);
+  rdb_file_free(&p->rdb);
+  buf_free(&p->command.bytes);
+  buf_free(&p->arguments);
+  buf_free(&p->keys);
+  buf_free(&p->multi_keys);
 }
 
 static int line(void *arg, const uint8_t *s, size_t n) {

@@ -6,7 +6,9 @@
 
 #include <stdbool.h>
 
-#include "replication/cli/load/load_rdb.h"
+#include "replication/cli/load/load_value.h"
+#include "replication/server/rdb/file_reader.h"
+#include "replication/server/resp/command.h"
 #include "replication/server/resp/protocol/codec.h"
 #include "replication/server/text/line_reader.h"
 #include "wal/base/bytes.h"
@@ -23,7 +25,7 @@ struct load_sink {
   int (*malformed)(void *arg, uint64_t line, const char *why);
   /* Something about a record that is taken all the same, once in an input. */
   void (*odd)(void *arg, uint64_t line, const char *what);
-  /* resp: something in a dump that is no string, and is passed over. kind: "hash". */
+  /* resp: data that cannot be stored, and is skipped. kind: "module value", for example. */
   void (*unsupported)(void *arg, const char *kind, const char *what);
   void *arg;
 };
@@ -49,7 +51,13 @@ struct load_parser {
   unsigned before;   /* and as of the last MULTI */
   bool aof;          /* it is Redis's append-only file: seen by its beginning, or set by the caller */
   bool postponed;    /* a deadline was: load_ttl.h */
-  struct rdb rdb;
+  struct buf keys;       /* the keys of the command that is being passed to the sink (load_command.h) */
+  struct buf multi_keys; /* the keys of the open transaction */
+  struct buf arguments;  /* memory for a struct cmd */
+  bool told_idempotency;
+  struct load_command command;
+  struct load_value dump_value;
+  struct rdb_file rdb;
 };
 
 void load_parser_init(struct load_parser *, enum load_format, const struct load_sink *);
@@ -62,9 +70,21 @@ int load_parser_finish(struct load_parser *); /* the input has ended */
 int load_deb822_line(struct load_parser *, const uint8_t *, size_t);
 int load_deb822_end(struct load_parser *);
 int load_tsv_line(struct load_parser *, const uint8_t *, size_t);
+void load_resp_init(struct load_parser *);
 /* load_resp.c. A file has ended; unless it is the last one nothing may be cut off. */
 int load_resp_end(struct load_parser *, bool last);
 int load_resp_feed(struct load_parser *, const uint8_t *, size_t);
+/* load_resp.c, for load_rewrite.c. Returns the expiry time to send in place of `ms` (load_ttl.h). */
+uint64_t load_postpone(struct load_parser *, uint64_t ms);
+/* Reports unsupported data as "<key> <verb> a <kind>". The key may be NULL. */
+void load_refuse(struct load_parser *, const struct slice *key, const char *verb, const char *kind);
+/* Warns that the key is loaded without `what`. */
+void load_omit(struct load_parser *, struct slice key, const char *what);
+/* Sends the command that ends a transaction, with all of the transaction's keys as its own. */
+int load_send_exec(struct load_parser *, const uint8_t *, size_t);
+/* load_rewrite.c. Returns the function that sends a command of an append-only file, or NULL if it needs no change. */
+typedef int (*load_rewrite_fn)(struct load_parser *, const struct cmd *);
+load_rewrite_fn load_find_rewrite(const struct cmd *);
 /* load_detect.c: what the first line shows. LOAD_ANY: more is needed. */
 enum load_format load_guess(const uint8_t *, size_t, bool end);
 

@@ -1,38 +1,58 @@
-/* The `resp` input format: RESP commands, a Redis dump (load_rdb.h), or a dump followed by commands, as in an
+/* The `resp` input format: RESP commands, a Redis dump (rdb/file_reader.h), or a dump followed by commands, as in an
  * append-only file.
  *
- * Commands are forwarded unchanged, and a dump's strings become SELECT and SET commands. An append-only file is
- * recognized by how Redis starts one: with a dump that declares it, a timestamp, or SELECT as an array. Its expiry
- * times are postponed (load_ttl.h), and it may end in the middle of a command, as it does after a crash. */
+ * Commands are forwarded unchanged, and a dump's values become commands (load_value.h). An append-only file is
+ * recognized by how Redis starts one: with a dump that declares it, a timestamp, or SELECT as an array. Some of its
+ * commands are rewritten (load_rewrite.c), and it may end in the middle of a command, as it does after a crash. */
 #include <ctype.h>
 #include <stdio.h>
 
 #include "dabbawal.h"
+#include "engine/collections/encoding.h"
 #include "replication/cli/load/load_parse.h"
 #include "replication/cli/load/load_ttl.h"
-#include "replication/server/resp/client/call.h"
-#include "replication/server/resp/command.h"
 #include "wal/base/status.h"
 #include "wal/format.h"
 
-#define WORDS 8u       /* the commands that are inspected have at most this many arguments */
 #define MARK_BYTES 40u /* the hexadecimal end marker that `redis-cli --rdb -` prints after a dump */
 
 typedef unsigned long long ull;
 
-/* Forwards the command with argument `at` replaced by `number`. If `at` is 0, forwards it unchanged. */
-static int forward_command(struct load_parser *p, const struct cmd *cmd, size_t at, uint64_t number) {
-  const void *argv[WORDS];
-  size_t argl[WORDS];
-  char text[24];
-  for (size_t i = 0; i < cmd->argc; i++) argv[i] = cmd->argv[i], argl[i] = cmd->argl[i];
-  if (at) argv[at] = text, argl[at] = (size_t)snprintf(text, sizeof text, "%llu", (ull)number);
-  p->value.len = 0;
-  int rc = resp_command_append(&p->value, cmd->argc, argv, argl);
-  return rc ? rc : p->sink.command(p->sink.arg, ++p->commands, p->value.data, p->value.len);
+static bool in_dump(const struct load_parser *p) {
+  return p->rdb.arg && p->rdb.state != RDB_DONE;
 }
 
-static uint64_t postpone(struct load_parser *p, uint64_t ms) {
+/* The commands that replace one command of the input all have its number. */
+static int forward(void *arg, const uint8_t *bytes, size_t n) {
+  struct load_parser *p = arg;
+  return p->sink.command(p->sink.arg, p->commands += in_dump(p), bytes, n);
+}
+
+void load_resp_init(struct load_parser *p) {
+  resp_parser_init(&p->resp);
+  p->command = (struct load_command){.send = forward, .arg = p};
+  p->dump_value.command = &p->command;
+}
+
+void load_refuse(struct load_parser *p, const struct slice *key, const char *verb, const char *kind) {
+  char name[LOAD_KEY_TEXT_BYTES] = "the input", what[sizeof name + 80];
+  if (key) load_key_text(name, p->database, *key);
+  snprintf(what, sizeof what, "%s %s a %s", name, key ? verb : "has", kind);
+  p->sink.unsupported(p->sink.arg, kind, what);
+}
+
+void load_omit(struct load_parser *p, struct slice key, const char *what) {
+  char name[LOAD_KEY_TEXT_BYTES], text[sizeof name + 160];
+  const bool repeats = strcmp(what, RDB_IDEMPOTENCY_RECORDS) == 0;
+  if (repeats && p->told_idempotency) return;
+  p->told_idempotency |= repeats;
+  load_key_text(name, p->database, key);
+  snprintf(text, sizeof text, "loads %s without its %s%s", name, what,
+           repeats ? "; the same goes for all other streams" : "");
+  p->sink.odd(p->sink.arg, p->commands, text);
+}
+
+uint64_t load_postpone(struct load_parser *p, uint64_t ms) {
   if (!(p->aof || p->rdb.of_aof) || ms >= POSTPONED_BELOW_MS) return ms;
   p->postponed = true;
   return ms + POSTPONED_MS;
@@ -48,54 +68,83 @@ static int select_database(struct load_parser *p, uint64_t db) {
   return DW_OK;
 }
 
+static int send_select(struct load_parser *p) {
+  p->keys.len = 0;
+  load_command_word(&p->command, "SELECT");
+  load_command_format(&p->command, "%u", p->database);
+  return load_command_send(&p->command);
+}
+
 /* ---- a dump -------------------------------------------------------------------------------------- */
 
 static int on_database(void *arg, uint64_t db) {
-  const uint8_t *argv[2] = {(const uint8_t *)"SELECT"};
-  int rc = select_database(arg, db);
-  return rc ? rc : forward_command(arg, &(struct cmd){2, argv, (size_t[2]){6}}, 1, db);
+  const int rc = select_database(arg, db);
+  return rc ? rc : send_select(arg);
 }
 
-static int on_string(void *arg, const struct buf *key, const struct buf *value, uint64_t deadline_ms) {
-  const uint8_t *argv[5] = {(const uint8_t *)"SET", key->data, value->data, (const uint8_t *)"PXAT"};
-  const struct cmd set = {deadline_ms ? 5 : 3, argv, (size_t[5]){3, key->len, value->len, 4}};
-  return deadline_ms ? forward_command(arg, &set, 4, postpone(arg, deadline_ms)) : forward_command(arg, &set, 0, 0);
-}
-
-static int on_other(void *arg, const char *kind, const struct buf *key) {
+static int on_item(void *arg, const struct rdb_item *item) {
   struct load_parser *p = arg;
-  char what[200];
-  if (key)
-    snprintf(what, sizeof what, "'%.*s' of database %u is a %s", (int)(key->len < 100 ? key->len : 100),
-             (const char *)key->data, p->database, kind);
-  else
-    snprintf(what, sizeof what, "a %s", kind);
-  p->sink.unsupported(p->sink.arg, kind, what);
-  return DW_OK;
+  const struct slice key = buf_slice(&p->rdb.key);
+  if (item->kind == RDB_REFUSED) load_refuse(p, p->rdb.has_key ? &key : NULL, "is", item->what);
+  if (item->kind == RDB_OMITTED) load_omit(p, key, item->what);
+  p->keys.len = 0;
+  const int rc = load_keys_add(&p->keys, p->database, key);
+  return rc ? rc
+            : load_value_item(&p->dump_value, key, p->rdb.deadline_ms ? load_postpone(p, p->rdb.deadline_ms) : 0, item);
 }
 
-static bool in_dump(const struct load_parser *p) {
-  return p->rdb.sink.arg && p->rdb.state != RDB_DONE;
+/* Names the place in the dump where the current error has occurred. */
+static int fail_in_dump(const struct load_parser *p, int rc, uint64_t offset) {
+  char name[LOAD_KEY_TEXT_BYTES] = "";
+  if (p->rdb.has_key) load_key_text(name, p->database, buf_slice(&p->rdb.key));
+  return dw_fail_prefix(rc, "byte %llu of the dump%s%s", (ull)offset, *name ? ", key " : "", name);
 }
 
 static int feed_dump(struct load_parser *p, size_t *used) {
-  if (!p->offset && rdb_begins(p->pending.data, p->pending.len))
-    p->rdb.sink = (struct rdb_sink){on_database, on_string, on_other, p};
+  if (!p->offset && !p->rdb.arg && rdb_file_begins(p->pending.data, p->pending.len))
+    p->rdb = (struct rdb_file){.database = on_database, .item = on_item, .arg = p};
   if (!in_dump(p)) return DW_OK;
-  int rc = rdb_feed(&p->rdb, p->pending.data, p->pending.len, used);
+  const int rc = rdb_file_feed(&p->rdb, p->pending.data, p->pending.len, used);
   p->aof |= p->rdb.of_aof;
-  return rc == DW_CORRUPT || rc == DW_UNSUPPORTED ? dw_fail_prefix(rc, "byte %llu of the dump", (ull)p->offset + *used)
-                                                  : rc;
+  return rc == DW_CORRUPT || rc == DW_UNSUPPORTED ? fail_in_dump(p, rc, p->offset + *used) : rc;
 }
 
 /* ---- commands ------------------------------------------------------------------------------------ */
 
-/* Returns the index of the expiry time in the two command forms that Redis logs, or 0 if there is none. */
-static size_t deadline_at(const struct cmd *cmd) {
-  if (cmd_is(cmd, 0, "PEXPIREAT")) return cmd->argc > 2 ? 2 : 0;
-  for (size_t i = 3; i + 1 < cmd->argc && cmd_is(cmd, 0, "SET"); i++)
-    if (cmd_is(cmd, i, "PXAT")) return i + 1;
-  return 0;
+static int parsed_command(struct load_parser *p, const uint8_t *bytes, struct cmd *cmd) {
+  const size_t argc = p->resp.argc;
+  const int rc = buf_reserve(&p->arguments, argc * (sizeof *cmd->argv + sizeof *cmd->argl));
+  if (rc) return rc;
+  const uint8_t **argv = (void *)p->arguments.data;
+  *cmd = (struct cmd){argc, argv, (void *)(argv + argc)};
+  for (size_t i = 0; i < argc; i++) argv[i] = resp_arg_at(&p->resp, bytes, i, &cmd->argl[i]);
+  return DW_OK;
+}
+
+/* Of an unknown command in an append-only file, the first argument is taken to be the key. */
+static struct key_range keys_of(const struct load_parser *p, const struct cmd *cmd) {
+  const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
+  if (spec && !spec->subs && arity_fits(spec->arity, cmd->argc)) return command_keys(cmd, spec, NULL);
+  const bool keyless = cmd_is(cmd, 0, "FUNCTION") || cmd_is(cmd, 0, "SWAPDB") || cmd_is(cmd, 0, "MSETEX");
+  const size_t key = cmd_is(cmd, 0, "XGROUP") ? 2 : !spec && p->aof && !keyless;
+  return (struct key_range){key, key ? key + 1 : 0, 1, 0};
+}
+
+static int record_keys(struct load_parser *p, const struct cmd *cmd) {
+  const struct key_range keys = keys_of(p, cmd);
+  int rc = DW_OK;
+  p->keys.len = 0;
+  for (size_t i = keys.first; rc == DW_OK && i < keys.end && i < cmd->argc; i = key_next(keys, i))
+    rc = load_keys_add(&p->keys, p->database, (struct slice){cmd->argv[i], cmd->argl[i]});
+  return rc || !p->multi || !p->keys.len ? rc : buf_append(&p->multi_keys, p->keys.data, p->keys.len);
+}
+
+int load_send_exec(struct load_parser *p, const uint8_t *bytes, size_t n) {
+  const struct buf keys = p->multi_keys;
+  p->multi_keys = p->keys;
+  p->multi_keys.len = 0;
+  p->keys = keys;
+  return forward(p, bytes, n);
 }
 
 /* Repeats a transaction's SELECT after it. If the server rejected the transaction, later commands would otherwise go
@@ -103,33 +152,27 @@ static size_t deadline_at(const struct cmd *cmd) {
 static int end_transaction(struct load_parser *p, bool done, const uint8_t *bytes, size_t n) {
   if (!done) p->database = p->before;
   p->multi = 0;
-  int rc = p->sink.command(p->sink.arg, ++p->commands, bytes, n);
-  if (rc || p->database == p->before) return rc;
-  p->commands--; /* the input's commands keep their numbers */
-  return on_database(p, p->database);
+  const int rc = load_send_exec(p, bytes, n);
+  return rc || p->database == p->before ? rc : send_select(p);
 }
 
 static int command(struct load_parser *p, const uint8_t *bytes, size_t n) {
-  const uint8_t *argv[WORDS] = {0};
-  size_t argl[WORDS] = {0};
-  const struct cmd cmd = {p->resp.argc, argv, argl};
+  struct cmd cmd;
   long long number;
-  if (cmd.argc > WORDS) return p->sink.command(p->sink.arg, ++p->commands, bytes, n);
-  for (size_t i = 0; i < cmd.argc; i++) argv[i] = resp_arg_at(&p->resp, bytes, i, &argl[i]);
+  int rc = parsed_command(p, bytes, &cmd);
+  if (rc) return rc;
   const bool timestamp = n > 4 && memcmp(bytes, "#TS:", 4) == 0, selects = cmd_is(&cmd, 0, "SELECT");
   if (!p->commands && (timestamp || (selects && bytes[0] == '*'))) p->aof = true;
   if (timestamp) return DW_OK;
-  int rc =
-      selects ? select_database(p, cmd.argc == 2 && cmd_int(&cmd, 1, &number) ? (uint64_t)number : DATABASES) : DW_OK;
-  if (rc) return rc;
-  if (cmd_is(&cmd, 0, "MULTI")) p->multi = p->commands + 1, p->before = p->database;
-  if (cmd_is(&cmd, 0, "RESET")) p->multi = p->database = 0;
+  if (selects) rc = select_database(p, cmd.argc == 2 && cmd_int(&cmd, 1, &number) ? (uint64_t)number : DATABASES);
+  if (rc || (rc = record_keys(p, &cmd))) return rc;
+  p->commands++;
+  if (cmd_is(&cmd, 0, "MULTI")) p->multi = p->commands, p->before = p->database;
+  if (cmd_is(&cmd, 0, "RESET")) p->multi = p->multi_keys.len = p->database = 0;
   if (p->multi && (cmd_is(&cmd, 0, "EXEC") || cmd_is(&cmd, 0, "DISCARD")))
     return end_transaction(p, cmd_is(&cmd, 0, "EXEC"), bytes, n);
-  const size_t at = p->aof ? deadline_at(&cmd) : 0;
-  if (at && cmd_int(&cmd, at, &number) && number > 0)
-    return forward_command(p, &cmd, at, postpone(p, (uint64_t)number));
-  return p->sink.command(p->sink.arg, ++p->commands, bytes, n);
+  const load_rewrite_fn rewrite = p->aof ? load_find_rewrite(&cmd) : NULL;
+  return rewrite ? rewrite(p, &cmd) : forward(p, bytes, n);
 }
 
 int load_resp_feed(struct load_parser *p, const uint8_t *data, size_t n) {
@@ -159,7 +202,7 @@ static bool is_mark(const struct buf *rest) {
 }
 
 int load_resp_end(struct load_parser *p, bool last) {
-  if (in_dump(p)) return dw_fail(DW_CORRUPT, "byte %llu: the input ends in the middle of the dump", (ull)p->offset);
+  if (in_dump(p)) return fail_in_dump(p, dw_fail(DW_CORRUPT, "the input ends in the middle of the dump"), p->offset);
   if (p->rdb.state == RDB_DONE && is_mark(&p->pending)) p->pending.len = 0;
   if (!p->pending.len && !p->multi) return DW_OK;
   if (!last || (p->pending.len && !p->aof))

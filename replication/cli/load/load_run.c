@@ -64,12 +64,15 @@ struct load {
   struct sent {
     uint64_t line; /* where it began */
     size_t bytes;
-  } * ring; /* the records in flight */
+    size_t key_bytes; /* its part of `keys` */
+  } * ring;           /* the records in flight */
+  struct buf keys;    /* their keys (load_command.h), from offset keys_at on */
+  size_t keys_at;
   size_t flight_bytes;
   uint64_t sent, answered, last_line;      /* last_line: where the last record that was answered began */
   uint64_t loaded, refused, in_doubt, bad; /* answers by kind; malformed records */
   struct kind {
-    char name[32];
+    char name[64];
     uint64_t count;
   } kinds[KINDS_MAX]; /* data types and commands that there are not here */
   struct load_progress progress;
@@ -112,11 +115,37 @@ static void complain(struct load *l, uint64_t count, uint64_t line, const char *
 
 /* ---- replies ----------------------------------------------------------------------------------- */
 
+/* The result is valid until the next command is sent. */
+static struct slice take_keys(struct load *l, size_t n) {
+  l->keys_at += n;
+  return (struct slice){n ? l->keys.data + l->keys_at - n : NULL, n};
+}
+
+static int keep_keys(struct load *l, const struct buf *keys) {
+  if (l->keys_at > l->keys.len / 2) {
+    buf_consume(&l->keys, l->keys_at);
+    l->keys_at = 0;
+  }
+  return keys->len ? buf_append(&l->keys, keys->data, keys->len) : DW_OK;
+}
+
+/* If the data itself was refused, every key is named. Other errors, such as a full disk, would repeat for all keys. */
+static void complain_of_keys(struct load *l, uint64_t count, uint64_t line, const char *error, struct slice keys,
+                             bool is_about_data) {
+  char key[LOAD_KEY_TEXT_BYTES], what[sizeof key + 320];
+  if (!keys.n) complain(l, count, line, error);
+  for (; (is_about_data || count <= SHOWN_MAX) && load_keys_next(&keys, key); count = SHOWN_MAX + 1) {
+    snprintf(what, sizeof what, "%s (key %s)", error, key);
+    complain(l, is_about_data ? 0 : count, line, what);
+  }
+}
+
 static int on_reply(void *arg, const struct resp_reader *r) {
   struct load *l = arg;
   if (l->answered == l->sent) return dw_fail(DW_CORRUPT, "the server sent more replies than there were commands");
   const struct sent *sent = &l->ring[l->answered++ % l->window];
   const uint64_t line = sent->line;
+  const struct slice keys = take_keys(l, sent->key_bytes);
   l->flight_bytes -= sent->bytes;
   if (line) l->last_line = line;
   if (!r->has_error) {
@@ -134,10 +163,10 @@ static int on_reply(void *arg, const struct resp_reader *r) {
     return dw_fail(DW_INVALID, "the server rejected --mode '%s': %s", l->mode, text);
   }
   if (sscanf(text, "ERR unknown command '%31[^']", name) == 1) count_kind(l, name);
-  if (strstr(text, "INDOUBT lsn=")) /* also of a primary that was fenced */
-    complain(l, ++l->in_doubt, line, text);
-  else
-    complain(l, ++l->refused, line, text);
+  const bool in_doubt = strstr(text, "INDOUBT lsn="); /* also of a primary that was fenced */
+  const bool is_about_data = r->kind == '*' || strncmp(text, "ERR ", 4) == 0 || strncmp(text, "WRONGTYPE ", 10) == 0 ||
+                             strncmp(text, "EXECABORT ", 10) == 0 || strncmp(text, "NOGROUP ", 8) == 0;
+  complain_of_keys(l, in_doubt ? ++l->in_doubt : ++l->refused, line, text, keys, is_about_data);
   return DW_OK;
 }
 
@@ -157,8 +186,8 @@ static int wait_until(struct load *l, uint64_t records, size_t bytes, size_t que
 
 static int send_command(struct load *l, uint64_t line, const void *bytes, size_t n) {
   int rc = broken_off(l) ? STOPPED : wait_until(l, l->window - 1, n < FLIGHT_BYTES ? FLIGHT_BYTES - n : 0, QUEUE_BYTES);
-  if (rc) return rc;
-  l->ring[l->sent++ % l->window] = (struct sent){line, n};
+  if (rc || (rc = keep_keys(l, &l->parser.keys))) return rc;
+  l->ring[l->sent++ % l->window] = (struct sent){line, n, l->parser.keys.len};
   l->flight_bytes += n;
   rc = resp_client_queue(l->client, bytes, n);
   if (rc == DW_OK && resp_client_queued(l->client) >= FLUSH_BYTES) rc = resp_client_pump(l->client);
@@ -169,6 +198,8 @@ static int on_record(void *arg, uint64_t line, const uint8_t *key, size_t klen, 
   struct load *l = arg;
   l->command.len = 0;
   int rc = resp_command_append(&l->command, 3, (const void *const[]){"SET", key, val}, (const size_t[]){3, klen, vlen});
+  l->parser.keys.len = 0;
+  if (rc == DW_OK) rc = load_keys_add(&l->parser.keys, 0, (struct slice){key, klen});
   return rc ? rc : send_command(l, line, l->command.data, l->command.len);
 }
 
@@ -194,7 +225,7 @@ static int on_command(void *arg, uint64_t line, const uint8_t *bytes, size_t n) 
 static void on_unsupported(void *arg, const char *kind, const char *what) {
   struct load *l = arg;
   l->refused++;
-  if (count_kind(l, kind) > SHOWN_MAX) return;
+  count_kind(l, kind);
   load_progress_clear(&l->progress);
   cli_fail("load", 0, "%s: %s, which is not supported and was not loaded", l->name, what);
 }
@@ -320,6 +351,7 @@ static int run(struct load *l, const char *address) {
   }
   resp_client_close(l->client);
   free(l->ring);
+  buf_free(&l->keys);
   buf_free(&l->command);
   return rc;
 }

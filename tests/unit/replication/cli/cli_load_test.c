@@ -305,16 +305,17 @@ START_TEST(a_dump_of_an_old_redis_is_read_and_none_that_is_cut) {
                              "\7\1m\1\2\7\5\1x\0"        /* a module's number and string */
                              "\xfd\2\0\0\0\0\1k\xc0\xff" /* a deadline in seconds, an integer */
                              "\xff";
-  expect_n(
-      LOAD_ANY, dump, sizeof dump - 1,
-      "1:=*2\r\n$6\r\nSELECT\r\n$1\r\n2\r\n;0?'z' of database 2 is a sorted set;0?'m' of database 2 is a module value;"
-      "2:=*5\r\n$3\r\nSET\r\n$1\r\nk\r\n$2\r\n-1\r\n$4\r\nPXAT\r\n$4\r\n2000\r\n;");
+  expect_n(LOAD_ANY, dump, sizeof dump - 1,
+           "1:=*2\r\n$6\r\nSELECT\r\n$1\r\n2\r\n;2:=*2\r\n$3\r\nDEL\r\n$1\r\nz\r\n;"
+           "3:=*6\r\n$4\r\nZADD\r\n$1\r\nz\r\n$3\r\n1.5\r\n$1\r\nx\r\n$3\r\ninf\r\n$1\r\ny\r\n;"
+           "0?'m' of database 2 is a module value;"
+           "4:=*5\r\n$3\r\nSET\r\n$1\r\nk\r\n$2\r\n-1\r\n$4\r\nPXAT\r\n$4\r\n2000\r\n;");
   for (size_t n = 1; n < sizeof dump - 1; n++) ck_assert_int_eq(parse(LOAD_RESP, dump, n, 3), DW_CORRUPT);
 }
 END_TEST
 
 START_TEST(what_can_not_be_passed_over_ends_the_load) {
-  static const char *const texts[] = {"REDIS0099\xff", "REDIS0010\xfe\20", "REDIS0010\xfe\1\144",
+  static const char *const texts[] = {"REDIS0099\xfe\1\xf0", "REDIS0010\xfe\20", "REDIS0010\xfe\1\144\1k",
                                       "SELECT 16\r\nSET a b\r\n"};
   for (size_t i = 0; i < sizeof texts / sizeof *texts; i++)
     ck_assert_int_eq(parse(LOAD_RESP, texts[i], strlen(texts[i]), 1), DW_UNSUPPORTED);
