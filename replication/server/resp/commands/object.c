@@ -1,10 +1,10 @@
 /* OBJECT and MEMORY. Redis tools use them to show the encoding and size of a key. */
-#include <ctype.h>
 #include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "replication/server/resp/collection_commands/collection_context.h"
 #include "replication/server/resp/commands/info.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
@@ -13,56 +13,98 @@
 #include "replication/server/resp/role.h"
 #include "wal/base/status.h"
 
-/* ---- OBJECT ---------------------------------------------------------------------------------------- */
+/* ---- subcommands that describe a key --------------------------------------------------------------- */
 
 /* Replies with the encoding that Redis would choose: "int" for a 64-bit integer in canonical form, "embstr" for
  * other values of up to 44 bytes, and "raw" for longer ones. */
-int value_encoding(struct buf *out, const uint8_t *val, size_t vlen) {
-  char text[24], again[24];
-  if (vlen > 44) return resp_bulk_str(out, "raw");
-  if (!vlen || vlen > 20) return resp_bulk_str(out, "embstr");
-  memcpy(text, val, vlen);
-  text[vlen] = 0;
-  snprintf(again, sizeof again, "%lld", strtoll(text, NULL, 10));
-  return resp_bulk_str(out, strcmp(text, again) == 0 ? "int" : "embstr");
+static int string_encoding(struct key_command *e, struct slice key) {
+  struct slice start;
+  long long number;
+  const int rc = key_get_range(e, key.data, key.n, 0, 44, &start.data, &start.n);
+  if (rc) return rc;
+  return resp_bulk_str(e->reply, start.n > 44 ? "raw" : whole_number(start.data, start.n, &number) ? "int" : "embstr");
 }
 
-/* Reads the key that follows the subcommand name in `cmd`. */
-static enum handled read_about(struct conn *c, const struct cmd *cmd, const char *name) {
-  const struct cmd key = {2, cmd->argv + 1, cmd->argl + 1};
-  return read_command(c, &key, name, false, false);
+static int string_usage(struct key_command *e, struct slice key) {
+  size_t n;
+  const int rc = key_length(e, key.data, key.n, &n);
+  return rc ? rc : resp_int(e->reply, (long long)(key.n + n));
 }
 
-static enum handled object_about(struct conn *c, const struct cmd *cmd) {
-  return read_about(c, cmd, about_value(cmd));
+static const char *collection_encoding(const struct collection *c) {
+  switch (c->type) {
+  case VALUE_HASH: return c->large ? "hashtable" : "listpack";
+  case VALUE_ZSET: return c->large ? "skiplist" : "listpack";
+  case VALUE_LIST: return "quicklist";
+  case VALUE_SET: return "hashtable";
+  default: return "stream";
+  }
 }
+
+static int about_collection(struct key_command *e, struct slice key, bool usage) {
+  struct collection c;
+  int rc = key_open(e, key, e->type, &c);
+  if (rc == DW_OK)
+    rc = usage ? resp_int(e->reply, (long long)(key.n + c.bytes)) : resp_bulk_str(e->reply, collection_encoding(&c));
+  collection_close(&c);
+  return rc;
+}
+
+/* `sub` is the command without its first word, so its key is argument 1. */
+static int about_key(struct key_command *e, const struct cmd *sub) {
+  const struct slice key = cmd_arg(sub, 1);
+  const bool usage = cmd_is(sub, 0, "usage");
+  long long samples;
+  if (sub->argc != 2 && (sub->argc != 4 || !cmd_is(sub, 2, "SAMPLES"))) return resp_error(e->reply, SYNTAX_ERROR);
+  if (sub->argc == 4 && !cmd_int(sub, 3, &samples)) return resp_error(e->reply, NOT_AN_INTEGER);
+  const int rc = key_exists(e, key.data, key.n);
+  if (rc) return rc == DW_NOT_FOUND ? resp_nil(e->reply, e->proto) : rc;
+  if (cmd_is(sub, 0, "freq"))
+    return resp_error(e->reply, "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please "
+                                "note that when switching between policies at runtime LRU and LFU data will take "
+                                "some time to adjust.");
+  if (!usage && !cmd_is(sub, 0, "encoding")) return resp_int(e->reply, cmd_is(sub, 0, "refcount")); /* or IDLETIME */
+  if (e->type != VALUE_BYTES) return about_collection(e, key, usage);
+  return usage ? string_usage(e, key) : string_encoding(e, key);
+}
+
+static struct cmd without_first_word(const struct cmd *cmd) {
+  return (struct cmd){cmd->argc - 1, cmd->argv + 1, cmd->argl + 1};
+}
+
+static int about(struct key_command *e, const struct cmd *cmd) {
+  const struct cmd sub = without_first_word(cmd);
+  return about_key(e, &sub);
+}
+
+static int about_at_point(struct engine_point *point, void *arg) {
+  return reading_run_key_command(arg, point, about_key);
+}
+
+static int read_about(struct reading *r) {
+  return engine_at_point(r->e, &r->ro, 1, about_at_point, r);
+}
+
+/* The executor expects the key in argument 1, where it checks whether the value is large or not in memory. */
+static enum handled cmd_about(struct conn *c, const struct cmd *cmd) {
+  const struct cmd sub = without_first_word(cmd);
+  return read_as(c, &(struct reading){.cmd = &sub, .name = "", .run = read_about, .non_keys = sub.argc - 2});
+}
+
+/* ---- OBJECT ---------------------------------------------------------------------------------------- */
 
 static const struct subcommand object_subs[] = {
-    {"encoding", 3, PERM_READ, object_about, "<key>",
-     "Returns the encoding that Redis would use for the key's value: int, embstr or raw.", 2},
-    {"freq", 3, PERM_READ, object_about, "<key>",
+    {"encoding", 3, PERM_READ, cmd_about, "<key>", "Returns the encoding that Redis would use for the key's value.", 2},
+    {"freq", 3, PERM_READ, cmd_about, "<key>",
      "Returns an error for an existing key, because access frequency is not tracked.", 2},
-    {"idletime", 3, PERM_READ, object_about, "<key>",
+    {"idletime", 3, PERM_READ, cmd_about, "<key>",
      "Returns 0 for an existing key, because the time of the last access is not available.", 2},
-    {"refcount", 3, PERM_READ, object_about, "<key>", "Returns 1 for an existing key, because values are never shared.",
+    {"refcount", 3, PERM_READ, cmd_about, "<key>", "Returns 1 for an existing key, because values are never shared.",
      2},
 };
 static const struct subcommands object_subcommands = {object_subs, sizeof object_subs / sizeof *object_subs};
 
 /* ---- MEMORY ---------------------------------------------------------------------------------------- */
-
-static const char *usage_error(const struct cmd *cmd) {
-  long long samples;
-  if (cmd->argc != 3 && (cmd->argc != 5 || !cmd_is(cmd, 3, "SAMPLES"))) return "ERR syntax error";
-  return cmd->argc == 5 && !cmd_int(cmd, 4, &samples) ? NOT_AN_INTEGER : NULL;
-}
-
-static enum handled memory_usage(struct conn *c, const struct cmd *cmd) {
-  const char *error = usage_error(cmd);
-  if (!error) return read_about(c, cmd, "usage");
-  conn_error(c, "%s", error);
-  return HANDLED;
-}
 
 static enum handled memory_doctor(struct conn *c, const struct cmd *cmd) {
   static const char text[] =
@@ -118,34 +160,15 @@ static const struct subcommand memory_subs[] = {
      0},
     {"purge", 2, PERM_ADMIN, memory_purge, "", "Returns unused memory to the operating system.", 0},
     {"stats", 2, PERM_MONITOR, memory_stats, "", "Returns the memory usage of the server process.", 0},
-    {"usage", -3, PERM_READ, memory_usage, "<key> [SAMPLES <count>]",
-     "Returns the size of a key and its value, in bytes.", 2},
+    {"usage", -3, PERM_READ, cmd_about, "<key> [SAMPLES <count>]", "Returns the size of a key and its value, in bytes.",
+     2},
 };
 static const struct subcommands memory_subcommands = {memory_subs, sizeof memory_subs / sizeof *memory_subs};
 
-/* ---- both ------------------------------------------------------------------------------------------ */
-
-const char *about_value(const struct cmd *cmd) {
-  if (cmd->argc < 3) return NULL;
-  if (cmd_is(cmd, 0, "memory")) return cmd_is(cmd, 1, "usage") && !usage_error(cmd) ? "usage" : NULL;
-  for (size_t i = 0; cmd_is(cmd, 0, "object") && cmd->argc == 3 && i < object_subcommands.count; i++)
-    if (cmd_is(cmd, 1, object_subs[i].name)) return object_subs[i].name;
-  return NULL;
-}
-
-/* Runs an OBJECT or MEMORY subcommand that takes a key, inside a transaction. */
-static int about(struct key_command *e, const struct cmd *cmd) {
-  const uint8_t *val;
-  size_t n;
-  if (!about_value(cmd)) return resp_error(e->reply, "%s", usage_error(cmd));
-  int rc = key_get(e, cmd->argv[2], cmd->argl[2], &val, &n);
-  return value_reply(e->reply, e->proto, about_value(cmd), cmd->argl[2], rc, val, n);
-}
-
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("object", CMD_READ, about, "generic", "Reports how Redis would store a key's value, for compatibility with Redis tools.", "IDLETIME always returns 0. FREQ returns an error, because access frequency is not tracked.", &object_subcommands),
-    CONTAINER("memory", CMD_READ, about, "server", "Reports the memory usage of the server, or the size of a key and its value.", "USAGE returns the uncompressed size of the key and its value, in bytes.", &memory_subcommands),
+    CONTAINER("object", CMD_READ, about, "generic", "Reports how Redis would store a key's value, for compatibility with Redis tools.", "ENCODING reports `listpack` only for a hash or sorted set of up to 64 elements and about 1 KiB, and never `intset`. IDLETIME always returns 0. FREQ returns an error, because access frequency is not tracked.", &object_subcommands),
+    CONTAINER("memory", CMD_READ, about, "server", "Reports the memory usage of the server, or the size of a key and its value.", "USAGE returns the uncompressed size of the key and its value or elements, in bytes.", &memory_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(object_commands, specs);

@@ -9,19 +9,11 @@
 #include "replication/server/resp/protocol/codec.h"
 #include "wal/base/bytes.h"
 
-/* Appends the reply of `command` (in lower case) for a key whose lookup returned rc. Errors other than DW_NOT_FOUND
- * are returned unchanged. */
-int value_reply(struct buf *out, enum resp_proto, const char *command, size_t klen, int rc, const uint8_t *val,
-                size_t vlen);
-
-/* For a valid OBJECT or MEMORY USAGE command, whose key is argument 2, returns the name to pass to value_reply.
- * Returns NULL for any other command. */
-const char *about_value(const struct cmd *);
-int value_encoding(struct buf *out, const uint8_t *val, size_t vlen);
-
 bool answers_values(const char *name); /* true if the reply contains values: get, getrange and mget */
 /* Reads all keys at one point and appends the reply. On an error, nothing is appended. */
 int reading_run(struct reading *);
+/* For a `run` function: runs `fn` for r->cmd at the point, and replaces the reply of any earlier attempt. */
+int reading_run_key_command(struct reading *r, struct engine_point *, key_command_fn fn);
 /* Runs a command whose arguments are all keys. A worker runs it if a value is large. */
 enum handled read_command(struct conn *, const struct cmd *, const char *name, bool array, bool counts);
 enum handled read_as(struct conn *, struct reading *); /* the same for any read; fills in the connection's settings */

@@ -22,25 +22,10 @@
 #include "replication/server/resp/stats.h"
 #include "wal/base/status.h"
 
-int value_reply(struct buf *out, enum resp_proto proto, const char *name, size_t klen, int rc, const uint8_t *val,
-                size_t vlen) {
-  bool found = rc == DW_OK;
-  if (rc && rc != DW_NOT_FOUND) return rc;
-  switch (name[0]) {
-  case 's': return resp_int(out, found ? (long long)vlen : 0);                                      /* strlen */
-  case 'e': return found ? value_encoding(out, val, vlen) : resp_nil(out, proto);                   /* encoding */
-  case 'i': return found ? resp_int(out, 0) : resp_nil(out, proto);                                 /* idletime */
-  case 'r': return found ? resp_int(out, 1) : resp_nil(out, proto);                                 /* refcount */
-  case 'u': return found ? resp_int(out, (long long)klen + (long long)vlen) : resp_nil(out, proto); /* usage */
-  case 'f':                                                                                         /* freq */
-    return !found ? resp_nil(out, proto)
-                  : resp_error(out, "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please "
-                                    "note that when switching between policies at runtime LRU and LFU data will take "
-                                    "some time to adjust.");
-  default:
-    if (!found && strcmp(name, "getrange") == 0) return resp_bulk(out, "", 0);
-    return found ? resp_bulk(out, val, vlen) : resp_nil(out, proto);
-  }
+/* Appends the reply for one key of GET, MGET, GETRANGE or STRLEN. */
+static int value_reply(const struct reading *r, bool found, const char *val, size_t vlen) {
+  if (r->name[0] == 's') return resp_int(r->out, (long long)vlen);
+  return found || r->part ? resp_bulk(r->out, val, vlen) : resp_nil(r->out, r->proto);
 }
 
 bool answers_values(const char *name) {
@@ -98,7 +83,7 @@ static int copy_value_on_worker(struct reading *r, const char *val, size_t vlen)
     r->out->cap = r->room;
     large_pages(r->out->data, r->room);
   }
-  return value_reply(r->out, r->proto, r->name, r->klen, DW_OK, (const uint8_t *)val, vlen);
+  return value_reply(r, true, val, vlen);
 }
 
 /* Copies the value from the store directly into the reply. */
@@ -109,7 +94,7 @@ static int see_value(void *arg, const char *val, size_t vlen) {
   if (!r->c) return copy_value_on_worker(r, val, vlen);
   int rc = answers_values(r->name) ? check_reply(r->out, vlen) : DW_OK;
   if (rc == DW_OK && answers_values(r->name)) rc = memory_reserve(r->c, r->out, vlen);
-  return rc ? rc : value_reply(r->out, r->proto, r->name, r->klen, DW_OK, (const uint8_t *)val, vlen);
+  return rc ? rc : value_reply(r, true, val, vlen);
 }
 
 static void look_ahead(const struct reading *r, size_t first) {
@@ -130,12 +115,11 @@ static int read_keys(struct engine_point *p, void *arg) {
   r->bytes_needed = VALUE_FRAMING_BYTES;
   for (size_t i = 1; rc == DW_OK && i < cmd->argc; i++) {
     if (p && i % LOOK_AHEAD == 1) look_ahead(r, i);
-    r->klen = cmd->argl[i];
     rc = p ? engine_point_look(p, database_ns(r->db), cmd->argv[i], cmd->argl[i], see_value, r)
            : engine_look(r->e, &r->ro, database_ns(r->db), cmd->argv[i], cmd->argl[i], see_value, r);
     if (rc == DW_WRONG_TYPE && (r->counts || r->array)) rc = r->counts ? DW_OK : DW_NOT_FOUND; /* EXISTS, MGET */
     r->hits += rc == DW_OK;
-    if (rc == DW_NOT_FOUND) rc = r->counts ? DW_OK : value_reply(r->out, r->proto, r->name, 0, DW_NOT_FOUND, NULL, 0);
+    if (rc == DW_NOT_FOUND) rc = r->counts ? DW_OK : value_reply(r, false, "", 0);
   }
   return rc == DW_OK && r->counts ? resp_int(r->out, (long long)r->hits) : rc;
 }
@@ -182,15 +166,19 @@ enum handled read_command(struct conn *c, const struct cmd *cmd, const char *nam
   return read_as(c, &(struct reading){.cmd = cmd, .name = name, .array = array, .counts = counts});
 }
 
-static int key_command_at_point(struct engine_point *point, void *arg) {
-  struct reading *r = arg;
+int reading_run_key_command(struct reading *r, struct engine_point *point, key_command_fn fn) {
   struct key_command e = {.reply = r->out, .proto = r->proto, .db = r->db, .point = point, .c = r->c, .room = r->room};
   r->out->len = r->begun;
-  const int rc = key_command_of(r->cmd)(&e, r->cmd);
+  const int rc = fn(&e, r->cmd);
   r->hits = e.hits;
   r->bytes_needed = e.bytes_needed;
   key_command_end(&e);
   return rc;
+}
+
+static int key_command_at_point(struct engine_point *point, void *arg) {
+  struct reading *r = arg;
+  return reading_run_key_command(r, point, key_command_of(r->cmd));
 }
 
 static int run_key_command(struct reading *r) {
