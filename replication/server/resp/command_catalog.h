@@ -18,4 +18,7 @@ unsigned subcommand_number(const struct cmd_spec *, const struct subcommand *); 
 const char *catalog_category(size_t i);
 bool catalog_in_category(const struct acl_command *, size_t category);
 
+/* True if `name` is in a list such as " get set ", where each name has a space on both sides. */
+bool name_is_among(const char *name, const char *names);
+
 #endif

@@ -227,7 +227,7 @@ static int apply_word(struct user_record *u, struct word w) {
     u->flags = u->rights = u->passwords = 0;
     u->patterns_n = u->command_rules_n = 0;
   } else if (!is(w, "clearselectors") && !is(w, "sanitize-payload") && !is(w, "skip-sanitize-payload")) {
-    return syntax_error(); /* those three are no-ops, because selectors and RESTORE are not supported */
+    return syntax_error(); /* those three are no-ops: there are no selectors, and RESTORE always validates */
   }
   return DW_OK;
 }

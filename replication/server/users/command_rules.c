@@ -13,6 +13,11 @@ struct rule {
   size_t n;
 };
 
+const char *rule_category_name(size_t category) {
+  static const char *const names[] = {"dangerous", "hash", "list", "set", "sortedset", "stream", "bitmap", "blocking"};
+  return category < sizeof names / sizeof *names ? names[category] : NULL;
+}
+
 /* Reads the rule at *at, starting from 0, and advances. Returns false at the end. */
 static bool next_rule(const struct user_record *u, size_t *at, struct rule *r) {
   if (*at >= u->command_rules_n) return false;
@@ -29,7 +34,8 @@ static bool names_category(const struct rule *r, const char *category) {
 static bool matches(const struct rule *r, const struct acl_command *c) {
   if (r->name[0] != '@')
     return r->n < sizeof c->name && strncmp(c->name, r->name, r->n) == 0 && (!c->name[r->n] || c->name[r->n] == '|');
-  if (names_category(r, DANGEROUS_CATEGORY)) return c->dangerous;
+  for (size_t i = 0; c->categories >> i; i++)
+    if (c->categories >> i & 1 && names_category(r, rule_category_name(i))) return true;
   /* INCR also needs `read`, but +@read must not undo -incr. */
   const unsigned rights = c->rights & PERM_WRITE ? PERM_WRITE : c->rights;
   unsigned right;
@@ -76,10 +82,15 @@ static bool append(struct rule_list *list, const struct acl_catalog *all, const 
   return true;
 }
 
+/* A rule that matches no command was written by a newer release, and must be kept. */
 static bool overrides(const struct acl_catalog *all, const struct rule *later, const struct rule *earlier) {
-  for (size_t i = 0; i < all->count; i++)
-    if (matches(earlier, &all->at[i]) && !matches(later, &all->at[i])) return false;
-  return true;
+  bool known = false;
+  for (size_t i = 0; i < all->count; i++) {
+    if (!matches(earlier, &all->at[i])) continue;
+    if (!matches(later, &all->at[i])) return false;
+    known = true;
+  }
+  return known;
 }
 
 /* Appends `added` and drops the rules that it overrides, so that repeating a rule never grows the list. Both `added`
@@ -102,16 +113,20 @@ static int rewrite(struct user_record *u, const struct acl_catalog *all, const s
 }
 
 static int check_rule(const struct user_record *u, const struct acl_catalog *all, const struct rule *r) {
-  bool known = false, has_effect = false;
+  bool known = false, has_effect = false, lacks_permission = false;
   for (size_t i = 0; i < all->count; i++) {
     const struct acl_command *c = &all->at[i];
     if (!matches(r, c)) continue;
     if (!r->allows && c->needs == NEEDS_NOTHING)
       return dw_fail(DW_INVALID, "This command runs before authentication, so it cannot be denied");
     known = true;
-    has_effect |= command_within_permissions(u, c) || command_denied(u, c);
+    const bool can_allow = command_within_permissions(u, c) || command_denied(u, c);
+    has_effect |= can_allow;
+    lacks_permission |= !can_allow && c->needs != NEEDS_SUBCOMMAND;
   }
   if (!known) return dw_fail(DW_INVALID, UNKNOWN_ACL_NAME);
+  /* In Redis, +@read +@hash also grants HSET. Accepting it here would silently grant less. */
+  if (lacks_permission && r->name[0] == '@' && !names_category(r, rule_category_name(IN_DANGEROUS))) has_effect = false;
   if (r->allows && !has_effect)
     return dw_fail(
         DW_INVALID,

@@ -1,4 +1,4 @@
-/* ACL rules about single commands: -flushall, -config|set, -@dangerous, and the + rules that undo them
+/* ACL rules about single commands: -flushall, -config|set, -@dangerous, -@hash, and the + rules that undo them
  * (docs/operations/security/users.md).
  *
  * These rules only restrict: a command that no rule denies still needs its permissions and key patterns. A user's rules
@@ -8,9 +8,10 @@
 
 #include "replication/server/users/user_record.h"
 
-#define DANGEROUS_CATEGORY "dangerous"
 /* The categories that are not permissions. Rules can deny them, and undo a denial. */
-#define RULE_CATEGORIES DANGEROUS_CATEGORY, "hash", "list", "set", "sortedset", "stream", "bitmap", "blocking"
+enum rule_category { IN_DANGEROUS, IN_HASH, IN_LIST, IN_SET, IN_SORTED_SET, IN_STREAM, IN_BITMAP, IN_BLOCKING };
+const char *rule_category_name(size_t category); /* NULL after the last one */
+
 #define ACL_COMMAND_NAME_BYTES 64u
 #define ACL_COMMANDS_MAX 512u
 
@@ -27,9 +28,8 @@ enum command_needs {
 struct acl_command {
   char name[ACL_COMMAND_NAME_BYTES]; /* "get", "config", "config|set" */
   enum command_needs needs;
-  unsigned rights; /* enum permission */
-  bool dangerous;
-  unsigned categories; /* bit i: it is in the category at index i of RULE_CATEGORIES */
+  unsigned rights;     /* enum permission */
+  unsigned categories; /* bit i: the command is in the rule_category i */
 };
 struct acl_catalog {
   size_t count;
@@ -40,7 +40,7 @@ bool command_denied(const struct user_record *, const struct acl_command *);
 /* Do the user's permissions allow the command? Ignores these rules, and the keys in its arguments. */
 bool command_within_permissions(const struct user_record *, const struct acl_command *);
 
-/* Adds the rule +name or -name, where name is a command, a subcommand or @dangerous, in any letter case.
+/* Adds the rule +name or -name, where name is a command, a subcommand or @category, in any letter case.
  * Returns DW_OK, or DW_INVALID with the user unchanged. */
 int command_rule_add(struct user_record *, const struct acl_catalog *, bool allows, const void *name, size_t n);
 /* Updates the rules for +@category or -@category of one permission. As in Redis, granting it undoes earlier denials of

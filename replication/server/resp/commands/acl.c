@@ -268,7 +268,7 @@ static const struct subcommands acl_subcommands = {acl_subs, sizeof acl_subs / s
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("acl", CMD_SENTINEL | CMD_SECRET, NULL, "server", "Manages users and their permissions.", "Users are replicated to all nodes and can be changed only on the primary. There are six ACL categories. Individual commands can be denied, but not granted. Selectors are not supported. See [users and permissions](../operations/security/users.md).", &acl_subcommands),
+    CONTAINER("acl", CMD_SENTINEL | CMD_SECRET, NULL, "server", "Manages users and their permissions.", "Users are replicated to all nodes and can be changed only on the primary. Individual commands and the categories of data types can be denied, but not granted. Selectors are not supported. See [users and permissions](../operations/security/users.md).", &acl_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(acl_commands, specs);

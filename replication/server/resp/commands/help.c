@@ -88,9 +88,11 @@ static void describe(struct conn *c, const struct cmd_spec *s, const struct subc
   resp_array(out, 10);
   resp_bulk_str(out, entry->name);
   resp_int(out, sub ? sub->arity : s->arity);
-  resp_set(out, c->proto, flags & CMD_SCRIPT ? 2 : 1);
+  const bool blocks = entry->categories >> IN_BLOCKING & 1, movable_keys = flags & CMD_SCRIPT || s->find_keys;
+  resp_set(out, c->proto, 1u + blocks + movable_keys);
   resp_simple(out, flags & CMD_WRITE ? "write" : flags & CMD_READ ? "readonly" : "fast");
-  if (flags & CMD_SCRIPT) resp_simple(out, "movablekeys");
+  if (blocks) resp_simple(out, "blocking");
+  if (movable_keys) resp_simple(out, "movablekeys");
   resp_int(out, sub ? sub->key : s->first_key);
   resp_int(out, sub ? sub->key : s->last_key);
   resp_int(out, sub ? sub->key != 0 : s->key_step);
@@ -277,12 +279,16 @@ static enum handled getkeys(struct conn *c, const struct cmd *cmd, bool flags) {
     conn_error(c, "ERR Invalid number of arguments specified for command");
   } else if (!(keys = command_keys(&inner, s, subcommand_of(&inner, s))).first) {
     conn_error(c, "ERR The command has no key arguments");
+  } else if (s->find_keys && keys.first >= keys.end) {
+    conn_error(c, "ERR Invalid arguments specified for command");
   } else if (reserve_echo_reply(c, &inner, 0)) {
-    resp_array(&c->output.buf, (keys.end - 1 + keys.step - keys.first) / keys.step - (keys.skip != 0));
+    size_t count = 0;
+    for (size_t i = keys.first; i < keys.end; i = key_next(keys, i)) count++;
+    resp_array(&c->output.buf, count);
     for (size_t i = keys.first; i < keys.end; i = key_next(keys, i)) {
       if (flags) resp_array(&c->output.buf, 2);
       resp_bulk(&c->output.buf, inner.argv[i], inner.argl[i]);
-      if (flags) key_flags_reply(&c->output.buf, c->proto, s, &inner, i);
+      if (flags) key_flags_reply(&c->output.buf, c->proto, s, &inner, i == keys.first);
     }
   }
   return HANDLED;
@@ -316,7 +322,7 @@ static enum handled cmd_command(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    {"command", -1, CMD_SENTINEL, ANY_USER, cmd_command, NULL, NO_KEY, "server", "[subcommand [argument ...]]", "Describes the commands that this server supports.", "The only command flags are `write`, `readonly`, `fast` and `movablekeys`. The ACL categories are those in [users and permissions](../operations/security/users.md). Replies contain no command tips or notes. DOCS reports the type of every argument as string, and does not accept names of the form `command|subcommand`.", &command_subcommands, 0, 0},
+    {"command", -1, CMD_SENTINEL, ANY_USER, cmd_command, NULL, NO_KEY, "server", "[subcommand [argument ...]]", "Describes the commands that this server supports.", "The only command flags are `write`, `readonly`, `fast`, `blocking` and `movablekeys`. The ACL categories are those in [users and permissions](../operations/security/users.md). Replies contain no command tips or notes. DOCS reports the type of every argument as string, and does not accept names of the form `command|subcommand`.", &command_subcommands, 0, 0},
 };
 /* clang-format on */
 COMMAND_LIST(help_commands, specs);

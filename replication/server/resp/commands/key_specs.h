@@ -8,7 +8,7 @@
 
 /* Appends the key specifications of a command or, if the last argument is not NULL, of its subcommand. */
 void key_specs_reply(struct buf *out, enum resp_proto, const struct cmd_spec *, const struct subcommand *);
-/* Appends the flags of the key at argument index `key`. */
-void key_flags_reply(struct buf *out, enum resp_proto, const struct cmd_spec *, const struct cmd *, size_t key);
+/* Appends the flags of the command's first key, or of any later key. */
+void key_flags_reply(struct buf *out, enum resp_proto, const struct cmd_spec *, const struct cmd *, bool first_key);
 
 #endif
