@@ -14,6 +14,7 @@
 /* Every change logs a small collection again, and every lookup searches it from the start. */
 #define SMALL_BYTES 1024u
 #define SMALL_ELEMENTS 64u
+#define FIRST_BYTES 600u /* enough for the other changes of a typical command, so that the buffer need not grow */
 
 enum { CHANGE_PUT = 1, CHANGE_DELETE = 2 }; /* with both, the put is logged first */
 
@@ -100,7 +101,7 @@ static int add_change(struct record_changes *t, uint8_t does, struct slice key, 
   struct record_change *e = &t->entries[*slot ? *slot - 1 : t->count];
   if (!*slot || n > e->room) {
     const size_t room = *slot ? 2 * n : n; /* a record that has grown once will probably grow again */
-    if ((rc = buf_reserve(&t->bytes, key.n + room))) return rc;
+    if ((rc = buf_reserve(&t->bytes, key.n + room + (t->count ? 0 : FIRST_BYTES)))) return rc;
     *e = (struct record_change){.at = t->bytes.len, .klen = (uint32_t)key.n, .room = (uint32_t)room, .hash = hash};
     memcpy(t->bytes.data + e->at, key.data, key.n);
     t->bytes.len += key.n + room;

@@ -169,6 +169,8 @@ int run_make(struct run_bytes *in, size_t from, size_t to, uint32_t ops, struct 
   return DW_OK;
 }
 
+#define MERGE_AHEAD 8u
+
 int run_merge(const struct run_pair *pair, struct run **out) {
   const struct run *older = pair->older, *newer = pair->newer;
   struct run *r = NULL;
@@ -180,7 +182,9 @@ int run_merge(const struct run_pair *pair, struct run **out) {
     const uint64_t a = o < older->count ? run_head(older, o, r->common) : 0;
     const uint64_t b = n < newer->count ? run_head(newer, n, r->common) : 0;
     int c = o == older->count ? 1 : n == newer->count ? -1 : (a > b) - (a < b);
-    if (!c) {
+    if (!c) { /* the records of a collection all have the same head, so more ties will probably follow */
+      if (o + MERGE_AHEAD < older->count) run_foresee(older, o + MERGE_AHEAD);
+      if (n + MERGE_AHEAD < newer->count) run_foresee(newer, n + MERGE_AHEAD);
       const struct wal_op x = run_op(older, o), y = run_op(newer, n);
       c = op_key_cmp(&x, &y);
     }
