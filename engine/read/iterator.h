@@ -15,4 +15,9 @@ int iter_adopt(struct handle_list *, struct store_ref *, struct store_iter *, co
  * on. A new one skips them. */
 void iter_show_collections(dw_iter *, bool show);
 
+struct engine_point;
+/* Like engine_iter, at a point whose engine_at_point was given SIZE_MAX keys. Destroy the iterator before the point
+ * ends. */
+int engine_point_iter(struct engine_point *, uint8_t ns, const dw_range *, bool stored, dw_iter **);
+
 #endif

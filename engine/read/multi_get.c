@@ -7,9 +7,12 @@
 #include <stdlib.h>
 
 #include "engine/clock/cluster_time.h"
+#include "engine/core/access.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
+#include "engine/read/iterator.h"
 #include "engine/read/read.h"
+#include "engine/read/snapshot.h"
 #include "engine/store/prefetch_set.h"
 #include "wal/base/status.h"
 
@@ -100,6 +103,19 @@ int engine_point_look(struct engine_point *p, uint8_t ns, const void *key, size_
 int engine_point_look_any(struct engine_point *p, uint8_t ns, const void *key, size_t klen, engine_see_fn see,
                           void *arg) {
   return look(p, ns, key, klen, see, arg, true);
+}
+
+int engine_point_iter(struct engine_point *p, uint8_t ns, const dw_range *range, bool stored, dw_iter **out) {
+  struct store_iter *it;
+  dw_range r;
+  int rc = p->by_snapshot ? range_check(range, &r) : dw_fail(DW_INVALID, "an iterator needs a point with a snapshot");
+  if (rc == DW_OK && !p->store) rc = begin(p);
+  if (rc == DW_OK) rc = p->snap->ops->snap_iter(p->snap, ns, &r, &it);
+  if (rc) return rc;
+  const struct snap_point at = {.ref = p->ref, .now_ms = stored ? 0 : engine_point_now_ms(p)};
+  rc = snap_point_adopt(&at, engine_holders(p->e), it, out);
+  if (rc == DW_OK) iter_show_collections(*out, true);
+  return rc;
 }
 
 struct value_head engine_point_head(const struct engine_point *p) {

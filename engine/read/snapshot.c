@@ -22,6 +22,8 @@
 struct dw_snapshot {
   struct open_handle open_handle; /* must be first */
   struct snap_point at;
+  bool flushed;    /* iterators hide the store's keys, and show only those of `run` */
+  struct run *run; /* may be NULL */
 };
 
 /* ---- a consistent view of the store -------------------------------------------------------- */
@@ -72,6 +74,7 @@ int snap_point_adopt(const struct snap_point *p, struct handle_list *in, struct 
 
 static void release(struct open_handle *open_handle) {
   snap_point_drop(&((dw_snapshot *)open_handle)->at);
+  run_unref(((dw_snapshot *)open_handle)->run);
 }
 
 static int create(dw_engine *e, const dw_read_options *ro, dw_snapshot **out) {
@@ -118,28 +121,50 @@ dw_point dw_snapshot_point(const dw_snapshot *s) {
 #define OVERLAY_CHANGES 4096u
 #define OVERLAY_BYTES (64u << 10)
 
-/* Appends the changes after `lsn` as operations. Only the header of each value is copied. */
+/* Appends a put or a delete. Only the header of the value is copied. */
+static int add_key(dw_engine *e, const struct wal_op *op, dw_batch *out) {
+  const uint64_t tag = engine_value_tag(e);
+  struct batch_record record = {op->type, op->key[0], op->key + 1, op->klen - 1, .val = op->val};
+  struct value_head head;
+  if (op->type == OP_PUT && value_tagged(tag, op->val, op->vlen))
+    record.vlen = value_head_get(tag, op->val, op->vlen, &head);
+  out->ops++;
+  return batch_add_record(&out->body, &record);
+}
+
+/* Appends the changes after `lsn`. */
 static int logged_keys(dw_engine *e, const struct recent_writes *logged, uint8_t ns, dw_lsn lsn, dw_batch *out,
                        dw_lsn *waits_for) {
-  const uint64_t tag = engine_value_tag(e);
   const size_t count = recent_writes_count_since(logged, lsn);
   const uint8_t *key;
   bool possible = count <= OVERLAY_CHANGES && recent_writes_floor(logged) <= lsn;
   for (size_t i = count; possible && i-- > 0;) {
     const struct recent_write *c = recent_writes_newest(logged, i, &key);
-    struct batch_record op = {c->type, ns, key + 1, c->klen - 1, .val = key + c->klen};
-    struct value_head head;
     if (c->type != OP_DELETE_RANGE && key[0] != ns) continue;
     possible = (c->type == OP_DELETE || (c->type == OP_PUT && c->kept)) && out->body.len < OVERLAY_BYTES;
     if (!possible) break;
-    if (c->type == OP_PUT && value_tagged(tag, op.val, c->vlen)) op.vlen = value_head_get(tag, op.val, c->vlen, &head);
-    const int rc = batch_add_record(&out->body, &op);
+    const int rc = add_key(e, &(struct wal_op){c->type, key, c->klen, key + c->klen, c->vlen}, out);
     if (rc) return rc;
-    out->ops++;
   }
   if (possible) return DW_OK;
   *waits_for = count ? recent_writes_newest(logged, 0, &key)->lsn : recent_writes_floor(logged);
   return DW_WOULD_BLOCK;
+}
+
+/* Appends the changes of `own`. A range delete discards all that came before it, and sets *flushed. */
+static int own_keys(dw_engine *e, const dw_batch *own, uint8_t ns, dw_batch *out, bool *flushed) {
+  struct wal_op op;
+  int rc = DW_OK;
+  for (size_t at = own->ext_bytes; rc == DW_OK && body_next_op(own->body.data, own->body.len, &at, &op) == DW_OK;) {
+    if (op.key[0] != ns) continue;
+    if (op.type == OP_DELETE_RANGE) {
+      dw_batch_clear(out);
+      *flushed = true;
+    } else {
+      rc = add_key(e, &op, out);
+    }
+  }
+  return rc;
 }
 
 static int sorted_run(const dw_batch *b, struct run **out) {
@@ -153,27 +178,27 @@ static int sorted_run(const dw_batch *b, struct run **out) {
   return rc;
 }
 
-int snapshot_of_logged_keys(dw_engine *e, const struct recent_writes *logged, uint8_t ns, dw_lsn *waits_for,
-                            dw_snapshot **out) {
+int snapshot_of_logged_keys(dw_engine *e, const struct recent_writes *logged, const dw_batch *own, uint8_t ns,
+                            uint64_t now_ms, dw_lsn *waits_for, dw_snapshot **out) {
   dw_snapshot *s = calloc(1, sizeof *s);
   dw_batch keys = {0};
-  struct run *run = NULL;
   if (!s) return dw_fail_nomem(sizeof *s);
   int rc = snap_point_take(e, NULL, &s->at);
   if (rc == DW_OK) rc = logged_keys(e, logged, ns, s->at.point.lsn, &keys, waits_for);
-  if (rc == DW_OK && keys.ops) rc = sorted_run(&keys, &run);
-  if (run) {
+  if (rc == DW_OK) rc = own_keys(e, own, ns, &keys, &s->flushed);
+  if (rc == DW_OK && keys.ops) rc = sorted_run(&keys, &s->run);
+  s->at.now_ms = now_ms;
+  if (s->run && !s->flushed) {
     const struct wal_pos pos = {.lsn = s->at.point.lsn, .epoch = s->at.point.epoch};
-    rc = store_over_snap(s->at.snap, &pos, &run, 1, &s->at.snap);
+    rc = store_over_snap(s->at.snap, &pos, &s->run, 1, &s->at.snap);
     if (rc) { /* the failed call has destroyed the store's snapshot */
       store_ref_put(s->at.ref);
       s->at.ref = NULL;
     }
   }
-  run_unref(run);
   buf_free(&keys.body);
   if (rc) {
-    snap_point_drop(&s->at);
+    release(&s->open_handle);
     free(s);
     return rc;
   }
@@ -240,7 +265,8 @@ int engine_snapshot_iter(dw_snapshot *s, uint8_t ns, const dw_range *range, bool
   if (!handle_enter(&s->open_handle)) return over();
   struct snap_point at = s->at;
   if (stored) at.now_ms = 0;
-  rc = at.snap->ops->snap_iter(at.snap, ns, &r, &it);
+  rc = at.snap->ops->snap_iter(at.snap, ns, s->flushed ? &(dw_range){"", 1, "", 1} : &r, &it);
+  if (rc == DW_OK && s->flushed && s->run) rc = store_over_create(it, ns, &r, &s->run, 1, &it);
   if (rc == DW_OK) rc = snap_point_adopt(&at, s->open_handle.in, it, out);
   if (rc == DW_OK) iter_show_collections(*out, true);
   handle_leave(&s->open_handle);

@@ -23,10 +23,10 @@ int snap_point_get(const struct snap_point *, const struct read_key *, size_t kl
 int snap_point_adopt(const struct snap_point *, struct handle_list *, struct store_iter *, dw_iter **out);
 
 struct recent_writes;
-/* Creates a snapshot of the store, overlaid with the keys in `ns` that are logged but not applied. See
- * write_view_key_snapshot. Requires the log role. Returns DW_WOULD_BLOCK if the LSN in *waits_for must be applied
- * first, DW_NO_MEMORY, or the store's error. */
-int snapshot_of_logged_keys(dw_engine *, const struct recent_writes *logged, uint8_t ns, dw_lsn *waits_for,
-                            dw_snapshot **out);
+/* Creates a snapshot of the store, overlaid with the keys in `ns` that are logged but not applied, and then with
+ * those of `own`. See write_view_key_snapshot. Requires the log role. Returns DW_WOULD_BLOCK if the LSN in *waits_for
+ * must be applied first, DW_NO_MEMORY, or the store's error. */
+int snapshot_of_logged_keys(dw_engine *, const struct recent_writes *logged, const dw_batch *own, uint8_t ns,
+                            uint64_t now_ms, dw_lsn *waits_for, dw_snapshot **out);
 
 #endif

@@ -284,8 +284,9 @@ void write_view_read_from_group(struct write_view *v) {
 }
 
 int write_view_key_snapshot(struct write_view *v, uint8_t ns, dw_snapshot **out) {
+  const struct conditional_writes *x = v->e->conditional_writes;
   dw_lsn waits_for = 0;
-  const int rc = snapshot_of_logged_keys(v->e, v->e->conditional_writes->logged, ns, &waits_for, out);
+  const int rc = snapshot_of_logged_keys(v->e, x->logged, &x->out, ns, write_view_now_ms(v), &waits_for, out);
   v->unsettled = true;
   return waits_for ? not_yet(v, waits_for) : rc;
 }

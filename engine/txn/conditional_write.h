@@ -46,9 +46,9 @@ void write_view_use_prefetched(struct write_view *, const struct prefetch_set *)
 /* Makes write_view_get read large values from earlier writes of the same group, instead of waiting until they are
  * applied. */
 void write_view_read_from_group(struct write_view *);
-/* Creates a snapshot of the keys and expiry times of one namespace, as write_view_get sees them but without `out`.
- * Its values are not valid. It shows uncommitted writes, so read it only after this write has completed with the
- * result that `decide` returned. The caller destroys it. */
+/* Creates a snapshot of the keys and expiry times of one namespace, as write_view_get sees them. Its values are not
+ * valid. It shows uncommitted writes, so reveal its content only after this write has completed with the result that
+ * `decide` returned. A range delete in `out` must cover a whole namespace. The caller destroys the snapshot. */
 int write_view_key_snapshot(struct write_view *, uint8_t ns, dw_snapshot **out);
 /* Looks up a TTL hint (ttl.h) like write_view_get, usually from a cache. */
 int write_view_find_hint(struct write_view *, const uint8_t hint[2]);

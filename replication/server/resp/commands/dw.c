@@ -347,9 +347,10 @@ static enum handled cmd_wait(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "ERR timeout is negative");
   } else {
     dw_status *st = malloc(sizeof *st);
+    if (c->txn.open) replicas = 0; /* as in Redis, it reports on the writes before the transaction without waiting */
     c->blocking.wait_replicas = replicas < 0 ? 0 : replicas > DW_MAX_ACKS ? DW_MAX_ACKS + 1 : (uint32_t)replicas;
     uint64_t now = server_now_ns();
-    c->blocking.deadline_ns = ms ? now + (uint64_t)ms * 1000000u : UINT64_MAX;
+    if (!c->txn.open) c->blocking.deadline_ns = ms ? now + (uint64_t)ms * 1000000u : UINT64_MAX;
     if (!st || dw_status_get(c->s->e, st))
       conn_error(c, "OOM out of memory; WAIT cannot count the followers that have this connection's writes");
     else if (!wait_check(c, st, now))
@@ -361,7 +362,7 @@ static enum handled cmd_wait(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("wait", 3, CMD_BAD_MULTI, ANY_USER, cmd_wait, NULL, NO_KEY, "generic", "numreplicas timeout", "Waits until the given number of followers have this connection's writes, or until the timeout (in milliseconds) ends. Returns how many followers have the writes.", "Not allowed inside MULTI."),
+    COMMAND("wait", 3, 0, ANY_USER, cmd_wait, NULL, NO_KEY, "generic", "numreplicas timeout", "Waits until the given number of followers have this connection's writes, or until the timeout (in milliseconds) ends. Returns how many followers have the writes. Inside MULTI, it does not wait.", SAME),
     COMMAND("dw.lsn", 1, CMD_PIPELINE, ANY_USER, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "Returns the log sequence number (LSN) of this connection's last write.", "Not in Redis."),
     COMMAND("dw.read", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_read, NULL, NO_KEY, "dabbawal", "level [WAIT ms]", "Sets the consistency level for this connection's reads: `EVENTUAL`, `BOUNDED ms`, `SESSION lsn`, `STRONG`, `SETTLED` or `DEFAULT`. WAIT sets how long a read may wait for the node to reach that level.", "Not in Redis."),
     COMMAND("dw.mode", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [REGIONS r] [level] [OS | DISK] [TIMEOUT ms]", "Sets what this connection's writes wait for before they are acknowledged. The mode is `ASYNC`, `SEMISYNC n`, `SYNC n` or `DEFAULT`, where n is a number of followers. `REGIONS r` makes `SYNC n` also wait for voters in r other regions, from 1 to 7. In place of the mode, it selects sync mode with the cluster's number of followers. The level is the state that a write must reach on those followers: `RECEIVED`, `DURABLE` or `APPLIED`. DISK waits for an fsync on the primary, and OS only for the write to the operating system.", "Not in Redis."),

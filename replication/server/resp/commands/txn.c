@@ -130,10 +130,7 @@ static int run_others(struct conn *c, struct job *j) {
     struct buf kept = c->output.buf;
     c->output.buf = (struct buf){0};
     const uint64_t errors = atomic_load_explicit(&c->l->counts.errors, memory_order_relaxed);
-    if (spec->flags & CMD_WALKS)
-      resp_error(&c->output.buf, "ERR '%s' is not supported inside MULTI", spec->name);
-    else
-      (void)spec->fn(c, &cmd);
+    (void)spec->fn(c, &cmd);
     auth_audit_command(c, &cmd, spec, errors);
     j->said[k] = c->output.buf;
     c->output.buf = kept;

@@ -17,6 +17,7 @@
 
 #include "engine/core/engine.h"
 #include "engine/format/value_header.h"
+#include "engine/read/iterator.h"
 #include "engine/read/key_count.h"
 #include "engine/store/store.h"
 #include "replication/server/resp/data_commands/numbers.h"
@@ -43,26 +44,30 @@ static const dw_range *bounds_of(const uint8_t *pattern, size_t pattern_n, struc
   return &b->range;
 }
 
-/* Opens an iterator on the snapshot, or on the store if `snapshot` is NULL. */
-static int open_iter(dw_engine *e, const dw_read_options *ro, dw_snapshot *snapshot, uint8_t ns, const dw_range *range,
-                     bool stored, dw_iter **it) {
-  return snapshot ? engine_snapshot_iter(snapshot, ns, range, stored, it) : engine_iter(e, ro, ns, range, stored, it);
+/* Opens an iterator on the snapshot, at the point, or else on the store. */
+static int open_iter(const struct reading *r, uint8_t ns, const dw_range *range, bool stored, dw_iter **it) {
+  if (r->point) return engine_point_iter(r->point, ns, range, stored, it);
+  return r->snapshot ? engine_snapshot_iter(r->snapshot, ns, range, stored, it)
+                     : engine_iter(r->e, &r->ro, ns, range, stored, it);
 }
 
 static int reading_iter(const struct reading *r, const dw_range *range, dw_iter **it) {
-  return open_iter(r->e, &r->ro, r->snapshot, database_ns(r->db), range, false, it);
+  return open_iter(r, database_ns(r->db), range, false, it);
 }
 
-/* Advances to the first key, at or after the current one, that the user may read. A NULL user may read every key.
- * Returns false if there is no such key or the command was cancelled. */
-static bool at_readable(dw_iter *it, const struct user_record *user, const atomic_bool *cancel) {
+/* Advances to the first key, at or after the current one, that the user may read. Returns false if there is no such
+ * key, the command was cancelled, or it has examined too many keys. */
+static bool at_readable(dw_iter *it, const struct reading *r) {
+  const struct user_record *user = r->user;
   uint8_t next[PATTERN_MAX];
   size_t n;
-  while (user && dw_iter_valid(it)) {
+  while (dw_iter_valid(it)) {
+    if (r->keys_left && --*r->keys_left < 0) return false;
+    if (!user) break;
     const char *key = dw_iter_key(it, &n);
     if (user_may_key(user, PERM_READ, key, n)) break;
     const int skip = user_skip_keys(user, key, n, next);
-    if (skip < 0 || atomic_load(cancel)) return false;
+    if (skip < 0 || atomic_load(r->cancel)) return false;
     if (skip)
       dw_iter_seek(it, next, (size_t)skip);
     else
@@ -75,7 +80,7 @@ static bool at_readable(dw_iter *it, const struct user_record *user, const atomi
 
 /* Like Redis, accepts whatever strtoul accepts, except leading whitespace. */
 struct scan_options parse_scan(const struct cmd *cmd) {
-  struct scan_options o = {.count = 10, .strings = true};
+  struct scan_options o = {.count = 10, .types = ~0u};
   if (!cmd_cursor(cmd, 1, &o.cursor)) o.error = INVALID_CURSOR;
   for (size_t i = 2; i < cmd->argc && !o.error; i += 2) {
     const bool pair = i + 1 < cmd->argc;
@@ -88,7 +93,9 @@ struct scan_options parse_scan(const struct cmd *cmd) {
       else if (o.count < 1)
         o.error = "ERR syntax error";
     } else if (pair && cmd_is(cmd, i, "TYPE")) {
-      o.strings = cmd_is(cmd, i + 1, "string");
+      o.types = 0;
+      for (uint8_t type = VALUE_BYTES; type <= VALUE_STREAM; type++)
+        if (cmd_is(cmd, i + 1, value_type_name(type))) o.types = 1u << type;
     } else {
       o.error = "ERR syntax error";
     }
@@ -99,15 +106,16 @@ struct scan_options parse_scan(const struct cmd *cmd) {
 
 /* Collects the keys for one call, up to about `max_bytes`, and the key to continue at. The iterator includes expired
  * keys so that they count towards COUNT; otherwise a long run of them would block the event loop. */
-static int collect(dw_iter *it, uint64_t now_ms, struct scan_call *k) {
+static int collect(dw_iter *it, const struct reading *r, uint64_t now_ms, struct scan_call *k) {
   const struct scan_options *o = &k->o;
   int rc = DW_OK;
-  for (long long looked = 0; rc == DW_OK && at_readable(it, k->user, k->cancel); looked++, dw_iter_next(it)) {
+  for (long long looked = 0; rc == DW_OK && at_readable(it, r); looked++, dw_iter_next(it)) {
     size_t n;
     const char *key = dw_iter_key(it, &n);
     if (looked == o->count || k->keys.len >= k->max_bytes) return buf_append(&k->next, key, n);
     if (deadline_passed(dw_iter_deadline(it), now_ms)) continue;
-    if (!o->strings || (o->match && !resp_glob(o->match, o->match_n, key, n))) continue;
+    if (engine_iter_type(it) > VALUE_STREAM || !(o->types >> engine_iter_type(it) & 1)) continue;
+    if (o->match && !resp_glob(o->match, o->match_n, key, n)) continue;
     rc = resp_bulk(&k->keys, key, n);
     k->found++;
   }
@@ -118,13 +126,20 @@ int scan_some(dw_engine *e, struct scan_call *k) {
   dw_iter *it;
   struct bounds b;
   const uint64_t now_ms = dw_now_ms(e);
-  int rc = open_iter(e, &k->ro, k->snapshot, k->ns, bounds_of(k->o.match, k->o.match_n, &b), true, &it);
+  const struct reading r = {.e = e,
+                            .ro = k->ro,
+                            .snapshot = k->snapshot,
+                            .point = k->point,
+                            .keys_left = k->keys_left,
+                            .user = k->user,
+                            .cancel = k->cancel};
+  int rc = open_iter(&r, k->ns, bounds_of(k->o.match, k->o.match_n, &b), true, &it);
   if (rc) return rc;
   if (k->n)
     dw_iter_seek(it, k->from, k->n);
   else
     dw_iter_seek_first(it);
-  rc = collect(it, now_ms, k);
+  rc = collect(it, &r, now_ms, k);
   dw_iter_destroy(it);
   return rc;
 }
@@ -178,7 +193,7 @@ int read_matching_keys(struct reading *r) {
   int rc = reading_iter(r, bounds_of(pattern, r->cmd->argl[1], &b), &it);
   if (rc) return rc;
   r->bytes_needed = VALUE_FRAMING_BYTES;
-  for (dw_iter_seek_first(it); rc == DW_OK && at_readable(it, r->user, r->cancel); dw_iter_next(it)) {
+  for (dw_iter_seek_first(it); rc == DW_OK && at_readable(it, r); dw_iter_next(it)) {
     const char *key = dw_iter_key(it, &n);
     if (atomic_load(r->cancel)) rc = dw_fail(DW_CLOSED, "KEYS was cancelled because the client disconnected");
     if (rc || !resp_glob(pattern, r->cmd->argl[1], key, n)) continue;
@@ -250,9 +265,9 @@ static int next_readable(const struct reading *r, struct buf *key) {
   int rc = reading_iter(r, NULL, &it);
   if (rc) return rc;
   if (key->len) dw_iter_seek(it, key->data, key->len);
-  if (!key->len || !at_readable(it, r->user, r->cancel)) dw_iter_seek_first(it);
+  if (!key->len || !at_readable(it, r)) dw_iter_seek_first(it);
   key->len = 0;
-  rc = at_readable(it, r->user, r->cancel) ? key_here(it, key) : dw_iter_status(it);
+  rc = at_readable(it, r) ? key_here(it, key) : dw_iter_status(it);
   dw_iter_destroy(it);
   return rc;
 }
@@ -280,7 +295,7 @@ int count_keys(const struct reading *r, long long *count) {
   *count = 0;
   int rc = reading_iter(r, NULL, &it);
   if (rc) return rc;
-  for (dw_iter_seek_first(it); dw_iter_valid(it) && *count <= DBSIZE_EXACT; dw_iter_next(it)) ++*count;
+  for (dw_iter_seek_first(it); at_readable(it, r) && *count <= DBSIZE_EXACT; dw_iter_next(it)) ++*count;
   rc = dw_iter_status(it);
   dw_iter_destroy(it);
   if (rc == DW_OK && *count > DBSIZE_EXACT) rc = key_count_now(r->e, database_ns(r->db), r->cancel, &about);
@@ -288,18 +303,21 @@ int count_keys(const struct reading *r, long long *count) {
   return rc;
 }
 
-/* ---- between pipelined writes (exec/pipeline_reads.c) ---------------------------------------------- */
+/* ---- between pipelined writes, in transactions and in scripts -------------------------------------- */
 
 static int walk_scan(struct reading *r, struct cursors *cursors) {
   struct scan_call k = {.o = parse_scan(r->cmd),
                         .ro = r->ro,
                         .snapshot = r->snapshot,
+                        .point = r->point,
+                        .keys_left = r->keys_left,
                         .user = r->user,
                         .cancel = r->cancel,
                         .ns = database_ns(r->db),
                         .max_bytes = OUT_SOFT};
   if (k.o.error) return resp_error(r->out, "%s", k.o.error);
   int rc = k.o.cursor ? cursors_find(cursors, k.o.cursor, &k.from, &k.n) : DW_OK;
+  if (rc == DW_INVALID) return resp_error(r->out, "ERR %s", dw_last_error()); /* a transaction continues */
   if (rc == DW_OK) rc = scan_some(r->e, &k);
   if (rc == DW_OK) rc = scan_reply(cursors, r->out, &k);
   scan_free(&k);
@@ -320,10 +338,10 @@ int walk_run(struct reading *r, struct cursors *cursors) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("scan", -2, CMD_READ | CMD_WALKS, PERM_READ, cmd_scan, NULL, NO_KEY, "generic", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Returns the next page of keys in sorted order, and a cursor for the following page.", "A key that exists for the whole scan is returned exactly once. A node remembers the cursors of 8,000 unfinished scans; beyond that, the least recently used cursor is dropped, and using it returns an error. Not allowed in a transaction or script."),
-    COMMAND("keys", 2, CMD_READ | CMD_WALKS, PERM_READ, cmd_keys, NULL, NO_KEY, "generic", "pattern", "Returns all keys that match a pattern, in sorted order and from one point in time.", "Does not block other clients. Not allowed in a transaction or script."),
-    COMMAND("randomkey", 1, CMD_READ | CMD_WALKS, PERM_READ, cmd_randomkey, NULL, NO_KEY, "generic", "", "Returns a randomly chosen key of the selected database.", "The choice is not uniform: a key with a rare prefix is returned more often than other keys. Not allowed in a transaction or script."),
-    COMMAND("dbsize", 1, CMD_READ | CMD_WALKS, PERM_READ | EVERY_KEY, cmd_dbsize, NULL, NO_KEY, "server", "", "Returns the number of keys in the selected database.", "The count is exact up to 100,000 keys. Above that it is an estimate, usually within a few percent. The `db0:keys=` field of INFO can be a few seconds old, and is an estimate above 20,000 keys. DBSIZE is not allowed in a transaction or script."),
+    COMMAND("scan", -2, CMD_READ | CMD_WALKS, PERM_READ, cmd_scan, walk_in_job, NO_KEY, "generic", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Returns the next page of keys in sorted order, and a cursor for the following page.", "A key that exists for the whole scan is returned exactly once. A node remembers the cursors of 8,000 unfinished scans; beyond that, the least recently used cursor is dropped, and using it returns an error."),
+    COMMAND("keys", 2, CMD_READ | CMD_WALKS, PERM_READ, cmd_keys, walk_in_job, NO_KEY, "generic", "pattern", "Returns all keys that match a pattern, in sorted order and from one point in time.", "Does not block other clients, except in a transaction or script that writes. A transaction or script can examine at most 1,000,000 keys."),
+    COMMAND("randomkey", 1, CMD_READ | CMD_WALKS, PERM_READ, cmd_randomkey, walk_in_job, NO_KEY, "generic", "", "Returns a randomly chosen key of the selected database.", "The choice is not uniform: a key with a rare prefix is returned more often than other keys."),
+    COMMAND("dbsize", 1, CMD_READ | CMD_WALKS, PERM_READ | EVERY_KEY, cmd_dbsize, walk_in_job, NO_KEY, "server", "", "Returns the number of keys in the selected database.", "The count is exact up to 100,000 keys. Above that it is an estimate, usually within a few percent. The `db0:keys=` field of INFO can be a few seconds old, and is an estimate above 20,000 keys."),
 };
 /* clang-format on */
 COMMAND_LIST(scan_commands, specs);

@@ -12,7 +12,7 @@ struct scan_options {
   const uint8_t *match; /* borrowed from the command; NULL: no MATCH */
   size_t match_n;
   long long count;
-  bool strings;      /* TYPE is "string" or was not given */
+  unsigned types;    /* bit i: return keys whose type is the VALUE_* i */
   const char *error; /* the error reply if the arguments are invalid, else NULL */
 };
 struct scan_options parse_scan(const struct cmd *);
@@ -22,6 +22,8 @@ struct scan_call {
   struct scan_options o;
   dw_read_options ro;
   dw_snapshot *snapshot;          /* may be NULL */
+  struct engine_point *point;     /* may be NULL */
+  long long *keys_left;           /* as in struct reading */
   const struct user_record *user; /* NULL: the user may read every key */
   const atomic_bool *cancel;      /* required if `user` is set */
   uint8_t ns;
@@ -46,5 +48,7 @@ int count_keys(const struct reading *, long long *count); /* DBSIZE */
 /* Runs any command that has CMD_WALKS, into an empty r->out. If r->takes exceeds r->room afterwards, the reply is
  * incomplete: run the command again with that much room. */
 int walk_run(struct reading *r, struct cursors *);
+/* The key_command_fn of those commands, for transactions and scripts (exec/scan_command.c). */
+int walk_in_job(struct key_command *, const struct cmd *);
 
 #endif

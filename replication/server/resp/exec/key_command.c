@@ -156,6 +156,12 @@ static int add_buffered_values(struct key_command *e) {
   return rc;
 }
 
+int key_settle_all(struct key_command *e) {
+  const int rc = add_buffered_values(e);
+  overlay_free(&e->over);
+  return rc;
+}
+
 size_t key_command_bytes_written(const struct key_command *e) {
   return (e->out ? e->out->body.len : 0) + e->over.bytes;
 }
@@ -321,6 +327,7 @@ struct job *job_borrow(const struct cmd *cmd) {
 
 void job_attach(struct job *j, struct conn *c) {
   j->db = c->db;
+  j->server = c->s;
   j->scripts = c->s->scripts;
   j->channels = c->s->delivery.channels;
   auth_attach_user(c, j);

@@ -20,6 +20,7 @@
 int key_command_run(key_command_fn, struct key_command *, const struct cmd *);
 void key_command_end(struct key_command *);                   /* frees what the context has allocated */
 size_t key_command_bytes_written(const struct key_command *); /* the size of the job's writes so far */
+int key_settle_all(struct key_command *);                     /* key_settle for every key */
 
 /* One command, or the commands of a transaction, that run atomically. */
 struct job {

@@ -213,8 +213,9 @@ static unsigned flags_of(const struct job *j) {
 bool large_job_needed(const struct conn *c, const struct job *j, size_t bytes) {
   if (c->tokens.current.source) return false; /* an idempotency token must be looked up in log order */
   const unsigned flags = flags_of(j);
-  /* Scripts never run on an event loop. A script that writes runs in log order, so a conflict never repeats it. */
-  if (flags & CMD_SCRIPT) return !(flags & CMD_WRITE) && !j->watched.len;
+  /* Scripts never run on an event loop. A script that writes runs in log order, so a conflict never repeats it.
+   * The same holds for KEYS and the like, whose conflicts could not be detected. */
+  if (flags & (CMD_SCRIPT | CMD_WALKS)) return !(flags & CMD_WRITE) && !j->watched.len;
   if (c->current.large_command) return true;
   return bytes >= LARGE_COMMAND || large_values(c, j, false);
 }
@@ -282,7 +283,7 @@ enum handled large_job_run(struct conn *c, struct job *j, size_t keys, bool writ
   *k = (struct large_command){.w = {.run = run, .after = after, .reads = !writes, .writes = writes},
                               .job = j,
                               .writes = writes,
-                              .keys = flags_of(j) & CMD_SCRIPT ? SIZE_MAX : keys,
+                              .keys = flags_of(j) & (CMD_SCRIPT | CMD_WALKS) ? SIZE_MAX : keys,
                               .wo = c->write,
                               .ro = read_now(c),
                               .proto = c->proto,

@@ -202,7 +202,7 @@ static size_t estimate(const struct conn *c, const struct job *j) {
   for (uint32_t k = 0; k < j->count && bytes < NOT_IN_MEMORY; k++) {
     const struct cmd cmd = job_command(j, k);
     const struct cmd_spec *spec = spec_of(&cmd);
-    if (spec->flags & CMD_WALKS && !j->array) return WALK_ESTIMATE;
+    if (spec->flags & CMD_WALKS) return j->array ? TOO_LARGE : WALK_ESTIMATE;
     if (!ordered_is_read(spec) || !key_command_of(&cmd)) return TOO_LARGE;
     bytes = add_values(c, &cmd, spec, bytes);
   }

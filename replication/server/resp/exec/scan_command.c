@@ -10,6 +10,7 @@
 #include "replication/server/resp/data_commands/scan.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/handlers.h"
+#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/point.h"
 #include "replication/server/resp/exec/scan_cursors.h"
 #include "replication/server/resp/server_state.h"
@@ -140,4 +141,53 @@ enum handled cmd_dbsize(struct conn *c, const struct cmd *cmd) {
   k->r = (struct reading){.e = c->s->e, .ro = read_now(c), .db = c->db, .cancel = &k->w.cancel};
   work_start(c, &k->w);
   return HANDLED;
+}
+
+/* ---- in a transaction or script ---- */
+
+#define JOB_KEYS_MAX 1000000 /* other writers may be waiting for the job */
+
+static int walk_and_reply(struct key_command *e, struct reading *r) {
+  long long keys_left = JOB_KEYS_MAX - e->keys_walked;
+  struct buf reply = {0};
+  bool fits = false;
+  r->keys_left = &keys_left;
+  r->out = &reply;
+  int rc = walk_run(r, &e->job->server->cursors);
+  e->keys_walked = JOB_KEYS_MAX - keys_left;
+  if (rc == DW_OK && keys_left < 0)
+    rc = dw_fail(DW_INVALID,
+                 "nothing was done: KEYS, SCAN, DBSIZE and RANDOMKEY can examine at most %d keys in one transaction or "
+                 "script. Use a pattern that starts with a longer prefix, or send the command on its own",
+                 JOB_KEYS_MAX);
+  if (rc == DW_OK) rc = key_reply_reserve(e, r->bytes_needed > reply.len ? r->bytes_needed : reply.len, &fits);
+  if (rc == DW_OK && fits) rc = resp_raw(e->reply, reply.data, reply.len);
+  r->keys_left = NULL;
+  r->out = NULL;
+  buf_free(&reply);
+  return rc;
+}
+
+/* A job that may write runs in log order, and any other job on a worker with a snapshot (large_job_needed). */
+int walk_in_job(struct key_command *e, const struct cmd *cmd) {
+  static const atomic_bool never;
+  const struct user_record *user = user_is(e->job->user);
+  struct reading r = {.e = e->job->server->e,
+                      .cmd = cmd,
+                      .point = e->point,
+                      .proto = e->proto,
+                      .db = e->db,
+                      .user = user && !user_may_every_key(user, PERM_READ) ? user : NULL,
+                      .cancel = &never,
+                      .room = OUT_HARD - e->bytes_needed};
+  int rc = DW_OK;
+  if (e->log) {
+    rc = key_settle_all(e);
+    if (rc == DW_OK) rc = write_view_key_snapshot(e->log, database_ns(e->db), &r.snapshot);
+    if (!e->script) e->keys_walked += dw_batch_count(e->out); /* the snapshot sorts them; scripts have a time limit */
+  }
+  if (rc == DW_OK) rc = walk_and_reply(e, &r);
+  if (e->log) write_view_end_group_if_slow(e->log);
+  dw_snapshot_destroy(r.snapshot);
+  return rc;
 }
