@@ -161,6 +161,12 @@ static int user_revoke(const struct request *a) {
   return code ? code : change(a, &w);
 }
 
+static bool is_rule_category(const char *name) {
+  for (size_t i = 0; name[0] == '@' && rule_category_name(i); i++)
+    if (strcmp(name + 1, rule_category_name(i)) == 0) return true;
+  return false;
+}
+
 static int change_commands(const struct request *a, const char *sign) {
   struct words w;
   char name[ACL_COMMAND_NAME_BYTES];
@@ -171,7 +177,7 @@ static int change_commands(const struct request *a, const char *sign) {
       return cli_fail("user", EXIT_CONFIG,
                       "COMMANDS lists too many commands to allow or deny for one user; nothing was changed");
     snprintf(name, sizeof name, "%.*s", (int)n, at);
-    if (!isalpha((unsigned char)name[0]) && strcmp(name, "@" DANGEROUS_CATEGORY) != 0)
+    if (!isalpha((unsigned char)name[0]) && !is_rule_category(name))
       return cli_fail("user", EXIT_CONFIG, "'%s' is not a command or @dangerous; use grant or revoke for permissions",
                       name);
     add(&w, sign, name);
