@@ -394,6 +394,8 @@ static void front_end_metrics(struct exposition *x) {
   const struct resp_metrics *r = &x->v->resp;
   if (x->v->has_resp) {
     expose_gauge(x, "resp_connections", r->connections, "Redis clients connected.");
+    expose_gauge(x, "resp_blocked_clients", r->blocked_clients,
+                 "Redis clients that are waiting in BLPOP, XREAD, WAIT or a similar command.");
     expose_gauge(x, "resp_connections_limit", r->max_clients,
                  "Maximum number of Redis clients. This is --max-clients, or less if the open file limit is too low.");
     expose_gauge(x, "resp_threads", r->threads, "Threads that serve Redis clients.");

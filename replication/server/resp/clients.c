@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "replication/server/resp/blocking/blocking.h"
 #include "replication/server/resp/command_catalog.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/loop.h"
@@ -95,11 +96,14 @@ void clients_show(struct conn *c) {
                         memory_order_relaxed);
 }
 
+bool client_is_blocked(const struct conn *c) {
+  return atomic_load_explicit(&c->shown.blocked, memory_order_relaxed) || waiter_is_blocked(c);
+}
+
 unsigned clients_blocked(struct resp_server *s) {
   unsigned n = 0;
   pthread_mutex_lock(&s->clients.mu);
-  for (const struct conn *c = s->clients.head; c; c = c->all_next)
-    n += atomic_load_explicit(&c->shown.blocked, memory_order_relaxed);
+  for (const struct conn *c = s->clients.head; c; c = c->all_next) n += client_is_blocked(c);
   pthread_mutex_unlock(&s->clients.mu);
   return n;
 }

@@ -26,6 +26,7 @@ struct clients {
 uint64_t clients_next_id(struct resp_server *);
 uint32_t clients_count(struct resp_server *);
 unsigned clients_blocked(struct resp_server *);
+bool client_is_blocked(const struct conn *); /* requires clients.mu, except on the connection's loop */
 
 /* On the connection's loop. */
 bool clients_add(struct conn *); /* false: there are too many clients, and the caller must refuse this one */

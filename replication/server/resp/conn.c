@@ -13,7 +13,8 @@
  * (BLOCK_END).
  *
  * A peer that has closed its side still gets its answers. It may be gone for good, which can't be told from that: so
- * nothing is waited for on its behalf any more (WAIT, DW.WAIT, a DW.READ that may wait), it hears how things stand.
+ * nothing is waited for on its behalf any more (WAIT, DW.WAIT, BLPOP, a DW.READ that may wait), it hears how things
+ * stand.
  *
  * How a connection comes about, and what holds until it has logged in: accept.c. What TLS adds: conn_encrypt.c.
  */
@@ -26,6 +27,7 @@
 #include "engine/core/engine.h"
 #include "replication/server/resp/accept.h"
 #include "replication/server/resp/auth.h"
+#include "replication/server/resp/blocking/blocking.h"
 #include "replication/server/resp/clients.h"
 #include "replication/server/resp/commands/backup.h"
 #include "replication/server/resp/commands/watch.h"
@@ -54,6 +56,7 @@ static void run_commands(struct conn *c);
 void conn_unref(struct conn *c) {
   if (--c->refs) return;
   budget_update(&c->s->memory, &c->memory.held, 0);
+  if (c->blocking.waiter) waiter_free(c->blocking.waiter);
   cold_keys_discard(c);
   large_read_discard(c);
   large_write_discard(c);
@@ -105,6 +108,7 @@ void conn_drop(struct conn *c) {
   unread_forget(c);
   clients_remove(c);
   if (c->blocking.work) atomic_store(&c->blocking.work->cancel, true);
+  if (c->blocking.waiter) waiter_release(c, WAIT_DISCONNECTED);
   auth_cancel_password_check(c);
   delivery_leave(c);
   uv_close((uv_handle_t *)&c->tcp, on_closed);
@@ -417,6 +421,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *b) {
     set_reading(c, false);
     c->input.eof = true; /* the timer answers it if it waits */
     if (c->blocking.work && c->blocking.work->waits) atomic_store(&c->blocking.work->cancel, true);
+    if (c->blocking.waiter) waiter_release(c, WAIT_DISCONNECTED);
   }
   if (n < 0 && n != UV_EOF)
     conn_drop(c); /* reset, or no memory for input */

@@ -12,6 +12,7 @@
 #include "engine/txn/counter.h"
 #include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/auth.h"
+#include "replication/server/resp/blocking/blocking.h"
 #include "replication/server/resp/commands/txn.h"
 #include "replication/server/resp/commands/watch.h"
 #include "replication/server/resp/conn.h"
@@ -350,6 +351,7 @@ enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
   if (h != HANDLED && !c->current.first_try_ns) c->current.first_try_ns = c->l->now_ns;
   if (h != HANDLED) return h;
   if (c->prefetch.keys) cold_keys_command_ended(c);
+  if (c->blocking.waiter) waiter_command_handled(c);
   if (c->current.large_write) large_write_discard(c);
   if (c->current.large_read) large_read_discard(c);
   if (c->current.large_command) large_command_free(c);

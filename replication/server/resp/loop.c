@@ -15,6 +15,7 @@
 #include "engine/commit/write_burst.h"
 #include "replication/net/listener.h"
 #include "replication/server/resp/accept.h"
+#include "replication/server/resp/blocking/blocking.h"
 #include "replication/server/resp/clients.h"
 #include "replication/server/resp/commands/dw.h"
 #include "replication/server/resp/conn.h"
@@ -147,6 +148,7 @@ static void begin_finish(struct resp_loop *l) {
     return;
   }
   l->finishing = true;
+  waiters_release_all(l->waiters, WAIT_SHUTDOWN);
   for (struct conn *c = l->conns, *next; c; c = next) {
     next = c->next;
     conn_hear_no_more(c);
@@ -190,6 +192,7 @@ static void close_rest(struct resp_loop *l) {
   uv_close((uv_handle_t *)&l->timer, NULL);
   uv_close((uv_handle_t *)&l->watch, NULL);
   uv_close((uv_handle_t *)&l->unread_timer, NULL);
+  waiters_close(l->waiters);
   uv_close((uv_handle_t *)&l->prepare, NULL);
   uv_close((uv_handle_t *)&l->check, NULL);
 }
@@ -197,6 +200,7 @@ static void close_rest(struct resp_loop *l) {
 static void on_wake(uv_async_t *a) {
   struct resp_loop *l = a->data;
   take_arrivals(l);
+  waiters_run(l->waiters);
   writes_completed(l);
   work_completed(l);
   admission_resume_waiters(l);
@@ -212,7 +216,7 @@ static void on_wake(uv_async_t *a) {
 
 static void look_out(struct resp_loop *l) {
   struct pollfd events = {.fd = uv_backend_fd(&l->uv), .events = POLLIN};
-  if (l->inflight || l->work_under_way || !l->s->processor_to_spare)
+  if (l->inflight > l->waiting_writes || l->work_under_way || !l->s->processor_to_spare)
     l->busy = false; /* others need the processor more */
   if (!l->busy) return;
   const uint64_t until_ns = server_now_ns() + LOOK_OUT_NS;
@@ -260,14 +264,11 @@ int loop_create(struct resp_server *s, struct resp_loop **out) {
   l->done_work.tail = &l->done_work.head;
   l->cold_reads.tail = &l->cold_reads.head;
   l->view = malloc(sizeof *l->view);
-  int err = l->view ? uv_loop_init(&l->uv) : UV_ENOMEM;
+  l->waiters = waiters_create(l);
+  int err = l->view && l->waiters ? uv_loop_init(&l->uv) : UV_ENOMEM;
+  if (!err && (err = uv_async_init(&l->uv, &l->wake, on_wake))) uv_loop_close(&l->uv);
   if (err) {
-    free(l->view);
-    free(l);
-    return dw_fail_errno(-err, "RESP: cannot create an event loop");
-  }
-  if ((err = uv_async_init(&l->uv, &l->wake, on_wake))) {
-    uv_loop_close(&l->uv);
+    waiters_free(l->waiters);
     free(l->view);
     free(l);
     return dw_fail_errno(-err, "RESP: cannot create an event loop");
@@ -281,6 +282,7 @@ int loop_create(struct resp_server *s, struct resp_loop **out) {
   uv_prepare_start(&l->prepare, on_prepare);
   uv_check_start(&l->check, on_check);
   pthread_mutex_init(&l->arrivals.mu, NULL);
+  waiters_open(l->waiters);
   accept_open(l);
   *out = l;
   return DW_OK;
@@ -307,6 +309,7 @@ void loop_free(struct resp_loop *l) {
   buf_free(&l->spare_in);
   buf_free(&l->spare_wire);
   free(l->encrypted_in);
+  waiters_free(l->waiters);
   free(l->view);
   free(l);
 }

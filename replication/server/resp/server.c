@@ -245,6 +245,7 @@ void resp_server_metrics(struct resp_server *s, struct resp_metrics *m) {
     m->thread_connections[i] = atomic_load(&s->loops[i]->load);
     add_counts(m, s->loops[i]);
   }
+  m->blocked_clients = clients_blocked(s);
   m->io_reads_total = io_pool_reads(s->io);
   delivery_metrics(s, m);
   stats_totals(s, all);

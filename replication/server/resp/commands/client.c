@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "replication/server/resp/blocking/blocking.h"
 #include "replication/server/resp/clients.h"
 #include "replication/server/resp/command_catalog.h"
 #include "replication/server/resp/commands/session.h"
@@ -60,7 +61,7 @@ static void client_line(const struct conn *c, const struct user_table *users, st
                input = load_size(&c->shown.input);
   local_address(c, local);
   snprintf(flags, sizeof flags, "%s%s%s", is_subscribed(c) ? "P" : "", multi >= 0 ? "x" : "",
-           atomic_load_explicit(&c->shown.blocked, memory_order_relaxed) ? "b" : "");
+           client_is_blocked(c) ? "b" : "");
   if (last >= 0) snprintf(command, sizeof command, "%s", catalog()->at[last].name);
   snprintf(user, sizeof user, "%s", user_of(c, users));
   for (char *space = user; (space = strchr(space, ' '));) *space = '-'; /* "(local socket)": spaces separate fields */
@@ -128,7 +129,7 @@ static bool check_type(struct conn *c, const struct cmd *cmd, size_t i) {
   return false;
 }
 
-/* ---- LIST, INFO, KILL -------------------------------------------------------------------------------- */
+/* ---- LIST, INFO, KILL, UNBLOCK ----------------------------------------------------------------------- */
 
 static enum handled client_info(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
@@ -261,6 +262,27 @@ static enum handled client_kill(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
+static enum handled client_unblock(struct conn *c, const struct cmd *cmd) {
+  const bool error = cmd->argc > 3 && cmd_is(cmd, 3, "ERROR");
+  bool unblocked = false;
+  long long id;
+  if (cmd->argc > 4) {
+    conn_error(c, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try CLIENT HELP.", (int)cmd->argl[1],
+               (const char *)cmd->argv[1]);
+  } else if (cmd->argc > 3 && !error && !cmd_is(cmd, 3, "TIMEOUT")) {
+    conn_error(c, "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+  } else if (!cmd_int(cmd, 2, &id)) {
+    conn_error(c, NOT_AN_INTEGER);
+  } else {
+    pthread_mutex_lock(&c->s->clients.mu);
+    for (struct conn *o = c->s->clients.head; o; o = o->all_next)
+      if (o->id == (uint64_t)id) unblocked = waiter_unblock(o, error ? WAIT_UNBLOCKED : WAIT_TIMED_OUT);
+    pthread_mutex_unlock(&c->s->clients.mu);
+    resp_int(&c->output.buf, unblocked);
+  }
+  return HANDLED;
+}
+
 /* ---- this connection --------------------------------------------------------------------------------- */
 
 static enum handled client_setname(struct conn *c, const struct cmd *cmd) {
@@ -344,12 +366,15 @@ static const struct subcommand client_subs[] = {
     {"tracking", -3, ANY_USER, client_tracking, "OFF",
      "Accepts OFF and rejects ON, because client tracking is not supported.", 0},
     {"trackinginfo", 2, ANY_USER, client_trackinginfo, "", "Always reports that client tracking is off.", 0},
+    {"unblock", -3, PERM_ADMIN, client_unblock, "<id> [TIMEOUT|ERROR]",
+     "Ends the wait of a connection in BLPOP or another command that waits for keys, as a timeout or with an error.",
+     0},
 };
 static const struct subcommands client_subcommands = {client_subs, sizeof client_subs / sizeof *client_subs};
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("client", CMD_SENTINEL, NULL, "connection", "Inspects and manages client connections.", "Client tracking and CLIENT PAUSE are not supported. A connection name can have at most 4096 bytes. LIST shows 0 for buffers that exist only in Redis. REPLY OFF and REPLY SKIP are not allowed inside MULTI, and they also suppress Pub/Sub messages.", &client_subcommands),
+    CONTAINER("client", CMD_SENTINEL, NULL, "connection", "Inspects and manages client connections.", "Client tracking and CLIENT PAUSE are not supported. A connection name can have at most 4096 bytes. UNBLOCK does not end a WAIT. LIST shows 0 for buffers that exist only in Redis. REPLY OFF and REPLY SKIP are not allowed inside MULTI, and they also suppress Pub/Sub messages.", &client_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(client_commands, specs);

@@ -168,6 +168,7 @@ enum handled read_command(struct conn *c, const struct cmd *cmd, const char *nam
 
 int reading_run_key_command(struct reading *r, struct engine_point *point, key_command_fn fn) {
   struct key_command e = {.reply = r->out, .proto = r->proto, .db = r->db, .point = point, .c = r->c, .room = r->room};
+  e.waiter = r->waiter;
   r->out->len = r->begun;
   const int rc = fn(&e, r->cmd);
   r->hits = e.hits;
@@ -186,7 +187,9 @@ static int run_key_command(struct reading *r) {
 }
 
 enum handled run_read_command(struct conn *c, const struct cmd *cmd) {
-  return read_as(c, &(struct reading){.cmd = cmd, .name = "", .run = run_key_command, .non_keys = cmd->argc - 2});
+  return read_as(
+      c, &(struct reading){
+             .cmd = cmd, .name = "", .run = run_key_command, .non_keys = cmd->argc - 2, .waiter = c->blocking.waiter});
 }
 
 enum handled cmd_get(struct conn *c, const struct cmd *cmd) {

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "engine/txn/token_internal.h"
+#include "replication/server/resp/blocking/blocking.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/script_cache.h"
 #include "replication/server/resp/exec/token.h"
@@ -143,7 +144,8 @@ static int first_try(const struct write_token *t, struct job *j, struct key_comm
   int rc = job_run(j, e);
   if (rc) return rc;
   const bool had_effect = dw_batch_count(e->out) || j->news.len;
-  if (!had_effect && (t->source == FROM_DW_TOKEN || j->lacks_script)) /* the token stays free */
+  const bool waits = e->waiter && waiter_found_nothing(e->waiter);
+  if (waits || (!had_effect && (t->source == FROM_DW_TOKEN || j->lacks_script))) /* the token stays free */
     return resp_convert(e->reply, proto);
   shorten(e->reply, &result);
   rc = begin_extra(extra, t->source == FROM_DW_ONCE, fingerprint);

@@ -18,6 +18,7 @@
 #include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
 #include "replication/server/resp/auth.h"
+#include "replication/server/resp/blocking/blocking.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/format_upgrade.h"
@@ -37,6 +38,7 @@
 /* ---- the queue ----------------------------------------------------------------------------------- */
 
 static void pending_free(struct pending_write *p) {
+  if (p->waiter) waiter_free(p->waiter);
   buf_free(&p->reply);
   job_free(p->job);
   if (p->loaded) loaded_keys_unref(p->loaded);
@@ -101,6 +103,10 @@ static void say(struct conn *c, struct pending_write *p) {
     return;
   }
   if (p->lsn) c->last_lsn = p->lsn;
+  if (p->waiter && waiter_found_nothing(p->waiter)) {
+    waiter_reply(p->waiter);
+    return;
+  }
   if (p->job && p->job->selects) c->db = p->job->selected;
   if (p->token.source) tokens_job_answered(c, &p->token, p->job, &p->reply);
   if (p->reply.len) {
@@ -157,7 +163,7 @@ enum sending { SEND_COPY, SEND_TAKING, SEND_JOB };
 
 static int decide(void *arg, struct write_view *view, dw_batch *out) {
   struct pending_write *p = arg;
-  struct key_command e = {.proto = p->proto, .reply = &p->reply, .log = view, .out = out};
+  struct key_command e = {.proto = p->proto, .reply = &p->reply, .log = view, .out = out, .waiter = p->waiter};
   if (p->loaded) write_view_use_prefetched(view, loaded_keys_set(p->loaded));
   int rc = p->token.source ? token_run_job(&p->token, p->job, &e) : job_run(p->job, &e);
   key_command_end(&e);
@@ -165,11 +171,16 @@ static int decide(void *arg, struct write_view *view, dw_batch *out) {
   return resp_lost() && rc == DW_OK ? dw_fail_nomem(p->reply.len) : rc;
 }
 
+static int decide_or_wait(void *arg, struct write_view *view, dw_batch *out) {
+  return waiter_decide(((struct pending_write *)arg)->waiter, view, out, decide, arg);
+}
+
 static int send_it(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
   dw_engine *e = c->s->e;
   if (kind == SEND_COPY) return engine_write_async(e, &c->write, batch, queue_committed, p);
   if (kind == SEND_TAKING) return engine_write_taking(e, &c->write, batch, queue_committed, p);
-  return conditional_write_async(e, &c->write, NULL, &(struct conditional_write){decide, p}, true, queue_committed, p);
+  const struct conditional_write write = {p->waiter ? decide_or_wait : decide, p};
+  return conditional_write_async(e, &c->write, NULL, &write, true, queue_committed, p);
 }
 
 static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
@@ -283,6 +294,7 @@ void write_job(struct conn *c, struct job *j, const struct cmd *cmd, size_t byte
   p->job = j;
   if (c->prefetch.keys) p->loaded = loaded_keys_ref(c);
   job_attach(j, c);
+  if (c->blocking.waiter) waiter_attach(c->blocking.waiter, p);
   write_start(c, p, NULL, SEND_JOB);
 }
 
@@ -304,7 +316,8 @@ void writes_completed(struct resp_loop *l) {
   admission_wake_loops(l->s);
   const uint64_t now = server_now_ns();
   for (struct pending_write *p = first, *next; p; p = next) {
-    next = p->done_next; /* queue_drain() frees it */
+    next = p->done_next;                                              /* queue_drain() frees it */
+    if (p->waiter && waiter_has_waited(p->waiter)) p->begun_ns = now; /* the time spent waiting is not latency */
     stats_write_ends(p, now);
     l->inflight--;
     p->done = true;

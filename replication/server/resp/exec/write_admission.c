@@ -1,7 +1,8 @@
 /* Admission control for the writes of all clients.
  *
  * The engine queues a loop's writes even if its queue is full (engine/commit/write_burst.h), so these limits are what
- * bounds them. The writes of workers (large_command.c) are not counted.
+ * bounds them. The writes of workers (large_command.c) and blocking commands are not counted; a connection has at most
+ * one of those.
  *
  * A connection that finds no capacity joins its loop's waiting line. While any connection on any loop is waiting, new
  * writers also join a line; otherwise busy clients would take all freed capacity and starve the waiting ones. When
@@ -65,12 +66,14 @@ void admission_leave_line(struct conn *c) {
 }
 
 void admission_write_started(struct resp_server *s, const struct pending_write *p) {
+  if (p->waiter) return;
   atomic_fetch_add(&s->room.inflight, 1);
   atomic_fetch_add(&s->room.bytes, p->bytes);
   if (pacing_active(s->room.pacing)) pacing_charge(s->room.pacing, &p->c->blocking.paced, p->bytes, server_now_ns());
 }
 
 void admission_write_ended(struct resp_server *s, const struct pending_write *p) {
+  if (p->waiter) return;
   atomic_fetch_sub(&s->room.inflight, 1);
   atomic_fetch_sub(&s->room.bytes, p->bytes);
   /* A short command such as APPEND or EXPIRE can log a long value, whose size was unknown when the write started. */
