@@ -154,6 +154,29 @@ START_TEST(whoever_hears_of_a_write_can_read_it_on_any_node) {
 }
 END_TEST
 
+START_TEST(sharded_channels_have_their_own_names_on_every_node) {
+  struct resp_server *servers[] = {server, serve_follower(1), serve_follower(2)};
+  int subs[3];
+  for (int n = 0; n < 3; n++) {
+    subs[n] = talk_connect(resp_server_port(servers[n]));
+    talk(subs[n], "PSUBSCRIBE *\r\nSSUBSCRIBE c\r\n",
+         "*3\r\n$10\r\npsubscribe\r\n$1\r\n*\r\n:1\r\n*3\r\n$10\r\nssubscribe\r\n$1\r\nc\r\n:1\r\n");
+  }
+  talk(fd, "PUBSUB SHARDCHANNELS\r\nPUBSUB SHARDNUMSUB c\r\n", "*1\r\n$1\r\nc\r\n*2\r\n$1\r\nc\r\n:1\r\n");
+  talk(fd, "MULTI\r\nSET k 1\r\nSPUBLISH c 1\r\nEXEC\r\nPUBLISH c 2\r\n", QUEUED_TWO "*2\r\n+OK\r\n:1\r\n:2\r\n");
+  talk_expect(sub, MESSAGE("2"));
+  for (int n = 0; n < 3; n++) {
+    talk_expect(subs[n], "*3\r\n$8\r\nsmessage\r\n$1\r\nc\r\n$1\r\n1\r\n"
+                         "*4\r\n$8\r\npmessage\r\n$1\r\n*\r\n$1\r\nc\r\n$1\r\n2\r\n");
+    talk(subs[n], "SUNSUBSCRIBE\r\n", "*3\r\n$12\r\nsunsubscribe\r\n$1\r\nc\r\n:0\r\n");
+    hears_nothing(subs[n]);
+    close(subs[n]);
+  }
+  resp_server_stop(servers[2]);
+  resp_server_stop(servers[1]);
+}
+END_TEST
+
 START_TEST(a_transaction_in_doubt_publishes_nothing) {
   char said[400];
   struct proxy *link = proxy_start(cluster.node[0].port);
@@ -189,6 +212,7 @@ int main(void) {
   tcase_add_test(t, only_the_node_speaks_on_sentinels_channels);
   tcase_add_test(t, who_does_not_read_is_let_go_and_counted);
   tcase_add_test(t, whoever_hears_of_a_write_can_read_it_on_any_node);
+  tcase_add_test(t, sharded_channels_have_their_own_names_on_every_node);
   tcase_add_test(t, a_transaction_in_doubt_publishes_nothing);
   tcase_add_loop_test(t, a_publisher_at_a_former_primary_is_sent_to_look_for_the_new_one, 0, 3);
   suite_add_tcase(s, t);

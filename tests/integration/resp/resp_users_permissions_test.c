@@ -44,7 +44,8 @@ static void check_open(const char *name, const char *sub, unsigned asks) {
   static const char before_log_in[] = " auth hello quit reset ";
   static const char any_user[] =
       " ping echo time select multi exec discard unwatch wait dw.lsn dw.read dw.mode dw.wait info role cluster readonly"
-      " readwrite unsubscribe punsubscribe command| sentinel| module|list acl|whoami acl|cat client|getname"
+      " readwrite unsubscribe punsubscribe sunsubscribe"
+      " command| sentinel| module|list acl|whoami acl|cat client|getname"
       " client|getredir client|id client|info client|no-evict client|no-touch client|reply client|setinfo "
       "client|setname"
       " client|tracking client|trackinginfo ";
@@ -82,10 +83,14 @@ END_TEST
 /* ---- keys ------------------------------------------------------------------------------------------ */
 
 START_TEST(test_each_key_of_a_command_needs_its_pattern) {
-  static const char *const refused[] = {
-      "GET w:1",        "SET r:1 x",  "MGET a:1 w:1",  "MSET a:1 x r:1 x", "DEL a:1 r:1",         "SET w:1 x GET",
-      "INCR w:1",       "GETDEL r:1", "COPY w:1 a:1",  "COPY a:1 r:1",     "RENAME r:1 a:1",      "RENAME w:1 a:1",
-      "RENAME a:1 r:1", "MOVE w:1 1", "WATCH a:1 w:1", "EXISTS w:1",       "OBJECT ENCODING w:1", "MEMORY USAGE w:1"};
+  static const char *const refused[] = {"GET w:1",          "SET r:1 x",           "MGET a:1 w:1",
+                                        "MSET a:1 x r:1 x", "DEL a:1 r:1",         "SET w:1 x GET",
+                                        "INCR w:1",         "GETDEL r:1",          "COPY w:1 a:1",
+                                        "COPY a:1 r:1",     "RENAME r:1 a:1",      "RENAME w:1 a:1",
+                                        "RENAME a:1 r:1",   "MOVE w:1 1",          "WATCH a:1 w:1",
+                                        "EXISTS w:1",       "OBJECT ENCODING w:1", "MEMORY USAGE w:1",
+                                        "SETBIT w:1 0 1",   "BITOP OR r:1 a:1",    "BITOP OR a:1 r:1 w:1",
+                                        "LCS a:1 w:1"};
   const int app = user("app", PATTERNS);
   ANSWERS(fd, OK, "MSET a:1 1 r:1 2 w:1 3");
   for (int db = 1; db >= 0; db--) {
@@ -134,6 +139,10 @@ START_TEST(test_walks_show_no_trace_of_other_keys) {
   ANSWERS(app, "*2\r\n$3\r\na:1\r\n$3\r\nr:1\r\n", "KEYS *");
   for (int i = 0; i < 20; i++) ck_assert_msg(strstr(ask(app, "RANDOMKEY"), "a:1") || strstr(reply, "r:1"), "%s", reply);
   ANSWERS(blind, "$-1\r\n", "RANDOMKEY");
+  talk(blind, "MULTI\r\nKEYS *\r\nRANDOMKEY\r\nSCAN 0\r\nEXEC\r\n",
+       OK "+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*3\r\n*0\r\n$-1\r\n*2\r\n$1\r\n0\r\n*0\r\n");
+  talk(app, "MULTI\r\nMSET a:2 x w:2 x\r\nKEYS *\r\nEXEC\r\n",
+       OK "+QUEUED\r\n+QUEUED\r\n*2\r\n" OK "*3\r\n$3\r\na:1\r\n$3\r\na:2\r\n$3\r\nr:1\r\n");
   close(app);
   close(blind);
 }
@@ -161,6 +170,7 @@ START_TEST(test_a_script_has_the_rights_of_who_runs_it) {
   MENTIONS(app, "can't access at least one of the keys", "EVAL \"return redis.call('set','r:1','x')\" 0");
   MENTIONS(app, "can't access at least one of the keys", "EVAL_RO \"return redis.call('get','w:1')\" 0");
   MENTIONS(app, "can't run this command", "EVAL \"return redis.call('flushall')\" 0");
+  MENTIONS(app, "can't run this command", "EVAL \"return redis.call('dbsize')\" 0");
   MENTIONS(app, "can't publish", "EVAL \"return redis.call('publish','other','x')\" 0");
   talk(app, "MULTI\r\nEVAL \"return redis.call('get','b')\" 0\r\n", OK "+QUEUED\r\n");
   MENTIONS(app, "can't access", "EXEC");
@@ -194,6 +204,8 @@ START_TEST(test_a_subscriber_who_loses_a_channel_hears_no_more_of_it) {
   const int app = user("app", PATTERNS), writer = user("writer", "+@write");
   ANSWERS(app, NOT_HIS_CHANNEL, "PSUBSCRIBE c:1*");
   ANSWERS(app, NOT_HIS_CHANNEL, "SUBSCRIBE c:1 d");
+  ANSWERS(app, NOT_HIS_CHANNEL, "SSUBSCRIBE c:1 d");
+  ANSWERS(app, NOT_HIS_CHANNEL, "SPUBLISH d x");
   MENTIONS(writer, ":1", "SUBSCRIBE +switch-master");
   MENTIONS(app, ":1", "PSUBSCRIBE c:*");
   ANSWERS(fd, OK, "ACL SETUSER app resetkeys");
@@ -346,6 +358,8 @@ START_TEST(test_the_last_matching_command_rule_decides) {
                                         {"+@write -incr +@read", "-@all +@read +@write -incr"},
                                         {"-@dangerous +@write", "-@all +@write -@dangerous +@write"},
                                         {"-@dangerous +@write -@write", "-@all -@dangerous"},
+                                        {"+@all -hget -@hash +hset", "+@all -@hash +hset"},
+                                        {"+@read -@set +@set", "-@all +@read"},
                                         {"+@all -get -@all", "-@all"}};
   char line[100];
   for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
@@ -358,7 +372,19 @@ START_TEST(test_the_last_matching_command_rule_decides) {
   MENTIONS(app, "databases", "CONFIG GET databases");
   ANSWERS(app, "$-1\r\n", "GETDEL a");
   MENTIONS(app, "\r\nflushall\r\n", "ACL CAT dangerous");
+  MENTIONS(app, "can only allow a command that was denied", "ACL SETUSER other +@read +@hash");
+  ANSWERS(fd, OK, "ACL SETUSER app -@set");
+  MENTIONS(app, NO_RIGHT, "SADD s 1");
+  ANSWERS(app, OK, "SET s 1");
   close(app);
+}
+END_TEST
+
+START_TEST(test_a_rule_about_a_command_of_a_newer_release_is_kept) {
+  static const char expected[] = "-future -get ";
+  struct user_record u = {.rights = PERM_READ, .command_rules = "-future ", .command_rules_n = 8};
+  ck_assert_int_eq(command_rule_add(&u, catalog(), false, "get", 3), DW_OK);
+  ck_assert_mem_eq(u.command_rules, expected, sizeof expected);
 }
 END_TEST
 
@@ -403,6 +429,7 @@ int main(void) {
   tcase_add_test(some, test_every_command_can_be_denied_and_older_releases_refuse_it_too);
   tcase_add_test(some, test_the_last_matching_command_rule_decides);
   tcase_add_test(some, test_a_change_of_permissions_by_an_older_release_replaces_the_command_rules);
+  tcase_add_test(some, test_a_rule_about_a_command_of_a_newer_release_is_kept);
   suite_add_tcase(s, some);
   return check_main(s);
 }
