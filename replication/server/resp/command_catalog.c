@@ -32,7 +32,7 @@ static unsigned categories_of(const struct cmd_spec *spec, unsigned asks) {
       [IN_LIST] = {"list", " sort sort_ro "},
       [IN_SET] = {"set", " sort sort_ro "},
       [IN_SORTED_SET] = {"sorted-set", " sort sort_ro "},
-      [IN_STREAM] = {"stream", ""},
+      [IN_STREAM] = {"stream", " dw.xrestore "},
       [IN_BITMAP] = {"bitmap", ""},
       [IN_BLOCKING] = {"", " blpop brpop blmove brpoplpush blmpop bzpopmin bzpopmax bzmpop xread xreadgroup "}};
   const bool flushes = asks & EVERY_KEY && asks & PERM_WRITE;

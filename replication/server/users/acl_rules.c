@@ -200,8 +200,13 @@ static void make_unavailable(struct user_record *u, const struct acl_command *c)
 void user_fallback(const struct user_record *u, const struct acl_catalog *commands, struct user_record *out) {
   *out = *u;
   out->command_rules_n = 0;
-  for (size_t i = 0; u->command_rules_n && i < commands->count; i++)
-    if (command_denied(u, &commands->at[i])) make_unavailable(out, &commands->at[i]);
+  for (size_t i = 0; u->command_rules_n && i < commands->count; i++) {
+    struct acl_command c = commands->at[i];
+    /* -@dangerous must not cost the write permission for RESTORE and SORT, which those releases do not have. */
+    if (c.needs == NEEDS_ALL_PERMS && (c.rights | PERM_READ) == READ_AND_WRITE && c.rights & PERM_WRITE)
+      c.categories &= ~(1u << IN_DANGEROUS);
+    if (command_denied(u, &c)) make_unavailable(out, &c);
+  }
 }
 
 /* ---- a rule ------------------------------------------------------------------------------------------ */

@@ -344,6 +344,8 @@ START_TEST(test_every_command_can_be_denied_and_older_releases_refuse_it_too) {
     if (!s->subs && !(s->rights & ANYBODY)) check_denial(app, s, NULL);
     for (size_t k = 0; s->subs && k < s->subs->count; k++) check_denial(app, s, &s->subs->at[k]);
   }
+  ANSWERS(fd, OK, "ACL SETUSER app +@all -@dangerous");
+  ck_assert(user_has(app_of_older_release(), PERM_WRITE));
   close(app);
 }
 END_TEST
