@@ -116,6 +116,23 @@ START_TEST(of_one_commit_stays_what_is_put_behind_its_last_flush) {
 }
 END_TEST
 
+START_TEST(a_transaction_that_examines_too_many_keys_writes_nothing) {
+  enum { KEYS = 20000, LIMIT = 1000000 };
+  char reply[400];
+  dw_batch *b = dw_batch_create();
+  for (uint32_t key = 0; key < KEYS; key++) ck_assert_int_eq(dw_batch_put(b, &key, sizeof key, "", 0), DW_OK);
+  ck_assert_int_eq(dw_write(primary->e, NULL, b, NULL), DW_OK);
+  dw_batch_destroy(b);
+  talk(fd, "MULTI\r\nSET a 1\r\n", OK "+QUEUED\r\n");
+  for (int i = 0; i < LIMIT / KEYS; i++) talk(fd, "DBSIZE\r\n", "+QUEUED\r\n");
+  talk_send(fd, "EXEC\r\n");
+  talk_reply(fd, reply, sizeof reply);
+  ck_assert_msg(strstr(reply, "at most 1000000 keys"), "%s", reply);
+  talk(fd, "EXISTS a\r\nMULTI\r\nSET a 1\r\nFLUSHDB\r\nSET b 1\r\nDBSIZE\r\nEXEC\r\n",
+       ":0\r\n" OK "+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*4\r\n" OK OK OK ":1\r\n");
+}
+END_TEST
+
 START_TEST(space_that_a_snapshot_has_kept_until_the_end_comes_back_after_the_next_start) {
   dw_snapshot *snapshot;
   fill(MUCH);
@@ -153,6 +170,7 @@ int main(void) {
   tcase_add_checked_fixture(t, resp_fixture_start, resp_fixture_end);
   tcase_add_loop_test(t, a_flush_is_one_commit_that_changes_every_key_and_leaves_readers_their_point, 0, 2);
   tcase_add_test(t, of_one_commit_stays_what_is_put_behind_its_last_flush);
+  tcase_add_test(t, a_transaction_that_examines_too_many_keys_writes_nothing);
   tcase_add_test(t, space_that_a_snapshot_has_kept_until_the_end_comes_back_after_the_next_start);
   tcase_add_test(t, a_flush_that_was_answered_outlasts_kill_9);
   suite_add_tcase(s, t);

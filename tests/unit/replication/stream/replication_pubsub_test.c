@@ -2,6 +2,7 @@
  * control window, and never delay the log. */
 #include <stdlib.h>
 
+#include "replication/protocol/pubsub_sharded.h"
 #include "replication/stream/shipper_internal.h"
 #include "tests/support/check_main.h"
 #include "tests/support/models/repl_sim.h"
@@ -45,6 +46,17 @@ START_TEST(items_of_any_size_arrive_whole_and_in_order) {
   static const size_t sizes[] = {0, 1, PUBSUB_PIECE - 40, PUBSUB_PIECE, sizeof text, 7};
   sim.fragment = 5000;
   for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) ck_assert(publish(sizes[i]));
+  sim_pass(&sim, 50);
+  ck_assert(heard_all());
+}
+END_TEST
+
+START_TEST(an_older_follower_is_sent_no_sharded_messages) {
+  const struct pubsub_item m = {.hops = PUBSUB_SHARDED};
+  f->link.ship->hello.formats.features = _i ? PUBSUB_SHARDED_FEATURE : 0;
+  ck_assert(shipper_news(f->link.ship, &m));
+  if (_i) ck_assert_int_eq(pubsub_item_put(&told, &m), DW_OK);
+  ck_assert(publish(1));
   sim_pass(&sim, 50);
   ck_assert(heard_all());
 }
@@ -136,6 +148,7 @@ int main(void) {
   tcase_add_test(t, on_a_link_that_is_stuck_a_block_stands_behind_one_piece);
   tcase_add_test(t, what_waited_on_one_connection_is_not_heard_on_the_next);
   tcase_add_test(t, a_follower_that_has_not_asked_is_sent_none);
+  tcase_add_loop_test(t, an_older_follower_is_sent_no_sharded_messages, 0, 2);
   tcase_add_test(t, streams_that_break_the_rules_are_corrupt);
   suite_add_tcase(s, t);
   return check_main(s);
