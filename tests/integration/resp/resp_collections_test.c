@@ -134,6 +134,48 @@ START_TEST(test_long_reads_return_every_element) {
 }
 END_TEST
 
+/* The tree has three levels, and a worker runs the long reads. */
+START_TEST(test_ranks_and_sorting_in_a_long_sorted_set) {
+  static const char *const reads[] = {"ZRANGE z 0 -1\r\n", "ZRANGE z + - BYLEX REV\r\n", "ZUNION 2 z s\r\n",
+                                      "SORT_RO s BY w:* GET #\r\n", "ZPOPMAX z 9000\r\n"};
+  char expected[32];
+  fill_set("s", MANY);
+  ck_assert_int_eq(talk_int(fd, "ZUNIONSTORE z 1 s\r\n"), MANY);
+  for (unsigned rank = 0; rank < MANY; rank += 357) {
+    snprintf(expected, sizeof expected, ":%u\r\n", rank);
+    ANSWERS(fd, expected, "ZRANK z %05u", rank);
+    ANSWERS(fd, expected, "ZLEXCOUNT z - (%05u", rank);
+    snprintf(expected, sizeof expected, "*1\r\n$5\r\n%05u\r\n", rank);
+    ANSWERS(fd, expected, "ZRANGE z %u %u", rank, rank);
+    ANSWERS(fd, expected, "ZREVRANGE z -%u -%u", rank + 1, rank + 1);
+  }
+  for (size_t i = 0; i < sizeof reads / sizeof *reads; i++) {
+    talk_send(fd, reads[i]);
+    ck_assert_uint_eq(distinct_members(), MANY);
+  }
+  ANSWERS(fd, ":0\r\n", "EXISTS z");
+}
+END_TEST
+
+START_TEST(test_a_sort_that_needs_too_much_memory_fails) {
+  size_t n;
+  send_large("SADD", "s", NULL, COLLECTION_MEMBER_BYTES);
+  talk_expect(fd, ":1\r\n");
+  fill_set("t", MANY);
+  n = (size_t)sprintf(long_reply, "ZUNIONSTORE t 257");
+  for (int i = 0; i < 257; i++) n += (size_t)sprintf(long_reply + n, " s");
+  n += (size_t)sprintf(long_reply + n, "\r\nSORT t STORE t");
+  for (int i = 0; i < 2000; i++) n += (size_t)sprintf(long_reply + n, " GET #");
+  strcpy(long_reply + n, "\r\n");
+  talk_send(fd, long_reply);
+  for (int i = 0; i < 2; i++) {
+    long_reply[hear()] = 0;
+    ck_assert_msg(strstr(long_reply, "bytes of memory to sort"), "%.200s", long_reply);
+  }
+  ck_assert_int_eq(talk_int(fd, "SCARD t\r\n"), MANY);
+}
+END_TEST
+
 /* The first run of the transaction has too little memory for its reply, and must leave no trace. */
 START_TEST(test_a_large_transaction_changes_collections_once) {
   fill_set("s", MANY);
@@ -232,6 +274,8 @@ int main(void) {
   tcase_add_test(t, test_a_command_with_a_token_runs_once_and_replies_as_without_one);
   tcase_add_test(t, test_each_key_needs_the_permission_for_what_the_command_does_with_it);
   tcase_add_test(t, test_long_reads_return_every_element);
+  tcase_add_test(t, test_ranks_and_sorting_in_a_long_sorted_set);
+  tcase_add_test(t, test_a_sort_that_needs_too_much_memory_fails);
   tcase_add_test(t, test_a_large_transaction_changes_collections_once);
   tcase_add_test(t, test_pipelined_reads_of_a_large_collection_wait_instead_of_failing);
   tcase_add_test(t, test_a_command_that_exceeds_a_limit_changes_nothing);
