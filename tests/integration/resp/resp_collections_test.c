@@ -20,7 +20,7 @@ static size_t hear(void) {
 static void fill_set(const char *key, unsigned count) {
   size_t n = (size_t)sprintf(long_reply, "SADD %s", key);
   for (unsigned i = 0; i < count; i++) n += (size_t)sprintf(long_reply + n, " %05u", i);
-  strcpy(long_reply + n, "\r\n");
+  memcpy(long_reply + n, "\r\n", 3);
   ck_assert_int_eq(talk_int(fd, long_reply), count);
 }
 
@@ -31,7 +31,7 @@ static void send_large(const char *name, const char *key, const char *field, siz
   if (field) at += (size_t)sprintf(long_reply + at, "$%zu\r\n%s\r\n", strlen(field), field);
   at += (size_t)sprintf(long_reply + at, "$%zu\r\n", n);
   memset(long_reply + at, 'v', n);
-  strcpy(long_reply + at + n, "\r\n");
+  memcpy(long_reply + at + n, "\r\n", 3);
   talk_send(fd, long_reply);
 }
 
@@ -166,7 +166,7 @@ START_TEST(test_a_sort_that_needs_too_much_memory_fails) {
   for (int i = 0; i < 257; i++) n += (size_t)sprintf(long_reply + n, " s");
   n += (size_t)sprintf(long_reply + n, "\r\nSORT t STORE t");
   for (int i = 0; i < 2000; i++) n += (size_t)sprintf(long_reply + n, " GET #");
-  strcpy(long_reply + n, "\r\n");
+  memcpy(long_reply + n, "\r\n", 3);
   talk_send(fd, long_reply);
   for (int i = 0; i < 2; i++) {
     long_reply[hear()] = 0;
