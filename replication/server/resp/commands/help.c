@@ -88,7 +88,8 @@ static void describe(struct conn *c, const struct cmd_spec *s, const struct subc
   resp_array(out, 10);
   resp_bulk_str(out, entry->name);
   resp_int(out, sub ? sub->arity : s->arity);
-  const bool blocks = entry->categories >> IN_BLOCKING & 1, movable_keys = flags & CMD_SCRIPT || s->find_keys;
+  const bool blocks = entry->categories >> IN_BLOCKING & 1,
+             movable_keys = flags & CMD_SCRIPT || s->find_keys || s->rights & SORT_PATTERNS;
   resp_set(out, c->proto, 1u + blocks + movable_keys);
   resp_simple(out, flags & CMD_WRITE ? "write" : flags & CMD_READ ? "readonly" : "fast");
   if (blocks) resp_simple(out, "blocking");
