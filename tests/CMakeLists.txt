@@ -43,7 +43,7 @@ function(dw_test source)
   if(DW_SANITIZE)
     target_link_libraries(${name} PRIVATE dw_sanitizer_speed)
   endif()
-  if(name MATCHES "^(resp_sentinel_client|replication_golden|engine_diverged)_test$") # a path in the flags: ccache knows no other checkout's
+  if(name MATCHES "^(resp_sentinel_client|replication_golden|engine_diverged|engine_collection_golden)_test$") # a path in the flags: ccache knows no other checkout's
     target_compile_definitions(${name} PRIVATE DW_GOLDEN_DIR="${CMAKE_CURRENT_SOURCE_DIR}/golden")
   endif()
   if(TARGET dw_test_support)
@@ -319,7 +319,7 @@ endif()
 
 # Real daemons that lag on purpose, keys that are put back, and the commands of docs/operations/backup/copying.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  foreach(name delayed_follower restoring_keys restoring_members copying)
+  foreach(name delayed_follower restoring_keys recovering_collections restoring_members copying)
     add_test(NAME integration.${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/recovery/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
     set_tests_properties(integration.${name} PROPERTIES TIMEOUT 300 LABELS integration)
   endforeach()

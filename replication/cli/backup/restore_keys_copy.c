@@ -3,9 +3,11 @@
  *   keys of the source   GET and PEXPIRETIME read the current state; a key that differs is SET with its expiry time
  *   keys of the cluster  SCAN finds those that the source lacks; they are counted or deleted
  *
+ * A collection is compared with DUMP and written with RESTORE. A large one is built in pieces under a temporary key and
+ * then renamed. Its stored records are never copied, because their ids belong to the history of the source.
+ *
  * Only differences are written, so an interrupted run can be repeated. If the old value has expired by the cluster's
- * clock, the
- * key is left unchanged, because that value would be gone by now anyway. */
+ * clock, the key is left unchanged, because that value would be gone by now anyway. */
 #include "replication/cli/backup/restore_keys_copy.h"
 
 #include <stdio.h>
@@ -16,8 +18,10 @@
 #include "engine/expiry/ttl.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/interrupt.h"
+#include "replication/cli/load/load_value.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
+#include "replication/server/rdb/writer.h"
 #include "replication/server/resp/client/call.h"
 #include "wal/base/rfc3339.h"
 
@@ -26,6 +30,10 @@
 #define GROUP_BYTES (8u << 20)
 #define SCAN_COUNT "512" /* this many keys of the maximum length fit into REPLY_BYTES */
 #define REPLY_BYTES (DW_MAX_VALUE_BYTES + 64u)
+#define COMPARED_BYTES (60u << 20) /* a larger collection is assumed to differ */
+#define ONE_WRITE_BYTES (4u << 20) /* a larger collection is written in pieces */
+#define ELEMENT_BYTES 64u          /* roughly what the log needs for an element, besides its data */
+#define TEMPORARY_SUFFIX ":dabbawal-restore"
 
 typedef unsigned long long ull;
 
@@ -42,7 +50,8 @@ enum fate {
 };
 
 struct item {
-  size_t at, klen, vlen; /* key and value in `bytes` */
+  size_t at, klen, vlen; /* key and value in `bytes`; a collection's value is its DUMP payload, or empty if too large */
+  bool collection, in_pieces;
   uint64_t deadline_ms;
   enum fate fate;
 };
@@ -50,6 +59,7 @@ struct item {
 struct run {
   const struct keys_copy *opt;
   dw_engine *then;
+  dw_snapshot *snapshot;
   struct resp_client *client;
   unsigned db;
   struct item items[GROUP_KEYS];
@@ -57,6 +67,8 @@ struct run {
   struct buf bytes, out;
   int (*hear)(struct run *, size_t nth, const struct resp_reader *); /* handles the replies to the pending commands */
   size_t asked, heard;
+  bool expects_errors; /* `hear` handles error replies */
+  bool renamed;
   uint64_t now_ms;
   char cursor[32];
   uint64_t count[FATES];
@@ -64,10 +76,18 @@ struct run {
 
 /* ---- requests and replies ---- */
 
+static int refused(const struct run *r, const struct resp_reader *reply) {
+  const int shown = reply->text.len < 300 ? (int)reply->text.len : 300;
+  return dw_fail(DW_INVALID, "%s answers: %.*s", r->opt->address, shown, reply->text.data);
+}
+
+static bool is_error(const struct resp_reader *reply, const char *code) {
+  return reply->has_error && reply->text.len >= strlen(code) && memcmp(reply->text.data, code, strlen(code)) == 0;
+}
+
 static int on_reply(void *arg, const struct resp_reader *reply) {
   struct run *r = arg;
-  const int shown = reply->text.len < 300 ? (int)reply->text.len : 300;
-  if (reply->has_error) return dw_fail(DW_INVALID, "%s answers: %.*s", r->opt->address, shown, reply->text.data);
+  if (reply->has_error && !r->expects_errors) return refused(r, reply);
   if (reply->text_cut || r->heard == r->asked)
     return dw_fail(DW_CORRUPT, "%s sent an unexpected or oversized reply", r->opt->address);
   const size_t nth = r->heard++;
@@ -89,6 +109,7 @@ static int exchange(struct run *r, int (*hear)(struct run *, size_t, const struc
   r->hear = hear;
   while (rc == DW_OK && r->heard < r->asked) rc = resp_client_pump(r->client);
   r->out.len = r->asked = r->heard = 0;
+  r->expects_errors = false;
   return rc == DW_OK && interrupt_signal() ? dw_fail(DW_CLOSED, "interrupted by a signal") : rc;
 }
 
@@ -121,17 +142,24 @@ static int hear_time(struct run *r, const struct resp_reader *reply) {
   return DW_OK;
 }
 
-/* The replies are TIME, then GET and PEXPIRETIME for each key. */
+/* Returns the command that reads the key's current value. */
+static const char *read_command(const struct item *i) {
+  return !i->collection ? "GET" : i->vlen ? "DUMP" : "EXISTS";
+}
+
+/* The replies are TIME, then read_command and PEXPIRETIME for each key. */
 static int hear_state(struct run *r, size_t nth, const struct resp_reader *reply) {
-  if (nth == 0) return hear_time(r, reply);
+  if (nth == 0) return reply->has_error ? refused(r, reply) : hear_time(r, reply);
   struct item *i = &r->items[(nth - 1) / 2];
   const struct buf *text = &reply->text;
-  const bool same =
-      nth % 2 ? text->len == i->vlen && (!i->vlen || !memcmp(text->data, r->bytes.data + i->at + i->klen, i->vlen))
-              : number_in(text->data, text->len) == i->deadline_ms;
+  /* These errors mean that the key now has another type, or has become too large for DUMP. */
+  if (reply->has_error && !(nth % 2 && is_error(reply, i->collection ? "ERR " : "WRONGTYPE"))) return refused(r, reply);
+  const bool same = nth % 2 ? reply->kind == '$' && text->len == i->vlen &&
+                                  (!i->vlen || !memcmp(text->data, r->bytes.data + i->at + i->klen, i->vlen))
+                            : number_in(text->data, text->len) == i->deadline_ms;
   if (deadline_passed(i->deadline_ms, r->now_ms))
     i->fate = FATE_EXPIRED;
-  else if (nth % 2 && reply->kind == '_')
+  else if (nth % 2 && (reply->kind == '_' || (reply->kind == ':' && !number_in(text->data, text->len))))
     i->fate = FATE_MISSING;
   else if (!same && i->fate == FATE_UNCHANGED)
     i->fate = r->opt->only_missing ? FATE_DIFFERS_KEPT : FATE_DIFFERS;
@@ -155,41 +183,113 @@ static int ask_set(struct run *r, const struct item *i) {
   return ask(r, argc, argv, argl);
 }
 
-/* The written items have been moved to the front of `items`. A nil reply means that another client created the key
- * first. */
+static int ask_restore(struct run *r, const struct item *i) {
+  char deadline[24];
+  const uint8_t *key = r->bytes.data + i->at;
+  const size_t n = (size_t)snprintf(deadline, sizeof deadline, "%llu", (ull)i->deadline_ms);
+  return ask(r, r->opt->only_missing ? 5 : 6,
+             (const void *[]){"RESTORE", key, deadline, key + i->klen, "ABSTTL", "REPLACE"},
+             (size_t[]){7, i->klen, n, i->vlen, 6, 7});
+}
+
+/* The written items have been moved to the front of `items`. A nil reply or BUSYKEY means that another client created
+ * the key first. */
 static int hear_set(struct run *r, size_t nth, const struct resp_reader *reply) {
-  r->count[reply->kind == '_' ? FATE_DIFFERS_KEPT : r->items[nth].fate]++;
+  if (reply->has_error && !is_error(reply, "BUSYKEY")) return refused(r, reply);
+  r->count[reply->kind == '_' || reply->has_error ? FATE_DIFFERS_KEPT : r->items[nth].fate]++;
   return DW_OK;
+}
+
+static int open_source(struct run *r, const struct item *i, struct collection *c) {
+  return collection_open(c, &(struct keyspace){.snapshot = r->snapshot}, database_ns(r->db),
+                         (struct slice){r->bytes.data + i->at, i->klen}, VALUE_BYTES);
+}
+
+static int send_piece(void *arg, const uint8_t *command, size_t n) {
+  struct run *r = arg;
+  const int rc = buf_append(&r->out, command, n);
+  r->asked++;
+  return rc || (r->asked < GROUP_KEYS && r->out.len < GROUP_BYTES) ? rc : exchange(r, NULL);
+}
+
+static int hear_renamed(struct run *r, size_t nth, const struct resp_reader *reply) {
+  if (nth == 0) r->renamed = reply->kind == '+' || number_in(reply->text.data, reply->text.len);
+  return DW_OK;
+}
+
+/* Clients never see a partial collection under the key. The temporary key has the same prefix, so the same permissions
+ * cover it, and the next run replaces one that an interrupted run has left. */
+static int put_in_pieces(struct run *r, const struct item *i) {
+  const char *rename = r->opt->only_missing ? "RENAMENX" : "RENAME";
+  struct buf temporary = {0};
+  struct collection c;
+  int rc = open_source(r, i, &c);
+  if (rc == DW_OK) rc = buf_append(&temporary, c.key.data, c.key.n);
+  if (rc == DW_OK) rc = buf_append(&temporary, TEMPORARY_SUFFIX, strlen(TEMPORARY_SUFFIX));
+  if (rc == DW_OK) rc = load_collection(&c, (struct slice){temporary.data, temporary.len}, send_piece, r);
+  if (rc == DW_OK) rc = exchange(r, NULL);
+  if (rc == DW_OK)
+    rc = ask(r, 3, (const void *[]){rename, temporary.data, c.key.data},
+             (size_t[]){strlen(rename), temporary.len, c.key.n});
+  if (rc == DW_OK) rc = ask_about(r, "DEL", temporary.data, temporary.len);
+  if (rc == DW_OK) rc = exchange(r, hear_renamed);
+  if (rc == DW_OK) r->count[r->renamed ? i->fate : FATE_DIFFERS_KEPT]++;
+  collection_close(&c);
+  buf_free(&temporary);
+  return rc;
 }
 
 static int put_group(struct run *r) {
   size_t writes = 0;
   int rc = ask(r, 1, (const void *[]){"TIME"}, (size_t[]){4});
   for (size_t k = 0; rc == DW_OK && k < r->n; k++) {
-    rc = ask_about(r, "GET", r->bytes.data + r->items[k].at, r->items[k].klen);
+    rc = ask_about(r, read_command(&r->items[k]), r->bytes.data + r->items[k].at, r->items[k].klen);
     if (rc == DW_OK) rc = ask_about(r, "PEXPIRETIME", r->bytes.data + r->items[k].at, r->items[k].klen);
   }
+  r->expects_errors = true;
   if (rc == DW_OK) rc = exchange(r, hear_state);
   for (size_t k = 0; rc == DW_OK && k < r->n; k++) {
     const struct item i = r->items[k];
-    if (r->opt->dry_run || !is_written(&i)) {
+    if (r->opt->dry_run || !is_written(&i))
       note(r, i.fate, r->bytes.data + i.at, i.klen);
-    } else {
+    else if (i.in_pieces)
+      rc = put_in_pieces(r, &i);
+    else
       r->items[writes++] = i;
-      rc = ask_set(r, &i);
-    }
   }
+  for (size_t k = 0; rc == DW_OK && k < writes; k++)
+    rc = (r->items[k].collection ? ask_restore : ask_set)(r, &r->items[k]);
+  r->expects_errors = true;
   if (rc == DW_OK) rc = exchange(r, hear_set);
   r->n = r->bytes.len = 0;
   return rc;
 }
 
+/* Appends the collection's DUMP payload to `bytes`, unless it is too large to compare. */
+static int take_collection(struct run *r, struct item *i) {
+  struct rdb_writer w = {0};
+  struct collection c;
+  int rc = open_source(r, i, &c);
+  if (rc == DW_OK && c.bytes + c.count <= COMPARED_BYTES) {
+    rc = rdb_write_bytes(&w, &(uint8_t){(uint8_t)rdb_type_of(c.type)}, 1);
+    if (rc == DW_OK) rc = rdb_write_collection(&w, &c);
+    if (rc == DW_OK) rc = rdb_finish_payload(&w);
+  }
+  i->vlen = w.out.len <= COMPARED_BYTES ? w.out.len : 0;
+  i->in_pieces = !i->vlen || i->vlen + c.count * ELEMENT_BYTES > ONE_WRITE_BYTES;
+  collection_close(&c);
+  if (rc == DW_OK && i->vlen) rc = buf_append(&r->bytes, w.out.data, i->vlen);
+  buf_free(&w.out);
+  return rc;
+}
+
 static int take_item(struct run *r, const dw_iter *it) {
   struct item *i = &r->items[r->n++];
-  *i = (struct item){.at = r->bytes.len, .deadline_ms = dw_iter_deadline(it)};
+  *i = (struct item){
+      .at = r->bytes.len, .collection = engine_iter_type(it) != VALUE_BYTES, .deadline_ms = dw_iter_deadline(it)};
   const char *key = dw_iter_key(it, &i->klen), *val = dw_iter_value(it, &i->vlen);
   int rc = buf_append(&r->bytes, key, i->klen);
-  if (rc == DW_OK && i->vlen) rc = buf_append(&r->bytes, val, i->vlen);
+  if (rc == DW_OK && i->vlen) rc = i->collection ? take_collection(r, i) : buf_append(&r->bytes, val, i->vlen);
   return rc == DW_OK && (r->n == GROUP_KEYS || r->bytes.len >= GROUP_BYTES) ? put_group(r) : rc;
 }
 
@@ -200,7 +300,7 @@ static bool has_prefix(const struct run *r, const void *key, size_t klen) {
 
 static int copy_source_keys(struct run *r) {
   dw_iter *it;
-  int rc = engine_iter(r->then, NULL, database_ns(r->db), NULL, false, &it);
+  int rc = engine_snapshot_iter(r->snapshot, database_ns(r->db), NULL, false, &it);
   if (rc) return rc;
   for (dw_iter_seek(it, r->opt->prefix, strlen(r->opt->prefix)); rc == DW_OK && dw_iter_valid(it); dw_iter_next(it)) {
     size_t klen;
@@ -230,7 +330,10 @@ static int hear_scan(struct run *r, size_t nth, const struct resp_reader *reply)
   snprintf(r->cursor, sizeof r->cursor, "%.*s", (int)n, cursor);
   for (size_t k = 1; k < resp_reader_elements(reply); k++) {
     const uint8_t *key = resp_reader_element(reply, k, &n);
-    int rc = has_prefix(r, key, n) ? engine_look(r->then, NULL, database_ns(r->db), key, n, see_nothing, NULL) : DW_OK;
+    struct value_head head;
+    int rc = has_prefix(r, key, n)
+                 ? engine_snapshot_look(r->snapshot, database_ns(r->db), key, n, &head, see_nothing, NULL)
+                 : DW_OK;
     if (rc == DW_NOT_FOUND && r->opt->delete_newer && !r->opt->dry_run) {
       if ((rc = buf_append(&r->bytes, &n, sizeof n)) == DW_OK) rc = buf_append(&r->bytes, key, n);
     } else if (rc == DW_NOT_FOUND) {
@@ -286,7 +389,8 @@ static int scan_cluster_keys(struct run *r) {
 /* ---- the whole run ---- */
 
 static int run_databases(struct run *r) {
-  int rc = resp_client_open(r->opt->address, TIMEOUT_MS, REPLY_BYTES, on_reply, r, &r->client);
+  int rc = dw_snapshot_create(r->then, NULL, &r->snapshot);
+  if (rc == DW_OK) rc = resp_client_open(r->opt->address, TIMEOUT_MS, REPLY_BYTES, on_reply, r, &r->client);
   for (r->db = r->opt->first_db; rc == DW_OK && r->db <= r->opt->last_db; r->db++) {
     char db[12];
     rc = ask_about(r, "SELECT", db, (size_t)snprintf(db, sizeof db, "%u", r->db));
@@ -351,6 +455,7 @@ int keys_copy_run(const char *dir, const struct keys_copy *opt) {
     code = cli_fail("restore", EXIT_RUNTIME, "no key begins with '%.200s', either in the backup or in the cluster%s",
                     opt->prefix, strchr(opt->prefix, '*') ? ": --keys takes a prefix, not a pattern" : "");
   resp_client_close(r->client);
+  dw_snapshot_destroy(r->snapshot);
   (void)dw_close(r->then);
   buf_free(&r->bytes);
   buf_free(&r->out);
