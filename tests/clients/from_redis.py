@@ -1,14 +1,16 @@
-"""Migrates data from a real Redis with each method in docs/guides/from-redis.md, and compares keys, databases and expiry times.
+"""Migrates data from a real Redis with each method in docs/guides/from-redis.md, and compares values, databases and expiry times.
+Also loads the files of newer servers in from_redis_files/, and exchanges DUMP payloads with Redis.
 
 usage: from_redis.py SOURCE_DIR BUILD_DIR
 """
 
+import ast
 import gzip
 import pathlib
 import random
+import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -16,65 +18,27 @@ import time
 SOURCE, BUILD = sys.argv[1:]
 sys.path.insert(0, f"{SOURCE}/tests/support")
 from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+from redis_data import answers, collections, contents, encode, payload, rewrite, say  # noqa: E402
 
 DAY = 86400
 
 
-def encode(*commands):
-    out = []
-    for command in commands:
-        words = [w if isinstance(w, bytes) else str(w).encode() for w in (command.split() if isinstance(command, str) else command)]
-        out += [b"*%d\r\n" % len(words), *(b"$%d\r\n%s\r\n" % (len(w), w) for w in words)]
-    return b"".join(out)
+def assert_same(theirs, ours):
+    different = [(key, theirs.get(key), ours.get(key)) for key in theirs | ours if theirs.get(key) != ours.get(key)]
+    assert theirs and not different, str(different)[:3000]
 
 
-def reply(stream):
-    line = stream.readline()
-    kind, rest = line[:1], line[1:-2]
-    assert kind and kind != b"-", line
-    if kind == b"*":
-        return [reply(stream) for _ in range(int(rest))]
-    return stream.read(int(rest) + 2)[:-2] if kind == b"$" and rest != b"-1" else rest
+def assert_equal(positions=False):
+    assert_same(contents(REDIS, positions), contents(NODE, positions))
 
 
-def say(port, *commands):
-    with socket.create_connection((HOST, port), PATIENCE_S) as s, s.makefile("rb") as stream:
-        s.sendall(encode(*commands))
-        return [reply(stream) for _ in commands]
-
-
-def answers(port):
-    try:
-        return say(port, "PING")
-    except (OSError, AssertionError):
-        return False
-
-
-def strings(port):
-    found = {}
-    for db in range(16):
-        keys = [k for k in say(port, f"SELECT {db}", "KEYS *")[1] if not k.startswith(b"other:")]
-        said = say(port, f"SELECT {db}", *([c, k] for k in keys for c in ("GET", "PEXPIRETIME")))
-        found.update({(db, k): (said[1 + 2 * i], said[2 + 2 * i]) for i, k in enumerate(keys)})
-    return found
-
-
-def assert_equal():
-    theirs, ours = strings(REDIS), strings(NODE)
-    assert theirs and theirs == ours, str(theirs.items() ^ ours.items())[:1000]
-
-
-def load(*arguments, stdin=None, code=0):
-    say(NODE, "FLUSHALL")
+def load(*arguments, stdin=None, code=0, flush=True):
+    if flush:
+        say(NODE, "FLUSHALL")
     done = subprocess.run([*LOAD, *arguments], input=stdin, capture_output=True, check=False)
     said = (done.stdout + done.stderr).decode(errors="replace")
     assert done.returncode == code, said
     return said
-
-
-def rewrite():
-    say(REDIS, "BGREWRITEAOF")
-    await_("the rewrite", lambda: b"aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0" in say(REDIS, "INFO persistence")[0])
 
 
 def write(part):
@@ -88,15 +52,17 @@ def write(part):
 
 def an_append_only_directory_and_a_dump():
     write("base")
-    say(REDIS, *(f"SETEX page:{i} {DAY + i} v" for i in range(1100)))
-    rewrite()
+    say(REDIS, *(f"SETEX page:{i} {DAY + i} v" for i in range(1100)), *collections("base", 2100))
+    rewrite(REDIS)
     write("more")
+    say(REDIS, *collections("more", 5), ["RESTORE", "restored", DAY * 1000, say(REDIS, "DUMP base:stream")[0]])
     for source in (DIR / "appendonlydir", DIR / "appendonlydir/appendonly.aof.manifest"):
         load(source)
         assert_equal()
     say(REDIS, ["DEL", *(f"page:{i}" for i in range(1100))], "SAVE")
     load(DIR / "dump.rdb")
-    assert_equal()
+    load(DIR / "dump.rdb", flush=False)
+    assert_equal(positions=True)
     printed = subprocess.run(["redis-cli", "-h", HOST, "-p", str(REDIS), "--rdb", "-"], capture_output=True, check=True).stdout
     load("-", "--format", "resp", stdin=gzip.compress(printed))
     assert_equal()
@@ -104,10 +70,22 @@ def an_append_only_directory_and_a_dump():
     assert "checksum does not match" in load("-", stdin=damaged, code=1)
 
 
+def payloads_in_both_directions():
+    load(DIR / "dump.rdb")
+    before = contents(REDIS)
+    keys = [key for db, key in before if db == 0]
+    ours, theirs = (say(port, *(["DUMP", key] for key in keys)) for port in (NODE, REDIS))
+    for port, payloads in ((REDIS, ours), (NODE, theirs)):
+        say(port, *(["RESTORE", k, max(int(before[0, k][1]), 0), p, "REPLACE", "ABSTTL"] for k, p in zip(keys, payloads, strict=True)))
+        assert_same(before, contents(port))
+    say(REDIS, ["DEL", "restored", *(key for key in keys if key.startswith((b"base:", b"more:")))])
+    rewrite(REDIS)
+
+
 def deadlines_that_have_passed_in_the_middle_of_a_history():
     tomorrow = int(time.time() + DAY) * 1000
     load("-", stdin=encode("SELECT 0", "SET session v PXAT 1000", f"PEXPIREAT session {tomorrow}", "INCR over", "PEXPIREAT over 1000", "INCR over"))
-    assert strings(NODE) == {(0, b"session"): (b"v", b"%d" % tomorrow)}
+    assert contents(NODE) == {(0, b"session"): (b"v", b"%d" % tomorrow)}
 
 
 def one_file_with_a_cut_tail():
@@ -128,7 +106,7 @@ def following_through_a_rewrite():
     await_("it to catch up", lambda: "caught up" in (DIR / "follow.log").read_text())
     write("meanwhile")
     await_("a write", lambda: say(NODE, "EXISTS meanwhile:0") == [b"1"])
-    rewrite()
+    rewrite(REDIS)
     write("last")
     follower.send_signal(signal.SIGINT)
     assert follower.wait(PATIENCE_S) == 0
@@ -138,27 +116,70 @@ def following_through_a_rewrite():
 def redis_cli_pipe():
     say(NODE, "FLUSHALL")
     say(REDIS, "CONFIG SET aof-use-rdb-preamble no aof-timestamp-enabled no")
-    rewrite()
+    rewrite(REDIS)
     base = next(DIR.glob("appendonlydir/*.base.aof")).read_bytes()
     subprocess.run(["redis-cli", "-h", HOST, "-p", str(NODE), "--pipe", "--pipe-timeout", "0"], input=base, capture_output=True, check=True)
     assert_equal()
 
 
-def other_types_are_named():
-    for size, item in (("small", 1), ("large", "x" * 100)):
-        say(REDIS, f"HSET other:h:{size} f {item}", f"RPUSH other:l:{size} {item}", f"SADD other:s:{size} {item}", f"ZADD other:z:{size} 1 {item}",
-            f"XADD other:x:{size} * f {item}", f"EXPIRE other:h:{size} {DAY}")
-    say(REDIS, "XGROUP CREATE other:x:large g 0", "XREADGROUP GROUP g c STREAMS other:x:large >",
+def files_of_newer_servers():
+    folder = pathlib.Path(SOURCE, "tests/clients/from_redis_files")
+    for server, refused in (("redis", ["other:array", "other:short-ttl", "other:long-ttl"]), ("valkey", ["other:short-ttl", "other:long-ttl"])):
+        expected = ast.literal_eval(gzip.decompress((folder / f"{server}.expected.gz").read_bytes()).decode())
+        for kind in ("rdb", "aof"):
+            said = load(folder / f"{server}.{kind}.gz", code=1)
+            assert_same(expected, contents(NODE))
+            assert sorted(set(re.findall(r"'([^']*)' of database 0(?! without)", said))) == sorted(refused), said
+            assert kind == "aof" or say(NODE, "KEYS other:*") == [[]]
+
+
+def packed(items, header=6):
+    """Returns an RDB string that holds a listpack, or with a longer header a ziplist, of these encoded items."""
+    size = header + sum(map(len, items)) + 1
+    tail = (size - 1 - len(items[-1])).to_bytes(4, "little") if header > 6 else b""
+    return bytes([size]) + size.to_bytes(4, "little") + tail + len(items).to_bytes(2, "little") + b"".join(items) + b"\xff"
+
+
+def old_encodings():
+    ziplist = packed([b"\0\1a", b"\3\xf3", b"\2\xfe\xff", b"\3\xc0\0\x80", b"\4\xf0\0\0\x80", b"\5\xd0\0\0\0\x80",
+                      b"\6\x40\1b", b"\xfe\4\0\0\0\xe0\0\0\0\0\1\0\0\0"], 10)
+    node = packed([b"\1\1", b"\0\1", b"\1\1", b"\x81f\2", b"\0\1", b"\2\1", b"\0\1", b"\0\1", b"\x81v\2", b"\4\1"])
+    entry_id, when = (5).to_bytes(8, "big") + bytes(8), (1000).to_bytes(8, "little")
+    stream = b"\1\x10" + entry_id + node + b"\1\5\0" + b"\1\1g\5\0" + b"\1" + entry_id + when + b"\2" + b"\1\1c" + when + b"\1" + entry_id
+    values = [b"\x0a" + ziplist, b"\x0c" + packed([b"\0\1a", b"\3\xf3"], 10), b"\x0d" + ziplist, b"\x0e\2" + ziplist * 2,
+              b"\x09\x08\1\1f\1\1v?\xff", b"\3\2\1a\0031.5\1b\xff", b"\x0f" + stream]
+    for port in (REDIS, NODE):
+        say(port, "FLUSHALL", *(["RESTORE", i, 0, payload(value)] for i, value in enumerate(values)))
+    assert_equal(positions=True)
+
+    a, one, nan = b"\x81a\2", b"\1\1", b"\x83nan\4"
+    malformed = [*(value[:n] for value in (values[0], values[-1]) for n in range(len(value))), values[0] + b"\0", b"\x63\0", b"\1\0",
+                 b"\x10" + packed([a]), b"\x11" + packed([a, one, a, one]), b"\x11" + packed([a, nan]), b"\x14" + packed([b"\xf0\xff\xff\xff\x7f"]),
+                 b"\1\x81" + b"\xff" * 8, b"\0\xc3\1\x80\3\0\0\0x", b"\x0f" + stream[:-17] + b"\0", b"\x0b\x08\3\0\0\0\0\0\0\0"]
+    said = load("-", stdin=encode(*(["RESTORE", f"bad:{i}", 0, payload(value)] for i, value in enumerate(malformed))), code=1)
+    assert all(f"ERR Bad data format (key 'bad:{i}' of database 0)" in said for i in range(len(malformed))), said
+    assert not contents(NODE)
+
+
+def refused_entries_are_named():
+    say(REDIS, "FLUSHALL", "SET kept 1")
+    rewrite(REDIS)
+    say(REDIS, ["RPUSH", "list", "x" * 2**20 + "x"], ["SADD", "other:set", *range(2100), "x" * 2**20 + "x"], ["SET", "other:" + "k" * 2**16, 1],
         ["FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() end)"], "CONFIG SET maxmemory-policy allkeys-lfu", "SAVE")
     said = load(DIR / "dump.rdb", code=1)
-    for text in ("'other:h:small' of database 0 is a hash", ": hash (2)", ": list (2)", ": set (2)", "sorted set (2)", "stream (2)", "library (1)"):
+    for text in ("'other:set' of database 0 is a collection with an element over the size limit", "kkk...' of database 0)", "library (1)"):
         assert text in said, said
     assert_equal()
-    assert "not supported: HSET (2)" in load(DIR / "appendonlydir", code=1)
+    assert say(NODE, "KEYS other:*") == [[]]
+    say(REDIS, "MULTI", "PFADD other:log a", "SET other:lost 1", "EXEC")
+    said = load(DIR / "appendonlydir", code=1)
+    for text in ("(key 'other:set' of", "(key 'other:log' of", "(key 'other:lost' of", "not supported: PFADD (1)"):
+        assert text in said, said
     assert_equal()
+    assert "key 'k' of database 0: the RDB type 99 is unknown" in load("-", stdin=b"REDIS0099\xfe\0\x63\1k", code=1)
     assert "not an integer" in load("-", stdin=encode("MULTI", "SET a x", "INCR a", "EXEC"), code=1)
-    load("-", stdin=encode("SELECT 0", "SET a 0", "MULTI", "SELECT 2", "HSET h f v", "EXEC", "SET a 2"), code=1)
-    assert strings(NODE) == {(0, b"a"): (b"0", b"-1"), (2, b"a"): (b"2", b"-1")}, "the SELECT of a refused transaction counts"
+    load("-", stdin=encode("SELECT 0", "SET a 0", "MULTI", "SELECT 2", "PFADD h v", "EXEC", "SET a 2"), code=1)
+    assert contents(NODE) == {(0, b"a"): (b"0", b"-1"), (2, b"a"): (b"2", b"-1")}, "the SELECT of a refused transaction counts"
 
 
 with Processes("from-redis") as processes:
@@ -167,10 +188,11 @@ with Processes("from-redis") as processes:
     LOAD = [f"{BUILD}/dabbawal", "load", f"{HOST}:{NODE}"]
     (DIR / "redis-server").symlink_to(shutil.which("redis-check-rdb"))  # one program, which goes by the name it is called by
     processes.run("redis", DIR / "redis-server", "--port", REDIS, "--bind", HOST, "--dir", DIR, "--save", "", "--appendonly", "yes",
-                  "--appendfsync", "no", "--aof-timestamp-enabled", "yes", "--repl-diskless-sync-delay", 0)
+                  "--appendfsync", "no", "--aof-timestamp-enabled", "yes", "--repl-diskless-sync-delay", 0, "--sanitize-dump-payload", "yes")
     processes.run("node", f"{BUILD}/dabbawal-primary", f"--data={DIR}/data", f"--listen={HOST}:{listen_port}", f"--resp={HOST}:{NODE}", "--durability=os")
     await_("both servers", lambda: answers(REDIS) and answers(NODE))
-    for scenario in (an_append_only_directory_and_a_dump, deadlines_that_have_passed_in_the_middle_of_a_history, one_file_with_a_cut_tail,
-                     following_through_a_rewrite, redis_cli_pipe, other_types_are_named):
+    for scenario in (an_append_only_directory_and_a_dump, payloads_in_both_directions, deadlines_that_have_passed_in_the_middle_of_a_history,
+                     one_file_with_a_cut_tail, following_through_a_rewrite, redis_cli_pipe, files_of_newer_servers, old_encodings,
+                     refused_entries_are_named):
         scenario()
         print("ok:", scenario.__name__)

@@ -42,6 +42,7 @@ BINARY = [b"hello", b"\0", b"\r\n", b"$5\r\nhello\r\n", bytes(range(256)), b"z" 
 LARGE = [b"L" * 100_000, bytes(range(256)) * 400, b"5" * 20_000]
 PLACES = [b"0", b"1", b"2", b"-1", b"-2", b"5", b"-5", b"44", b"300", b"-300", b"99999", b"100000", *WHOLE[5:]]
 TOO_FAR = [b"536870912", b"9223372036854775807", b"9223372036854775800"]
+EXCHANGE = "exchange"
 STEP_S = 10_000
 NO_TIME = [b"0", b"-1", b"x", b"", b"1.5", b"-9223372036854775808"]
 DATABASES = [b"0", b"1", b"15"]
@@ -214,7 +215,7 @@ class Generator:
         return commands
 
     def steps(self):
-        """Connection and commands that are sent at once. Of None: a key that runs out in database 0."""
+        """Connection and commands that are sent at once. Of None: a key that runs out in database 0. Of EXCHANGE: keys."""
         if self.r.random() < 0.5:
             steps = [(self.r.randrange(2), self.commands(1)) for _ in range(60)]
         else:
@@ -227,6 +228,8 @@ class Generator:
             steps.append((0, [[b"EXEC"], [b"SELECT", database], [b"MGET", *KEYS], [b"KEYS", self.r.choice(PATTERNS)], [b"DBSIZE"],
                               *([b"PEXPIRETIME", key] for key in KEYS[:3]),
                               *(command for module in self.types for key in KEYS[:3] for command in module.contents(key))]))
+        if self.r.random() < 0.3:
+            steps += [(EXCHANGE, KEYS[:3]), steps[-len(DATABASES) if self.timed else -1]]
         return steps
 
 
@@ -282,6 +285,14 @@ def run_out(port, key):
     await_("the end of a key", lambda: ask(port, [b"EXISTS", key]) == b":0\r\n")
 
 
+def exchange(ports, key):
+    """Replaces the key in database 0 of each server with the other server's DUMP of it."""
+    for port, dump in zip(reversed(ports), [ask(port, [b"DUMP", key]) for port in ports], strict=True):
+        if dump != b"$-1\r\n":
+            reply = ask(port, [b"RESTORE", key, b"0", dump[len(header(dump)) + 2:-2], b"REPLACE"])
+            assert reply == b"+OK\r\n", (reply, dump)
+
+
 def run(seed, ports, scripts):
     """Returns how many commands both have answered in the same way. Ends the program if they have not."""
     generator = Generator(seed, scripts)
@@ -289,6 +300,11 @@ def run(seed, ports, scripts):
     both = [[Connection(port, protocol) for _ in range(2)] for port in ports]
     queued, earlier = [[], []], []
     for who, commands in [(0, [[b"FLUSHALL"]]), *generator.steps()]:
+        if who == EXCHANGE:
+            sent.append(("(exchanged with DUMP and RESTORE)", commands))
+            for key in commands:
+                exchange(ports, key)
+            continue
         if who is None:
             sent.append(("(runs out)", [commands]))
             for port in ports:
