@@ -10,7 +10,8 @@
 #include "replication/server/resp/exec/command_context.h"
 
 /* Like run_write_command and run_read_command, but the connection runs nothing else until the command has ended. So a
- * command that blocks only with an option should use these only if it has that option. */
+ * write that blocks only with an option should use the first only if it has that option. A read needs the flag
+ * CMD_PIPELINE, or it could be queued between writes (exec/pipeline_reads.h), where it cannot wait. */
 enum handled run_blocking_write(struct conn *, const struct cmd *);
 enum handled run_blocking_read(struct conn *, const struct cmd *);
 

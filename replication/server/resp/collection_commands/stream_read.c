@@ -21,12 +21,6 @@ static struct key_range stream_keys(const struct cmd *cmd) {
   return (struct key_range){first, first + (cmd->argc - first) / 2, 1, 0};
 }
 
-static enum handled cmd_xread(struct conn *c, const struct cmd *cmd) {
-  bool blocks = false;
-  (void)find_first_key(cmd, &blocks);
-  return blocks ? run_blocking_read(c, cmd) : run_read_command(c, cmd);
-}
-
 static enum handled cmd_xreadgroup(struct conn *c, const struct cmd *cmd) {
   bool blocks = false;
   (void)find_first_key(cmd, &blocks);
@@ -286,7 +280,7 @@ static int xreadgroup(struct key_command *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("xread", -4, CMD_READ, PERM_READ, cmd_xread, xread, KEYS_FOUND_BY(stream_keys), "stream", "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Returns the entries of streams after the given IDs. With BLOCK, waits until there are any.", SAME),
+    COMMAND("xread", -4, CMD_READ | CMD_PIPELINE, PERM_READ, run_blocking_read, xread, KEYS_FOUND_BY(stream_keys), "stream", "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]", "Returns the entries of streams after the given IDs. With BLOCK, waits until there are any.", SAME),
     COMMAND("xreadgroup", -7, CMD_CHANGES, READ_AND_WRITE, cmd_xreadgroup, xreadgroup, KEYS_FOUND_BY(stream_keys), "stream", "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]", "Delivers new entries to a consumer of a group if the ID is `>`, and otherwise its pending entries after that ID.", "Needs permission to read and to write the keys. A call that delivers nothing does not reset the consumer's idle time."),
 };
 /* clang-format on */
