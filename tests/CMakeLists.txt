@@ -247,9 +247,12 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   if(DW_LUA)
     add_test(NAME integration.scripts_versus COMMAND python3 ${CMAKE_SOURCE_DIR}/tests/clients/scripts_versus.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
     add_test(NAME integration.everyday COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tests/clients/everyday_test.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
-    set_tests_properties(integration.scripts_versus integration.everyday PROPERTIES TIMEOUT 600 LABELS integration)
+    # BullMQ is left out if npm could not reach its registry.
+    add_test(NAME integration.job_queues WORKING_DIRECTORY ${CMAKE_BINARY_DIR} COMMAND sh -c
+      "\"$0\" --bin . --kills 0 --jobs 5 --libraries rq $(test -e clients/installed && echo bullmq)" ${CMAKE_SOURCE_DIR}/bench/queues/trial.py)
+    set_tests_properties(integration.scripts_versus integration.everyday integration.job_queues PROPERTIES TIMEOUT 600 LABELS integration)
     set_tests_properties(integration.clients PROPERTIES FIXTURES_SETUP npm) # it installs the packages
-    set_tests_properties(integration.everyday PROPERTIES FIXTURES_REQUIRED npm)
+    set_tests_properties(integration.everyday integration.job_queues PROPERTIES FIXTURES_REQUIRED npm)
   endif()
 endif()
 
