@@ -244,7 +244,7 @@ static struct cmd_spec specs[] = {
     COMMAND("ltrim", 4, CMD_CHANGES, PERM_WRITE, run_write_command, ltrim, ONE_KEY, "list", "key start stop", "Removes all elements of a list that are outside a range.", "If it removes nothing, it does not count as a change for WATCH."),
     COMMAND("linsert", 5, CMD_CHANGES, PERM_WRITE, run_write_command, linsert, ONE_KEY, "list", "key BEFORE|AFTER pivot element", "Inserts an element next to the first occurrence of another, and returns the length of the list.", "Rewrites the elements between that place and the nearer end of the list."),
     COMMAND("lrem", 4, CMD_CHANGES, PERM_WRITE, run_write_command, lrem, ONE_KEY, "list", "key count element", "Removes occurrences of an element from a list, and returns their number.", "Rewrites the remaining elements, except for the longest run in which nothing is removed."),
-    COMMAND("lpos", -3, CMD_READ, PERM_READ, run_read_command, lpos, ONE_KEY, "list", "key element [RANK rank] [COUNT count] [MAXLEN length]", "Returns the indexes at which an element occurs in a list.", SAME),
+    COMMAND("lpos", -3, CMD_READ, PERM_READ, run_read_command, lpos, ONE_KEY, "list", "key element [RANK rank] [COUNT count] [MAXLEN length]", "Returns the indexes at which an element occurs in a list.", "A rank of -2^63 is an error, as in Redis 7.2."),
 };
 /* clang-format on */
 COMMAND_LIST(list_commands, specs);
