@@ -99,7 +99,7 @@ struct reading {
   const struct user_record *user; /* NULL: the user may read every key */
   dw_engine *e;
   dw_read_options ro;
-  dw_snapshot *snapshot;     /* if set, read this instead of the store */
+  dw_snapshot *snapshot;      /* if set, read this instead of the store */
   struct engine_point *point; /* likewise */
   long long *keys_left;      /* NULL: no limit. Otherwise decreases with each key; the walk stops once it is negative */
   const atomic_bool *cancel; /* becomes true when the reply is no longer needed */
