@@ -10,6 +10,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "dabbawal_collections.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/engine.h"
 #include "engine/maintenance/forecast.h"
@@ -156,6 +157,32 @@ START_TEST(writes_resume_after_keys_are_removed_with_no_free_bytes) {
 }
 END_TEST
 
+static int put_field(unsigned name) {
+  const dw_field field = {{&name, sizeof name}, {random_value(), VALUE_BYTES}};
+  return dw_hash_put(primary->e, NULL, NULL, "h", 1, &field, 1, NULL, NULL);
+}
+
+/* The highest slots go first, so that no value has to move. */
+static int delete_fields(void) {
+  unsigned names[KEYS - 1];
+  dw_bytes list[KEYS - 1];
+  for (unsigned i = 0; i < KEYS - 1; i++) names[i] = KEYS - 1 - i, list[i] = (dw_bytes){&names[i], sizeof *names};
+  return dw_hash_delete(primary->e, NULL, NULL, "h", 1, list, KEYS - 1, NULL, NULL);
+}
+
+START_TEST(writes_resume_after_a_large_hash_or_its_fields_are_removed_with_no_free_bytes) {
+  if (!mounted) return;
+  open_on_disk(primary);
+  for (unsigned name = 0; name < KEYS; name++) AWAIT("a put", put_field(name) == DW_OK);
+  AWAIT("the reserve", reserve_file_size(env_posix(), primary->dir) >= 3 * MIB);
+  node_reopen(primary);
+  fill_until_refused();
+  ck_assert_int_eq(put_field(KEYS), DW_NO_SPACE);
+  AWAIT("the delete", (_i ? delete_fields() : flush_all()) == DW_OK);
+  await_writable();
+}
+END_TEST
+
 /* Here compactions fail, and RocksDB refuses further ones until the store is reopened. */
 START_TEST(a_disk_that_the_data_has_filled_accepts_deletes_and_then_writes) {
   if (!mounted) return;
@@ -252,6 +279,7 @@ int main(void) {
   tcase_set_timeout(t, 120);
   tcase_add_checked_fixture(t, setup, teardown);
   tcase_add_loop_test(t, writes_resume_after_keys_are_removed_with_no_free_bytes, 0, WAYS);
+  tcase_add_loop_test(t, writes_resume_after_a_large_hash_or_its_fields_are_removed_with_no_free_bytes, 0, 2);
   tcase_add_test(t, a_disk_that_the_data_has_filled_accepts_deletes_and_then_writes);
   tcase_add_test(t, space_that_a_delete_has_borrowed_is_not_given_to_puts);
   tcase_add_test(t, a_full_follower_gets_past_puts_to_the_deletes_and_frees_its_space);
