@@ -50,13 +50,14 @@ enum handled cmd_container(struct conn *c, const struct cmd *cmd) {
   const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
   const struct subcommand *sub = subcommand_of(cmd, spec);
   c->subcommand = subcommand_number(spec, sub);
-  if (sub) {
-    if (arity_fits(sub->arity, cmd->argc)) return sub->fn(c, cmd);
-    conn_error(c, "ERR wrong number of arguments for '%s|%s' command", spec->name, sub->name);
+  if (sub && arity_fits(sub->arity, cmd->argc)) return sub->fn(c, cmd);
+  const bool asks_help = !sub && cmd_is(cmd, 1, "help");
+  if (asks_help && cmd->argc == 2) {
+    help(c, spec);
     return HANDLED;
   }
-  if (cmd_is(cmd, 1, "help") && cmd->argc == 2) {
-    help(c, spec);
+  if (sub || asks_help) {
+    conn_error(c, "ERR wrong number of arguments for '%s|%s' command", spec->name, sub ? sub->name : "help");
     return HANDLED;
   }
   char word[32];
