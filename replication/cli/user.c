@@ -178,7 +178,8 @@ static int change_commands(const struct request *a, const char *sign) {
                       "COMMANDS lists too many commands to allow or deny for one user; nothing was changed");
     snprintf(name, sizeof name, "%.*s", (int)n, at);
     if (!isalpha((unsigned char)name[0]) && !is_rule_category(name))
-      return cli_fail("user", EXIT_CONFIG, "'%s' is not a command or @dangerous; use grant or revoke for permissions",
+      return cli_fail("user", EXIT_CONFIG,
+                      "'%s' is not a command or a category such as @dangerous; use grant or revoke for permissions",
                       name);
     add(&w, sign, name);
     if (!*(at += n)) break;

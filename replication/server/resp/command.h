@@ -69,7 +69,7 @@ enum cmd_flags {
   CMD_PUBSUB = 32,    /* allowed on a RESP2 connection with subscriptions; RESP3 allows every command */
   CMD_SENTINEL = 64,  /* Redis Sentinel also has this command */
   CMD_SECRET = 128,   /* SLOWLOG must not record its arguments */
-  CMD_WALKS = 256,    /* may take long, so inside a transaction it gets an error */
+  CMD_WALKS = 256,    /* iterates over a database, so it may take long */
   CMD_FORMAT_2 = 512, /* always needs format 2, whatever its arguments (exec/format_upgrade.c) */
   CMD_SCRIPT = 1024   /* runs a script, which may access any key; argument 2 is the number of declared keys */
 };

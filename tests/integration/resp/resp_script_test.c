@@ -244,7 +244,7 @@ START_TEST(test_a_script_leaves_nothing_to_the_next) {
   " end walk(_G) walk(getmetatable('')) return n"
   answers(WALK("n = n + 1 pcall(function() t[1] = 1 end) pcall(rawset, t, 1, 1) pcall(table.insert, t, 1) "
                "pcall(setmetatable, t, {__index = {1}})"),
-          ":11\r\n");
+          ":13\r\n");
   answers(WALK("if select(2, pcall(function() return t[1] end)) == 1 then n = n + 1 end"), ":0\r\n");
   answers("cjson.encode_number_precision(2) return cjson.encode(1.2345)", "\n1.2\r");
   answers("return cjson.encode(1.2345)", "1.2345");

@@ -65,11 +65,12 @@ START_TEST(test_without_its_right_each_command_of_the_table_is_refused) {
   for (size_t i = 0; i < resp_command_count(); i++) {
     const struct cmd_spec *s = resp_command(i);
     if (!s->subs) check_open(s->name, "", s->rights);
-    ck_assert_msg(!(s->flags & CMD_WRITE) || s->rights & (PERM_WRITE | PERM_ADMIN), "%s writes", s->name);
+    ck_assert_msg(!(s->flags & CMD_WRITE) || s->subs || s->rights & (PERM_WRITE | PERM_ADMIN), "%s writes", s->name);
     if (!(s->rights & ANYBODY)) walk_row(&w, s->name, "", s->arity, s->rights, s->first_key || s->flags & CMD_SCRIPT);
     for (size_t k = 0; s->subs && k < s->subs->count; k++) {
       const struct subcommand *sub = &s->subs->at[k];
       check_open(s->name, sub->name, sub->rights);
+      ck_assert_msg(!(s->flags & CMD_WRITE) || sub->rights & PERM_WRITE, "%s %s writes", s->name, sub->name);
       walk_row(&w, s->name, sub->name, sub->arity, sub->rights, sub->key != 0);
     }
   }

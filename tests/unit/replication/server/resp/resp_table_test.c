@@ -92,6 +92,12 @@ static const char introduction[] =
 static const struct {
   const char *group, *title;
 } sections[] = {{"string", "Strings and counters"},
+                {"bitmap", "Bitmaps"},
+                {"hash", "Hashes"},
+                {"list", "Lists"},
+                {"set", "Sets"},
+                {"sorted-set", "Sorted sets"},
+                {"stream", "Streams"},
                 {"generic", "Keys, expiry and WAIT"},
                 {"transactions", "Transactions"},
                 {"scripting", "Lua scripts"},
