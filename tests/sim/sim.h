@@ -18,6 +18,7 @@
  *   sim_token.c      writes that are sent again under the same name
  *   sim_count.c      counters with bounds
  *   sim_expiry.c     values that end, and the time by which they do
+ *   sim_collections.c  hashes, lists and sorted sets, and the cleanup of their records
  *   sim_news.c       messages that are published
  *   sim_archive*.c   archivers, and readings of what they wrote: sim_archive.h
  *   sim_delay.c      a follower that lags on purpose, and is held
@@ -41,6 +42,7 @@
 #define SIM_ALL_KEYS 56u /* the others are of another namespace, and only where newer things are written */
 #define SIM_COUNTERS 2u
 #define SIM_ENDING 6u
+#define SIM_COLLECTIONS 6u
 #define SIM_NEVER_MS (1ull << 60) /* the deadlines of other keys are behind it */
 #define SIM_DIR "/d"
 
@@ -54,6 +56,8 @@ struct wreq;
 struct sim_exact;
 struct sim_adds;
 struct sim_config;
+struct sim_change;
+struct sim_items;
 
 /* ---- what a seed draws ------------------------------------------------------------------------ */
 
@@ -84,6 +88,8 @@ struct plan {
   bool tokens;          /* sim_token.c */
   bool counters;        /* sim_count.c */
   bool expiry;          /* sim_expiry.c */
+  uint32_t element_bytes; /* sim_collections.c; 0: there are no collections */
+  uint32_t cleanup_work;  /* the size of the cleanup's steps */
   bool news;            /* sim_news.c */
   bool tuned;           /* sim_settings.c */
   bool archive;         /* sim_archive.c */
@@ -129,6 +135,7 @@ struct rec {
   uint64_t ends[SIM_ENDING]; /* deadlines; 0: no such key */
   int64_t count[SIM_COUNTERS];
   uint8_t counted; /* bit: counter that is there */
+  const struct sim_items *items[SIM_COLLECTIONS]; /* NULL or empty: no such key */
 };
 
 enum wreq_state { WRITE_PENDING, WRITE_OK, WRITE_NOT_DONE, WRITE_DOUBT };
@@ -157,6 +164,7 @@ struct wreq {
   uint64_t sent;           /* number, in the order in which they were queued */
   struct sim_exact *exact; /* NULL: it asks for nothing */
   struct sim_adds *adds;   /* NULL: none */
+  struct sim_change *change; /* of a collection; NULL: none */
   uint32_t life_ms;        /* of what it puts besides, sim_expiry.c; 0: for ever */
   bool locks;              /* only if that is not there */
   bool named;
@@ -332,7 +340,7 @@ struct sim_stats {
       conflicts, named, repeats, never, added, ending, swept, heard, archived, merged, restored, two_histories, archive_gaps,
       delayed, holds, held_inside, changes_asked, records, changes, changes_forced, votes, removals, replacements,
       acks_changes, mode_changes, promoted_pending, promoted_removed, region_losses, reductions, region_returns,
-      region_promotions, reduced_writes, region_writes, keys_deleted, survivals,
+      region_promotions, reduced_writes, region_writes, keys_deleted, survivals, collection_writes, cleaned,
       guarded; /* acknowledged sync writes that a promotion had to have, each counted with each promotion */
 };
 
@@ -353,7 +361,7 @@ struct sim_regions;
 struct world {
   uint64_t seed, now, step;
   struct plan plan;
-  struct rng r_plan, r_net, r_sched, r_work, r_fault, r_role, r_lease, r_rejoin, r_restore, r_named, r_store, r_hang, r_clock, r_newer, r_exact, r_token, r_count, r_expiry, r_news, r_settings;
+  struct rng r_plan, r_net, r_sched, r_work, r_fault, r_role, r_lease, r_rejoin, r_restore, r_named, r_store, r_hang, r_clock, r_newer, r_exact, r_token, r_count, r_expiry, r_news, r_settings, r_collections;
   struct event *heap;
   size_t heap_n, heap_cap;
   uint64_t seq;
@@ -494,6 +502,15 @@ void expiry_commit(struct world *, struct sim_node *, struct rec *, uint32_t i, 
 void expiry_time_said(struct world *, uint64_t time, uint64_t true_ns); /* by a primary */
 void expiry_look(struct world *, struct sim_node *);                    /* after anything it did */
 bool expiry_converged(struct world *);
+
+/* sim_collections.c */
+void collections_plan(struct world *);
+void collections_start(struct world *);
+bool collections_is(const struct wal_op *); /* the primary builds the operation, so the writer does not know it */
+struct wreq *collections_cleaned(struct world *, const struct wal_commit *); /* for a commit of the cleanup; else NULL */
+void collections_commit(struct world *, struct sim_node *, struct rec *, uint32_t i, const struct wal_commit *); /* as exactly_commit */
+void collections_look(struct world *, struct sim_node *); /* after anything it did */
+bool collections_converged(struct world *);
 
 /* sim_news.c */
 void heard_plan(struct world *);

@@ -190,6 +190,7 @@ void check_node(struct world *w, struct sim_node *n) {
   bool was_fenced = n->fenced; /* what it committed in the same event may have come before the fence */
   roles_look(w, n);
   expiry_look(w, n);
+  collections_look(w, n);
   heard_look(w, n);
   engine_positions(n->e, &p);
   if (hash128_zero(&p.tail.chain)) return; /* a follower that has met nobody yet */
@@ -348,7 +349,7 @@ void check_answer(struct world *w, struct wreq *q, int rc, dw_lsn lsn) {
     q->state = WRITE_NOT_DONE;
     break;
   case DW_UNSUPPORTED:
-    if (!q->newer || q->tag)
+    if (!q->change && (!q->newer || q->tag)) /* a collection waits until all nodes have reported their features */
       world_violation(w, n, "releases", "write %u is refused, %s: %s", q->id,
                       q->newer ? "though format 2 had begun" : "and has nothing new", dw_last_error());
     q->state = WRITE_NOT_DONE;
@@ -445,7 +446,8 @@ bool check_converged(struct world *w) {
     if (mine.applied.lsn != pos.tail.lsn || s.primary_state != DW_PEER_STREAMING) return false;
     if (!hash128_eq(&mine.tail.chain, &pos.tail.chain)) return false;
   }
-  return releases_converged(w) && lease_converged(w) && newer_converged(w) && expiry_converged(w);
+  return releases_converged(w) && lease_converged(w) && newer_converged(w) && expiry_converged(w) &&
+         collections_converged(w);
 }
 
 struct file_check {

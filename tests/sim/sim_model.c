@@ -46,6 +46,7 @@ void model_free(struct world *w) {
     w->reqs = q->next;
     exactly_free(q->exact);
     free(q->adds);
+    free(q->change);
     free(q);
   }
   free(w->rec_hash);
@@ -93,6 +94,7 @@ static struct rec *add(struct world *w, const struct hash128 *chain, struct rec 
     r->config = parent->config;
     memcpy(r->count, parent->count, sizeof r->count);
     memcpy(r->ends, parent->ends, sizeof r->ends);
+    memcpy(r->items, parent->items, sizeof r->items);
     r->counted = parent->counted;
   }
   return r;
@@ -227,7 +229,7 @@ static bool is_decided_later(const struct wal_op *op) {
   static const char given_up[] = CLUSTER_GIVEN_UP_KEY;
   if (op->key[0] == NS_CLUSTER && op->klen == sizeof given_up && memcmp(op->key + 1, given_up, op->klen - 1) == 0)
     return true;
-  return token_is(op) || count_is(op) || expiry_is(op);
+  return token_is(op) || count_is(op) || expiry_is(op) || collections_is(op);
 }
 
 static struct wreq *who_wrote(const struct world *w, const struct wal_commit *c) {
@@ -276,6 +278,7 @@ static void decode(struct sim_node *n, struct rec *r, struct wal_block *b) {
     struct wreq *q = step(n, r, &c);
     if (!q) q = members_own_commit(n, r, &c);
     if (!q) q = expiry_swept(w, &c);
+    if (!q) q = collections_cleaned(w, &c);
     if (!q) q = who_wrote(w, &c);
     if (!q)
       world_violation(w, n, "atomicity", "the commit of LSN %llu is nothing that a writer asked for",
@@ -290,6 +293,7 @@ static void decode(struct sim_node *n, struct rec *r, struct wal_block *b) {
     token_commit(w, n, r, i);
     count_commit(w, n, r, i, &c);
     expiry_commit(w, n, r, i, &c);
+    collections_commit(w, n, r, i, &c);
     for (unsigned k = 0; k < q->ops; k++)
       for (unsigned key = q->op[k].key, to = q->op[k].to; key < (to ? to : q->op[k].key + 1u); key++)
         r->state[key] = q->op[k].value;

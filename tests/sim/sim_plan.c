@@ -125,6 +125,7 @@ void plan_draw(struct world *w) {
   draw_settings(w);
   releases_plan(w);
   newer_plan(w);
+  collections_plan(w);
   exactly_plan(w);
   token_plan(w);
   count_plan(w);
@@ -175,6 +176,8 @@ void plan_print(const struct world *w) {
   if (p->tokens) printf("  plan: writes with tokens\n");
   if (p->counters) printf("  plan: counters\n");
   if (p->expiry) printf("  plan: deadlines%s\n", o->max_bytes ? ", and a lid" : "");
+  if (p->element_bytes)
+    printf("  plan: collections with elements of %u B, cleanup steps of %u\n", p->element_bytes, p->cleanup_work);
   if (p->delay_ms) printf("  plan: n%u lags by %u ms\n", p->nodes - 1, p->delay_ms);
   if (p->tuned) printf("  plan: modes change while nodes run\n");
   if (p->news) printf("  plan: messages\n");

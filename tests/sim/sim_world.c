@@ -486,6 +486,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   token_start(w);
   count_start(w);
   expiry_start(w);
+  collections_start(w);
   heard_start(w);
   settings_start(w);
   archive_start(w);
