@@ -5,13 +5,20 @@
 #include "replication/server/resp/collection_commands/collection_context.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "engine/collections/encoding.h"
 #include "engine/core/engine.h"
+#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/lua/vm.h"
 #include "wal/base/env.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
+
+struct shared_collection {
+  struct collection c;
+  enum collection_operation unsaved; /* 0: nothing has changed */
+};
 
 /* One command may read millions of elements, so a script's time limit is checked at each of them. */
 static int check_script(const void *script) {
@@ -31,7 +38,8 @@ static void init(struct key_command *e, struct slice key, uint8_t type, struct c
 int key_open(struct key_command *e, struct slice key, uint8_t type, struct collection *c) {
   struct slice value;
   init(e, key, type, c);
-  const int rc = key_get_any(e, key.data, key.n, &value.data, &value.n);
+  int rc = e->shared ? key_close_shared(e, true) : DW_OK;
+  if (rc == DW_OK) rc = key_get_any(e, key.data, key.n, &value.data, &value.n);
   if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
   return collection_load(c, &(struct value_head){.type = e->type, .deadline_ms = e->deadline_ms}, value);
 }
@@ -50,6 +58,10 @@ static int before_write(struct key_command *e, struct slice key) {
 }
 
 int key_save(struct key_command *e, struct collection *c, enum collection_operation operation) {
+  if (e->shared && c == &e->shared->c) {
+    e->shared->unsaved = operation;
+    return DW_OK;
+  }
   const int rc = before_write(e, c->key);
   return rc ? rc : collection_save(c, operation);
 }
@@ -65,6 +77,27 @@ int key_with_collection(struct key_command *e, const struct cmd *cmd, uint8_t ty
   int rc = key_open(e, cmd_arg(cmd, 1), type, &c);
   if (rc == DW_OK) rc = run(e, cmd, &c);
   collection_close(&c);
+  return rc;
+}
+
+int key_add_elements(struct key_command *e, const struct cmd *cmd, uint8_t type, collection_command_fn run) {
+  if (!e->log || !e->job->merged_bytes) return key_with_collection(e, cmd, type, run);
+  if (e->shared) return run(e, cmd, &e->shared->c);
+  struct shared_collection *shared = calloc(1, sizeof *shared);
+  if (!shared) return dw_fail_nomem(sizeof *shared);
+  const int rc = key_open(e, cmd_arg(cmd, 1), type, &shared->c);
+  e->shared = shared;
+  if (rc == DW_OK) return run(e, cmd, &shared->c);
+  (void)key_close_shared(e, false);
+  return rc;
+}
+
+int key_close_shared(struct key_command *e, bool save) {
+  struct shared_collection *shared = e->shared;
+  e->shared = NULL;
+  const int rc = save && shared->unsaved ? key_save(e, &shared->c, shared->unsaved) : DW_OK;
+  collection_close(&shared->c);
+  free(shared);
   return rc;
 }
 

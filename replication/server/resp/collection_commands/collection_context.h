@@ -25,12 +25,20 @@ int key_rename_collection(struct key_command *, struct collection *, struct slic
 typedef int (*collection_command_fn)(struct key_command *, const struct cmd *, struct collection *);
 int key_with_collection(struct key_command *, const struct cmd *, uint8_t type, collection_command_fn run);
 
-/* Defines the key_command_fn `name`, whose body follows and sees `e`, `cmd` and the open collection `c`. Use
- * key_with_collection directly if Redis checks the arguments before the type. */
-#define COLLECTION_COMMAND(name, type)                                                                                 \
+/* The same for a command that only adds elements, and that run_mergeable_write may merge with the commands after it.
+ * Merged commands share the open collection, and their calls of key_save take effect together. */
+int key_add_elements(struct key_command *, const struct cmd *, uint8_t type, collection_command_fn run);
+/* For the executor: closes that shared collection, and saves it first if `save` is true. */
+int key_close_shared(struct key_command *, bool save);
+
+/* These define the key_command_fn `name`, whose body follows and sees `e`, `cmd` and the open collection `c`. Call the
+ * functions above directly if Redis checks the arguments before the type. */
+#define COLLECTION_COMMAND(name, type) COMMAND_WITH(key_with_collection, name, type)
+#define ADDING_COMMAND(name, type) COMMAND_WITH(key_add_elements, name, type)
+#define COMMAND_WITH(opener, name, type)                                                                               \
   static int name##_body(struct key_command *, const struct cmd *, struct collection *);                               \
   static int name(struct key_command *e, const struct cmd *cmd) {                                                      \
-    return key_with_collection(e, cmd, type, name##_body);                                                             \
+    return opener(e, cmd, type, name##_body);                                                                          \
   }                                                                                                                    \
   static int name##_body(struct key_command *e, const struct cmd *cmd __attribute__((unused)), struct collection *c)
 

@@ -17,7 +17,7 @@ static int put_fields(struct key_command *e, const struct cmd *cmd, struct colle
 }
 
 static int hset(struct key_command *e, const struct cmd *cmd) {
-  if (cmd->argc % 2 == 0) return key_with_collection(e, cmd, VALUE_HASH, put_fields);
+  if (cmd->argc % 2 == 0) return key_add_elements(e, cmd, VALUE_HASH, put_fields);
   return resp_error(e->reply, "ERR wrong number of arguments for '%s' command", cmd->argl[0] == 4 ? "hset" : "hmset");
 }
 
@@ -104,8 +104,8 @@ static int hincrbyfloat(struct key_command *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("hset", -4, CMD_CHANGES, PERM_WRITE, run_write_command, hset, ONE_KEY, "hash", "key field value [field value ...]", "Sets fields of a hash, and returns how many of them are new.", SAME),
-    COMMAND("hmset", -4, CMD_CHANGES, PERM_WRITE, run_write_command, hset, ONE_KEY, "hash", "key field value [field value ...]", "Sets fields of a hash. Like HSET, but returns OK.", SAME),
+    COMMAND("hset", -4, CMD_CHANGES, PERM_WRITE, run_mergeable_write, hset, ONE_KEY, "hash", "key field value [field value ...]", "Sets fields of a hash, and returns how many of them are new.", SAME),
+    COMMAND("hmset", -4, CMD_CHANGES, PERM_WRITE, run_mergeable_write, hset, ONE_KEY, "hash", "key field value [field value ...]", "Sets fields of a hash. Like HSET, but returns OK.", SAME),
     COMMAND("hsetnx", 4, CMD_CHANGES, PERM_WRITE, run_write_command, hsetnx, ONE_KEY, "hash", "key field value", "Sets a field of a hash only if the field does not exist.", SAME),
     COMMAND("hget", 3, CMD_READ, PERM_READ, run_read_command, get_fields, ONE_KEY, "hash", "key field", "Returns the value of a field of a hash, or nil.", SAME),
     COMMAND("hmget", -3, CMD_READ, PERM_READ, run_read_command, get_fields, ONE_KEY, "hash", "key field [field ...]", "Returns the values of several fields of a hash, with nil for each missing field.", SAME),

@@ -14,11 +14,11 @@ static int push(struct key_command *e, const struct cmd *cmd, struct collection 
   return rc ? rc : resp_int(e->reply, (long long)c->count);
 }
 
-COLLECTION_COMMAND(lpush, VALUE_LIST) {
+ADDING_COMMAND(lpush, VALUE_LIST) {
   return push(e, cmd, c, LIST_LEFT);
 }
 
-COLLECTION_COMMAND(rpush, VALUE_LIST) {
+ADDING_COMMAND(rpush, VALUE_LIST) {
   return push(e, cmd, c, LIST_RIGHT);
 }
 
@@ -233,8 +233,8 @@ static int lpos(struct key_command *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("lpush", -3, CMD_CHANGES, PERM_WRITE, run_write_command, lpush, ONE_KEY, "list", "key element [element ...]", "Adds elements to the start of a list, and returns its length.", SAME),
-    COMMAND("rpush", -3, CMD_CHANGES, PERM_WRITE, run_write_command, rpush, ONE_KEY, "list", "key element [element ...]", "Adds elements to the end of a list, and returns its length.", SAME),
+    COMMAND("lpush", -3, CMD_CHANGES, PERM_WRITE, run_mergeable_write, lpush, ONE_KEY, "list", "key element [element ...]", "Adds elements to the start of a list, and returns its length.", SAME),
+    COMMAND("rpush", -3, CMD_CHANGES, PERM_WRITE, run_mergeable_write, rpush, ONE_KEY, "list", "key element [element ...]", "Adds elements to the end of a list, and returns its length.", SAME),
     COMMAND("lpushx", -3, CMD_CHANGES, PERM_WRITE, run_write_command, lpushx, ONE_KEY, "list", "key element [element ...]", "Like LPUSH, but only if the list exists.", SAME),
     COMMAND("rpushx", -3, CMD_CHANGES, PERM_WRITE, run_write_command, rpushx, ONE_KEY, "list", "key element [element ...]", "Like RPUSH, but only if the list exists.", SAME),
     COMMAND("llen", 2, CMD_READ, PERM_READ, run_read_command, llen, ONE_KEY, "list", "key", "Returns the length of a list.", SAME),

@@ -14,7 +14,7 @@ static int add_member(struct collection *c, struct slice member, uint64_t *added
   return map_store(c, &entry, (struct slice){0});
 }
 
-COLLECTION_COMMAND(sadd, VALUE_SET) {
+ADDING_COMMAND(sadd, VALUE_SET) {
   uint64_t added = 0;
   int rc = DW_OK;
   for (size_t i = 2; rc == DW_OK && i < cmd->argc; i++) rc = add_member(c, cmd_arg(cmd, i), &added);
@@ -185,7 +185,7 @@ static int sintercard(struct key_command *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("sadd", -3, CMD_CHANGES, PERM_WRITE, run_write_command, sadd, ONE_KEY, "set", "key member [member ...]", "Adds members to a set, and returns how many of them are new.", SAME),
+    COMMAND("sadd", -3, CMD_CHANGES, PERM_WRITE, run_mergeable_write, sadd, ONE_KEY, "set", "key member [member ...]", "Adds members to a set, and returns how many of them are new.", SAME),
     COMMAND("smove", 4, CMD_CHANGES, READ_AND_WRITE | TARGET_WRITTEN, run_write_command, smove, TWO_KEYS, "set", "source destination member", "Moves a member from one set to another.", SAME),
     COMMAND("spop", -2, CMD_CHANGES, READ_AND_WRITE, run_write_command, spop, ONE_KEY, "set", "key [count]", "Removes and returns random members of a set.", SAME),
     COMMAND("sinter", -2, CMD_READ, PERM_READ, run_read_command, combine_and_reply, ALL_KEYS, "set", "key [key ...]", "Returns the members that are in all of the sets.", SAME),

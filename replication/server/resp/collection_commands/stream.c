@@ -92,6 +92,10 @@ static int add_entry(struct key_command *e, const struct cmd *cmd, struct collec
   return rc ? rc : reply_stream_id(e, id);
 }
 
+static int add_without_options(struct key_command *e, const struct cmd *cmd, struct collection *c) {
+  return add_entry(e, cmd, c, &(struct add_options){.any_id = true, .first_field = 3});
+}
+
 static int xadd(struct key_command *e, const struct cmd *cmd) {
   struct add_options o = {0};
   struct collection c;
@@ -101,6 +105,7 @@ static int xadd(struct key_command *e, const struct cmd *cmd) {
   if (!error && !o.any_id && !o.any_seq && !o.id.ms && !o.id.seq)
     error = "ERR The ID specified in XADD must be greater than 0-0";
   if (error) return resp_error(e->reply, "%s", error);
+  if (o.any_id && o.first_field == 3) return key_add_elements(e, cmd, VALUE_STREAM, add_without_options);
   int rc = key_open(e, cmd_arg(cmd, 1), VALUE_STREAM, &c);
   if (rc == DW_OK) rc = add_entry(e, cmd, &c, &o);
   collection_close(&c);
@@ -220,7 +225,7 @@ static int xrange(struct key_command *e, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("xadd", -5, CMD_CHANGES, PERM_WRITE, run_write_command, xadd, ONE_KEY, "stream", "key [NOMKSTREAM] [" TRIM_ARGS "] id field value [field value ...]", "Appends an entry to a stream, and returns its ID. The ID `*` is generated from the time.", TRIM_DIFFERS),
+    COMMAND("xadd", -5, CMD_CHANGES, PERM_WRITE, run_mergeable_write, xadd, ONE_KEY, "stream", "key [NOMKSTREAM] [" TRIM_ARGS "] id field value [field value ...]", "Appends an entry to a stream, and returns its ID. The ID `*` is generated from the time.", TRIM_DIFFERS),
     COMMAND("xtrim", -4, CMD_CHANGES, PERM_WRITE, run_write_command, xtrim, ONE_KEY, "stream", "key " TRIM_ARGS, "Removes the oldest entries of a stream, and returns their number.", TRIM_DIFFERS),
     COMMAND("xdel", -3, CMD_CHANGES, PERM_WRITE, run_write_command, xdel, ONE_KEY, "stream", "key id [id ...]", "Removes entries from a stream, and returns how many of them existed.", SAME),
     COMMAND("xsetid", -3, CMD_CHANGES, PERM_WRITE, run_write_command, xsetid, ONE_KEY, "stream", "key last-id [ENTRIESADDED count] [MAXDELETEDID id]", "Sets the ID that new entries of a stream must exceed.", SAME),

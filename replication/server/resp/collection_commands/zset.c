@@ -65,11 +65,16 @@ static int add_members(struct key_command *e, const struct cmd *cmd, const struc
   return accepted ? resp_double(e->reply, e->proto, score) : resp_nil(e->reply, e->proto);
 }
 
+static int add_without_options(struct key_command *e, const struct cmd *cmd, struct collection *c) {
+  return add_members(e, cmd, &(struct add_options){.first = 2}, c);
+}
+
 static int add(struct key_command *e, const struct cmd *cmd, bool incr) {
   struct add_options o = {.incr = incr, .first = 2};
   struct collection c;
   const char *error = parse_add(cmd, &o);
   if (error) return resp_error(e->reply, "%s", error);
+  if (o.first == 2 && !incr) return key_add_elements(e, cmd, VALUE_ZSET, add_without_options);
   int rc = key_open(e, cmd_arg(cmd, 1), VALUE_ZSET, &c);
   if (rc == DW_OK) rc = add_members(e, cmd, &o, &c);
   collection_close(&c);
@@ -176,7 +181,7 @@ static int zpop(struct key_command *e, const struct cmd *cmd) {
 #define RANK_COST "The cost follows the member's distance from the nearer end of the set."
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("zadd", -4, CMD_CHANGES, PERM_WRITE, run_write_command, zadd, ONE_KEY, GROUP, "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]",
+    COMMAND("zadd", -4, CMD_CHANGES, PERM_WRITE, run_mergeable_write, zadd, ONE_KEY, GROUP, "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]",
             "Adds members to a sorted set or changes their scores, and returns how many are new. NX only adds, and XX only changes. GT and LT change a score only to a greater or a lesser one. CH also counts changed scores. INCR works like ZINCRBY.", "A score of -0 is always stored as 0."),
     COMMAND("zincrby", 4, CMD_CHANGES, READ_AND_WRITE, run_write_command, zincrby, ONE_KEY, GROUP, "key increment member", "Adds the increment to the score of a member of a sorted set, and returns the result.", SAME),
     COMMAND("zrem", -3, CMD_CHANGES, PERM_WRITE, run_write_command, zrem, ONE_KEY, GROUP, "key member [member ...]", "Removes members from a sorted set, and returns how many of them existed.", SAME),

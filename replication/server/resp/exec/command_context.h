@@ -34,19 +34,20 @@ struct key_command {
   dw_batch *out;          /* NULL: the command may not write */
   struct write_view *log; /* keys are read either in log order, through this view, or at `point` */
   struct engine_point *point;
-  struct conn *c;              /* set only on the event loop: large replies ask this connection's memory budget */
-  size_t room;                 /* otherwise the reply may have this many bytes; 0: no limit */
-  size_t bytes_needed;         /* the bytes that the reply needs; if this exceeds `room`, the reply is incomplete */
-  struct overlay over;         /* the values that are not yet in `out`; at a point also the job's deletes */
-  struct buf *seen;            /* at a point: collects the keys that were read (klen:u32 ns:u8 key); may be NULL */
-  struct buf value;            /* the value that was read last */
-  uint64_t holds_ms;           /* the earliest expiry time of all keys that were read; 0: none */
-  uint32_t looks, hits;        /* stored keys that were read, and found */
-  struct vm_task *script;      /* the calling script, whose time limit is checked at each key; may be NULL */
-  bool needs_log_order;        /* at a point: the job has failed because it must run in log order */
-  struct counter_deltas *sums; /* in log order: what key_put_incremented has recorded */
-  long long keys_walked;       /* how many keys the job's KEYS, SCAN, DBSIZE and RANDOMKEY have examined */
-  struct waiter *waiter;       /* NULL: the command may not wait for keys (blocking/key_block.h) */
+  struct conn *c;         /* set only on the event loop: large replies ask this connection's memory budget */
+  size_t room;            /* otherwise the reply may have this many bytes; 0: no limit */
+  size_t bytes_needed;    /* the bytes that the reply needs; if this exceeds `room`, the reply is incomplete */
+  struct overlay over;    /* the values that are not yet in `out`; at a point also the job's deletes */
+  struct buf *seen;       /* at a point: collects the keys that were read (klen:u32 ns:u8 key); may be NULL */
+  struct buf value;       /* the value that was read last */
+  uint64_t holds_ms;      /* the earliest expiry time of all keys that were read; 0: none */
+  uint32_t looks, hits;   /* stored keys that were read, and found */
+  struct vm_task *script; /* the calling script, whose time limit is checked at each key; may be NULL */
+  bool needs_log_order;   /* at a point: the job has failed because it must run in log order */
+  struct shared_collection *shared; /* what merged commands have added and not yet saved (collection_context.c) */
+  struct counter_deltas *sums;      /* in log order: what key_put_incremented has recorded */
+  long long keys_walked;            /* how many keys the job's KEYS, SCAN, DBSIZE and RANDOMKEY have examined */
+  struct waiter *waiter;            /* NULL: the command may not wait for keys (blocking/key_block.h) */
 };
 
 /* Reads a key, including the job's own writes. The value is valid until the next read or write. Returns DW_OK,

@@ -8,7 +8,7 @@
 /* Runs the command's key_command_fn in log order and commits its writes. */
 enum handled run_write_command(struct conn *, const struct cmd *);
 /* Like run_write_command, but also runs the same commands for the same key that follow in the pipeline, in the same
- * commit (merged_writes.h). The command's first argument must be its only key, and its reply must be one line. */
+ * commit (merged_writes.h). The command's first argument must be its only key, and its reply must hold no user data. */
 enum handled run_mergeable_write(struct conn *, const struct cmd *);
 /* Runs a read-only key_command_fn at one consistent point. Only the first argument is loaded in advance if it
  * is not in memory; a worker runs the command if another key is not. */

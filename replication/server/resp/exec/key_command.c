@@ -10,6 +10,7 @@
 #include "engine/txn/counter.h"
 #include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/auth.h"
+#include "replication/server/resp/collection_commands/collection_context.h"
 #include "replication/server/resp/commands/watch.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
@@ -381,7 +382,8 @@ int job_run(struct job *j, struct key_command *e) {
     if (rc == DW_OK && e->reply->len > OUT_HARD)
       rc = dw_fail(DW_INVALID, "the reply would exceed the limit of %u bytes; request less data at once", OUT_HARD);
   }
-  if (rc == DW_OK) rc = add_buffered_values(e);
+  const int saved = e->shared ? key_close_shared(e, rc == DW_OK) : DW_OK;
+  if (rc == DW_OK) rc = saved ? saved : add_buffered_values(e);
   if (rc == DW_OK && sums.n) rc = counter_write_deltas(e->log, e->out, &sums);
   e->sums = NULL;
   return rc;

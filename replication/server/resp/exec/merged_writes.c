@@ -84,8 +84,9 @@ void merged_job_reply(struct conn *c, const struct job *j, const struct buf *rep
     if (lsn) count_more(&counts->indoubt, j->count - 1);
     return;
   }
-  for (size_t i = 1; i < replies->len; i++) {
+  for (size_t i = 1; i + 1 < replies->len; i++) {
     if (replies->data[i - 1] != '\n' || replies->data[i] != '-') continue;
+    if (replies->data[i + 1] < 'A' || replies->data[i + 1] > 'Z') continue; /* a negative score */
     count_up(&counts->errors);
     stats_error(c->l, replies->data + i + 1, replies->len - i - 1);
   }

@@ -1,9 +1,9 @@
-/* Merges pipelined APPENDs or SETRANGEs into one job.
+/* Merges pipelined commands that add to one key, such as APPEND or RPUSH, into one job.
  *
- * The log holds whole values, so each commit of an APPEND costs as much as a SET of the result. A job logs only the
- * last value of a key. Commands are merged if they have the same name and key, follow each other directly, and have
- * already been received. They therefore need the same permissions, and whatever fails the commit would have failed
- * each of them. Each command gets its own reply.
+ * The log holds whole values, so each commit of an APPEND costs as much as a SET of the result, and each commit to a
+ * collection logs its metadata. A job logs these once. Commands are merged if they have the same name and key, follow
+ * each other directly, and have already been received. They therefore need the same permissions, and whatever fails the
+ * commit would have failed each of them. Each command gets its own reply.
  *
  * All functions run on the connection's event loop. */
 #ifndef DW_RESP_EXEC_MERGED_WRITES_H
