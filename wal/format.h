@@ -247,7 +247,7 @@ enum {
   EXT_USER = 3,   /* who wrote */
   EXT_ORIGIN = 4, /* another cluster's id, and the time of the write there */
   EXT_ADDED = 5,  /* puts that are sums: struct wal_added, one after the other */
-  EXT_SWEPT = 6,  /* empty: no client asked for these deletes, the keys had expired or were evicted */
+  EXT_SWEPT = 6,  /* no client asked for these deletes, the keys had expired or were evicted: engine/expiry/swept.h */
   EXT_LAST = EXT_SWEPT
 };
 struct wal_ext {

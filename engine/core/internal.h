@@ -155,7 +155,7 @@ struct trouble {
 /* Threads that use the log or the store without mu, and threads that wait to replace them. Guarded by mu. */
 struct log_users {
   bool maint_busy, scrub_busy; /* the job is running */
-  unsigned syncers;            /* threads that sync the log for the application or read it for the archive */
+  unsigned syncers;            /* threads that sync the log for the application or read it for the archive or a feed */
   unsigned installing;         /* threads that replace the log or the store; the jobs do not start meanwhile */
 };
 
@@ -238,6 +238,7 @@ struct dw_engine {
   struct conditional_writes *conditional_writes;               /* txn/conditional_write.h */
   struct reservations *reservations; /* txn/reservations.h */
   struct token_table *tokens;        /* txn/token_gc.h */
+  struct feeds *feeds;               /* feed/feeds.h */
 
   /* How far the log is committed and applied: mu. */
   struct commit_gate gate;    /* only engine/commit/ changes it */
@@ -259,6 +260,7 @@ struct dw_engine {
   unsigned next_long_lag;
   pthread_cond_t moved_cond;  /* readers and dw_wait: applied, marks or freshness moved */
   unsigned moved_waiters;
+  struct feed_watch *feed_watches; /* feed/feeds.h: readers that wait without a thread */
   /* What reads without mu go by (read.c), set under mu. */
   atomic_uint_fast64_t applied_lsn; /* == shown_lsn() */
   atomic_uint_fast64_t applied_epoch;

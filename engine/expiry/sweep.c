@@ -145,16 +145,26 @@ int sweep_walk(struct sweep *s, struct store *store, struct sweep_walk *w, dw_ra
 
 /* ---- deleting ---------------------------------------------------------------------------------------- */
 
-static int decide(void *arg, struct write_view *v, dw_batch *out) {
-  struct sweep *s = arg;
+static int delete_candidates(struct sweep *s, struct write_view *v, bool expired, dw_batch *out) {
   size_t at = 0;
   for (struct candidates *d; (d = next_candidate(s, &at));) {
+    if (deadline_passed(d->record.deadline_ms, s->now_ms) != expired) continue;
     int rc = write_view_check_unchanged(v, d->record.ns, d->key, d->record.klen, &s->point);
     d->should_delete = rc == DW_OK;
     if (d->should_delete) rc = batch_delete_in(out, d->record.ns, d->key, d->record.klen);
     if (rc && rc != DW_CONFLICT) return rc;
   }
-  return out->ops && write_view_format(v) >= BATCH_NEWER_BLOCK ? batch_extend(out, EXT_SWEPT, NULL, 0) : DW_OK;
+  return DW_OK;
+}
+
+/* swept.h describes the order of the deletes and the extension. */
+static int decide(void *arg, struct write_view *v, dw_batch *out) {
+  int rc = delete_candidates(arg, v, true, out);
+  const uint32_t expired = out->ops;
+  if (rc == DW_OK) rc = delete_candidates(arg, v, false, out);
+  if (rc || !out->ops || write_view_format(v) < BATCH_NEWER_BLOCK) return rc;
+  uint8_t evicted[5];
+  return batch_extend(out, EXT_SWEPT, evicted, out->ops > expired ? varint32_put(evicted, out->ops - expired) : 0);
 }
 
 /* Accounts for a finished write. Keys that were not deleted go back into the expiry map, because the conflicting

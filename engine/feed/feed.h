@@ -1,0 +1,43 @@
+/* What the server and the archive need from the change feed, beyond dabbawal_feed.h.
+ *
+ * dw_feed_open and dw_feed_next may read the disk or the archive even if they do not wait, so an event loop must leave
+ * them to a worker. One call of dw_feed_next with a wait_ms of 0 does a bounded amount of work. */
+#ifndef DW_ENGINE_FEED_FEED_H
+#define DW_ENGINE_FEED_FEED_H
+
+#include <stdbool.h>
+
+#include "dabbawal_feed.h"
+
+/* Hides the keys for which `may_read` returns false, from the next change on. It is called inside dw_feed_next, without
+ * locks. Range deletes are always delivered; they cover a whole database or the feed's prefix. */
+typedef bool (*feed_permission_fn)(void *arg, unsigned database, const void *key, size_t klen);
+void feed_set_permission(dw_feed *, feed_permission_fn may_read, void *arg);
+
+/* Waiting without a thread. After dw_feed_next has returned DW_TIMEOUT, let feed_pause_ms pass, and then call
+ * feed_watch. The pause limits how often a reader is woken, which keeps the cost for writers low.
+ *
+ * feed_watch returns false if there is already something to read. Otherwise it calls wake(arg) once when there may be,
+ * or when the engine stops. `wake` runs with the engine's mutex held and must only wake a thread. It is not called
+ * after feed_unwatch or dw_feed_close has returned. None of these functions waits for I/O. */
+uint32_t feed_pause_ms(const dw_feed *);
+bool feed_watch(dw_feed *, void (*wake)(void *arg), void *arg);
+void feed_unwatch(dw_feed *); /* accepts a feed that is not watched */
+
+/* ---- the archive ----------------------------------------------------------------------------------- */
+
+struct wal_block;
+
+/* Reads commits that the log no longer has. The functions run in the reader's thread, and may block. */
+struct feed_archive {
+  /* Opens a reader for the commits of `epoch` from `first` to `last`. Returns DW_NOT_FOUND if `first` is not archived.
+   */
+  int (*open)(dw_engine *, uint64_t epoch, dw_lsn first, dw_lsn last, void **reader);
+  /* Returns a reference to the next block, or DW_NOT_FOUND at the end. The first blocks may be before `first`. */
+  int (*next)(void *reader, struct wal_block **);
+  void (*close)(void *reader);
+};
+/* Call it before the engine is shared. The table is borrowed. */
+void feed_set_archive(dw_engine *, const struct feed_archive *);
+
+#endif
