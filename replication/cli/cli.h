@@ -33,6 +33,8 @@ int cli_config(int argc, char **argv);
 int cli_top(int argc, char **argv);
 int cli_doctor(int argc, char **argv);
 int cli_load(int argc, char **argv);
+int cli_export(int argc, char **argv);
+int cli_diff(int argc, char **argv);
 int cli_checksum(int argc, char **argv);
 int cli_wal(int argc, char **argv);
 int cli_diverged(int argc, char **argv);

@@ -234,6 +234,15 @@ static const struct cli_command data[] = {
          {"--timeout", "TIME", "give up if the node sends no reply for this long [60s]"},
          {"--follow", NULL, "keep importing new writes from the Redis appendonlydir DIR until Ctrl-C"})},
 
+  {"diff", NULL, "A B", cli_diff, CLI_DIALS, "list the keys that differ between two nodes",
+   "Compares the keys of A and B by hashes of key ranges, and lists those that differ in type, value or expiry time. "
+   "No values are transferred. A and B are --resp ports of nodes, in one cluster or in two, or data directories. A key "
+   "that changes during the comparison may be listed.\n"
+   "The exit code is 0 if the data is equal, 1 if it differs, and 2 after an error. See docs/guides/export-import.md.",
+   FLAGS({"--prefix", "PREFIX", "only compare the keys that begin with this"},
+         {"--strong", NULL, "make a follower catch up with its primary before it answers"},
+         {"--timeout", "TIME", "give up if a node sends no reply for this long [10m]"})},
+
   {"wal", "verify", "DIR", cli_wal, CLI_DIALS, "check a data directory's log for damage",
    "Checks the write-ahead log of a data directory for damage. The directory may be in use and is not modified. The "
    "exit code is 0 if the log is intact.",
@@ -441,15 +450,15 @@ const struct cli_flag cli_access_flags[] = {
 
 const struct cli_flag cli_exit_codes[] = {
   {"0", NULL, "success"},
-  {"1", NULL, "the command failed, or load skipped some records"},
-  {"2", NULL, "invalid arguments"},
+  {"1", NULL, "the command failed, load skipped some records, or diff found differences"},
+  {"2", NULL, "invalid arguments, or diff failed"},
   {"3", NULL, "another process has the data directory open, or an `archive` command could not delete an object "
               "because the bucket has locked it"},
   {"4", NULL, "the log, audit log or archive is corrupt, or has a newer format than this release can read"},
   {"5", NULL, "doctor found warnings"},
   {"6", NULL, "doctor found a critical problem, or the restart, removal or drill is unsafe"},
   {"7", NULL, "doctor cannot determine whether the restart or removal is safe"},
-  {"130", NULL, "load or drill was interrupted by Ctrl-C"},
+  {"130", NULL, "load, export or drill was interrupted by Ctrl-C"},
   {0}};
 /* clang-format on */
 

@@ -173,7 +173,7 @@ static void add_origin(struct line *l, const dw_change *c) {
   add_number(l, "lsn", c->lsn);
   if (c->time_ms) add_number(l, "time_ms", c->time_ms);
   if (c->node_id) {
-    snprintf(text, sizeof text, "{\"node\":\"%016llx\",\"user\":%u}", (unsigned long long)c->node_id, c->user_id);
+    snprintf(text, sizeof text, "{\"node\":\"%llu\",\"user\":%u}", (unsigned long long)c->node_id, c->user_id);
     add_literal(l, "writer", text);
   }
   if (c->position) add_string(l, "position", dw_position_format(c->position, text));

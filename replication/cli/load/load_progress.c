@@ -55,3 +55,11 @@ void load_progress_show(struct load_progress *p, uint64_t records, uint64_t byte
   p->drawn = p->terminal && !last;
   if (last || !p->terminal) fputc('\n', stderr);
 }
+
+void load_progress_count(struct load_progress *p, uint64_t count, const char *what) {
+  const uint64_t now = load_progress_now();
+  if (now - p->shown_ns < (p->terminal ? TERMINAL_NS : PLAIN_NS)) return;
+  p->shown_ns = now;
+  p->drawn = p->terminal;
+  fprintf(stderr, p->terminal ? "\r\033[K%llu %s" : "%llu %s\n", (unsigned long long)count, what);
+}

@@ -14,6 +14,8 @@ uint64_t load_progress_now(void); /* monotonic ns */
 void load_progress_init(struct load_progress *);
 /* total 0: unknown. Cheap if it is not time yet; `last` shows the end state on a terminal and leaves the line. */
 void load_progress_show(struct load_progress *, uint64_t records, uint64_t bytes, uint64_t total, bool last);
+/* Like load_progress_show, for a count of something else. `what` follows the number. */
+void load_progress_count(struct load_progress *, uint64_t count, const char *what);
 void load_progress_clear(struct load_progress *); /* before another line is written to stderr */
 
 #endif

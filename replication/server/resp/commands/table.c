@@ -14,6 +14,7 @@ extern const struct command_list list_commands, list_pop_commands, blocking_pop_
 extern const struct command_list zset_commands, zset_range_commands, zset_combine_commands, sort_commands;
 extern const struct command_list stream_commands, stream_read_commands, stream_pending_commands, stream_admin_commands;
 extern const struct command_list bit_commands, lcs_commands;
+extern const struct command_list digest_commands;
 extern const struct command_list dump_commands;
 static const struct command_list *const lists[] = {
     &read_commands,         &string_commands,       &key_commands,
@@ -30,7 +31,7 @@ static const struct command_list *const lists[] = {
     &list_pop_commands,     &blocking_pop_commands, &zset_commands,
     &zset_range_commands,   &zset_combine_commands, &sort_commands,
     &stream_commands,       &stream_read_commands,  &stream_pending_commands,
-    &stream_admin_commands, &dump_commands};
+    &stream_admin_commands, &dump_commands,         &digest_commands};
 
 /* A hash table with open addressing. The hash covers the length and the first 16 letters of the name. */
 #define SLOTS 1024u

@@ -1,0 +1,218 @@
+/* `dabbawal diff A B`. A divides each database into ranges, and both sides hash each range. A range that differs is
+ * divided once more, and the keys of the parts that still differ are listed with their hashes. So no key is read more
+ * than three times, and no value is transferred. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "engine/collections/encoding.h"
+#include "engine/store/store.h"
+#include "replication/cli/cli.h"
+#include "replication/cli/export/diff_source.h"
+#include "replication/cli/load/load_progress.h"
+#include "replication/cli/wal/wal.h"
+#include "replication/util/values.h"
+#include "wal/base/status.h"
+#include "wal/format.h"
+
+#define SMALL_RANGE_KEYS 128u
+#define DEFAULT_TIMEOUT_MS 600000u
+
+enum { DIFF_EQUAL, DIFF_DIFFERENT, DIFF_FAILED }; /* the exit codes of diff(1) */
+enum { A, B };
+
+typedef unsigned long long ull;
+
+struct diff {
+  struct diff_source side[2];
+  unsigned db;
+  uint64_t equal, different, only[2];
+  struct load_progress progress;
+};
+
+static int set_key(struct buf *key, struct slice to) {
+  key->len = 0;
+  return to.n ? buf_append(key, to.data, to.n) : DW_OK;
+}
+
+/* ---- single keys ----------------------------------------------------------------------------------- */
+
+/* Lists the keys of one side in a range, a page at a time. */
+struct listing {
+  struct diff_source *source;
+  struct digest_request request;
+  struct buf from;
+  uint64_t index;
+};
+
+static bool at_end(const struct listing *l) {
+  return l->index == l->source->keys;
+}
+
+static struct slice field(const struct listing *l, unsigned which) {
+  return diff_source_field(l->source, l->index, which);
+}
+
+static int advance(struct listing *l) {
+  if (++l->index < l->source->keys || !l->source->next.n) return DW_OK;
+  const int rc = set_key(&l->from, l->source->next);
+  l->request.from = buf_slice(&l->from);
+  l->index = 0;
+  return rc ? rc : diff_source_digest(l->source, &l->request);
+}
+
+static void print_key(struct diff *d, const char *what, struct slice key) {
+  load_progress_clear(&d->progress);
+  printf("%-9s ", what);
+  cli_print_database(database_ns(d->db));
+  cli_print_bytes(key.data, key.n, true);
+  putchar('\n');
+}
+
+static void compare_key(struct diff *d, const struct listing l[2]) {
+  static const struct {
+    unsigned field;
+    const char *name;
+  } parts[] = {{DIGEST_KEY_TYPE, "type"}, {DIGEST_KEY_HASH, "value"}, {DIGEST_KEY_EXPIRY, "expiry"}};
+  for (size_t i = 0; i < sizeof parts / sizeof *parts; i++) {
+    if (slice_equal(field(&l[A], parts[i].field), field(&l[B], parts[i].field))) continue;
+    print_key(d, parts[i].name, field(&l[A], DIGEST_KEY));
+    d->different++;
+    return;
+  }
+  d->equal++;
+}
+
+/* The sides are read at different times, and their clocks may differ. So a key is not missing from the other side if it
+ * would have expired there. */
+static int pass_unmatched_key(struct diff *d, struct listing l[2], int side) {
+  if (!deadline_passed(diff_source_expiry(l[side].source, l[side].index), d->side[!side].now_ms)) {
+    print_key(d, side == A ? "only in A" : "only in B", field(&l[side], DIGEST_KEY));
+    d->only[side]++;
+  }
+  return advance(&l[side]);
+}
+
+static int compare_next(struct diff *d, struct listing l[2]) {
+  int order = at_end(&l[A]) - at_end(&l[B]);
+  if (!order) {
+    const struct slice a = field(&l[A], DIGEST_KEY), b = field(&l[B], DIGEST_KEY);
+    order = key_cmp(a.data, a.n, b.data, b.n);
+  }
+  if (order) return pass_unmatched_key(d, l, order < 0 ? A : B);
+  compare_key(d, l);
+  const int rc = advance(&l[A]);
+  return rc ? rc : advance(&l[B]);
+}
+
+static int check_output(void) {
+  return ferror(stdout) ? dw_fail_errno(errno, "cannot write to standard output") : DW_OK;
+}
+
+static int compare_keys(struct diff *d, struct slice from, struct slice to) {
+  const struct digest_request request = {d->db, from, to, DIGEST_MAX_KEYS, true, NULL};
+  struct listing l[2] = {{.source = &d->side[A], .request = request}, {.source = &d->side[B], .request = request}};
+  int rc = diff_source_digest(&d->side[A], &request);
+  if (rc == DW_OK) rc = diff_source_digest(&d->side[B], &request);
+  while (rc == DW_OK && !(at_end(&l[A]) && at_end(&l[B])))
+    if ((rc = compare_next(d, l)) == DW_OK) rc = check_output();
+  buf_free(&l[A].from);
+  buf_free(&l[B].from);
+  return rc;
+}
+
+/* ---- ranges ---------------------------------------------------------------------------------------- */
+
+/* Hashes the range on side B, which may take several digests. Stops as soon as B has more keys there than A. */
+static int hash_side_b(struct diff *d, struct digest_request request, uint64_t *keys, struct hash128 *hash) {
+  struct diff_source *b = &d->side[B];
+  struct buf from = {0};
+  int rc;
+  while ((rc = diff_source_digest(b, &request)) == DW_OK) {
+    *keys += b->keys;
+    for (size_t i = 0; i < sizeof hash->b; i++) hash->b[i] ^= b->hash.b[i];
+    if (!b->next.n || *keys > d->side[A].keys || (rc = set_key(&from, b->next))) break;
+    request.from = buf_slice(&from);
+  }
+  buf_free(&from);
+  return rc;
+}
+
+typedef int (*compare_fn)(struct diff *, struct slice from, struct slice to);
+
+/* Compares the range in parts of at most part_keys keys of A, and passes each part that differs to `refine`. */
+static int compare_parts(struct diff *d, struct slice from, struct slice to, uint64_t part_keys, compare_fn refine) {
+  const struct diff_source *a = &d->side[A];
+  struct buf start = {0}, end = {0};
+  int rc = set_key(&start, from);
+  for (bool more = true; rc == DW_OK && more;) {
+    struct digest_request request = {d->db, buf_slice(&start), to, part_keys, false, NULL};
+    struct hash128 b_hash = {{0}};
+    uint64_t b_keys = 0;
+    if ((rc = diff_source_digest(&d->side[A], &request))) break;
+    more = a->next.n > 0;
+    if ((rc = set_key(&end, more ? a->next : to))) break;
+    request.to = buf_slice(&end);
+    if ((rc = hash_side_b(d, request, &b_keys, &b_hash))) break;
+    if (b_keys == a->keys && hash128_eq(&b_hash, &a->hash))
+      d->equal += b_keys;
+    else
+      rc = (b_keys && a->keys > 1 ? refine : compare_keys)(d, request.from, request.to);
+    if (rc == DW_OK) rc = set_key(&start, request.to);
+    load_progress_count(&d->progress, d->equal + d->different + d->only[A] + d->only[B], "keys compared");
+  }
+  buf_free(&start);
+  buf_free(&end);
+  return rc;
+}
+
+static int compare_small_ranges(struct diff *d, struct slice from, struct slice to) {
+  return compare_parts(d, from, to, SMALL_RANGE_KEYS, compare_keys);
+}
+
+static int compare_databases(struct diff *d, const char *prefix) {
+  const struct slice from = {(const uint8_t *)prefix, strlen(prefix)};
+  struct buf to = {0};
+  int rc = set_key(&to, from);
+  to.len = prefix_end(to.data, to.len);
+  for (d->db = 0; rc == DW_OK && d->db < DATABASES; d->db++)
+    rc = compare_parts(d, from, buf_slice(&to), DIGEST_MAX_KEYS, compare_small_ranges);
+  buf_free(&to);
+  fflush(stdout);
+  return rc ? rc : check_output();
+}
+
+/* ---- the command ----------------------------------------------------------------------------------- */
+
+static int summarize(const struct diff *d) {
+  const bool equal = !d->different && !d->only[A] && !d->only[B];
+  fprintf(stderr, "keys: %llu equal, %llu different, %llu only in A, %llu only in B\n", (ull)d->equal,
+          (ull)d->different, (ull)d->only[A], (ull)d->only[B]);
+  if (!equal && (d->side[A].changed || d->side[B].changed))
+    fputs("The data was written to during the comparison, so some of these differences may be temporary.\n", stderr);
+  return equal ? DIFF_EQUAL : DIFF_DIFFERENT;
+}
+
+int cli_diff(int argc, char **argv) {
+  const char *names[2], *prefix = "", *timeout = NULL;
+  bool strong = false;
+  const struct cli_option options[] = {
+      {"--prefix", &prefix, NULL}, {"--strong", NULL, &strong}, {"--timeout", &timeout, NULL}};
+  uint64_t timeout_ms = DEFAULT_TIMEOUT_MS;
+  size_t n;
+  if (!cli_arguments("diff", argc, argv, options, sizeof options / sizeof *options, names, 2, 2, &n))
+    return DIFF_FAILED;
+  if (timeout && (!parse_duration_ms(timeout, &timeout_ms) || !timeout_ms || timeout_ms > INT32_MAX))
+    return cli_fail("diff", DIFF_FAILED, "--timeout: '%.200s' is not a valid time limit, such as 30s or 10m", timeout);
+  cli_doubt("diff", "--timeout", timeout, DEFAULT_TIMEOUT_MS);
+  struct diff d = {0};
+  int rc = diff_source_open(&d.side[A], names[A], strong, (unsigned)timeout_ms);
+  if (rc == DW_OK) rc = diff_source_open(&d.side[B], names[B], strong, (unsigned)timeout_ms);
+  load_progress_init(&d.progress);
+  if (rc == DW_OK) rc = compare_databases(&d, prefix);
+  load_progress_clear(&d.progress);
+  const int code = rc ? cli_fail("diff", DIFF_FAILED, "%s", dw_last_error()) : summarize(&d);
+  clearerr(stdout); /* the failure has been reported */
+  diff_source_close(&d.side[A]);
+  diff_source_close(&d.side[B]);
+  return code;
+}

@@ -1,0 +1,40 @@
+/* One side of `dabbawal diff`: a node, which answers DW.DIGEST, or a data directory, for which this process computes
+ * the same reply. Not thread-safe. */
+#ifndef DW_CLI_EXPORT_DIFF_SOURCE_H
+#define DW_CLI_EXPORT_DIFF_SOURCE_H
+
+#include "replication/server/resp/client/call.h"
+#include "replication/server/status/range_digest.h"
+#include "wal/base/hash.h"
+
+/* Zero-initialize the struct, and do not move it. */
+struct diff_source {
+  /* The latest digest. Slices are valid until the next request. */
+  struct slice next;
+  uint64_t keys, now_ms;
+  struct hash128 hash;
+  bool changed; /* two digests were taken at different LSNs */
+
+  /* The rest is private. */
+  const char *name;
+  dw_engine *engine;
+  struct resp_client *client;
+  struct resp_reader own_reader;
+  const struct resp_reader *reply;
+  struct buf bytes;
+  bool has_lsn;
+  uint64_t lsn;
+};
+
+/* `name` is an address or a directory, and is borrowed. With `strong`, a node's digests include all writes that its
+ * primary had committed when they were requested. Call diff_source_close even on failure. */
+int diff_source_open(struct diff_source *, const char *name, bool strong, unsigned timeout_ms);
+void diff_source_close(struct diff_source *);
+
+/* The request's bounds must not point into this source. An error message names the source. */
+int diff_source_digest(struct diff_source *, const struct digest_request *);
+/* Returns a DIGEST_KEY* field of the listed key with this index, which must be less than `keys`. */
+struct slice diff_source_field(const struct diff_source *, uint64_t index, unsigned field);
+uint64_t diff_source_expiry(const struct diff_source *, uint64_t index); /* in ms since the Unix epoch; 0: none */
+
+#endif
