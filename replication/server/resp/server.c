@@ -124,6 +124,7 @@ static struct resp_server *server_create(dw_engine *e, const struct resp_options
   s->e = e;
   s->room.pacing = engine_pacing(e);
   s->opt = *opt;
+  if (!s->opt.feed_idle_ms) s->opt.feed_idle_ms = 600000;
   if (!s->opt.watch_ms) s->opt.watch_ms = 100;
   if (!s->opt.memory_wait_ms) s->opt.memory_wait_ms = 5000;
   const struct memory_plan *plan = engine_memory_plan(e);

@@ -22,6 +22,7 @@ struct resp_options {
   uint64_t client_memory;    /* all clients' commands and replies together (memory_budget.h); 0: as the machine's memory says */
   uint32_t threads;          /* that serve connections; 0: 2, or 1 where there are two processors at most */
   uint32_t memory_wait_ms;   /* how long a client waits for room in it before it is refused; 0: 5000 */
+  uint32_t feed_idle_ms;     /* a change feed that is not read for this long is closed; 0: 10 minutes */
   uint32_t watch_ms;         /* how often subscribers have us look for another primary; 0: 100 */
   _Atomic uint32_t script_timeout_ms; /* 0: RESP_SCRIPT_TIMEOUT_MS */
   _Atomic uint64_t script_memory;     /* 0: RESP_SCRIPT_MEMORY */

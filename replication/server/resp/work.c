@@ -11,6 +11,8 @@
  *
  * So have reads of large values, which must not wait behind those either.
  *
+ * Readers of the change feed also have their own threads, so that a slow archive delays no other command.
+ *
  * All loops share them.
  *
  *   work_start (loop) -> queue -> run (worker) -> its loop's done list -> uv_async -> work_completed (loop) -> after
@@ -30,6 +32,7 @@
 
 #define OPERATOR_THREADS 2u /* a promotion may wait long, and the next command be the one that ends it */
 #define READ_THREADS 4u     /* each has one large value in memory twice, for a moment */
+#define FEED_THREADS 8u
 
 /* Who works off one queue. All of it: the pool's mu. */
 struct crew {
@@ -42,7 +45,7 @@ struct crew {
 
 struct work_pool {
   pthread_mutex_t mu; /* guards all below, and each loop's done_work */
-  struct crew clients, operators, readers;
+  struct crew clients, operators, readers, feeds;
   bool stop;
 };
 
@@ -109,6 +112,7 @@ int work_pool_start(struct resp_server *s) {
   crew_init(&p->clients, p, WORK_THREADS);
   crew_init(&p->operators, p, OPERATOR_THREADS);
   crew_init(&p->readers, p, READ_THREADS);
+  crew_init(&p->feeds, p, FEED_THREADS);
   s->pool = p;
   return DW_OK;
 }
@@ -121,10 +125,12 @@ void work_pool_stop(struct resp_server *s) {
   pthread_cond_broadcast(&p->clients.cond);
   pthread_cond_broadcast(&p->operators.cond);
   pthread_cond_broadcast(&p->readers.cond);
+  pthread_cond_broadcast(&p->feeds.cond);
   pthread_mutex_unlock(&p->mu);
   crew_end(&p->clients);
   crew_end(&p->operators);
   crew_end(&p->readers);
+  crew_end(&p->feeds);
   pthread_mutex_destroy(&p->mu);
   free(p);
   s->pool = NULL;
@@ -175,7 +181,7 @@ void work_all_done(struct work_list *done) {
 }
 
 static void submit(struct work_pool *p, struct work *w) {
-  if (give(w->operators ? &p->operators : w->reads ? &p->readers : &p->clients, w)) return;
+  if (give(w->operators ? &p->operators : w->reads ? &p->readers : w->feeds ? &p->feeds : &p->clients, w)) return;
   while (run_for_user(w)) continue; /* no threads at all: here, then */
   work_is_done(w);
 }

@@ -25,6 +25,7 @@ struct work {
   bool operators;     /* it is administrative and does not queue behind clients' work */
   bool writes;        /* resp_server_finish waits for its reply */
   bool reads;         /* it reads large values, which takes CPU time but waits for nothing */
+  bool feeds;         /* it reads the change feed, which may wait for the archive */
   bool detached;      /* set by work_start_detached */
   /* May use only the engine and the item's own fields. Returns true to be run again after other items. */
   bool (*run)(struct work *);

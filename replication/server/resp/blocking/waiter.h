@@ -1,4 +1,4 @@
-/* A blocking command in progress. Only for this folder. */
+/* A blocking command in progress. Only for this folder, and for reads that wait for something other than keys. */
 #ifndef DW_RESP_BLOCKING_WAITER_H
 #define DW_RESP_BLOCKING_WAITER_H
 
@@ -13,6 +13,7 @@ struct waiter {
   bool writes, began_on_primary;
   uint64_t begun_ns;
   int fd;
+  void (*ended)(struct conn *); /* set if the read waits for no keys; called when the command ends in any way */
 
   /* Used by the loop */
   LIST_ENTRY(waiter) link;

@@ -178,7 +178,10 @@ struct waiter *waiter_create(struct conn *c, bool writes) {
 void waiter_free(struct waiter *w) {
   struct conn *c = w->c;
   struct waiters *ws = c->l->waiters;
-  if (!w->writes && w->started) key_wait_end_reading(c->s->e, &w->wait);
+  if (w->ended)
+    w->ended(c);
+  else if (!w->writes && w->started)
+    key_wait_end_reading(c->s->e, &w->wait);
   pthread_mutex_lock(&ws->mu);
   atomic_store(&c->blocking.wait_state, WAIT_NONE);
   c->blocking.waiter = NULL;
