@@ -35,6 +35,8 @@ int cli_doctor(int argc, char **argv);
 int cli_load(int argc, char **argv);
 int cli_export(int argc, char **argv);
 int cli_diff(int argc, char **argv);
+int cli_feed(int argc, char **argv);
+int cli_consumer(int argc, char **argv);
 int cli_checksum(int argc, char **argv);
 int cli_wal(int argc, char **argv);
 int cli_diverged(int argc, char **argv);

@@ -33,6 +33,7 @@ void forecast_metrics(struct exposition *);      /* metrics_forecast.c */
 void last_failover_metrics(struct exposition *); /* metrics_last_failover.c */
 void process_metrics(struct exposition *);       /* metrics_process.c */
 void region_metrics(struct exposition *);        /* metrics_regions.c */
+void consumer_metrics(struct exposition *);      /* metrics_consumers.c */
 void max_lag_metrics(struct exposition *);       /* metrics_regions.c */
 
 #endif
