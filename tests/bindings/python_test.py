@@ -3,6 +3,7 @@
 usage: python_test.py SOURCE_DIR BUILD_DIR
 """
 
+import ctypes
 import os
 import re
 import shutil
@@ -69,6 +70,14 @@ class Bindings(unittest.TestCase):
         db["lasting"] = "3"
         self.assertEqual((db["hour"], db.deadline("lasting")), (b"1", None))
         self.assertEqual((db.deadline("day") - db.deadline("hour")) // 3600000, 23)
+
+    def test_a_collection_exists_but_has_no_value(self):
+        db, size = self.open(), ctypes.c_size_t
+        empty_member = (size * 2)()
+        self.assertEqual(dabbawal._lib.dw_set_add(db._handle, None, None, b"s", size(1), empty_member, size(1), None, None), 0)
+        self.assertIn("s", db)
+        with self.assertRaises(dabbawal.WrongType):
+            db.get("s")
 
     def test_counters_are_added_to_and_reserved(self):
         db = self.open()

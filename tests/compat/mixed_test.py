@@ -143,6 +143,31 @@ def required_features(processes, old):
     b.expect("1", "GET after")
 
 
+def collections(processes, old):
+    a, b = Node(processes, "typed"), Node(processes, "strings")
+    peers = f"--peers={HOST}:{a.listen},{HOST}:{b.listen}"
+    a.start(BUILD, None, "--node-id=1", peers)
+    b.start(old, a, "--node-id=2", peers)
+    await_("the old node's report", lambda: [n["format_reads"] for n in a.status()["upgrade_nodes"]] == [2])
+    for write in "HSET k f v", "RPUSH k e", "SADD k m", "ZADD k 1 m", "XADD k * f v":
+        refusal = a.ask(write)
+        assert "'collections'" in refusal and f"node 2 ({HOST}:{b.listen})" in refusal, (write, refusal)
+    a.expect("0", "EXISTS k")
+    a.expect("OK", "SET text 1 EX 1000")
+    b.await_equal(a)  # both releases compute the same checksum
+    assert (a.status()["format"], a.status()["features"]) == (2, "")
+
+    b.kill()
+    b.start(BUILD, a, "--node-id=2", peers)
+    await_("the feature to be allowed", lambda: a.ask("HSET k f v") == "1")
+    assert (a.status()["format"], a.status()["features"]) == (3, "collections")
+    b.await_equal(a)
+    b.kill()
+    refuses_directory(b, old, "version 3", "format 3")
+    b.start(BUILD, a, "--node-id=2", peers)
+    b.expect("v", "HGET k f")
+
+
 with Processes("mixed") as running:
     old_programs = sys.argv[3] if len(sys.argv) > 3 else build_release(SOURCE, "3a33994", running.dir)
     if not old_programs:
@@ -150,4 +175,5 @@ with Processes("mixed") as running:
         sys.exit(0)
     tokens_and_reservations(running, old_programs)
     required_features(running, old_programs)
+    collections(running, old_programs)
     subprocess.run([sys.executable, f"{SOURCE}/tests/clients/users_test.py", SOURCE, BUILD, f"--older-bin={old_programs}"], check=True)
