@@ -62,6 +62,6 @@ def command(g):
     return g.r.choice([
         *2 * [lambda: sort(g, k, store=g.r.random() < 0.3)], lambda: sort(g, k, [b"ALPHA"], store=True),
         lambda: sort(g, k, [b"BY", b"nosort"], store=True), lambda: [[b"DEL", k], *fill(g, k), *sort(g, k)],
-        lambda: [g.r.choice([b"SORT", b"SORT_RO"]), k, g.r.choice([b"BY", b"GET", b"LIMIT", b"STORE"]), b"a", b"LIMIT"],
+        lambda: [[g.r.choice([b"SORT", b"SORT_RO"]), k, g.r.choice([b"BY", b"GET", b"LIMIT", b"STORE"]), b"a", b"LIMIT"]],
         lambda: sort_by_other_keys(g),
     ])()
