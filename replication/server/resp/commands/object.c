@@ -28,7 +28,7 @@ static int string_encoding(struct key_command *e, struct slice key) {
 static int string_usage(struct key_command *e, struct slice key) {
   size_t n;
   const int rc = key_length(e, key.data, key.n, &n);
-  return rc ? rc : resp_int(e->reply, (long long)(key.n + n));
+  return rc ? rc : resp_int(e->reply, (long long)key.n + (long long)n);
 }
 
 static const char *collection_encoding(const struct collection *c) {
@@ -45,7 +45,8 @@ static int about_collection(struct key_command *e, struct slice key, bool usage)
   struct collection c;
   int rc = key_open(e, key, e->type, &c);
   if (rc == DW_OK)
-    rc = usage ? resp_int(e->reply, (long long)(key.n + c.bytes)) : resp_bulk_str(e->reply, collection_encoding(&c));
+    rc = usage ? resp_int(e->reply, (long long)key.n + (long long)c.bytes)
+               : resp_bulk_str(e->reply, collection_encoding(&c));
   collection_close(&c);
   return rc;
 }

@@ -234,7 +234,8 @@ static void field_put(uint8_t *data, const struct field_operation *o, long long 
 
 /* Computes the number to store. Returns false if it does not fit and the overflow mode is FAIL. */
 static bool field_result(const struct field_operation *o, long long old, long long *result) {
-  const long long max = (long long)((1ull << (o->width - o->is_signed)) - 1), min = o->is_signed ? -max - 1 : 0;
+  const long long max = (long long)(UINT64_MAX >> (64 - o->width) % 64 >> o->is_signed),
+                  min = o->is_signed ? -max - 1 : 0;
   const bool wrapped = __builtin_add_overflow(o->kind == FIELD_SET ? 0 : old, o->number, result);
   if (!wrapped && *result >= min && *result <= max) return true;
   /* Redis reads the number of an unsigned SET as unsigned, so a negative one is too large. */

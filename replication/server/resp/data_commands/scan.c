@@ -94,8 +94,8 @@ struct scan_options parse_scan(const struct cmd *cmd) {
         o.error = "ERR syntax error";
     } else if (pair && cmd_is(cmd, i, "TYPE")) {
       o.types = 0;
-      for (uint8_t type = VALUE_BYTES; type <= VALUE_STREAM; type++)
-        if (cmd_is(cmd, i + 1, value_type_name(type))) o.types = 1u << type;
+      for (unsigned type = VALUE_BYTES; type <= VALUE_STREAM; type++)
+        if (cmd_is(cmd, i + 1, value_type_name((uint8_t)type))) o.types = 1u << type;
     } else {
       o.error = "ERR syntax error";
     }
