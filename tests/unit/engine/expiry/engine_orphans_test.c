@@ -6,6 +6,7 @@
 #include "engine/collections/map.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
 #include "engine/expiry/orphan_stats.h"
 #include "engine/expiry/sweep.h"
 #include "engine/txn/conditional_write.h"
@@ -112,6 +113,20 @@ START_TEST(commits_are_bounded_and_a_restart_continues_the_cleanup) {
 }
 END_TEST
 
+START_TEST(a_step_whose_write_fails_is_repeated) {
+  open_engine();
+  fill("h", 0, FIELDS);
+  sweep_a_while();
+  change_h(DELETE);
+  e->sweep->orphans.plan.min_work = RECORDS / 2;
+  OK(sweep_orphans_step(e, e->store->store));
+  ck_assert_uint_gt(e->sweep->orphans.deletes.ops, 0);
+  sweep_orphans_finish(e, DW_NO_SPACE);
+  sweep_a_while();
+  ck_assert(stored(NS_ELEMENTS) == 0 && orphan_stats_get(e).records == RECORDS);
+}
+END_TEST
+
 static int expect_no_tracked_write(void *since, struct write_view *v, dw_batch *out) {
   size_t writes;
   (void)out;
@@ -214,6 +229,7 @@ int main(void) {
   tcase_add_loop_test(t, records_are_deleted_however_their_key_was_removed, 0, WAYS);
   tcase_add_test(t, a_renamed_collection_keeps_its_records);
   tcase_add_test(t, commits_are_bounded_and_a_restart_continues_the_cleanup);
+  tcase_add_test(t, a_step_whose_write_fails_is_repeated);
   tcase_add_test(t, the_cleanup_does_not_push_other_writes_out_of_conflict_tracking);
   tcase_add_test(t, a_value_that_cannot_be_parsed_keeps_its_records);
   tcase_add_test(t, steps_that_delete_keep_up_with_writes_and_others_are_paced);
