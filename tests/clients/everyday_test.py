@@ -52,7 +52,7 @@ def redis_benchmark(port):
     def its_list():
         ran = subprocess.run(["redis-benchmark", "-h", HOST, "-p", str(port), "-n", "200", "--csv"], capture_output=True, text=True, timeout=PATIENCE_S)
         done = [line.split('"')[1] for line in ran.stdout.splitlines()[1:]]
-        assert done == ["PING_INLINE", "PING_MBULK", "SET", "GET", "INCR"] and "unknown command 'LPUSH'" in ran.stderr, ran
+        assert ran.returncode == 0 and {"PING_INLINE", "SET", "LPOP", "SPOP", "HSET", "ZPOPMIN", "MSET (10 keys)"} <= set(done), ran
         return int(redis.Redis(HOST, port).get("counter:__rand_int__"))
 
     assert its_list() == 200

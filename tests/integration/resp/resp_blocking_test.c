@@ -340,8 +340,9 @@ START_TEST(test_an_element_is_delivered_only_once_its_pop_is_committed) {
 
   block(client, "BLPOP q 0");
   node_close(follower);
-  AWAIT("the follower's end", strstr(ask(fd, "INFO replication"), "connected_slaves:0"));
-  talk(fd, "RPUSH q y\r\nLLEN q\r\n", ":1\r\n:1\r\n");
+  ANSWERS(fd, OK, "DW.MODE SYNC 1");
+  AWAIT("sync writes are refused", *ask(fd, "LPOP missing") == '-');
+  talk(fd, "DW.MODE ASYNC\r\nRPUSH q y\r\nLLEN q\r\n", OK ":1\r\n:1\r\n");
   ends_with(client, "-NOREPLICAS");
 }
 END_TEST

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "replication/server/resp/exec/script_cache.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/resp_fixture.h"
 #include "tests/support/resp_talk.h"
@@ -360,6 +361,19 @@ START_TEST(test_a_follower_runs_scripts_that_only_read) {
 }
 END_TEST
 
+START_TEST(test_a_script_wakes_a_blocked_client_and_never_blocks_itself) {
+  const int client = talk_connect(resp_server_port(server));
+  talk(fd, "LPOP q\r\n", "$-1\r\n"); /* a client that waits for the format upgrade would count as blocked */
+  talk_send(client, "BLPOP q 0\r\n");
+  AWAIT("a blocked client",
+        (talk_send(fd, "INFO clients\r\n"), talk_reply(fd, reply, sizeof reply), strstr(reply, "blocked_clients:1")));
+  answers("redis.call('rpush', 'q', 'a', 'b') return redis.call('blpop', 'q', 0)", "$1\r\na\r\n");
+  talk_expect(client, "*2\r\n$1\r\nq\r\n$1\r\nb\r\n");
+  answers("return redis.call('blpop', 'q', 0)", "$-1\r\n");
+  close(client);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("resp_script");
   TCase *alone = tcase_create("alone"), *t = tcase_create("server");
@@ -367,6 +381,7 @@ int main(void) {
   tcase_add_test(alone, test_a_full_cache_keeps_what_is_loaded_or_used);
   tcase_add_checked_fixture(t, setup, resp_fixture_end);
   tcase_add_test(t, test_time_is_bounded_wherever_it_is_spent);
+  tcase_add_test(t, test_a_script_wakes_a_blocked_client_and_never_blocks_itself);
   tcase_add_test(t, test_scripts_that_one_transaction_loads_share_their_time);
   tcase_add_test(t, test_no_memory_limit_lets_a_string_grow_too_long_for_cjson);
   tcase_add_test(t, test_every_byte_of_a_long_string_counts_for_its_hash);
