@@ -61,7 +61,7 @@ def contents(port, positions=True):
                b"zset": ("ZRANGE", [0, -1, "WITHSCORES"], lambda flat: [(m, float(s).hex()) for m, s in as_dict(flat).items()]),
                b"stream": ("XINFO STREAM", ["FULL", "COUNT", 0], lambda flat: stream_contents(flat, positions))}
     found = {}
-    for db, listed in enumerate(say(port, *(c for db in range(16) for c in (f"SELECT {db}", "KEYS *")))[1::2]):
+    for db, listed in enumerate(say(port, *(c for n in range(16) for c in (f"SELECT {n}", "KEYS *")))[1::2]):
         keys = [k for k in listed if not k.startswith(b"other:")]
         if not keys:
             continue

@@ -10,6 +10,7 @@
 #include "replication/server/rdb/file_reader.h"
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/protocol/codec.h"
+#include "replication/server/resp/protocol/discard.h"
 #include "replication/server/text/line_reader.h"
 #include "wal/base/bytes.h"
 
@@ -45,6 +46,7 @@ struct load_parser {
   bool told_quotes, told_tabs;
   struct buf pending; /* resp; any: what has come so far */
   struct resp_parser resp;
+  struct resp_skip skip; /* the rest of a command that is too large */
   uint64_t offset, commands;
   uint64_t multi;    /* the command that began the open transaction; 0: none */
   unsigned database; /* as of the command at hand */

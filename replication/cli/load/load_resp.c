@@ -175,19 +175,43 @@ static int command(struct load_parser *p, const uint8_t *bytes, size_t n) {
   return rewrite ? rewrite(p, &cmd) : forward(p, bytes, n);
 }
 
+/* Reports the command that the parser has found too large. Returns how many of its bytes have been read. */
+static size_t begin_skipping(struct load_parser *p, const uint8_t *bytes) {
+  struct slice key = {0};
+  if (p->resp.argc > 1) key.data = resp_arg_at(&p->resp, bytes, 1, &key.n);
+  p->commands++;
+  load_refuse(p, key.data ? &key : NULL, "has", "command over the size limit");
+  const size_t used = resp_skip_begin(&p->skip, &p->resp);
+  resp_parser_free(&p->resp);
+  resp_parser_init(&p->resp);
+  return used;
+}
+
+/* Handles the command that begins at offset `at` of the pending input. *used stays 0 if more input is needed. */
+static int feed_command(struct load_parser *p, size_t at, size_t *used) {
+  const uint8_t *bytes = p->pending.data + at;
+  const char *why = NULL;
+  if (p->skip.args)
+    return resp_skip(&p->skip, bytes, p->pending.len - at, used) != RESP_ERROR
+               ? DW_OK
+               : dw_fail(DW_CORRUPT, "command %llu is malformed", (ull)p->commands);
+  const enum resp_result r = resp_parse(&p->resp, bytes, p->pending.len - at, used, &why);
+  if (r == RESP_COMMAND) return p->resp.argc ? command(p, bytes, *used) : DW_OK;
+  if (r == RESP_ERROR && !(p->resp.skippable && p->aof))
+    return dw_fail(DW_CORRUPT, "command %llu, byte %llu: %s%s", (ull)p->commands + 1, (ull)p->offset + at,
+                   p->resp.skippable ? "" : "not RESP: ", why);
+  *used = r == RESP_ERROR ? begin_skipping(p, bytes) : 0;
+  return DW_OK;
+}
+
 int load_resp_feed(struct load_parser *p, const uint8_t *data, size_t n) {
   size_t at = 0;
   int rc = buf_append(&p->pending, data, n);
   if (rc == DW_OK) rc = feed_dump(p, &at);
   while (rc == DW_OK && !in_dump(p) && at < p->pending.len) {
     size_t used = 0;
-    const char *why = NULL;
-    enum resp_result r = resp_parse(&p->resp, p->pending.data + at, p->pending.len - at, &used, &why);
-    if (r == RESP_MORE) break;
-    if (r == RESP_ERROR)
-      return dw_fail(DW_CORRUPT, "command %llu, byte %llu: %s%s", (ull)p->commands + 1, (ull)p->offset + at,
-                     p->resp.skippable ? "" : "not RESP: ", why);
-    if (p->resp.argc) rc = command(p, p->pending.data + at, used);
+    rc = feed_command(p, at, &used);
+    if (!used) break;
     at += used;
   }
   if (at) buf_consume(&p->pending, at);
@@ -204,6 +228,8 @@ static bool is_mark(const struct buf *rest) {
 int load_resp_end(struct load_parser *p, bool last) {
   if (in_dump(p)) return fail_in_dump(p, dw_fail(DW_CORRUPT, "the input ends in the middle of the dump"), p->offset);
   if (p->rdb.state == RDB_DONE && is_mark(&p->pending)) p->pending.len = 0;
+  if (p->skip.args)
+    return dw_fail(DW_CORRUPT, "command %llu: the input ends in the middle of this command", (ull)p->commands);
   if (!p->pending.len && !p->multi) return DW_OK;
   if (!last || (p->pending.len && !p->aof))
     return dw_fail(DW_CORRUPT, "command %llu, byte %llu: the input ends in the middle of this command",

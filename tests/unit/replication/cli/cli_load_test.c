@@ -314,6 +314,22 @@ START_TEST(a_dump_of_an_old_redis_is_read_and_none_that_is_cut) {
 }
 END_TEST
 
+START_TEST(an_aof_continues_after_a_command_that_is_too_large) {
+  static const char head[] = "#TS:1\r\n*3\r\n$3\r\nSET\r\n$2\r\nk\n\r\n$67108865\r\n", tail[] = "x\r\nDEL a\r\n";
+  static const uint8_t chunk[65536];
+  struct load_parser p;
+  load_parser_init(&p, LOAD_RESP, &sink);
+  said.len = 0;
+  ck_assert_int_eq(load_parser_feed(&p, (const uint8_t *)head, sizeof head - 1), DW_OK);
+  for (int i = 0; i < 1024; i++) ck_assert_int_eq(load_parser_feed(&p, chunk, sizeof chunk), DW_OK);
+  ck_assert_int_eq(load_parser_feed(&p, (const uint8_t *)tail, sizeof tail - 1), DW_OK);
+  ck_assert_int_eq(load_parser_finish(&p), DW_OK);
+  load_parser_free(&p);
+  say("", 1);
+  ck_assert_str_eq((const char *)said.data, "0?'k\\x0a' of database 0 has a command over the size limit;2:=DEL a\r\n;");
+}
+END_TEST
+
 START_TEST(what_can_not_be_passed_over_ends_the_load) {
   static const char *const texts[] = {"REDIS0099\xfe\1\xf0", "REDIS0010\xfe\20", "REDIS0010\xfe\1\144\1k",
                                       "SELECT 16\r\nSET a b\r\n"};
@@ -343,6 +359,7 @@ int main(void) {
   tcase_add_test(t, a_long_reply_is_counted_but_not_kept);
   tcase_add_test(t, what_is_not_resp_is_refused_at_once);
   tcase_add_test(t, a_dump_of_an_old_redis_is_read_and_none_that_is_cut);
+  tcase_add_test(t, an_aof_continues_after_a_command_that_is_too_large);
   tcase_add_test(t, what_can_not_be_passed_over_ends_the_load);
   suite_add_tcase(s, t);
   return check_main(s);
