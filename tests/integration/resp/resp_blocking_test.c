@@ -73,7 +73,8 @@ START_TEST(test_clients_are_served_in_arrival_order_before_any_later_command) {
     block(clients[i], i % 3 ? "BLPOP q 0" : "BLPOP other q q 0");
     if (i < CLIENTS - 1) sprintf(push + strlen(push), " %02d", i);
   }
-  talk(fd, strcat(push, "\r\nLPOP q\r\n"), ":99\r\n$-1\r\n");
+  sprintf(push + strlen(push), "\r\nLPOP q\r\n");
+  talk(fd, push, ":99\r\n$-1\r\n");
   for (int i = 0; i < CLIENTS - 1; i++) {
     snprintf(expected, sizeof expected, "*2\r\n$1\r\nq\r\n$2\r\n%02d\r\n", i);
     ends_with(clients[i], expected);
@@ -261,7 +262,7 @@ END_TEST
 START_TEST(test_a_command_with_too_many_keys_cannot_wait) {
   static char command[20000] = "BLPOP";
   for (size_t i = 0; i < 5000; i++) memcpy(command + 5 + 2 * i, " q", 3);
-  strcat(command, " 0\r\n");
+  sprintf(command + strlen(command), " 0\r\n");
   talk(fd, command, "-ERR a command that has to wait can have at most 4096 keys and 262144 bytes of arguments\r\n");
   ANSWERS(fd, ":1\r\n", "RPUSH q x");
   talk(fd, command, GOT("q", "x"));
@@ -274,7 +275,7 @@ START_TEST(test_a_token_is_used_only_by_a_pop_and_serves_a_retry_that_waits) {
   char command[100];
   snprintf(command, sizeof command, "DW.ONCE %.36s BLPOP q 0.001", ask(fd, "DW.TOKEN") + 5);
   ANSWERS(fd, NIL, "%s", command);
-  strcpy(strrchr(command, ' '), " 0");
+  command[strlen(command) - strlen(".001")] = 0;
   const int first = block(stranger(), command), other = block(stranger(), "BLPOP q 0"),
             retry = block(stranger(), command);
   ANSWERS(fd, ":1\r\n", "RPUSH q x");
