@@ -199,7 +199,7 @@ struct conn {
     atomic_int multi; /* queued commands; -1: no transaction is open */
     atomic_int proto, db;
     atomic_int channels, patterns, sharded_channels; /* subscriptions */
-    atomic_int command;            /* the catalog_position of the last command; -1: none */
+    atomic_int command;                              /* the catalog_position of the last command; -1: none */
     atomic_bool blocked;
     atomic_uint_fast64_t active_ns; /* when the client last sent something */
   } shown;

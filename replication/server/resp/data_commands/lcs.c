@@ -3,7 +3,7 @@
  * Let L(i, j) be its length for the first i bytes of `a` and the first j bytes of `b`. The table stores one bit for
  * each pair, which is 0 if L(i, j) > L(i, j - 1). One addition computes 64 of these bits from the previous row
  * (Crochemore and others, "A fast and practical bit-vector algorithm for the longest common subsequence problem",
- * 2001). The largest table that the limits allow takes about 10 ms. */
+ * 2001). The largest table that the limits allow takes about 20 ms. */
 #include <stdlib.h>
 
 #include "engine/core/engine.h"

@@ -118,7 +118,6 @@ struct reading {
   long long from, to;
   struct conn *c; /* set only on the event loop: large replies ask this connection's memory budget */
   uint64_t hits;
-  size_t klen;  /* the length of the current key */
   size_t begun; /* out->len before the command */
 
   struct waiter *waiter; /* as in struct key_command */
