@@ -1,6 +1,7 @@
 /* Commits and their operations. What payload_validate accepts, written again from what the readers return, has the same
  * bytes; what version 1 accepts so does version 2, and a dw_batch made of the same operations has the same body.
  * Input: the commit count that the header would say, 1 byte; the payload. */
+#include "engine/collections/changes.h"
 #include "engine/commit/batch.h"
 #include "engine/store/store.h"
 #include "fuzz/support/fuzz.h"
@@ -63,6 +64,21 @@ static void put_commit(struct buf *out, const struct wal_commit *c, dw_batch *ba
   if (batch) CHECK(batch->body.len == c->body_bytes && memcmp(batch->body.data, c->body, c->body_bytes) == 0);
 }
 
+static bool inside(const struct wal_commit *c, struct slice s) {
+  return !s.n || (s.data >= c->body && s.data + s.n <= c->body + c->body_bytes);
+}
+
+static void walk_changes(const struct wal_commit *c) {
+  struct change_reader reader = changes_begin(UINT64_MAX, c->body, c->body_bytes); /* mutations soon produce this tag */
+  struct change change;
+  struct changed_element e;
+  while (changes_next(&reader, &change) == DW_OK) {
+    if (change.kind != CHANGE_INTERNAL) CHECK(inside(c, change.key) && inside(c, change.value));
+    for (struct element_cursor at = {0}; change.kind == CHANGE_COLLECTION && change_next_element(&change, &at, &e);)
+      CHECK(inside(c, e.field) && inside(c, e.value) && inside(c, e.entry.strings));
+  }
+}
+
 /* The readers alone must be as safe on what is not valid: they are all that a reader of one commit has. */
 static void walk_anything(const uint8_t *data, size_t size) {
   size_t off = 0, before = 0;
@@ -76,6 +92,7 @@ static void walk_anything(const uint8_t *data, size_t size) {
       CHECK(!op.val || (op.val >= c.body && op.val + op.vlen <= c.body + c.body_bytes));
       at_before = at;
     }
+    walk_changes(&c);
     before = off;
   }
 }

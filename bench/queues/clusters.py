@@ -7,7 +7,7 @@ import shutil
 import subprocess
 import sys
 
-import redis
+import redis  # type: ignore[import]
 from processes import HOST, PATIENCE_S, Processes, await_, free_ports
 
 SERVICE = "jobs"

@@ -20,7 +20,7 @@ def perform(job: str, first_attempt: bool) -> None:
     log("finished", job)
 
 
-def produce(library: str, enqueue: Callable[[str, int], object]) -> None:
+def produce(library: str, enqueue: Callable[[str, int], object], pause_s: float = 0.05) -> None:
     """`enqueue` gets the job's name and its delay in seconds. A job whose enqueue fails is not sent again."""
     for n in range(int(os.environ["TRIAL_JOBS"])):
         job = f"{library}-job-{n}"
@@ -31,4 +31,4 @@ def produce(library: str, enqueue: Callable[[str, int], object]) -> None:
             time.sleep(0.2)
         else:
             log("acknowledged", job)
-        time.sleep(0.05)
+        time.sleep(pause_s)

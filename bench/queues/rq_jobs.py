@@ -1,19 +1,18 @@
 """The RQ producer and worker of trial.py. Usage: rq_jobs.py produce|work"""
 
+import contextlib
 import datetime
 import sys
+import threading
+import time
 
 import jobs
-import redis.backoff
-import redis.retry
-from redis.sentinel import Sentinel
+import redis  # type: ignore[import]
 from rq import Queue, Retry, SimpleWorker, get_current_job  # type: ignore[import]
+from rq.scheduler import RQScheduler  # type: ignore[import]
 
 RETRIES = 3
-# Without retries on the connection, a failover ends RQ's scheduler, and delayed jobs wait until the worker's next maintenance.
-queue = Queue(connection=Sentinel(jobs.SENTINELS).master_for(
-    jobs.SERVICE, db=jobs.DB, retry=redis.retry.Retry(redis.backoff.ConstantBackoff(0.5), 120),
-    retry_on_error=[redis.ConnectionError]))
+queue = Queue(connection=redis.Sentinel(jobs.SENTINELS).master_for(jobs.SERVICE, db=jobs.DB))
 
 
 def perform(job: str) -> None:
@@ -28,8 +27,22 @@ def enqueue(job: str, delay: int) -> None:
         queue.enqueue("rq_jobs.perform", job, **options)
 
 
+def schedule() -> None:
+    """Replaces the option with_scheduler, whose process ends at the first connection error. The trial has only one
+    scheduler, so an existing lock is that of a worker that has exited."""
+    scheduler = RQScheduler([queue], queue.connection)
+    while True:
+        with contextlib.suppress(redis.RedisError):
+            if not scheduler.acquired_locks:
+                queue.connection.delete(scheduler.get_locking_key(queue.name))
+                scheduler.acquire_locks()
+            scheduler.enqueue_scheduled_jobs()
+        time.sleep(1)
+
+
 if __name__ == "__main__":
     if sys.argv[1] == "produce":
-        jobs.produce("rq", enqueue)
+        jobs.produce("rq", enqueue, pause_s=0.15)  # the worker runs one job at a time, with about ten commits for each
     else:
-        SimpleWorker([queue], connection=queue.connection).work(with_scheduler=True, logging_level="WARNING")
+        threading.Thread(target=schedule, daemon=True).start()
+        SimpleWorker([queue], connection=queue.connection).work(logging_level="WARNING")

@@ -15,6 +15,7 @@ The exit code is 1 if a job is lost or, without kills, if one has not run. docs/
 import argparse
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -173,10 +174,11 @@ def main() -> None:
     parser.add_argument("--server", choices=("dabbawal", "redis"), default="dabbawal")
     parser.add_argument("--bin", default="build/release", help="where dabbawal's programs are (%(default)s)")
     parser.add_argument("--libraries", nargs="+", choices=COMMANDS, default=list(COMMANDS))
-    parser.add_argument("--jobs", type=int, default=1000, help="for each library, at least (%(default)s)")
+    parser.add_argument("--jobs", type=int, default=400, help="for the slowest library (%(default)s)")
     parser.add_argument("--kills", type=int, default=3, help="with 0, dabbawal runs as a single node (%(default)s)")
     parser.add_argument("--cut-off", action="store_true", help=f"cut the followers off for {STALL_S} s before each kill")
     parser.add_argument("--drain", type=float, default=60, help="seconds to wait for the last jobs (%(default)s)")
+    parser.add_argument("--keep", metavar="DIR", help="copy the logs of all programs to this directory")
     args = parser.parse_args()
     programs = os.path.abspath(args.bin)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
@@ -191,6 +193,9 @@ def main() -> None:
             for x in libraries:
                 stop(x.producer)
                 stop(x.worker)
+            if args.keep:
+                shutil.copytree(processes.dir, args.keep, dirs_exist_ok=True,
+                                ignore=lambda _, names: [n for n in names if not n.endswith((".log", ".events"))])
 
 
 if __name__ == "__main__":

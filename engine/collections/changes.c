@@ -108,7 +108,7 @@ int changes_next(struct change_reader *r, struct change *c) {
   c->key = key_of(op);
   if (op->type != OP_PUT) {
     c->kind = op->type == OP_DELETE ? CHANGE_KEY_DELETED : CHANGE_RANGE;
-    c->value = op->type == OP_DELETE ? (struct slice){0} : (struct slice){op->val + 1, op->vlen - 1};
+    c->value = op->vlen ? (struct slice){op->val + 1, op->vlen - 1} : (struct slice){0};
     return DW_OK;
   }
   const size_t head = value_head_get(r->tag, op->val, op->vlen, &c->head);

@@ -350,11 +350,11 @@ static void write_entry(struct writer *w, const struct treap_node *n) {
 }
 
 static void write_field(struct writer *w, uint8_t type, enum fate fate, struct slice field, struct slice value) {
-  static const char *const adds[] = {[VALUE_HASH] = "HSET", [VALUE_SET] = "SADD", [VALUE_ZSET] = "ZADD"};
-  static const char *const removes[] = {[VALUE_HASH] = "HDEL", [VALUE_SET] = "SREM", [VALUE_ZSET] = "ZREM"};
   int64_t whole;
-  if (fate != FATE_INCREMENTED)
-    begin(w, (fate == FATE_DELETED ? removes : adds)[type]);
+  if (fate == FATE_DELETED)
+    begin(w, type == VALUE_HASH ? "HDEL" : type == VALUE_SET ? "SREM" : "ZREM");
+  else if (fate != FATE_INCREMENTED)
+    begin(w, type == VALUE_HASH ? "HSET" : type == VALUE_SET ? "SADD" : "ZADD");
   else if (type == VALUE_ZSET)
     begin(w, "ZINCRBY");
   else
