@@ -177,6 +177,8 @@ static void commands(struct trial *t) {
       if (all[i].reads && t->server.synced) continue;
       struct stream load = {
           .next = all[i].next, .clients = CLIENTS, .batch = pipelined ? PIPELINE : 1, .limit = all[i].pops ? added : 0};
+      struct stream warm_up = load;
+      if (all[i].reads) traffic_run(&t->server, &(struct traffic){.load = &warm_up, .seconds = 2 * bench.seconds});
       trial_measure(t, all[i].name[pipelined], (struct traffic){.load = &load, .seconds = bench.seconds});
       if (load.nils) bench_die("%s lost elements in %s", server_names[t->server.kind], all[i].name[pipelined]);
       if (!all[i].reads) added = load.sent;
@@ -221,6 +223,7 @@ static void size(struct trial *t) {
     for (size_t i = 0; i < COUNT(all); i++) {
       if (all[i].fill) {
         if (large || i) server_remove(&t->server);
+        t->server = (struct server){.kind = t->server.kind};
         begin(t, large ? (uint64_t)many_elements : FEW_ELEMENTS, conditions);
         run_bulk(t, all[i].fill, names);
       }

@@ -88,6 +88,14 @@ static bool subscribes(const struct resp_parser *p, const uint8_t *data) {
   return yes;
 }
 
+static bool may_block(const struct resp_parser *p, const uint8_t *data) {
+  static const char *const words[] = {"wait",   "dw.read", "blpop",    "brpop",    "blmove", "brpoplpush",
+                                      "blmpop", "bzmpop",  "bzpopmin", "bzpopmax", "xread",  "xreadgroup"};
+  bool yes = false;
+  for (size_t i = 0; i < sizeof words / sizeof *words; i++) yes |= is(p, data, 0, words[i]);
+  return yes;
+}
+
 struct expected {
   size_t replies;
   bool cut, more; /* or fewer; or more */
@@ -113,7 +121,7 @@ static bool expect(const uint8_t *data, size_t size, struct expected *e) {
     fine = !slow(&p, at) && !(is(&p, at, 0, "client") && p.argc > 1 && is(&p, at, 1, "kill")); /* ends others, too */
     e->more |= subscribes(&p, at);
     e->resp3 |= is(&p, at, 0, "hello");
-    e->cut |= is(&p, at, 0, "wait") || is(&p, at, 0, "dw.read"); /* who leaves while it waits gets no more */
+    e->cut |= may_block(&p, at); /* who leaves while it waits gets no more */
     e->replies++;
     over = is(&p, at, 0, "quit");
   }

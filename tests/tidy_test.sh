@@ -18,7 +18,7 @@ hits=$(grep -rnE '^# *include "' engine wal replication --include='*.[ch]' --inc
 [ -z "$hits" ] || complain "these includes break the order of tests/folder_order.txt:"$'\n'"$hits"
 hits=$(grep -nE '^#include "(engine/|replication/server/resp/(conn|loop|server|exec/))' replication/server/resp/lua/*.[ch])
 [ -z "$hits" ] || complain "the Lua interpreter may not include the engine or the server's state:"$'\n'"$hits"
-hits=$(grep -nP '^#include "replication/server/resp/(?!data_commands/|protocol/|command\.h|exec/(command_context|handlers|overlay|scan_cursors)\.h)' replication/server/resp/{data_commands/*,command.h,exec/{command_context,handlers,overlay,scan_cursors}.h})
+hits=$(grep -nP '^#include "replication/server/resp/(?!data_commands/|collection_commands/collection_context\.h|protocol/|command\.h|exec/(command_context|handlers|overlay|scan_cursors)\.h)' replication/server/resp/{data_commands/*,command.h,exec/{command_context,handlers,overlay,scan_cursors}.h})
 [ -z "$hits" ] || complain "data commands may use exec/command_context.h, but not the connection, the loop or the server:"$'\n'"$hits"
 hits=$(grep -rlE '#include.*rocksdb/c\.h' engine wal replication | grep -v '^engine/store/rocksdb/')
 [ -z "$hits" ] || complain "only engine/store/rocksdb/ may include rocksdb/c.h: $hits"

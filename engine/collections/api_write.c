@@ -112,7 +112,6 @@ static int submit(dw_engine *e, const dw_write_options *wo, struct change *x, dw
 }
 
 static int run(dw_engine *e, const dw_write_options *wo, struct change *x, uint64_t *count, dw_lsn *lsn) {
-  CANCEL_GUARD;
   dw_lsn at = 0;
   if (lsn) *lsn = 0;
   int rc = e ? engine_ours(e) : dw_fail_null(x->call, "the engine");
@@ -129,24 +128,28 @@ static int run(dw_engine *e, const dw_write_options *wo, struct change *x, uint6
 
 int dw_hash_put(dw_engine *e, const dw_write_options *wo, const dw_token *token, const void *key, size_t klen,
                 const dw_field *fields, size_t n, uint64_t *added, dw_lsn *lsn) {
+  CANCEL_GUARD;
   struct change x = {"dw_hash_put", DID_HSET, token, {key, klen}, .fields = fields, .n = n};
   return run(e, wo, &x, added, lsn);
 }
 
 int dw_hash_delete(dw_engine *e, const dw_write_options *wo, const dw_token *token, const void *key, size_t klen,
                    const dw_bytes *names, size_t n, uint64_t *removed, dw_lsn *lsn) {
+  CANCEL_GUARD;
   struct change x = {"dw_hash_delete", DID_HDEL, token, {key, klen}, .names = names, .n = n};
   return run(e, wo, &x, removed, lsn);
 }
 
 int dw_set_add(dw_engine *e, const dw_write_options *wo, const dw_token *token, const void *key, size_t klen,
                const dw_bytes *members, size_t n, uint64_t *added, dw_lsn *lsn) {
+  CANCEL_GUARD;
   struct change x = {"dw_set_add", DID_SADD, token, {key, klen}, .names = members, .n = n};
   return run(e, wo, &x, added, lsn);
 }
 
 int dw_set_remove(dw_engine *e, const dw_write_options *wo, const dw_token *token, const void *key, size_t klen,
                   const dw_bytes *members, size_t n, uint64_t *removed, dw_lsn *lsn) {
+  CANCEL_GUARD;
   struct change x = {"dw_set_remove", DID_SREM, token, {key, klen}, .names = members, .n = n};
   return run(e, wo, &x, removed, lsn);
 }

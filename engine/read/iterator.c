@@ -96,6 +96,7 @@ void iter_show_collections(dw_iter *i, bool show) {
 }
 
 void dw_iter_show_collections(dw_iter *i, int show) {
+  CANCEL_GUARD;
   if (i) i->shows_collections = show != 0;
 }
 

@@ -580,9 +580,9 @@ static void membership(const char *name, unsigned voters, unsigned removed) {
 
 /* A hash, a list and a sorted set of one element each, in the form that fuzz_collection.c reads. */
 static void collections(void) {
-  static const char hash[] = "\1\7\2\1\2\0\0\2ef\2\0v";
-  static const char list[] = "\x82\14\2\1\1\0\0\11i\x80\0\0\0\0\0\0\0\1v";
-  static const char zset[] = "\4\32\2\1\11\0\0\2em\11\0\x80\0\0\0\0\0\0\0"
+  static const char hash[] = "\1\7\2\1\0\1\2\0\0\2ef\2\0v";
+  static const char list[] = "\x82\14\2\1\0\1\1\0\0\11i\x80\0\0\0\0\0\0\0\1v";
+  static const char zset[] = "\4\32\2\1\0\3\11\0\0\2em\11\0\x80\0\0\0\0\0\0\0"
                              "\7t\0\0\0\0\0\0\13\0\11\x80\0\0\0\0\0\0\0m";
   seed_bytes("collection", "hash", hash, sizeof hash - 1);
   seed_bytes("collection", "list", list, sizeof list - 1);

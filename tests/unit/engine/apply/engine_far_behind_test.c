@@ -43,7 +43,7 @@ START_TEST(who_gains_nothing_by_giving_way_hurries_until_the_backlog_is_gone) {
   ck_assert(far_behind(&f, bytes, 4500, S + a_while));
   ck_assert(far_behind(&f, bytes, 4500, S + 2 * a_while)); /* once is not enough, the rest may only have arrived */
   ck_assert(far_behind(&f, bytes, 2000, S + 3 * a_while));
-  ck_assert(far_behind(&f, bytes, 1800, S + 4 * a_while)); /* nor twice with a gain between */
+  ck_assert(far_behind(&f, bytes, 1800, S + 4 * a_while));  /* nor twice with a gain between */
   ck_assert(!far_behind(&f, bytes, 1600, S + 5 * a_while)); /* slow progress is not enough */
   ck_assert(!far_behind(&f, bytes, 100, S + 9 * a_while));
   ck_assert(!far_behind(&f, 0, 0, S + 10 * a_while));
