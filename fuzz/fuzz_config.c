@@ -6,6 +6,7 @@
 
 #include "fuzz/support/fuzz.h"
 #include "replication/server/config/config.h"
+#include "replication/server/config/event_classes.h"
 
 #define FLAGS_MAX 24
 
@@ -72,6 +73,7 @@ static char *print(const struct config *c, const struct option *o) {
     if (!*text && strcmp(o->name, "tls") == 0 && number(c, o) == DW_TLS_DEFAULT) return NULL; /* it has no word */
     CHECK(*text);
     break;
+  case OPTION_EVENTS: event_classes_format((uint32_t)number(c, o), text); break;
   case OPTION_FLAG: return NULL;
   }
   if (!value || strcmp(o->name, "config") == 0) return NULL;

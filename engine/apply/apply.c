@@ -14,6 +14,7 @@
 #include <stdlib.h>
 
 #include "engine/apply/apply_batch.h"
+#include "engine/apply/apply_listeners.h"
 #include "engine/commit/pipeline.h"
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
@@ -85,6 +86,7 @@ static void apply_once(dw_engine *e, dw_lsn limit, const struct delay *delay, si
     if (out->rc == DW_OK && is_primary(e)) sweep_applied(e, out->batch.bodies, out->batch.bodies_n);
     if (out->rc == DW_OK && engine_features(e) | out->batch.newer.features) /* only collections are waited for */
       wait_table_tell(waiting_readers(e), out->batch.bodies, out->batch.bodies_n);
+    if (out->rc == DW_OK) apply_listeners_tell(e, &out->batch);
   }
   if (out->rc == DW_OK) return;
   if (out->rc == DW_NO_MEMORY) out->again = true;

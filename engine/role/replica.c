@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "engine/apply/apply.h"
+#include "engine/apply/apply_listeners.h"
 #include "engine/clock/cluster_time.h"
 #include "engine/commit/commit_gate_run.h"
 #include "engine/commit/pipeline.h"
@@ -439,6 +440,7 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
   cluster_time_set_bound(e, in->time);
   delay_install_end(e, true);
   applied_show(e);
+  apply_listeners_missed(e);
   e->persisted_lsn = e->known_commit = pos->lsn;
   e->trouble.errors_outlived = 0; /* of the old store */
   reopen_reset(e);

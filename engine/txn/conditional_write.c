@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/apply/apply_listeners.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/log_step.h"
 #include "engine/core/internal.h"
@@ -32,6 +33,7 @@ struct conditional_writes {
   struct buf bodies, scratch;
   uint32_t hinted[256]; /* by a key's first byte: a bit for each namespace that has a hint in the log (ttl.h) */
   struct wait_table writes, readers;
+  struct apply_listeners listeners;
 };
 
 #define KEPT_VALUE_BYTES 4096u /* larger values are not tracked; a write that reads one waits until it is applied */
@@ -129,6 +131,7 @@ int conditional_writes_create(dw_engine *e) {
   if (!e->conditional_writes) return dw_fail_nomem(sizeof *e->conditional_writes);
   wait_table_init(waiting_writes(e));
   wait_table_init(waiting_readers(e));
+  pthread_mutex_init(&apply_listeners_of(e)->mu, NULL);
   return DW_OK;
 }
 
@@ -137,6 +140,7 @@ void conditional_writes_destroy(dw_engine *e) {
   conditional_writes_reset(e);
   wait_table_free(waiting_writes(e));
   wait_table_free(waiting_readers(e));
+  pthread_mutex_destroy(&apply_listeners_of(e)->mu);
   free(e->conditional_writes);
 }
 
@@ -146,6 +150,10 @@ struct wait_table *waiting_writes(dw_engine *e) {
 
 struct wait_table *waiting_readers(dw_engine *e) {
   return &e->conditional_writes->readers;
+}
+
+struct apply_listeners *apply_listeners_of(dw_engine *e) {
+  return &e->conditional_writes->listeners;
 }
 
 void conditional_writes_track(dw_engine *e) {

@@ -507,6 +507,8 @@ static int open_front_ends(struct daemon *d) {
                               .client_memory = d->c.client_memory,
                               .script_timeout_ms = d->c.script_timeout_ms,
                               .script_memory = d->c.script_memory,
+                              .keyspace_events = d->c.keyspace_events,
+                              .tracking_max_keys = d->c.tracking_max_keys,
                               .threads = d->c.resp_threads,
                               .log = logger_engine,
                               .log_arg = d->log,
@@ -550,6 +552,8 @@ static int apply_settings(void *arg, const struct config *c) {
                                                      .max_staleness_ms = c->max_staleness_ms,
                                                      .max_clients = c->max_clients,
                                                      .client_memory = c->client_memory,
+                                                     .keyspace_events = c->keyspace_events,
+                                                     .tracking_max_keys = c->tracking_max_keys,
                                                      .script_timeout_ms = c->script_timeout_ms,
                                                      .script_memory = c->script_memory});
   if (d->http) http_server_tune(d->http, c->max_staleness_ms, c->open_metrics);

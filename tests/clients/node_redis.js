@@ -43,6 +43,20 @@ async function main() {
   assert.equal(await client.get('nr:a'), '3');
   await client.unsubscribe('+switch-master', heard);
 
+  // Client-side caching. A PING waits for the invalidations of earlier writes.
+  const caching = createClient({ url: `redis://127.0.0.1:${port}`, clientSideCache: { ttl: 0, maxEntries: 0 } });
+  await caching.connect();
+  for (const value of ['1', '2']) {
+    await client.multi().set('nr:cached', value).hSet('nr:hash', 'f', value).exec();
+    await caching.ping();
+    for (let i = 0; i < 2; i++) {
+      assert.equal(await caching.get('nr:cached'), value);
+      assert.equal(await caching.hGet('nr:hash', 'f'), value);
+    }
+  }
+  assert.equal(caching.clientSideCache.stats().hitCount, 4);
+  await caching.close();
+
   const sentinel = createSentinel({ name: 'dabbawal', sentinelRootNodes: [{ host: '127.0.0.1', port }] });
   sentinel.on('error', () => {});
   await sentinel.connect();

@@ -21,6 +21,7 @@
 #include "replication/failover/keys.h"
 #include "replication/server/config/client_defaults.h"
 #include "replication/server/config/config_memory.h"
+#include "replication/server/config/event_classes.h"
 #include "replication/server/text/input.h"
 #include "replication/server/text/line_reader.h"
 #include "replication/protocol/node_name.h"
@@ -236,6 +237,18 @@ static bool take_text(struct loading *l, const struct option *o, const struct pl
   return store_string(l, o, strdup(text));
 }
 
+static bool take_events(struct loading *l, const struct option *o, const struct place *at, const char *text) {
+  uint32_t classes;
+  if (!event_classes_parse(text, &classes)) {
+    complain(l, at, "'%.200s' has an invalid event class character; use A" EVENT_LETTERS, text);
+    return false;
+  }
+  if (classes & (EVENTS_NEW_KEY | EVENTS_KEY_MISS))
+    warn(l, at, "the classes n and m have no effect: this server publishes no new or keymiss events");
+  option_store(l->c, o, classes);
+  return true;
+}
+
 /* Checks and stores. False: a line was added. */
 static bool take(struct loading *l, const struct option *o, const struct place *at, const char *text) {
   uint64_t v;
@@ -249,6 +262,7 @@ static bool take(struct loading *l, const struct option *o, const struct place *
   case OPTION_NUMBER: return take_number(l, o, at, text);
   case OPTION_SIZE:
   case OPTION_TIME: return take_amount(l, o, at, text);
+  case OPTION_EVENTS: return take_events(l, o, at, text);
   case OPTION_WORD:
     if (word_value(o, text, &v, all, sizeof all)) {
       option_store(l->c, o, v);
@@ -515,6 +529,7 @@ void config_init(struct config *c, enum daemon_kind kind) {
                        .max_clients = 10000,
                        .login_ms = RESP_LOGIN_MS,
                        .script_timeout_ms = RESP_SCRIPT_TIMEOUT_MS,
+                       .tracking_max_keys = 1000000,
                        .audit_keep_bytes = 1u << 30,
                        .role_hook_timeout_ms = 30000,
                        .script_memory = RESP_SCRIPT_MEMORY};

@@ -54,6 +54,8 @@ struct config {
   uint32_t max_clients, resp_threads;
   uint32_t script_timeout_ms, login_ms;
   uint64_t script_memory;
+  uint32_t keyspace_events; /* enum event_class */
+  uint64_t tracking_max_keys;
   uint64_t client_memory; /* 0: the server chooses, or takes its share of --memory */
   struct memory_plan memory; /* the division of --memory; see config_memory.h */
   uint64_t audit_keep_bytes;
@@ -84,7 +86,7 @@ bool config_line(char *text, char **name, char **value);
 /* ---- the table ---------------------------------------------------------------------------------- */
 
 /* Up to OPTION_ADDRESS the field is a string of the config's own. */
-enum option_type { OPTION_PATH, OPTION_TEXT, OPTION_COORDINATOR, OPTION_ADDRESSES, OPTION_ADDRESS, OPTION_NUMBER, OPTION_SIZE, OPTION_TIME, OPTION_WORD, OPTION_FLAG };
+enum option_type { OPTION_PATH, OPTION_TEXT, OPTION_COORDINATOR, OPTION_ADDRESSES, OPTION_ADDRESS, OPTION_NUMBER, OPTION_SIZE, OPTION_TIME, OPTION_WORD, OPTION_EVENTS, OPTION_FLAG };
 
 struct option_word {
   const char *word;

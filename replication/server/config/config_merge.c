@@ -104,7 +104,8 @@ static int change_one(struct config_merge *m, const struct config_change *c, boo
                    "nothing was changed: %s needs a restart; change it in the configuration file or on the command "
                    "line, then restart the node",
                    o->name);
-  if (!c->value_n || !word_of(c->value, c->value_n, o->type == OPTION_WORD || o->type == OPTION_FLAG, text))
+  if ((!c->value_n && o->type != OPTION_EVENTS) ||
+      !word_of(c->value, c->value_n, o->type == OPTION_WORD || o->type == OPTION_FLAG, text))
     return dw_fail(DW_INVALID,
                    "nothing was changed: the value for %s is empty, too long or contains invalid characters", o->name);
   const int rc = config_value(m->kind, name, text, &m->set[k], warnings);

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "replication/server/config/config.h"
+#include "replication/server/config/event_classes.h"
 
 size_t option_find(const char *name, size_t n) {
   for (size_t i = 0; i < option_count; i++) {
@@ -59,6 +60,7 @@ const char *option_text(const struct config *c, const struct option *o, char roo
   if (o->type <= OPTION_ADDRESS) return without_password(string_of(c, o), room);
   const uint64_t v = option_number(c, o);
   if (o->type == OPTION_FLAG) return v ? "yes" : "no";
+  if (o->type == OPTION_EVENTS) return event_classes_format((uint32_t)v, room);
   if (o->type == OPTION_WORD) {
     const struct option_word *w = o->words;
     while (w->word && w->value != v) w++;

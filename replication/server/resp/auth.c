@@ -202,6 +202,11 @@ bool auth_has_permissions(const struct conn *c, unsigned rights) {
   return !u || (rights & EVERY_KEY ? user_may_every_key(u, rights & PERMS_ALL) : user_has(u, rights));
 }
 
+bool auth_may_read_key(const struct conn *c, const uint8_t *key, size_t n) {
+  const struct user_record *u = user_is(c->access.login.user);
+  return !u || user_may_key(u, PERM_READ, key, n);
+}
+
 bool auth_permits_subscriptions(struct conn *c) {
   if (login_state(c) != ACCESS_GRANTED) return false;
   const struct user_record *u = user_is(c->access.login.user);

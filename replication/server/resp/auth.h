@@ -57,6 +57,8 @@ void auth_refuse_key(struct conn *,
                      const char *command); /* sends NOPERM for a key that a handler found to be forbidden */
 /* True if the user had these permissions (PERM_*, EVERY_KEY) when the current command was checked. */
 bool auth_has_permissions(const struct conn *, unsigned rights);
+/* True if the user, as of the last check of the login, may read the key. */
+bool auth_may_read_key(const struct conn *, const uint8_t *key, size_t n);
 /* True if the user is still allowed all of the connection's subscriptions. */
 bool auth_permits_subscriptions(struct conn *);
 /* Returns the user whose key patterns a worker must apply to the current command, or NULL if the user has these

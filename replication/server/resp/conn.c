@@ -42,6 +42,7 @@
 #include "replication/server/resp/exec/write_admission.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/memory_budget.h"
+#include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/reply_mode.h"
 #include "replication/server/resp/server_state.h"
@@ -63,6 +64,7 @@ void conn_unref(struct conn *c) {
   large_command_free(c);
   backup_release_checkpoint(c);
   auth_free(c);
+  tracker_release(c->tracker);
   free(c->name);
   buf_free(&c->current.noted);
   buf_free(&c->input.buf);
@@ -111,6 +113,7 @@ void conn_drop(struct conn *c) {
   if (c->blocking.waiter) waiter_release(c, WAIT_DISCONNECTED);
   auth_cancel_password_check(c);
   delivery_leave(c);
+  if (c->tracker) tracking_close(c);
   uv_close((uv_handle_t *)&c->tcp, on_closed);
 }
 
@@ -185,6 +188,7 @@ static bool buffer_replies(struct conn *c) {
   struct out_write *w = calloc(1, sizeof *w);
   if (!w) return false;
   memory_shrink(&c->output.buf);
+  c->output.pushed = 0;
   w->c = c;
   w->bytes = c->output.buf;
   c->output.buf = (struct buf){0};
@@ -275,6 +279,7 @@ void flush_out(struct conn *c) {
   if (c->closing || c->output.sending) return;
   if (c->output.buf.len || (c->output.encrypted.len && c->blocking.reason != BLOCK_END)) {
     size_t done = 0;
+    c->output.pushed = 0;
     if (!send_now(c, &done)) {
       conn_drop(c);
       return;
@@ -311,6 +316,7 @@ void flush_dirty(struct resp_loop *l) {
   l->dirty = NULL;
   for (struct conn *c; (c = now);) {
     now = c->output.dirty_next;
+    if (c->tracker) tracking_deliver(c);
     c->output.dirty = false;
     flush_out(c);
     if (!c->closing) memory_update(c);

@@ -65,6 +65,7 @@ struct conn_output {
     uint64_t full_since_ns; /* when buffering more replies became impossible; 0: it is possible */
   } unread;
   enum reply_mode mode; /* CLIENT REPLY */
+  size_t pushed;        /* unless that is REPLY_ON: the bytes at the start of buf that are sent all the same */
   bool stalled;         /* commands wait until replies have been sent */
   bool dirty;           /* the connection is in the loop's list of connections to flush */
   struct conn *dirty_next;
@@ -205,6 +206,7 @@ struct conn {
     atomic_uint_fast64_t active_ns; /* when the client last sent something */
   } shown;
   atomic_bool killed; /* asks the connection's loop to close it */
+  _Atomic(struct tracker *) tracker; /* notify/tracking.h; NULL: none. Another loop may create it for REDIRECT */
 };
 
 /* ---- conn.c ---- */

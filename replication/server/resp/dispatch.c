@@ -24,6 +24,7 @@
 #include "replication/server/resp/exec/token.h"
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/loop.h"
+#include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/reply_mode.h"
 #include "replication/server/resp/role.h"
@@ -253,6 +254,7 @@ static bool strong_enough(struct conn *c, enum handled *h) {
 static enum handled run_handler(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {
   enum handled h;
   if (tokens_in_use(&c->tokens) && !tokens_admit(c, cmd, spec, &h)) return h;
+  if (c->tracker) tracker_add_keys(tracking_of_reads(c), cmd, spec);
   if (c->queue.count && ordered_is_read(spec)) return ordered_read(c, cmd);
   if (spec->flags & CMD_READ && !strong_enough(c, &h)) {
     if (h == HANDLED && c->txn.open) txn_leave(c); /* it was EXEC, which ends a transaction whatever it answers */
@@ -276,6 +278,7 @@ static void after_rejection(struct conn *c, const struct cmd *cmd) {
 void resp_refused_unread(struct conn *c, const uint8_t *name, size_t n) {
   const struct cmd cmd = {2, (const uint8_t *[]){name, NULL}, (size_t[]){n, 0}};
   after_rejection(c, &cmd);
+  if (c->tracker) tracking_after_command(c, NULL);
   tokens_command_ended(c, &cmd, name ? resp_find(name, n) : NULL, true);
 }
 
@@ -329,6 +332,7 @@ enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
   enum handled h;
   if (c->pubsub.subscriber && !delivery_collect(c))
     return HANDLED; /* what was published before a command comes before its reply */
+  if (c->tracker && !tracking_before_command(c)) return HANDLE_LATER;
   c->current.spec = spec;
   c->current.answers_later = false;
   if (!c->queue.count) {
@@ -358,5 +362,6 @@ enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
   if (rejected || tokens_in_use(&c->tokens)) tokens_command_ended(c, cmd, spec, rejected);
   stats_ran(c, cmd, rejected, errors);
   if (c->output.mode) reply_mode_command_done(c);
+  if (c->tracker) tracking_after_command(c, spec);
   return h;
 }

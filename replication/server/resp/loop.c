@@ -22,6 +22,7 @@
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/exec/write_admission.h"
+#include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/work.h"
@@ -205,6 +206,7 @@ static void on_wake(uv_async_t *a) {
   work_completed(l);
   admission_resume_waiters(l);
   delivery_run(l);
+  tracking_run(l);
   clients_close_killed(l);
   if (atomic_load(&l->s->finish)) begin_finish(l);
   if (atomic_load(&l->s->stop)) begin_stop(l);

@@ -29,7 +29,7 @@ void reply_mode_command_done(struct conn *c) {
 }
 
 void reply_mode_discard(struct conn *c) {
-  c->output.buf.len = 0;
+  c->output.buf.len = c->output.pushed;
 }
 
 bool reply_mode_ready(struct conn *c) {

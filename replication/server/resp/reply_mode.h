@@ -1,6 +1,6 @@
 /* CLIENT REPLY ON, OFF and SKIP. A connection is muted only while none of its replies is pending, and unmuted likewise.
- * So while it is muted, everything in its output buffer is discarded. All functions run on the connection's event loop.
- */
+ * So while it is muted, everything in its output buffer is discarded, except Pub/Sub messages and invalidations
+ * (delivery_begin_push). All functions run on the connection's event loop. */
 #ifndef DW_RESP_REPLY_MODE_H
 #define DW_RESP_REPLY_MODE_H
 

@@ -3,6 +3,7 @@
  * The first loop has the listener. A new connection goes to the loop that has fewest.
  */
 #include "engine/core/memory_plan.h"
+#include "replication/server/resp/notify/notify.h"
 #include "replication/server/resp/server.h"
 
 #include "engine/commit/write.h"
@@ -116,6 +117,9 @@ void resp_server_tune(struct resp_server *s, const struct resp_options *o) {
   s->opt.max_staleness_ms = o->max_staleness_ms == UINT64_MAX ? 0 : o->max_staleness_ms;
   s->memory.limit = o->client_memory ? o->client_memory : s->usual_memory;
   for (unsigned i = 0; i < s->loop_count; i++) s->loops[i]->preauth.opt.patience_ms = s->opt.login_ms;
+  s->opt.keyspace_events = o->keyspace_events;
+  s->opt.tracking_max_keys = o->tracking_max_keys;
+  notify_tune(s);
 }
 
 static struct resp_server *server_create(dw_engine *e, const struct resp_options *opt) {
@@ -146,6 +150,7 @@ static struct resp_server *server_create(dw_engine *e, const struct resp_options
 /* Whatever of it there is. Loops are told first, all of them: one may wait for what another one has. */
 static void server_end(struct resp_server *s) {
   delivery_stop(s);
+  notify_stop(s);
   atomic_store(&s->stop, true);
   if (s->scripts) scripts_kill(s->scripts);
   for (unsigned i = 0; i < s->loop_count; i++) uv_async_send(&s->loops[i]->wake);
@@ -154,6 +159,7 @@ static void server_end(struct resp_server *s) {
   work_pool_stop(s);
   for (unsigned i = 0; i < s->loop_count; i++) loop_free(s->loops[i]);
   free(s->local);
+  notify_free(s);
   channels_free(s->delivery.channels);
   scripts_free(s->scripts);
   cursors_free(&s->cursors);
@@ -175,6 +181,7 @@ static int start_all(struct resp_server *s) {
     if (rc == DW_OK) s->loop_count++;
   }
   if (rc == DW_OK) rc = delivery_start(s);
+  if (rc == DW_OK) rc = notify_start(s);
   if (rc == DW_OK) rc = start_listening(s, s->opt.listen);
   if (rc == DW_OK) rc = accept_start_admin_socket(s);
   for (unsigned i = s->loop_count; rc == DW_OK && i-- > 0;) rc = loop_start(s->loops[i]); /* the listener's last */

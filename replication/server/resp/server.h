@@ -26,6 +26,8 @@ struct resp_options {
   uint32_t watch_ms;         /* how often subscribers have us look for another primary; 0: 100 */
   _Atomic uint32_t script_timeout_ms; /* 0: RESP_SCRIPT_TIMEOUT_MS */
   _Atomic uint64_t script_memory;     /* 0: RESP_SCRIPT_MEMORY */
+  _Atomic uint32_t keyspace_events;   /* enum event_class; 0: no keyspace notifications */
+  _Atomic uint64_t tracking_max_keys; /* 0: only memory limits the keys of CLIENT TRACKING */
   dw_log_fn log;             /* may be NULL */
   void *log_arg;
   /* What DW.STATUS says about failover; NULL: nothing. Any of the threads calls it. */

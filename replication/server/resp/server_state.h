@@ -57,6 +57,8 @@ struct resp_server {
   struct work_pool *pool;
   struct io_pool *io;
   struct scripts *scripts;
+  struct notify *notify;
+  struct tracking *tracking;
 };
 
 uint64_t server_now_ns(void); /* monotonic */

@@ -374,6 +374,17 @@ START_TEST(test_a_script_wakes_a_blocked_client_and_never_blocks_itself) {
 }
 END_TEST
 
+START_TEST(test_the_keys_that_a_script_reads_are_tracked) {
+  talk_send(fd, "HELLO 3\r\n");
+  talk_reply(fd, reply, sizeof reply);
+  talk(fd, "CLIENT TRACKING ON\r\n", "+OK\r\n");
+  talk(fd, EVAL("redis.call('set', 'w', 1) return redis.call('get', 'a')") EVAL_RO("return redis.call('get', 'b')"),
+       "_\r\n_\r\n");
+  talk(fd, "MSET w 2 a 2 b 2\r\n",
+       "+OK\r\n>2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\na\r\n>2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nb\r\n");
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("resp_script");
   TCase *alone = tcase_create("alone"), *t = tcase_create("server");
@@ -396,6 +407,7 @@ int main(void) {
   tcase_add_test(t, test_readers_go_on_beside_a_script_until_it_is_killed);
   tcase_add_test(t, test_a_write_is_not_held_by_all_slow_scripts_behind_it);
   tcase_add_test(t, test_a_follower_runs_scripts_that_only_read);
+  tcase_add_test(t, test_the_keys_that_a_script_reads_are_tracked);
   suite_add_tcase(s, alone);
   suite_add_tcase(s, t);
   return check_main(s);

@@ -141,6 +141,16 @@ def changes_take_effect(node):
     slow = say(first, "SLOWLOG GET 100")
     assert "slowlog-log-slower-than" in slow and "hunter2" not in slow, slow
 
+    subscriber = Connection(node.resp, 2)
+    say(subscriber, "SUBSCRIBE __keyevent@0__:set")
+    has(say(first, "CONFIG SET notify-keyspace-events EQ"), "-ERR", "invalid event class")
+    for letters, shown in (("", ""), ("E$g", "g$E")):
+        assert say(first, "CONFIG", "SET", "notify-keyspace-events", letters) == OK
+        assert say(first, "CONFIG GET notify-keyspace-events").endswith(f"\r\n{shown}\r\n")
+        assert say(first, f"SET events:{shown} 1") == OK
+    assert subscriber.reply().endswith(b"\r\nevents:g$E\r\n")
+    subscriber.close()
+
     assert say(first, "DW.CONFIG RESET max-clients") == OK
     node.config("client-memory=200MiB", "script-timeout=20ms", "priority=7", "token-retain=2m", "log-level=error")
     has(say(first, "INFO"), f"maxmemory_clients:{200 << 20}")

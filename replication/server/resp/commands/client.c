@@ -11,6 +11,7 @@
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/loop.h"
+#include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/reply_mode.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/util/address.h"
@@ -53,15 +54,16 @@ static const char *user_of(const struct conn *c, const struct user_table *users)
 
 /* Appends one line of CLIENT LIST. The caller must hold clients.mu, unless `c` is its own connection. */
 static void client_line(const struct conn *c, const struct user_table *users, struct buf *out) {
-  char line[700], local[DW_ADDRESS_BYTES], flags[4] = "", command[64] = "NULL", user[USER_NAME_BYTES];
+  char line[700], local[DW_ADDRESS_BYTES], flags[5] = "", command[64] = "NULL", user[USER_NAME_BYTES];
   uv_os_fd_t fd = -1;
   const uint64_t now = server_now_ns(), active = atomic_load_explicit(&c->shown.active_ns, memory_order_relaxed);
   const int multi = load(&c->shown.multi), last = load(&c->shown.command);
   const size_t queued = load_size(&c->shown.multi_bytes), sent = load_size(&c->shown.output),
                input = load_size(&c->shown.input);
   local_address(c, local);
-  snprintf(flags, sizeof flags, "%s%s%s", is_subscribed(c) ? "P" : "", multi >= 0 ? "x" : "",
-           client_is_blocked(c) ? "b" : "");
+  const long long redirect = tracker_redirect(c->tracker);
+  snprintf(flags, sizeof flags, "%s%s%s%s", is_subscribed(c) ? "P" : "", multi >= 0 ? "x" : "",
+           client_is_blocked(c) ? "b" : "", redirect >= 0 ? "t" : "");
   if (last >= 0) snprintf(command, sizeof command, "%s", catalog()->at[last].name);
   snprintf(user, sizeof user, "%s", user_of(c, users));
   for (char *space = user; (space = strchr(space, ' '));) *space = '-'; /* "(local socket)": spaces separate fields */
@@ -73,12 +75,12 @@ static void client_line(const struct conn *c, const struct user_table *users, st
   /* Client libraries expect every field that Redis has. Fields without an equivalent here are 0. */
   n = snprintf(line, sizeof line,
                " age=%llu idle=%llu flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d qbuf=%zu qbuf-free=0 argv-mem=0 "
-               "multi-mem=%zu rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r cmd=%s user=%s redir=-1 "
+               "multi-mem=%zu rbs=0 rbp=0 obl=%zu oll=0 omem=%zu tot-mem=%zu events=r cmd=%s user=%s redir=%lld "
                "resp=%d\n",
                (unsigned long long)((now - c->since_ns) / 1000000000u),
                (unsigned long long)(now > active ? (now - active) / 1000000000u : 0), *flags ? flags : "N",
                load(&c->shown.db), load(&c->shown.channels), load(&c->shown.patterns), load(&c->shown.sharded_channels),
-               multi, input, queued, sent, sent, input + queued + sent, command, user, load(&c->shown.proto));
+               multi, input, queued, sent, sent, input + queued + sent, command, user, redirect, load(&c->shown.proto));
   resp_raw(out, line, (size_t)n);
 }
 
@@ -317,35 +319,13 @@ static enum handled client_on_off(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-static enum handled client_getredir(struct conn *c, const struct cmd *cmd) {
-  (void)cmd;
-  resp_int(&c->output.buf, -1);
-  return HANDLED;
-}
-
-static enum handled client_trackinginfo(struct conn *c, const struct cmd *cmd) {
-  (void)cmd;
-  resp_map(&c->output.buf, c->proto, 3);
-  resp_bulk_str(&c->output.buf, "flags");
-  resp_set(&c->output.buf, c->proto, 1);
-  resp_bulk_str(&c->output.buf, "off");
-  resp_bulk_str(&c->output.buf, "redirect");
-  resp_int(&c->output.buf, -1);
-  resp_bulk_str(&c->output.buf, "prefixes");
-  resp_array(&c->output.buf, 0);
-  return HANDLED;
-}
-
-/* Tracking must be refused: after an OK, the client would cache values and never receive invalidations. */
-static enum handled client_tracking(struct conn *c, const struct cmd *cmd) {
-  if (cmd->argc == 3 && cmd_is(cmd, 2, "OFF")) return reply_ok(c, cmd);
-  conn_error(c, "ERR CLIENT TRACKING is not supported: turn off client-side caching in your client library");
-  return HANDLED;
-}
-
 static const struct subcommand client_subs[] = {
+    {"caching", 3, ANY_USER, client_caching, "(YES|NO)",
+     "Selects whether the keys of the next command are tracked, with OPTIN or OPTOUT.", 0},
     {"getname", 2, ANY_USER, client_getname, "", "Returns the name of this connection.", 0},
-    {"getredir", 2, ANY_USER, client_getredir, "", "Always returns -1, because client tracking is not supported.", 0},
+    {"getredir", 2, ANY_USER, client_getredir, "",
+     "Returns the ID of the connection that gets this one's invalidations, 0 without REDIRECT, or -1 if tracking is off.",
+     0},
     {"id", 2, ANY_USER, client_id, "", "Returns the ID of this connection.", 0},
     {"info", 2, ANY_USER, client_info, "", "Describes this connection in the format of CLIENT LIST.", 0},
     {"kill", -3, PERM_ADMIN, client_kill, "<ip:port> | <option> <value> [<option> <value> [...]]",
@@ -363,9 +343,10 @@ static const struct subcommand client_subs[] = {
     {"setinfo", 4, ANY_USER, client_setinfo, "(LIB-NAME|LIB-VER) <value>",
      "Accepts the name or version of the client library, but does not store it.", 0},
     {"setname", 3, ANY_USER, client_setname, "<name>", "Sets the name of this connection, which CLIENT LIST shows.", 0},
-    {"tracking", -3, ANY_USER, client_tracking, "OFF",
-     "Accepts OFF and rejects ON, because client tracking is not supported.", 0},
-    {"trackinginfo", 2, ANY_USER, client_trackinginfo, "", "Always reports that client tracking is off.", 0},
+    {"tracking", -3, ANY_USER, client_tracking,
+     "(ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]",
+     "Turns invalidation messages for client-side caching on or off.", 0},
+    {"trackinginfo", 2, ANY_USER, client_trackinginfo, "", "Describes the tracking settings of this connection.", 0},
     {"unblock", -3, PERM_ADMIN, client_unblock, "<id> [TIMEOUT|ERROR]",
      "Ends the wait of a connection in BLPOP or another command that waits for keys, as a timeout or with an error.",
      0},
@@ -374,7 +355,7 @@ static const struct subcommands client_subcommands = {client_subs, sizeof client
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("client", CMD_SENTINEL, NULL, "connection", "Inspects and manages client connections.", "Client tracking and CLIENT PAUSE are not supported. A connection name can have at most 4096 bytes. UNBLOCK does not end a WAIT. LIST shows 0 for buffers that exist only in Redis. REPLY OFF and REPLY SKIP are not allowed inside MULTI, and they also suppress Pub/Sub messages.", &client_subcommands),
+    CONTAINER("client", CMD_SENTINEL, NULL, "connection", "Inspects and manages client connections.", "CLIENT PAUSE is not supported. For TRACKING, see [client-side caching](../guides/notifications.md#client-side-caching). A connection name can have at most 4096 bytes. UNBLOCK does not end a WAIT. LIST shows 0 for buffers that exist only in Redis. REPLY OFF and REPLY SKIP are not allowed inside MULTI.", &client_subcommands),
 };
 /* clang-format on */
 COMMAND_LIST(client_commands, specs);

@@ -34,7 +34,6 @@ static const char *const settings[][2] = {
     {"replica-read-only", "yes"},
     {"slave-read-only", "yes"},
     {"cluster-enabled", "no"},
-    {"notify-keyspace-events", ""},
     {"requirepass", ""},
     {"proto-max-bulk-len", "67108864"},
     {"latency-monitor-threshold", "0"},
@@ -295,7 +294,7 @@ static enum handled cmd_cluster(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("config", 0, NULL, "server", "Reads and changes settings: the daemon's own, and the Redis settings that tools commonly query.", "SET accepts the daemon's [live settings](configuration.md#changing-settings-at-run-time) and only three Redis settings: `maxclients`, `slowlog-log-slower-than` and `slowlog-max-len`. REWRITE is not supported. `maxmemory` shows the value of `--max-bytes`.", &config_subcommands),
+    CONTAINER("config", 0, NULL, "server", "Reads and changes settings: the daemon's own, and the Redis settings that tools commonly query.", "SET accepts the daemon's [live settings](configuration.md#changing-settings-at-run-time) and only five Redis settings: `maxclients`, `notify-keyspace-events`, `tracking-table-max-keys`, `slowlog-log-slower-than` and `slowlog-max-len`. REWRITE is not supported. `maxmemory` shows the value of `--max-bytes`.", &config_subcommands),
     CONTAINER("dw.config", CMD_BAD_MULTI, NULL, "dabbawal", "Shows and changes the daemon's settings. `dabbawal config` uses this command.", "Not in Redis.", &dw_config_subcommands),
     CONTAINER("module", 0, NULL, "server", "Reports that no modules are loaded.", "Modules cannot be loaded.", &module_subcommands),
     COMMAND("cluster", -2, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "subcommand [argument ...]", "Always returns an error, as Redis does when cluster mode is disabled.", "Data is not sharded: every node has all keys."),

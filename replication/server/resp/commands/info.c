@@ -16,6 +16,7 @@
 #include "replication/server/resp/commands/config.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
@@ -187,8 +188,8 @@ static void info_server(struct conn *c, struct buf *b, const dw_status *s) {
 
 static void info_clients(struct conn *c, struct buf *b, const dw_status *s) {
   (void)s;
-  add(b, "# Clients\r\nconnected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\ntracking_clients:0\r\n",
-      clients_count(c->s), c->s->opt.max_clients, clients_blocked(c->s));
+  add(b, "# Clients\r\nconnected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\ntracking_clients:%zu\r\n",
+      clients_count(c->s), c->s->opt.max_clients, clients_blocked(c->s), tracking_counts(c->s->tracking).clients);
 }
 
 static void info_memory(struct conn *c, struct buf *b, const dw_status *s) {
@@ -239,6 +240,10 @@ static void info_stats(struct conn *c, struct buf *b, const dw_status *st) {
       (unsigned long long)st->log_bytes);
   add(b, "pubsub_channels:%llu\r\npubsub_patterns:%llu\r\n", (unsigned long long)m.channels,
       (unsigned long long)m.patterns);
+  const struct tracking_counts tracked = tracking_counts(c->s->tracking);
+  add(b, "tracking_total_keys:%zu\r\ntracking_total_items:%zu\r\ntracking_total_prefixes:%zu\r\n", tracked.keys,
+      tracked.items, tracked.prefixes);
+  add(b, "dw_tracking_bytes:%zu\r\n", tracked.bytes);
   add(b, "client_output_buffer_limit_disconnections:%llu\r\ndw_messages_dropped:%llu\r\n",
       (unsigned long long)m.slow_subscribers_total, (unsigned long long)m.messages_dropped_total);
 }

@@ -42,6 +42,7 @@ static void confirm(struct conn *c, const char *what, const struct topic_name *n
   char word[16];
   const size_t sharded = subscriptions_of(c, TOPIC_SHARDED); /* Redis counts these separately */
   snprintf(word, sizeof word, "%s%s", name->kind == TOPIC_PATTERN ? "p" : name->kind == TOPIC_SHARDED ? "s" : "", what);
+  if (c->output.mode) reply_mode_discard(c);
   resp_push(&c->output.buf, c->proto, 3);
   resp_bulk_str(&c->output.buf, word);
   if (name->bytes)
@@ -49,6 +50,7 @@ static void confirm(struct conn *c, const char *what, const struct topic_name *n
   else
     resp_nil(&c->output.buf, c->proto);
   resp_int(&c->output.buf, (long long)(name->kind == TOPIC_SHARDED ? sharded : subscriptions(c) - sharded));
+  delivery_end_push(c);
 }
 
 static int add(struct conn *c, const struct topic_name *name) {

@@ -17,6 +17,7 @@
 #include "replication/server/resp/exec/script_cache.h"
 #include "replication/server/resp/exec/scripts.h"
 #include "replication/server/resp/exec/write.h"
+#include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/work.h"
 #include "wal/base/status.h"
@@ -77,6 +78,7 @@ static int run_command(struct key_command *e, const struct cmd *cmd, bool read_o
   if (denial) return refuse(e, cmd, spec, denial);
   if (read_only && (spec->flags & CMD_WRITE || spec->rights & ON_CHANNEL))
     return resp_error(e->reply, "ERR Write commands are not allowed from read-only scripts.");
+  if (e->job->tracker) tracker_add_keys(e->job->tracker, cmd, spec);
   return key_command_run(key_command, e, cmd);
 }
 

@@ -13,6 +13,7 @@
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/token.h"
+#include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/role.h"
 #include "wal/base/env.h"
@@ -57,6 +58,7 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   txn_leave(c);
   tokens_reset(&c->tokens);
   delivery_leave(c);
+  if (c->tracker) tracking_off(c);
   c->write = (dw_write_options){0};
   c->read = conn_default_read(c->s);
   c->proto = RESP2;

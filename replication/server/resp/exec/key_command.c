@@ -8,6 +8,7 @@
 #include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
 #include "engine/txn/counter.h"
+#include "replication/server/config/event_classes.h"
 #include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/collection_commands/collection_context.h"
@@ -18,6 +19,8 @@
 #include "replication/server/resp/exec/overlay.h"
 #include "replication/server/resp/exec/point.h"
 #include "replication/server/resp/exec/scripts.h"
+#include "replication/server/resp/notify/string_command.h"
+#include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/server_state.h"
 #include "wal/base/page_alloc.h"
 #include "wal/base/status.h"
@@ -332,6 +335,12 @@ void job_attach(struct job *j, struct conn *c) {
   j->scripts = c->s->scripts;
   j->channels = c->s->delivery.channels;
   auth_attach_user(c, j);
+  if (c->tracker) j->tracker = tracking_of_reads(c);
+  /* An idempotency token may need all the space that a commit has for extension items. */
+  if (events_are_on(c->s->opt.keyspace_events) && !j->array && !c->tokens.current.source) {
+    const struct cmd cmd = job_command(j, 0);
+    j->string_command = (uint8_t)string_command_of(&cmd);
+  }
 }
 
 void job_free(struct job *j) {
@@ -385,6 +394,8 @@ int job_run(struct job *j, struct key_command *e) {
   const int saved = e->shared ? key_close_shared(e, rc == DW_OK) : DW_OK;
   if (rc == DW_OK) rc = saved ? saved : add_buffered_values(e);
   if (rc == DW_OK && sums.n) rc = counter_write_deltas(e->log, e->out, &sums);
+  if (j->string_command && rc == DW_OK && e->log && e->out->ops && write_view_format(e->log) >= BATCH_NEWER_BLOCK)
+    rc = batch_extend(e->out, EXT_STRING_COMMAND, &j->string_command, 1);
   e->sums = NULL;
   return rc;
 }

@@ -26,6 +26,7 @@
 #include "replication/server/resp/exec/large_write.h"
 #include "replication/server/resp/exec/merged_writes.h"
 #include "replication/server/resp/loop.h"
+#include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
@@ -242,6 +243,7 @@ static enum handled ends(struct conn *c) {
   }
   c->l->now_ns = k->begun_ns; /* the command's duration includes the worker's time */
   if (k->lsn) c->last_lsn = k->lsn;
+  if (c->tracker && k->lsn) tracking_wrote(c, k->lsn);
   if (k->job->lost) {
     resp_nil_array(&c->output.buf, c->proto);
   } else if (k->rc) {

@@ -1,10 +1,12 @@
 /* See merged_writes.h. */
 #include "replication/server/resp/exec/merged_writes.h"
 
+#include "replication/server/config/event_classes.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/large_write.h"
 #include "replication/server/resp/loop.h"
+#include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
 
 #define MERGED_MAX 1024u /* commands in one job */
@@ -52,6 +54,7 @@ struct job *merged_job_create(const struct conn *c, const struct cmd *cmd) {
   /* An idempotency token and CLIENT REPLY SKIP each apply to one command. The arguments of an inline command do not
    * point into the input, and those of a command inside another one do not begin with the input. */
   if (bytes >= n || tokens_in_use(&c->tokens) || c->output.mode) return NULL;
+  if (events_are_on(c->s->opt.keyspace_events)) return NULL; /* each command must have its own event */
   if (*data != '*' || c->input.parser.argc != cmd->argc) return NULL;
   const struct command_prefix first = {data, (size_t)(cmd->argv[1] - data) + cmd->argl[1]};
   if (!has_prefix(data + bytes, n - bytes, first)) return NULL;

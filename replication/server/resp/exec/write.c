@@ -30,6 +30,7 @@
 #include "replication/server/resp/exec/token.h"
 #include "replication/server/resp/exec/write_admission.h"
 #include "replication/server/resp/loop.h"
+#include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
@@ -103,6 +104,7 @@ static void say(struct conn *c, struct pending_write *p) {
     return;
   }
   if (p->lsn) c->last_lsn = p->lsn;
+  if (c->tracker && p->lsn) tracking_wrote(c, p->lsn);
   if (p->waiter && waiter_found_nothing(p->waiter)) {
     waiter_reply(p->waiter);
     return;

@@ -11,6 +11,9 @@
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/loop.h"
+#include "replication/server/resp/notify/key_events.h"
+#include "replication/server/resp/notify/notify.h"
+#include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/protocol/glob.h"
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
@@ -85,23 +88,36 @@ static bool keeps_up(struct conn *c, size_t more) {
   return now - c->pubsub.behind_since_ns < UNREAD_LONG_NS;
 }
 
+bool delivery_begin_push(struct conn *c, size_t bytes) {
+  const size_t asks = c->memory.wanted; /* preserve the request of a command that waits for memory */
+  if (c->output.mode) reply_mode_discard(c);
+  if (memory_reserve(c, &c->output.buf, bytes)) return false;
+  c->memory.wanted = asks;
+  return true;
+}
+
+void delivery_end_push(struct conn *c) {
+  if (c->output.mode) c->output.pushed = c->output.buf.len;
+  conn_dirty(c);
+}
+
 static bool hear(void *conn, const struct topic_name *pattern, const struct pubsub_item *m) {
   struct conn *c = conn;
   const size_t bytes = MESSAGE_FRAMING_BYTES + (pattern ? pattern->n : 0) + m->channel_n + m->text_n;
-  const size_t asks = c->memory.wanted; /* preserve the request of a command that waits for memory */
-  if (c->quit) return true;             /* nothing may follow the connection's last reply */
-  if (!keeps_up(c, bytes) || memory_reserve(c, &c->output.buf, bytes)) return false;
-  c->memory.wanted = asks;
+  struct slice key;
+  if (c->quit) return true; /* nothing may follow the connection's last reply */
+  if (key_of_event(m, &key) && !auth_may_read_key(c, key.data, key.n)) return true;
+  if (!keeps_up(c, bytes) || !delivery_begin_push(c, bytes)) return false;
   resp_push(&c->output.buf, c->proto, pattern ? 4 : 3);
   resp_bulk_str(&c->output.buf, pattern ? "pmessage" : pubsub_is_sharded(m) ? "smessage" : "message");
   if (pattern) resp_bulk(&c->output.buf, pattern->bytes, pattern->n);
   resp_bulk(&c->output.buf, m->channel, m->channel_n);
   resp_bulk(&c->output.buf, m->text, m->text_n);
-  conn_dirty(c);
+  delivery_end_push(c);
   return !resp_lost();
 }
 
-static void slow_disconnect(struct conn *c) {
+void delivery_disconnect_slow(struct conn *c) {
   atomic_fetch_add(&c->s->delivery.slow_disconnect, 1);
   server_log(c->s, DW_LOG_WARN,
              "RESP: disconnected subscriber %s because no more messages can be buffered for it (%zu bytes are unread). "
@@ -122,7 +138,7 @@ static void check_permissions(struct conn *c) {
 
 bool delivery_collect(struct conn *c) {
   check_permissions(c);
-  if (c->pubsub.subscriber && !subscriber_collect(c->pubsub.subscriber, hear)) slow_disconnect(c);
+  if (c->pubsub.subscriber && !subscriber_collect(c->pubsub.subscriber, hear)) delivery_disconnect_slow(c);
   return !c->closing;
 }
 
@@ -201,6 +217,19 @@ static void drop_cut_off_subscribers(struct resp_loop *l, const dw_status *v) {
                dropped);
 }
 
+static void drop_subscribers_of_lost_events(struct resp_loop *l) {
+  const uint64_t gaps = notify_gaps(l->s);
+  for (struct conn *c = l->conns; gaps != l->gaps_watched && c; c = c->next) {
+    if (!c->pubsub.subscriber || !subscribes_to_key_events(c->pubsub.subscriber)) continue;
+    server_log(l->s, DW_LOG_WARN,
+               "RESP: disconnected subscriber %s because it has missed keyspace notifications: this node has replaced "
+               "its data with a copy of the primary's, or ran out of memory",
+               c->peer);
+    conn_drop(c);
+  }
+  l->gaps_watched = gaps;
+}
+
 /* ---- +switch-master -------------------------------------------------------------------------------- */
 
 /* Sends "<name> <old ip> <old port> <new ip> <new port>", with addresses that this client can reach. False: the
@@ -231,24 +260,34 @@ static void on_watch(uv_timer_t *t) {
   l->users_watched = users;
   const dw_status *v = loop_view(l, true);
   drop_cut_off_subscribers(l, v);
+  drop_subscribers_of_lost_events(l);
+  tracking_watch(l, cut_off(l->s, v) || (v->role != DW_PRIMARY && v->primary_state != DW_PEER_STREAMING));
   if (!v->primary_client[0] || strcmp(v->primary_client, l->watched) == 0) return;
   char before[DW_ADDRESS_BYTES];
   memcpy(before, l->watched, sizeof before);
   memcpy(l->watched, v->primary_client, sizeof l->watched);
   if (!before[0]) return;
   for (struct conn *c = l->conns; c; c = c->next)
-    if (c->pubsub.subscriber && !tell_switch(c, before, l->watched)) slow_disconnect(c);
+    if (c->pubsub.subscriber && !tell_switch(c, before, l->watched)) delivery_disconnect_slow(c);
+}
+
+void delivery_watch(struct resp_loop *l) {
+  if (l->subscribers++) return;
+  l->cut_off_ticks = 0;
+  l->gaps_watched = notify_gaps(l->s);
+  memcpy(l->watched, loop_view(l, true)->primary_client, sizeof l->watched);
+  uv_timer_start(&l->watch, on_watch, l->s->opt.watch_ms, l->s->opt.watch_ms);
+}
+
+void delivery_unwatch(struct resp_loop *l) {
+  if (!--l->subscribers) uv_timer_stop(&l->watch);
 }
 
 int delivery_join(struct conn *c) {
-  struct resp_loop *l = c->l;
   if (c->pubsub.subscriber) return DW_OK;
-  c->pubsub.subscriber = subscriber_create(c->s->delivery.channels, l->index, c);
+  c->pubsub.subscriber = subscriber_create(c->s->delivery.channels, c->l->index, c);
   if (!c->pubsub.subscriber) return dw_fail_nomem(0);
-  if (l->subscribers++) return DW_OK;
-  l->cut_off_ticks = 0;
-  memcpy(l->watched, loop_view(l, true)->primary_client, sizeof l->watched);
-  uv_timer_start(&l->watch, on_watch, c->s->opt.watch_ms, c->s->opt.watch_ms);
+  delivery_watch(c->l);
   return DW_OK;
 }
 
@@ -256,5 +295,5 @@ void delivery_leave(struct conn *c) {
   if (!c->pubsub.subscriber) return;
   subscriber_free(c->pubsub.subscriber);
   c->pubsub.subscriber = NULL;
-  if (!--c->l->subscribers) uv_timer_stop(&c->l->watch);
+  delivery_unwatch(c->l);
 }

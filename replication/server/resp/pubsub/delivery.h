@@ -42,4 +42,13 @@ void delivery_after_publish(
     struct conn *);                    /* call after it has published; a former primary closes it after its replies */
 void delivery_run(struct resp_loop *); /* call after a wake-up; delivers the waiting messages */
 
+/* Call these around appending a message of at most `bytes` that answers no command. CLIENT REPLY does not suppress it.
+ * False: there is no memory for it. */
+bool delivery_begin_push(struct conn *, size_t bytes);
+void delivery_end_push(struct conn *);
+void delivery_disconnect_slow(struct conn *); /* closes a connection that would lose a message, and logs that */
+/* The loop's timer runs while there have been more calls of the first function than of the second. */
+void delivery_watch(struct resp_loop *);
+void delivery_unwatch(struct resp_loop *);
+
 #endif

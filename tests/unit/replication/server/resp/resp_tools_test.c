@@ -63,8 +63,6 @@ static const struct {
     {"CLIENT GETREDIR\r\nCLIENT TRACKING OFF\r\nCLIENT SETNAME " X100 "\r\nCLIENT GETNAME\r\nCLIENT SETNAME \"\"\r\n"
      "CLIENT GETNAME\r\n",
      ":-1\r\n+OK\r\n+OK\r\n$100\r\n" X100 "\r\n+OK\r\n$-1\r\n"},
-    {"CLIENT TRACKING ON\r\n",
-     "-ERR CLIENT TRACKING is not supported: turn off client-side caching in your client library\r\n"},
     {"SELECT 0\r\nSELECT 99\r\nCONFIG GET databases\r\n",
      "+OK\r\n-ERR DB index is out of range\r\n*2\r\n$9\r\ndatabases\r\n$2\r\n16\r\n"},
     {"CONFIG SET slowlog-max-len 5 slowlog-log-slower-than -1\r\nCONFIG GET slowlog-*\r\n",

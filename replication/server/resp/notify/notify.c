@@ -1,0 +1,65 @@
+/* See notify.h. */
+#include "replication/server/resp/notify/notify.h"
+
+#include <stdlib.h>
+
+#include "replication/server/config/event_classes.h"
+#include "replication/server/resp/notify/key_events.h"
+#include "replication/server/resp/notify/tracking.h"
+#include "replication/server/resp/server_state.h"
+#include "wal/base/status.h"
+
+struct notify {
+  struct apply_listener listener;
+  bool events_on;
+  atomic_uint_fast64_t gaps;
+};
+
+/* Invalidations come first, so that a client that reacts to an event does not find the old value in its cache. */
+static void on_applied(void *server, const struct applied_commit *commit) {
+  struct resp_server *s = server;
+  const uint32_t classes = s->opt.keyspace_events;
+  tracking_applied(s->tracking, commit);
+  if (events_are_on(classes) && !key_events_publish(s->delivery.channels, classes, commit)) s->notify->gaps++;
+}
+
+static void on_missed(void *server) {
+  struct resp_server *s = server;
+  tracking_invalidate_all(s->tracking);
+  if (events_are_on(s->opt.keyspace_events)) s->notify->gaps++;
+}
+
+int notify_start(struct resp_server *s) {
+  s->tracking = tracking_create(s);
+  s->notify = s->tracking ? calloc(1, sizeof *s->notify) : NULL;
+  if (!s->notify) return dw_fail_nomem(sizeof *s->notify);
+  s->notify->listener = (struct apply_listener){.applied = on_applied, .missed = on_missed, .arg = s};
+  apply_listener_add(s->e, &s->notify->listener);
+  notify_tune(s);
+  return DW_OK;
+}
+
+static void set_events_on(struct resp_server *s, bool on) {
+  if (on != s->notify->events_on) apply_listeners_demand(s->e, on ? 1 : -1);
+  s->notify->events_on = on;
+}
+
+void notify_tune(struct resp_server *s) {
+  if (!s->notify) return;
+  set_events_on(s, events_are_on(s->opt.keyspace_events));
+  tracking_limits_changed(s->tracking);
+}
+
+void notify_stop(struct resp_server *s) {
+  if (s->notify) apply_listener_remove(s->e, &s->notify->listener);
+}
+
+void notify_free(struct resp_server *s) {
+  if (s->notify) set_events_on(s, false);
+  free(s->notify);
+  tracking_free(s->tracking);
+}
+
+uint64_t notify_gaps(const struct resp_server *s) {
+  return s->notify->gaps;
+}

@@ -1,0 +1,17 @@
+/* Connects keyspace notifications (key_events.h) and client-side caching (tracking.h) to the commits that the node
+ * applies. While neither is in use, the engine reports no commits. */
+#ifndef DW_RESP_NOTIFY_NOTIFY_H
+#define DW_RESP_NOTIFY_NOTIFY_H
+
+#include <stdint.h>
+
+struct notify;
+struct resp_server;
+
+int notify_start(struct resp_server *); /* call after delivery_start; DW_OK or DW_NO_MEMORY */
+void notify_stop(struct resp_server *); /* call before stopping the loops; accepts a server that could not start */
+void notify_free(struct resp_server *); /* call after the loops have ended; likewise */
+void notify_tune(struct resp_server *); /* call after the server's options have changed, from one thread at a time */
+uint64_t notify_gaps(const struct resp_server *); /* how often events were lost; any thread */
+
+#endif
