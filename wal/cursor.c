@@ -284,6 +284,25 @@ int wal_cursor_open(struct wal *w, const struct wal_pos *pos, struct wal_cursor 
   return DW_OK;
 }
 
+int wal_cursor_open_near(struct wal *w, dw_lsn lsn, struct wal_cursor **out) {
+  int rc = cursor_new(w, out);
+  if (rc) return rc;
+  struct wal_cursor *c = *out;
+  pthread_mutex_lock(&w->mu);
+  c->truncations = w->truncations;
+  c->rebuilt = w->rebuilt;
+  const struct tail_entry *e = tail_last_upto(w, lsn);
+  if (e)
+    enter(c, segment_by_seq(w, e->seq), e->off + block_total_bytes(&e->block->h),
+          &(struct wal_pos){block_last_lsn(&e->block->h), e->block->h.epoch, e->block->h.chain});
+  else
+    start_below(c, lsn + 1);
+  pthread_mutex_unlock(&w->mu);
+  if (c->scan.pos.lsn <= lsn) return DW_OK;
+  wal_cursor_close(c);
+  return dw_fail(DW_NOT_FOUND, "LSN %llu is no longer in the WAL", (unsigned long long)lsn + 1);
+}
+
 struct wal_pos wal_cursor_pos(const struct wal_cursor *c) {
   return c->seeking ? c->seek : c->scan.pos;
 }

@@ -188,6 +188,7 @@ bool spare_name_parse(const char *name, uint64_t *n);
 void tail_push(struct wal *, uint64_t seq, uint64_t off, struct wal_block *);
 /* The block that follows boundary pos, if it is here at or behind (seq, off); borrowed until mu is released. */
 const struct tail_entry *tail_find(struct wal *, uint64_t seq, uint64_t off, const struct wal_pos *pos);
+const struct tail_entry *tail_last_upto(struct wal *, dw_lsn); /* the last block that ends at or before it, or NULL */
 void tail_drop_from(struct wal *, uint64_t seq, uint64_t off);
 void tail_drop_before(struct wal *, uint64_t seq);
 void tail_free(struct wal *);

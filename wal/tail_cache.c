@@ -88,6 +88,18 @@ const struct tail_entry *tail_find(struct wal *w, uint64_t seq, uint64_t off, co
   return next ? e : NULL;
 }
 
+const struct tail_entry *tail_last_upto(struct wal *w, dw_lsn lsn) {
+  size_t lo = 0, hi = w->tail_count;
+  while (lo < hi) {
+    size_t mid = lo + (hi - lo) / 2;
+    if (block_last_lsn(&entry_at(w, mid)->block->h) <= lsn)
+      lo = mid + 1;
+    else
+      hi = mid;
+  }
+  return lo ? entry_at(w, lo - 1) : NULL;
+}
+
 void tail_drop_from(struct wal *w, uint64_t seq, uint64_t off) {
   size_t keep = lower_bound(w, seq, off);
   while (w->tail_count > keep) {

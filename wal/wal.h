@@ -178,6 +178,9 @@ void wal_applied(struct wal *, dw_lsn);
  * within or beyond the log, but (lsn, chain) is not a boundary of it. pos.epoch is not compared, but where an LSN alone
  * can't tell whether it is trimmed. */
 int wal_cursor_open(struct wal *, const struct wal_pos *, struct wal_cursor **);
+/* Opens a cursor at or shortly before the block that holds lsn + 1, without reading a file. The caller must know that
+ * the LSN belongs to this log's history. DW_NOT_FOUND: it is trimmed. */
+int wal_cursor_open_near(struct wal *, dw_lsn lsn, struct wal_cursor **);
 /* Next block whose last LSN is <= limit (UINT64_MAX: no limit), verified (all rules), with a reference for the
  * caller. DW_NOT_FOUND: at the end, or the next one is beyond limit. DW_CORRUPT: file, offset, LSN. From the tail
  * cache when it is there, else from the file. */

@@ -171,14 +171,15 @@ static bool parse_item(const struct collection *m, struct slice key, struct chan
   return true;
 }
 
-/* Entries never change, so any other put only stores an older entry again. */
+/* Entries never change, so any other put only stores an older entry again. Pipelined XADDs share a commit, and then
+ * every put counts as new, even if the stream has just become large. */
 static bool parse_entry(const struct change *c, struct slice key, struct changed_element *e) {
   struct stream_record r;
   if (!stream_parse_record(key, e->state == ELEMENT_DELETED ? NULL : &e->value, &r) || r.kind != STREAM_ENTRY)
     return false;
   e->entry = r.entry;
   e->value = (struct slice){0};
-  if (e->state == ELEMENT_PUT && !c->replaces &&
+  if (e->state == ELEMENT_PUT && !c->replaces && c->metadata.count <= c->metadata.previous_count + 1 &&
       (c->metadata.operation != DID_XADD || stream_id_compare(r.entry.id, stream_get_state(&c->metadata).last_id)))
     e->state = ELEMENT_UNCHANGED;
   return true;
@@ -194,6 +195,18 @@ bool change_next_element(const struct change *c, struct element_cursor *at, stru
                             : m->type == VALUE_STREAM ? parse_entry(c, key, e)
                                                       : parse_field(c, *at, key, e);
     if (is_element && (e->state != ELEMENT_UNCHANGED || c->whole)) return true;
+  }
+  return false;
+}
+
+bool change_next_group_record(const struct change *c, struct element_cursor *at, struct stream_record *r,
+                              enum element_state *state) {
+  struct changed_element e = {0};
+  struct slice key;
+  while (at->offset < c->records.n && (c->metadata.large ? next_logged : next_inline)(c, at, &key, &e)) {
+    *state = e.state;
+    if (key.data[0] != STREAM_ENTRY && stream_parse_record(key, e.state == ELEMENT_DELETED ? NULL : &e.value, r))
+      return true;
   }
   return false;
 }

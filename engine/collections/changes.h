@@ -67,5 +67,8 @@ struct element_cursor {
   unsigned record;
 };
 bool change_next_element(const struct change *, struct element_cursor *at, struct changed_element *);
+/* The same for the groups, consumers and pending entries of a stream. */
+bool change_next_group_record(const struct change *, struct element_cursor *at, struct stream_record *,
+                              enum element_state *);
 
 #endif

@@ -18,6 +18,7 @@
 #include "engine/commit/drain.h"
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
+#include "engine/feed/feeds.h"
 #include "engine/role/role.h"
 #include "wal/base/status.h"
 
@@ -116,6 +117,7 @@ void engine_stop(dw_engine *e, int rc, struct request_list *done) {
 
 void pipeline_moved(dw_engine *e) {
   if (e->moved_waiters) pthread_cond_broadcast(&e->moved_cond);
+  if (e->feed_watches) feeds_wake(e);
 }
 
 bool pipeline_wait_moved(dw_engine *e, uint64_t until_ns) {

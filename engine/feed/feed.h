@@ -28,13 +28,13 @@ void feed_unwatch(dw_feed *); /* accepts a feed that is not watched */
 
 struct wal_block;
 
-/* Reads commits that the log no longer has. The functions run in the reader's thread, and may block. */
+/* Reads commits that the log no longer has. */
 struct feed_archive {
-  /* Opens a reader for the commits of `epoch` from `first` to `last`. Returns DW_NOT_FOUND if `first` is not archived.
-   */
-  int (*open)(dw_engine *, uint64_t epoch, dw_lsn first, dw_lsn last, void **reader);
-  /* Returns a reference to the next block, or DW_NOT_FOUND at the end. The first blocks may be before `first`. */
-  int (*next)(void *reader, struct wal_block **);
+  int (*open)(dw_engine *, void **reader); /* does not access the archive */
+  /* Returns a reference to the block that holds the commit, or DW_NOT_FOUND if it is not archived. Blocks. A reader's
+   * LSNs only rise. */
+  int (*read)(void *reader, uint64_t epoch, dw_lsn, struct wal_block **);
+  void (*cancel)(void *reader); /* makes `read` fail soon. Any thread may call it, with the engine's mutex held */
   void (*close)(void *reader);
 };
 /* Call it before the engine is shared. The table is borrowed. */

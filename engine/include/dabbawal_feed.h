@@ -19,10 +19,10 @@ extern "C" {
 typedef struct {
   dw_lsn lsn;
   uint64_t epoch;
-  uint64_t history[3]; /* opaque */
+  uint64_t history[4]; /* opaque */
 } dw_position;
 
-#define DW_POSITION_BYTES 96u /* of the text form, with its terminator */
+#define DW_POSITION_BYTES 128u /* of the text form, with its terminator */
 
 /* Writes the text form, which consists of digits, lower-case letters and hyphens, and begins with the LSN. The
  * beginning of the log is "0". Returns `text`, which is empty if the position is NULL. */
@@ -143,7 +143,8 @@ DW_API int dw_feed_open(dw_engine *, const dw_feed_options *, dw_feed **);
 DW_API void dw_feed_close(dw_feed *); /* accepts NULL */
 
 /* Returns the next change, which belongs to the feed and is valid until the next call. Waits up to wait_ms for a
- * commit; 0 does not wait. Reading the disk or the archive may take longer. The call may be repeated after any error.
+ * commit; 0 does not wait. Reading the disk or the archive may take longer. Every error but DW_TIMEOUT is
+ * final; open a new feed at the last position to try again.
  *   DW_TIMEOUT    this node has applied nothing more
  *   DW_NOT_FOUND  the end of DW_FEED_SNAPSHOT_ONLY
  *   DW_DIVERGED   a failover or a restore dropped commits that the reader has seen; call dw_feed_dropped

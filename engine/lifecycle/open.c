@@ -30,6 +30,7 @@
 #include "engine/core/options.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
+#include "engine/feed/feeds.h"
 #include "engine/format/features.h"
 #include "engine/format/format_key.h"
 #include "engine/lifecycle/copy_detect.h"
@@ -406,10 +407,12 @@ static int init_state(dw_engine *e) {
   if (rc == DW_OK) rc = conditional_writes_create(e);
   if (rc == DW_OK) rc = reservations_create(e);
   if (rc == DW_OK) rc = token_table_create(e);
+  if (rc == DW_OK) rc = feeds_create(e);
   return rc;
 }
 
 static void free_engine(dw_engine *e) {
+  feeds_destroy(e);
   free(e->tokens);
   free(e->reservations);
   conditional_writes_destroy(e);
@@ -533,6 +536,7 @@ void dw_stop(dw_engine *e) {
   pipeline_fail_all(e, DW_CLOSED, "the engine is closing", &done);
   pipeline_wake_queuers(e);
   pipeline_moved(e);
+  feeds_stop(e);
   if (e->rops && e->rops->stopping) e->rops->stopping(e->rctx);
   pthread_mutex_unlock(&e->mu);
   pipeline_wake(&done);
@@ -575,6 +579,7 @@ int engine_close(dw_engine *e) {
   pthread_mutex_lock(&e->mu);
   e->stopping = e->closing = true;
   pthread_mutex_unlock(&e->mu);
+  feeds_close(e);
   background_stop(e);
   pthread_mutex_lock(&e->mu);
   pipeline_fail_all(e, DW_CLOSED, "the engine closed", &done);

@@ -118,7 +118,7 @@ static int show(dw_engine *e, const struct wal_overlay *log) {
 /* Makes one attempt. If `patient`, returns DW_TIMEOUT when a short wait may reveal more commits. */
 static int try_open(dw_engine *e, bool patient) {
   struct store *files = NULL;
-  struct wal_overlay log = {.env = e->env, .supported_features = e->supported_features};
+  struct wal_overlay log = {.env = e->env, .supported_features = e->supported_features, .epochs = &e->epochs};
   int rc = node_file_load(e->env, e->dir, &e->node);
   if (rc == DW_OK) rc = open_files(e, &files);
   if (rc || !files) return rc;

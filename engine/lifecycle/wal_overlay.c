@@ -268,7 +268,11 @@ static int next_block(struct reading *r, const char *path, const struct wal_bloc
   if (!follows) return does_not_follow(r, path, h->first_lsn);
   r->reached = true;
   r->at = end;
-  if (epochs_of_block(b, &epoch)) r->v->last_owner = epoch.node_id;
+  if (epochs_of_block(b, &epoch)) {
+    r->v->last_owner = epoch.node_id;
+    if (r->v->epochs && epochs_reserve(r->v->epochs, 1)) return DW_NO_MEMORY;
+    if (r->v->epochs) epochs_add(r->v->epochs, &epoch);
+  }
   if (h->commit_lsn > r->known) r->known = h->commit_lsn;
   int rc = hold(r, b);
   return rc ? rc : take_known(r);

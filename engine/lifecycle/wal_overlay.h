@@ -23,6 +23,7 @@ struct wal_overlay {
   const char *lock;       /* path of the lock file that a running writer holds */
   struct wal_pos applied; /* the writer's published position (applied_lsn_file.h); all zeros if none */
   bool lags;              /* a delayed follower: nothing is read after `applied`, which may be inside a block */
+  struct epoch_list *epochs; /* gets the epochs that begin in the log; may be NULL */
   /* Results of wal_overlay_read. */
   struct wal_pos end; /* the last committed position */
   struct wal_pos log_end;

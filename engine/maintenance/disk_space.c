@@ -16,6 +16,8 @@
 
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
+#include "engine/feed/consumers.h"
+#include "engine/feed/feeds.h"
 #include "engine/maintenance/disk_reserve.h"
 #include "engine/maintenance/disk_reserve_policy.h"
 #include "engine/maintenance/disk_space_internal.h"
@@ -248,6 +250,11 @@ void disk_space_step(dw_engine *e, struct store *store, const struct store_healt
                             .retain_ns = e->tuned.retain_ms * 1000000ull,
                             .now_ns = engine_now_ns(e)};
   archiving_retention(e, &in);
+  in.consumer_bytes = consumers_retained_bytes(e, segments, n);
+  if (feeds_in_use(e, in.retain_ns)) { /* a feed is treated like a follower that is offline */
+    in.keep_for_absent = true;
+    in.retain_bytes = e->tuned.retain_bytes;
+  }
   struct space_in disk = {.memtable_bytes = e->opt.memtable_bytes, .store_bytes = health->sst_bytes};
   struct space space;
   struct wal_stat log;

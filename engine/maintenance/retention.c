@@ -11,8 +11,8 @@
  *
  * As the disk gets full, who needs it least gives way first (trim.c carries it out):
  *
- *   1. what is kept for absent followers or the archive, oldest first, as far as room is lacking: before any write is
- *      refused
+ *   1. what is kept for absent followers, feed consumers or the archive, oldest first, as far as room is lacking: before
+ *      any write is refused
  *   2. files that are ready for the next segments
  *   3. what a connected follower still reads. One that reads more slowly than the primary writes holds more and more.
  * It may, as long as there is room: to start over from a checkpoint costs it more
@@ -50,7 +50,7 @@ static bool unarchived(const struct retention_in *in, const struct wal_segment_i
 dw_lsn retention_trim_lsn(const struct retention_in *in) {
   const size_t may = not_needed(in, needed_from(in));
   size_t goes = may;
-  if (in->keep_for_absent || in->archive_bytes) {
+  if (in->keep_for_absent || in->archive_bytes || in->consumer_bytes) {
     uint64_t kept = 0, freed = 0;
     for (size_t i = may; i < in->n; i++) kept += in->segments[i].bytes;
     for (; goes > 0; goes--) {
@@ -58,7 +58,8 @@ dw_lsn retention_trim_lsn(const struct retention_in *in) {
       bool young = in->now_ns - s->last_append_mono_ns < in->retain_ns || s->last_append_mono_ns > in->now_ns;
       const bool for_absent = in->keep_for_absent && young && kept + s->bytes <= in->retain_bytes;
       const bool for_archive = unarchived(in, s) && kept + s->bytes <= in->archive_bytes;
-      if (!for_absent && !for_archive) break; /* it and everything older */
+      const bool for_consumers = kept + s->bytes <= in->consumer_bytes;
+      if (!for_absent && !for_archive && !for_consumers) break; /* it and everything older */
       kept += s->bytes;
     }
     for (size_t i = 0; i < goes; i++) freed += in->segments[i].bytes;

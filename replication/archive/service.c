@@ -5,6 +5,7 @@
 
 #include "engine/core/engine.h"
 #include "replication/archive/log/archiver_run.h"
+#include "replication/archive/log/feed_reader.h"
 #include "replication/archive/maintenance.h"
 #include "wal/base/thread.h"
 
@@ -135,6 +136,7 @@ int archive_service_start(dw_engine *e) {
     return dw_fail_prefix(rc, "cannot start archiving (option `archive`)");
   }
   engine_set_archiver(e, s);
+  feed_set_archive(e, archive_for_feeds());
   return DW_OK;
 }
 

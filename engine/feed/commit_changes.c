@@ -1,0 +1,206 @@
+/* See commit_changes.h. */
+#include "engine/feed/commit_changes.h"
+
+#include "engine/collections/records.h"
+#include "engine/commit/write_user.h"
+#include "engine/core/engine.h"
+#include "engine/expiry/swept.h"
+#include "engine/feed/position.h"
+
+void commit_changes_begin(struct commit_changes *x) {
+  const struct commit_source *s = x->source;
+  x->reader = changes_begin(s->batch.tag, s->commit.body, s->commit.body_bytes);
+  x->stage = NEXT_CHANGE;
+}
+
+void commit_changes_describe(const struct commit_changes *x, dw_change *out) {
+  const struct commit_source *s = x->source;
+  *out = (dw_change){.lsn = s->at.lsn,
+                     .time_ms = s->block->wall_ns / 1000000,
+                     .node_id = s->block->origin_id,
+                     .user_id = s->commit.ext_bytes ? write_user_of_commit(&s->commit) : 0,
+                     .operation = ""};
+}
+
+static void describe_key(const struct commit_changes *x, dw_change_kind kind, uint8_t ns, struct slice key,
+                         const char *operation, dw_change *out) {
+  commit_changes_describe(x, out);
+  out->kind = kind;
+  out->database = database_of_ns(ns);
+  out->key = bytes_of(key);
+  out->operation = operation;
+}
+
+/* ---- elements from the store ----------------------------------------------------------------------- */
+
+static void close_store(struct commit_changes *x) {
+  lister_free(&x->lister);
+  dw_iter_destroy(x->it);
+  dw_snapshot_destroy(x->snapshot);
+  x->it = NULL;
+  x->snapshot = NULL;
+}
+
+/* Begins to list the collection under the key that it has now. Returns DW_NOT_FOUND if it has been deleted, or if the
+ * reader may not see that key. Either way, a later commit takes it away from the reader. */
+static int find_by_id(struct commit_changes *x, struct slice id, struct buf *owner) {
+  struct value_head head;
+  int rc = keyspace_get(&(struct keyspace){.snapshot = x->snapshot}, NS_OWNERS, id, &head, owner);
+  if (rc == DW_OK) rc = buf_append(owner, "", 1); /* the next possible key ends the range */
+  if (rc) return rc;
+  if (owner->len < 3 || !ns_is_database(owner->data[0])) return collection_damaged(&x->change.metadata);
+  const uint8_t ns = owner->data[0];
+  const struct slice key = {owner->data + 1, owner->len - 2};
+  if (!filter_has_key(x->filter, ns, key)) return DW_NOT_FOUND;
+  if ((rc = engine_snapshot_iter(x->snapshot, ns, &(dw_range){key.data, key.n, key.data, key.n + 1}, true, &x->it)))
+    return rc;
+  dw_iter_seek_first(x->it);
+  if (engine_iter_type(x->it) == VALUE_BYTES) return (rc = dw_iter_status(x->it)) ? rc : DW_NOT_FOUND;
+  if ((rc = lister_begin(&x->lister, x->snapshot, ns, x->it))) return rc;
+  return slice_equal(id, (struct slice){x->lister.collection.id, x->lister.collection.id_n}) ? DW_OK : DW_NOT_FOUND;
+}
+
+static int open_store(struct commit_changes *x, dw_change *out) {
+  struct commit_source *s = x->source;
+  const struct collection *m = &x->change.metadata;
+  struct buf owner = {0};
+  dw_position taken;
+  int rc = feeds_snapshot(s->engine, &s->at, &s->dropped, &x->snapshot, &taken);
+  if (rc) return rc;
+  position_extend(&s->at, &taken);
+  if (taken.lsn > s->at.lsn) {
+    out->flags |= DW_CHANGE_AHEAD;
+    out->exact_at = taken.lsn;
+  }
+  rc = find_by_id(x, (struct slice){m->id, m->id_n}, &owner);
+  buf_free(&owner);
+  x->stage = rc ? NEXT_CHANGE : NEXT_STORED_ELEMENT;
+  if (rc != DW_NOT_FOUND) return rc;
+  close_store(x);
+  return DW_OK;
+}
+
+/* ---- the stages ------------------------------------------------------------------------------------ */
+
+/* Each of these returns DW_NOT_FOUND if it has only moved on to another stage or change. */
+
+static int next_collection(struct commit_changes *x, dw_change *out) {
+  const struct change *c = &x->change;
+  describe_key(x, DW_CHANGE_DELETE, c->ns, c->key, collection_operation_name(c->metadata.operation), out);
+  out->type = (dw_type)c->head.type;
+  x->stage = NEXT_CHANGE;
+  if (c->emptied) return DW_OK;
+  out->deadline_ms = c->head.deadline_ms;
+  out->count = c->metadata.count;
+  x->key = *out;
+  describe_collection(out, &c->metadata);
+  if (c->whole || x->needs_elements) out->flags |= DW_CHANGE_RESET;
+  if (x->needs_elements) return open_store(x, out);
+  x->cursor = (struct element_cursor){0};
+  x->stage = NEXT_ELEMENT;
+  return DW_OK;
+}
+
+static int next_element(struct commit_changes *x, dw_change *out) {
+  struct changed_element e;
+  if (change_next_element(&x->change, &x->cursor, &e)) {
+    *out = x->key;
+    return describe_element(out, &e, &x->fields);
+  }
+  x->cursor = (struct element_cursor){0};
+  x->stage = x->change.head.type == VALUE_STREAM ? NEXT_GROUP_RECORD : NEXT_CHANGE;
+  return DW_NOT_FOUND;
+}
+
+static int next_group_record(struct commit_changes *x, dw_change *out) {
+  struct stream_record r;
+  enum element_state state;
+  if (!change_next_group_record(&x->change, &x->cursor, &r, &state)) {
+    x->stage = NEXT_CHANGE;
+    return DW_NOT_FOUND;
+  }
+  *out = x->key;
+  if (state == ELEMENT_UNCHANGED) out->flags |= DW_CHANGE_UNCHANGED;
+  describe_group_record(out, &r, state == ELEMENT_DELETED);
+  return DW_OK;
+}
+
+static int next_stored_element(struct commit_changes *x, dw_change *out) {
+  *out = x->key;
+  const int rc = lister_next(&x->lister, out);
+  if (rc != DW_NOT_FOUND) return rc;
+  close_store(x);
+  x->stage = NEXT_CHANGE;
+  return DW_NOT_FOUND;
+}
+
+/* Reports what has become of the old key, if there is one. */
+static int begin_collection(struct commit_changes *x, dw_change *out) {
+  const struct change *c = &x->change;
+  const bool shown = filter_has_key(x->filter, c->ns, c->key);
+  x->stage = shown ? NEXT_COLLECTION : NEXT_CHANGE;
+  x->needs_elements = c->old_ns && !c->whole;
+  if (!c->old_ns || !filter_has_key(x->filter, c->old_ns, c->old_key)) return DW_NOT_FOUND;
+  if (shown && x->needs_elements && x->renames) {
+    describe_key(x, DW_CHANGE_RENAME, c->ns, c->key, collection_operation_name(c->metadata.operation), out);
+    out->old_database = database_of_ns(c->old_ns);
+    out->old_key = bytes_of(c->old_key);
+    x->needs_elements = false;
+  } else {
+    describe_key(x, DW_CHANGE_DELETE, c->old_ns, c->old_key,
+                 c->metadata.operation == DID_MOVE ? "move_from" : "rename_from", out);
+  }
+  out->type = (dw_type)c->head.type;
+  return DW_OK;
+}
+
+/* Reports the part of the range that is inside the prefix. */
+static int describe_range(const struct commit_changes *x, dw_change *out) {
+  const struct feed_filter *f = x->filter;
+  struct slice from = x->change.key, to = x->change.value;
+  if (key_cmp(from.data, from.n, f->prefix.data, f->prefix.n) < 0) from = f->prefix;
+  if (f->prefix_end.n && (!to.n || key_cmp(to.data, to.n, f->prefix_end.data, f->prefix_end.n) > 0)) to = f->prefix_end;
+  if (!filter_has_database(f, database_of_ns(x->change.ns)) || (to.n && key_cmp(from.data, from.n, to.data, to.n) >= 0))
+    return DW_NOT_FOUND;
+  describe_key(x, DW_CHANGE_DELETE_RANGE, x->change.ns, from, "flush", out);
+  out->value = bytes_of(to);
+  return DW_OK;
+}
+
+static int begin_change(struct commit_changes *x, dw_change *out) {
+  static const char *const reasons[] = {
+      [DELETE_REQUESTED] = "del", [DELETE_EXPIRED] = "expired", [DELETE_EVICTED] = "evicted"};
+  const struct change *c = &x->change;
+  if (c->kind == CHANGE_INTERNAL) return DW_NOT_FOUND;
+  if (c->kind == CHANGE_RANGE) return describe_range(x, out);
+  if (c->kind == CHANGE_COLLECTION) return begin_collection(x, out);
+  if (!filter_has_key(x->filter, c->ns, c->key)) return DW_NOT_FOUND;
+  if (c->kind == CHANGE_KEY_DELETED) {
+    describe_key(x, DW_CHANGE_DELETE, c->ns, c->key, reasons[delete_reason_of(&x->source->commit, c->index)], out);
+    return DW_OK;
+  }
+  describe_key(x, DW_CHANGE_STRING, c->ns, c->key, "set", out);
+  out->deadline_ms = c->head.deadline_ms;
+  out->value = bytes_of(c->value);
+  return DW_OK;
+}
+
+int commit_changes_next(struct commit_changes *x, dw_change *out) {
+  int rc = DW_NOT_FOUND;
+  while (rc == DW_NOT_FOUND) switch (x->stage) {
+    case NEXT_CHANGE:
+      if ((rc = changes_next(&x->reader, &x->change))) return rc;
+      rc = begin_change(x, out);
+      break;
+    case NEXT_COLLECTION: rc = next_collection(x, out); break;
+    case NEXT_ELEMENT: rc = next_element(x, out); break;
+    case NEXT_GROUP_RECORD: rc = next_group_record(x, out); break;
+    case NEXT_STORED_ELEMENT: rc = next_stored_element(x, out); break;
+    }
+  return rc;
+}
+
+void commit_changes_free(struct commit_changes *x) {
+  close_store(x);
+  buf_free(&x->fields);
+}

@@ -1,0 +1,260 @@
+/* See consumers.h. */
+#include "engine/feed/consumers.h"
+
+#include <stdlib.h>
+
+#include "engine/commit/batch_v2.h"
+#include "engine/core/store_ref.h"
+#include "engine/feed/feeds.h"
+#include "engine/feed/position.h"
+#include "engine/read/consistency.h"
+#include "engine/txn/conditional_write.h"
+#include "wal/base/minmax.h"
+
+#define RECORD_BYTES 65u
+#define SUMMARY_BYTES 24u
+#define FLAG_SNAPSHOT 1u
+
+static const char summary_key[1];
+
+struct summary {
+  uint64_t count;
+  dw_lsn last_write, before_writes;
+};
+
+/* ---- records --------------------------------------------------------------------------------------- */
+
+static int damaged(void) {
+  return dw_fail(DW_CORRUPT, "the stored record of a feed consumer is damaged");
+}
+
+static void encode_record(const dw_consumer *c, uint8_t out[RECORD_BYTES]) {
+  out[0] = c->snapshot ? FLAG_SNAPSHOT : 0;
+  put_u64(out + 1, c->retain_bytes);
+  put_u64(out + 9, c->acknowledged_ms);
+  put_u64(out + 17, c->position.lsn);
+  put_u64(out + 25, c->position.epoch);
+  for (size_t i = 0; i < 4; i++) put_u64(out + 33 + 8 * i, c->position.history[i]);
+}
+
+static int decode_record(void *consumer, const char *val, size_t n) {
+  dw_consumer *c = consumer;
+  if (n < RECORD_BYTES) return damaged();
+  c->snapshot = (uint8_t)val[0] & FLAG_SNAPSHOT;
+  c->retain_bytes = get_u64(val + 1);
+  c->acknowledged_ms = get_u64(val + 9);
+  c->position.lsn = get_u64(val + 17);
+  c->position.epoch = get_u64(val + 25);
+  for (size_t i = 0; i < 4; i++) c->position.history[i] = get_u64(val + 33 + 8 * i);
+  return DW_OK;
+}
+
+static int decode_summary(struct summary *s, const char *val, size_t n) {
+  if (n < SUMMARY_BYTES) return damaged();
+  *s = (struct summary){get_u64(val), get_u64(val + 8), get_u64(val + 16)};
+  return DW_OK;
+}
+
+static int check_name(const char *name) {
+  const size_t n = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:");
+  if (n && n < DW_CONSUMER_NAME_BYTES && !name[n]) return DW_OK;
+  return dw_fail(DW_INVALID, "a consumer's name must have 1 to %u letters, digits or the characters _ - . :",
+                 DW_CONSUMER_NAME_BYTES - 1);
+}
+
+static int no_such_consumer(const char *name) {
+  return dw_fail(DW_NOT_FOUND, "there is no feed consumer named %s", name);
+}
+
+/* ---- reading --------------------------------------------------------------------------------------- */
+
+int consumer_find(dw_engine *e, const char *name, dw_consumer *out) {
+  int rc = check_name(name);
+  if (rc == DW_OK) rc = engine_look(e, NULL, NS_CONSUMERS, name, strlen(name), decode_record, out);
+  return rc == DW_NOT_FOUND ? no_such_consumer(name) : rc;
+}
+
+struct scan {
+  const struct wal_segment_info *segments;
+  size_t segment_count;
+  dw_lsn applied;
+  dw_consumer *out;
+  size_t cap, count;
+  uint64_t retained_bytes;
+};
+
+static int add_consumer(struct scan *s, const char *key, size_t klen, const char *val, size_t n) {
+  dw_consumer c = {0};
+  if (klen >= sizeof c.name || decode_record(&c, val, n)) return damaged();
+  memcpy(c.name, key, klen);
+  c.lag = s->applied - least(c.position.lsn, s->applied);
+  c.trimmed = s->segment_count && c.position.lsn + 1 < s->segments[0].first_lsn;
+  uint64_t bytes = 0;
+  for (size_t i = s->segment_count; i-- > 0 && s->segments[i].last_lsn > c.position.lsn;) bytes += s->segments[i].bytes;
+  c.lag_bytes = c.lag ? bytes : 0;
+  s->retained_bytes = greatest(s->retained_bytes, least(bytes, c.retain_bytes));
+  if (s->count < s->cap) s->out[s->count] = c;
+  s->count++;
+  return DW_OK;
+}
+
+/* The summary sorts first. */
+static int scan_records(struct scan *s, struct store_snap *snap, uint64_t tag) {
+  struct store_iter *it;
+  struct wal_pos applied;
+  int rc = snap->ops->snap_marker(snap, &applied);
+  if (rc || (rc = snap->ops->snap_iter(snap, NS_CONSUMERS, &(dw_range){0}, &it))) return rc;
+  s->applied = applied.lsn;
+  for (it->ops->iter_first(it); rc == DW_OK && it->ops->iter_valid(it); it->ops->iter_next(it)) {
+    struct summary summary = {0};
+    size_t klen, n;
+    const char *key = it->ops->iter_key(it, &klen), *val = it->ops->iter_value(it, &n);
+    const size_t skip = value_head_bytes(tag, val, n);
+    if (key[0])
+      rc = add_consumer(s, key, klen, val + skip, n - skip);
+    else if ((rc = decode_summary(&summary, val + skip, n - skip)) == DW_OK && summary.last_write == s->applied)
+      s->applied = summary.before_writes;
+  }
+  if (rc == DW_OK) rc = it->ops->iter_status(it);
+  it->ops->iter_destroy(it);
+  return rc;
+}
+
+static int scan_store(dw_engine *e, struct scan *s) {
+  struct store_snap *snap;
+  if (engine_format(e) < BATCH_NEWER_BLOCK) return DW_OK;
+  struct store_ref *ref = store_ref_get(e);
+  int rc = ref->store->ops->snap_create(ref->store, &snap);
+  if (rc == DW_OK) {
+    rc = scan_records(s, snap, store_value_tag(ref->store));
+    snap->ops->snap_destroy(snap);
+  }
+  store_ref_put(ref);
+  return rc;
+}
+
+uint64_t consumers_retained_bytes(dw_engine *e, const struct wal_segment_info *segments, size_t n) {
+  struct scan s = {.segments = segments, .segment_count = n};
+  return scan_store(e, &s) ? UINT64_MAX : s.retained_bytes;
+}
+
+int dw_consumer_list(dw_engine *e, const dw_read_options *ro, dw_consumer *out, size_t cap, size_t *count) {
+  CANCEL_GUARD;
+  struct scan s = {.out = out, .cap = cap};
+  if (!e || !count || (cap && !out)) return dw_fail_null("dw_consumer_list", e ? "an output pointer" : "the engine");
+  if (engine_ours(e)) return DW_INVALID;
+  const unsigned call = engine_call_begin(e);
+  int rc = read_consistent(e, ro);
+  struct wal_segment_info *segments = rc ? NULL : feeds_segments(e, &s.segment_count);
+  s.segments = segments;
+  if (rc == DW_OK) rc = scan_store(e, &s);
+  engine_call_end(e, call);
+  free(segments);
+  if (rc == DW_OK) *count = s.count;
+  return rc;
+}
+
+/* ---- writing --------------------------------------------------------------------------------------- */
+
+struct consumer_write {
+  enum { CREATE, ACKNOWLEDGE, REMOVE } action;
+  const char *name;
+  const dw_position *position; /* NULL means now */
+  dw_consumer consumer;        /* what to store */
+  uint64_t epoch;              /* in which the position was checked; 0 if it was not */
+};
+
+static int see_record(void *arg, const struct value_head *head, const char *val, size_t n) {
+  (void)head;
+  return decode_record(arg, val, n);
+}
+
+static int see_summary(void *arg, const struct value_head *head, const char *val, size_t n) {
+  (void)head;
+  return decode_summary(arg, val, n);
+}
+
+static int put_summary(const struct consumer_write *w, struct write_view *v, dw_batch *out) {
+  struct summary s = {0};
+  uint8_t bytes[SUMMARY_BYTES];
+  const dw_lsn lsn = write_view_lsn(v);
+  const int rc = write_view_get(v, NS_CONSUMERS, summary_key, sizeof summary_key, see_summary, &s);
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  if (w->action == CREATE && s.count >= DW_MAX_CONSUMERS)
+    return dw_fail(DW_INVALID, "the cluster already has %u feed consumers, which is the limit", DW_MAX_CONSUMERS);
+  put_u64(bytes, s.count + (w->action == CREATE) - (w->action == REMOVE));
+  put_u64(bytes + 8, lsn);
+  put_u64(bytes + 16, s.last_write + 1 == lsn ? s.before_writes : lsn - 1);
+  return batch_put_in(out, NS_CONSUMERS, summary_key, sizeof summary_key, bytes, sizeof bytes);
+}
+
+static int decide(void *arg, struct write_view *v, dw_batch *out) {
+  const struct consumer_write *w = arg;
+  const size_t n = strlen(w->name);
+  dw_consumer c = w->consumer;
+  uint8_t record[RECORD_BYTES];
+  if (w->action == CREATE && !out->tag) return write_view_require_format_2(v);
+  int rc = write_view_get(v, NS_CONSUMERS, w->name, n, see_record, &c);
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  if (rc && w->action != CREATE) return no_such_consumer(w->name);
+  if (!rc && w->action == CREATE) return dw_fail(DW_CONFLICT, "a feed consumer named %s already exists", w->name);
+  if (w->action != REMOVE && w->epoch != write_view_epoch(v))
+    return dw_fail(DW_STALE, "nothing was written: this node does not have the position's commit, or its role has just "
+                             "changed; try again on the current primary");
+  if (w->action == ACKNOWLEDGE) {
+    if (!c.snapshot && w->position->lsn <= c.position.lsn) return DW_OK;
+    c.position = *w->position;
+    c.snapshot = 0;
+  }
+  c.acknowledged_ms = write_view_now_ms(v);
+  encode_record(&c, record);
+  if ((rc = put_summary(w, v, out))) return rc;
+  return w->action == REMOVE ? batch_delete_in(out, NS_CONSUMERS, w->name, n)
+                             : batch_put_in(out, NS_CONSUMERS, w->name, n, record, sizeof record);
+}
+
+/* On a follower, the write itself fails with the usual error. */
+static int check_position(dw_engine *e, struct consumer_write *w) {
+  dw_dropped dropped;
+  if (w->action == REMOVE || engine_role(e) != DW_PRIMARY) return DW_OK;
+  int rc = w->position ? DW_OK : feeds_now(e, &w->consumer.position);
+  if (w->position) w->consumer.position = *w->position;
+  if (rc == DW_OK) rc = feeds_check(e, &w->consumer.position, &dropped, &w->epoch);
+  if (rc == DW_TIMEOUT) w->epoch = 0;
+  return rc == DW_TIMEOUT ? DW_OK : rc;
+}
+
+static int submit(const char *function, dw_engine *e, const dw_write_options *wo, struct consumer_write *w) {
+  CANCEL_GUARD;
+  dw_lsn lsn;
+  if (!e || !w->name) return dw_fail_null(function, e ? "the name" : "the engine");
+  int rc = engine_ours(e);
+  if (rc || (rc = check_name(w->name))) return rc;
+  const unsigned call = engine_call_begin(e);
+  rc = check_position(e, w);
+  if (rc == DW_OK && w->action == CREATE) rc = engine_format_ahead(e, true);
+  if (rc == DW_OK) rc = conditional_write(e, wo, NULL, &(struct conditional_write){decide, w}, &lsn);
+  engine_call_end(e, call);
+  return rc;
+}
+
+int dw_consumer_create(dw_engine *e, const dw_write_options *wo, const char *name, const dw_consumer_options *options) {
+  const dw_consumer_options o = options ? *options : (dw_consumer_options){0};
+  struct consumer_write w = {.action = CREATE, .name = name, .position = o.from};
+  if (o.reserved[0] || o.reserved[1] || o.reserved[2] || o.reserved[3])
+    return dw_fail(DW_INVALID, "dw_consumer_create: a reserved field of the options is not 0");
+  if (o.from && o.snapshot) return dw_fail(DW_INVALID, "a consumer can begin at a position or a snapshot, not at both");
+  w.consumer.retain_bytes = o.retain_bytes ? o.retain_bytes : DW_CONSUMER_RETAIN_BYTES;
+  w.consumer.snapshot = o.snapshot != 0;
+  return submit("dw_consumer_create", e, wo, &w);
+}
+
+int dw_consumer_ack(dw_engine *e, const dw_write_options *wo, const char *name, const dw_position *position) {
+  if (!position) return dw_fail_null("dw_consumer_ack", "the position");
+  return submit("dw_consumer_ack", e, wo,
+                &(struct consumer_write){.action = ACKNOWLEDGE, .name = name, .position = position});
+}
+
+int dw_consumer_remove(dw_engine *e, const dw_write_options *wo, const char *name) {
+  return submit("dw_consumer_remove", e, wo, &(struct consumer_write){.action = REMOVE, .name = name});
+}

@@ -1,0 +1,30 @@
+/* Named consumers of the change feed. Their positions are records in NS_CONSUMERS, so every node has them.
+ *
+ *   name -> flags:u8 retain_bytes:u64 acknowledged_ms:u64 lsn:u64 epoch:u64 history:u64{4}
+ *   0x00 -> count:u64 last_write:u64 before_writes:u64
+ *
+ * Every commit of a consumer also writes the summary record. The commits after `before_writes` and up to `last_write`
+ * are all of this kind, so they do not count as lag. Later releases may append fields to both records.
+ *
+ * Consumers need no required feature. A node of an older release stores the records and retains no log for them. A
+ * reader then gets an error, and never misses a commit silently. */
+#ifndef DW_ENGINE_FEED_CONSUMERS_H
+#define DW_ENGINE_FEED_CONSUMERS_H
+
+#include "dabbawal_feed.h"
+#include "wal/wal.h"
+
+/* Reads a consumer's record from this node's store, without its lag. Errors: DW_NOT_FOUND, DW_INVALID (the name). */
+int consumer_find(dw_engine *, const char *name, dw_consumer *);
+
+/* Returns how many bytes of the newest log the consumers need, within their limits. After a read error it returns
+ * UINT64_MAX, so that the log is trimmed only by a later step or for a full disk. */
+uint64_t consumers_retained_bytes(dw_engine *, const struct wal_segment_info *, size_t n);
+
+static inline bool is_consumer_commit(const struct wal_commit *c) {
+  struct wal_op op;
+  size_t at = 0;
+  return body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK && op.key[0] == NS_CONSUMERS;
+}
+
+#endif
