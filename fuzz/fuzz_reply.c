@@ -2,6 +2,7 @@
  * never more text is kept than was asked for.
  * Input: 1 byte: size of pieces; what the server sends. */
 #include "fuzz/support/fuzz.h"
+#include "replication/server/resp/feed/change_wire.h"
 #include "replication/server/resp/protocol/codec.h"
 #include "replication/server/resp/protocol/reply.h"
 
@@ -43,12 +44,31 @@ static void convert(const uint8_t *p, size_t n, enum resp_proto to) {
   buf_free(&twice);
 }
 
+/* A reply to DW.FEED READ: each change that can be decoded can be encoded again, within its bound. */
+static void decode_changes(const uint8_t *p, size_t n) {
+  struct resp_reader r = {.text_max = n};
+  struct decoded_change d = {0};
+  struct buf again = {0};
+  size_t used, at = 0;
+  bool complete = false;
+  if (resp_reader_feed(&r, p, n, &used, &complete) != DW_OK) complete = false;
+  while (complete && change_decode(&r, &at, &d) == DW_OK) {
+    again.len = 0;
+    CHECK(at <= resp_reader_elements(&r) && change_encode(&again, RESP2, &d.change) == DW_OK);
+    CHECK(again.len <= change_wire_bound(&d.change));
+  }
+  buf_free(&again);
+  buf_free(&d.fields);
+  resp_reader_free(&r);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   if (size < 1) return 0;
   size_t piece = 1 + data[0] % 16;
   uint8_t *p = exact_copy(data + 1, --size);
   struct buf whole = {0}, pieces = {0};
   if (size) convert(p, size, piece % 2 ? RESP2 : RESP3);
+  decode_changes(p, size);
   int rc = read_all(p, size, size ? size : 1, &whole);
   CHECK(rc == DW_OK || rc == DW_CORRUPT);
   CHECK(read_all(p, size, piece, &pieces) == rc);

@@ -373,6 +373,19 @@ groups:
           action: Run dabbawal status to see the error. The nodes need permission to list, read, write and delete objects in the archive.
           runbook: docs/operations/backup/archive.md#failing-maintenance
 
+  - name: dabbawal-feed
+    rules:
+      - alert: DabbawalConsumerBehind
+        expr: >
+          max by (cluster, consumer) (dabbawal_consumer_lag_bytes / dabbawal_consumer_retain_bytes) > 0.5
+          or max by (cluster, consumer) (dabbawal_consumer_trimmed) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the feed consumer {{ $labels.consumer }} needs more than half of the log that is kept for it."
+          action: Check that its reader runs and keeps up. If it is no longer needed, run dabbawal consumer remove.
+          runbook: docs/guides/change-feed.md#monitoring
+
   - name: dabbawal-security
     rules:
       - alert: DabbawalCertificate

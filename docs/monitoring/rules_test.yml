@@ -695,3 +695,22 @@ tests:
         eval_time: 11m
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalNoAudit", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
+
+  - name: one feed consumer falls behind, one has lost its log, and one keeps up
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_consumer_lag_bytes{cluster="shop", instance="db1", consumer="slow"}', values: 600x20}
+      - {series: 'dabbawal_consumer_retain_bytes{cluster="shop", instance="db1", consumer="slow"}', values: 1000x20}
+      - {series: 'dabbawal_consumer_lag_bytes{cluster="shop", instance="db1", consumer="fast"}', values: 400x20}
+      - {series: 'dabbawal_consumer_retain_bytes{cluster="shop", instance="db1", consumer="fast"}', values: 1000x20}
+      - {series: 'dabbawal_consumer_trimmed{cluster="shop", instance="db1", consumer="gone"}', values: 1x20}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x20}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x20}
+    alert_rule_test:
+      - {alertname: DabbawalConsumerBehind, eval_time: 14m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalConsumerBehind", alertstate="firing", severity="warning", cluster="shop", consumer="slow"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalConsumerBehind", alertstate="firing", severity="warning", cluster="shop", consumer="gone"}'}

@@ -243,6 +243,35 @@ static const struct cli_command data[] = {
          {"--strong", NULL, "make a follower catch up with its primary before it answers"},
          {"--timeout", "TIME", "give up if a node sends no reply for this long [10m]"})},
 
+  {"feed", NULL, "NODE[,NODE...]", cli_feed, CLI_DIALS, "print committed changes as JSON Lines",
+   "Prints the change feed, by default from now on, until it is interrupted. NODE is the --resp port or data directory "
+   "of any node. If the node fails, the command continues on another one, which it may have learned from NODE; the "
+   "changes after the last printed position are then printed again. If a failover has dropped commits that were "
+   "printed, it prints which, and exits with 1. See docs/guides/change-feed.md.",
+   FLAGS({"--from", "POSITION", "start after this position from an earlier line; 0 is the beginning of the log"},
+         {"--snapshot", NULL, "start with all current data"},
+         {"--consumer", "NAME", "acknowledge what was written to this named consumer, and start at its position "
+                                "unless --from or --snapshot is given"},
+         {"--prefix", "PREFIX", "only print the keys that begin with this"},
+         {"--db", "N", "only print this database"},
+         {"--no-follow", NULL, "exit after the snapshot, or when there are no more changes"})},
+  {"consumer", "list", "NODE", cli_consumer, CLI_ACTS | CLI_DIALS, "list the feed's named consumers and their lag",
+   "Lists the named consumers of the change feed, and how far each is behind NODE.",
+   FLAGS({"--json", NULL, "print the consumers as JSON, with their positions"})},
+  {"consumer", "create", "NODE NAME", cli_consumer, CLI_ACTS | CLI_DIALS, "create a named consumer of the feed",
+   "Creates a named consumer, by default at the present. The cluster stores its position, and each node keeps the log "
+   "after that position up to a limit. NODE is any node; the command finds the primary. The first consumer upgrades "
+   "the cluster to data format 2.",
+   FLAGS({"--from", "POSITION", "start after this position"},
+         {"--snapshot", NULL, "start with all current data"},
+         {"--retain", "SIZE", "the most log that a node keeps for the consumer [1GiB]"})},
+  {"consumer", "ack", "NODE NAME POSITION", cli_consumer, CLI_ACTS | CLI_DIALS, "store a named consumer's position",
+   "Records that the consumer has processed everything up to POSITION. A position never moves back.",
+   NO_FLAGS},
+  {"consumer", "remove", "NODE NAME", cli_consumer, CLI_ACTS | CLI_DIALS, "remove a named consumer",
+   "Removes a named consumer, so that the nodes no longer keep log for it.",
+   NO_FLAGS},
+
   {"wal", "verify", "DIR", cli_wal, CLI_DIALS, "check a data directory's log for damage",
    "Checks the write-ahead log of a data directory for damage. The directory may be in use and is not modified. The "
    "exit code is 0 if the log is intact.",

@@ -19,6 +19,8 @@ void feed_nodes_free(struct feed_nodes *);
 /* Connects to the primary unless that connection exists, and learns of its followers. The search begins at node
  * `first`. */
 int feed_nodes_discover(struct feed_nodes *, size_t first);
+/* Returns true if the node of this connection is a follower that does not receive the log. */
+bool feed_node_is_cut_off(struct feed_client *);
 /* Like feed_client_call, on the primary. */
 int feed_nodes_write(struct feed_nodes *, size_t first, const char *const *words);
 

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "replication/cli/cluster/member.h"
+#include "replication/cli/feed/consumer.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 
@@ -326,6 +327,7 @@ void status_table(FILE *f, const cJSON *o) {
   char rows[ROWS_MAX][COLUMNS][CELL];
   size_t n = 1, width[COLUMNS] = {0};
   node_lines(f, o);
+  consumer_lines_print(f, o, "  consumer ");
   const cJSON *list = cJSON_GetObjectItemCaseSensitive(o, "followers"), *item;
   if (!cJSON_IsArray(list) || cJSON_GetArraySize(list) == 0) {
     if (strcmp(text_of(o, "role"), "primary") == 0) fprintf(f, "  no followers\n");

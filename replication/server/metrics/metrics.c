@@ -445,6 +445,7 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   membership_metrics(&x);
   region_metrics(&x);
   max_lag_metrics(&x);
+  consumer_metrics(&x);
   failover_metrics(&x);
   last_failover_metrics(&x);
   front_end_metrics(&x);

@@ -96,6 +96,7 @@ def a_learner_and_a_replaced_voter(n1, n2, learner):
     n1.start("--region", "pune")
     n2.start("--primary", n1.listen)
     await_("the follower", lambda: n2.status()["primary_state"] == "streaming")
+    dabbawal("consumer", "create", n1.resp, "search")
     dabbawal("member", "add", n1.resp, f"{HOST}:{n2.listen}")
     dabbawal("member", "add", n1.resp, f"{HOST}:{learner.listen}", "--no-wait")
     n2.end()

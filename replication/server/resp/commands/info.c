@@ -248,6 +248,20 @@ static void info_stats(struct conn *c, struct buf *b, const dw_status *st) {
       (unsigned long long)m.slow_subscribers_total, (unsigned long long)m.messages_dropped_total);
 }
 
+static void info_consumers(struct conn *c, struct buf *b, const dw_status *s) {
+  struct consumer_status all;
+  (void)s;
+  consumer_status_get(c->s->e, &all);
+  add(b, "# Consumers\r\n");
+  if (all.rc == DW_OK) add(b, "dw_consumers:%zu\r\n", all.count);
+  for (size_t i = 0; i < all.count; i++) {
+    const dw_consumer *one = &all.at[i];
+    add(b, "dw_consumer%zu:name=%s,lag_commits=%llu,lag_bytes=%llu,retain_bytes=%llu,trimmed=%d\r\n", i, one->name,
+        (unsigned long long)one->lag, (unsigned long long)one->lag_bytes, (unsigned long long)one->retain_bytes,
+        one->trimmed != 0);
+  }
+}
+
 static double seconds(const struct timeval *t) {
   return (double)t->tv_sec + (double)t->tv_usec / 1e6;
 }
@@ -302,6 +316,7 @@ static const struct section {
     {"persistence", false, 0, info_persistence},
     {"stats", false, PERM_MONITOR, info_stats},
     {"replication", false, 0, info_replication},
+    {"consumers", false, PERM_MONITOR, info_consumers},
     {"cpu", false, PERM_MONITOR, info_cpu},
     {"commandstats", true, PERM_MONITOR, info_commands},
     {"errorstats", false, PERM_MONITOR, info_errors},

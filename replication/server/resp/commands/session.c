@@ -14,6 +14,7 @@
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/token.h"
 #include "replication/server/resp/notify/tracking.h"
+#include "replication/server/resp/feed/feed_commands.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/role.h"
 #include "wal/base/env.h"
@@ -57,6 +58,7 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   txn_leave(c);
   tokens_reset(&c->tokens);
+  feed_reader_close(c);
   delivery_leave(c);
   if (c->tracker) tracking_off(c);
   c->write = (dw_write_options){0};

@@ -32,6 +32,7 @@ static void fill_view(void) {
       .node_id = 11, .lag = {.has_rates = true, .trend = LAG_CATCHES_UP}, .clock_heard = true, .clock_ahead_ms = -1500};
   view.status.last_failover = (dw_failover){.epoch = 1, .rto_ms = 1};
   view.epochs.facts.regions.count = 1;
+  view.epochs.consumers.count = 1;
   view.has_failover = view.has_resp = true;
   view.resp.command_count = 1;
   view.resp.by_command[0].name = "get";

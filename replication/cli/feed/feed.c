@@ -1,0 +1,217 @@
+/* `dabbawal feed` prints the change feed as JSON Lines. If a node fails, it continues on the next one from the last
+ * position that it has printed. */
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "replication/cli/async_query.h"
+#include "replication/cli/cli.h"
+#include "replication/cli/cluster/member.h"
+#include "replication/cli/export/change_json.h"
+#include "replication/cli/feed/feed_nodes.h"
+#include "replication/cli/interrupt.h"
+#include "replication/server/config/config.h"
+#include "replication/util/values.h"
+#include "wal/base/status.h"
+
+#define WAIT_MS 1000u  /* for a commit; an interrupt is noticed after at most this time */
+#define ACK_MS 1000u   /* the least time between acknowledgements */
+#define CHECK_MS 5000u /* between checks of the cluster while there are no changes */
+#define RETRY_MS 100u  /* before the second attempt to reconnect; it grows to ten times this */
+#define LAST_ACK_TRIES 5u
+
+struct session {
+  struct feed_nodes nodes;
+  size_t node;             /* the index of the node in use */
+  dw_feed_options options; /* where to begin, until there is a position */
+  const char *consumer;    /* to acknowledge, or NULL */
+  bool no_follow;
+
+  struct buf lines; /* not written yet */
+  bool has_position;
+  dw_position position; /* the last one in the output, including `lines` */
+  bool unacknowledged, ack_failing;
+  uint64_t acknowledged_ms, checked_ms;
+
+  bool opened;   /* a node has opened the feed */
+  bool advanced; /* the node in use has served the feed */
+  bool fatal;    /* the error has nothing to do with the node in use */
+};
+
+/* ---- output and acknowledgements ------------------------------------------------------------------- */
+
+static int fatal(struct session *s, int rc) {
+  s->fatal |= rc != DW_OK;
+  return rc;
+}
+
+/* A signal does not end the write, so that the last line is complete. */
+static int write_lines(struct session *s) {
+  for (size_t done = 0; done < s->lines.len;) {
+    const ssize_t n = write(STDOUT_FILENO, s->lines.data + done, s->lines.len - done);
+    if (n < 0 && errno != EINTR) return fatal(s, dw_fail_errno(errno, "cannot write to standard output"));
+    if (n > 0) done += (size_t)n;
+  }
+  s->lines.len = 0;
+  return DW_OK;
+}
+
+/* Call after write_lines. */
+static int acknowledge(struct session *s) {
+  char text[DW_POSITION_BYTES];
+  if (!s->consumer || !s->unacknowledged) return DW_OK;
+  if (fdatasync(STDOUT_FILENO) != 0 && errno != EINVAL && errno != EROFS) /* a pipe or a terminal cannot be synced */
+    return fatal(s, dw_fail_errno(errno, "cannot sync standard output"));
+  const char *words[] = {"DW.FEED", "ACK", s->consumer, dw_position_format(&s->position, text), NULL};
+  const int rc = feed_nodes_write(&s->nodes, s->node, words);
+  s->acknowledged_ms = async_query_now_ms();
+  s->unacknowledged = rc != DW_OK;
+  if (rc) dw_fail_prefix(rc, "cannot acknowledge");
+  return rc == DW_NOT_FOUND || (rc == DW_INVALID && strstr(dw_last_error(), "NOPERM")) ? fatal(s, rc) : rc;
+}
+
+/* Reading continues while the cluster has no primary to acknowledge to. */
+static int between_replies(struct session *s) {
+  int rc = write_lines(s);
+  const uint64_t now_ms = async_query_now_ms();
+  if (rc == DW_OK && now_ms - s->acknowledged_ms >= ACK_MS) {
+    rc = acknowledge(s);
+    if (rc && !s->fatal && !s->ack_failing) cli_fail("feed", 0, "%s; will try again", dw_last_error());
+    s->ack_failing = rc != DW_OK;
+  }
+  return s->fatal ? rc : DW_OK;
+}
+
+/* A follower that has lost its primary reports no error; it only has no more changes. */
+static int check_node(struct session *s, struct feed_client *client) {
+  const uint64_t now_ms = async_query_now_ms();
+  if (now_ms - s->checked_ms < CHECK_MS) return DW_OK;
+  s->checked_ms = now_ms;
+  if (feed_nodes_discover(&s->nodes, s->node) != DW_OK || s->nodes.primary_index == s->node) return DW_OK;
+  return feed_node_is_cut_off(client) ? dw_fail(DW_IO, "%s is cut off from the primary", s->nodes.at[s->node]) : DW_OK;
+}
+
+static int acknowledge_at_end(struct session *s) {
+  int rc = acknowledge(s);
+  for (unsigned tries = 1; rc && !s->fatal && tries < LAST_ACK_TRIES; tries++) {
+    member_sleep_ms(RETRY_MS * tries);
+    rc = acknowledge(s);
+  }
+  return rc;
+}
+
+static int report_dropped(struct session *s, const struct feed_client *client) {
+  const struct dw_message why = dw_error_keep();
+  char line[256], resume[DW_POSITION_BYTES];
+  dw_dropped d;
+  if (feed_client_dropped(client, &d)) return fatal(s, DW_DIVERGED);
+  dw_position_format(&d.resume, resume);
+  const int n = snprintf(line, sizeof line,
+                         "{\"action\":\"dropped\",\"first\":%llu,\"last\":%llu,\"exact\":%s,\"resume\":\"%s\"}\n",
+                         (unsigned long long)d.first, (unsigned long long)d.last, d.exact ? "true" : "false", resume);
+  int rc = buf_append(&s->lines, line, (size_t)n);
+  if (rc == DW_OK) rc = write_lines(s);
+  if (rc) return fatal(s, rc);
+  return fatal(s, dw_fail(DW_DIVERGED, "%.300s. Start again with --snapshot, or undo those commits and use --from %s",
+                          why.text, resume));
+}
+
+/* ---- reading --------------------------------------------------------------------------------------- */
+
+static int take_change(struct session *s, const dw_change *change) {
+  const int rc = fatal(s, change_json(&s->lines, change));
+  if (rc || !change->position) return rc;
+  s->position = *change->position;
+  s->has_position = s->unacknowledged = s->advanced = true;
+  return DW_OK;
+}
+
+/* Returns DW_OK if the command is done. Everything that was read has been written when this returns. */
+static int read_changes(struct session *s, struct feed_client *client) {
+  for (;;) {
+    const dw_change *change;
+    int rc = feed_client_next(client, s->no_follow ? 0 : WAIT_MS, &change);
+    const bool done = s->no_follow && (rc == DW_TIMEOUT || rc == DW_NOT_FOUND);
+    if (rc == DW_DIVERGED) return report_dropped(s, client);
+    if (rc == DW_OK && (rc = take_change(s, change)) == DW_OK && feed_client_has_more(client)) continue;
+    if (rc && rc != DW_TIMEOUT && !done) return write_lines(s) ? DW_IO : rc;
+    const bool idle = rc == DW_TIMEOUT;
+    s->advanced |= idle;
+    if ((rc = between_replies(s)) != DW_OK || done || interrupt_signal()) return rc;
+    if (idle && (rc = check_node(s, client)) != DW_OK) return rc;
+  }
+}
+
+static int read_node(struct session *s) {
+  dw_feed_options o = s->options;
+  struct feed_client *client;
+  if (s->has_position) o = (dw_feed_options){.from = &s->position, .databases = o.databases, .prefix = o.prefix};
+  s->advanced = false;
+  int rc = feed_client_open(s->nodes.at[s->node], &o, &client);
+  if (rc) return rc;
+  s->opened = true;
+  s->has_position = feed_client_position(client, &s->position) == DW_OK;
+  (void)feed_nodes_discover(&s->nodes, s->node);
+  s->checked_ms = async_query_now_ms();
+  rc = read_changes(s, client);
+  feed_client_close(client);
+  return rc;
+}
+
+/* Tries the nodes in turn. It gives up when all have failed and one of them for a reason that waiting does not cure,
+ * or if the feed has never been open. */
+static int read_cluster(struct session *s) {
+  struct dw_message lasting_why;
+  int lasting = DW_OK;
+  for (size_t failures = 1;; failures++) {
+    const int rc = read_node(s);
+    if (rc == DW_OK || s->fatal) return rc;
+    if (s->advanced) failures = 1, lasting = DW_OK;
+    if (rc != DW_IO && (rc == DW_STALE || s->node < s->nodes.named)) lasting = rc, lasting_why = dw_error_keep();
+    if (failures >= s->nodes.count && (lasting || !s->opened))
+      return lasting ? dw_fail_again(lasting, &lasting_why) : rc;
+    if (failures == 1) cli_fail("feed", 0, "%s; reconnecting", dw_last_error());
+    member_sleep_ms(RETRY_MS * (failures <= 10 ? (unsigned)failures - 1 : 10));
+    if (interrupt_signal()) return DW_OK;
+    s->node = (s->node + 1) % s->nodes.count;
+  }
+}
+
+/* ---- arguments ------------------------------------------------------------------------------------- */
+
+static bool parse_arguments(int argc, char **argv, struct session *s) {
+  const char *node, *from = NULL, *prefix = NULL, *database = NULL;
+  bool snapshot = false;
+  size_t count;
+  uint64_t db;
+  const struct cli_option options[] = {
+      {"--from", &from, NULL},     {"--snapshot", NULL, &snapshot}, {"--consumer", &s->consumer, NULL},
+      {"--prefix", &prefix, NULL}, {"--db", &database, NULL},       {"--no-follow", NULL, &s->no_follow}};
+  if (!cli_arguments("feed", argc, argv, options, sizeof options / sizeof *options, &node, 1, 1, &count)) return false;
+  if (from && snapshot) return cli_wrong("feed", "give only one of --from and --snapshot");
+  if (from && dw_position_parse(from, strlen(from), &s->position))
+    return cli_wrong("feed", "--from: %s", dw_last_error());
+  if (database && !parse_number(database, 0, 15, &db))
+    return cli_wrong("feed", "--db: '%.50s' is not a number from 0 to 15", database);
+  s->has_position = from != NULL;
+  if (database) s->options.databases = 1u << db;
+  if (prefix) s->options.prefix = (dw_bytes){prefix, strlen(prefix)};
+  /* A consumer continues later, so its snapshot must have the expired keys that SNAPSHOT-ONLY omits. */
+  if (snapshot) s->options.flags = s->no_follow && !s->consumer ? DW_FEED_SNAPSHOT_ONLY : DW_FEED_SNAPSHOT;
+  if (!snapshot) s->options.consumer = s->consumer;
+  return feed_nodes_init(&s->nodes, node) == DW_OK || cli_wrong("feed", "%s", dw_last_error());
+}
+
+int cli_feed(int argc, char **argv) {
+  struct session s = {0};
+  if (!parse_arguments(argc, argv, &s)) return EXIT_CONFIG;
+  (void)interrupt_install();
+  int rc = read_cluster(&s);
+  if (rc == DW_OK) rc = acknowledge_at_end(&s);
+  if (rc == DW_OK && s.no_follow && interrupt_signal())
+    rc = dw_fail(DW_CLOSED, "interrupted; the output is incomplete");
+  const int code = rc ? cli_fail("feed", EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
+  feed_nodes_free(&s.nodes);
+  buf_free(&s.lines);
+  return code;
+}

@@ -1,0 +1,220 @@
+/* See feed_client.h. One command is in progress at a time, so a reply stays in the connection's reader until its last
+ * change has been taken. */
+#include "replication/cli/feed/feed_client.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "replication/server/resp/client/call.h"
+#include "replication/server/resp/feed/change_wire.h"
+#include "replication/util/text.h"
+#include "replication/util/values.h"
+#include "wal/base/status.h"
+
+#define CONNECT_MS 5000u
+#define REPLY_MS 60000u /* the node may have to read the archive */
+#define WAIT_MAX_MS 86400000u
+#define REPLY_MAX_BYTES ((size_t)1 << 30)
+#define WORDS_MAX 48u
+
+struct feed_client {
+  struct resp_client *connection;
+  const struct resp_reader *reply; /* NULL while it is awaited */
+  size_t next;                     /* the element of the reply at which the next change begins */
+  struct decoded_change decoded;
+  bool snapshot_only, ended;
+  bool has_position, has_dropped;
+  dw_position position;
+  dw_dropped dropped;
+  char address[300];
+};
+
+struct words {
+  size_t count;
+  const void *at[WORDS_MAX];
+  size_t size[WORDS_MAX];
+};
+
+static void add_bytes(struct words *w, const void *data, size_t size) {
+  w->at[w->count] = data;
+  w->size[w->count++] = size;
+}
+
+static void add_word(struct words *w, const char *word) {
+  add_bytes(w, word, strlen(word));
+}
+
+/* ---- errors ---------------------------------------------------------------------------------------- */
+
+static bool begins_with(const char *text, const char *start) {
+  return strncmp(text, start, strlen(start)) == 0;
+}
+
+static int code_of(const char *error) {
+  static const char *const temporary[] = {"NOFEED",     "UNBLOCKED", "LOADING",        "STALE",
+                                          "OOM",        "IOERR",     "TIMEOUT",        "TRYAGAIN",
+                                          "NOREPLICAS", "NOSPACE",   "ERR max number", "INDOUBT"};
+  if (begins_with(error, "DROPPED")) return DW_DIVERGED;
+  if (begins_with(error, "BEHIND")) return DW_STALE;
+  if (begins_with(error, "NOCONSUMER")) return DW_NOT_FOUND;
+  if (begins_with(error, "READONLY")) return DW_READ_ONLY;
+  if (begins_with(error, "OOM this client would need")) return DW_NO_MEMORY;
+  for (size_t i = 0; i < sizeof temporary / sizeof *temporary; i++)
+    if (begins_with(error, temporary[i])) return DW_IO;
+  return DW_INVALID;
+}
+
+/* Returns the message after the fields, or the whole error if it has no fields. */
+static const char *parse_dropped(struct feed_client *c, const char *error) {
+  char first[24], last[24], exact[2], resume[DW_POSITION_BYTES];
+  dw_dropped *d = &c->dropped;
+  int n = 0;
+  c->has_dropped =
+      sscanf(error, "DROPPED first=%23s last=%23s exact=%1s resume=%95s %n", first, last, exact, resume, &n) == 4 &&
+      parse_number(first, 0, UINT64_MAX, &d->first) && parse_number(last, 0, UINT64_MAX, &d->last) &&
+      dw_position_parse(resume, strlen(resume), &d->resume) == DW_OK;
+  d->exact = c->has_dropped && exact[0] == '1';
+  return error + n;
+}
+
+static int refused(struct feed_client *c) {
+  char error[700];
+  const struct buf *text = &c->reply->text;
+  snprintf(error, sizeof error, "%.*s", (int)(text->len < sizeof error ? text->len : sizeof error),
+           text->len ? (const char *)text->data : "");
+  text_printable(error);
+  if (resp_is_unknown_command(error))
+    return dw_fail(DW_UNSUPPORTED, "%s runs an older release that has no change feed; upgrade it", c->address);
+  const int rc = code_of(error);
+  return dw_fail(rc, "%s: %s", c->address, rc == DW_DIVERGED ? parse_dropped(c, error) : error);
+}
+
+/* A refusal of the connection or the login arrives as DW_INVALID, with the node's error after the address. */
+static int connection_failed(const struct feed_client *c, int rc) {
+  const char *message = dw_last_error();
+  if (rc == DW_TIMEOUT || rc == DW_CLOSED) return DW_IO;
+  if (rc != DW_INVALID || !begins_with(message, c->address) || !begins_with(message + strlen(c->address), ": "))
+    return rc;
+  return code_of(message + strlen(c->address) + 2) == DW_IO ? DW_IO : rc;
+}
+
+/* ---- commands -------------------------------------------------------------------------------------- */
+
+static int on_reply(void *arg, const struct resp_reader *reply) {
+  struct feed_client *c = arg;
+  if (c->reply || reply->text_cut) return dw_fail(DW_CORRUPT, "%s sent an unexpected reply", c->address);
+  c->reply = reply;
+  return DW_OK;
+}
+
+static int call(struct feed_client *c, const struct words *w, unsigned timeout_ms) {
+  struct buf command = {0};
+  int rc = resp_command_append(&command, w->count, w->at, w->size);
+  if (rc == DW_OK) rc = resp_client_queue(c->connection, command.data, command.len);
+  buf_free(&command);
+  c->reply = NULL;
+  c->next = 0;
+  resp_client_patience(c->connection, timeout_ms);
+  while (rc == DW_OK && !c->reply) rc = resp_client_pump(c->connection);
+  if (rc) return connection_failed(c, rc);
+  return c->reply->kind == '-' ? refused(c) : DW_OK;
+}
+
+int feed_client_call(struct feed_client *c, const char *const *words, unsigned timeout_ms, dw_bytes *text) {
+  struct words w = {0};
+  while (*words) add_word(&w, *words++);
+  const int rc = call(c, &w, timeout_ms);
+  if (rc == DW_OK && text) *text = (dw_bytes){c->reply->text.data, c->reply->text.len};
+  return rc;
+}
+
+static int open_feed(struct feed_client *c, const dw_feed_options *o) {
+  char from[DW_POSITION_BYTES], databases[16][4];
+  struct words w = {0};
+  add_word(&w, "DW.FEED");
+  add_word(&w, "OPEN");
+  if (o->from) add_word(&w, "FROM"), add_word(&w, dw_position_format(o->from, from));
+  if (o->consumer) add_word(&w, "CONSUMER"), add_word(&w, o->consumer);
+  if (o->flags & (DW_FEED_SNAPSHOT | DW_FEED_SNAPSHOT_ONLY))
+    add_word(&w, o->flags & DW_FEED_SNAPSHOT_ONLY ? "SNAPSHOT-ONLY" : "SNAPSHOT");
+  if (o->flags & DW_FEED_RENAMES) add_word(&w, "RENAMES");
+  if (o->prefix.size) add_word(&w, "PREFIX"), add_bytes(&w, o->prefix.data, o->prefix.size);
+  for (unsigned db = 0; db < 16; db++) {
+    snprintf(databases[db], sizeof databases[db], "%u", db);
+    if (o->databases >> db & 1) add_word(&w, "DB"), add_word(&w, databases[db]);
+  }
+  int rc = DW_OK;
+  if (o->read.consistency == DW_STRONG)
+    rc = feed_client_call(c, (const char *[]){"DW.READ", "STRONG", NULL}, REPLY_MS, NULL);
+  if (rc == DW_OK) rc = call(c, &w, REPLY_MS);
+  if (rc) return rc;
+  c->snapshot_only = o->flags & DW_FEED_SNAPSHOT_ONLY;
+  c->has_position = c->reply->kind != '_';
+  if (c->has_position && dw_position_parse((const char *)c->reply->text.data, c->reply->text.len, &c->position))
+    return dw_fail(DW_CORRUPT, "%s: the reply to DW.FEED OPEN is not a position; check the address", c->address);
+  return DW_OK;
+}
+
+int feed_client_open(const char *address, const dw_feed_options *options, struct feed_client **out) {
+  struct feed_client *c = calloc(1, sizeof *c);
+  if (!c) return dw_fail_nomem(sizeof *c);
+  snprintf(c->address, sizeof c->address, "%s", address);
+  int rc = connection_failed(c, resp_client_open(address, CONNECT_MS, REPLY_MAX_BYTES, on_reply, c, &c->connection));
+  if (rc == DW_OK && options) rc = open_feed(c, options);
+  if (rc)
+    feed_client_close(c);
+  else
+    *out = c;
+  return rc;
+}
+
+void feed_client_close(struct feed_client *c) {
+  if (!c) return;
+  resp_client_close(c->connection);
+  buf_free(&c->decoded.fields);
+  free(c);
+}
+
+/* ---- changes --------------------------------------------------------------------------------------- */
+
+bool feed_client_has_more(const struct feed_client *c) {
+  return c->reply && c->next < resp_reader_elements(c->reply);
+}
+
+static int read_more(struct feed_client *c, uint32_t wait_ms) {
+  char ms[16];
+  struct words w = {0};
+  if (wait_ms > WAIT_MAX_MS) wait_ms = WAIT_MAX_MS;
+  snprintf(ms, sizeof ms, "%u", wait_ms);
+  add_word(&w, "DW.FEED");
+  add_word(&w, "READ");
+  if (wait_ms) add_word(&w, "BLOCK"), add_word(&w, ms);
+  const int rc = call(c, &w, REPLY_MS + wait_ms);
+  return rc || feed_client_has_more(c) ? rc : dw_fail(DW_TIMEOUT, "%s has no more changes", c->address);
+}
+
+int feed_client_next(struct feed_client *c, uint32_t wait_ms, const dw_change **out) {
+  if (c->ended) return dw_fail(DW_NOT_FOUND, "the snapshot is complete");
+  int rc;
+  do {
+    if (!feed_client_has_more(c) && (rc = read_more(c, wait_ms)) != DW_OK) return rc;
+  } while ((rc = change_decode(c->reply, &c->next, &c->decoded)) == DW_NOT_FOUND);
+  if (rc) return dw_fail_prefix(rc, "%s", c->address);
+  *out = &c->decoded.change;
+  c->ended = c->snapshot_only && (*out)->kind == DW_CHANGE_SNAPSHOT_END;
+  if ((*out)->position) c->has_position = true, c->position = *(*out)->position;
+  return DW_OK;
+}
+
+int feed_client_position(const struct feed_client *c, dw_position *out) {
+  if (!c->has_position) return dw_fail(DW_NOT_FOUND, "the snapshot is not complete yet");
+  *out = c->position;
+  return DW_OK;
+}
+
+int feed_client_dropped(const struct feed_client *c, dw_dropped *out) {
+  if (!c->has_dropped) return DW_NOT_FOUND;
+  *out = c->dropped;
+  return DW_OK;
+}
