@@ -195,6 +195,15 @@ if(TARGET dw_replication AND DW_PROGRAMS)
   add_library(dw_programs STATIC ${PROGRAM_SOURCES})
   target_link_libraries(dw_programs PRIVATE dw_flags PUBLIC dw_replication_all PkgConfig::UV PkgConfig::MHD PkgConfig::CJSON
     PkgConfig::CURL PkgConfig::OPENSSL PkgConfig::UNPACK PkgConfig::ZSTD)
+  find_library(CSV_LIBRARY csv) # it has no pkg-config file
+  find_path(CSV_INCLUDE csv.h)
+  if(CSV_LIBRARY AND CSV_INCLUDE)
+    target_link_libraries(dw_programs PUBLIC ${CSV_LIBRARY})
+    set_source_files_properties(replication/cli/load/records/csv_rows.c PROPERTIES
+      COMPILE_DEFINITIONS DW_HAVE_LIBCSV INCLUDE_DIRECTORIES ${CSV_INCLUDE})
+  else()
+    message(WARNING "libcsv was not found: dabbawal load will return an error for CSV files. Install libcsv to load them.")
+  endif()
   find_library(ICONV_LIBRARY iconv) # part of glibc, but conda's <iconv.h> belongs to a separate library
   if(ICONV_LIBRARY)
     target_link_libraries(dw_programs PUBLIC ${ICONV_LIBRARY})

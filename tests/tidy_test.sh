@@ -47,6 +47,7 @@ pure=(
   replication/archive/log/{archiver,day_index,merge_plan,object}.c
   replication/cli/drill/drill_check.c
   replication/cli/load/{load_command,load_resp,load_rewrite,load_value}.c
+  replication/cli/load/records/*.c
   replication/cli/status/{doctor_checks,doctor_nodes,doctor_safe_to_stop,doctor_topics,top_screen}.c
   replication/election/*.c
   replication/failover/{machine,machine_act,machine_choose,machine_cluster_name,machine_node,machine_disk_full,keys,etcd_json}.c

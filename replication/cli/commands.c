@@ -217,6 +217,11 @@ static const struct cli_command data[] = {
           "data",
    "Imports records through the --resp port of a primary. Malformed and rejected records are reported, counted and "
    "skipped; if there were any, the exit code is 1. Ctrl-C stops the import and reports its progress.\n"
+   "The csv format is a table, and the jsonl format has one JSON object on each line. Each row becomes one key: choose "
+   "the columns with --key and --value, or store the whole row with --hash. The delimiter and the header are "
+   "detected; an ambiguous file causes an error that names the option to use.\n"
+   "Files written by dabbawal export need no options. Their types, TTLs and databases are restored, and a truncated "
+   "export is an error.\n"
    "The deb822 format is a Debian package index. Each paragraph becomes a value, with Package/Version/Architecture as "
    "its key.\n"
    "The tsv format has a key, a tab and a value on each line. The escapes \\t, \\n"
@@ -225,8 +230,23 @@ static const struct cli_command data[] = {
    "append-only file, or an appendonlydir given as DIR.\n"
    "Compression (gzip, xz or zstd), UTF-16, byte-order marks and CR LF line endings are detected and converted "
    "automatically. Use - to read standard input; records are sent as they arrive.",
-   FLAGS({"--format", "deb822|tsv|resp", "input format; by default tsv for *.tsv, resp for *.resp, and otherwise "
-                                         "detected from the first line"},
+   FLAGS({"--format", "csv|jsonl|tsv|resp|deb822", "input format; by default detected from the file name and the "
+                                                   "first lines"},
+         {"--key", "COLUMN,...", "CSV column (name or number) or JSON member that holds the key; several are joined "
+                                 "with colons [the one named key, or else the first CSV column]"},
+         {"--value", "COLUMN", "CSV column or JSON member that holds the value; '.' stores the whole line of JSON"},
+         {"--hash", NULL, "store each row as a hash, with one field for each column or member"},
+         {"--key-prefix", "TEXT", "put this text in front of each key"},
+         {"--ttl", "TIME", "expire each key this long after it is written; needs a unit, as in 90s or 12h"},
+         {"--header", NULL, "the first row of the CSV or TSV table has column names and is not stored"},
+         {"--no-header", NULL, "the first row of the CSV or TSV table is data"},
+         {"--delimiter", "CHAR", "character between CSV cells, or 'tab'; by default a comma, semicolon, tab or vertical bar "
+                                     "is detected"},
+         {"--skip-lines", "N", "ignore the first N lines, such as a title"},
+         {"--encoding", "NAME", "convert the input from this encoding, such as windows-1251, or store its bytes "
+                                "unchanged with 'binary'"},
+         {"--allow-duplicates", NULL, "if CSV or JSON rows have the same key, keep the last one instead of reporting "
+                                      "an error"},
          {"--pipeline", "N", "maximum number of records awaiting a reply; they are also limited to 8 MiB in total "
                              "[1024]"},
          {"--mode", "MODE", "acknowledgement mode for the writes, as for DW.MODE: for example 'async', 'semisync 1' "

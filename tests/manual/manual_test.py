@@ -152,7 +152,7 @@ TYPED = {
     "dabbawal wal dump --from ": set(),
     "dabbawal wal dump --values a": {"a-dir"},
     "dabbawal load db1:6400 a": {"a-dir", "a-file"},
-    "dabbawal load db1:6400 --format ": {"deb822", "tsv", "resp"},
+    "dabbawal load db1:6400 --format ": {"csv", "jsonl", "deb822", "tsv", "resp"},
     "dabbawal load db1:6400 --format=t": {"tsv"},
     "dabbawal status db1:6400 --tls-c": {"--tls-ca", "--tls-cert", "--tls-crl"},
     "dabbawal status --tls-dir ": {"a-dir"},

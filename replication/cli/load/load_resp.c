@@ -156,11 +156,25 @@ static int end_transaction(struct load_parser *p, bool done, const uint8_t *byte
   return rc || p->database == p->before ? rc : send_select(p);
 }
 
+static int export_is_truncated(const struct load_parser *p) {
+  return dw_fail(DW_CORRUPT, "command %llu: the export is truncated, so its last key may be incomplete",
+                 (ull)p->commands + 1);
+}
+
+/* `dabbawal export` marks its start and its end with ECHO. */
+static int check_export_marker(struct load_parser *p, const struct cmd *cmd) {
+  if (cmd->argc != 2 || !cmd_is(cmd, 0, "ECHO")) return DW_OK;
+  const bool begins = cmd_is(cmd, 1, "dabbawal-export-begin");
+  if (begins && p->in_export) return export_is_truncated(p);
+  if (begins || cmd_is(cmd, 1, "dabbawal-export-end")) p->in_export = begins;
+  return DW_OK;
+}
+
 static int command(struct load_parser *p, const uint8_t *bytes, size_t n) {
   struct cmd cmd;
   long long number;
   int rc = parsed_command(p, bytes, &cmd);
-  if (rc) return rc;
+  if (rc || (rc = check_export_marker(p, &cmd))) return rc;
   const bool timestamp = n > 4 && memcmp(bytes, "#TS:", 4) == 0, selects = cmd_is(&cmd, 0, "SELECT");
   if (!p->commands && (timestamp || (selects && bytes[0] == '*'))) p->aof = true;
   if (timestamp) return DW_OK;
@@ -227,6 +241,7 @@ static bool is_mark(const struct buf *rest) {
 
 int load_resp_end(struct load_parser *p, bool last) {
   if (in_dump(p)) return fail_in_dump(p, dw_fail(DW_CORRUPT, "the input ends in the middle of the dump"), p->offset);
+  if (p->in_export) return export_is_truncated(p);
   if (p->rdb.state == RDB_DONE && is_mark(&p->pending)) p->pending.len = 0;
   if (p->skip.args)
     return dw_fail(DW_CORRUPT, "command %llu: the input ends in the middle of this command", (ull)p->commands);

@@ -22,9 +22,11 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "engine/collections/encoding.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/interrupt.h"
 #include "replication/cli/load/load_aof.h"
+#include "replication/cli/load/load_flags.h"
 #include "replication/cli/load/load_parse.h"
 #include "replication/cli/load/load_progress.h"
 #include "replication/cli/load/load_ttl.h"
@@ -41,6 +43,7 @@
 #define SHOWN_MAX 10 /* messages of one kind; the rest is counted */
 #define KINDS_MAX 64u
 #define FOLLOW_MS 20
+#define PAUSE_MS 500 /* without input, after which detection stops looking ahead */
 #define STOP_MS 5000u
 #define TIMEOUT_MS 60000u
 #define STOPPED (-1) /* by Ctrl-C; no error code */
@@ -48,6 +51,7 @@
 struct load {
   const char *name; /* of the input, for messages */
   struct load_parser parser;
+  struct load_flags flags;
   bool guessed; /* the format, from the first line */
   uint64_t window, timeout_ms;
   const char *mode;
@@ -60,9 +64,10 @@ struct load {
   bool whole;           /* all of it was read */
   struct resp_client *client;
   bool connected;
-  struct buf command;
+  struct buf command, key;
   struct sent {
-    uint64_t line; /* where it began */
+    uint64_t line;    /* where it began */
+    uint64_t records; /* load_parser.covered */
     size_t bytes;
     size_t key_bytes; /* its part of `keys` */
   } * ring;           /* the records in flight */
@@ -71,6 +76,7 @@ struct load {
   size_t flight_bytes;
   uint64_t sent, answered, last_line;      /* last_line: where the last record that was answered began */
   uint64_t loaded, refused, in_doubt, bad; /* answers by kind; malformed records */
+  uint64_t errors, doubts;                 /* replies, also to commands that cover no record; errors includes doubts */
   struct kind {
     char name[64];
     uint64_t count;
@@ -104,8 +110,8 @@ static void complain(struct load *l, uint64_t count, uint64_t line, const char *
   load_progress_clear(&l->progress);
   if (l->guessed && l->parser.format == LOAD_DEB822) {
     cli_fail("load", 0,
-             "%s: the input is being read as a Debian package index (deb822); if that is wrong, use --format tsv or "
-             "--format resp",
+             "%s: the input is being read as a Debian package index (deb822); if that is wrong, use --format tsv, "
+             "csv, jsonl or resp",
              l->name);
     l->guessed = false;
   }
@@ -149,9 +155,10 @@ static int on_reply(void *arg, const struct resp_reader *r) {
   l->flight_bytes -= sent->bytes;
   if (line) l->last_line = line;
   if (!r->has_error) {
-    l->loaded++;
+    l->loaded += sent->records;
     return DW_OK;
   }
+  l->errors++;
   char text[300], name[sizeof l->kinds->name];
   snprintf(text, sizeof text, "%.*s", (int)(r->text.len < 299 ? r->text.len : 299), (const char *)r->text.data);
   if (strncmp(text, "READONLY", 8) == 0) {
@@ -166,7 +173,8 @@ static int on_reply(void *arg, const struct resp_reader *r) {
   const bool in_doubt = strstr(text, "INDOUBT lsn="); /* also of a primary that was fenced */
   const bool is_about_data = r->kind == '*' || strncmp(text, "ERR ", 4) == 0 || strncmp(text, "WRONGTYPE ", 10) == 0 ||
                              strncmp(text, "EXECABORT ", 10) == 0 || strncmp(text, "NOGROUP ", 8) == 0;
-  complain_of_keys(l, in_doubt ? ++l->in_doubt : ++l->refused, line, text, keys, is_about_data);
+  *(in_doubt ? &l->in_doubt : &l->refused) += sent->records;
+  complain_of_keys(l, in_doubt ? ++l->doubts : l->errors - l->doubts, line, text, keys, is_about_data);
   return DW_OK;
 }
 
@@ -177,7 +185,7 @@ static int wait_until(struct load *l, uint64_t records, size_t bytes, size_t que
          (l->sent - l->answered > records || l->flight_bytes > bytes || resp_client_queued(l->client) > queued)) {
     if (broken_off(l) && l->timeout_ms > STOP_MS) resp_client_patience(l->client, STOP_MS);
     rc = resp_client_pump(l->client);
-    load_progress_show(&l->progress, l->answered, read_bytes(l), l->input_bytes, false);
+    load_progress_show(&l->progress, l->loaded, read_bytes(l), l->input_bytes, false);
   }
   return rc;
 }
@@ -187,7 +195,7 @@ static int wait_until(struct load *l, uint64_t records, size_t bytes, size_t que
 static int send_command(struct load *l, uint64_t line, const void *bytes, size_t n) {
   int rc = broken_off(l) ? STOPPED : wait_until(l, l->window - 1, n < FLIGHT_BYTES ? FLIGHT_BYTES - n : 0, QUEUE_BYTES);
   if (rc || (rc = keep_keys(l, &l->parser.keys))) return rc;
-  l->ring[l->sent++ % l->window] = (struct sent){line, n, l->parser.keys.len};
+  l->ring[l->sent++ % l->window] = (struct sent){line, l->parser.covered, n, l->parser.keys.len};
   l->flight_bytes += n;
   rc = resp_client_queue(l->client, bytes, n);
   if (rc == DW_OK && resp_client_queued(l->client) >= FLUSH_BYTES) rc = resp_client_pump(l->client);
@@ -196,8 +204,18 @@ static int send_command(struct load *l, uint64_t line, const void *bytes, size_t
 
 static int on_record(void *arg, uint64_t line, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen) {
   struct load *l = arg;
+  const struct load_options *o = &l->flags.options;
+  char ttl[24] = "";
+  if (o->ttl_ms) snprintf(ttl, sizeof ttl, "%llu", (unsigned long long)o->ttl_ms);
+  int rc = DW_OK;
+  if (o->prefix.n) {
+    rc = buf_splice(&l->key, 0, l->key.len, (const struct slice[]){o->prefix, {key, klen}}, 2);
+    key = l->key.data, klen = l->key.len;
+  }
   l->command.len = 0;
-  int rc = resp_command_append(&l->command, 3, (const void *const[]){"SET", key, val}, (const size_t[]){3, klen, vlen});
+  if (rc == DW_OK)
+    rc = resp_command_append(&l->command, o->ttl_ms ? 5 : 3, (const void *const[]){"SET", key, val, "PX", ttl},
+                             (const size_t[]){3, klen, vlen, 2, strlen(ttl)});
   l->parser.keys.len = 0;
   if (rc == DW_OK) rc = load_keys_add(&l->parser.keys, 0, (struct slice){key, klen});
   return rc ? rc : send_command(l, line, l->command.data, l->command.len);
@@ -206,10 +224,10 @@ static int on_record(void *arg, uint64_t line, const uint8_t *key, size_t klen, 
 /* A node of an older release has one database, and would take into that what is meant for the others. */
 static int send_first_select(struct load *l, uint64_t line, const uint8_t *bytes, size_t n) {
   int rc = wait_until(l, 0, 0, 0);
-  const uint64_t refused = l->refused;
+  const uint64_t errors = l->errors;
   if (rc == DW_OK) rc = send_command(l, line, bytes, n);
   if (rc == DW_OK) rc = wait_until(l, 0, 0, 0);
-  l->has_databases = l->refused == refused;
+  l->has_databases = l->errors == errors;
   return rc || l->has_databases
              ? rc
              : dw_fail(DW_UNSUPPORTED, "the input uses database %u, but the server rejected the SELECT command for it",
@@ -267,6 +285,10 @@ static int await_input(struct load *l) {
   const int fds[2] = {input_waits_for(l->input), l->stop};
   bool ready = fds[0] < 0 || poll(&(struct pollfd){.fd = fds[0], .events = POLLIN}, 1, 0) > 0;
   int rc = DW_OK;
+  if (!ready && load_parser_looks_ahead(&l->parser)) {
+    ready = poll(&(struct pollfd){.fd = fds[0], .events = POLLIN}, 1, PAUSE_MS) > 0;
+    if (!ready) rc = load_parser_pause(&l->parser);
+  }
   while (rc == DW_OK && !ready && !interrupt_signal())
     rc = resp_client_pump_or(l->client, fds, l->sent == l->answered, &ready);
   return rc == DW_OK && interrupt_signal() ? STOPPED : rc;
@@ -280,11 +302,11 @@ static int read_all(struct load *l) {
     rc = await_input(l);
     if (rc == DW_OK) rc = input_next(l->input, &bytes, &n, &end);
     if (rc == DW_OK && n) rc = load_parser_feed(&l->parser, bytes, n);
-    load_progress_show(&l->progress, l->answered, read_bytes(l), l->input_bytes, false);
+    load_progress_show(&l->progress, l->loaded, read_bytes(l), l->input_bytes, false);
   }
   if (rc == DW_OK) rc = load_parser_finish(&l->parser);
   l->whole = rc == DW_OK;
-  return rc;
+  return rc == DW_CORRUPT ? load_export_abandon(&l->parser, rc) : rc;
 }
 
 static int await_redis(struct load *l) {
@@ -353,6 +375,7 @@ static int run(struct load *l, const char *address) {
   free(l->ring);
   buf_free(&l->keys);
   buf_free(&l->command);
+  buf_free(&l->key);
   return rc;
 }
 
@@ -376,34 +399,6 @@ static void summary(struct load *l) {
     cli_fail("load", 0, "not supported: %s (%llu)", k->name, (unsigned long long)k->count);
 }
 
-/* By --format, else by the name, else by the first line. */
-static bool pick_format(const char *name, const char *format, enum load_format *out) {
-  static const struct {
-    const char *name;
-    enum load_format format;
-  } formats[] = {{"deb822", LOAD_DEB822}, {"tsv", LOAD_TSV}, {"resp", LOAD_RESP}}; /* the last two are endings, too */
-  for (size_t i = 0; format && i < 3; i++)
-    if (strcmp(format, formats[i].name) == 0) {
-      *out = formats[i].format;
-      return true;
-    }
-  if (format) return cli_wrong("load", "--format: '%.100s' is not deb822, tsv or resp", format);
-  size_t n = strlen(name);
-  static const char *const packed[] = {".gz", ".xz", ".zst"};
-  for (size_t i = 0; i < 3; i++)
-    if (n > strlen(packed[i]) && strcasecmp(name + n - strlen(packed[i]), packed[i]) == 0) {
-      n -= strlen(packed[i]);
-      break;
-    }
-  *out = LOAD_ANY;
-  for (size_t i = 1; i < 3; i++) {
-    size_t len = strlen(formats[i].name);
-    if (n > len && name[n - len - 1] == '.' && strncasecmp(name + n - len, formats[i].name, len) == 0)
-      *out = formats[i].format;
-  }
-  return true;
-}
-
 static int open_input(struct load *l) {
   struct stat st;
   int rc = strcmp(l->name, "-") == 0 ? DW_NOT_FOUND : aof_dir_open(l->name, &l->aof);
@@ -417,10 +412,12 @@ static int open_input(struct load *l) {
                     l->name);
   }
   l->input_bytes = S_ISREG(st.st_mode) ? (uint64_t)st.st_size : 0;
-  return input_open(fd, l->name, &l->input) ? cli_fail("load", EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
+  if (input_open(fd, l->name, &l->input)) return cli_fail("load", EXIT_RUNTIME, "%s", dw_last_error());
+  input_set_encoding(l->input, l->flags.charset);
+  return EXIT_OK;
 }
 
-static int load(struct load *l, const char *address, enum load_format format) {
+static int load(struct load *l, const char *address) {
   const struct load_sink sink = {.record = on_record,
                                  .command = on_command,
                                  .malformed = on_malformed,
@@ -429,15 +426,17 @@ static int load(struct load *l, const char *address, enum load_format format) {
                                  .arg = l};
   int code = open_input(l);
   if (code) return code;
-  l->guessed = format == LOAD_ANY;
+  l->guessed = l->flags.format == LOAD_ANY;
   l->stop = interrupt_install();
-  load_parser_init(&l->parser, l->aof ? LOAD_RESP : format, &sink);
+  load_parser_init(&l->parser, l->aof ? LOAD_RESP : l->flags.format, &sink);
+  l->parser.options = l->flags.options;
+  l->parser.suggested = l->flags.suggested;
   load_progress_init(&l->progress);
   int rc = run(l, address);
-  load_progress_show(&l->progress, l->answered, read_bytes(l), l->input_bytes, true);
+  load_progress_show(&l->progress, l->loaded, read_bytes(l), l->input_bytes, true);
   if (rc > 0) code = cli_fail("load", EXIT_RUNTIME, "%s", dw_last_error());
   if (l->connected) summary(l);
-  if (l->refused || l->in_doubt || l->bad) code = EXIT_RUNTIME;
+  if (l->refused || l->errors || l->bad) code = EXIT_RUNTIME;
   if (l->parser.postponed && rc != DW_READ_ONLY && !restore_deadlines(l, address)) code = EXIT_RUNTIME;
   if (broken_off(l)) code = 128 + interrupt_signal(); /* as shells say it */
   load_parser_free(&l->parser);
@@ -447,18 +446,22 @@ static int load(struct load *l, const char *address, enum load_format format) {
 }
 
 int cli_load(int argc, char **argv) {
-  const char *rest[2], *format = NULL, *pipeline = NULL, *timeout = NULL;
+  const char *rest[2], *pipeline = NULL, *timeout = NULL;
   struct load l = {.window = WINDOW, .timeout_ms = TIMEOUT_MS};
-  enum load_format as = LOAD_ANY;
-  const struct cli_option options[] = {{"--format", &format, NULL},
-                                       {"--pipeline", &pipeline, NULL},
-                                       {"--mode", &l.mode, NULL},
-                                       {"--timeout", &timeout, NULL},
-                                       {"--follow", NULL, &l.follow}};
+  struct load_flag_texts f = {0};
+  const struct cli_option options[] = {
+      {"--format", &f.format, NULL},       {"--pipeline", &pipeline, NULL},
+      {"--mode", &l.mode, NULL},           {"--timeout", &timeout, NULL},
+      {"--follow", NULL, &l.follow},       {"--key", &f.key, NULL},
+      {"--value", &f.value, NULL},         {"--hash", NULL, &f.hash},
+      {"--key-prefix", &f.prefix, NULL},   {"--ttl", &f.ttl, NULL},
+      {"--delimiter", &f.delimiter, NULL}, {"--header", NULL, &f.header},
+      {"--no-header", NULL, &f.no_header}, {"--skip-lines", &f.skip_lines, NULL},
+      {"--encoding", &f.encoding, NULL},   {"--allow-duplicates", NULL, &f.allow_duplicates}};
   size_t n;
-  bool good = cli_arguments("load", argc, argv, options, 5, rest, 2, 2, &n);
+  bool good = cli_arguments("load", argc, argv, options, sizeof options / sizeof *options, rest, 2, 2, &n);
   l.name = n == 2 ? rest[1] : "";
-  good &= pick_format(l.name, format, &as);
+  good &= load_flags_parse(&f, l.name, &l.flags);
   if (pipeline && !parse_number(pipeline, 1, 65536, &l.window))
     good = cli_wrong("load", "--pipeline: '%.100s' is not a number from 1 to 65536", pipeline);
   if (timeout && (!parse_duration_ms(timeout, &l.timeout_ms) || !l.timeout_ms || l.timeout_ms > 86400000))
@@ -466,7 +469,7 @@ int cli_load(int argc, char **argv) {
   if (good) cli_doubt("load", "--timeout", timeout, 10 * TIMEOUT_MS);
   char *address = n ? cli_node(rest[0]) : NULL;
   if (n && !address) good = cli_wrong("load", "%s", dw_last_error());
-  int code = good ? load(&l, address, as) : EXIT_CONFIG;
+  int code = good ? load(&l, address) : EXIT_CONFIG;
   free(address);
   return code;
 }

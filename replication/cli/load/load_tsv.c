@@ -58,11 +58,26 @@ static bool is_empty(const uint8_t *s, size_t n) {
   return i == n && !key;
 }
 
+/* Returns whether the line is the header that --header skips. Warns if it looks like one without that option. */
+static bool skips_header(struct load_parser *p, const uint8_t *s, size_t key, size_t n) {
+  if (p->past_first_row) return false;
+  p->past_first_row = true;
+  if (p->options.header || key == n) return p->options.header == HEADER_PRESENT;
+  const uint8_t *value = s + key + 1, *tab = memchr(value, '\t', n - key - 1);
+  if (cells_look_like_header((struct slice){s, key}, (struct slice){value, (size_t)((tab ? tab : s + n) - value)},
+                             false))
+    p->sink.odd(
+        p->sink.arg, p->lines.number,
+        "looks like a header, but is stored as a record; use --header to skip it, or --no-header if it is data");
+  return false;
+}
+
 int load_tsv_line(struct load_parser *p, const uint8_t *s, size_t n) {
   if (!p->lines.cut && is_empty(s, n)) return DW_OK;
   const char *why = NULL;
   const uint8_t *tab = memchr(s, '\t', n);
   size_t key = tab ? (size_t)(tab - s) : n;
+  if (skips_header(p, s, key, n)) return DW_OK;
   int rc = DW_OK;
   if (p->lines.cut)
     why = "the line exceeds the maximum record size";

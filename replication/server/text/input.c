@@ -50,6 +50,10 @@ void input_close(struct input *in) {
   free(in);
 }
 
+void input_set_encoding(struct input *in, const char *charset) {
+  in->text.charset = charset;
+}
+
 static bool wants_file(const struct input *in) {
   return !in->file_end && (!in->known || (in->at == in->len && !decompressor_has_more(in->compressed)));
 }

@@ -20,6 +20,9 @@ struct input;
 /* Takes ownership of `fd`, even on failure. `name` is copied and used in error messages. Fails with DW_NO_MEMORY. */
 int input_open(int fd, const char *name, struct input **);
 void input_close(struct input *);
+/* Names the encoding, as for iconv(3), unless the input shows its own. Call this before input_next. The name must
+ * outlive the input, and may be NULL. */
+void input_set_encoding(struct input *, const char *charset);
 
 /* Returns the next bytes, which are valid until the next call. *n may be 0 before the end; *end is set at the end of
  * the input. Calls read() at most once. Fails with DW_IO, DW_CORRUPT (invalid in the detected format),

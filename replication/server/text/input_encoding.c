@@ -48,7 +48,11 @@ static enum encoding find_encoding(const uint8_t *p, size_t n, bool end, size_t 
 }
 
 static int open_converter(struct decoder *d) {
-  const iconv_t converter = iconv_open("UTF-8", d->encoding == ENCODING_UTF16_LE ? "UTF-16LE" : "UTF-16BE");
+  const bool named = d->encoding == ENCODING_NAMED;
+  const iconv_t converter = iconv_open("UTF-8", named                              ? d->charset
+                                                : d->encoding == ENCODING_UTF16_LE ? "UTF-16LE"
+                                                                                   : "UTF-16BE");
+  if ((intptr_t)converter == -1 && named) return dw_fail_errno(errno, "cannot convert the file from %s", d->charset);
   if ((intptr_t)converter == -1)
     return errno == EINVAL
                ? dw_fail(DW_UNSUPPORTED, "this system's iconv cannot convert UTF-16; save the file as UTF-8")
@@ -58,19 +62,23 @@ static int open_converter(struct decoder *d) {
 }
 
 /* Converts d->pending into d->out. An incomplete last character stays pending. */
-static int from_utf16(struct decoder *d, bool end) {
+static int convert(struct decoder *d, bool end) {
   d->out.len = 0;
-  if (!d->pending.len) return DW_OK;
-  size_t in_left = d->pending.len, out_left = 2 * in_left; /* two bytes become at most three */
+  if (!d->pending.len && !end) return DW_OK;
+  size_t in_left = d->pending.len, out_left = 4 * in_left + 16; /* a character has at most four bytes */
   int rc = d->converter ? DW_OK : open_converter(d);
   if (rc == DW_OK) rc = buf_reserve(&d->out, out_left);
   if (rc) return rc;
   char *in = (char *)d->pending.data, *out = (char *)d->out.data;
-  const bool invalid = iconv(d->converter, &in, &in_left, &out, &out_left) == (size_t)-1 && (errno != EINVAL || end);
+  const bool invalid =
+      in_left && iconv(d->converter, &in, &in_left, &out, &out_left) == (size_t)-1 && (errno != EINVAL || end);
+  if (end) iconv(d->converter, NULL, NULL, &out, &out_left); /* it may hold back a letter that can take an accent */
   d->out.len = (size_t)(out - (char *)d->out.data);
   d->offset += d->pending.len - in_left;
   buf_consume(&d->pending, d->pending.len - in_left);
   if (!invalid) return DW_OK;
+  if (d->encoding == ENCODING_NAMED)
+    return dw_fail(DW_CORRUPT, "byte %llu is not valid in the encoding %s", (unsigned long long)d->offset, d->charset);
   return dw_fail(DW_CORRUPT, "the file starts as UTF-16, but has an invalid or incomplete character at byte %llu",
                  (unsigned long long)d->offset);
 }
@@ -84,11 +92,12 @@ int decoder_run(struct decoder *d, const uint8_t **bytes, size_t *n, bool end) {
     d->encoding = find_encoding(d->pending.data, d->pending.len, end, &mark);
     buf_consume(&d->pending, mark);
     d->offset = mark;
+    if (d->encoding == ENCODING_BYTES && !mark && d->charset) d->encoding = ENCODING_NAMED;
   }
   if (d->encoding == ENCODING_UTF32)
     return dw_fail(DW_UNSUPPORTED,
                    "the file is in UTF-32, which is not supported; convert it with iconv -f UTF-32 -t UTF-8");
-  if (d->encoding == ENCODING_UTF16_LE || d->encoding == ENCODING_UTF16_BE) rc = from_utf16(d, end);
+  if (d->encoding != ENCODING_UNKNOWN && d->encoding != ENCODING_BYTES) rc = convert(d, end);
   const struct buf *result = d->encoding == ENCODING_BYTES ? &d->pending : &d->out;
   *bytes = result->data;
   *n = result->len;

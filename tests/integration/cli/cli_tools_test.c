@@ -388,7 +388,7 @@ START_TEST(wrong_usage_of_the_tool_is_exit_code_2) {
       {cli_status, "1 2 --wath", "unknown option --wath", EXIT_CONFIG, 2},
       {cli_load, "1 nothing", "can't open nothing", EXIT_RUNTIME, 1},
       {cli_load, "1 .", ". is a directory", EXIT_RUNTIME, 1},
-      {cli_load, "1 x --format=csv --pipeline=0", "is not deb822, tsv or resp", EXIT_CONFIG, 2},
+      {cli_load, "1 x --format=xml --pipeline=0", "is not csv, jsonl, deb822, tsv or resp", EXIT_CONFIG, 2},
       {cli_checksum, "nohost", "host:port", EXIT_CONFIG, 1},
       {cli_promote, "", "too few arguments", EXIT_CONFIG, 1},
       {cli_promote, "1 --max-lag 0", "--max-lag: '0' is not a duration", EXIT_CONFIG, 1},
