@@ -102,7 +102,7 @@ static int acknowledge_at_end(struct session *s) {
 
 static int report_dropped(struct session *s, const struct feed_client *client) {
   const struct dw_message why = dw_error_keep();
-  char line[256], resume[DW_POSITION_BYTES];
+  char line[200 + DW_POSITION_BYTES], resume[DW_POSITION_BYTES];
   dw_dropped d;
   if (feed_client_dropped(client, &d)) return fatal(s, DW_DIVERGED);
   dw_position_format(&d.resume, resume);

@@ -71,7 +71,7 @@ static const char *parse_dropped(struct feed_client *c, const char *error) {
   dw_dropped *d = &c->dropped;
   int n = 0;
   c->has_dropped =
-      sscanf(error, "DROPPED first=%23s last=%23s exact=%1s resume=%95s %n", first, last, exact, resume, &n) == 4 &&
+      sscanf(error, "DROPPED first=%23s last=%23s exact=%1s resume=%127s %n", first, last, exact, resume, &n) == 4 &&
       parse_number(first, 0, UINT64_MAX, &d->first) && parse_number(last, 0, UINT64_MAX, &d->last) &&
       dw_position_parse(resume, strlen(resume), &d->resume) == DW_OK;
   d->exact = c->has_dropped && exact[0] == '1';

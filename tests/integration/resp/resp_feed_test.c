@@ -196,7 +196,7 @@ START_TEST(test_consumers_need_permissions_and_are_audited) {
 
   char position[DW_POSITION_BYTES];
   ANSWERS(fd, OK, "SET k v");
-  ck_assert_int_eq(sscanf(ask(anna, "DW.FEED OPEN"), "$%*[0-9] %95s", position), 1);
+  ck_assert_int_eq(sscanf(ask(anna, "DW.FEED OPEN"), "$%*[0-9] %127s", position), 1);
   ANSWERS(anna, OK, "DW.FEED ACK anna:search %s", position);
   MENTIONS(fd, position, "DW.FEED CONSUMERS");
   MENTIONS(anna, "-NOPERM", "DW.FEED ACK annabel %s", position);

@@ -15,7 +15,7 @@
 #include "wal/base/status.h"
 
 #define COUNT_OF(array) (sizeof(array) / sizeof *(array))
-#define TEXT_BYTES 128u /* enough for any value that is not a user's data */
+#define TEXT_BYTES DW_POSITION_BYTES /* enough for any value that is not a user's data */
 
 static const char *const kinds[] = {[DW_CHANGE_STRING] = "string",
                                     [DW_CHANGE_DELETE] = "delete",
