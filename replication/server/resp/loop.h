@@ -67,7 +67,7 @@ struct resp_loop {
   dw_status *view; /* the cached status of loop_view */
   uint64_t view_ns;
   unsigned subscribers;           /* connections with subscriptions, plus those with CLIENT TRACKING */
-  uint64_t gaps_watched;          /* notify_gaps at the last tick */
+  uint64_t gaps_watched;          /* notifications_gaps at the last tick */
   unsigned turned_away;           /* connections in BLOCK_END that were never admitted */
   unsigned cut_off_ticks;         /* timer ticks since the node was last able to follow a primary */
   uint64_t users_watched;         /* the user table version at which subscribers' permissions were checked */

@@ -119,7 +119,7 @@ void resp_server_tune(struct resp_server *s, const struct resp_options *o) {
   for (unsigned i = 0; i < s->loop_count; i++) s->loops[i]->preauth.opt.patience_ms = s->opt.login_ms;
   s->opt.keyspace_events = o->keyspace_events;
   s->opt.tracking_max_keys = o->tracking_max_keys;
-  notify_tune(s);
+  notifications_tune(s);
 }
 
 static struct resp_server *server_create(dw_engine *e, const struct resp_options *opt) {
@@ -150,7 +150,7 @@ static struct resp_server *server_create(dw_engine *e, const struct resp_options
 /* Whatever of it there is. Loops are told first, all of them: one may wait for what another one has. */
 static void server_end(struct resp_server *s) {
   delivery_stop(s);
-  notify_stop(s);
+  notifications_stop(s);
   atomic_store(&s->stop, true);
   if (s->scripts) scripts_kill(s->scripts);
   for (unsigned i = 0; i < s->loop_count; i++) uv_async_send(&s->loops[i]->wake);
@@ -159,7 +159,7 @@ static void server_end(struct resp_server *s) {
   work_pool_stop(s);
   for (unsigned i = 0; i < s->loop_count; i++) loop_free(s->loops[i]);
   free(s->local);
-  notify_free(s);
+  notifications_free(s);
   channels_free(s->delivery.channels);
   scripts_free(s->scripts);
   cursors_free(&s->cursors);
@@ -181,7 +181,7 @@ static int start_all(struct resp_server *s) {
     if (rc == DW_OK) s->loop_count++;
   }
   if (rc == DW_OK) rc = delivery_start(s);
-  if (rc == DW_OK) rc = notify_start(s);
+  if (rc == DW_OK) rc = notifications_start(s);
   if (rc == DW_OK) rc = start_listening(s, s->opt.listen);
   if (rc == DW_OK) rc = accept_start_admin_socket(s);
   for (unsigned i = s->loop_count; rc == DW_OK && i-- > 0;) rc = loop_start(s->loops[i]); /* the listener's last */

@@ -57,7 +57,7 @@ struct resp_server {
   struct work_pool *pool;
   struct io_pool *io;
   struct scripts *scripts;
-  struct notify *notify;
+  struct notifications *notify;
   struct tracking *tracking;
 };
 

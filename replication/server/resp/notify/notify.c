@@ -9,7 +9,7 @@
 #include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
-struct notify {
+struct notifications {
   struct apply_listener listener;
   bool events_on;
   atomic_uint_fast64_t gaps;
@@ -29,13 +29,13 @@ static void on_missed(void *server) {
   if (events_are_on(s->opt.keyspace_events)) s->notify->gaps++;
 }
 
-int notify_start(struct resp_server *s) {
+int notifications_start(struct resp_server *s) {
   s->tracking = tracking_create(s);
   s->notify = s->tracking ? calloc(1, sizeof *s->notify) : NULL;
   if (!s->notify) return dw_fail_nomem(sizeof *s->notify);
   s->notify->listener = (struct apply_listener){.applied = on_applied, .missed = on_missed, .arg = s};
   apply_listener_add(s->e, &s->notify->listener);
-  notify_tune(s);
+  notifications_tune(s);
   return DW_OK;
 }
 
@@ -44,22 +44,22 @@ static void set_events_on(struct resp_server *s, bool on) {
   s->notify->events_on = on;
 }
 
-void notify_tune(struct resp_server *s) {
+void notifications_tune(struct resp_server *s) {
   if (!s->notify) return;
   set_events_on(s, events_are_on(s->opt.keyspace_events));
   tracking_limits_changed(s->tracking);
 }
 
-void notify_stop(struct resp_server *s) {
+void notifications_stop(struct resp_server *s) {
   if (s->notify) apply_listener_remove(s->e, &s->notify->listener);
 }
 
-void notify_free(struct resp_server *s) {
+void notifications_free(struct resp_server *s) {
   if (s->notify) set_events_on(s, false);
   free(s->notify);
   tracking_free(s->tracking);
 }
 
-uint64_t notify_gaps(const struct resp_server *s) {
+uint64_t notifications_gaps(const struct resp_server *s) {
   return s->notify->gaps;
 }

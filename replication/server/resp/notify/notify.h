@@ -5,13 +5,15 @@
 
 #include <stdint.h>
 
-struct notify;
+struct notifications;
 struct resp_server;
 
-int notify_start(struct resp_server *); /* call after delivery_start; DW_OK or DW_NO_MEMORY */
-void notify_stop(struct resp_server *); /* call before stopping the loops; accepts a server that could not start */
-void notify_free(struct resp_server *); /* call after the loops have ended; likewise */
-void notify_tune(struct resp_server *); /* call after the server's options have changed, from one thread at a time */
-uint64_t notify_gaps(const struct resp_server *); /* how often events were lost; any thread */
+int notifications_start(struct resp_server *); /* call after delivery_start; DW_OK or DW_NO_MEMORY */
+void notifications_stop(
+    struct resp_server *); /* call before stopping the loops; accepts a server that could not start */
+void notifications_free(struct resp_server *); /* call after the loops have ended; likewise */
+void notifications_tune(
+    struct resp_server *); /* call after the server's options have changed, from one thread at a time */
+uint64_t notifications_gaps(const struct resp_server *); /* how often events were lost; any thread */
 
 #endif

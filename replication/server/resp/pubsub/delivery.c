@@ -218,7 +218,7 @@ static void drop_cut_off_subscribers(struct resp_loop *l, const dw_status *v) {
 }
 
 static void drop_subscribers_of_lost_events(struct resp_loop *l) {
-  const uint64_t gaps = notify_gaps(l->s);
+  const uint64_t gaps = notifications_gaps(l->s);
   for (struct conn *c = l->conns; gaps != l->gaps_watched && c; c = c->next) {
     if (!c->pubsub.subscriber || !subscribes_to_key_events(c->pubsub.subscriber)) continue;
     server_log(l->s, DW_LOG_WARN,
@@ -274,7 +274,7 @@ static void on_watch(uv_timer_t *t) {
 void delivery_watch(struct resp_loop *l) {
   if (l->subscribers++) return;
   l->cut_off_ticks = 0;
-  l->gaps_watched = notify_gaps(l->s);
+  l->gaps_watched = notifications_gaps(l->s);
   memcpy(l->watched, loop_view(l, true)->primary_client, sizeof l->watched);
   uv_timer_start(&l->watch, on_watch, l->s->opt.watch_ms, l->s->opt.watch_ms);
 }
