@@ -103,7 +103,7 @@ if(DW_SANITIZE STREQUAL "thread")
   list(FILTER TEST_SOURCES EXCLUDE REGEX
     "/replication_(failover_.*|fence|fetch|formats|golden|lookout|members|member_change|voters|message|pubsub|pair|peer_ids|position|position_wal|promotion|promotion_model|quorum|staleness|checkpoint_transfer|receiver|shipper|readiness)_test")
   list(FILTER TEST_SOURCES EXCLUDE REGEX "/(engine_commit_clock|engine_member_record|engine_primary_clock|engine_expiry_map|engine_store_admission|engine_calls|engine_replica_calls|replication_checkpoint_calls)_test")
-  list(FILTER TEST_SOURCES EXCLUDE REGEX "/(server_config|server_config_table|replication_(history|exact)_check|cli_load|resp_codec|resp_cursors|resp_table|users_login_throttle)_test")
+  list(FILTER TEST_SOURCES EXCLUDE REGEX "/(server_config|server_config_table|replication_(history|exact)_check|cli_load|cli_load_records|resp_codec|resp_cursors|resp_table|users_login_throttle)_test")
 endif()
 if(NOT DW_LUA)
   list(FILTER TEST_SOURCES EXCLUDE REGEX "resp_script_test")

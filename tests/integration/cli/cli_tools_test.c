@@ -126,13 +126,35 @@ START_TEST(load_knows_formats_by_name_and_says_what_it_took) {
   int resp = port_of("p.err", "resp");
   write_text("DATA.TSV", "Name: is a key\tv\n");
   ck_assert_int_eq(run("l", cli_load, fmt("%d DATA.TSV", resp)), EXIT_OK);
-  write_text("x.csv", "k,v\n");
-  ck_assert_int_eq(run("l", cli_load, fmt("%d x.csv", resp)), EXIT_RUNTIME);
-  ck_assert_ptr_nonnull(strstr(slurp("l.err"), "--format tsv or --format resp"));
+  write_text("x.txt", "k v\n");
+  ck_assert_int_eq(run("l", cli_load, fmt("%d x.txt", resp)), EXIT_RUNTIME);
+  ck_assert_ptr_nonnull(strstr(slurp("l.err"), "--format tsv, csv, jsonl or resp"));
   ck_assert_int_eq(line_count("l.err"), 2);
   write_text("x.tsv.gz", "PK\3\4 what is in it counts");
   ck_assert_int_eq(run("l", cli_load, fmt("%d x.tsv.gz", resp)), EXIT_RUNTIME);
   ck_assert_ptr_nonnull(strstr(slurp("l.err"), "x.tsv.gz: the file is in zip format"));
+  stop(p);
+}
+END_TEST
+
+START_TEST(load_stores_csv_rows_with_a_prefix_and_a_ttl) {
+  pid_t p = start("p", run_primary, "--data p --listen 0 --resp 0");
+  int resp = port_of("p.err", "resp");
+  write_text("x.csv", "id;city\r\n1;\xd0\xe8\xec\r\n2;Pune\r\n");
+  ck_assert_int_eq(run("l", cli_load, fmt("%d x.csv --value city --key-prefix c: --ttl 1h --encoding cp1251", resp)),
+                   EXIT_OK);
+  ck_assert_int_eq(run("l", cli_load, fmt("%d x.csv --hash --key-prefix h: --ttl 1h --pipeline 1", resp)), EXIT_OK);
+  ck_assert_ptr_nonnull(strstr(slurp("l.out"), "loaded 2 records"));
+  ck_assert_int_eq(run("l", cli_load, fmt("%d x.csv --encoding utf-8", resp)), EXIT_RUNTIME);
+  ck_assert_ptr_nonnull(strstr(slurp("l.err"), "byte 11 is not valid in the encoding utf-8"));
+  ck_assert_int_eq(run("l", cli_load, fmt("%d x.csv --ttl 60 --encoding none --delimiter ab", resp)), EXIT_CONFIG);
+  ck_assert_int_eq(line_count("l.err"), 3);
+  ck_assert_int_eq(run("e", cli_export, fmt("%d --format jsonl", resp)), EXIT_OK);
+  static const char *const lines[] = {
+      "\"c:1\",\"type\":\"string\",\"expires_ms\":", "\"value\":\"Рим\"",
+      "\"h:2\",\"type\":\"hash\",\"expires_ms\":", "\"field\":\"city\",\"value\":\"Pune\""};
+  for (size_t i = 0; i < sizeof lines / sizeof *lines; i++)
+    ck_assert_msg(strstr(slurp("e.out"), lines[i]), "%s", slurp("e.out"));
   stop(p);
 }
 END_TEST
@@ -424,6 +446,7 @@ int main(void) {
   tcase_add_test(t, what_is_loaded_is_on_every_node_and_status_shows_it);
   tcase_add_test(t, what_comes_slowly_is_loaded_at_once_and_ctrl_c_says_how_far);
   tcase_add_test(t, load_knows_formats_by_name_and_says_what_it_took);
+  tcase_add_test(t, load_stores_csv_rows_with_a_prefix_and_a_ttl);
   tcase_add_test(t, a_record_that_a_fenced_primary_has_logged_is_in_doubt_not_refused);
   tcase_add_test(t, a_log_is_verified_and_dumped_alive_dead_and_damaged);
   tcase_add_test(t, dump_from_an_lsn_begins_there_even_inside_a_block);
