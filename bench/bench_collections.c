@@ -9,6 +9,7 @@
 
 #define CLIENTS 50
 #define PIPELINE 16
+#define TURNS 10
 #define NAMES 100000u
 #define FEW_ELEMENTS 10000u
 #define BULK 100u /* elements in one command that fills or drains a collection */
@@ -191,19 +192,38 @@ static void synced(struct trial *t) {
   commands(t);
 }
 
-/* Returns the time of one operation, in microseconds, once compactions have ended. */
-static double operation_us(struct trial *t, operation_fn next) {
-  struct stream load = {.next = next, .clients = CLIENTS};
-  server_await_idle(&t->server);
-  const double seconds = traffic_run(&t->server, &(struct traffic){.load = &load, .seconds = bench.seconds});
-  return seconds * 1e6 / (double)load.sent;
+/* One of two servers whose speed is compared, with the state of its operations. */
+struct contender {
+  struct trial *trial;
+  uint64_t names, serial;
+};
+
+static struct contender start_contender(struct trial *t, uint64_t name_count, const char *conditions) {
+  if (t->server.pid) server_remove(&t->server);
+  t->server = (struct server){.kind = DABBAWAL};
+  begin(t, name_count, conditions);
+  return (struct contender){t, name_count, 0};
 }
 
-static void record_ratio(struct trial *t, const char *name, double before_us, double after_us) {
-  struct measured *m = trial_record(t, name, "times", after_us / before_us);
-  measured_extra(m, "before_us", before_us);
-  measured_extra(m, "after_us", after_us);
+/* Runs the operation on both sides in turn, once compactions have ended, and records the ratio of its times. */
+static void compare_sides(struct trial *t, const char *name, operation_fn next, struct contender sides[2]) {
+  double seconds[2] = {0}, operations[2] = {0};
+  for (int turn = 0; turn < 2 * TURNS; turn++) {
+    struct contender *side = &sides[turn % 2];
+    struct stream load = {.next = next, .clients = CLIENTS};
+    if (turn < 2) server_await_idle(&side->trial->server);
+    names = side->names;
+    serial = side->serial;
+    seconds[turn % 2] +=
+        traffic_run(&side->trial->server, &(struct traffic){.load = &load, .seconds = bench.seconds / TURNS});
+    operations[turn % 2] += (double)load.sent;
+    side->serial = serial;
+  }
+  struct measured *m = trial_record(t, name, "times", seconds[1] / operations[1] / (seconds[0] / operations[0]));
+  measured_extra(m, "baseline_us", seconds[0] * 1e6 / operations[0]);
 }
+
+static struct trial baseline;
 
 static void size(struct trial *t) {
   static const struct {
@@ -216,35 +236,37 @@ static void size(struct trial *t) {
              {"SREM and SADD", fill_set, sadd_and_srem},
              {"ZADD and ZPOPMIN", fill_zset, zadd_and_pop},
              {"XADD with MAXLEN", fill_stream, xadd_and_trim}};
-  double us[2][COUNT(all)];
+  struct contender sides[2] = {0};
   char conditions[80];
   snprintf(conditions, sizeof conditions, "no sync, %d against %u elements", many_elements, FEW_ELEMENTS);
-  for (int large = 0; large < 2; large++) {
-    for (size_t i = 0; i < COUNT(all); i++) {
-      if (all[i].fill) {
-        if (large || i) server_remove(&t->server);
-        t->server = (struct server){.kind = t->server.kind};
-        begin(t, large ? (uint64_t)many_elements : FEW_ELEMENTS, conditions);
-        run_bulk(t, all[i].fill, names);
-      }
-      us[large][i] = operation_us(t, all[i].next);
+  for (size_t i = 0; i < COUNT(all); i++) {
+    for (int large = 0; all[i].fill && large < 2; large++) {
+      sides[large] = start_contender(large ? t : &baseline, large ? (uint64_t)many_elements : FEW_ELEMENTS, conditions);
+      run_bulk(sides[large].trial, all[i].fill, names);
     }
+    bench_progress("%s", all[i].name);
+    compare_sides(t, all[i].name, all[i].next, sides);
   }
-  for (size_t i = 0; i < COUNT(all); i++) record_ratio(t, all[i].name, us[0][i], us[1][i]);
+  server_remove(&baseline.server);
+  baseline.server.pid = 0;
 }
 
 static void queue(struct trial *t) {
+  struct contender sides[2];
   char conditions[80];
   snprintf(conditions, sizeof conditions, "no sync, after %d jobs against a new key", jobs);
-  begin(t, FEW_ELEMENTS, conditions);
-  run_bulk(t, fill_list, names);
-  run_bulk(t, fill_zset, names);
-  const double list_us = operation_us(t, push_and_pop), zset_us = operation_us(t, zadd_and_pop);
+  for (int used = 0; used < 2; used++) {
+    sides[used] = start_contender(used ? t : &baseline, FEW_ELEMENTS, conditions);
+    run_bulk(sides[used].trial, fill_list, names);
+    run_bulk(sides[used].trial, fill_zset, names);
+  }
   run_bulk(t, pass_through_list, (uint64_t)jobs);
-  record_ratio(t, "LPUSH and RPOP", list_us, operation_us(t, push_and_pop));
-  run_bulk(t, pass_through_zset, (uint64_t)jobs / 10);
-  serial += (uint64_t)jobs / 10;
-  record_ratio(t, "ZADD and ZPOPMIN, a tenth of the jobs", zset_us, operation_us(t, zadd_and_pop));
+  run_bulk(t, pass_through_zset, (uint64_t)jobs / 20);
+  sides[1].serial = (uint64_t)jobs / 20;
+  compare_sides(t, "LPUSH and RPOP", push_and_pop, sides);
+  compare_sides(t, "ZADD and ZPOPMIN, a twentieth of the jobs", zadd_and_pop, sides);
+  server_remove(&baseline.server);
+  baseline.server.pid = 0;
 }
 
 int main(int argc, char **argv) {
@@ -259,8 +281,8 @@ int main(int argc, char **argv) {
   bench_init(argc, argv, "bench_collections",
              "how fast are hashes, lists, sets, sorted sets and streams?\nCases: commands, synced, size, queue", flags,
              NULL);
-  if (many_elements < (int)BULK || jobs < 10 * (int)BULK)
-    bench_die("--elements must be at least %u, and --jobs at least %u", BULK, 10 * BULK);
+  if (many_elements < (int)BULK || jobs < 20 * (int)BULK)
+    bench_die("--elements must be at least %u, and --jobs at least %u", BULK, 20 * BULK);
   trials_run("commands", commands, trials_use_peer(KVROCKS), false);
   trials_run("synced", synced, false, trials_use_peer(VALKEY));
   trials_run("size", size, false, false);
