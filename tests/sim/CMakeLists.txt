@@ -46,7 +46,9 @@ add_test(NAME sim.members COMMAND nice $<TARGET_FILE:dw_sim> --count ${member_se
 add_test(NAME sim.regions COMMAND nice $<TARGET_FILE:dw_sim> --count ${region_seeds} --seed 30000001)
 # The seeds from 50000000 on also change hashes, lists and sorted sets.
 add_test(NAME sim.collections COMMAND nice $<TARGET_FILE:dw_sim> --count ${collection_seeds} --seed 50000001)
-set_tests_properties(sim.members sim.regions sim.collections PROPERTIES TIMEOUT 3600 LABELS sim COST 30)
+# The seeds from 60000000 on have a reader of the change feed.
+add_test(NAME sim.feed COMMAND nice $<TARGET_FILE:dw_sim> --count ${collection_seeds} --seed 60000001)
+set_tests_properties(sim.members sim.regions sim.collections sim.feed PROPERTIES TIMEOUT 3600 LABELS sim COST 30)
 if(replays)
   add_test(NAME sim.replay COMMAND nice $<TARGET_FILE:dw_sim> --count ${replays} --seed 5001 --twice)
   math(EXPR member_replays "(${replays} + 4) / 8")

@@ -19,6 +19,7 @@
  *   sim_count.c      counters with bounds
  *   sim_expiry.c     values that end, and the time by which they do
  *   sim_collections.c  hashes, lists and sorted sets, and the cleanup of their records
+ *   sim_feed.c       a reader that rebuilds the data from the change feed
  *   sim_news.c       messages that are published
  *   sim_archive*.c   archivers, and readings of what they wrote: sim_archive.h
  *   sim_delay.c      a follower that lags on purpose, and is held
@@ -90,6 +91,7 @@ struct plan {
   bool expiry;          /* sim_expiry.c */
   uint32_t element_bytes; /* sim_collections.c; 0: there are no collections */
   uint32_t cleanup_work;  /* the size of the cleanup's steps */
+  bool feed;            /* sim_feed.c */
   bool news;            /* sim_news.c */
   bool tuned;           /* sim_settings.c */
   bool archive;         /* sim_archive.c */
@@ -341,6 +343,7 @@ struct sim_stats {
       delayed, holds, held_inside, changes_asked, records, changes, changes_forced, votes, removals, replacements,
       acks_changes, mode_changes, promoted_pending, promoted_removed, region_losses, reductions, region_returns,
       region_promotions, reduced_writes, region_writes, keys_deleted, survivals, collection_writes, cleaned,
+      feed_comparisons, feed_undos, feed_snapshots,
       guarded; /* acknowledged sync writes that a promotion had to have, each counted with each promotion */
 };
 
@@ -399,6 +402,7 @@ struct world {
   size_t begun_n, begun_cap;
 
   struct sim_archive *archive; /* NULL: there is none */
+  struct sim_feed *feed;       /* likewise */
   struct sim_members *members; /* NULL if the members never change */
   struct sim_regions *regions; /* NULL if the nodes have no regions */
   struct sim_lag {
@@ -511,6 +515,11 @@ struct wreq *collections_cleaned(struct world *, const struct wal_commit *); /* 
 void collections_commit(struct world *, struct sim_node *, struct rec *, uint32_t i, const struct wal_commit *); /* as exactly_commit */
 void collections_look(struct world *, struct sim_node *); /* after anything it did */
 bool collections_converged(struct world *);
+
+/* sim_feed.c */
+void feed_start(struct world *);
+bool feed_converged(struct world *);
+void feed_free(struct world *);
 
 /* sim_news.c */
 void heard_plan(struct world *);

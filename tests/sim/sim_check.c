@@ -447,7 +447,7 @@ bool check_converged(struct world *w) {
     if (!hash128_eq(&mine.tail.chain, &pos.tail.chain)) return false;
   }
   return releases_converged(w) && lease_converged(w) && newer_converged(w) && expiry_converged(w) &&
-         collections_converged(w);
+         collections_converged(w) && feed_converged(w);
 }
 
 struct file_check {

@@ -19,6 +19,7 @@
 #include "wal/base/status.h"
 
 #define FIRST_SEED 50000000u
+#define FIRST_FEED_SEED 60000000u /* these have a reader of the change feed, and every other one has collections */
 #define SEEDS 10000000u
 #define MAX_ITEMS 40u
 #define MAX_CHANGED 8u
@@ -50,7 +51,8 @@ struct sim_change {
 
 void collections_plan(struct world *w) {
   struct plan *p = &w->plan;
-  if (w->seed / SEEDS != FIRST_SEED / SEEDS) return;
+  p->feed = w->seed / SEEDS == FIRST_FEED_SEED / SEEDS;
+  if (p->feed ? w->seed % 2 : w->seed / SEEDS != FIRST_SEED / SEEDS) return;
   w->r_collections = rng_make(w->seed, 31);
   p->newer = true;
   p->element_bytes = (uint32_t)PICK(&w->r_collections, 8, 100, MAX_TEXT_BYTES);

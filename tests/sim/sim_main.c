@@ -125,6 +125,8 @@ static void report(const struct sim_stats *s, double took) {
   printf("deadlines: %llu values given one or none, %llu swept; messages heard %llu\n", (ull)s->ending, (ull)s->swept,
          (ull)s->heard);
   printf("collections: %llu writes, %llu records deleted by the cleanup\n", (ull)s->collection_writes, (ull)s->cleaned);
+  printf("change feed: %llu comparisons, dropped commits undone %llu times, %llu snapshots\n", (ull)s->feed_comparisons,
+         (ull)s->feed_undos, (ull)s->feed_snapshots);
   printf("archive: %llu puts, %llu merged away, gaps %llu; readings %llu, two histories fitted %llu\n",
          (ull)s->archived, (ull)s->merged, (ull)s->archive_gaps, (ull)s->restored, (ull)s->two_histories);
   printf("writes %llu: OK %llu, in doubt %llu, not done %llu; blocks %llu; reads %llu (stale %llu), iterators %llu\n",

@@ -487,6 +487,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   count_start(w);
   expiry_start(w);
   collections_start(w);
+  feed_start(w);
   heard_start(w);
   settings_start(w);
   archive_start(w);
@@ -512,6 +513,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   net_free(w);
   lease_free(w);
   members_free(w);
+  feed_free(w);
   free(w->regions);
   model_free(w);
   free(w->heap);
