@@ -26,7 +26,8 @@ static int begin_file(struct load_parser *p, const struct json_items *object) {
   const struct load_options *o = &p->options;
   struct load_records *r = &p->records;
   r->json.begun = true;
-  if (member(object, "dabbawal")) return load_export_begin(p, false);
+  const struct json_item *marker = member(object, "dabbawal");
+  if (marker && cell_is(marker->text, "export")) return load_export_begin(p, false);
   if (!load_chooses_columns(o) && member(object, "action") && (member(object, "lsn") || member(object, "position")))
     return load_stop(p, "this is the output of dabbawal feed, which cannot be loaded; use dabbawal export instead");
   if (!load_chooses_columns(o) && load_export_is_record(object)) {
