@@ -254,6 +254,17 @@ static const struct cli_command data[] = {
          {"--timeout", "TIME", "give up if the node sends no reply for this long [60s]"},
          {"--follow", NULL, "keep importing new writes from the Redis appendonlydir DIR until Ctrl-C"})},
 
+  {"export", NULL, "NODE|DIR", cli_export, CLI_DIALS, "write all keys as JSON Lines, CSV or Redis commands",
+   "Writes one snapshot of all databases, with types and expiry times, to standard output. NODE is the --resp port of "
+   "any node. DIR is a data directory, which may be in use and is not modified. `dabbawal load` reads all three "
+   "formats, and `redis-cli --pipe` reads resp. If the export is cut short, the exit code is 1 and the output lacks "
+   "its end marker. See docs/guides/export-import.md.",
+   FLAGS({"--format", "jsonl|csv|resp", "output format; by default the extension of --output, or else jsonl"},
+         {"--prefix", "PREFIX", "only export the keys that begin with this"},
+         {"--output", "FILE", "write to this file, which is created or replaced only if the export succeeds"},
+         {"--strong", NULL, "make a follower catch up with its primary first"},
+         {"--escape-formulas", NULL, "with csv, keep spreadsheets from running cells as formulas"})},
+
   {"diff", NULL, "A B", cli_diff, CLI_DIALS, "list the keys that differ between two nodes",
    "Compares the keys of A and B by hashes of key ranges, and lists those that differ in type, value or expiry time. "
    "No values are transferred. A and B are --resp ports of nodes, in one cluster or in two, or data directories. A key "

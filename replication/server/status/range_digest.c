@@ -3,10 +3,8 @@
 
 #include <stdlib.h>
 
-#include "engine/collections/list.h"
-#include "engine/collections/stream.h"
-#include "engine/collections/zset.h"
 #include "engine/core/engine.h"
+#include "engine/feed/elements.h"
 #include "replication/server/resp/protocol/codec.h"
 #include "wal/base/hash.h"
 #include "wal/format.h"
@@ -17,9 +15,6 @@
 #define DIGEST_COST (64u << 20)
 #define LISTED_BYTES (256u << 10)
 
-/* What is being hashed. The numbers are part of the hashes. */
-enum phase { AT_KEY, AT_ELEMENT, AT_ENTRY, AT_GROUP, AT_CONSUMER, AT_PENDING };
-
 struct range_digest {
   dw_engine *engine;
   dw_read_options read_options;
@@ -29,12 +24,10 @@ struct range_digest {
   uint64_t now_ms, cost;
 
   /* The iterator's current key. */
-  enum phase phase;
   struct hash128 content;
-  struct collection collection;
-  uint64_t index;
-  struct stream_cursor groups, items;
-  struct slice group;
+  bool in_collection;
+  struct element_lister lister;
+  uint64_t index; /* of the next element */
 
   /* The result. */
   uint64_t keys;
@@ -56,17 +49,9 @@ struct range_digest *range_digest_create(dw_engine *e, const dw_read_options *ro
   return d;
 }
 
-static void close_collection(struct range_digest *d) {
-  stream_cursor_free(&d->groups);
-  stream_cursor_free(&d->items);
-  collection_close(&d->collection);
-  d->groups = d->items = (struct stream_cursor){0};
-  d->collection = (struct collection){0};
-}
-
 void range_digest_destroy(struct range_digest *d) {
   if (!d) return;
-  close_collection(d);
+  lister_free(&d->lister);
   dw_iter_destroy(d->iter);
   dw_snapshot_destroy(d->snapshot);
   buf_free(&d->listed);
@@ -77,27 +62,48 @@ void range_digest_destroy(struct range_digest *d) {
 
 #define ITEM_NUMBERS 5u
 
-/* Any key, element or part of a stream. Unused members are zero. */
+/* A key, an element or another part of a value. Unused members are zero. */
 struct item {
-  struct slice name, value;
+  char tag;
+  dw_bytes name, value;
   uint64_t numbers[ITEM_NUMBERS];
 };
 
 static void add_item(struct range_digest *d, struct hash128 *sum, const struct item *item) {
   struct {
     struct hash128 name, value;
-    uint8_t numbers[ITEM_NUMBERS][8], phase;
-  } parts = {
-      hash128(item->name.data, item->name.n), hash128(item->value.data, item->value.n), {{0}}, (uint8_t)d->phase};
+    uint8_t numbers[ITEM_NUMBERS][8];
+    char tag;
+  } parts = {hash128(item->name.data, item->name.size), hash128(item->value.data, item->value.size), {{0}}, item->tag};
   for (size_t i = 0; i < ITEM_NUMBERS; i++) put_u64(parts.numbers[i], item->numbers[i]);
   const struct hash128 hash = hash128(&parts, sizeof parts);
   for (size_t i = 0; i < sizeof hash.b; i++) sum->b[i] ^= hash.b[i];
-  d->cost += ITEM_COST + item->name.n + item->value.n;
+  d->cost += ITEM_COST + item->name.size + item->value.size;
 }
 
-static int add_content(struct range_digest *d, struct item item) {
+static void add_content(struct range_digest *d, struct item item) {
   add_item(d, &d->content, &item);
-  return DW_OK;
+}
+
+static void add_element(struct range_digest *d, const dw_change *c) {
+  uint64_t score;
+  memcpy(&score, &c->score, sizeof score);
+  if (c->type != DW_TYPE_STREAM)
+    add_content(d, (struct item){'e', c->field, c->value, {c->type == DW_TYPE_LIST ? d->index++ : score}});
+  for (size_t i = 0; i < c->field_count; i++)
+    add_content(d, (struct item){'f', c->fields[i].name, c->fields[i].value, {c->id.ms, c->id.seq, i}});
+}
+
+/* The time at which a consumer was last seen is left out, because Redis's commands cannot restore it. */
+static void add_part(struct range_digest *d, const dw_change *c) {
+  if (c->kind == DW_CHANGE_ELEMENT)
+    add_element(d, c);
+  else if (c->kind == DW_CHANGE_STREAM_GROUP)
+    add_content(d, (struct item){'g', c->group, {0}, {c->id.ms, c->id.seq, (uint64_t)c->entries_read}});
+  else if (c->kind == DW_CHANGE_STREAM_CONSUMER)
+    add_content(d, (struct item){'c', c->group, c->consumer, {0}});
+  else
+    add_content(d, (struct item){'p', c->group, c->consumer, {c->id.ms, c->id.seq, c->seen_ms, c->deliveries}});
 }
 
 /* ---- keys ------------------------------------------------------------------------------------------ */
@@ -119,10 +125,9 @@ static int end_key(struct range_digest *d) {
   const uint8_t type = engine_iter_type(d->iter);
   const uint64_t deadline_ms = dw_iter_deadline(d->iter);
   int rc = DW_OK;
-  close_collection(d);
-  d->phase = AT_KEY;
+  d->in_collection = false;
   d->keys++;
-  add_item(d, &d->hash, &(struct item){key, {d->content.b, sizeof d->content.b}, {type, deadline_ms}});
+  add_item(d, &d->hash, &(struct item){'k', bytes_of(key), {d->content.b, sizeof d->content.b}, {type, deadline_ms}});
   if (d->request.list) {
     rc = resp_bulk(&d->listed, key.data, key.n);
     if (rc == DW_OK) rc = resp_bulk_str(&d->listed, value_type_name(type));
@@ -133,28 +138,29 @@ static int end_key(struct range_digest *d) {
   return rc;
 }
 
-static int begin_stream(struct range_digest *d) {
-  const struct stream_state s = stream_get_state(&d->collection);
-  add_content(d, (struct item){.numbers = {s.last_id.ms, s.last_id.seq, s.max_deleted_id.ms, s.max_deleted_id.seq,
-                                           s.entries_added}});
-  d->phase = AT_ENTRY;
-  const int rc = stream_seek_groups(&d->groups, &d->collection);
-  return rc ? rc : stream_seek_entries(&d->items, &d->collection, STREAM_MIN_ID, STREAM_MAX_ID, false);
-}
-
 static int begin_key(struct range_digest *d) {
   d->content = (struct hash128){{0}};
   if (engine_iter_type(d->iter) == VALUE_BYTES) {
-    size_t n;
-    const char *value = dw_iter_value(d->iter, &n);
-    add_content(d, (struct item){.value = {(const uint8_t *)value, n}});
+    struct item string = {.tag = 'v'};
+    string.value.data = dw_iter_value(d->iter, &string.value.size);
+    add_content(d, string);
     return end_key(d);
   }
-  d->phase = AT_ELEMENT;
+  d->in_collection = true;
   d->index = 0;
-  const int rc = collection_open(&d->collection, &(struct keyspace){.snapshot = d->snapshot},
-                                 database_ns(d->request.db), current_key(d), VALUE_BYTES);
-  return rc || d->collection.type != VALUE_STREAM ? rc : begin_stream(d);
+  const int rc = lister_begin(&d->lister, d->snapshot, database_ns(d->request.db), d->iter);
+  if (rc || engine_iter_type(d->iter) != VALUE_STREAM) return rc;
+  const struct stream_state s = stream_get_state(&d->lister.collection);
+  add_content(d, (struct item){'s', .numbers = {s.last_id.ms, s.last_id.seq, s.max_deleted_id.ms, s.max_deleted_id.seq,
+                                                s.entries_added}});
+  return DW_OK;
+}
+
+static int visit_part(struct range_digest *d) {
+  dw_change part = {.type = (dw_type)engine_iter_type(d->iter)};
+  const int rc = lister_next(&d->lister, &part);
+  if (rc == DW_OK) add_part(d, &part);
+  return rc == DW_NOT_FOUND ? end_key(d) : rc;
 }
 
 /* A digest stops only at a key that the user may read, because the reply names that key. */
@@ -176,56 +182,6 @@ static int visit_key(struct range_digest *d, bool *done) {
   return DW_OK;
 }
 
-/* ---- collections ----------------------------------------------------------------------------------- */
-
-static int visit_element(struct range_digest *d) {
-  struct collection *c = &d->collection;
-  struct map_entry e;
-  if (d->index == c->count) return end_key(d);
-  const uint64_t index = d->index++;
-  const int rc = c->type == VALUE_LIST ? list_get(c, index, &e.value) : map_at(c, index, &e);
-  if (rc) return rc;
-  if (c->type == VALUE_LIST) return add_content(d, (struct item){.value = e.value, .numbers = {index}});
-  return add_content(d, (struct item){.name = e.field, .value = e.value});
-}
-
-static int visit_entry(struct range_digest *d) {
-  struct stream_entry e;
-  const int rc = stream_next_entry(&d->items, &e);
-  if (rc == DW_OK) return add_content(d, (struct item){.value = e.strings, .numbers = {e.id.ms, e.id.seq}});
-  d->phase = AT_GROUP;
-  return rc == DW_NOT_FOUND ? DW_OK : rc;
-}
-
-static int visit_group(struct range_digest *d) {
-  struct stream_group g;
-  const int rc = stream_next_group(&d->groups, &g);
-  if (rc) return rc == DW_NOT_FOUND ? end_key(d) : rc;
-  add_content(d, (struct item){.name = g.name, .numbers = {g.last_id.ms, g.last_id.seq, (uint64_t)g.entries_read}});
-  d->group = g.name;
-  d->phase = AT_CONSUMER;
-  return stream_seek_consumers(&d->items, &d->collection, d->group);
-}
-
-/* The time at which a consumer was last seen is left out, because Redis's commands cannot restore it. */
-static int visit_consumer(struct range_digest *d) {
-  struct stream_consumer c;
-  const int rc = stream_next_consumer(&d->items, &c);
-  if (rc == DW_OK) return add_content(d, (struct item){.name = d->group, .value = c.name});
-  if (rc != DW_NOT_FOUND) return rc;
-  d->phase = AT_PENDING;
-  return stream_seek_pending(&d->items, &d->collection, d->group, NULL, STREAM_MIN_ID, STREAM_MAX_ID, false);
-}
-
-static int visit_pending(struct range_digest *d) {
-  struct stream_pending p;
-  const int rc = stream_next_pending(&d->items, &p);
-  if (rc == DW_OK)
-    return add_content(d, (struct item){d->group, p.consumer, {p.id.ms, p.id.seq, p.delivered_ms, p.deliveries}});
-  d->phase = AT_GROUP;
-  return rc == DW_NOT_FOUND ? DW_OK : rc;
-}
-
 /* ---- steps ----------------------------------------------------------------------------------------- */
 
 /* The iterator includes expired keys, so that no step has to pass a long run of them. */
@@ -240,15 +196,10 @@ static int open_snapshot(struct range_digest *d) {
 }
 
 int range_digest_step(struct range_digest *d, bool *done) {
-  static int (*const visit[])(struct range_digest *) = {[AT_ELEMENT] = visit_element,
-                                                        [AT_ENTRY] = visit_entry,
-                                                        [AT_GROUP] = visit_group,
-                                                        [AT_CONSUMER] = visit_consumer,
-                                                        [AT_PENDING] = visit_pending};
   int rc = d->iter ? DW_OK : open_snapshot(d);
   *done = false;
   for (const uint64_t end = d->cost + STEP_COST; rc == DW_OK && !*done && d->cost < end;)
-    rc = d->phase == AT_KEY ? visit_key(d, done) : visit[d->phase](d);
+    rc = d->in_collection ? visit_part(d) : visit_key(d, done);
   return rc;
 }
 

@@ -1,0 +1,137 @@
+/* `dabbawal export NODE|DIR`. It reads the snapshot of a change feed, from a node or from a read-only engine. */
+#include <stdlib.h>
+#include <strings.h>
+#include <sys/stat.h>
+
+#include "replication/cli/cli.h"
+#include "replication/cli/connect_options.h"
+#include "replication/cli/export/export_format.h"
+#include "replication/cli/export/export_output.h"
+#include "replication/cli/feed/feed_client.h"
+#include "replication/cli/interrupt.h"
+#include "replication/cli/load/load_progress.h"
+#include "replication/server/config/config.h"
+#include "replication/util/text.h"
+#include "wal/base/status.h"
+
+#define WRITE_BYTES (256u << 10)
+#define WAIT_MS 1000u
+
+typedef unsigned long long ull;
+
+struct export {
+  bool strong;
+  struct feed_client *client; /* NULL: the source is a directory */
+  dw_engine *engine;
+  dw_feed *feed;
+  struct export_writer writer;
+  struct export_output output;
+  struct load_progress progress;
+  dw_lsn lsn;
+};
+
+/* `address` is NULL for a directory. */
+static int open_source(struct export *x, const char *dir, const char *address, const char *prefix) {
+  dw_feed_options options = {.flags = DW_FEED_SNAPSHOT_ONLY, .prefix = {prefix, strlen(prefix)}};
+  if (address && x->strong) options.read.consistency = DW_STRONG;
+  if (address) return feed_client_open(address, &options, &x->client);
+  const int rc = dw_open_read_only(dir, NULL, &x->engine);
+  return rc ? rc : dw_feed_open(x->engine, &options, &x->feed);
+}
+
+static int flush(struct export *x) {
+  const int rc = export_output_write(&x->output, x->writer.out.data, x->writer.out.len);
+  x->writer.out.len = 0;
+  load_progress_show(&x->progress, x->writer.records, x->output.bytes, 0, false);
+  return rc;
+}
+
+static int copy_change(struct export *x) {
+  const dw_change *change;
+  if (interrupt_signal()) return dw_fail(DW_CLOSED, "interrupted by a signal");
+  int rc = x->client ? feed_client_next(x->client, WAIT_MS, &change) : dw_feed_next(x->feed, WAIT_MS, &change);
+  if (rc) return rc == DW_TIMEOUT ? DW_OK : rc;
+  x->lsn = change->lsn;
+  rc = export_write(&x->writer, change);
+  return rc || (x->writer.out.len < WRITE_BYTES && !x->writer.ended) ? rc : flush(x);
+}
+
+/* The output of a failed export ends after a whole record, unless writing is what failed. */
+static int report_failure(struct export *x) {
+  const int code = cli_fail("export", interrupt_signal() ? 128 + interrupt_signal() : EXIT_RUNTIME, "%s. %s",
+                            dw_last_error(), x->writer.begun ? "The export is incomplete" : "Nothing was exported");
+  const char *failure = x->writer.format->failure;
+  if (!x->output.path && !x->output.broken) export_output_write(&x->output, failure, strlen(failure));
+  return code;
+}
+
+static int report_success(const struct export *x) {
+  char size[32];
+  text_bytes(size, sizeof size, (double)x->output.bytes);
+  fprintf(stderr, "exported %llu keys (%llu records, %s) as of LSN %llu\n", (ull)x->writer.keys, (ull)x->writer.records,
+          size, (ull)x->lsn);
+  if (x->writer.doubtful_pending)
+    cli_wrong("export",
+              "warning: up to %llu pending entries refer to deleted stream entries, and RESP cannot restore "
+              "those; the formats jsonl and csv can",
+              (ull)x->writer.doubtful_pending);
+  return EXIT_OK;
+}
+
+static int run(struct export *x, const char *source, const char *address, const char *prefix, const char *path) {
+  int rc = open_source(x, source, address, prefix); /* may prompt for a password, which Ctrl-C should simply end */
+  interrupt_install();
+  export_output_init(&x->output, path);
+  if (rc == DW_OK) rc = export_output_open(&x->output);
+  load_progress_init(&x->progress);
+  while (rc == DW_OK && !x->writer.ended) rc = copy_change(x);
+  if (rc == DW_OK) rc = export_output_finish(&x->output);
+  load_progress_clear(&x->progress);
+  const int code = rc ? report_failure(x) : report_success(x);
+  export_output_close(&x->output);
+  export_writer_free(&x->writer);
+  feed_client_close(x->client);
+  dw_feed_close(x->feed);
+  (void)dw_close(x->engine);
+  return code;
+}
+
+static const struct export_format *find_format(const char *name) {
+  static const struct export_format *const formats[] = {&export_jsonl, &export_csv, &export_resp, NULL};
+  const struct export_format *const *f = formats;
+  while (*f && strcasecmp(name, (*f)->name) != 0) f++;
+  return *f;
+}
+
+static const struct export_format *default_format(const char *path) {
+  const char *dot = path ? strrchr(path, '.') : NULL;
+  const struct export_format *format = dot ? find_format(dot + 1) : NULL;
+  return format ? format : &export_jsonl;
+}
+
+int cli_export(int argc, char **argv) {
+  struct export x = {0};
+  const char *source, *prefix = "", *format = NULL, *path = NULL;
+  const struct cli_option options[] = {{"--prefix", &prefix, NULL},
+                                       {"--format", &format, NULL},
+                                       {"--output", &path, NULL},
+                                       {"--strong", NULL, &x.strong},
+                                       {"--escape-formulas", NULL, &x.writer.escape_formulas}};
+  struct stat st;
+  size_t n;
+  if (!cli_arguments("export", argc, argv, options, sizeof options / sizeof *options, &source, 1, 1, &n))
+    return EXIT_CONFIG;
+  if (path && strcmp(path, "-") == 0) path = NULL;
+  x.writer.format = format ? find_format(format) : default_format(path);
+  if (!x.writer.format) return cli_fail("export", EXIT_CONFIG, "--format: '%.200s' is not jsonl, csv or resp", format);
+  if (x.writer.escape_formulas && x.writer.format != &export_csv)
+    return cli_fail("export", EXIT_CONFIG, "--escape-formulas needs --format csv");
+  char *address = NULL;
+  if ((stat(source, &st) || S_ISSOCK(st.st_mode)) && !(address = cli_node(source)))
+    return cli_fail("export", EXIT_CONFIG, "%s", dw_last_error());
+  const int code = run(&x, source, address, prefix, path);
+  if (code == EXIT_OK && !x.writer.keys && strchr(prefix, '*'))
+    cli_wrong("export", "warning: no key begins with '%.200s'; --prefix takes a prefix, not a pattern", prefix);
+  free(address);
+  return code;
+}
