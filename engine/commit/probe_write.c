@@ -58,7 +58,7 @@ static bool confirmed(dw_engine *e, dw_lsn lsn) {
 
 static int queue(struct probe_write *p) {
   char key[64];
-  const int n = snprintf(key, sizeof key, "\377dabbawal-failover-probe-%llu", (unsigned long long)p->epoch);
+  const int n = snprintf(key, sizeof key, PROBE_KEY_PREFIX "%llu", (unsigned long long)p->epoch);
   dw_batch *b = dw_batch_create();
   atomic_fetch_add(&p->users, 1);
   int rc = b ? dw_batch_delete(b, key, (size_t)n) : DW_NO_MEMORY;

@@ -8,8 +8,16 @@
 #define DW_ENGINE_COMMIT_PROBE_WRITE_H
 
 #include <stdbool.h>
+#include <string.h>
 
 #include "dabbawal.h"
+
+#define PROBE_KEY_PREFIX "\377dabbawal-failover-probe-" /* in database 0; the epoch follows */
+
+/* Readers of the log use this to hide the probe's delete from users. */
+static inline bool probe_write_is_key(const void *key, size_t n) {
+  return n >= sizeof PROBE_KEY_PREFIX && memcmp(key, PROBE_KEY_PREFIX, sizeof PROBE_KEY_PREFIX - 1) == 0;
+}
 
 struct probe_write;
 

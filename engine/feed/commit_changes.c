@@ -2,6 +2,7 @@
 #include "engine/feed/commit_changes.h"
 
 #include "engine/collections/records.h"
+#include "engine/commit/probe_write.h"
 #include "engine/commit/write_user.h"
 #include "engine/core/engine.h"
 #include "engine/expiry/swept.h"
@@ -176,6 +177,7 @@ static int begin_change(struct commit_changes *x, dw_change *out) {
   if (c->kind == CHANGE_COLLECTION) return begin_collection(x, out);
   if (!filter_has_key(x->filter, c->ns, c->key)) return DW_NOT_FOUND;
   if (c->kind == CHANGE_KEY_DELETED) {
+    if (c->ns == NS_USER && probe_write_is_key(c->key.data, c->key.n)) return DW_NOT_FOUND;
     describe_key(x, DW_CHANGE_DELETE, c->ns, c->key, reasons[delete_reason_of(&x->source->commit, c->index)], out);
     return DW_OK;
   }
