@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "engine/collections/changes.h"
+#include "engine/commit/probe_write.h"
 #include "engine/expiry/swept.h"
 #include "replication/server/config/event_classes.h"
 #include "replication/server/resp/notify/string_command.h"
@@ -164,7 +165,7 @@ bool key_events_publish(struct channels *channels, uint32_t classes, const struc
   while ((rc = changes_next(&r, &c)) == DW_OK) {
     if (c.kind == CHANGE_STRING) publish_string(&p, &r, &c);
     if (c.kind == CHANGE_COLLECTION) publish_collection(&p, &c);
-    if (c.kind == CHANGE_KEY_DELETED) publish_delete(&p, &c);
+    if (c.kind == CHANGE_KEY_DELETED && !probe_write_is_key(c.key.data, c.key.n)) publish_delete(&p, &c);
   }
   buf_free(&p.channel);
   return rc == DW_NOT_FOUND && !p.lost;
