@@ -62,7 +62,8 @@ static int on_row(void *arg, const struct csv_row *row) {
   if (!t->rows && !begins_table(t, row)) return ++t->titles < SAMPLE_ROWS ? DW_OK : ENOUGH;
   if (!t->rows) {
     t->layout.line = row->line;
-    t->layout.has_header = cells_look_like_header(row->cells[0], row->cells[1], true);
+    const bool key_second = cell_equal_nocase(row->cells[1], cell_of("key"));
+    t->layout.has_header = cells_look_like_header(row->cells[key_second], row->cells[!key_second], true);
     t->spaced = t->layout.dialect.delimiter != '\t' && row->width > 1;
     for (size_t i = 1; i < row->width; i++) t->spaced &= row->cells[i].n && row->cells[i].data[0] == ' ';
   }

@@ -110,6 +110,13 @@ static bool repeats_header(const struct load_parser *p, const struct csv_row *ro
   return row->width == p->records.csv.layout.columns;
 }
 
+static bool looks_like_total(const struct csv_row *row) {
+  static const char *const words[] = {"total", "total:", "totals", "grand total", "subtotal", "sum"};
+  for (size_t i = 0; row->filled < row->count && i < sizeof words / sizeof *words; i++)
+    if (cell_equal_nocase(row->cells[0], cell_of(words[i]))) return true;
+  return false;
+}
+
 static int load_cells(struct load_parser *p, const struct csv_row *row) {
   struct load_records *r = &p->records;
   const struct csv_layout *layout = &r->csv.layout;
@@ -121,6 +128,8 @@ static int load_cells(struct load_parser *p, const struct csv_row *row) {
     load_warn(p, NULL, "repeats the header and is skipped");
     return DW_OK;
   }
+  if (looks_like_total(row))
+    load_warn(p, &r->told_total, "looks like a row of totals, but is loaded like any other row");
   struct slice key[KEY_COLUMNS_MAX];
   for (size_t i = 0; i < r->csv.key_count; i++) key[i] = row->cells[r->csv.keys[i]];
   int rc = DW_OK;

@@ -35,7 +35,7 @@ struct load_records {
   struct load_command command;
   struct key_set seen;
   struct buf pairs; /* the slices of a hash's fields and values */
-  bool has_utf8, told_encoding, told_full, told_spaces, told_null;
+  bool has_utf8, told_encoding, told_full, told_spaces, told_null, told_total;
   bool is_export;
   struct {
     struct csv_rows *rows; /* NULL while the sample is collected */

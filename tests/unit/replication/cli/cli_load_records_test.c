@@ -94,8 +94,7 @@ START_TEST(csv_is_read_as_people_save_it) {
                                       "key|value\ra|1\rb|x y\r",          "\"key\",\"value\"\na,\"1\"\n\"b\",x y",
                                       "Value,Key\n1,a\nx y,b\n\n,\n  \n", "key,value,,\na,1,,\nb,x y,,\n",
                                       "key,value\na,1,\nb,x y,\n"};
-  for (size_t i = 0; i < sizeof files / sizeof *files; i++)
-    expect("-", i == 4 ? WITH(.header = true) : PLAIN, files[i], "2:a=1 / 3:b=x y / END");
+  for (size_t i = 0; i < sizeof files / sizeof *files; i++) expect("-", PLAIN, files[i], "2:a=1 / 3:b=x y / END");
   expect("x.csv", PLAIN, "sep=;\r\nkey;value\r\n\r\na;1,5\r\n", "4:a=1,5 / END");
   expect("x.csv", PLAIN, "key;value\na;1,5\nb;2,5\n", "2:a=1,5 / 3:b=2,5 / END");
   expect("x.csv", PLAIN, "key,value\na,\"x\r\n\r\n\"\"y\"\";\nz;\"\nb,5\" disk\nc, padded \nd,",
@@ -112,6 +111,8 @@ START_TEST(a_title_is_skipped_with_a_warning) {
   expect("x.csv", WITH(.value = "B"), "Saved, 1 May, by Ann\na;b;c\nk;v;w\n", "1?is above the header* / 3:k=v / END");
   expect("x.csv", WITH(.hash = true), "Saved,today\na,b,c\n1,2,3\n4,5,6\n", "STOP line 1 has 2 cells*--skip-lines 1");
   expect("x.csv", WITH(.skip_lines = "2"), "\"Saved\r\n\r\n1,a\r\n", "3:1=a / END");
+  expect("x.csv", WITH(.value = "n"), "id,a,n\n1,a,2\nTotal,,2\n",
+         "2:1=2 / 3?looks like a row of totals* / 3:Total=2 / END");
   expect("x.csv", PLAIN, "c0\nv0\na;b\n", "STOP line 1: 'c0' does not belong*--skip-lines 2");
 }
 END_TEST
@@ -276,7 +277,8 @@ START_TEST(a_long_table_is_streamed_and_a_pause_ends_detection) {
   begin("x.csv", &PLAIN);
   for (int i = 0; i < 2000; i++) {
     const int n = snprintf(row, sizeof row, "%d,%01000d\n", i % 1999, 0);
-    rewind(out);
+    fclose(out);
+    out = fmemopen(said, sizeof said, "w"); /* keep only the output of the last row */
     ck_assert_int_eq(load_parser_feed(&parser, (const uint8_t *)row, (size_t)n), DW_OK);
   }
   ck_assert_uint_eq(parser.pending.cap, 0);
