@@ -112,8 +112,7 @@ static int report_dropped(struct session *s, const struct feed_client *client) {
   int rc = buf_append(&s->lines, line, (size_t)n);
   if (rc == DW_OK) rc = write_lines(s);
   if (rc) return fatal(s, rc);
-  return fatal(s, dw_fail(DW_DIVERGED, "%.300s. Start again with --snapshot, or undo those commits and use --from %s",
-                          why.text, resume));
+  return fatal(s, dw_fail(DW_DIVERGED, "%s (with --from or --snapshot)", why.text));
 }
 
 /* ---- reading --------------------------------------------------------------------------------------- */

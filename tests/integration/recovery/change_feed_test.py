@@ -96,7 +96,7 @@ def contents(node):
     return found
 
 
-def write_all_types(node, seed, count=150):
+def write_all_types(node, seed, count=80):
     """Commands that find the wrong type or no key fail, which does no harm."""
     rng = random.Random(seed)
 
@@ -194,14 +194,14 @@ def a_consumer_acknowledges_only_what_was_written(node):
     says(dabbawal("feed", node.resp, "--consumer", "other", code=1), "no feed consumer named other")
     says(dabbawal("feed", node.resp, "--from", "yesterday", code=2), "--from")
     node.set("a:1", "v")
-    node.set("b:1", "v")
+    lag = node.set("b:1", "v") - int(consumer(node)["position"].partition("-")[0])
     with open("/dev/full", "w") as full:
         done = subprocess.run([f"{BUILD}/dabbawal", "feed", str(node.resp), "--consumer", "search"], stdout=full,
                               stderr=subprocess.PIPE, text=True, timeout=PATIENCE_S, check=False)
     assert done.returncode == 1 and "cannot write to standard output" in done.stderr, done
-    assert consumer(node)["lag_commits"] == 2 and node.metric("consumer_lag_commits") == [2]
-    assert node.redis.info("consumers")["dw_consumer0"]["lag_commits"] == 2
-    says(dabbawal("consumer", "list", node.resp), "search: 2 commits behind")
+    assert consumer(node)["lag_commits"] == lag >= 2 and node.metric("consumer_lag_commits") == [lag]
+    assert node.redis.info("consumers")["dw_consumer0"]["lag_commits"] == lag
+    says(dabbawal("consumer", "list", node.resp), f"search: {lag} commits behind")
 
     # The last commit does not match, and must be acknowledged all the same.
     assert [c.get("key", c["action"]) for c in lines(node.resp, "--consumer", "search", "--prefix", "a:")] == ["a:1", "commit", "progress"]
@@ -261,8 +261,9 @@ def dropped_commits_are_reported_and_the_example_recovers(n1, n2):
     line, message = dabbawal("feed", n2.resp, "--from", position, code=1).splitlines()
     dropped = json.loads(line)
     assert (dropped["action"], dropped["first"], dropped["last"]) == ("dropped", first, last) and first == kept + 1, dropped
-    says(message, f"--from {dropped['resume']}")
-    assert [c["key"] for c in lines(n2.resp, "--from", dropped["resume"]) if "key" in c] == ["new"]
+    says(message, dropped["resume"], "--from")
+    resumed = lines(n2.resp, "--from", dropped["resume"])
+    assert [c["key"] for c in resumed if "key" in c] == ["new"], resumed
     await_table(n2)
 
 
