@@ -286,6 +286,12 @@ if(TARGET dabbawal AND NOT DW_SANITIZE STREQUAL "thread")
   set_tests_properties(integration.from_redis PROPERTIES TIMEOUT 600 LABELS integration)
 endif()
 
+# Exports, loading them again, and diff: docs/guides/export-import.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE STREQUAL "thread")
+  add_test(NAME integration.export COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/cli/export_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.export PROPERTIES TIMEOUT 600 LABELS integration)
+endif()
+
 # An archive in a real S3 server: docs/operations/backup/s3.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.s3_archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/archive/s3_archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
