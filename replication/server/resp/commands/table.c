@@ -31,7 +31,8 @@ static const struct command_list *const lists[] = {
     &list_pop_commands,     &blocking_pop_commands, &zset_commands,
     &zset_range_commands,   &zset_combine_commands, &sort_commands,
     &stream_commands,       &stream_read_commands,  &stream_pending_commands,
-    &stream_admin_commands, &dump_commands,         &feed_commands,         &digest_commands};
+    &stream_admin_commands, &dump_commands,         &feed_commands,
+    &digest_commands};
 
 /* A hash table with open addressing. The hash covers the length and the first 16 letters of the name. */
 #define SLOTS 1024u
