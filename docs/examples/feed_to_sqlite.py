@@ -16,7 +16,7 @@ import sys
 import time
 from typing import Any
 
-import redis
+import redis  # type: ignore[import]
 
 SCHEMA = """
 CREATE TABLE IF NOT EXISTS entries (
@@ -55,7 +55,7 @@ def follow(sql: sqlite3.Connection, node: redis.Redis) -> None:
     node.execute_command("DW.FEED", "OPEN", *(("FROM", saved[0]) if saved else ("SNAPSHOT",)))
     while True:
         reply = node.execute_command("DW.FEED", "READ", "BLOCK", 1000) or []
-        changes = [c if isinstance(c, dict) else dict(zip(c[::2], c[1::2])) for c in reply]  # noqa: B905
+        changes = [c if isinstance(c, dict) else dict(zip(c[::2], c[1::2])) for c in reply]
         # A reply can end in the middle of a commit, so the transaction ends at its last position.
         last = next((c for c in reversed(changes) if b"position" in c), None)
         for change in changes:

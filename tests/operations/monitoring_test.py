@@ -145,13 +145,14 @@ class Watch:
 
 
 def give_the_nodes_all_that_has_metrics(site):
-    """A coordinator, an archive, a region, and db3 as a delayed follower."""
+    """A coordinator, an archive, a region, a feed consumer, and db3 as a delayed follower."""
     lines = f"coordinator = etcd://127.0.0.1:{site.start_etcd()}\\narchive = file:///var/backups/dabbawal/shop\\n"
     site.do("ssh db3 'echo apply-delay = 1h >> /etc/dabbawal/shop.conf'")
     for host in "db1", "db2", "db3":
         site.do(f"printf '{lines}' | ssh {host} 'cat >> /etc/dabbawal/shop.conf && systemctl restart dabbawal@shop'")
         site.await_followers("db1", 2)
     await_("a region", lambda: site.do("dabbawal member set db1:6400 db2 region=pune || true").startswith("OK"))
+    site.do("dabbawal consumer create db1:6400 search")
     site.do("cli db1 -r 5 INCR visits")
 
 

@@ -99,7 +99,7 @@ static size_t compare_with_the_c_api(const dw_feed_options *options) {
     if (c->kind != DW_CHANGE_PROGRESS) change_json(&received, c);
   ck_assert_int_eq(client_rc, rc);
   ck_assert_uint_eq(received.len, expected.len);
-  ck_assert(memcmp(received.data, expected.data, expected.len) == 0);
+  ck_assert(received.data && expected.data && memcmp(received.data, expected.data, expected.len) == 0);
   buf_free(&expected);
   buf_free(&received);
   feed_client_close(client);
