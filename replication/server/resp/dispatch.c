@@ -254,8 +254,8 @@ static bool strong_enough(struct conn *c, enum handled *h) {
 static enum handled run_handler(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {
   enum handled h;
   if (tokens_in_use(&c->tokens) && !tokens_admit(c, cmd, spec, &h)) return h;
-  if (c->tracker) tracker_add_keys(tracking_of_reads(c), cmd, spec);
   if (c->queue.count && ordered_is_read(spec)) return ordered_read(c, cmd);
+  if (c->tracker) tracker_add_keys(tracking_of_reads(c), cmd, spec);
   if (spec->flags & CMD_READ && !strong_enough(c, &h)) {
     if (h == HANDLED && c->txn.open) txn_leave(c); /* it was EXEC, which ends a transaction whatever it answers */
     return h;

@@ -186,6 +186,7 @@ START_TEST(every_kind_of_read_is_invalidated_once) {
     talk(fd, "SET k 1\r\nSET k 2\r\nSET unread 1\r\n", OK OK OK);
     RECEIVED(cache, "k");
   }
+  talk(cache, "SET own 1\r\nGET own\r\n", OK "$1\r\n1\r\n"); /* the read has waited for the write */
   talk(fd, "DEL k\r\nHSET h f 1\r\n", ":1\r\n:1\r\n");
   DO(cache, "EXISTS h k");
   DO(fd, "RENAME h k");

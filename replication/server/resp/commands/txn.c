@@ -198,14 +198,6 @@ static bool permitted(struct conn *c, const struct job *j) {
   return true;
 }
 
-static void track_reads(struct conn *c, const struct job *j) {
-  struct tracker *t = c->tracker ? tracking_of_reads(c) : NULL;
-  for (uint32_t k = 0; t && k < j->count; k++) {
-    const struct cmd cmd = job_command(j, k);
-    tracker_add_keys(t, &cmd, resp_find(cmd.argv[0], cmd.argl[0]));
-  }
-}
-
 static enum handled exec(struct conn *c, const struct cmd *cmd) {
   struct queue_summary f = {0};
   if (c->current.large_command) return large_job_run(c, NULL, 0, false);
@@ -222,7 +214,6 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
   struct write_token *token = &c->tokens.current;
   const bool in_log_order = f.writes || watched->len || token->source == FROM_DW_ONCE || (token->source && f.publishes);
   if (!in_log_order) token->source = NO_TOKEN; /* it only reads, so there is nothing to record */
-  track_reads(c, j);
   if (c->queue.count && !in_log_order && ordered_transaction(c, cmd, j, &c->txn.commands)) return HANDLED;
   if (c->queue.count &&
       (f.others || !in_log_order)) { /* GET, DW.LSN, INFO and so on must see earlier pipelined writes */
@@ -240,7 +231,7 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
   }
   int rc = watched->len ? buf_append(&j->watched, watched->data, watched->len) : DW_OK;
   if (rc == DW_OK && f.others) rc = run_others(c, j);
-  if (f.others) track_reads(c, j); /* one of them may have turned tracking on */
+  if (c->tracker) tracking_add_job(c, j); /* only now, because one of the others may have turned tracking on */
   if (rc) {
     job_free(j);
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());

@@ -35,6 +35,7 @@
 #include "replication/server/resp/exec/write_admission.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/memory_budget.h"
+#include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
 #include "replication/server/resp/work.h"
@@ -222,6 +223,7 @@ static bool join(struct conn *c, const struct cmd *cmd, struct job *j, size_t ar
                               .ordered = {.state = ORDERED_FINAL, .estimate = expected}};
   stats_write_begins(p, cmd, 1);
   job_attach(j, c);
+  if (c->tracker) tracking_add_job(c, j);
   p->loaded = loaded_keys_ref(c);
   if (conditional_write_async(c->s->e, &c->write, NULL, &(struct conditional_write){run_in_log_order, p}, true,
                               on_answer, p)) {

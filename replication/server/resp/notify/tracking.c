@@ -3,6 +3,7 @@
 
 #include "engine/apply/apply_listeners.h"
 #include "engine/collections/changes.h"
+#include "engine/commit/probe_write.h"
 #include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/notify/tracker.h"
@@ -201,8 +202,9 @@ void tracking_applied(struct tracking *all, const struct applied_commit *applied
   int rc;
   tracking_lock(all);
   while ((rc = changes_next(&r, &c)) == DW_OK && c.kind != CHANGE_RANGE) {
+    if (c.kind == CHANGE_INTERNAL || probe_write_is_key(c.key.data, c.key.n)) continue;
     if (c.kind == CHANGE_COLLECTION && c.old_ns) tracking_table_key_changed(&all->table, c.old_key, tell, &lsn);
-    if (c.kind != CHANGE_INTERNAL) tracking_table_key_changed(&all->table, c.key, tell, &lsn);
+    tracking_table_key_changed(&all->table, c.key, tell, &lsn);
   }
   if (rc != DW_NOT_FOUND) invalidate_all(all); /* a range was deleted, or the commit cannot be decoded */
   tracking_unlock(all);

@@ -19,6 +19,7 @@
 #include "replication/server/resp/command.h"
 
 struct applied_commit;
+struct job;
 struct resp_loop;
 struct resp_server;
 struct tracker; /* of a connection that has used tracking or is a target; valid until the connection is freed */
@@ -52,11 +53,12 @@ void tracking_watch(struct resp_loop *, bool out_of_date);
 /* Call before each attempt to run a command. False: the connection now waits for its queue, or has been closed. */
 bool tracking_before_command(struct conn *);
 void tracking_after_command(struct conn *, const struct cmd_spec *); /* the spec is NULL if the command is unknown */
-struct tracker *tracking_of_reads(struct conn *); /* NULL: the reads of the current command are not tracked */
-void tracking_wrote(struct conn *, dw_lsn);       /* call when one of its writes has been committed */
-void tracking_deliver(struct conn *);             /* call before its output is sent; may close the connection */
-void tracking_off(struct conn *);                 /* it remains the target of other connections */
-void tracking_close(struct conn *);               /* call when it can receive nothing more; may be repeated */
+struct tracker *tracking_of_reads(struct conn *);         /* NULL: the reads of the current command are not tracked */
+void tracking_add_job(struct conn *, const struct job *); /* adds the keys of its reads; call it before it runs */
+void tracking_wrote(struct conn *, dw_lsn);               /* call when one of its writes has been committed */
+void tracking_deliver(struct conn *);                     /* call before its output is sent; may close the connection */
+void tracking_off(struct conn *);                         /* it remains the target of other connections */
+void tracking_close(struct conn *);                       /* call when it can receive nothing more; may be repeated */
 
 /* ---- subcommands of CLIENT (tracking_commands.c); they accept a connection without a tracker ---------- */
 

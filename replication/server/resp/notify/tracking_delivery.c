@@ -1,6 +1,7 @@
 /* The part of tracking.h that runs on a connection's loop: when invalidations are sent, which ones, and to whom. */
 #include "engine/apply/apply_listeners.h"
 #include "replication/server/resp/blocking/blocking.h"
+#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/notify/tracker.h"
 #include "replication/server/resp/pubsub/delivery.h"
@@ -318,6 +319,14 @@ struct tracker *tracking_of_reads(struct conn *c) {
   struct tracker *t = c->tracker;
   if (!t->mode || t->mode & (TRACK_BCAST | (t->caching_command ? TRACK_OPTOUT : TRACK_OPTIN))) return NULL;
   return t;
+}
+
+void tracking_add_job(struct conn *c, const struct job *j) {
+  struct tracker *t = tracking_of_reads(c);
+  for (uint32_t k = 0; t && k < j->count; k++) {
+    const struct cmd cmd = job_command(j, k);
+    tracker_add_keys(t, &cmd, resp_find(cmd.argv[0], cmd.argl[0]));
+  }
 }
 
 /* A commit reaches the inbox before its writer is answered. Without memory, the client gets a needless message. */
