@@ -225,7 +225,6 @@ static int check_position(dw_engine *e, struct consumer_write *w) {
 }
 
 static int submit(const char *function, dw_engine *e, const dw_write_options *wo, struct consumer_write *w) {
-  CANCEL_GUARD;
   dw_lsn lsn;
   if (!e || !w->name) return dw_fail_null(function, e ? "the name" : "the engine");
   int rc = engine_ours(e);
@@ -239,6 +238,7 @@ static int submit(const char *function, dw_engine *e, const dw_write_options *wo
 }
 
 int dw_consumer_create(dw_engine *e, const dw_write_options *wo, const char *name, const dw_consumer_options *options) {
+  CANCEL_GUARD;
   const dw_consumer_options o = options ? *options : (dw_consumer_options){0};
   struct consumer_write w = {.action = CREATE, .name = name, .position = o.from};
   if (o.reserved[0] || o.reserved[1] || o.reserved[2] || o.reserved[3])
@@ -250,11 +250,13 @@ int dw_consumer_create(dw_engine *e, const dw_write_options *wo, const char *nam
 }
 
 int dw_consumer_ack(dw_engine *e, const dw_write_options *wo, const char *name, const dw_position *position) {
+  CANCEL_GUARD;
   if (!position) return dw_fail_null("dw_consumer_ack", "the position");
   return submit("dw_consumer_ack", e, wo,
                 &(struct consumer_write){.action = ACKNOWLEDGE, .name = name, .position = position});
 }
 
 int dw_consumer_remove(dw_engine *e, const dw_write_options *wo, const char *name) {
+  CANCEL_GUARD;
   return submit("dw_consumer_remove", e, wo, &(struct consumer_write){.action = REMOVE, .name = name});
 }

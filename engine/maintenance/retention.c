@@ -11,8 +11,8 @@
  *
  * As the disk gets full, who needs it least gives way first (trim.c carries it out):
  *
- *   1. what is kept for absent followers, feed consumers or the archive, oldest first, as far as room is lacking: before
- *      any write is refused
+ *   1. what is kept for absent followers, feed consumers or the archive, oldest first, as far as room is lacking:
+ *      before any write is refused
  *   2. files that are ready for the next segments
  *   3. what a connected follower still reads. One that reads more slowly than the primary writes holds more and more.
  * It may, as long as there is room: to start over from a checkpoint costs it more

@@ -236,15 +236,18 @@ START_TEST(whole_commits_arrive_in_order_and_a_position_survives_a_restart) {
 }
 END_TEST
 
+static void ignore_result(void *arg, int rc, dw_lsn lsn) {
+  (void)arg, (void)rc, (void)lsn;
+}
+
 START_TEST(a_write_that_waits_for_a_follower_is_not_delivered) {
   open_feed(NULL);
   acks(e, 0, 0);
-  dw_lsn lsn;
-  const dw_write_options sync = {.mode = DW_SYNC, .acks = 1, .timeout_ms = 1};
-  ck_assert_int_eq(dw_put(e, &sync, "k", 1, "v", 1, &lsn), DW_TIMEOUT);
+  OK(put_async(&(dw_write_options){.mode = DW_SYNC, .acks = 1, .timeout_ms = LONG_WAIT_MS}, "k", ignore_result, NULL));
+  AWAIT("the write is logged", at(e).tail.lsn == 1);
   EXPECT("");
-  acks(e, lsn, lsn);
-  ck_assert_uint_eq(next(LONG_WAIT_MS)->lsn, lsn);
+  acks(e, 1, 1);
+  ck_assert_uint_eq(next(LONG_WAIT_MS)->lsn, 1);
 }
 END_TEST
 

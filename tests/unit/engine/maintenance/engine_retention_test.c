@@ -54,6 +54,14 @@ START_TEST(for_absent_followers_the_newest_bytes_are_kept_and_not_more) {
 }
 END_TEST
 
+START_TEST(log_is_kept_for_feed_consumers_unless_the_disk_is_full) {
+  in.consumer_bytes = 400;
+  ck_assert_uint_eq(retention_trim_lsn(&in), 20);
+  in.lacking = 300;
+  ck_assert_uint_eq(retention_trim_lsn(&in), 30);
+}
+END_TEST
+
 START_TEST(for_absent_followers_old_segments_go_by_age) {
   in.keep_for_absent = true;
   in.retain_ns = 4500; /* written after 2500 */
@@ -234,6 +242,7 @@ int main(void) {
   tcase_add_test(t, what_the_store_has_not_persisted_stays);
   tcase_add_test(t, what_a_connected_follower_or_bootstrap_still_reads_stays);
   tcase_add_test(t, for_absent_followers_the_newest_bytes_are_kept_and_not_more);
+  tcase_add_test(t, log_is_kept_for_feed_consumers_unless_the_disk_is_full);
   tcase_add_test(t, for_absent_followers_old_segments_go_by_age);
   tcase_add_test(t, an_absent_follower_can_not_hold_what_exceeds_the_bytes_but_a_connected_one_can);
   tcase_add_test(t, the_segment_that_ends_exactly_where_something_is_needed_stays);
