@@ -30,7 +30,7 @@ static void escape(struct buf *b, const uint8_t *p, size_t n) {
 
 static int on_record(void *arg, uint64_t line, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen) {
   struct heard *h = arg;
-  CHECK(klen > 0 && klen <= DW_MAX_KEY_BYTES && vlen <= DW_MAX_VALUE_BYTES);
+  CHECK(klen > 0 && klen <= DW_MAX_KEY_BYTES && vlen <= DW_MAX_VALUE_BYTES && (val || !vlen));
   note(&h->all, 'k', line, key, klen);
   note(&h->all, 'v', line, val ? val : (const uint8_t *)"", vlen);
   escape(&h->tsv, key, klen);
