@@ -141,6 +141,7 @@ def changes_take_effect(node):
     slow = say(first, "SLOWLOG GET 100")
     assert "slowlog-log-slower-than" in slow and "hunter2" not in slow, slow
 
+    assert say(first, "DW.CONFIG RESET max-clients") == OK
     subscriber = Connection(node.resp, 2)
     say(subscriber, "SUBSCRIBE __keyevent@0__:set")
     has(say(first, "CONFIG SET notify-keyspace-events EQ"), "-ERR", "invalid event class")
@@ -151,7 +152,6 @@ def changes_take_effect(node):
     assert subscriber.reply().endswith(b"\r\nevents:g$E\r\n")
     subscriber.close()
 
-    assert say(first, "DW.CONFIG RESET max-clients") == OK
     node.config("client-memory=200MiB", "script-timeout=20ms", "priority=7", "token-retain=2m", "log-level=error")
     has(say(first, "INFO"), f"maxmemory_clients:{200 << 20}")
     reply = say(first, "EVAL", "while true do end", "0")
