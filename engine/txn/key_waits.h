@@ -53,6 +53,7 @@ void write_view_wait(struct write_view *, struct key_wait *);
 /* Ends a write's waiting. Returns true if it was waiting, in which case its callback is never called. Otherwise it is
  * in progress, and completes even if it calls write_view_wait. Call it at most once for a write. */
 bool key_wait_cancel_write(dw_engine *, struct key_wait *);
+bool key_waits_any_write(dw_engine *); /* true if a write is waiting; takes no lock */
 /* Call periodically while writes wait. If an error has kept the log leader from running woken writes and nothing else
  * is written, only this runs them. */
 void key_waits_retry(dw_engine *);

@@ -86,6 +86,13 @@ START_TEST(test_clients_are_served_in_arrival_order_before_any_later_command) {
 }
 END_TEST
 
+START_TEST(test_a_client_gets_the_element_of_the_first_pipelined_push) {
+  const int client = block(stranger(), "BLPOP q 0");
+  talk(fd, "*3\r\n$5\r\nLPUSH\r\n$1\r\nq\r\n$1\r\na\r\n*3\r\n$5\r\nLPUSH\r\n$1\r\nq\r\n$1\r\nb\r\n", ":1\r\n:1\r\n");
+  ends_with(client, GOT("q", "a"));
+}
+END_TEST
+
 START_TEST(test_a_client_with_several_keys_does_not_overtake_at_another_key) {
   const int first = block(stranger(), "BLPOP a 0"), second = block(stranger(), "BLPOP a b 0");
   talk(fd, "MULTI\r\nRPUSH b 2\r\nRPUSH a 1\r\nEXEC\r\n", OK "+QUEUED\r\n+QUEUED\r\n*2\r\n:1\r\n:1\r\n");
@@ -378,6 +385,7 @@ int main(void) {
   tcase_add_checked_fixture(t, setup_open, teardown);
   tcase_add_checked_fixture(t, upgrade_format, NULL);
   tcase_add_loop_test(t, test_clients_are_served_in_arrival_order_before_any_later_command, 0, 2);
+  tcase_add_test(t, test_a_client_gets_the_element_of_the_first_pipelined_push);
   tcase_add_test(t, test_a_client_with_several_keys_does_not_overtake_at_another_key);
   tcase_add_test(t, test_every_way_to_create_the_key_wakes_a_client);
   tcase_add_test(t, test_lists_and_sorted_sets_have_separate_queues);

@@ -2,6 +2,7 @@
 #include "replication/server/resp/exec/merged_writes.h"
 
 #include "replication/server/config/event_classes.h"
+#include "engine/txn/key_waits.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/large_write.h"
@@ -55,6 +56,8 @@ struct job *merged_job_create(const struct conn *c, const struct cmd *cmd) {
    * point into the input, and those of a command inside another one do not begin with the input. */
   if (bytes >= n || tokens_in_use(&c->tokens) || c->output.mode) return NULL;
   if (events_are_on(c->s->opt.keyspace_events)) return NULL; /* each command must have its own event */
+  /* A blocked client must get the element of the first command, not the best one of all. */
+  if (c->current.spec->flags & CMD_FORMAT_2 && key_waits_any_write(c->s->e)) return NULL;
   if (*data != '*' || c->input.parser.argc != cmd->argc) return NULL;
   const struct command_prefix first = {data, (size_t)(cmd->argv[1] - data) + cmd->argl[1]};
   if (!has_prefix(data + bytes, n - bytes, first)) return NULL;
