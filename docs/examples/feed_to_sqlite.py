@@ -1,4 +1,4 @@
-"""Keeps a SQLite table in step with dabbawal's change feed. It needs redis-py, and is meant to be copied and adapted.
+"""Keeps a SQLite table in step with dabbawal's change feed. It needs Python 3.10 and redis-py, and is meant to be adapted.
 
     python3 feed_to_sqlite.py copy.db 127.0.0.1:6379 127.0.0.1:6380
 
@@ -55,7 +55,7 @@ def follow(sql: sqlite3.Connection, node: redis.Redis) -> None:
     node.execute_command("DW.FEED", "OPEN", *(("FROM", saved[0]) if saved else ("SNAPSHOT",)))
     while True:
         reply = node.execute_command("DW.FEED", "READ", "BLOCK", 1000) or []
-        changes = [c if isinstance(c, dict) else dict(zip(c[::2], c[1::2])) for c in reply]
+        changes = [c if isinstance(c, dict) else dict(zip(c[::2], c[1::2], strict=True)) for c in reply]
         # A reply can end in the middle of a commit, so the transaction ends at its last position.
         last = next((c for c in reversed(changes) if b"position" in c), None)
         for change in changes:

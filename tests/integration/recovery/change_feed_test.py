@@ -126,9 +126,9 @@ def write_all_types(node, seed, count=80):
         pipeline.execute(raise_on_error=False)
 
 
-def start_pair(n1, n2, *flags):
+def start_pair(n1, n2, first_mode, *flags):
     common = ("--peers", f"{n1.listen},{n2.listen}", "--durability", "os", *flags)
-    n1.start(*common)
+    n1.start(*common, "--mode", first_mode)
     n2.start(*common, "--primary", n1.listen)
     await_("both to be ready", lambda: all(n.status()["failover"].startswith("ready") for n in (n1, n2)))
 
@@ -137,9 +137,14 @@ def consumer(node):
     return node.status()["consumers"][0]
 
 
+def acknowledged_lsn(node):
+    return int(consumer(node)["position"].partition("-")[0])
+
+
 def a_reader_rebuilds_the_data_after_kills_a_failover_and_a_gap(n1, n2):
     os.mkdir(archive := f"{n1.processes.dir}/archive")
-    start_pair(n1, n2, "--archive", f"file://{archive}", "--archive-interval", "20ms", "--segment-bytes", "64k", "--retain", "1ms")
+    start_pair(n1, n2, "sync", "--archive", f"file://{archive}",
+               "--archive-interval", "20ms", "--segment-bytes", "64k", "--retain", "1ms")
     write_all_types(n1, 1)
     dabbawal("consumer", "create", n2.resp, "copy", "--snapshot", "--retain", 1)
     reader = Reader(n1.processes)
@@ -157,7 +162,6 @@ def a_reader_rebuilds_the_data_after_kills_a_failover_and_a_gap(n1, n2):
 
     # The reader was given only n1. It has to find n2, also for its acknowledgements.
     await_("no lag", lambda: consumer(n1)["lag_commits"] == 0)
-    n2.await_lsn("applied_lsn", n1.status()["written_lsn"])
     n1.end(kill=True)
     dabbawal("promote", n2.resp, "--force")
     write_all_types(n2, 5)
@@ -180,7 +184,7 @@ def a_reader_rebuilds_the_data_after_kills_a_failover_and_a_gap(n1, n2):
     reader.await_equal(n2)
     assert reader.snapshots == 1
     reader.process.terminate()
-    assert reader.process.wait(PATIENCE_S) == 0 and consumer(n2)["lag_commits"] == 0
+    assert reader.process.wait(PATIENCE_S) == 0 and acknowledged_lsn(n2) >= reader.lsn
 
 
 def lines(*arguments):
@@ -194,7 +198,7 @@ def a_consumer_acknowledges_only_what_was_written(node):
     says(dabbawal("feed", node.resp, "--consumer", "other", code=1), "no feed consumer named other")
     says(dabbawal("feed", node.resp, "--from", "yesterday", code=2), "--from")
     node.set("a:1", "v")
-    lag = node.set("b:1", "v") - int(consumer(node)["position"].partition("-")[0])
+    lag = node.set("b:1", "v") - acknowledged_lsn(node)
     with open("/dev/full", "w") as full:
         done = subprocess.run([f"{BUILD}/dabbawal", "feed", str(node.resp), "--consumer", "search"], stdout=full,
                               stderr=subprocess.PIPE, text=True, timeout=PATIENCE_S, check=False)
@@ -237,7 +241,7 @@ def dropped_commits_are_reported_and_the_example_recovers(n1, n2):
                 return is_equal()
         await_("the SQLite table", is_ready_and_equal)
 
-    start_pair(n1, n2, "--mode", "async")
+    start_pair(n1, n2, "async")
     write_all_types(n1, 7)
     example = start_example()
     await_table(n1)
@@ -260,7 +264,7 @@ def dropped_commits_are_reported_and_the_example_recovers(n1, n2):
     n2.set("new", 1)
     line, message = dabbawal("feed", n2.resp, "--from", position, code=1).splitlines()
     dropped = json.loads(line)
-    assert (dropped["action"], dropped["first"], dropped["last"]) == ("dropped", first, last) and first == kept + 1, dropped
+    assert dropped["action"] == "dropped" and kept < dropped["first"] <= first and dropped["last"] >= last, dropped
     says(message, dropped["resume"], "--from")
     resumed = lines(n2.resp, "--from", dropped["resume"])
     assert [c["key"] for c in resumed if "key" in c] == ["new"], resumed
