@@ -206,7 +206,8 @@ struct conn {
     atomic_uint_fast64_t active_ns; /* when the client last sent something */
   } shown;
   atomic_bool killed; /* asks the connection's loop to close it */
-  _Atomic(struct tracker *) tracker; /* notify/tracking.h; NULL: none. Another loop may create it for REDIRECT */
+  /* notify/tracking.h; NULL: none. Another loop may create it, for REDIRECT. */
+  _Atomic(struct tracker *) tracker;
 };
 
 /* ---- conn.c ---- */
