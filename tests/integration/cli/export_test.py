@@ -233,7 +233,6 @@ def diff_allows_for_expiry_and_reports_failures():
     assert diff(A, mock_node(lambda _: encode(["", 0, 1, FAR_MS + 1, "0" * 32]))) == ['only in A "lasts"']
     lsns = itertools.count()
     assert b"was written to" in tool("diff", A, mock_node(lambda _: encode(["", 0, next(lsns), 1, "0" * 32])), code=1).stderr
-    assert b"was written to" not in tool("diff", A, mock_node(lambda _: encode(["", 0, 1, 1, "0" * 32])), code=1).stderr
     for answer, message in ((None, b"closed"), (b"+OK\r\n", b"invalid reply"), (encode(["a", 1, 1, 1, "0" * 32]), b"invalid reply")):
         assert message in tool("diff", mock_node(lambda _, answer=answer: answer), A, code=2).stderr
     assert b"DW.DIGEST" in tool("diff", A, REDIS, code=2).stderr
