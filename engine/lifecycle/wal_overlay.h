@@ -20,9 +20,9 @@ struct wal_overlay {
   uint64_t node_id, last_owner; /* this directory's node; the node that began the store's last epoch, or 0 */
   bool follows;                 /* the node has become a follower since that epoch */
   uint64_t promised_epoch;
-  const char *lock;       /* path of the lock file that a running writer holds */
-  struct wal_pos applied; /* the writer's published position (applied_lsn_file.h); all zeros if none */
-  bool lags;              /* a delayed follower: nothing is read after `applied`, which may be inside a block */
+  const char *lock;          /* path of the lock file that a running writer holds */
+  struct wal_pos applied;    /* the writer's published position (applied_lsn_file.h); all zeros if none */
+  bool lags;                 /* a delayed follower: nothing is read after `applied`, which may be inside a block */
   struct epoch_list *epochs; /* gets the epochs that begin in the log; may be NULL */
   /* Results of wal_overlay_read. */
   struct wal_pos end; /* the last committed position */

@@ -10,9 +10,9 @@ struct retention_in {
   dw_lsn persisted, pinned; /* LSNs that the store has persisted and that followers still read; UINT64_MAX: no pin */
   bool keep_for_absent;     /* followers may reconnect, so retain_bytes and retain_ns apply */
   uint64_t retain_bytes, retain_ns, now_ns;
-  uint64_t lacking;       /* bytes to free from the log retained for disconnected followers and the archive */
-  dw_lsn archived;        /* the last archived LSN */
-  uint64_t archive_bytes; /* unarchived log is retained up to this log size; 0 if there is no archive */
+  uint64_t lacking;        /* bytes to free from the log retained for disconnected followers and the archive */
+  dw_lsn archived;         /* the last archived LSN */
+  uint64_t archive_bytes;  /* unarchived log is retained up to this log size; 0 if there is no archive */
   uint64_t consumer_bytes; /* this much of the newest log is retained for the change feed's named consumers */
 };
 dw_lsn retention_trim_lsn(const struct retention_in *); /* segments that end at or below the result may be deleted */
