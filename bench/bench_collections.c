@@ -97,14 +97,18 @@ OPERATION(xadd) {
 
 /* These keep the size of the collection. */
 OPERATION(push_and_pop) {
-  return lpush(out, index) + command(out, "ss", "RPOP", "list");
+  lpush(out, index);
+  return 1 + command(out, "ss", "RPOP", "list");
 }
 OPERATION(sadd_and_srem) {
   const uint64_t member = random_name();
-  return command(out, "ssm", "SREM", "set", member) + command(out, "ssm", "SADD", "set", member);
+  command(out, "ssm", "SREM", "set", member);
+  return 1 + command(out, "ssm", "SADD", "set", member);
 }
 OPERATION(zadd_and_pop) {
-  return command(out, "ssnm", "ZADD", "zset", serial + random_name(), names + serial) + (serial++, zpopmin(out, index));
+  serial++;
+  command(out, "ssnm", "ZADD", "zset", serial + random_name(), names + serial);
+  return 1 + zpopmin(out, index);
 }
 OPERATION(xadd_and_trim) {
   return command(out, "sssnssv", "XADD", "stream", "MAXLEN", names, "*", "job");
@@ -136,10 +140,12 @@ OPERATION(fill_stream) {
   return BULK;
 }
 OPERATION(pass_through_list) {
-  return add_bulk(out, "LPUSH", "list", "m", index) + command(out, "ssn", "RPOP", "list", (uint64_t)BULK);
+  add_bulk(out, "LPUSH", "list", "m", index);
+  return 1 + command(out, "ssn", "RPOP", "list", (uint64_t)BULK);
 }
 OPERATION(pass_through_zset) {
-  return fill_zset(out, index + names / BULK) + command(out, "ssn", "ZPOPMIN", "zset", (uint64_t)BULK);
+  fill_zset(out, index + names / BULK);
+  return 1 + command(out, "ssn", "ZPOPMIN", "zset", (uint64_t)BULK);
 }
 
 /* ---- cases ----------------------------------------------------------------------------------- */

@@ -124,7 +124,7 @@ static void append(uint32_t value_bytes) {
   n += varint32_put(head + n, (uint32_t)body.len);
   ck_assert_int_eq(buf_append(&payload, head, n), DW_OK);
   ck_assert_int_eq(buf_append(&payload, body.data, body.len), DW_OK);
-  struct block_header like = {.kind = BLOCK_COMMITS, .commit_count = 1, .need = {1, 2, 2, false, 0, 0}};
+  struct block_header like = {.kind = BLOCK_COMMITS, .commit_count = 1, .need = {1, 2, 2, false, 0, 0, false}};
   struct wal_block *b;
   ck_assert_int_eq(wal_block_create(&like, payload.data, payload.len, 0, &b), DW_OK);
   b->h.epoch = 1;

@@ -80,7 +80,7 @@ START_TEST(records_are_deleted_however_their_key_was_removed) {
   fill("live", 0, FIELDS);
   sweep_a_while();
   ck_assert_uint_eq(stored(NS_ELEMENTS), 2ull * RECORDS);
-  change_h(_i);
+  change_h((enum way)_i);
   sweep_a_while();
   ck_assert(stored(NS_ELEMENTS) == live * RECORDS && stored(NS_OWNERS) == live);
   const struct orphan_stats stats = orphan_stats_get(e);

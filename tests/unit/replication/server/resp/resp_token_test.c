@@ -97,8 +97,9 @@ END_TEST
 START_TEST(a_repeat_is_answered_in_the_protocol_of_the_client_that_asks) {
   static const char *const commands[] = {
       "GETDEL missing", "EVAL \"return {1, false, 'x', {map={a={double=1.5}}}, {set={b=true}}, {err='E'}}\" 0",
-      "EVAL \"redis.setresp(3) return {true, false, {big_number='12'}, {verbatim_string={format='txt', string='a'}}}\" "
-      "0"};
+      ("EVAL \"redis.setresp(3) return {true, false, {big_number='12'}, {verbatim_string={format='txt', "
+       "string='a'}}}\" "
+       "0")};
   if (_i / 2 && !has_lua()) return;
   const struct token t = new_token();
   for (int i = 0; i < 3; i++) {
