@@ -7,6 +7,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "engine/core/store_ref.h"
 #include "engine/read/prefetch.h"
 #include "engine/store/store.h"
 #include "replication/server/resp/io/io_pool.h"
@@ -94,6 +95,14 @@ static void put(const char *key, const char *val, size_t n) {
   ck_assert_int_eq(dw_put(engine(), NULL, key, strlen(key), val, n, NULL), DW_OK);
 }
 
+static uint64_t level0_files(void) {
+  struct store_health health = {0};
+  struct store_ref *ref = store_ref_get(engine());
+  ref->store->ops->health(ref->store, &health);
+  store_ref_put(ref);
+  return health.unmerged_files;
+}
+
 /* Key "kN" has the value N and is only in a table file. The key "hot" is in the write buffer. The server has one loop.
  */
 static void start(bool caches) {
@@ -115,6 +124,7 @@ static void start(bool caches) {
   put("z-empty", "", 0);
   put("z-pad", pad, sizeof pad);
   node_reopen(&cluster.node[0]);
+  AWAIT("the end of the compaction, whose reads would be held and counted", level0_files() < STORE_MERGE_FILES);
   put("first", "", 0); /* the first write after opening bypasses the write buffer */
   server_options.threads = 1;
   start_server();
