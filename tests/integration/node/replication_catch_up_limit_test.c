@@ -46,7 +46,8 @@ static void join_late(enum backlog backlog) {
   node_open(p);
   node_open(live);
   await_streaming(p, 1);
-  node_fill(p, 0, RECORDS, VALUE_BYTES);
+  /* A block is sent whole, so a backlog that was committed as one group would arrive in the first message. */
+  for (unsigned i = 0; i < RECORDS; i += RECORDS / 10) node_fill(p, i, RECORDS / 10, VALUE_BYTES);
   if (backlog == CHECKPOINT)
     AWAIT("a trimmed log", (node_fill(p, 0, 20, VALUE_BYTES), primary_status()->oldest_lsn > 1));
   node_open(late);
