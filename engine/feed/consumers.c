@@ -8,6 +8,7 @@
 #include "engine/feed/feeds.h"
 #include "engine/feed/position.h"
 #include "engine/read/consistency.h"
+#include "engine/read/read.h"
 #include "engine/txn/conditional_write.h"
 #include "wal/base/minmax.h"
 
@@ -120,11 +121,24 @@ static int scan_records(struct scan *s, struct store_snap *snap, uint64_t tag) {
   return rc;
 }
 
+static int copy_summary(void *summary, const char *val, size_t n) {
+  return decode_summary(summary, val, n);
+}
+
+/* Retention and the status ask several times a second, so a cluster without consumers pays only for one cached
+ * lookup. */
 static int scan_store(dw_engine *e, struct scan *s) {
   struct store_snap *snap;
+  struct summary summary = {0};
   if (engine_format(e) < BATCH_NEWER_BLOCK) return DW_OK;
   struct store_ref *ref = store_ref_get(e);
-  int rc = ref->store->ops->snap_create(ref->store, &snap);
+  struct read_plain plain = {.store = ref->store, .see = copy_summary, .arg = &summary};
+  int rc = ref->store->ops->look(ref->store, (const uint8_t[]){NS_CONSUMERS, 0}, 2, read_see_plain, &plain);
+  if (!summary.count) {
+    store_ref_put(ref);
+    return rc == DW_NOT_FOUND ? DW_OK : rc;
+  }
+  rc = ref->store->ops->snap_create(ref->store, &snap);
   if (rc == DW_OK) {
     rc = scan_records(s, snap, store_value_tag(ref->store));
     snap->ops->snap_destroy(snap);

@@ -10,10 +10,10 @@
 /* The key is not in memory, so the store's files must be read. */
 #define ASK_FILES (-1)
 
-/* The engine reads its own metadata only once, so it is not cached. The expiry hints of ttl.h are the exception. */
+/* The engine reads its own metadata only once, so it is not cached. Expiry hints and feed consumers are exceptions. */
 static bool is_for_cache(const struct front *f, const void *key, size_t klen) {
   const uint8_t *ns = key;
-  return f->cache && klen && (ns_is_database(*ns) || *ns == NS_ELEMENTS || *ns == NS_DEADLINES);
+  return f->cache && klen && (ns_is_database(*ns) || *ns == NS_ELEMENTS || *ns == NS_CONSUMERS || *ns == NS_DEADLINES);
 }
 
 /* Searches the memtables and then the row cache. Returns the result of `see`, DW_NOT_FOUND, or ASK_FILES. The order
