@@ -130,10 +130,11 @@ static int read_changes(struct session *s, struct feed_client *client) {
   for (;;) {
     const dw_change *change;
     int rc = feed_client_next(client, s->no_follow ? 0 : WAIT_MS, &change);
-    const bool done = s->no_follow && (rc == DW_TIMEOUT || rc == DW_NOT_FOUND);
+    const bool snapshot_ends = rc == DW_OK && change->kind == DW_CHANGE_SNAPSHOT_END;
+    const bool done = s->no_follow && (rc == DW_TIMEOUT || (snapshot_ends && !s->consumer));
     if (rc == DW_DIVERGED) return report_dropped(s, client);
-    if (rc == DW_OK && (rc = take_change(s, change)) == DW_OK && feed_client_has_more(client)) continue;
-    if (rc && rc != DW_TIMEOUT && !done) return write_lines(s) ? DW_IO : rc;
+    if (rc == DW_OK && (rc = take_change(s, change)) == DW_OK && !done && feed_client_has_more(client)) continue;
+    if (rc && rc != DW_TIMEOUT) return write_lines(s) ? DW_IO : rc;
     const bool idle = rc == DW_TIMEOUT;
     s->advanced |= idle;
     if ((rc = between_replies(s)) != DW_OK || done || interrupt_signal()) return rc;
@@ -195,8 +196,8 @@ static bool parse_arguments(int argc, char **argv, struct session *s) {
   s->has_position = from != NULL;
   if (database) s->options.databases = 1u << db;
   if (prefix) s->options.prefix = (dw_bytes){prefix, strlen(prefix)};
-  /* A consumer continues later, so its snapshot must have the expired keys that SNAPSHOT-ONLY omits. */
-  if (snapshot) s->options.flags = s->no_follow && !s->consumer ? DW_FEED_SNAPSHOT_ONLY : DW_FEED_SNAPSHOT;
+  /* The reader may continue later, so even with --no-follow it needs the expired keys that SNAPSHOT-ONLY omits. */
+  if (snapshot) s->options.flags = DW_FEED_SNAPSHOT;
   if (!snapshot) s->options.consumer = s->consumer;
   return feed_nodes_init(&s->nodes, node) == DW_OK || cli_wrong("feed", "%s", dw_last_error());
 }

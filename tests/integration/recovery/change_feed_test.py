@@ -221,6 +221,18 @@ def a_consumer_acknowledges_only_what_was_written(node):
     says(dabbawal("consumer", "list", node.resp), "no consumers")
 
 
+def a_snapshot_has_the_expired_keys_that_later_commits_may_renew(n1, n2):
+    """If the primary is so slow that it deletes the key before it is killed, the log and the snapshot still agree."""
+    start_pair(n1, n2, "async")
+    start = lines(n1.resp, "--snapshot")[-1]["position"]
+    n2.await_lsn("applied_lsn", n1.set("session", 1, px=300))
+    n1.end(kill=True)
+    await_("the expiry", lambda: not n2.redis.exists("session"))
+    snapshot = lines(n2.resp, "--snapshot")
+    logged = [c["action"] for c in lines(n2.resp, "--from", start) if "key" in c and c["lsn"] <= snapshot[-1]["lsn"]]
+    assert [c["key"] for c in snapshot if "key" in c] == (["session"] if logged == ["put"] else []), (logged, snapshot)
+
+
 def dropped_commits_are_reported_and_the_example_recovers(n1, n2):
     path = f"{n1.processes.dir}/copy.db"
 
@@ -272,4 +284,4 @@ def dropped_commits_are_reported_and_the_example_recovers(n1, n2):
 
 
 play(a_reader_rebuilds_the_data_after_kills_a_failover_and_a_gap, a_consumer_acknowledges_only_what_was_written,
-     dropped_commits_are_reported_and_the_example_recovers)
+     a_snapshot_has_the_expired_keys_that_later_commits_may_renew, dropped_commits_are_reported_and_the_example_recovers)
