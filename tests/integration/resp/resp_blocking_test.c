@@ -88,6 +88,7 @@ END_TEST
 
 START_TEST(test_a_client_gets_the_element_of_the_first_pipelined_push) {
   const int client = block(stranger(), "BLPOP q 0");
+  ANSWERS(fd, OK, "SET other 1"); /* after this, the log leader has seen the BLPOP */
   talk(fd, "*3\r\n$5\r\nLPUSH\r\n$1\r\nq\r\n$1\r\na\r\n*3\r\n$5\r\nLPUSH\r\n$1\r\nq\r\n$1\r\nb\r\n", ":1\r\n:1\r\n");
   ends_with(client, GOT("q", "a"));
 }
