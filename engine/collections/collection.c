@@ -14,10 +14,6 @@ enum { FLAG_LARGE = 1, FLAG_COMPLETE = 2 };
 
 #define METADATA_HEAD_BYTES (3 + (5 + COLLECTION_STATE_FIELDS) * VARINT64_BYTES)
 
-int collection_damaged(const struct collection *c) {
-  return dw_fail(DW_CORRUPT, "the stored %s is damaged", value_type_name(c->type));
-}
-
 int collection_check_size(const char *what, size_t n, size_t limit) {
   return n <= limit ? DW_OK : dw_fail(DW_INVALID, "a %s of %zu bytes is too large; the limit is %zu", what, n, limit);
 }

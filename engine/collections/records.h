@@ -4,6 +4,7 @@
 #define DW_ENGINE_COLLECTIONS_RECORDS_H
 
 #include "engine/collections/collection.h"
+#include "wal/base/status.h"
 
 #define RECORD_KEY_BYTES 1024u /* the longest key */
 
@@ -43,6 +44,9 @@ int keyspace_get(const struct keyspace *, uint8_t ns, struct slice key, struct v
 int collection_parse(struct collection *, const struct value_head *, struct slice *value);
 
 /* Returns DW_CORRUPT, with a message that the collection is damaged. */
-int collection_damaged(const struct collection *);
+static inline int collection_damaged(const struct collection *c) {
+  (void)dw_fail(DW_CORRUPT, "the stored %s is damaged", value_type_name(c->type));
+  return DW_CORRUPT;
+}
 
 #endif

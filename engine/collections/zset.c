@@ -62,7 +62,7 @@ int zset_put(struct collection *c, struct slice member, double score) {
 int zset_seek(struct tree_cursor *t, struct collection *c, double score, struct slice member, bool after,
               bool reverse) {
   struct buf key = {0};
-  int rc = make_key(&key, sortable(score) + (after && !member.data), member);
+  int rc = make_key(&key, sortable(score) + (after && !member.data), member.data ? member : (struct slice){0});
   if (rc == DW_OK && after && member.data) rc = buf_append(&key, "", 1);
   if (rc == DW_OK) rc = tree_seek(t, c, buf_slice(&key), reverse);
   buf_free(&key);

@@ -138,7 +138,7 @@ START_TEST(test_trimming_most_of_a_stream_keeps_the_rest_and_its_groups) {
   ANSWERS(fd, OK, "XGROUP CREATE s g 7997");
   ask(fd, "XREADGROUP GROUP g ann COUNT 2 STREAMS s >");
   ANSWERS(fd, ":1\r\n", "EXPIRE s 100000");
-  strcpy(before, ask(fd, "XREVRANGE s + - COUNT %u", kept));
+  snprintf(before, sizeof before, "%s", ask(fd, "XREVRANGE s + - COUNT %u", kept));
   ck_assert_int_eq(dw_status_get(cluster.node[0].e, &was), DW_OK);
   ck_assert_int_eq(strtol(ask(fd, "XTRIM s %s", trims[_i]) + 1, NULL, 10), 8000 - kept);
   ck_assert_int_eq(dw_status_get(cluster.node[0].e, &is), DW_OK);
