@@ -71,7 +71,7 @@ Unsupported = _kind(14, "Unsupported")
 Fenced = _kind(15, "Fenced")
 WouldBlock = _kind(16, "WouldBlock")
 Conflict = _kind(17, "Conflict")
-WrongType = _kind(18, "WrongType", TypeError)  # the key holds a hash, a list or another collection
+WrongType = _kind(32, "WrongType", TypeError)  # the key holds a hash, a list or another collection
 _KINDS = {kind.code: kind for kind in Error.__subclasses__()}
 
 

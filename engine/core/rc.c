@@ -21,8 +21,8 @@ const char *dw_rc_name(int rc) {
                                       "DW_FENCED",
                                       "DW_WOULD_BLOCK",
                                       "DW_CONFLICT",
-                                      "DW_WRONG_TYPE"};
-  if (rc < 0 || (unsigned)rc >= sizeof names / sizeof *names) return "DW_UNKNOWN";
+                                      [DW_WRONG_TYPE] = "DW_WRONG_TYPE"};
+  if (rc < 0 || (unsigned)rc >= sizeof names / sizeof *names || !names[rc]) return "DW_UNKNOWN";
   return names[rc];
 }
 

@@ -106,7 +106,9 @@ enum {
   DW_WOULD_BLOCK,          /* dw_write_try: there is no room in the queue now; nothing was queued */
   DW_CONFLICT,             /* exact writes: a condition does not hold, or others have changed what was read; nothing was done. What
                               stands in the way is committed */
-  DW_WRONG_TYPE            /* the key holds another type than the call needs, such as a hash for dw_get; nothing was done */
+  /* Released programs list the codes above by calling dw_rc_name until it says "DW_UNKNOWN", and expect to know them all.
+   * Newer codes therefore begin after a gap. Only data that those programs cannot create causes them. */
+  DW_WRONG_TYPE = 32       /* the key holds another type than the call needs, such as a hash for dw_get; nothing was done */
 };
 #endif
 

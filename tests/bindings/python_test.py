@@ -192,12 +192,10 @@ class Bindings(unittest.TestCase):
 
     def test_each_code_has_its_class(self):
         dabbawal._lib.dw_rc_name.restype = dabbawal.c_char_p
-        code = 1
-        while (name := dabbawal._lib.dw_rc_name(code).decode()) != "DW_UNKNOWN":
-            words = re.sub(r"(?<!^)([A-Z])", r"_\1", dabbawal._KINDS[code].__name__)
-            self.assertEqual(name, "DW_" + words.upper())
-            code += 1
-        self.assertEqual(len(dabbawal._KINDS), code - 1)
+        names = {code: name for code in range(1, 256) if (name := dabbawal._lib.dw_rc_name(code).decode()) != "DW_UNKNOWN"}
+        classes = {code: "DW_" + re.sub(r"(?<!^)([A-Z])", r"_\1", kind.__name__).upper() for code, kind in dabbawal._KINDS.items()}
+        self.assertEqual(names, classes)
+        self.assertNotIn(18, names, "released programs expect the consecutive codes to end at 17")
 
     def test_structures_are_those_of_the_header(self):
         structures = {

@@ -33,7 +33,7 @@ enum {
   DW_FENCED,
   DW_WOULD_BLOCK,
   DW_CONFLICT,
-  DW_WRONG_TYPE
+  DW_WRONG_TYPE = 32
 };
 #endif
 
