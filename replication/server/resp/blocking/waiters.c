@@ -1,7 +1,7 @@
 /* A loop's waiters, and all the ways in which they are released. See blocking.h.
  *
- * Whoever releases a client only sets the reason and notifies the loop. The loop then takes the write back from the
- * engine, or dispatches the read a last time. */
+ * The thread that releases a client only sets the reason and notifies the loop. The loop then cancels the waiting write
+ * in the engine, or dispatches the read one last time. */
 #include <stdlib.h>
 
 #include "replication/server/resp/acl_check.h"
