@@ -10,6 +10,7 @@
 #include <zstd.h>
 #include <zstd_errors.h>
 
+#include "wal/crypto/block_cipher.h"
 #include "wal/internal.h"
 
 /* Below this, a commit by itself, zstd's time is a sixth of the whole commit and saves less than the block's own
@@ -126,6 +127,7 @@ static int check_payload(size_t n) {
 static void describe(struct wal_block *b, const struct block_header *like, size_t n) {
   b->h = *like;
   b->h.flags &= BLOCK_FEATURES;
+  b->h.key_id = 0;
   if (!b->h.version) b->h.version = WAL_BLOCK_PLAIN;
   b->h.raw_bytes = (uint32_t)n;
 }
@@ -181,6 +183,30 @@ int wal_block_take(const struct block_header *like, uint8_t *memory, size_t n, i
   return DW_OK;
 }
 
+int wal_block_encrypt(struct block_encryptor *encryptor, struct wal_block **block) {
+  struct wal_block *plain = *block;
+  const uint8_t *payload = plain->bytes + WAL_BLOCK_HEADER_BYTES;
+  const size_t stored = (size_t)plain->h.stored_bytes + WAL_SEAL_BYTES;
+  struct wal_block *b = block_new(WAL_BLOCK_HEADER_BYTES + align8(stored));
+  if (!b) return dw_fail_nomem(stored);
+  b->h = plain->h;
+  b->h.version = WAL_BLOCK_FEATURED;
+  b->h.flags |= BLOCK_SEALED | BLOCK_FEATURE_ENCRYPTION;
+  b->h.key_id = encryptor->key_id;
+  b->h.stored_bytes = (uint32_t)stored;
+  const int rc = block_encrypt(encryptor, &b->h, payload, b->bytes + WAL_BLOCK_HEADER_BYTES);
+  if (rc) {
+    wal_block_unref(b);
+    return rc;
+  }
+  finish(b, b->h.codec, stored);
+  const uint8_t *raw = b->h.codec == BLOCK_RAW ? payload : plain->raw;
+  if (raw && (b->raw = malloc(b->h.raw_bytes))) memcpy(b->raw, raw, b->h.raw_bytes); /* else readers decrypt */
+  wal_block_unref(plain);
+  *block = b;
+  return DW_OK;
+}
+
 int wal_block_parse(const void *bytes, size_t n, struct wal_block **out) {
   struct block_header h;
   if (n < WAL_BLOCK_HEADER_BYTES)
@@ -218,24 +244,11 @@ int wal_block_rebuild(const struct block_header *like, const struct hash128 *pre
   return rc;
 }
 
-int wal_block_raw(const struct wal_block *b, struct buf *scratch, const uint8_t **out, size_t *n) {
-  *n = b->h.raw_bytes;
-  if (b->raw) {
-    *out = b->raw;
-    return DW_OK;
-  }
-  if (b->h.flags & BLOCK_SEALED)
-    return dw_fail(DW_UNSUPPORTED,
-                   "the WAL block at LSN %llu is encrypted (key %llu), and this release cannot decrypt blocks",
-                   (unsigned long long)b->h.first_lsn, (unsigned long long)b->h.key_id);
-  const uint8_t *stored = b->bytes + WAL_BLOCK_HEADER_BYTES;
-  if (b->h.codec == BLOCK_RAW) {
-    *out = stored;
-    return DW_OK;
-  }
+static int decompress(const struct wal_block *b, const uint8_t *stored, size_t stored_bytes, struct buf *scratch,
+                      const uint8_t **out) {
   assert(b->h.raw_bytes <= WAL_MAX_RAW_BYTES); /* block_header_decode saw to it */
   /* A frame made by ZSTD_compressCCtx says how much it holds. Compared first, so that a lie costs no memory. */
-  unsigned long long says = ZSTD_getFrameContentSize(stored, b->h.stored_bytes);
+  unsigned long long says = ZSTD_getFrameContentSize(stored, stored_bytes);
   if (says != b->h.raw_bytes)
     return dw_fail(
         DW_CORRUPT,
@@ -246,7 +259,7 @@ int wal_block_raw(const struct wal_block *b, struct buf *scratch, const uint8_t 
   if (rc) return rc;
   ZSTD_DCtx *d = thread_dctx();
   if (!d) return dw_fail_nomem(b->h.raw_bytes);
-  size_t got = ZSTD_decompressDCtx(d, scratch->data, b->h.raw_bytes, stored, b->h.stored_bytes);
+  size_t got = ZSTD_decompressDCtx(d, scratch->data, b->h.raw_bytes, stored, stored_bytes);
   if (ZSTD_isError(got) && ZSTD_getErrorCode(got) == ZSTD_error_memory_allocation)
     return dw_fail_nomem(b->h.raw_bytes); /* the block is as good as ever */
   if (ZSTD_isError(got))
@@ -258,5 +271,29 @@ int wal_block_raw(const struct wal_block *b, struct buf *scratch, const uint8_t 
                    (unsigned long long)b->h.first_lsn, got, b->h.raw_bytes);
   scratch->len = got;
   *out = scratch->data;
+  return DW_OK;
+}
+
+static int decrypt(const struct wal_block *b, struct buf *scratch, const uint8_t **out) {
+  const size_t n = b->h.stored_bytes - WAL_SEAL_BYTES;
+  struct buf compressed = {0}, *plain = b->h.codec == BLOCK_RAW ? scratch : &compressed;
+  plain->len = 0;
+  int rc = buf_reserve(plain, n);
+  if (rc == DW_OK) rc = block_decrypt(&b->h, b->bytes + WAL_BLOCK_HEADER_BYTES, plain->data);
+  if (rc == DW_OK) {
+    plain->len = n;
+    *out = scratch->data;
+    if (plain == &compressed) rc = decompress(b, compressed.data, n, scratch, out);
+  }
+  buf_free(&compressed);
+  return rc;
+}
+
+int wal_block_raw(const struct wal_block *b, struct buf *scratch, const uint8_t **out, size_t *n) {
+  const uint8_t *stored = b->bytes + WAL_BLOCK_HEADER_BYTES;
+  *n = b->h.raw_bytes;
+  if (!b->raw && b->h.flags & BLOCK_SEALED) return decrypt(b, scratch, out);
+  if (!b->raw && b->h.codec != BLOCK_RAW) return decompress(b, stored, b->h.stored_bytes, scratch, out);
+  *out = b->raw ? b->raw : stored;
   return DW_OK;
 }

@@ -103,6 +103,7 @@ struct block_need {
 #define BLOCK_FEATURES 0xffffff00u
 #define BLOCK_FEATURE_MEMBERSHIP 0x100u /* the block holds one commit, which writes a membership record */
 #define BLOCK_FEATURE_COLLECTIONS 0x200u /* hashes, lists, sets, sorted sets and streams: engine/collections/ */
+#define BLOCK_FEATURE_ENCRYPTION 0x1000u /* the block is encrypted, or else it holds a key record: engine/encryption/ */
 #define WAL_BLOCK_FEATURED 3u           /* the version of a block that requires features */
 
 uint32_t block_features_known(void); /* the features of this release */
@@ -209,6 +210,7 @@ enum {
   NS_ELEMENTS = 14,   /* the records of large collections, by collection id */
   NS_OWNERS = 15,     /* the key that each large collection belongs to */
   NS_CONSUMERS = 16,  /* the positions of change feed consumers */
+  NS_KEYS = 35,       /* the wrapped data keys */
   NS_DATABASE_1 = 17  /* to 31: databases 1 to 15; database 0 is NS_USER */
 };
 #define DATABASES 16u

@@ -43,11 +43,17 @@ int wal_block_create(const struct block_header *like, const void *raw, size_t ra
 int wal_block_take(const struct block_header *like, uint8_t *memory, size_t raw_bytes, int level, struct wal_block **);
 #define WAL_TAKE_BYTES(raw_bytes) (WAL_BLOCK_HEADER_BYTES + align8(raw_bytes))
 
+/* Replaces *block, which is not appended yet, with an encrypted copy that keeps the raw payload in memory. Call
+ * block_encryptor_prepare (wal/crypto/block_cipher.h) first. After an error, *block is unchanged. */
+struct block_encryptor;
+int wal_block_encrypt(struct block_encryptor *, struct wal_block **block);
+
 /* Takes one block from untrusted bytes: rules 1 and 2 of format.h (n must be exactly the block). */
 int wal_block_parse(const void *bytes, size_t n, struct wal_block **);
 
 /* The raw payload: decompressed into *scratch if need be (grown, reused; cap raw_bytes checked against the
- * limit before any allocation). *out points into the block or scratch. */
+ * limit before any allocation). *out points into the block or scratch. An encrypted block needs its key in a key ring that
+ * is open in this process, or else the result is DW_BAD_KEY. */
 int wal_block_raw(const struct wal_block *, struct buf *scratch, const uint8_t **out, size_t *n);
 
 /* ---- opening ------------------------------------------------------------------------------- */

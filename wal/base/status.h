@@ -33,6 +33,7 @@ enum {
   DW_FENCED,
   DW_WOULD_BLOCK,
   DW_CONFLICT,
+  DW_BAD_KEY = 35,
   DW_WRONG_TYPE = 32
 };
 #endif
