@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/admission/admission_run.h"
 #include "engine/commit/drain.h"
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
@@ -44,6 +45,7 @@ size_t pipeline_memory(const dw_engine *e) {
 void pipeline_finish(dw_engine *e, struct write_request *r, int rc, struct request_list *done) {
   r->rc = rc;
   r->state = REQUEST_DONE;
+  if (r->admitted_cost) admission_leave(e, r);
   if (e->latency_stats.on) latency_stats_add_commit(e, r);
   if (rc == DW_OK)
     e->commits++;

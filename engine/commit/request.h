@@ -5,6 +5,7 @@
 
 #include <stdatomic.h>
 
+#include "engine/admission/admission.h"
 #include "engine/commit/batch.h"
 #include "engine/core/engine.h"
 #include "engine/txn/conditional_write.h"
@@ -27,6 +28,9 @@ struct write_request {
   struct wal_block *built;   /* the prebuilt block of a large write until the log leader takes it, or NULL */
   struct block_need need;
   uint64_t queued_ns, timeout_ns, deadline_ns;
+  enum write_priority priority;
+  uint32_t admitted_cost; /* 0 unless admission control counts the request */
+  uint64_t admitted_ns;
   enum request_state state;
   uint64_t number; /* sequence number for drain.c */
   dw_lsn lsn;

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/admission/admission_run.h"
 #include "engine/apply/apply.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/drain.h"
@@ -353,6 +354,7 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
                             .ext_bytes = b->ext_bytes,
                             .kind = b->kind,
                             .features = b->features,
+                            .priority = write_priority_of_thread,
                             .user = write_user(e),
                             .decide = x ? x->decide : NULL,
                             .plan = x ? x->arg : NULL};
@@ -365,7 +367,9 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
   if (pacing_active(&e->pacing)) pace_thread(e, &r);
 
   pthread_mutex_lock(&e->mu);
+  if (r.priority == PRIORITY_BULK) admission_delay(e, &r);
   rc = refuse_now(e, &r.need);
+  if (rc == DW_OK && r.priority) rc = admission_enter(e, &r);
   if (rc) {
     pthread_mutex_unlock(&e->mu);
     wal_block_unref(r.built);
@@ -379,7 +383,10 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
   if (r.need.durability != DW_DURABILITY_DISK) hold_cancel(&e->writers.hold);
   if (answered_soon(&r)) gather(e, &r);
   const uint32_t user = write_user_set(0); /* what it starts while it serves others is not his */
+  const enum write_priority priority = write_priority_of_thread;
+  write_priority_of_thread = PRIORITY_EXEMPT;
   serve(e, &r);
+  write_priority_of_thread = priority;
   write_user_set(user);
   if (r.built) wal_block_unref(r.built);
   rc = r.rc;
@@ -510,6 +517,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
                               .ext_bytes = b->ext_bytes,
                               .kind = b->kind,
                               .features = b->features,
+                              .priority = write_priority_of_thread,
                               .user = write_user(e),
                               .built = taken ? b->built : NULL,
                               .need = need,
@@ -530,6 +538,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
   pthread_mutex_lock(&e->mu);
   if (may_wait) rc = await_queue_space(e, &need, timeout_ns);
   if (!may_wait) rc = tries ? refuse_full(e, &need) : refuse_now(e, &need);
+  if (rc == DW_OK && r->priority) rc = admission_enter(e, r);
   if (rc == DW_OK) {
     drain_accepted(e, r);
     r->queued_ns = engine_now_ns(e);

@@ -115,6 +115,8 @@ struct writers {
   pthread_cond_t space_cond;     /* asynchronous ones: the queue has room again */
   const struct write_request *waiting; /* the queue's head can't be decided before this is applied: */
   dw_lsn waits_for;
+  struct admission admission;
+  _Atomic enum write_priority client_priority; /* read without mu */
 };
 
 /* By what right this node writes, and until when. All under mu but what says so. */

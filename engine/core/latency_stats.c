@@ -1,6 +1,7 @@
 /* See latency_stats.h. */
 #include "engine/core/latency_stats.h"
 
+#include "engine/admission/admission_run.h"
 #include "engine/core/internal.h"
 
 _Static_assert(DW_SYNC - DW_ASYNC + 1 == LATENCY_MODES, "a histogram for each mode");
@@ -21,9 +22,14 @@ void latency_stats_read(dw_engine *e, struct latency_snapshot *out) {
   const struct latency_stats *m = &e->latency_stats;
   pthread_mutex_lock(&e->mu);
   const struct store_health store = e->trouble.health;
+  const double saturation = admission_saturation(e);
+  uint64_t refusals = 0;
+  for (unsigned i = 0; i < PRIORITY_COUNT; i++) refusals += e->writers.admission.refused[i];
   pthread_mutex_unlock(&e->mu);
   *out = (struct latency_snapshot){.block_hits = atomic_load_explicit(&m->blocks.hits, memory_order_relaxed),
                                    .block_misses = atomic_load_explicit(&m->blocks.misses, memory_order_relaxed),
+                                   .saturation = saturation,
+                                   .overload_refusals = refusals,
                                    .store_bytes = store.sst_bytes,
                                    .merge_backlog_bytes = store.merge_backlog_bytes,
                                    .unmerged_files = store.unmerged_files,

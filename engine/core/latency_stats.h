@@ -32,6 +32,8 @@ void latency_stats_add_commit(dw_engine *, const struct write_request *); /* Req
 struct latency_snapshot {
   struct latency_counts commits[LATENCY_MODES], applies, syncs;
   uint64_t block_hits, block_misses;
+  double saturation; /* engine/admission/admission_run.h */
+  uint64_t overload_refusals;
   uint64_t store_bytes, merge_backlog_bytes, unmerged_files, block_cache_bytes; /* from the last poll of the store */
   uint64_t pacing_rate, pacing_delays;                                          /* engine/store/write_pacing.h */
 };

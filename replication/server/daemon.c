@@ -21,6 +21,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "engine/admission/admission_run.h"
 #include "engine/apply/delay.h"
 #include "engine/core/live_options.h"
 #include "engine/lifecycle/identity.h"
@@ -556,6 +557,7 @@ static int apply_settings(void *arg, const struct config *c) {
                                                      .tracking_max_keys = c->tracking_max_keys,
                                                      .script_timeout_ms = c->script_timeout_ms,
                                                      .script_memory = c->script_memory});
+  engine_set_overload_target(d->engine, c->overload_target_ms);
   if (d->http) http_server_tune(d->http, c->max_staleness_ms, c->open_metrics);
   if (d->failover)
     failover_run_tune(d->failover,
@@ -573,6 +575,7 @@ static const char *option_override(void *arg, const char *option) {
 }
 
 static void begin_running(struct daemon *d) {
+  engine_set_overload_target(d->engine, d->c.overload_target_ms);
   live_config_begin(d->live_config, &(struct live_config_hooks){.apply = apply_settings,
                                                                 .override = option_override,
                                                                 .arg = d,

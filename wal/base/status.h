@@ -34,7 +34,8 @@ enum {
   DW_WOULD_BLOCK,
   DW_CONFLICT,
   DW_BAD_KEY = 35,
-  DW_WRONG_TYPE = 32
+  DW_WRONG_TYPE = 32,
+  DW_OVERLOADED = 34
 };
 #endif
 

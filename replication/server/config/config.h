@@ -53,6 +53,7 @@ struct config {
   uint64_t max_staleness_ms; /* 0: no bound */
   uint32_t max_clients, resp_threads;
   uint32_t script_timeout_ms, login_ms;
+  uint32_t overload_target_ms; /* 0: admission control is off */
   uint64_t script_memory;
   uint32_t keyspace_events; /* enum event_class */
   uint64_t tracking_max_keys;

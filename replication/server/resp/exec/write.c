@@ -13,6 +13,7 @@
 
 #include <stdlib.h>
 
+#include "engine/admission/admission_run.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/write_user.h"
 #include "engine/core/engine.h"
@@ -188,7 +189,9 @@ static int send_it(struct conn *c, struct pending_write *p, dw_batch *batch, enu
 static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
   int rc = p->token.source ? engine_format_ahead(c->s->e, false) : DW_OK;
   write_user_set(auth_user_id(c));
+  if (!p->waiter) write_priority_of_thread = engine_client_priority(c->s->e); /* waiting for keys is not latency */
   if (rc == DW_OK) rc = send_it(c, p, batch, kind);
+  write_priority_of_thread = PRIORITY_EXEMPT;
   write_user_set(0);
   if (rc) { /* refused at once: certainly not done. The dispatcher queues this behind what is in flight */
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
