@@ -423,3 +423,34 @@ groups:
           summary: "{{ $labels.cluster }}: {{ $labels.instance }} cannot write its audit log."
           action: The NO AUDIT line of dabbawal status shows the reason.
           runbook: docs/operations/logs.md#audit-user-activity
+
+      - alert: DabbawalWritesSaturated
+        expr: avg_over_time(dabbawal_write_saturation_ratio[5m]) > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the write latency of {{ $labels.instance }} is close to --overload-target, or above it."
+          action: Move reads to followers, use a faster disk, or split the data over several clusters.
+          runbook: docs/operations/overload.md#alerts
+
+      - alert: DabbawalErrorRate
+        expr: >-
+          sum by (cluster) (rate(dabbawal_resp_errors_total[5m])) / sum by (cluster) (rate(dabbawal_resp_commands_total[5m])) > 0.05
+          and sum by (cluster) (rate(dabbawal_resp_errors_total[5m])) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: more than 5% of the Redis commands fail."
+          action: INFO errorstats shows which errors occur.
+          runbook: docs/operations/overload.md#alerts
+
+      - alert: DabbawalVolumeFell
+        expr: >-
+          sum by (cluster) (rate(dabbawal_resp_commands_total[5m])) < 0.5 * sum by (cluster) (rate(dabbawal_resp_commands_total[1h] offset 5m))
+          and sum by (cluster) (rate(dabbawal_resp_commands_total[1h] offset 5m)) > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the cluster receives less than half as many commands as in the hour before."
+          action: Check that the applications are running and can connect.
+          runbook: docs/operations/overload.md#alerts

@@ -714,3 +714,24 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalConsumerBehind", alertstate="firing", severity="warning", cluster="shop", consumer="slow"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalConsumerBehind", alertstate="firing", severity="warning", cluster="shop", consumer="gone"}'}
+
+  - name: one cluster is overloaded, and another loses its clients
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_write_saturation_ratio{cluster="shop", instance="db1"}', values: 0.2x60 1x20}
+      - {series: 'dabbawal_resp_commands_total{cluster="shop", instance="db1"}', values: 0+6000x80}
+      - {series: 'dabbawal_resp_errors_total{cluster="shop", instance="db1"}', values: 0x60 600+600x19}
+      - {series: 'dabbawal_resp_commands_total{cluster="other", instance="db9"}', values: 0+6000x60 360000x19}
+      - {series: 'up{cluster="other", instance="db9", job="dabbawal"}', values: 1x80}
+      - {series: 'dabbawal_writable{cluster="other", instance="db9"}', values: 1x80}
+    alert_rule_test:
+      - {alertname: DabbawalWritesSaturated, eval_time: 62m, exp_alerts: []}
+      - {alertname: DabbawalErrorRate, eval_time: 62m, exp_alerts: []}
+      - {alertname: DabbawalVolumeFell, eval_time: 62m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 78m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalWritesSaturated", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalErrorRate", alertstate="firing", severity="warning", cluster="shop"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalVolumeFell", alertstate="firing", severity="warning", cluster="other"}'}

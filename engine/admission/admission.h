@@ -26,7 +26,8 @@ enum write_priority { PRIORITY_EXEMPT, PRIORITY_BULK, PRIORITY_NORMAL, PRIORITY_
 struct admission {
   uint64_t target_ns; /* 0: ADMISSION_DEFAULT_TARGET_NS */
   double debt;        /* compaction debt: 0 if there is none, 1 if the store is about to stop writes */
-  uint64_t window;    /* 0: no limit */
+  _Atomic uint64_t overloaded_until_ns; /* for the driver, which reads it without a lock */
+  uint64_t window;                      /* 0: no limit */
   uint64_t in_flight[PRIORITY_COUNT], total;
   uint64_t latency_ns;                            /* the mean of the last interval */
   uint64_t began_ns, sum_ns, samples, peak;       /* of the current interval; `peak` is the highest `total` */

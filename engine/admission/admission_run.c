@@ -6,6 +6,7 @@
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
+#define OVERLOADED_NS 1000000000ull
 #define IDLE_NS 5000000000ull /* an idle engine's last measurement is out of date after this */
 
 _Thread_local enum write_priority write_priority_of_thread;
@@ -33,9 +34,11 @@ static double compaction_debt(const struct store_health *h) {
 int admission_enter(dw_engine *e, struct write_request *r) {
   struct admission *a = &e->writers.admission;
   a->debt = compaction_debt(&e->trouble.health);
-  if (!admission_allows(a, r->priority))
+  if (!admission_allows(a, r->priority)) {
+    a->overloaded_until_ns = engine_now_ns(e) + OVERLOADED_NS;
     return dw_fail(DW_OVERLOADED, "retry-after-ms=%u nothing was written: the primary is overloaded; try again later",
                    admission_refuse(a, r->priority));
+  }
   r->admitted_cost = admission_cost(r->body_bytes);
   r->admitted_ns = engine_now_ns(e);
   admission_started(a, r->priority, r->admitted_cost);
@@ -52,6 +55,11 @@ void admission_delay(dw_engine *e, const struct write_request *r) {
 void admission_leave(dw_engine *e, struct write_request *r) {
   admission_finished(&e->writers.admission, r->priority, r->admitted_cost, r->admitted_ns, engine_now_ns(e));
   r->admitted_cost = 0;
+}
+
+bool engine_overloaded(dw_engine *e) {
+  const uint64_t until = e->writers.admission.overloaded_until_ns;
+  return until && engine_now_ns(e) < until;
 }
 
 double admission_saturation(dw_engine *e) {

@@ -23,6 +23,9 @@ int admission_enter(dw_engine *, struct write_request *);
 void admission_delay(dw_engine *, const struct write_request *);
 void admission_leave(dw_engine *, struct write_request *); /* For an admitted request that is answered. Requires mu. */
 
+/* Returns true if this node has refused a write within the last second. Any thread; takes no lock. */
+bool engine_overloaded(dw_engine *);
+
 /* Returns the recent latency of writes, divided by the target. Requires mu. */
 double admission_saturation(dw_engine *);
 

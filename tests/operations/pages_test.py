@@ -19,7 +19,8 @@ from hosts import SOURCE, Site, await_
 
 DATA = "/var/lib/dabbawal/shop"
 CONF = "/etc/dabbawal/shop.conf"
-TESTED_ELSEWHERE = {"role-change-hook": "tests/integration/failover/role_hook_test.py", "two-sites": "tests/operations/two_sites_test.py"}
+TESTED_ELSEWHERE = {"overload": "tests/unit/engine/admission/engine_admission_test.c",
+                    "role-change-hook": "tests/integration/failover/role_hook_test.py", "two-sites": "tests/operations/two_sites_test.py"}
 
 
 def back_to_db1(site):

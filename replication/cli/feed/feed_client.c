@@ -52,9 +52,9 @@ static bool begins_with(const char *text, const char *start) {
 }
 
 static int code_of(const char *error) {
-  static const char *const temporary[] = {"NOFEED",     "UNBLOCKED", "LOADING",        "STALE",
-                                          "OOM",        "IOERR",     "TIMEOUT",        "TRYAGAIN",
-                                          "NOREPLICAS", "NOSPACE",   "ERR max number", "INDOUBT"};
+  static const char *const temporary[] = {"NOFEED",         "UNBLOCKED", "LOADING",   "STALE",      "OOM",
+                                          "IOERR",          "TIMEOUT",   "TRYAGAIN",  "NOREPLICAS", "NOSPACE",
+                                          "ERR max number", "INDOUBT",   "OVERLOADED"};
   if (begins_with(error, "DROPPED")) return DW_DIVERGED;
   if (begins_with(error, "BEHIND")) return DW_STALE;
   if (begins_with(error, "NOCONSUMER")) return DW_NOT_FOUND;
