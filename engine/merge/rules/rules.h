@@ -1,0 +1,108 @@
+/* The merge rules: how a local write changes a merge record (record.h), and which value a record shows. */
+#ifndef DW_ENGINE_MERGE_RULES_RULES_H
+#define DW_ENGINE_MERGE_RULES_RULES_H
+
+#include "engine/merge/rules/record.h"
+
+/* The numbers are stored. */
+enum merge_rule_kind {
+  MERGE_LWW = 0,
+  MERGE_PREFER = 1,
+  MERGE_HOME = 2, /* the caller refuses writes in other clusters. After a forced move, conflicts resolve as with lww */
+  MERGE_COUNTER = 3,
+  MERGE_SET = 4,  /* for the record of one member */
+  MERGE_HASH = 5, /* for the record of one field */
+  MERGE_BOUNDED = 6,
+  MERGE_SCRIPT = 7
+};
+
+struct merge_rule {
+  enum merge_rule_kind kind;
+  uint64_t cluster; /* the preferred cluster, the home, or the cluster that runs the resolver */
+};
+
+/* A local write may not move a counter further from 0 than this. The margin keeps the sum within 64 bits when up to 15
+ * clusters write concurrently. */
+#define MERGE_COUNTER_MAX ((int64_t)1 << 58)
+
+/* ---- local writes ---------------------------------------------------------------------------------- */
+
+struct merge_writer {
+  struct merge_origin origin;
+  dw_lsn lsn;      /* of the commit. One commit may update a record several times */
+  uint64_t time;   /* from hybrid_clock_next. An update raises it above the times in the record */
+  uint64_t now_ms; /* decides whether a counter has expired */
+};
+
+enum merge_update_kind {
+  MERGE_PUT,          /* uses type, value and deadline_ms. SET on a counter cancels the increments that it has seen */
+  MERGE_DELETE,       /* DEL, HDEL, SREM and FLUSHDB */
+  MERGE_EXPIRE,       /* the sweep's delete. Unlike MERGE_DELETE, it never wins over a concurrent write */
+  MERGE_ADD,          /* uses delta and deadline_ms (the key's expiry time after the write); counter and bounded only */
+  MERGE_SET_DEADLINE, /* EXPIRE or PERSIST on a counter, which keeps its increments. Other rules use MERGE_PUT */
+};
+
+struct merge_update {
+  enum merge_update_kind kind;
+  uint8_t type; /* VALUE_* */
+  const void *value;
+  size_t vlen;
+  uint64_t deadline_ms;
+  int64_t delta;
+};
+
+/* Applies a local write. These errors have a message for the user and leave the record unchanged:
+ *   DW_UNSUPPORTED  the rule cannot merge this write: SET or a TTL on `bounded`, or DEL while it has stock
+ *   DW_WRONG_TYPE   a `counter` is set to a collection
+ *   DW_INVALID      a `counter` is set to something that is not an integer, or would pass MERGE_COUNTER_MAX
+ *   DW_CONFLICT     this cluster's share of a `bounded` stock is too small */
+int merge_update(struct merge_record *, const struct merge_rule *, const struct merge_writer *,
+                 const struct merge_update *);
+
+/* ---- the visible value ----------------------------------------------------------------------------- */
+
+#define MERGE_NUMBER_BYTES 21u
+
+struct merge_visible {
+  bool exists; /* true also if the expiry time has passed */
+  uint8_t type;
+  uint64_t deadline_ms;
+  const uint8_t *value; /* points into the record's bytes or into `text`, so do not copy this struct */
+  size_t vlen;
+  const struct merge_entry *source; /* the version whose value this is, or NULL if the value was computed */
+  char text[MERGE_NUMBER_BYTES];
+};
+
+void merge_visible(const struct merge_record *, const struct merge_rule *, struct merge_visible *);
+/* Returns the version that wins, which may be a tombstone, or NULL if the record has no version. */
+const struct merge_entry *merge_winner(const struct merge_record *, const struct merge_rule *);
+/* Returns true if the entry holds a value that lost to `winner` and differs from it. Values must be attached. */
+bool merge_is_loser(const struct merge_entry *, const struct merge_entry *winner);
+/* Returns the next value that loses in `after` and did not already lose in `before`, or NULL. These belong in the
+ * conflict log. Start with *at = 0. */
+const struct merge_entry *merge_next_new_loser(const struct merge_record *before, const struct merge_record *after,
+                                               const struct merge_rule *, uint32_t *at);
+/* Returns true if the record has concurrent versions that differ, counting tombstones. */
+bool merge_has_conflict(const struct merge_record *, const struct merge_rule *);
+
+/* ---- garbage collection ---------------------------------------------------------------------------- */
+
+/* Returns true if the origin has ended, all clusters have all its changes, and all writes that they made before they
+ * had them have arrived here. */
+typedef bool (*merge_retired_fn)(void *arg, struct merge_origin);
+
+/* Shrinks a record that is stable: every cluster has seen all of it, and their earlier writes have arrived here. Drops
+ * the losing versions, and the entries of retired origins that no longer affect the value. The visible value stays the
+ * same. It keeps the conflicts of `script`, which the resolver still needs. Returns true if the record has changed. */
+bool merge_prune(struct merge_record *, const struct merge_rule *, merge_retired_fn, void *arg);
+/* Returns true if a stable record may be deleted, because it shows no value and holds no shares. */
+bool merge_can_drop(const struct merge_record *, const struct merge_rule *);
+/* Moves the sums of retired origins to the writer, so that merge_prune can drop them later. This is a local write that
+ * must be replicated; it keeps the visible value. Two folds of one record must never be concurrent, so call it only
+ * when all earlier origins of this cluster are retired, and for `counter` in only one cluster (such as the one with the
+ * lowest id). For `bounded`, each cluster folds its own origins. The record points into `text` afterwards. Returns
+ * DW_NOT_FOUND if there is nothing to fold. */
+int merge_fold(struct merge_record *, const struct merge_rule *, const struct merge_writer *, merge_retired_fn,
+               void *arg, char text[MERGE_NUMBER_BYTES]);
+
+#endif
