@@ -275,6 +275,10 @@ static int decompress(const struct wal_block *b, const uint8_t *stored, size_t s
 }
 
 static int decrypt(const struct wal_block *b, struct buf *scratch, const uint8_t **out) {
+  if (!(b->h.flags & BLOCK_FEATURE_ENCRYPTION))
+    return dw_fail(DW_UNSUPPORTED,
+                   "the WAL block at LSN %llu is encrypted (key %llu) in a way that only a newer release can read",
+                   (unsigned long long)b->h.first_lsn, (unsigned long long)b->h.key_id);
   const size_t n = b->h.stored_bytes - WAL_SEAL_BYTES;
   struct buf compressed = {0}, *plain = b->h.codec == BLOCK_RAW ? scratch : &compressed;
   plain->len = 0;

@@ -70,8 +70,9 @@ struct run {
 
 /* By itself a small block shrinks little, and what is compressed already can't be packed any more with those before it
  * on its way to the followers. What is too large for a pack zstd shrinks nearly as well alone, and the log on disk is
- * the smaller. */
+ * the smaller. Encrypted blocks are never packed. */
 static int level_for(const dw_engine *e, size_t bytes) {
+  if (atomic_load_explicit(&e->encryption.log_key, memory_order_relaxed)) return e->tuned.zstd_level;
   return e->opt.listen && WAL_BLOCK_HEADER_BYTES + bytes <= WAL_PACK_BLOCK_BYTES ? 0 : e->tuned.zstd_level;
 }
 
@@ -291,9 +292,19 @@ static void hold_next(dw_engine *e, uint64_t now) {
   if (e->writers.hold.target && e->writers.queue.head) request_notify(e->writers.queue.head); /* becomes the timer */
 }
 
-static int append(dw_engine *e, struct wal_block **blocks, size_t n, uint64_t epoch, dw_lsn commit) {
+static int append_as_is(dw_engine *e, struct wal_block **blocks, size_t n, uint64_t epoch, dw_lsn commit) {
   const int rc = wal_append(e->wal, blocks, n, epoch, commit);
   return rc == DW_NO_SPACE && reserve_borrow(e, blocks, n) ? wal_append(e->wal, blocks, n, epoch, commit) : rc;
+}
+
+static int append(dw_engine *e, struct run *runs, struct wal_block **blocks, size_t n, uint64_t epoch, dw_lsn commit) {
+  if (!e->encryption.ring) return append_as_is(e, blocks, n, epoch, commit);
+  uint64_t log_key = atomic_load(&e->encryption.log_key);
+  int rc = encryption_encrypt_blocks(e, blocks, n, &log_key);
+  for (size_t i = 0; i < n; i++) runs[i].block = blocks[i];
+  if (rc == DW_OK) rc = append_as_is(e, blocks, n, epoch, commit);
+  if (rc == DW_OK) atomic_store(&e->encryption.log_key, log_key);
+  return rc;
 }
 
 #define RUNS_MAX 64
@@ -360,7 +371,7 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   while (built < n && (rc = run_block(e, &runs[built], wall)) == DW_OK) blocks[built] = runs[built].block, built++;
   if (rc == DW_OK && deletes_only) rc = reserve_admit(e, blocks, n);
   disk_begin_at(e, DISK_APPEND, start);
-  if (rc == DW_OK && n) rc = append(e, blocks, n, epoch, commit);
+  if (rc == DW_OK && n) rc = append(e, runs, blocks, n, epoch, commit);
   disk_end(e, DISK_APPEND);
   if (rc == DW_NO_SPACE) {
     (void)disk_space_refused(e, rc, true);

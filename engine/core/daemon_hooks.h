@@ -11,6 +11,7 @@
 
 #include "dabbawal.h"
 #include "wal/base/hash.h"
+#include "wal/crypto/master_key.h"
 
 void cluster_id_protect(struct hash128 *); /* Marks a randomly generated id as protected. */
 bool cluster_id_is_protected(const struct hash128 *);
@@ -36,6 +37,7 @@ struct daemon_hooks {
   const struct memory_plan *memory; /* Includes the daemon's own parts. If NULL, the engine makes its own plan. */
   const char *preferred_region;     /* Where the primary should be, for the status. May be NULL. */
   const char *advertise;            /* The address at which other nodes reach `listen`. May be NULL. */
+  struct key_source key_source;     /* Where the master key comes from. May be empty. */
 };
 
 /* These use the engine's hooks. Without hooks, any cluster may be joined and there are no warnings. */

@@ -50,6 +50,7 @@ struct replication_ops {
   void (*last_failover)(void *ctx, dw_failover *); /* May be NULL. */
 };
 
+struct key_source;
 struct engine_config {
   struct env *env;               /* NULL: env_posix() */
   const struct store_ops *store; /* NULL: store_front(), without threads store_rocksdb() */
@@ -62,6 +63,7 @@ struct engine_config {
   uint8_t reads;  /* the newest format that it reads, to play an earlier release in a cluster of several; 0: ENGINE_READS */
   uint32_t features; /* likewise the BLOCK_FEATURE_* flags that it supports, if it reads format 3; 0: those of this release */
   size_t replay_bytes; /* of the log, that a replay at open puts into the store at once, about; 0: 64 MiB */
+  const struct key_source *key_source; /* of the master key; copied. NULL: the one of `host`, or none */
 };
 
 /* Formats of log, store and checkpoints together; docs/operations/deploy/upgrading.md. 1: the first release. */

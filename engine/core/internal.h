@@ -61,6 +61,7 @@
 #include "engine/core/latency_stats.h"
 #include "engine/core/live_options.h"
 #include "engine/core/memory_plan.h"
+#include "engine/encryption/encryption.h"
 #include "engine/lifecycle/identity.h"
 #include "engine/maintenance/archive_hooks.h"
 #include "engine/membership/membership_state.h"
@@ -220,6 +221,7 @@ struct dw_engine {
   struct tenure tenure;   /* only engine/role/ changes it */
   bool apply_busy;        /* mu; a thread holds the apply role. Only engine/apply/ changes it */
   struct membership_state membership; /* only engine/membership/ changes it */
+  struct encryption encryption;
   struct trouble trouble;
   struct log_users log_users;
   struct archiving archiving;

@@ -26,6 +26,9 @@ int features_check(dw_engine *, uint32_t feature);
  * Does not block. Errors: those of engine_upgrade_async. */
 int features_force_format_2(dw_engine *);
 
+/* Upgrades a new cluster to format 2 while its primary opens, without waiting for followers. Errors: dw_write's. */
+int features_upgrade_empty_log(dw_engine *);
+
 /* Marks the batch as requiring `feature` (dw_batch.features). If the feature is not enabled yet, also adds the
  * operations that enable it. The cluster must be at format 2 or later. Does not check the other nodes. Errors:
  * DW_UNSUPPORTED, DW_NO_MEMORY; discard the batch after an error. */

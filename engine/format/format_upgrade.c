@@ -65,10 +65,10 @@ static int build_upgrade(dw_engine *e, dw_batch *b) {
   return rc;
 }
 
-static int write_upgrade(dw_engine *e, dw_lsn *lsn) {
+static int write_upgrade(dw_engine *e, const dw_write_options *options, dw_lsn *lsn) {
   dw_batch b = {0};
   int rc = build_upgrade(e, &b);
-  if (rc == DW_OK) rc = dw_write(e, NULL, &b, lsn);
+  if (rc == DW_OK) rc = dw_write(e, options, &b, lsn);
   buf_free(&b.body);
   return rc;
 }
@@ -104,7 +104,7 @@ int engine_upgrade(dw_engine *e, bool finish, dw_lsn *lsn) {
   const bool entered = rc == DW_OK;
   if (rc == DW_OK) rc = wait_for_in_doubt_writes(e);
   if (rc == DW_OK && !done(e)) rc = check_nodes(e, finish);
-  if (rc == DW_OK && !done(e)) rc = write_upgrade(e, &step);
+  if (rc == DW_OK && !done(e)) rc = write_upgrade(e, NULL, &step);
   if (lsn) *lsn = step;
   if (rc == DW_OK && step)
     engine_log(e, DW_LOG_INFO,
@@ -164,6 +164,10 @@ int features_force_format_2(dw_engine *e) {
   static const dw_write_options alone = {.mode = DW_ASYNC};
   const int rc = enter(e, UPGRADE_STARTING);
   return rc ? rc : start_async(e, true, &(struct asked){.e = e, .options = &alone});
+}
+
+int features_upgrade_empty_log(dw_engine *e) {
+  return done(e) ? DW_OK : write_upgrade(e, &(dw_write_options){.mode = DW_ASYNC}, NULL);
 }
 
 int engine_format_ahead(dw_engine *e, bool may_wait) {

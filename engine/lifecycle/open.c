@@ -184,6 +184,8 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
   }
   free(lock);
   bool new = rc == DW_NOT_FOUND;
+  const int key_rc = rc == DW_OK || new ? encryption_open(e) : DW_OK; /* before anything changes */
+  if (key_rc) return key_rc;
   if (new) {
     save = true;
     rc = new_node(e);
@@ -210,6 +212,7 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
   if (rc == DW_OK && save) rc = node_file_save(e->env, e->dir, &e->node);
   if (rc == DW_OK && save) known_mark_new(e);
   if (rc == DW_OK && new) rc = copy_detect_open(e); /* behind NODE, without which nothing may stand there */
+  if (rc == DW_OK && new &&is_primary(e) && e->encryption.ring) rc = key_ring_generate(e->encryption.ring);
   bool delayed = false;
   if (rc == DW_OK) rc = node_dir_clean(e->env, e->dir, e->node.generation, &delayed);
   if (rc == DW_OK) rc = delay_open(e, delayed);
@@ -271,7 +274,11 @@ static int replay(dw_engine *e, dw_lsn commit) {
 /* Applies what is known to be committed, and puts the rest into the commit gate. */
 static int engine_replay(dw_engine *e, const struct wal_recovery *rec) {
   store_marker_at_genesis(&e->applied, &e->node.cluster_id);
-  int rc = membership_open(e, rec->block_flags & BLOCK_FEATURE_MEMBERSHIP);
+  uint64_t log_key = 0;
+  int rc = encryption_find(e, e->store->store, rec->block_flags & BLOCK_FEATURE_ENCRYPTION ? e->wal : NULL, &e->applied,
+                           UINT64_MAX, &log_key);
+  atomic_store(&e->encryption.log_key, log_key);
+  if (rc == DW_OK) rc = membership_open(e, rec->block_flags & BLOCK_FEATURE_MEMBERSHIP);
   if (rc == DW_OK) rc = role_decide(e, rec);
   if (rc) return rc;
   role_forget_lack(e, &rec->end);
@@ -392,6 +399,7 @@ static int init_state(dw_engine *e) {
   pthread_mutex_init(&e->node_mu, NULL);
   pthread_mutex_init(&e->retire_mu, NULL);
   pthread_mutex_init(&e->upgrade_mu, NULL);
+  pthread_mutex_init(&e->encryption.change_mu, NULL);
   pthread_cond_init(&e->background.log.cond, NULL);
   pthread_cond_init(&e->background.apply.cond, NULL);
   pthread_cond_init(&e->moved_cond, NULL);
@@ -428,6 +436,8 @@ static void free_engine(dw_engine *e) {
   pthread_cond_destroy(&e->moved_cond);
   pthread_cond_destroy(&e->background.apply.cond);
   pthread_cond_destroy(&e->background.log.cond);
+  encryption_close(e);
+  pthread_mutex_destroy(&e->encryption.change_mu);
   pthread_mutex_destroy(&e->upgrade_mu);
   pthread_mutex_destroy(&e->retire_mu);
   pthread_mutex_destroy(&e->node_mu);
@@ -453,6 +463,7 @@ static int open_to_write(dw_engine *e, const char *const *own_files) {
   if (rc == DW_OK && e->threads) key_count_if_small(e);
   if (rc == DW_OK && e->threads) rc = background_start(e);
   if (rc == DW_OK && e->threads) key_count_await(e);
+  if (rc == DW_OK && e->threads) rc = encryption_start(e);
   return rc;
 }
 
@@ -476,6 +487,7 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
   if (!e) return dw_fail_nomem(sizeof *e);
   e->env = config && config->env ? config->env : env_posix();
   e->host = config ? config->host : NULL;
+  if (config) e->encryption.source = config->key_source || !e->host ? config->key_source : &e->host->key_source;
   e->latency_stats.on = e->host != NULL;
   e->threads = config ? config->threads : true;
   e->reads = config && config->reads ? config->reads : ENGINE_READS;

@@ -179,6 +179,7 @@ int open_to_read(dw_engine *e) {
   int rc = e->env->ops->exists(e->env, e->name, &there);
   if (rc == DW_OK && !there) rc = dw_fail(DW_NOT_FOUND, "%s does not exist", e->name);
   if (rc == DW_OK) rc = engine_hold_directory(e);
+  if (rc == DW_OK) rc = encryption_open(e);
   if (rc) return rc;
   if ((rc = open_with_retries(e))) return rc;
   if (parting_count(e))
@@ -187,9 +188,9 @@ int open_to_read(dw_engine *e) {
   return DW_OK;
 }
 
-int dw_open_read_only(const char *dir, const dw_options *opt, dw_engine **out) {
+static int open_read_only(const char *dir, const dw_options *opt, const struct key_source *key, dw_engine **out) {
   CANCEL_GUARD;
-  const struct engine_config config = {.read_only = true};
+  const struct engine_config config = {.read_only = true, .key_source = key};
   dw_options used;
   if (!out) return dw_fail(DW_INVALID, "dw_open_read_only: the output pointer must not be NULL");
   dw_options_init(&used);
@@ -200,4 +201,14 @@ int dw_open_read_only(const char *dir, const dw_options *opt, dw_engine **out) {
     used.log_arg = opt->log_arg;
   }
   return engine_open(dir, &used, &config, out);
+}
+
+int dw_open_read_only(const char *dir, const dw_options *opt, dw_engine **out) {
+  return open_read_only(dir, opt, NULL, out);
+}
+
+int dw_open_read_only_encrypted(const char *dir, const dw_options *opt, const dw_master_key *key, dw_engine **out) {
+  struct key_source source;
+  const int rc = key_source_of(key, &source);
+  return rc ? rc : open_read_only(dir, opt, &source, out);
 }

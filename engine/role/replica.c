@@ -112,9 +112,12 @@ int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
   uint32_t flags = 0;
   for (size_t i = 0; i < n; i++) flags |= blocks[i]->h.flags;
   rc = features_readable(e->supported_features, flags, "the received log");
+  uint64_t log_key = 0;
+  if (rc == DW_OK && flags & BLOCK_FEATURE_ENCRYPTION) rc = encryption_find_in(e, blocks, n, &log_key);
   if (rc == DW_OK) rc = reserve_epochs(e, blocks, n);
   if (rc == DW_OK) rc = membership_find_in(&e->node.cluster_id, blocks, n, &members);
   if (rc == DW_OK) rc = append_blocks(e, blocks, n, &members);
+  if (rc == DW_OK && log_key) atomic_store(&e->encryption.log_key, log_key);
   free(members.record);
   return rc;
 }
@@ -199,6 +202,9 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
   if (rc == DW_OK) rc = check_boundary(e, pos);
   if (rc == DW_OK && cuts_members)
     rc = membership_find(&e->node.cluster_id, e->store->store, e->wal, &e->applied, pos->lsn, &members);
+  uint64_t log_key = 0;
+  if (rc == DW_OK && e->encryption.ring)
+    rc = encryption_find(e, e->store->store, e->wal, &e->applied, pos->lsn, &log_key);
   if (rc == DW_OK) rc = parting_keep(e, p, NULL);
   if (rc == DW_OK) {
     wal_cursor_close(e->apply_cursor);
@@ -217,6 +223,7 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
     e->parting.parted = false;
     commit_log_truncated(e, pos->lsn);
     if (cuts_members) membership_swap(e, &members);
+    atomic_store(&e->encryption.log_key, log_key);
     e->known_commit = e->gate.commit; /* what was heard was about the dropped tail */
     e->tenure.epoch = pos->epoch;
     e->trouble.log_newer = false;       /* or it is met again */
@@ -309,6 +316,7 @@ struct install {
   uint64_t carried; /* bytes that the log holds beyond the store's boundary */
   struct epoch_list epochs;
   struct logged_record members;
+  uint64_t log_key;
   uint64_t time; /* no block that the store has is later */
   bool named;    /* NODE may name it */
 };
@@ -374,6 +382,7 @@ static int install_build(dw_engine *e, struct install *in, const struct wal_pos 
   if (rc == DW_OK) rc = parting_carry(e, pos, in->wal, &in->carried, &lacks);
   if (rc == DW_OK) rc = epochs_read(in->wal, pos, &in->epochs);
   if (rc == DW_OK) rc = membership_find(&in->node.cluster_id, store, in->wal, pos, UINT64_MAX, &in->members);
+  if (rc == DW_OK) rc = encryption_find(e, store, in->wal, pos, UINT64_MAX, &in->log_key);
   in->node.lacks_lsn = lacks.lsn;
   in->node.lacks_epoch = lacks.epoch;
   return rc;
@@ -435,6 +444,7 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
   in->epochs = old_epochs;
   e->node = in->node;
   membership_swap(e, &in->members);
+  atomic_store(&e->encryption.log_key, in->log_key);
   e->applied = *pos;
   e->stored_time = in->time;
   cluster_time_set_bound(e, in->time);

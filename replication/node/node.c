@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "replication/archive/bucket/bucket.h"
+#include "engine/encryption/encryption.h"
 #include "replication/archive/service.h"
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/node/node.h"
@@ -382,8 +383,7 @@ static int start_archiving(dw_engine *e, dw_engine **out) {
   return dw_fail_again(rc, &why);
 }
 
-int node_open_beside(const char *dir, const dw_options *opt, const char *const *own_files,
-                     const struct daemon_hooks *host, dw_engine **out) {
+static int open_node(const char *dir, const dw_options *opt, struct engine_config config, dw_engine **out) {
   if (!out) return dw_fail(DW_INVALID, "dw_open: the output pointer must not be NULL");
   dw_engine *e = NULL;
   struct block_source source = {0};
@@ -391,7 +391,8 @@ int node_open_beside(const char *dir, const dw_options *opt, const char *const *
   int rc = check_node_options(opt);
   const dw_options *as = rc == DW_OK ? as_told(env_posix(), dir, opt, &told) : opt;
   if (rc == DW_OK) rc = make_source(as, &source);
-  const struct engine_config config = {.threads = true, .source = &source, .own_files = own_files, .host = host};
+  config.threads = true;
+  config.source = &source;
   if (rc == DW_OK) rc = engine_open(dir, as, &config, &e);
   if (rc) {
     const struct dw_message why = dw_error_keep();
@@ -400,6 +401,20 @@ int node_open_beside(const char *dir, const dw_options *opt, const char *const *
   }
   rc = finish_open(e, opt, &told, &e);
   return rc ? rc : start_archiving(e, out);
+}
+
+int node_open_beside(const char *dir, const dw_options *opt, const char *const *own_files,
+                     const struct daemon_hooks *host, dw_engine **out) {
+  return open_node(dir, opt, (struct engine_config){.own_files = own_files, .host = host}, out);
+}
+
+int dw_open_encrypted(const char *dir, const dw_options *opt, size_t size, const dw_master_key *key, dw_engine **out) {
+  CANCEL_GUARD;
+  dw_options whole;
+  struct key_source source;
+  int rc = key_source_of(key, &source);
+  if (rc == DW_OK && opt) rc = options_whole(&whole, opt, size);
+  return rc ? rc : open_node(dir, opt ? &whole : NULL, (struct engine_config){.key_source = &source}, out);
 }
 
 int dw_close(dw_engine *e) {

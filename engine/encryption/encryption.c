@@ -1,0 +1,196 @@
+/* See encryption.h and dabbawal_encryption.h. */
+#include "engine/encryption/encryption.h"
+
+#include "engine/commit/batch_v2.h"
+#include "engine/core/internal.h"
+#include "engine/format/features.h"
+
+#define RECORD_NAME "ring"
+static const uint8_t record_key[] = {NS_KEYS, 'r', 'i', 'n', 'g'};
+
+int key_source_of(const dw_master_key *k, struct key_source *out) {
+  if (!k || (k->file != NULL) + (k->command != NULL) + (k->fn != NULL) != 1)
+    return dw_fail(DW_INVALID, "set exactly one of file, command and fn in dw_master_key");
+  *out = (struct key_source){.file = k->file, .command = k->command, .fn = k->fn, .arg = k->arg};
+  return DW_OK;
+}
+
+int encryption_open(dw_engine *e) {
+  struct key_ring *ring = NULL;
+  const int rc = key_ring_open(e->env, e->dir, !e->read_only, e->encryption.source, &ring);
+  if (key_source_set(e->encryption.source))
+    e->encryption.ring = ring;
+  else
+    key_ring_close(ring);
+  return rc;
+}
+
+void encryption_close(dw_engine *e) {
+  cipher_free(e->encryption.encryptor.cipher);
+  key_ring_close(e->encryption.ring);
+}
+
+static int no_master_key(void) {
+  return dw_fail(DW_BAD_KEY, "encryption needs the cluster's master key, but this node has none; restart it with "
+                             "--key-file or --key-command (dw_open_encrypted in the C API)");
+}
+
+struct search {
+  dw_engine *e;
+  uint64_t *log_key;
+  uint64_t master_id; /* of the last record found */
+};
+
+static int take_record(void *arg, const char *record, size_t n) {
+  struct search *s = arg;
+  struct key_ring *ring = s->e->encryption.ring;
+  int rc = ring ? key_ring_merge(ring, record, n) : no_master_key();
+  if (rc == DW_OK) rc = key_ring_peek(record, n, &s->master_id, s->log_key);
+  return rc;
+}
+
+static bool may_hold_record(const struct block_header *h) {
+  return (h->flags & (BLOCK_FEATURE_ENCRYPTION | BLOCK_SEALED)) == BLOCK_FEATURE_ENCRYPTION;
+}
+
+static int search_block(struct search *s, const struct wal_block *b) {
+  if (b->h.flags & BLOCK_SEALED)
+    return s->e->encryption.ring ? key_ring_check(s->e->encryption.ring, b->h.key_id) : no_master_key();
+  if (!may_hold_record(&b->h)) return DW_OK;
+  struct buf scratch = {0};
+  struct wal_commit c;
+  struct wal_op op;
+  const uint8_t *raw = NULL;
+  size_t n = 0, at = 0;
+  int rc = wal_block_raw(b, &scratch, &raw, &n);
+  while (rc == DW_OK && payload_next_commit(raw, n, &at, &c) == DW_OK)
+    for (size_t op_at = 0; rc == DW_OK && body_next_op(c.body, c.body_bytes, &op_at, &op) == DW_OK;)
+      if (op.type == OP_PUT && op.klen == sizeof record_key && memcmp(op.key, record_key, op.klen) == 0)
+        rc = take_record(s, (const char *)op.val, op.vlen);
+  buf_free(&scratch);
+  return rc;
+}
+
+int encryption_find_in(dw_engine *e, struct wal_block *const *blocks, size_t n, uint64_t *log_key) {
+  struct search s = {e, log_key, 0};
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < n; i++) rc = search_block(&s, blocks[i]);
+  /* The primary has another master key. This node has all data keys, so it can go on even if it cannot switch. */
+  if (rc == DW_OK && s.master_id && s.master_id != key_ring_master_id(e->encryption.ring) &&
+      key_ring_rewrap(e->encryption.ring))
+    engine_log(e, DW_LOG_WARN, "this node still uses its previous master key: %s", dw_last_error());
+  return rc;
+}
+
+int encryption_find(dw_engine *e, struct store *store, struct wal *wal, const struct wal_pos *from, dw_lsn upto,
+                    uint64_t *log_key) {
+  struct search s = {e, log_key, 0};
+  struct wal_cursor *cursor = NULL;
+  struct wal_block *block;
+  int rc = store->ops->look(store, record_key, sizeof record_key, take_record, &s);
+  if (rc == DW_NOT_FOUND) rc = DW_OK;
+  if (rc || !wal) return rc;
+  rc = wal_cursor_open(wal, from, &cursor);
+  while (rc == DW_OK && (rc = wal_cursor_next(cursor, upto, &block)) == DW_OK) {
+    rc = search_block(&s, block);
+    wal_block_unref(block);
+  }
+  wal_cursor_close(cursor);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+/* Membership records hold no user data, and tools read them without a key. */
+int encryption_encrypt_blocks(dw_engine *e, struct wal_block **blocks, size_t n, uint64_t *log_key) {
+  struct encryption *state = &e->encryption;
+  struct search s = {e, log_key, 0};
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < n; i++) {
+    if (may_hold_record(&blocks[i]->h)) {
+      rc = search_block(&s, blocks[i]);
+    } else if (*log_key && !block_has_membership(&blocks[i]->h)) {
+      rc = block_encryptor_prepare(&state->encryptor, e->env, state->ring, *log_key);
+      if (rc == DW_OK) rc = wal_block_encrypt(&state->encryptor, &blocks[i]);
+    }
+  }
+  return rc;
+}
+
+static int write_record(dw_engine *e, dw_mode mode) {
+  const dw_write_options options = {.mode = mode, .durability = DW_DURABILITY_DISK};
+  struct buf record = {0};
+  dw_batch batch = {0};
+  int rc = key_ring_export(e->encryption.ring, &record);
+  if (rc == DW_OK) rc = batch_put_in(&batch, NS_KEYS, RECORD_NAME, strlen(RECORD_NAME), record.data, record.len);
+  if (rc == DW_OK) rc = features_require(e, &batch, BLOCK_FEATURE_ENCRYPTION);
+  if (rc == DW_OK) rc = dw_write(e, &options, &batch, NULL);
+  wal_block_unref(batch.built);
+  buf_free(&batch.body);
+  buf_free(&record);
+  return rc;
+}
+
+/* No follower is connected yet, so these commits wait for none. After a crash between them, the log has only the
+ * upgrade, and the ring has its key. */
+int encryption_start(dw_engine *e) {
+  struct key_ring *ring = e->encryption.ring;
+  if (!ring || atomic_load(&e->encryption.log_key)) return DW_OK;
+  pthread_mutex_lock(&e->mu);
+  const bool is_new = e->gate.written <= (key_ring_current(ring) ? 1u : 0u);
+  pthread_mutex_unlock(&e->mu);
+  if (!is_new || !is_primary(e)) {
+    engine_log(e, DW_LOG_WARN,
+               "this node has a master key, but its log is not encrypted yet. If the cluster is not "
+               "encrypted, run `dabbawal keys enable` on the primary");
+    return DW_OK;
+  }
+  int rc = key_ring_current(ring) ? DW_OK : key_ring_generate(ring);
+  if (rc == DW_OK) rc = features_upgrade_empty_log(e);
+  return rc ? rc : write_record(e, DW_ASYNC);
+}
+
+static int change_keys(dw_engine *e, dw_key_change change) {
+  struct key_ring *ring = e->encryption.ring;
+  const bool encrypted = atomic_load(&e->encryption.log_key) != 0;
+  if (change == DW_KEYS_ENABLE && encrypted) return DW_OK;
+  if (change != DW_KEYS_ENABLE && !encrypted)
+    return dw_fail(DW_INVALID, "there is no key to rotate: the cluster is not encrypted; run `dabbawal keys enable`");
+  if (!is_primary(e))
+    return change == DW_KEYS_ROTATE_MASTER
+               ? key_ring_rewrap(ring)
+               : dw_fail(DW_READ_ONLY, "this node is a follower; change the keys on the primary");
+  int rc = features_check(e, BLOCK_FEATURE_ENCRYPTION);
+  if (rc == DW_OK) rc = engine_upgrade(e, false, NULL);
+  if (rc == DW_OK) rc = change == DW_KEYS_ROTATE_MASTER ? key_ring_rewrap(ring) : key_ring_generate(ring);
+  if (rc == DW_OK) rc = write_record(e, DW_MODE_DEFAULT);
+  if (rc == DW_OK)
+    engine_log(e, DW_LOG_INFO, "new data is encrypted with data key %016llx, which master key %016llx wraps",
+               (unsigned long long)key_ring_current(ring), (unsigned long long)key_ring_master_id(ring));
+  return rc;
+}
+
+int dw_keys_change(dw_engine *e, dw_key_change change) {
+  CANCEL_GUARD;
+  if (!e) return dw_fail_null("dw_keys_change", "the engine");
+  if ((unsigned)change > DW_KEYS_ROTATE_MASTER) return dw_fail(DW_INVALID, "dw_keys_change: the change is unknown");
+  if (!e->encryption.ring) return no_master_key();
+  int rc = engine_ours(e);
+  if (rc) return rc;
+  const unsigned call = engine_call_begin(e);
+  pthread_mutex_lock(&e->encryption.change_mu);
+  rc = change_keys(e, change);
+  pthread_mutex_unlock(&e->encryption.change_mu);
+  engine_call_end(e, call);
+  return rc;
+}
+
+int dw_keys_list(dw_engine *e, uint64_t *master_id, dw_data_key *keys, size_t capacity, size_t *count) {
+  if (!e || !master_id || !count || (capacity && !keys)) return dw_fail_null("dw_keys_list", "an argument");
+  const uint64_t current = atomic_load(&e->encryption.log_key);
+  dw_data_key k = {0};
+  *master_id = key_ring_master_id(e->encryption.ring);
+  for (*count = 0; key_ring_at(e->encryption.ring, *count, &k.id, &k.created_ns); ++*count) {
+    k.current = k.id == current;
+    if (*count < capacity) keys[*count] = k;
+  }
+  return DW_OK;
+}

@@ -1,0 +1,44 @@
+/* The engine's side of encryption at rest. See docs/internals/encryption.md.
+ *
+ * A key record is a commit that holds the wrapped key ring. The newest record in a node's history names the key for new
+ * log blocks, so every block follows a record that has its key. */
+#ifndef DW_ENGINE_ENCRYPTION_ENCRYPTION_H
+#define DW_ENGINE_ENCRYPTION_ENCRYPTION_H
+
+#include "dabbawal_encryption.h"
+#include "wal/crypto/block_cipher.h"
+#include "wal/wal.h"
+
+struct store;
+
+struct encryption {
+  const struct key_source *source;  /* borrowed, and valid only during engine_open */
+  struct key_ring *ring;            /* constant after open; NULL if this node has no master key */
+  atomic_uint_fast64_t log_key;     /* the data key of the newest key record; 0: the log is not encrypted */
+  struct block_encryptor encryptor; /* the log leader's */
+  pthread_mutex_t change_mu;        /* allows one dw_keys_change at a time; taken without other locks */
+};
+
+/* Converts the public struct. Error: DW_INVALID. */
+int key_source_of(const dw_master_key *, struct key_source *out);
+
+/* Opens the key ring, and writes nothing. */
+int encryption_open(dw_engine *);
+/* At the end of open: encrypts a new cluster, or warns that the key is not used. */
+int encryption_start(dw_engine *);
+void encryption_close(dw_engine *);
+
+/* These two add the keys of all records that they find to the ring, durably, and set *log_key if they find a record.
+ * They return DW_BAD_KEY if this node cannot decrypt the data. Call them without the engine's mutex. */
+
+/* Reads a store, and the log from the store's position up to LSN `upto`. `wal` may be NULL. */
+int encryption_find(dw_engine *, struct store *, struct wal *, const struct wal_pos *from, dw_lsn upto,
+                    uint64_t *log_key);
+/* Reads blocks that are about to be appended. */
+int encryption_find_in(dw_engine *, struct wal_block *const *, size_t n, uint64_t *log_key);
+
+/* For the log leader of a node that has a ring: replaces the blocks with encrypted ones as needed. *log_key is the key
+ * before the blocks, and becomes the key after them. */
+int encryption_encrypt_blocks(dw_engine *, struct wal_block **, size_t n, uint64_t *log_key);
+
+#endif
