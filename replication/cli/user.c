@@ -240,7 +240,8 @@ static bool parse_rights(const char *text, unsigned all, unsigned *rights) {
     for (size_t i = 0; category_at(i, &right); i++)
       if (strlen(category_at(i, NULL)) == n && strncmp(at, category_at(i, NULL), n) == 0) found = right;
     if (!found)
-      return cli_wrong("user", "'%.*s' is not a permission: expected read, write, admin, monitor, replicate or all",
+      return cli_wrong("user",
+                       "'%.*s' is not a permission: expected read, write, admin, monitor, replicate, link or all",
                        (int)(n < 50 ? n : 50), at);
     *rights |= found;
     if (!*(at += n)) return true;
@@ -286,7 +287,7 @@ int cli_user(int argc, char **argv) {
   if (!cli_arguments("user", argc - 1, argv + 1, options + verbs[v].first_option, verbs[v].options, rest,
                      verbs[v].least, verbs[v].most, &n))
     return EXIT_CONFIG;
-  const unsigned all = verbs[v].run != user_revoke ? PERMS_ALL & ~(unsigned)PERM_REPLICATE
+  const unsigned all = verbs[v].run != user_revoke ? PERMS_OF_COMMANDS
                        : a.keys || a.channels      ? READ_AND_WRITE
                                                    : PERMS_ALL;
   a.name = rest[1];

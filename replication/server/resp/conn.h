@@ -179,6 +179,7 @@ struct conn {
   struct conn_tokens tokens;
   struct backup_checkpoint *backup; /* the checkpoint that DW.BACKUP serves, or NULL */
   struct feed_reader *feed;         /* the feed that DW.FEED has opened, or NULL */
+  struct link_sender *link;         /* the source that DW.LINK PULL drives, or NULL */
   unsigned subcommand;              /* of the last command that has subcommands, for CLIENT LIST (subcommand_number) */
   bool asked_sentinel, asked_more;  /* the client has sent SENTINEL; it has sent a command that Sentinels lack */
 

@@ -6,9 +6,6 @@
 
 #include "wal/base/status.h"
 
-/* +@all leaves out `replicate`, the only permission that ignores key patterns. */
-#define PERMS_OF_COMMANDS (PERMS_ALL & ~(unsigned)PERM_REPLICATE)
-
 struct word {
   const uint8_t *p;
   size_t n;
@@ -152,7 +149,7 @@ static unsigned pattern_kind(struct word *w) {
 /* ---- permissions ------------------------------------------------------------------------------------- */
 
 const char *category_at(size_t i, unsigned *right) {
-  static const char *const names[] = {"read", "write", "admin", "monitor", "replicate"};
+  static const char *const names[] = {"read", "write", "admin", "monitor", "replicate", "link"};
   if (i >= sizeof names / sizeof *names) return NULL;
   if (right) *right = 1u << i;
   return names[i];

@@ -20,7 +20,7 @@
 
 static const struct user_record default_user = {.name = USER_DEFAULT,
                                                 .flags = USER_ON | USER_NOPASS,
-                                                .rights = PERMS_ALL & ~(unsigned)PERM_REPLICATE,
+                                                .rights = PERMS_OF_COMMANDS,
                                                 .patterns_n = 6,
                                                 .patterns = {READ_AND_WRITE, 1, '*', PATTERN_CHANNEL, 1, '*'}};
 
