@@ -40,4 +40,10 @@ struct feed_archive {
 /* Call it before the engine is shared. The table is borrowed. */
 void feed_set_archive(dw_engine *, const struct feed_archive *);
 
+/* ---- links ----------------------------------------------------------------------------------------- */
+
+/* Store and return a pointer for replication/links/. Any thread. */
+void feed_set_link_service(dw_engine *, void *);
+void *feed_link_service(dw_engine *);
+
 #endif

@@ -22,6 +22,7 @@ struct feeds {
   struct handle_list *handles;
   const struct feed_archive *archive;
   LIST_HEAD(, archive_use) archive_uses; /* guarded by mu */
+  _Atomic(void *) link_service;
   atomic_uint open;
   atomic_uint_fast64_t closed_ns; /* 0 if no feed was closed yet */
 };
@@ -57,6 +58,14 @@ struct handle_list *feeds_handles(dw_engine *e) {
 
 void feed_set_archive(dw_engine *e, const struct feed_archive *archive) {
   e->feeds->archive = archive;
+}
+
+void feed_set_link_service(dw_engine *e, void *service) {
+  atomic_store(&e->feeds->link_service, service);
+}
+
+void *feed_link_service(dw_engine *e) {
+  return e->feeds ? atomic_load(&e->feeds->link_service) : NULL;
 }
 
 void feeds_count(dw_engine *e, bool opened) {
