@@ -480,6 +480,11 @@ static void look_at_data(const struct look *l) {
     sentences_add(f->what, "%s", field_text(s, "scrub_result"));
     sentences_add(f->advice, "%s", problem_called("log-damaged")->advice);
   }
+  if (field_number(s, "write_saturation_percent") >= 80) {
+    f = findings_add(l->all, "overloaded", FINDING_WARNING, l->id,
+                     "The write latency of node %s is close to --overload-target, or above it", l->name);
+    sentences_add(f->advice, "Move reads to followers, use a faster disk, or split the data over several clusters");
+  }
   if (field_true(s, "write_stalled")) {
     f = findings_add(l->all, "store-stalls", FINDING_WARNING, l->id, "The store of node %s is stalling writes",
                      l->name);

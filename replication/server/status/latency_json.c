@@ -21,6 +21,8 @@ char *latency_json_join(char *status, const struct latency_snapshot *m, const st
   if (f) fwrite(status, 1, strlen(status) - 1, f); /* without the closing brace */
   free(status);
   if (!f) return NULL;
+  fprintf(f, ",\"write_saturation_percent\":%.0f,\"overload_refusals\":%llu", 100 * m->saturation,
+          (unsigned long long)m->overload_refusals);
   fputs(",\"latency\":{\"bounds_us\":", f);
   for (unsigned i = 0; i < LATENCY_BOUNDS; i++)
     fprintf(f, "%c%llu", i ? ',' : '[', (unsigned long long)(latency_bounds_ns[i] / 1000));
