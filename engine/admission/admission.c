@@ -33,7 +33,7 @@ void admission_started(struct admission *a, enum write_priority priority, uint32
 static void adjust_window(struct admission *a) {
   const uint64_t target = admission_target_ns(a);
   if (a->latency_ns <= target) {
-    a->window += a->window / 16;
+    a->window += a->window / (a->latency_ns < target / 2 ? 2 : 16);
     if (a->window > MAX_WINDOW) a->window = 0;
     return;
   }
@@ -44,12 +44,22 @@ static void adjust_window(struct admission *a) {
   if (a->window < MIN_WINDOW) a->window = MIN_WINDOW;
 }
 
+/* At the start of an overload the queue grows faster than intervals end, so one very slow write limits the window. */
+static void limit_burst(struct admission *a, uint64_t latency_ns) {
+  const uint64_t target = admission_target_ns(a);
+  if (latency_ns <= 2 * target) return;
+  const uint64_t fits = (uint64_t)((double)a->peak * (double)target / (double)latency_ns) + MIN_WINDOW;
+  if (!a->window || fits < a->window) a->window = fits;
+}
+
 void admission_finished(struct admission *a, enum write_priority priority, uint32_t cost, uint64_t queued_ns,
                         uint64_t now_ns) {
   a->in_flight[priority] -= cost;
   a->total -= cost;
+  const uint64_t latency_ns = now_ns > queued_ns ? now_ns - queued_ns : 0;
+  limit_burst(a, latency_ns);
   if (queued_ns < a->began_ns) return; /* it was admitted under an earlier window, and says nothing about this one */
-  a->sum_ns += now_ns > queued_ns ? now_ns - queued_ns : 0;
+  a->sum_ns += latency_ns;
   a->samples++;
   if (now_ns < a->began_ns + 2 * admission_target_ns(a)) return;
   a->latency_ns = a->sum_ns / a->samples;

@@ -1,7 +1,11 @@
 /* Admission control, against a model of the write queue. */
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
-#include "engine/admission/admission.h"
+#include "engine/admission/admission_run.h"
+#include "engine/commit/pipeline.h"
+#include "engine/core/internal.h"
 #include "tests/support/check_main.h"
 
 #define MS 1000000ull
@@ -110,6 +114,59 @@ START_TEST(retry_hints_are_spread_and_bounded) {
 }
 END_TEST
 
+static void ignore_result(void *arg, int rc, dw_lsn lsn) {
+  (void)arg, (void)rc, (void)lsn;
+}
+
+static void hold_log(dw_engine *e, bool held) {
+  pthread_mutex_lock(&e->mu);
+  e->writers.admission.window = 1;
+  pipeline_throttle(e, held);
+  pthread_mutex_unlock(&e->mu);
+}
+
+START_TEST(a_refused_write_is_not_done_and_keeps_its_token) {
+  char dir[256];
+  snprintf(dir, sizeof dir, "%s/dw-admission-XXXXXX", getenv("TMPDIR") ? getenv("TMPDIR") : "/tmp");
+  ck_assert_ptr_nonnull(mkdtemp(dir));
+  dw_options options;
+  dw_options_init(&options);
+  options.segment_bytes = 1u << 20;
+  dw_engine *e;
+  ck_assert_int_eq(engine_open(dir, &options, &(struct engine_config){.threads = true, .store = store_mem()}, &e),
+                   DW_OK);
+  dw_batch *plain = dw_batch_create(), *payment = dw_batch_create();
+  dw_token token;
+  ck_assert_int_eq(dw_token_make(&token), DW_OK);
+  ck_assert_int_eq(dw_batch_put(plain, "a", 1, "1", 1) | dw_batch_put(payment, "b", 1, "1", 1), DW_OK);
+  ck_assert_int_eq(dw_batch_token(payment, &token), DW_OK);
+  dw_lsn lsn;
+  ck_assert_int_eq(dw_upgrade_finish(e, &lsn), DW_OK);
+
+  hold_log(e, true);
+  write_priority_of_thread = PRIORITY_BULK;
+  ck_assert_int_eq(dw_write_async(e, NULL, plain, ignore_result, NULL), DW_OK);
+  ck_assert_int_eq(dw_write(e, NULL, payment, &lsn), DW_OVERLOADED);
+  ck_assert(lsn == 0 && strncmp(dw_last_error(), "retry-after-ms=", 15) == 0);
+  write_priority_of_thread = PRIORITY_EXEMPT;
+  ck_assert_int_eq(dw_write_async(e, NULL, plain, ignore_result, NULL), DW_OK);
+  hold_log(e, false);
+  ck_assert_int_eq(dw_write(e, NULL, plain, NULL), DW_OK);
+  dw_value value;
+  ck_assert_int_eq(dw_get(e, NULL, "b", 1, &value), DW_NOT_FOUND);
+
+  write_priority_of_thread = PRIORITY_BULK;
+  ck_assert_int_eq(dw_write(e, NULL, payment, &lsn), DW_OK);
+  ck_assert_int_eq(dw_get(e, NULL, "b", 1, &value), DW_OK);
+  dw_value_release(&value);
+  write_priority_of_thread = PRIORITY_EXEMPT;
+  dw_batch_destroy(plain);
+  dw_batch_destroy(payment);
+  engine_close(e);
+  env_remove_tree(env_posix(), dir);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("admission");
   TCase *t = tcase_create("model");
@@ -119,6 +176,7 @@ int main(void) {
   tcase_add_test(t, a_flood_of_critical_writes_starves_no_class);
   tcase_add_test(t, compaction_debt_refuses_bulk_and_then_normal_writes);
   tcase_add_test(t, retry_hints_are_spread_and_bounded);
+  tcase_add_test(t, a_refused_write_is_not_done_and_keeps_its_token);
   suite_add_tcase(s, t);
   return check_main(s);
 }

@@ -92,6 +92,7 @@ static const struct {
     {PRIMARY("'diverged_files':1,'diverged_commits':3,"), "warning", "diverged",
      "did not have them (3 commits in total)."},
     {PRIMARY("'damage_now':1,"), "warning", "damage", ""},
+    {PRIMARY("'write_saturation_percent':95,"), "warning", "overloaded", ""},
     {PRIMARY("'write_stalled':true,"), "warning", "store-stalls", ""},
     {PRIMARY("'settings_differ':'x','security_warning':'y','audit_problem':'z',"), "warning", "settings-differ",
      "settings. 2 more issues need attention."},
