@@ -46,6 +46,7 @@ int cli_forget(int argc, char **argv);
 int cli_member(int argc, char **argv);
 int cli_cluster(int argc, char **argv);
 int cli_plan(int argc, char **argv);
+int cli_keys(int argc, char **argv);
 int cli_upgrade(int argc, char **argv);
 int cli_backup(int argc, char **argv);
 int cli_backups(int argc, char **argv);

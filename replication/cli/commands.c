@@ -457,6 +457,17 @@ static const struct cli_command security[] = {
   {"user", "list", "NODE", cli_user, CLI_ACTS | CLI_DIALS, "list users and their permissions",
    "Lists the users and their permissions. NODE is a node's --resp port or data directory.", NO_FLAGS},
 
+  {"keys", "init", "FILE", cli_keys, CLI_ACTS, "create a master key for encryption at rest",
+   "Writes a new master key to FILE, which must not exist. See docs/operations/security/encryption.md.", NO_FLAGS},
+  {"keys", "enable", "HOST:PORT", cli_keys, CLI_ACTS | CLI_DIALS, "start encrypting a running cluster",
+   "Makes the primary encrypt new data. First give every node the master key. This cannot be undone.", NO_FLAGS},
+  {"keys", "rotate", "HOST:PORT", cli_keys, CLI_ACTS | CLI_DIALS, "change the master key or the data key",
+   "Changes a key of the cluster whose primary is at HOST:PORT. It is safe to repeat after an error.",
+   FLAGS({"--data", NULL, "encrypt new data with a new data key"},
+         {"--master", NULL, "read the master key again, and wrap the data keys with it"})},
+  {"keys", "list", "HOST:PORT", cli_keys, CLI_DIALS, "list a node's master key and data keys",
+   "Shows whether a node encrypts its data, and the ids of its keys.", NO_FLAGS},
+
   {"certs", "init", "", cli_certs, 0, "create a certificate authority (CA) for a cluster",
    "Creates a private certificate authority (CA) that signs certificates for a cluster's nodes and clients. See "
    "docs/operations/security/README.md.",

@@ -48,6 +48,7 @@ struct config {
   char *coordinator, *advertise; /* coordinator NULL: no automatic failover */
   struct coord_access coordinator_access;
   struct config_failover failover;
+  char *key_file, *key_command; /* where the master key comes from */
   char *role_hook; /* --on-role-change */
   uint64_t role_hook_timeout_ms;
   uint64_t max_staleness_ms; /* 0: no bound */

@@ -86,6 +86,8 @@ const struct option option_table[] = {
   {"peer-timeout", NULL, OPTION_TIME, BOTH, 0, "MS", "Close the connection to another node if nothing has been received from that node for this long.", NULL, FIELD(engine.peer_timeout_ms), 20, 3600000, NULL, FIXED},
 
   {"tls-dir", NULL, OPTION_PATH, BOTH, 0, "DIR", "Enable TLS with the files in DIR: ca.crt, tls.crt, tls.key and optionally ca.crl, as created by `dabbawal certs node`. The files are reloaded when they change.", "TLS", FIELD(engine.tls_dir), 0, 0, NULL, FIXED},
+  {"key-file", NULL, OPTION_TEXT, BOTH, 0, "FILE", "Read the master key for encryption at rest from FILE. Create it with dabbawal keys init.", NULL, FIELD(key_file), 0, 512, NULL, FIXED},
+  {"key-command", NULL, OPTION_TEXT, BOTH, 0, "COMMAND", "Run COMMAND with /bin/sh to get the master key for encryption at rest. It must print what a key file would hold.", NULL, FIELD(key_command), 0, 512, NULL, FIXED},
   {"tls", NULL, OPTION_WORD, BOTH, 0, "WHEN", "Whether connections must use TLS. optional also accepts unencrypted connections, for migrating a running cluster to TLS. If certificates are configured, the default is required.", NULL, FIELD(engine.tls), 0, 0, tls_words, FIXED},
   {"insecure", NULL, OPTION_FLAG, BOTH, 0, NULL, "Allow connections from other machines even though TLS or authentication is not set up. Anyone who can reach an unprotected port can read and write all data.", NULL, FIELD(insecure), 0, 1, NULL, FIXED},
   {"tls-cert", NULL, OPTION_PATH, BOTH, 0, "FILE", "The file with this node's TLS certificate and any intermediate certificates. It overrides tls.crt in --tls-dir.", NULL, FIELD(engine.tls_cert), 0, 0, NULL, FIXED},
