@@ -15,6 +15,10 @@ int key_source_of(const dw_master_key *k, struct key_source *out) {
   return DW_OK;
 }
 
+uint64_t encryption_log_key(const dw_engine *e) {
+  return atomic_load(&e->encryption.log_key);
+}
+
 int encryption_open(dw_engine *e) {
   struct key_ring *ring = NULL;
   const int rc = key_ring_open(e->env, e->dir, !e->read_only, e->encryption.source, &ring);

@@ -22,6 +22,9 @@ struct encryption {
 /* Converts the public struct. Error: DW_INVALID. */
 int key_source_of(const dw_master_key *, struct key_source *out);
 
+/* Returns the id of the data key for new log blocks, or 0 if the log is not encrypted. Any thread. */
+uint64_t encryption_log_key(const dw_engine *);
+
 /* Opens the key ring, and writes nothing. */
 int encryption_open(dw_engine *);
 /* At the end of open: encrypts a new cluster, or warns that the key is not used. */

@@ -129,6 +129,7 @@ static void node_metrics(struct exposition *x) {
 }
 
 static void storage_metrics(struct exposition *x) {
+  expose_gauge(x, "encryption_enabled", x->v->epochs.encryption_key != 0, "1 if new log blocks are encrypted.");
   const dw_status *s = &x->v->status;
   expose_counter(x, "commits_total", s->commits, "Commits since the node started.");
   expose_counter(x, "log_raw_bytes_total", s->raw_bytes, "Bytes of commits appended to the log, before compression.");

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/encryption/encryption.h"
 #include "engine/apply/delay.h"
 #include "replication/election/failover_outcome.h"
 #include "replication/health/delay_status.h"
@@ -168,6 +169,9 @@ static bool add_upgrade(cJSON *o, const dw_status *s, const struct status_epochs
       !add_text(o, "features", s->features))
     return false;
   if (!e) return true;
+  char key[17] = "";
+  if (e->encryption_key) snprintf(key, sizeof key, "%016llx", (unsigned long long)e->encryption_key);
+  if (!add_text(o, "encryption_key", key)) return false;
   cJSON *list = cJSON_AddArrayToObject(o, "upgrade_nodes");
   for (uint32_t i = 0; list && i < e->upgrade.count; i++) {
     const struct upgrade_node *n = &e->upgrade.node[i];
@@ -224,6 +228,7 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   if (!all) return dw_fail_nomem(cap * sizeof *all);
   out->total = engine_epochs(e, all, cap);
   out->log_lines_lost = engine_log_lost(e);
+  out->encryption_key = encryption_log_key(e);
   health_facts_get(e, &out->facts);
   daemon_hooks_get_warnings(e, &out->warnings);
   follower_reasons_get(e, &out->reasons);
