@@ -433,6 +433,15 @@ groups:
           action: Move reads to followers, use a faster disk, or split the data over several clusters.
           runbook: docs/operations/overload.md#alerts
 
+      - alert: DabbawalAddFollower
+        expr: avg by (cluster) (rate(dabbawal_resp_busy_seconds_total[5m])) > 0.7
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the threads that serve Redis clients are more than 70% busy, on average over all nodes."
+          action: Add a follower and send reads to it, or raise --resp-threads if the machines have idle CPUs.
+          runbook: docs/operations/overload.md#alerts
+
       - alert: DabbawalErrorRate
         expr: >-
           sum by (cluster) (rate(dabbawal_resp_errors_total[5m])) / sum by (cluster) (rate(dabbawal_resp_commands_total[5m])) > 0.05

@@ -719,6 +719,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'dabbawal_write_saturation_ratio{cluster="shop", instance="db1"}', values: 0.2x60 1x20}
+      - {series: 'dabbawal_resp_busy_seconds_total{cluster="shop", instance="db1"}', values: 0+6x60 414+54x19}
       - {series: 'dabbawal_resp_commands_total{cluster="shop", instance="db1"}', values: 0+6000x80}
       - {series: 'dabbawal_resp_errors_total{cluster="shop", instance="db1"}', values: 0x60 600+600x19}
       - {series: 'dabbawal_resp_commands_total{cluster="other", instance="db9"}', values: 0+6000x60 360000x19}
@@ -728,6 +729,7 @@ tests:
       - {alertname: DabbawalWritesSaturated, eval_time: 62m, exp_alerts: []}
       - {alertname: DabbawalErrorRate, eval_time: 62m, exp_alerts: []}
       - {alertname: DabbawalVolumeFell, eval_time: 62m, exp_alerts: []}
+      - {alertname: DabbawalAddFollower, eval_time: 62m, exp_alerts: []}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 78m
@@ -735,3 +737,4 @@ tests:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalWritesSaturated", alertstate="firing", severity="warning", cluster="shop", instance="db1"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalErrorRate", alertstate="firing", severity="warning", cluster="shop"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalVolumeFell", alertstate="firing", severity="warning", cluster="other"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalAddFollower", alertstate="firing", severity="warning", cluster="shop"}'}

@@ -10,6 +10,7 @@
 #define IDLE_NS 5000000000ull /* an idle engine's last measurement is out of date after this */
 
 _Thread_local enum write_priority write_priority_of_thread;
+_Thread_local bool write_has_waited;
 
 void engine_set_overload_target(dw_engine *e, uint32_t ms) {
   pthread_mutex_lock(&e->mu);
@@ -34,7 +35,9 @@ static double compaction_debt(const struct store_health *h) {
 int admission_enter(dw_engine *e, struct write_request *r) {
   struct admission *a = &e->writers.admission;
   a->debt = compaction_debt(&e->trouble.health);
-  if (!admission_allows(a, r->priority)) {
+  if (write_has_waited) {
+    r->priority = PRIORITY_BULK;
+  } else if (!admission_allows(a, r->priority)) {
     a->overloaded_until_ns = engine_now_ns(e) + OVERLOADED_NS;
     return dw_fail(DW_OVERLOADED, "retry-after-ms=%u nothing was written: the primary is overloaded; try again later",
                    admission_refuse(a, r->priority));
@@ -43,6 +46,13 @@ int admission_enter(dw_engine *e, struct write_request *r) {
   r->admitted_ns = engine_now_ns(e);
   admission_started(a, r->priority, r->admitted_cost);
   return DW_OK;
+}
+
+bool engine_admits_bulk(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const bool admits = admission_allows(&e->writers.admission, PRIORITY_BULK);
+  pthread_mutex_unlock(&e->mu);
+  return admits;
 }
 
 void admission_delay(dw_engine *e, const struct write_request *r) {

@@ -10,6 +10,9 @@ struct write_request;
 /* The priority of the writes that this thread submits. A front end sets it around a client's write, so that the
  * engine's own writes stay exempt. */
 extern _Thread_local enum write_priority write_priority_of_thread;
+/* Set around a write that has waited for engine_admits_bulk. Unless it is exempt, it counts as bulk and is admitted. */
+extern _Thread_local bool write_has_waited;
+bool engine_admits_bulk(dw_engine *); /* Any thread. */
 
 /* Sets the latency target; 0 means the default. Any thread. */
 void engine_set_overload_target(dw_engine *, uint32_t ms);

@@ -510,6 +510,7 @@ static int open_front_ends(struct daemon *d) {
                               .script_memory = d->c.script_memory,
                               .keyspace_events = d->c.keyspace_events,
                               .tracking_max_keys = d->c.tracking_max_keys,
+                              .user_write_rate = d->c.user_write_rate,
                               .threads = d->c.resp_threads,
                               .log = logger_engine,
                               .log_arg = d->log,
@@ -555,6 +556,7 @@ static int apply_settings(void *arg, const struct config *c) {
                                                      .client_memory = c->client_memory,
                                                      .keyspace_events = c->keyspace_events,
                                                      .tracking_max_keys = c->tracking_max_keys,
+                                                     .user_write_rate = c->user_write_rate,
                                                      .script_timeout_ms = c->script_timeout_ms,
                                                      .script_memory = c->script_memory});
   engine_set_overload_target(d->engine, c->overload_target_ms);

@@ -55,6 +55,7 @@ struct config {
   uint32_t max_clients, resp_threads;
   uint32_t script_timeout_ms, login_ms;
   uint32_t overload_target_ms; /* 0: admission control is off */
+  uint32_t user_write_rate;
   uint64_t script_memory;
   uint32_t keyspace_events; /* enum event_class */
   uint64_t tracking_max_keys;

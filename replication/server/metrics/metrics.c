@@ -405,6 +405,9 @@ static void front_end_metrics(struct exposition *x) {
     expose_gauge(x, "resp_connections_limit", r->max_clients,
                  "Maximum number of Redis clients. This is --max-clients, or less if the open file limit is too low.");
     expose_gauge(x, "resp_threads", r->threads, "Threads that serve Redis clients.");
+    expose_family(x, "resp_busy_seconds_total", "counter",
+                  "Mean CPU time of the threads that serve Redis clients. Its rate is their saturation, from 0 to 1.");
+    expose_print(x, "dabbawal_resp_busy_seconds_total{%s} %.3f\n", x->base, (double)r->busy_ms / 1000);
     expose_gauge(x, "resp_memory_bytes", r->memory, "Memory used by large commands and replies of Redis clients.");
     expose_gauge(x, "resp_memory_limit_bytes", r->memory_limit,
                  "Total memory limit for the commands and replies of Redis clients (--client-memory).");

@@ -175,6 +175,7 @@ struct conn {
   unsigned db;
   dw_read_options read;
   dw_write_options write;
+  bool bulk; /* DW.BULK */
   dw_lsn last_lsn;
   struct conn_tokens tokens;
   struct backup_checkpoint *backup; /* the checkpoint that DW.BACKUP serves, or NULL */

@@ -119,6 +119,7 @@ void resp_server_tune(struct resp_server *s, const struct resp_options *o) {
   for (unsigned i = 0; i < s->loop_count; i++) s->loops[i]->preauth.opt.patience_ms = s->opt.login_ms;
   s->opt.keyspace_events = o->keyspace_events;
   s->opt.tracking_max_keys = o->tracking_max_keys;
+  s->opt.user_write_rate = o->user_write_rate;
   notifications_tune(s);
 }
 
@@ -239,6 +240,13 @@ static void add_counts(struct resp_metrics *m, const struct resp_loop *l) {
   for (unsigned i = 0; i < RESP_CONSISTENCIES; i++) latency_read(&k->read_times[i], &m->read_times[i]);
 }
 
+static uint64_t thread_cpu_ms(pthread_t thread) {
+  clockid_t clock;
+  struct timespec t;
+  if (pthread_getcpuclockid(thread, &clock) != 0 || clock_gettime(clock, &t) != 0) return 0;
+  return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
+}
+
 void resp_server_metrics(struct resp_server *s, struct resp_metrics *m) {
   struct command_total all[COMMANDS_MAX];
   *m = (struct resp_metrics){
@@ -252,6 +260,7 @@ void resp_server_metrics(struct resp_server *s, struct resp_metrics *m) {
   for (unsigned i = 0; i < s->loop_count; i++) {
     m->thread_connections[i] = atomic_load(&s->loops[i]->load);
     add_counts(m, s->loops[i]);
+    m->busy_ms += thread_cpu_ms(s->loops[i]->thread) / s->loop_count;
   }
   m->blocked_clients = clients_blocked(s);
   m->io_reads_total = io_pool_reads(s->io);

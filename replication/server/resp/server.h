@@ -28,6 +28,7 @@ struct resp_options {
   _Atomic uint64_t script_memory;     /* 0: RESP_SCRIPT_MEMORY */
   _Atomic uint32_t keyspace_events;   /* enum event_class; 0: no keyspace notifications */
   _Atomic uint64_t tracking_max_keys; /* 0: only memory limits the keys of CLIENT TRACKING */
+  _Atomic uint32_t user_write_rate; /* writes per second for each user; 0: no limit */
   dw_log_fn log;             /* may be NULL */
   void *log_arg;
   /* What DW.STATUS says about failover; NULL: nothing. Any of the threads calls it. */

@@ -12,6 +12,7 @@ struct resp_metrics {
   uint32_t threads;
   uint32_t thread_connections[RESP_MAX_THREADS]; /* includes connections being handed to the thread */
   uint64_t connections;                          /* open now */
+  uint64_t busy_ms;                              /* the mean CPU time of the threads */
   uint64_t max_clients;
   uint64_t blocked_clients;      /* that wait for keys, followers or fresher data */
   uint64_t connections_total;    /* accepted since start */

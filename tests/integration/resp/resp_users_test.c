@@ -33,6 +33,24 @@ START_TEST(test_the_first_user_is_an_administrator_and_closes_the_cluster) {
 }
 END_TEST
 
+START_TEST(test_a_user_over_the_rate_limit_is_refused_or_waits) {
+  ANSWERS(fd, OK, "ACL SETUSER default");
+  const int app = user("app", "~* +@read +@write"), other = user("other", "~* +@read +@write");
+  resp_server_tune(server, &(struct resp_options){.user_write_rate = 2});
+  int done = 0;
+  while (done < 1000 && *ask(app, "INCR n") == ':') done++;
+  ck_assert_msg(strstr(reply, "-OVERLOADED retry-after-ms=") == reply, "%s", reply);
+  ANSWERS(other, OK, "SET a 1");
+  for (int i = 0; i < 10; i++) ANSWERS(fd, OK, "SET a 1"); /* an administrator */
+  ANSWERS(app, OK, "DW.BULK");
+  char expected[32];
+  snprintf(expected, sizeof expected, ":%d\r\n", done + 1);
+  ANSWERS(app, expected, "INCR n");
+  close(app);
+  close(other);
+}
+END_TEST
+
 START_TEST(test_a_cluster_changes_over_by_way_of_the_user_default) {
   ANSWERS(fd, OK, "ACL SETUSER default");
   const int app = user("app", "~* +@read +@write"), old = stranger();
@@ -303,6 +321,7 @@ int main(void) {
   tcase_add_checked_fixture(none, setup_open, teardown);
   tcase_add_test(none, test_the_first_user_is_an_administrator_and_closes_the_cluster);
   tcase_add_test(none, test_a_cluster_changes_over_by_way_of_the_user_default);
+  tcase_add_test(none, test_a_user_over_the_rate_limit_is_refused_or_waits);
   tcase_add_test(none, test_a_closed_node_without_users_takes_the_local_socket_and_the_first_certificate);
   tcase_add_checked_fixture(some, setup, teardown);
   tcase_add_test(some, test_a_log_in_ends_with_its_user_or_its_password);

@@ -33,6 +33,13 @@ static enum handled cmd_dw_lsn(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
+static enum handled cmd_dw_bulk(struct conn *c, const struct cmd *cmd) {
+  (void)cmd;
+  c->bulk = true;
+  resp_simple(&c->output.buf, "OK");
+  return HANDLED;
+}
+
 static bool number(const struct cmd *cmd, size_t i, unsigned long long max, unsigned long long *out) {
   long long v;
   if (i >= cmd->argc || !cmd_int(cmd, i, &v) || v < 0 || (unsigned long long)v > max) return false;
@@ -366,6 +373,7 @@ static struct cmd_spec specs[] = {
     COMMAND("dw.lsn", 1, CMD_PIPELINE, ANY_USER, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "Returns the log sequence number (LSN) of this connection's last write.", "Not in Redis."),
     COMMAND("dw.read", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_read, NULL, NO_KEY, "dabbawal", "level [WAIT ms]", "Sets the consistency level for this connection's reads: `EVENTUAL`, `BOUNDED ms`, `SESSION lsn`, `STRONG`, `SETTLED` or `DEFAULT`. WAIT sets how long a read may wait for the node to reach that level.", "Not in Redis."),
     COMMAND("dw.mode", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [REGIONS r] [level] [OS | DISK] [TIMEOUT ms]", "Sets what this connection's writes wait for before they are acknowledged. The mode is `ASYNC`, `SEMISYNC n`, `SYNC n` or `DEFAULT`, where n is a number of followers. `REGIONS r` makes `SYNC n` also wait for voters in r other regions, from 1 to 7. In place of the mode, it selects sync mode with the cluster's number of followers. The level is the state that a write must reach on those followers: `RECEIVED`, `DURABLE` or `APPLIED`. DISK waits for an fsync on the primary, and OS only for the write to the operating system.", "Not in Redis."),
+    COMMAND("dw.bulk", 1, CMD_BAD_MULTI, ANY_USER, cmd_dw_bulk, NULL, NO_KEY, "dabbawal", "", "Marks this connection's writes as bulk work, until `RESET`. Under overload or a rate limit they yield to other writes, and wait instead of being refused.", "Not in Redis."),
     COMMAND("dw.status", 1, 0, PERM_MONITOR, cmd_dw_status, NULL, NO_KEY, "dabbawal", "", "Returns the full status of this node as JSON.", "Not in Redis."),
     COMMAND("dw.checksum", 1, CMD_BAD_MULTI | CMD_READ, PERM_READ | EVERY_KEY, cmd_dw_checksum, NULL, NO_KEY, "dabbawal", "", "Hashes all stored keys, values and expiry times in all databases. Returns the number of records, the LSN at which the data was read, and the hash.", "Not in Redis."),
     COMMAND("dw.booked", -2, CMD_READ, PERM_WRITE, cmd_dw_booked, NULL, NO_KEY, "dabbawal", "token [CONFIRMED]", "Used by `dabbawal diverged replay` to check whether a write was already applied. Returns the LSN of the write with this 16-byte idempotency token or, with CONFIRMED, the LSN at which this reservation was confirmed. Returns nil if there is no such write, or a status reply that explains why the write must not be replayed.", "Not in Redis."),

@@ -62,6 +62,7 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   delivery_leave(c);
   if (c->tracker) tracking_off(c);
   c->write = (dw_write_options){0};
+  c->bulk = false;
   c->read = conn_default_read(c->s);
   c->proto = RESP2;
   c->db = 0;

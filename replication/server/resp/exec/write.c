@@ -190,7 +190,10 @@ static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch
   int rc = p->token.source ? engine_format_ahead(c->s->e, false) : DW_OK;
   write_user_set(auth_user_id(c));
   if (!p->waiter) write_priority_of_thread = engine_client_priority(c->s->e); /* waiting for keys is not latency */
+  if (rc == DW_OK) rc = admission_charge_user(c, p->job && p->job->merged_bytes ? p->job->count : 1);
+  write_has_waited = c->bulk;
   if (rc == DW_OK) rc = send_it(c, p, batch, kind);
+  write_has_waited = false;
   write_priority_of_thread = PRIORITY_EXEMPT;
   write_user_set(0);
   if (rc) { /* refused at once: certainly not done. The dispatcher queues this behind what is in flight */

@@ -5,8 +5,10 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 #define SERVER_INFLIGHT_MAX 16384u /* a small --memory lowers the limit */
+#define USER_RATE_SLOTS 4096u      /* users whose ids differ by a multiple of this share a rate limit */
 
 struct conn;
 struct memory_plan;
@@ -15,18 +17,21 @@ struct resp_loop;
 struct resp_server;
 
 struct room {
-  atomic_uint inflight;  /* writes that the engine has not completed */
-  atomic_size_t bytes;   /* their total size */
-  atomic_uint waiters;   /* connections in the waiting lines of all loops */
-  size_t max_count;      /* constant; below the engine's own limit */
-  size_t max_bytes;      /* likewise; the last admitted write may exceed it */
-  struct pacing *pacing; /* the engine's */
+  atomic_uint inflight;                           /* writes that the engine has not completed */
+  atomic_size_t bytes;                            /* their total size */
+  atomic_uint waiters;                            /* connections in the waiting lines of all loops */
+  size_t max_count;                               /* constant; below the engine's own limit */
+  size_t max_bytes;                               /* likewise; the last admitted write may exceed it */
+  struct pacing *pacing;                          /* the engine's */
+  _Atomic uint64_t user_paid_ns[USER_RATE_SLOTS]; /* when each user's writes are paid for at --user-write-rate */
 };
 
 void admission_init(struct room *, const struct memory_plan *);
 bool admission_has_capacity(const struct resp_server *); /* true if both limits allow another write */
 /* Asks to start one write. False: the handler must return HANDLE_LATER, and runs again when there is capacity. */
 bool admission_request(struct conn *);
+/* Charges `writes` to the rate limit of the connection's user. Returns DW_OK or DW_OVERLOADED. */
+int admission_charge_user(struct conn *, uint32_t writes);
 void admission_leave_line(struct conn *); /* removes the connection from the waiting line */
 void admission_write_started(struct resp_server *, const struct pending_write *);
 void admission_write_ended(struct resp_server *, const struct pending_write *);
