@@ -3,6 +3,7 @@
 #include <zstd.h>
 
 #include "fuzz/support/fuzz.h"
+#include "wal/crypto/key_ring.h"
 #include "wal/wal.h"
 
 /* The header again, from what was decoded. */
@@ -73,7 +74,31 @@ static void check(const uint8_t *data, size_t size) {
   wal_block_unref(b);
 }
 
+static int give_master_key(void *arg, char *text, size_t capacity, size_t *length) {
+  (void)arg, (void)capacity;
+  memset(text, 'a', *length = (size_t)2 * CIPHER_KEY_BYTES);
+  return 0;
+}
+
+/* The input as master keys, and as the key ring of a key record. Nothing here can forge a wrapped key. */
+static void check_keys(const uint8_t *data, size_t size) {
+  static struct master_keys masters;
+  static struct key_ring *ring;
+  if (master_keys_parse((const char *)data, size, &masters) == DW_OK) CHECK(masters.count <= size / 64);
+  if (size < 16) return;
+  if (!ring)
+    CHECK(key_ring_open(env_posix(), NULL, false, &(struct key_source){.fn = give_master_key}, &ring) == DW_OK);
+  uint8_t *copy = exact_copy(data, size);
+  memcpy(copy, "DWKEYS01", 8);
+  put_u64(copy + 8, key_ring_master_id(ring));
+  put_u64(copy + size - 8, hash64(copy, size - 8));
+  const int rc = key_ring_merge(ring, copy, size);
+  CHECK((rc == DW_OK || rc == DW_BAD_KEY) && !key_ring_current(ring));
+  free(copy);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
+  check_keys(data, size);
   check(data, size);
   uint8_t *repaired = exact_copy(data, size);
   repair_block(repaired, size, NULL);

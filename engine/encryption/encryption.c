@@ -39,17 +39,37 @@ static int no_master_key(void) {
                              "--key-file or --key-command (dw_open_encrypted in the C API)");
 }
 
+int encryption_check_promotion(const dw_engine *e) {
+  if (!atomic_load(&e->encryption.locked_out)) return DW_OK;
+  return dw_fail(DW_BAD_KEY,
+                 "this node cannot become primary: it lacks the cluster's master key; restart it with that key");
+}
+
+/* A node that has no data keys saves the record as its key ring. It then needs the master key to open again, so a
+ * restart does not turn it into a candidate that would write plain text. */
+static void lock_out(dw_engine *e, const char *record, size_t n) {
+  if (atomic_exchange(&e->encryption.locked_out, true) || key_ring_current(e->encryption.ring)) return;
+  const struct dw_message why = dw_error_keep();
+  if (env_write_file_atomic(e->env, e->dir, KEY_RING_FILE, record, n))
+    engine_log(e, DW_LOG_WARN, "cannot record that the cluster is encrypted: %s", dw_last_error());
+  dw_fail_again(DW_BAD_KEY, &why);
+}
+
 struct search {
   dw_engine *e;
   uint64_t *log_key;
   uint64_t master_id; /* of the last record found */
+  bool received;      /* the records come from another node */
 };
 
 static int take_record(void *arg, const char *record, size_t n) {
   struct search *s = arg;
   struct key_ring *ring = s->e->encryption.ring;
-  int rc = ring ? key_ring_merge(ring, record, n) : no_master_key();
-  if (rc == DW_OK) rc = key_ring_peek(record, n, &s->master_id, s->log_key);
+  int rc = key_ring_peek(record, n, &s->master_id, s->log_key);
+  if (rc) return rc;
+  rc = ring ? key_ring_merge(ring, record, n) : no_master_key();
+  if (s->received && rc == DW_BAD_KEY) lock_out(s->e, record, n);
+  if (s->received && rc == DW_OK) atomic_store(&s->e->encryption.locked_out, false);
   return rc;
 }
 
@@ -76,7 +96,7 @@ static int search_block(struct search *s, const struct wal_block *b) {
 }
 
 int encryption_find_in(dw_engine *e, struct wal_block *const *blocks, size_t n, uint64_t *log_key) {
-  struct search s = {e, log_key, 0};
+  struct search s = {.e = e, .log_key = log_key, .received = true};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < n; i++) rc = search_block(&s, blocks[i]);
   /* The primary has another master key. This node has all data keys, so it can go on even if it cannot switch. */
@@ -88,7 +108,7 @@ int encryption_find_in(dw_engine *e, struct wal_block *const *blocks, size_t n, 
 
 int encryption_find(dw_engine *e, struct store *store, struct wal *wal, const struct wal_pos *from, dw_lsn upto,
                     uint64_t *log_key) {
-  struct search s = {e, log_key, 0};
+  struct search s = {.e = e, .log_key = log_key};
   struct wal_cursor *cursor = NULL;
   struct wal_block *block;
   int rc = store->ops->look(store, record_key, sizeof record_key, take_record, &s);
@@ -106,7 +126,7 @@ int encryption_find(dw_engine *e, struct store *store, struct wal *wal, const st
 /* Membership records hold no user data, and tools read them without a key. */
 int encryption_encrypt_blocks(dw_engine *e, struct wal_block **blocks, size_t n, uint64_t *log_key) {
   struct encryption *state = &e->encryption;
-  struct search s = {e, log_key, 0};
+  struct search s = {.e = e, .log_key = log_key};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < n; i++) {
     if (may_hold_record(&blocks[i]->h)) {

@@ -15,6 +15,7 @@ struct encryption {
   const struct key_source *source;  /* borrowed, and valid only during engine_open */
   struct key_ring *ring;            /* constant after open; NULL if this node has no master key */
   atomic_uint_fast64_t log_key;     /* the data key of the newest key record; 0: the log is not encrypted */
+  atomic_bool locked_out;           /* this follower could not unwrap the last key record that it received */
   struct block_encryptor encryptor; /* the log leader's */
   pthread_mutex_t change_mu;        /* allows one dw_keys_change at a time; taken without other locks */
 };
@@ -24,6 +25,9 @@ int key_source_of(const dw_master_key *, struct key_source *out);
 
 /* Returns the id of the data key for new log blocks, or 0 if the log is not encrypted. Any thread. */
 uint64_t encryption_log_key(const dw_engine *);
+
+/* Returns DW_BAD_KEY if this node must not become primary, because it lacks the master key. Any thread. */
+int encryption_check_promotion(const dw_engine *);
 
 /* Opens the key ring, and writes nothing. */
 int encryption_open(dw_engine *);

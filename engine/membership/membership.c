@@ -135,7 +135,7 @@ uint32_t engine_default_acks(const dw_engine *e) {
 }
 
 uint32_t engine_priority(const dw_engine *e) {
-  if (atomic_load(&e->membership.removed)) return 0;
+  if (atomic_load(&e->membership.removed) || atomic_load(&e->encryption.locked_out)) return 0;
   const uint64_t priority = atomic_load(&e->membership.priority);
   return priority ? (uint32_t)(priority - 1) : e->tuned.priority;
 }

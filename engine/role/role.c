@@ -554,6 +554,7 @@ static int check_promotion(dw_engine *e, uint64_t epoch) {
   if (is_primary(e) && !e->tenure.fenced) return dw_fail(DW_INVALID, "this node is the primary already");
   if (is_primary(e)) return dw_fail(DW_INVALID, "cannot promote a fenced primary; make it a follower first");
   if (engine_removed(e)) return engine_refuse_removed(e);
+  if (encryption_check_promotion(e)) return DW_BAD_KEY;
   if (!e->wal) return dw_fail(DW_INVALID, "cannot promote: this follower has no data yet");
   if (e->trouble.failed_rc) return dw_fail(DW_CLOSED, "the engine stopped: %s", e->trouble.failed);
   if (e->node.promised_epoch != epoch || e->node.promised_node != e->node.node_id || epoch <= e->tenure.epoch)

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/encryption/encryption.h"
 #include "engine/membership/removed.h"
 #include "replication/election/promotion.h"
 #include "replication/node/node.h"
@@ -105,6 +106,7 @@ static int check_start(struct node *n, const dw_promote_options *opt, dw_mode mo
     return dw_fail(DW_STALE, "cannot promote this node until it has received the commits that it dropped when it "
                              "installed a checkpoint older than its own log");
   if (engine_removed(n->e)) return engine_refuse_removed(n->e);
+  if (encryption_check_promotion(n->e)) return DW_BAD_KEY;
   if (n->membership.record && !n->ids.voters.set[VOTERS_NEW].self && !opt->force)
     return dw_fail(DW_INVALID, "cannot promote this node: it is not a voter of the cluster. A new member gets its vote "
                                "from the primary once it has caught up; see 'dabbawal member list'");
