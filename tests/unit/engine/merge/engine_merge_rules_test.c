@@ -1,0 +1,463 @@
+/* The merge rules: examples of each rule, seeded properties, and the stored form in tests/golden/merge-records.
+ * DW_WRITE_GOLDEN=1 creates that file. If it no longer matches, the code disagrees with existing data directories. */
+#include <stdio.h>
+
+#include "engine/format/value_header.h"
+#include "engine/merge/rules/hybrid_clock.h"
+#include "engine/merge/rules/stock.h"
+#include "tests/support/check_main.h"
+#include "wal/base/env.h"
+
+#define REQUIRE(x) ((x) ? (void)0 : ck_abort_msg("seed %u: %s", seed, #x)) /* ck_assert makes a system call */
+#define OK(x) REQUIRE((x) == DW_OK)
+#define SITES 3u
+#define HOUR_MS 3600000u
+
+/* One cluster's copy of one key. Every step goes through the encoding. */
+struct site {
+  struct merge_writer writer;
+  struct hybrid_clock clock;
+  struct buf bytes;
+  struct merge_record record;
+};
+
+static struct site sites[SITES], *const A = sites, *const B = sites + 1, *const C = sites + 2;
+static const uint64_t clusters[SITES] = {10, 11, 12};
+static struct merge_rule rule;
+static unsigned seed, losers_n;
+static uint64_t random_state;
+static char last_loser[32];
+
+static unsigned below(unsigned n) {
+  random_state = random_state * 6364136223846793005ull + 1442695040888963407ull;
+  return (unsigned)(random_state >> 33) % n;
+}
+
+static void free_site(struct site *s) {
+  buf_free(&s->bytes);
+  merge_record_free(&s->record);
+}
+
+static void free_sites(void) {
+  for (unsigned i = 0; i < SITES; i++) free_site(&sites[i]);
+}
+
+/* A's clock is two hours ahead of C's. */
+static void begin(enum merge_rule_kind kind) {
+  free_sites();
+  rule = (struct merge_rule){kind, clusters[2]};
+  losers_n = 0;
+  for (unsigned i = 0; i < SITES; i++)
+    sites[i] = (struct site){.writer = {.origin = {clusters[i], 1}, .now_ms = (9 - i) * HOUR_MS}};
+}
+
+static void store(struct site *s, const struct merge_record *r) {
+  struct buf bytes = {0};
+  OK(merge_record_encode(r, NULL, &bytes));
+  buf_free(&s->bytes);
+  s->bytes = bytes;
+  OK(merge_record_decode(&s->record, bytes.data, bytes.len));
+}
+
+static const struct merge_writer *next_write(struct site *s) {
+  s->writer.lsn++;
+  s->writer.time = hybrid_clock_next(&s->clock, s->writer.now_ms);
+  return &s->writer;
+}
+
+static int finish(struct site *s, int rc) {
+  store(s, &s->record);
+  return rc;
+}
+
+static int update(struct site *s, struct merge_update u) {
+  return finish(s, merge_update(&s->record, &rule, next_write(s), &u));
+}
+
+static int put(struct site *s, const char *value) {
+  return update(s, (struct merge_update){.kind = MERGE_PUT, .value = value, .vlen = strlen(value)});
+}
+
+static int add(struct site *s, int64_t delta) {
+  return update(s, (struct merge_update){.kind = MERGE_ADD, .delta = delta});
+}
+
+static int del(struct site *s) {
+  return update(s, (struct merge_update){.kind = MERGE_DELETE});
+}
+
+static int rebalance(struct site *s) {
+  return finish(s, stock_rebalance(&s->record, next_write(s), clusters, SITES));
+}
+
+static bool same(const struct site *a, const struct site *b) {
+  return a->bytes.len == b->bytes.len && (!a->bytes.len || memcmp(a->bytes.data, b->bytes.data, a->bytes.len) == 0);
+}
+
+static bool pull(struct site *to, const struct site *from) {
+  struct merge_record joined = {0};
+  const struct merge_entry *loser;
+  bool changed;
+  OK(merge_join(&joined, &to->record, &from->record, &changed));
+  hybrid_clock_observe(&to->clock, merge_record_time(&joined));
+  for (uint32_t at = 0; (loser = merge_next_new_loser(&to->record, &joined, &rule, &at)); losers_n++)
+    snprintf(last_loser, sizeof last_loser, "%.*s", (int)loser->vlen, (const char *)loser->value);
+  store(to, &joined);
+  merge_record_free(&joined);
+  return changed;
+}
+
+static void exchange(void) {
+  pull(A, B), pull(A, C), pull(B, A), pull(C, A);
+  REQUIRE(same(A, B) && same(A, C));
+}
+
+static const char *shown(const struct site *s) {
+  static char text[64];
+  struct merge_visible v;
+  merge_visible(&s->record, &rule, &v);
+  if (!v.exists || deadline_passed(v.deadline_ms, s->writer.now_ms)) return "(none)";
+  snprintf(text, sizeof text, "%.*s", (int)v.vlen, (const char *)v.value);
+  return text;
+}
+
+#define ALL_SHOW(text)                                                                                                 \
+  do {                                                                                                                 \
+    exchange();                                                                                                        \
+    ck_assert_str_eq(shown(A), text);                                                                                  \
+  } while (0)
+
+static bool ended(void *arg, struct merge_origin o) {
+  (void)arg;
+  return o.id != sites[o.cluster - clusters[0]].writer.origin.id;
+}
+
+static dw_lsn everything(void *arg, struct merge_origin o) {
+  (void)arg;
+  return sites[o.cluster - clusters[0]].writer.lsn;
+}
+
+static int fold(struct site *s) {
+  char text[MERGE_NUMBER_BYTES];
+  return finish(s, merge_fold(&s->record, &rule, next_write(s), ended, NULL, text));
+}
+
+static void prune(struct site *s) {
+  merge_prune(&s->record, &rule, ended, NULL);
+  store(s, &s->record);
+}
+
+/* ---- examples -------------------------------------------------------------------------------------- */
+
+START_TEST(causality_decides_before_time) {
+  begin(MERGE_LWW);
+  OK(put(A, "first"));
+  pull(C, A);
+  C->clock.last = 0;
+  OK(put(C, "second"));
+  ALL_SHOW("second");
+  ck_assert_uint_eq(losers_n, 0);
+}
+END_TEST
+
+START_TEST(each_cluster_reports_a_loser_once) {
+  begin(_i ? MERGE_PREFER : MERGE_LWW);
+  OK(put(A, "later"));
+  OK(put(C, "preferred"));
+  ALL_SHOW(_i ? "preferred" : "later");
+  exchange();
+  ck_assert_uint_eq(losers_n, SITES);
+  ck_assert_str_eq(last_loser, _i ? "later" : "preferred");
+  OK(put(A, "equal"));
+  OK(put(B, "equal"));
+  ALL_SHOW("equal");
+  ck_assert_uint_eq(losers_n, SITES);
+}
+END_TEST
+
+START_TEST(a_later_delete_wins_but_an_expiry_or_a_removed_member_does_not) {
+  begin(_i == 2 ? MERGE_SET : MERGE_HASH);
+  OK(put(C, "old"));
+  pull(A, C);
+  OK(update(A, (struct merge_update){.kind = _i == 1 ? MERGE_EXPIRE : MERGE_DELETE}));
+  OK(put(C, "new"));
+  ALL_SHOW(_i ? "new" : "(none)");
+}
+END_TEST
+
+START_TEST(a_change_of_type_is_a_conflict) {
+  struct merge_visible v;
+  begin(MERGE_LWW);
+  OK(update(A, (struct merge_update){.kind = MERGE_PUT, .type = VALUE_HASH}));
+  OK(put(B, ""));
+  exchange();
+  merge_visible(&B->record, &rule, &v);
+  ck_assert(v.type == VALUE_HASH && losers_n == SITES);
+  begin(MERGE_COUNTER);
+  ck_assert_int_eq(update(A, (struct merge_update){.kind = MERGE_PUT, .type = VALUE_SET}), DW_WRONG_TYPE);
+  ck_assert_int_eq(put(A, "text"), DW_INVALID);
+}
+END_TEST
+
+START_TEST(set_and_del_cancel_only_the_increments_that_they_saw) {
+  begin(MERGE_COUNTER);
+  OK(add(A, 5) | add(B, -2));
+  ALL_SHOW("3");
+  OK(put(A, "100") | add(B, 7));
+  ALL_SHOW("107");
+  OK(del(A) | del(C) | add(B, 1));
+  ALL_SHOW("1");
+  OK(del(B));
+  ALL_SHOW("(none)");
+  merge_record_clear(&A->record); /* only A has dropped the record */
+  OK(add(A, 1));
+  ALL_SHOW("1");
+}
+END_TEST
+
+START_TEST(an_increment_does_not_revive_a_replaced_set) {
+  begin(MERGE_COUNTER);
+  OK(put(A, "100"));
+  pull(B, A);
+  OK(add(A, 1) | put(B, "5"));
+  ALL_SHOW("6");
+  ck_assert_uint_eq(losers_n, 0);
+  ck_assert(merge_record_covered(&A->record, everything, NULL));
+  A->writer.lsn--;
+  ck_assert(!merge_record_covered(&A->record, everything, NULL));
+}
+END_TEST
+
+START_TEST(a_counter_expires_with_its_concurrent_increments) {
+  const uint64_t deadline = 10 * HOUR_MS;
+  begin(MERGE_COUNTER);
+  OK(add(A, 1));
+  exchange();
+  OK(update(A, (struct merge_update){.kind = MERGE_SET_DEADLINE, .deadline_ms = deadline}) | add(B, 1));
+  ALL_SHOW("2");
+  A->writer.now_ms = deadline + 1;
+  OK(update(A, (struct merge_update){.kind = MERGE_EXPIRE}));
+  OK(update(B, (struct merge_update){.kind = MERGE_ADD, .delta = 1, .deadline_ms = deadline}));
+  ALL_SHOW("(none)");
+  OK(add(A, 9));
+  ALL_SHOW("9");
+}
+END_TEST
+
+START_TEST(concurrent_increments_cannot_overflow) {
+  begin(MERGE_COUNTER);
+  for (unsigned i = 0; i < SITES; i++) OK(add(&sites[i], MERGE_COUNTER_MAX));
+  ck_assert_int_eq(add(A, 1), DW_INVALID);
+  ALL_SHOW("864691128455135232");
+  ck_assert_int_eq(add(A, INT64_MAX), DW_INVALID);
+  OK(add(A, -1));
+}
+END_TEST
+
+START_TEST(a_dropped_record_stays_deleted_and_does_not_beat_new_writes) {
+  begin(MERGE_PREFER);
+  OK(put(B, "old"));
+  pull(C, B);
+  OK(del(C));
+  ck_assert(merge_can_drop(&C->record, &rule));
+  merge_record_remove_dropped(&B->record, &A->record, everything, NULL);
+  ck_assert(!pull(A, B));
+  OK(merge_record_cover(&A->record, C->writer.origin, C->writer.lsn));
+  OK(put(A, "new"));
+  ALL_SHOW("new");
+}
+END_TEST
+
+START_TEST(folding_keeps_records_small_and_yields_to_a_concurrent_delete) {
+  begin(_i ? MERGE_BOUNDED : MERGE_COUNTER);
+  for (unsigned round = 0; round < 20; round++) {
+    for (unsigned i = 0; i < SITES; i++) OK(add(&sites[i], i + 1));
+    for (unsigned i = 0; i < SITES; i++) sites[i].writer.origin.id++;
+    exchange();
+    for (unsigned i = 0; i < (_i ? SITES : 1); i++) OK(fold(&sites[i]));
+    exchange();
+    for (unsigned i = 0; i < SITES; i++) prune(&sites[i]);
+    ck_assert(A->record.entries_n <= SITES && A->record.sums_n <= SITES);
+  }
+  ALL_SHOW("120");
+  if (_i) {
+    ck_assert_int_eq(stock_share(&A->record, clusters[1]), 40);
+    return;
+  }
+  OK(add(B, 1));
+  B->writer.origin.id++;
+  exchange();
+  OK(del(C) | fold(A));
+  ALL_SHOW("(none)");
+}
+END_TEST
+
+START_TEST(stock_moves_in_the_background_and_on_request) {
+  begin(MERGE_BOUNDED);
+  OK(add(A, 90));
+  exchange();
+  ck_assert_int_eq(add(B, -1), DW_CONFLICT);
+  OK(rebalance(A));
+  exchange();
+  OK(add(C, -30));
+  exchange();
+  ck_assert_int_eq(stock_request(&B->record, next_write(B), 61), DW_NOT_FOUND);
+  OK(finish(B, stock_request(&B->record, next_write(B), 60)));
+  exchange();
+  OK(rebalance(A));
+  exchange();
+  ck_assert_int_eq(rebalance(B), DW_NOT_FOUND);
+  ck_assert(put(B, "5") == DW_UNSUPPORTED && del(B) == DW_UNSUPPORTED);
+  OK(add(B, -60));
+  ALL_SHOW("0");
+  OK(del(A));
+  ALL_SHOW("(none)");
+  OK(add(C, 2));
+  ALL_SHOW("2");
+}
+END_TEST
+
+/* ---- properties ------------------------------------------------------------------------------------ */
+
+static void random_write(struct site *s) {
+  char text[8];
+  const size_t n = (size_t)snprintf(text, sizeof text, "%u", below(50));
+  const uint64_t deadline = below(4) ? 0 : (7 + below(3)) * HOUR_MS + 1;
+  if (rule.kind == MERGE_BOUNDED && below(2))
+    finish(s, below(2) ? rebalance(s) : stock_request(&s->record, next_write(s), below(20)));
+  else
+    update(s, (struct merge_update){(enum merge_update_kind)below(5), 0, text, n, deadline, (int64_t)below(21) - 8});
+}
+
+static void check_laws(const struct site *a, const struct site *b, const struct site *c) {
+  struct site ab = {0}, ba = {0}, bc = {0};
+  pull(&ab, a);
+  REQUIRE(!pull(&ab, a) && same(&ab, a) == (a->bytes.len > 0));
+  pull(&bc, b);
+  store(&ba, &a->record);
+  const bool changed = pull(&ab, b);
+  REQUIRE(changed == !same(&ab, &ba));
+  store(&ba, &b->record);
+  pull(&ba, a);
+  REQUIRE(same(&ab, &ba));
+  pull(&ab, c), pull(&bc, c);
+  store(&ba, &a->record);
+  pull(&ba, &bc);
+  REQUIRE(same(&ab, &ba));
+  free_site(&ab), free_site(&ba), free_site(&bc);
+}
+
+START_TEST(the_join_is_commutative_associative_and_idempotent) {
+  for (seed = 1; seed <= 60; seed++) {
+    struct site past[8] = {0};
+    random_state = seed;
+    begin((enum merge_rule_kind)_i);
+    for (unsigned step = 0; step < 60; step++) {
+      struct site *s = &sites[below(SITES)];
+      const unsigned what = below(12);
+      if (what == 0) s->writer.origin.id++;
+      if (what < 7)
+        random_write(s);
+      else
+        pull(s, what < 10 ? &sites[below(SITES)] : &past[below(8)]);
+      store(&past[below(8)], &s->record);
+      check_laws(&past[step % 8], &past[below(8)], s);
+    }
+    exchange();
+    for (unsigned i = 0; i < 8; i++) free_site(&past[i]);
+  }
+}
+END_TEST
+
+START_TEST(no_step_is_lost_or_doubled_and_no_stock_is_oversold) {
+  for (seed = 1; seed <= 100; seed++) {
+    int64_t total = 0;
+    unsigned rounds = 0;
+    random_state = seed;
+    begin(_i ? MERGE_BOUNDED : MERGE_COUNTER);
+    for (unsigned step = 0; step < 200; step++) {
+      struct site *s = &sites[below(SITES)];
+      const int64_t delta = (int64_t)below(25) - 15;
+      const unsigned what = below(10);
+      if (what == 0) s->writer.origin.id++;
+      if (what < 5 && add(s, delta) == DW_OK) total += delta;
+      if (what == 5 && _i) finish(s, stock_request(&s->record, next_write(s), -delta));
+      if (what == 6 && _i) rebalance(s);
+      if (what > 6) pull(s, &sites[below(SITES)]);
+      REQUIRE(!_i || (total >= 0 && stock_total(&s->record) >= 0));
+    }
+    exchange();
+    for (; _i && (rebalance(A) == DW_OK) + (rebalance(B) == DW_OK) + (rebalance(C) == DW_OK); exchange())
+      REQUIRE(++rounds < 20);
+    REQUIRE(strtoll(shown(C), NULL, 10) == total);
+  }
+}
+END_TEST
+
+/* ---- the stored form ------------------------------------------------------------------------------- */
+
+static void append_line(struct buf *text, const struct merge_entry *omit) {
+  struct buf bytes = {0};
+  struct merge_record r = {0};
+  char hex[3];
+  OK(merge_record_encode(&A->record, omit, &bytes));
+  for (size_t i = 0; i < bytes.len; i++) OK(buf_append(text, hex, (size_t)snprintf(hex, 3, "%02x", bytes.data[i])));
+  OK(buf_append(text, "\n", 1));
+  for (size_t n = 1; n < bytes.len; n++) REQUIRE(merge_record_decode(&r, bytes.data, n) == DW_CORRUPT);
+  OK(merge_record_decode(&r, bytes.data, bytes.len));
+  REQUIRE(merge_record_omits_value(&r) == (omit != NULL));
+  if (omit) merge_record_attach(&r, omit->value, omit->vlen);
+  struct site copy = {0};
+  store(&copy, &r);
+  REQUIRE(same(&copy, A));
+  free_site(&copy), merge_record_free(&r), buf_free(&bytes);
+}
+
+START_TEST(records_are_stored_as_in_the_golden_file) {
+  struct buf text = {0}, file = {0};
+  begin(MERGE_LWW);
+  OK(update(A, (struct merge_update){MERGE_PUT, VALUE_HASH, "value", 5, 1800000000000, 0}) | put(B, "lost") | del(C));
+  exchange();
+  append_line(&text, NULL);
+  append_line(&text, merge_winner(&A->record, &rule));
+  begin(MERGE_COUNTER);
+  OK(add(A, 300) | put(A, "7") | add(B, -5) | add(C, 1));
+  B->writer.origin.id++;
+  exchange();
+  OK(fold(A));
+  append_line(&text, NULL);
+  begin(MERGE_BOUNDED);
+  OK(add(A, 90) | rebalance(A) | finish(A, stock_request(&A->record, next_write(A), 50)));
+  append_line(&text, NULL);
+  if (getenv("DW_WRITE_GOLDEN"))
+    OK(env_write_file_atomic(env_posix(), DW_GOLDEN_DIR, "merge-records", text.data, text.len));
+  OK(env_read_file(env_posix(), DW_GOLDEN_DIR "/merge-records", 1u << 20, &file.data, &file.len));
+  ck_assert_uint_eq(file.len, text.len);
+  ck_assert_mem_eq(file.data, text.data, text.len);
+  ck_assert_int_eq(merge_record_decode(&A->record, "\2", 1), DW_UNSUPPORTED);
+  buf_free(&text), free(file.data);
+}
+END_TEST
+
+int main(void) {
+  Suite *s = suite_create("engine_merge_rules");
+  TCase *t = tcase_create("rules");
+  tcase_set_timeout(t, 120);
+  tcase_add_checked_fixture(t, NULL, free_sites);
+  tcase_add_test(t, causality_decides_before_time);
+  tcase_add_loop_test(t, each_cluster_reports_a_loser_once, 0, 2);
+  tcase_add_loop_test(t, a_later_delete_wins_but_an_expiry_or_a_removed_member_does_not, 0, 3);
+  tcase_add_test(t, a_change_of_type_is_a_conflict);
+  tcase_add_test(t, set_and_del_cancel_only_the_increments_that_they_saw);
+  tcase_add_test(t, an_increment_does_not_revive_a_replaced_set);
+  tcase_add_test(t, a_counter_expires_with_its_concurrent_increments);
+  tcase_add_test(t, concurrent_increments_cannot_overflow);
+  tcase_add_test(t, a_dropped_record_stays_deleted_and_does_not_beat_new_writes);
+  tcase_add_loop_test(t, folding_keeps_records_small_and_yields_to_a_concurrent_delete, 0, 2);
+  tcase_add_test(t, stock_moves_in_the_background_and_on_request);
+  tcase_add_loop_test(t, the_join_is_commutative_associative_and_idempotent, MERGE_LWW, MERGE_SCRIPT + 1);
+  tcase_add_loop_test(t, no_step_is_lost_or_doubled_and_no_stock_is_oversold, 0, 2);
+  tcase_add_test(t, records_are_stored_as_in_the_golden_file);
+  suite_add_tcase(s, t);
+  return check_main(s);
+}
