@@ -4,7 +4,7 @@
 #   programs (replication/cli, server, failover) -> replication -> engine -> wal -> (os, zstd, xxHash)
 # Users link one libdabbawal (static or shared) made of the first three layers' objects.
 cmake_minimum_required(VERSION 3.20)
-project(dabbawal VERSION 0.2.0 LANGUAGES C CXX) # CXX: one function, engine/store/rocksdb/exception_guard.h
+project(dabbawal VERSION 0.2.0 LANGUAGES C CXX) # CXX: two files in engine/store/rocksdb/
 
 set(CMAKE_C_STANDARD 17)
 set(CMAKE_C_STANDARD_REQUIRED ON)
@@ -122,7 +122,15 @@ if(WAL_SOURCES)
 endif()
 if(ENGINE_SOURCES)
   dw_layer(dw_engine ${ENGINE_SOURCES})
-  target_include_directories(dw_engine PRIVATE ${ROCKSDB_INCLUDE})
+  target_include_directories(dw_engine SYSTEM PRIVATE ${ROCKSDB_INCLUDE})
+  if(DW_ROCKSDB_VERSION VERSION_LESS 10)
+    set(rocksdb_standard -std=c++17)
+  else()
+    set(rocksdb_standard -std=c++20)
+  endif()
+  # RocksDB may be built without RTTI, and its C++ headers are not clean under our warnings.
+  set_source_files_properties(engine/store/rocksdb/encrypted_env.cc PROPERTIES
+    COMPILE_OPTIONS "${rocksdb_standard};-fno-rtti;-fno-sanitize=vptr")
   list(APPEND DW_LAYERS dw_engine)
 endif()
 if(REPLICATION_SOURCES)

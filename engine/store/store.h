@@ -21,6 +21,7 @@
 #include "wal/format.h"
 
 struct block_counts;
+struct key_ring;
 struct large_values;
 struct memtable;
 struct pacing;
@@ -36,6 +37,9 @@ struct store_options {
   struct large_values *large; /* store_front notes in it what has large values, and keeps it; NULL: nowhere */
   struct pacing *pacing;      /* store_front sets its rate, and keeps the pointer; NULL: writers are not paced */
   struct block_counts *counts; /* RocksDB adds to them, and keeps the pointer; NULL: nothing is counted */
+  /* Encrypts new files with its current key, and must outlive the store. NULL: files are plain, but a read-only store
+   * can use any ring that is open in this process. */
+  const struct key_ring *keys;
   uint64_t block_cache_bytes; /* 0: no cache */
   uint64_t record_cache_bytes; /* of these, at most, store_front keeps for records that were read lately; 0: half of them */
   uint64_t memtable_bytes;    /* flushes by itself when about so much is unflushed; 0: RocksDB 64 MiB, memory never */
@@ -147,6 +151,10 @@ struct store_ops {
   /* Starts to free the disk space of deleted keys in the background, and returns at once. Any thread. NULL: the store
    * cannot do this on request. */
   void (*reclaim)(struct store *, enum store_reclaim);
+  /* Flushes, then compacts every table file into new ones, and blocks until that is done. Old files stay on disk while an
+   * iterator uses them. The MANIFEST, which names the first and last key of each file, is replaced only if the store has
+   * a key ring, and otherwise at the next open. Any thread. NULL: the store has no files. */
+  int (*rewrite)(struct store *);
   /* So many of block_cache_bytes are taken by a cache in front of it. Any thread. */
   void (*cached_in_front)(struct store *, uint64_t bytes);
   void (*cached)(struct store *, struct store_cache_state *); /* NULL: it has no such cache. Any thread */

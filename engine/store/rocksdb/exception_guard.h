@@ -1,5 +1,5 @@
 /* Catches C++ exceptions for C code. RocksDB's C API lets exceptions escape when it cannot start a thread or
- * allocate memory, and an uncaught exception terminates the process. This is the library's only C++ function. It
+ * allocate memory, and an uncaught exception terminates the process. This function
  * takes a callback, so it needs no RocksDB header. */
 #ifndef DW_ENGINE_STORE_ROCKSDB_EXCEPTION_GUARD_H
 #define DW_ENGINE_STORE_ROCKSDB_EXCEPTION_GUARD_H

@@ -26,6 +26,7 @@
 #include "engine/store/prefetch_set.h"
 #include "engine/store/rocksdb/bulk.h"
 #include "engine/store/rocksdb/cache_admission.h"
+#include "engine/store/rocksdb/encrypted_env.h"
 #include "engine/store/rocksdb/rocksdb_internal.h"
 #include "engine/store/rocksdb/rocksdb_process.h"
 #include "engine/store/sort.h"
@@ -61,6 +62,7 @@ static bool starts_with(const char *s, const char *prefix) {
  * so that a directory called "lock" means nothing. */
 static int code_of(const char *msg) {
   if (dw_says_none_left(msg)) return DW_NO_MEMORY; /* whatever it could not do for that reason */
+  if (strstr(msg, ENCRYPTED_ENV_ERROR)) return DW_BAD_KEY;
   if (starts_with(msg, "Corruption")) return DW_CORRUPT;
   if (starts_with(msg, "IO error: No space left")) return DW_NO_SPACE;
   if (starts_with(msg, "Result incomplete: IO error: No space left")) return DW_NO_SPACE; /* during a write stall */
@@ -362,6 +364,7 @@ static void rocks_free(struct rocks *r) {
   if (r->write) rocksdb_writeoptions_destroy(r->write);
   if (r->cache) rocksdb_cache_destroy(r->cache);
   bulk_destroy(r->bulk);
+  if (!atomic_load(&exit_guard_closed)) encrypted_env_destroy(r->encrypted); /* at exit, RocksDB stays open */
   pthread_mutex_destroy(&r->seen_mu);
   buf_free(&r->batch);
   buf_free(&r->sort);
@@ -369,6 +372,12 @@ static void rocks_free(struct rocks *r) {
 }
 
 static int rocks_marker(struct store *s, bool persisted, struct wal_pos *pos);
+
+static int start_bulk(struct rocks *r) {
+  rocksdb_options_t *o = rocks_bulk_options();
+  const int rc = encryption_attach(r, &o);
+  return rc || (r->bulk = bulk_create(r->dir, o)) ? rc : dw_fail_nomem(strlen(r->dir));
+}
 
 static int open_db(const char *dir, const struct store_options *opt, struct store **out) {
   if (strlen(dir) >= PATH_MAX) return dw_fail(DW_INVALID, "%s: path too long", dir);
@@ -382,6 +391,7 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
   r->file_bytes = opt->file_bytes ? opt->file_bytes : STORE_BULK_BYTES;
   bool same = false;
   int rc = same_bytes(&same);
+  if (rc == DW_OK) rc = encryption_open(r, opt);
   if (rc) {
     free(r);
     return rc;
@@ -403,13 +413,14 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
   r->cache_bytes = opt->block_cache_bytes;
   rocksdb_options_t *o = rocks_options(opt, r->cache);
   if (opt->pause_compactions) rocksdb_options_set_disable_auto_compactions(o, 1);
-  rc = process_open(o, dir, opt->read_only, &r->db, &err);
+  rc = encryption_attach(r, &o);
+  if (rc == DW_OK) rc = process_open(o, dir, opt->read_only, &r->db, &err);
   if (err && !opt->read_only && bulk_restore(dir, err)) {
     rocksdb_free(err);
     err = NULL;
     rc = process_open(o, dir, false, &r->db, &err);
   }
-  rocksdb_options_destroy(o);
+  if (o) rocksdb_options_destroy(o);
   if (rc) {
     rocks_free(r);
     return rc;
@@ -418,7 +429,7 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
     /* A read-only open has no create_if_missing to complain about: it just misses CURRENT. */
     bool missing = opt->read_only && strstr(err, "No such file or directory") && strstr(err, "/CURRENT");
     const bool too_many = opt->beside && strstr(err, "Too many open files");
-    rc = rocks_fail(dir, err);
+    rc = encryption_explain(r, rocks_fail(dir, err));
     if (too_many)
       rc = dw_fail_prefix(DW_NO_MEMORY,
                           "cannot keep all RocksDB table files open; raise the file descriptor limit (ulimit -n)");
@@ -428,8 +439,7 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
   }
   struct wal_pos pos; /* a store whose marker can't be read is of no use */
   rc = rocks_marker(&r->base, false, &pos);
-  if (rc == DW_OK && !opt->read_only && !(r->bulk = bulk_create(dir, rocks_bulk_options())))
-    rc = dw_fail_nomem(strlen(dir));
+  if (rc == DW_OK && !opt->read_only) rc = start_bulk(r);
   if (rc) {
     process_close(r->db);
     rocks_free(r);
@@ -630,6 +640,7 @@ static const struct store_ops rocks_ops = {
     .copy = rocks_copy,
     .health = rocks_health,
     .reclaim = rocks_reclaim,
+    .rewrite = rocks_rewrite,
     .cached_in_front = rocks_cached_in_front,
     .iter_create = rocks_iter_create,
     .iter_range = rocks_iter_range,

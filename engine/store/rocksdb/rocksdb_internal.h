@@ -6,6 +6,7 @@
  *   rocksdb_iter.c     iterators and snapshots
  *   rocksdb_reclaim.c  the job that frees disk space, and the cleanup of emptied namespaces
  *   rocksdb_deletes.c  the cleanup of deleted keys
+ *   rocksdb_encryption.c  encryption, and the rewriting of files
  *
  * They share one store_ops table, so an iterator can be used through its store's operations or its own. */
 #ifndef DW_ENGINE_STORE_ROCKSDB_ROCKSDB_INTERNAL_H
@@ -28,7 +29,11 @@ struct reclaim {
   atomic_bool joined;      /* the thread pool has been acquired */
   atomic_uint asked;       /* a bit for each enum store_reclaim that the job has not taken yet */
   atomic_bool running, stop;
-  atomic_bool paused; /* automatic compactions are off */
+  atomic_bool paused;          /* automatic compactions are off */
+  _Atomic uint64_t wanted_key; /* the data key that the job was last asked to rewrite the files with */
+  /* Only the job uses the next three fields. */
+  uint64_t rewriting_key;
+  bool rewritten, manifest_rewritten; /* with rewriting_key */
   struct thread_pool_job job;
 };
 
@@ -58,6 +63,8 @@ struct rocks {
   struct block_counts *counts; /* may be NULL */
   struct buf batch, sort;      /* the writer's buffers, reused between writes */
   struct bulk *bulk;
+  const struct key_ring *keys;     /* may be NULL */
+  struct encrypted_env *encrypted; /* NULL if RocksDB uses the files directly */
   struct reclaim reclaim;
   struct deletes deletes;
   size_t file_bytes;
@@ -101,6 +108,13 @@ bool reclaim_snapshot_before(struct rocks *, uint64_t sequence);
 /* Compacts the files that overlap the range, on all levels. Called by the reclaim job. Returns false if the
  * compaction may have failed. */
 bool reclaim_range(struct rocks *, const char *first, size_t first_n, const char *last, size_t last_n);
+
+/* rocksdb_encryption.c */
+int encryption_open(struct rocks *, const struct store_options *); /* before RocksDB opens; changes no file */
+int encryption_attach(const struct rocks *, rocksdb_options_t **); /* replaces the options; NULL after an error */
+int encryption_explain(const struct rocks *, int rc); /* turns a failed open into DW_BAD_KEY if that is the cause */
+bool encryption_rewrite_step(struct rocks *);         /* for the job; blocks; true if all files have the current key */
+int rocks_rewrite(struct store *);                    /* store_ops */
 
 /* rocksdb_deletes.c. The writer calls the first two before and after each write. */
 void deletes_begin_write(struct rocks *, const struct store_body *, size_t n);

@@ -156,6 +156,12 @@ rocksdb_options_t *rocks_options(const struct store_options *opt, rocksdb_cache_
   rocksdb_options_set_keep_log_file_num(o, 1);
   rocksdb_options_set_stats_dump_period_sec(o, 0);
   rocksdb_options_set_stats_persist_period_sec(o, 0);
+  /* The MANIFEST holds user keys, so it must get a new data key too. RocksDB replaces it only when it exceeds this
+   * size, which cannot be changed in an open store. Newer releases raise the limit by themselves unless told not to. */
+  if (opt->keys) {
+    rocksdb_options_set_max_manifest_file_size(o, 1);
+    o = set_text(o, "max_manifest_space_amp_pct=0");
+  }
   set_tables(o, cache, INDEX_PARTITIONED);
   return set_text(pin_file_formats(o), HINT_INSERTS ";" FLUSH_NOT_AT_END ";" LATE_READAHEAD);
 }

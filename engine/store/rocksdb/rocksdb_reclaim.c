@@ -8,9 +8,11 @@
 #include "engine/store/rocksdb/bulk.h"
 #include "engine/store/rocksdb/rocksdb_internal.h"
 #include "engine/store/rocksdb/rocksdb_process.h"
+#include "wal/crypto/key_ring.h"
 
 #define EMPTIED_KEY "\0store.emptied" /* value: spaces:u32. Older releases ignore this key */
 #define AGAIN_NS 250000000u
+#define REWRITE_AGAIN_NS 1000000000u
 #define LAST_LEVEL_TOO 3 /* rocksdb::BottommostLevelCompaction::kForceOptimized; the C API has no name for it */
 
 bool reclaim_snapshot_before(struct rocks *r, uint64_t sequence) {
@@ -76,6 +78,18 @@ static void resume_compactions(struct rocks *r) {
   rocksdb_free(err);
 }
 
+/* Files that are being written or that an iterator holds cannot be replaced yet, so the job checks again later. */
+static void rewrite_old_files(struct rocks *r) {
+  struct reclaim *k = &r->reclaim;
+  const uint64_t wanted = k->wanted_key;
+  if (k->rewriting_key != wanted) k->rewritten = k->manifest_rewritten = false;
+  k->rewriting_key = wanted;
+  if (!wanted || k->rewritten || k->stop) return;
+  k->rewritten = encryption_rewrite_step(r);
+  if (!k->rewritten && !k->stop)
+    thread_pool_schedule_at(&k->job, env_posix(), env_posix()->ops->mono_ns(env_posix()) + REWRITE_AGAIN_NS);
+}
+
 static void run(void *arg) {
   struct rocks *r = arg;
   struct reclaim *k = &r->reclaim;
@@ -87,6 +101,7 @@ static void run(void *arg) {
   if (asked && done) done = deletes_compact(r, urgent);
   if (urgent && done && k->paused && !k->stop) resume_compactions(r);
   k->running = false;
+  rewrite_old_files(r);
   process_leave();
 }
 
@@ -103,6 +118,12 @@ static bool schedule_job(struct rocks *r) {
   return true;
 }
 
+static void notice_new_key(struct rocks *r) {
+  if (!r->keys || r->read_only) return;
+  const uint64_t key = key_ring_current(r->keys);
+  if (atomic_exchange(&r->reclaim.wanted_key, key) != key && !schedule_job(r)) r->reclaim.wanted_key = 0;
+}
+
 void rocks_reclaim(struct store *s, enum store_reclaim how) {
   struct rocks *r = rocks_of(s);
   struct reclaim *k = &r->reclaim;
@@ -116,6 +137,7 @@ void rocks_reclaim(struct store *s, enum store_reclaim how) {
 
 void reclaim_health(struct rocks *r, struct store_health *h) {
   const struct reclaim *k = &r->reclaim;
+  notice_new_key(r);
   h->reclaiming = k->asked != 0; /* read first: the job sets `running` before it clears `asked` */
   h->reclaiming |= k->running;
   h->compactions_paused = k->paused;
@@ -155,6 +177,7 @@ void reclaim_open(struct rocks *r, const struct store_options *opt) {
   (void)rocks_look_with(r, r->read, EMPTIED_KEY, sizeof EMPTIED_KEY - 1, see_spaces,
                         k); /* an error costs only disk space */
   if (k->spaces) (void)schedule_job(r);
+  notice_new_key(r);
   pthread_mutex_unlock(&k->mu);
 }
 

@@ -472,6 +472,11 @@ static void front_reclaim(struct store *s, enum store_reclaim how) {
   if (settled) f->under->ops->reclaim(f->under, how);
 }
 
+static int front_rewrite(struct store *s) {
+  const int rc = front_flush(s, true);
+  return rc ? rc : front_of(s)->under->ops->rewrite(front_of(s)->under);
+}
+
 static int front_checkpoint(struct store *s, const char *dir) {
   struct front *f = front_of(s);
   pthread_mutex_lock(&f->mu);
@@ -620,6 +625,7 @@ static const struct store_ops front_ops = {
     .copy = front_copy,
     .health = front_health,
     .reclaim = front_reclaim,
+    .rewrite = front_rewrite,
     .cached = front_cached,
     .iter_create = front_iter_create,
     .iter_range = front_iter_range,

@@ -1,0 +1,142 @@
+/* Sets up the encryption of a store, and rewrites its files.
+ *
+ * RocksDB never compacts a cold file by itself. After the key ring's current key has changed, the reclaim job therefore
+ * compacts each file that is plain or has another key. The files' headers say what is left, so a crash loses no state.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/store/rocksdb/encrypted_env.h"
+#include "engine/store/rocksdb/rocksdb_internal.h"
+#include "engine/store/rocksdb/rocksdb_process.h"
+#include "engine/store/store_files.h"
+#include "wal/base/status.h"
+#include "wal/crypto/key_ring.h"
+
+#define UNUSED_KEY "\0store.rewritten" /* is only ever deleted */
+#define PASSES 4                       /* a compaction may only move a file, and the next one then rewrites it */
+
+struct key_check {
+  const struct key_ring *ring;
+  uint64_t found; /* the last key that was checked */
+};
+
+static int check_key(void *arg, const struct store_file_key *file) {
+  struct key_check *c = arg;
+  uint8_t unused[CIPHER_KEY_BYTES];
+  if (!file->key_id || file->key_id == c->found) return DW_OK;
+  c->found = file->key_id;
+  return key_ring_derive(c->ring, file->key_id, "check", "", 0, unused);
+}
+
+/* RocksDB would report a missing key as corruption. It also reports other errors better than this scan does. */
+int encryption_open(struct rocks *r, const struct store_options *opt) {
+  struct key_check check = {.ring = opt->keys};
+  r->keys = opt->keys;
+  if (!opt->keys && !opt->read_only) return DW_OK;
+  if (store_files_by_key(r->dir, check_key, &check) == DW_BAD_KEY) return dw_fail_prefix(DW_BAD_KEY, "%s", r->dir);
+  if (!opt->keys && !check.found) return DW_OK;
+  r->encrypted = encrypted_env_create(opt->keys);
+  return r->encrypted ? DW_OK : dw_fail_nomem(sizeof *r);
+}
+
+static int refuse_encrypted(void *arg, const struct store_file_key *file) {
+  (void)arg;
+  return file->key_id ? key_ring_check(NULL, file->key_id) : DW_OK;
+}
+
+int encryption_explain(const struct rocks *r, int rc) {
+  if (rc != DW_CORRUPT || r->encrypted) return rc;
+  const struct dw_message why = dw_error_keep();
+  if (store_files_by_key(r->dir, refuse_encrypted, NULL) == DW_BAD_KEY) return dw_fail_prefix(DW_BAD_KEY, "%s", r->dir);
+  return dw_fail_again(rc, &why);
+}
+
+int encryption_attach(const struct rocks *r, rocksdb_options_t **options) {
+  if (!r->encrypted || (*options = encrypted_env_attach(r->encrypted, *options))) return DW_OK;
+  return dw_fail(DW_UNSUPPORTED, "%s: cannot encrypt the store: RocksDB did not accept the encrypting file system",
+                 r->dir);
+}
+
+/* ---- rewriting ---- */
+
+static uint64_t file_number(const rocksdb_livefiles_t *files, int i) {
+  const char *name = rocksdb_livefiles_name(files, i);
+  return strtoull(name + strspn(name, "/"), NULL, 10);
+}
+
+/* Compacts the table files that have a number up to `last`, or lack the current key. Sets *found if there was one.
+ * Returns false if it stopped early. With `yields`, it stops when disk space is requested. */
+static bool rewrite_tables(struct rocks *r, uint64_t last, bool yields, bool *found) {
+  const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
+  bool ok = true;
+  *found = false;
+  for (int i = 0; ok && i < rocksdb_livefiles_count(files); i++) {
+    char path[PATH_MAX + 64];
+    struct store_file_key file;
+    size_t first_n, last_n;
+    snprintf(path, sizeof path, "%s/%s", r->dir, rocksdb_livefiles_name(files, i));
+    ok = store_file_key_of(path, &file) == DW_OK && !(yields && r->reclaim.asked);
+    if (!ok || !file.bytes || (file_number(files, i) > last && file.key_id == key_ring_current(r->keys))) continue;
+    const char *first_key = rocksdb_livefiles_smallestkey(files, i, &first_n);
+    const char *last_key = rocksdb_livefiles_largestkey(files, i, &last_n);
+    *found = true;
+    ok = reclaim_range(r, first_key, first_n, last_key, last_n);
+  }
+  rocksdb_livefiles_destroy(files);
+  return ok;
+}
+
+/* With a key ring, every flush writes a new MANIFEST (rocksdb_options.c). */
+static int rewrite_manifest(struct rocks *r) {
+  char *err = NULL;
+  rocksdb_delete(r->db, r->write, UNUSED_KEY, sizeof UNUSED_KEY - 1, &err);
+  return err ? rocks_fail(r->dir, err) : r->base.ops->flush(&r->base, true);
+}
+
+struct remaining {
+  uint64_t key_id;
+  bool any, manifest;
+};
+
+static int note_remaining(void *arg, const struct store_file_key *file) {
+  struct remaining *left = arg;
+  if (file->key_id == left->key_id) return DW_OK;
+  left->any = true;
+  left->manifest |= file->bytes && strncmp(file->name, "MANIFEST-", 9) == 0;
+  return DW_OK;
+}
+
+bool encryption_rewrite_step(struct rocks *r) {
+  struct remaining left = {.key_id = key_ring_current(r->keys)};
+  bool found;
+  if (!left.key_id) return true;
+  if (r->reclaim.paused || store_files_by_key(r->dir, note_remaining, &left)) return false;
+  if (left.any && rewrite_tables(r, 0, true, &found) && !found && left.manifest && !r->reclaim.manifest_rewritten)
+    r->reclaim.manifest_rewritten = rewrite_manifest(r) == DW_OK;
+  return !left.any;
+}
+
+static uint64_t last_file_number(struct rocks *r) {
+  const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
+  uint64_t last = 0;
+  for (int i = 0; i < rocksdb_livefiles_count(files); i++)
+    if (file_number(files, i) > last) last = file_number(files, i);
+  rocksdb_livefiles_destroy(files);
+  return last;
+}
+
+int rocks_rewrite(struct store *s) {
+  struct rocks *r = rocks_of(s);
+  int rc = s->ops->flush(s, true);
+  if (rc) return rc;
+  if (!process_enter()) return DW_CLOSED;
+  const uint64_t last = last_file_number(r);
+  bool found = true, ok = true;
+  for (int pass = 0; ok && found && pass < PASSES; pass++) ok = rewrite_tables(r, last, false, &found);
+  rc = ok && !found
+           ? rewrite_manifest(r)
+           : dw_fail(DW_IO, "%s: cannot rewrite the store's files: a compaction failed or was cancelled", r->dir);
+  process_leave();
+  return rc;
+}
