@@ -28,6 +28,7 @@ rm -rf data
 echo '#include <dabbawal.h>
 #include <dabbawal_collections.h>
 #include <dabbawal_feed.h>
+#include <dabbawal_links.h>
 #include <dabbawal_members.h>
 int main() { return dw_rc_name(DW_OK)[0] == 68 && !dw_fields_count(nullptr) && dw_member_list(nullptr, nullptr) == DW_INVALID ? 0 : 1; }' >header.cc
 # shellcheck disable=SC2046

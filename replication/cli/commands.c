@@ -423,8 +423,8 @@ static const struct cli_command backups[] = {
   {0}};
 
 #define USER_NODE " NODE is the primary's --resp port or data directory."
-#define USER_RIGHTS " RIGHTS is a comma-separated list of the permissions read, write, admin, monitor and " \
-                    "replicate, or the word all."
+#define USER_RIGHTS " RIGHTS is a comma-separated list of the permissions read, write, admin, monitor, " \
+                    "replicate and link, or the word all."
 #define USER_PASSWORD " The password is read from --new-password-file, DABBAWAL_NEW_PASSWORD or the terminal."
 #define USER_PATTERNS {"--keys", "PATTERN", "the keys that the read and write permissions apply to"}, \
                       {"--channels", "PATTERN", "the Pub/Sub channels that the read and write permissions apply to"}

@@ -1,0 +1,59 @@
+/* The public functions of dabbawal_links.h. */
+#include "replication/links/link_service.h"
+#include "replication/links/link_settings.h"
+#include "wal/base/status.h"
+
+static int change(const char *function, dw_engine *e, const dw_write_options *wo, enum link_action action,
+                  const char *name, const dw_link_options *options) {
+  CANCEL_GUARD;
+  struct link_change c;
+  dw_lsn lsn;
+  if (!e || !name) return dw_fail_null(function, e ? "the name" : "the engine");
+  int rc = engine_ours(e);
+  if (rc || (rc = link_change_init(&c, action, name, options))) return rc;
+  const unsigned call = engine_call_begin(e);
+  if (action == LINK_ADD) rc = engine_format_ahead(e, true);
+  if (rc == DW_OK) rc = conditional_write(e, wo, NULL, &(struct conditional_write){link_change_decide, &c}, &lsn);
+  if (rc == DW_OK) link_service_refresh(e);
+  engine_call_end(e, call);
+  return rc;
+}
+
+int dw_link_add(dw_engine *e, const dw_write_options *wo, const char *name, const dw_link_options *options) {
+  return options ? change("dw_link_add", e, wo, LINK_ADD, name, options) : dw_fail_null("dw_link_add", "the options");
+}
+
+int dw_link_pause(dw_engine *e, const dw_write_options *wo, const char *name) {
+  return change("dw_link_pause", e, wo, LINK_PAUSE, name, NULL);
+}
+
+int dw_link_resume(dw_engine *e, const dw_write_options *wo, const char *name) {
+  return change("dw_link_resume", e, wo, LINK_RESUME, name, NULL);
+}
+
+int dw_link_remove(dw_engine *e, const dw_write_options *wo, const char *name) {
+  return change("dw_link_remove", e, wo, LINK_REMOVE, name, NULL);
+}
+
+int dw_link_list(dw_engine *e, const dw_read_options *ro, dw_link *out, size_t cap, size_t *count) {
+  CANCEL_GUARD;
+  if (!e || !count || (cap && !out)) return dw_fail_null("dw_link_list", e ? "an output pointer" : "the engine");
+  if (engine_ours(e)) return DW_INVALID;
+  const unsigned call = engine_call_begin(e);
+  const int rc = link_settings_list(e, ro, out, cap, count);
+  if (rc == DW_OK) link_service_check(e);
+  for (size_t i = 0; rc == DW_OK && i < cap && i < *count; i++) link_service_describe(e, &out[i]);
+  engine_call_end(e, call);
+  return rc;
+}
+
+const char *dw_link_state_name(dw_link_state state) {
+  static const char *const names[] = {"standby",     "paused",    "connecting", "snapshot",
+                                      "catching-up", "streaming", "stopped"};
+  return (size_t)state < sizeof names / sizeof *names ? names[state] : "unknown";
+}
+
+const char *dw_link_priority_name(dw_link_priority priority) {
+  static const char *const names[] = {"normal", "high", "low"};
+  return (size_t)priority < sizeof names / sizeof *names ? names[priority] : "unknown";
+}

@@ -1,0 +1,77 @@
+/* The messages between a link's puller and its source. Pure. docs/internals/multi-primary.md has the exchange.
+ *
+ *   message := type:u8 field*        a number is a u64, a position is six of them, bytes are length:u32 and the bytes
+ *   entries := (length:varint key length:varint record)*
+ *
+ * Readers ignore bytes after the last field that they know, so that later releases can append fields. */
+#ifndef DW_LINKS_LINK_MESSAGE_H
+#define DW_LINKS_LINK_MESSAGE_H
+
+#include "dabbawal_feed.h"
+#include "wal/base/bytes.h"
+#include "wal/base/hash.h"
+
+#define LINK_PROTOCOL 1u
+#define LINK_MESSAGE_MAX_BYTES (192u << 20) /* has room for the records of the largest commit */
+
+enum link_message_type {
+  /* From the puller */
+  LINK_HELLO = 1, /* version flags cluster name origin prefixes rules progress position bytes_per_s */
+  LINK_COMPARE,   /* from to digest: asks for the records of this range, unless they have this digest */
+  LINK_STREAM,    /* asks for all commits after the position in LINK_WELCOME. It is the last request */
+  /* From the source */
+  LINK_WELCOME, /* flags cluster name progress position */
+  LINK_REFUSAL, /* flags text: ends the connection */
+  LINK_RECORDS, /* flags to entries: all records from the end of the last answer up to `to` */
+  LINK_CHANGES, /* position end_lsn clock_ms progress entries: whole commits, or none */
+  LINK_ALIVE    /* the source has nothing else to send yet */
+};
+
+enum link_flags {
+  LINK_HAS_POSITION = 1, /* HELLO: it has a position. WELCOME: the source continues there, so no snapshot is needed */
+  LINK_PERMANENT = 2,    /* REFUSAL: an operator must act */
+  LINK_SAME = 4,         /* RECORDS: the digests are equal, so it has no entries */
+  LINK_LAST = 8          /* RECORDS: it completes the answer to a COMPARE */
+};
+
+/* A decoded message points into its bytes. Fields that its type does not have are zero. */
+struct link_message {
+  enum link_message_type type;
+  uint64_t version, flags;
+  struct hash128 cluster; /* the sender's id */
+  dw_bytes name;          /* of the sender's cluster */
+  dw_bytes origin;        /* of the puller's own writes, until its role or epoch changes */
+  dw_bytes prefixes;      /* link_prefixes.h */
+  dw_bytes rules;         /* the puller's merge rules within the prefixes */
+  dw_bytes progress;      /* the writes that the sender has; in CHANGES it is empty unless it has changed */
+  dw_position position;   /* in the source's log */
+  uint64_t bytes_per_s;
+  dw_lsn end_lsn;    /* the source's last commit */
+  uint64_t clock_ms; /* the source's monotonic time when it sent the message */
+  dw_bytes from, to; /* keys of merge records; `to` is excluded, and an empty bound is no bound */
+  struct hash128 digest;
+  dw_bytes entries, text;
+};
+
+int link_message_encode(const struct link_message *, struct buf *out); /* appends. Errors: DW_NO_MEMORY */
+/* Also checks the entries. Errors: DW_CORRUPT, DW_UNSUPPORTED (an unknown type, or HELLO of another version). */
+int link_message_decode(const void *, size_t n, struct link_message *);
+
+/* A merge record and its key. */
+struct link_entry {
+  dw_bytes key, record;
+};
+int link_entry_append(struct buf *entries, const struct link_entry *); /* Errors: DW_NO_MEMORY */
+/* Takes the first entry from *entries. Returns false at the end, and also if the rest is not an entry. */
+bool link_entry_next(dw_bytes *entries, struct link_entry *);
+
+/* Replaces the content of a buffer with a copy of the bytes. Errors: DW_NO_MEMORY */
+int link_bytes_keep(struct buf *, dw_bytes);
+static inline dw_bytes link_bytes_of(const struct buf *b) {
+  return (dw_bytes){b->data, b->len};
+}
+static inline bool link_bytes_equal(dw_bytes a, dw_bytes b) {
+  return a.size == b.size && (!a.size || memcmp(a.data, b.data, a.size) == 0);
+}
+
+#endif

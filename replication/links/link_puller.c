@@ -1,0 +1,333 @@
+/* See link_puller.h. */
+#include "replication/links/link_puller.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "replication/links/link_resp.h"
+#include "replication/links/link_snapshot.h"
+#include "replication/links/link_source.h"
+#include "replication/links/link_writer.h"
+#include "wal/base/minmax.h"
+
+#define MS 1000000ull
+#define CHECK_NS (100 * MS)       /* between checks of the role, the settings and the rules */
+#define QUIET_WRITE_NS (100 * MS) /* the least time between writes that have no changes */
+/* A position alone is stored only after this many commits of the source. Storing it is a commit too, so two idle
+ * clusters would otherwise never stop writing. */
+#define QUIET_COMMITS 16u
+#define BEHIND_MS 100u
+#define YIELD_PERIOD_NS (500 * MS)
+
+struct link_puller {
+  struct link_puller_options opt;
+  enum { GREETING, AWAITING_WELCOME, COMPARING, STARTING_STREAM, STREAMING } stage;
+  dw_link link;
+  struct link_place place; /* as it was stored at the start */
+  uint8_t prefix_room[LINK_PREFIXES_BYTES];
+  dw_bytes prefix_bytes;
+  struct link_prefixes prefixes;
+  uint64_t epoch;
+  dw_snapshot *local; /* until the stream begins */
+  struct merge_summary summary;
+
+  struct link_snapshot snapshot;
+  dw_position snapshot_position;
+  struct link_writer *writer;
+  bool must_write;    /* the batch completes a snapshot */
+  dw_lsn written_lsn; /* the position of the newest write */
+  uint64_t written_ns, checked_ns;
+
+  bool has_clock;
+  int64_t clock_offset_ms; /* from the source's clock to the earliest arrival of a message here */
+  uint64_t clock_ns;       /* up to when the offset allows for drift */
+};
+
+/* ---- lag and priority ------------------------------------------------------------------------------ */
+
+uint64_t link_report_lag_ms(const struct link_report *r, uint64_t now_ns) {
+  const uint64_t age_ns = now_ns - least(r->current_ns, now_ns);
+  const bool has_all = r->state == DW_LINK_STREAMING && r->merged_lsn >= r->end_lsn;
+  return has_all && age_ns < 2 * LINK_HEARTBEAT_NS ? 0 : age_ns / MS;
+}
+
+bool link_report_is_behind(const struct link_report *r, uint64_t now_ns) {
+  if (r->state == DW_LINK_SNAPSHOT) return true;
+  return (r->state == DW_LINK_CATCHING_UP || r->state == DW_LINK_STREAMING) &&
+         link_report_lag_ms(r, now_ns) > BEHIND_MS;
+}
+
+uint64_t link_yield_until_ns(dw_link_priority priority, unsigned behind, uint64_t now_ns) {
+  const unsigned higher =
+      (priority != DW_LINK_HIGH ? 1u << DW_LINK_HIGH : 0) | (priority == DW_LINK_LOW ? 1u << DW_LINK_NORMAL : 0);
+  const uint64_t phase_ns = now_ns % YIELD_PERIOD_NS;
+  return behind & higher && phase_ns >= YIELD_PERIOD_NS / 10 ? now_ns - phase_ns + YIELD_PERIOD_NS : 0;
+}
+
+/* Returns when a message would have arrived if it had not waited in a buffer. The clocks may drift apart by 1 ms in
+ * 2 s. */
+static uint64_t earliest_arrival_ns(struct link_puller *p, uint64_t clock_ms, uint64_t now_ns) {
+  const int64_t offset_ms = (int64_t)(now_ns / MS) - (int64_t)(clock_ms & (UINT64_MAX >> 16));
+  if (now_ns - p->clock_ns >= 2000 * MS) {
+    p->clock_offset_ms++;
+    p->clock_ns = now_ns;
+  }
+  if (!p->has_clock || offset_ms < p->clock_offset_ms) p->clock_offset_ms = offset_ms;
+  p->has_clock = true;
+  return now_ns - least((uint64_t)(offset_ms - p->clock_offset_ms), now_ns / MS) * MS;
+}
+
+/* ---- the start ------------------------------------------------------------------------------------- */
+
+static int check_role(struct link_puller *p) {
+  struct engine_positions now;
+  engine_positions(p->opt.engine, &now);
+  if (now.role != DW_PRIMARY || now.fenced || (p->epoch && p->epoch != now.epoch))
+    return dw_fail(DW_READ_ONLY, "this node is no longer the primary");
+  p->epoch = now.epoch;
+  return DW_OK;
+}
+
+/* The caller destroys the snapshot, also after an error. */
+static int read_summary(struct link_puller *p, dw_snapshot **snapshot, struct merge_summary *summary) {
+  int rc = dw_snapshot_create(p->opt.engine, NULL, snapshot);
+  if (rc == DW_OK) rc = merge_summary_read(p->opt.engine, *snapshot, link_merge_prefixes(&p->prefixes), summary);
+  return rc == DW_NOT_FOUND ? DW_STALE : rc;
+}
+
+static int prepare(struct link_puller *p, const char *name) {
+  int rc = check_role(p);
+  if (rc || (rc = link_settings_find(p->opt.engine, name, &p->link, &p->place))) return rc;
+  if (p->link.paused) return dw_fail(DW_STALE, "the link is paused");
+  struct env *env = engine_env(p->opt.engine);
+  /* The other clusters have stopped keeping tombstones for a cluster that was away for so long. */
+  if (env->ops->wall_ns(env) / MS > p->place.stored_ms + DW_MAX_ABSENCE_MS) p->place.has_position = false;
+  p->prefix_bytes = link_settings_prefixes(&p->link, p->prefix_room);
+  (void)link_prefixes_decode(p->prefix_bytes, &p->prefixes);
+  rc = read_summary(p, &p->local, &p->summary);
+  return rc ? rc : check_role(p); /* the summary must belong to the epoch */
+}
+
+int link_puller_create(const struct link_puller_options *opt, struct link_puller **out) {
+  struct link_puller *p = calloc(1, sizeof *p);
+  if (!p) return dw_fail_nomem(sizeof *p);
+  p->opt = *opt;
+  const int rc = prepare(p, opt->name);
+  if (rc)
+    link_puller_destroy(p);
+  else
+    *out = p;
+  return rc;
+}
+
+static void end_comparison(struct link_puller *p) {
+  link_snapshot_free(&p->snapshot);
+  dw_snapshot_destroy(p->local);
+  p->local = NULL;
+}
+
+void link_puller_destroy(struct link_puller *p) {
+  if (!p) return;
+  end_comparison(p);
+  link_writer_destroy(p->writer);
+  merge_summary_free(&p->summary);
+  free(p);
+}
+
+/* ---- requests -------------------------------------------------------------------------------------- */
+
+static struct link_message hello(struct link_puller *p) {
+  struct engine_identity self;
+  engine_identity(p->opt.engine, &self);
+  return (struct link_message){.type = LINK_HELLO,
+                               .version = LINK_PROTOCOL,
+                               .flags = p->place.has_position ? LINK_HAS_POSITION : 0,
+                               .cluster = self.cluster_id,
+                               .name = {p->summary.name, strlen(p->summary.name)},
+                               .origin = link_bytes_of(&p->summary.origin),
+                               .prefixes = p->prefix_bytes,
+                               .rules = link_bytes_of(&p->summary.rules),
+                               .progress = link_bytes_of(&p->summary.progress),
+                               .position = p->place.position,
+                               .bytes_per_s = p->link.bytes_per_s};
+}
+
+int link_puller_request(struct link_puller *p, struct buf *out) {
+  struct link_message m = {.type = LINK_STREAM};
+  int rc = DW_OK;
+  out->len = 0;
+  if (p->stage == GREETING) {
+    m = hello(p);
+    p->stage = AWAITING_WELCOME;
+  } else if (p->stage == STARTING_STREAM) {
+    p->stage = STREAMING;
+  } else {
+    rc = p->stage == COMPARING ? link_snapshot_ask(&p->snapshot, &m) : DW_NOT_FOUND;
+  }
+  return rc ? rc : link_message_encode(&m, out);
+}
+
+/* ---- messages -------------------------------------------------------------------------------------- */
+
+static int stop(struct link_puller *p, int rc) {
+  p->opt.report->state = DW_LINK_STOPPED;
+  return rc;
+}
+
+static int take_refusal(struct link_puller *p, const struct link_message *m) {
+  char text[DW_LINK_ERROR_BYTES];
+  link_copy_printable(text, sizeof text, m->text);
+  const int rc = dw_fail(m->flags & LINK_PERMANENT ? DW_INVALID : DW_STALE, "the remote node answered: %s", text);
+  return rc == DW_INVALID ? stop(p, rc) : rc;
+}
+
+static void begin_stream(struct link_puller *p, const dw_position *position) {
+  struct link_batch *batch = link_writer_batch(p->writer);
+  end_comparison(p);
+  batch->has_position = true;
+  batch->position = *position;
+  p->stage = STARTING_STREAM;
+  p->opt.report->state = DW_LINK_CATCHING_UP;
+}
+
+static int take_welcome(struct link_puller *p, const struct link_message *m) {
+  struct link_report *r = p->opt.report;
+  char source[DW_LINK_NAME_BYTES];
+  link_copy_printable(source, sizeof source, m->name);
+  if (!hash128_zero(&p->place.cluster) && !hash128_eq(&p->place.cluster, &m->cluster))
+    return stop(p, dw_fail(DW_DIVERGED,
+                           "the remote node belongs to another cluster (%s) than the one that this link has pulled "
+                           "from; if that is intended, remove the link and add it again",
+                           source));
+  struct link_writer_options o = {.engine = p->opt.engine,
+                                  .name = p->link.name,
+                                  .prefixes = p->prefix_bytes,
+                                  .snapshot_progress = m->progress,
+                                  .place = p->place,
+                                  .epoch = p->epoch,
+                                  .wake = p->opt.wake,
+                                  .arg = p->opt.arg};
+  o.place.cluster = m->cluster;
+  const int rc = link_writer_create(&o, &p->writer);
+  if (rc) return rc;
+  memcpy(r->source, source, sizeof source);
+  r->connections++;
+  r->end_lsn = m->position.lsn;
+  r->merged_lsn = p->written_lsn = m->flags & LINK_HAS_POSITION ? m->position.lsn : 0;
+  if (m->flags & LINK_HAS_POSITION) {
+    begin_stream(p, &m->position);
+    return DW_OK;
+  }
+  p->snapshot = (struct link_snapshot){.local = p->local, .prefixes = &p->prefixes};
+  p->snapshot_position = m->position;
+  p->stage = COMPARING;
+  r->state = DW_LINK_SNAPSHOT;
+  r->snapshots++;
+  return DW_OK;
+}
+
+static int take_records(struct link_puller *p, const struct link_message *m) {
+  const int rc = link_snapshot_take(&p->snapshot, m, &link_writer_batch(p->writer)->entries, &p->opt.report->changes);
+  if (rc || !link_snapshot_is_complete(&p->snapshot)) return rc;
+  begin_stream(p, &p->snapshot_position);
+  p->must_write = true;
+  return DW_OK;
+}
+
+static int take_changes(struct link_puller *p, const struct link_message *m, uint64_t now_ns) {
+  struct link_report *r = p->opt.report;
+  struct link_batch *batch = link_writer_batch(p->writer);
+  struct link_entry entry;
+  const uint64_t sent_ns = earliest_arrival_ns(p, m->clock_ms, now_ns);
+  int rc = m->entries.size ? buf_append(&batch->entries, m->entries.data, m->entries.size) : DW_OK;
+  if (rc == DW_OK && m->progress.size) rc = link_bytes_keep(&batch->progress, m->progress);
+  if (rc) return rc;
+  for (dw_bytes rest = m->entries; link_entry_next(&rest, &entry);) r->changes++;
+  /* An idle source sends only heartbeats, but it had nothing new until just before this message. */
+  if (r->state == DW_LINK_STREAMING && r->merged_lsn >= r->end_lsn) r->current_ns = sent_ns;
+  batch->position = m->position;
+  r->end_lsn = m->end_lsn;
+  if (m->position.lsn >= m->end_lsn) batch->current_ns = sent_ns;
+  return DW_OK;
+}
+
+bool link_puller_wants_input(const struct link_puller *p) {
+  return !p->writer || !link_writer_is_full(p->writer);
+}
+
+int link_puller_receive(struct link_puller *p, const void *message, size_t n, uint64_t now_ns) {
+  struct link_message m;
+  const int rc = link_message_decode(message, n, &m);
+  if (rc) return rc;
+  p->opt.report->bytes += n;
+  if (m.type == LINK_ALIVE) return DW_OK;
+  if (m.type == LINK_REFUSAL) return take_refusal(p, &m);
+  if (m.type == LINK_WELCOME && p->stage == AWAITING_WELCOME) return take_welcome(p, &m);
+  if (m.type == LINK_RECORDS && p->stage == COMPARING) return take_records(p, &m);
+  if (m.type == LINK_CHANGES && p->stage == STREAMING) return take_changes(p, &m, now_ns);
+  return dw_fail(DW_CORRUPT, "the source sent a link message that is not valid at this point");
+}
+
+/* ---- writing --------------------------------------------------------------------------------------- */
+
+/* The source has compared the rules that HELLO carried, so other rules need a new connection. */
+static int check_unchanged(struct link_puller *p) {
+  struct link_place place;
+  struct merge_summary summary = {0};
+  dw_snapshot *snapshot = NULL;
+  int rc = check_role(p);
+  if (rc == DW_OK) rc = link_place_find(p->opt.engine, p->link.name, &place);
+  if (rc == DW_OK) rc = read_summary(p, &snapshot, &summary);
+  if (rc == DW_OK && (place.generation != p->place.generation ||
+                      !link_bytes_equal(link_bytes_of(&summary.rules), link_bytes_of(&p->summary.rules))))
+    rc = dw_fail(DW_STALE, "the link's settings or this cluster's merge rules have changed");
+  dw_snapshot_destroy(snapshot);
+  merge_summary_free(&summary);
+  return rc;
+}
+
+static void note_merged(struct link_report *r, const struct link_batch *batch, uint64_t now_ns) {
+  if (!batch->has_position) return;
+  r->merged_lsn = batch->position.lsn;
+  r->current_ns = greatest(r->current_ns, batch->current_ns);
+  if (batch->current_ns)
+    r->state = DW_LINK_STREAMING;
+  else if (now_ns > r->current_ns + 2 * LINK_HEARTBEAT_NS)
+    r->state = DW_LINK_CATCHING_UP;
+}
+
+static int merge_failed(struct link_puller *p, int rc) {
+  if (rc == DW_STALE) return rc;
+  dw_fail_prefix(rc, "cannot merge the link's changes");
+  return rc == DW_INVALID || rc == DW_CORRUPT || rc == DW_UNSUPPORTED || rc == DW_CONFLICT ? stop(p, rc) : rc;
+}
+
+static int write_batch(struct link_puller *p, uint64_t now_ns, uint64_t *due_ns) {
+  const struct link_batch *batch = link_writer_batch(p->writer);
+  const dw_lsn lsn = batch->position.lsn;
+  if (!batch->entries.len && !p->must_write) {
+    if (link_writer_is_idle(p->writer)) note_merged(p->opt.report, batch, now_ns);
+    if (!batch->progress.len && lsn < p->written_lsn + QUIET_COMMITS) return DW_OK;
+    if (now_ns < p->written_ns + QUIET_WRITE_NS) return DW_OK;
+  }
+  const int rc = link_writer_submit(p->writer);
+  if (rc == DW_WOULD_BLOCK && link_writer_is_idle(p->writer)) *due_ns = now_ns + MS; /* the engine's queue is full */
+  if (rc) return rc == DW_WOULD_BLOCK ? DW_OK : merge_failed(p, rc);
+  p->must_write = false;
+  p->written_lsn = lsn;
+  p->written_ns = now_ns;
+  return DW_OK;
+}
+
+int link_puller_step(struct link_puller *p, uint64_t now_ns, uint64_t *due_ns) {
+  struct link_batch merged;
+  int rc;
+  if (now_ns >= p->checked_ns + CHECK_NS) {
+    if ((rc = check_unchanged(p))) return rc;
+    p->checked_ns = now_ns;
+  }
+  *due_ns = p->checked_ns + CHECK_NS;
+  if (!p->writer) return DW_OK;
+  while ((rc = link_writer_take_result(p->writer, &merged)) == DW_OK) note_merged(p->opt.report, &merged, now_ns);
+  return rc == DW_WOULD_BLOCK ? write_batch(p, now_ns, due_ns) : merge_failed(p, rc);
+}

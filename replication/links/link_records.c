@@ -1,0 +1,80 @@
+/* See link_records.h. */
+#include "replication/links/link_records.h"
+
+#include "engine/store/store.h"
+
+bool link_record_matches(const struct link_prefixes *p, dw_bytes record_key, struct slice *user_key) {
+  struct merge_key k;
+  if (!merge_key_parse((struct slice){record_key.data, record_key.size}, &k)) return false;
+  *user_key = k.key;
+  return merge_prefixes_match(link_merge_prefixes(p), k.key);
+}
+
+int link_records_of_commit(const struct wal_commit *c, uint64_t tag, const struct link_prefixes *p,
+                           struct merge_filter *filter, struct buf *entries, bool *rules_changed) {
+  struct wal_op op;
+  struct slice key;
+  int rc;
+  for (size_t at = 0; (rc = body_next_op(c->body, c->body_bytes, &at, &op)) == DW_OK;) {
+    if (op.key[0] == NS_MERGE_RULES) *rules_changed = true;
+    if (op.key[0] != NS_MERGE_STATE || op.type != OP_PUT) continue;
+    const size_t head = value_head_bytes(tag, op.val, op.vlen);
+    const struct link_entry entry = {{op.key + 1, op.klen - 1}, {op.val + head, op.vlen - head}};
+    if (!link_record_matches(p, entry.key, &key) || !merge_filter_needs(filter, key, entry.record)) continue;
+    if ((rc = link_entry_append(entries, &entry))) return rc;
+  }
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+/* ---- snapshots ------------------------------------------------------------------------------------- */
+
+int link_walk_seek(struct link_walk *w, dw_snapshot *snapshot, const struct link_prefixes *p, dw_bytes from) {
+  const int rc = w->it ? DW_OK : engine_snapshot_iter(snapshot, NS_MERGE_STATE, &(dw_range){0}, true, &w->it);
+  if (rc) return rc;
+  w->prefixes = p;
+  if (from.size)
+    dw_iter_seek(w->it, from.data, from.size);
+  else
+    dw_iter_seek_first(w->it);
+  return DW_OK;
+}
+
+/* Moves past a record that does not match, to the next place where one can. */
+static void skip(struct link_walk *w, const uint8_t *key, size_t n) {
+  const struct link_prefixes *p = w->prefixes;
+  uint8_t next[1 + DW_MAX_PREFIX_BYTES] = {key[0]};
+  size_t i = 0;
+  if (key[0] >= DATABASES || link_prefixes_match(p, key + 1, n - 1)) { /* the prefix reaches into the field */
+    dw_iter_next(w->it);
+    return;
+  }
+  while (i < p->count && key_cmp(p->at[i].data, p->at[i].size, key + 1, n - 1) < 0) i++;
+  if (i == p->count) next[0]++;
+  const dw_bytes prefix = p->at[i == p->count ? 0 : i];
+  memcpy(next + 1, prefix.data, prefix.size);
+  dw_iter_seek(w->it, next, 1 + prefix.size);
+}
+
+int link_walk_peek(struct link_walk *w, dw_bytes to, struct link_entry *entry) {
+  struct slice user_key;
+  while (dw_iter_valid(w->it)) {
+    entry->key.data = dw_iter_key(w->it, &entry->key.size);
+    if (to.size && key_cmp(entry->key.data, entry->key.size, to.data, to.size) >= 0) return DW_NOT_FOUND;
+    if (link_record_matches(w->prefixes, entry->key, &user_key)) {
+      entry->record.data = dw_iter_value(w->it, &entry->record.size);
+      return DW_OK;
+    }
+    skip(w, entry->key.data, entry->key.size);
+  }
+  const int rc = dw_iter_status(w->it);
+  return rc ? rc : DW_NOT_FOUND;
+}
+
+void link_walk_next(struct link_walk *w) {
+  dw_iter_next(w->it);
+}
+
+void link_walk_end(struct link_walk *w) {
+  dw_iter_destroy(w->it);
+  *w = (struct link_walk){0};
+}

@@ -1,0 +1,139 @@
+/* See link_service.h. */
+#include "replication/links/link_service.h"
+
+#include <stdlib.h>
+
+#include "engine/feed/feed.h"
+#include "engine/format/features.h"
+#include "replication/links/link_runner.h"
+#include "wal/base/minmax.h"
+#include "wal/base/thread.h"
+
+#define CHECK_NS 200000000u /* between checks of the role and of the list of links */
+
+struct link_service {
+  dw_engine *e;
+  struct link_backlog backlog;
+  atomic_bool started;
+  pthread_t thread;
+
+  pthread_mutex_t mu; /* guards the rest. Only the thread changes the runners */
+  pthread_cond_t changed;
+  bool stopping, refresh;
+  struct link_runner *runners[DW_MAX_LINKS];
+  size_t count;
+};
+
+/* Requires mu, except on the service's thread. */
+static struct link_runner *find_runner(const struct link_service *s, const char *name) {
+  for (size_t i = 0; i < s->count; i++)
+    if (strcmp(link_runner_name(s->runners[i]), name) == 0) return s->runners[i];
+  return NULL;
+}
+
+static void stop_others(struct link_service *s, const dw_link *links, size_t count) {
+  for (size_t i = s->count; i-- > 0;) {
+    struct link_runner *r = s->runners[i];
+    size_t k = 0;
+    while (k < count && strcmp(links[k].name, link_runner_name(r)) != 0) k++;
+    if (k < count) continue;
+    pthread_mutex_lock(&s->mu);
+    s->runners[i] = s->runners[--s->count];
+    pthread_mutex_unlock(&s->mu);
+    link_runner_stop(r);
+  }
+}
+
+/* Whatever fails here is tried again at the next check. */
+static void update_runners(struct link_service *s) {
+  const bool primary = engine_role(s->e) == DW_PRIMARY;
+  dw_link *links = primary ? malloc(DW_MAX_LINKS * sizeof *links) : NULL;
+  size_t count = 0;
+  if (!primary || (links && link_settings_list(s->e, NULL, links, DW_MAX_LINKS, &count) == DW_OK)) {
+    count = least(count, (size_t)DW_MAX_LINKS);
+    stop_others(s, links, count);
+  }
+  for (size_t i = 0; i < count; i++) {
+    struct link_runner *r;
+    if (find_runner(s, links[i].name) || link_runner_start(s->e, links[i].name, &s->backlog, &r)) continue;
+    pthread_mutex_lock(&s->mu);
+    s->runners[s->count++] = r;
+    pthread_mutex_unlock(&s->mu);
+  }
+  free(links);
+}
+
+static void *run(void *arg) {
+  struct link_service *s = arg;
+  struct env *env = engine_env(s->e);
+  for (bool stopping = false; !stopping;) {
+    update_runners(s);
+    const uint64_t until_ns = env->ops->mono_ns(env) + CHECK_NS;
+    pthread_mutex_lock(&s->mu);
+    while (!s->stopping && !s->refresh && env_cond_wait(env, &s->changed, &s->mu, until_ns)) continue;
+    s->refresh = false;
+    stopping = s->stopping;
+    pthread_mutex_unlock(&s->mu);
+  }
+  stop_others(s, NULL, 0);
+  return NULL;
+}
+
+int link_service_create(dw_engine *e) {
+  struct link_service *s = calloc(1, sizeof *s);
+  if (!s) return dw_fail_nomem(sizeof *s);
+  s->e = e;
+  pthread_mutex_init(&s->mu, NULL);
+  pthread_cond_init(&s->changed, NULL);
+  feed_set_link_service(e, s);
+  return DW_OK;
+}
+
+void link_service_check(dw_engine *e) {
+  struct link_service *s = engine_features(e) & BLOCK_FEATURE_MULTI_PRIMARY ? feed_link_service(e) : NULL;
+  if (!s || atomic_load(&s->started)) return;
+  pthread_mutex_lock(&s->mu);
+  if (!s->stopping && !s->started) s->started = thread_start(&s->thread, run, s, "dw-links") == DW_OK;
+  pthread_mutex_unlock(&s->mu);
+}
+
+void link_service_refresh(dw_engine *e) {
+  struct link_service *s = feed_link_service(e);
+  if (!s) return;
+  link_service_check(e);
+  pthread_mutex_lock(&s->mu);
+  s->refresh = true;
+  for (size_t i = 0; i < s->count; i++) link_runner_wake(s->runners[i]);
+  pthread_cond_signal(&s->changed);
+  pthread_mutex_unlock(&s->mu);
+}
+
+void link_service_describe(dw_engine *e, dw_link *l) {
+  struct link_service *s = feed_link_service(e);
+  const bool runs = s && engine_role(e) == DW_PRIMARY;
+  l->state = l->paused ? DW_LINK_PAUSED : runs ? DW_LINK_CONNECTING : DW_LINK_STANDBY;
+  if (!runs) return;
+  pthread_mutex_lock(&s->mu);
+  struct link_runner *r = find_runner(s, l->name);
+  if (r) link_runner_describe(r, l);
+  pthread_mutex_unlock(&s->mu);
+}
+
+void link_service_stop(dw_engine *e) {
+  struct link_service *s = feed_link_service(e);
+  if (!s) return;
+  pthread_mutex_lock(&s->mu);
+  s->stopping = true;
+  pthread_cond_signal(&s->changed);
+  pthread_mutex_unlock(&s->mu);
+  if (atomic_load(&s->started)) pthread_join(s->thread, NULL);
+}
+
+void link_service_destroy(dw_engine *e) {
+  struct link_service *s = feed_link_service(e);
+  if (!s) return;
+  feed_set_link_service(e, NULL);
+  pthread_cond_destroy(&s->changed);
+  pthread_mutex_destroy(&s->mu);
+  free(s);
+}

@@ -1,0 +1,49 @@
+/* The stored form of links. The records are in NS_CLUSTER, so every node has them:
+ *
+ *   "link:" name    -> flags:u8 priority:u8 bytes_per_s:u64 (length:u16 bytes){4}: remotes, user, credentials, prefixes
+ *   "link-at:" name -> generation:u64 sequence:u64 has_position:u8 cluster:16 lsn:u64 epoch:u64 history:u64{4}
+ *                      stored_ms:u64
+ *   "link-count"    -> count:u8
+ *
+ * Later releases may append fields to them. */
+#ifndef DW_LINKS_LINK_SETTINGS_H
+#define DW_LINKS_LINK_SETTINGS_H
+
+#include "dabbawal_feed.h"
+#include "engine/txn/conditional_write.h"
+#include "replication/links/link_prefixes.h"
+
+/* How far a link has got. Each commit of its puller writes this record. */
+struct link_place {
+  /* The LSN of the last change of the link's settings, and the number of the puller's commits since then. A commit is
+   * refused unless it follows these, so none is logged after one that failed, or after the link was paused. */
+  uint64_t generation, sequence;
+  struct hash128 cluster; /* the source; zero until the first commit */
+  bool has_position;      /* false until the first snapshot is complete */
+  dw_position position;   /* in the source's log */
+  uint64_t stored_ms;     /* when the position was stored, since the Unix epoch */
+};
+
+/* These read this node's store. They leave the state and the counters of a dw_link zero. link_settings_list is like
+ * dw_link_list. The others return DW_NOT_FOUND if there is no such link. */
+int link_settings_list(dw_engine *, const dw_read_options *, dw_link *out, size_t cap, size_t *count);
+int link_settings_find(dw_engine *, const char *name, dw_link *, struct link_place *);
+int link_place_find(dw_engine *, const char *name, struct link_place *);
+
+/* For decide functions */
+int link_place_get(struct write_view *, const char *name, struct link_place *);
+int link_place_put(dw_batch *out, const char *name, const struct link_place *);
+
+/* Returns the prefixes in encoded form, which is written to `room`. */
+dw_bytes link_settings_prefixes(const dw_link *, uint8_t room[LINK_PREFIXES_BYTES]);
+
+/* A change of the settings: the argument of link_change_decide, which is a write_decide_fn. */
+struct link_change {
+  enum link_action { LINK_ADD, LINK_PAUSE, LINK_RESUME, LINK_REMOVE } action;
+  dw_link link;
+};
+/* Checks and copies the arguments. Only LINK_ADD has options. Errors: DW_INVALID. */
+int link_change_init(struct link_change *, enum link_action, const char *name, const dw_link_options *);
+int link_change_decide(void *change, struct write_view *, dw_batch *out);
+
+#endif

@@ -1,0 +1,34 @@
+/* A puller's connection to a remote node, with the link's credentials. Another thread can interrupt every wait, except
+ * for the lookup of a host name. */
+#ifndef DW_LINKS_LINK_SOCKET_H
+#define DW_LINKS_LINK_SOCKET_H
+
+#include "dabbawal_links.h"
+#include "replication/tls/tls.h"
+
+/* A link's setting names only a directory in here, so whoever may add links cannot make the node send other files. */
+#define LINK_CREDENTIALS_DIR "link-credentials"
+
+struct link_socket {
+  struct buf in;     /* received bytes; the caller consumes them */
+  struct buf out;    /* bytes to send; the caller appends them */
+  uint64_t heard_ns; /* when bytes last arrived, or when connecting began */
+  /* The rest is private. */
+  dw_engine *e;
+  int fd, wake_fd;
+  struct tls_context *tls_context;
+  struct tls *tls;
+  struct buf wire; /* encrypted bytes that are not sent yet */
+};
+
+/* Reads the credentials, starts to connect, and queues the login if there is a password. `wake_fd` is an eventfd that
+ * ends a wait. `attempt` selects one of the host's addresses. Call link_socket_close also after an error. */
+int link_socket_open(struct link_socket *, dw_engine *, const dw_link *, const char *address, unsigned attempt,
+                     int wake_fd);
+void link_socket_close(struct link_socket *);
+
+/* Sends what it can. Then waits until the time, a wake-up, or progress in either direction, and receives if `receives`
+ * is set. Bytes may have been appended to `in` even after an error. */
+int link_socket_wait(struct link_socket *, bool receives, uint64_t until_ns);
+
+#endif

@@ -1,0 +1,388 @@
+/* See link_source.h. */
+#include "replication/links/link_source.h"
+
+#include <stdlib.h>
+
+#include "engine/feed/commit_source.h"
+#include "replication/links/link_digest.h"
+#include "replication/links/link_records.h"
+#include "replication/links/link_resp.h"
+#include "replication/stream/rate_limit.h"
+#include "wal/base/minmax.h"
+
+#define MESSAGE_BYTES (128u << 10) /* a message ends with the commit or record that exceeds it */
+#define SUMMARY_NS 20000000u       /* the least time between two reads of the progress */
+
+enum stage {
+  AWAITING_HELLO,
+  WELCOMING,
+  AWAITING_REQUEST,
+  COMPARING, /* the digest of the range comes next */
+  COPYING,   /* the records of the range come next */
+  STREAMING,
+  REFUSING,
+  ENDED
+};
+
+struct link_source {
+  dw_engine *e;
+  link_admit_fn admit;
+  void *admit_arg;
+  enum stage stage;
+  bool admitted;             /* it counts as an open feed, so the node retains its log */
+  uint64_t epoch;            /* of this node when the puller was welcomed */
+  struct buf hello_bytes;    /* `hello` and `prefixes` point into it */
+  struct link_message hello; /* of the puller */
+  struct link_prefixes prefixes;
+  struct merge_filter *filter;
+
+  dw_snapshot *snapshot; /* while ranges are compared */
+  struct buf request_bytes;
+  struct link_message request;
+  struct link_walk walk;
+
+  struct commit_source log;
+  bool caught_up;               /* it has taken all commits that the last read of the log knew of */
+  struct merge_summary summary; /* its progress may be sent once the puller has the commits up to summary_lsn */
+  dw_lsn summary_lsn;
+  bool summary_unsent;
+  uint64_t summary_ns;
+  struct buf sent_progress;
+  bool sent_end; /* the last message reported the end of the log */
+
+  struct buf entries;
+  struct rate_limit limit;
+  struct rate_share share;
+  uint64_t sent_ns;
+  bool throttled; /* the bandwidth limit holds back the next message */
+  bool at_end;    /* the last call reached the end of the log, so the next one waits */
+
+  bool permanent; /* of the refusal */
+  struct dw_message why;
+};
+
+int link_source_create(dw_engine *e, link_admit_fn admit, void *arg, struct link_source **out) {
+  struct link_source *s = calloc(1, sizeof *s);
+  if (!s) return dw_fail_nomem(sizeof *s);
+  s->e = s->log.engine = e;
+  s->admit = admit;
+  s->admit_arg = arg;
+  *out = s;
+  return DW_OK;
+}
+
+static void end_comparison(struct link_source *s) {
+  link_walk_end(&s->walk);
+  dw_snapshot_destroy(s->snapshot);
+  s->snapshot = NULL;
+}
+
+void link_source_destroy(struct link_source *s) {
+  if (!s) return;
+  end_comparison(s);
+  feeds_unwatch(s->e, &s->log.watch);
+  feeds_leave_archive(s->e, &s->log.watch);
+  if (s->admitted) feeds_count(s->e, false);
+  commit_source_free(&s->log);
+  merge_filter_destroy(s->filter);
+  merge_summary_free(&s->summary);
+  buf_free(&s->hello_bytes);
+  buf_free(&s->request_bytes);
+  buf_free(&s->sent_progress);
+  buf_free(&s->entries);
+  free(s);
+}
+
+/* ---- who may pull ---------------------------------------------------------------------------------- */
+
+/* Marks an error as one that does not go away by itself. */
+static int permanent(struct link_source *s, int rc) {
+  s->permanent = rc != DW_OK && rc != DW_NO_MEMORY;
+  return rc;
+}
+
+static void refuse(struct link_source *s) {
+  s->why = dw_error_keep();
+  s->stage = REFUSING;
+  end_comparison(s);
+}
+
+/* Only the primary serves links, because a follower that is cut off would look like a source without new commits. */
+static int check_puller(struct link_source *s) {
+  struct engine_positions now;
+  engine_positions(s->e, &now);
+  if (now.role != DW_PRIMARY || now.fenced || (s->epoch && s->epoch != now.epoch))
+    return dw_fail(DW_READ_ONLY, "this node is not the primary of its cluster");
+  s->epoch = now.epoch;
+  return s->admit ? permanent(s, s->admit(s->admit_arg, &s->hello, &s->prefixes)) : DW_OK;
+}
+
+struct enable_write {
+  size_t n;
+  uint8_t prefixes[LINK_PREFIXES_BYTES];
+};
+
+static int decide_enable(void *arg, struct write_view *v, dw_batch *out) {
+  const struct enable_write *w = arg;
+  struct link_prefixes prefixes;
+  (void)link_prefixes_decode((dw_bytes){w->prefixes, w->n}, &prefixes);
+  return merge_link_prefixes(v, out, link_merge_prefixes(&prefixes));
+}
+
+static void enable_done(void *arg, int rc, dw_lsn lsn) {
+  (void)rc;
+  (void)lsn;
+  free(arg);
+}
+
+/* The source of a one-way link has no link of its own that would make it keep merge records. The puller tries again
+ * until it does. */
+static int start_keeping_records(struct link_source *s) {
+  struct enable_write *w = malloc(sizeof *w);
+  if (!w) return dw_fail_nomem(sizeof *w);
+  w->n = s->hello.prefixes.size;
+  memcpy(w->prefixes, s->hello.prefixes.data, w->n);
+  int rc = engine_format_ahead(s->e, false);
+  if (rc == DW_OK)
+    rc = conditional_write_async(s->e, NULL, NULL, &(struct conditional_write){decide_enable, w}, true, enable_done, w);
+  if (rc == DW_OK)
+    return dw_fail(DW_STALE, "this cluster is preparing the link's keys; all of its nodes must support links");
+  free(w);
+  return rc;
+}
+
+/* Reads this cluster's state at a new snapshot, which the caller destroys, also after an error. */
+static int read_summary(struct link_source *s, uint64_t now_ns, dw_snapshot **snapshot, dw_position *at) {
+  int rc = feeds_snapshot(s->e, NULL, NULL, snapshot, at);
+  if (rc == DW_OK) rc = merge_summary_read(s->e, *snapshot, link_merge_prefixes(&s->prefixes), &s->summary);
+  if (rc) return rc == DW_NOT_FOUND ? start_keeping_records(s) : rc;
+  s->summary_lsn = at->lsn;
+  s->summary_ns = now_ns;
+  s->summary_unsent = !link_bytes_equal(link_bytes_of(&s->summary.progress), link_bytes_of(&s->sent_progress));
+  char puller[DW_CLUSTER_NAME_BYTES];
+  link_copy_printable(puller, sizeof puller, s->hello.name);
+  return permanent(s, merge_rules_compare(s->summary.name, link_bytes_of(&s->summary.rules), puller, s->hello.rules));
+}
+
+static int refresh_summary(struct link_source *s, uint64_t now_ns) {
+  dw_snapshot *snapshot = NULL;
+  dw_position at;
+  const int rc = read_summary(s, now_ns, &snapshot, &at);
+  dw_snapshot_destroy(snapshot);
+  return rc;
+}
+
+/* ---- requests -------------------------------------------------------------------------------------- */
+
+static int keep_request(struct buf *copy, const void *message, size_t n, struct link_message *m) {
+  const int rc = link_bytes_keep(copy, (dw_bytes){message, n});
+  return rc ? rc : link_message_decode(copy->data, n, m);
+}
+
+static int unexpected(void) {
+  return dw_fail(DW_INVALID, "the puller sent a link message that is not valid at this point");
+}
+
+static int take_hello(struct link_source *s, const void *message, size_t n, uint64_t now_ns) {
+  const int rc = keep_request(&s->hello_bytes, message, n, &s->hello);
+  if (rc) return rc;
+  if (s->hello.type != LINK_HELLO || !link_prefixes_decode(s->hello.prefixes, &s->prefixes)) return unexpected();
+  rate_limit_set(&s->limit, s->hello.bytes_per_s, now_ns);
+  s->stage = WELCOMING;
+  return merge_filter_create(s->hello.origin, s->hello.progress, &s->filter);
+}
+
+static int take_request(struct link_source *s, const void *message, size_t n) {
+  const int rc = keep_request(&s->request_bytes, message, n, &s->request);
+  if (rc) return rc;
+  if (s->request.type != LINK_STREAM && (s->request.type != LINK_COMPARE || !s->snapshot)) return unexpected();
+  s->stage = s->request.type == LINK_STREAM ? STREAMING : COMPARING;
+  if (s->stage == STREAMING) end_comparison(s);
+  return DW_OK;
+}
+
+void link_source_request(struct link_source *s, const void *message, size_t n, uint64_t now_ns) {
+  if (s->stage >= REFUSING) return;
+  const int rc = s->stage == AWAITING_HELLO     ? take_hello(s, message, n, now_ns)
+                 : s->stage == AWAITING_REQUEST ? take_request(s, message, n)
+                                                : unexpected();
+  if (permanent(s, rc)) refuse(s);
+}
+
+/* ---- the start ------------------------------------------------------------------------------------- */
+
+/* Returns DW_NOT_FOUND if the puller needs a snapshot. Commits that this cluster has lost are no reason for one: the
+ * puller keeps them, and they come back on the link in the other direction. */
+static int resume(struct link_source *s) {
+  if (!(s->hello.flags & LINK_HAS_POSITION)) return DW_NOT_FOUND;
+  s->log.at = s->hello.position;
+  int rc = commit_source_read(&s->log);
+  if (rc == DW_DIVERGED && s->log.dropped.exact) {
+    s->log.at = s->log.dropped.resume;
+    rc = commit_source_read(&s->log);
+  }
+  if (rc == DW_TIMEOUT) rc = feeds_check(s->e, &s->log.at, &s->log.dropped, NULL);
+  return rc == DW_OK || rc == DW_NO_MEMORY || rc == DW_CLOSED ? rc : DW_NOT_FOUND;
+}
+
+static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *m) {
+  struct engine_identity self;
+  dw_position now;
+  engine_identity(s->e, &self);
+  if (hash128_eq(&self.cluster_id, &s->hello.cluster))
+    return permanent(s,
+                     dw_fail(DW_INVALID, "this node belongs to the cluster that pulls, or to a copy of it; remove the "
+                                         "link and add one to another cluster"));
+  feeds_count(s->e, true);
+  s->admitted = true;
+  int rc = read_summary(s, now_ns, &s->snapshot, &now);
+  if (rc || ((rc = resume(s)) && rc != DW_NOT_FOUND)) return rc;
+  *m = (struct link_message){
+      .type = LINK_WELCOME, .cluster = self.cluster_id, .name = {s->summary.name, strlen(s->summary.name)}};
+  if (rc == DW_OK) {
+    end_comparison(s);
+    m->flags = LINK_HAS_POSITION;
+  } else {
+    feed_batch_clear(&s->log.batch);
+    s->log.at = now;
+    m->progress = link_bytes_of(&s->summary.progress);
+  }
+  m->position = s->log.at;
+  s->stage = AWAITING_REQUEST;
+  return DW_OK;
+}
+
+/* ---- snapshots ------------------------------------------------------------------------------------- */
+
+static int start_walk(struct link_source *s) {
+  return link_walk_seek(&s->walk, s->snapshot, &s->prefixes, s->request.from);
+}
+
+/* A range that has more records than the puller's can have differs, so the rest of it is not read. */
+static int compare_range(struct link_source *s, struct link_message *m) {
+  struct hash128 digest = {0};
+  struct link_entry entry;
+  int rc = start_walk(s);
+  for (size_t n = 0; rc == DW_OK && n <= LINK_RANGE_RECORDS; n++) {
+    if ((rc = link_walk_peek(&s->walk, s->request.to, &entry))) break;
+    link_digest_add(&digest, &entry);
+    link_walk_next(&s->walk);
+  }
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  if (rc == DW_OK || !hash128_eq(&digest, &s->request.digest)) {
+    s->stage = COPYING;
+    return start_walk(s);
+  }
+  *m = (struct link_message){.type = LINK_RECORDS, .flags = LINK_SAME | LINK_LAST, .to = s->request.to};
+  s->stage = AWAITING_REQUEST;
+  return DW_OK;
+}
+
+static int copy_range(struct link_source *s, size_t bytes, struct link_message *m) {
+  struct link_entry entry;
+  int rc;
+  while ((rc = link_walk_peek(&s->walk, s->request.to, &entry)) == DW_OK && s->entries.len < bytes) {
+    if ((rc = link_entry_append(&s->entries, &entry))) return rc;
+    link_walk_next(&s->walk);
+  }
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  *m = (struct link_message){.type = LINK_RECORDS,
+                             .flags = rc ? LINK_LAST : 0,
+                             .to = rc ? s->request.to : entry.key,
+                             .entries = link_bytes_of(&s->entries)};
+  if (rc) s->stage = AWAITING_REQUEST;
+  return DW_OK;
+}
+
+/* ---- commits --------------------------------------------------------------------------------------- */
+
+/* Takes whole commits from at most one batch of the log. */
+static int take_commits(struct link_source *s, size_t bytes, uint64_t now_ns) {
+  bool rules_changed = false;
+  int rc = commit_source_next(&s->log);
+  if (rc == DW_NOT_FOUND) {
+    const bool outdated = !s->summary_unsent && s->summary_lsn < s->log.at.lsn && now_ns - s->summary_ns >= SUMMARY_NS;
+    if (outdated && (rc = refresh_summary(s, now_ns))) return rc;
+    rc = commit_source_read(&s->log);
+    s->caught_up = rc == DW_TIMEOUT;
+    if (rc) return s->caught_up ? DW_OK : rc;
+    rc = commit_source_next(&s->log);
+  }
+  for (; rc == DW_OK; rc = commit_source_next(&s->log)) {
+    rc = link_records_of_commit(&s->log.commit, s->log.batch.tag, &s->prefixes, s->filter, &s->entries, &rules_changed);
+    if (rc || s->entries.len >= bytes) break;
+  }
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  s->caught_up = s->log.at.lsn >= s->log.watch.seen.lsn;
+  return rules_changed ? refresh_summary(s, now_ns) : DW_OK;
+}
+
+static int stream(struct link_source *s, size_t bytes, uint64_t now_ns, struct link_message *m) {
+  const bool heartbeat = now_ns - s->sent_ns >= LINK_HEARTBEAT_NS;
+  int rc = take_commits(s, bytes, now_ns);
+  if (rc) return rc;
+  const bool has_progress = s->summary_unsent && s->log.at.lsn >= s->summary_lsn;
+  if (!s->entries.len && !has_progress && !heartbeat && s->sent_end == s->caught_up) return DW_OK;
+  *m = (struct link_message){.type = LINK_CHANGES,
+                             .position = s->log.at,
+                             .end_lsn = greatest(s->log.watch.seen.lsn, s->log.at.lsn),
+                             .clock_ms = now_ns / 1000000u,
+                             .entries = link_bytes_of(&s->entries)};
+  s->sent_end = s->caught_up;
+  if (!has_progress) return DW_OK;
+  m->progress = link_bytes_of(&s->summary.progress);
+  s->summary_unsent = false;
+  return link_bytes_keep(&s->sent_progress, m->progress);
+}
+
+/* ---- answering ------------------------------------------------------------------------------------- */
+
+/* Leaves m->type 0 if there is nothing to send. */
+static int answer(struct link_source *s, size_t bytes, uint64_t now_ns, struct link_message *m) {
+  const int rc = check_puller(s);
+  if (rc) return rc;
+  if (s->entries.cap > 4 * MESSAGE_BYTES) buf_free(&s->entries);
+  s->entries.len = 0;
+  if (s->stage == WELCOMING) return welcome(s, now_ns, m);
+  if (s->stage == COMPARING) return compare_range(s, m);
+  return s->stage == COPYING ? copy_range(s, bytes, m) : stream(s, bytes, now_ns, m);
+}
+
+int link_source_next(struct link_source *s, uint64_t now_ns, struct buf *out) {
+  struct link_message m = {0};
+  out->len = 0;
+  if (s->stage == ENDED) return dw_fail_again(DW_CLOSED, &s->why);
+  if (s->stage == AWAITING_HELLO || s->stage == AWAITING_REQUEST) return DW_NOT_FOUND;
+  const size_t allowance = least(rate_limit_allowance(&s->limit, &s->share, now_ns), (size_t)MESSAGE_BYTES);
+  const bool rests = s->at_end && now_ns - s->sent_ns < LINK_HEARTBEAT_NS;
+  s->throttled = !allowance;
+  s->at_end = false;
+  if (rests) return DW_TIMEOUT;
+  if (s->stage != REFUSING && allowance && answer(s, allowance, now_ns, &m)) refuse(s);
+  if (s->stage == REFUSING) {
+    m = (struct link_message){
+        .type = LINK_REFUSAL, .flags = s->permanent ? LINK_PERMANENT : 0, .text = {s->why.text, strlen(s->why.text)}};
+    s->stage = ENDED;
+  }
+  if (!m.type && now_ns - s->sent_ns >= LINK_HEARTBEAT_NS) m.type = LINK_ALIVE;
+  s->at_end = s->stage == STREAMING && allowance && s->caught_up;
+  if (!m.type) return s->throttled ? DW_TIMEOUT : DW_OK;
+  const int rc = link_message_encode(&m, out);
+  if (m.type != LINK_ALIVE) rate_limit_charge(&s->limit, &s->share, out->len, now_ns);
+  s->sent_ns = now_ns;
+  return rc;
+}
+
+uint64_t link_source_due_ns(const struct link_source *s) {
+  const uint64_t heartbeat_ns = s->sent_ns + LINK_HEARTBEAT_NS;
+  if (s->throttled) return least(heartbeat_ns, rate_limit_due(&s->limit, &s->share));
+  return s->summary_lsn < s->log.at.lsn ? least(heartbeat_ns, s->summary_ns + SUMMARY_NS) : heartbeat_ns;
+}
+
+bool link_source_watch(struct link_source *s, void (*wake)(void *), void *arg) {
+  return s->throttled || feeds_watch(s->e, &s->log.watch, wake, arg);
+}
+
+void link_source_unwatch(struct link_source *s) {
+  feeds_unwatch(s->e, &s->log.watch);
+}

@@ -1,0 +1,179 @@
+/* See link_writer.h. */
+#include "replication/links/link_writer.h"
+
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "replication/links/link_records.h"
+
+#define WRITES_IN_FLIGHT 4u
+#define BATCH_BYTES (128u << 10) /* all local writers wait while a batch is merged, so it is small */
+
+struct write {
+  struct link_writer *writer;
+  struct link_batch batch;
+  struct link_place place; /* after the write */
+  bool done;               /* guarded by mu */
+  int rc;
+  struct dw_message why;
+};
+
+struct link_writer {
+  /* Constant */
+  dw_engine *e;
+  char name[DW_LINK_NAME_BYTES];
+  struct buf prefix_bytes;
+  struct merge_filter *snapshot_progress; /* may be NULL */
+  struct link_prefixes prefixes;
+  uint64_t epoch;
+
+  struct link_place place; /* after the newest write */
+  struct link_batch next;
+  struct write writes[WRITES_IN_FLIGHT];
+  unsigned oldest, count;
+
+  pthread_mutex_t mu;
+  unsigned references; /* the owner and each write that has not completed */
+  void (*wake)(void *arg);
+  void *arg;
+};
+
+static void batch_free(struct link_batch *b) {
+  buf_free(&b->entries);
+  buf_free(&b->progress);
+}
+
+/* Requires mu, and releases it. */
+static void drop_reference(struct link_writer *w) {
+  const bool last = --w->references == 0;
+  pthread_mutex_unlock(&w->mu);
+  if (!last) return;
+  for (unsigned i = 0; i < WRITES_IN_FLIGHT; i++) batch_free(&w->writes[i].batch);
+  batch_free(&w->next);
+  buf_free(&w->prefix_bytes);
+  merge_filter_destroy(w->snapshot_progress);
+  pthread_mutex_destroy(&w->mu);
+  free(w);
+}
+
+void link_writer_destroy(struct link_writer *w) {
+  if (!w) return;
+  pthread_mutex_lock(&w->mu);
+  w->wake = NULL;
+  drop_reference(w);
+}
+
+int link_writer_create(const struct link_writer_options *o, struct link_writer **out) {
+  struct link_writer *w = malloc(sizeof *w);
+  if (!w) return dw_fail_nomem(sizeof *w);
+  *w = (struct link_writer){
+      .e = o->engine, .epoch = o->epoch, .place = o->place, .references = 1, .wake = o->wake, .arg = o->arg};
+  pthread_mutex_init(&w->mu, NULL);
+  snprintf(w->name, sizeof w->name, "%s", o->name);
+  int rc = link_bytes_keep(&w->prefix_bytes, o->prefixes);
+  if (rc == DW_OK && o->snapshot_progress.size)
+    rc = merge_filter_create((dw_bytes){0}, o->snapshot_progress, &w->snapshot_progress);
+  if (rc) {
+    link_writer_destroy(w);
+    return rc;
+  }
+  (void)link_prefixes_decode(link_bytes_of(&w->prefix_bytes), &w->prefixes);
+  *out = w;
+  return DW_OK;
+}
+
+struct link_batch *link_writer_batch(struct link_writer *w) {
+  return &w->next;
+}
+
+bool link_writer_is_full(const struct link_writer *w) {
+  return w->next.entries.len >= BATCH_BYTES;
+}
+
+bool link_writer_is_idle(const struct link_writer *w) {
+  return !w->count;
+}
+
+static int merge_batch(const struct link_writer *w, const struct link_batch *b, struct write_view *v, dw_batch *out) {
+  struct link_entry entry;
+  struct slice key;
+  int rc = DW_OK;
+  for (dw_bytes rest = link_bytes_of(&b->entries); rc == DW_OK && link_entry_next(&rest, &entry);) {
+    if (!link_record_matches(&w->prefixes, entry.key, &key))
+      rc = dw_fail(DW_CORRUPT, "the source sent a key that is outside the link's prefixes");
+    else if (entry.record.size)
+      rc = merge_incoming(v, out, entry.key, entry.record);
+    else if (w->snapshot_progress)
+      rc = merge_incoming_absent(v, out, entry.key, w->snapshot_progress);
+  }
+  if (rc || !b->progress.len) return rc;
+  return merge_incoming_progress(v, out, link_merge_prefixes(&w->prefixes), link_bytes_of(&b->progress));
+}
+
+/* The source leaves out what this node had when it connected. In another epoch, some of that may be lost. */
+static int decide(void *arg, struct write_view *v, dw_batch *out) {
+  const struct write *write = arg;
+  const struct link_writer *w = write->writer;
+  struct link_place stored;
+  int rc = link_place_get(v, w->name, &stored);
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  if (rc || stored.generation != write->place.generation || stored.sequence + 1 != write->place.sequence ||
+      write_view_epoch(v) != w->epoch)
+    return dw_fail(DW_STALE, "the link's settings, its position or this node's role have changed");
+  rc = merge_batch(w, &write->batch, v, out);
+  write_view_end_group_if_slow(v);
+  stored = write->place;
+  stored.stored_ms = write_view_now_ms(v);
+  return rc ? rc : link_place_put(out, w->name, &stored);
+}
+
+static void completed(void *arg, int rc, dw_lsn lsn) {
+  struct write *write = arg;
+  struct link_writer *w = write->writer;
+  (void)lsn;
+  pthread_mutex_lock(&w->mu);
+  write->done = true;
+  write->rc = rc;
+  if (rc) write->why = dw_error_keep();
+  if (w->wake) w->wake(w->arg);
+  drop_reference(w);
+}
+
+int link_writer_submit(struct link_writer *w) {
+  if (w->count == WRITES_IN_FLIGHT) return DW_WOULD_BLOCK;
+  struct write *write = &w->writes[(w->oldest + w->count) % WRITES_IN_FLIGHT];
+  *write = (struct write){.writer = w, .batch = w->next, .place = w->place};
+  write->place.sequence++;
+  write->place.has_position = w->next.has_position;
+  write->place.position = w->next.position;
+  pthread_mutex_lock(&w->mu);
+  w->references++;
+  pthread_mutex_unlock(&w->mu);
+  const int rc =
+      conditional_write_async(w->e, NULL, NULL, &(struct conditional_write){decide, write}, true, completed, write);
+  if (rc) {
+    write->batch = (struct link_batch){0};
+    pthread_mutex_lock(&w->mu);
+    w->references--;
+    pthread_mutex_unlock(&w->mu);
+    return rc;
+  }
+  w->place = write->place;
+  w->next = (struct link_batch){.has_position = w->place.has_position, .position = w->place.position};
+  w->count++;
+  return DW_OK;
+}
+
+int link_writer_take_result(struct link_writer *w, struct link_batch *out) {
+  struct write *write = &w->writes[w->oldest];
+  pthread_mutex_lock(&w->mu);
+  const bool done = w->count && write->done;
+  pthread_mutex_unlock(&w->mu);
+  if (!done) return DW_WOULD_BLOCK;
+  w->oldest = (w->oldest + 1) % WRITES_IN_FLIGHT;
+  w->count--;
+  batch_free(&write->batch);
+  *out = write->batch;
+  return dw_fail_again(write->rc, &write->why);
+}
