@@ -100,10 +100,10 @@ file(GLOB_RECURSE ENGINE_SOURCES CONFIGURE_DEPENDS engine/*.c engine/*.cc)
 file(GLOB_RECURSE REPLICATION_SOURCES CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR} replication/*.c)
 # The library has the failover state machine, which the simulator also drives. The etcd client belongs to the programs.
 set(PROGRAM_SOURCES ${REPLICATION_SOURCES})
-list(FILTER PROGRAM_SOURCES INCLUDE REGEX "^replication/(failover|server|cli|manual)/")
+list(FILTER PROGRAM_SOURCES INCLUDE REGEX "^replication/(failover|server|cli|manual|router)/")
 list(FILTER PROGRAM_SOURCES EXCLUDE REGEX "^replication/failover/machine")
 list(REMOVE_ITEM REPLICATION_SOURCES ${PROGRAM_SOURCES})
-list(FILTER PROGRAM_SOURCES EXCLUDE REGEX "^replication/(manual/|server/main_|server/resp/lua/|cli/main\\.)") # added further down
+list(FILTER PROGRAM_SOURCES EXCLUDE REGEX "^replication/(manual/|server/main_|server/resp/lua/|(cli|router)/main\\.)") # added further down
 
 function(dw_layer name)
   add_library(${name} OBJECT ${ARGN})
@@ -224,7 +224,7 @@ if(TARGET dw_replication AND DW_PROGRAMS)
     -DOUT=${commit_source} -P ${PROJECT_SOURCE_DIR}/replication/server/process/build_commit.cmake COMMENT "Reading the commit" VERBATIM)
   include(replication/server/resp/lua/lua.cmake)
   include(replication/server/http/status_page.cmake)
-  foreach(pair server/main_follower=dabbawal-follower server/main_primary=dabbawal-primary cli/main=dabbawal)
+  foreach(pair server/main_follower=dabbawal-follower server/main_primary=dabbawal-primary cli/main=dabbawal router/main=dabbawal-router)
     string(REGEX MATCH "^[^=]+" main ${pair})
     string(REGEX REPLACE "^[^=]+=" "" exe ${pair})
     add_executable(${exe} replication/${main}.c ${commit_source})

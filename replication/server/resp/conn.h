@@ -177,6 +177,7 @@ struct conn {
   dw_write_options write;
   bool bulk; /* DW.BULK */
   dw_lsn last_lsn;
+  bool routed; /* the client is a router (DW.ROUTED) */
   struct conn_tokens tokens;
   struct backup_checkpoint *backup; /* the checkpoint that DW.BACKUP serves, or NULL */
   struct feed_reader *feed;         /* the feed that DW.FEED has opened, or NULL */

@@ -89,6 +89,19 @@ static bool is_about_files(const char *message) {
   return strstr(message, strerror(EMFILE)) || strstr(message, strerror(ENFILE));
 }
 
+void conn_wrote(struct conn *c, dw_lsn lsn) {
+  if (!lsn) return;
+  c->last_lsn = lsn;
+  const size_t at = c->output.buf.len;
+  if (c->routed && resp_int(&c->output.buf, (long long)lsn) == DW_OK) c->output.buf.data[at] = '@';
+}
+
+/* True if another node, or this one a little later, may accept the command. */
+static bool router_may_retry(int rc) {
+  return rc == DW_READ_ONLY || rc == DW_FENCED || rc == DW_NOT_ENOUGH_FOLLOWERS || rc == DW_STALE || rc == DW_TIMEOUT ||
+         rc == DW_CLOSED || rc == DW_IO;
+}
+
 void reply_rc(struct conn *c, struct buf *out, int rc, dw_lsn lsn, const char *message) {
   struct loop_counts *counts = &c->l->counts;
   unsigned long long n = lsn;
@@ -118,6 +131,10 @@ void reply_rc(struct conn *c, struct buf *out, int rc, dw_lsn lsn, const char *m
   default: resp_error(out, "ERR %s: %s", dw_rc_name(rc), message); break;
   }
   if (out->len > before + 1) stats_error(c->l, out->data + before + 1, out->len - before - 1);
+  if (c->routed && out->len > before && router_may_retry(rc)) {
+    out->data[before] = '!'; /* a script can return any text, but not this type */
+    c->quit = true;          /* later commands must not overtake the retry */
+  }
   conn_said(c);
 }
 

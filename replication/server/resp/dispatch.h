@@ -28,4 +28,7 @@ bool wait_more(struct conn *, uint32_t ms);
 /* Call before giving a read to a worker, which does not wait for fresh data. False: the handler must return *h. */
 bool may_count(struct conn *, enum handled *h);
 
+/* Notes the LSN of a write; 0 means none. Call it just before the reply is appended. */
+void conn_wrote(struct conn *, dw_lsn);
+
 #endif

@@ -199,7 +199,7 @@ static void record_change(const struct user_change_work *k) {
 static void user_change_after(struct work *w) {
   struct user_change_work *k = (struct user_change_work *)w;
   record_change(k);
-  if (k->change.lsn) w->c->last_lsn = k->change.lsn;
+  conn_wrote(w->c, k->change.lsn);
   if (k->rc)
     reply_rc(w->c, &w->c->output.buf, k->rc, k->change.lsn, k->error);
   else if (k->deletes)

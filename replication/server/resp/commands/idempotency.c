@@ -77,7 +77,7 @@ static bool run(struct work *w) {
 static void after(struct work *w) {
   struct request_work *k = (struct request_work *)w;
   struct buf *out = &w->c->output.buf;
-  if (k->lsn) w->c->last_lsn = k->lsn;
+  conn_wrote(w->c, k->lsn);
   if (k->forbidden)
     auth_refuse_key(w->c, k->ask == CONFIRM ? "dw.confirm" : "dw.cancel");
   else if (k->rc == DW_NOT_FOUND && k->ask == OUTCOME)

@@ -123,6 +123,8 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   conn_reach(c, s->primary_client, primary);
   add_text(b, "dw_cluster_name", c->s->cluster_name);
   add_text(b, "dw_primary", primary);
+  add_text(b, "dw_region", s->region);
+  add(b, "dw_apply_delay_ms:%llu\r\n", (unsigned long long)s->apply_delay_ms);
   add(b, "dw_term:%llu\r\ndw_promised_epoch:%llu\r\ndw_fenced:%d\r\n", (unsigned long long)epoch_term(s->epoch),
       (unsigned long long)s->promised_epoch, s->fenced);
   add(b, "dw_epoch:%llu\r\ndw_commit_lsn:%llu\r\ndw_applied_lsn:%llu\r\ndw_durable_lsn:%llu\r\ndw_degraded:%d\r\n",

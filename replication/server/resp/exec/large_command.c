@@ -242,7 +242,7 @@ static enum handled ends(struct conn *c) {
     return HANDLE_LATER;
   }
   c->l->now_ns = k->begun_ns; /* the command's duration includes the worker's time */
-  if (k->lsn) c->last_lsn = k->lsn;
+  conn_wrote(c, k->lsn);
   if (c->tracker && k->lsn) tracking_wrote(c, k->lsn);
   if (k->job->lost) {
     resp_nil_array(&c->output.buf, c->proto);

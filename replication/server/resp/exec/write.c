@@ -104,7 +104,7 @@ static void say(struct conn *c, struct pending_write *p) {
     reply_rc(c, &c->output.buf, p->rc, p->lsn, p->error ? p->error : "");
     return;
   }
-  if (p->lsn) c->last_lsn = p->lsn;
+  conn_wrote(c, p->lsn);
   if (c->tracker && p->lsn) tracking_wrote(c, p->lsn);
   if (p->waiter && waiter_found_nothing(p->waiter)) {
     waiter_reply(p->waiter);

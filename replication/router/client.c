@@ -1,0 +1,220 @@
+/* Accepts clients, parses their requests and limits their memory. See client.h. */
+#include "replication/router/client.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "replication/server/resp/client/call.h"
+
+#define READ_AHEAD_BYTES (1u << 20) /* unparsed input above which the socket is not read while requests wait */
+
+void client_wake(void *arg) {
+  struct client *c = arg;
+  if (c->dirty) return;
+  c->dirty = true;
+  c->next_dirty = c->router->dirty;
+  c->router->dirty = c;
+}
+
+void client_end(struct client *c, const char *error) {
+  if (c->closing) return;
+  if (error && resp_error(&c->wire.out, "%s", error)) c->wire.out_of_memory = true;
+  c->closing = true;
+  c->closing_ms = c->router->v.now_ms;
+  client_wake(c);
+}
+
+void client_accept(void *arg, struct tp_conn *conn, const char *peer) {
+  struct router *r = arg;
+  struct client *c = malloc(sizeof *c);
+  if (!c) {
+    conn_close(conn);
+    return;
+  }
+  *c = (struct client){
+      .router = r, .wire = {.changed = client_wake, .owner = c}, .node = NO_NODE, .level.kind = READ_SESSION};
+  snprintf(c->peer, sizeof c->peer, "%s", peer);
+  resp_parser_init(&c->parser);
+  LIST_INSERT_HEAD(&r->clients, c, all);
+  wire_accept(&c->wire, conn, peer, r->opt.client_tls);
+  if (++r->v.clients > r->opt.max_clients) client_end(c, "ERR max number of clients reached");
+  client_wake(c);
+}
+
+static void client_free(struct client *c) {
+  forward_close_links(c, NO_NODE);
+  wire_close(&c->wire);
+  resp_parser_free(&c->parser);
+  for (size_t i = 0; i < SETUP_SLOTS; i++) buf_free(&c->setup[i]);
+  buf_free(&c->multi);
+  buf_free(&c->words);
+  c->router->v.clients--;
+  c->router->v.memory_bytes -= c->memory;
+  LIST_REMOVE(c, all);
+  free(c->queue);
+  free(c);
+}
+
+/* ---- parsing --------------------------------------------------------------------------------------- */
+
+static bool queue_has_room(struct client *c) {
+  if (c->tail - c->head < c->capacity) return true;
+  const size_t capacity = c->capacity ? c->capacity * 4 : 4;
+  struct request *queue = capacity <= CLIENT_REQUESTS ? malloc(capacity * sizeof *queue) : NULL;
+  if (!queue && !c->capacity) c->wire.out_of_memory = true;
+  if (!queue) return false;
+  for (size_t i = c->head; i < c->tail; i++) queue[i & (capacity - 1)] = *request_at(c, i);
+  free(c->queue);
+  c->queue = queue;
+  c->capacity = capacity;
+  return true;
+}
+
+/* Replaces `size` bytes at the parser's position with the command as an array, which DW.ONCE can be added to. */
+static int rewrite_inline(struct client *c, const struct cmd *cmd, size_t size) {
+  struct buf array = {0}, *in = &c->wire.in;
+  int rc = cmd->argc ? resp_command_append(&array, cmd->argc, (const void *const *)cmd->argv, cmd->argl) : DW_OK;
+  if (rc == DW_OK) rc = buf_reserve(in, array.len);
+  if (rc == DW_OK) {
+    memmove(in->data + c->tail_at + array.len, in->data + c->tail_at + size, in->len - c->tail_at - size);
+    if (array.len) memcpy(in->data + c->tail_at, array.data, array.len);
+    in->len = in->len + array.len - size;
+  }
+  buf_free(&array);
+  return rc;
+}
+
+static int take_command(struct client *c, size_t size) {
+  const size_t argc = c->parser.argc;
+  if (buf_reserve(&c->words, (argc + 1) * (sizeof(uint8_t *) + sizeof(size_t)))) return DW_NO_MEMORY;
+  struct cmd cmd = {argc, (const uint8_t **)c->words.data, (size_t *)(c->words.data + argc * sizeof(uint8_t *))};
+  for (size_t i = 0; i < argc; i++)
+    cmd.argv[i] = resp_arg_at(&c->parser, c->wire.in.data + c->tail_at, i, &cmd.argl[i]);
+  if (c->parser.is_inline || !argc) return rewrite_inline(c, &cmd, size);
+  struct request *q = request_at(c, c->tail++);
+  request_classify(c, &cmd, q);
+  q->size = size;
+  c->tail_at += size;
+  return DW_OK;
+}
+
+static void parse_requests(struct client *c) {
+  if (c->head == c->tail) c->parsed.barrier = false;
+  if (wire_unsent(&c->wire) > c->router->opt.client_memory / 4) return; /* the client must read some replies first */
+  while (!c->pinned && !c->parsed.barrier && c->tail_at < c->wire.in.len && queue_has_room(c)) {
+    const char *error;
+    size_t size;
+    const enum resp_result result =
+        resp_parse(&c->parser, c->wire.in.data + c->tail_at, c->wire.in.len - c->tail_at, &size, &error);
+    if (result == RESP_MORE) return;
+    if (result == RESP_ERROR) {
+      c->parse_error = error;
+      *request_at(c, c->tail++) = (struct request){.route = TO_ROUTER, .effect = MALFORMED};
+      c->parsed.barrier = true;
+    } else if (take_command(c, size)) {
+      c->wire.out_of_memory = true;
+      return;
+    }
+  }
+}
+
+/* Moves the rest of the input only when that costs no more than the bytes that are dropped. */
+static void drop_answered_input(struct client *c) {
+  if (!c->head_at || c->head_at < c->wire.in.len - c->head_at) return;
+  buf_consume(&c->wire.in, c->head_at);
+  c->sent_at -= c->head_at;
+  c->tail_at -= c->head_at;
+  c->head_at = 0;
+}
+
+/* ---- memory ---------------------------------------------------------------------------------------- */
+
+static void count_memory(struct client *c) {
+  size_t bytes = sizeof *c + wire_memory(&c->wire) + c->multi.cap + c->words.cap + c->capacity * sizeof *c->queue +
+                 c->parser.cap * sizeof *c->parser.args;
+  for (size_t i = 0; i < SETUP_SLOTS; i++) bytes += c->setup[i].cap;
+  for (uint64_t rest = c->linked; rest; rest &= rest - 1)
+    bytes += sizeof(struct link) + wire_memory(&c->links[__builtin_ctzll(rest)]->wire);
+  c->router->v.memory_bytes += bytes - c->memory;
+  c->memory = bytes;
+}
+
+static void evict(struct client *c, const char *option) {
+  struct router *r = c->router;
+  logger_line(r->log, DW_LOG_WARN, "closed the connection from %s, whose %zu bytes of buffers exceed %s", c->peer,
+              c->memory, option);
+  r->v.memory_closes++;
+  client_end(c, "OOM the router closed this connection, which used too much memory. Unanswered writes are in doubt");
+  wire_flush(&c->wire);
+  forward_close_links(c, NO_NODE);
+  wire_close(&c->wire);
+  r->v.memory_bytes -= c->memory;
+  c->memory = 0;
+  client_wake(c);
+}
+
+static void limit_memory(struct client *c) {
+  struct router *r = c->router;
+  count_memory(c);
+  if (c->memory > r->opt.client_memory) evict(c, "--client-memory");
+  while (r->v.memory_bytes > r->opt.memory) {
+    struct client *largest = c, *other;
+    LIST_FOREACH(other, &r->clients, all) if (other->memory > largest->memory) largest = other;
+    evict(largest, "its share of --memory");
+  }
+}
+
+/* ---- the loop -------------------------------------------------------------------------------------- */
+
+static void serve(struct client *c) {
+  forward_receive(c);
+  size_t answered;
+  do { /* the router's own answers make room for more requests */
+    answered = c->head;
+    if (!c->closing) parse_requests(c);
+    forward_send(c);
+  } while (c->head != answered && !c->closing);
+  drop_answered_input(c);
+  const bool held_back = wire_unsent(&c->wire) > c->router->opt.client_memory / 4;
+  wire_flush(&c->wire);
+  if (c->wire.error[0] || (held_back && !wire_unsent(&c->wire))) client_wake(c);
+  const bool waits = c->head != c->tail || c->pinned || held_back;
+  conn_read(c->wire.conn, !waits || c->wire.in.len - c->tail_at < READ_AHEAD_BYTES);
+  limit_memory(c);
+}
+
+void clients_run(struct router *r) {
+  for (struct client *c; (c = r->dirty);) {
+    r->dirty = c->next_dirty;
+    c->dirty = false;
+    if (!c->closing && !c->wire.error[0]) {
+      serve(c);
+      continue;
+    }
+    forward_close_links(c, NO_NODE);
+    if (c->wire.conn) conn_read(c->wire.conn, false);
+    wire_flush(&c->wire);
+    if (c->wire.error[0] || !wire_unsent(&c->wire) || r->v.now_ms - c->closing_ms > r->opt.timeout_ms) client_free(c);
+  }
+}
+
+void clients_tick(struct router *r) {
+  struct client *c;
+  const bool trim = r->v.now_ms >= r->next_trim_ms;
+  if (trim) r->next_trim_ms = r->v.now_ms + 1000;
+  LIST_FOREACH(c, &r->clients, all) {
+    if (c->head != c->tail || c->node != NO_NODE || c->closing) client_wake(c);
+    if (!trim || c->closing) continue;
+    wire_trim(&c->wire);
+    for (uint64_t rest = c->linked; rest; rest &= rest - 1) wire_trim(&c->links[__builtin_ctzll(rest)]->wire);
+    count_memory(c);
+  }
+}
+
+void clients_stop(struct router *r) {
+  r->dirty = NULL;
+  for (struct client *c = LIST_FIRST(&r->clients), *next; c; c = next) {
+    next = LIST_NEXT(c, all);
+    client_free(c);
+  }
+}

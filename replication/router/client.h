@@ -1,0 +1,142 @@
+/* A client of the router.
+ *
+ * Each client has its own link (connection) to every node that it uses, so logins are never shared, and a node that
+ * hangs delays only its own requests. All requests that a client has in flight are on one link. Replies therefore
+ * arrive in order, and a read never overtakes a write. A request stays in the input buffer until it is answered, so
+ * that it can be sent again.
+ *
+ *   client.c   accepts clients, parses requests, limits memory
+ *   request.c  classifies a command, and tracks the session state that its reply changes
+ *   forward.c  chooses a node, sends requests, relays replies and retries */
+#ifndef DW_ROUTER_CLIENT_H
+#define DW_ROUTER_CLIENT_H
+
+#include "replication/router/router.h"
+#include "replication/server/resp/command.h"
+
+#define CLIENT_REQUESTS 1024u /* parsed requests without a reply; a power of two */
+
+enum route {
+  TO_PRIMARY,
+  TO_READER, /* a follower that meets the read level, or the primary */
+  TO_ANY,    /* the primary, or a follower while there is none */
+  TO_ROUTER, /* the router answers */
+  TO_PINNED  /* from here on the connection belongs to the current primary, and nothing is retried */
+};
+
+/* What the reply to a request means for the session. Each of the first ones has a slot in client.setup. */
+enum effect {
+  SETS_LOGIN,
+  SETS_PROTOCOL,
+  SETS_DATABASE,
+  SETS_NAME,
+  SETS_MODE,
+  SETUP_SLOTS,
+  NO_EFFECT = SETUP_SLOTS,
+  RESETS,
+  SETS_READ_LEVEL,
+  QUITS,
+  MALFORMED,
+  WAITS_FOR_FOLLOWERS,
+  WATCHES,
+  UNWATCHES,
+  OPENS_MULTI,
+  QUEUES,
+  EXECUTES,
+  DISCARDS
+};
+
+struct request {
+  size_t size; /* in the client's input */
+  enum route route;
+  enum effect effect;
+  struct read_level level;
+  struct attempts attempts;
+  bool reads, blocks;
+  bool wrap; /* the router adds DW.ONCE and `token` */
+  bool token_made;
+  bool valid;    /* SETS_READ_LEVEL: the arguments are valid */
+  bool conflict; /* EXECUTES: DISCARD was sent in its place, because the watched keys were lost */
+  int selects;   /* QUEUES: the database that a queued SELECT names, or -1 */
+  dw_token token;
+  unsigned prefix; /* the number of replies to the router's own commands that come before this request's reply */
+};
+
+struct link {
+  struct wire wire;
+  struct reply_scan scan;
+  uint64_t epoch;
+  unsigned setup, replayed; /* replies still to come, for the session's setup and then for an open transaction */
+  struct read_level level;
+  bool has_level;
+  bool fresh;  /* no request has been sent yet */
+  size_t seen; /* bytes of wire.in at the last look */
+};
+
+struct client {
+  struct router *router;
+  LIST_ENTRY(client) all;
+  struct client *next_dirty;
+  bool dirty, closing, pinned;
+  struct wire wire;
+  char peer[ADDRESS_SOCKET_BYTES];
+  size_t memory;
+  uint64_t closing_ms;
+
+  /* Requests [head, sent) are in flight, and [sent, tail) wait. The offsets are their positions in wire.in. */
+  struct request *queue;
+  size_t capacity, head, sent, tail;
+  size_t head_at, sent_at, tail_at;
+  struct resp_parser parser;
+  const char *parse_error;
+  struct buf words; /* argv and argl of the command that is being classified */
+
+  /* The session after the last parsed request */
+  struct {
+    bool barrier; /* nothing more is parsed until the queue is empty */
+    bool multi, multi_writes, watching;
+  } parsed;
+  /* The session after the last answered request */
+  struct buf setup[SETUP_SLOTS];
+  struct buf multi; /* the commands of the open transaction */
+  unsigned multi_count;
+  int multi_selects;
+  bool resp3, watching, watch_lost;
+  struct read_level level;
+  uint64_t last_lsn, last_epoch;
+
+  struct link *links[ROUTER_NODES];
+  uint64_t linked; /* a bit for each entry of `links` that is not NULL */
+  int node;        /* the node of the requests in flight, or NO_NODE */
+  bool on_primary;
+  bool committed;         /* the node has announced an LSN for the next reply */
+  uint64_t began_us;      /* when that node was chosen */
+  bool sampled;           /* its first reply has been timed */
+  uint64_t heard_ms;      /* when it last sent something */
+  uint64_t waiting_ms;    /* since when the first request has been waiting; 0: it has not started to */
+  uint64_t not_before_ms; /* the end of the pause between attempts */
+  uint64_t avoid;         /* followers that have failed the first request */
+  unsigned failures;      /* of the first request */
+  char problem[200];      /* the last reason for a retry */
+};
+
+static inline struct request *request_at(const struct client *c, size_t i) {
+  return &c->queue[i & (c->capacity - 1)];
+}
+
+/* client.c */
+void client_wake(void *client);
+void client_end(struct client *, const char *error); /* closes after sending the replies so far and the error, if any */
+
+/* request.c */
+void request_classify(struct client *, const struct cmd *, struct request *);
+void request_answer_locally(struct client *);
+/* Sends the reply to the first request and removes that request. `from_node` is false for the router's own errors. */
+void request_finish(struct client *, const void *reply, size_t n, bool from_node);
+
+/* forward.c */
+void forward_receive(struct client *);
+void forward_send(struct client *);
+void forward_close_links(struct client *, int except);
+
+#endif

@@ -1,0 +1,375 @@
+/* Sends a client's requests to nodes, relays the replies, and sends requests again after a failure. See client.h. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "replication/router/client.h"
+
+#define FOLLOWER_WAIT_MS 50u   /* how long a follower may wait to reach the read level */
+#define FOLLOWER_TURN_US 5000u /* after this time, a client that never stops sending chooses a follower again */
+#define FOLLOWER_ATTEMPTS 2u   /* before a read goes to the primary */
+
+typedef unsigned long long ull;
+
+static void close_link(struct client *c, int node) {
+  if (!c->links[node]) return;
+  wire_close(&c->links[node]->wire);
+  free(c->links[node]);
+  c->links[node] = NULL;
+  c->linked &= ~(1ull << node);
+}
+
+static void leave_node(struct client *c) {
+  if (c->node != NO_NODE) c->router->v.candidates[c->node].load--;
+  c->node = NO_NODE;
+}
+
+void forward_close_links(struct client *c, int except) {
+  for (int node = 0; node < (int)ROUTER_NODES; node++)
+    if (node != except) close_link(c, node);
+  if (except != c->node) leave_node(c);
+}
+
+/* Gives up the current link. Its requests wait for the next attempt. */
+static void abandon_node(struct client *c, const char *why, bool node_failed) {
+  struct router_view *v = &c->router->v;
+  snprintf(c->problem, sizeof c->problem, "%.60s: %.130s", v->nodes[c->node].address, why);
+  for (size_t i = c->head; i < c->sent; i++) retry_attempt_ended(&request_at(c, i)->attempts, NULL, 0);
+  v->retries += c->sent - c->head;
+  v->nodes[c->node].failures += node_failed;
+  c->sent = c->head;
+  c->sent_at = c->head_at;
+  c->watch_lost |= c->watching;
+  if (c->head != c->tail) {
+    if (request_at(c, c->head)->blocks && !c->failures) c->waiting_ms = v->now_ms;
+    if (c->on_primary) c->not_before_ms = v->now_ms + retry_pause_ms(c->failures);
+    if (!c->on_primary) c->avoid |= 1ull << c->node;
+    if (!c->on_primary && node_failed) breaker_failure(v->candidates, v->node_count, (size_t)c->node, v->now_ms);
+    c->failures++;
+  }
+  close_link(c, c->node);
+  leave_node(c);
+  if (c->pinned)
+    client_end(c, "UNAVAILABLE the router lost the primary, and cannot move subscriptions or similar state to another "
+                  "node. Unanswered writes are in doubt. Connect again");
+}
+
+/* ---- replies --------------------------------------------------------------------------------------- */
+
+static bool starts_with(const uint8_t *reply, size_t n, const char *text) {
+  return n >= strlen(text) && memcmp(reply, text, strlen(text)) == 0;
+}
+
+/* Handles "!". Returns false if the link has been closed. */
+static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_t n) {
+  struct request *q = request_at(c, c->head);
+  if (!l->setup && !l->replayed && !q->prefix) retry_attempt_ended(&q->attempts, reply + 1, n - 1);
+  reply[n - 2] = 0;
+  abandon_node(c, (const char *)reply + 1, false);
+  return false;
+}
+
+/* The request must not run with the wrong user, database or read level, so it gets the error. */
+static bool take_setup_error(struct client *c, const uint8_t *reply, size_t n) {
+  char text[400];
+  const int length = snprintf(text, sizeof text, "%.*s\r\n", (int)(n < 300 ? n - 2 : 300), (const char *)reply);
+  abandon_node(c, "the node refused the router's setup of the connection", false);
+  c->not_before_ms = 0;
+  if (c->head != c->tail && !request_at(c, c->head)->attempts.maybe_done)
+    request_finish(c, text, (size_t)length, false);
+  else
+    c->not_before_ms = c->router->v.now_ms + retry_pause_ms(c->failures);
+  return false;
+}
+
+static void take_result(struct client *c, const uint8_t *reply, size_t n) {
+  struct router *r = c->router;
+  const struct request *q = request_at(c, c->head);
+  if (!c->sampled && !c->on_primary) {
+    balance_sample(&r->v.candidates[c->node], r->now_us - c->began_us);
+    breaker_success(&r->v.candidates[c->node], r->v.now_ms);
+  }
+  c->sampled = true;
+  r->v.nodes[c->node].reads += q->route == TO_READER;
+  if (q->conflict || (q->effect == EXECUTES && c->watch_lost && starts_with(reply, n, "-CONFLICT "))) {
+    request_finish(c, c->resp3 ? "_\r\n" : "*-1\r\n", c->resp3 ? 3 : 5, true);
+    return;
+  }
+  /* An error without "@" before it is not the stored reply, so it says nothing about the earlier attempt. NOSCRIPT
+   * does, because the node looks for the token before it looks for the script. */
+  if (q->attempts.maybe_done && reply[0] == '-' && !c->committed && !starts_with(reply, n, "-NOSCRIPT ")) {
+    char text[400];
+    r->v.in_doubt++;
+    const int length =
+        snprintf(text, sizeof text, "-INDOUBT the write may have taken effect; its retry failed: %.*s\r\n",
+                 (int)(n < 300 ? n - 3 : 297), (const char *)reply + 1);
+    request_finish(c, text, (size_t)length, true);
+    return;
+  }
+  request_finish(c, reply, n, true);
+}
+
+/* Returns false if the link has been closed. */
+static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t n) {
+  if (reply[0] == '@') {
+    c->last_lsn = strtoull((const char *)reply + 1, NULL, 10);
+    c->last_epoch = l->epoch;
+    c->committed = true;
+    mark_acknowledged(&c->router->v.mark, c->last_lsn);
+    return true;
+  }
+  if (c->pinned) {
+    if (reply[0] == '!') reply[0] = '-';
+    wire_put(&c->wire, reply, n);
+    return true;
+  }
+  if (c->head == c->tail || (c->head == c->sent && !l->setup && !l->replayed)) {
+    abandon_node(c, "the node sent a reply that no request asked for", true);
+    return false;
+  }
+  if (reply[0] == '!') return take_refusal(c, l, reply, n);
+  struct request *q = request_at(c, c->head);
+  if (l->setup || (!l->replayed && q->prefix)) {
+    const bool no_login = !l->setup && starts_with(reply, n, "-NOAUTH "); /* the request gets the same error */
+    if (no_login) l->has_level = false;
+    if (reply[0] == '-' && !no_login) return take_setup_error(c, reply, n);
+    --*(l->setup ? &l->setup : &q->prefix);
+  } else if (l->replayed) {
+    l->replayed--;
+  } else {
+    take_result(c, reply, n);
+  }
+  c->committed = false;
+  return true;
+}
+
+static void read_link(struct client *c, struct link *l) {
+  struct buf *in = &l->wire.in;
+  size_t at = 0, used;
+  enum resp_result result = RESP_MORE;
+  if (in->len != l->seen) c->heard_ms = c->router->v.now_ms;
+  while (!c->closing && at < in->len &&
+         (result = reply_scan(&l->scan, in->data + at, in->len - at, &used)) == RESP_COMMAND) {
+    if (!take_reply(c, l, in->data + at, used)) return;
+    at += used;
+  }
+  buf_consume(in, at);
+  l->seen = in->len;
+  if (result == RESP_ERROR || l->wire.error[0])
+    abandon_node(c, l->wire.error[0] ? l->wire.error : "the node sent a malformed reply", true);
+}
+
+void forward_receive(struct client *c) {
+  const struct router_view *v = &c->router->v;
+  if (c->node != NO_NODE) {
+    /* An acknowledgement from a replaced primary must not reach the client: the new primary may lack the write. */
+    if ((c->on_primary && c->node != v->primary) || c->links[c->node]->epoch != v->mark.epoch)
+      abandon_node(c, "the primary has changed", false);
+    else
+      read_link(c, c->links[c->node]);
+  }
+  if (c->node != NO_NODE && !c->on_primary && c->head != c->tail &&
+      v->now_ms - c->heard_ms > c->router->opt.read_timeout_ms)
+    abandon_node(c, "the follower did not answer within --read-timeout", true);
+  /* Transactions, watches and pinned connections keep their link between requests. */
+  if (c->node != NO_NODE && c->head == c->sent && !c->pinned && !c->multi_count && !c->watching &&
+      !c->links[c->node]->setup && !c->links[c->node]->replayed && !c->links[c->node]->fresh)
+    leave_node(c);
+  for (uint64_t rest = c->linked; rest; rest &= rest - 1) {
+    const int node = __builtin_ctzll(rest);
+    const struct link *l = c->links[node];
+    if (node != c->node && (l->wire.error[0] || l->wire.in.len || l->epoch != v->mark.epoch)) close_link(c, node);
+  }
+}
+
+/* ---- requests -------------------------------------------------------------------------------------- */
+
+/* A new link watches nothing, so a watched transaction must not run on it. But if its EXEC was already sent, it may
+ * have run. DW.OUTCOME revokes the token unless it did, so that the repeated EXEC gets the first reply or CONFLICT. */
+static void revoke_watched_exec(struct client *c, struct link *l) {
+  for (size_t i = c->head; c->watch_lost && i < c->tail; i++) {
+    const struct request *q = request_at(c, i);
+    if (q->effect == UNWATCHES || q->effect == DISCARDS) return;
+    if (q->effect != EXECUTES) continue;
+    if (!q->attempts.maybe_done || !q->wrap) return;
+    static const char start[] = "*2\r\n$10\r\nDW.OUTCOME\r\n$16\r\n";
+    wire_put(&l->wire, start, sizeof start - 1);
+    wire_put(&l->wire, q->token.bytes, sizeof q->token.bytes);
+    wire_put(&l->wire, "\r\n", 2);
+    l->setup++;
+    return;
+  }
+}
+
+static bool enter_node(struct client *c, int node) {
+  struct router *r = c->router;
+  struct link *l = c->links[node];
+  c->on_primary = node == r->v.primary && r->v.nodes[node].is_primary;
+  if (l && c->on_primary && (c->watch_lost || c->multi_count)) close_link(c, node);
+  if (!c->links[node]) {
+    if (!(l = c->links[node] = calloc(1, sizeof *l))) return false;
+    c->linked |= 1ull << node;
+    *l = (struct link){
+        .wire = {.changed = client_wake, .owner = c}, .epoch = r->v.mark.epoch, .setup = 1, .fresh = true};
+    wire_dial(&l->wire, r->transport, r->v.nodes[node].address, r->opt.node_tls);
+    wire_command(&l->wire, "DW.ROUTED %llu", (ull)c->last_lsn);
+    for (size_t i = 0; i < SETUP_SLOTS; i++) {
+      if (c->setup[i].len) wire_put(&l->wire, c->setup[i].data, c->setup[i].len);
+      l->setup += c->setup[i].len > 0;
+    }
+    if (c->on_primary) revoke_watched_exec(c, l);
+    if (c->multi_count) { /* the read level cannot be changed inside a transaction */
+      wire_command(&l->wire, "DW.READ STRONG");
+      l->setup++;
+      wire_put(&l->wire, c->multi.data, c->multi.len);
+      l->replayed = c->multi_count;
+    }
+  }
+  c->node = node;
+  c->began_us = r->now_us;
+  c->heard_ms = r->v.now_ms;
+  c->sampled = l->setup; /* the time to connect and log in says nothing about reads */
+  c->committed = false;
+  r->v.candidates[node].load++;
+  return true;
+}
+
+static int choose_node(struct client *c, const struct request *q) {
+  struct router *r = c->router;
+  const int primary = primary_is_up(&r->v) ? r->v.primary : NO_NODE;
+  const bool follower_will_do = q->route == TO_READER || (q->route == TO_ANY && primary == NO_NODE);
+  if (!follower_will_do || c->multi_count || c->watching || (c->failures >= FOLLOWER_ATTEMPTS && primary != NO_NODE))
+    return primary;
+  const struct read_request want = {q->route == TO_ANY ? (struct read_level){READ_EVENTUAL, 0} : q->level, c->avoid,
+                                    primary != NO_NODE && r->v.candidates[primary].local};
+  const int follower = balance_choose(r->v.candidates, r->v.node_count, &want, r->v.now_ms, &r->random);
+  return follower == NO_NODE ? primary : follower;
+}
+
+/* Sends DW.READ unless the link is already set to the level that the request needs. */
+static void set_read_level(struct client *c, struct link *l, struct request *q) {
+  struct read_level level = q->level;
+  if (level.kind == READ_SESSION && level.value < c->router->v.mark.lsn) level.value = c->router->v.mark.lsn;
+  /* A new primary may still be applying its log, and a replaced one may not know it yet. STRONG covers both. */
+  if (c->on_primary && level.kind == READ_SESSION) level = (struct read_level){READ_STRONG, 0};
+  if (l->has_level && l->level.kind == level.kind && l->level.value == level.value) return;
+  if (level.kind == READ_SESSION || level.kind == READ_BOUNDED)
+    wire_command(&l->wire, "DW.READ %s %llu WAIT %u", level.kind == READ_SESSION ? "SESSION" : "BOUNDED",
+                 (ull)level.value, FOLLOWER_WAIT_MS);
+  else
+    wire_command(&l->wire, "DW.READ %s",
+                 level.kind == READ_EVENTUAL ? "EVENTUAL"
+                 : level.kind == READ_STRONG ? "STRONG"
+                                             : "SETTLED");
+  l->level = level;
+  l->has_level = true;
+  q->prefix++;
+}
+
+static void put_with_token(struct link *l, struct request *q, const uint8_t *bytes) {
+  if (!q->token_made && dw_token_make(&q->token)) l->wire.out_of_memory = true;
+  q->token_made = true;
+  char start[48];
+  const uint8_t *args = (const uint8_t *)memchr(bytes, '\n', q->size) + 1;
+  const int n =
+      snprintf(start, sizeof start, "*%lu\r\n$7\r\nDW.ONCE\r\n$16\r\n", strtoul((const char *)bytes + 1, NULL, 10) + 2);
+  wire_put(&l->wire, start, (size_t)n);
+  wire_put(&l->wire, q->token.bytes, sizeof q->token.bytes);
+  wire_put(&l->wire, "\r\n", 2);
+  wire_put(&l->wire, args, q->size - (size_t)(args - bytes));
+}
+
+static void send_request(struct client *c, struct link *l, struct request *q) {
+  const uint8_t *bytes = c->wire.in.data + c->sent_at;
+  l->fresh = false;
+  q->prefix = 0;
+  if (q->reads) set_read_level(c, l, q);
+  q->conflict = q->effect == EXECUTES && c->watch_lost && !q->attempts.maybe_done;
+  if (q->conflict)
+    wire_command(&l->wire, "DISCARD");
+  else if (q->wrap)
+    put_with_token(l, q, bytes);
+  else
+    wire_put(&l->wire, bytes, q->size);
+  q->attempts.in_flight = !q->conflict;
+  c->sent++;
+  c->sent_at += q->size;
+}
+
+/* True if the request may join those that are already in flight. */
+static bool may_join(const struct client *c, const struct request *q) {
+  if (q->route == TO_ROUTER || q->route == TO_PINNED || retry_decide(&q->attempts, false) != RETRY_SEND) return false;
+  if (q->effect == WAITS_FOR_FOLLOWERS || (q->effect == EXECUTES && c->watch_lost)) return false;
+  if (c->on_primary) return !c->failures; /* after a failure, one request finds out whether the node works */
+  return q->route == TO_READER && q->level.kind < READ_STRONG && c->router->now_us - c->began_us < FOLLOWER_TURN_US;
+}
+
+/* Answers the first request with an error if it cannot be sent again, or has waited too long. */
+static bool fail_first(struct client *c) {
+  struct router *r = c->router;
+  struct request *q = request_at(c, c->head);
+  char text[500];
+  if (!c->waiting_ms) c->waiting_ms = r->v.now_ms;
+  const bool blocked = q->blocks && q->attempts.in_flight && r->v.nodes[c->node].up;
+  if (blocked && r->v.now_ms - c->heard_ms > 1000) c->failures = 0; /* the node has accepted the command */
+  if (blocked && !c->failures) c->waiting_ms = r->v.now_ms;
+  const bool late = !blocked && r->v.now_ms - c->waiting_ms >= r->opt.timeout_ms;
+  if (late && c->node != NO_NODE) abandon_node(c, "the node did not answer", true);
+  const enum retry_verdict verdict = retry_decide(&q->attempts, late);
+  const bool wait_lost =
+      q->effect == WAITS_FOR_FOLLOWERS && c->head == c->sent && c->last_lsn && c->last_epoch != r->v.mark.epoch;
+  if (verdict == RETRY_SEND && !wait_lost) return false;
+  const char *why = verdict == RETRY_SEND ? "UNAVAILABLE cannot wait for a write that an earlier primary acknowledged"
+                    : verdict == RETRY_FAIL_NOT_DONE ? "TIMEOUT certainly not done: no node served the request in time"
+                    : late ? "INDOUBT the write may have taken effect, but no primary confirmed it in time"
+                           : "INDOUBT the command may have taken effect, and cannot be repeated without a token";
+  r->v.timeouts += late;
+  r->v.in_doubt += verdict == RETRY_FAIL_IN_DOUBT;
+  const int n = snprintf(text, sizeof text, "-%s (%s)\r\n", why, c->problem[0] ? c->problem : "no primary is known");
+  for (int i = 0; i < n - 2; i++)
+    if (text[i] == '\r' || text[i] == '\n') text[i] = ' ';
+  /* The node must not keep a transaction that differs from the router's record of it. */
+  if (q->effect != NO_EFFECT && !wait_lost && c->node != NO_NODE) abandon_node(c, "the transaction failed", false);
+  request_finish(c, text, (size_t)n, false);
+  return true;
+}
+
+/* Sends the first request if nothing is in flight. Returns false if it has to wait. */
+static bool start_first(struct client *c) {
+  struct request *q = request_at(c, c->head);
+  if (q->route == TO_ROUTER) {
+    request_answer_locally(c);
+    return true;
+  }
+  if (c->node == NO_NODE) {
+    const int node = c->router->v.now_ms < c->not_before_ms ? NO_NODE : choose_node(c, q);
+    if (node == NO_NODE || !enter_node(c, node)) return false;
+  }
+  struct link *l = c->links[c->node];
+  if (l->setup) return false;
+  if (q->route == TO_PINNED) {
+    if (c->watch_lost) client_end(c, "UNAVAILABLE the keys that this connection watched were lost in a failover");
+    c->pinned = true;
+    c->tail = c->head;
+    c->tail_at = c->head_at;
+    return false;
+  }
+  send_request(c, l, q);
+  return true;
+}
+
+void forward_send(struct client *c) {
+  while (!c->closing && c->head != c->tail) {
+    if (fail_first(c)) continue;
+    if (c->head != c->sent || !start_first(c)) break;
+  }
+  if (c->closing || c->node == NO_NODE) return;
+  struct link *l = c->links[c->node];
+  while (c->head != c->sent && c->sent != c->tail && may_join(c, request_at(c, c->sent)))
+    send_request(c, l, request_at(c, c->sent));
+  if (c->pinned && c->wire.in.len > c->head_at && wire_unsent(&l->wire) < OUT_SOFT) {
+    wire_put(&l->wire, c->wire.in.data + c->head_at, c->wire.in.len - c->head_at);
+    c->head_at = c->sent_at = c->tail_at = c->wire.in.len;
+  }
+  wire_flush(&l->wire);
+  if (l->wire.error[0]) client_wake(c);
+}

@@ -1,0 +1,212 @@
+/* Finds the cluster's nodes and their roles. Each node is asked for INFO REPLICATION on a connection of its own, so a
+ * node that hangs delays no other probe. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "replication/router/router.h"
+#include "replication/server/resp/client/call.h"
+#include "replication/util/text.h"
+
+#define PROBE_INTERVAL_MS 100u
+#define SEARCH_INTERVAL_MS 20u /* while there is no primary */
+#define PROBE_TIMEOUT_MS 2000u
+#define FORGET_MS 600000u
+#define PROBE_REPLY_BYTES (1u << 20)
+
+static void probe_changed(void *);
+
+static struct probe *add_node(struct router *r, const char *address) {
+  size_t slot = r->v.node_count;
+  for (size_t i = 0; i < r->v.node_count; i++) {
+    if (!r->v.nodes[i].address[0]) slot = i;
+    if (strcmp(r->v.nodes[i].address, address) != 0) continue;
+    r->probes[i].named_ms = r->v.now_ms;
+    return &r->probes[i];
+  }
+  if (slot == ROUTER_NODES || address_check_peer(address)) return NULL;
+  if (slot == r->v.node_count) r->v.node_count++;
+  struct probe *p = &r->probes[slot];
+  *p = (struct probe){.router = r, .wire = {.changed = probe_changed, .owner = p}, .named_ms = r->v.now_ms};
+  snprintf(r->v.nodes[slot].address, ADDRESS_BYTES, "%s", address);
+  return p;
+}
+
+/* Copies the value of a line "name:value". Returns false, and "", if there is no such line. */
+static bool field(const char *info, const char *name, char *out, size_t cap) {
+  char start[40];
+  const int n = snprintf(start, sizeof start, "\n%s:", name);
+  const char *at = strstr(info, start);
+  snprintf(out, cap, "%.*s", at ? (int)strcspn(at + n, "\r\n") : 0, at ? at + n : "");
+  return at;
+}
+
+static uint64_t number(const char *info, const char *name) {
+  char text[24];
+  field(info, name, text, sizeof text);
+  return strtoull(text, NULL, 10); /* -1, which means "unknown", becomes UINT64_MAX */
+}
+
+static void add_named_nodes(struct router *r, const char *info) {
+  char text[ADDRESS_BYTES + 100], name[24], address[ADDRESS_BYTES];
+  if (field(info, "dw_primary", address, sizeof address) && address[0]) add_node(r, address);
+  for (unsigned i = 0; i < ROUTER_NODES; i++) {
+    struct address a;
+    snprintf(name, sizeof name, "slave%u", i);
+    if (!field(info, name, text, sizeof text)) break;
+    if (sscanf(text, "ip=%255[^,],port=%5[0-9]", a.host, a.port) == 2 && address_join(&a, address, sizeof address))
+      add_node(r, address);
+  }
+}
+
+static void update_candidates(struct router *r) {
+  for (size_t i = 0; i < r->v.node_count; i++) {
+    const struct node_facts *n = &r->v.nodes[i];
+    /* In another epoch, the same LSN can be a different write. */
+    r->v.candidates[i].serves = n->up && !n->is_primary && !n->delayed && n->epoch == r->v.mark.epoch;
+    r->v.candidates[i].local = r->opt.region[0] && strcmp(n->region, r->opt.region) == 0;
+  }
+}
+
+static void note_primary(struct router *r, int index, const char *info) {
+  const struct node_facts *n = &r->v.nodes[index];
+  const bool same_epoch = r->v.primary != NO_NODE && n->epoch == r->v.mark.epoch;
+  if (n->epoch < r->v.mark.epoch || (same_epoch && index != r->v.primary && primary_is_up(&r->v))) return;
+  if (!same_epoch) {
+    logger_line(r->log, DW_LOG_INFO, "the primary is %s, in epoch %llu", n->address, (unsigned long long)n->epoch);
+    r->v.primary_changes += r->v.primary != NO_NODE;
+    for (size_t i = 0; i < r->v.node_count; i++) r->probes[i].goal_lsn = 0;
+  }
+  r->v.primary = index;
+  const uint64_t log_end = number(info, "master_repl_offset");
+  mark_primary_seen(&r->v.mark, n->epoch, log_end, r->probes[index].acks);
+}
+
+/* Returns NULL, or the reason why the node cannot be used. */
+static const char *take_info(struct probe *p, const char *info) {
+  struct router *r = p->router;
+  const int index = (int)(p - r->probes);
+  struct node_facts *n = &r->v.nodes[index];
+  struct candidate *c = &r->v.candidates[index];
+  char role[16], cluster[sizeof r->cluster_id];
+  if (!field(info, "dw_region", n->region, sizeof n->region))
+    return "it is not a dabbawal node that supports the router";
+  text_printable(n->region);
+  field(info, "role", role, sizeof role);
+  field(info, "master_replid", cluster, sizeof cluster);
+  n->is_primary = strcmp(role, "master") == 0;
+  if (!r->cluster_id[0] && n->is_primary) memcpy(r->cluster_id, cluster, sizeof cluster);
+  if (r->cluster_id[0] && strcmp(cluster, r->cluster_id) != 0) return "it has not joined this router's cluster";
+  n->up = true;
+  n->epoch = number(info, "dw_epoch");
+  n->applied_lsn = number(info, "dw_applied_lsn");
+  n->delayed = number(info, "dw_apply_delay_ms");
+  c->staleness_ms = number(info, "dw_staleness_ms");
+  if (n->is_primary) note_primary(r, index, info);
+  c->lag_ms = n->applied_lsn >= p->goal_lsn ? 0 : r->v.now_ms - p->goal_ms;
+  if (!c->lag_ms && r->v.primary != NO_NODE) {
+    p->goal_lsn = r->v.nodes[r->v.primary].applied_lsn;
+    p->goal_ms = r->v.now_ms;
+  }
+  balance_sample(c, r->now_us - p->sent_us);
+  p->named_ms = r->v.now_ms;
+  p->complained = false;
+  add_named_nodes(r, info);
+  update_candidates(r);
+  return NULL;
+}
+
+static void probe_failed(struct probe *p, const char *why) {
+  struct router *r = p->router;
+  struct node_facts *n = &r->v.nodes[p - r->probes];
+  if (!p->complained) logger_line(r->log, DW_LOG_WARN, "cannot use the node %s: %s", n->address, why);
+  p->complained = true;
+  p->awaited = 0;
+  p->scan = (struct reply_scan){0};
+  n->up = false;
+  wire_close(&p->wire);
+  update_candidates(r);
+}
+
+static void probe_changed(void *arg) {
+  struct probe *p = arg;
+  p->has_news = p->router->probe_news = true;
+}
+
+static void read_replies(struct probe *p) {
+  struct buf *in = &p->wire.in;
+  const char *why = NULL;
+  size_t used;
+  while (!why && in->len) {
+    const enum resp_result result = reply_scan(&p->scan, in->data, in->len, &used);
+    if (result == RESP_MORE && in->len < PROBE_REPLY_BYTES) break;
+    if (result != RESP_COMMAND || !p->awaited) {
+      why = "it does not answer in the Redis protocol; --nodes takes the addresses of --resp";
+      break;
+    }
+    char *text = (char *)in->data;
+    text[used - 2] = 0;
+    p->awaited--;
+    if (text[0] == '-')
+      why = strncmp(text, "-NOAUTH", 7) ? text + 1 : "it needs a login; give --user and --password-file";
+    if (text[0] == '$') why = take_info(p, text);
+    if (!why) buf_consume(in, used);
+  }
+  if (!why) wire_flush(&p->wire);
+  if (why || p->wire.error[0]) probe_failed(p, why ? why : p->wire.error);
+}
+
+static void send_probe(struct probe *p, const char *address) {
+  struct router *r = p->router;
+  if (!p->wire.conn) {
+    wire_dial(&p->wire, r->transport, address, r->opt.node_tls);
+    if (r->opt.password) {
+      const void *argv[] = {"AUTH", r->opt.user, r->opt.password};
+      const size_t argl[] = {4, strlen(r->opt.user), strlen(r->opt.password)};
+      p->wire.out_of_memory |= resp_command_append(&p->wire.out, 3, argv, argl) != DW_OK;
+      p->awaited++;
+    }
+  }
+  wire_command(&p->wire, "INFO replication");
+  p->awaited++;
+  p->sent_us = r->now_us;
+  p->acks = r->v.mark.acks;
+  read_replies(p);
+}
+
+void members_run(struct router *r) {
+  r->probe_news = false;
+  for (size_t i = 0; i < r->v.node_count; i++) {
+    if (r->probes[i].has_news) read_replies(&r->probes[i]);
+    r->probes[i].has_news = false;
+  }
+}
+
+void members_tick(struct router *r) {
+  for (size_t i = 0; i < r->v.node_count; i++) {
+    struct probe *p = &r->probes[i];
+    struct node_facts *n = &r->v.nodes[i];
+    const uint64_t age_ms = (r->now_us - p->sent_us) / 1000;
+    if (!n->address[0]) continue;
+    if (p->awaited) {
+      if (age_ms > PROBE_TIMEOUT_MS) probe_failed(p, "it does not answer");
+    } else if (!p->seed && !n->up && (int)i != r->v.primary && r->v.now_ms - p->named_ms > FORGET_MS) {
+      *n = (struct node_facts){0};
+      r->v.candidates[i] = (struct candidate){0};
+    } else if (age_ms >= (n->up && !primary_is_up(&r->v) ? SEARCH_INTERVAL_MS : PROBE_INTERVAL_MS)) {
+      send_probe(p, n->address);
+    }
+  }
+}
+
+void members_start(struct router *r) {
+  char address[ADDRESS_BYTES];
+  r->v.primary = NO_NODE;
+  for (const char *list = r->opt.nodes; address_next(&list, address);) {
+    struct probe *p = add_node(r, address);
+    if (p) p->seed = true;
+  }
+}
+
+void members_stop(struct router *r) {
+  for (size_t i = 0; i < r->v.node_count; i++) wire_close(&r->probes[i].wire);
+}

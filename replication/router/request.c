@@ -1,0 +1,233 @@
+/* Classifies commands by the server's command table, and keeps the session state that a new link must restore. */
+#include <stdio.h>
+
+#include "replication/router/client.h"
+#include "replication/server/resp/command_catalog.h"
+
+/* The commands that change the state of a connection. All others are classified by their flags. */
+static const struct rule {
+  const char *name, *sub;
+  enum route route;
+  enum effect effect;
+} rules[] = {
+    {"auth", NULL, TO_ANY, SETS_LOGIN},
+    {"hello", NULL, TO_ANY, SETS_PROTOCOL},
+    {"select", NULL, TO_ANY, SETS_DATABASE},
+    {"client", "setname", TO_ANY, SETS_NAME},
+    {"client", "setinfo", TO_ANY, NO_EFFECT},
+    {"dw.mode", NULL, TO_ANY, SETS_MODE},
+    {"reset", NULL, TO_ANY, RESETS},
+    {"ping", NULL, TO_ANY, NO_EFFECT},
+    {"dw.read", NULL, TO_ROUTER, SETS_READ_LEVEL},
+    {"quit", NULL, TO_ROUTER, QUITS},
+    {"wait", NULL, TO_PRIMARY, WAITS_FOR_FOLLOWERS},
+    {"dw.wait", NULL, TO_PRIMARY, WAITS_FOR_FOLLOWERS},
+    {"watch", NULL, TO_PRIMARY, WATCHES},
+    {"unwatch", NULL, TO_PRIMARY, UNWATCHES},
+    {"multi", NULL, TO_PRIMARY, OPENS_MULTI},
+    {"exec", NULL, TO_PRIMARY, EXECUTES},
+    {"discard", NULL, TO_PRIMARY, DISCARDS},
+    {"subscribe", NULL, TO_PINNED, NO_EFFECT},
+    {"psubscribe", NULL, TO_PINNED, NO_EFFECT},
+    {"ssubscribe", NULL, TO_PINNED, NO_EFFECT},
+    {"unsubscribe", NULL, TO_PINNED, NO_EFFECT}, /* these three send one reply for each argument */
+    {"punsubscribe", NULL, TO_PINNED, NO_EFFECT},
+    {"sunsubscribe", NULL, TO_PINNED, NO_EFFECT},
+    {"client", "tracking", TO_PINNED, NO_EFFECT},
+    {"client", "reply", TO_PINNED, NO_EFFECT},
+    {"dw.token", "", TO_PINNED, NO_EFFECT}, /* with any argument */
+    {"dw.feed", NULL, TO_PINNED, NO_EFFECT},
+    {"dw.backup", NULL, TO_PINNED, NO_EFFECT},
+};
+#define RULES (sizeof rules / sizeof *rules)
+
+struct traits {
+  bool known, has_rule, blocks, needs_primary, publishes, own_token;
+};
+
+static const struct traits *traits_of(const struct cmd_spec *spec) {
+  static struct traits all[COMMANDS_MAX]; /* only the loop thread uses it */
+  struct traits *t = &all[spec->index];
+  if (t->known) return t;
+  t->known = true;
+  for (size_t i = 0; i < RULES; i++) t->has_rule |= strcmp(rules[i].name, spec->name) == 0;
+  for (size_t i = 0; catalog_category(i); i++)
+    t->blocks |= strcmp(catalog_category(i), "blocking") == 0 && catalog_in_category(catalog_entry(spec, NULL), i);
+  /* Cursors and cached scripts exist on one node only. */
+  t->needs_primary = t->blocks || strstr(spec->args, "cursor") || strncmp(spec->args, "sha1", 4) == 0;
+  t->publishes = spec->rights & ON_CHANNEL;
+  t->own_token = strncmp(spec->args, "token", 5) == 0;
+  return t;
+}
+
+static const struct rule *rule_of(const struct cmd *cmd) {
+  for (const struct rule *r = rules; r < rules + RULES; r++)
+    if (cmd_is(cmd, 0, r->name) && (!r->sub || (cmd->argc > 1 && (!r->sub[0] || cmd_is(cmd, 1, r->sub))))) return r;
+  return NULL;
+}
+
+static bool is_administrative(const struct cmd *cmd, const struct cmd_spec *spec) {
+  unsigned rights = spec->rights;
+  for (size_t i = 0; spec->subs && cmd->argc > 1 && i < spec->subs->count; i++)
+    if (cmd_is(cmd, 1, spec->subs->at[i].name)) rights = spec->subs->at[i].rights;
+  return rights & (PERM_ADMIN | ADMIN_WRITE | ADMIN_WRITE_WITH_ARGS);
+}
+
+/* The router decides how long a follower may wait, so WAIT is accepted and ignored. */
+static bool parse_read_level(const struct cmd *cmd, struct read_level *level) {
+  static const char *const names[] = {"eventual", "bounded", "session", "strong", "settled"};
+  size_t kind = 0, next = 2;
+  long long value = 0, wait;
+  while (kind < sizeof names / sizeof *names && !cmd_is(cmd, 1, names[kind])) kind++;
+  if (kind == READ_BOUNDED || (kind == READ_SESSION && cmd->argc % 2))
+    if (cmd->argc < 3 || !cmd_int(cmd, next++, &value) || value < 0) return false;
+  if (kind > READ_SETTLED && !cmd_is(cmd, 1, "default")) return false;
+  *level = (struct read_level){kind > READ_SETTLED ? READ_SESSION : (enum read_kind)kind, (uint64_t)value};
+  return cmd->argc == next || (cmd->argc == next + 2 && cmd_is(cmd, next, "wait") && cmd_int(cmd, next + 1, &wait));
+}
+
+static void classify_in_multi(struct client *c, const struct cmd *cmd, const struct cmd_spec *spec, struct request *q) {
+  const bool once = spec && cmd->argc == 3 && cmd_is(cmd, 0, "dw.once") && cmd_is(cmd, 2, "exec");
+  unsigned db;
+  if (once || cmd_is(cmd, 0, "exec")) {
+    q->effect = EXECUTES;
+    q->route = TO_PRIMARY;
+    q->attempts.changes = c->parsed.multi_writes;
+    q->wrap = !once && spec && c->parsed.multi_writes && c->router->opt.tokens;
+    /* Only the router's own token can be used to find out whether a watched transaction ran. */
+    q->attempts.has_token = q->wrap || (once && !c->parsed.watching);
+  } else if (q->effect != DISCARDS && q->effect != RESETS && q->effect != QUITS) {
+    if (q->route == TO_PINNED && !(spec->flags & CMD_BAD_MULTI)) return;
+    c->parsed.multi_writes |= q->attempts.changes;
+    const bool harmless = q->effect == OPENS_MULTI || q->effect == WATCHES; /* their errors abort nothing */
+    const bool selects = q->effect == SETS_DATABASE && !cmd_database(cmd, 1, &db);
+    *q = (struct request){.effect = harmless ? NO_EFFECT : QUEUES, .selects = selects ? (int)db : -1};
+    return;
+  }
+  c->parsed.multi = c->parsed.watching = false;
+}
+
+static void classify_by_flags(struct client *c, const struct cmd *cmd, const struct cmd_spec *spec, struct request *q) {
+  const struct traits *t = traits_of(spec);
+  q->blocks = t->blocks;
+  if (spec->flags & CMD_WRITE) {
+    q->attempts.changes = true;
+    q->wrap = c->router->opt.tokens && !t->own_token;
+    q->attempts.has_token = q->wrap || t->own_token;
+  } else if (spec->flags & CMD_READ) {
+    q->reads = true;
+    if (!t->needs_primary && !c->parsed.watching) q->route = TO_READER;
+  } else {
+    q->attempts.changes = t->publishes || is_administrative(cmd, spec);
+  }
+}
+
+void request_classify(struct client *c, const struct cmd *cmd, struct request *q) {
+  const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
+  /* A node of a newer release may know a command that the router does not, and that command may write. */
+  *q = (struct request){.effect = NO_EFFECT, .level = c->level, .attempts.changes = !spec};
+  if (spec && !arity_fits(spec->arity, cmd->argc)) spec = NULL;
+  const struct rule *rule = spec && traits_of(spec)->has_rule ? rule_of(cmd) : NULL;
+  if (rule) {
+    q->route = rule->route;
+    q->effect = rule->effect;
+    q->blocks = q->effect == WAITS_FOR_FOLLOWERS;
+  } else if (spec) {
+    classify_by_flags(c, cmd, spec, q);
+  }
+  if (c->parsed.multi) {
+    classify_in_multi(c, cmd, spec, q);
+  } else if (q->effect == EXECUTES || q->effect == DISCARDS) {
+    q->effect = NO_EFFECT;
+  } else if (rule) {
+    c->parsed.multi = q->effect == OPENS_MULTI;
+    c->parsed.multi_writes = false;
+    c->parsed.watching = q->effect == WATCHES || (c->parsed.watching && q->effect != UNWATCHES && q->effect != RESETS);
+  }
+  q->reads |= q->effect == OPENS_MULTI; /* the level cannot be set inside a transaction */
+  if (q->effect == SETS_READ_LEVEL) q->valid = parse_read_level(cmd, &q->level);
+  for (size_t i = 2; q->effect == SETS_PROTOCOL && i < cmd->argc; i++)
+    if (cmd_is(cmd, i, "auth")) q->effect = SETS_LOGIN;
+  c->parsed.barrier = q->route == TO_ROUTER || q->route == TO_PINNED || q->effect < SETUP_SLOTS || q->effect == RESETS;
+  c->router->v.reads += q->reads && !rule && !q->attempts.changes;
+  c->router->v.writes += q->attempts.changes;
+}
+
+static void remember(struct client *c, struct buf *into, const void *bytes, size_t n) {
+  if (buf_append(into, bytes, n)) c->wire.out_of_memory = true;
+}
+
+static void remember_setting(struct client *c, enum effect slot, const void *bytes, size_t n) {
+  c->setup[slot].len = 0;
+  remember(c, &c->setup[slot], bytes, n);
+  forward_close_links(c, c->node);
+}
+
+static void end_transaction(struct client *c) {
+  buf_free(&c->multi);
+  c->multi_count = 0;
+  c->watching = c->watch_lost = false;
+}
+
+static void apply_effect(struct client *c, const struct request *q, uint8_t type) {
+  const uint8_t *bytes = c->wire.in.data + c->head_at;
+  const bool ok = type != '-';
+  char text[32];
+  if (q->effect < SETUP_SLOTS && ok) {
+    remember_setting(c, q->effect, bytes, q->size);
+    if (type == '%' || type == '*') { /* the reply to HELLO, which may also have been the login */
+      c->resp3 = type == '%';
+      remember_setting(c, SETS_PROTOCOL, c->resp3 ? "HELLO 3\r\n" : "HELLO 2\r\n", 9);
+    }
+  } else if (q->effect == RESETS && ok) {
+    for (size_t i = 0; i < SETUP_SLOTS; i++) buf_free(&c->setup[i]);
+    c->resp3 = false;
+    c->level = (struct read_level){READ_SESSION, 0};
+    end_transaction(c);
+    forward_close_links(c, c->node);
+    c->links[c->node]->has_level = false;
+  } else if (q->effect == WATCHES || q->effect == UNWATCHES) {
+    c->watching = q->effect == WATCHES || (c->watching && !ok);
+    c->watch_lost &= c->watching;
+  } else if ((q->effect == OPENS_MULTI && ok) || (q->effect == QUEUES && c->multi_count)) {
+    /* A command that failed must also abort the transaction when that is sent again. */
+    remember(c, &c->multi, ok ? (const void *)bytes : "GET\r\n", ok ? q->size : 5);
+    if (!c->multi_count++) c->multi_selects = -1;
+    if (q->effect == QUEUES && q->selects >= 0) c->multi_selects = q->selects;
+  } else if (q->effect == EXECUTES || q->effect == DISCARDS) {
+    if (type == '*' && c->multi_count && c->multi_selects >= 0)
+      remember_setting(c, SETS_DATABASE, text, (size_t)snprintf(text, sizeof text, "SELECT %d\r\n", c->multi_selects));
+    end_transaction(c);
+  }
+}
+
+void request_finish(struct client *c, const void *reply, size_t n, bool from_node) {
+  const struct request *q = request_at(c, c->head);
+  const uint8_t *text = reply;
+  wire_put(&c->wire, reply, n);
+  if (q->effect != NO_EFFECT) apply_effect(c, q, n == 5 && text[0] == '*' && text[1] == '-' ? '_' : text[0]);
+  /* The commands that were pipelined after one of these would run as another user, in another database, or outside
+   * their transaction. */
+  const bool needed =
+      q->effect < SETUP_SLOTS || q->effect == RESETS || q->effect == OPENS_MULTI || q->effect == WATCHES;
+  if (!from_node && (needed || q->route == TO_PINNED)) client_end(c, NULL);
+  c->head_at += q->size;
+  if (c->sent == c->head++) {
+    c->sent = c->head;
+    c->sent_at = c->head_at;
+  }
+  if (from_node || c->head == c->tail) c->waiting_ms = c->avoid = c->failures = 0;
+}
+
+void request_answer_locally(struct client *c) {
+  const struct request *q = request_at(c, c->head);
+  char text[200] = "+OK\r\n";
+  if (q->effect == MALFORMED)
+    snprintf(text, sizeof text, "-ERR %s\r\n", c->parse_error);
+  else if (q->effect == SETS_READ_LEVEL && q->valid)
+    c->level = q->level;
+  else if (q->effect == SETS_READ_LEVEL)
+    snprintf(text, sizeof text, "-ERR usage: DW.READ <EVENTUAL|BOUNDED ms|SESSION [lsn]|STRONG|SETTLED|DEFAULT>\r\n");
+  if (q->effect != SETS_READ_LEVEL) client_end(c, NULL);
+  request_finish(c, text, strlen(text), false);
+}

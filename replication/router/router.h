@@ -1,0 +1,91 @@
+/* The state of dabbawal-router. One event loop thread owns all of it, except `report`. See docs/guides/router.md. */
+#ifndef DW_ROUTER_ROUTER_H
+#define DW_ROUTER_ROUTER_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <sys/queue.h>
+
+#include "replication/router/balance.h"
+#include "replication/router/reply_scan.h"
+#include "replication/router/retry.h"
+#include "replication/router/wire.h"
+#include "replication/server/process/log.h"
+#include "replication/util/address.h"
+
+struct router_options {
+  const char *nodes, *region;
+  const char *user, *password; /* for probes only; a NULL password means no login */
+  uint64_t timeout_ms, read_timeout_ms, client_memory, memory, max_clients;
+  bool tokens;
+  struct tls_context *node_tls, *client_tls; /* NULL: plain text */
+};
+
+/* What the last probe of a node found, and the node's counters. */
+struct node_facts {
+  char address[ADDRESS_BYTES]; /* "": the slot is free */
+  char region[DW_REGION_BYTES];
+  bool up, is_primary, delayed;
+  uint64_t epoch, applied_lsn;
+  uint64_t reads, failures;
+};
+
+struct probe {
+  struct router *router;
+  struct wire wire;
+  struct reply_scan scan;
+  bool seed, complained, has_news;
+  unsigned awaited;           /* replies */
+  uint64_t sent_us, acks;     /* `acks`: see mark_primary_seen */
+  uint64_t named_ms;          /* when the node last answered, or another node named it */
+  uint64_t goal_lsn, goal_ms; /* a position of the primary, and when it was noted; the lag is measured against it */
+};
+
+/* The part of the state that /status and /metrics show. */
+struct router_view {
+  struct node_facts nodes[ROUTER_NODES];
+  struct candidate candidates[ROUTER_NODES];
+  size_t node_count;
+  int primary; /* the node with the highest epoch that claimed the role, or NO_NODE */
+  struct session_mark mark;
+  uint64_t now_ms, clients, memory_bytes;
+  uint64_t reads, writes, retries, timeouts, in_doubt, primary_changes, memory_closes;
+};
+
+struct client;
+struct router {
+  struct router_options opt;
+  struct logger *log;
+  struct transport *transport;
+  struct router_view v;
+  struct probe probes[ROUTER_NODES];
+  char cluster_id[33];
+  uint64_t now_us, next_tick_ms, next_trim_ms, random;
+  LIST_HEAD(, client) clients;
+  struct client *dirty; /* the clients that have something to do */
+  bool probe_news;
+  atomic_bool stop;
+  pthread_mutex_t report_lock;
+  struct router_view report; /* a recent copy of `v` for the HTTP thread */
+};
+
+/* members.c: finds the nodes and probes them */
+void members_start(struct router *);
+void members_run(struct router *); /* reads the replies to probes */
+void members_tick(struct router *);
+void members_stop(struct router *);
+static inline bool primary_is_up(const struct router_view *v) {
+  return v->primary != NO_NODE && v->nodes[v->primary].up && v->nodes[v->primary].is_primary;
+}
+
+/* client.c */
+void client_accept(void *router, struct tp_conn *, const char *peer);
+void clients_run(struct router *);  /* serves the dirty clients */
+void clients_tick(struct router *); /* makes clients check their deadlines and the primary */
+void clients_stop(struct router *);
+
+/* report.c: the HTTP server */
+struct http_acceptor;
+int report_start(struct router *, const char *address, struct http_acceptor **, uint16_t *port);
+
+#endif
