@@ -19,7 +19,7 @@ uint64_t encryption_log_key(const dw_engine *e) {
   return atomic_load(&e->encryption.log_key);
 }
 
-int encryption_open(dw_engine *e) {
+int encryption_open_ring(dw_engine *e) {
   struct key_ring *ring = NULL;
   const int rc = key_ring_open(e->env, e->dir, !e->read_only, e->encryption.source, &ring);
   if (key_source_set(e->encryption.source))
@@ -29,7 +29,7 @@ int encryption_open(dw_engine *e) {
   return rc;
 }
 
-void encryption_close(dw_engine *e) {
+void encryption_close_ring(dw_engine *e) {
   cipher_free(e->encryption.encryptor.cipher);
   key_ring_close(e->encryption.ring);
 }

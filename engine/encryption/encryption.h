@@ -30,10 +30,10 @@ uint64_t encryption_log_key(const dw_engine *);
 int encryption_check_promotion(const dw_engine *);
 
 /* Opens the key ring, and writes nothing. */
-int encryption_open(dw_engine *);
+int encryption_open_ring(dw_engine *);
 /* At the end of open: encrypts a new cluster, or warns that the key is not used. */
 int encryption_start(dw_engine *);
-void encryption_close(dw_engine *);
+void encryption_close_ring(dw_engine *);
 
 /* These two add the keys of all records that they find to the ring, durably, and set *log_key if they find a record.
  * They return DW_BAD_KEY if this node cannot decrypt the data. Call them without the engine's mutex. */

@@ -184,7 +184,7 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
   }
   free(lock);
   bool new = rc == DW_NOT_FOUND;
-  const int key_rc = rc == DW_OK || new ? encryption_open(e) : DW_OK; /* before anything changes */
+  const int key_rc = rc == DW_OK || new ? encryption_open_ring(e) : DW_OK; /* before anything changes */
   if (key_rc) return key_rc;
   if (new) {
     save = true;
@@ -436,7 +436,7 @@ static void free_engine(dw_engine *e) {
   pthread_cond_destroy(&e->moved_cond);
   pthread_cond_destroy(&e->background.apply.cond);
   pthread_cond_destroy(&e->background.log.cond);
-  encryption_close(e);
+  encryption_close_ring(e);
   pthread_mutex_destroy(&e->encryption.change_mu);
   pthread_mutex_destroy(&e->upgrade_mu);
   pthread_mutex_destroy(&e->retire_mu);

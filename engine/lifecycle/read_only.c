@@ -179,7 +179,7 @@ int open_to_read(dw_engine *e) {
   int rc = e->env->ops->exists(e->env, e->name, &there);
   if (rc == DW_OK && !there) rc = dw_fail(DW_NOT_FOUND, "%s does not exist", e->name);
   if (rc == DW_OK) rc = engine_hold_directory(e);
-  if (rc == DW_OK) rc = encryption_open(e);
+  if (rc == DW_OK) rc = encryption_open_ring(e);
   if (rc) return rc;
   if ((rc = open_with_retries(e))) return rc;
   if (parting_count(e))
