@@ -19,7 +19,7 @@ static const struct field layouts[LINK_ALIVE + 1][16] = {
     [LINK_HELLO] = {NUMBER(version), NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(prefixes),
                     BYTES(rules), BYTES(progress), POSITION, NUMBER(bytes_per_s)},
     [LINK_COMPARE] = {BYTES(from), BYTES(to), HASH(digest)},
-    [LINK_WELCOME] = {NUMBER(flags), HASH(cluster), BYTES(name), BYTES(progress), POSITION},
+    [LINK_WELCOME] = {NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(progress), POSITION},
     [LINK_REFUSAL] = {NUMBER(flags), BYTES(text)},
     [LINK_RECORDS] = {NUMBER(flags), BYTES(to), BYTES(entries)},
     [LINK_CHANGES] = {POSITION, NUMBER(end_lsn), NUMBER(clock_ms), BYTES(progress), BYTES(entries)},

@@ -20,7 +20,7 @@ enum link_message_type {
   LINK_COMPARE,   /* from to digest: asks for the records of this range, unless they have this digest */
   LINK_STREAM,    /* asks for all commits after the position in LINK_WELCOME. It is the last request */
   /* From the source */
-  LINK_WELCOME, /* flags cluster name progress position */
+  LINK_WELCOME, /* flags cluster name origin progress position */
   LINK_REFUSAL, /* flags text: ends the connection */
   LINK_RECORDS, /* flags to entries: all records from the end of the last answer up to `to` */
   LINK_CHANGES, /* position end_lsn clock_ms progress entries: whole commits, or none */
@@ -40,7 +40,7 @@ struct link_message {
   uint64_t version, flags;
   struct hash128 cluster; /* the sender's id */
   dw_bytes name;          /* of the sender's cluster */
-  dw_bytes origin;        /* of the puller's own writes, until its role or epoch changes */
+  dw_bytes origin;        /* of the sender's own writes, until its role or epoch changes */
   dw_bytes prefixes;      /* link_prefixes.h */
   dw_bytes rules;         /* the puller's merge rules within the prefixes */
   dw_bytes progress;      /* the writes that the sender has; in CHANGES it is empty unless it has changed */

@@ -208,6 +208,7 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
                                   .wake = p->opt.wake,
                                   .arg = p->opt.arg};
   o.place.cluster = m->cluster;
+  o.place.origin_hash = hash64(m->origin.data, m->origin.size);
   const int rc = link_writer_create(&o, &p->writer);
   if (rc) return rc;
   memcpy(r->source, source, sizeof source);

@@ -2,6 +2,7 @@
 #include "replication/links/link_records.h"
 
 #include "engine/store/store.h"
+#include "replication/links/link_settings.h"
 
 bool link_record_matches(const struct link_prefixes *p, dw_bytes record_key, struct slice *user_key) {
   struct merge_key k;
@@ -11,16 +12,18 @@ bool link_record_matches(const struct link_prefixes *p, dw_bytes record_key, str
 }
 
 int link_records_of_commit(const struct wal_commit *c, uint64_t tag, const struct link_prefixes *p,
-                           struct merge_filter *filter, struct buf *entries, bool *rules_changed) {
+                           const struct link_known *known, struct buf *entries, bool *rules_changed) {
+  const bool is_echo = link_commit_came_from(c, tag, known->origin_hash);
   struct wal_op op;
   struct slice key;
   int rc;
   for (size_t at = 0; (rc = body_next_op(c->body, c->body_bytes, &at, &op)) == DW_OK;) {
     if (op.key[0] == NS_MERGE_RULES) *rules_changed = true;
-    if (op.key[0] != NS_MERGE_STATE || op.type != OP_PUT) continue;
+    if (is_echo || op.key[0] != NS_MERGE_STATE || op.type != OP_PUT) continue;
     const size_t head = value_head_bytes(tag, op.val, op.vlen);
     const struct link_entry entry = {{op.key + 1, op.klen - 1}, {op.val + head, op.vlen - head}};
-    if (!link_record_matches(p, entry.key, &key) || !merge_filter_needs(filter, key, entry.record)) continue;
+    if (!link_record_matches(p, entry.key, &key) || !merge_filter_needs(known->at_start, key, entry.record)) continue;
+    if (known->sent && !merge_filter_needs(known->sent, key, entry.record)) continue;
     if ((rc = link_entry_append(entries, &entry))) return rc;
   }
   return rc == DW_NOT_FOUND ? DW_OK : rc;

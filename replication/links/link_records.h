@@ -13,10 +13,17 @@ static inline struct merge_prefixes link_merge_prefixes(const struct link_prefix
 /* Returns true if the key of a merge record is within the prefixes, and then sets *user_key. */
 bool link_record_matches(const struct link_prefixes *, dw_bytes record_key, struct slice *user_key);
 
+/* What a puller is known to have. */
+struct link_known {
+  uint64_t origin_hash;          /* of its current origin. It has all records that it has sent under this one */
+  struct merge_filter *at_start; /* its origin and its progress in LINK_HELLO */
+  struct merge_filter *sent;     /* its origin and the last progress that it was sent; may be NULL */
+};
+
 /* Appends the records of a commit that are within the prefixes and that the puller lacks. `tag` is the cluster's value
  * tag. Sets *rules_changed if the commit may have changed a rule. */
-int link_records_of_commit(const struct wal_commit *, uint64_t tag, const struct link_prefixes *, struct merge_filter *,
-                           struct buf *entries, bool *rules_changed);
+int link_records_of_commit(const struct wal_commit *, uint64_t tag, const struct link_prefixes *,
+                           const struct link_known *, struct buf *entries, bool *rules_changed);
 
 /* Lists the records of a snapshot, in the order of their keys. Zero-initialize it. */
 struct link_walk {

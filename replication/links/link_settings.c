@@ -11,7 +11,7 @@
 #define PLACE_KEY "link-at:"
 #define COUNT_KEY "link-count"
 #define SETTING_HEAD_BYTES 10u
-#define PLACE_BYTES 89u
+#define PLACE_BYTES 97u
 #define FLAG_PAUSED 1u
 
 struct key {
@@ -133,6 +133,7 @@ static int decode_place(void *place, const char *val, size_t n) {
                            .sequence = get_u64(val + 8),
                            .has_position = val[16],
                            .stored_ms = get_u64(val + 81),
+                           .origin_hash = get_u64(val + 89),
                            .position = {.lsn = get_u64(val + 33), .epoch = get_u64(val + 41)}};
   memcpy(&p->cluster, val + 17, sizeof p->cluster);
   for (size_t i = 0; i < 4; i++) p->position.history[i] = get_u64(val + 49 + 8 * i);
@@ -150,7 +151,23 @@ int link_place_put(dw_batch *out, const char *name, const struct link_place *p) 
   put_u64(record + 41, p->position.epoch);
   for (size_t i = 0; i < 4; i++) put_u64(record + 49 + 8 * i, p->position.history[i]);
   put_u64(record + 81, p->stored_ms);
+  put_u64(record + 89, p->origin_hash);
   return batch_put_in(out, NS_CLUSTER, key.text, key.n, record, sizeof record);
+}
+
+/* Pausing and resuming write the place too, but such a commit has no records. */
+bool link_commit_came_from(const struct wal_commit *c, uint64_t tag, uint64_t origin_hash) {
+  const size_t kind = strlen(PLACE_KEY);
+  struct link_place place;
+  struct wal_op op;
+  for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
+    if (op.key[0] != NS_CLUSTER || op.type != OP_PUT || op.klen <= kind || memcmp(op.key + 1, PLACE_KEY, kind) != 0)
+      continue;
+    const size_t head = value_head_bytes(tag, op.val, op.vlen);
+    return decode_place(&place, (const char *)op.val + head, op.vlen - head) == DW_OK &&
+           place.origin_hash == origin_hash;
+  }
+  return false;
 }
 
 static int see_place(void *place, const struct value_head *head, const char *val, size_t n) {

@@ -2,7 +2,7 @@
  *
  *   "link:" name    -> flags:u8 priority:u8 bytes_per_s:u64 (length:u16 bytes){4}: remotes, user, credentials, prefixes
  *   "link-at:" name -> generation:u64 sequence:u64 has_position:u8 cluster:16 lsn:u64 epoch:u64 history:u64{4}
- *                      stored_ms:u64
+ *                      stored_ms:u64 origin_hash:u64
  *   "link-count"    -> count:u8
  *
  * Later releases may append fields to them. */
@@ -19,6 +19,7 @@ struct link_place {
    * refused unless it follows these, so none is logged after one that failed, or after the link was paused. */
   uint64_t generation, sequence;
   struct hash128 cluster; /* the source; zero until the first commit */
+  uint64_t origin_hash;   /* of the source's origin when it sent the commit's records */
   bool has_position;      /* false until the first snapshot is complete */
   dw_position position;   /* in the source's log */
   uint64_t stored_ms;     /* when the position was stored, since the Unix epoch */
@@ -29,6 +30,9 @@ struct link_place {
 int link_settings_list(dw_engine *, const dw_read_options *, dw_link *out, size_t cap, size_t *count);
 int link_settings_find(dw_engine *, const char *name, dw_link *, struct link_place *);
 int link_place_find(dw_engine *, const char *name, struct link_place *);
+
+/* Returns true if a puller wrote the commit, with records that came from a source with this origin_hash. */
+bool link_commit_came_from(const struct wal_commit *, uint64_t tag, uint64_t origin_hash);
 
 /* For decide functions */
 int link_place_get(struct write_view *, const char *name, struct link_place *);

@@ -34,7 +34,7 @@ struct link_source {
   struct buf hello_bytes;    /* `hello` and `prefixes` point into it */
   struct link_message hello; /* of the puller */
   struct link_prefixes prefixes;
-  struct merge_filter *filter;
+  struct link_known known;
 
   dw_snapshot *snapshot; /* while ranges are compared */
   struct buf request_bytes;
@@ -84,7 +84,8 @@ void link_source_destroy(struct link_source *s) {
   feeds_leave_archive(s->e, &s->log.watch);
   if (s->admitted) feeds_count(s->e, false);
   commit_source_free(&s->log);
-  merge_filter_destroy(s->filter);
+  merge_filter_destroy(s->known.at_start);
+  merge_filter_destroy(s->known.sent);
   merge_summary_free(&s->summary);
   buf_free(&s->hello_bytes);
   buf_free(&s->request_bytes);
@@ -189,7 +190,8 @@ static int take_hello(struct link_source *s, const void *message, size_t n, uint
   if (s->hello.type != LINK_HELLO || !link_prefixes_decode(s->hello.prefixes, &s->prefixes)) return unexpected();
   rate_limit_set(&s->limit, s->hello.bytes_per_s, now_ns);
   s->stage = WELCOMING;
-  return merge_filter_create(s->hello.origin, s->hello.progress, &s->filter);
+  s->known.origin_hash = hash64(s->hello.origin.data, s->hello.origin.size);
+  return merge_filter_create(s->hello.origin, s->hello.progress, &s->known.at_start);
 }
 
 static int take_request(struct link_source *s, const void *message, size_t n) {
@@ -237,8 +239,10 @@ static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *
   s->admitted = true;
   int rc = read_summary(s, now_ns, &s->snapshot, &now);
   if (rc || ((rc = resume(s)) && rc != DW_NOT_FOUND)) return rc;
-  *m = (struct link_message){
-      .type = LINK_WELCOME, .cluster = self.cluster_id, .name = {s->summary.name, strlen(s->summary.name)}};
+  *m = (struct link_message){.type = LINK_WELCOME,
+                             .cluster = self.cluster_id,
+                             .name = {s->summary.name, strlen(s->summary.name)},
+                             .origin = link_bytes_of(&s->summary.origin)};
   if (rc == DW_OK) {
     end_comparison(s);
     m->flags = LINK_HAS_POSITION;
@@ -309,7 +313,7 @@ static int take_commits(struct link_source *s, size_t bytes, uint64_t now_ns) {
     rc = commit_source_next(&s->log);
   }
   for (; rc == DW_OK; rc = commit_source_next(&s->log)) {
-    rc = link_records_of_commit(&s->log.commit, s->log.batch.tag, &s->prefixes, s->filter, &s->entries, &rules_changed);
+    rc = link_records_of_commit(&s->log.commit, s->log.batch.tag, &s->prefixes, &s->known, &s->entries, &rules_changed);
     if (rc || s->entries.len >= bytes) break;
   }
   if (rc && rc != DW_NOT_FOUND) return rc;
@@ -332,7 +336,10 @@ static int stream(struct link_source *s, size_t bytes, uint64_t now_ns, struct l
   if (!has_progress) return DW_OK;
   m->progress = link_bytes_of(&s->summary.progress);
   s->summary_unsent = false;
-  return link_bytes_keep(&s->sent_progress, m->progress);
+  merge_filter_destroy(s->known.sent);
+  s->known.sent = NULL;
+  rc = merge_filter_create(s->hello.origin, m->progress, &s->known.sent);
+  return rc ? rc : link_bytes_keep(&s->sent_progress, m->progress);
 }
 
 /* ---- answering ------------------------------------------------------------------------------------- */
