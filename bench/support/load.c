@@ -1,3 +1,4 @@
+#include "dabbawal_encryption.h"
 #include "bench/support/load.h"
 
 #include <stdio.h>
@@ -13,7 +14,8 @@ void engine_options_init(dw_options *o) {
 
 dw_engine *engine_open_or_die(const char *dir, const dw_options *o) {
   dw_engine *e;
-  int rc = dw_open(dir, o, &e);
+  const dw_master_key key = {.file = getenv("BENCH_KEY_FILE")}; /* to measure encryption at rest */
+  int rc = key.file ? dw_open_encrypted(dir, o, sizeof *o, &key, &e) : dw_open(dir, o, &e);
   if (rc) bench_die("open %s: %s: %s", dir, dw_rc_name(rc), dw_last_error());
   return e;
 }

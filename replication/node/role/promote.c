@@ -101,12 +101,12 @@ static int check_start(struct node *n, const dw_promote_options *opt, dw_mode mo
   if (n->role == DW_PRIMARY)
     return dw_fail(DW_INVALID, pos.fenced ? "cannot promote a fenced primary; make it follow the current primary first"
                                           : "this node is already the primary");
+  if (encryption_check_promotion(n->e)) return DW_BAD_KEY;
   if (pos.tail.epoch == 0) return dw_fail(DW_INVALID, "cannot promote this follower: it has no data yet");
   if (pos.lacks && !opt->force && mode != DW_ASYNC) /* there nobody has waited for its acks */
     return dw_fail(DW_STALE, "cannot promote this node until it has received the commits that it dropped when it "
                              "installed a checkpoint older than its own log");
   if (engine_removed(n->e)) return engine_refuse_removed(n->e);
-  if (encryption_check_promotion(n->e)) return DW_BAD_KEY;
   if (n->membership.record && !n->ids.voters.set[VOTERS_NEW].self && !opt->force)
     return dw_fail(DW_INVALID, "cannot promote this node: it is not a voter of the cluster. A new member gets its vote "
                                "from the primary once it has caught up; see 'dabbawal member list'");

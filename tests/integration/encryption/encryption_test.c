@@ -1,6 +1,8 @@
 /* Tests log encryption and key management through the public API (dabbawal_encryption.h). */
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "engine/encryption/encryption.h"
@@ -170,6 +172,62 @@ START_TEST(a_follower_without_the_key_acknowledges_nothing_encrypted) {
 }
 END_TEST
 
+/* Runs in a child. Sends one byte after each acknowledged write. */
+static void write_and_rotate(int acknowledged) {
+  char name[16];
+  if (open_with(KEY_A KEY_B)) _exit(1);
+  for (int i = 0; i < 200; i++) {
+    snprintf(name, sizeof name, "%d", i);
+    if (dw_put(e, NULL, name, strlen(name), "secret-marker", 13, NULL) || write(acknowledged, "", 1) != 1) _exit(1);
+    master = i % 4 < 2 ? KEY_B KEY_A : KEY_A KEY_B;
+    if (dw_keys_change(e, i % 2 ? DW_KEYS_ROTATE_DATA : DW_KEYS_ROTATE_MASTER)) _exit(1);
+  }
+  _exit(0);
+}
+
+START_TEST(rotation_survives_kill_9) {
+  int ends[2], written = 0;
+  char name[16];
+  ck_assert_int_eq(pipe(ends), 0);
+  const pid_t child = fork();
+  ck_assert_int_ge(child, 0);
+  if (child == 0) write_and_rotate(ends[1]);
+  close(ends[1]);
+  while (read(ends[0], name, 1) == 1)
+    if (++written == _i) kill(child, SIGKILL);
+  ck_assert(waitpid(child, NULL, 0) == child && written >= _i);
+  close(ends[0]);
+  must(open_with(KEY_A KEY_B));
+  while (written--) {
+    snprintf(name, sizeof name, "%d", written);
+    expect(name, "secret-marker");
+  }
+  must(dw_keys_change(e, DW_KEYS_ROTATE_DATA));
+}
+END_TEST
+
+static int last_nonce(void *nonce, const char *path, uint64_t off, const struct wal_block *b) {
+  (void)path, (void)off;
+  if (b->h.flags & BLOCK_SEALED) memcpy(nonce, b->bytes + WAL_BLOCK_HEADER_BYTES, GCM_NONCE_BYTES);
+  return 0;
+}
+
+/* A copy of a directory is opened anew, so it is enough that each opening has its own nonces. */
+START_TEST(each_opening_uses_new_nonces) {
+  uint8_t nonces[2][GCM_NONCE_BYTES] = {{0}};
+  char path[400];
+  struct wal_inspect_report report;
+  snprintf(path, sizeof path, "%s/wal-000001", dir);
+  for (int i = 0; i < 2; i++) {
+    must(open_with(KEY_A));
+    put("k", "v");
+    close_primary();
+    must(wal_inspect(env_posix(), path, &(struct wal_inspect){.on_block = last_nonce, .arg = nonces[i]}, &report));
+  }
+  ck_assert_mem_ne(nonces[0], nonces[1], GCM_NONCE_BYTES);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("encryption");
   TCase *t = tcase_create("log");
@@ -179,6 +237,8 @@ int main(void) {
   tcase_add_test(t, key_problems_are_not_corruption_and_lose_nothing);
   tcase_add_test(t, a_follower_gets_rotated_keys_and_encrypts_after_its_promotion);
   tcase_add_loop_test(t, a_follower_without_the_key_acknowledges_nothing_encrypted, 0, 2);
+  tcase_add_loop_test(t, rotation_survives_kill_9, 1, 6);
+  tcase_add_test(t, each_opening_uses_new_nonces);
   suite_add_tcase(s, t);
   return check_main(s);
 }
