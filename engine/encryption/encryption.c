@@ -73,6 +73,23 @@ static int take_record(void *arg, const char *record, size_t n) {
   return rc;
 }
 
+struct key_ring *encryption_ring(const dw_engine *e) {
+  return e->encryption.ring;
+}
+
+int encryption_add_to_checkpoint(dw_engine *e, const char *dir) {
+  return key_ring_current(e->encryption.ring) ? key_ring_write_file(e->encryption.ring, dir) : DW_OK;
+}
+
+static int take_received_record(void *arg, const void *record, size_t n) {
+  uint64_t unused;
+  return take_record(&(struct search){.e = arg, .log_key = &unused, .received = true}, record, n);
+}
+
+int encryption_take_from_checkpoint(dw_engine *e, const char *dir) {
+  return key_ring_take_file(e->env, dir, take_received_record, e);
+}
+
 static bool may_hold_record(const struct block_header *h) {
   return (h->flags & (BLOCK_FEATURE_ENCRYPTION | BLOCK_SEALED)) == BLOCK_FEATURE_ENCRYPTION;
 }

@@ -35,6 +35,14 @@ int encryption_open_ring(dw_engine *);
 int encryption_start(dw_engine *);
 void encryption_close_ring(dw_engine *);
 
+/* Returns the node's key ring, which is valid until the engine closes, or NULL if the node has no master key. */
+struct key_ring *encryption_ring(const dw_engine *);
+
+/* A checkpoint carries the wrapped key ring as a file, because its own key record is encrypted. The first function adds
+ * that file if there are data keys. The second moves its keys into the node's ring, and may return DW_BAD_KEY. */
+int encryption_add_to_checkpoint(dw_engine *, const char *dir);
+int encryption_take_from_checkpoint(dw_engine *, const char *dir);
+
 /* These two add the keys of all records that they find to the ring, durably, and set *log_key if they find a record.
  * They return DW_BAD_KEY if this node cannot decrypt the data. Call them without the engine's mutex. */
 

@@ -11,6 +11,7 @@
 #include "engine/core/access.h"
 #include "engine/core/engine.h"
 #include "engine/core/store_ref.h"
+#include "engine/encryption/encryption.h"
 #include "engine/lifecycle/identity.h"
 #include "wal/base/status.h"
 
@@ -38,6 +39,7 @@ int engine_checkpoint_create(dw_engine *e, const char *name, struct engine_check
   struct store_ref *ref = store_ref_get(e);
   rc = ref->store->ops->checkpoint(ref->store, out->path);
   store_ref_put(ref);
+  if (rc == DW_OK) rc = encryption_add_to_checkpoint(e, out->path); /* afterwards, so that it has every file's key */
   if (rc == DW_OK) {
     struct store *copy;
     struct store_options so = {

@@ -68,6 +68,7 @@ static void wal_damaged(void *arg) {
 
 static int open_store_as(dw_engine *e, const char *dir, bool must_exist, bool loading, struct store **out) {
   struct store_options so = {.env = e->env,
+                             .keys = e->encryption.ring,
                              .large = e->large,
                              .pacing = &e->pacing,
                              .counts = e->latency_stats.on ? &e->latency_stats.blocks : NULL,

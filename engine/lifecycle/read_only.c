@@ -40,6 +40,7 @@ int engine_refuse_read_only(const dw_engine *e) {
 
 static int open_files(dw_engine *e, struct store **out) {
   struct store_options so = {.env = e->env,
+                             .keys = e->encryption.ring,
                              .block_cache_bytes = e->opt.block_cache_bytes,
                              .read_only = true,
                              .beside = true,

@@ -9,8 +9,10 @@
 #include "engine/clock/time_freeze.h"
 #include "engine/core/engine.h"
 #include "engine/core/store_ref.h"
+#include "engine/encryption/encryption.h"
 #include "engine/format/format_key.h"
 #include "engine/lifecycle/identity.h"
+#include "engine/store/store_files.h"
 #include "wal/base/status.h"
 
 #define PATH_BYTES 3100
@@ -24,7 +26,7 @@
 typedef unsigned long long ull;
 
 /* The entries that are moved from the work directory to DIR, in this order. The last one makes DIR a data directory. */
-static const char *const results[] = {STORE, "wal-000001", "KNOWN", "NODE"};
+static const char *const results[] = {STORE, "wal-000001", "KNOWN", KEY_RING_FILE, "NODE"};
 #define RESULTS (sizeof results / sizeof *results)
 
 struct restore_dir {
@@ -32,6 +34,8 @@ struct restore_dir {
   struct env_file *lock;
   char dir[PATH_BYTES], folder[PATH_BYTES + 32], work[PATH_BYTES + 64], store[PATH_BYTES + 96], log[PATH_BYTES + 96];
   struct node_file node;
+  struct key_ring *keys; /* NULL: the directory is not encrypted */
+  const struct key_source *key_source;
   struct wal *wal;       /* this round's log; NULL if nothing was appended yet */
   struct wal_pos stored; /* the store's applied position */
   dw_lsn last_lsn;       /* the last LSN that was appended */
@@ -141,6 +145,7 @@ static int remove_results(struct restore_dir *r, bool keep_store) {
   if (rc == DW_OK) rc = env_remove_tree(r->env, path_in(r->dir, STORE).text);
   if (rc == DW_OK) rc = env_remove_tree(r->env, path_in(r->dir, "wal-000001").text);
   if (rc == DW_OK) rc = r->env->ops->unlink(r->env, path_in(r->dir, "KNOWN").text);
+  if (rc == DW_OK || rc == DW_NOT_FOUND) rc = r->env->ops->unlink(r->env, path_in(r->dir, KEY_RING_FILE).text);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
@@ -187,6 +192,11 @@ int restore_dir_begin(struct env *env, const char *dir, uint64_t round_bytes, st
   return rc;
 }
 
+void restore_dir_use_keys(struct restore_dir *r, struct key_ring *keys, const struct key_source *source) {
+  r->keys = key_ring_current(keys) ? keys : NULL;
+  r->key_source = r->keys ? source : NULL;
+}
+
 static void drop_group(struct restore_dir *r) {
   while (r->group_n) wal_block_unref(r->group[--r->group_n]);
   r->group_bytes = 0;
@@ -221,7 +231,8 @@ int restore_dir_keep_files(struct restore_dir *r, bool (*keep)(const void *arg, 
 /* ---- the store, by itself --------------------------------------------------------------------- */
 
 static int open_store(struct restore_dir *r, bool must_exist, struct store **out) {
-  const struct store_options so = {.env = r->env, .block_cache_bytes = 1u << 20, .must_exist = must_exist};
+  const struct store_options so = {
+      .env = r->env, .keys = r->keys, .block_cache_bytes = 1u << 20, .must_exist = must_exist};
   int rc = store_rocksdb()->open(r->store, &so, out);
   if (rc) return rc;
   rc = format_key_find(*out, block_features_known());
@@ -242,6 +253,7 @@ int restore_dir_start(struct restore_dir *r, const struct hash128 *cluster, uint
   int rc = r->env->ops->random(r->env, r->node.incarnation.b, sizeof r->node.incarnation.b);
   while (rc == DW_OK && !r->node.node_id) rc = r->env->ops->random(r->env, &r->node.node_id, sizeof r->node.node_id);
   if (rc == DW_OK) rc = r->env->ops->sync_dir(r->env, r->store);
+  if (rc == DW_OK && r->keys) rc = key_ring_write_file(r->keys, r->work);
   if (rc == DW_OK) rc = open_store(r, pos->lsn != 0, &s);
   if (rc) return rc;
   s->ops->close(s);
@@ -291,7 +303,7 @@ static void discard_log_line(void *arg, dw_log_level level, const char *line) {
 
 static int open_engine(struct restore_dir *r, dw_role role, dw_engine **out) {
   /* A primary without threads deletes nothing that has expired. */
-  const struct engine_config config = {.env = r->env, .threads = role == DW_FOLLOWER};
+  const struct engine_config config = {.env = r->env, .threads = role == DW_FOLLOWER, .key_source = r->key_source};
   dw_options opt;
   dw_options_init_sized(&opt, sizeof opt);
   opt.role = role;
@@ -351,6 +363,14 @@ int restore_dir_append(struct restore_dir *r, struct wal_block *b) {
   return r->group_n == GROUP_BLOCKS || r->group_bytes >= GROUP_BYTES ? write_group(r) : DW_OK;
 }
 
+static int encrypt_part(struct restore_dir *r, uint64_t key_id, struct wal_block **part) {
+  struct block_encryptor encryptor = {0};
+  int rc = block_encryptor_prepare(&encryptor, r->env, r->keys, key_id);
+  if (rc == DW_OK) rc = wal_block_encrypt(&encryptor, part);
+  cipher_free(encryptor.cipher);
+  return rc;
+}
+
 int restore_dir_append_part(struct restore_dir *r, const struct wal_block *whole, uint32_t commits) {
   struct buf scratch = {0};
   struct wal_block *part = NULL;
@@ -368,6 +388,7 @@ int restore_dir_append_part(struct restore_dir *r, const struct wal_block *whole
                  "cannot restore: the archived log block of LSN %llu is corrupt: it has fewer commits than expected",
                  (ull)like.first_lsn);
   if (rc == DW_OK) rc = wal_block_create(&like, raw, end, 0, &part);
+  if (rc == DW_OK && whole->h.flags & BLOCK_SEALED) rc = encrypt_part(r, whole->h.key_id, &part);
   if (rc == DW_OK) rc = wal_append(r->wal, &part, 1, like.epoch, r->last_lsn);
   r->last_lsn += commits;
   wal_block_unref(part);
@@ -377,6 +398,17 @@ int restore_dir_append_part(struct restore_dir *r, const struct wal_block *whole
 
 /* ---- the end ---------------------------------------------------------------------------------- */
 
+static int note_plain(void *plain, const struct store_file_key *file) {
+  *(bool *)plain |= file->bytes && !file->key_id;
+  return DW_OK;
+}
+
+static int encrypt_store(struct restore_dir *r, struct store *s) {
+  bool plain = false;
+  const int rc = store_files_by_key(r->store, note_plain, &plain);
+  return rc || !plain ? rc : s->ops->rewrite(s);
+}
+
 static int set_time(struct restore_dir *r, struct restore_dir_end *end) {
   struct store *s;
   int rc = open_store(r, true, &s);
@@ -384,6 +416,7 @@ static int set_time(struct restore_dir *r, struct restore_dir_end *end) {
   end->stands = end->stands && !end->rejoin && r->stored.lsn;
   if (r->stored.lsn) rc = time_freeze_set(s, &r->stored, end->time_ns, &end->stands);
   if (rc == DW_OK) rc = s->ops->flush(s, true);
+  if (rc == DW_OK && r->keys) rc = encrypt_store(r, s);
   s->ops->close(s);
   return rc;
 }
@@ -408,12 +441,14 @@ static int make_node(struct restore_dir *r, struct restore_dir_end *end) {
   if (rc == DW_OK) rc = open_log(r, 256u << 10);
   if (rc == DW_OK) rc = close_log(r);
   if (rc == DW_OK) rc = open_engine(r, end->rejoin ? DW_FOLLOWER : DW_PRIMARY, &e);
-  return rc ? rc : close_engine(e, DW_OK);
+  if (rc) return rc;
+  return close_engine(e, r->keys && !end->rejoin && !end->no_commits ? dw_keys_change(e, DW_KEYS_ENABLE) : DW_OK);
 }
 
 static int publish(struct restore_dir *r) {
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < RESULTS; i++) {
+    if (!r->keys && strcmp(results[i], KEY_RING_FILE) == 0) continue;
     rc = r->env->ops->rename(r->env, path_in(r->work, results[i]).text, path_in(r->dir, results[i]).text);
     r->finished = rc == DW_OK && i + 1 == RESULTS;
     if (rc == DW_OK) rc = r->env->ops->sync_dir(r->env, r->dir);

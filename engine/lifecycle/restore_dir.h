@@ -17,6 +17,8 @@
 #define RESTORE_DIR_UNFINISHED "restore-unfinished"
 #define RESTORE_DIR_ROUND_BYTES (512u << 20)
 
+struct key_ring;
+struct key_source;
 struct restore_dir;
 
 /* Succeeds if `dir` is missing, is empty or holds an unfinished restore. Otherwise returns DW_INVALID with a message
@@ -24,6 +26,9 @@ struct restore_dir;
 int restore_dir_check(struct env *, const char *dir);
 /* Creates and locks `dir`. Returns the errors of restore_dir_check, DW_LOCKED or an I/O error. */
 int restore_dir_begin(struct env *, const char *dir, uint64_t round_bytes, struct restore_dir **);
+/* Call this after restore_dir_begin. Both are borrowed until restore_dir_close. If the ring has a data key, the
+ * restored directory gets the ring and is encrypted, even if the checkpoint and the log are plain. */
+void restore_dir_use_keys(struct restore_dir *, struct key_ring *, const struct key_source *);
 /* Frees the object; accepts NULL. An unfinished restore deletes its work, except for the directory that marks it as
  * unfinished. `keep_store` keeps the store for the next restore_dir_begin. */
 void restore_dir_close(struct restore_dir *, bool keep_store);
@@ -50,6 +55,7 @@ struct restore_dir_end {
   uint64_t time_ns;       /* in: the recovery target time; no restored commit is later */
   bool rejoin;            /* in: true for a follower of the old cluster, false for the primary of a new one */
   bool stands;            /* in: expiry may be frozen (time_freeze.h); out: it is frozen */
+  bool no_commits;        /* in: do not add the commits that start to encrypt the log of a plain cluster */
   struct hash128 cluster; /* out, like the next two fields */
   uint64_t node_id;
   struct wal_pos pos; /* the position after the last commit */

@@ -354,7 +354,8 @@ static int install_build(dw_engine *e, struct install *in, const struct wal_pos 
   if (rc == DW_OK) rc = e->env->ops->sync_dir(e->env, e->dir);
   if (rc) return rc;
   struct store *store = NULL;
-  rc = engine_open_store(e, in->store_dir, true, &store);
+  rc = encryption_take_from_checkpoint(e, in->store_dir);
+  if (rc == DW_OK) rc = engine_open_store(e, in->store_dir, true, &store);
   if (rc == DW_UNSUPPORTED) rc = DW_CORRUPT; /* e.g. a compression that this build lacks: just as unreadable */
   if (rc) return rc;
   in->store = store_ref_create(e->env, store, in->store_dir);

@@ -46,7 +46,7 @@ static int ask_own_store(struct gathered *g, const char *dir) {
   uint8_t cursor[ANCHOR_CURSOR_BYTES] = {0};
   struct buf rows = {0};
   dw_engine *e = NULL;
-  int rc = dw_open_read_only(dir, NULL, &e);
+  int rc = cli_open_read_only(dir, &e);
   for (bool more = true; rc == DW_OK && more;) rc = anchor_rows(e, g->node.node_id, cursor, &rows, &more);
   for (size_t at = 0; rc == DW_OK && at < rows.len; at += ANCHOR_ROW_BYTES) rc = take_row(g, rows.data + at);
   const struct dw_message why = dw_error_keep();

@@ -89,5 +89,5 @@ bool cli_arguments(const char *command, int argc, char **argv, const struct cli_
       good = cli_wrong(command, "unexpected argument '%.200s'", argv[i]);
   }
   if (*count < min) good = cli_wrong(command, "too few arguments: see dabbawal %s --help", command);
-  return good;
+  return cli_key_options_valid(command) && good;
 }

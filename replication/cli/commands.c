@@ -501,9 +501,9 @@ const struct cli_group cli_groups[] = {
   {"Users and certificates", security}, {0}};
 
 const char cli_access_text[] =
-  "Every command accepts these options for connecting to a node. An option that takes a value can also be set with an "
+  "Every command accepts these options for connecting to a node and for reading encrypted data. An option that takes a value can also be set with an "
   "environment variable: DABBAWAL_TLS_DIR, DABBAWAL_USER and so on. If you give a data directory instead of "
-  "HOST:PORT, the command connects through that node's local socket, and the directory's owner needs none of these "
+  "HOST:PORT, the command connects through that node's local socket, and the directory's owner needs no TLS or login "
   "options.";
 
 const struct cli_flag cli_access_flags[] = {
@@ -517,6 +517,9 @@ const struct cli_flag cli_access_flags[] = {
                      "supplies it"},
   {"--password-file", "FILE", "read the password from this file"},
   {"--ask-password", NULL, "always prompt for the password"},
+  {"--key-file", "FILE", "read the master key from this file; needed to read an encrypted data directory or to restore "
+                         "an encrypted archive"},
+  {"--key-command", "COMMAND", "run this shell command to get the master key, instead of --key-file"},
   {0}};
 
 const struct cli_flag cli_exit_codes[] = {

@@ -1,11 +1,13 @@
 /* See connect_options.h. */
 #include "replication/cli/connect_options.h"
 
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
+#include "dabbawal_encryption.h"
 #include "replication/failover/password_input.h"
 #include "replication/server/resp/client/dial.h"
 #include "replication/util/values.h"
@@ -15,6 +17,7 @@ static struct {
   struct tls_settings tls;
   const char *user, *password_file;
   bool ask;
+  struct key_source key;
 } given;
 
 const struct cli_option cli_access_options[] = {{"--tls-dir", &given.tls.dir, NULL},
@@ -25,7 +28,9 @@ const struct cli_option cli_access_options[] = {{"--tls-dir", &given.tls.dir, NU
                                                 {"--user", &given.user, NULL},
                                                 {"--tls-nodes", &given.tls.nodes, NULL},
                                                 {"--ask-password", NULL, &given.ask},
-                                                {"--password-file", &given.password_file, NULL}};
+                                                {"--password-file", &given.password_file, NULL},
+                                                {"--key-file", &given.key.file, NULL},
+                                                {"--key-command", &given.key.command, NULL}};
 const size_t cli_access_option_count = sizeof cli_access_options / sizeof *cli_access_options;
 
 static bool or_variable(const char **value, const char *variable) {
@@ -43,6 +48,38 @@ struct tls_settings cli_access_tls(void) {
   or_variable(&s.crl, "DABBAWAL_TLS_CRL");
   or_variable(&s.nodes, "DABBAWAL_TLS_NODES");
   return s;
+}
+
+const struct key_source *cli_key_source(void) {
+  if (!key_source_set(&given.key) && !or_variable(&given.key.file, "DABBAWAL_KEY_FILE"))
+    or_variable(&given.key.command, "DABBAWAL_KEY_COMMAND");
+  return &given.key;
+}
+
+bool cli_key_options_valid(const char *command) {
+  return !given.key.file || !given.key.command ||
+         cli_wrong(command, "give either --key-file or --key-command, not both");
+}
+
+int cli_open_read_only(const char *dir, dw_engine **out) {
+  const struct key_source *key = cli_key_source();
+  if (!key_source_set(key)) return dw_open_read_only(dir, NULL, out);
+  return dw_open_read_only_encrypted(dir, NULL, &(dw_master_key){.file = key->file, .command = key->command}, out);
+}
+
+int cli_open_keys(const char *path, struct key_ring **out) {
+  char dir[PATH_MAX];
+  struct stat st;
+  const char *slash = strrchr(path, '/');
+  if (stat(path, &st) == 0 && S_ISDIR(st.st_mode))
+    snprintf(dir, sizeof dir, "%s", path);
+  else
+    snprintf(dir, sizeof dir, "%.*s", slash ? (int)(slash - path + 1) : 0, path);
+  const size_t n = strlen(dir);
+  char file[PATH_MAX + 16];
+  snprintf(file, sizeof file, "%s/" KEY_RING_FILE, n ? dir : ".");
+  if (stat(file, &st) != 0) snprintf(dir + n, sizeof dir - n, "%s..", n ? "/" : "");
+  return key_ring_open(env_posix(), dir[0] ? dir : ".", false, cli_key_source(), out);
 }
 
 static int find_tls(struct tls_context **out) {

@@ -1,4 +1,4 @@
-/* The TLS and login options, and their environment variables, that all CLI commands share.
+/* The TLS, login and master key options, and their environment variables, that all CLI commands share.
  *
  * cli_arguments parses the options. They are evaluated only when replication/server/resp/client/dial.h opens a
  * connection, so a command that contacts no node reads no TLS files and prompts for no password. Not thread-safe. */
@@ -8,6 +8,7 @@
 #include "replication/cli/cli.h"
 #include "replication/server/resp/client/dial.h"
 #include "replication/tls/tls.h"
+#include "wal/crypto/key_ring.h"
 
 extern const struct cli_option cli_access_options[];
 extern const size_t cli_access_option_count;
@@ -17,6 +18,15 @@ void cli_access_install(void); /* makes these options dial.h's default; call onc
  * process exits. The first call may prompt for a password. Fails with DW_INVALID. */
 int cli_access_get(struct dial_access *);
 struct tls_settings cli_access_tls(void); /* for connections to a --listen port; unset fields are NULL */
+
+/* Returns --key-file or --key-command, or else their environment variables. The result is static and may be empty. */
+const struct key_source *cli_key_source(void);
+bool cli_key_options_valid(const char *command); /* prints the problem */
+/* As dw_open_read_only, with that master key. */
+int cli_open_read_only(const char *dir, dw_engine **);
+/* Opens the key ring that belongs to a data directory, or to a file or directory in it, such as a file of diverged
+ * writes. Log blocks can be decrypted until the caller closes it. A plain directory gives an empty ring. */
+int cli_open_keys(const char *path, struct key_ring **);
 
 /* Parses a node argument: an address (see parse_address), or the path of a data directory or of its local socket.
  * The caller frees the result. Returns NULL on error and sets dw_last_error(). */

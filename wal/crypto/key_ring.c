@@ -235,6 +235,28 @@ int key_ring_export(struct key_ring *r, struct buf *out) {
   return rc;
 }
 
+int key_ring_write_file(struct key_ring *r, const char *dir) {
+  struct buf file = {0};
+  int rc = key_ring_export(r, &file);
+  if (rc == DW_OK) rc = env_write_file_atomic(r->env, dir, KEY_RING_FILE, file.data, file.len);
+  buf_free(&file);
+  return rc;
+}
+
+int key_ring_take_file(struct env *env, const char *dir, int (*take)(void *, const void *, size_t), void *arg) {
+  char path[4200];
+  uint8_t *bytes = NULL;
+  size_t n = 0;
+  bool exists = false;
+  snprintf(path, sizeof path, "%s/" KEY_RING_FILE, dir);
+  int rc = env->ops->exists(env, path, &exists);
+  if (rc || !exists) return rc;
+  rc = env_read_file(env, path, MAX_BYTES, &bytes, &n);
+  if (rc == DW_OK) rc = take(arg, bytes, n);
+  free(bytes);
+  return rc ? rc : env->ops->unlink(env, path);
+}
+
 static int copy_source(struct key_ring *r, const struct key_source *s) {
   r->source = *s;
   if (s->file && !(r->source.file = r->file = strdup(s->file))) return dw_fail_nomem(strlen(s->file));

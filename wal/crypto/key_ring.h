@@ -49,6 +49,10 @@ int key_ring_rewrap(struct key_ring *);
 
 /* Appends the serialized ring, which has the format of the file and holds no plain key. */
 int key_ring_export(struct key_ring *, struct buf *out);
+/* Writes the serialized ring to DIR/KEYS, durably. */
+int key_ring_write_file(struct key_ring *, const char *dir);
+/* If DIR/KEYS exists, passes its contents to `take`, and deletes the file if that returns DW_OK. */
+int key_ring_take_file(struct env *, const char *dir, int (*take)(void *arg, const void *wrapped, size_t n), void *arg);
 /* Checks a serialized ring without a key, and gets the ids of its master key and its current data key. */
 int key_ring_peek(const void *wrapped, size_t n, uint64_t *master_id, uint64_t *current);
 

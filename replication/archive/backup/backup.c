@@ -7,6 +7,7 @@
 #include "replication/archive/backup/backup_due.h"
 #include "replication/archive/backup/backup_list.h"
 #include "replication/archive/backup/backup_source.h"
+#include "replication/archive/log/archive_keys.h"
 
 #define MS 1000000ull
 #define TELL_NS (100 * MS)
@@ -155,10 +156,24 @@ static int put_chunks(struct run *r) {
   return rc;
 }
 
+/* The checkpoint's ring also unlocks the archive's older backups, whose own rings may need an earlier master key. */
+static int put_keys(struct run *r) {
+  struct buf ring = {0};
+  int rc = DW_OK;
+  for (struct base_chunk p = {0}; rc == DW_OK && base_next_chunk(&r->base, &p);) {
+    if (strcmp(r->base.copy.files[p.file].name, KEY_RING_FILE) != 0) continue;
+    rc = r->source->read(r->source->ctx, p.number, &ring);
+    if (rc == DW_OK) rc = archive_keys_put(r->bucket, &r->base.cluster, ring.data, ring.len);
+  }
+  buf_free(&ring);
+  return rc;
+}
+
 static int put_base(struct run *r) {
   struct buf manifest = {0};
   int rc = take_set(r);
   r->began_ns = now_ns(r);
+  if (rc == DW_OK) rc = put_keys(r);
   if (rc == DW_OK) rc = put_chunks(r);
   if (rc == DW_OK) rc = base_encode(&r->base, &manifest);
   if (rc == DW_OK) rc = bucket_put(r->bucket, base_manifest_name(&r->base).text, manifest.data, manifest.len);

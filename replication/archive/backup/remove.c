@@ -236,7 +236,8 @@ int archive_remove_cluster(struct bucket *bucket, const struct hash128 *cluster,
                {"pieces", NULL, &report->base_bytes},
                {"index", NULL, NULL},
                {"log", &report->log_objects, &report->log_bytes},
-               {"removed", NULL, NULL}};
+               {"removed", NULL, NULL},
+               {"keys", NULL, NULL}};
   *report = (struct prune_report){0};
   bucket->locked_deletes = 0;
   int rc = check_retirement(bucket, cluster, now_ns, o);

@@ -12,6 +12,7 @@
 #include "engine/read/store_checksum.h"
 #include "replication/archive/backup/restore_nearest.h"
 #include "replication/archive/backup/restore_range.h"
+#include "replication/archive/log/archive_keys.h"
 #include "replication/archive/log/reader.h"
 #include "replication/archive/log/unreadable.h"
 #include "wal/base/rfc3339.h"
@@ -31,6 +32,7 @@ struct run {
   struct bases bases;
   struct restore_plan plan;
   struct restore_dir *restore_dir;
+  struct key_ring *keys; /* NULL in a dry run */
   size_t faults_said;
   bool base_bad; /* the base backup caused the error, so another one may work */
   bool resumed;  /* this run continues with the store of an earlier attempt instead of the base backup */
@@ -151,6 +153,10 @@ static bool is_file_of(const void *base, const char *name) {
   return false;
 }
 
+static int merge_keys(void *keys, const void *wrapped, size_t n) {
+  return key_ring_merge(keys, wrapped, n);
+}
+
 static int fetch_base(struct run *r) {
   struct base b = {0};
   struct base_chunk chunk = {0};
@@ -165,6 +171,7 @@ static int fetch_base(struct run *r) {
   for (uint32_t i = 0; rc == DW_OK && i < b.copy.count; i++) rc = fetch_file(r, &b, i, &chunk, &bytes);
   if (rc == DW_OK && r->reused)
     say(r, "reused %llu bytes of the base backup that an earlier run had downloaded", (ull)r->reused);
+  if (rc == DW_OK) rc = key_ring_take_file(r->env, restore_dir_store(r->restore_dir), merge_keys, r->keys);
   if (rc == DW_OK && r->opt->prove) rc = prove_base(r, &b);
   r->report->checksum = b.checksum;
   buf_free(&bytes);
@@ -178,6 +185,7 @@ static int fetch_base(struct run *r) {
 static int take_block(struct run *r, struct wal_block *b) {
   const dw_lsn stop = r->plan.stop_lsn;
   r->done += block_total_bytes(&b->h);
+  if (b->h.flags & BLOCK_SEALED && key_ring_check(r->keys, b->h.key_id)) return DW_BAD_KEY;
   if (block_last_lsn(&b->h) <= stop) return restore_dir_append(r->restore_dir, b);
   if (!r->opt->rejoin) return restore_dir_append_part(r->restore_dir, b, (uint32_t)(stop - b->h.first_lsn + 1));
   return dw_fail(DW_INVALID,
@@ -210,7 +218,8 @@ static int finish(struct run *r) {
   struct restore_dir_end end = {.time_ns =
                                     t->kind == TIMELINE_TO_TIME && !r->plan.open_end ? t->value : r->plan.stop_ns,
                                 .rejoin = r->opt->rejoin,
-                                .stands = !r->opt->go_on};
+                                .stands = !r->opt->go_on,
+                                .no_commits = r->opt->prove};
   const int rc = restore_dir_finish(r->restore_dir, &end);
   r->report->cluster = end.cluster;
   r->report->node_id = end.node_id;
@@ -258,6 +267,10 @@ static int restore_dir(struct run *r, const char *dir, bool may_resume) {
     from = p->from;
     rc = p->base ? fetch_base(r) : restore_dir_keep_files(r->restore_dir, is_file_of, NULL);
   }
+  /* A follower takes its keys from its cluster. */
+  if (rc == DW_OK && key_source_set(r->opt->key) && !key_ring_current(r->keys) && !r->opt->rejoin)
+    rc = key_ring_generate(r->keys);
+  restore_dir_use_keys(r->restore_dir, r->keys, r->opt->key);
   if (rc == DW_OK) rc = restore_dir_start(r->restore_dir, &r->opt->cluster, r->opt->node_id, &from);
   if (rc == DW_OK && p->stop_lsn > from.lsn) rc = replay_log(r, &from);
   if (rc == DW_OK) rc = finish(r);
@@ -301,6 +314,11 @@ static bool take_another_base(struct run *r) {
   return same;
 }
 
+static int load_keys(struct run *r) {
+  const int rc = key_ring_open(r->env, NULL, false, r->opt->key, &r->keys);
+  return rc ? rc : archive_keys_load(r->bucket, &r->opt->cluster, r->keys);
+}
+
 int restore_run(struct env *env, struct bucket *bucket, const char *dir, const struct restore_options *opt,
                 struct restore_report *report) {
   struct run r = {.env = env, .bucket = bucket, .opt = opt, .report = report};
@@ -312,10 +330,13 @@ int restore_run(struct env *env, struct bucket *bucket, const char *dir, const s
   if (rc == DW_OK) rc = restore_plan_make(&r.catalog, &r.bases, &opt->target, &r.plan);
   say_faults(&r);
   print_timelines(&r);
+  if (rc == DW_OK && !opt->dry_run)
+    rc = load_keys(&r); /* after the plan, so that it has the keys of all planned objects */
   if (rc == DW_OK)
     while ((rc = carry_out(&r, dir)) && r.base_bad && r.plan.base && !opt->prove && take_another_base(&r)) continue;
   say_faults(&r);
   if (!opt->prove) rc = nearest_add_to_error(&r.catalog, &r.bases, &opt->target, rc);
+  key_ring_close(r.keys);
   restore_plan_free(&r.plan);
   catalog_free(&r.catalog);
   bases_free(&r.bases);

@@ -11,6 +11,7 @@
 #define DW_ARCHIVE_BACKUP_RESTORE_H
 
 #include "replication/archive/backup/restore_plan.h"
+#include "wal/crypto/master_key.h"
 
 struct restore_options {
   struct hash128 cluster;
@@ -21,6 +22,8 @@ struct restore_options {
   bool dry_run;     /* only plan, and check that the chunks exist; `dir` may be NULL */
   bool prove; /* check the restored base backup against the checksum in its manifest, and do not fall back to another
                  backup */
+  const struct key_source
+      *key; /* of the master key; may be NULL. With it, the result is always encrypted, except for `rejoin` */
   uint64_t round_bytes; /* how much log is on disk at a time; 0 means RESTORE_DIR_ROUND_BYTES */
   /* Both callbacks may be NULL. `say` receives damaged, missing and foreign objects, commits on other timelines, and
    * the timelines to choose from. `progress` works as in dw_backup_options, and counts the bytes of the base backup
@@ -46,7 +49,8 @@ struct restore_report {
 
 /* Runs a restore, and blocks. `dir` must be missing, empty, or left by an unfinished restore; otherwise it returns
  * DW_INVALID or DW_LOCKED. It also returns the errors of restore_plan_make, and DW_CLOSED if it was interrupted.
- * With DW_CORRUPT, DW_DIVERGED and DW_UNSUPPORTED, the message names the object. */
+ * DW_BAD_KEY means that the master key is wrong or missing. With DW_CORRUPT, DW_DIVERGED and DW_UNSUPPORTED, the
+ * message names the object. */
 int restore_run(struct env *, struct bucket *, const char *dir, const struct restore_options *,
                 struct restore_report *);
 

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "engine/core/engine.h"
+#include "engine/encryption/encryption.h"
 #include "engine/membership/removed.h"
 #include "replication/archive/log/catalog.h"
 
@@ -44,6 +45,7 @@ static int look_at_all(struct archiver_runner *d) {
   if (rc == DW_OK) rc = catalog_load(&c, d->bucket, &d->log.cluster, d->log.oldest.lsn ? d->log.oldest.lsn : 1);
   if (rc) return rc;
   archiver_forget(&d->machine);
+  d->keys = (struct archived_keys){0}; /* the archive may have lost them too */
   for (size_t i = 0; rc == DW_OK && i < c.object_count; i++)
     if (c.objects[i].usable) rc = archiver_found(&d->machine, &c.objects[i].h, now_ns(d));
   catalog_free(&c);
@@ -118,7 +120,8 @@ static int put_object(struct archiver_runner *d, struct object_builder *object, 
   const struct object_header *h = &object->h;
   const bool took_over = !d->machine.archived.by_us, first = d->machine.tips.len == 0;
   object_finish(object);
-  int rc = bucket_put(d->bucket, object_name(h).text, object->bytes.data, object->bytes.len);
+  int rc = archive_keys_update(d->bucket, &h->cluster, encryption_ring(d->engine), &d->keys);
+  if (rc == DW_OK) rc = bucket_put(d->bucket, object_name(h).text, object->bytes.data, object->bytes.len);
   if (rc) return rc;
   if (took_over)
     engine_log(d->engine, DW_LOG_INFO, "this node is now archiving the log to %s, from LSN %" PRIu64 " on",

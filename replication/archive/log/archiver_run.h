@@ -4,6 +4,7 @@
 #define DW_ARCHIVE_LOG_ARCHIVER_RUN_H
 
 #include "replication/archive/bucket/bucket.h"
+#include "replication/archive/log/archive_keys.h"
 #include "replication/archive/log/archiver.h"
 
 struct archiver_runner {
@@ -11,6 +12,7 @@ struct archiver_runner {
   struct bucket *bucket; /* borrowed */
   struct archiver machine;
   struct committed_log log;
+  struct archived_keys keys;
   bool met;            /* the location is known to be an initialized archive */
   uint64_t beginnings; /* uploads that did not continue an earlier object, and so call for a base backup */
 };

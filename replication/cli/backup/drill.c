@@ -6,6 +6,7 @@
 #include "engine/lifecycle/identity.h"
 #include "replication/cli/backup/archive_common.h"
 #include "replication/cli/cli.h"
+#include "replication/cli/connect_options.h"
 #include "replication/cli/interrupt.h"
 #include "replication/server/audit/audit_file.h"
 #include "replication/server/config/config.h"
@@ -27,7 +28,7 @@ static int read_result(const char *dir, struct drill *d) {
   const struct restore_report *r = &d->report;
   dw_engine *e = NULL;
   dw_lsn lsn = 0;
-  int rc = dw_open_read_only(dir, NULL, &e);
+  int rc = cli_open_read_only(dir, &e);
   if (rc == DW_OK) rc = records_hash(e, NULL, NULL, &d->records, &lsn, &d->checksum);
   const struct dw_message why = dw_error_keep();
   (void)dw_close(e);
@@ -90,6 +91,7 @@ int cli_archive_drill(int argc, char **argv) {
   size_t n;
   if (!cli_arguments(COMMAND, argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n))
     return EXIT_CONFIG;
+  opt.key = cli_key_source();
   if (data_dir && node_file_load(env_posix(), data_dir, &node))
     return cli_fail(COMMAND, EXIT_CONFIG, "--data: %s", dw_last_error());
   (void)interrupt_install();

@@ -95,6 +95,7 @@ int cli_restore(int argc, char **argv) {
   if (!cli_arguments("restore", argc, argv, options, sizeof options / sizeof *options, rest, 1, 2, &n) ||
       take_target(to_time, to_lsn, epoch, &opt.target))
     return EXIT_CONFIG;
+  opt.key = cli_key_source();
   if (node_id && !parse_number(node_id, 1, UINT64_MAX, &opt.node_id))
     return cli_fail("restore", EXIT_CONFIG, "--node-id '%.60s': expected a number, 1 or higher", node_id);
   if (restore_keys_asked(&keys))

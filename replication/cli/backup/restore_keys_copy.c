@@ -17,6 +17,7 @@
 #include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
 #include "replication/cli/cli.h"
+#include "replication/cli/connect_options.h"
 #include "replication/cli/interrupt.h"
 #include "replication/cli/load/load_value.h"
 #include "replication/cli/wal/wal.h"
@@ -437,7 +438,7 @@ int keys_copy_check_primary(const struct keys_copy *opt) {
 
 int keys_copy_run(const char *dir, const struct keys_copy *opt) {
   struct run *r = calloc(1, sizeof *r);
-  if (!r || dw_open_read_only(dir, NULL, &r->then) != DW_OK) {
+  if (!r || cli_open_read_only(dir, &r->then) != DW_OK) {
     const int code =
         cli_fail("restore", EXIT_RUNTIME, "%s; nothing was changed", r ? dw_last_error() : "out of memory");
     free(r);

@@ -138,7 +138,8 @@ static int hold_directory(struct env *env, const char *dir, const dw_hold *hold)
   options.role = DW_FOLLOWER;
   options.apply_delay_ms = note.delay_ms;
   options.log = log_errors;
-  if ((rc = engine_open(dir, &options, &(struct engine_config){.threads = false}, &e))) return rc;
+  if ((rc = engine_open(dir, &options, &(struct engine_config){.threads = false, .key_source = cli_key_source()}, &e)))
+    return rc;
   dw_status *status = malloc(sizeof *status);
   char line[DELAY_STATUS_BYTES];
   rc = status ? dw_hold_at(e, hold) : dw_fail_nomem(sizeof *status);

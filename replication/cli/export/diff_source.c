@@ -38,7 +38,7 @@ int diff_source_open(struct diff_source *s, const char *name, bool strong, unsig
   struct stat st;
   s->name = name;
   s->own_reader.text_max = REPLY_BYTES;
-  if (stat(name, &st) == 0 && !S_ISSOCK(st.st_mode)) return dw_open_read_only(name, NULL, &s->engine);
+  if (stat(name, &st) == 0 && !S_ISSOCK(st.st_mode)) return cli_open_read_only(name, &s->engine);
   char *address = cli_node(name);
   if (!address) return DW_INVALID;
   const int rc = resp_client_open(address, timeout_ms < CONNECT_MS ? timeout_ms : CONNECT_MS, REPLY_BYTES, on_reply, s,

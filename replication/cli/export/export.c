@@ -35,7 +35,7 @@ static int open_source(struct export *x, const char *dir, const char *address, c
   dw_feed_options options = {.flags = DW_FEED_SNAPSHOT_ONLY, .prefix = {prefix, strlen(prefix)}};
   if (address && x->strong) options.read.consistency = DW_STRONG;
   if (address) return feed_client_open(address, &options, &x->client);
-  const int rc = dw_open_read_only(dir, NULL, &x->engine);
+  const int rc = cli_open_read_only(dir, &x->engine);
   return rc ? rc : dw_feed_open(x->engine, &options, &x->feed);
 }
 

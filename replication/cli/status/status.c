@@ -109,7 +109,7 @@ static int checksum_dir(const char *dir) {
   struct hash128 hash;
   uint64_t records;
   char hex[33];
-  int rc = dw_open_read_only(dir, NULL, &e);
+  int rc = cli_open_read_only(dir, &e);
   if (rc == DW_OK) rc = records_hash(e, NULL, NULL, &records, &lsn, &hash);
   if (rc == DW_OK) {
     hash128_hex(&hash, hex);

@@ -100,7 +100,10 @@ int cli_diverged(int argc, char **argv) {
     return cli_fail("diverged", EXIT_CONFIG,
                     "%s: one of the options belongs to a different subcommand: see dabbawal diverged --help", rest[0]);
   if (which == 2 && !to) return cli_fail("diverged", EXIT_CONFIG, "replay: --to HOST:PORT is needed");
-  int rc = which == 0 ? list(rest[1]) : which == 1 ? show(rest[1], values) : cli_replay(rest[1], to, dry, missing);
+  struct key_ring *keys = NULL;
+  int rc = which == 0 ? list(rest[1]) : cli_open_keys(rest[1], &keys);
+  if (rc == DW_OK && which != 0) rc = which == 1 ? show(rest[1], values) : cli_replay(rest[1], to, dry, missing);
+  key_ring_close(keys);
   fflush(stdout);
   if (rc == DW_OK) return EXIT_OK;
   char name[32];

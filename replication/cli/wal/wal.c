@@ -16,6 +16,7 @@
 #include "engine/format/format_key.h"
 #include "engine/lifecycle/identity.h"
 #include "replication/cli/cli.h"
+#include "replication/cli/connect_options.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
 #include "replication/server/daemon.h"
@@ -285,7 +286,7 @@ static int on_block(void *arg, const char *path, uint64_t off, const struct wal_
 
 static int dump(const char *dir, const char *log, dw_lsn from, bool values, bool who) {
   struct writers writers = {0};
-  if (who && dw_open_read_only(dir, NULL, &writers.e) != DW_OK)
+  if (who && cli_open_read_only(dir, &writers.e) != DW_OK)
     cli_wrong("wal dump", "showing user ids without names, because the store that holds the names cannot be opened: %s",
               dw_last_error());
   struct dump d = {
@@ -319,8 +320,11 @@ int cli_wal(int argc, char **argv) {
     return cli_fail("wal", EXIT_CONFIG, "--from: '%.100s' is not an LSN", from);
   if (is_repair && !from) return cli_fail("wal", EXIT_CONFIG, "repair: --from HOST:PORT is needed");
   char *log = NULL;
+  struct key_ring *keys = NULL;
   int rc = find_log(rest[1], &log);
+  if (rc == DW_OK && is_dump) rc = cli_open_keys(rest[1], &keys);
   if (rc == DW_OK && is_dump) rc = dump(rest[1], log, lsn, values, who);
+  key_ring_close(keys);
   if (rc == DW_OK && is_verify) rc = cli_wal_verify(log, ask);
   if (rc == DW_OK && is_repair) rc = cli_wal_repair(rest[1], log, from);
   free(log);
