@@ -375,7 +375,7 @@ static int rocks_marker(struct store *s, bool persisted, struct wal_pos *pos);
 
 static int start_bulk(struct rocks *r) {
   rocksdb_options_t *o = rocks_bulk_options();
-  const int rc = encryption_attach(r, &o);
+  const int rc = rocks_encryption_attach(r, &o);
   return rc || (r->bulk = bulk_create(r->dir, o)) ? rc : dw_fail_nomem(strlen(r->dir));
 }
 
@@ -391,7 +391,7 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
   r->file_bytes = opt->file_bytes ? opt->file_bytes : STORE_BULK_BYTES;
   bool same = false;
   int rc = same_bytes(&same);
-  if (rc == DW_OK) rc = encryption_open(r, opt);
+  if (rc == DW_OK) rc = rocks_encryption_open(r, opt);
   if (rc) {
     free(r);
     return rc;
@@ -413,7 +413,7 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
   r->cache_bytes = opt->block_cache_bytes;
   rocksdb_options_t *o = rocks_options(opt, r->cache);
   if (opt->pause_compactions) rocksdb_options_set_disable_auto_compactions(o, 1);
-  rc = encryption_attach(r, &o);
+  rc = rocks_encryption_attach(r, &o);
   if (rc == DW_OK) rc = process_open(o, dir, opt->read_only, &r->db, &err);
   if (err && !opt->read_only && bulk_restore(dir, err)) {
     rocksdb_free(err);
@@ -429,7 +429,7 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
     /* A read-only open has no create_if_missing to complain about: it just misses CURRENT. */
     bool missing = opt->read_only && strstr(err, "No such file or directory") && strstr(err, "/CURRENT");
     const bool too_many = opt->beside && strstr(err, "Too many open files");
-    rc = encryption_explain(r, rocks_fail(dir, err));
+    rc = rocks_encryption_explain(r, rocks_fail(dir, err));
     if (too_many)
       rc = dw_fail_prefix(DW_NO_MEMORY,
                           "cannot keep all RocksDB table files open; raise the file descriptor limit (ulimit -n)");

@@ -30,7 +30,7 @@ static int check_key(void *arg, const struct store_file_key *file) {
 }
 
 /* RocksDB would report a missing key as corruption. It also reports other errors better than this scan does. */
-int encryption_open(struct rocks *r, const struct store_options *opt) {
+int rocks_encryption_open(struct rocks *r, const struct store_options *opt) {
   struct key_check check = {.ring = opt->keys};
   r->keys = opt->keys;
   if (!opt->keys && !opt->read_only) return DW_OK;
@@ -45,14 +45,14 @@ static int refuse_encrypted(void *arg, const struct store_file_key *file) {
   return file->key_id ? key_ring_check(NULL, file->key_id) : DW_OK;
 }
 
-int encryption_explain(const struct rocks *r, int rc) {
+int rocks_encryption_explain(const struct rocks *r, int rc) {
   if (rc != DW_CORRUPT || r->encrypted) return rc;
   const struct dw_message why = dw_error_keep();
   if (store_files_by_key(r->dir, refuse_encrypted, NULL) == DW_BAD_KEY) return dw_fail_prefix(DW_BAD_KEY, "%s", r->dir);
   return dw_fail_again(rc, &why);
 }
 
-int encryption_attach(const struct rocks *r, rocksdb_options_t **options) {
+int rocks_encryption_attach(const struct rocks *r, rocksdb_options_t **options) {
   if (!r->encrypted || (*options = encrypted_env_attach(r->encrypted, *options))) return DW_OK;
   return dw_fail(DW_UNSUPPORTED, "%s: cannot encrypt the store: RocksDB did not accept the encrypting file system",
                  r->dir);
@@ -107,7 +107,7 @@ static int note_remaining(void *arg, const struct store_file_key *file) {
   return DW_OK;
 }
 
-bool encryption_rewrite_step(struct rocks *r) {
+bool rocks_encryption_rewrite_step(struct rocks *r) {
   struct remaining left = {.key_id = key_ring_current(r->keys)};
   bool found;
   if (!left.key_id) return true;

@@ -110,11 +110,12 @@ bool reclaim_snapshot_before(struct rocks *, uint64_t sequence);
 bool reclaim_range(struct rocks *, const char *first, size_t first_n, const char *last, size_t last_n);
 
 /* rocksdb_encryption.c */
-int encryption_open(struct rocks *, const struct store_options *); /* before RocksDB opens; changes no file */
-int encryption_attach(const struct rocks *, rocksdb_options_t **); /* replaces the options; NULL after an error */
-int encryption_explain(const struct rocks *, int rc); /* turns a failed open into DW_BAD_KEY if that is the cause */
-bool encryption_rewrite_step(struct rocks *);         /* for the job; blocks; true if all files have the current key */
-int rocks_rewrite(struct store *);                    /* store_ops */
+int rocks_encryption_open(struct rocks *, const struct store_options *); /* before RocksDB opens; changes no file */
+int rocks_encryption_attach(const struct rocks *, rocksdb_options_t **); /* replaces the options; NULL after an error */
+int rocks_encryption_explain(const struct rocks *,
+                             int rc);               /* turns a failed open into DW_BAD_KEY if that is the cause */
+bool rocks_encryption_rewrite_step(struct rocks *); /* for the job; blocks; true if all files have the current key */
+int rocks_rewrite(struct store *);                  /* store_ops */
 
 /* rocksdb_deletes.c. The writer calls the first two before and after each write. */
 void deletes_begin_write(struct rocks *, const struct store_body *, size_t n);

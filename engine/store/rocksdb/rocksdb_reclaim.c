@@ -85,7 +85,7 @@ static void rewrite_old_files(struct rocks *r) {
   if (k->rewriting_key != wanted) k->rewritten = k->manifest_rewritten = false;
   k->rewriting_key = wanted;
   if (!wanted || k->rewritten || k->stop) return;
-  k->rewritten = encryption_rewrite_step(r);
+  k->rewritten = rocks_encryption_rewrite_step(r);
   if (!k->rewritten && !k->stop)
     thread_pool_schedule_at(&k->job, env_posix(), env_posix()->ops->mono_ns(env_posix()) + REWRITE_AGAIN_NS);
 }
