@@ -103,6 +103,8 @@ struct block_need {
 #define BLOCK_FEATURES 0xffffff00u
 #define BLOCK_FEATURE_MEMBERSHIP 0x100u /* the block holds one commit, which writes a membership record */
 #define BLOCK_FEATURE_COLLECTIONS 0x200u /* hashes, lists, sets, sorted sets and streams: engine/collections/ */
+#define BLOCK_FEATURE_MULTI_PRIMARY 0x400u
+#define BLOCK_FEATURE_POLICIES 0x800u /* the block changes the policies: engine/policy/ */
 #define BLOCK_FEATURE_ENCRYPTION 0x1000u /* the block is encrypted, or else it holds a key record: engine/encryption/ */
 #define WAL_BLOCK_FEATURED 3u           /* the version of a block that requires features */
 
@@ -210,6 +212,7 @@ enum {
   NS_ELEMENTS = 14,   /* the records of large collections, by collection id */
   NS_OWNERS = 15,     /* the key that each large collection belongs to */
   NS_CONSUMERS = 16,  /* the positions of change feed consumers */
+  NS_POLICIES = 32,   /* engine/policy/policy_record.h */
   NS_KEYS = 35,       /* the wrapped data keys */
   NS_DATABASE_1 = 17  /* to 31: databases 1 to 15; database 0 is NS_USER */
 };
@@ -223,6 +226,8 @@ static inline bool ns_is_database(uint8_t ns) { return ns == NS_USER || (ns >= N
 #define CLUSTER_FORMAT_BYTES 16u
 #define CLUSTER_FEATURE_KEY "feature" /* NS_CLUSTER, followed by one byte, the feature's bit number; the value is its name */
 #define USERS_STAMP_KEY 's'         /* NS_USERS: there from the first user on: replication/server/users/user_record.h */
+#define USER_RECORD_KEY 'u'         /* NS_USERS: followed by a name; the value has the user's id at USER_RECORD_ID_AT */
+#define USER_RECORD_ID_AT 1u
 #define CLUSTER_TOKENS_KEY "tokens" /* NS_CLUSTER: the first token that the table may hold: engine/txn/token_internal.h */
 #define CLUSTER_GIVEN_UP_KEY "given-up" /* NS_CLUSTER: the highest token that was given up: engine/txn/token_internal.h */
 

@@ -110,6 +110,7 @@ static void publish_format(dw_engine *e, uint32_t features) {
 static void apply_took(dw_engine *e, const struct apply_batch *b) {
   /* First: a thread that saw the upgrade's LSN applied with the old format would start a second upgrade. */
   if (b->newer.tag) publish_format(e, engine_features(e) | b->newer.features);
+  if (b->newer.policies || (b->newer.users && policies_in_use(&e->policies))) policies_invalidate(&e->policies);
   e->applied = b->end;
   delay_batch_applied(e, b->commit_time, b->part.lsn ? &b->part : NULL);
   applied_show(e);
@@ -121,6 +122,7 @@ static void apply_took(dw_engine *e, const struct apply_batch *b) {
 }
 
 void format_shown(dw_engine *e) {
+  if ((engine_features(e) | e->store->store->features) & BLOCK_FEATURE_POLICIES) policies_invalidate(&e->policies);
   publish_format(e, e->store->store->features);
 }
 

@@ -235,7 +235,7 @@ static void fail_group(dw_engine *e, struct request_list *group, int rc, struct 
   while ((r = request_list_pop(group))) pipeline_finish(e, r, rc, done);
 }
 
-/* Decides the conditional writes. Only woken writes can give the group more runs than it had. */
+/* Decides the conditional writes. Only woken writes and policies can give the group more runs than it had. */
 static size_t decide(dw_engine *e, struct conditional_group *turn, struct run *runs) {
   size_t n = 0;
   conditional_writes_decide(e, turn);
@@ -308,13 +308,22 @@ static int append(dw_engine *e, struct run *runs, struct wal_block **blocks, siz
 }
 
 #define RUNS_MAX 64
-#define WOKEN_RUNS_MAX 64 /* further runs that woken writes may add */
+#define WOKEN_RUNS_MAX 64 /* further runs that woken writes and policies may add */
 #define SHIP_BYTES 65536u /* more is sent by the loop while we sync */
 
 int log_admit_woken(dw_engine *e, const dw_write_options *wo, struct write_request *r) {
   pthread_mutex_lock(&e->mu);
   r->state = REQUEST_TAKEN;
   int rc = write_accept(e, wo, r);
+  if (rc == DW_OK) rc = check_request(e, r, lease_writes_over(e));
+  if (rc == DW_OK) rc = gate_reserve(&e->gate, RUNS_MAX + WOKEN_RUNS_MAX);
+  pthread_mutex_unlock(&e->mu);
+  return rc;
+}
+
+int log_change_need(dw_engine *e, struct write_request *r, const struct block_need *need) {
+  pthread_mutex_lock(&e->mu);
+  int rc = write_change_need(e, r, need);
   if (rc == DW_OK) rc = check_request(e, r, lease_writes_over(e));
   if (rc == DW_OK) rc = gate_reserve(&e->gate, RUNS_MAX + WOKEN_RUNS_MAX);
   pthread_mutex_unlock(&e->mu);

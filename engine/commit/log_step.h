@@ -12,6 +12,10 @@
  * call, which dw_close waits for. */
 void log_step(dw_engine *, bool in_call, struct request_list *done);
 
+/* Gives a request of the current group another need. Returns the error that the request must get, if any. Requires the
+ * log role; call it without mu. The caller then asks log_fits_woken whether the group has room. */
+int log_change_need(dw_engine *, struct write_request *, const struct block_need *);
+
 /* Builds one block from `commits` consecutive requests. The caller fills in the acknowledgement policy later. Call it
  * without mu. */
 int log_build(dw_engine *, const struct write_request *first, uint32_t commits, struct wal_block **out);

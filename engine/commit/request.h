@@ -8,6 +8,7 @@
 #include "engine/admission/admission.h"
 #include "engine/commit/batch.h"
 #include "engine/core/engine.h"
+#include "engine/policy/policy.h"
 #include "engine/txn/conditional_write.h"
 
 enum request_state { REQUEST_QUEUED, REQUEST_TAKEN, REQUEST_LOGGED, REQUEST_DONE };
@@ -27,6 +28,8 @@ struct write_request {
   uint32_t user;             /* user id (write_user.h), or 0 */
   struct wal_block *built;   /* the prebuilt block of a large write until the log leader takes it, or NULL */
   struct block_need need;
+  struct block_need asked;     /* the need without policies */
+  struct commit_policy policy; /* what `need` includes; only the log leader uses it once the request is queued */
   uint64_t queued_ns, timeout_ns, deadline_ns;
   enum write_priority priority;
   uint32_t admitted_cost; /* 0 unless admission control counts the request */

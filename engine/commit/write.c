@@ -23,6 +23,7 @@
 #include "engine/commit/write_user.h"
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
+#include "engine/policy/policy_write.h"
 #include "engine/role/lease_end.h"
 #include "engine/role/role.h"
 #include "engine/txn/batch_plan.h"
@@ -130,10 +131,21 @@ static int refuse_now(dw_engine *e, const struct block_need *need) {
 
 int write_accept(dw_engine *e, const dw_write_options *wo, struct write_request *r) {
   const int rc = need_from_options(e, wo, &r->need, &r->timeout_ns);
+  r->asked = r->need;
   drain_accepted(e, r);
   r->queued_ns = engine_now_ns(e);
   r->deadline_ns = request_deadline(r, r->queued_ns);
   return rc ? rc : refuse_now(e, &r->need);
+}
+
+int write_change_need(dw_engine *e, struct write_request *r, const struct block_need *need) {
+  r->need = *need;
+  return refuse_now(e, need);
+}
+
+static int apply_policies(dw_engine *e, const dw_batch *b, struct write_request *r) {
+  r->asked = r->need;
+  return policies_in_use(&e->policies) ? policy_before_queue(e, b, r) : DW_OK;
 }
 
 int engine_settled(dw_engine *e, const dw_write_options *wo) {
@@ -361,6 +373,7 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
   rc = need_from_options(e, wo, &r.need, &r.timeout_ns);
   if (rc) return rc;
   if (b->ops == 0 && !x) return DW_OK;
+  if ((rc = apply_policies(e, b, &r))) return rc;
   if (b->body.len >= LARGE_WRITE_BYTES && (rc = prepare_large(e, &r))) return rc;
   r.queued_ns = engine_now_ns(e);
   r.deadline_ns = request_deadline(&r, r.queued_ns);
@@ -501,7 +514,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
     if (taken) free(b->body.data);
     return DW_OK;
   }
-  if (tries) { /* who is refused often need not copy as often */
+  if (tries && !policies_in_use(&e->policies)) { /* who is refused often need not copy as often */
     pthread_mutex_lock(&e->mu);
     rc = refuse_full(e, &need);
     pthread_mutex_unlock(&e->mu);
@@ -526,6 +539,11 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
                               .arg = arg,
                               .decide = x ? x->decide : NULL,
                               .plan = x ? x->arg : NULL};
+  if ((rc = apply_policies(e, b, r))) {
+    free(r);
+    return rc;
+  }
+  need = r->need;
   if (behind) memcpy(r + 1, b->body.data, behind);
   /* A callback never waits here: it runs in the thread that makes room, and each answer leaves room for one. */
   const bool may_wait = e->threads && !tries && !in_loop && kind != BODY_FIRST && !pipeline_in_callback();

@@ -13,6 +13,8 @@ int write_refuse_past_lease(const dw_engine *, const struct block_need *);
 /* Gives an asynchronous request that bypasses the queue its requirements and its deadline. It must then be answered,
  * with the returned error if there is one. Requires mu. */
 int write_accept(dw_engine *, const dw_write_options *, struct write_request *);
+/* Replaces the need of a taken request, and repeats the checks that it passed before the queue. Requires mu. */
+int write_change_need(dw_engine *, struct write_request *, const struct block_need *);
 /* Answers the asynchronous requests that have timed out. Requires mu. */
 void write_time_outs(dw_engine *, uint64_t now_ns, struct request_list *done);
 /* Returns the user id to record with a write that this thread submits now (write_user.h). */

@@ -65,6 +65,7 @@
 #include "engine/lifecycle/identity.h"
 #include "engine/maintenance/archive_hooks.h"
 #include "engine/membership/membership_state.h"
+#include "engine/policy/policies.h"
 #include "engine/role/epochs.h"
 #include "engine/store/readers.h"
 #include "engine/store/write_pacing.h"
@@ -222,6 +223,7 @@ struct dw_engine {
   bool apply_busy;        /* mu; a thread holds the apply role. Only engine/apply/ changes it */
   struct membership_state membership; /* only engine/membership/ changes it */
   struct encryption encryption;
+  struct policies policies;
   struct trouble trouble;
   struct log_users log_users;
   struct archiving archiving;

@@ -405,6 +405,7 @@ static int init_state(dw_engine *e) {
   pthread_cond_init(&e->background.apply.cond, NULL);
   pthread_cond_init(&e->moved_cond, NULL);
   atomic_init(&e->fresh_as_of, UINT64_MAX);
+  policies_init(&e->policies);
   role_init(e);
   pipeline_init(e);
   int rc = cluster_time_create(e);
@@ -427,6 +428,7 @@ static void free_engine(dw_engine *e) {
   conditional_writes_destroy(e);
   known_destroy(e);
   membership_free(e);
+  policies_free(&e->policies);
   free(e->key_count);
   free(e->scrub);
   free(e->space);

@@ -58,6 +58,7 @@ int engine_membership_write(dw_engine *e, const struct member_record *record, ui
   int rc = member_record_encode(record, &value);
   if (rc == DW_OK) rc = begin_write(e, &value);
   const bool begun = rc == DW_OK;
+  if (rc == DW_OK) rc = policies_check_membership(e, record);
   if (rc == DW_OK)
     rc = batch_put_in(&batch, NS_MEMBERS, MEMBERSHIP_RECORD_KEY, strlen(MEMBERSHIP_RECORD_KEY), value.data, value.len);
   if (rc == DW_OK) rc = features_require(e, &batch, BLOCK_FEATURE_MEMBERSHIP);

@@ -33,25 +33,13 @@ void commit_policy_apply(const struct commit_policy *p, bool writer_chose_mode, 
   need->durability = DW_DURABILITY_DISK;
 }
 
-static int check_fields(const struct write_policy *p) {
-  if (p->mode > DW_SYNC) return dw_fail(DW_INVALID, "a policy's mode must be async, semi-sync or sync");
-  if (p->acks > DW_MAX_ACKS) return dw_fail(DW_INVALID, "a policy's acks must be at most %u", DW_MAX_ACKS);
-  if (p->regions >= DW_MAX_REGIONS)
-    return dw_fail(DW_INVALID, "a policy's ack-regions must be at most %d", DW_MAX_REGIONS - 1);
-  if (p->acks && p->mode < DW_SEMI_SYNC)
-    return dw_fail(DW_INVALID, "a policy with acks needs mode=semi-sync or mode=sync");
-  if (p->regions && p->mode != DW_SYNC) return dw_fail(DW_INVALID, "a policy with ack-regions needs mode=sync");
-  return DW_OK;
-}
-
 /* A promotion asks all but `acks` voters, so it finds every write that at least `acks` followers have stored. In async
  * mode it asks only the candidate. */
 int write_policy_check(const struct write_policy *p, const struct promotion_rule *rule) {
-  const int rc = check_fields(p);
-  if (rc || p->mode < DW_SEMI_SYNC) return rc;
+  if (p->mode < DW_SEMI_SYNC) return DW_OK;
   if (rule->mode == DW_ASYNC)
-    return dw_fail(DW_INVALID, "the cluster is in async mode, so a promotion could lose writes that the policy has had "
-                               "acknowledged; run the cluster in semi-sync or sync mode, and give the other keys a "
+    return dw_fail(DW_INVALID, "the cluster is in async mode, so a promotion could lose writes that have met the "
+                               "policy; run the cluster in semi-sync or sync mode, and give the other keys a "
                                "policy with mode=async");
   if (p->acks && p->acks < rule->acks)
     return dw_fail(DW_INVALID,

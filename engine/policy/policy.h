@@ -21,7 +21,7 @@ struct commit_policy {
 void commit_policy_add(struct commit_policy *, const struct write_policy *);
 
 /* Makes a write's needs meet the policy. The policy's mode also replaces the node's default, unless the writer chose a
- * mode. `cluster_acks` is the default number of acknowledgements. */
+ * mode or acknowledgements. `cluster_acks` is the default number of acknowledgements. */
 void commit_policy_apply(const struct commit_policy *, bool writer_chose_mode, uint16_t cluster_acks,
                          struct block_need *);
 
@@ -32,7 +32,7 @@ struct promotion_rule {
   uint32_t voters;  /* including the primary; 0 if unknown, because there are no peers and no membership record */
   uint32_t regions; /* that have voters */
 };
-/* Returns DW_INVALID, with advice, if the policy is malformed, if the cluster cannot meet it, or if a promotion could
+/* Returns DW_INVALID, with advice, if the cluster cannot meet the policy, or if a promotion could
  * lose a write that has met it. */
 int write_policy_check(const struct write_policy *, const struct promotion_rule *);
 

@@ -89,10 +89,12 @@ static int tail_add(const dw_engine *e, struct log_tail *t, const struct wal_blo
 static int tail_read(dw_engine *e, struct log_tail *t) {
   struct wal_cursor *cursor;
   struct wal_block *block;
+  policies_forget_tail(&e->policies);
   int rc = wal_cursor_open(e->wal, &e->applied, &cursor);
   if (rc) return rc;
   while (rc == DW_OK && (rc = wal_cursor_next(cursor, UINT64_MAX, &block)) == DW_OK) {
     rc = tail_add(e, t, block);
+    if (rc == DW_OK) rc = policies_read_tail(&e->policies, block);
     wal_block_unref(block);
   }
   wal_cursor_close(cursor);
@@ -688,6 +690,7 @@ int engine_demote(dw_engine *e) {
   gate_restart(e);
   atomic_store_explicit(&e->fresh_as_of, UINT64_MAX, memory_order_release);
   atomic_store(&e->role, DW_FOLLOWER);
+  policies_forget_tail(&e->policies);
   delay_lift(e, false);
   e->tenure.fenced = e->tenure.ceased = e->tenure.handed_over = false;
   apply_role_release(e);

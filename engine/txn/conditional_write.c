@@ -11,6 +11,7 @@
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
+#include "engine/policy/policy_write.h"
 #include "engine/read/read.h"
 #include "engine/read/snapshot.h"
 #include "engine/store/prefetch_set.h"
@@ -42,8 +43,9 @@ struct conditional_writes {
 
 struct write_view {
   dw_engine *e;
-  const struct conditional_group *turn;
+  struct conditional_group *turn;
   const struct write_request *request;
+  struct write_request *last_kept;
   const struct request_list *kept;  /* the earlier requests of this group that will be logged */
   dw_lsn lsn;                       /* this write's LSN, if it is logged */
   struct recent_writes *own_writes; /* an index of the operations in `out`, built on demand */
@@ -525,6 +527,17 @@ static int make_body(dw_engine *e, struct write_view *v, struct write_request *r
   return DW_OK;
 }
 
+/* Gives the write the policy of the keys that it will log. It may then need a block of its own, in the next group. */
+static int apply_policies(dw_engine *e, struct write_view *v, struct write_request *r) {
+  const uint8_t *own = NULL;
+  size_t own_n = 0;
+  bool changed = false;
+  int rc = v->drop ? DW_OK : write_view_batch(v, &own, &own_n);
+  if (rc == DW_OK) rc = policy_after_decide(e, r, own, own_n, &e->conditional_writes->out, &changed);
+  if (rc == DW_OK && changed) v->next_group = !log_fits_woken(v->turn, v->kept->count, v->last_kept, r);
+  return rc;
+}
+
 /* Runs the decide function. After DW_OK, the request must be logged unless *ends is true. */
 static int decide(dw_engine *e, struct write_view *v, struct write_request *r, bool *ends) {
   struct conditional_writes *x = e->conditional_writes;
@@ -537,6 +550,8 @@ static int decide(dw_engine *e, struct write_view *v, struct write_request *r, b
     *ends = true;
     return DW_OK;
   }
+  if (policies_in_use(&e->policies) || r->policy.minimum.mode) rc = apply_policies(e, v, r);
+  if (rc || v->next_group) return rc;
   if (!x->out.ops && !x->out.ext_bytes && !v->drop) return DW_OK; /* log the request unchanged */
   if (x->out.kind != BATCH_PLAIN && write_view_format(v) < BATCH_NEWER_BLOCK) return write_view_require_format_2(v);
   return make_body(e, v, r);
@@ -600,7 +615,7 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
   struct write_request *last_kept = NULL;
   bool any_waiting = x->on && wait_table_in_use(&x->writes);
   while ((r = next_request(e, t, any_waiting, &woken))) {
-    struct write_view v = {.e = e, .turn = t, .kept = &kept, .request = r, .lsn = lsn + 1};
+    struct write_view v = {.e = e, .turn = t, .kept = &kept, .last_kept = last_kept, .request = r, .lsn = lsn + 1};
     bool ends = false;
     int rc = DW_OK;
     if (woken) {

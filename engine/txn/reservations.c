@@ -45,6 +45,14 @@ int reservation_read(const char *val, size_t n, struct reservation *r) {
   return buf_append(&r->key, p + HEAD_BYTES, n - HEAD_BYTES);
 }
 
+bool reservation_counter_key(const struct wal_op *op, const uint8_t **key, size_t *klen) {
+  if (op->key[0] != NS_RESERVATIONS || op->type != OP_PUT || op->key[1] != BY_ID || op->vlen <= HEAD_BYTES)
+    return false;
+  *key = op->val + HEAD_BYTES;
+  *klen = op->vlen - HEAD_BYTES;
+  return true;
+}
+
 static int see(void *arg, const struct value_head *head, const char *val, size_t n) {
   (void)head;
   return reservation_read(val, n, arg);

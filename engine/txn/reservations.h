@@ -41,6 +41,8 @@ struct reservation {
 
 /* Decodes a record, except for its id. Returns DW_UNSUPPORTED or DW_NO_MEMORY on failure. */
 int reservation_read(const char *val, size_t n, struct reservation *);
+/* If the operation stores a reservation's record, points *key at the key of its counter and returns true. */
+bool reservation_counter_key(const struct wal_op *, const uint8_t **key, size_t *klen);
 /* Looks up a reservation from a decide function. Returns DW_NOT_FOUND, DW_UNSUPPORTED if a newer release wrote the
  * record, or an error of write_view_get. */
 int reservation_get(struct write_view *, const uint8_t id[RESERVATION_ID_BYTES], struct reservation *);

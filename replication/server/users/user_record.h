@@ -76,7 +76,12 @@ int user_password_index(const struct user_record *,
 
 /* ---- as stored --------------------------------------------------------------------------------------- */
 
-enum { KEY_NAME = 'n', KEY_STAMP = USERS_STAMP_KEY, KEY_USER = 'u', KEY_RULES = 'v' }; /* first byte of each key */
+enum {
+  KEY_NAME = 'n',
+  KEY_STAMP = USERS_STAMP_KEY,
+  KEY_USER = USER_RECORD_KEY,
+  KEY_RULES = 'v'
+}; /* first byte of each key */
 #define NAME_KEY_BYTES 5u
 void name_key(uint32_t id, uint8_t key[NAME_KEY_BYTES]);
 

@@ -1,0 +1,69 @@
+/* See policy_write.h. */
+#include "engine/policy/policy_write.h"
+
+#include <string.h>
+
+#include "engine/commit/log_step.h"
+#include "engine/core/internal.h"
+
+_Static_assert((int)DW_POLICY_BULK == PRIORITY_BULK && (int)DW_POLICY_CRITICAL == PRIORITY_CRITICAL,
+               "the two kinds of priority must have the same values");
+
+_Thread_local const struct policy_lookup *policy_hint_of_thread;
+
+static struct block_need need_under(const dw_engine *e, const struct write_request *r) {
+  struct block_need need = r->asked;
+  commit_policy_apply(&r->policy, !need.from_default, (uint16_t)engine_default_acks(e), &need);
+  return need;
+}
+
+static int look_up_batch(dw_engine *e, const dw_batch *b, uint32_t user, struct policy_lookup *l) {
+  struct buf scratch = {0};
+  struct wal_commit c = {0};
+  int rc = DW_OK;
+  if (b->built) { /* the operations exist only in the block */
+    const uint8_t *raw = NULL;
+    size_t n = 0, at = 0;
+    rc = wal_block_raw(b->built, &scratch, &raw, &n);
+    if (rc == DW_OK) rc = payload_next_commit(raw, n, &at, &c);
+  } else if (b->ops) {
+    c = (struct wal_commit){.body = b->body.data + b->ext_bytes, .body_bytes = (uint32_t)b->body.len - b->ext_bytes};
+  }
+  if (rc == DW_OK) rc = policy_lookup_begin(e, user, l);
+  if (rc == DW_OK) {
+    policy_lookup_body(l, c.body, c.body_bytes);
+    policy_lookup_end(l);
+  }
+  buf_free(&scratch);
+  return rc;
+}
+
+int policy_before_queue(dw_engine *e, const dw_batch *b, struct write_request *r) {
+  struct policy_lookup own;
+  const struct policy_lookup *l = r->decide ? policy_hint_of_thread : NULL;
+  const int rc = l ? DW_OK : look_up_batch(e, b, r->user, &own);
+  if (rc) return rc;
+  if (!l) l = &own;
+  if (l->priority) r->priority = (enum write_priority)l->priority;
+  if (!l->write.minimum.mode) return DW_OK;
+  r->policy = l->write;
+  r->need = need_under(e, r);
+  return DW_OK;
+}
+
+int policy_after_decide(dw_engine *e, struct write_request *r, const uint8_t *own, size_t own_n, const dw_batch *out,
+                        bool *changed) {
+  struct policy_lookup l;
+  *changed = false;
+  const int rc = policy_lookup_begin(e, r->user, &l);
+  if (rc) return rc;
+  policy_lookup_body(&l, own, own_n);
+  if (out->ops) policy_lookup_body(&l, out->body.data + out->ext_bytes, out->body.len - out->ext_bytes);
+  policy_lookup_end(&l);
+  if (!l.write.minimum.mode) l.write.keeps_default = false; /* as in a request that never had a policy */
+  if (memcmp(&l.write, &r->policy, sizeof l.write) == 0) return DW_OK;
+  *changed = true;
+  r->policy = l.write;
+  const struct block_need need = need_under(e, r);
+  return log_change_need(e, r, &need);
+}

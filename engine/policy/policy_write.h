@@ -1,0 +1,25 @@
+/* Applies policies to write requests.
+ *
+ * A request gets the policy of its operations before it is queued. A conditional write's keys are certain only once it
+ * is decided, so the log leader looks again, and starts from what the writer asked for. Call both functions only if
+ * policies_in_use, and without the engine's mutex. */
+#ifndef DW_ENGINE_POLICY_POLICY_WRITE_H
+#define DW_ENGINE_POLICY_POLICY_WRITE_H
+
+#include "engine/commit/batch.h"
+#include "engine/policy/policies.h"
+
+struct write_request;
+
+/* A front end that knows the likely keys of a conditional write points this at their lookup while it submits the write.
+ * That decides the write's priority and the checks before the queue. The minimum holds without it. */
+extern _Thread_local const struct policy_lookup *policy_hint_of_thread;
+
+/* Sets the need and the priority of a request that is not queued yet. `b` has its operations. */
+int policy_before_queue(dw_engine *, const dw_batch *b, struct write_request *);
+/* For a decided request that will log the operations in `own` and `out`. Sets *changed if its need has changed. Returns
+ * an error, such as DW_NOT_ENOUGH_FOLLOWERS, if it must not be logged. Requires the log role. */
+int policy_after_decide(dw_engine *, struct write_request *, const uint8_t *own, size_t own_n, const dw_batch *out,
+                        bool *changed);
+
+#endif
