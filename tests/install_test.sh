@@ -27,6 +27,7 @@ rm -rf data
 # A C++ program can include the headers too.
 echo '#include <dabbawal.h>
 #include <dabbawal_collections.h>
+#include <dabbawal_encryption.h>
 #include <dabbawal_feed.h>
 #include <dabbawal_links.h>
 #include <dabbawal_members.h>

@@ -225,6 +225,7 @@ int dw_keys_change(dw_engine *e, dw_key_change change) {
 }
 
 int dw_keys_list(dw_engine *e, uint64_t *master_id, dw_data_key *keys, size_t capacity, size_t *count) {
+  CANCEL_GUARD;
   if (!e || !master_id || !count || (capacity && !keys)) return dw_fail_null("dw_keys_list", "an argument");
   const uint64_t current = atomic_load(&e->encryption.log_key);
   dw_data_key k = {0};

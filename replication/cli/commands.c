@@ -465,7 +465,7 @@ static const struct cli_command security[] = {
    "Changes a key of the cluster whose primary is at HOST:PORT. It is safe to repeat after an error.",
    FLAGS({"--data", NULL, "encrypt new data with a new data key"},
          {"--master", NULL, "read the master key again, and wrap the data keys with it"})},
-  {"keys", "list", "HOST:PORT", cli_keys, CLI_DIALS, "list a node's master key and data keys",
+  {"keys", "list", "HOST:PORT", cli_keys, CLI_ACTS | CLI_DIALS, "list a node's master key and data keys",
    "Shows whether a node encrypts its data, and the ids of its keys.", NO_FLAGS},
 
   {"certs", "init", "", cli_certs, 0, "create a certificate authority (CA) for a cluster",
