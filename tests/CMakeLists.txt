@@ -399,6 +399,11 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   set_tests_properties(operations.pages PROPERTIES COST 60)
 endif()
 
+if(TARGET dabbawal-router AND DW_LUA)
+  add_test(NAME integration.router COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/router/router_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.router PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+
 # The example for load balancers. What HAProxy sees does not depend on the build either.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.haproxy COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/haproxy/haproxy_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

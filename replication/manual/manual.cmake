@@ -29,7 +29,7 @@ add_dependencies(dabbawal dw_manual) # so that installing works after building o
 if(DW_INSTALL)
   install(FILES ${manual}/dabbawal.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
   install(FILES ${manual}/dabbawal.conf.5 DESTINATION ${CMAKE_INSTALL_MANDIR}/man5)
-  install(FILES ${manual}/dabbawal-primary.8 ${manual}/dabbawal-follower.8 DESTINATION ${CMAKE_INSTALL_MANDIR}/man8)
+  install(FILES ${manual}/dabbawal-primary.8 ${manual}/dabbawal-follower.8 ${manual}/dabbawal-router.8 DESTINATION ${CMAKE_INSTALL_MANDIR}/man8)
   install(FILES ${manual}/dabbawal.conf DESTINATION ${CMAKE_INSTALL_DATADIR}/dabbawal)
   install(FILES ${manual}/_dabbawal DESTINATION ${DW_ZSH_COMPLETIONS})
   foreach(program dabbawal dabbawal-primary dabbawal-follower) # bash and fish look for a file of the program's name

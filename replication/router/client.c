@@ -31,8 +31,7 @@ void client_accept(void *arg, struct tp_conn *conn, const char *peer) {
     conn_close(conn);
     return;
   }
-  *c = (struct client){
-      .router = r, .wire = {.changed = client_wake, .owner = c}, .node = NO_NODE, .level.kind = READ_SESSION};
+  *c = (struct client){.router = r, .wire = {.changed = client_wake, .owner = c}, .node = NO_NODE};
   snprintf(c->peer, sizeof c->peer, "%s", peer);
   resp_parser_init(&c->parser);
   LIST_INSERT_HEAD(&r->clients, c, all);
@@ -48,6 +47,7 @@ static void client_free(struct client *c) {
   for (size_t i = 0; i < SETUP_SLOTS; i++) buf_free(&c->setup[i]);
   buf_free(&c->multi);
   buf_free(&c->words);
+  read_policies_free(&c->policies);
   c->router->v.clients--;
   c->router->v.memory_bytes -= c->memory;
   LIST_REMOVE(c, all);
@@ -70,8 +70,8 @@ static bool queue_has_room(struct client *c) {
   return true;
 }
 
-/* Replaces `size` bytes at the parser's position with the command as an array, which DW.ONCE can be added to. */
-static int rewrite_inline(struct client *c, const struct cmd *cmd, size_t size) {
+/* Replaces `size` bytes at the parser's position with a command in the form of an array. */
+static int replace_input(struct client *c, size_t size, const struct cmd *cmd) {
   struct buf array = {0}, *in = &c->wire.in;
   int rc = cmd->argc ? resp_command_append(&array, cmd->argc, (const void *const *)cmd->argv, cmd->argl) : DW_OK;
   if (rc == DW_OK) rc = buf_reserve(in, array.len);
@@ -84,15 +84,34 @@ static int rewrite_inline(struct client *c, const struct cmd *cmd, size_t size) 
   return rc;
 }
 
+/* The policies depend on the user, so each client loads them with its own login. */
+static int insert_policy_request(struct client *c) {
+  const struct cmd cmd = {2, (const uint8_t *[]){(const uint8_t *)"DW.POLICY", (const uint8_t *)"READS"},
+                          (size_t[]){9, 5}};
+  const size_t before = c->wire.in.len;
+  if (replace_input(c, 0, &cmd)) return DW_NO_MEMORY;
+  const size_t size = c->wire.in.len - before;
+  *request_at(c, c->tail++) =
+      (struct request){.size = size, .route = TO_READER, .effect = LOADS_POLICIES, .level.kind = READ_SESSION};
+  c->tail_at += size;
+  c->parsed.barrier = true;
+  return DW_OK;
+}
+
 static int take_command(struct client *c, size_t size) {
   const size_t argc = c->parser.argc;
   if (buf_reserve(&c->words, (argc + 1) * (sizeof(uint8_t *) + sizeof(size_t)))) return DW_NO_MEMORY;
   struct cmd cmd = {argc, (const uint8_t **)c->words.data, (size_t *)(c->words.data + argc * sizeof(uint8_t *))};
   for (size_t i = 0; i < argc; i++)
     cmd.argv[i] = resp_arg_at(&c->parser, c->wire.in.data + c->tail_at, i, &cmd.argl[i]);
-  if (c->parser.is_inline || !argc) return rewrite_inline(c, &cmd, size);
-  struct request *q = request_at(c, c->tail++);
+  if (c->parser.is_inline || !argc) return replace_input(c, size, &cmd); /* DW.ONCE needs an array */
+  struct request *q = request_at(c, c->tail);
   request_classify(c, &cmd, q);
+  const bool is_read = q->reads && q->effect == NO_EFFECT;
+  if (is_read && c->router->v.now_ms >= c->policies_until_ms) return insert_policy_request(c);
+  c->router->v.reads += is_read;
+  c->router->v.writes += q->attempts.changes;
+  c->tail++;
   q->size = size;
   c->tail_at += size;
   return DW_OK;
@@ -130,8 +149,8 @@ static void drop_answered_input(struct client *c) {
 /* ---- memory ---------------------------------------------------------------------------------------- */
 
 static void count_memory(struct client *c) {
-  size_t bytes = sizeof *c + wire_memory(&c->wire) + c->multi.cap + c->words.cap + c->capacity * sizeof *c->queue +
-                 c->parser.cap * sizeof *c->parser.args;
+  size_t bytes = sizeof *c + wire_memory(&c->wire) + c->multi.cap + c->words.cap + c->policies.bytes +
+                 c->capacity * sizeof *c->queue + c->parser.cap * sizeof *c->parser.args;
   for (size_t i = 0; i < SETUP_SLOTS; i++) bytes += c->setup[i].cap;
   for (uint64_t rest = c->linked; rest; rest &= rest - 1)
     bytes += sizeof(struct link) + wire_memory(&c->links[__builtin_ctzll(rest)]->wire);

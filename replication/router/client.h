@@ -11,6 +11,7 @@
 #ifndef DW_ROUTER_CLIENT_H
 #define DW_ROUTER_CLIENT_H
 
+#include "replication/router/read_policy.h"
 #include "replication/router/router.h"
 #include "replication/server/resp/command.h"
 
@@ -31,10 +32,13 @@ enum effect {
   SETS_DATABASE,
   SETS_NAME,
   SETS_MODE,
+  SETS_BULK,
   SETUP_SLOTS,
   NO_EFFECT = SETUP_SLOTS,
   RESETS,
   SETS_READ_LEVEL,
+  CLEARS_READ_LEVEL,
+  LOADS_POLICIES, /* the router inserted the request, and the client does not see its reply */
   QUITS,
   MALFORMED,
   WAITS_FOR_FOLLOWERS,
@@ -102,7 +106,10 @@ struct client {
   unsigned multi_count;
   int multi_selects;
   bool resp3, watching, watch_lost;
+  bool has_level; /* the client has chosen `level` with DW.READ */
   struct read_level level;
+  struct read_policies policies;
+  uint64_t policies_until_ms; /* when they must be loaded again */
   uint64_t last_lsn, last_epoch;
 
   struct link *links[ROUTER_NODES];

@@ -89,7 +89,7 @@ static void take_result(struct client *c, const uint8_t *reply, size_t n) {
     breaker_success(&r->v.candidates[c->node], r->v.now_ms);
   }
   c->sampled = true;
-  r->v.nodes[c->node].reads += q->route == TO_READER;
+  r->v.nodes[c->node].reads += q->reads && q->effect == NO_EFFECT;
   if (q->conflict || (q->effect == EXECUTES && c->watch_lost && starts_with(reply, n, "-CONFLICT "))) {
     request_finish(c, c->resp3 ? "_\r\n" : "*-1\r\n", c->resp3 ? 3 : 5, true);
     return;

@@ -4,6 +4,8 @@
 #include "replication/router/client.h"
 #include "replication/server/resp/command_catalog.h"
 
+#define POLICIES_MS 1000u
+
 /* The commands that change the state of a connection. All others are classified by their flags. */
 static const struct rule {
   const char *name, *sub;
@@ -16,6 +18,7 @@ static const struct rule {
     {"client", "setname", TO_ANY, SETS_NAME},
     {"client", "setinfo", TO_ANY, NO_EFFECT},
     {"dw.mode", NULL, TO_ANY, SETS_MODE},
+    {"dw.bulk", NULL, TO_ANY, SETS_BULK},
     {"reset", NULL, TO_ANY, RESETS},
     {"ping", NULL, TO_ANY, NO_EFFECT},
     {"dw.read", NULL, TO_ROUTER, SETS_READ_LEVEL},
@@ -116,6 +119,7 @@ static void classify_by_flags(struct client *c, const struct cmd *cmd, const str
     q->attempts.has_token = q->wrap || t->own_token;
   } else if (spec->flags & CMD_READ) {
     q->reads = true;
+    q->level = read_policies_level(&c->policies, cmd, spec, c->has_level ? &c->level : NULL);
     if (!t->needs_primary && !c->parsed.watching) q->route = TO_READER;
   } else {
     q->attempts.changes = t->publishes || is_administrative(cmd, spec);
@@ -125,7 +129,9 @@ static void classify_by_flags(struct client *c, const struct cmd *cmd, const str
 void request_classify(struct client *c, const struct cmd *cmd, struct request *q) {
   const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
   /* A node of a newer release may know a command that the router does not, and that command may write. */
-  *q = (struct request){.effect = NO_EFFECT, .level = c->level, .attempts.changes = !spec};
+  *q = (struct request){.effect = NO_EFFECT,
+                        .level = c->has_level ? c->level : (struct read_level){READ_SESSION, 0},
+                        .attempts.changes = !spec};
   if (spec && !arity_fits(spec->arity, cmd->argc)) spec = NULL;
   const struct rule *rule = spec && traits_of(spec)->has_rule ? rule_of(cmd) : NULL;
   if (rule) {
@@ -146,11 +152,10 @@ void request_classify(struct client *c, const struct cmd *cmd, struct request *q
   }
   q->reads |= q->effect == OPENS_MULTI; /* the level cannot be set inside a transaction */
   if (q->effect == SETS_READ_LEVEL) q->valid = parse_read_level(cmd, &q->level);
+  if (q->valid && cmd_is(cmd, 1, "default")) q->effect = CLEARS_READ_LEVEL;
   for (size_t i = 2; q->effect == SETS_PROTOCOL && i < cmd->argc; i++)
     if (cmd_is(cmd, i, "auth")) q->effect = SETS_LOGIN;
   c->parsed.barrier = q->route == TO_ROUTER || q->route == TO_PINNED || q->effect < SETUP_SLOTS || q->effect == RESETS;
-  c->router->v.reads += q->reads && !rule && !q->attempts.changes;
-  c->router->v.writes += q->attempts.changes;
 }
 
 static void remember(struct client *c, struct buf *into, const void *bytes, size_t n) {
@@ -175,6 +180,7 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
   char text[32];
   if (q->effect < SETUP_SLOTS && ok) {
     remember_setting(c, q->effect, bytes, q->size);
+    if (q->effect == SETS_LOGIN) c->policies_until_ms = 0;
     if (type == '%' || type == '*') { /* the reply to HELLO, which may also have been the login */
       c->resp3 = type == '%';
       remember_setting(c, SETS_PROTOCOL, c->resp3 ? "HELLO 3\r\n" : "HELLO 2\r\n", 9);
@@ -182,7 +188,8 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
   } else if (q->effect == RESETS && ok) {
     for (size_t i = 0; i < SETUP_SLOTS; i++) buf_free(&c->setup[i]);
     c->resp3 = false;
-    c->level = (struct read_level){READ_SESSION, 0};
+    c->has_level = false;
+    c->policies_until_ms = 0;
     end_transaction(c);
     forward_close_links(c, c->node);
     c->links[c->node]->has_level = false;
@@ -204,7 +211,12 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
 void request_finish(struct client *c, const void *reply, size_t n, bool from_node) {
   const struct request *q = request_at(c, c->head);
   const uint8_t *text = reply;
-  wire_put(&c->wire, reply, n);
+  if (q->effect == LOADS_POLICIES) {
+    read_policies_load(&c->policies, reply, n);
+    c->policies_until_ms = c->router->v.now_ms + POLICIES_MS;
+  } else {
+    wire_put(&c->wire, reply, n);
+  }
   if (q->effect != NO_EFFECT) apply_effect(c, q, n == 5 && text[0] == '*' && text[1] == '-' ? '_' : text[0]);
   /* The commands that were pipelined after one of these would run as another user, in another database, or outside
    * their transaction. */
@@ -216,7 +228,8 @@ void request_finish(struct client *c, const void *reply, size_t n, bool from_nod
     c->sent = c->head;
     c->sent_at = c->head_at;
   }
-  if (from_node || c->head == c->tail) c->waiting_ms = c->avoid = c->failures = 0;
+  /* After a timeout, the requests that waited behind this one do not wait again. */
+  if (from_node || (c->head == c->tail && q->effect != LOADS_POLICIES)) c->waiting_ms = c->avoid = c->failures = 0;
 }
 
 void request_answer_locally(struct client *c) {
@@ -224,10 +237,12 @@ void request_answer_locally(struct client *c) {
   char text[200] = "+OK\r\n";
   if (q->effect == MALFORMED)
     snprintf(text, sizeof text, "-ERR %s\r\n", c->parse_error);
-  else if (q->effect == SETS_READ_LEVEL && q->valid)
-    c->level = q->level;
-  else if (q->effect == SETS_READ_LEVEL)
+  else if (q->effect == SETS_READ_LEVEL && !q->valid)
     snprintf(text, sizeof text, "-ERR usage: DW.READ <EVENTUAL|BOUNDED ms|SESSION [lsn]|STRONG|SETTLED|DEFAULT>\r\n");
-  if (q->effect != SETS_READ_LEVEL) client_end(c, NULL);
+  if (q->valid) {
+    c->level = q->level;
+    c->has_level = q->effect == SETS_READ_LEVEL;
+  }
+  if (q->effect == MALFORMED || q->effect == QUITS) client_end(c, NULL);
   request_finish(c, text, strlen(text), false);
 }

@@ -256,9 +256,13 @@ static enum handled ends(struct conn *c) {
       count_up(&c->l->counts.errors);
       stats_error(c->l, k->reply.data + 1, k->reply.len - 1);
     }
-    buf_free(&c->output.buf);
-    c->output.buf = k->reply;
-    k->reply = (struct buf){0};
+    if (c->output.buf.len) { /* the LSN, for a router */
+      resp_raw(&c->output.buf, k->reply.data, k->reply.len);
+    } else {
+      buf_free(&c->output.buf);
+      c->output.buf = k->reply;
+      k->reply = (struct buf){0};
+    }
   }
   if (k->job->merged_bytes) {
     merged_job_consume(c, k->job);

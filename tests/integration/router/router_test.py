@@ -1,0 +1,316 @@
+"""Tests dabbawal-router with real daemons. Usage: router_test.py SOURCE_DIR BUILD_DIR [TEST...]"""
+
+import json
+import os
+import shutil
+import signal
+import socket
+import sys
+import threading
+import urllib.request
+
+import redis
+
+sys.path.insert(0, f"{os.path.dirname(os.path.abspath(__file__))}/../security")
+from cluster import HOST, PASSWORD, PATIENCE_S, Node, await_, free_ports, run, run_tests
+from processes import http_ok
+
+
+class Router:
+    def __init__(self, processes, seed, *flags):
+        self.resp, self.http = free_ports(2)
+        self.process = processes.run("router", "dabbawal-router", f"--nodes={HOST}:{seed.resp}", f"--resp={self.resp}",
+                                     f"--http={self.http}", *flags)
+
+    def ready(self, followers=0):
+        await_("the router to find the primary", lambda: http_ok(self.http, "/readyz"))
+        await_("the router to find the followers", lambda: len(self.followers()) >= followers)
+        return self
+
+    def page(self, path):
+        with urllib.request.urlopen(f"http://{HOST}:{self.http}{path}", timeout=PATIENCE_S) as answer:
+            return answer.read().decode()
+
+    def status(self):
+        return json.loads(self.page("/status"))
+
+    def followers(self):
+        status = self.status()
+        return [n for n in status["nodes"] if n["role"] == "follower" and n["epoch"] == status["epoch"]]
+
+    def node(self, node):
+        return next(n for n in self.status()["nodes"] if n["address"].endswith(f":{node.resp}"))
+
+    def await_primary(self, node):
+        await_("the router to find the new primary", lambda: self.status()["primary"] == f"{HOST}:{node.resp}")
+
+    def client(self, **options):
+        return redis.Redis(HOST, self.resp, socket_timeout=PATIENCE_S, **options)
+
+    def stop(self):
+        self.process.terminate()
+        assert self.process.wait(PATIENCE_S) == 0
+
+
+class Raw:
+    """A connection that shows the exact replies, and never reconnects."""
+
+    def __init__(self, router):
+        self.socket = socket.create_connection((HOST, router.resp), PATIENCE_S)
+        self.file = self.socket.makefile("rb")
+
+    def send(self, *commands):
+        self.socket.sendall("".join(f"{c}\r\n" for c in commands).encode())
+        return self
+
+    def expect(self, *starts):
+        for start in starts:
+            line = self.file.readline().decode()
+            assert line.startswith(start), (line, start)
+        return self
+
+    def skip_to(self, start):
+        while not (line := self.file.readline().decode()).startswith(start):
+            assert line, f"the connection ended before {start}"
+        return self
+
+    def expect_end(self):
+        assert self.file.read() == b""
+
+
+def start_cluster(processes, count, *flags, regions=None):
+    nodes = [Node(processes, "n0")]
+    nodes += [Node(processes, f"n{i}", nodes[0]) for i in range(1, count)]
+    for i, node in enumerate(nodes):
+        peers = ",".join(f"{HOST}:{other.listen}" for other in nodes if other is not node)
+        node.start("--peer-timeout=60s", *flags, *([f"--peers={peers}"] if peers else []),
+                   *([f"--region={regions[i]}"] if regions else []))
+    await_("the followers to connect", lambda: nodes[0].redis("INFO", "replication").count("state=online") == count - 1)
+    return nodes
+
+
+def switch_over(old, new):
+    run("dabbawal", "switchover", f"{HOST}:{old.resp}", f"{HOST}:{new.resp}")
+
+
+def kill_and_promote(old, new, *flags):
+    old.process.kill()
+    old.process.wait()
+    await_("the promotion", lambda: new.redis("DW.PROMOTE", *flags) and "role:master" in new.redis("INFO", "replication"))
+
+
+def commands_and_sessions(processes):
+    nodes = start_cluster(processes, 3)
+    router = Router(processes, nodes[2]).ready(2)  # a follower is enough to find the cluster
+    writer, reader = router.client(), router.client()
+    for i in range(200):  # as in a pool, the read uses another connection than the write
+        writer.set("k", i)
+        assert reader.get("k") == str(i).encode()
+    await_("both followers to serve reads", lambda: reader.get("k") and all(n["reads"] for n in router.followers()))
+    pipe = writer.pipeline(transaction=False)
+    for _ in range(1500):
+        pipe.incr("n").get("n")
+    assert [int(x) for x in pipe.execute()] == [1 + i // 2 for i in range(3000)]
+    large = os.urandom(3 << 20)
+    assert writer.set("large", large) and reader.get("large") == large
+    assert writer.append("large", "x") == len(large) + 1 and reader.strlen("large") == len(large) + 1
+    writer.mset({f"s{i}": i for i in range(50)})
+    assert len(set(reader.scan_iter("s*", count=3))) == 50
+
+    c = Raw(router).send("HELLO 3").expect("%7").skip_to("*0")
+    c.send("SELECT 2", "GET k", "HSET h a 1", "HGETALL h").expect("+OK", "_", ":1", "%1", "$1", "a", "$1", "1")
+    c.send("MULTI", "SELECT 0", "INCR m", "EXEC", "GET k").expect("+OK", "+QUEUED", "+QUEUED", "*2", "+OK", ":1", "$3", "199")
+    c.send("MULTI", "NOSUCH", "INCR m", "EXEC").expect("+OK", "-ERR unknown", "+QUEUED", "-EXECABORT")
+    c.send("WATCH m").expect("+OK")
+    writer.incr("m")
+    c.send("MULTI", "INCR m", "EXEC").expect("+OK", "+QUEUED", "_")
+    for level in ("EVENTUAL", "BOUNDED 5000", "SESSION 1 WAIT 5", "STRONG", "SETTLED", "DEFAULT"):
+        c.send(f"DW.READ {level}", "GET k").expect("+OK", "$3", "199")
+    c.send("DW.READ SOON", "RESET", "GET none", "", "QUIT").expect("-ERR usage", "+RESET", "$-1", "+OK").expect_end()
+    Raw(router).send("PING", "*1\r\n$x").expect("+PONG", "-ERR Protocol error").expect_end()
+
+    # Neither a script's text nor its failure after a write may be taken for a refusal.
+    for r in (router, Router(processes, nodes[0], "--no-tokens").ready()):
+        c = Raw(r).send("DEL runs").expect(":")
+        for i, error in enumerate(("READONLY no", "INDOUBT lsn=1", "STALE x")):
+            c.send(f"EVAL \"redis.call('incr','runs'); return redis.error_reply('{error}')\" 0", "GET runs")
+            c.expect(f"-{error}\r", "$1", str(i + 1))
+    assert writer.register_script("return redis.call('incr', KEYS[1])")(["runs"]) == 4
+
+    metrics = router.page("/metrics")
+    assert 'dabbawal_router_has_primary{region=""} 1' in metrics
+    if shutil.which("promtool"):
+        run("promtool", "check", "metrics", stdin=metrics)
+    with open(f"{sys.argv[1]}/docs/guides/router.md") as guide:
+        text = guide.read()
+    for line in metrics.splitlines():
+        assert not line.startswith("# TYPE") or f"`{line.split()[2].removeprefix('dabbawal_router_')}`" in text, line
+    router.stop()
+
+
+class Load(threading.Thread):
+    """Increments a counter in pipelines and transactions, and checks every reply and a read on another connection."""
+
+    def __init__(self, router, key):
+        super().__init__(daemon=True)
+        self.router, self.key, self.count, self.running, self.error = router, key, 0, True, None
+        self.start()
+
+    def run(self):
+        try:
+            c, reader, incr = Raw(self.router), Raw(self.router), f"INCR {self.key}"
+            while self.running:
+                n = self.count
+                c.send(*[incr] * 5, "MULTI", incr, incr, "EXEC")
+                c.expect(*(f":{n + i}\r" for i in range(1, 6)), "+OK", "+QUEUED", "+QUEUED", "*2", f":{n + 6}\r", f":{n + 7}\r")
+                self.count += 7
+                if c.send(f"WATCH {self.key}").expect("+OK").send("MULTI", incr, "EXEC").expect("+OK", "+QUEUED").file.readline() != b"*-1\r\n":
+                    self.count += 1
+                    c.expect(f":{self.count}\r")
+                reader.send(f"GET {self.key}").expect("$", f"{self.count}\r")
+        except (AssertionError, OSError) as e:
+            self.error = e
+
+    def await_progress(self):
+        goal = self.count + 40
+        await_("writes to go on", lambda: self.count > goal or self.error)
+        assert not self.error, self.error
+
+
+def failovers_are_hidden(processes):
+    nodes = start_cluster(processes, 3, "--mode=sync", "--acks=1")
+    router = Router(processes, nodes[0], "--timeout=50s").ready(2)
+    loads = [Load(router, f"count{i}") for i in range(3)]
+    in_multi = Raw(router).send("SELECT 1", "MULTI", "INCR t").expect("+OK", "+OK", "+QUEUED")
+    watching = Raw(router).send("WATCH w").expect("+OK")
+    blocked = Raw(router).send("BLPOP jobs 0")
+    subscriber = Raw(router).send("SUBSCRIBE news").skip_to(":1")
+    waiting = Raw(router).send("SET x 1", "WAIT 1 0").expect("+OK", ":")
+    assert router.client().publish("news", "hello") == 1
+    subscriber.skip_to("hello")
+    for old, new in ((0, 1), (1, 2), (2, 0)):
+        for load in loads:
+            load.await_progress()
+        switch_over(nodes[old], nodes[new])
+        router.await_primary(nodes[new])
+        router.ready(2)
+    for load in loads:
+        load.await_progress()
+    nodes[0].process.kill()
+    await_("the followers to lose the primary", lambda: all("link_status:down" in n.redis("INFO") for n in nodes[1:]))
+    kill_and_promote(nodes[0], max(nodes[1:], key=lambda n: n.status()["written_lsn"]))
+    for load in loads:
+        load.await_progress()
+        load.running = False
+        load.join()
+        assert not load.error and int(router.client().get(load.key)) == load.count, load.error
+    assert router.status()["retries"] and not router.status()["in_doubt"]
+    in_multi.send("INCR t", "EXEC", "GET t").expect("+QUEUED", "*2", ":1", ":2", "$1", "2")
+    watching.send("MULTI", "INCR w", "EXEC", "GET w").expect("+OK", "+QUEUED", "*-1", "$-1")
+    router.client().rpush("jobs", "job")
+    blocked.skip_to("job\r")
+    subscriber.skip_to("-UNAVAILABLE").expect_end()
+    waiting.send("WAIT 1 0").expect("-UNAVAILABLE")
+    router.stop()
+
+
+def lost_replies(processes):
+    """The primary logs writes that it cannot acknowledge, and then restarts."""
+    primary, follower = start_cluster(processes, 2, "--mode=sync", "--acks=1", "--ack-timeout=50s")
+    router, plain = Router(processes, primary, "--timeout=50s").ready(1), Router(processes, primary, "--no-tokens").ready(1)
+    hasty = Router(processes, primary, "--timeout=300ms").ready(1)
+    once, watched = Raw(router).send("SET a 0").expect("+OK"), Raw(router).send("WATCH w").expect("+OK")
+    follower.process.send_signal(signal.SIGSTOP)
+    lsn = primary.status()["written_lsn"]
+    once.send("INCR a")
+    watched.send("MULTI", "INCR w", "EXEC")
+    untokened = Raw(plain).send("INCR b")
+    await_("the writes to be logged", lambda: primary.status()["written_lsn"] >= lsn + 3)
+    Raw(hasty).send("INCR c").expect(("-INDOUBT", "-TIMEOUT"))
+    primary.process.kill()
+    primary.process.wait()
+    untokened.expect("-INDOUBT")
+    Raw(hasty).send("INCR d").expect("-TIMEOUT certainly not done")
+    follower.process.send_signal(signal.SIGCONT)
+    primary.start("--mode=sync", "--acks=1", f"--peers={HOST}:{follower.listen}")
+    once.expect(":1").send("MGET a b d").expect("*3", "$1", "1", "$1", "1", "$-1")
+    watched.expect("+OK", "+QUEUED", "*1", ":1")
+
+
+def hung_follower_and_lost_tail(processes):
+    nodes = start_cluster(processes, 3, regions=("far", "near", "far"))
+    router = Router(processes, nodes[0], "--region=near", "--read-timeout=100ms").ready(2)
+    client = router.client()
+    client.set("k", 1)
+    await_("the local follower to serve reads", lambda: client.get("k") and router.node(nodes[1])["reads"] > 20)
+    readers = [Raw(router) for _ in range(5)]
+    nodes[1].process.send_signal(signal.SIGSTOP)
+    for reader in readers:
+        reader.send("GET k")
+    for reader in readers:
+        reader.expect("$1", "1")
+    await_("the hung follower to be left out", lambda: (n := router.node(nodes[1]))["breaker"] != "closed" or n["role"] == "down")
+    nodes[1].process.send_signal(signal.SIGCONT)
+
+    for node in nodes[1:]:
+        await_("the key to arrive", lambda node=node: node.redis("GET", "k") == "1")
+        node.stop()
+    for i in range(100):
+        client.set("lost", i)
+    lost = await_("the router to report the writes", lambda: (n := router.status()["acknowledged_lsn"]) > 100 and n)
+    nodes[0].process.kill()
+    for node, other in ((nodes[1], nodes[2]), (nodes[2], nodes[1])):
+        node.start(f"--peers={HOST}:{nodes[0].listen},{HOST}:{other.listen}")
+    kill_and_promote(nodes[0], nodes[1], "FORCE")
+    router.await_primary(nodes[1])
+    before = router.node(nodes[2])["reads"]
+    await_("followers to serve reads again", lambda: client.get("k") == b"1" and router.node(nodes[2])["reads"] > before)
+    assert router.status()["acknowledged_lsn"] < lost and client.get("lost") is None
+
+
+def logins_and_tls(processes):
+    run("dabbawal", "certs", "init", "--dir=certs", "--cluster-name=dabbawal")
+    run("dabbawal", "certs", "node", "n0", HOST, "--dir=certs")
+    node = Node(processes, "n0").start("--tls-dir=certs/node-n0", "--tls=optional")
+    assert node.add_user("root")
+    assert node.redis("--user", "root", "--pass", PASSWORD, "ACL", "SETUSER", "app", "on", ">app-password", "+@read", "+@write", "~app:*") == "OK"
+    with open("password", "w") as f:
+        f.write(PASSWORD)
+    flags = ("--user=root", "--password-file=password", "--tls-ca=certs/ca.crt")
+    router = Router(processes, node, *flags).ready()
+    c = Raw(router).send("GET app:k", "SET app:k 1", "AUTH app wrong").expect("-NOAUTH", "-NOAUTH", "-WRONGPASS")
+    c.send("AUTH app app-password", "SET app:k 1", "GET other").expect("+OK", "+OK", "-NOPERM")
+    node.stop()
+    node.start("--tls-dir=certs/node-n0")  # the router logs the client in again
+    c.send("INCR app:k", "GET other").expect(":2", "-NOPERM")
+    secure = Router(processes, node, *flags, "--resp-tls-dir=certs/node-n0")
+    ask = ("redis-cli", "--tls", "--cacert", "certs/ca.crt", "-h", HOST, "-p", secure.resp, "--user", "app", "--pass", "app-password", "--no-auth-warning")
+    await_("a read over TLS", lambda: run(*ask, "GET", "app:k", code=None).strip() == "2")
+    secure.stop()
+
+
+def limits(processes):
+    node, = start_cluster(processes, 1)
+    for flags in ("--client-memory=2M", "--memory=2M"):
+        router = Router(processes, node, flags).ready()
+        small, greedy = Raw(router).send("PING").expect("+PONG"), Raw(router)
+        try:
+            greedy.send("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$9000000", "x" * 8000000)
+        except OSError:
+            pass
+        await_("the connection to be closed", lambda router=router: router.status()["memory_closes"] == 1)
+        small.send("PING").expect("+PONG")
+        router.stop()
+    router = Router(processes, node, "--max-clients=1").ready()
+    first = Raw(router).send("PING").expect("+PONG")
+    Raw(router).expect("-ERR max number").expect_end()
+    first.send("PING").expect("+PONG")
+    seed = f"--nodes={HOST}:{node.resp}"
+    assert "--allow-remote" in run("dabbawal-router", seed, "--resp=*:0", code=2)
+    assert "50s" in run("dabbawal-router", seed, "--resp=0", "--timeout=2m", code=2)
+    for option in {w for w in run("dabbawal-router", "--help").split() if w.startswith("--") and w[-1].isalpha()}:
+        with open(f"{sys.argv[1]}/replication/manual/templates/dabbawal-router.8.in") as page:
+            assert option.replace("-", "\\-") in page.read(), option
+
+
+run_tests(commands_and_sessions, failovers_are_hidden, lost_replies, hung_follower_and_lost_tail, logins_and_tls, limits)
