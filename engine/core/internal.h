@@ -245,6 +245,7 @@ struct dw_engine {
   struct reservations *reservations; /* txn/reservations.h */
   struct token_table *tokens;        /* txn/token_gc.h */
   struct feeds *feeds;               /* feed/feeds.h */
+  struct merge *merge;               /* merge/merge.h */
 
   /* How far the log is committed and applied: mu. */
   struct commit_gate gate;    /* only engine/commit/ changes it */

@@ -10,6 +10,7 @@
 #include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
+#include "engine/merge/merge.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
@@ -263,6 +264,8 @@ void sweep_run(void *arg) {
   dw_engine *e = arg;
   struct sweep *s = e->sweep;
   if (atomic_load(&s->writing) || !is_active_primary(e)) return;
+  const uint64_t upkeep = merge_upkeep_step(e, s->epoch);
+  if (upkeep != UINT64_MAX) call_at(e, upkeep);
   const uint64_t due = sweep_expired_next(e),
                  eviction = s->eviction ? eviction_next(s->eviction, atomic_load(&s->put_bytes)) : UINT64_MAX;
   const uint64_t keys = least(due, eviction), orphans = sweep_orphans_next(e);

@@ -8,6 +8,7 @@
 
 #include "engine/core/internal.h"
 #include "engine/expiry/sweep.h"
+#include "engine/merge/merge.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
@@ -59,8 +60,9 @@ void sweep_evict_put(dw_engine *e, const struct sweep_record *r, uint64_t writte
 }
 
 static bool should_evict(void *arg, const struct sweep_record *r) {
-  const dw_engine *e = arg;
+  dw_engine *e = arg;
   struct sweep *s = e->sweep;
+  if (merge_upkeep_is_linked(e, r->key, r->klen)) return false; /* it does not count towards the limit either */
   const uint64_t hash = hash_of(r);
   const unsigned used = atomic_load_explicit(&s->used[hash & s->used_mask], memory_order_relaxed);
   return eviction_visit(s->eviction, eviction_rank(e->opt.evict, r->deadline_ms, s->now_ms, used, hash), r->bytes);

@@ -42,6 +42,7 @@
 #include "engine/maintenance/scrub_run.h"
 #include "engine/membership/member_options.h"
 #include "engine/membership/removed.h"
+#include "engine/merge/merge.h"
 #include "engine/read/key_count.h"
 #include "engine/read/open_handles.h"
 #include "engine/role/epochs.h"
@@ -418,10 +419,12 @@ static int init_state(dw_engine *e) {
   if (rc == DW_OK) rc = reservations_create(e);
   if (rc == DW_OK) rc = token_table_create(e);
   if (rc == DW_OK) rc = feeds_create(e);
+  if (rc == DW_OK) rc = merge_create(e);
   return rc;
 }
 
 static void free_engine(dw_engine *e) {
+  merge_destroy(e);
   feeds_destroy(e);
   free(e->tokens);
   free(e->reservations);

@@ -12,6 +12,7 @@
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
 #include "engine/policy/policy_write.h"
+#include "engine/merge/merge.h"
 #include "engine/read/read.h"
 #include "engine/read/snapshot.h"
 #include "engine/store/prefetch_set.h"
@@ -32,7 +33,9 @@ struct conditional_writes {
   uint64_t used_ns;             /* when `logged` was last needed */
   dw_batch out;                 /* the operations of the write that is being decided */
   struct buf bodies, scratch;
-  uint32_t hinted[256]; /* by a key's first byte: a bit for each namespace that has a hint in the log (ttl.h) */
+  struct buf increments; /* of that write: an array of struct wal_added */
+  struct buf records;    /* the spare body for its merge records */
+  uint32_t hinted[256];  /* by a key's first byte: a bit for each namespace that has a hint in the log (ttl.h) */
   struct wait_table writes, readers;
   struct apply_listeners listeners;
 };
@@ -99,6 +102,12 @@ static int record_tail(dw_engine *e, struct recent_writes *t, const struct condi
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
+/* The unapplied commits of an earlier primary may have linked the first prefix. */
+static bool may_be_linked(const dw_engine *e, dw_lsn applied) {
+  return atomic_load_explicit(&e->features, memory_order_relaxed) & BLOCK_FEATURE_MULTI_PRIMARY ||
+         (applied < atomic_load_explicit(&e->tenure.recovered_lsn, memory_order_relaxed) && engine_format(e) > 1);
+}
+
 /* Rebuilds `logged` if it does not match the log. The log's end differs after a failed append, or if another primary
  * has written. The epoch reveals such a change if the log happens to end at the same LSN. */
 static int sync_with_log(dw_engine *e, const struct conditional_group *turn) {
@@ -114,6 +123,8 @@ static int sync_with_log(dw_engine *e, const struct conditional_group *turn) {
   x->end = turn->written;
   memset(x->hinted, 0, sizeof x->hinted);
   x->epoch = turn->epoch;
+  merge_flags(e->merge)->loaded = false;
+  merge_flags(e->merge)->in_use = may_be_linked(e, turn->applied.lsn) || merge_flags(e->merge)->in_use;
   wait_table_note_all(&x->writes);
   return DW_OK;
 }
@@ -122,6 +133,8 @@ static void conditional_writes_reset(dw_engine *e) {
   recent_writes_destroy(e->conditional_writes->logged);
   buf_free(&e->conditional_writes->bodies);
   buf_free(&e->conditional_writes->scratch);
+  buf_free(&e->conditional_writes->increments);
+  buf_free(&e->conditional_writes->records);
   buf_free(&e->conditional_writes->out.body);
   e->conditional_writes->logged = NULL;
   e->conditional_writes->out = (dw_batch){0};
@@ -164,17 +177,17 @@ void conditional_writes_track(dw_engine *e) {
 }
 
 bool conditional_writes_active(const dw_engine *e, const struct request_list *group) {
-  return e->conditional_writes->on || group->deciding ||
-         atomic_load_explicit(&e->conditional_writes->asked, memory_order_relaxed);
+  return e->conditional_writes->on || group->deciding || merge_flags(e->merge)->in_use ||
+         may_be_linked(e, e->applied.lsn) || atomic_load_explicit(&e->conditional_writes->asked, memory_order_relaxed);
 }
 
 void conditional_writes_trim(dw_engine *e, uint64_t now_ns) {
   struct conditional_writes *x = e->conditional_writes;
-  struct buf *each[] = {&x->bodies, &x->scratch, &x->out.body};
+  struct buf *each[] = {&x->bodies, &x->scratch, &x->out.body, &x->increments, &x->records};
   if (e->writers.log_busy) return;
-  if (wait_table_in_use(&x->writes)) x->used_ns = now_ns;
+  if (wait_table_in_use(&x->writes) || merge_flags(e->merge)->in_use) x->used_ns = now_ns;
   if (x->logged && now_ns - x->used_ns > USED_NS) conditional_writes_reset(e);
-  for (size_t i = 0; i < 3; i++)
+  for (size_t i = 0; i < sizeof each / sizeof each[0]; i++)
     if (each[i]->cap > GROUP_MAX_BYTES) buf_free(each[i]); /* one large write needed it */
 }
 
@@ -420,6 +433,15 @@ void write_view_wait(struct write_view *v, struct key_wait *w) {
   v->wait = w;
 }
 
+dw_engine *write_view_engine(const struct write_view *v) {
+  return v->e;
+}
+
+int write_view_note_increment(struct write_view *v, uint32_t op, int64_t delta) {
+  if (!merge_flags(v->e->merge)->in_use) return DW_OK;
+  return buf_append(&v->e->conditional_writes->increments, &(struct wal_added){op, delta}, sizeof(struct wal_added));
+}
+
 void write_view_drop_batch(struct write_view *v) {
   v->drop = true;
 }
@@ -538,12 +560,62 @@ static int apply_policies(dw_engine *e, struct write_view *v, struct write_reque
   return rc;
 }
 
+/* The sweep's extension counts its deletes from the end of the commit, so there the records go first. */
+static int add_records(dw_batch *to, const struct wal_commit *decided, const struct buf *from) {
+  const bool first = decided->op_count && (decided->ext_bytes && decided->ext[0] == EXT_SWEPT);
+  struct wal_op op;
+  int rc = buf_reserve(&to->body, from->len);
+  if (rc) return rc;
+  const size_t behind = first ? decided->body_bytes : 0;
+  uint8_t *const begin = to->body.data + to->body.len - behind, *p = begin;
+  memmove(begin + from->len, begin, behind);
+  for (size_t at = 0, start = 0; at < from->len && body_next_op(from->data, from->len, &at, &op) == DW_OK; start = at) {
+    if (!merge_owns_op(&op)) continue;
+    p = (uint8_t *)memcpy(p, from->data + start, at - start) + (at - start);
+    to->ops++;
+    if (to->kind == BATCH_PLAIN) to->kind = BATCH_NEWER;
+  }
+  memmove(p, begin + from->len, behind);
+  to->body.len += (size_t)(p - begin);
+  return DW_OK;
+}
+
+/* Adds the merge records of the write's linked keys to `out`. Meanwhile the view shows the state before the write. */
+static int decide_linked(dw_engine *e, struct write_view *v, const struct write_request *r) {
+  struct conditional_writes *x = e->conditional_writes;
+  const dw_batch decided = x->out;
+  struct merge_local_write w = {.increments = (const struct wal_added *)(void *)x->increments.data,
+                                .increments_n = x->increments.len / sizeof(struct wal_added)};
+  size_t own_n = 0;
+  int rc = v->drop || !r->ops ? DW_OK : own_body(e, r, &w.own.body, &own_n);
+  w.own.body_bytes = (uint32_t)own_n;
+  if (decided.ops)
+    w.decided =
+        (struct wal_commit){decided.ops, decided.body.data + decided.ext_bytes,
+                            (uint32_t)decided.body.len - decided.ext_bytes, decided.body.data, decided.ext_bytes};
+  if (rc ||
+      !(merge_touches(e->merge, w.own.body, own_n) || merge_touches(e->merge, w.decided.body, w.decided.body_bytes)))
+    return rc;
+  recent_writes_destroy(v->own_writes);
+  v->own_writes = NULL;
+  v->own_writes_bytes = x->records.len = 0;
+  x->out = (dw_batch){.body = x->records, .tag = decided.tag};
+  rc = merge_local_write(e->merge, v, &w, &x->out);
+  x->records = x->out.body;
+  x->out = decided;
+  return rc || !x->records.len ? rc : add_records(&x->out, &w.decided, &x->records);
+}
+
 /* Runs the decide function. After DW_OK, the request must be logged unless *ends is true. */
 static int decide(dw_engine *e, struct write_view *v, struct write_request *r, bool *ends) {
   struct conditional_writes *x = e->conditional_writes;
   dw_batch_clear(&x->out);
   x->out.tag = write_view_tag(v);
-  int rc = r->decide(r->plan, v, &x->out);
+  x->increments.len = 0;
+  const struct merge_log_flags *merging = merge_flags(e->merge);
+  int rc = merging->in_use ? merge_prepare(e->merge, v) : DW_OK;
+  if (rc == DW_OK && r->decide) rc = r->decide(r->plan, v, &x->out);
+  if (merging->in_use && !merging->internal && rc == DW_OK && !v->waits_for && !v->repeats) rc = decide_linked(e, v, r);
   *ends = false;
   if (v->waits_for || rc) return rc;
   if (v->repeats || !(x->out.ops || (r->ops && !v->drop))) {
@@ -625,8 +697,9 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
       request_list_push(&t->later, r);
       continue;
     }
-    if (r->decide && rc == DW_OK && !v.next_group) {
-      x->used_ns = t->now_ns;
+    if ((r->decide || merge_flags(e->merge)->in_use || (known && may_be_linked(e, t->applied.lsn))) && rc == DW_OK &&
+        !v.next_group) {
+      if (r->decide) x->used_ns = t->now_ns;
       rc = known ? dw_fail(known, "nothing was done: %s", why) : decide(e, &v, r, &ends);
       recent_writes_destroy(v.own_writes);
     }

@@ -82,6 +82,10 @@ void write_view_mark_retry(struct write_view *, dw_lsn);
 /* Call this at the end of a decide function that may be slow. If the group has taken too long, the writes after this
  * one move to the next group. */
 void write_view_end_group_if_slow(struct write_view *);
+/* Notes that operation `op` of `out` is an increment, so that a linked counter adds it up with those of other clusters.
+ * Call it in the order of the operations. Errors: DW_NO_MEMORY. */
+int write_view_note_increment(struct write_view *, uint32_t op, int64_t delta);
+dw_engine *write_view_engine(const struct write_view *);
 /* Discards the write's own operations. */
 void write_view_drop_batch(struct write_view *);
 /* Returns the write's own operations (wal/format.h), to inspect them or to interleave them with others. They are

@@ -85,7 +85,7 @@ static int change(struct write_view *v, dw_batch *out, uint8_t ns, const void *k
   rc = value_needs_head(&s.head) ? batch_put_head(out, write_view_tag(v), ns, key, klen, &s.head, text, n)
                                  : batch_put_in(out, ns, key, klen, text, n);
   if (rc == DW_OK) counter_record_delta(notes, out->ops - 1, delta);
-  return rc;
+  return rc ? rc : write_view_note_increment(v, out->ops - 1, delta);
 }
 
 int counter_add(struct write_view *v, dw_batch *out, uint8_t ns, const void *key, size_t klen, int64_t delta,

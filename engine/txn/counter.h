@@ -25,8 +25,8 @@ int counter_add(struct write_view *, dw_batch *out, uint8_t ns, const void *key,
  * it is not set. */
 int counter_reserve(struct write_view *, dw_batch *out, const void *key, size_t klen, int64_t amount, int64_t *left,
                     struct counter_deltas *);
-/* Records that operation `op` of `out` is an increment, for callers that put the sum themselves. Increments beyond
- * DW_MAX_ADDS are not recorded. */
+/* Records that operation `op` of `out` is an increment, for callers that put the sum themselves. The extension has room
+ * for DW_MAX_ADDS, and only describes the commit. Merging uses write_view_note_increment, which has no limit. */
 void counter_record_delta(struct counter_deltas *, uint32_t op, int64_t delta);
 /* Adds the recorded increments to the commit's extension. They refer to operations of `out` by index, so the write
  * must have no other operations; see write_view_batch and write_view_drop_batch. */

@@ -35,6 +35,7 @@ enum {
   DW_CONFLICT,
   DW_BAD_KEY = 35,
   DW_WRONG_TYPE = 32,
+  DW_NOT_HOME = 33,
   DW_OVERLOADED = 34
 };
 #endif

@@ -7,6 +7,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
+#include "engine/merge/merge.h"
 #include "engine/txn/counter.h"
 #include "replication/server/config/event_classes.h"
 #include "replication/server/resp/acl_check.h"
@@ -149,8 +150,9 @@ static int add_to_batch(struct key_command *e, const struct overlay_entry *v) {
   if (rc == DW_OK)
     rc = value_needs_head(&head) ? batch_put_head(e->out, e->out->tag, ns, v->key, v->klen, &head, v->val, v->vlen)
                                  : batch_put_in(e->out, ns, v->key, v->klen, v->val, v->vlen);
-  if (rc == DW_OK && v->is_increment && e->sums) counter_record_delta(e->sums, dw_batch_count(e->out) - 1, v->delta);
-  return rc;
+  if (rc || !v->is_increment || !e->sums) return rc;
+  counter_record_delta(e->sums, dw_batch_count(e->out) - 1, v->delta);
+  return write_view_note_increment(e->log, dw_batch_count(e->out) - 1, v->delta);
 }
 
 static int add_buffered_values(struct key_command *e) {
@@ -183,7 +185,8 @@ static int put(struct key_command *e, struct overlay_entry *v, bool copy) {
   if (rc) return rc;
   v->db = e->db;
   if (!v->val) v->val = (const uint8_t *)"";
-  if (!buffers_puts(e)) return add_to_batch(e, v);
+  /* Each write to a linked key is logged, so that an increment stays one if another command follows it. */
+  if (!buffers_puts(e) || (e->log && merge_links_key(e->log, v->key, v->klen))) return add_to_batch(e, v);
   rc = overlay_set(&e->over, v, copy || e->script);
   return rc ? rc : check_batch_size(e);
 }

@@ -1,0 +1,78 @@
+/* Multi-primary: the cluster's name, the merge rules and the conflict log. The conventions of dabbawal.h apply. Links
+ * are in dabbawal_links.h. Any thread may call these functions. Those that write block like dw_write, and also return
+ * its errors. The first write enables the feature "multi-primary", and returns DW_UNSUPPORTED until all nodes have it.
+ */
+#ifndef DABBAWAL_MERGE_H
+#define DABBAWAL_MERGE_H
+
+#include "dabbawal_collections.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+#define DW_CLUSTER_NAME_BYTES 64u /* with the terminator */
+#define DW_MAX_MERGE_RULES 256u
+#define DW_MAX_CONFLICTS 10000u /* beyond either limit, the oldest conflicts are dropped */
+#define DW_MAX_CONFLICT_BYTES (256u << 20)
+/* Tombstones wait this long for a cluster that is away. After that, the cluster must rejoin by snapshot. */
+#define DW_MAX_ABSENCE_MS (7ull * 24 * 3600 * 1000)
+
+/* Names the cluster. A name has 1 to 63 letters, digits, '-', '_' or '.', and must differ from those of all linked
+ * clusters. The default is the first 16 digits of the cluster id. Errors: DW_INVALID, also once a prefix is linked. */
+DW_API int dw_merge_set_name(dw_engine *, const char *name);
+
+enum { DW_MERGE_FORCE = 1 }; /* moves a home without its consent. Writes that only the old home has may then conflict */
+
+/* Sets the rule for the keys that begin with the prefix, in all databases. The longest prefix applies, and only to
+ * linked keys. `rule` is "lww", "prefer:CLUSTER", "home:CLUSTER", "counter", "set", "hash", "bounded" or
+ * "script:CLUSTER". Set the same rules in all clusters. To move a home, set the new rule in the current home only; the
+ * links pass it on. Errors: DW_INVALID (also if linked keys exist whose records the new rule cannot use), DW_NOT_HOME.
+ */
+DW_API int dw_merge_set_rule(dw_engine *, const void *prefix, size_t prefix_len, const char *rule, unsigned flags);
+
+typedef struct {
+  dw_bytes prefix;
+  const char *rule;
+  uint64_t version; /* 1 for the prefix's first rule; each change adds 1 */
+} dw_merge_rule;
+/* Calls `fn` for each rule, in the order of the prefixes. The rule is borrowed for the call. If `fn` returns anything
+ * but DW_OK, the listing ends with that result. */
+DW_API int dw_merge_rules(dw_engine *, int (*fn)(void *arg, const dw_merge_rule *), void *arg);
+
+typedef struct {
+  char name[DW_CLUSTER_NAME_BYTES];
+  uint64_t rules, linked_prefixes;
+  uint64_t pending_prefixes;          /* linked prefixes whose existing keys are still getting their merge records */
+  uint64_t clusters;                  /* the other clusters that this one has heard of */
+  uint64_t conflicts, conflict_bytes; /* in the conflict log now */
+  uint64_t conflicts_total;           /* ever logged */
+  uint64_t reserved[8];
+} dw_merge_status;
+DW_API int dw_merge_get_status(dw_engine *, dw_merge_status *); /* on any node */
+
+/* A value that lost to a concurrent write. */
+typedef struct {
+  uint64_t id;      /* from 1, in the order of logging; each cluster has its own log */
+  uint64_t time_ms; /* when it was logged. All times count from the Unix epoch */
+  unsigned database;
+  int has_field; /* the conflict is about one field of a hash */
+  dw_bytes key, field, value;
+  uint64_t deadline_ms;           /* the value's expiry time, or 0 */
+  uint64_t written_ms, winner_ms; /* the hybrid times of the two writes */
+  const char *cluster, *winner;   /* the clusters that wrote them */
+  int winner_deleted;             /* the winning write was a delete */
+} dw_conflict;
+typedef int (*dw_conflict_fn)(void *arg, const dw_conflict *);
+/* Calls `fn` for up to `limit` conflicts whose ids are at least `from_id`, oldest first, like dw_merge_rules. */
+DW_API int dw_conflicts_list(dw_engine *, uint64_t from_id, size_t limit, dw_conflict_fn fn, void *arg);
+DW_API int dw_conflict_get(dw_engine *, uint64_t id, dw_conflict_fn fn, void *arg); /* Errors: DW_NOT_FOUND */
+/* Writes the losing value again, as an ordinary write without an expiry time if that has passed. The options and `lsn`
+ * may be NULL. Errors: DW_NOT_FOUND, DW_NOT_HOME. */
+DW_API int dw_conflict_restore(dw_engine *, const dw_write_options *, uint64_t id, dw_lsn *lsn);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

@@ -1,0 +1,165 @@
+/* The conflict log, in NS_CONFLICTS.
+ *
+ *   "n"           -> dropped:u64 last:u64 bytes:u64
+ *   "c" id:u64be  -> time_ms written_ms winner_ms deadline_ms cluster winner winner_deleted record_key value
+ *
+ * The record key has a varint length, and the numbers of a conflict are varints. */
+#include "engine/collections/map.h"
+#include "engine/collections/records.h"
+#include "engine/commit/batch_v2.h"
+#include "engine/core/cancel_guard.h"
+#include "engine/expiry/ttl.h"
+#include "engine/merge/state.h"
+
+#define ID_KEY_BYTES 9u
+#define TOTALS_BYTES 24u
+static const uint8_t TOTALS_KEY = 'n';
+
+static struct slice id_key(uint64_t id, uint8_t key[ID_KEY_BYTES]) {
+  key[0] = 'c';
+  put_big_endian(key + 1, id, 8);
+  return (struct slice){key, ID_KEY_BYTES};
+}
+
+int merge_conflict_totals(const struct keyspace *k, struct conflict_totals *t) {
+  struct value_head head;
+  struct buf b = {0};
+  const int rc = keyspace_get(k, NS_CONFLICTS, (struct slice){&TOTALS_KEY, 1}, &head, &b);
+  *t = (struct conflict_totals){0};
+  if (rc == DW_OK && b.len >= TOTALS_BYTES)
+    *t = (struct conflict_totals){get_u64(b.data), get_u64(b.data + 8), get_u64(b.data + 16)};
+  buf_free(&b);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+/* ---- logging --------------------------------------------------------------------------------------- */
+
+static int subtract_size(void *arg, const struct value_head *head, const char *val, size_t n) {
+  struct conflict_totals *t = arg;
+  (void)head, (void)val;
+  t->bytes -= least(t->bytes, n);
+  return DW_OK;
+}
+
+static int drop_oldest(struct write_view *v, dw_batch *out, struct conflict_totals *t) {
+  uint8_t key[ID_KEY_BYTES];
+  id_key(++t->dropped, key);
+  const int rc = write_view_get(v, NS_CONFLICTS, key, sizeof key, subtract_size, t);
+  return rc && rc != DW_NOT_FOUND ? rc : batch_delete_in(out, NS_CONFLICTS, key, sizeof key);
+}
+
+int merge_log_conflict(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_entry *loser,
+                       const struct merge_entry *winner) {
+  const uint64_t numbers[] = {
+      write_view_now_ms(v),  hybrid_time_ms(loser->time), hybrid_time_ms(winner->time),    loser->deadline_ms,
+      loser->origin.cluster, winner->origin.cluster,      winner->kind == MERGE_TOMBSTONE, m->record_key.len};
+  uint8_t key[ID_KEY_BYTES], head[8 * VARINT64_BYTES], totals[TOTALS_BYTES];
+  struct conflict_totals t;
+  size_t n = 0;
+  for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) n += varint64_put(head + n, numbers[i]);
+  const struct slice parts[] = {{head, n}, buf_slice(&m->record_key), {loser->value, loser->vlen}};
+  m->encoded.len = 0;
+  int rc = merge_conflict_totals(&(struct keyspace){.log = v}, &t);
+  if (rc == DW_OK) rc = buf_splice(&m->encoded, 0, 0, parts, 3);
+  t.bytes += m->encoded.len;
+  while (rc == DW_OK && t.dropped < t.last &&
+         (t.last - t.dropped >= DW_MAX_CONFLICTS || t.bytes > DW_MAX_CONFLICT_BYTES))
+    rc = drop_oldest(v, out, &t);
+  id_key(++t.last, key);
+  put_u64(totals, t.dropped);
+  put_u64(totals + 8, t.last);
+  put_u64(totals + 16, t.bytes);
+  if (rc == DW_OK) rc = batch_put_in(out, NS_CONFLICTS, key, sizeof key, m->encoded.data, m->encoded.len);
+  return rc ? rc : batch_put_in(out, NS_CONFLICTS, &TOTALS_KEY, 1, totals, sizeof totals);
+}
+
+/* ---- reading --------------------------------------------------------------------------------------- */
+
+static int report(const struct merge_state *s, uint64_t id, struct slice in, dw_conflict_fn fn, void *arg) {
+  dw_conflict c = {.id = id};
+  uint64_t cluster, winner, deleted;
+  struct slice record_key;
+  struct merge_key k;
+  if (!take_varint(&in, &c.time_ms) || !take_varint(&in, &c.written_ms) || !take_varint(&in, &c.winner_ms) ||
+      !take_varint(&in, &c.deadline_ms) || !take_varint(&in, &cluster) || !take_varint(&in, &winner) ||
+      !take_varint(&in, &deleted) || !take_bytes(&in, &record_key) || !merge_key_parse(record_key, &k))
+    return dw_fail(DW_CORRUPT, "conflict %llu in the conflict log is damaged", (unsigned long long)id);
+  const struct merge_text names[] = {merge_cluster_name(s, cluster), merge_cluster_name(s, winner)};
+  c.database = k.database;
+  c.has_field = k.has_field;
+  c.key = (dw_bytes){k.key.data, k.key.n};
+  c.field = (dw_bytes){k.field.data, k.field.n};
+  c.value = (dw_bytes){in.data, in.n};
+  c.cluster = names[0].text;
+  c.winner = names[1].text;
+  c.winner_deleted = deleted != 0;
+  return fn(arg, &c);
+}
+
+static int list(dw_engine *e, uint64_t from_id, size_t limit, bool exact, dw_conflict_fn fn, void *arg) {
+  struct keyspace k = {0};
+  struct merge_state s = {0};
+  struct conflict_totals t = {0};
+  struct value_head head;
+  struct buf value = {0};
+  uint8_t key[ID_KEY_BYTES];
+  if (!e || !fn) return dw_fail_null("dw_conflicts_list", e ? "the callback" : "the engine");
+  int rc = dw_snapshot_create(e, NULL, &k.snapshot);
+  if (rc == DW_OK) rc = merge_state_read(e, &k, &s);
+  if (rc == DW_OK) rc = merge_conflict_totals(&k, &t);
+  if (rc == DW_OK && exact && (from_id <= t.dropped || from_id > t.last))
+    rc = dw_fail(DW_NOT_FOUND, "the conflict log has no conflict %llu", (unsigned long long)from_id);
+  for (uint64_t id = greatest(from_id, t.dropped + 1); rc == DW_OK && id <= t.last && limit--; id++) {
+    rc = keyspace_get(&k, NS_CONFLICTS, id_key(id, key), &head, &value);
+    if (rc == DW_OK) rc = report(&s, id, buf_slice(&value), fn, arg);
+  }
+  buf_free(&value);
+  merge_state_free(&s);
+  dw_snapshot_destroy(k.snapshot);
+  return rc;
+}
+
+int dw_conflicts_list(dw_engine *e, uint64_t from_id, size_t limit, dw_conflict_fn fn, void *arg) {
+  CANCEL_GUARD;
+  return list(e, from_id, limit, false, fn, arg);
+}
+
+int dw_conflict_get(dw_engine *e, uint64_t id, dw_conflict_fn fn, void *arg) {
+  CANCEL_GUARD;
+  return list(e, id, 1, true, fn, arg);
+}
+
+/* ---- restoring ------------------------------------------------------------------------------------- */
+
+struct restore {
+  dw_engine *engine;
+  const dw_write_options *options;
+  const dw_conflict *conflict;
+  dw_lsn *lsn;
+};
+
+static int decide_restore(void *arg, struct write_view *v, dw_batch *out) {
+  const dw_conflict *c = ((const struct restore *)arg)->conflict;
+  const struct merge_key k = {c->database, slice_of_bytes(c->key), slice_of_bytes(c->field), c->has_field != 0};
+  const struct merge_visible value = {.exists = true,
+                                      .value = c->value.data,
+                                      .vlen = c->value.size,
+                                      .deadline_ms = c->deadline_ms > write_view_now_ms(v) ? c->deadline_ms : 0};
+  return merge_key_show(v, out, &k, (struct merge_rule){c->has_field ? MERGE_HASH : MERGE_LWW, 0}, &value);
+}
+
+static int restore(void *arg, const dw_conflict *c) {
+  struct restore *r = arg;
+  r->conflict = c;
+  return conditional_write(r->engine, r->options, NULL, &(struct conditional_write){decide_restore, r}, r->lsn);
+}
+
+int dw_conflict_restore(dw_engine *e, const dw_write_options *options, uint64_t id, dw_lsn *lsn) {
+  CANCEL_GUARD;
+  if (lsn) *lsn = 0;
+  if (!e) return dw_fail_null("dw_conflict_restore", "the engine");
+  const unsigned call = engine_call_begin(e);
+  const int rc = list(e, id, 1, true, restore, &(struct restore){e, options, NULL, lsn});
+  engine_call_end(e, call);
+  return rc;
+}

@@ -1,0 +1,297 @@
+/* See exchange.h. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/core/internal.h"
+#include "engine/merge/state.h"
+
+#define ORIGIN_BYTES 16u
+
+/* ---- summaries ------------------------------------------------------------------------------------- */
+
+static struct merge_row name_row(const struct merge_state *s) {
+  struct merge_row r = {.kind = ROW_NAME, .holder = s->cluster, .number = 1};
+  memcpy(r.name, s->name, sizeof r.name);
+  return r;
+}
+
+static int encode_within(const struct merge_row *r, struct slice prefix, struct buf *out) {
+  if (slice_begins(row_prefix(r), prefix)) return merge_row_encode(r, out);
+  if (!slice_begins(prefix, row_prefix(r))) return DW_OK;
+  struct merge_row narrowed = *r;
+  narrowed.prefix_n = (uint8_t)prefix.n;
+  memcpy(narrowed.prefix, prefix.data, prefix.n);
+  return merge_row_encode(&narrowed, out);
+}
+
+/* A home that moves travels with the progress, so the new home has all of the old one's writes when it learns of it. */
+static int summarize_prefix(const struct merge_state *s, struct slice prefix, struct merge_summary *out) {
+  const struct merge_row *outer = merge_rows_match(&s->settings, ROW_RULE, prefix);
+  int rc = DW_OK;
+  EACH_ROW(r, &s->settings, ROW_RULE) {
+    const bool inside = slice_begins(row_prefix(r), prefix);
+    if (rc == DW_OK && (inside || r == outer)) rc = merge_row_encode(r, &out->rules);
+    if (rc == DW_OK && inside && r->rule.kind == MERGE_HOME) rc = merge_row_encode(r, &out->progress);
+  }
+  EACH_ROW(r, &s->progress, ROW_SEEN)
+  if (rc == DW_OK) rc = encode_within(r, prefix, &out->progress);
+  return rc;
+}
+
+static int not_ready(dw_engine *e, const struct merge_state *s, struct slice prefix) {
+  char why[sizeof e->merge->blocked];
+  pthread_mutex_lock(&e->mu);
+  memcpy(why, e->merge->blocked, sizeof why);
+  pthread_mutex_unlock(&e->mu);
+  return dw_fail(DW_NOT_FOUND, "the cluster %s is still preparing the existing keys of the prefix \"%s\"%s%s", s->name,
+                 merge_printable(prefix).text, *why ? ", and cannot continue: " : "", why);
+}
+
+static int summarize(dw_engine *e, const struct merge_state *s, struct merge_prefixes p, struct merge_summary *out) {
+  const struct merge_origin origin = merge_origin_of(e, s->cluster, 0);
+  const struct merge_row own = name_row(s);
+  uint8_t bytes[ORIGIN_BYTES];
+  put_u64(bytes, origin.cluster);
+  put_u64(bytes + 8, origin.id);
+  memcpy(out->name, s->name, sizeof out->name);
+  out->origin.len = out->rules.len = out->progress.len = 0;
+  int rc = buf_append(&out->origin, bytes, sizeof bytes);
+  if (rc == DW_OK) rc = merge_row_encode(&own, &out->progress);
+  EACH_ROW(r, &s->progress, ROW_NAME)
+  if (rc == DW_OK) rc = merge_row_encode(r, &out->progress);
+  for (size_t i = 0; rc == DW_OK && i < p.count; i++) {
+    const struct slice prefix = slice_of_bytes(p.at[i]);
+    rc = merge_rows_ready(&s->settings, prefix) ? summarize_prefix(s, prefix, out) : not_ready(e, s, prefix);
+  }
+  return rc;
+}
+
+int merge_summary_read(dw_engine *e, dw_snapshot *snapshot, struct merge_prefixes p, struct merge_summary *out) {
+  struct merge_state s = {0};
+  int rc = merge_state_read(e, &(struct keyspace){.snapshot = snapshot}, &s);
+  if (rc == DW_OK) rc = summarize(e, &s, p, out);
+  merge_state_free(&s);
+  return rc;
+}
+
+void merge_summary_free(struct merge_summary *s) {
+  buf_free(&s->origin);
+  buf_free(&s->rules);
+  buf_free(&s->progress);
+}
+
+/* Two homes with different versions agree, because the link delivers the move. */
+static bool rules_agree(const struct merge_row *a, const struct merge_row *b) {
+  if (!a || !b) return (a ? a : b)->rule.kind == MERGE_LWW;
+  if (a->rule.kind != b->rule.kind) return false;
+  return a->rule.cluster == b->rule.cluster ||
+         (a->rule.kind == MERGE_HOME && a->number != b->number && a->prefix_n == b->prefix_n);
+}
+
+static int compare_one_way(const char *name, const struct merge_rows *rules, const char *other_name,
+                           const struct merge_rows *others) {
+  EACH_ROW(r, rules, ROW_RULE) {
+    const struct merge_row *other = merge_rows_match(others, ROW_RULE, row_prefix(r));
+    if (!rules_agree(r, other))
+      return dw_fail(DW_CONFLICT,
+                     "the merge rules for the prefix \"%s\" differ: %s has %s (version %" PRIu64 "), but %s has %s "
+                     "(version %" PRIu64 "). Set the same rule in both with `dabbawal merge set`",
+                     merge_printable(row_prefix(r)).text, name, merge_rule_text(r).text, r->number, other_name,
+                     merge_rule_text(other).text, other ? other->number : 0);
+  }
+  return DW_OK;
+}
+
+int merge_rules_compare(const char *name, dw_bytes rules, const char *other_name, dw_bytes other_rules) {
+  struct merge_rows a = {0}, b = {0};
+  if (strcmp(name, other_name) == 0)
+    return dw_fail(DW_CONFLICT, "both clusters are named %s, but linked clusters need different names", name);
+  int rc = merge_rows_decode(&a, slice_of_bytes(rules));
+  if (rc == DW_OK) rc = merge_rows_decode(&b, slice_of_bytes(other_rules));
+  if (rc == DW_OK) rc = compare_one_way(name, &a, other_name, &b);
+  if (rc == DW_OK) rc = compare_one_way(other_name, &b, name, &a);
+  merge_rows_free(&a);
+  merge_rows_free(&b);
+  return rc;
+}
+
+/* ---- what a cluster has ---------------------------------------------------------------------------- */
+
+struct holdings {
+  const struct merge_rows *rows;
+  struct merge_origin current; /* the cluster has all of this origin's writes */
+  struct slice key;
+};
+
+static dw_lsn held(void *arg, struct merge_origin origin) {
+  const struct holdings *h = arg;
+  return merge_origin_compare(origin, h->current) ? merge_rows_seen(h->rows, h->current.cluster, h->key, origin)
+                                                  : UINT64_MAX;
+}
+
+struct merge_filter {
+  struct merge_rows rows;
+  struct merge_origin origin;
+  struct merge_record record;
+};
+
+static uint64_t sender_of(const struct merge_rows *rows) {
+  EACH_ROW(r, rows, ROW_NAME)
+  if (r->number) return r->holder;
+  return 0;
+}
+
+int merge_filter_create(dw_bytes origin, dw_bytes progress, struct merge_filter **out) {
+  struct merge_filter *f = calloc(1, sizeof *f);
+  *out = NULL;
+  if (!f) return dw_fail_nomem(sizeof *f);
+  const int rc = merge_rows_decode(&f->rows, slice_of_bytes(progress));
+  f->origin.cluster = sender_of(&f->rows);
+  if (origin.size == ORIGIN_BYTES)
+    f->origin = (struct merge_origin){get_u64(origin.data), get_u64((const uint8_t *)origin.data + 8)};
+  if (rc)
+    merge_filter_destroy(f);
+  else
+    *out = f;
+  return rc;
+}
+
+void merge_filter_destroy(struct merge_filter *f) {
+  if (!f) return;
+  merge_rows_free(&f->rows);
+  merge_record_free(&f->record);
+  free(f);
+}
+
+bool merge_filter_needs(struct merge_filter *f, struct slice key, dw_bytes record) {
+  return merge_record_decode(&f->record, record.data, record.size) != DW_OK ||
+         !merge_record_covered(&f->record, held, &(struct holdings){&f->rows, f->origin, key});
+}
+
+/* ---- merging --------------------------------------------------------------------------------------- */
+
+int merge_link_prefixes(struct write_view *v, dw_batch *out, struct merge_prefixes p) {
+  struct merge *m;
+  int rc = merge_begin(v, &m);
+  struct merge_rows *settings = &m->state.settings;
+  const size_t before = settings->count;
+  for (size_t i = 0; rc == DW_OK && i < p.count; i++) {
+    if (merge_rows_match(settings, ROW_LINKED, slice_of_bytes(p.at[i]))) continue;
+    const struct merge_row linked = merge_row_of(ROW_LINKED, slice_of_bytes(p.at[i]));
+    m->flags.loaded = false;
+    rc = merge_rows_add(settings, &linked);
+  }
+  if (rc || settings->count == before) return rc;
+  const struct merge_row name = name_row(&m->state); /* a restore may change the id from which the default comes */
+  if (!merge_rows_match(settings, ROW_NAME, (struct slice){0})) rc = merge_rows_add(settings, &name);
+  return rc ? rc : merge_save_settings(m, v, out);
+}
+
+static int load_incoming(struct write_view *v, dw_bytes record_key, struct merge **m, struct merge_key *k) {
+  const int rc = merge_begin(v, m);
+  if (rc) return rc;
+  if (!merge_key_parse(slice_of_bytes(record_key), k))
+    return dw_fail(DW_CORRUPT, "the key of a merge record is damaged");
+  if (!merge_rows_ready(&(*m)->state.settings, k->key))
+    return dw_fail(DW_STALE, "cannot merge the key \"%s\" yet: its prefix is not ready", merge_printable(k->key).text);
+  if (k->has_field != (merge_rule_type(merge_rule_of(&(*m)->state, k->key)) != VALUE_BYTES))
+    return dw_fail(DW_CONFLICT, "cannot merge the key \"%s\": it was written under another merge rule",
+                   merge_printable(k->key).text);
+  return merge_key_load(*m, v, k);
+}
+
+static bool same_value(const struct merge_visible *a, const struct merge_visible *b) {
+  if (!a->exists || !b->exists) return a->exists == b->exists;
+  return a->deadline_ms == b->deadline_ms &&
+         slice_equal((struct slice){a->value, a->vlen}, (struct slice){b->value, b->vlen});
+}
+
+/* Replaces the loaded record with `joined`. */
+static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
+  const struct merge_rule rule = merge_rule_of(&m->state, k->key);
+  const struct merge_entry *loser;
+  struct merge_visible before, after;
+  merge_visible(&m->record, &rule, &before);
+  merge_visible(&m->joined, &rule, &after);
+  int rc = same_value(&before, &after) ? DW_OK : merge_key_show(v, out, k, rule, &after);
+  for (uint32_t at = 0; rc == DW_OK && (loser = merge_next_new_loser(&m->record, &m->joined, &rule, &at));)
+    rc = merge_log_conflict(m, v, out, loser, merge_winner(&m->joined, &rule));
+  return rc ? rc : merge_key_store(m, out, &m->joined);
+}
+
+int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_bytes record) {
+  struct merge *m;
+  struct merge_key k;
+  bool changed = false;
+  int rc = load_incoming(v, record_key, &m, &k);
+  if (rc == DW_OK) rc = merge_record_decode(&m->incoming, record.data, record.size);
+  if (rc) return rc;
+  hybrid_clock_observe(&m->clock, merge_record_time(&m->incoming));
+  merge_record_remove_dropped(&m->incoming, &m->record, held, &(struct holdings){&m->state.progress, m->origin, k.key});
+  rc = merge_join(&m->joined, &m->record, &m->incoming, &changed);
+  return rc || !changed ? rc : store_joined(m, v, out, &k);
+}
+
+int merge_incoming_absent(struct write_view *v, dw_batch *out, dw_bytes record_key, const struct merge_filter *source) {
+  struct merge *m;
+  struct merge_key k;
+  int rc = load_incoming(v, record_key, &m, &k);
+  if (rc == DW_OK) rc = merge_record_decode(&m->joined, m->stored.data, m->stored.len);
+  if (rc || !m->stored.len) return rc;
+  struct holdings seen = {&source->rows, {source->origin.cluster, 0}, k.key};
+  merge_record_clear(&m->incoming);
+  merge_record_remove_dropped(&m->joined, &m->incoming, held, &seen);
+  m->encoded.len = 0;
+  if ((rc = merge_record_encode(&m->joined, NULL, &m->encoded))) return rc;
+  return slice_equal(buf_slice(&m->encoded), buf_slice(&m->stored)) ? DW_OK : store_joined(m, v, out, &k);
+}
+
+/* ---- progress -------------------------------------------------------------------------------------- */
+
+static int learn_name(struct merge_state *s, struct merge_row name, bool *changed) {
+  if (name.holder == s->cluster) return DW_OK;
+  EACH_ROW(r, &s->progress, ROW_NAME)
+  if (r->holder == name.holder) return DW_OK;
+  name.number = 0;
+  *changed = true;
+  return merge_rows_add(&s->progress, &name);
+}
+
+/* What another cluster says about this one may be from a history that this one has lost. */
+static int learn_seen(struct merge_state *s, struct merge_row seen, uint64_t sender, bool *changed) {
+  if (seen.holder == s->cluster) return DW_OK;
+  const int rc = merge_rows_raise(&s->progress, &seen, changed);
+  if (rc || seen.holder != sender) return rc;
+  seen.holder = s->cluster;
+  return merge_rows_raise(&s->progress, &seen, changed);
+}
+
+static void learn_home(struct merge_state *s, const struct merge_row *home, bool *moved) {
+  struct merge_row *own = merge_rows_match(&s->settings, ROW_RULE, row_prefix(home));
+  if (!own || own->prefix_n != home->prefix_n || own->rule.kind != MERGE_HOME || home->rule.kind != MERGE_HOME ||
+      own->number >= home->number)
+    return;
+  *own = *home;
+  *moved = true;
+}
+
+int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_prefixes p, dw_bytes progress) {
+  struct merge *m;
+  struct merge_rows rows = {0};
+  bool changed = false, moved = false;
+  int rc = merge_begin(v, &m);
+  if (rc == DW_OK) rc = merge_rows_decode(&rows, slice_of_bytes(progress));
+  const uint64_t sender = sender_of(&rows);
+  for (size_t i = 0; rc == DW_OK && i < rows.count; i++) {
+    const struct merge_row *r = &rows.at[i];
+    if (r->kind == ROW_NAME) rc = learn_name(&m->state, *r, &changed);
+    if (!merge_prefixes_match(p, row_prefix(r))) continue;
+    if (r->kind == ROW_SEEN) rc = learn_seen(&m->state, *r, sender, &changed);
+    if (r->kind == ROW_RULE) learn_home(&m->state, r, &moved);
+  }
+  merge_rows_free(&rows);
+  if (changed || moved) m->flags.loaded = false;
+  if (rc == DW_OK && moved) rc = merge_save_settings(m, v, out);
+  return rc || !changed ? rc : merge_save_progress(m, out);
+}

@@ -1,0 +1,74 @@
+/* What links need from the merge layer. The merge records are the keys and values of NS_MERGE_STATE, exactly as the log
+ * and snapshots have them. A link sends the puts and ignores the deletes, which are garbage collection. A change of
+ * NS_MERGE_RULES may have changed a rule. */
+#ifndef DW_ENGINE_MERGE_EXCHANGE_H
+#define DW_ENGINE_MERGE_EXCHANGE_H
+
+#include "dabbawal_merge.h"
+#include "engine/collections/collection.h"
+#include "engine/txn/conditional_write.h"
+
+/* Borrowed prefixes, which apply to all databases. The empty prefix includes all keys. */
+struct merge_prefixes {
+  const dw_bytes *at;
+  size_t count;
+};
+
+/* record key := database:u8 key field size:u16be      size is 0 for a string, or 1 plus the field's length
+ *
+ * So the records of a prefix are among those that begin with the database's number and the prefix. */
+struct merge_key {
+  unsigned database;
+  struct slice key, field;
+  bool has_field;
+};
+bool merge_key_parse(struct slice record_key, struct merge_key *); /* the key has no namespace byte */
+bool merge_prefixes_match(struct merge_prefixes, struct slice key);
+
+/* ---- what a cluster tells the other side ----------------------------------------------------------- */
+
+/* Zero-initialize it. */
+struct merge_summary {
+  char name[DW_CLUSTER_NAME_BYTES];
+  struct buf origin, rules, progress; /* `progress` does not change while all clusters are idle */
+};
+/* Replaces the summary with the cluster's state at the snapshot, within the prefixes. Returns DW_NOT_FOUND, with a
+ * message for the operator, unless the prefixes are linked and all of their keys have records. */
+int merge_summary_read(dw_engine *, dw_snapshot *, struct merge_prefixes, struct merge_summary *);
+void merge_summary_free(struct merge_summary *);
+/* Returns DW_CONFLICT, with a message that names both clusters, if their rules differ or their names are equal. */
+int merge_rules_compare(const char *name, dw_bytes rules, const char *other_name, dw_bytes other_rules);
+
+/* Tells which records a puller lacks, from the origin and the progress of its summary. Errors: DW_CORRUPT. */
+struct merge_filter;
+int merge_filter_create(dw_bytes origin, dw_bytes progress, struct merge_filter **);
+void merge_filter_destroy(struct merge_filter *);                                  /* accepts NULL */
+bool merge_filter_needs(struct merge_filter *, struct slice key, dw_bytes record); /* `key` is the user's key */
+
+/* ---- for decide functions -------------------------------------------------------------------------- */
+
+/* A write that calls these must not change users' keys in any other way. */
+
+/* The decide functions of dw_merge_set_name and dw_merge_set_rule, for callers that cannot block. They need format 2.
+ */
+struct merge_rule_change {
+  dw_bytes prefix; /* at most DW_MAX_PREFIX_BYTES */
+  const char *rule;
+  unsigned flags;
+};
+int merge_decide_name(void *name, struct write_view *, dw_batch *out);
+int merge_decide_rule(void *merge_rule_change, struct write_view *, dw_batch *out);
+
+/* Makes this cluster keep merge records for the prefixes. Adds nothing if it already does. */
+int merge_link_prefixes(struct write_view *, dw_batch *out, struct merge_prefixes);
+/* Joins another cluster's record. Adds nothing if this cluster has all of it. Returns DW_STALE while the key's prefix
+ * is not ready (merge_summary_read). */
+int merge_incoming(struct write_view *, dw_batch *out, dw_bytes record_key, dw_bytes record);
+/* For a key that has no record in the source's snapshot. Removes the local versions that the source, whose progress at
+ * the snapshot is given, has seen and deleted. */
+int merge_incoming_absent(struct write_view *, dw_batch *out, dw_bytes record_key, const struct merge_filter *source);
+/* Notes that this cluster has everything that the source had when its summary had this progress. Call it after the
+ * records. Adds nothing if that is known. */
+int merge_incoming_progress(struct write_view *, dw_batch *out, struct merge_prefixes, dw_bytes progress);
+
+#endif

@@ -1,0 +1,162 @@
+/* One merge record and the user's key that shows it (state.h). */
+#include "engine/collections/map.h"
+#include "engine/collections/records.h"
+#include "engine/commit/batch_v2.h"
+#include "engine/expiry/ttl.h"
+#include "engine/merge/state.h"
+#include "engine/txn/counter.h"
+
+#define KEY_AND_FIELD_BYTES 65000u
+
+struct merge_rule merge_rule_of(const struct merge_state *s, struct slice key) {
+  const struct merge_row *r = merge_rows_match(&s->settings, ROW_RULE, key);
+  return r ? r->rule : (struct merge_rule){MERGE_LWW, 0};
+}
+
+struct merge_writer merge_writer_of(struct merge *m, struct write_view *v) {
+  const uint64_t now_ms = write_view_now_ms(v);
+  m->wrote = true;
+  return (struct merge_writer){m->origin, write_view_lsn(v), hybrid_clock_next(&m->clock, now_ms), now_ms};
+}
+
+int merge_check_value(const struct merge_state *s, struct slice key, const struct value_head *head) {
+  const uint8_t type = merge_rule_type(merge_rule_of(s, key));
+  if (head->type == type && !(type && head->deadline_ms)) return DW_OK;
+  const struct merge_text rule = merge_rule_text(merge_rows_match(&s->settings, ROW_RULE, key));
+  if (head->type == type)
+    return dw_fail(DW_UNSUPPORTED, "the key \"%s\" is linked with the merge rule %s, which cannot merge an expiry time",
+                   merge_printable(key).text, rule.text);
+  return dw_fail(DW_UNSUPPORTED,
+                 "the key \"%s\" is linked with the merge rule %s, which can merge a %s but not a %s; use another "
+                 "prefix or another rule",
+                 merge_printable(key).text, rule.text, value_type_name(type), value_type_name(head->type));
+}
+
+/* ---- the record ------------------------------------------------------------------------------------ */
+
+int merge_key_load(struct merge *m, struct write_view *v, const struct merge_key *k) {
+  struct value_head head;
+  const size_t n = 1 + k->key.n + k->field.n + 2;
+  if (k->key.n + k->field.n > KEY_AND_FIELD_BYTES)
+    return dw_fail(DW_INVALID, "a linked key, together with its field or member, is limited to %u bytes",
+                   KEY_AND_FIELD_BYTES);
+  m->record_key.len = m->stored.len = 0;
+  int rc = buf_reserve(&m->record_key, n);
+  if (rc) return rc;
+  uint8_t *p = m->record_key.data;
+  p[0] = (uint8_t)k->database;
+  memcpy(p + 1, k->key.data, k->key.n);
+  if (k->field.n) memcpy(p + 1 + k->key.n, k->field.data, k->field.n);
+  put_big_endian(p + n - 2, k->has_field ? k->field.n + 1 : 0, 2);
+  m->record_key.len = n;
+  rc = keyspace_get(&(struct keyspace){.log = v}, NS_MERGE_STATE, buf_slice(&m->record_key), &head, &m->stored);
+  return rc && rc != DW_NOT_FOUND ? rc : merge_record_decode(&m->record, m->stored.data, m->stored.len);
+}
+
+int merge_key_store(struct merge *m, dw_batch *out, const struct merge_record *r) {
+  if (!r->entries_n && !r->sums_n) return batch_delete_in(out, NS_MERGE_STATE, m->record_key.data, m->record_key.len);
+  m->encoded.len = 0;
+  const int rc = merge_record_encode(r, NULL, &m->encoded);
+  if (rc) return rc;
+  return batch_put_in(out, NS_MERGE_STATE, m->record_key.data, m->record_key.len, m->encoded.data, m->encoded.len);
+}
+
+/* A cluster that still has a tombstone which was dropped here must see that this write came after it. */
+static int cover_dropped(struct merge *m, struct slice key) {
+  int rc = DW_OK;
+  EACH_ROW(r, &m->state.progress, ROW_DROPPED) {
+    const dw_lsn lsn = least(r->number, merge_rows_seen(&m->state.progress, m->state.cluster, key, r->origin));
+    if (rc == DW_OK && lsn) rc = merge_record_cover(&m->record, r->origin, lsn);
+  }
+  return rc;
+}
+
+int merge_key_update(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k,
+                     const struct merge_update *update) {
+  const struct merge_rule rule = merge_rule_of(&m->state, k->key);
+  const struct merge_writer writer = merge_writer_of(m, v);
+  int rc = m->stored.len ? DW_OK : cover_dropped(m, k->key);
+  if (rc == DW_OK) rc = merge_update(&m->record, &rule, &writer, update);
+  return rc ? rc : merge_key_store(m, out, &m->record);
+}
+
+/* ---- the user's key -------------------------------------------------------------------------------- */
+
+static int show_field(struct write_view *v, dw_batch *out, const struct merge_key *k, uint8_t type,
+                      const struct merge_visible *shown) {
+  const bool hash = type == VALUE_HASH;
+  struct collection c;
+  uint64_t removed = 0;
+  int rc = collection_open(&c, &(struct keyspace){.log = v, .out = out}, database_ns(k->database), k->key, type);
+  if (rc == DW_OK && shown->exists) {
+    rc = map_put(&c, k->field, (struct slice){shown->value, hash ? shown->vlen : 0}, NULL);
+    if (rc == DW_OK) rc = collection_save(&c, hash ? DID_HSET : DID_SADD);
+  } else if (rc == DW_OK) {
+    rc = map_remove(&c, k->field, &removed);
+    if (rc == DW_OK && removed) rc = collection_save(&c, hash ? DID_HDEL : DID_SREM);
+  }
+  collection_close(&c);
+  return rc;
+}
+
+static int see_reserved(void *arg, const struct value_head *head, const char *val, size_t n) {
+  (void)val, (void)n;
+  *(uint64_t *)arg = head->first_reserved;
+  return DW_OK;
+}
+
+int merge_key_show(struct write_view *v, dw_batch *out, const struct merge_key *k, struct merge_rule rule,
+                   const struct merge_visible *shown) {
+  const uint8_t ns = database_ns(k->database);
+  struct value_head head = {.deadline_ms = shown->deadline_ms};
+  int rc = DW_OK;
+  if (k->has_field) return show_field(v, out, k, merge_rule_type(rule), shown);
+  if (!shown->exists) return batch_delete_in(out, ns, k->key.data, k->key.n);
+  if (rule.kind == MERGE_COUNTER || rule.kind == MERGE_BOUNDED) /* local reservations outlive a merge */
+    rc = write_view_get(v, ns, k->key.data, k->key.n, see_reserved, &head.first_reserved);
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  if (!value_needs_head(&head)) return batch_put_in(out, ns, k->key.data, k->key.n, shown->value, shown->vlen);
+  rc = head.deadline_ms ? ttl_add_hint(v, out, ns, k->key.data) : DW_OK;
+  return rc ? rc : batch_put_head(out, write_view_tag(v), ns, k->key.data, k->key.n, &head, shown->value, shown->vlen);
+}
+
+/* ---- keys that existed before they were linked ----------------------------------------------------- */
+
+static int adopt_value(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k,
+                       struct slice value, uint64_t deadline_ms) {
+  struct merge_update u = {.kind = MERGE_PUT, .value = value.data, .vlen = value.n, .deadline_ms = deadline_ms};
+  const int rc = merge_key_load(m, v, k);
+  if (rc || m->stored.len) return rc;
+  if (merge_rule_of(&m->state, k->key).kind == MERGE_BOUNDED &&
+      counter_parse((const char *)value.data, value.n, &u.delta))
+    u.kind = MERGE_ADD;
+  return merge_key_update(m, v, out, k, &u);
+}
+
+static int adopt_fields(struct merge *m, struct write_view *v, dw_batch *out, struct merge_key k,
+                        const struct value_head *head, struct slice value) {
+  struct collection c;
+  struct map_entry entry;
+  collection_init(&c, &(struct keyspace){.log = v}, database_ns(k.database), k.key, head->type);
+  int rc = collection_load(&c, head, value);
+  k.has_field = true;
+  for (uint64_t slot = 0; rc == DW_OK && slot < c.count; slot++) {
+    if ((rc = map_at(&c, slot, &entry))) break;
+    k.field = entry.field;
+    rc = adopt_value(m, v, out, &k, entry.value, 0);
+  }
+  collection_close(&c);
+  return rc;
+}
+
+int merge_key_adopt(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
+  struct value_head head = {0};
+  struct buf value = {0};
+  int rc = keyspace_get(&(struct keyspace){.log = v}, database_ns(k->database), k->key, &head, &value);
+  if (rc == DW_OK) rc = merge_check_value(&m->state, k->key, &head);
+  if (rc == DW_OK)
+    rc = head.type ? adopt_fields(m, v, out, *k, &head, buf_slice(&value))
+                   : adopt_value(m, v, out, k, buf_slice(&value), head.deadline_ms);
+  buf_free(&value);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}

@@ -1,0 +1,164 @@
+/* The rows of the settings and the progress (state.h). Pure.
+ *
+ *   row := kind:u8 prefix name rule rule_cluster origin_cluster origin_id holder number
+ *
+ * The prefix and the name have a varint length, and the other fields are varints. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/merge/state.h"
+
+#define MAX_ROWS 65536u
+
+struct merge_row merge_row_of(uint8_t kind, struct slice prefix) {
+  struct merge_row r = {.kind = kind, .prefix_n = (uint8_t)prefix.n};
+  if (prefix.n) memcpy(r.prefix, prefix.data, r.prefix_n);
+  return r;
+}
+
+int merge_rows_add(struct merge_rows *rows, const struct merge_row *r) {
+  if (rows->count == MAX_ROWS)
+    return dw_fail(DW_INVALID, "the merge progress would exceed %u entries; link fewer prefixes", MAX_ROWS);
+  if (rows->count == rows->cap) {
+    const size_t cap = rows->cap ? 2 * rows->cap : 8;
+    struct merge_row *at = realloc(rows->at, cap * sizeof *at);
+    if (!at) return dw_fail_nomem(cap * sizeof *at);
+    rows->at = at, rows->cap = cap;
+  }
+  rows->at[rows->count++] = *r;
+  return DW_OK;
+}
+
+void merge_rows_free(struct merge_rows *rows) {
+  free(rows->at);
+  *rows = (struct merge_rows){0};
+}
+
+int merge_row_encode(const struct merge_row *r, struct buf *out) {
+  const uint64_t numbers[] = {r->rule.kind, r->rule.cluster, r->origin.cluster, r->origin.id, r->holder, r->number};
+  const size_t name_n = strlen(r->name);
+  const int rc = buf_reserve(out, sizeof *r + 8 * VARINT64_BYTES);
+  if (rc) return rc;
+  uint8_t *p = out->data + out->len;
+  *p++ = r->kind;
+  p += varint64_put(p, r->prefix_n);
+  p = (uint8_t *)memcpy(p, r->prefix, r->prefix_n) + r->prefix_n;
+  p += varint64_put(p, name_n);
+  p = (uint8_t *)memcpy(p, r->name, name_n) + name_n;
+  for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) p += varint64_put(p, numbers[i]);
+  out->len = (size_t)(p - out->data);
+  return DW_OK;
+}
+
+static bool take_row(struct slice *in, struct merge_row *r) {
+  struct slice prefix, name;
+  uint64_t kind, rule;
+  if (!take_varint(in, &kind) || kind > 127 || !take_bytes(in, &prefix) || prefix.n > DW_MAX_PREFIX_BYTES ||
+      !take_bytes(in, &name) || name.n >= DW_CLUSTER_NAME_BYTES || !take_varint(in, &rule) || rule > MERGE_SCRIPT)
+    return false;
+  *r = merge_row_of((uint8_t)kind, prefix);
+  memcpy(r->name, name.data, name.n);
+  r->rule.kind = (enum merge_rule_kind)rule;
+  return (!name.n || merge_name_valid(r->name)) && take_varint(in, &r->rule.cluster) &&
+         take_varint(in, &r->origin.cluster) && take_varint(in, &r->origin.id) && take_varint(in, &r->holder) &&
+         take_varint(in, &r->number);
+}
+
+int merge_rows_decode(struct merge_rows *rows, struct slice in) {
+  struct merge_row r;
+  int rc = DW_OK;
+  rows->count = 0;
+  while (rc == DW_OK && in.n)
+    rc = take_row(&in, &r) ? merge_rows_add(rows, &r) : dw_fail(DW_CORRUPT, "the merge rules or progress are damaged");
+  return rc;
+}
+
+struct merge_row *merge_rows_match(const struct merge_rows *rows, uint8_t kind, struct slice key) {
+  struct merge_row *best = NULL;
+  EACH_ROW(r, rows, kind)
+  if ((!best || r->prefix_n > best->prefix_n) && slice_begins(key, row_prefix(r))) best = r;
+  return best;
+}
+
+bool merge_rows_ready(const struct merge_rows *rows, struct slice prefix) {
+  EACH_ROW(r, rows, ROW_LINKED)
+  if (r->number && slice_begins(prefix, row_prefix(r))) return true;
+  return false;
+}
+
+static bool implies(const struct merge_row *a, const struct merge_row *b) {
+  return a->kind == b->kind && a->holder == b->holder && !merge_origin_compare(a->origin, b->origin) &&
+         a->number >= b->number && slice_begins(row_prefix(b), row_prefix(a));
+}
+
+int merge_rows_raise(struct merge_rows *rows, const struct merge_row *row, bool *changed) {
+  size_t kept = 0;
+  for (size_t i = 0; i < rows->count; i++)
+    if (implies(&rows->at[i], row)) return DW_OK;
+  for (size_t i = 0; i < rows->count; i++)
+    if (!implies(row, &rows->at[i]) && kept++ != i) rows->at[kept - 1] = rows->at[i];
+  rows->count = kept;
+  *changed = true;
+  return merge_rows_add(rows, row);
+}
+
+dw_lsn merge_rows_seen(const struct merge_rows *rows, uint64_t holder, struct slice key, struct merge_origin origin) {
+  dw_lsn lsn = 0;
+  EACH_ROW(r, rows, ROW_SEEN)
+  if (r->holder == holder && !merge_origin_compare(r->origin, origin) && slice_begins(key, row_prefix(r)))
+    lsn = greatest(lsn, r->number);
+  return lsn;
+}
+
+/* ---- text ------------------------------------------------------------------------------------------ */
+
+static const char *const rule_names[] = {"lww", "prefer:", "home:", "counter", "set", "hash", "bounded", "script:"};
+
+bool merge_name_valid(const char *name) {
+  const size_t n = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.");
+  return n && n < DW_CLUSTER_NAME_BYTES && !name[n];
+}
+
+int merge_rule_parse(const char *text, struct merge_row *r) {
+  for (unsigned kind = 0; kind <= MERGE_SCRIPT; kind++) {
+    const size_t n = strlen(rule_names[kind]);
+    const bool names_cluster = rule_names[kind][n - 1] == ':';
+    if (strncmp(text, rule_names[kind], n) != 0 || (names_cluster ? !merge_name_valid(text + n) : text[n] != 0))
+      continue;
+    snprintf(r->name, sizeof r->name, "%s", text + n);
+    r->rule = (struct merge_rule){kind, names_cluster ? merge_cluster_id(r->name, strlen(r->name)) : 0};
+    return DW_OK;
+  }
+  return dw_fail(DW_INVALID, "unknown merge rule: use lww, prefer:CLUSTER, home:CLUSTER, counter, set, hash, bounded "
+                             "or script:CLUSTER");
+}
+
+struct merge_text merge_rule_text(const struct merge_row *r) {
+  struct merge_text t;
+  snprintf(t.text, sizeof t.text, "%s%s", rule_names[r ? r->rule.kind : MERGE_LWW], r ? r->name : "");
+  return t;
+}
+
+struct merge_text merge_printable(struct slice s) {
+  struct merge_text t = {{0}};
+  for (size_t i = 0; i < s.n && i < sizeof t.text - 1; i++)
+    t.text[i] = (char)(s.data[i] >= ' ' && s.data[i] <= '~' ? s.data[i] : '?');
+  return t;
+}
+
+/* ---- keys ------------------------------------------------------------------------------------------ */
+
+bool merge_key_parse(struct slice s, struct merge_key *k) {
+  if (s.n < 4 || s.data[0] >= DATABASES) return false;
+  const size_t size = get_big_endian(s.data + s.n - 2, 2), field_n = size ? size - 1 : 0;
+  if (field_n + 4 > s.n) return false;
+  const size_t key_n = s.n - 3 - field_n;
+  *k = (struct merge_key){s.data[0], {s.data + 1, key_n}, {s.data + 1 + key_n, field_n}, size != 0};
+  return true;
+}
+
+bool merge_prefixes_match(struct merge_prefixes p, struct slice key) {
+  for (size_t i = 0; i < p.count; i++)
+    if (slice_begins(key, slice_of_bytes(p.at[i]))) return true;
+  return false;
+}

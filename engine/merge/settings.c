@@ -1,0 +1,153 @@
+/* The public functions for the cluster's name, the rules and the status (dabbawal_merge.h). */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/core/cancel_guard.h"
+#include "engine/merge/state.h"
+
+static int write_settings(dw_engine *e, write_decide_fn decide, void *arg) {
+  const unsigned call = engine_call_begin(e);
+  int rc = engine_format_ahead(e, true);
+  if (rc == DW_OK) rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide, arg}, NULL);
+  engine_call_end(e, call);
+  return rc;
+}
+
+static int replace_row(struct merge *m, struct write_view *v, dw_batch *out, struct merge_row *old,
+                       const struct merge_row *row) {
+  const int rc = old ? DW_OK : merge_rows_add(&m->state.settings, row);
+  if (old) *old = *row;
+  return rc ? rc : merge_save_settings(m, v, out);
+}
+
+int merge_decide_name(void *name, struct write_view *v, dw_batch *out) {
+  struct merge_row row = {.kind = ROW_NAME};
+  struct merge *m;
+  if (!merge_name_valid(name))
+    return dw_fail(DW_INVALID, "invalid cluster name: use 1 to 63 letters, digits, '-', '_' or '.'");
+  const int rc = merge_begin(v, &m);
+  if (rc || strcmp(name, m->state.name) == 0) return rc;
+  if (m->state.any_linked)
+    return dw_fail(DW_INVALID,
+                   "cannot rename the cluster %s: it is linked, and the other clusters know it by this name",
+                   m->state.name);
+  snprintf(row.name, sizeof row.name, "%s", (const char *)name);
+  return replace_row(m, v, out, merge_rows_match(&m->state.settings, ROW_NAME, (struct slice){0}), &row);
+}
+
+int dw_merge_set_name(dw_engine *e, const char *name) {
+  CANCEL_GUARD;
+  char copy[DW_CLUSTER_NAME_BYTES + 1];
+  if (!e || !name) return dw_fail_null("dw_merge_set_name", e ? "the name" : "the engine");
+  snprintf(copy, sizeof copy, "%s", name);
+  return write_settings(e, merge_decide_name, copy);
+}
+
+/* ---- rules ----------------------------------------------------------------------------------------- */
+
+/* Rules of one family use the same records. */
+static enum merge_rule_kind family(enum merge_rule_kind kind) {
+  return kind == MERGE_PREFER || kind == MERGE_HOME || kind == MERGE_SCRIPT ? MERGE_LWW : kind;
+}
+
+static int check_no_records(struct merge *m, struct write_view *v, unsigned database, struct slice prefix) {
+  uint8_t from[1 + DW_MAX_PREFIX_BYTES] = {(uint8_t)database};
+  dw_snapshot *keys = NULL;
+  dw_iter *it = NULL;
+  struct slice record_key;
+  struct merge_key k;
+  memcpy(from + 1, prefix.data, prefix.n);
+  int rc = write_view_key_snapshot(v, NS_MERGE_STATE, &keys);
+  if (rc == DW_OK) rc = engine_snapshot_iter(keys, NS_MERGE_STATE, &(dw_range){from, 1 + prefix.n, NULL, 0}, true, &it);
+  if (rc == DW_OK) dw_iter_seek_first(it);
+  for (; rc == DW_OK && dw_iter_valid(it); dw_iter_next(it)) {
+    record_key.data = (const uint8_t *)dw_iter_key(it, &record_key.n);
+    if (!slice_begins(record_key, (struct slice){from, 1 + prefix.n})) break;
+    if (!merge_key_parse(record_key, &k) || !slice_begins(k.key, prefix)) continue;
+    const struct merge_row *rule = merge_rows_match(&m->state.settings, ROW_RULE, k.key);
+    if (!rule || rule->prefix_n <= prefix.n)
+      rc = dw_fail(DW_INVALID,
+                   "cannot change the rule: the linked key \"%s\" was written under %s, whose records the new rule "
+                   "cannot use. Use a new prefix",
+                   merge_printable(k.key).text, merge_rule_text(rule).text);
+  }
+  if (rc == DW_OK) rc = dw_iter_status(it);
+  dw_iter_destroy(it);
+  dw_snapshot_destroy(keys);
+  return rc;
+}
+
+int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
+  const struct merge_rule_change *change = arg;
+  struct merge_row row = merge_row_of(ROW_RULE, slice_of_bytes(change->prefix));
+  struct merge *m;
+  size_t rules = 0;
+  int rc = merge_rule_parse(change->rule, &row);
+  if (rc || (rc = merge_begin(v, &m))) return rc;
+  struct merge_row *old = merge_rows_match(&m->state.settings, ROW_RULE, row_prefix(&row));
+  const struct merge_rule before = merge_rule_of(&m->state, row_prefix(&row));
+  if (before.kind == MERGE_HOME && row.rule.kind == MERGE_HOME && before.cluster != row.rule.cluster &&
+      before.cluster != m->state.cluster && old->prefix_n == row.prefix_n &&
+      merge_rows_match(&m->state.settings, ROW_LINKED, row_prefix(&row)) && !(change->flags & DW_MERGE_FORCE))
+    return dw_fail(DW_NOT_HOME, "only the current home, the cluster %s, can move this home; if it is lost, use force",
+                   old->name);
+  if (old && old->prefix_n != row.prefix_n) old = NULL;
+  if (old && before.kind == row.rule.kind && before.cluster == row.rule.cluster) return DW_OK;
+  EACH_ROW(r, &m->state.settings, ROW_RULE) rules++;
+  if (!old && rules >= DW_MAX_MERGE_RULES)
+    return dw_fail(DW_INVALID, "a cluster can have at most %u merge rules", DW_MAX_MERGE_RULES);
+  for (unsigned db = 0; rc == DW_OK && db < DATABASES && family(before.kind) != family(row.rule.kind); db++)
+    rc = check_no_records(m, v, db, row_prefix(&row));
+  row.number = old ? old->number + 1 : 1;
+  return rc ? rc : replace_row(m, v, out, old, &row);
+}
+
+int dw_merge_set_rule(dw_engine *e, const void *prefix, size_t prefix_len, const char *rule, unsigned flags) {
+  CANCEL_GUARD;
+  struct merge_row row;
+  if (!e || !rule || (prefix_len && !prefix))
+    return dw_fail_null("dw_merge_set_rule", !e ? "the engine" : rule ? "the prefix" : "the rule");
+  if (prefix_len > DW_MAX_PREFIX_BYTES)
+    return dw_fail(DW_INVALID, "a prefix is limited to %u bytes", DW_MAX_PREFIX_BYTES);
+  if (flags & ~(unsigned)DW_MERGE_FORCE) return dw_fail(DW_INVALID, "dw_merge_set_rule: unknown flags");
+  const int rc = merge_rule_parse(rule, &row);
+  return rc ? rc : write_settings(e, merge_decide_rule, &(struct merge_rule_change){{prefix, prefix_len}, rule, flags});
+}
+
+static int by_prefix(const void *x, const void *y) {
+  const struct merge_row *a = x, *b = y;
+  return key_cmp(a->prefix, a->prefix_n, b->prefix, b->prefix_n);
+}
+
+int dw_merge_rules(dw_engine *e, int (*fn)(void *arg, const dw_merge_rule *), void *arg) {
+  CANCEL_GUARD;
+  struct merge_state s = {0};
+  if (!e || !fn) return dw_fail_null("dw_merge_rules", e ? "the callback" : "the engine");
+  int rc = merge_state_read_applied(e, &s);
+  if (s.settings.count) qsort(s.settings.at, s.settings.count, sizeof *s.settings.at, by_prefix);
+  EACH_ROW(r, &s.settings, ROW_RULE) {
+    const struct merge_text rule = merge_rule_text(r);
+    if (rc == DW_OK) rc = fn(arg, &(dw_merge_rule){{r->prefix, r->prefix_n}, rule.text, r->number});
+  }
+  merge_state_free(&s);
+  return rc;
+}
+
+int dw_merge_get_status(dw_engine *e, dw_merge_status *out) {
+  CANCEL_GUARD;
+  struct keyspace k = {0};
+  struct merge_state s = {0};
+  struct conflict_totals t = {0};
+  if (!e || !out) return dw_fail_null("dw_merge_get_status", e ? "the status" : "the engine");
+  int rc = dw_snapshot_create(e, NULL, &k.snapshot);
+  if (rc == DW_OK) rc = merge_state_read(e, &k, &s);
+  if (rc == DW_OK) rc = merge_conflict_totals(&k, &t);
+  *out = (dw_merge_status){.conflicts = t.last - t.dropped, .conflict_bytes = t.bytes, .conflicts_total = t.last};
+  memcpy(out->name, s.name, sizeof out->name);
+  EACH_ROW(r, &s.settings, ROW_RULE) out->rules++;
+  EACH_ROW(r, &s.settings, ROW_LINKED) out->linked_prefixes++, out->pending_prefixes += !r->number;
+  EACH_ROW(r, &s.progress, ROW_NAME) out->clusters++;
+  merge_state_free(&s);
+  dw_snapshot_destroy(k.snapshot);
+  return rc;
+}

@@ -1,0 +1,182 @@
+/* Reads and writes the settings and the progress (state.h). */
+#include "engine/merge/state.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/collections/records.h"
+#include "engine/commit/batch_v2.h"
+#include "engine/core/internal.h"
+
+static const uint8_t SETTINGS_KEY = 's', PROGRESS_KEY = 'p', MARK_KEY = 'o';
+#define MARK_BYTES 16u /* the origin's id, and the LSN */
+
+int merge_create(dw_engine *e) {
+  e->merge = calloc(1, sizeof *e->merge);
+  if (!e->merge) return dw_fail_nomem(sizeof *e->merge);
+  e->merge->engine = e;
+  return merge_upkeep_create(e->merge);
+}
+
+void merge_destroy(dw_engine *e) {
+  struct merge *m = e->merge;
+  if (!m) return;
+  merge_upkeep_destroy(m);
+  merge_state_free(&m->state);
+  merge_record_free(&m->record);
+  merge_record_free(&m->incoming);
+  merge_record_free(&m->joined);
+  buf_free(&m->record_key);
+  buf_free(&m->stored);
+  buf_free(&m->encoded);
+  buf_free(&m->fields);
+  free(m);
+}
+
+void merge_state_free(struct merge_state *s) {
+  merge_rows_free(&s->settings);
+  merge_rows_free(&s->progress);
+}
+
+/* ---- reading --------------------------------------------------------------------------------------- */
+
+/* A missing key gives an empty value. */
+static int get(const struct keyspace *k, uint8_t ns, const uint8_t *key, struct buf *value) {
+  struct value_head head;
+  value->len = 0;
+  const int rc = keyspace_get(k, ns, (struct slice){key, 1}, &head, value);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+static void find_name(dw_engine *e, struct merge_state *s) {
+  const struct merge_row *named = merge_rows_match(&s->settings, ROW_NAME, (struct slice){0});
+  char id[33];
+  if (!named) {
+    pthread_mutex_lock(&e->mu);
+    hash128_hex(&e->node.cluster_id, id);
+    pthread_mutex_unlock(&e->mu);
+    id[16] = '\0';
+  }
+  snprintf(s->name, sizeof s->name, "%s", named ? named->name : id);
+  s->cluster = merge_cluster_id(s->name, strlen(s->name));
+}
+
+static int note_mark(struct merge_state *s, struct merge_origin origin, dw_lsn lsn) {
+  const struct merge_row seen = {.kind = ROW_SEEN, .holder = s->cluster, .origin = origin, .number = lsn};
+  bool changed;
+  s->marked = origin;
+  return merge_rows_raise(&s->progress, &seen, &changed);
+}
+
+int merge_state_read(dw_engine *e, const struct keyspace *k, struct merge_state *s) {
+  struct buf value = {0};
+  int rc = get(k, NS_MERGE_RULES, &SETTINGS_KEY, &value);
+  if (rc == DW_OK) rc = merge_rows_decode(&s->settings, buf_slice(&value));
+  if (rc == DW_OK) rc = get(k, NS_PEER_MARKS, &PROGRESS_KEY, &value);
+  if (rc == DW_OK) rc = merge_rows_decode(&s->progress, buf_slice(&value));
+  if (rc == DW_OK) rc = get(k, NS_PEER_MARKS, &MARK_KEY, &value);
+  find_name(e, s);
+  s->marked = (struct merge_origin){0};
+  if (rc == DW_OK && value.len >= MARK_BYTES)
+    rc = note_mark(s, (struct merge_origin){s->cluster, get_u64(value.data)}, get_u64(value.data + 8));
+  buf_free(&value);
+  memset(s->first_bytes, 0, sizeof s->first_bytes);
+  s->any_linked = false;
+  EACH_ROW(r, &s->settings, ROW_LINKED) {
+    memset(s->first_bytes + (r->prefix_n ? r->prefix[0] : 0), true, r->prefix_n ? 1 : sizeof s->first_bytes);
+    s->any_linked = true;
+  }
+  return rc;
+}
+
+int merge_state_read_applied(dw_engine *e, struct merge_state *s) {
+  dw_snapshot *snapshot;
+  int rc = dw_snapshot_create(e, NULL, &snapshot);
+  if (rc) return rc;
+  rc = merge_state_read(e, &(struct keyspace){.snapshot = snapshot}, s);
+  dw_snapshot_destroy(snapshot);
+  return rc;
+}
+
+struct merge_text merge_cluster_name(const struct merge_state *s, uint64_t cluster) {
+  struct merge_text t;
+  const char *name = cluster == s->cluster ? s->name : NULL;
+  EACH_ROW(r, &s->progress, ROW_NAME)
+  if (r->holder == cluster) name = r->name;
+  if (name)
+    snprintf(t.text, sizeof t.text, "%s", name);
+  else
+    snprintf(t.text, sizeof t.text, "#%016" PRIx64, cluster);
+  return t;
+}
+
+/* Every opening and promotion begins an epoch. Its record has a random number and the time, so a restored or copied
+ * directory does not repeat an origin. */
+struct merge_origin merge_origin_of(dw_engine *e, uint64_t cluster, uint64_t epoch) {
+  struct merge_origin origin = {cluster, 0};
+  pthread_mutex_lock(&e->mu);
+  size_t n = e->epochs.count;
+  while (n > 1 && epoch && e->epochs.records[n - 1].epoch > epoch) n--;
+  if (n) origin.id = epoch_record_hash(&e->epochs.records[n - 1]);
+  pthread_mutex_unlock(&e->mu);
+  return origin;
+}
+
+/* ---- the log leader's copy ------------------------------------------------------------------------- */
+
+int merge_prepare(struct merge *m, struct write_view *v) {
+  m->flags.internal = m->wrote = false;
+  if (m->flags.loaded) return DW_OK;
+  const int rc = merge_state_read(m->engine, &(struct keyspace){.log = v}, &m->state);
+  if (rc) return rc;
+  m->origin = merge_origin_of(m->engine, m->state.cluster, write_view_epoch(v));
+  m->flags.loaded = true;
+  m->flags.in_use = m->state.settings.count != 0;
+  return DW_OK;
+}
+
+bool merge_links_key(struct write_view *v, const void *key, size_t klen) {
+  const struct merge *m = write_view_engine(v)->merge;
+  return m->flags.in_use && merge_is_linked(&m->state, (struct slice){key, klen});
+}
+
+int merge_begin(struct write_view *v, struct merge **out) {
+  struct merge *m = *out = write_view_engine(v)->merge;
+  write_view_read_from_group(v);
+  const int rc = m->flags.in_use ? DW_OK : merge_prepare(m, v);
+  m->flags.internal = true;
+  return rc;
+}
+
+/* The write may still fail, so the leader reads the rows again before the next one. */
+static int save(struct merge *m, dw_batch *out, uint8_t ns, const uint8_t *key, const struct merge_rows *rows) {
+  int rc = DW_OK;
+  m->flags.loaded = false;
+  m->flags.in_use = true;
+  m->encoded.len = 0;
+  for (size_t i = 0; rc == DW_OK && i < rows->count; i++) rc = merge_row_encode(&rows->at[i], &m->encoded);
+  return rc ? rc : batch_put_in(out, ns, key, 1, m->encoded.data, m->encoded.len);
+}
+
+int merge_save_settings(struct merge *m, struct write_view *v, dw_batch *out) {
+  m->flags.loaded = false;
+  const int rc = write_view_require_feature(v, out, BLOCK_FEATURE_MULTI_PRIMARY);
+  if (rc) return rc;
+  merge_upkeep_settings_changed(m, write_view_lsn(v));
+  return save(m, out, NS_MERGE_RULES, &SETTINGS_KEY, &m->state.settings);
+}
+
+int merge_save_progress(struct merge *m, dw_batch *out) {
+  return save(m, out, NS_PEER_MARKS, &PROGRESS_KEY, &m->state.progress);
+}
+
+/* The mark of the previous origin moves into the progress before it is overwritten. */
+int merge_save_mark(struct merge *m, struct write_view *v, dw_batch *out) {
+  uint8_t mark[MARK_BYTES];
+  if (!m->wrote) return DW_OK;
+  const int rc = merge_origin_compare(m->state.marked, m->origin) ? merge_save_progress(m, out) : DW_OK;
+  put_u64(mark, m->origin.id);
+  put_u64(mark + 8, write_view_lsn(v));
+  return rc ? rc : batch_put_in(out, NS_PEER_MARKS, &MARK_KEY, 1, mark, sizeof mark);
+}

@@ -1,0 +1,156 @@
+/* The settings and the progress of multi-primary replication, and the log leader's copy of them. Private to
+ * engine/merge/. docs/internals/multi-primary.md has the stored forms. */
+#ifndef DW_ENGINE_MERGE_STATE_H
+#define DW_ENGINE_MERGE_STATE_H
+
+#include "engine/collections/encoding.h"
+#include "engine/merge/exchange.h"
+#include "engine/merge/merge.h"
+#include "engine/merge/rules/hybrid_clock.h"
+#include "engine/merge/rules/rules.h"
+#include "engine/store/store.h"
+
+/* The settings and the progress are both lists of rows. */
+enum merge_row_kind {
+  ROW_NAME = 'n',    /* a cluster's `name`. `number` is 1 for this cluster, which in a summary is the sender */
+  ROW_RULE = 'r',    /* `prefix` has `rule`; `name` is the rule's cluster, and `number` its version */
+  ROW_LINKED = 'l',  /* `prefix` is linked; `number` is 1 once all of its keys have records */
+  ROW_SEEN = 's',    /* the cluster `holder` has the writes of `origin` within `prefix` up to the LSN `number` */
+  ROW_DROPPED = 'd', /* no record that was dropped here had a write of `origin` after the LSN `number` */
+};
+
+struct merge_row {
+  uint8_t kind, prefix_n;
+  uint8_t prefix[DW_MAX_PREFIX_BYTES];
+  char name[DW_CLUSTER_NAME_BYTES];
+  struct merge_rule rule;
+  struct merge_origin origin;
+  uint64_t holder, number;
+};
+
+struct merge_rows {
+  struct merge_row *at;
+  size_t count, cap;
+};
+
+#define EACH_ROW(r, rows, of_kind)                                                                                     \
+  for (struct merge_row *r = (rows)->at; r && r < (rows)->at + (rows)->count; r++)                                     \
+    if (r->kind == (of_kind))
+
+static inline struct slice row_prefix(const struct merge_row *r) {
+  return (struct slice){r->prefix, r->prefix_n};
+}
+static inline bool slice_begins(struct slice s, struct slice prefix) {
+  return s.n >= prefix.n && slice_equal((struct slice){s.data, prefix.n}, prefix);
+}
+static inline struct slice slice_of_bytes(dw_bytes b) {
+  return (struct slice){b.data, b.size};
+}
+
+/* ---- rows.c: pure ---------------------------------------------------------------------------------- */
+
+struct merge_row merge_row_of(uint8_t kind, struct slice prefix);
+int merge_rows_add(struct merge_rows *, const struct merge_row *);
+int merge_row_encode(const struct merge_row *, struct buf *out);
+int merge_rows_decode(struct merge_rows *, struct slice); /* replaces the rows; safe on another cluster's bytes */
+void merge_rows_free(struct merge_rows *);
+/* Returns the row of this kind with the longest prefix of the key, or NULL. */
+struct merge_row *merge_rows_match(const struct merge_rows *, uint8_t kind, struct slice key);
+/* Adds a ROW_SEEN or ROW_DROPPED unless another implies it, and removes those that it implies. */
+int merge_rows_raise(struct merge_rows *, const struct merge_row *, bool *changed);
+dw_lsn merge_rows_seen(const struct merge_rows *, uint64_t holder, struct slice key, struct merge_origin);
+/* Returns true if all keys with the prefix have records. */
+bool merge_rows_ready(const struct merge_rows *, struct slice prefix);
+/* Parses a rule's text into a ROW_RULE, and the reverse. A NULL row is the default rule. */
+int merge_rule_parse(const char *text, struct merge_row *);
+struct merge_text {
+  char text[DW_CLUSTER_NAME_BYTES + 16];
+};
+struct merge_text merge_rule_text(const struct merge_row *);
+struct merge_text merge_printable(struct slice); /* the beginning of a key, for a message */
+bool merge_name_valid(const char *);
+
+/* ---- state.c --------------------------------------------------------------------------------------- */
+
+/* Zero-initialize it. */
+struct merge_state {
+  struct merge_rows settings, progress;
+  char name[DW_CLUSTER_NAME_BYTES];
+  uint64_t cluster;
+  struct merge_origin marked; /* the origin of the last local write to a linked key */
+  bool first_bytes[256];      /* those with which a linked key can begin */
+  bool any_linked;
+};
+/* Reads the state through the keyspace. */
+int merge_state_read(dw_engine *, const struct keyspace *, struct merge_state *);
+int merge_state_read_applied(dw_engine *, struct merge_state *);
+void merge_state_free(struct merge_state *);
+struct merge_text merge_cluster_name(const struct merge_state *, uint64_t cluster);
+/* Returns the origin of the writes in an epoch, which is the last one if `epoch` is 0. Takes the engine's mutex. */
+struct merge_origin merge_origin_of(dw_engine *, uint64_t cluster, uint64_t epoch);
+
+static inline bool merge_is_linked(const struct merge_state *s, struct slice key) {
+  return key.n && s->first_bytes[key.data[0]] && merge_rows_match(&s->settings, ROW_LINKED, key);
+}
+
+/* Only the holder of the log role uses this, except for `upkeep` and `blocked`. */
+struct merge {
+  struct merge_log_flags flags; /* must be first */
+  dw_engine *engine;
+  struct merge_state state;
+  struct merge_origin origin;
+  struct hybrid_clock clock;
+  bool wrote; /* the current write has used its dot */
+  struct merge_record record, incoming, joined;
+  struct buf record_key, stored, encoded, fields;
+  struct merge_upkeep *upkeep;
+  char blocked[256]; /* guarded by the engine's mutex: why an existing key cannot be linked, or "" */
+};
+
+/* Gets the leader's state for a decide function of this folder. The write is then not treated as a local write. */
+int merge_begin(struct write_view *, struct merge **);
+/* These log the changed rows of the leader's state. */
+int merge_save_settings(struct merge *, struct write_view *, dw_batch *out);
+int merge_save_progress(struct merge *, dw_batch *out);
+/* Logs the LSN of a write that has called merge_writer_of. Call it once, at the end. */
+int merge_save_mark(struct merge *, struct write_view *, dw_batch *out);
+
+/* ---- keys.c: one record, for decide functions ------------------------------------------------------ */
+
+struct merge_rule merge_rule_of(const struct merge_state *, struct slice key);
+static inline uint8_t merge_rule_type(struct merge_rule rule) {
+  return rule.kind == MERGE_HASH ? VALUE_HASH : rule.kind == MERGE_SET ? VALUE_SET : VALUE_BYTES;
+}
+struct merge_writer merge_writer_of(struct merge *, struct write_view *);
+/* Loads the key's record into `record`, which is empty if there is none. */
+int merge_key_load(struct merge *, struct write_view *, const struct merge_key *);
+/* Logs a record for the key that was loaded last. An empty record is deleted. */
+int merge_key_store(struct merge *, dw_batch *out, const struct merge_record *);
+/* Makes the user's key or field show the value. */
+int merge_key_show(struct write_view *, dw_batch *out, const struct merge_key *, struct merge_rule,
+                   const struct merge_visible *);
+/* Applies a local write to the loaded record, and logs the record. */
+int merge_key_update(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *,
+                     const struct merge_update *);
+/* Gives records to a key, or its fields, that existed before it was linked. Returns DW_WRONG_TYPE, DW_INVALID or
+ * DW_UNSUPPORTED if its rule cannot merge it. */
+int merge_key_adopt(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
+/* Returns DW_WRONG_TYPE or DW_UNSUPPORTED, with a message, if the rule cannot merge such a value. */
+int merge_check_value(const struct merge_state *, struct slice key, const struct value_head *);
+
+/* ---- conflicts.c ----------------------------------------------------------------------------------- */
+
+int merge_log_conflict(struct merge *, struct write_view *, dw_batch *out, const struct merge_entry *loser,
+                       const struct merge_entry *winner);
+struct conflict_totals {
+  uint64_t dropped, last, bytes; /* the log has the ids after `dropped`, up to `last` */
+};
+int merge_conflict_totals(const struct keyspace *, struct conflict_totals *);
+
+/* ---- upkeep.c -------------------------------------------------------------------------------------- */
+
+int merge_upkeep_create(struct merge *);
+void merge_upkeep_destroy(struct merge *);
+void merge_upkeep_settings_changed(struct merge *, dw_lsn); /* any thread, without the engine's mutex */
+
+#endif

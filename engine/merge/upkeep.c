@@ -1,0 +1,294 @@
+/* Background work on the primary (merge.h): it gives records to the keys of a newly linked prefix, and collects
+ * garbage. A step scans a part of the store, and one conditional write then decides again about each key that the scan
+ * chose. */
+#include <stdlib.h>
+
+#include "engine/collections/records.h"
+#include "engine/core/internal.h"
+#include "engine/expiry/sweep.h"
+#include "engine/format/features.h"
+#include "engine/merge/state.h"
+
+#define SCANNED_PER_STEP 4096u
+#define CHOSEN_PER_STEP 512u
+#define CHOSEN_BYTES (4u << 20)
+#define MS 1000000ull
+#define COLLECT_EVERY_NS (10000 * MS)
+#define COLLECT_IDLE_FACTOR 50u /* the pause after a pass is also this many times its length */
+#define RETRY_NS (200 * MS)
+
+/* If `writing` is set, the write in progress owns the other fields; otherwise the sweep's job does. */
+struct merge_upkeep {
+  atomic_bool writing, collect_soon;
+  atomic_uint_fast64_t settings_lsn; /* of a change of the settings that `state` may lack, or 0 */
+  uint64_t epoch, next_ns, pass_began_ns;
+  dw_lsn collected_lsn; /* the applied LSN when the last pass began */
+  struct merge_state state;
+  struct merge_record record;
+
+  bool adopting, at_end;
+  struct merge_row linked; /* the prefix whose keys are being adopted */
+  unsigned database;
+  struct buf from, next; /* where this step's scan began and ended; empty at the start of a range */
+  struct buf chosen;     /* keys, each with a varint length */
+
+  /* What this cluster had at `checkpoint_ns`, and what it had at least DW_MAX_ABSENCE_MS ago. */
+  struct merge_rows checkpoint, overdue;
+  uint64_t checkpoint_ns;
+};
+
+int merge_upkeep_create(struct merge *m) {
+  m->upkeep = calloc(1, sizeof *m->upkeep);
+  return m->upkeep ? DW_OK : dw_fail_nomem(sizeof *m->upkeep);
+}
+
+void merge_upkeep_destroy(struct merge *m) {
+  struct merge_upkeep *u = m->upkeep;
+  if (!u) return;
+  merge_state_free(&u->state);
+  merge_record_free(&u->record);
+  buf_free(&u->from);
+  buf_free(&u->next);
+  buf_free(&u->chosen);
+  merge_rows_free(&u->checkpoint);
+  merge_rows_free(&u->overdue);
+  free(u);
+}
+
+void merge_upkeep_settings_changed(struct merge *m, dw_lsn lsn) {
+  atomic_store(&m->upkeep->settings_lsn, lsn);
+  sweep_wake(m->engine);
+}
+
+void merge_collect_soon(dw_engine *e) {
+  atomic_store(&e->merge->upkeep->collect_soon, true);
+  sweep_wake(e);
+}
+
+bool merge_upkeep_is_linked(dw_engine *e, const void *key, size_t klen) {
+  return merge_is_linked(&e->merge->upkeep->state, (struct slice){key, klen});
+}
+
+/* ---- what is stable -------------------------------------------------------------------------------- */
+
+struct stability {
+  const struct merge_upkeep *upkeep;
+  struct slice key;
+};
+
+static bool shares_key(const struct merge_rows *rows, uint64_t cluster, struct slice key) {
+  EACH_ROW(r, rows, ROW_SEEN)
+  if ((r->holder == cluster || r->origin.cluster == cluster) && slice_begins(key, row_prefix(r))) return true;
+  return false;
+}
+
+/* A cluster's progress arrives together with all that it had written by then. So a write that every cluster has seen
+ * has no concurrent write on its way. With no other cluster known, the first one may still be connecting. */
+static dw_lsn stable_lsn(void *arg, struct merge_origin origin) {
+  const struct stability *at = arg;
+  const struct merge_state *s = &at->upkeep->state;
+  dw_lsn lsn = merge_rows_seen(&s->progress, s->cluster, at->key, origin);
+  bool others = false;
+  EACH_ROW(r, &s->progress, ROW_NAME) {
+    if (!shares_key(&s->progress, r->holder, at->key)) continue;
+    lsn = least(lsn, merge_rows_seen(&s->progress, r->holder, at->key, origin));
+    others = true;
+  }
+  return greatest(others ? lsn : 0, merge_rows_seen(&at->upkeep->overdue, s->cluster, at->key, origin));
+}
+
+static bool never_retired(void *arg, struct merge_origin origin) {
+  (void)arg, (void)origin;
+  return false;
+}
+
+enum verdict { KEEP, PRUNED, DROP };
+
+static enum verdict judge(const struct merge_upkeep *u, const struct merge_state *s, struct slice key,
+                          struct merge_record *r) {
+  const struct merge_rule rule = merge_rule_of(s, key);
+  if (!merge_record_covered(r, stable_lsn, &(struct stability){u, key})) return KEEP;
+  if (merge_can_drop(r, &rule)) return DROP;
+  return merge_prune(r, &rule, never_retired, NULL) ? PRUNED : KEEP;
+}
+
+static void note_absence(struct merge_upkeep *u, uint64_t now) {
+  if (u->checkpoint_ns && now - u->checkpoint_ns < DW_MAX_ABSENCE_MS * MS) return;
+  merge_rows_free(&u->overdue);
+  u->overdue = u->checkpoint;
+  u->checkpoint = (struct merge_rows){0};
+  u->checkpoint_ns = greatest(now, 1);
+  EACH_ROW(r, &u->state.progress, ROW_SEEN)
+  if (r->holder == u->state.cluster) (void)merge_rows_add(&u->checkpoint, r); /* a missing row only delays dropping */
+}
+
+/* ---- the write ------------------------------------------------------------------------------------- */
+
+static int collect(struct merge *m, struct write_view *v, dw_batch *out, struct slice record_key, bool *dropped) {
+  struct merge_key k;
+  if (!merge_key_parse(record_key, &k)) return DW_OK;
+  int rc = merge_key_load(m, v, &k);
+  const enum verdict verdict = rc || !m->stored.len ? KEEP : judge(m->upkeep, &m->state, k.key, &m->record);
+  if (verdict == KEEP) return rc;
+  for (uint32_t i = 0; rc == DW_OK && verdict == DROP && i < m->record.entries_n; i++) {
+    const struct merge_entry *entry = &m->record.entries[i];
+    const struct merge_row row = {.kind = ROW_DROPPED, .origin = entry->origin, .number = entry->lsn};
+    m->flags.loaded = false;
+    rc = merge_rows_raise(&m->state.progress, &row, dropped);
+  }
+  if (verdict == DROP) merge_record_clear(&m->record);
+  return rc ? rc : merge_key_store(m, out, &m->record);
+}
+
+static int decide(void *arg, struct write_view *v, dw_batch *out) {
+  const struct merge_upkeep *u = arg;
+  struct merge *m;
+  struct slice key;
+  bool dropped = false;
+  int rc = merge_begin(v, &m);
+  if (rc == DW_OK && write_view_epoch(v) != u->epoch) rc = dw_fail(DW_STALE, "this node's role has changed");
+  for (struct slice rest = buf_slice(&u->chosen); rc == DW_OK && take_bytes(&rest, &key);)
+    rc = u->adopting ? merge_key_adopt(m, v, out, &(struct merge_key){.database = u->database, .key = key})
+                     : collect(m, v, out, key, &dropped);
+  if (rc == DW_OK && dropped) rc = merge_save_progress(m, out);
+  if (rc == DW_OK) rc = merge_save_mark(m, v, out);
+  if (rc || !u->adopting || !u->at_end) return rc;
+  EACH_ROW(r, &m->state.settings, ROW_LINKED)
+  if (slice_equal(row_prefix(r), row_prefix(&u->linked))) r->number = 1;
+  return merge_save_settings(m, v, out);
+}
+
+static void finish_step(dw_engine *e, int rc) {
+  struct merge *m = e->merge;
+  struct merge_upkeep *u = m->upkeep;
+  const uint64_t now = engine_now_ns(e);
+  if (u->adopting) {
+    char why[sizeof m->blocked] = "";
+    if (rc) dw_error_copy(why, sizeof why);
+    pthread_mutex_lock(&e->mu);
+    memcpy(m->blocked, why, sizeof why);
+    pthread_mutex_unlock(&e->mu);
+  }
+  u->next_ns = rc ? now + RETRY_NS : 0;
+  if (rc) return;
+  const struct buf from = u->from;
+  u->from = u->next;
+  u->next = from;
+  if (u->adopting && !u->from.len) u->database++;
+  if (!u->at_end) return;
+  if (!u->adopting) u->next_ns = now + greatest(COLLECT_EVERY_NS, (now - u->pass_began_ns) * COLLECT_IDLE_FACTOR);
+  u->adopting = false;
+}
+
+static void answered(void *arg, int rc, dw_lsn lsn) {
+  dw_engine *e = arg;
+  (void)lsn;
+  finish_step(e, rc);
+  atomic_store(&e->merge->upkeep->writing, false);
+  sweep_wake(e);
+}
+
+/* ---- the scan -------------------------------------------------------------------------------------- */
+
+static bool is_chosen(struct merge_upkeep *u, struct slice key, struct slice value) {
+  struct merge_key k;
+  return u->adopting || (merge_key_parse(key, &k) && merge_record_decode(&u->record, value.data, value.n) == DW_OK &&
+                         judge(u, &u->state, k.key, &u->record) != KEEP);
+}
+
+static int scan(struct merge_upkeep *u, dw_snapshot *snapshot) {
+  const struct slice prefix = u->adopting ? row_prefix(&u->linked) : (struct slice){0};
+  const struct slice from = u->from.len ? buf_slice(&u->from) : prefix;
+  const uint8_t ns = u->adopting ? database_ns(u->database) : NS_MERGE_STATE;
+  uint8_t length[VARINT64_BYTES];
+  size_t scanned = 0, chosen = 0, bytes = 0;
+  struct slice key, value;
+  dw_iter *it;
+  u->chosen.len = u->next.len = 0;
+  int rc = engine_snapshot_iter(snapshot, ns, &(dw_range){from.data, from.n, NULL, 0}, true, &it);
+  if (rc) return rc;
+  for (dw_iter_seek_first(it); rc == DW_OK && dw_iter_valid(it); dw_iter_next(it)) {
+    key.data = (const uint8_t *)dw_iter_key(it, &key.n);
+    value.data = (const uint8_t *)dw_iter_value(it, &value.n);
+    if (!slice_begins(key, prefix)) break;
+    if (scanned++ == SCANNED_PER_STEP || chosen == CHOSEN_PER_STEP || bytes > CHOSEN_BYTES) {
+      rc = buf_append(&u->next, key.data, key.n);
+      break;
+    }
+    if (!is_chosen(u, key, value)) continue;
+    chosen++;
+    bytes += engine_iter_type(it) ? CHOSEN_BYTES / 16 : key.n + value.n; /* a collection's elements are elsewhere */
+    rc = buf_append(&u->chosen, length, varint64_put(length, key.n));
+    if (rc == DW_OK) rc = buf_append(&u->chosen, key.data, key.n);
+  }
+  if (rc == DW_OK) rc = dw_iter_status(it);
+  dw_iter_destroy(it);
+  u->at_end = !u->next.len && (!u->adopting || u->database == DATABASES - 1);
+  return rc;
+}
+
+/* Chooses the work. Returns false if there is none. */
+static bool begin_step(struct merge_upkeep *u, dw_lsn applied, uint64_t now) {
+  EACH_ROW(r, &u->state.settings, ROW_LINKED) {
+    if (u->adopting || r->number) continue;
+    u->adopting = true;
+    u->linked = *r;
+    u->database = 0;
+    u->from.len = 0;
+  }
+  if (u->adopting || u->from.len) return true;
+  const uint64_t checkpoint_ns = u->checkpoint_ns;
+  note_absence(u, now);
+  if (!u->state.any_linked || (applied == u->collected_lsn && checkpoint_ns == u->checkpoint_ns)) return false;
+  u->collected_lsn = applied;
+  u->pass_began_ns = now;
+  return true;
+}
+
+/* Returns true if it has started a write, which then owns the state. */
+static bool step(dw_engine *e, uint64_t now) {
+  struct merge_upkeep *u = e->merge->upkeep;
+  struct keyspace k = {0};
+  int rc = dw_snapshot_create(e, NULL, &k.snapshot);
+  if (rc == DW_OK) rc = merge_state_read(e, &k, &u->state);
+  const bool idle = rc == DW_OK && !begin_step(u, dw_snapshot_lsn(k.snapshot), now);
+  if (rc == DW_OK && !idle) rc = scan(u, k.snapshot);
+  while (rc == DW_OK && u->adopting && !u->chosen.len && !u->at_end) { /* skip the empty databases */
+    finish_step(e, rc);
+    rc = scan(u, k.snapshot);
+  }
+  dw_snapshot_destroy(k.snapshot);
+  if (idle) {
+    u->next_ns = u->state.any_linked ? now + COLLECT_EVERY_NS : UINT64_MAX;
+    return false;
+  }
+  if (rc == DW_OK && (u->chosen.len || u->adopting)) {
+    atomic_store(&u->writing, true);
+    rc = conditional_write_first(e, &(struct conditional_write){decide, u}, answered, e);
+    if (rc == DW_OK) return true;
+    atomic_store(&u->writing, false);
+  }
+  finish_step(e, rc);
+  return false;
+}
+
+uint64_t merge_upkeep_step(dw_engine *e, uint64_t epoch) {
+  struct merge_upkeep *u = e->merge->upkeep;
+  uint_fast64_t changed_at = atomic_load(&u->settings_lsn);
+  if (atomic_load(&u->writing)) return UINT64_MAX;
+  const dw_lsn applied = atomic_load(&e->applied_lsn);
+  const bool inherits = applied < atomic_load(&e->tenure.recovered_lsn);
+  if (!changed_at && !inherits && !(engine_features(e) & BLOCK_FEATURE_MULTI_PRIMARY)) return UINT64_MAX;
+  const uint64_t now = engine_now_ns(e);
+  if (inherits) return engine_format(e) > 1 ? now + RETRY_NS : UINT64_MAX;
+  if (u->epoch != epoch) {
+    u->epoch = epoch;
+    u->adopting = false;
+    u->from.len = u->next_ns = 0;
+  }
+  const bool applies_soon = changed_at > applied;
+  if (changed_at && !applies_soon && atomic_compare_exchange_strong(&u->settings_lsn, &changed_at, 0)) u->next_ns = 0;
+  if (atomic_exchange(&u->collect_soon, false)) u->next_ns = 0;
+  if (u->next_ns <= now && step(e, now)) return UINT64_MAX;
+  return applies_soon ? least(u->next_ns, now + 10 * MS) : u->next_ns;
+}
