@@ -86,6 +86,7 @@ int link_service_create(dw_engine *e) {
   pthread_mutex_init(&s->mu, NULL);
   pthread_cond_init(&s->changed, NULL);
   feed_set_link_service(e, s);
+  link_service_check(e);
   return DW_OK;
 }
 

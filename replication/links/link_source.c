@@ -139,6 +139,7 @@ static void enable_done(void *arg, int rc, dw_lsn lsn) {
 /* The source of a one-way link has no link of its own that would make it keep merge records. The puller tries again
  * until it does. */
 static int start_keeping_records(struct link_source *s) {
+  const struct dw_message not_ready = dw_error_keep();
   struct enable_write *w = malloc(sizeof *w);
   if (!w) return dw_fail_nomem(sizeof *w);
   w->n = s->hello.prefixes.size;
@@ -146,8 +147,7 @@ static int start_keeping_records(struct link_source *s) {
   int rc = engine_format_ahead(s->e, false);
   if (rc == DW_OK)
     rc = conditional_write_async(s->e, NULL, NULL, &(struct conditional_write){decide_enable, w}, true, enable_done, w);
-  if (rc == DW_OK)
-    return dw_fail(DW_STALE, "this cluster is preparing the link's keys; all of its nodes must support links");
+  if (rc == DW_OK) return dw_fail_again(DW_STALE, &not_ready);
   free(w);
   return rc;
 }

@@ -12,6 +12,7 @@
 #include "replication/archive/bucket/bucket.h"
 #include "engine/encryption/encryption.h"
 #include "replication/archive/service.h"
+#include "replication/links/link_service.h"
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/node/node.h"
 #include "replication/node/role/role_watch.h"
@@ -166,6 +167,7 @@ static void node_pump(void *ctx) {
   }
   if (tick) formats_pump(n);
   if (tick) anchors_pump(n);
+  if (tick) link_service_check(n->e);
   members_pump(n, tick);
   if (tick) health_pump(n, now);
   next = sooner(next, role_watch_pump(n, now, tick));
@@ -373,8 +375,9 @@ int(dw_open)(const char *dir, const dw_options *opt, dw_engine **out) {
 }
 
 /* Closes the engine if that fails. */
-static int start_archiving(dw_engine *e, dw_engine **out) {
-  const int rc = archive_service_start(e);
+static int start_services(dw_engine *e, dw_engine **out) {
+  int rc = archive_service_start(e);
+  if (rc == DW_OK) rc = link_service_create(e);
   const struct dw_message why = dw_error_keep();
   if (rc)
     (void)dw_close(e);
@@ -400,7 +403,7 @@ static int open_node(const char *dir, const dw_options *opt, struct engine_confi
     return dw_fail_again(rc, &why);
   }
   rc = finish_open(e, opt, &told, &e);
-  return rc ? rc : start_archiving(e, out);
+  return rc ? rc : start_services(e, out);
 }
 
 int node_open_beside(const char *dir, const dw_options *opt, const char *const *own_files,
@@ -422,6 +425,7 @@ int dw_close(dw_engine *e) {
   int rc = e ? engine_ours(e) : DW_OK;
   if (!e || rc) return rc;
   engine_await_calls(e);
+  link_service_stop(e);
   archive_service_stop(e);
   struct node *n = engine_replication(e);
   if (n) {
@@ -429,5 +433,6 @@ int dw_close(dw_engine *e) {
     node_wake(n, WAKE_STOP);
     node_free(n);
   }
+  link_service_destroy(e);
   return engine_close(e);
 }

@@ -41,6 +41,7 @@
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/exec/write_admission.h"
 #include "replication/server/resp/feed/feed_commands.h"
+#include "replication/server/resp/links/link_commands.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/memory_budget.h"
 #include "replication/server/resp/notify/tracking.h"
@@ -65,6 +66,7 @@ void conn_unref(struct conn *c) {
   large_command_free(c);
   backup_release_checkpoint(c);
   feed_reader_close(c);
+  link_sender_close(c);
   auth_free(c);
   tracker_release(c->tracker);
   free(c->name);
