@@ -1,6 +1,6 @@
 /* Do critical writes stay fast, and does goodput hold, at five times the load that a slow disk sustains?
  *
- * Each sync of the log takes SYNC_NS, plus NS_PER_BYTE for what was written since the last one. The peak is the goodput
+ * Each sync of the log takes a fixed time, plus some for each byte written since the last one. The peak is the goodput
  * with a deep queue and no admission control. Then one thread offers a multiple of the peak, half bulk and half normal,
  * while another makes one critical write every 10 ms. Latency is compared with the same critical writes alone. */
 #include <pthread.h>
@@ -13,11 +13,18 @@
 #include "engine/core/engine.h"
 #include "wal/base/env.h"
 
-#define SYNC_NS 5000000u
-#define NS_PER_BYTE 250u /* 4 MB/s */
-#define VALUE_BYTES 1000u
+#define MAX_VALUE_BYTES 32768u
 
-static int target_ms = 16;
+static const struct disk {
+  const char *name;
+  uint64_t sync_ns, ns_per_byte;
+  size_t value_bytes;
+  uint32_t target_ms;
+} disks[] = {{"slow syncs", 100000000, 0, MAX_VALUE_BYTES, 170},
+             {"low bandwidth, low target", 5000000, 250, 1000, 16},
+             {"low bandwidth, high target", 5000000, 250, 1000, 70}},
+  *disk;
+
 static atomic_uint_fast64_t unsynced_bytes, committed;
 static const dw_write_options on_disk = {.durability = DW_DURABILITY_DISK, .timeout_ms = 60000};
 
@@ -28,7 +35,7 @@ static int slow_pwritev(struct env_file *f, uint64_t offset, const struct iovec 
 
 static int slow_fdatasync(struct env_file *f) {
   (void)f;
-  bench_sleep_until(bench_ns() + SYNC_NS + atomic_exchange(&unsynced_bytes, 0) * NS_PER_BYTE);
+  bench_sleep_until(bench_ns() + disk->sync_ns + atomic_exchange(&unsynced_bytes, 0) * disk->ns_per_byte);
   return DW_OK;
 }
 
@@ -45,7 +52,7 @@ struct flood {
 
 static void *flood_run(void *arg) {
   struct flood *f = arg;
-  static const char value[VALUE_BYTES];
+  static const char value[MAX_VALUE_BYTES];
   dw_batch *batch = dw_batch_create();
   const uint64_t before = committed;
   const double start = bench_s();
@@ -54,7 +61,7 @@ static void *flood_run(void *arg) {
     for (; sent < due; sent++) {
       if (f->per_s > 0) write_priority_of_thread = sent % 2 ? PRIORITY_BULK : PRIORITY_NORMAL;
       dw_batch_clear(batch);
-      if (dw_batch_put(batch, &sent, sizeof sent, value, sizeof value)) bench_die("%s", dw_last_error());
+      if (dw_batch_put(batch, &sent, sizeof sent, value, disk->value_bytes)) bench_die("%s", dw_last_error());
       const int rc = dw_write_try(f->engine, &on_disk, batch, count_commit, NULL);
       if (rc && rc != DW_OVERLOADED && rc != DW_WOULD_BLOCK) bench_die("%s", dw_last_error());
     }
@@ -78,7 +85,7 @@ static double measure(double per_s, struct histogram *critical) {
   options.zstd_level = 0;
   if (engine_open(dir, &options, &(struct engine_config){.env = &env, .threads = true}, &flood.engine))
     bench_die("%s", dw_last_error());
-  engine_set_overload_target(flood.engine, (uint32_t)target_ms);
+  engine_set_overload_target(flood.engine, disk->target_ms);
   if (per_s >= 0 && pthread_create(&thread, NULL, flood_run, &flood)) bench_die("cannot start a thread");
   bench_sleep(bench.seconds / 2); /* the window settles */
   const uint64_t before = committed;
@@ -99,7 +106,7 @@ static double measure(double per_s, struct histogram *critical) {
 }
 
 static void both(const void *arg, struct measured *loaded, struct measured *unloaded) {
-  (void)arg;
+  disk = arg;
   struct histogram ignored = {0};
   const double peak = measure(0, &ignored);
   measure(-1, &unloaded->latency);
@@ -109,17 +116,15 @@ static void both(const void *arg, struct measured *loaded, struct measured *unlo
 }
 
 int main(int argc, char **argv) {
-  const struct bench_flag flags[] = {{"target-ms", BENCH_INT, &target_ms, "the latency target of admission control"},
-                                     {0}};
-  bench_init(argc, argv, "bench_overload", "do critical writes stay fast at five times the sustainable load?", flags,
-             NULL);
-  bench_compare(&(struct bench_case){.line = "",
-                                     .name = "critical p99",
-                                     .unit = "us",
-                                     .ours = {.name = "five times the load"},
-                                     .theirs = {.name = "unloaded"},
-                                     .both = both,
-                                     .reach = 2,
-                                     .at_most = true});
+  bench_init(argc, argv, "bench_overload", "does critical p99 hold at five times the sustainable load?", NULL, NULL);
+  for (size_t i = 0; i < sizeof disks / sizeof *disks; i++)
+    bench_compare(&(struct bench_case){.line = "",
+                                       .name = disks[i].name,
+                                       .unit = "us",
+                                       .ours = {.name = "five times the load", .arg = &disks[i]},
+                                       .theirs = {.name = "unloaded"},
+                                       .both = both,
+                                       .reach = 2,
+                                       .at_most = true});
   return bench_end();
 }

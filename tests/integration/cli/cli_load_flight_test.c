@@ -71,6 +71,7 @@ START_TEST(of_large_records_few_are_in_flight) {
   int status = -1;
   make_input();
   const int fd = start(&pid);
+  ck_assert_int_eq(send(fd, "+OK\r\n", 5, 0), 5); /* for DW.BULK */
   size_t answered = 0, came = 0;
   while (answered < RECORDS) {
     came += take(fd, (answered + 1) * RECORD_BYTES - came);

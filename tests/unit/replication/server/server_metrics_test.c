@@ -86,7 +86,8 @@ START_TEST(the_status_has_all_modes_together) {
   five_durations(&view.meters.commits[2]);
   char *json = latency_json_join(strdup("{\"a\":1}"), &view.meters, NULL, &n);
   ck_assert_uint_eq(n, strlen(json));
-  ck_assert_ptr_eq(strstr(json, "{\"a\":1,\"latency\":{\"bounds_us\":[10,25,50,100,250,500,1000,2500,5000,10000,25000,"
+  ck_assert_ptr_eq(strstr(json, "{\"a\":1,\"write_saturation_percent\":0,\"overload_refusals\":0,"
+                                "\"latency\":{\"bounds_us\":[10,25,50,100,250,500,1000,2500,5000,10000,25000,"
                                 "50000,100000,250000,500000,1000000,2500000,5000000,10000000],\"commit\":{\"count\":10,"
                                 "\"sum_us\":22015000,\"buckets\":[2,2,2,2,2,2,2,6,8,8,8,8,8,8,8,8,8,8,8]},\"sync\":{"),
                    json);
