@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$(readlink -f "$0")")/.."
 
 # The order is that of the table of goals.
-names=(commit replicate lag catchup read get scan recover restore archive open wire memory engines fanout values exact expiry clients tls)
+names=(commit replicate lag catchup read get scan recover restore archive open wire memory engines fanout values exact expiry clients tls encryption)
 
 usage() {
   cat <<TEXT

@@ -217,7 +217,9 @@ if(TARGET dw_programs)
     add_test(NAME crash.histories COMMAND dw_histories --seconds ${seconds})
     set_tests_properties(crash.histories PROPERTIES TIMEOUT 600 LABELS crash)
     add_test(NAME crash.kill9 COMMAND dw_kill9 --cycles ${cycles})
-    set_tests_properties(crash.kill9 PROPERTIES TIMEOUT 600 LABELS crash)
+    add_test(NAME crash.kill9_encrypted COMMAND dw_kill9 --cycles 6 --encrypt 1)
+    add_test(NAME crash.powercut_encrypted COMMAND dw_powercut --recorder $<TARGET_FILE:dwrecorder> --images 40 --encrypt 1)
+    set_tests_properties(crash.kill9 crash.kill9_encrypted crash.powercut_encrypted PROPERTIES TIMEOUT 600 LABELS crash)
   endif()
 endif()
 
@@ -266,6 +268,13 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.tls_change_over COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/tls_change_over.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.tls_change_over integration.etcd_secure integration.secure PROPERTIES TIMEOUT 300 LABELS integration)
   set_tests_properties(integration.secure PROPERTIES FIXTURES_REQUIRED npm)
+endif()
+
+# Encrypted stores, archives and restores: docs/operations/security/encryption.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE STREQUAL "thread")
+  add_test(NAME integration.encrypted_files COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/encryption/encrypted_files_test.py
+    ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.encrypted_files PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
 # Settings that change while daemons run: docs/reference/configuration.md.
@@ -435,6 +444,7 @@ endif()
 # The benches, shortly: that they run and their figures can be true. Speed is not a test's business.
 if(TARGET bench_commit AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   set(BENCH_FLAGS_wire --case JSON-like)
+  set(BENCH_FLAGS_encryption --records 5000)
   set(BENCH_FLAGS_get --records 20000)
   set(BENCH_FLAGS_expiry --records 20000)
   set(BENCH_FLAGS_engines --engines 3 --rest 0.5)
@@ -469,7 +479,7 @@ while(COSTS)
 endwhile()
 # Several processes each, that mostly wait, and seconds that they are held to: two at a time, one of each row.
 set(crash_first failover_kill failover_switchover failover_few failover_keep failover_hang)
-set(crash_second kill9 failover_partition histories powercut)
+set(crash_second kill9 failover_partition histories powercut kill9_encrypted powercut_encrypted)
 foreach(row first second)
   foreach(name ${crash_${row}})
     if(TEST crash.${name})

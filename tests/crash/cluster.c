@@ -10,6 +10,7 @@
 
 #include "dabbawal.h"
 #include "engine/lifecycle/identity.h"
+#include "tests/support/master_key.h"
 #include "tests/support/resp_wire.h"
 #include "wal/wal.h"
 
@@ -40,6 +41,7 @@ void cluster_open(struct crash_cluster *c, const char *dir, const struct cluster
     d->exe = i ? "dabbawal-follower" : "dabbawal-primary";
     snprintf(d->data, sizeof d->data, "%s/node%d", dir, i);
     add_size_flags(d, plan);
+    if (plan->encrypted) daemon_add_flag(d, "--key-command=" TEST_KEY_COMMAND);
     if (i) daemon_add_flag(d, "--primary=127.0.0.1:%d", c->node[0].listen_port);
     if (i == 0) {
       daemon_add_flag(d, "--mode=%s", plan->mode);
@@ -165,7 +167,10 @@ void cluster_follower_holds(struct crash_cluster *c, int node, size_t logged[WRI
   memset(logged, 0, sizeof(size_t[WRITERS][UNITS]));
   ck_assert_int_eq(node_file_load(env_posix(), c->node[node].data, &id), DW_OK);
   char *path = path_generation(c->node[node].data, "wal", id.generation);
+  struct key_ring *keys = NULL;
+  ck_assert_int_eq(key_ring_open(env_posix(), c->node[node].data, false, test_key_source(), &keys), DW_OK);
   int rc = wal_inspect(env_posix(), path, &how, &rep);
+  key_ring_close(keys);
   /* No log: it has not met its primary yet. */
   ck_assert_msg(rc == DW_OK || rc == DW_NOT_FOUND, "%s: %s", path, rep.problem[0] ? rep.problem : dw_last_error());
   free(path);

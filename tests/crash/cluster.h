@@ -8,6 +8,7 @@
 struct cluster_plan {
   const char *mode, *ack, *durability;
   int acks;
+  bool encrypted;
   bool small; /* small segments, a small store buffer, no log kept for absent followers: they need bootstraps */
 };
 

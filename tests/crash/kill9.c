@@ -1,4 +1,4 @@
-/* kill -9 of real daemons under load, again and again: dw_kill9 [--cycles N] [--seed S].
+/* kill -9 of real daemons under load, again and again: dw_kill9 [--cycles N] [--seed S] [--encrypt 1].
  *
  * A phase is a fresh cluster (a primary, two followers) with settings that the seed draws. In it come cycles:
  *
@@ -10,6 +10,8 @@
  *
  * Small phases keep no log for absent followers: there a follower stays down until its place in the log is gone, and
  * what is killed is the bootstrap: the follower in it, the primary that sends it, or both.
+ *
+ * With --encrypt 1, the nodes have a master key, and each kill comes during or soon after a rotation of the data key.
  *
  * The seed fixes the plan: settings, modes, victims, numbers of answers. Which instruction a kill hits is the machine's
  * business.
@@ -34,6 +36,7 @@
 
 static int cycles_wanted = 60;
 static uint64_t seed;
+static bool encrypt_data;
 
 static struct crash_cluster cluster;
 static struct model model;
@@ -86,7 +89,8 @@ static void draw_plan(uint64_t *rnd, int phase) {
                                .ack = acks[draw_below(rnd, 3)],
                                .durability = draw_below(rnd, 2) ? "os" : "disk",
                                .acks = 1 + draw_below(rnd, 2),
-                               .small = phase % 3 == 2};
+                               .encrypted = encrypt_data,
+                               .small = phase % 3 == (encrypt_data ? 1 : 2)};
 }
 
 static unsigned draw_victims(uint64_t *rnd) {
@@ -169,11 +173,21 @@ static void note_attempts(size_t (*at)[UNITS]) {
     for (int u = 0; u < UNITS; u++) at[w][u] = unit_count(&model, w, u);
 }
 
+/* Does not wait for the reply. Returns the connection for the caller to close, or -1. */
+static int start_rotation(void) {
+  static const char request[] = "DW.KEYS ROTATE DATA\r\n";
+  const int fd = encrypt_data ? resp_connect(cluster.node[0].resp_port) : -1;
+  if (fd >= 0) ck_assert_int_eq(write(fd, request, sizeof request - 1), sizeof request - 1);
+  return fd;
+}
+
 static void kill_and_restart(uint64_t *rnd) {
   unsigned set = draw_victims(rnd);
   let_write(draw_below(rnd, 150), 1.5);
-  usleep((useconds_t)draw_below(rnd, 3000));
+  const int rotation = start_rotation();
+  usleep((useconds_t)draw_below(rnd, encrypt_data ? 150000 : 3000));
   kill_set(set);
+  if (rotation >= 0) close(rotation);
   if (set & PRIMARY) {
     load_pause(&cluster.load);
     cluster_check(&cluster);
@@ -214,8 +228,10 @@ static unsigned kill_bootstrap(uint64_t *rnd) {
     cluster_start(&cluster, PRIMARY);
     for (int i = 1; i < NODES; i++)
       if (away >> i & 1 && cluster.node[i].pid <= 0) daemon_spawn(&cluster.node[i]);
+    const int rotation = start_rotation();
     usleep((useconds_t)draw_below(rnd, 250000));
     kill_set(victims[draw_below(rnd, 4)]);
+    if (rotation >= 0) close(rotation);
   }
   cluster_start(&cluster, ALL);
   return away;
@@ -253,6 +269,10 @@ static void run_cycle(uint64_t *rnd) {
   let_write(draw_below(rnd, 20), 0.5);
   load_pause(&cluster.load);
   cluster_check(&cluster);
+  if (encrypt_data) { /* also waits for earlier rotations, whose commits would disturb the comparison */
+    char reply[200];
+    resp_once(cluster.node[0].resp_port, reply, sizeof reply, "DW.KEYS ROTATE MASTER");
+  }
   cluster_converge(&cluster);
   judge_all();
   total.cycles++;
@@ -316,11 +336,13 @@ int main(int argc, char **argv) {
       cycles_wanted = atoi(argv[i + 1]);
     else if (strcmp(argv[i], "--seed") == 0)
       seed = strtoull(argv[i + 1], NULL, 10);
+    else if (strcmp(argv[i], "--encrypt") == 0)
+      encrypt_data = atoi(argv[i + 1]) != 0;
     else
       cycles_wanted = 0;
   }
   if (argc % 2 == 0 || cycles_wanted <= 0) {
-    fprintf(stderr, "usage: %s [--cycles N] [--seed S]\n", argv[0]);
+    fprintf(stderr, "usage: %s [--cycles N] [--seed S] [--encrypt 1]\n", argv[0]);
     return 2;
   }
   printf("kill -9: %d cycles, --seed %llu\n", cycles_wanted, (unsigned long long)seed);

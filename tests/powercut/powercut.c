@@ -1,4 +1,5 @@
-/* Power cuts on real files: dw_powercut [--images N] [--seed S] [--recorder LIB] [--replay DIR [--only K]].
+/* Power cuts on real files: dw_powercut [--images N] [--seed S] [--recorder LIB] [--encrypt 1] [--replay DIR [--only
+ * K]].
  *
  * A primary and a follower run with a recorder in front of libc (recorder.c, scenario.c). From the recordings come
  * images of their directories as a power cut at any moment may leave them (image.c); each is opened by the engine as
@@ -32,6 +33,7 @@
 #include "engine/lifecycle/identity.h"
 #include "tests/powercut/history.h"
 #include "tests/powercut/scenario.h"
+#include "tests/support/master_key.h"
 #include "wal/base/status.h"
 
 #define WORKERS 2
@@ -55,6 +57,7 @@ __attribute__((visibility("default"))) int sync_file_range(int fd, off_t at, off
 static long images_wanted = 500, only = -1;
 static uint64_t seed;
 static const char *replay;
+static bool encrypted;
 
 static struct {
   const char *name;
@@ -172,7 +175,7 @@ static bool check_state(struct trial *t, dw_engine *e, dw_lsn lsn, bool extra) {
 
 static bool open_image(struct trial *t, dw_engine **e) {
   dw_options o;
-  struct engine_config config = {.env = &t->env};
+  struct engine_config config = {.env = &t->env, .key_source = encrypted ? test_key_source() : NULL};
   dw_options_init(&o);
   o.role = t->follower ? DW_FOLLOWER : DW_PRIMARY;
   o.segment_bytes = 65536;
@@ -257,7 +260,7 @@ static void trial_init(struct trial *t, int node, const char *path) {
 /* The recorder and the recovering program, as a process of their own. */
 static bool record_recovery(struct trial *t, const char *root, const char *record) {
   char env[3][700], exe[600], role[10], number[8];
-  char *argv[] = {exe, t->dir, role, number, NULL},
+  char *argv[] = {exe, t->dir, role, number, encrypted ? (char[]){"encrypted"} : NULL, NULL},
        *envp[] = {env[0], env[1], env[2], (char[]){"DW_RECORD_FAST=1"}, NULL};
   snprintf(env[0], sizeof env[0], "LD_PRELOAD=%s", getenv("DW_RECORDER"));
   snprintf(env[1], sizeof env[1], "DW_RECORD=%s", record);
@@ -415,7 +418,12 @@ static void load(const char *dir) {
     check_complete(dir, i);
   }
   ck_assert_msg(nodes[1].to > nodes[1].from, "no bootstrap was recorded");
+  char primary[400];
+  struct key_ring *keys = NULL;
+  snprintf(primary, sizeof primary, "%s/primary/node", dir);
+  if (encrypted) ck_assert_int_eq(key_ring_open(env_posix(), primary, false, test_key_source(), &keys), DW_OK);
   history = history_load(nodes[0].recording);
+  key_ring_close(keys); /* an image must not find its keys here */
 }
 
 START_TEST(whatever_a_power_cut_leaves_opens_holds_what_was_promised_and_is_one_point_of_history) {
@@ -426,7 +434,7 @@ START_TEST(whatever_a_power_cut_leaves_opens_holds_what_was_promised_and_is_one_
     snprintf(dir, sizeof dir, "%s", replay);
   } else {
     ck_assert_ptr_nonnull(mkdtemp(dir));
-    scenario_run(dir, seed);
+    scenario_run(dir, seed, encrypted);
   }
   load(dir);
   printf(
@@ -467,13 +475,16 @@ int main(int argc, char **argv) {
       setenv("DW_RECORDER", argv[i + 1], 1);
     else if (strcmp(argv[i], "--replay") == 0)
       replay = argv[i + 1];
+    else if (strcmp(argv[i], "--encrypt") == 0)
+      encrypted = atoi(argv[i + 1]) != 0;
     else if (strcmp(argv[i], "--only") == 0)
       only = atol(argv[i + 1]);
     else
       bad = true;
   }
   if (bad || images_wanted <= 0 || (!replay && !getenv("DW_RECORDER"))) {
-    fprintf(stderr, "usage: %s --recorder LIB [--images N] [--seed S] [--replay DIR [--only K]]\n", argv[0]);
+    fprintf(stderr, "usage: %s --recorder LIB [--images N] [--seed S] [--encrypt 1] [--replay DIR [--only K]]\n",
+            argv[0]);
     return 2;
   }
   printf("power cuts: %ld images, --seed %llu\n", images_wanted, (unsigned long long)seed);

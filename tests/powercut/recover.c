@@ -1,10 +1,11 @@
-/* dw_recover DIR primary|follower BOOT: opens a directory as after a reboot, does what is due, closes it. A process of
- * its own, so that the recorder can stand before its libc: the power may fail during recovery, too. */
+/* dw_recover DIR primary|follower BOOT [encrypted]: opens a directory as after a reboot, does what is due, closes it. A
+ * process of its own, so that the recorder can stand before its libc: the power may fail during recovery, too. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "engine/core/engine.h"
+#include "tests/support/master_key.h"
 
 static int boot;
 
@@ -24,7 +25,8 @@ int main(int argc, char **argv) {
   struct engine_config config = {.env = &env};
   dw_options o;
   dw_engine *e;
-  if (argc != 4) return 2;
+  if (argc != 4 && argc != 5) return 2;
+  if (argc == 5) config.key_source = test_key_source();
   boot = atoi(argv[3]);
   ops.boot_id = boot_id;
   dw_options_init(&o);

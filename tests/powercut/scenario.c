@@ -23,12 +23,14 @@
 #include "tests/powercut/history.h"
 #include "tests/support/await.h"
 #include "tests/support/daemons.h"
+#include "tests/support/master_key.h"
 #include "tests/support/resp_wire.h"
 
 #define CLIENTS 4
 #define VALUE_MAX 72000
 
 static uint64_t rnd;
+static bool encrypts;
 static unsigned long long numbers; /* values made so far */
 static struct daemon_proc primary, follower;
 
@@ -85,9 +87,16 @@ static void take_replies(int i) {
   for (long long n = r.number; n > 0; n--) ck_assert_int_eq(wire_read(&client[i], &r), WIRE_OK);
 }
 
+static void rotate_data_key(void) {
+  char reply[2000];
+  resp_once(primary.resp_port, reply, sizeof reply, "DW.KEYS ROTATE DATA");
+  ck_assert_msg(strstr(reply, "encryption on"), "the rotation was answered %s", reply);
+}
+
 /* All clients at once, so that their commits share groups. */
 static void write_rounds(int rounds, int big) {
   for (; rounds > 0; rounds--) {
+    if (encrypts && rounds % 25 == 0) rotate_data_key();
     for (int i = 0; i < CLIENTS; i++) {
       send_batch(i, big);
       ck_assert(wire_flush(&client[i]));
@@ -112,6 +121,7 @@ static void node_init(struct daemon_proc *d, const char *exe, const char *dir, c
   daemon_add_flag(d, "--memtable=65536");
   daemon_add_flag(d, "--sync-interval=60");
   daemon_add_flag(d, "--heartbeat=100");
+  if (encrypts) daemon_add_flag(d, "--key-file=%s/master.key", dir);
 }
 
 static bool streaming(void) {
@@ -156,7 +166,15 @@ static void restart_after_kill(void) {
   AWAIT("the follower", streaming());
 }
 
-void scenario_run(const char *dir, uint64_t seed) {
+/* A key command would run under the recorder. */
+static void write_key_file(const char *dir) {
+  const char *key = strchr(TEST_KEY_COMMAND, ' ') + 1;
+  ck_assert_int_eq(env_write_file_atomic(env_posix(), dir, "master.key", key, strlen(key)), 0);
+}
+
+void scenario_run(const char *dir, uint64_t seed, bool encrypted) {
+  encrypts = encrypted;
+  if (encrypted) write_key_file(dir);
   rnd = seed * 2 + 1;
   numbers = 0;
   for (int i = 0; i < CLIENTS; i++) client[i] = WIRE_INIT;
