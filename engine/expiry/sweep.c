@@ -264,7 +264,7 @@ void sweep_run(void *arg) {
   dw_engine *e = arg;
   struct sweep *s = e->sweep;
   if (atomic_load(&s->writing) || !is_active_primary(e)) return;
-  const uint64_t upkeep = merge_upkeep_step(e, s->epoch);
+  const uint64_t upkeep = least(merge_upkeep_step(e, s->epoch), merge_tasks_step(e));
   if (upkeep != UINT64_MAX) call_at(e, upkeep);
   const uint64_t due = sweep_expired_next(e),
                  eviction = s->eviction ? eviction_next(s->eviction, atomic_load(&s->put_bytes)) : UINT64_MAX;

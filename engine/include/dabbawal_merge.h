@@ -71,6 +71,45 @@ DW_API int dw_conflict_get(dw_engine *, uint64_t id, dw_conflict_fn fn, void *ar
  * may be NULL. Errors: DW_NOT_FOUND, DW_NOT_HOME. */
 DW_API int dw_conflict_restore(dw_engine *, const dw_write_options *, uint64_t id, dw_lsn *lsn);
 
+/* ---- the `bounded` rule ---- */
+
+#define DW_MAX_SHARES 64u
+typedef struct {
+  char cluster[DW_CLUSTER_NAME_BYTES];
+  int64_t amount;    /* what the cluster may sell, as far as this node knows */
+  int64_t requested; /* what it has asked for and not yet received */
+} dw_share;
+/* Lists the shares of a `bounded` key, on any node. The first is this cluster's. Errors: DW_NOT_FOUND, and DW_INVALID
+ * if the key is not linked or has another rule. */
+DW_API int dw_merge_shares(dw_engine *, unsigned database, const void *key, size_t key_len,
+                           dw_share shares[DW_MAX_SHARES], size_t *count);
+
+/* ---- the `script` rule ---- */
+
+typedef struct {
+  dw_bytes value;
+  int deleted;
+  uint64_t deadline_ms; /* the expiry time, or 0 */
+  uint64_t written_ms;  /* this and `cluster` are ignored in a result */
+  const char *cluster;
+} dw_merge_version;
+typedef struct {
+  unsigned database;
+  dw_bytes key;
+  const dw_merge_version *versions; /* the concurrent writes, latest first */
+  size_t count;
+} dw_merge_conflict;
+/* Sets *result, which starts as a copy of the latest version. Its value may point into the conflict, or to memory that
+ * stays valid until the next call. If the function returns anything but DW_OK, the latest write stays visible; errors
+ * other than DW_NOT_FOUND are logged. It runs on a background thread, one call at a time, and may be called again for
+ * the same conflict. It may read from the engine, but must not write or set the resolver. It should be fast, because it
+ * delays the deletion of expired keys. */
+typedef int (*dw_resolver_fn)(void *arg, const dw_merge_conflict *, dw_merge_version *result);
+/* Sets the resolver for keys with the rule "script:CLUSTER". Only the primary of that cluster calls it, so set it on
+ * all of its nodes. It also gets the conflicts that are still open. NULL removes it. When this function returns, the
+ * previous resolver is no longer running. */
+DW_API int dw_merge_set_resolver(dw_engine *, dw_resolver_fn fn, void *arg);
+
 #ifdef __cplusplus
 }
 #endif

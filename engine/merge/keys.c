@@ -3,7 +3,7 @@
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/expiry/ttl.h"
-#include "engine/merge/state.h"
+#include "engine/merge/tasks.h"
 #include "engine/txn/counter.h"
 
 #define KEY_AND_FIELD_BYTES 65000u
@@ -55,6 +55,7 @@ int merge_key_load(struct merge *m, struct write_view *v, const struct merge_key
 
 int merge_key_store(struct merge *m, dw_batch *out, const struct merge_record *r) {
   if (!r->entries_n && !r->sums_n) return batch_delete_in(out, NS_MERGE_STATE, m->record_key.data, m->record_key.len);
+  merge_tasks_note_record(m, r);
   m->encoded.len = 0;
   const int rc = merge_record_encode(r, NULL, &m->encoded);
   if (rc) return rc;
@@ -76,6 +77,8 @@ int merge_key_update(struct merge *m, struct write_view *v, dw_batch *out, const
   const struct merge_rule rule = merge_rule_of(&m->state, k->key);
   const struct merge_writer writer = merge_writer_of(m, v);
   int rc = m->stored.len ? DW_OK : cover_dropped(m, k->key);
+  if (rc == DW_OK && rule.kind == MERGE_BOUNDED && update->kind == MERGE_ADD && update->delta < 0)
+    rc = shares_prepare_sale(m, v, 0 - (uint64_t)update->delta);
   if (rc == DW_OK) rc = merge_update(&m->record, &rule, &writer, update);
   return rc ? rc : merge_key_store(m, out, &m->record);
 }

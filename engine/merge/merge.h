@@ -52,4 +52,9 @@ bool merge_upkeep_is_linked(dw_engine *, const void *key, size_t klen);
 /* Makes the next step begin a pass of garbage collection. Any thread may call it. */
 void merge_collect_soon(dw_engine *);
 
+/* Moves shares of `bounded` stock and runs the resolver (tasks.h). It works like merge_upkeep_step. */
+uint64_t merge_tasks_step(dw_engine *);
+/* Makes that job look at all `bounded` and `script` keys again. Any thread may call it, without the engine's mutex. */
+void merge_tasks_rescan(dw_engine *);
+
 #endif

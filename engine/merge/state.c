@@ -8,6 +8,7 @@
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
+#include "engine/merge/tasks.h"
 
 static const uint8_t SETTINGS_KEY = 's', PROGRESS_KEY = 'p', MARK_KEY = 'o';
 #define MARK_BYTES 16u /* the origin's id, and the LSN */
@@ -16,13 +17,15 @@ int merge_create(dw_engine *e) {
   e->merge = calloc(1, sizeof *e->merge);
   if (!e->merge) return dw_fail_nomem(sizeof *e->merge);
   e->merge->engine = e;
-  return merge_upkeep_create(e->merge);
+  const int rc = merge_tasks_create(e->merge);
+  return rc ? rc : merge_upkeep_create(e->merge);
 }
 
 void merge_destroy(dw_engine *e) {
   struct merge *m = e->merge;
   if (!m) return;
   merge_upkeep_destroy(m);
+  merge_tasks_destroy(m);
   merge_state_free(&m->state);
   merge_record_free(&m->record);
   merge_record_free(&m->incoming);
@@ -154,6 +157,7 @@ static int save(struct merge *m, dw_batch *out, uint8_t ns, const uint8_t *key, 
   int rc = DW_OK;
   m->flags.loaded = false;
   m->flags.in_use = true;
+  merge_tasks_note_state(m);
   m->encoded.len = 0;
   for (size_t i = 0; rc == DW_OK && i < rows->count; i++) rc = merge_row_encode(&rows->at[i], &m->encoded);
   return rc ? rc : batch_put_in(out, ns, key, 1, m->encoded.data, m->encoded.len);
@@ -161,7 +165,8 @@ static int save(struct merge *m, dw_batch *out, uint8_t ns, const uint8_t *key, 
 
 int merge_save_settings(struct merge *m, struct write_view *v, dw_batch *out) {
   m->flags.loaded = false;
-  const int rc = write_view_require_feature(v, out, BLOCK_FEATURE_MULTI_PRIMARY);
+  int rc = write_view_require_feature(v, out, BLOCK_FEATURE_MULTI_PRIMARY);
+  if (rc == DW_OK) rc = shares_note_owner(m, v, out);
   if (rc) return rc;
   merge_upkeep_settings_changed(m, write_view_lsn(v));
   return save(m, out, NS_MERGE_RULES, &SETTINGS_KEY, &m->state.settings);

@@ -93,7 +93,7 @@ static inline bool merge_is_linked(const struct merge_state *s, struct slice key
   return key.n && s->first_bytes[key.data[0]] && merge_rows_match(&s->settings, ROW_LINKED, key);
 }
 
-/* Only the holder of the log role uses this, except for `upkeep` and `blocked`. */
+/* Only the holder of the log role uses this, except for `upkeep`, `tasks` and `blocked`. */
 struct merge {
   struct merge_log_flags flags; /* must be first */
   dw_engine *engine;
@@ -104,6 +104,7 @@ struct merge {
   struct merge_record record, incoming, joined;
   struct buf record_key, stored, encoded, fields;
   struct merge_upkeep *upkeep;
+  struct merge_tasks *tasks;
   char blocked[256]; /* guarded by the engine's mutex: why an existing key cannot be linked, or "" */
 };
 

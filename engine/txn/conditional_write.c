@@ -21,6 +21,7 @@
 #include "engine/txn/recent_writes.h"
 #include "engine/txn/wait_table.h"
 #include "wal/base/hash.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 /* Only the holder of the log role uses these fields, except for `asked` and the two tables. */
@@ -47,7 +48,7 @@ struct conditional_writes {
 struct write_view {
   dw_engine *e;
   struct conditional_group *turn;
-  const struct write_request *request;
+  struct write_request *request;
   struct write_request *last_kept;
   const struct request_list *kept;  /* the earlier requests of this group that will be logged */
   dw_lsn lsn;                       /* this write's LSN, if it is logged */
@@ -56,6 +57,7 @@ struct write_view {
   bool unsettled;                   /* the write has seen data that is logged but not applied */
   bool drop;
   bool ends_group;
+  bool own_run;                          /* the group has room for the write in a block of its own */
   bool untracked;                        /* set by write_view_skip_tracking */
   bool reads_group;                      /* set by write_view_read_from_group */
   const struct prefetch_set *prefetched; /* may be NULL */
@@ -479,6 +481,38 @@ int write_view_require_feature(struct write_view *v, dw_batch *out, uint32_t fea
   if (engine_features(v->e) & feature) return DW_OK;
   const int rc = features_check(v->e, feature);
   return rc ? rc : features_require(v->e, out, feature);
+}
+
+static uint32_t followers_to_expect(dw_engine *e) {
+  struct known_node nodes[DW_MAX_ACKS];
+  const uint32_t voters = engine_voters(e);
+  return voters ? voters - 1 : (uint32_t)engine_known_expected(e, nodes, DW_MAX_ACKS);
+}
+
+/* In async mode a promotion asks only the candidate, so every follower must have the write. */
+int write_view_require_failover_safety(struct write_view *v) {
+  dw_engine *e = v->e;
+  struct write_request *r = v->request;
+  const uint32_t followers = followers_to_expect(e);
+  const bool async = live_commit_defaults(&e->tuned).mode == DW_ASYNC;
+  const uint32_t acks = async || !followers ? (uint32_t)least(followers, DW_MAX_ACKS) : engine_default_acks(e);
+  struct block_need need = r->need;
+  need.durability = DW_DURABILITY_DISK;
+  if (acks) {
+    need.mode = DW_SYNC;
+    need.from_default = false;
+    if (need.ack == DW_ACK_RECEIVED) need.ack = DW_ACK_DURABLE;
+    if (need.acks < acks) need.acks = (uint16_t)acks, need.default_acks = !async;
+  }
+  const struct block_need before = r->need;
+  const int rc = log_change_need(e, r, &need);
+  if (rc) {
+    r->need = before;
+    return dw_fail_prefix(rc, "this write must survive a failover");
+  }
+  if (!v->own_run) v->own_run = log_fits_woken(v->turn, v->kept->count, v->last_kept, r);
+  v->next_group = !v->own_run;
+  return v->next_group ? dw_fail(DW_WOULD_BLOCK, "this write must wait for the next group") : DW_OK;
 }
 
 /* ---- evaluating a group ---------------------------------------------------------------------------- */

@@ -100,6 +100,9 @@ int write_view_require_format_2(struct write_view *);
 /* Call this before adding data that needs a BLOCK_FEATURE_* to `out`. Enables the feature if necessary. Returns
  * DW_UNSUPPORTED until all nodes support it. */
 int write_view_require_feature(struct write_view *, dw_batch *out, uint32_t feature);
+/* Makes the write wait for the disk, and for enough followers that no promotion can lose it. Returns
+ * DW_NOT_ENOUGH_FOLLOWERS, and leaves the write unchanged, if they are not connected. */
+int write_view_require_failover_safety(struct write_view *);
 /* Returns the commit's timestamp, in ms since the Unix epoch. */
 uint64_t write_view_now_ms(const struct write_view *);
 const struct live_options *write_view_options(const struct write_view *); /* the engine's live options */

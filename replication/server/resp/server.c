@@ -21,6 +21,7 @@
 
 #include "replication/server/resp/exec/scripts.h"
 #include "replication/server/resp/io/io_pool.h"
+#include "replication/server/resp/links/lua_resolver.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/memory_budget.h"
 #include "replication/server/resp/pubsub/delivery.h"
@@ -150,6 +151,7 @@ static struct resp_server *server_create(dw_engine *e, const struct resp_options
 
 /* Whatever of it there is. Loops are told first, all of them: one may wait for what another one has. */
 static void server_end(struct resp_server *s) {
+  lua_resolver_stop(s->resolver);
   delivery_stop(s);
   notifications_stop(s);
   atomic_store(&s->stop, true);
@@ -177,6 +179,7 @@ static int start_all(struct resp_server *s) {
   if (rc == DW_OK) rc = work_pool_start(s);
   if (rc == DW_OK) rc = io_pool_create(processors(), &s->io);
   if (rc == DW_OK) rc = scripts_create(s, &s->scripts);
+  if (rc == DW_OK) rc = lua_resolver_start(s->e, &s->resolver);
   while (rc == DW_OK && s->loop_count < s->opt.threads) {
     rc = loop_create(s, &s->loops[s->loop_count]);
     if (rc == DW_OK) s->loop_count++;

@@ -18,6 +18,7 @@
 
 struct resp_server {
   dw_engine *e;
+  struct lua_resolver *resolver;
   struct resp_options opt;
   char cluster_name[CLUSTER_NAME_BYTES];
   atomic_bool stop, finish;

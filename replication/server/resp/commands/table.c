@@ -18,6 +18,7 @@ extern const struct command_list bit_commands, lcs_commands;
 extern const struct command_list digest_commands;
 extern const struct command_list link_commands;
 extern const struct command_list dump_commands;
+extern const struct command_list merge_rule_commands;
 static const struct command_list *const lists[] = {&read_commands,
                                                    &string_commands,
                                                    &key_commands,
@@ -65,6 +66,7 @@ static const struct command_list *const lists[] = {&read_commands,
                                                    &dump_commands,
                                                    &feed_commands,
                                                    &digest_commands,
+                                                   &merge_rule_commands,
                                                    &link_commands};
 
 /* A hash table with open addressing. The hash covers the length and the first 16 letters of the name. */

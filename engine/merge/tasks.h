@@ -1,0 +1,61 @@
+/* The background work of the `bounded` and `script` rules, which the primary does. Private to engine/merge/.
+ *
+ *   a record changes, or a sale fails --> queue of keys --> one conditional write --> moves and requests (shares.c)
+ *   a scan of these rules' records ----/                                         \--> conflicts for the resolver
+ *
+ * The queue is only in memory. A scan refills it in each epoch, and after a failure or an overflow. */
+#ifndef DW_ENGINE_MERGE_TASKS_H
+#define DW_ENGINE_MERGE_TASKS_H
+
+#include "engine/merge/state.h"
+
+int merge_tasks_create(struct merge *); /* merge_tasks_destroy is safe after a failure */
+void merge_tasks_destroy(struct merge *);
+
+/* The log leader calls these three. */
+
+/* Queues the key that was loaded last, if its new record needs a move or a resolver. */
+void merge_tasks_note_record(struct merge *, const struct merge_record *);
+/* Queues a request to raise this cluster's share of the key that was loaded last. */
+void merge_tasks_note_shortage(struct merge *, int64_t needed);
+/* Call it after the settings or the progress have changed. */
+void merge_tasks_note_state(struct merge *);
+
+/* ---- shares.c: for decide functions ---------------------------------------------------------------- */
+
+/* Records whose shares these are, unless that is known. A restore creates a new cluster id, which then differs. */
+int shares_note_owner(struct merge *, struct write_view *, dw_batch *out);
+/* Call it before taking `amount` from the loaded record. Makes the write safe from failovers, or refuses it. */
+int shares_prepare_sale(struct merge *, struct write_view *, uint64_t amount);
+/* Returns true if this cluster should give away some of the stock. Overwrites `scratch`. */
+bool shares_should_move(const struct merge *, struct slice key, const struct merge_record *,
+                        struct merge_record *scratch);
+/* Requests stock if `needed` is not 0, and otherwise moves some. The key must be loaded. */
+int shares_work(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *, int64_t needed);
+/* Lets a restored cluster use its shares once it has caught up. Sets *waiting if it has not. */
+int shares_recover(struct merge *, struct write_view *, dw_batch *out, bool *waiting);
+
+/* ---- resolver.c ------------------------------------------------------------------------------------ */
+
+/* A conflict on its way to the resolver and back. */
+struct resolution {
+  struct buf record_key, record, value;
+  bool resolved, deleted;
+  uint64_t deadline_ms;
+};
+
+struct resolver {
+  pthread_mutex_t mu; /* held while `fn` runs */
+  dw_resolver_fn fn;
+  void *arg;
+};
+
+bool resolver_is_needed(const struct merge_state *, struct merge_rule, const struct merge_record *);
+/* Runs the resolver, and sets `resolved` if it succeeded. */
+void resolver_run(dw_engine *, struct resolver *, const struct merge_state *, struct resolution *);
+/* Writes the result, unless the record has changed since the resolver saw it. */
+int resolver_write(struct merge *, struct write_view *, dw_batch *out, const struct resolution *);
+
+struct resolver *merge_tasks_resolver(dw_engine *);
+
+#endif
