@@ -2,6 +2,8 @@
  * never more text is kept than was asked for.
  * Input: 1 byte: size of pieces; what the server sends. */
 #include "fuzz/support/fuzz.h"
+#include "replication/router/read_policy.h"
+#include "replication/router/reply_scan.h"
 #include "replication/server/resp/feed/change_wire.h"
 #include "replication/server/resp/protocol/codec.h"
 #include "replication/server/resp/protocol/reply.h"
@@ -62,6 +64,23 @@ static void decode_changes(const uint8_t *p, size_t n) {
   resp_reader_free(&r);
 }
 
+/* The router finds the same end of a reply whether it arrives whole or in pieces. */
+static void scan_as_router(const uint8_t *p, size_t n, size_t piece) {
+  uint8_t *copy = exact_copy(p, n);
+  struct reply_scan whole = {0}, pieces = {0};
+  size_t used = 0, used_in_pieces = 0;
+  enum resp_result result = RESP_MORE;
+  for (size_t end = 0; result == RESP_MORE && end < n;) {
+    end = end + piece < n ? end + piece : n;
+    result = reply_scan(&pieces, copy, end, &used_in_pieces);
+  }
+  CHECK(reply_scan(&whole, copy, n, &used) == result && used == used_in_pieces && used <= n);
+  struct read_policies policies = {0};
+  read_policies_load(&policies, p, n);
+  read_policies_free(&policies);
+  free(copy);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   if (size < 1) return 0;
   size_t piece = 1 + data[0] % 16;
@@ -69,6 +88,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   struct buf whole = {0}, pieces = {0};
   if (size) convert(p, size, piece % 2 ? RESP2 : RESP3);
   decode_changes(p, size);
+  if (size) scan_as_router(p, size, piece);
   int rc = read_all(p, size, size ? size : 1, &whole);
   CHECK(rc == DW_OK || rc == DW_CORRUPT);
   CHECK(read_all(p, size, piece, &pieces) == rc);

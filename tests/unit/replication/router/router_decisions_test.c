@@ -1,0 +1,164 @@
+/* The router's state machines: follower choice, the circuit breaker, retries, read policies and the reply scanner. */
+#include "replication/router/read_policy.h"
+#include "replication/router/reply_scan.h"
+#include "replication/router/retry.h"
+#include "tests/support/check_main.h"
+
+#define DRAWS 30000u
+
+static struct candidate all[4];
+static unsigned share[4], on_primary;
+
+static void setup(void) {
+  for (size_t i = 0; i < 4; i++) all[i] = (struct candidate){.serves = i < 3, .latency_us = 100 + 40 * i};
+}
+
+static void draw(struct read_request r, uint64_t now_ms) {
+  uint64_t random = 1;
+  memset(share, 0, sizeof share);
+  on_primary = 0;
+  for (unsigned i = 0; i < DRAWS; i++) {
+    const int node = balance_choose(all, 4, &r, now_ms, &random);
+    ++*(node == NO_NODE ? &on_primary : &share[node]);
+  }
+}
+
+static const struct read_request session = {.level.kind = READ_SESSION};
+
+START_TEST(equal_followers_share_and_a_slow_one_recovers) {
+  draw(session, 1);
+  for (size_t i = 0; i < 3; i++) ck_assert_uint_lt(share[i], DRAWS / 3 * 11 / 10);
+  ck_assert_uint_eq(share[3] + on_primary, 0);
+  balance_sample(&all[1], 50000);
+  draw(session, 1);
+  ck_assert_uint_eq(share[1], 0);
+  for (int probe = 0; probe < 5; probe++) balance_sample(&all[1], 100);
+  draw(session, 1);
+  ck_assert_uint_gt(share[1], DRAWS / 4);
+  all[2].load = 20;
+  draw(session, 1);
+  ck_assert_uint_eq(share[2], 0);
+}
+END_TEST
+
+START_TEST(staleness_and_region_filter) {
+  all[0].staleness_ms = 900;
+  all[1].lag_ms = 200;
+  draw((struct read_request){.level = {READ_BOUNDED, 500}}, 1);
+  ck_assert_uint_eq(share[0], 0);
+  draw(session, 1);
+  ck_assert_uint_eq(share[1], 0);
+  draw((struct read_request){.level.kind = READ_STRONG}, 1);
+  ck_assert_uint_eq(on_primary, DRAWS);
+  draw((struct read_request){.primary_local = true}, 1);
+  ck_assert_uint_eq(on_primary, DRAWS);
+  all[2].local = true;
+  draw(session, 1);
+  ck_assert_uint_eq(share[2], DRAWS);
+  draw((struct read_request){.level.kind = READ_SESSION, .avoid = 4}, 1);
+  ck_assert_uint_eq(share[0], DRAWS);
+}
+END_TEST
+
+static void fail_reads(size_t node, unsigned count, uint64_t now_ms) {
+  while (count--) breaker_failure(all, 4, node, now_ms);
+}
+
+START_TEST(breaker_opens_is_capped_and_recovers_gradually) {
+  fail_reads(0, BREAKER_FAILURES - 1, 0);
+  breaker_success(&all[0], 0);
+  fail_reads(0, BREAKER_FAILURES - 1, 0);
+  ck_assert_int_eq(breaker_state(&all[0], 0), BREAKER_CLOSED);
+  for (size_t i = 0; i < 3; i++) fail_reads(i, BREAKER_FAILURES, 0);
+  draw(session, 1);
+  ck_assert_uint_eq(share[2], DRAWS); /* the last follower stays in use */
+  draw(session, BREAKER_OPEN_MS + BREAKER_RECOVERY_MS / 10);
+  ck_assert(share[0] > 0 && share[0] < DRAWS / 10);
+  fail_reads(0, 1, BREAKER_OPEN_MS); /* one failure during recovery opens it for twice as long */
+  ck_assert_int_eq(breaker_state(&all[0], 3 * BREAKER_OPEN_MS - 1), BREAKER_OPEN);
+  draw(session, 3 * BREAKER_OPEN_MS + BREAKER_RECOVERY_MS);
+  ck_assert_uint_gt(share[0], DRAWS / 4);
+}
+END_TEST
+
+static enum retry_verdict after(struct attempts *a, const char *refusal, bool late) {
+  a->in_flight = true;
+  retry_attempt_ended(a, (const uint8_t *)refusal, refusal ? strlen(refusal) : 0);
+  return retry_decide(a, late);
+}
+
+START_TEST(only_safe_requests_are_repeated) {
+  struct attempts read = {0}, plain = {.changes = true}, once = {.changes = true, .has_token = true};
+  ck_assert_int_eq(after(&read, NULL, false), RETRY_SEND);
+  ck_assert_int_eq(after(&read, NULL, true), RETRY_FAIL_NOT_DONE);
+  ck_assert_int_eq(after(&plain, "READONLY", false), RETRY_SEND);
+  ck_assert_int_eq(after(&plain, "FENCED epoch=2 primary=unknown INDOUBT lsn=5", false), RETRY_FAIL_IN_DOUBT);
+  ck_assert_int_eq(after(&once, "NOREPLICAS", true), RETRY_FAIL_NOT_DONE);
+  ck_assert_int_eq(after(&once, NULL, false), RETRY_SEND);
+  ck_assert_int_eq(after(&once, "READONLY", true), RETRY_FAIL_IN_DOUBT); /* a refusal does not undo the first attempt */
+}
+END_TEST
+
+START_TEST(the_mark_follows_a_shorter_log_but_not_an_outdated_probe) {
+  struct session_mark m = {0};
+  mark_primary_seen(&m, 1, 10, 0);
+  ck_assert_uint_eq(m.lsn, 10);
+  mark_acknowledged(&m, 20);
+  mark_primary_seen(&m, 1, 15, 0);
+  ck_assert_uint_eq(m.lsn, 20);
+  mark_primary_seen(&m, 2, 17, 1);
+  ck_assert_uint_eq(m.lsn, 17);
+}
+END_TEST
+
+static struct read_level level_of(const struct read_policies *p, const char *a, const char *b,
+                                  const struct read_level *chosen) {
+  const struct cmd cmd = {3, (const uint8_t *[]){(const uint8_t *)"mget", (const uint8_t *)a, (const uint8_t *)b},
+                          (size_t[]){4, strlen(a), strlen(b)}};
+  return read_policies_level(p, &cmd, resp_find(cmd.argv[0], 4), chosen);
+}
+
+START_TEST(the_strictest_policy_applies) {
+  static const char reply[] =
+      "*15\r\n+prefix\r\n$1\r\na\r\n+eventual\r\n:0\r\n:0\r\n"
+      "+prefix\r\n$2\r\nab\r\n+bounded\r\n:70\r\n:0\r\n+prefix\r\n$1\r\np\r\n+strong\r\n:0\r\n:0\r\n";
+  struct read_policies p = {0};
+  read_policies_load(&p, (const uint8_t *)reply, sizeof reply - 1);
+  ck_assert_int_eq(level_of(&p, "a1", "a2", NULL).kind, READ_EVENTUAL);
+  ck_assert_uint_eq(level_of(&p, "a1", "ab", NULL).value, 70);
+  ck_assert_uint_eq(level_of(&p, "a1", "ab", &(struct read_level){READ_BOUNDED, 900}).value, 70);
+  ck_assert_int_eq(level_of(&p, "a1", "x", NULL).kind, READ_SESSION);
+  ck_assert_int_eq(level_of(&p, "ab", "x", NULL).kind, READ_STRONG);
+  ck_assert_int_eq(level_of(&p, "a1", "p", &(struct read_level){READ_EVENTUAL, 0}).kind, READ_STRONG);
+  read_policies_load(&p, (const uint8_t *)"-NOPERM\r\n", 9);
+  ck_assert_int_eq(level_of(&p, "a1", "a2", NULL).kind, READ_STRONG);
+  read_policies_free(&p);
+}
+END_TEST
+
+START_TEST(a_reply_ends_at_the_same_byte_however_it_arrives) {
+  uint8_t reply[] = "*4\r\n%1\r\n+a\r\n_\r\n$4\r\n\r\n@1\r\n*-1\r\n!no\r\n";
+  struct reply_scan s = {0};
+  size_t used, n = sizeof reply - 1;
+  for (size_t i = 0; i < n; i++) ck_assert_int_eq(reply_scan(&s, reply, i, &used), RESP_MORE);
+  ck_assert_int_eq(reply_scan(&s, reply, n, &used), RESP_COMMAND);
+  ck_assert(used == n && reply[n - 5] == '-');
+  ck_assert_int_eq(reply_scan(&s, (uint8_t[]){"$-2\r\n"}, 5, &used), RESP_ERROR);
+}
+END_TEST
+
+int main(void) {
+  Suite *s = suite_create("router");
+  TCase *t = tcase_create("decisions");
+  tcase_set_timeout(t, 60);
+  tcase_add_checked_fixture(t, setup, NULL);
+  tcase_add_test(t, equal_followers_share_and_a_slow_one_recovers);
+  tcase_add_test(t, staleness_and_region_filter);
+  tcase_add_test(t, breaker_opens_is_capped_and_recovers_gradually);
+  tcase_add_test(t, only_safe_requests_are_repeated);
+  tcase_add_test(t, the_mark_follows_a_shorter_log_but_not_an_outdated_probe);
+  tcase_add_test(t, the_strictest_policy_applies);
+  tcase_add_test(t, a_reply_ends_at_the_same_byte_however_it_arrives);
+  suite_add_tcase(s, t);
+  return check_main(s);
+}
