@@ -20,7 +20,7 @@ static const struct disk {
   uint64_t sync_ns, ns_per_byte;
   size_t value_bytes;
   uint32_t target_ms;
-} disks[] = {{"slow syncs", 100000000, 0, MAX_VALUE_BYTES, 170},
+} disks[] = {{"slow syncs", 100000000, 0, MAX_VALUE_BYTES, 220},
              {"low bandwidth, low target", 5000000, 250, 1000, 16},
              {"low bandwidth, high target", 5000000, 250, 1000, 70}},
   *disk;

@@ -14,13 +14,13 @@ _Thread_local bool write_has_waited;
 
 void engine_set_overload_target(dw_engine *e, uint32_t ms) {
   pthread_mutex_lock(&e->mu);
-  e->writers.admission.target_ns = (uint64_t)ms * 1000000;
-  e->writers.client_priority = ms ? PRIORITY_NORMAL : PRIORITY_EXEMPT;
+  e->admission.target_ns = (uint64_t)ms * 1000000;
+  e->client_priority = ms ? PRIORITY_NORMAL : PRIORITY_EXEMPT;
   pthread_mutex_unlock(&e->mu);
 }
 
 enum write_priority engine_client_priority(const dw_engine *e) {
-  return atomic_load_explicit(&e->writers.client_priority, memory_order_relaxed);
+  return atomic_load_explicit(&e->client_priority, memory_order_relaxed);
 }
 
 /* Uses the same range in which the store paces its writers. */
@@ -33,7 +33,7 @@ static double compaction_debt(const struct store_health *h) {
 }
 
 int admission_enter(dw_engine *e, struct write_request *r) {
-  struct admission *a = &e->writers.admission;
+  struct admission *a = &e->admission;
   a->debt = compaction_debt(&e->trouble.health);
   if (write_has_waited) {
     r->priority = PRIORITY_BULK;
@@ -50,30 +50,30 @@ int admission_enter(dw_engine *e, struct write_request *r) {
 
 bool engine_admits_bulk(dw_engine *e) {
   pthread_mutex_lock(&e->mu);
-  const bool admits = admission_allows(&e->writers.admission, PRIORITY_BULK);
+  const bool admits = admission_allows(&e->admission, PRIORITY_BULK);
   pthread_mutex_unlock(&e->mu);
   return admits;
 }
 
 void admission_delay(dw_engine *e, const struct write_request *r) {
-  const struct admission *a = &e->writers.admission;
+  const struct admission *a = &e->admission;
   if (pipeline_in_callback() || !e->threads) return;
   const uint64_t until = r->queued_ns + least(admission_target_ns(a), r->timeout_ns / 2);
   while (!admission_allows(a, r->priority) && !e->stopping && engine_now_ns(e) < until) pipeline_wait_moved(e, until);
 }
 
 void admission_leave(dw_engine *e, struct write_request *r) {
-  admission_finished(&e->writers.admission, r->priority, r->admitted_cost, r->admitted_ns, engine_now_ns(e));
+  admission_finished(&e->admission, r->priority, r->admitted_cost, r->admitted_ns, engine_now_ns(e));
   r->admitted_cost = 0;
 }
 
 bool engine_overloaded(dw_engine *e) {
-  const uint64_t until = e->writers.admission.overloaded_until_ns;
+  const uint64_t until = e->admission.overloaded_until_ns;
   return until && engine_now_ns(e) < until;
 }
 
 double admission_saturation(dw_engine *e) {
-  const struct admission *a = &e->writers.admission;
+  const struct admission *a = &e->admission;
   if (!a->total && engine_now_ns(e) > a->began_ns + IDLE_NS) return 0;
   return (double)a->latency_ns / (double)admission_target_ns(a);
 }

@@ -117,8 +117,6 @@ struct writers {
   pthread_cond_t space_cond;     /* asynchronous ones: the queue has room again */
   const struct write_request *waiting; /* the queue's head can't be decided before this is applied: */
   dw_lsn waits_for;
-  struct admission admission;
-  _Atomic enum write_priority client_priority; /* read without mu */
 };
 
 /* By what right this node writes, and until when. All under mu but what says so. */
@@ -224,6 +222,8 @@ struct dw_engine {
   struct membership_state membership; /* only engine/membership/ changes it */
   struct encryption encryption;
   struct policies policies;
+  struct admission admission; /* mu */
+  _Atomic enum write_priority client_priority; /* engine_client_priority */
   struct trouble trouble;
   struct log_users log_users;
   struct archiving archiving;

@@ -24,7 +24,7 @@ void latency_stats_read(dw_engine *e, struct latency_snapshot *out) {
   const struct store_health store = e->trouble.health;
   const double saturation = admission_saturation(e);
   uint64_t refusals = 0;
-  for (unsigned i = 0; i < PRIORITY_COUNT; i++) refusals += e->writers.admission.refused[i];
+  for (unsigned i = 0; i < PRIORITY_COUNT; i++) refusals += e->admission.refused[i];
   pthread_mutex_unlock(&e->mu);
   *out = (struct latency_snapshot){.block_hits = atomic_load_explicit(&m->blocks.hits, memory_order_relaxed),
                                    .block_misses = atomic_load_explicit(&m->blocks.misses, memory_order_relaxed),

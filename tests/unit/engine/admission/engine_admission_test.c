@@ -120,7 +120,7 @@ static void ignore_result(void *arg, int rc, dw_lsn lsn) {
 
 static void hold_log(dw_engine *e, bool held) {
   pthread_mutex_lock(&e->mu);
-  e->writers.admission.window = 1;
+  e->admission.window = 1;
   pipeline_throttle(e, held);
   pthread_mutex_unlock(&e->mu);
 }
