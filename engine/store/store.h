@@ -73,6 +73,7 @@ struct store_health {
   bool reclaiming;          /* a request is being carried out */
   bool compactions_paused;  /* store_options.pause_compactions still applies */
   uint64_t deleting_writes; /* writes with deletes since open */
+  uint64_t plain_bytes, old_key_bytes; /* of files that await rewriting with the current data key */
 };
 
 enum store_reclaim {

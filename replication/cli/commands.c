@@ -465,8 +465,9 @@ static const struct cli_command security[] = {
    "Changes a key of the cluster whose primary is at HOST:PORT. It is safe to repeat after an error.",
    FLAGS({"--data", NULL, "encrypt new data with a new data key"},
          {"--master", NULL, "read the master key again, and wrap the data keys with it"})},
-  {"keys", "list", "HOST:PORT", cli_keys, CLI_ACTS | CLI_DIALS, "list a node's master key and data keys",
-   "Shows whether a node encrypts its data, and the ids of its keys.", NO_FLAGS},
+  {"keys", "list", "HOST:PORT|URL", cli_keys, CLI_ACTS | CLI_DIALS, "list the keys, and the files and backups that need them",
+   "Shows whether a node encrypts its data, the ids of its keys, and which of its files need which key or are not "
+   "encrypted. With the URL of an archive, shows the same for its backups and log objects. It reads the whole log.", NO_FLAGS},
 
   {"certs", "init", "", cli_certs, 0, "create a certificate authority (CA) for a cluster",
    "Creates a private certificate authority (CA) that signs certificates for a cluster's nodes and clients. See "

@@ -14,6 +14,7 @@
 #include "wal/crypto/key_ring.h"
 
 #define UNUSED_KEY "\0store.rewritten" /* is only ever deleted */
+#define STEP_NS 5000000000u            /* how often a long rewrite pauses and reports its progress */
 #define PASSES 4                       /* a compaction may only move a file, and the next one then rewrites it */
 
 struct key_check {
@@ -60,15 +61,20 @@ int rocks_encryption_attach(const struct rocks *r, rocksdb_options_t **options) 
 
 /* ---- rewriting ---- */
 
+static uint64_t now_ns(void) {
+  return env_posix()->ops->mono_ns(env_posix());
+}
+
 static uint64_t file_number(const rocksdb_livefiles_t *files, int i) {
   const char *name = rocksdb_livefiles_name(files, i);
   return strtoull(name + strspn(name, "/"), NULL, 10);
 }
 
 /* Compacts the table files that have a number up to `last`, or lack the current key. Sets *found if there was one.
- * Returns false if it stopped early. With `yields`, it stops when disk space is requested. */
+ * Returns false if it stopped early. With `yields`, it stops after STEP_NS or when disk space is requested. */
 static bool rewrite_tables(struct rocks *r, uint64_t last, bool yields, bool *found) {
   const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
+  const uint64_t until_ns = now_ns() + STEP_NS;
   bool ok = true;
   *found = false;
   for (int i = 0; ok && i < rocksdb_livefiles_count(files); i++) {
@@ -76,7 +82,7 @@ static bool rewrite_tables(struct rocks *r, uint64_t last, bool yields, bool *fo
     struct store_file_key file;
     size_t first_n, last_n;
     snprintf(path, sizeof path, "%s/%s", r->dir, rocksdb_livefiles_name(files, i));
-    ok = store_file_key_of(path, &file) == DW_OK && !(yields && r->reclaim.asked);
+    ok = store_file_key_of(path, &file) == DW_OK && !(yields && *found && (r->reclaim.asked || now_ns() > until_ns));
     if (!ok || !file.bytes || (file_number(files, i) > last && file.key_id == key_ring_current(r->keys))) continue;
     const char *first_key = rocksdb_livefiles_smallestkey(files, i, &first_n);
     const char *last_key = rocksdb_livefiles_largestkey(files, i, &last_n);
@@ -95,7 +101,7 @@ static int rewrite_manifest(struct rocks *r) {
 }
 
 struct remaining {
-  uint64_t key_id;
+  uint64_t key_id, plain_bytes, old_key_bytes;
   bool any, manifest;
 };
 
@@ -103,6 +109,7 @@ static int note_remaining(void *arg, const struct store_file_key *file) {
   struct remaining *left = arg;
   if (file->key_id == left->key_id) return DW_OK;
   left->any = true;
+  *(file->key_id ? &left->old_key_bytes : &left->plain_bytes) += file->bytes;
   left->manifest |= file->bytes && strncmp(file->name, "MANIFEST-", 9) == 0;
   return DW_OK;
 }
@@ -111,7 +118,10 @@ bool rocks_encryption_rewrite_step(struct rocks *r) {
   struct remaining left = {.key_id = key_ring_current(r->keys)};
   bool found;
   if (!left.key_id) return true;
-  if (r->reclaim.paused || store_files_by_key(r->dir, note_remaining, &left)) return false;
+  if (store_files_by_key(r->dir, note_remaining, &left)) return false;
+  r->reclaim.plain_bytes = left.plain_bytes;
+  r->reclaim.old_key_bytes = left.old_key_bytes;
+  if (r->reclaim.paused) return false;
   if (left.any && rewrite_tables(r, 0, true, &found) && !found && left.manifest && !r->reclaim.manifest_rewritten)
     r->reclaim.manifest_rewritten = rewrite_manifest(r) == DW_OK;
   return !left.any;

@@ -29,8 +29,9 @@ struct reclaim {
   atomic_bool joined;      /* the thread pool has been acquired */
   atomic_uint asked;       /* a bit for each enum store_reclaim that the job has not taken yet */
   atomic_bool running, stop;
-  atomic_bool paused;          /* automatic compactions are off */
-  _Atomic uint64_t wanted_key; /* the data key that the job was last asked to rewrite the files with */
+  atomic_bool paused;                          /* automatic compactions are off */
+  _Atomic uint64_t wanted_key;                 /* the data key that the job was last asked to rewrite the files with */
+  _Atomic uint64_t plain_bytes, old_key_bytes; /* see store_health */
   /* Only the job uses the next three fields. */
   uint64_t rewriting_key;
   bool rewritten, manifest_rewritten; /* with rewriting_key */

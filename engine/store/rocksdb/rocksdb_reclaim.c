@@ -140,6 +140,8 @@ void reclaim_health(struct rocks *r, struct store_health *h) {
   notice_new_key(r);
   h->reclaiming = k->asked != 0; /* read first: the job sets `running` before it clears `asked` */
   h->reclaiming |= k->running;
+  h->plain_bytes = k->plain_bytes;
+  h->old_key_bytes = k->old_key_bytes;
   h->compactions_paused = k->paused;
   deletes_health(r, h);
   h->has_garbage |= k->spaces != 0;

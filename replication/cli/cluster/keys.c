@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "replication/archive/backup/archive_key_usage.h"
+#include "replication/cli/backup/archive_common.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/connect_options.h"
 #include "replication/server/config/config.h"
@@ -58,6 +60,30 @@ static int send_request(const char *node, const char *request) {
   return code;
 }
 
+static int print_object(void *arg, const char *name, uint64_t key_id) {
+  const char *kind = strstr(name, "/base/") ? "backup" : "log object";
+  (void)arg;
+  if (key_id)
+    printf("%s %s needs %016llx\n", kind, name, (unsigned long long)key_id);
+  else
+    printf("%s %s is not encrypted\n", kind, name);
+  return DW_OK;
+}
+
+static int list_archive(const char *url) {
+  static struct hash128 clusters[ARCHIVE_CLI_MAX_CLUSTERS];
+  struct archive_cli archive;
+  size_t count = 0;
+  int code = archive_cli_open(&archive, "keys list", url);
+  if (code == EXIT_OK) code = archive_cli_clusters(&archive, NULL, clusters, &count);
+  for (size_t i = 0; code == EXIT_OK && i < count; i++) {
+    const int rc = archive_key_usage(archive.bucket, &clusters[i], print_object, NULL);
+    if (rc) code = archive_cli_fail(&archive, rc);
+  }
+  archive_cli_close(&archive);
+  return code;
+}
+
 int cli_keys(int argc, char **argv) {
   bool data = false, master = false;
   const struct cli_option options[] = {{"--data", NULL, &data}, {"--master", NULL, &master}};
@@ -71,6 +97,7 @@ int cli_keys(int argc, char **argv) {
   if (data || master) return cli_fail("keys", EXIT_CONFIG, "--data and --master belong to `dabbawal keys rotate`");
   if (strcmp(rest[0], "init") == 0) return init(rest[1]);
   if (strcmp(rest[0], "enable") == 0) return send_request(rest[1], "DW.KEYS ENABLE");
-  if (strcmp(rest[0], "list") == 0) return send_request(rest[1], "DW.KEYS");
+  if (strcmp(rest[0], "list") == 0)
+    return strstr(rest[1], "://") ? list_archive(rest[1]) : send_request(rest[1], "DW.KEYS");
   return cli_fail("keys", EXIT_CONFIG, "unknown command '%.50s': expected init, enable, rotate or list", rest[0]);
 }

@@ -130,6 +130,10 @@ static void node_metrics(struct exposition *x) {
 
 static void storage_metrics(struct exposition *x) {
   expose_gauge(x, "encryption_enabled", x->v->epochs.encryption_key != 0, "1 if new log blocks are encrypted.");
+  expose_gauge(x, "store_plain_bytes", x->v->epochs.store_plain_bytes,
+               "Bytes of store files that an encrypted node has yet to encrypt.");
+  expose_gauge(x, "store_old_key_bytes", x->v->epochs.store_old_key_bytes,
+               "Bytes of store files that still use an earlier data key.");
   const dw_status *s = &x->v->status;
   expose_counter(x, "commits_total", s->commits, "Commits since the node started.");
   expose_counter(x, "log_raw_bytes_total", s->raw_bytes, "Bytes of commits appended to the log, before compression.");

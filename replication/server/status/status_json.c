@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "engine/encryption/encryption.h"
+#include "engine/encryption/key_usage.h"
 #include "engine/apply/delay.h"
 #include "replication/election/failover_outcome.h"
 #include "replication/health/delay_status.h"
@@ -171,7 +172,10 @@ static bool add_upgrade(cJSON *o, const dw_status *s, const struct status_epochs
   if (!e) return true;
   char key[17] = "";
   if (e->encryption_key) snprintf(key, sizeof key, "%016llx", (unsigned long long)e->encryption_key);
-  if (!add_text(o, "encryption_key", key)) return false;
+  if (!add_text(o, "encryption_key", key) ||
+      !cJSON_AddNumberToObject(o, "store_plain_bytes", (double)e->store_plain_bytes) ||
+      !cJSON_AddNumberToObject(o, "store_old_key_bytes", (double)e->store_old_key_bytes))
+    return false;
   cJSON *list = cJSON_AddArrayToObject(o, "upgrade_nodes");
   for (uint32_t i = 0; list && i < e->upgrade.count; i++) {
     const struct upgrade_node *n = &e->upgrade.node[i];
@@ -229,6 +233,7 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   out->total = engine_epochs(e, all, cap);
   out->log_lines_lost = engine_log_lost(e);
   out->encryption_key = encryption_log_key(e);
+  key_usage_store_backlog(e, &out->store_plain_bytes, &out->store_old_key_bytes);
   health_facts_get(e, &out->facts);
   daemon_hooks_get_warnings(e, &out->warnings);
   follower_reasons_get(e, &out->reasons);

@@ -21,6 +21,7 @@
 #define STATUS_EPOCHS 32u
 struct status_epochs {
   uint64_t log_lines_lost; /* that the log did not take */
+  uint64_t store_plain_bytes, store_old_key_bytes; /* of store files that await rewriting with the current data key */
   uint64_t encryption_key; /* the id of the data key for new log blocks; 0: the log is not encrypted */
   struct health_facts facts;
   struct follower_reasons reasons;

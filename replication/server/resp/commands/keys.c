@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "dabbawal_encryption.h"
+#include "engine/encryption/key_usage.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/server_state.h"
@@ -23,6 +24,7 @@ struct keys_work {
   dw_data_key keys[KEY_RING_MAX_KEYS];
   char text[(KEY_RING_MAX_KEYS + 2) * LINE_BYTES];
   size_t length;
+  struct buf reply; /* `text`, then the files */
 };
 
 static void describe(struct keys_work *k, uint64_t master_id, size_t count) {
@@ -43,16 +45,23 @@ static void describe(struct keys_work *k, uint64_t master_id, size_t count) {
   k->length = (size_t)(p - k->text);
 }
 
+static int describe_file(void *reply, const char *name, uint64_t key_id) {
+  char line[300];
+  const int n = key_id ? snprintf(line, sizeof line, "file %.200s needs %016" PRIx64 "\n", name, key_id)
+                       : snprintf(line, sizeof line, "file %.200s is not encrypted\n", name);
+  return buf_append(reply, line, (size_t)n);
+}
+
 static bool keys_run(struct work *w) {
   struct keys_work *k = (struct keys_work *)w;
   uint64_t master_id = 0;
   size_t count = 0;
   if (k->changes) k->rc = dw_keys_change(w->e, k->change);
   if (k->rc == DW_OK) k->rc = dw_keys_list(w->e, &master_id, k->keys, KEY_RING_MAX_KEYS, &count);
-  if (k->rc)
-    k->error = dw_error_keep();
-  else
-    describe(k, master_id, count);
+  if (k->rc == DW_OK) describe(k, master_id, count);
+  if (k->rc == DW_OK) k->rc = buf_append(&k->reply, k->text, k->length);
+  if (k->rc == DW_OK && !k->changes && count) k->rc = key_usage_of_engine(w->e, describe_file, &k->reply);
+  if (k->rc) k->error = dw_error_keep();
   return false;
 }
 
@@ -61,7 +70,8 @@ static void keys_after(struct work *w) {
   if (k->rc)
     reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error.text);
   else
-    resp_bulk(&w->c->output.buf, k->text, k->length);
+    resp_bulk(&w->c->output.buf, (const char *)k->reply.data, k->reply.len);
+  buf_free(&k->reply);
   free(k);
 }
 
@@ -88,7 +98,7 @@ static enum handled cmd_dw_keys(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("dw.keys", -1, CMD_BAD_MULTI, PERM_ADMIN | ADMIN_WRITE_WITH_ARGS, cmd_dw_keys, NULL, NO_KEY, "dabbawal", "[ENABLE | ROTATE DATA | ROTATE MASTER]", "Lists the ids of this node's master key and data keys. ENABLE first starts encryption at rest, ROTATE DATA creates a new data key, and ROTATE MASTER reads the master key again and wraps the data keys with it.", "Not in Redis."),
+    COMMAND("dw.keys", -1, CMD_BAD_MULTI, PERM_ADMIN | ADMIN_WRITE_WITH_ARGS, cmd_dw_keys, NULL, NO_KEY, "dabbawal", "[ENABLE | ROTATE DATA | ROTATE MASTER]", "Lists the ids of this node's master key and data keys, and which files need which key. ENABLE starts encryption at rest, ROTATE DATA creates a new data key, and ROTATE MASTER reads the master key again and wraps the data keys with it.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(encryption_commands, specs);

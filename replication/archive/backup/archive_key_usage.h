@@ -1,0 +1,12 @@
+/* Finds out which base backups and log objects of a cluster need which data key. */
+#ifndef DW_ARCHIVE_BACKUP_ARCHIVE_KEY_USAGE_H
+#define DW_ARCHIVE_BACKUP_ARCHIVE_KEY_USAGE_H
+
+#include "engine/encryption/key_usage.h"
+#include "replication/archive/bucket/bucket.h"
+
+/* Visits the manifests and log objects by name. Needs no key. Blocks while it reads the start of each backed-up file
+ * and the whole archived log. Fails with the bucket's errors, or if an object is damaged. */
+int archive_key_usage(struct bucket *, const struct hash128 *cluster, key_usage_fn *, void *arg);
+
+#endif
