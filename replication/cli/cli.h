@@ -45,6 +45,7 @@ int cli_hold(int argc, char **argv);
 int cli_forget(int argc, char **argv);
 int cli_member(int argc, char **argv);
 int cli_cluster(int argc, char **argv);
+int cli_policy(int argc, char **argv);
 int cli_plan(int argc, char **argv);
 int cli_keys(int argc, char **argv);
 int cli_upgrade(int argc, char **argv);

@@ -286,6 +286,20 @@ static const struct cli_command data[] = {
          {"--prefix", "PREFIX", "only print the keys that begin with this"},
          {"--db", "N", "only print this database"},
          {"--no-follow", NULL, "exit after the snapshot, or when there are no more changes"})},
+  {"policy", "list", "NODE", cli_policy, CLI_ACTS | CLI_DIALS, "list the policies for prefixes and users",
+   "Lists the policies that NODE has, and marks those that the cluster no longer supports.",
+   FLAGS({"--json", NULL, "print the policies as JSON"})},
+  {"policy", "set", "NODE PREFIX SETTING=VALUE...", cli_policy, CLI_ACTS | CLI_DIALS,
+   "set the mode, read level and priority of a prefix or user",
+   "Creates or replaces the policy for the keys that begin with PREFIX. NODE is any node; the command finds the "
+   "primary. The first policy upgrades the cluster to data format 3.\n"
+   "mode=async|semi-sync|sync, acks=N and ack-regions=N are the minimum for writes. "
+   "read=eventual|bounded:TIME|session|strong is the default for reads, and overload-staleness=TIME allows reads that "
+   "stale under overload. priority=critical|normal|bulk decides which writes are refused first under overload.",
+   FLAGS({"--for-user", NULL, "PREFIX is the name of a user, and the policy is for that user's commands"})},
+  {"policy", "remove", "NODE PREFIX", cli_policy, CLI_ACTS | CLI_DIALS, "remove a policy",
+   "Removes the policy for exactly this prefix.",
+   FLAGS({"--for-user", NULL, "PREFIX is the name of a user"})},
   {"consumer", "list", "NODE", cli_consumer, CLI_ACTS | CLI_DIALS, "list the feed's named consumers and their lag",
    "Lists the named consumers of the change feed, and how far each is behind NODE.",
    FLAGS({"--json", NULL, "print the consumers as JSON, with their positions"})},

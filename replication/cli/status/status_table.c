@@ -321,12 +321,22 @@ static void fill_row(char row[COLUMNS][CELL], const cJSON *o, const cJSON *f) {
   text_clean(row[11], CELL, text_of(f, "node_id"));
 }
 
+static void policy_lines(FILE *f, const cJSON *policies) {
+  const double unprotected = field_number(policies, "unprotected"), weakened = field_number(policies, "weakened");
+  if (!(field_number(policies, "count") > 0)) return;
+  fprintf(f, "  policies: %.0f", field_number(policies, "count"));
+  if (unprotected > 0) fprintf(f, "; %.0f UNPROTECTED, see dabbawal policy list", unprotected);
+  if (weakened > 0) fprintf(f, "; %.0f allow WEAKER READS now, because of overload", weakened);
+  fputc('\n', f);
+}
+
 void status_table(FILE *f, const cJSON *o) {
   static const char *const heads[COLUMNS] = {"FOLLOWER", "REGION",   "ADDRESS",   "STATE",    "RECEIVED",  "DURABLE",
                                              "APPLIED",  "LAG LSNS", "LAG BYTES", "LAG TIME", "STALENESS", "ID"};
   char rows[ROWS_MAX][COLUMNS][CELL];
   size_t n = 1, width[COLUMNS] = {0};
   node_lines(f, o);
+  policy_lines(f, field_object(o, "policies"));
   consumer_lines_print(f, o, "  consumer ");
   const cJSON *list = cJSON_GetObjectItemCaseSensitive(o, "followers"), *item;
   if (!cJSON_IsArray(list) || cJSON_GetArraySize(list) == 0) {

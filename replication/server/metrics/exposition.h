@@ -34,6 +34,7 @@ void last_failover_metrics(struct exposition *); /* metrics_last_failover.c */
 void process_metrics(struct exposition *);       /* metrics_process.c */
 void region_metrics(struct exposition *);        /* metrics_regions.c */
 void consumer_metrics(struct exposition *);      /* metrics_consumers.c */
+void policy_metrics(struct exposition *);        /* metrics_policies.c */
 void max_lag_metrics(struct exposition *);       /* metrics_regions.c */
 
 #endif

@@ -174,6 +174,7 @@ struct conn {
   enum resp_proto proto;
   unsigned db;
   dw_read_options read;
+  enum { READ_BY_DEFAULT, READ_BY_POLICY, READ_BY_CLIENT } read_source; /* who has set `read` */
   dw_write_options write;
   bool bulk; /* DW.BULK */
   dw_lsn last_lsn;

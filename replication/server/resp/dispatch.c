@@ -25,6 +25,7 @@
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/notify/tracking.h"
+#include "replication/server/resp/policy/command_policy.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/reply_mode.h"
 #include "replication/server/resp/role.h"
@@ -269,9 +270,15 @@ static bool strong_enough(struct conn *c, enum handled *h) {
 
 /* ---- dispatch ------------------------------------------------------------------------------------ */
 
+static bool reads_by_policy(const struct conn *c) {
+  return c->read_source == READ_BY_POLICY ||
+         (c->read_source == READ_BY_DEFAULT && policies_in_use(engine_policies(c->s->e)));
+}
+
 static enum handled run_handler(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {
   enum handled h;
   if (tokens_in_use(&c->tokens) && !tokens_admit(c, cmd, spec, &h)) return h;
+  if (spec->flags & CMD_READ && reads_by_policy(c) && !command_policy_read(c, cmd, spec)) return HANDLED;
   if (c->queue.count && ordered_is_read(spec)) return ordered_read(c, cmd);
   if (c->tracker) tracker_add_keys(tracking_of_reads(c), cmd, spec);
   if (spec->flags & CMD_READ && !strong_enough(c, &h)) {

@@ -240,6 +240,7 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   forecast_get(e, &out->node_forecast);
   process_info_get(&out->process);
   consumer_status_get(e, &out->consumers);
+  policy_status_get(e, &out->policies);
   quorum_report_get(e, &out->quorum);
   members_known_get(e, &out->known);
   snprintf(out->region_option, sizeof out->region_option, "%s", engine_options(e)->region);
@@ -423,9 +424,9 @@ char *status_json(const dw_status *s, const struct uncounted *u, const struct st
                        add_name(o, "primary_name", e, s->primary_node) && add_followers(o, s, u, e) &&
                        add_members(o, s, e) && add_upgrade(o, s, e) && add_epochs(o, e) &&
                        (!e || regions_json_add(o, s, e)) && add_archive(o, s) && add_delay(o, s) &&
-                       (!e || consumer_status_json(o, &e->consumers)) && add_text(o, "copy_of", s->copy_of) &&
-                       add_outlook(o, e) && add_memory(o, s, e) && add_state(o, s, &health) &&
-                       add_last_failover(o, &s->last_failover, e)
+                       (!e || consumer_status_json(o, &e->consumers)) && (!e || policy_status_json(o, &e->policies)) &&
+                       add_text(o, "copy_of", s->copy_of) && add_outlook(o, e) && add_memory(o, s, e) &&
+                       add_state(o, s, &health) && add_last_failover(o, &s->last_failover, e)
                    ? cJSON_PrintUnformatted(o)
                    : NULL;
   cJSON_Delete(o);

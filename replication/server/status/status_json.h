@@ -15,6 +15,7 @@
 #include "replication/membership/uncounted_followers.h"
 #include "replication/server/process/process_info.h"
 #include "replication/server/status/consumer_status.h"
+#include "replication/server/status/policy_status.h"
 #include "replication/stream/follower_reasons.h"
 
 /* What dw_status has no room for: the end of the history of epochs, and more. */
@@ -36,6 +37,7 @@ struct status_epochs {
   struct msg_members known; /* for names and listening addresses, also of nodes that have left */
   dw_membership membership;
   struct consumer_status consumers;
+  struct policy_status policies;
   char region_option[DW_REGION_BYTES], preferred_region[DW_REGION_BYTES]; /* --region and --prefer-region */
   size_t total, count;
   struct epoch_record last[STATUS_EPOCHS]; /* oldest first */

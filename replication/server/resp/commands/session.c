@@ -64,6 +64,7 @@ static enum handled cmd_reset(struct conn *c, const struct cmd *cmd) {
   c->write = (dw_write_options){0};
   c->bulk = false;
   c->read = conn_default_read(c->s);
+  c->read_source = READ_BY_DEFAULT;
   c->proto = RESP2;
   c->db = 0;
   c->output.mode = REPLY_ON;

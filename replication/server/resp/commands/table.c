@@ -18,6 +18,7 @@ extern const struct command_list bit_commands, lcs_commands;
 extern const struct command_list digest_commands;
 extern const struct command_list link_commands;
 extern const struct command_list dump_commands;
+extern const struct command_list policy_commands;
 extern const struct command_list merge_rule_commands;
 static const struct command_list *const lists[] = {&read_commands,
                                                    &string_commands,
@@ -46,6 +47,7 @@ static const struct command_list *const lists[] = {&read_commands,
                                                    &encryption_commands,
                                                    &hold_commands,
                                                    &member_commands,
+                                                   &policy_commands,
                                                    &drill_commands,
                                                    &bit_commands,
                                                    &lcs_commands,

@@ -116,6 +116,10 @@ static struct job *job_from_queue(const struct conn *c, struct queue_summary *f)
   return j;
 }
 
+struct job *txn_job(const struct conn *c) {
+  return job_from_queue(c, &(struct queue_summary){0});
+}
+
 /* Runs the queued commands that do not use keys (PING, DW.LSN, INFO and so on). Their handlers write to the
  * connection's output buffer, so that output is captured for the reply of EXEC. */
 static int run_others(struct conn *c, struct job *j) {

@@ -7,5 +7,7 @@ struct conn;
 /* Ends the open transaction: drops the queued commands and watched keys, and consumes the idempotency token. Call on
  * the connection's event loop. */
 void txn_leave(struct conn *);
+/* Returns the queued commands as a job that points into the queue, or NULL if memory runs out. The caller frees it. */
+struct job *txn_job(const struct conn *);
 
 #endif

@@ -18,6 +18,7 @@
 #include "engine/commit/write_user.h"
 #include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
+#include "engine/policy/policy_write.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/blocking/blocking.h"
 #include "replication/server/resp/conn.h"
@@ -32,6 +33,7 @@
 #include "replication/server/resp/exec/write_admission.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/notify/tracking.h"
+#include "replication/server/resp/policy/command_policy.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
@@ -178,11 +180,23 @@ static int decide_or_wait(void *arg, struct write_view *view, dw_batch *out) {
   return waiter_decide(((struct pending_write *)arg)->waiter, view, out, decide, arg);
 }
 
+static int send_job_with_policy(struct conn *c, struct pending_write *p, const struct conditional_write *write) {
+  struct policy_lookup hint;
+  int rc = command_policy_of_job(c, p->job, &hint);
+  if (rc) return rc;
+  if (p->waiter) hint.priority = DW_POLICY_PRIORITY_UNSET; /* waiting for keys is not latency */
+  policy_hint_of_thread = &hint;
+  rc = conditional_write_async(c->s->e, &c->write, NULL, write, true, queue_committed, p);
+  policy_hint_of_thread = NULL;
+  return rc;
+}
+
 static int send_it(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
   dw_engine *e = c->s->e;
   if (kind == SEND_COPY) return engine_write_async(e, &c->write, batch, queue_committed, p);
   if (kind == SEND_TAKING) return engine_write_taking(e, &c->write, batch, queue_committed, p);
   const struct conditional_write write = {p->waiter ? decide_or_wait : decide, p};
+  if (policies_in_use(engine_policies(e))) return send_job_with_policy(c, p, &write);
   return conditional_write_async(e, &c->write, NULL, &write, true, queue_committed, p);
 }
 

@@ -1,0 +1,13 @@
+/* The metrics of policies. */
+#include "replication/server/metrics/exposition.h"
+
+void policy_metrics(struct exposition *x) {
+  const struct policy_status *s = &x->v->epochs.policies;
+  expose_gauge(x, "policies", s->count, "Policies for prefixes and users that this node has.");
+  expose_gauge(x, "policies_unprotected", s->unprotected,
+               "Write policies that the cluster's mode, acks or members no longer support.");
+  expose_gauge(x, "policies_weakened", s->weakened,
+               "Policies that allow weaker reads now, because this node is overloaded.");
+  expose_counter(x, "policy_weakened_reads_total", s->weakened_reads,
+                 "Reads that this node has run at a policy's weaker level, because it was overloaded.");
+}

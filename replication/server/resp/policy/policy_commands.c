@@ -1,0 +1,159 @@
+/* DW.POLICY shows and changes the policies. A change waits for its commit, so it runs on a worker thread that is
+ * reserved for administrative commands. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/admission/admission_run.h"
+#include "engine/policy/policies.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/work.h"
+#include "replication/server/status/policy_status.h"
+#include "wal/base/status.h"
+
+#define SETTING_BYTES 64u
+#define FIRST_SETTING 4u /* among the arguments */
+
+static enum handled policy_list(struct conn *c, const struct cmd *cmd) {
+  (void)cmd;
+  char *json = policy_list_json(c->s->e);
+  if (json)
+    resp_bulk_str(&c->output.buf, json);
+  else
+    conn_error(c, "ERR cannot list the policies: %s", dw_last_error());
+  free(json);
+  return HANDLED;
+}
+
+static bool shown_to(const dw_policy *p, const char *user) {
+  return p->read && (p->kind == DW_POLICY_PREFIX || strcmp(p->name, user) == 0);
+}
+
+static enum handled policy_reads(struct conn *c, const struct cmd *cmd) {
+  (void)cmd;
+  struct policy_record all;
+  struct buf *out = &c->output.buf;
+  const char *user = login_name(&c->access.login);
+  const bool overloaded = engine_overloaded(c->s->e);
+  size_t shown = 0;
+  const int rc = policies_copy(c->s->e, &all);
+  for (size_t i = 0; i < all.count; i++) shown += shown_to(&all.at[i], user);
+  if (rc)
+    reply_rc(c, out, rc, 0, dw_last_error());
+  else
+    resp_array(out, 5 * shown);
+  for (size_t i = 0; i < all.count; i++) {
+    const dw_policy *p = &all.at[i];
+    const bool weakened = overloaded && p->overload_staleness_ms;
+    if (!shown_to(p, user)) continue;
+    resp_bulk_str(out, p->kind == DW_POLICY_USER ? "user" : "prefix");
+    resp_bulk(out, p->name, p->name_len);
+    resp_bulk_str(out, policy_read_name(weakened ? DW_POLICY_READ_BOUNDED : p->read));
+    resp_int(out, weakened ? p->overload_staleness_ms : p->max_staleness_ms);
+    resp_int(out, p->overload_staleness_ms);
+  }
+  free(all.at);
+  return HANDLED;
+}
+
+/* ---- changes --------------------------------------------------------------------------------------- */
+
+struct policy_work {
+  struct work w;
+  dw_policy policy;
+  bool remove;
+  dw_write_options options;
+  char what[128 + POLICY_SETTINGS * SETTING_BYTES]; /* for the audit log */
+  int rc;
+  struct dw_message why;
+};
+
+static bool change_run(struct work *w) {
+  struct policy_work *k = (struct policy_work *)w;
+  const dw_policy *p = &k->policy;
+  k->rc = k->remove ? dw_policy_remove(w->e, &k->options, p->kind, p->name, p->name_len)
+                    : dw_policy_set(w->e, &k->options, p);
+  if (k->rc) k->why = dw_error_keep();
+  return false;
+}
+
+/* A change is audited when its result is known, and a refused one keeps its arguments. */
+static void change_after(struct work *w) {
+  struct policy_work *k = (struct policy_work *)w;
+  struct conn *c = w->c;
+  const bool in_doubt = (k->rc == DW_TIMEOUT || k->rc == DW_IO || k->rc == DW_CLOSED || k->rc == DW_FENCED) &&
+                        !strstr(k->why.text, "nothing was");
+  char why[600];
+  snprintf(why, sizeof why, "%s: %.500s", in_doubt ? "in doubt" : "refused", k->why.text);
+  auth_audit(c, (struct audit_event){.event = "setting", .what = k->what, .why = k->rc ? why : NULL});
+  if (k->rc == DW_OK)
+    resp_simple(&c->output.buf, "OK");
+  else if (in_doubt)
+    conn_error(c, "INDOUBT %s", k->why.text);
+  else if (k->rc == DW_LOCKED)
+    conn_error(c, "LOCKED %s", k->why.text);
+  else if (k->rc == DW_NOT_FOUND || k->rc == DW_UNSUPPORTED)
+    conn_error(c, "ERR %s", k->why.text);
+  else
+    reply_rc(c, &c->output.buf, k->rc, 0, k->why.text);
+  free(k);
+}
+
+static int parse(const struct cmd *cmd, struct policy_work *k) {
+  dw_policy *p = &k->policy;
+  if (!cmd_is(cmd, 2, "PREFIX") && !cmd_is(cmd, 2, "USER")) return dw_fail(DW_INVALID, "expected PREFIX or USER");
+  if (cmd->argl[3] > DW_MAX_POLICY_NAME)
+    return dw_fail(DW_INVALID, "a policy's prefix or user name has at most %d bytes", DW_MAX_POLICY_NAME);
+  p->kind = cmd_is(cmd, 2, "USER") ? DW_POLICY_USER : DW_POLICY_PREFIX;
+  p->name_len = (uint32_t)cmd->argl[3];
+  memcpy(p->name, cmd->argv[3], p->name_len);
+  size_t n = strlen(k->what);
+  n += (size_t)snprintf(k->what + n, sizeof k->what - n, " %s", policy_title(p).text);
+  for (size_t i = FIRST_SETTING; i < cmd->argc; i++) { /* no more than POLICY_SETTINGS can be valid */
+    char word[SETTING_BYTES] = "";
+    if (cmd->argl[i] >= sizeof word || memchr(cmd->argv[i], 0, cmd->argl[i]))
+      return dw_fail(DW_INVALID, "a setting must be text of at most %zu bytes", sizeof word - 1);
+    memcpy(word, cmd->argv[i], cmd->argl[i]);
+    if (policy_parse_setting(p, word)) return DW_INVALID;
+    n += (size_t)snprintf(k->what + n, sizeof k->what - n, " %s", word);
+  }
+  return DW_OK;
+}
+
+static enum handled policy_change(struct conn *c, const struct cmd *cmd) {
+  struct policy_work *k = calloc(1, sizeof *k);
+  if (!k) {
+    conn_error(c, "OOM out of memory; the policy was not changed");
+    return HANDLED;
+  }
+  k->w = (struct work){.c = c, .run = change_run, .after = change_after, .operators = true};
+  k->remove = cmd_is(cmd, 1, "REMOVE");
+  k->options = c->write;
+  snprintf(k->what, sizeof k->what, "dw.policy|%s", k->remove ? "remove" : "set");
+  k->rc = parse(cmd, k);
+  if (k->rc) {
+    k->why = dw_error_keep();
+    change_after(&k->w);
+  } else {
+    work_start(c, &k->w);
+  }
+  return HANDLED;
+}
+
+#define CHANGES (PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE)
+
+/* clang-format off */
+static const struct subcommand policy_subs[] = {
+    {"list", 2, PERM_MONITOR, policy_list, "", "Returns the policies as JSON, as this node knows them.", 0},
+    {"reads", 2, ANY_USER, policy_reads, "", "Returns the read levels that are in effect for prefixes and for this user. Each has five elements: prefix or user, the name, the level, its maximum staleness in ms, and the staleness that is allowed under overload.", 0},
+    {"set", -5, CHANGES, policy_change, "PREFIX|USER <name> <setting=value> [<setting=value> ...]", "Creates or replaces a policy. The settings are mode, acks, ack-regions, read, overload-staleness and priority.", 0},
+    {"remove", 4, CHANGES, policy_change, "PREFIX|USER <name>", "Removes a policy.", 0},
+};
+static const struct subcommands policy_subcommands = {policy_subs, sizeof policy_subs / sizeof *policy_subs};
+
+static struct cmd_spec specs[] = {
+    CONTAINER("dw.policy", CMD_BAD_MULTI, NULL, "dabbawal", "Lists and changes the policies for key prefixes and users. Send changes to the primary. `dabbawal policy` uses this command.", "Not in Redis.", &policy_subcommands),
+};
+/* clang-format on */
+COMMAND_LIST(policy_commands, specs);

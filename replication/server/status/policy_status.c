@@ -1,0 +1,141 @@
+/* See policy_status.h. */
+#include "replication/server/status/policy_status.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/admission/admission_run.h"
+#include "engine/policy/policies.h"
+#include "engine/store/prefetch_set.h"
+#include "replication/util/values.h"
+#include "wal/base/status.h"
+
+/* By the values of the enums. Position 0 means unset. */
+static const char *const modes[] = {NULL, "async", "semi-sync", "sync", NULL};
+static const char *const reads[] = {NULL, "eventual", "bounded", "session", "strong", NULL};
+static const char *const priorities[] = {NULL, "bulk", "normal", "critical", NULL};
+
+const char *policy_read_name(dw_policy_read level) {
+  return reads[level];
+}
+
+/* ---- parsing ----------------------------------------------------------------------------------------- */
+
+static const char *after(const char *word, const char *start) {
+  return strncmp(word, start, strlen(start)) == 0 ? word + strlen(start) : NULL;
+}
+
+/* These three return 0 if the text is not valid. */
+static unsigned position_in(const char *const *names, const char *text) {
+  for (unsigned i = 1; names[i]; i++)
+    if (strcmp(names[i], text) == 0) return i;
+  return 0;
+}
+
+static uint32_t count_in(const char *text) {
+  uint64_t n = 0;
+  return parse_number(text, 1, UINT32_MAX, &n) ? (uint32_t)n : 0;
+}
+
+static uint32_t duration_in(const char *text) {
+  uint64_t ms = 0;
+  return parse_duration_ms(text, &ms) && ms <= UINT32_MAX ? (uint32_t)ms : 0;
+}
+
+int policy_parse_setting(dw_policy *p, const char *word) {
+  const char *value;
+  unsigned before = 0, now = 0;
+  if ((value = after(word, "mode="))) {
+    before = p->mode;
+    now = p->mode = (dw_mode)position_in(modes, value);
+  } else if ((value = after(word, "acks="))) {
+    before = p->acks;
+    now = p->acks = count_in(value);
+  } else if ((value = after(word, "ack-regions="))) {
+    before = p->ack_regions;
+    now = p->ack_regions = count_in(value);
+  } else if ((value = after(word, "read=bounded:"))) {
+    before = p->read;
+    p->read = DW_POLICY_READ_BOUNDED;
+    now = p->max_staleness_ms = duration_in(value);
+  } else if ((value = after(word, "read=")) && strcmp(value, "bounded") != 0) {
+    before = p->read;
+    now = p->read = (dw_policy_read)position_in(reads, value);
+  } else if ((value = after(word, "overload-staleness="))) {
+    before = p->overload_staleness_ms;
+    now = p->overload_staleness_ms = duration_in(value);
+  } else if ((value = after(word, "priority="))) {
+    before = p->priority;
+    now = p->priority = (dw_policy_priority)position_in(priorities, value);
+  }
+  if (before) return dw_fail(DW_INVALID, "'%.50s' repeats a setting; give each one once", word);
+  if (now) return DW_OK;
+  return dw_fail(DW_INVALID,
+                 "'%.50s' is not mode=async|semi-sync|sync, acks=N, ack-regions=N, "
+                 "read=eventual|bounded:TIME|session|strong, overload-staleness=TIME or priority=critical|normal|bulk; "
+                 "N and TIME must be above 0",
+                 word);
+}
+
+/* ---- JSON -------------------------------------------------------------------------------------------- */
+
+static bool add_name(cJSON *o, const char *field, const char *name) {
+  return (name ? cJSON_AddStringToObject(o, field, name) : cJSON_AddNullToObject(o, field)) != NULL;
+}
+
+static bool add_policy(cJSON *list, const dw_policy *p) {
+  cJSON *o = cJSON_CreateObject();
+  return cJSON_AddItemToArray(list, o) && add_name(o, "kind", p->kind == DW_POLICY_USER ? "user" : "prefix") &&
+         add_name(o, "name", policy_title(p).name) && add_name(o, "mode", modes[p->mode]) &&
+         cJSON_AddNumberToObject(o, "acks", p->acks) && cJSON_AddNumberToObject(o, "ack_regions", p->ack_regions) &&
+         add_name(o, "read", reads[p->read]) && cJSON_AddNumberToObject(o, "max_staleness_ms", p->max_staleness_ms) &&
+         cJSON_AddNumberToObject(o, "overload_staleness_ms", p->overload_staleness_ms) &&
+         add_name(o, "priority", priorities[p->priority]) && cJSON_AddBoolToObject(o, "unprotected", p->unprotected);
+}
+
+/* The caller frees *all, also after an error. */
+static int list_all(dw_engine *e, dw_policy **all, size_t *count) {
+  *count = 0;
+  *all = malloc(DW_MAX_POLICIES * sizeof **all);
+  return *all ? dw_policy_list(e, *all, DW_MAX_POLICIES, count) : dw_fail_nomem(DW_MAX_POLICIES * sizeof **all);
+}
+
+char *policy_list_json(dw_engine *e) {
+  dw_policy *all;
+  size_t count, added = 0;
+  const int rc = list_all(e, &all, &count);
+  cJSON *list = rc ? NULL : cJSON_CreateArray();
+  while (list && added < count && add_policy(list, &all[added])) added++;
+  char *json = list && added == count ? cJSON_PrintUnformatted(list) : NULL;
+  if (!json && !rc) (void)dw_fail_nomem(sizeof *all);
+  cJSON_Delete(list);
+  free(all);
+  return json;
+}
+
+/* The status must still answer while the disk hangs, so it then reads only from memory. */
+void policy_status_get(dw_engine *e, struct policy_status *out) {
+  dw_policy *all;
+  size_t count;
+  *out = (struct policy_status){.weakened_reads = engine_policies(e)->weakened_reads};
+  if (!policies_in_use(engine_policies(e))) return;
+  const bool disk_hangs = dw_problems(e, NULL, 0) & DW_PROBLEM_DISK_HANGS, overloaded = engine_overloaded(e);
+  if (disk_hangs) memory_reads_begin(NULL);
+  out->rc = list_all(e, &all, &count);
+  if (disk_hangs) memory_reads_end();
+  out->count = count;
+  for (size_t i = 0; i < count; i++) {
+    out->unprotected += all[i].unprotected != 0;
+    out->weakened += overloaded && all[i].overload_staleness_ms;
+  }
+  free(all);
+}
+
+bool policy_status_json(cJSON *status, const struct policy_status *s) {
+  if (s->rc) return cJSON_AddNullToObject(status, "policies") != NULL;
+  cJSON *o = cJSON_AddObjectToObject(status, "policies");
+  return cJSON_AddNumberToObject(o, "count", (double)s->count) &&
+         cJSON_AddNumberToObject(o, "unprotected", (double)s->unprotected) &&
+         cJSON_AddNumberToObject(o, "weakened", (double)s->weakened) &&
+         cJSON_AddNumberToObject(o, "weakened_reads", (double)s->weakened_reads);
+}
