@@ -409,7 +409,7 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
 endif()
 
 if(TARGET dabbawal-router AND DW_LUA)
-  add_test(NAME integration.router COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/router/router_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  add_test(NAME integration.router COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/router/router_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.router PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
