@@ -3,7 +3,9 @@
  * Each round starts a primary and a follower in one region, and a follower in another. tests/support/wan.py delays the
  * remote follower's connection. The baseline is a bare sync, followed by a round trip through the same kind of relay.
  */
+#include <pthread.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -231,6 +233,37 @@ static void wire_with_and_without(const void *arg, struct measured *with, struct
   remove_cluster();
 }
 
+static atomic_bool payments_end;
+
+static void *pay(void *connection) {
+  while (!payments_end)
+    if (!call(*(const int *)connection, "SET pay:1 1")) bench_die("a payment failed");
+  return NULL;
+}
+
+static void measure_async_policy(struct measured *m) {
+  static struct load_result r;
+  write_for_a_while("DW.MODE DEFAULT", RECORD_HALF, &r);
+  m->value = r.seconds * 1e3 / (double)r.done;
+}
+
+/* One client pays without a pause, so the other's async writes nearly always follow a write that waits for a region. */
+static void async_with_and_without_payments(const void *arg, struct measured *with, struct measured *without) {
+  pthread_t payer;
+  (void)arg;
+  start_cluster(true, "region-timeout=1m");
+  int fd = connect_with("DW.POLICY SET PREFIX \"\" mode=async");
+  if (!call(fd, "DW.POLICY SET PREFIX pay: mode=sync ack-regions=1")) bench_die("the primary refused the policy");
+  measure_async_policy(without);
+  payments_end = false;
+  if (pthread_create(&payer, NULL, pay, &fd)) bench_die("cannot start a thread");
+  measure_async_policy(with);
+  payments_end = true;
+  pthread_join(payer, NULL);
+  close(fd);
+  remove_cluster();
+}
+
 int main(int argc, char **argv) {
   static const struct bench_flag flags[] = {{"round-trip", BENCH_DOUBLE, &round_trip_ms, "between the regions, in ms"},
                                             {0}};
@@ -251,5 +284,11 @@ int main(int argc, char **argv) {
                                      .ours = {"with DW_ACK_REGIONS", NULL, NULL},
                                      .theirs = {"without", NULL, NULL},
                                      .both = wire_with_and_without});
+  bench_compare(&(struct bench_case){.line = "",
+                                     .name = "mixed policies, async write, 1 client",
+                                     .unit = "ms",
+                                     .ours = {"beside payments with ack-regions=1", NULL, NULL},
+                                     .theirs = {"alone", NULL, NULL},
+                                     .both = async_with_and_without_payments});
   return bench_end();
 }

@@ -387,6 +387,12 @@ if(TARGET dabbawal AND NOT DW_SANITIZE)
   set_tests_properties(integration.member_commands integration.member_secure_failover integration.member_kills PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
+# Policies for prefixes and users: docs/guides/policies.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE)
+  add_test(NAME integration.policy_commands COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/policy/policy_commands_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.policy_commands PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+
 # The role change hook and the failover report: docs/operations/role-change-hook.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE)
   add_test(NAME integration.role_hook COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/failover/role_hook_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

@@ -386,6 +386,15 @@ groups:
           action: Check that its reader runs and keeps up. If it is no longer needed, run dabbawal consumer remove.
           runbook: docs/guides/change-feed.md#monitoring
 
+      - alert: DabbawalPolicyUnprotected
+        expr: max by (cluster) (dabbawal_policies_unprotected) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the cluster's mode, acks or members no longer support a write policy."
+          action: Run dabbawal policy list. Restore the cluster's settings, or change the policy.
+          runbook: docs/guides/policies.md#policies-that-are-refused
+
   - name: dabbawal-security
     rules:
       - alert: DabbawalCertificate

@@ -715,6 +715,19 @@ tests:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalConsumerBehind", alertstate="firing", severity="warning", cluster="shop", consumer="slow"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalConsumerBehind", alertstate="firing", severity="warning", cluster="shop", consumer="gone"}'}
 
+  - name: a node was restarted in a mode that does not protect a policy
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_policies_unprotected{cluster="shop", instance="db1"}', values: 1x20}
+      - {series: 'dabbawal_policies_unprotected{cluster="other", instance="db9"}', values: 0x20}
+    alert_rule_test:
+      - {alertname: DabbawalPolicyUnprotected, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertname="DabbawalPolicyUnprotected", alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalPolicyUnprotected", alertstate="firing", severity="warning", cluster="shop"}'}
+
   - name: one cluster is overloaded, and another loses its clients
     interval: 1m
     input_series:

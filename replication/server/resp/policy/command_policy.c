@@ -44,7 +44,8 @@ static void adopt(struct conn *c, const struct policy_lookup *l) {
   const bool may_weaken = l->overloaded.level != l->read.level || l->overloaded.staleness_ms != l->read.staleness_ms;
   const bool weakens = may_weaken && engine_overloaded(c->s->e);
   const bool uses_default = l->keeps_default_read || !l->read.level || l->read.level == DW_POLICY_READ_SESSION;
-  if (!c->queue.count) c->read = uses_default ? conn_default_read(c->s) : (dw_read_options){0};
+  if (!c->queue.count) c->read = (dw_read_options){0};
+  if (uses_default && c->read.consistency == DW_EVENTUAL) c->read = conn_default_read(c->s);
   raise_options(&c->read, weakens ? &l->overloaded : &l->read);
   if (weakens && !c->current.first_try_ns) atomic_fetch_add(&l->owner->weakened_reads, 1);
   c->read_source = policies_in_use(l->owner) ? READ_BY_POLICY : READ_BY_DEFAULT;

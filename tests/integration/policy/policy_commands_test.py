@@ -1,0 +1,171 @@
+"""Tests `dabbawal policy`, and what policies do to Redis clients.   usage: policy_commands_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+
+import json
+import pathlib
+import sys
+
+import redis
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
+from common import HOST, PATIENCE_S, await_, eventually, freeze, play, start, tool  # noqa: E402
+from nodes import dabbawal, refusal, says  # noqa: E402
+
+
+def start_sync(*cluster, flags=()):
+    start(cluster, "--mode", "sync", *flags)
+    await_("the followers", lambda: sum(f["state"] == "streaming" for f in cluster[0].status()["followers"]) == len(cluster) - 1)
+
+
+def set_policy(node, *words):
+    """The first policy waits until all nodes have reported their features."""
+    eventually("the policy", lambda: tool("policy", "set", node.resp, *words), lambda done: done.returncode == 0)
+
+
+def session(node, *first, **login):
+    client = redis.Redis(HOST, node.resp, socket_timeout=PATIENCE_S, single_connection_client=True, **login)
+    if first:
+        client.execute_command(*first)
+    return client
+
+
+def stop_follower(primary, follower):
+    follower.end()
+    await_("the follower to be gone", lambda: all(f["state"] != "streaming" for f in primary.status()["followers"]))
+
+
+def no_client_undercuts_a_policy(n1, n2):
+    start_sync(n1, n2)
+    set_policy(n2, "pay:", "mode=sync")
+    set_policy(n1, "log:", "mode=async")
+    n1.redis.rpush("pay:list", *range(2000))
+    n1.redis.set("pay:1", 1)
+    stop_follower(n1, n2)
+    client = session(n1, "DW.MODE", "ASYNC", "TIMEOUT", 1000)
+    undeclared = "return redis.call('SET', 'pay:2', 1)"
+    for words in (("SET", "pay:1", 2), ("SET", "pay:1", 2, "EX", 100), ("MSET", "a", 1, "pay:1", 2), ("INCR", "pay:1"), ("DEL", "pay:1"),
+                  ("SET", "pay:1", "x" * (5 << 20)), ("LSET", "pay:list", 1000, "x"), ("RENAME", "pay:1", "a"), ("FLUSHDB",), ("FLUSHALL",),
+                  ("EVAL", undeclared, 0), ("EVAL", undeclared, 1, "log:1")):
+        says(refusal(client, *words), "NOREPLICAS")
+    for words in ("MULTI",), ("INCR", "log:n"), ("INCR", "pay:1"):
+        client.execute_command(*words)
+    says(refusal(client, "EXEC"), "NOREPLICAS")
+    loaded = pathlib.Path(n1.processes.dir, "keys.tsv")
+    loaded.write_text("pay:9\t1\n")
+    says(dabbawal("load", n1.resp, loaded, code=1), "NOREPLICAS")
+    assert client.set("a", 1) and client.mget("pay:1", "pay:2", "log:n") == [b"1", None, None]
+    assert n1.redis.set("log:1", 1) and n1.redis.incr("log:n") == 1  # The policy replaces the node's sync mode.
+    says(refusal(n1.redis, "MSET", "log:1", 1, "a", 1), "NOREPLICAS")
+    says(refusal(n1.redis, "EVAL", "return redis.call('SET', 'a', 2)", 1, "log:1"), "NOREPLICAS")
+    n1.end()
+    n1.start("--node-id", 1, "--mode", "async")
+    says(refusal(n1.redis, "SET", "pay:1", 2), "NOREPLICAS")
+    says(dabbawal("policy", "list", n1.resp), "prefix 'log:': mode=async\n", "prefix 'pay:': mode=sync; UNPROTECTED")
+    says(dabbawal("status", n1.resp), "policies: 2; 1 UNPROTECTED")
+    assert n1.metric("policies_unprotected") == [1]
+    says(dabbawal("policy", "set", n1.resp, "b", "mode=sync", code=1), "a promotion could lose")
+
+
+def a_new_primary_obeys_a_policy_that_it_has_not_applied(n1, n2):
+    start_sync(n1, n2)
+    set_policy(n1, "log:", "mode=async")
+    freeze(n2)
+    hasty = session(n1, "DW.MODE", "DEFAULT", "TIMEOUT", 200)
+    eventually("a policy in doubt", lambda: refusal(hasty, "DW.POLICY", "SET", "PREFIX", "pay:", "mode=sync"), lambda text: "INDOUBT" in text)
+    n1.end(kill=True)
+    n2.end(kill=True)
+    n1.start()
+    assert "INDOUBT" not in refusal(session(n1, "DW.MODE", "ASYNC", "TIMEOUT", 200), "SET", "pay:1", 1)
+    says(dabbawal("policy", "list", n1.resp), "'pay:'")
+
+
+def policies_survive_a_switchover_and_choose_the_read_level(n1, n2):
+    start_sync(n1, n2)
+    set_policy(n1, "pay:", "mode=sync", "read=strong")
+    set_policy(n1, "stock:", "read=bounded:1ms")
+    dabbawal("switchover", n1.resp, n2.resp)
+    await_("the new follower", lambda: any(f["state"] == "streaming" for f in n2.status()["followers"]))
+    n1.await_lsn("applied_lsn", n2.set("pay:1", 1))
+    client = session(n1)
+    assert client.get("pay:1") == b"1"
+    stop_follower(n2, n1)
+    says(refusal(session(n2, "DW.MODE", "ASYNC", "TIMEOUT", 1000), "SET", "pay:1", 2), "nothing was written")
+    n2.end()
+    n1.start("--node-id", 1, "--mode", "sync", "--primary", n2.listen, "--ack-timeout", "100ms")
+    client = session(n1)
+    for words in ("GET", "pay:1"), ("MGET", "a", "pay:1"), ("HGET", "stock:1", "f"):
+        says(refusal(client, *words), "STALE")
+        assert client.get("a") is None
+    client.execute_command("MULTI")
+    client.execute_command("GET", "pay:1")
+    says(refusal(client, "EXEC"), "STALE")
+    client.execute_command("DW.READ", "EVENTUAL")
+    assert client.get("pay:1") == b"1"
+    client.execute_command("DW.READ", "DEFAULT")
+    says(refusal(client, "GET", "pay:1"), "STALE")
+
+
+def bad_input_is_refused_and_changes_are_audited(n1):
+    n1.start("--name", "n1")
+    for words, text in ((("list",), "too few"), (("set", n1.resp, "a"), "too few"), (("set", n1.resp, "a", "mode=fast"), "is not mode="),
+                        (("set", n1.resp, "a", "read=bounded"), "is not mode="), (("set", n1.resp, "a", "acks=1", "acks=2"), "repeats")):
+        says(dabbawal("policy", *words, code=2), text)
+    for words, text in ((("set", n1.resp, "a" * 256, "mode=async"), "at most 255"), (("set", n1.resp, "a", "acks=1"), "needs mode="),
+                        (("set", n1.resp, "a", "overload-staleness=1s"), "sets nothing"), (("remove", n1.resp, "a"), "there is no policy"),
+                        (("set", n1.resp, "nobody", "--for-user", "mode=async"), "does not exist")):
+        says(dabbawal("policy", *words, code=1), text)
+    assert n1.status()["format"] == 1
+    n1.redis.execute_command("DW.POLICY", "SET", "PREFIX", b"\x1b\0\xff", "read=bounded:2s", "overload-staleness=1m")
+    says(dabbawal("policy", "list", n1.resp), r"prefix '\x1b\x00\xff': read=bounded:2000ms overload-staleness=60000ms")
+    for i in range(255):
+        session(n1, "DW.MODE", "ASYNC", "OS").execute_command("DW.POLICY", "SET", "PREFIX", i, "priority=bulk")
+    says(dabbawal("policy", "set", n1.resp, "", "priority=bulk", code=1), "already has 256")
+    says(dabbawal("policy", "remove", n1.resp, "7"), "OK")
+    assert len(json.loads(dabbawal("policy", "list", n1.resp, "--json"))) == n1.status()["policies"]["count"] == 255
+    await_("the audit entry", lambda: "dw.policy|remove prefix '7'" in pathlib.Path(n1.dir, "audit.log").read_text())
+
+
+def a_user_has_a_policy_and_cannot_change_it(n1, n2):
+    start_sync(n1, n2)
+    set_policy(n1, "pay:", "read=strong")
+    n1.redis.execute_command("ACL", "SETUSER", "root", "on", ">the-password-of-root", "~*", "+@all")
+    root = session(n1, username="root", password="the-password-of-root")
+    add_teller = ("ACL", "SETUSER", "teller", "on", ">the-password-of-teller", "~*", "+@read", "+@write", "+@connection")
+    root.execute_command(*add_teller)
+    root.execute_command("DW.POLICY", "SET", "USER", "teller", "mode=sync", "read=session")
+    root.execute_command("ACL", "DELUSER", "teller")
+    root.execute_command(*add_teller)  # The user now has another id.
+    n2.end()
+    await_("the follower to be gone", lambda: "streaming" not in root.execute_command("DW.STATUS").decode().split('"followers"')[1].split("]")[0])
+    teller = session(n1, "DW.MODE", "ASYNC", "TIMEOUT", 1000, username="teller", password="the-password-of-teller")
+    for words in ("SET", "a", 1), ("INCR", "a"):
+        says(refusal(teller, *words), "NOREPLICAS")
+    for words in ("LIST",), ("REMOVE", "USER", "teller"), ("SET", "USER", "teller", "mode=async"):
+        says(refusal(teller, "DW.POLICY", *words), "permission")
+    assert teller.execute_command("DW.POLICY", "READS") == [b"prefix", b"pay:", b"strong", 0, 0, b"user", b"teller", b"session", 0, 0]
+    assert len(root.execute_command("DW.POLICY", "READS")) == 5
+    root.execute_command("DW.MODE", "ASYNC")
+    assert root.set("a", 1)
+
+
+def overload_refuses_bulk_writes_first_and_weakens_reads_visibly(n1, n2):
+    start_sync(n1, n2, flags=("--overload-target", "1ms"))
+    set_policy(n1, "log:", "priority=bulk")
+    set_policy(n1, "pay:", "priority=critical", "read=strong", "overload-staleness=1h")
+    assert n1.redis.get("pay:1") is None and n1.metric("policy_weakened_reads_total") == [0]
+
+    def overloaded():
+        flood = n1.redis.pipeline(transaction=False)
+        for _ in range(300):
+            flood.set("log:1", 1).incr("log:n")
+        replies = flood.incr("pay:n").execute(raise_on_error=False)
+        assert not isinstance(replies[-1], Exception), replies[-1]
+        n1.redis.get("pay:1")
+        return ("OVERLOADED" in str(replies) and n1.status()["policies"]["weakened"] == 1 and
+                n1.redis.execute_command("DW.POLICY", "READS")[2:4] == [b"bounded", 3600000] and n1.metric("policy_weakened_reads_total")[0])
+    await_("overload", overloaded)
+    await_("the end of the overload", lambda: n1.metric("policies_weakened") == [0])
+
+
+play(no_client_undercuts_a_policy, a_new_primary_obeys_a_policy_that_it_has_not_applied, policies_survive_a_switchover_and_choose_the_read_level,
+     bad_input_is_refused_and_changes_are_audited, a_user_has_a_policy_and_cannot_change_it,
+     overload_refuses_bulk_writes_first_and_weakens_reads_visibly)
