@@ -31,7 +31,8 @@ enum link_flags {
   LINK_HAS_POSITION = 1, /* HELLO: it has a position. WELCOME: the source continues there, so no snapshot is needed */
   LINK_PERMANENT = 2,    /* REFUSAL: an operator must act */
   LINK_SAME = 4,         /* RECORDS: the digests are equal, so it has no entries */
-  LINK_LAST = 8          /* RECORDS: it completes the answer to a COMPARE */
+  LINK_LAST = 8,         /* RECORDS: it completes the answer to a COMPARE */
+  LINK_NOT_PRIMARY = 16  /* REFUSAL: another node of the cluster may accept */
 };
 
 /* A decoded message points into its bytes. Fields that its type does not have are zero. */

@@ -177,8 +177,8 @@ static int stop(struct link_puller *p, int rc) {
 static int take_refusal(struct link_puller *p, const struct link_message *m) {
   char text[DW_LINK_ERROR_BYTES];
   link_copy_printable(text, sizeof text, m->text);
-  const int rc = dw_fail(m->flags & LINK_PERMANENT ? DW_INVALID : DW_STALE, "the remote node answered: %s", text);
-  return rc == DW_INVALID ? stop(p, rc) : rc;
+  const int rc = dw_fail(m->flags & LINK_NOT_PRIMARY ? DW_READ_ONLY : DW_STALE, "the remote node answered: %s", text);
+  return m->flags & LINK_PERMANENT ? stop(p, DW_INVALID) : rc;
 }
 
 static void begin_stream(struct link_puller *p, const dw_position *position) {

@@ -1,7 +1,8 @@
 /* The receiving side of one connection of a link: messages and time in, requests and writes out. It has no socket and
  * no thread, and never waits for a write. One thread at a time may use it. Its calls may read the disk.
  *
- * After any error, destroy the puller, end the connection, and begin again with a new one. */
+ * After any error, destroy the puller, end the connection, and begin again with a new one. DW_READ_ONLY means
+ * that one side is not a primary, and DW_STALE that the link should work again soon. */
 #ifndef DW_LINKS_LINK_PULLER_H
 #define DW_LINKS_LINK_PULLER_H
 

@@ -55,8 +55,8 @@ static bool is_connected(const struct link_report *report) {
   return report->state >= DW_LINK_SNAPSHOT && report->state <= DW_LINK_STREAMING;
 }
 
-/* `error` is NULL to keep the last one. Each change of the error is logged once. */
-static void publish(struct link_runner *r, const char *error) {
+/* `error` is the message of `rc`, or empty. Each change of it is logged once. */
+static void publish(struct link_runner *r, int rc, const char *error) {
   const bool behind = link_report_is_behind(&r->report, now_ns(r));
   atomic_uint *counter = behind && r->link.priority <= DW_LINK_LOW ? &r->backlog->behind[r->link.priority] : NULL;
   if (counter != r->counted) {
@@ -65,13 +65,13 @@ static void publish(struct link_runner *r, const char *error) {
     r->counted = counter;
   }
   pthread_mutex_lock(&r->mu);
-  const bool is_new = error && strncmp(r->error, error, sizeof r->error - 1) != 0;
+  const bool is_new = strncmp(r->error, error, sizeof r->error - 1) != 0;
   r->shown = r->report;
   if (is_new) snprintf(r->error, sizeof r->error, "%.*s", (int)sizeof r->error - 1, error);
   pthread_mutex_unlock(&r->mu);
   if (is_new && error[0])
-    engine_log(r->e, DW_LOG_WARN, "link %s %s: %s", r->name,
-               r->report.state == DW_LINK_STOPPED ? "has stopped" : "is down", error);
+    engine_log(r->e, rc == DW_STALE ? DW_LOG_INFO : DW_LOG_WARN, "link %s %s: %s", r->name,
+               r->report.state == DW_LINK_STOPPED ? "has stopped" : "is not connected", error);
 }
 
 void link_runner_describe(struct link_runner *r, dw_link *l) {
@@ -151,7 +151,7 @@ static int turn(struct connection *c) {
   uint64_t due_ns;
   int rc = link_puller_step(c->puller, now, &due_ns);
   if (rc || (rc = send_requests(c))) return rc;
-  if (is_connected(&r->report)) publish(r, "");
+  if (is_connected(&r->report)) publish(r, DW_OK, "");
   const uint64_t yield_ns = yield_until_ns(r, now);
   const bool receives = !yield_ns && link_puller_wants_input(c->puller);
   if (!receives) c->socket.heard_ns = now;
@@ -164,12 +164,12 @@ static int turn(struct connection *c) {
   return said ? said : dw_fail_again(rc, &why);
 }
 
-/* Returns when the connection has failed, or the runner stops. Keeps the message. */
-static void run_connection(struct link_runner *r, const char *address, unsigned round) {
+/* Returns when the connection has failed, or the runner stops. */
+static int run_connection(struct link_runner *r, const char *address, unsigned round) {
   struct connection c = {.runner = r};
   r->report.state = DW_LINK_CONNECTING;
   int rc = link_puller_create(&(struct link_puller_options){r->e, r->name, &r->report, wake, r}, &c.puller);
-  if (rc) return;
+  if (rc) return rc;
   rc = link_socket_open(&c.socket, r->e, &r->link, address, round, r->wake_fd);
   c.logging_in = c.socket.out.len > 0;
   while (rc == DW_OK && !atomic_load(&r->stopping)) rc = turn(&c);
@@ -178,7 +178,7 @@ static void run_connection(struct link_runner *r, const char *address, unsigned 
   link_puller_destroy(c.puller);
   link_socket_close(&c.socket);
   buf_free(&c.request);
-  dw_fail_again(rc, &why);
+  return dw_fail_again(rc, &why);
 }
 
 /* ---- the thread ------------------------------------------------------------------------------------ */
@@ -193,27 +193,30 @@ static bool settings_changed(struct link_runner *r) {
 static bool try_remotes(struct link_runner *r, unsigned round) {
   char address[ADDRESS_BYTES];
   struct dw_message why = {{0}};
-  bool stopped = false, informative = false;
+  bool stopped = false;
+  int shown_rc = DW_READ_ONLY;
   for (const char *list = r->link.remotes; address_next(&list, address) && !atomic_load(&r->stopping);) {
     const uint64_t connections = r->report.connections;
-    run_connection(r, address, round);
+    const int rc = run_connection(r, address, round);
     const struct dw_message failure = dw_error_keep();
     const bool stops = r->report.state == DW_LINK_STOPPED, worked = r->report.connections != connections;
     if (!stops) r->report.state = DW_LINK_CONNECTING;
     if (atomic_load(&r->stopping) || settings_changed(r)) {
-      publish(r, "");
+      publish(r, DW_OK, "");
       return true;
     }
     if (worked) {
-      publish(r, failure.text);
+      publish(r, rc, failure.text);
       return true;
     }
-    if (stops || !(stopped || informative)) why = failure;
-    informative = informative || !strstr(failure.text, "is not the primary");
+    if (stops || (!stopped && (shown_rc == DW_READ_ONLY || rc == DW_STALE))) {
+      why = failure;
+      shown_rc = rc;
+    }
     stopped = stopped || stops;
   }
   r->report.state = stopped ? DW_LINK_STOPPED : DW_LINK_CONNECTING;
-  publish(r, why.text);
+  publish(r, shown_rc, why.text);
   return false;
 }
 
@@ -238,7 +241,7 @@ static void *run(void *arg) {
     rest(r, r->report.state == DW_LINK_STOPPED ? STOPPED_RETRY_MS : r->link.paused ? RETRY_MAX_MS : retry_ms);
   }
   r->report.state = DW_LINK_CONNECTING;
-  publish(r, NULL);
+  publish(r, DW_OK, "");
   return NULL;
 }
 

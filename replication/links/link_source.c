@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/feed/commit_source.h"
+#include "engine/format/features.h"
 #include "replication/links/link_digest.h"
 #include "replication/links/link_records.h"
 #include "replication/links/link_resp.h"
@@ -57,7 +58,7 @@ struct link_source {
   bool throttled; /* the bandwidth limit holds back the next message */
   bool at_end;    /* the last call reached the end of the log, so the next one waits */
 
-  bool permanent; /* of the refusal */
+  uint64_t refusal_flags;
   struct dw_message why;
 };
 
@@ -98,7 +99,7 @@ void link_source_destroy(struct link_source *s) {
 
 /* Marks an error as one that does not go away by itself. */
 static int permanent(struct link_source *s, int rc) {
-  s->permanent = rc != DW_OK && rc != DW_NO_MEMORY;
+  if (rc != DW_OK && rc != DW_NO_MEMORY) s->refusal_flags = LINK_PERMANENT;
   return rc;
 }
 
@@ -112,8 +113,10 @@ static void refuse(struct link_source *s) {
 static int check_puller(struct link_source *s) {
   struct engine_positions now;
   engine_positions(s->e, &now);
-  if (now.role != DW_PRIMARY || now.fenced || (s->epoch && s->epoch != now.epoch))
+  if (now.role != DW_PRIMARY || now.fenced || (s->epoch && s->epoch != now.epoch)) {
+    s->refusal_flags = LINK_NOT_PRIMARY;
     return dw_fail(DW_READ_ONLY, "this node is not the primary of its cluster");
+  }
   s->epoch = now.epoch;
   return s->admit ? permanent(s, s->admit(s->admit_arg, &s->hello, &s->prefixes)) : DW_OK;
 }
@@ -144,7 +147,8 @@ static int start_keeping_records(struct link_source *s) {
   if (!w) return dw_fail_nomem(sizeof *w);
   w->n = s->hello.prefixes.size;
   memcpy(w->prefixes, s->hello.prefixes.data, w->n);
-  int rc = engine_format_ahead(s->e, false);
+  int rc = features_check(s->e, BLOCK_FEATURE_MULTI_PRIMARY);
+  if (rc == DW_OK) rc = engine_format_ahead(s->e, false);
   if (rc == DW_OK)
     rc = conditional_write_async(s->e, NULL, NULL, &(struct conditional_write){decide_enable, w}, true, enable_done, w);
   if (rc == DW_OK) return dw_fail_again(DW_STALE, &not_ready);
@@ -368,7 +372,7 @@ int link_source_next(struct link_source *s, uint64_t now_ns, struct buf *out) {
   if (s->stage != REFUSING && allowance && answer(s, allowance, now_ns, &m)) refuse(s);
   if (s->stage == REFUSING) {
     m = (struct link_message){
-        .type = LINK_REFUSAL, .flags = s->permanent ? LINK_PERMANENT : 0, .text = {s->why.text, strlen(s->why.text)}};
+        .type = LINK_REFUSAL, .flags = s->refusal_flags, .text = {s->why.text, strlen(s->why.text)}};
     s->stage = ENDED;
   }
   if (!m.type && now_ns - s->sent_ns >= LINK_HEARTBEAT_NS) m.type = LINK_ALIVE;

@@ -1,0 +1,313 @@
+"""Tests links between clusters with real daemons: topologies, snapshots, failovers, kill -9, refusals and limits."""
+
+import glob
+import os
+import shutil
+import socket
+import threading
+import time
+
+import redis
+from nodes import HOST, PATIENCE_S, await_, dabbawal, play, refusal, says
+
+FAST = ("--durability", "os")
+
+
+def address(*nodes):
+    return ",".join(f"{HOST}:{node.resp}" for node in nodes)
+
+
+def link(node, name, remotes, *options):
+    node.redis.execute_command("DW.LINK", "ADD", name, address(*remotes), *options)
+
+
+def state(node, name):
+    for fields in node.redis.execute_command("DW.LINK", "LIST"):
+        one = {k.decode(): v.decode() if isinstance(v, bytes) else v for k, v in zip(fields[::2], fields[1::2], strict=True)}
+        if one["name"] == name:
+            return one
+    return None
+
+
+def await_state(node, name, wanted, error=""):
+    def reached():
+        now = state(node, name)
+        return now["state"] == wanted and error in now["error"]
+
+    try:
+        await_(f"link {name} of {node.name} is {wanted} {error}", reached)
+    except BaseException:
+        print(state(node, name))
+        raise
+    return state(node, name)
+
+
+def data(node, pattern="*"):
+    keys = sorted(node.redis.scan_iter(pattern, count=5000))
+    return dict(zip(keys, node.redis.mget(keys), strict=True)) if keys else {}
+
+
+def await_value(node, key, value):
+    await_(f"{key} = {value} at {node.name}", lambda: node.redis.get(key) == value)
+
+
+def fill(node, prefix, count, value="v"):
+    for first in range(0, count, 500):
+        node.redis.mset({f"{prefix}{i:06}": value for i in range(first, min(count, first + 500))})
+
+
+def segments(node):
+    paths = glob.glob(f"{node.dir}/*/0*.wal")
+    assert paths
+    return paths
+
+
+def await_quiet(*nodes):
+    """Waits until no node commits for a second, so that no change circles."""
+    seen = [None, 0.0]
+
+    def quiet():
+        lsns = [node.status()["commit_lsn"] for node in nodes]
+        if lsns != seen[0]:
+            seen[:] = lsns, time.monotonic()
+        return time.monotonic() - seen[1] > 1
+
+    await_("the clusters stop committing", quiet)
+
+
+def a_ring_becomes_a_mesh_and_nothing_returns_to_its_origin(a, b, c):
+    nodes = [node.start(*FAST) for node in (a, b, c)]
+    for node in nodes:
+        fill(node, f"old:{node.name}:", 600)
+    for node, remote in ((b, a), (c, b), (a, c)):
+        link(node, remote.name, [remote])
+    for node in nodes:
+        await_(f"all old keys at {node.name}", lambda node=node: node.redis.dbsize() == 1800)
+    await_quiet(*nodes)
+    before = state(a, c.name)["received_changes"]
+    a.client(db=3).set("ring", "1")
+    await_("the write goes round the ring", lambda: c.client(db=3).get("ring") == b"1")
+    await_quiet(*nodes)
+    assert state(a, c.name)["received_changes"] == before, "a change came back to its origin"
+
+    for node, remote in ((a, b), (b, c), (c, a)):
+        link(node, remote.name, [remote])
+        now = await_state(node, remote.name, "streaming")
+        assert now["received_changes"] == 0, f"equal ranges were copied: {now}"
+    for node in nodes:
+        node.redis.set("contested", node.name)
+        node.redis.delete(f"old:{node.name}:000001")
+    await_quiet(*nodes)
+    assert data(a) == data(b) == data(c) and len(data(a)) == 1798
+    assert state(a, b.name)["lag_commits"] == 0
+
+
+def a_hub_forwards_within_prefixes_and_commits_stay_atomic(hub, one, two):
+    for node in (hub, one, two):
+        node.start(*FAST)
+    fill(one, "private:", 10)
+    link(hub, "one", [one], "PREFIX", "a:", "PREFIX", "b:", "PREFIX", "a:x")
+    link(two, "hub", [hub], "PREFIX", "a:")
+    assert await_state(hub, "one", "streaming")["prefixes"] == [b"a:", b"b:"]
+    await_state(two, "hub", "streaming")
+
+    def write():
+        for i in range(300):
+            one.redis.mset({"a:1": i, "private:x": i, "b:1": i, "a:2": i})
+
+    writer = threading.Thread(target=write)
+    writer.start()
+
+    def has_last():
+        first, second = two.redis.mget("a:1", "a:2")
+        assert first == second, "half of a commit is visible"
+        return first == b"299"
+
+    await_("the last commit at the far spoke", has_last)
+    writer.join()
+    assert set(data(hub)) == {b"a:1", b"a:2", b"b:1"} and set(data(two)) == {b"a:1", b"a:2"}
+    lsn = one.set("private:y", 1)
+    await_("progress without changes", lambda: state(hub, "one")["remote_lsn"] >= lsn)
+
+    hub.redis.execute_command("DW.LINK", "PAUSE", "one")
+    one.redis.set("b:2", "later")
+    await_("the lag grows", lambda: state(hub, "one")["lag_ms"] > 300)
+    assert state(hub, "one")["state"] == "paused" and hub.redis.get("b:2") is None
+    hub.redis.execute_command("DW.LINK", "RESUME", "one")
+    await_value(hub, "b:2", b"later")
+    assert state(hub, "one")["snapshots"] == 1
+    hub.redis.execute_command("DW.LINK", "REMOVE", "one")
+    assert state(hub, "one") is None and hub.redis.get("b:2") == b"later"
+
+
+def links_survive_kills_and_failovers_and_lost_commits_come_back(a1, a2, b):
+    a1.start(*FAST)
+    a2.start(*FAST, "--primary", f"{HOST}:{a1.listen}")
+    b.start(*FAST)
+    a2.await_lsn("applied_lsn", a1.set("first", 1))
+    await_("the first link is accepted", lambda: accepted(a1, "DW.LINK", "ADD", "b", address(b)))
+    link(b, "a", [a2, a1])
+    await_value(b, "first", b"1")
+    for victim, writer in ((b, a1), (a1, b)):
+        fill(writer, f"{victim.name}:before:", 2000)
+        victim.end(kill=True)
+        fill(writer, f"{victim.name}:during:", 200)
+        victim.start()
+        await_("equal data", lambda: a1.redis.dbsize() == b.redis.dbsize())
+        assert await_state(victim, "a" if victim is b else "b", "streaming")["snapshots"] == 0
+    a2.await_lsn("applied_lsn", a1.set("shared", 1))
+    assert state(a2, "b")["state"] == "standby"
+
+    a2.end(kill=True)
+    a1.redis.set("lost", "only a1 and b have it")
+    b.redis.set("merged", "only b and a1 have it")
+    await_value(b, "lost", b"only a1 and b have it")  # the exchange goes on with a follower down
+    await_value(a1, "merged", b"only b and a1 have it")
+    a1.end(kill=True)
+    a2.start()
+    dabbawal("promote", address(a2), "--force")
+    a2.redis.set("new", "primary")
+    await_value(b, "new", b"primary")
+    await_value(a2, "lost", b"only a1 and b have it")
+    await_value(a2, "merged", b"only b and a1 have it")
+    assert data(a2) == data(b)
+
+
+def accepted(node, *words):
+    """Returns False while the node waits for its follower to report its features."""
+    try:
+        return node.redis.execute_command(*words)
+    except redis.ResponseError as e:
+        assert "support" in str(e) or "format" in str(e), e
+        return False
+
+
+def return_after_the_log_is_gone(a, b, *flags):
+    """Returns the link's state before and after."""
+    a.start(*FAST, "--segment-bytes", "64k", "--retain-bytes", "64k", "--memtable", "1m", *flags)
+    b.start(*FAST)
+    fill(a, "k:", 5000)
+    link(b, "a", [a], "PREFIX", "k:")
+    link(a, "b", [b], "PREFIX", "k:")
+    await_("the first snapshot", lambda: b.redis.dbsize() == 5000)
+    await_state(b, "a", "streaming")
+    b.redis.execute_command("DW.LINK", "PAUSE", "a")
+    before = state(b, "a")
+    a.redis.delete("k:000700")
+    lsn = a.set("k:004000", "changed")
+    b.redis.set("k:002000", "local")
+
+    def log_is_gone():
+        if flags:
+            await_("the log is archived", lambda: a.status()["archive"]["archived_lsn"] >= a.status()["commit_lsn"])
+        a.redis.set("filler", os.urandom(200_000))
+        return int(min(map(os.path.basename, segments(a)))[:20]) > lsn
+
+    await_("the log is trimmed", log_is_gone)
+    b.redis.execute_command("DW.LINK", "RESUME", "a")
+    await_("equal data", lambda: data(a, "k:*") == data(b, "k:*"))
+    after = await_state(b, "a", "streaming")
+    assert b.redis.mget("k:000700", "k:002000", "k:004000") == [None, b"local", b"changed"]
+    return before, after
+
+
+def a_link_whose_log_is_gone_reads_the_archive(a, b):
+    _, after = return_after_the_log_is_gone(a, b, "--archive", f"file://{a.processes.dir}/archive", "--archive-interval", "20ms")
+    assert after["snapshots"] == 1
+
+
+def a_link_without_log_or_archive_copies_only_what_differs(a, b):
+    before, after = return_after_the_log_is_gone(a, b)
+    assert after["snapshots"] == 2 and after["received_bytes"] - before["received_bytes"] < before["received_bytes"] / 3
+
+
+def a_link_stops_and_says_why(a, b):
+    a.start(*FAST)
+    b.start(*FAST)
+    says(refusal(a.redis, "DW.LINK", "ADD", "x/y", address(b)), "name must have")
+    says(refusal(a.redis, "DW.LINK", "ADD", "x", ""), "at least one remote")
+    says(refusal(a.redis, "DW.LINK", "ADD", "x", address(b), "CREDENTIALS", "../NODE"), "not a path")
+    says(refusal(a.redis, "DW.LINK", "ADD", "x", address(b), "RATE", "-1"), "RATE must be")
+    says(refusal(a.redis, "DW.LINK", "ADD", "x", address(b), *["PREFIX", "p"] * 17), "16 prefixes")
+    says(refusal(a.redis, "DW.LINK", "PAUSE", "x"), "NOLINK")
+    with socket.create_connection((HOST, a.resp), PATIENCE_S) as raw:
+        raw.sendall(b"DW.LINK PULL nonsense\r\n")
+        says(raw.makefile("rb").read().decode("latin-1"), "link message")
+
+    link(a, "self", [a])
+    says(refusal(a.redis, "DW.LINK", "ADD", "self", address(b)), "already exists")
+    await_state(a, "self", "stopped", "belongs to the cluster that pulls")
+    link(a, "b", [b])
+    await_state(a, "b", "streaming")
+    b.redis.execute_command("DW.MERGE", "SET", "n:", "counter")
+    await_state(a, "b", "stopped", "rule")
+    a.redis.execute_command("DW.MERGE", "SET", "n:", "counter")
+    b.redis.incrby("n:1", 5)
+    await_value(a, "n:1", b"5")
+
+    b.end(kill=True)
+    shutil.rmtree(b.dir)
+    b.start().redis.execute_command("DW.MERGE", "SET", "n:", "counter")
+    b.redis.set("foreign", 1)
+    await_state(a, "b", "stopped", "another cluster")
+    assert a.redis.get("foreign") is None
+
+
+def a_link_logs_in_with_a_password_or_a_certificate(a, b):
+    certs, secret = f"{a.processes.dir}/certs", "a password that stays in its file"
+    dabbawal("certs", "init", "--dir", certs)
+    dabbawal("certs", "node", "source", HOST, "--dir", certs)
+    dabbawal("certs", "client", "by-certificate", "--dir", certs)
+    a.start(*FAST, "--tls-dir", f"{certs}/node-source", "--tls", "optional")
+    b.start(*FAST, "--zstd-level", 0)
+    a.redis.mset({"a:1": 1, "b:1": 2, "c:1": 3})
+    a.redis.execute_command("ACL", "SETUSER", "root", "on", ">root-password", "~*", "+@all")
+    a.redis = redis.Redis(HOST, a.resp, username="root", password="root-password", socket_timeout=PATIENCE_S)
+    a.redis.execute_command("ACL", "SETUSER", "by-password", "on", f">{secret}", "~a:*", "+@all")
+    a.redis.execute_command("ACL", "SETUSER", "by-certificate", "on", "~b:*", "+@link")
+
+    link(b, "password", [a], "PREFIX", "a:", "USER", "by-password", "CREDENTIALS", "secret")
+    await_state(b, "password", "connecting", "link-credentials/secret/password")
+    os.makedirs(f"{b.dir}/link-credentials/secret")
+    with open(f"{b.dir}/link-credentials/secret/password", "w") as f:
+        f.write(f"{secret}\n")
+    shutil.copytree(f"{certs}/client-by-certificate", f"{b.dir}/link-credentials/tls")
+    link(b, "anonymous", [a])
+    link(b, "wide", [a], "PREFIX", "b", "CREDENTIALS", "tls")
+    link(b, "certificate", [a], "PREFIX", "b:", "CREDENTIALS", "tls")
+    await_state(b, "anonymous", "stopped", "NOAUTH")
+    await_state(b, "wide", "stopped", "no key pattern")
+    await_state(b, "password", "stopped", "NOPERM")
+    a.redis.execute_command("ACL", "SETUSER", "by-password", "+@link")
+    await_("both permitted keys", lambda: data(b) == {b"a:1": b"1", b"b:1": b"2"})
+
+    a.redis.execute_command("ACL", "SETUSER", "by-certificate", "-@link")
+    a.redis.set("b:2", "after the permission was revoked")
+    await_state(b, "certificate", "stopped")
+    assert b.redis.get("b:2") is None
+    assert secret not in b.log() and secret not in str(state(b, "password"))
+    for path in segments(b):
+        with open(path, "rb") as f:
+            assert secret.encode() not in f.read()
+
+
+def orders_pass_a_catalogue_that_has_a_bandwidth_limit(a, b):
+    a.start(*FAST)
+    b.start(*FAST)
+    fill(a, "catalogue:", 2000, "x" * 1000)
+    began = time.monotonic()
+    link(b, "catalogue", [a], "PREFIX", "catalogue:", "RATE", 5000, "PRIORITY", "low")
+    link(b, "orders", [a], "PREFIX", "order:", "PRIORITY", "high")
+    a.redis.set("order:1", "paid")
+    await_value(b, "order:1", b"paid")
+    await_("some of the catalogue", lambda: state(b, "catalogue")["received_changes"] >= 8)
+    now = state(b, "catalogue")
+    assert now["state"] == "snapshot" and now["received_bytes"] <= 5000 * (time.monotonic() - began) + 3000, now
+
+
+SCENES = (a_ring_becomes_a_mesh_and_nothing_returns_to_its_origin, a_hub_forwards_within_prefixes_and_commits_stay_atomic,
+          links_survive_kills_and_failovers_and_lost_commits_come_back, a_link_whose_log_is_gone_reads_the_archive,
+          a_link_without_log_or_archive_copies_only_what_differs,
+          a_link_stops_and_says_why, a_link_logs_in_with_a_password_or_a_certificate,
+          orders_pass_a_catalogue_that_has_a_bandwidth_limit)
+play(*(scene for scene in SCENES if os.environ.get("DW_SCENE", "") in scene.__name__))
