@@ -4,12 +4,20 @@
 #include <string.h>
 
 #include "engine/commit/log_step.h"
+#include "engine/commit/write.h"
 #include "engine/core/internal.h"
 
 _Static_assert((int)DW_POLICY_BULK == PRIORITY_BULK && (int)DW_POLICY_CRITICAL == PRIORITY_CRITICAL,
                "the two kinds of priority must have the same values");
 
 _Thread_local const struct policy_lookup *policy_hint_of_thread;
+
+void policy_hint_key(dw_engine *e, const void *key, size_t n, struct policy_lookup *room) {
+  if (!policies_in_use(&e->policies) || policy_lookup_begin(e, write_user(e), room)) return;
+  policy_lookup_key(room, key, n);
+  policy_lookup_end(room);
+  policy_hint_of_thread = room;
+}
 
 static struct block_need need_under(const dw_engine *e, const struct write_request *r) {
   struct block_need need = r->asked;
@@ -41,6 +49,7 @@ static int look_up_batch(dw_engine *e, const dw_batch *b, uint32_t user, struct 
 int policy_before_queue(dw_engine *e, const dw_batch *b, struct write_request *r) {
   struct policy_lookup own;
   const struct policy_lookup *l = r->decide ? policy_hint_of_thread : NULL;
+  policy_hint_of_thread = NULL; /* a blocking writer may go on to submit writes for others */
   const int rc = l ? DW_OK : look_up_batch(e, b, r->user, &own);
   if (rc) return rc;
   if (!l) l = &own;

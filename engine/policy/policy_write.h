@@ -1,8 +1,8 @@
 /* Applies policies to write requests.
  *
  * A request gets the policy of its operations before it is queued. A conditional write's keys are certain only once it
- * is decided, so the log leader looks again, and starts from what the writer asked for. Call both functions only if
- * policies_in_use, and without the engine's mutex. */
+ * is decided, so the log leader looks again, and starts from what the writer asked for. Call those two functions only
+ * if policies_in_use, and without the engine's mutex. */
 #ifndef DW_ENGINE_POLICY_POLICY_WRITE_H
 #define DW_ENGINE_POLICY_POLICY_WRITE_H
 
@@ -14,6 +14,10 @@ struct write_request;
 /* A front end that knows the likely keys of a conditional write points this at their lookup while it submits the write.
  * That decides the write's priority and the checks before the queue. The minimum holds without it. */
 extern _Thread_local const struct policy_lookup *policy_hint_of_thread;
+
+/* Sets the hint for this thread's next write, which has one key. `room` must stay valid until that write is submitted,
+ * and the caller resets the hint afterwards. Any thread may call it at any time. */
+void policy_hint_key(dw_engine *, const void *key, size_t n, struct policy_lookup *room);
 
 /* Sets the need and the priority of a request that is not queued yet. `b` has its operations. */
 int policy_before_queue(dw_engine *, const dw_batch *b, struct write_request *);

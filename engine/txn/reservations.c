@@ -5,6 +5,7 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
+#include "engine/policy/policy_write.h"
 #include "engine/read/prefetch.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/bytes.h"
@@ -252,7 +253,10 @@ int reservation_take(dw_engine *e, const dw_write_options *wo, const dw_token *i
   const unsigned call = engine_call_begin(e);
   if (engine_role(e) == DW_PRIMARY) rc = engine_format_ahead(e, true);
   if (rc == DW_OK) prefetch_now(e, &a.prefetched, NS_USER, key, klen);
+  struct policy_lookup hint;
+  policy_hint_key(e, key, klen, &hint);
   if (rc == DW_OK) rc = run(&a, wo, decide_reserve, lsn);
+  policy_hint_of_thread = NULL;
   engine_call_end(e, call);
   return rc;
 }

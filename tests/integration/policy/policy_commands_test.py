@@ -39,7 +39,15 @@ def no_client_undercuts_a_policy(n1, n2):
     set_policy(n1, "log:", "mode=async")
     n1.redis.rpush("pay:list", *range(2000))
     n1.redis.set("pay:1", 1)
+    waiter = session(n1, "DW.MODE", "ASYNC")
+    waiter.connection.send_command("BLMOVE", "log:queue", "pay:list", "LEFT", "LEFT", 0)
+    await_("a blocked client", lambda: n1.redis.info()["blocked_clients"] == 1)
     stop_follower(n1, n2)
+    n1.redis.rpush("log:queue", 1)
+    try:
+        sys.exit(f"the woken write is answered {waiter.connection.read_response()}")
+    except redis.ResponseError as e:
+        says(str(e), "NOREPLICAS")
     client = session(n1, "DW.MODE", "ASYNC", "TIMEOUT", 1000)
     undeclared = "return redis.call('SET', 'pay:2', 1)"
     for words in (("SET", "pay:1", 2), ("SET", "pay:1", 2, "EX", 100), ("MSET", "a", 1, "pay:1", 2), ("INCR", "pay:1"), ("DEL", "pay:1"),
@@ -129,7 +137,7 @@ def a_user_has_a_policy_and_cannot_change_it(n1, n2):
     set_policy(n1, "pay:", "read=strong")
     n1.redis.execute_command("ACL", "SETUSER", "root", "on", ">the-password-of-root", "~*", "+@all")
     root = session(n1, username="root", password="the-password-of-root")
-    add_teller = ("ACL", "SETUSER", "teller", "on", ">the-password-of-teller", "~*", "+@read", "+@write", "+@connection")
+    add_teller = ("ACL", "SETUSER", "teller", "on", ">the-password-of-teller", "~*", "+@read", "+@write")
     root.execute_command(*add_teller)
     root.execute_command("DW.POLICY", "SET", "USER", "teller", "mode=sync", "read=session")
     root.execute_command("ACL", "DELUSER", "teller")
