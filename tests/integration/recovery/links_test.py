@@ -100,6 +100,9 @@ def a_ring_becomes_a_mesh_and_nothing_returns_to_its_origin(a, b, c):
     await_quiet(*nodes)
     assert data(a) == data(b) == data(c) and len(data(a)) == 1798
     assert state(a, b.name)["lag_commits"] == 0
+    for node in nodes:  # open links do not hold up a shutdown
+        node.end()
+        assert node.process.returncode == 0
 
 
 def a_hub_forwards_within_prefixes_and_commits_stay_atomic(hub, one, two):
@@ -239,16 +242,9 @@ def a_link_stops_and_says_why(a, b):
     await_state(a, "self", "stopped", "belongs to the cluster that pulls")
     link(a, "b", [b])
     await_state(a, "b", "streaming")
-    b.redis.execute_command("DW.MERGE", "SET", "n:", "counter")
-    await_state(a, "b", "stopped", "rule")
-    a.redis.execute_command("DW.MERGE", "SET", "n:", "counter")
-    b.redis.incrby("n:1", 5)
-    await_value(a, "n:1", b"5")
-
     b.end(kill=True)
     shutil.rmtree(b.dir)
-    b.start().redis.execute_command("DW.MERGE", "SET", "n:", "counter")
-    b.redis.set("foreign", 1)
+    b.start().redis.set("foreign", 1)
     await_state(a, "b", "stopped", "another cluster")
     assert a.redis.get("foreign") is None
 

@@ -1,0 +1,263 @@
+/* Tests the source and the puller of a link between two engines, without sockets, and the C API of links. The engines
+ * have no link service, so only the test drives the links. */
+#include <stdio.h>
+
+#include "dabbawal_merge.h"
+#include "engine/commit/batch_v2.h"
+#include "replication/links/link_puller.h"
+#include "replication/links/link_source.h"
+#include "tests/support/await.h"
+#include "tests/support/check_main.h"
+#include "tests/support/fixtures/engine_fixture.h"
+
+#define OK(call) ck_assert_msg((call) == DW_OK, "%s", dw_last_error())
+#define MS 1000000ull
+
+static const dw_link_options all_keys = {.remotes = "127.0.0.1:1"};
+static dw_engine *east, *west;
+static uint64_t now_ns = 1000 * MS;
+
+static dw_engine *open_cluster(const char *name) {
+  dw_engine *opened;
+  char path[300];
+  snprintf(path, sizeof path, "%s/%s", root, name);
+  OK(engine_open(path, &options, &config, &opened));
+  return opened;
+}
+
+static void setup(void) {
+  engine_fixture_start();
+  options.durability = DW_DURABILITY_OS;
+  east = open_cluster("east");
+  west = open_cluster("west");
+}
+
+static void teardown(void) {
+  OK(engine_close(east));
+  OK(engine_close(west));
+  engine_fixture_end();
+}
+
+static dw_lsn set(dw_engine *engine, const char *key, const char *value) {
+  dw_lsn lsn;
+  OK(dw_put(engine, NULL, key, strlen(key), value, strlen(value), &lsn));
+  return lsn;
+}
+
+static bool holds(dw_engine *engine, const char *key, const char *value) {
+  dw_value v;
+  if (dw_get(engine, NULL, key, strlen(key), &v) != DW_OK) return !value;
+  const bool same = value && v.size == strlen(value) && memcmp(v.data, value, v.size) == 0;
+  dw_value_release(&v);
+  return same;
+}
+
+/* ---- driving a link -------------------------------------------------------------------------------- */
+
+struct pipe {
+  dw_engine *from, *to;
+  struct link_source *source;
+  struct link_puller *puller;
+  struct link_report report;
+  bool answering;
+};
+
+static void disconnect(struct pipe *p) {
+  link_puller_destroy(p->puller);
+  link_source_destroy(p->source);
+  *p = (struct pipe){.from = p->from, .to = p->to, .report = p->report};
+  p->report.state = DW_LINK_CONNECTING;
+}
+
+/* Moves at most one message in each direction. */
+static int exchange(struct pipe *p) {
+  struct buf message = {0};
+  now_ns += 10 * MS;
+  if (!p->answering && link_puller_request(p->puller, &message) == DW_OK)
+    link_source_request(p->source, message.data, message.len, now_ns);
+  p->answering = link_source_next(p->source, now_ns, &message) != DW_NOT_FOUND;
+  const int rc = message.len ? link_puller_receive(p->puller, message.data, message.len, now_ns) : DW_OK;
+  buf_free(&message);
+  return rc;
+}
+
+/* Returns true. Reconnects after an error. */
+static bool turn(struct pipe *p) {
+  const struct link_puller_options o = {.engine = p->to, .name = "link", .report = &p->report};
+  uint64_t due_ns;
+  if (!p->puller && link_puller_create(&o, &p->puller)) return true;
+  if (!p->source) OK(link_source_create(p->from, NULL, NULL, &p->source));
+  if (!exchange(p) && !link_puller_step(p->puller, now_ns, &due_ns)) return true;
+  ck_assert_msg(p->report.state != DW_LINK_STOPPED, "%s", dw_last_error());
+  disconnect(p);
+  return true;
+}
+
+static void catch_up(struct pipe *p) {
+  const dw_lsn lsn = set(p->from, "marker", p->from == east ? "east" : "west");
+  AWAIT("the link catches up", turn(p) && p->report.state == DW_LINK_STREAMING && p->report.merged_lsn >= lsn);
+}
+
+/* ---- tests ----------------------------------------------------------------------------------------- */
+
+START_TEST(a_key_that_both_sides_write_does_not_come_back) {
+  struct pipe westward = {.from = east, .to = west}, eastward = {.from = west, .to = east};
+  OK(dw_link_add(west, NULL, "link", &all_keys));
+  OK(dw_link_add(east, NULL, "link", &all_keys));
+  catch_up(&westward);
+  catch_up(&eastward);
+  catch_up(&westward);
+  const uint64_t before = westward.report.changes + eastward.report.changes;
+  for (int i = 0; i < 10; i++) {
+    catch_up(&eastward);
+    catch_up(&westward);
+  }
+  ck_assert_uint_eq(westward.report.changes + eastward.report.changes, before + 20);
+  disconnect(&westward);
+  disconnect(&eastward);
+}
+END_TEST
+
+START_TEST(what_arrived_before_a_pause_is_merged_only_after_it) {
+  struct pipe p = {.from = east, .to = west};
+  OK(dw_link_add(west, NULL, "link", &all_keys));
+  catch_up(&p);
+  const uint64_t before = p.report.changes;
+  set(east, "key", "value");
+  AWAIT("the change arrives", exchange(&p) == DW_OK && p.report.changes > before);
+  OK(dw_link_pause(west, NULL, "link"));
+  uint64_t due_ns;
+  AWAIT("the write fails",
+        link_puller_step(p.puller, 0, &due_ns) == DW_STALE); /* at time 0, only the write can notice the pause */
+  disconnect(&p);
+  ck_assert(holds(west, "key", NULL));
+  OK(dw_link_resume(west, NULL, "link"));
+  catch_up(&p);
+  ck_assert(holds(west, "key", "value") && p.report.snapshots == 1);
+  disconnect(&p);
+}
+END_TEST
+
+START_TEST(a_rule_that_differs_stops_the_link_before_its_keys_are_sent) {
+  struct pipe p = {.from = east, .to = west};
+  OK(dw_link_add(west, NULL, "link", &all_keys));
+  catch_up(&p);
+  const uint64_t before = p.report.changes;
+  OK(dw_merge_set_rule(east, "n:", 2, "counter", 0));
+  set(east, "n:1", "5");
+  AWAIT("the refusal", exchange(&p) != DW_OK);
+  ck_assert_msg(strstr(dw_last_error(), "the merge rules for the prefix \"n:\" differ"), "%s", dw_last_error());
+  ck_assert(p.report.state == DW_LINK_STOPPED && p.report.changes == before);
+  disconnect(&p);
+  OK(dw_merge_set_rule(west, "n:", 2, "counter", 0));
+  catch_up(&p);
+  ck_assert(holds(west, "n:1", "5"));
+  disconnect(&p);
+}
+END_TEST
+
+/* Does what garbage collection does. */
+static void drop_record(dw_engine *engine, const char *record_key, size_t n) {
+  dw_batch *b = dw_batch_create();
+  OK(batch_delete_in(b, NS_MERGE_STATE, record_key, n));
+  OK(dw_write(engine, NULL, b, NULL));
+  dw_batch_destroy(b);
+}
+
+START_TEST(a_snapshot_deletes_what_the_source_has_forgotten_and_keeps_what_it_never_saw) {
+  struct pipe p = {.from = east, .to = west};
+  set(east, "gone", "value");
+  OK(dw_link_add(west, NULL, "link", &all_keys));
+  catch_up(&p);
+  disconnect(&p);
+  ck_assert(holds(west, "gone", "value"));
+  OK(dw_link_remove(west, NULL, "link"));
+  OK(dw_delete(east, NULL, "gone", 4, NULL));
+  drop_record(east, "\0gone\0\0", 7);
+  set(west, "local", "value");
+  OK(dw_link_add(west, NULL, "link", &all_keys));
+  catch_up(&p);
+  ck_assert(holds(west, "gone", NULL) && holds(west, "local", "value"));
+  disconnect(&p);
+}
+END_TEST
+
+START_TEST(an_interrupted_snapshot_copies_only_the_rest) {
+  static char value[1000];
+  struct pipe p = {.from = east, .to = west};
+  char key[16];
+  memset(value, 'v', sizeof value - 1);
+  for (int i = 0; i < 1000; i++) {
+    snprintf(key, sizeof key, "k%04d", i);
+    set(east, key, value);
+  }
+  OK(dw_link_add(west, NULL, "link", &all_keys));
+  AWAIT("a part of the snapshot", turn(&p) && p.report.changes >= 300);
+  disconnect(&p);
+  AWAIT("the first key", holds(west, "k0000", value));
+  ck_assert(holds(west, "k0999", NULL));
+  catch_up(&p);
+  ck_assert(holds(west, "k0999", value) && p.report.snapshots >= 2);
+  ck_assert_uint_lt(p.report.changes, 1300);
+  disconnect(&p);
+}
+END_TEST
+
+START_TEST(settings_are_checked_and_limited) {
+  static dw_link links[DW_MAX_LINKS];
+  const dw_bytes prefixes[] = {{"b", 1}, {"a\0", 2}, {"bc", 2}};
+  const dw_link_options filtered = {.remotes = "127.0.0.1:1,[::1]:2",
+                                    .prefixes = prefixes,
+                                    .prefix_count = 3,
+                                    .user = "u",
+                                    .credentials = "c",
+                                    .bytes_per_s = 7,
+                                    .priority = DW_LINK_LOW};
+  char name[16];
+  size_t count;
+  ck_assert_int_eq(dw_link_add(west, NULL, "x", NULL), DW_INVALID);
+  ck_assert_int_eq(dw_link_add(west, NULL, "x", &(dw_link_options){.remotes = "127.0.0.1"}), DW_INVALID);
+  ck_assert_int_eq(dw_link_add(west, NULL, "x", &(dw_link_options){.remotes = "127.0.0.1:1", .user = "u"}), DW_INVALID);
+  ck_assert_int_eq(dw_link_remove(west, NULL, "x"), DW_NOT_FOUND);
+  OK(dw_link_add(west, NULL, "a", &filtered));
+  for (unsigned i = 1; i <= DW_MAX_LINKS; i++) {
+    snprintf(name, sizeof name, "link%u", i);
+    ck_assert_int_eq(dw_link_add(west, NULL, name, &filtered), i < DW_MAX_LINKS ? DW_OK : DW_INVALID);
+  }
+  OK(dw_link_remove(west, NULL, "link1"));
+  OK(dw_link_add(west, NULL, name, &filtered));
+  OK(dw_link_pause(west, NULL, "a"));
+  OK(dw_link_list(west, NULL, links, 1, &count));
+  ck_assert(count == DW_MAX_LINKS && links->state == DW_LINK_PAUSED && links->bytes_per_s == 7);
+  ck_assert(links->prefix_count == 2 && links->prefixes[0].size == 2 && links->priority == DW_LINK_LOW);
+  ck_assert_str_eq(links->remotes, filtered.remotes);
+}
+END_TEST
+
+START_TEST(a_lower_priority_gets_a_tenth_of_the_time) {
+  const unsigned normal_behind = 1u << DW_LINK_NORMAL;
+  unsigned receives = 0;
+  for (uint64_t t = 0; t < 1000 * MS; t += MS) {
+    receives += !link_yield_until_ns(DW_LINK_LOW, normal_behind, t);
+    ck_assert(!link_yield_until_ns(DW_LINK_NORMAL, normal_behind | 1u << DW_LINK_LOW, t));
+    ck_assert(!link_yield_until_ns(DW_LINK_HIGH, ~0u, t));
+  }
+  ck_assert_uint_eq(receives, 100);
+}
+END_TEST
+
+int main(void) {
+  Suite *s = suite_create("link");
+  TCase *t = tcase_create("link");
+  tcase_set_timeout(t, 120);
+  tcase_add_checked_fixture(t, setup, teardown);
+  tcase_add_test(t, a_key_that_both_sides_write_does_not_come_back);
+  tcase_add_test(t, what_arrived_before_a_pause_is_merged_only_after_it);
+  tcase_add_test(t, a_snapshot_deletes_what_the_source_has_forgotten_and_keeps_what_it_never_saw);
+  tcase_add_test(t, a_rule_that_differs_stops_the_link_before_its_keys_are_sent);
+  tcase_add_test(t, an_interrupted_snapshot_copies_only_the_rest);
+  tcase_add_test(t, settings_are_checked_and_limited);
+  tcase_add_test(t, a_lower_priority_gets_a_tenth_of_the_time);
+  suite_add_tcase(s, t);
+  return check_main(s);
+}
