@@ -53,7 +53,8 @@ int policy_before_queue(dw_engine *e, const dw_batch *b, struct write_request *r
   const int rc = l ? DW_OK : look_up_batch(e, b, r->user, &own);
   if (rc) return rc;
   if (!l) l = &own;
-  if (l->priority) r->priority = (enum write_priority)l->priority;
+  if (l->priority && r->priority != PRIORITY_BULK) /* a client may lower its own priority */
+    r->priority = (enum write_priority)l->priority;
   if (!l->write.minimum.mode) return DW_OK;
   r->policy = l->write;
   r->need = need_under(e, r);

@@ -63,9 +63,9 @@ static int list(const char *command, int argc, char **argv) {
   struct buf reply = {0};
   const int rc = resp_call(node, LIST_MS, "DW.POLICY LIST", &kind, &reply);
   cJSON *all = rc ? NULL : cJSON_ParseWithLength((const char *)reply.data, reply.len);
-  const int code = cJSON_IsArray(all) ? print_list(command, all, as_json)
-                                      : cli_fail(command, EXIT_RUNTIME, "%s",
-                                                 rc ? dw_last_error() : "the reply is not a list of policies");
+  const int code = all && cJSON_IsArray(all) ? print_list(command, all, as_json)
+                                             : cli_fail(command, EXIT_RUNTIME, "%s",
+                                                        rc ? dw_last_error() : "the reply is not a list of policies");
   cJSON_Delete(all);
   buf_free(&reply);
   free(node);
