@@ -28,7 +28,10 @@ static int encode_within(const struct merge_row *r, struct slice prefix, struct 
 /* A home that moves travels with the progress, so the new home has all of the old one's writes when it learns of it. */
 static int summarize_prefix(const struct merge_state *s, struct slice prefix, struct merge_summary *out) {
   const struct merge_row *outer = merge_rows_match(&s->settings, ROW_RULE, prefix);
-  int rc = DW_OK;
+  struct merge_row member =
+      merge_row_of(ROW_SEEN, prefix); /* tombstones must wait for a cluster that has nothing yet */
+  member.holder = member.origin.cluster = s->cluster;
+  int rc = merge_row_encode(&member, &out->progress);
   EACH_ROW(r, &s->settings, ROW_RULE) {
     const bool inside = slice_begins(row_prefix(r), prefix);
     if (rc == DW_OK && (inside || r == outer)) rc = merge_row_encode(r, &out->rules);
@@ -262,7 +265,7 @@ static int learn_name(struct merge_state *s, struct merge_row name, bool *change
 static int learn_seen(struct merge_state *s, struct merge_row seen, uint64_t sender, bool *changed) {
   if (seen.holder == s->cluster) return DW_OK;
   const int rc = merge_rows_raise(&s->progress, &seen, changed);
-  if (rc || seen.holder != sender) return rc;
+  if (rc || seen.holder != sender || !seen.number) return rc;
   seen.holder = s->cluster;
   return merge_rows_raise(&s->progress, &seen, changed);
 }

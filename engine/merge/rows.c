@@ -87,8 +87,9 @@ bool merge_rows_ready(const struct merge_rows *rows, struct slice prefix) {
 }
 
 static bool implies(const struct merge_row *a, const struct merge_row *b) {
-  return a->kind == b->kind && a->holder == b->holder && !merge_origin_compare(a->origin, b->origin) &&
-         a->number >= b->number && slice_begins(row_prefix(b), row_prefix(a));
+  return a->kind == b->kind && (a->holder == b->holder || (a->holder == EVERY_CLUSTER && b->number)) &&
+         !merge_origin_compare(a->origin, b->origin) && a->number >= b->number &&
+         slice_begins(row_prefix(b), row_prefix(a));
 }
 
 int merge_rows_raise(struct merge_rows *rows, const struct merge_row *row, bool *changed) {
@@ -105,7 +106,8 @@ int merge_rows_raise(struct merge_rows *rows, const struct merge_row *row, bool 
 dw_lsn merge_rows_seen(const struct merge_rows *rows, uint64_t holder, struct slice key, struct merge_origin origin) {
   dw_lsn lsn = 0;
   EACH_ROW(r, rows, ROW_SEEN)
-  if (r->holder == holder && !merge_origin_compare(r->origin, origin) && slice_begins(key, row_prefix(r)))
+  if ((r->holder == holder || r->holder == EVERY_CLUSTER) && !merge_origin_compare(r->origin, origin) &&
+      slice_begins(key, row_prefix(r)))
     lsn = greatest(lsn, r->number);
   return lsn;
 }

@@ -19,6 +19,9 @@ enum merge_row_kind {
   ROW_DROPPED = 'd', /* no record that was dropped here had a write of `origin` after the LSN `number` */
 };
 
+/* As the holder of a ROW_SEEN: the origin is retired. It has ended, and all clusters have all of its writes. */
+#define EVERY_CLUSTER 1u
+
 struct merge_row {
   uint8_t kind, prefix_n;
   uint8_t prefix[DW_MAX_PREFIX_BYTES];

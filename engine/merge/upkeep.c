@@ -7,7 +7,7 @@
 #include "engine/core/internal.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
-#include "engine/merge/state.h"
+#include "engine/merge/stability.h"
 
 #define SCANNED_PER_STEP 4096u
 #define CHOSEN_PER_STEP 512u
@@ -24,6 +24,7 @@ struct merge_upkeep {
   uint64_t epoch, next_ns, pass_began_ns;
   dw_lsn collected_lsn; /* the applied LSN when the last pass began */
   struct merge_state state;
+  struct merge_origin origin;
   struct merge_record record;
 
   bool adopting, at_end;
@@ -69,49 +70,6 @@ bool merge_upkeep_is_linked(dw_engine *e, const void *key, size_t klen) {
   return merge_is_linked(&e->merge->upkeep->state, (struct slice){key, klen});
 }
 
-/* ---- what is stable -------------------------------------------------------------------------------- */
-
-struct stability {
-  const struct merge_upkeep *upkeep;
-  struct slice key;
-};
-
-static bool shares_key(const struct merge_rows *rows, uint64_t cluster, struct slice key) {
-  EACH_ROW(r, rows, ROW_SEEN)
-  if ((r->holder == cluster || r->origin.cluster == cluster) && slice_begins(key, row_prefix(r))) return true;
-  return false;
-}
-
-/* A cluster's progress arrives together with all that it had written by then. So a write that every cluster has seen
- * has no concurrent write on its way. With no other cluster known, the first one may still be connecting. */
-static dw_lsn stable_lsn(void *arg, struct merge_origin origin) {
-  const struct stability *at = arg;
-  const struct merge_state *s = &at->upkeep->state;
-  dw_lsn lsn = merge_rows_seen(&s->progress, s->cluster, at->key, origin);
-  bool others = false;
-  EACH_ROW(r, &s->progress, ROW_NAME) {
-    if (!shares_key(&s->progress, r->holder, at->key)) continue;
-    lsn = least(lsn, merge_rows_seen(&s->progress, r->holder, at->key, origin));
-    others = true;
-  }
-  return greatest(others ? lsn : 0, merge_rows_seen(&at->upkeep->overdue, s->cluster, at->key, origin));
-}
-
-static bool never_retired(void *arg, struct merge_origin origin) {
-  (void)arg, (void)origin;
-  return false;
-}
-
-enum verdict { KEEP, PRUNED, DROP };
-
-static enum verdict judge(const struct merge_upkeep *u, const struct merge_state *s, struct slice key,
-                          struct merge_record *r) {
-  const struct merge_rule rule = merge_rule_of(s, key);
-  if (!merge_record_covered(r, stable_lsn, &(struct stability){u, key})) return KEEP;
-  if (merge_can_drop(r, &rule)) return DROP;
-  return merge_prune(r, &rule, never_retired, NULL) ? PRUNED : KEEP;
-}
-
 static void note_absence(struct merge_upkeep *u, uint64_t now) {
   if (u->checkpoint_ns && now - u->checkpoint_ns < DW_MAX_ABSENCE_MS * MS) return;
   merge_rows_free(&u->overdue);
@@ -127,16 +85,23 @@ static void note_absence(struct merge_upkeep *u, uint64_t now) {
 static int collect(struct merge *m, struct write_view *v, dw_batch *out, struct slice record_key, bool *dropped) {
   struct merge_key k;
   if (!merge_key_parse(record_key, &k)) return DW_OK;
+  struct stability at = {&m->state, &m->upkeep->overdue, m->origin, k.key};
+  char folded[MERGE_NUMBER_BYTES];
   int rc = merge_key_load(m, v, &k);
-  const enum verdict verdict = rc || !m->stored.len ? KEEP : judge(m->upkeep, &m->state, k.key, &m->record);
-  if (verdict == KEEP) return rc;
-  for (uint32_t i = 0; rc == DW_OK && verdict == DROP && i < m->record.entries_n; i++) {
+  const enum merge_garbage garbage = rc || !m->stored.len ? GARBAGE_NONE : stability_judge(&at, &m->record);
+  if (garbage == GARBAGE_NONE) return rc;
+  if (garbage == GARBAGE_FOLD) {
+    const struct merge_writer writer = merge_writer_of(m, v);
+    rc = merge_fold(&m->record, &(struct merge_rule){MERGE_COUNTER, 0}, &writer, origin_is_retired, &at, folded);
+    if (rc == DW_NOT_FOUND) return DW_OK;
+  }
+  for (uint32_t i = 0; rc == DW_OK && garbage == GARBAGE_ALL && i < m->record.entries_n; i++) {
     const struct merge_entry *entry = &m->record.entries[i];
     const struct merge_row row = {.kind = ROW_DROPPED, .origin = entry->origin, .number = entry->lsn};
     m->flags.loaded = false;
     rc = merge_rows_raise(&m->state.progress, &row, dropped);
   }
-  if (verdict == DROP) merge_record_clear(&m->record);
+  if (garbage == GARBAGE_ALL) merge_record_clear(&m->record);
   return rc ? rc : merge_key_store(m, out, &m->record);
 }
 
@@ -150,6 +115,10 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   for (struct slice rest = buf_slice(&u->chosen); rc == DW_OK && take_bytes(&rest, &key);)
     rc = u->adopting ? merge_key_adopt(m, v, out, &(struct merge_key){.database = u->database, .key = key})
                      : collect(m, v, out, key, &dropped);
+  for (struct merge_row row; rc == DW_OK && !u->adopting && stability_next_retired(&m->state, m->origin, &row);) {
+    m->flags.loaded = false;
+    rc = merge_rows_raise(&m->state.progress, &row, &dropped);
+  }
   if (rc == DW_OK && dropped) rc = merge_save_progress(m, out);
   if (rc == DW_OK) rc = merge_save_mark(m, v, out);
   if (rc || !u->adopting || !u->at_end) return rc;
@@ -193,7 +162,7 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
 static bool is_chosen(struct merge_upkeep *u, struct slice key, struct slice value) {
   struct merge_key k;
   return u->adopting || (merge_key_parse(key, &k) && merge_record_decode(&u->record, value.data, value.n) == DW_OK &&
-                         judge(u, &u->state, k.key, &u->record) != KEEP);
+                         stability_judge(&(struct stability){&u->state, &u->overdue, u->origin, k.key}, &u->record));
 }
 
 static int scan(struct merge_upkeep *u, dw_snapshot *snapshot) {
@@ -251,6 +220,7 @@ static bool step(dw_engine *e, uint64_t now) {
   struct keyspace k = {0};
   int rc = dw_snapshot_create(e, NULL, &k.snapshot);
   if (rc == DW_OK) rc = merge_state_read(e, &k, &u->state);
+  u->origin = merge_origin_of(e, u->state.cluster, u->epoch);
   const bool idle = rc == DW_OK && !begin_step(u, dw_snapshot_lsn(k.snapshot), now);
   if (rc == DW_OK && !idle) rc = scan(u, k.snapshot);
   while (rc == DW_OK && u->adopting && !u->chosen.len && !u->at_end) { /* skip the empty databases */
@@ -262,7 +232,8 @@ static bool step(dw_engine *e, uint64_t now) {
     u->next_ns = u->state.any_linked ? now + COLLECT_EVERY_NS : UINT64_MAX;
     return false;
   }
-  if (rc == DW_OK && (u->chosen.len || u->adopting)) {
+  struct merge_row row;
+  if (rc == DW_OK && (u->chosen.len || u->adopting || stability_next_retired(&u->state, u->origin, &row))) {
     atomic_store(&u->writing, true);
     rc = conditional_write_first(e, &(struct conditional_write){decide, u}, answered, e);
     if (rc == DW_OK) return true;

@@ -6,7 +6,8 @@
 #include "dabbawal_links.h"
 #include "replication/tls/tls.h"
 
-/* A link's setting names only a directory in here, so whoever may add links cannot make the node send other files. */
+/* A link's setting names only a directory in here, so a user who may add links cannot make the node send other files.
+ */
 #define LINK_CREDENTIALS_DIR "link-credentials"
 
 struct link_socket {

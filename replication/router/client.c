@@ -55,6 +55,11 @@ static void client_free(struct client *c) {
   free(c);
 }
 
+/* True if the client must read some replies before the router takes more requests or replies. */
+static bool held_back(const struct client *c) {
+  return wire_unsent(&c->wire) > c->router->opt.client_memory / 4;
+}
+
 /* ---- parsing --------------------------------------------------------------------------------------- */
 
 static bool queue_has_room(struct client *c) {
@@ -119,8 +124,10 @@ static int take_command(struct client *c, size_t size) {
 
 static void parse_requests(struct client *c) {
   if (c->head == c->tail) c->parsed.barrier = false;
-  if (wire_unsent(&c->wire) > c->router->opt.client_memory / 4) return; /* the client must read some replies first */
-  while (!c->pinned && !c->parsed.barrier && c->tail_at < c->wire.in.len && queue_has_room(c)) {
+  if (held_back(c)) return;
+  const size_t window = c->router->opt.client_memory / 32; /* bytes of unanswered requests */
+  while (!c->pinned && !c->parsed.barrier && c->tail_at < c->wire.in.len && c->tail_at - c->head_at < window &&
+         queue_has_room(c)) {
     const char *error;
     size_t size;
     const enum resp_result result =
@@ -185,7 +192,20 @@ static void limit_memory(struct client *c) {
 
 /* ---- the loop -------------------------------------------------------------------------------------- */
 
+/* The node's replies are not read meanwhile, so the node's deadlines rest, and the client has one instead. */
+static void wait_for_client(struct client *c) {
+  const uint64_t now_ms = c->router->v.now_ms;
+  if (!c->held_since_ms || wire_unsent(&c->wire) < c->unsent) c->held_since_ms = now_ms;
+  c->unsent = wire_unsent(&c->wire);
+  c->heard_ms = now_ms;
+  c->waiting_ms = 0;
+  if (now_ms - c->held_since_ms > c->router->opt.timeout_ms)
+    evict(c, "a quarter of --client-memory, and are not being read");
+}
+
 static void serve(struct client *c) {
+  if (c->held_since_ms) wait_for_client(c);
+  if (c->closing) return;
   forward_receive(c);
   size_t answered;
   do { /* the router's own answers make room for more requests */
@@ -194,10 +214,14 @@ static void serve(struct client *c) {
     forward_send(c);
   } while (c->head != answered && !c->closing);
   drop_answered_input(c);
-  const bool held_back = wire_unsent(&c->wire) > c->router->opt.client_memory / 4;
+  const bool was_held = held_back(c);
   wire_flush(&c->wire);
-  if (c->wire.error[0] || (held_back && !wire_unsent(&c->wire))) client_wake(c);
-  const bool waits = c->head != c->tail || c->pinned || held_back;
+  const bool held = held_back(c), waits = c->head != c->tail || c->pinned || held;
+  if (c->wire.error[0] || was_held != held) client_wake(c);
+  if (!held) c->held_since_ms = 0;
+  if (held && !c->held_since_ms) wait_for_client(c);
+  const struct wire *link = c->node == NO_NODE ? NULL : &c->links[c->node]->wire;
+  if (link && link->connected) conn_read(link->conn, !held);
   conn_read(c->wire.conn, !waits || c->wire.in.len - c->tail_at < READ_AHEAD_BYTES);
   limit_memory(c);
 }
@@ -213,7 +237,8 @@ void clients_run(struct router *r) {
     forward_close_links(c, NO_NODE);
     if (c->wire.conn) conn_read(c->wire.conn, false);
     wire_flush(&c->wire);
-    if (c->wire.error[0] || !wire_unsent(&c->wire) || r->v.now_ms - c->closing_ms > r->opt.timeout_ms) client_free(c);
+    const bool can_send = !c->wire.error[0] && (!c->wire.tls || tls_ready(c->wire.tls));
+    if (!can_send || !wire_unsent(&c->wire) || r->v.now_ms - c->closing_ms > r->opt.timeout_ms) client_free(c);
   }
 }
 
@@ -222,7 +247,7 @@ void clients_tick(struct router *r) {
   const bool trim = r->v.now_ms >= r->next_trim_ms;
   if (trim) r->next_trim_ms = r->v.now_ms + 1000;
   LIST_FOREACH(c, &r->clients, all) {
-    if (c->head != c->tail || c->node != NO_NODE || c->closing) client_wake(c);
+    if (c->head != c->tail || c->node != NO_NODE || c->closing || c->held_since_ms) client_wake(c);
     if (!trim || c->closing) continue;
     wire_trim(&c->wire);
     for (uint64_t rest = c->linked; rest; rest &= rest - 1) wire_trim(&c->links[__builtin_ctzll(rest)]->wire);

@@ -62,6 +62,8 @@ struct request {
   bool valid;    /* SETS_READ_LEVEL: the arguments are valid */
   bool conflict; /* EXECUTES: DISCARD was sent in its place, because the watched keys were lost */
   int selects;   /* QUEUES: the database that a queued SELECT names, or -1 */
+  bool flushes_scripts;
+  uint32_t script_at, script_n; /* where the request has the text of a script; script_n is 0 if it has none */
   dw_token token;
   unsigned prefix; /* the number of replies to the router's own commands that come before this request's reply */
 };
@@ -70,7 +72,7 @@ struct link {
   struct wire wire;
   struct reply_scan scan;
   uint64_t epoch;
-  unsigned setup, replayed; /* replies still to come, for the session's setup and then for an open transaction */
+  unsigned setup, replayed; /* replies still to come, for the session's setup and then for scripts and a transaction */
   struct read_level level;
   bool has_level;
   bool fresh;  /* no request has been sent yet */
@@ -86,6 +88,8 @@ struct client {
   char peer[ADDRESS_SOCKET_BYTES];
   size_t memory;
   uint64_t closing_ms;
+  uint64_t held_since_ms; /* since when unread replies hold the client back; 0: they do not */
+  size_t unsent;          /* bytes of replies at the last look */
 
   /* Requests [head, sent) are in flight, and [sent, tail) wait. The offsets are their positions in wire.in. */
   struct request *queue;
@@ -105,7 +109,7 @@ struct client {
   struct buf multi; /* the commands of the open transaction */
   unsigned multi_count;
   int multi_selects;
-  bool resp3, watching, watch_lost;
+  bool resp3, watching, watch_lost, uses_scripts;
   bool has_level; /* the client has chosen `level` with DW.READ */
   struct read_level level;
   struct read_policies policies;

@@ -62,7 +62,10 @@ static bool starts_with(const uint8_t *reply, size_t n, const char *text) {
 /* Handles "!". Returns false if the link has been closed. */
 static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_t n) {
   struct request *q = request_at(c, c->head);
-  if (!l->setup && !l->replayed && !q->prefix) retry_attempt_ended(&q->attempts, reply + 1, n - 1);
+  if (!l->setup && !l->replayed && !q->prefix) {
+    retry_attempt_ended(&q->attempts, reply + 1, n - 1);
+    q->token_made &= q->attempts.maybe_done; /* an unused token may have become too old while the command blocked */
+  }
   reply[n - 2] = 0;
   abandon_node(c, (const char *)reply + 1, false);
   return false;
@@ -220,9 +223,13 @@ static bool enter_node(struct client *c, int node) {
     if (c->multi_count) { /* the read level cannot be changed inside a transaction */
       wire_command(&l->wire, "DW.READ STRONG");
       l->setup++;
-      wire_put(&l->wire, c->multi.data, c->multi.len);
-      l->replayed = c->multi_count;
     }
+    if (c->on_primary && c->uses_scripts && r->scripts.count) {
+      wire_put(&l->wire, r->scripts.commands.data, r->scripts.commands.len);
+      l->replayed = r->scripts.count;
+    }
+    if (c->multi_count) wire_put(&l->wire, c->multi.data, c->multi.len);
+    l->replayed += c->multi_count;
   }
   c->node = node;
   c->began_us = r->now_us;
@@ -299,6 +306,7 @@ static void send_request(struct client *c, struct link *l, struct request *q) {
 static bool may_join(const struct client *c, const struct request *q) {
   if (q->route == TO_ROUTER || q->route == TO_PINNED || retry_decide(&q->attempts, false) != RETRY_SEND) return false;
   if (q->effect == WAITS_FOR_FOLLOWERS || (q->effect == EXECUTES && c->watch_lost)) return false;
+  if (request_at(c, c->sent - 1)->blocks) return false; /* a token must not age behind a blocking command */
   if (c->on_primary) return !c->failures; /* after a failure, one request finds out whether the node works */
   return q->route == TO_READER && q->level.kind < READ_STRONG && c->router->now_us - c->began_us < FOLLOWER_TURN_US;
 }

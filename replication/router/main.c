@@ -197,6 +197,7 @@ int main(int argc, char **argv) {
   r.stop = true; /* the next tick sees it */
   if (http) http_acceptor_close(http);
   transport_destroy(r.transport);
+  known_scripts_clear(&r.scripts);
   tls_context_close(r.opt.node_tls);
   tls_context_close(r.opt.client_tls);
   logger_close(r.log);

@@ -45,7 +45,7 @@ static const struct rule {
 #define RULES (sizeof rules / sizeof *rules)
 
 struct traits {
-  bool known, has_rule, blocks, needs_primary, publishes, own_token;
+  bool known, has_rule, blocks, needs_primary, publishes, own_token, scripting;
 };
 
 static const struct traits *traits_of(const struct cmd_spec *spec) {
@@ -58,6 +58,7 @@ static const struct traits *traits_of(const struct cmd_spec *spec) {
     t->blocks |= strcmp(catalog_category(i), "blocking") == 0 && catalog_in_category(catalog_entry(spec, NULL), i);
   /* Cursors and cached scripts exist on one node only. */
   t->needs_primary = t->blocks || strstr(spec->args, "cursor") || strncmp(spec->args, "sha1", 4) == 0;
+  t->scripting = strcmp(spec->group, "scripting") == 0;
   t->publishes = spec->rights & ON_CHANNEL;
   t->own_token = strncmp(spec->args, "token", 5) == 0;
   return t;
@@ -126,6 +127,16 @@ static void classify_by_flags(struct client *c, const struct cmd *cmd, const str
   }
 }
 
+static void classify_script(struct client *c, const struct cmd *cmd, struct request *q) {
+  const bool loads = cmd->argc == 3 && cmd_is(cmd, 0, "script") && cmd_is(cmd, 1, "load");
+  const size_t text = loads ? 2 : 1;
+  c->uses_scripts = true;
+  q->flushes_scripts = cmd_is(cmd, 0, "script") && cmd_is(cmd, 1, "flush");
+  if (!loads && !cmd_is(cmd, 0, "eval")) return;
+  q->script_at = (uint32_t)(cmd->argv[text] - (c->wire.in.data + c->tail_at));
+  q->script_n = (uint32_t)cmd->argl[text];
+}
+
 void request_classify(struct client *c, const struct cmd *cmd, struct request *q) {
   const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
   /* A node of a newer release may know a command that the router does not, and that command may write. */
@@ -150,6 +161,7 @@ void request_classify(struct client *c, const struct cmd *cmd, struct request *q
     c->parsed.multi_writes = false;
     c->parsed.watching = q->effect == WATCHES || (c->parsed.watching && q->effect != UNWATCHES && q->effect != RESETS);
   }
+  if (spec && traits_of(spec)->scripting) classify_script(c, cmd, q);
   q->reads |= q->effect == OPENS_MULTI; /* the level cannot be set inside a transaction */
   if (q->effect == SETS_READ_LEVEL) q->valid = parse_read_level(cmd, &q->level);
   if (q->valid && cmd_is(cmd, 1, "default")) q->effect = CLEARS_READ_LEVEL;
@@ -217,6 +229,9 @@ void request_finish(struct client *c, const void *reply, size_t n, bool from_nod
   } else {
     wire_put(&c->wire, reply, n);
   }
+  if (q->script_n && text[0] != '-')
+    known_scripts_add(&c->router->scripts, c->wire.in.data + c->head_at + q->script_at, q->script_n);
+  if (q->flushes_scripts && text[0] != '-') known_scripts_clear(&c->router->scripts);
   if (q->effect != NO_EFFECT) apply_effect(c, q, n == 5 && text[0] == '*' && text[1] == '-' ? '_' : text[0]);
   /* The commands that were pipelined after one of these would run as another user, in another database, or outside
    * their transaction. */

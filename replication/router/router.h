@@ -9,6 +9,7 @@
 #include "replication/router/balance.h"
 #include "replication/router/reply_scan.h"
 #include "replication/router/retry.h"
+#include "replication/router/scripts.h"
 #include "replication/router/wire.h"
 #include "replication/server/process/log.h"
 #include "replication/util/address.h"
@@ -59,6 +60,7 @@ struct router {
   struct transport *transport;
   struct router_view v;
   struct probe probes[ROUTER_NODES];
+  struct known_scripts scripts;
   char cluster_id[33];
   uint64_t now_us, next_tick_ms, next_trim_ms, random;
   LIST_HEAD(, client) clients;

@@ -130,7 +130,7 @@ class EncryptedFiles(unittest.TestCase):
     def test_a_restore_needs_only_the_archive_and_the_newest_master_key(self):
         node = Node(self, "primary", self.with_key, *self.archive)
         node.write("first")
-        backup = self.processes.run("backup", f"{BUILD}/dabbawal", "backup", node.address, self.url)
+        backup = self.processes.run("backup", f"{BUILD}/dabbawal", "backup", self.url, "--from", node.address)
         self.cli("keys", "rotate", node.address, "--data")
         self.assertEqual(backup.wait(), 0)
         new_key = pathlib.Path(f"{self.dir}/new-key")
@@ -168,7 +168,7 @@ class EncryptedFiles(unittest.TestCase):
     def test_a_plain_backup_that_is_restored_with_a_key_is_encrypted(self):
         node = Node(self, "primary", *self.archive)
         node.write("first")
-        self.cli("backup", node.address, self.url)
+        self.cli("backup", self.url, "--from", node.address)
         node.write("second")
         await_("the archive", lambda: (s := node.status())["archived_lsn"] == s["written_lsn"])
         self.assertTrue(files_with_marker(f"{self.dir}/archive"))

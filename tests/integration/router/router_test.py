@@ -186,6 +186,11 @@ def failovers_are_hidden(processes):
     blocked = Raw(router).send("BLPOP jobs 0")
     subscriber = Raw(router).send("SUBSCRIBE news").skip_to(":1")
     waiting = Raw(router).send("SET x 1", "WAIT 1 0").expect("+OK", ":")
+    script = router.client().script_load("return redis.call('incr', 'scripted')")
+    scripted = Raw(router).send("MULTI", f"EVALSHA {script} 0").expect("+OK", "+QUEUED")
+    scanning = router.client()
+    scanning.mset({f"s{i}": i for i in range(50)})
+    cursor = scanning.scan(count=2)[0]
     assert router.client().publish("news", "hello") == 1
     subscriber.skip_to("hello")
     for old, new in ((0, 1), (1, 2), (2, 0)):
@@ -207,6 +212,8 @@ def failovers_are_hidden(processes):
     assert router.status()["retries"] and not router.status()["in_doubt"]
     in_multi.send("INCR t", "EXEC", "GET t").expect("+QUEUED", "*2", ":1", ":2", "$1", "2")
     watching.send("MULTI", "INCR w", "EXEC", "GET w").expect("+OK", "+QUEUED", "*-1", "$-1")
+    scripted.send("EXEC").expect("*1", ":1")
+    Raw(router).send(f"SCAN {cursor}").expect("-ERR")
     router.client().rpush("jobs", "job")
     blocked.skip_to("job\r")
     subscriber.skip_to("-UNAVAILABLE").expect_end()
@@ -269,8 +276,8 @@ def hung_follower_and_lost_tail(processes):
 
 
 def logins_and_tls(processes):
-    run("dabbawal", "certs", "init", "--dir=certs", "--cluster-name=dabbawal")
-    run("dabbawal", "certs", "node", "n0", HOST, "--dir=certs")
+    run("dabbawal", "certs", "init")
+    run("dabbawal", "certs", "node", "n0", HOST)
     node = Node(processes, "n0").start("--tls-dir=certs/node-n0", "--tls=optional")
     assert node.add_user("root")
     assert node.redis("--user", "root", "--pass", PASSWORD, "ACL", "SETUSER", "app", "on", ">app-password", "+@read", "+@write", "~app:*") == "OK"
@@ -301,6 +308,19 @@ def limits(processes):
         await_("the connection to be closed", lambda router=router: router.status()["memory_closes"] == 1)
         small.send("PING").expect("+PONG")
         router.stop()
+    # A pipeline may be much larger than the limit in both directions, as long as the client reads.
+    router = Router(processes, node, "--client-memory=8M").ready()
+    pipe, value = router.client().pipeline(transaction=False), b"v" * 100000
+    for _ in range(200):
+        pipe.set("k", value)
+    assert all(pipe.execute())
+    for _ in range(400):
+        pipe.get("k")
+    assert pipe.execute() == [value] * 400 and not router.status()["memory_closes"]
+    router = Router(processes, node, "--client-memory=8M", "--timeout=1s").ready()
+    deaf = Raw(router).send(*["GET k"] * 1000)
+    await_("a client that never reads to be closed", lambda: router.status()["memory_closes"])
+    deaf.socket.close()
     router = Router(processes, node, "--max-clients=1").ready()
     first = Raw(router).send("PING").expect("+PONG")
     Raw(router).expect("-ERR max number").expect_end()

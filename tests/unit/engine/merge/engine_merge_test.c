@@ -1,0 +1,566 @@
+/* Tests multi-primary merging with three engines in one process. `pull` plays a link: it merges a whole snapshot. */
+#include <stdio.h>
+
+#include "engine/collections/map.h"
+#include "engine/commit/batch_v2.h"
+#include "engine/merge/state.h"
+#include "engine/txn/counter.h"
+#include "tests/support/await.h"
+#include "tests/support/check_main.h"
+#include "tests/support/fixtures/engine_fixture.h"
+
+#define OK(call) ck_assert_msg((call) == DW_OK, "%s", dw_last_error())
+#define FAILS(call, code, words)                                                                                       \
+  do {                                                                                                                 \
+    ck_assert_int_eq(call, code);                                                                                      \
+    ck_assert_msg(strstr(dw_last_error(), words), "%s", dw_last_error());                                              \
+  } while (0)
+#define TEXT(s) (s), strlen(s)
+#define IS(cluster, key, text) ck_assert_str_eq(value(cluster, key), text)
+#define LARGE 300u
+
+enum { A, B, C, CLUSTERS };
+static dw_engine *engines[CLUSTERS];
+static const char *const names[] = {"a", "b", "c"};
+static const dw_bytes linked = {"x", 1};
+static const struct merge_prefixes prefixes = {&linked, 1};
+
+static void open_cluster(int i) {
+  char path[300];
+  snprintf(path, sizeof path, "%s/%s", root, names[i]);
+  OK(dw_open(path, &options, &engines[i]));
+}
+
+static void restart(int i) {
+  dw_close(engines[i]);
+  open_cluster(i);
+}
+
+static void write_with(int i, write_decide_fn decide, void *arg) {
+  OK(conditional_write(engines[i], NULL, NULL, &(struct conditional_write){decide, arg}, NULL));
+}
+
+static dw_merge_status status(int i) {
+  dw_merge_status s;
+  OK(dw_merge_get_status(engines[i], &s));
+  return s;
+}
+
+static int decide_link(void *arg, struct write_view *v, dw_batch *out) {
+  (void)arg;
+  return merge_link_prefixes(v, out, prefixes);
+}
+
+static void link_all(void) {
+  for (int i = 0; i < CLUSTERS; i++) write_with(i, decide_link, NULL);
+  for (int i = 0; i < CLUSTERS; i++) AWAIT("the records of existing keys", !status(i).pending_prefixes);
+}
+
+static void start(void) {
+  static const char *const rules[][2] = {
+      {"xc", "counter"}, {"xh", "hash"}, {"xs", "set"}, {"xp", "prefer:a"}, {"xo", "home:a"}};
+  engine_fixture_start();
+  options.durability = DW_DURABILITY_OS;
+  for (int i = 0; i < CLUSTERS; i++) {
+    open_cluster(i);
+    OK(dw_merge_set_name(engines[i], names[i]));
+    for (size_t k = 0; k < 5; k++) OK(dw_merge_set_rule(engines[i], TEXT(rules[k][0]), rules[k][1], 0));
+  }
+}
+
+static void setup(void) {
+  start();
+  link_all();
+}
+
+static void teardown(void) {
+  for (int i = 0; i < CLUSTERS; i++) dw_close(engines[i]);
+  engine_fixture_end();
+}
+
+/* ---- a link ---------------------------------------------------------------------------------------- */
+
+struct transfer {
+  dw_snapshot *source, *target;
+  struct merge_summary summary;
+  struct merge_filter *filter;
+};
+
+static int ignore(void *arg, const char *val, size_t n) {
+  (void)arg, (void)val, (void)n;
+  return DW_OK;
+}
+
+static int merge_side(const struct transfer *t, bool absent, struct write_view *v, dw_batch *out) {
+  struct value_head head;
+  dw_iter *it;
+  int rc = engine_snapshot_iter(absent ? t->target : t->source, NS_MERGE_STATE, NULL, true, &it);
+  if (rc) return rc;
+  for (dw_iter_seek_first(it); rc == DW_OK && dw_iter_valid(it); dw_iter_next(it)) {
+    dw_bytes key, record;
+    key.data = dw_iter_key(it, &key.size);
+    record.data = dw_iter_value(it, &record.size);
+    if (!absent)
+      rc = merge_incoming(v, out, key, record);
+    else if (engine_snapshot_look(t->source, NS_MERGE_STATE, key.data, key.size, &head, ignore, NULL))
+      rc = merge_incoming_absent(v, out, key, t->filter);
+  }
+  dw_iter_destroy(it);
+  return rc;
+}
+
+static dw_bytes bytes_of_buf(const struct buf *b) {
+  return (dw_bytes){b->data, b->len};
+}
+
+static int decide_pull(void *arg, struct write_view *v, dw_batch *out) {
+  const struct transfer *t = arg;
+  int rc = merge_side(t, false, v, out);
+  if (rc == DW_OK && t->target) rc = merge_side(t, true, v, out);
+  return rc ? rc : merge_incoming_progress(v, out, prefixes, bytes_of_buf(&t->summary.progress));
+}
+
+static struct transfer read_from(int from) {
+  struct transfer t = {0};
+  OK(dw_snapshot_create(engines[from], NULL, &t.source));
+  OK(merge_summary_read(engines[from], t.source, prefixes, &t.summary));
+  return t;
+}
+
+static void deliver(int to, struct transfer *t) {
+  dw_snapshot_destroy(t->target);
+  OK(dw_snapshot_create(engines[to], NULL, &t->target));
+  OK(merge_filter_create((dw_bytes){0}, bytes_of_buf(&t->summary.progress), &t->filter));
+  write_with(to, decide_pull, t);
+  merge_filter_destroy(t->filter);
+  merge_summary_free(&t->summary);
+  dw_snapshot_destroy(t->source);
+  dw_snapshot_destroy(t->target);
+}
+
+static void pull(int to, int from) {
+  struct transfer t = read_from(from);
+  deliver(to, &t);
+}
+
+/* Goes around a ring until every cluster has everything, and knows that the others have. */
+static void exchange(void) {
+  for (int i = 0; i < 3 * CLUSTERS; i++) pull((i + 1) % CLUSTERS, i % CLUSTERS);
+}
+
+/* ---- reading and writing --------------------------------------------------------------------------- */
+
+static const char *text_of(int rc, dw_value *v) {
+  static char text[64];
+  if (rc == DW_NOT_FOUND) return "-";
+  OK(rc);
+  snprintf(text, sizeof text, "%.*s", (int)v->size, v->data);
+  dw_value_release(v);
+  return text;
+}
+
+static const char *value(int i, const char *key) {
+  dw_value v;
+  return text_of(dw_get(engines[i], NULL, TEXT(key), &v), &v);
+}
+
+static const char *field(int i, const char *key, const char *name) {
+  dw_value v;
+  return text_of(dw_hash_get(engines[i], NULL, TEXT(key), TEXT(name), &v), &v);
+}
+
+static void everywhere(const char *key, const char *text) {
+  for (int i = 0; i < CLUSTERS; i++) IS(i, key, text);
+}
+
+static int set(int i, const char *key, const char *val) {
+  return dw_put(engines[i], NULL, TEXT(key), TEXT(val), NULL);
+}
+
+static int del(int i, const char *key) {
+  return dw_delete(engines[i], NULL, TEXT(key), NULL);
+}
+
+static int add(int i, const char *key, int64_t delta) {
+  return dw_add(engines[i], NULL, TEXT(key), delta, NULL, NULL, NULL);
+}
+
+static int hset(int i, const char *key, const char *name, const char *val) {
+  return dw_hash_put(engines[i], NULL, NULL, TEXT(key), &(dw_field){{TEXT(name)}, {TEXT(val)}}, 1, NULL, NULL);
+}
+
+/* Returns the number of merge records, after asking for garbage collection. Sets *bytes to their size. */
+static size_t records(int i, size_t *bytes) {
+  dw_iter *it;
+  size_t count = 0, n, total = 0;
+  merge_collect_soon(engines[i]);
+  OK(engine_iter(engines[i], NULL, NS_MERGE_STATE, NULL, true, &it));
+  for (dw_iter_seek_first(it); dw_iter_valid(it); dw_iter_next(it), count++, total += n) dw_iter_value(it, &n);
+  dw_iter_destroy(it);
+  if (bytes) *bytes = total;
+  return count;
+}
+
+static int describe(void *text, const dw_conflict *c) {
+  snprintf(text, 100, "%.*s=%.*s of %s lost to %s", (int)c->key.size, (const char *)c->key.data, (int)c->value.size,
+           (const char *)c->value.data, c->cluster, c->winner);
+  return DW_OK;
+}
+
+/* ---- the tests ------------------------------------------------------------------------------------- */
+
+START_TEST(an_overwrite_is_no_conflict_and_idle_clusters_stop_writing) {
+  OK(set(A, "x1", "one"));
+  OK(set(A, "other", "local"));
+  pull(B, A);
+  OK(set(B, "x1", "two"));
+  exchange();
+  everywhere("x1", "two");
+  IS(B, "other", "-");
+  const dw_lsn before = engine_read_point(engines[B]).lsn;
+  exchange();
+  ck_assert_uint_eq(engine_read_point(engines[B]).lsn, before);
+  for (int i = 0; i < CLUSTERS; i++) ck_assert_uint_eq(status(i).conflicts, 0);
+  ck_assert_uint_eq(status(A).clusters, 2);
+}
+END_TEST
+
+START_TEST(a_losing_value_is_logged_and_can_be_restored) {
+  char text[100];
+  OK(set(A, "xp", "first"));
+  OK(set(B, "xp", "second"));
+  exchange();
+  everywhere("xp", "first");
+  ck_assert_uint_eq(status(B).conflicts, 1);
+  OK(dw_conflict_get(engines[B], 1, describe, text));
+  ck_assert_str_eq(text, "xp=second of b lost to a");
+  FAILS(dw_conflict_restore(engines[B], NULL, 2, NULL), DW_NOT_FOUND, "no conflict 2");
+  OK(dw_conflict_restore(engines[B], NULL, 1, NULL));
+  exchange();
+  everywhere("xp", "second");
+}
+END_TEST
+
+START_TEST(the_conflict_log_is_bounded) {
+  for (int i = A; i <= B; i++) {
+    dw_batch *b = dw_batch_create();
+    char key[16];
+    for (unsigned k = 0; k < DW_MAX_CONFLICTS + 5; k++)
+      OK(dw_batch_put(b, key, (size_t)snprintf(key, sizeof key, "x%u", k), TEXT(names[i])));
+    OK(dw_write(engines[i], NULL, b, NULL));
+    dw_batch_destroy(b);
+  }
+  pull(A, B);
+  ck_assert_uint_eq(status(A).conflicts, DW_MAX_CONFLICTS);
+  ck_assert_uint_eq(status(A).conflicts_total, DW_MAX_CONFLICTS + 5);
+  char text[100];
+  ck_assert_int_eq(dw_conflict_get(engines[A], 5, describe, text), DW_NOT_FOUND);
+  OK(dw_conflicts_list(engines[A], 0, 3, describe, text));
+}
+END_TEST
+
+START_TEST(counters_add_up_across_restarts_and_a_reset_keeps_unseen_steps) {
+  for (int i = 0; i < CLUSTERS; i++) OK(add(i, "xc", 10 * (i + 1)));
+  restart(A);
+  OK(add(A, "xc", -1));
+  exchange();
+  everywhere("xc", "59");
+  OK(set(A, "xc", "100"));
+  OK(add(B, "xc", 5));
+  exchange();
+  everywhere("xc", "105");
+  OK(del(A, "xc"));
+  OK(add(C, "xc", 2));
+  exchange();
+  everywhere("xc", "2");
+  ck_assert_int_eq(set(A, "xc", "text"), DW_INVALID);
+  ck_assert_int_eq(add(A, "xc", MERGE_COUNTER_MAX), DW_INVALID);
+  IS(A, "xc", "2");
+}
+END_TEST
+
+static int decide_many_increments(void *arg, struct write_view *v, dw_batch *out) {
+  char key[16];
+  (void)arg;
+  for (unsigned k = 0; k < LARGE; k++) {
+    OK(batch_put_in(out, NS_USER, key, (size_t)snprintf(key, sizeof key, "xc%u", k), "1", 1));
+    OK(write_view_note_increment(v, k, 1));
+  }
+  return DW_OK;
+}
+
+START_TEST(a_commit_may_have_any_number_of_increments) {
+  write_with(A, decide_many_increments, NULL);
+  write_with(B, decide_many_increments, NULL);
+  exchange();
+  everywhere("xc299", "2");
+}
+END_TEST
+
+START_TEST(hashes_merge_by_field) {
+  char name[16];
+  for (unsigned k = 0; k < (_i ? LARGE : 3); k++) {
+    snprintf(name, sizeof name, "f%u", k);
+    OK(hset(A, "xh", name, "old"));
+  }
+  exchange();
+  OK(hset(A, "xh", "f0", "a"));
+  OK(hset(B, "xh", "f1", "b"));
+  OK(dw_hash_delete(engines[C], NULL, NULL, TEXT("xh"), &(dw_bytes){TEXT("f2")}, 1, NULL, NULL));
+  exchange();
+  for (int i = 0; i < CLUSTERS; i++) {
+    ck_assert_str_eq(field(i, "xh", "f0"), "a");
+    ck_assert_str_eq(field(i, "xh", "f1"), "b");
+    ck_assert_str_eq(field(i, "xh", "f2"), "-");
+    ck_assert_uint_eq(status(i).conflicts, 0);
+  }
+  OK(del(A, "xh"));
+  OK(hset(B, "xh", "new", "b"));
+  exchange();
+  for (int i = 0; i < CLUSTERS; i++) {
+    ck_assert_str_eq(field(i, "xh", "f0"), "-");
+    ck_assert_str_eq(field(i, "xh", "new"), "b");
+  }
+}
+END_TEST
+
+START_TEST(an_add_wins_over_a_concurrent_remove) {
+  const dw_bytes both[] = {{TEXT("m")}, {TEXT("n")}};
+  OK(dw_set_add(engines[A], NULL, NULL, TEXT("xs"), both, 2, NULL, NULL));
+  pull(B, A);
+  OK(dw_set_add(engines[C], NULL, NULL, TEXT("xs"), both, 1, NULL, NULL));
+  OK(dw_set_remove(engines[B], NULL, NULL, TEXT("xs"), both, 2, NULL, NULL));
+  exchange();
+  for (int i = 0; i < CLUSTERS; i++) {
+    OK(dw_set_find(engines[i], NULL, TEXT("xs"), TEXT("m")));
+    ck_assert_int_eq(dw_set_find(engines[i], NULL, TEXT("xs"), TEXT("n")), DW_NOT_FOUND);
+  }
+}
+END_TEST
+
+static int decide_rename(void *arg, struct write_view *v, dw_batch *out) {
+  const char *const *keys = arg;
+  struct collection c;
+  int rc = collection_open(&c, &(struct keyspace){.log = v, .out = out}, NS_USER,
+                           (struct slice){(const uint8_t *)TEXT(keys[0])}, VALUE_HASH);
+  if (rc == DW_OK) rc = collection_rename(&c, NS_USER, (struct slice){(const uint8_t *)TEXT(keys[1])}, DID_RENAME);
+  collection_close(&c);
+  return rc;
+}
+
+START_TEST(a_rename_moves_all_fields_into_and_out_of_a_linked_prefix) {
+  char name[16];
+  for (unsigned k = 0; k < (_i ? LARGE : 3); k++) {
+    snprintf(name, sizeof name, "f%u", k);
+    OK(hset(A, "local", name, "v"));
+  }
+  OK(hset(A, "xh", "replaced", "v"));
+  write_with(A, decide_rename, (const char *[]){"local", "xh"});
+  exchange();
+  ck_assert_str_eq(field(C, "xh", "f2"), "v");
+  ck_assert_str_eq(field(C, "xh", "replaced"), "-");
+  write_with(B, decide_rename, (const char *[]){"xh", "local"});
+  exchange();
+  everywhere("xh", "-");
+}
+END_TEST
+
+START_TEST(what_a_rule_cannot_merge_is_refused) {
+  FAILS(hset(A, "x1", "f", "v"), DW_UNSUPPORTED, "lww");
+  FAILS(set(A, "xh", "v"), DW_UNSUPPORTED, "hash");
+  FAILS(set(B, "xo", "v"), DW_NOT_HOME, "cluster a");
+  FAILS(dw_merge_set_name(engines[A], "z"), DW_INVALID, "linked");
+  FAILS(dw_merge_set_rule(engines[A], TEXT("y"), "home:", 0), DW_INVALID, "unknown merge rule");
+  OK(set(A, "x1", "v"));
+  FAILS(dw_merge_set_rule(engines[A], TEXT("x1"), "counter", 0), DW_INVALID, "x1");
+  OK(dw_merge_set_rule(engines[A], TEXT("x1"), "prefer:b", 0));
+  struct transfer t[] = {read_from(A), read_from(B)};
+  FAILS(merge_rules_compare("b", bytes_of_buf(&t[B].summary.rules), "a", bytes_of_buf(&t[A].summary.rules)),
+        DW_CONFLICT, "a has prefer:b (version 1), but b has lww");
+  deliver(C, &t[A]);
+  deliver(C, &t[B]);
+}
+END_TEST
+
+START_TEST(a_home_moves_with_its_last_writes_or_by_force) {
+  OK(set(A, "xo", "a"));
+  FAILS(dw_merge_set_rule(engines[B], TEXT("xo"), "home:b", 0), DW_NOT_HOME, "current home");
+  OK(dw_merge_set_rule(engines[A], TEXT("xo"), "home:b", 0));
+  ck_assert_int_eq(set(A, "xo", "late"), DW_NOT_HOME);
+  ck_assert_int_eq(set(B, "xo", "early"), DW_NOT_HOME);
+  pull(B, A);
+  IS(B, "xo", "a");
+  OK(set(B, "xo", "b"));
+  exchange();
+  OK(dw_merge_set_rule(engines[C], TEXT("xo"), "home:c", DW_MERGE_FORCE));
+  OK(set(C, "xo", "c"));
+  exchange();
+  everywhere("xo", "c");
+  FAILS(del(B, "xo"), DW_NOT_HOME, "cluster c");
+}
+END_TEST
+
+START_TEST(a_ttl_travels_and_its_expiry_leaves_no_record) {
+  dw_key_info sent, merged;
+  OK(dw_put_for(engines[A], NULL, TEXT("x1"), TEXT("long"), 3600000, NULL));
+  OK(dw_put_for(engines[A], NULL, TEXT("x2"), TEXT("short"), 20, NULL));
+  exchange();
+  everywhere("x1", "long");
+  OK(dw_key_describe(engines[A], NULL, TEXT("x1"), &sent));
+  OK(dw_key_describe(engines[C], NULL, TEXT("x1"), &merged));
+  ck_assert_uint_eq(merged.deadline_ms, sent.deadline_ms);
+  AWAIT("the expired key's record to go", (exchange(), records(B, NULL) == 1));
+  everywhere("x2", "-");
+}
+END_TEST
+
+static int decide_flush(void *arg, struct write_view *v, dw_batch *out) {
+  (void)arg, (void)v;
+  return batch_delete_range(out, NS_USER, NULL);
+}
+
+START_TEST(a_flush_deletes_what_the_cluster_has_seen) {
+  OK(set(A, "x1", "v"));
+  OK(hset(A, "xh", "f", "v"));
+  OK(set(B, "other", "v"));
+  exchange();
+  OK(set(B, "x2", "v"));
+  write_with(C, decide_flush, NULL);
+  exchange();
+  everywhere("x1", "-");
+  everywhere("xh", "-");
+  everywhere("x2", "v");
+  IS(B, "other", "v");
+}
+END_TEST
+
+START_TEST(a_tombstone_waits_for_all_and_a_late_copy_does_not_revive_the_key) {
+  OK(set(A, "x1", "v"));
+  OK(set(A, "x2", "v"));
+  exchange();
+  struct transfer late = read_from(C);
+  OK(del(A, "x2"));
+  exchange();
+  OK(del(A, "x1"));
+  pull(B, A);
+  pull(A, B);
+  AWAIT("the tombstone that all have seen to go", records(A, NULL) == 1);
+  exchange();
+  AWAIT("the other tombstone to go", records(A, NULL) == 0);
+  deliver(A, &late);
+  IS(A, "x1", "-");
+  OK(set(A, "x1", "again"));
+  exchange();
+  everywhere("x1", "again");
+  everywhere("x2", "-");
+  ck_assert_uint_eq(status(B).conflicts, 0);
+}
+END_TEST
+
+static size_t progress_rows(int i, size_t *record_bytes) {
+  struct merge_state s = {0};
+  size_t rows = 0;
+  records(i, record_bytes);
+  OK(merge_state_read_applied(engines[i], &s));
+  EACH_ROW(r, &s.progress, ROW_SEEN) rows += r->number && r->holder != EVERY_CLUSTER && r->prefix_n;
+  merge_state_free(&s);
+  return rows;
+}
+
+static bool has_shrunk(size_t limit) {
+  size_t bytes, rows = 0, largest = 0;
+  exchange();
+  for (int i = 0; i < CLUSTERS; i++) rows += progress_rows(i, &bytes), largest = greatest(largest, bytes);
+  return largest < limit && rows <= CLUSTERS * CLUSTERS * CLUSTERS;
+}
+
+START_TEST(old_origins_are_retired) {
+  size_t bytes;
+  for (int k = 0; k < 8; k++) {
+    OK(add(B, "xc", 1));
+    OK(set(B, "x1", "v"));
+    restart(B);
+  }
+  records(B, &bytes);
+  AWAIT("the records and the progress to shrink", has_shrunk(bytes / 2));
+  OK(add(C, "xc", 1));
+  exchange();
+  everywhere("xc", "9");
+  everywhere("x1", "v");
+}
+END_TEST
+
+START_TEST(keys_that_are_older_than_the_link_are_merged) {
+  OK(set(A, "x1", "v"));
+  OK(set(A, "xc", "7"));
+  OK(hset(A, "xh", "f", "v"));
+  OK(hset(A, "xz", "f", "v"));
+  write_with(A, decide_link, NULL);
+  OK(add(A, "xc", 1));
+  struct merge_summary summary = {0};
+  dw_snapshot *snapshot;
+  OK(dw_snapshot_create(engines[A], NULL, &snapshot));
+  AWAIT("the key that lww cannot merge to be named",
+        merge_summary_read(engines[A], snapshot, prefixes, &summary) == DW_NOT_FOUND &&
+            strstr(dw_last_error(), "\"xz\""));
+  dw_snapshot_destroy(snapshot);
+  merge_summary_free(&summary);
+  OK(del(A, "xz"));
+  link_all();
+  OK(add(B, "xc", 2));
+  exchange();
+  everywhere("x1", "v");
+  everywhere("xc", "10");
+  ck_assert_str_eq(field(C, "xh", "f"), "v");
+}
+END_TEST
+
+static uint64_t evicted_keys(void) {
+  dw_status s;
+  OK(dw_get_status(engines[A], &s));
+  return s.evicted_keys;
+}
+
+START_TEST(eviction_skips_linked_keys) {
+  char key[16], val[4000] = "v";
+  dw_value v;
+  link_all();
+  options.max_bytes = 1u << 20;
+  restart(A);
+  for (unsigned k = 0; k < 1200; k++)
+    OK(dw_put(engines[A], NULL, key, (size_t)snprintf(key, sizeof key, "%c%u", k < 400 ? 'x' : 'y', k), val, sizeof val,
+              NULL));
+  AWAIT("evictions", evicted_keys() > 400);
+  for (unsigned k = 0; k < 400; k++) {
+    OK(dw_get(engines[A], NULL, key, (size_t)snprintf(key, sizeof key, "x%u", k), &v));
+    dw_value_release(&v);
+  }
+}
+END_TEST
+
+int main(void) {
+  Suite *s = suite_create("engine_merge");
+  TCase *t = tcase_create("linked");
+  tcase_add_checked_fixture(t, setup, teardown);
+  tcase_add_test(t, an_overwrite_is_no_conflict_and_idle_clusters_stop_writing);
+  tcase_add_test(t, a_losing_value_is_logged_and_can_be_restored);
+  tcase_add_test(t, the_conflict_log_is_bounded);
+  tcase_add_test(t, counters_add_up_across_restarts_and_a_reset_keeps_unseen_steps);
+  tcase_add_test(t, a_commit_may_have_any_number_of_increments);
+  tcase_add_loop_test(t, hashes_merge_by_field, 0, 2);
+  tcase_add_test(t, an_add_wins_over_a_concurrent_remove);
+  tcase_add_loop_test(t, a_rename_moves_all_fields_into_and_out_of_a_linked_prefix, 0, 2);
+  tcase_add_test(t, what_a_rule_cannot_merge_is_refused);
+  tcase_add_test(t, a_home_moves_with_its_last_writes_or_by_force);
+  tcase_add_test(t, a_ttl_travels_and_its_expiry_leaves_no_record);
+  tcase_add_test(t, a_flush_deletes_what_the_cluster_has_seen);
+  tcase_add_test(t, a_tombstone_waits_for_all_and_a_late_copy_does_not_revive_the_key);
+  tcase_add_test(t, old_origins_are_retired);
+  suite_add_tcase(s, t);
+  t = tcase_create("not yet linked");
+  tcase_add_checked_fixture(t, start, teardown);
+  tcase_add_test(t, keys_that_are_older_than_the_link_are_merged);
+  tcase_add_test(t, eviction_skips_linked_keys);
+  suite_add_tcase(s, t);
+  return check_main(s);
+}
