@@ -43,7 +43,7 @@ function(dw_test source)
   if(DW_SANITIZE)
     target_link_libraries(${name} PRIVATE dw_sanitizer_speed)
   endif()
-  if(name MATCHES "^(resp_sentinel_client|replication_golden|engine_diverged|engine_collection_golden)_test$") # a path in the flags: ccache knows no other checkout's
+  if(name MATCHES "^(resp_sentinel_client|replication_golden|engine_diverged|engine_collection_golden|engine_merge_rules)_test$") # a path in the flags: ccache knows no other checkout's
     target_compile_definitions(${name} PRIVATE DW_GOLDEN_DIR="${CMAKE_CURRENT_SOURCE_DIR}/golden")
   endif()
   if(TARGET dw_test_support)
