@@ -517,7 +517,7 @@ END_TEST
 
 static uint64_t evicted_keys(void) {
   dw_status s;
-  OK(dw_get_status(engines[A], &s));
+  OK(dw_status_get(engines[A], &s));
   return s.evicted_keys;
 }
 
