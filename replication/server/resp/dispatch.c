@@ -115,6 +115,7 @@ void reply_rc(struct conn *c, struct buf *out, int rc, dw_lsn lsn, const char *m
   case DW_FENCED: reply_fenced(c, out, lsn); break;
   case DW_NOT_ENOUGH_FOLLOWERS: resp_error(out, "NOREPLICAS Not enough good replicas to write. (%s)", message); break;
   case DW_OVERLOADED: resp_error(out, "OVERLOADED %s", message); break;
+  case DW_NOT_HOME: resp_error(out, "NOTHOME %s", message); break;
   case DW_STALE: resp_error(out, "STALE %s", message); break;
   case DW_NO_SPACE: resp_error(out, "NOSPACE %s", message); break;
   case DW_NO_MEMORY: resp_error(out, is_about_files(message) ? "IOERR nothing was done: %s" : "OOM %s", message); break;

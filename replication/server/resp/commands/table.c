@@ -16,6 +16,7 @@ extern const struct command_list zset_commands, zset_range_commands, zset_combin
 extern const struct command_list stream_commands, stream_read_commands, stream_pending_commands, stream_admin_commands;
 extern const struct command_list bit_commands, lcs_commands;
 extern const struct command_list digest_commands;
+extern const struct command_list conflict_commands;
 extern const struct command_list link_commands;
 extern const struct command_list dump_commands;
 extern const struct command_list policy_commands;
@@ -69,6 +70,7 @@ static const struct command_list *const lists[] = {&read_commands,
                                                    &feed_commands,
                                                    &digest_commands,
                                                    &merge_rule_commands,
+                                                   &conflict_commands,
                                                    &link_commands};
 
 /* A hash table with open addressing. The hash covers the length and the first 16 letters of the name. */

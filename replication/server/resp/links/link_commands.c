@@ -8,6 +8,7 @@
 #include "dabbawal_links.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/links/merge_work.h"
 #include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
@@ -159,38 +160,29 @@ static bool list_run(struct work *w) {
   return false;
 }
 
-static void add_text(struct buf *out, const char *name, const char *value) {
-  resp_bulk_str(out, name);
-  resp_bulk_str(out, value);
-}
-
-static void add_number(struct buf *out, const char *name, uint64_t value) {
-  resp_bulk_str(out, name);
-  resp_int(out, (long long)value);
-}
-
 static void add_link(struct conn *c, const dw_link *l) {
   struct buf *out = &c->output.buf;
-  resp_map(out, c->proto, 17);
-  add_text(out, "name", l->name);
-  add_text(out, "remotes", l->remotes);
+  resp_map(out, c->proto, 18);
+  merge_reply_text(out, "name", l->name);
+  merge_reply_text(out, "remotes", l->remotes);
+  merge_reply_number(out, "prefix_count", l->prefix_count);
   resp_bulk_str(out, "prefixes");
   resp_array(out, l->prefix_count);
   for (size_t i = 0; i < l->prefix_count; i++) resp_bulk(out, l->prefixes[i].data, l->prefixes[i].size);
-  add_text(out, "user", l->user);
-  add_text(out, "credentials", l->credentials);
-  add_number(out, "bytes_per_s", l->bytes_per_s);
-  add_text(out, "priority", dw_link_priority_name(l->priority));
-  add_text(out, "state", dw_link_state_name(l->state));
-  add_text(out, "error", l->error);
-  add_text(out, "remote_cluster", l->remote_cluster);
-  add_number(out, "remote_lsn", l->remote_lsn);
-  add_number(out, "lag_commits", l->lag_commits);
-  add_number(out, "lag_ms", l->lag_ms);
-  add_number(out, "received_changes", l->received_changes);
-  add_number(out, "received_bytes", l->received_bytes);
-  add_number(out, "connections", l->connections);
-  add_number(out, "snapshots", l->snapshots);
+  merge_reply_text(out, "user", l->user);
+  merge_reply_text(out, "credentials", l->credentials);
+  merge_reply_number(out, "bytes_per_s", l->bytes_per_s);
+  merge_reply_text(out, "priority", dw_link_priority_name(l->priority));
+  merge_reply_text(out, "state", dw_link_state_name(l->state));
+  merge_reply_text(out, "error", l->error);
+  merge_reply_text(out, "remote_cluster", l->remote_cluster);
+  merge_reply_number(out, "remote_lsn", l->remote_lsn);
+  merge_reply_number(out, "lag_commits", l->lag_commits);
+  merge_reply_number(out, "lag_ms", l->lag_ms);
+  merge_reply_number(out, "received_changes", l->received_changes);
+  merge_reply_number(out, "received_bytes", l->received_bytes);
+  merge_reply_number(out, "connections", l->connections);
+  merge_reply_number(out, "snapshots", l->snapshots);
 }
 
 static void list_after(struct work *w) {
