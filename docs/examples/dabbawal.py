@@ -72,6 +72,9 @@ Fenced = _kind(15, "Fenced")
 WouldBlock = _kind(16, "WouldBlock")
 Conflict = _kind(17, "Conflict")
 WrongType = _kind(32, "WrongType", TypeError)  # the key holds a hash, a list or another collection
+NotHome = _kind(33, "NotHome")  # only another cluster may write this key
+Overloaded = _kind(34, "Overloaded")  # nothing was written; the message begins with retry-after-ms=N
+BadKey = _kind(35, "BadKey")  # the master key is wrong or missing
 _KINDS = {kind.code: kind for kind in Error.__subclasses__()}
 
 

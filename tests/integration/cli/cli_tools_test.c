@@ -169,7 +169,8 @@ static const char *segment_path(void) {
 }
 
 START_TEST(a_record_that_a_fenced_primary_has_logged_is_in_doubt_not_refused) {
-  static const char answer[] = "-FENCED epoch=9 primary=unknown INDOUBT lsn=1: logged here, not acknowledged\r\n";
+  static const char answer[] = "+OK\r\n" /* for DW.BULK */
+                               "-FENCED epoch=9 primary=unknown INDOUBT lsn=1: logged here, not acknowledged\r\n";
   int port, fd = listen_somewhere(&port);
   char asked[200];
   write_text("one.tsv", "k\tv\n");
