@@ -101,6 +101,7 @@ struct block_need {
  * only if it requires a feature. This layer stores and verifies blocks with any features; the engine refuses those that
  * it does not support. To add a feature, define its flag here and its name in format.c. */
 #define BLOCK_FEATURES 0xffffff00u
+#define NODE_HAS_MASTER_KEY 0x2u /* is reported along with the features that a node supports; never in a block */
 #define BLOCK_FEATURE_MEMBERSHIP 0x100u /* the block holds one commit, which writes a membership record */
 #define BLOCK_FEATURE_COLLECTIONS 0x200u /* hashes, lists, sets, sorted sets and streams: engine/collections/ */
 #define BLOCK_FEATURE_MULTI_PRIMARY 0x400u

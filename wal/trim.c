@@ -71,12 +71,12 @@ int wal_trim(struct wal *w, dw_lsn lsn, dw_lsn *oldest) {
   bool changed = false;
   char *spares[SPARES_MAX];
   unsigned spare_count = 0;
-  const uint64_t spare_bytes = w->segment_bytes;
+  const uint64_t spare_bytes = w->segment_bytes, recycle_from = w->recycle_from;
   for (;;) {
     pthread_mutex_lock(&w->mu);
     struct segment *s = rc == DW_OK ? take_oldest(w, lsn) : NULL;
     bool keep = s && !w->copies && s->file_bytes == spare_bytes && w->spare_count + spare_count < SPARES_MAX &&
-                w->for_files >= spare_bytes;
+                w->for_files >= spare_bytes && s->h.seq >= recycle_from;
     char *spare = keep ? spare_path(w) : NULL;
     pthread_mutex_unlock(&w->mu);
     if (!s) break;
@@ -98,7 +98,8 @@ int wal_trim(struct wal *w, dw_lsn lsn, dw_lsn *oldest) {
   if (changed && rc == DW_OK) rc = w->env->ops->sync_dir(w->env, w->dir);
   pthread_mutex_lock(&w->mu);
   for (unsigned i = 0; i < spare_count; i++) {
-    if (rc == DW_OK && w->spare_count < SPARES_MAX && spare_bytes == w->segment_bytes) {
+    if (rc == DW_OK && w->spare_count < SPARES_MAX && spare_bytes == w->segment_bytes &&
+        recycle_from == w->recycle_from) {
       w->spare_zeroed[w->spare_count] = false;
       w->spares[w->spare_count++] = spares[i];
     } else {
@@ -197,6 +198,12 @@ static bool drop_spares(struct wal *w, uint64_t resized) {
 
 bool wal_drop_spares(struct wal *w) {
   return drop_spares(w, 0);
+}
+
+void wal_set_encrypted(struct wal *w, bool encrypted) {
+  if (encrypted == (w->recycle_from != 0)) return;
+  w->recycle_from = encrypted ? w->newest->h.seq + 1 : 0;
+  if (encrypted) (void)drop_spares(w, 0);
 }
 
 void wal_resize(struct wal *w, uint64_t bytes) {

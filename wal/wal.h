@@ -153,6 +153,9 @@ void wal_force_next_append(struct wal *);
 #define WAL_SMALL_SEGMENT_BYTES (256u << 10)
 /* Removes the files that are ready for the next segments. False: there was none. */
 bool wal_drop_spares(struct wal *);
+/* For the appender: says whether new blocks are encrypted. When they start to be, the spares are deleted, and the
+ * existing segments will be deleted instead of recycled, because all of these files may hold plain text. */
+void wal_set_encrypted(struct wal *, bool);
 /* Nothing was written for a while: the blocks in memory go that are applied. Who still wants one reads the file. */
 void wal_drop_blocks(struct wal *);
 

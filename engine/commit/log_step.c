@@ -303,7 +303,7 @@ static int append(dw_engine *e, struct run *runs, struct wal_block **blocks, siz
   int rc = encryption_encrypt_blocks(e, blocks, n, &log_key);
   for (size_t i = 0; i < n; i++) runs[i].block = blocks[i];
   if (rc == DW_OK) rc = append_as_is(e, blocks, n, epoch, commit);
-  if (rc == DW_OK) atomic_store(&e->encryption.log_key, log_key);
+  if (rc == DW_OK) encryption_use_log_key(e, log_key);
   return rc;
 }
 

@@ -32,6 +32,7 @@
 #include "engine/commit/write_burst.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
+#include "engine/encryption/key_usage.h"
 #include "engine/expiry/sweep.h"
 #include "engine/lifecycle/applied_lsn_file.h"
 #include "engine/lifecycle/store_reopen.h"
@@ -373,6 +374,7 @@ static void poll_store(dw_engine *e, bool has_log) {
   pthread_mutex_unlock(&e->mu);
   if (has_log && rc == DW_OK) disk_space_step(e, ref->store, &health, &persisted);
   store_ref_put(ref);
+  if (has_log && e->encryption.ring) key_usage_check_log(e);
 }
 
 /* For who opens the directory beside us; applied_lsn_file.h. A primary's commits that wait for nobody need no note:

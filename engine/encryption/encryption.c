@@ -4,6 +4,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
 #include "engine/format/features.h"
+#include "engine/role/known_nodes_run.h"
 
 #define RECORD_NAME "ring"
 static const uint8_t record_key[] = {NS_KEYS, 'r', 'i', 'n', 'g'};
@@ -17,6 +18,11 @@ int key_source_of(const dw_master_key *k, struct key_source *out) {
 
 uint64_t encryption_log_key(const dw_engine *e) {
   return atomic_load(&e->encryption.log_key);
+}
+
+void encryption_use_log_key(dw_engine *e, uint64_t log_key) {
+  atomic_store(&e->encryption.log_key, log_key);
+  if (e->wal) wal_set_encrypted(e->wal, log_key != 0);
 }
 
 int encryption_open_ring(dw_engine *e) {
@@ -94,9 +100,7 @@ static bool may_hold_record(const struct block_header *h) {
   return (h->flags & (BLOCK_FEATURE_ENCRYPTION | BLOCK_SEALED)) == BLOCK_FEATURE_ENCRYPTION;
 }
 
-static int search_block(struct search *s, const struct wal_block *b) {
-  if (b->h.flags & BLOCK_SEALED)
-    return s->e->encryption.ring ? key_ring_check(s->e->encryption.ring, b->h.key_id) : no_master_key();
+static int visit_records(const struct wal_block *b, int (*visit)(void *, const char *, size_t), void *arg) {
   if (!may_hold_record(&b->h)) return DW_OK;
   struct buf scratch = {0};
   struct wal_commit c;
@@ -107,9 +111,22 @@ static int search_block(struct search *s, const struct wal_block *b) {
   while (rc == DW_OK && payload_next_commit(raw, n, &at, &c) == DW_OK)
     for (size_t op_at = 0; rc == DW_OK && body_next_op(c.body, c.body_bytes, &op_at, &op) == DW_OK;)
       if (op.type == OP_PUT && op.klen == sizeof record_key && memcmp(op.key, record_key, op.klen) == 0)
-        rc = take_record(s, (const char *)op.val, op.vlen);
+        rc = visit(arg, (const char *)op.val, op.vlen);
   buf_free(&scratch);
   return rc;
+}
+
+static int search_block(struct search *s, const struct wal_block *b) {
+  if (!(b->h.flags & BLOCK_SEALED)) return visit_records(b, take_record, s);
+  return s->e->encryption.ring ? key_ring_check(s->e->encryption.ring, b->h.key_id) : no_master_key();
+}
+
+static int merge_record(void *ring, const char *record, size_t n) {
+  return key_ring_merge(ring, record, n);
+}
+
+int encryption_collect_keys(struct key_ring *ring, const struct wal_block *b) {
+  return b->h.flags & BLOCK_SEALED ? key_ring_check(ring, b->h.key_id) : visit_records(b, merge_record, ring);
 }
 
 int encryption_find_in(dw_engine *e, struct wal_block *const *blocks, size_t n, uint64_t *log_key) {
@@ -189,6 +206,18 @@ int encryption_start(dw_engine *e) {
   return rc ? rc : write_record(e, DW_ASYNC);
 }
 
+/* A follower without a master key would stop at the key record, and writes that need it would stop too. */
+static int check_nodes_have_keys(dw_engine *e) {
+  struct upgrade_decision d;
+  known_check_feature(e, NODE_HAS_MASTER_KEY, &d);
+  if (!d.blockers) return DW_OK;
+  return dw_fail(DW_BAD_KEY,
+                 "nothing was changed: %snode %llu (%s) has no master key. Restart it with --key-file or "
+                 "--key-command, or remove it from the cluster",
+                 d.node[0].behind ? "a follower of " : "", (unsigned long long)d.node[0].node_id,
+                 d.node[0].address[0] ? d.node[0].address : "address unknown");
+}
+
 static int change_keys(dw_engine *e, dw_key_change change) {
   struct key_ring *ring = e->encryption.ring;
   const bool encrypted = atomic_load(&e->encryption.log_key) != 0;
@@ -200,6 +229,7 @@ static int change_keys(dw_engine *e, dw_key_change change) {
                ? key_ring_rewrap(ring)
                : dw_fail(DW_READ_ONLY, "this node is a follower; change the keys on the primary");
   int rc = features_check(e, BLOCK_FEATURE_ENCRYPTION);
+  if (rc == DW_OK && !encrypted) rc = check_nodes_have_keys(e);
   if (rc == DW_OK) rc = engine_upgrade(e, false, NULL);
   if (rc == DW_OK) rc = change == DW_KEYS_ROTATE_MASTER ? key_ring_rewrap(ring) : key_ring_generate(ring);
   if (rc == DW_OK) rc = write_record(e, DW_MODE_DEFAULT);

@@ -16,6 +16,8 @@ struct encryption {
   struct key_ring *ring;            /* constant after open; NULL if this node has no master key */
   atomic_uint_fast64_t log_key;     /* the data key of the newest key record; 0: the log is not encrypted */
   atomic_bool locked_out;           /* this follower could not unwrap the last key record that it received */
+  atomic_bool log_all_encrypted;    /* the log is known to hold no plain user data */
+  dw_lsn checked_from_lsn;          /* the maintenance job's: the log's first LSN when it last checked that */
   struct block_encryptor encryptor; /* the log leader's */
   pthread_mutex_t change_mu;        /* allows one dw_keys_change at a time; taken without other locks */
 };
@@ -25,6 +27,9 @@ int key_source_of(const dw_master_key *, struct key_source *out);
 
 /* Returns the id of the data key for new log blocks, or 0 if the log is not encrypted. Any thread. */
 uint64_t encryption_log_key(const dw_engine *);
+
+/* For the log's appender: sets that key, after the log has changed. */
+void encryption_use_log_key(dw_engine *, uint64_t log_key);
 
 /* Returns DW_BAD_KEY if this node must not become primary, because it lacks the master key. Any thread. */
 int encryption_check_promotion(const dw_engine *);
@@ -51,6 +56,10 @@ int encryption_find(dw_engine *, struct store *, struct wal *, const struct wal_
                     uint64_t *log_key);
 /* Reads blocks that are about to be appended. */
 int encryption_find_in(dw_engine *, struct wal_block *const *, size_t n, uint64_t *log_key);
+
+/* For a reader of a log that has no engine: adds the keys of a key record to the ring, or checks that the ring has the
+ * key of an encrypted block. Error: DW_BAD_KEY. */
+int encryption_collect_keys(struct key_ring *, const struct wal_block *);
 
 /* For the log leader of a node that has a ring: replaces the blocks with encrypted ones as needed. *log_key is the key
  * before the blocks, and becomes the key after them. */

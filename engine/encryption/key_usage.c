@@ -107,9 +107,51 @@ int key_usage_of_engine(dw_engine *e, key_usage_fn *visit, void *arg) {
   return w.rc ? w.rc : rc;
 }
 
-void key_usage_store_backlog(dw_engine *e, uint64_t *plain_bytes, uint64_t *old_key_bytes) {
+/* All plain user data precedes the first key record, so this reads only the first few blocks. */
+void key_usage_check_log(dw_engine *e) {
+  struct encryption *state = &e->encryption;
+  struct wal_stat log;
+  struct wal_cursor *cursor = NULL;
+  struct wal_block *b;
+  if (!encryption_log_key(e)) {
+    state->checked_from_lsn = 0;
+    state->log_all_encrypted = false;
+    return;
+  }
+  wal_stat(e->wal, &log);
+  if (state->checked_from_lsn == log.oldest.lsn + 1) return;
+  bool plain = false, encrypted = false;
+  int rc = wal_cursor_open(e->wal, &log.oldest, &cursor);
+  while (rc == DW_OK && !plain && !encrypted && (rc = wal_cursor_next(cursor, UINT64_MAX, &b)) == DW_OK) {
+    encrypted = b->h.flags & BLOCK_FEATURE_ENCRYPTION;
+    plain = !encrypted && has_user_data(b);
+    wal_block_unref(b);
+  }
+  if (cursor && (rc == DW_OK || rc == DW_NOT_FOUND)) {
+    state->checked_from_lsn = log.oldest.lsn + 1;
+    state->log_all_encrypted = !plain;
+  }
+  wal_cursor_close(cursor);
+}
+
+const char *encryption_state_name(enum encryption_state state) {
+  static const char *const names[] = {"off", "not_enabled", "no_key", "converting", "complete"};
+  return names[state];
+}
+
+void key_usage_progress(dw_engine *e, struct encryption_progress *out) {
+  const struct encryption *state = &e->encryption;
+  out->log_key = encryption_log_key(e);
+  out->log_has_plain_data = out->log_key && !state->log_all_encrypted;
   pthread_mutex_lock(&e->mu);
-  *plain_bytes = e->trouble.health.plain_bytes;
-  *old_key_bytes = e->trouble.health.old_key_bytes;
+  const bool store_done = e->trouble.health.rewritten_key == key_ring_current(state->ring);
+  out->store_plain_bytes = e->trouble.health.plain_bytes;
+  out->store_old_key_bytes = e->trouble.health.old_key_bytes;
   pthread_mutex_unlock(&e->mu);
+  if (state->locked_out)
+    out->state = ENCRYPTION_NO_KEY;
+  else if (!out->log_key)
+    out->state = state->ring ? ENCRYPTION_NOT_ENABLED : ENCRYPTION_OFF;
+  else
+    out->state = store_done && !out->log_has_plain_data ? ENCRYPTION_COMPLETE : ENCRYPTION_CONVERTING;
 }

@@ -24,7 +24,25 @@ int key_usage_add_block(struct key_usage *, const char *name,
  * Blocks while it reads the whole log. Any thread. */
 int key_usage_of_engine(dw_engine *, key_usage_fn *, void *arg);
 
-/* Gets the bytes of store files that await rewriting, as of a few seconds ago. Both are 0 without a data key. */
-void key_usage_store_backlog(dw_engine *, uint64_t *plain_bytes, uint64_t *old_key_bytes);
+/* For the maintenance job, while it may use the log: notes whether the log still begins with plain user data. */
+void key_usage_check_log(dw_engine *);
+
+enum encryption_state {
+  ENCRYPTION_OFF,
+  ENCRYPTION_NOT_ENABLED, /* the node has a master key, but its log is not encrypted */
+  ENCRYPTION_NO_KEY,      /* the node has stopped replicating, because it lacks the cluster's master key */
+  ENCRYPTION_CONVERTING,  /* the log has plain user data, or some store files lack the current data key */
+  ENCRYPTION_COMPLETE
+};
+const char *encryption_state_name(enum encryption_state);
+
+/* The state may be some seconds late in becoming complete, but it stops being complete at once. */
+struct encryption_progress {
+  enum encryption_state state;
+  uint64_t log_key;                                /* the data key for new log blocks, or 0 */
+  bool log_has_plain_data;                         /* false without a log key */
+  uint64_t store_plain_bytes, store_old_key_bytes; /* of files that await rewriting; 0 without a data key */
+};
+void key_usage_progress(dw_engine *, struct encryption_progress *); /* any thread; does no I/O */
 
 #endif

@@ -214,7 +214,7 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
   if (rc == DW_OK && save) rc = node_file_save(e->env, e->dir, &e->node);
   if (rc == DW_OK && save) known_mark_new(e);
   if (rc == DW_OK && new) rc = copy_detect_open(e); /* behind NODE, without which nothing may stand there */
-  if (rc == DW_OK && new &&is_primary(e) && e->encryption.ring) rc = key_ring_generate(e->encryption.ring);
+  if (rc == DW_OK && new && (is_primary(e) && e->encryption.ring)) rc = key_ring_generate(e->encryption.ring);
   bool delayed = false;
   if (rc == DW_OK) rc = node_dir_clean(e->env, e->dir, e->node.generation, &delayed);
   if (rc == DW_OK) rc = delay_open(e, delayed);
@@ -279,7 +279,7 @@ static int engine_replay(dw_engine *e, const struct wal_recovery *rec) {
   uint64_t log_key = 0;
   int rc = encryption_find(e, e->store->store, rec->block_flags & BLOCK_FEATURE_ENCRYPTION ? e->wal : NULL, &e->applied,
                            UINT64_MAX, &log_key);
-  atomic_store(&e->encryption.log_key, log_key);
+  encryption_use_log_key(e, log_key);
   if (rc == DW_OK) rc = membership_open(e, rec->block_flags & BLOCK_FEATURE_MEMBERSHIP);
   if (rc == DW_OK) rc = role_decide(e, rec);
   if (rc) return rc;

@@ -117,7 +117,7 @@ int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
   if (rc == DW_OK) rc = reserve_epochs(e, blocks, n);
   if (rc == DW_OK) rc = membership_find_in(&e->node.cluster_id, blocks, n, &members);
   if (rc == DW_OK) rc = append_blocks(e, blocks, n, &members);
-  if (rc == DW_OK && log_key) atomic_store(&e->encryption.log_key, log_key);
+  if (rc == DW_OK && log_key) encryption_use_log_key(e, log_key);
   free(members.record);
   return rc;
 }
@@ -223,7 +223,7 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
     e->parting.parted = false;
     commit_log_truncated(e, pos->lsn);
     if (cuts_members) membership_swap(e, &members);
-    atomic_store(&e->encryption.log_key, log_key);
+    encryption_use_log_key(e, log_key);
     e->known_commit = e->gate.commit; /* what was heard was about the dropped tail */
     e->tenure.epoch = pos->epoch;
     e->trouble.log_newer = false;       /* or it is met again */
@@ -445,7 +445,7 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
   in->epochs = old_epochs;
   e->node = in->node;
   membership_swap(e, &in->members);
-  atomic_store(&e->encryption.log_key, in->log_key);
+  encryption_use_log_key(e, in->log_key);
   e->applied = *pos;
   e->stored_time = in->time;
   cluster_time_set_bound(e, in->time);

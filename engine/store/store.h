@@ -74,6 +74,7 @@ struct store_health {
   bool compactions_paused;  /* store_options.pause_compactions still applies */
   uint64_t deleting_writes; /* writes with deletes since open */
   uint64_t plain_bytes, old_key_bytes; /* of files that await rewriting with the current data key */
+  uint64_t rewritten_key;              /* the last data key that all files were found to have, or 0 */
 };
 
 enum store_reclaim {

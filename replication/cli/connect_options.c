@@ -53,6 +53,7 @@ struct tls_settings cli_access_tls(void) {
 const struct key_source *cli_key_source(void) {
   if (!key_source_set(&given.key) && !or_variable(&given.key.file, "DABBAWAL_KEY_FILE"))
     or_variable(&given.key.command, "DABBAWAL_KEY_COMMAND");
+  if (key_source_set(&given.key)) master_keys_disable_core_dumps();
   return &given.key;
 }
 

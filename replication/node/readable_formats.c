@@ -7,6 +7,7 @@
  * format upgrade forever. */
 #include <string.h>
 
+#include "engine/encryption/encryption.h"
 #include "engine/format/features.h"
 #include "replication/membership/members.h"
 #include "replication/node/node.h"
@@ -41,7 +42,8 @@ void formats_pump(struct node *n) {
   struct msg_formats now = {.reads = engine_reads(n->e), .holds = engine_format(n->e)};
   if (now.holds > now.reads) now.holds = now.reads;
   now.lowest = now.reads;
-  now.features = now.shared_features = engine_supported_features(n->e);
+  now.features = now.shared_features =
+      engine_supported_features(n->e) | (encryption_ring(n->e) ? NODE_HAS_MASTER_KEY : 0);
   if (n->role == DW_FOLLOWER) add_followers(n, &now); /* A primary tracks its followers individually. */
   if (memcmp(&now, &n->members.self.formats, sizeof now) == 0) return;
   n->members.self.formats = now;

@@ -1,9 +1,6 @@
 /* See security_setup.h. */
 #include "replication/server/security_setup.h"
 
-#include <stdio.h>
-#include <sys/resource.h>
-
 #include "engine/core/engine.h"
 #include "engine/lifecycle/identity.h"
 #include "replication/server/audit/audit_anchors.h"
@@ -30,16 +27,6 @@ static void warnings(void *arg, struct daemon_warnings *w) {
   audit_writer_problem(g->audit, w->audit, sizeof w->audit);
 }
 
-/* OpenSSL keeps key schedules on the heap, so a core dump must not hold any memory. The filter also covers systems that
- * pipe core dumps to a program, where the size limit does not apply. */
-static void keep_keys_out_of_core_dumps(void) {
-  (void)setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
-  FILE *filter = fopen("/proc/self/coredump_filter", "we");
-  if (!filter) return;
-  fputs("0", filter);
-  fclose(filter);
-}
-
 int security_begin(struct security_setup *g, const char *const *own_files) {
   const struct config *c = g->config;
   struct node_file node = {0};
@@ -49,7 +36,7 @@ int security_begin(struct security_setup *g, const char *const *own_files) {
   g->host.key_source = (struct key_source){.file = c->key_file, .command = c->key_command};
   if (c->key_file && c->key_command)
     return dw_fail(DW_INVALID, "give either --key-file or --key-command, but not both");
-  if (key_source_set(&g->host.key_source)) keep_keys_out_of_core_dumps();
+  if (key_source_set(&g->host.key_source)) master_keys_disable_core_dumps();
   const int rc = protected_mode_init(c, &g->protected_mode);
   if (rc) return rc;
   const int found = node_file_load_beside(env_posix(), c->data, own_files, &node);

@@ -13,8 +13,9 @@
 
 #define CRYPTO_FUNCTIONS(F)                                                                                            \
   F(EVP_CIPHER_CTX_new)                                                                                                \
-  F(EVP_CIPHER_CTX_free) F(EVP_CIPHER_CTX_ctrl) F(EVP_CipherInit_ex) F(EVP_CipherUpdate) F(EVP_CipherFinal_ex)         \
-      F(EVP_aes_256_gcm) F(EVP_aes_256_ctr) F(EVP_sha256) F(HMAC)
+  F(EVP_CIPHER_CTX_free)                                                                                               \
+  F(EVP_CIPHER_CTX_ctrl) F(EVP_CipherInit_ex) F(EVP_CipherUpdate) F(EVP_CipherFinal_ex) F(EVP_aes_256_gcm)             \
+      F(EVP_aes_256_ctr) F(EVP_sha256) F(HMAC)
 static struct { CRYPTO_FUNCTIONS(DYNLIB_POINTER) } crypto;
 #define ROW(name) DYNLIB_FUNCTION(crypto, name)
 static const struct dynlib_function functions[] = {CRYPTO_FUNCTIONS(ROW){0}};
@@ -76,9 +77,14 @@ static bool update(EVP_CIPHER_CTX *c, const uint8_t *in, size_t n, uint8_t *out)
   return crypto.EVP_CipherUpdate(c, out, &written, in, (int)n);
 }
 
-int cipher_ctr(struct cipher *cipher, const uint8_t iv[16], const uint8_t *in, size_t n, uint8_t *out) {
+int cipher_ctr(struct cipher *cipher, uint64_t offset, const uint8_t *in, size_t n, uint8_t *out) {
+  enum { BLOCK_BYTES = 16 };
   EVP_CIPHER_CTX *c = (EVP_CIPHER_CTX *)cipher;
-  return start(c, iv, 1) && update(c, in, n, out) ? DW_OK : failed("encrypt data");
+  uint8_t counter[BLOCK_BYTES] = {0}, skipped[BLOCK_BYTES] = {0};
+  const size_t skip = offset % BLOCK_BYTES;
+  for (unsigned i = 0; i < 8; i++) counter[BLOCK_BYTES - 1 - i] = (uint8_t)(offset / BLOCK_BYTES >> 8 * i);
+  const bool ok = start(c, counter, 1) && (!skip || update(c, skipped, skip, skipped)) && update(c, in, n, out);
+  return ok ? DW_OK : failed("encrypt data");
 }
 
 int cipher_encrypt(struct cipher *cipher, const uint8_t *aad, size_t aad_bytes, const uint8_t *plain, size_t n,

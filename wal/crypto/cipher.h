@@ -28,8 +28,8 @@ enum cipher_mode { CIPHER_GCM, CIPHER_CTR };
 int cipher_new(enum cipher_mode, const uint8_t key[CIPHER_KEY_BYTES], struct cipher **);
 void cipher_free(struct cipher *); /* accepts NULL */
 
-/* Encrypts or decrypts n bytes, starting at the 16-byte counter block `iv`. `out` may equal `in`. */
-int cipher_ctr(struct cipher *, const uint8_t iv[16], const uint8_t *in, size_t n, uint8_t *out);
+/* Encrypts or decrypts n bytes, starting at byte `offset` of the key stream. `out` may equal `in`. */
+int cipher_ctr(struct cipher *, uint64_t offset, const uint8_t *in, size_t n, uint8_t *out);
 /* An encrypted message is a nonce, n bytes of ciphertext and a tag. The caller puts the nonce into `message` first. */
 int cipher_encrypt(struct cipher *, const uint8_t *aad, size_t aad_bytes, const uint8_t *plain, size_t n,
                    uint8_t *message);

@@ -30,8 +30,9 @@ struct key_ring {
   char *dir; /* NULL: changes are not saved */
   char *file, *command;
   struct key_source source;
-  pthread_mutex_t mu; /* serializes changes, and guards `masters` */
-  struct master_keys masters;
+  pthread_mutex_t mu;         /* serializes changes, and guards the next two fields */
+  struct master_keys masters; /* as the source last gave them */
+  struct master_key wrapping; /* wraps the data keys; only key_ring_rewrap changes it after open */
   atomic_uint_fast64_t current, master_id;
   atomic_size_t count;
   struct data_key keys[KEY_RING_MAX_KEYS];
@@ -50,11 +51,13 @@ static const struct data_key *find(const struct key_ring *r, uint64_t id) {
   return r ? find_among(r, atomic_load(&r->count), id) : NULL;
 }
 
+#define WHERE_COPIES_ARE "from another node, or use the largest object in the folder keys/ of the cluster's archive"
+
 static int missing(uint64_t id) {
   return dw_fail(DW_BAD_KEY,
                  "the data is encrypted with data key %016" PRIx64
                  ", which is not in the key ring. Give the master key "
-                 "with --key-file or --key-command; if the file " KEY_RING_FILE " was lost, copy it from another node",
+                 "with --key-file or --key-command; if the file " KEY_RING_FILE " was lost, copy it " WHERE_COPIES_ARE,
                  id);
 }
 
@@ -100,16 +103,19 @@ int key_ring_cipher(const struct key_ring *r, uint64_t id, const char *purpose, 
   return rc;
 }
 
+static int no_source(void) {
+  return master_keys_read(NULL, NULL);
+}
+
 static int serialize(struct key_ring *r, size_t count, uint64_t current, struct buf *out) {
   const size_t n = HEADER_BYTES + count * ENTRY_BYTES;
   struct cipher *c = NULL;
-  int rc = r->masters.count ? DW_OK : master_keys_read(&r->source, &r->masters);
-  if (rc == DW_OK) rc = buf_reserve(out, n + CHECKSUM_BYTES);
-  if (rc == DW_OK) rc = cipher_new(CIPHER_GCM, r->masters.keys[0].key, &c);
+  int rc = r->masters.count ? buf_reserve(out, n + CHECKSUM_BYTES) : no_source();
+  if (rc == DW_OK) rc = cipher_new(CIPHER_GCM, r->wrapping.key, &c);
   if (rc) return rc;
   uint8_t *p = out->data + out->len;
   memcpy(p, magic, sizeof magic);
-  put_u64(p + 8, r->masters.keys[0].id);
+  put_u64(p + 8, r->wrapping.id);
   put_u64(p + 16, current);
   for (size_t i = 0; rc == DW_OK && i < count; i++) {
     uint8_t *entry = p + HEADER_BYTES + i * ENTRY_BYTES;
@@ -135,13 +141,13 @@ static int publish(struct key_ring *r, size_t count, uint64_t current) {
   if (rc) return rc;
   atomic_store(&r->count, count);
   atomic_store(&r->current, current);
-  atomic_store(&r->master_id, r->masters.keys[0].id);
+  atomic_store(&r->master_id, r->wrapping.id);
   return DW_OK;
 }
 
 static int damaged(void) {
   return dw_fail(DW_BAD_KEY, "the key ring is damaged or was written by a newer release. The data is intact; copy the "
-                             "file " KEY_RING_FILE " from another node");
+                             "file " KEY_RING_FILE " " WHERE_COPIES_ARE);
 }
 
 static int full(void) {
@@ -161,7 +167,7 @@ int key_ring_peek(const void *wrapped, size_t n, uint64_t *master_id, uint64_t *
 static const struct master_key *find_master(const struct key_ring *r, uint64_t id) {
   for (size_t i = 0; i < r->masters.count; i++)
     if (r->masters.keys[i].id == id) return &r->masters.keys[i];
-  return NULL;
+  return r->masters.count && r->wrapping.id == id ? &r->wrapping : NULL;
 }
 
 static int master_cipher(struct key_ring *r, uint64_t id, struct cipher **out) {
@@ -206,8 +212,7 @@ static int generate(struct key_ring *r) {
   const size_t count = atomic_load(&r->count);
   if (count == KEY_RING_MAX_KEYS) return full();
   struct data_key *k = &r->keys[count];
-  int rc = master_keys_read(&r->source, &r->masters);
-  if (rc == DW_OK) rc = r->env->ops->random(r->env, k, sizeof *k);
+  const int rc = r->masters.count ? r->env->ops->random(r->env, k, sizeof *k) : no_source();
   k->id |= 1; /* 0 means "not encrypted" */
   k->created_ns = r->env->ops->wall_ns(r->env);
   return rc ? rc : publish(r, count + 1, k->id);
@@ -223,6 +228,7 @@ int key_ring_generate(struct key_ring *r) {
 int key_ring_rewrap(struct key_ring *r) {
   pthread_mutex_lock(&r->mu);
   int rc = master_keys_read(&r->source, &r->masters);
+  if (rc == DW_OK) r->wrapping = r->masters.keys[0];
   if (rc == DW_OK) rc = publish(r, atomic_load(&r->count), atomic_load(&r->current));
   pthread_mutex_unlock(&r->mu);
   return rc;
@@ -262,7 +268,8 @@ static int copy_source(struct key_ring *r, const struct key_source *s) {
   if (s->file && !(r->source.file = r->file = strdup(s->file))) return dw_fail_nomem(strlen(s->file));
   if (s->command && !(r->source.command = r->command = strdup(s->command))) return dw_fail_nomem(strlen(s->command));
   const int rc = master_keys_read(&r->source, &r->masters);
-  atomic_store(&r->master_id, r->masters.keys[0].id);
+  r->wrapping = r->masters.keys[0];
+  atomic_store(&r->master_id, r->wrapping.id);
   return rc;
 }
 
@@ -277,7 +284,9 @@ static int load(struct key_ring *r, const char *dir) {
   rc = env_read_file(r->env, path, MAX_BYTES, &bytes, &n);
   if (rc == DW_CORRUPT) rc = damaged();
   if (rc == DW_OK) rc = merge(r, bytes, n);
-  if (rc == DW_OK && bytes) atomic_store(&r->master_id, get_u64(bytes + 8));
+  const struct master_key *used = rc == DW_OK && bytes ? find_master(r, get_u64(bytes + 8)) : NULL;
+  if (used) r->wrapping = *used;
+  atomic_store(&r->master_id, r->wrapping.id);
   free(bytes);
   return rc ? dw_fail_prefix(rc, "%s", path) : DW_OK;
 }

@@ -39,7 +39,7 @@ int key_ring_cipher(const struct key_ring *, uint64_t id, const char *purpose, c
 
 /* These three save the ring before a new key becomes visible. After an error, the ring has the same data keys. */
 
-/* Creates a data key and makes it current. */
+/* Creates a data key and makes it current. The master key stays the same, whatever the source would give now. */
 int key_ring_generate(struct key_ring *);
 /* Adds the keys of a serialized ring, and takes over its current key if that was unknown. Needs the master key that
  * wrapped them only if one is unknown, and reads the source again if it lacks that master key. */

@@ -4,6 +4,8 @@
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include "wal/base/bytes.h"
@@ -106,4 +108,13 @@ int master_keys_read(const struct key_source *s, struct master_keys *out) {
                         s->file      ? s->file
                         : s->command ? "the key command"
                                      : "the key callback");
+}
+
+/* The filter also covers systems that pipe core dumps to a program, where the size limit does not apply. */
+void master_keys_disable_core_dumps(void) {
+  (void)setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
+  FILE *filter = fopen("/proc/self/coredump_filter", "we");
+  if (!filter) return;
+  fputs("0", filter);
+  fclose(filter);
 }

@@ -31,4 +31,8 @@ struct master_keys {
 int master_keys_read(const struct key_source *, struct master_keys *out);
 int master_keys_parse(const char *text, size_t n, struct master_keys *out);
 
+/* For programs that get a master key. OpenSSL keeps key schedules on the heap, so a core dump must not hold any memory.
+ * The setting applies to the whole process, and its children inherit it. */
+void master_keys_disable_core_dumps(void);
+
 #endif

@@ -7,7 +7,6 @@
 #include "wal/base/status.h"
 #include "wal/crypto/key_ring.h"
 
-#define AES_BLOCK_BYTES 16u
 #define STEP_BYTES (1u << 30) /* OpenSSL counts in int */
 #define IDLE_CIPHERS 8        /* more concurrent readers of one file set up a cipher for each read */
 
@@ -66,28 +65,12 @@ void file_cipher_free(struct file_cipher *f) {
   free(f);
 }
 
-static int apply_from_block(struct cipher *c, uint64_t block, const void *in, size_t n, void *out) {
-  uint8_t counter[AES_BLOCK_BYTES] = {0};
-  for (unsigned i = 0; i < 8; i++) counter[AES_BLOCK_BYTES - 1 - i] = (uint8_t)(block >> 8 * i);
-  return cipher_ctr(c, counter, in, n, out);
-}
-
 int file_cipher_apply(struct file_cipher *f, uint64_t offset, const char *in, size_t n, char *out) {
   struct cipher *c = NULL;
   int rc = take_cipher(f, &c);
-  for (size_t done = 0, step; rc == DW_OK && done < n; done += step) {
-    const uint64_t block = (offset + done) / AES_BLOCK_BYTES;
-    const size_t skip = (offset + done) % AES_BLOCK_BYTES, most = skip ? AES_BLOCK_BYTES - skip : STEP_BYTES;
-    step = n - done < most ? n - done : most;
-    if (skip) {
-      uint8_t whole[AES_BLOCK_BYTES] = {0};
-      memcpy(whole + skip, in + done, step);
-      rc = apply_from_block(c, block, whole, sizeof whole, whole);
-      memcpy(out + done, whole + skip, step);
-    } else {
-      rc = apply_from_block(c, block, in + done, step, out + done);
-    }
-  }
+  for (size_t done = 0; rc == DW_OK && done < n; done += STEP_BYTES)
+    rc = cipher_ctr(c, offset + done, (const uint8_t *)in + done, n - done < STEP_BYTES ? n - done : STEP_BYTES,
+                    (uint8_t *)out + done);
   return_cipher(f, c);
   return rc;
 }

@@ -82,11 +82,12 @@ static void resume_compactions(struct rocks *r) {
 static void rewrite_old_files(struct rocks *r) {
   struct reclaim *k = &r->reclaim;
   const uint64_t wanted = k->wanted_key;
-  if (k->rewriting_key != wanted) k->rewritten = k->manifest_rewritten = false;
+  if (k->rewriting_key != wanted) k->manifest_rewritten = false;
   k->rewriting_key = wanted;
-  if (!wanted || k->rewritten || k->stop) return;
-  k->rewritten = rocks_encryption_rewrite_step(r);
-  if (!k->rewritten && !k->stop)
+  if (!wanted || k->rewritten_key == wanted || k->stop) return;
+  if (rocks_encryption_rewrite_step(r))
+    k->rewritten_key = wanted;
+  else if (!k->stop)
     thread_pool_schedule_at(&k->job, env_posix(), env_posix()->ops->mono_ns(env_posix()) + REWRITE_AGAIN_NS);
 }
 
@@ -140,6 +141,7 @@ void reclaim_health(struct rocks *r, struct store_health *h) {
   notice_new_key(r);
   h->reclaiming = k->asked != 0; /* read first: the job sets `running` before it clears `asked` */
   h->reclaiming |= k->running;
+  h->rewritten_key = k->rewritten_key;
   h->plain_bytes = k->plain_bytes;
   h->old_key_bytes = k->old_key_bytes;
   h->compactions_paused = k->paused;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/encryption/encryption.h"
 #include "engine/core/engine.h"
 #include "engine/format/features.h"
 #include "engine/lifecycle/identity.h"
@@ -185,7 +186,8 @@ static int fetch_base(struct run *r) {
 static int take_block(struct run *r, struct wal_block *b) {
   const dw_lsn stop = r->plan.stop_lsn;
   r->done += block_total_bytes(&b->h);
-  if (b->h.flags & BLOCK_SEALED && key_ring_check(r->keys, b->h.key_id)) return DW_BAD_KEY;
+  const int rc = encryption_collect_keys(r->keys, b);
+  if (rc) return rc;
   if (block_last_lsn(&b->h) <= stop) return restore_dir_append(r->restore_dir, b);
   if (!r->opt->rejoin) return restore_dir_append_part(r->restore_dir, b, (uint32_t)(stop - b->h.first_lsn + 1));
   return dw_fail(DW_INVALID,

@@ -330,6 +330,22 @@ static void policy_lines(FILE *f, const cJSON *policies) {
   fputc('\n', f);
 }
 
+static void encryption_line(FILE *f, const cJSON *o) {
+  const double plain = field_number(o, "store_plain_bytes"), old = field_number(o, "store_old_key_bytes");
+  if (field_is(o, "encryption_state", "complete")) fputs("  encryption: complete\n", f);
+  if (field_is(o, "encryption_state", "not_enabled"))
+    fputs("  encryption: NOT ENABLED, although this node has a master key; see dabbawal keys enable\n", f);
+  if (field_is(o, "encryption_state", "no_key"))
+    fputs("  encryption: this node LACKS THE MASTER KEY, and does not replicate\n", f);
+  if (!field_is(o, "encryption_state", "converting")) return;
+  fputs("  encryption: converting", f);
+  if (plain > 0) fprintf(f, "; %.1f MB of the store are not encrypted yet", plain / 1e6);
+  if (old > 0) fprintf(f, "; %.1f MB of the store use an earlier data key", old / 1e6);
+  if (cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(o, "log_has_plain_data")))
+    fputs("; the oldest log is not encrypted, until retention removes it", f);
+  fputc('\n', f);
+}
+
 void status_table(FILE *f, const cJSON *o) {
   static const char *const heads[COLUMNS] = {"FOLLOWER", "REGION",   "ADDRESS",   "STATE",    "RECEIVED",  "DURABLE",
                                              "APPLIED",  "LAG LSNS", "LAG BYTES", "LAG TIME", "STALENESS", "ID"};
@@ -337,6 +353,7 @@ void status_table(FILE *f, const cJSON *o) {
   size_t n = 1, width[COLUMNS] = {0};
   node_lines(f, o);
   policy_lines(f, field_object(o, "policies"));
+  encryption_line(f, o);
   consumer_lines_print(f, o, "  consumer ");
   const cJSON *list = cJSON_GetObjectItemCaseSensitive(o, "followers"), *item;
   if (!cJSON_IsArray(list) || cJSON_GetArraySize(list) == 0) {

@@ -129,10 +129,13 @@ static void node_metrics(struct exposition *x) {
 }
 
 static void storage_metrics(struct exposition *x) {
-  expose_gauge(x, "encryption_enabled", x->v->epochs.encryption_key != 0, "1 if new log blocks are encrypted.");
-  expose_gauge(x, "store_plain_bytes", x->v->epochs.store_plain_bytes,
+  const struct encryption_progress *encryption = &x->v->epochs.encryption;
+  expose_gauge(x, "encryption_enabled", encryption->log_key != 0, "1 if new log blocks are encrypted.");
+  expose_gauge(x, "encryption_complete", encryption->state == ENCRYPTION_COMPLETE,
+               "1 if the log has no unencrypted user data, and all store files use the current data key.");
+  expose_gauge(x, "store_plain_bytes", encryption->store_plain_bytes,
                "Bytes of store files that an encrypted node has yet to encrypt.");
-  expose_gauge(x, "store_old_key_bytes", x->v->epochs.store_old_key_bytes,
+  expose_gauge(x, "store_old_key_bytes", encryption->store_old_key_bytes,
                "Bytes of store files that still use an earlier data key.");
   const dw_status *s = &x->v->status;
   expose_counter(x, "commits_total", s->commits, "Commits since the node started.");

@@ -8,7 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/encryption/encryption.h"
 #include "engine/encryption/key_usage.h"
 #include "engine/apply/delay.h"
 #include "replication/election/failover_outcome.h"
@@ -163,6 +162,15 @@ static bool add_members(cJSON *o, const dw_status *s, const struct status_epochs
   return list != NULL;
 }
 
+static bool add_encryption(cJSON *o, const struct encryption_progress *p) {
+  char key[17] = "";
+  if (p->log_key) snprintf(key, sizeof key, "%016llx", (unsigned long long)p->log_key);
+  return add_text(o, "encryption_state", encryption_state_name(p->state)) && add_text(o, "encryption_key", key) &&
+         add_bool(o, "log_has_plain_data", p->log_has_plain_data) &&
+         cJSON_AddNumberToObject(o, "store_plain_bytes", (double)p->store_plain_bytes) &&
+         cJSON_AddNumberToObject(o, "store_old_key_bytes", (double)p->store_old_key_bytes);
+}
+
 /* Whoever holds the next format up, by name; what the others read stands in `followers`. */
 static bool add_upgrade(cJSON *o, const dw_status *s, const struct status_epochs *e) {
   char who[UPGRADE_TEXT_BYTES] = "";
@@ -170,12 +178,7 @@ static bool add_upgrade(cJSON *o, const dw_status *s, const struct status_epochs
       !add_text(o, "features", s->features))
     return false;
   if (!e) return true;
-  char key[17] = "";
-  if (e->encryption_key) snprintf(key, sizeof key, "%016llx", (unsigned long long)e->encryption_key);
-  if (!add_text(o, "encryption_key", key) ||
-      !cJSON_AddNumberToObject(o, "store_plain_bytes", (double)e->store_plain_bytes) ||
-      !cJSON_AddNumberToObject(o, "store_old_key_bytes", (double)e->store_old_key_bytes))
-    return false;
+  if (!add_encryption(o, &e->encryption)) return false;
   cJSON *list = cJSON_AddArrayToObject(o, "upgrade_nodes");
   for (uint32_t i = 0; list && i < e->upgrade.count; i++) {
     const struct upgrade_node *n = &e->upgrade.node[i];
@@ -232,8 +235,7 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   if (!all) return dw_fail_nomem(cap * sizeof *all);
   out->total = engine_epochs(e, all, cap);
   out->log_lines_lost = engine_log_lost(e);
-  out->encryption_key = encryption_log_key(e);
-  key_usage_store_backlog(e, &out->store_plain_bytes, &out->store_old_key_bytes);
+  key_usage_progress(e, &out->encryption);
   health_facts_get(e, &out->facts);
   daemon_hooks_get_warnings(e, &out->warnings);
   follower_reasons_get(e, &out->reasons);

@@ -7,6 +7,7 @@
 #include <stdbool.h>
 
 #include "dabbawal_members.h"
+#include "engine/encryption/key_usage.h"
 #include "engine/core/engine.h"
 #include "replication/health/forecast.h"
 #include "replication/health/health.h"
@@ -22,8 +23,7 @@
 #define STATUS_EPOCHS 32u
 struct status_epochs {
   uint64_t log_lines_lost; /* that the log did not take */
-  uint64_t store_plain_bytes, store_old_key_bytes; /* of store files that await rewriting with the current data key */
-  uint64_t encryption_key; /* the id of the data key for new log blocks; 0: the log is not encrypted */
+  struct encryption_progress encryption;
   struct health_facts facts;
   struct follower_reasons reasons;
   struct node_forecast node_forecast;
