@@ -8,8 +8,10 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "engine/admission/admission_run.h"
 #include "engine/core/engine.h"
 #include "engine/expiry/orphan_stats.h"
+#include "engine/policy/policies.h"
 #include "engine/read/key_count.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/clients.h"
@@ -124,6 +126,8 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   add_text(b, "dw_cluster_name", c->s->cluster_name);
   add_text(b, "dw_primary", primary);
   add_text(b, "dw_region", s->region);
+  add(b, "dw_overloaded:%d\r\ndw_policy_changes:%llu\r\n", engine_overloaded(c->s->e), /* for routers */
+      (unsigned long long)engine_policies(c->s->e)->changes);
   add(b, "dw_apply_delay_ms:%llu\r\n", (unsigned long long)s->apply_delay_ms);
   add(b, "dw_term:%llu\r\ndw_promised_epoch:%llu\r\ndw_fenced:%d\r\n", (unsigned long long)epoch_term(s->epoch),
       (unsigned long long)s->promised_epoch, s->fenced);

@@ -35,7 +35,7 @@ static enum handled policy_reads(struct conn *c, const struct cmd *cmd) {
   struct policy_record all;
   struct buf *out = &c->output.buf;
   const char *user = login_name(&c->access.login);
-  const bool overloaded = engine_overloaded(c->s->e);
+  const bool overloaded = !c->routed && engine_overloaded(c->s->e); /* a router caches the reply, and weakens itself */
   size_t shown = 0;
   const int rc = policies_copy(c->s->e, &all);
   for (size_t i = 0; i < all.count; i++) shown += shown_to(&all.at[i], user);
