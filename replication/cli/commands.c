@@ -350,6 +350,65 @@ static const struct cli_command data[] = {
          {"--only-missing", NULL, "write only keys that do not exist on the primary"})},
   {0}};
 
+#define TO_PRIMARY " NODE is any node; the command finds its primary."
+#define AS_JSON {"--json", NULL, "print JSON; bytes that are not text appear as an object with the field base64"}
+
+static const struct cli_command links[] = {
+  {"link", "add", "NODE NAME REMOTE[,REMOTE...]", cli_link, CLI_ACTS | CLI_DIALS, "pull changes from another cluster",
+   "Makes NODE's cluster pull and merge the changes of the cluster that has the --resp ports REMOTE. List every node "
+   "that may become its primary. A link has one direction, so add one in each cluster. The command does not contact "
+   "the remote; check the result with link list. See docs/guides/multi-primary.md." TO_PRIMARY,
+   FLAGS({"--prefix", "PREFIX", "only pull the keys that begin with this; may be repeated [all keys]"},
+         {"--remote-user", "NAME", "the user as which the link logs in to the remote"},
+         {"--credentials", "NAME", "the directory in link-credentials/ of each node's data directory that has the "
+                                   "link's password or TLS files"},
+         {"--rate", "SIZE", "the most bytes per second that the remote sends [no limit]"},
+         {"--priority", "high|normal|low", "while a link is behind, those of a lower priority slow down [normal]"})},
+  {"link", "list", "NODE", cli_link, CLI_ACTS | CLI_DIALS, "list the links, with their state and lag",
+   "Lists the links of NODE's cluster. Only the primary knows their state and lag.", FLAGS(AS_JSON)},
+  {"link", "pause", "NODE NAME", cli_link, CLI_ACTS | CLI_DIALS, "stop merging a link's changes for a while",
+   "Pauses a link and keeps its position." TO_PRIMARY, NO_FLAGS},
+  {"link", "resume", "NODE NAME", cli_link, CLI_ACTS | CLI_DIALS, "continue a paused link",
+   "Continues a paused link at its position." TO_PRIMARY, NO_FLAGS},
+  {"link", "remove", "NODE NAME", cli_link, CLI_ACTS | CLI_DIALS, "remove a link",
+   "Removes a link, and keeps the keys that it has merged." TO_PRIMARY, NO_FLAGS},
+
+  {"merge", "name", "NODE NAME", cli_merge, CLI_ACTS | CLI_DIALS, "name the cluster, before it is linked",
+   "Sets the name by which rules and other clusters refer to NODE's cluster." TO_PRIMARY, NO_FLAGS},
+  {"merge", "set", "NODE PREFIX RULE", cli_merge, CLI_ACTS | CLI_DIALS, "set how concurrent writes are merged",
+   "Sets the rule for the linked keys that begin with PREFIX. RULE is lww, prefer:CLUSTER, home:CLUSTER, counter, "
+   "set, hash, bounded or script:CLUSTER. Set the same rules in all clusters. To move a home, set the new rule only in "
+   "the current home." TO_PRIMARY,
+   FLAGS({"--force", NULL, "move a home whose cluster is lost; writes that only it has may then conflict"})},
+  {"merge", "remove", "NODE PREFIX", cli_merge, CLI_ACTS | CLI_DIALS, "remove a merge rule",
+   "Removes the rule for exactly this prefix. The rule of a shorter prefix, or lww, then applies." TO_PRIMARY, NO_FLAGS},
+  {"merge", "list", "NODE", cli_merge, CLI_ACTS | CLI_DIALS, "list the merge rules",
+   "Lists each rule with its prefix and version.", FLAGS(AS_JSON)},
+  {"merge", "status", "NODE", cli_merge, CLI_ACTS | CLI_DIALS, "show the cluster's name and its conflict totals",
+   "Shows the cluster's name, the numbers of rules, linked prefixes and other clusters, and the size of the conflict "
+   "log.", FLAGS(AS_JSON)},
+  {"merge", "shares", "NODE KEY", cli_merge, CLI_ACTS | CLI_DIALS, "show each cluster's share of a stock",
+   "Shows how much of a key with the rule bounded each cluster may sell. NODE's cluster comes first.",
+   FLAGS({"--db", "N", "the key's database [0]"}, AS_JSON)},
+  {"merge", "resolvers", "NODE", cli_merge, CLI_ACTS | CLI_DIALS, "list the Lua resolvers",
+   "Lists the scripts that NODE's cluster has for the rule script:CLUSTER.", FLAGS(AS_JSON)},
+  {"merge", "set-resolver", "NODE PREFIX FILE|-", cli_merge, CLI_ACTS | CLI_DIALS, "store a Lua resolver",
+   "Stores the script that resolves conflicts within PREFIX. Use the cluster that the rule script:CLUSTER names. See "
+   "docs/guides/stock-and-resolvers.md." TO_PRIMARY, NO_FLAGS},
+  {"merge", "remove-resolver", "NODE PREFIX", cli_merge, CLI_ACTS | CLI_DIALS, "remove a Lua resolver",
+   "Removes the script for exactly this prefix." TO_PRIMARY, NO_FLAGS},
+
+  {"conflicts", "list", "NODE", cli_conflicts, CLI_ACTS | CLI_DIALS, "list the values that lost to concurrent writes",
+   "Lists the conflict log of NODE's cluster, oldest first, with the first 256 bytes of each value. It leaves out "
+   "keys that the user may not read.",
+   FLAGS({"--from", "ID", "begin at this conflict"}, {"--limit", "N", "list at most this many conflicts"}, AS_JSON)},
+  {"conflicts", "show", "NODE ID", cli_conflicts, CLI_ACTS | CLI_DIALS, "show one conflict with its whole value",
+   "Shows a losing value, and where and when it and the winner were written.", FLAGS(AS_JSON)},
+  {"conflicts", "restore", "NODE ID", cli_conflicts, CLI_ACTS | CLI_DIALS, "write a losing value again",
+   "Replaces the key's current value with the losing value. This is an ordinary write, which reaches the other "
+   "clusters. The conflict stays in the log." TO_PRIMARY, NO_FLAGS},
+  {0}};
+
 static const struct cli_command backups[] = {
   {"backup", NULL, "URL", cli_backup, CLI_ACTS | CLI_DIALS, "store a base backup of a running node in an archive",
    "Stores a base backup of a running node in the archive at URL, which is file:///DIR or s3://BUCKET/PREFIX. The "
@@ -512,7 +571,8 @@ static const struct cli_command security[] = {
   {0}};
 
 const struct cli_group cli_groups[] = {
-  {"Monitoring and settings", watching}, {"Roles and nodes", roles}, {"Data and log", data}, {"Backups", backups},
+  {"Monitoring and settings", watching}, {"Roles and nodes", roles}, {"Data and log", data}, {"Multi-primary", links},
+  {"Backups", backups},
   {"Users and certificates", security}, {0}};
 
 const char cli_access_text[] =

@@ -35,7 +35,7 @@ static void write_escaped(struct line *l, const char *text, size_t n) {
   if (start < n) line_bytes(l, text + start, n - start);
 }
 
-static void write_bytes(struct line *l, dw_bytes b) {
+void change_json_bytes(struct line *l, dw_bytes b) {
   const bool text = record_is_text(b);
   line_text(l, text ? "\"" : "{\"base64\":\"");
   if (text)
@@ -64,7 +64,7 @@ static void add_number(struct line *l, const char *name, uint64_t v) {
 
 static void add_bytes(struct line *l, const char *name, dw_bytes b) {
   add_name(l, name);
-  write_bytes(l, b);
+  change_json_bytes(l, b);
 }
 
 static void add_string(struct line *l, const char *name, const char *text) {
@@ -90,9 +90,9 @@ static void add_fields(struct line *l, const dw_change *c) {
   add_literal(l, "fields", "[");
   for (size_t i = 0; i < c->field_count; i++) {
     if (i) line_text(l, ",");
-    write_bytes(l, c->fields[i].name);
+    change_json_bytes(l, c->fields[i].name);
     line_text(l, ",");
-    write_bytes(l, c->fields[i].value);
+    change_json_bytes(l, c->fields[i].value);
   }
   line_text(l, "]");
 }

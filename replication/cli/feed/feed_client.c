@@ -129,6 +129,10 @@ int feed_client_call(struct feed_client *c, const char *const *words, unsigned t
   return rc;
 }
 
+const struct resp_reader *feed_client_reply(const struct feed_client *c) {
+  return c->reply;
+}
+
 static int open_feed(struct feed_client *c, const dw_feed_options *o) {
   char from[DW_POSITION_BYTES], databases[16][4];
   struct words w = {0};

@@ -8,6 +8,7 @@
 #include "dabbawal_feed.h"
 
 struct feed_client;
+struct resp_reader;
 
 /* Connects with dial.h's default access, and opens a feed unless the options are NULL. Of the options, it ignores
  * `progress_ms`, and `read` unless that is DW_STRONG. Besides the errors of the C API, all functions that use the
@@ -28,5 +29,6 @@ int feed_client_dropped(const struct feed_client *, dw_dropped *);
  * the primary gives DW_READ_ONLY for a write. The text of the reply is valid until the next call; `text` may be NULL.
  */
 int feed_client_call(struct feed_client *, const char *const *words, unsigned timeout_ms, dw_bytes *text);
+const struct resp_reader *feed_client_reply(const struct feed_client *); /* of the last successful call */
 
 #endif

@@ -1,0 +1,195 @@
+/* See records.h. */
+#include "replication/cli/links/records.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "replication/cli/cli.h"
+#include "replication/cli/connect_options.h"
+#include "replication/cli/export/change_json.h"
+#include "replication/cli/export/record_text.h"
+#include "replication/cli/feed/feed_nodes.h"
+#include "replication/cli/wal/wal.h"
+#include "replication/server/config/config.h"
+#include "replication/server/resp/protocol/reply.h"
+#include "replication/util/text.h"
+#include "replication/util/values.h"
+#include "wal/base/status.h"
+
+#define REPLY_MS 30000u
+
+/* ---- fields ---------------------------------------------------------------------------------------- */
+
+bool bytes_are(dw_bytes b, const char *text) {
+  return b.size == strlen(text) && (!b.size || memcmp(b.data, text, b.size) == 0);
+}
+
+static bool number_in(dw_bytes b, uint64_t *out) {
+  char text[24] = "";
+  if (b.size && b.size < sizeof text) memcpy(text, b.data, b.size);
+  return parse_number(text, 0, UINT64_MAX, out);
+}
+
+dw_bytes record_bytes(const struct record *r, const char *name) {
+  for (size_t i = 0; i < r->count; i++)
+    if (bytes_are(r->at[i].name, name)) return r->at[i].value;
+  return (dw_bytes){NULL, 0};
+}
+
+uint64_t record_number(const struct record *r, const char *name) {
+  uint64_t n = 0;
+  return number_in(record_bytes(r, name), &n) ? n : 0;
+}
+
+void record_print_text(const struct record *r, const char *before, const char *name) {
+  const dw_bytes b = record_bytes(r, name);
+  char text[DW_LINK_REMOTES_BYTES] = "";
+  if (b.size) memcpy(text, b.data, b.size < sizeof text ? b.size : sizeof text - 1);
+  text_printable(text);
+  printf("%s%s", before, text);
+}
+
+void record_print_quoted(const struct record *r, const char *before, const char *name) {
+  const dw_bytes b = record_bytes(r, name);
+  fputs(before, stdout);
+  cli_print_bytes(b.data, b.size, true);
+}
+
+/* ---- reading a reply, whose arrays the reader has flattened ----------------------------------------- */
+
+static dw_bytes element(const struct resp_reader *reply, size_t i) {
+  size_t n;
+  const uint8_t *data = resp_reader_element(reply, i, &n);
+  return (dw_bytes){data, n};
+}
+
+static bool take_field(const struct resp_reader *reply, size_t *at, dw_bytes name, struct record *r) {
+  if (*at == resp_reader_elements(reply) || r->count == RECORD_FIELDS) return false;
+  r->at[r->count].name = name;
+  r->at[r->count++].value = element(reply, (*at)++);
+  return true;
+}
+
+/* A map ends where its first name occurs again. */
+static bool take_record(const struct resp_reader *reply, size_t *at, const char *const *columns, struct record *r) {
+  bool good = true;
+  r->count = 0;
+  for (size_t i = 0; good && columns && columns[i]; i++)
+    good = take_field(reply, at, (dw_bytes){columns[i], strlen(columns[i])}, r);
+  while (good && !columns && *at < resp_reader_elements(reply)) {
+    const dw_bytes name = element(reply, *at);
+    if (r->count && name.size == r->at[0].name.size && memcmp(name.data, r->at[0].name.data, name.size) == 0) break;
+    ++*at;
+    for (uint64_t n = bytes_are(name, "prefixes") ? record_number(r, "prefix_count") : 1; good && n; n--)
+      good = take_field(reply, at, name, r);
+  }
+  return good;
+}
+
+/* ---- JSON ------------------------------------------------------------------------------------------ */
+
+/* These are strings even if they consist of digits. */
+static bool is_string(dw_bytes name) {
+  static const char *const names[] = {"name", "remotes", "user",  "credentials", "error",  "remote_cluster", "prefix",
+                                      "key",  "field",   "value", "cluster",     "winner", "script"};
+  for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+    if (bytes_are(name, names[i])) return true;
+  return false;
+}
+
+static void add_prefixes(struct line *l, const struct record *r) {
+  const char *separator = "";
+  line_text(l, "\"prefixes\":[");
+  for (size_t i = 0; i < r->count; i++) {
+    if (!bytes_are(r->at[i].name, "prefixes")) continue;
+    line_text(l, separator);
+    change_json_bytes(l, r->at[i].value);
+    separator = ",";
+  }
+  line_text(l, "]");
+}
+
+static void add_field(struct line *l, dw_bytes name, dw_bytes value) {
+  uint64_t n = 0;
+  change_json_bytes(l, name);
+  line_text(l, ":");
+  if (is_string(name) || !number_in(value, &n))
+    change_json_bytes(l, value);
+  else if (bytes_are(name, "winner_deleted"))
+    line_text(l, n ? "true" : "false");
+  else
+    line_text(l, record_unsigned(n).text);
+}
+
+static int print_json(const struct record *r, const char *before) {
+  struct buf json = {0};
+  struct line l = {&json, DW_OK};
+  line_text(&l, before);
+  line_text(&l, "{");
+  for (size_t i = 0; i < r->count; i++) {
+    if (bytes_are(r->at[i].name, "prefixes")) continue;
+    if (i) line_text(&l, ",");
+    if (bytes_are(r->at[i].name, "prefix_count"))
+      add_prefixes(&l, r);
+    else
+      add_field(&l, r->at[i].name, r->at[i].value);
+  }
+  line_text(&l, "}");
+  if (l.rc == DW_OK) fwrite(json.data, 1, json.len, stdout);
+  buf_free(&json);
+  return l.rc;
+}
+
+/* ---- commands -------------------------------------------------------------------------------------- */
+
+static int finish(const char *command, int rc) {
+  if (rc == DW_UNSUPPORTED)
+    return cli_fail(command, EXIT_RUNTIME, "the node runs a release without multi-primary replication; upgrade it");
+  return rc ? cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
+}
+
+int records_open(struct record_output *o, const char *node) {
+  char *address = cli_node(node);
+  if (!address) return cli_fail(o->command, EXIT_CONFIG, "%s", dw_last_error());
+  const int code = finish(o->command, feed_client_open(address, NULL, &o->client));
+  free(address);
+  return code;
+}
+
+int records_print(struct record_output *o, const char *const *words) {
+  struct record r;
+  int rc = feed_client_call(o->client, words, REPLY_MS, NULL);
+  const struct resp_reader *reply = feed_client_reply(o->client);
+  for (size_t at = 0; rc == DW_OK && at < resp_reader_elements(reply); o->printed++) {
+    if (!take_record(reply, &at, o->columns, &r)) rc = dw_fail(DW_CORRUPT, "the reply to %s is malformed", words[0]);
+    if (rc == DW_OK && o->json) rc = print_json(&r, !o->none ? "" : o->printed ? ",\n" : "[");
+    if (rc == DW_OK && !o->json) o->print(&r);
+    o->last_id = record_number(&r, "id");
+  }
+  return finish(o->command, rc);
+}
+
+int records_close(struct record_output *o, int code) {
+  feed_client_close(o->client);
+  if (code != EXIT_OK) return code;
+  if (o->json)
+    puts(!o->none ? "" : o->printed ? "]" : "[]");
+  else if (o->none && !o->printed)
+    puts(o->none);
+  return fflush(stdout) || ferror(stdout) ? cli_fail(o->command, EXIT_RUNTIME, "cannot write to standard output")
+                                          : EXIT_OK;
+}
+
+int records_show(struct record_output o, const char *node, const char *const *words) {
+  const int code = records_open(&o, node);
+  return records_close(&o, code == EXIT_OK ? records_print(&o, words) : code);
+}
+
+int records_change(const char *command, const char *node, const char *const *words) {
+  struct feed_nodes nodes;
+  if (feed_nodes_init(&nodes, node)) return cli_fail(command, EXIT_CONFIG, "%s", dw_last_error());
+  const int code = finish(command, feed_nodes_write(&nodes, 0, words));
+  feed_nodes_free(&nodes);
+  if (code == EXIT_OK) puts("OK");
+  return code;
+}
