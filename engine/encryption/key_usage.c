@@ -9,6 +9,14 @@
 #include "engine/role/diverged.h"
 #include "engine/store/store_files.h"
 
+int key_usage_describe(struct buf *text, const char *kind, const char *name, uint64_t key_id) {
+  char line[300];
+  const int n =
+      key_id ? snprintf(line, sizeof line, "%.20s %.200s needs %016llx\n", kind, name, (unsigned long long)key_id)
+             : snprintf(line, sizeof line, "%.20s %.200s is not encrypted\n", kind, name);
+  return buf_append(text, line, (size_t)n);
+}
+
 int key_usage_add(struct key_usage *u, const char *name, uint64_t key_id) {
   if (strncmp(u->name, name, sizeof u->name - 1) != 0) {
     snprintf(u->name, sizeof u->name, "%s", name);

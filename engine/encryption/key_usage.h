@@ -9,6 +9,9 @@
 /* Is called once for each key that the file or object `name` needs. A result other than DW_OK ends the search. */
 typedef int key_usage_fn(void *arg, const char *name, uint64_t key_id);
 
+/* Appends the line of `dabbawal keys list` for one such call. `kind` is one word. */
+int key_usage_describe(struct buf *text, const char *kind, const char *name, uint64_t key_id);
+
 /* Reports each key of a file once. Set `visit` and `arg`, zero the rest, and call buf_free on `seen` at the end. */
 struct key_usage {
   key_usage_fn *visit;

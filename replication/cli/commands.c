@@ -533,14 +533,15 @@ static const struct cli_command security[] = {
   {"keys", "init", "FILE", cli_keys, CLI_ACTS, "create a master key for encryption at rest",
    "Writes a new master key to FILE, which must not exist. See docs/operations/security/encryption.md.", NO_FLAGS},
   {"keys", "enable", "HOST:PORT", cli_keys, CLI_ACTS | CLI_DIALS, "start encrypting a running cluster",
-   "Makes the primary encrypt new data. First give every node the master key. This cannot be undone.", NO_FLAGS},
+   "Makes the cluster encrypt new data and rewrite its stores. Every node must have the master key. This cannot be undone.", NO_FLAGS},
   {"keys", "rotate", "HOST:PORT", cli_keys, CLI_ACTS | CLI_DIALS, "change the master key or the data key",
    "Changes a key of the cluster whose primary is at HOST:PORT. It is safe to repeat after an error.",
    FLAGS({"--data", NULL, "encrypt new data with a new data key"},
          {"--master", NULL, "read the master key again, and wrap the data keys with it"})},
   {"keys", "list", "HOST:PORT|URL", cli_keys, CLI_ACTS | CLI_DIALS, "list the keys, and the files and backups that need them",
    "Shows whether a node encrypts its data, the ids of its keys, and which of its files need which key or are not "
-   "encrypted. With the URL of an archive, shows the same for its backups and log objects. It reads the whole log.", NO_FLAGS},
+   "encrypted. With the URL of an archive, shows the same for its backups and log objects, and which master key each copy of the key ring needs. It reads the whole log.",
+   FLAGS({"--json", NULL, "print the keys and files as JSON"})},
 
   {"certs", "init", "", cli_certs, 0, "create a certificate authority (CA) for a cluster",
    "Creates a private certificate authority (CA) that signs certificates for a cluster's nodes and clients. See "

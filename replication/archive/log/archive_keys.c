@@ -46,6 +46,22 @@ static int largest_first(const void *a, const void *b) {
   return (x < y) - (x > y);
 }
 
+int archive_keys_masters(struct bucket *bucket, const struct hash128 *cluster,
+                         int (*visit)(void *, const char *, uint64_t), void *arg) {
+  struct buf list = {0}, wrapped = {0};
+  int rc = bucket_list(bucket, archive_name(cluster, "keys/").text, NULL, list_ring, &list);
+  for (size_t i = 0; rc == DW_OK && i < list.len / sizeof(struct listed_ring); i++) {
+    const char *name = ((const struct listed_ring *)list.data)[i].name.text;
+    uint64_t master_id = 0, current = 0;
+    rc = bucket_get(bucket, name, RING_MAX_BYTES, &wrapped);
+    if (rc == DW_OK && key_ring_peek(wrapped.data, wrapped.len, &master_id, &current) == DW_OK)
+      rc = visit(arg, name, master_id);
+  }
+  buf_free(&list);
+  buf_free(&wrapped);
+  return rc;
+}
+
 /* Rings only grow. Once the largest one is unwrapped, the older ones add no key, and so need no earlier master key. The
  * largest one also names the current key. */
 int archive_keys_load(struct bucket *bucket, const struct hash128 *cluster, struct key_ring *ring) {

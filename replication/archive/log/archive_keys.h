@@ -25,4 +25,8 @@ int archive_keys_update(struct bucket *, const struct hash128 *cluster, struct k
  * but it can unwrap none. */
 int archive_keys_load(struct bucket *, const struct hash128 *cluster, struct key_ring *ring);
 
+/* Visits the cluster's undamaged rings, each with the id of the master key that wraps it. Needs no key. */
+int archive_keys_masters(struct bucket *, const struct hash128 *cluster,
+                         int (*visit)(void *arg, const char *name, uint64_t master_id), void *arg);
+
 #endif

@@ -46,10 +46,7 @@ static void describe(struct keys_work *k, uint64_t master_id, size_t count) {
 }
 
 static int describe_file(void *reply, const char *name, uint64_t key_id) {
-  char line[300];
-  const int n = key_id ? snprintf(line, sizeof line, "file %.200s needs %016" PRIx64 "\n", name, key_id)
-                       : snprintf(line, sizeof line, "file %.200s is not encrypted\n", name);
-  return buf_append(reply, line, (size_t)n);
+  return key_usage_describe(reply, "file", name, key_id);
 }
 
 static bool keys_run(struct work *w) {
