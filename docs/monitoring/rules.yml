@@ -395,6 +395,35 @@ groups:
           action: Run dabbawal policy list. Restore the cluster's settings, or change the policy.
           runbook: docs/guides/policies.md#policies-that-are-refused
 
+      - alert: DabbawalLinkStopped
+        expr: max by (cluster, link) (dabbawal_link_state{state="stopped"}) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the link {{ $labels.link }} has stopped, and needs an operator."
+          action: dabbawal link list shows the reason. The link continues by itself once the cause is fixed.
+          runbook: docs/guides/multi-primary.md#failures
+
+      - alert: DabbawalLinkBehind
+        expr: >-
+          max by (cluster, link) (dabbawal_link_lag_seconds) > 60
+          unless max by (cluster, link) (dabbawal_link_state{state="stopped"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the link {{ $labels.link }} lags by more than a minute."
+          action: Run dabbawal link list. Check the network, the remote cluster, and whether the link is paused or has a rate limit.
+          runbook: docs/guides/multi-primary.md#failures
+
+      - alert: DabbawalManyConflicts
+        expr: max by (cluster) (increase(dabbawal_conflicts_total[1h])) > 1000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: more than 1,000 values lost to concurrent writes in an hour. The conflict log keeps the last 10,000."
+          action: Save the output of dabbawal conflicts list. Give these keys a rule that cannot lose a write, or a home.
+          runbook: docs/guides/multi-primary.md#conflicts
+
   - name: dabbawal-security
     rules:
       - alert: DabbawalCertificate

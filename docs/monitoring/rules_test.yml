@@ -751,3 +751,25 @@ tests:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalErrorRate", alertstate="firing", severity="warning", cluster="shop"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalVolumeFell", alertstate="firing", severity="warning", cluster="other"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalAddFollower", alertstate="firing", severity="warning", cluster="shop"}'}
+
+  - name: one link has stopped, one is behind, one keeps up, and one cluster has many conflicts
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_link_state{cluster="shop", instance="db1", link="broken", state="stopped"}', values: 1x70}
+      - {series: 'dabbawal_link_lag_seconds{cluster="shop", instance="db1", link="broken"}', values: 0+60x70}
+      - {series: 'dabbawal_link_state{cluster="shop", instance="db1", link="slow", state="stopped"}', values: 0x70}
+      - {series: 'dabbawal_link_lag_seconds{cluster="shop", instance="db1", link="slow"}', values: 90x70}
+      - {series: 'dabbawal_link_lag_seconds{cluster="shop", instance="db1", link="fast"}', values: 1x70}
+      - {series: 'dabbawal_conflicts_total{cluster="shop", instance="db1"}', values: 0+20x70}
+      - {series: 'dabbawal_conflicts_total{cluster="other", instance="db9"}', values: 0+10x70}
+    alert_rule_test:
+      - {alertname: DabbawalLinkStopped, eval_time: 1m, exp_alerts: []}
+      - {alertname: DabbawalLinkBehind, eval_time: 4m, exp_alerts: []}
+      - {alertname: DabbawalManyConflicts, eval_time: 40m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertname=~"DabbawalLink.*|DabbawalManyConflicts", alertstate="firing"}
+        eval_time: 65m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalLinkStopped", alertstate="firing", severity="warning", cluster="shop", link="broken"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalLinkBehind", alertstate="firing", severity="warning", cluster="shop", link="slow"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalManyConflicts", alertstate="firing", severity="warning", cluster="shop"}'}

@@ -346,6 +346,23 @@ static void encryption_line(FILE *f, const cJSON *o) {
   fputc('\n', f);
 }
 
+static void link_lines(FILE *f, const cJSON *all) {
+  const cJSON *link, *links = field_list(all, "links");
+  char name[CELL], state[CELL];
+  if (!all) return;
+  text_clean(name, sizeof name, field_text(all, "name"));
+  fprintf(f, "  multi-primary: cluster %s, %.0f conflicts in the log\n", name, field_number(all, "conflicts"));
+  cJSON_ArrayForEach(link, links) {
+    text_clean(name, sizeof name, field_text(link, "name"));
+    text_clean(state, sizeof state, field_text(link, "state"));
+    fprintf(f, "  link %s: %s", name, state);
+    if (!field_is(link, "state", "standby"))
+      fprintf(f, ", lag %s (%.0f commits)", words_time(field_number(link, "lag_ms")).text,
+              field_number(link, "lag_commits"));
+    fputc('\n', f);
+  }
+}
+
 void status_table(FILE *f, const cJSON *o) {
   static const char *const heads[COLUMNS] = {"FOLLOWER", "REGION",   "ADDRESS",   "STATE",    "RECEIVED",  "DURABLE",
                                              "APPLIED",  "LAG LSNS", "LAG BYTES", "LAG TIME", "STALENESS", "ID"};
@@ -353,6 +370,7 @@ void status_table(FILE *f, const cJSON *o) {
   size_t n = 1, width[COLUMNS] = {0};
   node_lines(f, o);
   policy_lines(f, field_object(o, "policies"));
+  link_lines(f, field_object(o, "multi_primary"));
   encryption_line(f, o);
   consumer_lines_print(f, o, "  consumer ");
   const cJSON *list = cJSON_GetObjectItemCaseSensitive(o, "followers"), *item;

@@ -35,6 +35,7 @@ void process_metrics(struct exposition *);       /* metrics_process.c */
 void region_metrics(struct exposition *);        /* metrics_regions.c */
 void consumer_metrics(struct exposition *);      /* metrics_consumers.c */
 void policy_metrics(struct exposition *);        /* metrics_policies.c */
+void link_metrics(struct exposition *);          /* metrics_links.c */
 void max_lag_metrics(struct exposition *);       /* metrics_regions.c */
 
 #endif

@@ -463,6 +463,7 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   max_lag_metrics(&x);
   consumer_metrics(&x);
   policy_metrics(&x);
+  link_metrics(&x);
   failover_metrics(&x);
   last_failover_metrics(&x);
   front_end_metrics(&x);

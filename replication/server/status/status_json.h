@@ -16,6 +16,7 @@
 #include "replication/membership/uncounted_followers.h"
 #include "replication/server/process/process_info.h"
 #include "replication/server/status/consumer_status.h"
+#include "replication/server/status/link_status.h"
 #include "replication/server/status/policy_status.h"
 #include "replication/stream/follower_reasons.h"
 
@@ -38,6 +39,7 @@ struct status_epochs {
   dw_membership membership;
   struct consumer_status consumers;
   struct policy_status policies;
+  struct link_status links;
   char region_option[DW_REGION_BYTES], preferred_region[DW_REGION_BYTES]; /* --region and --prefer-region */
   size_t total, count;
   struct epoch_record last[STATUS_EPOCHS]; /* oldest first */

@@ -108,13 +108,20 @@ def a_learner_and_a_replaced_voter(n1, n2, learner):
     eventually("the findings", lambda: status(n1), lambda s: expected <= {f["finding"].removesuffix("-stalled") for f in s["findings"]})
 
 
+def a_cluster_with_a_link(node, remote):
+    node.start()
+    dabbawal("link", "add", node.resp, "east", remote.resp)
+    status(node)
+
+
 def a_disk_that_fills_up(node):
     """A forecast takes a node a minute."""
     with pretender(node.resp, with_status(b'{"role":"primary","node_id":"1","writable":true,"disk":{"full_in_ms":60000}}')):
         eventually("the forecast", lambda: report(node.resp), lambda r: r["fills_first"] == {"node_id": "1", "what": "disk", "in_ms": 60000})
 
 
-play(a_cluster_with_all_that_there_is, a_fenced_node_with_a_certificate, a_learner_and_a_replaced_voter, a_disk_that_fills_up)
+play(a_cluster_with_all_that_there_is, a_fenced_node_with_a_certificate, a_learner_and_a_replaced_voter, a_cluster_with_a_link,
+     a_disk_that_fills_up)
 with open(f"{SOURCE}/tests/integration/doctor/fields.txt") as f:
     released = {line.strip() for line in f if not line.startswith("#")}
 listed = {f"{page} {name} {types}" for page in seen for name, types in documented(page).items()}

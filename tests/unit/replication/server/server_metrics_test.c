@@ -33,6 +33,9 @@ static void fill_view(void) {
   view.status.last_failover = (dw_failover){.epoch = 1, .rto_ms = 1};
   view.epochs.facts.regions.count = 1;
   view.epochs.consumers.count = 1;
+  view.epochs.links.known = true;
+  view.epochs.links.count = 1;
+  view.epochs.links.at[0].state = DW_LINK_STREAMING;
   view.has_failover = view.has_resp = true;
   view.resp.command_count = 1;
   view.resp.by_command[0].name = "get";
