@@ -417,6 +417,13 @@ endif()
 if(TARGET dabbawal-router AND DW_LUA)
   add_test(NAME integration.router COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/router/router_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
   set_tests_properties(integration.router PROPERTIES TIMEOUT 300 LABELS integration)
+  if(NOT DW_SANITIZE AND NOT DW_COVERAGE) # what other programs see does not depend on the build
+    foreach(name clients sharding)
+      add_test(NAME integration.router_${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/router/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+      set_tests_properties(integration.router_${name} PROPERTIES TIMEOUT 600 LABELS integration)
+    endforeach()
+    set_tests_properties(integration.router_clients PROPERTIES FIXTURES_REQUIRED npm)
+  endif()
 endif()
 
 # The example for load balancers. What HAProxy sees does not depend on the build either.

@@ -6,7 +6,7 @@
 
 #include "replication/server/resp/client/call.h"
 
-#define READ_AHEAD_BYTES (1u << 20) /* unparsed input above which the socket is not read while requests wait */
+#define WINDOW_BYTES (2u << 20)
 
 void client_wake(void *arg) {
   struct client *c = arg;
@@ -60,6 +60,12 @@ static bool held_back(const struct client *c) {
   return wire_unsent(&c->wire) > c->router->opt.client_memory / 4;
 }
 
+/* The limit for a client's unanswered requests, and also for its unparsed input while requests wait. */
+static size_t window_bytes(const struct client *c) {
+  const size_t share = c->router->opt.client_memory / 32;
+  return share < WINDOW_BYTES ? share : WINDOW_BYTES;
+}
+
 /* ---- parsing --------------------------------------------------------------------------------------- */
 
 static bool queue_has_room(struct client *c) {
@@ -100,7 +106,13 @@ static int insert_policy_request(struct client *c) {
       (struct request){.size = size, .route = TO_READER, .effect = LOADS_POLICIES, .level.kind = READ_SESSION};
   c->tail_at += size;
   c->parsed.barrier = true;
+  c->policies_version = c->router->policies.version;
   return DW_OK;
+}
+
+static bool needs_policies(const struct client *c) {
+  const struct router *r = c->router;
+  return !c->has_level && (c->policies_version != r->policies.version || r->v.now_ms >= c->policies_until_ms);
 }
 
 static int take_command(struct client *c, size_t size) {
@@ -113,8 +125,9 @@ static int take_command(struct client *c, size_t size) {
   struct request *q = request_at(c, c->tail);
   request_classify(c, &cmd, q);
   const bool is_read = q->reads && q->effect == NO_EFFECT;
-  if (is_read && c->router->v.now_ms >= c->policies_until_ms) return insert_policy_request(c);
+  if (is_read && needs_policies(c)) return insert_policy_request(c);
   c->router->v.reads += is_read;
+  c->router->v.weakened_reads += q->weakened;
   c->router->v.writes += q->attempts.changes;
   c->tail++;
   q->size = size;
@@ -125,7 +138,7 @@ static int take_command(struct client *c, size_t size) {
 static void parse_requests(struct client *c) {
   if (c->head == c->tail) c->parsed.barrier = false;
   if (held_back(c)) return;
-  const size_t window = c->router->opt.client_memory / 32; /* bytes of unanswered requests */
+  const size_t window = window_bytes(c);
   while (!c->pinned && !c->parsed.barrier && c->tail_at < c->wire.in.len && c->tail_at - c->head_at < window &&
          queue_has_room(c)) {
     const char *error;
@@ -220,9 +233,11 @@ static void serve(struct client *c) {
   if (c->wire.error[0] || was_held != held) client_wake(c);
   if (!held) c->held_since_ms = 0;
   if (held && !c->held_since_ms) wait_for_client(c);
-  const struct wire *link = c->node == NO_NODE ? NULL : &c->links[c->node]->wire;
-  if (link && link->connected) conn_read(link->conn, !held);
-  conn_read(c->wire.conn, !waits || c->wire.in.len - c->tail_at < READ_AHEAD_BYTES);
+  for (uint64_t rest = c->linked; rest; rest &= rest - 1) {
+    const int node = __builtin_ctzll(rest);
+    wire_read(&c->links[node]->wire, !held || node != c->node);
+  }
+  wire_read(&c->wire, !waits || c->wire.in.len - c->tail_at < window_bytes(c));
   limit_memory(c);
 }
 
@@ -235,7 +250,7 @@ void clients_run(struct router *r) {
       continue;
     }
     forward_close_links(c, NO_NODE);
-    if (c->wire.conn) conn_read(c->wire.conn, false);
+    wire_read(&c->wire, false);
     wire_flush(&c->wire);
     const bool can_send = !c->wire.error[0] && (!c->wire.tls || tls_ready(c->wire.tls));
     if (!can_send || !wire_unsent(&c->wire) || r->v.now_ms - c->closing_ms > r->opt.timeout_ms) client_free(c);

@@ -56,14 +56,14 @@ struct request {
   enum effect effect;
   struct read_level level;
   struct attempts attempts;
-  bool reads, blocks;
+  bool reads, blocks, weakened;
   bool wrap; /* the router adds DW.ONCE and `token` */
   bool token_made;
   bool valid;    /* SETS_READ_LEVEL: the arguments are valid */
   bool conflict; /* EXECUTES: DISCARD was sent in its place, because the watched keys were lost */
   int selects;   /* QUEUES: the database that a queued SELECT names, or -1 */
   bool flushes_scripts;
-  uint32_t script_at, script_n; /* where the request has the text of a script; script_n is 0 if it has none */
+  uint32_t text_at, text_n; /* where the request has a script, or the client name of HELLO; text_n is 0 if none */
   dw_token token;
   unsigned prefix; /* the number of replies to the router's own commands that come before this request's reply */
 };
@@ -113,7 +113,8 @@ struct client {
   bool has_level; /* the client has chosen `level` with DW.READ */
   struct read_level level;
   struct read_policies policies;
-  uint64_t policies_until_ms; /* when they must be loaded again */
+  uint64_t policies_version;  /* of the router, when they were requested */
+  uint64_t policies_until_ms; /* when they must be loaded again even if they have not changed */
   uint64_t last_lsn, last_epoch;
 
   struct link *links[ROUTER_NODES];

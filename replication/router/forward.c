@@ -71,11 +71,13 @@ static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_
   return false;
 }
 
-/* The request must not run with the wrong user, database or read level, so it gets the error. */
+/* The request must not run with the wrong user, database or read level. Only the primary's error is final, because a
+ * follower may not know a new user yet, or may have too many clients. */
 static bool take_setup_error(struct client *c, const uint8_t *reply, size_t n) {
   char text[400];
   const int length = snprintf(text, sizeof text, "%.*s\r\n", (int)(n < 300 ? n - 2 : 300), (const char *)reply);
   abandon_node(c, "the node refused the router's setup of the connection", false);
+  if (!c->on_primary) return false;
   c->not_before_ms = 0;
   if (c->head != c->tail && !request_at(c, c->head)->attempts.maybe_done)
     request_finish(c, text, (size_t)length, false);
@@ -129,8 +131,10 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
     abandon_node(c, "the node sent a reply that no request asked for", true);
     return false;
   }
-  if (reply[0] == '!') return take_refusal(c, l, reply, n);
   struct request *q = request_at(c, c->head);
+  /* Overload is decided before the token is looked up, so it would leave an earlier attempt in doubt. */
+  if (reply[0] == '!' || (q->attempts.maybe_done && !c->committed && starts_with(reply, n, "-OVERLOADED ")))
+    return take_refusal(c, l, reply, n);
   if (l->setup || (!l->replayed && q->prefix)) {
     const bool no_login = !l->setup && starts_with(reply, n, "-NOAUTH "); /* the request gets the same error */
     if (no_login) l->has_level = false;
@@ -161,6 +165,15 @@ static void read_link(struct client *c, struct link *l) {
     abandon_node(c, l->wire.error[0] ? l->wire.error : "the node sent a malformed reply", true);
 }
 
+/* True if followers could serve all requests that are in flight. */
+static bool followers_could_serve(const struct client *c) {
+  for (size_t i = c->head; i == c->head || i < c->sent; i++) {
+    const struct request *q = request_at(c, i);
+    if (q->route != TO_ANY && (q->route != TO_READER || q->level.kind >= READ_STRONG)) return false;
+  }
+  return !c->multi_count && !c->watching;
+}
+
 void forward_receive(struct client *c) {
   const struct router_view *v = &c->router->v;
   if (c->node != NO_NODE) {
@@ -173,6 +186,8 @@ void forward_receive(struct client *c) {
   if (c->node != NO_NODE && !c->on_primary && c->head != c->tail &&
       v->now_ms - c->heard_ms > c->router->opt.read_timeout_ms)
     abandon_node(c, "the follower did not answer within --read-timeout", true);
+  if (c->node != NO_NODE && c->head != c->tail && c->on_primary && !primary_is_up(v) && followers_could_serve(c))
+    abandon_node(c, "the primary is not available", false);
   /* Transactions, watches and pinned connections keep their link between requests. */
   if (c->node != NO_NODE && c->head == c->sent && !c->pinned && !c->multi_count && !c->watching &&
       !c->links[c->node]->setup && !c->links[c->node]->replayed && !c->links[c->node]->fresh)
@@ -246,10 +261,15 @@ static int choose_node(struct client *c, const struct request *q) {
   const bool follower_will_do = q->route == TO_READER || (q->route == TO_ANY && primary == NO_NODE);
   if (!follower_will_do || c->multi_count || c->watching || (c->failures >= FOLLOWER_ATTEMPTS && primary != NO_NODE))
     return primary;
-  const struct read_request want = {q->route == TO_ANY ? (struct read_level){READ_EVENTUAL, 0} : q->level, c->avoid,
-                                    primary != NO_NODE && r->v.candidates[primary].local};
+  struct read_request want = {q->route == TO_ANY ? (struct read_level){READ_EVENTUAL, 0} : q->level, c->avoid,
+                              primary != NO_NODE && r->v.candidates[primary].local};
+  for (size_t i = 0; q->effect == LOADS_POLICIES && i < r->v.node_count; i++)
+    want.avoid |= (uint64_t)(r->v.nodes[i].applied_lsn < r->policies.lsn) << i;
   const int follower = balance_choose(r->v.candidates, r->v.node_count, &want, r->v.now_ms, &r->random);
-  return follower == NO_NODE ? primary : follower;
+  if (follower != NO_NODE || primary != NO_NODE) return follower == NO_NODE ? primary : follower;
+  if (c->avoid) c->not_before_ms = r->v.now_ms + retry_pause_ms(c->failures); /* then each follower is tried again */
+  c->avoid = 0;
+  return NO_NODE;
 }
 
 /* Sends DW.READ unless the link is already set to the level that the request needs. */

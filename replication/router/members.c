@@ -67,7 +67,18 @@ static void update_candidates(struct router *r) {
   }
 }
 
-static void note_primary(struct router *r, int index, const char *info) {
+/* A node reads its LSN before its counter, so only the next probe's LSN is sure to include a change. */
+static void note_policies(struct router *r, uint64_t changes, uint64_t log_end, bool new_primary) {
+  const bool changed = new_primary || changes != r->policies.changes;
+  if (changed || r->policies.just_changed) {
+    r->policies.version++;
+    r->policies.lsn = log_end;
+  }
+  r->policies.changes = changes;
+  r->policies.just_changed = changed;
+}
+
+static void note_primary(struct router *r, int index, const char *info, bool was_up) {
   const struct node_facts *n = &r->v.nodes[index];
   const bool same_epoch = r->v.primary != NO_NODE && n->epoch == r->v.mark.epoch;
   if (n->epoch < r->v.mark.epoch || (same_epoch && index != r->v.primary && primary_is_up(&r->v))) return;
@@ -79,6 +90,7 @@ static void note_primary(struct router *r, int index, const char *info) {
   r->v.primary = index;
   const uint64_t log_end = number(info, "master_repl_offset");
   mark_primary_seen(&r->v.mark, n->epoch, log_end, r->probes[index].acks);
+  note_policies(r, number(info, "dw_policy_changes"), log_end, !same_epoch || !was_up);
 }
 
 /* Returns NULL, or the reason why the node cannot be used. */
@@ -96,12 +108,14 @@ static const char *take_info(struct probe *p, const char *info) {
   n->is_primary = strcmp(role, "master") == 0;
   if (!r->cluster_id[0] && n->is_primary) memcpy(r->cluster_id, cluster, sizeof cluster);
   if (r->cluster_id[0] && strcmp(cluster, r->cluster_id) != 0) return "it has not joined this router's cluster";
+  const bool was_up = n->up;
   n->up = true;
+  n->overloaded = number(info, "dw_overloaded");
   n->epoch = number(info, "dw_epoch");
   n->applied_lsn = number(info, "dw_applied_lsn");
   n->delayed = number(info, "dw_apply_delay_ms");
   c->staleness_ms = number(info, "dw_staleness_ms");
-  if (n->is_primary) note_primary(r, index, info);
+  if (n->is_primary) note_primary(r, index, info, was_up);
   c->lag_ms = n->applied_lsn >= p->goal_lsn ? 0 : r->v.now_ms - p->goal_ms;
   if (!c->lag_ms && r->v.primary != NO_NODE) {
     p->goal_lsn = r->v.nodes[r->v.primary].applied_lsn;
@@ -152,6 +166,7 @@ static void read_replies(struct probe *p) {
     if (!why) buf_consume(in, used);
   }
   if (!why) wire_flush(&p->wire);
+  wire_read(&p->wire, true);
   if (why || p->wire.error[0]) probe_failed(p, why ? why : p->wire.error);
 }
 

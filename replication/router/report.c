@@ -18,6 +18,7 @@ static const struct {
     {FIELD(clients), false, "Open client connections."},
     {FIELD(memory_bytes), false, "Memory that the buffers of all clients use."},
     {FIELD(reads), true, "Read commands received."},
+    {FIELD(weakened_reads), true, "Reads that a policy has weakened because the primary was overloaded."},
     {FIELD(writes), true, "Write commands and writing transactions received."},
     {FIELD(retries), true, "Attempts that ended without a final reply."},
     {FIELD(timeouts), true, "Requests that failed because --timeout had passed."},
@@ -44,6 +45,7 @@ static char *status_page(const struct router *r, const struct router_view *v) {
                         primary_is_up(v) ? cJSON_CreateString(v->nodes[v->primary].address) : cJSON_CreateNull());
   add_number(root, "epoch", v->mark.epoch);
   add_number(root, "acknowledged_lsn", v->mark.lsn);
+  cJSON_AddBoolToObject(root, "primary_overloaded", primary_is_overloaded(v));
   cJSON_AddBoolToObject(root, "tokens", r->opt.tokens);
   for (size_t i = 0; i < NUMBERS; i++) add_number(root, numbers[i].name, number_of(v, i));
   cJSON *nodes = cJSON_AddArrayToObject(root, "nodes");
@@ -102,6 +104,7 @@ static char *metrics_page(const struct router *r, const struct router_view *v) {
   expose_label(text, sizeof text, r->opt.region);
   snprintf(x.base, sizeof x.base, "region=\"%s\"", text);
   expose_gauge(&x, "router_has_primary", primary_is_up(v), "1 if the router can reach a primary.");
+  expose_gauge(&x, "router_primary_overloaded", primary_is_overloaded(v), "1 while policies may weaken reads.");
   for (size_t i = 0; i < NUMBERS; i++) {
     snprintf(text, sizeof text, "router_%s%s", numbers[i].name, numbers[i].counter ? "_total" : "");
     (numbers[i].counter ? expose_counter : expose_gauge)(&x, text, number_of(v, i), numbers[i].help);

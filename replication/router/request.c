@@ -2,9 +2,10 @@
 #include <stdio.h>
 
 #include "replication/router/client.h"
+#include "replication/server/resp/client/call.h"
 #include "replication/server/resp/command_catalog.h"
 
-#define POLICIES_MS 1000u
+#define POLICIES_RETRY_MS 1000u
 
 /* The commands that change the state of a connection. All others are classified by their flags. */
 static const struct rule {
@@ -41,11 +42,12 @@ static const struct rule {
     {"dw.token", "", TO_PINNED, NO_EFFECT}, /* with any argument */
     {"dw.feed", NULL, TO_PINNED, NO_EFFECT},
     {"dw.backup", NULL, TO_PINNED, NO_EFFECT},
+    {"dw.link", "pull", TO_PINNED, NO_EFFECT},
 };
 #define RULES (sizeof rules / sizeof *rules)
 
 struct traits {
-  bool known, has_rule, blocks, needs_primary, publishes, own_token, scripting;
+  bool known, has_rule, blocks, needs_primary, own_token, scripting;
 };
 
 static const struct traits *traits_of(const struct cmd_spec *spec) {
@@ -59,7 +61,6 @@ static const struct traits *traits_of(const struct cmd_spec *spec) {
   /* Cursors and cached scripts exist on one node only. */
   t->needs_primary = t->blocks || strstr(spec->args, "cursor") || strncmp(spec->args, "sha1", 4) == 0;
   t->scripting = strcmp(spec->group, "scripting") == 0;
-  t->publishes = spec->rights & ON_CHANNEL;
   t->own_token = strncmp(spec->args, "token", 5) == 0;
   return t;
 }
@@ -70,11 +71,12 @@ static const struct rule *rule_of(const struct cmd *cmd) {
   return NULL;
 }
 
-static bool is_administrative(const struct cmd *cmd, const struct cmd_spec *spec) {
+/* For a command that does not declare itself as a read or a write of keys. */
+static bool may_change(const struct cmd *cmd, const struct cmd_spec *spec) {
   unsigned rights = spec->rights;
   for (size_t i = 0; spec->subs && cmd->argc > 1 && i < spec->subs->count; i++)
     if (cmd_is(cmd, 1, spec->subs->at[i].name)) rights = spec->subs->at[i].rights;
-  return rights & (PERM_ADMIN | ADMIN_WRITE | ADMIN_WRITE_WITH_ARGS);
+  return rights & (PERM_ADMIN | PERM_WRITE | ADMIN_WRITE | ADMIN_WRITE_WITH_ARGS);
 }
 
 /* The router decides how long a follower may wait, so WAIT is accepted and ignored. */
@@ -118,23 +120,35 @@ static void classify_by_flags(struct client *c, const struct cmd *cmd, const str
     q->attempts.changes = true;
     q->wrap = c->router->opt.tokens && !t->own_token;
     q->attempts.has_token = q->wrap || t->own_token;
+    const struct cmd_spec *inner = cmd_is(cmd, 0, "dw.once") ? resp_find(cmd->argv[2], cmd->argl[2]) : NULL;
+    if (inner) q->blocks = traits_of(inner)->blocks;
   } else if (spec->flags & CMD_READ) {
     q->reads = true;
-    q->level = read_policies_level(&c->policies, cmd, spec, c->has_level ? &c->level : NULL);
+    if (!c->has_level)
+      q->level = read_policies_level(&c->policies, cmd, spec, primary_is_overloaded(&c->router->v), &q->weakened);
     if (!t->needs_primary && !c->parsed.watching) q->route = TO_READER;
   } else {
-    q->attempts.changes = t->publishes || is_administrative(cmd, spec);
+    q->attempts.changes = may_change(cmd, spec);
+  }
+}
+
+static void note_text(const struct client *c, const struct cmd *cmd, size_t i, struct request *q) {
+  q->text_at = (uint32_t)(cmd->argv[i] - (c->wire.in.data + c->tail_at));
+  q->text_n = (uint32_t)cmd->argl[i];
+}
+
+static void classify_hello(const struct client *c, const struct cmd *cmd, struct request *q) {
+  for (size_t i = 2; i + 1 < cmd->argc; i += cmd_is(cmd, i, "auth") ? 3 : 2) {
+    if (cmd_is(cmd, i, "auth")) q->effect = SETS_LOGIN;
+    if (cmd_is(cmd, i, "setname")) note_text(c, cmd, i + 1, q);
   }
 }
 
 static void classify_script(struct client *c, const struct cmd *cmd, struct request *q) {
   const bool loads = cmd->argc == 3 && cmd_is(cmd, 0, "script") && cmd_is(cmd, 1, "load");
-  const size_t text = loads ? 2 : 1;
   c->uses_scripts = true;
   q->flushes_scripts = cmd_is(cmd, 0, "script") && cmd_is(cmd, 1, "flush");
-  if (!loads && !cmd_is(cmd, 0, "eval")) return;
-  q->script_at = (uint32_t)(cmd->argv[text] - (c->wire.in.data + c->tail_at));
-  q->script_n = (uint32_t)cmd->argl[text];
+  if (loads || cmd_is(cmd, 0, "eval")) note_text(c, cmd, loads ? 2 : 1, q);
 }
 
 void request_classify(struct client *c, const struct cmd *cmd, struct request *q) {
@@ -165,8 +179,7 @@ void request_classify(struct client *c, const struct cmd *cmd, struct request *q
   q->reads |= q->effect == OPENS_MULTI; /* the level cannot be set inside a transaction */
   if (q->effect == SETS_READ_LEVEL) q->valid = parse_read_level(cmd, &q->level);
   if (q->valid && cmd_is(cmd, 1, "default")) q->effect = CLEARS_READ_LEVEL;
-  for (size_t i = 2; q->effect == SETS_PROTOCOL && i < cmd->argc; i++)
-    if (cmd_is(cmd, i, "auth")) q->effect = SETS_LOGIN;
+  if (q->effect == SETS_PROTOCOL) classify_hello(c, cmd, q);
   c->parsed.barrier = q->route == TO_ROUTER || q->route == TO_PINNED || q->effect < SETUP_SLOTS || q->effect == RESETS;
 }
 
@@ -178,6 +191,12 @@ static void remember_setting(struct client *c, enum effect slot, const void *byt
   c->setup[slot].len = 0;
   remember(c, &c->setup[slot], bytes, n);
   forward_close_links(c, c->node);
+}
+
+static void remember_name(struct client *c, const uint8_t *name, size_t n) {
+  c->setup[SETS_NAME].len = 0;
+  if (resp_command_append(&c->setup[SETS_NAME], 3, (const void *[]){"CLIENT", "SETNAME", name}, (size_t[]){6, 7, n}))
+    c->wire.out_of_memory = true;
 }
 
 static void end_transaction(struct client *c) {
@@ -196,6 +215,7 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
     if (type == '%' || type == '*') { /* the reply to HELLO, which may also have been the login */
       c->resp3 = type == '%';
       remember_setting(c, SETS_PROTOCOL, c->resp3 ? "HELLO 3\r\n" : "HELLO 2\r\n", 9);
+      if (q->text_n) remember_name(c, bytes + q->text_at, q->text_n);
     }
   } else if (q->effect == RESETS && ok) {
     for (size_t i = 0; i < SETUP_SLOTS; i++) buf_free(&c->setup[i]);
@@ -224,13 +244,14 @@ void request_finish(struct client *c, const void *reply, size_t n, bool from_nod
   const struct request *q = request_at(c, c->head);
   const uint8_t *text = reply;
   if (q->effect == LOADS_POLICIES) {
-    read_policies_load(&c->policies, reply, n);
-    c->policies_until_ms = c->router->v.now_ms + POLICIES_MS;
+    const bool loaded = read_policies_load(&c->policies, reply, n);
+    c->policies_until_ms = loaded ? UINT64_MAX : c->router->v.now_ms + POLICIES_RETRY_MS;
+    if (!from_node) c->policies_version = c->router->policies.version; /* the read must not wait a second time */
   } else {
     wire_put(&c->wire, reply, n);
   }
-  if (q->script_n && text[0] != '-')
-    known_scripts_add(&c->router->scripts, c->wire.in.data + c->head_at + q->script_at, q->script_n);
+  if (q->text_n && q->effect >= SETUP_SLOTS && text[0] != '-')
+    known_scripts_add(&c->router->scripts, c->wire.in.data + c->head_at + q->text_at, q->text_n);
   if (q->flushes_scripts && text[0] != '-') known_scripts_clear(&c->router->scripts);
   if (q->effect != NO_EFFECT) apply_effect(c, q, n == 5 && text[0] == '*' && text[1] == '-' ? '_' : text[0]);
   /* The commands that were pipelined after one of these would run as another user, in another database, or outside

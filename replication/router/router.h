@@ -26,7 +26,7 @@ struct router_options {
 struct node_facts {
   char address[ADDRESS_BYTES]; /* "": the slot is free */
   char region[DW_REGION_BYTES];
-  bool up, is_primary, delayed;
+  bool up, is_primary, delayed, overloaded;
   uint64_t epoch, applied_lsn;
   uint64_t reads, failures;
 };
@@ -50,7 +50,7 @@ struct router_view {
   int primary; /* the node with the highest epoch that claimed the role, or NO_NODE */
   struct session_mark mark;
   uint64_t now_ms, clients, memory_bytes;
-  uint64_t reads, writes, retries, timeouts, in_doubt, primary_changes, memory_closes;
+  uint64_t reads, weakened_reads, writes, retries, timeouts, in_doubt, primary_changes, memory_closes;
 };
 
 struct client;
@@ -61,6 +61,12 @@ struct router {
   struct router_view v;
   struct probe probes[ROUTER_NODES];
   struct known_scripts scripts;
+  struct {
+    uint64_t version; /* increases when clients must load their policies again */
+    uint64_t lsn;     /* a follower that has applied this LSN knows the current policies */
+    uint64_t changes; /* the primary's counter at its last probe */
+    bool just_changed;
+  } policies;
   char cluster_id[33];
   uint64_t now_us, next_tick_ms, next_trim_ms, random;
   LIST_HEAD(, client) clients;
@@ -78,6 +84,10 @@ void members_tick(struct router *);
 void members_stop(struct router *);
 static inline bool primary_is_up(const struct router_view *v) {
   return v->primary != NO_NODE && v->nodes[v->primary].up && v->nodes[v->primary].is_primary;
+}
+
+static inline bool primary_is_overloaded(const struct router_view *v) {
+  return primary_is_up(v) && v->nodes[v->primary].overloaded;
 }
 
 /* client.c */

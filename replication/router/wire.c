@@ -7,6 +7,7 @@
 #include "replication/util/address.h"
 
 #define KEPT_BYTES 32768u
+#define LARGE_READ_BYTES 65536u
 
 static void fail(struct wire *w, const char *why) {
   if (!w->error[0]) snprintf(w->error, sizeof w->error, "%s", why);
@@ -17,6 +18,7 @@ static void on_input(void *arg, const void *data, size_t n) {
   if (w->error[0]) return;
   if (w->tls ? tls_input(w->tls, data, n, &w->in, &w->encrypted) : buf_append(&w->in, data, n))
     fail(w, dw_last_error());
+  if (n >= LARGE_READ_BYTES) conn_read(w->conn, false); /* libuv would read megabytes before the owner has a turn */
   w->changed(w->owner);
 }
 
@@ -58,6 +60,10 @@ void wire_accept(struct wire *w, struct tp_conn *conn, const char *peer, struct 
   w->connected = true;
   conn_attach(conn, &events, w);
   if (tls && tls_new(tls, TLS_FROM_CLIENT, peer, NULL, &w->tls)) fail(w, dw_last_error());
+}
+
+void wire_read(struct wire *w, bool on) {
+  if (w->connected) conn_read(w->conn, on);
 }
 
 void wire_put(struct wire *w, const void *data, size_t n) {

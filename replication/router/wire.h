@@ -21,6 +21,8 @@ struct wire {
 /* Set `changed` and `owner` in a zeroed or closed wire first. A NULL context means no TLS. Failures set `error`. */
 void wire_dial(struct wire *, struct transport *, const char *address, struct tls_context *);
 void wire_accept(struct wire *, struct tp_conn *, const char *peer, struct tls_context *);
+/* Turns reading on or off. The wire turns it off itself after a large read, so call this after each `changed`. */
+void wire_read(struct wire *, bool on);
 void wire_put(struct wire *, const void *, size_t n);
 /* Appends a command whose words are separated by single spaces. The text must be shorter than 128 bytes. */
 void wire_command(struct wire *, const char *fmt, ...) __attribute__((format(printf, 2, 3)));

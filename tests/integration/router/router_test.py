@@ -1,102 +1,13 @@
 """Tests dabbawal-router with real daemons. Usage: router_test.py SOURCE_DIR BUILD_DIR [TEST...]"""
 
-import json
 import os
 import shutil
 import signal
-import socket
 import sys
 import threading
-import urllib.request
+import time
 
-import redis
-
-sys.path.insert(0, f"{os.path.dirname(os.path.abspath(__file__))}/../security")
-from cluster import HOST, PASSWORD, PATIENCE_S, Node, await_, free_ports, run, run_tests
-from processes import http_ok
-
-
-class Router:
-    def __init__(self, processes, seed, *flags):
-        self.resp, self.http = free_ports(2)
-        self.process = processes.run("router", "dabbawal-router", f"--nodes={HOST}:{seed.resp}", f"--resp={self.resp}",
-                                     f"--http={self.http}", *flags)
-
-    def ready(self, followers=0):
-        await_("the router to find the primary", lambda: http_ok(self.http, "/readyz"))
-        await_("the router to find the followers", lambda: len(self.followers()) >= followers)
-        return self
-
-    def page(self, path):
-        with urllib.request.urlopen(f"http://{HOST}:{self.http}{path}", timeout=PATIENCE_S) as answer:
-            return answer.read().decode()
-
-    def status(self):
-        return json.loads(self.page("/status"))
-
-    def followers(self):
-        status = self.status()
-        return [n for n in status["nodes"] if n["role"] == "follower" and n["epoch"] == status["epoch"]]
-
-    def node(self, node):
-        return next(n for n in self.status()["nodes"] if n["address"].endswith(f":{node.resp}"))
-
-    def await_primary(self, node):
-        await_("the router to find the new primary", lambda: self.status()["primary"] == f"{HOST}:{node.resp}")
-
-    def client(self, **options):
-        return redis.Redis(HOST, self.resp, socket_timeout=PATIENCE_S, **options)
-
-    def stop(self):
-        self.process.terminate()
-        assert self.process.wait(PATIENCE_S) == 0
-
-
-class Raw:
-    """A connection that shows the exact replies, and never reconnects."""
-
-    def __init__(self, router):
-        self.socket = socket.create_connection((HOST, router.resp), PATIENCE_S)
-        self.file = self.socket.makefile("rb")
-
-    def send(self, *commands):
-        self.socket.sendall("".join(f"{c}\r\n" for c in commands).encode())
-        return self
-
-    def expect(self, *starts):
-        for start in starts:
-            line = self.file.readline().decode()
-            assert line.startswith(start), (line, start)
-        return self
-
-    def skip_to(self, start):
-        while not (line := self.file.readline().decode()).startswith(start):
-            assert line, f"the connection ended before {start}"
-        return self
-
-    def expect_end(self):
-        assert self.file.read() == b""
-
-
-def start_cluster(processes, count, *flags, regions=None):
-    nodes = [Node(processes, "n0")]
-    nodes += [Node(processes, f"n{i}", nodes[0]) for i in range(1, count)]
-    for i, node in enumerate(nodes):
-        peers = ",".join(f"{HOST}:{other.listen}" for other in nodes if other is not node)
-        node.start("--peer-timeout=60s", *flags, *([f"--peers={peers}"] if peers else []),
-                   *([f"--region={regions[i]}"] if regions else []))
-    await_("the followers to connect", lambda: nodes[0].redis("INFO", "replication").count("state=online") == count - 1)
-    return nodes
-
-
-def switch_over(old, new):
-    run("dabbawal", "switchover", f"{HOST}:{old.resp}", f"{HOST}:{new.resp}")
-
-
-def kill_and_promote(old, new, *flags):
-    old.process.kill()
-    old.process.wait()
-    await_("the promotion", lambda: new.redis("DW.PROMOTE", *flags) and "role:master" in new.redis("INFO", "replication"))
+from routed import HOST, PASSWORD, Node, Raw, Router, await_, kill_and_promote, run, run_tests, start_cluster, switch_over
 
 
 def commands_and_sessions(processes):
@@ -135,6 +46,7 @@ def commands_and_sessions(processes):
         for i, error in enumerate(("READONLY no", "INDOUBT lsn=1", "STALE x")):
             c.send(f"EVAL \"redis.call('incr','runs'); return redis.error_reply('{error}')\" 0", "GET runs")
             c.expect(f"-{error}\r", "$1", str(i + 1))
+    assert writer.execute_command("DW.LINK", "LIST") == []
     assert writer.register_script("return redis.call('incr', KEYS[1])")(["runs"]) == 4
 
     metrics = router.page("/metrics")
@@ -184,6 +96,7 @@ def failovers_are_hidden(processes):
     in_multi = Raw(router).send("SELECT 1", "MULTI", "INCR t").expect("+OK", "+OK", "+QUEUED")
     watching = Raw(router).send("WATCH w").expect("+OK")
     blocked = Raw(router).send("BLPOP jobs 0")
+    named = Raw(router).send("HELLO 3 SETNAME till", "DW.MODE SYNC 1 APPLIED", "DW.BULK").skip_to("*0").expect("+OK", "+OK")
     subscriber = Raw(router).send("SUBSCRIBE news").skip_to(":1")
     waiting = Raw(router).send("SET x 1", "WAIT 1 0").expect("+OK", ":")
     script = router.client().script_load("return redis.call('incr', 'scripted')")
@@ -212,6 +125,7 @@ def failovers_are_hidden(processes):
     assert router.status()["retries"] and not router.status()["in_doubt"]
     in_multi.send("INCR t", "EXEC", "GET t").expect("+QUEUED", "*2", ":1", ":2", "$1", "2")
     watching.send("MULTI", "INCR w", "EXEC", "GET w").expect("+OK", "+QUEUED", "*-1", "$-1")
+    named.send("CLIENT GETNAME", "GET none").expect("$4", "till", "_")
     scripted.send("EXEC").expect("*1", ":1")
     Raw(router).send(f"SCAN {cursor}").expect("-ERR")
     router.client().rpush("jobs", "job")
@@ -275,6 +189,72 @@ def hung_follower_and_lost_tail(processes):
     assert router.status()["acknowledged_lsn"] < lost and client.get("lost") is None
 
 
+def a_hung_primary_does_not_stop_reads(processes):
+    nodes = start_cluster(processes, 2)
+    router = Router(processes, nodes[0], "--timeout=50s").ready(1)
+    client = router.client()
+    client.set("k", 1)
+    await_("the follower to serve reads", lambda: client.get("k") and router.node(nodes[1])["reads"])
+    nodes[0].process.send_signal(signal.SIGSTOP)
+    Raw(router).send("SELECT 0", "PING", "GET k").expect("+OK", "+PONG", "$1", "1")
+    assert client.get("k") == b"1" and not router.status()["timeouts"]
+
+
+def policies_and_overload(processes):
+    primary, follower = start_cluster(processes, 2, "--mode=sync", "--acks=1", "--overload-target=1ms")
+    router = Router(processes, primary).ready(1)
+    client = router.client()
+
+    def served_by(node, reader):
+        """True if the node serves 20 reads in a row."""
+        time.sleep(0.03)  # /status is a copy that is up to 10 ms old
+        before = router.node(node)["reads"]
+        for _ in range(20):
+            reader.get("pay:1")
+        time.sleep(0.03)
+        return router.node(node)["reads"] == before + 20
+
+    await_("reads on the follower", lambda: served_by(follower, client))
+    assert client.execute_command("DW.POLICY", "SET", "PREFIX", "pay:", "read=strong", "overload-staleness=1h")
+    assert client.execute_command("DW.POLICY", "SET", "PREFIX", "log:", "priority=bulk")
+    await_("the policy to reach an open connection", lambda: served_by(primary, client))
+    own_level = router.client(single_connection_client=True)
+    own_level.execute_command("DW.READ", "EVENTUAL")
+    await_("DW.READ to override the policy", lambda: served_by(follower, own_level))
+    assert not router.status()["weakened_reads"]
+
+    def overloads(writer):
+        flood = writer.pipeline(transaction=False)
+        for _ in range(300):
+            flood.set("log:1", 1).incr("log:n")
+        replies = flood.execute(raise_on_error=False)
+        counted.extend(r for r in replies[1::2] if isinstance(r, int))
+        return "OVERLOADED retry-after-ms" in str(replies)
+
+    counted = []
+    await_("weakened reads", lambda: overloads(client) and served_by(follower, client) and router.status()["primary_overloaded"])
+    assert router.status()["weakened_reads"] >= 20
+    await_("strong reads again", lambda: served_by(primary, client) and not router.status()["primary_overloaded"])
+
+    # DW.BULK makes writes wait instead of being refused, also on a connection to the next primary.
+    bulk = Raw(router).send("DW.BULK").expect("+OK")
+    switch_over(primary, follower)
+    router.await_primary(follower)
+    await_("overload on the new primary", lambda: overloads(client))
+    bulk.send(*["SET log:1 1", "INCR log:bulk"] * 50).expect(*["+OK", ":"] * 50)
+    assert int(client.get("log:n")) == len(counted) == len(set(counted))
+
+
+def a_full_follower_is_passed_over(processes):
+    primary, follower = start_cluster(processes, 2)
+    follower.stop()
+    follower.start("--max-clients=1")  # the router's probe takes that place
+    router = Router(processes, primary).ready(1)
+    client = router.client()
+    client.set("k", 1)
+    await_("a read to try the follower", lambda: client.get("k") == b"1" and router.status()["retries"])
+
+
 def logins_and_tls(processes):
     run("dabbawal", "certs", "init")
     run("dabbawal", "certs", "node", "n0", HOST)
@@ -333,4 +313,5 @@ def limits(processes):
             assert option.replace("-", "\\-") in page.read(), option
 
 
-run_tests(commands_and_sessions, failovers_are_hidden, lost_replies, hung_follower_and_lost_tail, logins_and_tls, limits)
+run_tests(commands_and_sessions, failovers_are_hidden, lost_replies, hung_follower_and_lost_tail,
+          a_hung_primary_does_not_stop_reads, policies_and_overload, a_full_follower_is_passed_over, logins_and_tls, limits)

@@ -111,27 +111,31 @@ START_TEST(the_mark_follows_a_shorter_log_but_not_an_outdated_probe) {
 }
 END_TEST
 
-static struct read_level level_of(const struct read_policies *p, const char *a, const char *b,
-                                  const struct read_level *chosen) {
+static bool weakened;
+
+static struct read_level level_of(const struct read_policies *p, const char *a, const char *b, bool overloaded) {
   const struct cmd cmd = {3, (const uint8_t *[]){(const uint8_t *)"mget", (const uint8_t *)a, (const uint8_t *)b},
                           (size_t[]){4, strlen(a), strlen(b)}};
-  return read_policies_level(p, &cmd, resp_find(cmd.argv[0], 4), chosen);
+  return read_policies_level(p, &cmd, resp_find(cmd.argv[0], 4), overloaded, &weakened);
 }
 
 START_TEST(the_strictest_policy_applies) {
   static const char reply[] =
       "*15\r\n+prefix\r\n$1\r\na\r\n+eventual\r\n:0\r\n:0\r\n"
-      "+prefix\r\n$2\r\nab\r\n+bounded\r\n:70\r\n:0\r\n+prefix\r\n$1\r\np\r\n+strong\r\n:0\r\n:0\r\n";
+      "+prefix\r\n$2\r\nab\r\n+bounded\r\n:70\r\n:0\r\n+prefix\r\n$1\r\np\r\n+strong\r\n:0\r\n:900\r\n";
   struct read_policies p = {0};
-  read_policies_load(&p, (const uint8_t *)reply, sizeof reply - 1);
-  ck_assert_int_eq(level_of(&p, "a1", "a2", NULL).kind, READ_EVENTUAL);
-  ck_assert_uint_eq(level_of(&p, "a1", "ab", NULL).value, 70);
-  ck_assert_uint_eq(level_of(&p, "a1", "ab", &(struct read_level){READ_BOUNDED, 900}).value, 70);
-  ck_assert_int_eq(level_of(&p, "a1", "x", NULL).kind, READ_SESSION);
-  ck_assert_int_eq(level_of(&p, "ab", "x", NULL).kind, READ_STRONG);
-  ck_assert_int_eq(level_of(&p, "a1", "p", &(struct read_level){READ_EVENTUAL, 0}).kind, READ_STRONG);
-  read_policies_load(&p, (const uint8_t *)"-NOPERM\r\n", 9);
-  ck_assert_int_eq(level_of(&p, "a1", "a2", NULL).kind, READ_STRONG);
+  ck_assert(read_policies_load(&p, (const uint8_t *)reply, sizeof reply - 1));
+  ck_assert_int_eq(level_of(&p, "a1", "a2", false).kind, READ_EVENTUAL);
+  ck_assert_uint_eq(level_of(&p, "a1", "ab", false).value, 70);
+  ck_assert_int_eq(level_of(&p, "a1", "x", false).kind, READ_SESSION);
+  ck_assert_int_eq(level_of(&p, "ab", "x", false).kind, READ_STRONG);
+  ck_assert(level_of(&p, "a1", "p", false).kind == READ_STRONG && !weakened);
+  ck_assert(level_of(&p, "a1", "p", true).value == 900 && weakened);
+  ck_assert(level_of(&p, "ab", "p", true).value == 70 && weakened);
+  ck_assert(level_of(&p, "ab", "a1", true).value == 70 && !weakened);
+  ck_assert(level_of(&p, "x", "p", true).kind == READ_STRONG && !weakened);
+  ck_assert(!read_policies_load(&p, (const uint8_t *)"-NOPERM\r\n", 9));
+  ck_assert_int_eq(level_of(&p, "a1", "a2", true).kind, READ_STRONG);
   read_policies_free(&p);
 }
 END_TEST
