@@ -85,7 +85,7 @@ static const struct {
 } known_features[] = {
     {BLOCK_FEATURE_MEMBERSHIP, "membership"},       {BLOCK_FEATURE_COLLECTIONS, "collections"},
     {BLOCK_FEATURE_MULTI_PRIMARY, "multi-primary"}, {BLOCK_FEATURE_POLICIES, "policies"},
-    {BLOCK_FEATURE_ENCRYPTION, "encryption"},
+    {BLOCK_FEATURE_ENCRYPTION, "encryption"},       {BLOCK_FEATURE_RESIDENCY, "residency"},
 };
 #define KNOWN_FEATURES (sizeof known_features / sizeof *known_features)
 

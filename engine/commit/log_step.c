@@ -307,6 +307,17 @@ static int append(dw_engine *e, struct run *runs, struct wal_block **blocks, siz
   return rc;
 }
 
+/* Residency rules in the blocks take effect before any later write is logged. */
+static int append_and_obey(dw_engine *e, struct run *runs, struct wal_block **blocks, size_t n, uint64_t epoch,
+                           dw_lsn commit) {
+  struct found_rules rules = {0};
+  int rc = residency_find_in(blocks, n, &rules);
+  if (rc == DW_OK) rc = append(e, runs, blocks, n, epoch, commit);
+  if (rc == DW_OK) residency_swap(e, &rules);
+  buf_free(&rules.record);
+  return rc;
+}
+
 #define RUNS_MAX 64
 #define WOKEN_RUNS_MAX 64 /* further runs that woken writes and policies may add */
 #define SHIP_BYTES 65536u /* more is sent by the loop while we sync */
@@ -380,7 +391,7 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   while (built < n && (rc = run_block(e, &runs[built], wall)) == DW_OK) blocks[built] = runs[built].block, built++;
   if (rc == DW_OK && deletes_only) rc = reserve_admit(e, blocks, n);
   disk_begin_at(e, DISK_APPEND, start);
-  if (rc == DW_OK && n) rc = append(e, runs, blocks, n, epoch, commit);
+  if (rc == DW_OK && n) rc = append_and_obey(e, runs, blocks, n, epoch, commit);
   disk_end(e, DISK_APPEND);
   if (rc == DW_NO_SPACE) {
     (void)disk_space_refused(e, rc, true);

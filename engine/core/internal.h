@@ -66,6 +66,7 @@
 #include "engine/maintenance/archive_hooks.h"
 #include "engine/membership/membership_state.h"
 #include "engine/policy/policies.h"
+#include "engine/residency/residency.h"
 #include "engine/role/epochs.h"
 #include "engine/store/readers.h"
 #include "engine/store/write_pacing.h"
@@ -222,6 +223,7 @@ struct dw_engine {
   struct membership_state membership; /* only engine/membership/ changes it */
   struct encryption encryption;
   struct policies policies;
+  struct residency residency;
   struct admission admission; /* mu */
   _Atomic enum write_priority client_priority; /* engine_client_priority */
   struct trouble trouble;

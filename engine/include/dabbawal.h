@@ -111,6 +111,7 @@ enum {
   DW_BAD_KEY = 35,         /* encryption at rest: the master key or the key ring is wrong or missing; the data is intact */
   DW_WRONG_TYPE = 32,       /* the key holds another type than the call needs, such as a hash for dw_get; nothing was done */
   DW_NOT_HOME = 33,        /* only another cluster, which the message names, may write this key; nothing was done */
+  DW_RESIDENCY = 36,       /* a residency rule forbids it; nothing was done or sent */
   DW_OVERLOADED = 34       /* admission control refused the write; nothing was done. The message begins with
                               "retry-after-ms=N". It occurs only if the operator has turned admission control on */
 };

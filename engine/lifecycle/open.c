@@ -281,6 +281,7 @@ static int engine_replay(dw_engine *e, const struct wal_recovery *rec) {
                            UINT64_MAX, &log_key);
   encryption_use_log_key(e, log_key);
   if (rc == DW_OK) rc = membership_open(e, rec->block_flags & BLOCK_FEATURE_MEMBERSHIP);
+  if (rc == DW_OK) rc = residency_open(e, rec->block_flags & BLOCK_FEATURE_RESIDENCY);
   if (rc == DW_OK) rc = role_decide(e, rec);
   if (rc) return rc;
   role_forget_lack(e, &rec->end);
@@ -407,6 +408,7 @@ static int init_state(dw_engine *e) {
   pthread_cond_init(&e->moved_cond, NULL);
   atomic_init(&e->fresh_as_of, UINT64_MAX);
   policies_init(&e->policies);
+  residency_init(&e->residency);
   role_init(e);
   pipeline_init(e);
   int rc = cluster_time_create(e);
@@ -432,6 +434,7 @@ static void free_engine(dw_engine *e) {
   known_destroy(e);
   membership_free(e);
   policies_free(&e->policies);
+  residency_free(&e->residency);
   free(e->key_count);
   free(e->scrub);
   free(e->space);

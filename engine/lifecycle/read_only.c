@@ -113,6 +113,7 @@ static int show(dw_engine *e, const struct wal_overlay *log) {
   }
   /* The data must stay readable in any case, and nothing depends on the members here. */
   (void)membership_open(e, false);
+  (void)residency_open(e, false);
   return DW_OK;
 }
 

@@ -4,12 +4,13 @@
 #include <string.h>
 
 #include "wal/base/status.h"
+#include "wal/format.h"
 
 #define LAYOUT 1u
 #define HEAD_BYTES 56u
 #define ENTRY_BYTES 34u /* without the five strings */
 
-enum { WAS_MEMBER = 1, WAS_VOTER = 2, PRIORITY_SET = 4, ALL_FLAGS = 7 };
+enum { WAS_MEMBER = 1, WAS_VOTER = 2, PRIORITY_SET = 4, REGION_CONFIRMED = 8, ALL_FLAGS = 15 };
 
 static uint8_t *put_text(uint8_t *p, const char *text) {
   const size_t n = strlen(text);
@@ -24,7 +25,7 @@ static uint8_t *put_entry(uint8_t *p, const struct member_entry *m) {
   put_u32(p + 24, m->priority);
   p[28] = m->state;
   p[29] = (uint8_t)((m->was_member ? WAS_MEMBER : 0) | (m->was_voter ? WAS_VOTER : 0) |
-                    (m->priority_set ? PRIORITY_SET : 0));
+                    (m->priority_set ? PRIORITY_SET : 0) | (m->region_confirmed ? REGION_CONFIRMED : 0));
   put_u32(p + 30, m->max_lag_ms);
   p = put_text(put_text(put_text(p + ENTRY_BYTES, m->name), m->address), m->client);
   return put_text(put_text(p, m->region), m->old_region);
@@ -75,6 +76,7 @@ static bool get_entry(struct input *in, struct member_entry *m) {
   m->was_member = p[29] & WAS_MEMBER;
   m->was_voter = p[29] & WAS_VOTER;
   m->priority_set = p[29] & PRIORITY_SET;
+  m->region_confirmed = p[29] & REGION_CONFIRMED;
   m->max_lag_ms = get_u32(p + 30);
   in->at += ENTRY_BYTES;
   if (m->state < DW_MEMBER_LEARNER || m->state > DW_MEMBER_REMOVED || p[29] > ALL_FLAGS) return false;
@@ -139,6 +141,12 @@ const struct member_entry *member_record_by_id(const struct member_record *r, ui
   for (uint32_t i = 0; r && node_id && i < r->count; i++)
     if (r->entry[i].node_id == node_id && r->entry[i].state != DW_MEMBER_REMOVED) return &r->entry[i];
   return NULL;
+}
+
+uint32_t member_record_features(const struct member_record *r) {
+  for (uint32_t i = 0; i < r->count; i++)
+    if (r->entry[i].region_confirmed) return BLOCK_FEATURE_MEMBERSHIP | BLOCK_FEATURE_RESIDENCY;
+  return BLOCK_FEATURE_MEMBERSHIP;
 }
 
 uint32_t member_record_count(const struct member_record *r, dw_member_state state) {

@@ -21,6 +21,7 @@ struct member_entry {
   uint8_t state;              /* a dw_member_state */
   bool was_member, was_voter; /* in the previous version */
   bool priority_set;          /* an operator set `priority`, so it overrides the node's own option */
+  bool region_confirmed;      /* an operator has confirmed `region`, so it counts for residency rules */
   uint32_t priority;
   uint32_t max_lag_ms; /* 0: it has no limit of its own */
   char name[DW_NAME_BYTES], address[DW_ADDRESS_BYTES], client[DW_ADDRESS_BYTES], region[DW_REGION_BYTES];
@@ -64,6 +65,8 @@ const struct member_entry *member_record_find(const struct member_record *, uint
 /* Returns the current member with this node id, or NULL. The record may be NULL. */
 const struct member_entry *member_record_by_id(const struct member_record *, uint64_t node_id);
 uint32_t member_record_count(const struct member_record *, dw_member_state);
+/* Returns the BLOCK_FEATURE_* flags that a node must support to read the record. */
+uint32_t member_record_features(const struct member_record *);
 static inline uint32_t member_record_region_timeout_ms(const struct member_record *r) {
   return r->region_timeout_ms ? r->region_timeout_ms : REGION_TIMEOUT_MS;
 }

@@ -61,7 +61,7 @@ int engine_membership_write(dw_engine *e, const struct member_record *record, ui
   if (rc == DW_OK) rc = policies_check_membership(e, record);
   if (rc == DW_OK)
     rc = batch_put_in(&batch, NS_MEMBERS, MEMBERSHIP_RECORD_KEY, strlen(MEMBERSHIP_RECORD_KEY), value.data, value.len);
-  if (rc == DW_OK) rc = features_require(e, &batch, BLOCK_FEATURE_MEMBERSHIP);
+  if (rc == DW_OK) rc = features_require(e, &batch, member_record_features(record));
   if (rc == DW_OK) rc = dw_write_try(e, &options, &batch, answered, e);
   if (rc && begun) end_write(e, rc, 0);
   buf_free(&batch.body);

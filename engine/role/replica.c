@@ -116,7 +116,11 @@ int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
   if (rc == DW_OK && flags & BLOCK_FEATURE_ENCRYPTION) rc = encryption_find_in(e, blocks, n, &log_key);
   if (rc == DW_OK) rc = reserve_epochs(e, blocks, n);
   if (rc == DW_OK) rc = membership_find_in(&e->node.cluster_id, blocks, n, &members);
+  struct found_rules rules = {0};
+  if (rc == DW_OK) rc = residency_find_in(blocks, n, &rules);
   if (rc == DW_OK) rc = append_blocks(e, blocks, n, &members);
+  if (rc == DW_OK) residency_swap(e, &rules);
+  buf_free(&rules.record);
   if (rc == DW_OK && log_key) encryption_use_log_key(e, log_key);
   free(members.record);
   return rc;
@@ -205,6 +209,8 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
   uint64_t log_key = 0;
   if (rc == DW_OK && e->encryption.ring)
     rc = encryption_find(e, e->store->store, e->wal, &e->applied, pos->lsn, &log_key);
+  struct found_rules rules = {0};
+  if (rc == DW_OK && e->residency.changes) rc = residency_find(e->store->store, e->wal, &e->applied, pos->lsn, &rules);
   if (rc == DW_OK) rc = parting_keep(e, p, NULL);
   if (rc == DW_OK) {
     wal_cursor_close(e->apply_cursor);
@@ -223,6 +229,7 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
     e->parting.parted = false;
     commit_log_truncated(e, pos->lsn);
     if (cuts_members) membership_swap(e, &members);
+    residency_swap(e, &rules);
     encryption_use_log_key(e, log_key);
     e->known_commit = e->gate.commit; /* what was heard was about the dropped tail */
     e->tenure.epoch = pos->epoch;
@@ -235,6 +242,7 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
   apply_role_release(e);
   pthread_mutex_unlock(&e->mu);
   free(members.record);
+  buf_free(&rules.record);
   return rc ? replica_failed(e, rc) : DW_OK;
 }
 
@@ -316,6 +324,7 @@ struct install {
   uint64_t carried; /* bytes that the log holds beyond the store's boundary */
   struct epoch_list epochs;
   struct logged_record members;
+  struct found_rules rules;
   uint64_t log_key;
   uint64_t time; /* no block that the store has is later */
   bool named;    /* NODE may name it */
@@ -326,6 +335,7 @@ static void install_free(struct install *in) {
   if (in->wal) (void)wal_close(in->wal);
   free(in->epochs.records);
   free(in->members.record);
+  buf_free(&in->rules.record);
   free(in->staged);
   free(in->store_dir);
   free(in->wal_dir);
@@ -383,6 +393,7 @@ static int install_build(dw_engine *e, struct install *in, const struct wal_pos 
   if (rc == DW_OK) rc = parting_carry(e, pos, in->wal, &in->carried, &lacks);
   if (rc == DW_OK) rc = epochs_read(in->wal, pos, &in->epochs);
   if (rc == DW_OK) rc = membership_find(&in->node.cluster_id, store, in->wal, pos, UINT64_MAX, &in->members);
+  if (rc == DW_OK) rc = residency_find(store, in->wal, pos, UINT64_MAX, &in->rules);
   if (rc == DW_OK) rc = encryption_find(e, store, in->wal, pos, UINT64_MAX, &in->log_key);
   in->node.lacks_lsn = lacks.lsn;
   in->node.lacks_epoch = lacks.epoch;
@@ -445,6 +456,7 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
   in->epochs = old_epochs;
   e->node = in->node;
   membership_swap(e, &in->members);
+  residency_swap(e, &in->rules);
   encryption_use_log_key(e, in->log_key);
   e->applied = *pos;
   e->stored_time = in->time;

@@ -36,6 +36,7 @@ enum {
   DW_BAD_KEY = 35,
   DW_WRONG_TYPE = 32,
   DW_NOT_HOME = 33,
+  DW_RESIDENCY = 36,
   DW_OVERLOADED = 34
 };
 #endif

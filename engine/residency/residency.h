@@ -1,0 +1,67 @@
+/* The residency rules that are in effect on a node.
+ *
+ * Like the membership record, the rules take effect when they are appended to the log. A delayed follower can pass on
+ * log that it has not applied, so it must already obey the rules in that log. The rules are kept in memory. Any thread
+ * may call these functions, also with the engine's mutex, and only those that say so use the disk. */
+#ifndef DW_ENGINE_RESIDENCY_RESIDENCY_H
+#define DW_ENGINE_RESIDENCY_RESIDENCY_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "engine/residency/residency_rules.h"
+
+struct store;
+struct wal;
+struct wal_block;
+struct wal_pos;
+
+struct residency {
+  pthread_mutex_t mu; /* guards `record`; no other lock is taken under it */
+  struct buf record;
+  atomic_uint rules;             /* the entries of `record` that are rules */
+  atomic_uint_fast64_t changes;  /* increases whenever `record` is replaced */
+  atomic_uint_fast64_t refusals; /* how often this node has refused to send data */
+};
+
+struct residency *engine_residency(dw_engine *);
+/* Without rules, this is all that a sender pays. */
+static inline bool residency_in_use(const struct residency *r) {
+  return atomic_load_explicit(&r->rules, memory_order_acquire) != 0;
+}
+
+/* These three return DW_OK or DW_RESIDENCY, and count a refusal. residency_check_change does not count it. */
+int residency_check(dw_engine *, const struct recipient *);
+int residency_check_archive(dw_engine *, dw_bytes url);
+/* `theirs` is a valid record. See residency_decide_forwarding. */
+int residency_check_forwarding(dw_engine *, dw_bytes theirs, const char *cluster, dw_bytes prefix);
+int residency_check_change(dw_engine *, const struct recipient *);
+
+/* Appends the record to `out`, without the archives if `only_rules`. Errors: DW_NO_MEMORY. */
+int residency_copy(dw_engine *, bool only_rules, struct buf *out);
+
+/* Changes the record on a primary, and waits for the commit. It does not check the existing copies. Errors: those of
+ * residency_record_change and dw_residency_set. */
+int residency_write(dw_engine *, const dw_write_options *, const struct residency_entry *, bool remove);
+
+/* ---- for the engine itself --------------------------------------------------------------------------- */
+
+void residency_init(struct residency *);
+void residency_free(struct residency *);
+
+/* A record that is about to take effect. It starts as all zero, and the caller frees `record`. */
+struct found_rules {
+  bool found;
+  struct buf record;
+};
+/* Finds the newest record in these blocks. Errors: DW_CORRUPT, DW_NO_MEMORY, DW_BAD_KEY. */
+int residency_find_in(struct wal_block *const *, size_t n, struct found_rules *);
+/* Finds the newest record in a store, and in the log from `from` up to LSN `upto`. `wal` may be NULL. If there is none,
+ * it finds the empty record. Reads the disk. */
+int residency_find(struct store *, struct wal *, const struct wal_pos *from, dw_lsn upto, struct found_rules *);
+/* Puts the record into effect if one was found, and leaves the previous one in its place. */
+void residency_swap(dw_engine *, struct found_rules *);
+/* Loads the rules at open. `in_log` says whether the unapplied log may contain some. Reads the disk. */
+int residency_open(dw_engine *, bool in_log);
+
+#endif
