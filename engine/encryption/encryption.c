@@ -191,14 +191,13 @@ static int write_record(dw_engine *e, dw_mode mode) {
  * upgrade, and the ring has its key. */
 int encryption_start(dw_engine *e) {
   struct key_ring *ring = e->encryption.ring;
-  if (!ring || atomic_load(&e->encryption.log_key)) return DW_OK;
+  if (!ring || !is_primary(e) || atomic_load(&e->encryption.log_key)) return DW_OK;
   pthread_mutex_lock(&e->mu);
   const bool is_new = e->gate.written <= (key_ring_current(ring) ? 1u : 0u);
   pthread_mutex_unlock(&e->mu);
-  if (!is_new || !is_primary(e)) {
+  if (!is_new) {
     engine_log(e, DW_LOG_WARN,
-               "this node has a master key, but its log is not encrypted yet. If the cluster is not "
-               "encrypted, run `dabbawal keys enable` on the primary");
+               "this node has a master key, but the cluster is not encrypted yet; run `dabbawal keys enable`");
     return DW_OK;
   }
   int rc = key_ring_current(ring) ? DW_OK : key_ring_generate(ring);

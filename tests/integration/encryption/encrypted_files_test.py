@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
 """Encrypted stores, archives and restores, with real daemons: encrypted_files_test.py SOURCE BUILD."""
+import contextlib
 import json
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 import unittest
@@ -16,18 +18,24 @@ from sites import Client  # noqa: E402
 MARKER = "Zq7marker"
 
 
-def files_with_marker(*roots):
-    def has_marker(path):
-        try:
-            return path.is_file() and MARKER.encode() in path.read_bytes()
-        except FileNotFoundError:
-            return False
-    return [str(p) for root in roots for p in pathlib.Path(root).rglob("*") if has_marker(p)]
+def contents(root):
+    """Files and directories may disappear while a node runs."""
+    found = {}
+    for path in (pathlib.Path(folder, name) for folder, _, names in os.walk(root) for name in names):
+        with contextlib.suppress(FileNotFoundError):
+            if path.is_file():
+                found[path] = path.read_bytes()
+    return found
+
+
+def files_with_marker(root):
+    return [str(path) for path, text in contents(root).items() if MARKER.encode() in text]
 
 
 class Node:
     def __init__(self, test, name, *options, role="primary"):
-        self.port, self.listen = free_ports(2)
+        self.port, self.listen = test.ports.setdefault(name, free_ports(2))
+        self.follow = f"--primary={HOST}:{self.listen}"
         self.address, self.dir = f"{HOST}:{self.port}", f"{test.dir}/{name}"
         self.process = test.processes.run(name, f"{BUILD}/dabbawal-{role}", "--data", self.dir, "--resp", self.address,
                                           "--listen", f"{HOST}:{self.listen}", "--segment-bytes=65536",
@@ -66,6 +74,20 @@ class Node:
             return needed == {current} and status["store_plain_bytes"] == status["store_old_key_bytes"] == 0
         await_("the store to be rewritten", done)
 
+    def await_archive(self):
+        await_("the archive", lambda: (s := self.status())["archive"]["archived_lsn"] == s["written_lsn"])
+
+    def await_state(self, state):
+        await_(f"the state {state}", lambda: self.status()["encryption_state"] == state)
+
+    def catch_up(self, primary):
+        await_("the follower", lambda: self.status()["applied_lsn"] == primary.status()["written_lsn"])
+
+    def trim(self, lsn):
+        """Writes values without the marker until the log up to `lsn` is gone."""
+        await_("the log to be trimmed",
+               lambda: self.call("SET", "filler", os.urandom(20000).hex()) and self.status()["oldest_lsn"] > lsn)
+
     def stop(self):
         self.process.terminate()
         assert self.process.wait() == 0
@@ -74,7 +96,7 @@ class Node:
 class EncryptedFiles(unittest.TestCase):
     def setUp(self):
         self.processes = self.enterContext(Processes("encrypted-files"))
-        self.dir = self.processes.dir
+        self.dir, self.ports = self.processes.dir, {}
         self.url = f"file://{self.dir}/archive"
         self.archive = (f"--archive={self.url}", "--archive-interval=100ms")
         self.key, self.other_key = f"{self.dir}/key", f"{self.dir}/other-key"
@@ -102,26 +124,171 @@ class EncryptedFiles(unittest.TestCase):
         plain.stop()
         self.assertTrue(files_with_marker(f"{plain.dir}/store-000001"))
         node = Node(self, "plain", self.with_key)
+        self.assertIn("NOT ENABLED", self.cli("status", node.address))
         expected = self.checksum(node.address)
         self.cli("keys", "enable", node.address)
         node.await_rewrite()
         self.assertEqual(files_with_marker(f"{node.dir}/store-000001"), [])
         self.assertRegex(self.cli("keys", "list", node.address), r"file wal-.* is not encrypted")
+        self.assertIn("the oldest log is not encrypted", self.cli("status", node.address))
+        listed = json.loads(self.cli("keys", "list", node.address, "--json"))
+        self.assertEqual([key["id"] for key in listed["data_keys"]], [node.status()["encryption_key"]])
+        self.assertEqual({f["name"].split("-")[0] for f in listed["files"] if f["key"] is None}, {"wal"})
         first = node.store_keys()
         self.cli("keys", "rotate", node.address, "--data")
         node.await_rewrite()
         self.assertNotEqual(node.store_keys(), first)
         self.assertEqual(self.checksum(node.dir, self.with_key), expected)
 
+    def test_no_plain_text_stays_in_spare_or_recycled_segments(self):
+        plain = Node(self, "node", "--retain-bytes=0")
+        await_("a recycled segment", lambda: plain.write("old") or plain.status()["oldest_lsn"] > 200)
+        plain.stop()
+        node = Node(self, "node", "--retain-bytes=0", self.with_key)
+        self.cli("keys", "enable", node.address)
+        node.trim(node.status()["written_lsn"])
+        node.await_state("complete")
+        self.assertEqual(files_with_marker(node.dir), [])
+
+    def test_a_cluster_is_not_encrypted_while_a_follower_lacks_the_key(self):
+        primary = Node(self, "primary")
+        follower = Node(self, "follower", primary.follow, role="follower")
+        primary.write("old", 5)
+        follower.catch_up(primary)
+        primary.stop()
+        primary = Node(self, "primary", self.with_key)
+        self.assertIn("has no master key", self.cli("keys", "enable", primary.address, fails=True))
+        self.assertFalse(os.path.exists(f"{primary.dir}/KEYS"))
+        follower.stop()
+        follower = Node(self, "follower", primary.follow, f"--key-file={self.other_key}", role="follower")
+        primary.write("new", 1)
+        follower.catch_up(primary)
+        self.cli("keys", "enable", primary.address)
+        follower.await_state("no_key")
+        self.assertIn("master key", self.cli("promote", follower.address, "--force", fails=True))
+        shutil.copy(self.key, self.other_key)
+        follower.catch_up(primary)
+        follower.await_rewrite()
+        self.assertEqual(files_with_marker(f"{follower.dir}/store-000001"), [])
+
+    def test_key_problems_change_nothing_and_the_archive_has_a_copy_of_the_ring(self):
+        node = Node(self, "node", f"--key-command=cat {self.key}", *self.archive)
+        node.write("a", 5)
+        node.await_archive()
+        process = pathlib.Path(f"/proc/{node.process.pid}")
+        self.assertRegex((process / "limits").read_text(), r"core file size +0 +0")
+        seen = [(process / name).read_bytes() for name in ("cmdline", "environ")]
+        node.stop()
+        key = pathlib.Path(self.key).read_text().strip()
+        seen += [text for path, text in contents(self.dir).items() if str(path) != self.key]
+        self.assertFalse(any(key.encode() in text or bytes.fromhex(key) in text for text in seen))
+
+        def refusal(*options, may_change=()):
+            before = contents(node.dir)
+            r = subprocess.run([f"{BUILD}/dabbawal-primary", "--data", node.dir, "--resp", node.address,
+                                "--listen", f"{HOST}:{node.listen}", *options],
+                               capture_output=True, text=True, check=False, timeout=60)
+            self.assertNotEqual(r.returncode, 0)
+            self.assertNotIn("corrupt", r.stderr.lower())
+            after = contents(node.dir)
+            changed = {p.name for p in before.keys() | after.keys() if before.get(p) != after.get(p)}
+            self.assertEqual(changed - set(may_change), set())
+            return r.stderr
+        self.assertIn("no master key was given", refusal())
+        self.assertIn("wrong master key", refusal(f"--key-file={self.other_key}"))
+        self.assertIn("it failed", refusal("--key-command=false"))
+        ring = pathlib.Path(f"{node.dir}/KEYS")
+        ring.write_bytes(ring.read_bytes()[:-1])
+        self.assertIn("keys/", refusal(self.with_key))
+        ring.unlink()
+        self.assertIn("keys/", refusal(self.with_key, may_change=["NODE"]))
+        shutil.copy(next(pathlib.Path(f"{self.dir}/archive").glob("*/keys/*")), ring)
+        self.assertTrue(Node(self, "node", self.with_key).call("GET", f"{MARKER}:a:0"))
+
+    def test_diverged_writes_stay_encrypted_and_the_log_is_repaired_without_a_key(self):
+        old = Node(self, "old", self.with_key)
+        new = Node(self, "new", old.follow, self.with_key, role="follower")
+        old.write("shared", 5)
+        new.catch_up(old)
+        new.stop()
+        self.cli("keys", "rotate", old.address, "--data")
+        old.write("lost", 2)
+        old.stop()
+        new = Node(self, "new", old.follow, self.with_key, role="follower")
+        self.cli("promote", new.address, "--force")
+        new.write("after", 5)
+        old = Node(self, "old", new.follow, self.with_key, role="follower")
+        self.cli("rejoin", old.address)
+        old.catch_up(new)
+        diverged = str(next(pathlib.Path(old.dir).glob("diverged/*.blocks")))
+        self.assertEqual(files_with_marker(self.dir), [])
+        self.assertRegex(self.cli("keys", "list", old.address), r"file diverged/.* needs")
+        self.cli("diverged", "list", old.dir)
+        self.refused("diverged", "show", diverged)
+        self.assertIn(f"{MARKER}:lost:1", self.cli("diverged", "show", diverged, self.with_key))
+        self.cli("diverged", "replay", diverged, "--to", new.address, self.with_key)
+        self.assertTrue(new.call("GET", f"{MARKER}:lost:1"))
+
+        new.write("last", 20)
+        old.catch_up(new)
+        old.stop()
+        segment = max(pathlib.Path(old.dir).glob("wal-*/*.wal"))
+        damaged = bytearray(segment.read_bytes())
+        damaged[8000] ^= 1
+        segment.write_bytes(damaged)
+        self.cli("wal", "verify", old.dir, fails=True)
+        self.cli("wal", "repair", old.dir, "--from", f"{HOST}:{new.listen}")
+        self.cli("wal", "verify", old.dir)
+        self.refused("diff", old.dir, new.address)
+        self.cli("diff", old.dir, new.address, self.with_key)
+
+    def test_a_feed_and_a_follower_read_the_encrypted_archive(self):
+        options = (self.with_key, *self.archive)
+        primary = Node(self, "primary", "--retain=1ms", *options)
+        follower = Node(self, "follower", primary.follow, "--apply-delay=1ms", *options, role="follower")
+        primary.write("first", 2)
+        follower.catch_up(primary)
+        follower.stop()
+        self.refused("hold", follower.dir, "--release")
+        self.cli("hold", follower.dir, "--release", self.with_key)
+        self.cli("keys", "rotate", primary.address, "--data")
+        primary.write("second", 2)
+        primary.trim(primary.status()["written_lsn"])
+        primary.await_archive()
+        fed = self.cli("feed", primary.address, "--from", "0", "--prefix", MARKER, "--no-follow")
+        self.assertEqual(re.findall(f"{MARKER}:(\\w+):1", fed), ["first", "second"])
+        follower = Node(self, "follower", primary.follow, *options, role="follower")
+        follower.catch_up(primary)
+        self.assertIn("from the archive", pathlib.Path(f"{self.dir}/follower.log").read_text())
+
+        shutil.rmtree(next(pathlib.Path(f"{self.dir}/archive").glob("*/keys")))
+        self.refused("restore", self.url, f"{self.dir}/restored")
+        self.cli("restore", self.url, f"{self.dir}/restored", self.with_key)
+        self.assertEqual(self.checksum(f"{self.dir}/restored", self.with_key), self.checksum(primary.address))
+        self.assertEqual(files_with_marker(self.dir), [])
+
+    def test_a_follower_joins_with_only_the_new_master_key(self):
+        primary = Node(self, "primary", self.with_key)
+        primary.write("a", 2)
+        shutil.copy(self.other_key, self.key)
+        first_master = self.cli("keys", "list", primary.address).splitlines()[1]
+        self.assertIn(first_master, self.cli("keys", "rotate", primary.address, "--data"))
+        self.assertNotIn(first_master, self.cli("keys", "rotate", primary.address, "--master"))
+        follower = Node(self, "follower", primary.follow, self.with_key, role="follower")
+        follower.await_state("no_key")
+        follower.stop()
+        shutil.copy(f"{primary.dir}/KEYS", follower.dir)
+        Node(self, "follower", primary.follow, self.with_key, role="follower").catch_up(primary)
+
     def test_a_follower_bootstraps_after_a_rotation_and_one_without_the_key_does_not(self):
         primary = Node(self, "primary", self.with_key, "--retain-bytes=0")
         self.cli("keys", "rotate", primary.address, "--data")
-        await_("the log to be trimmed", lambda: primary.write("a") or primary.status()["oldest_lsn"] > 10)
-        follow = f"--primary={HOST}:{primary.listen}"
-        keyless = Node(self, "keyless", follow, role="follower")
-        follower = Node(self, "follower", follow, self.with_key, role="follower")
-        await_("the follower", lambda: follower.status()["applied_lsn"] == primary.status()["written_lsn"])
-        self.assertEqual(follower.status()["bootstraps"], 1)
+        primary.write("a")
+        primary.trim(10)
+        keyless = Node(self, "keyless", primary.follow, role="follower")
+        follower = Node(self, "follower", primary.follow, self.with_key, role="follower")
+        follower.catch_up(primary)
+        await_("the bootstrap to be counted", lambda: follower.status()["bootstraps"])
         self.assertEqual(self.checksum(follower.address), self.checksum(primary.address))
         await_("the error", lambda: "master key" in pathlib.Path(f"{self.dir}/keyless.log").read_text())
         self.assertEqual(keyless.status()["applied_lsn"], 0)
@@ -139,7 +306,7 @@ class EncryptedFiles(unittest.TestCase):
         self.cli("keys", "rotate", node.address, "--master")
         self.cli("keys", "rotate", node.address, "--data")
         node.write("second")
-        await_("the archive", lambda: (s := node.status())["archived_lsn"] == s["written_lsn"])
+        node.await_archive()
         expected, key = self.checksum(node.address), f"--key-file={new_key}"
 
         self.cli("archive", "verify", self.url)
@@ -148,6 +315,8 @@ class EncryptedFiles(unittest.TestCase):
         self.assertRegex(listed, r"backup .* needs")
         self.assertIn(node.store_keys()[0], listed)
         self.assertNotIn("not encrypted", listed)
+        master_key = json.loads(self.cli("keys", "list", node.address, "--json"))["master_key"]
+        self.assertRegex(listed, f"ring .* needs {master_key}")
         restored = f"{self.dir}/restored"
         self.refused("restore", self.url, restored)
         self.assertFalse(os.path.exists(restored))
@@ -170,7 +339,7 @@ class EncryptedFiles(unittest.TestCase):
         node.write("first")
         self.cli("backup", self.url, "--from", node.address)
         node.write("second")
-        await_("the archive", lambda: (s := node.status())["archived_lsn"] == s["written_lsn"])
+        node.await_archive()
         self.assertTrue(files_with_marker(f"{self.dir}/archive"))
         self.assertRegex(self.cli("keys", "list", self.url), r"backup .* is not encrypted")
         self.cli("archive", "drill", self.url, "--temp", self.dir, self.with_key)
