@@ -259,6 +259,7 @@ if(TARGET dw_replication AND DW_BENCHES AND BENCH_SUPPORT AND NOT DW_SANITIZE AN
     target_link_libraries(${name} PRIVATE dw_flags dw_bench_support)
   endforeach()
   target_compile_definitions(bench_regions PRIVATE DW_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
+  target_compile_definitions(bench_links PRIVATE DW_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
   add_library(bench_slow_disk MODULE bench/preload/slow_disk.c)
   target_link_libraries(bench_slow_disk PRIVATE dw_flags)
   add_dependencies(bench_servers bench_slow_disk)
