@@ -115,7 +115,8 @@ DW_API int dw_member_add(dw_engine *, const char *address, const dw_member_optio
 DW_API int dw_member_remove(dw_engine *, const char *member, const dw_member_options *);
 
 /* Changes one setting of a member: "priority", "region", "address" or "max-lag" (a duration such as "5s"; "0"
- * removes the limit). */
+ * removes the limit). "confirmed-region" sets the region and makes it count for residency rules; it needs a release
+ * with that feature on all nodes. Both kinds of region give DW_RESIDENCY if a rule forbids the region. */
 DW_API int dw_member_set(dw_engine *, const char *member, const char *name, const char *value,
                          const dw_member_options *);
 

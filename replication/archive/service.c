@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/core/engine.h"
+#include "replication/archive/backup/backup.h"
 #include "replication/archive/log/archiver_run.h"
 #include "replication/archive/log/feed_reader.h"
 #include "replication/archive/maintenance.h"
@@ -127,9 +128,9 @@ int archive_service_start(dw_engine *e) {
   pthread_mutex_init(&s->mu, NULL);
   pthread_cond_init(&s->changed, NULL);
   int rc = s->env->ops->random(s->env, &config.draw, sizeof config.draw);
-  if (rc == DW_OK) rc = bucket_open(s->env, opt->archive, &bucket);
+  if (rc == DW_OK) rc = backup_open_bucket(e, opt->archive, &bucket);
   archiver_runner_init(&s->drive, e, bucket, &config);
-  if (rc == DW_OK) rc = bucket_open(s->env, opt->archive, &s->archive_maintenance.bucket);
+  if (rc == DW_OK) rc = backup_open_bucket(e, opt->archive, &s->archive_maintenance.bucket);
   if (rc == DW_OK) rc = start_threads(s);
   if (rc) {
     service_free(s);

@@ -15,9 +15,9 @@ struct field {
 #define POSITION NUMBER(position.lsn), NUMBER(position.epoch), NUMBER(position.history[0]), \
   NUMBER(position.history[1]), NUMBER(position.history[2]), NUMBER(position.history[3])
 
-static const struct field layouts[LINK_ALIVE + 1][16] = {
+static const struct field layouts[LINK_ALIVE + 1][20] = {
     [LINK_HELLO] = {NUMBER(version), NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(prefixes),
-                    BYTES(rules), BYTES(progress), POSITION, NUMBER(bytes_per_s)},
+                    BYTES(rules), BYTES(progress), POSITION, NUMBER(bytes_per_s), BYTES(residency)},
     [LINK_COMPARE] = {BYTES(from), BYTES(to), HASH(digest)},
     [LINK_WELCOME] = {NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(progress), POSITION},
     [LINK_REFUSAL] = {NUMBER(flags), BYTES(text)},

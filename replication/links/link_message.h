@@ -16,7 +16,7 @@
 
 enum link_message_type {
   /* From the puller */
-  LINK_HELLO = 1, /* version flags cluster name origin prefixes rules progress position bytes_per_s */
+  LINK_HELLO = 1, /* version flags cluster name origin prefixes rules progress position bytes_per_s residency */
   LINK_COMPARE,   /* from to digest: asks for the records of this range, unless they have this digest */
   LINK_STREAM,    /* asks for all commits after the position in LINK_WELCOME. It is the last request */
   /* From the source */
@@ -44,6 +44,7 @@ struct link_message {
   dw_bytes origin;        /* of the sender's own writes, until its role or epoch changes */
   dw_bytes prefixes;      /* link_prefixes.h */
   dw_bytes rules;         /* the puller's merge rules within the prefixes */
+  dw_bytes residency;     /* the puller's residency rules (engine/residency/residency_rules.h) */
   dw_bytes progress;      /* the writes that the sender has; in CHANGES it is empty unless it has changed */
   dw_position position;   /* in the source's log */
   uint64_t bytes_per_s;

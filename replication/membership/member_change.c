@@ -166,6 +166,17 @@ static int set_region(struct member_entry *m, const char *region, bool *changed)
   return set_text(m->region, sizeof m->region, region, changed);
 }
 
+static int confirm_region(struct member_entry *m, const char *region, bool *changed) {
+  const int rc = set_region(m, region, changed);
+  *changed |= !m->region_confirmed;
+  m->region_confirmed = true;
+  return rc;
+}
+
+bool member_change_sets_region(const struct member_change *c) {
+  return c->kind == MEMBER_SET && (strcmp(c->name, "region") == 0 || strcmp(c->name, "confirmed-region") == 0);
+}
+
 static int set_max_lag(struct member_entry *m, const char *value, bool *changed) {
   uint64_t ms = 0;
   if (!parse_duration_ms(value, &ms) || ms > MAX_LAG_MS)
@@ -193,10 +204,13 @@ static int set_member(struct member_record *r, const struct member_change *c, bo
   if (rc) return rc;
   if (strcmp(c->name, "priority") == 0) return set_priority(&r->entry[i], c, changed);
   if (strcmp(c->name, "region") == 0) return set_region(&r->entry[i], c->value, changed);
+  if (strcmp(c->name, "confirmed-region") == 0) return confirm_region(&r->entry[i], c->value, changed);
   if (strcmp(c->name, "address") == 0) return set_address(r, &r->entry[i], c->value, changed);
   if (strcmp(c->name, "max-lag") == 0) return set_max_lag(&r->entry[i], c->value, changed);
-  return dw_fail(DW_INVALID,
-                 "'%s' is not a setting of a member; the settings are priority, region, address and max-lag", c->name);
+  return dw_fail(
+      DW_INVALID,
+      "'%s' is not a setting of a member; the settings are priority, region, confirmed-region, address and max-lag",
+      c->name);
 }
 
 static int set_acks(struct member_record *r, const struct member_change *c, bool *changed) {

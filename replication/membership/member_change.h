@@ -25,6 +25,8 @@ void member_change_begin(struct member_record *, dw_mode mode, bool force);
  * Errors: DW_INVALID, DW_NOT_FOUND; discard the record after an error. */
 int member_change_apply(struct member_record *, const struct member_change *, bool *changed);
 
+bool member_change_sets_region(const struct member_change *); /* "region" or "confirmed-region" */
+
 /* Records which node answers at the address of a learner. Does nothing if the node is a removed one or another member
  * has its id. */
 void member_change_identify(struct member_record *, const char *address, uint64_t node_id,

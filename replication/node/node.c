@@ -151,6 +151,7 @@ static void node_pump(void *ctx) {
   }
   (void)membership_refresh(n); /* after a failure, a pending record does not commit and promotions fail */
   removal_pump(n, tick);
+  if (tick) residency_pump(n);
   if (wake & WAKE_NEWS) pubsub_relay_pump(n);
   if (tick) catch_up_limit_pump(n, now);
   next = sooner(next, serve_pump(n, wake, now));

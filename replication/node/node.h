@@ -48,6 +48,7 @@
 #include "replication/node/membership/membership_run.h"
 #include "replication/node/membership/removal.h"
 #include "replication/node/regions/regions_run.h"
+#include "replication/node/residency/residency_gate.h"
 #include "replication/node/role/follow_file.h"
 #include "replication/stream/ack_quorum.h"
 #include "replication/stream/follower_reasons.h"
@@ -318,6 +319,7 @@ struct node {
   pthread_mutex_t report_mu;
   struct node_report report;          /* report_mu */
   struct members members_report; /* report_mu; a copy of members */
+  struct served_nodes served;    /* report_mu */
   struct ack_stats *ack_meters;  /* report_mu; those of all peers */
   struct anchors anchors;        /* report_mu; audit_anchor_relay.h */
   struct failover_readiness failover_readiness;      /* report_mu; could another node take over? */

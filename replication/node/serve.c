@@ -406,6 +406,7 @@ static void on_locate(struct peer *p, const struct msg_hello *hello) {
     quorum_guest(&n->quorum, p, p->guest);
     if (old) peer_close(old, DW_OK, "replaced by a newer connection from the same follower");
     engine_known_follower(n->e, hello->node_id, &hello->incarnation, p->address);
+    residency_note_follower(p);
     formats_heard(n, hello->node_id, &hello->formats);
     if (!p->guest) role_watch_log_end(n, hello->node_id, &hello->tail, true);
     p->admitted = n->members_changed = true;
@@ -438,6 +439,10 @@ static bool on_read_log(struct peer *p, size_t max) {
       rc = DW_NOT_FOUND; /* the log ends here for this follower */
     }
     if (rc == DW_OK) bytes += block_total_bytes(&blocks[count++]->h);
+  }
+  if (count && residency_refuse(p)) { /* after reading, because these blocks may have brought the rule */
+    while (count) wal_block_unref(blocks[--count]);
+    rc = DW_NOT_FOUND;
   }
   bool at_end = rc == DW_NOT_FOUND;
   if (at_end || count) rc = DW_OK; /* an error behind good blocks is met again by the next read */
@@ -512,10 +517,10 @@ static void peer_do(struct peer *p, const struct ship_action *a) {
   struct node *n = p->n;
   switch (a->type) {
   case SHIP_LOCATE:
-    if (!removal_refuse(p)) on_locate(p, a->hello);
+    if (!removal_refuse(p) && !residency_refuse(p)) on_locate(p, a->hello);
     break;
   case SHIP_FETCH:
-    if (!removal_refuse(p)) fetch_start(p, a->fetch);
+    if (!removal_refuse(p) && !residency_refuse(p)) fetch_start(p, a->fetch);
     break;
   case SHIP_FENCE: fence_answer(p, a->fence); break;
   case SHIP_FENCE_HEARD:
@@ -523,7 +528,9 @@ static void peer_do(struct peer *p, const struct ship_action *a) {
     break;
   case SHIP_READ_LOG: (void)on_read_log(p, a->read.max_bytes); break;
   case SHIP_MAKE_CHECKPOINT: bootstrap_make(p, &a->make.resume, a->make.hashes); break;
-  case SHIP_READ_CHUNK: bootstrap_read(p, a); break;
+  case SHIP_READ_CHUNK:
+    if (!residency_refuse(p)) bootstrap_read(p, a);
+    break;
   case SHIP_DROP_CHECKPOINT: bootstrap_installed(p); break;
   case SHIP_PROBE: on_probe(p, &a->probe); break;
   case SHIP_ANCHORS:

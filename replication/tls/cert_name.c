@@ -75,6 +75,29 @@ bool cert_uri_parse(const char *mark, size_t n, struct cert_name *out) {
   return true;
 }
 
+static bool is_region(const char *text) {
+  const size_t n = strlen(text);
+  for (size_t i = 0; i < n; i++)
+    if (text[i] <= ' ' || text[i] > '~' || strchr(",\"\\", text[i])) return false;
+  return n && n < CERT_REGION_BYTES;
+}
+
+int cert_region_format(const char *region, char uri[CERT_URI_BYTES]) {
+  if (!is_region(region))
+    return dw_fail(DW_INVALID,
+                   "a region must have 1 to %d ASCII characters, without spaces, commas, quotes or backslashes",
+                   CERT_REGION_BYTES - 1);
+  encode(stpcpy(uri, CERT_REGION_SCHEME), region);
+  return DW_OK;
+}
+
+bool cert_region_parse(const char *uri, size_t n, char region[CERT_REGION_BYTES]) {
+  const char *const end = uri + n;
+  if (!skip(&uri, end, CERT_REGION_SCHEME)) return false;
+  if (!decode(uri, end, region, CERT_REGION_BYTES) || !is_region(region)) region[0] = 0;
+  return true;
+}
+
 bool cert_name_listed(const char *list, const char *name) {
   const size_t n = strlen(name);
   while (n && list && *list) {

@@ -25,17 +25,28 @@
 #define CERT_WARN_DAYS 30 /* warn when this many days of validity remain */
 #define CERT_URI_SCHEME "dabbawal:"
 
+/* A second URI, "dabbawal-region:REGION", certifies the holder's region for residency rules. A certificate with an
+ * invalid one, or with two, has no region. */
+#define CERT_REGION_SCHEME "dabbawal-region:"
+#define CERT_REGION_BYTES 32
+
 enum cert_kind { CERT_NONE, CERT_CLIENT, CERT_NODE };
 
 struct cert_name {
   enum cert_kind kind;              /* CERT_NONE: there is no certificate */
   char cluster[CERT_CLUSTER_BYTES]; /* "" if the certificate has no identity URI */
   char name[CERT_NAME_BYTES];       /* node or user name; "" if the certificate has no valid one */
+  char region[CERT_REGION_BYTES];   /* "" if the certificate names none */
 };
 
 /* Formats an identity URI. Returns DW_INVALID if the cluster name or the holder's name is not valid. */
 int cert_uri_format(const char *cluster, enum cert_kind, const char *name, char mark[CERT_URI_BYTES]);
 bool cert_uri_parse(const char *mark, size_t n, struct cert_name *); /* false if the URI is not valid */
+
+/* Formats a region URI. Returns DW_INVALID if the region is not valid. */
+int cert_region_format(const char *region, char uri[CERT_URI_BYTES]);
+/* Returns false if this is not a region URI. Otherwise sets `region`, to "" if the URI is not valid. */
+bool cert_region_parse(const char *uri, size_t n, char region[CERT_REGION_BYTES]);
 
 /* Returns true if `name` is in the comma-separated list. NULL is the empty list. */
 bool cert_name_listed(const char *list, const char *name);

@@ -27,15 +27,19 @@ static bool read_identity_uri(X509 *cert, struct cert_name *who) {
   GENERAL_NAMES *names = openssl.X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
   const size_t scheme = strlen(CERT_URI_SCHEME);
   bool valid = true;
+  char region[CERT_REGION_BYTES] = "";
+  unsigned regions = 0;
   for (int i = 0; valid && i < openssl.OPENSSL_sk_num((OPENSSL_STACK *)names); i++) {
     const GENERAL_NAME *name = openssl.OPENSSL_sk_value((OPENSSL_STACK *)names, i);
     if (name->type != GEN_URI) continue;
     const char *uri = (const char *)openssl.ASN1_STRING_get0_data(name->d.uniformResourceIdentifier);
     const size_t n = (size_t)openssl.ASN1_STRING_length(name->d.uniformResourceIdentifier);
+    regions += cert_region_parse(uri, n, region);
     if (n >= scheme && strncasecmp(uri, CERT_URI_SCHEME, scheme) == 0)
       valid = who->kind == CERT_NONE && cert_uri_parse(uri, n, who);
   }
   openssl.GENERAL_NAMES_free(names);
+  if (regions == 1) snprintf(who->region, sizeof who->region, "%s", region);
   return valid;
 }
 

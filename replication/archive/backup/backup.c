@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/residency/residency.h"
 #include "replication/archive/backup/backup_due.h"
 #include "replication/archive/backup/backup_list.h"
 #include "replication/archive/backup/backup_source.h"
@@ -225,6 +226,18 @@ int backup_from(struct env *env, struct bucket *bucket, const struct backup_sour
 
 /* ---- a node in this process ------------------------------------------------------------------- */
 
+static int check_residency(void *engine, const char *url) {
+  return residency_check_archive(engine, residency_text(url));
+}
+
+int backup_open_bucket(dw_engine *e, const char *url, struct bucket **out) {
+  const int rc = bucket_open(engine_env(e), url, out);
+  if (rc) return rc;
+  (*out)->may_put = check_residency;
+  (*out)->may_put_arg = e;
+  return DW_OK;
+}
+
 struct own {
   dw_engine *e;
   struct backup_checkpoint *copy;
@@ -292,7 +305,8 @@ int dw_backup_sized(dw_engine *e, const char *url, const dw_backup_options *give
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
   rc = engine_refuse_read_only(e);
-  if (rc == DW_OK) rc = bucket_open(engine_env(e), url, &bucket);
+  if (rc == DW_OK) rc = backup_open_bucket(e, url, &bucket);
+  if (rc == DW_OK) rc = check_residency(e, url);
   if (rc == DW_OK) bucket->outage = (struct bucket_outage){log_outage, e};
   if (rc == DW_OK) rc = backup_begin_archive(bucket, engine_options(e)->archive);
   if (rc == DW_OK) rc = backup_of_engine(e, bucket, &opt, &result);

@@ -31,6 +31,9 @@ struct backup_source {
   int (*goes_on)(void *ctx); /* returns DW_CLOSED if the node wants the backup to stop; may be NULL */
 };
 
+/* Opens a bucket for the data of this engine. Its puts return DW_RESIDENCY while the engine's rules forbid the URL. */
+int backup_open_bucket(dw_engine *, const char *url, struct bucket **);
+
 /* Initializes the location as an archive, unless it is the node's own archive (`nodes_url`, may be NULL). There, an
  * empty directory means that the disk is not mounted. */
 int backup_begin_archive(struct bucket *, const char *nodes_url);

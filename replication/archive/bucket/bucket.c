@@ -84,6 +84,7 @@ int bucket_begin(struct bucket *b) {
 
 int bucket_put(struct bucket *b, const char *name, const void *data, size_t n) {
   int rc = admit(b, name);
+  if (rc == DW_OK && b->may_put) rc = b->may_put(b->may_put_arg, b->url);
   if (rc) return rc;
   if (n > BUCKET_OBJECT_MAX)
     return dw_fail(DW_INVALID, "%s/%s: an object can have at most %zu bytes, but this one has %zu", b->url, name,

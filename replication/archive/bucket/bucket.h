@@ -84,11 +84,14 @@ struct bucket {
   char url[BUCKET_URL_MAX + 1]; /* for messages; has no trailing slash and no secrets */
   atomic_bool cancelled;
   struct bucket_outage outage; /* the owner may set it between calls */
-  char refusal[64];            /* the store's error code for the last request, or "" (unreadable.h) */
-  bool keeps_versions;         /* a delete has only added a delete marker, and so freed no space */
-  bool write_once;             /* the result of the last write_once_probe (write_once.h) */
-  uint32_t next_probe_day;     /* days since 1970: when merging probes again */
-  uint64_t locked_deletes;     /* counted by write_once_try_delete */
+  /* If the owner sets it, each put first asks whether the data may go to this URL, and returns any error. */
+  int (*may_put)(void *arg, const char *url);
+  void *may_put_arg;
+  char refusal[64];        /* the store's error code for the last request, or "" (unreadable.h) */
+  bool keeps_versions;     /* a delete has only added a delete marker, and so freed no space */
+  bool write_once;         /* the result of the last write_once_probe (write_once.h) */
+  uint32_t next_probe_day; /* days since 1970: when merging probes again */
+  uint64_t locked_deletes; /* counted by write_once_try_delete */
 };
 
 /* Checks the syntax of an archive URL. Returns DW_INVALID with the reason. */

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "replication/archive/backup/backup.h"
+#include "replication/archive/backup/backup_source.h"
 #include "replication/cli/backup/archive_common.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/connect_options.h"
@@ -23,6 +24,8 @@ struct remote {
   struct resp_client *client;
   struct hash128 cluster;
   char url[BUCKET_URL_MAX + 1]; /* the node's archive URL, or "" */
+  const char *destination;      /* the URL that the backup goes to */
+  bool names_destination;       /* the node has asked for it */
   struct buf *answer;
   bool answered;
 };
@@ -33,19 +36,26 @@ static int take_answer(void *arg, const struct resp_reader *reply) {
   if (!r->answer || r->answered) return dw_fail(DW_IO, "%s sent an unexpected reply", r->address);
   r->answered = true;
   r->answer->len = 0;
+  if (reply->kind == '-' && !r->names_destination && n &&
+      memmem(reply->text.data, reply->text.len, BACKUP_NEEDS_URL, strlen(BACKUP_NEEDS_URL))) {
+    r->names_destination = true;
+    return DW_OK;
+  }
   if (reply->kind == '-') return dw_fail(DW_IO, "%s: %.*s", r->address, n, n ? (const char *)reply->text.data : "");
   return buf_append(r->answer, reply->text.data, reply->text.len);
 }
 
 /* go_on may be NULL. */
-static int ask(struct remote *r, const char *step, const char *argument, uint64_t patience_ms, int (*go_on)(void *),
-               void *arg, struct buf *answer) {
-  const void *argv[] = {"DW.BACKUP", step, argument};
-  const size_t argl[] = {strlen("DW.BACKUP"), strlen(step), argument ? strlen(argument) : 0};
+static int ask_once(struct remote *r, const char *step, const char *argument, uint64_t patience_ms,
+                    int (*go_on)(void *), void *arg, struct buf *answer) {
+  const void *argv[4] = {"DW.BACKUP", step, argument};
+  size_t argl[4], argc = argument ? 3 : 2;
+  if (r->names_destination && (argument || strcmp(step, "BEGIN") == 0)) argv[argc++] = r->destination;
+  for (size_t i = 0; i < argc; i++) argl[i] = strlen(argv[i]);
   struct buf command = {0};
   r->answer = answer;
   r->answered = false;
-  int rc = resp_command_append(&command, argument ? 3 : 2, argv, argl);
+  int rc = resp_command_append(&command, argc, argv, argl);
   if (rc == DW_OK) rc = resp_client_queue(r->client, command.data, command.len);
   buf_free(&command);
   resp_client_patience(r->client, go_on ? LOOK_UP_MS : (unsigned)patience_ms);
@@ -58,6 +68,13 @@ static int ask(struct remote *r, const char *step, const char *argument, uint64_
   }
   r->answer = NULL;
   return rc;
+}
+
+static int ask(struct remote *r, const char *step, const char *argument, uint64_t patience_ms, int (*go_on)(void *),
+               void *arg, struct buf *answer) {
+  const bool named = r->names_destination;
+  const int rc = ask_once(r, step, argument, patience_ms, go_on, arg, answer);
+  return rc || named == r->names_destination ? rc : ask_once(r, step, argument, patience_ms, go_on, arg, answer);
 }
 
 static int remote_where(void *ctx, struct hash128 *cluster, struct wal_pos *pos) {
@@ -110,7 +127,7 @@ static void say_result(struct archive_cli *u, const dw_backup_result *r) {
 
 static int back_up(struct archive_cli *u, const char *address, const dw_backup_options *opt,
                    const struct retention_policy *rule) {
-  struct remote r = {.address = address};
+  struct remote r = {.address = address, .destination = u->bucket->url};
   const struct backup_source source = {&r, remote_where, remote_begin, remote_read, NULL};
   struct buf answer = {0};
   struct wal_pos pos;

@@ -122,6 +122,9 @@ static int add_host(GENERAL_NAMES *names, const char *host) {
 static int add_alternatives(X509 *cert, const char *mark, const struct holder *h) {
   GENERAL_NAMES *names = GENERAL_NAMES_new();
   int rc = names ? add_alternative(names, GEN_URI, mark) : dw_fail_nomem(0);
+  char region[CERT_URI_BYTES];
+  if (rc == DW_OK && h->region) rc = cert_region_format(h->region, region);
+  if (rc == DW_OK && h->region) rc = add_alternative(names, GEN_URI, region);
   for (size_t i = 0; rc == DW_OK && i < h->host_count; i++) rc = add_host(names, h->hosts[i]);
   if (rc == DW_OK && X509_add1_ext_i2d(cert, NID_subject_alt_name, names, 0, X509V3_ADD_DEFAULT) != 1)
     rc = pem_fail(DW_IO, "cannot add the host names to the certificate");

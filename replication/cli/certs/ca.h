@@ -34,6 +34,7 @@ struct holder {
   enum cert_kind kind;
   const char *name;
   const char *cluster; /* NULL: use the CA's organization (O) */
+  const char *region;  /* for residency rules; NULL: none */
   const char *const *hosts;
   size_t host_count;
   int days;   /* validity from now, capped at the CA's; negative: expired that many days ago */

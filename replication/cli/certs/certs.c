@@ -21,7 +21,7 @@
 #define HOSTS_MAX 100
 
 struct request {
-  const char *dir, *cluster;
+  const char *dir, *cluster, *region;
   int days; /* 0: not given */
   bool renew;
   const char *const *args; /* the arguments after the subcommand */
@@ -32,7 +32,7 @@ struct request {
 
 struct facts {
   struct cert_name who; /* kind is CERT_NONE if the certificate has no dabbawal URI */
-  char serial[CA_SERIAL_BYTES], hosts[1000], until[32];
+  char serial[CA_SERIAL_BYTES], hosts[1000], until[32], region[CERT_REGION_BYTES];
   int days_left;
   bool ended;
 };
@@ -44,7 +44,7 @@ static void note_name(struct facts *f, const GENERAL_NAME *name) {
   if (type != GEN_URI && type != GEN_DNS && type != GEN_IPADD) return;
   const char *text = (const char *)ASN1_STRING_get0_data(value);
   int n = ASN1_STRING_length(value);
-  if (type == GEN_URI) (void)cert_uri_parse(text, (size_t)n, &f->who);
+  if (type == GEN_URI && !cert_region_parse(text, (size_t)n, f->region)) (void)cert_uri_parse(text, (size_t)n, &f->who);
   if (type == GEN_URI || (type == GEN_IPADD && n != 4 && n != 16)) return;
   if (type == GEN_IPADD) text = inet_ntop(n == 4 ? AF_INET : AF_INET6, text, ip, sizeof ip), n = (int)sizeof ip;
   const size_t used = strlen(f->hosts);
@@ -79,12 +79,12 @@ static void show_cert(X509 *cert, bool revoked) {
                      : f.who.kind == CERT_CLIENT ? "client"
                      : X509_check_ca(cert)       ? "authority"
                                                  : "unmarked";
-  snprintf(line, sizeof line, "%s %s%s%s: %s, until %s, serial %s%s%s", kind, f.who.name,
+  snprintf(line, sizeof line, "%s %s%s%s: %s, until %s, serial %s%s%s%s%s", kind, f.who.name,
            f.who.cluster[0] ? " of cluster " : "", f.who.cluster,
            revoked   ? "REVOKED"
            : f.ended ? "EXPIRED"
                      : state,
-           f.until, f.serial, f.hosts[0] ? ", for " : "", f.hosts);
+           f.until, f.serial, f.region[0] ? ", in region " : "", f.region, f.hosts[0] ? ", for " : "", f.hosts);
   text_printable(line);
   puts(line);
 }
@@ -157,6 +157,7 @@ static int issue(struct authority *a, const struct request *w, enum cert_kind ki
   const struct holder h = {.kind = kind,
                            .name = w->args[0],
                            .cluster = w->cluster,
+                           .region = w->region,
                            .hosts = w->args + 1,
                            .host_count = w->count - 1,
                            .days = w->days ? w->days : HOLDER_DAYS,
@@ -248,9 +249,10 @@ int cli_certs(int argc, char **argv) {
   const struct cli_option options[] = {{"--dir", &w.dir, NULL},
                                        {"--cluster-name", &w.cluster, NULL},
                                        {"--days", &days, NULL},
+                                       {"--region", &w.region, NULL},
                                        {"--renew", NULL, &w.renew}};
   const struct action *act = actions, *const end = actions + sizeof actions / sizeof *actions;
-  if (!cli_arguments("certs", argc, argv, options, 4, rest, 1, 2 + HOSTS_MAX, &w.count) ||
+  if (!cli_arguments("certs", argc, argv, options, 5, rest, 1, 2 + HOSTS_MAX, &w.count) ||
       (days && !take_days(days, &w.days)))
     return EXIT_CONFIG;
   while (act < end && strcmp(act->word, rest[0]) != 0) act++;
@@ -259,11 +261,11 @@ int cli_certs(int argc, char **argv) {
                     rest[0]);
   if (--w.count < act->least || w.count > act->most)
     return cli_fail("certs", EXIT_CONFIG, "usage: dabbawal certs %s%s", act->word, act->usage);
-  if ((!act->makes && (days || w.cluster)) || (w.renew && !(act->makes && act->needs == KEY)))
-    return cli_fail(
-        "certs", EXIT_CONFIG,
-        "%s does not take one of the given options (--days, --cluster-name or --renew): see dabbawal certs --help",
-        act->word);
+  if ((!act->makes && (days || w.cluster)) || ((w.renew || w.region) && !(act->makes && act->needs == KEY)))
+    return cli_fail("certs", EXIT_CONFIG,
+                    "%s does not take one of the given options (--days, --cluster-name, --region or --renew): see "
+                    "dabbawal certs --help",
+                    act->word);
   struct authority *a = NULL;
   int rc = act->needs == NOTHING ? DW_OK : ca_open(w.dir, act->needs == KEY, &a);
   if (rc == DW_OK) rc = act->run(a, &w);

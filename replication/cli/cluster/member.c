@@ -110,10 +110,14 @@ static int move_member(struct member_session *s, const char *member, const char 
 static int run_set(struct member_session *s, const struct arguments *a) {
   const char *priority = member_value_of(a->word[2], "priority"), *region = member_value_of(a->word[2], "region"),
              *address = member_value_of(a->word[2], "address"), *max_lag = member_value_of(a->word[2], "max-lag");
+  const char *confirmed = member_value_of(a->word[2], "confirmed-region");
+  if (confirmed)
+    return begin_and_send(s, (const char *[]){"DW.MEMBER", "SET", a->word[1], "confirmed-region", confirmed, NULL});
   if (address) return move_member(s, a->word[1], address);
   if (!priority && !region && !max_lag)
     return cli_fail(s->command, EXIT_CONFIG,
-                    "'%.50s' is not priority=N, region=NAME, address=HOST:PORT or max-lag=TIME", a->word[2]);
+                    "'%.50s' is not priority=N, region=NAME, confirmed-region=NAME, address=HOST:PORT or max-lag=TIME",
+                    a->word[2]);
   if (priority && !member_check_number(s->command, "priority", priority)) return EXIT_CONFIG;
   if (max_lag && !member_check_duration(s->command, "max-lag", max_lag)) return EXIT_CONFIG;
   const char *name = priority ? "priority" : region ? "region" : "max-lag";

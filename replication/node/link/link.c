@@ -113,6 +113,10 @@ void link_refuse(struct node_link *l, int code, bool tell) {
   link_end(l, why.text);
 }
 
+const char *link_certified_region(const struct node_link *l) {
+  return l->phase == LINK_ENCRYPTED ? tls_peer(l->tls)->who.region : "";
+}
+
 bool link_is_guest(const struct node_link *l) {
   return l->phase == LINK_ENCRYPTED && tls_peer(l->tls)->who.kind != CERT_NODE;
 }

@@ -39,5 +39,7 @@ void link_close(struct node_link *);
 /* Returns true if the peer is a guest: a follower with a client certificate (dw_may_follow_fn). A guest cannot send
  * FENCE, and nothing else that it sends may affect other nodes. */
 bool link_is_guest(const struct node_link *);
+/* Returns the region in the peer's verified certificate, or "". */
+const char *link_certified_region(const struct node_link *);
 
 #endif

@@ -277,6 +277,12 @@ uint64_t trust_pump(struct node *n, uint64_t now_ns, bool tick) {
   return next;
 }
 
+void trust_own_region(struct node *n, char out[DW_REGION_BYTES]) {
+  struct tls_info facts = {0};
+  if (n->trust) tls_context_info(n->trust->tls, &facts);
+  snprintf(out, DW_REGION_BYTES, "%s", facts.own.region);
+}
+
 void trust_status(struct node *n, dw_status *s) {
   struct trust *t = n->trust;
   struct tls_info facts;

@@ -20,6 +20,7 @@ uint64_t trust_pump(struct node *, uint64_t now_ns, bool tick);
 
 /* Any thread. */
 void trust_status(struct node *, dw_status *);
+void trust_own_region(struct node *, char out[DW_REGION_BYTES]); /* in this node's certificate, or "" */
 /* Unbinds the id, so that the next certificate to claim it gets it. Returns false if it was not bound. */
 bool trust_forget(struct node *, uint64_t node_id);
 /* Sets the audit log for refusals and bindings. It must outlive the engine. */

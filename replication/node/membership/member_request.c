@@ -113,6 +113,9 @@ static bool removes_primary(struct node *n, const struct member_change *c, struc
 static int check_request(struct node *n, const struct member_change *c, struct member_record *next, bool *needed) {
   int rc = member_proposal_for(n, c, next, needed);
   if (rc == DW_OK && *needed && !c->force) rc = features_check(n->e, BLOCK_FEATURE_MEMBERSHIP);
+  if (rc == DW_OK && *needed) rc = residency_check_member_change(n, c);
+  if (rc == DW_OK && member_record_features(next) & BLOCK_FEATURE_RESIDENCY)
+    rc = features_check(n->e, BLOCK_FEATURE_RESIDENCY);
   if (rc == DW_OK && *needed && is_removed_in(next, n->members.self.node_id))
     return dw_fail(DW_INVALID, "the primary cannot remove itself; switch over to another member first");
   return rc;

@@ -102,6 +102,7 @@ static int check_start(struct node *n, const dw_promote_options *opt, dw_mode mo
     return dw_fail(DW_INVALID, pos.fenced ? "cannot promote a fenced primary; make it follow the current primary first"
                                           : "this node is already the primary");
   if (encryption_check_promotion(n->e)) return DW_BAD_KEY;
+  if (residency_check_promotion(n)) return DW_RESIDENCY;
   if (pos.tail.epoch == 0) return dw_fail(DW_INVALID, "cannot promote this follower: it has no data yet");
   if (pos.lacks && !opt->force && mode != DW_ASYNC) /* there nobody has waited for its acks */
     return dw_fail(DW_STALE, "cannot promote this node until it has received the commits that it dropped when it "

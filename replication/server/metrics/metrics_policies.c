@@ -1,4 +1,4 @@
-/* The metrics of policies. */
+/* The metrics of policies and residency rules. */
 #include "replication/server/metrics/exposition.h"
 
 void policy_metrics(struct exposition *x) {
@@ -10,4 +10,7 @@ void policy_metrics(struct exposition *x) {
                "Policies that allow weaker reads now, because this node is overloaded.");
   expose_counter(x, "policy_weakened_reads_total", s->weakened_reads,
                  "Reads that this node has run at a policy's weaker level, because it was overloaded.");
+  expose_gauge(x, "residency_rules", x->v->epochs.residency.rules, "Residency rules that this node obeys.");
+  expose_counter(x, "residency_refusals_total", x->v->epochs.residency.refusals,
+                 "Times that this node has refused to send data because of a residency rule.");
 }

@@ -142,6 +142,7 @@ static void identify_peer(struct conn *c) {
   if (uv_tcp_getpeername(&c->tcp, (struct sockaddr *)&peer, &len) == 0)
     address_format((struct sockaddr *)&peer, c->peer, sizeof c->peer);
   const struct cert_name *who = c->tls ? &tls_peer(c->tls)->who : NULL;
+  if (who) memcpy(c->access.region, who->region, sizeof c->access.region);
   if (who && who->kind == CERT_CLIENT) auth_by_certificate(c, who->name);
   if (who && who->kind == CERT_NODE) auth_by_node(c, who->name);
 }

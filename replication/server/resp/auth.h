@@ -19,6 +19,7 @@ struct access {
   struct login login;
   enum login_by transport_login; /* the kind of identity that the transport has proved */
   char *certificate;             /* the name in the client's certificate; NULL: it presented none */
+  char region[DW_REGION_BYTES];  /* in that certificate, or ""; any thread may read it */
   bool ended;                    /* the login was revoked, so the connection closes after the next refusal */
   bool changed;                  /* the user may have changed since the subscriptions were checked */
   struct password_work *password_work;

@@ -28,6 +28,7 @@
 #include "replication/server/resp/policy/command_policy.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/reply_mode.h"
+#include "replication/server/resp/residency/client_region.h"
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
@@ -116,6 +117,7 @@ void reply_rc(struct conn *c, struct buf *out, int rc, dw_lsn lsn, const char *m
   case DW_NOT_ENOUGH_FOLLOWERS: resp_error(out, "NOREPLICAS Not enough good replicas to write. (%s)", message); break;
   case DW_OVERLOADED: resp_error(out, "OVERLOADED %s", message); break;
   case DW_NOT_HOME: resp_error(out, "NOTHOME %s", message); break;
+  case DW_RESIDENCY: resp_error(out, "RESIDENCY %s", message); break;
   case DW_STALE: resp_error(out, "STALE %s", message); break;
   case DW_NO_SPACE: resp_error(out, "NOSPACE %s", message); break;
   case DW_NO_MEMORY: resp_error(out, is_about_files(message) ? "IOERR nothing was done: %s" : "OOM %s", message); break;
@@ -320,6 +322,9 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
     conn_error(c, "%s wrong number of arguments for '%s' command", ends ? EXEC_ABORTED : "ERR", spec->name);
   } else if (!auth_is_unrestricted(&c->access) && !auth_permits(c, cmd, spec)) {
     /* it has been answered */
+  } else if (spec->flags & CMD_DUMPS &&
+             client_region_check(c, NULL, spec->name, (dw_bytes){cmd->argv[1], cmd->argl[1]}, true)) {
+    reply_rc(c, &c->output.buf, DW_RESIDENCY, 0, dw_last_error());
   } else if (c->txn.open && spec->flags & CMD_BAD_MULTI) {
     conn_error(c, "ERR Command not allowed inside a transaction");
   } else if (c->pubsub.subscriber && c->proto == RESP2 && !(spec->flags & CMD_PUBSUB)) {

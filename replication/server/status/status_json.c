@@ -243,6 +243,7 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   process_info_get(&out->process);
   consumer_status_get(e, &out->consumers);
   policy_status_get(e, &out->policies);
+  out->residency = residency_status_get(e);
   link_status_get(e, &out->links);
   quorum_report_get(e, &out->quorum);
   members_known_get(e, &out->known);
@@ -428,9 +429,9 @@ char *status_json(const dw_status *s, const struct uncounted *u, const struct st
                        add_members(o, s, e) && add_upgrade(o, s, e) && add_epochs(o, e) &&
                        (!e || regions_json_add(o, s, e)) && add_archive(o, s) && add_delay(o, s) &&
                        (!e || consumer_status_json(o, &e->consumers)) && (!e || policy_status_json(o, &e->policies)) &&
-                       (!e || link_status_json(o, &e->links)) && add_text(o, "copy_of", s->copy_of) &&
-                       add_outlook(o, e) && add_memory(o, s, e) && add_state(o, s, &health) &&
-                       add_last_failover(o, &s->last_failover, e)
+                       (!e || residency_status_json(o, &e->residency)) && (!e || link_status_json(o, &e->links)) &&
+                       add_text(o, "copy_of", s->copy_of) && add_outlook(o, e) && add_memory(o, s, e) &&
+                       add_state(o, s, &health) && add_last_failover(o, &s->last_failover, e)
                    ? cJSON_PrintUnformatted(o)
                    : NULL;
   cJSON_Delete(o);

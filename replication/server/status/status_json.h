@@ -18,6 +18,7 @@
 #include "replication/server/status/consumer_status.h"
 #include "replication/server/status/link_status.h"
 #include "replication/server/status/policy_status.h"
+#include "replication/server/status/residency_status.h"
 #include "replication/stream/follower_reasons.h"
 
 /* What dw_status has no room for: the end of the history of epochs, and more. */
@@ -39,6 +40,7 @@ struct status_epochs {
   dw_membership membership;
   struct consumer_status consumers;
   struct policy_status policies;
+  struct residency_status residency;
   struct link_status links;
   char region_option[DW_REGION_BYTES], preferred_region[DW_REGION_BYTES]; /* --region and --prefer-region */
   size_t total, count;

@@ -129,7 +129,7 @@ COLLECTION_COMMAND(restore_consumer, VALUE_STREAM) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("dump", 2, CMD_READ, PERM_READ, run_read_command, dump, ONE_KEY, "generic", "key",
+    COMMAND("dump", 2, CMD_READ | CMD_DUMPS, PERM_READ, run_read_command, dump, ONE_KEY, "generic", "key",
             "Returns a key's value as a payload for RESTORE, or nil if the key does not exist.",
             "Redis 7.0 and later can restore the payload, but its bytes differ from theirs, and it is not compressed. It may have at most 256 MiB."),
     COMMAND("restore", -4, CMD_CHANGES, PERM_WRITE, run_write_command, restore, ONE_KEY, "generic", "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",

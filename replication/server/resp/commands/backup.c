@@ -1,7 +1,7 @@
 /* DW.BACKUP, and DW.GOON, which resumes expiry after a restore.
  *
- * `dabbawal backup` downloads a checkpoint through the Redis port and writes it to the archive itself. A client
- * therefore never passes a path or URL to the node, and the node needs no access to the archive. A connection holds at
+ * `dabbawal backup` downloads a checkpoint through the Redis port and writes it to the archive itself. The node
+ * therefore never opens a path or URL that a client names, and needs no access to the archive. A connection holds at
  * most one checkpoint, which is released by DW.BACKUP END, by the next BEGIN, or when the connection closes. */
 #include "replication/server/resp/commands/backup.h"
 
@@ -9,10 +9,12 @@
 #include <stdlib.h>
 
 #include "engine/core/engine.h"
+#include "engine/residency/residency.h"
 #include "replication/archive/backup/backup_source.h"
 #include "replication/archive/bucket/bucket.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/residency/client_region.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/work.h"
 
@@ -104,18 +106,31 @@ static void reply_where(struct conn *c) {
   resp_bulk(&c->output.buf, bytes, url_at + strlen(bytes + url_at) + 1);
 }
 
+/* Under residency rules, both the client and the archive that it names must be in a permitted region. */
+static bool may_send(struct conn *c, const struct cmd *cmd, size_t url) {
+  if (!residency_in_use(engine_residency(c->s->e))) return true;
+  if (!client_region_permits(c, "dw.backup", (dw_bytes){0})) return false;
+  if (cmd->argc <= url) {
+    conn_error(c, "RESIDENCY " BACKUP_NEEDS_URL);
+    return false;
+  }
+  if (residency_check_archive(c->s->e, (dw_bytes){cmd->argv[url], cmd->argl[url]}) == DW_OK) return true;
+  reply_rc(c, &c->output.buf, client_region_refused(c, NULL, "dw.backup"), 0, dw_last_error());
+  return false;
+}
+
 static enum handled cmd_dw_backup(struct conn *c, const struct cmd *cmd) {
   long long piece;
-  if (cmd->argc == 2 && cmd_is(cmd, 1, "BEGIN")) return start(c, STEP_BEGIN, 0);
+  if (cmd->argc <= 3 && cmd_is(cmd, 1, "BEGIN")) return may_send(c, cmd, 2) ? start(c, STEP_BEGIN, 0) : HANDLED;
   if (cmd->argc == 2 && cmd_is(cmd, 1, "END")) return start(c, STEP_END, 0);
   if (cmd->argc == 2 && cmd_is(cmd, 1, "WHERE"))
     reply_where(c);
-  else if (cmd->argc != 3 || !cmd_is(cmd, 1, "READ") || !cmd_int(cmd, 2, &piece) || piece < 0 ||
+  else if (cmd->argc < 3 || cmd->argc > 4 || !cmd_is(cmd, 1, "READ") || !cmd_int(cmd, 2, &piece) || piece < 0 ||
            piece >= BASE_MAX_CHUNKS)
     conn_error(c, "ERR usage: DW.BACKUP <WHERE|BEGIN|READ chunk|END>; to make a backup, run `dabbawal backup` instead");
   else if (!c->backup)
     conn_error(c, "ERR DW.BACKUP READ failed: no backup is in progress on this connection; send DW.BACKUP BEGIN first");
-  else
+  else if (may_send(c, cmd, 3))
     return start(c, STEP_READ, (uint32_t)piece);
   return HANDLED;
 }
@@ -127,7 +142,7 @@ static enum handled cmd_dw_goon(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("dw.backup", -2, CMD_BAD_MULTI, PERM_ADMIN | RECORDS_BEGIN, cmd_dw_backup, NULL, NO_KEY, "dabbawal", "WHERE | BEGIN | READ chunk | END", "Used by `dabbawal backup` to download a checkpoint of all data. WHERE returns the cluster ID, log position and archive URL. BEGIN creates the checkpoint, READ returns one chunk of it, and END releases it.", "Not in Redis."),
+    COMMAND("dw.backup", -2, CMD_BAD_MULTI, PERM_ADMIN | RECORDS_BEGIN, cmd_dw_backup, NULL, NO_KEY, "dabbawal", "WHERE | BEGIN [url] | READ chunk [url] | END", "Used by `dabbawal backup` to download a checkpoint of all data. WHERE returns the cluster ID, log position and archive URL. BEGIN creates the checkpoint, READ returns one chunk of it, and END releases it. Under residency rules, the URL of the destination is required.", "Not in Redis."),
     COMMAND("dw.goon", 1, CMD_BAD_MULTI, PERM_ADMIN | ADMIN_WRITE, cmd_dw_goon, NULL, NO_KEY, "dabbawal", "", "Resumes key expiry in a cluster that was restored from a backup. Expiry is frozen after a restore until this command is run.", "Not in Redis."),
 };
 /* clang-format on */

@@ -4,6 +4,7 @@
 
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/residency/client_region.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/work.h"
 #include "replication/server/status/range_digest.h"
@@ -57,6 +58,9 @@ static enum handled cmd_dw_digest(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "%s", error);
     return HANDLED;
   }
+  size_t shared = 0; /* every key between the bounds begins with the bytes that they share */
+  while (shared < cmd->argl[2] && shared < cmd->argl[3] && cmd->argv[2][shared] == cmd->argv[3][shared]) shared++;
+  if (request.list && !client_region_permits(c, "dw.digest", (dw_bytes){cmd->argv[2], shared})) return HANDLED;
   if (!may_count(c, &h)) return h;
   const dw_read_options ro = read_now(c);
   request.user = auth_user_for_worker(c, PERM_READ);

@@ -166,7 +166,7 @@ static const struct subcommand member_subs[] = {
     {"list", 2, PERM_ADMIN, member_list, "", "Returns the members of the cluster as JSON, as this node knows them.", 0},
     {"add", -3, CHANGES, member_add, "<address> [FORCE] [TIMEOUT <ms>]", "Adds the node with this --listen address as a learner. The primary gives it a vote once it has caught up.", 0},
     {"remove", -3, CHANGES, member_remove, "<member> [FORCE] [TIMEOUT <ms>]", "Removes the member with this name, address or node ID. The primary cannot remove itself; switch over first.", 0},
-    {"set", -5, CHANGES, member_set, "<member> PRIORITY|REGION|ADDRESS|MAX-LAG <value> [FORCE] [TIMEOUT <ms>]", "Changes one setting of a member.", 0},
+    {"set", -5, CHANGES, member_set, "<member> PRIORITY|REGION|CONFIRMED-REGION|ADDRESS|MAX-LAG <value> [FORCE] [TIMEOUT <ms>]", "Changes one setting of a member.", 0},
 };
 static const struct subcommand cluster_subs[] = {
     {"set", -4, CHANGES, cluster_set, "ACKS|ACK-REGIONS|ON-REGION-LOSS|REGION-TIMEOUT <value> [FORCE] [TIMEOUT <ms>]", "Changes one setting of the cluster, for all nodes.", 0},

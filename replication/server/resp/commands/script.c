@@ -18,6 +18,7 @@
 #include "replication/server/resp/exec/scripts.h"
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/notify/tracking.h"
+#include "replication/server/resp/residency/client_region.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/work.h"
 #include "wal/base/status.h"
@@ -72,6 +73,10 @@ static int run_command(struct key_command *e, const struct cmd *cmd, bool read_o
     return resp_error(e->reply, "ERR Unknown Redis command called from script");
   if (bad_subcommand || !arity_fits(spec->arity, cmd->argc))
     return resp_error(e->reply, "ERR Wrong number of args calling Redis command from script");
+  if (spec->flags & CMD_DUMPS &&
+      client_region_check(e->job->audit_conn, e->job->user ? user_is(e->job->user)->name : "", spec->name,
+                          (dw_bytes){cmd->argv[1], cmd->argl[1]}, true))
+    return resp_error(e->reply, "RESIDENCY %s", dw_last_error());
   const key_command_fn key_command = spec->flags & CMD_SCRIPT ? NULL : edit_for_script(cmd);
   if (!key_command) return resp_error(e->reply, "ERR This Redis command is not allowed from script");
   const enum denial denial = e->job->user ? acl_check_command(user_is(e->job->user), cmd, spec) : ACL_ALLOWED;

@@ -5,6 +5,7 @@
 
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/residency/client_region.h"
 #include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
@@ -48,7 +49,7 @@ static bool open_run(struct work *w) {
 static void open_after(struct work *w) {
   struct open_work *k = (struct open_work *)w;
   if (k->rc == DW_OK)
-    feed_reader_attach(w->c, k->feed);
+    feed_reader_attach(w->c, k->feed, k->options.prefix);
   else if (k->rc == DW_NOT_FOUND)
     conn_error(w->c, "NOCONSUMER %s", k->why.text);
   else
@@ -107,7 +108,7 @@ static enum handled open_command(struct conn *c, const struct cmd *cmd) {
   struct open_work *k = calloc(1, sizeof *k);
   if (!k) {
     conn_error(c, "OOM out of memory; the feed was not opened");
-  } else if (parse_open(c, cmd, k)) {
+  } else if (parse_open(c, cmd, k) && client_region_permits(c, "dw.feed|open", k->options.prefix)) {
     k->w = (struct work){.run = open_run, .after = open_after};
     k->options.read = c->read;
     if (k->options.read.wait_ms > 60000) k->options.read.wait_ms = 60000; /* a shutdown waits for the worker */

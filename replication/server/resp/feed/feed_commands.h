@@ -7,8 +7,9 @@
 #include "replication/server/resp/command.h"
 
 /* feed_reader.c */
-void feed_reader_attach(struct conn *, dw_feed *); /* takes ownership of the feed, and replies to OPEN */
-void feed_reader_close(struct conn *);             /* if a feed is open; no READ may be in progress */
+/* Takes ownership of the feed, copies its prefix, and replies to OPEN. */
+void feed_reader_attach(struct conn *, dw_feed *, dw_bytes prefix);
+void feed_reader_close(struct conn *); /* if a feed is open; no READ may be in progress */
 enum handled feed_read_command(struct conn *, const struct cmd *);
 
 /* consumer_commands.c */

@@ -17,6 +17,7 @@
 #include "replication/server/resp/feed/change_wire.h"
 #include "replication/server/resp/feed/feed_commands.h"
 #include "replication/server/resp/loop.h"
+#include "replication/server/resp/residency/client_region.h"
 #include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
@@ -27,6 +28,7 @@ struct feed_reader {
   struct work work;
   uv_timer_t timer; /* during a READ, the pause; between READs, the idle limit. Closing it frees the reader */
   dw_feed *feed;
+  dw_bytes prefix;       /* its bytes follow this struct */
   const dw_change *held; /* taken from the feed, but it did not fit into the last batch */
   dw_lsn reported_lsn;   /* of the last position that the client was given */
 
@@ -109,14 +111,15 @@ static void start_idle_timer(struct conn *c) {
   uv_timer_start(&c->feed->timer, on_idle, c->s->opt.feed_idle_ms, 0);
 }
 
-void feed_reader_attach(struct conn *c, dw_feed *feed) {
-  struct feed_reader *r = calloc(1, sizeof *r);
+void feed_reader_attach(struct conn *c, dw_feed *feed, dw_bytes prefix) {
+  struct feed_reader *r = calloc(1, sizeof *r + prefix.size);
   if (!r) {
     dw_feed_close(feed);
     conn_error(c, "OOM out of memory; the feed was not opened");
     return;
   }
   r->feed = feed;
+  r->prefix = (dw_bytes){prefix.size ? memcpy(r + 1, prefix.data, prefix.size) : NULL, prefix.size};
   r->users = c->s->opt.users;
   feed_set_permission(feed, may_read, r);
   uv_timer_init(&c->l->uv, &r->timer);
@@ -271,6 +274,7 @@ enum handled feed_read_command(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "%s", error);
     return HANDLED;
   }
+  if (!client_region_permits(c, "dw.feed|read", r->prefix)) return HANDLED;
   uv_timer_stop(&r->timer);
   feed_unwatch(r->feed);
   return r->filled ? use_batch(c, r, block_ms >= 0) : start_batch(c, r);

@@ -1,6 +1,7 @@
 /* DW.CONFLICTS reads the conflict log and restores values from it, within the user's key patterns. */
 #include "dabbawal_merge.h"
 #include "replication/server/resp/links/merge_work.h"
+#include "replication/server/resp/residency/client_region.h"
 #include "wal/base/status.h"
 
 #define LIST_DEFAULT 100
@@ -93,9 +94,11 @@ static int restore(struct merge_call *m) {
 }
 
 static enum handled list_command(struct conn *c, const struct cmd *cmd) {
+  if (!client_region_permits(c, "dw.conflicts|list", (dw_bytes){0})) return HANDLED;
   return merge_work_start(c, cmd, (struct merge_command){.run = list, .key_rights = PERM_READ});
 }
 static enum handled show_command(struct conn *c, const struct cmd *cmd) {
+  if (!client_region_permits(c, "dw.conflicts|show", (dw_bytes){0})) return HANDLED;
   return merge_work_start(c, cmd, (struct merge_command){.run = show, .key_rights = PERM_READ});
 }
 static enum handled restore_command(struct conn *c, const struct cmd *cmd) {

@@ -10,15 +10,21 @@
  * So each step checks the user's permissions, and a waiting link has no thread. */
 #include <stdlib.h>
 
+#include "dabbawal_merge.h"
+#include "engine/residency/linked_copies.h"
+#include "engine/residency/residency.h"
+#include "replication/links/link_resp.h"
 #include "replication/links/link_source.h"
 #include "replication/server/resp/blocking/waiter.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/links/link_commands.h"
 #include "replication/server/resp/loop.h"
+#include "replication/server/resp/residency/client_region.h"
 #include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 
 #define PAUSE_MS 1u /* before waiting for commits, so that writers do not wake the link for each one */
+#define NOTE_NS 1000000000ull
 #define REQUEST_MAX_BYTES (4u << 20)
 
 struct link_sender {
@@ -26,6 +32,8 @@ struct link_sender {
   uv_timer_t timer; /* during a request, the next step; between requests, the idle limit. Closing it frees the sender */
   struct link_source *source;
   struct users *users;
+  unsigned requests;
+  uint64_t noted_ns;  /* when the puller was last recorded as a copy */
   struct login login; /* the worker's copy */
   struct buf request; /* empty once the source has it */
 
@@ -37,10 +45,34 @@ struct link_sender {
 
 /* ---- on the worker --------------------------------------------------------------------------------- */
 
+static int check_residency(struct link_sender *s, const struct link_message *hello,
+                           const struct link_prefixes *prefixes) {
+  const struct conn *c = s->work.c;
+  const char *user = s->login.user ? login_name(&s->login) : "";
+  if (!residency_in_use(engine_residency(s->work.e))) return DW_OK;
+  int rc = residency_record_check(hello->residency);
+  for (size_t i = 0; rc == DW_OK && i < prefixes->count; i++) {
+    rc = client_region_check(c, user, "dw.link|pull", prefixes->at[i], false);
+    if (rc == DW_OK && residency_check_forwarding(s->work.e, hello->residency, "the pulling cluster", prefixes->at[i]))
+      rc = client_region_refused(c, user, "dw.link|pull");
+  }
+  return rc;
+}
+
+/* The first request is only the greeting, which may still be refused. */
+static void note_copy(struct link_sender *s, const struct link_message *hello, const struct link_prefixes *prefixes) {
+  char name[DW_CLUSTER_NAME_BYTES];
+  const uint64_t now_ns = server_now_ns();
+  if (s->requests < 2 || (s->noted_ns && now_ns - s->noted_ns < NOTE_NS)) return;
+  s->noted_ns = now_ns;
+  link_copy_printable(name, sizeof name, hello->name);
+  for (size_t i = 0; i < prefixes->count; i++)
+    linked_copy_note(s->work.e, name, prefixes->at[i], s->work.c->access.region);
+}
+
 /* The one place where the source learns who pulls, and which prefixes it asks for. */
 static int admit(void *arg, const struct link_message *hello, const struct link_prefixes *prefixes) {
   struct link_sender *s = arg;
-  (void)hello;
   if (!users_allow(s->users, &s->login, PERM_LINK)) return dw_fail(DW_INVALID, "the user lacks the permission `link`");
   for (size_t i = 0; s->login.user && i < prefixes->count; i++) {
     const dw_bytes p = prefixes->at[i];
@@ -50,7 +82,9 @@ static int admit(void *arg, const struct link_message *hello, const struct link_
                      "link's prefixes",
                      login_name(&s->login), (int)p.size, (const char *)p.data);
   }
-  return DW_OK;
+  const int rc = check_residency(s, hello, prefixes);
+  if (rc == DW_OK) note_copy(s, hello, prefixes);
+  return rc;
 }
 
 static bool make_message(struct work *w) {
@@ -122,6 +156,7 @@ static const char *begin_request(struct conn *c, const struct cmd *cmd) {
   c->blocking.waiter->ended = request_ended;
   s->login = c->access.login;
   user_hold(s->login.user);
+  s->requests += s->requests < 2;
   s->rc = DW_OK;
   return NULL;
 }

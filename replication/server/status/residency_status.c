@@ -1,0 +1,57 @@
+/* See residency_status.h. */
+#include "replication/server/status/residency_status.h"
+
+#include <stdio.h>
+
+#include "engine/residency/residency.h"
+#include "wal/base/status.h"
+
+static int add_rules(cJSON *list, dw_engine *e) {
+  struct buf record = {0};
+  struct residency_entry rule;
+  int rc = residency_copy(e, true, &record);
+  for (dw_bytes rest = {record.data, record.len}; rc == DW_OK && residency_next(&rest, &rule);) {
+    cJSON *o = cJSON_CreateObject();
+    if (!cJSON_AddItemToArray(list, o) || !cJSON_AddStringToObject(o, "prefix", residency_name(rule.name).text) ||
+        !cJSON_AddStringToObject(o, "regions", residency_name(rule.regions).text))
+      rc = dw_fail_nomem(sizeof *o);
+  }
+  buf_free(&record);
+  return rc;
+}
+
+static const char *source_name(unsigned sources) {
+  static const char *const names[] = {"none", "membership", "certificate", "membership and certificate"};
+  return sources & DW_REGION_FROM_DECLARATION ? "declaration" : names[sources];
+}
+
+static int add_copy(void *list, const dw_copy *c) {
+  static const char *const kinds[] = {"node", "archive", "cluster"};
+  char id[24] = "";
+  if (c->node_id) snprintf(id, sizeof id, "%llu", (unsigned long long)c->node_id);
+  cJSON *o = cJSON_CreateObject();
+  const bool added = cJSON_AddItemToArray(list, o) && cJSON_AddStringToObject(o, "kind", kinds[c->kind]) &&
+                     cJSON_AddStringToObject(o, "node_id", id) && cJSON_AddStringToObject(o, "name", c->name) &&
+                     cJSON_AddStringToObject(o, "prefix", residency_name((dw_bytes){c->prefix, c->prefix_len}).text) &&
+                     cJSON_AddStringToObject(o, "regions", c->regions) &&
+                     cJSON_AddStringToObject(o, "source", source_name(c->sources)) &&
+                     cJSON_AddBoolToObject(o, "permitted", c->permitted);
+  return added ? DW_OK : dw_fail_nomem(sizeof *o);
+}
+
+int residency_json_fill(cJSON *o, dw_engine *e) {
+  cJSON *rules = cJSON_AddArrayToObject(o, "rules"), *copies = cJSON_AddArrayToObject(o, "copies");
+  const int rc = rules && copies ? add_rules(rules, e) : dw_fail_nomem(sizeof *o);
+  return rc ? rc : dw_residency_copies(e, add_copy, copies);
+}
+
+struct residency_status residency_status_get(dw_engine *e) {
+  const struct residency *r = engine_residency(e);
+  return (struct residency_status){r->rules, r->refusals};
+}
+
+bool residency_status_json(cJSON *status, const struct residency_status *s) {
+  cJSON *o = cJSON_AddObjectToObject(status, "residency");
+  return cJSON_AddNumberToObject(o, "rules", (double)s->rules) &&
+         cJSON_AddNumberToObject(o, "refusals", (double)s->refusals);
+}
