@@ -7,6 +7,7 @@
 #include "tests/support/await.h"
 #include "tests/support/fixtures/backup_fixture.h"
 #include "tests/support/check_main.h"
+#include "tests/support/master_key.h"
 #include "tests/support/s3_servers.h"
 
 static char target[256], said[4000];
@@ -387,6 +388,21 @@ START_TEST(a_rerun_continues_after_the_last_round_unless_the_target_is_earlier_o
 }
 END_TEST
 
+START_TEST(a_rerun_starts_over_if_the_first_run_encrypted_a_plain_backup) {
+  write_block(2);
+  back_up();
+  write_block(2);
+  archive_log(false);
+  write_block(2);
+  const struct object_header last = archive_log(false);
+  how.round_bytes = 1;
+  how.key = test_key_source();
+  ck_assert_int_eq(restore_without(object_name(&last).text, 6), DW_IO);
+  OK(restore_without("", 6));
+  ck_assert_msg(strstr(said, "starts over"), "%s", said);
+}
+END_TEST
+
 START_TEST(dw_backup_waits_for_a_store_that_is_down) {
   static const char *const replies[] = {"503\n\n", "403\n\n", NULL};
   static struct s3_mock store;
@@ -460,6 +476,7 @@ int main(void) {
   tcase_add_test(t, a_program_with_larger_structs_is_served_unless_it_sets_what_is_unknown);
   tcase_add_test(t, a_backup_that_was_ended_is_no_base_and_the_next_goes_on_with_its_pieces);
   tcase_add_test(t, time_stands_at_the_restored_moment_over_writes_and_restarts_until_it_is_told_to_go_on);
+  tcase_add_test(t, a_rerun_starts_over_if_the_first_run_encrypted_a_plain_backup);
   tcase_add_test(t, a_rerun_fetches_only_the_pieces_that_are_missing_or_damaged);
   tcase_add_loop_test(t, a_rerun_continues_after_the_last_round_unless_the_target_is_earlier_or_the_store_is_damaged, 0,
                       3);
