@@ -1,41 +1,70 @@
 /* Do critical writes stay fast, and does goodput hold, at five times the load that a slow disk sustains?
  *
- * Each sync of the log takes a fixed time, plus some for each byte written since the last one. The peak is the goodput
- * with a deep queue and no admission control. Then one thread offers a multiple of the peak, half bulk and half normal,
- * while another makes one critical write every 10 ms. Latency is compared with the same critical writes alone. */
+ * The log's syncs sleep as the disk model says. The peak is the most that the model allows: the largest groups, one
+ * after the other, with no time for anything else. One client offers five times that, half bulk and half normal.
+ * Another makes small critical writes at random times, whether or not earlier ones have been answered. "Unloaded" is
+ * the same critical client alone on the same disk. Its writes sometimes wait for each other's sync, so the result also
+ * shows the loaded p99 in units of one sync. The first two seconds are reported separately. */
+#include <math.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdlib.h>
 #include <sys/uio.h>
 
 #include "bench/support/bench.h"
 #include "bench/support/load.h"
 #include "engine/admission/admission_run.h"
+#include "engine/commit/log_step.h"
 #include "engine/core/engine.h"
 #include "wal/base/env.h"
+#include "wal/base/minmax.h"
 
+#define MS 1000000ull
 #define MAX_VALUE_BYTES 32768u
+#define WRITE_OVERHEAD_BYTES 16u /* the key and the framing; the log needs at least this much */
+#define CRITICAL_PER_S 50
+#define ONSET_NS (2000 * MS)
 
 static const struct disk {
   const char *name;
   uint64_t sync_ns, ns_per_byte;
   size_t value_bytes;
   uint32_t target_ms;
-} disks[] = {{"slow syncs", 100000000, 0, MAX_VALUE_BYTES, 220},
-             {"low bandwidth, low target", 5000000, 250, 1000, 16},
-             {"low bandwidth, high target", 5000000, 250, 1000, 70}},
+  bool overlaps; /* a sync takes the longer of its two times, as with a throughput cap, instead of their sum */
+} disks[] = {{"100 ms for each sync", 100 * MS, 0, MAX_VALUE_BYTES, 400, false},
+             {"20 ms for each sync, capped at 4 MB/s", 20 * MS, 250, 1000, 80, true},
+             {"20 ms plus 4 MB/s, low target", 20 * MS, 250, 1000, 120, false},
+             {"20 ms plus 4 MB/s, high target", 20 * MS, 250, 1000, 560, false}},
   *disk;
 
-static atomic_uint_fast64_t unsynced_bytes, committed;
 static const dw_write_options on_disk = {.durability = DW_DURABILITY_DISK, .timeout_ms = 60000};
+static atomic_uint_fast64_t committed;
+static uint64_t onset_ends_ns;
+static struct histogram *critical_onset, *critical_steady; /* only callbacks add to them, one at a time */
+
+static uint64_t sync_time_ns(uint64_t bytes) {
+  const uint64_t transfer_ns = bytes * disk->ns_per_byte;
+  return !disk->overlaps ? disk->sync_ns + transfer_ns : transfer_ns > disk->sync_ns ? transfer_ns : disk->sync_ns;
+}
+
+static double peak_per_s(void) {
+  const uint64_t bytes = disk->value_bytes + WRITE_OVERHEAD_BYTES;
+  const uint64_t writes = least(GROUP_MAX_BYTES / bytes, GROUP_MAX_COUNT);
+  return (double)writes * 1e9 / (double)sync_time_ns(writes * bytes);
+}
+
+/* A thread pays for what it has written itself. So the preparation of the next segment does not delay the log. */
+static _Thread_local uint64_t bytes_of_thread;
 
 static int slow_pwritev(struct env_file *f, uint64_t offset, const struct iovec *parts, int count) {
-  for (int i = 0; i < count; i++) unsynced_bytes += parts[i].iov_len;
+  for (int i = 0; i < count; i++) bytes_of_thread += parts[i].iov_len;
   return env_posix()->ops->pwritev(f, offset, parts, count);
 }
 
 static int slow_fdatasync(struct env_file *f) {
   (void)f;
-  bench_sleep_until(bench_ns() + disk->sync_ns + atomic_exchange(&unsynced_bytes, 0) * disk->ns_per_byte);
+  bench_sleep_until(bench_ns() + sync_time_ns(bytes_of_thread));
+  bytes_of_thread = 0;
   return DW_OK;
 }
 
@@ -46,7 +75,7 @@ static void count_commit(void *arg, int rc, dw_lsn lsn) {
 
 struct flood {
   dw_engine *engine;
-  double per_s; /* 0: keep 1,000 writes in flight, without admission control */
+  struct write_stream stream;
   atomic_bool stop;
 };
 
@@ -54,12 +83,11 @@ static void *flood_run(void *arg) {
   struct flood *f = arg;
   static const char value[MAX_VALUE_BYTES];
   dw_batch *batch = dw_batch_create();
-  const uint64_t before = committed;
   const double start = bench_s();
-  for (uint64_t sent = 0; !f->stop; bench_sleep(0.0005)) {
-    const uint64_t due = f->per_s > 0 ? (uint64_t)((bench_s() - start) * f->per_s) : committed - before + 1000;
-    for (; sent < due; sent++) {
-      if (f->per_s > 0) write_priority_of_thread = sent % 2 ? PRIORITY_BULK : PRIORITY_NORMAL;
+  for (uint64_t sent = 0; !f->stop; bench_sleep(0.001)) {
+    for (const uint64_t due = (uint64_t)((bench_s() - start) * 5 * peak_per_s()); sent < due; sent++) {
+      write_source_of_thread =
+          (struct write_source){.stream = &f->stream, .priority = sent % 2 ? PRIORITY_BULK : PRIORITY_NORMAL};
       dw_batch_clear(batch);
       if (dw_batch_put(batch, &sent, sizeof sent, value, disk->value_bytes)) bench_die("%s", dw_last_error());
       const int rc = dw_write_try(f->engine, &on_disk, batch, count_commit, NULL);
@@ -70,15 +98,42 @@ static void *flood_run(void *arg) {
   return NULL;
 }
 
-/* Returns the goodput. A negative `per_s` means critical writes only. */
-static double measure(double per_s, struct histogram *critical) {
+static void note_latency(void *arg, int rc, dw_lsn lsn) {
+  uint64_t *due_ns = arg;
+  (void)lsn;
+  if (rc) bench_die("a critical write failed: %s", dw_last_error());
+  histogram_add(*due_ns < onset_ends_ns ? critical_onset : critical_steady, bench_ns() - *due_ns);
+  free(due_ns);
+}
+
+/* Latency counts from the time at which a write was due. Returns when the last one is submitted. */
+static void write_critical_until(dw_engine *e, uint64_t until_ns) {
+  static struct write_stream stream;
+  static unsigned short seed[3] = {1, 2, 3};
+  dw_batch *batch = dw_batch_create();
+  if (dw_batch_put(batch, "critical", 8, "1", 1)) bench_die("%s", dw_last_error());
+  write_source_of_thread = (struct write_source){.stream = &stream, .priority = PRIORITY_CRITICAL};
+  for (uint64_t at_ns = bench_ns(); at_ns < until_ns;
+       at_ns += (uint64_t)(-log1p(-erand48(seed)) * 1e9 / CRITICAL_PER_S)) {
+    uint64_t *due_ns = malloc(sizeof *due_ns);
+    if (!due_ns) bench_die("out of memory");
+    *due_ns = at_ns;
+    bench_sleep_until(at_ns);
+    if (dw_write_async(e, &on_disk, batch, note_latency, due_ns)) bench_die("%s", dw_last_error());
+  }
+  write_source_of_thread = (struct write_source){0};
+  dw_batch_destroy(batch);
+}
+
+static void measure(bool loaded, struct measured *result) {
   struct env_ops ops = *env_posix()->ops;
   ops.pwritev = slow_pwritev;
   ops.fdatasync = slow_fdatasync;
   struct env env = {&ops};
   char dir[BENCH_PATH_BYTES];
   dw_options options;
-  struct flood flood = {.per_s = per_s};
+  struct flood flood = {0};
+  struct histogram onset = {0};
   pthread_t thread;
   bench_fresh(dir, "overload");
   engine_options_init(&options);
@@ -86,33 +141,31 @@ static double measure(double per_s, struct histogram *critical) {
   if (engine_open(dir, &options, &(struct engine_config){.env = &env, .threads = true}, &flood.engine))
     bench_die("%s", dw_last_error());
   engine_set_overload_target(flood.engine, disk->target_ms);
-  if (per_s >= 0 && pthread_create(&thread, NULL, flood_run, &flood)) bench_die("cannot start a thread");
-  bench_sleep(bench.seconds / 2); /* the window settles */
+  critical_onset = &onset;
+  critical_steady = &result->latency;
+  onset_ends_ns = bench_ns() + ONSET_NS;
+  if (loaded && pthread_create(&thread, NULL, flood_run, &flood)) bench_die("cannot start a thread");
+  write_critical_until(flood.engine, onset_ends_ns);
   const uint64_t before = committed;
   const double start = bench_s();
-  write_priority_of_thread = PRIORITY_CRITICAL;
-  for (; bench_s() < start + bench.seconds; bench_sleep(0.01)) {
-    const uint64_t began = bench_ns();
-    if (dw_put(flood.engine, &on_disk, "critical", 8, "1", 1, NULL)) bench_die("%s", dw_last_error());
-    histogram_add(critical, bench_ns() - began);
-  }
-  write_priority_of_thread = PRIORITY_EXEMPT;
+  write_critical_until(flood.engine, onset_ends_ns + (uint64_t)(bench.seconds * 1e9));
   const double goodput = (double)(committed - before) / (bench_s() - start);
   flood.stop = true;
-  if (per_s >= 0) pthread_join(thread, NULL);
+  if (loaded) pthread_join(thread, NULL);
+  if (dw_drain(flood.engine, on_disk.timeout_ms)) bench_die("%s", dw_last_error());
   engine_close(flood.engine);
   bench_remove(dir);
-  return goodput;
+  result->value = histogram_us(&result->latency, 0.99);
+  measured_extra(result, "p99_in_syncs", result->value * 1000 / (double)disk->sync_ns);
+  if (!loaded) return;
+  measured_extra(result, "goodput_percent_of_peak", 100 * goodput / peak_per_s());
+  measured_extra(result, "onset_p99_us", histogram_us(&onset, 0.99));
 }
 
 static void both(const void *arg, struct measured *loaded, struct measured *unloaded) {
   disk = arg;
-  struct histogram ignored = {0};
-  const double peak = measure(0, &ignored);
-  measure(-1, &unloaded->latency);
-  measured_extra(loaded, "goodput_percent_of_peak", 100 * measure(5 * peak, &loaded->latency) / peak);
-  loaded->value = histogram_us(&loaded->latency, 0.99);
-  unloaded->value = histogram_us(&unloaded->latency, 0.99);
+  measure(false, unloaded);
+  measure(true, loaded);
 }
 
 int main(int argc, char **argv) {

@@ -1,13 +1,48 @@
 /* See admission.h. */
 #include "engine/admission/admission.h"
 
+#include "engine/store/write_pacing.h"
 #include "wal/base/minmax.h"
 
 #define MIN_WINDOW 1024u
-#define MAX_WINDOW (1ull << 30) /* a larger window is no limit */
+#define MAX_WINDOW (1ull << 30)     /* a larger window is no limit */
+#define ALLOWED_LAG_NS 100000000ull /* beyond the target, because followers acknowledge async writes lazily */
+#define CRITICAL_MEMORY_NS 60000000000ull
 
 uint64_t admission_target_ns(const struct admission *a) {
   return a->target_ns ? a->target_ns : ADMISSION_DEFAULT_TARGET_NS;
+}
+
+/* Returns 0 up to `from`, 1 from `to` on, and a straight line between them. */
+static double ramp(uint64_t value, uint64_t from, uint64_t to) {
+  return value <= from ? 0 : value >= to ? 1 : (double)(value - from) / (double)(to - from);
+}
+
+/* Returns a lower bound of the time that the quorum takes to receive a write. An idle period does not count. */
+static uint64_t quorum_lag_ns(struct admission *a, const struct admission_inputs *in) {
+  if (in->quorum_lsn >= a->probe_lsn || in->written_lsn < a->probe_lsn) {
+    a->previous_probe_age_ns = in->quorum_lsn >= in->written_lsn ? 0 : a->probe_age_ns;
+    a->probe_lsn = in->written_lsn;
+    a->probe_ns = in->now_ns;
+  }
+  a->probe_age_ns = in->now_ns - a->probe_ns;
+  return a->probe_age_ns > a->previous_probe_age_ns ? a->probe_age_ns : a->previous_probe_age_ns;
+}
+
+/* Compaction debt uses the same ranges in which the store paces its writers. */
+void admission_observe(struct admission *a, const struct admission_inputs *in) {
+  const uint64_t allowed_ns = admission_target_ns(a) + ALLOWED_LAG_NS;
+  const double debts[] = {ramp(in->level0_files, PACING_FILES_FROM, PACING_FILES_TO),
+                          ramp(in->compaction_backlog_bytes, PACING_BACKLOG_FROM, PACING_BACKLOG_TO),
+                          ramp(quorum_lag_ns(a, in), allowed_ns, 3 * allowed_ns)};
+  a->now_ns = in->now_ns;
+  a->debt = in->store_has_stopped_writes;
+  for (size_t i = 0; i < sizeof debts / sizeof *debts; i++)
+    if (debts[i] > a->debt) a->debt = debts[i];
+  if (a->has_critical && a->now_ns > a->started_ns[PRIORITY_CRITICAL] + CRITICAL_MEMORY_NS) {
+    a->has_critical = false;
+    a->group_limit = 0;
+  }
 }
 
 /* Returns the part of the window that may be full when a write of this class arrives. */
@@ -18,13 +53,18 @@ static double share(const struct admission *a, enum write_priority priority) {
 }
 
 bool admission_allows(const struct admission *a, enum write_priority priority) {
-  if (priority == PRIORITY_EXEMPT || !a->in_flight[priority]) return true;
+  if (priority == PRIORITY_EXEMPT) return true;
+  const uint64_t window = a->window ? a->window : MAX_WINDOW, own = a->in_flight[priority];
+  const double room = share(a, priority) * (double)window;
+  if (room <= 0) return !own && a->now_ns >= a->started_ns[priority] + admission_target_ns(a) / 4;
   /* Less important writes that were admitted before the window shrank must not shut out critical ones. */
-  const uint64_t used = priority == PRIORITY_CRITICAL ? a->in_flight[priority] : a->total;
-  return (double)used < share(a, priority) * (double)(a->window ? a->window : MAX_WINDOW);
+  if (priority == PRIORITY_CRITICAL || own < window / 16) return (double)own < room;
+  return (double)a->total < room;
 }
 
 void admission_started(struct admission *a, enum write_priority priority, uint32_t cost) {
+  a->started_ns[priority] = a->now_ns;
+  a->has_critical |= priority == PRIORITY_CRITICAL;
   a->in_flight[priority] += cost;
   a->total += cost;
   if (a->total > a->peak) a->peak = a->total;
@@ -67,6 +107,20 @@ void admission_finished(struct admission *a, enum write_priority priority, uint3
   a->began_ns = now_ns;
   a->sum_ns = a->samples = 0;
   a->peak = a->total;
+}
+
+/* If even the smallest groups take longer than a quarter of the target, a lower limit would only waste syncs. */
+void admission_group_synced(struct admission *a, size_t count, uint64_t cost, uint64_t took_ns) {
+  if (count <= 2 || took_ns < a->small_group_ns)
+    a->small_group_ns = a->small_group_ns ? a->small_group_ns - a->small_group_ns / 4 + took_ns / 4 : took_ns;
+  const uint64_t quarter_ns = admission_target_ns(a) / 4, shortest_ns = a->small_group_ns + a->small_group_ns / 4;
+  const double ratio = (double)(quarter_ns > shortest_ns ? quarter_ns : shortest_ns) / (double)(took_ns + 1);
+  const uint64_t fits = (uint64_t)((double)cost * (ratio < 2 ? ratio : 2)) + 1, limit = a->group_limit;
+  if (ratio >= 1) {
+    if (limit && fits > limit) a->group_limit = fits;
+  } else if (!limit || fits < limit) {
+    a->group_limit = fits > limit / 2 ? fits : limit / 2; /* one slow sync may be chance */
+  }
 }
 
 uint32_t admission_refuse(struct admission *a, enum write_priority priority) {

@@ -9,48 +9,58 @@
 #define OVERLOADED_NS 1000000000ull
 #define IDLE_NS 5000000000ull /* an idle engine's last measurement is out of date after this */
 
-_Thread_local enum write_priority write_priority_of_thread;
-_Thread_local bool write_has_waited;
+_Thread_local struct write_source write_source_of_thread;
 
 void engine_set_overload_target(dw_engine *e, uint32_t ms) {
   pthread_mutex_lock(&e->mu);
   e->admission.target_ns = (uint64_t)ms * 1000000;
-  e->client_priority = ms ? PRIORITY_NORMAL : PRIORITY_EXEMPT;
+  e->has_overload_target = ms != 0;
   pthread_mutex_unlock(&e->mu);
 }
 
-enum write_priority engine_client_priority(const dw_engine *e) {
-  return atomic_load_explicit(&e->client_priority, memory_order_relaxed);
+enum write_priority admission_priority(const dw_engine *e, enum write_priority priority) {
+  const bool on = atomic_load_explicit(&e->has_overload_target, memory_order_relaxed) ||
+                  atomic_load_explicit(&e->policies.has_priorities, memory_order_relaxed);
+  return on ? priority : PRIORITY_EXEMPT;
 }
 
-/* Uses the same range in which the store paces its writers. */
-static double compaction_debt(const struct store_health *h) {
-  const double files = ((double)h->unmerged_files - PACING_FILES_FROM) / (PACING_FILES_TO - PACING_FILES_FROM);
-  const double bytes = ((double)h->merge_backlog_bytes - (double)PACING_BACKLOG_FROM) /
-                       (double)(PACING_BACKLOG_TO - PACING_BACKLOG_FROM);
-  const double debt = files > bytes ? files : bytes;
-  return h->write_stopped || debt > 1 ? 1 : debt < 0 ? 0 : debt;
+/* A cluster that has chosen to go on without its followers, or has lost them, is not slowed for their sake. */
+static dw_lsn quorum_lsn(const dw_engine *e) {
+  const struct commit_gate *g = &e->gate;
+  const uint32_t acks = engine_default_acks(e);
+  const bool has_quorum = live_commit_defaults(&e->tuned).mode != DW_ASYNC && acks && acks <= g->marks.known &&
+                          acks <= g->marks.connected && !g->degraded_pairs;
+  return has_quorum ? g->marks.mark[LEVEL_RECEIVED][acks - 1] : g->written;
+}
+
+static bool allows_now(dw_engine *e, enum write_priority priority) {
+  const struct store_health *h = &e->trouble.health;
+  admission_observe(&e->admission, &(struct admission_inputs){.now_ns = engine_now_ns(e),
+                                                              .level0_files = h->unmerged_files,
+                                                              .compaction_backlog_bytes = h->merge_backlog_bytes,
+                                                              .store_has_stopped_writes = h->write_stopped,
+                                                              .written_lsn = e->gate.written,
+                                                              .quorum_lsn = quorum_lsn(e)});
+  return admission_allows(&e->admission, priority);
 }
 
 int admission_enter(dw_engine *e, struct write_request *r) {
   struct admission *a = &e->admission;
-  a->debt = compaction_debt(&e->trouble.health);
-  if (write_has_waited) {
-    r->priority = PRIORITY_BULK;
-  } else if (!admission_allows(a, r->priority)) {
-    a->overloaded_until_ns = engine_now_ns(e) + OVERLOADED_NS;
+  const struct write_source *source = &write_source_of_thread;
+  if (!allows_now(e, r->priority) && !source->has_waited) {
+    a->overloaded_until_ns = a->now_ns + OVERLOADED_NS;
     return dw_fail(DW_OVERLOADED, "retry-after-ms=%u nothing was written: the primary is overloaded; try again later",
                    admission_refuse(a, r->priority));
   }
-  r->admitted_cost = admission_cost(r->body_bytes);
-  r->admitted_ns = engine_now_ns(e);
+  r->admitted_cost = admission_cost(r->body_bytes ? r->body_bytes : source->expected_bytes);
+  r->admitted_ns = a->now_ns;
   admission_started(a, r->priority, r->admitted_cost);
   return DW_OK;
 }
 
 bool engine_admits_bulk(dw_engine *e) {
   pthread_mutex_lock(&e->mu);
-  const bool admits = admission_allows(&e->admission, PRIORITY_BULK);
+  const bool admits = allows_now(e, PRIORITY_BULK);
   pthread_mutex_unlock(&e->mu);
   return admits;
 }
@@ -59,7 +69,7 @@ void admission_delay(dw_engine *e, const struct write_request *r) {
   const struct admission *a = &e->admission;
   if (pipeline_in_callback() || !e->threads) return;
   const uint64_t until = r->queued_ns + least(admission_target_ns(a), r->timeout_ns / 2);
-  while (!admission_allows(a, r->priority) && !e->stopping && engine_now_ns(e) < until) pipeline_wait_moved(e, until);
+  while (!allows_now(e, r->priority) && !e->stopping && engine_now_ns(e) < until) pipeline_wait_moved(e, until);
 }
 
 void admission_leave(dw_engine *e, struct write_request *r) {

@@ -7,17 +7,22 @@
 
 struct write_request;
 
-/* The priority of the writes that this thread submits. A front end sets it around a client's write, so that the
- * engine's own writes stay exempt. */
-extern _Thread_local enum write_priority write_priority_of_thread;
-/* Set around a write that has waited for engine_admits_bulk. Unless it is exempt, it counts as bulk and is admitted. */
-extern _Thread_local bool write_has_waited;
+/* Describes the writes that a thread submits. A front end sets it around a client's write and zeroes it afterwards, so
+ * that the engine's own writes stay exempt. */
+struct write_source {
+  struct write_stream *stream;  /* NULL: the embedding program or the engine, whose writes keep their common order */
+  enum write_priority priority; /* a policy can replace it, unless it is bulk */
+  uint32_t expected_bytes;      /* of a conditional write, whose operations are not known yet */
+  bool has_waited;              /* for engine_admits_bulk, so the write is not refused */
+};
+extern _Thread_local struct write_source write_source_of_thread;
 bool engine_admits_bulk(dw_engine *); /* Any thread. */
 
 /* Sets the latency target; 0 means the default. Any thread. */
 void engine_set_overload_target(dw_engine *, uint32_t ms);
-/* Returns the priority of a client's write: normal if a target is set, and otherwise exempt. Any thread. */
-enum write_priority engine_client_priority(const dw_engine *);
+/* Returns `priority` if admission control is on, because a target is set or a policy has a priority. Otherwise returns
+ * PRIORITY_EXEMPT. Any thread. */
+enum write_priority admission_priority(const dw_engine *, enum write_priority priority);
 
 /* Admits a request that is not exempt and is about to be queued, or returns DW_OVERLOADED. Requires mu. */
 int admission_enter(dw_engine *, struct write_request *);

@@ -4,6 +4,7 @@
 #include "engine/collections/map.h"
 #include "engine/commit/batch.h"
 #include "engine/core/cancel_guard.h"
+#include "engine/policy/policy_write.h"
 #include "engine/read/prefetch.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/status.h"
@@ -108,7 +109,7 @@ static int submit(dw_engine *e, const dw_write_options *wo, struct change *x, dw
   if (rc) return rc;
   if (x->token) prefetch_now(e, &x->prefetched, NS_TOKENS, x->token->bytes, TOKEN_BYTES);
   (void)engine_at_point(e, NULL, x->n + 1, read_elements, x); /* the write meets the same errors */
-  return conditional_write(e, wo, NULL, &(struct conditional_write){decide, x}, lsn);
+  return policy_write_key(e, wo, x->key.data, x->key.n, &(struct conditional_write){decide, x}, lsn);
 }
 
 static int run(dw_engine *e, const dw_write_options *wo, struct change *x, uint64_t *count, dw_lsn *lsn) {

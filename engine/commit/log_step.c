@@ -15,6 +15,7 @@
 
 #include "engine/clock/cluster_time.h"
 #include "engine/commit/pipeline.h"
+#include "engine/commit/priority_order.h"
 #include "engine/commit/write.h"
 #include "engine/commit/write_user.h"
 #include "engine/core/background.h"
@@ -26,6 +27,7 @@
 #include "engine/txn/conditional_write_internal.h"
 #include "engine/txn/wait_table.h"
 #include "wal/base/bytes.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 #include "wal/pack.h"
 
@@ -180,8 +182,9 @@ static size_t group_max_count(const dw_engine *e) {
 static size_t take_group(dw_engine *e, struct request_list *group, struct run *runs, size_t max_runs,
                          struct request_list *done) {
   const bool past_lease = lease_writes_over(e);
-  const size_t max_count = group_max_count(e);
-  size_t n = 0;
+  size_t max_count = group_max_count(e), n = 0;
+  if (e->admission.has_critical)
+    max_count = least(max_count, priority_order(&e->writers.queue, ++e->admission.passes, e->admission.group_limit));
   while (e->writers.queue.head && group->count < max_count) {
     struct write_request *r = e->writers.queue.head;
     if (group->count && group->bytes + r->body_bytes > GROUP_MAX_BYTES) break;
@@ -367,7 +370,8 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
     pipeline_moved(e);
     return;
   }
-  const size_t bytes = group.bytes;
+  const size_t bytes = group.bytes, count = group.count;
+  const uint64_t cost = e->admission.has_critical ? request_list_cost(&group) : 0;
   dw_lsn commit = e->gate.commit;
   uint64_t epoch = e->tenure.epoch;
   const bool deletes_only = disk_space_deletes_only(e);
@@ -451,6 +455,7 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
       uint64_t then = now;
       now = engine_now_ns(e);
       hold_synced(&e->writers.hold, now - then);
+      if (cost) admission_group_synced(&e->admission, count, cost, now - start);
       gate_local(&e->gate, 0, durable, now);
       pipeline_advance(e);
       hold_next(e, now);

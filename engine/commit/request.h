@@ -31,6 +31,7 @@ struct write_request {
   struct block_need asked;     /* the need without policies */
   struct commit_policy policy; /* what `need` includes; only the log leader uses it once the request is queued */
   uint64_t queued_ns, timeout_ns, deadline_ns;
+  struct write_stream *stream; /* may be NULL; valid only while the request is queued */
   enum write_priority priority;
   uint32_t admitted_cost; /* 0 unless admission control counts the request */
   uint64_t admitted_ns;

@@ -366,7 +366,8 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
                             .ext_bytes = b->ext_bytes,
                             .kind = b->kind,
                             .features = b->features,
-                            .priority = write_priority_of_thread,
+                            .stream = write_source_of_thread.stream,
+                            .priority = write_source_of_thread.priority,
                             .user = write_user(e),
                             .decide = x ? x->decide : NULL,
                             .plan = x ? x->arg : NULL};
@@ -396,10 +397,10 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
   if (r.need.durability != DW_DURABILITY_DISK) hold_cancel(&e->writers.hold);
   if (answered_soon(&r)) gather(e, &r);
   const uint32_t user = write_user_set(0); /* what it starts while it serves others is not his */
-  const enum write_priority priority = write_priority_of_thread;
-  write_priority_of_thread = PRIORITY_EXEMPT;
+  const struct write_source source = write_source_of_thread;
+  write_source_of_thread = (struct write_source){0};
   serve(e, &r);
-  write_priority_of_thread = priority;
+  write_source_of_thread = source;
   write_user_set(user);
   if (r.built) wal_block_unref(r.built);
   rc = r.rc;
@@ -530,7 +531,8 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
                               .ext_bytes = b->ext_bytes,
                               .kind = b->kind,
                               .features = b->features,
-                              .priority = write_priority_of_thread,
+                              .stream = write_source_of_thread.stream,
+                              .priority = write_source_of_thread.priority,
                               .user = write_user(e),
                               .built = taken ? b->built : NULL,
                               .need = need,

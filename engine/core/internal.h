@@ -225,7 +225,7 @@ struct dw_engine {
   struct policies policies;
   struct residency residency;
   struct admission admission; /* mu */
-  _Atomic enum write_priority client_priority; /* engine_client_priority */
+  atomic_bool has_overload_target;
   struct trouble trouble;
   struct log_users log_users;
   struct archiving archiving;

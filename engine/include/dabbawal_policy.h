@@ -42,6 +42,7 @@ typedef struct {
   uint32_t overload_staleness_ms; /* if not 0, reads may be this stale while the primary is overloaded */
 
   dw_policy_priority priority; /* of writes, under overload */
+  uint32_t write_rate; /* for DW_POLICY_USER: the limit in writes per second; 0 means the daemon's --user-write-rate */
   int unprotected; /* set by dw_policy_list if a restart or a forced change has made the cluster too weak for `mode` */
   uint64_t reserved[4]; /* must be 0 */
 } dw_policy;

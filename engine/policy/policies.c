@@ -42,7 +42,7 @@ void policies_free(struct policies *p) {
 
 static struct policy_rule rule_of(const dw_policy *p) {
   return (struct policy_rule){
-      policy_for_writes(p), {p->read, p->max_staleness_ms, p->overload_staleness_ms}, p->priority};
+      policy_for_writes(p), {p->read, p->max_staleness_ms, p->overload_staleness_ms}, p->priority, p->write_rate};
 }
 
 static int add_prefix(struct policy_table *t, const dw_policy *p) {
@@ -95,6 +95,7 @@ static int load(dw_engine *e, uint64_t changes) {
   }
   if (rc == DW_OK) {
     if (!t->record.count) all->empty_at = changes;
+    all->has_priorities = t->has_priorities;
     t = atomic_exchange(&all->table, t);
     all->loaded = changes;
     readers_await(&all->readers);
@@ -156,6 +157,13 @@ int policy_lookup_begin(dw_engine *e, uint32_t user, struct policy_lookup *l) {
 
 void policy_lookup_end(struct policy_lookup *l) {
   readers_leave(&l->owner->readers, l->ticket);
+}
+
+uint32_t policy_write_rate(dw_engine *e, uint32_t user) {
+  struct policy_lookup l;
+  if (!policies_in_use(&e->policies) || policy_lookup_begin(e, user, &l)) return 0;
+  policy_lookup_end(&l);
+  return l.user.write_rate;
 }
 
 static void raise_level(struct read_policy *all, dw_policy_read level, uint32_t staleness_ms) {

@@ -19,7 +19,8 @@ struct policies {
   pthread_mutex_t load_mu; /* held while `table` is replaced; guards `tail` */
   struct buf tail;         /* the newest record that was in the log, but not applied, when this node became primary */
   atomic_bool has_tail;
-  unsigned changing; /* the engine's mutex: calls of dw_policy_set that are in progress */
+  atomic_bool has_priorities; /* in `table` */
+  unsigned changing;          /* the engine's mutex: calls of dw_policy_set that are in progress */
   atomic_uint_fast64_t weakened_reads;
   struct readers readers; /* of `table` */
 };
@@ -56,6 +57,7 @@ struct policy_rule {
   struct write_policy write;
   struct read_policy read;
   dw_policy_priority priority;
+  uint32_t write_rate;
 };
 
 /* Combines the policies of a user and of some keys. Between policy_lookup_begin and policy_lookup_end, the caller must
@@ -78,6 +80,9 @@ void policy_lookup_key(struct policy_lookup *, const void *key, size_t n);
 void policy_lookup_unknown_key(struct policy_lookup *);                         /* counts as a key without a policy */
 void policy_lookup_body(struct policy_lookup *, const uint8_t *body, size_t n); /* the operations of a commit */
 void policy_lookup_end(struct policy_lookup *);
+
+/* Returns the writes per second that the user's policy allows; 0 if it sets no limit or cannot be read. */
+uint32_t policy_write_rate(dw_engine *, uint32_t user);
 
 /* Sets *id to the id of the user that the policy names, or to 0 if there is no such user. */
 int policy_find_user(dw_engine *, const dw_policy *, uint32_t *id);

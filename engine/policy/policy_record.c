@@ -10,7 +10,7 @@
 
 #define VERSION_BYTES 8u
 #define HEAD_BYTES 2u
-#define SETTINGS_BYTES 13u
+#define SETTINGS_BYTES 17u
 
 static int validate_reads(const dw_policy *p) {
   if ((unsigned)p->read > DW_POLICY_READ_STRONG) return dw_fail(DW_INVALID, "a policy's read level is not valid");
@@ -36,8 +36,10 @@ int policy_validate(const dw_policy *p) {
   if (p->ack_regions && p->mode != DW_SYNC) return dw_fail(DW_INVALID, "a policy with ack-regions needs mode=sync");
   if ((unsigned)p->priority > DW_POLICY_CRITICAL)
     return dw_fail(DW_INVALID, "a policy's priority must be critical, normal or bulk");
-  if (!p->mode && !p->read && !p->priority)
-    return dw_fail(DW_INVALID, "the policy sets nothing; give it a mode, a read level or a priority");
+  if (p->write_rate && p->kind != DW_POLICY_USER)
+    return dw_fail(DW_INVALID, "only the policy of a user can have a write-rate");
+  if (!p->mode && !p->read && !p->priority && !p->write_rate)
+    return dw_fail(DW_INVALID, "the policy sets nothing; give it a mode, a read level, a priority or a write-rate");
   return validate_reads(p);
 }
 
@@ -60,7 +62,8 @@ static void decode_policy(const uint8_t *in, dw_policy *p) {
                    .read = (dw_policy_read)s[3],
                    .priority = (dw_policy_priority)s[4],
                    .max_staleness_ms = get_u32(s + 5),
-                   .overload_staleness_ms = get_u32(s + 9)};
+                   .overload_staleness_ms = get_u32(s + 9),
+                   .write_rate = get_u32(s + 13)};
   memcpy(p->name, in + HEAD_BYTES, p->name_len);
 }
 
@@ -99,6 +102,7 @@ int policy_record_encode(const struct policy_record *r, struct buf *out) {
     s[4] = (uint8_t)p->priority;
     put_u32(s + 5, p->max_staleness_ms);
     put_u32(s + 9, p->overload_staleness_ms);
+    put_u32(s + 13, p->write_rate);
     rc = buf_append(out, bytes, HEAD_BYTES + p->name_len + SETTINGS_BYTES);
   }
   return rc;

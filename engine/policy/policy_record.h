@@ -1,7 +1,8 @@
 /* The stored form of all policies, which is one record. No I/O.
  *
  *   NS_POLICIES  POLICY_RECORD_KEY -> version:u64 policy*        sorted by kind and name; each change adds 1 to version
- *   policy := kind:u8 n:u8 name:n mode:u8 acks:u8 regions:u8 read:u8 priority:u8 staleness_ms:u32 overload_ms:u32 */
+ *   policy := kind:u8 n:u8 name:n mode:u8 acks:u8 regions:u8 read:u8 priority:u8 staleness_ms:u32 overload_ms:u32
+ *             write_rate:u32 */
 #ifndef DW_ENGINE_POLICY_POLICY_RECORD_H
 #define DW_ENGINE_POLICY_POLICY_RECORD_H
 

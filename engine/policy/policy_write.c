@@ -6,17 +6,24 @@
 #include "engine/commit/log_step.h"
 #include "engine/commit/write.h"
 #include "engine/core/internal.h"
+#include "engine/txn/batch_plan.h"
 
 _Static_assert((int)DW_POLICY_BULK == PRIORITY_BULK && (int)DW_POLICY_CRITICAL == PRIORITY_CRITICAL,
                "the two kinds of priority must have the same values");
 
 _Thread_local const struct policy_lookup *policy_hint_of_thread;
 
-void policy_hint_key(dw_engine *e, const void *key, size_t n, struct policy_lookup *room) {
-  if (!policies_in_use(&e->policies) || policy_lookup_begin(e, write_user(e), room)) return;
-  policy_lookup_key(room, key, n);
-  policy_lookup_end(room);
-  policy_hint_of_thread = room;
+int policy_write_key(dw_engine *e, const dw_write_options *wo, const void *key, size_t n,
+                     const struct conditional_write *write, dw_lsn *lsn) {
+  struct policy_lookup hint;
+  if (policies_in_use(&e->policies) && policy_lookup_begin(e, write_user(e), &hint) == DW_OK) {
+    policy_lookup_key(&hint, key, n);
+    policy_lookup_end(&hint);
+    policy_hint_of_thread = &hint;
+  }
+  const int rc = conditional_write(e, wo, NULL, write, lsn);
+  policy_hint_of_thread = NULL;
+  return rc;
 }
 
 static struct block_need need_under(const dw_engine *e, const struct write_request *r) {
@@ -40,6 +47,7 @@ static int look_up_batch(dw_engine *e, const dw_batch *b, uint32_t user, struct 
   if (rc == DW_OK) rc = policy_lookup_begin(e, user, l);
   if (rc == DW_OK) {
     policy_lookup_body(l, c.body, c.body_bytes);
+    if (b->plan) adds_look_up_policies(b->plan, l);
     policy_lookup_end(l);
   }
   buf_free(&scratch);
@@ -76,4 +84,11 @@ int policy_after_decide(dw_engine *e, struct write_request *r, const uint8_t *ow
   r->policy = l.write;
   const struct block_need need = need_under(e, r);
   return log_change_need(e, r, &need);
+}
+
+void policy_hint_key(dw_engine *e, const void *key, size_t n, struct policy_lookup *room) {
+  if (!policies_in_use(&e->policies) || policy_lookup_begin(e, write_user(e), room)) return;
+  policy_lookup_key(room, key, n);
+  policy_lookup_end(room);
+  policy_hint_of_thread = room;
 }

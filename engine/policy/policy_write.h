@@ -1,13 +1,14 @@
 /* Applies policies to write requests.
  *
  * A request gets the policy of its operations before it is queued. A conditional write's keys are certain only once it
- * is decided, so the log leader looks again, and starts from what the writer asked for. Call those two functions only
- * if policies_in_use, and without the engine's mutex. */
+ * is decided, so the log leader looks again, and starts from what the writer asked for. Call policy_before_queue and
+ * policy_after_decide only if policies_in_use, and without the engine's mutex. */
 #ifndef DW_ENGINE_POLICY_POLICY_WRITE_H
 #define DW_ENGINE_POLICY_POLICY_WRITE_H
 
 #include "engine/commit/batch.h"
 #include "engine/policy/policies.h"
+#include "engine/txn/conditional_write.h"
 
 struct write_request;
 
@@ -15,10 +16,11 @@ struct write_request;
  * That decides the write's priority and the checks before the queue. The minimum holds without it. */
 extern _Thread_local const struct policy_lookup *policy_hint_of_thread;
 
-/* Sets the hint for this thread's next write, which has one key. `room` must stay valid until that write is submitted,
- * and the caller resets the hint afterwards. Any thread may call it at any time. */
-void policy_hint_key(dw_engine *, const void *key, size_t n, struct policy_lookup *room);
+/* Like conditional_write, for a write whose only key is known. Any thread may call it, also without policies. */
+int policy_write_key(dw_engine *, const dw_write_options *, const void *key, size_t n, const struct conditional_write *,
+                     dw_lsn *);
 
+void policy_hint_key(dw_engine *, const void *key, size_t n, struct policy_lookup *room);
 /* Sets the need and the priority of a request that is not queued yet. `b` has its operations. */
 int policy_before_queue(dw_engine *, const dw_batch *b, struct write_request *);
 /* For a decided request that will log the operations in `own` and `out`. Sets *changed if its need has changed. Returns

@@ -50,6 +50,8 @@ int plan_copy_own(struct plan_own *, uint32_t ops, dw_batch *out); /* stops at `
 /* These load the keys that the conditions and the increments will read (prefetch_now). */
 void conditions_prefetch(const struct plan *, dw_engine *, struct prefetch_set **);
 void adds_prefetch(const struct plan *, dw_engine *, struct prefetch_set **);
+struct policy_lookup;
+void adds_look_up_policies(const struct plan *, struct policy_lookup *); /* adds the counters' keys to the lookup */
 /* Checks the conditions (condition.c). On DW_CONFLICT, sets *failed to the index of the condition that failed. */
 int conditions_check(const struct plan *, struct write_view *, uint32_t *failed);
 /* Adds the counter increments to `out`, interleaved in order with the batch's own operations (counter.c). */

@@ -8,6 +8,7 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
+#include "engine/policy/policy_write.h"
 #include "engine/read/prefetch.h"
 #include "wal/base/status.h"
 
@@ -164,6 +165,15 @@ void adds_prefetch(const struct plan *p, dw_engine *e, struct prefetch_set **set
   }
 }
 
+void adds_look_up_policies(const struct plan *p, struct policy_lookup *l) {
+  const uint8_t *at = p->adds.data;
+  for (uint32_t i = 0; i < p->adds_n; i++) {
+    struct add a;
+    at = take(at, &a);
+    policy_lookup_key(l, a.key, a.klen);
+  }
+}
+
 static void show(struct plan_result *r, uint32_t i, int64_t value) {
   if (i >= DW_MAX_ADDED) return;
   r->added[i] = value;
@@ -223,7 +233,7 @@ int dw_add(dw_engine *e, const dw_write_options *wo, const void *key, size_t kle
   if (rc == DW_OK) rc = check_bounds(bounds);
   const unsigned call = engine_call_begin(e);
   if (rc == DW_OK) prefetch_now(e, &o.prefetched, NS_USER, key, klen);
-  if (rc == DW_OK) rc = conditional_write(e, wo, NULL, &(struct conditional_write){decide, &o}, &at);
+  if (rc == DW_OK) rc = policy_write_key(e, wo, key, klen, &(struct conditional_write){decide, &o}, &at);
   engine_call_end(e, call);
   prefetch_set_free(o.prefetched);
   plan_result_finish(&o.result, rc, at);

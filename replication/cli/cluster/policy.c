@@ -36,6 +36,7 @@ static void print_policy(const cJSON *p) {
   print_number(p, "max_staleness_ms", ":", "ms");
   print_number(p, "overload_staleness_ms", " overload-staleness=", "ms");
   print_text(p, "priority", " priority=", "");
+  print_number(p, "write_rate", " write-rate=", "");
   puts(field_true(p, "unprotected") ? "; UNPROTECTED: the cluster's mode, acks or members no longer support it" : "");
 }
 

@@ -16,6 +16,7 @@
 #include <uv.h>
 
 #include "dabbawal.h"
+#include "engine/admission/admission.h"
 #include "engine/store/write_pacing.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/command.h"
@@ -177,6 +178,7 @@ struct conn {
   enum { READ_BY_DEFAULT, READ_BY_POLICY, READ_BY_CLIENT } read_source; /* who has set `read` */
   dw_write_options write;
   bool bulk; /* DW.BULK */
+  struct write_stream write_stream;
   dw_lsn last_lsn;
   bool routed; /* the client is a router (DW.ROUTED) */
   struct conn_tokens tokens;

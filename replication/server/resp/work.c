@@ -66,7 +66,9 @@ struct work *work_list_pop(struct work_list *l) {
 
 static bool run_for_user(struct work *w) {
   write_user_set(w->user);
+  write_source_of_thread = w->source;
   const bool again = w->run(w);
+  write_source_of_thread = (struct write_source){0};
   write_user_set(0);
   return again;
 }

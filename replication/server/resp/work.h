@@ -6,6 +6,7 @@
 #include <stdbool.h>
 
 #include "dabbawal.h"
+#include "engine/admission/admission_run.h"
 
 #define WORK_THREADS 16u
 
@@ -19,14 +20,15 @@ struct work {
   struct conn *c;
   struct resp_loop *l;
   dw_engine *e;
-  uint32_t user;      /* the user id recorded with its writes (engine/commit/write_user.h) */
-  atomic_bool cancel; /* the result is no longer needed, so `run` should return soon */
-  bool waits;         /* it may wait forever, so it is also cancelled when the client closes its side */
-  bool operators;     /* it is administrative and does not queue behind clients' work */
-  bool writes;        /* resp_server_finish waits for its reply */
-  bool reads;         /* it reads large values, which takes CPU time but waits for nothing */
-  bool feeds;         /* it reads the change feed, which may wait for the archive */
-  bool detached;      /* set by work_start_detached */
+  uint32_t user;              /* the user id recorded with its writes (engine/commit/write_user.h) */
+  struct write_source source; /* of its writes; all zero makes them exempt from admission control */
+  atomic_bool cancel;         /* the result is no longer needed, so `run` should return soon */
+  bool waits;                 /* it may wait forever, so it is also cancelled when the client closes its side */
+  bool operators;             /* it is administrative and does not queue behind clients' work */
+  bool writes;                /* resp_server_finish waits for its reply */
+  bool reads;                 /* it reads large values, which takes CPU time but waits for nothing */
+  bool feeds;                 /* it reads the change feed, which may wait for the archive */
+  bool detached;              /* set by work_start_detached */
   /* May use only the engine and the item's own fields. Returns true to be run again after other items. */
   bool (*run)(struct work *);
   /* Frees the item. The connection may be closing, in which case replies are discarded. */

@@ -67,13 +67,16 @@ int policy_parse_setting(dw_policy *p, const char *word) {
   } else if ((value = after(word, "priority="))) {
     before = p->priority;
     now = p->priority = (dw_policy_priority)position_in(priorities, value);
+  } else if ((value = after(word, "write-rate="))) {
+    before = p->write_rate;
+    now = p->write_rate = count_in(value);
   }
   if (before) return dw_fail(DW_INVALID, "'%.50s' repeats a setting; give each one once", word);
   if (now) return DW_OK;
   return dw_fail(DW_INVALID,
                  "'%.50s' is not mode=async|semi-sync|sync, acks=N, ack-regions=N, "
-                 "read=eventual|bounded:TIME|session|strong, overload-staleness=TIME or priority=critical|normal|bulk; "
-                 "N and TIME must be above 0",
+                 "read=eventual|bounded:TIME|session|strong, overload-staleness=TIME, priority=critical|normal|bulk "
+                 "or write-rate=N; N and TIME must be above 0",
                  word);
 }
 
@@ -90,7 +93,8 @@ static bool add_policy(cJSON *list, const dw_policy *p) {
          cJSON_AddNumberToObject(o, "acks", p->acks) && cJSON_AddNumberToObject(o, "ack_regions", p->ack_regions) &&
          add_name(o, "read", reads[p->read]) && cJSON_AddNumberToObject(o, "max_staleness_ms", p->max_staleness_ms) &&
          cJSON_AddNumberToObject(o, "overload_staleness_ms", p->overload_staleness_ms) &&
-         add_name(o, "priority", priorities[p->priority]) && cJSON_AddBoolToObject(o, "unprotected", p->unprotected);
+         add_name(o, "priority", priorities[p->priority]) && cJSON_AddNumberToObject(o, "write_rate", p->write_rate) &&
+         cJSON_AddBoolToObject(o, "unprotected", p->unprotected);
 }
 
 /* The caller frees *all, also after an error. */

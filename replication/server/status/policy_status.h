@@ -7,7 +7,7 @@
 
 #include "dabbawal_policy.h"
 
-#define POLICY_SETTINGS 6u /* the number of different settings */
+#define POLICY_SETTINGS 7u /* the number of different settings */
 
 /* Stores one setting, such as "mode=sync". Returns DW_INVALID if it is malformed, or if the policy already has it. */
 int policy_parse_setting(dw_policy *, const char *word);

@@ -10,6 +10,8 @@
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/token.h"
+#include "replication/server/resp/exec/write_admission.h"
+#include "replication/server/resp/server_state.h"
 #include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
@@ -94,6 +96,7 @@ static void after(struct work *w) {
 }
 
 static enum handled ask(struct conn *c, const struct cmd *cmd, enum ask what) {
+  if (what == RESERVE && admission_bulk_waits(c)) return HANDLE_LATER;
   struct request_work *k = calloc(1, sizeof *k + (what == RESERVE ? cmd->argl[2] : 0));
   if (!k) {
     conn_error(c, "OOM out of memory; the command was not run");
@@ -117,6 +120,14 @@ static enum handled ask(struct conn *c, const struct cmd *cmd, enum ask what) {
   if (what == RESERVE) {
     k->klen = cmd->argl[2];
     if (k->klen) memcpy(k->key, cmd->argv[2], k->klen);
+  }
+  /* The rate limit must not keep a user from ending a reservation, or from resolving a write that is in doubt. */
+  if (what != OUTCOME) k->w.source = admission_source(c, k->klen);
+  if (what == CONFIRM || what == CANCEL) k->w.source.priority = admission_priority(c->s->e, PRIORITY_CRITICAL);
+  if (what == RESERVE && admission_charge_user(c, 1)) {
+    reply_rc(c, &c->output.buf, DW_OVERLOADED, 0, dw_last_error());
+    free(k);
+    return HANDLED;
   }
   work_start(c, &k->w);
   return HANDLED;

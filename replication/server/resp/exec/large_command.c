@@ -8,6 +8,7 @@
  *   large_command_run -> reserve memory for the reply -> worker: run and commit -> the handler runs again -> reply
  *
  * Read-only scripts also run here. The connection waits in the meantime, so its replies stay in order. */
+#include "engine/policy/policy_write.h"
 #include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/exec/large_command.h"
 
@@ -27,6 +28,7 @@
 #include "replication/server/resp/exec/merged_writes.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/notify/tracking.h"
+#include "replication/server/resp/policy/command_policy.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
@@ -41,6 +43,7 @@ struct large_command {
   bool writes, needs_log_order;
   size_t keys;
   dw_write_options wo;
+  struct policy_lookup policy; /* of the declared keys; all zero without policies */
   dw_read_options ro;
   enum resp_proto proto;
   uint64_t begun_ns;
@@ -114,6 +117,13 @@ static int gone(void) {
   return dw_fail(DW_CLOSED, "the command was not run because the client has disconnected");
 }
 
+static int commit(dw_engine *e, struct large_command *k, const dw_batch *batch, write_decide_fn decide) {
+  if (k->policy.owner) policy_hint_of_thread = &k->policy;
+  const int rc = conditional_write(e, &k->wo, batch, &(struct conditional_write){decide, k}, &k->lsn);
+  policy_hint_of_thread = NULL;
+  return rc;
+}
+
 static int write_it(dw_engine *e, struct large_command *k) {
   for (int i = 0; i < TRIES; i++) {
     k->at = engine_read_point(e);
@@ -121,10 +131,10 @@ static int write_it(dw_engine *e, struct large_command *k) {
     if (k->needs_log_order) break;
     if (rc || k->bytes_needed > k->room) return rc;
     if (atomic_load(&k->w.cancel)) return gone();
-    rc = conditional_write(e, &k->wo, k->batch, &(struct conditional_write){verify, k}, &k->lsn);
+    rc = commit(e, k, k->batch, verify);
     if (rc != DW_CONFLICT || k->job->lost) return rc;
   }
-  return conditional_write(e, &k->wo, NULL, &(struct conditional_write){in_order, k}, &k->lsn);
+  return commit(e, k, NULL, in_order);
 }
 
 static bool run(struct work *w) {
@@ -272,6 +282,12 @@ static enum handled ends(struct conn *c) {
   return HANDLED;
 }
 
+static int admit_write(struct conn *c, struct large_command *k) {
+  const int rc = policies_in_use(engine_policies(c->s->e)) ? command_policy_of_job(c, k->job, &k->policy) : DW_OK;
+  k->w.source = admission_source(c, k->bytes);
+  return rc ? rc : admission_charge_user(c, k->job->merged_bytes ? k->job->count : 1);
+}
+
 enum handled large_job_run(struct conn *c, struct job *j, size_t keys, bool writes) {
   if (c->current.large_command) return ends(c);
   struct large_command *k = c->queue.count ? NULL : calloc(1, sizeof *k);
@@ -295,10 +311,18 @@ enum handled large_job_run(struct conn *c, struct job *j, size_t keys, bool writ
                               .proto = c->proto,
                               .begun_ns = c->l->now_ns};
   for (size_t i = 0; writes && i < j->begin[j->count]; i++) k->bytes += j->argl[i];
+  const int rc = writes ? admit_write(c, k) : DW_OK;
+  if (rc) {
+    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    job_free(j);
+    free(k);
+    return HANDLED;
+  }
   return begin(c, k, 4096 + 64 * j->begin[j->count] + large_values(c, j, true));
 }
 
 enum handled large_command_run(struct conn *c, const struct cmd *cmd) {
+  if (!c->current.large_command && c->current.spec->flags & CMD_WRITE && admission_bulk_waits(c)) return HANDLE_LATER;
   struct job *j = c->current.large_command || c->queue.count ? NULL : job_borrow(cmd);
   if (c->current.large_command) /* the input may have moved since */
     memcpy(c->current.large_command->job->argv, cmd->argv, cmd->argc * sizeof *cmd->argv);

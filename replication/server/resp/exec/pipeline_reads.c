@@ -225,8 +225,11 @@ static bool join(struct conn *c, const struct cmd *cmd, struct job *j, size_t ar
   job_attach(j, c);
   if (c->tracker) tracking_add_job(c, j);
   p->loaded = loaded_keys_ref(c);
-  if (conditional_write_async(c->s->e, &c->write, NULL, &(struct conditional_write){run_in_log_order, p}, true,
-                              on_answer, p)) {
+  write_source_of_thread.stream = &c->write_stream; /* the connection's later writes must not overtake the read */
+  const int rc = conditional_write_async(c->s->e, &c->write, NULL, &(struct conditional_write){run_in_log_order, p},
+                                         true, on_answer, p);
+  write_source_of_thread.stream = NULL;
+  if (rc) {
     c->current.answers_later = false;
     loaded_keys_unref(p->loaded);
     free(p);

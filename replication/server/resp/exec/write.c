@@ -184,7 +184,6 @@ static int send_job_with_policy(struct conn *c, struct pending_write *p, const s
   struct policy_lookup hint;
   int rc = command_policy_of_job(c, p->job, &hint);
   if (rc) return rc;
-  if (p->waiter) hint.priority = DW_POLICY_PRIORITY_UNSET; /* waiting for keys is not latency */
   policy_hint_of_thread = &hint;
   rc = conditional_write_async(c->s->e, &c->write, NULL, write, true, queue_committed, p);
   policy_hint_of_thread = NULL;
@@ -203,12 +202,10 @@ static int send_it(struct conn *c, struct pending_write *p, dw_batch *batch, enu
 static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
   int rc = p->token.source ? engine_format_ahead(c->s->e, false) : DW_OK;
   write_user_set(auth_user_id(c));
-  if (!p->waiter) write_priority_of_thread = engine_client_priority(c->s->e); /* waiting for keys is not latency */
+  write_source_of_thread = admission_source(c, p->bytes);
   if (rc == DW_OK) rc = admission_charge_user(c, p->job && p->job->merged_bytes ? p->job->count : 1);
-  write_has_waited = c->bulk;
   if (rc == DW_OK) rc = send_it(c, p, batch, kind);
-  write_has_waited = false;
-  write_priority_of_thread = PRIORITY_EXEMPT;
+  write_source_of_thread = (struct write_source){0};
   write_user_set(0);
   if (rc) { /* refused at once: certainly not done. The dispatcher queues this behind what is in flight */
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
@@ -296,6 +293,7 @@ enum handled run_write_command(struct conn *c, const struct cmd *cmd) {
 enum handled run_mergeable_write(struct conn *c, const struct cmd *cmd) {
   if (c->current.large_command) return large_command_run(c, cmd);
   if (format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
+  if (c->bulk && large_command_needed(c, cmd) && admission_bulk_waits(c)) return HANDLE_LATER;
   struct job *j = merged_job_create(c, cmd);
   if (!j) return run_write_command(c, cmd);
   if (large_command_needed(c, cmd)) return large_job_run(c, j, 1, true);

@@ -11,13 +11,14 @@
  * While the store is behind, a connection that writes in bulk also waits for its turn (engine/store/write_pacing.h). */
 #include "replication/server/resp/exec/write_admission.h"
 
-#include "engine/admission/admission_run.h"
 #include "engine/core/memory_plan.h"
+#include "engine/policy/policies.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/server_state.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 #define SECOND_NS 1000000000ull
@@ -42,17 +43,22 @@ static bool waits_for_pacing(struct conn *c) {
   return true;
 }
 
-/* Returns NULL if the connection has no rate limit. Administrators have none, so that they can always intervene. */
+/* Returns the user's limit in writes per second, or 0. The daemon's general limit spares administrators. */
+static uint32_t user_rate(struct conn *c) {
+  if (!c->access.login.user) return 0;
+  const uint32_t own = policy_write_rate(c->s->e, auth_user_id(c)), general = c->s->opt.user_write_rate;
+  return own ? own : general && !auth_has_permissions(c, PERM_ADMIN) ? general : 0;
+}
+
 static _Atomic uint64_t *user_account(struct conn *c) {
-  if (!c->s->opt.user_write_rate || !c->access.login.user || auth_has_permissions(c, PERM_ADMIN)) return NULL;
   return &c->s->room.user_paid_ns[auth_user_id(c) % USER_RATE_SLOTS];
 }
 
 /* A user may run ahead of the rate by one second's worth of writes. */
 int admission_charge_user(struct conn *c, uint32_t writes) {
-  const uint32_t rate = c->s->opt.user_write_rate;
-  _Atomic uint64_t *account = rate ? user_account(c) : NULL;
-  if (!account) return DW_OK;
+  const uint32_t rate = user_rate(c);
+  if (!rate) return DW_OK;
+  _Atomic uint64_t *account = user_account(c);
   const uint64_t now = server_now_ns();
   uint64_t paid = *account;
   do {
@@ -60,8 +66,8 @@ int admission_charge_user(struct conn *c, uint32_t writes) {
       const uint64_t wait_ms = (paid - now - SECOND_NS) / 1000000 + 1;
       return dw_fail(
           DW_OVERLOADED,
-          "retry-after-ms=%llu nothing was written: this user has exceeded the limit of %u writes per second "
-          "(--user-write-rate); try again later",
+          "retry-after-ms=%llu nothing was written: this user has exceeded the limit of %u writes per second; "
+          "try again later",
           (unsigned long long)(wait_ms + now / 1000 % (wait_ms + 10)), rate); /* the clock gives the jitter */
     }
   } while (!atomic_compare_exchange_weak(account, &paid, (paid > now ? paid : now) + writes * SECOND_NS / rate));
@@ -69,19 +75,26 @@ int admission_charge_user(struct conn *c, uint32_t writes) {
 }
 
 /* After DW.BULK a connection waits instead of being refused, because a refusal would reorder its pipeline. */
-static bool bulk_must_wait(struct conn *c) {
-  const _Atomic uint64_t *account = user_account(c);
-  if (c->l->finishing || ((!account || *account <= server_now_ns() + SECOND_NS) && engine_admits_bulk(c->s->e)))
-    return false;
+bool admission_bulk_waits(struct conn *c) {
+  if (!c->bulk || c->l->finishing) return false;
+  const bool within_rate = !user_rate(c) || *user_account(c) <= server_now_ns() + SECOND_NS;
+  if (within_rate && (!admission_priority(c->s->e, PRIORITY_BULK) || engine_admits_bulk(c->s->e))) return false;
   poll_begin(c, BLOCK_PACING);
   return true;
+}
+
+struct write_source admission_source(struct conn *c, size_t bytes) {
+  return (struct write_source){.stream = &c->write_stream,
+                               .priority = admission_priority(c->s->e, c->bulk ? PRIORITY_BULK : PRIORITY_NORMAL),
+                               .expected_bytes = (uint32_t)least(bytes, INT32_MAX),
+                               .has_waited = c->bulk};
 }
 
 bool admission_request(struct conn *c) {
   struct room *r = &c->s->room;
   struct conn_list *line = &c->l->line;
   if (c->blocking.paced.next_ns && waits_for_pacing(c)) return false;
-  if (c->bulk && bulk_must_wait(c)) return false;
+  if (admission_bulk_waits(c)) return false;
   if (admission_has_capacity(c->s) &&
       (c->blocking.has_turn || !atomic_load_explicit(&r->waiters, memory_order_relaxed)))
     return true;

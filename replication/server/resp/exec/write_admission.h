@@ -7,6 +7,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "engine/admission/admission_run.h"
+
 #define SERVER_INFLIGHT_MAX 16384u /* a small --memory lowers the limit */
 #define USER_RATE_SLOTS 4096u      /* users whose ids differ by a multiple of this share a rate limit */
 
@@ -23,21 +25,25 @@ struct room {
   size_t max_count;                               /* constant; below the engine's own limit */
   size_t max_bytes;                               /* likewise; the last admitted write may exceed it */
   struct pacing *pacing;                          /* the engine's */
-  _Atomic uint64_t user_paid_ns[USER_RATE_SLOTS]; /* when each user's writes are paid for at --user-write-rate */
+  _Atomic uint64_t user_paid_ns[USER_RATE_SLOTS]; /* when each user's writes are paid for */
 };
 
 void admission_init(struct room *, const struct memory_plan *);
 bool admission_has_capacity(const struct resp_server *); /* true if both limits allow another write */
 /* Asks to start one write. False: the handler must return HANDLE_LATER, and runs again when there is capacity. */
 bool admission_request(struct conn *);
+/* The part of admission_request that a write on a worker thread needs too. True: return HANDLE_LATER. */
+bool admission_bulk_waits(struct conn *);
+/* Describes the connection's next write, which has about this size, to the engine. */
+struct write_source admission_source(struct conn *, size_t bytes);
 /* Charges `writes` to the rate limit of the connection's user. Returns DW_OK or DW_OVERLOADED. */
 int admission_charge_user(struct conn *, uint32_t writes);
 void admission_leave_line(struct conn *); /* removes the connection from the waiting line */
 void admission_write_started(struct resp_server *, const struct pending_write *);
 void admission_write_ended(struct resp_server *, const struct pending_write *);
-void admission_wake_loops(
-    struct resp_server *); /* call after writes have ended; wakes the loops if connections are waiting */
-void admission_resume_waiters(
-    struct resp_loop *); /* call after a wake-up; resumes the connections in the loop's line */
+/* Call it after writes have ended. Wakes the loops if connections are waiting. */
+void admission_wake_loops(struct resp_server *);
+/* Call it after a wake-up. Resumes the connections in the loop's line. */
+void admission_resume_waiters(struct resp_loop *);
 
 #endif

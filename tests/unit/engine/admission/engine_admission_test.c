@@ -5,40 +5,57 @@
 
 #include "engine/admission/admission_run.h"
 #include "engine/commit/pipeline.h"
+#include "engine/commit/priority_order.h"
 #include "engine/core/internal.h"
 #include "tests/support/check_main.h"
 
 #define MS 1000000ull
-#define TARGET_NS (8 * MS)
-#define SYNC_NS (MS / 2)
-#define WRITE_NS 100000ull /* so the disk sustains fewer than 10,000 writes a second */
-#define RUN_NS (20000 * MS)
-#define WARM_NS (2000 * MS)
-#define QUEUE_MAX 65536u
+#define SYNC_NS (2 * MS)
+#define TARGET_NS (4 * SYNC_NS)
+#define WRITE_NS 100000ull /* so the disk sustains 10,000 writes a second */
+#define RUN_NS (3000 * MS)
+#define WARM_NS (500 * MS)
 
-/* A disk with group commit: a group takes one sync, plus some time for each write. */
+/* A disk with group commit and a throughput cap, behind the real controller and the real order of the queue. */
 struct model {
   struct admission admission;
-  struct {
-    enum write_priority priority;
-    uint64_t queued_ns;
-  } queue[QUEUE_MAX];
-  size_t head, taken, tail;
-  uint64_t busy_until_ns, done[PRIORITY_COUNT], critical_worst_ns;
+  struct request_list queue, group;
+  struct write_stream streams[PRIORITY_COUNT];
+  uint64_t group_began_ns, busy_until_ns, done[PRIORITY_COUNT], critical_worst_ns;
 };
 
 static void disk_step(struct model *m, uint64_t now) {
+  struct admission *a = &m->admission;
   if (now < m->busy_until_ns) return;
-  for (; m->head < m->taken; m->head++) {
-    const enum write_priority priority = m->queue[m->head % QUEUE_MAX].priority;
-    const uint64_t queued = m->queue[m->head % QUEUE_MAX].queued_ns;
-    admission_finished(&m->admission, priority, 1000, queued, now);
+  if (m->group.count) admission_group_synced(a, m->group.count, request_list_cost(&m->group), now - m->group_began_ns);
+  for (struct write_request *r; (r = request_list_pop(&m->group)); free(r)) {
+    admission_finished(a, r->priority, r->admitted_cost, r->queued_ns, now);
     if (now < WARM_NS) continue;
-    m->done[priority]++;
-    if (priority == PRIORITY_CRITICAL && now - queued > m->critical_worst_ns) m->critical_worst_ns = now - queued;
+    m->done[r->priority]++;
+    if (r->priority == PRIORITY_CRITICAL && now - r->queued_ns > m->critical_worst_ns)
+      m->critical_worst_ns = now - r->queued_ns;
   }
-  m->taken = m->tail;
-  if (m->taken > m->head) m->busy_until_ns = now + SYNC_NS + (m->taken - m->head) * WRITE_NS;
+  const size_t count = priority_order(&m->queue, ++a->passes, a->group_limit);
+  for (size_t i = 0; i < count; i++) request_list_push(&m->group, request_list_pop(&m->queue));
+  m->group_began_ns = now;
+  if (count) m->busy_until_ns = now + (count * WRITE_NS > SYNC_NS ? count * WRITE_NS : SYNC_NS);
+}
+
+static void ignore_result(void *arg, int rc, dw_lsn lsn) {
+  (void)arg, (void)rc, (void)lsn;
+}
+
+static void submit(struct model *m, enum write_priority p, uint64_t now) {
+  admission_observe(&m->admission, &(struct admission_inputs){.now_ns = now});
+  if (!admission_allows(&m->admission, p)) {
+    (void)admission_refuse(&m->admission, p);
+    return;
+  }
+  struct write_request *r = malloc(sizeof *r);
+  *r = (struct write_request){
+      .priority = p, .admitted_cost = 1000, .queued_ns = now, .stream = &m->streams[p], .fn = ignore_result};
+  admission_started(&m->admission, p, r->admitted_cost);
+  request_list_push(&m->queue, r);
 }
 
 /* Offers each class at its rate, in writes per second. The result is valid until the next call. */
@@ -46,22 +63,16 @@ static const struct model *offer(uint64_t bulk, uint64_t normal, uint64_t critic
   static struct model m;
   const uint64_t rates[PRIORITY_COUNT] = {0, bulk, normal, critical};
   uint64_t sent[PRIORITY_COUNT] = {0};
-  memset(&m, 0, sizeof m);
-  m.admission.target_ns = TARGET_NS;
+  m = (struct model){.admission.target_ns = TARGET_NS};
+  request_list_init(&m.queue);
+  request_list_init(&m.group);
   for (uint64_t now = 0; now < RUN_NS; now += MS / 50) {
     disk_step(&m, now);
-    for (enum write_priority p = PRIORITY_BULK; p < PRIORITY_COUNT; p++) {
-      for (; sent[p] < rates[p] * now / (1000 * MS); sent[p]++) {
-        if (!admission_allows(&m.admission, p)) {
-          (void)admission_refuse(&m.admission, p);
-          continue;
-        }
-        admission_started(&m.admission, p, 1000);
-        m.queue[m.tail % QUEUE_MAX].priority = p;
-        m.queue[m.tail++ % QUEUE_MAX].queued_ns = now;
-      }
-    }
+    for (enum write_priority p = PRIORITY_BULK; p < PRIORITY_COUNT; p++)
+      for (; sent[p] < rates[p] * now / (1000 * MS); sent[p]++) submit(&m, p, now);
   }
+  request_list_join(&m.queue, &m.group);
+  while (m.queue.head) free(request_list_pop(&m.queue));
   return &m;
 }
 
@@ -77,11 +88,13 @@ START_TEST(a_sustainable_load_is_never_refused) {
 END_TEST
 
 START_TEST(five_times_the_load_keeps_goodput_and_critical_latency) {
-  const struct model *m = offer(30000, 19500, 500);
-  ck_assert(goodput(m) > 8000);
-  ck_assert(m->admission.refused[PRIORITY_CRITICAL] == 0);
-  ck_assert(m->critical_worst_ns < 2 * TARGET_NS);
-  ck_assert(m->done[PRIORITY_BULK] > 0 && m->done[PRIORITY_BULK] < m->done[PRIORITY_NORMAL]);
+  const uint64_t unloaded_ns = offer(0, 0, 700)->critical_worst_ns;
+  const struct model *m = offer(30000, 19300, 700);
+  ck_assert_uint_gt(goodput(m), 9500);
+  ck_assert_uint_eq(m->admission.refused[PRIORITY_CRITICAL], 0);
+  ck_assert_uint_lt(m->critical_worst_ns, unloaded_ns * 3 / 2);
+  ck_assert(m->done[PRIORITY_BULK] > m->done[PRIORITY_NORMAL] / 32 &&
+            m->done[PRIORITY_BULK] < m->done[PRIORITY_NORMAL] / 2);
 }
 END_TEST
 
@@ -92,13 +105,87 @@ START_TEST(a_flood_of_critical_writes_starves_no_class) {
 }
 END_TEST
 
+START_TEST(groups_grow_again_when_syncs_stay_slow_whatever_their_size) {
+  struct admission a = {.target_ns = TARGET_NS, .small_group_ns = SYNC_NS};
+  for (int i = 0; i < 200; i++) {
+    const size_t count = a.group_limit && a.group_limit < 1000000 ? a.group_limit / 1000 + 1 : 1000;
+    admission_group_synced(&a, count, count * 1000, 2 * SYNC_NS);
+  }
+  ck_assert_uint_ge(a.group_limit, 1000000);
+}
+END_TEST
+
+/* Each write is two characters: its class (bulk, critical, exempt, or a membership record), and its stream (0: none).
+ */
+static const char *ordered(const char *writes, uint64_t group_limit, size_t *count) {
+  static char result[64];
+  struct write_request requests[16];
+  struct write_stream streams[10] = {0};
+  struct request_list queue;
+  request_list_init(&queue);
+  for (size_t i = 0; i < strlen(writes); i += 3) {
+    const char *w = writes + i;
+    struct write_request *r = &requests[queue.count];
+    *r = (struct write_request){.body = (const uint8_t *)w,
+                                .priority = *w == 'b'   ? PRIORITY_BULK
+                                            : *w == 'c' ? PRIORITY_CRITICAL
+                                                        : PRIORITY_EXEMPT,
+                                .features = *w == 'm' ? BLOCK_FEATURE_MEMBERSHIP : 0,
+                                .stream = w[1] == '0' ? NULL : &streams[w[1] - '0'],
+                                .admitted_cost = 1,
+                                .fn = ignore_result};
+    request_list_push(&queue, r);
+  }
+  *count = priority_order(&queue, 1, group_limit);
+  size_t n = 0;
+  for (const struct write_request *r = queue.head; r; r = r->next)
+    n += (size_t)snprintf(result + n, sizeof result - n, "%s%.2s", n ? " " : "", (const char *)r->body);
+  return result;
+}
+
+START_TEST(a_critical_write_overtakes_only_other_streams) {
+  size_t count;
+  ck_assert_str_eq(ordered("b1 c2 c1 b2 c2 c3", 0, &count), "c2 c3 b1 c1 b2 c2");
+  ck_assert_uint_eq(count, 6);
+  ck_assert_str_eq(ordered("e0 e1 c1 c2", 0, &count), "e0 c2 e1 c1");
+  ck_assert_str_eq(ordered("b0 c0 c1", 0, &count), "c1 b0 c0");
+  ck_assert_str_eq(ordered("b1 c2 m0 c3", 0, &count), "c2 b1 m0 c3");
+  ck_assert_str_eq(ordered("b1 b1 c2 c2 c2", 1, &count), "c2 b1 b1 c2 c2");
+  ck_assert_uint_eq(count, 2);
+}
+END_TEST
+
+/* Returns the classes that would be admitted just after a write of each has been. */
+static const char *admitted(struct admission *a, struct admission_inputs in) {
+  admission_observe(a, &in);
+  for (enum write_priority p = PRIORITY_BULK; p < PRIORITY_COUNT; p++) a->started_ns[p] = in.now_ns;
+  ck_assert(admission_allows(a, PRIORITY_CRITICAL) && admission_allows(a, PRIORITY_EXEMPT));
+  return admission_allows(a, PRIORITY_BULK) ? "all" : admission_allows(a, PRIORITY_NORMAL) ? "normal" : "critical";
+}
+
 START_TEST(compaction_debt_refuses_bulk_and_then_normal_writes) {
-  struct admission a = {.debt = 0.5};
-  for (enum write_priority p = PRIORITY_BULK; p < PRIORITY_COUNT; p++) admission_started(&a, p, 1000);
-  ck_assert(!admission_allows(&a, PRIORITY_BULK) && admission_allows(&a, PRIORITY_NORMAL));
-  a.debt = 1;
-  ck_assert(!admission_allows(&a, PRIORITY_NORMAL));
-  ck_assert(admission_allows(&a, PRIORITY_CRITICAL) && admission_allows(&a, PRIORITY_EXEMPT));
+  struct admission a = {0};
+  ck_assert_str_eq(admitted(&a, (struct admission_inputs){.level0_files = 16}), "all");
+  ck_assert_str_eq(admitted(&a, (struct admission_inputs){.level0_files = 32}), "normal");
+  ck_assert_str_eq(admitted(&a, (struct admission_inputs){.compaction_backlog_bytes = 60ull << 30}), "critical");
+  ck_assert_str_eq(admitted(&a, (struct admission_inputs){.store_has_stopped_writes = true}), "critical");
+  admission_observe(&a, &(struct admission_inputs){.now_ns = 100 * MS, .store_has_stopped_writes = true});
+  ck_assert(admission_allows(&a, PRIORITY_BULK)); /* no class starves */
+}
+END_TEST
+
+static const char *admitted_at(struct admission *a, uint64_t ms, dw_lsn written, dw_lsn quorum) {
+  return admitted(a, (struct admission_inputs){.now_ns = ms * MS, .written_lsn = written, .quorum_lsn = quorum});
+}
+
+START_TEST(a_lagging_quorum_refuses_bulk_and_then_normal_writes) {
+  struct admission a = {0};
+  ck_assert_str_eq(admitted_at(&a, 0, 10, 9), "all");
+  ck_assert_str_eq(admitted_at(&a, 5000, 12, 11), "all"); /* an idle period is no lag */
+  ck_assert_str_eq(admitted_at(&a, 5450, 50, 11), "normal");
+  ck_assert_str_eq(admitted_at(&a, 5700, 90, 11), "critical");
+  ck_assert_str_eq(admitted_at(&a, 5701, 90, 12), "critical");
+  ck_assert_str_eq(admitted_at(&a, 5702, 90, 90), "all");
 }
 END_TEST
 
@@ -113,10 +200,6 @@ START_TEST(retry_hints_are_spread_and_bounded) {
   ck_assert(low >= 1 && high <= ADMISSION_MAX_RETRY_MS && high - low > 900);
 }
 END_TEST
-
-static void ignore_result(void *arg, int rc, dw_lsn lsn) {
-  (void)arg, (void)rc, (void)lsn;
-}
 
 static void hold_log(dw_engine *e, bool held) {
   pthread_mutex_lock(&e->mu);
@@ -144,22 +227,22 @@ START_TEST(a_refused_write_is_not_done_and_keeps_its_token) {
   ck_assert_int_eq(dw_upgrade_finish(e, &lsn), DW_OK);
 
   hold_log(e, true);
-  write_priority_of_thread = PRIORITY_BULK;
+  write_source_of_thread.priority = PRIORITY_BULK;
   ck_assert_int_eq(dw_write_async(e, NULL, plain, ignore_result, NULL), DW_OK);
   ck_assert_int_eq(dw_write(e, NULL, payment, &lsn), DW_OVERLOADED);
   ck_assert(lsn == 0 && strncmp(dw_last_error(), "retry-after-ms=", 15) == 0);
-  write_priority_of_thread = PRIORITY_EXEMPT;
+  write_source_of_thread.priority = PRIORITY_EXEMPT;
   ck_assert_int_eq(dw_write_async(e, NULL, plain, ignore_result, NULL), DW_OK);
   hold_log(e, false);
   ck_assert_int_eq(dw_write(e, NULL, plain, NULL), DW_OK);
   dw_value value;
   ck_assert_int_eq(dw_get(e, NULL, "b", 1, &value), DW_NOT_FOUND);
 
-  write_priority_of_thread = PRIORITY_BULK;
+  write_source_of_thread.priority = PRIORITY_BULK;
   ck_assert_int_eq(dw_write(e, NULL, payment, &lsn), DW_OK);
   ck_assert_int_eq(dw_get(e, NULL, "b", 1, &value), DW_OK);
   dw_value_release(&value);
-  write_priority_of_thread = PRIORITY_EXEMPT;
+  write_source_of_thread.priority = PRIORITY_EXEMPT;
   dw_batch_destroy(plain);
   dw_batch_destroy(payment);
   engine_close(e);
@@ -175,6 +258,9 @@ int main(void) {
   tcase_add_test(t, five_times_the_load_keeps_goodput_and_critical_latency);
   tcase_add_test(t, a_flood_of_critical_writes_starves_no_class);
   tcase_add_test(t, compaction_debt_refuses_bulk_and_then_normal_writes);
+  tcase_add_test(t, groups_grow_again_when_syncs_stay_slow_whatever_their_size);
+  tcase_add_test(t, a_critical_write_overtakes_only_other_streams);
+  tcase_add_test(t, a_lagging_quorum_refuses_bulk_and_then_normal_writes);
   tcase_add_test(t, retry_hints_are_spread_and_bounded);
   tcase_add_test(t, a_refused_write_is_not_done_and_keeps_its_token);
   suite_add_tcase(s, t);
