@@ -338,10 +338,16 @@ endif()
 
 # Real daemons that lag on purpose, keys that are put back, and the commands of docs/operations/backup/copying.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  foreach(name delayed_follower restoring_keys recovering_collections restoring_members copying change_feed links)
+  foreach(name delayed_follower restoring_keys recovering_collections restoring_members copying change_feed)
     add_test(NAME integration.${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/recovery/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
     set_tests_properties(integration.${name} PROPERTIES TIMEOUT 300 LABELS integration)
   endforeach()
+endif()
+
+# Links between real daemons: docs/internals/multi-primary.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  add_test(NAME integration.links COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/links/links_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.links PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
 # Help, man pages, the sample file, and completion in the real shells: docs/reference/cli.md.

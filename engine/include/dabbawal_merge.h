@@ -15,7 +15,10 @@ extern "C" {
 #define DW_MAX_MERGE_RULES 256u
 #define DW_MAX_CONFLICTS 10000u /* beyond either limit, the oldest conflicts are dropped */
 #define DW_MAX_CONFLICT_BYTES (256u << 20)
-/* Tombstones wait this long for a cluster that is away. After that, the cluster must rejoin by snapshot. */
+#define DW_MAX_LINKED_VALUE_BYTES (8u << 20) /* a merge record must have room for several concurrent values */
+/* The linked keys that one commit changes, with their values and about 60 bytes for each key or field. */
+#define DW_MAX_LINKED_COMMIT_BYTES (32u << 20)
+/* Tombstones wait at least this long for a cluster that is away. After that, the cluster must rejoin by snapshot. */
 #define DW_MAX_ABSENCE_MS (7ull * 24 * 3600 * 1000)
 
 /* Names the cluster. A name has 1 to 63 letters, digits, '-', '_' or '.', and must differ from those of all linked
@@ -26,7 +29,8 @@ enum { DW_MERGE_FORCE = 1 }; /* moves a home without its consent. Writes that on
 
 /* Sets the rule for the keys that begin with the prefix, in all databases. The longest prefix applies, and only to
  * linked keys. `rule` is "lww", "prefer:CLUSTER", "home:CLUSTER", "counter", "set", "hash", "bounded" or
- * "script:CLUSTER". Set the same rules in all clusters. To move a home, set the new rule in the current home only; the
+ * "script:CLUSTER"; "none" removes the prefix's rule, or returns DW_NOT_FOUND.
+ * Set the same rules in all clusters. To move a home, set the new rule in the current home only; the
  * links pass it on. Errors: DW_INVALID (also if linked keys exist whose records the new rule cannot use), DW_NOT_HOME.
  */
 DW_API int dw_merge_set_rule(dw_engine *, const void *prefix, size_t prefix_len, const char *rule, unsigned flags);

@@ -6,7 +6,7 @@
 #include "engine/core/internal.h"
 #include "engine/merge/state.h"
 
-#define ORIGIN_BYTES 16u
+#define ORIGIN_BYTES sizeof(struct merge_origin_bytes)
 
 /* ---- summaries ------------------------------------------------------------------------------------- */
 
@@ -20,6 +20,7 @@ static int encode_within(const struct merge_row *r, struct slice prefix, struct 
   if (slice_begins(row_prefix(r), prefix)) return merge_row_encode(r, out);
   if (!slice_begins(prefix, row_prefix(r))) return DW_OK;
   struct merge_row narrowed = *r;
+  if (r->kind == ROW_RULE) narrowed.holder = 0; /* a link cannot move a home that it carries only a part of */
   narrowed.prefix_n = (uint8_t)prefix.n;
   memcpy(narrowed.prefix, prefix.data, prefix.n);
   return merge_row_encode(&narrowed, out);
@@ -34,8 +35,8 @@ static int summarize_prefix(const struct merge_state *s, struct slice prefix, st
   int rc = merge_row_encode(&member, &out->progress);
   EACH_ROW(r, &s->settings, ROW_RULE) {
     const bool inside = slice_begins(row_prefix(r), prefix);
-    if (rc == DW_OK && (inside || r == outer)) rc = merge_row_encode(r, &out->rules);
-    if (rc == DW_OK && inside && r->rule.kind == MERGE_HOME) rc = merge_row_encode(r, &out->progress);
+    if (rc == DW_OK && (inside || r == outer)) rc = encode_within(r, prefix, &out->rules);
+    if (rc == DW_OK && inside && r->rule.kind == MERGE_HOME && r->holder) rc = merge_row_encode(r, &out->progress);
   }
   EACH_ROW(r, &s->progress, ROW_SEEN)
   if (rc == DW_OK) rc = encode_within(r, prefix, &out->progress);
@@ -84,12 +85,12 @@ void merge_summary_free(struct merge_summary *s) {
   buf_free(&s->progress);
 }
 
-/* Two homes with different versions agree, because the link delivers the move. */
+/* Two homes agree if one has moved more often, because the link delivers the move. */
 static bool rules_agree(const struct merge_row *a, const struct merge_row *b) {
   if (!a || !b) return (a ? a : b)->rule.kind == MERGE_LWW;
   if (a->rule.kind != b->rule.kind) return false;
   return a->rule.cluster == b->rule.cluster ||
-         (a->rule.kind == MERGE_HOME && a->number != b->number && a->prefix_n == b->prefix_n);
+         (a->rule.kind == MERGE_HOME && a->holder != b->holder && a->prefix_n == b->prefix_n);
 }
 
 static int compare_one_way(const char *name, const struct merge_rows *rules, const char *other_name,
@@ -211,8 +212,8 @@ static bool same_value(const struct merge_visible *a, const struct merge_visible
 }
 
 /* Replaces the loaded record with `joined`. */
-static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
-  const struct merge_rule rule = merge_rule_of(&m->state, k->key);
+static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k,
+                        struct merge_rule rule) {
   const struct merge_entry *loser;
   struct merge_visible before, after;
   merge_visible(&m->record, &rule, &before);
@@ -223,31 +224,38 @@ static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, co
   return rc ? rc : merge_key_store(m, out, &m->joined);
 }
 
-int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_bytes record) {
+/* The source's own deletes no longer exist as records, so this cluster passes them on as a write of its own. */
+static int cancel_dropped(struct merge *m, struct write_view *v, const struct merge_key *k,
+                          const struct merge_filter *source, bool *changed) {
+  struct holdings seen = {&source->rows, {source->origin.cluster, 0}, k->key};
+  if (!merge_record_cancel_dropped(&m->joined, &m->incoming, held, &seen)) return DW_OK;
+  const struct merge_writer writer = merge_writer_of(m, v);
+  *changed = true;
+  return merge_touch(&m->joined, &writer);
+}
+
+int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_bytes record,
+                   const struct merge_filter *source) {
   struct merge *m;
   struct merge_key k;
   bool changed = false;
   int rc = load_incoming(v, record_key, &m, &k);
   if (rc == DW_OK) rc = merge_record_decode(&m->incoming, record.data, record.size);
+  if (rc == DW_OK && merge_record_omits_value(&m->incoming)) rc = dw_fail(DW_CORRUPT, "a merge record lacks its value");
   if (rc) return rc;
+  const struct merge_rule rule = merge_rule_of(&m->state, k.key);
+  if (!record.size && merge_can_drop(&m->record, &rule)) return DW_OK; /* the key is deleted on both sides */
   hybrid_clock_observe(&m->clock, merge_record_time(&m->incoming));
   merge_record_remove_dropped(&m->incoming, &m->record, held, &(struct holdings){&m->state.progress, m->origin, k.key});
   rc = merge_join(&m->joined, &m->record, &m->incoming, &changed);
-  return rc || !changed ? rc : store_joined(m, v, out, &k);
+  if (rc == DW_OK && source) rc = cancel_dropped(m, v, &k, source, &changed);
+  return rc || !changed ? rc : store_joined(m, v, out, &k, rule);
 }
 
-int merge_incoming_absent(struct write_view *v, dw_batch *out, dw_bytes record_key, const struct merge_filter *source) {
+int merge_incoming_end(struct write_view *v, dw_batch *out) {
   struct merge *m;
-  struct merge_key k;
-  int rc = load_incoming(v, record_key, &m, &k);
-  if (rc == DW_OK) rc = merge_record_decode(&m->joined, m->stored.data, m->stored.len);
-  if (rc || !m->stored.len) return rc;
-  struct holdings seen = {&source->rows, {source->origin.cluster, 0}, k.key};
-  merge_record_clear(&m->incoming);
-  merge_record_remove_dropped(&m->joined, &m->incoming, held, &seen);
-  m->encoded.len = 0;
-  if ((rc = merge_record_encode(&m->joined, NULL, &m->encoded))) return rc;
-  return slice_equal(buf_slice(&m->encoded), buf_slice(&m->stored)) ? DW_OK : store_joined(m, v, out, &k);
+  const int rc = merge_begin(v, &m);
+  return rc ? rc : merge_save_mark(m, v, out);
 }
 
 /* ---- progress -------------------------------------------------------------------------------------- */
@@ -273,10 +281,28 @@ static int learn_seen(struct merge_state *s, struct merge_row seen, uint64_t sen
 static void learn_home(struct merge_state *s, const struct merge_row *home, bool *moved) {
   struct merge_row *own = merge_rows_match(&s->settings, ROW_RULE, row_prefix(home));
   if (!own || own->prefix_n != home->prefix_n || own->rule.kind != MERGE_HOME || home->rule.kind != MERGE_HOME ||
-      own->number >= home->number)
+      own->holder >= home->holder)
     return;
+  const uint64_t version = greatest(own->number + (own->rule.cluster != home->rule.cluster), home->number);
   *own = *home;
+  own->number = version;
   *moved = true;
+}
+
+int merge_incoming_origin(struct write_view *v, dw_batch *out, struct merge_prefixes p,
+                          struct merge_origin_bytes origin, dw_lsn lsn) {
+  struct merge *m;
+  bool changed = false;
+  int rc = merge_begin(v, &m);
+  for (size_t i = 0; rc == DW_OK && lsn && i < p.count; i++) {
+    struct merge_row seen = merge_row_of(ROW_SEEN, slice_of_bytes(p.at[i]));
+    seen.holder = m->state.cluster;
+    seen.origin = (struct merge_origin){get_u64(origin.cluster), get_u64(origin.id)};
+    seen.number = lsn;
+    m->flags.loaded = false;
+    rc = merge_rows_raise(&m->state.progress, &seen, &changed);
+  }
+  return rc || !changed ? rc : merge_save_progress(m, out);
 }
 
 int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_prefixes p, dw_bytes progress) {

@@ -27,6 +27,11 @@ bool merge_prefixes_match(struct merge_prefixes, struct slice key);
 
 /* ---- what a cluster tells the other side ----------------------------------------------------------- */
 
+/* The content of a summary's `origin`. */
+struct merge_origin_bytes {
+  uint8_t cluster[8], id[8]; /* a restore keeps `cluster`, which comes from the name */
+};
+
 /* Zero-initialize it. */
 struct merge_summary {
   char name[DW_CLUSTER_NAME_BYTES];
@@ -62,11 +67,16 @@ int merge_decide_rule(void *merge_rule_change, struct write_view *, dw_batch *ou
 /* Makes this cluster keep merge records for the prefixes. Adds nothing if it already does. */
 int merge_link_prefixes(struct write_view *, dw_batch *out, struct merge_prefixes);
 /* Joins another cluster's record. Adds nothing if this cluster has all of it. Returns DW_STALE while the key's prefix
- * is not ready (merge_summary_read). */
-int merge_incoming(struct write_view *, dw_batch *out, dw_bytes record_key, dw_bytes record);
-/* For a key that has no record in the source's snapshot. Removes the local versions that the source, whose progress at
- * the snapshot is given, has seen and deleted. */
-int merge_incoming_absent(struct write_view *, dw_batch *out, dw_bytes record_key, const struct merge_filter *source);
+ * is not ready (merge_summary_read).
+ *
+ * `source` may be NULL. Otherwise it has the source's progress at a snapshot that is not newer than the record, and the
+ * record is empty if the source has none. What the source had seen by then and no longer has is cancelled here. */
+int merge_incoming(struct write_view *, dw_batch *out, dw_bytes record_key, dw_bytes record,
+                   const struct merge_filter *source);
+/* Call it once, after the write's last merge_incoming. */
+int merge_incoming_end(struct write_view *, dw_batch *out);
+/* Notes that this cluster has the writes of a summary's origin up to the LSN. */
+int merge_incoming_origin(struct write_view *, dw_batch *out, struct merge_prefixes, struct merge_origin_bytes, dw_lsn);
 /* Notes that this cluster has everything that the source had when its summary had this progress. Call it after the
  * records. Adds nothing if that is known. */
 int merge_incoming_progress(struct write_view *, dw_batch *out, struct merge_prefixes, dw_bytes progress);

@@ -59,6 +59,7 @@ int merge_key_store(struct merge *m, dw_batch *out, const struct merge_record *r
   m->encoded.len = 0;
   const int rc = merge_record_encode(r, NULL, &m->encoded);
   if (rc) return rc;
+  m->record_bytes += m->record_key.len + m->encoded.len;
   return batch_put_in(out, NS_MERGE_STATE, m->record_key.data, m->record_key.len, m->encoded.data, m->encoded.len);
 }
 
@@ -74,6 +75,9 @@ static int cover_dropped(struct merge *m, struct slice key) {
 
 int merge_key_update(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k,
                      const struct merge_update *update) {
+  if (update->vlen > DW_MAX_LINKED_VALUE_BYTES)
+    return dw_fail(DW_INVALID, "the key \"%s\" is linked, so its value is limited to %u bytes",
+                   merge_printable(k->key).text, DW_MAX_LINKED_VALUE_BYTES);
   const struct merge_rule rule = merge_rule_of(&m->state, k->key);
   const struct merge_writer writer = merge_writer_of(m, v);
   int rc = m->stored.len ? DW_OK : cover_dropped(m, k->key);

@@ -3,6 +3,7 @@
 #include "engine/collections/changes.h"
 #include "engine/collections/map.h"
 #include "engine/commit/batch.h"
+#include "engine/core/internal.h"
 #include "engine/expiry/swept.h"
 #include "engine/feed/filter.h"
 #include "engine/merge/state.h"
@@ -27,11 +28,43 @@ bool merge_touches(const struct merge *m, const uint8_t *body, size_t n) {
   return false;
 }
 
+bool merge_has_key(const struct merge *m, const uint8_t *key, size_t klen) {
+  return merge_is_linked(&m->state, (struct slice){key, klen});
+}
+
+bool merge_ignores(const struct merge *m, const uint8_t *body, size_t n) {
+  struct wal_op op;
+  for (size_t at = 0; at < n;)
+    if (body_next_op(body, n, &at, &op) || !ns_is_database(op.key[0]) || op.type == OP_DELETE_RANGE ||
+        merge_has_key(m, op.key + 1, op.klen - 1))
+      return false;
+  return true;
+}
+
 static int check_home(const struct merge_state *s, struct slice key) {
   const struct merge_row *r = merge_rows_match(&s->settings, ROW_RULE, key);
   if (!r || r->rule.kind != MERGE_HOME || r->rule.cluster == s->cluster) return DW_OK;
   return dw_fail(DW_NOT_HOME, "nothing was written: the home of the prefix \"%s\" is the cluster %s; write there",
                  merge_printable(row_prefix(r)).text, r->name);
+}
+
+/* Two clusters that raise 5 to 6 write equal values, so a rule that picks one would lose a step without a conflict. */
+static int check_increment(const struct merge_state *s, struct slice key, bool is_fraction) {
+  const enum merge_rule_kind kind = merge_rule_of(s, key).kind;
+  if (kind == MERGE_HOME || (!is_fraction && (kind == MERGE_COUNTER || kind == MERGE_BOUNDED))) return DW_OK;
+  return dw_fail(DW_UNSUPPORTED,
+                 "nothing was written: the key \"%s\" is linked with the merge rule %s, which would lose such "
+                 "increments; use a key with the rule %s",
+                 merge_printable(key).text, merge_rule_text(merge_rows_match(&s->settings, ROW_RULE, key)).text,
+                 is_fraction ? "home:CLUSTER" : "counter or home:CLUSTER");
+}
+
+int merge_check_increment(struct write_view *v, const void *key, size_t klen, bool is_fraction) {
+  const struct merge_state *s = &write_view_engine(v)->merge->state;
+  const struct slice name = {key, klen};
+  if (!merge_links_key(v, key, klen)) return DW_OK;
+  const int rc = check_home(s, name);
+  return rc ? rc : check_increment(s, name, is_fraction);
 }
 
 /* Makes the view show the current change. */
@@ -41,9 +74,19 @@ static int show_change(struct local *l) {
   return rc;
 }
 
+/* A commit that another cluster could not merge in one write would stop its link. */
+static int update_loaded(struct local *l, const struct merge_key *k, const struct merge_update *u) {
+  const int rc = merge_key_update(l->m, l->view, l->out, k, u);
+  if (rc || l->m->record_bytes <= DW_MAX_LINKED_COMMIT_BYTES) return rc;
+  return dw_fail(DW_INVALID,
+                 "nothing was written: one commit can change at most %u bytes of linked keys and their merge records; "
+                 "write or delete fewer keys at once",
+                 DW_MAX_LINKED_COMMIT_BYTES);
+}
+
 static int update(struct local *l, const struct merge_key *k, const struct merge_update *u) {
   const int rc = merge_key_load(l->m, l->view, k);
-  return rc ? rc : merge_key_update(l->m, l->view, l->out, k, u);
+  return rc ? rc : update_loaded(l, k, u);
 }
 
 /* ---- hashes and sets ------------------------------------------------------------------------------- */
@@ -103,7 +146,9 @@ static int compare_fields(struct local *l, const struct merge_key *k, bool put_a
 
 static int change_collection(struct local *l, const struct merge_key *k, const struct change *c) {
   const bool compares = c->whole || c->replaces || !c->metadata.large;
+  const enum collection_operation did = c->metadata.operation;
   struct changed_element e;
+  if (did == DID_HINCRBY || did == DID_HINCRBYFLOAT) return check_increment(&l->m->state, k->key, did != DID_HINCRBY);
   int rc = compares ? compare_fields(l, k, c->replaces) : DW_OK;
   for (struct element_cursor at = {0}; rc == DW_OK && !c->replaces && change_next_element(c, &at, &e);)
     if (e.state == ELEMENT_PUT || (e.state == ELEMENT_DELETED && !compares))
@@ -113,21 +158,24 @@ static int change_collection(struct local *l, const struct merge_key *k, const s
 
 /* ---- strings --------------------------------------------------------------------------------------- */
 
-/* Returns true if the put changes only the expiry time of the counter that is loaded. */
+/* Returns true if the put changes at most the expiry time of the counter that is loaded. Such a put must not count as a
+ * SET: of two concurrent ones, the loser's increments would be lost. */
 static bool keeps_number(struct local *l, struct merge_rule rule, const struct change *c) {
   struct merge_visible before;
   merge_visible(&l->m->record, &rule, &before);
   return before.exists && !deadline_passed(before.deadline_ms, write_view_now_ms(l->view)) &&
-         before.deadline_ms != c->head.deadline_ms && slice_equal(c->value, (struct slice){before.value, before.vlen});
+         slice_equal(c->value, (struct slice){before.value, before.vlen});
 }
 
 static int put_string(struct local *l, const struct merge_key *k, const struct change *c) {
   const struct merge_rule rule = merge_rule_of(&l->m->state, k->key);
   struct merge_update u = {
       .kind = MERGE_PUT, .value = c->value.data, .vlen = c->value.n, .deadline_ms = c->head.deadline_ms};
-  if (rule.kind != MERGE_COUNTER && rule.kind != MERGE_BOUNDED) return update(l, k, &u);
   while (l->increment != l->increments_end && l->increment->op < c->index) l->increment++;
   const bool adds = l->increment != l->increments_end && l->increment->op == c->index;
+  const int refused = adds ? check_increment(&l->m->state, k->key, false) : DW_OK;
+  if (refused || (rule.kind != MERGE_COUNTER && rule.kind != MERGE_BOUNDED))
+    return refused ? refused : update(l, k, &u);
   int rc = adds && !merge_rows_ready(&l->m->state.settings, k->key) ? merge_key_adopt(l->m, l->view, l->out, k) : DW_OK;
   if (rc == DW_OK) rc = merge_key_load(l->m, l->view, k);
   if (rc) return rc;
@@ -135,7 +183,7 @@ static int put_string(struct local *l, const struct merge_key *k, const struct c
     u.kind = MERGE_ADD, u.delta = l->increment->delta;
   else if (keeps_number(l, rule, c))
     u.kind = MERGE_SET_DEADLINE;
-  return merge_key_update(l->m, l->view, l->out, k, &u);
+  return update_loaded(l, k, &u);
 }
 
 /* ---- deletes --------------------------------------------------------------------------------------- */
@@ -150,7 +198,7 @@ static int delete_key(struct local *l, uint8_t ns, struct slice key, enum delete
   if (merge_rule_type(merge_rule_of(s, key))) return delete_fields(l, &k);
   if ((rc = merge_key_load(l->m, l->view, &k)) || !l->m->stored.len) return rc; /* no other cluster knows the key */
   const struct merge_update u = {.kind = reason == DELETE_EXPIRED ? MERGE_EXPIRE : MERGE_DELETE};
-  return merge_key_update(l->m, l->view, l->out, &k, &u);
+  return update_loaded(l, &k, &u);
 }
 
 static int delete_in_prefix(struct local *l, dw_snapshot *keys, const struct change *c,

@@ -26,6 +26,14 @@ int merge_prepare(struct merge *, struct write_view *);
 /* Returns true if the operations may change a linked key. */
 bool merge_touches(const struct merge *, const uint8_t *body, size_t n);
 
+/* Returns true if the operations change only single keys of databases, and none that is linked. */
+bool merge_ignores(const struct merge *, const uint8_t *body, size_t n);
+/* Returns true if the key is linked. */
+bool merge_has_key(const struct merge *, const uint8_t *key, size_t klen);
+
+/* Returns DW_NOT_HOME or DW_UNSUPPORTED if the key is linked and this cluster cannot increment it. For decide functions
+ * that must know this in advance, or whose increment is a fraction. */
+int merge_check_increment(struct write_view *, const void *key, size_t klen, bool is_fraction);
 /* Returns true if the key is linked. For decide functions. */
 bool merge_links_key(struct write_view *, const void *key, size_t klen);
 

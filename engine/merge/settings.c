@@ -77,27 +77,58 @@ static int check_no_records(struct merge *m, struct write_view *v, unsigned data
   return rc;
 }
 
+static bool removes(const char *rule) {
+  return strcmp(rule, "none") == 0;
+}
+
+static int check_family(struct merge *m, struct write_view *v, struct slice prefix, struct merge_rule after) {
+  int rc = DW_OK;
+  if (family(merge_rule_of(&m->state, prefix).kind) == family(after.kind)) return DW_OK;
+  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) rc = check_no_records(m, v, db, prefix);
+  return rc;
+}
+
+static int remove_rule(struct merge *m, struct write_view *v, dw_batch *out, struct slice prefix,
+                       struct merge_row *old) {
+  struct merge_rows *rows = &m->state.settings;
+  if (!old)
+    return dw_fail(DW_NOT_FOUND, "the prefix \"%s\" has no merge rule of its own", merge_printable(prefix).text);
+  const struct merge_rule outer =
+      prefix.n ? merge_rule_of(&m->state, (struct slice){prefix.data, prefix.n - 1}) : (struct merge_rule){0};
+  const int rc = check_family(m, v, prefix, outer);
+  if (rc) return rc;
+  *old = rows->at[--rows->count];
+  return merge_save_settings(m, v, out);
+}
+
+/* If a failover lost the move, the old and the new home would both take writes. */
+static int move_home(struct merge *m, struct write_view *v, const struct merge_row *old, struct merge_row *row,
+                     unsigned flags) {
+  if (!merge_rows_match(&m->state.settings, ROW_LINKED, row_prefix(row))) return DW_OK;
+  row->holder = old->holder + 1;
+  if (flags & DW_MERGE_FORCE) return DW_OK;
+  if (old->rule.cluster == m->state.cluster) return write_view_require_failover_safety(v);
+  return dw_fail(DW_NOT_HOME, "only the current home, the cluster %s, can move this home; if it is lost, use force",
+                 old->name);
+}
+
 int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
   const struct merge_rule_change *change = arg;
   struct merge_row row = merge_row_of(ROW_RULE, slice_of_bytes(change->prefix));
   struct merge *m;
   size_t rules = 0;
-  int rc = merge_rule_parse(change->rule, &row);
+  int rc = removes(change->rule) ? DW_OK : merge_rule_parse(change->rule, &row);
   if (rc || (rc = merge_begin(v, &m))) return rc;
   struct merge_row *old = merge_rows_match(&m->state.settings, ROW_RULE, row_prefix(&row));
-  const struct merge_rule before = merge_rule_of(&m->state, row_prefix(&row));
-  if (before.kind == MERGE_HOME && row.rule.kind == MERGE_HOME && before.cluster != row.rule.cluster &&
-      before.cluster != m->state.cluster && old->prefix_n == row.prefix_n &&
-      merge_rows_match(&m->state.settings, ROW_LINKED, row_prefix(&row)) && !(change->flags & DW_MERGE_FORCE))
-    return dw_fail(DW_NOT_HOME, "only the current home, the cluster %s, can move this home; if it is lost, use force",
-                   old->name);
   if (old && old->prefix_n != row.prefix_n) old = NULL;
-  if (old && before.kind == row.rule.kind && before.cluster == row.rule.cluster) return DW_OK;
+  if (removes(change->rule)) return remove_rule(m, v, out, row_prefix(&row), old);
+  if (old && old->rule.kind == row.rule.kind && old->rule.cluster == row.rule.cluster) return DW_OK;
   EACH_ROW(r, &m->state.settings, ROW_RULE) rules++;
   if (!old && rules >= DW_MAX_MERGE_RULES)
     return dw_fail(DW_INVALID, "a cluster can have at most %u merge rules", DW_MAX_MERGE_RULES);
-  for (unsigned db = 0; rc == DW_OK && db < DATABASES && family(before.kind) != family(row.rule.kind); db++)
-    rc = check_no_records(m, v, db, row_prefix(&row));
+  rc = old && old->rule.kind == MERGE_HOME && row.rule.kind == MERGE_HOME
+           ? move_home(m, v, old, &row, change->flags)
+           : check_family(m, v, row_prefix(&row), row.rule);
   row.number = old ? old->number + 1 : 1;
   return rc ? rc : replace_row(m, v, out, old, &row);
 }
@@ -110,7 +141,7 @@ int dw_merge_set_rule(dw_engine *e, const void *prefix, size_t prefix_len, const
   if (prefix_len > DW_MAX_PREFIX_BYTES)
     return dw_fail(DW_INVALID, "a prefix is limited to %u bytes", DW_MAX_PREFIX_BYTES);
   if (flags & ~(unsigned)DW_MERGE_FORCE) return dw_fail(DW_INVALID, "dw_merge_set_rule: unknown flags");
-  const int rc = merge_rule_parse(rule, &row);
+  const int rc = removes(rule) ? DW_OK : merge_rule_parse(rule, &row);
   return rc ? rc : write_settings(e, merge_decide_rule, &(struct merge_rule_change){{prefix, prefix_len}, rule, flags});
 }
 

@@ -28,7 +28,7 @@ static void find_sellers(const struct merge_state *s, struct slice key, struct s
   all->n = 0;
   add_seller(all, s->cluster);
   EACH_ROW(r, &s->progress, ROW_SEEN) {
-    if (slice_begins(key, row_prefix(r))) add_seller(all, r->holder);
+    if (r->holder != EVERY_CLUSTER && slice_begins(key, row_prefix(r))) add_seller(all, r->holder);
   }
 }
 

@@ -9,18 +9,30 @@
 
 struct stability {
   const struct merge_state *state;
-  const struct merge_rows *overdue; /* what this cluster had DW_MAX_ABSENCE_MS ago; it counts as stable */
+  const struct merge_rows *absence; /* see stability_age */
   struct merge_origin current;
   struct slice key;
 };
 
-enum merge_garbage { GARBAGE_NONE, GARBAGE_PRUNED, GARBAGE_FOLD, GARBAGE_ALL };
-/* Prunes the key's record, and says what else to do with it. For GARBAGE_FOLD, call merge_fold with origin_is_retired.
- */
+enum merge_garbage {
+  GARBAGE_NONE,
+  GARBAGE_PRUNED, /* store the record */
+  GARBAGE_TOUCH,  /* call merge_touch, and store it */
+  GARBAGE_FOLD,   /* call merge_fold with origin_is_retired, and store it */
+  GARBAGE_ALL     /* delete it */
+};
+/* Prunes the key's record, and says what else to do with it. */
 enum merge_garbage stability_judge(struct stability *, struct merge_record *);
 bool origin_is_retired(void *stability, struct merge_origin);
 /* Finds an earlier origin of this cluster of which all clusters have the same writes within some prefix, and sets *row
  * to the row that retires it. */
 bool stability_next_retired(const struct merge_state *, struct merge_origin current, struct merge_row *row);
+
+/* The absence rows limit how long a cluster that is away holds up garbage collection. Their ROW_SEEN rows are what this
+ * cluster had at least DW_MAX_ABSENCE_MS ago, which counts as stable. This function takes the next copy of the progress
+ * if that is due, and then sets *changed. */
+int stability_age(const struct merge_state *, struct merge_rows *absence, uint64_t now_ms, bool *changed);
+/* Removes the ROW_DROPPED rows of origins that were retired so long ago that no cluster still has their tombstones. */
+void stability_forget_dropped(struct merge_state *, const struct merge_rows *absence);
 
 #endif

@@ -10,7 +10,7 @@
 #include "engine/core/internal.h"
 #include "engine/merge/tasks.h"
 
-static const uint8_t SETTINGS_KEY = 's', PROGRESS_KEY = 'p', MARK_KEY = 'o';
+static const uint8_t SETTINGS_KEY = 's', PROGRESS_KEY = 'p', MARK_KEY = 'o', ABSENCE_KEY = 'a';
 #define MARK_BYTES 16u /* the origin's id, and the LSN */
 
 int merge_create(dw_engine *e) {
@@ -52,6 +52,18 @@ static int get(const struct keyspace *k, uint8_t ns, const uint8_t *key, struct 
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
+static int get_rows(const struct keyspace *k, uint8_t ns, const uint8_t *key, struct merge_rows *rows) {
+  struct buf value = {0};
+  int rc = get(k, ns, key, &value);
+  if (rc == DW_OK) rc = merge_rows_decode(rows, buf_slice(&value));
+  buf_free(&value);
+  return rc;
+}
+
+int merge_absence_read(const struct keyspace *k, struct merge_rows *rows) {
+  return get_rows(k, NS_PEER_MARKS, &ABSENCE_KEY, rows);
+}
+
 static void find_name(dw_engine *e, struct merge_state *s) {
   const struct merge_row *named = merge_rows_match(&s->settings, ROW_NAME, (struct slice){0});
   char id[33];
@@ -74,10 +86,8 @@ static int note_mark(struct merge_state *s, struct merge_origin origin, dw_lsn l
 
 int merge_state_read(dw_engine *e, const struct keyspace *k, struct merge_state *s) {
   struct buf value = {0};
-  int rc = get(k, NS_MERGE_RULES, &SETTINGS_KEY, &value);
-  if (rc == DW_OK) rc = merge_rows_decode(&s->settings, buf_slice(&value));
-  if (rc == DW_OK) rc = get(k, NS_PEER_MARKS, &PROGRESS_KEY, &value);
-  if (rc == DW_OK) rc = merge_rows_decode(&s->progress, buf_slice(&value));
+  int rc = get_rows(k, NS_MERGE_RULES, &SETTINGS_KEY, &s->settings);
+  if (rc == DW_OK) rc = get_rows(k, NS_PEER_MARKS, &PROGRESS_KEY, &s->progress);
   if (rc == DW_OK) rc = get(k, NS_PEER_MARKS, &MARK_KEY, &value);
   find_name(e, s);
   s->marked = (struct merge_origin){0};
@@ -130,6 +140,7 @@ struct merge_origin merge_origin_of(dw_engine *e, uint64_t cluster, uint64_t epo
 
 int merge_prepare(struct merge *m, struct write_view *v) {
   m->flags.internal = m->wrote = false;
+  m->record_bytes = 0;
   if (m->flags.loaded) return DW_OK;
   const int rc = merge_state_read(m->engine, &(struct keyspace){.log = v}, &m->state);
   if (rc) return rc;
@@ -165,7 +176,8 @@ static int save(struct merge *m, dw_batch *out, uint8_t ns, const uint8_t *key, 
 
 int merge_save_settings(struct merge *m, struct write_view *v, dw_batch *out) {
   m->flags.loaded = false;
-  int rc = write_view_require_feature(v, out, BLOCK_FEATURE_MULTI_PRIMARY);
+  int rc = write_view_require_all_keys(v); /* more keys may be linked now */
+  if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_MULTI_PRIMARY);
   if (rc == DW_OK) rc = shares_note_owner(m, v, out);
   if (rc) return rc;
   merge_upkeep_settings_changed(m, write_view_lsn(v));
@@ -174,6 +186,10 @@ int merge_save_settings(struct merge *m, struct write_view *v, dw_batch *out) {
 
 int merge_save_progress(struct merge *m, dw_batch *out) {
   return save(m, out, NS_PEER_MARKS, &PROGRESS_KEY, &m->state.progress);
+}
+
+int merge_save_absence(struct merge *m, dw_batch *out, const struct merge_rows *rows) {
+  return save(m, out, NS_PEER_MARKS, &ABSENCE_KEY, rows);
 }
 
 /* The mark of the previous origin moves into the progress before it is overwritten. */

@@ -13,10 +13,13 @@
 /* The settings and the progress are both lists of rows. */
 enum merge_row_kind {
   ROW_NAME = 'n',    /* a cluster's `name`. `number` is 1 for this cluster, which in a summary is the sender */
-  ROW_RULE = 'r',    /* `prefix` has `rule`; `name` is the rule's cluster, and `number` its version */
+  ROW_RULE = 'r',    /* `prefix` has `rule`; `name` is its cluster, `number` its version, `holder` its moves */
   ROW_LINKED = 'l',  /* `prefix` is linked; `number` is 1 once all of its keys have records */
   ROW_SEEN = 's',    /* the cluster `holder` has the writes of `origin` within `prefix` up to the LSN `number` */
   ROW_DROPPED = 'd', /* no record that was dropped here had a write of `origin` after the LSN `number` */
+  /* Only in the absence rows (stability.h): */
+  ROW_EARLIER = 'e', /* a ROW_SEEN of this cluster at the time of ROW_TAKEN */
+  ROW_TAKEN = 't',   /* `number` is a time in ms since the Unix epoch */
 };
 
 /* As the holder of a ROW_SEEN: the origin is retired. It has ended, and all clusters have all of its writes. */
@@ -88,6 +91,7 @@ struct merge_state {
 int merge_state_read(dw_engine *, const struct keyspace *, struct merge_state *);
 int merge_state_read_applied(dw_engine *, struct merge_state *);
 void merge_state_free(struct merge_state *);
+int merge_absence_read(const struct keyspace *, struct merge_rows *);
 struct merge_text merge_cluster_name(const struct merge_state *, uint64_t cluster);
 /* Returns the origin of the writes in an epoch, which is the last one if `epoch` is 0. Takes the engine's mutex. */
 struct merge_origin merge_origin_of(dw_engine *, uint64_t cluster, uint64_t epoch);
@@ -103,7 +107,8 @@ struct merge {
   struct merge_state state;
   struct merge_origin origin;
   struct hybrid_clock clock;
-  bool wrote; /* the current write has used its dot */
+  bool wrote;          /* the current write has used its dot */
+  size_t record_bytes; /* the size of the records that it has stored */
   struct merge_record record, incoming, joined;
   struct buf record_key, stored, encoded, fields;
   struct merge_upkeep *upkeep;
@@ -116,6 +121,7 @@ int merge_begin(struct write_view *, struct merge **);
 /* These log the changed rows of the leader's state. */
 int merge_save_settings(struct merge *, struct write_view *, dw_batch *out);
 int merge_save_progress(struct merge *, dw_batch *out);
+int merge_save_absence(struct merge *, dw_batch *out, const struct merge_rows *);
 /* Logs the LSN of a write that has called merge_writer_of. Call it once, at the end. */
 int merge_save_mark(struct merge *, struct write_view *, dw_batch *out);
 

@@ -8,6 +8,7 @@
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
 #include "engine/merge/stability.h"
+#include "wal/base/hash.h"
 
 #define SCANNED_PER_STEP 4096u
 #define CHOSEN_PER_STEP 512u
@@ -22,7 +23,7 @@ struct merge_upkeep {
   atomic_bool writing, collect_soon;
   atomic_uint_fast64_t settings_lsn; /* of a change of the settings that `state` may lack, or 0 */
   uint64_t epoch, next_ns, pass_began_ns;
-  dw_lsn collected_lsn; /* the applied LSN when the last pass began */
+  uint64_t collected; /* the progress_hash when the last pass began, or 0 if another pass is needed */
   struct merge_state state;
   struct merge_origin origin;
   struct merge_record record;
@@ -33,9 +34,8 @@ struct merge_upkeep {
   struct buf from, next; /* where this step's scan began and ended; empty at the start of a range */
   struct buf chosen;     /* keys, each with a varint length */
 
-  /* What this cluster had at `checkpoint_ns`, and what it had at least DW_MAX_ABSENCE_MS ago. */
-  struct merge_rows checkpoint, overdue;
-  uint64_t checkpoint_ns;
+  struct merge_rows absence; /* stability.h */
+  bool aged;                 /* the write must store it */
 };
 
 int merge_upkeep_create(struct merge *m) {
@@ -51,8 +51,7 @@ void merge_upkeep_destroy(struct merge *m) {
   buf_free(&u->from);
   buf_free(&u->next);
   buf_free(&u->chosen);
-  merge_rows_free(&u->checkpoint);
-  merge_rows_free(&u->overdue);
+  merge_rows_free(&u->absence);
   free(u);
 }
 
@@ -70,30 +69,21 @@ bool merge_upkeep_is_linked(dw_engine *e, const void *key, size_t klen) {
   return merge_is_linked(&e->merge->upkeep->state, (struct slice){key, klen});
 }
 
-static void note_absence(struct merge_upkeep *u, uint64_t now) {
-  if (u->checkpoint_ns && now - u->checkpoint_ns < DW_MAX_ABSENCE_MS * MS) return;
-  merge_rows_free(&u->overdue);
-  u->overdue = u->checkpoint;
-  u->checkpoint = (struct merge_rows){0};
-  u->checkpoint_ns = greatest(now, 1);
-  EACH_ROW(r, &u->state.progress, ROW_SEEN)
-  if (r->holder == u->state.cluster) (void)merge_rows_add(&u->checkpoint, r); /* a missing row only delays dropping */
-}
-
 /* ---- the write ------------------------------------------------------------------------------------- */
 
 static int collect(struct merge *m, struct write_view *v, dw_batch *out, struct slice record_key, bool *dropped) {
   struct merge_key k;
   if (!merge_key_parse(record_key, &k)) return DW_OK;
-  struct stability at = {&m->state, &m->upkeep->overdue, m->origin, k.key};
+  struct stability at = {&m->state, &m->upkeep->absence, m->origin, k.key};
   char folded[MERGE_NUMBER_BYTES];
   int rc = merge_key_load(m, v, &k);
   const enum merge_garbage garbage = rc || !m->stored.len ? GARBAGE_NONE : stability_judge(&at, &m->record);
   if (garbage == GARBAGE_NONE) return rc;
-  if (garbage == GARBAGE_FOLD) {
+  if (garbage == GARBAGE_FOLD || garbage == GARBAGE_TOUCH) {
+    const struct merge_rule rule = merge_rule_of(&m->state, k.key);
     const struct merge_writer writer = merge_writer_of(m, v);
-    rc = merge_fold(&m->record, &(struct merge_rule){MERGE_COUNTER, 0}, &writer, origin_is_retired, &at, folded);
-    if (rc == DW_NOT_FOUND) return DW_OK;
+    rc = garbage == GARBAGE_FOLD ? merge_fold(&m->record, &rule, &writer, origin_is_retired, &at, folded)
+                                 : merge_touch(&m->record, &writer);
   }
   for (uint32_t i = 0; rc == DW_OK && garbage == GARBAGE_ALL && i < m->record.entries_n; i++) {
     const struct merge_entry *entry = &m->record.entries[i];
@@ -119,7 +109,11 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
     m->flags.loaded = false;
     rc = merge_rows_raise(&m->state.progress, &row, &dropped);
   }
-  if (rc == DW_OK && dropped) rc = merge_save_progress(m, out);
+  if (rc == DW_OK && u->aged) {
+    stability_forget_dropped(&m->state, &u->absence);
+    rc = merge_save_absence(m, out, &u->absence);
+  }
+  if (rc == DW_OK && (dropped || u->aged)) rc = merge_save_progress(m, out);
   if (rc == DW_OK) rc = merge_save_mark(m, v, out);
   if (rc || !u->adopting || !u->at_end) return rc;
   EACH_ROW(r, &m->state.settings, ROW_LINKED)
@@ -139,6 +133,7 @@ static void finish_step(dw_engine *e, int rc) {
     pthread_mutex_unlock(&e->mu);
   }
   u->next_ns = rc ? now + RETRY_NS : 0;
+  if (rc || u->chosen.len) u->collected = 0; /* a pruned record may be ready to fold */
   if (rc) return;
   const struct buf from = u->from;
   u->from = u->next;
@@ -162,7 +157,7 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
 static bool is_chosen(struct merge_upkeep *u, struct slice key, struct slice value) {
   struct merge_key k;
   return u->adopting || (merge_key_parse(key, &k) && merge_record_decode(&u->record, value.data, value.n) == DW_OK &&
-                         stability_judge(&(struct stability){&u->state, &u->overdue, u->origin, k.key}, &u->record));
+                         stability_judge(&(struct stability){&u->state, &u->absence, u->origin, k.key}, &u->record));
 }
 
 static int scan(struct merge_upkeep *u, dw_snapshot *snapshot) {
@@ -196,8 +191,18 @@ static int scan(struct merge_upkeep *u, dw_snapshot *snapshot) {
   return rc;
 }
 
+/* Only a change of the progress makes records stable. This cluster's own writes do not. */
+static uint64_t progress_hash(const struct merge_upkeep *u) {
+  uint64_t hash = 1;
+  EACH_ROW(r, &u->state.progress, ROW_SEEN) {
+    const uint64_t row[] = {r->holder, r->origin.id, r->number, r->prefix_n};
+    if (r->holder != u->state.cluster || merge_origin_compare(r->origin, u->origin)) hash += hash64(row, sizeof row);
+  }
+  return hash;
+}
+
 /* Chooses the work. Returns false if there is none. */
-static bool begin_step(struct merge_upkeep *u, dw_lsn applied, uint64_t now) {
+static bool begin_step(struct merge_upkeep *u, uint64_t now) {
   EACH_ROW(r, &u->state.settings, ROW_LINKED) {
     if (u->adopting || r->number) continue;
     u->adopting = true;
@@ -206,10 +211,9 @@ static bool begin_step(struct merge_upkeep *u, dw_lsn applied, uint64_t now) {
     u->from.len = 0;
   }
   if (u->adopting || u->from.len) return true;
-  const uint64_t checkpoint_ns = u->checkpoint_ns;
-  note_absence(u, now);
-  if (!u->state.any_linked || (applied == u->collected_lsn && checkpoint_ns == u->checkpoint_ns)) return false;
-  u->collected_lsn = applied;
+  const uint64_t progress = progress_hash(u);
+  if (!u->state.any_linked || (progress == u->collected && !u->aged)) return false;
+  u->collected = progress;
   u->pass_began_ns = now;
   return true;
 }
@@ -220,8 +224,12 @@ static bool step(dw_engine *e, uint64_t now) {
   struct keyspace k = {0};
   int rc = dw_snapshot_create(e, NULL, &k.snapshot);
   if (rc == DW_OK) rc = merge_state_read(e, &k, &u->state);
+  u->aged = false;
+  if (rc == DW_OK) rc = merge_absence_read(&k, &u->absence);
+  if (rc == DW_OK && u->state.any_linked)
+    rc = stability_age(&u->state, &u->absence, e->env->ops->wall_ns(e->env) / MS, &u->aged);
   u->origin = merge_origin_of(e, u->state.cluster, u->epoch);
-  const bool idle = rc == DW_OK && !begin_step(u, dw_snapshot_lsn(k.snapshot), now);
+  const bool idle = rc == DW_OK && !begin_step(u, now);
   if (rc == DW_OK && !idle) rc = scan(u, k.snapshot);
   while (rc == DW_OK && u->adopting && !u->chosen.len && !u->at_end) { /* skip the empty databases */
     finish_step(e, rc);
@@ -233,7 +241,7 @@ static bool step(dw_engine *e, uint64_t now) {
     return false;
   }
   struct merge_row row;
-  if (rc == DW_OK && (u->chosen.len || u->adopting || stability_next_retired(&u->state, u->origin, &row))) {
+  if (rc == DW_OK && (u->chosen.len || u->adopting || u->aged || stability_next_retired(&u->state, u->origin, &row))) {
     atomic_store(&u->writing, true);
     rc = conditional_write_first(e, &(struct conditional_write){decide, u}, answered, e);
     if (rc == DW_OK) return true;
@@ -255,11 +263,11 @@ uint64_t merge_upkeep_step(dw_engine *e, uint64_t epoch) {
   if (u->epoch != epoch) {
     u->epoch = epoch;
     u->adopting = false;
-    u->from.len = u->next_ns = 0;
+    u->from.len = u->next_ns = u->collected = 0;
   }
   const bool applies_soon = changed_at > applied;
   if (changed_at && !applies_soon && atomic_compare_exchange_strong(&u->settings_lsn, &changed_at, 0)) u->next_ns = 0;
-  if (atomic_exchange(&u->collect_soon, false)) u->next_ns = 0;
+  if (atomic_exchange(&u->collect_soon, false)) u->next_ns = u->collected = 0;
   if (u->next_ns <= now && step(e, now)) return UINT64_MAX;
   return applies_soon ? least(u->next_ns, now + 10 * MS) : u->next_ns;
 }

@@ -11,8 +11,8 @@
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
-#include "engine/policy/policy_write.h"
 #include "engine/merge/merge.h"
+#include "engine/policy/policy_write.h"
 #include "engine/read/read.h"
 #include "engine/read/snapshot.h"
 #include "engine/store/prefetch_set.h"
@@ -26,8 +26,10 @@
 
 /* Only the holder of the log role uses these fields, except for `asked` and the two tables. */
 struct conditional_writes {
-  atomic_bool asked; /* a thread has made a read that a write will depend on */
-  bool on;           /* `logged` has everything that is logged but not applied, up to `end` in `epoch` */
+  atomic_bool asked;          /* a thread has made a read that a write will depend on */
+  bool on;                    /* `logged` has everything that is logged but not applied, up to `end` in `epoch` */
+  bool partial;               /* except for some writes to keys that are not linked */
+  uint64_t all_keys_until_ns; /* until then, more than merging needs `logged` */
   dw_lsn end;
   uint64_t epoch;
   struct recent_writes *logged; /* NULL if it was not needed recently */
@@ -122,6 +124,7 @@ static int sync_with_log(dw_engine *e, const struct conditional_group *turn) {
   int rc = record_tail(e, x->logged, turn);
   if (rc) return dw_fail_prefix(rc, "cannot read the unapplied writes from the log");
   x->on = true;
+  x->partial = false;
   x->end = turn->written;
   memset(x->hinted, 0, sizeof x->hinted);
   x->epoch = turn->epoch;
@@ -204,6 +207,19 @@ static int not_yet(struct write_view *v, dw_lsn lsn) {
   return dw_fail(DW_WOULD_BLOCK, "this write depends on LSN %llu, which is not applied yet", (unsigned long long)lsn);
 }
 
+int write_view_require_all_keys(struct write_view *v) {
+  struct conditional_writes *x = v->e->conditional_writes;
+  if (!x->partial) return DW_OK;
+  x->on = false; /* the next group rebuilds `logged` */
+  return not_yet(v, v->lsn - 1);
+}
+
+/* Call it before using what `logged` says about a key of a database that may not be linked. */
+static int use_all_keys(struct write_view *v) {
+  v->e->conditional_writes->all_keys_until_ns = v->turn->now_ns + USED_NS;
+  return write_view_require_all_keys(v);
+}
+
 struct seeing {
   uint64_t tag, now_ms;
   write_view_value_fn see;
@@ -259,7 +275,10 @@ static bool find_in_group(const struct write_view *v, const struct recent_write 
 static int look(struct write_view *v, const uint8_t *key, size_t klen, struct seeing *s) {
   const struct recent_writes *logged = v->e->conditional_writes->logged;
   const struct recent_write *c;
-  int rc = find_own_write(v, key, klen, &c);
+  const bool unlinked =
+      merge_flags(v->e->merge)->in_use && ns_is_database(key[0]) && !merge_has_key(v->e->merge, key + 1, klen - 1);
+  int rc = unlinked ? use_all_keys(v) : DW_OK;
+  if (rc == DW_OK) rc = find_own_write(v, key, klen, &c);
   if (rc) return rc;
   if (c) return see_change(v->own_writes, c, s);
   c = recent_writes_find(logged, key, klen);
@@ -311,7 +330,9 @@ void write_view_read_from_group(struct write_view *v) {
 int write_view_key_snapshot(struct write_view *v, uint8_t ns, dw_snapshot **out) {
   const struct conditional_writes *x = v->e->conditional_writes;
   dw_lsn waits_for = 0;
-  const int rc = snapshot_of_logged_keys(v->e, x->logged, &x->out, ns, write_view_now_ms(v), &waits_for, out);
+  int rc = ns_is_database(ns) ? use_all_keys(v) : DW_OK;
+  if (rc) return rc;
+  rc = snapshot_of_logged_keys(v->e, x->logged, &x->out, ns, write_view_now_ms(v), &waits_for, out);
   v->unsettled = true;
   return waits_for ? not_yet(v, waits_for) : rc;
 }
@@ -356,6 +377,8 @@ static int changed(struct write_view *v, dw_lsn lsn) {
 
 /* Returns DW_CONFLICT unless all writes since the position are still tracked. */
 static int check_tracked(struct write_view *v, const dw_point *p) {
+  const int rc = use_all_keys(v);
+  if (rc) return rc;
   if (!in_history(v, p))
     return dw_fail(DW_CONFLICT,
                    "nothing was done: the data was read in epoch %llu at LSN %llu, a position that is not in this "
@@ -510,6 +533,7 @@ int write_view_require_failover_safety(struct write_view *v) {
     r->need = before;
     return dw_fail_prefix(rc, "this write must survive a failover");
   }
+  r->asked = r->need; /* a policy may raise it, but not lower it */
   if (!v->own_run) v->own_run = log_fits_woken(v->turn, v->kept->count, v->last_kept, r);
   v->next_group = !v->own_run;
   return v->next_group ? dw_fail(DW_WOULD_BLOCK, "this write must wait for the next group") : DW_OK;
@@ -687,6 +711,14 @@ static void record(dw_engine *e, struct write_request *r, dw_lsn lsn, bool wakes
   }
 }
 
+/* Returns true if the write needs neither deciding nor tracking, because only merging is in use and ignores it. */
+static bool passes_unseen(const dw_engine *e, const struct conditional_group *t, const struct write_request *r) {
+  const struct conditional_writes *x = e->conditional_writes;
+  const struct merge_log_flags *merging = merge_flags(e->merge);
+  return !r->decide && merging->in_use && merging->loaded && x->on && t->now_ns >= x->all_keys_until_ns && r->body &&
+         merge_ignores(e->merge, r->body + r->ext_bytes, r->body_bytes - r->ext_bytes);
+}
+
 /* Writes that have been woken come before the rest of the group. */
 static struct write_request *next_request(dw_engine *e, struct conditional_group *t, bool any_waiting,
                                           struct key_wait **woken) {
@@ -708,7 +740,11 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
   struct conditional_writes *x = e->conditional_writes;
   struct request_list kept;
   struct write_request *r;
-  if (atomic_exchange(&x->asked, false)) x->used_ns = t->now_ns;
+  if (atomic_exchange(&x->asked, false)) {
+    x->used_ns = t->now_ns;
+    x->all_keys_until_ns = t->now_ns + USED_NS;
+    if (x->partial) x->on = false;
+  }
   const int known = sync_with_log(e, t);
   char why[256];
   if (known) dw_error_copy(why, sizeof why);
@@ -721,6 +757,13 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
   struct write_request *last_kept = NULL;
   bool any_waiting = x->on && wait_table_in_use(&x->writes);
   while ((r = next_request(e, t, any_waiting, &woken))) {
+    if (!any_waiting && !t->later.head && passes_unseen(e, t, r) && !group_full(&kept, r->body_bytes)) {
+      x->partial = true;
+      lsn++;
+      last_kept = r;
+      request_list_push(&kept, r);
+      continue;
+    }
     struct write_view v = {.e = e, .turn = t, .kept = &kept, .last_kept = last_kept, .request = r, .lsn = lsn + 1};
     bool ends = false;
     int rc = DW_OK;

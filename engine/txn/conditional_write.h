@@ -77,6 +77,9 @@ uint64_t write_view_epoch(const struct write_view *);
 /* Call this if no decide function will ever read or check the keys of this write. They are then not tracked, so that
  * many of them do not push out the recent writes that conflict checks need. */
 void write_view_skip_tracking(struct write_view *);
+/* While only merging needs recent writes, those to keys that are not linked are not tracked. Call this before more keys
+ * become linked, and return its error. */
+int write_view_require_all_keys(struct write_view *);
 /* Marks this write as a retry of the write at this LSN. Nothing is logged, and the result carries that LSN. */
 void write_view_mark_retry(struct write_view *, dw_lsn);
 /* Call this at the end of a decide function that may be slow. If the group has taken too long, the writes after this

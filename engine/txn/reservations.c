@@ -5,6 +5,7 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
+#include "engine/merge/merge.h"
 #include "engine/policy/policy_write.h"
 #include "engine/read/prefetch.h"
 #include "engine/txn/token_internal.h"
@@ -106,16 +107,19 @@ static int refund(struct write_view *v, dw_batch *out, const struct reservation 
   if (rc == DW_OK && (!head.first_reserved || head.first_reserved > r->reserved))
     rc = write_view_get(v, NS_RESERVATIONS, key, reservation_due_key(r, key), see_bound, &bound);
   if (rc || bound) return rc == DW_NOT_FOUND || rc == DW_WRONG_TYPE ? DW_OK : rc;
-  return counter_add(v, out, NS_USER, r->key.data, r->key.len, r->amount, NULL, &left, notes);
+  rc = merge_check_increment(v, r->key.data, r->key.len, false);
+  return rc ? rc : counter_add(v, out, NS_USER, r->key.data, r->key.len, r->amount, NULL, &left, notes);
 }
 
 int reservation_end(dw_engine *e, struct write_view *v, dw_batch *out, struct reservation *r,
                     enum reservation_state state, struct counter_deltas *notes) {
   uint8_t key[RESERVATION_DUE_BYTES];
   int rc = state == RESERVATION_CONFIRMED ? DW_OK : refund(v, out, r, notes);
-  /* The counter was replaced by a value that cannot take the refund. Skip the refund, so that other expiries
-   * proceed. */
-  if (state == RESERVATION_EXPIRED && (rc == DW_INVALID || rc == DW_CONFLICT)) rc = DW_OK;
+  /* The counter was replaced by a value that cannot take the refund, or its merge rule has changed. Skip the refund, so
+   * that other expiries proceed. */
+  if (state == RESERVATION_EXPIRED &&
+      (rc == DW_INVALID || rc == DW_CONFLICT || rc == DW_NOT_HOME || rc == DW_UNSUPPORTED))
+    rc = DW_OK;
   if (rc == DW_OK) rc = batch_delete_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key));
   if (rc) return rc;
   const uint64_t now = write_view_now_ms(v), made = token_ms(r->id);

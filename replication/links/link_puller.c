@@ -34,7 +34,7 @@ struct link_puller {
   struct link_snapshot snapshot;
   dw_position snapshot_position;
   struct link_writer *writer;
-  bool must_write;    /* the batch completes a snapshot */
+  bool must_write;    /* the batch completes a snapshot, or the source has a new origin */
   dw_lsn written_lsn; /* the position of the newest write */
   uint64_t written_ns, checked_ns;
 
@@ -194,23 +194,26 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
   struct link_report *r = p->opt.report;
   char source[DW_LINK_NAME_BYTES];
   link_copy_printable(source, sizeof source, m->name);
-  if (!hash128_zero(&p->place.cluster) && !hash128_eq(&p->place.cluster, &m->cluster))
+  struct merge_origin_bytes origin;
+  if (m->origin.size != sizeof origin) return dw_fail(DW_CORRUPT, "a link message is damaged");
+  memcpy(&origin, m->origin.data, sizeof origin);
+  if (get_u64(p->place.origin.cluster) && get_u64(p->place.origin.cluster) != get_u64(origin.cluster))
     return stop(p, dw_fail(DW_DIVERGED,
                            "the remote node belongs to another cluster (%s) than the one that this link has pulled "
                            "from; if that is intended, remove the link and add it again",
                            source));
-  struct link_writer_options o = {.engine = p->opt.engine,
-                                  .name = p->link.name,
-                                  .prefixes = p->prefix_bytes,
-                                  .snapshot_progress = m->progress,
-                                  .place = p->place,
-                                  .epoch = p->epoch,
-                                  .wake = p->opt.wake,
-                                  .arg = p->opt.arg};
-  o.place.cluster = m->cluster;
-  o.place.origin_hash = hash64(m->origin.data, m->origin.size);
+  const struct link_writer_options o = {.engine = p->opt.engine,
+                                        .name = p->link.name,
+                                        .prefixes = p->prefix_bytes,
+                                        .snapshot_progress = m->progress,
+                                        .place = p->place,
+                                        .origin = origin,
+                                        .epoch = p->epoch,
+                                        .wake = p->opt.wake,
+                                        .arg = p->opt.arg};
   const int rc = link_writer_create(&o, &p->writer);
   if (rc) return rc;
+  p->must_write = p->place.has_position && memcmp(&origin, &p->place.origin, sizeof origin) != 0;
   memcpy(r->source, source, sizeof source);
   r->connections++;
   r->end_lsn = m->position.lsn;

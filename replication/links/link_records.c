@@ -13,13 +13,16 @@ bool link_record_matches(const struct link_prefixes *p, dw_bytes record_key, str
 
 int link_records_of_commit(const struct wal_commit *c, uint64_t tag, const struct link_prefixes *p,
                            const struct link_known *known, struct buf *entries, bool *rules_changed) {
-  const bool is_echo = link_commit_came_from(c, tag, known->origin_hash);
+  bool has_records = false, is_echo = false;
   struct wal_op op;
   struct slice key;
   int rc;
   for (size_t at = 0; (rc = body_next_op(c->body, c->body_bytes, &at, &op)) == DW_OK;) {
     if (op.key[0] == NS_MERGE_RULES) *rules_changed = true;
-    if (is_echo || op.key[0] != NS_MERGE_STATE || op.type != OP_PUT) continue;
+    if (op.key[0] != NS_MERGE_STATE || op.type != OP_PUT) continue;
+    if (!has_records) is_echo = link_commit_came_from(c, tag, known->origin);
+    has_records = true;
+    if (is_echo) continue;
     const size_t head = value_head_bytes(tag, op.val, op.vlen);
     const struct link_entry entry = {{op.key + 1, op.klen - 1}, {op.val + head, op.vlen - head}};
     if (!link_record_matches(p, entry.key, &key) || !merge_filter_needs(known->at_start, key, entry.record)) continue;

@@ -15,7 +15,7 @@ bool link_record_matches(const struct link_prefixes *, dw_bytes record_key, stru
 
 /* What a puller is known to have. */
 struct link_known {
-  uint64_t origin_hash;          /* of its current origin. It has all records that it has sent under this one */
+  dw_bytes origin;               /* its current origin. It has all records that it has sent under this one */
   struct merge_filter *at_start; /* its origin and its progress in LINK_HELLO */
   struct merge_filter *sent;     /* its origin and the last progress that it was sent; may be NULL */
 };

@@ -11,7 +11,7 @@
 #define PLACE_KEY "link-at:"
 #define COUNT_KEY "link-count"
 #define SETTING_HEAD_BYTES 10u
-#define PLACE_BYTES 97u
+#define PLACE_BYTES 89u
 #define FLAG_PAUSED 1u
 
 struct key {
@@ -133,9 +133,9 @@ static int decode_place(void *place, const char *val, size_t n) {
                            .sequence = get_u64(val + 8),
                            .has_position = val[16],
                            .stored_ms = get_u64(val + 81),
-                           .origin_hash = get_u64(val + 89),
+
                            .position = {.lsn = get_u64(val + 33), .epoch = get_u64(val + 41)}};
-  memcpy(&p->cluster, val + 17, sizeof p->cluster);
+  memcpy(&p->origin, val + 17, sizeof p->origin);
   for (size_t i = 0; i < 4; i++) p->position.history[i] = get_u64(val + 49 + 8 * i);
   return DW_OK;
 }
@@ -146,17 +146,16 @@ int link_place_put(dw_batch *out, const char *name, const struct link_place *p) 
   put_u64(record, p->generation);
   put_u64(record + 8, p->sequence);
   record[16] = p->has_position;
-  memcpy(record + 17, &p->cluster, sizeof p->cluster);
+  memcpy(record + 17, &p->origin, sizeof p->origin);
   put_u64(record + 33, p->position.lsn);
   put_u64(record + 41, p->position.epoch);
   for (size_t i = 0; i < 4; i++) put_u64(record + 49 + 8 * i, p->position.history[i]);
   put_u64(record + 81, p->stored_ms);
-  put_u64(record + 89, p->origin_hash);
   return batch_put_in(out, NS_CLUSTER, key.text, key.n, record, sizeof record);
 }
 
 /* Pausing and resuming write the place too, but such a commit has no records. */
-bool link_commit_came_from(const struct wal_commit *c, uint64_t tag, uint64_t origin_hash) {
+bool link_commit_came_from(const struct wal_commit *c, uint64_t tag, dw_bytes origin) {
   const size_t kind = strlen(PLACE_KEY);
   struct link_place place;
   struct wal_op op;
@@ -165,7 +164,7 @@ bool link_commit_came_from(const struct wal_commit *c, uint64_t tag, uint64_t or
       continue;
     const size_t head = value_head_bytes(tag, op.val, op.vlen);
     return decode_place(&place, (const char *)op.val + head, op.vlen - head) == DW_OK &&
-           place.origin_hash == origin_hash;
+           link_bytes_equal((dw_bytes){&place.origin, sizeof place.origin}, origin);
   }
   return false;
 }

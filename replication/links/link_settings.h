@@ -1,8 +1,8 @@
 /* The stored form of links. The records are in NS_CLUSTER, so every node has them:
  *
  *   "link:" name    -> flags:u8 priority:u8 bytes_per_s:u64 (length:u16 bytes){4}: remotes, user, credentials, prefixes
- *   "link-at:" name -> generation:u64 sequence:u64 has_position:u8 cluster:16 lsn:u64 epoch:u64 history:u64{4}
- *                      stored_ms:u64 origin_hash:u64
+ *   "link-at:" name -> generation:u64 sequence:u64 has_position:u8 origin:16 lsn:u64 epoch:u64 history:u64{4}
+ *                      stored_ms:u64
  *   "link-count"    -> count:u8
  *
  * Later releases may append fields to them. */
@@ -10,7 +10,7 @@
 #define DW_LINKS_LINK_SETTINGS_H
 
 #include "dabbawal_feed.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/merge/exchange.h"
 #include "replication/links/link_prefixes.h"
 
 /* How far a link has got. Each commit of its puller writes this record. */
@@ -18,11 +18,10 @@ struct link_place {
   /* The LSN of the last change of the link's settings, and the number of the puller's commits since then. A commit is
    * refused unless it follows these, so none is logged after one that failed, or after the link was paused. */
   uint64_t generation, sequence;
-  struct hash128 cluster; /* the source; zero until the first commit */
-  uint64_t origin_hash;   /* of the source's origin when it sent the commit's records */
-  bool has_position;      /* false until the first snapshot is complete */
-  dw_position position;   /* in the source's log */
-  uint64_t stored_ms;     /* when the position was stored, since the Unix epoch */
+  struct merge_origin_bytes origin; /* of the source when it sent the commit's records; zero until the first commit */
+  bool has_position;                /* false until the first snapshot is complete */
+  dw_position position;             /* in the source's log */
+  uint64_t stored_ms;               /* when the position was stored, since the Unix epoch */
 };
 
 /* These read this node's store. They leave the state and the counters of a dw_link zero. link_settings_list is like
@@ -31,8 +30,8 @@ int link_settings_list(dw_engine *, const dw_read_options *, dw_link *out, size_
 int link_settings_find(dw_engine *, const char *name, dw_link *, struct link_place *);
 int link_place_find(dw_engine *, const char *name, struct link_place *);
 
-/* Returns true if a puller wrote the commit, with records that came from a source with this origin_hash. */
-bool link_commit_came_from(const struct wal_commit *, uint64_t tag, uint64_t origin_hash);
+/* Returns true if a puller wrote the commit, with records that came from a source with this origin. */
+bool link_commit_came_from(const struct wal_commit *, uint64_t tag, dw_bytes origin);
 
 /* For decide functions */
 int link_place_get(struct write_view *, const char *name, struct link_place *);

@@ -194,7 +194,7 @@ static int take_hello(struct link_source *s, const void *message, size_t n, uint
   if (s->hello.type != LINK_HELLO || !link_prefixes_decode(s->hello.prefixes, &s->prefixes)) return unexpected();
   rate_limit_set(&s->limit, s->hello.bytes_per_s, now_ns);
   s->stage = WELCOMING;
-  s->known.origin_hash = hash64(s->hello.origin.data, s->hello.origin.size);
+  s->known.origin = s->hello.origin;
   return merge_filter_create(s->hello.origin, s->hello.progress, &s->known.at_start);
 }
 

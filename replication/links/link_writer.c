@@ -78,6 +78,7 @@ int link_writer_create(const struct link_writer_options *o, struct link_writer *
     link_writer_destroy(w);
     return rc;
   }
+  w->place.origin = o->origin;
   (void)link_prefixes_decode(link_bytes_of(&w->prefix_bytes), &w->prefixes);
   *out = w;
   return DW_OK;
@@ -102,11 +103,10 @@ static int merge_batch(const struct link_writer *w, const struct link_batch *b, 
   for (dw_bytes rest = link_bytes_of(&b->entries); rc == DW_OK && link_entry_next(&rest, &entry);) {
     if (!link_record_matches(&w->prefixes, entry.key, &key))
       rc = dw_fail(DW_CORRUPT, "the source sent a key that is outside the link's prefixes");
-    else if (entry.record.size)
-      rc = merge_incoming(v, out, entry.key, entry.record);
-    else if (w->snapshot_progress)
-      rc = merge_incoming_absent(v, out, entry.key, w->snapshot_progress);
+    else
+      rc = merge_incoming(v, out, entry.key, entry.record, w->snapshot_progress);
   }
+  if (rc == DW_OK) rc = merge_incoming_end(v, out);
   if (rc || !b->progress.len) return rc;
   return merge_incoming_progress(v, out, link_merge_prefixes(&w->prefixes), link_bytes_of(&b->progress));
 }
@@ -121,7 +121,10 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   if (rc || stored.generation != write->place.generation || stored.sequence + 1 != write->place.sequence ||
       write_view_epoch(v) != w->epoch)
     return dw_fail(DW_STALE, "the link's settings, its position or this node's role have changed");
-  rc = merge_batch(w, &write->batch, v, out);
+  /* An origin that has ended may have sent commits without the progress that includes them, and then lost them. */
+  if (stored.has_position && memcmp(&stored.origin, &write->place.origin, sizeof stored.origin) != 0)
+    rc = merge_incoming_origin(v, out, link_merge_prefixes(&w->prefixes), stored.origin, stored.position.lsn);
+  if (rc == DW_OK) rc = merge_batch(w, &write->batch, v, out);
   write_view_end_group_if_slow(v);
   stored = write->place;
   stored.stored_ms = write_view_now_ms(v);

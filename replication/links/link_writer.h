@@ -21,9 +21,10 @@ struct link_writer_options {
   dw_engine *engine;
   const char *name; /* of the link */
   dw_bytes prefixes;
-  dw_bytes snapshot_progress; /* of the source at its snapshot; empty if the link needs none */
-  struct link_place place;    /* as it is stored, but with the source's cluster id and origin */
-  uint64_t epoch;             /* writes fail in any other epoch */
+  dw_bytes snapshot_progress;       /* of the source at its snapshot; empty if the link needs none */
+  struct link_place place;          /* as it is stored */
+  struct merge_origin_bytes origin; /* of the source */
+  uint64_t epoch;                   /* writes fail in any other epoch */
   /* Called when a write has completed, on any thread, but not after link_writer_destroy. May be NULL. */
   void (*wake)(void *arg);
   void *arg;

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "engine/merge/rules/sums.h"
 #include "wal/base/hash.h"
 #include "wal/base/minmax.h"
 
@@ -174,6 +175,11 @@ bool merge_record_covered(const struct merge_record *r, merge_progress_fn progre
   return true;
 }
 
+static bool has_sum(const struct merge_record *r, const struct merge_sum *s) {
+  const uint32_t at = sum_index(r, s);
+  return at < r->sums_n && merge_sum_compare(&r->sums[at], s) == 0;
+}
+
 void merge_record_remove_dropped(struct merge_record *incoming, const struct merge_record *local,
                                  merge_progress_fn merged, void *arg) {
   uint32_t kept = 0;
@@ -190,12 +196,29 @@ void merge_record_remove_dropped(struct merge_record *incoming, const struct mer
   kept = 0;
   for (uint32_t i = 0; i < incoming->sums_n; i++) {
     const struct merge_sum *s = &incoming->sums[i];
-    const uint32_t at = sum_index(local, s);
-    const bool here = at < local->sums_n && merge_sum_compare(&local->sums[at], s) == 0;
-    if (here || s->lsn > merged(arg, s->origin)) incoming->sums[kept++] = *s;
+    if (has_sum(local, s) || s->lsn > merged(arg, s->origin)) incoming->sums[kept++] = *s;
   }
   incoming->sums_n = kept;
   if (!incoming->entries_n && !incoming->sums_n) merge_record_clear(incoming);
+}
+
+bool merge_record_cancel_dropped(struct merge_record *r, const struct merge_record *theirs, merge_progress_fn merged,
+                                 void *arg) {
+  bool changed = false;
+  for (uint32_t i = 0; i < r->entries_n; i++) {
+    struct merge_entry *e = &r->entries[i];
+    const struct merge_entry *there = merge_record_find(theirs, e->origin);
+    if (e->kind == MERGE_NO_VERSION || (there && there->lsn >= e->lsn) || e->lsn > merged(arg, e->origin)) continue;
+    merge_entry_drop_version(e);
+    changed = true;
+  }
+  for (uint32_t i = 0; i < r->sums_n; i++) {
+    struct merge_sum *s = &r->sums[i];
+    if (!sum_counts(s) || has_sum(theirs, s) || s->lsn > merged(arg, s->origin)) continue;
+    sum_cancel(s);
+    changed = true;
+  }
+  return changed;
 }
 
 int merge_record_cover(struct merge_record *r, struct merge_origin origin, dw_lsn lsn) {

@@ -96,6 +96,10 @@ bool merge_record_covered(const struct merge_record *, merge_progress_fn progres
  * Call it before merge_join, so that a late copy cannot revive a deleted key. */
 void merge_record_remove_dropped(struct merge_record *incoming, const struct merge_record *local,
                                  merge_progress_fn merged, void *arg);
+/* The reverse: cancels the versions and sums that the other cluster has merged (`merged` covers them) and has since
+ * dropped from `theirs`. Returns true if the record has changed. */
+bool merge_record_cancel_dropped(struct merge_record *, const struct merge_record *theirs, merge_progress_fn merged,
+                                 void *arg);
 /* Notes that the origin's writes up to `lsn` are overwritten, unless the record has a later one. A write to a key whose
  * record may have been dropped calls this for each origin, with the point up to which records were dropped. Otherwise
  * the write would seem concurrent with the old tombstone in a cluster that still has it. */

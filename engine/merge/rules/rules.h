@@ -59,6 +59,10 @@ struct merge_update {
 int merge_update(struct merge_record *, const struct merge_rule *, const struct merge_writer *,
                  const struct merge_update *);
 
+/* Adds a write that changes no version and no value. Links then send the record, so a change that this cluster has made
+ * to it by other means reaches the others. */
+int merge_touch(struct merge_record *, const struct merge_writer *);
+
 /* ---- the visible value ----------------------------------------------------------------------------- */
 
 #define MERGE_NUMBER_BYTES 21u
@@ -95,6 +99,10 @@ typedef bool (*merge_retired_fn)(void *arg, struct merge_origin);
  * the losing versions, and the entries of retired origins that no longer affect the value. The visible value stays the
  * same. It keeps the conflicts of `script`, which the resolver still needs. Returns true if the record has changed. */
 bool merge_prune(struct merge_record *, const struct merge_rule *, merge_retired_fn, void *arg);
+/* Removes from a stable record what a delete has made obsolete: the values that lost to its tombstone, and the sums of
+ * a stock. Returns true if it has, and the caller must then call merge_touch. The others cannot be left to do the same:
+ * a cluster that has dropped the tombstone shows a value that was written after a failover had lost the delete. */
+bool merge_finish_delete(struct merge_record *, const struct merge_rule *);
 /* Returns true if a stable record may be deleted, because it shows no value and holds no shares. */
 bool merge_can_drop(const struct merge_record *, const struct merge_rule *);
 /* Moves the sums of retired origins to the writer, so that merge_prune can drop them later. This is a local write that

@@ -45,6 +45,11 @@ int merge_add_step(struct merge_record *r, const struct merge_writer *w, uint64_
   return DW_OK;
 }
 
+int merge_touch(struct merge_record *r, const struct merge_writer *w) {
+  const struct merge_entry *own = merge_record_find(r, w->origin);
+  return own && own->kind != MERGE_NO_VERSION ? merge_add_step(r, w, MERGE_ACCOUNT_REQUESTS, 0) : note_step(r, w);
+}
+
 static int overwrite(struct merge_record *r, const struct merge_rule *rule, const struct merge_writer *w,
                      const struct merge_update *u) {
   const uint64_t time = write_time(r, w);
@@ -181,10 +186,28 @@ bool merge_prune(struct merge_record *r, const struct merge_rule *rule, merge_re
   return changed;
 }
 
+/* DEL itself cannot cancel the sums of a stock, because another cluster may be folding them. A stable record has no
+ * concurrent fold, and all shares of a deleted stock are 0. */
+bool merge_finish_delete(struct merge_record *r, const struct merge_rule *rule) {
+  const struct merge_entry *winner = merge_winner(r, rule);
+  bool changed = false;
+  if (!winner || winner->kind != MERGE_TOMBSTONE || rule->kind == MERGE_SCRIPT) return false;
+  for (uint32_t i = 0; i < r->entries_n; i++) {
+    if (!merge_is_loser(&r->entries[i], winner)) continue;
+    merge_entry_drop_version(&r->entries[i]);
+    changed = true;
+  }
+  if (rule->kind != MERGE_BOUNDED || merge_number(r, rule)) return changed;
+  for (uint32_t i = 0; i < r->sums_n; i++) changed |= sum_counts(&r->sums[i]);
+  if (changed) cancel_everything(r);
+  return changed;
+}
+
 bool merge_can_drop(const struct merge_record *r, const struct merge_rule *rule) {
   struct merge_visible v;
   merge_visible(r, rule, &v);
-  if (rule->kind == MERGE_BOUNDED) return !v.exists && !r->sums_n;
+  for (uint32_t i = 0; rule->kind == MERGE_BOUNDED && i < r->sums_n; i++)
+    if (sum_counts(&r->sums[i]) && r->sums[i].account != MERGE_ACCOUNT_REQUESTS) return false;
   return !v.exists && !(rule->kind == MERGE_SCRIPT && merge_has_conflict(r, rule));
 }
 

@@ -159,7 +159,7 @@ END_TEST
 
 START_TEST(sales_and_moves_wait_for_the_follower_of_an_async_cluster) {
   struct cluster_node *primary = &A->cluster.node[0], *follower = &A->cluster.node[1];
-  dw_follower_status f;
+  dw_status status;
   dw_lsn lsn;
   begin(2);
   node_follow(follower, primary);
@@ -175,12 +175,20 @@ START_TEST(sales_and_moves_wait_for_the_follower_of_an_async_cluster) {
   node_open(follower);
   AWAIT("the move", share(B) == 5);
   OK(dw_add(A->e, NULL, STOCK, strlen(STOCK), -1, NULL, NULL, &lsn));
-  ck_assert(node_as_follower(primary, follower, &f) && f.durable_lsn >= lsn);
+  node_status(follower, &status);
+  ck_assert_uint_ge(status.durable_lsn, lsn);
+  talk(A->fd, "DW.POLICY SET PREFIX stock: mode=async\r\n", "+OK\r\n");
+  node_close(follower);
+  await_streaming(primary, 0);
+  ck_assert_int_eq(add(A, -1), DW_NOT_ENOUGH_FOLLOWERS);
+  ck_assert_int_eq(dw_merge_set_rule(A->e, "h:", 2, "home:a", 0), DW_OK);
+  ck_assert_int_eq(dw_merge_set_rule(A->e, "h:", 2, "home:b", 0), DW_NOT_ENOUGH_FOLLOWERS);
 }
 END_TEST
 
 static void restore(struct region *r, const char *url, struct cluster_node *to) {
-  struct restore_options options = {.cluster = r->e->node.cluster_id, .target = {.kind = TIMELINE_TO_END}};
+  struct restore_options options = {
+      .cluster = r->e->node.cluster_id, .node_id = to->opt.node_id, .target = {.kind = TIMELINE_TO_END}};
   struct restore_report report;
   struct bucket *bucket;
   stop_serving(r);

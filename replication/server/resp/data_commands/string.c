@@ -166,7 +166,8 @@ static int incrbyfloat(struct key_command *e, const struct cmd *cmd) {
   now += by;
   if (isnan(now) || isinf(now)) return resp_error(e->reply, INCREMENT_NOT_FINITE);
   const size_t n = format_long_double(now, text);
-  rc = key_put_modified(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, n, e->deadline_ms);
+  rc = key_check_increment(e, cmd->argv[1], cmd->argl[1], true);
+  if (rc == DW_OK) rc = key_put_modified(e, cmd->argv[1], cmd->argl[1], (const uint8_t *)text, n, e->deadline_ms);
   return rc ? rc : resp_bulk(e->reply, text, n);
 }
 

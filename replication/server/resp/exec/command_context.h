@@ -69,6 +69,8 @@ int key_put_until(struct key_command *, const uint8_t *key, size_t klen, const u
 /* Stores a modified version of the value that was read last, so a counter keeps its reservations. Copies the value. */
 int key_put_modified(struct key_command *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                      uint64_t deadline_ms);
+/* Refuses an increment that the merge rule of a linked key would lose. key_put_incremented includes this check. */
+int key_check_increment(struct key_command *, const uint8_t *key, size_t klen, bool is_fraction);
 /* Like key_put_modified with an unchanged expiry time. The log records that the value is the old one plus `by`. */
 int key_put_incremented(struct key_command *, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                         int64_t by);

@@ -7,6 +7,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
+#include "engine/format/features.h"
 #include "engine/merge/merge.h"
 #include "engine/txn/counter.h"
 #include "replication/server/config/event_classes.h"
@@ -205,12 +206,21 @@ int key_put_modified(struct key_command *e, const uint8_t *key, size_t klen, con
   return put(e, &(struct overlay_entry){key, val, klen, vlen, deadline_ms, .first_reserved = e->first_reserved}, true);
 }
 
+/* At a point, an increment would be logged as a plain put, which overwrites the steps of other clusters. */
+int key_check_increment(struct key_command *e, const uint8_t *key, size_t klen, bool is_fraction) {
+  if (e->log) return merge_check_increment(e->log, key, klen, is_fraction);
+  if (!(engine_features(e->job->server->e) & BLOCK_FEATURE_MULTI_PRIMARY)) return DW_OK;
+  e->needs_log_order = true;
+  return dw_fail(DW_INVALID, "a counter cannot be changed by a read-only command");
+}
+
 int key_put_incremented(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                         int64_t by) {
   const struct overlay_entry *own = buffered_value(e, key, klen);
   struct overlay_entry v = {key, val, klen, vlen, e->deadline_ms, e->first_reserved, .delta = by};
   v.is_increment = !own || (own->is_increment && !__builtin_add_overflow(own->delta, by, &v.delta));
-  return put(e, &v, true);
+  const int rc = e->log ? DW_OK : key_check_increment(e, key, klen, false);
+  return rc ? rc : put(e, &v, true);
 }
 
 int key_put_part(struct key_command *e, const uint8_t *key, size_t klen, size_t old_n, size_t from,

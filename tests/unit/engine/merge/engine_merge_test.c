@@ -1,9 +1,13 @@
 /* Tests multi-primary merging with three engines in one process. `pull` plays a link: it merges a whole snapshot. */
+#include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "engine/collections/map.h"
+#include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
-#include "engine/merge/state.h"
+
+#include "engine/merge/stability.h"
 #include "engine/txn/counter.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -21,6 +25,7 @@
 
 enum { A, B, C, CLUSTERS };
 static dw_engine *engines[CLUSTERS];
+static bool streams; /* as with commits from a log, `pull` does not show what the source has dropped */
 static const char *const names[] = {"a", "b", "c"};
 static const dw_bytes linked = {"x", 1};
 static const struct merge_prefixes prefixes = {&linked, 1};
@@ -28,12 +33,35 @@ static const struct merge_prefixes prefixes = {&linked, 1};
 static void open_cluster(int i) {
   char path[300];
   snprintf(path, sizeof path, "%s/%s", root, names[i]);
-  OK(dw_open(path, &options, &engines[i]));
+  OK(engine_open(path, &options, &config, &engines[i]));
 }
 
 static void restart(int i) {
-  dw_close(engines[i]);
+  OK(engine_close(engines[i]));
   open_cluster(i);
+}
+
+static void copy_files(int i, const char *from, const char *to) {
+  char command[1000];
+  OK(engine_close(engines[i]));
+  snprintf(command, sizeof command, "cd '%s' && rm -rf %s && cp -a %s %s", root, to, from, to);
+  ck_assert_int_eq(system(command), 0); /* NOLINT(cert-env33-c) */
+  open_cluster(i);
+}
+
+static void back_up(int i) {
+  copy_files(i, names[i], "backup");
+}
+
+/* The cluster loses its commits since back_up, as in a failover or a restore. */
+static void lose_commits(int i) {
+  copy_files(i, "backup", names[i]);
+}
+
+static atomic_uint_fast64_t clock_ahead_ms;
+
+static uint64_t wall_ns(struct env *env) {
+  return env_posix()->ops->wall_ns(env) + clock_ahead_ms * 1000000u;
 }
 
 static void write_with(int i, write_decide_fn decide, void *arg) {
@@ -57,14 +85,22 @@ static void link_all(void) {
 }
 
 static void start(void) {
-  static const char *const rules[][2] = {
-      {"xc", "counter"}, {"xh", "hash"}, {"xs", "set"}, {"xp", "prefer:a"}, {"xo", "home:a"}};
+  static const char *const rules[][2] = {{"xc", "counter"},  {"xh", "hash"},   {"xs", "set"},
+                                         {"xp", "prefer:a"}, {"xo", "home:a"}, {"xb", "bounded"}};
+  static struct env_ops ops;
+  static struct env env = {&ops};
   engine_fixture_start();
   options.durability = DW_DURABILITY_OS;
+  ops = *env_posix()->ops;
+  ops.wall_ns = wall_ns;
+  config.env = &env;
+  clock_ahead_ms = 0;
+  streams = false;
   for (int i = 0; i < CLUSTERS; i++) {
     open_cluster(i);
     OK(dw_merge_set_name(engines[i], names[i]));
-    for (size_t k = 0; k < 5; k++) OK(dw_merge_set_rule(engines[i], TEXT(rules[k][0]), rules[k][1], 0));
+    for (size_t k = 0; k < sizeof rules / sizeof *rules; k++)
+      OK(dw_merge_set_rule(engines[i], TEXT(rules[k][0]), rules[k][1], 0));
   }
 }
 
@@ -74,7 +110,7 @@ static void setup(void) {
 }
 
 static void teardown(void) {
-  for (int i = 0; i < CLUSTERS; i++) dw_close(engines[i]);
+  for (int i = 0; i < CLUSTERS; i++) OK(engine_close(engines[i]));
   engine_fixture_end();
 }
 
@@ -101,9 +137,9 @@ static int merge_side(const struct transfer *t, bool absent, struct write_view *
     key.data = dw_iter_key(it, &key.size);
     record.data = dw_iter_value(it, &record.size);
     if (!absent)
-      rc = merge_incoming(v, out, key, record);
+      rc = merge_incoming(v, out, key, record, streams ? NULL : t->filter);
     else if (engine_snapshot_look(t->source, NS_MERGE_STATE, key.data, key.size, &head, ignore, NULL))
-      rc = merge_incoming_absent(v, out, key, t->filter);
+      rc = merge_incoming(v, out, key, (dw_bytes){0}, t->filter);
   }
   dw_iter_destroy(it);
   return rc;
@@ -116,7 +152,8 @@ static dw_bytes bytes_of_buf(const struct buf *b) {
 static int decide_pull(void *arg, struct write_view *v, dw_batch *out) {
   const struct transfer *t = arg;
   int rc = merge_side(t, false, v, out);
-  if (rc == DW_OK && t->target) rc = merge_side(t, true, v, out);
+  if (rc == DW_OK && !streams) rc = merge_side(t, true, v, out);
+  if (rc == DW_OK) rc = merge_incoming_end(v, out);
   return rc ? rc : merge_incoming_progress(v, out, prefixes, bytes_of_buf(&t->summary.progress));
 }
 
@@ -369,6 +406,8 @@ START_TEST(what_a_rule_cannot_merge_is_refused) {
   FAILS(hset(A, "x1", "f", "v"), DW_UNSUPPORTED, "lww");
   FAILS(set(A, "xh", "v"), DW_UNSUPPORTED, "hash");
   FAILS(set(B, "xo", "v"), DW_NOT_HOME, "cluster a");
+  FAILS(add(A, "x1", 1), DW_UNSUPPORTED, "would lose such increments");
+  OK(add(A, "xo", 1));
   FAILS(dw_merge_set_name(engines[A], "z"), DW_INVALID, "linked");
   FAILS(dw_merge_set_rule(engines[A], TEXT("y"), "home:", 0), DW_INVALID, "unknown merge rule");
   OK(set(A, "x1", "v"));
@@ -379,6 +418,10 @@ START_TEST(what_a_rule_cannot_merge_is_refused) {
         DW_CONFLICT, "a has prefer:b (version 1), but b has lww");
   deliver(C, &t[A]);
   deliver(C, &t[B]);
+  OK(dw_merge_set_rule(engines[B], TEXT("xo"), "prefer:b", 0));
+  OK(dw_merge_set_rule(engines[B], TEXT("xo"), "home:b", 0)); /* a later version, but no move */
+  pull(A, B);
+  OK(set(A, "xo", "still the home"));
 }
 END_TEST
 
@@ -490,6 +533,191 @@ START_TEST(old_origins_are_retired) {
 }
 END_TEST
 
+static uint64_t now_ms(void) {
+  return wall_ns(env_posix()) / 1000000u;
+}
+
+static uint64_t absence_taken_ms(int i) {
+  struct keyspace k = {0};
+  struct merge_rows rows = {0};
+  uint64_t taken = 0;
+  OK(dw_snapshot_create(engines[i], NULL, &k.snapshot));
+  OK(merge_absence_read(&k, &rows));
+  EACH_ROW(r, &rows, ROW_TAKEN) taken = r->number;
+  merge_rows_free(&rows);
+  dw_snapshot_destroy(k.snapshot);
+  return taken;
+}
+
+/* Returns true if cluster i has a record with sums, or if its record of xp has an entry of the other cluster. */
+static bool names_origins_of(int i, int other) {
+  const uint64_t cluster = merge_cluster_id(TEXT(names[other]));
+  struct merge_record r = {0};
+  bool found = false;
+  size_t n;
+  dw_iter *it;
+  OK(engine_iter(engines[i], NULL, NS_MERGE_STATE, NULL, true, &it));
+  for (dw_iter_seek_first(it); dw_iter_valid(it); dw_iter_next(it)) {
+    const char *bytes = dw_iter_value(it, &n);
+    OK(merge_record_decode(&r, bytes, n));
+    found |= r.sums_n > 0;
+    for (uint32_t k = 0; dw_iter_key(it, &n)[2] == 'p' && k < r.entries_n; k++)
+      found |= r.entries[k].origin.cluster == cluster;
+  }
+  dw_iter_destroy(it);
+  merge_record_free(&r);
+  return found;
+}
+
+static int decide_plain_put(void *text, struct write_view *v, dw_batch *out) {
+  (void)v;
+  return dw_batch_put(out, TEXT("other"), text, strlen(text));
+}
+
+static size_t all_records(void) {
+  exchange();
+  return records(A, NULL) + records(B, NULL) + records(C, NULL);
+}
+
+START_TEST(a_restored_cluster_does_not_count_folded_steps_twice) {
+  OK(add(B, "xc", 5));
+  OK(set(B, "xp", "old"));
+  exchange();
+  back_up(C);
+  OK(set(C, "xp", "new"));
+  restart(B);
+  AWAIT("b's old origin to leave the records", (all_records(), !names_origins_of(A, B) && !names_origins_of(B, B)));
+  lose_commits(C);
+  pull(C, A);
+  IS(C, "xc", "5");
+  exchange();
+  everywhere("xc", "5");
+  everywhere("xp", "new");
+  ck_assert_uint_eq(status(C).conflicts, 0);
+}
+END_TEST
+
+/* B drops the tombstone because A had it. A then loses it, and writes a value that the tombstone beats. */
+START_TEST(a_write_after_a_lost_delete_ends_the_same_everywhere) {
+  streams = true;
+  OK(set(B, "xp", "old"));
+  exchange();
+  back_up(C);
+  OK(del(A, "xp"));
+  exchange();
+  struct transfer tombstone = read_from(A);
+  AWAIT("the tombstone to go", records(B, NULL) == 0);
+  lose_commits(C);
+  OK(set(C, "xp", "new"));
+  pull(B, C);
+  deliver(C, &tombstone);
+  IS(B, "xp", "new");
+  IS(C, "xp", "-");
+  ck_assert_uint_eq(status(C).conflicts, 1);
+  AWAIT("all records to go", all_records() == 0);
+  everywhere("xp", "-");
+}
+END_TEST
+
+START_TEST(a_tombstone_waits_a_limited_time_for_a_cluster_that_is_away) {
+  OK(set(A, "x1", "v"));
+  exchange();
+  OK(del(A, "x1"));
+  for (uint64_t week = 1; week <= 2; week++) {
+    ck_assert_uint_eq(records(A, NULL), 1);
+    AWAIT("the copy of the progress", (records(A, NULL), absence_taken_ms(A) + DW_MAX_ABSENCE_MS > now_ms()));
+    restart(A);
+    clock_ahead_ms = week * (DW_MAX_ABSENCE_MS + 1000);
+  }
+  AWAIT("the tombstone to go", records(A, NULL) == 0);
+  pull(A, B);
+  pull(B, A);
+  IS(A, "x1", "-");
+  IS(B, "x1", "-");
+  ck_assert_uint_eq(records(B, NULL), 1); /* it passes the delete on to clusters that pull from it */
+}
+END_TEST
+
+static int64_t share(int i) {
+  dw_share shares[DW_MAX_SHARES];
+  size_t n;
+  return dw_merge_shares(engines[i], 0, TEXT("xb"), shares, &n) == DW_OK ? shares[0].amount : 0;
+}
+
+START_TEST(a_stock_forgets_old_origins_and_its_record_goes_with_it) {
+  size_t before, bytes;
+  for (int k = 0; k < 8; k++) {
+    OK(add(A, "xb", 10));
+    restart(A);
+  }
+  records(A, &before);
+  AWAIT("shares", (exchange(), share(B) && share(C)));
+  AWAIT("the record to shrink", (all_records(), records(A, &bytes), bytes < before));
+  everywhere("xb", "80");
+  FAILS(del(A, "xb"), DW_UNSUPPORTED, "stock is 0");
+  FAILS(dw_put_for(engines[A], NULL, TEXT("xb"), TEXT("80"), 1000, NULL), DW_UNSUPPORTED, "TTL");
+  AWAIT("the sale", (exchange(), add(B, "xb", -80) == DW_OK));
+  OK(del(B, "xb"));
+  AWAIT("all records to go", all_records() == 0);
+  OK(add(C, "xb", 1));
+  exchange();
+  everywhere("xb", "1");
+}
+END_TEST
+
+static int decide_expire(void *deadline_ms, struct write_view *v, dw_batch *out) {
+  struct value_head head;
+  struct buf number = {0};
+  int rc =
+      keyspace_get(&(struct keyspace){.log = v}, NS_USER, (struct slice){(const uint8_t *)TEXT("xc")}, &head, &number);
+  head.deadline_ms = *(uint64_t *)deadline_ms;
+  if (rc == DW_OK) rc = batch_put_head(out, write_view_tag(v), NS_USER, TEXT("xc"), &head, number.data, number.len);
+  buf_free(&number);
+  return rc;
+}
+
+START_TEST(setting_the_same_expiry_time_again_loses_no_step) {
+  uint64_t deadline_ms = now_ms() + 3600000;
+  for (int i = 0; i < 2 * CLUSTERS; i++) {
+    OK(add(i % CLUSTERS, "xc", 1));
+    write_with(i % CLUSTERS, decide_expire, &deadline_ms);
+  }
+  exchange();
+  everywhere("xc", "6");
+}
+END_TEST
+
+START_TEST(a_rule_can_be_removed) {
+  FAILS(dw_merge_set_rule(engines[A], TEXT("xcc"), "none", 0), DW_NOT_FOUND, "of its own");
+  OK(add(A, "xc", 1));
+  FAILS(dw_merge_set_rule(engines[A], TEXT("xc"), "none", 0), DW_INVALID, "written under counter");
+  OK(dw_merge_set_rule(engines[B], TEXT("xc"), "none", 0));
+  OK(set(B, "xc", "text"));
+  ck_assert_uint_eq(status(B).rules, status(A).rules - 1);
+}
+END_TEST
+
+START_TEST(linked_values_and_commits_are_limited) {
+  char *large = calloc(1, DW_MAX_LINKED_VALUE_BYTES + 1);
+  dw_batch *b = dw_batch_create();
+  FAILS(dw_put(engines[A], NULL, TEXT("x1"), large, DW_MAX_LINKED_VALUE_BYTES + 1, NULL), DW_INVALID, "limited");
+  for (char k = 0; k < 4; k++) OK(dw_batch_put(b, (char[]){'x', k}, 2, large, DW_MAX_LINKED_VALUE_BYTES));
+  FAILS(dw_write(engines[A], NULL, b, NULL), DW_INVALID, "fewer keys");
+  dw_batch_destroy(b);
+  free(large);
+}
+END_TEST
+
+/* Plain writes to such keys are not tracked until something reads one. */
+START_TEST(a_condition_sees_the_latest_write_to_a_key_that_is_not_linked) {
+  OK(set(A, "x1", "v"));
+  write_with(A, decide_plain_put, "1");
+  OK(set(A, "other", "5"));
+  OK(add(A, "other", 1));
+  IS(A, "other", "6");
+}
+END_TEST
+
 START_TEST(keys_that_are_older_than_the_link_are_merged) {
   OK(set(A, "x1", "v"));
   OK(set(A, "xc", "7"));
@@ -556,6 +784,14 @@ int main(void) {
   tcase_add_test(t, a_flush_deletes_what_the_cluster_has_seen);
   tcase_add_test(t, a_tombstone_waits_for_all_and_a_late_copy_does_not_revive_the_key);
   tcase_add_test(t, old_origins_are_retired);
+  tcase_add_test(t, a_restored_cluster_does_not_count_folded_steps_twice);
+  tcase_add_test(t, a_write_after_a_lost_delete_ends_the_same_everywhere);
+  tcase_add_test(t, a_tombstone_waits_a_limited_time_for_a_cluster_that_is_away);
+  tcase_add_test(t, a_stock_forgets_old_origins_and_its_record_goes_with_it);
+  tcase_add_test(t, setting_the_same_expiry_time_again_loses_no_step);
+  tcase_add_test(t, a_rule_can_be_removed);
+  tcase_add_test(t, linked_values_and_commits_are_limited);
+  tcase_add_test(t, a_condition_sees_the_latest_write_to_a_key_that_is_not_linked);
   suite_add_tcase(s, t);
   t = tcase_create("not yet linked");
   tcase_add_checked_fixture(t, start, teardown);

@@ -4,11 +4,14 @@ import glob
 import os
 import shutil
 import socket
+import sys
 import threading
 import time
 
 import redis
-from nodes import HOST, PATIENCE_S, await_, dabbawal, play, refusal, says
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/recovery")
+from nodes import HOST, PATIENCE_S, await_, dabbawal, play, refusal, says  # noqa: E402
 
 FAST = ("--durability", "os")
 
@@ -301,9 +304,78 @@ def orders_pass_a_catalogue_that_has_a_bandwidth_limit(a, b):
     assert now["state"] == "snapshot" and now["received_bytes"] <= 5000 * (time.monotonic() - began) + 3000, now
 
 
+def cut(*nodes, how="PAUSE"):
+    for node in nodes:
+        node.redis.execute_command("DW.LINK", how, "other")
+
+
+def every_way_to_increment_adds_up_between_encrypted_clusters(a, b):
+    for node in (a, b):
+        key_file = f"{node.dir}.key"
+        with open(os.open(key_file, os.O_WRONLY | os.O_CREAT, 0o600), "w") as f:
+            f.write(f"{os.urandom(32).hex()}\n")
+        node.start(*FAST, "--zstd-level", 0, "--key-file", key_file)
+        for prefix, rule in (("n:", "counter"), ("h:", "hash")):
+            node.redis.execute_command("DW.MERGE", "SET", prefix, rule)
+    a.redis.set("old", "a secret value")
+    link(a, "other", [b])
+    link(b, "other", [a])
+    await_value(b, "old", b"a secret value")
+    await_state(a, "other", "streaming")
+    cut(a, b)
+    expiry = int(time.time()) + 3600
+    for node in (a, b):
+        many = node.redis.pipeline()
+        for i in range(300):
+            many.incr(f"n:many{i}")
+        many.execute()
+        node.redis.pipeline().incr("n:large").set(f"large{node.name}", "x" * 300_000).execute()
+        node.redis.pipeline().incr("n:twice").incrby("n:twice", 2).expireat("n:twice", expiry).expireat("n:twice", expiry).execute()
+        node.redis.execute_command("DW.ONCE", f"{int(time.time() * 1000):012x}7{os.urandom(2).hex()[1:]}8{os.urandom(8).hex()[1:]}",
+                                   "INCR", "n:once")
+        node.redis.hset("h:1", node.name, 1)
+    a.redis.set("ttl", "a secret value", exat=expiry)
+    for words in (("INCR", "plain"), ("INCRBYFLOAT", "n:once", 1), ("HINCRBY", "h:1", a.name, 1)):
+        says(refusal(a.redis, *words), "would lose such increments")
+    says(refusal(a.redis, "LPUSH", "list", 1), "not a list")
+    says(refusal(a.redis, "EXPIRE", "h:1", 100), "cannot merge an expiry time")
+    cut(a, b, how="RESUME")
+    for node in (a, b):
+        await_(f"both fields at {node.name}", lambda node=node: node.redis.hlen("h:1") == 2)
+        assert node.redis.mget("n:many0", "n:many299", "n:large", "n:twice", "n:once") == [b"2", b"2", b"2", b"6", b"2"]
+        await_value(node, "ttl", b"a secret value")
+        assert node.redis.execute_command("EXPIRETIME", "ttl") == node.redis.execute_command("EXPIRETIME", "n:twice") == expiry
+        for path in segments(node):
+            with open(path, "rb") as f:
+                assert b"a secret value" not in f.read()
+    b.redis.flushdb()
+    await_("the flush arrives", lambda: a.redis.dbsize() == 0)
+
+
+def merged_changes_meet_the_write_policy_of_their_keys(a, b1, b2):
+    a.start(*FAST)
+    peers = ("--mode", "sync", "--peers", f"{HOST}:{b1.listen},{HOST}:{b2.listen}")
+    b1.start(*FAST, *peers)
+    b2.start(*FAST, *peers, "--primary", f"{HOST}:{b1.listen}")
+    await_("the policy is accepted", lambda: accepted(b1, "DW.POLICY", "SET", "PREFIX", "", "mode=async"))
+    b1.redis.execute_command("DW.POLICY", "SET", "PREFIX", "pay:", "mode=sync")
+    link(b1, "a", [a])
+    a.redis.set("first", 1)
+    await_value(b2, "first", b"1")
+    b2.end(kill=True)
+    a.redis.set("view", 1)
+    await_value(b1, "view", b"1")
+    a.redis.set("pay:1", 1)
+    await_("the link waits for the follower", lambda: "follower" in state(b1, "a")["error"])
+    assert b1.redis.get("pay:1") is None
+    b2.start()
+    await_value(b2, "pay:1", b"1")
+
+
 SCENES = (a_ring_becomes_a_mesh_and_nothing_returns_to_its_origin, a_hub_forwards_within_prefixes_and_commits_stay_atomic,
           links_survive_kills_and_failovers_and_lost_commits_come_back, a_link_whose_log_is_gone_reads_the_archive,
           a_link_without_log_or_archive_copies_only_what_differs,
           a_link_stops_and_says_why, a_link_logs_in_with_a_password_or_a_certificate,
-          orders_pass_a_catalogue_that_has_a_bandwidth_limit)
+          orders_pass_a_catalogue_that_has_a_bandwidth_limit, every_way_to_increment_adds_up_between_encrypted_clusters,
+          merged_changes_meet_the_write_policy_of_their_keys)
 play(*(scene for scene in SCENES if os.environ.get("DW_SCENE", "") in scene.__name__))
