@@ -85,10 +85,3 @@ int policy_after_decide(dw_engine *e, struct write_request *r, const uint8_t *ow
   const struct block_need need = need_under(e, r);
   return log_change_need(e, r, &need);
 }
-
-void policy_hint_key(dw_engine *e, const void *key, size_t n, struct policy_lookup *room) {
-  if (!policies_in_use(&e->policies) || policy_lookup_begin(e, write_user(e), room)) return;
-  policy_lookup_key(room, key, n);
-  policy_lookup_end(room);
-  policy_hint_of_thread = room;
-}

@@ -20,7 +20,6 @@ extern _Thread_local const struct policy_lookup *policy_hint_of_thread;
 int policy_write_key(dw_engine *, const dw_write_options *, const void *key, size_t n, const struct conditional_write *,
                      dw_lsn *);
 
-void policy_hint_key(dw_engine *, const void *key, size_t n, struct policy_lookup *room);
 /* Sets the need and the priority of a request that is not queued yet. `b` has its operations. */
 int policy_before_queue(dw_engine *, const dw_batch *b, struct write_request *);
 /* For a decided request that will log the operations in `own` and `out`. Sets *changed if its need has changed. Returns

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "engine/admission/admission_run.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
 #include "engine/merge/merge.h"
@@ -234,7 +235,9 @@ static int check_id(const dw_token *id) {
 
 static int run(struct asked *a, const dw_write_options *wo, write_decide_fn decide, dw_lsn *lsn) {
   dw_lsn at = 0;
-  int rc = conditional_write(a->e, wo, NULL, &(struct conditional_write){decide, a}, &at);
+  const struct conditional_write write = {decide, a};
+  const int rc = a->end ? conditional_write(a->e, wo, NULL, &write, &at)
+                        : policy_write_key(a->e, wo, a->key, a->klen, &write, &at);
   prefetch_set_free(a->prefetched);
   plan_result_finish(&a->result, rc, at);
   if (lsn) *lsn = at;
@@ -257,10 +260,7 @@ int reservation_take(dw_engine *e, const dw_write_options *wo, const dw_token *i
   const unsigned call = engine_call_begin(e);
   if (engine_role(e) == DW_PRIMARY) rc = engine_format_ahead(e, true);
   if (rc == DW_OK) prefetch_now(e, &a.prefetched, NS_USER, key, klen);
-  struct policy_lookup hint;
-  policy_hint_key(e, key, klen, &hint);
   if (rc == DW_OK) rc = run(&a, wo, decide_reserve, lsn);
-  policy_hint_of_thread = NULL;
   engine_call_end(e, call);
   return rc;
 }
@@ -308,7 +308,13 @@ int reservation_finish(dw_engine *e, const dw_write_options *wo, const dw_token 
   if (lsn) *lsn = 0;
   if (!e || !id) return dw_fail_null(call, e ? "the id" : "the engine");
   int rc = check_id(id);
-  return rc ? rc : run(&a, wo, decide_end, lsn);
+  if (rc) return rc;
+  /* Ending a reservation frees what others wait for, so overload refuses it last. */
+  const enum write_priority before = write_source_of_thread.priority;
+  write_source_of_thread.priority = admission_priority(e, PRIORITY_CRITICAL);
+  rc = run(&a, wo, decide_end, lsn);
+  write_source_of_thread.priority = before;
+  return rc;
 }
 
 int dw_confirm(dw_engine *e, const dw_write_options *wo, const dw_token *id, dw_lsn *lsn) {

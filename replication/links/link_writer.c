@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/admission/admission_run.h"
 #include "replication/links/link_records.h"
 
 #define WRITES_IN_FLIGHT 4u
@@ -32,6 +33,7 @@ struct link_writer {
   struct link_batch next;
   struct write writes[WRITES_IN_FLIGHT];
   unsigned oldest, count;
+  struct write_stream stream;
 
   pthread_mutex_t mu;
   unsigned references; /* the owner and each write that has not completed */
@@ -143,8 +145,10 @@ static void completed(void *arg, int rc, dw_lsn lsn) {
   drop_reference(w);
 }
 
+/* Under overload a link is bulk work: it waits, and its changes stay at the source. */
 int link_writer_submit(struct link_writer *w) {
-  if (w->count == WRITES_IN_FLIGHT) return DW_WOULD_BLOCK;
+  const enum write_priority priority = admission_priority(w->e, PRIORITY_BULK);
+  if (w->count == WRITES_IN_FLIGHT || (priority && !engine_admits_bulk(w->e))) return DW_WOULD_BLOCK;
   struct write *write = &w->writes[(w->oldest + w->count) % WRITES_IN_FLIGHT];
   *write = (struct write){.writer = w, .batch = w->next, .place = w->place};
   write->place.sequence++;
@@ -153,8 +157,10 @@ int link_writer_submit(struct link_writer *w) {
   pthread_mutex_lock(&w->mu);
   w->references++;
   pthread_mutex_unlock(&w->mu);
+  write_source_of_thread = (struct write_source){&w->stream, priority, (uint32_t)write->batch.entries.len, true};
   const int rc =
       conditional_write_async(w->e, NULL, NULL, &(struct conditional_write){decide, write}, true, completed, write);
+  write_source_of_thread = (struct write_source){0};
   if (rc) {
     write->batch = (struct link_batch){0};
     pthread_mutex_lock(&w->mu);
