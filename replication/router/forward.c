@@ -113,6 +113,15 @@ static void take_result(struct client *c, const uint8_t *reply, size_t n) {
   request_finish(c, reply, n, true);
 }
 
+/* True if the reply is a refusal that another attempt may overcome. */
+static bool is_refusal(const struct client *c, const struct request *q, const uint8_t *reply, size_t n) {
+  if (reply[0] != '-' || c->committed) return reply[0] == '!';
+  /* Overload is decided before the token is looked up, so it would leave an earlier attempt in doubt. */
+  if (q->attempts.maybe_done && starts_with(reply, n, "-OVERLOADED ")) return true;
+  /* After a failover, all clients log in at once, and a node that has just started may not have its users yet. */
+  return c->links[c->node]->setup && (starts_with(reply, n, "-TRYAGAIN ") || starts_with(reply, n, "-LOADING "));
+}
+
 /* Returns false if the link has been closed. */
 static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t n) {
   if (reply[0] == '@') {
@@ -132,9 +141,7 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
     return false;
   }
   struct request *q = request_at(c, c->head);
-  /* Overload is decided before the token is looked up, so it would leave an earlier attempt in doubt. */
-  if (reply[0] == '!' || (q->attempts.maybe_done && !c->committed && starts_with(reply, n, "-OVERLOADED ")))
-    return take_refusal(c, l, reply, n);
+  if (is_refusal(c, q, reply, n)) return take_refusal(c, l, reply, n);
   if (l->setup || (!l->replayed && q->prefix)) {
     const bool no_login = !l->setup && starts_with(reply, n, "-NOAUTH "); /* the request gets the same error */
     if (no_login) l->has_level = false;

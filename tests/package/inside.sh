@@ -64,6 +64,13 @@ main_works_as_it_is_installed() {
   ls /usr/share/man/man{1/dabbawal.1,5/dabbawal.conf.5}.gz /usr/share/doc/dabbawal/operations/deploy/install.md >/dev/null
 }
 
+a_router_serves_under_its_unit() {
+  echo 'ROUTER_OPTIONS=--nodes 127.0.0.1:6400 --resp 6379' >/etc/dabbawal/router-main.env
+  systemctl enable --quiet --now dabbawal-router@main
+  await says '^100$' redis-cli -p 6379 GET paid
+  ls /usr/share/man/man8/dabbawal-router.8.gz /usr/share/doc/dabbawal/guides/router.md >/dev/null
+}
+
 a_second_node_follows_by_one_line() {
   printf '\357\273\277 primary = "7400" # as an editor of Windows saves it\r\nlisten = 7401\r\nresp = 6401\r\n' >/etc/dabbawal/second.conf
   printf '%s\n' 'peers = 7400,7401' | tee -a /etc/dabbawal/main.conf >>/etc/dabbawal/second.conf
@@ -173,6 +180,7 @@ a_purge_keeps_the_data() {
   [ "$(stat -c %U /var/lib/dabbawal/main/NODE)" = dabbawal ]
   [ ! -e /etc/dabbawal/main.conf ]
   [ ! -L /etc/systemd/system/multi-user.target.wants/dabbawal@main.service ]
+  [ ! -L /etc/systemd/system/multi-user.target.wants/dabbawal-router@main.service ]
   [ -d /run/systemd/system ] || return 0
   says '^0$' pgrep -c -u dabbawal
   [ -d /var/backups/dabbawal/shop ]

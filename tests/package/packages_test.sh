@@ -60,6 +60,7 @@ if [ -e "$dir/empty/pid" ]; then
   echo "systemd runs in the empty root"
   play the_readme_runs_a_primary_and_a_follower
   play main_works_as_it_is_installed
+  play a_router_serves_under_its_unit
   play a_second_node_follows_by_one_line
   install ./next.deb
   cp "$dir/apt.log" "$dir/empty/root/root/upgrade.log"

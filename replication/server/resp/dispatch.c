@@ -98,6 +98,12 @@ void conn_wrote(struct conn *c, dw_lsn lsn) {
   if (c->routed && resp_int(&c->output.buf, (long long)lsn) == DW_OK) c->output.buf.data[at] = '@';
 }
 
+void conn_mark_retryable(struct conn *c, struct buf *out, size_t at) {
+  if (!c->routed || at >= out->len) return;
+  out->data[at] = '!'; /* a script can return any text, but not this type */
+  c->quit = true;      /* later commands must not overtake the retry */
+}
+
 /* True if another node, or this one a little later, may accept the command. */
 static bool router_may_retry(int rc) {
   return rc == DW_READ_ONLY || rc == DW_FENCED || rc == DW_NOT_ENOUGH_FOLLOWERS || rc == DW_STALE || rc == DW_TIMEOUT ||
@@ -135,10 +141,7 @@ void reply_rc(struct conn *c, struct buf *out, int rc, dw_lsn lsn, const char *m
   default: resp_error(out, "ERR %s: %s", dw_rc_name(rc), message); break;
   }
   if (out->len > before + 1) stats_error(c->l, out->data + before + 1, out->len - before - 1);
-  if (c->routed && out->len > before && router_may_retry(rc)) {
-    out->data[before] = '!'; /* a script can return any text, but not this type */
-    c->quit = true;          /* later commands must not overtake the retry */
-  }
+  if (router_may_retry(rc)) conn_mark_retryable(c, out, before);
   conn_said(c);
 }
 

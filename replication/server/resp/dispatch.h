@@ -30,5 +30,7 @@ bool may_count(struct conn *, enum handled *h);
 
 /* Notes the LSN of a write; 0 means none. Call it just before the reply is appended. */
 void conn_wrote(struct conn *, dw_lsn);
+/* Tells a router that a retry may overcome the error at offset `at` of `out`. Does nothing for other clients. */
+void conn_mark_retryable(struct conn *, struct buf *out, size_t at);
 
 #endif

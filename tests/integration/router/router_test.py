@@ -122,16 +122,16 @@ def failovers_are_hidden(processes):
         load.running = False
         load.join()
         assert not load.error and int(router.client().get(load.key)) == load.count, load.error
-    assert router.status()["retries"] and not router.status()["in_doubt"]
     in_multi.send("INCR t", "EXEC", "GET t").expect("+QUEUED", "*2", ":1", ":2", "$1", "2")
     watching.send("MULTI", "INCR w", "EXEC", "GET w").expect("+OK", "+QUEUED", "*-1", "$-1")
     named.send("CLIENT GETNAME", "GET none").expect("$4", "till", "_")
     scripted.send("EXEC").expect("*1", ":1")
     Raw(router).send(f"SCAN {cursor}").expect("-ERR")
     router.client().rpush("jobs", "job")
-    blocked.skip_to("job\r")
+    blocked.expect("*2", "$4", "jobs", "$3", "job\r")
     subscriber.skip_to("-UNAVAILABLE").expect_end()
     waiting.send("WAIT 1 0").expect("-UNAVAILABLE")
+    assert router.status()["retries"] and not router.status()["in_doubt"]
     router.stop()
 
 
@@ -267,8 +267,12 @@ def logins_and_tls(processes):
     router = Router(processes, node, *flags).ready()
     c = Raw(router).send("GET app:k", "SET app:k 1", "AUTH app wrong").expect("-NOAUTH", "-NOAUTH", "-WRONGPASS")
     c.send("AUTH app app-password", "SET app:k 1", "GET other").expect("+OK", "+OK", "-NOPERM")
+    blocked = Raw(router).send("AUTH app app-password", "BLPOP app:jobs 0").expect("+OK")
+    await_("the pop to wait", lambda: "blocked_clients:1" in node.redis("--user", "root", "--pass", PASSWORD, "INFO"))
     node.stop()
-    node.start("--tls-dir=certs/node-n0")  # the router logs the client in again
+    node.start("--tls-dir=certs/node-n0")  # the router logs the clients in again
+    c.send("RPUSH app:jobs job").expect(":1")
+    blocked.expect("*2")
     c.send("INCR app:k", "GET other").expect(":2", "-NOPERM")
     secure = Router(processes, node, *flags, "--resp-tls-dir=certs/node-n0")
     ask = ("redis-cli", "--tls", "--cacert", "certs/ca.crt", "-h", HOST, "-p", secure.resp, "--user", "app", "--pass", "app-password", "--no-auth-warning")

@@ -61,7 +61,7 @@ func main() {
 				expect("GET after INCR", must(reader.Get(name).Int64()), n)
 				must(writer.TxPipelined(func(p *redis.Pipeline) error {
 					p.Decr("bank")
-					p.Incr(name+":account")
+					p.Incr(name + ":account")
 					return nil
 				}))
 				transfer(writer, "bank", name+":account")

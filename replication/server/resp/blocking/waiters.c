@@ -210,13 +210,18 @@ static void reply_denied(struct waiter *w) {
 /* The commands behind that of a client that has disconnected must not run, because they could take elements too. */
 void waiter_reply(struct waiter *w) {
   struct conn *c = w->c;
+  const size_t at = c->output.buf.len;
   switch (state_of(c)) {
   case WAIT_UNBLOCKED: conn_error(c, "UNBLOCKED client unblocked via CLIENT UNBLOCK"); break;
   case WAIT_DEMOTED:
     conn_error(c, "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)");
+    conn_mark_retryable(c, &c->output.buf, at);
     c->leave = true;
     break;
-  case WAIT_SHUTDOWN: conn_error(c, "UNBLOCKED the server is shutting down; nothing was done"); break;
+  case WAIT_SHUTDOWN:
+    conn_error(c, "UNBLOCKED the server is shutting down; nothing was done");
+    conn_mark_retryable(c, &c->output.buf, at);
+    break;
   case WAIT_DENIED: reply_denied(w); break;
   default:
     c->quit |= state_of(c) == WAIT_DISCONNECTED;
