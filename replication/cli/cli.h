@@ -46,6 +46,7 @@ int cli_forget(int argc, char **argv);
 int cli_member(int argc, char **argv);
 int cli_cluster(int argc, char **argv);
 int cli_policy(int argc, char **argv);
+int cli_residency(int argc, char **argv);
 int cli_link(int argc, char **argv);
 int cli_merge(int argc, char **argv);
 int cli_conflicts(int argc, char **argv);

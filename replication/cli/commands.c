@@ -38,6 +38,10 @@ static const struct cli_command watching[] = {
    "critical or the action is unsafe, 7 if safety cannot be determined, and 1 if no node answers.",
    FLAGS({"--restart", "NODE", "only report whether this node (id or address) can safely be restarted now"},
          {"--remove", "NODE", "only report whether this node (id or address) can safely be removed permanently"},
+         {"--compliance", NULL, "report on copies and their regions, encryption, TLS, users, the audit log, backups, "
+                                "drills and erasures instead; needs the admin permission, and exits with 7 if a node "
+                                "could not be checked"},
+         {"--max-key-age", "TIME", "with --compliance: report a data key that is older than this [365d]"},
          {"--timeout", "TIME", "how long to wait for each node to answer [3s]"},
          {"--json", NULL, "print the report as JSON"})},
 
@@ -152,12 +156,12 @@ static const struct cli_command roles[] = {
    "Removes a member, which may be running or down. The other nodes refuse it from then on. If the member is the "
    "primary, the command first switches over to another voter." MEMBER_NAME MEMBER_NODE MEMBER_GUIDE,
    MEMBER_FLAGS},
-  {"member", "set", "NODE MEMBER priority=N\nNODE MEMBER region=NAME\nNODE MEMBER address=HOST:PORT\n"
+  {"member", "set", "NODE MEMBER priority=N\nNODE MEMBER region=NAME\nNODE MEMBER confirmed-region=NAME\nNODE MEMBER address=HOST:PORT\n"
    "NODE MEMBER max-lag=TIME", cli_member,
    CLI_ACTS | CLI_DIALS, "change a member's priority, region, address or lag limit",
    "Changes a member's failover priority, its region, or the address at which other nodes connect to it. The value is "
    "replicated, and overrides the node's own option. max-lag is the lag at which health checks and alerts report the "
-   "member as behind; 0 removes the limit." MEMBER_NAME MEMBER_NODE MEMBER_GUIDE,
+   "member as behind; 0 removes the limit. confirmed-region also makes the region count for residency rules." MEMBER_NAME MEMBER_NODE MEMBER_GUIDE,
    MEMBER_FLAGS},
   {"cluster", "set", "NODE NAME=VALUE...", cli_cluster, CLI_ACTS | CLI_DIALS, "change which followers a write waits for",
    "Changes replicated settings of the cluster. acks=N is the number of followers that must acknowledge a write, and "
@@ -505,6 +509,7 @@ static const struct cli_command backups[] = {
 #define CERTS_DIR {"--dir", "DIR", "directory of the certificate authority (CA) [./certs]"}
 #define CERTS_SIGNS CERTS_DIR, {"--days", "N", "number of days for which the certificate is valid [730]"}, \
                     {"--renew", NULL, "replace the existing key and certificate"}, \
+                    {"--region", "NAME", "certify that the holder is in this region, for residency rules"}, \
                     {"--cluster-name", "NAME", "cluster name to put in the certificate; by default, the CA's " \
                                                "cluster name"}
 
@@ -542,6 +547,29 @@ static const struct cli_command security[] = {
    "Shows whether a node encrypts its data, the ids of its keys, and which of its files need which key or are not "
    "encrypted. With the URL of an archive, shows the same for its backups and log objects, and which master key each copy of the key ring needs. It reads the whole log.",
    FLAGS({"--json", NULL, "print the keys and files as JSON"})},
+
+  {"residency", "set", "NODE PREFIX REGION[,REGION...]\nNODE --cluster REGION[,REGION...]", cli_residency,
+   CLI_ACTS | CLI_DIALS, "keep keys in permitted regions",
+   "Creates or replaces the rule for the keys that begin with PREFIX. Nodes then send those keys only to followers, "
+   "links, feeds and archives in these regions. The rule is refused if an existing copy violates it.\n"
+   "A node's own --region option does not count. Confirm a member's region with `dabbawal member set NODE MEMBER "
+   "confirmed-region=NAME`, put it in a certificate with `dabbawal certs node|client --region NAME`, and declare an "
+   "archive's region with `dabbawal residency archive`. See docs/operations/security/residency.md.",
+   FLAGS({"--cluster", NULL, "the rule covers all keys"})},
+  {"residency", "list", "NODE", cli_residency, CLI_ACTS | CLI_DIALS, "list the residency rules and the copies of the data",
+   "Lists the rules, and the copies that NODE knows, with their regions. Ask the primary to see all members.",
+   FLAGS({"--json", NULL, "print the rules and copies as JSON"})},
+  {"residency", "remove", "NODE PREFIX\nNODE --cluster\nNODE --archive URL", cli_residency, CLI_ACTS | CLI_DIALS,
+   "remove a residency rule or an archive's declaration", "Removes the rule for exactly this prefix.",
+   FLAGS({"--cluster", NULL, "remove the rule that covers all keys"},
+         {"--archive", NULL, "remove the declaration of the archive at URL"})},
+  {"residency", "archive", "NODE URL REGION[,REGION...]", cli_residency, CLI_ACTS | CLI_DIALS,
+   "declare the region of an archive",
+   "Declares where the archive at URL stores its data. Under residency rules, the log and backups go only to declared "
+   "archives. The cluster cannot verify the declaration. List all regions to which the storage replicates.", NO_FLAGS},
+  {"residency", "forget", "NODE CLUSTER", cli_residency, CLI_ACTS | CLI_DIALS, "stop counting a linked cluster as a copy",
+   "A cluster that has pulled keys counts as a copy even after its link is gone. Run this once it has deleted them.",
+   NO_FLAGS},
 
   {"certs", "init", "", cli_certs, 0, "create a certificate authority (CA) for a cluster",
    "Creates a private certificate authority (CA) that signs certificates for a cluster's nodes and clients. See "

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/residency/residency.h"
 #include "replication/links/link_resp.h"
 #include "replication/links/link_snapshot.h"
 #include "replication/links/link_source.h"
@@ -30,6 +31,8 @@ struct link_puller {
   uint64_t epoch;
   dw_snapshot *local; /* until the stream begins */
   struct merge_summary summary;
+  struct buf residency;       /* the rules that HELLO carries */
+  uint64_t residency_changes; /* when they were copied */
 
   struct link_snapshot snapshot;
   dw_position snapshot_position;
@@ -130,6 +133,7 @@ void link_puller_destroy(struct link_puller *p) {
   if (!p) return;
   end_comparison(p);
   link_writer_destroy(p->writer);
+  buf_free(&p->residency);
   merge_summary_free(&p->summary);
   free(p);
 }
@@ -147,6 +151,7 @@ static struct link_message hello(struct link_puller *p) {
                                .origin = link_bytes_of(&p->summary.origin),
                                .prefixes = p->prefix_bytes,
                                .rules = link_bytes_of(&p->summary.rules),
+                               .residency = link_bytes_of(&p->residency),
                                .progress = link_bytes_of(&p->summary.progress),
                                .position = p->place.position,
                                .bytes_per_s = p->link.bytes_per_s};
@@ -157,6 +162,8 @@ int link_puller_request(struct link_puller *p, struct buf *out) {
   int rc = DW_OK;
   out->len = 0;
   if (p->stage == GREETING) {
+    p->residency_changes = engine_residency(p->opt.engine)->changes;
+    rc = residency_copy(p->opt.engine, true, &p->residency);
     m = hello(p);
     p->stage = AWAITING_WELCOME;
   } else if (p->stage == STARTING_STREAM) {
@@ -326,6 +333,8 @@ static int write_batch(struct link_puller *p, uint64_t now_ns, uint64_t *due_ns)
 int link_puller_step(struct link_puller *p, uint64_t now_ns, uint64_t *due_ns) {
   struct link_batch merged;
   int rc;
+  if (p->stage != GREETING && p->residency_changes != engine_residency(p->opt.engine)->changes)
+    return dw_fail(DW_STALE, "this cluster's residency rules have changed");
   if (now_ns >= p->checked_ns + CHECK_NS) {
     if ((rc = check_unchanged(p))) return rc;
     p->checked_ns = now_ns;

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "replication/cli/async_query.h"
+#include "replication/cli/compliance/compliance.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/status/doctor_print.h"
 #include "replication/server/config/config.h"
@@ -17,6 +18,7 @@
 
 #define TIMEOUT_MS 3000u
 #define TIMEOUT_MAX_MS 600000u
+#define MAX_KEY_AGE_MS (365 * 86400000ull)
 #define ROUNDS 4u /* the given nodes, their primary, its followers, and their followers */
 
 enum { EXIT_WARNING = 5, EXIT_CRITICAL = 6, EXIT_NOT_KNOWN = 7 };
@@ -93,7 +95,8 @@ static void ask_all(struct round_trip *r) {
 
 struct request {
   const char *restart, *remove;
-  bool json;
+  bool json, compliance;
+  uint64_t max_key_age_ms;
 };
 
 static int exit_code(const struct diagnosis *d, const struct stop_question *q) {
@@ -127,6 +130,18 @@ static int print_report(const struct diagnosis *d, const struct request *w) {
   return exit_code(d, q);
 }
 
+static int print_compliance(const struct diagnosis *d, const struct round_trip *r, const struct request *w,
+                            const char *options) {
+  const struct compliance_request request = {&r->named, &r->told, options, r->timeout_ms, w->max_key_age_ms, w->json};
+  enum finding_level level = FINDING_NOTE;
+  bool complete = false;
+  if (!compliance_run(d, &request, &level, &complete))
+    return cli_fail("doctor", EXIT_RUNTIME, "out of memory while making the report");
+  if (!d->answering) return EXIT_RUNTIME;
+  if (level == FINDING_CRITICAL) return EXIT_CRITICAL;
+  return !complete ? EXIT_NOT_KNOWN : level == FINDING_WARNING ? EXIT_WARNING : EXIT_OK;
+}
+
 static int examine(char *const *addresses, size_t count, unsigned timeout_ms, const struct request *w) {
   struct dial_access access;
   char options[COMMAND_BYTES];
@@ -140,8 +155,9 @@ static int examine(char *const *addresses, size_t count, unsigned timeout_ms, co
   ask_all(r);
   status_query_options(options);
   struct diagnosis *d = doctor_diagnose(r->asked, r->count, options);
-  const int code =
-      d ? print_report(d, w) : cli_fail("doctor", EXIT_RUNTIME, "out of memory while evaluating the responses");
+  const int code = !d              ? cli_fail("doctor", EXIT_RUNTIME, "out of memory while evaluating the responses")
+                   : w->compliance ? print_compliance(d, r, w, options)
+                                   : print_report(d, w);
   diagnosis_free(d);
   for (size_t i = 0; i < r->count; i++) async_query_free(&r->async_query[i]);
   free(r);
@@ -149,17 +165,20 @@ static int examine(char *const *addresses, size_t count, unsigned timeout_ms, co
 }
 
 int cli_doctor(int argc, char **argv) {
-  const char *rest[DOCTOR_NODES_MAX / 2], *timeout = NULL;
+  const char *rest[DOCTOR_NODES_MAX / 2], *timeout = NULL, *key_age = NULL;
   char *addresses[DOCTOR_NODES_MAX / 2];
-  struct request w = {0};
-  const struct cli_option options[] = {{"--restart", &w.restart, NULL},
-                                       {"--remove", &w.remove, NULL},
-                                       {"--timeout", &timeout, NULL},
-                                       {"--json", NULL, &w.json}};
+  struct request w = {.max_key_age_ms = MAX_KEY_AGE_MS};
+  const struct cli_option options[] = {{"--restart", &w.restart, NULL},   {"--remove", &w.remove, NULL},
+                                       {"--timeout", &timeout, NULL},     {"--compliance", NULL, &w.compliance},
+                                       {"--max-key-age", &key_age, NULL}, {"--json", NULL, &w.json}};
   uint64_t timeout_ms = TIMEOUT_MS;
   size_t count, parsed = 0;
-  if (!cli_arguments("doctor", argc, argv, options, 4, rest, 1, DOCTOR_NODES_MAX / 2, &count)) return EXIT_CONFIG;
+  if (!cli_arguments("doctor", argc, argv, options, 6, rest, 1, DOCTOR_NODES_MAX / 2, &count)) return EXIT_CONFIG;
   if (w.restart && w.remove) return cli_fail("doctor", EXIT_CONFIG, "--restart and --remove cannot be used together");
+  if (w.compliance && (w.restart || w.remove))
+    return cli_fail("doctor", EXIT_CONFIG, "--compliance cannot be used with --restart or --remove");
+  if (key_age && (!w.compliance || !parse_duration_ms(key_age, &w.max_key_age_ms)))
+    return cli_fail("doctor", EXIT_CONFIG, "--max-key-age needs --compliance, and a duration such as 90d");
   if (timeout && (!parse_duration_ms(timeout, &timeout_ms) || !timeout_ms || timeout_ms > TIMEOUT_MAX_MS))
     return cli_fail("doctor", EXIT_CONFIG, "--timeout: '%.50s' is not a duration from 1ms to 10m", timeout);
   cli_doubt("doctor", "--timeout", timeout, TIMEOUT_MS);

@@ -330,6 +330,12 @@ static void policy_lines(FILE *f, const cJSON *policies) {
   fputc('\n', f);
 }
 
+static void residency_line(FILE *f, const cJSON *residency) {
+  if (field_number(residency, "rules") > 0)
+    fprintf(f, "  residency rules: %.0f; refusals since the start: %.0f\n", field_number(residency, "rules"),
+            field_number(residency, "refusals"));
+}
+
 static void encryption_line(FILE *f, const cJSON *o) {
   const double plain = field_number(o, "store_plain_bytes"), old = field_number(o, "store_old_key_bytes");
   if (field_is(o, "encryption_state", "complete")) fputs("  encryption: complete\n", f);
@@ -370,6 +376,7 @@ void status_table(FILE *f, const cJSON *o) {
   size_t n = 1, width[COLUMNS] = {0};
   node_lines(f, o);
   policy_lines(f, field_object(o, "policies"));
+  residency_line(f, field_object(o, "residency"));
   link_lines(f, field_object(o, "multi_primary"));
   encryption_line(f, o);
   consumer_lines_print(f, o, "  consumer ");

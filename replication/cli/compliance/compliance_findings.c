@@ -1,0 +1,276 @@
+/* Finds the violations in a compliance report, and the commands that fix them. See compliance.h. */
+#include <string.h>
+
+#include "replication/cli/compliance/compliance.h"
+#include "replication/cli/status/doctor_internal.h"
+#include "replication/tls/cert_name.h"
+
+struct review {
+  const struct diagnosis *d;
+  const cJSON *report;
+  struct findings *all;
+  const char *primary; /* its address for commands; "" if unknown */
+  unsigned serial;
+};
+
+#define FIX(r, finding, ...) COMMANDS_ADD(&(finding)->commands, (r)->all->options, __VA_ARGS__)
+#define FIX_OFFLINE(finding, ...) COMMANDS_ADD(&(finding)->commands, "", __VA_ARGS__)
+
+/* findings_add keeps one finding for each name and node. Users and archives are no nodes, so they get a temporary id.
+ */
+static const char *unique(struct review *r, char id[NODE_ID_BYTES]) {
+  snprintf(id, NODE_ID_BYTES, "#%u", ++r->serial);
+  return id;
+}
+
+/* ---- residency --------------------------------------------------------------------------------------- */
+
+static bool all_rules_permit(const struct review *r, const char *region) {
+  const cJSON *rule, *rules = field_list(r->report, "rules");
+  cJSON_ArrayForEach(rule, rules) {
+    if (!cert_name_listed(field_text(rule, "regions"), region)) return false;
+  }
+  return *region;
+}
+
+/* Sets `out` to the first region that every rule permits, or to "". */
+static void find_permitted_region(const struct review *r, char out[CERT_REGION_BYTES]) {
+  const char *list = field_text(cJSON_GetArrayItem(field_list(r->report, "rules"), 0), "regions");
+  for (size_t n; *list; list += n + (list[n] == ',')) {
+    snprintf(out, CERT_REGION_BYTES, "%.*s", (int)(n = strcspn(list, ",")), list);
+    if (all_rules_permit(r, out)) return;
+  }
+  out[0] = 0;
+}
+
+static void advise_on_node(struct review *r, const cJSON *copy, struct finding *f) {
+  const char *id = field_id(copy, "node_id"), *name = field_text(copy, "name");
+  const cJSON *status = r->d->leader ? r->d->leader->status : NULL;
+  const cJSON *member = *id ? field_membership_entry(status, id) : NULL;
+  const struct doctor_node *n = doctor_node_by_id(r->d, id);
+  const char *claimed = field_text(n && n->status ? n->status : member, "region"), *which = *id ? id : name;
+  const bool is_member = member || !*id || (n && n == r->d->leader) || field_member(status, id);
+  char setting[64];
+  if (is_member && !*field_text(copy, "regions") && all_rules_permit(r, claimed)) {
+    snprintf(setting, sizeof setting, "confirmed-region=%.31s", claimed);
+    sentences_add(f->advice, "The node says that it is in %s. If that is true, confirm it; otherwise remove the node",
+                  claimed);
+    FIX(r, f, "member", "set", r->primary, which, setting);
+    return;
+  }
+  sentences_add(f->advice, "Stop the node and delete its data directory. Then take it off the list of copies");
+  if (is_member)
+    FIX(r, f, "member", "remove", r->primary, which);
+  else
+    FIX(r, f, "forget", r->primary, which);
+}
+
+static void check_copy(struct review *r, const cJSON *copy) {
+  const char *regions = field_text(copy, "regions"), *name = field_text(copy, "name"), *id = field_id(copy, "node_id");
+  char about[NODE_ID_BYTES], region[CERT_REGION_BYTES];
+  if (!field_false(copy, "permitted")) return;
+  struct finding *f = findings_add(r->all, "residency", FINDING_CRITICAL, *id ? id : unique(r, about),
+                                   "The %s %s %s%s, which a residency rule does not permit", field_text(copy, "kind"),
+                                   *name ? name : id, *regions ? "is in " : "has no confirmed region", regions);
+  if (field_is(copy, "kind", "node")) {
+    advise_on_node(r, copy, f);
+  } else if (field_is(copy, "kind", "cluster")) {
+    sentences_add(f->advice,
+                  "Remove that cluster's link and delete the keys there. Then take it off the list of copies");
+    FIX(r, f, "residency", "forget", r->primary, name);
+  } else if (*regions) {
+    sentences_add(f->advice,
+                  "Restart the nodes with another archive, and delete this one. Then remove its declaration");
+    FIX(r, f, "residency", "remove", r->primary, "--archive", name);
+  } else {
+    find_permitted_region(r, region);
+    sentences_add(
+        f->advice,
+        "Nothing is written to it now. Find out where it stores its data. If that is %s, declare it; otherwise "
+        "restart the node with another archive",
+        *region ? region : "a permitted region");
+    FIX(r, f, "residency", "archive", r->primary, name, region);
+  }
+}
+
+/* ---- each node --------------------------------------------------------------------------------------- */
+
+static void check_encryption(struct review *r, const cJSON *node, uint64_t max_key_age_ms) {
+  const cJSON *state = field_object(node, "encryption"), *key, *keys = field_list(state, "data_keys");
+  const char *id = field_id(node, "node_id"), *name = field_text(node, "name");
+  struct finding *f;
+  if (field_is(state, "state", "off")) {
+    f = findings_add(r->all, "no-master-key", FINDING_WARNING, "",
+                     "The data is not encrypted at rest, and node %s has no master key", name);
+    sentences_add(f->advice, "Create a master key, restart every node with --key-file, and then enable encryption");
+    FIX_OFFLINE(f, "keys", "init", "master.key");
+    FIX(r, f, "keys", "enable", r->primary);
+  } else if (field_is(state, "state", "not_enabled")) {
+    f = findings_add(r->all, "not-encrypted", FINDING_WARNING, "",
+                     "The data is not encrypted at rest, although node %s has a master key", name);
+    sentences_add(f->advice, "Enable encryption when every node has the key");
+    FIX(r, f, "keys", "enable", r->primary);
+  } else if (field_is(state, "state", "no_key")) {
+    f = findings_add(r->all, "wrong-key", FINDING_CRITICAL, id, "Node %s lacks the cluster's master key", name);
+    sentences_add(f->advice, "Restart it with the --key-file or --key-command of the other nodes");
+  } else if (field_is(state, "state", "converting")) {
+    f = findings_add(r->all, "converting", FINDING_NOTE, id,
+                     "Node %s still has files that are not encrypted or use an old key", name);
+    sentences_add(f->advice, "The node rewrites its store, and its old log ages out");
+  }
+  cJSON_ArrayForEach(key, keys) {
+    if (!field_true(key, "current") || field_number(key, "age_ms") <= (double)max_key_age_ms) continue;
+    f = findings_add(r->all, "old-data-key", FINDING_WARNING, "", "The current data key is %s old, and the limit is %s",
+                     words_time(field_number(key, "age_ms")).text, words_time((double)max_key_age_ms).text);
+    sentences_add(f->advice, "Rotate it, or give another limit with --max-key-age");
+    FIX(r, f, "keys", "rotate", r->primary, "--data");
+  }
+}
+
+static void check_tls(struct review *r, const cJSON *node) {
+  const cJSON *tls = field_object(node, "tls");
+  const char *id = field_id(node, "node_id"), *name = field_text(node, "name");
+  struct finding *f;
+  double days = 0;
+  if (!tls) {
+    f = findings_add(r->all, "no-tls", FINDING_WARNING, id,
+                     "Node %s does not use TLS, so any program can claim to be a member", name);
+    sentences_add(f->advice, "Create a certificate authority, issue each node a certificate with 'dabbawal certs "
+                             "node', and restart it with --tls-dir");
+    FIX_OFFLINE(f, "certs", "init");
+  } else if (!field_is(tls, "mode", "required")) {
+    f = findings_add(r->all, "tls-optional", FINDING_WARNING, id, "Node %s accepts connections without TLS", name);
+    sentences_add(f->advice, "Restart it with --tls required");
+  }
+  if (!field_signed(tls, "days_left", &days) || days > CERT_WARN_DAYS) return;
+  f = findings_add(r->all, "certificate", days < 0 ? FINDING_CRITICAL : FINDING_WARNING, id,
+                   "The certificate of node %s %s", name, days < 0 ? "has expired" : "expires soon");
+  sentences_add(f->advice,
+                "Issue a new one with 'dabbawal certs node NAME HOST... --renew', and copy it to the node's --tls-dir");
+}
+
+static void check_audit(struct review *r, const cJSON *node) {
+  const cJSON *audit = field_object(node, "audit");
+  const char *id = field_id(node, "node_id"), *name = field_text(node, "name");
+  const struct doctor_node *n = doctor_node_by_id(r->d, id);
+  const char *problem = field_text(n ? n->status : NULL, "audit_problem");
+  if (*problem)
+    sentences_add(
+        findings_add(r->all, "no-audit", FINDING_CRITICAL, id, "Node %s cannot write its audit log: %s", name, problem)
+            ->advice,
+        "Make its data directory writable, or free space on its disk");
+  if (!field_false(audit, "intact")) return;
+  struct finding *f = findings_add(r->all, "audit-chain", FINDING_CRITICAL, id,
+                                   "The audit log of node %s is not intact: %s", name, field_text(audit, "problem"));
+  sentences_add(f->advice,
+                "It cannot be repaired. Keep its files as evidence, and run this on that node to see every problem");
+  FIX(r, f, "audit", "verify", field_text(node, "data_directory"));
+}
+
+/* ---- the cluster ------------------------------------------------------------------------------------- */
+
+static void check_users(struct review *r) {
+  const cJSON *users = field_object(r->report, "users"), *user, *broad = field_list(users, "broad");
+  char about[NODE_ID_BYTES];
+  if (field_false(users, "login_required")) {
+    struct finding *f =
+        findings_add(r->all, "no-login", FINDING_CRITICAL, "", "Clients can use the cluster without logging in");
+    const bool has_users = field_number(users, "count") > 0;
+    sentences_add(f->advice, has_users ? "Give the user default a password"
+                                       : "Create an administrator. All clients must log in from then on");
+    if (has_users)
+      FIX(r, f, "user", "password", r->primary, "default");
+    else
+      FIX(r, f, "user", "add", r->primary, "admin", "all");
+  }
+  cJSON_ArrayForEach(user, broad) {
+    if (!field_true(user, "any_password") || field_is(user, "name", "default")) continue;
+    struct finding *f =
+        findings_add(r->all, "no-password", FINDING_CRITICAL, unique(r, about),
+                     "The user %s has broad permissions and accepts any password", field_text(user, "name"));
+    sentences_add(f->advice, "Give the user a password");
+    FIX(r, f, "user", "password", r->primary, field_text(user, "name"));
+  }
+}
+
+static bool any_node_has(const struct review *r, const char *object) {
+  const cJSON *node, *nodes = field_list(r->report, "nodes");
+  cJSON_ArrayForEach(node, nodes) {
+    if (field_object(node, object)) return true;
+  }
+  return false;
+}
+
+/* Returns the newest restore test on any node, or NULL. Times in this format sort as text. */
+static const cJSON *last_restore_test(const struct review *r) {
+  const cJSON *node, *nodes = field_list(r->report, "nodes"), *last = NULL;
+  cJSON_ArrayForEach(node, nodes) {
+    const cJSON *test = field_object(node, "last_restore_test");
+    if (strcmp(field_text(test, "time"), field_text(last, "time")) > 0) last = test;
+  }
+  return last;
+}
+
+static void check_backups(struct review *r, const cJSON *archive) {
+  const char *url = field_text(archive, "url"), *id = field_id(archive, "node_id");
+  const struct doctor_node *n = doctor_node_by_id(r->d, id);
+  const char *gap = field_text(field_object(n ? n->status : NULL, "archive"), "gap");
+  const cJSON *test = last_restore_test(r);
+  struct finding *f;
+  if (n && (field_number(archive, "count") == 0 || *gap)) {
+    f = findings_add(r->all, "no-backup", FINDING_WARNING, id, "The archive %s has no usable base backup%s%s", url,
+                     *gap ? ": " : "", gap);
+    sentences_add(f->advice, "Make one");
+    FIX(r, f, "backup", url, "--from", n->resp, "--max-replay", "0");
+  }
+  if (test ? !*field_text(test, "why") : !field_true(r->report, "complete")) return;
+  f = findings_add(r->all, "restore-test", FINDING_WARNING, "", "%s",
+                   test ? "The last restore test failed" : "No audit log records a restore test");
+  sentences_add(f->advice, "Run one on node %s. For an encrypted cluster, add --key-file or --key-command",
+                n ? n->name : id);
+  FIX_OFFLINE(f, "archive", "drill", url, "--data",
+              field_text(field_find(r->report, "nodes", "node_id", id), "data_directory"));
+}
+
+/* What no node reports is missing only if every node has answered. */
+static void check_absences(struct review *r) {
+  if (!field_true(r->report, "complete")) return;
+  if (!cJSON_GetArraySize(field_list(r->report, "backups")))
+    sentences_add(findings_add(r->all, "no-archive", FINDING_WARNING, "", "No node writes to an archive")->advice,
+                  "Restart the nodes with --archive URL, unless you make backups in another way");
+  if (r->d->count < 2 || any_node_has(r, "last_failover_drill")) return;
+  struct finding *f =
+      findings_add(r->all, "failover-drill", FINDING_WARNING, "", "No audit log records a failover drill");
+  sentences_add(f->advice, "Run one at a quiet time. It interrupts writes for a moment");
+  FIX(r, f, "drill", "failover", r->primary);
+}
+
+static void check_erasures(struct review *r) {
+  const double open = field_number(field_object(r->report, "erasures"), "open");
+  if (open <= 0) return;
+  struct finding *f = findings_add(r->all, "open-erasures", FINDING_WARNING, "", "%.0f %s not finished", open,
+                                   open > 1 ? "erasures have" : "erasure has");
+  sentences_add(f->advice, "An erasure finishes by itself once nothing needs the old log. See what it waits for");
+  FIX(r, f, "erasure", "list", r->primary);
+}
+
+void compliance_find_violations(const struct diagnosis *d, const cJSON *report, uint64_t max_key_age_ms,
+                                struct findings *all) {
+  struct review r = {.d = d, .report = report, .all = all, .primary = d->leader ? d->leader->resp : ""};
+  const cJSON *one;
+  cJSON_ArrayForEach(one, field_list(report, "copies")) check_copy(&r, one);
+  cJSON_ArrayForEach(one, field_list(report, "nodes")) {
+    check_encryption(&r, one, max_key_age_ms);
+    check_tls(&r, one);
+    check_audit(&r, one);
+  }
+  check_users(&r);
+  cJSON_ArrayForEach(one, field_list(report, "backups")) check_backups(&r, one);
+  check_absences(&r);
+  check_erasures(&r);
+  if (!field_true(report, "complete"))
+    sentences_add(findings_add(all, "incomplete", FINDING_WARNING, "", "Some facts could not be checked")->advice,
+                  "The report lists them as not checked. It needs every node to answer, and the admin permission");
+  for (size_t i = 0; i < all->count; i++)
+    if (all->at[i].about[0] == '#') all->at[i].about[0] = 0;
+}

@@ -1,0 +1,273 @@
+/* DW.COMPLIANCE returns the facts about this node that `dabbawal doctor --compliance` needs besides the status. It
+ * reads the audit log or the archive, so it runs on a worker. A part that fails is named in "errors". The functions
+ * that return bool return false if out of memory. */
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "dabbawal_encryption.h"
+#include "engine/core/engine.h"
+#include "replication/archive/backup/backup_list.h"
+#include "replication/server/audit/audit_anchors.h"
+#include "replication/server/audit/audit_read.h"
+#include "replication/server/audit/audit_verify.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/server_state.h"
+#include "replication/server/resp/work.h"
+#include "replication/server/status/residency_status.h"
+#include "wal/base/minmax.h"
+#include "wal/base/status.h"
+#include "wal/crypto/key_ring.h"
+
+struct facts_work {
+  struct work w;
+  bool backups;
+  const char *dir; /* NULL if the server has none */
+  struct users *users;
+  char *json;
+  int rc;
+  struct dw_message why;
+};
+
+static double age_ms(dw_engine *e, uint64_t then_ns) {
+  const uint64_t now_ns = engine_env(e)->ops->wall_ns(engine_env(e)),
+                 ms = now_ns > then_ns ? (now_ns - then_ns) / 1000000u : 0;
+  return (double)ms;
+}
+
+static int unless_out_of_memory(bool added) {
+  return added ? DW_OK : dw_fail_nomem(sizeof(cJSON));
+}
+
+/* ---- keys and users ---------------------------------------------------------------------------------- */
+
+static bool add_key_id(cJSON *o, const char *name, uint64_t id) {
+  char text[17] = "";
+  if (id) snprintf(text, sizeof text, "%016" PRIx64, id);
+  return cJSON_AddStringToObject(o, name, text) != NULL;
+}
+
+static int add_keys(cJSON *o, dw_engine *e) {
+  dw_data_key *keys = calloc(KEY_RING_MAX_KEYS, sizeof *keys);
+  uint64_t master = 0;
+  size_t count = 0;
+  cJSON *list = NULL;
+  int rc = keys ? dw_keys_list(e, &master, keys, KEY_RING_MAX_KEYS, &count) : dw_fail_nomem(sizeof *keys);
+  if (rc == DW_OK)
+    rc = unless_out_of_memory(add_key_id(o, "master_key", master) && (list = cJSON_AddArrayToObject(o, "data_keys")));
+  for (size_t i = 0; rc == DW_OK && keys && i < count; i++) {
+    cJSON *key = cJSON_CreateObject();
+    rc = unless_out_of_memory(cJSON_AddItemToArray(list, key) && add_key_id(key, "id", keys[i].id) &&
+                              cJSON_AddNumberToObject(key, "age_ms", age_ms(e, keys[i].created_ns)) &&
+                              cJSON_AddBoolToObject(key, "current", keys[i].current));
+  }
+  free(keys);
+  return rc;
+}
+
+static bool add_if_broad(cJSON *list, const struct user_record *u) {
+  const bool admin = user_has(u, PERM_ADMIN), replicate = user_has(u, PERM_REPLICATE), link = user_has(u, PERM_LINK),
+             reads = user_may_every_key(u, PERM_READ), writes = user_may_every_key(u, PERM_WRITE);
+  if (!(u->flags & USER_ON) || !(admin || replicate || link || reads || writes)) return true;
+  cJSON *o = cJSON_CreateObject();
+  return cJSON_AddItemToArray(list, o) && cJSON_AddStringToObject(o, "name", u->name) &&
+         cJSON_AddBoolToObject(o, "admin", admin) && cJSON_AddBoolToObject(o, "reads_all_keys", reads) &&
+         cJSON_AddBoolToObject(o, "writes_all_keys", writes) && cJSON_AddBoolToObject(o, "replicate", replicate) &&
+         cJSON_AddBoolToObject(o, "link", link) &&
+         cJSON_AddBoolToObject(o, "any_password", (u->flags & USER_NOPASS) != 0);
+}
+
+static int add_users(cJSON *all, struct users *users) {
+  struct user_table *t = users ? users_table(users) : NULL;
+  if (users && !t) return DW_IO;
+  const struct user_record *fallback = t ? user_is(table_find(t, USER_DEFAULT, strlen(USER_DEFAULT))) : NULL;
+  const bool open = !t || t->open || (fallback && fallback->flags & USER_ON && fallback->flags & USER_NOPASS);
+  cJSON *o = cJSON_AddObjectToObject(all, "users"), *list = cJSON_AddArrayToObject(o, "broad");
+  bool added = list && cJSON_AddBoolToObject(o, "login_required", !open) &&
+               cJSON_AddNumberToObject(o, "count", t ? (double)t->count : 0);
+  for (size_t i = 0; added && t && i < t->count; i++) added = add_if_broad(list, user_is(t->at[i]));
+  const int rc =
+      t && t->partial ? dw_fail(DW_UNSUPPORTED, "some were written by a newer release") : unless_out_of_memory(added);
+  table_release(t);
+  return rc;
+}
+
+/* ---- the audit log ----------------------------------------------------------------------------------- */
+
+static int read_anchors(dw_engine *e, struct buf *anchors) {
+  uint8_t cursor[ANCHOR_CURSOR_BYTES] = {0};
+  struct engine_identity self;
+  struct buf rows = {0};
+  struct anchor a;
+  uint32_t hour;
+  int rc = DW_OK;
+  engine_identity(e, &self);
+  for (bool more = self.has_cluster; rc == DW_OK && more;) rc = anchor_rows(e, self.node_id, cursor, &rows, &more);
+  for (size_t at = 0; rc == DW_OK && at < rows.len; at += ANCHOR_ROW_BYTES)
+    if (anchor_row_decode(rows.data + at, &a, &hour) && a.directory == get_u64(self.incarnation.b))
+      rc = buf_append(anchors, &a, sizeof a);
+  buf_free(&rows);
+  return rc;
+}
+
+static void keep_first(void *message, const char *sentence) {
+  struct dw_message *first = message;
+  if (!first->text[0]) snprintf(first->text, sizeof first->text, "%s", sentence);
+}
+
+static int add_audit(cJSON *all, dw_engine *e, const char *dir) {
+  struct buf anchors = {0};
+  struct dw_message problem = {""};
+  int rc = dir ? read_anchors(e, &anchors) : dw_fail(DW_NOT_FOUND, "this server has none");
+  struct audit_check c = {.anchors = (struct anchor *)anchors.data,
+                          .anchor_count = anchors.len / sizeof(struct anchor),
+                          .from = 1,
+                          .found = keep_first,
+                          .arg = &problem};
+  if (rc == DW_OK) rc = audit_check_dir(dir, &c);
+  buf_free(&anchors);
+  if (rc) return rc;
+  cJSON *o = cJSON_AddObjectToObject(all, "audit");
+  return unless_out_of_memory(
+      cJSON_AddBoolToObject(o, "intact", !c.findings) && cJSON_AddStringToObject(o, "problem", problem.text) &&
+      cJSON_AddNumberToObject(o, "lines", (double)c.lines) &&
+      cJSON_AddNumberToObject(o, "unanchored_lines", (double)(c.agreed ? c.unanchored : c.lines)));
+}
+
+static const struct {
+  const char *event, *field;
+} drills[] = {{"\"event\":\"drill\"", "last_restore_test"}, {"\"event\":\"failover-drill\"", "last_failover_drill"}};
+
+static void note_drill(cJSON *all, const char *field, const char *line) {
+  cJSON *entry = cJSON_Parse(line);
+  if (!entry) return;
+  cJSON_DeleteItemFromObject(all, field);
+  cJSON *o = cJSON_AddObjectToObject(all, field);
+  for (const char *const *name = (const char *const[]){"time", "what", "why", NULL}; *name; name++) {
+    const char *text = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(entry, *name));
+    (void)cJSON_AddStringToObject(o, *name, text ? text : "");
+  }
+  cJSON_Delete(entry);
+}
+
+/* add_audit reports a file that cannot be read. */
+static void search_drills(cJSON *all, int dir, const char *name) {
+  char line[AUDIT_LINE_BYTES + 1];
+  const int fd = openat(dir, name, O_RDONLY | O_CLOEXEC);
+  FILE *f = fd < 0 ? NULL : fdopen(fd, "r");
+  if (!f && fd >= 0) close(fd);
+  while (f && fgets(line, sizeof line, f))
+    for (size_t i = 0; i < sizeof drills / sizeof *drills; i++)
+      if (strstr(line, drills[i].event)) note_drill(all, drills[i].field, line);
+  if (f) fclose(f);
+}
+
+static int add_drills(cJSON *all, const char *path) {
+  char name[AUDIT_NAME_BYTES];
+  uint64_t *older = NULL;
+  size_t count = 0;
+  const int dir = path ? open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+  if (dir < 0) return dw_fail(DW_IO, "the data directory cannot be opened");
+  const int rc = audit_older_files(dir, &older, &count);
+  for (size_t i = 0; i < count; i++) {
+    audit_older_name(older[i], name);
+    search_drills(all, dir, name);
+  }
+  search_drills(all, dir, AUDIT_NAME);
+  free(older);
+  close(dir);
+  return rc;
+}
+
+/* ---- the command ------------------------------------------------------------------------------------- */
+
+static bool note_error(cJSON *errors, const char *part, int rc) {
+  if (rc) dw_fail_prefix(rc, "cannot check %s", part);
+  return rc == DW_OK || cJSON_AddItemToArray(errors, cJSON_CreateString(dw_last_error()));
+}
+
+static int add_facts(cJSON *o, const struct facts_work *k) {
+  dw_engine *e = k->w.e;
+  const char *archive = engine_options(e)->archive;
+  char *dir = k->dir ? realpath(k->dir, NULL) : NULL;
+  cJSON *errors = cJSON_AddArrayToObject(o, "errors");
+  const bool added =
+      errors && cJSON_AddStringToObject(o, "data_directory", dir ? dir : "") &&
+      cJSON_AddStringToObject(o, "archive", archive ? archive : "") &&
+      note_error(errors, "the copies", residency_json_fill(o, e)) && note_error(errors, "the keys", add_keys(o, e)) &&
+      note_error(errors, "the users", add_users(o, k->users)) &&
+      note_error(errors, "the audit log", add_audit(o, e, dir)) && note_error(errors, "the drills", add_drills(o, dir));
+  free(dir);
+  return unless_out_of_memory(added);
+}
+
+static int add_backups(cJSON *o, dw_engine *e) {
+  const char *url = engine_options(e)->archive;
+  struct engine_identity self;
+  struct bucket *bucket = NULL;
+  struct bases bases;
+  uint64_t oldest = UINT64_MAX, newest = 0;
+  engine_identity(e, &self);
+  int rc = url ? bucket_open(engine_env(e), url, &bucket) : dw_fail(DW_INVALID, "this node has no archive");
+  if (rc == DW_OK) rc = bases_list(bucket, &self.cluster_id, NULL, NULL, &bases);
+  bucket_close(bucket);
+  if (rc) return rc;
+  for (size_t i = 0; i < bases.count; i++) {
+    oldest = least(oldest, bases.all[i].time_ns);
+    newest = greatest(newest, bases.all[i].time_ns);
+  }
+  const bool added =
+      cJSON_AddNumberToObject(o, "count", (double)bases.count) &&
+      (!bases.unread || cJSON_AddStringToObject(o, "error", "some cannot be read; see 'dabbawal archive verify'")) &&
+      (!bases.count || (cJSON_AddNumberToObject(o, "oldest_age_ms", age_ms(e, oldest)) &&
+                        cJSON_AddNumberToObject(o, "newest_age_ms", age_ms(e, newest))));
+  bases_free(&bases);
+  return unless_out_of_memory(added);
+}
+
+static bool run(struct work *w) {
+  struct facts_work *k = (struct facts_work *)w;
+  cJSON *o = cJSON_CreateObject();
+  k->rc = k->backups ? add_backups(o, w->e) : add_facts(o, k);
+  if (k->rc == DW_OK) k->rc = unless_out_of_memory((k->json = cJSON_PrintUnformatted(o)) != NULL);
+  if (k->rc) k->why = dw_error_keep();
+  cJSON_Delete(o);
+  return false;
+}
+
+static void after(struct work *w) {
+  struct facts_work *k = (struct facts_work *)w;
+  if (k->rc)
+    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->why.text);
+  else
+    resp_bulk_str(&w->c->output.buf, k->json);
+  free(k->json);
+  free(k);
+}
+
+static enum handled compliance_command(struct conn *c, const struct cmd *cmd) {
+  const bool backups = cmd->argc == 2 && cmd_is(cmd, 1, "BACKUPS");
+  struct facts_work *k = NULL;
+  if (cmd->argc > 1 && !backups) {
+    conn_error(c, "ERR usage: DW.COMPLIANCE [BACKUPS]");
+  } else if ((k = malloc(sizeof *k))) {
+    *k = (struct facts_work){.w = {.run = run, .after = after, .waits = true},
+                             .backups = backups,
+                             .dir = c->s->opt.data,
+                             .users = c->s->opt.users};
+    work_start(c, &k->w);
+  } else {
+    conn_error(c, "OOM out of memory; the command was not run");
+  }
+  return HANDLED;
+}
+
+/* clang-format off */
+static struct cmd_spec specs[] = {
+    COMMAND("dw.compliance", -1, CMD_BAD_MULTI, PERM_ADMIN, compliance_command, NULL, NO_KEY, "dabbawal", "[BACKUPS]", "Used by `dabbawal doctor --compliance`. Returns this node's copies, key ages, users with broad permissions, audit chain and last drills as JSON. BACKUPS returns the number and the ages of the base backups in its archive instead.", "Not in Redis."),
+};
+/* clang-format on */
+COMMAND_LIST(compliance_commands, specs);
