@@ -6,10 +6,11 @@ Run by `./dw demo disaster`. It exits with code 1 if an acknowledged write is lo
 import argparse
 import itertools
 import pathlib
-import signal
 import statistics
 import sys
 import time
+
+from narration import say, step, stop_on_signals
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, f"{SOURCE}/tests/support")
@@ -19,15 +20,6 @@ from sites import MAIN, RECOVERY, THIRD, Sites  # noqa: E402
 ROUND_TRIP_MS = 35
 RTO_TARGET_S = 10
 WRITERS_PER_SITE = 4
-STOP_SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
-
-
-def step(title):
-    print(f"\n\033[1m{title}\033[0m", flush=True)
-
-
-def say(text):
-    print(f"  {text}", flush=True)
 
 
 def run(sites, *words):
@@ -115,18 +107,11 @@ def verify(sites):
         say(f"{node.name} in {node.site} has all {len(keys)}")
 
 
-def stop(*_):
-    for number in STOP_SIGNALS:
-        signal.signal(number, signal.SIG_IGN)  # a second Ctrl-C must not interrupt the cleanup
-    raise KeyboardInterrupt
-
-
 def main():
     parser = argparse.ArgumentParser(prog="./dw demo disaster", description=__doc__)
     parser.add_argument("--bin", default=f"{SOURCE}/build/release", help="the directory of the dabbawal programs")
     binaries = parser.parse_args().bin
-    for number in STOP_SIGNALS:
-        signal.signal(number, stop)
+    stop_on_signals()
     began = time.monotonic()
     with Sites("disaster", binaries, ROUND_TRIP_MS) as sites:
         try:
