@@ -229,6 +229,17 @@ if(TARGET dabbawal AND NOT DW_SANITIZE)
   set_tests_properties(integration.demo PROPERTIES TIMEOUT 180 LABELS integration)
 endif()
 
+# Linked clusters, as users see them: docs/guides/multi-primary.md.
+if(TARGET dabbawal AND DW_LUA AND NOT DW_SANITIZE STREQUAL "thread")
+  add_test(NAME integration.links_guide COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/links/links_guide_test.py
+    ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.links_guide PROPERTIES TIMEOUT 300 LABELS integration)
+endif()
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  add_test(NAME integration.demo_regions COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/demo/regions.py --bin ${PROJECT_BINARY_DIR})
+  set_tests_properties(integration.demo_regions PROPERTIES TIMEOUT 120 LABELS integration)
+endif()
+
 # The loss of a site, with real daemons and etcd: docs/operations/two-sites.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.demo_disaster COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/demo/disaster.py --bin ${PROJECT_BINARY_DIR})

@@ -31,6 +31,7 @@ echo '#include <dabbawal.h>
 #include <dabbawal_feed.h>
 #include <dabbawal_links.h>
 #include <dabbawal_members.h>
+#include <dabbawal_merge.h>
 #include <dabbawal_policy.h>
 int main() { return dw_rc_name(DW_OK)[0] == 68 && !dw_fields_count(nullptr) && dw_member_list(nullptr, nullptr) == DW_INVALID ? 0 : 1; }' >header.cc
 # shellcheck disable=SC2046

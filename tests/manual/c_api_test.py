@@ -35,7 +35,7 @@ def declarations(page):
 
 def compiler_errors(declared):
     """Repeats the declarations after the header. C allows that only if the types agree."""
-    source = [f"#include <dabbawal{part}.h>" for part in ("", "_collections", "_feed", "_members")]
+    source = [f"#include <{name}>" for name in sorted(os.listdir(f"{BUILD}/include")) if name.endswith(".h")]
     for line, text, function in declared:
         if function:
             # The header also defines some functions as macros. The sizeof fails if the header does not declare the function.

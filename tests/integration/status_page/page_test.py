@@ -292,6 +292,19 @@ def a_primary_that_takes_no_writes(p, page):
     new.kill()
 
 
+def links_show_their_lag(p, page):
+    here, there = (Node(p, name, program="primary") for name in ("l1", "l2"))
+    run(TOOL, "merge", "name", there.resp, "chennai")
+    run(TOOL, "link", "add", here.resp, "south", there.resp)
+    page.open(here)
+    page.shows("#links", "south", "streaming", "lag ", "from cluster chennai", "0 conflicts in the log")
+    run(TOOL, "link", "pause", here.resp, "south")
+    page.shows("#links .warning", "paused")
+    page.look("links")
+    here.kill()
+    there.kill()
+
+
 def a_learner_and_a_pending_change(p, page):
     primary = Node(p, "v1", "--name=n1", "--region=pune", "--peer-timeout=60s", program="primary")
     voter = Node(p, "v2", "--name=n2", "--region=delhi", f"--primary={HOST}:{primary.listen}", "--peer-timeout=60s")
@@ -386,7 +399,7 @@ with Processes("page") as processes:
     with Browser(processes.dir, f"--ignore-certificate-errors-spki-list={key_pin('certs/node-t1/tls.crt')}") as chromium:
         tab = Page(chromium)
         tests = [three_nodes_with_a_coordinator, a_primary_that_takes_no_writes, a_learner_and_a_pending_change, markup_stays_text,
-                 with_tls_and_users]
+                 links_show_their_lag, with_tls_and_users]
         for test in [*tests, twenty_followers] if ARGS.shots else tests:
             test(processes, tab)
             tab.leave()
