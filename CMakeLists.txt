@@ -163,8 +163,10 @@ if(TARGET dw_replication)
     DEPENDS ${DW_LAYERS} ${below} COMMAND_EXPAND_LISTS VERBATIM)
   set_source_files_properties(${whole} PROPERTIES EXTERNAL_OBJECT ON GENERATED ON)
 
-  foreach(header dabbawal.h dabbawal_collections.h dabbawal_encryption.h dabbawal_feed.h dabbawal_links.h dabbawal_members.h dabbawal_merge.h dabbawal_policy.h dabbawal_residency.h dabbawal.hpp) # alone: users do not see the headers beside them
-    configure_file(engine/include/${header} include/${header} COPYONLY)
+  file(GLOB PUBLIC_HEADERS CONFIGURE_DEPENDS engine/include/*.h engine/include/*.hpp)
+  foreach(header ${PUBLIC_HEADERS}) # alone: users do not see the headers beside them
+    get_filename_component(name ${header} NAME)
+    configure_file(${header} include/${name} COPYONLY)
   endforeach()
   add_library(dabbawal_static STATIC ${whole})
   add_library(dabbawal_shared SHARED ${below})
@@ -192,8 +194,7 @@ if(TARGET dw_replication AND DW_INSTALL)
   write_basic_package_version_file(dabbawalConfigVersion.cmake COMPATIBILITY SameMajorVersion)
   install(TARGETS dabbawal_static dabbawal_shared ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR}
     LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR})
-  install(FILES engine/include/dabbawal.h engine/include/dabbawal_collections.h engine/include/dabbawal_members.h
-    engine/include/dabbawal_encryption.h engine/include/dabbawal_feed.h engine/include/dabbawal_links.h engine/include/dabbawal_merge.h engine/include/dabbawal_policy.h engine/include/dabbawal_residency.h engine/include/dabbawal.hpp DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
+  install(FILES ${PUBLIC_HEADERS} DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
   install(FILES ${CMAKE_CURRENT_BINARY_DIR}/dabbawal.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
   install(FILES ${CMAKE_CURRENT_BINARY_DIR}/dabbawalConfig.cmake ${CMAKE_CURRENT_BINARY_DIR}/dabbawalConfigVersion.cmake
     DESTINATION ${CMAKE_INSTALL_LIBDIR}/cmake/dabbawal)

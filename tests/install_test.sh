@@ -25,15 +25,8 @@ cc example.c $(pkg-config --cflags dabbawal) "$libdir/libdabbawal.a" $(pkg-confi
 ./static | grep -q '^Mumbai$'
 rm -rf data
 # A C++ program can include the headers too.
-echo '#include <dabbawal.h>
-#include <dabbawal_collections.h>
-#include <dabbawal_encryption.h>
-#include <dabbawal_feed.h>
-#include <dabbawal_links.h>
-#include <dabbawal_members.h>
-#include <dabbawal_merge.h>
-#include <dabbawal_policy.h>
-int main() { return dw_rc_name(DW_OK)[0] == 68 && !dw_fields_count(nullptr) && dw_member_list(nullptr, nullptr) == DW_INVALID ? 0 : 1; }' >header.cc
+for header in "$source"/engine/include/*.h; do echo "#include <${header##*/}>"; done >header.cc
+echo 'int main() { return dw_rc_name(DW_OK)[0] == 68 && !dw_fields_count(nullptr) && dw_member_list(nullptr, nullptr) == DW_INVALID ? 0 : 1; }' >>header.cc
 # shellcheck disable=SC2046
 c++ header.cc $(pkg-config --cflags --libs dabbawal) -Wl,-rpath,"$libdir" -o header
 ./header

@@ -42,7 +42,7 @@ extern const char cli_access_text[];
 extern const struct cli_flag cli_exit_codes[];
 
 struct cli_title {
-  char text[60];
+  char text[80];
 };
 struct cli_title cli_command_title(const struct cli_command *); /* "status", "wal dump" */
 struct cli_title cli_command_subs(const struct cli_command *);  /* subcommands from this row on: "verify|dump|repair" */

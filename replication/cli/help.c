@@ -11,12 +11,12 @@
 #define SUMMARY_COLUMN 21
 #define FLAG_COLUMN 26
 
-/* Prints one line of the overview and returns the next row. A command with more than three subcommands gets a single
+/* Prints one line of the overview and returns the next row. A command with more than two subcommands gets a single
  * line. */
 static const struct cli_command *overview_line(FILE *f, const struct cli_command *c) {
   const struct cli_command *end = c;
   while (end->name && strcmp(end->name, c->name) == 0) end++;
-  if (end - c <= 3) {
+  if (end - c <= 2) {
     text_wrap_entry(f, c->name, c->sub, SUMMARY_COLUMN, c->summary);
     return c + 1;
   }
@@ -32,7 +32,7 @@ void help_overview(FILE *f) {
   }
   fputs("\nMore\n", f);
   text_wrap_entry(f, "help", "COMMAND", SUMMARY_COLUMN, "show a command's options; same as COMMAND --help");
-  text_wrap_entry(f, "help", "access", SUMMARY_COLUMN, "show the TLS and login options of all commands");
+  text_wrap_entry(f, "help", "access", SUMMARY_COLUMN, "show the TLS, login and key options of all commands");
   text_wrap_entry(f, "help", "all", SUMMARY_COLUMN, "show all commands and exit codes, like man dabbawal");
   text_wrap_entry(f, "-V,", "--version", SUMMARY_COLUMN, "print the version");
 }

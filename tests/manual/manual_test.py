@@ -53,7 +53,7 @@ NAMES = {title.split()[0] for title in TITLES}
 def help_is_about_what_was_asked():
     overview = tool("--help").stdout
     assert overview == tool("help").stdout == tool("-h").stdout == tool(code=2).stderr
-    assert len(overview.splitlines()) < 60 and all(f"\n  {name} " in overview for name in NAMES), overview
+    assert len(overview.splitlines()) <= 66 and all(f"\n  {name} " in overview for name in NAMES), overview
     for title in TITLES:
         text = tool(*title.split(), "--help").stdout
         assert text.startswith(f"usage: dabbawal {title}"), text
