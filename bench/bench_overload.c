@@ -34,7 +34,7 @@ static const struct disk {
 } disks[] = {{"100 ms for each sync", 100 * MS, 0, MAX_VALUE_BYTES, 400, false},
              {"20 ms for each sync, capped at 4 MB/s", 20 * MS, 250, 1000, 80, true},
              {"20 ms plus 4 MB/s, low target", 20 * MS, 250, 1000, 120, false},
-             {"20 ms plus 4 MB/s, high target", 20 * MS, 250, 1000, 560, false}},
+             {"20 ms plus 4 MB/s, high target", 20 * MS, 250, 1000, 720, false}},
   *disk;
 
 static const dw_write_options on_disk = {.durability = DW_DURABILITY_DISK, .timeout_ms = 60000};

@@ -116,11 +116,11 @@ void admission_group_synced(struct admission *a, size_t count, uint64_t cost, ui
   const uint64_t quarter_ns = admission_target_ns(a) / 4, shortest_ns = a->small_group_ns + a->small_group_ns / 4;
   const double ratio = (double)(quarter_ns > shortest_ns ? quarter_ns : shortest_ns) / (double)(took_ns + 1);
   const uint64_t fits = (uint64_t)((double)cost * (ratio < 2 ? ratio : 2)) + 1, limit = a->group_limit;
-  if (ratio >= 1) {
-    if (limit && fits > limit) a->group_limit = fits;
-  } else if (!limit || fits < limit) {
-    a->group_limit = fits > limit / 2 ? fits : limit / 2; /* one slow sync may be chance */
-  }
+  /* One slow group may have another cause than its size, such as the start of a new segment. */
+  const bool slow = ratio < 1, shrinks = slow && (a->group_was_slow || !limit);
+  a->group_was_slow = slow;
+  if (shrinks && (!limit || fits < limit)) a->group_limit = fits > limit / 2 ? fits : limit / 2;
+  if (!slow && limit && fits > limit) a->group_limit = fits;
 }
 
 uint32_t admission_refuse(struct admission *a, enum write_priority priority) {

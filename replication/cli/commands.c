@@ -299,7 +299,8 @@ static const struct cli_command data[] = {
    "primary. The first policy upgrades the cluster to data format 3.\n"
    "mode=async|semi-sync|sync, acks=N and ack-regions=N are the minimum for writes. "
    "read=eventual|bounded:TIME|session|strong is the default for reads, and overload-staleness=TIME allows reads that "
-   "stale under overload. priority=critical|normal|bulk decides which writes are refused first under overload.",
+   "stale under overload. priority=critical|normal|bulk decides which writes are refused first under overload. "
+   "write-rate=N limits a user to N writes per second.",
    FLAGS({"--for-user", NULL, "PREFIX is the name of a user, and the policy is for that user's commands"})},
   {"policy", "remove", "NODE PREFIX", cli_policy, CLI_ACTS | CLI_DIALS, "remove a policy",
    "Removes the policy for exactly this prefix.",

@@ -2,7 +2,10 @@
 
 import json
 import pathlib
+import signal
 import sys
+import time
+import uuid
 
 import redis
 
@@ -174,6 +177,65 @@ def overload_refuses_bulk_writes_first_and_weakens_reads_visibly(n1, n2):
     await_("the end of the overload", lambda: n1.metric("policies_weakened") == [0])
 
 
+def new_id():
+    return str(uuid.UUID(bytes=(time.time_ns() // 10**6).to_bytes(6, "big") + b"\x70\0\x80" + uuid.uuid4().bytes[9:]))
+
+
+def each_path_of_a_write(key):
+    """The event loop, the log leader, a blocking command, and two commands that run on a worker."""
+    return (("SET", key, 1), ("INCR", key), ("BLPOP", f"{key}:list", 0.001), ("APPEND", f"{key}:large", "x" * (5 << 20)),
+            ("DW.RESERVE", new_id(), key, 1, 60000))
+
+
+def await_refusal(client, words):
+    """Even under overload a write is admitted now and then, so this sends two at once."""
+    def replies():
+        return str(client.pipeline(transaction=False).execute_command(*words).execute_command(*words).execute(raise_on_error=False))
+    eventually(f"a refusal of {words[0]}", replies, lambda text: "OVERLOADED retry-after-ms=" in text)
+
+
+def a_lagging_quorum_refuses_every_kind_of_async_write_except_critical_ones(n1, n2):
+    start_sync(n1, n2, flags=("--peer-timeout", "10m"))
+    set_policy(n1, "", "mode=async")
+    set_policy(n1, "pay:", "priority=critical")
+    n1.redis.execute_command("CONFIG", "SET", "overload-target", "1s")
+    n1.redis.set("n", 9)
+    confirmed = new_id()
+    n1.redis.execute_command("DW.RESERVE", confirmed, "n", 1, 600000)
+    freeze(n2)
+    for words in each_path_of_a_write("n"):
+        await_refusal(n1.redis, words)
+    for words in each_path_of_a_write("pay:n"):
+        n1.redis.execute_command(*words)
+    session(n1, "DW.MODE", "ASYNC").execute_command("DW.CONFIRM", confirmed)
+    patient = session(n1, "DW.BULK")
+    for words in each_path_of_a_write("m"):
+        patient.execute_command(*words)
+    n2.process.send_signal(signal.SIGCONT)
+    await_("the end of the overload", lambda: all(r is True for r in n1.redis.pipeline(transaction=False).set("a", 1).set("a", 2)
+                                                  .execute(raise_on_error=False)))
+
+
+def the_policy_of_a_user_limits_the_rate_of_every_kind_of_write(n1):
+    n1.start()
+    says(dabbawal("policy", "set", n1.resp, "a", "write-rate=1", code=1), "only the policy of a user")
+    n1.redis.execute_command("ACL", "SETUSER", "default", "on", "nopass", "~*", "+@all")
+    n1.redis.execute_command("ACL", "SETUSER", "app", "on", ">the-password-of-app", "~*", "+@read", "+@write")
+    n1.redis.set("n", 9)
+    app = session(n1, username="app", password="the-password-of-app")
+    confirmed = new_id()
+    app.execute_command("DW.RESERVE", confirmed, "n", 1, 600000)
+    set_policy(n1, "--for-user", "app", "write-rate=1")
+    says(dabbawal("policy", "list", n1.resp), "user 'app': write-rate=1")
+    for words in each_path_of_a_write("n"):
+        await_refusal(app, words)
+    app.execute_command("DW.CONFIRM", confirmed)
+    assert all(n1.redis.set("n", 1) and app.get("n") for _ in range(10))
+    dabbawal("policy", "remove", n1.resp, "--for-user", "app")
+    assert all(app.set("n", 1) for _ in range(10))
+
+
 play(no_client_undercuts_a_policy, a_new_primary_obeys_a_policy_that_it_has_not_applied, policies_survive_a_switchover_and_choose_the_read_level,
      bad_input_is_refused_and_changes_are_audited, a_user_has_a_policy_and_cannot_change_it,
-     overload_refuses_bulk_writes_first_and_weakens_reads_visibly)
+     overload_refuses_bulk_writes_first_and_weakens_reads_visibly, a_lagging_quorum_refuses_every_kind_of_async_write_except_critical_ones,
+     the_policy_of_a_user_limits_the_rate_of_every_kind_of_write)

@@ -2,10 +2,14 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "dabbawal_collections.h"
 #include "dabbawal_members.h"
 #include "dabbawal_policy.h"
+#include "engine/admission/admission_run.h"
 #include "engine/commit/batch_v2.h"
-#include "engine/core/engine.h"
+#include "engine/commit/pipeline.h"
+#include "engine/core/internal.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
 
@@ -147,6 +151,109 @@ START_TEST(policies_and_membership_changes_do_not_break_each_other) {
 }
 END_TEST
 
+/* Each of these writes finds its keys only when it is decided. Returns their common result. */
+static int write_counters_and_a_set(const char *counter, const char *set_key) {
+  dw_batch *b = dw_batch_create();
+  dw_token id;
+  const size_t n = strlen(counter);
+  OK(dw_token_make(&id) || dw_batch_add(b, counter, n, 1, NULL));
+  const int rc = dw_add(e, NULL, counter, n, 1, NULL, NULL, NULL);
+  ck_assert_int_eq(dw_write(e, NULL, b, NULL), rc);
+  ck_assert_int_eq(dw_reserve(e, NULL, &id, counter, n, 1, 3600000, NULL), rc);
+  ck_assert_int_eq(dw_set_add(e, NULL, NULL, set_key, strlen(set_key), &(dw_bytes){"m", 1}, 1, NULL, NULL), rc);
+  dw_batch_destroy(b);
+  return rc;
+}
+
+START_TEST(counters_and_collections_on_an_async_prefix_need_no_follower) {
+  node_close(&c.node[1]);
+  node_close(&c.node[2]);
+  AWAIT("a refusal", dw_add(e, &(dw_write_options){.timeout_ms = 50}, "x", 1, 0, &(dw_bounds){1, 1}, NULL, NULL) ==
+                         DW_NOT_ENOUGH_FOLLOWERS);
+  ck_assert_int_eq(write_counters_and_a_set("log:n", "log:set"), DW_OK);
+}
+END_TEST
+
+/* Pretends that the class has more writes in flight than any window allows. */
+static void fill_window(enum write_priority priority) {
+  pthread_mutex_lock(&e->mu);
+  e->admission.in_flight[priority] += 1ull << 40;
+  e->admission.total += 1ull << 40;
+  pthread_mutex_unlock(&e->mu);
+}
+
+START_TEST(overload_refuses_bulk_then_normal_writes_and_the_end_of_a_reservation_last) {
+  dw_token ids[3];
+  OK(set("vip:", (dw_policy){.priority = DW_POLICY_CRITICAL}));
+  OK(dw_put(e, NULL, "pay:old:n", 9, "9", 1, NULL));
+  for (int i = 0; i < 3; i++)
+    OK(dw_token_make(&ids[i]) || dw_reserve(e, NULL, &ids[i], "pay:old:n", 9, 1, 3600000, NULL));
+  fill_window(PRIORITY_BULK);
+  ck_assert_int_eq(write_counters_and_a_set("pay:old:n", "pay:old:set"), DW_OVERLOADED);
+  OK(dw_add(e, NULL, "n", 1, 1, NULL, NULL, NULL));
+  fill_window(PRIORITY_NORMAL);
+  ck_assert_int_eq(write_counters_and_a_set("n", "set"), DW_OVERLOADED);
+  ck_assert_int_eq(write_counters_and_a_set("vip:n", "vip:set"), DW_OK);
+  OK(dw_confirm(e, NULL, &ids[0], NULL) || dw_cancel(e, NULL, &ids[1], NULL));
+  fill_window(PRIORITY_CRITICAL);
+  ck_assert_int_eq(dw_confirm(e, NULL, &ids[2], NULL), DW_OVERLOADED);
+  OK(dw_policy_remove(e, NULL, DW_POLICY_PREFIX, "vip:", 4)); /* an operator can always intervene */
+}
+END_TEST
+
+static void hold_log(bool held) {
+  pthread_mutex_lock(&e->mu);
+  pipeline_throttle(e, held);
+  pthread_mutex_unlock(&e->mu);
+}
+
+START_TEST(a_critical_write_is_logged_before_those_of_other_connections_only) {
+  static const char *const keys[] = {"a", "vip:1", "vip:2"};
+  struct write_stream streams[2] = {0};
+  dw_lsn lsn[3];
+  dw_batch *b = dw_batch_create();
+  OK(set("vip:", (dw_policy){.priority = DW_POLICY_CRITICAL}));
+  engine_set_overload_target(e, 60000);
+  hold_log(true);
+  for (int i = 0; i < 3; i++) {
+    dw_batch_clear(b);
+    write_source_of_thread.stream = &streams[i / 2];
+    OK(dw_batch_put(b, keys[i], strlen(keys[i]), "", 0) || dw_write_async(e, NULL, b, keep_lsn, &lsn[i]));
+  }
+  write_source_of_thread.stream = NULL;
+  hold_log(false);
+  OK(dw_drain(e, AWAIT_MS));
+  dw_batch_destroy(b);
+  ck_assert(lsn[2] && lsn[2] < lsn[0] && lsn[0] < lsn[1]);
+}
+END_TEST
+
+static dw_lsn oldest_lsn(struct cluster_node *n) {
+  dw_status status;
+  node_status(n, &status);
+  return status.oldest_lsn;
+}
+
+START_TEST(a_follower_gets_the_policies_with_a_checkpoint) {
+  struct cluster_node *primary = &c.node[0], *follower = &c.node[1];
+  size_t count;
+  cluster_init(&c);
+  primary->opt.segment_bytes = primary->opt.retain_bytes = primary->opt.memtable_bytes = 65536;
+  node_open(primary);
+  e = primary->e;
+  OK(set("pay:", (dw_policy){.priority = DW_POLICY_CRITICAL}));
+  const dw_lsn lsn = node_put(primary, "a", "1");
+  for (unsigned from = 0; oldest_lsn(primary) <= lsn; from += 100) node_fill(primary, from, 100, 2000);
+  node_follow(follower, primary);
+  node_open(follower);
+  OK(dw_policy_list(follower->e, NULL, 0, &count)); /* caches the empty table, unless the checkpoint is faster */
+  await_bootstraps(follower, 1);
+  OK(dw_policy_list(follower->e, NULL, 0, &count));
+  ck_assert_uint_eq(count, 1);
+  cluster_free(&c);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("policy_writes");
   TCase *t = tcase_create("core");
@@ -155,6 +262,13 @@ int main(void) {
   tcase_add_test(t, every_kind_of_write_meets_the_minimum);
   tcase_add_test(t, alternating_conditional_writes_each_get_their_own_need);
   tcase_add_test(t, policies_and_membership_changes_do_not_break_each_other);
+  tcase_add_test(t, counters_and_collections_on_an_async_prefix_need_no_follower);
+  tcase_add_test(t, overload_refuses_bulk_then_normal_writes_and_the_end_of_a_reservation_last);
+  tcase_add_test(t, a_critical_write_is_logged_before_those_of_other_connections_only);
+  suite_add_tcase(s, t);
+  t = tcase_create("bootstrap");
+  tcase_set_timeout(t, 180);
+  tcase_add_test(t, a_follower_gets_the_policies_with_a_checkpoint);
   suite_add_tcase(s, t);
   return check_main(s);
 }
