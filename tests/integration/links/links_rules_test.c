@@ -5,6 +5,7 @@
 
 #include "dabbawal_links.h"
 #include "dabbawal_merge.h"
+#include "engine/admission/admission_run.h"
 #include "engine/core/internal.h"
 #include "replication/archive/backup/restore.h"
 #include "replication/server/resp/server.h"
@@ -287,6 +288,33 @@ START_TEST(a_lua_resolver_merges_and_a_broken_one_loses_nothing) {
 }
 END_TEST
 
+/* Adds to the cost of A's pretended bulk writes in flight. Returns when admission control was last asked. */
+static uint64_t pretend_bulk_writes(uint64_t cost) {
+  pthread_mutex_lock(&A->e->mu);
+  struct admission *a = &A->e->admission;
+  a->total += cost;
+  a->in_flight[PRIORITY_BULK] += cost;
+  const uint64_t asked_ns = a->now_ns;
+  pthread_mutex_unlock(&A->e->mu);
+  return asked_ns;
+}
+
+START_TEST(under_overload_a_link_waits_and_loses_nothing) {
+  const uint64_t flood = 1ull << 40;
+  begin(2);
+  pretend_bulk_writes(flood);
+  engine_set_overload_target(A->e, 60000);
+  put(B, "b", "late");
+  for (int i = 0; i < 5; i++) {
+    const uint64_t asked_ns = pretend_bulk_writes(0);
+    AWAIT("the link to ask", pretend_bulk_writes(0) > asked_ns);
+  }
+  ck_assert(!shows(A, "b", "late") && !engine_overloaded(A->e));
+  pretend_bulk_writes(-flood);
+  await_everywhere("b", "late");
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("links_rules");
   TCase *t = tcase_create("links_rules");
@@ -298,6 +326,7 @@ int main(void) {
   tcase_add_test(t, a_restored_cluster_does_not_sell_its_share_again);
   tcase_add_test(t, only_the_designated_cluster_runs_the_resolver_and_only_once);
   tcase_add_test(t, a_lua_resolver_merges_and_a_broken_one_loses_nothing);
+  tcase_add_test(t, under_overload_a_link_waits_and_loses_nothing);
   suite_add_tcase(s, t);
   return check_main(s);
 }
