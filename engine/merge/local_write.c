@@ -32,13 +32,20 @@ bool merge_has_key(const struct merge *m, const uint8_t *key, size_t klen) {
   return merge_is_linked(&m->state, (struct slice){key, klen});
 }
 
-bool merge_ignores(const struct merge *m, const uint8_t *body, size_t n) {
+static __attribute__((noinline)) bool ignores_each(const struct merge *m, const uint8_t *body, size_t n) {
   struct wal_op op;
   for (size_t at = 0; at < n;)
     if (body_next_op(body, n, &at, &op) || !ns_is_database(op.key[0]) || op.type == OP_DELETE_RANGE ||
         merge_has_key(m, op.key + 1, op.klen - 1))
       return false;
   return true;
+}
+
+/* One operation on a short key begins with its type, the key's length, the namespace and the key. */
+bool merge_ignores(const struct merge *m, const uint8_t *body, size_t n, uint32_t ops) {
+  if (ops == 1 && body[0] != OP_DELETE_RANGE && body[1] < 0x80 && body[2] == NS_USER && !m->state.first_bytes[body[3]])
+    return true;
+  return ignores_each(m, body, n);
 }
 
 static int check_home(const struct merge_state *s, struct slice key) {

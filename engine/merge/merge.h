@@ -26,8 +26,8 @@ int merge_prepare(struct merge *, struct write_view *);
 /* Returns true if the operations may change a linked key. */
 bool merge_touches(const struct merge *, const uint8_t *body, size_t n);
 
-/* Returns true if the operations change only single keys of databases, and none that is linked. */
-bool merge_ignores(const struct merge *, const uint8_t *body, size_t n);
+/* Returns true if the `ops` operations change only single keys of databases, and none that is linked. */
+bool merge_ignores(const struct merge *, const uint8_t *body, size_t n, uint32_t ops);
 /* Returns true if the key is linked. */
 bool merge_has_key(const struct merge *, const uint8_t *key, size_t klen);
 

@@ -711,12 +711,25 @@ static void record(dw_engine *e, struct write_request *r, dw_lsn lsn, bool wakes
   }
 }
 
-/* Returns true if the write needs neither deciding nor tracking, because only merging is in use and ignores it. */
-static bool passes_unseen(const dw_engine *e, const struct conditional_group *t, const struct write_request *r) {
-  const struct conditional_writes *x = e->conditional_writes;
+/* Returns true if nothing but merging uses `logged`. A write that merging ignores then needs no deciding or tracking.
+ */
+static bool only_merging(const dw_engine *e, const struct conditional_group *t) {
   const struct merge_log_flags *merging = merge_flags(e->merge);
-  return !r->decide && merging->in_use && merging->loaded && x->on && t->now_ns >= x->all_keys_until_ns && r->body &&
-         merge_ignores(e->merge, r->body + r->ext_bytes, r->body_bytes - r->ext_bytes);
+  return merging->in_use && merging->loaded && e->conditional_writes->on && !t->later.head &&
+         t->now_ns >= e->conditional_writes->all_keys_until_ns;
+}
+
+static inline bool is_ignored(const dw_engine *e, const struct write_request *r) {
+  return !r->decide && r->body && merge_ignores(e->merge, r->body + r->ext_bytes, r->body_bytes - r->ext_bytes, r->ops);
+}
+
+static bool pass_group(dw_engine *e, const struct conditional_group *t) {
+  if (!only_merging(e, t)) return false;
+  for (const struct write_request *r = t->group->head; r; r = r->next)
+    if (!is_ignored(e, r)) return false;
+  e->conditional_writes->partial = true;
+  e->conditional_writes->end += t->group->count;
+  return true;
 }
 
 /* Writes that have been woken come before the rest of the group. */
@@ -756,8 +769,9 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
   struct key_wait *woken;
   struct write_request *last_kept = NULL;
   bool any_waiting = x->on && wait_table_in_use(&x->writes);
+  if (!any_waiting && pass_group(e, t)) return;
   while ((r = next_request(e, t, any_waiting, &woken))) {
-    if (!any_waiting && !t->later.head && passes_unseen(e, t, r) && !group_full(&kept, r->body_bytes)) {
+    if (!any_waiting && only_merging(e, t) && is_ignored(e, r) && !group_full(&kept, r->body_bytes)) {
       x->partial = true;
       lsn++;
       last_kept = r;

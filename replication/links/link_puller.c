@@ -37,7 +37,7 @@ struct link_puller {
   struct link_snapshot snapshot;
   dw_position snapshot_position;
   struct link_writer *writer;
-  bool must_write;    /* the batch completes a snapshot, or the source has a new origin */
+  bool must_write;    /* even without changes */
   dw_lsn written_lsn; /* the position of the newest write */
   uint64_t written_ns, checked_ns;
 
@@ -309,6 +309,7 @@ static void note_merged(struct link_report *r, const struct link_batch *batch, u
 
 static int merge_failed(struct link_puller *p, int rc) {
   if (rc == DW_STALE) return rc;
+  p->opt.report->cannot_merge = true;
   dw_fail_prefix(rc, "cannot merge the link's changes");
   return rc == DW_INVALID || rc == DW_CORRUPT || rc == DW_UNSUPPORTED || rc == DW_CONFLICT ? stop(p, rc) : rc;
 }
@@ -316,7 +317,8 @@ static int merge_failed(struct link_puller *p, int rc) {
 static int write_batch(struct link_puller *p, uint64_t now_ns, uint64_t *due_ns) {
   const struct link_batch *batch = link_writer_batch(p->writer);
   const dw_lsn lsn = batch->position.lsn;
-  if (!batch->entries.len && !p->must_write) {
+  const bool tests_merging = p->opt.report->cannot_merge && batch->current_ns;
+  if (!batch->entries.len && !p->must_write && !tests_merging) {
     if (link_writer_is_idle(p->writer)) note_merged(p->opt.report, batch, now_ns);
     if (!batch->progress.len && lsn < p->written_lsn + QUIET_COMMITS) return DW_OK;
     if (now_ns < p->written_ns + QUIET_WRITE_NS) return DW_OK;
@@ -341,6 +343,9 @@ int link_puller_step(struct link_puller *p, uint64_t now_ns, uint64_t *due_ns) {
   }
   *due_ns = p->checked_ns + CHECK_NS;
   if (!p->writer) return DW_OK;
-  while ((rc = link_writer_take_result(p->writer, &merged)) == DW_OK) note_merged(p->opt.report, &merged, now_ns);
+  while ((rc = link_writer_take_result(p->writer, &merged)) == DW_OK) {
+    p->opt.report->cannot_merge = false;
+    note_merged(p->opt.report, &merged, now_ns);
+  }
   return rc == DW_WOULD_BLOCK ? write_batch(p, now_ns, due_ns) : merge_failed(p, rc);
 }

@@ -151,7 +151,7 @@ static int turn(struct connection *c) {
   uint64_t due_ns;
   int rc = link_puller_step(c->puller, now, &due_ns);
   if (rc || (rc = send_requests(c))) return rc;
-  if (is_connected(&r->report)) publish(r, DW_OK, "");
+  if (is_connected(&r->report) && !r->report.cannot_merge) publish(r, DW_OK, "");
   const uint64_t yield_ns = yield_until_ns(r, now);
   const bool receives = !yield_ns && link_puller_wants_input(c->puller);
   if (!receives) c->socket.heard_ns = now;
@@ -207,7 +207,7 @@ static bool try_remotes(struct link_runner *r, unsigned round) {
     }
     if (worked) {
       publish(r, rc, failure.text);
-      return true;
+      return !r->report.cannot_merge;
     }
     if (stops || (!stopped && (shown_rc == DW_READ_ONLY || rc == DW_STALE))) {
       why = failure;

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 
 #include "engine/admission/admission_run.h"
+#include "engine/core/internal.h"
+#include "engine/policy/policy_write.h"
 #include "replication/links/link_records.h"
 
 #define WRITES_IN_FLIGHT 4u
@@ -146,6 +148,17 @@ static void completed(void *arg, int rc, dw_lsn lsn) {
 }
 
 /* Under overload a link is bulk work: it waits, and its changes stay at the source. */
+/* Without the hint, a cluster that lacks followers for its default mode would refuse keys that have an async policy. */
+static void hint_policy(const struct link_writer *w, struct policy_lookup *hint) {
+  struct link_entry entry;
+  struct slice key;
+  if (!w->next.entries.len || !policies_in_use(&w->e->policies) || policy_lookup_begin(w->e, 0, hint)) return;
+  for (dw_bytes rest = link_bytes_of(&w->next.entries); link_entry_next(&rest, &entry);)
+    if (link_record_matches(&w->prefixes, entry.key, &key)) policy_lookup_key(hint, key.data, key.n);
+  policy_lookup_end(hint);
+  policy_hint_of_thread = hint;
+}
+
 int link_writer_submit(struct link_writer *w) {
   const enum write_priority priority = admission_priority(w->e, PRIORITY_BULK);
   if (w->count == WRITES_IN_FLIGHT || (priority && !engine_admits_bulk(w->e))) return DW_WOULD_BLOCK;
@@ -157,10 +170,13 @@ int link_writer_submit(struct link_writer *w) {
   pthread_mutex_lock(&w->mu);
   w->references++;
   pthread_mutex_unlock(&w->mu);
+  struct policy_lookup hint;
+  hint_policy(w, &hint);
   write_source_of_thread = (struct write_source){&w->stream, priority, (uint32_t)write->batch.entries.len, true};
   const int rc =
       conditional_write_async(w->e, NULL, NULL, &(struct conditional_write){decide, write}, true, completed, write);
   write_source_of_thread = (struct write_source){0};
+  policy_hint_of_thread = NULL;
   if (rc) {
     write->batch = (struct link_batch){0};
     pthread_mutex_lock(&w->mu);

@@ -312,8 +312,7 @@ def cut(*nodes, how="PAUSE"):
 def every_way_to_increment_adds_up_between_encrypted_clusters(a, b):
     for node in (a, b):
         key_file = f"{node.dir}.key"
-        with open(os.open(key_file, os.O_WRONLY | os.O_CREAT, 0o600), "w") as f:
-            f.write(f"{os.urandom(32).hex()}\n")
+        dabbawal("keys", "init", key_file)
         node.start(*FAST, "--zstd-level", 0, "--key-file", key_file)
         for prefix, rule in (("n:", "counter"), ("h:", "hash")):
             node.redis.execute_command("DW.MERGE", "SET", prefix, rule)
@@ -331,8 +330,8 @@ def every_way_to_increment_adds_up_between_encrypted_clusters(a, b):
         many.execute()
         node.redis.pipeline().incr("n:large").set(f"large{node.name}", "x" * 300_000).execute()
         node.redis.pipeline().incr("n:twice").incrby("n:twice", 2).expireat("n:twice", expiry).expireat("n:twice", expiry).execute()
-        node.redis.execute_command("DW.ONCE", f"{int(time.time() * 1000):012x}7{os.urandom(2).hex()[1:]}8{os.urandom(8).hex()[1:]}",
-                                   "INCR", "n:once")
+        token = bytes.fromhex(f"{int(time.time() * 1000):012x}70008{os.urandom(8).hex()[1:]}")
+        node.redis.execute_command("DW.ONCE", token, "INCR", "n:once")
         node.redis.hset("h:1", node.name, 1)
     a.redis.set("ttl", "a secret value", exat=expiry)
     for words in (("INCR", "plain"), ("INCRBYFLOAT", "n:once", 1), ("HINCRBY", "h:1", a.name, 1)):
