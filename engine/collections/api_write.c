@@ -46,26 +46,24 @@ static struct slice value_at(const struct change *x, size_t i) {
  * ----------------------------------------------------------------------------------
  */
 
-static int change_element(const struct change *x, struct collection *c, size_t i, uint64_t *count) {
-  struct map_entry entry;
+static int change_element(const struct change *x, struct collection *c, size_t i, uint64_t *count, bool *stored) {
   if (!adds(x)) return map_remove(c, name_at(x, i), count);
-  const int rc = map_find(c, name_at(x, i), &entry);
-  if (rc || (entry.found && x->operation == DID_SADD)) return rc;
-  *count += !entry.found;
-  return map_store(c, &entry, value_at(x, i));
+  if (x->operation == DID_SADD) return map_add_member(c, name_at(x, i), count, stored);
+  *stored = true;
+  return map_put(c, name_at(x, i), value_at(x, i), count);
 }
 
 static int decide(void *arg, struct write_view *v, dw_batch *out) {
   struct change *x = arg;
   struct collection c;
   uint64_t count = 0;
-  bool repeats = false;
+  bool repeats = false, stored = false;
   write_view_use_prefetched(v, x->prefetched);
   int rc = x->token ? token_check(v, x->token, &x->result, NULL, &repeats) : DW_OK;
   if (rc || repeats) return rc;
   rc = collection_open(&c, &(struct keyspace){.log = v, .out = out}, NS_USER, x->key, type_of(x));
-  for (size_t i = 0; rc == DW_OK && i < x->n; i++) rc = change_element(x, &c, i, &count);
-  if (rc == DW_OK && (count || (x->fields && x->n))) rc = collection_save(&c, x->operation);
+  for (size_t i = 0; rc == DW_OK && i < x->n; i++) rc = change_element(x, &c, i, &count, &stored);
+  if (rc == DW_OK && (count || stored)) rc = collection_save(&c, x->operation);
   collection_close(&c);
   write_view_end_group_if_slow(v);
   x->result = (struct plan_result){.failed = UINT32_MAX, .added_n = 1, .added = {(int64_t)count}};

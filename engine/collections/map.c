@@ -9,6 +9,7 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
+#include "engine/merge/merge.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
@@ -172,6 +173,15 @@ int map_put(struct collection *c, struct slice field, struct slice value, uint64
   const int rc = map_find(c, field, &e);
   if (rc == DW_OK && added) *added += !e.found;
   return rc ? rc : map_store(c, &e, value);
+}
+
+int map_add_member(struct collection *c, struct slice member, uint64_t *added, bool *stored) {
+  struct map_entry e;
+  const int rc = map_find(c, member, &e);
+  if (rc || (e.found && !(c->keyspace.log && merge_links_key(c->keyspace.log, c->key.data, c->key.n)))) return rc;
+  *added += !e.found;
+  *stored = true;
+  return map_store(c, &e, (struct slice){0});
 }
 
 int map_remove(struct collection *c, struct slice field, uint64_t *removed) {

@@ -34,6 +34,9 @@ int map_erase(struct collection *, struct map_entry *);                     /* t
 
 /* map_find and map_store. Adds 1 to *added, which may be NULL, if the field is new. */
 int map_put(struct collection *, struct slice field, struct slice value, uint64_t *added);
+/* Like map_put for a set, but sets *stored only if the member must be saved. That is so if it is new, and also if the
+ * key is linked, because the add must then win over a concurrent remove in another cluster. */
+int map_add_member(struct collection *, struct slice member, uint64_t *added, bool *stored);
 /* map_find and map_erase. Adds 1 to *removed, which may be NULL, if the field existed. */
 int map_remove(struct collection *, struct slice field, uint64_t *removed);
 

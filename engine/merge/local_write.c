@@ -152,8 +152,9 @@ static int compare_fields(struct local *l, const struct merge_key *k, bool put_a
 }
 
 static int change_collection(struct local *l, const struct merge_key *k, const struct change *c) {
-  const bool compares = c->whole || c->replaces || !c->metadata.large;
   const enum collection_operation did = c->metadata.operation;
+  const bool only_adds = did == DID_HSET || did == DID_SADD;
+  const bool compares = c->replaces || (!only_adds && (c->whole || !c->metadata.large));
   struct changed_element e;
   if (did == DID_HINCRBY || did == DID_HINCRBYFLOAT) return check_increment(&l->m->state, k->key, did != DID_HINCRBY);
   int rc = compares ? compare_fields(l, k, c->replaces) : DW_OK;

@@ -13,10 +13,14 @@ _Static_assert((int)DW_POLICY_BULK == PRIORITY_BULK && (int)DW_POLICY_CRITICAL =
 
 _Thread_local const struct policy_lookup *policy_hint_of_thread;
 
+bool policy_hint_begin(dw_engine *e, struct policy_lookup *hint) {
+  return policies_in_use(&e->policies) && policy_lookup_begin(e, write_user(e), hint) == DW_OK;
+}
+
 int policy_write_key(dw_engine *e, const dw_write_options *wo, const void *key, size_t n,
                      const struct conditional_write *write, dw_lsn *lsn) {
   struct policy_lookup hint;
-  if (policies_in_use(&e->policies) && policy_lookup_begin(e, write_user(e), &hint) == DW_OK) {
+  if (policy_hint_begin(e, &hint)) {
     policy_lookup_key(&hint, key, n);
     policy_lookup_end(&hint);
     policy_hint_of_thread = &hint;

@@ -16,6 +16,9 @@ struct write_request;
  * That decides the write's priority and the checks before the queue. The minimum holds without it. */
 extern _Thread_local const struct policy_lookup *policy_hint_of_thread;
 
+/* Like policy_lookup_begin for this thread's user, but returns false if there are no policies, or after an error. */
+bool policy_hint_begin(dw_engine *, struct policy_lookup *);
+
 /* Like conditional_write, for a write whose only key is known. Any thread may call it, also without policies. */
 int policy_write_key(dw_engine *, const dw_write_options *, const void *key, size_t n, const struct conditional_write *,
                      dw_lsn *);

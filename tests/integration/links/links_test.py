@@ -314,14 +314,17 @@ def every_way_to_increment_adds_up_between_encrypted_clusters(a, b):
         key_file = f"{node.dir}.key"
         dabbawal("keys", "init", key_file)
         node.start(*FAST, "--zstd-level", 0, "--key-file", key_file)
-        for prefix, rule in (("n:", "counter"), ("h:", "hash")):
+        for prefix, rule in (("n:", "counter"), ("h:", "hash"), ("s:", "set")):
             node.redis.execute_command("DW.MERGE", "SET", prefix, rule)
+    a.redis.sadd("s:1", "kept", "gone")
     a.redis.set("old", "a secret value")
     link(a, "other", [b])
     link(b, "other", [a])
     await_value(b, "old", b"a secret value")
     await_state(a, "other", "streaming")
+    await_state(b, "other", "streaming")
     cut(a, b)
+    assert a.redis.sadd("s:1", "kept") == 0 and b.redis.srem("s:1", "kept", "gone") == 2
     expiry = int(time.time()) + 3600
     for node in (a, b):
         many = node.redis.pipeline()
@@ -342,6 +345,7 @@ def every_way_to_increment_adds_up_between_encrypted_clusters(a, b):
     for node in (a, b):
         await_(f"both fields at {node.name}", lambda node=node: node.redis.hlen("h:1") == 2)
         assert node.redis.mget("n:many0", "n:many299", "n:large", "n:twice", "n:once") == [b"2", b"2", b"2", b"6", b"2"]
+        assert node.redis.smembers("s:1") == {b"kept"}
         await_value(node, "ttl", b"a secret value")
         assert node.redis.execute_command("EXPIRETIME", "ttl") == node.redis.execute_command("EXPIRETIME", "n:twice") == expiry
         for path in segments(node):
@@ -367,6 +371,9 @@ def merged_changes_meet_the_write_policy_of_their_keys(a, b1, b2):
     a.redis.set("pay:1", 1)
     await_("the link waits for the follower", lambda: "follower" in state(b1, "a")["error"])
     assert b1.redis.get("pay:1") is None
+    attempts, logged = state(b1, "a")["connections"], b1.log().count("cannot merge")
+    await_("more attempts", lambda: state(b1, "a")["connections"] >= attempts + 4)
+    assert b1.log().count("cannot merge") <= logged + 2, "each attempt is logged"
     b2.start()
     await_value(b2, "pay:1", b"1")
 

@@ -5,33 +5,26 @@
 #include "replication/server/resp/collection_commands/collection_context.h"
 #include "wal/base/status.h"
 
-/* Unlike map_put, this writes nothing for a member that exists. Adds 1 to *added if the member is new. */
-static int add_member(struct collection *c, struct slice member, uint64_t *added) {
-  struct map_entry entry;
-  const int rc = map_find(c, member, &entry);
-  if (rc || entry.found) return rc;
-  ++*added;
-  return map_store(c, &entry, (struct slice){0});
-}
-
 ADDING_COMMAND(sadd, VALUE_SET) {
   uint64_t added = 0;
+  bool stored = false;
   int rc = DW_OK;
-  for (size_t i = 2; rc == DW_OK && i < cmd->argc; i++) rc = add_member(c, cmd_arg(cmd, i), &added);
-  if (rc == DW_OK && added) rc = key_save(e, c, DID_SADD);
+  for (size_t i = 2; rc == DW_OK && i < cmd->argc; i++) rc = map_add_member(c, cmd_arg(cmd, i), &added, &stored);
+  if (rc == DW_OK && stored) rc = key_save(e, c, DID_SADD);
   return rc ? rc : resp_int(e->reply, (long long)added);
 }
 
 COLLECTION_COMMAND(smove, VALUE_SET) {
   struct collection to;
   uint64_t removed = 0, added = 0;
+  bool stored = false;
   if (!c->exists) return resp_int(e->reply, 0);
   int rc = key_open(e, cmd_arg(cmd, 2), VALUE_SET, &to);
   if (rc == DW_OK) rc = map_remove(c, cmd_arg(cmd, 3), &removed);
   if (rc == DW_OK && removed && !slice_equal(cmd_arg(cmd, 1), cmd_arg(cmd, 2))) {
-    rc = add_member(&to, cmd_arg(cmd, 3), &added);
+    rc = map_add_member(&to, cmd_arg(cmd, 3), &added, &stored);
     if (rc == DW_OK) rc = key_save(e, c, DID_SREM);
-    if (rc == DW_OK && added) rc = key_save(e, &to, DID_SADD);
+    if (rc == DW_OK && stored) rc = key_save(e, &to, DID_SADD);
   }
   collection_close(&to);
   return rc ? rc : resp_int(e->reply, (long long)removed);
@@ -120,7 +113,7 @@ static int consider(struct key_command *e, struct combination *k, struct slice m
   }
   if (rc) return rc;
   if (k->stores || k->op == UNION)
-    rc = add_member(&k->result, member, &k->found);
+    rc = map_add_member(&k->result, member, &k->found, &(bool){false});
   else
     k->found++;
   return rc || !k->replies || k->found == before ? rc : key_reply_element(e, member);

@@ -361,10 +361,31 @@ START_TEST(hashes_merge_by_field) {
 }
 END_TEST
 
+START_TEST(fields_that_only_move_are_not_written_again) {
+  char name[16];
+  OK(hset(A, "xh", "first", "old"));
+  OK(hset(A, "xh", "other", "old"));
+  exchange();
+  OK(hset(B, "xh", "first", "b"));
+  for (unsigned k = 0; k < LARGE; k++) { /* the hash becomes large */
+    snprintf(name, sizeof name, "f%u", k);
+    OK(hset(A, "xh", name, "old"));
+  }
+  pull(B, A);
+  OK(hset(B, "xh", name, "b"));
+  OK(dw_hash_delete(engines[A], NULL, NULL, TEXT("xh"), &(dw_bytes){TEXT("other")}, 1, NULL, NULL));
+  exchange();
+  ck_assert_str_eq(field(C, "xh", "first"), "b");
+  ck_assert_str_eq(field(C, "xh", name), "b");
+  ck_assert_uint_eq(status(B).conflicts, 0);
+}
+END_TEST
+
 START_TEST(an_add_wins_over_a_concurrent_remove) {
   const dw_bytes both[] = {{TEXT("m")}, {TEXT("n")}};
   OK(dw_set_add(engines[A], NULL, NULL, TEXT("xs"), both, 2, NULL, NULL));
   pull(B, A);
+  if (_i) pull(C, A); /* C then adds a member that it has */
   OK(dw_set_add(engines[C], NULL, NULL, TEXT("xs"), both, 1, NULL, NULL));
   OK(dw_set_remove(engines[B], NULL, NULL, TEXT("xs"), both, 2, NULL, NULL));
   exchange();
@@ -776,7 +797,8 @@ int main(void) {
   tcase_add_test(t, counters_add_up_across_restarts_and_a_reset_keeps_unseen_steps);
   tcase_add_test(t, a_commit_may_have_any_number_of_increments);
   tcase_add_loop_test(t, hashes_merge_by_field, 0, 2);
-  tcase_add_test(t, an_add_wins_over_a_concurrent_remove);
+  tcase_add_loop_test(t, an_add_wins_over_a_concurrent_remove, 0, 2);
+  tcase_add_test(t, fields_that_only_move_are_not_written_again);
   tcase_add_loop_test(t, a_rename_moves_all_fields_into_and_out_of_a_linked_prefix, 0, 2);
   tcase_add_test(t, what_a_rule_cannot_merge_is_refused);
   tcase_add_test(t, a_home_moves_with_its_last_writes_or_by_force);
