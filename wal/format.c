@@ -83,9 +83,13 @@ static const struct {
   uint32_t flag;
   const char *name;
 } known_features[] = {
-    {BLOCK_FEATURE_MEMBERSHIP, "membership"},       {BLOCK_FEATURE_COLLECTIONS, "collections"},
-    {BLOCK_FEATURE_MULTI_PRIMARY, "multi-primary"}, {BLOCK_FEATURE_POLICIES, "policies"},
-    {BLOCK_FEATURE_ENCRYPTION, "encryption"},       {BLOCK_FEATURE_RESIDENCY, "residency"},
+    {BLOCK_FEATURE_MEMBERSHIP, "membership"},
+    {BLOCK_FEATURE_COLLECTIONS, "collections"},
+    {BLOCK_FEATURE_MULTI_PRIMARY, "multi-primary"},
+    {BLOCK_FEATURE_POLICIES, "policies"},
+    {BLOCK_FEATURE_ENCRYPTION, "encryption"},
+    {BLOCK_FEATURE_RESIDENCY, "residency"},
+    {BLOCK_FEATURE_ERASURE, "erasure"},
 };
 #define KNOWN_FEATURES (sizeof known_features / sizeof *known_features)
 

@@ -108,6 +108,7 @@ struct block_need {
 #define BLOCK_FEATURE_POLICIES 0x800u /* the block changes the policies: engine/policy/ */
 #define BLOCK_FEATURE_ENCRYPTION 0x1000u /* the block is encrypted, or else it holds a key record: engine/encryption/ */
 #define BLOCK_FEATURE_RESIDENCY 0x2000u /* the block changes the residency rules, or confirms a member's region */
+#define BLOCK_FEATURE_ERASURE 0x4000u /* the block records the first erasure: engine/erasure/ */
 #define WAL_BLOCK_FEATURED 3u           /* the version of a block that requires features */
 
 uint32_t block_features_known(void); /* the features of this release */
@@ -216,6 +217,7 @@ enum {
   NS_CONSUMERS = 16,  /* the positions of change feed consumers */
   NS_POLICIES = 32,   /* engine/policy/policy_record.h */
   NS_RESIDENCY = 33,  /* engine/residency/ */
+  NS_ERASURES = 34,   /* engine/erasure/table.c */
   NS_KEYS = 35,       /* the wrapped data keys */
   NS_DATABASE_1 = 17  /* to 31: databases 1 to 15; database 0 is NS_USER */
 };

@@ -111,6 +111,9 @@ struct wal {
   bool spare_zeroed[SPARES_MAX]; /* nothing stale in it, as far as this process knows; mu */
   unsigned spare_count;
   uint64_t next_spare;
+  uint64_t overwrite_before; /* segments with a lower seq are overwritten when they are trimmed; mu */
+  bool trimming;             /* wal_trim may hold files that are no longer listed; mu */
+  atomic_bool roll_wanted;   /* see wal_purge_begin */
   atomic_uint_fast64_t recycle_from; /* segments with a lower seq do not become spares; see wal_set_encrypted */
   uint64_t spare_blocks, spare_bytes; /* appended when the last one was made; mu */
   uint64_t for_files;       /* bytes, see wal_room; mu */

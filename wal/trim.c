@@ -66,23 +66,81 @@ static int remove_file(struct wal *w, const struct segment *s, const char *spare
   return dw_fail_again(rc, &why);
 }
 
+int wal_overwrite_file(struct env *env, struct env_file *f) {
+  uint64_t bytes = 0;
+  int rc = env->ops->size(f, &bytes);
+  for (uint64_t at = 0; rc == DW_OK && at < bytes; at += ZERO_CHUNK) { /* in pieces, for the reason in wal_prepare */
+    rc = zero_range(env, f, at, at + ZERO_CHUNK < bytes ? at + ZERO_CHUNK : bytes);
+    if (rc == DW_OK) rc = env->ops->fdatasync(f);
+  }
+  return rc == DW_NO_SPACE ? DW_OK : rc; /* the disk copies on write, so the old bytes cannot be reached */
+}
+
+/* The file has a spare's name, so after a crash it is not taken for a damaged segment. */
+static int overwrite_and_remove(struct wal *w, const char *path) {
+  struct env_file *f = NULL;
+  int rc = w->env->ops->sync_dir(w->env, w->dir);
+  if (rc == DW_OK) rc = w->env->ops->open(w->env, path, ENV_WRITE, &f);
+  if (rc == DW_OK && !w->copies) rc = wal_overwrite_file(w->env, f);
+  if (f) w->env->ops->close(f);
+  const struct dw_message why = dw_error_keep();
+  const int removed = w->env->ops->unlink(w->env, path);
+  return rc ? dw_fail_again(rc, &why) : removed;
+}
+
+int wal_purge_begin(struct wal *w) {
+  char *paths[SPARES_MAX];
+  int rc = DW_OK;
+  pthread_mutex_lock(&w->mu);
+  const unsigned n = w->spare_count;
+  memcpy(paths, w->spares, sizeof paths);
+  w->spare_count = 0;
+  w->overwrite_before = UINT64_MAX;
+  w->roll_wanted = true;
+  pthread_mutex_unlock(&w->mu);
+  for (unsigned i = 0; i < n; i++) {
+    const int failed = overwrite_and_remove(w, paths[i]);
+    if (failed) rc = failed;
+    free(paths[i]);
+  }
+  return rc;
+}
+
+enum wal_purge wal_purge_state(struct wal *w, dw_lsn *end_lsn) {
+  size_t old = 0;
+  pthread_mutex_lock(&w->mu);
+  while (old < w->count && w->segments[old]->h.seq < w->overwrite_before) old++;
+  const bool rolling = old == w->count;
+  if (rolling) w->roll_wanted = true; /* a truncation may have removed the new segment */
+  if (old) *end_lsn = w->segments[old - 1]->end_pos.lsn;
+  const bool trimming = old || w->trimming;
+  pthread_mutex_unlock(&w->mu);
+  return rolling ? WAL_PURGE_ROLLING : trimming ? WAL_PURGE_TRIMMING : WAL_PURGE_COMPLETE;
+}
+
 int wal_trim(struct wal *w, dw_lsn lsn, dw_lsn *oldest) {
   int rc = DW_OK;
   bool changed = false;
   char *spares[SPARES_MAX];
   unsigned spare_count = 0;
   const uint64_t spare_bytes = w->segment_bytes, recycle_from = w->recycle_from;
+  pthread_mutex_lock(&w->mu);
+  const uint64_t overwrite_before = w->overwrite_before;
+  pthread_mutex_unlock(&w->mu);
   for (;;) {
     pthread_mutex_lock(&w->mu);
     struct segment *s = rc == DW_OK ? take_oldest(w, lsn) : NULL;
+    const bool overwrite = s && s->h.seq < w->overwrite_before;
+    w->trimming = true;
     bool keep = s && !w->copies && s->file_bytes == spare_bytes && w->spare_count + spare_count < SPARES_MAX &&
                 w->for_files >= spare_bytes && s->h.seq >= recycle_from;
-    char *spare = keep ? spare_path(w) : NULL;
+    char *spare = keep || overwrite ? spare_path(w) : NULL;
     pthread_mutex_unlock(&w->mu);
     if (!s) break;
     bool gone;
     rc = remove_file(w, s, spare, &gone);
-    if (spare && rc == DW_OK)
+    if (spare && overwrite && rc == DW_OK) rc = overwrite_and_remove(w, spare);
+    if (spare && !overwrite && rc == DW_OK)
       spares[spare_count++] = spare;
     else
       free(spare);
@@ -99,7 +157,7 @@ int wal_trim(struct wal *w, dw_lsn lsn, dw_lsn *oldest) {
   pthread_mutex_lock(&w->mu);
   for (unsigned i = 0; i < spare_count; i++) {
     if (rc == DW_OK && w->spare_count < SPARES_MAX && spare_bytes == w->segment_bytes &&
-        recycle_from == w->recycle_from) {
+        recycle_from == w->recycle_from && overwrite_before == w->overwrite_before) {
       w->spare_zeroed[w->spare_count] = false;
       w->spares[w->spare_count++] = spares[i];
     } else {
@@ -107,6 +165,7 @@ int wal_trim(struct wal *w, dw_lsn lsn, dw_lsn *oldest) {
       free(spares[i]);
     }
   }
+  w->trimming = false;
   if (oldest) *oldest = w->segments[0]->h.first_lsn;
   pthread_mutex_unlock(&w->mu);
   return rc;

@@ -175,7 +175,17 @@ static int undo_write(struct wal *w, struct segment *s, const struct iovec *fram
 /* Room for `need` bytes of frames behind the end, a mark included. */
 static int make_room(struct wal *w, size_t need) {
   const struct segment *s = w->newest;
-  return s->end + WAL_MARK_BYTES + need <= s->file_bytes ? DW_OK : roll(w, need + WAL_MARK_BYTES);
+  const bool fits = s->end + WAL_MARK_BYTES + need <= s->file_bytes;
+  if (fits && (!atomic_load_explicit(&w->roll_wanted, memory_order_relaxed) || w->urgent)) return DW_OK;
+  const bool purges = atomic_load(&w->roll_wanted);
+  const int rc = roll(w, need + WAL_MARK_BYTES);
+  if (purges && rc == DW_OK) {
+    pthread_mutex_lock(&w->mu);
+    w->overwrite_before = w->newest->h.seq;
+    w->roll_wanted = false;
+    pthread_mutex_unlock(&w->mu);
+  }
+  return fits && rc == DW_NO_SPACE ? DW_OK : rc; /* a purge can wait for space */
 }
 
 /* Writes frames at the end of the newest segment, with a mark in front if it says something new. */

@@ -221,6 +221,15 @@ size_t wal_segments(struct wal *, struct wal_segment_info *, size_t cap);
  * begins with what could not be removed, and the next call tries again. */
 int wal_trim(struct wal *, dw_lsn lsn, dw_lsn *oldest);
 
+/* Starts to get rid of all that the log's files hold now. The spares are overwritten and deleted, the next append begins a
+ * new segment, and wal_trim overwrites each older segment instead of recycling it. */
+int wal_purge_begin(struct wal *);
+enum wal_purge { WAL_PURGE_ROLLING, WAL_PURGE_TRIMMING, WAL_PURGE_COMPLETE };
+/* With WAL_PURGE_TRIMMING, sets *end_lsn to the last LSN of the old segments. */
+enum wal_purge wal_purge_state(struct wal *, dw_lsn *end_lsn);
+/* Fills the file with zeros, durably. */
+int wal_overwrite_file(struct env *, struct env_file *);
+
 /* ---- looking at a directory from outside (wal verify, wal dump) ------------------------------ */
 
 struct wal_inspect {

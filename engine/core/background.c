@@ -33,6 +33,7 @@
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/encryption/key_usage.h"
+#include "engine/erasure/erasure.h"
 #include "engine/expiry/sweep.h"
 #include "engine/lifecycle/applied_lsn_file.h"
 #include "engine/lifecycle/store_reopen.h"
@@ -458,6 +459,7 @@ static void maint_run(void *arg) {
   thread_pool_schedule_at(&e->background.scrub, e->env, count);
   thread_pool_schedule_at(&e->background.maint, e->env, next);
   sweep_wake(e);
+  erasures_wake(e);
 }
 
 /* ---- all of them -------------------------------------------------------------------------------- */

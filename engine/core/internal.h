@@ -248,6 +248,7 @@ struct dw_engine {
   struct token_table *tokens;        /* txn/token_gc.h */
   struct feeds *feeds;               /* feed/feeds.h */
   struct merge *merge;               /* merge/merge.h */
+  struct erasures *erasures;         /* erasure/erasure.h */
 
   /* How far the log is committed and applied: mu. */
   struct commit_gate gate;    /* only engine/commit/ changes it */

@@ -54,7 +54,7 @@ static void release(struct open_handle *open_handle) {
   dw_feed *f = (dw_feed *)open_handle;
   feeds_unwatch(f->source.engine, &f->source.watch);
   feeds_leave_archive(f->source.engine, &f->source.watch);
-  if (!f->snapshot_only) feeds_count(f->source.engine, false);
+  if (!f->snapshot_only) feeds_unregister(f->source.engine, &f->source.watch);
 }
 
 static int check_options(dw_engine *e, const dw_feed_options *o) {
@@ -117,7 +117,7 @@ static int create(dw_engine *e, const dw_feed_options *o, dw_feed **out) {
   }
   f->position = f->source.at;
   f->reported_lsn = f->position.lsn;
-  if (!f->snapshot_only) feeds_count(e, true);
+  if (!f->snapshot_only) feeds_register(e, &f->source.watch, f->position.lsn);
   handle_register(&f->open_handle, feeds_handles(e), release);
   *out = f;
   return DW_OK;

@@ -22,6 +22,7 @@ struct feeds {
   struct handle_list *handles;
   const struct feed_archive *archive;
   LIST_HEAD(, archive_use) archive_uses; /* guarded by mu */
+  LIST_HEAD(, feed_watch) readers;       /* guarded by mu */
   _Atomic(void *) link_service;
   atomic_uint open;
   atomic_uint_fast64_t closed_ns; /* 0 if no feed was closed yet */
@@ -68,13 +69,29 @@ void *feed_link_service(dw_engine *e) {
   return e->feeds ? atomic_load(&e->feeds->link_service) : NULL;
 }
 
-void feeds_count(dw_engine *e, bool opened) {
-  if (opened) {
-    atomic_fetch_add(&e->feeds->open, 1);
-    return;
-  }
+void feeds_register(dw_engine *e, struct feed_watch *w, dw_lsn lsn) {
+  atomic_fetch_add(&e->feeds->open, 1);
+  pthread_mutex_lock(&e->mu);
+  w->position = lsn;
+  LIST_INSERT_HEAD(&e->feeds->readers, w, reader);
+  pthread_mutex_unlock(&e->mu);
+}
+
+void feeds_unregister(dw_engine *e, struct feed_watch *w) {
+  pthread_mutex_lock(&e->mu);
+  LIST_REMOVE(w, reader);
+  pthread_mutex_unlock(&e->mu);
   atomic_store(&e->feeds->closed_ns, engine_now_ns(e));
   atomic_fetch_sub(&e->feeds->open, 1);
+}
+
+dw_lsn feeds_oldest_lsn(dw_engine *e) {
+  const struct feed_watch *w;
+  dw_lsn oldest = UINT64_MAX;
+  pthread_mutex_lock(&e->mu);
+  LIST_FOREACH(w, &e->feeds->readers, reader) oldest = least(oldest, w->position);
+  pthread_mutex_unlock(&e->mu);
+  return oldest;
 }
 
 bool feeds_in_use(dw_engine *e, uint64_t within_ns) {
@@ -289,6 +306,7 @@ int feeds_read(dw_engine *e, struct feed_watch *w, const dw_position *p, struct 
   feed_batch_clear(b);
   b->more = false;
   pthread_mutex_lock(&e->mu);
+  w->position = p->lsn;
   int rc = plan_batch(e, w, p, b, dropped);
   struct wal *wal = e->wal;
   e->log_users.syncers += rc == DW_OK;

@@ -10,6 +10,8 @@
 #ifndef DW_ENGINE_FEED_FEEDS_H
 #define DW_ENGINE_FEED_FEEDS_H
 
+#include <sys/queue.h>
+
 #include "engine/feed/feed.h"
 #include "wal/wal.h"
 
@@ -22,11 +24,16 @@ void feeds_close(dw_engine *); /* revokes all feeds. Call it without mu, once th
 void feeds_wake(dw_engine *);  /* calls the watches that are due. Requires mu */
 /* Returns true if a feed is open, or was closed less than `within_ns` ago. */
 bool feeds_in_use(dw_engine *, uint64_t within_ns);
+/* Returns the position of the open feed or link that is furthest behind in the log, or UINT64_MAX. */
+dw_lsn feeds_oldest_lsn(dw_engine *);
 
 /* ---- for feeds ------------------------------------------------------------------------------------- */
 
 struct handle_list *feeds_handles(dw_engine *);
-void feeds_count(dw_engine *, bool opened); /* for feeds_in_use */
+/* Registers or unregisters a reader, for feeds_in_use and feeds_oldest_lsn. It begins after the commit `lsn`. */
+struct feed_watch;
+void feeds_register(dw_engine *, struct feed_watch *, dw_lsn lsn);
+void feeds_unregister(dw_engine *, struct feed_watch *);
 
 /* Returns the results of position_check. *epoch, unless it is NULL, gets the epoch that the log is in. */
 int feeds_check(dw_engine *, const dw_position *, dw_dropped *, uint64_t *epoch);
@@ -58,6 +65,8 @@ struct feed_watch {
   void *arg;
   struct feed_watch *next, **link; /* in the engine's list of watches, if `link` is set */
   struct archive_use *archive;
+  dw_lsn position;               /* at the last read; guarded by mu */
+  LIST_ENTRY(feed_watch) reader; /* while it is registered */
 };
 
 /* Replaces the batch with the applied commits after the position. Returns DW_TIMEOUT if there are none yet, or an error

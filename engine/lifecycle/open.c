@@ -29,6 +29,7 @@
 #include "engine/core/logger.h"
 #include "engine/core/options.h"
 #include "engine/core/store_ref.h"
+#include "engine/erasure/erasure.h"
 #include "engine/expiry/sweep.h"
 #include "engine/feed/feeds.h"
 #include "engine/format/features.h"
@@ -422,10 +423,12 @@ static int init_state(dw_engine *e) {
   if (rc == DW_OK) rc = token_table_create(e);
   if (rc == DW_OK) rc = feeds_create(e);
   if (rc == DW_OK) rc = merge_create(e);
+  if (rc == DW_OK) rc = erasures_create(e);
   return rc;
 }
 
 static void free_engine(dw_engine *e) {
+  erasures_destroy(e);
   merge_destroy(e);
   feeds_destroy(e);
   free(e->tokens);
@@ -600,6 +603,7 @@ int engine_close(dw_engine *e) {
   pthread_mutex_lock(&e->mu);
   e->stopping = e->closing = true;
   pthread_mutex_unlock(&e->mu);
+  if (e->background.manned) erasures_stop(e);
   feeds_close(e);
   background_stop(e);
   pthread_mutex_lock(&e->mu);

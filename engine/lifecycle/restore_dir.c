@@ -10,6 +10,7 @@
 #include "engine/core/engine.h"
 #include "engine/core/store_ref.h"
 #include "engine/encryption/encryption.h"
+#include "engine/erasure/erasure.h"
 #include "engine/format/format_key.h"
 #include "engine/lifecycle/identity.h"
 #include "engine/store/store_files.h"
@@ -406,7 +407,7 @@ static int note_plain(void *plain, const struct store_file_key *file) {
 static int encrypt_store(struct restore_dir *r, struct store *s) {
   bool plain = false;
   const int rc = store_files_by_key(r->store, note_plain, &plain);
-  return rc || !plain ? rc : s->ops->rewrite(s);
+  return rc || !plain ? rc : s->ops->rewrite(s, NULL);
 }
 
 static int set_time(struct restore_dir *r, struct restore_dir_end *end) {
@@ -430,6 +431,29 @@ static int write_empty_known_file(struct restore_dir *r) {
   return rc;
 }
 
+static int rewrite_store(struct restore_dir *r) {
+  struct store *s;
+  int rc = open_store(r, true, &s);
+  if (rc) return rc;
+  rc = s->ops->rewrite(s, NULL);
+  s->ops->close(s);
+  return rc;
+}
+
+/* Leaves no log, because the deletes name the keys. The next open replaces the store's MANIFEST. A follower cannot
+ * write; it gets later erasures from its cluster's log. */
+static int apply_erasures(struct restore_dir *r, struct restore_dir_end *end) {
+  dw_engine *e = NULL;
+  if (end->rejoin) return rewrite_store(r);
+  int rc = open_log(r, 256u << 10);
+  if (rc == DW_OK) rc = close_log(r);
+  if (rc == DW_OK) rc = open_engine(r, DW_PRIMARY, &e);
+  if (rc) return rc;
+  rc = close_engine(e, erasures_reapply(e, end->erasures, end->time_ns / 1000000u, &end->erasures_applied));
+  if (rc == DW_OK) rc = rewrite_store(r);
+  return rc ? rc : env_remove_tree(r->env, r->log);
+}
+
 static int make_node(struct restore_dir *r, struct restore_dir_end *end) {
   dw_engine *e = NULL;
   const bool closed = cluster_id_is_protected(&r->node.cluster_id);
@@ -438,6 +462,8 @@ static int make_node(struct restore_dir *r, struct restore_dir_end *end) {
   if (rc == DW_OK) rc = set_time(r, end);
   if (rc == DW_OK) rc = node_file_save(r->env, r->work, &r->node);
   if (rc == DW_OK) rc = write_empty_known_file(r);
+  end->pos = r->stored;
+  if (rc == DW_OK && end->erasures && erasure_set_count(end->erasures) && r->stored.lsn) rc = apply_erasures(r, end);
   if (rc == DW_OK) rc = open_log(r, 256u << 10);
   if (rc == DW_OK) rc = close_log(r);
   if (rc == DW_OK) rc = open_engine(r, end->rejoin ? DW_FOLLOWER : DW_PRIMARY, &e);
@@ -462,6 +488,5 @@ int restore_dir_finish(struct restore_dir *r, struct restore_dir_end *end) {
   if (rc == DW_OK) rc = make_node(r, end);
   end->cluster = r->node.cluster_id;
   end->node_id = r->node.node_id;
-  end->pos = r->stored;
   return rc ? rc : publish(r);
 }

@@ -17,6 +17,7 @@
 #define RESTORE_DIR_UNFINISHED "restore-unfinished"
 #define RESTORE_DIR_ROUND_BYTES (512u << 20)
 
+struct erasure_set;
 struct key_ring;
 struct key_source;
 struct restore_dir;
@@ -52,11 +53,13 @@ int restore_dir_append(struct restore_dir *, struct wal_block *);
 int restore_dir_append_part(struct restore_dir *, const struct wal_block *, uint32_t commits);
 
 struct restore_dir_end {
-  uint64_t time_ns;       /* in: the recovery target time; no restored commit is later */
-  bool rejoin;            /* in: true for a follower of the old cluster, false for the primary of a new one */
-  bool stands;            /* in: expiry may be frozen (time_freeze.h); out: it is frozen */
-  bool no_commits;        /* in: do not add the commits that start to encrypt the log of a plain cluster */
-  struct hash128 cluster; /* out, like the next two fields */
+  uint64_t time_ns; /* in: the recovery target time; no restored commit is later */
+  bool rejoin;      /* in: true for a follower of the old cluster, false for the primary of a new one */
+  bool stands;      /* in: expiry may be frozen (time_freeze.h); out: it is frozen */
+  bool no_commits;  /* in: do not add the commits that start to encrypt the log of a plain cluster */
+  const struct erasure_set *erasures; /* in: those of the archive; may be NULL */
+  uint64_t erasures_applied;          /* out */
+  struct hash128 cluster;             /* out, like the next two fields */
   uint64_t node_id;
   struct wal_pos pos; /* the position after the last commit */
 };

@@ -40,6 +40,7 @@ struct reopen {
   uint64_t pause_ns, next_ns;
   uint32_t number; /* in the name of the store's directory */
   bool keeps;      /* the log must not be trimmed beyond `keep` */
+  bool requested;  /* see reopen_request */
   struct wal_pos keep;
 };
 
@@ -54,11 +55,20 @@ void reopen_close(dw_engine *e) {
 
 void reopen_reset(dw_engine *e) {
   e->reopen->number = 0;
-  e->reopen->keeps = false;
+  e->reopen->keeps = e->reopen->requested = false;
 }
 
 void reopen_skip_pause(dw_engine *e) {
   e->reopen->next_ns = 0;
+}
+
+void reopen_request(dw_engine *e) {
+  e->reopen->requested = true;
+  e->reopen->next_ns = 0;
+}
+
+bool reopen_is_requested(const dw_engine *e) {
+  return e->reopen->requested;
 }
 
 const struct wal_pos *reopen_keeps_log(const dw_engine *e) {
@@ -83,7 +93,7 @@ void reopen_works(dw_engine *e) {
  * RocksDB does not recover from that by itself, even when descriptors become available. */
 static bool reopen_can_fix(const dw_engine *e) {
   const int rc = e->trouble.store_error_rc; /* DW_CLOSED: the process exits */
-  if (disk_space_wants_reopen(e)) return true;
+  if (disk_space_wants_reopen(e) || e->reopen->requested) return true;
   if (rc == DW_NO_MEMORY) return e->trouble.health.background_errors > e->trouble.errors_outlived;
   return rc && rc != DW_NO_SPACE && rc != DW_CLOSED;
 }
@@ -160,7 +170,7 @@ static void replace(dw_engine *e, struct reopen_attempt *m) {
   m->old->delete_on_release = true;
   m->made = NULL;
   e->reopen->number = m->number;
-  e->reopen->keeps = false;
+  e->reopen->keeps = e->reopen->requested = false;
   e->persisted_lsn = m->from.lsn;
   e->trouble.errors_outlived = 0; /* of the old store */
   engine_log(e, DW_LOG_INFO, "reopened the store and replayed LSN %llu to %llu", (unsigned long long)m->from.lsn + 1,

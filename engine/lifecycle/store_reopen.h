@@ -18,6 +18,9 @@ void reopen_works(dw_engine *);
 void reopen_reset(dw_engine *);
 /* Ends the pause before the next attempt. */
 void reopen_skip_pause(dw_engine *);
+/* Asks for a reopen of a store that works, for an erasure. The request stands until a reopen has succeeded. */
+void reopen_request(dw_engine *);
+bool reopen_is_requested(const dw_engine *);
 /* Returns the position beyond which the log must not be trimmed, or NULL if a reopen does not need the log. */
 const struct wal_pos *reopen_keeps_log(const dw_engine *);
 

@@ -16,6 +16,7 @@
 
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
+#include "engine/erasure/erasure.h"
 #include "engine/feed/consumers.h"
 #include "engine/feed/feeds.h"
 #include "engine/maintenance/disk_reserve.h"
@@ -250,6 +251,7 @@ void disk_space_step(dw_engine *e, struct store *store, const struct store_healt
                             .retain_ns = e->tuned.retain_ms * 1000000ull,
                             .now_ns = engine_now_ns(e)};
   archiving_retention(e, &in);
+  in.erased = erasures_trim_lsn(e);
   in.consumer_bytes = consumers_retained_bytes(e, segments, n);
   if (feeds_in_use(e, in.retain_ns)) { /* a feed is treated like a follower that is offline */
     in.keep_for_absent = true;

@@ -59,7 +59,8 @@ dw_lsn retention_trim_lsn(const struct retention_in *in) {
       const bool for_absent = in->keep_for_absent && young && kept + s->bytes <= in->retain_bytes;
       const bool for_archive = unarchived(in, s) && kept + s->bytes <= in->archive_bytes;
       const bool for_consumers = kept + s->bytes <= in->consumer_bytes;
-      if (!for_absent && !for_archive && !for_consumers) break; /* it and everything older */
+      const bool erased = in->erased && s->last_lsn <= in->erased;
+      if (!for_archive && (erased || (!for_absent && !for_consumers))) break; /* it and everything older */
       kept += s->bytes;
     }
     for (size_t i = 0; i < goes; i++) freed += in->segments[i].bytes;

@@ -14,6 +14,7 @@ struct retention_in {
   dw_lsn archived;         /* the last archived LSN */
   uint64_t archive_bytes;  /* unarchived log is retained up to this log size; 0 if there is no archive */
   uint64_t consumer_bytes; /* this much of the newest log is retained for the change feed's named consumers */
+  dw_lsn erased;           /* an erasure wants the log up to here gone, so only the archive retains it */
 };
 dw_lsn retention_trim_lsn(const struct retention_in *); /* segments that end at or below the result may be deleted */
 

@@ -48,12 +48,20 @@ static int drop_oldest(struct write_view *v, dw_batch *out, struct conflict_tota
   return rc && rc != DW_NOT_FOUND ? rc : batch_delete_in(out, NS_CONFLICTS, key, sizeof key);
 }
 
+static int put_totals(dw_batch *out, const struct conflict_totals *t) {
+  uint8_t totals[TOTALS_BYTES];
+  put_u64(totals, t->dropped);
+  put_u64(totals + 8, t->last);
+  put_u64(totals + 16, t->bytes);
+  return batch_put_in(out, NS_CONFLICTS, &TOTALS_KEY, 1, totals, sizeof totals);
+}
+
 int merge_log_conflict(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_entry *loser,
                        const struct merge_entry *winner) {
   const uint64_t numbers[] = {
       write_view_now_ms(v),  hybrid_time_ms(loser->time), hybrid_time_ms(winner->time),    loser->deadline_ms,
       loser->origin.cluster, winner->origin.cluster,      winner->kind == MERGE_TOMBSTONE, m->record_key.len};
-  uint8_t key[ID_KEY_BYTES], head[8 * VARINT64_BYTES], totals[TOTALS_BYTES];
+  uint8_t key[ID_KEY_BYTES], head[8 * VARINT64_BYTES];
   struct conflict_totals t;
   size_t n = 0;
   for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) n += varint64_put(head + n, numbers[i]);
@@ -66,11 +74,26 @@ int merge_log_conflict(struct merge *m, struct write_view *v, dw_batch *out, con
          (t.last - t.dropped >= DW_MAX_CONFLICTS || t.bytes > DW_MAX_CONFLICT_BYTES))
     rc = drop_oldest(v, out, &t);
   id_key(++t.last, key);
-  put_u64(totals, t.dropped);
-  put_u64(totals + 8, t.last);
-  put_u64(totals + 16, t.bytes);
   if (rc == DW_OK) rc = batch_put_in(out, NS_CONFLICTS, key, sizeof key, m->encoded.data, m->encoded.len);
-  return rc ? rc : batch_put_in(out, NS_CONFLICTS, &TOTALS_KEY, 1, totals, sizeof totals);
+  return rc ? rc : put_totals(out, &t);
+}
+
+static int ignore_value(void *arg, const struct value_head *head, const char *val, size_t n) {
+  (void)arg, (void)head, (void)val, (void)n;
+  return DW_OK;
+}
+
+int merge_delete_conflict(struct write_view *v, dw_batch *out, uint64_t id) {
+  uint8_t key[ID_KEY_BYTES];
+  struct conflict_totals t;
+  int rc = merge_conflict_totals(&(struct keyspace){.log = v}, &t);
+  if (rc == DW_OK) rc = write_view_get(v, NS_CONFLICTS, id_key(id, key).data, sizeof key, subtract_size, &t);
+  if (rc == DW_OK) rc = batch_delete_in(out, NS_CONFLICTS, key, sizeof key);
+  if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  while (t.dropped < t.last && write_view_get(v, NS_CONFLICTS, id_key(t.dropped + 1, key).data, sizeof key,
+                                              ignore_value, NULL) == DW_NOT_FOUND)
+    t.dropped++;
+  return put_totals(out, &t);
 }
 
 /* ---- reading --------------------------------------------------------------------------------------- */
@@ -109,9 +132,14 @@ static int list(dw_engine *e, uint64_t from_id, size_t limit, bool exact, dw_con
   if (rc == DW_OK) rc = merge_conflict_totals(&k, &t);
   if (rc == DW_OK && exact && (from_id <= t.dropped || from_id > t.last))
     rc = dw_fail(DW_NOT_FOUND, "the conflict log has no conflict %llu", (unsigned long long)from_id);
-  for (uint64_t id = greatest(from_id, t.dropped + 1); rc == DW_OK && id <= t.last && limit--; id++) {
+  for (uint64_t id = greatest(from_id, t.dropped + 1); rc == DW_OK && id <= t.last && limit; id++) {
     rc = keyspace_get(&k, NS_CONFLICTS, id_key(id, key), &head, &value);
-    if (rc == DW_OK) rc = report(&s, id, buf_slice(&value), fn, arg);
+    if (rc == DW_NOT_FOUND) {
+      rc = exact ? dw_fail(rc, "the conflict %llu was erased", (unsigned long long)id) : DW_OK;
+    } else if (rc == DW_OK) {
+      rc = report(&s, id, buf_slice(&value), fn, arg);
+      limit--;
+    }
   }
   buf_free(&value);
   merge_state_free(&s);

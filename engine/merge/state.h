@@ -152,6 +152,7 @@ int merge_check_value(const struct merge_state *, struct slice key, const struct
 
 int merge_log_conflict(struct merge *, struct write_view *, dw_batch *out, const struct merge_entry *loser,
                        const struct merge_entry *winner);
+int merge_delete_conflict(struct write_view *, dw_batch *out, uint64_t id); /* for erasure; leaves a gap in the ids */
 struct conflict_totals {
   uint64_t dropped, last, bytes; /* the log has the ids after `dropped`, up to `last` */
 };

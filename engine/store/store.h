@@ -155,8 +155,8 @@ struct store_ops {
   void (*reclaim)(struct store *, enum store_reclaim);
   /* Flushes, then compacts every table file into new ones, and blocks until that is done. Old files stay on disk while an
    * iterator uses them. The MANIFEST, which names the first and last key of each file, is replaced only if the store has
-   * a key ring, and otherwise at the next open. Any thread. NULL: the store has no files. */
-  int (*rewrite)(struct store *);
+   * a key ring, and otherwise at the next open. It fails between two files once *stop is set; `stop` may be NULL. Any thread. NULL: the store has no files. */
+  int (*rewrite)(struct store *, const atomic_bool *stop);
   /* So many of block_cache_bytes are taken by a cache in front of it. Any thread. */
   void (*cached_in_front)(struct store *, uint64_t bytes);
   void (*cached)(struct store *, struct store_cache_state *); /* NULL: it has no such cache. Any thread */

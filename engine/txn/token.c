@@ -283,3 +283,25 @@ int dw_outcome(dw_engine *e, const dw_write_options *wo, const dw_token *t, dw_l
   if (q.done && lsn) *lsn = at;
   return answer(&q, rc, at);
 }
+
+bool token_has_reply(const struct token_record *r, size_t record_bytes) {
+  return record_bytes - r->extra_at > TOKEN_EXTRA_HEAD_BYTES ||
+         (r->result.added_n > 2 && r->result.added[0] == TOKEN_RESULT_IS_TEXT);
+}
+
+int token_drop_reply(struct write_view *v, const uint8_t token[TOKEN_BYTES], dw_batch *out) {
+  uint8_t value[FIXED_BYTES + 17 + TOKEN_EXTRA_HEAD_BYTES] = {TOKEN_DONE};
+  struct token_record r;
+  struct buf extra = {0};
+  dw_token t;
+  memcpy(t.bytes, token, TOKEN_BYTES);
+  const int rc = look(v, &t, &r, &extra);
+  const size_t head = extra.len < TOKEN_EXTRA_HEAD_BYTES ? 0 : TOKEN_EXTRA_HEAD_BYTES;
+  put_u64(value + 1, r.lsn);
+  value[FIXED_BYTES] = 2;
+  put_u64(value + FIXED_BYTES + 1, (uint64_t)TOKEN_RESULT_IS_TEXT);
+  if (head) memcpy(value + FIXED_BYTES + 17, extra.data, head);
+  buf_free(&extra);
+  if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  return batch_put_in(out, NS_TOKENS, token, TOKEN_BYTES, value, FIXED_BYTES + 17 + head);
+}

@@ -46,6 +46,14 @@ struct token_record {
 };
 int token_record_see(void *record, const char *val, size_t n); /* a store_see_fn; may return DW_UNSUPPORTED */
 
+/* For erasure. A Redis command's reply may hold stored values. It is in the extra bytes after their head, and also in
+ * the results if the first one is TOKEN_RESULT_IS_TEXT; the second one is then its length, or 0. */
+#define TOKEN_EXTRA_HEAD_BYTES 9u
+#define TOKEN_RESULT_IS_TEXT INT64_MIN
+bool token_has_reply(const struct token_record *, size_t record_bytes);
+/* Removes the reply. A retry is then told that the write was done, but that its reply was not stored. */
+int token_drop_reply(struct write_view *, const uint8_t token[TOKEN_BYTES], dw_batch *out);
+
 /* ---- the table (token_gc.c) ------------------------------------------------------------------------ */
 
 struct store;

@@ -5,6 +5,7 @@
 
 #include "engine/core/engine.h"
 #include "replication/archive/backup/backup.h"
+#include "replication/archive/log/archive_erasures.h"
 #include "replication/archive/log/archiver_run.h"
 #include "replication/archive/log/feed_reader.h"
 #include "replication/archive/maintenance.h"
@@ -18,6 +19,7 @@ struct service {
   struct env *env;
   struct archiver_runner drive;                   /* used only by the archiver thread */
   struct archive_maintenance archive_maintenance; /* used only by the maintenance thread */
+  struct archived_erasures erasures;              /* used only by the archiver thread */
   pthread_t archiver_thread, maintenance_thread;
   uint64_t round_ns;
 
@@ -53,6 +55,8 @@ static void *run_archiver(void *arg) {
   uint64_t beginnings = 0;
   for (bool stopping = false; !stopping;) {
     const uint64_t next_ns = archiver_runner_step(&s->drive);
+    if (s->drive.machine.archived.known)
+      archive_erasures_update(s->archive_maintenance.engine, s->drive.bucket, &s->drive.log.cluster, &s->erasures);
     pthread_mutex_lock(&s->mu);
     notify_maintenance(s, &beginnings);
     while (!s->stopping && next_ns && env_cond_wait(s->env, &s->changed, &s->mu, next_ns)) continue;

@@ -59,6 +59,9 @@ int link_message_encode(const struct link_message *, struct buf *out); /* append
 /* Also checks the entries. Errors: DW_CORRUPT, DW_UNSUPPORTED (an unknown type, or HELLO of another version). */
 int link_message_decode(const void *, size_t n, struct link_message *);
 
+/* The one-byte key of an entry that holds the record of an erasure (engine/erasure/record.h). */
+#define LINK_ERASURE_KEY 0xffu
+
 /* A merge record and its key. */
 struct link_entry {
   dw_bytes key, record;

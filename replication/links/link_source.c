@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "engine/erasure/erasure.h"
 #include "engine/feed/commit_source.h"
 #include "engine/format/features.h"
 #include "replication/links/link_digest.h"
@@ -49,6 +50,8 @@ struct link_source {
   bool summary_unsent;
   uint64_t summary_ns;
   struct buf sent_progress;
+  struct buf erasures; /* entries that wait, like the progress, until the puller has the commits up to summary_lsn */
+  dw_lsn erasures_lsn;
   bool sent_end; /* the last message reported the end of the log */
 
   struct buf entries;
@@ -83,7 +86,7 @@ void link_source_destroy(struct link_source *s) {
   end_comparison(s);
   feeds_unwatch(s->e, &s->log.watch);
   feeds_leave_archive(s->e, &s->log.watch);
-  if (s->admitted) feeds_count(s->e, false);
+  if (s->admitted) feeds_unregister(s->e, &s->log.watch);
   commit_source_free(&s->log);
   merge_filter_destroy(s->known.at_start);
   merge_filter_destroy(s->known.sent);
@@ -91,6 +94,7 @@ void link_source_destroy(struct link_source *s) {
   buf_free(&s->hello_bytes);
   buf_free(&s->request_bytes);
   buf_free(&s->sent_progress);
+  buf_free(&s->erasures);
   buf_free(&s->entries);
   free(s);
 }
@@ -156,11 +160,16 @@ static int start_keeping_records(struct link_source *s) {
   return rc;
 }
 
+static int queue_erasure(void *entries, dw_bytes record) {
+  return link_entry_append(entries, &(struct link_entry){{&(uint8_t){LINK_ERASURE_KEY}, 1}, record});
+}
+
 /* Reads this cluster's state at a new snapshot, which the caller destroys, also after an error. */
 static int read_summary(struct link_source *s, uint64_t now_ns, dw_snapshot **snapshot, dw_position *at) {
   int rc = feeds_snapshot(s->e, NULL, NULL, snapshot, at);
   if (rc == DW_OK) rc = merge_summary_read(s->e, *snapshot, link_merge_prefixes(&s->prefixes), &s->summary);
   if (rc) return rc == DW_NOT_FOUND ? start_keeping_records(s) : rc;
+  if ((rc = erasures_export(s->e, *snapshot, &s->erasures_lsn, queue_erasure, &s->erasures))) return rc;
   s->summary_lsn = at->lsn;
   s->summary_ns = now_ns;
   s->summary_unsent = !link_bytes_equal(link_bytes_of(&s->summary.progress), link_bytes_of(&s->sent_progress));
@@ -239,7 +248,7 @@ static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *
     return permanent(s,
                      dw_fail(DW_INVALID, "this node belongs to the cluster that pulls, or to a copy of it; remove the "
                                          "link and add one to another cluster"));
-  feeds_count(s->e, true);
+  feeds_register(s->e, &s->log.watch, s->hello.position.lsn);
   s->admitted = true;
   int rc = read_summary(s, now_ns, &s->snapshot, &now);
   if (rc || ((rc = resume(s)) && rc != DW_NOT_FOUND)) return rc;
@@ -329,6 +338,10 @@ static int stream(struct link_source *s, size_t bytes, uint64_t now_ns, struct l
   const bool heartbeat = now_ns - s->sent_ns >= LINK_HEARTBEAT_NS;
   int rc = take_commits(s, bytes, now_ns);
   if (rc) return rc;
+  if (s->erasures.len && s->log.at.lsn >= s->summary_lsn) {
+    if ((rc = buf_append(&s->entries, s->erasures.data, s->erasures.len))) return rc;
+    buf_free(&s->erasures);
+  }
   const bool has_progress = s->summary_unsent && s->log.at.lsn >= s->summary_lsn;
   if (!s->entries.len && !has_progress && !heartbeat && s->sent_end == s->caught_up) return DW_OK;
   *m = (struct link_message){.type = LINK_CHANGES,

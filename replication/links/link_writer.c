@@ -8,6 +8,7 @@
 #include "engine/admission/admission_run.h"
 #include "engine/core/internal.h"
 #include "engine/policy/policy_write.h"
+#include "engine/erasure/erasure.h"
 #include "replication/links/link_records.h"
 
 #define WRITES_IN_FLIGHT 4u
@@ -105,7 +106,9 @@ static int merge_batch(const struct link_writer *w, const struct link_batch *b, 
   struct slice key;
   int rc = DW_OK;
   for (dw_bytes rest = link_bytes_of(&b->entries); rc == DW_OK && link_entry_next(&rest, &entry);) {
-    if (!link_record_matches(&w->prefixes, entry.key, &key))
+    if (entry.key.size == 1 && *(const uint8_t *)entry.key.data == LINK_ERASURE_KEY)
+      rc = erasures_import(v, out, entry.record);
+    else if (!link_record_matches(&w->prefixes, entry.key, &key))
       rc = dw_fail(DW_CORRUPT, "the source sent a key that is outside the link's prefixes");
     else
       rc = merge_incoming(v, out, entry.key, entry.record, w->snapshot_progress);

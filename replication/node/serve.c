@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "engine/format/features.h"
+#include "engine/erasure/erasure.h"
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/node/node.h"
 #include "replication/node/role/role_watch.h"
@@ -408,6 +409,7 @@ static void on_locate(struct peer *p, const struct msg_hello *hello) {
     engine_known_follower(n->e, hello->node_id, &hello->incarnation, p->address);
     residency_note_follower(p);
     formats_heard(n, hello->node_id, &hello->formats);
+    erasures_note_node(n->e, hello->node_id, 0); /* its directory may be an older copy */
     if (!p->guest) role_watch_log_end(n, hello->node_id, &hello->tail, true);
     p->admitted = n->members_changed = true;
     p->spoke = false;
@@ -457,6 +459,7 @@ static bool on_read_log(struct peer *p, size_t max) {
 static void on_formats(struct peer *p) {
   const struct msg_hello *hello = shipper_hello(p->ship);
   if (p->admitted) formats_heard(p->n, hello->node_id, &hello->formats);
+  if (p->admitted) erasures_note_node(p->n->e, hello->node_id, hello->formats.purged_lsn);
   p->n->members_changed = true;
 }
 

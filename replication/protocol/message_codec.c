@@ -393,7 +393,7 @@ int msg_get_probe_answer(const struct frame *f, struct msg_probe_answer *m) {
 }
 
 int msg_put_heartbeat(struct buf *b, const struct msg_sender *s, const struct msg_heartbeat *m) {
-  uint8_t p[24 + ANCHORS_MAX * ANCHOR_BYTES + MSG_FEATURES_BYTES];
+  uint8_t p[24 + ANCHORS_MAX * ANCHOR_BYTES + MSG_FEATURES_BYTES + 8];
   const size_t anchors = (size_t)m->anchor_count * ANCHOR_BYTES;
   put_u64(p, m->commit_lsn);
   put_u64(p + 8, m->tail_lsn);
@@ -401,7 +401,10 @@ int msg_put_heartbeat(struct buf *b, const struct msg_sender *s, const struct ms
   put_u32(p + 20, m->anchor_count);
   if (anchors) memcpy(p + 24, m->anchors, anchors);
   msg_features_encode(&m->formats, p + 24 + anchors);
-  const size_t tail = anchors + (m->formats.features ? MSG_FEATURES_BYTES : 0);
+  put_u64(p + 24 + anchors + MSG_FEATURES_BYTES, m->formats.purged_lsn);
+  const size_t tail = anchors + (m->formats.purged_lsn ? MSG_FEATURES_BYTES + 8
+                                 : m->formats.features ? MSG_FEATURES_BYTES
+                                                       : 0);
   return msg_put(b, s, MSG_HEARTBEAT, p, !may_grow(s) || !m->formats.reads ? 16 : tail ? 24 + tail : 20);
 }
 int msg_get_heartbeat(const struct frame *f, struct msg_heartbeat *m) {
@@ -409,7 +412,11 @@ int msg_get_heartbeat(const struct frame *f, struct msg_heartbeat *m) {
   const uint32_t count = f->h.body_len < 24 ? 0 : get_u32(f->body + 20);
   if (count && count <= ANCHORS_MAX && count * ANCHOR_BYTES <= f->h.body_len - 24)
     m->anchor_count = count, m->anchors = f->body + 24;
-  return get_formats(f, 16, 24 + (count <= ANCHORS_MAX ? count * ANCHOR_BYTES : f->h.body_len), &m->formats);
+  const size_t features_at = 24 + (count <= ANCHORS_MAX ? count * ANCHOR_BYTES : f->h.body_len);
+  const int rc = get_formats(f, 16, features_at, &m->formats);
+  if (m->formats.features & BLOCK_FEATURE_ERASURE && f->h.body_len >= features_at + MSG_FEATURES_BYTES + 8)
+    m->formats.purged_lsn = get_u64(f->body + features_at + MSG_FEATURES_BYTES);
+  return rc;
 }
 
 /* ---- fetching blocks ----------------------------------------------------------------------- */

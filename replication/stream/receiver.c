@@ -178,6 +178,7 @@ void recv_hello(struct receiver *r) {
                         .news = true,
                         .formats = r->cfg.formats};
   r->told_formats = r->cfg.formats;
+  r->told_formats.purged_lsn = 0; /* HELLO does not carry it */
   if (r->pos.has_cluster) h.cluster_id = r->pos.cluster_id;
   for (uint32_t i = 0; i < r->pos.epoch_count && r->pos.has_cluster; i++)
     if (r->pos.epochs[i].epoch <= r->pos.tail.epoch) h.epochs[h.epoch_count++] = r->pos.epochs[i];

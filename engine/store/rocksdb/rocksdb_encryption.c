@@ -72,7 +72,7 @@ static uint64_t file_number(const rocksdb_livefiles_t *files, int i) {
 
 /* Compacts the table files that have a number up to `last`, or lack the current key. Sets *found if there was one.
  * Returns false if it stopped early. With `yields`, it stops after STEP_NS or when disk space is requested. */
-static bool rewrite_tables(struct rocks *r, uint64_t last, bool yields, bool *found) {
+static bool rewrite_tables(struct rocks *r, uint64_t last, bool yields, const atomic_bool *stop, bool *found) {
   const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
   const uint64_t until_ns = now_ns() + STEP_NS;
   bool ok = true;
@@ -87,7 +87,7 @@ static bool rewrite_tables(struct rocks *r, uint64_t last, bool yields, bool *fo
     const char *first_key = rocksdb_livefiles_smallestkey(files, i, &first_n);
     const char *last_key = rocksdb_livefiles_largestkey(files, i, &last_n);
     *found = true;
-    ok = reclaim_range(r, first_key, first_n, last_key, last_n);
+    ok = !(stop && atomic_load(stop)) && reclaim_range(r, first_key, first_n, last_key, last_n);
   }
   rocksdb_livefiles_destroy(files);
   return ok;
@@ -122,7 +122,7 @@ bool rocks_encryption_rewrite_step(struct rocks *r) {
   r->reclaim.plain_bytes = left.plain_bytes;
   r->reclaim.old_key_bytes = left.old_key_bytes;
   if (r->reclaim.paused) return false;
-  if (left.any && rewrite_tables(r, 0, true, &found) && !found && left.manifest && !r->reclaim.manifest_rewritten)
+  if (left.any && rewrite_tables(r, 0, true, NULL, &found) && !found && left.manifest && !r->reclaim.manifest_rewritten)
     r->reclaim.manifest_rewritten = rewrite_manifest(r) == DW_OK;
   return !left.any;
 }
@@ -136,14 +136,14 @@ static uint64_t last_file_number(struct rocks *r) {
   return last;
 }
 
-int rocks_rewrite(struct store *s) {
+int rocks_rewrite(struct store *s, const atomic_bool *stop) {
   struct rocks *r = rocks_of(s);
   int rc = s->ops->flush(s, true);
   if (rc) return rc;
   if (!process_enter()) return DW_CLOSED;
   const uint64_t last = last_file_number(r);
   bool found = true, ok = true;
-  for (int pass = 0; ok && found && pass < PASSES; pass++) ok = rewrite_tables(r, last, false, &found);
+  for (int pass = 0; ok && found && pass < PASSES; pass++) ok = rewrite_tables(r, last, false, stop, &found);
   rc = ok && !found
            ? rewrite_manifest(r)
            : dw_fail(DW_IO, "%s: cannot rewrite the store's files: a compaction failed or was cancelled", r->dir);

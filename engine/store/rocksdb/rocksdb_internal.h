@@ -116,7 +116,7 @@ int rocks_encryption_attach(const struct rocks *, rocksdb_options_t **); /* repl
 int rocks_encryption_explain(const struct rocks *,
                              int rc);               /* turns a failed open into DW_BAD_KEY if that is the cause */
 bool rocks_encryption_rewrite_step(struct rocks *); /* for the job; blocks; true if all files have the current key */
-int rocks_rewrite(struct store *);                  /* store_ops */
+int rocks_rewrite(struct store *, const atomic_bool *stop); /* store_ops */
 
 /* rocksdb_deletes.c. The writer calls the first two before and after each write. */
 void deletes_begin_write(struct rocks *, const struct store_body *, size_t n);

@@ -472,9 +472,9 @@ static void front_reclaim(struct store *s, enum store_reclaim how) {
   if (settled) f->under->ops->reclaim(f->under, how);
 }
 
-static int front_rewrite(struct store *s) {
+static int front_rewrite(struct store *s, const atomic_bool *stop) {
   const int rc = front_flush(s, true);
-  return rc ? rc : front_of(s)->under->ops->rewrite(front_of(s)->under);
+  return rc ? rc : front_of(s)->under->ops->rewrite(front_of(s)->under, stop);
 }
 
 static int front_checkpoint(struct store *s, const char *dir) {

@@ -13,6 +13,7 @@
 #include "engine/read/store_checksum.h"
 #include "replication/archive/backup/restore_nearest.h"
 #include "replication/archive/backup/restore_range.h"
+#include "replication/archive/log/archive_erasures.h"
 #include "replication/archive/log/archive_keys.h"
 #include "replication/archive/log/reader.h"
 #include "replication/archive/log/unreadable.h"
@@ -222,7 +223,15 @@ static int finish(struct run *r) {
                                 .rejoin = r->opt->rejoin,
                                 .stands = !r->opt->go_on,
                                 .no_commits = r->opt->prove};
-  const int rc = restore_dir_finish(r->restore_dir, &end);
+  struct erasure_set erasures = {0};
+  int rc = r->opt->prove
+               ? DW_OK
+               : archive_erasures_load(r->bucket, &r->opt->cluster, r->keys, r->opt->say, r->opt->arg, &erasures);
+  end.erasures = &erasures;
+  if (rc == DW_OK) rc = restore_dir_finish(r->restore_dir, &end);
+  if (rc == DW_OK && end.erasures_applied)
+    say(r, "applied %llu later erasures again, so the restored data lacks their keys", (ull)end.erasures_applied);
+  buf_free(&erasures.bytes);
   r->report->cluster = end.cluster;
   r->report->node_id = end.node_id;
   r->report->frozen_ns = end.stands ? end.time_ns : 0;

@@ -124,7 +124,7 @@ START_TEST(a_requested_rewrite_replaces_a_file_that_has_the_current_key) {
   put_next(2000);
   OK(store_files_by_key(dir, remember_table, table));
   ck_assert_int_eq(access(table, F_OK), 0);
-  OK(store->ops->rewrite(store));
+  OK(store->ops->rewrite(store, NULL));
   AWAIT("the file to be deleted", access(table, F_OK) != 0);
   expect_all();
 }

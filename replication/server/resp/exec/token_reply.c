@@ -18,7 +18,7 @@
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
-#define EXTRA_HEAD_BYTES 9u
+#define EXTRA_HEAD_BYTES TOKEN_EXTRA_HEAD_BYTES
 #define REPLAYED_MAX 1000u
 
 /* ---- fingerprints ---------------------------------------------------------------------------------- */
@@ -66,7 +66,7 @@ uint64_t job_fingerprint(const struct job *j) {
 /* Encodes a reply as a list of results. +OK is the empty list. An integer is one result, so that dw_added returns
  * it. Any other reply is AS_TEXT, its length and its bytes; the length is 0 if it does not fit. A program may have
  * added to counters under the same token, and one of those results may equal AS_TEXT. */
-#define AS_TEXT INT64_MIN
+#define AS_TEXT TOKEN_RESULT_IS_TEXT
 
 static void shorten(const struct buf *reply, struct plan_result *r) {
   const size_t words = (reply->len + 7) / 8;

@@ -1,0 +1,216 @@
+/* Finds and deletes the records that hold erased keys or their values. It knows only the keys' hashes, so any primary
+ * can continue the work. */
+#include "engine/collections/encoding.h"
+#include "engine/collections/records.h"
+#include "engine/commit/batch_v2.h"
+#include "engine/core/access.h"
+#include "engine/erasure/internal.h"
+#include "engine/collections/peek.h"
+#include "engine/merge/state.h"
+#include "engine/txn/reservations.h"
+#include "engine/txn/token_internal.h"
+#include "wal/base/minmax.h"
+
+#define KEYS_PER_WRITE 512u
+#define BYTES_PER_WRITE (1u << 20)
+
+static int decide_queued(void *arg, struct write_view *v, dw_batch *out) {
+  struct cleanup *c = arg;
+  struct slice key;
+  int rc = out->tag ? DW_OK : write_view_require_format_2(v);
+  for (struct slice rest = buf_slice(&c->queued); rc == DW_OK && take_bytes(&rest, &key);)
+    rc = c->decide(c, v, out, key);
+  return rc || !c->finish ? rc : c->finish(v, out);
+}
+
+int cleanup_flush(struct cleanup *c) {
+  const struct conditional_write write = {decide_queued, c};
+  const int rc = c->queued_count ? conditional_write(c->e, c->options, NULL, &write, &c->last_lsn) : DW_OK;
+  c->queued.len = c->queued_count = 0;
+  return rc;
+}
+
+int cleanup_queue(struct cleanup *c, struct slice key) {
+  uint8_t length[VARINT64_BYTES];
+  int rc = buf_append(&c->queued, length, varint64_put(length, key.n));
+  if (rc == DW_OK) rc = buf_append(&c->queued, key.data, key.n);
+  return rc || (++c->queued_count < KEYS_PER_WRITE && c->queued.len < BYTES_PER_WRITE) ? rc : cleanup_flush(c);
+}
+
+struct scanning {
+  struct cleanup *c;
+  erasure_visit_fn visit;
+  unsigned visited;
+};
+
+static int visit_unless_closing(void *arg, struct slice key, struct slice value) {
+  struct scanning *s = arg;
+  const int rc = ++s->visited % 4096 ? DW_OK : engine_goes_on(s->c->e);
+  return rc ? rc : s->visit(s->c, key, value);
+}
+
+int cleanup_scan(struct cleanup *c, struct slice prefix, erasure_visit_fn visit) {
+  const int rc = erasure_scan(c->snapshot, c->ns, prefix, visit_unless_closing, &(struct scanning){c, visit, 0});
+  return rc ? rc : cleanup_flush(c);
+}
+
+int cleanup_decide_delete(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice key) {
+  (void)v;
+  return batch_delete_in(out, c->ns, key.data, key.n);
+}
+
+/* ---- the keys of a restored cluster ---------------------------------------------------------------- */
+
+static int visit_key(void *arg, struct slice key, struct slice value) {
+  struct cleanup *c = arg;
+  struct erasure *r;
+  (void)value;
+  const int rc = erasure_set_match(c->set, key.data, key.n, &r);
+  if (rc || !r || r->remote) return rc;
+  r->keys++;
+  return cleanup_queue(c, key);
+}
+
+/* The other clusters have erased the keys already, so the deletes need no merge records and no `home`. */
+static int bypass_merge_rules(struct write_view *v, dw_batch *out) {
+  struct merge *m;
+  (void)out;
+  return merge_begin(v, &m);
+}
+
+static int delete_restored_keys(struct cleanup *c) {
+  int rc = DW_OK;
+  c->decide = cleanup_decide_delete;
+  c->finish = bypass_merge_rules;
+  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) {
+    c->ns = database_ns(db);
+    rc = cleanup_scan(c, (struct slice){0}, visit_key);
+  }
+  return rc;
+}
+
+/* ---- the elements of large collections ------------------------------------------------------------- */
+
+static int visit_element(void *c, struct slice key, struct slice value) {
+  (void)value;
+  return cleanup_queue(c, key);
+}
+
+/* The sweep deletes such orphans too, but only when it is due. */
+static int visit_owner(void *arg, struct slice id, struct slice owner) {
+  struct cleanup *c = arg;
+  struct erasure *r = NULL;
+  struct value_head head;
+  struct collection_summary found = {0};
+  struct buf value = {0};
+  int rc = owner.n > 1 ? erasure_set_match(c->set, owner.data + 1, owner.n - 1, &r) : DW_OK;
+  if (rc || !r) return rc;
+  const struct slice key = {owner.data + 1, owner.n - 1};
+  rc = keyspace_get(&(struct keyspace){.snapshot = c->snapshot}, owner.data[0], key, &head, &value);
+  const bool in_use =
+      rc == DW_OK && head.type && (!collection_peek(&head, value.data, value.len, &found) || slice_equal(found.id, id));
+  buf_free(&value);
+  if (in_use || (rc && rc != DW_NOT_FOUND)) return rc;
+  struct cleanup elements = {.e = c->e, .snapshot = c->snapshot, .ns = NS_ELEMENTS, .decide = cleanup_decide_delete};
+  rc = cleanup_scan(&elements, id, visit_element);
+  buf_free(&elements.queued);
+  return rc ? rc : cleanup_queue(c, id);
+}
+
+/* ---- reservations ---------------------------------------------------------------------------------- */
+
+static int visit_reservation(void *arg, struct slice key, struct slice value) {
+  struct cleanup *c = arg;
+  struct reservation held = {0};
+  struct erasure *r = NULL;
+  if (key.n != 1 + RESERVATION_ID_BYTES) return DW_OK; /* an entry of the due-time index */
+  int rc = reservation_read((const char *)value.data, value.n, &held);
+  if (rc == DW_OK) rc = erasure_set_match(c->set, held.key.data, held.key.len, &r);
+  /* Another cluster's erasure may have left the counter, because it is not linked or has a newer value. */
+  if (rc == DW_OK && r && r->remote) {
+    struct value_head head;
+    struct buf counter = {0};
+    rc = keyspace_get(&(struct keyspace){.snapshot = c->snapshot}, NS_USER, buf_slice(&held.key), &head, &counter);
+    if (rc == DW_OK) r = NULL;
+    if (rc == DW_NOT_FOUND) rc = DW_OK;
+    buf_free(&counter);
+  }
+  buf_free(&held.key);
+  return rc || !r || held.reserved > r->recorded_lsn ? rc : cleanup_queue(c, (struct slice){key.data + 1, key.n - 1});
+}
+
+static int decide_reservation(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice id) {
+  struct reservation held = {0};
+  (void)c;
+  int rc = reservation_get(v, id.data, &held);
+  if (rc == DW_OK) rc = reservation_forget(out, &held);
+  buf_free(&held.key);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+/* ---- the replies that are stored under idempotency tokens ------------------------------------------ */
+
+/* A token does not say which keys its reply came from, so all earlier replies must go. A client that is still retrying
+ * gets the minimum retention of a token first. */
+static int visit_token(void *arg, struct slice token, struct slice value) {
+  struct cleanup *c = arg;
+  struct token_record t;
+  const int rc = token.n == TOKEN_BYTES ? token_record_see(&t, (const char *)value.data, value.n) : DW_NOT_FOUND;
+  if (rc || !token_has_reply(&t, value.n)) return rc == DW_NOT_FOUND ? DW_OK : rc;
+  uint64_t used_ms = UINT64_MAX;
+  for (size_t i = 0; i < erasure_set_count(c->set); i++) {
+    const struct erasure *r = erasure_set_at(c->set, i);
+    if (t.lsn < r->recorded_lsn) used_ms = least(used_ms, least(token_ms(token.data), r->recorded_ms));
+  }
+  if (used_ms == UINT64_MAX) return DW_OK;
+  if (c->restoring || c->now_ms >= used_ms + TOKEN_MIN_KEEP_MS) return cleanup_queue(c, token);
+  erasure_set_reason(&c->waiting, "stored replies of idempotency tokens to become a minute old");
+  return DW_OK;
+}
+
+static int decide_token(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice token) {
+  (void)c;
+  return token_drop_reply(v, token.data, out);
+}
+
+/* ---- the passes ------------------------------------------------------------------------------------ */
+
+static int run_pass(struct cleanup *c, int (*pass)(struct cleanup *)) {
+  int rc = dw_snapshot_create(c->e, &(dw_read_options){.consistency = DW_STRONG}, &c->snapshot);
+  if (rc == DW_OK) rc = pass(c);
+  dw_snapshot_destroy(c->snapshot);
+  buf_free(&c->queued);
+  c->snapshot = NULL;
+  return rc;
+}
+
+static int delete_older(struct cleanup *c) {
+  const int rc = c->restoring ? delete_restored_keys(c) : DW_OK;
+  return rc ? rc : linked_delete_older(c);
+}
+
+int cleanup_delete_older(struct cleanup *c) {
+  return run_pass(c, delete_older);
+}
+
+static int delete_other_records(struct cleanup *c) {
+  static const struct {
+    uint8_t ns;
+    erasure_visit_fn visit;
+    int (*decide)(struct cleanup *, struct write_view *, dw_batch *, struct slice);
+  } kinds[] = {{NS_OWNERS, visit_owner, cleanup_decide_delete},
+               {NS_RESERVATIONS, visit_reservation, decide_reservation},
+               {NS_TOKENS, visit_token, decide_token}};
+  int rc = DW_OK;
+  c->finish = NULL;
+  for (size_t i = 0; rc == DW_OK && i < sizeof kinds / sizeof *kinds; i++) {
+    c->ns = kinds[i].ns;
+    c->decide = kinds[i].decide;
+    rc = cleanup_scan(c, (struct slice){0}, kinds[i].visit);
+  }
+  return rc ? rc : linked_clean(c);
+}
+
+int cleanup_other_records(struct cleanup *c) {
+  return run_pass(c, delete_other_records);
+}

@@ -1,0 +1,198 @@
+/* The public calls. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/commit/batch_v2.h"
+#include "engine/core/cancel_guard.h"
+#include "engine/erasure/internal.h"
+#include "engine/format/features.h"
+#include "wal/base/minmax.h"
+#include "wal/base/status.h"
+
+/* ---- listing --------------------------------------------------------------------------------------- */
+
+const char *erasure_state_name(dw_erasure_state state) {
+  static const char *const names[] = {"deleting", "purging", "purged", "complete"};
+  return names[state];
+}
+
+/* `facts` is NULL for a closed erasure. */
+static void describe(const struct erasure *r, const struct erasure_facts *facts, dw_erasure *out) {
+  struct erasure_reason reason = {""};
+  if (facts) (void)erasure_next(r, facts, &reason);
+  *out = (dw_erasure){.state = !facts                        ? DW_ERASURE_COMPLETE
+                               : r->stage == ERASURE_PURGED  ? DW_ERASURE_PURGED
+                               : r->stage == ERASURE_CLEANED ? DW_ERASURE_PURGING
+                                                             : DW_ERASURE_DELETING,
+                      .prefix = r->prefix_len != 0,
+                      .remote = r->remote,
+                      .keys = r->keys,
+                      .requested_ms = r->requested_ms,
+                      .purged_ms = r->purged_ms,
+                      .lsn = r->recorded_lsn,
+                      .purged_lsn = r->purged_lsn};
+  hash128_hex(&r->id, out->id);
+  snprintf(out->waiting_for, sizeof out->waiting_for, "%s", reason.text);
+}
+
+static int newest_first(const void *x, const void *y) {
+  const struct erasure *a = x, *b = y;
+  return (a->recorded_lsn < b->recorded_lsn) - (a->recorded_lsn > b->recorded_lsn);
+}
+
+struct listing {
+  dw_erasure *out;
+  size_t cap, count;
+  uint64_t oldest_ms;
+};
+
+static int list_part(dw_engine *e, dw_snapshot *snapshot, bool closed, struct listing *l) {
+  struct erasure_set set = {0};
+  struct gathered_facts *g = NULL;
+  int rc = erasure_load(snapshot, closed, &set);
+  const size_t n = erasure_set_count(&set);
+  if (rc == DW_OK && n && !closed) rc = erasure_gather_facts(e, snapshot, &g);
+  if (n) qsort(set.bytes.data, n, sizeof(struct erasure), newest_first);
+  for (size_t i = 0; rc == DW_OK && i < n; i++, l->count++) {
+    const struct erasure *r = erasure_set_at(&set, i);
+    l->oldest_ms = least(l->oldest_ms, r->recorded_ms);
+    if (l->count < l->cap) describe(r, g ? &g->facts : NULL, &l->out[l->count]);
+  }
+  free(g);
+  buf_free(&set.bytes);
+  return rc;
+}
+
+static int list(dw_engine *e, bool closed_too, struct listing *l) {
+  dw_snapshot *snapshot = NULL;
+  const unsigned call = engine_call_begin(e);
+  int rc = dw_snapshot_create(e, NULL, &snapshot);
+  if (rc == DW_OK) rc = list_part(e, snapshot, false, l);
+  if (rc == DW_OK && closed_too) rc = list_part(e, snapshot, true, l);
+  dw_snapshot_destroy(snapshot);
+  engine_call_end(e, call);
+  return rc;
+}
+
+int dw_erasure_list(dw_engine *e, dw_erasure *out, size_t cap, size_t *count) {
+  CANCEL_GUARD;
+  struct listing l = {out, cap, 0, UINT64_MAX};
+  if (!e || !count || (cap && !out)) return dw_fail_null("dw_erasure_list", e ? "an output pointer" : "the engine");
+  const int rc = engine_ours(e) ? DW_INVALID : list(e, true, &l);
+  *count = l.count;
+  return rc;
+}
+
+int erasures_list_open(dw_engine *e, dw_erasure *out, size_t cap, size_t *count, uint64_t *total, uint64_t *oldest_ms) {
+  struct listing l = {out, cap, 0, UINT64_MAX};
+  struct erasure_summary s;
+  int rc = erasure_summary_applied(e, &s);
+  if (rc == DW_OK && s.open) rc = list(e, false, &l);
+  *count = l.count;
+  *total = s.total;
+  *oldest_ms = l.oldest_ms;
+  return rc;
+}
+
+static int get(dw_engine *e, const struct hash128 *id, dw_erasure *out) {
+  struct keyspace k = {0};
+  struct gathered_facts *g = NULL;
+  struct erasure r;
+  bool closed = false;
+  int rc = dw_snapshot_create(e, NULL, &k.snapshot);
+  if (rc == DW_OK) rc = erasure_get(&k, id, &r, &closed);
+  if (rc == DW_OK && !closed) rc = erasure_gather_facts(e, k.snapshot, &g);
+  if (rc == DW_OK) describe(&r, g ? &g->facts : NULL, out);
+  free(g);
+  dw_snapshot_destroy(k.snapshot);
+  return rc;
+}
+
+int dw_erasure_get(dw_engine *e, const char *id, dw_erasure *out) {
+  CANCEL_GUARD;
+  static const char digits[] = "0123456789abcdef";
+  struct hash128 parsed = {{0}};
+  if (!e || !id || !out) return dw_fail_null("dw_erasure_get", e ? "the id or the output pointer" : "the engine");
+  if (engine_ours(e)) return DW_INVALID;
+  if (strlen(id) != DW_ERASURE_ID_BYTES - 1 || id[strspn(id, digits)])
+    return dw_fail(DW_INVALID, "the id of an erasure has 32 hex digits");
+  for (size_t i = 0; id[i]; i++) parsed.b[i / 2] = (uint8_t)(parsed.b[i / 2] << 4 | (strchr(digits, id[i]) - digits));
+  const unsigned call = engine_call_begin(e);
+  const int rc = get(e, &parsed, out);
+  engine_call_end(e, call);
+  return rc == DW_NOT_FOUND ? dw_fail(rc, "this node has no erasure %s", id) : rc;
+}
+
+/* ---- erasing --------------------------------------------------------------------------------------- */
+
+struct request {
+  struct cleanup deletes; /* must be first */
+  struct slice name;
+  bool prefix;
+  struct erasure record;
+};
+
+static int visit_key(void *arg, struct slice key, struct slice value) {
+  struct request *q = arg;
+  (void)value;
+  if (!q->prefix && key.n > q->name.n) return DW_NOT_FOUND;
+  q->record.keys++;
+  return cleanup_queue(&q->deletes, key);
+}
+
+/* These are ordinary deletes, so merge rules, policies, feeds and client caches treat them as such. */
+static int delete_keys(struct request *q) {
+  struct cleanup *c = &q->deletes;
+  int rc = dw_snapshot_create(c->e, &(dw_read_options){.consistency = DW_STRONG}, &c->snapshot);
+  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) {
+    c->ns = database_ns(db);
+    if ((rc = cleanup_scan(c, q->name, visit_key)) == DW_NOT_FOUND) rc = cleanup_flush(c);
+  }
+  dw_snapshot_destroy(c->snapshot);
+  buf_free(&c->queued);
+  return rc;
+}
+
+/* All of a cluster's erasures share one secret, so that a restore hashes each key only once. */
+static int decide_record(void *arg, struct write_view *v, dw_batch *out) {
+  struct request *q = arg;
+  static const uint8_t none[CIPHER_KEY_BYTES];
+  struct erasure_summary s;
+  int rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
+  if (rc == DW_OK && memcmp(s.secret, none, sizeof none) != 0) memcpy(q->record.secret, s.secret, sizeof s.secret);
+  if (rc == DW_OK) rc = erasure_set_name(&q->record, q->name.data, q->name.n, q->prefix);
+  if (rc == DW_OK) rc = linked_describe(v, q->name, &q->record);
+  return rc ? rc : erasure_put(v, out, &q->record, false);
+}
+
+static int erase(dw_engine *e, const dw_write_options *given, struct request *q) {
+  struct env *env = engine_env(e);
+  dw_write_options options = given ? *given : (dw_write_options){0};
+  options.durability = DW_DURABILITY_DISK;
+  if (engine_role(e) != DW_PRIMARY) return dw_fail(DW_READ_ONLY, "this node is not the primary: erase on the primary");
+  int rc = cipher_load();
+  if (rc == DW_OK) rc = env->ops->random(env, &q->record.id, sizeof q->record.id);
+  if (rc == DW_OK) rc = env->ops->random(env, q->record.secret, sizeof q->record.secret);
+  if (rc == DW_OK) rc = features_check(e, BLOCK_FEATURE_ERASURE);
+  if (rc == DW_OK) rc = engine_format_ahead(e, true);
+  if (rc == DW_OK) rc = delete_keys(q);
+  return rc ? rc : conditional_write(e, &options, NULL, &(struct conditional_write){decide_record, q}, NULL);
+}
+
+int dw_erase(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, unsigned flags, dw_erasure *out) {
+  CANCEL_GUARD;
+  if (!e || (klen && !key)) return dw_fail_null("dw_erase", e ? "the key" : "the engine");
+  if (engine_ours(e)) return DW_INVALID;
+  if (flags & ~DW_ERASE_PREFIX) return dw_fail(DW_INVALID, "dw_erase: unknown flags 0x%x", flags);
+  if (!klen && flags) return dw_fail(DW_INVALID, "nothing was erased: an empty prefix would match every key");
+  if (batch_check_key(key, klen)) return DW_INVALID;
+  struct request q = {.deletes = {.e = e, .options = wo, .decide = cleanup_decide_delete},
+                      .name = {key, klen},
+                      .prefix = flags != 0,
+                      .record = {.stage = ERASURE_DELETED}};
+  const unsigned call = engine_call_begin(e);
+  const int rc = erase(e, wo, &q);
+  if (rc == DW_OK && out) describe(&q.record, &(struct erasure_facts){0}, out);
+  engine_call_end(e, call);
+  return rc;
+}

@@ -1,0 +1,54 @@
+/* Erasure, for the rest of the engine and for replication. docs/internals/erasure.md has the design.
+ *
+ *   erase.c      dw_erase deletes the keys and logs the record (record.h, table.c)
+ *   job.c        the background job; on the primary it carries out the decisions of progress.h
+ *   cleanup.c    deletes the other records that hold the keys; linked_keys.c has the part for linked keys
+ *   purge.c      each node removes the deleted data from its own files; diverged_files.c has the part for DIR/diverged
+ *
+ * Any thread may call these functions, without the engine's mutex. */
+#ifndef DW_ENGINE_ERASURE_ERASURE_H
+#define DW_ENGINE_ERASURE_ERASURE_H
+
+#include "dabbawal_erasure.h"
+#include "dabbawal_collections.h"
+#include "engine/erasure/record.h"
+#include "engine/txn/conditional_write.h"
+
+/* ---- for the engine -------------------------------------------------------------------------------- */
+
+int erasures_create(dw_engine *); /* returns DW_NO_MEMORY on failure; erasures_destroy is safe after that */
+void erasures_destroy(dw_engine *);
+void erasures_wake(dw_engine *); /* for the maintenance job */
+void erasures_stop(dw_engine *); /* waits for the background job, once the engine is stopping */
+/* Segments that end at or below the result must no longer be kept for readers. */
+dw_lsn erasures_trim_lsn(dw_engine *);
+/* For a restored primary that has no other user. Applies the archived erasures that it lacks and that were recorded
+ * after time_ms, and counts them. The caller must then rewrite the store and drop the log. */
+int erasures_reapply(dw_engine *, const struct erasure_set *, uint64_t time_ms, uint64_t *applied);
+
+/* ---- for replication ------------------------------------------------------------------------------- */
+
+/* This node has purged its files of everything that was deleted before the commit with this LSN. */
+dw_lsn erasures_purged_lsn(dw_engine *);
+/* Store and return what a follower has reported for itself and its own followers. */
+void erasures_note_node(dw_engine *, uint64_t node_id, dw_lsn purged_lsn);
+dw_lsn erasures_node_purged_lsn(dw_engine *, uint64_t node_id);
+
+/* Adds the erasures that have changed after *lsn to the set, and advances *lsn. The snapshot may be NULL. */
+int erasures_changed(dw_engine *, dw_snapshot *, dw_lsn *lsn, struct erasure_set *);
+/* Reports that the archive has all erasures that erasures_changed has returned up to this LSN. */
+void erasures_note_archived(dw_engine *, dw_lsn);
+
+/* For a link's source: like erasures_changed, but calls `send` with the record of each linked erasure. */
+int erasures_export(dw_engine *, dw_snapshot *, dw_lsn *lsn, int (*send)(void *arg, dw_bytes record), void *arg);
+/* For a link's decide function: merges such a record. Adds nothing if this cluster knows all of it. */
+int erasures_import(struct write_view *, dw_batch *out, dw_bytes record);
+
+/* Like dw_erasure_list, but reads only the open erasures. Sets *total to the number of all erasures. */
+int erasures_list_open(dw_engine *, dw_erasure *out, size_t cap, size_t *count, uint64_t *total, uint64_t *oldest_ms);
+/* Returns when the newest erasure was recorded in this cluster, in ms since the Unix epoch, or 0. */
+uint64_t erasures_last_ms(dw_engine *);
+
+const char *erasure_state_name(dw_erasure_state);
+
+#endif

@@ -1,0 +1,116 @@
+/* What the files of engine/erasure/ share. */
+#ifndef DW_ENGINE_ERASURE_INTERNAL_H
+#define DW_ENGINE_ERASURE_INTERNAL_H
+
+#include <pthread.h>
+
+#include "engine/collections/collection.h"
+#include "engine/erasure/erasure.h"
+#include "engine/erasure/progress.h"
+#include "wal/base/thread_pool.h"
+
+/* The state of this node's purge. Only the job uses it. */
+struct purge {
+  unsigned step;       /* an index into purge.c's steps */
+  bool asked;          /* the current step has made its request */
+  uint32_t generation; /* of the data directory; a bootstrap begins the purge again */
+  dw_lsn target_lsn;   /* 0 if no purge is running */
+  dw_lsn end_lsn;      /* of the log segments that must go */
+};
+
+struct erasures {
+  struct thread_pool_job job;
+  atomic_uint_fast64_t purged_lsn, trim_lsn, archived_lsn;
+
+  pthread_mutex_t mu; /* guards the next fields; taken after all other locks */
+  struct erasure_reason cleaning, purging;
+  size_t report_count;
+  struct {
+    uint64_t node_id;
+    dw_lsn purged_lsn;
+  } reports[KNOWN_NODES_MAX];
+
+  /* Only the job uses the rest. */
+  struct purge purge;
+  dw_lsn seen_lsn; /* summary.changed_lsn at the last run */
+  uint64_t due_ns, changed_ns, commit_ns, clean_ns;
+};
+
+/* ---- table.c: the records in NS_ERASURES ----------------------------------------------------------- */
+
+struct erasure_summary {
+  uint8_t secret[CIPHER_KEY_BYTES]; /* for this cluster's own erasures; all zero until the first one */
+  uint64_t total, open, last_ms;
+  dw_lsn changed_lsn, cleaned_lsn; /* the highest ones of all records */
+};
+int erasure_summary_get(const struct keyspace *, struct erasure_summary *); /* all zero if there is no erasure */
+int erasure_summary_put(dw_batch *out, const struct erasure_summary *);
+/* Reads the summary from this node's store. */
+int erasure_summary_applied(dw_engine *, struct erasure_summary *);
+int erasure_get(const struct keyspace *, const struct hash128 *id, struct erasure *, bool *closed);
+/* Logs a new or changed record. `closed` stays the same, except that ERASURE_CLOSE sets it. */
+int erasure_put(struct write_view *, dw_batch *out, struct erasure *, bool closed);
+/* Adds the open or the closed erasures to the set. */
+int erasure_load(dw_snapshot *, bool closed, struct erasure_set *);
+
+/* Calls `visit` for each key of the namespace that begins with `prefix`, also if it has expired. */
+typedef int (*erasure_visit_fn)(void *arg, struct slice key, struct slice value);
+int erasure_scan(dw_snapshot *, uint8_t ns, struct slice prefix, erasure_visit_fn, void *arg);
+
+/* ---- cleanup.c ------------------------------------------------------------------------------------- */
+
+/* One pass over a snapshot. It queues keys, and a conditional write then calls `decide` for each of them. */
+struct cleanup {
+  dw_engine *e;
+  dw_snapshot *snapshot;
+  const dw_write_options *options;
+  struct erasure_set *set;
+  bool restoring; /* nothing is worth waiting for */
+  uint64_t now_ms;
+  struct erasure_reason waiting; /* set if the pass has left something for later */
+
+  uint8_t ns; /* of the queued keys */
+  int (*decide)(struct cleanup *, struct write_view *, dw_batch *out, struct slice key);
+  int (*finish)(struct write_view *, dw_batch *out); /* ends each write; may be NULL */
+  struct buf queued;
+  uint32_t queued_count;
+  dw_lsn last_lsn; /* of the pass's writes */
+};
+int cleanup_queue(struct cleanup *, struct slice key);
+/* Scans c->ns, and writes what `visit` queues. `visit` gets the cleanup as its argument. */
+int cleanup_scan(struct cleanup *, struct slice prefix, erasure_visit_fn visit);
+int cleanup_flush(struct cleanup *);
+int cleanup_decide_delete(struct cleanup *, struct write_view *, dw_batch *out, struct slice key);
+/* The passes for ERASURE_DELETE and ERASURE_CLEAN. They take their own snapshot. The first counts the keys in c->set.
+ */
+int cleanup_delete_older(struct cleanup *);
+int cleanup_other_records(struct cleanup *);
+
+/* ---- linked_keys.c --------------------------------------------------------------------------------- */
+
+int linked_delete_older(struct cleanup *);
+int linked_clean(struct cleanup *);
+/* Sets `linked` and requested_ms of a new erasure. That time is not before any write that this cluster has seen. */
+int linked_describe(struct write_view *, struct slice name, struct erasure *);
+/* Gets this cluster's id, and the other clusters unless `others` is NULL. */
+int linked_clusters(dw_engine *, const struct keyspace *, uint64_t *own,
+                    struct erasure_cluster others[ERASURE_MAX_CLUSTERS], size_t *count);
+
+/* ---- purge.c and diverged_files.c ------------------------------------------------------------------ */
+
+/* Advances this node's purge for the erasures up to cleaned_lsn. Sets *reason if it is not complete. */
+void purge_run(dw_engine *, dw_lsn cleaned_lsn, struct erasure_reason *);
+/* Removes the commits that name erased keys from the files in DIR/diverged. */
+int diverged_files_erase(dw_engine *, struct erasure_set *);
+
+/* ---- job.c ----------------------------------------------------------------------------------------- */
+
+/* The facts of progress.h with their arrays. The caller frees it. */
+struct gathered_facts {
+  struct erasure_facts facts;
+  struct erasure_cluster clusters[ERASURE_MAX_CLUSTERS];
+  struct erasure_node nodes[KNOWN_NODES_MAX];
+};
+int erasure_gather_facts(dw_engine *, dw_snapshot *, struct gathered_facts **);
+
+#endif

@@ -1,0 +1,289 @@
+/* The background job. Every node purges its own files; the primary also advances the erasures' records. */
+#include <stdlib.h>
+
+#include "engine/core/internal.h"
+#include "engine/erasure/internal.h"
+#include "engine/format/features.h"
+#include "wal/base/minmax.h"
+#include "wal/base/status.h"
+
+#define MS 1000000ull
+#define PAUSE_MIN_NS (100 * MS)
+#define PAUSE_MAX_NS (10000 * MS)
+#define CLEAN_IDLE_FACTOR 10u /* the pause after a pass that has left something is this many times its length */
+
+/* ---- facts ----------------------------------------------------------------------------------------- */
+
+dw_lsn erasures_purged_lsn(dw_engine *e) {
+  return atomic_load(&e->erasures->purged_lsn);
+}
+
+dw_lsn erasures_trim_lsn(dw_engine *e) {
+  return atomic_load(&e->erasures->trim_lsn);
+}
+
+void erasures_note_archived(dw_engine *e, dw_lsn lsn) {
+  atomic_store(&e->erasures->archived_lsn, lsn);
+}
+
+/* Requires the module's mu. Returns report_count for an unknown node. */
+static size_t find_report(const struct erasures *x, uint64_t node_id) {
+  size_t i = 0;
+  while (i < x->report_count && x->reports[i].node_id != node_id) i++;
+  return i;
+}
+
+void erasures_note_node(dw_engine *e, uint64_t node_id, dw_lsn purged_lsn) {
+  struct erasures *x = e->erasures;
+  pthread_mutex_lock(&x->mu);
+  size_t i = find_report(x, node_id);
+  if (i == KNOWN_NODES_MAX) i = node_id % KNOWN_NODES_MAX; /* the other node reports again when it reconnects */
+  if (i < x->report_count || purged_lsn) {
+    x->reports[i].node_id = node_id;
+    x->reports[i].purged_lsn = purged_lsn;
+    x->report_count += i == x->report_count;
+  }
+  pthread_mutex_unlock(&x->mu);
+}
+
+dw_lsn erasures_node_purged_lsn(dw_engine *e, uint64_t node_id) {
+  struct erasures *x = e->erasures;
+  pthread_mutex_lock(&x->mu);
+  const size_t i = find_report(x, node_id);
+  const dw_lsn lsn = i < x->report_count ? x->reports[i].purged_lsn : 0;
+  pthread_mutex_unlock(&x->mu);
+  return lsn;
+}
+
+/* A node counts until it is removed or forgotten, however long it has been away: its disk still holds the keys. */
+static int gather_nodes(dw_engine *e, struct gathered_facts *g) {
+  struct known_nodes *known = malloc(sizeof *known);
+  if (!known) return dw_fail_nomem(sizeof *known);
+  engine_known_nodes(e, known);
+  for (const struct known_node *k = known->node; k < known->node + known->count; k++) {
+    struct erasure_node *node = &g->nodes[g->facts.node_count++];
+    *node = (struct erasure_node){.id = k->node_id,
+                                  .purged_lsn = erasures_node_purged_lsn(e, k->node_id),
+                                  .applied_lsn = k->applied_lsn,
+                                  .expected = known_node_expected(k, g->facts.now_ms * MS, e->tuned.retain_ms, false)};
+    memcpy(node->address, k->address, sizeof node->address);
+  }
+  free(known);
+  return DW_OK;
+}
+
+int erasure_gather_facts(dw_engine *e, dw_snapshot *snapshot, struct gathered_facts **out) {
+  struct erasures *x = e->erasures;
+  struct gathered_facts *g = *out = malloc(sizeof *g);
+  uint64_t own;
+  if (!g) return dw_fail_nomem(sizeof *g);
+  g->facts = (struct erasure_facts){.now_ms = e->env->ops->wall_ns(e->env) / MS,
+                                    .clusters = g->clusters,
+                                    .nodes = g->nodes,
+                                    .purged_lsn = erasures_purged_lsn(e),
+                                    .archived_lsn = e->opt.archive ? atomic_load(&x->archived_lsn) : UINT64_MAX};
+  pthread_mutex_lock(&x->mu);
+  g->facts.cleaning = x->cleaning;
+  g->facts.purging = x->purging;
+  pthread_mutex_unlock(&x->mu);
+  const int rc = is_primary(e) ? gather_nodes(e, g) : DW_OK;
+  if (rc || !snapshot) return rc;
+  return linked_clusters(e, &(struct keyspace){.snapshot = snapshot}, &own, g->clusters, &g->facts.cluster_count);
+}
+
+static void publish(struct erasures *x, struct erasure_reason *field, const struct erasure_reason *reason) {
+  pthread_mutex_lock(&x->mu);
+  *field = *reason;
+  pthread_mutex_unlock(&x->mu);
+}
+
+/* ---- the primary's part ---------------------------------------------------------------------------- */
+
+struct advance {
+  const struct erasure_set *set;
+  enum erasure_action action;
+  uint64_t epoch; /* in which the action was carried out; in another one, its commits may be lost */
+};
+
+static int decide_advance(void *arg, struct write_view *v, dw_batch *out) {
+  const struct advance *a = arg;
+  int rc = write_view_epoch(v) == a->epoch ? DW_OK : dw_fail(DW_STALE, "this node's role has changed");
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(a->set); i++) {
+    const struct erasure *done = erasure_set_at(a->set, i);
+    struct erasure r;
+    bool closed;
+    if ((rc = erasure_get(&(struct keyspace){.log = v}, &done->id, &r, &closed))) break;
+    if (closed || r.stage != done->stage) continue;
+    if (a->action != ERASURE_CLOSE) r.stage = (enum erasure_stage)(r.stage + 1);
+    if (a->action == ERASURE_CLEAN) r.cleaned_lsn = write_view_lsn(v);
+    if (a->action == ERASURE_MARK_PURGED) r.purged_lsn = write_view_lsn(v), r.purged_ms = write_view_now_ms(v);
+    r.keys = done->keys;
+    rc = erasure_put(v, out, &r, a->action == ERASURE_CLOSE);
+  }
+  return rc;
+}
+
+static uint64_t current_epoch(dw_engine *e) {
+  struct engine_positions now;
+  engine_positions(e, &now);
+  return now.epoch;
+}
+
+/* Leaves the records unchanged, and sets c->waiting, if the action has to be repeated later. */
+static int carry_out(struct cleanup *c, enum erasure_action action) {
+  struct advance a = {c->set, action, current_epoch(c->e)};
+  if (!erasure_set_count(c->set)) return DW_OK;
+  const int rc = action == ERASURE_DELETE  ? cleanup_delete_older(c)
+                 : action == ERASURE_CLEAN ? cleanup_other_records(c)
+                                           : DW_OK;
+  if (rc || c->waiting.text[0]) return rc;
+  const dw_write_options options = {.durability = DW_DURABILITY_DISK};
+  return conditional_write(c->e, &options, NULL, &(struct conditional_write){decide_advance, &a}, NULL);
+}
+
+static int clean_if_due(struct cleanup *c) {
+  struct erasures *x = c->e->erasures;
+  const uint64_t began_ns = engine_now_ns(c->e);
+  if (began_ns < x->clean_ns) return DW_OK;
+  const int rc = carry_out(c, ERASURE_CLEAN);
+  const uint64_t now_ns = engine_now_ns(c->e);
+  if (rc || c->waiting.text[0]) x->clean_ns = now_ns + greatest(1000 * MS, (now_ns - began_ns) * CLEAN_IDLE_FACTOR);
+  publish(x, &x->cleaning, &c->waiting);
+  return rc;
+}
+
+static int advance_erasures(dw_engine *e, bool *any_purging) {
+  struct erasure_set open = {0}, due[ERASURE_CLOSE + 1] = {0};
+  struct erasure_reason unused;
+  struct gathered_facts *g = NULL;
+  dw_snapshot *snapshot = NULL;
+  int rc = dw_snapshot_create(e, NULL, &snapshot);
+  if (rc == DW_OK) rc = erasure_load(snapshot, false, &open);
+  if (rc == DW_OK) rc = erasure_gather_facts(e, snapshot, &g);
+  dw_snapshot_destroy(snapshot);
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&open); i++) {
+    const struct erasure *r = erasure_set_at(&open, i);
+    const enum erasure_action action = erasure_next(r, &g->facts, &unused);
+    *any_purging |= r->stage == ERASURE_CLEANED;
+    if (action != ERASURE_WAIT) rc = erasure_set_add(&due[action], r);
+  }
+  for (int action = ERASURE_CLOSE; action > ERASURE_WAIT; action--) {
+    struct cleanup c = {.e = e, .set = &due[action], .now_ms = rc ? 0 : g->facts.now_ms};
+    if (rc == DW_OK) rc = action == ERASURE_CLEAN ? clean_if_due(&c) : carry_out(&c, (enum erasure_action)action);
+    buf_free(&due[action].bytes);
+  }
+  free(g);
+  buf_free(&open.bytes);
+  return rc;
+}
+
+static int decide_empty_commit(void *arg, struct write_view *v, dw_batch *out) {
+  struct erasure_summary s;
+  (void)arg;
+  const int rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
+  return rc ? rc : erasure_summary_put(out, &s);
+}
+
+/* A node begins a new log segment, and readers leave the old one, only when a commit arrives. So an idle primary logs
+ * commits that change nothing. */
+static int keep_log_moving(dw_engine *e, uint64_t pause_ns) {
+  struct erasures *x = e->erasures;
+  if (engine_now_ns(e) < x->commit_ns + pause_ns) return DW_OK;
+  x->commit_ns = engine_now_ns(e);
+  return conditional_write(e, NULL, NULL, &(struct conditional_write){decide_empty_commit, NULL}, NULL);
+}
+
+static void run_primary(dw_engine *e, const struct erasure_summary *s, uint64_t pause_ns) {
+  struct erasure_reason failure;
+  bool purging = erasures_purged_lsn(e) < s->cleaned_lsn;
+  int rc = s->open ? advance_erasures(e, &purging) : DW_OK;
+  if (rc == DW_OK && purging) rc = keep_log_moving(e, pause_ns);
+  if (rc == DW_OK) return;
+  erasure_set_reason(&failure, "a retry after this error: %s", dw_error_keep().text);
+  publish(e->erasures, &e->erasures->cleaning, &failure);
+}
+
+/* ---- the job --------------------------------------------------------------------------------------- */
+
+/* The pauses grow while nothing changes, because a node or a cluster may be away for days. */
+static void run(void *arg) {
+  dw_engine *e = arg;
+  struct erasures *x = e->erasures;
+  struct erasure_summary s;
+  struct erasure_reason reason = {""};
+  const uint64_t now_ns = engine_now_ns(e);
+  if (engine_goes_on(e) || erasure_summary_applied(e, &s) || (s.changed_lsn == x->seen_lsn && now_ns < x->due_ns))
+    return;
+  const unsigned step = x->purge.step;
+  purge_run(e, s.cleaned_lsn, &reason);
+  publish(x, &x->purging, &reason);
+  if (s.changed_lsn != x->seen_lsn || step != x->purge.step) x->changed_ns = engine_now_ns(e);
+  x->seen_lsn = s.changed_lsn;
+  const uint64_t pause_ns = least(PAUSE_MIN_NS + (engine_now_ns(e) - x->changed_ns) / 16, PAUSE_MAX_NS);
+  if (is_primary(e)) run_primary(e, &s, pause_ns);
+  x->due_ns = engine_now_ns(e) + pause_ns;
+  if (s.open || reason.text[0]) thread_pool_schedule_at(&x->job, e->env, x->due_ns + MS);
+}
+
+int erasures_create(dw_engine *e) {
+  if (!(e->erasures = calloc(1, sizeof *e->erasures))) return dw_fail_nomem(sizeof *e->erasures);
+  e->erasures->job = (struct thread_pool_job){.run = run, .arg = e};
+  pthread_mutex_init(&e->erasures->mu, NULL);
+  return DW_OK;
+}
+
+void erasures_destroy(dw_engine *e) {
+  if (e->erasures) pthread_mutex_destroy(&e->erasures->mu);
+  free(e->erasures);
+}
+
+void erasures_wake(dw_engine *e) {
+  if (engine_features(e) & BLOCK_FEATURE_ERASURE) thread_pool_schedule(&e->erasures->job);
+}
+
+void erasures_stop(dw_engine *e) {
+  thread_pool_cancel(&e->erasures->job);
+}
+
+/* ---- after a restore ------------------------------------------------------------------------------- */
+
+static int decide_insert(void *arg, struct write_view *v, dw_batch *out) {
+  const struct erasure_set *set = arg;
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(set); i++)
+    rc = erasure_put(v, out, erasure_set_at(set, i), false);
+  return rc;
+}
+
+/* An erasure that the store lacks although it is older than the restored data belongs to another timeline. Applying it
+ * could delete newer values. */
+static int find_missing(dw_engine *e, const struct erasure_set *archived, uint64_t time_ms, struct erasure_set *out) {
+  struct keyspace k = {0};
+  int rc = dw_snapshot_create(e, NULL, &k.snapshot);
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(archived); i++) {
+    struct erasure r = *erasure_set_at(archived, i), stored;
+    bool closed;
+    if ((rc = erasure_get(&k, &r.id, &stored, &closed)) != DW_NOT_FOUND) continue;
+    r.stage = ERASURE_RECEIVED;
+    r.keys = r.purged_ms = r.cleaned_lsn = r.purged_lsn = 0;
+    r.linked = false; /* the other clusters have it already, and must not keep it open here */
+    rc = r.recorded_ms >= time_ms ? erasure_set_add(out, &r) : DW_OK;
+  }
+  dw_snapshot_destroy(k.snapshot);
+  return rc;
+}
+
+int erasures_reapply(dw_engine *e, const struct erasure_set *archived, uint64_t time_ms, uint64_t *applied) {
+  struct erasure_set set = {0};
+  struct cleanup c = {.e = e, .set = &set, .restoring = true};
+  int rc = find_missing(e, archived, time_ms, &set);
+  *applied = erasure_set_count(&set);
+  if (rc == DW_OK && *applied) rc = engine_upgrade(e, true, NULL);
+  if (rc == DW_OK && *applied)
+    rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_insert, &set}, NULL);
+  if (rc == DW_OK) rc = carry_out(&c, ERASURE_DELETE);
+  for (size_t i = 0; i < *applied; i++) erasure_set_at(&set, i)->stage = ERASURE_DELETED;
+  if (rc == DW_OK) rc = carry_out(&c, ERASURE_CLEAN);
+  buf_free(&set.bytes);
+  return rc ? dw_fail_prefix(rc, "cannot apply the archived erasures") : DW_OK;
+}

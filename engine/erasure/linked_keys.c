@@ -1,0 +1,156 @@
+/* The part of an erasure that concerns linked keys: their merge records and the conflict log. */
+#include "engine/erasure/internal.h"
+#include "engine/format/features.h"
+#include "engine/merge/state.h"
+
+int linked_describe(struct write_view *v, struct slice name, struct erasure *r) {
+  struct merge *m;
+  const int rc = merge_begin(v, &m);
+  if (rc) return rc;
+  r->linked = false;
+  EACH_ROW(row, &m->state.settings, ROW_LINKED) {
+    r->linked |= slice_begins(name, row_prefix(row)) || (r->prefix_len && slice_begins(row_prefix(row), name));
+  }
+  r->requested_ms = write_view_now_ms(v);
+  if (!r->linked) return DW_OK;
+  r->requested_ms = hybrid_time_ms(hybrid_clock_next(&m->clock, r->requested_ms));
+  return DW_OK;
+}
+
+int linked_clusters(dw_engine *e, const struct keyspace *k, uint64_t *own,
+                    struct erasure_cluster others[ERASURE_MAX_CLUSTERS], size_t *count) {
+  struct merge_state s = {0};
+  const int rc = merge_state_read(e, k, &s);
+  *own = s.cluster;
+  EACH_ROW(r, &s.progress, ROW_NAME) {
+    if (!others || *count == ERASURE_MAX_CLUSTERS || r->holder == s.cluster) continue;
+    others[*count].id = r->holder;
+    memcpy(others[(*count)++].name, r->name, sizeof r->name);
+  }
+  merge_state_free(&s);
+  return rc;
+}
+
+/* Drops the loaded record as the garbage collection would. */
+static int drop_record(struct merge *m, dw_batch *out) {
+  bool changed = false;
+  int rc = DW_OK;
+  for (uint32_t i = 0; rc == DW_OK && i < m->record.entries_n; i++) {
+    const struct merge_entry *entry = &m->record.entries[i];
+    const struct merge_row row = {.kind = ROW_DROPPED, .origin = entry->origin, .number = entry->lsn};
+    m->flags.loaded = false;
+    rc = merge_rows_raise(&m->state.progress, &row, &changed);
+  }
+  merge_record_clear(&m->record);
+  if (rc == DW_OK) rc = merge_key_store(m, out, &m->record);
+  return rc || !changed ? rc : merge_save_progress(m, out);
+}
+
+/* ---- merge records --------------------------------------------------------------------------------- */
+
+static int match_record(struct cleanup *c, struct slice record_key, struct merge_key *k, struct erasure **r) {
+  *r = NULL;
+  return merge_key_parse(record_key, k) ? erasure_set_match(c->set, k->key.data, k->key.n, r) : DW_OK;
+}
+
+static int visit_record(void *c, struct slice record_key, struct slice value) {
+  struct merge_key k;
+  struct erasure *r;
+  (void)value;
+  const int rc = match_record(c, record_key, &k, &r);
+  return rc || !r ? rc : cleanup_queue(c, record_key);
+}
+
+struct loaded {
+  struct merge *m;
+  struct merge_key key;
+  struct merge_rule rule;
+  struct merge_visible shown;
+  struct erasure *erasure;
+};
+
+static int load(struct cleanup *c, struct write_view *v, struct slice record_key, struct loaded *l) {
+  int rc = match_record(c, record_key, &l->key, &l->erasure);
+  if (rc == DW_OK) rc = merge_begin(v, &l->m);
+  if (rc == DW_OK) rc = merge_key_load(l->m, v, &l->key);
+  if (rc) return rc;
+  l->rule = merge_rule_of(&l->m->state, l->key.key);
+  merge_visible(&l->m->record, &l->rule, &l->shown);
+  return DW_OK;
+}
+
+/* Removes a value that the requesting cluster had not seen yet. Like an expiry, this leaves no tombstone that could
+ * beat a newer write. Increments have no time, so a counter that survives the requester's own delete is left alone. */
+static int decide_older(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key) {
+  struct loaded l;
+  int rc = load(c, v, record_key, &l);
+  if (rc || !l.erasure->remote || !l.shown.exists || l.m->record.sums_n ||
+      hybrid_time_ms(merge_record_time(&l.m->record)) >= l.erasure->requested_ms)
+    return rc;
+  rc = merge_key_update(l.m, v, out, &l.key, &(struct merge_update){.kind = MERGE_EXPIRE});
+  return rc ? rc : merge_key_show(v, out, &l.key, l.rule, &(struct merge_visible){0});
+}
+
+static int save_mark(struct write_view *v, dw_batch *out) {
+  struct merge *m;
+  const int rc = merge_begin(v, &m);
+  return rc ? rc : merge_save_mark(m, v, out);
+}
+
+int linked_delete_older(struct cleanup *c) {
+  c->ns = NS_MERGE_STATE;
+  c->decide = decide_older;
+  c->finish = save_mark;
+  return cleanup_scan(c, (struct slice){0}, visit_record);
+}
+
+static bool has_older_loser(const struct loaded *l) {
+  const struct merge_record *record = &l->m->record;
+  for (const struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++)
+    if (e->kind == MERGE_VALUE && e != merge_winner(record, &l->rule) &&
+        hybrid_time_ms(e->time) < l->erasure->requested_ms)
+      return true;
+  return false;
+}
+
+/* Every cluster has deleted the keys by now, so their tombstones need not wait for the garbage collection. */
+static int decide_drop(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key) {
+  struct loaded l;
+  const int rc = load(c, v, record_key, &l);
+  if (rc || !l.m->stored.len) return rc;
+  if (c->restoring && !l.erasure->remote) return drop_record(l.m, out);
+  const bool older = hybrid_time_ms(merge_record_time(&l.m->record)) <= l.erasure->requested_ms;
+  if (!l.shown.exists && older) return drop_record(l.m, out);
+  if (!c->restoring && has_older_loser(&l))
+    erasure_set_reason(&c->waiting, "all linked clusters to see a newer value of an erased key");
+  return DW_OK;
+}
+
+/* ---- the conflict log ------------------------------------------------------------------------------ */
+
+static int visit_conflict(void *arg, const dw_conflict *conflict) {
+  struct cleanup *c = arg;
+  struct erasure *r;
+  uint8_t id[8];
+  put_u64(id, conflict->id);
+  const int rc = erasure_set_match(c->set, conflict->key.data, conflict->key.size, &r);
+  if (rc || !r || (conflict->written_ms > r->requested_ms && conflict->time_ms > r->recorded_ms)) return rc;
+  return cleanup_queue(c, (struct slice){id, sizeof id});
+}
+
+static int decide_conflict(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice id) {
+  (void)c;
+  return merge_delete_conflict(v, out, get_u64(id.data));
+}
+
+int linked_clean(struct cleanup *c) {
+  if (!(engine_features(c->e) & BLOCK_FEATURE_MULTI_PRIMARY)) return DW_OK;
+  c->ns = NS_MERGE_STATE;
+  c->decide = decide_drop;
+  c->finish = NULL;
+  int rc = cleanup_scan(c, (struct slice){0}, visit_record);
+  c->decide = decide_conflict;
+  if (rc == DW_OK) rc = dw_conflicts_list(c->e, 0, SIZE_MAX, visit_conflict, c);
+  if (c->waiting.text[0]) merge_collect_soon(c->e);
+  return rc ? rc : cleanup_flush(c);
+}

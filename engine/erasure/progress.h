@@ -1,0 +1,58 @@
+/* Decides what an erasure does next, and what it waits for. Pure.
+ *
+ *   RECEIVED --delete older values--> DELETED --all clusters have deleted; clean up--> CLEANED
+ *            --all nodes have purged their files; archived--> PURGED --all clusters have purged--> closed
+ *
+ * Cleaning waits for the linked clusters, because their earlier writes of the keys may still be on the way. */
+#ifndef DW_ENGINE_ERASURE_PROGRESS_H
+#define DW_ENGINE_ERASURE_PROGRESS_H
+
+#include "dabbawal_merge.h"
+#include "engine/erasure/record.h"
+
+struct erasure_reason {
+  char text[256]; /* completes "waiting for" */
+};
+
+struct erasure_cluster {
+  uint64_t id;
+  char name[DW_CLUSTER_NAME_BYTES];
+};
+
+/* Another node of this cluster. */
+struct erasure_node {
+  uint64_t id;
+  char address[64];
+  dw_lsn purged_lsn;  /* it has reported that it, and its own followers, have purged everything before this commit */
+  dw_lsn applied_lsn; /* when it was last seen */
+  bool expected;      /* the log is still kept for it */
+};
+
+struct erasure_facts {
+  uint64_t now_ms;
+  const struct erasure_cluster *clusters; /* the other ones */
+  const struct erasure_node *nodes;
+  size_t cluster_count, node_count;
+  dw_lsn purged_lsn;   /* of this node */
+  dw_lsn archived_lsn; /* the archive has the erasures that were recorded up to here; UINT64_MAX without an archive */
+  struct erasure_reason cleaning, purging; /* what delays this node's own work */
+};
+
+enum erasure_action { ERASURE_WAIT, ERASURE_DELETE, ERASURE_CLEAN, ERASURE_MARK_PURGED, ERASURE_CLOSE };
+/* Sets *reason to what is left to do. */
+enum erasure_action erasure_next(const struct erasure *, const struct erasure_facts *, struct erasure_reason *);
+
+/* Who may still read a node's log. */
+struct log_readers {
+  const struct erasure_node *followers;
+  size_t follower_count;
+  const char *consumer; /* the named consumer that is furthest behind, or NULL */
+  dw_lsn consumer_lsn;
+  dw_lsn feed_lsn; /* of the feed or link that is furthest behind; UINT64_MAX if there is none */
+};
+/* Returns true, and sets *reason, if a reader needs the log up to end_lsn, which a purge for cleaned_lsn would trim. */
+bool erasure_log_is_needed(const struct log_readers *, dw_lsn cleaned_lsn, dw_lsn end_lsn, struct erasure_reason *);
+
+void erasure_set_reason(struct erasure_reason *, const char *format, ...) __attribute__((format(printf, 2, 3)));
+
+#endif

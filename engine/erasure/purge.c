@@ -1,0 +1,234 @@
+/* Removes deleted data from this node's files. One purge serves all erasures that were cleaned before it began.
+ *
+ * DIR/PURGED records the last complete purge. After a crash the steps begin again, which is always safe. A bootstrap
+ * brings another node's files, so the record also names the directory's generation. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/commit/pipeline.h"
+#include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
+#include "engine/erasure/internal.h"
+#include "engine/feed/feeds.h"
+#include "engine/lifecycle/store_reopen.h"
+#include "wal/base/status.h"
+
+#define PURGED_FILE "PURGED" /* generation:u64 lsn:u64 checksum:u64 */
+#define PURGED_BYTES 24u
+
+/* Each step returns DW_OK when it is complete, or DW_WOULD_BLOCK with *reason. */
+typedef int step_fn(dw_engine *, struct purge *, struct erasure_reason *reason);
+
+static int waits(struct erasure_reason *reason, const char *text) {
+  erasure_set_reason(reason, "%s", text);
+  return DW_WOULD_BLOCK;
+}
+
+static int flush_store(dw_engine *e) {
+  struct store_ref *ref = store_ref_get(e);
+  const int rc = ref->store->ops->flush(ref->store, true);
+  store_ref_put(ref);
+  return rc;
+}
+
+/* ---- the log --------------------------------------------------------------------------------------- */
+
+/* Keeps a bootstrap from replacing the log. Returns NULL if one is under way. */
+static struct wal *enter_log(dw_engine *e, const struct purge *p) {
+  pthread_mutex_lock(&e->mu);
+  struct wal *wal = e->log_users.installing || e->node.generation != p->generation ? NULL : e->wal;
+  e->log_users.syncers += wal != NULL;
+  pthread_mutex_unlock(&e->mu);
+  return wal;
+}
+
+static void leave_log(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  e->log_users.syncers--;
+  pipeline_moved(e);
+  pthread_mutex_unlock(&e->mu);
+}
+
+static int look_at_log(dw_engine *e, struct purge *p, bool begin, enum wal_purge *state) {
+  struct wal *wal = enter_log(e, p);
+  *state = WAL_PURGE_ROLLING;
+  if (!wal) return DW_OK;
+  const int rc = begin ? wal_purge_begin(wal) : DW_OK;
+  p->asked |= begin && rc == DW_OK;
+  if (rc == DW_OK) *state = wal_purge_state(wal, &p->end_lsn);
+  leave_log(e);
+  return rc;
+}
+
+/* The flush that follows must cover the old segments, or replay would still need them. */
+static int begin_segment(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
+  enum wal_purge state;
+  const int rc = look_at_log(e, p, !p->asked, &state);
+  if (rc || (state != WAL_PURGE_ROLLING && applied_point(e).lsn > p->end_lsn)) return rc;
+  return waits(reason, "the next commit, which begins a new log segment on this node");
+}
+
+static int check_readers(dw_engine *e, const struct purge *p, struct erasure_reason *reason) {
+  struct gathered_facts *g = NULL;
+  struct log_readers readers = {.feed_lsn = feeds_oldest_lsn(e), .consumer_lsn = UINT64_MAX};
+  size_t count = 0;
+  dw_consumer *consumers = calloc(DW_MAX_CONSUMERS, sizeof *consumers);
+  if (!consumers) return dw_fail_nomem(DW_MAX_CONSUMERS * sizeof *consumers);
+  int rc = dw_consumer_list(e, NULL, consumers, DW_MAX_CONSUMERS, &count);
+  for (const dw_consumer *c = consumers; rc == DW_OK && c < consumers + count; c++) {
+    if (c->trimmed || !c->lag || c->position.lsn >= readers.consumer_lsn) continue;
+    readers.consumer = c->name;
+    readers.consumer_lsn = c->position.lsn;
+  }
+  if (rc == DW_OK && (rc = erasure_gather_facts(e, NULL, &g)) == DW_OK) {
+    readers.followers = g->nodes;
+    readers.follower_count = g->facts.node_count;
+    if (erasure_log_is_needed(&readers, p->target_lsn, p->end_lsn, reason)) rc = DW_WOULD_BLOCK;
+  }
+  free(g);
+  free(consumers);
+  return rc;
+}
+
+/* The maintenance job does the trimming. It still keeps what connected followers and the archive need. */
+static int trim_log(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
+  enum wal_purge state;
+  int rc = look_at_log(e, p, false, &state);
+  if (rc || state == WAL_PURGE_COMPLETE || (rc = check_readers(e, p, reason))) return rc;
+  atomic_store(&e->erasures->trim_lsn, p->end_lsn);
+  pthread_mutex_lock(&e->mu);
+  const bool unarchived = e->opt.archive && e->archiving.archived.lsn <= p->end_lsn;
+  const bool unflushed = e->persisted_lsn <= p->end_lsn;
+  pthread_mutex_unlock(&e->mu);
+  if (unflushed && (rc = flush_store(e))) return rc;
+  stir(e);
+  return waits(reason, unarchived ? "the archive to store the old log"
+                                  : "the old log to be trimmed; a connected follower may still be reading it");
+}
+
+/* ---- the store ------------------------------------------------------------------------------------- */
+
+/* Before the rewrite, this leaves the readers' snapshots behind in the old store, so that the compaction need not keep
+ * their data. After it, this replaces the MANIFEST, which names keys, and the caches. The flush shortens the replay. */
+static int reopen_store(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
+  const int rc = p->asked ? DW_OK : flush_store(e);
+  if (rc) return rc;
+  pthread_mutex_lock(&e->mu);
+  if (!p->asked) reopen_request(e);
+  p->asked = true;
+  const uint64_t until_ns = engine_now_ns(e) + 100000000u;
+  while (e->apply_busy && pipeline_wait_moved(e, until_ns)) continue;
+  if (!e->log_users.installing && reopen_due(e)) reopen_step(e);
+  pipeline_kick(e);
+  const bool pending = reopen_is_requested(e);
+  pthread_mutex_unlock(&e->mu);
+  return pending ? waits(reason, "this node to reopen its store") : DW_OK;
+}
+
+static int rewrite_store(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
+  if (!p->asked) { /* lets the job publish the reason first, because the rewrite takes long */
+    p->asked = true;
+    return waits(reason, "this node to rewrite its store");
+  }
+  struct store_ref *ref = store_ref_get(e);
+  const int rc = ref->store->ops->rewrite ? ref->store->ops->rewrite(ref->store, &e->stop_asking) : DW_OK;
+  store_ref_put(ref);
+  return rc;
+}
+
+/* ---- other files ----------------------------------------------------------------------------------- */
+
+static int erase_diverged(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
+  struct erasure_set all = {0};
+  (void)p, (void)reason;
+  int rc = erasures_changed(e, NULL, &(dw_lsn){0}, &all);
+  if (rc == DW_OK) rc = diverged_files_erase(e, &all);
+  buf_free(&all.bytes);
+  return rc;
+}
+
+static int count_stores(void *count, const char *name, bool is_dir) {
+  *(unsigned *)count += is_dir && strncmp(name, "store-", 6) == 0;
+  return 0;
+}
+
+static int count_entries(void *count, const char *name, bool is_dir) {
+  (void)name, (void)is_dir;
+  ++*(unsigned *)count;
+  return 0;
+}
+
+static int count_in(dw_engine *e, const char *name, unsigned *count) {
+  bool exists = false;
+  char *path = path_join(e->dir, name);
+  int rc = path ? e->env->ops->exists(e->env, path, &exists) : DW_NO_MEMORY;
+  if (rc == DW_OK && exists) rc = e->env->ops->list(e->env, path, count_entries, count);
+  free(path);
+  return rc;
+}
+
+/* A replaced store is deleted with its last reader, and a checkpoint after its transfer. */
+static int await_copies(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
+  unsigned stores = 0, checkpoints = 0, incoming = 0;
+  (void)p;
+  int rc = e->env->ops->list(e->env, e->dir, count_stores, &stores);
+  if (rc == DW_OK) rc = count_in(e, "checkpoints", &checkpoints);
+  if (rc == DW_OK) rc = count_in(e, "incoming/store", &incoming);
+  if (rc) return rc;
+  if (stores > 1) return waits(reason, "an iterator, a snapshot or a transaction that still reads the old store");
+  if (checkpoints) return waits(reason, "a backup or a bootstrap that still uses a checkpoint of the store");
+  return incoming ? waits(reason, "a bootstrap to finish; if none is running, delete incoming/ in the data directory")
+                  : DW_OK;
+}
+
+/* ---- the sequence ---------------------------------------------------------------------------------- */
+
+static dw_lsn load_record(dw_engine *e, uint32_t generation) {
+  uint8_t *bytes = NULL;
+  size_t n = 0;
+  char *path = path_join(e->dir, PURGED_FILE);
+  const bool valid = path && env_read_file(e->env, path, PURGED_BYTES, &bytes, &n) == DW_OK && n == PURGED_BYTES &&
+                     get_u64(bytes) == generation && get_u64(bytes + 16) == hash64(bytes, 16);
+  const dw_lsn lsn = valid ? get_u64(bytes + 8) : 0;
+  free(bytes);
+  free(path);
+  return lsn;
+}
+
+static int save_record(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
+  uint8_t bytes[PURGED_BYTES];
+  (void)reason;
+  put_u64(bytes, p->generation);
+  put_u64(bytes + 8, p->target_lsn);
+  put_u64(bytes + 16, hash64(bytes, 16));
+  return env_write_file_atomic(e->env, e->dir, PURGED_FILE, bytes, sizeof bytes);
+}
+
+static step_fn *const steps[] = {begin_segment,  reopen_store, rewrite_store, reopen_store,
+                                 erase_diverged, trim_log,     await_copies,  save_record};
+#define STEPS (sizeof steps / sizeof *steps)
+
+void purge_run(dw_engine *e, dw_lsn cleaned_lsn, struct erasure_reason *reason) {
+  struct erasures *x = e->erasures;
+  struct purge *p = &x->purge;
+  pthread_mutex_lock(&e->mu);
+  const uint32_t generation = e->node.generation;
+  pthread_mutex_unlock(&e->mu);
+  if (p->generation != generation) {
+    *p = (struct purge){.generation = generation};
+    atomic_store(&x->trim_lsn, 0);
+    atomic_store(&x->purged_lsn, load_record(e, generation));
+  }
+  if (!p->target_lsn && cleaned_lsn > atomic_load(&x->purged_lsn)) p->target_lsn = cleaned_lsn;
+  if (!p->target_lsn) return;
+  for (; p->step < STEPS; p->step++, p->asked = false) {
+    const int rc = steps[p->step](e, p, reason);
+    if (rc && rc != DW_WOULD_BLOCK) erasure_set_reason(reason, "a retry after this error: %s", dw_error_keep().text);
+    if (rc) return;
+  }
+  engine_log(e, DW_LOG_INFO, "erasure: this node has purged its files up to LSN %llu",
+             (unsigned long long)p->target_lsn);
+  atomic_store(&x->purged_lsn, p->target_lsn);
+  if (cleaned_lsn > p->target_lsn) erasure_set_reason(reason, "this node to purge its files again");
+  *p = (struct purge){.generation = generation};
+}

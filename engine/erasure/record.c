@@ -1,0 +1,149 @@
+/* See record.h. */
+#include "engine/erasure/record.h"
+
+#include <stdlib.h>
+
+#include "wal/base/minmax.h"
+#include "wal/base/status.h"
+
+#define VERSION 1u
+#define FLAG_LINKED 1u
+#define FLAG_REMOTE 2u
+#define PEER_BYTES 9u
+#define HASHED_PIECE 64u /* the most that cipher_derive takes */
+enum { ID_AT = 8, SECRET_AT = 24, DIGEST_AT = 56, NUMBERS_AT = 88, NUMBERS = 8, PEERS_AT = NUMBERS_AT + 8 * NUMBERS };
+
+size_t erasure_encode(const struct erasure *r, uint8_t out[ERASURE_RECORD_MAX_BYTES]) {
+  const uint64_t numbers[NUMBERS] = {r->requested_ms, r->keys,        r->recorded_ms, r->purged_ms,
+                                     r->recorded_lsn, r->cleaned_lsn, r->purged_lsn,  r->changed_lsn};
+  out[0] = VERSION;
+  out[1] = (uint8_t)((r->linked ? FLAG_LINKED : 0) | (r->remote ? FLAG_REMOTE : 0));
+  out[2] = (uint8_t)r->stage;
+  out[3] = (uint8_t)r->peer_count;
+  put_u32(out + 4, r->prefix_len);
+  memcpy(out + ID_AT, r->id.b, sizeof r->id.b);
+  memcpy(out + SECRET_AT, r->secret, sizeof r->secret);
+  memcpy(out + DIGEST_AT, r->digest, sizeof r->digest);
+  for (size_t i = 0; i < NUMBERS; i++) put_u64(out + NUMBERS_AT + 8 * i, numbers[i]);
+  uint8_t *p = out + PEERS_AT;
+  for (uint32_t i = 0; i < r->peer_count; i++, p += PEER_BYTES) {
+    put_u64(p, r->peers[i].cluster);
+    p[8] = (uint8_t)r->peers[i].stage;
+  }
+  return (size_t)(p - out);
+}
+
+static int damaged(void) {
+  return dw_fail(DW_CORRUPT, "the record of an erasure is damaged");
+}
+
+int erasure_decode(const void *bytes, size_t n, struct erasure *r) {
+  const uint8_t *in = bytes;
+  *r = (struct erasure){0};
+  if (n && in[0] > VERSION) return dw_fail(DW_UNSUPPORTED, "the record of an erasure was written by a newer release");
+  if (n < PEERS_AT || !in[0] || in[2] > ERASURE_PURGED || in[3] > ERASURE_MAX_CLUSTERS ||
+      n < PEERS_AT + (size_t)in[3] * PEER_BYTES)
+    return damaged();
+  uint64_t *const numbers[NUMBERS] = {&r->requested_ms, &r->keys,        &r->recorded_ms, &r->purged_ms,
+                                      &r->recorded_lsn, &r->cleaned_lsn, &r->purged_lsn,  &r->changed_lsn};
+  r->linked = in[1] & FLAG_LINKED;
+  r->remote = in[1] & FLAG_REMOTE;
+  r->stage = (enum erasure_stage)in[2];
+  r->prefix_len = get_u32(in + 4);
+  memcpy(r->id.b, in + ID_AT, sizeof r->id.b);
+  memcpy(r->secret, in + SECRET_AT, sizeof r->secret);
+  memcpy(r->digest, in + DIGEST_AT, sizeof r->digest);
+  for (size_t i = 0; i < NUMBERS; i++) *numbers[i] = get_u64(in + NUMBERS_AT + 8 * i);
+  for (const uint8_t *p = in + PEERS_AT; r->peer_count < in[3]; p += PEER_BYTES) {
+    if (p[8] > ERASURE_PURGED) return damaged();
+    r->peers[r->peer_count++] = (struct erasure_peer){get_u64(p), (enum erasure_stage)p[8]};
+  }
+  return DW_OK;
+}
+
+enum erasure_stage erasure_peer_stage(const struct erasure *r, uint64_t cluster) {
+  for (uint32_t i = 0; i < r->peer_count; i++)
+    if (r->peers[i].cluster == cluster) return r->peers[i].stage;
+  return ERASURE_RECEIVED;
+}
+
+bool erasure_raise_peer(struct erasure *r, uint64_t cluster, enum erasure_stage stage) {
+  uint32_t i = 0;
+  while (i < r->peer_count && r->peers[i].cluster != cluster) i++;
+  if (i == ERASURE_MAX_CLUSTERS || stage <= erasure_peer_stage(r, cluster)) return false;
+  r->peers[i] = (struct erasure_peer){cluster, stage};
+  r->peer_count += i == r->peer_count;
+  return true;
+}
+
+/* ---- matching -------------------------------------------------------------------------------------- */
+
+/* The HMAC of each piece of the name is the key for the next piece. */
+static int hash_name(const struct erasure *r, const uint8_t *name, size_t n, uint8_t out[CIPHER_KEY_BYTES]) {
+  uint8_t key[CIPHER_KEY_BYTES];
+  int rc = cipher_load();
+  memcpy(out, r->secret, CIPHER_KEY_BYTES);
+  for (size_t at = 0; rc == DW_OK && at < n; at += HASHED_PIECE) {
+    const char *purpose = n - at > HASHED_PIECE ? "erasure" : r->prefix_len ? "erased prefix" : "erased key";
+    memcpy(key, out, sizeof key);
+    rc = cipher_derive(key, purpose, name + at, least(n - at, (size_t)HASHED_PIECE), out);
+  }
+  return rc;
+}
+
+int erasure_set_name(struct erasure *r, const void *name, size_t n, bool prefix) {
+  r->prefix_len = prefix ? (uint32_t)n : 0;
+  return hash_name(r, name, n, r->digest);
+}
+
+int erasure_set_add(struct erasure_set *s, const struct erasure *r) {
+  s->sorted = false;
+  return buf_append(&s->bytes, r, sizeof *r);
+}
+
+/* Erasures of one group give a key the same digest. */
+static int compare_groups(const struct erasure *a, const struct erasure *b) {
+  if (a->prefix_len != b->prefix_len) return a->prefix_len < b->prefix_len ? -1 : 1;
+  return memcmp(a->secret, b->secret, sizeof a->secret);
+}
+
+static int compare(const void *x, const void *y) {
+  const struct erasure *a = x, *b = y;
+  int order = compare_groups(a, b);
+  if (!order) order = memcmp(a->digest, b->digest, sizeof a->digest);
+  return order ? order : (a->requested_ms > b->requested_ms) - (a->requested_ms < b->requested_ms);
+}
+
+/* Returns the end of the erasures from `first` on that are in its group and, unless `digest` is NULL, have a digest up
+ * to that one. */
+static size_t upper_bound(const struct erasure_set *s, size_t first, const uint8_t *digest) {
+  size_t low = first, high = erasure_set_count(s);
+  while (low < high) {
+    const size_t middle = low + (high - low) / 2;
+    const struct erasure *r = erasure_set_at(s, middle);
+    if (compare_groups(r, erasure_set_at(s, first)) || (digest && memcmp(r->digest, digest, sizeof r->digest) > 0))
+      high = middle;
+    else
+      low = middle + 1;
+  }
+  return low;
+}
+
+int erasure_set_match(struct erasure_set *s, const void *key, size_t klen, struct erasure **found) {
+  const size_t count = erasure_set_count(s);
+  uint8_t digest[CIPHER_KEY_BYTES];
+  *found = NULL;
+  if (!s->sorted && count) qsort(s->bytes.data, count, sizeof(struct erasure), compare);
+  s->sorted = true;
+  for (size_t first = 0; klen && first < count; first = upper_bound(s, first, NULL)) {
+    const struct erasure *group = erasure_set_at(s, first);
+    if (group->prefix_len > klen) break;
+    const int rc = hash_name(group, key, group->prefix_len ? group->prefix_len : klen, digest);
+    if (rc) return rc;
+    const size_t end = upper_bound(s, first, digest);
+    struct erasure *last = end > first ? erasure_set_at(s, end - 1) : NULL;
+    if (!last || memcmp(last->digest, digest, sizeof digest) != 0) continue;
+    if (!*found || last->requested_ms > (*found)->requested_ms) *found = last;
+  }
+  return DW_OK;
+}

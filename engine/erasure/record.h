@@ -1,0 +1,70 @@
+/* The record of an erasure, and the test whether it covers a key. No I/O. docs/internals/erasure.md has the layout.
+ *
+ * A record has a keyed hash of the key or prefix instead of its name. Linked clusters and the archive get the same
+ * bytes as the store. */
+#ifndef DW_ENGINE_ERASURE_RECORD_H
+#define DW_ENGINE_ERASURE_RECORD_H
+
+#include "dabbawal.h"
+#include "wal/base/bytes.h"
+#include "wal/base/hash.h"
+#include "wal/crypto/cipher.h"
+
+#define ERASURE_MAX_CLUSTERS 64u
+#define ERASURE_RECORD_MAX_BYTES 1024u
+
+/* How far one cluster has got. The numbers are stored. */
+enum erasure_stage {
+  ERASURE_RECEIVED, /* the record came from a link or an archive; older values may still be visible */
+  ERASURE_DELETED,  /* the keys are deleted */
+  ERASURE_CLEANED,  /* so are all other records that held them; no later commit names them */
+  ERASURE_PURGED    /* no node's files hold them */
+};
+
+struct erasure {
+  struct hash128 id;
+  uint8_t secret[CIPHER_KEY_BYTES], digest[CIPHER_KEY_BYTES];
+  uint32_t prefix_len; /* 0 for a single key */
+  bool linked;         /* it may cover linked keys, so links carry it */
+  uint64_t requested_ms;
+
+  /* These describe the cluster that stores the record. */
+  bool remote; /* it was requested in another cluster */
+  enum erasure_stage stage;
+  uint64_t keys, recorded_ms, purged_ms;
+  dw_lsn recorded_lsn, cleaned_lsn, purged_lsn, changed_lsn;
+
+  uint32_t peer_count;
+  struct erasure_peer {
+    uint64_t cluster;
+    enum erasure_stage stage;
+  } peers[ERASURE_MAX_CLUSTERS];
+};
+
+size_t erasure_encode(const struct erasure *, uint8_t out[ERASURE_RECORD_MAX_BYTES]);
+int erasure_decode(const void *, size_t n, struct erasure *); /* Errors: DW_CORRUPT, DW_UNSUPPORTED */
+
+enum erasure_stage erasure_peer_stage(const struct erasure *, uint64_t cluster);
+/* Raises a linked cluster's stage. Returns true if the record has changed. */
+bool erasure_raise_peer(struct erasure *, uint64_t cluster, enum erasure_stage);
+
+/* Sets the digest and prefix_len from the secret. Errors: those of cipher_load. */
+int erasure_set_name(struct erasure *, const void *name, size_t n, bool prefix);
+
+/* A list of erasures. Zero-initialize it, and release it with buf_free. */
+struct erasure_set {
+  struct buf bytes;
+  bool sorted;
+};
+static inline struct erasure *erasure_set_at(const struct erasure_set *s, size_t i) {
+  return (struct erasure *)(void *)s->bytes.data + i;
+}
+static inline size_t erasure_set_count(const struct erasure_set *s) {
+  return s->bytes.len / sizeof(struct erasure);
+}
+int erasure_set_add(struct erasure_set *, const struct erasure *);
+/* Sets *found to the latest erasure that covers the key, or to NULL. It reorders the set, and costs one hash for each
+ * different pair of secret and prefix length. Errors: those of cipher_load. */
+int erasure_set_match(struct erasure_set *, const void *key, size_t klen, struct erasure **found);
+
+#endif

@@ -1,0 +1,194 @@
+/* The records in NS_ERASURES, and their exchange with linked clusters.
+ *
+ *   "s"    -> secret:32 total:u64 open:u64 last_ms:u64 changed_lsn:u64 cleaned_lsn:u64
+ *   "o" id -> an open erasure
+ *   "c" id -> a closed one */
+#include "engine/collections/encoding.h"
+#include "engine/collections/records.h"
+#include "engine/commit/batch_v2.h"
+#include "engine/erasure/internal.h"
+#include "engine/format/features.h"
+#include "wal/base/minmax.h"
+
+#define SUMMARY_BYTES (CIPHER_KEY_BYTES + 40u)
+#define KEY_BYTES 17u
+static const uint8_t SUMMARY_KEY = 's';
+
+static int decode_summary(void *arg, const char *val, size_t n) {
+  struct erasure_summary *s = arg;
+  if (n < SUMMARY_BYTES) return dw_fail(DW_CORRUPT, "the summary of the erasures is damaged");
+  const char *p = val + CIPHER_KEY_BYTES;
+  *s = (struct erasure_summary){{0}, get_u64(p), get_u64(p + 8), get_u64(p + 16), get_u64(p + 24), get_u64(p + 32)};
+  memcpy(s->secret, val, sizeof s->secret);
+  return DW_OK;
+}
+
+int erasure_summary_get(const struct keyspace *k, struct erasure_summary *s) {
+  struct value_head head;
+  struct buf value = {0};
+  *s = (struct erasure_summary){0};
+  int rc = keyspace_get(k, NS_ERASURES, (struct slice){&SUMMARY_KEY, 1}, &head, &value);
+  if (rc == DW_OK) rc = decode_summary(s, (const char *)value.data, value.len);
+  buf_free(&value);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+int erasure_summary_applied(dw_engine *e, struct erasure_summary *s) {
+  *s = (struct erasure_summary){0};
+  if (!(engine_features(e) & BLOCK_FEATURE_ERASURE)) return DW_OK;
+  const int rc = engine_look(e, NULL, NS_ERASURES, &SUMMARY_KEY, 1, decode_summary, s);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+int erasure_summary_put(dw_batch *out, const struct erasure_summary *s) {
+  const uint64_t numbers[] = {s->total, s->open, s->last_ms, s->changed_lsn, s->cleaned_lsn};
+  uint8_t value[SUMMARY_BYTES];
+  memcpy(value, s->secret, sizeof s->secret);
+  for (size_t i = 0; i < 5; i++) put_u64(value + CIPHER_KEY_BYTES + 8 * i, numbers[i]);
+  return batch_put_in(out, NS_ERASURES, &SUMMARY_KEY, 1, value, sizeof value);
+}
+
+static struct slice key_of(const struct hash128 *id, bool closed, uint8_t key[KEY_BYTES]) {
+  key[0] = closed ? 'c' : 'o';
+  memcpy(key + 1, id->b, sizeof id->b);
+  return (struct slice){key, KEY_BYTES};
+}
+
+int erasure_get(const struct keyspace *k, const struct hash128 *id, struct erasure *r, bool *closed) {
+  struct value_head head;
+  struct buf value = {0};
+  uint8_t key[KEY_BYTES];
+  int rc = keyspace_get(k, NS_ERASURES, key_of(id, false, key), &head, &value);
+  *closed = rc == DW_NOT_FOUND;
+  if (*closed) rc = keyspace_get(k, NS_ERASURES, key_of(id, true, key), &head, &value);
+  if (rc == DW_OK) rc = erasure_decode(value.data, value.len, r);
+  buf_free(&value);
+  return rc;
+}
+
+int erasure_put(struct write_view *v, dw_batch *out, struct erasure *r, bool closed) {
+  const struct keyspace k = {.log = v};
+  struct erasure_summary s;
+  struct erasure before;
+  uint8_t key[KEY_BYTES], value[ERASURE_RECORD_MAX_BYTES];
+  bool was_closed;
+  int rc = erasure_summary_get(&k, &s);
+  if (rc == DW_OK && !s.total) rc = write_view_require_feature(v, out, BLOCK_FEATURE_ERASURE);
+  if (rc == DW_OK) rc = erasure_get(&k, &r->id, &before, &was_closed);
+  if (rc == DW_NOT_FOUND) {
+    s.last_ms = r->recorded_ms = write_view_now_ms(v);
+    r->recorded_lsn = write_view_lsn(v);
+    s.total++;
+    s.open++;
+  } else if (rc) {
+    return rc;
+  } else if (closed && !was_closed) {
+    s.open--;
+    if ((rc = batch_delete_in(out, NS_ERASURES, key_of(&r->id, false, key).data, KEY_BYTES))) return rc;
+  }
+  s.changed_lsn = r->changed_lsn = write_view_lsn(v);
+  s.cleaned_lsn = greatest(s.cleaned_lsn, r->cleaned_lsn);
+  if (!r->remote) memcpy(s.secret, r->secret, sizeof s.secret);
+  rc = batch_put_in(out, NS_ERASURES, key_of(&r->id, closed, key).data, KEY_BYTES, value, erasure_encode(r, value));
+  return rc ? rc : erasure_summary_put(out, &s);
+}
+
+int erasure_scan(dw_snapshot *snapshot, uint8_t ns, struct slice prefix, erasure_visit_fn visit, void *arg) {
+  struct slice key, value;
+  dw_iter *it;
+  int rc = engine_snapshot_iter(snapshot, ns, &(dw_range){prefix.data, prefix.n, NULL, 0}, true, &it);
+  if (rc) return rc;
+  for (dw_iter_seek_first(it); rc == DW_OK && dw_iter_valid(it); dw_iter_next(it)) {
+    key.data = (const uint8_t *)dw_iter_key(it, &key.n);
+    value.data = (const uint8_t *)dw_iter_value(it, &value.n);
+    if (key.n < prefix.n || !slice_equal((struct slice){key.data, prefix.n}, prefix)) break;
+    rc = visit(arg, key, value);
+  }
+  if (rc == DW_OK) rc = dw_iter_status(it);
+  dw_iter_destroy(it);
+  return rc;
+}
+
+struct loading {
+  struct erasure_set *set;
+  dw_lsn after;
+};
+
+static int load_record(void *arg, struct slice key, struct slice value) {
+  const struct loading *l = arg;
+  struct erasure r;
+  (void)key;
+  const int rc = erasure_decode(value.data, value.n, &r);
+  return rc || r.changed_lsn <= l->after ? rc : erasure_set_add(l->set, &r);
+}
+
+static int load_after(dw_snapshot *snapshot, bool closed, dw_lsn after, struct erasure_set *set) {
+  const struct slice prefix = {(const uint8_t *)(closed ? "c" : "o"), 1};
+  return erasure_scan(snapshot, NS_ERASURES, prefix, load_record, &(struct loading){set, after});
+}
+
+int erasure_load(dw_snapshot *snapshot, bool closed, struct erasure_set *set) {
+  return load_after(snapshot, closed, 0, set);
+}
+
+int erasures_changed(dw_engine *e, dw_snapshot *snapshot, dw_lsn *lsn, struct erasure_set *set) {
+  struct keyspace k = {.snapshot = snapshot};
+  struct erasure_summary s;
+  int rc = erasure_summary_applied(e, &s);
+  if (rc || s.changed_lsn <= *lsn) return rc;
+  if (!snapshot) rc = dw_snapshot_create(e, NULL, &k.snapshot);
+  if (rc == DW_OK) rc = erasure_summary_get(&k, &s);
+  if (rc == DW_OK) rc = load_after(k.snapshot, false, *lsn, set);
+  if (rc == DW_OK) rc = load_after(k.snapshot, true, *lsn, set);
+  if (rc == DW_OK) *lsn = s.changed_lsn;
+  if (!snapshot) dw_snapshot_destroy(k.snapshot);
+  return rc;
+}
+
+uint64_t erasures_last_ms(dw_engine *e) {
+  struct erasure_summary s;
+  return erasure_summary_applied(e, &s) ? UINT64_MAX : s.last_ms;
+}
+
+/* ---- links ----------------------------------------------------------------------------------------- */
+
+int erasures_export(dw_engine *e, dw_snapshot *snapshot, dw_lsn *lsn, int (*send)(void *, dw_bytes), void *arg) {
+  struct erasure_set set = {0};
+  uint8_t bytes[ERASURE_RECORD_MAX_BYTES];
+  uint64_t own = 0;
+  int rc = erasures_changed(e, snapshot, lsn, &set);
+  if (rc == DW_OK && set.bytes.len) rc = linked_clusters(e, &(struct keyspace){.snapshot = snapshot}, &own, NULL, NULL);
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&set); i++) {
+    struct erasure *r = erasure_set_at(&set, i);
+    (void)erasure_raise_peer(r, own, r->stage);
+    if (r->linked) rc = send(arg, (dw_bytes){bytes, erasure_encode(r, bytes)});
+  }
+  buf_free(&set.bytes);
+  return rc;
+}
+
+int erasures_import(struct write_view *v, dw_batch *out, dw_bytes record) {
+  const struct keyspace k = {.log = v};
+  struct erasure theirs, ours;
+  uint64_t own = 0;
+  bool closed;
+  int rc = erasure_decode(record.data, record.size, &theirs);
+  if (rc == DW_OK) rc = linked_clusters(write_view_engine(v), &k, &own, NULL, NULL);
+  if (rc == DW_OK) rc = erasure_get(&k, &theirs.id, &ours, &closed);
+  bool changed = rc == DW_NOT_FOUND;
+  if (rc && !changed) return rc;
+  if (changed) {
+    ours = (struct erasure){.id = theirs.id,
+                            .prefix_len = theirs.prefix_len,
+                            .linked = true,
+                            .requested_ms = theirs.requested_ms,
+                            .remote = true};
+    memcpy(ours.secret, theirs.secret, sizeof ours.secret);
+    memcpy(ours.digest, theirs.digest, sizeof ours.digest);
+    closed = false;
+  }
+  for (uint32_t i = 0; i < theirs.peer_count; i++)
+    if (theirs.peers[i].cluster != own)
+      changed |= erasure_raise_peer(&ours, theirs.peers[i].cluster, theirs.peers[i].stage);
+  return changed ? erasure_put(v, out, &ours, closed) : DW_OK;
+}
