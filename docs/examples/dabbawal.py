@@ -75,6 +75,7 @@ WrongType = _kind(32, "WrongType", TypeError)  # the key holds a hash, a list or
 NotHome = _kind(33, "NotHome")  # only another cluster may write this key
 Overloaded = _kind(34, "Overloaded")  # nothing was written; the message begins with retry-after-ms=N
 BadKey = _kind(35, "BadKey")  # the master key is wrong or missing
+Residency = _kind(36, "Residency")  # the data may not leave its regions
 _KINDS = {kind.code: kind for kind in Error.__subclasses__()}
 
 
