@@ -410,6 +410,14 @@ if(TARGET dabbawal AND NOT DW_SANITIZE)
   set_tests_properties(integration.policy_commands PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
+# Residency rules and the compliance report: docs/operations/security/residency.md and compliance.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE)
+  foreach(name residency compliance)
+    add_test(NAME integration.${name} COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/residency/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+    set_tests_properties(integration.${name} PROPERTIES TIMEOUT 300 LABELS integration)
+  endforeach()
+endif()
+
 # The role change hook and the failover report: docs/operations/role-change-hook.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE)
   add_test(NAME integration.role_hook COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/failover/role_hook_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

@@ -43,11 +43,18 @@ static void find_permitted_region(const struct review *r, char out[CERT_REGION_B
   out[0] = 0;
 }
 
+static const char *upstream_of(const struct review *r, const char *id) {
+  EACH_NODE(n, r->d) {
+    if (field_find(n->status, "followers", "node_id", id)) return n->resp;
+  }
+  return r->primary;
+}
+
 static void advise_on_node(struct review *r, const cJSON *copy, struct finding *f) {
   const char *id = field_id(copy, "node_id"), *name = field_text(copy, "name");
   const cJSON *status = r->d->leader ? r->d->leader->status : NULL;
   const cJSON *member = *id ? field_membership_entry(status, id) : NULL;
-  const struct doctor_node *n = doctor_node_by_id(r->d, id);
+  const struct doctor_node *n = *id ? doctor_node_by_id(r->d, id) : diagnosis_node(r->d, name, name);
   const char *claimed = field_text(n && n->status ? n->status : member, "region"), *which = *id ? id : name;
   const bool is_member = member || !*id || (n && n == r->d->leader) || field_member(status, id);
   char setting[64];
@@ -62,7 +69,7 @@ static void advise_on_node(struct review *r, const cJSON *copy, struct finding *
   if (is_member)
     FIX(r, f, "member", "remove", r->primary, which);
   else
-    FIX(r, f, "forget", r->primary, which);
+    FIX(r, f, "forget", upstream_of(r, id), which);
 }
 
 static void check_copy(struct review *r, const cJSON *copy) {

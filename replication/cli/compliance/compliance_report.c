@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "engine/residency/residency_rules.h"
 #include "replication/cli/compliance/compliance.h"
 #include "replication/util/text.h"
 
@@ -48,16 +49,40 @@ static int weight(const cJSON *copy) {
   return !*field_text(copy, "regions") ? 0 : field_true(copy, "permitted") ? 1 : 2;
 }
 
-static bool merge_copies(cJSON *all, const cJSON *reply) {
-  const cJSON *copy, *copies = field_list(reply, "copies");
-  cJSON_ArrayForEach(copy, copies) {
-    cJSON *old = all->child;
-    while (old && !same_copy(old, copy)) old = old->next;
-    if (old && weight(old) >= weight(copy)) continue;
-    cJSON *own = cJSON_Duplicate(copy, true);
-    if (!(old ? cJSON_ReplaceItemViaPointer(all, old, own) : cJSON_AddItemToArray(all, own))) return false;
+/* A node that a rule has cut off does not have that rule, so its own judgement does not count. Escaping keeps prefixes
+ * prefixes, so the escaped texts can be compared. */
+static bool judge(cJSON *copy, const cJSON *rules) {
+  const struct recipient to = {"", residency_text(field_text(copy, "regions")),
+                               residency_text(field_text(copy, "prefix")), false};
+  const cJSON *rule;
+  struct buf record = {0};
+  int rc = DW_OK;
+  cJSON_ArrayForEach(rule, rules) {
+    const struct residency_entry entry = {DW_RESIDENCY_RULE, residency_text(field_text(rule, "prefix")),
+                                          residency_text(field_text(rule, "regions"))};
+    if (rc == DW_OK) rc = residency_entry_append(&record, &entry);
   }
-  return true;
+  cJSON_DeleteItemFromObject(copy, "permitted");
+  const bool judged =
+      rc == DW_OK &&
+      cJSON_AddBoolToObject(copy, "permitted", residency_decide((dw_bytes){record.data, record.len}, &to) == DW_OK);
+  buf_free(&record);
+  return judged;
+}
+
+static bool merge_copies(cJSON *all, const cJSON *reply, const cJSON *rules) {
+  const cJSON *copy, *copies = field_list(reply, "copies");
+  bool fine = true;
+  cJSON_ArrayForEach(copy, copies) {
+    cJSON *old = all->child, *own = cJSON_Duplicate(copy, true);
+    while (old && !same_copy(old, copy)) old = old->next;
+    fine = fine && judge(own, rules);
+    if (!fine || (old && weight(old) >= weight(own)))
+      cJSON_Delete(own);
+    else
+      fine = old ? cJSON_ReplaceItemViaPointer(all, old, own) : cJSON_AddItemToArray(all, own);
+  }
+  return fine;
 }
 
 /* ---- nodes ------------------------------------------------------------------------------------------- */
@@ -84,7 +109,7 @@ static bool add_nodes(cJSON *report, const struct diagnosis *d, const struct com
     const struct doctor_node *n = &d->node[i];
     const cJSON *reply = facts->node[i].reply, *error;
     const char *name = *n->name ? n->name : n->address;
-    if (n->status) fine = add_node(nodes, n, reply) && merge_copies(copies, reply);
+    if (n->status) fine = add_node(nodes, n, reply) && merge_copies(copies, reply, field_list(report, "rules"));
     if (fine && !reply) fine = add_gap(report, "Node %s: %s.", name, facts->node[i].error);
     cJSON_ArrayForEach(error, field_list(reply, "errors")) {
       if (fine && cJSON_IsString(error)) fine = add_gap(report, "Node %s: %s.", name, error->valuestring);

@@ -72,9 +72,11 @@ static int show_nodes(struct census *c) {
     if (m->state != DW_MEMBER_REMOVED && m->node_id != c->self.node_id && (all || find_served(c, m->node_id)))
       rc = show_node(c, m->node_id, m, "");
   }
-  for (const struct known_node *k = c->known.node; rc == DW_OK && k < c->known.node + c->known.count; k++)
-    if (k->node_id != c->self.node_id && !member_record_by_id(r, k->node_id) && (all || find_served(c, k->node_id)))
+  for (const struct known_node *k = c->known.node; rc == DW_OK && k < c->known.node + c->known.count; k++) {
+    const bool ours = all || find_served(c, k->node_id) || (k->follower && !k->member && !k->peer);
+    if (ours && k->node_id != c->self.node_id && !member_record_by_id(r, k->node_id))
       rc = show_node(c, k->node_id, NULL, k->address);
+  }
   return rc;
 }
 
@@ -114,7 +116,7 @@ static int visit_copies(dw_engine *e, int (*visit)(void *arg, const dw_copy *), 
     pthread_mutex_unlock(&n->report_mu);
   }
   int rc = residency_copy(e, false, &c->record);
-  if (rc == DW_OK) rc = show_nodes(c);
+  if (rc == DW_OK && c->self.has_cluster) rc = show_nodes(c);
   if (rc == DW_OK) rc = show_archives(c);
   if (rc == DW_OK && c->self.has_cluster) rc = linked_copies_visit(e, show, c);
   buf_free(&c->record);

@@ -69,8 +69,10 @@ bool residency_refuse(struct peer *p) {
            dw_last_error(),
            place.sources ? "" : "Its --region option does not count; see 'dabbawal residency --help'. ");
   report_refusal(p, node_id, why);
-  shipper_shut(p->ship, DW_INVALID, why, node_now(n)); /* the protocol has no newer codes */
-  if (hello && !place.sources && n->ids.named) {       /* find out whether it is at a member's address */
+  /* The protocol has no newer codes. A node that may be at a member's address is told to try again soon. */
+  const bool may_be_member = hello && !place.sources && !p->guest && n->membership.record;
+  shipper_shut(p->ship, may_be_member ? DW_STALE : DW_INVALID, why, node_now(n));
+  if (may_be_member) {
     peer_ids_newcomer(&n->ids, node_now(n));
     n->judge = true;
   }
