@@ -104,13 +104,14 @@ int key_ring_cipher(const struct key_ring *r, uint64_t id, const char *purpose, 
 }
 
 static int no_source(void) {
-  return master_keys_read(NULL, NULL);
+  return dw_fail(DW_BAD_KEY, "cannot wrap the data keys: no master key was given");
 }
 
 static int serialize(struct key_ring *r, size_t count, uint64_t current, struct buf *out) {
   const size_t n = HEADER_BYTES + count * ENTRY_BYTES;
   struct cipher *c = NULL;
-  int rc = r->masters.count ? buf_reserve(out, n + CHECKSUM_BYTES) : no_source();
+  if (!r->masters.count) return no_source();
+  int rc = buf_reserve(out, n + CHECKSUM_BYTES);
   if (rc == DW_OK) rc = cipher_new(CIPHER_GCM, r->wrapping.key, &c);
   if (rc) return rc;
   uint8_t *p = out->data + out->len;

@@ -334,6 +334,25 @@ class EncryptedFiles(unittest.TestCase):
         again.write("third", 1)
         self.assertEqual(files_with_marker(self.dir), [])
 
+    def test_a_restore_stops_inside_an_encrypted_block(self):
+        node = Node(self, "primary", self.with_key, *self.archive)
+
+        def shared_block():
+            """Returns the first LSN of a block that has several commits."""
+            with Client(node.port) as client:
+                client.socket.sendall(f"INCR {MARKER}\r\n".encode() * 50)
+                client.call("PING")
+                while client.replies.readline() != b"+PONG\r\n":
+                    pass
+            blocks = re.findall(r"lsn (\d+)\.\.(\d+)", self.cli("wal", "dump", node.dir, self.with_key), re.I)
+            return next((int(first) for first, last in blocks if first != last), None)
+        lsn = await_("a block with several commits", shared_block)
+        count, written = int(node.call("GET", MARKER)), node.status()["written_lsn"]
+        node.await_archive()
+        self.cli("restore", self.url, f"{self.dir}/restored", f"--to-lsn={lsn}", self.with_key)
+        self.assertEqual(int(Node(self, "restored", self.with_key).call("GET", MARKER)), count - (written - lsn))
+        self.assertEqual(files_with_marker(self.dir), [])
+
     def test_a_plain_backup_that_is_restored_with_a_key_is_encrypted(self):
         node = Node(self, "primary", *self.archive)
         node.write("first")
