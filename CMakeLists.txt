@@ -178,6 +178,7 @@ if(TARGET dw_replication)
   endforeach()
   # Threads that have called it tell it when they end, and RocksDB below can't be unloaded either.
   target_link_options(dabbawal_shared PRIVATE LINKER:-z,nodelete)
+  target_link_options(dabbawal_shared PRIVATE LINKER:--version-script=${PROJECT_SOURCE_DIR}/engine/cmake/exports.map)
   # The names that find_package gives.
   add_library(dabbawal::dabbawal ALIAS dabbawal_shared)
   add_library(dabbawal::dabbawal_static ALIAS dabbawal_static)
