@@ -52,6 +52,8 @@ int cli_merge(int argc, char **argv);
 int cli_conflicts(int argc, char **argv);
 int cli_plan(int argc, char **argv);
 int cli_keys(int argc, char **argv);
+int cli_erase(int argc, char **argv);
+int cli_erasure(int argc, char **argv);
 int cli_upgrade(int argc, char **argv);
 int cli_backup(int argc, char **argv);
 int cli_backups(int argc, char **argv);

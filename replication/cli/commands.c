@@ -536,6 +536,22 @@ static const struct cli_command security[] = {
   {"user", "list", "NODE", cli_user, CLI_ACTS | CLI_DIALS, "list users and their permissions",
    "Lists the users and their permissions. NODE is a node's --resp port or data directory.", NO_FLAGS},
 
+  {"erase", NULL, "NODE KEY\nNODE --prefix PREFIX", cli_erase, CLI_ACTS | CLI_DIALS, "delete keys, and remove them from all nodes' files",
+   "Deletes the key, or all keys with the prefix, in all databases, and prints how many there were. The nodes of this "
+   "cluster and of linked clusters then remove them from their stores and logs. This cannot be undone, not even by a "
+   "restore. NODE is any node; the command finds the primary. See docs/operations/security/erasure.md.",
+   FLAGS({"--prefix", "PREFIX", "erase all keys that begin with this; it is not a pattern"},
+         {"--wait", NULL, "wait until the erasure is complete"},
+         {"--keep", "POLICY", "your retention policy, to show until when backups hold the keys"},
+         {"--json", NULL, "print the erasure as JSON"})},
+  {"erasure", "list", "NODE", cli_erasure, CLI_DIALS, "list the erasures, and what the open ones wait for",
+   "Lists the erasures, the open ones first. The primary knows which nodes have not finished; a follower knows only its "
+   "own part.",
+   FLAGS({"--json", NULL, "print the erasures as JSON"})},
+  {"erasure", "status", "NODE ID", cli_erasure, CLI_DIALS, "show an erasure, and the backups that hold its keys",
+   "Shows one erasure, and the copies in the archive of NODE that may still hold its keys.",
+   FLAGS({"--keep", "POLICY", "your retention policy, to show until when backups hold the keys"},
+         {"--json", NULL, "print the erasure as JSON"})},
   {"keys", "init", "FILE", cli_keys, CLI_ACTS, "create a master key for encryption at rest",
    "Writes a new master key to FILE, which must not exist. See docs/operations/security/encryption.md.", NO_FLAGS},
   {"keys", "enable", "HOST:PORT", cli_keys, CLI_ACTS | CLI_DIALS, "start encrypting a running cluster",

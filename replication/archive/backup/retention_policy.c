@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "wal/base/minmax.h"
+
 #include "replication/archive/backup/restore_range.h"
 
 #define SECOND_NS 1000000000ull
@@ -156,4 +158,23 @@ int retention_plan_make(const struct retention_policy *rule, uint64_t now_ns, co
   if (rc == DW_OK) rc = drop_the_rest(&k);
   buf_free(&k.needed);
   return rc;
+}
+
+/* Returns the start of the month that is `ahead` months after the one that begins at start_ns. */
+static uint64_t months_later(uint64_t start_ns, uint64_t ahead) {
+  const time_t start = (time_t)(start_ns / SECOND_NS);
+  struct tm tm = {0};
+  gmtime_r(&start, &tm);
+  tm.tm_mon += (int)least(ahead, 12 * 200ull);
+  return (uint64_t)timegm(&tm) * SECOND_NS;
+}
+
+uint64_t retention_keeps_until(const struct retention_policy *rule, uint64_t from_ns, uint64_t to_ns) {
+  const uint64_t week = week_begins(to_ns, 0), month = month_begins(to_ns, 0, false),
+                 year = month_begins(to_ns, 0, true);
+  uint64_t until = to_ns + least(rule->hours, 24 * 366 * 200ull) * HOUR_NS;
+  if (rule->weeks && week >= from_ns) until = greatest(until, week + least(rule->weeks + 1ull, 53 * 200ull) * WEEK_NS);
+  if (rule->months && month >= from_ns) until = greatest(until, months_later(month, rule->months + 1ull));
+  if (rule->years && year >= from_ns) until = greatest(until, months_later(year, 12 * (rule->years + 1ull)));
+  return until;
 }

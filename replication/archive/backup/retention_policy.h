@@ -37,4 +37,8 @@ int retention_plan_make(const struct retention_policy *, uint64_t now_ns, const 
                         struct retention_plan *);
 void retention_plan_free(struct retention_plan *);
 
+/* Returns the time until which the policy keeps any point in time between from_ns and to_ns. Periods count for at most
+ * 200 years. */
+uint64_t retention_keeps_until(const struct retention_policy *, uint64_t from_ns, uint64_t to_ns);
+
 #endif

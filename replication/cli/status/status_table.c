@@ -376,6 +376,8 @@ void status_table(FILE *f, const cJSON *o) {
   size_t n = 1, width[COLUMNS] = {0};
   node_lines(f, o);
   policy_lines(f, field_object(o, "policies"));
+  const double erasures = field_number(field_object(o, "erasures"), "open");
+  if (erasures > 0) fprintf(f, "  erasures: %.0f open, see dabbawal erasure list\n", erasures);
   residency_line(f, field_object(o, "residency"));
   link_lines(f, field_object(o, "multi_primary"));
   encryption_line(f, o);

@@ -445,6 +445,13 @@ static void front_end_metrics(struct exposition *x) {
   expose_counter(x, "http_requests_total", x->v->http_requests, "HTTP requests received.");
 }
 
+static void erasure_metrics(struct exposition *x) {
+  const struct erasure_status *s = &x->v->epochs.erasures;
+  expose_counter(x, "erasures_total", s->total, "Erasures that this cluster has recorded.");
+  expose_gauge(x, "erasures_open", s->open, "Erasures that are not complete.");
+  expose_gauge(x, "erasure_oldest_open_seconds", s->oldest_open_ms / 1000, "Age of the oldest open erasure, or 0.");
+}
+
 int metrics_render(const struct node_view *v, struct buf *out) {
   struct exposition x = {.out = out, .v = v};
   char region[2 * DW_REGION_BYTES + 4];
@@ -464,6 +471,7 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   consumer_metrics(&x);
   policy_metrics(&x);
   link_metrics(&x);
+  erasure_metrics(&x);
   failover_metrics(&x);
   last_failover_metrics(&x);
   front_end_metrics(&x);

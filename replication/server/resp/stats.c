@@ -11,6 +11,7 @@
  *
  * The arguments of a failed command can be anything, such as a password meant for a Redis setting, so only its name
  * is kept. A command that MULTI has queued has not run yet, and is not kept at all. */
+#include "engine/erasure/erasure.h"
 #include "replication/server/resp/stats.h"
 
 #include <ctype.h>
@@ -363,6 +364,17 @@ static void reply_arguments(struct conn *c, const struct slow_command *k) {
   resp_raw(&c->output.buf, from, (size_t)(to - from));
 }
 
+/* The arguments of earlier commands may hold erased keys and values. */
+static void forget_erased(struct conn *c) {
+  struct statistics *s = &c->s->stats;
+  const uint64_t erased_ms = erasures_last_ms(c->s->e);
+  unsigned newer = 0;
+  pthread_mutex_lock(&s->mu);
+  for (const struct slow_command *k = s->newest; k && k->wall_s * 1000 > erased_ms; k = k->older) newer++;
+  forget_slow(s, newer);
+  pthread_mutex_unlock(&s->mu);
+}
+
 static enum handled slowlog_get(struct conn *c, const struct cmd *cmd) {
   struct statistics *s = &c->s->stats;
   long long most = 10;
@@ -374,6 +386,7 @@ static enum handled slowlog_get(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "ERR count should be greater than or equal to -1");
     return HANDLED;
   }
+  forget_erased(c);
   pthread_mutex_lock(&s->mu);
   size_t n = most < 0 || most > s->slow_count ? s->slow_count : (size_t)most, bytes = 0;
   const struct slow_command *to = s->newest;
@@ -400,6 +413,7 @@ static enum handled slowlog_get(struct conn *c, const struct cmd *cmd) {
 
 static enum handled slowlog_len(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
+  forget_erased(c);
   pthread_mutex_lock(&c->s->stats.mu);
   resp_int(&c->output.buf, c->s->stats.slow_count);
   pthread_mutex_unlock(&c->s->stats.mu);

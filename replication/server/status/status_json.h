@@ -16,6 +16,7 @@
 #include "replication/membership/uncounted_followers.h"
 #include "replication/server/process/process_info.h"
 #include "replication/server/status/consumer_status.h"
+#include "replication/server/status/erasure/erasure_status.h"
 #include "replication/server/status/link_status.h"
 #include "replication/server/status/policy_status.h"
 #include "replication/server/status/residency_status.h"
@@ -42,6 +43,7 @@ struct status_epochs {
   struct policy_status policies;
   struct residency_status residency;
   struct link_status links;
+  struct erasure_status erasures;
   char region_option[DW_REGION_BYTES], preferred_region[DW_REGION_BYTES]; /* --region and --prefer-region */
   size_t total, count;
   struct epoch_record last[STATUS_EPOCHS]; /* oldest first */

@@ -20,6 +20,7 @@ extern const struct command_list conflict_commands;
 extern const struct command_list link_commands;
 extern const struct command_list dump_commands;
 extern const struct command_list policy_commands;
+extern const struct command_list erasure_commands;
 extern const struct command_list residency_commands;
 extern const struct command_list compliance_commands;
 extern const struct command_list merge_rule_commands;
@@ -51,6 +52,7 @@ static const struct command_list *const lists[] = {&read_commands,
                                                    &hold_commands,
                                                    &member_commands,
                                                    &policy_commands,
+                                                   &erasure_commands,
                                                    &residency_commands,
                                                    &compliance_commands,
                                                    &drill_commands,

@@ -1,0 +1,181 @@
+/* DW.ERASE. It runs in a worker thread, and answers with JSON. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "engine/core/engine.h"
+#include "replication/archive/backup/retention_policy.h"
+#include "replication/server/resp/auth.h"
+#include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/work.h"
+#include "replication/server/status/erasure/erasure_status.h"
+#include "wal/base/status.h"
+
+#define LISTED_MAX 10000u
+
+struct erase_work {
+  struct work w;
+  enum { ERASE_KEY, ERASE_PREFIX, LIST, STATUS } verb;
+  dw_write_options options;
+  dw_erasure erasure;
+  bool has_policy;
+  struct retention_policy policy;
+  int rc;
+  struct dw_message why;
+  char *json;
+  size_t n;
+  char argument[]; /* terminated */
+};
+
+/* ---- the backups that still hold the keys ---------------------------------------------------------- */
+
+/* The copy serves restores to the times from from_ns until the base backup `next`, which may be NULL. */
+static bool add_copy(const struct erase_work *k, cJSON *list, const char *name, uint64_t from_ns,
+                     const struct base_info *next) {
+  cJSON *o = cJSON_CreateObject();
+  const uint64_t until_ms =
+      next && k->has_policy ? retention_keeps_until(&k->policy, from_ns, next->time_ns) / 1000000u : 0;
+  return cJSON_AddItemToArray(list, o) && cJSON_AddStringToObject(o, "name", name) &&
+         cJSON_AddBoolToObject(o, "needs_new_backup", !next) &&
+         (until_ms ? cJSON_AddNumberToObject(o, "until_ms", (double)until_ms) : cJSON_AddNullToObject(o, "until_ms"));
+}
+
+/* A base backup from before the end of the purge may have the keys in its files, even if they are deleted in it. */
+static bool add_copies(const struct erase_work *k, cJSON *list, const struct bases *bases, const struct catalog *log) {
+  const dw_lsn purged_lsn = k->erasure.purged_lsn ? k->erasure.purged_lsn : UINT64_MAX;
+  size_t affected = 0, objects = 0;
+  uint64_t log_from_ns = UINT64_MAX;
+  char name[80];
+  for (; affected < bases->count && bases->all[affected].pos.lsn < purged_lsn; affected++) {
+    const struct base_info *b = &bases->all[affected];
+    if (!add_copy(k, list, b->name.text, b->time_ns, affected + 1 < bases->count ? b + 1 : NULL)) return false;
+  }
+  for (size_t i = 0; i < log->object_count; i++) {
+    const struct catalog_object *o = &log->objects[i];
+    if (o->gone || o->h.from.lsn + 1 >= purged_lsn) continue;
+    if (o->h.first_ns < log_from_ns) log_from_ns = o->h.first_ns;
+    objects++;
+  }
+  if (!objects) return true;
+  if (affected && bases->all[0].time_ns < log_from_ns) log_from_ns = bases->all[0].time_ns;
+  snprintf(name, sizeof name, "the archived log (%zu objects)", objects);
+  return add_copy(k, list, name, log_from_ns, affected < bases->count ? &bases->all[affected] : NULL);
+}
+
+static int add_backups(const struct erase_work *k, cJSON *o) {
+  const char *url = engine_options(k->w.e)->archive;
+  struct engine_identity self;
+  struct bucket *bucket = NULL;
+  struct bases bases = {0};
+  struct catalog log = {0};
+  if (!url) return DW_OK;
+  engine_identity(k->w.e, &self);
+  int rc = bucket_open(engine_env(k->w.e), url, &bucket);
+  if (rc == DW_OK) rc = bases_list(bucket, &self.cluster_id, NULL, NULL, &bases);
+  if (rc == DW_OK) rc = catalog_load(&log, bucket, &self.cluster_id, 0);
+  if (rc == DW_OK && bases.unread) rc = dw_fail(DW_CORRUPT, "%zu base backups cannot be read", bases.unread);
+  cJSON *list = cJSON_AddStringToObject(o, "archive", bucket ? bucket->url : "") &&
+                        cJSON_AddStringToObject(o, "archive_error", rc ? dw_error_keep().text : "")
+                    ? cJSON_AddArrayToObject(o, "backups")
+                    : NULL;
+  rc = list && add_copies(k, list, &bases, &log) ? DW_OK : dw_fail_nomem(sizeof *o);
+  catalog_free(&log);
+  bases_free(&bases);
+  bucket_close(bucket);
+  return rc;
+}
+
+/* ---- the command ----------------------------------------------------------------------------------- */
+
+static int list(dw_engine *e, cJSON *out) {
+  size_t count = 0;
+  dw_erasure *all = calloc(LISTED_MAX, sizeof *all);
+  int rc = all ? dw_erasure_list(e, all, LISTED_MAX, &count) : dw_fail_nomem(LISTED_MAX * sizeof *all);
+  for (size_t i = 0; rc == DW_OK && i < count && i < LISTED_MAX; i++)
+    if (!cJSON_AddItemToArray(out, erasure_json(&all[i]))) rc = dw_fail_nomem(sizeof *all);
+  free(all);
+  return rc;
+}
+
+static bool erase_run(struct work *w) {
+  struct erase_work *k = (struct erase_work *)w;
+  cJSON *o = k->verb == LIST ? cJSON_CreateArray() : NULL;
+  if (k->verb == LIST)
+    k->rc = list(w->e, o);
+  else if (k->verb == STATUS)
+    k->rc = dw_erasure_get(w->e, k->argument, &k->erasure);
+  else
+    k->rc = dw_erase(w->e, &k->options, k->argument, k->n, k->verb == ERASE_PREFIX ? DW_ERASE_PREFIX : 0, &k->erasure);
+  if (k->rc == DW_OK && k->verb != LIST) o = erasure_json(&k->erasure);
+  if (k->rc == DW_OK && k->verb == STATUS && o) k->rc = add_backups(k, o);
+  if (k->rc == DW_OK && !(k->json = cJSON_PrintUnformatted(o))) k->rc = dw_fail_nomem(sizeof *o);
+  if (k->rc) k->why = dw_error_keep();
+  cJSON_Delete(o);
+  return false;
+}
+
+/* An error message may quote the key, so the audit log does not get it. */
+static void audit(const struct erase_work *k) {
+  char what[100];
+  const int n = snprintf(what, sizeof what, "dw.erase|%s", k->verb == ERASE_PREFIX ? "prefix" : "key");
+  if (k->erasure.id[0])
+    snprintf(what + n, sizeof what - (size_t)n, " %s, %llu keys", k->erasure.id, (unsigned long long)k->erasure.keys);
+  auth_audit(k->w.c,
+             (struct audit_event){.event = "command", .what = what, .why = k->rc ? "the command failed" : NULL});
+}
+
+static void erase_after(struct work *w) {
+  struct erase_work *k = (struct erase_work *)w;
+  if (k->verb == ERASE_KEY || k->verb == ERASE_PREFIX) audit(k);
+  if (k->rc)
+    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->why.text);
+  else
+    resp_bulk_str(&w->c->output.buf, k->json);
+  free(k->json);
+  free(k);
+}
+
+static int parse_policy(const struct cmd *cmd, struct erase_work *k) {
+  char text[64];
+  if (cmd->argc != 5 || !cmd_is(cmd, 3, "KEEP") || cmd->argl[4] >= sizeof text)
+    return dw_fail(DW_INVALID, "usage: DW.ERASE STATUS id [KEEP policy]");
+  snprintf(text, sizeof text, "%.*s", (int)cmd->argl[4], (const char *)cmd->argv[4]);
+  k->has_policy = true;
+  return retention_parse(text, &k->policy);
+}
+
+static enum handled erase_command(struct conn *c, const struct cmd *cmd) {
+  const size_t n = cmd->argc > 2 ? cmd->argl[2] : 0;
+  struct erase_work *k = calloc(1, sizeof *k + n + 1);
+  const int rc = !k ? dw_fail_nomem(n) : cmd->argc > 3 ? parse_policy(cmd, k) : DW_OK;
+  if (rc || !k) {
+    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    free(k);
+    return HANDLED;
+  }
+  k->verb = cmd_is(cmd, 1, "KEY") ? ERASE_KEY : cmd_is(cmd, 1, "PREFIX") ? ERASE_PREFIX : cmd->argc > 2 ? STATUS : LIST;
+  if ((k->n = n)) memcpy(k->argument, cmd->argv[2], n);
+  k->options = c->write;
+  k->w.run = erase_run;
+  k->w.after = erase_after;
+  k->w.operators = true;
+  work_start(c, &k->w);
+  return HANDLED;
+}
+
+#define ERASES (PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE)
+
+/* clang-format off */
+static const struct subcommand subs[] = {
+    {"key", 3, ERASES, erase_command, "<key>", "Erases the key in all databases, and returns the new erasure as JSON.", 0},
+    {"prefix", 3, ERASES, erase_command, "<prefix>", "Erases all keys that begin with these bytes. The prefix is not a pattern, and must not be empty.", 0},
+    {"list", 2, PERM_MONITOR, erase_command, "", "Returns up to 10,000 erasures as JSON, the open ones first.", 0},
+    {"status", -3, PERM_MONITOR, erase_command, "<id> [KEEP <policy>]", "Returns one erasure as JSON, with the backups that may still hold its keys, and until when this retention policy keeps them.", 0},
+};
+static const struct subcommands subcommands = {subs, sizeof subs / sizeof *subs};
+
+static struct cmd_spec specs[] = {
+    CONTAINER("dw.erase", CMD_BAD_MULTI | CMD_SECRET, NULL, "dabbawal", "Deletes keys and removes them from the files of all nodes and linked clusters. Send KEY and PREFIX to the primary. `dabbawal erase` uses this command.", "Not in Redis.", &subcommands),
+};
+/* clang-format on */
+COMMAND_LIST(erasure_commands, specs);

@@ -1,0 +1,23 @@
+/* The part of the status that describes the open erasures. */
+#ifndef DW_STATUS_ERASURE_STATUS_H
+#define DW_STATUS_ERASURE_STATUS_H
+
+#include <cjson/cJSON.h>
+#include <stdbool.h>
+
+#include "dabbawal_erasure.h"
+
+#define STATUS_ERASURES 16u
+
+struct erasure_status {
+  uint64_t total, oldest_open_ms; /* the second is an age */
+  size_t open;
+  dw_erasure newest[STATUS_ERASURES]; /* of the open ones */
+};
+void erasure_status_get(dw_engine *, struct erasure_status *); /* all zero if the node cannot read its store */
+/* Adds the member "erasures", which is null before the first erasure. Returns false if out of memory. */
+bool erasure_status_json(cJSON *status, const struct erasure_status *);
+/* Returns NULL if out of memory. */
+cJSON *erasure_json(const dw_erasure *);
+
+#endif
