@@ -306,8 +306,7 @@ static int carry_out(struct run *r, const char *dir) {
   r->base_bad = rc == DW_CORRUPT || rc == DW_NOT_FOUND;
   if (rc || r->opt->dry_run) return rc;
   rc = restore_dir(r, dir, true);
-  /* DW_BAD_KEY: the earlier run encrypted a plain backup with a data key of its own, which is gone. */
-  if (!r->resumed || !(is_bad_data(rc) || rc == DW_BAD_KEY)) return rc;
+  if (!r->resumed || !is_bad_data(rc)) return rc;
   say(r, "the restore starts over, because it cannot continue from the earlier run: %s", dw_error_keep().text);
   return restore_dir(r, dir, false);
 }
