@@ -6,8 +6,8 @@
 #include <stdlib.h>
 
 #include "engine/admission/admission_run.h"
-#include "engine/core/internal.h"
 #include "engine/policy/policy_write.h"
+#include "engine/read/prefetch.h"
 #include "engine/erasure/erasure.h"
 #include "replication/links/link_records.h"
 
@@ -17,8 +17,9 @@
 struct write {
   struct link_writer *writer;
   struct link_batch batch;
-  struct link_place place; /* after the write */
-  bool done;               /* guarded by mu */
+  struct link_place place;         /* after the write */
+  struct prefetch_set *prefetched; /* this cluster's records of the batch's keys; may be NULL */
+  bool done;                       /* guarded by mu */
   int rc;
   struct dw_message why;
 };
@@ -131,6 +132,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   /* An origin that has ended may have sent commits without the progress that includes them, and then lost them. */
   if (stored.has_position && memcmp(&stored.origin, &write->place.origin, sizeof stored.origin) != 0)
     rc = merge_incoming_origin(v, out, link_merge_prefixes(&w->prefixes), stored.origin, stored.position.lsn);
+  write_view_use_prefetched(v, write->prefetched);
   if (rc == DW_OK) rc = merge_batch(w, &write->batch, v, out);
   write_view_end_group_if_slow(v);
   stored = write->place;
@@ -142,6 +144,7 @@ static void completed(void *arg, int rc, dw_lsn lsn) {
   struct write *write = arg;
   struct link_writer *w = write->writer;
   (void)lsn;
+  prefetch_set_free(write->prefetched);
   pthread_mutex_lock(&w->mu);
   write->done = true;
   write->rc = rc;
@@ -151,11 +154,24 @@ static void completed(void *arg, int rc, dw_lsn lsn) {
 }
 
 /* Under overload a link is bulk work: it waits, and its changes stay at the source. */
+/* Otherwise all local writers would wait while the log leader reads the records from the disk. */
+static struct prefetch_set *prefetch_records(const struct link_writer *w) {
+  struct prefetch_set *set = NULL;
+  struct link_entry entry;
+  for (dw_bytes rest = link_bytes_of(&w->next.entries); link_entry_next(&rest, &entry);) {
+    if (!prefetch_needed(w->e, NULL, NS_MERGE_STATE, entry.key.data, entry.key.size)) continue;
+    if (!set && !(set = prefetch_set_create(1 + rest.size / 64, PREFETCH_BYTES))) break;
+    struct prefetch_entry *added = prefetch_add(set, NS_MERGE_STATE, entry.key.data, entry.key.size);
+    if (added) (void)prefetch_load(w->e, set, added);
+  }
+  return set;
+}
+
 /* Without the hint, a cluster that lacks followers for its default mode would refuse keys that have an async policy. */
 static void hint_policy(const struct link_writer *w, struct policy_lookup *hint) {
   struct link_entry entry;
   struct slice key;
-  if (!w->next.entries.len || !policies_in_use(&w->e->policies) || policy_lookup_begin(w->e, 0, hint)) return;
+  if (!w->next.entries.len || !policy_hint_begin(w->e, hint)) return;
   for (dw_bytes rest = link_bytes_of(&w->next.entries); link_entry_next(&rest, &entry);)
     if (link_record_matches(&w->prefixes, entry.key, &key)) policy_lookup_key(hint, key.data, key.n);
   policy_lookup_end(hint);
@@ -167,6 +183,7 @@ int link_writer_submit(struct link_writer *w) {
   if (w->count == WRITES_IN_FLIGHT || (priority && !engine_admits_bulk(w->e))) return DW_WOULD_BLOCK;
   struct write *write = &w->writes[(w->oldest + w->count) % WRITES_IN_FLIGHT];
   *write = (struct write){.writer = w, .batch = w->next, .place = w->place};
+  write->prefetched = prefetch_records(w);
   write->place.sequence++;
   write->place.has_position = w->next.has_position;
   write->place.position = w->next.position;
@@ -182,6 +199,7 @@ int link_writer_submit(struct link_writer *w) {
   policy_hint_of_thread = NULL;
   if (rc) {
     write->batch = (struct link_batch){0};
+    prefetch_set_free(write->prefetched);
     pthread_mutex_lock(&w->mu);
     w->references--;
     pthread_mutex_unlock(&w->mu);
