@@ -1,6 +1,7 @@
 /* Do critical writes stay fast, and does goodput hold, at five times the load that a slow disk sustains?
  *
- * The log's syncs sleep as the disk model says. The peak is the most that the model allows: the largest groups, one
+ * The log's syncs sleep as the disk model says. The store is in memory, so that the real disk limits nothing.
+ * The peak is the most that the model allows: the largest groups, one
  * after the other, with no time for anything else. One client offers five times that, half bulk and half normal.
  * Another makes small critical writes at random times, whether or not earlier ones have been answered. "Unloaded" is
  * the same critical client alone on the same disk. Its writes sometimes wait for each other's sync, so the result also
@@ -16,6 +17,7 @@
 #include "engine/admission/admission_run.h"
 #include "engine/commit/log_step.h"
 #include "engine/core/engine.h"
+#include "engine/store/store.h"
 #include "wal/base/env.h"
 #include "wal/base/minmax.h"
 
@@ -89,7 +91,8 @@ static void *flood_run(void *arg) {
       write_source_of_thread =
           (struct write_source){.stream = &f->stream, .priority = sent % 2 ? PRIORITY_BULK : PRIORITY_NORMAL};
       dw_batch_clear(batch);
-      if (dw_batch_put(batch, &sent, sizeof sent, value, disk->value_bytes)) bench_die("%s", dw_last_error());
+      const uint64_t key = sent % 1024;
+      if (dw_batch_put(batch, &key, sizeof key, value, disk->value_bytes)) bench_die("%s", dw_last_error());
       const int rc = dw_write_try(f->engine, &on_disk, batch, count_commit, NULL);
       if (rc && rc != DW_OVERLOADED && rc != DW_WOULD_BLOCK) bench_die("%s", dw_last_error());
     }
@@ -138,7 +141,8 @@ static void measure(bool loaded, struct measured *result) {
   bench_fresh(dir, "overload");
   engine_options_init(&options);
   options.zstd_level = 0;
-  if (engine_open(dir, &options, &(struct engine_config){.env = &env, .threads = true}, &flood.engine))
+  if (engine_open(dir, &options, &(struct engine_config){.env = &env, .threads = true, .store = store_mem()},
+                  &flood.engine))
     bench_die("%s", dw_last_error());
   engine_set_overload_target(flood.engine, disk->target_ms);
   critical_onset = &onset;

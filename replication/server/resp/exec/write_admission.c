@@ -64,11 +64,12 @@ int admission_charge_user(struct conn *c, uint32_t writes) {
   do {
     if (paid > now + SECOND_NS && !c->bulk) {
       const uint64_t wait_ms = (paid - now - SECOND_NS) / 1000000 + 1;
+      const uint64_t hint_ms = wait_ms + now / 1000 % (wait_ms + 10); /* the clock gives the jitter */
       return dw_fail(
           DW_OVERLOADED,
           "retry-after-ms=%llu nothing was written: this user has exceeded the limit of %u writes per second; "
           "try again later",
-          (unsigned long long)(wait_ms + now / 1000 % (wait_ms + 10)), rate); /* the clock gives the jitter */
+          (unsigned long long)hint_ms, rate);
     }
   } while (!atomic_compare_exchange_weak(account, &paid, (paid > now ? paid : now) + writes * SECOND_NS / rate));
   return DW_OK;
