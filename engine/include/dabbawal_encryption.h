@@ -31,7 +31,7 @@ DW_API int dw_open_read_only_encrypted(const char *dir, const dw_options *, cons
 typedef enum {
   DW_KEYS_ENABLE,       /* starts to encrypt; does nothing if the cluster is encrypted already */
   DW_KEYS_ROTATE_DATA,  /* encrypts new data with a new data key */
-  DW_KEYS_ROTATE_MASTER /* wraps the data keys with the master key, read anew; a follower changes only its own copy */
+  DW_KEYS_ROTATE_MASTER /* reads the master key again and wraps the data keys; on a follower, only its own copy */
 } dw_key_change;
 
 /* Changes the keys on the primary, and blocks until the change has committed. Any thread. It is safe to repeat after an
