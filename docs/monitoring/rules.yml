@@ -395,6 +395,14 @@ groups:
           action: Run dabbawal policy list. Restore the cluster's settings, or change the policy.
           runbook: docs/guides/policies.md#policies-that-are-refused
 
+      - alert: DabbawalResidencyRefusals
+        expr: sum by (cluster) (increase(dabbawal_residency_refusals_total[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: a residency rule keeps a follower, link, client or archive from getting data."
+          action: Search the audit logs for residency-refused, and run dabbawal doctor --compliance.
+          runbook: docs/operations/security/residency.md#monitoring
+
       - alert: DabbawalLinkStopped
         expr: max by (cluster, link) (dabbawal_link_state{state="stopped"}) == 1
         for: 2m

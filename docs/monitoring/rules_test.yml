@@ -715,6 +715,18 @@ tests:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalConsumerBehind", alertstate="firing", severity="warning", cluster="shop", consumer="slow"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalConsumerBehind", alertstate="firing", severity="warning", cluster="shop", consumer="gone"}'}
 
+  - name: a follower in a forbidden region keeps asking for the log
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_residency_refusals_total{cluster="shop", instance="db1"}', values: 3x4 4+5x10}
+    alert_rule_test:
+      - {alertname: DabbawalResidencyRefusals, eval_time: 4m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertname="DabbawalResidencyRefusals", alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalResidencyRefusals", alertstate="firing", severity="warning", cluster="shop"}'}
+
   - name: a node was restarted in a mode that does not protect a policy
     interval: 1m
     input_series:

@@ -58,6 +58,13 @@ static int show_node(struct census *c, uint64_t node_id, const struct member_ent
   return show(c, &copy);
 }
 
+/* The record has a new learner only by its address. */
+static bool is_member(const struct member_record *r, const struct known_node *k) {
+  uint32_t at = 0;
+  return member_record_by_id(r, k->node_id) ||
+         (r && k->peer && member_lookup(r, k->address, &at) == DW_OK && !r->entry[at].node_id);
+}
+
 /* A follower has not seen the certificates of the other followers, so it lists only the nodes that it has served. */
 static int show_nodes(struct census *c) {
   const bool all = c->self.role == DW_PRIMARY;
@@ -74,8 +81,7 @@ static int show_nodes(struct census *c) {
   }
   for (const struct known_node *k = c->known.node; rc == DW_OK && k < c->known.node + c->known.count; k++) {
     const bool ours = all || find_served(c, k->node_id) || (k->follower && !k->member && !k->peer);
-    if (ours && k->node_id != c->self.node_id && !member_record_by_id(r, k->node_id))
-      rc = show_node(c, k->node_id, NULL, k->address);
+    if (ours && k->node_id != c->self.node_id && !is_member(r, k)) rc = show_node(c, k->node_id, NULL, k->address);
   }
   return rc;
 }

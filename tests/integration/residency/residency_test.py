@@ -114,6 +114,7 @@ def only_an_operator_gives_a_member_its_region(n1, n2, n3):
     n2.start()
     succeeds("member", "set", n1.resp, f"{HOST}:{n3.listen}", "confirmed-region=eu")
     await_lsn(n3, "applied_lsn", lsn)
+    await_("its vote", lambda: n1.status()["membership"]["voters"] == 3)
     succeeds("switchover", n1.resp, n2.resp)
     assert n2.status()["residency"]["rules"] == 1 and all(c["permitted"] and c["source"] == "membership" for c in copies(n2).values())
 

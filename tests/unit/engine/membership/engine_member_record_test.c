@@ -110,7 +110,7 @@ START_TEST(each_invalid_field_is_refused) {
                  {VOTER + 28, 0},
                  {VOTER + 28, DW_MEMBER_REMOVED + 1},
                  {VOTER + 28, DW_MEMBER_LEARNER}, /* no voter is left */
-                 {VOTER + 29, 8},
+                 {VOTER + 29, 16},
                  {VOTER + 29, 2}, /* it was a voter, but not a member */
                  {VOTER + 34, DW_NAME_BYTES},
                  {VOTER + 35, '\n'},

@@ -46,7 +46,7 @@ START_TEST(an_invalid_change_leaves_the_record_as_it_was) {
                {MEMBER_REMOVE, DW_NOT_FOUND, "n4", "", "", "'n4'"},
                {MEMBER_REMOVE, DW_NOT_FOUND, "", "", "", "no member"},
                {MEMBER_SET, DW_NOT_FOUND, "0", "priority", "1", "no member"},
-               {MEMBER_SET, DW_INVALID, "n2", "vote", "1", "priority, region, address and max-lag"},
+               {MEMBER_SET, DW_INVALID, "n2", "vote", "1", "priority, region, confirmed-region, address and max-lag"},
                {MEMBER_SET, DW_INVALID, "n2", "priority", "", "0 to 1000000"},
                {MEMBER_SET, DW_INVALID, "n2", "priority", "-1", "0 to 1000000"},
                {MEMBER_SET, DW_INVALID, "n2", "priority", "1000001", "0 to 1000000"},

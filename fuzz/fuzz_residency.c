@@ -1,0 +1,29 @@
+/* Fuzzes the record of the residency rules, which links also send, and the region URI of a certificate. */
+#include "engine/residency/residency_rules.h"
+#include "fuzz/support/fuzz.h"
+#include "replication/tls/cert_name.h"
+
+static void check_record(dw_bytes record) {
+  struct residency_entry entry;
+  struct buf out = {0};
+  CHECK(residency_decide_forwarding(record, record, "it", residency_text("")) == DW_OK);
+  for (dw_bytes rest = record; residency_next(&rest, &entry);) {
+    out.len = 0;
+    CHECK(residency_record_change(record, &entry, false, &out) == DW_OK);
+    CHECK(out.len == record.size && memcmp(out.data, record.data, out.len) == 0);
+    if (entry.kind == DW_RESIDENCY_RULE)
+      CHECK(residency_decide(record, &(struct recipient){.who = "it", .keys = entry.name}) == DW_RESIDENCY);
+  }
+  buf_free(&out);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
+  char region[CERT_REGION_BYTES], again[CERT_REGION_BYTES], uri[CERT_URI_BYTES];
+  if (residency_record_check((dw_bytes){data, size}) == DW_OK) check_record((dw_bytes){data, size});
+  if (size && cert_region_parse((const char *)data, size, region) && region[0]) {
+    CHECK(residency_regions_check(residency_text(region)) == DW_OK && !strchr(region, ','));
+    CHECK(cert_region_format(region, uri) == DW_OK && cert_region_parse(uri, strlen(uri), again));
+    CHECK(strcmp(region, again) == 0);
+  }
+  return 0;
+}
