@@ -2,6 +2,7 @@
  * node: its status and its settings. The output must have no control characters, the JSON must parse, suggested
  * commands must begin with the tool's name, and nothing may be called safe unless a primary answers. */
 #include "fuzz/support/fuzz.h"
+#include "replication/cli/compliance/compliance.h"
 #include "replication/cli/status/doctor_print.h"
 #include "replication/cli/status/top_screen.h"
 #include "replication/server/status/status_fields.h"
@@ -56,6 +57,25 @@ static void check_diagnosis(const struct diagnosis *d, FILE *out) {
   cJSON_free(json);
 }
 
+/* A node's settings line also serves as its facts. */
+static void check_compliance(const struct diagnosis *d, FILE *out) {
+  struct compliance_facts *facts = calloc(1, sizeof *facts);
+  struct findings *all = findings_new(" --user me");
+  struct verdict verdict;
+  CHECK(facts && all && (facts->backups = cJSON_CreateArray()));
+  for (size_t i = 0; i < d->count; i++) facts->node[i].reply = (cJSON *)d->node[i].config;
+  cJSON *report = compliance_report(d, facts);
+  CHECK(report);
+  compliance_find_violations(d, report, 1000, all);
+  for (size_t i = 0; i < all->count; i++) check_commands(&all->at[i].commands);
+  findings_verdict(all, "fine", &verdict);
+  compliance_print(out, report, all, &verdict);
+  cJSON_Delete(report);
+  cJSON_Delete(facts->backups);
+  free(facts);
+  free(all);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   static const char *const addresses[NODES] = {"db1:6400", "db2:6400", "db3:6400", "[::1]:6400", "db5:6400"};
   struct feed f = {data, size};
@@ -80,6 +100,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   struct diagnosis *d = doctor_diagnose(asked, count, " --user me");
   CHECK(d);
   check_diagnosis(d, out);
+  check_compliance(d, out);
   fclose(out);
   for (size_t at = 0, line; at < n; at += line + 1) CHECK(text_is_utf8(text + at, line = strcspn(text + at, "\n")));
   CHECK(strlen(text) == n);

@@ -121,6 +121,9 @@ static int give_up(const struct member_session *s, const char *address, const ch
 }
 
 static void say_what_to_check(const struct member_session *s, const struct progress *p) {
+  if (field_number(field_object(s->status, "residency"), "rules") > 0)
+    cli_wrong(s->command, "the cluster has residency rules, so the node gets no data until its certificate names a "
+                          "permitted region, or you run 'dabbawal member set NODE ADDRESS confirmed-region=NAME'");
   cli_wrong(s->command, "%s. %s", p->text,
             p->stage == SILENT
                 ? "Check that the node runs, that the primary can connect to it, and that this is its --listen "

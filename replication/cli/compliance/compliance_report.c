@@ -74,6 +74,7 @@ static bool merge_copies(cJSON *all, const cJSON *reply, const cJSON *rules) {
   const cJSON *copy, *copies = field_list(reply, "copies");
   bool fine = true;
   cJSON_ArrayForEach(copy, copies) {
+    if (!cJSON_IsObject(copy)) continue;
     cJSON *old = all->child, *own = cJSON_Duplicate(copy, true);
     while (old && !same_copy(old, copy)) old = old->next;
     fine = fine && judge(own, rules);

@@ -63,6 +63,9 @@ def the_suggested_commands_fix_a_new_cluster(n1, n2):
     assert run(n1, old["commands"][0]).returncode == 0
     keys = report(n1.resp)["nodes"][0]["encryption"]["data_keys"]
     assert len(keys) == 2 and min(keys, key=lambda k: k["age_ms"])["current"] and not findings("old-data-key", n1.resp)
+    succeeds("residency", "archive", n1.resp, archive[1], "eu")  # These are encrypted log blocks.
+    succeeds("residency", "set", n1.resp, "--cluster", "eu")
+    assert n2.status()["residency"]["rules"] == 1 and not findings("residency", n1.resp)
     assert len(findings("tls-optional", n1.resp)) == 2 and not findings("no-tls", n1.resp)
     assert run(n1, findings("no-login", n1.resp)[0]["commands"][0]).returncode == 0
     password = pathlib.Path(n1.processes.dir, "password")
@@ -100,7 +103,10 @@ def the_suggested_commands_fix_residency_violations(n1, n2, n3):
     n2.end()
     n2.start(*n2.flags, "--archive", f"file://{n1.processes.dir}/it's new")
     fix(n1, "residency", "The archive", n1.resp, n2.resp)
+    succeeds("erase", n1.resp, "enables-the-feature")
     n3.end()
+    dabbawal("erase", n1.resp, "a")  # It waits for the node that is down.
+    says(run(n1, findings("open-erasures", n1.resp)[0]["commands"][0]).stdout, report(n1.resp)["erasures"]["list"][0]["id"])
     silent = report(n1.resp)
     assert not silent["complete"] and "incomplete" in [f["finding"] for f in silent["findings"]], silent
     assert [c["permitted"] for c in silent["copies"]] == [True] * 4, silent
