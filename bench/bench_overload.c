@@ -5,7 +5,7 @@
  * after the other, with no time for anything else. One client offers five times that, half bulk and half normal.
  * Another makes small critical writes at random times, whether or not earlier ones have been answered. "Unloaded" is
  * the same critical client alone on the same disk. Its writes sometimes wait for each other's sync, so the result also
- * shows the loaded p99 in units of one sync. The first two seconds are reported separately. */
+ * shows the loaded p99 in units of one sync. The onset of the overload is reported separately. */
 #include <math.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -25,15 +25,16 @@
 #define MAX_VALUE_BYTES 32768u
 #define WRITE_OVERHEAD_BYTES 16u /* the key and the framing; the log needs at least this much */
 #define CRITICAL_PER_S 50
-#define ONSET_NS (2000 * MS)
+#define ONSET_SYNCS 20u
 
+/* A fixed time limits a disk only through the size of a group. It is long, so that copying 4 MiB takes little of it. */
 static const struct disk {
   const char *name;
   uint64_t sync_ns, ns_per_byte;
   size_t value_bytes;
   uint32_t target_ms;
   bool overlaps; /* a sync takes the longer of its two times, as with a throughput cap, instead of their sum */
-} disks[] = {{"100 ms for each sync", 100 * MS, 0, MAX_VALUE_BYTES, 400, false},
+} disks[] = {{"200 ms for each sync", 200 * MS, 0, MAX_VALUE_BYTES, 800, false},
              {"20 ms for each sync, capped at 4 MB/s", 20 * MS, 250, 1000, 80, true},
              {"20 ms plus 4 MB/s, low target", 20 * MS, 250, 1000, 120, false},
              {"20 ms plus 4 MB/s, high target", 20 * MS, 250, 1000, 720, false}},
@@ -67,6 +68,12 @@ static int slow_fdatasync(struct env_file *f) {
   (void)f;
   bench_sleep_until(bench_ns() + sync_time_ns(bytes_of_thread));
   bytes_of_thread = 0;
+  return DW_OK;
+}
+
+/* A real sync of a directory would wait for the real disk. */
+static int skip_sync_dir(struct env *env, const char *path) {
+  (void)env, (void)path;
   return DW_OK;
 }
 
@@ -132,6 +139,7 @@ static void measure(bool loaded, struct measured *result) {
   struct env_ops ops = *env_posix()->ops;
   ops.pwritev = slow_pwritev;
   ops.fdatasync = slow_fdatasync;
+  ops.sync_dir = skip_sync_dir;
   struct env env = {&ops};
   char dir[BENCH_PATH_BYTES];
   dw_options options;
@@ -147,7 +155,7 @@ static void measure(bool loaded, struct measured *result) {
   engine_set_overload_target(flood.engine, disk->target_ms);
   critical_onset = &onset;
   critical_steady = &result->latency;
-  onset_ends_ns = bench_ns() + ONSET_NS;
+  onset_ends_ns = bench_ns() + ONSET_SYNCS * disk->sync_ns + 1000 * MS;
   if (loaded && pthread_create(&thread, NULL, flood_run, &flood)) bench_die("cannot start a thread");
   write_critical_until(flood.engine, onset_ends_ns);
   const uint64_t before = committed;

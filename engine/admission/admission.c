@@ -73,7 +73,7 @@ void admission_started(struct admission *a, enum write_priority priority, uint32
 static void adjust_window(struct admission *a) {
   const uint64_t target = admission_target_ns(a);
   if (a->latency_ns <= target) {
-    a->window += a->window / (a->latency_ns < target / 2 ? 2 : 16);
+    a->window += a->window / (a->latency_ns < target / 2 ? 2 : a->latency_ns < target - target / 4 ? 4 : 16);
     if (a->window > MAX_WINDOW) a->window = 0;
     return;
   }
@@ -116,7 +116,7 @@ void admission_group_synced(struct admission *a, size_t count, uint64_t cost, ui
   const uint64_t quarter_ns = admission_target_ns(a) / 4, shortest_ns = a->small_group_ns + a->small_group_ns / 4;
   const double ratio = (double)(quarter_ns > shortest_ns ? quarter_ns : shortest_ns) / (double)(took_ns + 1);
   const uint64_t fits = (uint64_t)((double)cost * (ratio < 2 ? ratio : 2)) + 1, limit = a->group_limit;
-  /* One slow group may have another cause than its size, such as the start of a new segment. */
+  /* One slow group may have another cause than its size, such as a flush of the store. */
   const bool slow = ratio < 1, shrinks = slow && (a->group_was_slow || !limit);
   a->group_was_slow = slow;
   if (shrinks && (!limit || fits < limit)) a->group_limit = fits > limit / 2 ? fits : limit / 2;

@@ -75,7 +75,7 @@ void admission_observe(struct admission *, const struct admission_inputs *); /* 
 bool admission_allows(const struct admission *, enum write_priority);
 void admission_started(struct admission *, enum write_priority, uint32_t cost);
 void admission_finished(struct admission *, enum write_priority, uint32_t cost, uint64_t queued_ns, uint64_t now_ns);
-/* Adjusts the group limit after a group of `count` writes has been appended and synced. */
+/* Adjusts the group limit after the sync of a group of `count` writes. */
 void admission_group_synced(struct admission *, size_t count, uint64_t cost, uint64_t took_ns);
 /* Counts a refusal. Returns how long the writer should wait: 1 to ADMISSION_MAX_RETRY_MS, with jitter. */
 uint32_t admission_refuse(struct admission *, enum write_priority);

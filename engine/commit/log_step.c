@@ -455,7 +455,7 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
       uint64_t then = now;
       now = engine_now_ns(e);
       hold_synced(&e->writers.hold, now - then);
-      if (cost) admission_group_synced(&e->admission, count, cost, now - start);
+      if (cost) admission_group_synced(&e->admission, count, cost, now - then);
       gate_local(&e->gate, 0, durable, now);
       pipeline_advance(e);
       hold_next(e, now);
