@@ -2,6 +2,7 @@
 #include "wal/crypto/cipher.h"
 
 #include <assert.h>
+#include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 #include <string.h>
@@ -14,13 +15,27 @@
 #define CRYPTO_FUNCTIONS(F)                                                                                            \
   F(EVP_CIPHER_CTX_new)                                                                                                \
   F(EVP_CIPHER_CTX_free)                                                                                               \
-  F(EVP_CIPHER_CTX_ctrl) F(EVP_CipherInit_ex) F(EVP_CipherUpdate) F(EVP_CipherFinal_ex) F(EVP_aes_256_gcm)             \
-      F(EVP_aes_256_ctr) F(EVP_sha256) F(HMAC)
+  F(EVP_CIPHER_CTX_ctrl)                                                                                               \
+  F(EVP_CipherInit_ex) F(EVP_CipherUpdate) F(EVP_CipherFinal_ex) F(EVP_aes_256_gcm) F(EVP_aes_256_ctr) F(EVP_sha256)   \
+      F(HMAC) F(OPENSSL_init_crypto)
 static struct { CRYPTO_FUNCTIONS(DYNLIB_POINTER) } crypto;
 #define ROW(name) DYNLIB_FUNCTION(crypto, name)
 static const struct dynlib_function functions[] = {CRYPTO_FUNCTIONS(ROW){0}};
-static struct dynlib library = {
-    .file = "libcrypto.so.3", .package = "libssl3", .needed_by = "encryption at rest", .functions = functions};
+
+static int failed(const char *what) {
+  return dw_fail(DW_NO_MEMORY, "OpenSSL could not %s; check the free memory and OpenSSL's configuration", what);
+}
+
+/* Disables OpenSSL's cleanup at exit, because RocksDB's threads and ours may still be encrypting. */
+static int begin(void) {
+  return crypto.OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL) ? DW_OK : failed("initialize itself");
+}
+
+static struct dynlib library = {.file = "libcrypto.so.3",
+                                .package = "libssl3",
+                                .needed_by = "encryption at rest",
+                                .functions = functions,
+                                .begin = begin};
 
 int cipher_load(void) {
   return dynlib_load(&library);
@@ -35,10 +50,6 @@ void *secret_new(size_t n) {
 void secret_free(void *p, size_t n) {
   if (p) explicit_bzero(p, n);
   pages_free(p, n);
-}
-
-static int failed(const char *what) {
-  return dw_fail(DW_NO_MEMORY, "OpenSSL could not %s; check the free memory and OpenSSL's configuration", what);
 }
 
 int cipher_derive(const uint8_t key[CIPHER_KEY_BYTES], const char *purpose, const void *salt, size_t salt_bytes,

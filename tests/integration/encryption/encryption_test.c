@@ -44,6 +44,11 @@ static void close_primary(void) {
   e = NULL;
 }
 
+static void teardown(void) {
+  if (e) close_primary();
+  engine_fixture_end();
+}
+
 static dw_engine *follow(const char *text) {
   dw_options o;
   dw_engine *f = NULL;
@@ -231,7 +236,7 @@ END_TEST
 int main(void) {
   Suite *s = suite_create("encryption");
   TCase *t = tcase_create("log");
-  tcase_add_checked_fixture(t, setup, engine_fixture_end);
+  tcase_add_checked_fixture(t, setup, teardown);
   tcase_set_timeout(t, 120);
   tcase_add_test(t, a_running_cluster_is_encrypted_from_the_moment_it_is_enabled);
   tcase_add_test(t, key_problems_are_not_corruption_and_lose_nothing);
