@@ -64,6 +64,8 @@ static int summarize(dw_engine *e, const struct merge_state *s, struct merge_pre
   if (rc == DW_OK) rc = merge_row_encode(&own, &out->progress);
   EACH_ROW(r, &s->progress, ROW_NAME)
   if (rc == DW_OK) rc = merge_row_encode(r, &out->progress);
+  EACH_ROW(r, &s->progress, ROW_DROPPED)
+  if (rc == DW_OK) rc = merge_row_encode(r, &out->progress);
   for (size_t i = 0; rc == DW_OK && i < p.count; i++) {
     const struct slice prefix = slice_of_bytes(p.at[i]);
     rc = merge_rows_ready(&s->settings, prefix) ? summarize_prefix(s, prefix, out) : not_ready(e, s, prefix);
@@ -224,13 +226,14 @@ static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, co
   return rc ? rc : merge_key_store(m, out, &m->joined);
 }
 
-/* The source's own deletes no longer exist as records, so this cluster passes them on as a write of its own. */
-static int cancel_dropped(struct merge *m, struct write_view *v, const struct merge_key *k,
-                          const struct merge_filter *source, bool *changed) {
+static bool cancel_dropped(struct merge *m, const struct merge_key *k, const struct merge_filter *source) {
   struct holdings seen = {&source->rows, {source->origin.cluster, 0}, k->key};
-  if (!merge_record_cancel_dropped(&m->joined, &m->incoming, held, &seen)) return DW_OK;
+  return merge_record_cancel_dropped(&m->joined, &m->incoming, held, &seen);
+}
+
+/* What either side has dropped no longer exists as a record, so this cluster passes it on as a write of its own. */
+static int pass_on(struct merge *m, struct write_view *v) {
   const struct merge_writer writer = merge_writer_of(m, v);
-  *changed = true;
   return merge_touch(&m->joined, &writer);
 }
 
@@ -246,10 +249,12 @@ int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_
   const struct merge_rule rule = merge_rule_of(&m->state, k.key);
   if (!record.size && merge_can_drop(&m->record, &rule)) return DW_OK; /* the key is deleted on both sides */
   hybrid_clock_observe(&m->clock, merge_record_time(&m->incoming));
-  merge_record_remove_dropped(&m->incoming, &m->record, held, &(struct holdings){&m->state.progress, m->origin, k.key});
+  struct holdings own = {&m->state.progress, m->origin, k.key};
+  bool cancelled = merge_record_remove_dropped(&m->incoming, &m->record, held, &own);
   rc = merge_join(&m->joined, &m->record, &m->incoming, &changed);
-  if (rc == DW_OK && source) rc = cancel_dropped(m, v, &k, source, &changed);
-  return rc || !changed ? rc : store_joined(m, v, out, &k, rule);
+  if (rc == DW_OK && source) cancelled |= cancel_dropped(m, &k, source);
+  if (rc == DW_OK && cancelled) rc = pass_on(m, v);
+  return rc || !(changed || cancelled) ? rc : store_joined(m, v, out, &k, rule);
 }
 
 int merge_incoming_end(struct write_view *v, dw_batch *out) {
@@ -269,10 +274,25 @@ static int learn_name(struct merge_state *s, struct merge_row name, bool *change
   return merge_rows_add(&s->progress, &name);
 }
 
+/* This cluster is about to count writes as seen whose tombstones the sender may have dropped without sending them. Its
+ * own writes must still overwrite those in a cluster that has them. */
+static int learn_dropped(struct merge_state *s, const struct merge_rows *sent, const struct merge_row *seen,
+                         bool *changed) {
+  const dw_lsn before = merge_rows_seen(&s->progress, s->cluster, row_prefix(seen), seen->origin);
+  EACH_ROW(r, sent, ROW_DROPPED) {
+    if (!merge_origin_compare(r->origin, seen->origin) && least(r->number, seen->number) > before)
+      return merge_rows_raise(&s->progress, r, changed);
+  }
+  return DW_OK;
+}
+
 /* What another cluster says about this one may be from a history that this one has lost. */
-static int learn_seen(struct merge_state *s, struct merge_row seen, uint64_t sender, bool *changed) {
+static int learn_seen(struct merge_state *s, const struct merge_rows *sent, struct merge_row seen, uint64_t sender,
+                      bool *changed) {
   if (seen.holder == s->cluster) return DW_OK;
-  const int rc = merge_rows_raise(&s->progress, &seen, changed);
+  const bool is_ours_too = seen.holder == sender || seen.holder == EVERY_CLUSTER;
+  int rc = is_ours_too ? learn_dropped(s, sent, &seen, changed) : DW_OK;
+  if (rc == DW_OK) rc = merge_rows_raise(&s->progress, &seen, changed);
   if (rc || seen.holder != sender || !seen.number) return rc;
   seen.holder = s->cluster;
   return merge_rows_raise(&s->progress, &seen, changed);
@@ -316,7 +336,7 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
     const struct merge_row *r = &rows.at[i];
     if (r->kind == ROW_NAME) rc = learn_name(&m->state, *r, &changed);
     if (!merge_prefixes_match(p, row_prefix(r))) continue;
-    if (r->kind == ROW_SEEN) rc = learn_seen(&m->state, *r, sender, &changed);
+    if (r->kind == ROW_SEEN) rc = learn_seen(&m->state, &rows, *r, sender, &changed);
     if (r->kind == ROW_RULE) learn_home(&m->state, r, &moved);
   }
   merge_rows_free(&rows);

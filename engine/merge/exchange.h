@@ -25,6 +25,9 @@ struct merge_key {
 bool merge_key_parse(struct slice record_key, struct merge_key *); /* the key has no namespace byte */
 bool merge_prefixes_match(struct merge_prefixes, struct slice key);
 
+/* Returns true if the commit has a write of this cluster's own to a linked key. A commit that merges can have one. */
+bool merge_commit_has_own_write(const struct wal_commit *);
+
 /* ---- what a cluster tells the other side ----------------------------------------------------------- */
 
 /* The content of a summary's `origin`. */

@@ -201,3 +201,10 @@ int merge_save_mark(struct merge *m, struct write_view *v, dw_batch *out) {
   put_u64(mark + 8, write_view_lsn(v));
   return rc ? rc : batch_put_in(out, NS_PEER_MARKS, &MARK_KEY, 1, mark, sizeof mark);
 }
+
+bool merge_commit_has_own_write(const struct wal_commit *c) {
+  struct wal_op op;
+  for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;)
+    if (op.key[0] == NS_PEER_MARKS && op.klen == 2 && op.key[1] == MARK_KEY) return true;
+  return false;
+}

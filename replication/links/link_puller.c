@@ -36,6 +36,7 @@ struct link_puller {
 
   struct link_snapshot snapshot;
   dw_position snapshot_position;
+  struct buf snapshot_progress;
   struct link_writer *writer;
   bool must_write;    /* even without changes */
   dw_lsn written_lsn; /* the position of the newest write */
@@ -125,6 +126,7 @@ int link_puller_create(const struct link_puller_options *opt, struct link_puller
 
 static void end_comparison(struct link_puller *p) {
   link_snapshot_free(&p->snapshot);
+  buf_free(&p->snapshot_progress);
   dw_snapshot_destroy(p->local);
   p->local = NULL;
 }
@@ -234,15 +236,17 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
   p->stage = COMPARING;
   r->state = DW_LINK_SNAPSHOT;
   r->snapshots++;
-  return DW_OK;
+  return link_bytes_keep(&p->snapshot_progress, m->progress);
 }
 
+/* The snapshot's last write has its progress. Otherwise another link could bring back what the source has deleted. */
 static int take_records(struct link_puller *p, const struct link_message *m) {
-  const int rc = link_snapshot_take(&p->snapshot, m, &link_writer_batch(p->writer)->entries, &p->opt.report->changes);
+  int rc = link_snapshot_take(&p->snapshot, m, &link_writer_batch(p->writer)->entries, &p->opt.report->changes);
   if (rc || !link_snapshot_is_complete(&p->snapshot)) return rc;
+  rc = link_bytes_keep(&link_writer_batch(p->writer)->progress, link_bytes_of(&p->snapshot_progress));
   begin_stream(p, &p->snapshot_position);
   p->must_write = true;
-  return DW_OK;
+  return rc;
 }
 
 static int take_changes(struct link_puller *p, const struct link_message *m, uint64_t now_ns) {

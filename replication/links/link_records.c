@@ -20,7 +20,7 @@ int link_records_of_commit(const struct wal_commit *c, uint64_t tag, const struc
   for (size_t at = 0; (rc = body_next_op(c->body, c->body_bytes, &at, &op)) == DW_OK;) {
     if (op.key[0] == NS_MERGE_RULES) *rules_changed = true;
     if (op.key[0] != NS_MERGE_STATE || op.type != OP_PUT) continue;
-    if (!has_records) is_echo = link_commit_came_from(c, tag, known->origin);
+    if (!has_records) is_echo = link_commit_came_from(c, tag, known->origin) && !merge_commit_has_own_write(c);
     has_records = true;
     if (is_echo) continue;
     const size_t head = value_head_bytes(tag, op.val, op.vlen);

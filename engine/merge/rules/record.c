@@ -180,15 +180,18 @@ static bool has_sum(const struct merge_record *r, const struct merge_sum *s) {
   return at < r->sums_n && merge_sum_compare(&r->sums[at], s) == 0;
 }
 
-void merge_record_remove_dropped(struct merge_record *incoming, const struct merge_record *local,
+bool merge_record_remove_dropped(struct merge_record *incoming, const struct merge_record *local,
                                  merge_progress_fn merged, void *arg) {
+  const bool has_new_write = !merge_record_covered(incoming, merged, arg);
+  bool cancelled = false;
   uint32_t kept = 0;
   for (uint32_t i = 0; i < incoming->entries_n; i++) {
     struct merge_entry e = incoming->entries[i];
     const struct merge_entry *here = merge_record_find(local, e.origin);
     if ((!here || here->lsn < e.lsn) && e.lsn <= merged(arg, e.origin)) {
-      if (!here) continue;
-      merge_entry_drop_version(&e); /* it still overwrites the local version */
+      if (!here && !has_new_write) continue;
+      cancelled |= has_new_write && e.kind != MERGE_NO_VERSION;
+      merge_entry_drop_version(&e); /* it still overwrites older versions, here and where the record goes next */
     }
     incoming->entries[kept++] = e;
   }
@@ -200,6 +203,7 @@ void merge_record_remove_dropped(struct merge_record *incoming, const struct mer
   }
   incoming->sums_n = kept;
   if (!incoming->entries_n && !incoming->sums_n) merge_record_clear(incoming);
+  return cancelled;
 }
 
 bool merge_record_cancel_dropped(struct merge_record *r, const struct merge_record *theirs, merge_progress_fn merged,
