@@ -37,7 +37,7 @@ int residency_record_change(dw_bytes record, const struct residency_entry *, boo
 dw_bytes residency_archive_name(dw_bytes url);
 dw_bytes residency_archive_regions(dw_bytes record, dw_bytes url); /* empty if the archive is not declared */
 
-/* Somebody who asks for data. */
+/* A node, client or archive that is to get data. */
 struct recipient {
   const char *who;  /* the subject of the error message, such as "node db3" */
   dw_bytes regions; /* where it is known to be; all of them must be permitted. Empty if that is not known */

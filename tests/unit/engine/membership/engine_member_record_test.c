@@ -51,7 +51,7 @@ static const struct member_record example = {
                "us",
                "in"},
               {.state = DW_MEMBER_LEARNER, .was_member = true, .address = "l:1"},
-              {3, {{0xa3, [15] = 0xff}}, DW_MEMBER_REMOVED, true, true, false, 100, 0, "", "r:1", "", "", ""}}};
+              {3, {{0xa3, [15] = 0xff}}, DW_MEMBER_REMOVED, true, true, false, false, 100, 0, "", "r:1", "", "", ""}}};
 
 static struct member_record r, decoded;
 
