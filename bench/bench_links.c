@@ -126,12 +126,15 @@ static uint16_t start_relay(void) {
   return port;
 }
 
-static void start_clusters(bool delayed) {
-  char command[100];
+static void start_clusters(void) {
   bench_fresh(dir, "links");
   if (mkdir(dir, 0700)) bench_die("cannot create %s", dir);
   start_daemon(&source, "source");
   start_daemon(&puller, "puller");
+}
+
+static void link_clusters(bool delayed) {
+  char command[100];
   snprintf(command, sizeof command, "DW.LINK ADD source 127.0.0.1:%u", delayed ? start_relay() : source.port);
   call(&puller, command);
   call(&source, "SET probe 1");
@@ -174,13 +177,31 @@ static void write_and_probe(struct record_source *keys, int count, long probe) {
   if (recv(source.fd, replies, n, MSG_WAITALL) != (ssize_t)n || memchr(replies, '-', n)) bench_die("a SET failed");
 }
 
+/* The link is paused, so that the puller does not take the source's processors. */
+static void write_to_daemon(const void *linked, struct measured *m) {
+  struct record_source keys;
+  long rounds = 0;
+  source_init(&keys, RECORD_HALF, 1);
+  start_clusters();
+  if (linked) {
+    link_clusters(false);
+    call(&puller, "DW.LINK PAUSE source");
+  }
+  const double began = bench_s();
+  while (bench_s() - began < bench.seconds) write_and_probe(&keys, PIPELINE - 1, ++rounds);
+  m->value = (double)rounds * PIPELINE / (bench_s() - began);
+  source_free(&keys);
+  remove_clusters();
+}
+
 /* The source's rate is that of one client, so it only shows the scale. */
 static void merge_backlog(const void *arg, struct measured *merging, struct measured *writing) {
   struct record_source keys;
   const long rounds = (records + PIPELINE - 1) / PIPELINE;
   (void)arg;
   source_init(&keys, RECORD_HALF, 1);
-  start_clusters(false);
+  start_clusters();
+  link_clusters(false);
   call(&puller, "DW.LINK PAUSE source");
   double began = bench_s();
   for (long i = 1; i <= rounds; i++) write_and_probe(&keys, PIPELINE - 1, 1 + i);
@@ -209,7 +230,8 @@ static void measure_visibility(const void *arg, struct measured *visible, struct
   long probe = 1, written = 0;
   (void)arg;
   source_init(&keys, RECORD_HALF, 1);
-  start_clusters(true);
+  start_clusters();
+  link_clusters(true);
   last_probe = 0;
   if (pthread_create(&watcher, NULL, watch_probes, NULL)) bench_die("cannot start a thread");
   for (const double began = bench_s(); bench_s() - began < bench.seconds && probe < PROBES - 1; bench_sleep(0.001)) {
@@ -253,6 +275,12 @@ int main(int argc, char **argv) {
   compare_local("local writes, DISK, 1 thread", 1);
   compare_local("local writes, DISK, 32 threads", 32);
   compare_local("local writes, OS, 1,000 in flight", 0);
+  bench_compare(&(struct bench_case){.line = "",
+                                     .name = "local writes, DISK, 200 pipelined SETs",
+                                     .unit = "writes/s",
+                                     .ours = {"linked", write_to_daemon, "linked"},
+                                     .theirs = {"no links", write_to_daemon, NULL},
+                                     .reach = 0.7});
   bench_compare(
       &(struct bench_case){.line = "",
                            .name = "unlinked keys, CPU time",
