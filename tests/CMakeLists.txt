@@ -418,6 +418,14 @@ if(TARGET dabbawal AND NOT DW_SANITIZE)
   endforeach()
 endif()
 
+# Erasure, and the search for marker strings in all files: docs/operations/security/erasure.md.
+if(TARGET dabbawal AND NOT DW_SANITIZE)
+  foreach(name erasure marker)
+    add_test(NAME integration.${name} COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/erasure/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+    set_tests_properties(integration.${name} PROPERTIES TIMEOUT 300 LABELS integration)
+  endforeach()
+endif()
+
 # The role change hook and the failover report: docs/operations/role-change-hook.md.
 if(TARGET dabbawal AND NOT DW_SANITIZE)
   add_test(NAME integration.role_hook COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/failover/role_hook_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

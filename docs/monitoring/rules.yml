@@ -395,6 +395,15 @@ groups:
           action: Run dabbawal policy list. Restore the cluster's settings, or change the policy.
           runbook: docs/guides/policies.md#policies-that-are-refused
 
+      - alert: DabbawalErasureOpen
+        expr: max by (cluster) (dabbawal_erasure_oldest_open_seconds) > 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: an erasure has been open for more than an hour."
+          action: Run dabbawal erasure list on the primary. It says what the erasure waits for.
+          runbook: docs/operations/security/erasure.md#an-erasure-that-stays-open
+
       - alert: DabbawalResidencyRefusals
         expr: sum by (cluster) (increase(dabbawal_residency_refusals_total[10m])) > 0
         labels: {severity: warning}

@@ -785,3 +785,15 @@ tests:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalLinkStopped", alertstate="firing", severity="warning", cluster="shop", link="broken"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalLinkBehind", alertstate="firing", severity="warning", cluster="shop", link="slow"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalManyConflicts", alertstate="firing", severity="warning", cluster="shop"}'}
+
+  - name: an erasure stays open
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_erasure_oldest_open_seconds{cluster="shop", instance="db1"}', values: 0+60x70}
+    alert_rule_test:
+      - {alertname: DabbawalErasureOpen, eval_time: 60m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertname="DabbawalErasureOpen", alertstate="firing"}
+        eval_time: 68m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalErasureOpen", alertstate="firing", severity="warning", cluster="shop"}'}

@@ -114,6 +114,14 @@ def a_cluster_with_a_link(node, remote):
     status(node)
 
 
+def an_open_erasure(node):
+    node.start()
+    dabbawal("consumer", "create", node.resp, "slow")
+    node.redis.set("gone", 1)
+    dabbawal("erase", node.resp, "gone")
+    status(node)
+
+
 def a_disk_that_fills_up(node):
     """A forecast takes a node a minute."""
     with pretender(node.resp, with_status(b'{"role":"primary","node_id":"1","writable":true,"disk":{"full_in_ms":60000}}')):
@@ -121,7 +129,7 @@ def a_disk_that_fills_up(node):
 
 
 play(a_cluster_with_all_that_there_is, a_fenced_node_with_a_certificate, a_learner_and_a_replaced_voter, a_cluster_with_a_link,
-     a_disk_that_fills_up)
+     an_open_erasure, a_disk_that_fills_up)
 with open(f"{SOURCE}/tests/integration/doctor/fields.txt") as f:
     released = {line.strip() for line in f if not line.startswith("#")}
 listed = {f"{page} {name} {types}" for page in seen for name, types in documented(page).items()}

@@ -1,0 +1,97 @@
+"""Tests what keeps an erasure open, what it survives, and bad input.   usage: erasure_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+
+import os
+import pathlib
+
+from markers import Markers, await_archived, await_complete, await_followers, await_reason, erase, erasures, token
+
+from common import await_, play, start, tool  # isort: skip
+from nodes import dabbawal, refusal, says  # isort: skip
+
+
+def an_erasure_waits_for_a_follower_and_survives_a_failover(n1, n2, n3):
+    m = Markers()
+    start((n1, n2, n3), "--mode", "sync", "--auto-rejoin")
+    await_followers(n1, 2)
+    erase(n1, "enables the feature")
+    await_complete(n1)
+    n1.redis.rpush(m["key"], m["value"], *range(2000))
+    n3.await_lsn("applied_lsn", n1.set(m["key"] + "2", "another key"))
+    n1.redis.delete(m["key"] + "2")
+    n3.end(kill=True)
+    erase(n2, m["key"])
+    await_reason(n1, "node 3")
+    assert n1.metric("erasures_open") == [1] and m.find(n3.dir)
+    n1.end(kill=True)
+    n3.start()
+    dabbawal("promote", n2.resp)
+    await_reason(n2, "node 1")
+    n1.start("--node-id", 1, "--peers", f"{n1.listen},{n2.listen},{n3.listen}", "--auto-rejoin", "--primary", n2.listen)
+    await_complete(n2, 2)
+    assert not (found := m.find(n1.processes.dir)), found
+
+
+def an_erasure_waits_for_a_consumer_and_overwrites_the_log(node):
+    m = Markers()
+    node.start("--node-id", 1)
+    dabbawal("consumer", "create", node.resp, "billing")
+    node.set(m["key"], m["value"])
+    links = f"{node.processes.dir}/links"  # a hard link shows what becomes of a deleted file's blocks
+    os.mkdir(links)
+    for segment in pathlib.Path(node.dir).glob("wal-*/*.wal"):
+        os.link(segment, f"{links}/{segment.name}")
+    erase(node, m["key"])
+    await_reason(node, "the consumer billing")
+    assert m.find(links)
+    says(dabbawal("feed", node.resp, "--consumer", "billing", "--no-follow"), m["value"], '"del')
+    await_complete(node)
+    assert not (found := m.find(node.processes.dir)), found
+
+
+def an_erasure_continues_after_kill_9_and_spares_newer_values(node, early, late):
+    url = f"file://{node.processes.dir}/archive"
+    node.start("--archive", url, "--archive-interval", "50ms")
+    node.redis.mset({f"user:{i}": "old" for i in range(1500)} | {"user;": "kept", "user": "kept"})
+    before = await_archived(node)
+    erase(node, "--prefix", "user:")
+    node.set("user:1", "new")
+    node.redis.set("user:2", 5)
+    node.redis.execute_command("DW.RESERVE", held := token(), "user:2", 1, 3600000)
+    node.end(kill=True)
+    node.start()
+    await_complete(node)
+    assert erasures(node)[0]["keys"] == 1500 and node.redis.execute_command("DW.CONFIRM", held)
+    await_archived(node)
+    says(dabbawal("restore", url, early.dir, "--to-lsn", before), "applied 1 later erasure")
+    assert "applied" not in dabbawal("restore", url, late.dir)
+    assert sorted(early.start("--mode", "async").redis.keys("user*")) == [b"user", b"user;"]
+    assert late.start("--mode", "async").redis.mget("user:1", "user:2", "user:3") == [b"new", b"4", None]
+    await_complete(early)
+    dabbawal("restore", url, "--keys", "user", "--to-lsn", before, "--into", node.resp, "--only-missing", "--temp", node.processes.dir)
+    assert node.redis.get("user:3") is None
+    dabbawal("archive", "verify", url)
+
+
+def bad_input_erases_nothing(node, follower):
+    node.start("--node-id", 1)
+    node.redis.mset({"c1": 1, "c2": 2})
+    says(dabbawal("erase", node.resp, "--prefix", "", code=2), "must not be empty")
+    says(dabbawal("erase", node.resp, "c1", "--prefix", "c", code=2), "either")
+    says(dabbawal("erase", node.resp, "c1", "--keep", "soon", code=2), "--keep")
+    says(refusal(node.redis, "DW.ERASE", "PREFIX", ""), "empty prefix")
+    says(refusal(node.redis, "DW.ERASE", "STATUS", "nonsense"), "32 hex digits")
+    says(refusal(node.redis, "DW.ERASE", "STATUS", "0" * 32), "no erasure")
+    says(dabbawal("erasure", "list", node.resp), "no erasures")
+    says(dabbawal("erase", node.resp, "--prefix", "c*", "--wait"), "not a pattern", "no existing key matched", "complete  0 keys")
+    follower.start("--primary", node.listen)
+    await_("the follower", lambda: follower.redis.exists("c1"))
+    says(refusal(follower.redis, "DW.ERASE", "KEY", "c1"), "read only")
+    assert node.redis.dbsize() == 2 and tool("erasure", "nonsense").returncode == 2
+
+    node.redis.execute_command("DW.ONCE", token(), "GETDEL", "c2")
+    erase(node, "c1")
+    await_reason(node, "idempotency tokens")
+
+
+play(an_erasure_waits_for_a_follower_and_survives_a_failover, an_erasure_waits_for_a_consumer_and_overwrites_the_log,
+     an_erasure_continues_after_kill_9_and_spares_newer_values, bad_input_erases_nothing)

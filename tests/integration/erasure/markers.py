@@ -1,0 +1,87 @@
+"""Marker strings, the search for them, and helpers for erasures. The tests take SOURCE_DIR BUILD_DIR [SCENE...]."""
+
+import contextlib
+import ctypes
+import json
+import os
+import pathlib
+import random
+import re
+import string
+import sys
+import time
+import uuid
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
+from common import await_, eventually, tool  # noqa: E402
+from nodes import dabbawal  # noqa: E402
+
+ZSTD = ctypes.CDLL("libzstd.so.1")
+ZSTD.ZSTD_findFrameCompressedSize.restype = ZSTD.ZSTD_decompress.restype = ctypes.c_ssize_t
+ROOM = ctypes.create_string_buffer(8 << 20)
+
+
+class Markers(dict):
+    """A random string for each name, so that a leak shows which feature it came from."""
+
+    def __missing__(self, name):
+        self[name] = "".join(random.Random(name).choices(string.ascii_letters + string.digits, k=20))
+        return self[name]
+
+    def find(self, *roots):
+        """Returns the names that each file holds."""
+        found = {}
+        for path in (pathlib.Path(folder, name) for root in roots for folder, _, names in os.walk(root) for name in names):
+            with contextlib.suppress(FileNotFoundError):  # a running node deletes files
+                data = readable(path.read_bytes()) + str(path).encode() if path.is_file() else b""
+                if names := {name for name, marker in self.items() if marker.encode() in data}:
+                    found[str(path)] = names
+        return found
+
+
+def readable(data):
+    """Adds the content of all zstd frames. LZ4 leaves the first copy of a random string as it is."""
+    parts = [data.rstrip(b"\0")]
+    for magic in re.finditer(rb"\x28\xb5\x2f\xfd", parts[0]):
+        rest = data[magic.start():magic.start() + len(ROOM)]
+        size = ZSTD.ZSTD_findFrameCompressedSize(rest, ctypes.c_size_t(len(rest)))
+        n = ZSTD.ZSTD_decompress(ROOM, ctypes.c_size_t(len(ROOM)), rest, ctypes.c_size_t(size)) if size > 0 else 0
+        parts.append(ctypes.string_at(ROOM, max(n, 0)))
+    return b"".join(parts)
+
+
+def token(age_s=0):
+    """An erasure leaves the reply of a token alone until it is a minute old."""
+    return str(uuid.UUID(int=int((time.time() - age_s) * 1000) << 80 | 7 << 76 | 2 << 62 | random.getrandbits(62)))
+
+
+def erase(node, *words):
+    """Returns the id. The first erasure waits until all nodes have reported their features."""
+    done = eventually("the erasure", lambda: tool("erase", node.resp, *words, "--json"), lambda d: d.returncode == 0)
+    return json.loads(done.stdout)["id"]
+
+
+def erasures(node):
+    return json.loads(node.redis.execute_command("DW.ERASE", "LIST"))
+
+
+def await_complete(node, count=1):
+    eventually("the erasures to complete", lambda: erasures(node), lambda e: [r["state"] for r in e] == ["complete"] * count)
+
+
+def await_reason(node, text):
+    eventually(f"a wait for {text}", lambda: erasures(node), lambda e: text in e[0]["waiting_for"])
+
+
+def await_followers(primary, count):
+    await_("the followers", lambda: sum(f["state"] == "streaming" for f in primary.status()["followers"]) == count)
+
+
+def await_archived(node):
+    lsn = node.set("tick", 1)
+    await_("the archive", lambda: node.status()["archive"]["archived_lsn"] >= lsn)
+    return lsn
+
+
+def report(node, erasure, *words):
+    return json.loads(dabbawal("erasure", "status", node.resp, erasure, "--json", *words))
