@@ -13,8 +13,7 @@ static const char *const never_checked[] = {
     "Copies that permitted clients have made, exports, disk snapshots, and backups in archives that were not declared.",
     "Whether the regions that operators have confirmed, certified or declared are true.",
     "The age of the master key, and who can read it. The cluster does not record either.",
-    "The backup retention policy. It is an option of 'dabbawal backup' and 'dabbawal archive prune', and is not "
-    "stored.",
+    "The backup retention policy, which is only an option of commands such as 'dabbawal archive prune'.",
     "The audit logs against the hashes on other nodes. Run 'dabbawal audit verify DIR' on each node for that.",
     "The result of a failover drill. Only the drill's own report has it."};
 

@@ -43,6 +43,7 @@ static const struct member_record example = {
                true,
                true,
                true,
+               false,
                1000000,
                5000,
                "one",
