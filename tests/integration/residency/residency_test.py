@@ -78,7 +78,8 @@ def checkpoints_readers_and_repairs_are_checked(n1, n2, n3):
     await_log(n2, FORBIDDEN, "node 2 is in us")
     assert "checkpoint" not in n1.log() and not contains(n2.dir, MARKER)
     await_lsn(start_in(n3, "eu", follows=n1), "applied_lsn", lsn)
-    assert n3.status()["bootstraps"] == 1 and n3.status()["residency"]["rules"] == 1
+    assert n3.status()["residency"]["rules"] == 1
+    await_("the checkpoint to be reported", lambda: n3.status()["bootstraps"] == 1)
     for i in range(5):
         await_lsn(n3, "durable_lsn", n1.set(f"eu:{i}", f"later-{i}-{MARKER}"))
     n3.end()
