@@ -33,6 +33,10 @@ struct link_writer {
   struct link_prefixes prefixes;
   uint64_t epoch;
 
+  /* The sequence number of the last write that was not refused. Only decide uses it. The stored number alone could be
+   * from a write of the previous connection that was not yet applied when this one began. */
+  uint64_t accepted;
+
   struct link_place place; /* after the newest write */
   struct link_batch next;
   struct write writes[WRITES_IN_FLIGHT];
@@ -85,6 +89,7 @@ int link_writer_create(const struct link_writer_options *o, struct link_writer *
     return rc;
   }
   w->place.origin = o->origin;
+  w->accepted = o->place.sequence;
   (void)link_prefixes_decode(link_bytes_of(&w->prefix_bytes), &w->prefixes);
   *out = w;
   return DW_OK;
@@ -122,13 +127,14 @@ static int merge_batch(const struct link_writer *w, const struct link_batch *b, 
 /* The source leaves out what this node had when it connected. In another epoch, some of that may be lost. */
 static int decide(void *arg, struct write_view *v, dw_batch *out) {
   const struct write *write = arg;
-  const struct link_writer *w = write->writer;
+  struct link_writer *w = write->writer;
   struct link_place stored;
   int rc = link_place_get(v, w->name, &stored);
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (rc || stored.generation != write->place.generation || stored.sequence + 1 != write->place.sequence ||
-      write_view_epoch(v) != w->epoch)
+      stored.sequence > w->accepted || write_view_epoch(v) != w->epoch)
     return dw_fail(DW_STALE, "the link's settings, its position or this node's role have changed");
+  w->accepted = write->place.sequence;
   /* An origin that has ended may have sent commits without the progress that includes them, and then lost them. */
   if (stored.has_position && memcmp(&stored.origin, &write->place.origin, sizeof stored.origin) != 0)
     rc = merge_incoming_origin(v, out, link_merge_prefixes(&w->prefixes), stored.origin, stored.position.lsn);
