@@ -25,9 +25,14 @@ static int decide_queued(void *arg, struct write_view *v, dw_batch *out) {
 
 int cleanup_flush(struct cleanup *c) {
   const struct conditional_write write = {decide_queued, c};
-  const int rc = c->queued_count ? conditional_write(c->e, c->options, NULL, &write, &c->last_lsn) : DW_OK;
+  const int rc = c->queued_count ? conditional_write(c->e, c->options, NULL, &write, NULL) : DW_OK;
   c->queued.len = c->queued_count = 0;
   return rc;
+}
+
+void cleanup_postpone(struct cleanup *c, dw_lsn recorded_lsn, const char *reason) {
+  c->waiting_lsn = c->waiting.text[0] ? least(c->waiting_lsn, recorded_lsn) : recorded_lsn;
+  erasure_set_reason(&c->waiting, "%s", reason);
 }
 
 int cleanup_queue(struct cleanup *c, struct slice key) {
@@ -164,7 +169,7 @@ static int visit_token(void *arg, struct slice token, struct slice value) {
   }
   if (used_ms == UINT64_MAX) return DW_OK;
   if (c->restoring || c->now_ms >= used_ms + TOKEN_MIN_KEEP_MS) return cleanup_queue(c, token);
-  erasure_set_reason(&c->waiting, "stored replies of idempotency tokens to become a minute old");
+  cleanup_postpone(c, t.lsn, "stored replies of idempotency tokens to become a minute old");
   return DW_OK;
 }
 

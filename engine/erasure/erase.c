@@ -157,8 +157,10 @@ static int delete_keys(struct request *q) {
 static int decide_record(void *arg, struct write_view *v, dw_batch *out) {
   struct request *q = arg;
   static const uint8_t none[CIPHER_KEY_BYTES];
-  struct erasure_summary s;
-  int rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
+  struct erasure_summary s = {0};
+  int rc = write_view_require_failover_safety(v);
+  if (rc == DW_NOT_ENOUGH_FOLLOWERS) rc = DW_OK; /* the erasure then stays open until they are back */
+  if (rc == DW_OK) rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
   if (rc == DW_OK && memcmp(s.secret, none, sizeof none) != 0) memcpy(q->record.secret, s.secret, sizeof s.secret);
   if (rc == DW_OK) rc = erasure_set_name(&q->record, q->name.data, q->name.n, q->prefix);
   if (rc == DW_OK) rc = linked_describe(v, q->name, &q->record);

@@ -67,15 +67,17 @@ struct cleanup {
   struct erasure_set *set;
   bool restoring; /* nothing is worth waiting for */
   uint64_t now_ms;
-  struct erasure_reason waiting; /* set if the pass has left something for later */
+  /* If the pass has left something for later, the erasures that were recorded from waiting_lsn on must wait. */
+  struct erasure_reason waiting;
+  dw_lsn waiting_lsn;
 
   uint8_t ns; /* of the queued keys */
   int (*decide)(struct cleanup *, struct write_view *, dw_batch *out, struct slice key);
   int (*finish)(struct write_view *, dw_batch *out); /* ends each write; may be NULL */
   struct buf queued;
   uint32_t queued_count;
-  dw_lsn last_lsn; /* of the pass's writes */
 };
+void cleanup_postpone(struct cleanup *, dw_lsn recorded_lsn, const char *reason);
 int cleanup_queue(struct cleanup *, struct slice key);
 /* Scans c->ns, and writes what `visit` queues. `visit` gets the cleanup as its argument. */
 int cleanup_scan(struct cleanup *, struct slice prefix, erasure_visit_fn visit);

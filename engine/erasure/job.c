@@ -102,7 +102,8 @@ static void publish(struct erasures *x, struct erasure_reason *field, const stru
 struct advance {
   const struct erasure_set *set;
   enum erasure_action action;
-  uint64_t epoch; /* in which the action was carried out; in another one, its commits may be lost */
+  dw_lsn waiting_lsn; /* erasures that were recorded from here on stay as they are */
+  uint64_t epoch;     /* in which the action was carried out; in another one, its commits may be lost */
 };
 
 static int decide_advance(void *arg, struct write_view *v, dw_batch *out) {
@@ -113,7 +114,7 @@ static int decide_advance(void *arg, struct write_view *v, dw_batch *out) {
     struct erasure r;
     bool closed;
     if ((rc = erasure_get(&(struct keyspace){.log = v}, &done->id, &r, &closed))) break;
-    if (closed || r.stage != done->stage) continue;
+    if (closed || r.stage != done->stage || r.recorded_lsn >= a->waiting_lsn) continue;
     if (a->action != ERASURE_CLOSE) r.stage = (enum erasure_stage)(r.stage + 1);
     if (a->action == ERASURE_CLEAN) r.cleaned_lsn = write_view_lsn(v);
     if (a->action == ERASURE_MARK_PURGED) r.purged_lsn = write_view_lsn(v), r.purged_ms = write_view_now_ms(v);
@@ -129,14 +130,15 @@ static uint64_t current_epoch(dw_engine *e) {
   return now.epoch;
 }
 
-/* Leaves the records unchanged, and sets c->waiting, if the action has to be repeated later. */
+/* Sets c->waiting if the action has to be repeated later for some erasures. */
 static int carry_out(struct cleanup *c, enum erasure_action action) {
-  struct advance a = {c->set, action, current_epoch(c->e)};
+  struct advance a = {c->set, action, UINT64_MAX, current_epoch(c->e)};
   if (!erasure_set_count(c->set)) return DW_OK;
   const int rc = action == ERASURE_DELETE  ? cleanup_delete_older(c)
                  : action == ERASURE_CLEAN ? cleanup_other_records(c)
                                            : DW_OK;
-  if (rc || c->waiting.text[0]) return rc;
+  if (rc) return rc;
+  if (c->waiting.text[0]) a.waiting_lsn = c->waiting_lsn;
   const dw_write_options options = {.durability = DW_DURABILITY_DISK};
   return conditional_write(c->e, &options, NULL, &(struct conditional_write){decide_advance, &a}, NULL);
 }

@@ -122,7 +122,7 @@ static int decide_drop(struct cleanup *c, struct write_view *v, dw_batch *out, s
   const bool older = hybrid_time_ms(merge_record_time(&l.m->record)) <= l.erasure->requested_ms;
   if (!l.shown.exists && older) return drop_record(l.m, out);
   if (!c->restoring && has_older_loser(&l))
-    erasure_set_reason(&c->waiting, "all linked clusters to see a newer value of an erased key");
+    cleanup_postpone(c, l.erasure->recorded_lsn, "all linked clusters to see a newer value of an erased key");
   return DW_OK;
 }
 

@@ -138,14 +138,14 @@ def all_markers_are_in_plain_files_until_they_are_erased(old, primary, remote, r
     s = Story(old, primary, remote, restored, encrypted=False)
     found = s.m.find(s.root)
     assert set().union(*found.values()) == set(s.m), set(s.m).difference(*found.values())
-    for place in ("n1/diverged/", "n1/store-", "n1/wal-", "n2/wal-", "n2/checkpoints/", "n3/wal-", "/log/", "/base/", "early-copy/"):
+    for place in ("n1/diverged/", "n1/store-", "n1/wal-", "n2/wal-", "n2/checkpoints/", "n3/wal-", "/log/", "/pieces/", "early-copy/"):
         assert any(place in path for path in found), place
     assert s.m["string"] in str(primary.redis.execute_command("SLOWLOG", "GET", -1))
     shutil.rmtree(s.copy)  # an independent cluster, which no erasure reaches
 
     s.erase_all()
     left = s.m.find(s.root)
-    assert left and all(path.startswith(s.archive) and ("/log/" in path or "/base/" in path) for path in left), left
+    assert left and all(path.startswith(s.archive) and ("/log/" in path or "/pieces/" in path) for path in left), left
     assert s.m["local prefix"] not in str(primary.redis.execute_command("SLOWLOG", "GET", -1))
     says(refusal(primary.redis, *s.popped), "its reply was not stored")
     says(dabbawal("diverged", "show", next(pathlib.Path(old.dir).glob("diverged/*.blocks"))), "evidence")

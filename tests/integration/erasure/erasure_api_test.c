@@ -1,0 +1,158 @@
+/* Tests the decisions of an erasure, and the C API on an embedded engine that is in use. */
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "dabbawal_erasure.h"
+#include "engine/erasure/progress.h"
+#include "replication/archive/backup/retention_policy.h"
+#include "tests/support/await.h"
+#include "tests/support/check_main.h"
+
+#define OK(call) ck_assert_msg((call) == DW_OK, "%s", dw_last_error())
+#define DAY_NS 86400000000000ull
+
+static void add(struct erasure_set *set, const char *name, bool prefix, uint8_t secret, uint64_t requested_ms) {
+  struct erasure r = {.secret = {secret}, .requested_ms = requested_ms};
+  OK(erasure_set_name(&r, name, strlen(name), prefix));
+  OK(erasure_set_add(set, &r));
+}
+
+static uint64_t match(struct erasure_set *set, const char *key) {
+  struct erasure *found;
+  OK(erasure_set_match(set, key, strlen(key), &found));
+  return found ? found->requested_ms : 0;
+}
+
+START_TEST(the_latest_erasure_that_covers_a_key_is_found) {
+  struct erasure_set set = {0};
+  char long_key[201] = "";
+  memset(long_key, 'k', 200);
+  add(&set, "user:1", false, 1, 10);
+  add(&set, "user:1", false, 1, 30);
+  add(&set, "user:", true, 2, 20);
+  add(&set, "card", false, 1, 40);
+  add(&set, long_key, false, 1, 50);
+  ck_assert_uint_eq(match(&set, "user:1"), 30);
+  ck_assert_uint_eq(match(&set, "user:12"), 20);
+  ck_assert_uint_eq(match(&set, "user:"), 20);
+  ck_assert_uint_eq(match(&set, "user"), 0);
+  ck_assert_uint_eq(match(&set, "cards"), 0);
+  ck_assert_uint_eq(match(&set, long_key), 50);
+  long_key[100] = 'x';
+  ck_assert_uint_eq(match(&set, long_key), 0);
+  buf_free(&set.bytes);
+}
+END_TEST
+
+static void expect(const struct erasure *r, const struct erasure_facts *f, enum erasure_action action,
+                   const char *why) {
+  struct erasure_reason reason;
+  ck_assert_int_eq(erasure_next(r, f, &reason), action);
+  ck_assert_msg(strstr(reason.text, why), "%s", reason.text);
+}
+
+START_TEST(each_stage_waits_for_those_who_still_have_the_keys) {
+  const struct erasure_cluster west = {7, "west"};
+  struct erasure_node node = {.id = 2, .purged_lsn = 19};
+  struct erasure r = {.linked = true, .recorded_lsn = 10, .cleaned_lsn = 20};
+  struct erasure_facts f = {.clusters = &west, .cluster_count = 1, .nodes = &node, .node_count = 1};
+  expect(&r, &f, ERASURE_DELETE, "");
+  r.stage = ERASURE_DELETED;
+  expect(&r, &f, ERASURE_WAIT, "west");
+  f.now_ms = DW_MAX_ABSENCE_MS + 1;
+  expect(&r, &f, ERASURE_CLEAN, "");
+  r.stage = ERASURE_CLEANED;
+  expect(&r, &f, ERASURE_WAIT, "this node");
+  f.purged_lsn = 20;
+  expect(&r, &f, ERASURE_WAIT, "node 2");
+  node.purged_lsn = 20;
+  expect(&r, &f, ERASURE_WAIT, "archive");
+  f.archived_lsn = 10;
+  expect(&r, &f, ERASURE_MARK_PURGED, "");
+  r.stage = ERASURE_PURGED;
+  expect(&r, &f, ERASURE_WAIT, "west");
+  ck_assert(erasure_raise_peer(&r, 7, ERASURE_PURGED) && !erasure_raise_peer(&r, 7, ERASURE_DELETED));
+  expect(&r, &f, ERASURE_CLOSE, "");
+}
+END_TEST
+
+/* Day 4 is the first Monday of 1970, and day 31 is the first of February. */
+START_TEST(a_backup_is_kept_as_long_as_any_point_in_time_that_needs_it) {
+  const struct retention_policy policy = {.hours = 24, .weeks = 2, .months = 1};
+  ck_assert_uint_eq(retention_keeps_until(&policy, 5 * DAY_NS, 6 * DAY_NS), 7 * DAY_NS);
+  ck_assert_uint_eq(retention_keeps_until(&policy, 10 * DAY_NS, 12 * DAY_NS), 32 * DAY_NS);
+  ck_assert_uint_eq(retention_keeps_until(&policy, 30 * DAY_NS, 33 * DAY_NS), 90 * DAY_NS);
+}
+END_TEST
+
+static dw_engine *e;
+static atomic_bool stop;
+static atomic_uint written;
+
+static void *write_until_stopped(void *arg) {
+  for (unsigned i = 0; !stop; written = ++i) {
+    if (dw_put(e, NULL, &i, sizeof i, "kept", 4, NULL)) abort();
+    poll(NULL, 0, 1);
+  }
+  return arg;
+}
+
+static bool says(const char *id, dw_erasure_state state, const char *reason) {
+  dw_erasure now;
+  OK(dw_erasure_get(e, id, &now));
+  return now.state == state && strstr(now.waiting_for, reason);
+}
+
+START_TEST(a_snapshot_keeps_its_data_and_the_erasure_open_while_writes_continue) {
+  char dir[] = "/tmp/dw-erasure-XXXXXX";
+  dw_options options;
+  dw_snapshot *snapshot;
+  dw_erasure started, listed;
+  dw_value value;
+  pthread_t writer;
+  size_t count;
+  ck_assert(mkdtemp(dir));
+  dw_options_init(&options);
+  OK(dw_open(dir, &options, &e));
+  OK(dw_put(e, NULL, "card:1", 6, "secret", 6, NULL));
+  OK(dw_snapshot_create(e, NULL, &snapshot));
+  ck_assert_int_eq(dw_erase(e, NULL, "", 0, DW_ERASE_PREFIX, NULL), DW_INVALID);
+  ck_assert_int_eq(dw_erase(e, NULL, "card:", 5, 2, NULL), DW_INVALID);
+  ck_assert_int_eq(pthread_create(&writer, NULL, write_until_stopped, NULL), 0);
+  OK(dw_erase(e, NULL, "card:", 5, DW_ERASE_PREFIX, &started));
+  ck_assert_uint_eq(started.keys, 1);
+  ck_assert_int_eq(dw_get(e, NULL, "card:1", 6, &value), DW_NOT_FOUND);
+  AWAIT("a wait for the snapshot", says(started.id, DW_ERASURE_PURGING, "a snapshot"));
+  OK(dw_snapshot_get(snapshot, "card:1", 6, &value));
+  dw_value_release(&value);
+  dw_snapshot_destroy(snapshot);
+  AWAIT("the end of the erasure", says(started.id, DW_ERASURE_COMPLETE, ""));
+  OK(dw_erase(e, NULL, "card:2", 6, 0, &started));
+  stop = true;
+  pthread_join(writer, NULL);
+  OK(dw_close(e));
+
+  OK(dw_open_read_only(dir, &options, &e));
+  OK(dw_erasure_list(e, &listed, 1, &count));
+  ck_assert(count == 2 && strcmp(listed.id, started.id) == 0);
+  for (unsigned i = 0; i < written; i++) {
+    OK(dw_get(e, NULL, &i, sizeof i, &value));
+    dw_value_release(&value);
+  }
+  OK(dw_close(e));
+  OK(env_remove_tree(env_posix(), dir));
+}
+END_TEST
+
+int main(void) {
+  Suite *s = suite_create("erasure_api");
+  TCase *t = tcase_create("core");
+  tcase_set_timeout(t, 180);
+  tcase_add_test(t, the_latest_erasure_that_covers_a_key_is_found);
+  tcase_add_test(t, each_stage_waits_for_those_who_still_have_the_keys);
+  tcase_add_test(t, a_backup_is_kept_as_long_as_any_point_in_time_that_needs_it);
+  tcase_add_test(t, a_snapshot_keeps_its_data_and_the_erasure_open_while_writes_continue);
+  suite_add_tcase(s, t);
+  return check_main(s);
+}
