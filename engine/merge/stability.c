@@ -92,7 +92,7 @@ static bool should_fold(struct stability *at, const struct merge_record *record,
 enum merge_garbage stability_judge(struct stability *at, struct merge_record *r) {
   const struct merge_rule rule = merge_rule_of(at->state, at->key);
   if (!merge_record_covered(r, stable_lsn, at)) return GARBAGE_NONE;
-  if (merge_finish_delete(r, &rule)) return GARBAGE_TOUCH;
+  if (merge_finish_delete(r, &rule) || merge_should_resend(r, &rule)) return GARBAGE_TOUCH;
   if (merge_can_drop(r, &rule)) return GARBAGE_ALL;
   if (merge_prune(r, &rule, origin_is_retired, at)) return GARBAGE_PRUNED;
   if (!should_fold(at, r, &rule)) return GARBAGE_NONE;

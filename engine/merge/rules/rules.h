@@ -103,6 +103,9 @@ bool merge_prune(struct merge_record *, const struct merge_rule *, merge_retired
  * a stock. Returns true if it has, and the caller must then call merge_touch. The others cannot be left to do the same:
  * a cluster that has dropped the tombstone shows a value that was written after a failover had lost the delete. */
 bool merge_finish_delete(struct merge_record *, const struct merge_rule *);
+/* Returns true, until merge_touch is called, if a stable record waits for a resolver that may never see its conflict:
+ * the resolver's cluster may have dropped the tombstone before the value arrived. */
+bool merge_should_resend(const struct merge_record *, const struct merge_rule *);
 /* Returns true if a stable record may be deleted, because it shows no value and holds no shares. */
 bool merge_can_drop(const struct merge_record *, const struct merge_rule *);
 /* Moves the sums of retired origins to the writer, so that merge_prune can drop them later. This is a local write that

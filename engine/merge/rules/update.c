@@ -45,9 +45,27 @@ int merge_add_step(struct merge_record *r, const struct merge_writer *w, uint64_
   return DW_OK;
 }
 
+static bool has_version(const struct merge_record *r, enum merge_version_kind kind) {
+  for (uint32_t i = 0; i < r->entries_n; i++)
+    if (r->entries[i].kind == kind) return true;
+  return false;
+}
+
+static bool delete_is_in_conflict(const struct merge_record *r) {
+  return has_version(r, MERGE_TOMBSTONE) && has_version(r, MERGE_VALUE);
+}
+
 int merge_touch(struct merge_record *r, const struct merge_writer *w) {
   const struct merge_entry *own = merge_record_find(r, w->origin);
-  return own && own->kind != MERGE_NO_VERSION ? merge_add_step(r, w, MERGE_ACCOUNT_REQUESTS, 0) : note_step(r, w);
+  const bool needs_sum = (own && own->kind != MERGE_NO_VERSION) || delete_is_in_conflict(r);
+  return needs_sum ? merge_add_step(r, w, MERGE_ACCOUNT_REQUESTS, 0) : note_step(r, w);
+}
+
+/* The sum that merge_touch adds shows that this was done. */
+bool merge_should_resend(const struct merge_record *r, const struct merge_rule *rule) {
+  for (uint32_t i = 0; i < r->sums_n; i++)
+    if (sum_counts(&r->sums[i])) return false;
+  return rule->kind == MERGE_SCRIPT && delete_is_in_conflict(r);
 }
 
 static int overwrite(struct merge_record *r, const struct merge_rule *rule, const struct merge_writer *w,
