@@ -1,5 +1,5 @@
 /* ./dw sim: runs seeds, in one process or several, and sums up. The first violation ends its process with status 1. */
-#include "tests/sim/sim.h"
+#include "tests/sim/links/sim_links.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,7 +23,8 @@ static void usage(FILE *to) {
               "  --trace      every event in words\n"
               "  --twice      run each seed twice and compare the hash of all that happened\n"
               "Seeds from 10000000 to 29999999 change the members of the cluster.\n"
-              "Seeds from 30000000 to 49999999 also lose whole regions.\n");
+              "Seeds from 30000000 to 49999999 also lose whole regions.\n"
+              "Seeds from 70000000 to 79999999 run three linked clusters.\n");
 }
 
 static double seconds(void) {
@@ -32,19 +33,25 @@ static double seconds(void) {
   return (double)ts.tv_sec + (double)ts.tv_nsec / 1e9;
 }
 
+/* Returns a hash of all that happened. */
+static uint64_t run_seed(uint64_t seed, bool trace, struct sim_stats *sum) {
+  static struct world w;
+  if (seed - LINKS_FIRST_SEED < LINKS_SEEDS) return links_run(seed, trace, sum);
+  world_run(&w, seed, trace, sum);
+  return w.trace_hash;
+}
+
 /* Every jobs-th seed from a->from + part on. */
 static int run_part(const struct job_args *a, unsigned part, struct sim_stats *sum) {
-  static struct world w;
   for (uint64_t seed = a->from + part; seed < a->to; seed += a->jobs) {
-    world_run(&w, seed, a->trace, sum);
-    uint64_t hash = w.trace_hash;
+    const uint64_t hash = run_seed(seed, a->trace, sum);
     if (a->to - a->from == 1) printf("seed %llu: hash %016llx\n", (unsigned long long)seed, (unsigned long long)hash);
     if (!a->twice) continue;
     struct sim_stats again = {0};
-    world_run(&w, seed, false, &again);
-    if (w.trace_hash != hash) {
+    const uint64_t second_hash = run_seed(seed, false, &again);
+    if (second_hash != hash) {
       printf("%sVIOLATION seed %llu: determinism: two runs differ: %016llx, %016llx\n", sim_label,
-             (unsigned long long)seed, (unsigned long long)hash, (unsigned long long)w.trace_hash);
+             (unsigned long long)seed, (unsigned long long)hash, (unsigned long long)second_hash);
       return 1;
     }
   }
@@ -84,6 +91,14 @@ static void report(const struct sim_stats *s, double took) {
   typedef unsigned long long ull;
   printf("%llu seeds, %.1f virtual hours, %.1f s (%.1f ms a seed), %llu events\n", (ull)s->seeds,
          (double)s->virtual_ns / 3.6e12, took, s->seeds ? took * 1e3 / (double)s->seeds : 0.0, (ull)s->events);
+  if (s->linked_writes) {
+    printf(
+        "linked clusters: %llu writes, %llu conflicts, %llu sales; %llu snapshots, %llu failovers, %llu commits lost, "
+        "%llu restores\n",
+        (ull)s->linked_writes, (ull)s->linked_conflicts, (ull)s->linked_sales, (ull)s->linked_snapshots,
+        (ull)s->linked_failovers, (ull)s->linked_lost, (ull)s->linked_restores);
+    return;
+  }
   printf("crashes %llu, power cuts %llu, disks lost %llu, failovers %llu, starts %llu; disk errors %llu, rotten "
          "sectors %llu, "
          "damage reported %llu, stores opened anew %llu, disks that hung %llu\n",

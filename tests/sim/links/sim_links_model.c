@@ -1,0 +1,219 @@
+/* Reads each primary's log, and works out which writes the cluster must have after each commit. The model does not look
+ * into merge records or progress. A local commit adds its writes. A link's commit adds all that the source had at the
+ * position that the commit stores, within the link's prefixes. */
+#include <stdlib.h>
+
+#include "engine/expiry/ttl.h"
+#include "tests/sim/links/sim_links.h"
+
+#define PLACE_KEY "link-at:"
+
+int model_item_of(const struct linked_world *w, dw_bytes key, dw_bytes field) {
+  for (unsigned i = 0; key.size == KEY_BYTES && i < ITEMS; i++)
+    if (memcmp(key.data, w->items[i].key, KEY_BYTES) == 0 &&
+        w->items[i].field == (field.size ? *(const char *)field.data : 0))
+      return (int)i;
+  return -1;
+}
+
+/* Returns the puts and deletes that no other of them has overwritten. */
+write_set model_concurrent(const struct linked_world *w, unsigned item, write_set has) {
+  write_set overwrites = 0, overwritten = 0;
+  for (unsigned i = 0; i < w->writes_n[item]; i++) {
+    if (!(has >> i & 1) || w->writes[item][i].kind == INCREMENT) continue;
+    overwrites |= (write_set)1 << i;
+    overwritten |= w->writes[item][i].past;
+  }
+  return overwrites & ~overwritten;
+}
+
+struct commit *model_commit_at(const struct cluster *c, dw_lsn lsn) {
+  struct commit *at = c->head;
+  while (at->lsn > lsn) at = at->parent;
+  return at;
+}
+
+struct commit *model_find_commit(const struct cluster *c, const dw_position *p) {
+  for (struct commit *at = c->newest; at; at = at->older)
+    if (at->lsn == p->lsn && at->epoch == p->epoch) return at;
+  links_violation(c->w, c, "a link's position exists", "the cluster never logged LSN %llu in epoch %llx",
+                  (unsigned long long)p->lsn, (unsigned long long)p->epoch);
+}
+
+/* ---- one commit ------------------------------------------------------------------------------------ */
+
+struct contents {
+  struct request *request;
+  struct linked_link *link;
+  bool has_position;
+  dw_position position;
+  struct {
+    bool record, put, deleted; /* its merge record has changed; its string was put, or deleted */
+    int64_t number;
+    uint64_t deadline_ms;
+  } items[ITEMS];
+};
+
+/* link_settings.h has the format. */
+static void parse_place(const struct cluster *c, struct slice name, const uint8_t *place, struct contents *out) {
+  for (struct linked_link *l = c->w->links; l < c->w->links + c->w->links_n; l++)
+    if (l->to == c && slice_equal(name, (struct slice){(const uint8_t *)l->name, strlen(l->name)})) out->link = l;
+  if (!get_u64(place + 8)) out->link = NULL; /* the settings have changed */
+  out->has_position = place[16];
+  out->position = (dw_position){.lsn = get_u64(place + 33), .epoch = get_u64(place + 41)};
+}
+
+static void parse_op(const struct cluster *c, const struct wal_op *op, struct contents *out) {
+  const struct slice key = {op->key + 1, op->klen - 1};
+  const size_t skip = strlen(PLACE_KEY);
+  struct value_head head = {0};
+  struct merge_key k;
+  int i;
+  const size_t head_n =
+      op->type == OP_PUT ? value_head_get(ttl_value_tag(cluster_engine(c)), op->val, op->vlen, &head) : 0;
+  if (op->key[0] == NS_MERGE_STATE && merge_key_parse(key, &k)) {
+    if ((i = model_item_of(c->w, (dw_bytes){k.key.data, k.key.n}, (dw_bytes){k.field.data, k.field.n})) >= 0)
+      out->items[i].record = true;
+  } else if (op->key[0] == NS_CLUSTER && op->type == OP_PUT && key.n > skip && !memcmp(key.data, PLACE_KEY, skip)) {
+    parse_place(c, (struct slice){key.data + skip, key.n - skip}, op->val + head_n, out);
+  } else if (op->key[0] == NS_USER && key.n == strlen(REQUEST_KEY) && !memcmp(key.data, REQUEST_KEY, key.n)) {
+    out->request = &c->w->requests[get_u32(op->val + head_n)];
+  } else if (op->key[0] == NS_USER && (i = model_item_of(c->w, (dw_bytes){key.data, key.n}, (dw_bytes){0})) >= 0) {
+    out->items[i].put = op->type == OP_PUT;
+    out->items[i].deleted = op->type == OP_DELETE;
+    out->items[i].number = op->type == OP_PUT ? value_number(op->val + head_n, op->vlen - head_n) : 0;
+    out->items[i].deadline_ms = head.deadline_ms;
+  }
+}
+
+static struct model_write *add_write(struct cluster *c, unsigned item, struct model_write x) {
+  static const char *const words[] = {"put", "delete", "remove", "add", "set the TTL"};
+  struct linked_world *w = c->w;
+  const unsigned index = w->writes_n[item]++;
+  if (index == MAX_WRITES) links_violation(w, c, "liveness", "the writes to %s do not end", w->items[item].key);
+  x.cluster = c->index;
+  x.past = c->head->has[item];
+  x.latest_ms = w->linked ? w->latest_ms : UINT64_MAX;
+  c->head->has[item] |= (write_set)1 << index;
+  w->writes[item][index] = x;
+  w->stats->linked_writes++;
+  links_trace(w, c, "LSN %llu: %s%.1s write %u: %s %lld%s", (unsigned long long)c->head->lsn, w->items[item].key,
+              &w->items[item].field, index, words[x.kind], (long long)x.number, x.deadline_ms ? " with a TTL" : "");
+  return &w->writes[item][index];
+}
+
+static bool deletes(const struct linked_world *w, const struct change *x, unsigned item) {
+  if (x->kind == DELETE_COLLECTION) return strcmp(w->items[x->item].key, w->items[item].key) == 0;
+  if (x->kind == DELETE_RANGE) return w->items[x->item].group == w->items[item].group && item % ITEMS_PER_GROUP < 6;
+  return x->kind == DELETE && x->item == item;
+}
+
+/* Deleting a missing key or adding an existing member need not be a write. If such a change is wrongly left without a
+ * record, the check of the values notices it. */
+static void read_request(struct cluster *c, const struct contents *in, uint64_t time_ms) {
+  struct linked_world *w = c->w;
+  for (unsigned n = 0; n < in->request->n; n++) {
+    const struct change *x = &in->request->changes[n];
+    for (unsigned i = 0; i < ITEMS; i++) {
+      const bool is_member = w->items[i].rule == MERGE_SET;
+      if (deletes(w, x, i) && in->items[i].record)
+        add_write(c, i, (struct model_write){.kind = is_member ? REMOVE : DELETE, .earliest_ms = time_ms});
+      if (i != x->item || (x->kind != PUT && x->kind != INCREMENT && x->kind != SET_TTL)) continue;
+      if (is_member && w->linked && !in->items[i].record) continue;
+      struct model_write *made = add_write(c, i,
+                                           (struct model_write){.kind = x->kind,
+                                                                .number = is_member ? 0 : x->number,
+                                                                .deadline_ms = in->items[i].deadline_ms,
+                                                                .earliest_ms = time_ms});
+      if (w->items[i].rule == MERGE_BOUNDED && x->number < 0) in->request->sales[n] = made;
+    }
+  }
+}
+
+/* The sweep deletes expired keys, and the resolver puts its results. */
+static void read_background_write(struct cluster *c, const struct contents *in, uint64_t time_ms) {
+  struct linked_world *w = c->w;
+  for (unsigned i = 0; i < ITEMS; i++) {
+    if (!in->items[i].record) continue;
+    if (in->items[i].put && w->items[i].rule == MERGE_SCRIPT)
+      add_write(c, i, (struct model_write){.kind = PUT, .number = in->items[i].number, .earliest_ms = time_ms});
+    if (!in->items[i].deleted) continue;
+    bool expired = w->items[i].expires;
+    EACH_WRITE(x, w, i, model_concurrent(w, i, c->head->has[i])) expired |= x->deadline_ms && x->deadline_ms <= time_ms;
+    if (!expired) links_violation(w, c, "only expired keys are swept", "%s was deleted", w->items[i].key);
+    add_write(c, i, (struct model_write){.kind = REMOVE});
+  }
+}
+
+/* Until a snapshot is complete, it has delivered only the records that it has changed. */
+static void read_merge(struct cluster *c, const struct contents *in) {
+  const struct linked_link *l = in->link;
+  const struct commit *source = in->has_position ? model_find_commit(l->from, &in->position) : l->snapshot;
+  for (unsigned i = 0; i < ITEMS; i++) {
+    if (!(l->groups >> c->w->items[i].group & 1) || !(in->has_position || in->items[i].record)) continue;
+    if (in->items[i].record || source->has[i] & ~c->head->has[i])
+      links_trace(c->w, c, "LSN %llu: %s%.1s is merged from LSN %llu of %s%s", (unsigned long long)c->head->lsn,
+                  c->w->items[i].key, &c->w->items[i].field, (unsigned long long)source->lsn, l->from->name,
+                  in->items[i].record ? "" : " without a change");
+    c->head->has[i] |= source->has[i];
+  }
+}
+
+static void read_commit(struct cluster *c, const struct block_header *block, const struct wal_commit *commit) {
+  struct linked_world *w = c->w;
+  struct contents in = {0};
+  struct wal_op op;
+  struct commit *next = malloc(sizeof *next);
+  *next = *c->head;
+  next->parent = c->head;
+  next->older = c->newest;
+  next->epoch = block->epoch;
+  next->lsn++;
+  c->head = c->newest = next;
+  w->commits++;
+  w->latest_ms = greatest(w->latest_ms, block->wall_ns / MS);
+  for (size_t at = 0; body_next_op(commit->body, commit->body_bytes, &at, &op) == DW_OK;) parse_op(c, &op, &in);
+  if (in.link)
+    read_merge(c, &in);
+  else if (in.request)
+    read_request(c, &in, block->wall_ns / MS);
+  else
+    read_background_write(c, &in, block->wall_ns / MS);
+  for (unsigned i = 0; w->trace && i < ITEMS; i++)
+    if (in.items[i].record) c->unprinted |= 1u << i;
+}
+
+/* ---- the log --------------------------------------------------------------------------------------- */
+
+void model_read_log(struct cluster *c) {
+  struct engine_positions at;
+  struct wal_cursor *cursor;
+  struct buf scratch = {0};
+  engine_positions(cluster_engine(c), &at);
+  if (at.tail.lsn == c->head->lsn) return;
+  MUST(c, wal_cursor_open_near(engine_wal(cluster_engine(c)), c->head->lsn, &cursor));
+  for (struct wal_block *b; wal_cursor_next(cursor, UINT64_MAX, &b) == DW_OK; wal_block_unref(b)) {
+    struct wal_commit commit;
+    const uint8_t *payload;
+    size_t n, offset = 0;
+    if (b->h.kind != BLOCK_COMMITS || b->h.first_lsn <= c->head->lsn) continue;
+    MUST(c, wal_block_raw(b, &scratch, &payload, &n));
+    while (payload_next_commit(payload, n, &offset, &commit) == DW_OK) read_commit(c, &b->h, &commit);
+  }
+  wal_cursor_close(cursor);
+  buf_free(&scratch);
+}
+
+void model_log_opened(struct cluster *c) {
+  struct engine_positions at;
+  engine_positions(cluster_engine(c), &at);
+  if (at.tail.lsn < c->head->lsn) {
+    links_trace(c->w, c, "LSN %llu to %llu are lost", (unsigned long long)at.tail.lsn + 1,
+                (unsigned long long)c->head->lsn);
+    c->w->stats->linked_lost += c->head->lsn - at.tail.lsn;
+    c->w->collected_early = true;
+  }
+  c->head = model_commit_at(c, at.tail.lsn);
+  c->checked_lsn = c->next_conflict = 0;
+  model_read_log(c);
+}
