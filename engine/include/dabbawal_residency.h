@@ -37,7 +37,8 @@ typedef struct {
 DW_API int dw_residency_set(dw_engine *, const dw_write_options *, dw_residency_kind, const void *name, size_t name_len,
                             const char *regions);
 
-/* Removes an entry. Like dw_residency_set; DW_NOT_FOUND means that there is no such entry. */
+/* Removes an entry. Like dw_residency_set, but removing a rule is an ordinary write. DW_NOT_FOUND means that there is
+ * no such entry. */
 DW_API int dw_residency_remove(dw_engine *, const dw_write_options *, dw_residency_kind, const void *name,
                                size_t name_len);
 

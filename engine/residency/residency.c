@@ -160,7 +160,9 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   int rc = write_view_get(v, NS_RESIDENCY, RESIDENCY_RECORD_KEY, klen, see_logged_record, &now);
   if (rc == DW_OK || rc == DW_NOT_FOUND)
     rc = residency_record_change((dw_bytes){now.record.data, now.record.len}, change->entry, change->remove, &next);
-  if (rc == DW_OK) rc = write_view_require_failover_safety(v);
+  /* Losing the removal of a rule is safe, and it must not wait for a follower that the rule has cut off. */
+  const bool removes_rule = change->remove && change->entry->kind == DW_RESIDENCY_RULE;
+  if (rc == DW_OK && !removes_rule) rc = write_view_require_failover_safety(v);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_RESIDENCY);
   if (rc == DW_OK) rc = features_require(write_view_engine(v), out, BLOCK_FEATURE_RESIDENCY); /* marks every change */
   if (rc == DW_OK) rc = batch_put_in(out, NS_RESIDENCY, RESIDENCY_RECORD_KEY, klen, next.data, next.len);
