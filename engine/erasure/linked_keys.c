@@ -80,11 +80,12 @@ static int load(struct cleanup *c, struct write_view *v, struct slice record_key
 }
 
 /* Removes a value that the requesting cluster had not seen yet. Like an expiry, this leaves no tombstone that could
- * beat a newer write. Increments have no time, so a counter that survives the requester's own delete is left alone. */
+ * beat a newer write. Increments have no time, so a counter that survives the requester's own delete is left alone. A
+ * restored counter has not had that delete. */
 static int decide_older(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key) {
   struct loaded l;
   int rc = load(c, v, record_key, &l);
-  if (rc || !l.erasure->remote || !l.shown.exists || l.m->record.sums_n ||
+  if (rc || !l.erasure->remote || !l.shown.exists || (l.m->record.sums_n && !c->restoring) ||
       hybrid_time_ms(merge_record_time(&l.m->record)) >= l.erasure->requested_ms)
     return rc;
   rc = merge_key_update(l.m, v, out, &l.key, &(struct merge_update){.kind = MERGE_EXPIRE});

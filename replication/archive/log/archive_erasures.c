@@ -32,7 +32,7 @@ static int put_record(struct env *env, struct bucket *bucket, const char *name, 
   return rc ? rc : bucket_put(bucket, name, object, 8 + GCM_NONCE_BYTES + n + GCM_TAG_BYTES);
 }
 
-/* The key ring goes first, so that whoever finds the object can also find its key. */
+/* The key ring goes first, so that a restore that finds the object also finds its key. */
 static int upload(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster, const struct erasure *r,
                   struct archived_keys *keys) {
   struct key_ring *ring = encryption_ring(e);

@@ -52,7 +52,6 @@ class Story:
 
     def write_local(self):
         r, m, key = self.primary.redis, self.m, self.key
-        r.config_set("slowlog-log-slower-than", 0)
         dabbawal("consumer", "create", self.primary.resp, "reader")
         r.set(key("string"), m["overwritten"])
         r.set(key("string"), m["string"])
@@ -82,10 +81,16 @@ class Story:
     def write_linked(self):
         m, both = self.m, (self.primary, self.remote)
         self.remote.start(*self.key_flags, "--segment-bytes", "64KiB", "--log-level", "debug")
-        for node, other, name in zip(both, reversed(both), ("east", "west")):
+        for node, name in zip(both, ("east", "west")):
             eventually("a name", lambda n=node, w=name: tool("merge", "name", n.resp, w), lambda done: done.returncode == 0)
             dabbawal("merge", "set", node.resp, "linked:hash:", "hash")
+            dabbawal("merge", "set", node.resp, "linked:counter:", "counter")
+        for node, other in (both, reversed(both)):
             dabbawal("link", "add", node.resp, "in", other.resp, "--prefix", "linked:")
+        self.counter = f"linked:counter:{m['key of linked counter']}"
+        for node in both:
+            node.redis.incrby(self.counter, 5)
+        await_("both increments", lambda: all(node.redis.get(self.counter) == b"10" for node in both))
         self.remote.set(self.linked + m["key of link"], m["link"])
         self.remote.redis.hset(f"linked:hash:{m['key of linked hash']}", m["linked field"], m["linked hash"])
         await_("the link", lambda: self.primary.redis.exists(f"linked:hash:{m['key of linked hash']}"))
@@ -118,17 +123,17 @@ class Story:
         self.links("pause")
         self.remote.set(self.linked + self.m["key of unseen write"], self.m["unseen write"])
         self.ids = [erase(self.old, "--prefix", self.local), erase(self.primary, "--prefix", self.linked),
-                    erase(self.primary, f"linked:hash:{self.m['key of linked hash']}")]
+                    erase(self.primary, f"linked:hash:{self.m['key of linked hash']}"), erase(self.remote, self.counter)]
         self.links("resume")
         eventually("a wait for the checkpoint", lambda: report(self.primary, self.ids[0]), lambda r: "checkpoint" in r["waiting_for"])
         self.downloader.connection_pool.disconnect()
-        await_complete(self.primary, 3)
-        await_complete(self.remote, 2)
+        await_complete(self.primary, 4)
+        await_complete(self.remote, 3)
         assert self.primary.redis.get("kept") == b"in a transaction"
         assert not self.remote.redis.keys("linked:*") and not self.primary.redis.keys("l*:*")
 
     def restore_early(self):
-        says(dabbawal("restore", self.url, self.restored.dir, "--to-lsn", self.early_lsn, *self.key_flags), "applied 3 later erasures")
+        says(dabbawal("restore", self.url, self.restored.dir, "--to-lsn", self.early_lsn, *self.key_flags), "applied 4 later erasures")
         assert not self.m.find(self.restored.dir)
         self.restored.start("--mode", "async", *self.key_flags)
         assert sorted(self.restored.redis.keys()) == [b"kept", b"tick"] and not self.restored.client(db=15).keys()
@@ -140,7 +145,10 @@ def all_markers_are_in_plain_files_until_they_are_erased(old, primary, remote, r
     assert set().union(*found.values()) == set(s.m), set(s.m).difference(*found.values())
     for place in ("n1/diverged/", "n1/store-", "n1/wal-", "n2/wal-", "n2/checkpoints/", "n3/wal-", "/log/", "/pieces/", "early-copy/"):
         assert any(place in path for path in found), place
-    assert s.m["string"] in str(primary.redis.execute_command("SLOWLOG", "GET", -1))
+    primary.redis.config_set("slowlog-log-slower-than", 0)
+    primary.redis.get(s.key("string"))
+    primary.redis.config_set("slowlog-log-slower-than", -1)
+    assert s.m["local prefix"] in str(primary.redis.execute_command("SLOWLOG", "GET", -1))
     shutil.rmtree(s.copy)  # an independent cluster, which no erasure reaches
 
     s.erase_all()
@@ -149,7 +157,7 @@ def all_markers_are_in_plain_files_until_they_are_erased(old, primary, remote, r
     assert s.m["local prefix"] not in str(primary.redis.execute_command("SLOWLOG", "GET", -1))
     says(refusal(primary.redis, *s.popped), "its reply was not stored")
     says(dabbawal("diverged", "show", next(pathlib.Path(old.dir).glob("diverged/*.blocks"))), "evidence")
-    assert all(erasure in pathlib.Path(primary.dir, "audit.log").read_text() for erasure in s.ids)
+    assert all(erasure in pathlib.Path(primary.dir, "audit.log").read_text() for erasure in s.ids[:3])
     s.restore_early()
 
     manifests = {str(p.relative_to(s.archive)) for p in pathlib.Path(s.archive).glob("*/base/*") if p.is_file()}
@@ -159,13 +167,12 @@ def all_markers_are_in_plain_files_until_they_are_erased(old, primary, remote, r
     await_archived(primary)
     s.backup()
     week = report(primary, s.ids[0], "--keep", "7d")
-    assert all(0 <= c["until_ms"] - week["requested_ms"] - 7 * 86400e3 < 3600e3 for c in week["backups"][-2:]), week
+    assert 0 <= week["backups"][-2]["until_ms"] - week["requested_ms"] - 7 * 86400e3 < 3600e3, week
     await_archived(primary)
     dabbawal("backups", s.url, "--keep", "0h")
     left = s.m.find(s.root)
     copies = report(primary, s.ids[0])["backups"]
     assert all("/log/" in path for path in left) and (not left or "archived log" in copies[0]["name"]), (left, copies)
-    print("left after pruning:", left, copies)
 
 
 def no_marker_is_in_encrypted_files(old, primary, remote, restored):
@@ -179,7 +186,10 @@ def no_marker_is_in_encrypted_files(old, primary, remote, restored):
 
     record = next(pathlib.Path(s.archive).glob("*/erasures/*"))
     record.write_bytes(b"lost key" + record.read_bytes()[8:])
-    says(dabbawal("restore", s.url, f"{s.root}/partly", "--to-lsn", s.early_lsn, *s.key_flags), "cannot apply the erasure", "applied 2")
+    says(dabbawal("restore", s.url, f"{s.root}/partly", "--to-lsn", s.early_lsn, *s.key_flags), "cannot apply the erasure", "applied 3")
+    for node in (primary, remote):
+        node.redis.incrby(s.counter, 1)
+    await_("a new counter with the erased name", lambda: primary.redis.get(s.counter) == remote.redis.get(s.counter) == b"2")
 
 
 play(all_markers_are_in_plain_files_until_they_are_erased, no_marker_is_in_encrypted_files)

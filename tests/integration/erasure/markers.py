@@ -34,13 +34,13 @@ class Markers(dict):
         for path in (pathlib.Path(folder, name) for root in roots for folder, _, names in os.walk(root) for name in names):
             with contextlib.suppress(FileNotFoundError):  # a running node deletes files
                 data = readable(path.read_bytes()) + str(path).encode() if path.is_file() else b""
-                if names := {name for name, marker in self.items() if marker.encode() in data}:
+                if names := {name for name, marker in self.items() if marker[4:-4].encode() in data}:
                     found[str(path)] = names
         return found
 
 
 def readable(data):
-    """Adds the content of all zstd frames. LZ4 leaves the first copy of a random string as it is."""
+    """Adds the content of all zstd frames. LZ4 leaves the first copy of a random string as it is, except at its ends."""
     parts = [data.rstrip(b"\0")]
     for magic in re.finditer(rb"\x28\xb5\x2f\xfd", parts[0]):
         rest = data[magic.start():magic.start() + len(ROOM)]

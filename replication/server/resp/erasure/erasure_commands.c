@@ -45,6 +45,7 @@ static bool add_copies(const struct erase_work *k, cJSON *list, const struct bas
   const dw_lsn purged_lsn = k->erasure.purged_lsn ? k->erasure.purged_lsn : UINT64_MAX;
   size_t affected = 0, objects = 0;
   uint64_t log_from_ns = UINT64_MAX;
+  dw_lsn log_end = 0;
   char name[80];
   for (; affected < bases->count && bases->all[affected].pos.lsn < purged_lsn; affected++) {
     const struct base_info *b = &bases->all[affected];
@@ -54,12 +55,15 @@ static bool add_copies(const struct erase_work *k, cJSON *list, const struct bas
     const struct catalog_object *o = &log->objects[i];
     if (o->gone || o->h.from.lsn + 1 >= purged_lsn) continue;
     if (o->h.first_ns < log_from_ns) log_from_ns = o->h.first_ns;
+    if (o->h.to.lsn > log_end) log_end = o->h.to.lsn;
     objects++;
   }
   if (!objects) return true;
   if (affected && bases->all[0].time_ns < log_from_ns) log_from_ns = bases->all[0].time_ns;
   snprintf(name, sizeof name, "the archived log (%zu objects)", objects);
-  return add_copy(k, list, name, log_from_ns, affected < bases->count ? &bases->all[affected] : NULL);
+  size_t next = affected; /* an object is pruned only as a whole, and may end long after the purge */
+  while (next < bases->count && bases->all[next].pos.lsn < log_end) next++;
+  return add_copy(k, list, name, log_from_ns, next < bases->count ? &bases->all[next] : NULL);
 }
 
 static int add_backups(const struct erase_work *k, cJSON *o) {
