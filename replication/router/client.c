@@ -55,9 +55,10 @@ static void client_free(struct client *c) {
   free(c);
 }
 
-/* True if the client must read some replies before the router takes more requests or replies. */
+/* True if the client must read some replies before the router takes more requests or replies. The two buffers for
+ * replies can each grow to 1.5 times this limit. */
 static bool held_back(const struct client *c) {
-  return wire_unsent(&c->wire) > c->router->opt.client_memory / 4;
+  return wire_unsent(&c->wire) > c->router->opt.client_memory / 8;
 }
 
 /* The limit for a client's unanswered requests, and also for its unparsed input while requests wait. */
@@ -213,7 +214,7 @@ static void wait_for_client(struct client *c) {
   c->heard_ms = now_ms;
   c->waiting_ms = 0;
   if (now_ms - c->held_since_ms > c->router->opt.timeout_ms)
-    evict(c, "a quarter of --client-memory, and are not being read");
+    evict(c, "an eighth of --client-memory, and are not being read");
 }
 
 static void serve(struct client *c) {
@@ -264,6 +265,7 @@ void clients_tick(struct router *r) {
   LIST_FOREACH(c, &r->clients, all) {
     if (c->head != c->tail || c->node != NO_NODE || c->closing || c->held_since_ms) client_wake(c);
     if (!trim || c->closing) continue;
+    c->refused_by = 0;
     wire_trim(&c->wire);
     for (uint64_t rest = c->linked; rest; rest &= rest - 1) wire_trim(&c->links[__builtin_ctzll(rest)]->wire);
     count_memory(c);

@@ -128,6 +128,7 @@ struct client {
   uint64_t waiting_ms;    /* since when the first request has been waiting; 0: it has not started to */
   uint64_t not_before_ms; /* the end of the pause between attempts */
   uint64_t avoid;         /* followers that have failed the first request */
+  uint64_t refused_by;    /* followers that have refused this client in the last second */
   unsigned failures;      /* of the first request */
   char problem[200];      /* the last reason for a retry */
 };

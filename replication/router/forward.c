@@ -34,7 +34,7 @@ static void abandon_node(struct client *c, const char *why, bool node_failed) {
   struct router_view *v = &c->router->v;
   snprintf(c->problem, sizeof c->problem, "%.60s: %.130s", v->nodes[c->node].address, why);
   for (size_t i = c->head; i < c->sent; i++) retry_attempt_ended(&request_at(c, i)->attempts, NULL, 0);
-  v->retries += c->sent - c->head;
+  v->retries += c->sent == c->head && c->head != c->tail ? 1 : c->sent - c->head;
   v->nodes[c->node].failures += node_failed;
   c->sent = c->head;
   c->sent_at = c->head_at;
@@ -76,6 +76,7 @@ static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_
 static bool take_setup_error(struct client *c, const uint8_t *reply, size_t n) {
   char text[400];
   const int length = snprintf(text, sizeof text, "%.*s\r\n", (int)(n < 300 ? n - 2 : 300), (const char *)reply);
+  if (!c->on_primary) c->refused_by |= 1ull << c->node;
   abandon_node(c, "the node refused the router's setup of the connection", false);
   if (!c->on_primary) return false;
   c->not_before_ms = 0;
@@ -268,8 +269,8 @@ static int choose_node(struct client *c, const struct request *q) {
   const bool follower_will_do = q->route == TO_READER || (q->route == TO_ANY && primary == NO_NODE);
   if (!follower_will_do || c->multi_count || c->watching || (c->failures >= FOLLOWER_ATTEMPTS && primary != NO_NODE))
     return primary;
-  struct read_request want = {q->route == TO_ANY ? (struct read_level){READ_EVENTUAL, 0} : q->level, c->avoid,
-                              primary != NO_NODE && r->v.candidates[primary].local};
+  struct read_request want = {q->route == TO_ANY ? (struct read_level){READ_EVENTUAL, 0} : q->level,
+                              c->avoid | c->refused_by, primary != NO_NODE && r->v.candidates[primary].local};
   for (size_t i = 0; q->effect == LOADS_POLICIES && i < r->v.node_count; i++)
     want.avoid |= (uint64_t)(r->v.nodes[i].applied_lsn < r->policies.lsn) << i;
   const int follower = balance_choose(r->v.candidates, r->v.node_count, &want, r->v.now_ms, &r->random);
