@@ -81,7 +81,7 @@ class Story:
     def write_linked(self):
         m, both = self.m, (self.primary, self.remote)
         self.remote.start(*self.key_flags, "--segment-bytes", "64KiB", "--log-level", "debug")
-        for node, name in zip(both, ("east", "west")):
+        for node, name in zip(both, ("east", "west"), strict=True):
             eventually("a name", lambda n=node, w=name: tool("merge", "name", n.resp, w), lambda done: done.returncode == 0)
             dabbawal("merge", "set", node.resp, "linked:hash:", "hash")
             dabbawal("merge", "set", node.resp, "linked:counter:", "counter")
