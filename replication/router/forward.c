@@ -228,10 +228,10 @@ static void revoke_watched_exec(struct client *c, struct link *l) {
 
 static bool enter_node(struct client *c, int node) {
   struct router *r = c->router;
-  struct link *l = c->links[node];
   c->on_primary = node == r->v.primary && r->v.nodes[node].is_primary;
-  if (l && c->on_primary && (c->watch_lost || c->multi_count)) close_link(c, node);
-  if (!c->links[node]) {
+  if (c->on_primary && (c->watch_lost || c->multi_count)) close_link(c, node);
+  struct link *l = c->links[node];
+  if (!l) {
     if (!(l = c->links[node] = calloc(1, sizeof *l))) return false;
     c->linked |= 1ull << node;
     *l = (struct link){

@@ -136,6 +136,9 @@ class Wan:
     async def _cut_link(self, ends, on):
         self._cut = self._cut | {ends} if on else self._cut - {ends}
 
+    def _delay_s(self, ends):
+        return self.one_way_s if len(ends) > 1 else 0
+
     async def _await_link(self, ends):
         while ends & self._lost or ends in self._cut:
             await self._changed.wait()
@@ -161,24 +164,23 @@ class Wan:
             port = (caller_out.get_extra_info("peername") or (HOST, 0))[1]
             ends = frozenset((relay.site, self._site_of(port, relay)))
             self._connections[asyncio.current_task()] = ends
-            delay_s = self.one_way_s if len(ends) > 1 else 0
-            await asyncio.sleep(accepted + 2 * delay_s - self._loop.time())
+            await asyncio.sleep(accepted + 2 * self._delay_s(ends) - self._loop.time())
             await self._await_link(ends)
             if caller_out.get_extra_info("socket").getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) != b"\1":
                 return  # no longer established: the caller gave up before a real handshake would have finished
             server_in, server_out = await asyncio.open_connection(HOST, relay.target)
             with contextlib.closing(server_out):
-                await asyncio.gather(self._carry(caller_in, server_out, ends, delay_s), self._carry(server_in, caller_out, ends, delay_s))
+                await asyncio.gather(self._carry(caller_in, server_out, ends), self._carry(server_in, caller_out, ends))
 
-    async def _carry(self, source, sink, ends, delay_s):
+    async def _carry(self, source, sink, ends):
         in_flight = asyncio.Queue()
 
         async def receive():
             with contextlib.suppress(OSError):
                 while data := await source.read(1 << 20):
-                    in_flight.put_nowait((self._loop.time() + delay_s, data))
+                    in_flight.put_nowait((self._loop.time() + self._delay_s(ends), data))
                     await self._await_link(ends)
-            in_flight.put_nowait((self._loop.time() + delay_s, b""))
+            in_flight.put_nowait((self._loop.time() + self._delay_s(ends), b""))
 
         receiving = asyncio.create_task(receive())
         try:
