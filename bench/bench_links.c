@@ -219,8 +219,11 @@ static uint64_t acknowledged_ns[PROBES], visible_ns[PROBES];
 static atomic_long last_probe; /* 0 while the writer runs */
 
 static void *watch_probes(void *arg) {
-  for (long seen = 1; !last_probe || seen < last_probe; bench_sleep(0.0002))
+  const double until = bench_s() + bench.seconds + WAIT_S;
+  for (long seen = 1; !last_probe || seen < last_probe; bench_sleep(0.0002)) {
     for (const long now = read_probe(puller.fd); seen < now;) visible_ns[++seen] = bench_ns();
+    if (bench_s() > until) bench_die("the link does not deliver: see %s", puller.log);
+  }
   return arg;
 }
 
@@ -241,7 +244,6 @@ static void measure_visibility(const void *arg, struct measured *visible, struct
     written += count;
   }
   last_probe = probe;
-  await_probe(probe);
   pthread_join(watcher, NULL);
   for (long i = 2; i <= probe; i++)
     histogram_add(&visible->latency, visible_ns[i] > acknowledged_ns[i] ? visible_ns[i] - acknowledged_ns[i] : 0);
