@@ -40,6 +40,8 @@ static int summarize_prefix(const struct merge_state *s, struct slice prefix, st
   }
   EACH_ROW(r, &s->progress, ROW_SEEN)
   if (rc == DW_OK) rc = encode_within(r, prefix, &out->progress);
+  EACH_ROW(r, &s->progress, ROW_SKIPPED)
+  if (rc == DW_OK) rc = encode_within(r, prefix, &out->progress);
   return rc;
 }
 
@@ -274,24 +276,62 @@ static int learn_name(struct merge_state *s, struct merge_row name, bool *change
   return merge_rows_add(&s->progress, &name);
 }
 
-/* This cluster is about to count writes as seen whose tombstones the sender may have dropped without sending them. Its
- * own writes must still overwrite those in a cluster that has them. */
+static bool lacks(const struct merge_state *s, const struct merge_row *r) {
+  return r->number > merge_rows_seen(&s->progress, s->cluster, row_prefix(r), r->origin);
+}
+
+/* Returns true if the sender has dropped writes that `seen` includes and that this cluster lacks. *row describes them.
+ */
+static bool find_skipped(const struct merge_state *s, const struct merge_rows *sent, const struct merge_row *seen,
+                         struct merge_row *row) {
+  if (seen->holder != EVERY_CLUSTER && seen->holder != sender_of(sent)) return false;
+  *row = merge_row_of(ROW_SKIPPED, row_prefix(seen));
+  row->origin = seen->origin;
+  EACH_ROW(r, sent, ROW_DROPPED)
+  if (!merge_origin_compare(r->origin, seen->origin)) row->number = least(r->number, seen->number);
+  return lacks(s, row);
+}
+
+/* This cluster may never get those tombstones, but its own writes must overwrite them in a cluster that has them. */
 static int learn_dropped(struct merge_state *s, const struct merge_rows *sent, const struct merge_row *seen,
                          bool *changed) {
-  const dw_lsn before = merge_rows_seen(&s->progress, s->cluster, row_prefix(seen), seen->origin);
-  EACH_ROW(r, sent, ROW_DROPPED) {
-    if (!merge_origin_compare(r->origin, seen->origin) && least(r->number, seen->number) > before)
-      return merge_rows_raise(&s->progress, r, changed);
-  }
-  return DW_OK;
+  struct merge_row row;
+  if (!find_skipped(s, sent, seen, &row)) return DW_OK;
+  return merge_rows_raise(
+      &s->progress, &(struct merge_row){.kind = ROW_DROPPED, .origin = row.origin, .number = row.number}, changed);
+}
+
+int merge_note_skipped(struct write_view *v, dw_batch *out, dw_bytes progress) {
+  struct merge *m;
+  struct merge_rows sent = {0};
+  struct merge_row row;
+  bool changed = false;
+  int rc = merge_begin(v, &m);
+  if (rc == DW_OK) rc = merge_rows_decode(&sent, slice_of_bytes(progress));
+  EACH_ROW(seen, &sent, ROW_SEEN)
+  if (rc == DW_OK && find_skipped(&m->state, &sent, seen, &row))
+    rc = merge_rows_raise(&m->state.progress, &row, &changed);
+  merge_rows_free(&sent);
+  if (changed) m->flags.loaded = false;
+  return rc || !changed ? rc : merge_save_progress(m, out);
+}
+
+int merge_needs_snapshot(struct write_view *v, dw_bytes progress, bool *needed) {
+  struct merge *m;
+  struct merge_rows sent = {0};
+  int rc = merge_begin(v, &m);
+  if (rc == DW_OK) rc = merge_rows_decode(&sent, slice_of_bytes(progress));
+  *needed = false;
+  EACH_ROW(r, &sent, ROW_SKIPPED) *needed |= lacks(&m->state, r);
+  merge_rows_free(&sent);
+  return rc;
 }
 
 /* What another cluster says about this one may be from a history that this one has lost. */
 static int learn_seen(struct merge_state *s, const struct merge_rows *sent, struct merge_row seen, uint64_t sender,
                       bool *changed) {
   if (seen.holder == s->cluster) return DW_OK;
-  const bool is_ours_too = seen.holder == sender || seen.holder == EVERY_CLUSTER;
-  int rc = is_ours_too ? learn_dropped(s, sent, &seen, changed) : DW_OK;
+  int rc = learn_dropped(s, sent, &seen, changed);
   if (rc == DW_OK) rc = merge_rows_raise(&s->progress, &seen, changed);
   if (rc || seen.holder != sender || !seen.number) return rc;
   seen.holder = s->cluster;

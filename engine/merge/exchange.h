@@ -80,6 +80,11 @@ int merge_incoming(struct write_view *, dw_batch *out, dw_bytes record_key, dw_b
 int merge_incoming_end(struct write_view *, dw_batch *out);
 /* Notes that this cluster has the writes of a summary's origin up to the LSN. */
 int merge_incoming_origin(struct write_view *, dw_batch *out, struct merge_prefixes, struct merge_origin_bytes, dw_lsn);
+/* A snapshot brings no tombstone that its source has dropped, so this cluster's log cannot pass those deletes on. Call
+ * one of these two before merge_incoming_progress. The first is for the last write of a snapshot, and notes such
+ * deletes. The second sets *needed if the source has noted some that this cluster lacks. */
+int merge_note_skipped(struct write_view *, dw_batch *out, dw_bytes progress);
+int merge_needs_snapshot(struct write_view *, dw_bytes progress, bool *needed);
 /* Notes that this cluster has everything that the source had when its summary had this progress. Call it after the
  * records. Adds nothing if that is known. */
 int merge_incoming_progress(struct write_view *, dw_batch *out, struct merge_prefixes, dw_bytes progress);

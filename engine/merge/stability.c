@@ -92,7 +92,7 @@ static bool should_fold(struct stability *at, const struct merge_record *record,
 enum merge_garbage stability_judge(struct stability *at, struct merge_record *r) {
   const struct merge_rule rule = merge_rule_of(at->state, at->key);
   if (!merge_record_covered(r, stable_lsn, at)) return GARBAGE_NONE;
-  if (merge_finish_delete(r, &rule) || merge_should_resend(r, &rule)) return GARBAGE_TOUCH;
+  if (merge_drop_obsolete(r, &rule) || merge_should_resend(r, &rule)) return GARBAGE_TOUCH;
   if (merge_can_drop(r, &rule)) return GARBAGE_ALL;
   if (merge_prune(r, &rule, origin_is_retired, at)) return GARBAGE_PRUNED;
   if (!should_fold(at, r, &rule)) return GARBAGE_NONE;
@@ -134,6 +134,7 @@ static bool was_retired(const struct merge_state *s, const struct merge_rows *ab
 void stability_forget_dropped(struct merge_state *s, const struct merge_rows *absence) {
   struct merge_rows *rows = &s->progress;
   for (size_t i = rows->count; i-- > 0;)
-    if (rows->at[i].kind == ROW_DROPPED && was_retired(s, absence, rows->at[i].origin))
+    if ((rows->at[i].kind == ROW_DROPPED || rows->at[i].kind == ROW_SKIPPED) &&
+        was_retired(s, absence, rows->at[i].origin))
       memmove(&rows->at[i], &rows->at[--rows->count], sizeof *rows->at);
 }

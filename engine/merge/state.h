@@ -17,6 +17,7 @@ enum merge_row_kind {
   ROW_LINKED = 'l',  /* `prefix` is linked; `number` is 1 once all of its keys have records */
   ROW_SEEN = 's',    /* the cluster `holder` has the writes of `origin` within `prefix` up to the LSN `number` */
   ROW_DROPPED = 'd', /* no record that was dropped here had a write of `origin` after the LSN `number` */
+  ROW_SKIPPED = 'k', /* a snapshot brought deletes of `origin` within `prefix`, up to `number`, that the log lacks */
   /* Only in the absence rows (stability.h): */
   ROW_EARLIER = 'e', /* a ROW_SEEN of this cluster at the time of ROW_TAKEN */
   ROW_TAKEN = 't',   /* `number` is a time in ms since the Unix epoch */

@@ -99,10 +99,10 @@ typedef bool (*merge_retired_fn)(void *arg, struct merge_origin);
  * the losing versions, and the entries of retired origins that no longer affect the value. The visible value stays the
  * same. It keeps the conflicts of `script`, which the resolver still needs. Returns true if the record has changed. */
 bool merge_prune(struct merge_record *, const struct merge_rule *, merge_retired_fn, void *arg);
-/* Removes from a stable record what a delete has made obsolete: the values that lost to its tombstone, and the sums of
- * a stock. Returns true if it has, and the caller must then call merge_touch. The others cannot be left to do the same:
- * a cluster that has dropped the tombstone shows a value that was written after a failover had lost the delete. */
-bool merge_finish_delete(struct merge_record *, const struct merge_rule *);
+/* Removes from a stable record the versions that have lost, and the sums of a deleted stock. Returns true if it has,
+ * and the caller must then call merge_touch. The others cannot be left to do the same: one of them may have dropped the
+ * winning tombstone, or may still have a loser when a later write no longer names it. */
+bool merge_drop_obsolete(struct merge_record *, const struct merge_rule *);
 /* Returns true, until merge_touch is called, if a stable record waits for a resolver that may never see its conflict:
  * the resolver's cluster may have dropped the tombstone before the value arrived. */
 bool merge_should_resend(const struct merge_record *, const struct merge_rule *);

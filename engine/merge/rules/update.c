@@ -206,16 +206,16 @@ bool merge_prune(struct merge_record *r, const struct merge_rule *rule, merge_re
 
 /* DEL itself cannot cancel the sums of a stock, because another cluster may be folding them. A stable record has no
  * concurrent fold, and all shares of a deleted stock are 0. */
-bool merge_finish_delete(struct merge_record *r, const struct merge_rule *rule) {
+bool merge_drop_obsolete(struct merge_record *r, const struct merge_rule *rule) {
   const struct merge_entry *winner = merge_winner(r, rule);
   bool changed = false;
-  if (!winner || winner->kind != MERGE_TOMBSTONE || rule->kind == MERGE_SCRIPT) return false;
+  if (!winner || (rule->kind == MERGE_SCRIPT && merge_has_conflict(r, rule))) return false;
   for (uint32_t i = 0; i < r->entries_n; i++) {
-    if (!merge_is_loser(&r->entries[i], winner)) continue;
+    if (r->entries[i].kind == MERGE_NO_VERSION || &r->entries[i] == winner) continue;
     merge_entry_drop_version(&r->entries[i]);
     changed = true;
   }
-  if (rule->kind != MERGE_BOUNDED || merge_number(r, rule)) return changed;
+  if (rule->kind != MERGE_BOUNDED || winner->kind != MERGE_TOMBSTONE || merge_number(r, rule)) return changed;
   for (uint32_t i = 0; i < r->sums_n; i++) changed |= sum_counts(&r->sums[i]);
   if (changed) cancel_everything(r);
   return changed;

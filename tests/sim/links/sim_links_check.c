@@ -197,8 +197,8 @@ void check_clusters_equal(struct linked_world *w) {
     EACH_WRITE(x, w, i, ~all)
     if (x->promised) links_violation(w, NULL, "no stock is oversold", "an acknowledged sale of %s is lost", item->key);
     for (struct cluster *c = w->clusters; c < w->clusters + CLUSTERS; c++) {
-      /* A cluster that only pulls keeps what the others have lost. */
-      if (!(c->groups >> item->group & 1) || (!c->writes && w->collected_early)) continue;
+      /* A cluster that only pulls keeps what the others have lost, and they do not see its counters expire. */
+      if (!(c->groups >> item->group & 1) || (!c->writes && (w->collected_early || item->expires))) continue;
       const struct shown s = read_now(c, i);
       if (s.exists != expected.exists || s.number != expected.number || s.deadline_ms != expected.deadline_ms)
         links_violation(w, c, "the clusters end equal", "%s%.1s shows %lld, but %lld in B", NAME(item),
