@@ -7,8 +7,8 @@
 #include "engine/merge/merge.h"
 #include "tests/sim/links/sim_links.h"
 
-#define EACH_CLUSTER(c, w) for (struct cluster *c = (w)->clusters; c < (w)->clusters + CLUSTERS; c++)
-#define EACH_LINK(l, w) for (struct linked_link *l = (w)->links; l < (w)->links + (w)->links_n; l++)
+#define EACH_CLUSTER(c, w) for (struct cluster * (c) = (w)->clusters; (c) < (w)->clusters + CLUSTERS; (c)++)
+#define EACH_LINK(l, w) for (struct linked_link * (l) = (w)->links; (l) < (w)->links + (w)->links_n; (l)++)
 
 /* A link is its source, its puller and the mask of its groups. B has every group. */
 static const char *const topologies[] = {
