@@ -145,7 +145,7 @@ class Watch:
 
 
 def give_the_nodes_all_that_has_metrics(site):
-    """A coordinator, an archive, a region, a feed consumer, and db3 as a delayed follower."""
+    """A coordinator, an archive, a region, a feed consumer, a link, and db3 as a delayed follower."""
     lines = f"coordinator = etcd://127.0.0.1:{site.start_etcd()}\\narchive = file:///var/backups/dabbawal/shop\\n"
     site.do("ssh db3 'echo apply-delay = 1h >> /etc/dabbawal/shop.conf'")
     for host in "db1", "db2", "db3":
@@ -153,6 +153,7 @@ def give_the_nodes_all_that_has_metrics(site):
         site.await_followers("db1", 2)
     await_("a region", lambda: site.do("dabbawal member set db1:6400 db2 region=pune || true").startswith("OK"))
     site.do("dabbawal consumer create db1:6400 search")
+    site.do(f"dabbawal link add db1:6400 orders {HOST}:{free_ports(1)[0]} --prefix order:")
     site.do("cli db1 -r 5 INCR visits")
 
 

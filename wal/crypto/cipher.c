@@ -16,8 +16,9 @@
   F(EVP_CIPHER_CTX_new)                                                                                                \
   F(EVP_CIPHER_CTX_free)                                                                                               \
   F(EVP_CIPHER_CTX_ctrl)                                                                                               \
-  F(EVP_CipherInit_ex) F(EVP_CipherUpdate) F(EVP_CipherFinal_ex) F(EVP_aes_256_gcm) F(EVP_aes_256_ctr) F(EVP_sha256)   \
-      F(HMAC) F(OPENSSL_init_crypto)
+  F(EVP_CipherInit_ex)                                                                                                 \
+  F(EVP_CipherUpdate)                                                                                                  \
+  F(EVP_CipherFinal_ex) F(EVP_aes_256_gcm) F(EVP_aes_256_ctr) F(EVP_sha256) F(HMAC) F(OPENSSL_init_crypto)
 static struct { CRYPTO_FUNCTIONS(DYNLIB_POINTER) } crypto;
 #define ROW(name) DYNLIB_FUNCTION(crypto, name)
 static const struct dynlib_function functions[] = {CRYPTO_FUNCTIONS(ROW){0}};

@@ -195,10 +195,17 @@ START_TEST(an_interrupted_snapshot_copies_only_the_rest) {
   AWAIT("a part of the snapshot", turn(&p) && p.report.changes >= 300);
   disconnect(&p);
   AWAIT("the first key", holds(west, "k0000", value));
-  ck_assert(holds(west, "k0999", NULL));
+  set(west, "barrier", "value"); /* the link's last writes are applied before this one */
+  uint64_t missing = 0;
+  for (int i = 0; i < 1000; i++) {
+    snprintf(key, sizeof key, "k%04d", i);
+    missing += holds(west, key, NULL);
+  }
+  ck_assert_uint_gt(missing, 0);
+  const uint64_t before = p.report.changes;
   catch_up(&p);
   ck_assert(holds(west, "k0999", value) && p.report.snapshots >= 2);
-  ck_assert_uint_lt(p.report.changes, 1300);
+  ck_assert_uint_eq(p.report.changes - before, missing + 1); /* and the marker of catch_up */
   disconnect(&p);
 }
 END_TEST
