@@ -25,13 +25,20 @@ extern "C" {
  * clusters. The default is the first 16 digits of the cluster id. Errors: DW_INVALID, also once a prefix is linked. */
 DW_API int dw_merge_set_name(dw_engine *, const char *name);
 
-enum { DW_MERGE_FORCE = 1 }; /* moves a home without its consent. Writes that only the old home has may then conflict */
+enum { DW_MERGE_FORCE = 1 }; /* accepts the risk that the function describes */
+
+/* Takes another cluster out for good. Call it in one cluster; the links pass it on. The clusters then refuse links to
+ * and from the forgotten one, and no longer wait for it. Once all have heard of it, this cluster inherits its `bounded`
+ * shares. Sales that it has not sent to another cluster can then be made again, so DW_MERGE_FORCE is required if a
+ * `bounded` rule exists. A second call changes nothing. Errors: DW_INVALID, and DW_NOT_FOUND for an unknown name. */
+DW_API int dw_merge_forget(dw_engine *, const char *name, unsigned flags);
 
 /* Sets the rule for the keys that begin with the prefix, in all databases. The longest prefix applies, and only to
  * linked keys. `rule` is "lww", "prefer:CLUSTER", "home:CLUSTER", "counter", "set", "hash", "bounded" or
  * "script:CLUSTER"; "none" removes the prefix's rule, or returns DW_NOT_FOUND.
  * Set the same rules in all clusters. To move a home, set the new rule in the current home only; the
- * links pass it on. Errors: DW_INVALID (also if linked keys exist whose records the new rule cannot use), DW_NOT_HOME.
+ * links pass it on. DW_MERGE_FORCE moves a home without its consent; writes that only the old home has may then
+ * conflict. Errors: DW_INVALID (also if linked keys exist whose records the new rule cannot use), DW_NOT_HOME.
  */
 DW_API int dw_merge_set_rule(dw_engine *, const void *prefix, size_t prefix_len, const char *rule, unsigned flags);
 
@@ -48,7 +55,7 @@ typedef struct {
   char name[DW_CLUSTER_NAME_BYTES];
   uint64_t rules, linked_prefixes;
   uint64_t pending_prefixes;          /* linked prefixes whose existing keys are still getting their merge records */
-  uint64_t clusters;                  /* the other clusters that this one has heard of */
+  uint64_t clusters;                  /* the other clusters that this one has heard of and not forgotten */
   uint64_t conflicts, conflict_bytes; /* in the conflict log now */
   uint64_t conflicts_total;           /* ever logged */
   uint64_t reserved[8];

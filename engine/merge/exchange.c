@@ -42,6 +42,8 @@ static int summarize_prefix(const struct merge_state *s, struct slice prefix, st
   if (rc == DW_OK) rc = encode_within(r, prefix, &out->progress);
   EACH_ROW(r, &s->progress, ROW_SKIPPED)
   if (rc == DW_OK) rc = encode_within(r, prefix, &out->progress);
+  EACH_ROW(r, &s->progress, ROW_FORGOTTEN)
+  if (rc == DW_OK) rc = encode_within(r, prefix, &out->progress);
   return rc;
 }
 
@@ -68,6 +70,8 @@ static int summarize(dw_engine *e, const struct merge_state *s, struct merge_pre
   if (rc == DW_OK) rc = merge_row_encode(r, &out->progress);
   EACH_ROW(r, &s->progress, ROW_DROPPED)
   if (rc == DW_OK) rc = merge_row_encode(r, &out->progress);
+  EACH_ROW(r, &s->progress, ROW_FORGOTTEN)
+  if (rc == DW_OK && r->holder == s->cluster) rc = merge_row_encode(r, &out->rules);
   for (size_t i = 0; rc == DW_OK && i < p.count; i++) {
     const struct slice prefix = slice_of_bytes(p.at[i]);
     rc = merge_rows_ready(&s->settings, prefix) ? summarize_prefix(s, prefix, out) : not_ready(e, s, prefix);
@@ -111,12 +115,22 @@ static int compare_one_way(const char *name, const struct merge_rows *rules, con
   return DW_OK;
 }
 
+static int check_not_forgotten(const char *name, const struct merge_rows *rules, const char *other_name) {
+  EACH_ROW(r, rules, ROW_FORGOTTEN) {
+    if (r->origin.cluster == merge_cluster_id(other_name, strlen(other_name)))
+      return merge_refuse_forgotten(name, other_name);
+  }
+  return DW_OK;
+}
+
 int merge_rules_compare(const char *name, dw_bytes rules, const char *other_name, dw_bytes other_rules) {
   struct merge_rows a = {0}, b = {0};
   if (strcmp(name, other_name) == 0)
     return dw_fail(DW_CONFLICT, "both clusters are named %s, but linked clusters need different names", name);
   int rc = merge_rows_decode(&a, slice_of_bytes(rules));
   if (rc == DW_OK) rc = merge_rows_decode(&b, slice_of_bytes(other_rules));
+  if (rc == DW_OK) rc = check_not_forgotten(name, &a, other_name);
+  if (rc == DW_OK) rc = check_not_forgotten(other_name, &b, name);
   if (rc == DW_OK) rc = compare_one_way(name, &a, other_name, &b);
   if (rc == DW_OK) rc = compare_one_way(other_name, &b, name, &a);
   merge_rows_free(&a);
@@ -376,10 +390,13 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
     const struct merge_row *r = &rows.at[i];
     if (r->kind == ROW_NAME) rc = learn_name(&m->state, *r, &changed);
     if (!merge_prefixes_match(p, row_prefix(r))) continue;
-    if (r->kind == ROW_SEEN) rc = learn_seen(&m->state, &rows, *r, sender, &changed);
+    if (r->kind == ROW_SEEN && !merge_agreed_heir(&m->state, r->holder, row_prefix(r)))
+      rc = learn_seen(&m->state, &rows, *r, sender, &changed);
+    if (r->kind == ROW_FORGOTTEN) rc = merge_learn_forgotten(m, v, r, &changed);
     if (r->kind == ROW_RULE) learn_home(&m->state, r, &moved);
   }
   merge_rows_free(&rows);
+  if (changed) merge_remove_forgotten(&m->state, &changed);
   if (changed || moved) m->flags.loaded = false;
   if (rc == DW_OK && moved) rc = merge_save_settings(m, v, out);
   return rc || !changed ? rc : merge_save_progress(m, out);

@@ -44,7 +44,8 @@ struct merge_summary {
  * message for the operator, unless the prefixes are linked and all of their keys have records. */
 int merge_summary_read(dw_engine *, dw_snapshot *, struct merge_prefixes, struct merge_summary *);
 void merge_summary_free(struct merge_summary *);
-/* Returns DW_CONFLICT, with a message that names both clusters, if their rules differ or their names are equal. */
+/* Returns DW_CONFLICT, with a message that names both clusters, if their rules differ, their names are equal, or one
+ * has forgotten the other. */
 int merge_rules_compare(const char *name, dw_bytes rules, const char *other_name, dw_bytes other_rules);
 
 /* Tells which records a puller lacks, from the origin and the progress of its summary. Errors: DW_CORRUPT. */
@@ -69,6 +70,8 @@ int merge_decide_rule(void *merge_rule_change, struct write_view *, dw_batch *ou
 
 /* Makes this cluster keep merge records for the prefixes. Adds nothing if it already does. */
 int merge_link_prefixes(struct write_view *, dw_batch *out, struct merge_prefixes);
+/* Returns DW_CONFLICT if this cluster has forgotten the source of a link. Call it first in each write of the link. */
+int merge_check_source(struct write_view *, struct merge_origin_bytes);
 /* Joins another cluster's record. Adds nothing if this cluster has all of it. Returns DW_STALE while the key's prefix
  * is not ready (merge_summary_read).
  *

@@ -20,11 +20,14 @@ static int replace_row(struct merge *m, struct write_view *v, dw_batch *out, str
   return rc ? rc : merge_save_settings(m, v, out);
 }
 
+static int invalid_name(void) {
+  return dw_fail(DW_INVALID, "invalid cluster name: use 1 to 63 letters, digits, '-', '_' or '.'");
+}
+
 int merge_decide_name(void *name, struct write_view *v, dw_batch *out) {
   struct merge_row row = {.kind = ROW_NAME};
   struct merge *m;
-  if (!merge_name_valid(name))
-    return dw_fail(DW_INVALID, "invalid cluster name: use 1 to 63 letters, digits, '-', '_' or '.'");
+  if (!merge_name_valid(name)) return invalid_name();
   const int rc = merge_begin(v, &m);
   if (rc || strcmp(name, m->state.name) == 0) return rc;
   if (m->state.any_linked)
@@ -41,6 +44,14 @@ int dw_merge_set_name(dw_engine *e, const char *name) {
   if (!e || !name) return dw_fail_null("dw_merge_set_name", e ? "the name" : "the engine");
   snprintf(copy, sizeof copy, "%s", name);
   return write_settings(e, merge_decide_name, copy);
+}
+
+int dw_merge_forget(dw_engine *e, const char *name, unsigned flags) {
+  CANCEL_GUARD;
+  if (!e || !name) return dw_fail_null("dw_merge_forget", e ? "the name" : "the engine");
+  if (flags & ~(unsigned)DW_MERGE_FORCE) return dw_fail(DW_INVALID, "dw_merge_forget: unknown flags");
+  return merge_name_valid(name) ? write_settings(e, merge_decide_forget, &(struct merge_forget){name, flags})
+                                : invalid_name();
 }
 
 /* ---- rules ----------------------------------------------------------------------------------------- */
@@ -177,7 +188,7 @@ int dw_merge_get_status(dw_engine *e, dw_merge_status *out) {
   memcpy(out->name, s.name, sizeof out->name);
   EACH_ROW(r, &s.settings, ROW_RULE) out->rules++;
   EACH_ROW(r, &s.settings, ROW_LINKED) out->linked_prefixes++, out->pending_prefixes += !r->number;
-  EACH_ROW(r, &s.progress, ROW_NAME) out->clusters++;
+  EACH_ROW(r, &s.progress, ROW_NAME) out->clusters += !merge_is_forgotten(&s, r->holder);
   merge_state_free(&s);
   dw_snapshot_destroy(k.snapshot);
   return rc;

@@ -12,7 +12,8 @@
 /* In NS_CLUSTER: the id of the cluster that may use this cluster's shares. */
 static const struct slice owner_key = {(const uint8_t *)"shares", 6};
 
-/* The clusters that take part in a key: this one, and those whose progress includes the key. */
+/* The clusters that take part in a key: this one, and those whose progress includes the key, unless they are forgotten.
+ */
 struct sellers {
   uint64_t at[DW_MAX_SHARES];
   size_t n;
@@ -30,6 +31,8 @@ static void find_sellers(const struct merge_state *s, struct slice key, struct s
   EACH_ROW(r, &s->progress, ROW_SEEN) {
     if (r->holder != EVERY_CLUSTER && slice_begins(key, row_prefix(r))) add_seller(all, r->holder);
   }
+  for (size_t i = all->n; i-- > 1;)
+    if (merge_is_forgotten(s, all->at[i])) all->at[i] = all->at[--all->n];
 }
 
 /* ---- restores -------------------------------------------------------------------------------------- */
@@ -58,10 +61,12 @@ int shares_note_owner(struct merge *m, struct write_view *v, dw_batch *out) {
 /* Another cluster's progress is recorded only after its changes. So if it has seen a write of the current origin, this
  * cluster has everything that it had received before the restore. */
 static bool caught_up_within(const struct merge *m, struct slice prefix) {
-  struct sellers all;
-  find_sellers(&m->state, prefix, &all);
-  for (size_t i = 1; i < all.n; i++)
-    if (!merge_rows_seen(&m->state.progress, all.at[i], prefix, m->origin)) return false;
+  EACH_ROW(r, &m->state.progress, ROW_SEEN) {
+    const bool is_other = r->holder != EVERY_CLUSTER && r->holder != m->state.cluster;
+    if (is_other && slice_begins(prefix, row_prefix(r)) &&
+        !merge_rows_seen(&m->state.progress, r->holder, prefix, m->origin))
+      return false;
+  }
   return true;
 }
 
@@ -102,10 +107,20 @@ int shares_prepare_sale(struct merge *m, struct write_view *v, uint64_t amount) 
   return DW_OK; /* merge_update refuses the sale */
 }
 
+/* Returns a forgotten cluster whose share this cluster should take, or 0. */
+static uint64_t find_inheritance(const struct merge_state *s, struct slice key, const struct merge_record *record) {
+  EACH_ROW(r, &s->progress, ROW_FORGOTTEN) {
+    const uint64_t cluster = r->origin.cluster;
+    if (r->holder == s->cluster && stock_share(record, cluster) && merge_inherits(s, cluster, key)) return cluster;
+  }
+  return 0;
+}
+
 bool shares_should_move(const struct merge *m, struct slice key, const struct merge_record *r,
                         struct merge_record *scratch) {
   const struct merge_writer trial = {.origin = m->origin, .lsn = UINT64_MAX};
   struct sellers all;
+  if (find_inheritance(&m->state, key, r)) return true;
   find_sellers(&m->state, key, &all);
   return all.n > 1 &&
          (merge_join(scratch, r, r, NULL) || stock_rebalance(scratch, &trial, all.at, all.n) != DW_NOT_FOUND);
@@ -130,7 +145,8 @@ int shares_work(struct merge *m, struct write_view *v, dw_batch *out, const stru
   if (rc) return rc;
   const struct merge_writer w = merge_writer_of(m, v);
   find_sellers(&m->state, k->key, &all);
-  rc = stock_rebalance(&m->record, &w, all.at, all.n);
+  const uint64_t forgotten = find_inheritance(&m->state, k->key, &m->record);
+  rc = forgotten ? stock_inherit(&m->record, &w, forgotten) : stock_rebalance(&m->record, &w, all.at, all.n);
   return rc ? rc : merge_key_store(m, out, &m->record);
 }
 
@@ -140,8 +156,11 @@ static int list_shares(const struct merge_state *s, struct slice key, const stru
                        size_t *count) {
   struct sellers all;
   find_sellers(s, key, &all);
-  for (uint32_t i = 0; i < r->sums_n; i++)
-    if (r->sums[i].account > MERGE_ACCOUNT_REQUESTS) add_seller(&all, r->sums[i].account);
+  for (uint32_t i = 0; i < r->sums_n; i++) {
+    const uint64_t account = r->sums[i].account;
+    if (account > MERGE_ACCOUNT_REQUESTS && (stock_share(r, account) || !merge_is_forgotten(s, account)))
+      add_seller(&all, account);
+  }
   for (size_t i = 0; i < all.n; i++) {
     shares[i] = (dw_share){.amount = stock_share(r, all.at[i]), .requested = stock_requested(r, all.at[i])};
     snprintf(shares[i].cluster, sizeof shares[i].cluster, "%.63s", merge_cluster_name(s, all.at[i]).text);

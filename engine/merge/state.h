@@ -12,12 +12,13 @@
 
 /* The settings and the progress are both lists of rows. */
 enum merge_row_kind {
-  ROW_NAME = 'n',    /* a cluster's `name`. `number` is 1 for this cluster, which in a summary is the sender */
-  ROW_RULE = 'r',    /* `prefix` has `rule`; `name` is its cluster, `number` its version, `holder` its moves */
-  ROW_LINKED = 'l',  /* `prefix` is linked; `number` is 1 once all of its keys have records */
-  ROW_SEEN = 's',    /* the cluster `holder` has the writes of `origin` within `prefix` up to the LSN `number` */
-  ROW_DROPPED = 'd', /* no record that was dropped here had a write of `origin` after the LSN `number` */
-  ROW_SKIPPED = 'k', /* a snapshot brought deletes of `origin` within `prefix`, up to `number`, that the log lacks */
+  ROW_NAME = 'n',      /* a cluster's `name`. `number` is 1 for this cluster, which in a summary is the sender */
+  ROW_RULE = 'r',      /* `prefix` has `rule`; `name` is its cluster, `number` its version, `holder` its moves */
+  ROW_LINKED = 'l',    /* `prefix` is linked; `number` is 1 once all of its keys have records */
+  ROW_SEEN = 's',      /* the cluster `holder` has the writes of `origin` within `prefix` up to the LSN `number` */
+  ROW_DROPPED = 'd',   /* no record that was dropped here had a write of `origin` after the LSN `number` */
+  ROW_SKIPPED = 'k',   /* a snapshot brought deletes of `origin` within `prefix`, up to `number`, that the log lacks */
+  ROW_FORGOTTEN = 'f', /* `holder` has forgotten the cluster of `origin`, and names the heir `number` (forget.c) */
   /* Only in the absence rows (stability.h): */
   ROW_EARLIER = 'e', /* a ROW_SEEN of this cluster at the time of ROW_TAKEN */
   ROW_TAKEN = 't',   /* `number` is a time in ms since the Unix epoch */
@@ -148,6 +149,24 @@ int merge_key_update(struct merge *, struct write_view *, dw_batch *out, const s
 int merge_key_adopt(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
 /* Returns DW_WRONG_TYPE or DW_UNSUPPORTED, with a message, if the rule cannot merge such a value. */
 int merge_check_value(const struct merge_state *, struct slice key, const struct value_head *);
+
+/* ---- forget.c -------------------------------------------------------------------------------------- */
+
+struct merge_forget {
+  const char *name; /* a valid one */
+  unsigned flags;
+};
+int merge_decide_forget(void *merge_forget, struct write_view *, dw_batch *out);
+/* Takes over another cluster's ROW_FORGOTTEN. Call merge_remove_forgotten after the last one. */
+int merge_learn_forgotten(struct merge *, struct write_view *, const struct merge_row *, bool *changed);
+/* Removes the ROW_SEEN rows of the clusters that all others have forgotten, so that nothing waits for them. */
+void merge_remove_forgotten(struct merge_state *, bool *changed);
+bool merge_is_forgotten(const struct merge_state *, uint64_t cluster);
+/* Returns the cluster's heir once all clusters that link keys of the prefix have named it, and otherwise 0. */
+uint64_t merge_agreed_heir(const struct merge_state *, uint64_t cluster, struct slice prefix);
+/* Returns true if this cluster may take the other cluster's share of the key. */
+bool merge_inherits(const struct merge_state *, uint64_t cluster, struct slice key);
+int merge_refuse_forgotten(const char *name, const char *forgotten); /* returns DW_CONFLICT */
 
 /* ---- conflicts.c ----------------------------------------------------------------------------------- */
 

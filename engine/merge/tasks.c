@@ -130,6 +130,7 @@ void merge_tasks_note_state(struct merge *m) {
   if (!hash) return;
   EACH_ROW(r, &m->state.settings, ROW_LINKED) hash += r->number + 1;
   EACH_ROW(r, &m->state.progress, ROW_SEEN) hash += r->holder + r->prefix_n;
+  EACH_ROW(r, &m->state.progress, ROW_FORGOTTEN) hash += r->holder + r->number + r->prefix_n;
   if (hash != t->state_hash) {
     t->state_hash = hash;
     merge_tasks_rescan(m->engine);

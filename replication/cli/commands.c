@@ -387,6 +387,10 @@ static const struct cli_command links[] = {
    FLAGS({"--force", NULL, "move a home whose cluster is lost; writes that only it has may then conflict"})},
   {"merge", "remove", "NODE PREFIX", cli_merge, CLI_ACTS | CLI_DIALS, "remove a merge rule",
    "Removes the rule for exactly this prefix. The rule of a shorter prefix, or lww, then applies." TO_PRIMARY, NO_FLAGS},
+  {"merge", "forget", "NODE CLUSTER", cli_merge, CLI_ACTS | CLI_DIALS, "take another cluster out for good",
+   "Makes all linked clusters refuse CLUSTER and stop waiting for it. NODE's cluster inherits its shares of bounded "
+   "stock. Stop CLUSTER first, and run this command in only one cluster. It cannot be undone." TO_PRIMARY,
+   FLAGS({"--force", NULL, "accept that stock is sold again if only CLUSTER knew of its sale"})},
   {"merge", "list", "NODE", cli_merge, CLI_ACTS | CLI_DIALS, "list the merge rules",
    "Lists each rule with its prefix and version.", FLAGS(AS_JSON)},
   {"merge", "status", "NODE", cli_merge, CLI_ACTS | CLI_DIALS, "show the cluster's name and its conflict totals",

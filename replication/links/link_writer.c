@@ -135,6 +135,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
       stored.sequence > w->accepted || write_view_epoch(v) != w->epoch)
     return dw_fail(DW_STALE, "the link's settings, its position or this node's role have changed");
   w->accepted = write->place.sequence;
+  if ((rc = merge_check_source(v, write->place.origin))) return rc;
   /* An origin that has ended may have sent commits without the progress that includes them, and then lost them. */
   if (stored.has_position && memcmp(&stored.origin, &write->place.origin, sizeof stored.origin) != 0)
     rc = merge_incoming_origin(v, out, link_merge_prefixes(&w->prefixes), stored.origin, stored.position.lsn);

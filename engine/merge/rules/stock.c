@@ -60,6 +60,12 @@ static int give(struct merge_record *r, const struct merge_writer *w, uint64_t t
   return rc ? rc : merge_add_step(r, w, to, amount);
 }
 
+int stock_inherit(struct merge_record *r, const struct merge_writer *w, uint64_t cluster) {
+  const uint64_t amount = (uint64_t)stock_share(r, cluster);
+  const int rc = merge_add_step(r, w, cluster, 0 - amount);
+  return rc ? rc : merge_add_step(r, w, w->origin.cluster, amount);
+}
+
 /* Returns true if the writer's last change to the stock was a request. */
 static bool awaits_sale(const struct merge_record *r, const struct merge_writer *w) {
   dw_lsn requested = 0, changed = 0;

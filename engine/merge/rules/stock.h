@@ -18,5 +18,7 @@ int stock_request(struct merge_record *, const struct merge_writer *, int64_t ne
  * that have less than half of an even share. `clusters` lists the clusters that sell this stock, and may include the
  * writer's. Returns DW_NOT_FOUND if nothing moves. Without sales and requests, the moves come to an end. */
 int stock_rebalance(struct merge_record *, const struct merge_writer *, const uint64_t *clusters, size_t n);
+/* Moves the whole share of a forgotten cluster to the writer. Two clusters must never do this concurrently. */
+int stock_inherit(struct merge_record *, const struct merge_writer *, uint64_t cluster);
 
 #endif

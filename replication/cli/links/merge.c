@@ -24,6 +24,16 @@ static int set_rule(const char *command, int argc, char **argv) {
                         (const char *[]){"DW.MERGE", "SET", rest[1], rest[2], force ? "FORCE" : NULL, NULL});
 }
 
+static int forget(const char *command, int argc, char **argv) {
+  const char *rest[2];
+  bool force = false;
+  size_t count;
+  if (!cli_arguments(command, argc, argv, &(struct cli_option){"--force", NULL, &force}, 1, rest, 2, 2, &count))
+    return EXIT_CONFIG;
+  return records_change(command, rest[0],
+                        (const char *[]){"DW.MERGE", "FORGET", rest[1], force ? "FORCE" : NULL, NULL});
+}
+
 static int send_argument(const char *command, int argc, char **argv, const char *container, const char *subcommand) {
   const char *rest[2];
   size_t count;
@@ -116,6 +126,7 @@ int cli_merge(int argc, char **argv) {
   if (strcmp(verb, "name") == 0) return send_argument("merge name", argc, argv, "DW.MERGE", "NAME");
   if (strcmp(verb, "set") == 0) return set_rule("merge set", argc, argv);
   if (strcmp(verb, "remove") == 0) return send_argument("merge remove", argc, argv, "DW.MERGE", "REMOVE");
+  if (strcmp(verb, "forget") == 0) return forget("merge forget", argc, argv);
   if (strcmp(verb, "list") == 0) return report(rules, argc, argv, "DW.MERGE", "LIST");
   if (strcmp(verb, "status") == 0) return report(status, argc, argv, "DW.MERGE", "STATUS");
   if (strcmp(verb, "shares") == 0) return shares("merge shares", argc, argv);
@@ -124,6 +135,6 @@ int cli_merge(int argc, char **argv) {
   if (strcmp(verb, "remove-resolver") == 0)
     return send_argument("merge remove-resolver", argc, argv, "DW.RESOLVER", "REMOVE");
   return cli_fail("merge", EXIT_CONFIG,
-                  "expected name, set, remove, list, status, shares, resolvers, set-resolver or remove-resolver: see "
-                  "dabbawal merge --help");
+                  "expected name, set, remove, forget, list, status, shares, resolvers, set-resolver or "
+                  "remove-resolver: see dabbawal merge --help");
 }

@@ -129,6 +129,14 @@ def stock_resolvers_and_mistakes(a, b):
     says(refusal(a.redis, "DW.MERGE", "SET", "x", "lww", "PLEASE"), "syntax error")
     says(refusal(a.redis, "DW.CONFLICTS", "LIST", "COUNT"), "COUNT must be")
 
+    says(dabbawal("merge", "forget", a.resp, "2", code=1), "sell again", "use force")
+    dabbawal("merge", "forget", a.resp, "2", "--force")
+    await_("the inheritance", lambda: listed("merge", "shares", a.resp, "stock:tea", "--db", 2) ==
+           [{"cluster": "1", "share": 10, "requested": 0}])
+    for node in a, b:
+        await_("the refusal", lambda node=node: re.search("stopped.*1 has forgotten the cluster 2",
+                                                          dabbawal("link", "list", node.resp), re.S))
+
 
 def conflicts_of_any_bytes_are_listed_within_the_users_patterns(a, b):
     binary, long_keys = b"bin:\x1b[2J\xff\0", [f"long:{i:02}" + "k" * 60000 for i in range(20)]  # more than one reply holds
@@ -167,7 +175,7 @@ def conflicts_of_any_bytes_are_listed_within_the_users_patterns(a, b):
     visible = clerk.execute_command("DW.CONFLICTS", "LIST")
     assert [c[7][:7] for c in visible] == [b"shop:1", b"long:00"]
     for words in (("DW.CONFLICTS", "SHOW", hr["id"]), ("DW.CONFLICTS", "RESTORE", hr["id"]), ("DW.CONFLICTS", "RESTORE", visible[1][1]),
-                  ("DW.MERGE", "SET", "x", "lww"), ("DW.MERGE", "LIST")):
+                  ("DW.MERGE", "SET", "x", "lww"), ("DW.MERGE", "FORGET", b.name), ("DW.MERGE", "LIST")):
         says(refusal(clerk, *words).lower(), "permission")
     clerk.execute_command("DW.CONFLICTS", "RESTORE", shop["id"])
     assert root.mget("shop:1", "hr:1") == [a.name.encode() * 500, b.name.encode() * 500]

@@ -19,6 +19,12 @@ static int remove_rule(struct merge_call *m) {
   return dw_merge_set_rule(m->e, m->cmd.argv[2], m->cmd.argl[2], "none", 0);
 }
 
+static int forget_cluster(struct merge_call *m) {
+  const bool force = m->cmd.argc == 4 && cmd_is(&m->cmd, 3, "FORCE");
+  if (m->cmd.argc > 3 && !force) return dw_fail(DW_INVALID, "syntax error");
+  return dw_merge_forget(m->e, merge_call_text(m, 2), force ? DW_MERGE_FORCE : 0);
+}
+
 static int add_rule(void *arg, const dw_merge_rule *rule) {
   struct merge_call *m = arg;
   m->items_n++;
@@ -58,6 +64,9 @@ static enum handled set_command(struct conn *c, const struct cmd *cmd) {
 }
 static enum handled remove_command(struct conn *c, const struct cmd *cmd) {
   return merge_work_start(c, cmd, (struct merge_command){remove_rule, 0, "setting", 1});
+}
+static enum handled forget_command(struct conn *c, const struct cmd *cmd) {
+  return merge_work_start(c, cmd, (struct merge_command){forget_cluster, 0, "setting", 2});
 }
 static enum handled rules_command(struct conn *c, const struct cmd *cmd) {
   return merge_work_start(c, cmd, (struct merge_command){.run = list_rules});
@@ -116,6 +125,7 @@ static const struct subcommand merge_subs[] = {
     {"name", 3, CHANGES, name_command, "<name>", "Names this cluster, before it is linked. Send it to the primary.", 0},
     {"set", -4, CHANGES, set_command, "<prefix> <rule> [FORCE]", "Sets the rule for a prefix: lww, prefer:CLUSTER, home:CLUSTER, counter, set, hash, bounded or script:CLUSTER. Only the current home can move a home, unless FORCE is given. Send it to the primary.", 0},
     {"remove", 3, CHANGES, remove_command, "<prefix>", "Removes the rule for exactly this prefix. Send it to the primary.", 0},
+    {"forget", -3, CHANGES, forget_command, "<cluster> [FORCE]", "Takes another cluster out for good. This cluster inherits its `bounded` shares, which needs FORCE because it can oversell. Send it to the primary of one cluster.", 0},
     {"list", 2, PERM_MONITOR, rules_command, "", "Returns each rule's prefix, text and version.", 0},
     {"status", 2, PERM_MONITOR, status_command, "", "Returns the cluster's name, the numbers of rules, linked prefixes and other clusters, and the size of the conflict log.", 0},
 };

@@ -686,6 +686,75 @@ START_TEST(a_stock_forgets_old_origins_and_its_record_goes_with_it) {
 }
 END_TEST
 
+static void exchange_without_c(void) {
+  for (int i = 0; i < 4; i++) pull(i % 2, !(i % 2));
+}
+
+/* Returns once the cluster has looked at the stock after all earlier writes. */
+static void await_stock_work(int i) {
+  static int round;
+  char key[16];
+  dw_share shares[DW_MAX_SHARES];
+  size_t n;
+  for (int k = 0; k < 2; k++) {
+    snprintf(key, sizeof key, "xb%d", ++round);
+    OK(add(i, key, 30));
+    AWAIT("a move", dw_merge_shares(engines[i], 0, TEXT(key), shares, &n) == DW_OK && shares[0].amount < 30);
+  }
+}
+
+/* In round 1, the operator gives the command in both clusters. */
+START_TEST(one_cluster_inherits_the_shares_of_a_forgotten_one) {
+  OK(add(A, "xb", 90));
+  OK(set(A, "x1", "v"));
+  exchange();
+  merge_tasks_rescan(engines[A]);
+  AWAIT("even shares", (exchange(), share(A) == 30 && share(B) == 30 && share(C) == 30));
+  OK(add(C, "xb", -10));
+  pull(B, C);
+  FAILS(dw_merge_forget(engines[A], "a", DW_MERGE_FORCE), DW_INVALID, "itself");
+  FAILS(dw_merge_forget(engines[A], "d", DW_MERGE_FORCE), DW_NOT_FOUND, "never heard");
+  FAILS(dw_merge_forget(engines[A], "c", 0), DW_INVALID, "use force");
+  for (int i = A; i <= _i; i++) {
+    OK(dw_merge_forget(engines[i], "c", DW_MERGE_FORCE));
+    await_stock_work(i);
+    ck_assert_int_eq(share(i), 30); /* the other cluster may know of more sales */
+  }
+  pull(B, A);
+  await_stock_work(B);
+  pull(A, B);
+  await_stock_work(A);
+  AWAIT("the inheritance", (exchange_without_c(), share(A) + share(B) == 80));
+  ck_assert(_i || share(A) == 50);
+  for (int i = A; i <= B; i++) OK(add(i, "xb", -share(i)));
+  exchange_without_c();
+  IS(A, "xb", "0");
+  ck_assert_uint_eq(status(B).clusters, 1);
+}
+END_TEST
+
+static int decide_check_c(void *arg, struct write_view *v, dw_batch *out) {
+  struct merge_origin_bytes origin = {0};
+  (void)arg, (void)out;
+  put_u64(origin.cluster, merge_cluster_id(TEXT("c")));
+  return merge_check_source(v, origin);
+}
+
+START_TEST(nothing_waits_for_a_forgotten_cluster_and_it_is_refused) {
+  OK(add(B, "xc", 1));
+  OK(set(A, "x1", "v"));
+  exchange();
+  OK(add(B, "xc", 1));
+  OK(del(A, "x1"));
+  restart(B);
+  OK(dw_merge_forget(engines[A], "c", DW_MERGE_FORCE));
+  AWAIT("the tombstone and b's old origin to go",
+        (exchange_without_c(), records(A, NULL) + records(B, NULL) == 2 && !names_origins_of(A, B)));
+  FAILS(conditional_write(engines[B], NULL, NULL, &(struct conditional_write){decide_check_c, NULL}, NULL), DW_CONFLICT,
+        "b has forgotten the cluster c");
+}
+END_TEST
+
 static int decide_expire(void *deadline_ms, struct write_view *v, dw_batch *out) {
   struct value_head head;
   struct buf number = {0};
@@ -810,6 +879,8 @@ int main(void) {
   tcase_add_test(t, a_write_after_a_lost_delete_ends_the_same_everywhere);
   tcase_add_test(t, a_tombstone_waits_a_limited_time_for_a_cluster_that_is_away);
   tcase_add_test(t, a_stock_forgets_old_origins_and_its_record_goes_with_it);
+  tcase_add_loop_test(t, one_cluster_inherits_the_shares_of_a_forgotten_one, 0, 2);
+  tcase_add_test(t, nothing_waits_for_a_forgotten_cluster_and_it_is_refused);
   tcase_add_test(t, setting_the_same_expiry_time_again_loses_no_step);
   tcase_add_test(t, a_rule_can_be_removed);
   tcase_add_test(t, linked_values_and_commits_are_limited);
