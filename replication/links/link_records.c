@@ -1,6 +1,8 @@
 /* See link_records.h. */
 #include "replication/links/link_records.h"
 
+#include <stdlib.h>
+
 #include "engine/store/store.h"
 #include "replication/links/link_settings.h"
 
@@ -11,9 +13,51 @@ bool link_record_matches(const struct link_prefixes *p, dw_bytes record_key, str
   return merge_prefixes_match(link_merge_prefixes(p), k.key);
 }
 
+/* An entry in a buffer. */
+struct placed_entry {
+  dw_bytes key;
+  size_t at, size;
+};
+
+static int by_place(const void *x, const void *y) {
+  const struct placed_entry *a = x, *b = y;
+  return (a->at > b->at) - (a->at < b->at);
+}
+
+static int by_key_and_place(const void *x, const void *y) {
+  const struct placed_entry *a = x, *b = y;
+  const int order = key_cmp(a->key.data, a->key.size, b->key.data, b->key.size);
+  return order ? order : by_place(a, b);
+}
+
+/* Keeps only the last entry of each key among the `count` entries that begin at the offset `from`. All writes of a
+ * commit have the same LSN, so a join cannot tell which of two such records is the later one. */
+static int drop_overwritten(struct buf *entries, size_t from, size_t count) {
+  struct placed_entry *list = malloc(count * sizeof *list);
+  if (!list) return dw_fail_nomem(count * sizeof *list);
+  dw_bytes rest = {entries->data + from, entries->len - from};
+  struct link_entry entry;
+  size_t n = 0, kept = 0;
+  for (size_t at = from; link_entry_next(&rest, &entry); at = entries->len - rest.size)
+    list[n++] = (struct placed_entry){entry.key, at, entries->len - rest.size - at};
+  qsort(list, n, sizeof *list, by_key_and_place);
+  for (size_t i = 0; i < n; i++)
+    if (i + 1 == n || !link_bytes_equal(list[i].key, list[i + 1].key)) list[kept++] = list[i];
+  if (kept < n) {
+    qsort(list, kept, sizeof *list, by_place);
+    entries->len = from;
+    for (size_t i = 0; i < kept; entries->len += list[i++].size)
+      memmove(entries->data + entries->len, entries->data + list[i].at, list[i].size);
+  }
+  free(list);
+  return DW_OK;
+}
+
 int link_records_of_commit(const struct wal_commit *c, uint64_t tag, const struct link_prefixes *p,
                            const struct link_known *known, struct buf *entries, bool *rules_changed) {
   bool has_records = false, is_echo = false;
+  const size_t from = entries->len;
+  size_t count = 0;
   struct wal_op op;
   struct slice key;
   int rc;
@@ -28,8 +72,10 @@ int link_records_of_commit(const struct wal_commit *c, uint64_t tag, const struc
     if (!link_record_matches(p, entry.key, &key) || !merge_filter_needs(known->at_start, key, entry.record)) continue;
     if (known->sent && !merge_filter_needs(known->sent, key, entry.record)) continue;
     if ((rc = link_entry_append(entries, &entry))) return rc;
+    count++;
   }
-  return rc == DW_NOT_FOUND ? DW_OK : rc;
+  if (rc != DW_NOT_FOUND) return rc;
+  return count > 1 ? drop_overwritten(entries, from, count) : DW_OK;
 }
 
 /* ---- snapshots ------------------------------------------------------------------------------------- */

@@ -20,8 +20,8 @@ struct link_known {
   struct merge_filter *sent;     /* its origin and the last progress that it was sent; may be NULL */
 };
 
-/* Appends the records of a commit that are within the prefixes and that the puller lacks. `tag` is the cluster's value
- * tag. Sets *rules_changed if the commit may have changed a rule. */
+/* Appends the last record of each key of a commit that is within the prefixes and that the puller lacks. `tag` is the
+ * cluster's value tag. Sets *rules_changed if the commit may have changed a rule. */
 int link_records_of_commit(const struct wal_commit *, uint64_t tag, const struct link_prefixes *,
                            const struct link_known *, struct buf *entries, bool *rules_changed);
 

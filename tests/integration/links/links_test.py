@@ -355,6 +355,28 @@ def every_way_to_increment_adds_up_between_encrypted_clusters(a, b):
     await_("the flush arrives", lambda: a.redis.dbsize() == 0)
 
 
+def link_both_ways(a, b, *rules):
+    for node in (a, b):
+        node.start(*FAST)
+        for prefix, rule in rules:
+            node.redis.execute_command("DW.MERGE", "SET", prefix, rule)
+    link(a, "other", [b])
+    link(b, "other", [a])
+    await_state(a, "other", "streaming")
+    await_state(b, "other", "streaming")
+
+
+def the_last_write_of_a_transaction_to_each_key_arrives(a, b):
+    link_both_ways(a, b, ("n", "counter"), ("h", "hash"), ("s", "set"))
+    a.redis.hset("h", mapping={"kept": "old", "gone": "old"})
+    a.redis.sadd("s", "kept")
+    writes = a.redis.pipeline().set("twice", 1).set("ttl", 1).set("deleted", 1).set("n", 1).delete("h").srem("s", "kept")
+    writes.set("twice", 2).expire("ttl", 3600).delete("deleted").set("n", 2).hset("h", "kept", "new").sadd("s", "kept").execute()
+    await_("the commit arrives", lambda: b.redis.get("twice"))
+    assert b.redis.mget("twice", "deleted", "n") == [b"2", None, b"2"] and b.redis.ttl("ttl") > 0
+    assert b.redis.hgetall("h") == {b"kept": b"new"} and b.redis.smembers("s") == {b"kept"}
+
+
 def merged_changes_meet_the_write_policy_of_their_keys(a, b1, b2):
     a.start(*FAST)
     peers = ("--mode", "sync", "--peers", f"{HOST}:{b1.listen},{HOST}:{b2.listen}")
@@ -383,5 +405,5 @@ SCENES = (a_ring_becomes_a_mesh_and_nothing_returns_to_its_origin, a_hub_forward
           a_link_without_log_or_archive_copies_only_what_differs,
           a_link_stops_and_says_why, a_link_logs_in_with_a_password_or_a_certificate,
           orders_pass_a_catalogue_that_has_a_bandwidth_limit, every_way_to_increment_adds_up_between_encrypted_clusters,
-          merged_changes_meet_the_write_policy_of_their_keys)
+          the_last_write_of_a_transaction_to_each_key_arrives, merged_changes_meet_the_write_policy_of_their_keys)
 play(*(scene for scene in SCENES if os.environ.get("DW_SCENE", "") in scene.__name__))
