@@ -73,9 +73,9 @@ typedef struct {
 
 /* These four write to the primary, block like dw_write, and have its errors. They do not contact the remote.
  *
- * dw_link_add: DW_CONFLICT if the name exists, DW_INVALID for bad options or beyond DW_MAX_LINKS, DW_UNSUPPORTED until
- * all nodes support multi-primary replication.
- * The others: DW_NOT_FOUND. Removing a link keeps the keys that it has merged. */
+ * dw_link_add: DW_CONFLICT if the name exists, DW_INVALID for bad options, beyond DW_MAX_LINKS, or if an existing key
+ * does not fit its merge rule (it checks for up to 2 seconds), DW_UNSUPPORTED until all nodes support multi-primary
+ * replication. The others: DW_NOT_FOUND. Removing a link keeps the keys that it has merged. */
 DW_API int dw_link_add(dw_engine *, const dw_write_options *, const char *name, const dw_link_options *);
 DW_API int dw_link_pause(dw_engine *, const dw_write_options *, const char *name);
 DW_API int dw_link_resume(dw_engine *, const dw_write_options *, const char *name);

@@ -38,8 +38,8 @@ DW_API int dw_merge_forget(dw_engine *, const char *name, unsigned flags);
  * "script:CLUSTER"; "none" removes the prefix's rule, or returns DW_NOT_FOUND.
  * Set the same rules in all clusters. To move a home, set the new rule in the current home only; the
  * links pass it on. DW_MERGE_FORCE moves a home without its consent; writes that only the old home has may then
- * conflict. Errors: DW_INVALID (also if linked keys exist whose records the new rule cannot use), DW_NOT_HOME.
- */
+ * conflict. Errors: DW_INVALID (also if linked keys exist whose records the new rule cannot use), DW_NOT_HOME,
+ * DW_CONFLICT if this cluster would stop being the home of a counter with an open reservation (unless forced). */
 DW_API int dw_merge_set_rule(dw_engine *, const void *prefix, size_t prefix_len, const char *rule, unsigned flags);
 
 typedef struct {

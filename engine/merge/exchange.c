@@ -72,10 +72,9 @@ static int summarize(dw_engine *e, const struct merge_state *s, struct merge_pre
   if (rc == DW_OK) rc = merge_row_encode(r, &out->progress);
   EACH_ROW(r, &s->progress, ROW_FORGOTTEN)
   if (rc == DW_OK && r->holder == s->cluster) rc = merge_row_encode(r, &out->rules);
-  for (size_t i = 0; rc == DW_OK && i < p.count; i++) {
-    const struct slice prefix = slice_of_bytes(p.at[i]);
-    rc = merge_rows_ready(&s->settings, prefix) ? summarize_prefix(s, prefix, out) : not_ready(e, s, prefix);
-  }
+  for (size_t i = 0; rc == DW_OK && i < p.count; i++) rc = summarize_prefix(s, slice_of_bytes(p.at[i]), out);
+  for (size_t i = 0; rc == DW_OK && i < p.count; i++)
+    if (!merge_rows_ready(&s->settings, slice_of_bytes(p.at[i]))) rc = not_ready(e, s, slice_of_bytes(p.at[i]));
   return rc;
 }
 

@@ -41,12 +41,18 @@ struct merge_summary {
   struct buf origin, rules, progress; /* `progress` does not change while all clusters are idle */
 };
 /* Replaces the summary with the cluster's state at the snapshot, within the prefixes. Returns DW_NOT_FOUND, with a
- * message for the operator, unless the prefixes are linked and all of their keys have records. */
+ * message for the operator, unless the prefixes are linked and all of their keys have records. The name and the
+ * rules are valid even then. */
 int merge_summary_read(dw_engine *, dw_snapshot *, struct merge_prefixes, struct merge_summary *);
 void merge_summary_free(struct merge_summary *);
 /* Returns DW_CONFLICT, with a message that names both clusters, if their rules differ, their names are equal, or one
  * has forgotten the other. */
 int merge_rules_compare(const char *name, dw_bytes rules, const char *other_name, dw_bytes other_rules);
+
+/* Returns DW_INVALID, with a message that names the key, if linking the prefixes would include a key that its rule
+ * cannot merge. Call it first, because linking cannot be undone and would refuse all writes to that key. It blocks, and
+ * accepts the keys that it has not reached after 2 seconds. */
+int merge_check_existing_keys(dw_engine *, struct merge_prefixes);
 
 /* Tells which records a puller lacks, from the origin and the progress of its summary. Errors: DW_CORRUPT. */
 struct merge_filter;

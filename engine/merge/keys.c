@@ -7,6 +7,7 @@
 #include "engine/txn/counter.h"
 
 #define KEY_AND_FIELD_BYTES 65000u
+#define ADOPTED_BYTES (1u << 20) /* a write that has reached this size leaves the rest of a collection for the next */
 
 struct merge_rule merge_rule_of(const struct merge_state *s, struct slice key) {
   const struct merge_row *r = merge_rows_match(&s->settings, ROW_RULE, key);
@@ -140,30 +141,38 @@ static int adopt_value(struct merge *m, struct write_view *v, dw_batch *out, con
   return merge_key_update(m, v, out, k, &u);
 }
 
+/* It begins with the last slot, because a removal between two writes moves the last field into the gap. */
 static int adopt_fields(struct merge *m, struct write_view *v, dw_batch *out, struct merge_key k,
-                        const struct value_head *head, struct slice value) {
+                        const struct value_head *head, struct slice value, uint64_t *slots) {
   struct collection c;
   struct map_entry entry;
   collection_init(&c, &(struct keyspace){.log = v}, database_ns(k.database), k.key, head->type);
   int rc = collection_load(&c, head, value);
   k.has_field = true;
-  for (uint64_t slot = 0; rc == DW_OK && slot < c.count; slot++) {
-    if ((rc = map_at(&c, slot, &entry))) break;
+  for (*slots = c.large ? least(*slots, c.count) : c.count; rc == DW_OK && *slots;) {
+    if ((rc = map_at(&c, --*slots, &entry))) break;
     k.field = entry.field;
     rc = adopt_value(m, v, out, &k, entry.value, 0);
+    if (c.large && out->body.len >= ADOPTED_BYTES) break;
   }
   collection_close(&c);
   return rc;
 }
 
-int merge_key_adopt(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
+int merge_key_adopt_part(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k,
+                         uint64_t *slots) {
   struct value_head head = {0};
   struct buf value = {0};
   int rc = keyspace_get(&(struct keyspace){.log = v}, database_ns(k->database), k->key, &head, &value);
   if (rc == DW_OK) rc = merge_check_value(&m->state, k->key, &head);
   if (rc == DW_OK)
-    rc = head.type ? adopt_fields(m, v, out, *k, &head, buf_slice(&value))
+    rc = head.type ? adopt_fields(m, v, out, *k, &head, buf_slice(&value), slots)
                    : adopt_value(m, v, out, k, buf_slice(&value), head.deadline_ms);
   buf_free(&value);
+  if (rc || !head.type) *slots = 0;
   return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+int merge_key_adopt(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
+  return merge_key_adopt_part(m, v, out, k, &(uint64_t){UINT64_MAX});
 }

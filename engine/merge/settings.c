@@ -4,6 +4,7 @@
 
 #include "engine/core/cancel_guard.h"
 #include "engine/merge/state.h"
+#include "engine/txn/reservations.h"
 
 static int write_settings(dw_engine *e, write_decide_fn decide, void *arg) {
   const unsigned call = engine_call_begin(e);
@@ -99,6 +100,32 @@ static int check_family(struct merge *m, struct write_view *v, struct slice pref
   return rc;
 }
 
+struct home {
+  const struct merge_state *state;
+  struct slice prefix; /* that of the change */
+  const struct merge_row *rule;
+};
+
+static int check_reservation(void *arg, const struct reservation *r) {
+  const struct home *h = arg;
+  const struct slice key = buf_slice(&r->key);
+  if (!slice_begins(key, h->prefix) || !merge_is_linked(h->state, key) ||
+      merge_rows_match(&h->state->settings, ROW_RULE, key) != h->rule)
+    return DW_OK;
+  return dw_fail(DW_CONFLICT,
+                 "the rule was not changed: the key \"%s\" has an open reservation, which only this cluster can refund "
+                 "while it is the home. Stop reserving, and try again when the reservations have ended",
+                 merge_printable(key).text);
+}
+
+/* Reservations are not linked, so a cluster must not give up the home of their counters. */
+static int check_reservations(struct merge *m, struct write_view *v, struct slice prefix, struct merge_rule after) {
+  struct home h = {&m->state, prefix, merge_rows_match(&m->state.settings, ROW_RULE, prefix)};
+  if (!h.rule || h.rule->rule.kind != MERGE_HOME || h.rule->rule.cluster != m->state.cluster) return DW_OK;
+  if (after.kind == MERGE_HOME && after.cluster == m->state.cluster) return DW_OK;
+  return m->state.any_linked ? reservations_each_held(v, check_reservation, &h) : DW_OK;
+}
+
 static int remove_rule(struct merge *m, struct write_view *v, dw_batch *out, struct slice prefix,
                        struct merge_row *old) {
   struct merge_rows *rows = &m->state.settings;
@@ -106,7 +133,8 @@ static int remove_rule(struct merge *m, struct write_view *v, dw_batch *out, str
     return dw_fail(DW_NOT_FOUND, "the prefix \"%s\" has no merge rule of its own", merge_printable(prefix).text);
   const struct merge_rule outer =
       prefix.n ? merge_rule_of(&m->state, (struct slice){prefix.data, prefix.n - 1}) : (struct merge_rule){0};
-  const int rc = check_family(m, v, prefix, outer);
+  int rc = check_family(m, v, prefix, outer);
+  if (rc == DW_OK) rc = check_reservations(m, v, prefix, outer);
   if (rc) return rc;
   *old = rows->at[--rows->count];
   return merge_save_settings(m, v, out);
@@ -140,6 +168,7 @@ int merge_decide_rule(void *arg, struct write_view *v, dw_batch *out) {
   rc = old && old->rule.kind == MERGE_HOME && row.rule.kind == MERGE_HOME
            ? move_home(m, v, old, &row, change->flags)
            : check_family(m, v, row_prefix(&row), row.rule);
+  if (rc == DW_OK && !(change->flags & DW_MERGE_FORCE)) rc = check_reservations(m, v, row_prefix(&row), row.rule);
   row.number = old ? old->number + 1 : 1;
   return rc ? rc : replace_row(m, v, out, old, &row);
 }

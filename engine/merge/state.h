@@ -144,9 +144,12 @@ int merge_key_show(struct write_view *, dw_batch *out, const struct merge_key *,
 /* Applies a local write to the loaded record, and logs the record. */
 int merge_key_update(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *,
                      const struct merge_update *);
-/* Gives records to a key, or its fields, that existed before it was linked. Returns DW_WRONG_TYPE, DW_INVALID or
+/* Gives a record to a string that existed before it was linked. Returns DW_WRONG_TYPE, DW_INVALID or
  * DW_UNSUPPORTED if its rule cannot merge it. */
 int merge_key_adopt(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
+/* The same for a key of any type. A large collection takes several writes: *slots is the number of its fields that are
+ * left. Begin with UINT64_MAX, and continue until it is 0. */
+int merge_key_adopt_part(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *, uint64_t *slots);
 /* Returns DW_WRONG_TYPE or DW_UNSUPPORTED, with a message, if the rule cannot merge such a value. */
 int merge_check_value(const struct merge_state *, struct slice key, const struct value_head *);
 

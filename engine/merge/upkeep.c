@@ -31,8 +31,11 @@ struct merge_upkeep {
   bool adopting, at_end;
   struct merge_row linked; /* the prefix whose keys are being adopted */
   unsigned database;
-  struct buf from, next; /* where this step's scan began and ended; empty at the start of a range */
-  struct buf chosen;     /* keys, each with a varint length */
+  struct buf from, next;   /* where this step's scan began and ended; empty at the start of a range */
+  struct buf chosen;       /* keys, each with a varint length */
+  uint64_t from_slots;     /* if not 0, the fields of the collection at `from` that are left to adopt */
+  uint64_t next_slots;     /* the same after this step's write, for `unfinished` */
+  struct slice unfinished; /* in `chosen` */
 
   struct merge_rows absence; /* stability.h */
   bool aged;                 /* the write must store it */
@@ -95,16 +98,23 @@ static int collect(struct merge *m, struct write_view *v, dw_batch *out, struct 
   return rc ? rc : merge_key_store(m, out, &m->record);
 }
 
+static int adopt(struct merge *m, struct write_view *v, dw_batch *out, struct slice key) {
+  struct merge_upkeep *u = m->upkeep;
+  u->unfinished = key;
+  u->next_slots = u->from_slots && slice_equal(key, buf_slice(&u->from)) ? u->from_slots : UINT64_MAX;
+  return merge_key_adopt_part(m, v, out, &(struct merge_key){.database = u->database, .key = key}, &u->next_slots);
+}
+
 static int decide(void *arg, struct write_view *v, dw_batch *out) {
-  const struct merge_upkeep *u = arg;
+  struct merge_upkeep *u = arg;
   struct merge *m;
   struct slice key;
   bool dropped = false;
   int rc = merge_begin(v, &m);
   if (rc == DW_OK && write_view_epoch(v) != u->epoch) rc = dw_fail(DW_STALE, "this node's role has changed");
-  for (struct slice rest = buf_slice(&u->chosen); rc == DW_OK && take_bytes(&rest, &key);)
-    rc = u->adopting ? merge_key_adopt(m, v, out, &(struct merge_key){.database = u->database, .key = key})
-                     : collect(m, v, out, key, &dropped);
+  u->next_slots = 0;
+  for (struct slice rest = buf_slice(&u->chosen); rc == DW_OK && !u->next_slots && take_bytes(&rest, &key);)
+    rc = u->adopting ? adopt(m, v, out, key) : collect(m, v, out, key, &dropped);
   for (struct merge_row row; rc == DW_OK && !u->adopting && stability_next_retired(&m->state, m->origin, &row);) {
     m->flags.loaded = false;
     rc = merge_rows_raise(&m->state.progress, &row, &dropped);
@@ -115,7 +125,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   }
   if (rc == DW_OK && (dropped || u->aged)) rc = merge_save_progress(m, out);
   if (rc == DW_OK) rc = merge_save_mark(m, v, out);
-  if (rc || !u->adopting || !u->at_end) return rc;
+  if (rc || !u->adopting || !u->at_end || u->next_slots) return rc;
   EACH_ROW(r, &m->state.settings, ROW_LINKED)
   if (slice_equal(row_prefix(r), row_prefix(&u->linked))) r->number = 1;
   return merge_save_settings(m, v, out);
@@ -125,6 +135,11 @@ static void finish_step(dw_engine *e, int rc) {
   struct merge *m = e->merge;
   struct merge_upkeep *u = m->upkeep;
   const uint64_t now = engine_now_ns(e);
+  if (rc == DW_OK && u->next_slots) {
+    u->at_end = false;
+    u->next.len = 0;
+    rc = buf_append(&u->next, u->unfinished.data, u->unfinished.n);
+  }
   if (u->adopting) {
     char why[sizeof m->blocked] = "";
     if (rc) dw_error_copy(why, sizeof why);
@@ -138,6 +153,7 @@ static void finish_step(dw_engine *e, int rc) {
   const struct buf from = u->from;
   u->from = u->next;
   u->next = from;
+  u->from_slots = u->next_slots;
   if (u->adopting && !u->from.len) u->database++;
   if (!u->at_end) return;
   if (!u->adopting) u->next_ns = now + greatest(COLLECT_EVERY_NS, (now - u->pass_began_ns) * COLLECT_IDLE_FACTOR);
@@ -168,7 +184,7 @@ static int scan(struct merge_upkeep *u, dw_snapshot *snapshot) {
   size_t scanned = 0, chosen = 0, bytes = 0;
   struct slice key, value;
   dw_iter *it;
-  u->chosen.len = u->next.len = 0;
+  u->chosen.len = u->next.len = u->next_slots = 0;
   int rc = engine_snapshot_iter(snapshot, ns, &(dw_range){from.data, from.n, NULL, 0}, true, &it);
   if (rc) return rc;
   for (dw_iter_seek_first(it); rc == DW_OK && dw_iter_valid(it); dw_iter_next(it)) {

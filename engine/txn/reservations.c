@@ -119,8 +119,14 @@ int reservation_end(dw_engine *e, struct write_view *v, dw_batch *out, struct re
   /* The counter was replaced by a value that cannot take the refund, or its merge rule has changed. Skip the refund, so
    * that other expiries proceed. */
   if (state == RESERVATION_EXPIRED &&
-      (rc == DW_INVALID || rc == DW_CONFLICT || rc == DW_NOT_HOME || rc == DW_UNSUPPORTED))
+      (rc == DW_INVALID || rc == DW_CONFLICT || rc == DW_NOT_HOME || rc == DW_UNSUPPORTED)) {
+    if (rc == DW_NOT_HOME || rc == DW_UNSUPPORTED)
+      engine_log(e, DW_LOG_WARN,
+                 "the expired reservation of %lld from LSN %llu was not refunded, because its counter's merge rule "
+                 "allows no increments in this cluster; add the amount to the counter by hand",
+                 (long long)r->amount, (ull)r->reserved);
     rc = DW_OK;
+  }
   if (rc == DW_OK) rc = batch_delete_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key));
   if (rc) return rc;
   const uint64_t now = write_view_now_ms(v), made = token_ms(r->id);
@@ -134,6 +140,29 @@ int reservation_forget(dw_batch *out, const struct reservation *r) {
   uint8_t key[RESERVATION_DUE_BYTES];
   int rc = batch_delete_in(out, NS_RESERVATIONS, key, reservation_due_key(r, key));
   return rc ? rc : batch_delete_in(out, NS_RESERVATIONS, key, id_key(r->id, key));
+}
+
+int reservations_each_held(struct write_view *v, int (*fn)(void *arg, const struct reservation *), void *arg) {
+  static const uint8_t from = BY_ID, to = BY_DUE;
+  struct reservation r = {.state = 0};
+  dw_snapshot *keys = NULL;
+  dw_iter *it = NULL;
+  size_t n;
+  int rc = write_view_key_snapshot(v, NS_RESERVATIONS, &keys);
+  if (rc == DW_OK) rc = engine_snapshot_iter(keys, NS_RESERVATIONS, &(dw_range){&from, 1, &to, 1}, true, &it);
+  if (rc == DW_OK) dw_iter_seek_first(it);
+  for (; rc == DW_OK && dw_iter_valid(it); dw_iter_next(it)) {
+    const uint8_t *key = (const uint8_t *)dw_iter_key(it, &n);
+    if (n != 1 + RESERVATION_ID_BYTES) continue;
+    const char *val = dw_iter_value(it, &n); /* empty if the record is not applied yet */
+    rc = n ? reservation_read(val, n, &r) : reservation_get(v, key + 1, &r);
+    if (rc == DW_OK && r.state == RESERVATION_HELD) rc = fn(arg, &r);
+  }
+  if (rc == DW_OK) rc = dw_iter_status(it);
+  dw_iter_destroy(it);
+  dw_snapshot_destroy(keys);
+  buf_free(&r.key);
+  return rc;
 }
 
 static int see_applied(void *arg, const char *val, size_t n) {

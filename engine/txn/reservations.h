@@ -50,6 +50,8 @@ int reservation_get(struct write_view *, const uint8_t id[RESERVATION_ID_BYTES],
  * counter_add. */
 int reservation_end(dw_engine *, struct write_view *, dw_batch *out, struct reservation *, enum reservation_state,
                     struct counter_deltas *);
+/* Calls `fn` for each held reservation until it returns an error. For rare decide functions: it reads all records. */
+int reservations_each_held(struct write_view *, int (*fn)(void *arg, const struct reservation *), void *arg);
 int reservation_forget(dw_batch *out, const struct reservation *);
 /* builds the key from due_ms and id */
 size_t reservation_due_key(const struct reservation *, uint8_t key[RESERVATION_DUE_BYTES]);

@@ -1,7 +1,16 @@
 /* The public functions of dabbawal_links.h. */
+#include "replication/links/link_records.h"
 #include "replication/links/link_service.h"
 #include "replication/links/link_settings.h"
 #include "wal/base/status.h"
+
+static int prepare_add(dw_engine *e, const dw_link *l) {
+  uint8_t room[LINK_PREFIXES_BYTES];
+  struct link_prefixes prefixes;
+  (void)link_prefixes_decode(link_settings_prefixes(l, room), &prefixes);
+  const int rc = engine_role(e) == DW_PRIMARY ? merge_check_existing_keys(e, link_merge_prefixes(&prefixes)) : DW_OK;
+  return rc ? rc : engine_format_ahead(e, true);
+}
 
 static int change(const char *function, dw_engine *e, const dw_write_options *wo, enum link_action action,
                   const char *name, const dw_link_options *options) {
@@ -12,7 +21,7 @@ static int change(const char *function, dw_engine *e, const dw_write_options *wo
   int rc = engine_ours(e);
   if (rc || (rc = link_change_init(&c, action, name, options))) return rc;
   const unsigned call = engine_call_begin(e);
-  if (action == LINK_ADD) rc = engine_format_ahead(e, true);
+  if (action == LINK_ADD) rc = prepare_add(e, &c.link);
   if (rc == DW_OK) rc = conditional_write(e, wo, NULL, &(struct conditional_write){link_change_decide, &c}, &lsn);
   if (rc == DW_OK) link_service_refresh(e);
   engine_call_end(e, call);

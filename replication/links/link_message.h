@@ -61,11 +61,16 @@ int link_message_decode(const void *, size_t n, struct link_message *);
 
 /* The one-byte key of an entry that holds the record of an erasure (engine/erasure/record.h). */
 #define LINK_ERASURE_KEY 0xffu
+/* The one-byte key of the entry that follows the records of each commit. Its content means nothing. */
+#define LINK_COMMIT_END_KEY 0xfeu
 
 /* A merge record and its key. */
 struct link_entry {
   dw_bytes key, record;
 };
+static inline bool link_entry_is(const struct link_entry *entry, uint8_t key) {
+  return entry->key.size == 1 && *(const uint8_t *)entry->key.data == key;
+}
 int link_entry_append(struct buf *entries, const struct link_entry *); /* Errors: DW_NO_MEMORY */
 /* Takes the first entry from *entries. Returns false at the end, and also if the rest is not an entry. */
 bool link_entry_next(dw_bytes *entries, struct link_entry *);

@@ -257,7 +257,8 @@ static int take_changes(struct link_puller *p, const struct link_message *m, uin
   int rc = m->entries.size ? buf_append(&batch->entries, m->entries.data, m->entries.size) : DW_OK;
   if (rc == DW_OK && m->progress.size) rc = link_bytes_keep(&batch->progress, m->progress);
   if (rc) return rc;
-  for (dw_bytes rest = m->entries; link_entry_next(&rest, &entry);) r->changes++;
+  for (dw_bytes rest = m->entries; link_entry_next(&rest, &entry);)
+    r->changes += !link_entry_is(&entry, LINK_COMMIT_END_KEY);
   /* An idle source sends only heartbeats, but it had nothing new until just before this message. */
   if (r->state == DW_LINK_STREAMING && r->merged_lsn >= r->end_lsn) r->current_ns = sent_ns;
   batch->position = m->position;

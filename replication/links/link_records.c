@@ -75,7 +75,9 @@ int link_records_of_commit(const struct wal_commit *c, uint64_t tag, const struc
     count++;
   }
   if (rc != DW_NOT_FOUND) return rc;
-  return count > 1 ? drop_overwritten(entries, from, count) : DW_OK;
+  rc = count > 1 ? drop_overwritten(entries, from, count) : DW_OK;
+  return rc || !count ? rc
+                      : link_entry_append(entries, &(struct link_entry){{&(uint8_t){LINK_COMMIT_END_KEY}, 1}, {"", 1}});
 }
 
 /* ---- snapshots ------------------------------------------------------------------------------------- */

@@ -143,15 +143,24 @@ static void enable_done(void *arg, int rc, dw_lsn lsn) {
   free(arg);
 }
 
+static int compare_rules(struct link_source *s) {
+  char puller[DW_CLUSTER_NAME_BYTES];
+  link_copy_printable(puller, sizeof puller, s->hello.name);
+  return permanent(s, merge_rules_compare(s->summary.name, link_bytes_of(&s->summary.rules), puller, s->hello.rules));
+}
+
 /* The source of a one-way link has no link of its own that would make it keep merge records. The puller tries again
- * until it does. */
+ * until it does. Linking cannot be undone, so a link that could not work links nothing. */
 static int start_keeping_records(struct link_source *s) {
   const struct dw_message not_ready = dw_error_keep();
+  int rc = compare_rules(s);
+  if (rc || (rc = merge_check_existing_keys(s->e, link_merge_prefixes(&s->prefixes))))
+    return rc == DW_INVALID ? permanent(s, rc) : rc;
   struct enable_write *w = malloc(sizeof *w);
   if (!w) return dw_fail_nomem(sizeof *w);
   w->n = s->hello.prefixes.size;
   memcpy(w->prefixes, s->hello.prefixes.data, w->n);
-  int rc = features_check(s->e, BLOCK_FEATURE_MULTI_PRIMARY);
+  rc = features_check(s->e, BLOCK_FEATURE_MULTI_PRIMARY);
   if (rc == DW_OK) rc = engine_format_ahead(s->e, false);
   if (rc == DW_OK)
     rc = conditional_write_async(s->e, NULL, NULL, &(struct conditional_write){decide_enable, w}, true, enable_done, w);
@@ -173,9 +182,7 @@ static int read_summary(struct link_source *s, uint64_t now_ns, dw_snapshot **sn
   s->summary_lsn = at->lsn;
   s->summary_ns = now_ns;
   s->summary_unsent = !link_bytes_equal(link_bytes_of(&s->summary.progress), link_bytes_of(&s->sent_progress));
-  char puller[DW_CLUSTER_NAME_BYTES];
-  link_copy_printable(puller, sizeof puller, s->hello.name);
-  return permanent(s, merge_rules_compare(s->summary.name, link_bytes_of(&s->summary.rules), puller, s->hello.rules));
+  return compare_rules(s);
 }
 
 static int refresh_summary(struct link_source *s, uint64_t now_ns) {

@@ -13,6 +13,11 @@
 
 #define WRITES_IN_FLIGHT 4u
 #define BATCH_BYTES (128u << 10) /* all local writers wait while a batch is merged, so it is small */
+/* A small batch can make a large write, because a conflict logs the local value again. A write that has reached the
+ * first size ends after the source's current commit. At the second size it ends at once, to stay within
+ * DW_MAX_BATCH_BYTES. */
+#define WRITE_BYTES (16u << 20)
+#define WRITE_MAX_BYTES (72u << 20)
 
 struct write {
   struct link_writer *writer;
@@ -107,12 +112,18 @@ bool link_writer_is_idle(const struct link_writer *w) {
   return !w->count;
 }
 
-static int merge_batch(const struct link_writer *w, const struct link_batch *b, struct write_view *v, dw_batch *out) {
+/* Sets *partly if the write has no room for the whole batch. */
+static int merge_batch(const struct link_writer *w, const struct link_batch *b, struct write_view *v, dw_batch *out,
+                       bool *partly) {
   struct link_entry entry;
   struct slice key;
   int rc = DW_OK;
-  for (dw_bytes rest = link_bytes_of(&b->entries); rc == DW_OK && link_entry_next(&rest, &entry);) {
-    if (entry.key.size == 1 && *(const uint8_t *)entry.key.data == LINK_ERASURE_KEY)
+  for (dw_bytes rest = link_bytes_of(&b->entries); rc == DW_OK && !*partly && link_entry_next(&rest, &entry);) {
+    if (link_entry_is(&entry, LINK_COMMIT_END_KEY))
+      *partly = rest.size && out->body.len >= WRITE_BYTES;
+    else if (out->body.len >= WRITE_MAX_BYTES)
+      *partly = true;
+    else if (link_entry_is(&entry, LINK_ERASURE_KEY))
       rc = erasures_import(v, out, entry.record);
     else if (!link_record_matches(&w->prefixes, entry.key, &key))
       rc = dw_fail(DW_CORRUPT, "the source sent a key that is outside the link's prefixes");
@@ -120,13 +131,13 @@ static int merge_batch(const struct link_writer *w, const struct link_batch *b, 
       rc = merge_incoming(v, out, entry.key, entry.record, w->snapshot_progress);
   }
   if (rc == DW_OK) rc = merge_incoming_end(v, out);
-  if (rc || !b->progress.len) return rc;
+  if (rc || *partly || !b->progress.len) return rc;
   return merge_incoming_progress(v, out, link_merge_prefixes(&w->prefixes), link_bytes_of(&b->progress));
 }
 
 /* The source leaves out what this node had when it connected. In another epoch, some of that may be lost. */
 static int decide(void *arg, struct write_view *v, dw_batch *out) {
-  const struct write *write = arg;
+  struct write *write = arg;
   struct link_writer *w = write->writer;
   struct link_place stored;
   int rc = link_place_get(v, w->name, &stored);
@@ -140,15 +151,20 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   if (stored.has_position && memcmp(&stored.origin, &write->place.origin, sizeof stored.origin) != 0)
     rc = merge_incoming_origin(v, out, link_merge_prefixes(&w->prefixes), stored.origin, stored.position.lsn);
   const dw_bytes progress = link_bytes_of(&write->batch.progress);
-  bool needs_snapshot = false;
+  bool needs_snapshot = false, partly = false;
   if (rc == DW_OK && progress.size)
     rc =
         stored.has_position ? merge_needs_snapshot(v, progress, &needs_snapshot) : merge_note_skipped(v, out, progress);
   if (rc == DW_OK && needs_snapshot) /* the new generation ends this connection */
     return link_place_put(out, w->name, &(struct link_place){.generation = write_view_lsn(v), .origin = stored.origin});
   write_view_use_prefetched(v, write->prefetched);
-  if (rc == DW_OK) rc = merge_batch(w, &write->batch, v, out);
+  if (rc == DW_OK) rc = merge_batch(w, &write->batch, v, out, &partly);
   write_view_end_group_if_slow(v);
+  if (rc == DW_OK && partly) { /* the next connection gets the batch again, and its merged part then adds nothing */
+    write->batch.has_position = false;
+    stored.generation = write_view_lsn(v);
+    return link_place_put(out, w->name, &stored);
+  }
   stored = write->place;
   stored.stored_ms = write_view_now_ms(v);
   return rc ? rc : link_place_put(out, w->name, &stored);
@@ -173,6 +189,7 @@ static struct prefetch_set *prefetch_records(const struct link_writer *w) {
   struct prefetch_set *set = NULL;
   struct link_entry entry;
   for (dw_bytes rest = link_bytes_of(&w->next.entries); link_entry_next(&rest, &entry);) {
+    if (link_entry_is(&entry, LINK_COMMIT_END_KEY)) continue;
     if (!prefetch_needed(w->e, NULL, NS_MERGE_STATE, entry.key.data, entry.key.size)) continue;
     if (!set && !(set = prefetch_set_create(1 + rest.size / 64, PREFETCH_BYTES))) break;
     struct prefetch_entry *added = prefetch_add(set, NS_MERGE_STATE, entry.key.data, entry.key.size);

@@ -6,7 +6,7 @@
 #include "replication/links/link_message.h"
 #include "replication/links/link_settings.h"
 
-/* The content of one write. Several commits of the source may share it, but none is split. */
+/* The content of one write. Several commits of the source may share it, and only a huge one is split. */
 struct link_batch {
   /* An entry without a record means that the source's snapshot has none for the key. The local versions are then
    * dropped if the source had seen them. */

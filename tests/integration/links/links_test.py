@@ -337,7 +337,8 @@ def every_way_to_increment_adds_up_between_encrypted_clusters(a, b):
         node.redis.execute_command("DW.ONCE", token, "INCR", "n:once")
         node.redis.hset("h:1", node.name, 1)
     a.redis.set("ttl", "a secret value", exat=expiry)
-    for words in (("INCR", "plain"), ("INCRBYFLOAT", "n:once", 1), ("HINCRBY", "h:1", a.name, 1)):
+    for words in (("INCR", "plain"), ("INCRBYFLOAT", "n:once", 1), ("BITFIELD", "plain", "INCRBY", "u8", 0, 1),
+                  ("HINCRBY", "h:1", a.name, 1)):
         says(refusal(a.redis, *words), "would lose such increments")
     says(refusal(a.redis, "LPUSH", "list", 1), "not a list")
     says(refusal(a.redis, "EXPIRE", "h:1", 100), "cannot merge an expiry time")
@@ -377,6 +378,54 @@ def the_last_write_of_a_transaction_to_each_key_arrives(a, b):
     assert b.redis.hgetall("h") == {b"kept": b"new"} and b.redis.smembers("s") == {b"kept"}
 
 
+def small_writes_that_conflict_with_large_values_do_not_stop_a_link(a, b):
+    link_both_ways(a, b)
+    cut(a, b)
+    for i in range(10):
+        a.redis.setrange(f"k{i}", 7_000_000, "x")
+    for i in range(3):
+        b.redis.set(f"k{i}", "small")
+    b.redis.mset({f"k{i}": "small" for i in range(3, 10)})
+    cut(a, how="RESUME")
+    await_("all small values", lambda: a.redis.strlen("k9") == 5)
+    assert set(data(a).values()) == {b"small"} and len(a.redis.execute_command("DW.CONFLICTS", "LIST")) == 10
+
+
+def a_link_that_cannot_work_links_nothing(a, b):
+    a.start(*FAST)
+    b.start(*FAST)
+    a.redis.incr("n")
+    a.redis.rpush("jobs", 1, 2)
+    for first in range(0, 3000, 500):  # more than one write gives records to
+        a.redis.hset("h", mapping={i: "v" * 1000 for i in range(first, first + 500)})
+    says(refusal(a.redis, "DW.LINK", "ADD", "b", address(b)), "nothing was linked", '"h"')
+    for node, prefix, rule in ((a, "h", "hash"), (b, "h", "hash"), (b, "n", "counter")):
+        node.redis.execute_command("DW.MERGE", "SET", prefix, rule)
+    link(b, "jobs", [a], "PREFIX", "j")
+    link(b, "counter", [a], "PREFIX", "n")
+    link(b, "hash", [a], "PREFIX", "h")
+    await_state(b, "jobs", "stopped", '"jobs"')
+    await_state(b, "counter", "stopped", "differ")
+    await_state(b, "hash", "streaming")
+    assert a.redis.lpop("jobs") == b"1" and a.redis.incr("n") == 2 and b.redis.hlen("h") == 3000
+
+
+def a_home_with_an_open_reservation_does_not_move(a, b):
+    for node, name in ((a, "a"), (b, "b")):
+        node.start(*FAST).redis.execute_command("DW.MERGE", "NAME", name)
+    a.redis.execute_command("DW.MERGE", "SET", "", "home:a")
+    link(a, "other", [b])
+    a.redis.set("balance", 100)
+    token = a.redis.execute_command("DW.TOKEN")
+    a.redis.execute_command("DW.RESERVE", token, "balance", 30, 3_600_000)
+    for words in (("SET", "", "home:b"), ("SET", "bal", "lww"), ("REMOVE", "")):
+        says(refusal(a.redis, "DW.MERGE", *words), "open reservation")
+    a.redis.execute_command("DW.MERGE", "SET", "other", "lww")
+    a.redis.execute_command("DW.CANCEL", token)
+    a.redis.execute_command("DW.MERGE", "SET", "", "home:b")
+    assert a.redis.get("balance") == b"100"
+
+
 def merged_changes_meet_the_write_policy_of_their_keys(a, b1, b2):
     a.start(*FAST)
     peers = ("--mode", "sync", "--peers", f"{HOST}:{b1.listen},{HOST}:{b2.listen}")
@@ -405,5 +454,7 @@ SCENES = (a_ring_becomes_a_mesh_and_nothing_returns_to_its_origin, a_hub_forward
           a_link_without_log_or_archive_copies_only_what_differs,
           a_link_stops_and_says_why, a_link_logs_in_with_a_password_or_a_certificate,
           orders_pass_a_catalogue_that_has_a_bandwidth_limit, every_way_to_increment_adds_up_between_encrypted_clusters,
-          the_last_write_of_a_transaction_to_each_key_arrives, merged_changes_meet_the_write_policy_of_their_keys)
+          the_last_write_of_a_transaction_to_each_key_arrives, merged_changes_meet_the_write_policy_of_their_keys,
+          small_writes_that_conflict_with_large_values_do_not_stop_a_link, a_link_that_cannot_work_links_nothing,
+          a_home_with_an_open_reservation_does_not_move)
 play(*(scene for scene in SCENES if os.environ.get("DW_SCENE", "") in scene.__name__))

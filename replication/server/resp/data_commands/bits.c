@@ -281,16 +281,20 @@ static int bitfield(struct key_command *e, const struct cmd *cmd) {
   struct field_operation o = {0};
   struct bytes value;
   size_t replies = 0, written_end = 0;
+  bool increments = false;
   for (size_t at = 2; at < cmd->argc; replies += o.kind != FIELD_OVERFLOW) {
     const char *error = parse_operation(cmd, &at, &o);
     if (error) return resp_error(e->reply, "%s", error);
     const size_t end = o.kind == FIELD_SET || o.kind == FIELD_INCRBY ? (o.offset + o.width + 7) / 8 : 0;
     if (end > written_end) written_end = end;
+    increments |= o.kind == FIELD_INCRBY;
   }
   if (written_end && cmd_is(cmd, 0, "bitfield_ro"))
     return resp_error(e->reply, "ERR BITFIELD_RO only supports the GET subcommand");
   int rc = read_bytes(e, cmd, 1, &value);
   if (rc == DW_OK && written_end > DW_MAX_VALUE_BYTES) return resp_error(e->reply, TOO_LONG);
+  if (rc == DW_OK && increments)
+    rc = key_check_increment(e, cmd->argv[1], cmd->argl[1], true); /* no rule adds these up */
   if (rc == DW_OK) rc = resp_array(e->reply, replies);
   if (rc) return rc;
   return written_end ? change_fields(e, cmd, value, written_end) : run_operations(e, cmd, value, NULL);

@@ -1,0 +1,65 @@
+/* Checks the existing keys of a prefix before it is linked (exchange.h). */
+#include "engine/core/internal.h"
+#include "engine/merge/state.h"
+#include "engine/txn/counter.h"
+
+#define CHECK_NS 2000000000u /* an operator or a puller waits for the answer */
+
+struct check {
+  dw_engine *e;
+  dw_snapshot *snapshot;
+  struct merge_state state;
+  uint64_t until_ns;
+};
+
+/* Returns why the rule cannot merge the iterator's key, or NULL. */
+static const char *objection(const dw_iter *it, struct merge_rule rule) {
+  const uint8_t type = engine_iter_type(it);
+  size_t n;
+  int64_t number;
+  const char *value = dw_iter_value(it, &n);
+  if (type != merge_rule_type(rule)) return "of that type";
+  if (dw_iter_deadline(it) && (type || rule.kind == MERGE_BOUNDED)) return "that has an expiry time";
+  if (type) return NULL;
+  if (n > DW_MAX_LINKED_VALUE_BYTES) return "of that size";
+  const bool counts = rule.kind == MERGE_COUNTER || rule.kind == MERGE_BOUNDED;
+  return counts && !counter_parse(value, n, &number) ? "that is not an integer" : NULL;
+}
+
+static int check_database(const struct check *c, unsigned database, struct slice prefix) {
+  struct slice key;
+  dw_iter *it;
+  int rc =
+      engine_snapshot_iter(c->snapshot, database_ns(database), &(dw_range){prefix.data, prefix.n, NULL, 0}, false, &it);
+  if (rc) return rc;
+  for (dw_iter_seek_first(it); rc == DW_OK && dw_iter_valid(it) && engine_now_ns(c->e) < c->until_ns;
+       dw_iter_next(it)) {
+    key.data = (const uint8_t *)dw_iter_key(it, &key.n);
+    if (!slice_begins(key, prefix)) break;
+    const char *why = objection(it, merge_rule_of(&c->state, key));
+    if (why)
+      rc = dw_fail(
+          DW_INVALID,
+          "nothing was linked: the key \"%s\" in database %u is a %s, and the merge rule %s cannot merge a value "
+          "%s. Set another rule, delete the key, or link other prefixes",
+          merge_printable(key).text, database, value_type_name(engine_iter_type(it)),
+          merge_rule_text(merge_rows_match(&c->state.settings, ROW_RULE, key)).text, why);
+  }
+  if (rc == DW_OK) rc = dw_iter_status(it);
+  dw_iter_destroy(it);
+  return rc;
+}
+
+int merge_check_existing_keys(dw_engine *e, struct merge_prefixes p) {
+  struct check c = {.e = e, .until_ns = engine_now_ns(e) + CHECK_NS};
+  int rc = dw_snapshot_create(e, NULL, &c.snapshot);
+  if (rc == DW_OK) rc = merge_state_read(e, &(struct keyspace){.snapshot = c.snapshot}, &c.state);
+  for (size_t i = 0; i < p.count; i++) {
+    const struct slice prefix = slice_of_bytes(p.at[i]);
+    if (merge_rows_match(&c.state.settings, ROW_LINKED, prefix)) continue;
+    for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) rc = check_database(&c, db, prefix);
+  }
+  merge_state_free(&c.state);
+  dw_snapshot_destroy(c.snapshot);
+  return rc;
+}
