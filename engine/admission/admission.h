@@ -33,6 +33,9 @@ enum write_priority { PRIORITY_EXEMPT, PRIORITY_BULK, PRIORITY_NORMAL, PRIORITY_
  * outlive its queued writes, and is guarded by the engine's mutex. */
 struct write_stream {
   uint64_t overtaken_in; /* the last pass of priority_order in which one of its writes stayed behind */
+  /* For a client that repeats refused writes, which must not be overtaken. Set it before the first write. */
+  bool stops_at_refusal;
+  _Atomic bool stopped; /* no further write is logged; the log leader also uses it without the mutex */
 };
 
 /* It starts zeroed. */

@@ -56,7 +56,9 @@ static int check_request(dw_engine *e, struct write_request *r, bool past_lease)
 }
 
 static bool refuse(dw_engine *e, struct write_request *r, bool past_lease, struct request_list *done) {
-  const int rc = check_request(e, r, past_lease);
+  int rc = check_request(e, r, past_lease);
+  if (rc == DW_OK) rc = request_check_stream(r);
+  if (rc) request_stop_stream(r);
   if (rc) pipeline_finish(e, r, rc, done);
   return rc != DW_OK;
 }

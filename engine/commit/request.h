@@ -10,6 +10,7 @@
 #include "engine/core/engine.h"
 #include "engine/policy/policy.h"
 #include "engine/txn/conditional_write.h"
+#include "wal/base/status.h"
 
 enum request_state { REQUEST_QUEUED, REQUEST_TAKEN, REQUEST_LOGGED, REQUEST_DONE };
 
@@ -31,7 +32,7 @@ struct write_request {
   struct block_need asked;     /* the need without policies */
   struct commit_policy policy; /* what `need` includes; only the log leader uses it once the request is queued */
   uint64_t queued_ns, timeout_ns, deadline_ns;
-  struct write_stream *stream; /* may be NULL; valid only while the request is queued */
+  struct write_stream *stream; /* may be NULL; valid only until the request is logged or decided */
   enum write_priority priority;
   uint32_t admitted_cost; /* 0 unless admission control counts the request */
   uint64_t admitted_ns;
@@ -56,6 +57,17 @@ struct write_request {
   atomic_uint *bell;  /* the engine's futex word on which this writer's group sleeps */
   uint32_t bell_bit;
 };
+
+/* Call when a queued request is refused for a reason that may pass, before any later request is decided. */
+static inline void request_stop_stream(const struct write_request *r) {
+  if (r->stream && r->stream->stops_at_refusal) r->stream->stopped = true;
+}
+
+/* Returns the error for a request whose stream has stopped, and otherwise DW_OK. */
+static inline int request_check_stream(const struct write_request *r) {
+  if (!r->stream || !r->stream->stopped) return DW_OK;
+  return dw_fail(DW_TIMEOUT, "nothing was written: an earlier write of this connection was refused; send both again");
+}
 
 /* Sleeping and waking of synchronous writers (request_wait.c). After SIGNAL_DONE only the writer may touch its
  * request. */

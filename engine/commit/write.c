@@ -181,6 +181,7 @@ static bool time_out(dw_engine *e, struct write_request *r, struct request_list 
     request_list_remove(&e->writers.queue, r);
     if (e->writers.waiting == r) e->writers.waiting = NULL;
     pthread_cond_broadcast(&e->writers.space_cond);
+    request_stop_stream(r);
     rc = dw_fail(DW_TIMEOUT, "nothing was written: the write timed out in the queue before it reached the WAL");
   } else if (r->state == REQUEST_LOGGED && !shows_soon(e, r)) {
     if (!request_list_remove(&e->writers.pending, r)) request_list_remove(&e->writers.lingering, r);

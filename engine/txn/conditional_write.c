@@ -788,6 +788,7 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
       request_list_push(&t->later, r);
       continue;
     }
+    if (!woken) rc = request_check_stream(r);
     if ((r->decide || merge_flags(e->merge)->in_use || (known && may_be_linked(e, t->applied.lsn))) && rc == DW_OK &&
         !v.next_group) {
       if (r->decide) x->used_ns = t->now_ns;
@@ -802,6 +803,7 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
       t->waits_for = v.waits_for;
       request_list_push(&t->later, r);
     } else if (rc || ends) {
+      if (rc == DW_NOT_ENOUGH_FOLLOWERS && !woken) request_stop_stream(r); /* a policy of its keys needs more */
       answer_later(r, rc, v.repeats, v.unsettled ? lsn : 0);
       request_list_push(&t->decided, r);
     } else {

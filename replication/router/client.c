@@ -82,27 +82,50 @@ static bool queue_has_room(struct client *c) {
   return true;
 }
 
-/* Replaces `size` bytes at the parser's position with a command in the form of an array. */
-static int replace_input(struct client *c, size_t size, const struct cmd *cmd) {
-  struct buf array = {0}, *in = &c->wire.in;
-  int rc = cmd->argc ? resp_command_append(&array, cmd->argc, (const void *const *)cmd->argv, cmd->argl) : DW_OK;
-  if (rc == DW_OK) rc = buf_reserve(in, array.len);
-  if (rc == DW_OK) {
-    memmove(in->data + c->tail_at + array.len, in->data + c->tail_at + size, in->len - c->tail_at - size);
-    if (array.len) memcpy(in->data + c->tail_at, array.data, array.len);
-    in->len = in->len + array.len - size;
+/* Replaces `size` bytes at the parser's position. */
+static int replace_input(struct client *c, size_t size, const void *bytes, size_t n) {
+  struct buf *in = &c->wire.in;
+  if (buf_reserve(in, n)) return DW_NO_MEMORY;
+  memmove(in->data + c->tail_at + n, in->data + c->tail_at + size, in->len - c->tail_at - size);
+  if (n) memcpy(in->data + c->tail_at, bytes, n);
+  in->len = in->len + n - size;
+  return DW_OK;
+}
+
+/* Describes the command that the parser has found at offset `at` of the input. */
+static int parsed_command(struct client *c, size_t at, struct cmd *cmd) {
+  const size_t argc = c->parser.argc;
+  if (buf_reserve(&c->words, (argc + 1) * (sizeof(uint8_t *) + sizeof(size_t)))) return DW_NO_MEMORY;
+  *cmd = (struct cmd){argc, (const uint8_t **)c->words.data, (size_t *)(c->words.data + argc * sizeof(uint8_t *))};
+  for (size_t i = 0; i < argc; i++) cmd->argv[i] = resp_arg_at(&c->parser, c->wire.in.data + at, i, &cmd->argl[i]);
+  return DW_OK;
+}
+
+/* DW.ONCE needs commands in the form of arrays. All complete commands are rewritten at once, because moving the rest
+ * of the input for each of them would take quadratic time. */
+static int rewrite_as_arrays(struct client *c) {
+  const struct buf *in = &c->wire.in;
+  struct buf arrays = {0};
+  struct cmd cmd;
+  const char *error;
+  size_t at = c->tail_at, size;
+  int rc = DW_OK;
+  while (rc == DW_OK && resp_parse(&c->parser, in->data + at, in->len - at, &size, &error) == RESP_COMMAND) {
+    rc = parsed_command(c, at, &cmd);
+    if (rc == DW_OK && cmd.argc) rc = resp_command_append(&arrays, cmd.argc, (const void *const *)cmd.argv, cmd.argl);
+    at += size;
   }
-  buf_free(&array);
+  resp_parser_free(&c->parser); /* it may have stopped inside a command */
+  if (rc == DW_OK) rc = replace_input(c, at - c->tail_at, arrays.data, arrays.len);
+  buf_free(&arrays);
   return rc;
 }
 
 /* The policies depend on the user, so each client loads them with its own login. */
 static int insert_policy_request(struct client *c) {
-  const struct cmd cmd = {2, (const uint8_t *[]){(const uint8_t *)"DW.POLICY", (const uint8_t *)"READS"},
-                          (size_t[]){9, 5}};
-  const size_t before = c->wire.in.len;
-  if (replace_input(c, 0, &cmd)) return DW_NO_MEMORY;
-  const size_t size = c->wire.in.len - before;
+  static const char command[] = "DW.POLICY READS\r\n";
+  const size_t size = sizeof command - 1;
+  if (replace_input(c, 0, command, size)) return DW_NO_MEMORY;
   *request_at(c, c->tail++) =
       (struct request){.size = size, .route = TO_READER, .effect = LOADS_POLICIES, .level.kind = READ_SESSION};
   c->tail_at += size;
@@ -117,12 +140,9 @@ static bool needs_policies(const struct client *c) {
 }
 
 static int take_command(struct client *c, size_t size) {
-  const size_t argc = c->parser.argc;
-  if (buf_reserve(&c->words, (argc + 1) * (sizeof(uint8_t *) + sizeof(size_t)))) return DW_NO_MEMORY;
-  struct cmd cmd = {argc, (const uint8_t **)c->words.data, (size_t *)(c->words.data + argc * sizeof(uint8_t *))};
-  for (size_t i = 0; i < argc; i++)
-    cmd.argv[i] = resp_arg_at(&c->parser, c->wire.in.data + c->tail_at, i, &cmd.argl[i]);
-  if (c->parser.is_inline || !argc) return replace_input(c, size, &cmd); /* DW.ONCE needs an array */
+  struct cmd cmd;
+  if (c->parser.is_inline || !c->parser.argc) return rewrite_as_arrays(c);
+  if (parsed_command(c, c->tail_at, &cmd)) return DW_NO_MEMORY;
   struct request *q = request_at(c, c->tail);
   request_classify(c, &cmd, q);
   const bool is_read = q->reads && q->effect == NO_EFFECT;

@@ -73,8 +73,9 @@ struct link {
   struct reply_scan scan;
   uint64_t epoch;
   unsigned setup, replayed; /* replies still to come, for the session's setup and then for scripts and a transaction */
+  unsigned scripts;         /* how many of the `replayed` replies are for scripts */
   struct read_level level;
-  bool has_level;
+  bool has_level, scripts_sent;
   bool fresh;  /* no request has been sent yet */
   size_t seen; /* bytes of wire.in at the last look */
 };

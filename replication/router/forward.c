@@ -65,6 +65,9 @@ static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_
   if (!l->setup && !l->replayed && !q->prefix) {
     retry_attempt_ended(&q->attempts, reply + 1, n - 1);
     q->token_made &= q->attempts.maybe_done; /* an unused token may have become too old while the command blocked */
+    /* The node refuses for overload before it looks at the next command, so it has run none of the later ones. */
+    for (size_t i = c->head; i < c->sent && starts_with(reply, n, "!OVERLOADED "); i++)
+      request_at(c, i)->attempts.in_flight = false;
   }
   reply[n - 2] = 0;
   abandon_node(c, (const char *)reply + 1, false);
@@ -76,14 +79,18 @@ static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_
 static bool take_setup_error(struct client *c, const uint8_t *reply, size_t n) {
   char text[400];
   const int length = snprintf(text, sizeof text, "%.*s\r\n", (int)(n < 300 ? n - 2 : 300), (const char *)reply);
+  const bool login_revoked = starts_with(reply, n, "-WRONGPASS ");
   if (!c->on_primary) c->refused_by |= 1ull << c->node;
   abandon_node(c, "the node refused the router's setup of the connection", false);
   if (!c->on_primary) return false;
   c->not_before_ms = 0;
-  if (c->head != c->tail && !request_at(c, c->head)->attempts.maybe_done)
-    request_finish(c, text, (size_t)length, false);
-  else
+  if (c->head == c->tail || request_at(c, c->head)->attempts.maybe_done) {
     c->not_before_ms = c->router->v.now_ms + retry_pause_ms(c->failures);
+    return false;
+  }
+  const bool answered = request_at(c, c->head)->effect != LOADS_POLICIES;
+  request_finish(c, text, (size_t)length, false);
+  if (login_revoked && answered) client_end(c, NULL); /* as a node does, so that the client logs in again */
   return false;
 }
 
@@ -115,10 +122,8 @@ static void take_result(struct client *c, const uint8_t *reply, size_t n) {
 }
 
 /* True if the reply is a refusal that another attempt may overcome. */
-static bool is_refusal(const struct client *c, const struct request *q, const uint8_t *reply, size_t n) {
+static bool is_refusal(const struct client *c, const uint8_t *reply, size_t n) {
   if (reply[0] != '-' || c->committed) return reply[0] == '!';
-  /* Overload is decided before the token is looked up, so it would leave an earlier attempt in doubt. */
-  if (q->attempts.maybe_done && starts_with(reply, n, "-OVERLOADED ")) return true;
   /* After a failover, all clients log in at once, and a node that has just started may not have its users yet. */
   return c->links[c->node]->setup && (starts_with(reply, n, "-TRYAGAIN ") || starts_with(reply, n, "-LOADING "));
 }
@@ -142,7 +147,7 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
     return false;
   }
   struct request *q = request_at(c, c->head);
-  if (is_refusal(c, q, reply, n)) return take_refusal(c, l, reply, n);
+  if (is_refusal(c, reply, n)) return take_refusal(c, l, reply, n);
   if (l->setup || (!l->replayed && q->prefix)) {
     const bool no_login = !l->setup && starts_with(reply, n, "-NOAUTH "); /* the request gets the same error */
     if (no_login) l->has_level = false;
@@ -150,6 +155,7 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
     --*(l->setup ? &l->setup : &q->prefix);
   } else if (l->replayed) {
     l->replayed--;
+    if (l->scripts && !--l->scripts) c->router->scripts.on_primary |= reply[0] != '-';
   } else {
     take_result(c, reply, n);
   }
@@ -226,6 +232,25 @@ static void revoke_watched_exec(struct client *c, struct link *l) {
   }
 }
 
+static bool must_load_scripts(const struct client *c, const struct link *l) {
+  return c->on_primary && c->uses_scripts && !l->scripts_sent && !c->router->scripts.on_primary;
+}
+
+/* The link must have no open transaction, and must await no replies except those of its setup. */
+static void load_scripts(struct client *c, struct link *l) {
+  const struct known_scripts *known = &c->router->scripts;
+  if (!must_load_scripts(c, l)) return;
+  if (known->count) wire_put(&l->wire, known->commands.data, known->commands.len);
+  l->replayed = l->scripts = known->count;
+  l->scripts_sent = true;
+}
+
+static bool has_repeats(const struct client *c) {
+  for (size_t i = c->head; i < c->tail; i++)
+    if (request_at(c, i)->attempts.maybe_done) return true;
+  return false;
+}
+
 static bool enter_node(struct client *c, int node) {
   struct router *r = c->router;
   c->on_primary = node == r->v.primary && r->v.nodes[node].is_primary;
@@ -237,7 +262,7 @@ static bool enter_node(struct client *c, int node) {
     *l = (struct link){
         .wire = {.changed = client_wake, .owner = c}, .epoch = r->v.mark.epoch, .setup = 1, .fresh = true};
     wire_dial(&l->wire, r->transport, r->v.nodes[node].address, r->opt.node_tls);
-    wire_command(&l->wire, "DW.ROUTED %llu", (ull)c->last_lsn);
+    wire_command(&l->wire, "DW.ROUTED %llu%s", (ull)c->last_lsn, has_repeats(c) ? " REPEATS" : "");
     for (size_t i = 0; i < SETUP_SLOTS; i++) {
       if (c->setup[i].len) wire_put(&l->wire, c->setup[i].data, c->setup[i].len);
       l->setup += c->setup[i].len > 0;
@@ -246,13 +271,10 @@ static bool enter_node(struct client *c, int node) {
     if (c->multi_count) { /* the read level cannot be changed inside a transaction */
       wire_command(&l->wire, "DW.READ STRONG");
       l->setup++;
+      load_scripts(c, l);
+      wire_put(&l->wire, c->multi.data, c->multi.len);
+      l->replayed += c->multi_count;
     }
-    if (c->on_primary && c->uses_scripts && r->scripts.count) {
-      wire_put(&l->wire, r->scripts.commands.data, r->scripts.commands.len);
-      l->replayed = r->scripts.count;
-    }
-    if (c->multi_count) wire_put(&l->wire, c->multi.data, c->multi.len);
-    l->replayed += c->multi_count;
   }
   c->node = node;
   c->began_us = r->now_us;
@@ -335,6 +357,7 @@ static bool may_join(const struct client *c, const struct request *q) {
   if (q->route == TO_ROUTER || q->route == TO_PINNED || retry_decide(&q->attempts, false) != RETRY_SEND) return false;
   if (q->effect == WAITS_FOR_FOLLOWERS || (q->effect == EXECUTES && c->watch_lost)) return false;
   if (request_at(c, c->sent - 1)->blocks) return false; /* a token must not age behind a blocking command */
+  if (!c->multi_count && must_load_scripts(c, c->links[c->node])) return false;
   if (c->on_primary) return !c->failures; /* after a failure, one request finds out whether the node works */
   return q->route == TO_READER && q->level.kind < READ_STRONG && c->router->now_us - c->began_us < FOLLOWER_TURN_US;
 }
@@ -369,6 +392,19 @@ static bool fail_first(struct client *c) {
   return true;
 }
 
+/* Hands the connection over to the primary. The client must not see the replies to the router's own commands, so
+ * this waits for them. */
+static void pin(struct client *c, struct link *l, struct request *q) {
+  q->prefix = 0;
+  if (!c->multi_count) set_read_level(c, l, q);
+  l->replayed += q->prefix;
+  if (l->replayed) return;
+  if (c->watch_lost) client_end(c, "UNAVAILABLE the keys that this connection watched were lost in a failover");
+  c->pinned = true;
+  c->tail = c->head;
+  c->tail_at = c->head_at;
+}
+
 /* Sends the first request if nothing is in flight. Returns false if it has to wait. */
 static bool start_first(struct client *c) {
   struct request *q = request_at(c, c->head);
@@ -382,15 +418,9 @@ static bool start_first(struct client *c) {
   }
   struct link *l = c->links[c->node];
   if (l->setup) return false;
-  if (q->route == TO_PINNED) {
-    if (c->watch_lost) client_end(c, "UNAVAILABLE the keys that this connection watched were lost in a failover");
-    c->pinned = true;
-    c->tail = c->head;
-    c->tail_at = c->head_at;
-    return false;
-  }
-  send_request(c, l, q);
-  return true;
+  if (!c->multi_count && !l->replayed) load_scripts(c, l);
+  (q->route == TO_PINNED ? pin : send_request)(c, l, q);
+  return q->route != TO_PINNED;
 }
 
 void forward_send(struct client *c) {

@@ -88,6 +88,7 @@ static void note_primary(struct router *r, int index, const char *info, bool was
     for (size_t i = 0; i < r->v.node_count; i++) r->probes[i].goal_lsn = 0;
   }
   r->v.primary = index;
+  r->scripts.on_primary &= same_epoch && was_up;
   const uint64_t log_end = number(info, "master_repl_offset");
   mark_primary_seen(&r->v.mark, n->epoch, log_end, r->probes[index].acks);
   note_policies(r, number(info, "dw_policy_changes"), log_end, !same_epoch || !was_up);

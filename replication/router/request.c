@@ -228,7 +228,13 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
   } else if (q->effect == WATCHES || q->effect == UNWATCHES) {
     c->watching = q->effect == WATCHES || (c->watching && !ok);
     c->watch_lost &= c->watching;
-  } else if ((q->effect == OPENS_MULTI && ok) || (q->effect == QUEUES && c->multi_count)) {
+  } else if (q->effect == OPENS_MULTI && !ok) {
+    c->parsed.multi = false;
+    /* Later requests were taken for queued commands, so they have no tokens, and their settings would be lost. */
+    if (c->tail - c->head > 1)
+      client_end(c, "ERR the router closed this connection because MULTI failed. The commands that were sent after it "
+                    "may have run outside a transaction");
+  } else if (q->effect == OPENS_MULTI || (q->effect == QUEUES && c->multi_count)) {
     /* A command that failed must also abort the transaction when that is sent again. */
     remember(c, &c->multi, ok ? (const void *)bytes : "GET\r\n", ok ? q->size : 5);
     if (!c->multi_count++) c->multi_selects = -1;

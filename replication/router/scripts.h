@@ -11,6 +11,7 @@
 struct known_scripts { /* starts zeroed */
   struct buf commands; /* a SCRIPT LOAD for each script, oldest first */
   unsigned count;
+  bool on_primary; /* they have been loaded since the primary last changed or was unreachable */
   struct {
     uint64_t hash;
     size_t size; /* of its command */

@@ -180,7 +180,8 @@ struct conn {
   bool bulk; /* DW.BULK */
   struct write_stream write_stream;
   dw_lsn last_lsn;
-  bool routed; /* the client is a router (DW.ROUTED) */
+  bool routed;  /* the client is a router (DW.ROUTED) */
+  bool repeats; /* the router may send writes that it has sent before */
   struct conn_tokens tokens;
   struct backup_checkpoint *backup; /* the checkpoint that DW.BACKUP serves, or NULL */
   struct feed_reader *feed;         /* the feed that DW.FEED has opened, or NULL */

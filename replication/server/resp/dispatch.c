@@ -105,7 +105,9 @@ void conn_mark_retryable(struct conn *c, struct buf *out, size_t at) {
 }
 
 /* True if another node, or this one a little later, may accept the command. */
-static bool router_may_retry(int rc) {
+static bool router_may_retry(const struct conn *c, int rc) {
+  /* Overload is decided before the token is looked up, so it says nothing about an earlier attempt. */
+  if (rc == DW_OVERLOADED) return c->repeats;
   return rc == DW_READ_ONLY || rc == DW_FENCED || rc == DW_NOT_ENOUGH_FOLLOWERS || rc == DW_STALE || rc == DW_TIMEOUT ||
          rc == DW_CLOSED || rc == DW_IO;
 }
@@ -141,7 +143,7 @@ void reply_rc(struct conn *c, struct buf *out, int rc, dw_lsn lsn, const char *m
   default: resp_error(out, "ERR %s: %s", dw_rc_name(rc), message); break;
   }
   if (out->len > before + 1) stats_error(c->l, out->data + before + 1, out->len - before - 1);
-  if (router_may_retry(rc)) conn_mark_retryable(c, out, before);
+  if (router_may_retry(c, rc)) conn_mark_retryable(c, out, before);
   conn_said(c);
 }
 

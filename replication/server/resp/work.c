@@ -22,8 +22,10 @@
 #include <stdlib.h>
 
 #include "engine/commit/write_user.h"
+#include "engine/core/engine.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/conn.h"
+#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
@@ -205,6 +207,13 @@ void work_start_detached(struct conn *c, struct work *w) {
   submit(c->s->pool, w);
 }
 
+/* Most administrative writes do not return their LSN, but a router's next read must see them. */
+static void tell_router_position(struct conn *c) {
+  struct engine_positions now;
+  engine_positions(c->s->e, &now);
+  conn_wrote(c, now.applied.lsn);
+}
+
 void work_completed(struct resp_loop *l) {
   struct work_pool *p = l->s->pool;
   if (!l->work_under_way) return;
@@ -222,6 +231,7 @@ void work_completed(struct resp_loop *l) {
     }
     c->blocking.work = NULL;
     const uint64_t errors = atomic_load_explicit(&l->counts.errors, memory_order_relaxed);
+    if (c->routed && w->operators) tell_router_position(c);
     w->after(w);
     if (c->current.spec->flags & CMD_READ) auth_recheck_after_read(c);
     conn_said(c); /* first, because the slow log would take a lost reply for a lost entry */

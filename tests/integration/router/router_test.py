@@ -38,6 +38,9 @@ def commands_and_sessions(processes):
     for level in ("EVENTUAL", "BOUNDED 5000", "SESSION 1 WAIT 5", "STRONG", "SETTLED", "DEFAULT"):
         c.send(f"DW.READ {level}", "GET k").expect("+OK", "$3", "199")
     c.send("DW.READ SOON", "RESET", "GET none", "", "QUIT").expect("-ERR usage", "+RESET", "$-1", "+OK").expect_end()
+    # Inline commands are rewritten together, up to one that is incomplete.
+    c = Raw(router).send("SET i 1", "", "*2\r\n$4\r\nINCR\r\n$1\r\ni", "*0", "INCR i", "*2\r\n$4\r\nINCR").expect("+OK", ":2", ":3")
+    c.send("$1\r\ni").expect(":4")
     Raw(router).send("PING", "*1\r\n$x").expect("+PONG", "-ERR Protocol error").expect_end()
 
     # Neither a script's text nor its failure after a write may be taken for a refusal.
@@ -48,6 +51,11 @@ def commands_and_sessions(processes):
             c.expect(f"-{error}\r", "$1", str(i + 1))
     assert writer.execute_command("DW.LINK", "LIST") == []
     assert writer.register_script("return redis.call('incr', KEYS[1])")(["runs"]) == 4
+
+    # Reads must wait for an administrative write too.
+    lsn = nodes[0].status()["written_lsn"]
+    assert writer.execute_command("DW.ERASE", "KEY", "k") and reader.get("k") is None
+    await_("the router to wait for the erasure", lambda: router.status()["acknowledged_lsn"] > lsn)
 
     metrics = router.page("/metrics")
     assert 'dabbawal_router_has_primary{region=""} 1' in metrics
@@ -133,6 +141,53 @@ def failovers_are_hidden(processes):
     waiting.send("WAIT 1 0").expect("-UNAVAILABLE")
     assert router.status()["retries"] and not router.status()["in_doubt"]
     router.stop()
+
+
+def scripts_and_pinning(processes):
+    node, = start_cluster(processes, 1)
+    router = Router(processes, node).ready()
+    script = router.client().script_load("return 7")
+    subscriber = Raw(router).send(f"EVALSHA {script} 0").expect(":7")
+    for first in (lambda: subscriber.send("SUBSCRIBE news").expect("*3"),
+                  lambda: Raw(router).send("SELECT 1").expect("+OK").send(f"EVALSHA {script} 0").expect(":7")):
+        node.stop()
+        node.start()
+        first()
+    Raw(router).send(f"EVALSHA {script} 0").expect(":7")
+    assert "cmdstat_script:calls=1," in node.redis("INFO", "commandstats")  # once for the primary, not for each client
+    # The read level is set before the connection is pinned.
+    Raw(router).send("DW.READ SETTLED", "CLIENT TRACKING ON", "GET none").expect("+OK", "+OK", "$-1")
+    assert "cmdstat_dw.read:calls=1," in node.redis("INFO", "commandstats")
+
+
+def refused_writes_keep_their_order(processes):
+    primary, follower = start_cluster(processes, 2, "--mode=sync", "--acks=1", "--script-timeout=50s")
+    router = Router(processes, primary, "--timeout=50s").ready(1)
+    client = router.client()
+    for prefix, mode in (("", "async"), ("pay:", "sync")):
+        assert client.execute_command("DW.POLICY", "SET", "PREFIX", prefix, f"mode={mode}")
+
+    # An endless script holds up the log, and the first write times out in the queue while the second still waits.
+    c = Raw(router).send("DW.MODE ASYNC TIMEOUT 200", "SET ready 1").expect("+OK", "+OK")
+    endless = Raw(primary).send("EVAL 'while true do end' 0")
+    time.sleep(0.05)
+    c.send("RPUSH queued a")
+    time.sleep(0.15)
+    c.send("RPUSH queued b")
+    until = time.monotonic() + 0.3  # on a busy machine, the script may have started too late to delay the writes
+    await_("the timeout", lambda: router.status()["retries"] or time.monotonic() > until)
+    await_("the script to be stopped", lambda: "+OK" in Raw(primary).send("SCRIPT KILL").file.readline().decode())
+    endless.expect("-")
+    c.expect(":1", ":2")
+
+    # Only the first write needs the follower, and the primary finds that out when it runs the script.
+    follower.stop()
+    await_("the follower to be gone", lambda: "connected_slaves:0" in primary.redis("INFO", "replication"))
+    before = client.ping() and router.status()["retries"]
+    c = Raw(router).send("EVAL \"redis.call('set', 'pay:1', 1); return redis.call('rpush', KEYS[1], 'a')\" 1 l", "RPUSH l b")
+    await_("the refusal", lambda: router.status()["retries"] > before + 2)
+    follower.start("--mode=sync", "--acks=1")
+    c.expect(":1", ":2")
 
 
 def lost_replies(processes):
@@ -274,6 +329,26 @@ def logins_and_tls(processes):
     c.send("RPUSH app:jobs job").expect(":1")
     blocked.expect("*2")
     c.send("INCR app:k", "GET other").expect(":2", "-NOPERM")
+
+    # Commands after a MULTI that failed are not queued.
+    late = Raw(router).send("MULTI").expect("-NOAUTH").send("AUTH app app-password", "SELECT 3", "SET app:db 3").expect("+OK", "+OK", "+OK")
+    Raw(router).send("MULTI", "PING").expect("-NOAUTH", "-ERR the router closed").expect_end()
+    root = ("--tls", "--cacert", "certs/ca.crt", "--user", "root", "--pass", PASSWORD)
+    assert node.redis(*root, "DW.POLICY", "SET", "USER", "app", "write-rate=20") == "OK"
+    # Repeated writes are retried after OVERLOADED, in order. Other writes get that error.
+    node.process.send_signal(signal.SIGSTOP)
+    writes = router.status()["writes"]
+    late.send(*["RPUSH app:list x"] * 28)
+    await_("the writes to be sent", lambda: router.status()["writes"] >= writes + 28)
+    node.process.kill()
+    node.process.wait()
+    node.start("--tls-dir=certs/node-n0")
+    late.expect(*(f":{i}\r" for i in range(1, 29))).send("GET app:db").expect("$1", "3")
+    late.send(*["INCR app:n"] * 100, "PING").skip_to("-OVERLOADED").skip_to("+PONG")
+    assert node.redis(*root, "ACL", "SETUSER", "app", "off") == "OK"
+    blocked.send("GET app:k").skip_to("-WRONGPASS").expect_end()
+    assert node.redis(*root, "ACL", "SETUSER", "app", "on") == "OK"
+
     secure = Router(processes, node, *flags, "--resp-tls-dir=certs/node-n0")
     ask = ("redis-cli", "--tls", "--cacert", "certs/ca.crt", "-h", HOST, "-p", secure.resp, "--user", "app", "--pass", "app-password", "--no-auth-warning")
     await_("a read over TLS", lambda: run(*ask, "GET", "app:k", code=None).strip() == "2")
@@ -317,5 +392,6 @@ def limits(processes):
             assert option.replace("-", "\\-") in page.read(), option
 
 
-run_tests(commands_and_sessions, failovers_are_hidden, lost_replies, hung_follower_and_lost_tail,
-          a_hung_primary_does_not_stop_reads, policies_and_overload, a_full_follower_is_passed_over, logins_and_tls, limits)
+run_tests(commands_and_sessions, failovers_are_hidden, scripts_and_pinning, refused_writes_keep_their_order, lost_replies,
+          hung_follower_and_lost_tail, a_hung_primary_does_not_stop_reads, policies_and_overload,
+          a_full_follower_is_passed_over, logins_and_tls, limits)
