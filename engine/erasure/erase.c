@@ -129,6 +129,8 @@ struct request {
   struct cleanup deletes; /* must be first */
   struct slice name;
   bool prefix;
+  bool unprotected; /* too few followers were connected, so a failover can lose the record */
+  dw_lsn lsn;       /* of the record; 0 unless it was logged */
   struct erasure record;
 };
 
@@ -159,7 +161,8 @@ static int decide_record(void *arg, struct write_view *v, dw_batch *out) {
   static const uint8_t none[CIPHER_KEY_BYTES];
   struct erasure_summary s = {0};
   int rc = write_view_require_failover_safety(v);
-  if (rc == DW_NOT_ENOUGH_FOLLOWERS) rc = DW_OK; /* the erasure then stays open until they are back */
+  q->unprotected = rc == DW_NOT_ENOUGH_FOLLOWERS; /* a node that is down must not delay the purge of the others */
+  if (q->unprotected) rc = DW_OK;
   if (rc == DW_OK) rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
   if (rc == DW_OK && memcmp(s.secret, none, sizeof none) != 0) memcpy(q->record.secret, s.secret, sizeof s.secret);
   if (rc == DW_OK) rc = erasure_set_name(&q->record, q->name.data, q->name.n, q->prefix);
@@ -178,7 +181,19 @@ static int erase(dw_engine *e, const dw_write_options *given, struct request *q)
   if (rc == DW_OK) rc = features_check(e, BLOCK_FEATURE_ERASURE);
   if (rc == DW_OK) rc = engine_format_ahead(e, true);
   if (rc == DW_OK) rc = delete_keys(q);
-  return rc ? rc : conditional_write(e, &options, NULL, &(struct conditional_write){decide_record, q}, NULL);
+  return rc ? rc : conditional_write(e, &options, NULL, &(struct conditional_write){decide_record, q}, &q->lsn);
+}
+
+/* An erasure that a failover can undo is not acknowledged, because the keys would return unnoticed. */
+static int explain_outcome(int rc, const struct request *q) {
+  char id[DW_ERASURE_ID_BYTES];
+  if (rc == DW_OK && q->unprotected) rc = dw_fail(DW_TIMEOUT, "too few followers are connected");
+  if (rc == DW_OK || (!q->lsn && !q->record.keys)) return rc;
+  if (!q->lsn) return dw_fail_prefix(rc, "the erasure was not recorded, but some of its keys may be deleted");
+  hash128_hex(&q->record.id, id);
+  return dw_fail_prefix(
+      rc, ERASURE_IN_DOUBT "%s is recorded and continues, but until it is complete, a failover can bring its keys back",
+      id);
 }
 
 int dw_erase(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, unsigned flags, dw_erasure *out) {
@@ -193,8 +208,9 @@ int dw_erase(dw_engine *e, const dw_write_options *wo, const void *key, size_t k
                       .prefix = flags != 0,
                       .record = {.stage = ERASURE_DELETED}};
   const unsigned call = engine_call_begin(e);
-  const int rc = erase(e, wo, &q);
-  if (rc == DW_OK && out) describe(&q.record, &(struct erasure_facts){0}, out);
+  const int rc = explain_outcome(erase(e, wo, &q), &q);
+  if (out) *out = (dw_erasure){0};
+  if (out && q.lsn) describe(&q.record, &(struct erasure_facts){0}, out);
   engine_call_end(e, call);
   return rc;
 }

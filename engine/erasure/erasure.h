@@ -14,6 +14,11 @@
 #include "engine/erasure/record.h"
 #include "engine/txn/conditional_write.h"
 
+/* In the error message about an erasure that is logged but not acknowledged, its id follows these words. */
+#define ERASURE_IN_DOUBT "the erasure with the id "
+
+struct known_node;
+
 /* ---- for the engine -------------------------------------------------------------------------------- */
 
 int erasures_create(dw_engine *); /* returns DW_NO_MEMORY on failure; erasures_destroy is safe after that */
@@ -30,9 +35,11 @@ int erasures_reapply(dw_engine *, const struct erasure_set *, uint64_t time_ms, 
 
 /* This node has purged its files of everything that was deleted before the commit with this LSN. */
 dw_lsn erasures_purged_lsn(dw_engine *);
-/* Store and return what a follower has reported for itself and its own followers. */
+/* Stores what another node has reported for itself and its own followers. */
 void erasures_note_node(dw_engine *, uint64_t node_id, dw_lsn purged_lsn);
-dw_lsn erasures_node_purged_lsn(dw_engine *, uint64_t node_id);
+/* Returns what a follower reports: the lowest purged LSN of itself and of the known nodes that `answers_for` selects.
+ */
+dw_lsn erasures_report(dw_engine *, bool (*answers_for)(void *arg, const struct known_node *), void *arg);
 
 /* Adds the erasures that have changed after *lsn to the set, and advances *lsn. The snapshot may be NULL. */
 int erasures_changed(dw_engine *, dw_snapshot *, dw_lsn *lsn, struct erasure_set *);

@@ -24,6 +24,7 @@ struct erasures {
 
   pthread_mutex_t mu; /* guards the next fields; taken after all other locks */
   struct erasure_reason cleaning, purging;
+  uint64_t slowest_follower; /* the node that held erasures_report back the most, or 0 */
   size_t report_count;
   struct {
     uint64_t node_id;

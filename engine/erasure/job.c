@@ -46,7 +46,7 @@ void erasures_note_node(dw_engine *e, uint64_t node_id, dw_lsn purged_lsn) {
   pthread_mutex_unlock(&x->mu);
 }
 
-dw_lsn erasures_node_purged_lsn(dw_engine *e, uint64_t node_id) {
+static dw_lsn node_purged_lsn(dw_engine *e, uint64_t node_id) {
   struct erasures *x = e->erasures;
   pthread_mutex_lock(&x->mu);
   const size_t i = find_report(x, node_id);
@@ -55,17 +55,37 @@ dw_lsn erasures_node_purged_lsn(dw_engine *e, uint64_t node_id) {
   return lsn;
 }
 
-/* A node counts until it is removed or forgotten, however long it has been away: its disk still holds the keys. */
-static int gather_nodes(dw_engine *e, struct gathered_facts *g) {
+dw_lsn erasures_report(dw_engine *e, bool (*answers_for)(void *arg, const struct known_node *), void *arg) {
+  dw_lsn lowest = erasures_purged_lsn(e);
+  uint64_t slowest = 0;
+  struct known_nodes known;
+  if (!lowest) return 0;
+  engine_known_nodes(e, &known);
+  for (const struct known_node *k = known.node; k < known.node + known.count; k++) {
+    const dw_lsn lsn = answers_for(arg, k) ? node_purged_lsn(e, k->node_id) : UINT64_MAX;
+    if (lsn < lowest) lowest = lsn, slowest = k->node_id;
+  }
+  pthread_mutex_lock(&e->erasures->mu);
+  e->erasures->slowest_follower = slowest;
+  pthread_mutex_unlock(&e->erasures->mu);
+  return lowest;
+}
+
+/* A node counts until it is removed or forgotten, however long it has been away: its disk still holds the keys. A
+ * follower lists only the node that delays its report, and keeps no log for it. */
+static int gather_nodes(dw_engine *e, uint64_t slowest_follower, struct gathered_facts *g) {
+  const bool primary = is_primary(e);
   struct known_nodes *known = malloc(sizeof *known);
   if (!known) return dw_fail_nomem(sizeof *known);
   engine_known_nodes(e, known);
   for (const struct known_node *k = known->node; k < known->node + known->count; k++) {
+    if (!primary && k->node_id != slowest_follower) continue;
     struct erasure_node *node = &g->nodes[g->facts.node_count++];
     *node = (struct erasure_node){.id = k->node_id,
-                                  .purged_lsn = erasures_node_purged_lsn(e, k->node_id),
+                                  .purged_lsn = node_purged_lsn(e, k->node_id),
                                   .applied_lsn = k->applied_lsn,
-                                  .expected = known_node_expected(k, g->facts.now_ms * MS, e->tuned.retain_ms, false)};
+                                  .expected = primary &&
+                                              known_node_expected(k, g->facts.now_ms * MS, e->tuned.retain_ms, false)};
     memcpy(node->address, k->address, sizeof node->address);
   }
   free(known);
@@ -85,8 +105,9 @@ int erasure_gather_facts(dw_engine *e, dw_snapshot *snapshot, struct gathered_fa
   pthread_mutex_lock(&x->mu);
   g->facts.cleaning = x->cleaning;
   g->facts.purging = x->purging;
+  const uint64_t slowest_follower = x->slowest_follower;
   pthread_mutex_unlock(&x->mu);
-  const int rc = is_primary(e) ? gather_nodes(e, g) : DW_OK;
+  const int rc = gather_nodes(e, slowest_follower, g);
   if (rc || !snapshot) return rc;
   return linked_clusters(e, &(struct keyspace){.snapshot = snapshot}, &own, g->clusters, &g->facts.cluster_count);
 }

@@ -32,8 +32,8 @@ static bool node_is_behind(const struct erasure *r, const struct erasure_facts *
     const struct erasure_node *node = &f->nodes[i];
     if (node->purged_lsn >= r->cleaned_lsn) continue;
     erasure_set_reason(reason,
-                       "node %" PRIu64 " (%s) to purge its files; ask that node for details, or remove it from the "
-                       "cluster if its disk is destroyed",
+                       "node %" PRIu64 " (%s) to purge its files; ask that node for details. If its disk is destroyed, "
+                       "remove or forget it. If it is no member and now follows another node, forget it here",
                        node->id, node->address);
     return true;
   }

@@ -11,7 +11,7 @@
 #include "engine/erasure/record.h"
 
 struct erasure_reason {
-  char text[256]; /* completes "waiting for" */
+  char text[320]; /* completes "waiting for" */
 };
 
 struct erasure_cluster {

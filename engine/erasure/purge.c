@@ -11,10 +11,12 @@
 #include "engine/erasure/internal.h"
 #include "engine/feed/feeds.h"
 #include "engine/lifecycle/store_reopen.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 #define PURGED_FILE "PURGED" /* generation:u64 lsn:u64 checksum:u64 */
 #define PURGED_BYTES 24u
+#define COMPACTION_BYTES (2ull << 30) /* about the most that one compaction writes before it frees its input */
 
 /* Each step returns DW_OK when it is complete, or DW_WOULD_BLOCK with *reason. */
 typedef int step_fn(dw_engine *, struct purge *, struct erasure_reason *reason);
@@ -125,13 +127,39 @@ static int reopen_store(dw_engine *e, struct purge *p, struct erasure_reason *re
   return pending ? waits(reason, "this node to reopen its store") : DW_OK;
 }
 
+static int count_stores(void *count, const char *name, bool is_dir) {
+  *(unsigned *)count += is_dir && strncmp(name, "store-", 6) == 0;
+  return 0;
+}
+
+/* A rewrite that fills the disk would stop all writes. It frees nothing while a reader keeps the old store. */
+static int await_space(dw_engine *e, struct erasure_reason *reason) {
+  struct env_space disk = {.free_bytes = UINT64_MAX};
+  struct store_health health = {0};
+  unsigned stores = 0;
+  struct store_ref *ref = store_ref_get(e);
+  ref->store->ops->health(ref->store, &health);
+  store_ref_put(ref);
+  if (e->env->ops->disk_space) (void)e->env->ops->disk_space(e->env, e->dir, &disk);
+  const int rc = e->env->ops->list(e->env, e->dir, count_stores, &stores);
+  const uint64_t written = stores > 1 ? health.sst_bytes : least(health.sst_bytes, (uint64_t)COMPACTION_BYTES);
+  const uint64_t needed = written + written / 4;
+  if (rc || disk.free_bytes >= needed) return rc;
+  erasure_set_reason(reason, "free disk space: this node needs %llu MB to rewrite its store, and has %llu MB",
+                     (unsigned long long)needed / 1000000 + 1, (unsigned long long)disk.free_bytes / 1000000);
+  return DW_WOULD_BLOCK;
+}
+
 static int rewrite_store(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
+  int rc = await_space(e, reason);
+  p->asked &= rc == DW_OK;
+  if (rc) return rc;
   if (!p->asked) { /* lets the job publish the reason first, because the rewrite takes long */
     p->asked = true;
     return waits(reason, "this node to rewrite its store");
   }
   struct store_ref *ref = store_ref_get(e);
-  const int rc = ref->store->ops->rewrite ? ref->store->ops->rewrite(ref->store, &e->stop_asking) : DW_OK;
+  rc = ref->store->ops->rewrite ? ref->store->ops->rewrite(ref->store, &e->stop_asking) : DW_OK;
   store_ref_put(ref);
   return rc;
 }
@@ -145,11 +173,6 @@ static int erase_diverged(dw_engine *e, struct purge *p, struct erasure_reason *
   if (rc == DW_OK) rc = diverged_files_erase(e, &all);
   buf_free(&all.bytes);
   return rc;
-}
-
-static int count_stores(void *count, const char *name, bool is_dir) {
-  *(unsigned *)count += is_dir && strncmp(name, "store-", 6) == 0;
-  return 0;
 }
 
 static int count_entries(void *count, const char *name, bool is_dir) {

@@ -37,7 +37,9 @@ typedef struct dw_erasure {
 /* Erases a key, or with DW_ERASE_PREFIX all keys that begin with these bytes, in all databases. Call it on the primary.
  * It blocks until the keys are deleted and the erasure is recorded; the rest happens in the background. Values that are
  * written after it has returned are not affected. The options and `out` may be NULL. After an error, some of the keys
- * may be deleted, but nothing is purged: call it again.
+ * may be deleted: call it again. If out->lsn is then not 0, the erasure is in doubt: it is logged and continues, but
+ * a failover can undo it until it is complete. That is also the result, with DW_TIMEOUT, if the replication mode lets
+ * writes continue without the followers that a failover could choose, and they are not connected.
  * Errors: DW_INVALID (an empty key or prefix, or an unknown flag), DW_UNSUPPORTED (a node is too old, or OpenSSL is
  * missing), DW_NOT_HOME, and those of dw_write. */
 DW_API int dw_erase(dw_engine *, const dw_write_options *, const void *key, size_t klen, unsigned flags,

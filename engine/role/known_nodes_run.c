@@ -19,24 +19,28 @@
 #define SAVE_TIMES_NS (300 * 1000000000ull)
 
 struct known {
-  pthread_mutex_t mu; /* guards all fields except `failed`; taken after all other locks and never held during I/O */
+  pthread_mutex_t saving; /* held while the file is written */
+  pthread_mutex_t mu;     /* guards all fields except `failed`; taken after all other locks and never held during I/O */
   struct known_nodes list;
   bool changed;       /* a node was added or changed since the last save */
   bool moved;         /* a last-seen time changed since the last save */
   uint64_t saved_ns;  /* 0 if the list was not saved since open */
   uint64_t unsure_ns; /* when a directory with an incomplete list was opened; 0 if the list is complete */
-  bool failed;        /* a failed save has been logged; only the maintenance job uses it */
+  bool failed;        /* a failed save has been logged; guarded by `saving` */
 };
 
 int known_create(dw_engine *e) {
   e->known = calloc(1, sizeof *e->known);
   if (!e->known) return dw_fail_nomem(sizeof *e->known);
   pthread_mutex_init(&e->known->mu, NULL);
+  pthread_mutex_init(&e->known->saving, NULL);
   return DW_OK;
 }
 
 void known_destroy(dw_engine *e) {
-  if (e->known) pthread_mutex_destroy(&e->known->mu);
+  if (!e->known) return;
+  pthread_mutex_destroy(&e->known->mu);
+  pthread_mutex_destroy(&e->known->saving);
   free(e->known);
 }
 
@@ -350,11 +354,11 @@ bool known_unsaved(dw_engine *e) {
   return changed;
 }
 
-void known_save(dw_engine *e, bool closing) {
+static void save_if_due(dw_engine *e, bool at_once) {
   struct known *k = e->known;
   uint64_t now = engine_now_ns(e);
   pthread_mutex_lock(&k->mu);
-  bool save = closing ? k->changed || k->moved : due(k, now);
+  bool save = at_once ? k->changed || k->moved : due(k, now);
   struct known_nodes *copy = save ? malloc(sizeof *copy) : NULL;
   if (copy) {
     *copy = k->list;
@@ -375,4 +379,10 @@ void known_save(dw_engine *e, bool closing) {
     pthread_mutex_unlock(&k->mu);
   }
   k->failed = rc != DW_OK;
+}
+
+void known_save(dw_engine *e, bool at_once) {
+  pthread_mutex_lock(&e->known->saving);
+  save_if_due(e, at_once);
+  pthread_mutex_unlock(&e->known->saving);
 }

@@ -15,8 +15,9 @@ int known_open(dw_engine *);
 /* At open: saves the empty list of a new directory, which also syncs the directory. Returns false on failure. */
 bool known_save_new(dw_engine *);
 
-/* Saves the list if that is due. One thread at a time may call it, without the engine's mutex. */
-void known_save(dw_engine *, bool closing);
+/* Saves the list if that is due, or with `at_once` if it has any change. A failure is logged, and the maintenance job
+ * tries again. Any thread, without the engine's mutex. */
+void known_save(dw_engine *, bool at_once);
 /* Returns true if the list has a change that must be saved soon. */
 bool known_unsaved(dw_engine *);
 /* Returns true if the list has changed and known_save has not tried to write it yet. */

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/erasure/erasure.h"
 #include "replication/node/node.h"
 #include "replication/node/role/asker.h"
 #include "wal/base/status.h"
@@ -104,6 +105,15 @@ static void answered(struct node *n, size_t i, uint64_t node_id, const struct ha
   n->judge = true; /* Even an unchanged answer can decide the status of another follower. */
 }
 
+/* A peer that follows through a relay has no other way to report its purge. In another term, its LSNs may belong to
+ * another history. */
+static void note_purge(struct node *n, const struct msg_fenced *m) {
+  struct engine_positions own;
+  engine_positions(n->e, &own);
+  if (m->role == DW_FOLLOWER && !follows(n, m->node_id) && epoch_term(m->durable.epoch) == epoch_term(own.tail.epoch))
+    erasures_note_node(n->e, m->node_id, m->formats.purged_lsn);
+}
+
 void peer_identity_answered(struct node *n, size_t i, const struct msg_fenced *m) {
   bool relayed = false;
   for (size_t k = 0; m->role == DW_FOLLOWER && k < n->ids.count; k++)
@@ -112,6 +122,7 @@ void peer_identity_answered(struct node *n, size_t i, const struct msg_fenced *m
   if (m->role == DW_FOLLOWER && follows(n, m->node_id) && membership_needs_own_address(n))
     memcpy(n->membership.own_address, m->primary, sizeof n->membership.own_address);
   answered(n, i, m->node_id, &m->incarnation);
+  note_purge(n, m);
   formats_heard(n, m->node_id, &m->formats);
 }
 

@@ -20,24 +20,29 @@ static bool follows_us(const struct node *n, uint64_t node_id) {
 }
 
 /* A node that has not reported a format counts as format 1. */
-static void add_follower(struct msg_formats *own, uint8_t lowest, uint32_t shared_features, dw_lsn purged_lsn) {
+static void add_follower(struct msg_formats *own, uint8_t lowest, uint32_t shared_features) {
   const uint8_t reads = lowest ? lowest : 1;
   if (reads < own->lowest) own->lowest = reads;
   own->shared_features &= shared_features;
-  if (purged_lsn < own->purged_lsn) own->purged_lsn = purged_lsn;
 }
 
 static void add_followers(const struct node *n, struct msg_formats *own) {
   for (const struct peer *p = n->peers; p; p = p->next) {
     if (!p->conn || !p->admitted) continue;
     const struct msg_formats *theirs = &shipper_hello(p->ship)->formats;
-    add_follower(own, theirs->lowest, theirs->shared_features, theirs->purged_lsn);
+    add_follower(own, theirs->lowest, theirs->shared_features);
   }
   for (size_t i = 0; i < n->expected_count; i++) {
     const struct known_node *k = &n->expected[i];
     if (k->follower && !follows_us(n, k->node_id) && !members_find(&n->members.told, k->node_id))
-      add_follower(own, k->all_read, k->shared_features, erasures_node_purged_lsn(n->e, k->node_id));
+      add_follower(own, k->all_read, k->shared_features);
   }
+}
+
+/* An absent follower holds an erasure up for longer than its log is kept. The primary waits for its peers itself. */
+static bool answers_for_purge(void *node, const struct known_node *k) {
+  const struct node *n = node;
+  return follows_us(n, k->node_id) || (k->follower && !k->peer && !members_find(&n->members.told, k->node_id));
 }
 
 void formats_pump(struct node *n) {
@@ -46,7 +51,7 @@ void formats_pump(struct node *n) {
   now.lowest = now.reads;
   now.features = now.shared_features =
       engine_supported_features(n->e) | (encryption_ring(n->e) ? NODE_HAS_MASTER_KEY : 0);
-  now.purged_lsn = erasures_purged_lsn(n->e);
+  now.purged_lsn = n->role == DW_FOLLOWER ? erasures_report(n->e, answers_for_purge, n) : 0;
   if (n->role == DW_FOLLOWER) add_followers(n, &now); /* A primary tracks its followers individually. */
   if (memcmp(&now, &n->members.self.formats, sizeof now) == 0) return;
   n->members.self.formats = now;

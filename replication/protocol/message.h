@@ -144,8 +144,8 @@ struct msg_formats {
   uint32_t features;        /* the BLOCK_FEATURE_* flags that the node supports */
   uint32_t shared_features; /* those that all of its followers support too */
   uint32_t zero_too;
-  /* Only in HEARTBEAT, after the features, and omitted if 0: the node and all of its followers have purged their files
-   * for the erasures up to this LSN. */
+  /* In HEARTBEAT and FENCED, after the features, and omitted if 0: the node and all of its followers have purged
+   * their files for the erasures up to this LSN. */
   dw_lsn purged_lsn;
 };
 #define MSG_FEATURES_BYTES 8u

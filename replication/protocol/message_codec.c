@@ -40,6 +40,21 @@ static int get_formats(const struct frame *f, size_t at, size_t features_at, str
   return DW_OK;
 }
 
+/* HEARTBEAT and FENCED end with the features and the purged LSN. Returns how many of these bytes must be sent. */
+#define PURGE_TAIL_BYTES (MSG_FEATURES_BYTES + 8)
+static size_t put_purge_tail(const struct msg_formats *m, uint8_t p[PURGE_TAIL_BYTES]) {
+  msg_features_encode(m, p);
+  put_u64(p + MSG_FEATURES_BYTES, m->purged_lsn);
+  return m->purged_lsn ? PURGE_TAIL_BYTES : m->features ? MSG_FEATURES_BYTES : 0;
+}
+
+static int get_formats_and_purge(const struct frame *f, size_t at, size_t features_at, struct msg_formats *m) {
+  const int rc = get_formats(f, at, features_at, m);
+  if (m->features & BLOCK_FEATURE_ERASURE && f->h.body_len >= features_at + PURGE_TAIL_BYTES)
+    m->purged_lsn = get_u64(f->body + features_at + MSG_FEATURES_BYTES);
+  return rc;
+}
+
 /* Bulk: how many bytes later versions put behind the prefix, which says it at `at`. */
 static int get_growth(const struct frame *f, size_t prefix, size_t at, size_t *growth) {
   *growth = get_u16(f->body + at);
@@ -393,18 +408,14 @@ int msg_get_probe_answer(const struct frame *f, struct msg_probe_answer *m) {
 }
 
 int msg_put_heartbeat(struct buf *b, const struct msg_sender *s, const struct msg_heartbeat *m) {
-  uint8_t p[24 + ANCHORS_MAX * ANCHOR_BYTES + MSG_FEATURES_BYTES + 8];
+  uint8_t p[24 + ANCHORS_MAX * ANCHOR_BYTES + PURGE_TAIL_BYTES];
   const size_t anchors = (size_t)m->anchor_count * ANCHOR_BYTES;
   put_u64(p, m->commit_lsn);
   put_u64(p + 8, m->tail_lsn);
   msg_formats_encode(&m->formats, p + 16);
   put_u32(p + 20, m->anchor_count);
   if (anchors) memcpy(p + 24, m->anchors, anchors);
-  msg_features_encode(&m->formats, p + 24 + anchors);
-  put_u64(p + 24 + anchors + MSG_FEATURES_BYTES, m->formats.purged_lsn);
-  const size_t tail = anchors + (m->formats.purged_lsn ? MSG_FEATURES_BYTES + 8
-                                 : m->formats.features ? MSG_FEATURES_BYTES
-                                                       : 0);
+  const size_t tail = anchors + put_purge_tail(&m->formats, p + 24 + anchors);
   return msg_put(b, s, MSG_HEARTBEAT, p, !may_grow(s) || !m->formats.reads ? 16 : tail ? 24 + tail : 20);
 }
 int msg_get_heartbeat(const struct frame *f, struct msg_heartbeat *m) {
@@ -413,10 +424,7 @@ int msg_get_heartbeat(const struct frame *f, struct msg_heartbeat *m) {
   if (count && count <= ANCHORS_MAX && count * ANCHOR_BYTES <= f->h.body_len - 24)
     m->anchor_count = count, m->anchors = f->body + 24;
   const size_t features_at = 24 + (count <= ANCHORS_MAX ? count * ANCHOR_BYTES : f->h.body_len);
-  const int rc = get_formats(f, 16, features_at, &m->formats);
-  if (m->formats.features & BLOCK_FEATURE_ERASURE && f->h.body_len >= features_at + MSG_FEATURES_BYTES + 8)
-    m->formats.purged_lsn = get_u64(f->body + features_at + MSG_FEATURES_BYTES);
-  return rc;
+  return get_formats_and_purge(f, 16, features_at, &m->formats);
 }
 
 /* ---- fetching blocks ----------------------------------------------------------------------- */
@@ -548,7 +556,7 @@ int msg_get_fence(const struct frame *f, struct msg_fence *m) {
 }
 
 int msg_put_fenced(struct buf *b, const struct msg_sender *s, const struct msg_fenced *m) {
-  uint8_t p[216 + MSG_TEXT_BYTES + MSG_FORMATS_BYTES + MSG_FEATURES_BYTES] = {0};
+  uint8_t p[216 + MSG_TEXT_BYTES + MSG_FORMATS_BYTES + PURGE_TAIL_BYTES] = {0};
   size_t n = strnlen(m->text, MSG_TEXT_BYTES);
   put_u16(p, m->version);
   p[2] = m->verdict;
@@ -569,8 +577,7 @@ int msg_put_fenced(struct buf *b, const struct msg_sender *s, const struct msg_f
   put_text(p + 136, m->primary, MSG_ADDRESS_BYTES);
   memcpy(p + 216, m->text, n);
   msg_formats_encode(&m->formats, p + 216 + n);
-  msg_features_encode(&m->formats, p + 216 + n + MSG_FORMATS_BYTES);
-  const size_t tail = MSG_FORMATS_BYTES + (m->formats.features ? MSG_FEATURES_BYTES : 0);
+  const size_t tail = MSG_FORMATS_BYTES + put_purge_tail(&m->formats, p + 216 + n + MSG_FORMATS_BYTES);
   return msg_put(b, s, MSG_FENCED, p, 216 + n + (may_grow(s) && m->formats.reads ? tail : 0));
 }
 
@@ -608,7 +615,7 @@ int msg_get_fenced(const struct frame *f, struct msg_fenced *m) {
   if (!get_text(p + 136, m->primary, MSG_ADDRESS_BYTES)) return bad(f, "the address is not terminated");
   memcpy(m->text, p + 216, n);
   printable(m->text);
-  return get_formats(f, 216 + n, 216 + n + MSG_FORMATS_BYTES, &m->formats);
+  return get_formats_and_purge(f, 216 + n, 216 + n + MSG_FORMATS_BYTES, &m->formats);
 }
 
 /* ---- checkpoint ---------------------------------------------------------------------------- */

@@ -72,7 +72,7 @@ static void add_block(struct history *h, struct wal_block *b) {
     size_t op_at = 0;
     struct wal_op op;
     while (body_next_op(commit.body, commit.body_bytes, &op_at, &op) == DW_OK) {
-      if (op.key[0] == NS_KEYS || op.key[0] == NS_CLUSTER) continue; /* an encrypted cluster's own records */
+      if (op.key[0] != NS_USER) continue; /* the records of keys, features and erasures */
       int key = -1;
       char text[8] = "";
       memcpy(text, op.key + 1, op.klen - 1 < 7 ? op.klen - 1 : 7);

@@ -2,7 +2,7 @@
  *
  *   asynchronous writes, DISK and OS mixed, while the follower joins | the follower is killed; the log goes on without
  * it until its place is gone; it comes back and is bootstrapped, under load | sync writes | both are killed and
- * restarted | more writes | a clean restart | clean ends
+ * restarted | more writes | a clean restart | an erasure under load | clean ends
  *
  * Segments and the store's buffer are as small as they may be, so that rolling, recycling, flushing, compacting and
  * trimming all happen, and an image stays small.
@@ -166,6 +166,18 @@ static void restart_after_kill(void) {
   AWAIT("the follower", streaming());
 }
 
+static bool reply_has(const char *command, const char *text) {
+  char reply[2000];
+  resp_once(primary.resp_port, reply, sizeof reply, "%s", command);
+  return strstr(reply, text);
+}
+
+/* Both nodes rewrite their stores and overwrite their logs, which must lose no other key. */
+static void erase_a_key(void) {
+  AWAIT("the erasure to be recorded", reply_has("DW.ERASE KEY k00", "\"deleting\""));
+  AWAIT("the purge", (write_rounds(1, 200), poll(NULL, 0, 20), reply_has("DW.ERASE LIST", "\"complete\"")));
+}
+
 /* A key command would run under the recorder. */
 static void write_key_file(const char *dir) {
   const char *key = strchr(TEST_KEY_COMMAND, ' ') + 1;
@@ -201,6 +213,7 @@ void scenario_run(const char *dir, uint64_t seed, bool encrypted) {
   AWAIT("the follower", streaming());
   connect_clients("ASYNC", NULL);
   write_rounds(30, 200);
+  erase_a_key();
   AWAIT("the follower to have all", level());
   for (int i = 0; i < CLIENTS; i++) wire_free(&client[i]);
   ck_assert_int_eq(daemon_stop(&follower), 0);

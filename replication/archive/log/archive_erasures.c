@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "engine/core/engine.h"
 #include "engine/encryption/encryption.h"
 #include "engine/erasure/erasure.h"
 #include "replication/archive/log/object.h"
@@ -53,6 +54,10 @@ void archive_erasures_update(dw_engine *e, struct bucket *bucket, const struct h
                              struct archived_erasures *a) {
   struct env *env = engine_env(e);
   struct erasure_set changed = {0};
+  struct engine_positions now;
+  engine_positions(e, &now);
+  if (now.applied.epoch != a->epoch) erasures_note_archived(e, a->lsn = 0); /* a failover may have reused the LSNs */
+  a->epoch = now.applied.epoch;
   dw_lsn lsn = a->lsn;
   if (a->failing && env->ops->mono_ns(env) < a->retry_ns) return;
   int rc = erasures_changed(e, NULL, &lsn, &changed);

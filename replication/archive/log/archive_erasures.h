@@ -13,6 +13,7 @@
 /* What archive_erasures_update has done. Zero-initialize it. */
 struct archived_erasures {
   dw_lsn lsn;
+  uint64_t epoch; /* in which `lsn` counts */
   bool failing;
   uint64_t retry_ns;
   struct archived_keys keys;

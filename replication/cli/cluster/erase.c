@@ -3,6 +3,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "engine/erasure/erasure.h"
 #include "replication/archive/backup/retention_policy.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/connect_options.h"
@@ -132,7 +133,7 @@ static void warn_if_unexpected(const char *name, bool prefix, const cJSON *start
   if (strpbrk(name, "*?["))
     fprintf(stderr, "warning: the %s is not a pattern, so *, ? and [ match only themselves\n",
             prefix ? "prefix" : "key");
-  if (!(field_number(started, "keys") > 0))
+  if (started && !(field_number(started, "keys") > 0))
     fputs("warning: no existing key matched; only keys that were deleted earlier are purged\n", stderr);
 }
 
@@ -155,8 +156,13 @@ int cli_erase(int argc, char **argv) {
   const char *primary = rc ? "" : nodes.at[nodes.primary_index];
   if (rc == DW_OK)
     rc = ask(primary, ERASE_MS, (const char *[]){"DW.ERASE", prefix ? "PREFIX" : "KEY", name, NULL}, &started);
-  if (rc) return cli_fail("erase", EXIT_RUNTIME, "%s", dw_last_error());
-  const char *id = field_text(started, "id");
+  const char *in_doubt = rc ? strstr(dw_last_error(), ERASURE_IN_DOUBT) : NULL;
+  if (rc && !(in_doubt && waits))
+    return cli_fail("erase", EXIT_RUNTIME, "%s%s", dw_last_error(),
+                    in_doubt ? ". Check with 'dabbawal erasure status' that it completes, or run it again" : "");
+  char id[DW_ERASURE_ID_BYTES];
+  snprintf(id, sizeof id, "%.32s", in_doubt ? in_doubt + strlen(ERASURE_IN_DOUBT) : field_text(started, "id"));
+  if (in_doubt) fprintf(stderr, "warning: %s\n", in_doubt);
   warn_if_unexpected(name, prefix != NULL, started);
   const int code = waits && await_completion(primary, id)
                        ? cli_fail("erase", EXIT_RUNTIME, "the erasure %.32s continues, but cannot be watched: %s", id,

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "engine/membership/removed.h"
+#include "engine/role/known_nodes_run.h"
 #include "replication/health/health.h"
 #include "replication/node/node.h"
 #include "wal/base/status.h"
@@ -286,6 +287,7 @@ int dw_forget(dw_engine *e, uint64_t node_id) {
   if (i < r->follower_count)
     memmove(&r->followers[i], &r->followers[i + 1], (--r->follower_count - i) * sizeof *r->followers);
   pthread_mutex_unlock(&n->report_mu);
+  known_save(e, true); /* a failure is no error, because forgetting a follower is a way to free a full disk */
   engine_log(e, DW_LOG_INFO, "forgot node %llu; it is no longer expected as a follower", (unsigned long long)node_id);
   return DW_OK;
 }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "dabbawal_erasure.h"
+#include "engine/core/engine.h"
 #include "engine/erasure/progress.h"
 #include "replication/archive/backup/retention_policy.h"
 #include "tests/support/await.h"
@@ -145,6 +146,38 @@ START_TEST(a_snapshot_keeps_its_data_and_the_erasure_open_while_writes_continue)
 }
 END_TEST
 
+static atomic_uint_fast64_t free_bytes;
+
+static int report_space(struct env *env, const char *path, struct env_space *out) {
+  const int rc = env_posix()->ops->disk_space(env, path, out);
+  if (free_bytes) out->free_bytes = free_bytes;
+  return rc;
+}
+
+START_TEST(a_purge_does_not_fill_the_disk) {
+  char dir[] = "/tmp/dw-erasure-XXXXXX";
+  static char value[1 << 20];
+  struct env_ops ops = *env_posix()->ops;
+  struct env env = {&ops};
+  dw_options options;
+  dw_erasure started;
+  ops.disk_space = report_space;
+  ck_assert(mkdtemp(dir));
+  dw_options_init(&options);
+  options.segment_bytes = 65536;
+  OK(engine_open(dir, &options, &(struct engine_config){.env = &env, .threads = true}, &e));
+  OK(ops.random(&env, value, sizeof value));
+  OK(dw_put(e, NULL, "kept", 4, value, sizeof value, NULL));
+  free_bytes = sizeof value;
+  OK(dw_erase(e, NULL, "card", 4, 0, &started));
+  AWAIT("a wait for space", says(started.id, DW_ERASURE_PURGING, "free disk space"));
+  free_bytes = 0;
+  AWAIT("the end of the erasure", says(started.id, DW_ERASURE_COMPLETE, ""));
+  OK(engine_close(e));
+  OK(env_remove_tree(env_posix(), dir));
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("erasure_api");
   TCase *t = tcase_create("core");
@@ -153,6 +186,7 @@ int main(void) {
   tcase_add_test(t, each_stage_waits_for_those_who_still_have_the_keys);
   tcase_add_test(t, a_backup_is_kept_as_long_as_any_point_in_time_that_needs_it);
   tcase_add_test(t, a_snapshot_keeps_its_data_and_the_erasure_open_while_writes_continue);
+  tcase_add_test(t, a_purge_does_not_fill_the_disk);
   suite_add_tcase(s, t);
   return check_main(s);
 }

@@ -5,8 +5,9 @@ import pathlib
 
 from markers import Markers, await_archived, await_complete, await_followers, await_reason, erase, erasures, token
 
-from common import await_, play, start, tool  # isort: skip
+from common import HOST, await_, play, start, tool  # isort: skip
 from nodes import dabbawal, refusal, says  # isort: skip
+from processes import free_ports  # isort: skip
 
 
 def an_erasure_waits_for_a_follower_and_survives_a_failover(n1, n2, n3):
@@ -29,6 +30,48 @@ def an_erasure_waits_for_a_follower_and_survives_a_failover(n1, n2, n3):
     n1.start("--node-id", 1, "--peers", f"{n1.listen},{n2.listen},{n3.listen}", "--auto-rejoin", "--primary", n2.listen)
     await_complete(n2, 2)
     assert not (found := m.find(n1.processes.dir)), found
+
+
+def an_erasure_finds_the_nodes_behind_a_relay(n1, relay, member, other):
+    m = Markers()
+    start((n1, relay, member), "--mode", "sync", "--retain", "1ms")
+    other.start("--node-id", 4, "--primary", relay.listen)
+    member.redis.execute_command("DW.FOLLOW", f"{HOST}:{relay.listen}")
+    await_followers(relay, 2)
+    await_followers(n1, 1)
+    other.await_lsn("applied_lsn", n1.set(m["key"], m["value"]))
+    other.end()
+    erase(n1, m["key"])
+    await_reason(relay, "node 4")
+    dabbawal("forget", relay.resp, 4)
+    relay.end(kill=True)
+    relay.start()
+    await_("the member's purge", lambda: os.path.exists(f"{member.dir}/PURGED") and erasures(member))
+    await_followers(relay, 1)
+    n1.end()  # otherwise it asks its peers only once a minute
+    n1.start()
+    await_complete(n1)
+    assert not (found := m.find(n1.dir, relay.dir, member.dir)), found
+
+
+def an_erasure_that_a_failover_can_lose_is_not_acknowledged(n1, n2):
+    archive = pathlib.Path(n1.processes.dir, "archive")
+    n1.start("--node-id", 1, "--archive", f"file://{archive}", "--archive-interval", "50ms")
+    n2.start("--node-id", 2, "--primary", n1.listen)
+    n2.await_lsn("applied_lsn", n1.set("key", 1))
+    erase(n1, "enables the feature")
+    n2.end()
+    await_followers(n1, 0)
+    for i in range(200):
+        n1.set("raises the LSN", i)
+    says(dabbawal("erase", n1.resp, "key", code=1), "INDOUBT", erasures(n1)[0]["id"], "a failover can bring its keys back")
+    await_("both records", lambda: len(list(archive.glob("*/erasures/*"))) == 2)
+    n2.start("--node-id", 2, "--primary", *free_ports(1))  # nothing listens there, so it stays behind
+    dabbawal("promote", n2.resp, "--force")
+    n1.redis.execute_command("DW.REJOIN", f"{HOST}:{n2.listen}")
+    await_followers(n2, 1)
+    again = erase(n2, "key")
+    await_("the record of an erasure with a reused LSN", lambda: list(archive.glob(f"*/erasures/{again}")))
 
 
 def an_erasure_waits_for_a_consumer_and_overwrites_the_log(node):
@@ -93,5 +136,6 @@ def bad_input_erases_nothing(node, follower):
     await_reason(node, "idempotency tokens")
 
 
-play(an_erasure_waits_for_a_follower_and_survives_a_failover, an_erasure_waits_for_a_consumer_and_overwrites_the_log,
+play(an_erasure_waits_for_a_follower_and_survives_a_failover, an_erasure_finds_the_nodes_behind_a_relay,
+     an_erasure_that_a_failover_can_lose_is_not_acknowledged, an_erasure_waits_for_a_consumer_and_overwrites_the_log,
      an_erasure_continues_after_kill_9_and_spares_newer_values, bad_input_erases_nothing)

@@ -105,7 +105,8 @@ def the_suggested_commands_fix_residency_violations(n1, n2, n3):
     fix(n1, "residency", "The archive", n1.resp, n2.resp)
     succeeds("erase", n1.resp, "enables-the-feature")
     n3.end()
-    dabbawal("erase", n1.resp, "a")  # It waits for the node that is down.
+    await_streaming(n1, 1)
+    dabbawal("erase", n1.resp, "a", code=1)  # It waits for the node that is down.
     says(run(n1, findings("open-erasures", n1.resp)[0]["commands"][0]).stdout, report(n1.resp)["erasures"]["list"][0]["id"])
     silent = report(n1.resp)
     assert not silent["complete"] and "incomplete" in [f["finding"] for f in silent["findings"]], silent

@@ -1,4 +1,4 @@
-/* The operator's commands: DW.PROMOTE, DW.FOLLOW, DW.REJOIN, DW.FORGET, DW.UPGRADE, DW.DIVERGED. All but DW.FORGET may
+/* The operator's commands: DW.PROMOTE, DW.FOLLOW, DW.REJOIN, DW.FORGET, DW.UPGRADE, DW.DIVERGED. They may
  * take seconds, so they run in worker threads, those that change roles in threads that clients can't fill; others on
  * this connection wait behind them. */
 #include <stdio.h>
@@ -15,6 +15,7 @@
 struct role_work {
   struct work w;
   bool promote, rejoin; /* else follow */
+  uint64_t forget;      /* if not 0, the node to forget instead */
   dw_promote_options opt;
   char primary[DW_ADDRESS_BYTES]; /* "": nobody */
   uint64_t begun_ns, took_ns;
@@ -26,7 +27,10 @@ static bool role_run(struct work *w) {
   struct role_work *k = (struct role_work *)w;
   uint64_t start = server_now_ns();
   const char *primary = k->primary[0] ? k->primary : NULL;
-  k->rc = k->promote ? dw_promote(w->e, &k->opt) : k->rejoin ? dw_rejoin(w->e, primary) : dw_follow(w->e, primary);
+  k->rc = k->forget    ? dw_forget(w->e, k->forget)
+          : k->promote ? dw_promote(w->e, &k->opt)
+          : k->rejoin  ? dw_rejoin(w->e, primary)
+                       : dw_follow(w->e, primary);
   if (k->rc) dw_error_copy(k->error, sizeof k->error);
   k->took_ns = server_now_ns() - start;
   return false;
@@ -57,7 +61,7 @@ static void role_after(struct work *w) {
 static struct role_work *role_work(struct conn *c) {
   struct role_work *k = calloc(1, sizeof *k);
   if (!k) {
-    conn_error(c, "OOM out of memory; the role of this node was not changed");
+    conn_error(c, "OOM out of memory; nothing was changed");
     return NULL;
   }
   k->w.run = role_run;
@@ -128,20 +132,17 @@ static enum handled cmd_dw_rejoin(struct conn *c, const struct cmd *cmd) {
 
 /* Node ids have 64 bits: more than Redis' numbers. */
 static enum handled cmd_dw_forget(struct conn *c, const struct cmd *cmd) {
-  char text[24] = "", *end = text, why[300];
+  char text[24] = "", *end = text;
   if (cmd->argl[1] < sizeof text) memcpy(text, cmd->argv[1], cmd->argl[1]);
   const uint64_t node_id = text[0] >= '0' && text[0] <= '9' ? strtoull(text, &end, 10) : 0;
   if (*end || !node_id || strlen(text) != cmd->argl[1]) {
     conn_error(c, "ERR usage: DW.FORGET <node id>");
     return HANDLED;
   }
-  int rc = dw_forget(c->s->e, node_id);
-  if (rc == DW_OK) {
-    resp_simple(&c->output.buf, "OK");
-  } else {
-    dw_error_copy(why, sizeof why);
-    reply_rc(c, &c->output.buf, rc, 0, why);
-  }
+  struct role_work *k = role_work(c);
+  if (!k) return HANDLED;
+  k->forget = node_id;
+  work_start(c, &k->w);
   return HANDLED;
 }
 

@@ -124,15 +124,17 @@ static void audit(const struct erase_work *k) {
   const int n = snprintf(what, sizeof what, "dw.erase|%s", k->verb == ERASE_PREFIX ? "prefix" : "key");
   if (k->erasure.id[0])
     snprintf(what + n, sizeof what - (size_t)n, " %s, %llu keys", k->erasure.id, (unsigned long long)k->erasure.keys);
-  auth_audit(k->w.c,
-             (struct audit_event){.event = "command", .what = what, .why = k->rc ? "the command failed" : NULL});
+  const char *why = !k->rc ? NULL : k->erasure.lsn ? "the erasure is in doubt" : "the command failed";
+  auth_audit(k->w.c, (struct audit_event){.event = "command", .what = what, .why = why});
 }
 
 static void erase_after(struct work *w) {
   struct erase_work *k = (struct erase_work *)w;
   if (k->verb == ERASE_KEY || k->verb == ERASE_PREFIX) audit(k);
-  if (k->rc)
-    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->why.text);
+  if (k->rc == DW_TIMEOUT && !k->erasure.lsn) /* the usual reply would claim that nothing was done */
+    conn_error(w->c, "ERR %s", k->why.text);
+  else if (k->rc)
+    reply_rc(w->c, &w->c->output.buf, k->rc, k->erasure.lsn, k->why.text);
   else
     resp_bulk_str(&w->c->output.buf, k->json);
   free(k->json);
