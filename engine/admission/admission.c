@@ -8,9 +8,12 @@
 #define MAX_WINDOW (1ull << 30)     /* a larger window is no limit */
 #define ALLOWED_LAG_NS 100000000ull /* beyond the target, because followers acknowledge async writes lazily */
 #define CRITICAL_MEMORY_NS 60000000000ull
+#define MAX_LEARNED_TARGET_NS 1000000000ull
+#define WINDOW_MEMORY_NS 1000000000ull /* the window ends after this long without a write, plus the target */
 
 uint64_t admission_target_ns(const struct admission *a) {
-  return a->target_ns ? a->target_ns : ADMISSION_DEFAULT_TARGET_NS;
+  if (a->target_ns) return a->target_ns;
+  return a->learned_target_ns > ADMISSION_DEFAULT_TARGET_NS ? a->learned_target_ns : ADMISSION_DEFAULT_TARGET_NS;
 }
 
 /* Returns 0 up to `from`, 1 from `to` on, and a straight line between them. */
@@ -39,6 +42,10 @@ void admission_observe(struct admission *a, const struct admission_inputs *in) {
   a->debt = in->store_has_stopped_writes;
   for (size_t i = 0; i < sizeof debts / sizeof *debts; i++)
     if (debts[i] > a->debt) a->debt = debts[i];
+  if (!a->total && a->now_ns > a->finished_ns + WINDOW_MEMORY_NS + admission_target_ns(a)) {
+    a->window = a->peak = a->sum_ns = a->samples = 0;
+    a->overlapped = false;
+  }
   if (a->has_critical && a->now_ns > a->started_ns[PRIORITY_CRITICAL] + CRITICAL_MEMORY_NS) {
     a->has_critical = false;
     a->group_limit = 0;
@@ -65,18 +72,33 @@ bool admission_allows(const struct admission *a, enum write_priority priority) {
 void admission_started(struct admission *a, enum write_priority priority, uint32_t cost) {
   a->started_ns[priority] = a->now_ns;
   a->has_critical |= priority == PRIORITY_CRITICAL;
+  a->overlapped |= a->total != 0;
   a->in_flight[priority] += cost;
   a->total += cost;
   if (a->total > a->peak) a->peak = a->total;
 }
 
+/* Aims at four times the latency without a queue. It rises in steps, because one stall says little about later writes.
+ */
+static void learn_target(struct admission *a) {
+  const uint64_t target = admission_target_ns(a), wanted = least(4 * a->latency_ns, MAX_LEARNED_TARGET_NS);
+  const bool had_no_queue = !a->overlapped || (a->window && a->window < 2 * MIN_WINDOW);
+  if (wanted < target || had_no_queue) a->learned_target_ns = least(wanted, 2 * target);
+}
+
+static uint64_t grown(uint64_t window, uint64_t latency_ns, uint64_t target_ns) {
+  if (latency_ns < target_ns / 3) return window * (latency_ns < target_ns / 16 ? 8 : 2);
+  return window + window / (latency_ns < target_ns / 2 ? 2 : latency_ns < target_ns - target_ns / 4 ? 4 : 16);
+}
+
 static void adjust_window(struct admission *a) {
   const uint64_t target = admission_target_ns(a);
   if (a->latency_ns <= target) {
-    a->window += a->window / (a->latency_ns < target / 2 ? 2 : a->latency_ns < target - target / 4 ? 4 : 16);
+    a->window = grown(a->window, a->latency_ns, target);
     if (a->window > MAX_WINDOW) a->window = 0;
     return;
   }
+  if (!a->overlapped) return;
   /* Bulk writes alone fill only half of the window. Any part beyond that is unused, and cutting it has no effect. */
   const uint64_t used = a->window ? least(a->window, 2 * a->peak) : a->peak;
   const double factor = (double)target / (double)a->latency_ns;
@@ -87,7 +109,7 @@ static void adjust_window(struct admission *a) {
 /* At the start of an overload the queue grows faster than intervals end, so one very slow write limits the window. */
 static void limit_burst(struct admission *a, uint64_t latency_ns) {
   const uint64_t target = admission_target_ns(a);
-  if (latency_ns <= 2 * target) return;
+  if (latency_ns <= 2 * target || !a->overlapped) return;
   const uint64_t fits = (uint64_t)((double)a->peak * (double)target / (double)latency_ns) + MIN_WINDOW;
   if (!a->window || fits < a->window) a->window = fits;
 }
@@ -96,6 +118,7 @@ void admission_finished(struct admission *a, enum write_priority priority, uint3
                         uint64_t now_ns) {
   a->in_flight[priority] -= cost;
   a->total -= cost;
+  a->finished_ns = now_ns;
   const uint64_t latency_ns = now_ns > queued_ns ? now_ns - queued_ns : 0;
   limit_burst(a, latency_ns);
   if (queued_ns < a->began_ns) return; /* it was admitted under an earlier window, and says nothing about this one */
@@ -103,7 +126,9 @@ void admission_finished(struct admission *a, enum write_priority priority, uint3
   a->samples++;
   if (now_ns < a->began_ns + 2 * admission_target_ns(a)) return;
   a->latency_ns = a->sum_ns / a->samples;
+  learn_target(a);
   adjust_window(a);
+  a->overlapped = a->total != 0;
   a->began_ns = now_ns;
   a->sum_ns = a->samples = 0;
   a->peak = a->total;

@@ -5,6 +5,9 @@
  * shrinks while that latency is above the target, and grows while it is below. Bulk writes may fill half of the window,
  * normal writes all of it, and critical writes four times as much.
  *
+ * Latency without a queue is not overload. So the window does not shrink for a write that was alone, an idle period
+ * lifts it, and a target that nobody has set rises if even a few writes at a time come close to it.
+ *
  * Debt. An async write can be fast although compaction or the quorum falls behind, and later writes then pay for it.
  * Such debt takes away the share of bulk writes first, and then that of normal writes.
  *
@@ -40,9 +43,12 @@ struct write_stream {
 
 /* It starts zeroed. */
 struct admission {
-  uint64_t target_ns; /* 0: ADMISSION_DEFAULT_TARGET_NS */
-  uint64_t now_ns;    /* of the last observation */
-  double debt;        /* 0: none; from 0.5, bulk writes have no share; at 1, normal writes have none either */
+  uint64_t target_ns; /* 0: the larger of ADMISSION_DEFAULT_TARGET_NS and `learned_target_ns` */
+  uint64_t learned_target_ns;
+  uint64_t finished_ns; /* when the last write was answered */
+  bool overlapped;      /* several writes were in flight at some time in the current interval */
+  uint64_t now_ns;      /* of the last observation */
+  double debt;          /* 0: none; from 0.5, bulk writes have no share; at 1, normal writes have none either */
   _Atomic uint64_t overloaded_until_ns; /* for the driver, which reads it without a lock */
   uint64_t window;                      /* 0: no limit */
   uint64_t in_flight[PRIORITY_COUNT], total;

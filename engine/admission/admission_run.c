@@ -18,6 +18,23 @@ void engine_set_overload_target(dw_engine *e, uint32_t ms) {
   pthread_mutex_unlock(&e->mu);
 }
 
+int dw_overload_target_set(dw_engine *e, uint32_t ms) {
+  if (!e) return dw_fail_null("dw_overload_target_set", "the engine");
+  if (ms > DW_MAX_OVERLOAD_TARGET_MS)
+    return dw_fail(DW_INVALID, "the overload target is %u ms, but must be at most %u ms", ms,
+                   DW_MAX_OVERLOAD_TARGET_MS);
+  const int rc = engine_ours(e);
+  if (rc == DW_OK) engine_set_overload_target(e, ms);
+  return rc;
+}
+
+uint64_t engine_overload_target_ns(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const uint64_t target_ns = admission_target_ns(&e->admission);
+  pthread_mutex_unlock(&e->mu);
+  return target_ns;
+}
+
 enum write_priority admission_priority(const dw_engine *e, enum write_priority priority) {
   const bool on = atomic_load_explicit(&e->has_overload_target, memory_order_relaxed) ||
                   atomic_load_explicit(&e->policies.has_priorities, memory_order_relaxed);

@@ -16,7 +16,8 @@ struct write_source {
   bool has_waited;              /* for engine_admits_bulk, so the write is not refused */
 };
 extern _Thread_local struct write_source write_source_of_thread;
-bool engine_admits_bulk(dw_engine *); /* Any thread. */
+bool engine_admits_bulk(dw_engine *);            /* Any thread. */
+uint64_t engine_overload_target_ns(dw_engine *); /* Any thread. */
 
 /* Sets the latency target; 0 means the default. Any thread. */
 void engine_set_overload_target(dw_engine *, uint32_t ms);

@@ -11,6 +11,7 @@ extern "C" {
 
 #define DW_MAX_POLICIES 256
 #define DW_MAX_POLICY_NAME 255 /* bytes */
+#define DW_MAX_OVERLOAD_TARGET_MS 60000u
 
 typedef enum {
   DW_POLICY_PREFIX, /* for the keys that begin with the name, in every database; an empty name covers all keys */
@@ -60,6 +61,11 @@ DW_API int dw_policy_remove(dw_engine *, const dw_write_options *, dw_policy_kin
 /* Copies up to `cap` of the policies that this node has, sorted by kind and name, and sets *count to the number of all.
  * Any thread, on any node. Errors: DW_INVALID (a NULL argument), and those of dw_get. */
 DW_API int dw_policy_list(dw_engine *, dw_policy *out, size_t cap, size_t *count);
+
+/* Sets the mean write latency above which this node refuses writes once a policy has a priority. 0, the default, lets
+ * the engine choose. It holds until dw_close and is not replicated, so call it on every node. Any thread.
+ * Errors: DW_INVALID (a NULL engine, or more than DW_MAX_OVERLOAD_TARGET_MS). */
+DW_API int dw_overload_target_set(dw_engine *, uint32_t ms);
 
 #ifdef __cplusplus
 }

@@ -169,10 +169,33 @@ static int see_applied(void *arg, const char *val, size_t n) {
   return reservation_read(val, n, arg);
 }
 
-int reservation_confirmed(dw_engine *e, const dw_token *id, dw_lsn *lsn) {
+static int get_applied(dw_engine *e, const dw_token *id, struct reservation *r) {
   uint8_t key[1 + RESERVATION_ID_BYTES];
+  return engine_look(e, NULL, NS_RESERVATIONS, key, id_key(id->bytes, key), see_applied, r);
+}
+
+int reservation_write(dw_engine *e, const dw_write_options *wo, const dw_token *id,
+                      const struct conditional_write *write, dw_lsn *lsn) {
   struct reservation r = {.state = 0};
-  const int rc = engine_look(e, NULL, NS_RESERVATIONS, key, id_key(id->bytes, key), see_applied, &r);
+  struct policy_lookup hint;
+  const unsigned call = engine_call_begin(e);
+  if (policies_in_use(engine_policies(e)) && engine_ours(e) == DW_OK && get_applied(e, id, &r) == DW_OK &&
+      policy_hint_begin(e, &hint)) {
+    policy_lookup_key(&hint, r.key.data, r.key.len);
+    policy_lookup_end(&hint);
+    hint.priority = DW_POLICY_PRIORITY_UNSET; /* the caller has chosen it */
+    policy_hint_of_thread = &hint;
+  }
+  buf_free(&r.key);
+  const int rc = conditional_write(e, wo, NULL, write, lsn);
+  policy_hint_of_thread = NULL;
+  engine_call_end(e, call);
+  return rc;
+}
+
+int reservation_confirmed(dw_engine *e, const dw_token *id, dw_lsn *lsn) {
+  struct reservation r = {.state = 0};
+  const int rc = get_applied(e, id, &r);
   buf_free(&r.key);
   if (rc == DW_NOT_FOUND) return engine_token_look(e, id, lsn) == DW_CONFLICT ? DW_CONFLICT : rc;
   *lsn = r.ended;
@@ -265,7 +288,7 @@ static int check_id(const dw_token *id) {
 static int run(struct asked *a, const dw_write_options *wo, write_decide_fn decide, dw_lsn *lsn) {
   dw_lsn at = 0;
   const struct conditional_write write = {decide, a};
-  const int rc = a->end ? conditional_write(a->e, wo, NULL, &write, &at)
+  const int rc = a->end ? reservation_write(a->e, wo, a->id, &write, &at)
                         : policy_write_key(a->e, wo, a->key, a->klen, &write, &at);
   prefetch_set_free(a->prefetched);
   plan_result_finish(&a->result, rc, at);

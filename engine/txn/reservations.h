@@ -60,6 +60,10 @@ size_t reservation_due_key(const struct reservation *, uint8_t key[RESERVATION_D
  * the reservation is confirmed here too, DW_CONFLICT if dw_outcome has revoked the id, and DW_NOT_FOUND otherwise.
  * Any thread may call it. */
 int reservation_confirmed(dw_engine *, const dw_token *id, dw_lsn *);
+/* Like conditional_write, for a write about an existing reservation. It starts with the mode of its counter's policy,
+ * so that an async prefix needs no followers. Any thread. */
+int reservation_write(dw_engine *, const dw_write_options *, const dw_token *id, const struct conditional_write *,
+                      dw_lsn *);
 /* dw_reserve, and dw_confirm or dw_cancel, for a caller that adds to the same commit. `also` may be NULL. It runs after
  * the step has succeeded or was found to be a repeat, and an error from it refuses the whole write. */
 int reservation_take(dw_engine *, const dw_write_options *, const dw_token *id, const void *key, size_t klen,

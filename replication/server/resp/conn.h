@@ -119,6 +119,8 @@ struct conn_blocking {
   uint32_t wait_replicas;             /* BLOCK_WAIT */
   struct work *work;                  /* BLOCK_WORK */
   struct paced_writer paced;          /* BLOCK_PACING */
+  uint64_t slowed_until_ns;           /* bulk writes in the current input may wait until then; 0: none has waited */
+  bool bulk_admitted;                 /* the next write is bulk by policy, and there was room for it */
   struct waiter *waiter;              /* the blocking command in progress (blocking/blocking.h), or NULL */
   atomic_int wait_state;              /* its enum wait_state; any thread */
 };

@@ -198,6 +198,7 @@ def a_lagging_quorum_refuses_every_kind_of_async_write_except_critical_ones(n1, 
     start_sync(n1, n2, flags=("--peer-timeout", "10m"))
     set_policy(n1, "", "mode=async")
     set_policy(n1, "pay:", "priority=critical")
+    set_policy(n1, "log:", "priority=bulk")
     n1.redis.execute_command("CONFIG", "SET", "overload-target", "1s")
     n1.redis.set("n", 9)
     confirmed = new_id()
@@ -205,6 +206,13 @@ def a_lagging_quorum_refuses_every_kind_of_async_write_except_critical_ones(n1, 
     freeze(n2)
     for words in each_path_of_a_write("n"):
         await_refusal(n1.redis, words)
+    # A bulk pipeline is slowed for one target, in which a few writes fit. The rest is refused.
+    flood, began = n1.redis.pipeline(transaction=False), time.monotonic()
+    for _ in range(50):
+        flood.set("log:1", 1).rpush("log:list", 1).rpush("log:list", 2)
+    replies = flood.execute(raise_on_error=False)
+    assert time.monotonic() - began >= 1 and "OVERLOADED" in str(replies)
+    assert n1.redis.llen("log:list") == sum(type(r) is int for r in replies)
     for words in each_path_of_a_write("pay:n"):
         n1.redis.execute_command(*words)
     session(n1, "DW.MODE", "ASYNC").execute_command("DW.CONFIRM", confirmed)
@@ -227,6 +235,11 @@ def the_policy_of_a_user_limits_the_rate_of_every_kind_of_write(n1):
     app.execute_command("DW.RESERVE", confirmed, "n", 1, 600000)
     set_policy(n1, "--for-user", "app", "write-rate=1")
     says(dabbawal("policy", "list", n1.resp), "user 'app': write-rate=1")
+    pushes = app.pipeline(transaction=False)
+    for _ in range(300):  # Without a limit, these are merged into one write.
+        pushes.rpush("list", 1)
+    pushes.execute(raise_on_error=False)
+    assert 0 < n1.redis.llen("list") < 100
     for words in each_path_of_a_write("n"):
         await_refusal(app, words)
     app.execute_command("DW.CONFIRM", confirmed)

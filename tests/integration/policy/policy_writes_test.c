@@ -171,6 +171,11 @@ START_TEST(counters_and_collections_on_an_async_prefix_need_no_follower) {
   AWAIT("a refusal", dw_add(e, &(dw_write_options){.timeout_ms = 50}, "x", 1, 0, &(dw_bounds){1, 1}, NULL, NULL) ==
                          DW_NOT_ENOUGH_FOLLOWERS);
   ck_assert_int_eq(write_counters_and_a_set("log:n", "log:set"), DW_OK);
+  dw_token ids[2];
+  OK(dw_put(e, NULL, "log:n", 5, "9", 1, NULL));
+  for (int i = 0; i < 2; i++) OK(dw_token_make(&ids[i]) || dw_reserve(e, NULL, &ids[i], "log:n", 5, 1, 3600000, NULL));
+  for (int repeat = 0; repeat < 2; repeat++)
+    OK(dw_confirm(e, NULL, &ids[0], NULL) || dw_cancel(e, NULL, &ids[1], NULL));
 }
 END_TEST
 
@@ -213,7 +218,8 @@ START_TEST(a_critical_write_is_logged_before_those_of_other_connections_only) {
   dw_lsn lsn[3];
   dw_batch *b = dw_batch_create();
   OK(set("vip:", (dw_policy){.priority = DW_POLICY_CRITICAL}));
-  engine_set_overload_target(e, 60000);
+  ck_assert_int_eq(dw_overload_target_set(e, DW_MAX_OVERLOAD_TARGET_MS + 1), DW_INVALID);
+  OK(dw_overload_target_set(e, DW_MAX_OVERLOAD_TARGET_MS));
   hold_log(true);
   for (int i = 0; i < 3; i++) {
     dw_batch_clear(b);

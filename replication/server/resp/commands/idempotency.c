@@ -70,7 +70,7 @@ static void run_request(struct work *w) {
 
 static bool run(struct work *w) {
   struct request_work *k = (struct request_work *)w;
-  if (k->user) k->rc = conditional_write(w->e, &k->wo, NULL, &(struct conditional_write){check_counter, k}, &k->lsn);
+  if (k->user) k->rc = reservation_write(w->e, &k->wo, &k->id, &(struct conditional_write){check_counter, k}, &k->lsn);
   if (k->rc == DW_OK && !k->forbidden) run_request(w);
   if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
   return false;
@@ -124,7 +124,7 @@ static enum handled ask(struct conn *c, const struct cmd *cmd, enum ask what) {
   /* The rate limit must not keep a user from ending a reservation, or from resolving a write that is in doubt. */
   if (what != OUTCOME) k->w.source = admission_source(c, k->klen);
   if (what == CONFIRM || what == CANCEL) k->w.source.priority = admission_priority(c->s->e, PRIORITY_CRITICAL);
-  if (what == RESERVE && admission_charge_user(c, 1)) {
+  if (what == RESERVE && admission_charge_user(c)) {
     reply_rc(c, &c->output.buf, DW_OVERLOADED, 0, dw_last_error());
     free(k);
     return HANDLED;

@@ -229,7 +229,7 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
     job_free(j);
     return format_upgrade_await(c);
   }
-  if (((in_log_order || f.others) && cold_keys_before_job(c, j)) || (in_log_order && !admission_request(c))) {
+  if (((in_log_order || f.others) && cold_keys_before_job(c, j)) || (in_log_order && !admission_request(c, cmd))) {
     job_free(j);
     return HANDLE_LATER;
   }

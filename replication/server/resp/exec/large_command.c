@@ -285,7 +285,7 @@ static enum handled ends(struct conn *c) {
 static int admit_write(struct conn *c, struct large_command *k) {
   const int rc = policies_in_use(engine_policies(c->s->e)) ? command_policy_of_job(c, k->job, &k->policy) : DW_OK;
   k->w.source = admission_source(c, k->bytes);
-  return rc ? rc : admission_charge_user(c, k->job->merged_bytes ? k->job->count : 1);
+  return rc ? rc : admission_charge_user(c);
 }
 
 enum handled large_job_run(struct conn *c, struct job *j, size_t keys, bool writes) {

@@ -203,12 +203,16 @@ static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch
   int rc = p->token.source ? engine_format_ahead(c->s->e, false) : DW_OK;
   write_user_set(auth_user_id(c));
   write_source_of_thread = admission_source(c, p->bytes);
-  if (rc == DW_OK) rc = admission_charge_user(c, p->job && p->job->merged_bytes ? p->job->count : 1);
+  if (rc == DW_OK) rc = admission_charge_user(c);
   if (rc == DW_OK) rc = send_it(c, p, batch, kind);
   write_source_of_thread = (struct write_source){0};
   write_user_set(0);
   if (rc) { /* refused at once: certainly not done. The dispatcher queues this behind what is in flight */
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    if (rc == DW_OVERLOADED && p->job && p->job->merged_bytes) { /* or each command would merge the rest again */
+      merged_job_consume(c, p->job);
+      merged_job_reply(c, p->job, &c->output.buf, rc, 0, dw_last_error());
+    }
     c->current.answers_later = false;
     pending_free(p);
     return;
@@ -244,7 +248,7 @@ static struct pending_write *pending_create(struct conn *c, const struct cmd *cm
 enum handled write_pairs(struct conn *c, const struct cmd *cmd, size_t pairs) {
   if (c->tokens.current.source) return run_write_command(c, cmd);
   if (c->db && format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
-  if (large_write_later(c, cmd, pairs) || !admission_request(c)) return HANDLE_LATER;
+  if (large_write_later(c, cmd, pairs) || !admission_request(c, cmd)) return HANDLE_LATER;
   const size_t bytes = cmd_bytes(cmd);
   int rc;
   dw_batch *b = large_write_batch(c, cmd, pairs, &rc);
@@ -262,7 +266,7 @@ enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint
   const uint8_t ns = database_ns(c->db);
   if (!tag || c->tokens.current.source || c->current.large_command || bytes >= LARGE_COMMAND || !cmd->argl[1])
     return run_write_command(c, cmd);
-  if (!admission_request(c)) return HANDLE_LATER;
+  if (!admission_request(c, cmd)) return HANDLE_LATER;
   const unsigned hint = (unsigned)ns << 8 | cmd->argv[1][0];
   const struct value_head head = {.deadline_ms = deadline_ms};
   dw_batch *b = batch_take(c->l);
@@ -281,7 +285,7 @@ enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint
 enum handled run_write_command(struct conn *c, const struct cmd *cmd) {
   if (format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
   if (large_command_needed(c, cmd)) return large_command_run(c, cmd);
-  if (cold_keys_before(c, cmd) || !admission_request(c)) return HANDLE_LATER;
+  if (cold_keys_before(c, cmd) || !admission_request(c, cmd)) return HANDLE_LATER;
   struct job *j = job_copy(cmd);
   if (j)
     write_job(c, j, cmd, cmd_bytes(cmd));
@@ -294,10 +298,10 @@ enum handled run_mergeable_write(struct conn *c, const struct cmd *cmd) {
   if (c->current.large_command) return large_command_run(c, cmd);
   if (format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
   if (c->bulk && large_command_needed(c, cmd) && admission_bulk_waits(c)) return HANDLE_LATER;
-  struct job *j = merged_job_create(c, cmd);
+  struct job *j = admission_user_rate(c) ? NULL : merged_job_create(c, cmd); /* a rate limit counts each command */
   if (!j) return run_write_command(c, cmd);
   if (large_command_needed(c, cmd)) return large_job_run(c, j, 1, true);
-  if (cold_keys_before(c, cmd) || !admission_request(c)) {
+  if (cold_keys_before(c, cmd) || !admission_request(c, cmd)) {
     job_free(j);
     return HANDLE_LATER;
   }

@@ -17,6 +17,7 @@
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/loop.h"
+#include "replication/server/resp/policy/command_policy.h"
 #include "replication/server/resp/server_state.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
@@ -43,8 +44,8 @@ static bool waits_for_pacing(struct conn *c) {
   return true;
 }
 
-/* Returns the user's limit in writes per second, or 0. The daemon's general limit spares administrators. */
-static uint32_t user_rate(struct conn *c) {
+/* The daemon's general limit spares administrators. */
+uint32_t admission_user_rate(struct conn *c) {
   if (!c->access.login.user) return 0;
   const uint32_t own = policy_write_rate(c->s->e, auth_user_id(c)), general = c->s->opt.user_write_rate;
   return own ? own : general && !auth_has_permissions(c, PERM_ADMIN) ? general : 0;
@@ -55,8 +56,8 @@ static _Atomic uint64_t *user_account(struct conn *c) {
 }
 
 /* A user may run ahead of the rate by one second's worth of writes. */
-int admission_charge_user(struct conn *c, uint32_t writes) {
-  const uint32_t rate = user_rate(c);
+int admission_charge_user(struct conn *c) {
+  const uint32_t rate = admission_user_rate(c);
   if (!rate) return DW_OK;
   _Atomic uint64_t *account = user_account(c);
   const uint64_t now = server_now_ns();
@@ -71,31 +72,46 @@ int admission_charge_user(struct conn *c, uint32_t writes) {
           "try again later",
           (unsigned long long)hint_ms, rate);
     }
-  } while (!atomic_compare_exchange_weak(account, &paid, (paid > now ? paid : now) + writes * SECOND_NS / rate));
+  } while (!atomic_compare_exchange_weak(account, &paid, (paid > now ? paid : now) + SECOND_NS / rate));
   return DW_OK;
 }
 
 /* After DW.BULK a connection waits instead of being refused, because a refusal would reorder its pipeline. */
 bool admission_bulk_waits(struct conn *c) {
   if (!c->bulk || c->l->finishing) return false;
-  const bool within_rate = !user_rate(c) || *user_account(c) <= server_now_ns() + SECOND_NS;
+  const bool within_rate = !admission_user_rate(c) || *user_account(c) <= server_now_ns() + SECOND_NS;
   if (within_rate && (!admission_priority(c->s->e, PRIORITY_BULK) || engine_admits_bulk(c->s->e))) return false;
   poll_begin(c, BLOCK_PACING);
   return true;
 }
 
+/* Slows a write that is bulk by policy before the engine refuses it. A whole pipeline waits for at most the target,
+ * because more important commands may be behind it. Worker threads wait inside the engine instead. */
+static bool policy_bulk_waits(struct conn *c, const struct cmd *cmd) {
+  const bool bulk = !c->bulk && !c->l->finishing && command_policy_is_bulk(c, cmd);
+  c->blocking.bulk_admitted = bulk && engine_admits_bulk(c->s->e);
+  if (!bulk || c->blocking.bulk_admitted) return false;
+  const uint64_t now = server_now_ns();
+  if (!c->blocking.slowed_until_ns) c->blocking.slowed_until_ns = now + engine_overload_target_ns(c->s->e);
+  if (now >= c->blocking.slowed_until_ns) return false;
+  poll_begin(c, BLOCK_PACING);
+  return true;
+}
+
 struct write_source admission_source(struct conn *c, size_t bytes) {
+  const bool has_waited = c->bulk || c->blocking.bulk_admitted;
+  c->blocking.bulk_admitted = false;
   return (struct write_source){.stream = &c->write_stream,
                                .priority = admission_priority(c->s->e, c->bulk ? PRIORITY_BULK : PRIORITY_NORMAL),
                                .expected_bytes = (uint32_t)least(bytes, INT32_MAX),
-                               .has_waited = c->bulk};
+                               .has_waited = has_waited};
 }
 
-bool admission_request(struct conn *c) {
+bool admission_request(struct conn *c, const struct cmd *cmd) {
   struct room *r = &c->s->room;
   struct conn_list *line = &c->l->line;
   if (c->blocking.paced.next_ns && waits_for_pacing(c)) return false;
-  if (admission_bulk_waits(c)) return false;
+  if (admission_bulk_waits(c) || policy_bulk_waits(c, cmd)) return false;
   if (admission_has_capacity(c->s) &&
       (c->blocking.has_turn || !atomic_load_explicit(&r->waiters, memory_order_relaxed)))
     return true;

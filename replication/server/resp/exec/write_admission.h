@@ -12,6 +12,7 @@
 #define SERVER_INFLIGHT_MAX 16384u /* a small --memory lowers the limit */
 #define USER_RATE_SLOTS 4096u      /* users whose ids differ by a multiple of this share a rate limit */
 
+struct cmd;
 struct conn;
 struct memory_plan;
 struct pending_write;
@@ -31,13 +32,14 @@ struct room {
 void admission_init(struct room *, const struct memory_plan *);
 bool admission_has_capacity(const struct resp_server *); /* true if both limits allow another write */
 /* Asks to start one write. False: the handler must return HANDLE_LATER, and runs again when there is capacity. */
-bool admission_request(struct conn *);
+bool admission_request(struct conn *, const struct cmd *);
 /* The part of admission_request that a write on a worker thread needs too. True: return HANDLE_LATER. */
 bool admission_bulk_waits(struct conn *);
 /* Describes the connection's next write, which has about this size, to the engine. */
 struct write_source admission_source(struct conn *, size_t bytes);
-/* Charges `writes` to the rate limit of the connection's user. Returns DW_OK or DW_OVERLOADED. */
-int admission_charge_user(struct conn *, uint32_t writes);
+uint32_t admission_user_rate(struct conn *); /* the user's limit in writes per second, or 0 */
+/* Charges one write to the rate limit of the connection's user. Returns DW_OK or DW_OVERLOADED. */
+int admission_charge_user(struct conn *);
 void admission_leave_line(struct conn *); /* removes the connection from the waiting line */
 void admission_write_started(struct resp_server *, const struct pending_write *);
 void admission_write_ended(struct resp_server *, const struct pending_write *);

@@ -68,6 +68,14 @@ static int look_up_transaction(struct conn *c, struct policy_lookup *l) {
   return rc;
 }
 
+bool command_policy_is_bulk(struct conn *c, const struct cmd *cmd) {
+  if (!atomic_load_explicit(&engine_policies(c->s->e)->has_priorities, memory_order_relaxed)) return false;
+  struct policy_lookup l = {0};
+  const int rc =
+      c->txn.open ? look_up_transaction(c, &l) : look_up_command(c, cmd, resp_find(cmd->argv[0], cmd->argl[0]), &l);
+  return rc == DW_OK && l.priority == DW_POLICY_BULK;
+}
+
 bool command_policy_read(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {
   struct policy_lookup l = {0};
   const bool is_exec = c->txn.open && !c->txn.aborted && cmd_is(cmd, 0, "exec");

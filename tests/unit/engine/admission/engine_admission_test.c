@@ -115,6 +115,41 @@ START_TEST(groups_grow_again_when_syncs_stay_slow_whatever_their_size) {
 }
 END_TEST
 
+/* Offers normal writes at once, which take `latency_ns` however many they are. Returns the number admitted. */
+static unsigned burst(struct admission *a, uint64_t *now, unsigned count, uint64_t latency_ns) {
+  unsigned n = 0;
+  admission_observe(a, &(struct admission_inputs){.now_ns = *now});
+  for (; n < count && admission_allows(a, PRIORITY_NORMAL); n++) admission_started(a, PRIORITY_NORMAL, 300);
+  for (unsigned i = 0; i < n; i++) admission_finished(a, PRIORITY_NORMAL, 300, *now, *now + latency_ns);
+  *now += latency_ns;
+  return n;
+}
+
+START_TEST(a_stall_that_is_over_does_not_refuse_later_writes) {
+  struct admission a = {.target_ns = 100 * MS};
+  uint64_t now = 0;
+  burst(&a, &now, 1, 400 * MS);
+  ck_assert_uint_eq(burst(&a, &now, 200, MS), 200);
+  for (int i = 0; i < 20; i++) burst(&a, &now, 3, 400 * MS);
+  ck_assert_uint_lt(burst(&a, &now, 200, 400 * MS), 10);
+  now += 2000 * MS;
+  ck_assert_uint_eq(burst(&a, &now, 200, MS), 200);
+  for (int i = 0; i < 20; i++) burst(&a, &now, 3, 400 * MS);
+  for (const uint64_t until = now + 700 * MS; now < until;) burst(&a, &now, 1, MS);
+  ck_assert_uint_eq(burst(&a, &now, 200, MS), 200);
+}
+END_TEST
+
+START_TEST(the_default_target_follows_the_latency_without_a_queue) {
+  struct admission a = {0};
+  uint64_t now = 0;
+  while (now < 30000 * MS) burst(&a, &now, 200, 150 * MS);
+  ck_assert_uint_eq(burst(&a, &now, 200, 150 * MS), 200);
+  for (const uint64_t until = now + 5000 * MS; now < until;) burst(&a, &now, 1, 5 * MS);
+  ck_assert_uint_eq(admission_target_ns(&a), ADMISSION_DEFAULT_TARGET_NS);
+}
+END_TEST
+
 /* Each write is two characters: its class (bulk, critical, exempt, or a membership record), and its stream (0: none).
  */
 static const char *ordered(const char *writes, uint64_t group_limit, size_t *count) {
@@ -204,6 +239,7 @@ END_TEST
 static void hold_log(dw_engine *e, bool held) {
   pthread_mutex_lock(&e->mu);
   e->admission.window = 1;
+  e->admission.finished_ns = UINT64_MAX / 2; /* so that the window does not end for being idle */
   pipeline_throttle(e, held);
   pthread_mutex_unlock(&e->mu);
 }
@@ -259,6 +295,8 @@ int main(void) {
   tcase_add_test(t, a_flood_of_critical_writes_starves_no_class);
   tcase_add_test(t, compaction_debt_refuses_bulk_and_then_normal_writes);
   tcase_add_test(t, groups_grow_again_when_syncs_stay_slow_whatever_their_size);
+  tcase_add_test(t, a_stall_that_is_over_does_not_refuse_later_writes);
+  tcase_add_test(t, the_default_target_follows_the_latency_without_a_queue);
   tcase_add_test(t, a_critical_write_overtakes_only_other_streams);
   tcase_add_test(t, a_lagging_quorum_refuses_bulk_and_then_normal_writes);
   tcase_add_test(t, retry_hints_are_spread_and_bounded);
