@@ -154,14 +154,17 @@ int link_place_put(dw_batch *out, const char *name, const struct link_place *p) 
   return batch_put_in(out, NS_CLUSTER, key.text, key.n, record, sizeof record);
 }
 
+bool link_op_stores_place(const struct wal_op *op) {
+  const size_t kind = strlen(PLACE_KEY);
+  return op->key[0] == NS_CLUSTER && op->type == OP_PUT && op->klen > kind && memcmp(op->key + 1, PLACE_KEY, kind) == 0;
+}
+
 /* Pausing and resuming write the place too, but such a commit has no records. */
 bool link_commit_came_from(const struct wal_commit *c, uint64_t tag, dw_bytes origin) {
-  const size_t kind = strlen(PLACE_KEY);
   struct link_place place;
   struct wal_op op;
   for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
-    if (op.key[0] != NS_CLUSTER || op.type != OP_PUT || op.klen <= kind || memcmp(op.key + 1, PLACE_KEY, kind) != 0)
-      continue;
+    if (!link_op_stores_place(&op)) continue;
     const size_t head = value_head_bytes(tag, op.val, op.vlen);
     return decode_place(&place, (const char *)op.val + head, op.vlen - head) == DW_OK &&
            link_bytes_equal((dw_bytes){&place.origin, sizeof place.origin}, origin);

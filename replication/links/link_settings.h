@@ -32,6 +32,8 @@ int link_place_find(dw_engine *, const char *name, struct link_place *);
 
 /* Returns true if a puller wrote the commit, with records that came from a source with this origin. */
 bool link_commit_came_from(const struct wal_commit *, uint64_t tag, dw_bytes origin);
+/* Returns true for the operation that marks a commit as a link's own, and not a client's. */
+bool link_op_stores_place(const struct wal_op *);
 
 /* For decide functions */
 int link_place_get(struct write_view *, const char *name, struct link_place *);

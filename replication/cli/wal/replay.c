@@ -13,6 +13,9 @@
  * of the increments is applied with INCRBY. Only confirmed reservations count; the others have been or will be
  * returned.
  *
+ * Links bring back what another cluster has. So commits that a link has merged are left out, and linked counters are
+ * only listed.
+ *
  * A collection gets the net effect of the file's changes to its elements (lost_collections.h).
  *
  * Values keep their database and expiry time. The effects of time are not replayed, because the key may have a newer
@@ -36,6 +39,7 @@
 #include "replication/cli/wal/diverged.h"
 #include "replication/cli/wal/lost_collections.h"
 #include "replication/cli/wal/wal.h"
+#include "replication/links/link_settings.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
 #include "wal/base/status.h"
@@ -60,6 +64,7 @@ struct step {
   const struct sum *sum;           /* NULL if the operation sets an absolute value */
   const struct change *collection; /* set for a change of a collection, and for the delete that completes its rename */
   uint64_t deadline_ms, wall_ms;
+  bool linked; /* its commit changes linked keys */
 };
 typedef int (*op_fn)(void *arg, uint64_t ordinal, const struct step *);
 
@@ -86,6 +91,7 @@ struct walk {
   struct buf sums; /* the increments of one commit, in operation order */
   size_t sum;      /* index of the next increment */
   bool gave_back;  /* the last put of this commit was an increment */
+  bool linked;     /* this commit has merge records */
   op_fn fn;
   void *arg;
 };
@@ -137,7 +143,8 @@ static int reservation_counts(struct walk *w, const struct wal_op *op) {
 }
 
 static int walk_change(struct walk *w, const struct change *c) {
-  struct step s = {c->op, sum_of(w, &c->op), c->kind == CHANGE_COLLECTION ? c : NULL, c->head.deadline_ms, w->wall_ms};
+  struct step s = {c->op,      sum_of(w, &c->op), c->kind == CHANGE_COLLECTION ? c : NULL, c->head.deadline_ms,
+                   w->wall_ms, w->linked};
   if (c->kind == CHANGE_INTERNAL) return c->op.key[0] == NS_RESERVATIONS ? reservation_counts(w, &c->op) : DW_OK;
   w->gave_back = s.sum != NULL;
   s.op.val = c->value.data;
@@ -210,6 +217,17 @@ static void print_ranges(dw_lsn lsn, const struct wal_commit *c) {
   }
 }
 
+/* Sets w->linked. Returns true if the commit only repeats writes of another cluster. */
+static bool was_merged(struct walk *w, const struct wal_commit *c) {
+  struct wal_op op;
+  w->linked = false;
+  for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
+    if (link_op_stores_place(&op)) return true;
+    w->linked |= op.key[0] == NS_MERGE_STATE;
+  }
+  return false;
+}
+
 static int walk_block(struct walk *w, const struct wal_block *b) {
   dw_lsn lsn = b->h.first_lsn;
   bool walked;
@@ -222,7 +240,7 @@ static int walk_block(struct walk *w, const struct wal_block *b) {
   if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, NULL);
   while (rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK) {
     if (!w->names->whole) print_ranges(lsn, &c);
-    if ((rc = look_at_name(w, lsn++, &c, &walked)) || !walked || cli_swept(&c)) continue;
+    if ((rc = look_at_name(w, lsn++, &c, &walked)) || !walked || cli_swept(&c) || was_merged(w, &c)) continue;
     const struct store_body body = {c.body, c.body_bytes, c.op_count};
     struct v2_bodies made;
     rc = find_sums(w, &c);
@@ -261,6 +279,7 @@ struct entry {
   bool value, stands; /* value: not an increment. stands: a real operation, not derived from a reservation */
   bool collection;
   int64_t delta;
+  bool linked_increment;
 };
 
 /* What to write for an operation: nothing, because a later one on the key supersedes it; the operation itself;
@@ -269,6 +288,7 @@ enum outcome_kind { NOTHING, AS_IT_IS, ADDED, COLLECTION };
 struct outcome {
   enum outcome_kind what;
   int64_t sum;
+  bool linked; /* the sum is only listed */
 };
 
 struct index {
@@ -301,7 +321,8 @@ static int note(void *arg, uint64_t ordinal, const struct step *s) {
     x->cap = cap;
   }
   const bool counts = sum && !deadline_passed(s->deadline_ms, x->now_ms); /* otherwise it expired with its counter */
-  x->entry[x->n++] = (struct entry){x->keys.len, op->klen, ordinal, !sum, stands, collection, counts ? sum->delta : 0};
+  x->entry[x->n++] = (struct entry){
+      x->keys.len, op->klen, ordinal, !sum, stands, collection, counts ? sum->delta : 0, sum && s->linked};
   return buf_append(&x->keys, op->key, op->klen);
 }
 
@@ -321,14 +342,20 @@ static bool same_key(const struct index *x, const struct entry *a, const struct 
 /* Decides what to write for the n operations on one key. The sum is unsigned, so intermediate overflow is harmless. */
 static void decide(struct index *x, const struct entry *op, size_t n) {
   uint64_t sum = 0;
-  bool value = false, overwritten = false;
+  bool value = false, overwritten = false, linked = false;
   for (size_t i = 0; i < n; i++) {
     value |= op[i].value;
+    linked |= op[i].linked_increment;
     overwritten |= op[i].stands && !op[i].collection;
     sum += (uint64_t)op[i].delta;
   }
+  if (linked) {
+    x->outcome[op[n - 1].ordinal] = (struct outcome){ADDED, (int64_t)sum, true};
+    return;
+  }
   while (value && !op[n - 1].stands) n--;
-  x->outcome[op[n - 1].ordinal] = value ? (struct outcome){.what = AS_IT_IS} : (struct outcome){ADDED, (int64_t)sum};
+  x->outcome[op[n - 1].ordinal] =
+      value ? (struct outcome){.what = AS_IT_IS} : (struct outcome){.what = ADDED, .sum = (int64_t)sum};
   if (!op[n - 1].collection) return;
   x->outcome[op[n - 1].ordinal].what = COLLECTION;
   lost_collections_find(&x->collections, (struct slice){x->keys.data + op->key, op->klen})->replaces |= overwritten;
@@ -354,6 +381,7 @@ struct group_op {
   const struct lost_collection *collection; /* or NULL */
   bool counted, rejected; /* the primary has accepted or rejected one of the commands that write the key */
   bool adds;              /* the value is an increment */
+  bool linked;            /* a link may bring that increment back */
   size_t key, val;        /* offsets in replay.bytes */
   uint32_t klen, vlen;
   bool there, write; /* the key exists on the primary; the operation is to be written */
@@ -406,7 +434,7 @@ static void report_increment(struct replay *r, struct group_op *op, bool there, 
   const bool number =
                  !there || (!reply->text_cut && counter_parse((const char *)reply->text.data, reply->text.len, &now)),
              fits = number && !__builtin_add_overflow(now, delta, &sum);
-  op->write = delta && fits && !(there && r->only_missing);
+  op->write = delta && fits && !op->linked && !(there && r->only_missing);
   r->same += !delta;
   r->left += delta && !op->write;
   r->written += op->write && r->dry_run;
@@ -415,6 +443,8 @@ static void report_increment(struct replay *r, struct group_op *op, bool there, 
   if (!fits)
     printf(": skipped, the current value is %s\n",
            number ? "so large that the result would overflow" : "not an integer");
+  else if (op->linked)
+    printf(": the current value is %" PRId64 ", skipped because a linked cluster may have these increments\n", now);
   else if (op->write && r->dry_run)
     printf(": %" PRId64 " would become %" PRId64 "\n", now, sum);
   else
@@ -690,10 +720,11 @@ static int replay_op(void *arg, uint64_t ordinal, const struct step *s) {
   const void *val = op->val;
   if (o->what == NOTHING) return DW_OK;
   struct group_op *g = &r->op[r->n];
-  *g = (struct group_op){.type = op->type,
+  *g = (struct group_op){.type = o->what == ADDED ? OP_PUT : op->type,
                          .ns = op->key[0],
                          .deadline_ms = s->deadline_ms,
                          .adds = o->what == ADDED,
+                         .linked = o->linked,
                          .key = r->bytes.len,
                          .klen = op->klen - 1,
                          .vlen = op->type == OP_PUT ? op->vlen : 0};

@@ -151,7 +151,9 @@ def links_survive_kills_and_failovers_and_lost_commits_come_back(a1, a2, b):
     a2.start(*FAST, "--primary", f"{HOST}:{a1.listen}")
     b.start(*FAST)
     a2.await_lsn("applied_lsn", a1.set("first", 1))
-    await_("the first link is accepted", lambda: accepted(a1, "DW.LINK", "ADD", "b", address(b)))
+    await_("the first rule is accepted", lambda: accepted(a1, "DW.MERGE", "SET", "n:", "counter"))
+    b.redis.execute_command("DW.MERGE", "SET", "n:", "counter")
+    link(a1, "b", [b])
     link(b, "a", [a2, a1])
     await_value(b, "first", b"1")
     for victim, writer in ((b, a1), (a1, b)):
@@ -165,6 +167,7 @@ def links_survive_kills_and_failovers_and_lost_commits_come_back(a1, a2, b):
     assert state(a2, "b")["state"] == "standby"
 
     a2.end(kill=True)
+    a1.redis.incrby("n:lost", 100)
     a1.redis.set("lost", "only a1 and b have it")
     b.redis.set("merged", "only b and a1 have it")
     await_value(b, "lost", b"only a1 and b have it")  # the exchange goes on with a follower down
@@ -177,6 +180,13 @@ def links_survive_kills_and_failovers_and_lost_commits_come_back(a1, a2, b):
     await_value(a2, "lost", b"only a1 and b have it")
     await_value(a2, "merged", b"only b and a1 have it")
     assert data(a2) == data(b)
+
+    a2.redis.set("merged", "newer")
+    a1.start(*FAST, "--primary", f"{HOST}:{a2.listen}")
+    dabbawal("rejoin", address(a1))
+    saved = await_("the saved commits", lambda: glob.glob(f"{a1.dir}/diverged/*.blocks"))
+    says(dabbawal("diverged", "replay", saved[0], "--to", address(a2)), 'add 100 to "n:lost"')
+    assert a2.redis.mget("n:lost", "merged") == [b"100", b"newer"], "the replay repeated what a link had brought back"
 
 
 def accepted(node, *words):
