@@ -102,6 +102,7 @@ struct block_need {
  * it does not support. To add a feature, define its flag here and its name in format.c. */
 #define BLOCK_FEATURES 0xffffff00u
 #define NODE_HAS_MASTER_KEY 0x2u /* is reported along with the features that a node supports; never in a block */
+#define NODE_LOG_ENCRYPTED 0x4u  /* likewise: the node's log has a key record */
 #define BLOCK_FEATURE_MEMBERSHIP 0x100u /* the block holds one commit, which writes a membership record */
 #define BLOCK_FEATURE_COLLECTIONS 0x200u /* hashes, lists, sets, sorted sets and streams: engine/collections/ */
 #define BLOCK_FEATURE_MULTI_PRIMARY 0x400u

@@ -1,11 +1,17 @@
 /* See encryption.h and dabbawal_encryption.h. */
 #include "engine/encryption/encryption.h"
 
+#include <stdlib.h>
+
 #include "engine/commit/batch_v2.h"
+#include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
 #include "engine/format/features.h"
 #include "engine/role/known_nodes_run.h"
+#include "engine/store/store_files.h"
 
+#define CONFIRM_NS 30000000000ull /* how long `keys enable` waits for the other nodes */
+#define CONFIRM_POLL_NS 10000000ull
 #define RECORD_NAME "ring"
 static const uint8_t record_key[] = {NS_KEYS, 'r', 'i', 'n', 'g'};
 
@@ -25,6 +31,11 @@ void encryption_use_log_key(dw_engine *e, uint64_t log_key) {
   if (e->wal) wal_set_encrypted(e->wal, log_key != 0);
 }
 
+uint32_t encryption_node_flags(const dw_engine *e) {
+  const bool has_key = e->encryption.ring && !atomic_load(&e->encryption.locked_out);
+  return (has_key ? NODE_HAS_MASTER_KEY : 0) | (encryption_log_key(e) ? NODE_LOG_ENCRYPTED : 0);
+}
+
 int encryption_open_ring(dw_engine *e) {
   struct key_ring *ring = NULL;
   const int rc = key_ring_open(e->env, e->dir, !e->read_only, e->encryption.source, &ring);
@@ -33,6 +44,20 @@ int encryption_open_ring(dw_engine *e) {
   else
     key_ring_close(ring);
   return rc;
+}
+
+/* Without a master key, one file is enough, so that the open of a plain store does not read them all. */
+static int check_store_file(void *ring, const struct store_file_key *file) {
+  if (file->key_id) return key_ring_check(ring, file->key_id);
+  return ring || !file->bytes ? DW_OK : DW_NOT_FOUND;
+}
+
+int encryption_check_store(dw_engine *e) {
+  char *dir = path_generation(e->dir, "store", e->node.generation);
+  if (!dir) return DW_NO_MEMORY;
+  const int rc = store_files_by_key(dir, check_store_file, e->encryption.ring);
+  free(dir);
+  return rc == DW_BAD_KEY ? dw_fail_prefix(rc, "%s", e->name) : DW_OK; /* the store reports other errors better */
 }
 
 void encryption_close_ring(dw_engine *e) {
@@ -87,13 +112,47 @@ int encryption_add_to_checkpoint(dw_engine *e, const char *dir) {
   return key_ring_current(e->encryption.ring) ? key_ring_write_file(e->encryption.ring, dir) : DW_OK;
 }
 
-static int take_received_record(void *arg, const void *record, size_t n) {
-  uint64_t unused;
-  return take_record(&(struct search){.e = arg, .log_key = &unused, .received = true}, record, n);
+/* Switches to the primary's master key. This node has all data keys, so it can go on even if it cannot switch. */
+static void follow_master_key(dw_engine *e, uint64_t master_id) {
+  struct key_ring *ring = e->encryption.ring;
+  if (!master_id || master_id == key_ring_master_id(ring)) return;
+  if (key_ring_rewrap(ring))
+    engine_log(e, DW_LOG_WARN, "this node still uses its previous master key: %s", dw_last_error());
+  else if (master_id != key_ring_master_id(ring))
+    engine_log(e, DW_LOG_WARN,
+               "the primary has announced master key %016llx, but this node's first key is %016llx. If `dabbawal keys "
+               "list` still shows a difference, correct the key file and run `dabbawal keys rotate --master` here",
+               (unsigned long long)master_id, (unsigned long long)key_ring_master_id(ring));
+}
+
+static int take_received_record(void *search, const void *record, size_t n) {
+  return take_record(search, record, n);
 }
 
 int encryption_take_from_checkpoint(dw_engine *e, const char *dir) {
-  return key_ring_take_file(e->env, dir, take_received_record, e);
+  uint64_t unused;
+  struct search s = {.e = e, .log_key = &unused, .received = true};
+  const int rc = key_ring_take_file(e->env, dir, take_received_record, &s);
+  if (rc == DW_OK) follow_master_key(e, s.master_id);
+  if (rc == DW_BAD_KEY) e->encryption.bad_checkpoint = dw_error_keep();
+  return rc;
+}
+
+/* A node that has a log could be promoted, so it downloads one checkpoint, whose key ring lock_out saves. */
+int encryption_check_download(dw_engine *e, uint32_t features) {
+  if (!(features & BLOCK_FEATURE_ENCRYPTION) || e->encryption.ring || e->wal) return DW_OK;
+  const int rc = no_master_key();
+  atomic_store(&e->encryption.locked_out, true);
+  e->encryption.bad_checkpoint = dw_error_keep();
+  return rc;
+}
+
+int encryption_check_reconnect(dw_engine *e) {
+  struct encryption *state = &e->encryption;
+  if (!state->bad_checkpoint.text[0]) return DW_OK;
+  if (!state->ring || !key_ring_source_changed(state->ring)) return dw_fail_again(DW_BAD_KEY, &state->bad_checkpoint);
+  state->bad_checkpoint.text[0] = '\0';
+  return DW_OK;
 }
 
 static bool may_hold_record(const struct block_header *h) {
@@ -133,10 +192,7 @@ int encryption_find_in(dw_engine *e, struct wal_block *const *blocks, size_t n, 
   struct search s = {.e = e, .log_key = log_key, .received = true};
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < n; i++) rc = search_block(&s, blocks[i]);
-  /* The primary has another master key. This node has all data keys, so it can go on even if it cannot switch. */
-  if (rc == DW_OK && s.master_id && s.master_id != key_ring_master_id(e->encryption.ring) &&
-      key_ring_rewrap(e->encryption.ring))
-    engine_log(e, DW_LOG_WARN, "this node still uses its previous master key: %s", dw_last_error());
+  if (rc == DW_OK) follow_master_key(e, s.master_id);
   return rc;
 }
 
@@ -217,6 +273,52 @@ static int check_nodes_have_keys(dw_engine *e) {
                  d.node[0].address[0] ? d.node[0].address : "address unknown");
 }
 
+/* A follower that misses the key record does not know that the cluster is encrypted, and could be promoted. */
+static int check_followers_connected(dw_engine *e) {
+  dw_status *status = malloc(sizeof *status);
+  if (!status) return dw_fail_nomem(sizeof *status);
+  int rc = dw_status_get(e, status);
+  for (uint32_t i = 0; rc == DW_OK && i < status->follower_count; i++) {
+    const dw_follower_status *f = &status->followers[i];
+    if (f->state == DW_PEER_DISCONNECTED || f->state == DW_PEER_REFUSED)
+      rc = dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
+                   "nothing was changed: node %llu (%s) is not following, so it would not learn that the cluster is "
+                   "encrypted. Start it, or remove it from the cluster",
+                   (unsigned long long)f->node_id, f->address);
+  }
+  free(status);
+  return rc;
+}
+
+/* Returns false if the engine is stopping. */
+static bool pause_between_polls(dw_engine *e) {
+  const uint64_t until_ns = engine_now_ns(e) + CONFIRM_POLL_NS;
+  pthread_mutex_lock(&e->mu);
+  while (!e->stopping && !e->closing && pipeline_wait_moved(e, until_ns)) continue;
+  const bool runs = !e->stopping && !e->closing;
+  pthread_mutex_unlock(&e->mu);
+  return runs;
+}
+
+static int unconfirmed(int rc, const struct upgrade_node *node, const char *problem) {
+  return dw_fail(rc, "the cluster is encrypted now, but %snode %llu (%s) %s, and then run this command again",
+                 node->behind ? "a follower of " : "", (unsigned long long)node->node_id,
+                 node->address[0] ? node->address : "address unknown", problem);
+}
+
+/* A node that has the key record cannot start without the master key. */
+static int await_all_nodes(dw_engine *e) {
+  const uint64_t until_ns = engine_now_ns(e) + CONFIRM_NS;
+  struct upgrade_decision d;
+  do {
+    known_check_feature(e, NODE_HAS_MASTER_KEY, &d);
+    if (d.blockers) return unconfirmed(DW_BAD_KEY, &d.node[0], "lacks its master key. Give it that key");
+    known_check_feature(e, NODE_LOG_ENCRYPTED, &d);
+  } while (d.blockers && engine_now_ns(e) < until_ns && pause_between_polls(e));
+  return d.blockers ? unconfirmed(DW_TIMEOUT, &d.node[0], "has not confirmed it. Do not promote it; let it catch up")
+                    : DW_OK;
+}
+
 static int change_keys(dw_engine *e, dw_key_change change) {
   struct key_ring *ring = e->encryption.ring;
   const bool encrypted = atomic_load(&e->encryption.log_key) != 0;
@@ -229,6 +331,7 @@ static int change_keys(dw_engine *e, dw_key_change change) {
                : dw_fail(DW_READ_ONLY, "this node is a follower; change the keys on the primary");
   int rc = features_check(e, BLOCK_FEATURE_ENCRYPTION);
   if (rc == DW_OK && !encrypted) rc = check_nodes_have_keys(e);
+  if (rc == DW_OK && !encrypted) rc = check_followers_connected(e);
   if (rc == DW_OK) rc = engine_upgrade(e, false, NULL);
   if (rc == DW_OK) rc = change == DW_KEYS_ROTATE_MASTER ? key_ring_rewrap(ring) : key_ring_generate(ring);
   if (rc == DW_OK) rc = write_record(e, DW_MODE_DEFAULT);
@@ -249,6 +352,7 @@ int dw_keys_change(dw_engine *e, dw_key_change change) {
   pthread_mutex_lock(&e->encryption.change_mu);
   rc = change_keys(e, change);
   pthread_mutex_unlock(&e->encryption.change_mu);
+  if (rc == DW_OK && change == DW_KEYS_ENABLE && is_primary(e)) rc = await_all_nodes(e);
   engine_call_end(e, call);
   return rc;
 }

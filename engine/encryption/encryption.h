@@ -6,6 +6,7 @@
 #define DW_ENGINE_ENCRYPTION_ENCRYPTION_H
 
 #include "dabbawal_encryption.h"
+#include "wal/base/status.h"
 #include "wal/crypto/block_cipher.h"
 #include "wal/wal.h"
 
@@ -16,6 +17,7 @@ struct encryption {
   struct key_ring *ring;            /* constant after open; NULL if this node has no master key */
   atomic_uint_fast64_t log_key;     /* the data key of the newest key record; 0: the log is not encrypted */
   atomic_bool locked_out;           /* this follower could not unwrap the last key record that it received */
+  struct dw_message bad_checkpoint; /* the follower's: why it lacked the key for the last checkpoint, or empty */
   atomic_bool log_all_encrypted;    /* the log is known to hold no plain user data */
   dw_lsn checked_from_lsn;          /* the maintenance job's: the log's first LSN when it last checked that */
   struct block_encryptor encryptor; /* the log leader's */
@@ -34,8 +36,13 @@ void encryption_use_log_key(dw_engine *, uint64_t log_key);
 /* Returns DW_BAD_KEY if this node must not become primary, because it lacks the master key. Any thread. */
 int encryption_check_promotion(const dw_engine *);
 
+/* Returns NODE_HAS_MASTER_KEY and NODE_LOG_ENCRYPTED, as far as they apply to this node. Any thread. */
+uint32_t encryption_node_flags(const dw_engine *);
+
 /* Opens the key ring, and writes nothing. */
 int encryption_open_ring(dw_engine *);
+/* Returns DW_BAD_KEY if the ring lacks a key of the store. Call it before the open changes any file. */
+int encryption_check_store(dw_engine *);
 /* At the end of open: encrypts a new cluster, or warns that the key is not used. */
 int encryption_start(dw_engine *);
 void encryption_close_ring(dw_engine *);
@@ -47,6 +54,13 @@ struct key_ring *encryption_ring(const dw_engine *);
  * that file if there are data keys. The second moves its keys into the node's ring, and may return DW_BAD_KEY. */
 int encryption_add_to_checkpoint(dw_engine *, const char *dir);
 int encryption_take_from_checkpoint(dw_engine *, const char *dir);
+
+/* These two keep a follower from downloading checkpoints that it cannot read, and return DW_BAD_KEY then. Call the
+ * first before each download. Call the second before each connection: after a checkpoint has failed, it reads the
+ * master key again, and refuses until that has changed. Neither may run during an engine_replica_* call or
+ * engine_install. */
+int encryption_check_download(dw_engine *, uint32_t features);
+int encryption_check_reconnect(dw_engine *);
 
 /* These two add the keys of all records that they find to the ring, durably, and set *log_key if they find a record.
  * They return DW_BAD_KEY if this node cannot decrypt the data. Call them without the engine's mutex. */

@@ -29,13 +29,14 @@ DW_API int dw_open_encrypted(const char *dir, const dw_options *, size_t size, c
 DW_API int dw_open_read_only_encrypted(const char *dir, const dw_options *, const dw_master_key *, dw_engine **);
 
 typedef enum {
-  DW_KEYS_ENABLE,       /* starts to encrypt; does nothing if the cluster is encrypted already */
+  DW_KEYS_ENABLE,       /* starts to encrypt if necessary, and waits up to 30 s until all nodes confirm that */
   DW_KEYS_ROTATE_DATA,  /* encrypts new data with a new data key */
   DW_KEYS_ROTATE_MASTER /* reads the master key again and wraps the data keys; on a follower, only its own copy */
 } dw_key_change;
 
 /* Changes the keys on the primary, and blocks until the change has committed. Any thread. It is safe to repeat after an
- * error or a crash. Errors: DW_BAD_KEY, DW_INVALID, DW_UNSUPPORTED (a node runs an older release), and dw_write's. */
+ * error or a crash. Errors: DW_BAD_KEY, DW_INVALID, DW_UNSUPPORTED (a node runs an older release),
+ * DW_NOT_ENOUGH_FOLLOWERS (a follower is disconnected), DW_TIMEOUT (a node has not confirmed), and dw_write's. */
 DW_API int dw_keys_change(dw_engine *, dw_key_change);
 
 typedef struct {

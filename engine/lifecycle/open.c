@@ -187,7 +187,8 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
   }
   free(lock);
   bool new = rc == DW_NOT_FOUND;
-  const int key_rc = rc == DW_OK || new ? encryption_open_ring(e) : DW_OK; /* before anything changes */
+  int key_rc = rc == DW_OK || new ? encryption_open_ring(e) : DW_OK; /* before anything changes */
+  if (key_rc == DW_OK && rc == DW_OK) key_rc = encryption_check_store(e);
   if (key_rc) return key_rc;
   if (new) {
     save = true;

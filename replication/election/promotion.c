@@ -208,6 +208,21 @@ static bool somebody_has_more(struct promotion *p) {
   return false;
 }
 
+/* A forced promotion may lose commits, but not the one that began encryption: this node would write plain text. */
+static bool would_end_encryption(struct promotion *p) {
+  for (size_t i = 0; i < p->cfg.peers && !p->self.encrypted; i++) {
+    const struct msg_fenced *m = &p->peer[i].last;
+    if (!p->peer[i].answered || !(m->formats.features & NODE_LOG_ENCRYPTED)) continue;
+    if (!promotion_has_more(&m->durable, &p->self.durable)) continue;
+    fail(p, DW_BAD_KEY,
+         "cannot promote this node, even by force: node %llu is encrypted, but this node's log ends before encryption "
+         "began. Promote that node, or let this one follow it with the master key first",
+         (ull)m->node_id);
+    return true;
+  }
+  return false;
+}
+
 static bool too_stale(struct promotion *p) {
   if (!p->cfg.max_lag_ms || p->self.staleness_ms <= p->cfg.max_lag_ms) return false;
   if (p->self.staleness_ms == UINT64_MAX)
@@ -401,6 +416,7 @@ static void asked_around(struct promotion *p) {
   if (!settled(p) && p->now_ns < asking_end_ns(p)) return;
   const struct tally t = tally(p, -1);
   if (p->cfg.handover ? !find_primary(p) : !p->cfg.force && (somebody_has_more(p) || too_stale(p))) return;
+  if (p->cfg.force && would_end_encryption(p)) return;
   if (t.have < t.need) {
     describe_missing(p, missing, sizeof missing);
     fail(p, DW_NOT_ENOUGH_FOLLOWERS,

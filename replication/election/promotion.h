@@ -58,6 +58,7 @@ struct promotion_self {
   struct wal_pos durable;
   uint64_t staleness_ms; /* UINT64_MAX: unknown */
   uint64_t promised_epoch;
+  bool encrypted; /* its log has a key record */
 };
 
 enum promotion_step {

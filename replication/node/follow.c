@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/encryption/encryption.h"
 #include "replication/checkpoint/checkpoint_reuse.h"
 #include "replication/node/bootstrap/archive_catch_up.h"
 #include "replication/node/node.h"
@@ -225,6 +226,10 @@ static const struct conn_events follow_events = {
 
 static void on_connect(struct node *n) {
   struct follow *f = n->follow;
+  if (encryption_check_reconnect(n->e)) {
+    receiver_connect_failed(f->r, dw_last_error(), node_now(n));
+    return;
+  }
   f->conn = link_connect(n, n->primary, &follow_events, n);
   if (!f->conn) receiver_connect_failed(f->r, "out of memory", node_now(n));
 }
@@ -365,6 +370,7 @@ static int install(struct node *n, const struct follow_job *j) {
 static int begin(struct ckpt_in *in, struct follow_job *j) {
   char store[4096];
   int rc = engine_takes_checkpoint(j->n->e);
+  if (rc == DW_OK) rc = encryption_check_download(j->n->e, j->begin->features);
   if (rc == DW_OK) rc = ckpt_in_begin(in, j->begin, j->offsets);
   if (rc == DW_OK) rc = engine_store_dir(j->n->e, store, sizeof store);
   return rc ? rc : ckpt_in_reuse(in, j->begin, store, j->offsets, &j->reused);

@@ -49,8 +49,7 @@ void formats_pump(struct node *n) {
   struct msg_formats now = {.reads = engine_reads(n->e), .holds = engine_format(n->e)};
   if (now.holds > now.reads) now.holds = now.reads;
   now.lowest = now.reads;
-  now.features = now.shared_features =
-      engine_supported_features(n->e) | (encryption_ring(n->e) ? NODE_HAS_MASTER_KEY : 0);
+  now.features = now.shared_features = engine_supported_features(n->e) | encryption_node_flags(n->e);
   now.purged_lsn = n->role == DW_FOLLOWER ? erasures_report(n->e, answers_for_purge, n) : 0;
   if (n->role == DW_FOLLOWER) add_followers(n, &now); /* A primary tracks its followers individually. */
   if (memcmp(&now, &n->members.self.formats, sizeof now) == 0) return;

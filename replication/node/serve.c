@@ -251,15 +251,21 @@ static void go_around_damage(struct locate_job *j) {
            (unsigned long long)j->lost + 1, d->which);
 }
 
-/* From the log a new follower would live through the times before there were users, and serve everybody meanwhile. */
-static void begin_with_users(struct locate_job *j) {
+/* Returns why a new follower must not replay the log from its start, or NULL. */
+static const char *harm_of_replay(dw_engine *e) {
+  if (engine_has_users(e)) return "have no user accounts yet and serve reads to anyone";
+  if (engine_features(e) & BLOCK_FEATURE_ENCRYPTION) return "store any unencrypted part, and need earlier master keys";
+  return NULL;
+}
+
+static void begin_with_checkpoint(struct locate_job *j) {
   struct position_decision *d = &j->decision;
-  if (d->kind != POSITION_STREAM || d->pos.lsn || !engine_has_users(j->peer->n->e)) return;
+  const char *harm = d->kind == POSITION_STREAM && !d->pos.lsn ? harm_of_replay(j->peer->n->e) : NULL;
+  if (!harm) return;
   *d = (struct position_decision){.kind = POSITION_BOOTSTRAP, .which = d->which, .pos = j->hello.applied};
   snprintf(d->text, sizeof d->text,
-           "the new follower gets a checkpoint, because while replaying the log from the start it would have no user "
-           "accounts yet and serve reads to anyone (case %c)",
-           d->which);
+           "the new follower gets a checkpoint, because while replaying the log from the start it would %s (case %c)",
+           harm, d->which);
 }
 
 /* The follower comes again in a moment, and finds an epoch above its own. Where that can't begin (here the term is used
@@ -284,7 +290,7 @@ static void locate_run(void *arg) {
     j->rc = position_decide_wal(j->wal, &j->pos.oldest, &j->pos.tail, j->epochs, j->epoch_count, &j->cluster_id,
                                 j->relay, j->lost, &j->hello, &j->decision);
     if (j->rc == DW_OK) go_around_damage(j);
-    if (j->rc == DW_OK) begin_with_users(j);
+    if (j->rc == DW_OK) begin_with_checkpoint(j);
     if (j->rc == DW_OK && j->decision.kind == POSITION_STREAM)
       j->rc = wal_cursor_open(j->wal, &j->decision.pos, &j->cursor);
     if (j->rc != DW_NOT_FOUND) break;

@@ -30,9 +30,10 @@ struct key_ring {
   char *dir; /* NULL: changes are not saved */
   char *file, *command;
   struct key_source source;
-  pthread_mutex_t mu;         /* serializes changes, and guards the next two fields */
+  pthread_mutex_t mu;         /* serializes changes, and guards the next three fields */
   struct master_keys masters; /* as the source last gave them */
-  struct master_key wrapping; /* wraps the data keys; only key_ring_rewrap changes it after open */
+  struct master_key wrapping; /* wraps the data keys; once there are some, only key_ring_rewrap changes it */
+  struct master_key previous; /* lets key_ring_rewrap undo its change */
   atomic_uint_fast64_t current, master_id;
   atomic_size_t count;
   struct data_key keys[KEY_RING_MAX_KEYS];
@@ -165,10 +166,38 @@ int key_ring_peek(const void *wrapped, size_t n, uint64_t *master_id, uint64_t *
   return DW_OK;
 }
 
-static const struct master_key *find_master(const struct key_ring *r, uint64_t id) {
+static const struct master_key *find_in_source(const struct key_ring *r, uint64_t id) {
   for (size_t i = 0; i < r->masters.count; i++)
     if (r->masters.keys[i].id == id) return &r->masters.keys[i];
-  return r->masters.count && r->wrapping.id == id ? &r->wrapping : NULL;
+  return NULL;
+}
+
+static const struct master_key *find_master(const struct key_ring *r, uint64_t id) {
+  return r->masters.count && r->wrapping.id == id ? &r->wrapping : find_in_source(r, id);
+}
+
+static uint64_t sum_of_master_ids(const struct key_ring *r) {
+  uint64_t sum = 0;
+  for (size_t i = 0; i < r->masters.count; i++) sum += r->masters.keys[i].id;
+  return sum;
+}
+
+bool key_ring_source_changed(struct key_ring *r) {
+  pthread_mutex_lock(&r->mu);
+  const uint64_t before = sum_of_master_ids(r);
+  const bool changed = master_keys_read(&r->source, &r->masters) == DW_OK && sum_of_master_ids(r) != before;
+  pthread_mutex_unlock(&r->mu);
+  return changed;
+}
+
+/* Call it before data first depends on a master key: a key that exists only in this process is lost at the next
+ * restart. A source that cannot be read twice, such as a pipe, passes. */
+static int check_source_repeats(struct key_ring *r, uint64_t id) {
+  if (master_keys_read(&r->source, &r->masters) || find_in_source(r, id)) return DW_OK;
+  return dw_fail(DW_BAD_KEY,
+                 "no key was changed: the master key was %016" PRIx64 " and is now %016" PRIx64
+                 ". A key command must print the same key each time. If you replaced the key, restart the node",
+                 id, r->masters.keys[0].id);
 }
 
 static int master_cipher(struct key_ring *r, uint64_t id, struct cipher **out) {
@@ -199,6 +228,7 @@ static int merge(struct key_ring *r, const uint8_t *p, size_t n) {
   cipher_free(c);
   if (rc || count == atomic_load(&r->count)) return rc;
   if (!find_among(r, count, current)) return damaged();
+  if (!atomic_load(&r->count)) r->wrapping = r->masters.keys[0]; /* the source may have been corrected since the open */
   return publish(r, count, find(r, current) ? atomic_load(&r->current) : current);
 }
 
@@ -213,7 +243,8 @@ static int generate(struct key_ring *r) {
   const size_t count = atomic_load(&r->count);
   if (count == KEY_RING_MAX_KEYS) return full();
   struct data_key *k = &r->keys[count];
-  const int rc = r->masters.count ? r->env->ops->random(r->env, k, sizeof *k) : no_source();
+  int rc = !r->masters.count ? no_source() : count ? DW_OK : check_source_repeats(r, r->wrapping.id);
+  if (rc == DW_OK) rc = r->env->ops->random(r->env, k, sizeof *k);
   k->id |= 1; /* 0 means "not encrypted" */
   k->created_ns = r->env->ops->wall_ns(r->env);
   return rc ? rc : publish(r, count + 1, k->id);
@@ -228,9 +259,13 @@ int key_ring_generate(struct key_ring *r) {
 
 int key_ring_rewrap(struct key_ring *r) {
   pthread_mutex_lock(&r->mu);
+  r->previous = r->wrapping;
   int rc = master_keys_read(&r->source, &r->masters);
   if (rc == DW_OK) r->wrapping = r->masters.keys[0];
+  if (rc == DW_OK && r->wrapping.id != r->previous.id) rc = check_source_repeats(r, r->wrapping.id);
   if (rc == DW_OK) rc = publish(r, atomic_load(&r->count), atomic_load(&r->current));
+  if (rc) r->wrapping = r->previous;
+  explicit_bzero(&r->previous, sizeof r->previous);
   pthread_mutex_unlock(&r->mu);
   return rc;
 }

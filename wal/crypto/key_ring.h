@@ -37,9 +37,13 @@ int key_ring_derive(const struct key_ring *, uint64_t id, const char *purpose, c
 int key_ring_cipher(const struct key_ring *, uint64_t id, const char *purpose, const void *salt, size_t salt_bytes,
                     enum cipher_mode, struct cipher **);
 
+/* Reads the source again. Returns true if it now gives other master keys than it last did. */
+bool key_ring_source_changed(struct key_ring *);
+
 /* These three save the ring before a new key becomes visible. After an error, the ring has the same data keys. */
 
-/* Creates a data key and makes it current. The master key stays the same, whatever the source would give now. */
+/* Creates a data key and makes it current. The master key stays the same, whatever the source would give now. The
+ * first data key is refused if the source no longer gives that master key. */
 int key_ring_generate(struct key_ring *);
 /* Adds the keys of a serialized ring, and takes over its current key if that was unknown. Needs the master key that
  * wrapped them only if one is unknown, and reads the source again if it lacks that master key. */

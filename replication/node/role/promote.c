@@ -91,8 +91,10 @@ static void fill_self(struct node *n, struct promotion_self *self) {
   struct engine_promise promise;
   engine_positions(n->e, &pos);
   engine_promised(n->e, &promise);
-  *self =
-      (struct promotion_self){.durable = pos.tail, .staleness_ms = pos.staleness_ms, .promised_epoch = promise.epoch};
+  *self = (struct promotion_self){.durable = pos.tail,
+                                  .staleness_ms = pos.staleness_ms,
+                                  .promised_epoch = promise.epoch,
+                                  .encrypted = encryption_log_key(n->e) != 0};
 }
 
 static int check_start(struct node *n, const dw_promote_options *opt, dw_mode mode) {

@@ -80,6 +80,9 @@ class Node:
     def await_state(self, state):
         await_(f"the state {state}", lambda: self.status()["encryption_state"] == state)
 
+    def await_followers(self, *states):
+        await_(f"the followers {states}", lambda: tuple(f["state"] for f in self.status()["followers"]) == states)
+
     def catch_up(self, primary):
         await_("the follower", lambda: self.status()["applied_lsn"] == primary.status()["written_lsn"])
 
@@ -108,6 +111,9 @@ class EncryptedFiles(unittest.TestCase):
         r = subprocess.run([f"{BUILD}/dabbawal", *words], capture_output=True, text=True, check=False)
         self.assertEqual(r.returncode != 0, fails, f"{words}: {r.stdout}{r.stderr}")
         return r.stdout + r.stderr
+
+    def succeeds(self, *words):
+        return subprocess.run([f"{BUILD}/dabbawal", *words], capture_output=True, check=False).returncode == 0
 
     def checksum(self, *words):
         return re.search(r"\b[0-9a-f]{32}\b", self.cli("checksum", *words))[0]
@@ -163,13 +169,26 @@ class EncryptedFiles(unittest.TestCase):
         follower = Node(self, "follower", primary.follow, f"--key-file={self.other_key}", role="follower")
         primary.write("new", 1)
         follower.catch_up(primary)
-        self.cli("keys", "enable", primary.address)
+        follower.stop()
+        primary.await_followers("disconnected")
+        self.assertIn("is not following", self.cli("keys", "enable", primary.address, fails=True))
+        self.assertFalse(os.path.exists(f"{primary.dir}/KEYS"))
+        shutil.copytree(follower.dir, f"{self.dir}/copy")
+        follower = Node(self, "follower", primary.follow, f"--key-file={self.other_key}", role="follower")
+        primary.await_followers("streaming")
+        self.assertIn("lacks its master key", self.cli("keys", "enable", primary.address, fails=True))
         follower.await_state("no_key")
         self.assertIn("master key", self.cli("promote", follower.address, "--force", fails=True))
         shutil.copy(self.key, self.other_key)
         follower.catch_up(primary)
         follower.await_rewrite()
         self.assertEqual(files_with_marker(f"{follower.dir}/store-000001"), [])
+        await_("the follower's report", lambda: self.succeeds("keys", "enable", primary.address))
+
+        follower.stop()
+        copy = Node(self, "copy", f"--primary={HOST}:{free_ports(1)[0]}", f"--peers={HOST}:{primary.listen}",
+                    role="follower")
+        self.assertIn("before encryption began", self.cli("promote", copy.address, "--force", fails=True))
 
     def test_key_problems_change_nothing_and_the_archive_has_a_copy_of_the_ring(self):
         node = Node(self, "node", f"--key-command=cat {self.key}", *self.archive)
@@ -183,7 +202,7 @@ class EncryptedFiles(unittest.TestCase):
         seen += [text for path, text in contents(self.dir).items() if str(path) != self.key]
         self.assertFalse(any(key.encode() in text or bytes.fromhex(key) in text for text in seen))
 
-        def refusal(*options, may_change=()):
+        def refusal(*options):
             before = contents(node.dir)
             r = subprocess.run([f"{BUILD}/dabbawal-primary", "--data", node.dir, "--resp", node.address,
                                 "--listen", f"{HOST}:{node.listen}", *options],
@@ -191,8 +210,7 @@ class EncryptedFiles(unittest.TestCase):
             self.assertNotEqual(r.returncode, 0)
             self.assertNotIn("corrupt", r.stderr.lower())
             after = contents(node.dir)
-            changed = {p.name for p in before.keys() | after.keys() if before.get(p) != after.get(p)}
-            self.assertEqual(changed - set(may_change), set())
+            self.assertEqual({p.name for p in before.keys() | after.keys() if before.get(p) != after.get(p)}, set())
             return r.stderr
         self.assertIn("no master key was given", refusal())
         self.assertIn("wrong master key", refusal(f"--key-file={self.other_key}"))
@@ -201,7 +219,8 @@ class EncryptedFiles(unittest.TestCase):
         ring.write_bytes(ring.read_bytes()[:-1])
         self.assertIn("keys/", refusal(self.with_key))
         ring.unlink()
-        self.assertIn("keys/", refusal(self.with_key, may_change=["NODE"]))
+        self.assertIn("keys/", refusal(self.with_key))
+        self.assertIn("keys/", refusal())
         shutil.copy(next(pathlib.Path(f"{self.dir}/archive").glob("*/keys/*")), ring)
         self.assertTrue(Node(self, "node", self.with_key).call("GET", f"{MARKER}:a:0"))
 
@@ -274,10 +293,6 @@ class EncryptedFiles(unittest.TestCase):
         first_master = self.cli("keys", "list", primary.address).splitlines()[1]
         self.assertIn(first_master, self.cli("keys", "rotate", primary.address, "--data"))
         self.assertNotIn(first_master, self.cli("keys", "rotate", primary.address, "--master"))
-        follower = Node(self, "follower", primary.follow, self.with_key, role="follower")
-        follower.await_state("no_key")
-        follower.stop()
-        shutil.copy(f"{primary.dir}/KEYS", follower.dir)
         Node(self, "follower", primary.follow, self.with_key, role="follower").catch_up(primary)
 
     def test_a_follower_bootstraps_after_a_rotation_and_one_without_the_key_does_not(self):
@@ -286,12 +301,16 @@ class EncryptedFiles(unittest.TestCase):
         primary.write("a")
         primary.trim(10)
         keyless = Node(self, "keyless", primary.follow, role="follower")
-        follower = Node(self, "follower", primary.follow, self.with_key, role="follower")
+        follower = Node(self, "follower", primary.follow, f"--key-file={self.other_key}", role="follower")
+        for name in ("keyless", "follower"):
+            log = pathlib.Path(f"{self.dir}/{name}.log")
+            await_("the next attempt", lambda log=log: re.search("cannot connect: .*master key", log.read_text()))
+            self.assertEqual(log.read_text().count("receiving a checkpoint"), 1)
+        self.assertEqual(keyless.status()["applied_lsn"], 0)
+        shutil.copy(self.key, self.other_key)
         follower.catch_up(primary)
         await_("the bootstrap to be counted", lambda: follower.status()["bootstraps"])
-        self.assertEqual(self.checksum(follower.address), self.checksum(primary.address))
-        await_("the error", lambda: "master key" in pathlib.Path(f"{self.dir}/keyless.log").read_text())
-        self.assertEqual(keyless.status()["applied_lsn"], 0)
+        self.assertEqual(self.checksum(follower.dir, self.with_key), self.checksum(primary.address))
         self.assertEqual(files_with_marker(self.dir), [])
 
     def test_a_restore_needs_only_the_archive_and_the_newest_master_key(self):

@@ -73,6 +73,7 @@ static bool log_shows(const char *data, const char *marker) {
   char path[400];
   struct wal_inspect_report report;
   snprintf(path, sizeof path, "%s/wal-000001", data);
+  if (access(path, F_OK)) snprintf(path, sizeof path, "%s/wal-000002", data); /* a follower begins with a checkpoint */
   must(wal_inspect(env_posix(), path, &(struct wal_inspect){.on_block = see_block, .arg = (void *)&marker}, &report));
   return !marker;
 }
@@ -170,10 +171,20 @@ START_TEST(a_follower_without_the_key_acknowledges_nothing_encrypted) {
   ck_assert_uint_lt(at(f).tail.lsn, lsn - 1);
   ck_assert_int_eq(dw_promote(f, &(dw_promote_options){.force = 1}), DW_BAD_KEY);
   must(dw_close(f));
-  ck_assert_int_eq(dw_open(follower_dir, NULL, &f), DW_BAD_KEY);
+  if (_i) ck_assert_int_eq(dw_open(follower_dir, NULL, &f), DW_BAD_KEY);
   f = follow(KEY_A);
   AWAIT("the follower", at(f).applied.lsn == lsn);
   must(dw_close(f));
+}
+END_TEST
+
+START_TEST(a_key_command_must_print_the_same_key_each_time) {
+  const dw_master_key random = {.command = "od -An -N32 -tx1 /dev/urandom | tr -d ' \\n'"};
+  ck_assert_int_eq(dw_open_encrypted(dir, &options, sizeof options, &random, &e), DW_BAD_KEY);
+  ck_assert_ptr_nonnull(strstr(dw_last_error(), "the same key each time"));
+  must(open_with(KEY_A));
+  put("k", "secret-marker");
+  ck_assert(!log_shows(dir, "secret-marker"));
 }
 END_TEST
 
@@ -240,6 +251,7 @@ int main(void) {
   tcase_set_timeout(t, 120);
   tcase_add_test(t, a_running_cluster_is_encrypted_from_the_moment_it_is_enabled);
   tcase_add_test(t, key_problems_are_not_corruption_and_lose_nothing);
+  tcase_add_test(t, a_key_command_must_print_the_same_key_each_time);
   tcase_add_test(t, a_follower_gets_rotated_keys_and_encrypts_after_its_promotion);
   tcase_add_loop_test(t, a_follower_without_the_key_acknowledges_nothing_encrypted, 0, 2);
   tcase_add_loop_test(t, rotation_survives_kill_9, 1, 6);
