@@ -108,7 +108,8 @@ static const char *take_info(struct probe *p, const char *info) {
   field(info, "master_replid", cluster, sizeof cluster);
   n->is_primary = strcmp(role, "master") == 0;
   if (!r->cluster_id[0] && n->is_primary) memcpy(r->cluster_id, cluster, sizeof cluster);
-  if (r->cluster_id[0] && strcmp(cluster, r->cluster_id) != 0) return "it has not joined this router's cluster";
+  if (r->cluster_id[0] && strcmp(cluster, r->cluster_id) != 0)
+    return "it has not joined this router's cluster. If the cluster was restored from a backup, restart the router";
   const bool was_up = n->up;
   n->up = true;
   n->overloaded = number(info, "dw_overloaded");
@@ -124,7 +125,7 @@ static const char *take_info(struct probe *p, const char *info) {
   }
   balance_sample(c, r->now_us - p->sent_us);
   p->named_ms = r->v.now_ms;
-  p->complained = false;
+  p->complaint[0] = 0;
   add_named_nodes(r, info);
   update_candidates(r);
   return NULL;
@@ -133,8 +134,9 @@ static const char *take_info(struct probe *p, const char *info) {
 static void probe_failed(struct probe *p, const char *why) {
   struct router *r = p->router;
   struct node_facts *n = &r->v.nodes[p - r->probes];
-  if (!p->complained) logger_line(r->log, DW_LOG_WARN, "cannot use the node %s: %s", n->address, why);
-  p->complained = true;
+  if (strncmp(why, p->complaint, sizeof p->complaint - 1) != 0)
+    logger_line(r->log, DW_LOG_WARN, "cannot use the node %s: %s", n->address, why);
+  snprintf(p->complaint, sizeof p->complaint, "%s", why);
   p->awaited = 0;
   p->scan = (struct reply_scan){0};
   n->up = false;

@@ -35,7 +35,8 @@ struct probe {
   struct router *router;
   struct wire wire;
   struct reply_scan scan;
-  bool seed, complained, has_news;
+  bool seed, has_news;
+  char complaint[200];        /* the failure that was logged last; "" after a success */
   unsigned awaited;           /* replies */
   uint64_t sent_us, acks;     /* `acks`: see mark_primary_seen */
   uint64_t named_ms;          /* when the node last answered, or another node named it */

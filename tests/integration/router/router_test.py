@@ -1,6 +1,7 @@
 """Tests dabbawal-router with real daemons. Usage: router_test.py SOURCE_DIR BUILD_DIR [TEST...]"""
 
 import os
+import pathlib
 import shutil
 import signal
 import sys
@@ -158,6 +159,23 @@ def scripts_and_pinning(processes):
     # The read level is set before the connection is pinned.
     Raw(router).send("DW.READ SETTLED", "CLIENT TRACKING ON", "GET none").expect("+OK", "+OK", "$-1")
     assert "cmdstat_dw.read:calls=1," in node.redis("INFO", "commandstats")
+
+
+def a_change_of_keys_is_not_repeated(processes):
+    run("dabbawal", "keys", "init", "master.key")
+    primary, follower = start_cluster(processes, 2, "--mode=sync", "--acks=1", "--key-file=master.key")
+    router = Router(processes, primary).ready(1)
+    c = Raw(router).send("DW.KEYS ENABLE", "PING").expect("$").skip_to("+PONG")
+    c.send("CONFIG SET ack-timeout 100").expect("+OK")
+    follower.process.send_signal(signal.SIGSTOP)
+    c.send("DW.KEYS ROTATE DATA").expect("-INDOUBT the write timed out")  # the node's error, not the router's
+
+    # The log must say why a node is not used, although it has reported another reason before.
+    primary.process.kill()
+    primary.process.wait()
+    primary.name = "other"
+    primary.start()
+    await_("the router to name the reason", lambda: "restart the router" in pathlib.Path("router.log").read_text())
 
 
 def refused_writes_keep_their_order(processes):
@@ -394,4 +412,4 @@ def limits(processes):
 
 run_tests(commands_and_sessions, failovers_are_hidden, scripts_and_pinning, refused_writes_keep_their_order, lost_replies,
           hung_follower_and_lost_tail, a_hung_primary_does_not_stop_reads, policies_and_overload,
-          a_full_follower_is_passed_over, logins_and_tls, limits)
+          a_change_of_keys_is_not_repeated, a_full_follower_is_passed_over, logins_and_tls, limits)

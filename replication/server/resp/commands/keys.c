@@ -64,7 +64,11 @@ static bool keys_run(struct work *w) {
 
 static void keys_after(struct work *w) {
   struct keys_work *k = (struct keys_work *)w;
-  if (k->rc)
+  const bool in_doubt = k->changes && !strstr(k->error.text, "nothing was") &&
+                        (k->rc == DW_TIMEOUT || k->rc == DW_IO || k->rc == DW_CLOSED || k->rc == DW_FENCED);
+  if (in_doubt)
+    conn_error(w->c, "INDOUBT %s", k->error.text);
+  else if (k->rc)
     reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error.text);
   else
     resp_bulk(&w->c->output.buf, (const char *)k->reply.data, k->reply.len);
