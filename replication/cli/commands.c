@@ -41,7 +41,8 @@ static const struct cli_command watching[] = {
          {"--compliance", NULL, "report on copies and their regions, encryption, TLS, users, the audit log, backups, "
                                 "drills and erasures instead; needs the admin permission, and exits with 7 if a node "
                                 "could not be checked"},
-         {"--max-key-age", "TIME", "with --compliance: report a data key that is older than this [365d]"},
+         {"--max-key-age", "TIME", "with --compliance: report a data or master key that is older than this [365d]"},
+         {"--keep", "7d,4w,12m,7y", "with --compliance: report backups that this retention policy does not keep"},
          {"--timeout", "TIME", "how long to wait for each node to answer [3s]"},
          {"--json", NULL, "print the report as JSON"})},
 

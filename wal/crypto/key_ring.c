@@ -10,7 +10,7 @@
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
-#define HEADER_BYTES 24u /* magic, master key id, current key id */
+#define HEADER_BYTES 32u /* magic, master key id, current key id, first use of the master key */
 #define LABEL_BYTES 16u  /* key id, creation time */
 #define ENTRY_BYTES ((size_t)LABEL_BYTES + GCM_NONCE_BYTES + CIPHER_KEY_BYTES + GCM_TAG_BYTES)
 #define CHECKSUM_BYTES 8u
@@ -30,11 +30,12 @@ struct key_ring {
   char *dir; /* NULL: changes are not saved */
   char *file, *command;
   struct key_source source;
-  pthread_mutex_t mu;         /* serializes changes, and guards the next three fields */
+  pthread_mutex_t mu;         /* serializes changes, and guards the next four fields */
   struct master_keys masters; /* as the source last gave them */
   struct master_key wrapping; /* wraps the data keys; once there are some, only key_ring_rewrap changes it */
   struct master_key previous; /* lets key_ring_rewrap undo its change */
-  atomic_uint_fast64_t current, master_id;
+  uint64_t since_id;          /* the master key that since_ns is about */
+  atomic_uint_fast64_t current, master_id, since_ns;
   atomic_size_t count;
   struct data_key keys[KEY_RING_MAX_KEYS];
 };
@@ -68,6 +69,10 @@ uint64_t key_ring_current(const struct key_ring *r) {
 
 uint64_t key_ring_master_id(const struct key_ring *r) {
   return r ? atomic_load(&r->master_id) : 0;
+}
+
+uint64_t key_ring_master_since_ns(const struct key_ring *r) {
+  return r ? atomic_load(&r->since_ns) : 0;
 }
 
 int key_ring_check(const struct key_ring *r, uint64_t id) {
@@ -108,6 +113,18 @@ static int no_source(void) {
   return dw_fail(DW_BAD_KEY, "cannot wrap the data keys: no master key was given");
 }
 
+static uint64_t wrapping_since_ns(const struct key_ring *r) {
+  return r->since_id == r->wrapping.id ? atomic_load(&r->since_ns) : r->env->ops->wall_ns(r->env);
+}
+
+/* A serialized ring with the same master key may have used it for longer. */
+static void learn_first_use(struct key_ring *r, const uint8_t *header) {
+  if (get_u64(header + 8) != r->wrapping.id) return;
+  if (r->since_id != r->wrapping.id || get_u64(header + 24) < atomic_load(&r->since_ns))
+    atomic_store(&r->since_ns, get_u64(header + 24));
+  r->since_id = r->wrapping.id;
+}
+
 static int serialize(struct key_ring *r, size_t count, uint64_t current, struct buf *out) {
   const size_t n = HEADER_BYTES + count * ENTRY_BYTES;
   struct cipher *c = NULL;
@@ -119,6 +136,7 @@ static int serialize(struct key_ring *r, size_t count, uint64_t current, struct 
   memcpy(p, magic, sizeof magic);
   put_u64(p + 8, r->wrapping.id);
   put_u64(p + 16, current);
+  put_u64(p + 24, wrapping_since_ns(r));
   for (size_t i = 0; rc == DW_OK && i < count; i++) {
     uint8_t *entry = p + HEADER_BYTES + i * ENTRY_BYTES;
     put_u64(entry, r->keys[i].id);
@@ -141,6 +159,10 @@ static int publish(struct key_ring *r, size_t count, uint64_t current) {
   if (rc == DW_OK && save) rc = env_write_file_atomic(r->env, r->dir, KEY_RING_FILE, file.data, file.len);
   buf_free(&file);
   if (rc) return rc;
+  if (count) {
+    atomic_store(&r->since_ns, wrapping_since_ns(r));
+    r->since_id = r->wrapping.id;
+  }
   atomic_store(&r->count, count);
   atomic_store(&r->current, current);
   atomic_store(&r->master_id, r->wrapping.id);
@@ -226,9 +248,11 @@ static int merge(struct key_ring *r, const uint8_t *p, size_t n) {
     if (!cipher_decrypt(c, p + at, LABEL_BYTES, p + at + LABEL_BYTES, CIPHER_KEY_BYTES, k->key)) rc = damaged();
   }
   cipher_free(c);
+  if (rc == DW_OK && count == atomic_load(&r->count)) learn_first_use(r, p);
   if (rc || count == atomic_load(&r->count)) return rc;
   if (!find_among(r, count, current)) return damaged();
   if (!atomic_load(&r->count)) r->wrapping = r->masters.keys[0]; /* the source may have been corrected since the open */
+  learn_first_use(r, p);
   return publish(r, count, find(r, current) ? atomic_load(&r->current) : current);
 }
 
@@ -322,6 +346,7 @@ static int load(struct key_ring *r, const char *dir) {
   if (rc == DW_OK) rc = merge(r, bytes, n);
   const struct master_key *used = rc == DW_OK && bytes ? find_master(r, get_u64(bytes + 8)) : NULL;
   if (used) r->wrapping = *used;
+  if (used) learn_first_use(r, bytes);
   atomic_store(&r->master_id, r->wrapping.id);
   free(bytes);
   return rc ? dw_fail_prefix(rc, "%s", path) : DW_OK;

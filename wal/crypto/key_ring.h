@@ -24,6 +24,8 @@ void key_ring_close(struct key_ring *); /* accepts NULL */
 uint64_t key_ring_current(const struct key_ring *);
 /* Returns the fingerprint of the master key that wraps the ring, or 0 if there is none. Accepts NULL. */
 uint64_t key_ring_master_id(const struct key_ring *);
+/* Returns when that master key first wrapped the data keys, in ns since 1970, or 0 if there are none. Accepts NULL. */
+uint64_t key_ring_master_since_ns(const struct key_ring *);
 /* Returns DW_OK if the ring has the key. Accepts NULL. */
 int key_ring_check(const struct key_ring *, uint64_t id);
 /* Gets the key at `index`, from 0. Returns false after the last one. Accepts NULL. */

@@ -33,9 +33,10 @@ static cJSON *ask(const struct doctor_node *n, const struct compliance_request *
 /* Nodes usually share an archive, so only the first node with each URL lists it. */
 static bool add_backups(cJSON *holder, const struct doctor_node *n, const char *url,
                         const struct compliance_request *r) {
-  char error[300];
+  char error[300], words[100];
   if (!*url || field_find(holder, "backups", "url", url)) return true;
-  cJSON *one = ask(n, r, "DW.COMPLIANCE BACKUPS");
+  snprintf(words, sizeof words, "DW.COMPLIANCE BACKUPS%s%s", r->keep ? " " : "", r->keep ? r->keep : "");
+  cJSON *one = ask(n, r, words);
   if (!one) {
     text_clean(error, sizeof error, dw_last_error());
     one = cJSON_CreateObject();
@@ -49,6 +50,7 @@ static cJSON *gather_report(const struct diagnosis *d, const struct compliance_r
   struct compliance_facts *facts = calloc(1, sizeof *facts);
   cJSON *holder = cJSON_CreateObject();
   bool fine = facts && (facts->backups = cJSON_AddArrayToObject(holder, "backups"));
+  if (fine) facts->keep = r->keep;
   for (size_t i = 0; fine && i < d->count; i++) {
     cJSON *reply = facts->node[i].reply = ask(&d->node[i], r, "DW.COMPLIANCE");
     if (!reply) text_clean(facts->node[i].error, sizeof facts->node[i].error, dw_last_error());

@@ -22,7 +22,8 @@ struct compliance_facts {
     cJSON *reply; /* NULL: `error` says why */
     char error[300];
   } node[DOCTOR_NODES_MAX];
-  cJSON *backups; /* an array with one element for each archive that a node writes to */
+  cJSON *backups;   /* an array with one element for each archive that a node writes to */
+  const char *keep; /* the retention policy that they were checked against, or NULL */
 };
 
 struct compliance_request {
@@ -30,6 +31,7 @@ struct compliance_request {
   const char *options;                    /* as for findings_new */
   unsigned timeout_ms;
   uint64_t max_key_age_ms;
+  const char *keep; /* a valid retention policy, or NULL */
   bool json;
 };
 /* Prints the report, and sets its level and whether every node was checked. Returns false if out of memory. */

@@ -4,6 +4,7 @@
 #include "replication/cli/compliance/compliance.h"
 #include "replication/cli/status/doctor_internal.h"
 #include "replication/tls/cert_name.h"
+#include "replication/util/address.h"
 
 struct review {
   const struct diagnosis *d;
@@ -119,11 +120,22 @@ static void check_encryption(struct review *r, const cJSON *node, uint64_t max_k
     FIX(r, f, "keys", "enable", r->primary);
   } else if (field_is(state, "state", "no_key")) {
     f = findings_add(r->all, "wrong-key", FINDING_CRITICAL, id, "Node %s lacks the cluster's master key", name);
-    sentences_add(f->advice, "Restart it with the --key-file or --key-command of the other nodes");
+    sentences_add(f->advice, "This command shows the id of the master key. Add that key to the node's key file, or "
+                             "restart the node with the --key-file or --key-command of the other nodes");
+    FIX(r, f, "keys", "list", r->primary);
   } else if (field_is(state, "state", "converting")) {
     f = findings_add(r->all, "converting", FINDING_NOTE, id,
                      "Node %s still has files that are not encrypted or use an old key", name);
     sentences_add(f->advice, "The node rewrites its store, and its old log ages out");
+  }
+  const double master_age_ms = field_number(state, "master_key_age_ms");
+  if (master_age_ms > (double)max_key_age_ms) {
+    f = findings_add(r->all, "old-master-key", FINDING_WARNING, "",
+                     "The master key has been in use for %s, and the limit is %s", words_time(master_age_ms).text,
+                     words_time((double)max_key_age_ms).text);
+    sentences_add(f->advice, "Create a new key, put it on the first line of every node's key file, and then rotate");
+    FIX_OFFLINE(f, "keys", "init", "new-master.key");
+    FIX(r, f, "keys", "rotate", r->primary, "--master");
   }
   cJSON_ArrayForEach(key, keys) {
     if (!field_true(key, "current") || field_number(key, "age_ms") <= (double)max_key_age_ms) continue;
@@ -132,6 +144,22 @@ static void check_encryption(struct review *r, const cJSON *node, uint64_t max_k
     sentences_add(f->advice, "Rotate it, or give another limit with --max-key-age");
     FIX(r, f, "keys", "rotate", r->primary, "--data");
   }
+}
+
+/* A certificate without its region would cut the node off. */
+static void suggest_renewal(const struct review *r, const cJSON *node, struct finding *f) {
+  const char *id = field_id(node, "node_id"), *name = field_text(field_object(node, "tls"), "name");
+  const struct doctor_node *n = doctor_node_by_id(r->d, id);
+  const cJSON *copy = field_find(r->report, "copies", "node_id", id);
+  const char *regions = field_text(copy, "regions"), *last = strrchr(regions, ','); /* the certificate's is the last */
+  struct address at;
+  sentences_add(f->advice, "Issue a new one where the CA is, with any other names of the host, and copy it to the "
+                           "node's --tls-dir");
+  if (!n || address_parse(n->resp, &at)) return;
+  if (strstr(field_text(copy, "source"), "certificate"))
+    FIX_OFFLINE(f, "certs", "node", name, at.host, "--renew", "--region", last ? last + 1 : regions);
+  else
+    FIX_OFFLINE(f, "certs", "node", name, at.host, "--renew");
 }
 
 static void check_tls(struct review *r, const cJSON *node) {
@@ -147,13 +175,13 @@ static void check_tls(struct review *r, const cJSON *node) {
     FIX_OFFLINE(f, "certs", "init");
   } else if (!field_is(tls, "mode", "required")) {
     f = findings_add(r->all, "tls-optional", FINDING_WARNING, id, "Node %s accepts connections without TLS", name);
-    sentences_add(f->advice, "Restart it with --tls required");
+    sentences_add(f->advice, "Restart it with --tls required, once this command finds that safe");
+    FIX(r, f, "doctor", r->primary, "--restart", id);
   }
   if (!field_signed(tls, "days_left", &days) || days > CERT_WARN_DAYS) return;
   f = findings_add(r->all, "certificate", days < 0 ? FINDING_CRITICAL : FINDING_WARNING, id,
                    "The certificate of node %s %s", name, days < 0 ? "has expired" : "expires soon");
-  sentences_add(f->advice,
-                "Issue a new one with 'dabbawal certs node NAME HOST... --renew', and copy it to the node's --tls-dir");
+  suggest_renewal(r, node, f);
 }
 
 static void check_audit(struct review *r, const cJSON *node) {
@@ -161,14 +189,16 @@ static void check_audit(struct review *r, const cJSON *node) {
   const char *id = field_id(node, "node_id"), *name = field_text(node, "name");
   const struct doctor_node *n = doctor_node_by_id(r->d, id);
   const char *problem = field_text(n ? n->status : NULL, "audit_problem");
-  if (*problem)
-    sentences_add(
-        findings_add(r->all, "no-audit", FINDING_CRITICAL, id, "Node %s cannot write its audit log: %s", name, problem)
-            ->advice,
-        "Make its data directory writable, or free space on its disk");
+  struct finding *f;
+  if (n && *problem) {
+    f = findings_add(r->all, "no-audit", FINDING_CRITICAL, id, "Node %s cannot write its audit log: %s", name, problem);
+    sentences_add(f->advice,
+                  "Make its data directory writable, or free space on its disk. This command shows the disk");
+    FIX(r, f, "status", n->resp);
+  }
   if (!field_false(audit, "intact")) return;
-  struct finding *f = findings_add(r->all, "audit-chain", FINDING_CRITICAL, id,
-                                   "The audit log of node %s is not intact: %s", name, field_text(audit, "problem"));
+  f = findings_add(r->all, "audit-chain", FINDING_CRITICAL, id, "The audit log of node %s is not intact: %s", name,
+                   field_text(audit, "problem"));
   sentences_add(f->advice,
                 "It cannot be repaired. Keep its files as evidence, and run this on that node to see every problem");
   FIX(r, f, "audit", "verify", field_text(node, "data_directory"));
@@ -200,19 +230,11 @@ static void check_users(struct review *r) {
   }
 }
 
-static bool any_node_has(const struct review *r, const char *object) {
-  const cJSON *node, *nodes = field_list(r->report, "nodes");
-  cJSON_ArrayForEach(node, nodes) {
-    if (field_object(node, object)) return true;
-  }
-  return false;
-}
-
-/* Returns the newest restore test on any node, or NULL. Times in this format sort as text. */
-static const cJSON *last_restore_test(const struct review *r) {
+/* Returns the newest drill of this kind on any node, or NULL. Times in this format sort as text. */
+static const cJSON *last_drill(const struct review *r, const char *kind) {
   const cJSON *node, *nodes = field_list(r->report, "nodes"), *last = NULL;
   cJSON_ArrayForEach(node, nodes) {
-    const cJSON *test = field_object(node, "last_restore_test");
+    const cJSON *test = field_object(node, kind);
     if (strcmp(field_text(test, "time"), field_text(last, "time")) > 0) last = test;
   }
   return last;
@@ -222,13 +244,20 @@ static void check_backups(struct review *r, const cJSON *archive) {
   const char *url = field_text(archive, "url"), *id = field_id(archive, "node_id");
   const struct doctor_node *n = doctor_node_by_id(r->d, id);
   const char *gap = field_text(field_object(n ? n->status : NULL, "archive"), "gap");
-  const cJSON *test = last_restore_test(r);
+  const cJSON *test = last_drill(r, "last_restore_test");
   struct finding *f;
   if (n && (field_number(archive, "count") == 0 || *gap)) {
     f = findings_add(r->all, "no-backup", FINDING_WARNING, id, "The archive %s has no usable base backup%s%s", url,
                      *gap ? ": " : "", gap);
     sentences_add(f->advice, "Make one");
     FIX(r, f, "backup", url, "--from", n->resp, "--max-replay", "0");
+  }
+  if (field_number(archive, "overdue_backups") > 0) {
+    const char *policy = field_text(r->report, "retention_policy");
+    f = findings_add(r->all, "retention", FINDING_WARNING, id,
+                     "The archive %s has base backups that the policy %s does not keep", url, policy);
+    sentences_add(f->advice, "Delete them. Add --dry-run first to see how much would go");
+    FIX_OFFLINE(f, "backups", url, "--cluster", field_text(r->report, "cluster_id"), "--keep", policy);
   }
   if (test ? !*field_text(test, "why") : !field_true(r->report, "complete")) return;
   f = findings_add(r->all, "restore-test", FINDING_WARNING, "", "%s",
@@ -240,14 +269,20 @@ static void check_backups(struct review *r, const cJSON *archive) {
 }
 
 /* What no node reports is missing only if every node has answered. */
-static void check_absences(struct review *r) {
-  if (!field_true(r->report, "complete")) return;
-  if (!cJSON_GetArraySize(field_list(r->report, "backups")))
-    sentences_add(findings_add(r->all, "no-archive", FINDING_WARNING, "", "No node writes to an archive")->advice,
-                  "Restart the nodes with --archive URL, unless you make backups in another way");
-  if (r->d->count < 2 || any_node_has(r, "last_failover_drill")) return;
+static void check_archive_exists(struct review *r) {
+  if (!field_true(r->report, "complete") || cJSON_GetArraySize(field_list(r->report, "backups"))) return;
+  struct finding *f = findings_add(r->all, "no-archive", FINDING_WARNING, "", "No node writes to an archive");
+  sentences_add(f->advice, "Restart the nodes with --archive URL, unless you make backups in another way. This command "
+                           "shows which nodes can safely be restarted");
+  FIX(r, f, "doctor", r->primary);
+}
+
+static void check_failover_drill(struct review *r) {
+  const cJSON *drill = last_drill(r, "last_failover_drill");
+  if (drill ? !*field_text(drill, "why") : r->d->count < 2 || !field_true(r->report, "complete")) return;
   struct finding *f =
-      findings_add(r->all, "failover-drill", FINDING_WARNING, "", "No audit log records a failover drill");
+      findings_add(r->all, "failover-drill", FINDING_WARNING, "", "%s",
+                   drill ? "The last failover drill did not pass" : "No audit log records a failover drill");
   sentences_add(f->advice, "Run one at a quiet time. It interrupts writes for a moment");
   FIX(r, f, "drill", "failover", r->primary);
 }
@@ -273,7 +308,8 @@ void compliance_find_violations(const struct diagnosis *d, const cJSON *report, 
   }
   check_users(&r);
   cJSON_ArrayForEach(one, field_list(report, "backups")) check_backups(&r, one);
-  check_absences(&r);
+  check_archive_exists(&r);
+  check_failover_drill(&r);
   check_erasures(&r);
   if (!field_true(report, "complete"))
     sentences_add(findings_add(all, "incomplete", FINDING_WARNING, "", "Some facts could not be checked")->advice,

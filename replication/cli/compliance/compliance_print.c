@@ -57,6 +57,8 @@ static void print_encryption(FILE *f, const char *name, const cJSON *node) {
        field_is(e, "state", "converting") && field_true(e, "log_has_plain_data")
            ? "; the log still has unencrypted data"
            : "");
+  if (field_number(e, "master_key_age_ms") >= 0)
+    line(f, "  master key: in use for %s", words_time(field_number(e, "master_key_age_ms")).text);
   cJSON_ArrayForEach(key, field_list(e, "data_keys")) {
     line(f, "  data key %s: %s old%s", field_text(key, "id"), words_time(field_number(key, "age_ms")).text,
          field_true(key, "current") ? ", current" : "");
@@ -135,6 +137,9 @@ static void print_backups(FILE *f, const cJSON *report) {
            words_time(field_number(one, "oldest_age_ms")).text, words_time(field_number(one, "newest_age_ms")).text);
     else
       line(f, "%s: %s", field_text(one, "url"), count < 0 ? NOT_CHECKED : "no base backup");
+    if (field_number(one, "overdue_backups") >= 0)
+      line(f, "  beyond the policy %s: %.0f base backups and %.0f log objects", field_text(report, "retention_policy"),
+           field_number(one, "overdue_backups"), field_number(one, "overdue_log_objects"));
   }
 }
 

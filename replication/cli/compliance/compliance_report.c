@@ -12,10 +12,10 @@
 static const char *const never_checked[] = {
     "Copies that permitted clients have made, exports, disk snapshots, and backups in archives that were not declared.",
     "Whether the regions that operators have confirmed, certified or declared are true.",
-    "The age of the master key, and who can read it. The cluster does not record either.",
-    "The backup retention policy, which is only an option of commands such as 'dabbawal archive prune'.",
-    "The audit logs against the hashes on other nodes. Run 'dabbawal audit verify DIR' on each node for that.",
-    "The result of a failover drill. Only the drill's own report has it."};
+    "Who can read the master key, and whether it was used elsewhere before.",
+    "The audit logs against the hashes on other nodes. Run 'dabbawal audit verify DIR' on each node for that."};
+#define NO_POLICY                                                                                                      \
+  "Whether the backups obey your retention policy, which the cluster does not store. Give it with --keep."
 
 /* A member that `from` lacks becomes null. */
 static bool add_copy_of(cJSON *to, const char *name, const cJSON *from, const char *its_name) {
@@ -97,6 +97,7 @@ static bool add_node(cJSON *list, const struct doctor_node *n, const cJSON *repl
          add_copy_of(encryption, "store_plain_bytes", n->status, "store_plain_bytes") &&
          add_copy_of(encryption, "log_has_plain_data", n->status, "log_has_plain_data") &&
          add_copy_of(encryption, "master_key", reply, "master_key") &&
+         add_copy_of(encryption, "master_key_age_ms", reply, "master_key_age_ms") &&
          add_copy_of(encryption, "data_keys", reply, "data_keys") && add_copy_of(o, "tls", n->status, "tls") &&
          add_copy_of(o, "audit", reply, "audit") && add_copy_of(o, "last_restore_test", reply, "last_restore_test") &&
          add_copy_of(o, "last_failover_drill", reply, "last_failover_drill");
@@ -148,6 +149,11 @@ cJSON *compliance_report(const struct diagnosis *d, const struct compliance_fact
     if (fine && *field_text(one, "error"))
       fine = add_gap(report, "The backups in %s: %s.", field_text(one, "url"), field_text(one, "error"));
   }
+  if (fine && facts->keep)
+    fine = cJSON_AddStringToObject(report, "retention_policy", facts->keep) != NULL;
+  else if (fine)
+    fine = cJSON_AddNullToObject(report, "retention_policy") &&
+           cJSON_AddItemToArray(cJSON_GetObjectItem(report, "not_checked"), cJSON_CreateString(NO_POLICY));
   for (size_t i = 0; fine && i < sizeof never_checked / sizeof *never_checked; i++)
     fine = cJSON_AddItemToArray(cJSON_GetObjectItem(report, "not_checked"), cJSON_CreateString(never_checked[i]));
   if (fine) return report;

@@ -97,6 +97,12 @@ static int begin(struct drill_run *run, const char *node) {
   return rc;
 }
 
+/* A node that misses the verdict still has the drill's steps in its audit log. */
+static void record_verdict(const struct drill_run *run) {
+  for (const struct drill_node *n = run->cluster.node; n < run->cluster.node + run->cluster.count; n++)
+    if (n->status) (void)drill_node_send(n, "DW.DRILL VERDICT %s %s", run->id, drill_result_name(run->result));
+}
+
 static void rehearse(struct drill_run *run, const char *node, bool dry_run) {
   if (begin(run, node) != DW_OK) {
     drill_lines_add(&run->reasons, "%s", dw_last_error());
@@ -112,6 +118,7 @@ static void rehearse(struct drill_run *run, const char *node, bool dry_run) {
     run->result = DRILL_DRY_RUN;
   else
     drill_carry_out(run);
+  if (run->disturbed) record_verdict(run);
 }
 
 /* The report file is opened first, so that a wrong path does not waste a drill. */

@@ -97,6 +97,7 @@ void drill_carry_out(struct drill_run *);
  * restore_ms. */
 struct drill_figures drill_measure(const struct drill_probe *, size_t count, uint64_t fault_ms, uint64_t restore_ms);
 void drill_judge(struct drill_run *); /* compares the figures with the limits, and sets the result */
+const char *drill_result_name(enum drill_result);
 void drill_describe_steps(struct drill_run *);
 void drill_print_text(FILE *, const struct drill_run *);
 bool drill_print_json(FILE *, const struct drill_run *); /* false if out of memory */

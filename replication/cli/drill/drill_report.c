@@ -77,7 +77,7 @@ void drill_describe_steps(struct drill_run *run) {
   drill_lines_add(steps, "Read back every acknowledged probe, and delete the probe keys.");
 }
 
-static const char *result_name(enum drill_result result) {
+const char *drill_result_name(enum drill_result result) {
   static const char *const names[] = {"failed", "passed", "refused", "interrupted", "dry-run"};
   return names[result];
 }
@@ -141,7 +141,7 @@ static bool fill_json(cJSON *o, const struct drill_run *run) {
   return add_text(o, "drill", run->region ? "region" : "failover") && add_text(o, "region", run->region) &&
          add_text(o, "method", run->switchover ? "switchover" : "isolation") && add_text(o, "id", run->id) &&
          add_text(o, "started", rfc3339_format(run->began_wall_ms * 1000000).text) &&
-         add_text(o, "result", result_name(run->result)) &&
+         add_text(o, "result", drill_result_name(run->result)) &&
          add_text(o, "primary", run->cluster.count ? run->cluster.node[0].name : NULL) &&
          add_text(o, "primary_during_fault", run->served_by ? run->served_by->name : NULL) &&
          add_targets(o, &run->cluster) && add_number(o, "rto_ms", run->rto_known, f->rto_ms) &&

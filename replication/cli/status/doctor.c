@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/archive/backup/retention_policy.h"
 #include "replication/cli/async_query.h"
 #include "replication/cli/compliance/compliance.h"
 #include "replication/cli/connect_options.h"
@@ -94,7 +95,7 @@ static void ask_all(struct round_trip *r) {
 }
 
 struct request {
-  const char *restart, *remove;
+  const char *restart, *remove, *keep;
   bool json, compliance;
   uint64_t max_key_age_ms;
 };
@@ -132,7 +133,8 @@ static int print_report(const struct diagnosis *d, const struct request *w) {
 
 static int print_compliance(const struct diagnosis *d, const struct round_trip *r, const struct request *w,
                             const char *options) {
-  const struct compliance_request request = {&r->named, &r->told, options, r->timeout_ms, w->max_key_age_ms, w->json};
+  const struct compliance_request request = {&r->named,         &r->told, options, r->timeout_ms,
+                                             w->max_key_age_ms, w->keep,  w->json};
   enum finding_level level = FINDING_NOTE;
   bool complete = false;
   if (!compliance_run(d, &request, &level, &complete))
@@ -170,15 +172,19 @@ int cli_doctor(int argc, char **argv) {
   struct request w = {.max_key_age_ms = MAX_KEY_AGE_MS};
   const struct cli_option options[] = {{"--restart", &w.restart, NULL},   {"--remove", &w.remove, NULL},
                                        {"--timeout", &timeout, NULL},     {"--compliance", NULL, &w.compliance},
-                                       {"--max-key-age", &key_age, NULL}, {"--json", NULL, &w.json}};
+                                       {"--max-key-age", &key_age, NULL}, {"--keep", &w.keep, NULL},
+                                       {"--json", NULL, &w.json}};
+  struct retention_policy policy;
   uint64_t timeout_ms = TIMEOUT_MS;
   size_t count, parsed = 0;
-  if (!cli_arguments("doctor", argc, argv, options, 6, rest, 1, DOCTOR_NODES_MAX / 2, &count)) return EXIT_CONFIG;
+  if (!cli_arguments("doctor", argc, argv, options, 7, rest, 1, DOCTOR_NODES_MAX / 2, &count)) return EXIT_CONFIG;
   if (w.restart && w.remove) return cli_fail("doctor", EXIT_CONFIG, "--restart and --remove cannot be used together");
   if (w.compliance && (w.restart || w.remove))
     return cli_fail("doctor", EXIT_CONFIG, "--compliance cannot be used with --restart or --remove");
   if (key_age && (!w.compliance || !parse_duration_ms(key_age, &w.max_key_age_ms)))
     return cli_fail("doctor", EXIT_CONFIG, "--max-key-age needs --compliance, and a duration such as 90d");
+  if (w.keep && (!w.compliance || retention_parse(w.keep, &policy)))
+    return cli_fail("doctor", EXIT_CONFIG, "--keep needs --compliance, and a retention policy such as 7d,4w,12m");
   if (timeout && (!parse_duration_ms(timeout, &timeout_ms) || !timeout_ms || timeout_ms > TIMEOUT_MAX_MS))
     return cli_fail("doctor", EXIT_CONFIG, "--timeout: '%.50s' is not a duration from 1ms to 10m", timeout);
   cli_doubt("doctor", "--timeout", timeout, TIMEOUT_MS);

@@ -45,12 +45,20 @@ def the_suggested_commands_fix_a_new_cluster(n1, n2):
     first = report(n2.resp)
     assert first["complete"] and first["code"] == 6 and len(first["nodes"]) == 2 and len(first["copies"]) == 3, first
     says(dabbawal("doctor", "--compliance", n1.resp, code=6), "It is not a certification", "node n2: no confirmed region", "n1: off",
-         "clients need NO LOGIN", "n2: intact", "restore test: none recorded", "Open erasures\n  none", "The age of the master key")
+         "clients need NO LOGIN", "n2: intact", "restore test: none recorded", "Open erasures\n  none", "Give it with --keep")
     assert run(n1, findings("no-tls", n1.resp)[0]["commands"][0]).returncode == 0
     assert run(n1, findings("no-master-key", n1.resp)[0]["commands"][0]).returncode == 0
     await_("a base backup", lambda: report(n1.resp)["backups"][0]["count"])
     fix(n1, "restore-test", "No audit log", n1.resp)
-    fix(n1, "failover-drill", "", n1.resp)
+    n2.redis.execute_command("DW.DRILL", "VERDICT", "earlier", "FAILED")
+    fix(n1, "failover-drill", "did not pass", n1.resp)
+    says(report(n1.resp)["nodes"][0]["last_failover_drill"]["what"], "passed")
+    lsn = n1.set("b", 1)
+    succeeds("backup", archive[1], "--from", n1.resp, "--max-replay", 0)
+    n1.set("c", 1)
+    await_("the archive", lambda: any(n.status()["archive"]["archived_lsn"] > lsn + 1 for n in (n1, n2)) or not n1.set("c", 1))
+    assert not findings("retention", n1.resp, "--keep", "7d")
+    fix(n1, "retention", "policy 0h", n1.resp, "--keep", "0h")
     key = ("--key-file", f"{n1.processes.dir}/master.key")
     for node in n2, n1:
         node.end()
@@ -59,13 +67,23 @@ def the_suggested_commands_fix_a_new_cluster(n1, n2):
     start_in(n2, "eu", *peers, *archive, *key, follows=n1)
     await_streaming(n1, 1)
     fix(n1, "not-encrypted", "", n1.resp)
+    assert findings("old-master-key", n1.resp, "--max-key-age", "0") and not findings("old-master-key", n1.resp)
     old = findings("old-data-key", n1.resp, "--max-key-age", "0")[0]
     assert run(n1, old["commands"][0]).returncode == 0
     keys = report(n1.resp)["nodes"][0]["encryption"]["data_keys"]
     assert len(keys) == 2 and min(keys, key=lambda k: k["age_ms"])["current"] and not findings("old-data-key", n1.resp)
+    n2.end()  # The age survives a restart and a new data key.
+    n2.start()
+    await_streaming(n1, 1)
+    for e in (node["encryption"] for node in report(n1.resp)["nodes"]):
+        assert e["master_key_age_ms"] > min(k["age_ms"] for k in e["data_keys"]), e
     succeeds("residency", "archive", n1.resp, archive[1], "eu")  # These are encrypted log blocks.
     succeeds("residency", "set", n1.resp, "--cluster", "eu")
     assert n2.status()["residency"]["rules"] == 1 and not findings("residency", n1.resp)
+    dabbawal("certs", "node", "n2", HOST, "--dir", f"{n1.processes.dir}/certs", "--renew", "--region", "eu", "--days", 5)
+    says(eventually("a warning", lambda: findings("certificate", n1.resp), bool)[0]["commands"][0], "--region eu")
+    fix(n1, "certificate", "n2", n1.resp)
+    assert all(f["commands"] for f in report(n1.resp)["findings"] if f["level"] != "note")
     assert len(findings("tls-optional", n1.resp)) == 2 and not findings("no-tls", n1.resp)
     assert run(n1, findings("no-login", n1.resp)[0]["commands"][0]).returncode == 0
     password = pathlib.Path(n1.processes.dir, "password")
@@ -130,7 +148,7 @@ def a_cascaded_copy_and_a_changed_audit_log_are_found(n1, n2, n3):
         f.write(b"cluster us")
     broken = findings("audit-chain", n1.resp)[0]
     assert broken["level"] == "critical" and run(n1, broken["commands"][0]).returncode == 4
-    for words in ("--restart", "n1"), ("--max-key-age", "soon"):
+    for words in ("--restart", "n1"), ("--max-key-age", "soon"), ("--keep", "soon"):
         dabbawal("doctor", "--compliance", n1.resp, *words, code=2)
     says(dabbawal("doctor", "--compliance", n3.resp, code=1), "Residency rules\n  not checked", "Open erasures\n  not checked")
 

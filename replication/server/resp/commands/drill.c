@@ -2,7 +2,9 @@
 #include "replication/server/drill/drill.h"
 
 #include <ctype.h>
+#include <stdio.h>
 
+#include "replication/server/resp/auth.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/server_state.h"
@@ -49,12 +51,28 @@ static enum handled cmd_end(struct conn *c, const struct cmd *cmd) {
   return request(c, cmd, DRILL_ENDING);
 }
 
+/* Only the command that ran the drill knows its result. The compliance report reads it from the audit log. */
+static enum handled cmd_verdict(struct conn *c, const struct cmd *cmd) {
+  char id[DRILL_ID_BYTES] = "", what[DRILL_ID_BYTES + 20];
+  const bool passed = cmd_is(cmd, 3, "PASSED"), failed = cmd_is(cmd, 3, "FAILED");
+  if (!parse_id(cmd, id) || !(passed || failed || cmd_is(cmd, 3, "INTERRUPTED"))) {
+    conn_error(c, "ERR usage: DW.DRILL VERDICT <id> PASSED|FAILED|INTERRUPTED");
+    return HANDLED;
+  }
+  snprintf(what, sizeof what, "%s: %s", id, passed ? "passed" : failed ? "failed" : "interrupted");
+  auth_audit(c, (struct audit_event){.event = "failover-drill-verdict",
+                                     .what = what,
+                                     .why = passed ? NULL : "the drill's report has the details"});
+  return reply_ok(c, cmd);
+}
+
 /* clang-format off */
 static const struct subcommand subs[] = {
     {"start", -4, PERM_ADMIN, cmd_start, "<id> <ms> [PRIMARY]", "Joins a drill that ends by itself after this many milliseconds. With PRIMARY, this node takes the primary role back at the end.", 0},
     {"isolate", 3, PERM_ADMIN, cmd_isolate, "<id>", "Cuts this node off from the other nodes and from etcd until the drill is restored or ends. The node accepts no writes meanwhile.", 0},
     {"restore", 4, PERM_ADMIN, cmd_restore, "<id> <ms>", "Ends the isolation and sets a new deadline. The original primary takes its role back.", 0},
     {"end", -2, PERM_ADMIN, cmd_end, "[<id>]", "Restores this node and ends the drill, as its deadline would. The primary deletes the drill's probe keys.", 0},
+    {"verdict", 4, PERM_ADMIN | RECORDS_ITSELF, cmd_verdict, "<id> PASSED|FAILED|INTERRUPTED", "Records the result of a drill in this node's audit log.", 0},
 };
 static const struct subcommands subcommands = {subs, sizeof subs / sizeof *subs};
 

@@ -9,7 +9,8 @@
 
 #include "dabbawal_encryption.h"
 #include "engine/core/engine.h"
-#include "replication/archive/backup/backup_list.h"
+#include "engine/encryption/encryption.h"
+#include "replication/archive/backup/prune.h"
 #include "replication/server/audit/audit_anchors.h"
 #include "replication/server/audit/audit_read.h"
 #include "replication/server/audit/audit_verify.h"
@@ -24,7 +25,8 @@
 
 struct facts_work {
   struct work w;
-  bool backups;
+  bool backups, has_policy;
+  struct retention_policy policy;
   const char *dir; /* NULL if the server has none */
   struct users *users;
   char *json;
@@ -58,6 +60,9 @@ static int add_keys(cJSON *o, dw_engine *e) {
   int rc = keys ? dw_keys_list(e, &master, keys, KEY_RING_MAX_KEYS, &count) : dw_fail_nomem(sizeof *keys);
   if (rc == DW_OK)
     rc = unless_out_of_memory(add_key_id(o, "master_key", master) && (list = cJSON_AddArrayToObject(o, "data_keys")));
+  const uint64_t since_ns = key_ring_master_since_ns(encryption_ring(e));
+  if (rc == DW_OK && since_ns)
+    rc = unless_out_of_memory(cJSON_AddNumberToObject(o, "master_key_age_ms", age_ms(e, since_ns)));
   for (size_t i = 0; rc == DW_OK && keys && i < count; i++) {
     cJSON *key = cJSON_CreateObject();
     rc = unless_out_of_memory(cJSON_AddItemToArray(list, key) && add_key_id(key, "id", keys[i].id) &&
@@ -139,7 +144,8 @@ static int add_audit(cJSON *all, dw_engine *e, const char *dir) {
 
 static const struct {
   const char *event, *field;
-} drills[] = {{"\"event\":\"drill\"", "last_restore_test"}, {"\"event\":\"failover-drill\"", "last_failover_drill"}};
+} drills[] = {{"\"event\":\"drill\"", "last_restore_test"},
+              {"\"event\":\"failover-drill-verdict\"", "last_failover_drill"}};
 
 static void note_drill(cJSON *all, const char *field, const char *line) {
   cJSON *entry = cJSON_Parse(line);
@@ -204,7 +210,18 @@ static int add_facts(cJSON *o, const struct facts_work *k) {
   return unless_out_of_memory(added);
 }
 
-static int add_backups(cJSON *o, dw_engine *e) {
+/* Counts what the policy would delete. */
+static bool add_overdue(cJSON *o, const struct facts_work *k, struct bucket *bucket, const struct hash128 *cluster) {
+  struct env *env = engine_env(k->w.e);
+  struct prune_report r;
+  if (prune_run(bucket, cluster, &k->policy, env->ops->wall_ns(env), true, NULL, NULL, &r))
+    return cJSON_AddStringToObject(o, "error", dw_last_error()) != NULL;
+  return cJSON_AddNumberToObject(o, "overdue_backups", (double)r.bases) &&
+         cJSON_AddNumberToObject(o, "overdue_log_objects", (double)r.log_objects);
+}
+
+static int add_backups(cJSON *o, const struct facts_work *k) {
+  dw_engine *e = k->w.e;
   const char *url = engine_options(e)->archive;
   struct engine_identity self;
   struct bucket *bucket = NULL;
@@ -213,6 +230,7 @@ static int add_backups(cJSON *o, dw_engine *e) {
   engine_identity(e, &self);
   int rc = url ? bucket_open(engine_env(e), url, &bucket) : dw_fail(DW_INVALID, "this node has no archive");
   if (rc == DW_OK) rc = bases_list(bucket, &self.cluster_id, NULL, NULL, &bases);
+  const bool checked = rc || !k->has_policy || bases.unread || add_overdue(o, k, bucket, &self.cluster_id);
   bucket_close(bucket);
   if (rc) return rc;
   for (size_t i = 0; i < bases.count; i++) {
@@ -220,7 +238,7 @@ static int add_backups(cJSON *o, dw_engine *e) {
     newest = greatest(newest, bases.all[i].time_ns);
   }
   const bool added =
-      cJSON_AddNumberToObject(o, "count", (double)bases.count) &&
+      checked && cJSON_AddNumberToObject(o, "count", (double)bases.count) &&
       (!bases.unread || cJSON_AddStringToObject(o, "error", "some cannot be read; see 'dabbawal archive verify'")) &&
       (!bases.count || (cJSON_AddNumberToObject(o, "oldest_age_ms", age_ms(e, oldest)) &&
                         cJSON_AddNumberToObject(o, "newest_age_ms", age_ms(e, newest))));
@@ -231,7 +249,7 @@ static int add_backups(cJSON *o, dw_engine *e) {
 static bool run(struct work *w) {
   struct facts_work *k = (struct facts_work *)w;
   cJSON *o = cJSON_CreateObject();
-  k->rc = k->backups ? add_backups(o, w->e) : add_facts(o, k);
+  k->rc = k->backups ? add_backups(o, k) : add_facts(o, k);
   if (k->rc == DW_OK) k->rc = unless_out_of_memory((k->json = cJSON_PrintUnformatted(o)) != NULL);
   if (k->rc) k->why = dw_error_keep();
   cJSON_Delete(o);
@@ -248,14 +266,26 @@ static void after(struct work *w) {
   free(k);
 }
 
+static int parse_policy(const struct cmd *cmd, struct retention_policy *policy) {
+  char text[64];
+  if (cmd->argl[2] >= sizeof text) return dw_fail(DW_INVALID, "the retention policy is too long");
+  snprintf(text, sizeof text, "%.*s", (int)cmd->argl[2], (const char *)cmd->argv[2]);
+  return retention_parse(text, policy);
+}
+
 static enum handled compliance_command(struct conn *c, const struct cmd *cmd) {
-  const bool backups = cmd->argc == 2 && cmd_is(cmd, 1, "BACKUPS");
+  const bool backups = cmd->argc > 1 && cmd_is(cmd, 1, "BACKUPS");
+  struct retention_policy policy = {0};
   struct facts_work *k = NULL;
-  if (cmd->argc > 1 && !backups) {
-    conn_error(c, "ERR usage: DW.COMPLIANCE [BACKUPS]");
+  if (cmd->argc > 1u + 2 * backups) {
+    conn_error(c, "ERR usage: DW.COMPLIANCE [BACKUPS [policy]]");
+  } else if (cmd->argc == 3 && parse_policy(cmd, &policy)) {
+    conn_error(c, "ERR %s", dw_last_error());
   } else if ((k = malloc(sizeof *k))) {
     *k = (struct facts_work){.w = {.run = run, .after = after, .waits = true},
                              .backups = backups,
+                             .has_policy = cmd->argc == 3,
+                             .policy = policy,
                              .dir = c->s->opt.data,
                              .users = c->s->opt.users};
     work_start(c, &k->w);
@@ -267,7 +297,7 @@ static enum handled compliance_command(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("dw.compliance", -1, CMD_BAD_MULTI, PERM_ADMIN, compliance_command, NULL, NO_KEY, "dabbawal", "[BACKUPS]", "Used by `dabbawal doctor --compliance`. Returns this node's copies, key ages, users with broad permissions, audit chain and last drills as JSON. BACKUPS returns the number and the ages of the base backups in its archive instead.", "Not in Redis."),
+    COMMAND("dw.compliance", -1, CMD_BAD_MULTI, PERM_ADMIN, compliance_command, NULL, NO_KEY, "dabbawal", "[BACKUPS [policy]]", "Used by `dabbawal doctor --compliance`. Returns this node's copies, key ages, users with broad permissions, audit chain and last drills as JSON. BACKUPS returns the number and the ages of the base backups in its archive instead, and what a retention policy would delete.", "Not in Redis."),
 };
 /* clang-format on */
 COMMAND_LIST(compliance_commands, specs);
