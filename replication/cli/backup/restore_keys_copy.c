@@ -391,7 +391,7 @@ static int scan_cluster_keys(struct run *r) {
 
 static int run_databases(struct run *r) {
   int rc = dw_snapshot_create(r->then, NULL, &r->snapshot);
-  if (rc == DW_OK) rc = resp_client_open(r->opt->address, TIMEOUT_MS, REPLY_BYTES, on_reply, r, &r->client);
+  if (rc == DW_OK) rc = resp_client_open_bulk(r->opt->address, TIMEOUT_MS, REPLY_BYTES, on_reply, r, &r->client);
   for (r->db = r->opt->first_db; rc == DW_OK && r->db <= r->opt->last_db; r->db++) {
     char db[12];
     rc = ask_about(r, "SELECT", db, (size_t)snprintf(db, sizeof db, "%u", r->db));

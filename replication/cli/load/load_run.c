@@ -64,7 +64,6 @@ struct load {
   bool whole;           /* all of it was read */
   struct resp_client *client;
   bool connected;
-  bool bulk_unanswered; /* DW.BULK was sent, and its reply is the next one */
   struct buf command, key;
   struct sent {
     uint64_t line;    /* where it began */
@@ -149,10 +148,6 @@ static void complain_of_keys(struct load *l, uint64_t count, uint64_t line, cons
 
 static int on_reply(void *arg, const struct resp_reader *r) {
   struct load *l = arg;
-  if (l->bulk_unanswered) { /* an error is harmless: a server that lacks the command never refuses for overload */
-    l->bulk_unanswered = false;
-    return DW_OK;
-  }
   if (l->answered == l->sent) return dw_fail(DW_CORRUPT, "the server sent more replies than there were commands");
   const struct sent *sent = &l->ring[l->answered++ % l->window];
   const uint64_t line = sent->line;
@@ -364,11 +359,8 @@ static bool restore_deadlines(const struct load *l, const char *address) {
 static int run(struct load *l, const char *address) {
   l->ring = calloc(l->window, sizeof *l->ring);
   int rc = l->ring ? DW_OK : dw_fail_nomem(l->window * sizeof *l->ring);
-  if (rc == DW_OK) rc = resp_client_open(address, (unsigned)l->timeout_ms, 300, on_reply, l, &l->client);
+  if (rc == DW_OK) rc = resp_client_open_bulk(address, (unsigned)l->timeout_ms, 300, on_reply, l, &l->client);
   l->connected = rc == DW_OK;
-  static const char bulk[] = "*1\r\n$7\r\nDW.BULK\r\n";
-  l->bulk_unanswered = true;
-  if (rc == DW_OK) rc = resp_client_queue(l->client, bulk, sizeof bulk - 1);
   if (rc == DW_OK && l->mode) rc = send_mode(l);
   l->progress.started_ns = load_progress_now();
   if (rc == DW_OK) rc = l->aof ? read_directory(l) : read_all(l);

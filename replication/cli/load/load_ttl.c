@@ -97,7 +97,7 @@ static int restore_database(struct walk *w, unsigned db) {
 
 int load_restore_deadlines(const char *address, unsigned timeout_ms, uint64_t *count) {
   struct walk w = {0};
-  int rc = resp_client_open(address, timeout_ms, PAGE_BYTES, on_reply, &w, &w.client);
+  int rc = resp_client_open_bulk(address, timeout_ms, PAGE_BYTES, on_reply, &w, &w.client);
   for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) rc = restore_database(&w, db);
   *count = w.restored;
   resp_client_close(w.client);

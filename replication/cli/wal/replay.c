@@ -749,7 +749,7 @@ int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing
   int rc = !address ? DW_INVALID : r ? walk(file, &names, NULL, NULL) : dw_fail_nomem(sizeof *r);
   if (rc == DW_OK && r) {
     *r = (struct replay){.index = &x, .names = &names, .dry_run = dry_run, .only_missing = only_missing, .ns = NS_USER};
-    rc = resp_client_open(address, TIMEOUT_MS, WAL_MAX_VALUE_BYTES + 1u, on_reply, r, &r->client);
+    rc = resp_client_open_bulk(address, TIMEOUT_MS, WAL_MAX_VALUE_BYTES + 1u, on_reply, r, &r->client);
     if (rc == DW_OK) rc = ask_names(r);
     if (rc == DW_OK) rc = ask_time(r);
     if (rc == DW_OK) rc = await(r);

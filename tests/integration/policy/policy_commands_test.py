@@ -248,7 +248,16 @@ def the_policy_of_a_user_limits_the_rate_of_every_kind_of_write(n1):
     assert all(app.set("n", 1) for _ in range(10))
 
 
+def restoring_keys_waits_for_the_rate_limit(n1, n2):
+    n2.start().redis.mset({f"k{i}": i for i in range(150)})
+    n2.end()
+    n1.start().redis.execute_command("ACL", "SETUSER", "default", "on", "nopass", "~*", "+@all")
+    set_policy(n1, "--for-user", "default", "write-rate=100")
+    dabbawal("restore", n2.dir, "--keys", "k", "--into", n1.resp)
+    assert n1.redis.dbsize() == 150
+
+
 play(no_client_undercuts_a_policy, a_new_primary_obeys_a_policy_that_it_has_not_applied, policies_survive_a_switchover_and_choose_the_read_level,
      bad_input_is_refused_and_changes_are_audited, a_user_has_a_policy_and_cannot_change_it,
      overload_refuses_bulk_writes_first_and_weakens_reads_visibly, a_lagging_quorum_refuses_every_kind_of_async_write_except_critical_ones,
-     the_policy_of_a_user_limits_the_rate_of_every_kind_of_write)
+     the_policy_of_a_user_limits_the_rate_of_every_kind_of_write, restoring_keys_waits_for_the_rate_limit)

@@ -20,6 +20,7 @@ struct resp_client {
   resp_reply_fn reply;
   void *arg;
   bool answered; /* once at least */
+  bool bulk;     /* the next reply is that of DW.BULK, and is not for the caller */
 };
 
 int resp_client_queue(struct resp_client *c, const void *p, size_t n) {
@@ -47,10 +48,14 @@ static int take_reply(struct resp_client *c) {
   char text[300];
   const bool first = !c->answered;
   c->answered = true;
-  if (!first || c->reader.kind != '-' || !c->reader.text.len) return c->reply(c->arg, &c->reader);
-  snprintf(text, sizeof text, "%.*s", (int)c->reader.text.len, (const char *)c->reader.text.data);
-  const char *advice = dial_advice(&c->dial, text);
-  return *advice ? dw_fail(DW_INVALID, "%s: %s%s", c->dial.address, text, advice) : c->reply(c->arg, &c->reader);
+  if (first && c->reader.kind == '-' && c->reader.text.len) {
+    snprintf(text, sizeof text, "%.*s", (int)c->reader.text.len, (const char *)c->reader.text.data);
+    const char *advice = dial_advice(&c->dial, text);
+    if (*advice) return dw_fail(DW_INVALID, "%s: %s%s", c->dial.address, text, advice);
+  }
+  if (!c->bulk) return c->reply(c->arg, &c->reader);
+  c->bulk = false; /* an error is harmless: a server that lacks the command never refuses for overload */
+  return DW_OK;
 }
 
 static int receive_some(struct resp_client *c) {
@@ -197,6 +202,15 @@ int resp_client_open(const char *address, unsigned timeout_ms, size_t text_max, 
   c->arg = arg;
   *out = c;
   return DW_OK;
+}
+
+int resp_client_open_bulk(const char *address, unsigned timeout_ms, size_t text_max, resp_reply_fn reply, void *arg,
+                          struct resp_client **out) {
+  static const char bulk[] = "*1\r\n$7\r\nDW.BULK\r\n";
+  const int rc = resp_client_open(address, timeout_ms, text_max, reply, arg, out);
+  if (rc) return rc;
+  (*out)->bulk = true;
+  return resp_client_queue(*out, bulk, sizeof bulk - 1);
 }
 
 void resp_client_close(struct resp_client *c) {

@@ -15,6 +15,9 @@ typedef int (*resp_reply_fn)(void *arg, const struct resp_reader *);
 /* timeout_ms: to connect, and without any progress later. text_max: bytes kept of a reply. */
 int resp_client_open(const char *address, unsigned timeout_ms, size_t text_max, resp_reply_fn, void *arg,
                      struct resp_client **);
+/* Likewise, for a tool that pipelines many writes: under overload or a rate limit they wait instead of being refused. */
+int resp_client_open_bulk(const char *address, unsigned timeout_ms, size_t text_max, resp_reply_fn, void *arg,
+                          struct resp_client **);
 void resp_client_close(struct resp_client *);
 
 /* Queues bytes of one or more commands; does not send. */
