@@ -31,18 +31,9 @@ int linked_clusters(dw_engine *e, const struct keyspace *k, uint64_t *own,
   return rc;
 }
 
-/* Drops the loaded record as the garbage collection would. */
 static int drop_record(struct merge *m, dw_batch *out) {
   bool changed = false;
-  int rc = DW_OK;
-  for (uint32_t i = 0; rc == DW_OK && i < m->record.entries_n; i++) {
-    const struct merge_entry *entry = &m->record.entries[i];
-    const struct merge_row row = {.kind = ROW_DROPPED, .origin = entry->origin, .number = entry->lsn};
-    m->flags.loaded = false;
-    rc = merge_rows_raise(&m->state.progress, &row, &changed);
-  }
-  merge_record_clear(&m->record);
-  if (rc == DW_OK) rc = merge_key_store(m, out, &m->record);
+  const int rc = merge_key_drop(m, out, &changed);
   return rc || !changed ? rc : merge_save_progress(m, out);
 }
 

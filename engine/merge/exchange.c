@@ -41,7 +41,7 @@ static int summarize_prefix(const struct merge_state *s, struct slice prefix, st
   EACH_ROW(r, &s->progress, ROW_SEEN)
   if (rc == DW_OK) rc = encode_within(r, prefix, &out->progress);
   EACH_ROW(r, &s->progress, ROW_SKIPPED)
-  if (rc == DW_OK) rc = encode_within(r, prefix, &out->progress);
+  if (rc == DW_OK) rc = encode_within(r, prefix, &out->skipped);
   EACH_ROW(r, &s->progress, ROW_FORGOTTEN)
   if (rc == DW_OK) rc = encode_within(r, prefix, &out->progress);
   return rc;
@@ -63,7 +63,7 @@ static int summarize(dw_engine *e, const struct merge_state *s, struct merge_pre
   put_u64(bytes, origin.cluster);
   put_u64(bytes + 8, origin.id);
   memcpy(out->name, s->name, sizeof out->name);
-  out->origin.len = out->rules.len = out->progress.len = 0;
+  out->origin.len = out->rules.len = out->progress.len = out->skipped.len = 0;
   int rc = buf_append(&out->origin, bytes, sizeof bytes);
   if (rc == DW_OK) rc = merge_row_encode(&own, &out->progress);
   EACH_ROW(r, &s->progress, ROW_NAME)
@@ -80,7 +80,8 @@ static int summarize(dw_engine *e, const struct merge_state *s, struct merge_pre
 
 int merge_summary_read(dw_engine *e, dw_snapshot *snapshot, struct merge_prefixes p, struct merge_summary *out) {
   struct merge_state s = {0};
-  int rc = merge_state_read(e, &(struct keyspace){.snapshot = snapshot}, &s);
+  int rc =
+      snapshot ? merge_state_read(e, &(struct keyspace){.snapshot = snapshot}, &s) : merge_state_read_applied(e, &s);
   if (rc == DW_OK) rc = summarize(e, &s, p, out);
   merge_state_free(&s);
   return rc;
@@ -90,6 +91,7 @@ void merge_summary_free(struct merge_summary *s) {
   buf_free(&s->origin);
   buf_free(&s->rules);
   buf_free(&s->progress);
+  buf_free(&s->skipped);
 }
 
 /* Two homes agree if one has moved more often, because the link delivers the move. */
@@ -190,6 +192,16 @@ bool merge_filter_needs(struct merge_filter *f, struct slice key, dw_bytes recor
          !merge_record_covered(&f->record, held, &(struct holdings){&f->rows, f->origin, key});
 }
 
+int merge_filter_needs_snapshot(const struct merge_filter *f, dw_bytes skipped, bool *needed) {
+  struct merge_rows rows = {0};
+  const int rc = merge_rows_decode(&rows, slice_of_bytes(skipped));
+  *needed = false;
+  EACH_ROW(r, &rows, ROW_SKIPPED)
+  *needed |= r->number > held(&(struct holdings){&f->rows, f->origin, row_prefix(r)}, r->origin);
+  merge_rows_free(&rows);
+  return rc;
+}
+
 /* ---- merging --------------------------------------------------------------------------------------- */
 
 int merge_link_prefixes(struct write_view *v, dw_batch *out, struct merge_prefixes p) {
@@ -235,7 +247,8 @@ static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, co
   struct merge_visible before, after;
   merge_visible(&m->record, &rule, &before);
   merge_visible(&m->joined, &rule, &after);
-  int rc = same_value(&before, &after) ? DW_OK : merge_key_show(v, out, k, rule, &after);
+  int rc = merge_key_apply_rule(m, v, out, k);
+  if (rc == DW_OK && !same_value(&before, &after)) rc = merge_key_show(v, out, k, rule, &after);
   for (uint32_t at = 0; rc == DW_OK && (loser = merge_next_new_loser(&m->record, &m->joined, &rule, &at));)
     rc = merge_log_conflict(m, v, out, loser, merge_winner(&m->joined, &rule));
   return rc ? rc : merge_key_store(m, out, &m->joined);
@@ -244,6 +257,18 @@ static int store_joined(struct merge *m, struct write_view *v, dw_batch *out, co
 static bool cancel_dropped(struct merge *m, const struct merge_key *k, const struct merge_filter *source) {
   struct holdings seen = {&source->rows, {source->origin.cluster, 0}, k->key};
   return merge_record_cancel_dropped(&m->joined, &m->incoming, held, &seen);
+}
+
+/* A cluster that pulls from this one may have a version that the source has dropped and that never arrived here. */
+static int name_dropped(struct merge *m, const struct merge_key *k, const struct merge_filter *source) {
+  int rc = DW_OK;
+  EACH_ROW(r, &source->rows, ROW_DROPPED) {
+    const struct merge_entry *e = merge_record_find(&m->joined, r->origin);
+    const dw_lsn seen = merge_rows_seen(&source->rows, source->origin.cluster, k->key, r->origin);
+    if (rc == DW_OK && (!e || e->kind == MERGE_NO_VERSION))
+      rc = merge_record_cover(&m->joined, r->origin, least(r->number, seen));
+  }
+  return rc;
 }
 
 /* What either side has dropped no longer exists as a record, so this cluster passes it on as a write of its own. */
@@ -269,6 +294,7 @@ int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_
   rc = merge_join(&m->joined, &m->record, &m->incoming, &changed);
   if (rc == DW_OK && source) cancelled |= cancel_dropped(m, &k, source);
   if (rc == DW_OK && cancelled) rc = pass_on(m, v);
+  if (rc == DW_OK && cancelled && source) rc = name_dropped(m, &k, source);
   return rc || !(changed || cancelled) ? rc : store_joined(m, v, out, &k, rule);
 }
 
@@ -326,18 +352,9 @@ int merge_note_skipped(struct write_view *v, dw_batch *out, dw_bytes progress) {
     rc = merge_rows_raise(&m->state.progress, &row, &changed);
   merge_rows_free(&sent);
   if (changed) m->flags.loaded = false;
-  return rc || !changed ? rc : merge_save_progress(m, out);
-}
-
-int merge_needs_snapshot(struct write_view *v, dw_bytes progress, bool *needed) {
-  struct merge *m;
-  struct merge_rows sent = {0};
-  int rc = merge_begin(v, &m);
-  if (rc == DW_OK) rc = merge_rows_decode(&sent, slice_of_bytes(progress));
-  *needed = false;
-  EACH_ROW(r, &sent, ROW_SKIPPED) *needed |= lacks(&m->state, r);
-  merge_rows_free(&sent);
-  return rc;
+  if (rc || !changed) return rc;
+  rc = merge_save_settings(m, v, out); /* links read the summary again before they send such a commit */
+  return rc ? rc : merge_save_progress(m, out);
 }
 
 /* What another cluster says about this one may be from a history that this one has lost. */

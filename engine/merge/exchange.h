@@ -1,6 +1,6 @@
 /* What links need from the merge layer. The merge records are the keys and values of NS_MERGE_STATE, exactly as the log
  * and snapshots have them. A link sends the puts and ignores the deletes, which are garbage collection. A change of
- * NS_MERGE_RULES may have changed a rule. */
+ * NS_MERGE_RULES may have changed a rule, or the summary's `skipped`. */
 #ifndef DW_ENGINE_MERGE_EXCHANGE_H
 #define DW_ENGINE_MERGE_EXCHANGE_H
 
@@ -39,10 +39,11 @@ struct merge_origin_bytes {
 struct merge_summary {
   char name[DW_CLUSTER_NAME_BYTES];
   struct buf origin, rules, progress; /* `progress` does not change while all clusters are idle */
+  struct buf skipped;                 /* the deletes that this cluster has, but its log does not */
 };
 /* Replaces the summary with the cluster's state at the snapshot, within the prefixes. Returns DW_NOT_FOUND, with a
  * message for the operator, unless the prefixes are linked and all of their keys have records. The name and the
- * rules are valid even then. */
+ * rules are valid even then. A NULL snapshot means the current state. */
 int merge_summary_read(dw_engine *, dw_snapshot *, struct merge_prefixes, struct merge_summary *);
 void merge_summary_free(struct merge_summary *);
 /* Returns DW_CONFLICT, with a message that names both clusters, if their rules differ, their names are equal, or one
@@ -59,6 +60,8 @@ struct merge_filter;
 int merge_filter_create(dw_bytes origin, dw_bytes progress, struct merge_filter **);
 void merge_filter_destroy(struct merge_filter *);                                  /* accepts NULL */
 bool merge_filter_needs(struct merge_filter *, struct slice key, dw_bytes record); /* `key` is the user's key */
+/* Sets *needed if the puller lacks any of the deletes in a summary's `skipped`. */
+int merge_filter_needs_snapshot(const struct merge_filter *, dw_bytes skipped, bool *needed);
 
 /* ---- for decide functions -------------------------------------------------------------------------- */
 
@@ -89,11 +92,9 @@ int merge_incoming(struct write_view *, dw_batch *out, dw_bytes record_key, dw_b
 int merge_incoming_end(struct write_view *, dw_batch *out);
 /* Notes that this cluster has the writes of a summary's origin up to the LSN. */
 int merge_incoming_origin(struct write_view *, dw_batch *out, struct merge_prefixes, struct merge_origin_bytes, dw_lsn);
-/* A snapshot brings no tombstone that its source has dropped, so this cluster's log cannot pass those deletes on. Call
- * one of these two before merge_incoming_progress. The first is for the last write of a snapshot, and notes such
- * deletes. The second sets *needed if the source has noted some that this cluster lacks. */
+/* A snapshot brings no tombstone that its source has dropped, so this cluster's log cannot pass those deletes on. This
+ * function notes them for the summary. Call it in the last write of a snapshot, before merge_incoming_progress. */
 int merge_note_skipped(struct write_view *, dw_batch *out, dw_bytes progress);
-int merge_needs_snapshot(struct write_view *, dw_bytes progress, bool *needed);
 /* Notes that this cluster has everything that the source had when its summary had this progress. Call it after the
  * records. Adds nothing if that is known. */
 int merge_incoming_progress(struct write_view *, dw_batch *out, struct merge_prefixes, dw_bytes progress);

@@ -64,6 +64,18 @@ int merge_key_store(struct merge *m, dw_batch *out, const struct merge_record *r
   return batch_put_in(out, NS_MERGE_STATE, m->record_key.data, m->record_key.len, m->encoded.data, m->encoded.len);
 }
 
+int merge_key_drop(struct merge *m, dw_batch *out, bool *changed) {
+  int rc = DW_OK;
+  m->flags.loaded = false;
+  for (uint32_t i = 0; rc == DW_OK && i < m->record.entries_n; i++) {
+    const struct merge_entry *entry = &m->record.entries[i];
+    const struct merge_row row = {.kind = ROW_DROPPED, .origin = entry->origin, .number = entry->lsn};
+    rc = merge_rows_raise(&m->state.progress, &row, changed);
+  }
+  merge_record_clear(&m->record);
+  return rc ? rc : merge_key_store(m, out, &m->record);
+}
+
 /* A cluster that still has a tombstone which was dropped here must see that this write came after it. */
 static int cover_dropped(struct merge *m, struct slice key) {
   int rc = DW_OK;
@@ -126,6 +138,29 @@ int merge_key_show(struct write_view *v, dw_batch *out, const struct merge_key *
   if (!value_needs_head(&head)) return batch_put_in(out, ns, k->key.data, k->key.n, shown->value, shown->vlen);
   rc = head.deadline_ms ? ttl_add_hint(v, out, ns, k->key.data) : DW_OK;
   return rc ? rc : batch_put_head(out, write_view_tag(v), ns, k->key.data, k->key.n, &head, shown->value, shown->vlen);
+}
+
+int merge_key_apply_rule(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k) {
+  const struct merge_rule rule = merge_rule_of(&m->state, k->key);
+  const struct merge_entry *loser;
+  struct merge_visible shown;
+  struct value_head head = {0};
+  if (k->has_field || rule.kind == MERGE_COUNTER || rule.kind == MERGE_BOUNDED ||
+      !merge_has_conflict(&m->record, &rule))
+    return DW_OK;
+  merge_visible(&m->record, &rule, &shown);
+  struct buf value = {0};
+  int rc = keyspace_get(&(struct keyspace){.log = v}, database_ns(k->database), k->key, &head, &value);
+  const bool exists = shown.exists && !deadline_passed(shown.deadline_ms, write_view_now_ms(v));
+  const bool same = rc ? !exists : exists && slice_equal(buf_slice(&value), (struct slice){shown.value, shown.vlen});
+  buf_free(&value);
+  if (rc && rc != DW_NOT_FOUND) return rc;
+  if (same) return DW_OK;
+  rc = merge_key_show(v, out, k, rule, &shown);
+  for (uint32_t at = 0;
+       rc == DW_OK && (loser = merge_next_new_loser(&(struct merge_record){0}, &m->record, &rule, &at));)
+    rc = merge_log_conflict(m, v, out, loser, merge_winner(&m->record, &rule));
+  return rc;
 }
 
 /* ---- keys that existed before they were linked ----------------------------------------------------- */

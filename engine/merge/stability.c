@@ -3,6 +3,8 @@
 
 #include "engine/merge/rules/sums.h"
 
+#define SWEEP_GRACE_MS 3600000u
+
 /* Such a row says that another cluster links the prefix. */
 static bool is_member(const struct merge_state *s, const struct merge_row *r) {
   return !r->number && r->holder != s->cluster;
@@ -32,16 +34,47 @@ static dw_lsn seen_by_any(const struct merge_state *s, struct slice key, struct 
   return lsn;
 }
 
-static dw_lsn stable_lsn(void *arg, struct merge_origin origin) {
-  const struct stability *at = arg;
-  return greatest(seen_by_all(at->state, at->key, false, origin),
-                  merge_rows_seen(at->absence, at->state->cluster, at->key, origin));
+/* Returns the row with the longest prefix among those which say that another cluster links the key, or NULL. */
+static const struct merge_row *narrowest_member(const struct stability *at) {
+  const struct merge_row *best = NULL;
+  EACH_ROW(r, &at->state->progress, ROW_SEEN) {
+    if (is_member(at->state, r) && slice_begins(at->key, row_prefix(r)) && (!best || r->prefix_n > best->prefix_n))
+      best = r;
+  }
+  return best;
 }
 
-bool origin_is_retired(void *arg, struct merge_origin origin) {
+static dw_lsn confirmed_lsn(void *arg, struct merge_origin origin) {
+  const struct stability *at = arg;
+  return seen_by_all(at->state, at->key, false, origin);
+}
+
+static dw_lsn stable_lsn(void *arg, struct merge_origin origin) {
+  const struct stability *at = arg;
+  return greatest(confirmed_lsn(arg, origin), merge_rows_seen(at->absence, at->state->cluster, at->key, origin));
+}
+
+/* A cluster that is away may have later steps of a sum. Only this record says how much of their total is cancelled, so
+ * it waits for that cluster however long it takes. With an expiry time, the later steps expire too. */
+static bool is_stable(struct stability *at, const struct merge_record *r) {
+  bool counts = false;
+  for (uint32_t i = 0; i < r->sums_n; i++) counts |= r->sums[i].account != MERGE_ACCOUNT_REQUESTS;
+  return merge_record_covered(r, counts && !r->deadline_ms && narrowest_member(at) ? confirmed_lsn : stable_lsn, at);
+}
+
+static bool origin_is_retired(void *arg, struct merge_origin origin) {
   const struct stability *at = arg;
   const dw_lsn lsn = merge_rows_seen(&at->state->progress, EVERY_CLUSTER, at->key, origin);
   return lsn && lsn == seen_by_any(at->state, at->key, origin);
+}
+
+/* A SET or DEL replaces all that was folded into a counter's base, also steps that it has not seen. So those steps must
+ * have been everywhere for so long that no failover can take them from a cluster. */
+bool origin_may_fold(void *arg, struct merge_origin origin) {
+  const struct stability *at = arg;
+  return origin_is_retired(arg, origin) &&
+         (merge_rule_of(at->state, at->key).kind != MERGE_COUNTER ||
+          merge_rows_seen(at->absence, EVERY_CLUSTER, at->key, origin) == seen_by_any(at->state, at->key, origin));
 }
 
 static bool is_earlier(const struct merge_row *r, struct merge_origin current) {
@@ -66,7 +99,7 @@ static bool has_old_sums(struct stability *at, const struct merge_record *record
   for (uint32_t i = 0; i < record->sums_n; i++) {
     const struct merge_sum *sum = &record->sums[i];
     const bool may_fold = rule->kind == MERGE_COUNTER || sum->origin.cluster == at->current.cluster;
-    any |= may_fold && sum_counts(sum) && origin_is_retired(at, sum->origin);
+    any |= may_fold && sum_counts(sum) && origin_may_fold(at, sum->origin);
   }
   if (any) merge_visible(record, rule, &v);
   return any && v.exists && !v.deadline_ms;
@@ -89,16 +122,49 @@ static bool should_fold(struct stability *at, const struct merge_record *record,
   return true;
 }
 
+bool stability_find_unlisted(const struct stability *at, const struct merge_record *r, struct merge_row *row) {
+  const struct merge_state *s = at->state;
+  for (uint32_t i = 0; i < r->entries_n + r->sums_n; i++) {
+    const bool is_entry = i < r->entries_n;
+    const struct merge_origin origin = is_entry ? r->entries[i].origin : r->sums[i - r->entries_n].origin;
+    const dw_lsn lsn = is_entry ? r->entries[i].lsn : r->sums[i - r->entries_n].lsn;
+    if (origin.cluster != s->cluster || origin.id == at->current.id ||
+        lsn <= merge_rows_seen(&s->progress, s->cluster, at->key, origin))
+      continue;
+    const struct merge_row *member = narrowest_member(at);
+    if (!member) return false;
+    *row = merge_row_of(ROW_SEEN, row_prefix(member));
+    row->holder = s->cluster, row->origin = origin, row->number = lsn;
+    return true;
+  }
+  return false;
+}
+
+/* Once all others have seen the current origin, this cluster has all that they have of its earlier ones, including
+ * origins that it has lost. They can see the current origin only if it has a write. */
+static enum merge_garbage after_recovery(const struct stability *at, struct slice key, bool or_below,
+                                         enum merge_garbage work) {
+  if (seen_by_all(at->state, key, or_below, at->current)) return work;
+  return merge_origin_compare(at->state->marked, at->current) ? GARBAGE_TOUCH : GARBAGE_NONE;
+}
+
+/* Only the home's sweep removes the record of an expired key. If the home moves at about that time, neither does. */
+static bool sweep_has_missed(const struct stability *at, const struct merge_record *r, const struct merge_rule *rule) {
+  const bool is_home = rule->kind == MERGE_HOME && rule->cluster == at->state->cluster;
+  const struct merge_entry *winner = is_home ? merge_winner(r, rule) : NULL;
+  return winner && at->now_ms > SWEEP_GRACE_MS && deadline_passed(winner->deadline_ms, at->now_ms - SWEEP_GRACE_MS);
+}
+
 enum merge_garbage stability_judge(struct stability *at, struct merge_record *r) {
   const struct merge_rule rule = merge_rule_of(at->state, at->key);
-  if (!merge_record_covered(r, stable_lsn, at)) return GARBAGE_NONE;
+  struct merge_row row;
+  if (stability_find_unlisted(at, r, &row)) return after_recovery(at, row_prefix(&row), true, GARBAGE_UNLISTED);
+  if (!is_stable(at, r)) return GARBAGE_NONE;
   if (merge_drop_obsolete(r, &rule) || merge_should_resend(r, &rule)) return GARBAGE_TOUCH;
   if (merge_can_drop(r, &rule)) return GARBAGE_ALL;
+  if (sweep_has_missed(at, r, &rule)) return GARBAGE_EXPIRED;
   if (merge_prune(r, &rule, origin_is_retired, at)) return GARBAGE_PRUNED;
-  if (!should_fold(at, r, &rule)) return GARBAGE_NONE;
-  /* This cluster may not know of an origin that it has lost. It does once all others have seen the current one. */
-  if (seen_by_all(at->state, at->key, false, at->current)) return GARBAGE_FOLD;
-  return merge_origin_compare(at->state->marked, at->current) ? GARBAGE_TOUCH : GARBAGE_NONE;
+  return should_fold(at, r, &rule) ? after_recovery(at, at->key, false, GARBAGE_FOLD) : GARBAGE_NONE;
 }
 
 /* ---- clusters that are away ------------------------------------------------------------------------ */

@@ -12,18 +12,24 @@ struct stability {
   const struct merge_rows *absence; /* see stability_age */
   struct merge_origin current;
   struct slice key;
+  uint64_t now_ms;
 };
 
 enum merge_garbage {
   GARBAGE_NONE,
-  GARBAGE_PRUNED, /* store the record */
-  GARBAGE_TOUCH,  /* call merge_touch, and store it */
-  GARBAGE_FOLD,   /* call merge_fold with origin_is_retired, and store it */
-  GARBAGE_ALL     /* delete it */
+  GARBAGE_PRUNED,   /* store the record */
+  GARBAGE_TOUCH,    /* call merge_touch, and store it */
+  GARBAGE_FOLD,     /* call merge_fold with origin_may_fold, and store it */
+  GARBAGE_EXPIRED,  /* delete the key as the sweep would */
+  GARBAGE_UNLISTED, /* add the row of stability_find_unlisted to the progress */
+  GARBAGE_ALL       /* delete it */
 };
 /* Prunes the key's record, and says what else to do with it. */
 enum merge_garbage stability_judge(struct stability *, struct merge_record *);
-bool origin_is_retired(void *stability, struct merge_origin);
+bool origin_may_fold(void *stability, struct merge_origin);
+/* Finds a write of an earlier origin of this cluster that the record has and the progress lacks, and sets *row to the
+ * row that lists it. Changes travel ahead of their progress, so failovers can lose the progress alone. */
+bool stability_find_unlisted(const struct stability *, const struct merge_record *, struct merge_row *row);
 /* Finds an earlier origin of this cluster of which all clusters have the same writes within some prefix, and sets *row
  * to the row that retires it. */
 bool stability_next_retired(const struct merge_state *, struct merge_origin current, struct merge_row *row);

@@ -84,16 +84,32 @@ static int note_mark(struct merge_state *s, struct merge_origin origin, dw_lsn l
   return merge_rows_raise(&s->progress, &seen, &changed);
 }
 
-int merge_state_read(dw_engine *e, const struct keyspace *k, struct merge_state *s) {
-  struct buf value = {0};
-  int rc = get_rows(k, NS_MERGE_RULES, &SETTINGS_KEY, &s->settings);
-  if (rc == DW_OK) rc = get_rows(k, NS_PEER_MARKS, &PROGRESS_KEY, &s->progress);
-  if (rc == DW_OK) rc = get(k, NS_PEER_MARKS, &MARK_KEY, &value);
+struct reading {
+  struct merge_state *state;
+  struct merge_rows *absence; /* may be NULL */
+  struct buf mark;
+};
+
+static int read_stored(const struct keyspace *k, struct reading *r) {
+  int rc = get_rows(k, NS_MERGE_RULES, &SETTINGS_KEY, &r->state->settings);
+  if (rc == DW_OK) rc = get_rows(k, NS_PEER_MARKS, &PROGRESS_KEY, &r->state->progress);
+  if (rc == DW_OK && r->absence) rc = merge_absence_read(k, r->absence);
+  return rc ? rc : get(k, NS_PEER_MARKS, &MARK_KEY, &r->mark);
+}
+
+static int read_at_point(struct engine_point *point, void *reading) {
+  return read_stored(&(struct keyspace){.point = point}, reading);
+}
+
+/* rc is the result of read_stored. */
+static int finish_reading(dw_engine *e, struct reading *reading, int rc) {
+  struct merge_state *s = reading->state;
+  struct buf *mark = &reading->mark;
   find_name(e, s);
   s->marked = (struct merge_origin){0};
-  if (rc == DW_OK && value.len >= MARK_BYTES)
-    rc = note_mark(s, (struct merge_origin){s->cluster, get_u64(value.data)}, get_u64(value.data + 8));
-  buf_free(&value);
+  if (rc == DW_OK && mark->len >= MARK_BYTES)
+    rc = note_mark(s, (struct merge_origin){s->cluster, get_u64(mark->data)}, get_u64(mark->data + 8));
+  buf_free(mark);
   memset(s->first_bytes, 0, sizeof s->first_bytes);
   s->any_linked = false;
   EACH_ROW(r, &s->settings, ROW_LINKED) {
@@ -103,13 +119,18 @@ int merge_state_read(dw_engine *e, const struct keyspace *k, struct merge_state 
   return rc;
 }
 
+int merge_state_read(dw_engine *e, const struct keyspace *k, struct merge_state *s) {
+  struct reading r = {.state = s};
+  return finish_reading(e, &r, read_stored(k, &r));
+}
+
+int merge_state_and_absence_read(dw_engine *e, struct merge_state *s, struct merge_rows *absence) {
+  struct reading r = {.state = s, .absence = absence};
+  return finish_reading(e, &r, engine_at_point(e, NULL, 4, read_at_point, &r));
+}
+
 int merge_state_read_applied(dw_engine *e, struct merge_state *s) {
-  dw_snapshot *snapshot;
-  int rc = dw_snapshot_create(e, NULL, &snapshot);
-  if (rc) return rc;
-  rc = merge_state_read(e, &(struct keyspace){.snapshot = snapshot}, s);
-  dw_snapshot_destroy(snapshot);
-  return rc;
+  return merge_state_and_absence_read(e, s, NULL);
 }
 
 struct merge_text merge_cluster_name(const struct merge_state *s, uint64_t cluster) {

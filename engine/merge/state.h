@@ -91,7 +91,9 @@ struct merge_state {
 };
 /* Reads the state through the keyspace. */
 int merge_state_read(dw_engine *, const struct keyspace *, struct merge_state *);
+/* These two read the store. They take no snapshot, because that would sort the write buffer. */
 int merge_state_read_applied(dw_engine *, struct merge_state *);
+int merge_state_and_absence_read(dw_engine *, struct merge_state *, struct merge_rows *absence);
 void merge_state_free(struct merge_state *);
 int merge_absence_read(const struct keyspace *, struct merge_rows *);
 struct merge_text merge_cluster_name(const struct merge_state *, uint64_t cluster);
@@ -138,6 +140,11 @@ struct merge_writer merge_writer_of(struct merge *, struct write_view *);
 int merge_key_load(struct merge *, struct write_view *, const struct merge_key *);
 /* Logs a record for the key that was loaded last. An empty record is deleted. */
 int merge_key_store(struct merge *, dw_batch *out, const struct merge_record *);
+/* Deletes the loaded record, and notes its writes in the progress. The caller saves the progress if *changed is set. */
+int merge_key_drop(struct merge *, dw_batch *out, bool *changed);
+/* A change of the rule can make another of the loaded record's versions win. This function then shows that version and
+ * logs the losers. Call it before the record loses a version. */
+int merge_key_apply_rule(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
 /* Makes the user's key or field show the value. */
 int merge_key_show(struct write_view *, dw_batch *out, const struct merge_key *, struct merge_rule,
                    const struct merge_visible *);

@@ -26,6 +26,7 @@ struct merge_upkeep {
   uint64_t collected; /* the progress_hash when the last pass began, or 0 if another pass is needed */
   struct merge_state state;
   struct merge_origin origin;
+  uint64_t now_ms; /* when the step began */
   struct merge_record record;
 
   bool adopting, at_end;
@@ -74,27 +75,32 @@ bool merge_upkeep_is_linked(dw_engine *e, const void *key, size_t klen) {
 
 /* ---- the write ------------------------------------------------------------------------------------- */
 
-static int collect(struct merge *m, struct write_view *v, dw_batch *out, struct slice record_key, bool *dropped) {
+/* Sets *changed if it has changed the progress. */
+static int collect(struct merge *m, struct write_view *v, dw_batch *out, struct slice record_key, bool *changed) {
   struct merge_key k;
   if (!merge_key_parse(record_key, &k)) return DW_OK;
-  struct stability at = {&m->state, &m->upkeep->absence, m->origin, k.key};
+  struct stability at = {&m->state, &m->upkeep->absence, m->origin, k.key, write_view_now_ms(v)};
+  struct merge_row unlisted;
+  const struct merge_rule rule = merge_rule_of(&m->state, k.key);
   char folded[MERGE_NUMBER_BYTES];
   int rc = merge_key_load(m, v, &k);
+  if (rc == DW_OK) rc = merge_key_apply_rule(m, v, out, &k);
   const enum merge_garbage garbage = rc || !m->stored.len ? GARBAGE_NONE : stability_judge(&at, &m->record);
   if (garbage == GARBAGE_NONE) return rc;
+  if (garbage == GARBAGE_ALL) return merge_key_drop(m, out, changed);
+  if (garbage == GARBAGE_EXPIRED) {
+    rc = merge_key_update(m, v, out, &k, &(struct merge_update){.kind = MERGE_EXPIRE});
+    return rc ? rc : merge_key_show(v, out, &k, rule, &(struct merge_visible){0});
+  }
+  if (garbage == GARBAGE_UNLISTED && stability_find_unlisted(&at, &m->record, &unlisted)) {
+    m->flags.loaded = false;
+    return merge_rows_raise(&m->state.progress, &unlisted, changed);
+  }
   if (garbage == GARBAGE_FOLD || garbage == GARBAGE_TOUCH) {
-    const struct merge_rule rule = merge_rule_of(&m->state, k.key);
     const struct merge_writer writer = merge_writer_of(m, v);
-    rc = garbage == GARBAGE_FOLD ? merge_fold(&m->record, &rule, &writer, origin_is_retired, &at, folded)
+    rc = garbage == GARBAGE_FOLD ? merge_fold(&m->record, &rule, &writer, origin_may_fold, &at, folded)
                                  : merge_touch(&m->record, &writer);
   }
-  for (uint32_t i = 0; rc == DW_OK && garbage == GARBAGE_ALL && i < m->record.entries_n; i++) {
-    const struct merge_entry *entry = &m->record.entries[i];
-    const struct merge_row row = {.kind = ROW_DROPPED, .origin = entry->origin, .number = entry->lsn};
-    m->flags.loaded = false;
-    rc = merge_rows_raise(&m->state.progress, &row, dropped);
-  }
-  if (garbage == GARBAGE_ALL) merge_record_clear(&m->record);
   return rc ? rc : merge_key_store(m, out, &m->record);
 }
 
@@ -172,8 +178,9 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
 
 static bool is_chosen(struct merge_upkeep *u, struct slice key, struct slice value) {
   struct merge_key k;
-  return u->adopting || (merge_key_parse(key, &k) && merge_record_decode(&u->record, value.data, value.n) == DW_OK &&
-                         stability_judge(&(struct stability){&u->state, &u->absence, u->origin, k.key}, &u->record));
+  return u->adopting ||
+         (merge_key_parse(key, &k) && merge_record_decode(&u->record, value.data, value.n) == DW_OK &&
+          stability_judge(&(struct stability){&u->state, &u->absence, u->origin, k.key, u->now_ms}, &u->record));
 }
 
 static int scan(struct merge_upkeep *u, dw_snapshot *snapshot) {
@@ -237,21 +244,20 @@ static bool begin_step(struct merge_upkeep *u, uint64_t now) {
 /* Returns true if it has started a write, which then owns the state. */
 static bool step(dw_engine *e, uint64_t now) {
   struct merge_upkeep *u = e->merge->upkeep;
-  struct keyspace k = {0};
-  int rc = dw_snapshot_create(e, NULL, &k.snapshot);
-  if (rc == DW_OK) rc = merge_state_read(e, &k, &u->state);
+  dw_snapshot *snapshot = NULL;
+  int rc = merge_state_and_absence_read(e, &u->state, &u->absence);
   u->aged = false;
-  if (rc == DW_OK) rc = merge_absence_read(&k, &u->absence);
-  if (rc == DW_OK && u->state.any_linked)
-    rc = stability_age(&u->state, &u->absence, e->env->ops->wall_ns(e->env) / MS, &u->aged);
+  u->now_ms = e->env->ops->wall_ns(e->env) / MS;
+  if (rc == DW_OK && u->state.any_linked) rc = stability_age(&u->state, &u->absence, u->now_ms, &u->aged);
   u->origin = merge_origin_of(e, u->state.cluster, u->epoch);
   const bool idle = rc == DW_OK && !begin_step(u, now);
-  if (rc == DW_OK && !idle) rc = scan(u, k.snapshot);
+  if (rc == DW_OK && !idle) rc = dw_snapshot_create(e, NULL, &snapshot);
+  if (rc == DW_OK && !idle) rc = scan(u, snapshot);
   while (rc == DW_OK && u->adopting && !u->chosen.len && !u->at_end) { /* skip the empty databases */
     finish_step(e, rc);
-    rc = scan(u, k.snapshot);
+    rc = scan(u, snapshot);
   }
-  dw_snapshot_destroy(k.snapshot);
+  dw_snapshot_destroy(snapshot);
   if (idle) {
     u->next_ns = u->state.any_linked ? now + COLLECT_EVERY_NS : UINT64_MAX;
     return false;

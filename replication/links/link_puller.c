@@ -92,10 +92,8 @@ static int check_role(struct link_puller *p) {
   return DW_OK;
 }
 
-/* The caller destroys the snapshot, also after an error. */
-static int read_summary(struct link_puller *p, dw_snapshot **snapshot, struct merge_summary *summary) {
-  int rc = dw_snapshot_create(p->opt.engine, NULL, snapshot);
-  if (rc == DW_OK) rc = merge_summary_read(p->opt.engine, *snapshot, link_merge_prefixes(&p->prefixes), summary);
+static int read_summary(struct link_puller *p, dw_snapshot *snapshot, struct merge_summary *summary) {
+  const int rc = merge_summary_read(p->opt.engine, snapshot, link_merge_prefixes(&p->prefixes), summary);
   return rc == DW_NOT_FOUND ? DW_STALE : rc;
 }
 
@@ -108,7 +106,8 @@ static int prepare(struct link_puller *p, const char *name) {
   if (env->ops->wall_ns(env) / MS > p->place.stored_ms + DW_MAX_ABSENCE_MS) p->place.has_position = false;
   p->prefix_bytes = link_settings_prefixes(&p->link, p->prefix_room);
   (void)link_prefixes_decode(p->prefix_bytes, &p->prefixes);
-  rc = read_summary(p, &p->local, &p->summary);
+  rc = dw_snapshot_create(p->opt.engine, NULL, &p->local);
+  if (rc == DW_OK) rc = read_summary(p, p->local, &p->summary);
   return rc ? rc : check_role(p); /* the summary must belong to the epoch */
 }
 
@@ -244,6 +243,7 @@ static int take_records(struct link_puller *p, const struct link_message *m) {
   int rc = link_snapshot_take(&p->snapshot, m, &link_writer_batch(p->writer)->entries, &p->opt.report->changes);
   if (rc || !link_snapshot_is_complete(&p->snapshot)) return rc;
   rc = link_bytes_keep(&link_writer_batch(p->writer)->progress, link_bytes_of(&p->snapshot_progress));
+  link_writer_batch(p->writer)->ends_snapshot = true;
   begin_stream(p, &p->snapshot_position);
   p->must_write = true;
   return rc;
@@ -290,14 +290,12 @@ int link_puller_receive(struct link_puller *p, const void *message, size_t n, ui
 static int check_unchanged(struct link_puller *p) {
   struct link_place place;
   struct merge_summary summary = {0};
-  dw_snapshot *snapshot = NULL;
   int rc = check_role(p);
   if (rc == DW_OK) rc = link_place_find(p->opt.engine, p->link.name, &place);
-  if (rc == DW_OK) rc = read_summary(p, &snapshot, &summary);
+  if (rc == DW_OK) rc = read_summary(p, NULL, &summary);
   if (rc == DW_OK && (place.generation != p->place.generation ||
                       !link_bytes_equal(link_bytes_of(&summary.rules), link_bytes_of(&p->summary.rules))))
     rc = dw_fail(DW_STALE, "the link's settings or this cluster's merge rules have changed");
-  dw_snapshot_destroy(snapshot);
   merge_summary_free(&summary);
   return rc;
 }

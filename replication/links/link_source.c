@@ -10,6 +10,7 @@
 #include "replication/links/link_records.h"
 #include "replication/links/link_resp.h"
 #include "replication/stream/rate_limit.h"
+#include "wal/base/hash.h"
 #include "wal/base/minmax.h"
 
 #define MESSAGE_BYTES (128u << 10) /* a message ends with the commit or record that exceeds it */
@@ -47,6 +48,8 @@ struct link_source {
   bool caught_up;               /* it has taken all commits that the last read of the log knew of */
   struct merge_summary summary; /* its progress may be sent once the puller has the commits up to summary_lsn */
   dw_lsn summary_lsn;
+  dw_lsn changed_lsn; /* of the last commit taken that may have changed the summary or the erasures */
+  uint64_t skipped;   /* the hash of the summary's `skipped` when the puller was welcomed */
   bool summary_unsent;
   uint64_t summary_ns;
   struct buf sent_progress;
@@ -185,12 +188,25 @@ static int read_summary(struct link_source *s, uint64_t now_ns, dw_snapshot **sn
   return compare_rules(s);
 }
 
+/* Returns DW_NOT_FOUND if this cluster has had deletes from a snapshot that the puller lacked when it connected. */
+static int check_skipped(const struct link_source *s) {
+  bool needed;
+  const int rc = merge_filter_needs_snapshot(s->known.at_start, link_bytes_of(&s->summary.skipped), &needed);
+  if (rc || !needed) return rc;
+  return dw_fail(DW_NOT_FOUND, "this cluster has taken a snapshot with deletes that are not in its log, so the link "
+                               "connects again to compare the keys");
+}
+
+static uint64_t skipped_hash(const struct link_source *s) {
+  return s->summary.skipped.len ? hash64(s->summary.skipped.data, s->summary.skipped.len) : 0;
+}
+
 static int refresh_summary(struct link_source *s, uint64_t now_ns) {
   dw_snapshot *snapshot = NULL;
   dw_position at;
   const int rc = read_summary(s, now_ns, &snapshot, &at);
   dw_snapshot_destroy(snapshot);
-  return rc;
+  return rc || skipped_hash(s) == s->skipped ? rc : check_skipped(s);
 }
 
 /* ---- requests -------------------------------------------------------------------------------------- */
@@ -237,8 +253,10 @@ void link_source_request(struct link_source *s, const void *message, size_t n, u
  * puller keeps them, and they come back on the link in the other direction. */
 static int resume(struct link_source *s) {
   if (!(s->hello.flags & LINK_HAS_POSITION)) return DW_NOT_FOUND;
+  int rc = check_skipped(s);
+  if (rc) return rc;
   s->log.at = s->hello.position;
-  int rc = commit_source_read(&s->log);
+  rc = commit_source_read(&s->log);
   if (rc == DW_DIVERGED && s->log.dropped.exact) {
     s->log.at = s->log.dropped.resume;
     rc = commit_source_read(&s->log);
@@ -272,6 +290,7 @@ static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *
     m->progress = link_bytes_of(&s->summary.progress);
   }
   m->position = s->log.at;
+  s->skipped = skipped_hash(s);
   s->stage = AWAITING_REQUEST;
   return DW_OK;
 }
@@ -320,12 +339,21 @@ static int copy_range(struct link_source *s, size_t bytes, struct link_message *
 
 /* ---- commits --------------------------------------------------------------------------------------- */
 
+/* A new summary needs a snapshot, which sorts the write buffer. Writes to keys that are not linked must not cause that.
+ */
+static bool changes_summary(const struct wal_commit *c) {
+  struct wal_op op;
+  for (size_t at = 0; at < c->body_bytes && body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;)
+    if (op.key[0] == NS_MERGE_RULES || op.key[0] == NS_PEER_MARKS || op.key[0] == NS_ERASURES) return true;
+  return false;
+}
+
 /* Takes whole commits from at most one batch of the log. */
 static int take_commits(struct link_source *s, size_t bytes, uint64_t now_ns) {
   bool rules_changed = false;
   int rc = commit_source_next(&s->log);
   if (rc == DW_NOT_FOUND) {
-    const bool outdated = !s->summary_unsent && s->summary_lsn < s->log.at.lsn && now_ns - s->summary_ns >= SUMMARY_NS;
+    const bool outdated = !s->summary_unsent && s->summary_lsn < s->changed_lsn && now_ns - s->summary_ns >= SUMMARY_NS;
     if (outdated && (rc = refresh_summary(s, now_ns))) return rc;
     rc = commit_source_read(&s->log);
     s->caught_up = rc == DW_TIMEOUT;
@@ -333,6 +361,7 @@ static int take_commits(struct link_source *s, size_t bytes, uint64_t now_ns) {
     rc = commit_source_next(&s->log);
   }
   for (; rc == DW_OK; rc = commit_source_next(&s->log)) {
+    if (changes_summary(&s->log.commit)) s->changed_lsn = s->log.at.lsn;
     rc = link_records_of_commit(&s->log.commit, s->log.batch.tag, &s->prefixes, &s->known, &s->entries, &rules_changed);
     if (rc || s->entries.len >= bytes) break;
   }
@@ -407,7 +436,7 @@ int link_source_next(struct link_source *s, uint64_t now_ns, struct buf *out) {
 uint64_t link_source_due_ns(const struct link_source *s) {
   const uint64_t heartbeat_ns = s->sent_ns + LINK_HEARTBEAT_NS;
   if (s->throttled) return least(heartbeat_ns, rate_limit_due(&s->limit, &s->share));
-  return s->summary_lsn < s->log.at.lsn ? least(heartbeat_ns, s->summary_ns + SUMMARY_NS) : heartbeat_ns;
+  return s->summary_lsn < s->changed_lsn ? least(heartbeat_ns, s->summary_ns + SUMMARY_NS) : heartbeat_ns;
 }
 
 bool link_source_watch(struct link_source *s, void (*wake)(void *), void *arg) {

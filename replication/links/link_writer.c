@@ -132,6 +132,7 @@ static int merge_batch(const struct link_writer *w, const struct link_batch *b, 
   }
   if (rc == DW_OK) rc = merge_incoming_end(v, out);
   if (rc || *partly || !b->progress.len) return rc;
+  if (b->ends_snapshot && (rc = merge_note_skipped(v, out, link_bytes_of(&b->progress)))) return rc;
   return merge_incoming_progress(v, out, link_merge_prefixes(&w->prefixes), link_bytes_of(&b->progress));
 }
 
@@ -150,13 +151,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   /* An origin that has ended may have sent commits without the progress that includes them, and then lost them. */
   if (stored.has_position && memcmp(&stored.origin, &write->place.origin, sizeof stored.origin) != 0)
     rc = merge_incoming_origin(v, out, link_merge_prefixes(&w->prefixes), stored.origin, stored.position.lsn);
-  const dw_bytes progress = link_bytes_of(&write->batch.progress);
-  bool needs_snapshot = false, partly = false;
-  if (rc == DW_OK && progress.size)
-    rc =
-        stored.has_position ? merge_needs_snapshot(v, progress, &needs_snapshot) : merge_note_skipped(v, out, progress);
-  if (rc == DW_OK && needs_snapshot) /* the new generation ends this connection */
-    return link_place_put(out, w->name, &(struct link_place){.generation = write_view_lsn(v), .origin = stored.origin});
+  bool partly = false;
   write_view_use_prefetched(v, write->prefetched);
   if (rc == DW_OK) rc = merge_batch(w, &write->batch, v, out, &partly);
   write_view_end_group_if_slow(v);

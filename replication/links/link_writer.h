@@ -12,7 +12,7 @@ struct link_batch {
    * dropped if the source had seen them. */
   struct buf entries;
   struct buf progress; /* the writes that this cluster has once the entries are merged; may be empty */
-  bool has_position;
+  bool has_position, ends_snapshot;
   dw_position position;
   uint64_t current_ns; /* with this batch, the link has all that the source had at this time; 0 if that is unknown */
 };

@@ -156,6 +156,8 @@ def links_survive_kills_and_failovers_and_lost_commits_come_back(a1, a2, b):
     link(a1, "b", [b])
     link(b, "a", [a2, a1])
     await_value(b, "first", b"1")
+    await_state(a1, "b", "streaming")
+    await_state(b, "a", "streaming")
     for victim, writer in ((b, a1), (a1, b)):
         fill(writer, f"{victim.name}:before:", 2000)
         victim.end(kill=True)

@@ -232,6 +232,7 @@ write_set model_concurrent(const struct linked_world *, unsigned item, write_set
 void check_cluster(struct cluster *);
 void check_clusters_equal(struct linked_world *);
 void check_garbage_collected(struct cluster *);
+void print_progress(struct cluster *);
 void print_records(struct cluster *, uint32_t items);
 
 #endif

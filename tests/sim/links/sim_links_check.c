@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "engine/collections/map.h"
+#include "engine/merge/state.h"
 #include "tests/sim/links/sim_links.h"
 
 #define NAME(item) (item)->key, &(item)->field /* for "%s%.1s" */
@@ -276,6 +277,22 @@ static void print_record(struct cluster *c, unsigned i, const struct merge_recor
   }
   if (r->deadline_ms) printf(" until %llu", (unsigned long long)r->deadline_ms);
   printf("\n");
+}
+
+void print_progress(struct cluster *c) {
+  struct merge_state s = {0};
+  if (cluster_engine(c) && merge_state_read_applied(cluster_engine(c), &s) != DW_OK) s.progress.count = 0;
+  for (size_t i = 0; i < s.progress.count; i++) {
+    const struct merge_row *r = &s.progress.at[i];
+    if (!r->number) continue;
+    printf("%14s%s  progress '%c' \"%.*s\" %s:", "", c->name, r->kind, r->prefix_n, r->prefix,
+           r->holder > EVERY_CLUSTER ? merge_cluster_name(&s, r->holder).text
+           : r->holder               ? "all"
+                                     : "");
+    print_dot(r->origin, r->number);
+    printf("\n");
+  }
+  merge_state_free(&s);
 }
 
 void print_records(struct cluster *c, uint32_t items) {

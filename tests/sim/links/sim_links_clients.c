@@ -167,11 +167,12 @@ static bool may_write(const struct cluster *c, unsigned item) {
   return c->writes >> c->w->items[item].group & 1 && c->w->writes_n[item] < MAX_WRITES - SPARE_WRITES;
 }
 
-/* The changes of one request are to different keys. */
+/* The changes of one request are to different keys, except that any may follow the put of a string. */
 static bool fits(const struct linked_world *w, const struct change *x, const struct change *others, unsigned n) {
   for (const struct change *other = others; other < others + n; other++)
     if (x->kind == DELETE_RANGE || other->kind == DELETE_RANGE || needs_decide(w, x) != needs_decide(w, other) ||
-        strcmp(w->items[x->item].key, w->items[other->item].key) == 0)
+        (strcmp(w->items[x->item].key, w->items[other->item].key) == 0 &&
+         (other->kind != PUT || w->items[x->item].field)))
       return false;
   return true;
 }

@@ -44,6 +44,8 @@ static void print_plan(const struct linked_world *w) {
 _Noreturn void links_violation(struct linked_world *w, const struct cluster *c, const char *invariant, const char *fmt,
                                ...) {
   va_list ap;
+  EACH_CLUSTER(each, w)
+  if (w->trace && w->linked) print_progress(each);
   printf("%sVIOLATION seed %llu time %.3f s cluster %s: %s: ", sim_label, (unsigned long long)w->seed,
          (double)w->now / 1e9, c ? c->name : "-", invariant);
   va_start(ap, fmt);

@@ -538,22 +538,6 @@ static bool has_shrunk(size_t limit) {
   return largest < limit && rows <= CLUSTERS * CLUSTERS * CLUSTERS;
 }
 
-START_TEST(old_origins_are_retired) {
-  size_t bytes;
-  for (int k = 0; k < 8; k++) {
-    OK(add(B, "xc", 1));
-    OK(set(B, "x1", "v"));
-    restart(B);
-  }
-  records(B, &bytes);
-  AWAIT("the records and the progress to shrink", has_shrunk(bytes / 2));
-  OK(add(C, "xc", 1));
-  exchange();
-  everywhere("xc", "9");
-  everywhere("x1", "v");
-}
-END_TEST
-
 static uint64_t now_ms(void) {
   return wall_ns(env_posix()) / 1000000u;
 }
@@ -569,6 +553,32 @@ static uint64_t absence_taken_ms(int i) {
   dw_snapshot_destroy(k.snapshot);
   return taken;
 }
+
+/* Lets DW_MAX_ABSENCE_MS pass, and waits until all clusters have noticed. */
+static void pass_week(void) {
+  for (int round = 0; round < 2; round++) {
+    if (round) clock_ahead_ms += DW_MAX_ABSENCE_MS + 1000;
+    for (int i = 0; i < CLUSTERS; i++)
+      AWAIT("the copy of the progress", (records(i, NULL), absence_taken_ms(i) + DW_MAX_ABSENCE_MS > now_ms()));
+  }
+}
+
+START_TEST(old_origins_are_retired) {
+  size_t bytes;
+  for (int k = 0; k < 8; k++) {
+    OK(add(B, "xc", 1));
+    OK(set(B, "x1", "v"));
+    restart(B);
+  }
+  records(B, &bytes);
+  AWAIT("the progress to shrink", has_shrunk(SIZE_MAX));
+  AWAIT("the records to shrink", (pass_week(), has_shrunk(bytes / 2)));
+  OK(add(C, "xc", 1));
+  exchange();
+  everywhere("xc", "9");
+  everywhere("x1", "v");
+}
+END_TEST
 
 /* Returns true if cluster i has a record with sums, or if its record of xp has an entry of the other cluster. */
 static bool names_origins_of(int i, int other) {
@@ -607,7 +617,8 @@ START_TEST(a_restored_cluster_does_not_count_folded_steps_twice) {
   back_up(C);
   OK(set(C, "xp", "new"));
   restart(B);
-  AWAIT("b's old origin to leave the records", (all_records(), !names_origins_of(A, B) && !names_origins_of(B, B)));
+  AWAIT("b's old origin to leave the records",
+        (pass_week(), all_records(), !names_origins_of(A, B) && !names_origins_of(B, B)));
   lose_commits(C);
   pull(C, A);
   IS(C, "xc", "5");
@@ -656,6 +667,100 @@ START_TEST(a_tombstone_waits_a_limited_time_for_a_cluster_that_is_away) {
   IS(A, "x1", "-");
   IS(B, "x1", "-");
   ck_assert_uint_eq(records(B, NULL), 1); /* it passes the delete on to clusters that pull from it */
+}
+END_TEST
+
+static bool swept_everywhere(const char *key) {
+  bool found = false;
+  dw_iter *it;
+  for (int i = 0; i < CLUSTERS; i++) {
+    OK(engine_iter(engines[i], NULL, NS_USER, &(dw_range){TEXT(key), NULL, 0}, true, &it));
+    dw_iter_seek_first(it);
+    found |= dw_iter_valid(it);
+    dw_iter_destroy(it);
+  }
+  return !found;
+}
+
+/* The running total of B includes a step that A has cancelled. */
+START_TEST(a_deleted_counter_waits_for_a_cluster_that_is_away) {
+  OK(add(B, "xc", 100));
+  OK(set(B, "x1", "v"));
+  exchange();
+  OK(del(A, "xc"));
+  OK(del(A, "x1"));
+  OK(add(B, "xc", 1));
+  AWAIT("the tombstone of the string to go", (pass_week(), records(A, NULL) <= 1));
+  exchange();
+  everywhere("xc", "1");
+}
+END_TEST
+
+/* C loses a step that all clusters had, and then sets the counter. */
+START_TEST(steps_are_not_folded_while_a_failover_can_lose_them) {
+  for (int lost = 0; lost < CLUSTERS; lost++) {
+    const int writer = (lost + 1) % CLUSTERS;
+    const char key[] = {'x', 'c', (char)('0' + lost), '\0'};
+    back_up(lost);
+    OK(add(writer, key, 5));
+    restart(writer);
+    OK(set(writer, "x1", "v"));
+    OK(del(writer, "x1"));
+    AWAIT("the origin to retire", all_records() == (size_t)(CLUSTERS * (lost + 1)) && has_shrunk(SIZE_MAX));
+    for (int round = 0; round < 3; round++) {
+      OK(set(writer, "x1", "v"));
+      OK(del(writer, "x1"));
+      AWAIT("a pass of the garbage collection", all_records() == (size_t)(CLUSTERS * (lost + 1)));
+    }
+    lose_commits(lost);
+    OK(set(lost, key, "100"));
+    exchange();
+    everywhere(key, "105");
+  }
+}
+END_TEST
+
+static int decide_pull_records(void *transfer, struct write_view *v, dw_batch *out) {
+  const int rc = merge_side(transfer, false, v, out);
+  return rc ? rc : merge_incoming_end(v, out);
+}
+
+START_TEST(a_write_whose_progress_was_lost_is_collected) {
+  streams = true;
+  exchange();
+  back_up(A);
+  OK(set(A, "x1", "v"));
+  struct transfer t = read_from(A);
+  write_with(B, decide_pull_records, &t);
+  merge_summary_free(&t.summary);
+  dw_snapshot_destroy(t.source);
+  lose_commits(A);
+  OK(del(B, "x1"));
+  AWAIT("all records to go", all_records() == 0);
+}
+END_TEST
+
+START_TEST(a_new_rule_chooses_the_same_winner_everywhere) {
+  OK(set(A, "x1", "a"));
+  pass_week();
+  OK(set(B, "x1", "b"));
+  pull(A, B);
+  IS(A, "x1", "b");
+  for (int i = 0; i < CLUSTERS; i++) OK(dw_merge_set_rule(engines[i], TEXT("x1"), "prefer:a", 0));
+  AWAIT("the new winner", (all_records(), strcmp(value(A, "x1"), "a") == 0));
+  everywhere("x1", "a");
+  ck_assert_uint_eq(status(A).conflicts, 2);
+}
+END_TEST
+
+START_TEST(a_new_home_removes_the_record_of_a_key_that_expired_during_the_move) {
+  OK(dw_put_for(engines[A], NULL, TEXT("xo"), TEXT("v"), 60000, NULL));
+  exchange();
+  OK(dw_merge_set_rule(engines[A], TEXT("xo"), "home:b", 0));
+  pass_week();
+  for (int i = 0; i < CLUSTERS; i++) restart(i); /* the sweep does not notice that the clock has jumped */
+  AWAIT("the sweep", swept_everywhere("xo"));
+  AWAIT("all records to go", all_records() == 0);
 }
 END_TEST
 
@@ -748,8 +853,8 @@ START_TEST(nothing_waits_for_a_forgotten_cluster_and_it_is_refused) {
   OK(del(A, "x1"));
   restart(B);
   OK(dw_merge_forget(engines[A], "c", DW_MERGE_FORCE));
-  AWAIT("the tombstone and b's old origin to go",
-        (exchange_without_c(), records(A, NULL) + records(B, NULL) == 2 && !names_origins_of(A, B)));
+  AWAIT("the tombstone to go", (exchange_without_c(), records(A, NULL) + records(B, NULL) == 2));
+  AWAIT("b's old origin to go", (pass_week(), exchange_without_c(), !names_origins_of(A, B)));
   FAILS(conditional_write(engines[B], NULL, NULL, &(struct conditional_write){decide_check_c, NULL}, NULL), DW_CONFLICT,
         "b has forgotten the cluster c");
 }
@@ -876,6 +981,11 @@ int main(void) {
   tcase_add_test(t, a_tombstone_waits_for_all_and_a_late_copy_does_not_revive_the_key);
   tcase_add_test(t, old_origins_are_retired);
   tcase_add_test(t, a_restored_cluster_does_not_count_folded_steps_twice);
+  tcase_add_test(t, a_deleted_counter_waits_for_a_cluster_that_is_away);
+  tcase_add_test(t, steps_are_not_folded_while_a_failover_can_lose_them);
+  tcase_add_test(t, a_write_whose_progress_was_lost_is_collected);
+  tcase_add_test(t, a_new_rule_chooses_the_same_winner_everywhere);
+  tcase_add_test(t, a_new_home_removes_the_record_of_a_key_that_expired_during_the_move);
   tcase_add_test(t, a_write_after_a_lost_delete_ends_the_same_everywhere);
   tcase_add_test(t, a_tombstone_waits_a_limited_time_for_a_cluster_that_is_away);
   tcase_add_test(t, a_stock_forgets_old_origins_and_its_record_goes_with_it);
