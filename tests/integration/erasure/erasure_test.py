@@ -3,7 +3,7 @@
 import os
 import pathlib
 
-from markers import Markers, await_archived, await_complete, await_followers, await_reason, erase, erasures, token
+from markers import Markers, await_archived, await_complete, await_followers, await_reason, erase, erasures, report, token
 
 from common import HOST, await_, play, start, tool  # isort: skip
 from nodes import dabbawal, refusal, says  # isort: skip
@@ -47,7 +47,6 @@ def an_erasure_finds_the_nodes_behind_a_relay(n1, relay, member, other):
     relay.end(kill=True)
     relay.start()
     await_("the member's purge", lambda: os.path.exists(f"{member.dir}/PURGED") and erasures(member))
-    await_followers(relay, 1)
     n1.end()  # otherwise it asks its peers only once a minute
     n1.start()
     await_complete(n1)
@@ -64,6 +63,8 @@ def an_erasure_that_a_failover_can_lose_is_not_acknowledged(n1, n2):
     await_followers(n1, 0)
     for i in range(200):
         n1.set("raises the LSN", i)
+    dabbawal("backup", f"file://{archive}", "--from", n1.resp, "--max-replay", 0)
+    lost_backup = max(path.name for path in archive.glob("*/base/0*"))
     says(dabbawal("erase", n1.resp, "key", code=1), "INDOUBT", erasures(n1)[0]["id"], "a failover can bring its keys back")
     await_("both records", lambda: len(list(archive.glob("*/erasures/*"))) == 2)
     n2.start("--node-id", 2, "--primary", *free_ports(1))  # nothing listens there, so it stays behind
@@ -72,6 +73,8 @@ def an_erasure_that_a_failover_can_lose_is_not_acknowledged(n1, n2):
     await_followers(n2, 1)
     again = erase(n2, "key")
     await_("the record of an erasure with a reused LSN", lambda: list(archive.glob(f"*/erasures/{again}")))
+    await_complete(n1, 2)
+    says(str(report(n1, again)["backups"]), lost_backup)
 
 
 def an_erasure_waits_for_a_consumer_and_overwrites_the_log(node):

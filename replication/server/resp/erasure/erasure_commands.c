@@ -9,6 +9,7 @@
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/work.h"
 #include "replication/server/status/erasure/erasure_status.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 #define LISTED_MAX 10000u
@@ -40,30 +41,49 @@ static bool add_copy(const struct erase_work *k, cJSON *list, const char *name, 
          (until_ms ? cJSON_AddNumberToObject(o, "until_ms", (double)until_ms) : cJSON_AddNullToObject(o, "until_ms"));
 }
 
-/* A base backup from before the end of the purge may have the keys in its files, even if they are deleted in it. */
+/* A copy from before the end of the purge may have the keys in its files, even if they are deleted in it. The time
+ * finds the copies of commits that a failover has lost, whose LSNs may be higher. */
+static bool may_hold_keys(const dw_erasure *r, dw_lsn lsn, uint64_t time_ns) {
+  return !r->purged_lsn || lsn < r->purged_lsn || time_ns / 1000000u < r->purged_ms;
+}
+
+/* Returns the earliest base backup that is not older than time_ns and has at least this LSN, other than `except`. */
+static const struct base_info *next_base(const struct bases *bases, const struct base_info *except, uint64_t time_ns,
+                                         dw_lsn lsn) {
+  const struct base_info *next = NULL;
+  for (size_t i = 0; i < bases->count; i++) {
+    const struct base_info *b = &bases->all[i];
+    const bool later = b->time_ns > time_ns || (b->time_ns == time_ns && (!except || b > except));
+    if (later && b->pos.lsn >= lsn && (!next || b->time_ns < next->time_ns)) next = b;
+  }
+  return next;
+}
+
 static bool add_copies(const struct erase_work *k, cJSON *list, const struct bases *bases, const struct catalog *log) {
-  const dw_lsn purged_lsn = k->erasure.purged_lsn ? k->erasure.purged_lsn : UINT64_MAX;
-  size_t affected = 0, objects = 0;
-  uint64_t log_from_ns = UINT64_MAX;
+  size_t objects = 0;
+  uint64_t from_ns = UINT64_MAX, clean_ns = UINT64_MAX;
   dw_lsn log_end = 0;
   char name[80];
-  for (; affected < bases->count && bases->all[affected].pos.lsn < purged_lsn; affected++) {
-    const struct base_info *b = &bases->all[affected];
-    if (!add_copy(k, list, b->name.text, b->time_ns, affected + 1 < bases->count ? b + 1 : NULL)) return false;
+  for (size_t i = 0; i < bases->count; i++) {
+    const struct base_info *b = &bases->all[i];
+    if (!may_hold_keys(&k->erasure, b->pos.lsn, b->time_ns)) {
+      clean_ns = least(clean_ns, b->time_ns);
+      continue;
+    }
+    from_ns = least(from_ns, b->time_ns);
+    if (!add_copy(k, list, b->name.text, b->time_ns, next_base(bases, b, b->time_ns, 0))) return false;
   }
   for (size_t i = 0; i < log->object_count; i++) {
     const struct catalog_object *o = &log->objects[i];
-    if (o->gone || o->h.from.lsn + 1 >= purged_lsn) continue;
-    if (o->h.first_ns < log_from_ns) log_from_ns = o->h.first_ns;
-    if (o->h.to.lsn > log_end) log_end = o->h.to.lsn;
+    if (o->gone || !may_hold_keys(&k->erasure, o->h.from.lsn + 1, o->h.first_ns)) continue;
+    from_ns = least(from_ns, o->h.first_ns);
+    log_end = greatest(log_end, o->h.to.lsn);
     objects++;
   }
   if (!objects) return true;
-  if (affected && bases->all[0].time_ns < log_from_ns) log_from_ns = bases->all[0].time_ns;
   snprintf(name, sizeof name, "the archived log (%zu objects)", objects);
-  size_t next = affected; /* an object is pruned only as a whole, and may end long after the purge */
-  while (next < bases->count && bases->all[next].pos.lsn < log_end) next++;
-  return add_copy(k, list, name, log_from_ns, next < bases->count ? &bases->all[next] : NULL);
+  /* An object is pruned only as a whole, and may end long after the purge. */
+  return add_copy(k, list, name, from_ns, next_base(bases, NULL, clean_ns, log_end));
 }
 
 static int add_backups(const struct erase_work *k, cJSON *o) {
