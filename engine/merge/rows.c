@@ -16,7 +16,7 @@ struct merge_row merge_row_of(uint8_t kind, struct slice prefix) {
   return r;
 }
 
-int merge_rows_add(struct merge_rows *rows, const struct merge_row *r) {
+static int make_room(struct merge_rows *rows) {
   if (rows->count == MAX_ROWS)
     return dw_fail(DW_INVALID, "the merge progress would exceed %u entries; link fewer prefixes", MAX_ROWS);
   if (rows->count == rows->cap) {
@@ -25,8 +25,13 @@ int merge_rows_add(struct merge_rows *rows, const struct merge_row *r) {
     if (!at) return dw_fail_nomem(cap * sizeof *at);
     rows->at = at, rows->cap = cap;
   }
-  rows->at[rows->count++] = *r;
   return DW_OK;
+}
+
+int merge_rows_add(struct merge_rows *rows, const struct merge_row *r) {
+  const int rc = make_room(rows);
+  if (rc == DW_OK) rows->at[rows->count++] = *r;
+  return rc;
 }
 
 void merge_rows_free(struct merge_rows *rows) {
@@ -50,14 +55,18 @@ int merge_row_encode(const struct merge_row *r, struct buf *out) {
   return DW_OK;
 }
 
+/* Links decode rows many times a second, so this writes only the bytes that the row uses. */
 static bool take_row(struct slice *in, struct merge_row *r) {
   struct slice prefix, name;
   uint64_t kind, rule;
   if (!take_varint(in, &kind) || kind > 127 || !take_bytes(in, &prefix) || prefix.n > DW_MAX_PREFIX_BYTES ||
       !take_bytes(in, &name) || name.n >= DW_CLUSTER_NAME_BYTES || !take_varint(in, &rule) || rule > MERGE_SCRIPT)
     return false;
-  *r = merge_row_of((uint8_t)kind, prefix);
-  memcpy(r->name, name.data, name.n);
+  r->kind = (uint8_t)kind;
+  r->prefix_n = (uint8_t)prefix.n;
+  for (size_t i = 0; i < prefix.n; i++) r->prefix[i] = prefix.data[i];
+  for (size_t i = 0; i < name.n; i++) r->name[i] = (char)name.data[i];
+  r->name[name.n] = '\0';
   r->rule.kind = (enum merge_rule_kind)rule;
   return (!name.n || merge_name_valid(r->name)) && take_varint(in, &r->rule.cluster) &&
          take_varint(in, &r->origin.cluster) && take_varint(in, &r->origin.id) && take_varint(in, &r->holder) &&
@@ -65,12 +74,12 @@ static bool take_row(struct slice *in, struct merge_row *r) {
 }
 
 int merge_rows_decode(struct merge_rows *rows, struct slice in) {
-  struct merge_row r;
-  int rc = DW_OK;
-  rows->count = 0;
-  while (rc == DW_OK && in.n)
-    rc = take_row(&in, &r) ? merge_rows_add(rows, &r) : dw_fail(DW_CORRUPT, "the merge rules or progress are damaged");
-  return rc;
+  for (rows->count = 0; in.n; rows->count++) {
+    const int rc = make_room(rows);
+    if (rc) return rc;
+    if (!take_row(&in, &rows->at[rows->count])) return dw_fail(DW_CORRUPT, "the merge rules or progress are damaged");
+  }
+  return DW_OK;
 }
 
 struct merge_row *merge_rows_match(const struct merge_rows *rows, uint8_t kind, struct slice key) {

@@ -4,6 +4,7 @@
 
 #include "dabbawal_merge.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/merge/state.h"
 #include "replication/links/link_puller.h"
 #include "replication/links/link_source.h"
 #include "tests/support/await.h"
@@ -182,6 +183,39 @@ START_TEST(a_snapshot_deletes_what_the_source_has_forgotten_and_keeps_what_it_ne
 }
 END_TEST
 
+static int decide_drop(void *key, struct write_view *v, dw_batch *out) {
+  struct merge *m;
+  bool changed;
+  int rc = merge_begin(v, &m);
+  if (rc == DW_OK) rc = merge_key_load(m, v, &(struct merge_key){.key = {key, strlen(key)}});
+  if (rc == DW_OK) rc = merge_key_drop(m, out, &changed);
+  return rc ? rc : merge_save_progress(m, out);
+}
+
+/* North gets a key directly from east, but can get its delete only through west, which never has a record of it. */
+START_TEST(a_link_does_not_pass_a_snapshot_that_skipped_a_delete) {
+  dw_engine *north = open_cluster("north");
+  struct pipe direct = {.from = east, .to = north}, first = {.from = east, .to = west},
+              second = {.from = west, .to = north};
+  set(east, "gone", "value");
+  OK(dw_link_add(north, NULL, "link", &all_keys));
+  catch_up(&direct);
+  disconnect(&direct);
+  OK(dw_link_remove(north, NULL, "link"));
+  OK(dw_link_add(north, NULL, "link", &all_keys));
+  catch_up(&second);
+  OK(dw_delete(east, NULL, "gone", 4, NULL));
+  OK(conditional_write(east, NULL, NULL, &(struct conditional_write){decide_drop, "gone"}, NULL));
+  OK(dw_link_add(west, NULL, "link", &all_keys));
+  catch_up(&first);
+  catch_up(&second);
+  ck_assert(holds(north, "gone", NULL) && second.report.snapshots == 2);
+  disconnect(&first);
+  disconnect(&second);
+  OK(engine_close(north));
+}
+END_TEST
+
 START_TEST(an_interrupted_snapshot_copies_only_the_rest) {
   static char value[1000];
   struct pipe p = {.from = east, .to = west};
@@ -261,6 +295,7 @@ int main(void) {
   tcase_add_test(t, a_key_that_both_sides_write_does_not_come_back);
   tcase_add_test(t, what_arrived_before_a_pause_is_merged_only_after_it);
   tcase_add_test(t, a_snapshot_deletes_what_the_source_has_forgotten_and_keeps_what_it_never_saw);
+  tcase_add_test(t, a_link_does_not_pass_a_snapshot_that_skipped_a_delete);
   tcase_add_test(t, a_rule_that_differs_stops_the_link_before_its_keys_are_sent);
   tcase_add_test(t, an_interrupted_snapshot_copies_only_the_rest);
   tcase_add_test(t, settings_are_checked_and_limited);
