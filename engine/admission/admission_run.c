@@ -2,6 +2,7 @@
 #include "engine/admission/admission_run.h"
 
 #include "engine/commit/pipeline.h"
+#include "engine/core/cancel_guard.h"
 #include "engine/core/internal.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
@@ -19,6 +20,7 @@ void engine_set_overload_target(dw_engine *e, uint32_t ms) {
 }
 
 int dw_overload_target_set(dw_engine *e, uint32_t ms) {
+  CANCEL_GUARD;
   if (!e) return dw_fail_null("dw_overload_target_set", "the engine");
   if (ms > DW_MAX_OVERLOAD_TARGET_MS)
     return dw_fail(DW_INVALID, "the overload target is %u ms, but must be at most %u ms", ms,

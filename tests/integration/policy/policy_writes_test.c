@@ -247,7 +247,7 @@ START_TEST(a_follower_gets_the_policies_with_a_checkpoint) {
   primary->opt.segment_bytes = primary->opt.retain_bytes = primary->opt.memtable_bytes = 65536;
   node_open(primary);
   e = primary->e;
-  OK(set("pay:", (dw_policy){.priority = DW_POLICY_CRITICAL}));
+  OK(set("pay:", (dw_policy){.read = DW_POLICY_READ_STRONG}));
   const dw_lsn lsn = node_put(primary, "a", "1");
   for (unsigned from = 0; oldest_lsn(primary) <= lsn; from += 100) node_fill(primary, from, 100, 2000);
   node_follow(follower, primary);
