@@ -42,9 +42,8 @@ int payload_next_commit(const uint8_t *payload, size_t n, size_t *off, struct wa
   return DW_OK;
 }
 
-int body_next_op(const uint8_t *body, size_t n, size_t *off, struct wal_op *op) {
+static __attribute__((noinline)) int take_any_op(const uint8_t *body, size_t n, size_t *off, struct wal_op *op) {
   size_t at = *off;
-  if (at == n) return DW_NOT_FOUND;
   op->type = body[at++];
   if (op->type > OP_DELETE_RANGE) return newer("operation", op->type, *off);
   if (!take(body, n, &at, WAL_MAX_KEY_BYTES, &op->key, &op->klen) || op->klen < 2) return bad("bad key size", at);
@@ -54,6 +53,29 @@ int body_next_op(const uint8_t *body, size_t n, size_t *off, struct wal_op *op) 
   if (op->type != OP_DELETE && !take(body, n, &at, max, &op->val, &op->vlen))
     return bad(op->type == OP_PUT ? "bad value size" : "bad key size", at);
   *off = at;
+  return DW_OK;
+}
+
+/* Each operation is parsed about ten times on its way to the store. So the usual one has a path without calls: a put
+ * whose key has a length of one byte, and whose value has one of at most two bytes. */
+int body_next_op(const uint8_t *body, size_t n, size_t *off, struct wal_op *op) {
+  const size_t at = *off, left = n - at;
+  if (!left) return DW_NOT_FOUND;
+  const uint8_t *p = body + at;
+  if (left < 2 || p[0] != OP_PUT || p[1] < 2 || p[1] >= 0x80 || left < p[1] + 4u) return take_any_op(body, n, off, op);
+  const uint32_t klen = p[1];
+  uint32_t head = klen + 3, vlen = p[head - 1];
+  if (vlen >= 0x80) {
+    if (!p[head] || p[head] >= 0x80) return take_any_op(body, n, off, op);
+    vlen = (vlen & 0x7f) | (uint32_t)p[head++] << 7;
+  }
+  if (head + vlen > left) return take_any_op(body, n, off, op);
+  op->type = OP_PUT;
+  op->key = p + 2;
+  op->klen = klen;
+  op->val = p + head;
+  op->vlen = vlen;
+  *off = at + head + vlen;
   return DW_OK;
 }
 
