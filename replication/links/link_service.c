@@ -16,6 +16,7 @@ struct link_service {
   struct link_backlog backlog;
   atomic_bool started;
   pthread_t thread;
+  dw_lsn listed; /* only for the thread: the runners match the links of this LSN, or it is UINT64_MAX */
 
   pthread_mutex_t mu; /* guards the rest. Only the thread changes the runners */
   pthread_cond_t changed;
@@ -47,11 +48,16 @@ static void stop_others(struct link_service *s, const dw_link *links, size_t cou
 /* Whatever fails here is tried again at the next check. */
 static void update_runners(struct link_service *s) {
   const bool primary = engine_role(s->e) == DW_PRIMARY;
+  dw_lsn changed_at = UINT64_MAX;
+  if (primary && link_settings_changed_at(s->e, &changed_at)) changed_at = UINT64_MAX;
+  if (changed_at != UINT64_MAX && changed_at == s->listed) return;
+  s->listed = UINT64_MAX;
   dw_link *links = primary ? malloc(DW_MAX_LINKS * sizeof *links) : NULL;
   size_t count = 0;
   if (!primary || (links && link_settings_list(s->e, NULL, links, DW_MAX_LINKS, &count) == DW_OK)) {
     count = least(count, (size_t)DW_MAX_LINKS);
     stop_others(s, links, count);
+    s->listed = changed_at;
   }
   for (size_t i = 0; i < count; i++) {
     struct link_runner *r;
@@ -60,6 +66,7 @@ static void update_runners(struct link_service *s) {
     s->runners[s->count++] = r;
     pthread_mutex_unlock(&s->mu);
   }
+  if (s->count != count) s->listed = UINT64_MAX;
   free(links);
 }
 
@@ -83,6 +90,7 @@ int link_service_create(dw_engine *e) {
   struct link_service *s = calloc(1, sizeof *s);
   if (!s) return dw_fail_nomem(sizeof *s);
   s->e = e;
+  s->listed = UINT64_MAX;
   pthread_mutex_init(&s->mu, NULL);
   pthread_cond_init(&s->changed, NULL);
   feed_set_link_service(e, s);

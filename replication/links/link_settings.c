@@ -9,7 +9,7 @@
 
 #define SETTING_KEY "link:"
 #define PLACE_KEY "link-at:"
-#define COUNT_KEY "link-count"
+#define COUNT_KEY "link-count" /* count:u8, and the LSN at which it was written */
 #define SETTING_HEAD_BYTES 10u
 #define PLACE_BYTES 89u
 #define FLAG_PAUSED 1u
@@ -257,8 +257,21 @@ static int change_count(struct write_view *v, dw_batch *out, int change) {
   if (rc && rc != DW_NOT_FOUND) return rc;
   if (change > 0 && count >= DW_MAX_LINKS)
     return dw_fail(DW_INVALID, "the cluster already has %u links, which is the limit", DW_MAX_LINKS);
-  count = (uint8_t)(count + change);
-  return batch_put_in(out, NS_CLUSTER, COUNT_KEY, strlen(COUNT_KEY), &count, 1);
+  uint8_t value[9] = {(uint8_t)(count + change)};
+  put_u64(value + 1, write_view_lsn(v));
+  return batch_put_in(out, NS_CLUSTER, COUNT_KEY, strlen(COUNT_KEY), value, sizeof value);
+}
+
+static int see_count_lsn(void *lsn, const char *val, size_t n) {
+  if (n < 9) return damaged();
+  *(dw_lsn *)lsn = get_u64(val + 1);
+  return DW_OK;
+}
+
+int link_settings_changed_at(dw_engine *e, dw_lsn *lsn) {
+  *lsn = 0;
+  const int rc = engine_look(e, NULL, NS_CLUSTER, COUNT_KEY, strlen(COUNT_KEY), see_count_lsn, lsn);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
 static int add_link(const dw_link *l, struct write_view *v, dw_batch *out) {

@@ -24,6 +24,10 @@ struct link_place {
   uint64_t stored_ms;               /* when the position was stored, since the Unix epoch */
 };
 
+/* Gets the LSN at which a link was last added or removed, or 0. Unlike link_settings_list, it does not sort the write
+ * buffer. */
+int link_settings_changed_at(dw_engine *, dw_lsn *);
+
 /* These read this node's store. They leave the state and the counters of a dw_link zero. link_settings_list is like
  * dw_link_list. The others return DW_NOT_FOUND if there is no such link. */
 int link_settings_list(dw_engine *, const dw_read_options *, dw_link *out, size_t cap, size_t *count);
