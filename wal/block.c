@@ -67,7 +67,7 @@ struct wal_block *wal_block_ref(struct wal_block *b) {
 void wal_block_unref(struct wal_block *b) {
   if (!b || atomic_fetch_sub_explicit(&b->refs, 1, memory_order_acq_rel) != 1) return;
   if (!b->behind) free(b->bytes);
-  free(b->raw);
+  if (!b->raw_inside) free(b->raw);
   free(b);
 }
 
@@ -187,7 +187,9 @@ int wal_block_encrypt(struct block_encryptor *encryptor, struct wal_block **bloc
   struct wal_block *plain = *block;
   const uint8_t *payload = plain->bytes + WAL_BLOCK_HEADER_BYTES;
   const size_t stored = (size_t)plain->h.stored_bytes + WAL_SEAL_BYTES;
-  struct wal_block *b = block_new(WAL_BLOCK_HEADER_BYTES + align8(stored));
+  const size_t total = WAL_BLOCK_HEADER_BYTES + align8(stored);
+  const uint8_t *raw = plain->h.codec == BLOCK_RAW ? payload : plain->raw; /* if it is NULL, readers decrypt */
+  struct wal_block *b = block_new(total + (raw ? plain->h.raw_bytes : 0));
   if (!b) return dw_fail_nomem(stored);
   b->h = plain->h;
   b->h.version = WAL_BLOCK_FEATURED;
@@ -200,8 +202,8 @@ int wal_block_encrypt(struct block_encryptor *encryptor, struct wal_block **bloc
     return rc;
   }
   finish(b, b->h.codec, stored);
-  const uint8_t *raw = b->h.codec == BLOCK_RAW ? payload : plain->raw;
-  if (raw && (b->raw = malloc(b->h.raw_bytes))) memcpy(b->raw, raw, b->h.raw_bytes); /* else readers decrypt */
+  b->raw_inside = true;
+  if (raw) b->raw = memcpy(b->bytes + total, raw, b->h.raw_bytes);
   wal_block_unref(plain);
   *block = b;
   return DW_OK;

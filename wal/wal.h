@@ -26,6 +26,7 @@ struct wal_cursor;
 struct wal_block {
   atomic_uint refs;
   bool behind; /* bytes are no allocation of their own */
+  bool raw_inside; /* raw is part of the same allocation as bytes */
   struct block_header h;
   uint8_t *bytes; /* h as stored + payload + padding; block_total_bytes(&h) */
   uint8_t *raw;   /* decompressed payload, or NULL if bytes + header is it (codec RAW) or not at hand */

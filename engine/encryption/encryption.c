@@ -283,7 +283,7 @@ static int check_followers_connected(dw_engine *e) {
     if (f->state == DW_PEER_DISCONNECTED || f->state == DW_PEER_REFUSED)
       rc = dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
                    "nothing was changed: node %llu (%s) is not following, so it would not learn that the cluster is "
-                   "encrypted. Start it, or remove it from the cluster",
+                   "encrypted. Start it, or remove it with `dabbawal member remove` or `dabbawal forget`",
                    (unsigned long long)f->node_id, f->address);
   }
   free(status);

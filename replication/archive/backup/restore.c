@@ -341,7 +341,7 @@ int restore_run(struct env *env, struct bucket *bucket, const char *dir, const s
   if (rc == DW_OK) rc = restore_plan_make(&r.catalog, &r.bases, &opt->target, &r.plan);
   say_faults(&r);
   print_timelines(&r);
-  if (rc == DW_OK && !opt->dry_run)
+  if (rc == DW_OK && (!opt->dry_run || key_source_set(opt->key)))
     rc = load_keys(&r); /* after the plan, so that it has the keys of all planned objects */
   if (rc == DW_OK)
     while ((rc = carry_out(&r, dir)) && r.base_bad && r.plan.base && !opt->prove && take_another_base(&r)) continue;

@@ -339,6 +339,7 @@ class EncryptedFiles(unittest.TestCase):
         restored = f"{self.dir}/restored"
         self.refused("restore", self.url, restored)
         self.assertFalse(os.path.exists(restored))
+        self.cli("restore", self.url, restored, "--dry-run", f"--key-file={self.other_key}", fails=True)
         self.cli("restore", self.url, restored, f"--key-command=cat {new_key}")
         self.assertEqual(self.checksum(restored, key), expected)
         self.cli("archive", "drill", self.url, "--temp", self.dir, key)
