@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "replication/election/promotion.h"
+#include "engine/encryption/encryption.h"
 #include "replication/node/node.h"
 #include "replication/node/role/role_watch.h"
 #include "replication/util/address.h"
@@ -33,6 +34,7 @@ static void fill(struct node *n, struct msg_fenced *m) {
   m->applied_lsn = pos.applied.lsn;
   m->staleness_ms = pos.staleness_ms;
   m->formats = n->members.self.formats;
+  if (encryption_log_key(n->e)) m->formats.features |= NODE_LOG_ENCRYPTED; /* the copy above can be a tick old */
   snprintf(m->primary, sizeof m->primary, "%s", pos.role == DW_PRIMARY ? n->members.self.client : n->primary);
 }
 

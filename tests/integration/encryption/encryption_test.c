@@ -188,6 +188,20 @@ START_TEST(a_key_command_must_print_the_same_key_each_time) {
 }
 END_TEST
 
+START_TEST(a_failed_master_key_rotation_does_not_take_effect_later) {
+  char obstacle[300];
+  snprintf(obstacle, sizeof obstacle, "%s/KEYS.tmp", dir);
+  must(open_with(KEY_A));
+  must(env_posix()->ops->mkdir(env_posix(), obstacle));
+  master = KEY_B KEY_A;
+  ck_assert_int_ne(dw_keys_change(e, DW_KEYS_ROTATE_MASTER), DW_OK);
+  ck_assert_int_eq(rmdir(obstacle), 0);
+  must(dw_keys_change(e, DW_KEYS_ROTATE_DATA));
+  close_primary();
+  must(open_with(KEY_A));
+}
+END_TEST
+
 /* Runs in a child. Sends one byte after each acknowledged write. */
 static void write_and_rotate(int acknowledged) {
   char name[16];
@@ -252,6 +266,7 @@ int main(void) {
   tcase_add_test(t, a_running_cluster_is_encrypted_from_the_moment_it_is_enabled);
   tcase_add_test(t, key_problems_are_not_corruption_and_lose_nothing);
   tcase_add_test(t, a_key_command_must_print_the_same_key_each_time);
+  tcase_add_test(t, a_failed_master_key_rotation_does_not_take_effect_later);
   tcase_add_test(t, a_follower_gets_rotated_keys_and_encrypts_after_its_promotion);
   tcase_add_loop_test(t, a_follower_without_the_key_acknowledges_nothing_encrypted, 0, 2);
   tcase_add_loop_test(t, rotation_survives_kill_9, 1, 6);
