@@ -96,6 +96,9 @@ static int collect(struct merge *m, struct write_view *v, dw_batch *out, struct 
     m->flags.loaded = false;
     return merge_rows_raise(&m->state.progress, &unlisted, changed);
   }
+  /* A cluster that only pulls would keep a fold that a failover has lost, and add the next one to it. */
+  if (garbage == GARBAGE_FOLD && (rc = write_view_require_failover_safety(v)))
+    return rc == DW_NOT_ENOUGH_FOLLOWERS ? DW_OK : rc;
   if (garbage == GARBAGE_FOLD || garbage == GARBAGE_TOUCH) {
     const struct merge_writer writer = merge_writer_of(m, v);
     rc = garbage == GARBAGE_FOLD ? merge_fold(&m->record, &rule, &writer, origin_may_fold, &at, folded)
