@@ -8,6 +8,7 @@
 #define MAX_WINDOW (1ull << 30)     /* a larger window is no limit */
 #define ALLOWED_LAG_NS 100000000ull /* beyond the target, because followers acknowledge async writes lazily */
 #define CRITICAL_MEMORY_NS 60000000000ull
+#define SLOW_GROUPS 8u /* in a row shrink the group limit */
 #define MAX_LEARNED_TARGET_NS 1000000000ull
 #define WINDOW_MEMORY_NS 1000000000ull /* the window ends after this long without a write, plus the target */
 
@@ -43,7 +44,7 @@ void admission_observe(struct admission *a, const struct admission_inputs *in) {
   for (size_t i = 0; i < sizeof debts / sizeof *debts; i++)
     if (debts[i] > a->debt) a->debt = debts[i];
   if (!a->total && a->now_ns > a->finished_ns + WINDOW_MEMORY_NS + admission_target_ns(a)) {
-    a->window = a->peak = a->sum_ns = a->samples = 0;
+    a->window = a->group_limit = a->peak = a->sum_ns = a->samples = 0;
     a->overlapped = false;
   }
   if (a->has_critical && a->now_ns > a->started_ns[PRIORITY_CRITICAL] + CRITICAL_MEMORY_NS) {
@@ -141,9 +142,10 @@ void admission_group_synced(struct admission *a, size_t count, uint64_t cost, ui
   const uint64_t quarter_ns = admission_target_ns(a) / 4, shortest_ns = a->small_group_ns + a->small_group_ns / 4;
   const double ratio = (double)(quarter_ns > shortest_ns ? quarter_ns : shortest_ns) / (double)(took_ns + 1);
   const uint64_t fits = (uint64_t)((double)cost * (ratio < 2 ? ratio : 2)) + 1, limit = a->group_limit;
-  /* One slow group may have another cause than its size, such as a flush of the store. */
-  const bool slow = ratio < 1, shrinks = slow && (a->group_was_slow || !limit);
-  a->group_was_slow = slow;
+  /* A few slow groups may have another cause than their size, such as a flush of the store or a busy disk. */
+  const bool slow = ratio < 1, overload_begins = !limit && ratio < 0.5;
+  const bool shrinks = overload_begins || (slow && a->slow_groups + 1 == SLOW_GROUPS);
+  a->slow_groups = slow && !shrinks ? a->slow_groups + 1 : 0;
   if (shrinks && (!limit || fits < limit)) a->group_limit = fits > limit / 2 ? fits : limit / 2;
   if (!slow && limit && fits > limit) a->group_limit = fits;
 }

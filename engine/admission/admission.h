@@ -60,8 +60,8 @@ struct admission {
   uint64_t probe_lsn, probe_ns; /* the end of the log at one moment, which the quorum has not reached yet */
   uint64_t probe_age_ns, previous_probe_age_ns;
 
-  bool has_critical; /* a critical write was admitted recently */
-  bool group_was_slow;
+  bool has_critical;       /* a critical write was admitted recently */
+  unsigned slow_groups;    /* in a row, since the group limit last shrank */
   uint64_t passes;         /* calls of priority_order */
   uint64_t group_limit;    /* a group ends when its cost reaches this; 0: no limit */
   uint64_t small_group_ns; /* how long the smallest groups take, smoothed */

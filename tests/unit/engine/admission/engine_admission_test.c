@@ -107,7 +107,7 @@ END_TEST
 
 START_TEST(groups_grow_again_when_syncs_stay_slow_whatever_their_size) {
   struct admission a = {.target_ns = TARGET_NS, .small_group_ns = SYNC_NS};
-  for (int i = 0; i < 200; i++) {
+  for (int i = 0; i < 250; i++) {
     const size_t count = a.group_limit && a.group_limit < 1000000 ? a.group_limit / 1000 + 1 : 1000;
     admission_group_synced(&a, count, count * 1000, 2 * SYNC_NS);
   }
@@ -147,6 +147,24 @@ START_TEST(the_default_target_follows_the_latency_without_a_queue) {
   ck_assert_uint_eq(burst(&a, &now, 200, 150 * MS), 200);
   for (const uint64_t until = now + 5000 * MS; now < until;) burst(&a, &now, 1, 5 * MS);
   ck_assert_uint_eq(admission_target_ns(&a), ADMISSION_DEFAULT_TARGET_NS);
+}
+END_TEST
+
+/* A group of 100 writes fits into one sync, but the time of a sync varies by a factor of two. */
+START_TEST(groups_stay_large_when_the_time_of_a_sync_varies) {
+  struct admission a = {.target_ns = TARGET_NS, .small_group_ns = SYNC_NS};
+  unsigned short seed[3] = {1, 2, 3};
+  uint64_t written = 0;
+  admission_group_synced(&a, 3, 3000, 2 * SYNC_NS);
+  ck_assert_uint_eq(a.group_limit, 0);
+  a.group_limit = 100000;
+  for (int i = 0; i < 1000; i++) {
+    const size_t count = a.group_limit / 1000 + 1;
+    const uint64_t took_ns = (count > 100 ? count * SYNC_NS / 100 : SYNC_NS) + (uint64_t)nrand48(seed) % SYNC_NS;
+    admission_group_synced(&a, count, count * 1000, took_ns);
+    written += count;
+  }
+  ck_assert(written / 1000 > 80 && written / 1000 < 200);
 }
 END_TEST
 
@@ -295,6 +313,7 @@ int main(void) {
   tcase_add_test(t, a_flood_of_critical_writes_starves_no_class);
   tcase_add_test(t, compaction_debt_refuses_bulk_and_then_normal_writes);
   tcase_add_test(t, groups_grow_again_when_syncs_stay_slow_whatever_their_size);
+  tcase_add_test(t, groups_stay_large_when_the_time_of_a_sync_varies);
   tcase_add_test(t, a_stall_that_is_over_does_not_refuse_later_writes);
   tcase_add_test(t, the_default_target_follows_the_latency_without_a_queue);
   tcase_add_test(t, a_critical_write_overtakes_only_other_streams);
