@@ -120,6 +120,7 @@ struct transfer {
   dw_snapshot *source, *target;
   struct merge_summary summary;
   struct merge_filter *filter;
+  struct merge_filter *puller; /* if set, the records that it does not need are left out */
 };
 
 static int ignore(void *arg, const char *val, size_t n) {
@@ -136,6 +137,7 @@ static int merge_side(const struct transfer *t, bool absent, struct write_view *
     dw_bytes key, record;
     key.data = dw_iter_key(it, &key.size);
     record.data = dw_iter_value(it, &record.size);
+    if (t->puller && !merge_filter_needs(t->puller, slice_of_bytes(linked), record)) continue;
     if (!absent)
       rc = merge_incoming(v, out, key, record, streams ? NULL : t->filter);
     else if (engine_snapshot_look(t->source, NS_MERGE_STATE, key.data, key.size, &head, ignore, NULL))
@@ -651,6 +653,43 @@ START_TEST(a_write_after_a_lost_delete_ends_the_same_everywhere) {
 }
 END_TEST
 
+static void pull_new_writes(int to, int from) {
+  struct transfer own = read_from(to), t = read_from(from);
+  OK(merge_filter_create(bytes_of_buf(&own.summary.origin), bytes_of_buf(&own.summary.progress), &t.puller));
+  deliver(to, &t);
+  merge_filter_destroy(t.puller);
+  merge_summary_free(&own.summary);
+  dw_snapshot_destroy(own.source);
+}
+
+/* Only A has removed the losing value. C loses it, and overwrites the winner with a value that the loser beats. */
+START_TEST(a_write_after_a_lost_loser_ends_the_same_everywhere) {
+  size_t before, bytes;
+  streams = true;
+  exchange();
+  OK(set(A, "xp", "a"));
+  pull(C, A);
+  back_up(C);
+  clock_ahead_ms = 3600000;
+  OK(set(B, "xp", "b"));
+  clock_ahead_ms = 0;
+  pull(A, B);
+  records(A, &before);
+  pull(B, A);
+  pull(C, A);
+  pull(A, B);
+  pull(A, C);
+  AWAIT("the loser to go", (records(A, &bytes), bytes != before));
+  lose_commits(C);
+  OK(set(C, "xp", "c"));
+  pull_new_writes(B, C);
+  pull_new_writes(A, C);
+  IS(B, "xp", "b");
+  pull_new_writes(B, A);
+  everywhere("xp", "c");
+}
+END_TEST
+
 START_TEST(a_tombstone_waits_a_limited_time_for_a_cluster_that_is_away) {
   OK(set(A, "x1", "v"));
   exchange();
@@ -981,6 +1020,7 @@ int main(void) {
   tcase_add_test(t, a_tombstone_waits_for_all_and_a_late_copy_does_not_revive_the_key);
   tcase_add_test(t, old_origins_are_retired);
   tcase_add_test(t, a_restored_cluster_does_not_count_folded_steps_twice);
+  tcase_add_test(t, a_write_after_a_lost_loser_ends_the_same_everywhere);
   tcase_add_test(t, a_deleted_counter_waits_for_a_cluster_that_is_away);
   tcase_add_test(t, steps_are_not_folded_while_a_failover_can_lose_them);
   tcase_add_test(t, a_write_whose_progress_was_lost_is_collected);
