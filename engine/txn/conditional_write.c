@@ -518,7 +518,9 @@ int write_view_require_failover_safety(struct write_view *v) {
   struct write_request *r = v->request;
   const uint32_t followers = followers_to_expect(e);
   const bool async = live_commit_defaults(&e->tuned).mode == DW_ASYNC;
-  const uint32_t acks = async || !followers ? (uint32_t)least(followers, DW_MAX_ACKS) : engine_default_acks(e);
+  /* A node that was just promoted may know no follower yet, so only a membership record proves that there is none. */
+  const bool alone = !followers && engine_voters(e);
+  const uint32_t acks = async || alone ? (uint32_t)least(followers, DW_MAX_ACKS) : engine_default_acks(e);
   struct block_need need = r->need;
   need.durability = DW_DURABILITY_DISK;
   if (acks) {

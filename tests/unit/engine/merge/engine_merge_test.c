@@ -830,6 +830,14 @@ START_TEST(a_stock_forgets_old_origins_and_its_record_goes_with_it) {
 }
 END_TEST
 
+START_TEST(a_semi_sync_primary_that_knows_no_follower_does_not_sell) {
+  OK(add(A, "xb", 10));
+  options.mode = DW_SEMI_SYNC;
+  restart(A);
+  FAILS(add(A, "xb", -1), DW_NOT_ENOUGH_FOLLOWERS, "must survive a failover");
+}
+END_TEST
+
 static void exchange_without_c(void) {
   for (int i = 0; i < 4; i++) pull(i % 2, !(i % 2));
 }
@@ -1032,6 +1040,7 @@ int main(void) {
   tcase_add_loop_test(t, one_cluster_inherits_the_shares_of_a_forgotten_one, 0, 2);
   tcase_add_test(t, nothing_waits_for_a_forgotten_cluster_and_it_is_refused);
   tcase_add_test(t, setting_the_same_expiry_time_again_loses_no_step);
+  tcase_add_test(t, a_semi_sync_primary_that_knows_no_follower_does_not_sell);
   tcase_add_test(t, a_rule_can_be_removed);
   tcase_add_test(t, linked_values_and_commits_are_limited);
   tcase_add_test(t, a_condition_sees_the_latest_write_to_a_key_that_is_not_linked);
