@@ -202,6 +202,7 @@ START_TEST(a_failed_master_key_rotation_does_not_take_effect_later) {
 }
 END_TEST
 
+#ifndef __SANITIZE_THREAD__ /* it cannot start threads in the child of a process that has had threads */
 /* Runs in a child. Sends one byte after each acknowledged write. */
 static void write_and_rotate(int acknowledged) {
   char name[16];
@@ -235,6 +236,7 @@ START_TEST(rotation_survives_kill_9) {
   must(dw_keys_change(e, DW_KEYS_ROTATE_DATA));
 }
 END_TEST
+#endif
 
 static int last_nonce(void *nonce, const char *path, uint64_t off, const struct wal_block *b) {
   (void)path, (void)off;
@@ -269,7 +271,9 @@ int main(void) {
   tcase_add_test(t, a_failed_master_key_rotation_does_not_take_effect_later);
   tcase_add_test(t, a_follower_gets_rotated_keys_and_encrypts_after_its_promotion);
   tcase_add_loop_test(t, a_follower_without_the_key_acknowledges_nothing_encrypted, 0, 2);
+#ifndef __SANITIZE_THREAD__
   tcase_add_loop_test(t, rotation_survives_kill_9, 1, 6);
+#endif
   tcase_add_test(t, each_opening_uses_new_nonces);
   suite_add_tcase(s, t);
   return check_main(s);
