@@ -148,9 +148,11 @@ END_TEST
 
 static atomic_uint_fast64_t free_bytes;
 
+/* The log keeps its space. Without any, it could refuse the erasure's own writes before the purge begins. */
 static int report_space(struct env *env, const char *path, struct env_space *out) {
   const int rc = env_posix()->ops->disk_space(env, path, out);
-  if (free_bytes) out->free_bytes = free_bytes;
+  const uint64_t reported = free_bytes;
+  if (reported && !strstr(path, "/wal-")) out->free_bytes = reported;
   return rc;
 }
 

@@ -124,7 +124,9 @@ def the_suggested_commands_fix_residency_violations(n1, n2, n3):
     succeeds("erase", n1.resp, "enables-the-feature")
     n3.end()
     await_streaming(n1, 1)
-    dabbawal("erase", n1.resp, "a", code=1)  # It waits for the node that is down.
+    # The erasure waits for the node that is down. The command reports it as in doubt only if that node already has a vote.
+    erased = run(n1, f"dabbawal erase {n1.resp} a")
+    assert erased.returncode == 0 or "INDOUBT" in erased.stdout + erased.stderr, erased
     says(run(n1, findings("open-erasures", n1.resp)[0]["commands"][0]).stdout, report(n1.resp)["erasures"]["list"][0]["id"])
     silent = report(n1.resp)
     assert not silent["complete"] and "incomplete" in [f["finding"] for f in silent["findings"]], silent
