@@ -519,7 +519,7 @@ int write_view_require_failover_safety(struct write_view *v) {
   const uint32_t followers = followers_to_expect(e);
   const bool async = live_commit_defaults(&e->tuned).mode == DW_ASYNC;
   /* A node that was just promoted may know no follower yet, so only a membership record proves that there is none. */
-  const bool alone = !followers && engine_voters(e);
+  const bool alone = engine_voters(e) == 1;
   const uint32_t acks = async || alone ? (uint32_t)least(followers, DW_MAX_ACKS) : engine_default_acks(e);
   struct block_need need = r->need;
   need.durability = DW_DURABILITY_DISK;

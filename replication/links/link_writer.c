@@ -178,7 +178,6 @@ static void completed(void *arg, int rc, dw_lsn lsn) {
   drop_reference(w);
 }
 
-/* Under overload a link is bulk work: it waits, and its changes stay at the source. */
 /* Otherwise all local writers would wait while the log leader reads the records from the disk. */
 static struct prefetch_set *prefetch_records(const struct link_writer *w) {
   struct prefetch_set *set = NULL;
@@ -204,6 +203,7 @@ static void hint_policy(const struct link_writer *w, struct policy_lookup *hint)
   policy_hint_of_thread = hint;
 }
 
+/* Under overload a link is bulk work: it waits, and its changes stay at the source. */
 int link_writer_submit(struct link_writer *w) {
   const enum write_priority priority = admission_priority(w->e, PRIORITY_BULK);
   if (w->count == WRITES_IN_FLIGHT || (priority && !engine_admits_bulk(w->e))) return DW_WOULD_BLOCK;
