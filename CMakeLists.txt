@@ -204,6 +204,7 @@ endif()
 # ---- binaries ---------------------------------------------------------------------------------
 if(TARGET dw_replication AND DW_PROGRAMS)
   add_library(dw_programs STATIC ${PROGRAM_SOURCES})
+  set_target_properties(dw_programs PROPERTIES POSITION_INDEPENDENT_CODE ON) # libdabbawal-server takes what it needs from it
   target_link_libraries(dw_programs PRIVATE dw_flags PUBLIC dw_replication_all PkgConfig::UV PkgConfig::MHD PkgConfig::CJSON
     PkgConfig::CURL PkgConfig::OPENSSL PkgConfig::UNPACK PkgConfig::ZSTD)
   find_library(CSV_LIBRARY csv) # it has no pkg-config file

@@ -1,0 +1,61 @@
+/* Administration of an embedded node: changing its settings while it runs, and restoring a backup. */
+#ifndef DABBAWAL_ADMIN_H
+#define DABBAWAL_ADMIN_H
+
+#include "dabbawal.h"
+#include "dabbawal_encryption.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/* Changes the settings of an open engine. Pass the options that you opened it with, changed as needed, and
+ * sizeof(dw_options). These fields are applied, all or none, and the others are ignored: mode, ack, durability,
+ * ack_timeout_ms, sync_interval_ms, priority, zstd_level, retain_bytes, retain_ms, scrub_bytes_per_s,
+ * scrub_interval_ms, token_ms, token_bytes and catch_up_bytes_per_s. Writes in progress keep their settings.
+ * Any thread. Errors: DW_READ_ONLY (dw_open_read_only), and DW_INVALID if a value is out of range, if an engine that
+ * was opened with DW_ASYNC is given another mode, or if dw_server_open opened the engine (use dw_server_set). */
+DW_API int dw_options_change(dw_engine *, const dw_options *, size_t size);
+
+/* All zero means: restore everything, as the primary of a new cluster. The struct grows at its end. The comments name
+ * the options of `dabbawal restore`: docs/operations/backup/backups.md. */
+typedef struct {
+  dw_lsn to_lsn;                   /* --to-lsn: the last commit to restore; 0: no limit */
+  uint64_t to_time_ns;             /* --to-time, since 1970; 0: no limit. Set at most one of these two */
+  uint64_t epoch;                  /* --epoch: chooses between timelines; 0: there must be only one */
+  uint8_t cluster_id[16];          /* --cluster, as in dw_status; all 0: the archive must hold only one cluster */
+  uint64_t node_id;                /* --node-id; 0: random */
+  int rejoin;                      /* --rejoin: restore a follower of the same cluster */
+  int go_on;                       /* --go-on: keys expire at once; otherwise they wait for dw_go_on */
+  int dry_run;                     /* --dry-run: only check; `dir` may be NULL */
+  const dw_master_key *master_key; /* for an encrypted archive; may be NULL */
+  /* The calling thread calls both functions, which may be NULL. `progress` works as in dw_backup_options. `log` hears
+   * about damaged and missing objects, and about the timelines to choose from. */
+  int (*progress)(void *arg, uint64_t done_bytes, uint64_t total_bytes, uint64_t left_ms);
+  dw_log_fn log;
+  void *arg;
+} dw_restore_options;
+
+/* The struct grows at its end. */
+typedef struct {
+  dw_lsn lsn; /* the last restored commit, its epoch, and its time since 1970 */
+  uint64_t epoch, time_ns;
+  uint64_t node_id;       /* of the restored node; 0 after a dry run, as are the next two */
+  uint8_t cluster_id[16]; /* of the restored node */
+  uint64_t frozen_ns;     /* keys do not expire beyond this time until dw_go_on; 0: they do */
+  int archive_ends;       /* the archive has no later commit */
+} dw_restore_result;
+
+/* Restores the archive at `url` (file:///DIR or s3://BUCKET/PREFIX) into `dir`, which must be missing or empty. Then
+ * open `dir` as usual. Pass the structs' sizes; the options and the result may be NULL. It blocks, and any thread may
+ * call it. After an interruption, `dir` cannot be opened, and the same call resumes the restore.
+ * Errors: DW_INVALID, DW_LOCKED, DW_NOT_FOUND (the archive does not reach that point), DW_CLOSED (`progress` ended it),
+ * DW_BAD_KEY, DW_CORRUPT, DW_DIVERGED, DW_UNSUPPORTED, DW_IO, DW_TIMEOUT, DW_NO_SPACE, DW_NO_MEMORY. */
+DW_API int dw_restore(const char *url, const char *dir, const dw_restore_options *, size_t options_size,
+                      dw_restore_result *, size_t result_size);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif
