@@ -38,10 +38,10 @@ pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv)
 pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3) # the library takes the headers alone: wal/base/dynlib.h
+pkg_check_modules(CJSON IMPORTED_TARGET libcjson) # of these two as well
+pkg_check_modules(CURL IMPORTED_TARGET libcurl)
 if(DW_PROGRAMS)
   pkg_check_modules(MHD IMPORTED_TARGET libmicrohttpd)
-  pkg_check_modules(CJSON IMPORTED_TARGET libcjson)
-  pkg_check_modules(CURL IMPORTED_TARGET libcurl)
   pkg_check_modules(UNPACK IMPORTED_TARGET zlib liblzma liblzf)
   if(NOT (MHD_FOUND AND CJSON_FOUND AND CURL_FOUND AND UNPACK_FOUND))
     message(WARNING "The library is built alone: the daemons and the command need libmicrohttpd, libcjson, libcurl, zlib, liblzma and liblzf")
@@ -98,10 +98,16 @@ endif()
 file(GLOB_RECURSE WAL_SOURCES CONFIGURE_DEPENDS wal/*.c)
 file(GLOB_RECURSE ENGINE_SOURCES CONFIGURE_DEPENDS engine/*.c engine/*.cc)
 file(GLOB_RECURSE REPLICATION_SOURCES CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR} replication/*.c)
-# The library has the failover state machine, which the simulator also drives. The etcd client belongs to the programs.
+if(CJSON_FOUND AND CURL_FOUND)
+  list(FILTER REPLICATION_SOURCES EXCLUDE REGEX "^replication/failover/etcd_stub\\.c")
+  set_source_files_properties(replication/failover/etcd.c replication/failover/etcd_json.c replication/failover/json_library.c
+    replication/failover/keys.c PROPERTIES INCLUDE_DIRECTORIES "${CURL_INCLUDE_DIRS};${CJSON_INCLUDE_DIRS}")
+else()
+  message(WARNING "libcurl or libcjson was not found: dw_open_coordinated will return an error. Install their headers to use it.")
+  list(FILTER REPLICATION_SOURCES EXCLUDE REGEX "^replication/failover/(etcd|etcd_json|json_library|keys)\\.c")
+endif()
 set(PROGRAM_SOURCES ${REPLICATION_SOURCES})
-list(FILTER PROGRAM_SOURCES INCLUDE REGEX "^replication/(failover|server|cli|manual|router)/")
-list(FILTER PROGRAM_SOURCES EXCLUDE REGEX "^replication/failover/machine")
+list(FILTER PROGRAM_SOURCES INCLUDE REGEX "^replication/((server|cli|manual|router)/|failover/(status|password_prompt)\\.c)")
 list(REMOVE_ITEM REPLICATION_SOURCES ${PROGRAM_SOURCES})
 list(FILTER PROGRAM_SOURCES EXCLUDE REGEX "^replication/(manual/|server/main_|server/resp/lua/|(cli|router)/main\\.)") # added further down
 

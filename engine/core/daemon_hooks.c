@@ -16,13 +16,18 @@ bool cluster_id_is_protected(const struct hash128 *id) {
   return hash128_eq(&protected_id, id);
 }
 
+const struct daemon_hooks *daemon_hooks_of(const dw_engine *e) {
+  static const struct daemon_hooks none;
+  return e->host ? e->host : &none;
+}
+
 int daemon_hooks_may_join(dw_engine *e, const struct hash128 *cluster_id) {
-  return e->host ? e->host->may_join(e->host->arg, cluster_id) : DW_OK;
+  return e->host && e->host->may_join ? e->host->may_join(e->host->arg, cluster_id) : DW_OK;
 }
 
 void daemon_hooks_get_warnings(dw_engine *e, struct daemon_warnings *w) {
   w->security[0] = w->audit[0] = 0;
-  if (e->host) e->host->warnings(e->host->arg, w);
+  if (e->host && e->host->warnings) e->host->warnings(e->host->arg, w);
 }
 
 const char *daemon_hooks_preferred_region(const dw_engine *e) {

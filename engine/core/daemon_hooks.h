@@ -1,4 +1,4 @@
-/* Hooks that a daemon installs in its engine. Programs that embed the library have none.
+/* Hooks that a daemon installs in its engine, as do dw_server_open and dw_open_coordinated. dw_open installs none.
  *
  * A cluster that a daemon creates is in protected mode: it serves other machines only if it has security settings
  * (docs/operations/security/README.md). The mode is encoded in the cluster id, so it reaches every node, of any
@@ -24,12 +24,13 @@ struct replay_progress { /* Progress of the log replay while the engine opens. A
   _Atomic dw_lsn lsn, end;
 };
 
+struct failover_run;
 struct memory_plan;
 
 struct daemon_hooks {
   bool protects; /* A cluster that this engine creates is in protected mode. */
   /* Called before a directory without a cluster joins one. Returns DW_OK, or the error with which joining fails. Any
-   * of the engine's threads may call it. */
+   * of the engine's threads may call it. This and `warnings` may be NULL. */
   int (*may_join)(void *arg, const struct hash128 *cluster_id);
   void (*warnings)(void *arg, struct daemon_warnings *); /* Fills in warnings for the status. Any thread. */
   void *arg;
@@ -38,7 +39,14 @@ struct daemon_hooks {
   const char *preferred_region;     /* Where the primary should be, for the status. May be NULL. */
   const char *advertise;            /* The address at which other nodes reach `listen`. May be NULL. */
   struct key_source key_source;     /* Where the master key comes from. May be empty. */
+  struct failover_run *failover;    /* NULL: there is no coordinator. The engine itself does not use it. */
+  bool has_settings;                /* The owner keeps the live options, so nobody else may change them. */
+  /* If it is set, dw_close calls it, and it closes the engine together with what the owner runs around it. */
+  int (*close)(void *owner);
+  void *owner;
 };
+
+const struct daemon_hooks *daemon_hooks_of(const dw_engine *); /* All zero if the engine has none. */
 
 /* These use the engine's hooks. Without hooks, any cluster may be joined and there are no warnings. */
 int daemon_hooks_may_join(dw_engine *, const struct hash128 *cluster_id);

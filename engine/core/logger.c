@@ -45,19 +45,21 @@ static bool take_line(void *arg, const struct log_line *line) {
   return true;
 }
 
-int engine_logger_open(dw_engine *e) {
-  if (!e->threads) return DW_OK;
-  if (e->opt.log == logger_queue_add) {
-    e->log = e->opt.log_arg;
-    return DW_OK;
-  }
+int logger_queue_for(struct env *env, dw_log_fn fn, void *arg, struct logger_queue **out) {
   struct log_target *log_target = malloc(sizeof *log_target);
   if (!log_target) return dw_fail_nomem(sizeof *log_target);
-  *log_target = (struct log_target){e->opt.log, e->opt.log_arg};
+  *log_target = (struct log_target){fn, arg};
   struct log_sink sink = {.line = take_line, .done = free, .arg = log_target};
-  int rc = logger_queue_create(e->env, log_target->fn ? DW_LOG_DEBUG : DW_LOG_WARN, &sink, &e->log);
+  int rc = logger_queue_create(env, fn ? DW_LOG_DEBUG : DW_LOG_WARN, &sink, out);
   if (rc) free(log_target);
   return rc;
+}
+
+int engine_logger_open(dw_engine *e) {
+  if (!e->threads) return DW_OK;
+  if (e->opt.log != logger_queue_add) return logger_queue_for(e->env, e->opt.log, e->opt.log_arg, &e->log);
+  e->log = e->opt.log_arg;
+  return DW_OK;
 }
 
 void engine_logger_close(dw_engine *e) {

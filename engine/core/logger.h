@@ -4,6 +4,12 @@
 
 #include "dabbawal.h"
 
+struct env;
+struct logger_queue;
+
+/* Creates a queue that passes lines to the program's log function, or warnings to stderr if `fn` is NULL. */
+int logger_queue_for(struct env *, dw_log_fn fn, void *arg, struct logger_queue **);
+
 int engine_logger_open(dw_engine *);
 void engine_logger_close(dw_engine *);
 

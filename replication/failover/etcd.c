@@ -15,11 +15,11 @@
  * until it has reached that index. So the token is also replaced after a read or a lease renewal has timed out.
  * To check a password takes etcd a tenth of a second, so one that was refused is not sent again for LOGIN_PAUSE_MS.
  */
+#define CURL_DISABLE_TYPECHECK /* its macros have the names of the functions */
 #include <arpa/inet.h>
 #include <curl/curl.h>
 #include <errno.h>
 #include <netdb.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -28,10 +28,14 @@
 
 #include "dabbawal.h"
 #include "replication/failover/etcd_json.h"
+#include "replication/failover/json_library.h"
 #include "replication/failover/password_input.h"
 #include "replication/failover/resolver.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
+
+#undef curl_easy_setopt
+#undef curl_easy_getinfo
 
 #define ENDPOINTS_MAX 16u
 #define ANSWER_MAX (4u << 20)
@@ -40,6 +44,26 @@
 #define LOGIN_PAUSE_MS 1000u
 #define PATH_RANGE "/v3/kv/range"
 #define PATH_KEEPALIVE "/v3/lease/keepalive"
+
+// clang-format off
+#define CURL_FUNCTIONS(F) \
+  F(curl_global_init) F(curl_easy_init) F(curl_easy_cleanup) F(curl_easy_setopt) F(curl_easy_perform) \
+  F(curl_easy_getinfo) F(curl_easy_strerror) F(curl_slist_append) F(curl_slist_free_all)
+// clang-format on
+static struct { CURL_FUNCTIONS(DYNLIB_POINTER) } curl;
+
+static int begin_curl(void) {
+  const CURLcode code = curl.curl_global_init(CURL_GLOBAL_DEFAULT);
+  return code ? dw_fail(DW_UNSUPPORTED, "cannot initialize libcurl: %s", curl.curl_easy_strerror(code)) : DW_OK;
+}
+
+#define ROW(name) DYNLIB_FUNCTION(curl, name)
+static const struct dynlib_function curl_functions[] = {CURL_FUNCTIONS(ROW){0}};
+static struct dynlib curl_library = {.file = "libcurl.so.4",
+                                     .package = "libcurl4",
+                                     .needed_by = "a coordinator",
+                                     .functions = curl_functions,
+                                     .begin = begin_curl};
 
 struct etcd {
   struct coordinator base;
@@ -93,9 +117,9 @@ static int name_endpoint(struct etcd *c, unsigned timeout_ms) {
     if (getnameinfo((struct sockaddr *)&found.at[i], found.len[i], host, sizeof host, NULL, 0, NI_NUMERICHOST) == 0 &&
         !strchr(host, '%')) /* libcurl takes no zones */
       n += (size_t)snprintf(line + n, sizeof line - n, "%c[%s]", i ? ',' : ':', host);
-  curl_slist_free_all(c->addresses);
-  c->addresses = name[0] == '[' ? NULL : curl_slist_append(NULL, line);
-  curl_easy_setopt(c->curl, CURLOPT_RESOLVE, c->addresses);
+  curl.curl_slist_free_all(c->addresses);
+  c->addresses = name[0] == '[' ? NULL : curl.curl_slist_append(NULL, line);
+  curl.curl_easy_setopt(c->curl, CURLOPT_RESOLVE, c->addresses);
   return DW_OK;
 }
 
@@ -119,18 +143,18 @@ static int post(struct etcd *c, const char *path, const struct buf *body, unsign
   timeout_ms = waited < timeout_ms ? timeout_ms - (unsigned)waited : 1;
   snprintf(url, sizeof url, "%s://%s%s", c->tls ? "https" : "http", c->endpoint[c->current], path);
   c->answer.len = 0;
-  curl_easy_setopt(c->curl, CURLOPT_URL, url);
-  curl_easy_setopt(c->curl, CURLOPT_ERRORBUFFER, why);
-  curl_easy_setopt(c->curl, CURLOPT_TIMEOUT_MS, (long)timeout_ms);
-  curl_easy_setopt(c->curl, CURLOPT_CONNECTTIMEOUT_MS, (long)timeout_ms);
-  curl_easy_setopt(c->curl, CURLOPT_POSTFIELDS, (const char *)body->data);
-  curl_easy_setopt(c->curl, CURLOPT_POSTFIELDSIZE, (long)body->len);
-  CURLcode rc = curl_easy_perform(c->curl);
-  curl_easy_setopt(c->curl, CURLOPT_ERRORBUFFER, NULL);
-  curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, status);
+  curl.curl_easy_setopt(c->curl, CURLOPT_URL, url);
+  curl.curl_easy_setopt(c->curl, CURLOPT_ERRORBUFFER, why);
+  curl.curl_easy_setopt(c->curl, CURLOPT_TIMEOUT_MS, (long)timeout_ms);
+  curl.curl_easy_setopt(c->curl, CURLOPT_CONNECTTIMEOUT_MS, (long)timeout_ms);
+  curl.curl_easy_setopt(c->curl, CURLOPT_POSTFIELDS, (const char *)body->data);
+  curl.curl_easy_setopt(c->curl, CURLOPT_POSTFIELDSIZE, (long)body->len);
+  CURLcode rc = curl.curl_easy_perform(c->curl);
+  curl.curl_easy_setopt(c->curl, CURLOPT_ERRORBUFFER, NULL);
+  curl.curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, status);
   if (rc == CURLE_OK) return DW_OK;
   return dw_fail(rc == CURLE_OPERATION_TIMEDOUT ? DW_TIMEOUT : DW_IO, "etcd at %s: %s%s", c->endpoint[c->current],
-                 why[0] ? why : curl_easy_strerror(rc), advice(c, rc));
+                 why[0] ? why : curl.curl_easy_strerror(rc), advice(c, rc));
 }
 
 /* ---- logging in ----------------------------------------------------------------------------------------- */
@@ -138,14 +162,14 @@ static int post(struct etcd *c, const char *path, const struct buf *body, unsign
 /* token NULL: none. */
 static int set_headers(struct etcd *c, const char *token) {
   char line[ETCD_TOKEN_BYTES + 16];
-  struct curl_slist *headers = curl_slist_append(NULL, "Content-Type: application/json");
+  struct curl_slist *headers = curl.curl_slist_append(NULL, "Content-Type: application/json");
   snprintf(line, sizeof line, "Authorization: %s", token ? token : "");
-  if (!headers || (token && !curl_slist_append(headers, line))) {
-    curl_slist_free_all(headers);
+  if (!headers || (token && !curl.curl_slist_append(headers, line))) {
+    curl.curl_slist_free_all(headers);
     return dw_fail_nomem(sizeof line);
   }
-  curl_easy_setopt(c->curl, CURLOPT_HTTPHEADER, headers);
-  curl_slist_free_all(c->headers);
+  curl.curl_easy_setopt(c->curl, CURLOPT_HTTPHEADER, headers);
+  curl.curl_slist_free_all(c->headers);
   c->headers = headers;
   return DW_OK;
 }
@@ -337,9 +361,9 @@ static int etcd_txn(struct coordinator *base, const struct coord_compare *compar
 static void etcd_destroy(struct coordinator *base) {
   struct etcd *c = (struct etcd *)base;
   for (unsigned i = 0; i < c->endpoints; i++) free(c->endpoint[i]);
-  if (c->curl) curl_easy_cleanup(c->curl);
-  curl_slist_free_all(c->headers);
-  curl_slist_free_all(c->addresses);
+  if (c->curl) curl.curl_easy_cleanup(c->curl);
+  curl.curl_slist_free_all(c->headers);
+  curl.curl_slist_free_all(c->addresses);
   resolver_destroy(c->resolver);
   buf_free(&c->ask);
   buf_free(&c->answer);
@@ -381,23 +405,17 @@ static int take_url(struct etcd *c, const char *url) {
   return rc;
 }
 
-static pthread_once_t curl_once = PTHREAD_ONCE_INIT;
-static void curl_start(void) {
-  curl_global_init(CURL_GLOBAL_DEFAULT);
-}
-
 static int start_curl(struct etcd *c) {
-  pthread_once(&curl_once, curl_start);
-  c->curl = curl_easy_init();
+  c->curl = curl.curl_easy_init();
   c->resolver = resolver_create(RESOLVER_REFRESH_MS);
   if (!c->curl || !c->resolver) return dw_fail_nomem(0);
-  curl_easy_setopt(c->curl, CURLOPT_NOSIGNAL, 1L);
-  curl_easy_setopt(c->curl, CURLOPT_POST, 1L);
-  curl_easy_setopt(c->curl, CURLOPT_PROXY, "");
-  curl_easy_setopt(c->curl, CURLOPT_PROTOCOLS_STR, c->tls ? "https" : "http");
-  curl_easy_setopt(c->curl, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
-  curl_easy_setopt(c->curl, CURLOPT_WRITEFUNCTION, on_bytes);
-  curl_easy_setopt(c->curl, CURLOPT_WRITEDATA, &c->answer);
+  curl.curl_easy_setopt(c->curl, CURLOPT_NOSIGNAL, 1L);
+  curl.curl_easy_setopt(c->curl, CURLOPT_POST, 1L);
+  curl.curl_easy_setopt(c->curl, CURLOPT_PROXY, "");
+  curl.curl_easy_setopt(c->curl, CURLOPT_PROTOCOLS_STR, c->tls ? "https" : "http");
+  curl.curl_easy_setopt(c->curl, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+  curl.curl_easy_setopt(c->curl, CURLOPT_WRITEFUNCTION, on_bytes);
+  curl.curl_easy_setopt(c->curl, CURLOPT_WRITEDATA, &c->answer);
   return set_headers(c, NULL);
 }
 
@@ -406,16 +424,16 @@ static int take_file(struct etcd *c, CURLoption as, const char *option, const ch
   if (!c->tls)
     return dw_fail(DW_INVALID, "%s requires TLS: change " SCHEME " to " SCHEME_TLS " in --coordinator", option);
   if (access(path, R_OK)) return dw_fail(DW_INVALID, "%s: can't read %s: %s", option, path, strerror(errno));
-  return curl_easy_setopt(c->curl, as, path) == CURLE_OK ? DW_OK : dw_fail_nomem(strlen(path));
+  return curl.curl_easy_setopt(c->curl, as, path) == CURLE_OK ? DW_OK : dw_fail_nomem(strlen(path));
 }
 
 static int take_certificates(struct etcd *c, const struct coord_access *a) {
   if (!a->cert != !a->key)
     return dw_fail(DW_INVALID, "--coordinator-cert and --coordinator-key must be given together");
-  curl_easy_setopt(c->curl, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
+  curl.curl_easy_setopt(c->curl, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
   if (a->ca) { /* that one alone, and as the file is when a connection is made */
-    curl_easy_setopt(c->curl, CURLOPT_CAPATH, NULL);
-    curl_easy_setopt(c->curl, CURLOPT_CA_CACHE_TIMEOUT, 0L);
+    curl.curl_easy_setopt(c->curl, CURLOPT_CAPATH, NULL);
+    curl.curl_easy_setopt(c->curl, CURLOPT_CA_CACHE_TIMEOUT, 0L);
   }
   int rc = take_file(c, CURLOPT_CAINFO, "--coordinator-ca", a->ca);
   if (rc == DW_OK) rc = take_file(c, CURLOPT_SSLCERT, "--coordinator-cert", a->cert);
@@ -439,10 +457,13 @@ int coordinator_open(const char *url, struct coordinator **out) {
 
 int coordinator_open_with(const char *url, const struct coord_access *access, struct coordinator **out) {
   static const struct coord_access none;
+  int rc = dynlib_load(&curl_library);
+  if (rc == DW_OK) rc = json_library_load();
+  if (rc) return rc;
   struct etcd *c = calloc(1, sizeof *c);
   if (!c) return dw_fail_nomem(sizeof *c);
   c->base.ops = &etcd_ops;
-  int rc = take_url(c, url);
+  rc = take_url(c, url);
   if (rc == DW_OK) rc = start_curl(c);
   if (rc == DW_OK) rc = take_certificates(c, access ? access : &none);
   if (rc == DW_OK) rc = take_user(c, access ? access : &none);

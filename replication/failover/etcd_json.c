@@ -2,11 +2,11 @@
  * false or empty: a missing field is a zero, a field of another type is no answer of etcd. */
 #include "replication/failover/etcd_json.h"
 
-#include <cjson/cJSON.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/failover/json_library.h"
 #include "replication/util/text.h"
 #include "replication/util/values.h"
 #include "wal/base/status.h"

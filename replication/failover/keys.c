@@ -1,9 +1,9 @@
 #include "replication/failover/keys.h"
 
-#include <cjson/cJSON.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "replication/failover/json_library.h"
 #include "replication/util/text.h"
 #include "replication/util/values.h"
 #include "wal/base/status.h"
@@ -54,6 +54,10 @@ char *failover_leader_json(const struct failover_leader *l) {
 }
 
 char *failover_member_json(const struct failover_member *m) {
+  return failover_member_app_json(m, "");
+}
+
+char *failover_member_app_json(const struct failover_member *m, const char *app_address) {
   cJSON *o = cJSON_CreateObject();
   return finish(
       o, o && add_id(o, "node", m->node_id) && add_id(o, "epoch", m->epoch) && add_id(o, "lsn", m->durable_lsn) &&
@@ -63,7 +67,8 @@ char *failover_member_json(const struct failover_member *m) {
              cJSON_AddBoolToObject(o, "primary", m->primary) && cJSON_AddBoolToObject(o, "healthy", m->healthy) &&
              cJSON_AddBoolToObject(o, "has_data", m->has_data) &&
              (!m->space || cJSON_AddBoolToObject(o, "has_space", m->space == FO_SPACE_OK)) &&
-             (!m->by_lease || cJSON_AddTrueToObject(o, "by_lease")) && add_cluster(o, &m->cluster));
+             (!m->by_lease || cJSON_AddTrueToObject(o, "by_lease")) && add_cluster(o, &m->cluster) &&
+             (!app_address[0] || cJSON_AddStringToObject(o, "app", app_address)));
 }
 
 char *failover_record_json(const struct failover_record *r) {
@@ -212,4 +217,18 @@ int failover_view_parse(const struct coord_entries *l, struct failover_view *v, 
     if (!good) return dw_fail(DW_CORRUPT, "cannot parse the value of the coordinator's key '%.100s'", e->key);
   }
   return DW_OK;
+}
+
+void failover_apps_parse(const struct coord_entries *l, struct failover_apps *out) {
+  out->count = 0;
+  for (size_t i = 0; i < l->count && out->count < FAILOVER_MEMBERS; i++) {
+    const struct coord_entry *e = &l->e[i];
+    if (strncmp(e->key, KEY_MEMBERS, strlen(KEY_MEMBERS)) != 0 || !strstr(e->value, "\"app\"")) continue;
+    cJSON *o = cJSON_Parse(e->value);
+    const char *address = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "app"));
+    if (address && strlen(address) < DW_APP_ADDRESS_BYTES && text_is_utf8(address, strlen(address)) &&
+        id(o, "node", &out->app[out->count].node_id))
+      snprintf(out->app[out->count++].address, DW_APP_ADDRESS_BYTES, "%s", address);
+    cJSON_Delete(o);
+  }
 }

@@ -3,6 +3,8 @@
 #ifndef DW_FAILOVER_PASSWORD_INPUT_H
 #define DW_FAILOVER_PASSWORD_INPUT_H
 
+#include <stdbool.h>
+
 #define SECRET_BYTES 1025u
 
 struct secret {
@@ -14,6 +16,8 @@ struct secret {
 
 /* Reads the file's only line, without the line ending. May also return DW_IO. */
 int secret_from_file(const char *path, struct secret *);
+/* Reads to the end of the file, or of the line if `typed`. `from` names the source in messages. */
+int secret_from_fd(int fd, bool typed, const char *from, struct secret *);
 /* Returns DW_NOT_FOUND, without a message, if the variable is unset or empty. */
 int secret_from_environment(const char *variable, struct secret *);
 /* Prompts on the controlling terminal with echo off. Returns DW_IO if there is no terminal. Only for single-threaded

@@ -18,6 +18,7 @@
 #include "replication/failover/machine_node.h"
 #include "replication/failover/resolver.h"
 #include "replication/node/regions/regions_run.h"
+#include "replication/node/role/role_events.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
@@ -46,6 +47,8 @@ struct failover_run {
   struct coordinator_health health;
   bool said_not_demoted;
   struct failover_opening opening;
+  struct role_events *primary_events; /* NULL: nobody asked for them */
+  dw_primary announced;
 
   pthread_mutex_t mu;
   pthread_cond_t wake;    /* the thread's */
@@ -73,6 +76,7 @@ struct failover_run {
   int promote_rc;
   char promote_why[400];
   struct failover_report report;
+  struct failover_apps apps;
   uint64_t heirs_since_ns; /* somebody waits in failover_run_heirs since then; 0: nobody */
   uint64_t heirs[FAILOVER_MEMBERS];
   uint32_t heir_count;
@@ -121,6 +125,18 @@ static bool opening_hangs(struct failover_run *r) {
   return failover_opening_hangs(&r->opening, now_ns(), (uint64_t)used.tv_sec * 1000 * MS + (uint64_t)used.tv_nsec);
 }
 
+static void announce_primary(struct failover_run *r) {
+  dw_primary now;
+  if (!r->primary_events) return;
+  failover_run_primary(r, r->engine_status, &now);
+  const dw_primary *last = &r->announced;
+  if (now.node_id == last->node_id && now.is_self == last->is_self && strcmp(now.address, last->address) == 0 &&
+      strcmp(now.client_address, last->client_address) == 0 && strcmp(now.app_address, last->app_address) == 0)
+    return;
+  r->announced = now;
+  role_events_add_primary(r->primary_events, &now);
+}
+
 static void take_status(struct failover_run *r) {
   dw_engine *e = engine_of(r);
   failover_see_closed(r->opt.has_data, r->opt.own_epoch, &r->status);
@@ -134,6 +150,7 @@ static void take_status(struct failover_run *r) {
     struct disk_usage_report disk;
     engine_disk_usage(e, &disk);
     failover_see_disk(&disk, &r->status);
+    announce_primary(r);
   }
   r->status.hangs = e ? engine_disk_hangs(e) : opening_hangs(r);
   if (r->status.hangs) r->status.healthy = false;
@@ -360,7 +377,7 @@ static void build_txn(const struct failover_run *r, const struct failover_action
     if_mine(t, a->lease);
   }
   if (a->kind == FO_PUBLISH) {
-    then_put(t, t->member_key, t->member = failover_member_json(&a->member), a->lease);
+    then_put(t, t->member_key, t->member = failover_member_app_json(&a->member, r->opt.app_address), a->lease);
   } else if (a->kind == FO_REGIONS) {
     if_revision(t, t->regions_key, a->regions.revision);
     then_put(t, t->regions_key, t->regions = failover_regions_json(&a->regions), 0);
@@ -394,6 +411,11 @@ static int look(struct failover_run *r, unsigned timeout_ms) {
   unsigned bad = 0;
   int rc = r->coordinator->ops->list(r->coordinator, r->prefix, timeout_ms, &list);
   if (rc == DW_OK) rc = failover_view_parse(&list, &r->view, &bad);
+  if (rc == DW_OK) {
+    pthread_mutex_lock(&r->mu);
+    failover_apps_parse(&list, &r->apps);
+    pthread_mutex_unlock(&r->mu);
+  }
   coord_entries_free(&list);
   if (rc == DW_NOT_FOUND) rc = DW_IO; /* of the whole service, not of a lease */
   struct name_addresses soon;         /* known by the time that it has to be probed, whatever name servers do then */
@@ -534,6 +556,7 @@ int failover_run_start(const struct failover_run_options *o, struct failover_run
   struct failover_run *r = calloc(1, sizeof *r);
   if (!r) return dw_fail_nomem(sizeof *r);
   r->opt = *o;
+  r->tuned = o->machine;
   r->health = (struct coordinator_health){.log = o->log, .log_arg = o->log_arg};
   pthread_mutex_init(&r->mu, NULL);
   pthread_cond_init(&r->wake, NULL);
@@ -545,6 +568,8 @@ int failover_run_start(const struct failover_run_options *o, struct failover_run
   r->machine = failover_create(&r->opt.machine);
   r->engine_status = malloc(sizeof *r->engine_status);
   if (rc == DW_OK && (!r->machine || !r->engine_status || !r->resolver)) rc = dw_fail_nomem(sizeof *r->engine_status);
+  if (rc == DW_OK && o->on_primary)
+    rc = role_events_create_primary(env_posix(), o->on_primary, o->on_primary_arg, &r->primary_events);
   if (rc == DW_OK) rc = thread_start(&r->thread, run_main, r, "dw-failover");
   if (rc) {
     const struct dw_message why = dw_error_keep();
@@ -559,7 +584,12 @@ bool failover_run_role(struct failover_run *r, bool (*stop)(void *), void *arg, 
                        char primary[FAILOVER_TEXT]) {
   pthread_mutex_lock(&r->mu);
   if (pthread_getcpuclockid(pthread_self(), &r->opener)) r->opener = CLOCK_PROCESS_CPUTIME_ID;
-  while (!r->open_as_known && !stop(arg)) env_cond_wait(env_posix(), &r->decided, &r->mu, now_ns() + 50 * MS);
+  for (bool stopped = false; !r->open_as_known && !stopped;) {
+    pthread_mutex_unlock(&r->mu); /* `stop` may be the program's, and slow */
+    stopped = stop(arg);
+    pthread_mutex_lock(&r->mu);
+    if (!r->open_as_known && !stopped) env_cond_wait(env_posix(), &r->decided, &r->mu, now_ns() + 50 * MS);
+  }
   bool known = r->open_as_known;
   *role = r->open_as;
   memcpy(primary, r->open_follow, FAILOVER_TEXT);
@@ -616,6 +646,30 @@ void failover_run_tune(struct failover_run *r, const struct failover_options *o,
   pthread_mutex_unlock(&r->mu);
 }
 
+void failover_run_set_priority(struct failover_run *r, uint32_t priority) {
+  pthread_mutex_lock(&r->mu);
+  r->tuned.priority = priority;
+  r->tuned_anew = true;
+  pthread_cond_signal(&r->wake);
+  pthread_mutex_unlock(&r->mu);
+}
+
+void failover_run_primary(struct failover_run *r, const dw_status *s, dw_primary *p) {
+  *p = (dw_primary){.is_self = s->role == DW_PRIMARY && !s->fenced};
+  p->node_id = p->is_self ? s->node_id : s->primary_node == s->node_id ? 0 : s->primary_node;
+  if (!p->node_id) return;
+  if (p->node_id == s->primary_node) memcpy(p->client_address, s->primary_client, sizeof p->client_address);
+  for (const dw_member *m = s->members; m < s->members + s->member_count; m++)
+    if (m->node_id == p->node_id) memcpy(p->address, m->address, sizeof p->address);
+  if (!r) return;
+  pthread_mutex_lock(&r->mu);
+  const char *app = p->is_self ? r->opt.app_address : "";
+  for (uint32_t i = 0; i < r->apps.count && !p->is_self; i++)
+    if (r->apps.app[i].node_id == p->node_id) app = r->apps.app[i].address;
+  snprintf(p->app_address, sizeof p->app_address, "%s", app);
+  pthread_mutex_unlock(&r->mu);
+}
+
 void failover_run_isolate(struct failover_run *r, bool on) {
   pthread_mutex_lock(&r->mu);
   r->isolated = on;
@@ -659,6 +713,7 @@ void failover_run_stop(struct failover_run *r) {
 
 void failover_run_free(struct failover_run *r) {
   if (!r) return;
+  role_events_close(r->primary_events, ROLE_EVENTS_CLOSE_MS);
   failover_destroy(r->machine);
   if (r->coordinator) r->coordinator->ops->destroy(r->coordinator);
   resolver_destroy(r->resolver);

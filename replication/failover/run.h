@@ -1,6 +1,6 @@
 /* The thread that runs a node's failover machine against its coordinator and its engine.
  *
- *   daemon.c --start--> thread: machine (failover.h) <-> coordinator (etcd.c)
+ *  the node --start--> thread: machine (failover.h) <-> coordinator (etcd.c)
  *        <--open as--     |                          <-> engine: dw_promote, dw_follow, dw_status_get
  *        --attach-------->|                          --> replication/util/audit.h
  *
@@ -11,7 +11,7 @@
 #ifndef DW_CMD_FAILOVER_RUN_H
 #define DW_CMD_FAILOVER_RUN_H
 
-#include "dabbawal.h"
+#include "dabbawal_failover.h"
 #include "replication/failover/coordinator.h"
 #include "replication/failover/machine.h"
 #include "replication/util/audit.h"
@@ -26,6 +26,9 @@ struct failover_run_options {
   uint64_t own_epoch;              /* the last one that it has begun; 0: none */
   struct hash128 own_cluster;      /* what its data is of; zero: of none yet */
   _Atomic uint64_t max_lag_ms;             /* as in dw_promote_options */
+  char app_address[DW_APP_ADDRESS_BYTES]; /* as in dw_coordinator; "": none */
+  dw_primary_fn on_primary;               /* may be NULL */
+  void *on_primary_arg;
   dw_log_fn log;
   void *log_arg;
 };
@@ -43,6 +46,9 @@ void failover_run_attach(struct failover_run *, dw_engine *, int rc, const char 
 
 /* Any thread. As failover_tune, and max_lag_ms of the options. */
 void failover_run_tune(struct failover_run *, const struct failover_options *, uint64_t max_lag_ms);
+void failover_run_set_priority(struct failover_run *, uint32_t priority); /* any thread */
+/* Finds the primary in the node's status, and adds its application address. The run may be NULL. Any thread. */
+void failover_run_primary(struct failover_run *, const dw_status *, dw_primary *);
 void failover_run_report(struct failover_run *, struct failover_report *); /* any thread */
 /* For drills: while `on`, the node accepts no writes, and its requests to the coordinator fail. Any thread. */
 void failover_run_isolate(struct failover_run *, bool on);

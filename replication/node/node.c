@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "replication/archive/bucket/bucket.h"
+#include "engine/core/daemon_hooks.h"
 #include "engine/encryption/encryption.h"
 #include "replication/archive/service.h"
 #include "replication/links/link_service.h"
@@ -332,7 +333,7 @@ static int check_peers(const char *list) {
   return rc;
 }
 
-static int check_node_options(const dw_options *opt) {
+int node_check_options(const dw_options *opt) {
   if (!opt) return DW_OK;
   if (opt->name && !node_name_valid(opt->name)) return dw_fail(DW_INVALID, "option name is not valid: " NODE_NAME_RULE);
   int rc = check_address("listen", opt->listen);
@@ -359,7 +360,7 @@ static int finish_open(dw_engine *e, const dw_options *opt, const struct options
 int node_open_engine(const char *dir, const dw_options *opt, const struct engine_config *config, dw_engine **out) {
   dw_engine *e = NULL;
   struct options_told told;
-  int rc = check_node_options(opt);
+  int rc = node_check_options(opt);
   if (rc == DW_OK) rc = engine_open(dir, as_told(config->env ? config->env : env_posix(), dir, opt, &told), config, &e);
   return rc ? rc : finish_open(e, opt, &told, out);
 }
@@ -381,7 +382,7 @@ static int start_services(dw_engine *e, dw_engine **out) {
   if (rc == DW_OK) rc = link_service_create(e);
   const struct dw_message why = dw_error_keep();
   if (rc)
-    (void)dw_close(e);
+    (void)node_close(e);
   else
     *out = e;
   return dw_fail_again(rc, &why);
@@ -392,7 +393,7 @@ static int open_node(const char *dir, const dw_options *opt, struct engine_confi
   dw_engine *e = NULL;
   struct block_source source = {0};
   struct options_told told;
-  int rc = check_node_options(opt);
+  int rc = node_check_options(opt);
   const dw_options *as = rc == DW_OK ? as_told(env_posix(), dir, opt, &told) : opt;
   if (rc == DW_OK) rc = make_source(as, &source);
   config.threads = true;
@@ -425,6 +426,11 @@ int dw_close(dw_engine *e) {
   CANCEL_GUARD;
   int rc = e ? engine_ours(e) : DW_OK;
   if (!e || rc) return rc;
+  const struct daemon_hooks *hooks = daemon_hooks_of(e);
+  return hooks->close ? hooks->close(hooks->owner) : node_close(e);
+}
+
+int node_close(dw_engine *e) {
   engine_await_calls(e);
   link_service_stop(e);
   archive_service_stop(e);

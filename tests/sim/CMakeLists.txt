@@ -3,7 +3,7 @@ file(GLOB_RECURSE SIM_SOURCES CONFIGURE_DEPENDS *.c)
 add_library(dw_sim_objects OBJECT ${SIM_SOURCES})
 target_link_libraries(dw_sim_objects PRIVATE dw_flags)
 set(sim_objects $<TARGET_OBJECTS:dw_sim_objects> $<TARGET_OBJECTS:dw_wal> $<TARGET_OBJECTS:dw_engine>
-  $<FILTER:$<TARGET_OBJECTS:dw_replication>,EXCLUDE,net/transport|net/listener|s3/bucket_s3>)
+  $<FILTER:$<TARGET_OBJECTS:dw_replication>,EXCLUDE,net/transport|net/listener|s3/bucket_s3|replication/failover/[^m]>)
 add_executable(dw_sim ${sim_objects})
 set_target_properties(dw_sim PROPERTIES LINKER_LANGUAGE C)
 target_link_libraries(dw_sim PRIVATE dw_flags ${DW_LIBS})

@@ -6,9 +6,15 @@
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
+union event {
+  dw_role_event role;
+  dw_primary primary;
+};
+
 struct role_events {
   struct env *env;
-  dw_role_fn fn;
+  dw_role_fn fn; /* exactly one of the two is set */
+  dw_primary_fn primary_fn;
   void *arg;
   pthread_t thread;
   pthread_mutex_t mu; /* guards the fields below; not held during the callback */
@@ -17,7 +23,7 @@ struct role_events {
   bool abandoned; /* closing has timed out, so the thread frees the queue */
   unsigned head, count;
   uint64_t dropped; /* immediately before `head` */
-  dw_role_event ring[ROLE_EVENTS_MAX];
+  union event ring[ROLE_EVENTS_MAX];
 };
 
 static void dispose(struct role_events *q) {
@@ -39,12 +45,15 @@ static void *deliver(void *arg) {
       pthread_cond_wait(&q->changed, &q->mu);
       continue;
     }
-    dw_role_event event = q->ring[q->head];
-    event.dropped = q->dropped;
+    union event event = q->ring[q->head];
+    if (q->fn) event.role.dropped = q->dropped;
     q->dropped = 0;
     remove_oldest(q);
     pthread_mutex_unlock(&q->mu);
-    q->fn(q->arg, &event);
+    if (q->fn)
+      q->fn(q->arg, &event.role);
+    else
+      q->primary_fn(q->arg, &event.primary);
     pthread_mutex_lock(&q->mu);
   }
   const bool abandoned = q->abandoned;
@@ -55,11 +64,12 @@ static void *deliver(void *arg) {
   return NULL;
 }
 
-int role_events_create(struct env *env, dw_role_fn fn, void *arg, struct role_events **out) {
+static int create(struct env *env, dw_role_fn fn, dw_primary_fn primary_fn, void *arg, struct role_events **out) {
   struct role_events *q = calloc(1, sizeof *q);
   if (!q) return dw_fail_nomem(sizeof *q);
   q->env = env;
   q->fn = fn;
+  q->primary_fn = primary_fn;
   q->arg = arg;
   pthread_mutex_init(&q->mu, NULL);
   pthread_cond_init(&q->changed, NULL);
@@ -71,7 +81,15 @@ int role_events_create(struct env *env, dw_role_fn fn, void *arg, struct role_ev
   return rc;
 }
 
-void role_events_add(struct role_events *q, const dw_role_event *event) {
+int role_events_create(struct env *env, dw_role_fn fn, void *arg, struct role_events **out) {
+  return create(env, fn, NULL, arg, out);
+}
+
+int role_events_create_primary(struct env *env, dw_primary_fn fn, void *arg, struct role_events **out) {
+  return create(env, NULL, fn, arg, out);
+}
+
+static void add(struct role_events *q, const union event *event) {
   pthread_mutex_lock(&q->mu);
   if (q->count == ROLE_EVENTS_MAX) {
     remove_oldest(q);
@@ -80,6 +98,14 @@ void role_events_add(struct role_events *q, const dw_role_event *event) {
   q->ring[(q->head + q->count++) % ROLE_EVENTS_MAX] = *event;
   pthread_cond_broadcast(&q->changed);
   pthread_mutex_unlock(&q->mu);
+}
+
+void role_events_add(struct role_events *q, const dw_role_event *event) {
+  add(q, &(union event){.role = *event});
+}
+
+void role_events_add_primary(struct role_events *q, const dw_primary *primary) {
+  add(q, &(union event){.primary = *primary});
 }
 
 void role_events_close(struct role_events *q, uint32_t timeout_ms) {

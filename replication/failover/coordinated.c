@@ -1,0 +1,109 @@
+/* See coordinated.h. */
+#include "replication/failover/coordinated.h"
+
+#include <string.h>
+
+#include "engine/apply/delay.h"
+#include "engine/core/engine.h"
+#include "engine/lifecycle/identity.h"
+#include "replication/util/text.h"
+#include "wal/base/status.h"
+
+#define MS 1000000ull
+
+static uint32_t count_addresses(const char *list) {
+  uint32_t n = list != NULL;
+  for (; list && *list; list++) n += *list == ',';
+  return n;
+}
+
+/* A primary without peers would count the acknowledgements of any follower, and could not be promoted again. A node
+ * that only joins needs none: it is not a candidate until a membership record gives it a vote. */
+static int refuse_without_peers(void) {
+  return dw_fail(DW_INVALID, "a primary with --coordinator needs --peers until the first 'dabbawal member' change. To "
+                             "join an existing cluster, use dabbawal-follower");
+}
+
+static const char *or_empty(const char *text) {
+  return text ? text : "";
+}
+
+int coordinated_start(const dw_coordinator *c, const struct coordinated_node *n, struct failover_run **out) {
+  const dw_options *opt = n->options;
+  struct node_file node = {0};
+  /* Opening the engine will report any error in the file. */
+  const int found = node_file_load_beside(env_posix(), n->dir, n->own_files, &node);
+  if (opt->role == DW_PRIMARY && found == DW_NOT_FOUND && !opt->peers) return refuse_without_peers();
+  struct failover_run_options o = {
+      .url = c->url,
+      .access = {.ca = c->ca, .cert = c->cert, .key = c->key, .user = c->user, .password_file = c->password_file},
+      .cluster = c->cluster_name,
+      .audit = n->audit,
+      .has_data = found != DW_NOT_FOUND,
+      .removed = node.removed,
+      .own_epoch = node_epoch_begun(env_posix(), n->dir, &node),
+      .own_cluster = node.cluster_id,
+      .max_lag_ms = c->max_lag_ms,
+      .on_primary = c->on_primary,
+      .on_primary_arg = c->arg,
+      .log = opt->log,
+      .log_arg = opt->log_arg};
+  text_clean(o.app_address, sizeof o.app_address, or_empty(c->app_address));
+  o.machine = (struct failover_options){.node_id = opt->node_id,
+                                        .region = or_empty(opt->region),
+                                        .preferred_region = or_empty(c->preferred_region),
+                                        .address = c->advertise ? c->advertise : opt->listen,
+                                        .client_address = or_empty(opt->client_address),
+                                        .priority = delay_priority(opt),
+                                        .nodes = count_addresses(opt->peers) + 1,
+                                        .acks = opt->acks,
+                                        .first = opt->role == DW_PRIMARY && n->may_create,
+                                        .keep = c->keep != 0,
+                                        .early = c->early != 0,
+                                        .ttl_ns = c->lease_ttl_ms * MS,
+                                        .renew_ns = c->renew_ms * MS,
+                                        .poll_ns = c->poll_ms * MS,
+                                        .candidate_wait_ns = c->candidate_wait_ms * MS,
+                                        .cooldown_ns = c->cooldown_ms * MS,
+                                        .missed_renewals = c->missed_renewals,
+                                        .max_per_hour = c->max_per_hour};
+  return failover_run_start(&o, out);
+}
+
+struct role_wait {
+  const dw_coordinator *coordinator;
+  uint64_t start_ns;
+  bool timed_out;
+};
+
+static bool wait_ends(void *arg) {
+  struct role_wait *w = arg;
+  const dw_coordinator *c = w->coordinator;
+  w->timed_out = c->wait_ms && (env_posix()->ops->mono_ns(env_posix()) - w->start_ns) / MS >= c->wait_ms;
+  return w->timed_out || (c->cancel && c->cancel(c->arg));
+}
+
+int coordinated_await_role(struct failover_run *run, const dw_coordinator *c, dw_options *opt,
+                           char primary[FAILOVER_TEXT]) {
+  struct role_wait w = {.coordinator = c, .start_ns = env_posix()->ops->mono_ns(env_posix())};
+  if (failover_run_role(run, wait_ends, &w, &opt->role, primary)) {
+    opt->stay_follower = 1;
+    opt->primary = opt->role == DW_FOLLOWER && primary[0] ? primary : NULL;
+    return DW_OK;
+  }
+  if (!w.timed_out) return dw_fail(DW_CLOSED, "the program cancelled the wait for a role");
+  return dw_fail(DW_TIMEOUT, "the coordinator %.200s gave this node no role within %llu ms; check that it is reachable",
+                 c->url, (unsigned long long)c->wait_ms);
+}
+
+int coordinated_attach(struct failover_run *run, const dw_options *opt, dw_engine *e, int rc) {
+  if (rc == DW_OK && !engine_clustered(e) && opt->role == DW_PRIMARY) rc = refuse_without_peers();
+  failover_run_attach(run, e, rc, rc ? dw_last_error() : "");
+  return rc;
+}
+
+int coordinated_check_app_address(const char *text) {
+  if (!text || (strlen(text) < DW_APP_ADDRESS_BYTES && text_is_utf8(text, strlen(text)))) return DW_OK;
+  return dw_fail(DW_INVALID, "app_address must be UTF-8 text of at most %d bytes, without control characters",
+                 DW_APP_ADDRESS_BYTES - 1);
+}
