@@ -1,8 +1,8 @@
 # dabbawal: an embeddable log-shipping storage engine.
 #
 # One library per layer, so that the linker and the include paths keep the arrows pointing one way:
-#   programs (replication/cli, server, failover) -> replication -> engine -> wal -> (os, zstd, xxHash)
-# Users link one libdabbawal (static or shared) made of the first three layers' objects.
+#   programs (replication/cli, server, router) -> replication -> engine -> wal -> (os, zstd, xxHash)
+# Users link one libdabbawal (static or shared) made of the first three layers' objects, or libdabbawal-server, which adds the ports.
 cmake_minimum_required(VERSION 3.20)
 project(dabbawal VERSION 0.2.0 LANGUAGES C CXX) # CXX: two files in engine/store/rocksdb/
 
@@ -23,7 +23,7 @@ option(DW_FUZZ "build libFuzzer targets (clang)" OFF)
 option(DW_WERROR "warnings are errors" OFF)
 # Part of another project (add_subdirectory, FetchContent) it is the library alone, unless that project asks for more.
 string(COMPARE EQUAL "${CMAKE_SOURCE_DIR}" "${PROJECT_SOURCE_DIR}" DW_TOP)
-option(DW_PROGRAMS "build the daemons and the command, if what they need is there" ${DW_TOP})
+option(DW_PROGRAMS "build the daemons, the command and libdabbawal-server, if what they need is there" ${DW_TOP})
 option(DW_LUA "the daemons run Lua scripts, if what that needs is there" ON)
 option(DW_TESTS "build tests" ${DW_TOP})
 option(DW_UNITS "of the tests, build those that the sanitized builds have, too" ON)
@@ -44,7 +44,7 @@ if(DW_PROGRAMS)
   pkg_check_modules(MHD IMPORTED_TARGET libmicrohttpd)
   pkg_check_modules(UNPACK IMPORTED_TARGET zlib liblzma liblzf)
   if(NOT (MHD_FOUND AND CJSON_FOUND AND CURL_FOUND AND UNPACK_FOUND))
-    message(WARNING "The library is built alone: the daemons and the command need libmicrohttpd, libcjson, libcurl, zlib, liblzma and liblzf")
+    message(WARNING "The library is built alone: the daemons, the command and libdabbawal-server need libmicrohttpd, libcjson, libcurl, zlib, liblzma and liblzf")
     set(DW_PROGRAMS OFF)
   endif()
 endif()
@@ -233,6 +233,7 @@ if(TARGET dw_replication AND DW_PROGRAMS)
     -DOUT=${commit_source} -P ${PROJECT_SOURCE_DIR}/replication/server/process/build_commit.cmake COMMENT "Reading the commit" VERBATIM)
   include(replication/server/resp/lua/lua.cmake)
   include(replication/server/http/status_page.cmake)
+  include(replication/server/server_library.cmake)
   foreach(pair server/main_follower=dabbawal-follower server/main_primary=dabbawal-primary cli/main=dabbawal router/main=dabbawal-router)
     string(REGEX MATCH "^[^=]+" main ${pair})
     string(REGEX REPLACE "^[^=]+=" "" exe ${pair})

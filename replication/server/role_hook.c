@@ -2,7 +2,6 @@
 #include "replication/server/role_hook.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
@@ -12,6 +11,7 @@
 #include "replication/server/status/status_json.h"
 #include "replication/util/text.h"
 #include "wal/base/env.h"
+#include "wal/base/status.h"
 #include "wal/base/subprocess.h"
 
 #define MS 1000000ull
@@ -22,15 +22,27 @@
 
 typedef unsigned long long ull;
 
-static struct {
-  pthread_mutex_t mu; /* guards all fields; released while a command runs */
-  pthread_cond_t changed;
+struct role_hook {
+  struct role_hook *next;
+  uintptr_t id;
+  unsigned references;         /* the node's, and that of a callback in progress */
   const struct config *config; /* NULL after role_hook_end; then `log` and `audit` are gone, too */
   struct logger *log;
   struct audit *audit;
+  dw_role_fn program_fn; /* may be NULL */
+  void *program_arg;
   bool ready, running, ending;
   uint64_t stopping_ns; /* since when; 0: the daemon is not stopping */
-} hook = {.mu = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
+};
+
+/* The engine may start a callback just as dw_close stops waiting for it. So the callback gets an id instead of a
+ * pointer, and looks for its hook here. */
+static struct {
+  pthread_mutex_t mu; /* guards this struct and all hooks; released while a command runs */
+  pthread_cond_t changed;
+  struct role_hook *first;
+  uintptr_t last_id;
+} hooks = {.mu = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
 
 static uint64_t now_ns(void) {
   return env_posix()->ops->mono_ns(env_posix());
@@ -102,8 +114,8 @@ static void describe(struct environment *v, const dw_role_event *e, const struct
 /* ---- running the command ---- */
 
 /* Requires mu. */
-static bool out_of_time(dw_role_event_kind kind) {
-  return hook.ending || (hook.stopping_ns && kind != DW_ROLE_DEMOTED && now_ns() >= hook.stopping_ns + STOPPING_NS);
+static bool out_of_time(struct role_hook *hook, dw_role_event_kind kind) {
+  return hook->ending || (hook->stopping_ns && kind != DW_ROLE_DEMOTED && now_ns() >= hook->stopping_ns + STOPPING_NS);
 }
 
 /* Keeps the end of the output. One call reads at most the capacity of a pipe, which limits what a flood costs. */
@@ -126,15 +138,16 @@ struct run {
   char outcome[200], output[OUTPUT_BYTES];
 };
 
-static void supervise(struct subprocess *p, dw_role_event_kind kind, uint64_t timeout_ms, struct run *run) {
+static void supervise(struct role_hook *hook, struct subprocess *p, dw_role_event_kind kind, uint64_t timeout_ms,
+                      struct run *run) {
   const uint64_t start_ns = now_ns();
   bool stop = false;
   while (!subprocess_exited(p) && !stop && now_ns() - start_ns < timeout_ms * MS) {
     read_output(p, run->output);
     subprocess_pause(p, false);
-    pthread_mutex_lock(&hook.mu);
-    stop = out_of_time(kind);
-    pthread_mutex_unlock(&hook.mu);
+    pthread_mutex_lock(&hooks.mu);
+    stop = out_of_time(hook, kind);
+    pthread_mutex_unlock(&hooks.mu);
   }
   read_output(p, run->output);
   const ull ms = (now_ns() - start_ns) / MS;
@@ -151,96 +164,134 @@ static void supervise(struct subprocess *p, dw_role_event_kind kind, uint64_t ti
 }
 
 /* Requires mu, and releases it while the command runs. */
-static void run_command(const dw_role_event *e, struct run *run) {
+static void run_command(struct role_hook *hook, const dw_role_event *e, struct run *run) {
   struct environment v = {0};
   struct subprocess p;
-  const uint64_t timeout_ms = hook.config->role_hook_timeout_ms;
-  char *command = strdup(hook.config->role_hook);
+  const uint64_t timeout_ms = hook->config->role_hook_timeout_ms;
+  char *command = strdup(hook->config->role_hook);
   inherit(&v);
-  describe(&v, e, hook.config);
-  hook.running = true;
-  pthread_mutex_unlock(&hook.mu);
+  describe(&v, e, hook->config);
+  hook->running = true;
+  pthread_mutex_unlock(&hooks.mu);
   if (!command || v.no_memory) {
     snprintf(run->outcome, sizeof run->outcome, "could not be started: out of memory");
   } else if (subprocess_start(&p, command, v.list, true)) {
     snprintf(run->outcome, sizeof run->outcome, "could not be started: %.160s", dw_last_error());
   } else {
-    supervise(&p, e->kind, timeout_ms, run);
+    supervise(hook, &p, e->kind, timeout_ms, run);
     subprocess_end(&p);
   }
   free(command);
   while (v.count) free(v.list[--v.count]);
-  pthread_mutex_lock(&hook.mu);
-  hook.running = false;
-  pthread_cond_broadcast(&hook.changed);
+  pthread_mutex_lock(&hooks.mu);
+  hook->running = false;
+  pthread_cond_broadcast(&hooks.changed);
 }
 
 /* ---- events; these functions require mu ---- */
 
-static void record(const char *event, const char *what, const char *why) {
-  audit_record(hook.audit, &(struct audit_event){.event = event, .via = "node", .what = what, .why = why});
+static void record(struct role_hook *hook, const char *event, const char *what, const char *why) {
+  audit_record(hook->audit, &(struct audit_event){.event = event, .via = "node", .what = what, .why = why});
 }
 
-static void report_dropped(uint64_t count) {
+static void report_dropped(struct role_hook *hook, uint64_t count) {
   char why[100];
   snprintf(why, sizeof why, "was skipped for %llu events, because too many were waiting", (ull)count);
-  record("role-hook", "dropped", why);
-  logger_line(hook.log, DW_LOG_ERROR, "the --on-role-change command %s", why);
+  record(hook, "role-hook", "dropped", why);
+  logger_line(hook->log, DW_LOG_ERROR, "the --on-role-change command %s", why);
 }
 
 /* The output may hold secrets, so the audit log does not get it. */
-static void run_and_report(const dw_role_event *e) {
+static void run_and_report(struct role_hook *hook, const dw_role_event *e) {
   struct run run = {.outcome = "was skipped, because the daemon is stopping"};
-  if (e->dropped) report_dropped(e->dropped);
-  if (!out_of_time(e->kind)) run_command(e, &run);
-  if (!hook.config) return;
+  if (e->dropped) report_dropped(hook, e->dropped);
+  if (!out_of_time(hook, e->kind)) run_command(hook, e, &run);
+  if (!hook->config) return;
   for (size_t n = strlen(run.output); n && run.output[n - 1] == ' '; n--) run.output[n - 1] = '\0';
   text_printable(run.output);
   const bool show = !run.succeeded && run.output[0];
-  record("role-hook", event_name(e->kind), run.outcome);
-  logger_line(hook.log, run.succeeded ? DW_LOG_INFO : DW_LOG_ERROR, "the --on-role-change command for '%s' %s%s%s",
+  record(hook, "role-hook", event_name(e->kind), run.outcome);
+  logger_line(hook->log, run.succeeded ? DW_LOG_INFO : DW_LOG_ERROR, "the --on-role-change command for '%s' %s%s%s",
               event_name(e->kind), run.outcome, show ? "; its output ended with: " : "", show ? run.output : "");
 }
 
-static void on_role_change(void *arg, const dw_role_event *e) {
-  (void)arg;
-  pthread_mutex_lock(&hook.mu);
-  while (!hook.ready && !hook.stopping_ns) pthread_cond_wait(&hook.changed, &hook.mu);
-  if (hook.config && e->failover.epoch && e->failover.old_primary != e->node_id)
-    record("failover", event_name(e->kind), e->text);
-  if (hook.config && hook.ready && hook.config->role_hook && hook.config->role_hook[0]) run_and_report(e);
-  pthread_mutex_unlock(&hook.mu);
+static void release(struct role_hook *hook) {
+  if (--hook->references) return;
+  struct role_hook **link = &hooks.first;
+  while (*link != hook) link = &(*link)->next;
+  *link = hook->next;
+  free(hook);
 }
 
-/* ---- the main thread ---- */
+static void handle(struct role_hook *hook, const dw_role_event *e) {
+  while (!hook->ready && !hook->stopping_ns) pthread_cond_wait(&hooks.changed, &hooks.mu);
+  if (hook->config && e->failover.epoch && e->failover.old_primary != e->node_id)
+    record(hook, "failover", event_name(e->kind), e->text);
+  if (hook->config && hook->ready && hook->program_fn) {
+    pthread_mutex_unlock(&hooks.mu);
+    hook->program_fn(hook->program_arg, e);
+    pthread_mutex_lock(&hooks.mu);
+  }
+  if (hook->config && hook->ready && hook->config->role_hook && hook->config->role_hook[0]) run_and_report(hook, e);
+}
 
-void role_hook_install(struct config *c, struct logger *log, struct audit *audit) {
-  signal(SIGCHLD, SIG_DFL); /* if the parent process left it ignored, exit codes would be lost */
-  hook.config = c;
-  hook.log = log;
-  hook.audit = audit;
+static void on_role_change(void *id, const dw_role_event *e) {
+  pthread_mutex_lock(&hooks.mu);
+  struct role_hook *hook = hooks.first;
+  while (hook && hook->id != (uintptr_t)id) hook = hook->next;
+  if (hook) {
+    hook->references++;
+    handle(hook, e);
+    release(hook);
+  }
+  pthread_mutex_unlock(&hooks.mu);
+}
+
+/* ---- starting and stopping ---- */
+
+int role_hook_install(struct config *c, struct logger *log, struct audit *audit, const dw_server_options *program,
+                      struct role_hook **out) {
+  struct role_hook *hook = malloc(sizeof *hook);
+  if (!hook) return dw_fail_nomem(sizeof *hook);
+  pthread_mutex_lock(&hooks.mu);
+  *hook = (struct role_hook){.next = hooks.first,
+                             .id = ++hooks.last_id,
+                             .references = 1,
+                             .config = c,
+                             .log = log,
+                             .audit = audit,
+                             .program_fn = program->on_role_change,
+                             .program_arg = program->arg};
+  hooks.first = hook;
+  pthread_mutex_unlock(&hooks.mu);
   c->engine.on_role_change = on_role_change;
+  c->engine.on_role_change_arg = (void *)hook->id;
+  *out = hook;
+  return DW_OK;
 }
 
-void role_hook_ready(void) {
-  pthread_mutex_lock(&hook.mu);
-  hook.ready = true;
-  pthread_cond_broadcast(&hook.changed);
-  pthread_mutex_unlock(&hook.mu);
+void role_hook_ready(struct role_hook *hook) {
+  pthread_mutex_lock(&hooks.mu);
+  hook->ready = true;
+  pthread_cond_broadcast(&hooks.changed);
+  pthread_mutex_unlock(&hooks.mu);
 }
 
-void role_hook_stopping(void) {
-  pthread_mutex_lock(&hook.mu);
-  hook.stopping_ns = now_ns();
-  pthread_cond_broadcast(&hook.changed);
-  pthread_mutex_unlock(&hook.mu);
+void role_hook_stopping(struct role_hook *hook) {
+  if (!hook) return;
+  pthread_mutex_lock(&hooks.mu);
+  hook->stopping_ns = now_ns();
+  pthread_cond_broadcast(&hooks.changed);
+  pthread_mutex_unlock(&hooks.mu);
 }
 
-void role_hook_end(void) {
+void role_hook_end(struct role_hook *hook) {
+  if (!hook) return;
   const uint64_t until_ns = now_ns() + KILL_NS;
-  pthread_mutex_lock(&hook.mu);
-  hook.ending = true;
-  while (hook.running && env_cond_wait(env_posix(), &hook.changed, &hook.mu, until_ns)) continue;
-  hook.config = NULL;
-  pthread_mutex_unlock(&hook.mu);
+  pthread_mutex_lock(&hooks.mu);
+  hook->ending = true;
+  while (hook->running && env_cond_wait(env_posix(), &hooks.changed, &hooks.mu, until_ns)) continue;
+  hook->config = NULL;
+  release(hook);
+  pthread_mutex_unlock(&hooks.mu);
 }

@@ -36,7 +36,6 @@ int security_begin(struct security_setup *g, const char *const *own_files) {
   g->host.key_source = (struct key_source){.file = c->key_file, .command = c->key_command};
   if (c->key_file && c->key_command)
     return dw_fail(DW_INVALID, "give either --key-file or --key-command, but not both");
-  if (key_source_set(&g->host.key_source)) master_keys_disable_core_dumps();
   const int rc = protected_mode_init(c, &g->protected_mode);
   if (rc) return rc;
   const int found = node_file_load_beside(env_posix(), c->data, own_files, &node);

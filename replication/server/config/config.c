@@ -505,7 +505,7 @@ static void forget_self(char **peers, const char *self) {
 /* What automatic failover can't do without. */
 static void failover_checks(struct loading *l) {
   const struct config *c = l->c;
-  const struct config_failover *f = &c->failover;
+  const dw_coordinator *f = &c->failover;
   char prefix[COORD_KEY_BYTES];
   struct place at = {.name = "coordinator"};
   if (!c->coordinator) return;
@@ -533,14 +533,7 @@ void config_init(struct config *c, enum daemon_kind kind) {
                        .audit_keep_bytes = 1u << 30,
                        .role_hook_timeout_ms = 30000,
                        .script_memory = RESP_SCRIPT_MEMORY};
-  c->failover = (struct config_failover){.lease_ttl_ms = 5000,
-                                         .renew_ms = 500,
-                                         .poll_ms = 250,
-                                         .candidate_wait_ms = 1000,
-                                         .cooldown_ms = 30000,
-                                         .missed_renewals = 3,
-                                         .max_per_hour = 10,
-                                         .early = 1};
+  dw_coordinator_init(&c->failover, sizeof c->failover);
   dw_options_init(&c->engine);
   c->engine.role = kind == DAEMON_PRIMARY ? DW_PRIMARY : DW_FOLLOWER;
 }

@@ -6,7 +6,7 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#include "dabbawal.h"
+#include "dabbawal_failover.h"
 #include "engine/core/memory_plan.h"
 #include "replication/failover/coordinator.h"
 #include "replication/util/values.h"
@@ -22,13 +22,6 @@ enum {
   EXIT_LOCKED = 3,   /* another process has the data directory open */
   EXIT_BAD_DATA = 4, /* corrupt, diverged, foreign, or of a newer format */
   EXIT_BIND = 5      /* an address is in use or not ours */
-};
-
-/* Automatic failover; docs/concepts/failover.md says what each means. */
-struct config_failover {
-  uint64_t lease_ttl_ms, renew_ms, poll_ms, candidate_wait_ms, cooldown_ms, max_lag_ms;
-  uint32_t missed_renewals, max_per_hour;
-  uint32_t keep, early; /* words */
 };
 
 #define OPTIONS_MAX 128 /* rows that the table may have */
@@ -47,7 +40,7 @@ struct config {
   char *name, *preferred_region, *max_bytes_prefix;
   char *coordinator, *advertise; /* coordinator NULL: no automatic failover */
   struct coord_access coordinator_access;
-  struct config_failover failover;
+  dw_coordinator failover; /* only its numbers are used */
   char *key_file, *key_command; /* where the master key comes from */
   char *role_hook; /* --on-role-change */
   uint64_t role_hook_timeout_ms;

@@ -103,7 +103,9 @@ static int await_begin(struct live_config *r) {
 static void record(const struct live_config *r, const struct live_config_requester *who, const char *event,
                    const char *what, const char *why) {
   audit_record(r->parts.audit, &(struct audit_event){.event = event,
-                                                     .via = who ? "resp" : "signal",
+                                                     .via = !who              ? "signal"
+                                                            : who->is_program ? "program"
+                                                                              : "resp",
                                                      .address = who && who->address[0] ? who->address : NULL,
                                                      .user = who && who->user[0] ? who->user : NULL,
                                                      .what = what,

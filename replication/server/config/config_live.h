@@ -25,6 +25,7 @@ struct live_config_hooks { /* all pointers must stay valid until live_config_end
 
 struct live_config_requester { /* the client that requests a change; "" means unknown */
   char user[128], address[DW_ADDRESS_BYTES];
+  bool is_program; /* not a client, but the program that embeds the node */
 };
 
 #define LIVE_CONFIG_SUMMARY_BYTES 200

@@ -293,6 +293,10 @@ uint16_t http_server_port(const struct http_server *h) {
   return h->port;
 }
 
+uint64_t http_server_requests(const struct http_server *h) {
+  return atomic_load(&h->requests);
+}
+
 void http_server_tune(struct http_server *h, uint64_t max_staleness_ms, bool open_metrics) {
   h->opt.max_staleness_ms = max_staleness_ms;
   h->opt.open_metrics = open_metrics;

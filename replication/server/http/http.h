@@ -31,6 +31,7 @@ struct http_server;
 /* DW_OK, DW_INVALID (address), DW_IO (can't bind: the message names the address), DW_NO_MEMORY. */
 int http_server_start(const struct http_options *, struct http_server **);
 uint16_t http_server_port(const struct http_server *);
+uint64_t http_server_requests(const struct http_server *); /* so far; any thread */
 void http_server_tune(struct http_server *, uint64_t max_staleness_ms, bool open_metrics); /* any thread */
 void http_server_stop(struct http_server *);
 

@@ -21,6 +21,8 @@ struct logger {
   struct logger_queue *queue;
   struct events *events;
   _Atomic dw_log_level least;
+  dw_log_fn fn; /* if set, it takes the place of the file */
+  void *arg;
   char *path; /* NULL: stderr */
   int fd;     /* used only by the queue's thread */
   bool torn;  /* same thread; the last line is incomplete, as on a full disk */
@@ -84,7 +86,8 @@ static bool take_line(void *arg, const struct log_line *line) {
   struct logger *l = arg;
   if (atomic_exchange(&l->reopen, false)) reopen_file(l);
   if (line->text) events_add(l->events, line); /* kept even if the disk is full */
-  return !line->text || write_line(l, line);
+  if (line->text && l->fn) l->fn(l->arg, line->level, line->text);
+  return !line->text || l->fn || write_line(l, line);
 }
 
 /* ---- any thread ------------------------------------------------------------------------------------- */
@@ -120,6 +123,14 @@ int logger_open(const char *path, dw_log_level least, struct logger **out) {
     logger_line(l, DW_LOG_WARN,
                 "the log file %s was accessible to other users of this machine; their access has been removed", path);
   *out = l;
+  return DW_OK;
+}
+
+int logger_open_function(dw_log_fn fn, void *arg, dw_log_level least, struct logger **out) {
+  const int rc = logger_open(NULL, least, out);
+  if (rc) return rc;
+  (*out)->fn = fn; /* no line has been queued yet */
+  (*out)->arg = arg;
   return DW_OK;
 }
 

@@ -14,6 +14,8 @@ struct logger;
 
 /* path NULL: stderr. DW_IO if the file can't be opened, DW_NO_MEMORY. */
 int logger_open(const char *path, dw_log_level least, struct logger **);
+/* The same, but the lines go to a function, without the time and the level. */
+int logger_open_function(dw_log_fn, void *arg, dw_log_level least, struct logger **);
 /* Writes what is left, but waits only some seconds for a reader or a disk that hangs. */
 void logger_close(struct logger *);
 /* The same, and the log goes on. */

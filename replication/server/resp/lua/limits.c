@@ -18,6 +18,7 @@
  * Only Lua's pattern matcher makes no such calls, so pattern.c replaces it. */
 #include <pthread.h>
 #include <stdalign.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 
@@ -32,6 +33,15 @@
  * until that fits, all in an int. From about 341 MiB a string overflows that int, and then the buffer. */
 #define BLOCK_MAX_BYTES ((size_t)256 << 20)
 _Static_assert(7 * BLOCK_MAX_BYTES + 3 <= (size_t)1023 << 21, "cjson's buffer sizes must fit into an int");
+
+/* Debian's archives address libc's streams in a way that only a program can link, so they get copies of the pointers.
+ * That lets them be part of libdabbawal-server. Scripts cannot reach the functions that use the streams. */
+FILE *bounded_stdin, *bounded_stdout, *bounded_stderr;
+__attribute__((constructor)) static void copy_streams(void) {
+  bounded_stdin = stdin;
+  bounded_stdout = stdout;
+  bounded_stderr = stderr;
+}
 
 static _Thread_local struct vm *running;
 

@@ -25,7 +25,8 @@ if(NOT DW_LUA)
 endif()
 
 # Link the archives into one object, redirecting calls of these functions to bounded_NAME. limits.c explains why.
-set(lua_bounded malloc realloc free strchr strcoll strtod memcmp rand srand lua_next lua_rawgeti luaL_addlstring luaS_newlstr)
+set(lua_bounded malloc realloc free strchr strcoll strtod memcmp rand srand lua_next lua_rawgeti luaL_addlstring luaS_newlstr
+  stdin stdout stderr)
 list(TRANSFORM lua_bounded PREPEND "-Wl,--wrap=" OUTPUT_VARIABLE lua_wraps)
 list(TRANSFORM lua_bounded REPLACE ".+" "--redefine-sym=__wrap_\\0=bounded_\\0" OUTPUT_VARIABLE lua_names) # tests have __wrap_malloc
 if(DW_SANITIZE STREQUAL "thread") # ThreadSanitizer intercepts only _longjmp
