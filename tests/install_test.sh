@@ -24,6 +24,24 @@ rm -rf data
 cc example.c $(pkg-config --cflags dabbawal) "$libdir/libdabbawal.a" $(pkg-config --static --libs-only-l dabbawal | sed 's/-ldabbawal//') -o static
 ./static | grep -q '^Mumbai$'
 rm -rf data
+# The guide's example for libdabbawal-server compiles, and that library can take the place of the other.
+if [ -e "$libdir/libdabbawal-server.so" ]; then
+  awk '/^```c ports.c$/ {on=1; next} /^```$/ {on=0} on' "$source/docs/guides/embedding.md" >ports.c
+  for program in ports example; do
+    # shellcheck disable=SC2046
+    cc -Wall -Wextra -Werror $program.c $(pkg-config --cflags --libs dabbawal-server) -Wl,-rpath,"$libdir" -o $program
+  done
+  ./example | grep -q '^Mumbai$'
+  rm -rf data
+  ./ports --data data --resp 127.0.0.1:0 </dev/null 2>/dev/null | grep -c '^dabbawal_applied_lsn' >/dev/null
+  printf '%s\n' 'cmake_minimum_required(VERSION 3.20)' 'project(ports C)' 'find_package(dabbawal REQUIRED)' 'add_executable(ports ports.c)' \
+    'target_link_libraries(ports PRIVATE dabbawal::server)' >CMakeLists.txt
+  cmake -S . -B b -DCMAKE_PREFIX_PATH="$dir/prefix" >/dev/null
+  cmake --build b >/dev/null
+fi
+awk '/^```c failover.c$/ {on=1; next} /^```$/ {on=0} on' "$source/docs/guides/embedding.md" >failover.c
+# shellcheck disable=SC2046
+cc -Wall -Wextra -Werror failover.c $(pkg-config --cflags --libs dabbawal) -o failover
 # A C++ program can include the headers too.
 for header in "$source"/engine/include/*.h; do echo "#include <${header##*/}>"; done >header.cc
 echo 'int main() { return dw_rc_name(DW_OK)[0] == 68 && !dw_fields_count(nullptr) && dw_member_list(nullptr, nullptr) == DW_INVALID ? 0 : 1; }' >>header.cc

@@ -10,7 +10,7 @@ usage() {
   cat <<'TEXT'
 usage: ./dw package [--out DIR] [--version VERSION] [--like release|debug]
 
-Builds dabbawal, libdabbawal0 and libdabbawal-dev, and their debugging symbols.
+Builds dabbawal, the packages of libdabbawal and libdabbawal-server, and their debugging symbols.
   --out DIR          output directory; replaces the .deb files of an earlier run [build/package]
   --version VERSION  package version; the default, RELEASE+COMMITS.gHASH, increases with each commit
   --like VARIANT     for tests: compile like ./dw build VARIANT to reuse ccache's objects, without Debian's hardening flags
@@ -83,6 +83,6 @@ if ! (cd "$stage" && DW_LIKE=$like dpkg-buildpackage --build=binary --no-pre-cle
   tail -n 40 "$log" >&2
   die "dpkg-buildpackage failed"
 fi
-rm -f "$out"/{dabbawal,libdabbawal0,libdabbawal-dev}{,-dbgsym}_*.deb
+rm -f "$out"/{dabbawal,libdabbawal{,-server}{0,-dev}}{,-dbgsym}_*.deb
 mv "$stage"/../*.deb "$out/"
 ls "$out"/*dabbawal*.deb

@@ -13,7 +13,7 @@ import sys
 
 SOURCE, BUILD = (os.path.abspath(p) for p in sys.argv[1:3])
 PAGE = f"{SOURCE}/docs/reference/c-api.md"
-LIBRARY = f"{BUILD}/libdabbawal.so"
+LIBRARY = f"{BUILD}/libdabbawal-server.so"  # it also exports all of libdabbawal
 TIMEOUT_S = 60
 
 C_BLOCK = re.compile(r"^```c\n(.*?)^```", re.M | re.S)

@@ -191,7 +191,10 @@ the_readme_embeds_the_packaged_library() {
   # shellcheck disable=SC2046
   cc example.c $(pkg-config --cflags --libs dabbawal)
   says '^Mumbai$' ./a.out
-  apt-get purge -y libdabbawal0 libdabbawal-dev >/dev/null 2>&1
+  # shellcheck disable=SC2046
+  cc example.c $(pkg-config --cflags --libs dabbawal-server)
+  says '^Mumbai$' ./a.out
+  apt-get purge -y libdabbawal-server0 libdabbawal-server-dev libdabbawal0 libdabbawal-dev >/dev/null 2>&1
   rm -r /tmp/dabbawal-example
 }
 

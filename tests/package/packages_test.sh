@@ -45,7 +45,7 @@ nice lintian --allow-root --fail-on error,warning "$debs"/*.deb || fail "lintian
 echo "ok: lintian finds nothing"
 
 mkdir "$dir/given"
-cp "$debs"/{dabbawal,libdabbawal0,libdabbawal-dev}_*.deb "$source/README.md" "$source/tests/package/inside.sh" \
+cp "$debs"/{dabbawal,libdabbawal{,-server}{0,-dev}}_*.deb "$source/README.md" "$source/tests/package/inside.sh" \
   "$build/tests/libdwstuck.so" "$dir/given/"
 dpkg-deb --raw-extract "$debs"/dabbawal_*.deb "$dir/next"
 cp "$dir/next/lib/systemd/system/dabbawal@.service" "$dir/dabbawal@main.service"
@@ -81,7 +81,7 @@ else
 fi
 play a_purge_keeps_the_data
 
-install './libdabbawal0_*.deb' './libdabbawal-dev_*.deb' gcc libc6-dev pkg-config
+install './libdabbawal0_*.deb' './libdabbawal-dev_*.deb' './libdabbawal-server0_*.deb' './libdabbawal-server-dev_*.deb' gcc libc6-dev pkg-config
 play the_readme_embeds_the_packaged_library
 if [ -e "$source/.git" ]; then
   git clone --quiet --bare --depth 1 "file://$source" "$dir/empty/root/root/dabbawal.git"
