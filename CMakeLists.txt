@@ -39,7 +39,7 @@ pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv)
 pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3) # the library takes the headers alone: wal/base/dynlib.h
 pkg_check_modules(CJSON IMPORTED_TARGET libcjson) # of these two as well
-pkg_check_modules(CURL IMPORTED_TARGET libcurl)
+pkg_check_modules(CURL IMPORTED_TARGET libcurl>=7.87)
 if(DW_PROGRAMS)
   pkg_check_modules(MHD IMPORTED_TARGET libmicrohttpd)
   pkg_check_modules(UNPACK IMPORTED_TARGET zlib liblzma liblzf)
@@ -103,7 +103,7 @@ if(CJSON_FOUND AND CURL_FOUND)
   set_source_files_properties(replication/failover/etcd.c replication/failover/etcd_json.c replication/failover/json_library.c
     replication/failover/keys.c PROPERTIES INCLUDE_DIRECTORIES "${CURL_INCLUDE_DIRS};${CJSON_INCLUDE_DIRS}")
 else()
-  message(WARNING "libcurl or libcjson was not found: dw_open_coordinated will return an error. Install their headers to use it.")
+  message(WARNING "libcurl (7.87 or newer) or libcjson was not found: dw_open_coordinated will return an error. Install their headers to use it.")
   list(FILTER REPLICATION_SOURCES EXCLUDE REGEX "^replication/failover/(etcd|etcd_json|json_library|keys)\\.c")
 endif()
 set(PROGRAM_SOURCES ${REPLICATION_SOURCES})

@@ -382,7 +382,7 @@ static int start_services(dw_engine *e, dw_engine **out) {
   if (rc == DW_OK) rc = link_service_create(e);
   const struct dw_message why = dw_error_keep();
   if (rc)
-    (void)node_close(e);
+    (void)node_close_engine(e);
   else
     *out = e;
   return dw_fail_again(rc, &why);
@@ -427,10 +427,10 @@ int dw_close(dw_engine *e) {
   int rc = e ? engine_ours(e) : DW_OK;
   if (!e || rc) return rc;
   const struct daemon_hooks *hooks = daemon_hooks_of(e);
-  return hooks->close ? hooks->close(hooks->owner) : node_close(e);
+  return hooks->close ? hooks->close(hooks->owner) : node_close_engine(e);
 }
 
-int node_close(dw_engine *e) {
+int node_close_engine(dw_engine *e) {
   engine_await_calls(e);
   link_service_stop(e);
   archive_service_stop(e);

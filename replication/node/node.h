@@ -407,7 +407,7 @@ int node_open_engine(const char *dir, const dw_options *, const struct engine_co
 /* dw_open beside files of the program's own: engine_config.own_files, and .host. */
 int node_open_beside(const char *dir, const dw_options *, const char *const *own_files, const struct daemon_hooks *, dw_engine **);
 int node_check_options(const dw_options *); /* the addresses and names, as opening does; accepts NULL */
-int node_close(dw_engine *);                /* dw_close without daemon_hooks.close */
+int node_close_engine(dw_engine *);         /* dw_close without daemon_hooks.close */
 
 /* follow_cycle_check.c: loop thread. May this node follow `primary`? While OPEN: cycle_check_pump again. FOUND: it may not, with this thread's
  * message. Then cycle_check_end. */

@@ -414,7 +414,7 @@ int daemon_close(struct daemon *d, int code) {
   if (d->resp_bound) close(d->resp_bound);
   tls_context_close(d->tls);
   security_end(&d->security_setup);
-  int rc = d->engine ? node_close(d->engine) : DW_OK;
+  int rc = d->engine ? node_close_engine(d->engine) : DW_OK;
   if (rc) {
     daemon_fail(d, rc, "error while closing the database: %s: %s", dw_rc_name(rc), dw_last_error());
     if (code == EXIT_OK) code = daemon_exit_code(rc);
@@ -461,7 +461,7 @@ int daemon_prepare(struct daemon *d, int argc, char **argv) {
   return rc ? daemon_fail(d, rc, "%s", dw_last_error()), EXIT_RUNTIME : EXIT_OK;
 }
 
-int daemon_start(struct daemon *d) {
+int daemon_open(struct daemon *d) {
   log_warnings(d);
   share_file_limit(d);
   log_memory_plan(d);
@@ -475,7 +475,7 @@ int daemon_start(struct daemon *d) {
   return code;
 }
 
-int daemon_stop(struct daemon *d, const char *why) {
+int daemon_shut_down(struct daemon *d, const char *why) {
   if (d->security_setup.refused) return daemon_close(d, not_guarded(d, DW_INVALID, EXIT_CONFIG));
   logger_line(d->log, DW_LOG_INFO, "stopping: %s", why);
   security_stopping(&d->security_setup, why);

@@ -3,7 +3,7 @@
  * It has two hosts. daemon_process.c is the daemons' main function, and server_api.c is libdabbawal-server. Whatever
  * belongs to the whole process, such as signals, resource limits and systemd, is the host's job. The order of calls is:
  *
- *   config_load, daemon_prepare, daemon_start, [daemon_ready], daemon_stop or daemon_close, daemon_free
+ *   config_load, daemon_prepare, daemon_open, [daemon_ready], daemon_shut_down or daemon_close, daemon_free
  *
  * The functions return exit codes (config.h). */
 #ifndef DW_CMD_DAEMON_H
@@ -62,10 +62,10 @@ struct daemon {
 /* Opens the log. Borrows `argv`, from which the configuration was loaded, until daemon_free. */
 int daemon_prepare(struct daemon *, int argc, char **argv);
 /* Waits for a role if there is a coordinator, and opens the engine and the ports. May return DAEMON_CANCELLED. */
-int daemon_start(struct daemon *);
+int daemon_open(struct daemon *);
 void daemon_ready(struct daemon *); /* logs "ready", and lets role changes be reported */
 /* Stops in good order: a primary hands over, and writes finish. `why` goes into the log and the audit log. */
-int daemon_stop(struct daemon *, const char *why);
+int daemon_shut_down(struct daemon *, const char *why);
 int daemon_close(struct daemon *, int code); /* after a failed start; returns `code` */
 void daemon_free(struct daemon *);
 

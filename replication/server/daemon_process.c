@@ -225,14 +225,14 @@ static int run(struct process *p) {
   struct daemon *d = &p->node;
   raise_file_limit(d->log);
   if (d->c.key_file || d->c.key_command) master_keys_disable_core_dumps();
-  int code = daemon_start(d);
+  int code = daemon_open(d);
   if (code == EXIT_OK) code = write_pid(p);
   if (code == EXIT_OK) daemon_ready(d);
   if (code == EXIT_OK) notify_ready(p->notify, d->engine);
   if (code == EXIT_OK || code == DAEMON_CANCELLED) {
     const int sig = wait_for_signal(p);
     notify_stopping(p->notify);
-    code = daemon_stop(d, strsignal(sig));
+    code = daemon_shut_down(d, strsignal(sig));
   } else {
     code = daemon_close(d, code);
   }

@@ -63,7 +63,7 @@ static int close_server(void *arg) {
   pthread_rwlock_wrlock(&s->calls);
   s->closing = true;
   pthread_rwlock_unlock(&s->calls);
-  return finish(s, daemon_stop(&s->node, "the program called dw_close"));
+  return finish(s, daemon_shut_down(&s->node, "the program called dw_close"));
 }
 
 /* If the program links both libraries, its other calls may go to libdabbawal. They would then use this library's engine
@@ -115,10 +115,10 @@ static int start(struct server *s, const char *const *flags) {
   if (rc) return daemon_fail(d, rc, "%s", dw_last_error()), EXIT_CONFIG;
   int code = daemon_prepare(d, s->argc, s->argv);
   if (code) return code;
-  code = daemon_start(d);
+  code = daemon_open(d);
   if (code == DAEMON_CANCELLED) note_failure(s, dw_last_error());
   if (code) return daemon_close(d, code);
-  if (d->security_setup.refused) return daemon_stop(d, "");
+  if (d->security_setup.refused) return daemon_shut_down(d, "");
   daemon_ready(d);
   return EXIT_OK;
 }
