@@ -33,7 +33,7 @@ if [ -e "$libdir/libdabbawal-server.so" ]; then
   done
   ./example | grep -q '^Mumbai$'
   rm -rf data
-  ./ports --data data --resp 127.0.0.1:0 </dev/null 2>/dev/null | grep -c '^dabbawal_applied_lsn' >/dev/null
+  ./ports --data data --listen 127.0.0.1:0 --resp 127.0.0.1:0 </dev/null 2>/dev/null | grep -c '^dabbawal_applied_lsn' >/dev/null
   printf '%s\n' 'cmake_minimum_required(VERSION 3.20)' 'project(ports C)' 'find_package(dabbawal REQUIRED)' 'add_executable(ports ports.c)' \
     'target_link_libraries(ports PRIVATE dabbawal::server)' >CMakeLists.txt
   cmake -S . -B b -DCMAKE_PREFIX_PATH="$dir/prefix" >/dev/null

@@ -27,7 +27,7 @@ typedef struct {
 } dw_server_options;
 
 /* Opens a node and its ports. `flags` is a daemon's command line without the program's name, and ends with NULL:
- * {"--data", "db", "--resp", "127.0.0.1:6379", NULL}. It is copied. Every option in docs/reference/configuration.md
+ * {"--data", "db", "--listen", "7400", "--resp", "6400", NULL}. It is copied. Every option of the daemons
  * works, including --config and --coordinator, except for --help, --version and --pid-file. The defaults are the
  * daemons', and so is protected mode. The options may be NULL; pass sizeof(dw_server_options) as `size`.
  *
