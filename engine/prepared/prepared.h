@@ -1,0 +1,49 @@
+/* Prepared transactions, for the rest of the engine and for replication. docs/internals/two-phase-commit.md has the
+ * design. Every step is a conditional write, and needs data format 2 (engine_format_ahead). */
+#ifndef DW_ENGINE_PREPARED_PREPARED_H
+#define DW_ENGINE_PREPARED_PREPARED_H
+
+#include "dabbawal_prepared.h"
+#include "engine/txn/conditional_write.h"
+
+/* ---- preparing ------------------------------------------------------------------------------------- */
+
+/* Returns DW_INVALID for a bad id or bad options, which may be NULL. Any thread may call it. */
+int prepare_check(const dw_token *id, const dw_prepare_options *);
+
+/* Call this first in a decide function, and return its error. The write is then prepared instead of committed: its own
+ * operations and those of `out` are stored, and their keys are locked together with all keys that the function reads or
+ * checks through the view. The arguments must stay valid until the write completes. The write has the results of
+ * dw_txn_prepare. If the function returns an error, nothing is prepared. */
+int write_view_prepare(struct write_view *, const dw_token *id, const dw_prepare_options *);
+
+/* ---- the later steps ------------------------------------------------------------------------------- */
+
+enum prepared_action { PREPARED_COMMIT, PREPARED_ABORT, PREPARED_DECISION, PREPARED_CONFIRM, PREPARED_FORGET };
+
+/* The arguments of the public function with the action's name. */
+struct prepared_step {
+  enum prepared_action action;
+  dw_token id;
+  unsigned flags;
+  char decider[DW_CLUSTER_ID_BYTES];
+  uint32_t participant;
+  dw_txn_state state; /* the result; valid once the write has completed with DW_OK */
+};
+/* A write_decide_fn whose argument is a step, which it also checks. The write must have no other operations. Submit it
+ * with PRIORITY_EXEMPT, so that overload cannot refuse it. It overtakes writes of its stream that wait for a lock. */
+int prepared_step_decide(void *step, struct write_view *, dw_batch *out);
+
+/* ---- reading; any thread, on any node -------------------------------------------------------------- */
+
+/* Calls `fn` for each entry of dw_prepared_list until it returns an error. Costs nothing until the first prepare. */
+int prepared_each(dw_engine *, const dw_read_options *, int (*fn)(void *arg, const dw_prepared *), void *arg);
+
+/* ---- for decide functions that must not wait, or that need more than their own keys ---------------- */
+
+bool prepared_locks_key(struct write_view *, uint8_t ns, const void *key, size_t klen);
+/* If the key, or with `prefix` a key that begins with it, is locked in any database, makes the write wait for that lock
+ * and returns an error, which the decide function must return. */
+int prepared_await_key(struct write_view *, const void *key, size_t klen, bool prefix);
+
+#endif
