@@ -33,6 +33,7 @@
 #include "replication/failover/resolver.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
+#include "wal/crypto/cipher.h"
 
 #undef curl_easy_setopt
 #undef curl_easy_getinfo
@@ -457,6 +458,7 @@ int coordinator_open(const char *url, struct coordinator **out) {
 
 int coordinator_open_with(const char *url, const struct coord_access *access, struct coordinator **out) {
   static const struct coord_access none;
+  (void)cipher_load(); /* before libcurl, which would let OpenSSL free its tables at exit while threads use them */
   int rc = dynlib_load(&curl_library);
   if (rc == DW_OK) rc = json_library_load();
   if (rc) return rc;

@@ -15,6 +15,7 @@
 #include "replication/util/sized_struct.h"
 #include "wal/base/standard_fds.h"
 #include "wal/base/status.h"
+#include "wal/crypto/cipher.h"
 
 struct server {
   struct daemon node;
@@ -132,6 +133,7 @@ int dw_server_open(const char *const *flags, const dw_server_options *given, siz
   if (rc) return rc;
   if (o.role != DW_PRIMARY && o.role != DW_FOLLOWER)
     return dw_fail(DW_INVALID, "dw_server_options.role must be DW_PRIMARY or DW_FOLLOWER");
+  (void)cipher_load(); /* keeps OpenSSL from freeing its tables at exit, while the audit log still uses them */
   struct server *s = calloc(1, sizeof *s);
   if (!s) return dw_fail_nomem(sizeof *s);
   pthread_rwlock_init(&s->calls, NULL);
