@@ -98,6 +98,7 @@ endif()
 file(GLOB_RECURSE WAL_SOURCES CONFIGURE_DEPENDS wal/*.c)
 file(GLOB_RECURSE ENGINE_SOURCES CONFIGURE_DEPENDS engine/*.c engine/*.cc)
 file(GLOB_RECURSE REPLICATION_SOURCES CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR} replication/*.c)
+list(FILTER REPLICATION_SOURCES EXCLUDE REGEX "^replication/python/") # pip builds it
 if(CJSON_FOUND AND CURL_FOUND)
   list(FILTER REPLICATION_SOURCES EXCLUDE REGEX "^replication/failover/etcd_stub\\.c")
   set_source_files_properties(replication/failover/etcd.c replication/failover/etcd_json.c replication/failover/json_library.c
