@@ -369,6 +369,7 @@ if(TARGET dw_manual)
 endif()
 
 include(package/tests.cmake)
+include(integration/embedding/tests.cmake)
 
 # What moves which metric: docs/reference/metrics.md.
 if(TARGET dwhang AND NOT DW_COVERAGE)

@@ -1,0 +1,160 @@
+"""Tests programs that embed a node, beside daemons and under the tools.   usage: embedded_cluster_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+
+import os
+import re
+import subprocess
+import sys
+import urllib.request
+
+import redis
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
+from common import BUILD, HOST, PATIENCE_S, await_, doctor, play  # noqa: E402
+from nodes import dabbawal, says  # noqa: E402
+from processes import free_ports  # noqa: E402
+from redis_data import answers  # noqa: E402
+
+
+def embed(node, program, *flags):
+    """Starts host.c on the node's directory and ports, and waits until it is open. Without flags: as the last time."""
+    node.flags = flags or node.flags
+    opened = node.log().count("\nopen\n") if node.process else 0
+    node.process = node.processes.run(node.name, f"{BUILD}/tests/{program}", "--data", node.dir, "--listen", f"{HOST}:{node.listen}",
+                                      "--resp", node.resp, "--http", node.http, "--peer-timeout", "60s", *node.flags)
+
+    def is_open():
+        assert node.process.poll() is None, node.log()
+        return node.log().count("\nopen\n") > opened
+    await_(f"{node.name} is open", is_open)
+
+
+def acknowledged(*nodes):
+    return [key for node in nodes for key in re.findall(r"^acknowledged (\S+)\n", node.log(), re.M)]
+
+
+def await_writes(node):
+    before = len(acknowledged(node))
+    await_(f"writes at {node.name}", lambda: len(acknowledged(node)) >= before + 2)
+
+
+def await_primary(node, text):
+    await_(f"{node.name} says: primary {text}", lambda: re.findall(r"^primary (.*)\n", node.log(), re.M)[-1:] == [text])
+
+
+def await_followers(primary, count):
+    await_(f"{count} followers at {primary.name}", lambda: sum(f["state"] == "streaming" and f["counts"] for f in primary.status()["followers"]) == count)
+
+
+def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
+    nodes = (library, server, daemon)
+    etcd = f"etcd://{HOST}:{library.processes.start_etcd()}"
+
+    def flags(number, priority):
+        peers = ",".join(f"{HOST}:{n.listen}" for n in nodes if n is not nodes[number - 1])
+        # With such a long lease, a takeover within the test's patience shows that the lease was taken early or given back.
+        return ("--node-id", number, "--peers", peers, "--priority", priority, "--coordinator", etcd, "--cluster-name", "shop", "--mode", "sync",
+                "--auto-rejoin", "--lease-ttl", "60s", "--renew-interval", "200", "--failover-cooldown", "0",
+                *(("--primary", library.listen) if number > 1 else ()))
+    embed(library, "embedding_host", *flags(1, 50))
+    embed(server, "embedding_server_host", *flags(2, 100))
+    daemon.start(*flags(3, 0))
+    await_primary(library, "1 self=1 app=app-1")
+    await_primary(server, "1 self=0 app=app-1")
+    await_writes(library)
+    await_("the daemon has data", daemon.redis.dbsize)
+
+    library.end(kill=True)
+    await_primary(server, "2 self=1 app=app-2")
+    await_writes(server)
+    embed(library, "embedding_host")
+    await_primary(library, "2 self=0 app=app-2")
+    await_followers(server, 2)
+
+    dabbawal("switchover", server.resp, daemon.resp)
+    for node in library, server:
+        await_primary(node, "3 self=0 app=")
+    await_followers(daemon, 2)
+    dabbawal("promote", server.resp)
+    await_primary(library, "2 self=0 app=app-2")
+    await_followers(server, 2)
+
+    server.end(kill=True)
+    await_primary(library, "1 self=1 app=app-1")
+    await_writes(library)
+    embed(server, "embedding_server_host")
+    await_primary(server, "1 self=0 app=app-1")
+    await_("the server has rejoined", lambda: server.page("/replica").startswith("200"))
+
+    library.end()
+    assert library.process.returncode == 0
+    assert re.findall(r"^primary .* self=(\d)", library.log(), re.M)[-1] == "0"
+    await_primary(server, "2 self=1 app=app-2")
+    await_writes(server)
+
+    daemon.redis.config_set("priority", 100)
+    await_followers(server, 1)
+    embed(library, "embedding_host")
+    await_followers(server, 2)
+    server.end()
+    assert server.process.returncode == 0
+    says(server.log(), "has taken over as primary")
+    keys = acknowledged(library, server)
+    assert daemon.status()["role"] == "primary"
+    await_("every acknowledged key", lambda: daemon.redis.exists(*keys) == len(keys))
+
+
+def the_tools_work_against_a_program(node):
+    embed(node, "embedding_server_host", "--name", "wallet")
+    await_writes(node)
+    assert node.redis.get(acknowledged(node)[0]) == b"1"
+    says(dabbawal("status", node.resp), "wallet", "primary")
+    assert doctor(node.resp)["code"] != 1
+    archive = f"file://{node.processes.dir}/archive"
+    dabbawal("backup", archive, "--from", node.resp)
+    says(dabbawal("restore", archive, "--dry-run"), "would read the base backup")
+    assert node.metric("applied_lsn")[0] > 0
+    with urllib.request.urlopen(urllib.request.Request(f"http://{HOST}:{node.http}/", headers={"Accept": "text/html,application/xhtml+xml"}), timeout=PATIENCE_S) as page:
+        says(page.read().decode(), "<script>")
+    if os.environ.get("DW_LUA") != "OFF":
+        assert node.redis.eval("return cjson.encode({1})", 0) == b"[1]"
+
+    router = free_ports(1)[0]
+    node.processes.run("router", f"{BUILD}/dabbawal-router", "--resp", router, "--nodes", node.resp)
+    await_("the router", lambda: answers(router))
+    assert redis.Redis(HOST, router, socket_timeout=PATIENCE_S).set("routed", 1) and node.redis.get("routed") == b"1"
+    node.end()
+    assert node.process.returncode == 0
+
+
+def a_program_without_a_coordinator_loads_no_extra_library(node):
+    embed(node, "embedding_host", "--name", "alone")
+    says(node.log(), "libdabbawal.so")
+    assert not re.search(r"^loaded .*lib(curl|cjson|microhttpd|ssl)", node.log(), re.M), node.log()
+
+
+def a_program_that_links_both_libraries_is_refused(node):
+    done = subprocess.run([f"{BUILD}/tests/embedding_both_host", "--data", node.dir], capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    says(done.stdout + done.stderr, "DW_UNSUPPORTED", "link only libdabbawal-server")
+    assert not os.path.exists(node.dir)
+
+
+def a_program_may_exit_while_its_server_is_open(node):
+    done = subprocess.run([f"{BUILD}/tests/embedding_server_host", "--data", node.dir, "--listen", str(node.listen)], capture_output=True, text=True,
+                          env={**os.environ, "EXIT_WHILE_OPEN": "1"}, timeout=PATIENCE_S, check=False)
+    assert done.returncode == 0 and "audited" in done.stdout, done
+
+
+def the_libraries_export_only_the_api_and_leave_the_process_alone():
+    def symbols(library, which):
+        listed = subprocess.check_output(["nm", "-D", which, f"{BUILD}/{library}"], text=True, timeout=PATIENCE_S)
+        return {line.split()[-1].split("@")[0] for line in listed.splitlines()}
+    core, server = (symbols(library, "--defined-only") for library in ("libdabbawal.so", "libdabbawal-server.so"))
+    assert core < server and all(name.startswith("dw_") for name in server), server - core
+    takers = {"signal", "sysv_signal", "__sysv_signal", "sigaction", "sigwait", "mallopt"}
+    assert not symbols("libdabbawal.so", "--undefined-only") & {*takers, "exit"}
+    assert not symbols("libdabbawal-server.so", "--undefined-only") & takers  # Lua names exit, in code that scripts cannot reach
+
+
+play(both_libraries_and_a_daemon_share_a_cluster, the_tools_work_against_a_program, a_program_without_a_coordinator_loads_no_extra_library,
+     a_program_that_links_both_libraries_is_refused, a_program_may_exit_while_its_server_is_open,
+     the_libraries_export_only_the_api_and_leave_the_process_alone)
