@@ -16,6 +16,7 @@ typedef struct {
   const char *user; /* logs in with the password of `credentials_dir`; NULL means "default" */
   /* The path of a directory with the files that dw_link_options describes. NULL means no password and no TLS. */
   const char *credentials_dir;
+  unsigned database;
   uint32_t timeout_ms; /* for finding the primary, and for the reply to dw_remote_call; 0 means 10 s */
   uint64_t reserved[4];
 } dw_remote_options;

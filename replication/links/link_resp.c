@@ -10,11 +10,15 @@
 #define LINE_BYTES ((size_t)2048)
 
 int link_resp_command(struct buf *out, const dw_bytes arguments[3]) {
-  int rc = buf_append(out, "*3\r\n", 4);
-  for (size_t i = 0; rc == DW_OK && i < 3; i++) {
-    char head[32];
+  return link_resp_array(out, arguments, 3);
+}
+
+int link_resp_array(struct buf *out, const dw_bytes *arguments, size_t count) {
+  char head[32];
+  int rc = buf_append(out, head, (size_t)snprintf(head, sizeof head, "*%zu\r\n", count));
+  for (size_t i = 0; rc == DW_OK && i < count; i++) {
     rc = buf_append(out, head, (size_t)snprintf(head, sizeof head, "$%zu\r\n", arguments[i].size));
-    if (rc == DW_OK) rc = buf_append(out, arguments[i].data, arguments[i].size);
+    if (rc == DW_OK && arguments[i].size) rc = buf_append(out, arguments[i].data, arguments[i].size);
     if (rc == DW_OK) rc = buf_append(out, "\r\n", 2);
   }
   return rc;

@@ -6,7 +6,8 @@
 #include "dabbawal_collections.h"
 #include "wal/base/bytes.h"
 
-int link_resp_command(struct buf *out, const dw_bytes arguments[3]); /* appends. Errors: DW_NO_MEMORY */
+int link_resp_command(struct buf *out, const dw_bytes arguments[3]);           /* appends. Errors: DW_NO_MEMORY */
+int link_resp_array(struct buf *out, const dw_bytes *arguments, size_t count); /* the same with any number */
 
 struct link_reply {
   char kind;     /* '+', '-' or '$' */

@@ -21,8 +21,7 @@
 #define PASSWORD_FILE_BYTES 4096u
 
 static uint64_t now_ns(const struct link_socket *s) {
-  struct env *env = engine_env(s->e);
-  return env->ops->mono_ns(env);
+  return s->env->ops->mono_ns(s->env);
 }
 
 /* ---- credentials ----------------------------------------------------------------------------------- */
@@ -31,34 +30,34 @@ struct path {
   char text[PATH_MAX];
 };
 
-static struct path credentials_path(const struct link_socket *s, const dw_link *l, const char *file) {
+static struct path credentials_path(const struct link_login *l, const char *file) {
   struct path p;
-  snprintf(p.text, sizeof p.text, "%s/" LINK_CREDENTIALS_DIR "/%s/%s", engine_dir(s->e), l->credentials, file);
+  snprintf(p.text, sizeof p.text, "%s%s%s/%s", l->base ? l->base : "", l->base ? "/" : "", l->credentials, file);
   return p;
 }
 
-static bool has_file(const struct link_socket *s, const dw_link *l, const char *file) {
-  const struct path path = credentials_path(s, l, file);
+static bool has_file(const struct link_login *l, const char *file) {
+  const struct path path = credentials_path(l, file);
   return access(path.text, F_OK) == 0 || errno != ENOENT;
 }
 
-static int queue_login(struct link_socket *s, const dw_link *l) {
-  const struct path path = credentials_path(s, l, "password");
+static int queue_login(struct link_socket *s, const struct link_login *l) {
+  const struct path path = credentials_path(l, "password");
   const char *user = l->user[0] ? l->user : "default";
   uint8_t *text;
   size_t n, length = 0;
-  int rc = env_read_file(engine_env(s->e), path.text, PASSWORD_FILE_BYTES, &text, &n);
+  int rc = env_read_file(s->env, path.text, PASSWORD_FILE_BYTES, &text, &n);
   if (rc) return rc;
   while (length < n && text[length] != '\n' && text[length] != '\r') length++;
   rc = length ? link_resp_command(&s->out, (dw_bytes[]){{"AUTH", 4}, {user, strlen(user)}, {text, length}})
-              : dw_fail(DW_INVALID, "the file " LINK_CREDENTIALS_DIR "/%s/password is empty", l->credentials);
+              : dw_fail(DW_INVALID, "the file %s/password is empty", l->credentials);
   explicit_bzero(text, n);
   free(text);
   return rc;
 }
 
-static int start_tls(struct link_socket *s, const dw_link *l, const char *address) {
-  const struct path dir = credentials_path(s, l, "");
+static int start_tls(struct link_socket *s, const struct link_login *l, const char *address) {
+  const struct path dir = credentials_path(l, "");
   struct address a;
   int rc = address_parse(address, &a);
   if (rc == DW_OK) rc = tls_context_open(&(struct tls_settings){.dir = dir.text, .anonymous = true}, &s->tls_context);
@@ -67,13 +66,12 @@ static int start_tls(struct link_socket *s, const dw_link *l, const char *addres
 }
 
 /* A certificate without its CA is an error, so that a missing file does not switch TLS off. */
-static int use_credentials(struct link_socket *s, const dw_link *l, const char *address) {
-  const bool password = has_file(s, l, "password"), tls = has_file(s, l, TLS_FILE_CA) || has_file(s, l, TLS_FILE_CERT);
+static int use_credentials(struct link_socket *s, const struct link_login *l, const char *address) {
+  const bool password = has_file(l, "password"), tls = has_file(l, TLS_FILE_CA) || has_file(l, TLS_FILE_CERT);
   if (!password && !tls)
-    return dw_fail(DW_NOT_FOUND,
-                   "this node's data directory has neither " LINK_CREDENTIALS_DIR "/%s/password nor ca.crt beside it; "
-                   "put the link's credentials on every node",
-                   l->credentials);
+    return dw_fail(DW_NOT_FOUND, "%s has neither %s/password nor ca.crt beside it%s",
+                   l->base ? "this node's data directory" : "this host", l->credentials,
+                   l->base ? "; put the link's credentials on every node" : "");
   const int rc = tls ? start_tls(s, l, address) : DW_OK;
   return rc || !password ? rc : queue_login(s, l);
 }
@@ -99,7 +97,15 @@ static int start_connecting(struct link_socket *s, const char *address, unsigned
 
 int link_socket_open(struct link_socket *s, dw_engine *e, const dw_link *l, const char *address, unsigned attempt,
                      int wake_fd) {
-  *s = (struct link_socket){.e = e, .fd = -1, .wake_fd = wake_fd};
+  char dir[sizeof LINK_CREDENTIALS_DIR + DW_LINK_NAME_BYTES] = "";
+  if (l->credentials[0]) snprintf(dir, sizeof dir, LINK_CREDENTIALS_DIR "/%s", l->credentials);
+  const struct link_login login = {engine_dir(e), dir, l->user};
+  return link_socket_connect(s, engine_env(e), &login, address, attempt, wake_fd);
+}
+
+int link_socket_connect(struct link_socket *s, struct env *env, const struct link_login *l, const char *address,
+                        unsigned attempt, int wake_fd) {
+  *s = (struct link_socket){.env = env, .fd = -1, .wake_fd = wake_fd};
   int rc = l->credentials[0] ? use_credentials(s, l, address) : DW_OK;
   if (rc == DW_OK) rc = start_connecting(s, address, attempt);
   s->heard_ns = now_ns(s);
@@ -120,6 +126,10 @@ void link_socket_close(struct link_socket *s) {
 
 static struct buf *unsent(struct link_socket *s) {
   return s->tls ? &s->wire : &s->out;
+}
+
+bool link_socket_has_unsent(const struct link_socket *s) {
+  return s->out.len || s->wire.len;
 }
 
 static int send_some(struct link_socket *s) {

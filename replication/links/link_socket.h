@@ -1,4 +1,4 @@
-/* A puller's connection to a remote node, with the link's credentials. Another thread can interrupt every wait, except
+/* A connection to the Redis port of a remote node, with credentials. Another thread can interrupt every wait, except
  * for the lookup of a host name. */
 #ifndef DW_LINKS_LINK_SOCKET_H
 #define DW_LINKS_LINK_SOCKET_H
@@ -15,7 +15,7 @@ struct link_socket {
   struct buf out;    /* bytes to send; the caller appends them */
   uint64_t heard_ns; /* when bytes last arrived, or when connecting began */
   /* The rest is private. */
-  dw_engine *e;
+  struct env *env;
   int fd, wake_fd;
   struct tls_context *tls_context;
   struct tls *tls;
@@ -26,6 +26,14 @@ struct link_socket {
  * ends a wait. `attempt` selects one of the host's addresses. Call link_socket_close also after an error. */
 int link_socket_open(struct link_socket *, dw_engine *, const dw_link *, const char *address, unsigned attempt,
                      int wake_fd);
+/* The same without a link. `credentials` is the path of a directory, or empty. A relative path begins at `base` unless
+ * that is NULL. An empty user means "default". */
+struct link_login {
+  const char *base, *credentials, *user;
+};
+int link_socket_connect(struct link_socket *, struct env *, const struct link_login *, const char *address,
+                        unsigned attempt, int wake_fd);
+bool link_socket_has_unsent(const struct link_socket *);
 void link_socket_close(struct link_socket *);
 
 /* Sends what it can. Then waits until the time, a wake-up, or progress in either direction, and receives if `receives`
