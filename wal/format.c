@@ -90,6 +90,7 @@ static const struct {
     {BLOCK_FEATURE_ENCRYPTION, "encryption"},
     {BLOCK_FEATURE_RESIDENCY, "residency"},
     {BLOCK_FEATURE_ERASURE, "erasure"},
+    {BLOCK_FEATURE_TWO_PHASE_COMMIT, "two-phase-commit"},
 };
 #define KNOWN_FEATURES (sizeof known_features / sizeof *known_features)
 

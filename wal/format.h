@@ -110,6 +110,7 @@ struct block_need {
 #define BLOCK_FEATURE_ENCRYPTION 0x1000u /* the block is encrypted, or else it holds a key record: engine/encryption/ */
 #define BLOCK_FEATURE_RESIDENCY 0x2000u /* the block changes the residency rules, or confirms a member's region */
 #define BLOCK_FEATURE_ERASURE 0x4000u /* the block records the first erasure: engine/erasure/ */
+#define BLOCK_FEATURE_TWO_PHASE_COMMIT 0x8000u /* the block has the first record in NS_PREPARED: engine/prepared/ */
 #define WAL_BLOCK_FEATURED 3u           /* the version of a block that requires features */
 
 uint32_t block_features_known(void); /* the features of this release */
@@ -212,7 +213,7 @@ enum {
   NS_MERGE_STATE = 10,
   NS_PEER_MARKS = 11, /* how far other clusters' logs are merged */
   NS_CONFLICTS = 12,
-  NS_PREPARED = 13,   /* writes of several clusters, until all have them */
+  NS_PREPARED = 13,   /* prepared transactions and their outcomes: engine/prepared/record.h */
   NS_ELEMENTS = 14,   /* the records of large collections, by collection id */
   NS_OWNERS = 15,     /* the key that each large collection belongs to */
   NS_CONSUMERS = 16,  /* the positions of change feed consumers */

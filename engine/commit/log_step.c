@@ -269,13 +269,16 @@ static void decided(dw_engine *e, struct conditional_group *turn, int rc, struct
       request_list_push(&e->writers.pending, r);
     }
   }
+  if (turn->later.head) {
+    e->writers.waiting = turn->later.head;
+    e->writers.waits_for = turn->waits_for;
+    for (r = turn->later.head; r; r = r->next) r->state = REQUEST_QUEUED, r->behind_lock = false;
+    request_list_join(&turn->later, &e->writers.queue);
+    request_list_take(&e->writers.queue, &turn->later);
+  }
+  if (rc) prepared_invalidate(e);
+  if (turn->locked.head || e->writers.lock_waits.list.head) lock_waits_update(e, &turn->locked, done);
   if (rc) dw_fail(rc, "%s", why);
-  if (!turn->later.head) return;
-  e->writers.waiting = turn->later.head;
-  e->writers.waits_for = turn->waits_for;
-  for (r = turn->later.head; r; r = r->next) r->state = REQUEST_QUEUED;
-  request_list_join(&turn->later, &e->writers.queue);
-  request_list_take(&e->writers.queue, &turn->later);
 }
 
 /* How many syncs' time it is worth to have a group complete: beyond, half groups are as good
@@ -385,6 +388,7 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
                                       .written = e->gate.written,
                                       .epoch = epoch,
                                       .max_count = group_max_count(e)};
+  if (exact && e->writers.lock_waits.list.head) lock_waits_mark(e, &group);
   pthread_mutex_unlock(&e->mu);
 
   const uint64_t start = engine_now_ns(e), wall = cluster_time_stamp(e, start);

@@ -39,7 +39,8 @@ bool pipeline_full(const dw_engine *e) {
 
 size_t pipeline_memory(const dw_engine *e) {
   const struct writers *w = &e->writers;
-  return list_bytes(&w->queue) + list_bytes(&w->pending) + list_bytes(&w->lingering) + w->unheard_bytes;
+  return list_bytes(&w->queue) + list_bytes(&w->pending) + list_bytes(&w->lingering) + list_bytes(&w->lock_waits.list) +
+         w->unheard_bytes;
 }
 
 void pipeline_finish(dw_engine *e, struct write_request *r, int rc, struct request_list *done) {
@@ -87,7 +88,8 @@ void pipeline_complete(dw_engine *e, struct request_list *done) {
 }
 
 void pipeline_fail_all(dw_engine *e, int rc, const char *why, struct request_list *done) {
-  struct request_list *lists[] = {&e->writers.pending, &e->writers.lingering, &e->writers.queue};
+  struct request_list *lists[] = {&e->writers.pending, &e->writers.lingering, &e->writers.lock_waits.list,
+                                  &e->writers.queue};
   struct write_request *r;
   e->writers.waiting = NULL;
   for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
@@ -282,6 +284,7 @@ void pipeline_init(dw_engine *e) {
   request_list_init(&e->writers.queue);
   request_list_init(&e->writers.pending);
   request_list_init(&e->writers.lingering);
+  request_list_init(&e->writers.lock_waits.list);
   request_list_init(&e->writers.answers);
 }
 

@@ -12,7 +12,7 @@
 #include "engine/txn/conditional_write.h"
 #include "wal/base/status.h"
 
-enum request_state { REQUEST_QUEUED, REQUEST_TAKEN, REQUEST_LOGGED, REQUEST_DONE };
+enum request_state { REQUEST_QUEUED, REQUEST_TAKEN, REQUEST_LOGGED, REQUEST_DONE, REQUEST_LOCKED };
 
 /* One write in progress. A synchronous request is on its writer's stack. An asynchronous one is on the heap, usually
  * followed by its body. `mu` guards all fields, with two exceptions: the log leader reads `body` and `need` of the
@@ -33,6 +33,7 @@ struct write_request {
   struct commit_policy policy; /* what `need` includes; only the log leader uses it once the request is queued */
   uint64_t queued_ns, timeout_ns, deadline_ns;
   struct write_stream *stream; /* may be NULL; valid only until the request is logged or decided */
+  const void *thread;          /* identifies the submitting thread, or is NULL; only compared */
   enum write_priority priority;
   uint32_t admitted_cost; /* 0 unless admission control counts the request */
   uint64_t admitted_ns;
@@ -46,8 +47,10 @@ struct write_request {
   void *plan;             /* the argument of `decide` */
   bool made;              /* the log leader built the body, at `made_at` in its `bodies`; valid for this group only */
   bool decided;           /* nothing is logged, and `verdict` is the result */
+  bool behind_lock;       /* it waits only because an earlier write does (prepared/lock_waits.h) */
   int verdict;
   size_t made_at;
+  dw_token lock_holder; /* the prepared transaction for which it has last waited, or all zero */
 
   int rc;
   char error[256];

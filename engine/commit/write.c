@@ -27,6 +27,7 @@
 #include "engine/role/lease_end.h"
 #include "engine/role/role.h"
 #include "engine/txn/batch_plan.h"
+#include "engine/txn/token_internal.h"
 #include "wal/base/status.h"
 
 /* Resolves defaults. */
@@ -182,7 +183,9 @@ static bool time_out(dw_engine *e, struct write_request *r, struct request_list 
     if (e->writers.waiting == r) e->writers.waiting = NULL;
     pthread_cond_broadcast(&e->writers.space_cond);
     request_stop_stream(r);
-    rc = dw_fail(DW_TIMEOUT, "nothing was written: the write timed out in the queue before it reached the WAL");
+    rc = token_valid(&r->lock_holder)
+             ? lock_waits_fail(r)
+             : dw_fail(DW_TIMEOUT, "nothing was written: the write timed out in the queue before it reached the WAL");
   } else if (r->state == REQUEST_LOGGED && !shows_soon(e, r)) {
     if (!request_list_remove(&e->writers.pending, r)) request_list_remove(&e->writers.lingering, r);
     char unnamed[GATE_UNNAMED_BYTES];
@@ -222,6 +225,7 @@ void write_time_outs(dw_engine *e, uint64_t now, struct request_list *done) {
       if (r->fn && r->deadline_ns <= now) time_out(e, r, done);
     }
   }
+  lock_waits_expire(e, now, done);
   role_release_held(e, now, done);
 }
 
@@ -278,6 +282,10 @@ static uint64_t sleep_deadline(dw_engine *e, struct write_request *r, struct req
     }
   }
   if (r->deadline_ns > now) return r->deadline_ns;
+  if (r->state == REQUEST_LOCKED) {
+    lock_waits_expire(e, now, done);
+    return r->state == REQUEST_DONE ? UINT64_MAX : 0;
+  }
   if (r->need.mode == DW_SEMI_SYNC && r->lsn > e->gate.commit) {
     pipeline_advance(e); /* degrades to async, in case the tick is late */
     if (r->lsn <= e->gate.commit) return 0;
@@ -368,6 +376,7 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
                             .kind = b->kind,
                             .features = b->features,
                             .stream = write_source_of_thread.stream,
+                            .thread = &write_source_of_thread,
                             .priority = write_source_of_thread.priority,
                             .user = write_user(e),
                             .decide = x ? x->decide : NULL,
@@ -533,6 +542,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
                               .kind = b->kind,
                               .features = b->features,
                               .stream = write_source_of_thread.stream,
+                              .thread = kind == BODY_FIRST ? NULL : &write_source_of_thread,
                               .priority = write_source_of_thread.priority,
                               .user = write_user(e),
                               .built = taken ? b->built : NULL,

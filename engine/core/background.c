@@ -298,7 +298,7 @@ static void tick_run(void *arg) {
   flush_done(e, &done);
   pipeline_deliver_once(e); /* where the apply job is held up by the store */
   const bool busy = e->gate.count || e->writers.queue.head || e->writers.pending.head || e->writers.lingering.head ||
-                    e->writers.answers.head;
+                    e->writers.answers.head || e->writers.lock_waits.list.head;
   const uint64_t soon = engine_now_ns(e) + (busy ? TICK_BUSY_NS : TICK_IDLE_NS);
   const uint64_t next = next_look(e, BACKGROUND_TICK, !busy && tick_quiet(e), soon, UINT64_MAX);
   pthread_mutex_unlock(&e->mu);

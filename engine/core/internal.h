@@ -66,6 +66,8 @@
 #include "engine/maintenance/archive_hooks.h"
 #include "engine/membership/membership_state.h"
 #include "engine/policy/policies.h"
+#include "engine/prepared/leader.h"
+#include "engine/prepared/lock_waits.h"
 #include "engine/residency/residency.h"
 #include "engine/role/epochs.h"
 #include "engine/store/readers.h"
@@ -118,6 +120,7 @@ struct writers {
   pthread_cond_t space_cond;     /* asynchronous ones: the queue has room again */
   const struct write_request *waiting; /* the queue's head can't be decided before this is applied: */
   dw_lsn waits_for;
+  struct lock_waits lock_waits; /* not yet logged, and not in the queue */
 };
 
 /* By what right this node writes, and until when. All under mu but what says so. */
@@ -224,6 +227,7 @@ struct dw_engine {
   struct encryption encryption;
   struct policies policies;
   struct residency residency;
+  struct prepared_state prepared;
   struct admission admission; /* mu */
   atomic_bool has_overload_target;
   struct trouble trouble;

@@ -7,6 +7,7 @@
 #include "engine/erasure/internal.h"
 #include "engine/collections/peek.h"
 #include "engine/merge/state.h"
+#include "engine/prepared/prepared.h"
 #include "engine/txn/reservations.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/minmax.h"
@@ -83,8 +84,22 @@ static int bypass_merge_rules(struct write_view *v, dw_batch *out) {
   return merge_begin(v, &m);
 }
 
+/* A range does not tell which keys it holds, and would keep them from being deleted. */
+static int see_lock(void *set, const dw_lock *l) {
+  struct erasure *r = NULL;
+  const int rc = l->is_range ? DW_OK : erasure_set_match(set, l->key.data, l->key.size, &r);
+  return rc == DW_OK && (l->is_range || r) ? DW_CONFLICT : rc;
+}
+
+/* Aborts a prepared transaction that may hold an erased key. Its commit would bring the key back. */
+static int abort_if_erased(void *arg, const dw_prepared *p) {
+  struct cleanup *c = arg;
+  const int rc = dw_prepared_locks(c->e, NULL, &p->id, see_lock, c->set);
+  return rc == DW_CONFLICT ? dw_prepared_abort(c->e, NULL, &p->id, DW_PREPARED_FORCE, NULL) : rc;
+}
+
 static int delete_restored_keys(struct cleanup *c) {
-  int rc = DW_OK;
+  int rc = erasure_set_count(c->set) ? prepared_each(c->e, NULL, abort_if_erased, c) : DW_OK;
   c->decide = cleanup_decide_delete;
   c->finish = bypass_merge_rules;
   for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) {

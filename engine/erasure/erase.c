@@ -6,6 +6,7 @@
 #include "engine/core/cancel_guard.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
+#include "engine/prepared/prepared.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
@@ -142,6 +143,13 @@ static int visit_key(void *arg, struct slice key, struct slice value) {
   return cleanup_queue(&q->deletes, key);
 }
 
+/* A prepared transaction may hold a value for a key that does not exist yet, which no delete would wait for. */
+static int decide_unlocked(void *arg, struct write_view *v, dw_batch *out) {
+  const struct request *q = arg;
+  (void)out;
+  return prepared_await_key(v, q->name.data, q->name.n, q->prefix);
+}
+
 /* These are ordinary deletes, so merge rules, policies, feeds and client caches treat them as such. */
 static int delete_keys(struct request *q) {
   struct cleanup *c = &q->deletes;
@@ -180,6 +188,8 @@ static int erase(dw_engine *e, const dw_write_options *given, struct request *q)
   if (rc == DW_OK) rc = env->ops->random(env, q->record.secret, sizeof q->record.secret);
   if (rc == DW_OK) rc = features_check(e, BLOCK_FEATURE_ERASURE);
   if (rc == DW_OK) rc = engine_format_ahead(e, true);
+  if (rc == DW_OK && engine_features(e) & BLOCK_FEATURE_TWO_PHASE_COMMIT)
+    rc = conditional_write(e, &options, NULL, &(struct conditional_write){decide_unlocked, q}, NULL);
   if (rc == DW_OK) rc = delete_keys(q);
   return rc ? rc : conditional_write(e, &options, NULL, &(struct conditional_write){decide_record, q}, &q->lsn);
 }

@@ -151,7 +151,7 @@ static int delete_candidates(struct sweep *s, struct write_view *v, bool expired
   for (struct candidates *d; (d = next_candidate(s, &at));) {
     if (deadline_passed(d->record.deadline_ms, s->now_ms) != expired) continue;
     int rc = write_view_check_unchanged(v, d->record.ns, d->key, d->record.klen, &s->point);
-    d->should_delete = rc == DW_OK;
+    d->should_delete = rc == DW_OK && !prepared_locks_key(v, d->record.ns, d->key, d->record.klen);
     if (d->should_delete) rc = batch_delete_in(out, d->record.ns, d->key, d->record.klen);
     if (rc && rc != DW_CONFLICT) return rc;
   }

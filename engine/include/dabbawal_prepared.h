@@ -33,7 +33,7 @@ extern "C" {
 
 /* A zeroed struct or NULL means that the application keeps the decision itself, so nothing is resolved for it. */
 typedef struct {
-  const char *decider;                /* the cluster id of participant 0, as in dw_status.cluster_id */
+  const char *decider;                /* the cluster id of participant 0, dw_status.cluster_id in lower-case hex */
   uint32_t participant, participants; /* this cluster's number, and how many there are; both 0 without a decider */
   /* How this cluster reaches the decider, as in dw_link_options. If `remotes` is NULL, it does not try to. */
   const char *remotes, *user, *credentials;
@@ -95,6 +95,7 @@ typedef struct {
   uint32_t participant, participants;
   uint64_t unconfirmed;              /* after a commit: bit i is set while participant i's confirmation is missing */
   uint32_t locks;                    /* keys and ranges */
+  uint32_t user_id;                  /* of the Redis user who prepared it, or 0 */
   char decider[DW_CLUSTER_ID_BYTES]; /* this and the next three are empty if the prepare did not give them */
   char remotes[DW_LINK_REMOTES_BYTES];
   char user[DW_LINK_NAME_BYTES], credentials[DW_LINK_NAME_BYTES];

@@ -37,6 +37,10 @@ int merge_check_increment(struct write_view *, const void *key, size_t klen, boo
 /* Returns true if the key is linked. For decide functions. */
 bool merge_links_key(struct write_view *, const void *key, size_t klen);
 
+struct key_lock;
+/* Sets *linked, and returns DW_NOT_HOME unless a prepared transaction may take this lock. For decide functions. */
+int merge_check_lock(struct write_view *, const struct key_lock *, bool *linked);
+
 /* A write after its decide function. */
 struct merge_local_write {
   struct wal_commit own, decided;     /* the request's own operations, and those that follow them */

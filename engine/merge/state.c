@@ -195,9 +195,44 @@ static int save(struct merge *m, dw_batch *out, uint8_t ns, const uint8_t *key, 
   return rc ? rc : batch_put_in(out, ns, key, 1, m->encoded.data, m->encoded.len);
 }
 
+/* Returns the linked prefix that the lock meets, or NULL. The settings may be newer than `first_bytes`. */
+static const struct merge_row *linked_row(const struct merge_state *s, const struct key_lock *l) {
+  if (!(l->flags & LOCK_RANGE)) return merge_rows_match(&s->settings, ROW_LINKED, l->key);
+  EACH_ROW(r, &s->settings, ROW_LINKED)
+  if (key_lock_meets_prefix(l, row_prefix(r))) return r;
+  return NULL;
+}
+
+static bool is_at_home(const struct merge_state *s, const struct key_lock *l) {
+  const struct merge_row *r = l->flags & LOCK_RANGE ? NULL : merge_rows_match(&s->settings, ROW_RULE, l->key);
+  return r && r->rule.kind == MERGE_HOME && r->rule.cluster == s->cluster;
+}
+
+int merge_check_lock(struct write_view *v, const struct key_lock *l, bool *linked) {
+  const struct merge *m = write_view_engine(v)->merge;
+  const struct merge_row *r = m->flags.in_use ? linked_row(&m->state, l) : NULL;
+  *linked = r != NULL;
+  if (!r || is_at_home(&m->state, l)) return DW_OK;
+  if (l->flags & LOCK_RANGE)
+    return dw_fail(DW_NOT_HOME,
+                   "nothing was prepared: a range of keys that includes the linked prefix \"%s\" cannot be locked",
+                   merge_printable(row_prefix(r)).text);
+  return dw_fail(DW_NOT_HOME,
+                 "nothing was prepared: the key \"%s\" is linked with the merge rule %s; it can be locked only in the "
+                 "cluster that the rule home:CLUSTER names",
+                 merge_printable(l->key).text,
+                 merge_rule_text(merge_rows_match(&m->state.settings, ROW_RULE, l->key)).text);
+}
+
+/* Returns true if the new settings could refuse the commit of the lock's transaction, or let another cluster write. */
+static bool breaks_lock(const void *state, const struct key_lock *l) {
+  return linked_row(state, l) && !(l->flags & LOCK_LINKED && is_at_home(state, l));
+}
+
 int merge_save_settings(struct merge *m, struct write_view *v, dw_batch *out) {
   m->flags.loaded = false;
   int rc = write_view_require_all_keys(v); /* more keys may be linked now */
+  if (rc == DW_OK) rc = prepared_await_matching(v, breaks_lock, &m->state);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_MULTI_PRIMARY);
   if (rc == DW_OK) rc = shares_note_owner(m, v, out);
   if (rc) return rc;

@@ -28,18 +28,32 @@ struct prepared_step {
   unsigned flags;
   char decider[DW_CLUSTER_ID_BYTES];
   uint32_t participant;
-  dw_txn_state state; /* the result; valid once the write has completed with DW_OK */
+  write_decide_fn check; /* may be NULL. It runs first, with the step as its argument, and its error refuses the step */
+  dw_txn_state state;    /* the result; valid once the write has completed with DW_OK */
 };
 /* A write_decide_fn whose argument is a step, which it also checks. The write must have no other operations. Submit it
- * with PRIORITY_EXEMPT, so that overload cannot refuse it. It overtakes writes of its stream that wait for a lock. */
+ * with PRIORITY_EXEMPT, so that overload cannot refuse it. If it is the write's own decide function, and not
+ * called by another one, the write overtakes those of its stream that wait for a lock. */
 int prepared_step_decide(void *step, struct write_view *, dw_batch *out);
 
 /* ---- reading; any thread, on any node -------------------------------------------------------------- */
 
-/* Calls `fn` for each entry of dw_prepared_list until it returns an error. Costs nothing until the first prepare. */
+struct hash128 prepared_cluster_id(dw_engine *); /* takes the engine's mutex */
+
+/* Calls `fn` for each entry of dw_prepared_list until it returns an error. Without read options, it costs nothing until
+ * the first prepare. */
 int prepared_each(dw_engine *, const dw_read_options *, int (*fn)(void *arg, const dw_prepared *), void *arg);
 
-/* ---- for decide functions that must not wait, or that need more than their own keys ---------------- */
+/* Replication registers what resolves transactions in the background. dw_txn_prepare calls `wake`, if it is not NULL,
+ * after its write. */
+void prepared_set_resolver(dw_engine *, void (*wake)(dw_engine *), void *resolver);
+void *prepared_resolver(dw_engine *);
+void prepared_wake_resolver(dw_engine *);
+
+/* ---- for decide functions -------------------------------------------------------------------------- */
+
+/* Gets the id of the user who prepared the transaction. Returns DW_NOT_FOUND unless dw_prepared_list would list it. */
+int prepared_owner(struct write_view *, const dw_token *id, uint32_t *user_id);
 
 bool prepared_locks_key(struct write_view *, uint8_t ns, const void *key, size_t klen);
 /* If the key, or with `prefix` a key that begins with it, is locked in any database, makes the write wait for that lock

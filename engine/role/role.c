@@ -95,6 +95,7 @@ static int tail_read(dw_engine *e, struct log_tail *t) {
   while (rc == DW_OK && (rc = wal_cursor_next(cursor, UINT64_MAX, &block)) == DW_OK) {
     rc = tail_add(e, t, block);
     if (rc == DW_OK) rc = policies_read_tail(&e->policies, block);
+    e->prepared.tail_features |= block->h.flags;
     wal_block_unref(block);
   }
   wal_cursor_close(cursor);

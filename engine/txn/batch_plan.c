@@ -6,6 +6,7 @@
 
 #include "engine/commit/batch.h"
 #include "engine/expiry/ttl.h"
+#include "engine/prepared/prepared.h"
 #include "engine/read/prefetch.h"
 #include "engine/txn/token_internal.h"
 #include "engine/txn/txn_read_set.h"
@@ -114,7 +115,9 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   bool repeats = false;
   r->result = (struct plan_result){.failed = UINT32_MAX};
   write_view_use_prefetched(v, r->prefetched);
-  int rc = p->has_token ? token_check(v, &p->token, &r->result, NULL, &repeats) : DW_OK;
+  int rc = p->prepare_id ? write_view_prepare(v, p->prepare_id, p->prepare_options) : DW_OK;
+  if (rc == DW_OK && p->prepare_id && p->reads) rc = read_set_lock(p->reads, v);
+  if (rc == DW_OK && p->has_token) rc = token_check(v, &p->token, &r->result, NULL, &repeats);
   if (rc || repeats) return rc;
   if (p->reads && (rc = read_set_validate(p->reads, v))) return rc;
   rc = conditions_check(p, v, &r->result.failed);
@@ -123,7 +126,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
 }
 
 static bool needs_format_2(const struct plan *p) {
-  return p->has_token || p->ttls.len;
+  return p->has_token || p->ttls.len || p->prepare_id;
 }
 
 static void prefetch_keys(dw_engine *e, struct run *r) {

@@ -5,6 +5,7 @@
 #ifndef DW_ENGINE_TXN_BATCH_PLAN_H
 #define DW_ENGINE_TXN_BATCH_PLAN_H
 
+#include "dabbawal_prepared.h"
 #include "engine/txn/conditional_write.h"
 #include "wal/base/bytes.h"
 
@@ -18,7 +19,9 @@ struct plan {
   uint32_t adds_n;
   struct buf ttls; /* an array of struct plan_ttl (ttl.h), in operation order */
   bool has_token;
-  dw_token token; /* valid if has_token is set */
+  dw_token token;             /* valid if has_token is set */
+  const dw_token *prepare_id; /* borrowed, like the next field; set only during dw_txn_prepare */
+  const dw_prepare_options *prepare_options;
 };
 void plan_free(struct plan *);    /* accepts NULL */
 struct plan *plan_of(dw_batch *); /* creates the plan if needed; if out of memory, sets the error and returns NULL */

@@ -68,6 +68,7 @@ struct write_view {
   bool next_group;  /* the write does not fit, and moves to the next group */
 
   struct key_wait *wait; /* set by write_view_wait */
+  struct prepared_write prepared;
 };
 
 /* ---- what is logged -------------------------------------------------------------------------------- */
@@ -118,6 +119,7 @@ static int sync_with_log(dw_engine *e, const struct conditional_group *turn) {
   struct conditional_writes *x = e->conditional_writes;
   if (x->on && x->end == turn->written && x->epoch == turn->epoch) return DW_OK;
   x->on = false;
+  prepared_invalidate(e);
   if (!x->logged) x->logged = recent_writes_create(e->memory.recent_writes, KEPT_VALUE_BYTES);
   if (!x->logged) return dw_fail_nomem(1);
   recent_writes_clear(x->logged, turn->applied.lsn);
@@ -158,6 +160,7 @@ int conditional_writes_create(dw_engine *e) {
 void conditional_writes_destroy(dw_engine *e) {
   if (!e->conditional_writes) return;
   conditional_writes_reset(e);
+  prepared_state_free(&e->prepared);
   wait_table_free(waiting_writes(e));
   wait_table_free(waiting_readers(e));
   pthread_mutex_destroy(&apply_listeners_of(e)->mu);
@@ -181,8 +184,15 @@ void conditional_writes_track(dw_engine *e) {
     atomic_store(&e->conditional_writes->asked, true);
 }
 
+/* An earlier primary may have left prepared transactions. */
+static bool may_have_locks(const dw_engine *e) {
+  const uint32_t features = atomic_load_explicit(&e->features, memory_order_relaxed) |
+                            atomic_load_explicit(&e->prepared.tail_features, memory_order_relaxed);
+  return e->prepared.in_use || (features & BLOCK_FEATURE_TWO_PHASE_COMMIT && e->prepared.epoch != e->tenure.epoch);
+}
+
 bool conditional_writes_active(const dw_engine *e, const struct request_list *group) {
-  return e->conditional_writes->on || group->deciding || merge_flags(e->merge)->in_use ||
+  return e->conditional_writes->on || group->deciding || merge_flags(e->merge)->in_use || may_have_locks(e) ||
          may_be_linked(e, e->applied.lsn) || atomic_load_explicit(&e->conditional_writes->asked, memory_order_relaxed);
 }
 
@@ -190,7 +200,7 @@ void conditional_writes_trim(dw_engine *e, uint64_t now_ns) {
   struct conditional_writes *x = e->conditional_writes;
   struct buf *each[] = {&x->bodies, &x->scratch, &x->out.body, &x->increments, &x->records};
   if (e->writers.log_busy) return;
-  if (wait_table_in_use(&x->writes) || merge_flags(e->merge)->in_use) x->used_ns = now_ns;
+  if (wait_table_in_use(&x->writes) || merge_flags(e->merge)->in_use || e->prepared.in_use) x->used_ns = now_ns;
   if (x->logged && now_ns - x->used_ns > USED_NS) conditional_writes_reset(e);
   for (size_t i = 0; i < sizeof each / sizeof each[0]; i++)
     if (each[i]->cap > GROUP_MAX_BYTES) buf_free(each[i]); /* one large write needed it */
@@ -298,13 +308,20 @@ static int look(struct write_view *v, const uint8_t *key, size_t klen, struct se
   return rc;
 }
 
+/* A write that prepares also locks what it reads. */
+static inline int lock_read(struct write_view *v, uint8_t flags, uint8_t ns, const void *key, size_t klen) {
+  if (!v->prepared.prepares || !ns_is_database(ns)) return DW_OK;
+  return prepare_note_read(v, &(struct key_lock){.flags = flags, .ns = ns, .key = {key, klen}});
+}
+
 static int get(struct write_view *v, uint8_t ns, const void *key, size_t klen, struct seeing *s) {
   struct read_key k;
   s->tag = write_view_tag(v);
   s->now_ms = write_view_now_ms(v);
   int rc = read_key(&k, ns, key, klen);
   if (rc) return rc;
-  rc = look(v, k.internal, klen + 1, s);
+  rc = lock_read(v, 0, ns, key, klen);
+  if (rc == DW_OK) rc = look(v, k.internal, klen + 1, s);
   if (rc == DW_OK) sweep_read(v->e, k.internal, klen + 1);
   read_key_free(&k);
   return rc;
@@ -331,6 +348,7 @@ int write_view_key_snapshot(struct write_view *v, uint8_t ns, dw_snapshot **out)
   const struct conditional_writes *x = v->e->conditional_writes;
   dw_lsn waits_for = 0;
   int rc = ns_is_database(ns) ? use_all_keys(v) : DW_OK;
+  if (rc == DW_OK) rc = lock_read(v, LOCK_RANGE, ns, "", 0);
   if (rc) return rc;
   rc = snapshot_of_logged_keys(v->e, x->logged, &x->out, ns, write_view_now_ms(v), &waits_for, out);
   v->unsettled = true;
@@ -400,7 +418,8 @@ static int unchanged(struct write_view *v, uint8_t ns, const void *key, size_t k
                                                                      klen + 1, missing ? p->lsn : UINT64_MAX);
   const dw_lsn lsn = c ? c->lsn : 0;
   read_key_free(&k);
-  rc = check_tracked(v, p);
+  rc = lock_read(v, 0, ns, key, klen);
+  if (rc == DW_OK) rc = check_tracked(v, p);
   return rc ? rc : lsn > p->lsn ? changed(v, lsn) : DW_OK;
 }
 
@@ -458,6 +477,14 @@ void write_view_wait(struct write_view *v, struct key_wait *w) {
   v->wait = w;
 }
 
+struct prepared_write *write_view_prepared(struct write_view *v) {
+  return &v->prepared;
+}
+
+void write_view_set_user(struct write_view *v, uint32_t user) {
+  v->request->user = user;
+}
+
 dw_engine *write_view_engine(const struct write_view *v) {
   return v->e;
 }
@@ -512,10 +539,30 @@ static uint32_t followers_to_expect(dw_engine *e) {
   return voters ? voters - 1 : (uint32_t)engine_known_expected(e, nodes, DW_MAX_ACKS);
 }
 
+static int raise_need(struct write_view *v, const struct block_need *need) {
+  struct write_request *r = v->request;
+  const struct block_need before = r->need;
+  const int rc = log_change_need(v->e, r, need);
+  if (rc) {
+    r->need = before;
+    return dw_fail_prefix(rc, "this write must survive a failover");
+  }
+  r->asked = r->need; /* a policy may raise it, but not lower it */
+  if (!v->own_run) v->own_run = log_fits_woken(v->turn, v->kept->count, v->last_kept, r);
+  v->next_group = !v->own_run;
+  return v->next_group ? dw_fail(DW_WOULD_BLOCK, "this write must wait for the next group") : DW_OK;
+}
+
+int write_view_require_disk(struct write_view *v) {
+  struct block_need need = v->request->need;
+  need.durability = DW_DURABILITY_DISK;
+  return raise_need(v, &need);
+}
+
 /* In async mode a promotion asks only the candidate, so every follower must have the write. */
 int write_view_require_failover_safety(struct write_view *v) {
   dw_engine *e = v->e;
-  struct write_request *r = v->request;
+  const struct write_request *r = v->request;
   const uint32_t followers = followers_to_expect(e);
   const bool async = live_commit_defaults(&e->tuned).mode == DW_ASYNC;
   const uint32_t acks = async || !followers ? (uint32_t)least(followers, DW_MAX_ACKS) : engine_default_acks(e);
@@ -527,16 +574,7 @@ int write_view_require_failover_safety(struct write_view *v) {
     if (need.ack == DW_ACK_RECEIVED) need.ack = DW_ACK_DURABLE;
     if (need.acks < acks) need.acks = (uint16_t)acks, need.default_acks = !async;
   }
-  const struct block_need before = r->need;
-  const int rc = log_change_need(e, r, &need);
-  if (rc) {
-    r->need = before;
-    return dw_fail_prefix(rc, "this write must survive a failover");
-  }
-  r->asked = r->need; /* a policy may raise it, but not lower it */
-  if (!v->own_run) v->own_run = log_fits_woken(v->turn, v->kept->count, v->last_kept, r);
-  v->next_group = !v->own_run;
-  return v->next_group ? dw_fail(DW_WOULD_BLOCK, "this write must wait for the next group") : DW_OK;
+  return raise_need(v, &need);
 }
 
 /* ---- evaluating a group ---------------------------------------------------------------------------- */
@@ -664,7 +702,38 @@ static int decide_linked(dw_engine *e, struct write_view *v, const struct write_
   return rc || !x->records.len ? rc : add_records(&x->out, &w.decided, &x->records);
 }
 
-/* Runs the decide function. After DW_OK, the request must be logged unless *ends is true. */
+static int own_operations(struct write_view *v, struct slice *own) {
+  *own = (struct slice){0};
+  return v->drop ? DW_OK : write_view_batch(v, &own->data, &own->n);
+}
+
+static int check_locks(dw_engine *e, struct write_view *v) {
+  const dw_batch *out = &e->conditional_writes->out;
+  struct slice own;
+  int rc = own_operations(v, &own);
+  if (rc == DW_OK) rc = prepared_check_write(v, own);
+  if (rc || !out->ops) return rc;
+  return prepared_check_write(v, (struct slice){out->body.data + out->ext_bytes, out->body.len - out->ext_bytes});
+}
+
+/* The merge rules and the policies see the write as if it were committed now, so that they cannot refuse it later. */
+static int decide_prepare(dw_engine *e, struct write_view *v, struct write_request *r) {
+  dw_batch *out = &e->conditional_writes->out;
+  struct slice own;
+  if (v->repeats || v->wait || r->ext_bytes)
+    return dw_fail(DW_INVALID,
+                   "nothing was prepared: a prepared transaction cannot block or have an idempotency token");
+  int rc = own_operations(v, &own);
+  if (rc == DW_OK) rc = prepare_take(v, own, out);
+  if (rc == DW_OK && merge_flags(e->merge)->in_use) rc = decide_linked(e, v, r);
+  if (rc == DW_OK && policies_in_use(&e->policies)) rc = apply_policies(e, v, r);
+  if (rc || v->next_group) return rc;
+  v->drop = true;
+  rc = prepare_store(v, r->user, out);
+  return rc ? rc : make_body(e, v, r);
+}
+
+/* Runs the decide function. After DW_OK, the request must be logged unless it has set *ends. */
 static int decide(dw_engine *e, struct write_view *v, struct write_request *r, bool *ends) {
   struct conditional_writes *x = e->conditional_writes;
   dw_batch_clear(&x->out);
@@ -672,9 +741,12 @@ static int decide(dw_engine *e, struct write_view *v, struct write_request *r, b
   x->increments.len = 0;
   const struct merge_log_flags *merging = merge_flags(e->merge);
   int rc = merging->in_use ? merge_prepare(e->merge, v) : DW_OK;
+  if (rc == DW_OK && e->prepared.in_use) rc = prepared_load(v);
   if (rc == DW_OK && r->decide) rc = r->decide(r->plan, v, &x->out);
+  if (v->prepared.prepares) return rc || v->waits_for ? rc : decide_prepare(e, v, r);
+  if (e->prepared.in_use && rc == DW_OK && !v->waits_for && !v->repeats && !v->prepared.finishes)
+    rc = check_locks(e, v);
   if (merging->in_use && !merging->internal && rc == DW_OK && !v->waits_for && !v->repeats) rc = decide_linked(e, v, r);
-  *ends = false;
   if (v->waits_for || rc) return rc;
   if (v->repeats || !(x->out.ops || (r->ops && !v->drop))) {
     *ends = true;
@@ -715,12 +787,13 @@ static void record(dw_engine *e, struct write_request *r, dw_lsn lsn, bool wakes
  */
 static bool only_merging(const dw_engine *e, const struct conditional_group *t) {
   const struct merge_log_flags *merging = merge_flags(e->merge);
-  return merging->in_use && merging->loaded && e->conditional_writes->on && !t->later.head &&
-         t->now_ns >= e->conditional_writes->all_keys_until_ns;
+  return merging->in_use && merging->loaded && !e->prepared.in_use && !t->locked.head && e->conditional_writes->on &&
+         !t->later.head && t->now_ns >= e->conditional_writes->all_keys_until_ns;
 }
 
 static inline bool is_ignored(const dw_engine *e, const struct write_request *r) {
-  return !r->decide && r->body && merge_ignores(e->merge, r->body + r->ext_bytes, r->body_bytes - r->ext_bytes, r->ops);
+  return !r->decide && !r->behind_lock && r->body &&
+         merge_ignores(e->merge, r->body + r->ext_bytes, r->body_bytes - r->ext_bytes, r->ops);
 }
 
 static bool pass_group(dw_engine *e, const struct conditional_group *t) {
@@ -765,6 +838,7 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
   request_list_init(&kept);
   request_list_init(&t->decided);
   request_list_init(&t->later);
+  request_list_init(&t->locked);
   x->bodies.len = 0;
   struct key_wait *woken;
   struct write_request *last_kept = NULL;
@@ -789,8 +863,13 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
       continue;
     }
     if (!woken) rc = request_check_stream(r);
-    if ((r->decide || merge_flags(e->merge)->in_use || (known && may_be_linked(e, t->applied.lsn))) && rc == DW_OK &&
-        !v.next_group) {
+    if (rc == DW_OK && (r->behind_lock || (t->locked.head && lock_waits_follow(&t->locked, r)))) {
+      request_list_push(&t->locked, r);
+      continue;
+    }
+    if ((r->decide || merge_flags(e->merge)->in_use || e->prepared.in_use ||
+         (known && may_be_linked(e, t->applied.lsn))) &&
+        rc == DW_OK && !v.next_group) {
       if (r->decide) x->used_ns = t->now_ns;
       rc = known ? dw_fail(known, "nothing was done: %s", why) : decide(e, &v, r, &ends);
       recent_writes_destroy(v.own_writes);
@@ -802,6 +881,9 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
     if (v.waits_for || v.next_group) {
       t->waits_for = v.waits_for;
       request_list_push(&t->later, r);
+    } else if (v.prepared.holder) {
+      r->lock_holder = *v.prepared.holder;
+      request_list_push(&t->locked, r);
     } else if (rc || ends) {
       if (rc == DW_NOT_ENOUGH_FOLLOWERS && !woken) request_stop_stream(r); /* a policy of its keys needs more */
       answer_later(r, rc, v.repeats, v.unsettled ? lsn : 0);
@@ -809,6 +891,8 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
     } else {
       lsn++;
       if (x->on && !v.untracked) record(e, r, lsn, any_waiting && !v.wait);
+      if (v.prepared.prepares || v.prepared.finishes)
+        prepared_note_logged(e, x->bodies.data + r->made_at + r->ext_bytes, r->body_bytes - r->ext_bytes);
       last_kept = r;
       request_list_push(&kept, r);
     }

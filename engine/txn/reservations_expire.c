@@ -72,7 +72,7 @@ static int refund(dw_engine *e, struct write_view *v, dw_batch *out, const struc
   if (rc == DW_OK && r.due_ms == d->ms && r.due_ms <= write_view_now_ms(v)) {
     if (r.state != RESERVATION_HELD)
       rc = reservation_forget(out, &r);
-    else
+    else if (!prepared_locks_key(v, NS_USER, r.key.data, r.key.len)) /* otherwise a later pass refunds it */
       rc = reservation_end(e, v, out, &r, RESERVATION_EXPIRED, notes);
   }
   buf_free(&r.key);

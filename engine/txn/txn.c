@@ -12,6 +12,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/core/access.h"
 #include "engine/core/live_options.h"
+#include "engine/prepared/prepared.h"
 #include "engine/read/iterator.h"
 #include "engine/read/open_handles.h"
 #include "engine/read/read.h"
@@ -179,18 +180,37 @@ static bool writes(const dw_txn *t) {
   return t->batch.ops || t->batch.plan;
 }
 
-int dw_txn_commit(dw_txn *t, const dw_write_options *wo, dw_lsn *lsn) {
-  CANCEL_GUARD;
+static int commit(dw_txn *t, const dw_write_options *wo, dw_lsn *lsn) {
   dw_lsn at = 0;
-  if (lsn) *lsn = 0;
-  if (!t) return dw_fail_null("dw_txn_commit", "the transaction");
   int rc = use(t);
   if (rc) return rc;
   if (writes(t) && (rc = close_reads(t)) == DW_OK) rc = dw_write(t->e, wo, &t->batch, &at);
+  if (at && t->batch.plan && t->batch.plan->prepare_id) prepared_wake_resolver(t->e);
   handle_leave_exclusive(&t->open_handle);
   t->ended = rc == DW_OK || rc == DW_CONFLICT || at;
   if (!t->ended && t->reads) read_set_close(t->reads, false);
   if (lsn) *lsn = at;
+  return rc;
+}
+
+int dw_txn_commit(dw_txn *t, const dw_write_options *wo, dw_lsn *lsn) {
+  CANCEL_GUARD;
+  if (lsn) *lsn = 0;
+  return t ? commit(t, wo, lsn) : dw_fail_null("dw_txn_commit", "the transaction");
+}
+
+int dw_txn_prepare(dw_txn *t, const dw_write_options *wo, const dw_token *id, const dw_prepare_options *o,
+                   dw_lsn *lsn) {
+  CANCEL_GUARD;
+  if (lsn) *lsn = 0;
+  if (!t || !id) return dw_fail_null("dw_txn_prepare", t ? "the id" : "the transaction");
+  if (prepare_check(id, o)) return DW_INVALID;
+  struct plan *p = plan_of(&t->batch);
+  if (!p) return DW_NO_MEMORY;
+  p->prepare_id = id;
+  p->prepare_options = o;
+  const int rc = commit(t, wo, lsn);
+  p->prepare_id = NULL;
   return rc;
 }
 

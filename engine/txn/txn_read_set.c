@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/prepared/leader.h"
 #include "engine/store/store.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
@@ -297,6 +298,21 @@ static bool conflicts(void *arg, const struct logged_op *c) {
 static bool any(void *arg, const struct logged_op *c) {
   (void)arg;
   return *c->key == NS_USER;
+}
+
+int read_set_lock(const struct txn_reads *r, struct write_view *v) {
+  if (r->everything) return prepare_note_read(v, &(struct key_lock){.flags = LOCK_RANGE, .ns = NS_USER});
+  int rc = DW_OK;
+  for (uint32_t i = 0; i < r->keys_n && rc == DW_OK; i++) {
+    const uint8_t *key = r->bytes.data + r->keys[i].at;
+    rc = prepare_note_read(v, &(struct key_lock){.ns = *key, .key = {key + 1, r->keys[i].klen - 1}});
+  }
+  for (size_t i = 0; i < r->ranges_n && rc == DW_OK; i++) {
+    const struct range_read *a = &r->ranges[i];
+    const struct slice from = {bound(r, a->from), a->from_n}, to = {bound(r, a->to), a->to_n == OPEN ? 0 : a->to_n};
+    rc = prepare_note_read(v, &(struct key_lock){LOCK_RANGE, NS_USER, from, to});
+  }
+  return rc;
 }
 
 int read_set_validate(const struct txn_reads *r, struct write_view *v) {

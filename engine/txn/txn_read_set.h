@@ -29,6 +29,8 @@ size_t read_set_bytes(const struct txn_reads *); /* the memory in use */
 /* Returns DW_OK if nothing in the set was written since it was read. Returns DW_CONFLICT if something was, or if
  * that can no longer be determined. */
 int read_set_validate(const struct txn_reads *, struct write_view *);
+/* Locks everything in the set, for a write that prepares. Returns the errors of prepare_note_read. */
+int read_set_lock(const struct txn_reads *, struct write_view *);
 
 /* Wraps `it`, an iterator over a range of user keys, so that everything from a seek to the current position is added
  * to the set. Takes ownership of `it`, even on failure (DW_NO_MEMORY). The wrapper holds a reference to the set.

@@ -1,0 +1,107 @@
+/* See lock_waits.h. */
+#include "engine/prepared/lock_waits.h"
+
+#include "engine/admission/admission_run.h"
+#include "engine/commit/pipeline.h"
+#include "engine/core/internal.h"
+
+#define MAX_WAITING 4096u
+
+static const void *source_of(const struct write_request *r) {
+  return r->stream ? (const void *)r->stream : r->thread;
+}
+
+static unsigned source_bit(const struct write_request *r) {
+  return (unsigned)((uintptr_t)source_of(r) * 0x9e3779b97f4a7c15ull >> 52);
+}
+
+/* A step such as a commit never waits, because it may be what releases the lock. */
+bool lock_waits_follow(const struct request_list *waiting, struct write_request *r) {
+  if (!source_of(r) || r->decide == prepared_step_decide) return false;
+  for (const struct write_request *earlier = waiting->head; earlier; earlier = earlier->next) {
+    if (source_of(earlier) != source_of(r)) continue;
+    r->lock_holder = earlier->lock_holder;
+    return r->behind_lock = true;
+  }
+  return false;
+}
+
+void lock_waits_mark(dw_engine *e, struct request_list *group) {
+  const struct lock_waits *w = &e->writers.lock_waits;
+  for (struct write_request *r = group->head; r; r = r->next)
+    if (w->sources[source_bit(r) / 64] >> source_bit(r) % 64 & 1) (void)lock_waits_follow(&w->list, r);
+}
+
+int lock_waits_fail(const struct write_request *r) {
+  return dw_fail(DW_TIMEOUT,
+                 "nothing was written: %s locked by the prepared transaction %s; try again, or see "
+                 "'dabbawal prepared list'",
+                 r->behind_lock ? "an earlier write of this client waits for a key that is" : "a key is",
+                 prepared_id_text(&r->lock_holder).text);
+}
+
+static void refuse(dw_engine *e, struct write_request *r, struct request_list *done) {
+  request_stop_stream(r);
+  pipeline_finish(e, r, lock_waits_fail(r), done);
+}
+
+static void add(struct lock_waits *w, struct write_request *r) {
+  w->sources[source_bit(r) / 64] |= 1ull << source_bit(r) % 64;
+  request_list_push(&w->list, r);
+}
+
+/* No group may be in the middle of being decided, or a write in it could overtake a requeued one. */
+static void requeue(dw_engine *e, bool check_locks) {
+  struct lock_waits *w = &e->writers.lock_waits;
+  const struct prepared_state *p = &e->prepared;
+  struct request_list all, ready;
+  request_list_take(&all, &w->list);
+  request_list_init(&ready);
+  memset(w->sources, 0, sizeof w->sources);
+  for (struct write_request *r; (r = request_list_pop(&all));) {
+    if ((r->behind_lock && w->timed_out) ||
+        (check_locks && !(p->loaded && lock_table_has(&p->locks, &r->lock_holder)))) {
+      r->state = REQUEST_QUEUED;
+      r->behind_lock = false;
+      request_list_push(&ready, r);
+    } else {
+      add(w, r);
+    }
+  }
+  w->timed_out = false;
+  request_list_join(&ready, &e->writers.queue);
+  request_list_take(&e->writers.queue, &ready);
+}
+
+void lock_waits_update(dw_engine *e, struct request_list *locked, struct request_list *done) {
+  struct lock_waits *w = &e->writers.lock_waits;
+  for (struct write_request *r; (r = request_list_pop(locked));) {
+    if (w->list.count >= MAX_WAITING || w->list.bytes >= e->memory.queue) {
+      refuse(e, r, done);
+      w->timed_out = true;
+      continue;
+    }
+    if (r->admitted_cost) admission_leave(e, r); /* its wait is no sign of overload */
+    r->state = REQUEST_LOCKED;
+    add(w, r);
+  }
+  if (e->prepared.released || w->timed_out) requeue(e, true);
+  e->prepared.released = false;
+}
+
+void lock_waits_expire(dw_engine *e, uint64_t now_ns, struct request_list *done) {
+  struct lock_waits *w = &e->writers.lock_waits;
+  struct request_list all;
+  request_list_take(&all, &w->list);
+  for (struct write_request *r; (r = request_list_pop(&all));) {
+    if (r->queued_ns + r->timeout_ns > now_ns) {
+      request_list_push(&w->list, r);
+    } else {
+      refuse(e, r, done);
+      w->timed_out = true;
+    }
+  }
+  if (!w->timed_out || e->writers.log_busy) return;
+  requeue(e, false);
+  pipeline_kick(e);
+}

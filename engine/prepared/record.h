@@ -1,0 +1,56 @@
+/* The stored records of prepared transactions. Pure. docs/internals/two-phase-commit.md has the layouts. */
+#ifndef DW_ENGINE_PREPARED_RECORD_H
+#define DW_ENGINE_PREPARED_RECORD_H
+
+#include "dabbawal_prepared.h"
+#include "engine/collections/encoding.h"
+#include "wal/format.h"
+
+/* A key in NS_PREPARED is one of these bytes and the id. An id has at most one of the first three kinds. */
+enum prepared_kind {
+  KIND_PREPARED = 'a',
+  KIND_UNCONFIRMED = 'b', /* committed, and a confirmation is missing */
+  KIND_OUTCOME = 'o',
+  KIND_WRITES = 'w'
+};
+struct prepared_key {
+  uint8_t bytes[1 + sizeof(dw_token)];
+};
+struct prepared_key prepared_key(enum prepared_kind, const dw_token *id);
+
+/* The slices point into the stored value. An outcome has only the first three fields. */
+struct prepared_record {
+  dw_txn_state state; /* DW_TXN_UNKNOWN stands for no record */
+  unsigned flags;
+  uint64_t finished_ms, prepared_ms, unconfirmed;
+  uint32_t writer; /* the id of the user who prepared it, or 0 */
+  uint8_t participant, participants;
+  struct hash128 cluster, decider; /* `cluster` is where it was prepared */
+  struct slice remotes, user, credentials, locks;
+};
+enum prepared_kind prepared_kind_of(const struct prepared_record *);
+int prepared_record_encode(const struct prepared_record *, struct buf *out);
+int prepared_record_decode(struct slice, struct prepared_record *); /* DW_CORRUPT or DW_UNSUPPORTED */
+
+enum { LOCK_WRITTEN = 1, LOCK_RANGE = 2, LOCK_LINKED = 4 /* the key was linked at the prepare */ };
+struct key_lock {
+  uint8_t flags, ns;
+  struct slice key, end; /* a range excludes `end`; an empty bound is open */
+};
+int key_lock_encode(const struct key_lock *, struct buf *out);
+bool key_lock_next(struct slice *locks, struct key_lock *); /* takes the first one; false at the end or if it is bad */
+struct key_lock key_lock_of_op(const struct wal_op *);
+/* Appends the locks to `out` in sorted order, with one lock for each key or range. */
+int key_locks_merge(struct slice locks, struct buf *out);
+
+/* The writes are stored as the commit that they will become: its extension, and then two runs of operations. */
+int prepared_writes_encode(struct slice extension, struct slice first, struct slice second, struct buf *out);
+int prepared_writes_decode(struct slice, struct wal_commit *); /* DW_CORRUPT */
+
+struct prepared_id_text {
+  char text[37];
+};
+struct prepared_id_text prepared_id_text(const dw_token *); /* in the usual form of a UUID */
+int cluster_id_parse(const char *text, struct hash128 *);   /* DW_INVALID */
+
+#endif

@@ -1,0 +1,190 @@
+/* See rules.h. */
+#include "engine/prepared/rules.h"
+
+#include "engine/txn/token_internal.h"
+#include "wal/base/status.h"
+
+/* The outcome of an old id may have been deleted, so the lack of a record proves nothing. */
+static bool is_old(uint64_t now_ms, const dw_token *id) {
+  return now_ms > token_ms(id->bytes) + DW_PREPARED_ID_MS;
+}
+
+bool rules_outcome_expired(uint64_t now_ms, const dw_token *id, const struct prepared_record *r) {
+  return is_old(now_ms, id) && now_ms > r->finished_ms + DW_PREPARED_ID_MS;
+}
+
+static bool is_this_cluster(const struct prepared_context *c, const struct hash128 *id) {
+  return memcmp(&c->cluster, id, sizeof *id) == 0;
+}
+
+bool rules_is_restored(const struct prepared_context *c, const struct prepared_record *r) {
+  return prepared_kind_of(r) != KIND_OUTCOME && !is_this_cluster(c, &r->cluster);
+}
+
+static bool is_decider(const struct prepared_record *r) {
+  return r->participants && !r->participant;
+}
+
+static int check_id(const dw_token *id) {
+  if (token_valid(id)) return DW_OK;
+  return dw_fail(DW_INVALID, "invalid transaction id: it must be a version 7 (time-ordered) UUID");
+}
+
+static int refuse_finished(const dw_token *id, const struct prepared_record *r) {
+  return dw_fail(DW_CONFLICT, "nothing was done: the transaction %s was already %s%s", prepared_id_text(id).text,
+                 dw_txn_state_name(r->state), r->flags & DW_PREPARED_FORCE ? " by an operator" : "");
+}
+
+const char *dw_txn_state_name(dw_txn_state state) {
+  static const char *const names[] = {"unknown", "prepared", "committed", "aborted", "forgotten"};
+  return names[(unsigned)state <= DW_TXN_FORGOTTEN ? state : DW_TXN_UNKNOWN];
+}
+
+/* ---- preparing ------------------------------------------------------------------------------------- */
+
+static struct slice text_slice(const char *text) {
+  return (struct slice){(const uint8_t *)text, text ? strlen(text) : 0};
+}
+
+/* A name is also used as the name of a directory. */
+static bool is_name(const char *text) {
+  static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-";
+  return !text || (strlen(text) < DW_LINK_NAME_BYTES && !text[strspn(text, allowed)]);
+}
+
+static bool is_word(const char *text, size_t cap) {
+  const struct slice s = text_slice(text);
+  for (size_t i = 0; i < s.n; i++)
+    if (s.data[i] <= ' ' || s.data[i] > '~') return false;
+  return s.n < cap;
+}
+
+int prepare_check(const dw_token *id, const dw_prepare_options *o) {
+  struct hash128 decider;
+  if (check_id(id)) return DW_INVALID;
+  if (!o) return DW_OK;
+  if (o->flags & ~DW_PREPARED_ACCEPT_RISK) return dw_fail(DW_INVALID, "a prepare cannot have the flags 0x%x", o->flags);
+  if (!o->decider) {
+    if (!o->participant && !o->participants && !o->remotes && !o->user && !o->credentials) return DW_OK;
+    return dw_fail(DW_INVALID, "a prepare that has participants or remotes must also name the decider's cluster id");
+  }
+  if (o->participant >= o->participants || o->participants > DW_MAX_PARTICIPANTS)
+    return dw_fail(DW_INVALID, "a transaction has 1 to %u participants, numbered from 0, but this is number %u of %u",
+                   DW_MAX_PARTICIPANTS, o->participant, o->participants);
+  if (!is_word(o->remotes, DW_LINK_REMOTES_BYTES) || !is_word(o->user, DW_LINK_NAME_BYTES))
+    return dw_fail(DW_INVALID,
+                   "the decider's remotes and user must be at most %u and %u ASCII characters, without spaces",
+                   DW_LINK_REMOTES_BYTES - 1, DW_LINK_NAME_BYTES - 1);
+  if (!is_name(o->credentials))
+    return dw_fail(DW_INVALID, "the name of the credentials must be at most %u letters, digits, _ and -",
+                   DW_LINK_NAME_BYTES - 1);
+  return cluster_id_parse(o->decider, &decider);
+}
+
+int rules_prepare(const struct prepared_context *c, const dw_token *id, const dw_prepare_options *o,
+                  struct prepared_record *r) {
+  if (prepare_check(id, o)) return DW_INVALID;
+  if (r->state == DW_TXN_ABORTED) return refuse_finished(id, r);
+  if (r->state == DW_TXN_PREPARED || r->state == DW_TXN_COMMITTED)
+    return dw_fail(DW_INVALID, "nothing was done: the transaction %s is already %s; use each id once in a cluster",
+                   prepared_id_text(id).text, dw_txn_state_name(r->state));
+  if (is_old(c->now_ms, id) || token_ms(id->bytes) > c->now_ms + TOKEN_AHEAD_MS)
+    return dw_fail(DW_STALE, "nothing was done: the time in the transaction's id differs from the cluster's clock by "
+                             "more than an hour; use a new id, and check the client's clock");
+  *r = (struct prepared_record){.state = DW_TXN_PREPARED, .prepared_ms = c->now_ms, .cluster = c->cluster};
+  if (o) r->flags = o->flags;
+  if (!o || !o->decider) return DW_OK;
+  r->participant = (uint8_t)o->participant;
+  r->participants = (uint8_t)o->participants;
+  r->remotes = text_slice(o->remotes);
+  r->user = text_slice(o->user);
+  r->credentials = text_slice(o->credentials);
+  (void)cluster_id_parse(o->decider, &r->decider);
+  if (is_decider(r) == is_this_cluster(c, &r->decider)) return DW_OK;
+  return dw_fail(
+      DW_INVALID, "nothing was done: participant 0 must be the decider, but this is participant %u and %s %s",
+      o->participant, is_decider(r) ? "its cluster id is not" : "it has the decider's cluster id", o->decider);
+}
+
+/* ---- the later steps ------------------------------------------------------------------------------- */
+
+/* A restored cluster neither sends nor gets confirmations for what it has inherited, because the original may still
+ * run. */
+static uint64_t confirmations_needed(const struct prepared_context *c, const struct prepared_record *r) {
+  if (rules_is_restored(c, r)) return 0;
+  if (is_decider(r)) return UINT64_MAX >> (64 - r->participants) & ~1ull;
+  return r->remotes.n ? 1ull << r->participant : 0;
+}
+
+static void finish(const struct prepared_context *c, const struct prepared_step *s, dw_txn_state state,
+                   struct prepared_record *r) {
+  r->unconfirmed = state == DW_TXN_COMMITTED ? confirmations_needed(c, r) : 0;
+  r->state = state;
+  r->flags |= s->flags;
+  r->finished_ms = c->now_ms;
+  r->locks.n = 0;
+}
+
+static int commit_or_abort(const struct prepared_context *c, const struct prepared_step *s, struct prepared_record *r) {
+  const dw_txn_state wanted = s->action == PREPARED_COMMIT ? DW_TXN_COMMITTED : DW_TXN_ABORTED;
+  if (r->state == wanted) return DW_OK;
+  if (r->state == DW_TXN_COMMITTED || r->state == DW_TXN_ABORTED) return refuse_finished(&s->id, r);
+  if (r->state != DW_TXN_PREPARED && is_old(c->now_ms, &s->id))
+    return dw_fail(DW_STALE,
+                   "nothing was done: the transaction %s is not prepared, and too old for its outcome to be known",
+                   prepared_id_text(&s->id).text);
+  if (wanted == DW_TXN_COMMITTED && r->state != DW_TXN_PREPARED)
+    return dw_fail(DW_NOT_FOUND, "nothing was done: the transaction %s is not prepared in this cluster",
+                   prepared_id_text(&s->id).text);
+  if (wanted == DW_TXN_COMMITTED && is_decider(r) && rules_is_restored(c, r) && !(s->flags & DW_PREPARED_FORCE))
+    return dw_fail(
+        DW_DIVERGED,
+        "nothing was done: this cluster was restored from a backup, so the decision about the transaction %s "
+        "is unknown; see 'dabbawal prepared resolve'",
+        prepared_id_text(&s->id).text);
+  finish(c, s, wanted, r);
+  return DW_OK;
+}
+
+/* Without a record, even the answer about an old id is logged. That proves that this node is still the primary, and so
+ * that no other one holds a decision. */
+static int ask_decider(const struct prepared_context *c, struct prepared_step *s, struct prepared_record *r) {
+  struct hash128 decider;
+  if (cluster_id_parse(s->decider, &decider)) return DW_INVALID;
+  if (s->participant >= DW_MAX_PARTICIPANTS)
+    return dw_fail(DW_INVALID, "the number of a participant must be below %u", DW_MAX_PARTICIPANTS);
+  if (!is_this_cluster(c, &decider) || rules_is_restored(c, r)) return DW_OK;
+  if (prepared_kind_of(r) != KIND_OUTCOME && !is_decider(r))
+    return dw_fail(DW_INVALID, "nothing was done: this cluster is not the decider of the transaction %s",
+                   prepared_id_text(&s->id).text);
+  if (r->state == DW_TXN_UNKNOWN)
+    finish(c, s, is_old(c->now_ms, &s->id) ? DW_TXN_FORGOTTEN : DW_TXN_ABORTED, r);
+  else if (s->action == PREPARED_CONFIRM)
+    r->unconfirmed &= ~(1ull << s->participant);
+  else if (r->state == DW_TXN_PREPARED)
+    finish(c, s, DW_TXN_ABORTED, r);
+  s->state = r->state;
+  return DW_OK;
+}
+
+static int forget(const struct prepared_step *s, struct prepared_record *r) {
+  if (r->state == DW_TXN_PREPARED || (is_decider(r) && !(s->flags & DW_PREPARED_FORCE)))
+    return dw_fail(DW_CONFLICT, "nothing was done: the transaction %s is %s", prepared_id_text(&s->id).text,
+                   r->state == DW_TXN_PREPARED ? "still prepared" : "not confirmed by all of its participants");
+  r->unconfirmed = 0;
+  return DW_OK;
+}
+
+int rules_step(const struct prepared_context *c, struct prepared_step *s, struct prepared_record *r, bool *changed) {
+  const struct prepared_record before = *r;
+  const bool asks = s->action == PREPARED_DECISION || s->action == PREPARED_CONFIRM;
+  int rc = check_id(&s->id);
+  if (s->flags & ~(DW_PREPARED_ACCEPT_RISK | DW_PREPARED_FORCE))
+    rc = dw_fail(DW_INVALID, "unknown flags 0x%x", s->flags);
+  s->state = DW_TXN_UNKNOWN;
+  if (rc == DW_OK)
+    rc = asks ? ask_decider(c, s, r) : s->action == PREPARED_FORGET ? forget(s, r) : commit_or_abort(c, s, r);
+  if (!asks) s->state = r->state;
+  *changed = r->state != before.state || r->unconfirmed != before.unconfirmed;
+  return rc;
+}

@@ -1,0 +1,172 @@
+/* Logs the steps that follow a prepare, as rules.h decides them, and deletes expired outcomes along the way. */
+#include "engine/admission/admission_run.h"
+#include "engine/commit/batch_v2.h"
+#include "engine/core/cancel_guard.h"
+#include "engine/core/internal.h"
+#include "engine/core/store_ref.h"
+#include "engine/prepared/leader.h"
+#include "engine/txn/token_internal.h"
+#include "wal/base/status.h"
+
+#define EXPIRE_EVERY_MS 10000u
+#define EXPIRE_RECORDS 512u
+#define EXPIRE_MARGIN_MS 60000u /* most transactions finish this soon, so the scan finds their outcomes expired */
+
+/* ---- expired outcomes ------------------------------------------------------------------------------ */
+
+/* The scan moves forward in the order of the ids, so that it does not step over its own deletes. It goes back only for
+ * outcomes that it had to leave behind. */
+static void revisit(struct prepared_state *p, const dw_token *id, uint64_t now_ms) {
+  if (!p->revisit_ms || memcmp(id, &p->revisit_from, sizeof *id) < 0) p->revisit_from = *id;
+  if (!p->revisit_ms) p->revisit_ms = now_ms + DW_PREPARED_ID_MS + EXPIRE_MARGIN_MS;
+}
+
+static int delete_expired_from(struct prepared_state *p, struct store_iter *it, uint64_t now_ms, dw_batch *out) {
+  int rc = DW_OK;
+  it->ops->iter_first(it);
+  for (unsigned seen = 0; rc == DW_OK && it->ops->iter_valid(it); it->ops->iter_next(it)) {
+    struct prepared_record r;
+    size_t klen, n;
+    const char *key = it->ops->iter_key(it, &klen), *value = it->ops->iter_value(it, &n);
+    if (klen != sizeof(struct prepared_key) || prepared_record_decode((struct slice){(const uint8_t *)value, n}, &r))
+      continue;
+    if (token_ms((const uint8_t *)key + 1) + DW_PREPARED_ID_MS + EXPIRE_MARGIN_MS > now_ms) break;
+    memcpy(&p->expire_from, key + 1, sizeof p->expire_from);
+    if (++seen > EXPIRE_RECORDS) return DW_OK; /* the next step continues */
+    if (rules_outcome_expired(now_ms, &p->expire_from, &r))
+      rc = batch_delete_in(out, NS_PREPARED, key, klen);
+    else
+      revisit(p, &p->expire_from, now_ms);
+  }
+  p->expire_ms = now_ms + EXPIRE_EVERY_MS;
+  return rc;
+}
+
+/* An outcome never changes, so the store is recent enough. An error in reading it must not fail the step. */
+static int delete_expired(dw_engine *e, uint64_t now_ms, dw_batch *out) {
+  static const uint8_t end = KIND_OUTCOME + 1;
+  struct prepared_state *p = &e->prepared;
+  struct store_iter *it;
+  int rc = DW_OK;
+  if (now_ms < p->expire_ms) return DW_OK;
+  if (p->revisit_ms && now_ms >= p->revisit_ms) p->expire_from = p->revisit_from, p->revisit_ms = 0;
+  const struct prepared_key from = prepared_key(KIND_OUTCOME, &p->expire_from);
+  struct store_ref *ref = store_ref_get(e);
+  if (ref->store->ops->iter_range(ref->store, NS_PREPARED, &(dw_range){&from, sizeof from, &end, 1}, &it) == DW_OK) {
+    rc = delete_expired_from(p, it, now_ms, out);
+    it->ops->iter_destroy(it);
+  }
+  store_ref_put(ref);
+  return rc;
+}
+
+/* ---- deciding a step ------------------------------------------------------------------------------- */
+
+static int see_writes(void *arg, const struct value_head *head, const char *val, size_t n) {
+  dw_batch *out = arg;
+  struct wal_commit c;
+  (void)head;
+  int rc = prepared_writes_decode((struct slice){(const uint8_t *)val, n}, &c);
+  if (rc || !c.op_count) return rc;
+  rc = buf_append(&out->body, c.ext, c.ext_bytes + c.body_bytes);
+  out->ext_bytes = c.ext_bytes;
+  out->ops = c.op_count;
+  return rc;
+}
+
+/* The writes come first in the commit, because its extension refers to them by their numbers. */
+static int add_writes(struct write_view *v, const dw_token *id, uint32_t writer, dw_batch *out) {
+  const struct prepared_key key = prepared_key(KIND_WRITES, id);
+  const int rc = write_view_get(v, NS_PREPARED, &key, sizeof key, see_writes, out);
+  if (rc == DW_OK) write_view_set_user(v, writer);
+  if (rc != DW_NOT_FOUND) return rc;
+  return dw_fail(DW_CORRUPT, "the writes of the prepared transaction %s are missing", prepared_id_text(id).text);
+}
+
+static int delete_record(dw_batch *out, enum prepared_kind kind, const dw_token *id) {
+  const struct prepared_key key = prepared_key(kind, id);
+  return batch_delete_in(out, NS_PREPARED, &key, sizeof key);
+}
+
+int prepared_step_decide(void *step, struct write_view *v, dw_batch *out) {
+  struct prepared_step *s = step;
+  dw_engine *e = write_view_engine(v);
+  struct prepared_record *r = &e->prepared.record;
+  struct prepared_context c;
+  bool changed = false;
+  int rc = s->check ? s->check(s, v, out) : DW_OK;
+  if (rc) return rc;
+  if (!out->tag) return write_view_require_format_2(v);
+  rc = prepared_record_load(v, &s->id, &c);
+  if (rc) return rc;
+  const enum prepared_kind was = prepared_kind_of(r);
+  if ((rc = rules_step(&c, s, r, &changed)) || !changed) return rc;
+  write_view_prepared(v)->finishes = true;
+  if (s->action != PREPARED_FORGET) rc = prepared_protect(v, r->flags | s->flags); /* a lost forget is repeated */
+  if (rc == DW_OK && s->action == PREPARED_COMMIT) rc = add_writes(v, &s->id, r->writer, out);
+  if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_TWO_PHASE_COMMIT);
+  if (rc == DW_OK) rc = delete_expired(e, c.now_ms, out);
+  if (rc == DW_OK && was == KIND_PREPARED) rc = delete_record(out, KIND_WRITES, &s->id);
+  if (rc == DW_OK && was != KIND_OUTCOME && was != prepared_kind_of(r)) rc = delete_record(out, was, &s->id);
+  if (memcmp(&s->id, &e->prepared.expire_from, sizeof s->id) < 0) revisit(&e->prepared, &s->id, c.now_ms);
+  return rc ? rc : prepared_record_put(out, &s->id, r);
+}
+
+/* ---- the public calls ------------------------------------------------------------------------------ */
+
+static int run(const char *name, dw_engine *e, const dw_write_options *wo, const dw_token *id, struct prepared_step *s,
+               dw_lsn *lsn) {
+  if (lsn) *lsn = 0;
+  if (!e || !id) return dw_fail_null(name, e ? "the id" : "the engine");
+  if (engine_ours(e)) return DW_INVALID;
+  s->id = *id;
+  const struct write_source source = write_source_of_thread;
+  write_source_of_thread = (struct write_source){0}; /* exempt from admission control */
+  const unsigned call = engine_call_begin(e);
+  int rc = engine_format_ahead(e, true);
+  if (rc == DW_OK) rc = conditional_write(e, wo, NULL, &(struct conditional_write){prepared_step_decide, s}, lsn);
+  engine_call_end(e, call);
+  write_source_of_thread = source;
+  return rc;
+}
+
+int dw_prepared_commit(dw_engine *e, const dw_write_options *wo, const dw_token *id, unsigned flags, dw_lsn *lsn) {
+  CANCEL_GUARD;
+  return run("dw_prepared_commit", e, wo, id, &(struct prepared_step){.action = PREPARED_COMMIT, .flags = flags}, lsn);
+}
+
+int dw_prepared_abort(dw_engine *e, const dw_write_options *wo, const dw_token *id, unsigned flags, dw_lsn *lsn) {
+  CANCEL_GUARD;
+  return run("dw_prepared_abort", e, wo, id, &(struct prepared_step){.action = PREPARED_ABORT, .flags = flags}, lsn);
+}
+
+int dw_prepared_forget(dw_engine *e, const dw_write_options *wo, const dw_token *id, unsigned flags) {
+  CANCEL_GUARD;
+  return run("dw_prepared_forget", e, wo, id, &(struct prepared_step){.action = PREPARED_FORGET, .flags = flags}, NULL);
+}
+
+static int ask(const char *name, dw_engine *e, const dw_write_options *wo, const dw_token *id, const char *decider,
+               struct prepared_step *s, dw_txn_state *state) {
+  struct hash128 cluster;
+  if (!decider || !state) return dw_fail_null(name, decider ? "the output pointer" : "the decider");
+  *state = DW_TXN_UNKNOWN;
+  if (cluster_id_parse(decider, &cluster)) return DW_INVALID;
+  hash128_hex(&cluster, s->decider);
+  const int rc = run(name, e, wo, id, s, NULL);
+  if (rc == DW_OK) *state = s->state;
+  return rc;
+}
+
+int dw_prepared_decision(dw_engine *e, const dw_write_options *wo, const dw_token *id, const char *decider,
+                         unsigned flags, dw_txn_state *state) {
+  CANCEL_GUARD;
+  struct prepared_step s = {.action = PREPARED_DECISION, .flags = flags};
+  return ask("dw_prepared_decision", e, wo, id, decider, &s, state);
+}
+
+int dw_prepared_confirm(dw_engine *e, const dw_write_options *wo, const dw_token *id, const char *decider,
+                        uint32_t participant, unsigned flags, dw_txn_state *state) {
+  CANCEL_GUARD;
+  struct prepared_step s = {.action = PREPARED_CONFIRM, .flags = flags, .participant = participant};
+  return ask("dw_prepared_confirm", e, wo, id, decider, &s, state);
+}
