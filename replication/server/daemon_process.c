@@ -51,7 +51,7 @@ static bool stderr_takes_a_line(void) {
   return poll(&(struct pollfd){.fd = STDERR_FILENO, .events = POLLOUT}, 1, 1000) != 0;
 }
 
-/* Shows the line to whoever started the daemon. */
+/* Shows the line to the user who started the daemon. */
 static void print_failure(void *arg, const char *line) {
   const struct daemon *d = &((struct process *)arg)->node;
   if ((!d->log || logger_to_file(d->log)) && stderr_takes_a_line())

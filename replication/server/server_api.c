@@ -162,16 +162,17 @@ static void call_end(struct call *c) {
 
 /* After DW_OK, the caller must call call_end. */
 static int call_begin(const char *name, dw_engine *e, bool needs_server, struct call *c) {
-  int rc = e ? engine_ours(e) : dw_fail_null(name, "the engine");
-  if (rc) return rc;
+  if (!e) return dw_fail_null(name, "the engine"), DW_INVALID;
+  if (engine_ours(e)) return DW_INVALID;
   *c = (struct call){.engine = e, .token = engine_call_begin(e)};
   const struct daemon_hooks *hooks = daemon_hooks_of(e);
   if (hooks->close == close_server) c->server = hooks->owner;
   if (c->server) pthread_rwlock_rdlock(&c->server->calls);
-  if (c->server && c->server->closing) rc = dw_fail(DW_CLOSED, "the engine is closing");
-  if (!c->server && needs_server) rc = dw_fail(DW_INVALID, "%s needs an engine that dw_server_open opened", name);
-  if (rc) call_end(c);
-  return rc;
+  const bool closing = c->server && c->server->closing;
+  if (c->server ? !closing : !needs_server) return DW_OK;
+  call_end(c);
+  if (closing) return dw_fail(DW_CLOSED, "the engine is closing"), DW_CLOSED;
+  return dw_fail(DW_INVALID, "%s needs an engine that dw_server_open opened", name), DW_INVALID;
 }
 
 static void free_text(char *text) {
