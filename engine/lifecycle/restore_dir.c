@@ -13,6 +13,7 @@
 #include "engine/erasure/erasure.h"
 #include "engine/format/format_key.h"
 #include "engine/lifecycle/identity.h"
+#include "engine/prepared/prepared.h"
 #include "engine/store/store_files.h"
 #include "wal/base/status.h"
 
@@ -454,6 +455,10 @@ static int apply_erasures(struct restore_dir *r, struct restore_dir_end *end) {
   return rc ? rc : env_remove_tree(r->env, r->log);
 }
 
+static int note_prepared(void *ids, const dw_prepared *p) {
+  return p->state == DW_TXN_PREPARED ? buf_append(ids, &p->id, sizeof p->id) : DW_OK;
+}
+
 static int make_node(struct restore_dir *r, struct restore_dir_end *end) {
   dw_engine *e = NULL;
   const bool closed = cluster_id_is_protected(&r->node.cluster_id);
@@ -468,7 +473,9 @@ static int make_node(struct restore_dir *r, struct restore_dir_end *end) {
   if (rc == DW_OK) rc = close_log(r);
   if (rc == DW_OK) rc = open_engine(r, end->rejoin ? DW_FOLLOWER : DW_PRIMARY, &e);
   if (rc) return rc;
-  return close_engine(e, r->keys && !end->rejoin && !end->no_commits ? dw_keys_change(e, DW_KEYS_ENABLE) : DW_OK);
+  if (!end->rejoin) rc = prepared_each(e, NULL, note_prepared, &end->prepared);
+  if (rc == DW_OK && r->keys && !end->rejoin && !end->no_commits) rc = dw_keys_change(e, DW_KEYS_ENABLE);
+  return close_engine(e, rc);
 }
 
 static int publish(struct restore_dir *r) {

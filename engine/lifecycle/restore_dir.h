@@ -59,6 +59,7 @@ struct restore_dir_end {
   bool no_commits;  /* in: do not add the commits that start to encrypt the log of a plain cluster */
   const struct erasure_set *erasures; /* in: those of the archive; may be NULL */
   uint64_t erasures_applied;          /* out */
+  struct buf prepared;                /* out: the dw_token of each prepared transaction; the caller frees it */
   struct hash128 cluster;             /* out, like the next two fields */
   uint64_t node_id;
   struct wal_pos pos; /* the position after the last commit */

@@ -50,6 +50,7 @@ int cli_residency(int argc, char **argv);
 int cli_link(int argc, char **argv);
 int cli_merge(int argc, char **argv);
 int cli_conflicts(int argc, char **argv);
+int cli_prepared(int argc, char **argv);
 int cli_plan(int argc, char **argv);
 int cli_keys(int argc, char **argv);
 int cli_erase(int argc, char **argv);

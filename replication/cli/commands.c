@@ -417,6 +417,17 @@ static const struct cli_command links[] = {
   {"conflicts", "restore", "NODE ID", cli_conflicts, CLI_ACTS | CLI_DIALS, "write a losing value again",
    "Replaces the key's current value with the losing value. This is an ordinary write, which reaches the other "
    "clusters. The conflict stays in the log." TO_PRIMARY, NO_FLAGS},
+
+  {"prepared", "list", "NODE [ID]", cli_prepared, CLI_ACTS | CLI_DIALS, "list the transactions of two-phase commits",
+   "Lists the transactions of NODE's cluster that are prepared or wait for a confirmation, with their age and first "
+   "locked keys. With an ID, lists all locks of that transaction. It leaves out keys that the user may not read. See "
+   "docs/guides/two-phase-commit.md.", FLAGS(AS_JSON)},
+  {"prepared", "resolve", "NODE ID commit|abort|forget", cli_prepared, CLI_ACTS | CLI_DIALS,
+   "force the outcome of a prepared transaction",
+   "Commits or aborts a prepared transaction in NODE's cluster only, whatever its decider says. The outcome forget "
+   "stops waiting for the confirmations of a committed one. The audit log records the command." TO_PRIMARY,
+   FLAGS({"--force", NULL, "accept that other participants may have the opposite outcome"},
+         {"--json", NULL, "print JSON"})},
   {0}};
 
 static const struct cli_command backups[] = {
@@ -622,7 +633,7 @@ static const struct cli_command security[] = {
   {0}};
 
 const struct cli_group cli_groups[] = {
-  {"Monitoring and settings", watching}, {"Roles and nodes", roles}, {"Data and log", data}, {"Multi-primary", links},
+  {"Monitoring and settings", watching}, {"Roles and nodes", roles}, {"Data and log", data}, {"Several clusters", links},
   {"Backups", backups},
   {"Users and certificates", security}, {0}};
 

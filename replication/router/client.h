@@ -61,6 +61,7 @@ struct request {
   bool token_made;
   bool valid;    /* SETS_READ_LEVEL: the arguments are valid */
   bool conflict; /* EXECUTES: DISCARD was sent in its place, because the watched keys were lost */
+  bool prepares; /* EXECUTES: the command is DW.PREPARE */
   int selects;   /* QUEUES: the database that a queued SELECT names, or -1 */
   bool flushes_scripts;
   uint32_t text_at, text_n; /* where the request has a script, or the client name of HELLO; text_n is 0 if none */

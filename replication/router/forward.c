@@ -103,7 +103,12 @@ static void take_result(struct client *c, const uint8_t *reply, size_t n) {
   }
   c->sampled = true;
   r->v.nodes[c->node].reads += q->reads && q->effect == NO_EFFECT;
-  if (q->conflict || (q->effect == EXECUTES && c->watch_lost && starts_with(reply, n, "-CONFLICT "))) {
+  if (q->conflict && q->prepares) {
+    static const char lost[] = "-CONFLICT nothing was prepared: the connection that watched the keys was lost\r\n";
+    request_finish(c, lost, sizeof lost - 1, true);
+    return;
+  }
+  if (q->conflict || (q->effect == EXECUTES && !q->prepares && c->watch_lost && starts_with(reply, n, "-CONFLICT "))) {
     request_finish(c, c->resp3 ? "_\r\n" : "*-1\r\n", c->resp3 ? 3 : 5, true);
     return;
   }

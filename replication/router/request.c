@@ -30,6 +30,7 @@ static const struct rule {
     {"unwatch", NULL, TO_PRIMARY, UNWATCHES},
     {"multi", NULL, TO_PRIMARY, OPENS_MULTI},
     {"exec", NULL, TO_PRIMARY, EXECUTES},
+    {"dw.prepare", NULL, TO_PRIMARY, EXECUTES},
     {"discard", NULL, TO_PRIMARY, DISCARDS},
     {"subscribe", NULL, TO_PINNED, NO_EFFECT},
     {"psubscribe", NULL, TO_PINNED, NO_EFFECT},
@@ -47,7 +48,7 @@ static const struct rule {
 #define RULES (sizeof rules / sizeof *rules)
 
 struct traits {
-  bool known, has_rule, blocks, needs_primary, own_token, scripting;
+  bool known, has_rule, blocks, needs_primary, own_token, scripting, idempotent;
 };
 
 static const struct traits *traits_of(const struct cmd_spec *spec) {
@@ -62,6 +63,7 @@ static const struct traits *traits_of(const struct cmd_spec *spec) {
   t->needs_primary = t->blocks || strstr(spec->args, "cursor") || strncmp(spec->args, "sha1", 4) == 0;
   t->scripting = strcmp(spec->group, "scripting") == 0;
   t->own_token = strncmp(spec->args, "token", 5) == 0;
+  t->idempotent = name_is_among(spec->name, " dw.commit dw.abort dw.decision ");
   return t;
 }
 
@@ -95,7 +97,11 @@ static bool parse_read_level(const struct cmd *cmd, struct read_level *level) {
 static void classify_in_multi(struct client *c, const struct cmd *cmd, const struct cmd_spec *spec, struct request *q) {
   const bool once = spec && cmd->argc == 3 && cmd_is(cmd, 0, "dw.once") && cmd_is(cmd, 2, "exec");
   unsigned db;
-  if (once || cmd_is(cmd, 0, "exec")) {
+  if (cmd_is(cmd, 0, "dw.prepare")) { /* it cannot be repeated, so the caller aborts if it is in doubt */
+    q->effect = EXECUTES;
+    q->route = TO_PRIMARY;
+    q->prepares = q->attempts.changes = true;
+  } else if (once || cmd_is(cmd, 0, "exec")) {
     q->effect = EXECUTES;
     q->route = TO_PRIMARY;
     q->attempts.changes = c->parsed.multi_writes;
@@ -118,8 +124,8 @@ static void classify_by_flags(struct client *c, const struct cmd *cmd, const str
   q->blocks = t->blocks;
   if (spec->flags & CMD_WRITE) {
     q->attempts.changes = true;
-    q->wrap = c->router->opt.tokens && !t->own_token;
-    q->attempts.has_token = q->wrap || t->own_token;
+    q->wrap = c->router->opt.tokens && !t->own_token && !t->idempotent;
+    q->attempts.has_token = q->wrap || t->own_token || t->idempotent;
     const struct cmd_spec *inner = cmd_is(cmd, 0, "dw.once") ? resp_find(cmd->argv[2], cmd->argl[2]) : NULL;
     if (inner) q->blocks = traits_of(inner)->blocks;
   } else if (spec->flags & CMD_READ) {

@@ -1,4 +1,5 @@
 /* See restore.h. */
+#include "engine/prepared/record.h"
 #include "replication/archive/backup/restore.h"
 
 #include <stdarg.h>
@@ -216,6 +217,17 @@ static int replay_log(struct run *r, const struct wal_pos *from) {
 
 /* ---- the whole restore ---- */
 
+static void say_prepared(struct run *r, const struct buf *ids) {
+  const size_t count = ids->len / sizeof(dw_token), named = count < 10 ? count : 10;
+  if (!count) return;
+  say(r,
+      "the restored data contains %zu prepared transaction%s. The keys stay locked until you decide each one with "
+      "`dabbawal prepared resolve`",
+      count, count == 1 ? "" : "s");
+  for (size_t i = 0; i < named; i++) say(r, "prepared: %s", prepared_id_text((const dw_token *)ids->data + i).text);
+  if (count > named) say(r, "`dabbawal prepared list` shows the other %zu", count - named);
+}
+
 static int finish(struct run *r) {
   const struct timeline_target *t = &r->opt->target;
   struct restore_dir_end end = {.time_ns =
@@ -231,6 +243,8 @@ static int finish(struct run *r) {
   if (rc == DW_OK) rc = restore_dir_finish(r->restore_dir, &end);
   if (rc == DW_OK && end.erasures_applied)
     say(r, "applied %llu later erasures again, so the restored data lacks their keys", (ull)end.erasures_applied);
+  if (rc == DW_OK) say_prepared(r, &end.prepared);
+  buf_free(&end.prepared);
   buf_free(&erasures.bytes);
   r->report->cluster = end.cluster;
   r->report->node_id = end.node_id;

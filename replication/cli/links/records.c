@@ -70,6 +70,21 @@ static bool take_field(const struct resp_reader *reply, size_t *at, dw_bytes nam
   return true;
 }
 
+/* A list follows the field that has its length. */
+static const struct list_field {
+  const char *name, *count;
+} lists[] = {{"prefixes", "prefix_count"}, {"keys", "key_count"}};
+
+static const struct list_field *list_of(dw_bytes name) {
+  for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
+    if (bytes_are(name, lists[i].name) || bytes_are(name, lists[i].count)) return &lists[i];
+  return NULL;
+}
+
+static bool is_element(dw_bytes name) {
+  return list_of(name) && bytes_are(name, list_of(name)->name);
+}
+
 /* A map ends where its first name occurs again. */
 static bool take_record(const struct resp_reader *reply, size_t *at, const char *const *columns, struct record *r) {
   bool good = true;
@@ -80,7 +95,7 @@ static bool take_record(const struct resp_reader *reply, size_t *at, const char 
     const dw_bytes name = element(reply, *at);
     if (r->count && name.size == r->at[0].name.size && memcmp(name.data, r->at[0].name.data, name.size) == 0) break;
     ++*at;
-    for (uint64_t n = bytes_are(name, "prefixes") ? record_number(r, "prefix_count") : 1; good && n; n--)
+    for (uint64_t n = is_element(name) ? record_number(r, list_of(name)->count) : 1; good && n; n--)
       good = take_field(reply, at, name, r);
   }
   return good;
@@ -90,18 +105,20 @@ static bool take_record(const struct resp_reader *reply, size_t *at, const char 
 
 /* These are strings even if they consist of digits. */
 static bool is_string(dw_bytes name) {
-  static const char *const names[] = {"name", "remotes", "user",  "credentials", "error",  "remote_cluster", "prefix",
-                                      "key",  "field",   "value", "cluster",     "winner", "script"};
+  static const char *const names[] = {"name",   "remotes", "user",        "credentials", "error",   "remote_cluster",
+                                      "prefix", "key",     "field",       "value",       "cluster", "winner",
+                                      "script", "decider", "unconfirmed", "end"};
   for (size_t i = 0; i < sizeof names / sizeof *names; i++)
     if (bytes_are(name, names[i])) return true;
   return false;
 }
 
-static void add_prefixes(struct line *l, const struct record *r) {
+static void add_list(struct line *l, const struct record *r, const char *name) {
   const char *separator = "";
-  line_text(l, "\"prefixes\":[");
+  change_json_bytes(l, (dw_bytes){name, strlen(name)});
+  line_text(l, ":[");
   for (size_t i = 0; i < r->count; i++) {
-    if (!bytes_are(r->at[i].name, "prefixes")) continue;
+    if (!bytes_are(r->at[i].name, name)) continue;
     line_text(l, separator);
     change_json_bytes(l, r->at[i].value);
     separator = ",";
@@ -115,7 +132,7 @@ static void add_field(struct line *l, dw_bytes name, dw_bytes value) {
   line_text(l, ":");
   if (is_string(name) || !number_in(value, &n))
     change_json_bytes(l, value);
-  else if (bytes_are(name, "winner_deleted"))
+  else if (bytes_are(name, "winner_deleted") || bytes_are(name, "restored"))
     line_text(l, n ? "true" : "false");
   else
     line_text(l, record_unsigned(n).text);
@@ -127,10 +144,10 @@ static int print_json(const struct record *r, const char *before) {
   line_text(&l, before);
   line_text(&l, "{");
   for (size_t i = 0; i < r->count; i++) {
-    if (bytes_are(r->at[i].name, "prefixes")) continue;
+    if (is_element(r->at[i].name)) continue;
     if (i) line_text(&l, ",");
-    if (bytes_are(r->at[i].name, "prefix_count"))
-      add_prefixes(&l, r);
+    if (list_of(r->at[i].name))
+      add_list(&l, r, list_of(r->at[i].name)->name);
     else
       add_field(&l, r->at[i].name, r->at[i].value);
   }
@@ -144,7 +161,8 @@ static int print_json(const struct record *r, const char *before) {
 
 static int finish(const char *command, int rc) {
   if (rc == DW_UNSUPPORTED)
-    return cli_fail(command, EXIT_RUNTIME, "the node runs a release without multi-primary replication; upgrade it");
+    return cli_fail(command, EXIT_RUNTIME, "the node runs a release without %s; upgrade it",
+                    strncmp(command, "prepared", 8) == 0 ? "two-phase commit" : "multi-primary replication");
   return rc ? cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
 }
 
@@ -185,11 +203,16 @@ int records_show(struct record_output o, const char *node, const char *const *wo
   return records_close(&o, code == EXIT_OK ? records_print(&o, words) : code);
 }
 
-int records_change(const char *command, const char *node, const char *const *words) {
+int records_write(const char *command, const char *node, const char *const *words) {
   struct feed_nodes nodes;
   if (feed_nodes_init(&nodes, node)) return cli_fail(command, EXIT_CONFIG, "%s", dw_last_error());
   const int code = finish(command, feed_nodes_write(&nodes, 0, words));
   feed_nodes_free(&nodes);
+  return code;
+}
+
+int records_change(const char *command, const char *node, const char *const *words) {
+  const int code = records_write(command, node, words);
   if (code == EXIT_OK) puts("OK");
   return code;
 }

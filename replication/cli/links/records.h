@@ -1,5 +1,5 @@
-/* What `dabbawal link`, `merge` and `conflicts` share: sending a command, and printing its reply as text or JSON.
- * Functions that take `command` print their errors and return an exit code. */
+/* What `dabbawal link`, `merge`, `conflicts` and `prepared` share: sending a command, and printing its reply as text or
+ * JSON. Functions that take `command` print their errors and return an exit code. */
 #ifndef DW_CLI_LINKS_RECORDS_H
 #define DW_CLI_LINKS_RECORDS_H
 
@@ -8,7 +8,8 @@
 
 #define RECORD_FIELDS (32u + DW_MAX_LINK_PREFIXES)
 
-/* One map of a reply. It points into the reply. Each prefix of a link is a field named "prefixes". */
+/* One map of a reply. It points into the reply. Each element of the list "prefixes" or "keys" is a field with that
+ * name. */
 struct record {
   size_t count;
   struct {
@@ -40,5 +41,6 @@ int records_show(struct record_output, const char *node, const char *const *word
 
 /* Sends a command to the primary of the node's cluster, and prints "OK". */
 int records_change(const char *command, const char *node, const char *const *words);
+int records_write(const char *command, const char *node, const char *const *words); /* the same, but prints nothing */
 
 #endif

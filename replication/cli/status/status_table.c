@@ -378,6 +378,10 @@ void status_table(FILE *f, const cJSON *o) {
   policy_lines(f, field_object(o, "policies"));
   const double erasures = field_number(field_object(o, "erasures"), "open");
   if (erasures > 0) fprintf(f, "  erasures: %.0f open, see dabbawal erasure list\n", erasures);
+  const cJSON *prepared = field_object(o, "prepared");
+  if (field_number(prepared, "count") > 0)
+    fprintf(f, "  prepared transactions: %.0f, the oldest for %s, see dabbawal prepared list\n",
+            field_number(prepared, "count"), words_time(field_number(prepared, "oldest_ms")).text);
   residency_line(f, field_object(o, "residency"));
   link_lines(f, field_object(o, "multi_primary"));
   encryption_line(f, o);

@@ -452,6 +452,16 @@ static void erasure_metrics(struct exposition *x) {
   expose_gauge(x, "erasure_oldest_open_seconds", s->oldest_open_ms / 1000, "Age of the oldest open erasure, or 0.");
 }
 
+static void prepared_metrics(struct exposition *x) {
+  const struct prepared_status *p = &x->v->epochs.prepared;
+  if (p->unknown) return;
+  expose_gauge(x, "prepared_transactions", p->count, "Prepared transactions, which hold locks until their decision.");
+  expose_seconds(x, "prepared_oldest_seconds", p->oldest_ms, "Age of the oldest prepared transaction, or 0.");
+  expose_gauge(x, "prepared_unconfirmed", p->unconfirmed, "Commits across clusters that wait for a confirmation.");
+  expose_seconds(x, "prepared_oldest_unconfirmed_seconds", p->oldest_unconfirmed_ms,
+                 "Age of the oldest commit that waits for a confirmation, or 0.");
+}
+
 int metrics_render(const struct node_view *v, struct buf *out) {
   struct exposition x = {.out = out, .v = v};
   char region[2 * DW_REGION_BYTES + 4];
@@ -471,6 +481,7 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   consumer_metrics(&x);
   policy_metrics(&x);
   link_metrics(&x);
+  prepared_metrics(&x);
   erasure_metrics(&x);
   failover_metrics(&x);
   last_failover_metrics(&x);

@@ -546,6 +546,7 @@ void findings_of_node(struct findings *all, const cJSON *status, const struct fi
   look_at_memory(&l);
   look_at_data(&l);
   findings_of_links(all, status, l.hints.self);
+  findings_of_prepared(all, status, l.hints.self);
   findings_of_erasures(all, status, l.hints.self);
   look_at_remarks(&l);
   copy_newer_findings(&l);

@@ -245,6 +245,7 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   policy_status_get(e, &out->policies);
   out->residency = residency_status_get(e);
   link_status_get(e, &out->links);
+  prepared_status_get(e, &out->prepared);
   erasure_status_get(e, &out->erasures);
   quorum_report_get(e, &out->quorum);
   members_known_get(e, &out->known);
@@ -431,9 +432,9 @@ char *status_json(const dw_status *s, const struct uncounted *u, const struct st
                        (!e || regions_json_add(o, s, e)) && add_archive(o, s) && add_delay(o, s) &&
                        (!e || consumer_status_json(o, &e->consumers)) && (!e || policy_status_json(o, &e->policies)) &&
                        (!e || residency_status_json(o, &e->residency)) && (!e || link_status_json(o, &e->links)) &&
-                       (!e || erasure_status_json(o, &e->erasures)) && add_text(o, "copy_of", s->copy_of) &&
-                       add_outlook(o, e) && add_memory(o, s, e) && add_state(o, s, &health) &&
-                       add_last_failover(o, &s->last_failover, e)
+                       (!e || prepared_status_json(o, &e->prepared)) && (!e || erasure_status_json(o, &e->erasures)) &&
+                       add_text(o, "copy_of", s->copy_of) && add_outlook(o, e) && add_memory(o, s, e) &&
+                       add_state(o, s, &health) && add_last_failover(o, &s->last_failover, e)
                    ? cJSON_PrintUnformatted(o)
                    : NULL;
   cJSON_Delete(o);

@@ -18,6 +18,7 @@
 #include "replication/server/status/consumer_status.h"
 #include "replication/server/status/erasure/erasure_status.h"
 #include "replication/server/status/link_status.h"
+#include "replication/server/status/prepared/prepared_status.h"
 #include "replication/server/status/policy_status.h"
 #include "replication/server/status/residency_status.h"
 #include "replication/stream/follower_reasons.h"
@@ -43,6 +44,7 @@ struct status_epochs {
   struct policy_status policies;
   struct residency_status residency;
   struct link_status links;
+  struct prepared_status prepared;
   struct erasure_status erasures;
   char region_option[DW_REGION_BYTES], preferred_region[DW_REGION_BYTES]; /* --region and --prefer-region */
   size_t total, count;

@@ -18,66 +18,33 @@ extern const struct command_list bit_commands, lcs_commands;
 extern const struct command_list digest_commands;
 extern const struct command_list conflict_commands;
 extern const struct command_list link_commands;
+extern const struct command_list two_phase_commands;
 extern const struct command_list dump_commands;
 extern const struct command_list policy_commands;
 extern const struct command_list erasure_commands;
 extern const struct command_list residency_commands;
 extern const struct command_list compliance_commands;
 extern const struct command_list merge_rule_commands;
-static const struct command_list *const lists[] = {&read_commands,
-                                                   &string_commands,
-                                                   &key_commands,
-                                                   &expire_commands,
-                                                   &database_commands,
-                                                   &scan_commands,
-                                                   &object_commands,
-                                                   &txn_commands,
-                                                   &script_commands,
-                                                   &session_commands,
-                                                   &client_commands,
-                                                   &help_commands,
-                                                   &config_commands,
-                                                   &acl_commands,
-                                                   &info_and_role_commands,
-                                                   &stats_commands,
-                                                   &pubsub_commands,
-                                                   &sentinel_commands,
-                                                   &dw_commands,
-                                                   &token_commands,
-                                                   &idempotency_commands,
-                                                   &admin_commands,
-                                                   &audit_commands,
-                                                   &backup_commands,
-                                                   &encryption_commands,
-                                                   &hold_commands,
-                                                   &member_commands,
-                                                   &policy_commands,
-                                                   &erasure_commands,
-                                                   &residency_commands,
-                                                   &compliance_commands,
-                                                   &drill_commands,
-                                                   &bit_commands,
-                                                   &lcs_commands,
-                                                   &hash_commands,
-                                                   &set_commands,
-                                                   &map_commands,
-                                                   &list_commands,
-                                                   &list_pop_commands,
-                                                   &blocking_pop_commands,
-                                                   &zset_commands,
-                                                   &zset_range_commands,
-                                                   &zset_combine_commands,
-                                                   &sort_commands,
-                                                   &stream_commands,
-                                                   &stream_read_commands,
-                                                   &stream_pending_commands,
-                                                   &stream_admin_commands,
-                                                   &dump_commands,
-                                                   &feed_commands,
-                                                   &digest_commands,
-                                                   &merge_rule_commands,
-                                                   &conflict_commands,
-                                                   &link_commands};
+static const struct command_list *const lists[] = {
+    &read_commands,         &string_commands,       &key_commands,
+    &expire_commands,       &database_commands,     &scan_commands,
+    &object_commands,       &txn_commands,          &script_commands,
+    &session_commands,      &client_commands,       &help_commands,
+    &config_commands,       &acl_commands,          &info_and_role_commands,
+    &stats_commands,        &pubsub_commands,       &sentinel_commands,
+    &dw_commands,           &token_commands,        &idempotency_commands,
+    &two_phase_commands,    &admin_commands,        &audit_commands,
+    &backup_commands,       &encryption_commands,   &hold_commands,
+    &member_commands,       &policy_commands,       &erasure_commands,
+    &residency_commands,    &compliance_commands,   &drill_commands,
+    &bit_commands,          &lcs_commands,          &hash_commands,
+    &set_commands,          &map_commands,          &list_commands,
+    &list_pop_commands,     &blocking_pop_commands, &zset_commands,
+    &zset_range_commands,   &zset_combine_commands, &sort_commands,
+    &stream_commands,       &stream_read_commands,  &stream_pending_commands,
+    &stream_admin_commands, &dump_commands,         &feed_commands,
+    &digest_commands,       &merge_rule_commands,   &conflict_commands,
+    &link_commands};
 
 /* A hash table with open addressing. The hash covers the length and the first 16 letters of the name. */
 #define SLOTS 1024u

@@ -116,7 +116,8 @@ static bool uses_token(const struct cmd *cmd, const struct cmd_spec *spec) {
 }
 
 static bool ends_transaction(const struct cmd *cmd) {
-  return cmd_is(cmd, 0, "exec") || (cmd->argc > 2 && cmd_is(cmd, 0, "dw.once") && cmd_is(cmd, 2, "exec"));
+  return cmd_is(cmd, 0, "exec") || cmd_is(cmd, 0, "dw.prepare") ||
+         (cmd->argc > 2 && cmd_is(cmd, 0, "dw.once") && cmd_is(cmd, 2, "exec"));
 }
 
 /* Sends an error reply, and aborts the transaction if one is open. */

@@ -25,6 +25,7 @@
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
+#include "replication/server/resp/two_phase/two_phase_job.h"
 #include "wal/base/status.h"
 
 void txn_leave(struct conn *c) {
@@ -202,7 +203,7 @@ static bool permitted(struct conn *c, const struct job *j) {
   return true;
 }
 
-static enum handled exec(struct conn *c, const struct cmd *cmd) {
+static enum handled exec(struct conn *c, const struct cmd *cmd, bool prepares) {
   struct queue_summary f = {0};
   if (c->current.large_command) return large_job_run(c, NULL, 0, false);
   struct job *j = job_from_queue(c, &f);
@@ -210,10 +211,12 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "OOM out of memory; the transaction was discarded");
     return HANDLED;
   }
-  if (!permitted(c, j)) {
+  if (!permitted(c, j) || (prepares && !(j->two_phase = two_phase_parse_prepare(c, cmd)))) {
     job_free(j);
     return HANDLED;
   }
+  f.writes |= prepares;
+  f.newer |= prepares && format_upgrade_needed(c, cmd);
   const struct buf *watched = &c->txn.watches.keys;
   struct write_token *token = &c->tokens.current;
   const bool in_log_order = f.writes || watched->len || token->source == FROM_DW_ONCE || (token->source && f.publishes);
@@ -241,7 +244,7 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
     reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
     return HANDLED;
   }
-  if (large_job_needed(c, j, c->txn.commands.len)) return large_job_run(c, j, f.keys, in_log_order);
+  if (!prepares && large_job_needed(c, j, c->txn.commands.len)) return large_job_run(c, j, f.keys, in_log_order);
   if (!in_log_order) return read_here(c, j, f.keys);
   const size_t bytes = c->txn.commands.len;
   j->bytes = c->txn.commands;
@@ -250,11 +253,13 @@ static enum handled exec(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-static enum handled cmd_exec(struct conn *c, const struct cmd *cmd) {
+static enum handled end_transaction(struct conn *c, const struct cmd *cmd, bool prepares) {
   if (!c->txn.open || c->txn.aborted) {
     const bool bad = c->txn.aborted;
     if (c->txn.open) txn_leave(c);
-    conn_error(c, bad ? "EXECABORT Transaction discarded because of previous errors." : "ERR EXEC without MULTI");
+    conn_error(c, bad        ? "EXECABORT Transaction discarded because of previous errors."
+                  : prepares ? "ERR DW.PREPARE without MULTI"
+                             : "ERR EXEC without MULTI");
     return HANDLED;
   }
   if (c->txn.watches.refused) {
@@ -262,9 +267,17 @@ static enum handled cmd_exec(struct conn *c, const struct cmd *cmd) {
     conn_error(c, EXEC_ABORTED " an earlier WATCH failed, so its keys were not being watched");
     return HANDLED;
   }
-  enum handled h = exec(c, cmd);
+  enum handled h = exec(c, cmd, prepares);
   if (h == HANDLED) txn_leave(c);
   return h;
+}
+
+static enum handled cmd_exec(struct conn *c, const struct cmd *cmd) {
+  return end_transaction(c, cmd, false);
+}
+
+enum handled cmd_dw_prepare(struct conn *c, const struct cmd *cmd) {
+  return end_transaction(c, cmd, true);
 }
 
 /* clang-format off */

@@ -2,12 +2,13 @@
 #ifndef DW_RESP_COMMANDS_TXN_H
 #define DW_RESP_COMMANDS_TXN_H
 
-struct conn;
+#include "replication/server/resp/command.h"
 
 /* Ends the open transaction: drops the queued commands and watched keys, and consumes the idempotency token. Call on
  * the connection's event loop. */
 void txn_leave(struct conn *);
 /* Returns the queued commands as a job that points into the queue, or NULL if memory runs out. The caller frees it. */
 struct job *txn_job(const struct conn *);
+enum handled cmd_dw_prepare(struct conn *, const struct cmd *); /* EXEC for a two-phase commit */
 
 #endif

@@ -24,6 +24,7 @@
 #include "replication/server/resp/notify/string_command.h"
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/server_state.h"
+#include "replication/server/resp/two_phase/two_phase_job.h"
 #include "wal/base/page_alloc.h"
 #include "wal/base/status.h"
 
@@ -361,6 +362,7 @@ void job_free(struct job *j) {
   if (j->scripts_held) scripts_reserve_reply(j->scripts, &j->scripts_held, 0);
   for (uint32_t k = 0; j->said && k < j->count; k++) buf_free(&j->said[k]);
   free(j->said);
+  free(j->two_phase);
   buf_free(&j->bytes);
   buf_free(&j->watched);
   buf_free(&j->news);
@@ -400,7 +402,10 @@ int job_run(struct job *j, struct key_command *e) {
   for (uint32_t k = 0; rc == DW_OK && k < j->count; k++) {
     const struct cmd cmd = job_command(j, k);
     const key_command_fn key_command = key_command_of(&cmd);
+    const size_t before = e->reply->len;
     rc = key_command ? key_command_run(key_command, e, &cmd) : resp_raw(e->reply, j->said[k].data, j->said[k].len);
+    if (j->two_phase && rc == DW_OK && e->reply->len > before && e->reply->data[before] == '-')
+      rc = two_phase_command_failed(k, e->reply->data + before, e->reply->len - before);
     if (rc == DW_OK && e->reply->len > OUT_HARD)
       rc = dw_fail(DW_INVALID, "the reply would exceed the limit of %u bytes; request less data at once", OUT_HARD);
   }

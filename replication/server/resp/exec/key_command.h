@@ -44,10 +44,11 @@ struct job {
   struct channels *channels;  /* borrowed from the server */
   struct resp_server *server; /* set by job_attach */
   struct user *user;          /* a reference to the user whose permissions scripts have; NULL: no restrictions */
-  const struct conn *audit_conn; /* the connection to name in the audit log if a script is denied a command */
-  struct buf news;               /* messages from the last run, to pass to delivery_publish_all after the commit */
-  struct tracker *tracker;       /* gets the keys that its scripts read (notify/tracking.h); may be NULL */
-  uint8_t string_command;        /* to record in its commit (notify/string_command.h); 0: none */
+  const struct conn *audit_conn;   /* the connection to name in the audit log if a script is denied a command */
+  struct buf news;                 /* messages from the last run, to pass to delivery_publish_all after the commit */
+  struct tracker *tracker;         /* gets the keys that its scripts read (notify/tracking.h); may be NULL */
+  struct two_phase_job *two_phase; /* owned; set if the job is a prepare or a later step */
+  uint8_t string_command;          /* to record in its commit (notify/string_command.h); 0: none */
 };
 /* Returns the earlier of two expiry times, where 0 means never. */
 static inline uint64_t earlier_expiry(uint64_t a_ms, uint64_t b_ms) {

@@ -37,6 +37,7 @@
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
+#include "replication/server/resp/two_phase/two_phase_job.h"
 #include "wal/base/status.h"
 
 /* ---- the queue ----------------------------------------------------------------------------------- */
@@ -95,6 +96,7 @@ static void publish(struct conn *c, struct pending_write *p) {
 }
 
 static void say(struct conn *c, struct pending_write *p) {
+  if (p->job && p->job->two_phase) two_phase_set_reply(p);
   if (p->job && p->job->lost) { /* WATCH */
     resp_nil_array(&c->output.buf, c->proto);
     conn_said(c);
@@ -164,13 +166,15 @@ void queue_committed(void *arg, int rc, dw_lsn lsn) {
 }
 
 /* Sends it, by `kind` of call. Whatever comes of it is said. */
-enum sending { SEND_COPY, SEND_TAKING, SEND_JOB };
+enum sending { SEND_COPY, SEND_TAKING, SEND_JOB, SEND_STEP };
 
 static int decide(void *arg, struct write_view *view, dw_batch *out) {
   struct pending_write *p = arg;
   struct key_command e = {.proto = p->proto, .reply = &p->reply, .log = view, .out = out, .waiter = p->waiter};
   if (p->loaded) write_view_use_prefetched(view, loaded_keys_set(p->loaded));
-  int rc = p->token.source ? token_run_job(&p->token, p->job, &e) : job_run(p->job, &e);
+  int rc = p->token.source     ? token_run_job(&p->token, p->job, &e)
+           : p->job->two_phase ? two_phase_run_prepare(p->job, &e)
+                               : job_run(p->job, &e);
   key_command_end(&e);
   p->logged_bytes = out->body.len;
   return resp_lost() && rc == DW_OK ? dw_fail_nomem(p->reply.len) : rc;
@@ -199,12 +203,21 @@ static int send_it(struct conn *c, struct pending_write *p, dw_batch *batch, enu
   return conditional_write_async(e, &c->write, NULL, &write, true, queue_committed, p);
 }
 
+/* A step releases locks, so neither overload nor a user's rate limit may refuse it. */
+static int send_step(struct conn *c, struct pending_write *p) {
+  const struct conditional_write write = {prepared_step_decide, &p->job->two_phase->step};
+  write_source_of_thread = (struct write_source){.stream = &c->write_stream};
+  return conditional_write_async(c->s->e, &c->write, NULL, &write, true, queue_committed, p);
+}
+
 static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch, enum sending kind) {
   int rc = p->token.source ? engine_format_ahead(c->s->e, false) : DW_OK;
   write_user_set(auth_user_id(c));
   write_source_of_thread = admission_source(c, p->bytes);
-  if (rc == DW_OK) rc = admission_charge_user(c);
-  if (rc == DW_OK) rc = send_it(c, p, batch, kind);
+  if (kind == SEND_STEP)
+    rc = send_step(c, p);
+  else if (rc == DW_OK && (rc = admission_charge_user(c)) == DW_OK)
+    rc = send_it(c, p, batch, kind);
   write_source_of_thread = (struct write_source){0};
   write_user_set(0);
   if (rc) { /* refused at once: certainly not done. The dispatcher queues this behind what is in flight */
@@ -319,7 +332,7 @@ void write_job(struct conn *c, struct job *j, const struct cmd *cmd, size_t byte
   if (c->prefetch.keys) p->loaded = loaded_keys_ref(c);
   job_attach(j, c);
   if (c->blocking.waiter) waiter_attach(c->blocking.waiter, p);
-  write_start(c, p, NULL, SEND_JOB);
+  write_start(c, p, NULL, j->two_phase && !j->two_phase->prepares ? SEND_STEP : SEND_JOB);
 }
 
 static struct pending_write *take_done(struct resp_loop *l) {

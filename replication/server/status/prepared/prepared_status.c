@@ -1,0 +1,69 @@
+/* See prepared_status.h. This file also has the findings about prepared transactions. */
+#include "replication/server/status/prepared/prepared_status.h"
+
+#include "engine/format/features.h"
+#include "engine/prepared/prepared.h"
+#include "engine/store/prefetch_set.h"
+#include "replication/server/status/findings.h"
+#include "replication/server/status/status_fields.h"
+#include "wal/base/minmax.h"
+
+#define OLD_MS 30000.0
+#define OLD_UNCONFIRMED_MS 600000.0
+
+static int count_entry(void *status, const dw_prepared *p) {
+  struct prepared_status *s = status;
+  if (p->state == DW_TXN_PREPARED) {
+    s->count++;
+    s->restored += p->restored != 0;
+    s->oldest_ms = greatest(s->oldest_ms, p->age_ms);
+  } else {
+    s->unconfirmed++;
+    s->oldest_unconfirmed_ms = greatest(s->oldest_unconfirmed_ms, p->age_ms);
+  }
+  return DW_OK;
+}
+
+/* The status must still answer while the disk hangs, so it then reads only from memory. */
+void prepared_status_get(dw_engine *e, struct prepared_status *out) {
+  *out = (struct prepared_status){0};
+  if (!(engine_features(e) & BLOCK_FEATURE_TWO_PHASE_COMMIT)) return;
+  const bool disk_hangs = dw_problems(e, NULL, 0) & DW_PROBLEM_DISK_HANGS;
+  if (disk_hangs) memory_reads_begin(NULL);
+  out->unknown = prepared_each(e, NULL, count_entry, out) != DW_OK;
+  if (disk_hangs) memory_reads_end();
+}
+
+bool prepared_status_json(cJSON *status, const struct prepared_status *s) {
+  if (s->unknown) return cJSON_AddNullToObject(status, "prepared") != NULL;
+  cJSON *o = cJSON_AddObjectToObject(status, "prepared");
+  return cJSON_AddNumberToObject(o, "count", (double)s->count) &&
+         cJSON_AddNumberToObject(o, "restored", (double)s->restored) &&
+         cJSON_AddNumberToObject(o, "oldest_ms", (double)s->oldest_ms) &&
+         cJSON_AddNumberToObject(o, "unconfirmed", (double)s->unconfirmed) &&
+         cJSON_AddNumberToObject(o, "oldest_unconfirmed_ms", (double)s->oldest_unconfirmed_ms);
+}
+
+void findings_of_prepared(struct findings *all, const cJSON *status, const char *self) {
+  const cJSON *p = field_object(status, "prepared");
+  const double restored = field_number(p, "restored"), unconfirmed_ms = field_number(p, "oldest_unconfirmed_ms");
+  struct finding *f;
+  if (!field_is(status, "role", "primary")) return;
+  if (restored > 0 || field_number(p, "oldest_ms") >= OLD_MS) {
+    f = findings_add(all, "prepared-old", FINDING_WARNING, field_id(status, "node_id"),
+                     "A transaction has been prepared for %s, and its keys stay locked",
+                     words_time(field_number(p, "oldest_ms")).text);
+    sentences_add(f->advice, "%s",
+                  restored > 0 ? "The backup contained prepared transactions. Find out their outcomes, and resolve them"
+                               : "Check that this node can reach the cluster that decides it; the node's log has the "
+                                 "reason. Force an outcome only if you know the decision");
+    COMMANDS_ADD(&f->commands, all->options, "prepared", "list", self);
+  }
+  if (unconfirmed_ms >= OLD_UNCONFIRMED_MS) {
+    f = findings_add(all, "prepared-unconfirmed", FINDING_WARNING, field_id(status, "node_id"),
+                     "A commit across clusters has waited for a confirmation for %s", words_time(unconfirmed_ms).text);
+    sentences_add(f->advice, "Check that the participants can reach the cluster that decided it. Otherwise they also "
+                             "cannot finish a transaction whose caller dies");
+    COMMANDS_ADD(&f->commands, all->options, "prepared", "list", self);
+  }
+}

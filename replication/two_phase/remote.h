@@ -1,0 +1,55 @@
+/* A connection to the primary of another cluster, for the coordinator and the resolver. Requests may be pipelined.
+ * Times are milliseconds of remote_now_ms. After an error that concerns the node, the connection closes itself, and the
+ * next attempt begins with the next node. */
+#ifndef DW_TWO_PHASE_REMOTE_H
+#define DW_TWO_PHASE_REMOTE_H
+
+#include <stdatomic.h>
+
+#include "dabbawal_two_phase.h"
+#include "engine/prepared/prepared.h"
+#include "replication/links/link_socket.h"
+
+#define REMOTE_DEFAULT_TIMEOUT_MS 10000u
+
+/* Set the first part, whose strings are borrowed, and zero the rest. */
+struct remote {
+  const char *addresses;
+  struct link_login login;
+  unsigned database;
+  int wake_fd;                 /* an eventfd that ends a wait, or -1 */
+  const atomic_bool *stopping; /* makes the woken wait fail; may be NULL */
+
+  bool connected;
+  uint64_t connections; /* how many have been made */
+  char address[DW_ADDRESS_BYTES], cluster[DW_CLUSTER_ID_BYTES];
+  unsigned turn; /* selects the address to try first */
+  size_t consumed;
+  struct link_socket socket; /* append requests to its `out` */
+};
+
+uint64_t remote_now_ms(void);
+void remote_sleep_until(uint64_t until_ms);
+
+/* Does nothing if the connection is open. Otherwise tries each address once. */
+int remote_connect(struct remote *, uint64_t deadline_ms);
+void remote_disconnect(struct remote *); /* keeps the thread's error message */
+int remote_flush(struct remote *, uint64_t deadline_ms);
+/* Waits for the next reply, with the results of dw_remote_call. */
+int remote_receive(struct remote *, uint64_t deadline_ms, dw_bytes *reply);
+
+/* Both need an open connection. The first appends the request, and the second sets the step's state. */
+int remote_send_step(struct remote *, const struct prepared_step *);
+int remote_receive_step(struct remote *, uint64_t deadline_ms, struct prepared_step *);
+
+/* A command that is being put together. It borrows its arguments. */
+struct words {
+  size_t count;
+  dw_bytes at[16];
+};
+static inline void words_add(struct words *w, const char *text) {
+  w->at[w->count++] = (dw_bytes){text, strlen(text)};
+}
+int remote_send(struct remote *, const struct words *); /* needs an open connection */
+
+#endif
