@@ -35,7 +35,8 @@ if [ ${#py[@]} -gt 0 ]; then
   node tests/lint/ruff.cjs "${py[@]}" || bad=1
 fi
 
-mapfile -t typed < <(fresh '*.py' | grep -v '^tests/')
+# docs/examples/dabbawal.py only loads the package, and mypy refuses two modules with the same name.
+mapfile -t typed < <(fresh '*.py' | grep -vE '^(tests/|docs/examples/dabbawal\.py$)')
 if [ ${#typed[@]} -gt 0 ]; then # the benches import helpers of the tests, which have no annotations
   MYPYPATH=tests/support mypy --cache-dir="$build/lint/mypy" --follow-imports=silent --disallow-untyped-defs "${typed[@]}" || bad=1
 fi

@@ -57,7 +57,3 @@ if command -v c++ >/dev/null; then
   c++ -std=c++17 -Wall -Wextra -Werror app.cpp "${flags[@]}" -o cpp-app
   prints 2 ./cpp-app
 fi
-
-snippets python >app.py
-cp "$source/docs/examples/dabbawal.py" .
-prints 2 python3 app.py

@@ -1,0 +1,220 @@
+"""The lifetimes of C objects. No object is freed during a call that uses it, and no call uses one that is freed.
+
+Each thread holds its own lock of an engine during a call, so calls never wait for each other. close() marks the engine
+as closed and then passes through all of these locks. Unlike a counter, a lock in a with statement is also released if
+KeyboardInterrupt arrives at the wrong moment.
+"""
+
+from __future__ import annotations
+
+import atexit
+import collections
+import ctypes
+import os
+import threading
+import traceback
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from . import _c
+from ._calls import check, fetch, fetch_list, in_thread, write
+from ._marshal import Function
+from .errors import Closed, Error, Invalid
+
+try:
+    from ._fast_get import Reader  # type: ignore[import]
+except ImportError:  # only a wheel has the compiled module
+    Reader = None
+
+N = TypeVar("N", bound="Node")
+C = TypeVar("C", bound="Child")
+
+# How long close() lets the calls of other threads run before it ends them. Ending them also rules out a handover.
+_GRACE_S = 0.5
+_open_nodes: set[Node] = set()
+
+
+def _no_fast_get(key: object, default: object) -> Any:
+    return NotImplemented
+
+
+class Node:
+    """Owns a dw_engine."""
+
+    def __init__(self) -> None:
+        self._raw: int | None = None
+        self._closed = False
+        self._pid = os.getpid()
+        self._inherited = False
+        self._locks: dict[int, Any] = collections.defaultdict(threading.RLock)
+        self._closing = threading.RLock()
+        self._callback_threads: set[int] = set()
+        self._retained: list[Any] = []  # callbacks that C may call until the engine is closed
+        self._reader: Any = None
+        self._fast_get: Callable[[Any, Any], Any] = _no_fast_get
+
+    def _adopt(self, function: Function, *arguments: Any) -> None:
+        self._raw = fetch(function, *arguments)
+        _open_nodes.add(self)
+        if Reader:
+            get, release = (ctypes.cast(f.raw, ctypes.c_void_p).value for f in (_c.dw_get, _c.dw_value_release))
+            self._reader = Reader(self._raw, get, release)
+            self._fast_get = self._reader.get
+
+    def _guard(self) -> Any:
+        """Returns the lock that this thread must hold while it uses _handle or one of the engine's objects."""
+        thread = threading.get_ident()
+        if self._inherited:
+            raise Invalid("this engine was opened before fork() and can be used only in the parent process")
+        if thread in self._callback_threads:
+            raise Invalid("a callback must not call its engine; pass the event to another thread, for example through a queue")
+        return self._locks[thread]
+
+    @property
+    def _handle(self) -> int:
+        if self._closed or not self._raw:
+            raise Closed("this engine is closed")
+        return self._raw
+
+    def _callback(self, function: Callable[..., Any]) -> Callable[..., Any]:
+        """Wraps a callback that would deadlock if it called the engine."""
+
+        def call(*arguments: Any) -> Any:
+            self._callback_threads.add(threading.get_ident())
+            try:
+                return function(*arguments)
+            finally:
+                self._callback_threads.discard(threading.get_ident())
+
+        return call
+
+    def _call(self, function: Function, *arguments: Any) -> Any:
+        with self._guard():
+            return function(self._handle, *arguments)
+
+    def _do(self, function: Function, *arguments: Any) -> None:
+        check(self._call(function, *arguments))
+
+    def _write(self, function: Function, how: dict[str, Any], *arguments: Any) -> int:
+        with self._guard():
+            return write(function, self._handle, how or None, *arguments)
+
+    def _fetch(self, function: Function, *arguments: Any) -> Any:
+        with self._guard():
+            return fetch(function, self._handle, *arguments)
+
+    def _list(self, function: Function, *arguments: Any) -> list[Any]:
+        with self._guard():
+            return fetch_list(function, self._handle, *arguments)
+
+    def _visit(self, function: Function, *arguments: Any) -> list[Any]:
+        """Calls a function that passes each result to a callback."""
+        results: list[Any] = []
+        self._guard()
+        in_thread(lambda _: self._do(function, *arguments, results.append, None))
+        return results
+
+    def __enter__(self: N) -> N:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    @property
+    def closed(self) -> bool:
+        return self._closed
+
+    def close(self) -> None:
+        """Closes the engine. Any thread may call it, also more than once; calls of other threads end or raise Closed.
+
+        If a signal handler calls it while its own thread is in a call, it returns at once, and another thread finishes
+        the work. In a forked child it does nothing.
+        """
+        if self._inherited:
+            return
+        own_lock = self._guard()
+        self._closed, self._fast_get = True, _no_fast_get
+        if own_lock._is_owned():
+            threading.Thread(target=self.close, name="dabbawal").start()
+            return
+        with self._closing, own_lock:
+            if not self._raw:
+                return
+            for lock in list(self._locks.values()):
+                if not lock.acquire(timeout=_GRACE_S):
+                    _c.dw_stop(self._raw)
+                    lock.acquire()
+                lock.release()
+            if self._reader:
+                self._reader.stop()
+            raw, self._raw = self._raw, None
+            try:
+                check(_c.dw_close(raw))
+            finally:
+                _open_nodes.discard(self)
+
+
+@atexit.register
+def _close_all() -> None:
+    """Threads of an engine must not call back into an interpreter that is shutting down."""
+    for node in list(_open_nodes):
+        try:
+            node.close()
+        except Error:
+            traceback.print_exc()
+
+
+def _after_fork() -> None:
+    for node in _open_nodes:
+        node._inherited, node._fast_get = True, _no_fast_get
+    _open_nodes.clear()
+
+
+os.register_at_fork(after_in_child=_after_fork)
+
+
+class Child:
+    """Owns an object that comes from an engine. Threads that share it take turns."""
+
+    _destroy: Function
+    _raw: int | None = None
+
+    def __init__(self, node: Node, raw: int, lock: Any = None) -> None:
+        self._node, self._raw, self._ended = node, raw, False
+        self._lock = lock or threading.RLock()
+
+    @property
+    def _handle(self) -> int:
+        """Use it within `with self._node._guard(), self._lock`."""
+        if self._node._closed:
+            raise Closed(f"the engine of this {type(self).__name__.lower()} is closed")
+        if self._ended or not self._raw:
+            raise Invalid(f"this {type(self).__name__.lower()} has ended")
+        return self._raw
+
+    def _call(self, function: Function, *arguments: Any) -> Any:
+        with self._node._guard(), self._lock:
+            return function(self._handle, *arguments)
+
+    def _fetch(self, function: Function, *arguments: Any) -> Any:
+        with self._node._guard(), self._lock:
+            return fetch(function, self._handle, *arguments)
+
+    def __enter__(self: C) -> C:
+        return self
+
+    def __exit__(self, *_: Any) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Releases the object. Any thread may call it, also more than once, and also after the engine was closed."""
+        self._ended = True
+        # A signal handler or the garbage collector may have interrupted a call. __del__ then releases the object.
+        if self._node._pid == os.getpid() and not self._lock._is_owned():
+            with self._lock:
+                self.__del__()
+
+    def __del__(self) -> None:
+        raw, self._raw = self._raw, None
+        if raw:
+            self._destroy.raw(raw)

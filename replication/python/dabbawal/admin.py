@@ -1,0 +1,249 @@
+"""The methods of Engine that administer a node or its cluster.
+
+Each has the name of its C function without dw_, and docs/reference/c-api.md describes it. `options` stands for the
+fields of the function's options struct, and `how` for those of dw_write_options or dw_read_options.
+"""
+
+from __future__ import annotations
+
+import ctypes
+from collections.abc import Callable
+from typing import Any
+
+from . import _c, constants, records
+from ._calls import check, read_options, with_progress, write
+from ._handles import Node
+from ._marshal import SIZE, Data, Function, decode
+from .errors import Closed
+
+_TEXT_BYTES = 16384
+
+
+class Administration(Node):
+    # ---- status
+
+    def status(self) -> records.Status:
+        status = _c.dw_status.ctype()
+        self._do(_c.dw_status_get_sized, status, _c.dw_status.size)
+        return _c.dw_status.from_c(status)
+
+    def primary(self) -> records.Primary:
+        """Says which node is the primary, as far as this node knows."""
+        return self._fetch(_c.dw_primary_get)
+
+    def metrics(self) -> str:
+        """Returns the Prometheus text that a daemon serves at /metrics."""
+        return decode(self._fetch(_c.dw_metrics))
+
+    def _explained(self, function: Function) -> tuple[int, str]:
+        text = ctypes.create_string_buffer(_TEXT_BYTES)
+        return self._call(function, text, len(text)), decode(text.value)
+
+    def problems(self) -> tuple[int, str]:
+        """Returns the PROBLEM_ bits of all that is wrong, and the reasons."""
+        return self._explained(_c.dw_problems)
+
+    def failover_ready(self) -> tuple[bool, str]:
+        """Returns whether another node could be promoted now, and the reason."""
+        ready, reason = self._explained(_c.dw_failover_ready)
+        return ready == 1, reason
+
+    def settings_differ(self) -> str:
+        """Describes the settings that must be the same on all nodes but are not, or returns an empty string."""
+        return self._explained(_c.dw_settings_differ)[1]
+
+    def uncounted_followers(self) -> list[int]:
+        ids = (ctypes.c_uint64 * constants.STATUS_MAX_FOLLOWERS)()
+        return ids[: self._call(_c.dw_uncounted_followers, ids, len(ids))]
+
+    # ---- roles and life cycle
+
+    def promote(self, **options: int) -> None:
+        self._do(_c.dw_promote, options)
+
+    def follow(self, primary: Data | None) -> None:
+        self._do(_c.dw_follow, primary)
+
+    def rejoin(self, primary: Data | None = None) -> None:
+        self._do(_c.dw_rejoin, primary)
+
+    def hold_at(self, kind: int, at: int = 0, at_once: bool = False) -> None:
+        """Stops a delayed follower at a point. HOLD_NONE releases it."""
+        self._do(_c.dw_hold_at, {"kind": kind, "at": at, "at_once": at_once})
+
+    def forget(self, node_id: int) -> None:
+        self._do(_c.dw_forget, node_id)
+
+    def stop(self) -> None:
+        """Ends the calls that are waiting, and refuses further writes. Reads continue until close()."""
+        self._call(_c.dw_stop)
+
+    def upgrade_finish(self) -> int:
+        with self._guard():
+            return write(_c.dw_upgrade_finish, self._handle)
+
+    # ---- backups
+
+    def backup(self, url: Data, progress: Callable[[int, int, int], object] | None = None, **options: int) -> records.BackupResult:
+        """Copies this node to an archive. progress(done_bytes, total_bytes, left_ms) may raise an exception to cancel."""
+        result, size = _c.dw_backup_result.ctype(), _c.dw_backup_result.size
+
+        def observe(done_bytes: int, total_bytes: int, left_ms: int) -> None:
+            if self._closed:
+                raise Closed("the engine was closed during the backup")
+            if progress:
+                progress(done_bytes, total_bytes, left_ms)
+
+        def call(report: Any) -> int:
+            return self._call(_c.dw_backup_sized, url, {**options, "progress": report}, _c.dw_backup_options.size, result, size)
+
+        self._guard()
+        with_progress(call, observe)
+        return _c.dw_backup_result.from_c(result)
+
+    def go_on(self) -> int:
+        """Lets keys and reservations expire again after a restore."""
+        with self._guard():
+            return write(_c.dw_go_on, self._handle)
+
+    # ---- members
+
+    def member_list(self) -> records.Membership:
+        return self._fetch(_c.dw_member_list)
+
+    def regions(self) -> records.Regions:
+        return self._fetch(_c.dw_regions_get)
+
+    def member_add(self, address: Data, **options: int) -> None:
+        self._do(_c.dw_member_add, address, options)
+
+    def member_remove(self, member: Data, **options: int) -> None:
+        self._do(_c.dw_member_remove, member, options)
+
+    def member_set(self, member: Data, name: Data, value: Data, **options: int) -> None:
+        self._do(_c.dw_member_set, member, name, value, options)
+
+    def cluster_set(self, name: Data, value: Data, **options: int) -> None:
+        self._do(_c.dw_cluster_set, name, value, options)
+
+    # ---- policies
+
+    def policy_set(self, name: Data, kind: int = constants.POLICY_PREFIX, how: dict[str, int] | None = None, **fields: int) -> None:
+        """Creates or replaces a policy with the given fields of dw_policy, such as mode=SYNC."""
+        self._do(_c.dw_policy_set, how, {"kind": kind, "name": name, **fields})
+
+    def policy_remove(self, name: Data, kind: int = constants.POLICY_PREFIX, **how: int) -> None:
+        self._do(_c.dw_policy_remove, how, kind, name)
+
+    def policy_list(self) -> list[records.Policy]:
+        return self._list(_c.dw_policy_list)
+
+    def overload_target_set(self, ms: int) -> None:
+        self._do(_c.dw_overload_target_set, ms)
+
+    # ---- encryption, residency and erasure
+
+    def keys_change(self, change: int) -> None:
+        """Enables encryption or rotates a key: KEYS_ENABLE, KEYS_ROTATE_DATA or KEYS_ROTATE_MASTER."""
+        self._do(_c.dw_keys_change, change)
+
+    def keys_list(self) -> tuple[int, list[records.DataKey]]:
+        """Returns the fingerprint of the master key, and the data keys."""
+        master_id = ctypes.c_uint64()
+        keys = self._list(_c.dw_keys_list, master_id)
+        return master_id.value, keys
+
+    def residency_set(self, name: Data, regions: Data, kind: int = constants.RESIDENCY_RULE, **how: int) -> None:
+        self._do(_c.dw_residency_set, how, kind, name, regions)
+
+    def residency_remove(self, name: Data, kind: int = constants.RESIDENCY_RULE, **how: int) -> None:
+        self._do(_c.dw_residency_remove, how, kind, name)
+
+    def residency_list(self) -> list[records.Residency]:
+        return self._list(_c.dw_residency_list)
+
+    def residency_copies(self) -> list[records.Copy]:
+        return self._visit(_c.dw_residency_copies)
+
+    def residency_forget(self, cluster: Data, **how: int) -> None:
+        self._do(_c.dw_residency_forget, how, cluster)
+
+    def erase(self, key: Data, *, prefix: bool = False, **how: int) -> records.Erasure:
+        """Deletes a key, or all keys with a prefix, and starts to remove them from all files."""
+        erasure = _c.dw_erasure.ctype()
+        check(self._call(_c.dw_erase, how, key, constants.ERASE_PREFIX if prefix else 0, erasure), erasure.lsn)
+        return _c.dw_erasure.from_c(erasure)
+
+    def erasure_get(self, erasure_id: Data) -> records.Erasure:
+        return self._fetch(_c.dw_erasure_get, erasure_id)
+
+    def erasure_list(self) -> list[records.Erasure]:
+        return self._list(_c.dw_erasure_list)
+
+    # ---- links and merging
+
+    def link_add(self, name: Data, remotes: Data, how: dict[str, int] | None = None, **options: Any) -> None:
+        """Pulls the changes of another cluster. The options include prefixes, which is a list."""
+        self._do(_c.dw_link_add, how, name, {"remotes": remotes, **options})
+
+    def link_pause(self, name: Data, **how: int) -> None:
+        self._do(_c.dw_link_pause, how, name)
+
+    def link_resume(self, name: Data, **how: int) -> None:
+        self._do(_c.dw_link_resume, how, name)
+
+    def link_remove(self, name: Data, **how: int) -> None:
+        self._do(_c.dw_link_remove, how, name)
+
+    def link_list(self, **how: int) -> list[records.Link]:
+        return self._list(_c.dw_link_list, read_options(how))
+
+    def merge_set_name(self, name: Data) -> None:
+        self._do(_c.dw_merge_set_name, name)
+
+    def merge_forget(self, name: Data, *, force: bool = False) -> None:
+        self._do(_c.dw_merge_forget, name, constants.MERGE_FORCE if force else 0)
+
+    def merge_set_rule(self, prefix: Data, rule: Data, *, force: bool = False) -> None:
+        self._do(_c.dw_merge_set_rule, prefix, rule, constants.MERGE_FORCE if force else 0)
+
+    def merge_rules(self) -> list[records.MergeRule]:
+        return self._visit(_c.dw_merge_rules)
+
+    def merge_status(self) -> records.MergeStatus:
+        return self._fetch(_c.dw_merge_get_status)
+
+    def merge_shares(self, key: Data, database: int = 0) -> list[records.Share]:
+        shares = (_c.dw_share.ctype * constants.MAX_SHARES)()
+        count = self._fetch(_c.dw_merge_shares, database, key, shares)
+        return [_c.dw_share.from_c(share) for share in shares[:count]]
+
+    def merge_set_resolver(self, resolver: Callable[[records.MergeConflict], Data | None] | None) -> None:
+        """Sets the function that returns the value of a key with the `script` rule after concurrent writes.
+
+        It returns None to delete the key. If it raises an exception, the latest write wins. It runs on a thread of the
+        engine, and may read but must not write.
+        """
+        kept = [None]  # the value must outlive the callback
+
+        def resolve(conflict: records.MergeConflict, result: Any) -> int:
+            with self._guard():
+                if self._closed or not resolver:
+                    return constants.NOT_FOUND
+                value = resolver(conflict)
+            kept[0] = result.contents.value = _c.dw_bytes.to_c(b"" if value is None else value)
+            result.contents.deleted = value is None
+            return constants.OK
+
+        callback = _c.dw_merge_set_resolver.parameters[1].to_c(resolve if resolver else None)
+        self._retained.append(callback)
+        self._do(_c.dw_merge_set_resolver, callback, None)
+
+    def conflicts_list(self, from_id: int = 0, limit: int = SIZE.most) -> list[records.Conflict]:
+        return self._visit(_c.dw_conflicts_list, from_id, limit)
+
+    def conflict_get(self, conflict_id: int) -> records.Conflict:
+        return self._visit(_c.dw_conflict_get, conflict_id)[0]
+
+    def conflict_restore(self, conflict_id: int, **how: int) -> int:
+        return self._write(_c.dw_conflict_restore, how, conflict_id)

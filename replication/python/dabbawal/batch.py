@@ -1,0 +1,102 @@
+"""Batches and idempotency tokens."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from typing import Any
+
+from . import _c, records
+from ._calls import added, check, fetch
+from ._marshal import I64, Data, Function, to_bytes
+from .errors import Invalid, NoMemory
+
+
+def make_token() -> bytes:
+    """Returns a new 16-byte idempotency token."""
+    return bytes(fetch(_c.dw_token_make))
+
+
+def token_bytes(token: Data) -> bytes:
+    data = to_bytes(token)
+    if len(data) != 16:
+        raise Invalid(f"a token has 16 bytes, not {len(data)}")
+    return data
+
+
+def bounds(least: int | None, most: int | None) -> dict[str, int]:
+    return {"min": I64.least if least is None else least, "max": I64.most if most is None else most}
+
+
+class Batch:
+    """A list of writes that are applied atomically and in order, if all of its conditions hold.
+
+    Use Engine.batch, or pass one to Engine.write or Engine.write_async. With an idempotency token, the write takes
+    effect only once, even if it is sent several times.
+    """
+
+    lsn = 0  # set after the batch has been written
+    added: tuple[int, ...] = ()  # set after the write: the counter values that the first 16 add() calls produced
+
+    def __init__(self, token: Data | None = None) -> None:
+        self._operations: list[tuple[Function, tuple[Any, ...]]] = []
+        self._ended = False
+        if token is not None:
+            self._append(_c.dw_batch_token, token_bytes(token))
+
+    def _append(self, function: Function, first: Data, *rest: Any) -> None:
+        if self._ended:
+            raise Invalid("this batch has ended with its with statement; begin a new one")
+        self._operations.append((function, (to_bytes(first), *rest)))
+
+    def __setitem__(self, key: Data, value: Data) -> None:
+        self._append(_c.dw_batch_put, key, to_bytes(value))
+
+    def __delitem__(self, key: Data) -> None:
+        self._append(_c.dw_batch_delete, key)
+
+    def put_for(self, key: Data, value: Data, life_ms: int) -> None:
+        """Sets a key that expires life_ms milliseconds after the commit."""
+        self._append(_c.dw_batch_put_for, key, to_bytes(value), life_ms)
+
+    def put_until(self, key: Data, value: Data, deadline_ms: int) -> None:
+        """Sets a key that expires at a time in Unix milliseconds."""
+        self._append(_c.dw_batch_put_until, key, to_bytes(value), deadline_ms)
+
+    def add(self, key: Data, delta: int = 1, least: int | None = None, most: int | None = None) -> None:
+        """Adds delta to a counter, like Engine.add."""
+        self._append(_c.dw_batch_add, key, delta, bounds(least, most))
+
+    def if_absent(self, key: Data) -> None:
+        self._append(_c.dw_batch_if_absent, key)
+
+    def if_present(self, key: Data) -> None:
+        self._append(_c.dw_batch_if_present, key)
+
+    def if_value(self, key: Data, value: Data) -> None:
+        self._append(_c.dw_batch_if_value, key, to_bytes(value))
+
+    def if_unchanged(self, key: Data, point: records.Point) -> None:
+        """Requires that nobody has written the key since a point, which Engine.get_at and snapshots provide."""
+        self._append(_c.dw_batch_if_unchanged, key, point)
+
+    def _copy_to(self, raw: int) -> None:
+        for function, arguments in self._operations:
+            check(function(raw, *arguments))
+
+    @contextlib.contextmanager
+    def _native(self) -> Iterator[int]:
+        raw = _c.dw_batch_create()
+        if not raw:
+            raise NoMemory("there is not enough memory for a batch")
+        try:
+            self._copy_to(raw)
+            yield raw
+        finally:
+            _c.dw_batch_destroy(raw)
+
+    def _written(self, lsn: int, counters: tuple[int, ...] | None = None) -> int:
+        self.lsn = lsn
+        if any(function is _c.dw_batch_add for function, _ in self._operations):
+            self.added = added() if counters is None else counters
+        return lsn

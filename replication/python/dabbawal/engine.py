@@ -1,0 +1,186 @@
+"""Opening an engine, with or without a coordinator and network ports, and restoring one from a backup."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import threading
+import traceback
+from collections.abc import Callable, Iterable
+from typing import Any, Union
+
+from . import _c, records
+from ._calls import in_thread, with_progress
+from ._marshal import Data, decode, to_bytes, to_list
+from .admin import Administration
+from .data import Store
+from .errors import BadKey, Invalid, NotFound
+from .feed import Feeds
+from .two_phase import Participant
+
+Path = Union[str, bytes, "os.PathLike[str]"]
+MasterKey = Union[dict[str, Any], Callable[[], Data], None]  # {"file": path}, {"command": text}, or a function that returns the key
+
+# dw_close and a failed open wait only 2 s for a slow callback, so the code of these callbacks can never be freed.
+_callback_owners: list[Any] = []
+_LIVE_OPTIONS = """mode ack durability ack_timeout_ms sync_interval_ms priority zstd_level retain_bytes retain_ms scrub_bytes_per_s
+    scrub_interval_ms token_ms token_bytes catch_up_bytes_per_s""".split()
+
+
+def _master_key(source: MasterKey) -> Any:
+    def read(text: int, capacity: int, length: Any) -> None:
+        assert callable(source)
+        key = to_bytes(source())
+        if len(key) >= capacity:
+            raise BadKey(f"the master key function returned {len(key)} bytes; the limit is {capacity - 1}")
+        ctypes.memmove(text, key, len(key))
+        length[0] = len(key)
+
+    return None if source is None else _c.dw_master_key.to_c({"fn": read} if callable(source) else source)
+
+
+def _refuse_on_error(may_follow: Callable[[str], object]) -> Callable[[str], bool]:
+    def ask(user: str) -> bool:
+        try:
+            return bool(may_follow(user))
+        except BaseException:  # a failed callback would return an error code, which means yes
+            traceback.print_exc()
+            return False
+
+    return ask
+
+
+class Engine(Store, Feeds, Administration, Participant):
+    """A node with its data directory. It stays open until close(), the end of a with statement, or the program's exit.
+
+    The options are the fields of dw_options. `coordinator` has the fields of dw_coordinator, and turns on automatic
+    failover. With read_only, the engine shows the directory as it is now, even while another process writes to it.
+    """
+
+    def __init__(
+        self,
+        directory: Path,
+        *,
+        read_only: bool = False,
+        master_key: MasterKey = None,
+        coordinator: dict[str, Any] | None = None,
+        **options: Any,
+    ) -> None:
+        super().__init__()
+        path, size, key = os.fsencode(directory), _c.dw_options.size, _master_key(master_key)
+        self._retained.append(key)
+        self._changing = threading.Lock()
+        self._options = _c.dw_options.ctype()
+        _c.dw_options_init_sized(self._options, size)
+        self._fill(_c.dw_options, self._options, options)
+        self._ack_timeout_ms = self._options.ack_timeout_ms
+        if coordinator is not None:
+            if read_only:
+                raise Invalid("a read-only engine cannot use a coordinator")
+            in_thread(lambda interrupted: self._open_coordinated(path, {"master_key": key, **(coordinator or {})}, interrupted))
+        elif read_only and key:
+            self._adopt(_c.dw_open_read_only_encrypted, path, self._options, key)
+        elif read_only:
+            self._adopt(_c.dw_open_read_only, path, self._options)
+        elif key:
+            self._adopt(_c.dw_open_encrypted, path, self._options, size, key)
+        else:
+            self._adopt(_c.dw_open_sized, path, self._options, size)
+
+    def _fill(self, kind: Any, struct: Any, options: dict[str, Any]) -> Any:
+        callbacks = {name: value for name, value in options.items() if callable(value)}
+        if "may_follow" in callbacks:
+            callbacks["may_follow"] = _refuse_on_error(callbacks["may_follow"])
+        if callbacks:
+            _callback_owners.append(struct)
+        return kind.fill(struct, {**options, **{name: self._callback(function) for name, function in callbacks.items()}})
+
+    def _open_coordinated(self, path: bytes, options: dict[str, Any], interrupted: threading.Event) -> None:
+        coordinator, size = _c.dw_coordinator.ctype(), _c.dw_coordinator.size
+        _c.dw_coordinator_init(coordinator, size)
+        self._fill(_c.dw_coordinator, coordinator, _cancellable(options, interrupted))
+        self._adopt(_c.dw_open_coordinated, path, self._options, _c.dw_options.size, coordinator, size)
+
+    def options_change(self, **options: int) -> None:
+        """Changes options of the running engine, all or none. dw_options_change lists those that can change."""
+        for name in options:
+            if name not in _LIVE_OPTIONS:
+                raise Invalid(f"{name} cannot change while the engine is open; these can: {', '.join(_LIVE_OPTIONS)}")
+        with self._guard(), self._changing:
+            changed = _c.dw_options.fill(_c.dw_options.ctype.from_buffer_copy(self._options), options)
+            self._do(_c.dw_options_change, changed, _c.dw_options.size)
+            self._ack_timeout_ms = _c.dw_options.fill(self._options, options).ack_timeout_ms
+
+
+def _cancellable(options: dict[str, Any], interrupted: threading.Event) -> dict[str, Any]:
+    cancel = options.get("cancel")
+    return {**options, "cancel": lambda: interrupted.is_set() or bool(cancel and cancel())}
+
+
+class Server(Engine):
+    """An engine that also has everything of a daemon: the Redis port, the admin socket, the HTTP port and users.
+
+    `flags` is a daemon's command line. A keyword argument is either a field of dw_server_options or another flag:
+    node_id=1 means --node-id 1, auto_rejoin=True means --auto-rejoin, and a list is joined with commas.
+    """
+
+    def __init__(self, directory: Path | None = None, flags: Iterable[str] = (), **options: Any) -> None:
+        Store.__init__(self)
+        own = {name: options.pop(name) for name in _c.dw_server_options.settable if name in options}
+        words = [os.fsencode(flag) for flag in to_list(flags)]
+        for name, value in {"data": directory, **options}.items():
+            flag = b"--" + name.replace("_", "-").encode()
+            if value is True:
+                words.append(flag)
+            elif value is not None and value is not False:
+                words += [flag, b",".join(map(_word, value if isinstance(value, (list, tuple)) else [value]))]
+
+        def open_server(interrupted: threading.Event) -> None:
+            struct = self._fill(_c.dw_server_options, _c.dw_server_options.ctype(), _cancellable(own, interrupted))
+            self._adopt(_c.dw_server_open, [*words, None], struct, _c.dw_server_options.size)
+
+        in_thread(open_server)
+
+    def ports(self) -> tuple[int, int]:
+        """Returns the Redis port and the HTTP port. A port that is not open is 0."""
+        resp = ctypes.c_uint16()
+        http = self._fetch(_c.dw_server_ports, resp)
+        return resp.value, http
+
+    def setting(self, name: str) -> str | None:
+        """Returns the value of a daemon's setting, such as "ack-timeout", or None if it has none."""
+        try:
+            return decode(self._fetch(_c.dw_server_get, name))
+        except NotFound:
+            return None
+
+    def setting_change(self, name: str, value: str | None) -> None:
+        """Changes a setting until the node stops, as CONFIG SET does. None goes back to the configured value."""
+        self._do(_c.dw_server_set, name, value)
+
+    def options_change(self, **options: int) -> None:
+        raise Invalid("a Server has the settings of a daemon; change them with setting_change")
+
+    def reload(self) -> None:
+        """Reopens the log file and reloads the configuration file, as SIGHUP does for a daemon."""
+        self._do(_c.dw_server_reload)
+
+
+def _word(value: Any) -> bytes:
+    return os.fsencode(str(value) if isinstance(value, int) else value)
+
+
+def restore(
+    url: Data,
+    directory: Path | None,
+    *,
+    master_key: MasterKey = None,
+    progress: Callable[[int, int, int], object] | None = None,
+    **options: Any,
+) -> records.RestoreResult:
+    """Restores an archive into a new directory. The options are the fields of dw_restore_options, such as to_lsn."""
+    result, size = _c.dw_restore_result.ctype(), _c.dw_restore_result.size
+    path = None if directory is None else os.fsencode(directory)
+    options["master_key"] = _master_key(master_key)
+    with_progress(lambda report: _c.dw_restore(url, path, {**options, "progress": report}, _c.dw_restore_options.size, result, size), progress)
+    return _c.dw_restore_result.from_c(result)

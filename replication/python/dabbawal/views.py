@@ -1,0 +1,219 @@
+"""Consistent views of the data: cursors, snapshots and transactions."""
+
+from __future__ import annotations
+
+import ctypes
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from . import _asyncio, _c, constants, records
+from ._calls import check, fetch, write
+from ._handles import Child
+from ._marshal import Data, Function
+from .batch import Batch, token_bytes
+from .errors import Invalid, NotFound, WrongType
+
+Record = tuple[bytes, bytes]
+Records = Iterator[Record]
+
+
+def key_range(start: Data | None, end: Data | None) -> dict[str, Data]:
+    return {name: key for name, key in (("from_", start), ("to", end)) if key is not None}
+
+
+class Cursor(Child):
+    """Moves through the keys of one snapshot in byte order. Each move returns (key, value), or None at the end."""
+
+    _destroy = _c.dw_iter_destroy
+
+    def _move(self, function: Callable[..., None], *arguments: Any) -> Record | None:
+        with self._node._guard(), self._lock:
+            raw, size = self._handle, ctypes.c_size_t()
+            function(raw, *arguments)
+            if not _c.dw_iter_valid.raw(raw):
+                check(_c.dw_iter_status(raw))
+                return None
+            key = ctypes.string_at(_c.dw_iter_key.raw(raw, size), size.value)
+            return key, ctypes.string_at(_c.dw_iter_value.raw(raw, size), size.value)
+
+    def first(self) -> Record | None:
+        return self._move(_c.dw_iter_seek_first)
+
+    def last(self) -> Record | None:
+        return self._move(_c.dw_iter_seek_last)
+
+    def seek(self, key: Data) -> Record | None:
+        """Moves to the first key that is not less than `key`."""
+        return self._move(_c.dw_iter_seek, key)
+
+    def next(self) -> Record | None:
+        return self._move(_c.dw_iter_next.raw)
+
+    def prev(self) -> Record | None:
+        return self._move(_c.dw_iter_prev.raw)
+
+    def show_collections(self, show: bool = True) -> None:
+        """Also visits the keys of hashes, sets and other collections. Their values are empty."""
+        self._call(_c.dw_iter_show_collections, show)
+
+    def deadline(self) -> int | None:
+        """Returns the current key's expiry time in Unix milliseconds, or None if it does not expire."""
+        return int(self._call(_c.dw_iter_deadline)) or None
+
+    def type(self) -> int:
+        """Returns the current key's type, such as TYPE_HASH."""
+        return int(self._call(_c.dw_iter_type))
+
+    def point(self) -> records.Point:
+        return _point(self._call(_c.dw_iter_point))
+
+
+def _point(point: Any) -> records.Point:
+    return records.Point(point.epoch, point.lsn)
+
+
+def walk(create: Callable[[], Cursor], reverse: bool) -> Records:
+    with create() as cursor:
+        record = cursor.last() if reverse else cursor.first()
+        while record:
+            yield record
+            record = cursor.prev() if reverse else cursor.next()
+
+
+def exists(get: Callable[[Data], Any], key: Data) -> bool:
+    try:
+        return get(key) is not None
+    except WrongType:
+        return True
+
+
+class _View(Child):
+    _get: Function
+    _iterate: Function
+
+    def get(self, key: Data, default: Any = None) -> Any:
+        try:
+            return self._fetch(self._get, key)
+        except NotFound:
+            return default
+
+    def __getitem__(self, key: Data) -> bytes:
+        value: bytes | None = self.get(key)
+        if value is None:
+            raise NotFound(key)
+        return value
+
+    def __contains__(self, key: Data) -> bool:
+        return exists(self.get, key)
+
+    def __iter__(self) -> Iterator[bytes]:
+        return (key for key, _ in self.range())
+
+    def cursor(self, start: Data | None = None, end: Data | None = None) -> Cursor:
+        return Cursor(self._node, self._fetch(self._iterate, key_range(start, end)), self._lock)
+
+    def range(self, start: Data | None = None, end: Data | None = None, *, reverse: bool = False) -> Records:
+        """Iterates over a key range, like Engine.range."""
+        return walk(lambda: self.cursor(start, end), reverse)
+
+
+class Snapshot(_View):
+    """The data at one LSN. Close it soon, because the engine keeps all data that a snapshot can see."""
+
+    _destroy, _get, _iterate = _c.dw_snapshot_destroy, _c.dw_snapshot_get, _c.dw_snapshot_iter
+
+    def lsn(self) -> int:
+        return int(self._call(_c.dw_snapshot_lsn))
+
+    def point(self) -> records.Point:
+        return _point(self._call(_c.dw_snapshot_point))
+
+    def _read_fields(self, key: Data, kind: int, read: Callable[[int], Any]) -> Any:
+        with self._node._guard(), self._lock:
+            fields = fetch(_c.dw_fields_create, self._handle, key, kind)
+            try:
+                return read(fields)
+            finally:
+                _c.dw_fields_destroy(fields)
+
+    def _fields(self, key: Data, kind: int, part: slice) -> list[records.Field]:
+        return list(self._read_fields(key, kind, lambda f: [fetch(_c.dw_fields_at, f, i) for i in range(_c.dw_fields_count(f))[part]]))
+
+    def hash_items(self, key: Data, start: int = 0, stop: int | None = None) -> dict[bytes, bytes]:
+        """Returns a hash. To read a large one in parts, give the indexes of a slice."""
+        return {field.name: field.value for field in self._fields(key, constants.TYPE_HASH, slice(start, stop))}
+
+    def set_members(self, key: Data, start: int = 0, stop: int | None = None) -> set[bytes]:
+        """Returns a set, or a slice of it."""
+        return {field.name for field in self._fields(key, constants.TYPE_SET, slice(start, stop))}
+
+    def hash_get(self, key: Data, name: Data, default: Any = None) -> Any:
+        try:
+            return self._read_fields(key, constants.TYPE_HASH, lambda fields: fetch(_c.dw_fields_find, fields, name))
+        except NotFound:
+            return default
+
+
+class Transaction(_View):
+    """Reads from one snapshot and sees its own writes. Its commit raises Conflict if others have changed what it read.
+
+    A with statement commits it, unless the body raises an exception or has already ended the transaction.
+    """
+
+    _destroy, _get, _iterate = _c.dw_txn_destroy, _c.dw_txn_get, _c.dw_txn_iter
+    _timeout_ms = 0
+    _broken = False
+    lsn = 0  # set after the commit
+
+    def __setitem__(self, key: Data, value: Data) -> None:
+        check(self._call(_c.dw_txn_put, key, value))
+
+    def __delitem__(self, key: Data) -> None:
+        check(self._call(_c.dw_txn_delete, key))
+
+    def include(self, batch: Batch) -> None:
+        """Adds a batch's writes, conditions and token to the commit. The transaction's reads do not see its counters."""
+        with self._node._guard(), self._lock:
+            raw = _c.dw_txn_batch(self._handle)
+            try:
+                batch._copy_to(raw)
+            except BaseException:
+                self._broken = True
+                raise
+
+    def _end(self, function: Function, *arguments: Any) -> int:
+        try:
+            with self._node._guard(), self._lock:
+                self.lsn = write(function, self._handle, *arguments)
+                return self.lsn
+        finally:
+            self.close()
+
+    @property
+    def _handle(self) -> int:
+        if self._broken:
+            raise Invalid("this transaction cannot continue, because it includes only part of a batch; begin a new one")
+        return super()._handle
+
+    def commit(self, **how: int) -> int:
+        """Commits and ends the transaction, also if that fails. Returns the LSN, or 0 if it wrote nothing."""
+        return self._end(_c.dw_txn_commit, how or None)
+
+    def prepare(self, txn_id: Data, *, accept_risk: bool = False, how: dict[str, int] | None = None, **options: Any) -> int:
+        """Prepares a two-phase commit, and ends the transaction. The options are the fields of dw_prepare_options."""
+        options = {"flags": constants.PREPARED_ACCEPT_RISK if accept_risk else 0, **options}
+        return self._end(_c.dw_txn_prepare, how, token_bytes(txn_id), options)
+
+    async def commit_async(self, **how: int) -> int:
+        """Like commit, but it does not block the event loop."""
+        try:
+            timeout_ms = how.get("timeout_ms") or self._timeout_ms
+            self.lsn, _ = await _asyncio.submit(lambda *callback: int(self._call(_c.dw_txn_commit_try, how, *callback)), timeout_ms)
+            return self.lsn
+        finally:
+            self.close()
+
+    def __exit__(self, failed: Any = None, *_: Any) -> None:
+        if not failed and not self._ended:
+            self.commit()
+        self.close()

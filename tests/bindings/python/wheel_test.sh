@@ -1,0 +1,30 @@
+#!/usr/bin/env bash
+# Builds a wheel around the library that is already built, installs it, and uses it outside the source tree.
+# usage: wheel_test.sh SOURCE_DIR BUILD_DIR
+set -euo pipefail
+source=$(realpath "$1")
+build=$(realpath "$2")
+dir=$(mktemp -d "${TMPDIR:-/tmp}/dw-wheel.XXXXXX")
+trap 'rm -rf "$dir"' EXIT
+cd "$dir"
+unset DABBAWAL_LIBRARY LD_LIBRARY_PATH
+export PYTHONDONTWRITEBYTECODE=1 PIP_NO_INDEX=1 PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_ROOT_USER_ACTION=ignore
+python=/usr/bin/python3
+
+strip --strip-debug -o library.so "$build/libdabbawal-server.so"
+DABBAWAL_PREBUILT=$dir/library.so CFLAGS="-Wall -Wextra -Werror" "$python" -m pip wheel --quiet "$source"
+rm library.so
+"$python" -m pip install --quiet --target installed dabbawal-*.whl
+export PYTHONPATH=$dir/installed
+[ -f installed/dabbawal/py.typed ]
+
+# The programs of the guide run in order, and print what it says.
+block() { awk -v fence="\`\`\`$1" '$0 == fence {on = 1; next} /^```/ {on = 0} on' "$source/docs/guides/python.md"; }
+block python >guide.py
+"$python" guide.py >printed
+sed -nE 's/^ *print\(.*\)  # (.*)/\1/p' guide.py | diff - printed
+
+export DW_INSTALLED_PACKAGE=$dir/installed
+"$python" "$source/tests/bindings/python/lifetime_test.py" "$source" "$build"
+"$python" "$source/tests/bindings/python/api_test.py" "$source" "$build" Keys.test_an_engine_is_a_mapping Mistakes
+"$python" "$source/bench/python_get.py" --keys 100 --seconds 0.01 --rounds 1
