@@ -54,7 +54,9 @@ add_test(NAME sim.collections COMMAND nice $<TARGET_FILE:dw_sim> --count ${colle
 add_test(NAME sim.feed COMMAND nice $<TARGET_FILE:dw_sim> --count ${collection_seeds} --seed 60000001)
 # The seeds from 70000000 on run three linked clusters.
 add_test(NAME sim.links COMMAND nice $<TARGET_FILE:dw_sim> --count ${link_seeds} --seed 70000001)
-set_tests_properties(sim.members sim.regions sim.collections sim.feed sim.links PROPERTIES TIMEOUT 3600 LABELS sim COST 30)
+# The seeds from 80000000 on move money between three clusters with two-phase commit.
+add_test(NAME sim.two_phase COMMAND nice $<TARGET_FILE:dw_sim> --count ${link_seeds} --seed 80000001 --twice)
+set_tests_properties(sim.members sim.regions sim.collections sim.feed sim.links sim.two_phase PROPERTIES TIMEOUT 3600 LABELS sim COST 30)
 if(replays)
   add_test(NAME sim.replay COMMAND nice $<TARGET_FILE:dw_sim> --count ${replays} --seed 5001 --twice)
   math(EXPR member_replays "(${replays} + 4) / 8")

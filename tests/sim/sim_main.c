@@ -1,5 +1,6 @@
 /* ./dw sim: runs seeds, in one process or several, and sums up. The first violation ends its process with status 1. */
 #include "tests/sim/links/sim_links.h"
+#include "tests/sim/two_phase/sim_two_phase.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,7 +25,8 @@ static void usage(FILE *to) {
               "  --twice      run each seed twice and compare the hash of all that happened\n"
               "Seeds from 10000000 to 29999999 change the members of the cluster.\n"
               "Seeds from 30000000 to 49999999 also lose whole regions.\n"
-              "Seeds from 70000000 to 79999999 run three linked clusters.\n");
+              "Seeds from 70000000 to 79999999 run three linked clusters.\n"
+              "Seeds from 80000000 to 89999999 move money between three clusters with two-phase commit.\n");
 }
 
 static double seconds(void) {
@@ -37,6 +39,7 @@ static double seconds(void) {
 static uint64_t run_seed(uint64_t seed, bool trace, struct sim_stats *sum) {
   static struct world w;
   if (seed - LINKS_FIRST_SEED < LINKS_SEEDS) return links_run(seed, trace, sum);
+  if (seed - TWO_PHASE_FIRST_SEED < TWO_PHASE_SEEDS) return two_phase_run(seed, trace, sum);
   world_run(&w, seed, trace, sum);
   return w.trace_hash;
 }
@@ -91,6 +94,14 @@ static void report(const struct sim_stats *s, double took) {
   typedef unsigned long long ull;
   printf("%llu seeds, %.1f virtual hours, %.1f s (%.1f ms a seed), %llu events\n", (ull)s->seeds,
          (double)s->virtual_ns / 3.6e12, took, s->seeds ? took * 1e3 / (double)s->seeds : 0.0, (ull)s->events);
+  if (s->transfers) {
+    printf(
+        "two-phase commit: %llu transfers, %llu committed; %llu callers died, %llu answers to resolvers; %llu crashes, "
+        "%llu failovers, %llu partitions\n",
+        (ull)s->transfers, (ull)s->transfers_committed, (ull)s->callers_died, (ull)s->resolved, (ull)s->crashes,
+        (ull)s->failovers, (ull)s->partitions);
+    return;
+  }
   if (s->linked_writes) {
     printf(
         "linked clusters: %llu writes, %llu conflicts, %llu sales; %llu snapshots, %llu failovers, %llu commits lost, "

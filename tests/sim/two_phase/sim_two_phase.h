@@ -1,0 +1,92 @@
+/* Simulates transfers between three clusters. docs/contributing/simulation.md lists the faults and the invariants.
+ *
+ * The engines, the coordinator and the resolver's decisions are production code. Within a cluster, this simulation
+ * copies log blocks to the follower by hand, because the other seeds already cover the replication protocol. */
+#ifndef DW_SIM_TWO_PHASE_H
+#define DW_SIM_TWO_PHASE_H
+
+#include "replication/two_phase/coordinator.h"
+#include "replication/two_phase/resolution.h"
+#include "tests/sim/sim.h"
+
+#define TWO_PHASE_FIRST_SEED 80000000u
+#define TWO_PHASE_SEEDS 10000000u
+
+#define BANKS 3u
+#define MAX_TRANSFERS 200u
+#define OPENING_BALANCE 1000
+
+struct bank_node {
+  struct bank *bank;
+  struct sim_disk *disk;
+  dw_engine *e; /* NULL: it is down */
+  uint64_t id, mono_base;
+};
+
+/* One cluster. A deposed primary keeps running for a while, without knowing that it was replaced. */
+struct bank {
+  struct bank_world *w;
+  char name[2], cluster_id[DW_CLUSTER_ID_BYTES];
+  dw_mode mode;
+  int64_t clock_offset_ns;
+  struct bank_node nodes[3], *primary, *follower, *deposed;
+  uint64_t down_until, cut_until, follower_stalled_until, deposed_until, resolve_at;
+};
+
+/* Each part changes an account, and adds the same amount to its receipt, a key that names the transfer. */
+struct transfer {
+  unsigned number, parts_n;
+  dw_token id;
+  struct transfer_part {
+    struct bank *bank;
+    unsigned account;
+    int64_t amount;
+    dw_prepare_options options;
+  } parts[BANKS];
+  struct coordinator coordinator;
+  uint32_t timeout_ms;
+  bool running; /* the caller is alive and has no result yet */
+};
+
+struct bank_world {
+  uint64_t seed, now, hash, nodes;
+  bool trace, faulty; /* faulty: messages are lost, delayed and repeated, and callers die */
+  struct sim_stats *stats;
+  struct rng r_plan, r_schedule, r_work, r_fault, r_network;
+  unsigned accounts, network_ppm, death_ppm;
+  struct bank banks[BANKS];
+  struct transfer transfers[MAX_TRANSFERS];
+  unsigned transfers_n;
+  struct bank_call *calls;
+};
+
+/* sim_two_phase_world.c */
+uint64_t two_phase_run(uint64_t seed, bool trace, struct sim_stats *); /* returns a hash of all that happened */
+void bank_trace(const struct bank *, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+_Noreturn void bank_violation(const struct bank *, const char *invariant, const char *fmt, ...)
+    __attribute__((format(printf, 3, 4)));
+#define BANK_MUST(b, call)                                                                                             \
+  ((call) == DW_OK ? (void)0 : bank_violation(b, "no unexpected error", "%s: %s", #call, dw_last_error()))
+void check_told_committed(const struct transfer *);
+
+struct bank_key {
+  char text[16];
+};
+struct bank_key bank_key(char kind, unsigned number); /* 'a' for an account, 'r' for a receipt */
+
+/* sim_two_phase_cluster.c */
+void bank_create(struct bank *);
+void bank_destroy(struct bank *);
+uint64_t bank_wall_ns(const struct bank *);
+void bank_step(struct bank *);
+void bank_write_now(struct bank *, write_decide_fn, void *arg);
+void bank_crash(struct bank *, bool power_cut);
+void bank_fail_over(struct bank *);
+
+/* sim_two_phase_calls.c */
+int bank_put(dw_batch *out, struct bank_key, int64_t number);
+void transfer_begin(struct bank_world *);
+void local_transfer(struct bank *);
+void calls_step(struct bank_world *); /* gives the callers, the resolvers and the network a turn */
+
+#endif

@@ -1,0 +1,574 @@
+/* Tests prepared transactions in one cluster (engine/prepared/). All but the last test control the clock. The simulator
+ * covers failovers and several clusters. */
+#include <pthread.h>
+#include <stdio.h>
+
+#include "engine/collections/map.h"
+#include "engine/commit/batch_v2.h"
+#include "engine/admission/admission_run.h"
+#include "engine/core/internal.h"
+#include "engine/erasure/erasure.h"
+#include "engine/expiry/sweep.h"
+#include "engine/format/features.h"
+#include "engine/lifecycle/restore_dir.h"
+#include "engine/merge/exchange.h"
+#include "tests/support/await.h"
+#include "tests/support/check_main.h"
+#include "tests/support/faults/own_time.h"
+#include "tests/support/fixtures/engine_fixture.h"
+
+#define OK(call) ck_assert_msg((call) == DW_OK, "%s", dw_last_error())
+#define FAILS(call, code, words)                                                                                       \
+  do {                                                                                                                 \
+    ck_assert_int_eq(call, code);                                                                                      \
+    ck_assert_msg(strstr(dw_last_error(), words), "%s", dw_last_error());                                              \
+  } while (0)
+#define TEXT(s) (s), strlen(s)
+#define HOUR 3600000ull
+#define RISK DW_PREPARED_ACCEPT_RISK
+#define WAITING (-1)
+
+static const dw_prepare_options alone = {.flags = RISK};
+static const char other_cluster[] = "000102030405060708090a0b0c0d0e0f";
+static char own_cluster[DW_CLUSTER_ID_BYTES];
+static dw_token a, b, c; /* in rising order */
+
+static dw_token make_id(uint8_t n) {
+  dw_token t = {.bytes = {[6] = 0x70, [8] = 0x80, [15] = n}};
+  put_big_endian(t.bytes, BEGIN_MS + atomic_load(&passed_ms), 6);
+  return t;
+}
+
+static void start(void) {
+  options.mode = DW_ASYNC;
+  options.durability = DW_DURABILITY_OS;
+  open_engine();
+  OK(engine_upgrade(e, true, NULL));
+  const struct hash128 cluster = prepared_cluster_id(e);
+  hash128_hex(&cluster, own_cluster);
+  a = make_id(1), b = make_id(2), c = make_id(3);
+}
+
+static dw_txn *begin(void) {
+  dw_txn *t;
+  OK(dw_txn_begin(e, NULL, &t));
+  return t;
+}
+
+static int prepare(dw_txn *t, const dw_token *id, const dw_prepare_options *o) {
+  const int rc = dw_txn_prepare(t, NULL, id, o, NULL);
+  dw_txn_destroy(t);
+  return rc;
+}
+
+static dw_txn *reading(dw_txn *t, const char *key) {
+  dw_value v;
+  if (dw_txn_get(t, TEXT(key), &v) == DW_OK) dw_value_release(&v);
+  return t;
+}
+
+static dw_txn *writing(dw_txn *t, const char *key) {
+  OK(dw_txn_put(t, TEXT(key), "new", 3));
+  return t;
+}
+
+static int commit(const dw_token *id) {
+  return dw_prepared_commit(e, NULL, id, 0, NULL);
+}
+
+static int abort_it(const dw_token *id) {
+  return dw_prepared_abort(e, NULL, id, 0, NULL);
+}
+
+static dw_txn_state decision(const dw_token *id, const char *decider) {
+  dw_txn_state state;
+  OK(dw_prepared_decision(e, NULL, id, decider, 0, &state));
+  return state;
+}
+
+static size_t listed(void) {
+  size_t n;
+  OK(dw_prepared_list(e, NULL, NULL, 0, &n));
+  return n;
+}
+
+/* An asynchronous write on a connection of its own, unless the test gives it one. */
+struct pending {
+  struct write_stream stream;
+  int rc;
+  dw_lsn lsn;
+  char error[300];
+};
+
+static void note(void *arg, int rc, dw_lsn lsn) {
+  struct pending *p = arg;
+  p->rc = rc, p->lsn = lsn;
+  snprintf(p->error, sizeof p->error, "%s", rc ? dw_last_error() : "");
+}
+
+static int submit(struct pending *p, struct write_stream *stream, write_decide_fn decide, const void *arg) {
+  *p = (struct pending){.rc = WAITING};
+  write_source_of_thread.stream = stream ? stream : &p->stream;
+  OK(conditional_write_async(e, NULL, NULL, &(struct conditional_write){decide, (void *)(uintptr_t)arg}, true, note,
+                             p));
+  write_source_of_thread.stream = NULL;
+  step();
+  return p->rc;
+}
+
+static int decide_put(void *key, struct write_view *v, dw_batch *out) {
+  (void)v;
+  return batch_put_in(out, NS_USER, TEXT(key), "later", 5);
+}
+
+static int decide_flush(void *arg, struct write_view *v, dw_batch *out) {
+  (void)arg, (void)v;
+  return batch_delete_range(out, NS_USER, NULL);
+}
+
+/* Returns true if the write waits for its whole timeout and is then not done. */
+static bool is_held_up(write_decide_fn decide, const void *arg) {
+  struct pending p;
+  if (submit(&p, NULL, decide, arg) == DW_OK) return false;
+  pass(options.ack_timeout_ms - 1);
+  ck_assert_msg(p.rc == WAITING, "%s", p.error);
+  pass(200);
+  ck_assert_msg(p.rc == DW_TIMEOUT && !p.lsn && strstr(p.error, "locked by the prepared transaction"), "%s", p.error);
+  return true;
+}
+
+static bool is_locked(const char *key) {
+  return is_held_up(decide_put, key);
+}
+
+/* ---- the steps ------------------------------------------------------------------------------------- */
+
+START_TEST(writes_appear_at_the_commit_and_steps_can_be_repeated) {
+  dw_prepared entry;
+  int64_t sum;
+  start();
+  put("n", "5");
+  dw_txn *t = writing(begin(), "k");
+  OK(dw_batch_add(dw_txn_batch(t), TEXT("n"), 2, NULL));
+  OK(prepare(t, &a, &alone));
+  ck_assert(dw_added(&sum, 1) == 1 && sum == 7);
+  OK(prepare(writing(begin(), "other"), &b, &alone));
+  expect("k", NULL), expect("n", "5");
+  OK(dw_prepared_get(e, NULL, &a, &entry));
+  ck_assert(entry.state == DW_TXN_PREPARED && entry.locks == 2 && !entry.restored && listed() == 2);
+  FAILS(prepare(begin(), &a, &alone), DW_INVALID, "already prepared");
+  pass(100 * HOUR);
+  for (int i = 0; i < 2; i++) {
+    OK(commit(&a));
+    OK(abort_it(&b));
+    expect("n", i ? "0" : "7");
+    put("n", "0");
+  }
+  expect("k", "new"), expect("other", NULL);
+  FAILS(abort_it(&a), DW_CONFLICT, "already committed");
+  FAILS(commit(&b), DW_CONFLICT, "already aborted");
+  ck_assert(!listed() && !e->prepared.in_use);
+}
+END_TEST
+
+START_TEST(a_late_prepare_fails_before_and_after_its_abort_is_deleted) {
+  dw_prepared entry;
+  start();
+  FAILS(commit(&a), DW_NOT_FOUND, "not prepared");
+  OK(abort_it(&a));
+  OK(prepare(begin(), &b, &alone));
+  pass(HOUR);
+  OK(commit(&b));
+  FAILS(prepare(begin(), &a, &alone), DW_CONFLICT, "already aborted");
+  for (int i = 0; i < 2; i++) {
+    pass(i ? 2 * HOUR : HOUR / 2);
+    c = make_id(3);
+    OK(abort_it(&c)); /* any step deletes the expired outcomes */
+    ck_assert_int_eq(dw_prepared_get(e, NULL, &a, &entry), DW_NOT_FOUND);
+    ck_assert_int_eq(dw_prepared_get(e, NULL, &b, &entry), i ? DW_NOT_FOUND : DW_OK);
+  }
+  FAILS(prepare(begin(), &a, &alone), DW_STALE, "more than an hour");
+  FAILS(abort_it(&b), DW_STALE, "too old");
+  ck_assert_int_eq(decision(&b, own_cluster), DW_TXN_FORGOTTEN);
+}
+END_TEST
+
+START_TEST(a_decision_stays_until_every_participant_has_confirmed) {
+  dw_prepare_options o = {.decider = own_cluster, .participants = 3, .flags = RISK};
+  dw_prepared entry;
+  dw_txn_state state;
+  start();
+  OK(prepare(begin(), &a, &o));
+  OK(prepare(writing(begin(), "k"), &b, &o));
+  OK(dw_prepared_confirm(e, NULL, &a, own_cluster, 1, 0, &state));
+  ck_assert_int_eq(state, DW_TXN_PREPARED);
+  ck_assert_int_eq(decision(&b, other_cluster), DW_TXN_UNKNOWN);
+  ck_assert_int_eq(decision(&b, own_cluster), DW_TXN_ABORTED);
+  FAILS(commit(&b), DW_CONFLICT, "already aborted");
+  ck_assert_int_eq(decision(&c, own_cluster), DW_TXN_ABORTED);
+  FAILS(prepare(begin(), &c, &o), DW_CONFLICT, "already aborted");
+  OK(commit(&a));
+  FAILS(dw_prepared_forget(e, NULL, &a, 0), DW_CONFLICT, "not confirmed");
+  for (uint32_t i = 0; i < 3; i++) { /* participant 1 confirms twice */
+    pass(100 * HOUR);
+    c = make_id(3);
+    OK(abort_it(&c));
+    ck_assert(listed() == 1 && decision(&a, own_cluster) == DW_TXN_COMMITTED);
+    OK(dw_prepared_confirm(e, NULL, &a, own_cluster, i ? i : 1, 0, &state));
+  }
+  ck_assert_uint_eq(listed(), 0);
+
+  o = (dw_prepare_options){other_cluster, 2, 3, "127.0.0.1:1", "bank", "secret", RISK, {0}};
+  a = make_id(1);
+  OK(prepare(begin(), &a, &o));
+  FAILS(dw_prepared_decision(e, NULL, &a, own_cluster, 0, &state), DW_INVALID, "not the decider");
+  OK(dw_prepared_commit(e, NULL, &a, DW_PREPARED_FORCE, NULL));
+  FAILS(abort_it(&a), DW_CONFLICT, "by an operator");
+  OK(dw_prepared_get(e, NULL, &a, &entry));
+  ck_assert(entry.unconfirmed == 4 && !strcmp(entry.remotes, o.remotes) && !strcmp(entry.decider, other_cluster));
+  OK(dw_prepared_forget(e, NULL, &a, 0));
+  ck_assert_uint_eq(listed(), 0);
+}
+END_TEST
+
+START_TEST(bad_prepares_store_and_lock_nothing) {
+  static char large[DW_MAX_PREPARED_BYTES];
+  const dw_prepare_options bad[] = {{.participants = 2},
+                                    {.flags = DW_PREPARED_FORCE},
+                                    {.decider = "abc", .participants = 2},
+                                    {.decider = other_cluster, .participants = 2},
+                                    {.decider = own_cluster, .participant = 1, .participants = 2},
+                                    {.decider = own_cluster, .participants = 65},
+                                    {.decider = own_cluster, .participants = 2, .remotes = "a\r\nb"},
+                                    {.decider = own_cluster, .participants = 2, .credentials = "../x"}};
+  start();
+  for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) ck_assert_int_eq(prepare(begin(), &a, &bad[i]), DW_INVALID);
+  FAILS(prepare(begin(), &(dw_token){{0}}, &alone), DW_INVALID, "UUID");
+  FAILS(prepare(writing(begin(), "k"), &a, NULL), DW_NOT_ENOUGH_FOLLOWERS, "async mode");
+  dw_txn *t = reading(begin(), "k");
+  put("k", "changed");
+  ck_assert_int_eq(prepare(t, &a, &alone), DW_CONFLICT);
+  t = writing(begin(), "k");
+  OK(dw_batch_token(dw_txn_batch(t), &b));
+  FAILS(prepare(t, &a, &alone), DW_INVALID, "token");
+  t = begin();
+  OK(dw_txn_put(t, TEXT("k"), large, sizeof large));
+  FAILS(prepare(t, &a, &alone), DW_INVALID, "limited");
+  ck_assert(!listed() && !is_locked("k"));
+}
+END_TEST
+
+static int decide_prepare_put(void *id, struct write_view *v, dw_batch *out) {
+  const int rc = write_view_prepare(v, id, NULL);
+  return rc ? rc : batch_put_in(out, NS_USER, TEXT("k"), id, sizeof(dw_token));
+}
+
+START_TEST(in_semi_sync_mode_the_steps_wait_for_a_follower_and_never_degrade) {
+  struct pending p, plain;
+  start();
+  close_engine();
+  options.mode = DW_SEMI_SYNC;
+  open_engine();
+  ck_assert(submit(&p, NULL, decide_prepare_put, &a) == DW_NOT_ENOUGH_FOLLOWERS && strstr(p.error, "no connected"));
+  engine_known_follower(e, 7, &(struct hash128){{1}}, "follower");
+  engine_known_reads(e, 7, ENGINE_READS, ENGINE_READS);
+  engine_known_features(e, 7, engine_supported_features(e), engine_supported_features(e));
+  acks(e, at(e).tail.lsn, 0);
+  const struct prepared_step committing = {.action = PREPARED_COMMIT, .id = a};
+  for (int i = 0; i < 2; i++) {
+    struct prepared_step s = committing;
+    ck_assert_int_eq(i ? submit(&p, NULL, prepared_step_decide, &s) : submit(&p, NULL, decide_prepare_put, &a),
+                     WAITING);
+    pass(2 * options.ack_timeout_ms);
+    ck_assert(p.rc == DW_TIMEOUT && p.lsn > at(e).commit_lsn);
+    acks(e, p.lsn, 0);
+    step();
+    ck_assert_uint_eq(listed(), !i);
+  }
+  submit(&plain, NULL, decide_put, "other");
+  pass(2 * options.ack_timeout_ms);
+  ck_assert(submit(&p, NULL, decide_prepare_put, &b) == DW_NOT_ENOUGH_FOLLOWERS && strstr(p.error, "degraded"));
+}
+END_TEST
+
+/* ---- locks ----------------------------------------------------------------------------------------- */
+
+START_TEST(what_was_read_or_written_stays_locked_after_a_restart) {
+  dw_iter *it;
+  start();
+  dw_txn *t = writing(reading(begin(), "read"), "written");
+  OK(dw_batch_if_absent(dw_txn_batch(t), TEXT("checked")));
+  OK(dw_txn_iter(t, &(dw_range){TEXT("m"), TEXT("p")}, &it));
+  dw_iter_seek_first(it);
+  dw_iter_destroy(it);
+  OK(prepare(t, &a, &alone));
+  for (int i = 0; i < 3; i++) {
+    ck_assert(is_locked("read") && is_locked("written") && is_locked("checked") && is_locked("m") && is_locked("ozz"));
+    ck_assert(!is_locked("p") && !is_locked("l") && !is_locked("reader") && is_held_up(decide_flush, NULL));
+    if (i) {
+      pass(HOUR); /* an idle engine frees its memory */
+      continue;
+    }
+    close_engine();
+    open_engine();
+  }
+  OK(commit(&a));
+  ck_assert(!is_locked("read") && !is_locked("m") && !is_held_up(decide_flush, NULL));
+}
+END_TEST
+
+START_TEST(waiting_writes_keep_their_order_and_hold_up_no_other_client) {
+  struct pending first, second, other, ending;
+  struct write_stream connection = {0};
+  start();
+  OK(prepare(writing(begin(), "k"), &a, &alone));
+  ck_assert_int_eq(submit(&first, &connection, decide_put, "k"), WAITING);
+  pass(options.ack_timeout_ms / 2);
+  ck_assert_int_eq(submit(&second, &connection, decide_put, "free"), WAITING);
+  ck_assert_int_eq(submit(&other, NULL, decide_put, "free"), DW_OK);
+  pass(options.ack_timeout_ms / 2 + 200);
+  ck_assert(first.rc == DW_TIMEOUT && strstr(first.error, prepared_id_text(&a).text) && second.rc == DW_OK);
+
+  submit(&first, &connection, decide_put, "k");
+  submit(&second, &connection, decide_put, "free");
+  OK(submit(&ending, &connection, prepared_step_decide, &(struct prepared_step){.action = PREPARED_COMMIT, .id = a}));
+  ck_assert(first.rc == DW_OK && second.rc == DW_OK && ending.lsn < first.lsn && first.lsn < second.lsn);
+  expect("k", "later");
+
+  OK(prepare(writing(begin(), "k"), &b, &alone));
+  submit(&first, NULL, decide_put, "k");
+  close_engine();
+  ck_assert(first.rc == DW_CLOSED && !first.lsn);
+}
+END_TEST
+
+static int decide_prepare_later(void *id, struct write_view *v, dw_batch *out) {
+  const int rc = write_view_prepare(v, id, &alone);
+  return rc ? rc : decide_put("k", v, out);
+}
+
+START_TEST(prepares_share_reads_and_wait_only_for_earlier_ids) {
+  struct pending p;
+  start();
+  OK(prepare(writing(reading(begin(), "rate"), "k"), &b, &alone));
+  FAILS(prepare(reading(begin(), "k"), &a, &alone), DW_CONFLICT, prepared_id_text(&b).text);
+  OK(prepare(reading(begin(), "rate"), &a, &alone));
+  ck_assert_int_eq(submit(&p, NULL, decide_prepare_later, &c), WAITING);
+  OK(commit(&b));
+  step();
+  ck_assert(p.rc == DW_OK && is_locked("rate"));
+  OK(commit(&c));
+  expect("k", "later");
+}
+END_TEST
+
+START_TEST(a_failed_append_neither_takes_nor_releases_locks) {
+  fault_env_destroy(faults);
+  faults = fault_env_create(config.env);
+  config.env = fault_env_env(faults);
+  start();
+  OK(prepare(writing(begin(), "k"), &a, &alone));
+  fault_env_fail(faults, FAULT_PWRITEV, 1, DW_NO_SPACE, true);
+  ck_assert_int_eq(prepare(writing(begin(), "other"), &b, &alone), DW_NO_SPACE);
+  ck_assert_int_eq(commit(&a), DW_NO_SPACE);
+  fault_env_fail(faults, FAULT_PWRITEV, 0, DW_OK, false);
+  pass(HOUR);
+  ck_assert(is_locked("k") && !is_locked("other"));
+}
+END_TEST
+
+static int decide_hash(void *id, struct write_view *v, dw_batch *out) {
+  struct collection h = {0};
+  uint64_t added = 0;
+  int rc = write_view_prepare(v, id, &alone);
+  if (rc == DW_OK)
+    rc = collection_open(&h, &(struct keyspace){.log = v, .out = out}, NS_USER, (struct slice){(const uint8_t *)"h", 1},
+                         VALUE_HASH);
+  for (uint8_t i = 0; rc == DW_OK && i < 200; i++)
+    rc = map_put(&h, (struct slice){&i, 1}, (struct slice){&i, 1}, &added);
+  if (rc == DW_OK) rc = collection_save(&h, DID_HSET);
+  collection_close(&h);
+  return rc;
+}
+
+START_TEST(a_large_hash_can_be_prepared) {
+  struct pending p;
+  dw_value v;
+  start();
+  OK(submit(&p, NULL, decide_hash, &a));
+  ck_assert(engine_features(e) & BLOCK_FEATURE_COLLECTIONS && is_locked("h"));
+  ck_assert_int_eq(dw_hash_get(e, NULL, TEXT("h"), "\x64", 1, &v), DW_NOT_FOUND);
+  OK(commit(&a));
+  pass(HOUR); /* the cleanup of unused elements runs */
+  close_engine();
+  open_engine();
+  OK(dw_hash_get(e, NULL, TEXT("h"), "\x64", 1, &v));
+  dw_value_release(&v);
+}
+END_TEST
+
+static uint64_t swept(void) {
+  static dw_status status;
+  for (int i = 0; i < 20; i++) pass(500);
+  sweep_status(e, &status);
+  return status.expired_keys + status.evicted_keys;
+}
+
+START_TEST(expiry_and_refunds_skip_locked_keys) {
+  start();
+  put("stock", "10"), put("free", "10");
+  OK(dw_put_for(e, NULL, TEXT("locked"), "v", 1, 1000, NULL));
+  OK(dw_put_for(e, NULL, TEXT("unlocked"), "v", 1, 1000, NULL));
+  OK(dw_reserve(e, NULL, &b, TEXT("stock"), 4, 1000, NULL));
+  OK(dw_reserve(e, NULL, &c, TEXT("free"), 4, 1000, NULL));
+  dw_txn *t = reading(begin(), "locked");
+  OK(dw_batch_add(dw_txn_batch(t), TEXT("stock"), -1, NULL));
+  OK(prepare(t, &a, &alone));
+  ck_assert_uint_eq(swept(), 1);
+  expect("stock", "6"), expect("free", "10");
+  OK(commit(&a));
+  ck_assert_uint_eq(swept(), 2);
+  expect("stock", "9");
+}
+END_TEST
+
+START_TEST(eviction_skips_locked_keys) {
+  static char value[1000];
+  options.max_bytes = 1u << 20;
+  start();
+  put("oldest", "v");
+  OK(prepare(reading(begin(), "oldest"), &a, &alone));
+  for (unsigned i = 0; i < 4000; i++) {
+    OK(dw_put(e, NULL, &i, sizeof i, value, sizeof value, NULL));
+    if (i % 100 == 0) pass(200);
+  }
+  ck_assert_uint_gt(swept(), 2000);
+  expect("oldest", "v");
+}
+END_TEST
+
+static int decide_link(void *prefix, struct write_view *v, dw_batch *out) {
+  return merge_link_prefixes(v, out, (struct merge_prefixes){&(dw_bytes){TEXT(prefix)}, 1});
+}
+
+START_TEST(linked_keys_are_prepared_only_at_home_and_no_new_link_breaks_a_commit) {
+  start();
+  OK(dw_merge_set_name(e, "here"));
+  OK(dw_merge_set_rule(e, TEXT("xh"), "home:here", 0));
+  ck_assert(!is_held_up(decide_link, "x"));
+  (void)swept();
+  FAILS(prepare(writing(begin(), "x1"), &a, &alone), DW_NOT_HOME, "home:CLUSTER");
+  FAILS(prepare(reading(begin(), "x1"), &a, &alone), DW_NOT_HOME, "home:CLUSTER");
+  OK(prepare(writing(writing(begin(), "xh1"), "y1"), &a, &alone));
+  ck_assert(is_locked("y1") && is_held_up(decide_link, "y") && !is_held_up(decide_link, "z"));
+  OK(commit(&a));
+  expect("xh1", "new");
+  ck_assert(!is_held_up(decide_link, "y"));
+}
+END_TEST
+
+/* ---- restores -------------------------------------------------------------------------------------- */
+
+static void restore_with(const struct erasure_set *erasures) {
+  struct restore_dir *r;
+  struct wal_cursor *cursor;
+  const struct hash128 cluster = prepared_cluster_id(e);
+  const struct wal_pos genesis = wal_genesis(&cluster);
+  snprintf(dir, sizeof dir, "%s/restored", root);
+  OK(restore_dir_begin(config.env, dir, RESTORE_DIR_ROUND_BYTES, &r));
+  OK(restore_dir_start(r, &cluster, 0, &genesis));
+  OK(wal_cursor_open(engine_wal(e), &genesis, &cursor));
+  for (struct wal_block *block; wal_cursor_next(cursor, UINT64_MAX, &block) == DW_OK; wal_block_unref(block))
+    OK(restore_dir_append(r, block));
+  wal_cursor_close(cursor);
+  OK(restore_dir_finish(r, &(struct restore_dir_end){.time_ns = BEGIN_MS * 1000000, .erasures = erasures}));
+  restore_dir_close(r, false);
+  close_engine();
+  config.store = NULL;
+  open_engine();
+}
+
+START_TEST(a_restored_decider_answers_unknown_and_keeps_no_erased_key) {
+  const dw_prepare_options o = {.decider = own_cluster, .participants = 2, .flags = RISK};
+  struct erasure erased = {.recorded_ms = BEGIN_MS + 1};
+  struct erasure_set set = {0};
+  dw_prepared entry;
+  start();
+  put("erased", "old");
+  OK(prepare(writing(begin(), "k"), &a, &o));
+  OK(prepare(writing(begin(), "erased"), &b, &o));
+  OK(erasure_set_name(&erased, TEXT("erased"), false));
+  OK(erasure_set_add(&set, &erased));
+  restore_with(&set);
+  buf_free(&set.bytes);
+  OK(dw_prepared_get(e, NULL, &a, &entry));
+  ck_assert(entry.restored && listed() == 1 && is_locked("k"));
+  expect("erased", NULL);
+  ck_assert(decision(&a, own_cluster) == DW_TXN_UNKNOWN && decision(&c, own_cluster) == DW_TXN_UNKNOWN);
+  FAILS(commit(&a), DW_DIVERGED, "restored");
+  OK(dw_prepared_commit(e, NULL, &a, DW_PREPARED_FORCE, NULL));
+  expect("k", "new");
+}
+END_TEST
+
+/* ---- threads --------------------------------------------------------------------------------------- */
+
+#define ROUNDS 100
+
+static void *add_many(void *prepares) {
+  for (int i = 0; i < ROUNDS;) {
+    dw_token id;
+    dw_txn *t = begin();
+    OK(dw_token_make(&id));
+    OK(dw_batch_add(dw_txn_batch(t), TEXT("n"), 1, NULL));
+    const int rc = prepares ? dw_txn_prepare(t, NULL, &id, &alone, NULL) : dw_txn_commit(t, NULL, NULL);
+    dw_txn_destroy(t);
+    if (rc == DW_CONFLICT) continue;
+    OK(rc);
+    if (prepares) OK(commit(&id));
+    i++;
+  }
+  return NULL;
+}
+
+START_TEST(blocking_calls_wait_for_locks_and_lose_no_update) {
+  const dw_write_options brief = {.timeout_ms = 20};
+  pthread_t threads[4];
+  dw_lsn lsn;
+  config = (struct engine_config){.threads = true};
+  options.ack_timeout_ms = 60000;
+  start();
+  OK(dw_token_make(&a));
+  OK(prepare(writing(begin(), "user:1"), &a, &alone));
+  FAILS(dw_put(e, &brief, TEXT("user:1"), "v", 1, &lsn), DW_TIMEOUT, prepared_id_text(&a).text);
+  ck_assert_uint_eq(lsn, 0);
+  FAILS(dw_erase(e, &brief, TEXT("user:"), DW_ERASE_PREFIX, NULL), DW_TIMEOUT, prepared_id_text(&a).text);
+  FAILS(dw_erase(e, &brief, TEXT("user:1"), 0, NULL), DW_TIMEOUT, prepared_id_text(&a).text);
+  for (int i = 0; i < 4; i++) pthread_create(&threads[i], NULL, add_many, i % 2 ? e : NULL);
+  for (int i = 0; i < 4; i++) pthread_join(threads[i], NULL);
+  expect("n", "400");
+}
+END_TEST
+
+int main(void) {
+  Suite *s = suite_create("engine_prepared");
+  TCase *t = tcase_create("prepared");
+  tcase_add_checked_fixture(t, own_time_start, engine_fixture_end);
+  tcase_add_test(t, writes_appear_at_the_commit_and_steps_can_be_repeated);
+  tcase_add_test(t, a_late_prepare_fails_before_and_after_its_abort_is_deleted);
+  tcase_add_test(t, a_decision_stays_until_every_participant_has_confirmed);
+  tcase_add_test(t, bad_prepares_store_and_lock_nothing);
+  tcase_add_test(t, in_semi_sync_mode_the_steps_wait_for_a_follower_and_never_degrade);
+  tcase_add_test(t, what_was_read_or_written_stays_locked_after_a_restart);
+  tcase_add_test(t, waiting_writes_keep_their_order_and_hold_up_no_other_client);
+  tcase_add_test(t, prepares_share_reads_and_wait_only_for_earlier_ids);
+  tcase_add_test(t, a_failed_append_neither_takes_nor_releases_locks);
+  tcase_add_test(t, a_large_hash_can_be_prepared);
+  tcase_add_test(t, expiry_and_refunds_skip_locked_keys);
+  tcase_add_test(t, eviction_skips_locked_keys);
+  tcase_add_test(t, linked_keys_are_prepared_only_at_home_and_no_new_link_breaks_a_commit);
+  tcase_add_test(t, a_restored_decider_answers_unknown_and_keeps_no_erased_key);
+  tcase_add_test(t, blocking_calls_wait_for_locks_and_lose_no_update);
+  suite_add_tcase(s, t);
+  return check_main(s);
+}
