@@ -171,7 +171,7 @@ static void node_pump(void *ctx) {
   if (tick) formats_pump(n);
   if (tick) anchors_pump(n);
   if (tick) link_service_check(n->e);
-  if (tick) resolver_check(n->e);
+  if (tick) two_phase_resolver_check(n->e);
   members_pump(n, tick);
   if (tick) health_pump(n, now);
   next = sooner(next, role_watch_pump(n, now, tick));
@@ -382,7 +382,7 @@ int(dw_open)(const char *dir, const dw_options *opt, dw_engine **out) {
 static int start_services(dw_engine *e, dw_engine **out) {
   int rc = archive_service_start(e);
   if (rc == DW_OK) rc = link_service_create(e);
-  if (rc == DW_OK) rc = resolver_create(e);
+  if (rc == DW_OK) rc = two_phase_resolver_create(e);
   const struct dw_message why = dw_error_keep();
   if (rc)
     (void)node_close_engine(e);
@@ -436,7 +436,7 @@ int dw_close(dw_engine *e) {
 int node_close_engine(dw_engine *e) {
   engine_await_calls(e);
   link_service_stop(e);
-  resolver_stop(e);
+  two_phase_resolver_stop(e);
   archive_service_stop(e);
   struct node *n = engine_replication(e);
   if (n) {
@@ -445,6 +445,6 @@ int node_close_engine(dw_engine *e) {
     node_free(n);
   }
   link_service_destroy(e);
-  resolver_destroy(e);
+  two_phase_resolver_destroy(e);
   return engine_close(e);
 }

@@ -74,18 +74,18 @@ static void *run(void *resolver) {
   return NULL;
 }
 
-int resolver_create(dw_engine *e) {
+int two_phase_resolver_create(dw_engine *e) {
   struct resolver *r = calloc(1, sizeof *r);
   if (!r) return dw_fail_nomem(sizeof *r);
   r->e = e;
   pthread_mutex_init(&r->mu, NULL);
   pthread_cond_init(&r->changed, NULL);
-  prepared_set_resolver(e, resolver_check, r);
-  resolver_check(e);
+  prepared_set_resolver(e, two_phase_resolver_check, r);
+  two_phase_resolver_check(e);
   return DW_OK;
 }
 
-void resolver_check(dw_engine *e) {
+void two_phase_resolver_check(dw_engine *e) {
   struct resolver *r = engine_features(e) & BLOCK_FEATURE_TWO_PHASE_COMMIT ? prepared_resolver(e) : NULL;
   if (!r || atomic_load(&r->started)) return;
   pthread_mutex_lock(&r->mu);
@@ -93,7 +93,7 @@ void resolver_check(dw_engine *e) {
   pthread_mutex_unlock(&r->mu);
 }
 
-void resolver_stop(dw_engine *e) {
+void two_phase_resolver_stop(dw_engine *e) {
   struct resolver *r = prepared_resolver(e);
   if (!r) return;
   pthread_mutex_lock(&r->mu);
@@ -103,7 +103,7 @@ void resolver_stop(dw_engine *e) {
   if (atomic_load(&r->started)) pthread_join(r->thread, NULL);
 }
 
-void resolver_destroy(dw_engine *e) {
+void two_phase_resolver_destroy(dw_engine *e) {
   struct resolver *r = prepared_resolver(e);
   if (!r) return;
   prepared_set_resolver(e, NULL, NULL);

@@ -5,11 +5,12 @@
 
 #include "dabbawal.h"
 
-int resolver_create(dw_engine *); /* Errors: DW_NO_MEMORY */
-/* Starts the thread if it is needed, and otherwise costs two atomic loads. Any thread, until resolver_destroy. */
-void resolver_check(dw_engine *);
+int two_phase_resolver_create(dw_engine *); /* Errors: DW_NO_MEMORY */
+/* Starts the thread if it is needed, and otherwise costs two atomic loads. Any thread, until
+ * two_phase_resolver_destroy. */
+void two_phase_resolver_check(dw_engine *);
 /* Call both, in this order. They accept an engine without a resolver. */
-void resolver_stop(dw_engine *);
-void resolver_destroy(dw_engine *);
+void two_phase_resolver_stop(dw_engine *);
+void two_phase_resolver_destroy(dw_engine *);
 
 #endif

@@ -71,7 +71,7 @@ static int resolve(const char *command, int argc, char **argv) {
                   : "this forces the outcome in one cluster only. If another participant has the opposite outcome, "
                     "only a part of the transaction takes effect.");
   if (!force) return cli_fail(command, EXIT_CONFIG, "nothing was done; check the other participants, then add --force");
-  const int code = records_write(command, rest[0], (const char *[]){"DW.FORCE", rest[2], rest[1], NULL});
+  const int code = records_send(command, rest[0], (const char *[]){"DW.FORCE", rest[2], rest[1], NULL});
   /* The node has accepted the id as a UUID, so it needs no escaping. */
   if (code == EXIT_OK && json) printf("{\"id\":\"%s\",\"forced\":\"%s\"}\n", rest[1], rest[2]);
   if (code == EXIT_OK && !json) puts("OK");

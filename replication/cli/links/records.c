@@ -203,7 +203,7 @@ int records_show(struct record_output o, const char *node, const char *const *wo
   return records_close(&o, code == EXIT_OK ? records_print(&o, words) : code);
 }
 
-int records_write(const char *command, const char *node, const char *const *words) {
+int records_send(const char *command, const char *node, const char *const *words) {
   struct feed_nodes nodes;
   if (feed_nodes_init(&nodes, node)) return cli_fail(command, EXIT_CONFIG, "%s", dw_last_error());
   const int code = finish(command, feed_nodes_write(&nodes, 0, words));
@@ -212,7 +212,7 @@ int records_write(const char *command, const char *node, const char *const *word
 }
 
 int records_change(const char *command, const char *node, const char *const *words) {
-  const int code = records_write(command, node, words);
+  const int code = records_send(command, node, words);
   if (code == EXIT_OK) puts("OK");
   return code;
 }

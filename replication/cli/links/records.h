@@ -41,6 +41,6 @@ int records_show(struct record_output, const char *node, const char *const *word
 
 /* Sends a command to the primary of the node's cluster, and prints "OK". */
 int records_change(const char *command, const char *node, const char *const *words);
-int records_write(const char *command, const char *node, const char *const *words); /* the same, but prints nothing */
+int records_send(const char *command, const char *node, const char *const *words); /* the same, but prints nothing */
 
 #endif
