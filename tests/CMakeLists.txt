@@ -460,6 +460,17 @@ if(TARGET dabbawal-router AND DW_LUA)
   endif()
 endif()
 
+if(TARGET dabbawal-router AND DW_LUA)
+  set(two_phase_tests commands)
+  if(NOT DW_SANITIZE AND NOT DW_COVERAGE) # Python loads the library
+    list(APPEND two_phase_tests library)
+  endif()
+  foreach(name ${two_phase_tests})
+    add_test(NAME integration.two_phase_${name} COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/two_phase/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+    set_tests_properties(integration.two_phase_${name} PROPERTIES TIMEOUT 300 LABELS integration)
+  endforeach()
+endif()
+
 # The example for load balancers. What HAProxy sees does not depend on the build either.
 if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME integration.haproxy COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/haproxy/haproxy_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})

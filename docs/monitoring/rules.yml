@@ -412,6 +412,23 @@ groups:
           action: Search the audit logs for residency-refused, and run dabbawal doctor --compliance.
           runbook: docs/operations/security/residency.md#monitoring
 
+      - alert: DabbawalPreparedTransactionOld
+        expr: max by (cluster) (dabbawal_prepared_oldest_seconds and on (instance) dabbawal_is_primary == 1) > 30
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: a prepared transaction has held its locks for more than a minute."
+          action: Run dabbawal prepared list. The primary's log says why it cannot get the decision.
+          runbook: docs/guides/two-phase-commit.md#a-transaction-that-stays-prepared
+
+      - alert: DabbawalCommitUnconfirmed
+        expr: max by (cluster) (dabbawal_prepared_oldest_unconfirmed_seconds and on (instance) dabbawal_is_primary == 1) > 600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: a commit across clusters has not been confirmed for 10 minutes."
+          action: Run dabbawal prepared list, and check that each participant can reach the decider and log in there.
+          runbook: docs/guides/two-phase-commit.md#a-transaction-that-stays-prepared
+
       - alert: DabbawalLinkStopped
         expr: max by (cluster, link) (dabbawal_link_state{state="stopped"}) == 1
         for: 2m

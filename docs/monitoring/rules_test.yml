@@ -786,6 +786,24 @@ tests:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalLinkBehind", alertstate="firing", severity="warning", cluster="shop", link="slow"}'}
           - {value: 1, labels: 'ALERTS{alertname="DabbawalManyConflicts", alertstate="firing", severity="warning", cluster="shop"}'}
 
+  - name: a transaction stays prepared in one cluster, and only on a delayed follower in another
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_is_primary{cluster="shop", instance="db1"}', values: 1x15}
+      - {series: 'dabbawal_prepared_oldest_seconds{cluster="shop", instance="db1"}', values: 0+60x15}
+      - {series: 'dabbawal_prepared_oldest_unconfirmed_seconds{cluster="shop", instance="db1"}', values: 0+60x15}
+      - {series: 'dabbawal_is_primary{cluster="other", instance="db9"}', values: 0x15}
+      - {series: 'dabbawal_prepared_oldest_seconds{cluster="other", instance="db9"}', values: 0+60x15}
+    alert_rule_test:
+      - {alertname: DabbawalPreparedTransactionOld, eval_time: 0m, exp_alerts: []}
+      - {alertname: DabbawalCommitUnconfirmed, eval_time: 10m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertname=~"DabbawalPreparedTransactionOld|DabbawalCommitUnconfirmed", alertstate="firing"}
+        eval_time: 12m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalPreparedTransactionOld", alertstate="firing", severity="warning", cluster="shop"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalCommitUnconfirmed", alertstate="firing", severity="warning", cluster="shop"}'}
+
   - name: an erasure stays open
     interval: 1m
     input_series:

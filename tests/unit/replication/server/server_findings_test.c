@@ -101,6 +101,8 @@ static const struct {
     {PRIMARY("'multi_primary':{'links':[{'name':'a','state':'paused','lag_ms':0}]},"), "warning", "link-paused", ""},
     {PRIMARY("'multi_primary':{'links':[{'name':'a','state':'snapshot','lag_ms':10000}]},"), "warning", "link-behind",
      ""},
+    {PRIMARY("'prepared':{'count':1,'oldest_ms':30000},"), "warning", "prepared-old", "its keys stay locked"},
+    {PRIMARY("'prepared':{'oldest_unconfirmed_ms':600000},"), "warning", "prepared-unconfirmed", ""},
     {PRIMARY("'write_stalled':true,"), "warning", "store-stalls", ""},
     {PRIMARY("'settings_differ':'x','security_warning':'y','audit_problem':'z',"), "warning", "settings-differ",
      "settings. 2 more issues need attention."},

@@ -1,0 +1,184 @@
+"""Tests the commands of two-phase commit with real daemons: Redis clients, users, operators, the router and failovers."""
+
+import json
+import os
+import pathlib
+import socket
+import subprocess
+
+from clusters import (
+    BUILD,
+    HOST,
+    PATIENCE_S,
+    address,
+    await_,
+    await_nothing_listed,
+    dabbawal,
+    free_ports,
+    guide_blocks,
+    kill_and_promote,
+    listed,
+    play,
+    says,
+    start_sync,
+)
+from processes import http_ok
+
+RISK = "ACCEPTRISK"
+
+
+class Client:
+    """Shows the exact replies, and never reconnects."""
+
+    def __init__(self, port, *login):
+        self.socket = socket.create_connection((HOST, port), PATIENCE_S)
+        self.replies = self.socket.makefile("rb")
+        if login:
+            self.expect(f"AUTH {' '.join(login)}", "+OK")
+
+    def read(self):
+        line = self.replies.readline().decode().rstrip()
+        if line[0] == "*" and line != "*-1":
+            return f"[{' '.join(self.read() for _ in range(int(line[1:])))}]"
+        return self.replies.read(int(line[1:]) + 2)[:-2].decode() if line[0] == "$" and line != "$-1" else line
+
+    def call(self, *commands):
+        self.socket.sendall("".join(f"{c}\r\n" for c in commands).encode())
+        return [self.read() for _ in commands][-1]
+
+    def expect(self, command, start):
+        reply = self.call(command)
+        assert reply.startswith(start), (command, reply)
+
+    def prepare(self, options, *commands, txn=None, start="["):
+        txn = txn or self.call("DW.TOKEN")
+        self.call("MULTI", *commands)
+        self.expect(f"DW.PREPARE {txn} {options}", start)
+        return txn
+
+    def cluster(self):
+        return self.call("INFO replication").split("master_replid:")[1][:32]
+
+
+def run_guide(block, a, b):
+    env = {**os.environ, "PATH": f"{os.path.abspath(BUILD)}:{os.environ['PATH']}", "A": address(a), "B": address(b), "DATA": b.dir,
+           "DABBAWAL_USER": "root", "DABBAWAL_PASSWORD_FILE": "b-password"}
+    if "user add" not in block:
+        del env["DABBAWAL_USER"], env["DABBAWAL_PASSWORD_FILE"]
+    subprocess.run(["bash", "-eu", "-c", block], env=env, cwd=a.processes.dir, check=True, timeout=PATIENCE_S, stdout=subprocess.DEVNULL)
+
+
+def refusals_and_operators(node, restored):
+    archive = f"file://{node.processes.dir}/archive"
+    os.mkdir(archive[7:])
+    c = Client(node.start("--mode", "async").resp)
+    c.expect(f"DW.PREPARE {c.call('DW.TOKEN')}", "-ERR DW.PREPARE without MULTI")
+    c.prepare("", "SET k 1", start="-NOREPLICAS")
+    c.call("SET text x", "WATCH text", "SET text y")
+    c.prepare(RISK, "SET k 1", start="-CONFLICT")
+    c.prepare(RISK, "SET k 1", "INCR text", start="-ERR nothing was prepared: command 2")
+    c.prepare(RISK, "SET k 1", "PUBLISH news x", start="-ERR nothing was prepared")
+    c.prepare(RISK, "SET k 1", "NOSUCH", start="-EXECABORT")
+    for options in ("DECIDER", f"DECIDER {c.cluster()} 0", f"DECIDER {c.cluster()} 2 2", "DECIDER x 0 2", "USER a", "SOON"):
+        c.prepare(f"{RISK} {options}", "SET k 1", start="-ERR")
+    c.prepare("", "SET k 1", txn="not-an-id", start="-ERR")
+    assert c.call("MULTI", "DW.PREPARE", "EXEC") == "-ERR EXEC without MULTI"
+    late = c.call("DW.TOKEN")
+    assert c.call(f"DW.TOKEN {late}", f"DW.ABORT {late}").startswith("-ERR")
+    c.expect(f"DW.COMMIT {late} {RISK}", "-ERR DW_NOT_FOUND")
+    c.expect(f"DW.ABORT {late} {RISK}", "+OK")
+    c.prepare(RISK, "SET k 1", txn=late, start="-CONFLICT")
+    assert listed(node) == [] and c.call("GET k") == "$-1"
+
+    txn = c.prepare(RISK, "SET k 1", "GET text", "RPUSH list a", start="[+OK y :1]")
+    assert c.call("GET k") == "$-1"
+    assert c.call("INCR k", f"DW.COMMIT {txn}", f"DW.COMMIT {txn}", "GET k") == "2", "a commit must overtake a waiting write"
+    c.expect(f"DW.ABORT {txn}", "-CONFLICT")
+
+    txn = c.prepare(RISK, "SET k 3", "GET text")
+    entry, = listed(node)
+    assert (entry["id"], entry["state"], entry["keys"], entry["restored"]) == (txn, "prepared", ["k", "text"], False), entry
+    assert [(lock["key"], lock["access"]) for lock in listed(node, txn)] == [("k", "write"), ("text", "read")]
+    says(dabbawal("prepared", "list", node.resp), txn, '"k" "text"', " ago")
+    says(dabbawal("status", node.resp), "prepared transactions: 1")
+    assert node.status()["prepared"]["count"] == 1 and node.metric("prepared_transactions") == [1]
+
+    dabbawal("backup", archive, "--from", node.resp)
+    says(dabbawal("restore", archive, restored.dir), "contains 1 prepared transaction", txn)
+    assert "prepared-old" in [f["finding"] for f in restored.start("--mode", "async").status()["findings"]]
+    assert listed(restored)[0]["restored"]
+    Client(restored.resp).expect(f"DW.DECISION {txn} {c.cluster()} {RISK}", "+unknown")
+
+    says(dabbawal("prepared", "resolve", restored.resp, txn, "commit", code=2), "warning", "--force")
+    says(dabbawal("prepared", "resolve", restored.resp, c.call("DW.TOKEN"), "abort", "--force", code=1), "no record")
+    says(dabbawal("prepared", "resolve", restored.resp, txn, "commit", "--force"), "warning", "OK")
+    forced = dabbawal("prepared", "resolve", node.resp, txn, "abort", "--force", "--json")
+    assert json.loads(forced.splitlines()[-1]) == {"id": txn, "forced": "abort"}
+    assert (restored.redis.get("k"), node.redis.get("k")) == (b"3", b"2")
+    await_("the audit entry", lambda: f"dw.force|abort {txn}" in pathlib.Path(f"{node.dir}/audit.log").read_text())
+
+
+def users_and_credentials(a, b):
+    password = "a-long-enough-password"
+    pathlib.Path(f"{a.processes.dir}/b-password").write_text(password)
+    os.chmod(f"{a.processes.dir}/b-password", 0o600)
+    for node in (a, b):
+        node.start("--mode", "async")
+        for user in ("root +@all ~*", "app +@read +@write ~*", "other +@read +@write ~*", "watcher +@monitor"):
+            name, rules = user.split(" ", 1)
+            login = () if name == "root" else ("root", password)
+            Client(node.resp, *login).expect(f"ACL SETUSER {name} on >{password} {rules}", "+OK")
+    run_guide(guide_blocks("sh")[1], a, b)
+    allowed = pathlib.Path(f"{b.dir}/link-credentials/bank-a/remotes")
+    guide_list = allowed.read_text()
+    allowed.write_text(address(b))
+    at_a, at_b, other = Client(a.resp, "app", password), Client(b.resp, "app", password), Client(a.resp, "other", password)
+    decider = at_a.cluster()
+    route = f"{RISK} DECIDER {decider} 1 2 REMOTES {address(a)}"
+    at_b.prepare(route, "SET k 1", start="-NOPERM")
+    txn = at_b.prepare(f"{route} USER bank-b CREDENTIALS bank-a", "SET k 1")
+    at_a.prepare(f"{RISK} DECIDER {decider} 0 2", "SET secret 1", txn=txn)
+    for command in (f"DW.COMMIT {txn}", f"DW.ABORT {txn}", f"DW.DECISION {txn} {decider}", f"DW.FORCE ABORT {txn}"):
+        other.expect(command, "-NOPERM")
+    watched = Client(a.resp, "watcher", password).call("DW.PREPARED")
+    assert other.call("DW.PREPARED") == other.call(f"DW.PREPARED {txn}") == "[]" and txn in watched and "secret" not in watched
+    says(at_a.call("DW.PREPARED"), txn, "secret")
+    at_a.expect(f"DW.COMMIT {txn}", "+OK")
+    at_b.expect(f"DW.COMMIT {txn}", "+OK")
+    other.expect(f"DW.DECISION {txn} {decider} CONFIRM 1", "-NOPERM")
+    await_("the refusal to send the password", lambda: f"does not list {address(a)}" in b.log())
+    says(at_a.call("DW.PREPARED"), "unconfirmed 1 ")
+    allowed.write_text(guide_list)
+    await_("the confirmation", lambda: at_a.call("DW.PREPARED") == at_b.call("DW.PREPARED") == "[]")
+
+
+def a_dead_caller_and_failovers_behind_the_router(a1, a2, a3, b1, b2, b3):
+    start_sync(a1, a2, a3)
+    start_sync(b1, b2, b3)
+    run_guide(guide_blocks("sh")[0], a1, b1)
+    assert (a1.redis.get("alice"), b1.redis.get("bob")) == (b"-10", b"10")
+    await_nothing_listed(a1, b1)
+
+    port, http = free_ports(2)
+    a1.processes.run("router", f"{BUILD}/dabbawal-router", f"--nodes={address(a1)}", f"--resp={port}", f"--http={http}")
+    await_("the router", lambda: http_ok(http, "/readyz"))
+    a, b, watcher = Client(port), Client(b1.resp), Client(port)
+    decider = a.cluster()
+    second = f"DECIDER {decider} 1 2 REMOTES {address(a1, a2, a3)}"
+    undecided, decided = (b.prepare(second, f"SET {key} 1") for key in ("undecided", "decided"))
+    b.prepare(second, "SET unknown-to-a 1")
+    a.prepare(f"DECIDER {decider} 0 2", "SET decided 1", txn=decided)
+    a.expect(f"DW.COMMIT {decided}", "+OK")
+    a.prepare(f"DECIDER {decider} 0 2", "SET undecided 1", txn=undecided)
+    own = a.prepare("", "SET own 1")
+    watcher.expect("WATCH own", "+OK")
+    kill_and_promote(a1, a2)
+    kill_and_promote(b1, b2)
+    a.expect(f"DW.COMMIT {own}", "+OK")
+    watcher.prepare("", "SET lost 1", start="-CONFLICT")
+    await_nothing_listed(a2, b2)
+    assert sorted(a2.redis.keys()) == [b"alice", b"decided", b"own"] and sorted(b2.redis.keys()) == [b"bob", b"decided"]
+    a.expect(f"DW.COMMIT {undecided}", "-CONFLICT")
+
+
+play(refusals_and_operators, users_and_credentials, a_dead_caller_and_failovers_behind_the_router)
