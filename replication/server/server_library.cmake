@@ -8,6 +8,9 @@ target_include_directories(dabbawal_server INTERFACE ${CMAKE_CURRENT_BINARY_DIR}
 target_link_libraries(dabbawal_server PRIVATE dw_flags dw_programs)
 target_link_options(dabbawal_server PRIVATE LINKER:-z,nodelete LINKER:--as-needed
   LINKER:--version-script=${PROJECT_SOURCE_DIR}/engine/cmake/exports.map)
+if(NOT DW_SANITIZE AND NOT DW_FUZZ) # their run-time libraries belong to the program
+  target_link_options(dabbawal_server PRIVATE LINKER:--no-undefined)
+endif()
 add_library(dabbawal::server ALIAS dabbawal_server)
 
 if(DW_INSTALL)

@@ -251,6 +251,7 @@ static void describe(struct member *m, int number, int etcd_port, const char *pe
   m->o.peers = peer;
   m->o.mode = DW_SYNC;
   m->o.auto_rejoin = 1;
+  m->o.zstd_level = 0;
   m->o.log = on_line;
   m->o.log_arg = &heard[number - 1];
   dw_coordinator_init(&m->c, sizeof m->c);
@@ -286,10 +287,18 @@ START_TEST(coordinated_engines_take_turns_in_one_process) {
     AWAIT("the addresses", sees(primary, primary) && sees(follower, primary));
     AWAIT("a write", dw_put(primary->db, NULL, "k", 1, "v", 1, NULL) == DW_OK);
     ck_assert(metrics_have(primary->db, "dabbawal_coordinator_"));
+    const char key = (char)('0' + round);
+    static const char large[2 << 20]; /* probably still on its way to the follower when dw_close begins */
+    const dw_write_options hasty = {.mode = DW_ASYNC, .durability = DW_DURABILITY_OS};
+    OK(dw_put(primary->db, &hasty, "large", 5, large, sizeof large, NULL));
+    OK(dw_put(primary->db, &hasty, &key, 1, "v", 1, NULL));
     OK(dw_close(primary->db));
     ck_assert(!heard[at].is_primary);
     AWAIT("the takeover", heard[!at].is_primary);
     OK(join(primary));
+    dw_value v;
+    OK(dw_get(follower->db, &(dw_read_options){.consistency = DW_STRONG, .wait_ms = 60000}, &key, 1, &v));
+    dw_value_release(&v);
   }
   for (int i = 0; i < 2; i++) OK(dw_close(m[i].db));
 }

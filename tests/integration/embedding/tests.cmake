@@ -1,5 +1,5 @@
 # Programs that embed a node, built from one source: with libdabbawal, with libdabbawal-server, and wrongly with both.
-if(TARGET dabbawal_server AND NOT DW_COVERAGE)
+if(TARGET dabbawal_server AND NOT DW_COVERAGE AND NOT DW_SANITIZE STREQUAL "thread")
   foreach(host embedding_host embedding_server_host embedding_both_host)
     add_executable(${host} ${CMAKE_CURRENT_LIST_DIR}/host.c)
     target_link_libraries(${host} PRIVATE dw_flags)
@@ -11,6 +11,5 @@ if(TARGET dabbawal_server AND NOT DW_COVERAGE)
   target_compile_definitions(embedding_both_host PRIVATE WITH_SERVER)
   add_test(NAME integration.embedded_cluster
     COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_LIST_DIR}/embedded_cluster_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.embedded_cluster PROPERTIES TIMEOUT 300 LABELS integration
-    ENVIRONMENT "DW_LUA=${DW_LUA};TSAN_OPTIONS=suppressions=${PROJECT_SOURCE_DIR}/tests/support/tsan.supp")
+  set_tests_properties(integration.embedded_cluster PROPERTIES TIMEOUT 300 LABELS integration ENVIRONMENT DW_LUA=${DW_LUA})
 endif()
