@@ -413,7 +413,7 @@ groups:
           runbook: docs/operations/security/residency.md#monitoring
 
       - alert: DabbawalPreparedTransactionOld
-        expr: max by (cluster) (dabbawal_prepared_oldest_seconds and on (instance) dabbawal_is_primary == 1) > 30
+        expr: max by (cluster) (dabbawal_prepared_oldest_seconds and on (instance) dabbawal_node_info{role="primary"}) > 30
         for: 30s
         labels: {severity: warning}
         annotations:
@@ -422,7 +422,7 @@ groups:
           runbook: docs/guides/two-phase-commit.md#a-transaction-that-stays-prepared
 
       - alert: DabbawalCommitUnconfirmed
-        expr: max by (cluster) (dabbawal_prepared_oldest_unconfirmed_seconds and on (instance) dabbawal_is_primary == 1) > 600
+        expr: max by (cluster) (dabbawal_prepared_oldest_unconfirmed_seconds and on (instance) dabbawal_node_info{role="primary"}) > 600
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }}: a commit across clusters has not been confirmed for 10 minutes."

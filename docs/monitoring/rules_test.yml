@@ -789,10 +789,10 @@ tests:
   - name: a transaction stays prepared in one cluster, and only on a delayed follower in another
     interval: 1m
     input_series:
-      - {series: 'dabbawal_is_primary{cluster="shop", instance="db1"}', values: 1x15}
+      - {series: 'dabbawal_node_info{cluster="shop", instance="db1", role="primary"}', values: 1x15}
       - {series: 'dabbawal_prepared_oldest_seconds{cluster="shop", instance="db1"}', values: 0+60x15}
       - {series: 'dabbawal_prepared_oldest_unconfirmed_seconds{cluster="shop", instance="db1"}', values: 0+60x15}
-      - {series: 'dabbawal_is_primary{cluster="other", instance="db9"}', values: 0x15}
+      - {series: 'dabbawal_node_info{cluster="other", instance="db9", role="follower"}', values: 1x15}
       - {series: 'dabbawal_prepared_oldest_seconds{cluster="other", instance="db9"}', values: 0+60x15}
     alert_rule_test:
       - {alertname: DabbawalPreparedTransactionOld, eval_time: 0m, exp_alerts: []}
