@@ -1,5 +1,7 @@
 """Tests programs that embed a node, beside daemons and under the tools.   usage: embedded_cluster_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 
+import base64
+import json
 import os
 import re
 import subprocess
@@ -45,9 +47,17 @@ def await_followers(primary, count):
     await_(f"{count} followers at {primary.name}", lambda: sum(f["state"] == "streaming" and f["counts"] for f in primary.status()["followers"]) == count)
 
 
+def member_key(etcd_port, node_id):
+    request = json.dumps({"key": base64.b64encode(b"/dabbawal/shop/members/%d" % node_id).decode()}).encode()
+    with urllib.request.urlopen(f"http://{HOST}:{etcd_port}/v3/kv/range", request, timeout=PATIENCE_S) as answer:
+        found = json.load(answer).get("kvs")
+    return json.loads(base64.b64decode(found[0]["value"])) if found else {}
+
+
 def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     nodes = (library, server, daemon)
-    etcd = f"etcd://{HOST}:{library.processes.start_etcd()}"
+    etcd_port = library.processes.start_etcd()
+    etcd = f"etcd://{HOST}:{etcd_port}"
 
     def flags(number, priority):
         peers = ",".join(f"{HOST}:{n.listen}" for n in nodes if n is not nodes[number - 1])
@@ -92,6 +102,7 @@ def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     await_writes(server)
 
     daemon.redis.config_set("priority", 100)
+    await_("the new priority in etcd", lambda: member_key(etcd_port, 3).get("priority") == "100")
     await_followers(server, 1)
     embed(library, "embedding_host")
     await_followers(server, 2)
