@@ -38,7 +38,12 @@ def _no_fast_get(key: object, default: object) -> Any:
     return NotImplemented
 
 
-class Node:
+class _Owner:
+    def __reduce__(self) -> Any:
+        raise TypeError(f"{type(self).__name__} owns a C object, so it cannot be copied or pickled")
+
+
+class Node(_Owner):
     """Owns a dw_engine."""
 
     def __init__(self) -> None:
@@ -173,7 +178,7 @@ def _after_fork() -> None:
 os.register_at_fork(after_in_child=_after_fork)
 
 
-class Child:
+class Child(_Owner):
     """Owns an object that comes from an engine. Threads that share it take turns."""
 
     _destroy: Function
@@ -181,7 +186,7 @@ class Child:
 
     def __init__(self, node: Node, raw: int, lock: Any = None) -> None:
         self._node, self._raw, self._ended = node, raw, False
-        self._lock = lock or threading.RLock()
+        self._lock: Any = lock or threading.RLock()
 
     @property
     def _handle(self) -> int:

@@ -15,7 +15,7 @@ from ._calls import check, read_options, take
 from ._handles import Node
 from ._marshal import U32, Data, Function, to_bytes, to_list
 from .batch import Batch, bounds, token_bytes
-from .errors import Conflict, NotFound
+from .errors import Conflict, NotFound, WrongType
 from .views import Cursor, Records, Snapshot, Transaction, exists, key_range, walk
 
 T = TypeVar("T")
@@ -37,7 +37,7 @@ class _Values(ValuesView[bytes]):
         return (value for _, value in self._mapping.range())
 
     def __contains__(self, value: object) -> bool:
-        return value in iter(self)
+        return any(value == other for other in self)
 
 
 class Store(Node, MutableMapping[Any, Any]):
@@ -148,7 +148,10 @@ class Store(Node, MutableMapping[Any, Any]):
         names = [to_bytes(key) for key in to_list(keys)]
         values, codes = (_c.dw_value.ctype * len(names))(), (ctypes.c_int * len(names))()
         self._do(_c.dw_get_many, read_options(how), len(names), names, [len(name) for name in names], values, codes)
-        return [None if codes[i] else take(value) for i, value in enumerate(values)]
+        results = [None if codes[i] else take(value) for i, value in enumerate(values)]
+        if constants.WRONG_TYPE in codes:
+            raise WrongType(f"the key {names[codes[:].index(constants.WRONG_TYPE)]!r} holds a collection, not a string")
+        return results
 
     def get_into(self, key: Data, buffer: bytearray | memoryview, **how: int) -> int:
         """Copies as much of a value as fits into a buffer, and returns the value's whole length. Raises NotFound."""

@@ -130,10 +130,12 @@ class Server(Engine):
         words = [os.fsencode(flag) for flag in to_list(flags)]
         for name, value in {"data": directory, **options}.items():
             flag = b"--" + name.replace("_", "-").encode()
+            if value is False:
+                raise Invalid(f'{name} cannot be False; omit a switch to turn it off, and pass "no" to a YES|NO option')
             if value is True:
                 words.append(flag)
-            elif value is not None and value is not False:
-                words += [flag, b",".join(map(_word, value if isinstance(value, (list, tuple)) else [value]))]
+            elif value is not None:
+                words.append(flag + b"=" + b",".join(map(_word, value if isinstance(value, (list, tuple)) else [value])))
 
         def open_server(interrupted: threading.Event) -> None:
             struct = self._fill(_c.dw_server_options, _c.dw_server_options.ctype(), _cancellable(own, interrupted))

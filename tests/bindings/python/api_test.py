@@ -1,6 +1,7 @@
 """Calls each part of the Python package, and compares its declarations with the C headers."""
 
 import asyncio
+import copy
 import ctypes
 import dataclasses
 import os
@@ -64,8 +65,9 @@ class Mistakes(Case):
             lambda: db.options_change(region="east"),
             lambda: db.options_change(retain_ms=-1),
             lambda: d.ack_regions(8),
+            lambda: self.open("other", d.Server, listen=address(), early_takeover=False),
             lambda: self.open("cut\0off"),
-            lambda: self.open("other", name="cut\0off"),
+            lambda: self.open("other", region="cut\0off"),
             lambda: self.open("other", priority=2**32),
         ):
             self.assertRaises(d.Invalid, call)
@@ -74,6 +76,7 @@ class Mistakes(Case):
             lambda: db.put("n", "1", timeout=1),
             lambda: db.put("n", None),
             lambda: db.get(1),
+            lambda: copy.copy(db.snapshot()),
             lambda: db.set_add("n", "abc"),
             lambda: db.get_many("abc"),
             lambda: db.link_add("l", address(), prefixes="abc"),
@@ -305,7 +308,7 @@ class Clusters(Case):
         self.assertEqual([(p.name, p.priority) for p in db.policy_list()], [(name, d.POLICY_CRITICAL) for name in names])
         db.residency_set("file:///archive", "in", d.RESIDENCY_ARCHIVE)
         self.assertEqual([(r.name, r.regions) for r in db.residency_list()], [(b"file:///archive", "in")])
-        self.assertIn(d.COPY_NODE, [copy.kind for copy in db.residency_copies()])
+        self.assertIn(d.COPY_NODE, [place.kind for place in db.residency_copies()])
         db.residency_remove("file:///archive", d.RESIDENCY_ARCHIVE)
         self.assertRaises(d.NotFound, db.residency_forget, "nobody")
         db.update({"user:1": "Anna", "user:2": "Ravi"})

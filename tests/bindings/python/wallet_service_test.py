@@ -108,8 +108,10 @@ def check_tools(members):
 
     await_("the doctor's approval", doctor_finds_nothing_critical)
     for m in members:
-        with urllib.request.urlopen(urllib.request.Request(f"http://{HOST}:{m.http}/", headers={"Accept": "text/html"}), timeout=PATIENCE_S) as page:
+        from_browser = urllib.request.Request(f"http://{HOST}:{m.http}/", headers={"Accept": "text/html,application/xhtml+xml"})
+        with urllib.request.urlopen(from_browser, timeout=PATIENCE_S) as page:
             assert b"<script>" in page.read()
+        assert request(m.http, "GET", "/status")[0] == 200  # which the page shows
     primary.process.terminate()
     assert primary.process.wait(PATIENCE_S) == 0
     await_("a successor", lambda: any(m.status()["role"] == "primary" for m in members if m is not primary))
