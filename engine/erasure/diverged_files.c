@@ -7,6 +7,7 @@
 #include "engine/core/internal.h"
 #include "engine/erasure/internal.h"
 #include "engine/merge/exchange.h"
+#include "engine/prepared/record.h"
 #include "engine/txn/reservations.h"
 #include "wal/crypto/block_cipher.h"
 
@@ -31,15 +32,30 @@ static struct slice key_of(const struct wal_op *op) {
   return reservation_counter_key(op, &key.data, &key.n) ? key : none;
 }
 
+/* Returns the locks of the transaction that the operation prepares. They name all keys of its stored writes. */
+static struct slice locks_of(const struct wal_op *op) {
+  struct prepared_record r;
+  const bool prepares = op->type == OP_PUT && op->key[0] == NS_PREPARED && op->key[1] == KIND_PREPARED;
+  return prepares && prepared_record_decode((struct slice){op->val, op->vlen}, &r) == DW_OK ? r.locks
+                                                                                            : (struct slice){0};
+}
+
+static int is_erased(struct rewrite *w, struct slice key, uint64_t written_ms, bool *erased) {
+  struct erasure *r;
+  const int rc = erasure_set_match(w->set, key.data, key.n, &r);
+  *erased = rc == DW_OK && r && written_ms <= r->recorded_ms;
+  return rc;
+}
+
 static int names_erased_key(struct rewrite *w, const struct wal_commit *commit, uint64_t written_ms, bool *erased) {
   struct wal_op op;
   int rc = DW_OK;
   *erased = false;
   for (size_t at = 0; !rc && !*erased && body_next_op(commit->body, commit->body_bytes, &at, &op) == DW_OK;) {
-    const struct slice key = key_of(&op);
-    struct erasure *r;
-    rc = erasure_set_match(w->set, key.data, key.n, &r);
-    *erased = rc == DW_OK && r && written_ms <= r->recorded_ms;
+    struct key_lock lock;
+    rc = is_erased(w, key_of(&op), written_ms, erased);
+    for (struct slice locks = locks_of(&op); !rc && !*erased && key_lock_next(&locks, &lock);)
+      rc = is_erased(w, lock.key, written_ms, erased);
   }
   return rc;
 }

@@ -73,8 +73,14 @@ int policy_before_queue(dw_engine *e, const dw_batch *b, struct write_request *r
   return DW_OK;
 }
 
+static void limit(struct write_policy *p, const struct write_policy *most) {
+  if (p->mode > most->mode) p->mode = most->mode;
+  if (p->acks > most->acks) p->acks = most->acks;
+  if (p->regions > most->regions) p->regions = most->regions;
+}
+
 int policy_after_decide(dw_engine *e, struct write_request *r, const uint8_t *own, size_t own_n, const dw_batch *out,
-                        bool *changed) {
+                        const struct write_policy *most, bool *changed) {
   struct policy_lookup l;
   *changed = false;
   const int rc = policy_lookup_begin(e, r->user, &l);
@@ -82,6 +88,7 @@ int policy_after_decide(dw_engine *e, struct write_request *r, const uint8_t *ow
   policy_lookup_body(&l, own, own_n);
   if (out->ops) policy_lookup_body(&l, out->body.data + out->ext_bytes, out->body.len - out->ext_bytes);
   policy_lookup_end(&l);
+  if (most) limit(&l.write.minimum, most);
   if (!l.write.minimum.mode) l.write.keeps_default = false; /* as in a request that never had a policy */
   if (memcmp(&l.write, &r->policy, sizeof l.write) == 0) return DW_OK;
   *changed = true;

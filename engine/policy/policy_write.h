@@ -26,8 +26,9 @@ int policy_write_key(dw_engine *, const dw_write_options *, const void *key, siz
 /* Sets the need and the priority of a request that is not queued yet. `b` has its operations. */
 int policy_before_queue(dw_engine *, const dw_batch *b, struct write_request *);
 /* For a decided request that will log the operations in `own` and `out`. Sets *changed if its need has changed. Returns
- * an error, such as DW_NOT_ENOUGH_FOLLOWERS, if it must not be logged. Requires the log role. */
+ * an error, such as DW_NOT_ENOUGH_FOLLOWERS, if it must not be logged. Requires the log role. Unless `most` is NULL,
+ * the policy asks for no more than that. */
 int policy_after_decide(dw_engine *, struct write_request *, const uint8_t *own, size_t own_n, const dw_batch *out,
-                        bool *changed);
+                        const struct write_policy *most, bool *changed);
 
 #endif

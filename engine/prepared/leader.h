@@ -62,7 +62,7 @@ int prepare_note_read(struct write_view *, const struct key_lock *);
 /* Call these two in turn after its decide function. The first takes the write's operations and checks their locks. The
  * second replaces `out` with the transaction's records. */
 int prepare_take(struct write_view *, struct slice own, const dw_batch *out);
-int prepare_store(struct write_view *, uint32_t user, dw_batch *out);
+int prepare_store(struct write_view *, uint32_t user, struct write_policy, dw_batch *out);
 /* Gives any step the cluster's strongest protection, or with DW_PREPARED_ACCEPT_RISK the best that is available. */
 int prepared_protect(struct write_view *, unsigned flags);
 

@@ -5,7 +5,11 @@
 #include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
 
-#define MAX_WAITING 4096u
+/* Waiting writes may take only a small part of the room for writes in flight, so that other writes still get in. */
+static bool is_full(const dw_engine *e) {
+  const struct request_list *list = &e->writers.lock_waits.list;
+  return list->count >= e->memory.queue_count / 16 || list->bytes >= e->memory.queue / 8;
+}
 
 static const void *source_of(const struct write_request *r) {
   return r->stream ? (const void *)r->stream : r->thread;
@@ -76,7 +80,7 @@ static void requeue(dw_engine *e, bool check_locks) {
 void lock_waits_update(dw_engine *e, struct request_list *locked, struct request_list *done) {
   struct lock_waits *w = &e->writers.lock_waits;
   for (struct write_request *r; (r = request_list_pop(locked));) {
-    if (w->list.count >= MAX_WAITING || w->list.bytes >= e->memory.queue) {
+    if (is_full(e)) {
       refuse(e, r, done);
       w->timed_out = true;
       continue;

@@ -15,9 +15,13 @@ static struct prepared_state *state_of(const struct write_view *v) {
 
 /* ---- protection ------------------------------------------------------------------------------------ */
 
+static bool is_async(const dw_engine *e) {
+  return live_commit_defaults(&e->tuned).mode == DW_ASYNC;
+}
+
 /* Says why a failover could lose a write that has the cluster's strongest protection, or returns NULL. */
 static const char *weakness_of(dw_engine *e) {
-  if (live_commit_defaults(&e->tuned).mode == DW_ASYNC) return "is in async mode";
+  if (is_async(e)) return "is in async mode";
   pthread_mutex_lock(&e->mu);
   const struct ack_marks *marks = &e->gate.marks;
   const char *weakness = e->gate.degraded_pairs                        ? "has degraded to async mode"
@@ -30,15 +34,18 @@ static const char *weakness_of(dw_engine *e) {
 
 int prepared_protect(struct write_view *v, unsigned flags) {
   const bool accepts_risk = flags & (DW_PREPARED_ACCEPT_RISK | DW_PREPARED_FORCE);
-  const char *weakness = weakness_of(write_view_engine(v));
-  if (weakness && accepts_risk) return write_view_require_disk(v);
+  dw_engine *e = write_view_engine(v);
+  const char *weakness = weakness_of(e);
+  if (weakness && accepts_risk) return write_view_require_copies(v, 0);
   if (weakness && write_view_prepared(v)->prepares)
     return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
                    "nothing was prepared: the cluster %s, so the loss of its primary could lose the transaction; use "
                    "sync mode with enough followers, or accept the risk",
                    weakness);
-  const int rc = write_view_require_failover_safety(v);
-  return rc == DW_NOT_ENOUGH_FOLLOWERS && accepts_risk ? write_view_require_disk(v) : rc;
+  /* A promoted node may know no follower yet, but the cluster's mode says that it has some. */
+  const int rc =
+      is_async(e) ? write_view_require_failover_safety(v) : write_view_require_copies(v, engine_default_acks(e));
+  return rc == DW_NOT_ENOUGH_FOLLOWERS && accepts_risk ? write_view_require_copies(v, 0) : rc;
 }
 
 /* ---- collecting the locks -------------------------------------------------------------------------- */
@@ -132,7 +139,7 @@ int prepare_take(struct write_view *v, struct slice own, const dw_batch *out) {
 }
 
 /* A feature that the writes need is enabled now, so that no older node can join and hold up the commit. */
-int prepare_store(struct write_view *v, uint32_t user, dw_batch *out) {
+int prepare_store(struct write_view *v, uint32_t user, struct write_policy policy, dw_batch *out) {
   struct prepared_state *p = state_of(v);
   const dw_token *id = write_view_prepared(v)->id;
   const struct prepared_key key = prepared_key(KIND_WRITES, id);
@@ -140,6 +147,7 @@ int prepare_store(struct write_view *v, uint32_t user, dw_batch *out) {
   dw_batch_clear(out);
   out->tag = write_view_tag(v);
   p->record.writer = user;
+  p->record.policy = policy;
   int rc = prepared_protect(v, p->record.flags);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_TWO_PHASE_COMMIT);
   if (rc == DW_OK && features) rc = write_view_require_feature(v, out, features);

@@ -8,7 +8,7 @@
 
 #define VERSION 1u
 #define OUTCOME_BYTES 11u
-#define FIXED_BYTES 65u
+#define FIXED_BYTES 68u
 
 struct prepared_key prepared_key(enum prepared_kind kind, const dw_token *id) {
   struct prepared_key key = {{(uint8_t)kind}};
@@ -100,6 +100,9 @@ int prepared_record_encode(const struct prepared_record *r, struct buf *out) {
   fixed[32] = r->participants;
   memcpy(fixed + 33, &r->cluster, sizeof r->cluster);
   memcpy(fixed + 49, &r->decider, sizeof r->decider);
+  fixed[65] = r->policy.mode;
+  fixed[66] = r->policy.acks;
+  fixed[67] = r->policy.regions;
   int rc = buf_append(out, fixed, sizeof fixed);
   if (rc == DW_OK) rc = append_with_length(out, r->remotes);
   if (rc == DW_OK) rc = append_with_length(out, r->user);
@@ -126,6 +129,7 @@ int prepared_record_decode(struct slice in, struct prepared_record *r) {
   r->participants = p[32];
   memcpy(&r->cluster, p + 33, sizeof r->cluster);
   memcpy(&r->decider, p + 49, sizeof r->decider);
+  r->policy = (struct write_policy){p[65], p[66], p[67]};
   in = (struct slice){p + FIXED_BYTES, in.n - FIXED_BYTES};
   if (r->participants > DW_MAX_PARTICIPANTS || (r->participant && r->participant >= r->participants) ||
       r->state != (r->unconfirmed ? DW_TXN_COMMITTED : DW_TXN_PREPARED) ||

@@ -539,10 +539,30 @@ static uint32_t followers_to_expect(dw_engine *e) {
   return voters ? voters - 1 : (uint32_t)engine_known_expected(e, nodes, DW_MAX_ACKS);
 }
 
-static int raise_need(struct write_view *v, const struct block_need *need) {
+static bool is_async(const dw_engine *e) {
+  return live_commit_defaults(&e->tuned).mode == DW_ASYNC;
+}
+
+/* In async mode a promotion asks only the candidate, so every follower must have the write. */
+int write_view_require_failover_safety(struct write_view *v) {
+  const uint32_t followers = followers_to_expect(v->e);
+  return write_view_require_copies(v, is_async(v->e) || !followers ? (uint32_t)least(followers, DW_MAX_ACKS)
+                                                                   : engine_default_acks(v->e));
+}
+
+int write_view_require_copies(struct write_view *v, uint32_t acks) {
+  dw_engine *e = v->e;
   struct write_request *r = v->request;
+  struct block_need need = r->need;
+  need.durability = DW_DURABILITY_DISK;
+  if (acks) {
+    need.mode = DW_SYNC;
+    need.from_default = false;
+    if (need.ack == DW_ACK_RECEIVED) need.ack = DW_ACK_DURABLE;
+    if (need.acks < acks) need.acks = (uint16_t)acks, need.default_acks = !is_async(e);
+  }
   const struct block_need before = r->need;
-  const int rc = log_change_need(v->e, r, need);
+  const int rc = log_change_need(e, r, &need);
   if (rc) {
     r->need = before;
     return dw_fail_prefix(rc, "this write must survive a failover");
@@ -551,30 +571,6 @@ static int raise_need(struct write_view *v, const struct block_need *need) {
   if (!v->own_run) v->own_run = log_fits_woken(v->turn, v->kept->count, v->last_kept, r);
   v->next_group = !v->own_run;
   return v->next_group ? dw_fail(DW_WOULD_BLOCK, "this write must wait for the next group") : DW_OK;
-}
-
-int write_view_require_disk(struct write_view *v) {
-  struct block_need need = v->request->need;
-  need.durability = DW_DURABILITY_DISK;
-  return raise_need(v, &need);
-}
-
-/* In async mode a promotion asks only the candidate, so every follower must have the write. */
-int write_view_require_failover_safety(struct write_view *v) {
-  dw_engine *e = v->e;
-  const struct write_request *r = v->request;
-  const uint32_t followers = followers_to_expect(e);
-  const bool async = live_commit_defaults(&e->tuned).mode == DW_ASYNC;
-  const uint32_t acks = async || !followers ? (uint32_t)least(followers, DW_MAX_ACKS) : engine_default_acks(e);
-  struct block_need need = r->need;
-  need.durability = DW_DURABILITY_DISK;
-  if (acks) {
-    need.mode = DW_SYNC;
-    need.from_default = false;
-    if (need.ack == DW_ACK_RECEIVED) need.ack = DW_ACK_DURABLE;
-    if (need.acks < acks) need.acks = (uint16_t)acks, need.default_acks = !async;
-  }
-  return raise_need(v, &need);
 }
 
 /* ---- evaluating a group ---------------------------------------------------------------------------- */
@@ -651,7 +647,8 @@ static int apply_policies(dw_engine *e, struct write_view *v, struct write_reque
   size_t own_n = 0;
   bool changed = false;
   int rc = v->drop ? DW_OK : write_view_batch(v, &own, &own_n);
-  if (rc == DW_OK) rc = policy_after_decide(e, r, own, own_n, &e->conditional_writes->out, &changed);
+  const struct write_policy *most = v->prepared.finishes ? &e->prepared.record.policy : NULL;
+  if (rc == DW_OK) rc = policy_after_decide(e, r, own, own_n, &e->conditional_writes->out, most, &changed);
   if (rc == DW_OK && changed) v->next_group = !log_fits_woken(v->turn, v->kept->count, v->last_kept, r);
   return rc;
 }
@@ -729,7 +726,7 @@ static int decide_prepare(dw_engine *e, struct write_view *v, struct write_reque
   if (rc == DW_OK && policies_in_use(&e->policies)) rc = apply_policies(e, v, r);
   if (rc || v->next_group) return rc;
   v->drop = true;
-  rc = prepare_store(v, r->user, out);
+  rc = prepare_store(v, r->user, r->policy.minimum, out);
   return rc ? rc : make_body(e, v, r);
 }
 

@@ -106,8 +106,8 @@ int write_view_require_feature(struct write_view *, dw_batch *out, uint32_t feat
 /* Makes the write wait for the disk, and for enough followers that no promotion can lose it. Returns
  * DW_NOT_ENOUGH_FOLLOWERS, and leaves the write unchanged, if they are not connected. */
 int write_view_require_failover_safety(struct write_view *);
-int write_view_require_disk(struct write_view *);             /* the same, but only for the disk */
-void write_view_set_user(struct write_view *, uint32_t user); /* logs the write under this user id */
+int write_view_require_copies(struct write_view *, uint32_t followers); /* the same, with this many followers, or 0 */
+void write_view_set_user(struct write_view *, uint32_t user);           /* logs the write under this user id */
 /* Returns the commit's timestamp, in ms since the Unix epoch. */
 uint64_t write_view_now_ms(const struct write_view *);
 const struct live_options *write_view_options(const struct write_view *); /* the engine's live options */

@@ -263,17 +263,27 @@ static int decide_prepare_put(void *id, struct write_view *v, dw_batch *out) {
   return rc ? rc : batch_put_in(out, NS_USER, TEXT("k"), id, sizeof(dw_token));
 }
 
-START_TEST(in_semi_sync_mode_the_steps_wait_for_a_follower_and_never_degrade) {
-  struct pending p, plain;
+static void start_semi_sync(void) {
   start();
   close_engine();
   options.mode = DW_SEMI_SYNC;
   open_engine();
-  ck_assert(submit(&p, NULL, decide_prepare_put, &a) == DW_NOT_ENOUGH_FOLLOWERS && strstr(p.error, "no connected"));
+}
+
+static void connect_follower(void) {
   engine_known_follower(e, 7, &(struct hash128){{1}}, "follower");
   engine_known_reads(e, 7, ENGINE_READS, ENGINE_READS);
   engine_known_features(e, 7, engine_supported_features(e), engine_supported_features(e));
   acks(e, at(e).tail.lsn, 0);
+}
+
+START_TEST(in_semi_sync_mode_the_steps_wait_for_a_follower_and_never_degrade) {
+  struct pending p, plain;
+  start_semi_sync();
+  ck_assert(submit(&p, NULL, decide_prepare_put, &a) == DW_NOT_ENOUGH_FOLLOWERS && strstr(p.error, "no connected"));
+  ck_assert_int_eq(submit(&p, NULL, prepared_step_decide, &(struct prepared_step){.action = PREPARED_ABORT, .id = c}),
+                   DW_NOT_ENOUGH_FOLLOWERS);
+  connect_follower();
   const struct prepared_step committing = {.action = PREPARED_COMMIT, .id = a};
   for (int i = 0; i < 2; i++) {
     struct prepared_step s = committing;
@@ -288,6 +298,18 @@ START_TEST(in_semi_sync_mode_the_steps_wait_for_a_follower_and_never_degrade) {
   submit(&plain, NULL, decide_put, "other");
   pass(2 * options.ack_timeout_ms);
   ck_assert(submit(&p, NULL, decide_prepare_put, &b) == DW_NOT_ENOUGH_FOLLOWERS && strstr(p.error, "degraded"));
+}
+END_TEST
+
+START_TEST(a_policy_that_is_set_after_the_prepare_does_not_refuse_the_commit) {
+  start_semi_sync();
+  connect_follower();
+  acks(e, UINT32_MAX, UINT32_MAX); /* it acknowledges everything at once */
+  OK(prepare(writing(begin(), "k"), &a, NULL));
+  OK(dw_policy_set(e, NULL,
+                   &(dw_policy){.kind = DW_POLICY_PREFIX, .name = "k", .name_len = 1, .mode = DW_SYNC, .acks = 2}));
+  ck_assert_int_eq(prepare(writing(begin(), "k2"), &b, NULL), DW_NOT_ENOUGH_FOLLOWERS);
+  OK(commit(&a));
 }
 END_TEST
 
@@ -559,6 +581,7 @@ int main(void) {
   tcase_add_test(t, a_decision_stays_until_every_participant_has_confirmed);
   tcase_add_test(t, bad_prepares_store_and_lock_nothing);
   tcase_add_test(t, in_semi_sync_mode_the_steps_wait_for_a_follower_and_never_degrade);
+  tcase_add_test(t, a_policy_that_is_set_after_the_prepare_does_not_refuse_the_commit);
   tcase_add_test(t, what_was_read_or_written_stays_locked_after_a_restart);
   tcase_add_test(t, waiting_writes_keep_their_order_and_hold_up_no_other_client);
   tcase_add_test(t, prepares_share_reads_and_wait_only_for_earlier_ids);
