@@ -5,8 +5,10 @@ set -euo pipefail
 program='#include <dabbawal.hpp>
 template class dabbawal::result<dw_lsn>;
 using namespace dabbawal;
+void promote(engine &) {} // the names of a program do not clash with those of the features
 void visit(engine &db) {
   db.write_async(batch().put("visits", "1"), [](result<dw_lsn>) {});
+  promote(db);
   if (auto value = db.get("visits")) db.put("last", *value);
   for (auto [key, value] : db.prefix("user:")) db.put(value, key);
 }'

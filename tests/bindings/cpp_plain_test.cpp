@@ -1,4 +1,4 @@
-/* dabbawal.hpp in a program without exceptions. */
+/* dabbawal.hpp in a program without exceptions, and without libdabbawal-server. */
 #include <dabbawal.hpp>
 
 #include <cstdio>
@@ -29,7 +29,11 @@ static int use(const std::string &dir) {
     for (auto [key, value] : *users) seen.append(key).append("=").append(value).append(" ");
     if (!users->status() || seen != "user:1=Anna user:2=Ravi ") return 6;
   }
-  return db->try_close() ? 0 : 7;
+  auto added = dabbawal::collections::try_set_add(*db, "tags", {"new", "red"});
+  if (!added || added->count != 2 || dabbawal::collections::try_set_find(*db, "tags", "old")) return 7;
+  int copies = 0;
+  if (!dabbawal::admin::try_residency_copies(*db, [&](const dw_copy &) { copies++; }) || copies != 1) return 8;
+  return db->try_close() ? 0 : 9;
 }
 
 int main() {

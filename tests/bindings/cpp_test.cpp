@@ -15,8 +15,11 @@
 #include <type_traits>
 
 extern "C" {
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
+#include "tests/support/etcd_proc.h"
 #include "tests/support/patience.h"
+#include "tests/support/ports.h"
 #include "tests/support/faults/proxy.h"
 }
 
@@ -361,6 +364,8 @@ START_TEST(a_range_that_breaks_off_does_not_look_like_its_end) {
 }
 END_TEST
 
+#include "tests/bindings/cpp_feature_cases.hpp"
+
 int main() {
   Suite *s = suite_create("cpp");
   TCase *t = tcase_create("cpp");
@@ -382,6 +387,7 @@ int main() {
   tcase_add_test(t, a_transaction_begins_again_if_others_write_what_it_read);
   tcase_add_test(t, a_report_reads_beside_the_program_that_writes);
   tcase_add_test(t, a_range_that_breaks_off_does_not_look_like_its_end);
+  add_feature_cases(t);
   suite_add_tcase(s, t);
   return check_main(s);
 }
