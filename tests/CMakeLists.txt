@@ -461,7 +461,7 @@ if(TARGET dabbawal-router AND DW_LUA)
 endif()
 
 if(TARGET dabbawal-router AND DW_LUA)
-  set(two_phase_tests commands)
+  set(two_phase_tests commands locks)
   if(NOT DW_SANITIZE AND NOT DW_COVERAGE) # Python loads the library
     list(APPEND two_phase_tests library)
   endif()

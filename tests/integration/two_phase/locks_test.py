@@ -1,0 +1,78 @@
+"""Tests that each kind of Redis write respects the locks of a prepared transaction, and that no reader sees its writes."""
+
+import pathlib
+
+import redis
+from clusters import PATIENCE_S, await_, dabbawal, play, refusal, says
+
+
+def prepare(client, *commands):
+    txn = client.execute_command("DW.TOKEN")
+    pipeline = client.pipeline(transaction=False)
+    for command in ("MULTI", *commands, f"DW.PREPARE {txn.decode()} ACCEPTRISK"):
+        pipeline.execute_command(*command.split())
+    pipeline.execute()
+    return txn.decode()
+
+
+def send(node, *commands):
+    """Returns a new connection on which the commands are in flight."""
+    connection = redis.Connection(**node.redis.connection_pool.connection_kwargs)
+    connection.send_packed_command(connection.pack_commands([command.split() for command in commands]))
+    return connection
+
+
+def every_write_waits_and_then_fails(node):
+    r = node.start("--mode", "async", "--ack-timeout", "60s").redis
+    r.mset({"read": 1, "free": 1})
+    r.hset("large", mapping={i: i for i in range(500)})
+    r.rpush("queue", "a")
+    node.client(db=1).set("new", "other database")
+    txn = prepare(r, "GET read", "SET new prepared-value", "HSET large f prepared-value", "LPOP queue", "XADD stream * a 1")
+    node.end(kill=True)
+    r = node.start("--mode", "async", "--ack-timeout", "20ms").redis
+    for command in ("SET new 1", "SET read 1 EX 100", "MSET x 1 new 1", "INCR read", "DEL read", "EXPIRE read 1", "HDEL large 7",
+                    "RENAME free new", "RENAME large x", "COPY free new", "MOVE read 2", "BLPOP queue 0", "XADD stream * b 2",
+                    "FLUSHDB", "FLUSHALL"):
+        says(refusal(r, *command.split()), "nothing was written", txn)
+    says(refusal(r, "SET", "new", "x" * (4 << 20)), txn)
+    says(refusal(r, "EVAL", "return redis.call('INCR', 'read')", 0), txn)
+    says(refusal(node.client(db=1), "MOVE", "new", 0), txn)
+    source = pathlib.Path(node.processes.dir, "load.jsonl")
+    source.write_text('{"key": "new", "value": "loaded"}\n')
+    says(dabbawal("load", node.resp, source, code=1), txn, "1 refused")
+    r.config_set("ack-timeout", "60s")
+    assert node.client(db=1).flushdb() and r.get("read") == b"1" and r.dbsize() == 4
+    assert "prepared-value" not in dabbawal("export", node.resp, "--format", "jsonl")
+    r.execute_command("DW.COMMIT", txn)
+    assert (r.get("new"), r.hlen("large"), r.llen("queue"), r.xlen("stream")) == (b"prepared-value", 501, 0, 1)
+
+    txn = prepare(r, "FLUSHDB", "SET only 1")
+    r.config_set("ack-timeout", "20ms")
+    says(refusal(r, "SET", "anything", 1), txn)
+    r.config_set("ack-timeout", "60s")
+    r.execute_command("DW.COMMIT", txn)
+    assert r.keys() == [b"only"]
+
+
+def waiting_writes_continue_in_order(node):
+    r = node.start("--mode", "async", "--ack-timeout", f"{PATIENCE_S}s").redis
+    r.config_set("notify-keyspace-events", "KA")
+    events = r.pubsub(ignore_subscribe_messages=True)
+    events.subscribe("__keyspace@0__:n", "__keyspace@0__:marker")
+    mover, popper = send(node, "BLMOVE source target LEFT RIGHT 0"), send(node, "BLPOP jobs 0")
+    await_("both to block", lambda: r.info("clients")["blocked_clients"] == 2)
+    txn = prepare(r, "SET n 10", "RPUSH target first", "RPUSH jobs job")
+    pipelined = send(node, "INCR n", "GET n", "SET later 1", "INCR n")
+    r.rpush("source", "second")
+    r.set("marker", 1)
+    assert (r.get("later"), r.llen("source")) == (None, 1)
+    r.execute_command("DW.COMMIT", txn)
+    assert [pipelined.read_response() for _ in range(4)] == [11, b"11", b"OK", 12]
+    assert (mover.read_response(), popper.read_response()) == (b"second", [b"jobs", b"job"])
+    assert r.lrange("target", 0, -1) == [b"first", b"second"]
+    heard = events.listen()
+    assert [next(heard)["channel"].split(b":")[1] for _ in range(2)] == [b"marker", b"n"]
+
+
+play(every_write_waits_and_then_fails, waiting_writes_continue_in_order)
