@@ -42,6 +42,8 @@ class Story:
         primary.await_lsn("applied_lsn", old.set(self.key("bootstrap"), self.m["bootstrap"]))
         primary.end()
         old.set(self.key("divergence"), self.m["divergence"])
+        old.redis.pipeline(transaction=False).execute_command("MULTI").execute_command(
+            "SET", self.key("prepared"), self.m["prepared"]).execute_command("DW.PREPARE", token(), "ACCEPTRISK").execute()
         old.set("lost but not erased", "evidence")
         old.end()
         primary.start()
