@@ -58,7 +58,7 @@ mkdir -p "$stage"
 exec 9>"$stage/../lock"
 flock 9
 # Compare by content and do not preserve times, so that files reverted by checking out an older commit are recompiled.
-rsync -rlpc --delete CMakeLists.txt LICENSE README.md docs engine replication wal "$stage/"
+rsync -rlpc --delete --exclude=__pycache__ CMakeLists.txt LICENSE README.md docs engine replication wal "$stage/"
 rm -rf "$stage/debian" "$stage"/../*.{deb,buildinfo,changes}
 cp -R replication/package/debian "$stage/"
 sed -i '/^Maintainer:/d' "$stage/debian/control"

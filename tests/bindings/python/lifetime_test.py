@@ -13,9 +13,9 @@ from processes import PATIENCE_S  # isort: skip
 
 
 class Lifetimes(Case):
-    def program(self, code):
+    def program(self, code, first=""):
         """Runs a program that has `db` open, and returns what it prints. It must end by itself, without a complaint."""
-        head = f"import os, signal, sys, threading, time, dabbawal as d\nos.chdir({self.root!r})\ndb = d.Engine('db')\ndb['a'] = '1'\n"
+        head = f"{first}\nimport os, signal, sys, threading, time, dabbawal as d\nos.chdir({self.root!r})\ndb = d.Engine('db')\ndb['a'] = '1'\n"
         done = subprocess.run([sys.executable, "-c", head + textwrap.dedent(code)], capture_output=True, text=True, timeout=PATIENCE_S)
         self.assertEqual((done.returncode, done.stderr), (0, ""))
         return done.stdout.split()
@@ -68,6 +68,21 @@ class Lifetimes(Case):
                 step(closer)
         self.assertLessEqual({ends.get(timeout=PATIENCE_S) for _ in calls}, {d.Closed, d.Stale})
         self.assertEqual(self.open()["a"], b"1")
+
+    def test_close_waits_for_a_call_that_has_not_reached_c_yet(self):
+        db = self.open()
+        closer, waited = threading.Thread(target=db.close), []
+
+        class SlowNumber:
+            def __index__(self):
+                closer.start()
+                closer.join(0.2)
+                waited.append(closer.is_alive())
+                return 0
+
+        db.drain(SlowNumber())
+        closer.join()
+        self.assertEqual(waited, [True])
 
     def test_close_within_a_call_and_from_a_callback(self):
         opened, refusals = queue.Queue(), queue.Queue()
@@ -143,7 +158,7 @@ class Lifetimes(Case):
         """))
 
     def test_the_interpreter_exits_during_calls_and_callbacks(self):
-        self.program(f"""
+        printed = self.program(f"""
             import asyncio
             noisy = d.Server("noisy", role=d.FOLLOWER, primary="{address()}", resp="{HOST}:0", http="{HOST}:0", listen="{address()}",
                              log=lambda *_: None, log_level="debug")
@@ -161,8 +176,8 @@ class Lifetimes(Case):
                          lambda: db.transact(lambda _: time.sleep(1000))):
                 threading.Thread(target=repeat, args=(call,), daemon=True).start()
                 started.acquire()
-        """)
-        self.assertEqual(self.open()["a"], b"1")
+        """, first="import atexit; atexit.register(lambda: print(db.closed, noisy.closed))")
+        self.assertEqual((printed, self.open()["a"]), (["True", "True"], b"1"))
 
 
 main()
