@@ -44,7 +44,7 @@ static void check_open(const char *name, const char *sub, unsigned asks) {
   static const char before_log_in[] = " auth hello quit reset dw.routed ";
   static const char any_user[] =
       " ping echo time select multi exec discard unwatch wait dw.lsn dw.read dw.mode dw.wait info role cluster readonly"
-      " readwrite unsubscribe punsubscribe sunsubscribe dw.bulk dw.policy|reads"
+      " readwrite unsubscribe punsubscribe sunsubscribe dw.bulk dw.policy|reads dw.prepared"
       " command| sentinel| module|list acl|whoami acl|cat client|getname"
       " client|getredir client|id client|info client|no-evict client|no-touch client|reply client|setinfo "
       "client|setname"
@@ -64,6 +64,11 @@ START_TEST(test_without_its_right_each_command_of_the_table_is_refused) {
   const dw_point before = engine_read_point(cluster.node[0].e);
   for (size_t i = 0; i < resp_command_count(); i++) {
     const struct cmd_spec *s = resp_command(i);
+    if (strcmp(s->name, "dw.decision") == 0) { /* it needs one of several permissions, so its handler checks them */
+      MENTIONS(w.nobody, "NOAUTH", "DW.DECISION 1 1");
+      MENTIONS(w.without[3], NO_RIGHT, "DW.DECISION 1 1");
+      continue;
+    }
     if (!s->subs) check_open(s->name, "", s->rights);
     ck_assert_msg(!(s->flags & CMD_WRITE) || s->subs || s->rights & (PERM_WRITE | PERM_ADMIN), "%s writes", s->name);
     if (!(s->rights & ANYBODY)) walk_row(&w, s->name, "", s->arity, s->rights, s->first_key || s->flags & CMD_SCRIPT);
