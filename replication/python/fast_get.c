@@ -7,7 +7,7 @@
 #include <Python.h>
 #include <unistd.h>
 
-#include "dabbawal.h"
+#include <dabbawal.h>
 
 struct reader {
   PyObject ob_base;

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """A wallet service. Each process embeds one node of a cluster, and etcd chooses the primary. See docs/guides/python.md.
 
-usage: wallet.py HOST:PORT DAEMON_OPTION...
+usage: python3 wallet.py HOST:PORT DAEMON_OPTION...
 
   POST /transfers                returns the id for a new transfer
   PUT  /transfers/ID             makes the transfer {"from": NAME, "to": NAME, "amount": N} once, however often it is sent
