@@ -189,7 +189,9 @@ START_TEST(a_late_prepare_fails_before_and_after_its_abort_is_deleted) {
   }
   FAILS(prepare(begin(), &a, &alone), DW_STALE, "more than an hour");
   FAILS(abort_it(&b), DW_STALE, "too old");
+  const dw_lsn before = at(e).commit_lsn;
   ck_assert_int_eq(decision(&b, own_cluster), DW_TXN_FORGOTTEN);
+  ck_assert_uint_gt(at(e).commit_lsn, before); /* so a deposed primary cannot give this answer */
 }
 END_TEST
 
@@ -298,6 +300,17 @@ START_TEST(in_semi_sync_mode_the_steps_wait_for_a_follower_and_never_degrade) {
   submit(&plain, NULL, decide_put, "other");
   pass(2 * options.ack_timeout_ms);
   ck_assert(submit(&p, NULL, decide_prepare_put, &b) == DW_NOT_ENOUGH_FOLLOWERS && strstr(p.error, "degraded"));
+}
+END_TEST
+
+START_TEST(a_first_prepare_that_is_only_in_the_log_holds_its_locks) {
+  struct pending p;
+  start_semi_sync();
+  connect_follower();
+  ck_assert_int_eq(submit(&p, NULL, decide_prepare_put, &a), WAITING);
+  close_engine();
+  open_engine();
+  ck_assert(!engine_features(e) && is_locked("k"));
 }
 END_TEST
 
@@ -581,6 +594,7 @@ int main(void) {
   tcase_add_test(t, a_decision_stays_until_every_participant_has_confirmed);
   tcase_add_test(t, bad_prepares_store_and_lock_nothing);
   tcase_add_test(t, in_semi_sync_mode_the_steps_wait_for_a_follower_and_never_degrade);
+  tcase_add_test(t, a_first_prepare_that_is_only_in_the_log_holds_its_locks);
   tcase_add_test(t, a_policy_that_is_set_after_the_prepare_does_not_refuse_the_commit);
   tcase_add_test(t, what_was_read_or_written_stays_locked_after_a_restart);
   tcase_add_test(t, waiting_writes_keep_their_order_and_hold_up_no_other_client);
