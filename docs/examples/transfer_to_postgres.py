@@ -14,7 +14,7 @@ import subprocess
 import sys
 from typing import Any
 
-import redis
+import redis  # type: ignore[import]
 
 DEBIT = """if tonumber(redis.call('GET', KEYS[1]) or 0) < tonumber(ARGV[1]) then return redis.error_reply('not enough money') end
 return redis.call('DECRBY', KEYS[1], ARGV[1])"""

@@ -64,7 +64,7 @@ static int send_request(const struct across *a, uint32_t i) {
   int rc;
   if (a->machine.phase == COORDINATOR_PREPARE)
     rc = remote_part_send_prepare(r, &a->id, &prepare);
-  else if ((rc = remote_connect(&r->connection, a->machine.deadline_ms)) == DW_OK)
+  else if (remote_connect(&r->connection, a->machine.deadline_ms) == DW_OK)
     rc = remote_send_step(&r->connection, &step);
   else
     return DW_IO; /* another code could pass for the participant's answer */

@@ -133,14 +133,14 @@ def users_and_credentials(a, b):
     guide_list = allowed.read_text()
     allowed.write_text(address(b))
     at_a, at_b, other = Client(a.resp, "app", password), Client(b.resp, "app", password), Client(a.resp, "other", password)
-    decider = at_a.cluster()
+    watcher, decider = Client(a.resp, "watcher", password), at_a.cluster()
     route = f"{RISK} DECIDER {decider} 1 2 REMOTES {address(a)}"
     at_b.prepare(route, "SET k 1", start="-NOPERM")
     txn = at_b.prepare(f"{route} USER bank-b CREDENTIALS bank-a", "SET k 1")
     at_a.prepare(f"{RISK} DECIDER {decider} 0 2", "SET secret 1", txn=txn)
     for command in (f"DW.COMMIT {txn}", f"DW.ABORT {txn}", f"DW.DECISION {txn} {decider}", f"DW.FORCE ABORT {txn}"):
         other.expect(command, "-NOPERM")
-    watched = Client(a.resp, "watcher", password).call("DW.PREPARED")
+    watched = watcher.call("DW.PREPARED")
     assert other.call("DW.PREPARED") == other.call(f"DW.PREPARED {txn}") == "[]" and txn in watched and "secret" not in watched
     says(at_a.call("DW.PREPARED"), txn, "secret")
     at_a.expect(f"DW.COMMIT {txn}", "+OK")
