@@ -136,7 +136,8 @@ void prepared_note_logged(dw_engine *e, const uint8_t *body, size_t n) {
 
 int prepared_await(struct write_view *v, const dw_token *holder) {
   if (!holder) return DW_OK;
-  write_view_prepared(v)->holder = holder;
+  write_view_prepared(v)->waits = true;
+  state_of(v)->holder = *holder;
   return dw_fail(DW_WOULD_BLOCK, "this write must wait for a prepared transaction");
 }
 

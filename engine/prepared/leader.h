@@ -19,6 +19,7 @@ struct prepared_state {
   void (*_Atomic wake_resolver)(dw_engine *); /* any thread, like the next field */
   void *_Atomic resolver;
 
+  dw_token id, holder;             /* of the current write, if it prepares; and of the lock that it waits for */
   struct prepared_record record;   /* of the current write */
   struct buf stored, used, writes; /* its stored record; the encoded locks and the writes of a prepare */
 
@@ -28,12 +29,11 @@ struct prepared_state {
 };
 void prepared_state_free(struct prepared_state *);
 
-/* What the view of one write notes. */
+/* What the view of one write notes. It is small, because every tracked write has a view. */
 struct prepared_write {
   bool prepares;
-  bool finishes;          /* it is a later step, which no lock can hold up */
-  const dw_token *id;     /* if it prepares */
-  const dw_token *holder; /* if not NULL, it must wait for this transaction */
+  bool finishes; /* it is a later step, which no lock can hold up */
+  bool waits;    /* for the state's `holder` */
 };
 struct prepared_write *write_view_prepared(struct write_view *); /* in conditional_write.c */
 

@@ -56,7 +56,8 @@ int write_view_prepare(struct write_view *v, const dw_token *id, const dw_prepar
   int rc = prepared_record_load(v, id, &c);
   if (rc == DW_OK) rc = rules_prepare(&c, id, o, &state_of(v)->record);
   state_of(v)->used.len = 0;
-  *write_view_prepared(v) = (struct prepared_write){.prepares = true, .id = id};
+  state_of(v)->id = *id;
+  write_view_prepared(v)->prepares = true;
   return rc;
 }
 
@@ -108,7 +109,7 @@ static int check_locks(struct write_view *v, struct slice locks) {
   for (struct key_lock l; key_lock_next(&locks, &l);) {
     if (l.flags & LOCK_RANGE && ++ranges > DW_MAX_PREPARED_RANGES) return too_large("ranges", DW_MAX_PREPARED_RANGES);
     const dw_token *holder = lock_table_conflict(t, &l);
-    if (holder && memcmp(holder, write_view_prepared(v)->id, sizeof *holder) > 0)
+    if (holder && memcmp(holder, &state_of(v)->id, sizeof *holder) > 0)
       return dw_fail(DW_CONFLICT,
                      "nothing was prepared: a key is locked by the prepared transaction %s, which began later; abort, "
                      "and try again with a new id",
@@ -141,7 +142,7 @@ int prepare_take(struct write_view *v, struct slice own, const dw_batch *out) {
 /* A feature that the writes need is enabled now, so that no older node can join and hold up the commit. */
 int prepare_store(struct write_view *v, uint32_t user, struct write_policy policy, dw_batch *out) {
   struct prepared_state *p = state_of(v);
-  const dw_token *id = write_view_prepared(v)->id;
+  const dw_token *id = &p->id;
   const struct prepared_key key = prepared_key(KIND_WRITES, id);
   const uint32_t features = out->features;
   dw_batch_clear(out);

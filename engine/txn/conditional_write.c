@@ -66,9 +66,9 @@ struct write_view {
   dw_lsn repeats;
   dw_lsn waits_for; /* if not 0, the write must wait until this LSN is applied */
   bool next_group;  /* the write does not fit, and moves to the next group */
+  struct prepared_write prepared;
 
   struct key_wait *wait; /* set by write_view_wait */
-  struct prepared_write prepared;
 };
 
 /* ---- what is logged -------------------------------------------------------------------------------- */
@@ -782,7 +782,7 @@ static void record(dw_engine *e, struct write_request *r, dw_lsn lsn, bool wakes
 
 /* Returns true if nothing but merging uses `logged`. A write that merging ignores then needs no deciding or tracking.
  */
-static bool only_merging(const dw_engine *e, const struct conditional_group *t) {
+static inline bool only_merging(const dw_engine *e, const struct conditional_group *t) {
   const struct merge_log_flags *merging = merge_flags(e->merge);
   return merging->in_use && merging->loaded && !e->prepared.in_use && !t->locked.head && e->conditional_writes->on &&
          !t->later.head && t->now_ns >= e->conditional_writes->all_keys_until_ns;
@@ -878,8 +878,8 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
     if (v.waits_for || v.next_group) {
       t->waits_for = v.waits_for;
       request_list_push(&t->later, r);
-    } else if (v.prepared.holder) {
-      r->lock_holder = *v.prepared.holder;
+    } else if (v.prepared.waits) {
+      r->lock_holder = e->prepared.holder;
       request_list_push(&t->locked, r);
     } else if (rc || ends) {
       if (rc == DW_NOT_ENOUGH_FOLLOWERS && !woken) request_stop_stream(r); /* a policy of its keys needs more */
