@@ -516,7 +516,9 @@ static void restore_with(const struct erasure_set *erasures) {
   for (struct wal_block *block; wal_cursor_next(cursor, UINT64_MAX, &block) == DW_OK; wal_block_unref(block))
     OK(restore_dir_append(r, block));
   wal_cursor_close(cursor);
-  OK(restore_dir_finish(r, &(struct restore_dir_end){.time_ns = BEGIN_MS * 1000000, .erasures = erasures}));
+  struct restore_dir_end end = {.time_ns = BEGIN_MS * 1000000, .erasures = erasures};
+  OK(restore_dir_finish(r, &end));
+  buf_free(&end.prepared);
   restore_dir_close(r, false);
   close_engine();
   config.store = NULL;
