@@ -1,8 +1,8 @@
 # dabbawal: an embeddable log-shipping storage engine.
 #
 # One library per layer, so that the linker and the include paths keep the arrows pointing one way:
-#   programs (replication/cli, server, failover) -> replication -> engine -> wal -> (os, zstd, xxHash)
-# Users link one libdabbawal (static or shared) made of the first three layers' objects.
+#   programs (replication/cli, server, router) -> replication -> engine -> wal -> (os, zstd, xxHash)
+# Users link one libdabbawal (static or shared) made of the first three layers' objects, or libdabbawal-server, which adds the ports.
 cmake_minimum_required(VERSION 3.20)
 project(dabbawal VERSION 0.2.0 LANGUAGES C CXX) # CXX: two files in engine/store/rocksdb/
 
@@ -23,7 +23,7 @@ option(DW_FUZZ "build libFuzzer targets (clang)" OFF)
 option(DW_WERROR "warnings are errors" OFF)
 # Part of another project (add_subdirectory, FetchContent) it is the library alone, unless that project asks for more.
 string(COMPARE EQUAL "${CMAKE_SOURCE_DIR}" "${PROJECT_SOURCE_DIR}" DW_TOP)
-option(DW_PROGRAMS "build the daemons and the command, if what they need is there" ${DW_TOP})
+option(DW_PROGRAMS "build the daemons, the command and libdabbawal-server, if what they need is there" ${DW_TOP})
 option(DW_LUA "the daemons run Lua scripts, if what that needs is there" ON)
 option(DW_TESTS "build tests" ${DW_TOP})
 option(DW_UNITS "of the tests, build those that the sanitized builds have, too" ON)
@@ -38,13 +38,13 @@ pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv)
 pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3) # the library takes the headers alone: wal/base/dynlib.h
+pkg_check_modules(CJSON IMPORTED_TARGET libcjson) # of these two as well
+pkg_check_modules(CURL IMPORTED_TARGET libcurl>=7.87)
 if(DW_PROGRAMS)
   pkg_check_modules(MHD IMPORTED_TARGET libmicrohttpd)
-  pkg_check_modules(CJSON IMPORTED_TARGET libcjson)
-  pkg_check_modules(CURL IMPORTED_TARGET libcurl)
   pkg_check_modules(UNPACK IMPORTED_TARGET zlib liblzma liblzf)
   if(NOT (MHD_FOUND AND CJSON_FOUND AND CURL_FOUND AND UNPACK_FOUND))
-    message(WARNING "The library is built alone: the daemons and the command need libmicrohttpd, libcjson, libcurl, zlib, liblzma and liblzf")
+    message(WARNING "The library is built alone: the daemons, the command and libdabbawal-server need libmicrohttpd, libcjson, libcurl, zlib, liblzma and liblzf")
     set(DW_PROGRAMS OFF)
   endif()
 endif()
@@ -98,10 +98,17 @@ endif()
 file(GLOB_RECURSE WAL_SOURCES CONFIGURE_DEPENDS wal/*.c)
 file(GLOB_RECURSE ENGINE_SOURCES CONFIGURE_DEPENDS engine/*.c engine/*.cc)
 file(GLOB_RECURSE REPLICATION_SOURCES CONFIGURE_DEPENDS RELATIVE ${PROJECT_SOURCE_DIR} replication/*.c)
-# The library has the failover state machine, which the simulator also drives. The etcd client belongs to the programs.
+list(FILTER REPLICATION_SOURCES EXCLUDE REGEX "^replication/python/") # pip builds it
+if(CJSON_FOUND AND CURL_FOUND)
+  list(FILTER REPLICATION_SOURCES EXCLUDE REGEX "^replication/failover/etcd_stub\\.c")
+  set_source_files_properties(replication/failover/etcd.c replication/failover/etcd_json.c replication/failover/json_library.c
+    replication/failover/keys.c PROPERTIES INCLUDE_DIRECTORIES "${CURL_INCLUDE_DIRS};${CJSON_INCLUDE_DIRS}")
+else()
+  message(WARNING "libcurl (7.87 or newer) or libcjson was not found: dw_open_coordinated will return an error. Install their headers to use it.")
+  list(FILTER REPLICATION_SOURCES EXCLUDE REGEX "^replication/failover/(etcd|etcd_json|json_library|keys)\\.c")
+endif()
 set(PROGRAM_SOURCES ${REPLICATION_SOURCES})
-list(FILTER PROGRAM_SOURCES INCLUDE REGEX "^replication/(failover|server|cli|manual|router)/")
-list(FILTER PROGRAM_SOURCES EXCLUDE REGEX "^replication/failover/machine")
+list(FILTER PROGRAM_SOURCES INCLUDE REGEX "^replication/((server|cli|manual|router)/|failover/(status|password_prompt)\\.c)")
 list(REMOVE_ITEM REPLICATION_SOURCES ${PROGRAM_SOURCES})
 list(FILTER PROGRAM_SOURCES EXCLUDE REGEX "^replication/(manual/|server/main_|server/resp/lua/|(cli|router)/main\\.)") # added further down
 
@@ -204,6 +211,7 @@ endif()
 # ---- binaries ---------------------------------------------------------------------------------
 if(TARGET dw_replication AND DW_PROGRAMS)
   add_library(dw_programs STATIC ${PROGRAM_SOURCES})
+  set_target_properties(dw_programs PROPERTIES POSITION_INDEPENDENT_CODE ON) # libdabbawal-server takes what it needs from it
   target_link_libraries(dw_programs PRIVATE dw_flags PUBLIC dw_replication_all PkgConfig::UV PkgConfig::MHD PkgConfig::CJSON
     PkgConfig::CURL PkgConfig::OPENSSL PkgConfig::UNPACK PkgConfig::ZSTD)
   find_library(CSV_LIBRARY csv) # it has no pkg-config file
@@ -226,6 +234,7 @@ if(TARGET dw_replication AND DW_PROGRAMS)
     -DOUT=${commit_source} -P ${PROJECT_SOURCE_DIR}/replication/server/process/build_commit.cmake COMMENT "Reading the commit" VERBATIM)
   include(replication/server/resp/lua/lua.cmake)
   include(replication/server/http/status_page.cmake)
+  include(replication/server/server_library.cmake)
   foreach(pair server/main_follower=dabbawal-follower server/main_primary=dabbawal-primary cli/main=dabbawal router/main=dabbawal-router)
     string(REGEX MATCH "^[^=]+" main ${pair})
     string(REGEX REPLACE "^[^=]+=" "" exe ${pair})

@@ -369,6 +369,7 @@ if(TARGET dw_manual)
 endif()
 
 include(package/tests.cmake)
+include(integration/embedding/tests.cmake)
 
 # What moves which metric: docs/reference/metrics.md.
 if(TARGET dwhang AND NOT DW_COVERAGE)
@@ -457,6 +458,17 @@ if(TARGET dabbawal-router AND DW_LUA)
     endforeach()
     set_tests_properties(integration.router_clients PROPERTIES FIXTURES_REQUIRED npm)
   endif()
+endif()
+
+if(TARGET dabbawal-router AND DW_LUA)
+  set(two_phase_tests commands locks)
+  if(NOT DW_SANITIZE AND NOT DW_COVERAGE) # Python loads the library
+    list(APPEND two_phase_tests library)
+  endif()
+  foreach(name ${two_phase_tests})
+    add_test(NAME integration.two_phase_${name} COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/two_phase/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+    set_tests_properties(integration.two_phase_${name} PROPERTIES TIMEOUT 300 LABELS integration)
+  endforeach()
 endif()
 
 # The example for load balancers. What HAProxy sees does not depend on the build either.

@@ -10,9 +10,11 @@
 #include <string.h>
 
 #include "replication/archive/bucket/bucket.h"
+#include "engine/core/daemon_hooks.h"
 #include "engine/encryption/encryption.h"
 #include "replication/archive/service.h"
 #include "replication/links/link_service.h"
+#include "replication/two_phase/resolver.h"
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/node/node.h"
 #include "replication/node/role/role_watch.h"
@@ -169,6 +171,7 @@ static void node_pump(void *ctx) {
   if (tick) formats_pump(n);
   if (tick) anchors_pump(n);
   if (tick) link_service_check(n->e);
+  if (tick) two_phase_resolver_check(n->e);
   members_pump(n, tick);
   if (tick) health_pump(n, now);
   next = sooner(next, role_watch_pump(n, now, tick));
@@ -332,7 +335,7 @@ static int check_peers(const char *list) {
   return rc;
 }
 
-static int check_node_options(const dw_options *opt) {
+int node_check_options(const dw_options *opt) {
   if (!opt) return DW_OK;
   if (opt->name && !node_name_valid(opt->name)) return dw_fail(DW_INVALID, "option name is not valid: " NODE_NAME_RULE);
   int rc = check_address("listen", opt->listen);
@@ -359,7 +362,7 @@ static int finish_open(dw_engine *e, const dw_options *opt, const struct options
 int node_open_engine(const char *dir, const dw_options *opt, const struct engine_config *config, dw_engine **out) {
   dw_engine *e = NULL;
   struct options_told told;
-  int rc = check_node_options(opt);
+  int rc = node_check_options(opt);
   if (rc == DW_OK) rc = engine_open(dir, as_told(config->env ? config->env : env_posix(), dir, opt, &told), config, &e);
   return rc ? rc : finish_open(e, opt, &told, out);
 }
@@ -379,9 +382,10 @@ int(dw_open)(const char *dir, const dw_options *opt, dw_engine **out) {
 static int start_services(dw_engine *e, dw_engine **out) {
   int rc = archive_service_start(e);
   if (rc == DW_OK) rc = link_service_create(e);
+  if (rc == DW_OK) rc = two_phase_resolver_create(e);
   const struct dw_message why = dw_error_keep();
   if (rc)
-    (void)dw_close(e);
+    (void)node_close_engine(e);
   else
     *out = e;
   return dw_fail_again(rc, &why);
@@ -392,7 +396,7 @@ static int open_node(const char *dir, const dw_options *opt, struct engine_confi
   dw_engine *e = NULL;
   struct block_source source = {0};
   struct options_told told;
-  int rc = check_node_options(opt);
+  int rc = node_check_options(opt);
   const dw_options *as = rc == DW_OK ? as_told(env_posix(), dir, opt, &told) : opt;
   if (rc == DW_OK) rc = make_source(as, &source);
   config.threads = true;
@@ -425,8 +429,14 @@ int dw_close(dw_engine *e) {
   CANCEL_GUARD;
   int rc = e ? engine_ours(e) : DW_OK;
   if (!e || rc) return rc;
+  const struct daemon_hooks *hooks = daemon_hooks_of(e);
+  return hooks->close ? hooks->close(hooks->owner) : node_close_engine(e);
+}
+
+int node_close_engine(dw_engine *e) {
   engine_await_calls(e);
   link_service_stop(e);
+  two_phase_resolver_stop(e);
   archive_service_stop(e);
   struct node *n = engine_replication(e);
   if (n) {
@@ -435,5 +445,6 @@ int dw_close(dw_engine *e) {
     node_free(n);
   }
   link_service_destroy(e);
+  two_phase_resolver_destroy(e);
   return engine_close(e);
 }
