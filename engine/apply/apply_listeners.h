@@ -41,7 +41,7 @@ struct apply_listeners {
   pthread_mutex_t mu; /* guards the list and is held during calls; taken after the engine's mutex */
   LIST_HEAD(, apply_listener) list;
 };
-struct apply_listeners *apply_listeners_of(dw_engine *); /* conditional_write.c, with the readers that wait for keys */
+struct apply_listeners *apply_listeners_of(dw_engine *); /* write_tracking.c, with the readers that wait for keys */
 
 void apply_listeners_tell(dw_engine *, const struct apply_batch *); /* after the store write; requires the apply role */
 void apply_listeners_missed(dw_engine *);                           /* after the store has been replaced */

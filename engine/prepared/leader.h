@@ -35,7 +35,7 @@ struct prepared_write {
   bool finishes; /* it is a later step, which no lock can hold up */
   bool waits;    /* for the state's `holder` */
 };
-struct prepared_write *write_view_prepared(struct write_view *); /* in conditional_write.c */
+struct prepared_write *write_view_prepared(struct write_view *); /* in write_view.c */
 
 /* ---- leader.c -------------------------------------------------------------------------------------- */
 

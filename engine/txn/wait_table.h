@@ -48,7 +48,7 @@ bool wait_table_keep(struct wait_table *, struct key_wait *, bool again);
 /* Tells those that wait for a key of these commits. Call it after the store has them. */
 void wait_table_tell(struct wait_table *, const struct store_body *, size_t n);
 
-/* The engine's tables (conditional_write.c). */
+/* The engine's tables (write_tracking.c). */
 struct wait_table *waiting_writes(dw_engine *);
 struct wait_table *waiting_readers(dw_engine *);
 

@@ -229,7 +229,7 @@ static void add_op(struct world *w, struct wreq *q, unsigned key, bool deletes) 
   struct rng *r = &w->r_exact;
   uint32_t bytes = (uint32_t)rng_between(r, 16, 60);
   if (rng_percent(r, 8))
-    bytes = 5000; /* not remembered, engine/txn/conditional_write.c: who needs it waits for the store */
+    bytes = 5000; /* not remembered, engine/txn/write_tracking.c: who needs it waits for the store */
   if (w->plan.even && w->plan.value_max >= 16) bytes = w->plan.value_max;
   q->op[q->ops++] = (struct sim_op){.key = (uint8_t)key, .value = deletes ? 0 : model_value_new(w, bytes)};
 }
