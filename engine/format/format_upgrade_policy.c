@@ -25,16 +25,20 @@ static void check_node(const struct upgrade_input *q, struct upgrade_decision *v
   v->node[v->count++].behind = holds && supports(q, who->reads, who->features);
 }
 
-/* Returns true if the peer with this address in `peers` has ever answered. Known addresses may be truncated. */
-static bool answered(const struct known_nodes *l, const char *name, size_t n) {
-  if (n > KNOWN_ADDRESS_BYTES - 1) n = KNOWN_ADDRESS_BYTES - 1;
-  for (uint32_t i = 0; i < l->count; i++)
-    if (l->node[i].peer && strncmp(l->node[i].address, name, n) == 0 && !l->node[i].address[n]) return true;
-  return false;
-}
-
 static bool is(const char *address, const char *name, size_t n) {
   return address && strncmp(address, name, n) == 0 && !address[n];
+}
+
+/* Returns true if the peer with this address in `peers` has ever answered or has connected as a follower. A peer that
+ * starts after this node connects before this node can ask it. Known addresses may be truncated. */
+static bool answered(const struct upgrade_input *q, const char *name, size_t n) {
+  if (n > KNOWN_ADDRESS_BYTES - 1) n = KNOWN_ADDRESS_BYTES - 1;
+  for (uint32_t i = 0; i < q->known->count; i++) {
+    const struct known_node *k = &q->known->node[i];
+    if (k->peer && is(k->address, name, n)) return true;
+    if (is(k->listen, name, n) && known_node_expected(k, q->wall_ns, q->retain_ms, true)) return true;
+  }
+  return false;
 }
 
 static void check_unanswered_peers(const struct upgrade_input *q, struct upgrade_decision *v, bool blockers) {
@@ -43,7 +47,7 @@ static void check_unanswered_peers(const struct upgrade_input *q, struct upgrade
     const size_t n = strcspn(at, SEPARATORS);
     struct upgrade_node who = {0};
     snprintf(who.address, sizeof who.address, "%.*s", (int)n, at);
-    if (!is(q->listen, at, n) && !answered(q->known, at, n)) check_node(q, v, &who, false, blockers);
+    if (!is(q->listen, at, n) && !answered(q, at, n)) check_node(q, v, &who, false, blockers);
     at += n;
   }
 }

@@ -37,6 +37,7 @@ struct known_node {
   uint64_t applied_lsn;          /* a follower's applied LSN when it was last seen; 0 if not reported */
   /* NUL-terminated. For a peer, its entry in `peers`; otherwise the remote address, for display */
   char address[KNOWN_ADDRESS_BYTES];
+  char listen[KNOWN_ADDRESS_BYTES]; /* the address that a follower announced when it connected; not saved */
 };
 
 struct known_nodes {

@@ -109,6 +109,13 @@ void engine_known_follower(dw_engine *e, uint64_t node_id, const struct hash128 
   unlock_and_wake(e);
 }
 
+void known_follower_listens(dw_engine *e, uint64_t node_id, const char *address) {
+  pthread_mutex_lock(&e->known->mu);
+  struct known_node *n = known_nodes_find(&e->known->list, node_id);
+  if (n) snprintf(n->listen, sizeof n->listen, "%s", address);
+  pthread_mutex_unlock(&e->known->mu);
+}
+
 void engine_known_peer(dw_engine *e, uint64_t node_id, const struct hash128 *incarnation, const char *address) {
   struct known *k = e->known;
   if (!node_id) return;

@@ -23,6 +23,8 @@ bool known_unsaved(dw_engine *);
 /* Returns true if the list has changed and known_save has not tried to write it yet. */
 bool known_first_save_pending(dw_engine *);
 
+/* Records the listening address that a known follower has announced. Any thread. */
+void known_follower_listens(dw_engine *, uint64_t node_id, const char *address);
 /* Returns true if any node has, or may have, followed this one. */
 bool known_followers(dw_engine *);
 /* Evaluates whether the known nodes allow the upgrade to format 2. Call it without the engine's mutex. */

@@ -13,6 +13,7 @@
 
 #include "engine/format/features.h"
 #include "engine/erasure/erasure.h"
+#include "engine/role/known_nodes_run.h"
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/node/node.h"
 #include "replication/node/role/role_watch.h"
@@ -389,6 +390,12 @@ static unsigned admitted(const struct node *n, bool guests_only) {
   return count;
 }
 
+static void note_listen_address(const struct peer *p, const struct msg_hello *hello) {
+  struct msg_member m = hello->member;
+  members_fill_host(m.listen, p->address);
+  known_follower_listens(p->n->e, hello->node_id, m.listen);
+}
+
 static void on_locate(struct peer *p, const struct msg_hello *hello) {
   struct node *n = p->n;
   void *old = NULL;
@@ -413,6 +420,7 @@ static void on_locate(struct peer *p, const struct msg_hello *hello) {
     quorum_guest(&n->quorum, p, p->guest);
     if (old) peer_close(old, DW_OK, "replaced by a newer connection from the same follower");
     engine_known_follower(n->e, hello->node_id, &hello->incarnation, p->address);
+    if (!p->guest) note_listen_address(p, hello);
     residency_note_follower(p);
     formats_heard(n, hello->node_id, &hello->formats);
     erasures_note_node(n->e, hello->node_id, 0); /* its directory may be an older copy */

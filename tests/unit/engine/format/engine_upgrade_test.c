@@ -95,6 +95,22 @@ START_TEST(a_peer_that_has_never_answered_holds_it_up) {
 }
 END_TEST
 
+START_TEST(a_peer_that_has_connected_as_a_follower_has_responded) {
+  struct upgrade_input q = question();
+  known.count = 0;
+  q.peers = "db8:7000";
+  meet(8, "db8:40000", 2, 0);
+  struct known_node *follower = known_nodes_find(&known, 8);
+  follower->follower = true;
+  snprintf(follower->listen, sizeof follower->listen, "db8:7000");
+  ck_assert_str_eq(blockers(&q), "");
+  meet(8, "db8:40000", 1, 0);
+  ck_assert_str_eq(blockers(&q), "node 8 (db8:40000), which supports only formats up to 1");
+  meet(8, "db8:40000", 1, DAY_MS + 1); /* The entry is too old to be checked, so it cannot stand for the peer. */
+  ck_assert_str_eq(blockers(&q), "the node at db8:7000, which has never responded");
+}
+END_TEST
+
 START_TEST(it_waits_where_followers_may_have_been_forgotten_and_for_nobody_once_somebody_says_finish) {
   struct upgrade_input q = question();
   known.count = 0;
@@ -492,6 +508,7 @@ int main(void) {
   tcase_add_test(t, everybody_who_may_have_to_read_it_is_asked);
   tcase_add_test(t, who_is_away_for_longer_than_log_is_kept_is_not_asked_but_for_peers);
   tcase_add_test(t, a_peer_that_has_never_answered_holds_it_up);
+  tcase_add_test(t, a_peer_that_has_connected_as_a_follower_has_responded);
   tcase_add_test(t, it_waits_where_followers_may_have_been_forgotten_and_for_nobody_once_somebody_says_finish);
   tcase_add_test(t, a_relay_holds_it_up_for_who_follows_it_but_reads_it_itself);
   tcase_add_test(t, more_nodes_than_are_shown_are_counted);
