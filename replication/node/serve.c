@@ -393,7 +393,7 @@ static unsigned admitted(const struct node *n, bool guests_only) {
 static void note_listen_address(const struct peer *p, const struct msg_hello *hello) {
   struct msg_member m = hello->member;
   members_fill_host(m.listen, p->address);
-  known_follower_listens(p->n->e, hello->node_id, m.listen);
+  known_follower_listens(p->n->e, hello->node_id, member_label(&m));
 }
 
 static void on_locate(struct peer *p, const struct msg_hello *hello) {
