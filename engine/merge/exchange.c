@@ -277,6 +277,11 @@ static int pass_on(struct merge *m, struct write_view *v) {
   return merge_touch(&m->joined, &writer);
 }
 
+static bool is_retired(void *arg, struct merge_origin origin) {
+  const struct holdings *h = arg;
+  return merge_rows_seen(h->rows, EVERY_CLUSTER, h->key, origin) != 0;
+}
+
 int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_bytes record,
                    const struct merge_filter *source) {
   struct merge *m;
@@ -295,7 +300,10 @@ int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_
   if (rc == DW_OK && source) cancelled |= cancel_dropped(m, &k, source);
   if (rc == DW_OK && cancelled) rc = pass_on(m, v);
   if (rc == DW_OK && cancelled && source) rc = name_dropped(m, &k, source);
-  return rc || !(changed || cancelled) ? rc : store_joined(m, v, out, &k, rule);
+  if (rc || !(changed || cancelled)) return rc;
+  const struct merge_entry *fold = merge_new_lost_fold(&m->record, &m->incoming, &m->joined, is_retired, &own);
+  if (fold) rc = merge_log_conflict(m, v, out, fold, merge_winner(&m->joined, &rule));
+  return rc ? rc : store_joined(m, v, out, &k, rule);
 }
 
 int merge_incoming_end(struct write_view *v, dw_batch *out) {

@@ -175,8 +175,7 @@ bool merge_record_covered(const struct merge_record *r, merge_progress_fn progre
   return true;
 }
 
-/* Returns the LSN of the last step of the record's own copy of the sum, or 0 if it has none. */
-static dw_lsn sum_lsn(const struct merge_record *r, const struct merge_sum *s) {
+dw_lsn merge_record_sum_lsn(const struct merge_record *r, const struct merge_sum *s) {
   const uint32_t at = sum_index(r, s);
   return at < r->sums_n && merge_sum_compare(&r->sums[at], s) == 0 ? r->sums[at].lsn : 0;
 }
@@ -200,7 +199,7 @@ bool merge_record_remove_dropped(struct merge_record *incoming, const struct mer
   kept = 0;
   for (uint32_t i = 0; i < incoming->sums_n; i++) {
     struct merge_sum s = incoming->sums[i];
-    const dw_lsn here = sum_lsn(local, &s);
+    const dw_lsn here = merge_record_sum_lsn(local, &s);
     if (here < s.lsn && s.lsn <= merged(arg, s.origin)) {
       if (!here) continue;
       sum_cancel(&s); /* the later steps were dropped before this cluster got them, so they are cancelled or folded */
@@ -224,7 +223,7 @@ bool merge_record_cancel_dropped(struct merge_record *r, const struct merge_reco
   }
   for (uint32_t i = 0; i < r->sums_n; i++) {
     struct merge_sum *s = &r->sums[i];
-    if (!sum_counts(s) || sum_lsn(theirs, s) >= s->lsn || s->lsn > merged(arg, s->origin)) continue;
+    if (!sum_counts(s) || merge_record_sum_lsn(theirs, s) >= s->lsn || s->lsn > merged(arg, s->origin)) continue;
     sum_cancel(s);
     changed = true;
   }

@@ -84,6 +84,8 @@ int merge_join(struct merge_record *out, const struct merge_record *a, const str
 
 /* Returns the origin's entry, or NULL. */
 const struct merge_entry *merge_record_find(const struct merge_record *, struct merge_origin);
+/* Returns the LSN of the last step of the record's own copy of the sum, or 0 if it has none. */
+dw_lsn merge_record_sum_lsn(const struct merge_record *, const struct merge_sum *);
 /* Returns the greatest hybrid time in the record. Pass it to hybrid_clock_observe for each record that arrives. */
 uint64_t merge_record_time(const struct merge_record *);
 

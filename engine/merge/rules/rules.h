@@ -115,5 +115,9 @@ bool merge_can_drop(const struct merge_record *, const struct merge_rule *);
  * DW_NOT_FOUND if there is nothing to fold. */
 int merge_fold(struct merge_record *, const struct merge_rule *, const struct merge_writer *, merge_retired_fn,
                void *arg, char text[MERGE_NUMBER_BYTES]);
+/* Returns a counter's folded base if it loses in `joined`, the join of `local` and `incoming`, to a SET or DEL that has
+ * not seen all of its steps. Such a value belongs in the conflict log. Otherwise returns NULL. */
+const struct merge_entry *merge_new_lost_fold(const struct merge_record *local, const struct merge_record *incoming,
+                                              const struct merge_record *joined, merge_retired_fn, void *arg);
 
 #endif

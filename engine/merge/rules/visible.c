@@ -96,3 +96,31 @@ bool merge_has_conflict(const struct merge_record *r, const struct merge_rule *r
   }
   return false;
 }
+
+/* A record keeps the folded sums, cancelled, until all clusters have the fold. A write that arrives after that comes
+ * from a cluster that has lost the steps or never had them. */
+static bool saw_folded_steps(const struct merge_record *writer, const struct merge_record *folded,
+                             merge_retired_fn retired, void *arg) {
+  bool any = false;
+  for (uint32_t i = 0; i < folded->sums_n; i++) {
+    const struct merge_sum *s = &folded->sums[i];
+    if (s->account != MERGE_ACCOUNT_COUNTER || sum_counts(s) || !retired(arg, s->origin)) continue;
+    if (merge_record_sum_lsn(writer, s) < s->lsn) return false;
+    any = true;
+  }
+  return any;
+}
+
+const struct merge_entry *merge_new_lost_fold(const struct merge_record *local, const struct merge_record *incoming,
+                                              const struct merge_record *joined, merge_retired_fn retired, void *arg) {
+  const struct merge_rule rule = {MERGE_COUNTER, 0};
+  for (uint32_t i = 0; i < joined->entries_n; i++) {
+    const struct merge_entry *e = &joined->entries[i];
+    if (e->kind != MERGE_FOLDED || merge_winner(joined, &rule)->kind == MERGE_FOLDED) continue;
+    const struct merge_entry *old = merge_record_find(local, e->origin);
+    const bool was_here = old && old->lsn == e->lsn;
+    if (was_here && old != merge_winner(local, &rule)) continue;
+    if (!saw_folded_steps(was_here ? incoming : local, was_here ? local : incoming, retired, arg)) return e;
+  }
+  return NULL;
+}

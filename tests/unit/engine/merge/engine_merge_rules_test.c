@@ -292,6 +292,29 @@ START_TEST(folding_keeps_records_small_and_yields_to_a_concurrent_delete) {
 }
 END_TEST
 
+static bool loses_fold(const struct site *to, const struct site *from) {
+  struct merge_record joined = {0};
+  OK(merge_join(&joined, &to->record, &from->record, NULL));
+  const bool lost = merge_new_lost_fold(&to->record, &from->record, &joined, ended, NULL) != NULL;
+  merge_record_free(&joined);
+  return lost;
+}
+
+START_TEST(a_fold_is_a_conflict_only_for_a_write_that_lacks_its_steps) {
+  begin(MERGE_COUNTER);
+  OK(add(A, 2));
+  exchange();
+  OK(add(A, 5));
+  pull(B, A);
+  A->writer.origin.id++;
+  OK(fold(A) | put(B, "100") | put(C, "100"));
+  ck_assert(!loses_fold(A, B) && !loses_fold(B, A));
+  ck_assert(loses_fold(A, C) && loses_fold(C, A));
+  pull(C, A);
+  ck_assert(!loses_fold(C, B)); /* it is logged once */
+}
+END_TEST
+
 START_TEST(stock_moves_in_the_background_and_on_request) {
   begin(MERGE_BOUNDED);
   OK(add(A, 90));
@@ -454,6 +477,7 @@ int main(void) {
   tcase_add_test(t, concurrent_increments_cannot_overflow);
   tcase_add_test(t, a_dropped_record_stays_deleted_and_does_not_beat_new_writes);
   tcase_add_loop_test(t, folding_keeps_records_small_and_yields_to_a_concurrent_delete, 0, 2);
+  tcase_add_test(t, a_fold_is_a_conflict_only_for_a_write_that_lacks_its_steps);
   tcase_add_test(t, stock_moves_in_the_background_and_on_request);
   tcase_add_loop_test(t, the_join_is_commutative_associative_and_idempotent, MERGE_LWW, MERGE_SCRIPT + 1);
   tcase_add_loop_test(t, no_step_is_lost_or_doubled_and_no_stock_is_oversold, 0, 2);
