@@ -12,18 +12,22 @@ struct check {
   uint64_t until_ns;
 };
 
-/* Returns why the rule cannot merge the iterator's key, or NULL. */
-static const char *objection(const dw_iter *it, struct merge_rule rule) {
-  const uint8_t type = engine_iter_type(it);
+/* Returns an error if the key's rule cannot merge the iterator's value. */
+static int check_key(const struct merge_state *s, const dw_iter *it, struct slice key) {
+  const struct value_head head = {.type = engine_iter_type(it), .deadline_ms = dw_iter_deadline(it)};
+  const int rc = merge_check_value(s, key, &head);
+  if (rc || head.type) return rc;
+  const enum merge_rule_kind kind = merge_rule_of(s, key).kind;
   size_t n;
   int64_t number;
   const char *value = dw_iter_value(it, &n);
-  if (type != merge_rule_type(rule)) return "of that type";
-  if (dw_iter_deadline(it) && (type || rule.kind == MERGE_BOUNDED)) return "that has an expiry time";
-  if (type) return NULL;
-  if (n > DW_MAX_LINKED_VALUE_BYTES) return "of that size";
-  const bool counts = rule.kind == MERGE_COUNTER || rule.kind == MERGE_BOUNDED;
-  return counts && !counter_parse(value, n, &number) ? "that is not an integer" : NULL;
+  if (n > DW_MAX_LINKED_VALUE_BYTES)
+    return dw_fail(DW_INVALID, "the value of the key \"%s\" has more than %u bytes", merge_printable(key).text,
+                   DW_MAX_LINKED_VALUE_BYTES);
+  if ((kind == MERGE_COUNTER || kind == MERGE_BOUNDED) && !counter_parse(value, n, &number))
+    return dw_fail(DW_INVALID, "the value of the key \"%s\" is not an integer, which its merge rule requires",
+                   merge_printable(key).text);
+  return DW_OK;
 }
 
 static int check_database(const struct check *c, unsigned database, struct slice prefix) {
@@ -36,14 +40,11 @@ static int check_database(const struct check *c, unsigned database, struct slice
        dw_iter_next(it)) {
     key.data = (const uint8_t *)dw_iter_key(it, &key.n);
     if (!slice_begins(key, prefix)) break;
-    const char *why = objection(it, merge_rule_of(&c->state, key));
-    if (why)
-      rc = dw_fail(
-          DW_INVALID,
-          "nothing was linked: the key \"%s\" in database %u is a %s, and the merge rule %s cannot merge a value "
-          "%s. Set another rule, delete the key, or link other prefixes",
-          merge_printable(key).text, database, value_type_name(engine_iter_type(it)),
-          merge_rule_text(merge_rows_match(&c->state.settings, ROW_RULE, key)).text, why);
+    if (check_key(&c->state, it, key))
+      rc = dw_fail_prefix(DW_INVALID,
+                          "nothing was linked, because of a key in database %u. Set another rule, delete the key, or "
+                          "link other prefixes. The reason",
+                          database);
   }
   if (rc == DW_OK) rc = dw_iter_status(it);
   dw_iter_destroy(it);

@@ -21,8 +21,9 @@ struct merge_writer merge_writer_of(struct merge *m, struct write_view *v) {
 }
 
 int merge_check_value(const struct merge_state *s, struct slice key, const struct value_head *head) {
-  const uint8_t type = merge_rule_type(merge_rule_of(s, key));
-  if (head->type == type && !(type && head->deadline_ms)) return DW_OK;
+  const struct merge_rule merges = merge_rule_of(s, key);
+  const uint8_t type = merge_rule_type(merges);
+  if (head->type == type && !(head->deadline_ms && (type || merges.kind == MERGE_BOUNDED))) return DW_OK;
   const struct merge_text rule = merge_rule_text(merge_rows_match(&s->settings, ROW_RULE, key));
   if (head->type == type)
     return dw_fail(DW_UNSUPPORTED, "the key \"%s\" is linked with the merge rule %s, which cannot merge an expiry time",

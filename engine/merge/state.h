@@ -157,7 +157,7 @@ int merge_key_adopt(struct merge *, struct write_view *, dw_batch *out, const st
 /* The same for a key of any type. A large collection takes several writes: *slots is the number of its fields that are
  * left. Begin with UINT64_MAX, and continue until it is 0. */
 int merge_key_adopt_part(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *, uint64_t *slots);
-/* Returns DW_WRONG_TYPE or DW_UNSUPPORTED, with a message, if the rule cannot merge such a value. */
+/* Returns DW_UNSUPPORTED, with a message, if the rule cannot merge a value of that type, or its expiry time. */
 int merge_check_value(const struct merge_state *, struct slice key, const struct value_head *);
 
 /* ---- forget.c -------------------------------------------------------------------------------------- */

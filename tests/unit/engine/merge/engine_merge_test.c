@@ -631,6 +631,35 @@ START_TEST(a_restored_cluster_does_not_count_folded_steps_twice) {
 }
 END_TEST
 
+static int first_by_id(void) {
+  int first = A;
+  for (int i = B; i < CLUSTERS; i++)
+    if (merge_cluster_id(TEXT(names[i])) < merge_cluster_id(TEXT(names[first]))) first = i;
+  return first;
+}
+
+/* The SET cannot cancel only the steps that it has seen, because the fold has made one number of them. */
+START_TEST(folded_steps_that_a_set_has_not_seen_are_logged) {
+  char text[100];
+  const int restored = first_by_id() == C ? B : C;
+  OK(add(A, "xc", 2));
+  exchange();
+  back_up(restored);
+  OK(add(A, "xc", 5));
+  restart(A);
+  OK(set(A, "x1", "v"));
+  AWAIT("the fold", (pass_week(), all_records(), !names_origins_of(first_by_id(), A)));
+  lose_commits(restored);
+  OK(set(restored, "xc", "100"));
+  pull(first_by_id(), restored);
+  exchange();
+  everywhere("xc", "100");
+  ck_assert_uint_eq(status(first_by_id()).conflicts, 1);
+  OK(dw_conflict_get(engines[first_by_id()], 1, describe, text));
+  ck_assert_ptr_eq(strstr(text, "xc=7 of "), text);
+}
+END_TEST
+
 /* B drops the tombstone because A had it. A then loses it, and writes a value that the tombstone beats. */
 START_TEST(a_write_after_a_lost_delete_ends_the_same_everywhere) {
   streams = true;
@@ -820,7 +849,7 @@ START_TEST(a_stock_forgets_old_origins_and_its_record_goes_with_it) {
   AWAIT("the record to shrink", (all_records(), records(A, &bytes), bytes < before));
   everywhere("xb", "80");
   FAILS(del(A, "xb"), DW_UNSUPPORTED, "stock is 0");
-  FAILS(dw_put_for(engines[A], NULL, TEXT("xb"), TEXT("80"), 1000, NULL), DW_UNSUPPORTED, "TTL");
+  FAILS(dw_put_for(engines[A], NULL, TEXT("xb"), TEXT("80"), 1000, NULL), DW_UNSUPPORTED, "expiry time");
   AWAIT("the sale", (exchange(), add(B, "xb", -80) == DW_OK));
   OK(del(B, "xb"));
   AWAIT("all records to go", all_records() == 0);
@@ -1028,6 +1057,7 @@ int main(void) {
   tcase_add_test(t, a_tombstone_waits_for_all_and_a_late_copy_does_not_revive_the_key);
   tcase_add_test(t, old_origins_are_retired);
   tcase_add_test(t, a_restored_cluster_does_not_count_folded_steps_twice);
+  tcase_add_test(t, folded_steps_that_a_set_has_not_seen_are_logged);
   tcase_add_test(t, a_write_after_a_lost_loser_ends_the_same_everywhere);
   tcase_add_test(t, a_deleted_counter_waits_for_a_cluster_that_is_away);
   tcase_add_test(t, steps_are_not_folded_while_a_failover_can_lose_them);
