@@ -22,6 +22,11 @@ def send(node, *commands):
     return connection
 
 
+def locked_out(write, *arguments, **options):
+    """Returns the error. On a busy machine, a short timeout can pass in the queue, before the write meets the lock."""
+    return await_("a write to meet the lock", lambda: "timed out in the queue" not in (error := write(*arguments, **options)) and error)
+
+
 def every_write_waits_and_then_fails(node):
     r = node.start("--mode", "async", "--ack-timeout", "60s").redis
     r.mset({"read": 1, "free": 1})
@@ -34,13 +39,13 @@ def every_write_waits_and_then_fails(node):
     for command in ("SET new 1", "SET read 1 EX 100", "MSET x 1 new 1", "INCR read", "DEL read", "EXPIRE read 1", "HDEL large 7",
                     "RENAME free new", "RENAME large x", "COPY free new", "MOVE read 2", "BLPOP queue 0", "XADD stream * b 2",
                     "FLUSHDB", "FLUSHALL"):
-        says(refusal(r, *command.split()), "nothing was written", txn)
-    says(refusal(r, "SET", "new", "x" * (4 << 20)), txn)
-    says(refusal(r, "EVAL", "return redis.call('INCR', 'read')", 0), txn)
-    says(refusal(node.client(db=1), "MOVE", "new", 0), txn)
+        says(locked_out(refusal, r, *command.split()), "nothing was written", txn)
+    says(locked_out(refusal, r, "SET", "new", "x" * (4 << 20)), txn)
+    says(locked_out(refusal, r, "EVAL", "return redis.call('INCR', 'read')", 0), txn)
+    says(locked_out(refusal, node.client(db=1), "MOVE", "new", 0), txn)
     source = pathlib.Path(node.processes.dir, "load.jsonl")
     source.write_text('{"key": "new", "value": "loaded"}\n')
-    says(dabbawal("load", node.resp, source, code=1), txn, "1 refused")
+    says(locked_out(dabbawal, "load", node.resp, source, code=1), txn, "1 refused")
     r.config_set("ack-timeout", "60s")
     assert node.client(db=1).flushdb() and r.get("read") == b"1" and r.dbsize() == 4
     assert "prepared-value" not in dabbawal("export", node.resp, "--format", "jsonl")
@@ -49,7 +54,7 @@ def every_write_waits_and_then_fails(node):
 
     txn = prepare(r, "FLUSHDB", "SET only 1")
     r.config_set("ack-timeout", "20ms")
-    says(refusal(r, "SET", "anything", 1), txn)
+    says(locked_out(refusal, r, "SET", "anything", 1), txn)
     r.config_set("ack-timeout", "60s")
     r.execute_command("DW.COMMIT", txn)
     assert r.keys() == [b"only"]

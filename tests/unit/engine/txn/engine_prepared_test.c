@@ -568,6 +568,14 @@ static void *add_many(void *prepares) {
   return NULL;
 }
 
+/* On a busy machine, a short timeout can pass in the queue, before the write meets the lock. */
+static bool met_lock_of(const dw_token *id, int rc) {
+  ck_assert_int_eq(rc, DW_TIMEOUT);
+  if (strstr(dw_last_error(), "timed out in the queue")) return false;
+  ck_assert_msg(strstr(dw_last_error(), prepared_id_text(id).text), "%s", dw_last_error());
+  return true;
+}
+
 START_TEST(blocking_calls_wait_for_locks_and_lose_no_update) {
   const dw_write_options brief = {.timeout_ms = 20};
   pthread_t threads[4];
@@ -577,10 +585,10 @@ START_TEST(blocking_calls_wait_for_locks_and_lose_no_update) {
   start();
   OK(dw_token_make(&a));
   OK(prepare(writing(begin(), "user:1"), &a, &alone));
-  FAILS(dw_put(e, &brief, TEXT("user:1"), "v", 1, &lsn), DW_TIMEOUT, prepared_id_text(&a).text);
+  AWAIT("the lock", met_lock_of(&a, dw_put(e, &brief, TEXT("user:1"), "v", 1, &lsn)));
   ck_assert_uint_eq(lsn, 0);
-  FAILS(dw_erase(e, &brief, TEXT("user:"), DW_ERASE_PREFIX, NULL), DW_TIMEOUT, prepared_id_text(&a).text);
-  FAILS(dw_erase(e, &brief, TEXT("user:1"), 0, NULL), DW_TIMEOUT, prepared_id_text(&a).text);
+  AWAIT("the lock", met_lock_of(&a, dw_erase(e, &brief, TEXT("user:"), DW_ERASE_PREFIX, NULL)));
+  AWAIT("the lock", met_lock_of(&a, dw_erase(e, &brief, TEXT("user:1"), 0, NULL)));
   for (int i = 0; i < 4; i++) pthread_create(&threads[i], NULL, add_many, i % 2 ? e : NULL);
   for (int i = 0; i < 4; i++) pthread_join(threads[i], NULL);
   expect("n", "400");
