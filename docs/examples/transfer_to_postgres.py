@@ -1,7 +1,9 @@
 """Moves money from a key in dabbawal to a row in PostgreSQL, in both or in neither. See ../guides/two-phase-commit.md.
 
     python3 transfer_to_postgres.py 127.0.0.1:6400 transfer alice bob 10
-    python3 transfer_to_postgres.py 127.0.0.1:6400 recover
+    python3 transfer_to_postgres.py 127.0.0.1:6400 recover [SECONDS]
+
+`recover` finishes the transfers that were prepared at least SECONDS ago. Give it 5 if other transfers may be running.
 
 It needs redis-py and psql, which finds the server through PGHOST and so on. The server needs max_prepared_transactions
 above 0, and these tables:
@@ -22,6 +24,8 @@ CREDIT = """BEGIN;
 UPDATE accounts SET balance = balance + :amount WHERE name = :'payee';
 INSERT INTO transfers VALUES (:'id', :'payee');
 PREPARE TRANSACTION :'gid';"""
+LEFT_BEHIND = """SELECT gid FROM pg_prepared_xacts WHERE gid LIKE 'dabbawal:%' AND database = current_database()
+AND (:seconds = 0 OR prepared < now() - make_interval(secs => :seconds))"""
 
 
 def postgres(sql: str, **values: object) -> list[str]:
@@ -43,30 +47,38 @@ def cluster_id(db: redis.Redis) -> str:
     return str(info["master_replid"]).zfill(40)[:32]
 
 
+def follow_decision(db: redis.Redis, gid: str) -> None:
+    """Does for PostgreSQL what a dabbawal participant does by itself. It aborts a transfer that is not decided yet."""
+    _, decider, txn = gid.split(":")
+    decision = dabbawal(db, ("DW.DECISION", txn, decider))
+    if decision == "committed":
+        postgres("COMMIT PREPARED :'gid'", gid=gid)
+    elif decision in ("aborted", "forgotten"):
+        postgres("ROLLBACK PREPARED :'gid'", gid=gid)
+    else:
+        print(f"{gid} needs an operator: this is not the cluster that decides it", file=sys.stderr)
+
+
 def transfer(db: redis.Redis, payer: str, payee: str, amount: int) -> None:
-    """dabbawal is participant 0, so its commit is the decision. After any error, run recover."""
+    """dabbawal is participant 0, so its commit is the decision. After an error, run recover and look in `transfers`."""
     if amount <= 0:
         raise ValueError("the amount must be positive")
     decider, txn = cluster_id(db), dabbawal(db, ("DW.TOKEN",))
     gid = f"dabbawal:{decider}:{txn}"
     postgres(CREDIT, amount=amount, payee=payee, id=txn, gid=gid)
-    dabbawal(db, ("MULTI",), ("EVAL", DEBIT, 1, payer, amount), ("DW.PREPARE", txn, "DECIDER", decider, 0, 2))
+    try:
+        dabbawal(db, ("MULTI",), ("EVAL", DEBIT, 1, payer, amount), ("DW.PREPARE", txn, "DECIDER", decider, 0, 2))
+    except redis.RedisError:
+        postgres("ROLLBACK PREPARED :'gid'", gid=gid)  # this is safe only because no commit has been sent
+        raise
     dabbawal(db, ("DW.COMMIT", txn))
     postgres("COMMIT PREPARED :'gid'", gid=gid)
     dabbawal(db, ("DW.DECISION", txn, decider, "CONFIRM", 1))
 
 
-def recover(db: redis.Redis) -> None:
-    """Does for PostgreSQL what a dabbawal participant does by itself. It aborts transfers that are not decided yet."""
-    for gid in postgres("SELECT gid FROM pg_prepared_xacts WHERE gid LIKE 'dabbawal:%' AND database = current_database()"):
-        _, decider, txn = gid.split(":")
-        decision = dabbawal(db, ("DW.DECISION", txn, decider))
-        if decision == "committed":
-            postgres("COMMIT PREPARED :'gid'", gid=gid)
-        elif decision in ("aborted", "forgotten"):
-            postgres("ROLLBACK PREPARED :'gid'", gid=gid)
-        else:
-            print(f"{gid} needs an operator: this is not the cluster that decides it", file=sys.stderr)
+def recover(db: redis.Redis, seconds: int = 0) -> None:
+    for gid in postgres(LEFT_BEHIND, seconds=seconds):
+        follow_decision(db, gid)
     # dabbawal keeps each decision until it hears that PostgreSQL has committed. The row in `transfers` proves that.
     for fields in dabbawal(db, ("DW.PREPARED",)):
         entry = fields if isinstance(fields, dict) else dict(zip(fields[::2], fields[1::2], strict=True))
@@ -75,13 +87,13 @@ def recover(db: redis.Redis) -> None:
 
 
 def main(arguments: list[str]) -> None:
-    if arguments[1:] != ["recover"] and (len(arguments) != 5 or arguments[1] != "transfer"):
-        sys.exit("usage: transfer_to_postgres.py HOST:PORT transfer PAYER PAYEE AMOUNT | HOST:PORT recover")
+    if (*arguments[1:2], len(arguments)) not in (("transfer", 5), ("recover", 2), ("recover", 3)):
+        sys.exit("usage: transfer_to_postgres.py HOST:PORT transfer PAYER PAYEE AMOUNT | HOST:PORT recover [SECONDS]")
     db = redis.Redis.from_url(f"redis://{arguments[0]}", decode_responses=True)
     if arguments[1] == "transfer":
         transfer(db, arguments[2], arguments[3], int(arguments[4]))
     else:
-        recover(db)
+        recover(db, *map(int, arguments[2:]))
 
 
 if __name__ == "__main__":

@@ -9,7 +9,8 @@
 extern "C" {
 #endif
 
-/* A connection to the primary of a cluster of daemons, which follows failovers. One thread uses it at a time. */
+/* A connection to the primary of a cluster of daemons, which follows failovers. It never moves to another cluster, so
+ * open a new one after a restore from a backup. One thread uses it at a time. */
 typedef struct dw_remote dw_remote;
 
 typedef struct {
@@ -46,7 +47,8 @@ typedef struct {
 
 typedef struct {
   /* How the other participants reach the first one if the caller dies, as in dw_prepare_options. If `remotes` is NULL,
-   * they use the addresses of its dw_remote. It is required if the first one is an engine and another one is remote. */
+   * they use the addresses of its dw_remote, and need `credentials` if that has any. `remotes` is required if the first
+   * one is an engine and another one is remote. */
   const char *remotes, *user, *credentials;
   uint32_t timeout_ms; /* for each step: preparing, deciding, and committing or aborting the others; 0 means 10 s */
   unsigned flags;      /* DW_PREPARED_ACCEPT_RISK */
@@ -55,7 +57,8 @@ typedef struct {
 
 typedef struct {
   dw_token id;
-  dw_txn_state state; /* DW_TXN_COMMITTED, DW_TXN_ABORTED or DW_TXN_UNKNOWN */
+  dw_txn_state state;                /* DW_TXN_COMMITTED, DW_TXN_ABORTED or DW_TXN_UNKNOWN */
+  char decider[DW_CLUSTER_ID_BYTES]; /* the first participant's cluster id, for dw_prepared_decision or DW.DECISION */
   uint64_t reserved[4];
 } dw_across_result;
 
@@ -65,13 +68,14 @@ typedef struct {
  *   DW_TXN_ABORTED    nothing was done. The code is that of the refusal; after DW_CONFLICT, read again and retry
  *   DW_TXN_COMMITTED  DW_TIMEOUT: a participant could not be reached, and commits later. DW_DIVERGED: a participant
  *                     has lost the transaction, or an operator has aborted it there
- *   DW_TXN_UNKNOWN    DW_TIMEOUT or DW_DIVERGED: the first participant has not told its decision. Ask it with the id
+ *   DW_TXN_UNKNOWN    DW_TIMEOUT or DW_DIVERGED: the first participant has not told its decision. Ask it for that
  *
  * So only DW_TIMEOUT and DW_DIVERGED can mean that the transaction takes effect. */
 DW_API int dw_commit_across(const dw_participant *, size_t count, const dw_across_options *, dw_across_result *);
 
 /* Finishes the transactions between these engines that had no `remotes`, which a crash has interrupted. Call it after
- * opening them or after a promotion, while no dw_commit_across runs on them. Errors: as dw_prepared_commit. */
+ * opening them or after a promotion, while no dw_commit_across runs on them. Errors: as dw_prepared_commit, and
+ * DW_INVALID if two engines are in the same cluster. */
 DW_API int dw_recover_across(dw_engine *const *engines, size_t count);
 
 #ifdef __cplusplus

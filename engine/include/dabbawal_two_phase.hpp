@@ -41,21 +41,24 @@ struct participant : dw_participant {
 struct [[nodiscard]] across_result : result<> {
   dw_token id;
   dw_txn_state state;
+  std::string decider;
 };
 inline across_result try_commit_across(const std::vector<participant> &parts, const dw_across_options &how = {}) {
   const std::vector<dw_participant> all(parts.begin(), parts.end());
   dw_across_result out{};
   const int rc = dw_commit_across(all.data(), all.size(), &how, &out);
   const bool in_doubt = rc != DW_OK && out.state != DW_TXN_ABORTED;
-  return {in_doubt ? error::without_lsn(rc) : try_check(rc), out.id, out.state};
+  return {in_doubt ? error::without_lsn(rc) : try_check(rc), out.id, out.state, out.decider};
 }
 
 #ifdef __cpp_exceptions
 /* The error that commit_across() throws. */
 struct across_error : error {
-  explicit across_error(const across_result &failed) : error(failed.error()), id(failed.id), state(failed.state) {}
+  explicit across_error(const across_result &failed)
+      : error(failed.error()), id(failed.id), state(failed.state), decider(failed.decider) {}
   dw_token id;
   dw_txn_state state;
+  std::string decider;
 };
 /* Commits all parts or none, and returns the transaction's id. */
 inline dw_token commit_across(const std::vector<participant> &parts, const dw_across_options &how = {}) {

@@ -66,12 +66,20 @@ static int start_tls(struct link_socket *s, const struct link_login *l, const ch
 }
 
 /* A certificate without its CA is an error, so that a missing file does not switch TLS off. */
+static bool uses_tls(const struct link_login *l) {
+  return has_file(l, TLS_FILE_CA) || has_file(l, TLS_FILE_CERT);
+}
+
+int link_login_check(const struct link_login *l) {
+  if (has_file(l, "password") || uses_tls(l)) return DW_OK;
+  return dw_fail(DW_NOT_FOUND, "%s has neither %s/password nor ca.crt beside it%s",
+                 l->base ? "this node's data directory" : "this host", l->credentials,
+                 l->base ? "; put the link's credentials on every node" : "");
+}
+
 static int use_credentials(struct link_socket *s, const struct link_login *l, const char *address) {
-  const bool password = has_file(l, "password"), tls = has_file(l, TLS_FILE_CA) || has_file(l, TLS_FILE_CERT);
-  if (!password && !tls)
-    return dw_fail(DW_NOT_FOUND, "%s has neither %s/password nor ca.crt beside it%s",
-                   l->base ? "this node's data directory" : "this host", l->credentials,
-                   l->base ? "; put the link's credentials on every node" : "");
+  const bool password = has_file(l, "password"), tls = uses_tls(l);
+  if (!password && !tls) return link_login_check(l);
   const int rc = tls ? start_tls(s, l, address) : DW_OK;
   return rc || !password ? rc : queue_login(s, l);
 }

@@ -33,6 +33,8 @@ struct link_login {
 };
 int link_socket_connect(struct link_socket *, struct env *, const struct link_login *, const char *address,
                         unsigned attempt, int wake_fd);
+int link_login_check(
+    const struct link_login *); /* DW_NOT_FOUND if the directory has neither a password nor TLS files */
 bool link_socket_has_unsent(const struct link_socket *);
 void link_socket_close(struct link_socket *);
 

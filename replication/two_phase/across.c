@@ -3,6 +3,7 @@
 #include "engine/core/engine.h"
 #include "engine/prepared/record.h"
 #include "replication/two_phase/coordinator.h"
+#include "replication/two_phase/credentials.h"
 #include "replication/two_phase/remote_part.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
@@ -21,6 +22,23 @@ struct across {
 static void cluster_id_text(dw_engine *e, char out[DW_CLUSTER_ID_BYTES]) {
   const struct hash128 id = prepared_cluster_id(e);
   hash128_hex(&id, out);
+}
+
+static void cluster_of(const dw_participant *p, char out[DW_CLUSTER_ID_BYTES]) {
+  if (p->remote)
+    memcpy(out, p->remote->connection.cluster, DW_CLUSTER_ID_BYTES);
+  else
+    cluster_id_text(p->engine, out);
+}
+
+/* Returns the number of an earlier participant in the same cluster as participant i, or else i. */
+static uint32_t first_in_cluster(const dw_participant *parts, uint32_t i) {
+  char own[DW_CLUSTER_ID_BYTES], other[DW_CLUSTER_ID_BYTES];
+  cluster_of(&parts[i], own);
+  for (uint32_t k = 0;; k++) {
+    cluster_of(&parts[k], other);
+    if (k == i || strcmp(own, other) == 0) return k;
+  }
 }
 
 /* ---- one request ----------------------------------------------------------------------------------- */
@@ -108,10 +126,11 @@ static int check_part(const struct across *a, uint32_t i) {
   const dw_participant *p = &a->parts[i];
   if (p->remote ? p->engine || p->txn : !p->engine || !p->txn)
     return dw_fail(DW_INVALID, "set either its engine and transaction, or its remote");
-  for (uint32_t k = 0; k < i; k++)
-    if (a->parts[k].remote == p->remote && a->parts[k].engine == p->engine)
-      return dw_fail(DW_INVALID, "it is the same as participant %u; a cluster can have only one part", k);
-  if (!p->remote) return engine_ours(p->engine);
+  if (p->engine && engine_ours(p->engine)) return DW_INVALID;
+  const uint32_t first = first_in_cluster(a->parts, i);
+  if (first != i)
+    return dw_fail(DW_INVALID, "it has the same cluster id as participant %u; a cluster can have only one part", first);
+  if (p->engine) return i ? two_phase_check_credentials(p->engine, a->options.credentials, a->options.remotes) : DW_OK;
   if (p->remote->incomplete) return dw_fail(DW_INVALID, "one of its commands could not be queued");
   if (!a->options.remotes)
     return dw_fail(DW_INVALID, "it could not ask the embedded first participant for the decision. Make a remote "
@@ -125,16 +144,18 @@ static int begin(struct across *a) {
   if (o->flags & ~DW_PREPARED_ACCEPT_RISK || o->reserved[0] || o->reserved[1] || o->reserved[2] || o->reserved[3])
     return dw_fail(DW_INVALID, "dw_across_options has an unknown flag, or a reserved field that is not 0");
   if (!o->timeout_ms) o->timeout_ms = REMOTE_DEFAULT_TIMEOUT_MS;
-  if (!o->remotes && first) o->remotes = first->connection.addresses;
+  if (!o->remotes && first) {
+    if (first->connection.login.credentials[0] && !o->credentials && a->count > 1)
+      return dw_fail(DW_INVALID,
+                     "the first participant was opened with credentials, but the others have none with which "
+                     "to ask it for the decision. Set `credentials`, or set `remotes` if they need none");
+    o->remotes = first->connection.addresses;
+  }
   for (uint32_t i = 0; i < a->count; i++) {
     const int rc = check_part(a, i);
-    if (rc) dw_fail_prefix(rc, "participant %u", i);
-    if (rc) return rc;
+    if (rc) return dw_fail_prefix(rc, "participant %u", i);
   }
-  if (first)
-    memcpy(a->decider, first->connection.cluster, sizeof a->decider);
-  else
-    cluster_id_text(a->parts[0].engine, a->decider);
+  cluster_of(&a->parts[0], a->decider);
   const dw_prepare_options last = prepare_options(a, a->count - 1);
   const int rc = dw_token_make(&a->id);
   return rc ? rc : prepare_check(&a->id, &last);
@@ -164,6 +185,7 @@ int dw_commit_across(const dw_participant *parts, size_t count, const dw_across_
   a.why = dw_error_keep();
   for (size_t i = 0; parts && i < count; i++) dw_remote_discard(parts[i].remote);
   if (result) *result = (dw_across_result){.id = a.id, .state = a.machine.state};
+  if (result) memcpy(result->decider, a.decider, sizeof a.decider);
   return dw_fail_again(rc, &a.why);
 }
 
@@ -230,8 +252,13 @@ int dw_recover_across(dw_engine *const *engines, size_t count) {
     if (!engines || !engines[i]) return dw_fail_null("dw_recover_across", "an engine");
     const int rc = engine_ours(engines[i]);
     if (rc) return rc;
-    for (size_t k = 0; k < i; k++)
-      if (engines[k] == engines[i]) return dw_fail(DW_INVALID, "dw_recover_across was given the same engine twice");
+    const struct hash128 own = prepared_cluster_id(engines[i]);
+    for (size_t k = 0; k < i; k++) { /* drop_decision would count that cluster's commit twice */
+      const struct hash128 other = prepared_cluster_id(engines[k]);
+      if (memcmp(&own, &other, sizeof own) == 0)
+        return dw_fail(DW_INVALID, "engines %zu and %zu have the same cluster id; give each cluster's primary once", k,
+                       i);
+    }
   }
   const int rc = recover_entries(all, DW_TXN_PREPARED);
   return rc ? rc : recover_entries(all, DW_TXN_COMMITTED);

@@ -3,6 +3,7 @@
 
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "replication/links/link_resp.h"
 #include "replication/two_phase/remote_reply.h"
@@ -27,7 +28,7 @@ void remote_disconnect(struct remote *r) {
   if (!r->connected) return;
   const struct dw_message why = dw_error_keep();
   link_socket_close(&r->socket);
-  r->connected = false;
+  r->connected = r->lacks_followers = false;
   r->consumed = 0;
   (void)dw_fail_again(DW_IO, &why);
 }
@@ -112,6 +113,7 @@ static bool is_text(dw_bytes b, const char *text) {
 int remote_receive_step(struct remote *r, uint64_t deadline_ms, struct prepared_step *s) {
   dw_bytes reply = {"", 0};
   const int rc = remote_receive(r, deadline_ms, &reply);
+  r->lacks_followers |= r->connected && (rc == DW_NOT_ENOUGH_FOLLOWERS || rc == DW_TIMEOUT);
   s->state = DW_TXN_UNKNOWN;
   for (dw_txn_state state = DW_TXN_PREPARED; rc == DW_OK && state <= DW_TXN_FORGOTTEN; state++)
     if (is_text(reply, dw_txn_state_name(state))) s->state = state;
@@ -120,14 +122,30 @@ int remote_receive_step(struct remote *r, uint64_t deadline_ms, struct prepared_
 
 /* ---- connecting ------------------------------------------------------------------------------------ */
 
+/* Copies the start of a field's value, or "" if the reply to INFO lacks the field. */
+static void copy_field(dw_bytes info, const char *name, char *out, size_t cap) {
+  char start[32];
+  const size_t n = (size_t)snprintf(start, sizeof start, "\r\n%s:", name);
+  const char *at = memmem(info.data, info.size, start, n), *end = (const char *)info.data + info.size;
+  const char *value = at ? at + n : end, *line_end = memchr(value, '\r', (size_t)(end - value));
+  link_copy_printable(out, cap, (dw_bytes){value, line_end ? (size_t)(line_end - value) : 0});
+}
+
 static int take_info(struct remote *r, dw_bytes info) {
-  static const char role[] = "\r\nrole:master\r\n", id[] = "\r\nmaster_replid:";
-  const char *at = memmem(info.data, info.size, id, sizeof id - 1);
-  if (!memmem(info.data, info.size, role, sizeof role - 1))
-    return leave_node(r, dw_fail(DW_READ_ONLY, "the node is not the primary"));
-  if (!at || info.size - (size_t)(at - (const char *)info.data) < sizeof id + sizeof r->cluster)
-    return leave_node(r, dw_fail(DW_IO, "the node does not report a cluster id"));
-  link_copy_printable(r->cluster, sizeof r->cluster, (dw_bytes){at + sizeof id - 1, sizeof r->cluster});
+  char role[16], cluster[sizeof r->cluster], epoch[24];
+  copy_field(info, "role", role, sizeof role);
+  copy_field(info, "master_replid", cluster, sizeof cluster);
+  copy_field(info, "dw_epoch", epoch, sizeof epoch);
+  r->epoch = strtoull(epoch, NULL, 10);
+  if (strlen(cluster) != sizeof cluster - 1) return dw_fail(DW_IO, "the node does not report a cluster id");
+  if (r->cluster[0] && strcmp(cluster, r->cluster) != 0)
+    return dw_fail(DW_READ_ONLY,
+                   "the node is in cluster %s instead of %s; the address is wrong, or the cluster was restored from a "
+                   "backup",
+                   cluster, r->cluster);
+  if (strcmp(role, "master") != 0) return dw_fail(DW_READ_ONLY, "the node is not the primary");
+  if (r->epoch < r->min_epoch) return dw_fail(DW_READ_ONLY, "another node has replaced this one as the primary");
+  memcpy(r->cluster, cluster, sizeof cluster);
   return DW_OK;
 }
 
@@ -142,7 +160,7 @@ static int greet(struct remote *r, uint64_t deadline_ms) {
     rc =
         buf_append(&r->socket.out, requests, (size_t)snprintf(requests, sizeof requests, "SELECT %u\r\n", r->database));
   for (int i = 0; rc == DW_OK && i < 3; i++) rc = remote_receive(r, deadline_ms, &reply);
-  if (rc == DW_OK) rc = take_info(r, reply);
+  if (rc == DW_OK && (rc = take_info(r, reply))) return leave_node(r, rc);
   return rc || !r->database ? rc : remote_receive(r, deadline_ms, &reply);
 }
 
@@ -163,6 +181,7 @@ static int try_address(struct remote *r, const char *address, unsigned round, ui
 int remote_connect(struct remote *r, uint64_t deadline_ms) {
   char address[ADDRESS_BYTES];
   unsigned count = 0;
+  if (r->lacks_followers) (void)leave_node(r, DW_NOT_ENOUGH_FOLLOWERS);
   /* Nothing is outstanding, so an error or any input means that the node has given up on the connection. */
   if (r->connected && (link_socket_wait(&r->socket, true, 0) || r->socket.in.len > r->consumed)) remote_disconnect(r);
   if (r->connected) return DW_OK;

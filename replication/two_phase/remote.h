@@ -19,10 +19,16 @@ struct remote {
   unsigned database;
   int wake_fd;                 /* an eventfd that ends a wait, or -1 */
   const atomic_bool *stopping; /* makes the woken wait fail; may be NULL */
+  /* No node of another cluster is accepted, because it could commit its own part in the decider's name. If this is
+   * empty, the first primary sets it. */
+  char cluster[DW_CLUSTER_ID_BYTES];
+  uint64_t min_epoch; /* a primary with a lower epoch is not accepted; may change at any time */
 
   bool connected;
+  bool lacks_followers; /* so the node may have been replaced, and remote_connect tries the others first */
+  uint64_t epoch;       /* of the node when the connection was made */
   uint64_t connections; /* how many have been made */
-  char address[DW_ADDRESS_BYTES], cluster[DW_CLUSTER_ID_BYTES];
+  char address[DW_ADDRESS_BYTES];
   unsigned turn; /* selects the address to try first */
   size_t consumed;
   struct link_socket socket; /* append requests to its `out` */

@@ -115,7 +115,7 @@ void dw_remote_discard(dw_remote *r) {
   if (r->watched_on && r->connection.connected && call(r, &(dw_bytes){"UNWATCH", 7}, 1, &reply))
     remote_disconnect(&r->connection);
   buf_free(&r->queued);
-  r->queued_count = r->watched_on = 0;
+  r->queued_count = r->watched_on = r->connection.min_epoch = 0;
   r->selects = r->incomplete = false;
 }
 
@@ -134,6 +134,7 @@ int remote_part_send_prepare(dw_remote *r, const dw_token *id, const dw_prepare_
   if (r->watched_on && r->watched_on != r->connection.connections)
     return dw_fail(DW_CONFLICT, "the connection that watched the keys was lost, so they may have changed");
   r->watched_on = 0;
+  r->connection.min_epoch = r->connection.epoch; /* an earlier primary would not know the transaction */
   snprintf(participant, sizeof participant, "%u", o->participant);
   snprintf(participants, sizeof participants, "%u", o->participants);
   add_option(&w, "DECIDER", o->decider);

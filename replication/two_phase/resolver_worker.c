@@ -2,7 +2,6 @@
 #include "replication/two_phase/resolver_worker.h"
 
 #include <errno.h>
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -10,9 +9,9 @@
 
 #include "engine/core/access.h"
 #include "engine/prepared/record.h"
+#include "replication/two_phase/credentials.h"
 #include "replication/two_phase/remote.h"
 #include "replication/two_phase/resolution.h"
-#include "replication/util/address.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
@@ -20,11 +19,10 @@
 #define BATCH ((size_t)256) /* questions that share a round trip */
 #define ANSWER_MS 3000u
 #define LOG_EVERY_MS 60000u
-#define ALLOWED_FILE_BYTES 65536u
 
 struct resolver_worker {
   dw_engine *e;
-  dw_prepared route; /* the first entry, for its remotes, user and credentials */
+  dw_prepared route; /* the first entry, for its decider, remotes, user and credentials */
   char credentials[sizeof LINK_CREDENTIALS_DIR + DW_LINK_NAME_BYTES];
   pthread_t thread;
   atomic_bool stopping;
@@ -82,32 +80,6 @@ static int take_steps(struct resolver_worker *w, struct local_step *steps, size_
 
 /* ---- questions to the decider ---------------------------------------------------------------------- */
 
-static bool is_listed(const char *list, const char *address) {
-  char one[ADDRESS_BYTES];
-  while (address_next(&list, one))
-    if (strcmp(one, address) == 0) return true;
-  return false;
-}
-
-/* A client chooses the addresses, so the operator must say where the credentials may be sent. */
-static int check_allowed(const struct resolver_worker *w) {
-  char path[PATH_MAX], address[ADDRESS_BYTES];
-  uint8_t *bytes;
-  size_t n;
-  snprintf(path, sizeof path, "%s/%s/remotes", engine_dir(w->e), w->credentials);
-  int rc = env_read_file(engine_env(w->e), path, ALLOWED_FILE_BYTES, &bytes, &n);
-  if (rc) return rc;
-  char *allowed = strndup(n ? (const char *)bytes : "", n);
-  free(bytes);
-  if (!allowed) return dw_fail_nomem(n);
-  for (char *end = allowed; (end = strpbrk(end, "\r\n"));) *end = ' ';
-  for (const char *list = w->route.remotes; rc == DW_OK && address_next(&list, address);)
-    if (!is_listed(allowed, address))
-      rc = dw_fail(DW_INVALID, "the file %s/remotes does not list %s", w->credentials, address);
-  free(allowed);
-  return rc;
-}
-
 static int check_answer(struct resolver_worker *w, const struct prepared_step *q) {
   if (q->state == DW_TXN_UNKNOWN)
     return dw_fail(DW_DIVERGED, "it is not the cluster that transaction %s names; it may have been restored",
@@ -123,7 +95,7 @@ static int ask_decider(struct resolver_worker *w, struct prepared_step *question
   struct local_step steps[BATCH];
   struct dw_message why = {0};
   size_t count = 0;
-  int rc = w->credentials[0] ? check_allowed(w) : DW_OK;
+  int rc = two_phase_check_credentials(w->e, w->route.credentials, w->route.remotes);
   if (rc == DW_OK) rc = remote_connect(&w->decider, UINT64_MAX);
   for (size_t i = 0; rc == DW_OK && i < n; i++) rc = remote_send_step(&w->decider, &questions[i]);
   if (rc) return rc;
@@ -197,6 +169,7 @@ int resolver_worker_start(dw_engine *e, const dw_prepared *p, struct resolver_wo
                                .login = {engine_dir(e), w->credentials, w->route.user},
                                .wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK),
                                .stopping = &w->stopping};
+  memcpy(w->decider.cluster, p->decider, sizeof p->decider);
   pthread_mutex_init(&w->mu, NULL);
   pthread_cond_init(&w->changed, NULL);
   const int rc = w->decider.wake_fd < 0 ? dw_fail_errno(errno, "cannot create an eventfd")
@@ -211,7 +184,7 @@ int resolver_worker_start(dw_engine *e, const dw_prepared *p, struct resolver_wo
 bool resolver_worker_serves(const struct resolver_worker *w, const dw_prepared *p) {
   const dw_prepared *r = &w->route;
   if (!r->participant || !p->participant) return r->participant == p->participant;
-  return strcmp(r->remotes, p->remotes) == 0 && strcmp(r->user, p->user) == 0 &&
+  return strcmp(r->decider, p->decider) == 0 && strcmp(r->remotes, p->remotes) == 0 && strcmp(r->user, p->user) == 0 &&
          strcmp(r->credentials, p->credentials) == 0;
 }
 

@@ -735,6 +735,7 @@ dw_across_result = Struct(
     records.AcrossResult,
     id=dw_token,
     state=INT,
+    decider=Chars(33),
     reserved=Array(U64, 4),
 )
 

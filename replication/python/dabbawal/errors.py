@@ -11,6 +11,7 @@ class Error(Exception):
     code: int
     lsn = 0  # after a write of keys: nonzero if it is in doubt, for Engine.wait; 0 if it certainly did not happen
     id = b""  # after commit_across: the transaction's id
+    decider = ""  # after commit_across: the cluster id with which to ask for the decision
     state = constants.TXN_ABORTED  # after commit_across: its outcome
 
     @property

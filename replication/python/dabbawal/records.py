@@ -586,3 +586,4 @@ class AcrossResult:
 
     id: bytes
     state: int
+    decider: str

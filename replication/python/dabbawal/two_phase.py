@@ -59,14 +59,14 @@ def _flags(accept_risk: bool, force: bool = False) -> int:
 def commit_across(participants: Iterable[Transaction | Remote], *, accept_risk: bool = False, **options: Any) -> bytes:
     """Commits all parts or none, ends the transactions, and returns the id. The first participant stores the decision.
 
-    The options are remotes, user, credentials and timeout_ms. An Error has the `id`, and the `state` TXN_ABORTED,
-    TXN_COMMITTED or TXN_UNKNOWN. Only after TXN_ABORTED is it safe to run the transaction again.
+    The options are remotes, user, credentials and timeout_ms. An Error has the `id`, the `decider`, and the `state`
+    TXN_ABORTED, TXN_COMMITTED or TXN_UNKNOWN. Only after TXN_ABORTED is it safe to run the transaction again.
     """
     parts = list(participants)
-    if not all(isinstance(part, (Transaction, Remote)) for part in parts):
-        raise TypeError("each participant must be a Transaction or a Remote")
     result = _c.dw_across_result.ctype()
     try:
+        if not all(isinstance(part, (Transaction, Remote)) for part in parts):
+            raise TypeError("each participant must be a Transaction or a Remote")
         with contextlib.ExitStack() as locks:
             for lock in [part._node._guard() for part in parts] + sorted((part._lock for part in parts), key=id):
                 locks.enter_context(lock)
@@ -77,9 +77,12 @@ def commit_across(participants: Iterable[Transaction | Remote], *, accept_risk: 
         for part in parts:
             if isinstance(part, Transaction):
                 part.close()
+            elif isinstance(part, Remote):
+                with contextlib.suppress(Invalid):  # it may be closed
+                    part.discard()  # also after a TypeError, or its commands would join the next transaction
     outcome = _c.dw_across_result.from_c(result)
     if error:
-        error.id, error.state = outcome.id, outcome.state
+        error.id, error.state, error.decider = outcome.id, outcome.state, outcome.decider
         raise error
     return bytes(outcome.id)
 

@@ -28,9 +28,9 @@ def start_sync(primary, *followers):
     await_("the cluster to be ready", lambda: all(n.status()["failover"].startswith("ready") for n in (primary, *followers)))
 
 
-def kill_and_promote(old, new):
+def kill_and_promote(old, new, *flags):
     old.end(kill=True)
-    dabbawal("promote", new.resp)
+    dabbawal("promote", new.resp, *flags)
 
 
 def listed(node, *words):

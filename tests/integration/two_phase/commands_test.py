@@ -131,12 +131,14 @@ def users_and_credentials(a, b):
     run_guide(guide_blocks("sh")[1], a, b)
     allowed = pathlib.Path(f"{b.dir}/link-credentials/bank-a/remotes")
     guide_list = allowed.read_text()
-    allowed.write_text(address(b))
     at_a, at_b, other = Client(a.resp, "app", password), Client(b.resp, "app", password), Client(a.resp, "other", password)
     watcher, decider = Client(a.resp, "watcher", password), at_a.cluster()
     route = f"{RISK} DECIDER {decider} 1 2 REMOTES {address(a)}"
     at_b.prepare(route, "SET k 1", start="-NOPERM")
+    at_b.prepare(f"{route} CREDENTIALS bank-c", "SET k 1", start="-ERR nothing was prepared: this node's data directory has neither")
+    at_b.prepare(f"{route},{address(b)} CREDENTIALS bank-a", "SET k 1", start="-ERR nothing was prepared: the file link-credentials")
     txn = at_b.prepare(f"{route} USER bank-b CREDENTIALS bank-a", "SET k 1")
+    allowed.write_text(address(b))
     at_a.prepare(f"{RISK} DECIDER {decider} 0 2", "SET secret 1", txn=txn)
     for command in (f"DW.COMMIT {txn}", f"DW.ABORT {txn}", f"DW.DECISION {txn} {decider}", f"DW.FORCE ABORT {txn}"):
         other.expect(command, "-NOPERM")
@@ -164,7 +166,7 @@ def a_dead_caller_and_failovers_behind_the_router(a1, a2, a3, b1, b2, b3):
     await_("the router", lambda: http_ok(http, "/readyz"))
     a, b, watcher = Client(port), Client(b1.resp), Client(port)
     decider = a.cluster()
-    second = f"DECIDER {decider} 1 2 REMOTES {address(a1, a2, a3)}"
+    second = f"DECIDER {decider} 1 2 REMOTES {address(a1, b2, a2, a3)}"  # b2 is a mistake, which the resolver must pass over
     undecided, decided = (b.prepare(second, f"SET {key} 1") for key in ("undecided", "decided"))
     b.prepare(second, "SET unknown-to-a 1")
     a.prepare(f"DECIDER {decider} 0 2", "SET decided 1", txn=decided)

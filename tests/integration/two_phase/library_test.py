@@ -1,5 +1,6 @@
 """Tests dw_commit_across with real daemons, through the Python package, and the example for PostgreSQL."""
 
+import contextlib
 import glob
 import multiprocessing
 import os
@@ -7,8 +8,10 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 
+import redis
 from clusters import BUILD, HOST, PATIENCE_S, SOURCE, address, await_, await_nothing_listed, free_ports, guide_blocks, kill_and_promote, play, start_sync
 
 os.environ["DABBAWAL_LIBRARY"] = f"{BUILD}/libdabbawal.so"
@@ -79,10 +82,27 @@ def the_total_survives_killed_callers_and_a_failover(a1, a2, a3, b1, b2):
     await_nothing_listed(a2, b1)
     assert int(a2.redis.get("alice")) + int(b1.redis.get("bob")) == 2 * 10**6
 
+    # The old primary comes back, cut off from the others. A connection that finds it first must move on.
+    a1.listen, *nobody = free_ports(3)
+    a1.start("--mode", "sync", "--peers", ",".join(f"{HOST}:{port}" for port in (a1.listen, *nobody)))
+    with dabbawal.Remote(address(a1, a2), **PATIENT) as source, dabbawal.Remote(b, **PATIENT) as target:
+        fails(dabbawal.NotEnoughFollowers, address(a1), dabbawal.commit_across, [source, target])
+        with contextlib.suppress(TypeError):
+            guide["transfer"](source, target, "alice", None, 1)
+        assert guide["transfer"](source, target, "alice", "bob", 1)
+    assert int(a2.redis.get("alice")) + int(b1.redis.get("bob")) == 2 * 10**6
 
-def engines_remotes_and_refusals(one, two):
+
+def engines_remotes_and_refusals(one, two, replaced):
     risk = {"accept_risk": True, **PATIENT}
-    a, b = (dabbawal.Remote(address(node.start("--mode", "async")), **PATIENT) for node in (one, two))
+    one.start("--mode", "async")
+    replaced.start("--mode", "async").redis.set("expires", 1, ex=1000)  # this enables data format 2
+    two.start("--mode", "async", "--primary", replaced.listen)
+    await_("the follower", lambda: two.status()["applied_lsn"] >= replaced.status()["commit_lsn"])
+    kill_and_promote(replaced, two, "--force")
+    # While `two` is down, neither another cluster nor an earlier primary may answer in its name.
+    a, b = dabbawal.Remote(address(one), **PATIENT), dabbawal.Remote(address(two, one, replaced), **PATIENT)
+    fails(dabbawal.Invalid, "same cluster id", dabbawal.commit_across, [a, dabbawal.Remote(address(one), **PATIENT)])
     fails(dabbawal.Io, "refused", dabbawal.Remote, f"{HOST}:{free_ports(1)[0]}", timeout_ms=50)
     fails(dabbawal.NotEnoughFollowers, "async mode", dabbawal.commit_across, [a, b])
     fails(dabbawal.Invalid, "state of the connection", a.queue, "EXEC")
@@ -109,6 +129,8 @@ def engines_remotes_and_refusals(one, two):
         await_nothing_listed(one, two)  # so the embedded engine has confirmed too
 
     # A participant that restarts between its prepare and its commit is waited for.
+    replaced.listen, two.listen = free_ports(2)  # so that they do not find each other
+    replaced.start()
     holder = one.redis.execute_command("DW.TOKEN")
     one.redis.pipeline(transaction=False).execute_command("MULTI").execute_command("ECHO", "").execute_command(
         "EVAL", "redis.call('SET', 'late', 0)", 0).execute_command("DW.PREPARE", holder, "ACCEPTRISK").execute()
@@ -122,7 +144,7 @@ def engines_remotes_and_refusals(one, two):
     one.redis.execute_command("DW.ABORT", holder)
     await_("the decision", lambda: one.redis.get("late"))
     assert caller.is_alive(), "the caller was told of a commit that a participant does not have"
-    two.start()
+    two.start("--mode", "async")
     caller.join()
     assert outcome and two.redis.get("late") == b"1"
 
@@ -142,26 +164,44 @@ def transfer_and_die(node, steps):
     example.main([address(node), "transfer", "alice", "bob", "1"])
 
 
+class Postgres:
+    """A private server. It is a child of the test, so whatever kills the test's processes also ends it."""
+
+    def __init__(self):
+        self.programs = os.path.dirname(max(glob.glob("/usr/lib/postgresql/*/bin/initdb")))
+        user = "postgres" if os.getuid() == 0 else None  # it refuses to run as root, and root's TMPDIR may be private
+        self.data, self.process = tempfile.mkdtemp(prefix="dw-postgres-", dir="/tmp" if user else None), None
+        if user:
+            shutil.chown(self.data, user)
+        self.how = {"user": user, "cwd": self.data, "stdout": subprocess.DEVNULL}
+        for name in [name for name in os.environ if name.startswith("PG")]:
+            del os.environ[name]
+        os.environ.update(PGDATA=self.data, PGHOST=HOST, PGPORT=str(free_ports(1)[0]), PGUSER="postgres", LC_ALL="C",
+                          PATH=f"{self.programs}:{os.environ['PATH']}")
+
+    def start(self):
+        if not os.listdir(self.data):
+            subprocess.run(["initdb", "-A", "trust", "-U", "postgres", "--no-sync"], check=True, **self.how)
+        self.process = subprocess.Popen(["postgres", "-h", HOST, "-k", "", "-F", "--max-prepared-transactions=5"], **self.how)
+        await_("PostgreSQL", lambda: subprocess.run(["pg_isready", "-q"], check=False).returncode == 0)
+
+    def crash(self):
+        if self.process:
+            self.process.send_signal(signal.SIGQUIT)  # unlike SIGKILL, this leaves no shared memory behind
+            self.process.wait(PATIENCE_S)
+
+
 def a_transfer_to_postgres_is_killed_at_each_step(node, follower):
-    programs, data, port = max(glob.glob("/usr/lib/postgresql/*/bin")), f"{node.processes.dir}/postgres", free_ports(1)[0]
-    user = "postgres" if os.getuid() == 0 else None
-    os.mkdir(data)
-    if user:
-        os.chmod(node.processes.dir, 0o711)
-        shutil.chown(data, user)
-
-    def run(program, *arguments):
-        subprocess.run([f"{programs}/{program}", "-D", data, *arguments], user=user, cwd=data, check=True, stdout=subprocess.DEVNULL)
-
-    os.environ.update(PGHOST=HOST, PGPORT=str(port), PGUSER="postgres", PATH=f"{programs}:{os.environ['PATH']}")
-    run("initdb", "-A", "trust", "-U", "postgres", "--no-sync")
-    settings = ("-l", f"{data}/log", "-o", f"-h {HOST} -p {port} -k '' -F -c max_prepared_transactions=5")
-    run("pg_ctl", "start", *settings)
+    server = Postgres()
     try:
+        server.start()
         start_sync(node, follower)
         tables = "".join(line for line in example.__doc__.splitlines() if "CREATE TABLE" in line)
         example.postgres(f"{tables} INSERT INTO accounts VALUES ('bob', 0)")
         node.redis.set("alice", 100)
+        with contextlib.suppress(redis.ResponseError):
+            example.main([address(node), "transfer", "alice", "bob", "101"])
+        assert example.postgres("SELECT count(*) FROM pg_prepared_xacts") == ["0"], "a refused payment has left a lock"
         # The requests are: an id, the two prepares, the decision, PostgreSQL's commit, and the confirmation.
         for steps, moved in enumerate((0, 0, 0, 1, 2, 3), 1):
             caller = FORK.Process(target=transfer_and_die, args=(node, steps))
@@ -170,15 +210,20 @@ def a_transfer_to_postgres_is_killed_at_each_step(node, follower):
             assert caller.exitcode == -signal.SIGKILL
             if steps in (3, 4):  # both servers crash too, just before and just after the decision
                 node.end(kill=True)
-                run("pg_ctl", "restart", "-m", "immediate", *settings)
+                server.crash()
+                server.start()
                 node.start()
                 await_("the follower", lambda: [f["state"] for f in node.status()["followers"]] == ["streaming"])
                 node.redis.set("settled", steps)
+            if steps == 2:
+                example.main([address(node), "recover", "3600"])
+                assert example.postgres("SELECT count(*) FROM pg_prepared_xacts") == ["1"], "a young transfer was aborted"
             example.main([address(node), "recover"])
             assert example.postgres("SELECT balance FROM accounts; SELECT count(*) FROM pg_prepared_xacts") == [str(moved), "0"]
             assert int(node.redis.get("alice")) == 100 - moved and not node.redis.execute_command("DW.PREPARED")
     finally:
-        run("pg_ctl", "stop", "-m", "immediate")
+        server.crash()
+        shutil.rmtree(server.data)
 
 
 play(the_total_survives_killed_callers_and_a_failover, a_transfer_to_postgres_is_killed_at_each_step, engines_remotes_and_refusals)

@@ -9,6 +9,7 @@
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/exec/write_admission.h"
+#include "replication/two_phase/credentials.h"
 #include "replication/util/address.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
@@ -86,7 +87,10 @@ struct two_phase_job *two_phase_parse_prepare(struct conn *c, const struct cmd *
 }
 
 int two_phase_run_prepare(struct job *j, struct key_command *e) {
-  int rc = write_view_prepare(e->log, &j->two_phase->step.id, &j->two_phase->options);
+  const dw_prepare_options *o = &j->two_phase->options;
+  int rc = two_phase_check_credentials(write_view_engine(e->log), o->credentials, o->remotes);
+  if (rc) return dw_fail_prefix(rc, "nothing was prepared");
+  rc = write_view_prepare(e->log, &j->two_phase->step.id, o);
   if (rc == DW_OK) rc = job_run(j, e);
   if (rc || !j->news.len) return rc;
   return dw_fail(DW_INVALID, "nothing was prepared: a prepared transaction cannot publish messages");
