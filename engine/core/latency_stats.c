@@ -18,12 +18,16 @@ bool latency_stats_enabled(const dw_engine *e) {
   return e->latency_stats.on;
 }
 
+void latency_stats_add_rate_refusal(dw_engine *e) {
+  atomic_fetch_add_explicit(&e->latency_stats.rate_refusals, 1, memory_order_relaxed);
+}
+
 void latency_stats_read(dw_engine *e, struct latency_snapshot *out) {
   const struct latency_stats *m = &e->latency_stats;
   pthread_mutex_lock(&e->mu);
   const struct store_health store = e->trouble.health;
   const double saturation = admission_saturation(e);
-  uint64_t refusals = 0;
+  uint64_t refusals = atomic_load_explicit(&m->rate_refusals, memory_order_relaxed);
   for (unsigned i = 0; i < PRIORITY_COUNT; i++) refusals += e->admission.refused[i];
   pthread_mutex_unlock(&e->mu);
   *out = (struct latency_snapshot){.block_hits = atomic_load_explicit(&m->blocks.hits, memory_order_relaxed),

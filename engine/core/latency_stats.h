@@ -22,11 +22,15 @@ struct latency_stats {
   struct latency applies;                /* updates require mu */
   struct latency syncs;                  /* updated by the log */
   struct block_counts blocks;            /* updated by the store */
+  _Atomic uint64_t rate_refusals;        /* updated by the front end */
 };
 
 struct write_request;
 /* Records the latency of an answered request. */
 void latency_stats_add_commit(dw_engine *, const struct write_request *); /* Requires mu and `on`. */
+
+/* Counts a write that a user's rate limit has refused. Any thread. */
+void latency_stats_add_rate_refusal(dw_engine *);
 
 /* A copy of the statistics, for export. */
 struct latency_snapshot {

@@ -195,7 +195,8 @@ static void store_metrics(struct exposition *x) {
                 "Recent write latency divided by --overload-target. Writes are refused at about 1. 0 if admission "
                 "control is off.");
   expose_print(x, "dabbawal_write_saturation_ratio{%s} %.3f\n", x->base, m->saturation);
-  expose_counter(x, "overload_refusals_total", m->overload_refusals, "Writes that admission control refused.");
+  expose_counter(x, "overload_refusals_total", m->overload_refusals,
+                 "Writes that admission control or a rate limit refused.");
   expose_counter(x, "block_cache_hits_total", m->block_hits,
                  "Estimated number of blocks that key reads found in the block cache.");
   expose_counter(

@@ -11,6 +11,7 @@
  * While the store is behind, a connection that writes in bulk also waits for its turn (engine/store/write_pacing.h). */
 #include "replication/server/resp/exec/write_admission.h"
 
+#include "engine/core/latency_stats.h"
 #include "engine/core/memory_plan.h"
 #include "engine/policy/policies.h"
 #include "replication/server/resp/auth.h"
@@ -66,6 +67,7 @@ int admission_charge_user(struct conn *c) {
     if (paid > now + SECOND_NS && !c->bulk) {
       const uint64_t wait_ms = (paid - now - SECOND_NS) / 1000000 + 1;
       const uint64_t hint_ms = wait_ms + now / 1000 % (wait_ms + 10); /* the clock gives the jitter */
+      latency_stats_add_rate_refusal(c->s->e);
       return dw_fail(
           DW_OVERLOADED,
           "retry-after-ms=%llu nothing was written: this user has exceeded the limit of %u writes per second; "
