@@ -196,14 +196,11 @@ static int erase(dw_engine *e, const dw_write_options *given, struct request *q)
 
 /* An erasure that a failover can undo is not acknowledged, because the keys would return unnoticed. */
 static int explain_outcome(int rc, const struct request *q) {
-  char id[DW_ERASURE_ID_BYTES];
   if (rc == DW_OK && q->unprotected) rc = dw_fail(DW_TIMEOUT, "too few followers are connected");
   if (rc == DW_OK || (!q->lsn && !q->record.keys)) return rc;
   if (!q->lsn) return dw_fail_prefix(rc, "the erasure was not recorded, but some of its keys may be deleted");
-  hash128_hex(&q->record.id, id);
   return dw_fail_prefix(
-      rc, ERASURE_IN_DOUBT "%s is recorded and continues, but until it is complete, a failover can bring its keys back",
-      id);
+      rc, "the erasure is recorded and continues, but until it is complete, a failover can bring its keys back");
 }
 
 int dw_erase(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, unsigned flags, dw_erasure *out) {

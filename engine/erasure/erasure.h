@@ -14,9 +14,6 @@
 #include "engine/erasure/record.h"
 #include "engine/txn/conditional_write.h"
 
-/* In the error message about an erasure that is logged but not acknowledged, its id follows these words. */
-#define ERASURE_IN_DOUBT "the erasure with the id "
-
 struct known_node;
 
 /* ---- for the engine -------------------------------------------------------------------------------- */

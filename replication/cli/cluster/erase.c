@@ -3,7 +3,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "engine/erasure/erasure.h"
+#include "dabbawal_erasure.h"
 #include "replication/archive/backup/retention_policy.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/connect_options.h"
@@ -19,13 +19,16 @@
 #define ASK_MS 120000u    /* the node may have to list its archive */
 #define POLL_NS 250000000
 
-/* The caller deletes *out. */
-static int ask(const char *node, unsigned timeout_ms, const char *const *words, cJSON **out) {
+/* The caller deletes *out. If the reply is "INDOUBT lsn=N id=ID", the id goes to in_doubt, which may be NULL. */
+static int ask(const char *node, unsigned timeout_ms, const char *const *words, cJSON **out,
+               char in_doubt[DW_ERASURE_ID_BYTES]) {
   size_t lengths[5], count = 0;
   struct buf reply = {0};
   char kind;
   for (; words[count]; count++) lengths[count] = strlen(words[count]);
   int rc = resp_call_argv(node, timeout_ms, count, (const void *const *)words, lengths, &kind, &reply);
+  if (rc == DW_INVALID && reply.len && in_doubt)
+    (void)sscanf((const char *)reply.data, "INDOUBT lsn=%*[0-9] id=%32[0-9a-f]", in_doubt);
   *out = rc ? NULL : cJSON_ParseWithLength((const char *)reply.data, reply.len);
   if (rc == DW_OK && !*out) rc = dw_fail(DW_CORRUPT, "the reply of %s is not JSON", node);
   buf_free(&reply);
@@ -96,7 +99,7 @@ static bool check_policy(const char *command, const char *keep) {
 
 static int report(const char *command, const char *node, const char *id, const char *keep, bool as_json) {
   cJSON *r;
-  if (ask(node, ASK_MS, (const char *[]){"DW.ERASE", "STATUS", id, keep ? "KEEP" : NULL, keep, NULL}, &r))
+  if (ask(node, ASK_MS, (const char *[]){"DW.ERASE", "STATUS", id, keep ? "KEEP" : NULL, keep, NULL}, &r, NULL))
     return cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error());
   const int code = as_json ? print_json(command, r) : EXIT_OK;
   if (!as_json) {
@@ -113,7 +116,7 @@ static int await_completion(const char *node, const char *id) {
   for (bool open = true; open;) {
     const cJSON *r;
     cJSON *all;
-    const int rc = ask(node, ASK_MS, (const char *[]){"DW.ERASE", "LIST", NULL}, &all);
+    const int rc = ask(node, ASK_MS, (const char *[]){"DW.ERASE", "LIST", NULL}, &all, NULL);
     if (rc) return rc;
     open = false;
     cJSON_ArrayForEach(r, all) {
@@ -153,16 +156,18 @@ int cli_erase(int argc, char **argv) {
   if (feed_nodes_init(&nodes, rest[0])) return cli_fail("erase", EXIT_CONFIG, "%s", dw_last_error());
   int rc = feed_nodes_discover(&nodes, 0);
   feed_nodes_free(&nodes);
+  char id[DW_ERASURE_ID_BYTES] = "";
   const char *primary = rc ? "" : nodes.at[nodes.primary_index];
   if (rc == DW_OK)
-    rc = ask(primary, ERASE_MS, (const char *[]){"DW.ERASE", prefix ? "PREFIX" : "KEY", name, NULL}, &started);
-  const char *in_doubt = rc ? strstr(dw_last_error(), ERASURE_IN_DOUBT) : NULL;
+    rc = ask(primary, ERASE_MS, (const char *[]){"DW.ERASE", prefix ? "PREFIX" : "KEY", name, NULL}, &started, id);
+  const bool in_doubt = id[0] != 0;
   if (rc && !(in_doubt && waits))
     return cli_fail("erase", EXIT_RUNTIME, "%s%s", dw_last_error(),
                     in_doubt ? ". Check with 'dabbawal erasure status' that it completes, or run it again" : "");
-  char id[DW_ERASURE_ID_BYTES];
-  snprintf(id, sizeof id, "%.32s", in_doubt ? in_doubt + strlen(ERASURE_IN_DOUBT) : field_text(started, "id"));
-  if (in_doubt) fprintf(stderr, "warning: %s\n", in_doubt);
+  if (in_doubt)
+    fprintf(stderr, "warning: %s\n", dw_last_error());
+  else
+    snprintf(id, sizeof id, "%.32s", field_text(started, "id"));
   warn_if_unexpected(name, prefix != NULL, started);
   const int code = waits && await_completion(primary, id)
                        ? cli_fail("erase", EXIT_RUNTIME, "the erasure %.32s continues, but cannot be watched: %s", id,
@@ -175,7 +180,7 @@ int cli_erase(int argc, char **argv) {
 static int list(const char *command, const char *node, bool as_json) {
   const cJSON *r;
   cJSON *all;
-  if (ask(node, ASK_MS, (const char *[]){"DW.ERASE", "LIST", NULL}, &all))
+  if (ask(node, ASK_MS, (const char *[]){"DW.ERASE", "LIST", NULL}, &all, NULL))
     return cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error());
   const int code = as_json ? print_json(command, all) : EXIT_OK;
   if (!as_json && !all->child) puts("no erasures");

@@ -65,7 +65,8 @@ def an_erasure_that_a_failover_can_lose_is_not_acknowledged(n1, n2):
         n1.set("raises the LSN", i)
     dabbawal("backup", f"file://{archive}", "--from", n1.resp, "--max-replay", 0)
     lost_backup = max(path.name for path in archive.glob("*/base/0*"))
-    says(dabbawal("erase", n1.resp, "key", code=1), "INDOUBT", erasures(n1)[0]["id"], "a failover can bring its keys back")
+    says(dabbawal("erase", n1.resp, "key", code=1), "INDOUBT lsn=", f"id={erasures(n1)[0]['id']} ", "a failover can bring its keys back",
+         "Check with")
     await_("both records", lambda: len(list(archive.glob("*/erasures/*"))) == 2)
     n2.start("--node-id", 2, "--primary", *free_ports(1))  # nothing listens there, so it stays behind
     dabbawal("promote", n2.resp, "--force")

@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "dabbawal_encryption.h"
+#include "engine/encryption/encryption.h"
 #include "engine/encryption/key_usage.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
@@ -17,7 +18,7 @@
 
 struct keys_work {
   struct work w;
-  bool changes;
+  bool changes, in_doubt;
   dw_key_change change;
   int rc;
   struct dw_message error;
@@ -53,7 +54,7 @@ static bool keys_run(struct work *w) {
   struct keys_work *k = (struct keys_work *)w;
   uint64_t master_id = 0;
   size_t count = 0;
-  if (k->changes) k->rc = dw_keys_change(w->e, k->change);
+  if (k->changes) k->rc = encryption_change_keys(w->e, k->change, &k->in_doubt);
   if (k->rc == DW_OK) k->rc = dw_keys_list(w->e, &master_id, k->keys, KEY_RING_MAX_KEYS, &count);
   if (k->rc == DW_OK) describe(k, master_id, count);
   if (k->rc == DW_OK) k->rc = buf_append(&k->reply, k->text, k->length);
@@ -64,9 +65,7 @@ static bool keys_run(struct work *w) {
 
 static void keys_after(struct work *w) {
   struct keys_work *k = (struct keys_work *)w;
-  const bool in_doubt = k->changes && !strstr(k->error.text, "nothing was") &&
-                        (k->rc == DW_TIMEOUT || k->rc == DW_IO || k->rc == DW_CLOSED || k->rc == DW_FENCED);
-  if (in_doubt)
+  if (k->in_doubt)
     conn_error(w->c, "INDOUBT %s", k->error.text);
   else if (k->rc)
     reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error.text);

@@ -151,10 +151,12 @@ static void audit(const struct erase_work *k) {
 static void erase_after(struct work *w) {
   struct erase_work *k = (struct erase_work *)w;
   if (k->verb == ERASE_KEY || k->verb == ERASE_PREFIX) audit(k);
-  if (k->rc == DW_TIMEOUT && !k->erasure.lsn) /* the usual reply would claim that nothing was done */
+  if (k->rc && k->erasure.lsn && k->verb != STATUS)
+    conn_error(w->c, "INDOUBT lsn=%llu id=%s %s", (unsigned long long)k->erasure.lsn, k->erasure.id, k->why.text);
+  else if (k->rc == DW_TIMEOUT) /* the usual reply would claim that nothing was done */
     conn_error(w->c, "ERR %s", k->why.text);
   else if (k->rc)
-    reply_rc(w->c, &w->c->output.buf, k->rc, k->erasure.lsn, k->why.text);
+    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->why.text);
   else
     resp_bulk_str(&w->c->output.buf, k->json);
   free(k->json);
