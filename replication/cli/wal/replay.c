@@ -3,7 +3,7 @@
  *
  *  pass 0  Collect the idempotency tokens (engine/txn/token_internal.h). A write whose token the new primary
  *          has already recorded or given up is skipped.
- *  pass 1  Collect all keys in the file and find the last operation on each.
+ *  pass 1  Collect all keys in the file and find the last operation on each (replay_plan.h).
  *  pass 2  Apply those operations in groups: GET the current value, report the change, then SET or DEL.
  *  last    Record the tokens of the replayed writes, so that a client's retry is not applied a second time.
  *
@@ -29,17 +29,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/apply/apply_v2.h"
-#include "engine/format/features.h"
-#include "engine/role/diverged.h"
 #include "engine/txn/counter.h"
-#include "engine/txn/reservations.h"
-#include "engine/txn/token_internal.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/wal/diverged.h"
-#include "replication/cli/wal/lost_collections.h"
+#include "replication/cli/wal/replay_plan.h"
 #include "replication/cli/wal/wal.h"
-#include "replication/links/link_settings.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
 #include "wal/base/status.h"
@@ -49,331 +43,6 @@
 #define GROUP_BYTES (16u << 20)
 
 typedef unsigned long long ull;
-
-/* ---- walking a file ------------------------------------------------------------------------------ */
-
-/* The increment that produced a put's value. */
-struct sum {
-  const uint8_t *key; /* the operation's key in the commit; NULL if the increment is derived from a reservation */
-  int64_t delta;
-};
-
-/* An operation on a user's key. */
-struct step {
-  struct wal_op op;                /* a string's value is without its header */
-  const struct sum *sum;           /* NULL if the operation sets an absolute value */
-  const struct change *collection; /* set for a change of a collection, and for the delete that completes its rename */
-  uint64_t deadline_ms, wall_ms;
-  bool linked; /* its commit changes linked keys */
-};
-typedef int (*op_fn)(void *arg, uint64_t ordinal, const struct step *);
-
-/* A write that has an idempotency token. They are listed in file order. */
-struct named {
-  dw_lsn lsn;
-  uint8_t token[TOKEN_BYTES];
-  bool confirms; /* the token is the id of a reservation that this commit confirms */
-  bool known;    /* the new primary already has the token */
-};
-struct names {
-  struct named *list;
-  size_t n, cap;
-  bool whole; /* pass 0 has finished */
-};
-
-struct walk {
-  struct names *names;
-  size_t name;
-  uint64_t tag, ordinal; /* tag: the prefix of values that have a header */
-  uint64_t wall_ms;      /* of the current block */
-  struct v2_keys keys;   /* the keys in the file; range deletes affect only these */
-  struct buf scratch;
-  struct buf sums; /* the increments of one commit, in operation order */
-  size_t sum;      /* index of the next increment */
-  bool gave_back;  /* the last put of this commit was an increment */
-  bool linked;     /* this commit has merge records */
-  op_fn fn;
-  void *arg;
-};
-
-static int find_sums(struct walk *w, const struct wal_commit *c) {
-  struct added_walk added;
-  struct wal_op op;
-  struct sum s;
-  size_t at = 0;
-  int rc = DW_OK;
-  w->sums.len = w->sum = 0;
-  w->gave_back = false;
-  added_walk_begin(&added, c);
-  for (uint32_t i = 0; rc == DW_OK && added.any && body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK; i++) {
-    s.key = op.key;
-    if (op.type == OP_PUT && added_walk_has(&added, i, &s.delta)) rc = buf_append(&w->sums, &s, sizeof s);
-  }
-  return rc;
-}
-
-/* Returns the increment that produced this operation, or NULL. Key pointers can be compared because resolving a
- * commit does not move its operations. */
-static const struct sum *sum_of(struct walk *w, const struct wal_op *op) {
-  const struct sum *s = (const struct sum *)(void *)w->sums.data + w->sum;
-  if (w->sum * sizeof *s >= w->sums.len || s->key != op->key) return NULL;
-  w->sum++;
-  return s;
-}
-
-/* Cancels the effect of unconfirmed reservations. The file's increments include the amount taken by a reservation
- * and, unless it was confirmed, its return. The new primary returns the amount itself if it knows the reservation.
- * So the amount is added back here when it is reserved, and subtracted when the reservation ends. */
-static int reservation_counts(struct walk *w, const struct wal_op *op) {
-  struct reservation r = {.state = 0};
-  const uint8_t ns = NS_USER;
-  struct buf key = {0};
-  if (op->type != OP_PUT || op->key[1] != 0) return DW_OK;
-  int rc = reservation_read((const char *)op->val, op->vlen, &r);
-  if (rc == DW_OK) rc = buf_append(&key, &ns, 1);
-  if (rc == DW_OK) rc = buf_append(&key, r.key.data, r.key.len);
-  const struct wal_op put = {.type = OP_PUT, .key = key.data, .klen = (uint32_t)key.len};
-  const struct sum sum = {NULL, r.state == RESERVATION_HELD ? r.amount : -r.amount};
-  const bool counts = r.state == RESERVATION_HELD || r.state == RESERVATION_CONFIRMED || w->gave_back;
-  w->gave_back = false;
-  if (rc == DW_OK && counts) rc = w->fn(w->arg, w->ordinal++, &(struct step){.op = put, .sum = &sum});
-  buf_free(&r.key);
-  buf_free(&key);
-  return rc;
-}
-
-static int walk_change(struct walk *w, const struct change *c) {
-  struct step s = {c->op,      sum_of(w, &c->op), c->kind == CHANGE_COLLECTION ? c : NULL, c->head.deadline_ms,
-                   w->wall_ms, w->linked};
-  if (c->kind == CHANGE_INTERNAL) return c->op.key[0] == NS_RESERVATIONS ? reservation_counts(w, &c->op) : DW_OK;
-  w->gave_back = s.sum != NULL;
-  s.op.val = c->value.data;
-  s.op.vlen = (uint32_t)c->value.n;
-  const int rc = w->fn(w->arg, w->ordinal++, &s);
-  if (rc || !s.collection || !c->old_ns) return rc;
-  const struct wal_op old = {.type = OP_DELETE, .key = c->old_key.data - 1, .klen = (uint32_t)c->old_key.n + 1};
-  return w->fn(w->arg, w->ordinal++, &(struct step){.op = old, .collection = c});
-}
-
-static int walk_body(struct walk *w, const struct store_body *b) {
-  struct change_reader reader = changes_begin(w->tag, b->data, b->n);
-  struct change c;
-  int rc = DW_OK;
-  while (rc == DW_OK && (rc = changes_next(&reader, &c)) == DW_OK) rc = walk_change(w, &c);
-  w->tag = reader.tag;
-  return rc == DW_NOT_FOUND ? DW_OK : rc;
-}
-
-/* Returns the commit's idempotency token, or NULL if it has none. */
-static const uint8_t *token_of(const struct wal_commit *c, bool *confirms) {
-  struct wal_op op;
-  size_t at = 0;
-  *confirms = false;
-  while (body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK) {
-    if (op.type != OP_PUT) continue;
-    if (op.key[0] == NS_TOKENS && op.klen == 1 + TOKEN_BYTES)
-      return op.vlen && op.val[0] == TOKEN_REVOKED ? NULL : op.key + 1;
-    *confirms =
-        op.key[0] == NS_RESERVATIONS && op.klen == 2 + TOKEN_BYTES && op.vlen && op.val[0] == RESERVATION_CONFIRMED;
-    if (*confirms) return op.key + 2;
-  }
-  return NULL;
-}
-
-static int add_name(struct names *x, dw_lsn lsn, const uint8_t *token, bool confirms) {
-  if (x->n == x->cap) {
-    const size_t cap = x->cap ? 2 * x->cap : 256;
-    struct named *grown = realloc(x->list, cap * sizeof *grown);
-    if (!grown) return dw_fail_nomem(cap * sizeof *grown);
-    x->list = grown;
-    x->cap = cap;
-  }
-  struct named *one = &x->list[x->n++];
-  *one = (struct named){.lsn = lsn, .confirms = confirms};
-  memcpy(one->token, token, TOKEN_BYTES);
-  return DW_OK;
-}
-
-/* In pass 0, collects the commit's token. In later passes, sets *walked unless the new primary already has the
- * token. */
-static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, bool *walked) {
-  bool confirms;
-  const uint8_t *token = token_of(c, &confirms);
-  *walked = w->names->whole;
-  if (!token) return DW_OK;
-  if (!w->names->whole) return add_name(w->names, lsn, token, confirms);
-  *walked = !w->names->list[w->name++].known;
-  return DW_OK;
-}
-
-static void print_ranges(dw_lsn lsn, const struct wal_commit *c) {
-  struct wal_op op;
-  for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
-    if (op.type != OP_DELETE_RANGE || !ns_is_database(op.key[0])) continue;
-    printf("LSN %llu: ", (ull)lsn);
-    cli_print_database(op.key[0]);
-    printf("%s deleted by this commit; the replay applies this deletion only to keys that this file also writes\n",
-           v2_is_flush(&op) ? "all keys were" : "a range was");
-  }
-}
-
-/* Sets w->linked. Returns true if the commit only repeats writes of another cluster. */
-static bool was_merged(struct walk *w, const struct wal_commit *c) {
-  struct wal_op op;
-  w->linked = false;
-  for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
-    if (link_op_stores_place(&op)) return true;
-    w->linked |= op.key[0] == NS_MERGE_STATE;
-  }
-  return false;
-}
-
-static int walk_block(struct walk *w, const struct wal_block *b) {
-  dw_lsn lsn = b->h.first_lsn;
-  bool walked;
-  const uint8_t *raw;
-  size_t n, off = 0;
-  struct wal_commit c;
-  w->wall_ms = b->h.wall_ns / 1000000;
-  int rc = wal_block_raw(b, &w->scratch, &raw, &n);
-  if (rc == DW_OK) rc = features_readable(block_features_known(), b->h.flags, "a saved commit");
-  if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, NULL);
-  while (rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK) {
-    if (!w->names->whole) print_ranges(lsn, &c);
-    if ((rc = look_at_name(w, lsn++, &c, &walked)) || !walked || cli_swept(&c) || was_merged(w, &c)) continue;
-    const struct store_body body = {c.body, c.body_bytes, c.op_count};
-    struct v2_bodies made;
-    rc = find_sums(w, &c);
-    if (rc) break;
-    rc = v2_resolve(&w->keys, &body, 1, 1, &made);
-    for (size_t i = 0; rc == DW_OK && i < made.n; i++) rc = walk_body(w, &made.bodies[i]);
-    v2_bodies_free(&made);
-  }
-  return rc == DW_NOT_FOUND ? DW_OK : rc;
-}
-
-static int walk(const char *path, struct names *names, op_fn fn, void *arg) {
-  struct diverged_file *f;
-  struct diverged_header h;
-  struct wal_block *b;
-  int rc = diverged_open(env_posix(), path, &h, &f);
-  if (rc) return rc;
-  struct walk w = {.names = names, .tag = h.value_tag, .fn = fn, .arg = arg};
-  while (rc == DW_OK && (rc = diverged_next(f, &b)) == DW_OK) {
-    if (b->h.kind == BLOCK_COMMITS) rc = walk_block(&w, b);
-    wal_block_unref(b);
-  }
-  v2_keys_free(&w.keys);
-  buf_free(&w.scratch);
-  buf_free(&w.sums);
-  diverged_close(f);
-  return rc == DW_NOT_FOUND ? DW_OK : rc;
-}
-
-/* ---- pass 1 ------------------------------------------------------------------------------------ */
-
-struct entry {
-  size_t key; /* offset in index.keys */
-  uint32_t klen;
-  uint64_t ordinal;
-  bool value, stands; /* value: not an increment. stands: a real operation, not derived from a reservation */
-  bool collection;
-  int64_t delta;
-  bool linked_increment;
-};
-
-/* What to write for an operation: nothing, because a later one on the key supersedes it; the operation itself;
- * the sum of all increments of the key; or the changes of the key's collection. */
-enum outcome_kind { NOTHING, AS_IT_IS, ADDED, COLLECTION };
-struct outcome {
-  enum outcome_kind what;
-  int64_t sum;
-  bool linked; /* the sum is only listed */
-};
-
-struct index {
-  struct buf keys;
-  struct entry *entry;
-  size_t n, cap;
-  struct outcome *outcome; /* per ordinal */
-  size_t ordinals;
-  struct lost_collections collections;
-  bool renamed;    /* the last change of a collection was a rename that can be repeated */
-  uint64_t now_ms; /* by the new primary's clock */
-};
-
-static int note(void *arg, uint64_t ordinal, const struct step *s) {
-  struct index *x = arg;
-  const struct wal_op *op = &s->op;
-  const struct sum *sum = s->sum;
-  const bool collection = s->collection && op->type == OP_PUT, stands = !sum || sum->key;
-  x->ordinals = ordinal + 1;
-  if (s->collection && !collection && !x->renamed) return DW_OK;
-  const int rc = collection ? lost_collections_add(&x->collections, s->collection, s->wall_ms, &x->renamed)
-                 : stands   ? lost_collections_forget(&x->collections, (struct slice){op->key, op->klen})
-                            : DW_OK;
-  if (rc) return rc;
-  if (x->n == x->cap) {
-    size_t cap = x->cap ? 2 * x->cap : 1024;
-    struct entry *grown = realloc(x->entry, cap * sizeof *grown);
-    if (!grown) return dw_fail_nomem(cap * sizeof *grown);
-    x->entry = grown;
-    x->cap = cap;
-  }
-  const bool counts = sum && !deadline_passed(s->deadline_ms, x->now_ms); /* otherwise it expired with its counter */
-  x->entry[x->n++] = (struct entry){
-      x->keys.len, op->klen, ordinal, !sum, stands, collection, counts ? sum->delta : 0, sum && s->linked};
-  return buf_append(&x->keys, op->key, op->klen);
-}
-
-static int by_key(const void *pa, const void *pb, void *keys) {
-  const struct entry *a = pa, *b = pb;
-  const uint8_t *k = keys;
-  int d = memcmp(k + a->key, k + b->key, a->klen < b->klen ? a->klen : b->klen);
-  if (d) return d;
-  if (a->klen != b->klen) return a->klen < b->klen ? -1 : 1;
-  return a->ordinal < b->ordinal ? -1 : 1;
-}
-
-static bool same_key(const struct index *x, const struct entry *a, const struct entry *b) {
-  return a->klen == b->klen && memcmp(x->keys.data + a->key, x->keys.data + b->key, a->klen) == 0;
-}
-
-/* Decides what to write for the n operations on one key. The sum is unsigned, so intermediate overflow is harmless. */
-static void decide(struct index *x, const struct entry *op, size_t n) {
-  uint64_t sum = 0;
-  bool value = false, overwritten = false, linked = false;
-  for (size_t i = 0; i < n; i++) {
-    value |= op[i].value;
-    linked |= op[i].linked_increment;
-    overwritten |= op[i].stands && !op[i].collection;
-    sum += (uint64_t)op[i].delta;
-  }
-  if (linked) {
-    x->outcome[op[n - 1].ordinal] = (struct outcome){ADDED, (int64_t)sum, true};
-    return;
-  }
-  while (value && !op[n - 1].stands) n--;
-  x->outcome[op[n - 1].ordinal] =
-      value ? (struct outcome){.what = AS_IT_IS} : (struct outcome){.what = ADDED, .sum = (int64_t)sum};
-  if (!op[n - 1].collection) return;
-  x->outcome[op[n - 1].ordinal].what = COLLECTION;
-  lost_collections_find(&x->collections, (struct slice){x->keys.data + op->key, op->klen})->replaces |= overwritten;
-}
-
-static int find_last(struct index *x) {
-  x->outcome = calloc(x->ordinals + 1, sizeof *x->outcome);
-  if (!x->outcome) return dw_fail_nomem((x->ordinals + 1) * sizeof *x->outcome);
-  if (x->n) qsort_r(x->entry, x->n, sizeof *x->entry, by_key, x->keys.data);
-  for (size_t i = 0, first = 0; i < x->n; i++) {
-    if (i + 1 < x->n && same_key(x, &x->entry[i], &x->entry[i + 1])) continue;
-    decide(x, x->entry + first, i + 1 - first);
-    first = i + 1;
-  }
-  return DW_OK;
-}
-
-/* ---- pass 2 ------------------------------------------------------------------------------------ */
 
 struct group_op {
   uint8_t type, ns;
@@ -405,9 +74,9 @@ struct question {
 };
 
 struct replay {
-  const struct index *index;
+  const struct replay_plan *plan;
   struct resp_client *client;
-  struct names *names;
+  struct replay_tokens *names;
   bool dry_run, only_missing;
   bool older_release; /* the primary cannot be asked about confirmations, or record tokens */
   uint8_t ns;         /* namespace of the selected database */
@@ -451,7 +120,7 @@ static void report_increment(struct replay *r, struct group_op *op, bool there, 
     printf(": the current value is %" PRId64 "%s\n", now, op->write ? "" : ", skipped");
 }
 
-static void report_token(struct named *one, const struct resp_reader *reply) {
+static void report_token(struct replay_token *one, const struct resp_reader *reply) {
   one->known = reply->kind == ':' || reply->kind == '+';
   if (reply->kind == ':')
     printf("LSN %llu: skipped, the primary already has this write at LSN %.*s\n", (ull)one->lsn, (int)reply->text.len,
@@ -687,7 +356,7 @@ static int flush(struct replay *r) {
 static int ask_names(struct replay *r) {
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
-    const struct named *one = &r->names->list[i];
+    const struct replay_token *one = &r->names->list[i];
     const void *argv[] = {"DW.BOOKED", one->token, "CONFIRMED"};
     rc = ask(r, (struct question){.what = one->confirms ? ASKED_CONFIRMED : ASKED_NAME}, one->confirms ? 3 : 2, argv,
              (const size_t[]){strlen(argv[0]), TOKEN_BYTES, strlen(argv[2])});
@@ -702,7 +371,7 @@ static int record_tokens(struct replay *r) {
   size_t argl[1 + GROUP_OPS] = {strlen(argv[0])}, argc = 1;
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < r->names->n; i++) {
-    const struct named *one = &r->names->list[i];
+    const struct replay_token *one = &r->names->list[i];
     if (!one->known && !one->confirms) argv[argc] = one->token, argl[argc++] = TOKEN_BYTES;
     if (argc == 1 || (argc <= GROUP_OPS && i + 1 < r->names->n)) continue;
     rc = ask(r, (struct question){.what = ASKED_RECORD}, argc, argv, argl);
@@ -712,24 +381,24 @@ static int record_tokens(struct replay *r) {
   return rc;
 }
 
-static int replay_op(void *arg, uint64_t ordinal, const struct step *s) {
+static int replay_op(void *arg, uint64_t ordinal, const struct replay_step *s) {
   struct replay *r = arg;
   const struct wal_op *op = &s->op;
-  const struct outcome *o = &r->index->outcome[ordinal];
+  const struct replay_outcome *o = &r->plan->outcome[ordinal];
   char text[COUNTER_TEXT_BYTES];
   const void *val = op->val;
-  if (o->what == NOTHING) return DW_OK;
+  if (o->what == REPLAY_NOTHING) return DW_OK;
   struct group_op *g = &r->op[r->n];
-  *g = (struct group_op){.type = o->what == ADDED ? OP_PUT : op->type,
+  *g = (struct group_op){.type = o->what == REPLAY_ADDED ? OP_PUT : op->type,
                          .ns = op->key[0],
                          .deadline_ms = s->deadline_ms,
-                         .adds = o->what == ADDED,
+                         .adds = o->what == REPLAY_ADDED,
                          .linked = o->linked,
                          .key = r->bytes.len,
                          .klen = op->klen - 1,
                          .vlen = op->type == OP_PUT ? op->vlen : 0};
-  if (o->what == COLLECTION)
-    g->collection = lost_collections_find(&r->index->collections, (struct slice){op->key, op->klen});
+  if (o->what == REPLAY_COLLECTION)
+    g->collection = lost_collections_find(&r->plan->collections, (struct slice){op->key, op->klen});
   if (g->adds) {
     g->vlen = (uint32_t)snprintf(text, sizeof text, "%" PRId64, o->sum);
     val = text;
@@ -742,21 +411,19 @@ static int replay_op(void *arg, uint64_t ordinal, const struct step *s) {
 }
 
 int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing) {
-  struct index x = {0};
-  struct names names = {0};
+  struct replay_plan x = {0};
+  struct replay_tokens names = {0};
   struct replay *r = calloc(1, sizeof *r);
   char *address = cli_node(to);
-  int rc = !address ? DW_INVALID : r ? walk(file, &names, NULL, NULL) : dw_fail_nomem(sizeof *r);
+  int rc = !address ? DW_INVALID : r ? replay_walk(file, &names, NULL, NULL) : dw_fail_nomem(sizeof *r);
   if (rc == DW_OK && r) {
-    *r = (struct replay){.index = &x, .names = &names, .dry_run = dry_run, .only_missing = only_missing, .ns = NS_USER};
+    *r = (struct replay){.plan = &x, .names = &names, .dry_run = dry_run, .only_missing = only_missing, .ns = NS_USER};
     rc = resp_client_open_bulk(address, TIMEOUT_MS, WAL_MAX_VALUE_BYTES + 1u, on_reply, r, &r->client);
     if (rc == DW_OK) rc = ask_names(r);
     if (rc == DW_OK) rc = ask_time(r);
     if (rc == DW_OK) rc = await(r);
-    x.now_ms = r->now_ms;
-    if (rc == DW_OK) rc = walk(file, &names, note, &x);
-    if (rc == DW_OK) rc = find_last(&x);
-    if (rc == DW_OK) rc = walk(file, &names, replay_op, r);
+    if (rc == DW_OK) rc = replay_plan_make(&x, file, &names, r->now_ms);
+    if (rc == DW_OK) rc = replay_walk(file, &names, replay_op, r);
     if (rc == DW_OK) rc = flush(r);
     if (rc == DW_OK && !dry_run && !only_missing) rc = record_tokens(r);
     if (r->older_release)
@@ -773,9 +440,6 @@ int cli_replay(const char *file, const char *to, bool dry_run, bool only_missing
   free(r);
   free(address);
   free(names.list);
-  free(x.entry);
-  free(x.outcome);
-  lost_collections_free(&x.collections);
-  buf_free(&x.keys);
+  replay_plan_free(&x);
   return rc;
 }

@@ -1,0 +1,101 @@
+/* See replay_plan.h. */
+#include "replication/cli/wal/replay_plan.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "wal/base/status.h"
+
+struct replay_entry {
+  size_t key; /* offset in replay_plan.keys */
+  uint32_t klen;
+  uint64_t ordinal;
+  bool value, stands; /* value: not an increment. stands: a real operation, not derived from a reservation */
+  bool collection;
+  int64_t delta;
+  bool linked_increment;
+};
+
+static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
+  struct replay_plan *x = arg;
+  const struct wal_op *op = &s->op;
+  const struct replay_sum *sum = s->sum;
+  const bool collection = s->collection && op->type == OP_PUT, stands = !sum || sum->key;
+  x->ordinals = ordinal + 1;
+  if (s->collection && !collection && !x->renamed) return DW_OK;
+  const int rc = collection ? lost_collections_add(&x->collections, s->collection, s->wall_ms, &x->renamed)
+                 : stands   ? lost_collections_forget(&x->collections, (struct slice){op->key, op->klen})
+                            : DW_OK;
+  if (rc) return rc;
+  if (x->n == x->cap) {
+    size_t cap = x->cap ? 2 * x->cap : 1024;
+    struct replay_entry *grown = realloc(x->entry, cap * sizeof *grown);
+    if (!grown) return dw_fail_nomem(cap * sizeof *grown);
+    x->entry = grown;
+    x->cap = cap;
+  }
+  const bool counts = sum && !deadline_passed(s->deadline_ms, x->now_ms); /* otherwise it expired with its counter */
+  x->entry[x->n++] = (struct replay_entry){
+      x->keys.len, op->klen, ordinal, !sum, stands, collection, counts ? sum->delta : 0, sum && s->linked};
+  return buf_append(&x->keys, op->key, op->klen);
+}
+
+static int by_key(const void *pa, const void *pb, void *keys) {
+  const struct replay_entry *a = pa, *b = pb;
+  const uint8_t *k = keys;
+  int d = memcmp(k + a->key, k + b->key, a->klen < b->klen ? a->klen : b->klen);
+  if (d) return d;
+  if (a->klen != b->klen) return a->klen < b->klen ? -1 : 1;
+  return a->ordinal < b->ordinal ? -1 : 1;
+}
+
+static bool same_key(const struct replay_plan *x, const struct replay_entry *a, const struct replay_entry *b) {
+  return a->klen == b->klen && memcmp(x->keys.data + a->key, x->keys.data + b->key, a->klen) == 0;
+}
+
+/* Decides what to write for the n operations on one key. The sum is unsigned, so intermediate overflow is harmless. */
+static void decide(struct replay_plan *x, const struct replay_entry *op, size_t n) {
+  uint64_t sum = 0;
+  bool value = false, overwritten = false, linked = false;
+  for (size_t i = 0; i < n; i++) {
+    value |= op[i].value;
+    linked |= op[i].linked_increment;
+    overwritten |= op[i].stands && !op[i].collection;
+    sum += (uint64_t)op[i].delta;
+  }
+  if (linked) {
+    x->outcome[op[n - 1].ordinal] = (struct replay_outcome){REPLAY_ADDED, (int64_t)sum, true};
+    return;
+  }
+  while (value && !op[n - 1].stands) n--;
+  x->outcome[op[n - 1].ordinal] = value ? (struct replay_outcome){.what = REPLAY_AS_IT_IS}
+                                        : (struct replay_outcome){.what = REPLAY_ADDED, .sum = (int64_t)sum};
+  if (!op[n - 1].collection) return;
+  x->outcome[op[n - 1].ordinal].what = REPLAY_COLLECTION;
+  lost_collections_find(&x->collections, (struct slice){x->keys.data + op->key, op->klen})->replaces |= overwritten;
+}
+
+static int find_last(struct replay_plan *x) {
+  x->outcome = calloc(x->ordinals + 1, sizeof *x->outcome);
+  if (!x->outcome) return dw_fail_nomem((x->ordinals + 1) * sizeof *x->outcome);
+  if (x->n) qsort_r(x->entry, x->n, sizeof *x->entry, by_key, x->keys.data);
+  for (size_t i = 0, first = 0; i < x->n; i++) {
+    if (i + 1 < x->n && same_key(x, &x->entry[i], &x->entry[i + 1])) continue;
+    decide(x, x->entry + first, i + 1 - first);
+    first = i + 1;
+  }
+  return DW_OK;
+}
+
+int replay_plan_make(struct replay_plan *x, const char *path, struct replay_tokens *tokens, uint64_t now_ms) {
+  x->now_ms = now_ms;
+  const int rc = replay_walk(path, tokens, note, x);
+  return rc ? rc : find_last(x);
+}
+
+void replay_plan_free(struct replay_plan *x) {
+  free(x->entry);
+  free(x->outcome);
+  lost_collections_free(&x->collections);
+  buf_free(&x->keys);
+}

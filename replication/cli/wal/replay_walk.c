@@ -1,0 +1,206 @@
+/* See replay_walk.h. */
+#include "replication/cli/wal/replay_walk.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/apply/apply_v2.h"
+#include "engine/format/features.h"
+#include "engine/role/diverged.h"
+#include "engine/txn/counter.h"
+#include "engine/txn/reservations.h"
+#include "replication/cli/wal/wal.h"
+#include "replication/links/link_settings.h"
+#include "wal/base/status.h"
+
+typedef unsigned long long ull;
+
+struct walk {
+  struct replay_tokens *names;
+  size_t name;
+  uint64_t tag, ordinal; /* tag: the prefix of values that have a header */
+  uint64_t wall_ms;      /* of the current block */
+  struct v2_keys keys;   /* the keys in the file; range deletes affect only these */
+  struct buf scratch;
+  struct buf sums; /* the increments of one commit, in operation order */
+  size_t sum;      /* index of the next increment */
+  bool gave_back;  /* the last put of this commit was an increment */
+  bool linked;     /* this commit has merge records */
+  replay_step_fn fn;
+  void *arg;
+};
+
+static int find_sums(struct walk *w, const struct wal_commit *c) {
+  struct added_walk added;
+  struct wal_op op;
+  struct replay_sum s;
+  size_t at = 0;
+  int rc = DW_OK;
+  w->sums.len = w->sum = 0;
+  w->gave_back = false;
+  added_walk_begin(&added, c);
+  for (uint32_t i = 0; rc == DW_OK && added.any && body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK; i++) {
+    s.key = op.key;
+    if (op.type == OP_PUT && added_walk_has(&added, i, &s.delta)) rc = buf_append(&w->sums, &s, sizeof s);
+  }
+  return rc;
+}
+
+/* Returns the increment that produced this operation, or NULL. Key pointers can be compared because resolving a
+ * commit does not move its operations. */
+static const struct replay_sum *sum_of(struct walk *w, const struct wal_op *op) {
+  const struct replay_sum *s = (const struct replay_sum *)(void *)w->sums.data + w->sum;
+  if (w->sum * sizeof *s >= w->sums.len || s->key != op->key) return NULL;
+  w->sum++;
+  return s;
+}
+
+/* Cancels the effect of unconfirmed reservations. The file's increments include the amount taken by a reservation
+ * and, unless it was confirmed, its return. The new primary returns the amount itself if it knows the reservation.
+ * So the amount is added back here when it is reserved, and subtracted when the reservation ends. */
+static int reservation_counts(struct walk *w, const struct wal_op *op) {
+  struct reservation r = {.state = 0};
+  const uint8_t ns = NS_USER;
+  struct buf key = {0};
+  if (op->type != OP_PUT || op->key[1] != 0) return DW_OK;
+  int rc = reservation_read((const char *)op->val, op->vlen, &r);
+  if (rc == DW_OK) rc = buf_append(&key, &ns, 1);
+  if (rc == DW_OK) rc = buf_append(&key, r.key.data, r.key.len);
+  const struct wal_op put = {.type = OP_PUT, .key = key.data, .klen = (uint32_t)key.len};
+  const struct replay_sum sum = {NULL, r.state == RESERVATION_HELD ? r.amount : -r.amount};
+  const bool counts = r.state == RESERVATION_HELD || r.state == RESERVATION_CONFIRMED || w->gave_back;
+  w->gave_back = false;
+  if (rc == DW_OK && counts) rc = w->fn(w->arg, w->ordinal++, &(struct replay_step){.op = put, .sum = &sum});
+  buf_free(&r.key);
+  buf_free(&key);
+  return rc;
+}
+
+static int walk_change(struct walk *w, const struct change *c) {
+  struct replay_step s = {c->op,      sum_of(w, &c->op), c->kind == CHANGE_COLLECTION ? c : NULL, c->head.deadline_ms,
+                          w->wall_ms, w->linked};
+  if (c->kind == CHANGE_INTERNAL) return c->op.key[0] == NS_RESERVATIONS ? reservation_counts(w, &c->op) : DW_OK;
+  w->gave_back = s.sum != NULL;
+  s.op.val = c->value.data;
+  s.op.vlen = (uint32_t)c->value.n;
+  const int rc = w->fn(w->arg, w->ordinal++, &s);
+  if (rc || !s.collection || !c->old_ns) return rc;
+  const struct wal_op old = {.type = OP_DELETE, .key = c->old_key.data - 1, .klen = (uint32_t)c->old_key.n + 1};
+  return w->fn(w->arg, w->ordinal++, &(struct replay_step){.op = old, .collection = c});
+}
+
+static int walk_body(struct walk *w, const struct store_body *b) {
+  struct change_reader reader = changes_begin(w->tag, b->data, b->n);
+  struct change c;
+  int rc = DW_OK;
+  while (rc == DW_OK && (rc = changes_next(&reader, &c)) == DW_OK) rc = walk_change(w, &c);
+  w->tag = reader.tag;
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+/* Returns the commit's idempotency token, or NULL if it has none. */
+static const uint8_t *token_of(const struct wal_commit *c, bool *confirms) {
+  struct wal_op op;
+  size_t at = 0;
+  *confirms = false;
+  while (body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK) {
+    if (op.type != OP_PUT) continue;
+    if (op.key[0] == NS_TOKENS && op.klen == 1 + TOKEN_BYTES)
+      return op.vlen && op.val[0] == TOKEN_REVOKED ? NULL : op.key + 1;
+    *confirms =
+        op.key[0] == NS_RESERVATIONS && op.klen == 2 + TOKEN_BYTES && op.vlen && op.val[0] == RESERVATION_CONFIRMED;
+    if (*confirms) return op.key + 2;
+  }
+  return NULL;
+}
+
+static int add_name(struct replay_tokens *x, dw_lsn lsn, const uint8_t *token, bool confirms) {
+  if (x->n == x->cap) {
+    const size_t cap = x->cap ? 2 * x->cap : 256;
+    struct replay_token *grown = realloc(x->list, cap * sizeof *grown);
+    if (!grown) return dw_fail_nomem(cap * sizeof *grown);
+    x->list = grown;
+    x->cap = cap;
+  }
+  struct replay_token *one = &x->list[x->n++];
+  *one = (struct replay_token){.lsn = lsn, .confirms = confirms};
+  memcpy(one->token, token, TOKEN_BYTES);
+  return DW_OK;
+}
+
+/* In pass 0, collects the commit's token. In later passes, sets *walked unless the new primary already has the
+ * token. */
+static int look_at_name(struct walk *w, dw_lsn lsn, const struct wal_commit *c, bool *walked) {
+  bool confirms;
+  const uint8_t *token = token_of(c, &confirms);
+  *walked = w->names->whole;
+  if (!token) return DW_OK;
+  if (!w->names->whole) return add_name(w->names, lsn, token, confirms);
+  *walked = !w->names->list[w->name++].known;
+  return DW_OK;
+}
+
+static void print_ranges(dw_lsn lsn, const struct wal_commit *c) {
+  struct wal_op op;
+  for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
+    if (op.type != OP_DELETE_RANGE || !ns_is_database(op.key[0])) continue;
+    printf("LSN %llu: ", (ull)lsn);
+    cli_print_database(op.key[0]);
+    printf("%s deleted by this commit; the replay applies this deletion only to keys that this file also writes\n",
+           v2_is_flush(&op) ? "all keys were" : "a range was");
+  }
+}
+
+/* Sets w->linked. Returns true if the commit only repeats writes of another cluster. */
+static bool was_merged(struct walk *w, const struct wal_commit *c) {
+  struct wal_op op;
+  w->linked = false;
+  for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
+    if (link_op_stores_place(&op)) return true;
+    w->linked |= op.key[0] == NS_MERGE_STATE;
+  }
+  return false;
+}
+
+static int walk_block(struct walk *w, const struct wal_block *b) {
+  dw_lsn lsn = b->h.first_lsn;
+  bool walked;
+  const uint8_t *raw;
+  size_t n, off = 0;
+  struct wal_commit c;
+  w->wall_ms = b->h.wall_ns / 1000000;
+  int rc = wal_block_raw(b, &w->scratch, &raw, &n);
+  if (rc == DW_OK) rc = features_readable(block_features_known(), b->h.flags, "a saved commit");
+  if (rc == DW_OK) rc = payload_validate(raw, n, b->h.commit_count, b->h.version, NULL);
+  while (rc == DW_OK && (rc = payload_next_commit(raw, n, &off, &c)) == DW_OK) {
+    if (!w->names->whole) print_ranges(lsn, &c);
+    if ((rc = look_at_name(w, lsn++, &c, &walked)) || !walked || cli_swept(&c) || was_merged(w, &c)) continue;
+    const struct store_body body = {c.body, c.body_bytes, c.op_count};
+    struct v2_bodies made;
+    rc = find_sums(w, &c);
+    if (rc) break;
+    rc = v2_resolve(&w->keys, &body, 1, 1, &made);
+    for (size_t i = 0; rc == DW_OK && i < made.n; i++) rc = walk_body(w, &made.bodies[i]);
+    v2_bodies_free(&made);
+  }
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+int replay_walk(const char *path, struct replay_tokens *names, replay_step_fn fn, void *arg) {
+  struct diverged_file *f;
+  struct diverged_header h;
+  struct wal_block *b;
+  int rc = diverged_open(env_posix(), path, &h, &f);
+  if (rc) return rc;
+  struct walk w = {.names = names, .tag = h.value_tag, .fn = fn, .arg = arg};
+  while (rc == DW_OK && (rc = diverged_next(f, &b)) == DW_OK) {
+    if (b->h.kind == BLOCK_COMMITS) rc = walk_block(&w, b);
+    wal_block_unref(b);
+  }
+  v2_keys_free(&w.keys);
+  buf_free(&w.scratch);
+  buf_free(&w.sums);
+  diverged_close(f);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}

@@ -1,0 +1,42 @@
+/* Reads a file of diverged commits for replay.c, as a sequence of operations on users' keys. */
+#ifndef DW_CLI_WAL_REPLAY_WALK_H
+#define DW_CLI_WAL_REPLAY_WALK_H
+
+#include "engine/collections/changes.h"
+#include "engine/txn/token_internal.h"
+
+/* The increment that produced a put's value. */
+struct replay_sum {
+  const uint8_t *key; /* the operation's key in the commit; NULL if the increment is derived from a reservation */
+  int64_t delta;
+};
+
+/* An operation on a user's key. */
+struct replay_step {
+  struct wal_op op;                /* a string's value is without its header */
+  const struct replay_sum *sum;    /* NULL if the operation sets an absolute value */
+  const struct change *collection; /* set for a change of a collection, and for the delete that completes its rename */
+  uint64_t deadline_ms, wall_ms;
+  bool linked; /* its commit changes linked keys */
+};
+typedef int (*replay_step_fn)(void *arg, uint64_t ordinal, const struct replay_step *);
+
+/* A write that has an idempotency token. They are listed in file order. */
+struct replay_token {
+  dw_lsn lsn;
+  uint8_t token[TOKEN_BYTES];
+  bool confirms; /* the token is the id of a reservation that this commit confirms */
+  bool known;    /* the new primary already has the token */
+};
+struct replay_tokens {
+  struct replay_token *list;
+  size_t n, cap;
+  bool whole; /* pass 0 has finished */
+};
+
+/* While tokens->whole is false, only collects the file's tokens and prints its range deletes; `fn` may be NULL. After
+ * that, calls `fn` for each operation that is to be replayed, with the same ordinals each time. The caller frees
+ * tokens->list. */
+int replay_walk(const char *path, struct replay_tokens *tokens, replay_step_fn fn, void *arg);
+
+#endif
