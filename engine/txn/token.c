@@ -124,8 +124,8 @@ static int revoke_token(struct write_view *v, const dw_token *t, dw_batch *out) 
 
 static int refuse_revoked(const struct token_record *r) {
   return dw_fail(DW_CONFLICT,
-                 "nothing was done: the idempotency token was revoked at LSN %llu, when dw_outcome reported that its "
-                 "write had not happened. Use a new token",
+                 "nothing was done: the idempotency token was revoked at LSN %llu, when dw_outcome or a router found "
+                 "that its write had not happened. Use a new token",
                  (ull)r->lsn);
 }
 
@@ -282,6 +282,31 @@ int dw_outcome(dw_engine *e, const dw_write_options *wo, const dw_token *t, dw_l
   engine_call_end(e, call);
   if (q.done && lsn) *lsn = at;
   return answer(&q, rc, at);
+}
+
+struct token_list {
+  const dw_token *at;
+  size_t count;
+};
+
+static int decide_skipped(void *arg, struct write_view *v, dw_batch *out) {
+  const struct token_list *tokens = arg;
+  bool later_is_used = false;
+  for (size_t i = tokens->count; i-- > 0;) {
+    struct token_record r;
+    int rc = look(v, &tokens->at[i], &r, NULL);
+    later_is_used |= rc == DW_OK && r.kind == TOKEN_DONE;
+    if (rc == DW_NOT_FOUND && later_is_used && (rc = can_be_new(v, &tokens->at[i])) == DW_OK)
+      rc = revoke_token(v, &tokens->at[i], out);
+    if (rc && rc != DW_NOT_FOUND && rc != DW_STALE) return rc; /* no write can use a stale token */
+  }
+  return DW_OK;
+}
+
+int token_revoke_skipped(dw_engine *e, const dw_write_options *wo, const dw_token *tokens, size_t count, dw_lsn *lsn) {
+  const int rc = engine_format_ahead(e, true);
+  struct token_list list = {tokens, count};
+  return rc ? rc : conditional_write(e, wo, NULL, &(struct conditional_write){decide_skipped, &list}, lsn);
 }
 
 bool token_has_reply(const struct token_record *r, size_t record_bytes) {

@@ -54,6 +54,10 @@ bool token_has_reply(const struct token_record *, size_t record_bytes);
 /* Removes the reply. A retry is then told that the write was done, but that its reply was not stored. */
 int token_drop_reply(struct write_view *, const uint8_t token[TOKEN_BYTES], dw_batch *out);
 
+/* Takes the tokens of one client's writes, in their order, and revokes each unused one that precedes a used one. Such
+ * a write was refused, and repeating it now would overwrite the later one. Blocks; the errors are dw_write's. */
+int token_revoke_skipped(dw_engine *, const dw_write_options *, const dw_token *, size_t count, dw_lsn *lsn);
+
 /* ---- the table (token_gc.c) ------------------------------------------------------------------------ */
 
 struct store;

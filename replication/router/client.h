@@ -77,8 +77,9 @@ struct link {
   unsigned scripts;         /* how many of the `replayed` replies are for scripts */
   struct read_level level;
   bool has_level, scripts_sent;
-  bool fresh;  /* no request has been sent yet */
-  size_t seen; /* bytes of wire.in at the last look */
+  bool repeating; /* the last command of the setup is DW.REPEATING */
+  bool fresh;     /* no request has been sent yet */
+  size_t seen;    /* bytes of wire.in at the last look */
 };
 
 struct client {

@@ -156,7 +156,10 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
   if (l->setup || (!l->replayed && q->prefix)) {
     const bool no_login = !l->setup && starts_with(reply, n, "-NOAUTH "); /* the request gets the same error */
     if (no_login) l->has_level = false;
-    if (reply[0] == '-' && !no_login) return take_setup_error(c, reply, n);
+    /* A user who may not write has no writes to keep in order, and each repeat gets its own error. */
+    const bool cannot_write =
+        l->setup == 1 && l->repeating && (starts_with(reply, n, "-NOPERM ") || starts_with(reply, n, "-NOAUTH "));
+    if (reply[0] == '-' && !no_login && !cannot_write) return take_setup_error(c, reply, n);
     --*(l->setup ? &l->setup : &q->prefix);
   } else if (l->replayed) {
     l->replayed--;
@@ -220,6 +223,12 @@ void forward_receive(struct client *c) {
 
 /* ---- requests -------------------------------------------------------------------------------------- */
 
+static void put_token(struct link *l, const struct request *q) {
+  wire_put(&l->wire, "$16\r\n", 5);
+  wire_put(&l->wire, q->token.bytes, sizeof q->token.bytes);
+  wire_put(&l->wire, "\r\n", 2);
+}
+
 /* A new link watches nothing, so a watched transaction must not run on it. But if its EXEC was already sent, it may
  * have run. DW.OUTCOME revokes the token unless it did, so that the repeated EXEC gets the first reply or CONFLICT. */
 static void revoke_watched_exec(struct client *c, struct link *l) {
@@ -228,13 +237,30 @@ static void revoke_watched_exec(struct client *c, struct link *l) {
     if (q->effect == UNWATCHES || q->effect == DISCARDS) return;
     if (q->effect != EXECUTES) continue;
     if (!q->attempts.maybe_done || !q->wrap) return;
-    static const char start[] = "*2\r\n$10\r\nDW.OUTCOME\r\n$16\r\n";
+    static const char start[] = "*2\r\n$10\r\nDW.OUTCOME\r\n";
     wire_put(&l->wire, start, sizeof start - 1);
-    wire_put(&l->wire, q->token.bytes, sizeof q->token.bytes);
-    wire_put(&l->wire, "\r\n", 2);
+    put_token(l, q);
     l->setup++;
     return;
   }
+}
+
+static bool repeats_token(const struct request *q) {
+  return q->wrap && q->attempts.maybe_done;
+}
+
+/* A write that the node refused leaves its token unused. If the refusal was lost, the repeat would run after the later
+ * writes that succeeded, and overwrite them. DW.REPEATING revokes such tokens, so that the repeat fails instead. */
+static void revoke_skipped_writes(struct client *c, struct link *l) {
+  size_t count = 0;
+  char start[48];
+  for (size_t i = c->head; i < c->tail; i++) count += repeats_token(request_at(c, i));
+  if (count < 2) return;
+  wire_put(&l->wire, start, (size_t)snprintf(start, sizeof start, "*%zu\r\n$12\r\nDW.REPEATING\r\n", count + 1));
+  for (size_t i = c->head; i < c->tail; i++)
+    if (repeats_token(request_at(c, i))) put_token(l, request_at(c, i));
+  l->setup++;
+  l->repeating = true;
 }
 
 static bool must_load_scripts(const struct client *c, const struct link *l) {
@@ -276,6 +302,9 @@ static bool enter_node(struct client *c, int node) {
     if (c->multi_count) { /* the read level cannot be changed inside a transaction */
       wire_command(&l->wire, "DW.READ STRONG");
       l->setup++;
+    }
+    if (c->on_primary) revoke_skipped_writes(c, l);
+    if (c->multi_count) {
       load_scripts(c, l);
       wire_put(&l->wire, c->multi.data, c->multi.len);
       l->replayed += c->multi_count;
@@ -333,10 +362,9 @@ static void put_with_token(struct link *l, struct request *q, const uint8_t *byt
   char start[48];
   const uint8_t *args = (const uint8_t *)memchr(bytes, '\n', q->size) + 1;
   const int n =
-      snprintf(start, sizeof start, "*%lu\r\n$7\r\nDW.ONCE\r\n$16\r\n", strtoul((const char *)bytes + 1, NULL, 10) + 2);
+      snprintf(start, sizeof start, "*%lu\r\n$7\r\nDW.ONCE\r\n", strtoul((const char *)bytes + 1, NULL, 10) + 2);
   wire_put(&l->wire, start, (size_t)n);
-  wire_put(&l->wire, q->token.bytes, sizeof q->token.bytes);
-  wire_put(&l->wire, "\r\n", 2);
+  put_token(l, q);
   wire_put(&l->wire, args, q->size - (size_t)(args - bytes));
 }
 

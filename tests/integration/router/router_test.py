@@ -208,6 +208,42 @@ def refused_writes_keep_their_order(processes):
     c.expect(":1", ":2")
 
 
+def a_refused_write_is_not_repeated_after_a_later_one(processes):
+    """The first write waits for the follower and holds back all replies, so the crash loses the refusals."""
+    flags = ("--mode=sync", "--acks=1", "--ack-timeout=50s")
+    primary, follower = start_cluster(processes, 2, *flags)
+    assert primary.add_user("root")
+    root = ("--user", "root", "--pass", PASSWORD)
+    assert primary.redis(*root, "DW.POLICY", "SET", "USER", "root", "write-rate=10") == "OK"
+    pathlib.Path("password").write_text(PASSWORD)
+    router = Router(processes, primary, "--timeout=50s", "--user=root", "--password-file=password").ready(1)
+    c = Raw(router).send(f"AUTH root '{PASSWORD}'", "SET k start").expect("+OK", "+OK")
+    follower.process.send_signal(signal.SIGSTOP)
+    logged = []
+
+    def counts():
+        status = primary.status()
+        return status["written_lsn"], status["overload_refusals"]
+
+    def write(count):
+        before = counts()
+        c.send(*(f"SET k {len(logged) + i}" for i in range(count)))
+        await_("the writes to be logged or refused", lambda: sum(counts()) == sum(before) + count)
+        done = counts()[0] - before[0]
+        logged.extend([True] * done + [False] * (count - done))
+        return done
+
+    assert write(30) < 30
+    await_("the rate limit to admit a write", lambda: write(1))
+    primary.process.kill()
+    primary.process.wait()
+    follower.process.send_signal(signal.SIGCONT)
+    primary.start(*flags, f"--peers={HOST}:{follower.listen}")
+    replies = [c.file.readline().decode() for _ in logged]
+    assert primary.redis(*root, "GET", "k") == str(len(logged) - 1), replies
+    assert replies[-1] == "+OK\r\n" and sum(r.startswith("-INDOUBT") for r in replies) == logged.count(False), replies
+
+
 def lost_replies(processes):
     """The primary logs writes that it cannot acknowledge, and then restarts."""
     primary, follower = start_cluster(processes, 2, "--mode=sync", "--acks=1", "--ack-timeout=50s")
@@ -412,4 +448,4 @@ def limits(processes):
 
 run_tests(commands_and_sessions, failovers_are_hidden, scripts_and_pinning, refused_writes_keep_their_order, lost_replies,
           hung_follower_and_lost_tail, a_hung_primary_does_not_stop_reads, policies_and_overload,
-          a_change_of_keys_is_not_repeated, a_full_follower_is_passed_over, logins_and_tls, limits)
+          a_refused_write_is_not_repeated_after_a_later_one, a_change_of_keys_is_not_repeated, a_full_follower_is_passed_over, logins_and_tls, limits)

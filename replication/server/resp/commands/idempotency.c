@@ -1,11 +1,12 @@
-/* DW.OUTCOME and the reservation commands DW.RESERVE, DW.CONFIRM and DW.CANCEL. They behave like the corresponding
- * functions in dabbawal.h.
+/* DW.OUTCOME, DW.REPEATING and the reservation commands DW.RESERVE, DW.CONFIRM and DW.CANCEL. Except for DW.REPEATING,
+ * they behave like the corresponding functions in dabbawal.h.
  *
  * They wait for their commit on a worker thread, because the call may have to upgrade the cluster to format 2 first. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "engine/txn/reservations.h"
+#include "engine/txn/token_internal.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
@@ -15,7 +16,9 @@
 #include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
-enum ask { OUTCOME, RESERVE, CONFIRM, CANCEL };
+#define REPEATING_MAX 1024u /* a router has at most this many requests of one client in flight */
+
+enum ask { OUTCOME, REPEATING, RESERVE, CONFIRM, CANCEL };
 
 struct request_work {
   struct work w;
@@ -33,7 +36,7 @@ struct request_work {
   dw_lsn lsn;
   char error[200];
   size_t klen;
-  uint8_t key[];
+  uint8_t key[]; /* for REPEATING: the tokens */
 };
 
 /* Checks that the user may write the reservation's counter, whose key is not among the command's arguments. The
@@ -59,6 +62,9 @@ static void run_request(struct work *w) {
   const struct conditional_write record = {record_token, k}, *also = k->token.source ? &record : NULL;
   switch (k->ask) {
   case OUTCOME: k->rc = dw_outcome(w->e, &k->wo, &k->id, &k->lsn); break;
+  case REPEATING:
+    k->rc = token_revoke_skipped(w->e, &k->wo, (const dw_token *)k->key, k->klen / sizeof(dw_token), &k->lsn);
+    break;
   case RESERVE:
     k->rc = reservation_take(w->e, &k->wo, &k->id, k->key, k->klen, k->amount, (uint64_t)k->hold_ms, also, &k->lsn);
     (void)dw_added(&k->left, 1);
@@ -136,6 +142,32 @@ static enum handled ask(struct conn *c, const struct cmd *cmd, enum ask what) {
 static enum handled cmd_dw_outcome(struct conn *c, const struct cmd *cmd) {
   return ask(c, cmd, OUTCOME);
 }
+
+/* Like DW.OUTCOME, it is exempt from admission control and rate limits. */
+static enum handled cmd_dw_repeating(struct conn *c, const struct cmd *cmd) {
+  const size_t count = cmd->argc - 1;
+  if (count > REPEATING_MAX) {
+    conn_error(c, "ERR DW.REPEATING accepts at most %u tokens", REPEATING_MAX);
+    return HANDLED;
+  }
+  struct request_work *k = calloc(1, sizeof *k + count * sizeof(dw_token));
+  if (!k) {
+    conn_error(c, "OOM out of memory; the command was not run");
+    return HANDLED;
+  }
+  for (size_t i = 0; i < count; i++) {
+    if (token_argument(c, cmd, 1 + i, (dw_token *)k->key + i)) continue;
+    free(k);
+    return HANDLED;
+  }
+  k->w = (struct work){.run = run, .after = after, .writes = true};
+  k->ask = REPEATING;
+  k->wo = c->write;
+  k->klen = count * sizeof(dw_token);
+  work_start(c, &k->w);
+  return HANDLED;
+}
+
 static enum handled cmd_dw_reserve(struct conn *c, const struct cmd *cmd) {
   if (!c->db) return ask(c, cmd, RESERVE);
   conn_error(c, "ERR DW.RESERVE works in database 0 only");
@@ -154,6 +186,8 @@ static enum handled cmd_dw_cancel(struct conn *c, const struct cmd *cmd) {
 static struct cmd_spec specs[] = {
     COMMAND("dw.outcome", 2, WAITS, PERM_WRITE, cmd_dw_outcome, NULL, NO_KEY, "dabbawal", "token",
             "Returns the LSN of the write or reservation with this idempotency token. If there is none, returns nil and revokes the token, so that a write that arrives late with this token is rejected.", OURS),
+    COMMAND("dw.repeating", -2, WAITS, PERM_WRITE, cmd_dw_repeating, NULL, NO_KEY, "dabbawal", "token [token ...]",
+            "Used by `dabbawal-router` before it repeats a pipeline. Takes up to 1,024 idempotency tokens in the order of their writes, and revokes each unused one that precedes a used one.", OURS),
     COMMAND("dw.reserve", 5, WAITS, READ_AND_WRITE, cmd_dw_reserve, NULL, SECOND_KEY, "dabbawal", "token key amount ms",
             "Reserves an amount from the counter at the key: subtracts the amount and returns the remaining value. The amount is added back after ms milliseconds unless DW.CONFIRM confirms the reservation. The token identifies the reservation. Works only in database 0.", OURS),
     COMMAND("dw.confirm", 2, WAITS, PERM_WRITE, cmd_dw_confirm, NULL, NO_KEY, "dabbawal", "token", "Confirms a reservation made with DW.RESERVE, so that its amount is not added back to the counter.", OURS),

@@ -1,5 +1,6 @@
 /* DW.TOKEN and DW.ONCE, and the rules that decide which command an idempotency token applies to. See exec/token.h. */
 #include "replication/server/resp/commands/txn.h"
+#include "replication/server/resp/command_catalog.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/handlers.h"
@@ -213,7 +214,7 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
     return refuse(
         c, cmd,
         "inside MULTI, DW.ONCE cannot wrap a single command. For the whole transaction, send DW.ONCE token EXEC");
-  if (spec && !exec && (!(spec->flags & CMD_WRITE) || cmd_is(&inner, 0, "dw.once") || cmd_is(&inner, 0, "dw.outcome")))
+  if (spec && !exec && (!(spec->flags & CMD_WRITE) || name_is_among(spec->name, " dw.once dw.outcome dw.repeating ")))
     return refuse(c, cmd, "DW.ONCE can be used only with a command that writes keys, or with EXEC");
   if (t->next.source && memcmp(&t->next.id, &id, sizeof id) != 0)
     return refuse(c, cmd, "the token of DW.ONCE differs from the token that DW.TOKEN set for this write");
