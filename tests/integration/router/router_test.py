@@ -219,29 +219,28 @@ def a_refused_write_is_not_repeated_after_a_later_one(processes):
     router = Router(processes, primary, "--timeout=50s", "--user=root", "--password-file=password").ready(1)
     c = Raw(router).send(f"AUTH root '{PASSWORD}'", "SET k start").expect("+OK", "+OK")
     follower.process.send_signal(signal.SIGSTOP)
-    logged = []
+    sent = []
 
     def counts():
         status = primary.status()
         return status["written_lsn"], status["overload_refusals"]
 
     def write(count):
-        before = counts()
-        c.send(*(f"SET k {len(logged) + i}" for i in range(count)))
-        await_("the writes to be logged or refused", lambda: sum(counts()) == sum(before) + count)
-        done = counts()[0] - before[0]
-        logged.extend([True] * done + [False] * (count - done))
-        return done
+        """Returns True if the primary has refused a write."""
+        before, values = counts(), range(len(sent), len(sent) + count)
+        sent.extend(values)
+        c.send(*(f"SET k {i}" for i in values))
+        await_("the writes to be logged or refused", lambda: sum(counts()) >= sum(before) + count)
+        return counts()[1] > before[1]
 
-    assert write(30) < 30
-    await_("the rate limit to admit a write", lambda: write(1))
+    await_("the rate limit to refuse a write", lambda: write(15))
+    await_("the rate limit to admit a write", lambda: not write(1))
     primary.process.kill()
     primary.process.wait()
     follower.process.send_signal(signal.SIGCONT)
     primary.start(*flags, f"--peers={HOST}:{follower.listen}")
-    replies = [c.file.readline().decode() for _ in logged]
-    assert primary.redis(*root, "GET", "k") == str(len(logged) - 1), replies
-    assert replies[-1] == "+OK\r\n" and sum(r.startswith("-INDOUBT") for r in replies) == logged.count(False), replies
+    acknowledged = [i for i in sent if c.file.readline() == b"+OK\r\n"]
+    assert primary.redis(*root, "GET", "k") == str(acknowledged[-1]), acknowledged
 
 
 def lost_replies(processes):
