@@ -292,7 +292,7 @@ def a_primary_that_takes_no_writes(p, page):
     new.kill()
 
 
-def links_show_their_lag(p, page):
+def links_and_prepared_transactions(p, page):
     here, there = (Node(p, name, program="primary") for name in ("l1", "l2"))
     run(TOOL, "merge", "name", there.resp, "chennai")
     run(TOOL, "link", "add", here.resp, "south", there.resp)
@@ -301,6 +301,10 @@ def links_show_their_lag(p, page):
     run(TOOL, "link", "pause", here.resp, "south")
     page.shows("#links .warning", "paused")
     page.look("links")
+    txn = run("redis-cli", "-h", HOST, "-p", here.resp, "DW.TOKEN").decode().strip()
+    run("redis-cli", "-h", HOST, "-p", here.resp, stdin=f"MULTI\nDW.PREPARE {txn} ACCEPTRISK\n".encode())
+    page.shows("#prepared", "1 prepared transaction", "oldest ")
+    page.look("prepared")
     here.kill()
     there.kill()
 
@@ -399,7 +403,7 @@ with Processes("page") as processes:
     with Browser(processes.dir, f"--ignore-certificate-errors-spki-list={key_pin('certs/node-t1/tls.crt')}") as chromium:
         tab = Page(chromium)
         tests = [three_nodes_with_a_coordinator, a_primary_that_takes_no_writes, a_learner_and_a_pending_change, markup_stays_text,
-                 links_show_their_lag, with_tls_and_users]
+                 links_and_prepared_transactions, with_tls_and_users]
         for test in [*tests, twenty_followers] if ARGS.shots else tests:
             test(processes, tab)
             tab.leave()
