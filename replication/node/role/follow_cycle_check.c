@@ -42,8 +42,11 @@ static enum cycle_check_state found(const struct cycle_check *r) {
 
 static enum cycle_check_state ask_next(struct node *n, const char *address) {
   struct cycle_check *r = n->cycle_check;
+  struct engine_identity id;
+  engine_identity(n->e, &id);
   if (is_own_address(n, address)) return found(r);
   if (r->hops == HOPS_MAX) return CYCLE_CHECK_NONE;
+  if (hash128_zero(&id.cluster_id)) return CYCLE_CHECK_NONE; /* an empty node cannot ask: FENCE needs a cluster id */
   r->a = (struct asker){.n = n};
   snprintf(r->a.address, sizeof r->a.address, "%s", address);
   asker_dial(&r->a);

@@ -56,6 +56,18 @@ START_TEST(a_node_follows_neither_itself_nor_who_follows_it) {
 }
 END_TEST
 
+START_TEST(an_empty_node_follows_without_sending_an_invalid_message) {
+  node_open(p);
+  f1->opt.listen = f1->listen;
+  f1->opt.primary = NULL;
+  node_open(f1);
+  refused(f1, f1->listen, "that is this node's own address");
+  ck_assert_int_eq(dw_follow(f1->e, p->listen), DW_OK);
+  await_log(p, "streaming from LSN");
+  ck_assert(!node_logged(p, "invalid FENCE"));
+}
+END_TEST
+
 static void expect_primary(struct cluster_node *n, const char *primary) {
   dw_status s;
   AWAIT(primary, (node_status(n, &s), strcmp(s.primary, primary) == 0));
@@ -124,6 +136,7 @@ int main(void) {
   tcase_add_checked_fixture(t, setup, teardown);
   tcase_set_timeout(t, 60);
   tcase_add_test(t, a_node_follows_neither_itself_nor_who_follows_it);
+  tcase_add_test(t, an_empty_node_follows_without_sending_an_invalid_message);
   tcase_add_test(t, a_copied_directory_is_named_as_the_cause_and_does_not_push_the_original_out);
   tcase_add_test(t, whom_a_node_was_told_to_follow_holds_over_restarts_until_the_settings_change);
   suite_add_tcase(s, t);
