@@ -96,6 +96,9 @@ void members_met_primary(struct members *m, uint64_t node_id, const char *client
 void members_begin(struct members *m, dw_role role, struct msg_members *next) {
   memset(next, 0, sizeof *next);
   m->self.role = (uint8_t)role;
+  if (role == DW_PRIMARY) /* if this node steps down again, it must not name its predecessor as the primary */
+    for (uint32_t i = 0; i < m->told.count; i++)
+      if (m->told.member[i].node_id != m->self.node_id) m->told.member[i].role = DW_FOLLOWER;
   if (role == DW_FOLLOWER)
     for (uint32_t i = 0; i < m->told.count; i++)
       if (m->told.member[i].node_id != m->self.node_id || m->told.member[i].role == DW_FOLLOWER)

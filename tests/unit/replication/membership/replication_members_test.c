@@ -364,7 +364,9 @@ START_TEST(a_promoted_follower_is_the_primary_of_its_list_and_a_demoted_one_none
   ck_assert(renew(DW_PRIMARY, NULL, 0));
   ck_assert_uint_eq(table.list.count, 1);
   ck_assert_uint_eq(members_primary(&table.list)->node_id, 78);
-  told.member[0].role = DW_FOLLOWER; /* as an old list of its own time would say */
+  renew(DW_FOLLOWER, NULL, 0);
+  ck_assert_ptr_null(members_primary(&table.list)); /* not its predecessor */
+  told.member[0].role = DW_FOLLOWER;                /* as an old list of its own time would say */
   told.member[1].role = DW_PRIMARY;
   members_told(&table, &told, "10.0.0.7:7400");
   renew(DW_FOLLOWER, NULL, 0);
