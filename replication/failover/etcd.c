@@ -31,6 +31,7 @@
 #include "replication/failover/json_library.h"
 #include "replication/failover/password_input.h"
 #include "replication/failover/resolver.h"
+#include "replication/net/curl_socket.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
 #include "wal/crypto/cipher.h"
@@ -411,6 +412,7 @@ static int start_curl(struct etcd *c) {
   c->resolver = resolver_create(RESOLVER_REFRESH_MS);
   if (!c->curl || !c->resolver) return dw_fail_nomem(0);
   curl.curl_easy_setopt(c->curl, CURLOPT_NOSIGNAL, 1L);
+  curl.curl_easy_setopt(c->curl, CURLOPT_OPENSOCKETFUNCTION, open_curl_socket);
   curl.curl_easy_setopt(c->curl, CURLOPT_POST, 1L);
   curl.curl_easy_setopt(c->curl, CURLOPT_PROXY, "");
   curl.curl_easy_setopt(c->curl, CURLOPT_PROTOCOLS_STR, c->tls ? "https" : "http");

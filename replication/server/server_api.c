@@ -12,6 +12,7 @@
 #include "replication/server/http/http.h"
 #include "replication/server/metrics/metrics.h"
 #include "replication/server/process/process_info.h"
+#include "replication/util/c_locale.h"
 #include "replication/util/sized_struct.h"
 #include "wal/base/standard_fds.h"
 #include "wal/base/status.h"
@@ -126,6 +127,7 @@ static int start(struct server *s, const char *const *flags) {
 
 int dw_server_open(const char *const *flags, const dw_server_options *given, size_t size, dw_engine **out) {
   CANCEL_GUARD;
+  C_LOCALE_GUARD;
   dw_server_options o = {0};
   if (!flags || !out) return dw_fail_null("dw_server_open", flags ? "the output pointer" : "the list of flags");
   int rc = check_single_copy();
@@ -203,6 +205,7 @@ int dw_server_ports(dw_engine *e, uint16_t *resp, uint16_t *http) {
 
 int dw_server_set(dw_engine *e, const char *name, const char *value) {
   CANCEL_GUARD;
+  C_LOCALE_GUARD;
   struct call c;
   if (!name) return dw_fail_null("dw_server_set", "the name");
   int rc = call_begin("dw_server_set", e, true, &c);
@@ -215,6 +218,7 @@ int dw_server_set(dw_engine *e, const char *name, const char *value) {
 
 int dw_server_get(dw_engine *e, const char *name, dw_value *value) {
   CANCEL_GUARD;
+  C_LOCALE_GUARD;
   struct call c;
   struct config now;
   char room[OPTION_TEXT_BYTES];
@@ -233,6 +237,7 @@ int dw_server_get(dw_engine *e, const char *name, dw_value *value) {
 
 int dw_server_reload(dw_engine *e) {
   CANCEL_GUARD;
+  C_LOCALE_GUARD;
   struct call c;
   char summary[LIVE_CONFIG_SUMMARY_BYTES];
   int rc = call_begin("dw_server_reload", e, true, &c);
@@ -252,6 +257,7 @@ static double process_start_s(void) {
 
 int dw_metrics(dw_engine *e, dw_value *text) {
   CANCEL_GUARD;
+  C_LOCALE_GUARD;
   struct call c;
   struct buf out = {0};
   if (!text) return dw_fail_null("dw_metrics", "the output pointer");

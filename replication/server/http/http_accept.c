@@ -9,6 +9,7 @@
 
 #include "replication/net/listener.h"
 #include "replication/server/security/preauth.h"
+#include "replication/util/c_locale.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -371,6 +372,7 @@ static void on_wake(uv_async_t *h) {
 }
 
 static void *run(void *arg) {
+  C_LOCALE_GUARD;
   struct http_acceptor *d = arg;
   uv_run(&d->uv, UV_RUN_DEFAULT);
   if (!d->daemon) return NULL;

@@ -26,6 +26,7 @@
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/work.h"
+#include "replication/util/c_locale.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -249,6 +250,7 @@ static void on_check(uv_check_t *k) {
 }
 
 static void *loop_thread(void *arg) {
+  C_LOCALE_GUARD;
   struct resp_loop *l = arg;
   write_burst_enable(true);
   uv_run(&l->uv, UV_RUN_DEFAULT);

@@ -29,6 +29,7 @@
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
+#include "replication/util/c_locale.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -76,6 +77,7 @@ static bool run_for_user(struct work *w) {
 }
 
 static void *worker(void *arg) {
+  C_LOCALE_GUARD;
   struct crew *k = arg;
   struct work_pool *p = k->pool;
   pthread_mutex_lock(&p->mu);

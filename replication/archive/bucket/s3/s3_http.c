@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "replication/net/curl_socket.h"
 #include "wal/base/dynlib.h"
 #include "wal/base/thread.h"
 
@@ -135,6 +136,7 @@ static int set_up(struct s3_http *h, const struct s3_http_request *r, struct cur
   curl.curl_easy_setopt(e, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
   curl.curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L);
   curl.curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L);
+  curl.curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_curl_socket);
   curl.curl_easy_setopt(e, CURLOPT_BUFFERSIZE, 262144L);
   curl.curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT, CONNECT_S);
   curl.curl_easy_setopt(e, CURLOPT_LOW_SPEED_TIME, STALL_S);

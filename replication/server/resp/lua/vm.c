@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "replication/server/resp/lua/internal.h"
+#include "replication/util/c_locale.h"
 #include "wal/base/env.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
@@ -91,6 +92,7 @@ static int run(struct vm *vm) {
 }
 
 int vm_run(struct vm **kept, struct vm_task *task) {
+  C_LOCALE_GUARD;
   struct vm *vm = *kept ? *kept : calloc(1, sizeof *vm);
   if (!vm) return dw_fail_nomem(sizeof *vm);
   vm->task = task;
