@@ -643,7 +643,7 @@ int engine_write_taking(dw_engine *e, const dw_write_options *wo, dw_batch *b, d
   return rc;
 }
 
-static int await_lsn(dw_engine *e, dw_lsn lsn, const dw_write_options *wo) {
+static int await_lsn(dw_engine *e, dw_lsn lsn, const dw_write_options *wo, bool ends_at_stop) {
   struct block_need need;
   uint64_t timeout_ns;
   int rc = engine_ours(e);
@@ -670,7 +670,7 @@ static int await_lsn(dw_engine *e, dw_lsn lsn, const dw_write_options *wo) {
       rc = role_refuse_fenced(
           e,
           "the write is in doubt (it may or may not commit) because this node is no longer the primary (it is fenced)");
-    } else if (e->trouble.failed_rc || e->stopping) {
+    } else if (e->trouble.failed_rc || (e->stopping && ends_at_stop)) {
       rc = dw_fail(DW_CLOSED, "the write at LSN %llu is in doubt (it may or may not commit): %s",
                    (unsigned long long)lsn, e->trouble.failed_rc ? e->trouble.failed : "the engine is closing");
     } else if (engine_now_ns(e) >= deadline && lsn <= e->gate.commit && lsn > e->applied.lsn && !extended) {
@@ -694,7 +694,11 @@ int dw_wait(dw_engine *e, dw_lsn lsn, const dw_write_options *wo) {
   CANCEL_GUARD;
   if (!e) return dw_fail_null("dw_wait", "the engine");
   const unsigned call = engine_call_begin(e);
-  int rc = await_lsn(e, lsn, wo);
+  int rc = await_lsn(e, lsn, wo, true);
   engine_call_end(e, call);
   return rc;
+}
+
+int write_wait_at_close(dw_engine *e, dw_lsn lsn, const dw_write_options *wo) {
+  return await_lsn(e, lsn, wo, false);
 }

@@ -20,6 +20,9 @@ void write_time_outs(dw_engine *, uint64_t now_ns, struct request_list *done);
 /* Returns the user id to record with a write that this thread submits now (write_user.h). */
 uint32_t write_user(dw_engine *);
 
+/* Works like dw_wait, but also after dw_stop. Only for the thread that closes the engine. */
+int write_wait_at_close(dw_engine *, dw_lsn, const dw_write_options *);
+
 /* For callers that must not block and therefore pace their writers themselves. Valid until the engine is closed. */
 struct pacing *engine_pacing(dw_engine *);
 

@@ -237,10 +237,11 @@ void engine_cease(dw_engine *e) {
   pthread_mutex_lock(&e->mu);
   e->tenure.ceased = is_primary(e); /* also where it is fenced only as long as it tries to become a follower */
   if (is_primary(e) && !e->tenure.fenced) {
-    engine_log(
-        e, DW_LOG_ERROR,
-        "this primary must give up its role but could not record the change: it no longer acknowledges writes until it "
-        "becomes a follower or is restarted");
+    if (!e->stopping) /* after dw_stop, no role change is recorded, and none needs to be */
+      engine_log(e, DW_LOG_ERROR,
+                 "this primary must give up its role but could not record the change: it no longer acknowledges writes "
+                 "until it "
+                 "becomes a follower or is restarted");
     cease(e, "this primary stopped acknowledging writes because it must give up its role", &done);
   }
   pthread_mutex_unlock(&e->mu);

@@ -1,15 +1,18 @@
 /* See coordinated.h. */
 #include "replication/failover/coordinated.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "engine/apply/delay.h"
+#include "engine/commit/write.h"
 #include "engine/core/engine.h"
 #include "engine/lifecycle/identity.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 
 #define MS 1000000ull
+#define LAST_WRITES_MS 2000u
 
 static uint32_t count_addresses(const char *list) {
   uint32_t n = list != NULL;
@@ -24,6 +27,18 @@ static int refuse_without_peers(void) {
                              "join an existing cluster, use dabbawal-follower");
 }
 
+/* A second start on a running node's directory would look like a restart to the coordinator. It would take the lease
+ * away from that node before it finds the lock. */
+static int refuse_if_open(const char *dir) {
+  bool locked = false;
+  char *path = path_join(dir, "LOCK");
+  if (!path) return DW_NO_MEMORY;
+  (void)env_posix()->ops->locked(env_posix(), path, &locked); /* opening the engine will report any error */
+  if (locked) dw_fail(DW_LOCKED, "%s is locked by another process, or by another open handle in this process", path);
+  free(path);
+  return locked ? DW_LOCKED : DW_OK;
+}
+
 static const char *or_empty(const char *text) {
   return text ? text : "";
 }
@@ -31,6 +46,8 @@ static const char *or_empty(const char *text) {
 int coordinated_start(const dw_coordinator *c, const struct coordinated_node *n, struct failover_run **out) {
   const dw_options *opt = n->options;
   struct node_file node = {0};
+  const int rc = refuse_if_open(n->dir);
+  if (rc) return rc;
   /* Opening the engine will report any error in the file. */
   const int found = node_file_load_beside(env_posix(), n->dir, n->own_files, &node);
   if (opt->role == DW_PRIMARY && found == DW_NOT_FOUND && !opt->peers) return refuse_without_peers();
@@ -92,7 +109,9 @@ int coordinated_await_role(struct failover_run *run, const dw_coordinator *c, dw
     return DW_OK;
   }
   if (!w.timed_out) return dw_fail(DW_CLOSED, "the program cancelled the wait for a role");
-  return dw_fail(DW_TIMEOUT, "the coordinator %.200s gave this node no role within %llu ms; check that it is reachable",
+  return dw_fail(DW_TIMEOUT,
+                 "the coordinator %.200s gave this node no role within %llu ms; check that it is reachable and accepts "
+                 "the login. The log has the details",
                  c->url, (unsigned long long)c->wait_ms);
 }
 
@@ -100,6 +119,16 @@ int coordinated_attach(struct failover_run *run, const dw_options *opt, dw_engin
   if (rc == DW_OK && !engine_clustered(e) && opt->role == DW_PRIMARY) rc = refuse_without_peers();
   failover_run_attach(run, e, rc, rc ? dw_last_error() : "");
   return rc;
+}
+
+void coordinated_await_follower(dw_engine *e, dw_log_fn log, void *log_arg) {
+  const dw_write_options one = {.mode = DW_SYNC, .ack = DW_ACK_RECEIVED, .acks = 1, .timeout_ms = LAST_WRITES_MS};
+  struct engine_positions pos;
+  engine_positions(e, &pos);
+  if (pos.role != DW_PRIMARY || pos.fenced || !pos.tail.lsn) return;
+  if (write_wait_at_close(e, pos.tail.lsn, &one) == DW_TIMEOUT)
+    log(log_arg, DW_LOG_WARN,
+        "stopping: no follower has confirmed the last writes, so a failover may lose those that were asynchronous");
 }
 
 int coordinated_check_app_address(const char *text) {

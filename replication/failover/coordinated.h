@@ -23,6 +23,9 @@ int coordinated_start(const dw_coordinator *, const struct coordinated_node *, s
 int coordinated_await_role(struct failover_run *, const dw_coordinator *, dw_options *, char primary[FAILOVER_TEXT]);
 /* Takes the result of opening the engine. Returns it, or DW_INVALID if the open engine must not be the primary. */
 int coordinated_attach(struct failover_run *, const dw_options *, dw_engine *, int rc);
+/* For a primary that stops without a handover: waits up to 2 s until a follower has received the whole log, and logs a
+ * warning if none has. The follower that takes over would drop the asynchronous writes that it lacks. */
+void coordinated_await_follower(dw_engine *, dw_log_fn, void *log_arg);
 
 /* Returns DW_INVALID if the text does not follow the rules for dw_coordinator.app_address. Accepts NULL. */
 int coordinated_check_app_address(const char *);

@@ -19,7 +19,6 @@
 #include "wal/base/status.h"
 
 #define COORDINATOR SIZED_STRUCT(dw_coordinator, wait_ms)
-#define LAST_WRITES_MS 2000u
 #define DAY_MS 86400000ull
 
 typedef unsigned long long ull;
@@ -100,17 +99,9 @@ struct embedded_node {
   char region[DW_REGION_BYTES], preferred_region[DW_REGION_BYTES];
 };
 
-/* A follower is about to take over, and it would drop the asynchronous writes that it has not received. */
-static void await_follower(dw_engine *e) {
-  const dw_write_options one = {.mode = DW_SYNC, .ack = DW_ACK_RECEIVED, .acks = 1, .timeout_ms = LAST_WRITES_MS};
-  struct engine_positions pos;
-  engine_positions(e, &pos);
-  if (pos.role == DW_PRIMARY && !pos.fenced && pos.tail.lsn) (void)dw_wait(e, pos.tail.lsn, &one);
-}
-
 static int close_node(void *arg) {
   struct embedded_node *n = arg;
-  if (n->engine) await_follower(n->engine);
+  if (n->engine) coordinated_await_follower(n->engine, logger_queue_add, n->log);
   if (n->hooks.failover) failover_run_stop(n->hooks.failover);
   const int rc = n->engine ? node_close_engine(n->engine) : DW_OK;
   failover_run_free(n->hooks.failover);

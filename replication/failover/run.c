@@ -280,7 +280,7 @@ static void demote(struct failover_run *r) {
   char why[300];
   int rc = e && engine_role(e) == DW_PRIMARY ? follow_soon(r, "", why) : DW_OK;
   if (rc) engine_cease(e);
-  if (rc && !r->said_not_demoted)
+  if (rc && !r->said_not_demoted && engine_goes_on(e) == DW_OK)
     say(r, DW_LOG_ERROR,
         "coordinator: cannot record on disk that this node steps down. The node acknowledges no writes and will retry: "
         "%s",

@@ -181,7 +181,7 @@ static int await_role(struct daemon *d) {
                                         .audit = d->audit};
   int rc = coordinated_start(&coordinator, &node, &d->failover);
   if (rc) {
-    daemon_fail(d, rc, "coordinator: %s", dw_last_error());
+    daemon_fail(d, rc, "%s: %s", rc == DW_LOCKED ? dw_rc_name(rc) : "coordinator", dw_last_error());
     return daemon_exit_code(rc);
   }
   logger_line(d->log, DW_LOG_INFO, "coordinator %s: waiting for a role (primary or follower) in cluster %s",

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/failover/run.h"
+#include "replication/failover/coordinated.h"
 #include "replication/membership/uncounted_followers.h"
 #include "replication/membership/members.h"
 #include "replication/server/resp/client/call.h"
@@ -35,7 +35,7 @@ static void say(const struct handover *h, dw_log_level level, const char *fmt, .
   va_start(ap, fmt);
   vsnprintf(line, sizeof line, fmt, ap);
   va_end(ap);
-  if (h->log) h->log(h->log_arg, level, line);
+  h->log(h->log_arg, level, line);
 }
 
 static uint64_t now_ms(void) {
@@ -58,6 +58,14 @@ static const char *address_of(const struct handover *h, uint64_t id) {
   for (uint32_t i = 0; i < s->member_count && i < DW_STATUS_MAX_MEMBERS; i++)
     if (s->members[i].node_id == id && s->members[i].client_address[0]) return s->members[i].client_address;
   return NULL;
+}
+
+/* A program without libdabbawal-server is such a follower. It cannot be asked, but it may take over afterwards. */
+static bool has_follower_without_port(const struct handover *h) {
+  const dw_status *s = &h->status;
+  for (uint32_t i = 0; i < s->member_count && i < DW_STATUS_MAX_MEMBERS; i++)
+    if (s->members[i].node_id != s->node_id && s->members[i].priority && !s->members[i].client_address[0]) return true;
+  return false;
 }
 
 static bool leads(struct handover *h) {
@@ -101,5 +109,6 @@ void handover_before_stop(dw_engine *e, struct failover_run *run, const struct d
     }
     say(h, DW_LOG_WARN, "stopping: node %s has not taken over as primary: %s", heir.text, dw_last_error());
   }
+  if (leads(h) && has_follower_without_port(h)) coordinated_await_follower(e, log, log_arg);
   free(h);
 }

@@ -4,7 +4,8 @@
  * failover_run_heirs ranks the candidates by the coordinator's view of priority, health and pause state. The primary
  * tries each candidate that is streaming and lags by less than a second: it sends PING and then DW.PROMOTE HANDOVER
  * to the candidate's client address. If no candidate is ready or time runs out, the primary stops anyway and
- * automatic failover elects a successor.
+ * automatic failover elects a successor. If a follower has no client address, the primary first waits until its last
+ * writes have been shipped.
  *
  * With TLS, the primary authenticates with its node certificate. The PING detects a hung follower, which must not
  * find an old promotion command in its socket when it resumes. */

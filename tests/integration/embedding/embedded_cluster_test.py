@@ -1,17 +1,20 @@
 """Tests programs that embed a node, beside daemons and under the tools.   usage: embedded_cluster_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 
 import base64
+import contextlib
 import json
 import os
 import re
 import subprocess
 import sys
 import urllib.request
+from pathlib import Path
+from unittest import mock
 
 import redis
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
-from common import BUILD, HOST, PATIENCE_S, await_, doctor, play  # noqa: E402
+from common import BUILD, HOST, PATIENCE_S, await_, doctor, freeze, play  # noqa: E402
 from nodes import dabbawal, says  # noqa: E402
 from processes import free_ports  # noqa: E402
 from redis_data import answers  # noqa: E402
@@ -54,6 +57,17 @@ def member_key(etcd_port, node_id):
     return json.loads(base64.b64decode(found[0]["value"])) if found else {}
 
 
+def closes_on_exec(pid, port):
+    """Says whether the process has a connection to that port which has the flag O_CLOEXEC."""
+    rows = [line.split() for line in Path(f"/proc/{pid}/net/tcp").read_text().splitlines()]
+    sockets = {f"socket:[{row[9]}]" for row in rows if row[2].endswith(f":{port:04X}")}
+    for fd in os.listdir(f"/proc/{pid}/fd"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if os.readlink(f"/proc/{pid}/fd/{fd}") in sockets:
+                return int(re.findall(r"flags:\s*(\d+)", Path(f"/proc/{pid}/fdinfo/{fd}").read_text())[0], 8) & os.O_CLOEXEC
+    return False
+
+
 def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     nodes = (library, server, daemon)
     etcd_port = library.processes.start_etcd()
@@ -72,6 +86,7 @@ def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     await_primary(server, "1 self=0 app=app-1")
     await_writes(library)
     await_("the daemon has data", daemon.redis.dbsize)
+    await_("a connection to etcd that child processes do not inherit", lambda: closes_on_exec(library.process.pid, etcd_port))
 
     library.end(kill=True)
     await_primary(server, "2 self=1 app=app-2")
@@ -98,6 +113,7 @@ def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     library.end()
     assert library.process.returncode == 0
     assert re.findall(r"^primary .* self=(\d)", library.log(), re.M)[-1] == "0"
+    assert "cannot record on disk" not in library.log()
     await_primary(server, "2 self=1 app=app-2")
     await_writes(server)
 
@@ -137,6 +153,34 @@ def the_tools_work_against_a_program(node):
     assert node.process.returncode == 0
 
 
+def closing_waits_for_a_follower_that_cannot_be_asked_to_take_over(server, library):
+    etcd = f"etcd://{HOST}:{server.processes.start_etcd()}"
+    flags = ("--coordinator", etcd, "--cluster-name", "shop", "--mode", "async", "--lease-ttl", "60s", "--priority", 100)
+    embed(server, "embedding_server_host", *flags, "--node-id", 1, "--peers", f"{HOST}:{library.listen}")
+    embed(library, "embedding_host", *flags, "--node-id", 2, "--peers", f"{HOST}:{server.listen}", "--primary", server.listen)
+    await_followers(server, 1)
+    freeze(library)
+    await_writes(server)
+    server.end()
+    says(server.log(), "no follower has confirmed the last writes")
+
+
+def the_locale_of_the_program_does_not_change_numbers(node):
+    folder = Path(node.processes.dir)
+    (folder / "charmap").write_text("<escape_char> /\nCHARMAP\n<U002C> /x2c\nEND CHARMAP\n")
+    (folder / "source").write_text('LC_NUMERIC\ndecimal_point "<U002C>"\nthousands_sep ""\ngrouping -1\nEND LC_NUMERIC\n')
+    # Its exit code is 1, because the other categories are missing.
+    subprocess.run(["localedef", "-c", "--quiet", "-f", folder / "charmap", "-i", folder / "source", folder / "comma"], timeout=PATIENCE_S, check=False)
+    with mock.patch.dict(os.environ, LOCPATH=str(folder), NUMBERS_LOCALE="comma"):
+        embed(node, "embedding_server_host", "--name", "wallet")
+    assert node.redis.incrbyfloat("price", 1.5) == 1.5 and node.redis.get("price") == b"1.5"
+    assert node.redis.zadd("ranks", {"anna": 2.5}) and node.redis.zscore("ranks", "anna") == 2.5
+    assert node.metric("process_start_time_seconds")[0] > 0
+    assert isinstance(node.redis.info("cpu")["used_cpu_sys"], float)
+    if os.environ.get("DW_LUA") != "OFF":
+        assert node.redis.eval("return tostring(1 / 2)", 0) == b"0.5"
+
+
 def a_program_without_a_coordinator_loads_no_extra_library(node):
     embed(node, "embedding_host", "--name", "alone")
     says(node.log(), "libdabbawal.so")
@@ -167,5 +211,6 @@ def the_libraries_export_only_the_api_and_leave_the_process_alone():
 
 
 play(both_libraries_and_a_daemon_share_a_cluster, the_tools_work_against_a_program, a_program_without_a_coordinator_loads_no_extra_library,
+     closing_waits_for_a_follower_that_cannot_be_asked_to_take_over, the_locale_of_the_program_does_not_change_numbers,
      a_program_that_links_both_libraries_is_refused, a_program_may_exit_while_its_server_is_open,
      the_libraries_export_only_the_api_and_leave_the_process_alone)

@@ -4,6 +4,7 @@
  * While it is the primary, it writes keys. It prints each key that was acknowledged, and each new primary. */
 #include <dabbawal_server.h>
 #include <link.h>
+#include <locale.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -85,6 +86,7 @@ int main(int argc, char **argv) {
   (void)argc;
   flags = argv + 1;
   atexit(use_at_exit);
+  if (getenv("NUMBERS_LOCALE") && !setlocale(LC_NUMERIC, getenv("NUMBERS_LOCALE"))) return 1;
   setvbuf(stdout, NULL, _IOLBF, 0);
   sigemptyset(&stop);
   sigaddset(&stop, SIGTERM);
@@ -102,5 +104,6 @@ int main(int argc, char **argv) {
         dw_put(db, NULL, key, (size_t)length, "1", 1, NULL) == DW_OK)
       printf("acknowledged %s\n", key);
   }
+  dw_stop(db); /* as a program with several threads does */
   return dw_close(db) != DW_OK;
 }

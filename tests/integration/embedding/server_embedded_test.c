@@ -322,11 +322,16 @@ START_TEST(a_coordinator_that_is_wrong_or_away_ends_the_open) {
   REFUSED(m.o.node_id = 0, DW_INVALID, "node_id");
   REFUSED(m.o.peers = NULL, DW_INVALID, "peers");
   REFUSED(m.o.listen = "127.0.0.1:0", DW_INVALID, "advertise");
+  dw_engine *running; /* a second start must fail before it takes the running node's place in the coordinator */
+  OK(dw_open(good.data.s, NULL, &running));
+  REFUSED(m.c.wait_ms = 100, DW_LOCKED, "LOCK is locked");
+  OK(dw_close(running));
   const dw_server_options o = {.wait_ms = 100, .log = on_line, .arg = heard};
-  FAILS(dw_server_open(FLAGS("--data", good.data.s, "--listen", good.listen.s, "--resp", "127.0.0.1:0", "--peers",
-                             peer.s, "--node-id", "1", "--cluster-name", "shop", "--coordinator", good.url.s),
-                       &o, sizeof o, &m.db),
-        DW_TIMEOUT, "no role");
+  FAILS(
+      dw_server_open(FLAGS("--data", path("", "server").s, "--listen", good.listen.s, "--resp", "127.0.0.1:0",
+                           "--peers", peer.s, "--node-id", "1", "--cluster-name", "shop", "--coordinator", good.url.s),
+                     &o, sizeof o, &m.db),
+      DW_TIMEOUT, "no role");
 }
 
 int main(void) {
