@@ -116,20 +116,22 @@ static void note_latency(void *arg, int rc, dw_lsn lsn) {
   free(due_ns);
 }
 
-/* Latency counts from the time at which a write was due. Returns when the last one is submitted. */
-static void write_critical_until(dw_engine *e, uint64_t until_ns) {
+/* The first write is due at from_ns, and latency counts from when a write was due. Returns when the last is submitted.
+ */
+static void write_critical(dw_engine *e, uint64_t from_ns, uint64_t until_ns) {
   static struct write_stream stream;
   static unsigned short seed[3] = {1, 2, 3};
   dw_batch *batch = dw_batch_create();
   if (dw_batch_put(batch, "critical", 8, "1", 1)) bench_die("%s", dw_last_error());
   write_source_of_thread = (struct write_source){.stream = &stream, .priority = PRIORITY_CRITICAL};
-  for (uint64_t at_ns = bench_ns(); at_ns < until_ns;
-       at_ns += (uint64_t)(-log1p(-erand48(seed)) * 1e9 / CRITICAL_PER_S)) {
+  for (uint64_t at_ns = from_ns; at_ns < until_ns; at_ns += (uint64_t)(-log1p(-erand48(seed)) * 1e9 / CRITICAL_PER_S)) {
     uint64_t *due_ns = malloc(sizeof *due_ns);
     if (!due_ns) bench_die("out of memory");
     *due_ns = at_ns;
     bench_sleep_until(at_ns);
-    if (dw_write_async(e, &on_disk, batch, note_latency, due_ns)) bench_die("%s", dw_last_error());
+    int rc; /* a long stall of the machine fills even the critical window; the retries count as latency */
+    while ((rc = dw_write_async(e, &on_disk, batch, note_latency, due_ns)) == DW_OVERLOADED) bench_sleep(0.001);
+    if (rc) bench_die("%s", dw_last_error());
   }
   write_source_of_thread = (struct write_source){0};
   dw_batch_destroy(batch);
@@ -157,10 +159,10 @@ static void measure(bool loaded, struct measured *result) {
   critical_steady = &result->latency;
   onset_ends_ns = bench_ns() + ONSET_SYNCS * disk->sync_ns + 1000 * MS;
   if (loaded && pthread_create(&thread, NULL, flood_run, &flood)) bench_die("cannot start a thread");
-  write_critical_until(flood.engine, onset_ends_ns);
+  write_critical(flood.engine, bench_ns(), onset_ends_ns);
   const uint64_t before = committed;
   const double start = bench_s();
-  write_critical_until(flood.engine, onset_ends_ns + (uint64_t)(bench.seconds * 1e9));
+  write_critical(flood.engine, onset_ends_ns, onset_ends_ns + (uint64_t)(bench.seconds * 1e9));
   const double goodput = (double)(committed - before) / (bench_s() - start);
   flood.stop = true;
   if (loaded) pthread_join(thread, NULL);

@@ -100,9 +100,10 @@ def a_ring_becomes_a_mesh_and_nothing_returns_to_its_origin(a, b, c):
     for node in nodes:
         node.redis.set("contested", node.name)
         node.redis.delete(f"old:{node.name}:000001")
+    await_("equal data", lambda: data(a) == data(b) == data(c))
     await_quiet(*nodes)
     assert data(a) == data(b) == data(c) and len(data(a)) == 1798
-    assert state(a, b.name)["lag_commits"] == 0
+    await_("no lag", lambda: state(a, b.name)["lag_commits"] == 0)
     for node in nodes:  # open links do not hold up a shutdown
         node.end()
         assert node.process.returncode == 0
@@ -181,7 +182,7 @@ def links_survive_kills_and_failovers_and_lost_commits_come_back(a1, a2, b):
     await_value(b, "new", b"primary")
     await_value(a2, "lost", b"only a1 and b have it")
     await_value(a2, "merged", b"only b and a1 have it")
-    assert data(a2) == data(b)
+    await_("equal data", lambda: data(a2) == data(b))
 
     a2.redis.set("merged", "newer")
     a1.start(*FAST, "--primary", f"{HOST}:{a2.listen}")

@@ -51,7 +51,7 @@ def no_client_undercuts_a_policy(n1, n2):
         sys.exit(f"the woken write is answered {waiter.connection.read_response()}")
     except redis.ResponseError as e:
         says(str(e), "NOREPLICAS")
-    client = session(n1, "DW.MODE", "ASYNC", "TIMEOUT", 1000)
+    client = session(n1, "DW.MODE", "ASYNC")
     undeclared = "return redis.call('SET', 'pay:2', 1)"
     for words in (("SET", "pay:1", 2), ("SET", "pay:1", 2, "EX", 100), ("MSET", "a", 1, "pay:1", 2), ("INCR", "pay:1"), ("DEL", "pay:1"),
                   ("SET", "pay:1", "x" * (5 << 20)), ("LSET", "pay:list", 1000, "x"), ("RENAME", "pay:1", "a"), ("FLUSHDB",), ("FLUSHALL",),
@@ -99,7 +99,7 @@ def policies_survive_a_switchover_and_choose_the_read_level(n1, n2):
     client = session(n1)
     assert client.get("pay:1") == b"1"
     stop_follower(n2, n1)
-    says(refusal(session(n2, "DW.MODE", "ASYNC", "TIMEOUT", 1000), "SET", "pay:1", 2), "nothing was written")
+    says(refusal(session(n2, "DW.MODE", "ASYNC"), "SET", "pay:1", 2), "nothing was written")
     n2.end()
     n1.start("--node-id", 1, "--mode", "sync", "--primary", n2.listen, "--ack-timeout", "100ms")
     client = session(n1)
@@ -147,7 +147,7 @@ def a_user_has_a_policy_and_cannot_change_it(n1, n2):
     root.execute_command(*add_teller)  # The user now has another id.
     n2.end()
     await_("the follower to be gone", lambda: "streaming" not in root.execute_command("DW.STATUS").decode().split('"followers"')[1].split("]")[0])
-    teller = session(n1, "DW.MODE", "ASYNC", "TIMEOUT", 1000, username="teller", password="the-password-of-teller")
+    teller = session(n1, "DW.MODE", "ASYNC", username="teller", password="the-password-of-teller")
     for words in ("SET", "a", 1), ("INCR", "a"):
         says(refusal(teller, *words), "NOREPLICAS")
     for words in ("LIST",), ("REMOVE", "USER", "teller"), ("SET", "USER", "teller", "mode=async"):

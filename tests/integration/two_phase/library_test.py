@@ -93,6 +93,19 @@ def the_total_survives_killed_callers_and_a_failover(a1, a2, a3, b1, b2):
     assert int(a2.redis.get("alice")) + int(b1.redis.get("bob")) == 2 * 10**6
 
 
+def reconnect(remote, node):
+    """CLIENT KILL responds before it closes the connection, so the next call may still use that connection."""
+    def has_new_connection():
+        try:
+            return remote.call("PING") and node.redis.info("stats")["total_connections_received"] > before
+        except dabbawal.Io:
+            return False
+
+    before = node.redis.info("stats")["total_connections_received"]
+    node.redis.client_kill_filter(_type="normal")
+    await_("a new connection", has_new_connection)
+
+
 def engines_remotes_and_refusals(one, two, replaced):
     risk = {"accept_risk": True, **PATIENT}
     one.start("--mode", "async")
@@ -114,8 +127,7 @@ def engines_remotes_and_refusals(one, two, replaced):
     assert a.call("GET", "k") is None and a.call("DW.PREPARED") == b"*0\r\n"
 
     a.call("WATCH", "k")
-    one.redis.client_kill_filter(_type="normal")
-    a.call("GET", "k")
+    reconnect(a, one)
     fails(dabbawal.Conflict, "watched", dabbawal.commit_across, [a, b], **risk)
 
     with dabbawal.Engine(f"{one.processes.dir}/embedded", mode=dabbawal.ASYNC) as engine:
@@ -129,9 +141,9 @@ def engines_remotes_and_refusals(one, two, replaced):
         await_nothing_listed(one, two)  # so the embedded engine has confirmed too
 
     # A participant that restarts between its prepare and its commit is waited for.
+    holder = one.redis.execute_command("DW.TOKEN")  # early, because a prepare waits only for an id from an earlier millisecond
     replaced.listen, two.listen = free_ports(2)  # so that they do not find each other
     replaced.start()
-    holder = one.redis.execute_command("DW.TOKEN")
     one.redis.pipeline(transaction=False).execute_command("MULTI").execute_command("ECHO", "").execute_command(
         "EVAL", "redis.call('SET', 'late', 0)", 0).execute_command("DW.PREPARE", holder, "ACCEPTRISK").execute()
     a.queue("SET", "late", 1)
