@@ -273,7 +273,7 @@ class Clusters(Case):
 
     def test_a_server_has_ports_settings_and_metrics(self):
         db = self.open(kind=d.Server, resp=f"{HOST}:0", http=f"{HOST}:0", listen=address(), flags=["--name", "n1"], log=lambda *_: None)
-        self.assertTrue(http_ok(db.ports()[1], "/healthz"))
+        await_("the HTTP server", lambda: http_ok(db.ports()[1], "/healthz"))
         db.setting_change("ack-timeout", "20s")
         db.reload()
         self.assertEqual((db.setting("ack-timeout"), db.setting("name"), db.setting("archive")), ("20s", "n1", None))
