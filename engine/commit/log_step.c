@@ -19,6 +19,7 @@
 #include "engine/commit/write.h"
 #include "engine/commit/write_user.h"
 #include "engine/core/background.h"
+#include "engine/core/c_locale.h"
 #include "engine/core/internal.h"
 #include "engine/maintenance/disk_reserve.h"
 #include "engine/maintenance/disk_space.h"
@@ -242,6 +243,7 @@ static void fail_group(dw_engine *e, struct request_list *group, int rc, struct 
 
 /* Decides the conditional writes. Only woken writes and policies can give the group more runs than it had. */
 static size_t decide(dw_engine *e, struct conditional_group *turn, struct run *runs) {
+  C_LOCALE_GUARD; /* Redis commands run here, on any thread, even one of the program's */
   size_t n = 0;
   conditional_writes_decide(e, turn);
   for (struct write_request *r = turn->group->head; r; r = r->next) n = add_to_runs(runs, n, r);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/core/c_locale.h"
 #include "engine/core/cancel_guard.h"
 #include "engine/core/engine.h"
 #include "replication/failover/coordinated.h"
@@ -12,7 +13,6 @@
 #include "replication/server/http/http.h"
 #include "replication/server/metrics/metrics.h"
 #include "replication/server/process/process_info.h"
-#include "replication/util/c_locale.h"
 #include "replication/util/sized_struct.h"
 #include "wal/base/standard_fds.h"
 #include "wal/base/status.h"

@@ -7,9 +7,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "engine/core/c_locale.h"
 #include "replication/net/listener.h"
 #include "replication/server/security/preauth.h"
-#include "replication/util/c_locale.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "engine/commit/write_burst.h"
+#include "engine/core/c_locale.h"
 #include "replication/net/listener.h"
 #include "replication/server/resp/accept.h"
 #include "replication/server/resp/blocking/blocking.h"
@@ -26,7 +27,6 @@
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/work.h"
-#include "replication/util/c_locale.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 

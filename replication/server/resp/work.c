@@ -22,6 +22,7 @@
 #include <stdlib.h>
 
 #include "engine/commit/write_user.h"
+#include "engine/core/c_locale.h"
 #include "engine/core/engine.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/conn.h"
@@ -29,7 +30,6 @@
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
-#include "replication/util/c_locale.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 

@@ -25,7 +25,6 @@
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/two_phase/two_phase_job.h"
-#include "replication/util/c_locale.h"
 #include "wal/base/page_alloc.h"
 #include "wal/base/status.h"
 
@@ -285,7 +284,6 @@ int key_reply_value(struct key_command *e, int rc, const uint8_t *val, size_t vl
 }
 
 int key_command_run(key_command_fn fn, struct key_command *e, const struct cmd *cmd) {
-  C_LOCALE_GUARD; /* the log leader may be any thread, even one of the program's */
   const size_t before = e->reply->len;
   const int rc = fn(e, cmd);
   if (rc != DW_WRONG_TYPE) return rc;

@@ -2,8 +2,8 @@
 #include <sha1.h>
 #include <stdlib.h>
 
+#include "engine/core/c_locale.h"
 #include "replication/server/resp/lua/internal.h"
-#include "replication/util/c_locale.h"
 #include "wal/base/env.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"

@@ -1,5 +1,5 @@
 /* See c_locale.h. */
-#include "replication/util/c_locale.h"
+#include "engine/core/c_locale.h"
 
 static locale_t c_locale;
 

@@ -1,8 +1,8 @@
 /* A program that embeds the server may have called setlocale. The C library would then write and read 1.5 as "1,5", and
  * in a Turkish locale "PING" would not match "ping". Code that handles commands, stored values, settings or metrics
  * therefore begins with C_LOCALE_GUARD, which selects the C locale for this thread until the end of the block. */
-#ifndef DW_UTIL_C_LOCALE_H
-#define DW_UTIL_C_LOCALE_H
+#ifndef DW_ENGINE_CORE_C_LOCALE_H
+#define DW_ENGINE_CORE_C_LOCALE_H
 
 #include <locale.h>
 
