@@ -153,6 +153,11 @@ def users_and_credentials(a, b):
     allowed.write_text(guide_list)
     await_("the confirmation", lambda: at_a.call("DW.PREPARED") == at_b.call("DW.PREPARED") == "[]")
 
+    root = Client(b.resp, "root", password)
+    root.expect("ACL SETUSER app -multi", "+OK")
+    at_b.socket.sendall(b"MULTI\r\nSET outside 1\r\n")
+    assert at_b.read().startswith("-NOPERM") and not at_b.replies.readline() and root.call("GET outside") == "$-1"
+
 
 def a_dead_caller_and_failovers_behind_the_router(a1, a2, a3, b1, b2, b3):
     start_sync(a1, a2, a3)

@@ -42,7 +42,7 @@ static enum handled cmd_multi(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "ERR MULTI calls can not be nested");
     return HANDLED;
   }
-  c->txn.open = true;
+  c->txn.open = c->access.used_multi = true;
   resp_simple(&c->output.buf, "OK");
   return HANDLED;
 }
