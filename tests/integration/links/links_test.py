@@ -1,6 +1,7 @@
 """Tests links between clusters with real daemons: topologies, snapshots, failovers, kill -9, refusals and limits."""
 
 import glob
+import json
 import os
 import shutil
 import socket
@@ -190,6 +191,35 @@ def links_survive_kills_and_failovers_and_lost_commits_come_back(a1, a2, b):
     saved = await_("the saved commits", lambda: glob.glob(f"{a1.dir}/diverged/*.blocks"))
     says(dabbawal("diverged", "replay", saved[0], "--to", address(a2)), 'add 100 to "n:lost"')
     assert a2.redis.mget("n:lost", "merged") == [b"100", b"newer"], "the replay repeated what a link had brought back"
+
+
+def a_forget_that_a_failover_loses_comes_back_and_shares_are_inherited_once(a1, a2, b, c):
+    def shares(node):
+        return {s["cluster"]: s["share"] for s in json.loads(dabbawal("merge", "shares", node.resp, "tea", "--json"))}
+
+    a1.start(*FAST)
+    a2.start(*FAST, "--primary", f"{HOST}:{a1.listen}")
+    a2.await_lsn("applied_lsn", a1.set("first", 1))
+    for node, name in ((a1, "a"), (b.start(*FAST), "b"), (c.start(*FAST), "c")):
+        await_("the name is accepted", lambda node=node, name=name: accepted(node, "DW.MERGE", "NAME", name))
+        node.redis.execute_command("DW.MERGE", "SET", "tea", "bounded")
+    c.redis.incrby("tea", 300)
+    for node, name, remotes in ((a1, "b", [b]), (b, "a", [a1, a2]), (b, "c", [c])):
+        link(node, name, remotes, "PREFIX", "tea")
+    await_value(a1, "tea", b"300")
+    await_("a hears of c", lambda: "c" in shares(a1))
+    a2.await_lsn("applied_lsn", a1.set("before", 1))
+    a2.end(kill=True)
+
+    dabbawal("merge", "forget", a1.resp, "c", "--force")
+    await_state(b, "c", "stopped", "forgotten")
+    a1.end(kill=True)
+    a2.start()
+    dabbawal("promote", address(a2), "--force")
+    a1.start(*FAST, "--primary", f"{HOST}:{a2.listen}")  # the inheritance waits for a follower
+    dabbawal("rejoin", address(a1))
+    await_("the inheritance", lambda: "c" not in shares(a2) and shares(a2) == shares(b))
+    assert sum(shares(a2).values()) == 300 and a2.redis.get("tea") == b.redis.get("tea") == b"300"
 
 
 def accepted(node, *words):
@@ -469,5 +499,5 @@ SCENES = (a_ring_becomes_a_mesh_and_nothing_returns_to_its_origin, a_hub_forward
           orders_pass_a_catalogue_that_has_a_bandwidth_limit, every_way_to_increment_adds_up_between_encrypted_clusters,
           the_last_write_of_a_transaction_to_each_key_arrives, merged_changes_meet_the_write_policy_of_their_keys,
           small_writes_that_conflict_with_large_values_do_not_stop_a_link, a_link_that_cannot_work_links_nothing,
-          a_home_with_an_open_reservation_does_not_move)
+          a_forget_that_a_failover_loses_comes_back_and_shares_are_inherited_once, a_home_with_an_open_reservation_does_not_move)
 play(*(scene for scene in SCENES if os.environ.get("DW_SCENE", "") in scene.__name__))
