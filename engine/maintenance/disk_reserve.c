@@ -85,40 +85,63 @@ static bool op_adds_data(uint64_t tag, const struct wal_op *op) {
   return !collection_peek(&head, op->val + skip, op->vlen - skip, &c) || !c.shrinks;
 }
 
+/* In rising order of the need for free space. */
+enum growth { ADDS_NOTHING, ADDS_PREPARED_DATA, ADDS_DATA };
+
+static bool is_prepared_writes(const struct wal_op *op) {
+  return op->key[0] == NS_PREPARED && op->klen > 1 && op->key[1] == KIND_WRITES;
+}
+
 /* Puts into the engine's own namespaces do not count: they are small, and deletes need some of them, such as an
  * idempotency token or the upgrade to format 2. Puts of elements are judged by the put of their collection's key, which
- * is in the same commit. A block that cannot be read counts as data. */
-static bool block_adds_data(uint64_t tag, const struct wal_block *b, struct buf *scratch) {
+ * is in the same commit. A prepare counts, because it promises that its commit will be accepted. */
+static enum growth growth_of_commit(uint64_t tag, const struct wal_commit *c) {
+  enum growth growth = ADDS_NOTHING;
+  struct wal_op op;
+  for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
+    if (is_prepared_writes(&op)) return op.type == OP_PUT ? ADDS_DATA : growth ? ADDS_PREPARED_DATA : ADDS_NOTHING;
+    if (!growth && op_adds_data(tag, &op)) growth = ADDS_DATA;
+  }
+  return growth;
+}
+
+/* A block that cannot be read counts as data. */
+static enum growth growth_of_block(uint64_t tag, const struct wal_block *b, struct buf *scratch) {
+  enum growth most = ADDS_NOTHING;
   const uint8_t *raw;
   size_t raw_n;
   struct wal_commit c;
-  struct wal_op op;
-  if (b->h.kind != BLOCK_COMMITS) return false;
-  if (wal_block_raw(b, scratch, &raw, &raw_n)) return true;
-  for (size_t at = 0; payload_next_commit(raw, raw_n, &at, &c) == DW_OK;)
-    for (size_t off = 0; body_next_op(c.body, c.body_bytes, &off, &op) == DW_OK;)
-      if (op_adds_data(tag, &op)) return true;
-  return false;
+  if (b->h.kind != BLOCK_COMMITS) return ADDS_NOTHING;
+  if (wal_block_raw(b, scratch, &raw, &raw_n)) return ADDS_DATA;
+  for (size_t at = 0; most != ADDS_DATA && payload_next_commit(raw, raw_n, &at, &c) == DW_OK;) {
+    const enum growth one = growth_of_commit(tag, &c);
+    if (one > most) most = one;
+  }
+  return most;
 }
 
-static bool adds_data(dw_engine *e, struct wal_block **blocks, size_t n) {
+static enum growth growth_of(dw_engine *e, struct wal_block **blocks, size_t n) {
   struct buf scratch = {0};
-  bool adds = false;
-  for (size_t i = 0; i < n && !adds; i++) adds = block_adds_data(engine_value_tag(e), blocks[i], &scratch);
+  enum growth most = ADDS_NOTHING;
+  for (size_t i = 0; i < n && most != ADDS_DATA; i++) {
+    const enum growth one = growth_of_block(engine_value_tag(e), blocks[i], &scratch);
+    if (one > most) most = one;
+  }
   buf_free(&scratch);
-  return adds;
+  return most;
 }
 
 bool reserve_borrow(dw_engine *e, struct wal_block **blocks, size_t n) {
   struct reserve *r = &e->space->reserve;
   if (!e->sops->reclaim) return false;
   const struct dw_message why = dw_error_keep();
-  const bool adds = adds_data(e, blocks, n);
+  const enum growth growth = growth_of(e, blocks, n);
   uint64_t bytes = 0;
   for (size_t i = 0; i < n; i++) bytes += block_total_bytes(&blocks[i]->h);
   if (bytes < WAL_SMALL_SEGMENT_BYTES) bytes = WAL_SMALL_SEGMENT_BYTES;
   pthread_mutex_lock(&e->mu);
-  const bool lent = reserve_plan_lend(&r->plan, r->held, bytes, adds, !is_primary(e));
+  const bool promised = !is_primary(e) || growth == ADDS_PREPARED_DATA;
+  const bool lent = reserve_plan_lend(&r->plan, r->held, bytes, growth != ADDS_NOTHING, promised);
   pthread_mutex_unlock(&e->mu);
   if (lent) {
     const uint64_t needed = bytes + RESERVE_FILE_SLACK_BYTES, free = free_bytes(e);
@@ -134,5 +157,5 @@ int reserve_refuse(dw_engine *e) {
 }
 
 int reserve_admit(dw_engine *e, struct wal_block **blocks, size_t n) {
-  return adds_data(e, blocks, n) ? reserve_refuse(e) : DW_OK;
+  return growth_of(e, blocks, n) == ADDS_DATA ? reserve_refuse(e) : DW_OK;
 }

@@ -38,9 +38,9 @@ static void lend(struct reserve_plan *p, uint64_t held) {
 }
 
 /* A follower must take the primary's puts to get to the deletes after them, so puts may use half of its reserve. */
-bool reserve_plan_lend(struct reserve_plan *p, uint64_t held, uint64_t bytes, bool adds_data, bool follower) {
+bool reserve_plan_lend(struct reserve_plan *p, uint64_t held, uint64_t bytes, bool adds_data, bool promised) {
   if (!held && !p->lent) return false;
-  if (adds_data && (!follower || p->lent_to_log + bytes > (p->lent ? p->owed_to : held) / 2)) return false;
+  if (adds_data && (!promised || p->lent_to_log + bytes > (p->lent ? p->owed_to : held) / 2)) return false;
   lend(p, held);
   if (adds_data) p->lent_to_log += bytes;
   return true;

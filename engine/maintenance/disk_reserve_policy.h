@@ -24,7 +24,7 @@ struct reserve_plan {
   bool lent;                        /* reserve space was handed out, and the disk has not had enough free space since */
   bool blocked;                     /* compactions fail, and uncompacted files pile up */
   uint64_t owed_to;                 /* while lent: the size that the file had before, in bytes */
-  uint64_t lent_to_log;             /* while lent: bytes used by a follower for blocks that add data */
+  uint64_t lent_to_log;             /* while lent: bytes used for blocks that add promised data */
   uint64_t errors, deleting_writes; /* the store's counters: at the last step, and when the last attempt began */
   uint64_t attempt_ns;              /* when the last attempt ended; 0: there was none */
   uint64_t attempt_space;           /* free and reserved bytes at that time */
@@ -51,8 +51,9 @@ struct reserve_out {
 };
 
 void reserve_plan_step(struct reserve_plan *, const struct reserve_in *, struct reserve_out *);
-/* May the log use `bytes` of a reserve of `held` bytes? If so, the loan is recorded. */
-bool reserve_plan_lend(struct reserve_plan *, uint64_t held, uint64_t bytes, bool adds_data, bool follower);
+/* May the log use `bytes` of a reserve of `held` bytes? If so, the loan is recorded. Data gets half of the reserve
+ * if it is `promised`: a follower must store it, or it is the commit of a prepared transaction. */
+bool reserve_plan_lend(struct reserve_plan *, uint64_t held, uint64_t bytes, bool adds_data, bool promised);
 
 static inline bool reserve_deletes_only(const struct reserve_plan *p) {
   return p->lent || p->blocked;
