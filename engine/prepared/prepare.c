@@ -150,6 +150,7 @@ int prepare_store(struct write_view *v, uint32_t user, struct write_policy polic
   p->record.writer = user;
   p->record.policy = policy;
   int rc = prepared_protect(v, p->record.flags);
+  p->record.copies = write_view_chosen_copies(v);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_TWO_PHASE_COMMIT);
   if (rc == DW_OK && features) rc = write_view_require_feature(v, out, features);
   if (rc == DW_OK) rc = batch_put_in(out, NS_PREPARED, &key, sizeof key, p->writes.data, p->writes.len);

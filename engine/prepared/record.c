@@ -8,7 +8,7 @@
 
 #define VERSION 1u
 #define OUTCOME_BYTES 11u
-#define FIXED_BYTES 68u
+#define FIXED_BYTES 70u
 
 struct prepared_key prepared_key(enum prepared_kind kind, const dw_token *id) {
   struct prepared_key key = {{(uint8_t)kind}};
@@ -103,6 +103,8 @@ int prepared_record_encode(const struct prepared_record *r, struct buf *out) {
   fixed[65] = r->policy.mode;
   fixed[66] = r->policy.acks;
   fixed[67] = r->policy.regions;
+  fixed[68] = r->copies.acks;
+  fixed[69] = r->copies.regions;
   int rc = buf_append(out, fixed, sizeof fixed);
   if (rc == DW_OK) rc = append_with_length(out, r->remotes);
   if (rc == DW_OK) rc = append_with_length(out, r->user);
@@ -130,8 +132,10 @@ int prepared_record_decode(struct slice in, struct prepared_record *r) {
   memcpy(&r->cluster, p + 33, sizeof r->cluster);
   memcpy(&r->decider, p + 49, sizeof r->decider);
   r->policy = (struct write_policy){p[65], p[66], p[67]};
+  r->copies = (struct chosen_copies){p[68], p[69]};
   in = (struct slice){p + FIXED_BYTES, in.n - FIXED_BYTES};
   if (r->participants > DW_MAX_PARTICIPANTS || (r->participant && r->participant >= r->participants) ||
+      r->copies.acks > DW_MAX_ACKS || r->copies.regions >= DW_MAX_REGIONS ||
       r->state != (r->unconfirmed ? DW_TXN_COMMITTED : DW_TXN_PREPARED) ||
       !take_text(&in, &r->remotes, DW_LINK_REMOTES_BYTES) || !take_text(&in, &r->user, DW_LINK_NAME_BYTES) ||
       !take_text(&in, &r->credentials, DW_LINK_NAME_BYTES))

@@ -5,6 +5,7 @@
 #include "dabbawal_prepared.h"
 #include "engine/collections/encoding.h"
 #include "engine/policy/policy.h"
+#include "engine/txn/conditional_write.h"
 #include "wal/format.h"
 
 /* A key in NS_PREPARED is one of these bytes and the id. An id has at most one of the first three kinds. */
@@ -24,8 +25,9 @@ struct prepared_record {
   dw_txn_state state; /* DW_TXN_UNKNOWN stands for no record */
   unsigned flags;
   uint64_t finished_ms, prepared_ms, unconfirmed;
-  uint32_t writer;            /* the id of the user who prepared it, or 0 */
-  struct write_policy policy; /* of its keys at the prepare; a later, stricter one does not hold up the commit */
+  uint32_t writer;             /* the id of the user who prepared it, or 0 */
+  struct write_policy policy;  /* of its keys at the prepare; a later, stricter one does not hold up the commit */
+  struct chosen_copies copies; /* that the prepare waited for, and so the later steps too */
   uint8_t participant, participants;
   struct hash128 cluster, decider; /* `cluster` is where it was prepared */
   struct slice remotes, user, credentials, locks;

@@ -88,6 +88,14 @@ static int delete_record(dw_batch *out, enum prepared_kind kind, const dw_token 
   return batch_delete_in(out, NS_PREPARED, &key, sizeof key);
 }
 
+/* A step is as durable as its prepare, unless the risk is accepted. */
+static int protect(struct write_view *v, const struct prepared_record *r, unsigned flags) {
+  int rc = prepared_protect(v, flags);
+  if (rc) return rc;
+  rc = write_view_require_chosen(v, r->copies);
+  return rc == DW_NOT_ENOUGH_FOLLOWERS && flags & (DW_PREPARED_ACCEPT_RISK | DW_PREPARED_FORCE) ? DW_OK : rc;
+}
+
 int prepared_step_decide(void *step, struct write_view *v, dw_batch *out) {
   struct prepared_step *s = step;
   dw_engine *e = write_view_engine(v);
@@ -102,7 +110,7 @@ int prepared_step_decide(void *step, struct write_view *v, dw_batch *out) {
   const enum prepared_kind was = prepared_kind_of(r);
   if ((rc = rules_step(&c, s, r, &changed)) || !changed) return rc;
   write_view_prepared(v)->finishes = true;
-  if (s->action != PREPARED_FORGET) rc = prepared_protect(v, r->flags | s->flags); /* a lost forget is repeated */
+  if (s->action != PREPARED_FORGET) rc = protect(v, r, r->flags | s->flags); /* a lost forget is repeated */
   if (rc == DW_OK && s->action == PREPARED_COMMIT) rc = add_writes(v, &s->id, r->writer, out);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_TWO_PHASE_COMMIT);
   if (rc == DW_OK) rc = delete_expired(e, c.now_ms, out);

@@ -107,7 +107,14 @@ int write_view_require_feature(struct write_view *, dw_batch *out, uint32_t feat
  * DW_NOT_ENOUGH_FOLLOWERS, and leaves the write unchanged, if they are not connected. */
 int write_view_require_failover_safety(struct write_view *);
 int write_view_require_copies(struct write_view *, uint32_t followers); /* the same, with this many followers, or 0 */
-void write_view_set_user(struct write_view *, uint32_t user);           /* logs the write under this user id */
+/* The followers and other regions that a sync write's options or policies ask for; 0 leaves it to the cluster. */
+struct chosen_copies {
+  uint8_t acks, regions;
+};
+struct chosen_copies write_view_chosen_copies(const struct write_view *);
+/* Makes this write wait for those of an earlier write. Has the errors of write_view_require_failover_safety. */
+int write_view_require_chosen(struct write_view *, struct chosen_copies);
+void write_view_set_user(struct write_view *, uint32_t user); /* logs the write under this user id */
 /* Returns the commit's timestamp, in ms since the Unix epoch. */
 uint64_t write_view_now_ms(const struct write_view *);
 const struct live_options *write_view_options(const struct write_view *); /* the engine's live options */

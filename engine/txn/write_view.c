@@ -386,19 +386,17 @@ int write_view_require_failover_safety(struct write_view *v) {
                                                            : engine_default_acks(e));
 }
 
-int write_view_require_copies(struct write_view *v, uint32_t acks) {
-  dw_engine *e = v->e;
+static struct block_need in_sync_mode(struct block_need need) {
+  need.mode = DW_SYNC;
+  need.from_default = false;
+  if (need.ack == DW_ACK_RECEIVED) need.ack = DW_ACK_DURABLE;
+  return need;
+}
+
+static int require(struct write_view *v, const struct block_need *need) {
   struct write_request *r = v->request;
-  struct block_need need = r->need;
-  need.durability = DW_DURABILITY_DISK;
-  if (acks) {
-    need.mode = DW_SYNC;
-    need.from_default = false;
-    if (need.ack == DW_ACK_RECEIVED) need.ack = DW_ACK_DURABLE;
-    if (need.acks < acks) need.acks = (uint16_t)acks, need.default_acks = !is_async(e);
-  }
   const struct block_need before = r->need;
-  const int rc = log_change_need(e, r, &need);
+  const int rc = log_change_need(v->e, r, need);
   if (rc) {
     r->need = before;
     return dw_fail_prefix(rc, "this write must survive a failover");
@@ -407,4 +405,27 @@ int write_view_require_copies(struct write_view *v, uint32_t acks) {
   if (!v->own_run) v->own_run = log_fits_woken(v->turn, v->kept->count, v->last_kept, r);
   v->next_group = !v->own_run;
   return v->next_group ? dw_fail(DW_WOULD_BLOCK, "this write must wait for the next group") : DW_OK;
+}
+
+int write_view_require_copies(struct write_view *v, uint32_t acks) {
+  struct block_need need = acks ? in_sync_mode(v->request->need) : v->request->need;
+  need.durability = DW_DURABILITY_DISK;
+  if (need.acks < acks) need.acks = (uint16_t)acks, need.default_acks = !is_async(v->e);
+  return require(v, &need);
+}
+
+struct chosen_copies write_view_chosen_copies(const struct write_view *v) {
+  const struct block_need *need = &v->request->need;
+  if (need->mode != DW_SYNC) return (struct chosen_copies){0};
+  return (struct chosen_copies){need->default_acks ? 0 : (uint8_t)need->acks, need->regions};
+}
+
+int write_view_require_chosen(struct write_view *v, struct chosen_copies chosen) {
+  if (!chosen.acks && !chosen.regions) return DW_OK;
+  struct block_need need = in_sync_mode(v->request->need);
+  if (chosen.acks && chosen.acks >= need.acks) need.acks = chosen.acks, need.default_acks = false;
+  if (!need.acks) need.acks = 1; /* a write without followers waits for no region either */
+  if (chosen.regions > need.regions) need.regions = chosen.regions;
+  v->own_run = false; /* with this need, it may no longer join the block before it */
+  return require(v, &need);
 }
