@@ -37,6 +37,7 @@ struct write_request {
   enum write_priority priority;
   uint32_t admitted_cost; /* 0 unless admission control counts the request */
   uint64_t admitted_ns;
+  uint32_t expected_bytes; /* of the arguments that `plan` holds, if the submitter has said */
   enum request_state state;
   uint64_t number; /* sequence number for drain.c */
   dw_lsn lsn;

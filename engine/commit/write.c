@@ -544,6 +544,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
                               .stream = write_source_of_thread.stream,
                               .thread = kind == BODY_FIRST ? NULL : &write_source_of_thread,
                               .priority = write_source_of_thread.priority,
+                              .expected_bytes = write_source_of_thread.expected_bytes,
                               .user = write_user(e),
                               .built = taken ? b->built : NULL,
                               .need = need,

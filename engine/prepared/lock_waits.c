@@ -5,10 +5,23 @@
 #include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
 
-/* Waiting writes may take only a small part of the room for writes in flight, so that other writes still get in. */
-static bool is_full(const dw_engine *e) {
-  const struct request_list *list = &e->writers.lock_waits.list;
-  return list->count >= e->memory.queue_count / 16 || list->bytes >= e->memory.queue / 8;
+#define MAX_WORKERS 8u /* half of a Redis server's worker threads */
+
+/* What the waiting writes hold. They may take only a part of it, so that other writes still get in. */
+struct usage {
+  size_t count, bytes, workers;
+};
+
+/* A connection's blocking write runs on a worker. */
+static struct usage with(struct usage u, const struct write_request *r) {
+  return (struct usage){u.count + 1, u.bytes + (r->body_bytes ? r->body_bytes : r->expected_bytes),
+                        u.workers + (r->stream && !r->fn)};
+}
+
+/* A Redis server admits no more writes once its clients have half of the queue's bytes in flight. */
+static bool is_too_much(const dw_engine *e, struct usage u) {
+  return u.count > e->memory.queue_count / 16 || u.bytes >= e->memory.queue / (u.count == 1 ? 2 : 4) ||
+         u.workers > MAX_WORKERS;
 }
 
 static const void *source_of(const struct write_request *r) {
@@ -79,12 +92,15 @@ static void requeue(dw_engine *e, bool check_locks) {
 
 void lock_waits_update(dw_engine *e, struct request_list *locked, struct request_list *done) {
   struct lock_waits *w = &e->writers.lock_waits;
+  struct usage used = {0};
+  for (const struct write_request *r = locked->head ? w->list.head : NULL; r; r = r->next) used = with(used, r);
   for (struct write_request *r; (r = request_list_pop(locked));) {
-    if (is_full(e)) {
+    if (is_too_much(e, with(used, r))) {
       refuse(e, r, done);
       w->timed_out = true;
       continue;
     }
+    used = with(used, r);
     if (r->admitted_cost) admission_leave(e, r); /* its wait is no sign of overload */
     r->state = REQUEST_LOCKED;
     add(w, r);

@@ -59,6 +59,11 @@ def every_write_waits_and_then_fails(node):
     r.execute_command("DW.COMMIT", txn)
     assert r.keys() == [b"only"]
 
+    dabbawal("merge", "name", node.resp, "here")
+    txn = prepare(r, "SET only 2")
+    r.config_set("ack-timeout", "20ms")
+    says(dabbawal("link", "add", node.resp, "other", node.resp, code=1), "certainly not done", txn)
+
 
 def waiting_writes_continue_in_order(node):
     r = node.start("--mode", "async", "--ack-timeout", f"{PATIENCE_S}s").redis
@@ -80,4 +85,15 @@ def waiting_writes_continue_in_order(node):
     assert [next(heard)["channel"].split(b":")[1] for _ in range(2)] == [b"marker", b"n"]
 
 
-play(every_write_waits_and_then_fails, waiting_writes_continue_in_order)
+def large_commands_that_wait_leave_workers_for_others(node):
+    r = node.start("--mode", "async", "--ack-timeout", f"{2 * PATIENCE_S}s").redis
+    value = "x" * (256 << 10)
+    txn = prepare(r, "GET k")
+    senders = [send(node, f"APPEND k {value}") for _ in range(16)]
+    await_("half of them to be refused", lambda: sum(bool(s.can_read()) for s in senders) == 8)
+    assert r.append("free", value) == len(value) and r.execute_command("DW.PREPARED")
+    r.execute_command("DW.ABORT", txn)
+    await_("the others to be written", lambda: r.strlen("k") == 8 * len(value))
+
+
+play(every_write_waits_and_then_fails, waiting_writes_continue_in_order, large_commands_that_wait_leave_workers_for_others)

@@ -50,7 +50,8 @@ static void change_after(struct work *w) {
     resp_simple(&c->output.buf, "OK");
   else if (k->rc == DW_NOT_FOUND)
     conn_error(c, "NOLINK %s", k->why.text);
-  else if (k->rc == DW_TIMEOUT || k->rc == DW_IO || k->rc == DW_CLOSED || k->rc == DW_FENCED)
+  else if ((k->rc == DW_TIMEOUT || k->rc == DW_IO || k->rc == DW_CLOSED || k->rc == DW_FENCED) &&
+           !strstr(k->why.text, "nothing was"))
     conn_error(c, "INDOUBT %s", k->why.text);
   else
     reply_rc(c, &c->output.buf, k->rc, 0, k->why.text);

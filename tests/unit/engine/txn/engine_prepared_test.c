@@ -326,6 +326,37 @@ START_TEST(a_policy_that_is_set_after_the_prepare_does_not_refuse_the_commit) {
 }
 END_TEST
 
+/* Reports that this many followers, in this many other regions, acknowledge everything at once. */
+static void connect_regions(uint32_t followers, uint32_t regions) {
+  struct ack_marks m = {.connected = followers, .known = 3, .regions = {.others = 2, .connected = regions}};
+  for (uint32_t i = 0; i < followers; i++) m.mark[LEVEL_RECEIVED][i] = m.mark[LEVEL_DURABLE][i] = UINT32_MAX;
+  for (uint32_t i = 0; i < regions; i++) m.regions.durable[i] = UINT32_MAX;
+  engine_acks(e, &m);
+}
+
+START_TEST(the_later_steps_wait_for_the_followers_and_regions_that_the_prepare_asked_for) {
+  const dw_write_options strict = {.mode = DW_SYNC, .acks = 3 + DW_ACK_REGIONS(2)};
+  const dw_token *ids[] = {&a, &b, &c};
+  start_semi_sync();
+  connect_follower();
+  connect_regions(3, 2);
+  for (size_t i = 0; i < 3; i++) {
+    dw_txn *t = begin();
+    OK(dw_txn_prepare(t, &strict, ids[i], NULL, NULL));
+    dw_txn_destroy(t);
+  }
+  connect_regions(3, 1);
+  FAILS(commit(&a), DW_NOT_ENOUGH_FOLLOWERS, "2 other regions");
+  FAILS(abort_it(&b), DW_NOT_ENOUGH_FOLLOWERS, "2 other regions");
+  OK(dw_prepared_commit(e, NULL, &c, RISK, NULL));
+  connect_regions(2, 2);
+  FAILS(commit(&a), DW_NOT_ENOUGH_FOLLOWERS, "3 followers");
+  connect_regions(3, 2);
+  OK(commit(&a));
+  OK(abort_it(&b));
+}
+END_TEST
+
 /* ---- locks ----------------------------------------------------------------------------------------- */
 
 START_TEST(what_was_read_or_written_stays_locked_after_a_restart) {
@@ -409,6 +440,41 @@ START_TEST(a_failed_append_neither_takes_nor_releases_locks) {
   fault_env_fail(faults, FAULT_PWRITEV, 0, DW_OK, false);
   pass(HOUR);
   ck_assert(is_locked("k") && !is_locked("other"));
+}
+END_TEST
+
+START_TEST(a_write_does_not_wait_for_a_prepare_whose_append_has_failed) {
+  struct pending preparing = {.rc = WAITING}, waiting;
+  fault_env_destroy(faults);
+  faults = fault_env_create(config.env);
+  config.env = fault_env_env(faults);
+  start();
+  OK(abort_it(&c)); /* enables the feature */
+  fault_env_fail(faults, FAULT_PWRITEV, 1, DW_NO_SPACE, true);
+  OK(conditional_write_async(e, NULL, NULL, &(struct conditional_write){decide_prepare_later, &a}, true, note,
+                             &preparing));
+  submit(&waiting, NULL, decide_put, "k"); /* in the same group */
+  ck_assert(preparing.rc == DW_NO_SPACE && waiting.rc == DW_NO_SPACE);
+  fault_env_fail(faults, FAULT_PWRITEV, 0, DW_OK, false);
+}
+END_TEST
+
+/* The second round has commands whose arguments are large, although their requests have no operations yet. */
+START_TEST(waiting_writes_leave_room_for_other_writes) {
+  static struct pending waiting[16];
+  struct pending p;
+  start();
+  e->memory.queue_count = 256;
+  OK(prepare(writing(begin(), "k"), &a, &alone));
+  const size_t room = _i ? 3 : 16;
+  write_source_of_thread.expected_bytes = _i ? (uint32_t)(e->memory.queue / 16) : 0;
+  for (size_t i = 0; i < room; i++) ck_assert_int_eq(submit(&waiting[i], NULL, decide_put, "k"), WAITING);
+  ck_assert(submit(&p, NULL, decide_put, "k") == DW_TIMEOUT && !p.lsn && strstr(p.error, prepared_id_text(&a).text));
+  OK(submit(&p, NULL, decide_put, "free"));
+  write_source_of_thread.expected_bytes = 0;
+  OK(commit(&a));
+  step();
+  for (size_t i = 0; i < room; i++) ck_assert_int_eq(waiting[i].rc, DW_OK);
 }
 END_TEST
 
@@ -606,10 +672,13 @@ int main(void) {
   tcase_add_test(t, in_semi_sync_mode_the_steps_wait_for_a_follower_and_never_degrade);
   tcase_add_test(t, a_first_prepare_that_is_only_in_the_log_holds_its_locks);
   tcase_add_test(t, a_policy_that_is_set_after_the_prepare_does_not_refuse_the_commit);
+  tcase_add_test(t, the_later_steps_wait_for_the_followers_and_regions_that_the_prepare_asked_for);
   tcase_add_test(t, what_was_read_or_written_stays_locked_after_a_restart);
   tcase_add_test(t, waiting_writes_keep_their_order_and_hold_up_no_other_client);
   tcase_add_test(t, prepares_share_reads_and_wait_only_for_earlier_ids);
   tcase_add_test(t, a_failed_append_neither_takes_nor_releases_locks);
+  tcase_add_test(t, a_write_does_not_wait_for_a_prepare_whose_append_has_failed);
+  tcase_add_loop_test(t, waiting_writes_leave_room_for_other_writes, 0, 2);
   tcase_add_test(t, a_large_hash_can_be_prepared);
   tcase_add_test(t, expiry_and_refunds_skip_locked_keys);
   tcase_add_test(t, eviction_skips_locked_keys);
