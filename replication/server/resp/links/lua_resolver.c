@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/core/c_locale.h"
 #include "engine/merge/merge.h"
 #include "replication/server/resp/lua/vm.h"
 #include "wal/base/minmax.h"
@@ -44,6 +45,7 @@ static int run_script(struct vm **vm, struct vm_task *t) {
   t->memory = MEMORY_BYTES;
   t->call = refuse_call;
   t->log = discard_line;
+  C_LOCALE_GUARD; /* all clusters must get the same result */
   const int rc = vm_run(vm, t);
   t->began_ns = NULL;
   if (rc || t->reply->len < 3 || t->reply->data[0] != '-') return rc;

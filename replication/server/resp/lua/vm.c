@@ -2,7 +2,6 @@
 #include <sha1.h>
 #include <stdlib.h>
 
-#include "engine/core/c_locale.h"
 #include "replication/server/resp/lua/internal.h"
 #include "wal/base/env.h"
 #include "wal/base/hash.h"
@@ -92,7 +91,6 @@ static int run(struct vm *vm) {
 }
 
 int vm_run(struct vm **kept, struct vm_task *task) {
-  C_LOCALE_GUARD;
   struct vm *vm = *kept ? *kept : calloc(1, sizeof *vm);
   if (!vm) return dw_fail_nomem(sizeof *vm);
   vm->task = task;
