@@ -148,16 +148,20 @@ def engines_remotes_and_refusals(one, two, replaced):
         "EVAL", "redis.call('SET', 'late', 0)", 0).execute_command("DW.PREPARE", holder, "ACCEPTRISK").execute()
     a.queue("SET", "late", 1)
     b.queue("SET", "late", 1)
-    outcome = []
+    outcome, read, idle = [], [], dabbawal.Remote(address(two, one), **PATIENT)
     caller = threading.Thread(target=lambda: outcome.append(dabbawal.commit_across([a, b], **risk)))
+    reader = threading.Thread(target=lambda: read.append(idle.call("GET", "text")))
     caller.start()
     await_("the prepare", lambda: two.status()["prepared"]["count"])
     two.end()
+    reader.start()
     one.redis.execute_command("DW.ABORT", holder)
     await_("the decision", lambda: one.redis.get("late"))
     assert caller.is_alive(), "the caller was told of a commit that a participant does not have"
     two.start("--mode", "async")
     caller.join()
+    reader.join()
+    assert read == [b"x"], "another cluster has answered"
     assert outcome and two.redis.get("late") == b"1"
 
 
