@@ -90,7 +90,12 @@ def switch_over(old, new):
     run("dabbawal", "switchover", f"{HOST}:{old.resp}", f"{HOST}:{new.resp}")
 
 
-def kill_and_promote(old, new, *flags):
+def kill_and_promote(old, *followers, force=False):
+    """Only a follower with the longest log is accepted, and the logs can still grow just after the kill."""
+    def promote():
+        new = max(followers, key=lambda node: node.status()["written_lsn"])
+        return new.redis("DW.PROMOTE", *["FORCE"] * force) and "role:master" in new.redis("INFO", "replication")
+
     old.process.kill()
     old.process.wait()
-    await_("the promotion", lambda: new.redis("DW.PROMOTE", *flags) and "role:master" in new.redis("INFO", "replication"))
+    await_("the promotion", promote)

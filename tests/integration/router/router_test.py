@@ -123,9 +123,7 @@ def failovers_are_hidden(processes):
         router.ready(2)
     for load in loads:
         load.await_progress()
-    nodes[0].process.kill()
-    await_("the followers to lose the primary", lambda: all("link_status:down" in n.redis("INFO") for n in nodes[1:]))
-    kill_and_promote(nodes[0], max(nodes[1:], key=lambda n: n.status()["written_lsn"]))
+    kill_and_promote(*nodes)
     for load in loads:
         load.await_progress()
         load.running = False
@@ -290,7 +288,7 @@ def hung_follower_and_lost_tail(processes):
     nodes[0].process.kill()
     for node, other in ((nodes[1], nodes[2]), (nodes[2], nodes[1])):
         node.start(f"--peers={HOST}:{nodes[0].listen},{HOST}:{other.listen}")
-    kill_and_promote(nodes[0], nodes[1], "FORCE")
+    kill_and_promote(nodes[0], nodes[1], force=True)
     router.await_primary(nodes[1])
     before = router.node(nodes[2])["reads"]
     await_("followers to serve reads again", lambda: client.get("k") == b"1" and router.node(nodes[2])["reads"] > before)

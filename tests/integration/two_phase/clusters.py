@@ -28,9 +28,19 @@ def start_sync(primary, *followers):
     await_("the cluster to be ready", lambda: all(n.status()["failover"].startswith("ready") for n in (primary, *followers)))
 
 
-def kill_and_promote(old, new, *flags):
+def kill_and_promote(old, *followers, force=False):
+    """Returns the new primary. It must have the longest log, and the logs can still grow just after the kill."""
+    def promote():
+        new = max(followers, key=lambda node: node.status()["written_lsn"])
+        try:
+            dabbawal("promote", new.resp, *["--force"] * force)
+        except AssertionError as refused:
+            says(str(refused), "STALE", "than this node")
+            return None
+        return new
+
     old.end(kill=True)
-    dabbawal("promote", new.resp, *flags)
+    return await_("the promotion", promote)
 
 
 def listed(node, *words):

@@ -179,12 +179,11 @@ def a_dead_caller_and_failovers_behind_the_router(a1, a2, a3, b1, b2, b3):
     a.prepare(f"DECIDER {decider} 0 2", "SET undecided 1", txn=undecided)
     own = a.prepare("", "SET own 1")
     watcher.expect("WATCH own", "+OK")
-    kill_and_promote(a1, a2)
-    kill_and_promote(b1, b2)
+    new_a, new_b = kill_and_promote(a1, a2, a3), kill_and_promote(b1, b2, b3)
     a.expect(f"DW.COMMIT {own}", "+OK")
     watcher.prepare("", "SET lost 1", start="-CONFLICT")
-    await_nothing_listed(a2, b2)
-    assert sorted(a2.redis.keys()) == [b"alice", b"decided", b"own"] and sorted(b2.redis.keys()) == [b"bob", b"decided"]
+    await_nothing_listed(new_a, new_b)
+    assert sorted(new_a.redis.keys()) == [b"alice", b"decided", b"own"] and sorted(new_b.redis.keys()) == [b"bob", b"decided"]
     a.expect(f"DW.COMMIT {undecided}", "-CONFLICT")
 
 

@@ -62,7 +62,7 @@ def the_total_survives_killed_callers_and_a_failover(a1, a2, a3, b1, b2):
         for caller in callers:
             os.kill(caller.pid, signal.SIGSTOP)
             os.waitid(os.P_PID, caller.pid, os.WSTOPPED)
-        if a2.status()["prepared"]["count"] + b1.status()["prepared"]["count"]:
+        if new_a.status()["prepared"]["count"] + b1.status()["prepared"]["count"]:
             return True
         for caller in callers:
             os.kill(caller.pid, signal.SIGCONT)
@@ -72,25 +72,25 @@ def the_total_survives_killed_callers_and_a_failover(a1, a2, a3, b1, b2):
         for caller in callers:
             caller.start()
         await_transfers()
-        kill_and_promote(a1, a2)
+        new_a = kill_and_promote(a1, a2, a3)
         await_transfers()
         await_("a caller with locks", stopped_with_locks)
     finally:
         for caller in callers:
             caller.kill()
             caller.join()
-    await_nothing_listed(a2, b1)
-    assert int(a2.redis.get("alice")) + int(b1.redis.get("bob")) == 2 * 10**6
+    await_nothing_listed(new_a, b1)
+    assert int(new_a.redis.get("alice")) + int(b1.redis.get("bob")) == 2 * 10**6
 
     # The old primary comes back, cut off from the others. A connection that finds it first must move on.
     a1.listen, *nobody = free_ports(3)
     a1.start("--mode", "sync", "--peers", ",".join(f"{HOST}:{port}" for port in (a1.listen, *nobody)))
-    with dabbawal.Remote(address(a1, a2), **PATIENT) as source, dabbawal.Remote(b, **PATIENT) as target:
+    with dabbawal.Remote(address(a1, new_a), **PATIENT) as source, dabbawal.Remote(b, **PATIENT) as target:
         fails(dabbawal.NotEnoughFollowers, address(a1), dabbawal.commit_across, [source, target])
         with contextlib.suppress(TypeError):
             guide["transfer"](source, target, "alice", None, 1)
         assert guide["transfer"](source, target, "alice", "bob", 1)
-    assert int(a2.redis.get("alice")) + int(b1.redis.get("bob")) == 2 * 10**6
+    assert int(new_a.redis.get("alice")) + int(b1.redis.get("bob")) == 2 * 10**6
 
 
 def reconnect(remote, node):
@@ -112,7 +112,7 @@ def engines_remotes_and_refusals(one, two, replaced):
     replaced.start("--mode", "async").redis.set("expires", 1, ex=1000)  # this enables data format 2
     two.start("--mode", "async", "--primary", replaced.listen)
     await_("the follower", lambda: two.status()["applied_lsn"] >= replaced.status()["commit_lsn"])
-    kill_and_promote(replaced, two, "--force")
+    kill_and_promote(replaced, two, force=True)
     # While `two` is down, neither another cluster nor an earlier primary may answer in its name.
     a, b = dabbawal.Remote(address(one), **PATIENT), dabbawal.Remote(address(two, one, replaced), **PATIENT)
     fails(dabbawal.Invalid, "same cluster id", dabbawal.commit_across, [a, dabbawal.Remote(address(one), **PATIENT)])
