@@ -96,7 +96,7 @@ class Api:
             self.constants[name] = self.evaluate(value)
         text = " ".join(re.sub(r"^#.*", "", text, flags=re.M).split())
         for body, name in re.findall(r"enum (?:\w+ )?\{(.*?)\} ?(\w*);", text):
-            self.integers[name], value = "INT", -1
+            self.integers[name], value = "ENUM", -1
             for member, _, given in (item.partition("=") for item in body.split(",") if item.strip()):
                 self.constants[member.strip()] = value = self.evaluate(given.strip()) if given else value + 1
         for body, name in re.findall(r"typedef struct (?:\w+ )?\{((?:[^{}]|\{[^{}]*\})*)\} (\w+);", text):

@@ -4,7 +4,7 @@ generate.py writes this file from the C headers. Do not edit it.
 """
 
 from . import records
-from ._marshal import ADDRESS, Array, BINARY, Bytes, Callback, Chars, Counted, DATA, DOUBLE, Function, I64, INT, Only, Output, Pointer, PositionText, SIZE, Struct, TEXT, U16, U32, U64, VOID
+from ._marshal import ADDRESS, Array, BINARY, Bytes, Callback, Chars, Counted, DATA, DOUBLE, ENUM, Function, I64, INT, Only, Output, Pointer, PositionText, SIZE, Struct, TEXT, U16, U32, U64, VOID
 
 dw_point = Struct(
     records.Point,
@@ -13,15 +13,15 @@ dw_point = Struct(
 )
 dw_write_options = Struct(
     dict,
-    mode=INT,
-    ack=INT,
+    mode=ENUM,
+    ack=ENUM,
     acks=U32,
     timeout_ms=U32,
-    durability=INT,
+    durability=ENUM,
 )
 dw_read_options = Struct(
     dict,
-    consistency=INT,
+    consistency=ENUM,
     max_staleness_ms=U64,
     min_lsn=U64,
     wait_ms=U32,
@@ -41,7 +41,7 @@ dw_range = Struct(
 )
 dw_failover = Struct(
     records.Failover,
-    cause=INT,
+    cause=ENUM,
     forced=INT,
     wall_ms=U64,
     old_primary=U64,
@@ -57,8 +57,8 @@ dw_failover = Struct(
 )
 dw_role_event = Struct(
     records.RoleEvent,
-    kind=INT,
-    role=INT,
+    kind=ENUM,
+    role=ENUM,
     node_id=U64,
     epoch=U64,
     dropped=U64,
@@ -71,16 +71,16 @@ dw_role_event = Struct(
 )
 dw_options = Struct(
     dict,
-    role=INT,
+    role=ENUM,
     node_id=U64,
     region=TEXT,
     listen=TEXT,
     primary=TEXT,
-    mode=INT,
-    ack=INT,
+    mode=ENUM,
+    ack=ENUM,
     acks=U32,
     ack_timeout_ms=U32,
-    durability=INT,
+    durability=ENUM,
     sync_interval_ms=U32,
     segment_bytes=U64,
     retain_bytes=U64,
@@ -98,15 +98,15 @@ dw_options = Struct(
     priority=U32,
     scrub_bytes_per_s=U64,
     scrub_interval_ms=U64,
-    log=Callback(VOID, ADDRESS, INT, TEXT),
+    log=Callback(VOID, ADDRESS, ENUM, TEXT),
     log_arg=ADDRESS,
     record_cache_bytes=U64,
     token_ms=U64,
     token_bytes=U64,
-    evict=INT,
+    evict=ENUM,
     max_bytes=U64,
     max_bytes_prefix=TEXT,
-    tls=INT,
+    tls=ENUM,
     tls_dir=TEXT,
     tls_cert=TEXT,
     tls_key=TEXT,
@@ -126,7 +126,7 @@ dw_options = Struct(
 )
 dw_hold = Struct(
     records.Hold,
-    kind=INT,
+    kind=ENUM,
     at_once=INT,
     at=U64,
 )
@@ -135,7 +135,7 @@ dw_follower_status = Struct(
     node_id=U64,
     region=Chars(32),
     address=Chars(64),
-    state=INT,
+    state=ENUM,
     received_lsn=U64,
     durable_lsn=U64,
     applied_lsn=U64,
@@ -148,7 +148,7 @@ dw_follower_status = Struct(
 dw_member = Struct(
     records.Member,
     node_id=U64,
-    role=INT,
+    role=ENUM,
     priority=U32,
     client_address=Chars(64),
     address=Chars(64),
@@ -156,7 +156,7 @@ dw_member = Struct(
 )
 dw_status = Struct(
     records.Status,
-    role=INT,
+    role=ENUM,
     node_id=U64,
     cluster_id=Bytes(16),
     region=Chars(32),
@@ -164,8 +164,8 @@ dw_status = Struct(
     promised_epoch=U64,
     promised_node=U64,
     fenced=INT,
-    mode=INT,
-    ack=INT,
+    mode=ENUM,
+    ack=ENUM,
     acks=U32,
     degraded=INT,
     degraded_commits=U64,
@@ -186,7 +186,7 @@ dw_status = Struct(
     write_stalled=INT,
     failed=INT,
     stopping=INT,
-    primary_state=INT,
+    primary_state=ENUM,
     primary=Chars(64),
     primary_node=U64,
     primary_client=Chars(64),
@@ -219,13 +219,13 @@ dw_status = Struct(
     expired_keys=U64,
     evicted_keys=U64,
     measured_bytes=U64,
-    tls=INT,
+    tls=ENUM,
     tls_plain_links=U32,
     tls_days_left=I64,
     tls_refused=U64,
     tls_name=Chars(72),
     tls_problem=Chars(256),
-    archive_state=INT,
+    archive_state=ENUM,
     archive_behind=INT,
     archived_lsn=U64,
     archive_age_ms=U64,
@@ -313,7 +313,7 @@ dw_restore_options = Struct(
     dry_run=INT,
     master_key=Pointer(dw_master_key),
     progress=Callback(INT, ADDRESS, U64, U64, U64),
-    log=Callback(VOID, ADDRESS, INT, TEXT),
+    log=Callback(VOID, ADDRESS, ENUM, TEXT),
     arg=ADDRESS,
 )
 dw_restore_result = Struct(
@@ -338,7 +338,7 @@ dw_field = Struct(
 )
 dw_key_info = Struct(
     records.KeyInfo,
-    type=INT,
+    type=ENUM,
     count=U64,
     bytes=U64,
     deadline_ms=U64,
@@ -353,7 +353,7 @@ dw_data_key = Struct(
 dw_erasure = Struct(
     records.Erasure,
     id=Chars(33),
-    state=INT,
+    state=ENUM,
     prefix=U32,
     remote=U32,
     keys=U64,
@@ -412,7 +412,7 @@ dw_stream_id = Struct(
 )
 dw_change = Struct(
     records.Change,
-    kind=INT,
+    kind=ENUM,
     flags=U32,
     lsn=U64,
     time_ms=U64,
@@ -421,7 +421,7 @@ dw_change = Struct(
     position=Pointer(dw_position),
     database=U32,
     key=dw_bytes,
-    type=INT,
+    type=ENUM,
     operation=TEXT,
     deadline_ms=U64,
     value=dw_bytes,
@@ -488,7 +488,7 @@ dw_link_options = Struct(
     user=TEXT,
     credentials=TEXT,
     bytes_per_s=U64,
-    priority=INT,
+    priority=ENUM,
     reserved=Array(U64, 4),
 )
 dw_link_prefixes = Only("data", Struct(
@@ -505,9 +505,9 @@ dw_link = Struct(
     prefix_count=SIZE,
     prefixes=Counted(Array(dw_link_prefixes, 16), "prefix_count"),
     bytes_per_s=U64,
-    priority=INT,
+    priority=ENUM,
     paused=INT,
-    state=INT,
+    state=ENUM,
     error=Chars(400),
     remote_cluster=Chars(65),
     remote_lsn=U64,
@@ -523,7 +523,7 @@ dw_member_info = Struct(
     records.MemberInfo,
     node_id=U64,
     incarnation=Bytes(16),
-    state=INT,
+    state=ENUM,
     priority=U32,
     name=Chars(48),
     address=Chars(64),
@@ -535,10 +535,10 @@ dw_member_info = Struct(
 dw_membership = Struct(
     records.Membership,
     version=U64,
-    mode=INT,
+    mode=ENUM,
     acks=U32,
     ack_regions=U32,
-    on_region_loss=INT,
+    on_region_loss=ENUM,
     region_timeout_ms=U32,
     pending=INT,
     removed=INT,
@@ -555,7 +555,7 @@ dw_region_info = Struct(
 )
 dw_regions = Struct(
     records.Regions,
-    protection=INT,
+    protection=ENUM,
     blocked=INT,
     count=U32,
     region=Counted(Array(dw_region_info, 8), "count"),
@@ -624,16 +624,16 @@ dw_merge_conflict = Struct(
 )
 dw_policy = Struct(
     records.Policy,
-    kind=INT,
+    kind=ENUM,
     name_len=U32,
     name=Counted(Bytes(256), "name_len"),
-    mode=INT,
+    mode=ENUM,
     acks=U32,
     ack_regions=U32,
-    read=INT,
+    read=ENUM,
     max_staleness_ms=U32,
     overload_staleness_ms=U32,
-    priority=INT,
+    priority=ENUM,
     write_rate=U32,
     unprotected=INT,
     reserved=Array(U64, 4),
@@ -652,7 +652,7 @@ dw_prepare_options = Struct(
 dw_prepared = Struct(
     records.Prepared,
     id=dw_token,
-    state=INT,
+    state=ENUM,
     flags=U32,
     restored=INT,
     prepared_ms=U64,
@@ -679,7 +679,7 @@ dw_lock = Struct(
 )
 dw_residency = Struct(
     records.Residency,
-    kind=INT,
+    kind=ENUM,
     name_len=U32,
     name=Counted(Bytes(513), "name_len"),
     regions=Chars(256),
@@ -687,7 +687,7 @@ dw_residency = Struct(
 )
 dw_copy = Struct(
     records.Copy,
-    kind=INT,
+    kind=ENUM,
     node_id=U64,
     name=Chars(513),
     prefix_len=U32,
@@ -699,11 +699,11 @@ dw_copy = Struct(
 )
 dw_server_options = Struct(
     dict,
-    role=INT,
+    role=ENUM,
     app_address=TEXT,
     on_primary=Callback(VOID, ADDRESS, Pointer(dw_primary)),
     on_role_change=Callback(VOID, ADDRESS, Pointer(dw_role_event)),
-    log=Callback(VOID, ADDRESS, INT, TEXT),
+    log=Callback(VOID, ADDRESS, ENUM, TEXT),
     cancel=Callback(INT, ADDRESS),
     arg=ADDRESS,
     wait_ms=U64,
@@ -734,7 +734,7 @@ dw_across_options = Struct(
 dw_across_result = Struct(
     records.AcrossResult,
     id=dw_token,
-    state=INT,
+    state=ENUM,
     decider=Chars(33),
     reserved=Array(U64, 4),
 )
@@ -838,10 +838,10 @@ dw_options_change = Function("dw_options_change", INT, ADDRESS, Pointer(dw_optio
 dw_restore = Function("dw_restore", INT, TEXT, TEXT, Pointer(dw_restore_options), SIZE, Output(dw_restore_result), SIZE)
 dw_key_describe = Function("dw_key_describe", INT, ADDRESS, Pointer(dw_read_options), DATA, Output(dw_key_info))
 dw_iter_show_collections = Function("dw_iter_show_collections", VOID, ADDRESS, INT)
-dw_iter_type = Function("dw_iter_type", INT, ADDRESS)
+dw_iter_type = Function("dw_iter_type", ENUM, ADDRESS)
 dw_hash_get = Function("dw_hash_get", INT, ADDRESS, Pointer(dw_read_options), DATA, DATA, Output(dw_value))
 dw_set_find = Function("dw_set_find", INT, ADDRESS, Pointer(dw_read_options), DATA, DATA)
-dw_fields_create = Function("dw_fields_create", INT, ADDRESS, DATA, INT, Output(ADDRESS))
+dw_fields_create = Function("dw_fields_create", INT, ADDRESS, DATA, ENUM, Output(ADDRESS))
 dw_fields_destroy = Function("dw_fields_destroy", VOID, ADDRESS)
 dw_fields_count = Function("dw_fields_count", U64, ADDRESS)
 dw_fields_at = Function("dw_fields_at", INT, ADDRESS, U64, Output(dw_field))
@@ -852,7 +852,7 @@ dw_set_add = Function("dw_set_add", INT, ADDRESS, Pointer(dw_write_options), Poi
 dw_set_remove = Function("dw_set_remove", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_token), DATA, Pointer(dw_bytes), SIZE, Output(U64), Output(U64))
 dw_open_encrypted = Function("dw_open_encrypted", INT, TEXT, Pointer(dw_options), SIZE, Pointer(dw_master_key), Output(ADDRESS))
 dw_open_read_only_encrypted = Function("dw_open_read_only_encrypted", INT, TEXT, Pointer(dw_options), Pointer(dw_master_key), Output(ADDRESS))
-dw_keys_change = Function("dw_keys_change", INT, ADDRESS, INT)
+dw_keys_change = Function("dw_keys_change", INT, ADDRESS, ENUM)
 dw_keys_list = Function("dw_keys_list", INT, ADDRESS, Output(U64), Output(dw_data_key), SIZE, Output(SIZE))
 dw_erase = Function("dw_erase", INT, ADDRESS, Pointer(dw_write_options), DATA, U32, Output(dw_erasure))
 dw_erasure_list = Function("dw_erasure_list", INT, ADDRESS, Output(dw_erasure), SIZE, Output(SIZE))
@@ -876,8 +876,8 @@ dw_link_pause = Function("dw_link_pause", INT, ADDRESS, Pointer(dw_write_options
 dw_link_resume = Function("dw_link_resume", INT, ADDRESS, Pointer(dw_write_options), TEXT)
 dw_link_remove = Function("dw_link_remove", INT, ADDRESS, Pointer(dw_write_options), TEXT)
 dw_link_list = Function("dw_link_list", INT, ADDRESS, Pointer(dw_read_options), Output(dw_link), SIZE, Output(SIZE))
-dw_link_state_name = Function("dw_link_state_name", ADDRESS, INT)
-dw_link_priority_name = Function("dw_link_priority_name", ADDRESS, INT)
+dw_link_state_name = Function("dw_link_state_name", ADDRESS, ENUM)
+dw_link_priority_name = Function("dw_link_priority_name", ADDRESS, ENUM)
 dw_member_list = Function("dw_member_list", INT, ADDRESS, Output(dw_membership))
 dw_regions_get = Function("dw_regions_get", INT, ADDRESS, Output(dw_regions))
 dw_member_add = Function("dw_member_add", INT, ADDRESS, TEXT, Pointer(dw_member_options))
@@ -895,21 +895,21 @@ dw_conflict_restore = Function("dw_conflict_restore", INT, ADDRESS, Pointer(dw_w
 dw_merge_shares = Function("dw_merge_shares", INT, ADDRESS, U32, DATA, Output(dw_share), Output(SIZE))
 dw_merge_set_resolver = Function("dw_merge_set_resolver", INT, ADDRESS, Callback(INT, ADDRESS, Pointer(dw_merge_conflict), Output(dw_merge_version)), ADDRESS)
 dw_policy_set = Function("dw_policy_set", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_policy))
-dw_policy_remove = Function("dw_policy_remove", INT, ADDRESS, Pointer(dw_write_options), INT, DATA)
+dw_policy_remove = Function("dw_policy_remove", INT, ADDRESS, Pointer(dw_write_options), ENUM, DATA)
 dw_policy_list = Function("dw_policy_list", INT, ADDRESS, Output(dw_policy), SIZE, Output(SIZE))
 dw_overload_target_set = Function("dw_overload_target_set", INT, ADDRESS, U32)
 dw_txn_prepare = Function("dw_txn_prepare", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_token), Pointer(dw_prepare_options), Output(U64))
 dw_prepared_commit = Function("dw_prepared_commit", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_token), U32, Output(U64))
 dw_prepared_abort = Function("dw_prepared_abort", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_token), U32, Output(U64))
-dw_prepared_decision = Function("dw_prepared_decision", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_token), TEXT, U32, Output(INT))
-dw_prepared_confirm = Function("dw_prepared_confirm", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_token), TEXT, U32, U32, Output(INT))
+dw_prepared_decision = Function("dw_prepared_decision", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_token), TEXT, U32, Output(ENUM))
+dw_prepared_confirm = Function("dw_prepared_confirm", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_token), TEXT, U32, U32, Output(ENUM))
 dw_prepared_forget = Function("dw_prepared_forget", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_token), U32)
 dw_prepared_list = Function("dw_prepared_list", INT, ADDRESS, Pointer(dw_read_options), Output(dw_prepared), SIZE, Output(SIZE))
 dw_prepared_get = Function("dw_prepared_get", INT, ADDRESS, Pointer(dw_read_options), Pointer(dw_token), Output(dw_prepared))
 dw_prepared_locks = Function("dw_prepared_locks", INT, ADDRESS, Pointer(dw_read_options), Pointer(dw_token), Callback(INT, ADDRESS, Pointer(dw_lock)), ADDRESS)
-dw_txn_state_name = Function("dw_txn_state_name", ADDRESS, INT)
-dw_residency_set = Function("dw_residency_set", INT, ADDRESS, Pointer(dw_write_options), INT, DATA, TEXT)
-dw_residency_remove = Function("dw_residency_remove", INT, ADDRESS, Pointer(dw_write_options), INT, DATA)
+dw_txn_state_name = Function("dw_txn_state_name", ADDRESS, ENUM)
+dw_residency_set = Function("dw_residency_set", INT, ADDRESS, Pointer(dw_write_options), ENUM, DATA, TEXT)
+dw_residency_remove = Function("dw_residency_remove", INT, ADDRESS, Pointer(dw_write_options), ENUM, DATA)
 dw_residency_list = Function("dw_residency_list", INT, ADDRESS, Output(dw_residency), SIZE, Output(SIZE))
 dw_residency_copies = Function("dw_residency_copies", INT, ADDRESS, Callback(INT, ADDRESS, Pointer(dw_copy)), ADDRESS)
 dw_residency_forget = Function("dw_residency_forget", INT, ADDRESS, Pointer(dw_write_options), TEXT)

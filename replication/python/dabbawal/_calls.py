@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+import inspect
 import threading
 from collections.abc import Callable
 from typing import Any, TypeVar
@@ -27,7 +28,7 @@ def added() -> tuple[int, ...]:
 def error_for(rc: int, lsn: int = 0) -> Error:
     """Describes the call that has just failed on this thread."""
     error = _KINDS.get(rc, Error)(text_at(_c.dw_last_error()) or text_at(_c.dw_rc_name(rc)))
-    error.code, error.lsn = rc, lsn
+    error.code, error.lsn, error.in_doubt = rc, lsn, lsn != 0
     if isinstance(error, Conflict):
         index = _c.dw_failed_condition()
         error.failed_condition, error.added = None if index == 2**32 - 1 else index, added()
@@ -37,6 +38,14 @@ def error_for(rc: int, lsn: int = 0) -> Error:
 def check(rc: int, lsn: int = 0) -> None:
     if rc:
         raise error_for(rc, lsn)
+
+
+def check_change(rc: int) -> None:
+    """Checks the code of a change whose function returns no LSN."""
+    if rc:
+        error = error_for(rc)
+        error.in_doubt = rc in (constants.TIMEOUT, constants.FENCED, constants.CLOSED, constants.IO)
+        raise error
 
 
 def write(function: Function, *arguments: Any) -> int:
@@ -85,6 +94,13 @@ def read_options(how: dict[str, Any]) -> dict[str, Any] | None:
     return {**how, "consistency": level}
 
 
+def has_run(result: T) -> T:
+    """Checks the result of the program's function. The body of a coroutine or generator function has not run yet."""
+    if inspect.iscoroutine(result) or inspect.isasyncgen(result) or (inspect.isgenerator(result) and result.__name__ != "<genexpr>"):
+        raise TypeError("the function returned a coroutine or a generator instead of doing its work; use neither async def nor yield")
+    return result
+
+
 def in_thread(work: Callable[[threading.Event], T]) -> T:
     """Runs a call that has callbacks on another thread, and sets the event if this thread is interrupted.
 
@@ -103,12 +119,14 @@ def in_thread(work: Callable[[threading.Event], T]) -> T:
             errors.append(e)
         finished.set()
 
-    threading.Thread(target=run, name="dabbawal").start()
+    thread = threading.Thread(target=run, name="dabbawal")
     try:
+        thread.start()
         finished.wait()
     finally:
         interrupted.set()
-        finished.wait()
+        if thread.ident:
+            finished.wait()
     if errors:
         raise errors.pop()
     return results[0]

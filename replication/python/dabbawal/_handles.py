@@ -9,15 +9,16 @@ from __future__ import annotations
 
 import atexit
 import collections
+import contextlib
 import ctypes
 import os
 import threading
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
-from . import _c
-from ._calls import check, fetch, fetch_list, in_thread, write
+from . import _c, constants
+from ._calls import check, check_change, fetch, fetch_list, in_thread, write
 from ._marshal import Function
 from .errors import Closed, Error, Invalid
 
@@ -58,13 +59,29 @@ class Node(_Owner):
         self._reader: Any = None
         self._fast_get: Callable[[Any, Any], Any] = _no_fast_get
 
+    @contextlib.contextmanager
+    def _opening(self) -> Iterator[None]:
+        """Python raises a signal's exception after the C call has returned, so the engine may be open by then."""
+        try:
+            yield
+        except BaseException:
+            self.close()
+            raise
+
     def _adopt(self, function: Function, *arguments: Any) -> None:
-        self._raw = fetch(function, *arguments)
-        _open_nodes.add(self)
-        if Reader:
-            get, release = (ctypes.cast(f.raw, ctypes.c_void_p).value for f in (_c.dw_get, _c.dw_value_release))
-            self._reader = Reader(self._raw, get, release)
-            self._fast_get = self._reader.get
+        raw = ctypes.c_void_p()
+        with self._closing:  # the constructor may run on another thread, and be interrupted at any time
+            if self._closed:
+                return
+            try:
+                check(function(*arguments, raw))
+            finally:
+                self._raw = raw.value
+            _open_nodes.add(self)
+            if Reader:
+                get, release = (ctypes.cast(f.raw, ctypes.c_void_p).value for f in (_c.dw_get, _c.dw_value_release))
+                self._reader = Reader(self._raw, get, release)
+                self._fast_get = self._reader.get
 
     def _guard(self) -> Any:
         """Returns the lock that this thread must hold while it uses _handle or one of the engine's objects."""
@@ -93,6 +110,19 @@ class Node(_Owner):
 
         return call
 
+    def _is_async(self) -> bool:
+        """Returns whether writes wait for no follower by default."""
+        raise NotImplementedError
+
+    def _ack_timeout_ms(self) -> int:
+        raise NotImplementedError
+
+    def _write_options(self, how: dict[str, Any] | None) -> dict[str, Any] | None:
+        """Selects SYNC for a write that asks for acknowledgements. C would ignore them if the engine's mode is ASYNC."""
+        if how and (how.get("acks") or how.get("ack")) and not how.get("mode") and self._is_async():
+            return {**how, "mode": constants.SYNC}
+        return how or None
+
     def _call(self, function: Function, *arguments: Any) -> Any:
         with self._guard():
             return function(self._handle, *arguments)
@@ -100,9 +130,16 @@ class Node(_Owner):
     def _do(self, function: Function, *arguments: Any) -> None:
         check(self._call(function, *arguments))
 
+    def _change(self, function: Function, *arguments: Any) -> None:
+        """Makes a change whose function returns no LSN."""
+        check_change(self._call(function, *arguments))
+
+    def _change_with(self, function: Function, how: dict[str, Any] | None, *arguments: Any) -> None:
+        self._change(function, self._write_options(how), *arguments)
+
     def _write(self, function: Function, how: dict[str, Any], *arguments: Any) -> int:
         with self._guard():
-            return write(function, self._handle, how or None, *arguments)
+            return write(function, self._handle, self._write_options(how), *arguments)
 
     def _fetch(self, function: Function, *arguments: Any) -> Any:
         with self._guard():
@@ -184,9 +221,15 @@ class Child(_Owner):
     _destroy: Function
     _raw: int | None = None
 
-    def __init__(self, node: Node, raw: int, lock: Any = None) -> None:
-        self._node, self._raw, self._ended = node, raw, False
+    def __init__(self, node: Node, create: Callable[[Any], int], lock: Any = None) -> None:
+        """create(output) makes the C object. __del__ releases it even if a signal's exception ends this call."""
+        self._node, self._ended = node, False
         self._lock: Any = lock or threading.RLock()
+        raw = ctypes.c_void_p()
+        try:
+            check(create(raw))
+        finally:
+            self._raw = raw.value
 
     @property
     def _handle(self) -> int:
@@ -219,7 +262,7 @@ class Child(_Owner):
             with self._lock:
                 self.__del__()
 
-    def __del__(self) -> None:
+    def __del__(self, getpid: Callable[[], int] = os.getpid) -> None:
         raw, self._raw = self._raw, None
-        if raw:
+        if raw and self._node._pid == getpid():  # a forked child would end the parent's TLS session
             self._destroy.raw(raw)

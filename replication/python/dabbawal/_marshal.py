@@ -25,7 +25,10 @@ def _load() -> ctypes.CDLL:
     if chosen := os.environ.get("DABBAWAL_LIBRARY"):
         return ctypes.CDLL(chosen)
     for bundled in Path(__file__).parent.glob("libdabbawal*.so"):
-        return ctypes.CDLL(str(bundled))
+        try:
+            return ctypes.CDLL(str(bundled))
+        except OSError as e:
+            raise OSError(f"dabbawal cannot load its library: {e}. Install the system libraries that this wheel was built with") from None
     try:
         return ctypes.CDLL("libdabbawal-server.so.0")
     except OSError:
@@ -38,7 +41,10 @@ library = _load()  # a CDLL releases the GIL during each call
 def to_bytes(data: Data) -> bytes:
     if isinstance(data, bytes):
         return data
-    return data.encode() if isinstance(data, str) else bytes(memoryview(data))  # bytes() alone would accept an int
+    try:
+        return data.encode() if isinstance(data, str) else bytes(memoryview(data))  # bytes() alone would accept an int
+    except TypeError:
+        raise TypeError(f"expected bytes or str, but got {type(data).__name__}") from None
 
 
 def decode(text: bytes) -> str:
@@ -79,6 +85,13 @@ class Integer(Kind):
         if not self.least <= number <= self.most:
             raise Invalid(f"{number} is out of range: it must be from {self.least} to {self.most}")
         return number
+
+
+class Enumeration(Integer):
+    def to_c(self, value: Any) -> int:
+        if value is True:  # it equals 1, which is the weakest choice for mode, ack, durability and tls
+            raise TypeError("expected one of the package's constants, but got True")
+        return super().to_c(value)
 
 
 class Text(Kind):
@@ -295,7 +308,8 @@ class Callback(Kind):
         self.parameters = parameters[1:]
 
     def to_c(self, value: Any) -> Any:
-        if value is None or isinstance(value, (int, ctypes.c_void_p, self.ctype)):
+        is_address = isinstance(value, int) and (value == 0 or value >= 65536)  # unlike True or a log level
+        if value is None or is_address or isinstance(value, (ctypes.c_void_p, self.ctype)):
             return ctypes.cast(value or 0, self.ctype)
         if not callable(value):
             raise TypeError(f"expected a function, but got {type(value).__name__}")
@@ -313,6 +327,7 @@ class Callback(Kind):
 
 INT, I64, SIZE = Integer(ctypes.c_int), Integer(ctypes.c_int64), Integer(ctypes.c_size_t)
 U8, U16, U32, U64 = Integer(ctypes.c_uint8), Integer(ctypes.c_uint16), Integer(ctypes.c_uint32), Integer(ctypes.c_uint64)
+ENUM = Enumeration(ctypes.c_int)
 VOID, ADDRESS, DOUBLE = Kind(None), Kind(ctypes.c_void_p), Kind(ctypes.c_double)
 TEXT, BINARY = Text(ctypes.c_char_p), Binary(ctypes.c_char_p)
 DATA = Binary(ctypes.c_char_p)  # one argument in Python, and two in C: a pointer and a size
@@ -323,6 +338,10 @@ class Function:
 
     def __init__(self, name: str, result: Kind, *parameters: Kind) -> None:
         self.name, self.result, self.parameters = name, result, parameters
+
+    def __reduce__(self) -> Any:
+        """A Batch that is copied or pickled must refer to the same functions, because kinds are compared by identity."""
+        return _function_named, (self.name,)
 
     @functools.cached_property
     def raw(self) -> Any:
@@ -350,3 +369,9 @@ class Function:
         parameter = self.parameters[index]
         assert isinstance(parameter, Output)
         return parameter.target
+
+
+def _function_named(name: str) -> Any:
+    from . import _c
+
+    return getattr(_c, name)

@@ -115,25 +115,25 @@ class Administration(Node):
         return self._fetch(_c.dw_regions_get)
 
     def member_add(self, address: Data, **options: int) -> None:
-        self._do(_c.dw_member_add, address, options)
+        self._change(_c.dw_member_add, address, options)
 
     def member_remove(self, member: Data, **options: int) -> None:
-        self._do(_c.dw_member_remove, member, options)
+        self._change(_c.dw_member_remove, member, options)
 
     def member_set(self, member: Data, name: Data, value: Data, **options: int) -> None:
-        self._do(_c.dw_member_set, member, name, value, options)
+        self._change(_c.dw_member_set, member, name, value, options)
 
     def cluster_set(self, name: Data, value: Data, **options: int) -> None:
-        self._do(_c.dw_cluster_set, name, value, options)
+        self._change(_c.dw_cluster_set, name, value, options)
 
     # ---- policies
 
     def policy_set(self, name: Data, kind: int = constants.POLICY_PREFIX, how: dict[str, int] | None = None, **fields: int) -> None:
         """Creates or replaces a policy with the given fields of dw_policy, such as mode=SYNC."""
-        self._do(_c.dw_policy_set, how, {"kind": kind, "name": name, **fields})
+        self._change_with(_c.dw_policy_set, how, {"kind": kind, "name": name, **fields})
 
     def policy_remove(self, name: Data, kind: int = constants.POLICY_PREFIX, **how: int) -> None:
-        self._do(_c.dw_policy_remove, how, kind, name)
+        self._change_with(_c.dw_policy_remove, how, kind, name)
 
     def policy_list(self) -> list[records.Policy]:
         return self._list(_c.dw_policy_list)
@@ -145,7 +145,7 @@ class Administration(Node):
 
     def keys_change(self, change: int) -> None:
         """Enables encryption or rotates a key: KEYS_ENABLE, KEYS_ROTATE_DATA or KEYS_ROTATE_MASTER."""
-        self._do(_c.dw_keys_change, change)
+        self._change(_c.dw_keys_change, change)
 
     def keys_list(self) -> tuple[int, list[records.DataKey]]:
         """Returns the fingerprint of the master key, and the data keys."""
@@ -154,10 +154,10 @@ class Administration(Node):
         return master_id.value, keys
 
     def residency_set(self, name: Data, regions: Data, kind: int = constants.RESIDENCY_RULE, **how: int) -> None:
-        self._do(_c.dw_residency_set, how, kind, name, regions)
+        self._change_with(_c.dw_residency_set, how, kind, name, regions)
 
     def residency_remove(self, name: Data, kind: int = constants.RESIDENCY_RULE, **how: int) -> None:
-        self._do(_c.dw_residency_remove, how, kind, name)
+        self._change_with(_c.dw_residency_remove, how, kind, name)
 
     def residency_list(self) -> list[records.Residency]:
         return self._list(_c.dw_residency_list)
@@ -166,12 +166,12 @@ class Administration(Node):
         return self._visit(_c.dw_residency_copies)
 
     def residency_forget(self, cluster: Data, **how: int) -> None:
-        self._do(_c.dw_residency_forget, how, cluster)
+        self._change_with(_c.dw_residency_forget, how, cluster)
 
     def erase(self, key: Data, *, prefix: bool = False, **how: int) -> records.Erasure:
         """Deletes a key, or all keys with a prefix, and starts to remove them from all files."""
         erasure = _c.dw_erasure.ctype()
-        check(self._call(_c.dw_erase, how, key, constants.ERASE_PREFIX if prefix else 0, erasure), erasure.lsn)
+        check(self._call(_c.dw_erase, self._write_options(how), key, constants.ERASE_PREFIX if prefix else 0, erasure), erasure.lsn)
         return _c.dw_erasure.from_c(erasure)
 
     def erasure_get(self, erasure_id: Data) -> records.Erasure:
@@ -184,28 +184,28 @@ class Administration(Node):
 
     def link_add(self, name: Data, remotes: Data, how: dict[str, int] | None = None, **options: Any) -> None:
         """Pulls the changes of another cluster. The options include prefixes, which is a list."""
-        self._do(_c.dw_link_add, how, name, {"remotes": remotes, **options})
+        self._change_with(_c.dw_link_add, how, name, {"remotes": remotes, **options})
 
     def link_pause(self, name: Data, **how: int) -> None:
-        self._do(_c.dw_link_pause, how, name)
+        self._change_with(_c.dw_link_pause, how, name)
 
     def link_resume(self, name: Data, **how: int) -> None:
-        self._do(_c.dw_link_resume, how, name)
+        self._change_with(_c.dw_link_resume, how, name)
 
     def link_remove(self, name: Data, **how: int) -> None:
-        self._do(_c.dw_link_remove, how, name)
+        self._change_with(_c.dw_link_remove, how, name)
 
     def link_list(self, **how: int) -> list[records.Link]:
         return self._list(_c.dw_link_list, read_options(how))
 
     def merge_set_name(self, name: Data) -> None:
-        self._do(_c.dw_merge_set_name, name)
+        self._change(_c.dw_merge_set_name, name)
 
     def merge_forget(self, name: Data, *, force: bool = False) -> None:
-        self._do(_c.dw_merge_forget, name, constants.MERGE_FORCE if force else 0)
+        self._change(_c.dw_merge_forget, name, constants.MERGE_FORCE if force else 0)
 
     def merge_set_rule(self, prefix: Data, rule: Data, *, force: bool = False) -> None:
-        self._do(_c.dw_merge_set_rule, prefix, rule, constants.MERGE_FORCE if force else 0)
+        self._change(_c.dw_merge_set_rule, prefix, rule, constants.MERGE_FORCE if force else 0)
 
     def merge_rules(self) -> list[records.MergeRule]:
         return self._visit(_c.dw_merge_rules)

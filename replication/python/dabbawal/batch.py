@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 from collections.abc import Iterator
 from typing import Any
 
@@ -43,6 +44,14 @@ class Batch:
         self._ended = False
         if token is not None:
             self._append(_c.dw_batch_token, token_bytes(token))
+
+    def __copy__(self) -> Batch:
+        return copy.deepcopy(self)
+
+    def count(self) -> int:
+        """Returns the number of writes and conditions."""
+        operations = self._operations
+        return len(operations) - bool(operations and operations[0][0] is _c.dw_batch_token)
 
     def _append(self, function: Function, first: Data, *rest: Any) -> None:
         if self._ended:

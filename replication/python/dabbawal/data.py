@@ -11,9 +11,9 @@ from collections.abc import Callable, ItemsView, Iterable, Iterator, Mapping, Mu
 from typing import Any, TypeVar
 
 from . import _asyncio, _c, constants, records
-from ._calls import check, read_options, take
+from ._calls import check, has_run, read_options, take
 from ._handles import Node
-from ._marshal import U32, Data, Function, to_bytes, to_list
+from ._marshal import Data, Function, to_bytes, to_list
 from .batch import Batch, bounds, token_bytes
 from .errors import Conflict, NotFound, WrongType
 from .views import Cursor, Records, Snapshot, Transaction, exists, key_range, walk
@@ -42,8 +42,6 @@ class _Values(ValuesView[bytes]):
 
 class Store(Node, MutableMapping[Any, Any]):
     """`how` stands for the fields of dw_write_options or dw_read_options. A write returns its log sequence number (LSN)."""
-
-    _ack_timeout_ms = 10000
 
     # ---- writing
 
@@ -75,8 +73,8 @@ class Store(Node, MutableMapping[Any, Any]):
     async def write_async(self, batch: Batch, **how: int) -> int:
         """Like write, but it does not block the event loop. Cancelling the task does not undo a write that was accepted."""
         with batch._native() as raw:
-            timeout_ms = how.get("timeout_ms") or self._ack_timeout_ms
-            return batch._written(*await _asyncio.submit(lambda *callback: int(self._call(_c.dw_write_try, how, raw, *callback)), timeout_ms))
+            result = await _asyncio.submit(self, how, lambda options, *callback: self._call(_c.dw_write_try, options, raw, *callback))
+            return batch._written(*result)
 
     async def put_async(self, key: Data, value: Data, **how: int) -> int:
         batch = Batch()
@@ -90,7 +88,7 @@ class Store(Node, MutableMapping[Any, Any]):
 
     def wait(self, lsn: int, **how: int) -> None:
         """Waits until the write with this LSN is committed and has been applied on this node."""
-        rc = self._call(_c.dw_wait, lsn, how)
+        rc = self._call(_c.dw_wait, lsn, self._write_options(how))
         check(rc, 0 if rc in (constants.NOT_FOUND, constants.INVALID) else lsn)
 
     def drain(self, timeout_ms: int) -> None:
@@ -153,10 +151,16 @@ class Store(Node, MutableMapping[Any, Any]):
             raise WrongType(f"the key {names[codes[:].index(constants.WRONG_TYPE)]!r} holds a collection, not a string")
         return results
 
+    def _read(self, function: Function, how: dict[str, int], key: Data, *arguments: Any) -> Any:
+        try:
+            return self._fetch(function, read_options(how), key, *arguments)
+        except NotFound:  # C sets no message, so the error has that of an earlier call
+            raise NotFound(key) from None
+
     def get_into(self, key: Data, buffer: bytearray | memoryview, **how: int) -> int:
         """Copies as much of a value as fits into a buffer, and returns the value's whole length. Raises NotFound."""
         target = (ctypes.c_char * memoryview(buffer).nbytes).from_buffer(buffer)
-        return int(self._fetch(_c.dw_get_into, read_options(how), key, target, len(target)))
+        return int(self._read(_c.dw_get_into, how, key, target, len(target)))
 
     def get_at(self, key: Data, **how: int) -> tuple[bytes | None, records.Point]:
         """Returns a key's value or None, and the point of the read for Batch.if_unchanged."""
@@ -168,50 +172,49 @@ class Store(Node, MutableMapping[Any, Any]):
 
     def deadline(self, key: Data, **how: int) -> int | None:
         """Returns the key's expiry time in Unix milliseconds, or None if the key does not expire. Raises NotFound."""
-        return int(self._fetch(_c.dw_get_deadline, read_options(how), key, None)) or None
+        return int(self._read(_c.dw_get_deadline, how, key, None)) or None
 
     def now_ms(self) -> int:
         """Returns the cluster's time, by which keys expire."""
         return int(self._call(_c.dw_now_ms))
 
     def cursor(self, start: Data | None = None, end: Data | None = None, **how: int) -> Cursor:
-        return Cursor(self, self._fetch(_c.dw_iter_create_range, read_options(how), key_range(start, end)))
+        return Cursor(self, lambda out: self._call(_c.dw_iter_create_range, read_options(how), key_range(start, end), out))
 
     def prefix(self, start: Data, *, reverse: bool = False, **how: int) -> Records:
         """Yields (key, value) for each key with the prefix `start`, in byte order, from a snapshot taken when iteration begins."""
         prefix, options = to_bytes(start), read_options(how)
-        return walk(lambda: Cursor(self, self._fetch(_c.dw_iter_create_prefix, options, prefix)), reverse)
+        return walk(lambda: Cursor(self, lambda out: self._call(_c.dw_iter_create_prefix, options, prefix, out)), reverse)
 
     def range(self, start: Data | None = None, end: Data | None = None, *, reverse: bool = False, **how: int) -> Records:
         """Like prefix, but for the keys from start (inclusive) to end (exclusive). None leaves that side unbounded."""
-        return walk(lambda: self.cursor(start, end, **how), reverse)
+        keys, options = key_range(start, end), read_options(how)
+        return walk(lambda: Cursor(self, lambda out: self._call(_c.dw_iter_create_range, options, keys, out)), reverse)
 
     def snapshot(self, **how: int) -> Snapshot:
-        return Snapshot(self, self._fetch(_c.dw_snapshot_create, read_options(how)))
+        return Snapshot(self, lambda out: self._call(_c.dw_snapshot_create, read_options(how), out))
 
     # ---- transactions
 
     def transaction(self, **how: int) -> Transaction:
         """Begins a transaction with these read options. It is tried once; transact repeats one after a conflict."""
-        transaction = Transaction(self, self._fetch(_c.dw_txn_begin, read_options(how)))
-        transaction._timeout_ms = self._ack_timeout_ms
-        return transaction
+        return Transaction(self, lambda out: self._call(_c.dw_txn_begin, read_options(how), out))
 
     def transact(self, function: Callable[[Transaction], T], **how: int) -> T:
         """Calls function(transaction), commits its writes, and returns the function's result.
 
         After a Conflict, the function is called again, until the timeout. If it raises another exception, nothing is written.
         """
-        end = time.monotonic() + (U32.to_c(how.get("timeout_ms", 0)) or self._ack_timeout_ms) / 1000
-        pause_s = 0.0
+        start, pause_s = time.monotonic(), 0.0
         while True:
             try:
                 with self.transaction() as transaction:
-                    result = function(transaction)
-                    transaction.commit(**how)
+                    result = has_run(function(transaction))
+                    if not transaction._ended:
+                        transaction.commit(**how)
                     return result
             except Conflict:
-                if time.monotonic() >= end:
+                if time.monotonic() >= start + (how.get("timeout_ms") or self._ack_timeout_ms()) / 1000:
                     raise
             time.sleep(_jitter.uniform(0, pause_s))
             pause_s = min(max(2 * pause_s, 0.0002), 0.05)
@@ -220,19 +223,19 @@ class Store(Node, MutableMapping[Any, Any]):
 
     def describe(self, key: Data, **how: int) -> records.KeyInfo:
         """Returns the type, size and expiry time of a key of any type. Raises NotFound."""
-        info: records.KeyInfo = self._fetch(_c.dw_key_describe, read_options(how), key)
+        info: records.KeyInfo = self._read(_c.dw_key_describe, how, key)
         return info
 
-    def _change(self, function: Function, key: Data, elements: list[Any], token: Data | None, how: dict[str, int]) -> int:
+    def _write_elements(self, function: Function, key: Data, elements: list[Any], token: Data | None, how: dict[str, int]) -> int:
         count = ctypes.c_uint64()
         self._write(function, how, None if token is None else token_bytes(token), key, elements, len(elements), count)
         return count.value
 
     def hash_put(self, key: Data, fields: Mapping[Any, Data], token: Data | None = None, **how: int) -> int:
-        return self._change(_c.dw_hash_put, key, [{"name": name, "value": value} for name, value in fields.items()], token, how)
+        return self._write_elements(_c.dw_hash_put, key, [{"name": name, "value": value} for name, value in fields.items()], token, how)
 
     def hash_delete(self, key: Data, names: Iterable[Data], token: Data | None = None, **how: int) -> int:
-        return self._change(_c.dw_hash_delete, key, to_list(names), token, how)
+        return self._write_elements(_c.dw_hash_delete, key, to_list(names), token, how)
 
     def hash_get(self, key: Data, name: Data, default: Any = None, **how: int) -> Any:
         try:
@@ -245,10 +248,10 @@ class Store(Node, MutableMapping[Any, Any]):
             return snapshot.hash_items(key)
 
     def set_add(self, key: Data, members: Iterable[Data], token: Data | None = None, **how: int) -> int:
-        return self._change(_c.dw_set_add, key, to_list(members), token, how)
+        return self._write_elements(_c.dw_set_add, key, to_list(members), token, how)
 
     def set_remove(self, key: Data, members: Iterable[Data], token: Data | None = None, **how: int) -> int:
-        return self._change(_c.dw_set_remove, key, to_list(members), token, how)
+        return self._write_elements(_c.dw_set_remove, key, to_list(members), token, how)
 
     def set_contains(self, key: Data, member: Data, **how: int) -> bool:
         rc = self._call(_c.dw_set_find, read_options(how), key, member)

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import ctypes
+import inspect
 import os
 import threading
 import traceback
 from collections.abc import Callable, Iterable
 from typing import Any, Union
 
-from . import _c, records
-from ._calls import in_thread, with_progress
+from . import _c, constants, records
+from ._calls import has_run, in_thread, with_progress
 from ._marshal import Data, decode, to_bytes, to_list
 from .admin import Administration
 from .data import Store
@@ -25,6 +26,7 @@ MasterKey = Union[dict[str, Any], Callable[[], Data], None]  # {"file": path}, {
 _callback_owners: list[Any] = []
 _LIVE_OPTIONS = """mode ack durability ack_timeout_ms sync_interval_ms priority zstd_level retain_bytes retain_ms scrub_bytes_per_s
     scrub_interval_ms token_ms token_bytes catch_up_bytes_per_s""".split()
+_UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
 def _master_key(source: MasterKey) -> Any:
@@ -42,7 +44,7 @@ def _master_key(source: MasterKey) -> Any:
 def _refuse_on_error(may_follow: Callable[[str], object]) -> Callable[[str], bool]:
     def ask(user: str) -> bool:
         try:
-            return bool(may_follow(user))
+            return bool(has_run(may_follow(user)))
         except BaseException:  # a failed callback would return an error code, which means yes
             traceback.print_exc()
             return False
@@ -73,22 +75,31 @@ class Engine(Store, Feeds, Administration, Participant):
         self._options = _c.dw_options.ctype()
         _c.dw_options_init_sized(self._options, size)
         self._fill(_c.dw_options, self._options, options)
-        self._ack_timeout_ms = self._options.ack_timeout_ms
-        if coordinator is not None:
-            if read_only:
-                raise Invalid("a read-only engine cannot use a coordinator")
-            in_thread(lambda interrupted: self._open_coordinated(path, {"master_key": key, **(coordinator or {})}, interrupted))
-        elif read_only and key:
-            self._adopt(_c.dw_open_read_only_encrypted, path, self._options, key)
-        elif read_only:
-            self._adopt(_c.dw_open_read_only, path, self._options)
-        elif key:
-            self._adopt(_c.dw_open_encrypted, path, self._options, size, key)
-        else:
-            self._adopt(_c.dw_open_sized, path, self._options, size)
+        with self._opening():
+            if coordinator is not None:
+                if read_only:
+                    raise Invalid("a read-only engine cannot use a coordinator")
+                in_thread(lambda interrupted: self._open_coordinated(path, {"master_key": key, **(coordinator or {})}, interrupted))
+            elif read_only and key:
+                self._adopt(_c.dw_open_read_only_encrypted, path, self._options, key)
+            elif read_only:
+                self._adopt(_c.dw_open_read_only, path, self._options)
+            elif key:
+                self._adopt(_c.dw_open_encrypted, path, self._options, size, key)
+            else:
+                self._adopt(_c.dw_open_sized, path, self._options, size)
+
+    def _is_async(self) -> bool:
+        return self._options.mode in (constants.MODE_DEFAULT, constants.ASYNC)
+
+    def _ack_timeout_ms(self) -> int:
+        return int(self._options.ack_timeout_ms)
 
     def _fill(self, kind: Any, struct: Any, options: dict[str, Any]) -> Any:
         callbacks = {name: value for name, value in options.items() if callable(value)}
+        for name, function in callbacks.items():
+            if inspect.iscoroutinefunction(function):
+                raise TypeError(f"{name} cannot be async, because the engine calls it on its own thread; use loop.call_soon_threadsafe in it")
         if "may_follow" in callbacks:
             callbacks["may_follow"] = _refuse_on_error(callbacks["may_follow"])
         if callbacks:
@@ -109,7 +120,7 @@ class Engine(Store, Feeds, Administration, Participant):
         with self._guard(), self._changing:
             changed = _c.dw_options.fill(_c.dw_options.ctype.from_buffer_copy(self._options), options)
             self._do(_c.dw_options_change, changed, _c.dw_options.size)
-            self._ack_timeout_ms = _c.dw_options.fill(self._options, options).ack_timeout_ms
+            _c.dw_options.fill(self._options, options)
 
 
 def _cancellable(options: dict[str, Any], interrupted: threading.Event) -> dict[str, Any]:
@@ -135,13 +146,22 @@ class Server(Engine):
             if value is True:
                 words.append(flag)
             elif value is not None:
-                words.append(flag + b"=" + b",".join(map(_word, value if isinstance(value, (list, tuple)) else [value])))
+                words.append(flag + b"=" + b",".join(_word(name, one) for one in (value if isinstance(value, (list, tuple)) else [value])))
 
         def open_server(interrupted: threading.Event) -> None:
             struct = self._fill(_c.dw_server_options, _c.dw_server_options.ctype(), _cancellable(own, interrupted))
             self._adopt(_c.dw_server_open, [*words, None], struct, _c.dw_server_options.size)
 
-        in_thread(open_server)
+        with self._opening():
+            in_thread(open_server)
+
+    def _is_async(self) -> bool:
+        return self.setting("mode") == "async"
+
+    def _ack_timeout_ms(self) -> int:
+        text = str(self.setting("ack-timeout"))
+        unit = text.lstrip("0123456789")
+        return int(text.removesuffix(unit)) * _UNIT_MS[unit]
 
     def ports(self) -> tuple[int, int]:
         """Returns the Redis port and the HTTP port. A port that is not open is 0."""
@@ -168,7 +188,9 @@ class Server(Engine):
         self._do(_c.dw_server_reload)
 
 
-def _word(value: Any) -> bytes:
+def _word(name: str, value: Any) -> bytes:
+    if not isinstance(value, (int, str, bytes, os.PathLike)):
+        raise TypeError(f"{name} must be text or an integer, as on a daemon's command line, but it is a {type(value).__name__}")
     return os.fsencode(str(value) if isinstance(value, int) else value)
 
 

@@ -9,15 +9,11 @@ class Error(Exception):
     """Raised when a call returns a code other than DW_OK. Each code has its own subclass."""
 
     code: int
-    lsn = 0  # after a write of keys: nonzero if it is in doubt, for Engine.wait; 0 if it certainly did not happen
+    in_doubt = False  # whether the call's change may take effect despite this error
+    lsn = 0  # of a write of keys that is in doubt, for Engine.wait
     id = b""  # after commit_across: the transaction's id
     decider = ""  # after commit_across: the cluster id with which to ask for the decision
     state = constants.TXN_ABORTED  # after commit_across: its outcome
-
-    @property
-    def in_doubt(self) -> bool:
-        """Whether a write of keys may take effect despite this error. Administrative calls do not report this."""
-        return self.lsn != 0 or self.state != constants.TXN_ABORTED
 
 
 class NotFound(Error, KeyError):

@@ -55,16 +55,17 @@ class Feed(Child):
 class Feeds(Node):
     def feed(self, position: str | None = None, *, read: dict[str, int] | None = None, **options: Any) -> Feed:
         """Opens a feed at a position, or at the present. The options are those of dw_feed_options, such as prefix."""
-        return Feed(self, self._fetch(_c.dw_feed_open, {"from_": position, "read": read_options(read or {}) or {}, **options}))
+        options = {"from_": position, "read": read_options(read or {}) or {}, **options}
+        return Feed(self, lambda out: self._call(_c.dw_feed_open, options, out))
 
     def consumer_create(self, name: Data, position: str | None = None, retain_bytes: int = 0, snapshot: bool = False, **how: int) -> None:
-        self._do(_c.dw_consumer_create, how, name, {"from_": position, "retain_bytes": retain_bytes, "snapshot": snapshot})
+        self._change_with(_c.dw_consumer_create, how, name, {"from_": position, "retain_bytes": retain_bytes, "snapshot": snapshot})
 
     def consumer_ack(self, name: Data, position: str, **how: int) -> None:
-        self._do(_c.dw_consumer_ack, how, name, position)
+        self._change_with(_c.dw_consumer_ack, how, name, position)
 
     def consumer_remove(self, name: Data, **how: int) -> None:
-        self._do(_c.dw_consumer_remove, how, name)
+        self._change_with(_c.dw_consumer_remove, how, name)
 
     def consumer_list(self, **how: int) -> list[records.Consumer]:
         return self._list(_c.dw_consumer_list, read_options(how))

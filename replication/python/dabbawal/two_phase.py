@@ -9,11 +9,11 @@ from collections.abc import Iterable
 from typing import Any
 
 from . import _c, constants, records
-from ._calls import check, error_for, fetch, read_options
+from ._calls import check, check_change, error_for, read_options
 from ._handles import Child, Node
-from ._marshal import Data, to_bytes
+from ._marshal import Data, Function, to_bytes
 from .batch import token_bytes
-from .errors import Invalid, NotFound
+from .errors import Invalid
 from .views import Transaction
 
 
@@ -34,14 +34,17 @@ class Remote(Child):
     _destroy = _c.dw_remote_close
 
     def __init__(self, remotes: Data, **options: Any) -> None:
-        super().__init__(_NoEngine(), fetch(_c.dw_remote_open, remotes, options))
+        super().__init__(_NoEngine(), lambda out: _c.dw_remote_open(remotes, options, out))
 
     def call(self, *words: Data | int) -> bytes | None:
         """Runs a Redis command now, such as WATCH or GET. Returns the reply's text, or None for a null reply."""
-        try:
-            return bytes(self._fetch(_c.dw_remote_call, _command(words), len(words)))
-        except NotFound:
-            return None
+        reply = _c.dw_bytes.ctype()
+        with self._node._guard(), self._lock:
+            rc = _c.dw_remote_call(self._handle, _command(words), len(words), reply)
+            if rc == constants.NOT_FOUND:
+                return None
+            check_change(rc)
+            return bytes(_c.dw_bytes.from_c(reply))
 
     def queue(self, *words: Data | int) -> None:
         """Adds a Redis command to this cluster's part of the next commit_across."""
@@ -83,6 +86,7 @@ def commit_across(participants: Iterable[Transaction | Remote], *, accept_risk: 
     outcome = _c.dw_across_result.from_c(result)
     if error:
         error.id, error.state, error.decider = outcome.id, outcome.state, outcome.decider
+        error.in_doubt = outcome.state != constants.TXN_ABORTED
         raise error
     return bytes(outcome.id)
 
@@ -93,11 +97,16 @@ def recover_across(engines: Iterable[Node]) -> None:
     with contextlib.ExitStack() as locks:
         for node in nodes:
             locks.enter_context(node._guard())
-        check(_c.dw_recover_across((ctypes.c_void_p * len(nodes))(*(node._handle for node in nodes)), len(nodes)))
+        check_change(_c.dw_recover_across((ctypes.c_void_p * len(nodes))(*(node._handle for node in nodes)), len(nodes)))
 
 
 class Participant(Node):
     """The methods of Engine for the single steps after Transaction.prepare. dabbawal_prepared.h describes them."""
+
+    def _state(self, function: Function, how: dict[str, int], *arguments: Any) -> int:
+        state = ctypes.c_int()
+        self._change_with(function, how, *arguments, state)
+        return state.value
 
     def prepared_commit(self, txn_id: Data, *, accept_risk: bool = False, force: bool = False, **how: int) -> int:
         return self._write(_c.dw_prepared_commit, how, token_bytes(txn_id), _flags(accept_risk, force))
@@ -107,13 +116,13 @@ class Participant(Node):
 
     def prepared_decision(self, txn_id: Data, decider: Data, *, accept_risk: bool = False, **how: int) -> int:
         """Returns the decision, such as TXN_COMMITTED, and aborts the transaction if there is none."""
-        return self._fetch(_c.dw_prepared_decision, how, token_bytes(txn_id), decider, _flags(accept_risk))
+        return self._state(_c.dw_prepared_decision, how, token_bytes(txn_id), decider, _flags(accept_risk))
 
     def prepared_confirm(self, txn_id: Data, decider: Data, participant: int, *, accept_risk: bool = False, **how: int) -> int:
-        return self._fetch(_c.dw_prepared_confirm, how, token_bytes(txn_id), decider, participant, _flags(accept_risk))
+        return self._state(_c.dw_prepared_confirm, how, token_bytes(txn_id), decider, participant, _flags(accept_risk))
 
     def prepared_forget(self, txn_id: Data, *, accept_risk: bool = False, force: bool = False, **how: int) -> None:
-        self._do(_c.dw_prepared_forget, how, token_bytes(txn_id), _flags(accept_risk, force))
+        self._change_with(_c.dw_prepared_forget, how, token_bytes(txn_id), _flags(accept_risk, force))
 
     def prepared_list(self, **how: int) -> list[records.Prepared]:
         return self._list(_c.dw_prepared_list, read_options(how))

@@ -9,7 +9,7 @@ from typing import Any
 from . import _asyncio, _c, constants, records
 from ._calls import check, fetch, write
 from ._handles import Child
-from ._marshal import Data, Function
+from ._marshal import Data, Function, to_bytes
 from .batch import Batch, token_bytes
 from .errors import Invalid, NotFound, WrongType
 
@@ -18,7 +18,7 @@ Records = Iterator[Record]
 
 
 def key_range(start: Data | None, end: Data | None) -> dict[str, Data]:
-    return {name: key for name, key in (("from_", start), ("to", end)) if key is not None}
+    return {name: to_bytes(key) for name, key in (("from_", start), ("to", end)) if key is not None}
 
 
 class Cursor(Child):
@@ -110,11 +110,12 @@ class _View(Child):
         return (key for key, _ in self.range())
 
     def cursor(self, start: Data | None = None, end: Data | None = None) -> Cursor:
-        return Cursor(self._node, self._fetch(self._iterate, key_range(start, end)), self._lock)
+        return Cursor(self._node, lambda out: self._call(self._iterate, key_range(start, end), out), self._lock)
 
     def range(self, start: Data | None = None, end: Data | None = None, *, reverse: bool = False) -> Records:
         """Iterates over a key range, like Engine.range."""
-        return walk(lambda: self.cursor(start, end), reverse)
+        keys = key_range(start, end)  # the caller may change its buffers before the iteration begins
+        return walk(lambda: self.cursor(keys.get("from_"), keys.get("to")), reverse)
 
 
 class Snapshot(_View):
@@ -161,7 +162,6 @@ class Transaction(_View):
     """
 
     _destroy, _get, _iterate = _c.dw_txn_destroy, _c.dw_txn_get, _c.dw_txn_iter
-    _timeout_ms = 0
     _broken = False
     lsn = 0  # set after the commit
 
@@ -181,10 +181,10 @@ class Transaction(_View):
                 self._broken = True
                 raise
 
-    def _end(self, function: Function, *arguments: Any) -> int:
+    def _end(self, function: Function, how: dict[str, int] | None, *arguments: Any) -> int:
         try:
             with self._node._guard(), self._lock:
-                self.lsn = write(function, self._handle, *arguments)
+                self.lsn = write(function, self._handle, self._node._write_options(how), *arguments)
                 return self.lsn
         finally:
             self.close()
@@ -197,7 +197,7 @@ class Transaction(_View):
 
     def commit(self, **how: int) -> int:
         """Commits and ends the transaction, also if that fails. Returns the LSN, or 0 if it wrote nothing."""
-        return self._end(_c.dw_txn_commit, how or None)
+        return self._end(_c.dw_txn_commit, how)
 
     def prepare(self, txn_id: Data, *, accept_risk: bool = False, how: dict[str, int] | None = None, **options: Any) -> int:
         """Prepares a two-phase commit, and ends the transaction. The options are the fields of dw_prepare_options."""
@@ -207,8 +207,7 @@ class Transaction(_View):
     async def commit_async(self, **how: int) -> int:
         """Like commit, but it does not block the event loop."""
         try:
-            timeout_ms = how.get("timeout_ms") or self._timeout_ms
-            self.lsn, _ = await _asyncio.submit(lambda *callback: int(self._call(_c.dw_txn_commit_try, how, *callback)), timeout_ms)
+            self.lsn, _ = await _asyncio.submit(self._node, how, lambda *arguments: self._call(_c.dw_txn_commit_try, *arguments))
             return self.lsn
         finally:
             self.close()

@@ -5,6 +5,7 @@ import copy
 import ctypes
 import dataclasses
 import os
+import pickle
 import queue
 import re
 import shutil
@@ -76,6 +77,10 @@ class Mistakes(Case):
             lambda: db.put("n", "1", timeout=1),
             lambda: db.put("n", None),
             lambda: db.get(1),
+            lambda: db.put("n", "1", durability=True),
+            lambda: self.open("other", tls=True),
+            lambda: self.open("other", log=20),
+            lambda: self.open("other", may_follow=asyncio.sleep),
             lambda: copy.copy(db.snapshot()),
             lambda: db.set_add("n", "abc"),
             lambda: db.get_many("abc"),
@@ -113,6 +118,52 @@ class Mistakes(Case):
         with self.assertRaisesRegex(d.Invalid, "part of a batch"), db.transaction() as transaction:
             self.assertRaises(d.Invalid, transaction.include, bad)
         self.assertNotIn("half", db)
+
+    def test_transact_knows_whether_the_function_has_written(self):
+        db = self.open()
+
+        def generator(transaction):
+            transaction["a"] = "1"
+            yield
+
+        coroutine = asyncio.sleep(0)
+        self.addCleanup(coroutine.close)
+        for function in generator, lambda _: coroutine:
+            self.assertRaisesRegex(TypeError, "async def", db.transact, function)
+        self.assertEqual(db.transact(lambda transaction: transaction.__setitem__("b", "2") or transaction.commit()), 1)
+
+    def test_acknowledgements_select_sync_mode(self):
+        def commit(db, **how):
+            db.transact(lambda transaction: transaction.__setitem__("a", "1"), **how)
+
+        for db in self.open(), self.server():
+            for write in (
+                lambda db, **how: db.put("a", "1", **how),
+                lambda db, **how: db.consumer_create("copy", **how),
+                lambda db, **how: asyncio.run(db.put_async("a", "1", **how)),
+                commit,
+            ):
+                self.assertRaises(d.NotEnoughFollowers, write, db, acks=1)
+                self.assertRaises(d.NotEnoughFollowers, write, db, ack=d.DURABLE)
+            self.assertEqual(dict(db), {})
+            db.put("a", "1", acks=1, mode=d.ASYNC)
+        self.assertEqual(self.open("semi", mode=d.SEMI_SYNC, listen=address())._write_options({"acks": 1}), {"acks": 1})
+
+    def test_copies_are_independent(self):
+        db, batch, start = self.open(), d.Batch(d.make_token()), bytearray(b"a")
+        batch.add("a", 2)
+        copies = [copy.copy(batch), copy.deepcopy(batch), pickle.loads(pickle.dumps(batch))]
+        batch["b"] = "later"
+        for other in copies:
+            self.assertEqual((db.write(other), other.added, other.count()), (copies[0].lsn, (2,), 1))
+        ranges = db.range(start), db.snapshot().range(start)
+        start[:] = b"z"
+        self.assertEqual([list(records) for records in ranges], [[(b"a", b"2")]] * 2)
+
+    def test_a_missing_key_is_named(self):
+        db = self.open()
+        for read in db.deadline, db.describe, lambda key: db.get_into(key, bytearray(1)):
+            self.assertRaisesRegex(d.NotFound, "missing", read, "missing")
 
 
 class Keys(Case):
@@ -228,6 +279,40 @@ class Keys(Case):
         db.drain(WAIT_MS)
         self.assertEqual(dict(db), {b"a": b"1", b"b": b"1", b"after the loop": b"1"})
 
+    def test_asyncio_writes_stay_in_order_while_the_queue_is_full(self):
+        db, accepted = self.open(ack_timeout_ms=WAIT_MS), []
+        real = _c.dw_write_try
+        self.addCleanup(setattr, _c, "dw_write_try", real)
+        room = 0  # how full the real queue is depends on timing
+
+        def write_try(*arguments):
+            if len(accepted) >= room:
+                return d.WOULD_BLOCK
+            accepted.append(None)
+            return real(*arguments)
+
+        async def start(value, **how):
+            task = asyncio.ensure_future(db.put_async("a", value, **how))
+            await asyncio.sleep(0)
+            return task
+
+        async def run():
+            nonlocal room
+            first, cancelled = await start("first"), await start("cancelled")
+            cancelled.cancel()
+            with self.assertRaises(d.Timeout) as raised:
+                await db.put_async("a", "timed out", timeout_ms=1)
+            room = 2
+            await db.put_async("a", "last")
+            self.assertEqual((await first, db["a"], raised.exception.in_doubt), (1, b"last", False))
+            closed = await start("closed")
+            db.close()
+            with self.assertRaises(d.Closed):
+                await closed
+
+        _c.dw_write_try = write_try
+        asyncio.run(run())
+
 
 class Clusters(Case):
     def pair(self, **options):
@@ -263,6 +348,20 @@ class Clusters(Case):
         second.stop()
         self.assertRaises(d.Closed, second.put, "a", "2")
 
+    def test_a_follower_joins_is_held_and_leaves(self):
+        one, two, quiet = address(), address(), {"log": lambda *_: None, "peer_timeout_ms": WAIT_MS}
+        primary = self.open("primary", node_id=1, listen=one, **quiet)
+        follower = self.open("follower", node_id=2, listen=two, role=d.FOLLOWER, apply_delay_ms=3600000, **quiet)
+        lsn, _ = primary.put("a", "1"), primary.put("a", "2")
+        follower.follow(one)
+        follower.hold_at(d.HOLD_LSN, lsn, at_once=True)
+        await_("the hold", lambda: follower.status().hold_reached)
+        self.assertEqual(follower["a"], b"1")
+        follower.follow(None)
+        await_("the disconnection", lambda: [f.state for f in primary.status().followers] == [d.PEER_DISCONNECTED])
+        primary.forget(2)
+        await_("an empty list", lambda: not primary.status().followers)
+
     def test_a_coordinator_tells_the_program_who_is_primary(self):
         with Processes("python") as processes:
             seen = queue.Queue()
@@ -277,10 +376,21 @@ class Clusters(Case):
         db.setting_change("ack-timeout", "20s")
         db.reload()
         self.assertEqual((db.setting("ack-timeout"), db.setting("name"), db.setting("archive")), ("20s", "n1", None))
+        self.assertEqual(db._ack_timeout_ms(), 20000)
         self.assertIn("dabbawal_applied_lsn", db.metrics())
         with d.Remote(f"{HOST}:{db.ports()[0]}", timeout_ms=WAIT_MS) as remote:
             self.assertEqual((remote.call("INCRBY", "n", 5), remote.call("GET", "x"), db["n"]), (b"5", None, b"5"))
         self.assertRaisesRegex(d.Invalid, "no-such", self.open, "other", d.Server, no_such=1)
+
+    def test_changes_without_an_lsn_can_be_in_doubt(self):
+        db = self.server()
+        with d.Remote(f"{HOST}:{db.ports()[0]}", timeout_ms=WAIT_MS) as remote:
+            db.stop()
+            with self.assertRaises(d.Closed) as stopped:
+                db.policy_set("a", priority=d.POLICY_CRITICAL)
+            with self.assertRaises(d.Invalid) as refused:
+                remote.call("MULTI")
+        self.assertEqual([pickle.loads(pickle.dumps(raised.exception)).in_doubt for raised in (stopped, refused)], [True, False])
 
     def test_backup_restore_and_encryption(self):
         key, url = os.urandom(32).hex(), f"file://{self.root}/archive"
@@ -316,7 +426,7 @@ class Clusters(Case):
         self.assertEqual((erasure.keys, len(db), db.erasure_get(erasure.id).id, db.erasure_list()[0].id), (2, 0, erasure.id, erasure.id))
 
     def test_links_conflicts_and_resolvers(self):
-        east, west = (self.open(n, d.Server, resp=f"{HOST}:0", http=f"{HOST}:0", listen=address(), log=lambda *_: None) for n in "ew")
+        east, west = (self.server(n) for n in "ew")
         east.merge_set_resolver(lambda conflict: b"+".join(sorted(version.value for version in conflict.versions)))
         for db, name in (east, "east"), (west, "west"):
             db.merge_set_name(name)
@@ -357,7 +467,7 @@ class Clusters(Case):
         db.prepared_forget(first, force=True)
 
     def test_a_commit_across_clusters(self):
-        here, there = self.open(), self.open("there", d.Server, resp=f"{HOST}:0", http=f"{HOST}:0", listen=address(), log=lambda *_: None)
+        here, there = self.open(), self.server()
         with d.Remote(f"{HOST}:{there.ports()[0]}", timeout_ms=WAIT_MS) as remote:
             remote.queue("SET", "discarded", 1)
             remote.discard()

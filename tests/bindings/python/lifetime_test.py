@@ -134,6 +134,30 @@ class Lifetimes(Case):
                 print("interrupted")
         """))
 
+    def test_ctrl_c_during_a_c_call_leaves_nothing_open(self):
+        self.assertEqual(["interrupted"] * 3 + ["released", "1"], self.program(f"""
+            from dabbawal import _c
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+            def interrupt(function, call):
+                real = function.raw
+                def signalled(*arguments):
+                    rc = real(*arguments)
+                    signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+                    return rc
+                function.raw = signalled
+                try:
+                    call()
+                except KeyboardInterrupt:
+                    print("interrupted")
+                function.raw = real
+            interrupt(_c.dw_open_sized, lambda: d.Engine("other"))
+            interrupt(_c.dw_server_open, lambda: d.Server("other", listen="{address()}", resp="{HOST}:0", http="{HOST}:0", log=lambda *_: None))
+            _c.dw_snapshot_destroy.raw = lambda _: released.append("released")
+            released = []
+            interrupt(_c.dw_snapshot_create, db.snapshot)
+            print(*released, d.Engine("other").add("n"))
+        """))
+
     def test_a_forked_child_cannot_use_or_harm_the_engine(self):
         self.assertEqual(["refused"] * 4 + ["0", "2"], self.program("""
             import warnings

@@ -36,6 +36,9 @@ class Case(unittest.TestCase):
         self.addCleanup(db.close)
         return db
 
+    def server(self, name="server", **options):
+        return self.open(name, dabbawal.Server, resp=f"{HOST}:0", http=f"{HOST}:0", listen=address(), log=lambda *_: None, **options)
+
 
 def main():
     unittest.main(argv=sys.argv[:1] + sys.argv[3:])
