@@ -112,6 +112,7 @@ public:
   result<std::uint64_t> try_deadline(std::string_view key, const read_options &how = {}) const { /* 0: no expiry */
     std::uint64_t ms = 0;
     int rc = dw_get_deadline(handle(), detail::in_c(how), key.data(), key.size(), nullptr, &ms);
+    if (rc == DW_NOT_FOUND) return error(rc, 0, "no such key");
     if (rc != DW_OK) return error(rc, 0);
     return ms;
   }
@@ -144,7 +145,9 @@ public:
     return detail::logged(dw_outcome, handle(), detail::in_c(how), &name);
   }
   result<> try_wait(dw_lsn lsn, const write_options &how = {}) {
-    return try_check(dw_wait(handle(), lsn, detail::in_c(how)));
+    const int rc = dw_wait(handle(), lsn, detail::in_c(how));
+    if (rc == DW_OK) return {};
+    return error(rc, rc == DW_NOT_FOUND || rc == DW_INVALID ? 0 : lsn); /* otherwise the write is still in doubt */
   }
   template <class F> result<> try_write_async(const batch &all, F done, const write_options &how = {}) {
     return queue(dw_write_async, all, std::move(done), how);

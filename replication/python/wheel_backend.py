@@ -88,7 +88,7 @@ def build_wheel(wheel_directory: str, config_settings: object = None, metadata_d
 
 
 def build_sdist(sdist_directory: str, config_settings: object = None) -> str:
-    with tarfile.open(Path(sdist_directory) / f"{NAME}.tar.gz", "w:gz") as archive:
+    with tarfile.open(Path(sdist_directory) / f"{NAME}.tar.gz", "w:gz", compresslevel=6) as archive:
         for name in "pyproject.toml", "CMakeLists.txt", "LICENSE", "README.md", "docs", "engine", "replication", "wal":
             archive.add(ROOT / name, f"{NAME}/{name}", filter=lambda entry: None if "__pycache__" in entry.name else entry)
         metadata = tarfile.TarInfo(f"{NAME}/PKG-INFO")

@@ -240,6 +240,8 @@ START_TEST(an_error_says_whether_the_write_is_in_doubt) {
     ck_assert_msg(std::string(e.what()).rfind("DW_TIMEOUT: ", 0) == 0, "%s", e.what());
     doubt = e.lsn();
   }
+  const auto waited = primary.try_wait(doubt, {DW_SYNC, DW_ACK_DURABLE, 1, 20});
+  ck_assert(!waited && waited.error().in_doubt());
   proxy_mode(link, PROXY_PASS);
   primary.wait(doubt, sync);
   ck_assert(*primary.get("paid") == "200");

@@ -262,7 +262,7 @@ class Child(_Owner):
             with self._lock:
                 self.__del__()
 
-    def __del__(self, getpid: Callable[[], int] = os.getpid) -> None:
+    def __del__(self) -> None:
         raw, self._raw = self._raw, None
-        if raw and self._node._pid == getpid():  # a forked child would end the parent's TLS session
+        if raw:
             self._destroy.raw(raw)

@@ -99,7 +99,7 @@ class Engine(Store, Feeds, Administration, Participant):
         callbacks = {name: value for name, value in options.items() if callable(value)}
         for name, function in callbacks.items():
             if inspect.iscoroutinefunction(function):
-                raise TypeError(f"{name} cannot be async, because the engine calls it on its own thread; use loop.call_soon_threadsafe in it")
+                raise TypeError(f"{name} cannot be async, because the engine calls it outside any event loop; pass a plain function")
         if "may_follow" in callbacks:
             callbacks["may_follow"] = _refuse_on_error(callbacks["may_follow"])
         if callbacks:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds a wheel around the library that is already built, installs it, and uses it outside the source tree.
+# Builds a wheel from the source distribution and the library that is already built, installs it, and uses it outside the source tree.
 # usage: wheel_test.sh SOURCE_DIR BUILD_DIR
 set -euo pipefail
 source=$(realpath "$1")
@@ -12,14 +12,15 @@ export PYTHONDONTWRITEBYTECODE=1 PIP_NO_INDEX=1 PIP_NO_CACHE_DIR=1 PIP_DISABLE_P
 python=/usr/bin/python3
 
 strip --strip-debug -o library.so "$build/libdabbawal-server.so"
-DABBAWAL_PREBUILT=$dir/library.so CFLAGS="-Wall -Wextra -Werror" "$python" -m pip wheel --quiet "$source"
+PYTHONPATH=$source/replication/python "$python" -c 'import wheel_backend; wheel_backend.build_sdist(".")'
+DABBAWAL_PREBUILT=$dir/library.so CFLAGS="-Wall -Wextra -Werror" "$python" -m pip wheel --quiet dabbawal-*.tar.gz
 rm library.so
 "$python" -m pip install --quiet --target installed dabbawal-*.whl
 export PYTHONPATH=$dir/installed
 [ -f installed/dabbawal/py.typed ]
 
-# The programs of the guide run in order, and print what it says.
-block() { awk -v fence="\`\`\`$1" '$0 == fence {on = 1; next} /^```/ {on = 0} on' "$source/docs/guides/python.md"; }
+# The programs of the README and the guide run in order, and print what they say.
+block() { awk -v fence="\`\`\`$1" '$0 == fence {on = 1; next} /^```/ {on = 0} on' "$source/README.md" "$source/docs/guides/python.md"; }
 block python >guide.py
 "$python" guide.py >printed
 sed -nE 's/^ *print\(.*\)  # (.*)/\1/p' guide.py | diff - printed
