@@ -11,7 +11,6 @@
 #include <unistd.h>
 
 #include "dabbawal_collections.h"
-#include "dabbawal_prepared.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/engine.h"
 #include "engine/maintenance/forecast.h"
@@ -219,34 +218,6 @@ START_TEST(space_that_a_delete_has_borrowed_is_not_given_to_puts) {
 }
 END_TEST
 
-static int prepare_put(dw_token *id, unsigned key) {
-  dw_txn *t;
-  ck_assert_int_eq(dw_token_make(id), DW_OK);
-  ck_assert_int_eq(dw_txn_begin(primary->e, NULL, &t), DW_OK);
-  ck_assert_int_eq(dw_txn_put(t, &key, sizeof key, random_value(), VALUE_BYTES), DW_OK);
-  const int rc = dw_txn_prepare(t, NULL, id, &(dw_prepare_options){.flags = DW_PREPARED_ACCEPT_RISK}, NULL);
-  dw_txn_destroy(t);
-  return rc;
-}
-
-START_TEST(a_full_disk_refuses_a_prepare_but_not_its_commit) {
-  dw_token first, second, refused;
-  if (!mounted) return;
-  open_on_disk(primary);
-  ck_assert_int_eq(prepare_put(&first, KEYS), DW_OK);
-  ck_assert_int_eq(prepare_put(&second, KEYS + 1), DW_OK);
-  put_keys(primary, 0);
-  for (unsigned tries = 0;; tries++) { /* the node may free some space meanwhile */
-    ck_assert_uint_lt(tries, 10);
-    fill_until_refused();
-    if (prepare_put(&refused, tries) == DW_NO_SPACE) break;
-  }
-  AWAIT("the commit", dw_prepared_commit(primary->e, NULL, &first, 0, NULL) == DW_OK);
-  AWAIT("the next commit", dw_prepared_commit(primary->e, NULL, &second, 0, NULL) == DW_OK);
-  ck_assert(has(primary, KEYS) && has(primary, KEYS + 1));
-}
-END_TEST
-
 START_TEST(a_full_follower_gets_past_puts_to_the_deletes_and_frees_its_space) {
   if (!mounted) return;
   node_open(primary);
@@ -311,7 +282,6 @@ int main(void) {
   tcase_add_loop_test(t, writes_resume_after_a_large_hash_or_its_fields_are_removed_with_no_free_bytes, 0, 2);
   tcase_add_test(t, a_disk_that_the_data_has_filled_accepts_deletes_and_then_writes);
   tcase_add_test(t, space_that_a_delete_has_borrowed_is_not_given_to_puts);
-  tcase_add_test(t, a_full_disk_refuses_a_prepare_but_not_its_commit);
   tcase_add_test(t, a_full_follower_gets_past_puts_to_the_deletes_and_frees_its_space);
   tcase_add_test(t, a_hold_can_be_set_and_released_with_no_free_bytes);
   tcase_add_test(t, an_idle_node_frees_the_space_of_deleted_keys);

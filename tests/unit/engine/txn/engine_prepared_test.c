@@ -11,6 +11,7 @@
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
 #include "engine/lifecycle/restore_dir.h"
+#include "engine/maintenance/disk_reserve.h"
 #include "engine/merge/exchange.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -357,6 +358,32 @@ START_TEST(the_later_steps_wait_for_the_followers_and_regions_that_the_prepare_a
 }
 END_TEST
 
+/* Returns true if a primary that accepts only deletes would accept the last block of the log. */
+static bool full_disk_accepts_last_write(void) {
+  const struct hash128 cluster = prepared_cluster_id(e);
+  const struct wal_pos genesis = wal_genesis(&cluster);
+  struct wal_cursor *cursor;
+  int rc = DW_NOT_FOUND;
+  OK(wal_cursor_open(engine_wal(e), &genesis, &cursor));
+  for (struct wal_block *block; wal_cursor_next(cursor, UINT64_MAX, &block) == DW_OK; wal_block_unref(block))
+    rc = reserve_admit(e, &block, 1);
+  wal_cursor_close(cursor);
+  return rc == DW_OK;
+}
+
+START_TEST(a_full_disk_refuses_a_prepare_but_not_its_commit_or_abort) {
+  start();
+  for (int i = 0; i < 2; i++) {
+    OK(prepare(writing(begin(), "k"), i ? &a : &b, &alone));
+    ck_assert(!full_disk_accepts_last_write());
+    OK(i ? commit(&a) : abort_it(&b));
+    ck_assert(full_disk_accepts_last_write());
+  }
+  put("k", "plain");
+  ck_assert(!full_disk_accepts_last_write());
+}
+END_TEST
+
 /* ---- locks ----------------------------------------------------------------------------------------- */
 
 START_TEST(what_was_read_or_written_stays_locked_after_a_restart) {
@@ -673,6 +700,7 @@ int main(void) {
   tcase_add_test(t, a_first_prepare_that_is_only_in_the_log_holds_its_locks);
   tcase_add_test(t, a_policy_that_is_set_after_the_prepare_does_not_refuse_the_commit);
   tcase_add_test(t, the_later_steps_wait_for_the_followers_and_regions_that_the_prepare_asked_for);
+  tcase_add_test(t, a_full_disk_refuses_a_prepare_but_not_its_commit_or_abort);
   tcase_add_test(t, what_was_read_or_written_stays_locked_after_a_restart);
   tcase_add_test(t, waiting_writes_keep_their_order_and_hold_up_no_other_client);
   tcase_add_test(t, prepares_share_reads_and_wait_only_for_earlier_ids);
