@@ -20,6 +20,7 @@
 #include "replication/net/listener.h"
 #include "replication/net/transport.h"
 #include "replication/util/address.h"
+#include "wal/base/fork_guard.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -310,6 +311,7 @@ static int conn_socket(struct tp_conn *c) {
 static void conn_tune(struct tp_conn *c) {
   if (uv_fileno((const uv_handle_t *)c->tcp, &c->fd)) c->fd = -1;
   c->established = true;
+  fork_guard_add_fd(c->fd); /* a child that kept it would hide this process's death from the peer */
   uv_tcp_nodelay(c->tcp, 1);
   uv_tcp_keepalive(c->tcp, 1, 30);
 }
@@ -386,6 +388,7 @@ static void on_tcp_closed(uv_handle_t *h) {
 
 static void drop_socket(struct tp_conn *c) {
   if (!c->tcp) return;
+  if (c->established) fork_guard_remove_fd(c->fd);
   c->holds++;
   uv_close((uv_handle_t *)c->tcp, on_tcp_closed);
   c->tcp = NULL;

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -85,6 +86,39 @@ START_TEST(a_child_that_lives_on_keeps_neither_lock_nor_port) {
   ck_assert_int_eq(dw_close(e), DW_OK);
   kill(child, SIGKILL);
   status_of(child);
+}
+END_TEST
+
+static int count_network_sockets(void) {
+  int count = 0;
+  for (int fd = 0; fd < 1024; fd++) {
+    int domain = 0;
+    socklen_t size = sizeof domain;
+    count += getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &domain, &size) == 0 && domain == AF_INET;
+  }
+  return count;
+}
+
+/* Otherwise the other nodes would notice the parent's death only after their peer timeout. */
+START_TEST(a_child_keeps_no_connection_between_nodes) {
+  const int before = count_network_sockets();
+  dw_engine *primary, *follower;
+  dw_status s;
+  char address[40];
+  opt.listen = "127.0.0.1:0";
+  opt.peer_timeout_ms = 600000;
+  ck_assert_int_eq(dw_open(dir, &opt, &primary), DW_OK);
+  ck_assert_int_eq(dw_status_get(primary, &s), DW_OK);
+  snprintf(address, sizeof address, "127.0.0.1:%u", s.listen_port);
+  opt.role = DW_FOLLOWER;
+  opt.primary = address;
+  ck_assert_int_eq(dw_open(other, &opt, &follower), DW_OK);
+  AWAIT("the stream", dw_status_get(follower, &s) == DW_OK && s.primary_state == DW_PEER_STREAMING);
+  pid_t child = fork_now();
+  if (!child) _exit(count_network_sockets() - before);
+  ck_assert_int_eq(status_of(child), 0);
+  ck_assert_int_eq(dw_close(follower), DW_OK);
+  ck_assert_int_eq(dw_close(primary), DW_OK);
 }
 END_TEST
 
@@ -286,6 +320,7 @@ int main(void) {
   tcase_add_checked_fixture(c, setup, teardown);
   tcase_set_timeout(c, 120);
   tcase_add_test(c, a_child_that_lives_on_keeps_neither_lock_nor_port);
+  tcase_add_test(c, a_child_keeps_no_connection_between_nodes);
   tcase_add_test(c, nor_does_it_once_its_parent_was_killed);
   tcase_add_test(c, children_of_a_process_that_had_an_engine_open_have_their_own);
   tcase_add_test(c, an_engine_stays_the_parents_and_a_child_is_told_so);
