@@ -129,6 +129,9 @@ START_TEST(test_both_commit_or_neither) {
   begin_both();
   OK(dw_commit_across(parts, 2, &risky, &result));
   ck_assert_int_eq(result.state, DW_TXN_COMMITTED);
+  dw_txn_state decision;
+  OK(dw_prepared_decision(engines[0], NULL, &result.id, result.decider, 0, &decision));
+  ck_assert_int_eq(decision, DW_TXN_COMMITTED);
   expect_finished(true);
 }
 END_TEST
@@ -147,6 +150,7 @@ START_TEST(test_recovery_finishes_an_interrupted_transaction) {
   for (int i = 0; i < _i; i++) OK(dw_prepared_commit(engines[i], NULL, &id, 0, NULL));
   close_both();
   open_both();
+  ck_assert_int_eq(dw_recover_across((dw_engine *[]){engines[0], engines[0]}, 2), DW_INVALID);
   OK(dw_recover_across(engines, 1));
   OK(dw_prepared_list(engines[0], NULL, NULL, 0, &listed));
   ck_assert_msg(listed == (_i > 0), "the decision must stay while a participant is missing");
