@@ -1,7 +1,6 @@
 /* Finds and deletes the records that hold erased keys or their values. It knows only the keys' hashes, so any primary
  * can continue the work. */
 #include "engine/collections/encoding.h"
-#include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/access.h"
 #include "engine/erasure/internal.h"
@@ -116,21 +115,36 @@ static int visit_element(void *c, struct slice key, struct slice value) {
   return cleanup_queue(c, key);
 }
 
+/* Returns DW_NOT_FOUND unless the snapshot has the key and, if an id is given, the key refers to that collection. An
+ * expired key counts, because a prepared transaction or a write that is not applied yet may renew it. */
+static int find_stored(struct cleanup *c, uint8_t ns, struct slice key, const struct slice *id) {
+  struct buf end = {0};
+  struct collection_summary found;
+  dw_iter *it = NULL;
+  size_t n;
+  int rc = buf_splice(&end, 0, 0, (const struct slice[]){key, {(const uint8_t *)"", 1}}, 2);
+  if (rc == DW_OK)
+    rc = engine_snapshot_iter(c->snapshot, ns, &(dw_range){key.data, key.n, end.data, end.len}, true, &it);
+  if (rc == DW_OK) dw_iter_seek_first(it);
+  if (rc == DW_OK && !dw_iter_valid(it) && (rc = dw_iter_status(it)) == DW_OK) rc = DW_NOT_FOUND;
+  if (rc == DW_OK && id) {
+    const struct value_head head = {.type = engine_iter_type(it)};
+    const char *value = dw_iter_value(it, &n);
+    if (!head.type || (collection_peek(&head, value, n, &found) && !slice_equal(found.id, *id))) rc = DW_NOT_FOUND;
+  }
+  dw_iter_destroy(it);
+  buf_free(&end);
+  return rc;
+}
+
 /* The sweep deletes such orphans too, but only when it is due. */
 static int visit_owner(void *arg, struct slice id, struct slice owner) {
   struct cleanup *c = arg;
   struct erasure *r = NULL;
-  struct value_head head;
-  struct collection_summary found = {0};
-  struct buf value = {0};
   int rc = owner.n > 1 ? erasure_set_match(c->set, owner.data + 1, owner.n - 1, &r) : DW_OK;
   if (rc || !r) return rc;
-  const struct slice key = {owner.data + 1, owner.n - 1};
-  rc = keyspace_get(&(struct keyspace){.snapshot = c->snapshot}, owner.data[0], key, &head, &value);
-  const bool in_use =
-      rc == DW_OK && head.type && (!collection_peek(&head, value.data, value.len, &found) || slice_equal(found.id, id));
-  buf_free(&value);
-  if (in_use || (rc && rc != DW_NOT_FOUND)) return rc;
+  rc = find_stored(c, owner.data[0], (struct slice){owner.data + 1, owner.n - 1}, &id);
+  if (rc != DW_NOT_FOUND) return rc;
   struct cleanup elements = {.e = c->e, .snapshot = c->snapshot, .ns = NS_ELEMENTS, .decide = cleanup_decide_delete};
   rc = cleanup_scan(&elements, id, visit_element);
   buf_free(&elements.queued);
@@ -148,12 +162,9 @@ static int visit_reservation(void *arg, struct slice key, struct slice value) {
   if (rc == DW_OK) rc = erasure_set_match(c->set, held.key.data, held.key.len, &r);
   /* Another cluster's erasure may have left the counter, because it is not linked or has a newer value. */
   if (rc == DW_OK && r && r->remote) {
-    struct value_head head;
-    struct buf counter = {0};
-    rc = keyspace_get(&(struct keyspace){.snapshot = c->snapshot}, NS_USER, buf_slice(&held.key), &head, &counter);
+    rc = find_stored(c, NS_USER, buf_slice(&held.key), NULL);
     if (rc == DW_OK) r = NULL;
     if (rc == DW_NOT_FOUND) rc = DW_OK;
-    buf_free(&counter);
   }
   buf_free(&held.key);
   return rc || !r || held.reserved > r->recorded_lsn ? rc : cleanup_queue(c, (struct slice){key.data + 1, key.n - 1});

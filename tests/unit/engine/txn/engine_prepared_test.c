@@ -7,7 +7,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/admission/admission_run.h"
 #include "engine/core/internal.h"
-#include "engine/erasure/erasure.h"
+#include "engine/erasure/internal.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
 #include "engine/lifecycle/restore_dir.h"
@@ -560,6 +560,48 @@ START_TEST(expiry_and_refunds_skip_locked_keys) {
 }
 END_TEST
 
+/* With an id, it prepares to remove the hash's expiry time. Otherwise it sets one. */
+static int decide_hash_expiry(void *id, struct write_view *v, dw_batch *out) {
+  struct collection h = {0};
+  int rc = id ? write_view_prepare(v, id, &alone) : DW_OK;
+  if (rc == DW_OK)
+    rc = collection_open(&h, &(struct keyspace){.log = v, .out = out}, NS_USER, (struct slice){(const uint8_t *)"h", 1},
+                         VALUE_HASH);
+  h.deadline_ms = id ? 0 : write_view_now_ms(v) + 1000;
+  if (rc == DW_OK) rc = collection_save(&h, DID_HSET);
+  collection_close(&h);
+  return rc;
+}
+
+/* The hash was made after the erasure. The counter is not linked, so another cluster's erasure has left it. */
+START_TEST(the_cleanup_of_an_erasure_spares_locked_keys_that_have_expired) {
+  struct erasure hash = {0}, counter = {.remote = true, .recorded_lsn = UINT64_MAX};
+  struct erasure_set set = {0};
+  struct pending p;
+  dw_value v;
+  start();
+  OK(submit(&p, NULL, decide_hash, &a));
+  OK(commit(&a));
+  OK(submit(&p, NULL, decide_hash_expiry, NULL));
+  OK(submit(&p, NULL, decide_hash_expiry, &b));
+  put("stock", "10");
+  OK(dw_reserve(e, NULL, &a, TEXT("stock"), 4, HOUR, NULL));
+  OK(dw_put_for(e, NULL, TEXT("stock"), "6", 1, 1000, NULL));
+  OK(prepare(writing(begin(), "stock"), &c, &alone));
+  pass(2000);
+  OK(erasure_set_name(&hash, TEXT("h"), false));
+  OK(erasure_set_name(&counter, TEXT("stock"), false));
+  OK(erasure_set_add(&set, _i ? &counter : &hash));
+  OK(cleanup_other_records(&(struct cleanup){.e = e, .set = &set}));
+  buf_free(&set.bytes);
+  OK(commit(&b));
+  OK(commit(&c));
+  OK(dw_hash_get(e, NULL, TEXT("h"), "\x64", 1, &v));
+  dw_value_release(&v);
+  OK(dw_confirm(e, NULL, &a, NULL));
+}
+END_TEST
+
 START_TEST(eviction_skips_locked_keys) {
   static char value[1000];
   options.max_bytes = 1u << 20;
@@ -709,6 +751,7 @@ int main(void) {
   tcase_add_loop_test(t, waiting_writes_leave_room_for_other_writes, 0, 2);
   tcase_add_test(t, a_large_hash_can_be_prepared);
   tcase_add_test(t, expiry_and_refunds_skip_locked_keys);
+  tcase_add_loop_test(t, the_cleanup_of_an_erasure_spares_locked_keys_that_have_expired, 0, 2);
   tcase_add_test(t, eviction_skips_locked_keys);
   tcase_add_test(t, linked_keys_are_prepared_only_at_home_and_no_new_link_breaks_a_commit);
   tcase_add_test(t, a_restored_decider_answers_unknown_and_keeps_no_erased_key);
