@@ -22,7 +22,10 @@ const struct daemon_hooks *daemon_hooks_of(const dw_engine *e) {
 }
 
 int daemon_hooks_may_join(dw_engine *e, const struct hash128 *cluster_id) {
-  return e->host && e->host->may_join ? e->host->may_join(e->host->arg, cluster_id) : DW_OK;
+  const int rc = e->host && e->host->may_join ? e->host->may_join(e->host->arg, cluster_id) : DW_OK;
+  if (rc)
+    atomic_fetch_add(&e->users_changes, 2); /* a refusal ends the access of clients, so they must be checked again */
+  return rc;
 }
 
 void daemon_hooks_get_warnings(dw_engine *e, struct daemon_warnings *w) {

@@ -201,7 +201,8 @@ static int may_follow(void *arg, const char *user) {
 
 static int open_users(struct daemon *d) {
   const struct users_options o = {.exposed = protected_mode_needs_login(&d->security_setup.protected_mode),
-                                  .guarded = d->c.engine.tls_dir || d->c.engine.tls_cert};
+                                  .guarded = d->c.engine.tls_dir || d->c.engine.tls_cert,
+                                  .refused = &d->security_setup.refused};
   struct users *users;
   const int rc = users_open(d->engine, &o, &users);
   if (rc) {

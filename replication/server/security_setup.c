@@ -15,7 +15,9 @@ static int noted(struct security_setup *g, int rc) {
 
 static int may_join(void *arg, const struct hash128 *cluster_id) {
   struct security_setup *g = arg;
-  const int rc = g->empty ? noted(g, protected_mode_may_join(&g->protected_mode, cluster_id)) : DW_OK;
+  int rc = g->empty ? noted(g, protected_mode_may_join(&g->protected_mode, cluster_id)) : DW_OK;
+  if (rc == DW_OK && g->refused) /* an embedded node is still running */
+    rc = dw_fail(DW_INVALID, "protected mode has refused this node before; close it and open it again");
   if (rc) g->stop(g->arg);
   return rc;
 }

@@ -117,6 +117,7 @@ static int check_knows(struct users *u) {
 static bool is_closed(struct users *u) {
   struct engine_identity id;
   engine_identity(u->e, &id);
+  if (u->opt.refused && *u->opt.refused) return true;
   return u->opt.closed || (u->opt.exposed && cluster_id_is_protected(&id.cluster_id));
 }
 

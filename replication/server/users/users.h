@@ -19,6 +19,7 @@
 #ifndef DW_USERS_USERS_H
 #define DW_USERS_USERS_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -47,6 +48,7 @@ struct users_options {
   bool
       exposed; /* reachable from other machines; implies `closed` in a protected cluster (engine/core/daemon_hooks.h) */
   bool guarded; /* has certificates: a new follower does not treat its empty store as a cluster without users */
+  const atomic_bool *refused; /* may be NULL; implies `closed` once protected mode has forbidden the node to join */
 };
 /* The engine must outlive every call except users_close. Returns DW_OK or DW_NO_MEMORY. */
 int users_open(dw_engine *, const struct users_options *, struct users **);

@@ -181,6 +181,18 @@ def the_locale_of_the_program_does_not_change_numbers(node):
         assert node.redis.eval("return tostring(1 / 2)", 0) == b"0.5"
 
 
+def a_node_that_protected_mode_refuses_serves_nobody(node, primary):
+    embed(node, "embedding_server_host", "--primary", primary.listen, "--resp", f"0.0.0.0:{node.resp}")
+    assert node.redis.ping()  # this connection is older than the refusal
+    primary.start("--mode", "async")
+    await_("the refusal", lambda: "protected mode" in node.page("/readyz"))
+    for client in node.redis, node.client():
+        with contextlib.suppress(redis.AuthenticationError):
+            client.config_set("ack-timeout", "7s")
+            raise AssertionError("a client has changed a setting")
+    assert [node.page(path)[:3] for path in ("/readyz", "/status", "/events", "/metrics")] == ["503", "401", "401", "401"]
+
+
 def a_program_without_a_coordinator_loads_no_extra_library(node):
     embed(node, "embedding_host", "--name", "alone")
     says(node.log(), "libdabbawal.so")
@@ -213,4 +225,4 @@ def the_libraries_export_only_the_api_and_leave_the_process_alone():
 play(both_libraries_and_a_daemon_share_a_cluster, the_tools_work_against_a_program, a_program_without_a_coordinator_loads_no_extra_library,
      closing_waits_for_a_follower_that_cannot_be_asked_to_take_over, the_locale_of_the_program_does_not_change_numbers,
      a_program_that_links_both_libraries_is_refused, a_program_may_exit_while_its_server_is_open,
-     the_libraries_export_only_the_api_and_leave_the_process_alone)
+     a_node_that_protected_mode_refuses_serves_nobody, the_libraries_export_only_the_api_and_leave_the_process_alone)
