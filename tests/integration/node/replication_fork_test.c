@@ -77,9 +77,10 @@ START_TEST(a_child_that_lives_on_keeps_neither_lock_nor_port) {
   opt.listen = listen;
   pid_t child = fork_now();
   if (!child) {
-    pause();
+    raise(SIGSTOP);
     _exit(0);
   }
+  ck_assert_int_eq(waitpid(child, NULL, WUNTRACED), child); /* its fork handlers have run */
   ck_assert_int_eq(dw_close(e), DW_OK);
   int rc = dw_open(dir, &opt, &e);
   ck_assert_msg(rc == DW_OK, "%s", dw_last_error());
