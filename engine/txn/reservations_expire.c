@@ -19,12 +19,18 @@
 #include "engine/txn/reservations.h"
 #include "wal/base/status.h"
 
+struct due {
+  uint64_t ms;
+  uint8_t id[RESERVATION_ID_BYTES];
+};
+
 /* Times in ms are cluster time. */
 struct reservations {
   atomic_uint_fast64_t lsn;      /* of the last reservation that was about to be logged */
   atomic_uint_fast64_t next_ms;  /* nothing is known to be due before this time; UINT64_MAX if nothing is due at all */
   atomic_uint_fast64_t again_ns; /* the earliest retry after a failure, in monotonic time */
   atomic_bool busy;              /* a write that expires reservations is in progress */
+  struct due resume; /* unless its time is 0, the next scan starts here; the write owns it while `busy` is set */
   /* Only the maintenance job uses the rest. Nothing that is due is older than from_ms, or older than mark_ms once
    * mark_lsn is applied. */
   uint64_t epoch, from_ms, mark_ms;
@@ -37,18 +43,14 @@ int reservations_create(dw_engine *e) {
 }
 
 #define GROUP 200u
-#define AGAIN_NS 1000000000ull /* after a write that failed, or changed nothing */
+#define AGAIN_NS 1000000000ull /* after a write that failed, changed nothing, or left locked records behind */
 
 _Static_assert(GROUP <= DW_MAX_ADDS, "each reservation in a group may be refunded to a different counter");
-
-struct due {
-  uint64_t ms;
-  uint8_t id[RESERVATION_ID_BYTES];
-};
 
 struct due_group {
   dw_engine *e;
   uint32_t n;
+  bool skips; /* the scan has left records behind, because a prepared transaction has locked their counter */
   struct due due[GROUP];
 };
 
@@ -65,32 +67,36 @@ void reservations_schedule(dw_engine *e, dw_lsn lsn, uint64_t due_ms) {
 
 /* ---- refunding --------------------------------------------------------------------------------------- */
 
-static int refund(dw_engine *e, struct write_view *v, dw_batch *out, const struct due *d,
+static int refund(struct due_group *g, struct write_view *v, dw_batch *out, const struct due *d,
                   struct counter_deltas *notes) {
   struct reservation r = {.state = 0};
   int rc = reservation_get(v, d->id, &r);
   if (rc == DW_OK && r.due_ms == d->ms && r.due_ms <= write_view_now_ms(v)) {
     if (r.state != RESERVATION_HELD)
       rc = reservation_forget(out, &r);
-    else if (!prepared_locks_key(v, NS_USER, r.key.data, r.key.len)) /* otherwise a later pass refunds it */
-      rc = reservation_end(e, v, out, &r, RESERVATION_EXPIRED, notes);
+    else if (prepared_locks_key(v, NS_USER, r.key.data, r.key.len))
+      g->skips = true; /* a later pass refunds it */
+    else
+      rc = reservation_end(g->e, v, out, &r, RESERVATION_EXPIRED, notes);
   }
   buf_free(&r.key);
   return rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED ? DW_OK : rc; /* skip records of a newer release */
 }
 
 static int decide(void *arg, struct write_view *v, dw_batch *out) {
-  const struct due_group *g = arg;
+  struct due_group *g = arg;
   struct counter_deltas notes = {.n = 0};
   int rc = DW_OK;
-  for (uint32_t i = 0; rc == DW_OK && i < g->n; i++) rc = refund(g->e, v, out, &g->due[i], &notes);
+  for (uint32_t i = 0; rc == DW_OK && i < g->n; i++) rc = refund(g, v, out, &g->due[i], &notes);
   return rc ? rc : counter_write_deltas(v, out, &notes);
 }
 
 static void answered(void *arg, int rc, dw_lsn lsn) {
   struct due_group *g = arg;
   dw_engine *e = g->e;
-  atomic_store(&e->reservations->again_ns, rc == DW_OK && lsn ? 0 : engine_now_ns(e) + AGAIN_NS);
+  const bool goes_on = rc == DW_OK && (g->skips ? g->n == GROUP : lsn != 0);
+  if (goes_on && g->skips) e->reservations->resume = g->due[GROUP - 1]; /* or locked records could fill every group */
+  atomic_store(&e->reservations->again_ns, goes_on ? 0 : engine_now_ns(e) + AGAIN_NS);
   atomic_store(&e->reservations->busy, false);
   free(g);
   stir(e);
@@ -106,8 +112,9 @@ static uint64_t due_of(const char *key, size_t n) {
 
 /* Collects up to GROUP due records. Sets *next to the due time of the next record, or to UINT64_MAX if there is
  * none. */
-static int find_due(struct store *store, uint64_t from_ms, uint64_t now_ms, struct due_group *g, uint64_t *next) {
-  const struct reservation first = {.due_ms = from_ms};
+static int find_due(struct store *store, struct due start, uint64_t now_ms, struct due_group *g, uint64_t *next) {
+  struct reservation first = {.due_ms = start.ms};
+  memcpy(first.id, start.id, sizeof start.id);
   uint8_t from[RESERVATION_DUE_BYTES];
   struct store_iter *it;
   *next = UINT64_MAX;
@@ -148,10 +155,12 @@ static int look(dw_engine *e, uint64_t now_ms, struct due_group *g) {
   atomic_store(&r->next_ms, UINT64_MAX);                     /* reservations_schedule may lower it from here on */
   const dw_lsn logged = atomic_load(&r->lsn), applied = atomic_load(&e->applied_lsn);
   struct store_ref *ref = store_ref_get(e);
-  int rc = find_due(ref->store, r->from_ms, now_ms, g, &next);
+  g->skips = r->resume.ms != 0;
+  int rc = find_due(ref->store, g->skips ? r->resume : (struct due){.ms = r->from_ms}, now_ms, g, &next);
+  r->resume.ms = 0;
   store_ref_put(ref);
-  if (rc == DW_OK) move_on(r, g, block_ms, logged, applied);
-  if (rc || applied < logged) sooner(&r->next_ms, now_ms + AGAIN_NS / 1000000u);
+  if (rc == DW_OK && !g->skips) move_on(r, g, block_ms, logged, applied);
+  if (rc || g->skips || applied < logged) sooner(&r->next_ms, now_ms + AGAIN_NS / 1000000u);
   sooner(&r->next_ms, next);
   return rc;
 }

@@ -560,6 +560,24 @@ START_TEST(expiry_and_refunds_skip_locked_keys) {
 }
 END_TEST
 
+START_TEST(many_refunds_for_a_locked_counter_hold_up_no_other_refund) {
+  start();
+  put("stock", "500"), put("free", "10");
+  for (unsigned i = 0; i < 450; i++) {
+    dw_token id = make_id(0);
+    put_big_endian(id.bytes + 10, i, 4);
+    OK(dw_reserve(e, NULL, &id, TEXT("stock"), 1, 1000, NULL));
+  }
+  OK(dw_reserve(e, NULL, &b, TEXT("free"), 4, 2000, NULL));
+  OK(prepare(reading(begin(), "stock"), &a, &alone));
+  (void)swept();
+  expect("stock", "50"), expect("free", "10");
+  OK(commit(&a));
+  (void)swept();
+  expect("stock", "500");
+}
+END_TEST
+
 /* With an id, it prepares to remove the hash's expiry time. Otherwise it sets one. */
 static int decide_hash_expiry(void *id, struct write_view *v, dw_batch *out) {
   struct collection h = {0};
@@ -751,6 +769,7 @@ int main(void) {
   tcase_add_loop_test(t, waiting_writes_leave_room_for_other_writes, 0, 2);
   tcase_add_test(t, a_large_hash_can_be_prepared);
   tcase_add_test(t, expiry_and_refunds_skip_locked_keys);
+  tcase_add_test(t, many_refunds_for_a_locked_counter_hold_up_no_other_refund);
   tcase_add_loop_test(t, the_cleanup_of_an_erasure_spares_locked_keys_that_have_expired, 0, 2);
   tcase_add_test(t, eviction_skips_locked_keys);
   tcase_add_test(t, linked_keys_are_prepared_only_at_home_and_no_new_link_breaks_a_commit);
