@@ -95,9 +95,9 @@ static size_t listed(void) {
 
 /* An asynchronous write on a connection of its own, unless the test gives it one. */
 struct pending {
+  dw_lsn lsn;
   struct write_stream stream;
   int rc;
-  dw_lsn lsn;
   char error[300];
 };
 
