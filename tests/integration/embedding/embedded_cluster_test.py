@@ -14,7 +14,7 @@ from unittest import mock
 import redis
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
-from common import BUILD, HOST, PATIENCE_S, await_, doctor, freeze, play  # noqa: E402
+from common import BUILD, HOST, PATIENCE_S, await_, doctor, freeze, play, tool  # noqa: E402
 from nodes import dabbawal, says  # noqa: E402
 from processes import free_ports  # noqa: E402
 from redis_data import answers  # noqa: E402
@@ -68,6 +68,23 @@ def closes_on_exec(pid, port):
     return False
 
 
+def ends_with_handover(server):
+    """A stopping primary skips a follower that does not respond within half a second. The server then starts again."""
+    def leads():
+        if server.status()["role"] != "primary":
+            tool("promote", server.resp)
+        status = server.status()
+        return status["role"] == "primary" and sum(f["state"] == "streaming" and f["counts"] for f in status["followers"]) == 2
+
+    await_("the server to lead two followers", leads)
+    server.end()
+    assert server.process.returncode == 0
+    if "has taken over as primary" in server.log():
+        return True
+    embed(server, "embedding_server_host")
+    return False
+
+
 def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     nodes = (library, server, daemon)
     etcd_port = library.processes.start_etcd()
@@ -79,6 +96,14 @@ def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
         return ("--node-id", number, "--peers", peers, "--priority", priority, "--coordinator", etcd, "--cluster-name", "shop", "--mode", "sync",
                 "--auto-rejoin", "--lease-ttl", "60s", "--renew-interval", "200", "--failover-cooldown", "0",
                 *(("--primary", library.listen) if number > 1 else ()))
+
+    def end_primary(node, kill):
+        """The daemon falls behind first. With priority 0 it cannot take over, but a longer log would block the failover."""
+        daemon.end()
+        await_writes(node)
+        node.end(kill=kill)
+        daemon.start()
+
     embed(library, "embedding_host", *flags(1, 50))
     embed(server, "embedding_server_host", *flags(2, 100))
     daemon.start(*flags(3, 0))
@@ -88,13 +113,15 @@ def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     await_("the daemon has data", daemon.redis.dbsize)
     await_("a connection to etcd that child processes do not inherit", lambda: closes_on_exec(library.process.pid, etcd_port))
 
-    library.end(kill=True)
+    end_primary(library, kill=True)
     await_primary(server, "2 self=1 app=app-2")
     await_writes(server)
-    embed(library, "embedding_host")
+
+    # No node is a candidate during the planned changes, because an automatic failover can overtake a slow one.
+    server.redis.config_set("priority", 0)
+    embed(library, "embedding_host", *flags(1, 0))
     await_primary(library, "2 self=0 app=app-2")
     await_followers(server, 2)
-
     dabbawal("switchover", server.resp, daemon.resp)
     for node in library, server:
         await_primary(node, "3 self=0 app=")
@@ -102,15 +129,20 @@ def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     dabbawal("promote", server.resp)
     await_primary(library, "2 self=0 app=app-2")
     await_followers(server, 2)
+    server.redis.config_set("priority", 100)
+    library.end()
+    await_followers(server, 1)
+    embed(library, "embedding_host", *flags(1, 50))
+    await_followers(server, 2)
 
-    server.end(kill=True)
+    end_primary(server, kill=True)
     await_primary(library, "1 self=1 app=app-1")
     await_writes(library)
     embed(server, "embedding_server_host")
     await_primary(server, "1 self=0 app=app-1")
     await_("the server has rejoined", lambda: server.page("/replica").startswith("200"))
 
-    library.end()
+    end_primary(library, kill=False)
     assert library.process.returncode == 0
     assert re.findall(r"^primary .* self=(\d)", library.log(), re.M)[-1] == "0"
     assert "cannot record on disk" not in library.log()
@@ -121,10 +153,7 @@ def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     await_("the new priority in etcd", lambda: member_key(etcd_port, 3).get("priority") == "100")
     await_followers(server, 1)
     embed(library, "embedding_host")
-    await_followers(server, 2)
-    server.end()
-    assert server.process.returncode == 0
-    says(server.log(), "has taken over as primary")
+    await_("a handover", lambda: ends_with_handover(server))
     keys = acknowledged(library, server)
     assert daemon.status()["role"] == "primary"
     await_("every acknowledged key", lambda: daemon.redis.exists(*keys) == len(keys))
