@@ -106,6 +106,8 @@ bool range_builder_add(struct range_builder *f, const void *key, size_t klen, co
 }
 
 struct cached_range *range_builder_end(const struct range_builder *f, const void *to, size_t n, uint64_t generation) {
+  /* Another range could have the same start as an empty one, and the treap needs distinct starts. */
+  if (to && key_cmp(to, n, f->bytes, f->from_n) <= 0) return NULL;
   struct cached_range *s = n > CACHED_RANGE_EDGE_BYTES ? NULL : cached_range_new(f->count, f->len + n, generation);
   if (!s) return NULL;
   s->endless = !to;

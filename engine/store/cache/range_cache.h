@@ -84,7 +84,7 @@ bool range_builder_begin(struct range_builder *, const void *from, size_t n);
 /* Appends the next record. Returns false if it does not fit. */
 bool range_builder_add(struct range_builder *, const void *key, size_t klen, const void *val, size_t vlen);
 /* Returns a new range with one reference. The builder must hold every record before `to`; NULL means no upper bound.
- * Returns NULL if memory runs out or `to` is too long. */
+ * Returns NULL if memory runs out, `to` is too long, or the range is empty. */
 struct cached_range *range_builder_end(const struct range_builder *, const void *to, size_t n, uint64_t generation);
 
 /* The cache. Its functions are thread-safe. */

@@ -142,6 +142,23 @@ START_TEST(while_nothing_hides_a_write_nothing_is_kept) {
 }
 END_TEST
 
+/* Such a seek collects an empty range. Two of those would have the same start in the cache. */
+START_TEST(seeks_to_values_that_are_too_large_to_cache) {
+  static char large[20000];
+  memset(large, 'x', sizeof large - 1);
+  for (char key[] = "a"; *key <= 'z'; ++*key) put(key, large);
+  for (unsigned round = 0; round < 20; round++) {
+    for (char key = 'a'; key <= 'z'; key++) {
+      struct store_iter *it = iter();
+      size_t klen;
+      it->ops->iter_seek(it, &key, 1);
+      ck_assert(it->ops->iter_valid(it) && *it->ops->iter_key(it, &klen) == key);
+      it->ops->iter_destroy(it);
+    }
+  }
+}
+END_TEST
+
 /* ---- against the store's own ------------------------------------------------------------------ */
 
 #define KEYS 4000u
@@ -232,6 +249,7 @@ int main(void) {
   tcase_add_test(t, an_iterator_does_not_see_what_a_later_one_has_brought);
   tcase_add_test(t, who_was_overtaken_by_a_write_brings_nothing);
   tcase_add_test(t, while_nothing_hides_a_write_nothing_is_kept);
+  tcase_add_test(t, seeks_to_values_that_are_too_large_to_cache);
   tcase_add_test(t, it_moves_as_the_stores_own);
   suite_add_tcase(s, t);
   return check_main(s);
