@@ -148,11 +148,11 @@ START_TEST(seeks_to_values_that_are_too_large_to_cache) {
   memset(large, 'x', sizeof large - 1);
   for (char key[] = "a"; *key <= 'z'; ++*key) put(key, large);
   for (unsigned round = 0; round < 20; round++) {
-    for (char key = 'a'; key <= 'z'; key++) {
+    for (char key[] = "a"; *key <= 'z'; ++*key) {
       struct store_iter *it = iter();
       size_t klen;
-      it->ops->iter_seek(it, &key, 1);
-      ck_assert(it->ops->iter_valid(it) && *it->ops->iter_key(it, &klen) == key);
+      it->ops->iter_seek(it, key, 1);
+      ck_assert(it->ops->iter_valid(it) && *it->ops->iter_key(it, &klen) == *key);
       it->ops->iter_destroy(it);
     }
   }
