@@ -27,7 +27,7 @@ def an_erasure_waits_for_a_follower_and_survives_a_failover(n1, n2, n3):
     n3.start()
     dabbawal("promote", n2.resp)
     await_reason(n2, "node 1")
-    n1.start("--node-id", 1, "--peers", f"{n1.listen},{n2.listen},{n3.listen}", "--auto-rejoin", "--primary", n2.listen)
+    n1.start(*n1.flags, "--primary", n2.listen)  # in async mode, it would apply a last commit that no follower has
     await_complete(n2, 2)
     assert not (found := m.find(n1.processes.dir)), found
 
