@@ -100,7 +100,8 @@ static int trim_log(dw_engine *e, struct purge *p, struct erasure_reason *reason
   atomic_store(&e->erasures->trim_lsn, p->end_lsn);
   pthread_mutex_lock(&e->mu);
   const bool unarchived = e->opt.archive && e->archiving.archived.lsn <= p->end_lsn;
-  const bool unflushed = e->persisted_lsn <= p->end_lsn;
+  /* Trimming keeps one more commit if the store was last flushed before the current epoch began. */
+  const bool unflushed = e->persisted_lsn <= p->end_lsn + 1;
   pthread_mutex_unlock(&e->mu);
   if (unflushed && (rc = flush_store(e))) return rc;
   stir(e);
