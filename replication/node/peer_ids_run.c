@@ -146,6 +146,7 @@ void peer_identity_new_follower(struct node *n, const struct peer *p) {
   n->acks_changed |= quorum_judge(&n->quorum, &n->ids, now);
   if (!quorum_open(&n->quorum, p) && !membership_needs_own_address(n)) return;
   peer_ids_newcomer(&n->ids, now);
+  n->membership.followers_due_ns = now + FOLLOWERS_DUE_NS;
   n->judge = true;
 }
 

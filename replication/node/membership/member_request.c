@@ -15,7 +15,6 @@
 #define REQUEST_TIMEOUT_MS 5000u
 #define AUTOMATIC_TIMEOUT_MS 2000u /* an operator's change waits this long behind an automatic one */
 #define AUTOMATIC_RETRY_NS 1000000000ull
-#define FOLLOWERS_DUE_NS 1000000000ull
 #define MS 1000000ull
 
 typedef unsigned long long ull;

@@ -8,6 +8,9 @@
 #include "engine/membership/membership.h"
 #include "replication/membership/member_change.h"
 
+/* How long a membership change waits for followers after a promotion, or after an unidentified one has connected. */
+#define FOLLOWERS_DUE_NS 1000000000ull
+
 struct audit;
 struct node;
 
@@ -43,7 +46,7 @@ struct node_membership {
   bool writing;                             /* the engine is writing a record */
   bool for_request;                         /* that record is the change of `request` */
   uint64_t retry_ns;                        /* no automatic change starts before this time */
-  uint64_t followers_due_ns;                /* until then, a change waits for a new primary's followers */
+  uint64_t followers_due_ns;                /* until then, a change waits for followers to be identified */
   _Atomic(struct audit *) audit;            /* receives the automatic changes; may be NULL */
 };
 
