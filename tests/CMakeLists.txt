@@ -368,8 +368,11 @@ if(TARGET dw_manual)
   set_tests_properties(integration.manual integration.c_api PROPERTIES TIMEOUT 300 LABELS integration)
 endif()
 
-include(package/tests.cmake)
-include(integration/embedding/tests.cmake)
+# A folder can register its own scripts in a file named tests.cmake.
+file(GLOB_RECURSE FOLDER_TESTS CONFIGURE_DEPENDS tests.cmake)
+foreach(file ${FOLDER_TESTS})
+  include(${file})
+endforeach()
 
 # What moves which metric: docs/reference/metrics.md.
 if(TARGET dwhang AND NOT DW_COVERAGE)
