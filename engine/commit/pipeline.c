@@ -51,7 +51,7 @@ void pipeline_finish(dw_engine *e, struct write_request *r, int rc, struct reque
   if (rc == DW_OK)
     e->commits++;
   else
-    dw_error_copy(r->error, sizeof r->error);
+    request_keep_error(r);
   if (rc && r->lsn > e->applied.lsn) role_note_in_doubt(e, r->lsn);
   if (r->fn) { /* drain.c counts it when it has been called back */
     if (!e->writers.answers.head) background_apply(e);
@@ -64,7 +64,7 @@ void pipeline_finish(dw_engine *e, struct write_request *r, int rc, struct reque
 }
 
 void pipeline_decided(dw_engine *e, struct write_request *r, struct request_list *done) {
-  if (r->verdict) dw_fail(r->verdict, "%s", r->error);
+  if (r->verdict) dw_fail_reason(dw_fail(r->verdict, "%s", r->error), r->reason);
   pipeline_finish(e, r, r->verdict, done);
 }
 
@@ -225,9 +225,8 @@ void pipeline_deliver_once(dw_engine *e) {
     const uint64_t number = r->number;
     /* Before the call: whoever was refused room by dw_write_try tries again because of it, and may hear of no other. */
     atomic_fetch_sub(&e->writers.unheard_bytes, request_bytes(r));
-    if (r->rc != DW_OK) dw_fail(r->rc, "%s", r->error);
     in_callback = true;
-    r->fn(r->arg, r->rc, request_lsn(r));
+    r->fn(r->arg, request_result(r), request_lsn(r));
     in_callback = false;
     if (r->built) wal_block_unref(r->built);
     free(r->own);

@@ -93,3 +93,15 @@ dw_lsn request_lsn(const struct write_request *r) {
 uint64_t request_deadline(const struct write_request *r, uint64_t now) {
   return now + r->timeout_ns + (r->need.mode == DW_SEMI_SYNC ? SEMI_SYNC_GRACE_NS : 0);
 }
+
+void request_keep_error(struct write_request *r) {
+  dw_error_copy(r->error, sizeof r->error);
+  r->reason = dw_error_reason();
+}
+
+int request_result(const struct write_request *r) {
+  if (r->rc == DW_OK) return DW_OK;
+  const dw_lsn lsn = request_lsn(r);
+  dw_fail_reason(dw_fail(r->rc, "%s", r->error), r->reason);
+  return lsn ? dw_fail_in_doubt(r->rc, lsn) : r->rc;
+}

@@ -54,6 +54,7 @@ struct write_request {
   dw_token lock_holder; /* the prepared transaction for which it has last waited, or all zero */
 
   int rc;
+  enum error_reason reason;
   char error[256];
   dw_commit_fn fn; /* NULL for a synchronous request */
   void *arg;
@@ -105,6 +106,10 @@ void request_list_join(struct request_list *, struct request_list *behind); /* a
 
 /* Returns the LSN to report for an answered request. With an error, 0 means that nothing was written. */
 dw_lsn request_lsn(const struct write_request *);
+/* Stores this thread's error message and reason in the request. */
+void request_keep_error(struct write_request *);
+/* Returns the result of an answered request. After an error it sets this thread's message, with the outcome. */
+int request_result(const struct write_request *);
 /* Returns the time at which a request that is queued or logged at `now_ns` times out. */
 uint64_t request_deadline(const struct write_request *, uint64_t now_ns);
 

@@ -413,10 +413,8 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
   write_source_of_thread = source;
   write_user_set(user);
   if (r.built) wal_block_unref(r.built);
-  rc = r.rc;
-  if (rc && r.error[0]) dw_fail(rc, "%s", r.error);
   if (lsn) *lsn = request_lsn(&r);
-  return rc;
+  return request_result(&r);
 }
 
 /* No user's value may look as if it had a header. */
@@ -688,7 +686,7 @@ static int await_lsn(dw_engine *e, dw_lsn lsn, const dw_write_options *wo, bool 
     }
   }
   pthread_mutex_unlock(&e->mu);
-  return rc;
+  return rc == DW_OK || rc == DW_NOT_FOUND ? rc : dw_fail_in_doubt(rc, lsn);
 }
 
 int dw_wait(dw_engine *e, dw_lsn lsn, const dw_write_options *wo) {

@@ -76,6 +76,8 @@ uint8_t engine_format(const dw_engine *); /* what its log and store hold. Any th
  * lsn (may be NULL) as dw_write's. Errors: DW_UNSUPPORTED (names the node that holds it up; nothing was written), DW_STALE (earlier
  * writes are in doubt, the step may be among them: ask again), and dw_write's. Blocks, but for DW_OK where it is done already. */
 int engine_upgrade(dw_engine *, bool finish, dw_lsn *lsn);
+/* Upgrades before another write. After an error that write was not done, even if the upgrade itself is in doubt. */
+int engine_upgrade_before_write(dw_engine *);
 /* Likewise for who can't wait, as without threads. DW_OK: `fn` is called once, as dw_write_async's. Any other code: it is not;
  * DW_INVALID: there is nothing to be done, DW_STALE: also while a step is under way. */
 int engine_upgrade_async(dw_engine *, bool finish, dw_commit_fn fn, void *arg);

@@ -36,6 +36,11 @@ const char *dw_last_error(void) {
   return text;
 }
 
+int dw_last_in_doubt(dw_lsn *lsn) {
+  if (lsn) *lsn = dw_error()->lsn;
+  return dw_error()->in_doubt;
+}
+
 #define STRING2(x) #x
 #define STRING(x) STRING2(x)
 

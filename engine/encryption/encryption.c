@@ -229,14 +229,14 @@ int encryption_encrypt_blocks(dw_engine *e, struct wal_block **blocks, size_t n,
   return rc;
 }
 
-static int write_record(dw_engine *e, dw_mode mode, dw_lsn *lsn) {
+static int write_record(dw_engine *e, dw_mode mode) {
   const dw_write_options options = {.mode = mode, .durability = DW_DURABILITY_DISK};
   struct buf record = {0};
   dw_batch batch = {0};
   int rc = key_ring_export(e->encryption.ring, &record);
   if (rc == DW_OK) rc = batch_put_in(&batch, NS_KEYS, RECORD_NAME, strlen(RECORD_NAME), record.data, record.len);
   if (rc == DW_OK) rc = features_require(e, &batch, BLOCK_FEATURE_ENCRYPTION);
-  if (rc == DW_OK) rc = dw_write(e, &options, &batch, lsn);
+  if (rc == DW_OK) rc = dw_write(e, &options, &batch, NULL);
   wal_block_unref(batch.built);
   buf_free(&batch.body);
   buf_free(&record);
@@ -258,7 +258,7 @@ int encryption_start(dw_engine *e) {
   }
   int rc = key_ring_current(ring) ? DW_OK : key_ring_generate(ring);
   if (rc == DW_OK) rc = features_upgrade_empty_log(e);
-  return rc ? rc : write_record(e, DW_ASYNC, NULL);
+  return rc ? rc : write_record(e, DW_ASYNC);
 }
 
 /* A follower without a master key would stop at the key record, and writes that need it would stop too. */
@@ -315,11 +315,12 @@ static int await_all_nodes(dw_engine *e) {
     if (d.blockers) return unconfirmed(DW_BAD_KEY, &d.node[0], "lacks its master key. Give it that key");
     known_check_feature(e, NODE_LOG_ENCRYPTED, &d);
   } while (d.blockers && engine_now_ns(e) < until_ns && pause_between_polls(e));
-  return d.blockers ? unconfirmed(DW_TIMEOUT, &d.node[0], "has not confirmed it. Do not promote it; let it catch up")
-                    : DW_OK;
+  if (!d.blockers) return DW_OK;
+  unconfirmed(DW_TIMEOUT, &d.node[0], "has not confirmed it. Do not promote it; let it catch up");
+  return dw_fail_in_doubt(DW_TIMEOUT, 0);
 }
 
-static int change_keys(dw_engine *e, dw_key_change change, dw_lsn *lsn) {
+static int change_keys(dw_engine *e, dw_key_change change) {
   struct key_ring *ring = e->encryption.ring;
   const bool encrypted = atomic_load(&e->encryption.log_key) != 0;
   if (change == DW_KEYS_ENABLE && encrypted) return DW_OK;
@@ -332,40 +333,29 @@ static int change_keys(dw_engine *e, dw_key_change change, dw_lsn *lsn) {
   int rc = features_check(e, BLOCK_FEATURE_ENCRYPTION);
   if (rc == DW_OK && !encrypted) rc = check_nodes_have_keys(e);
   if (rc == DW_OK && !encrypted) rc = check_followers_connected(e);
-  if (rc == DW_OK) rc = engine_upgrade(e, false, NULL);
+  if (rc == DW_OK) rc = engine_upgrade_before_write(e);
   if (rc == DW_OK) rc = change == DW_KEYS_ROTATE_MASTER ? key_ring_rewrap(ring) : key_ring_generate(ring);
-  if (rc == DW_OK) rc = write_record(e, DW_MODE_DEFAULT, lsn);
+  if (rc == DW_OK) rc = write_record(e, DW_MODE_DEFAULT);
   if (rc == DW_OK)
     engine_log(e, DW_LOG_INFO, "new data is encrypted with data key %016llx, which master key %016llx wraps",
                (unsigned long long)key_ring_current(ring), (unsigned long long)key_ring_master_id(ring));
   return rc;
 }
 
-int encryption_change_keys(dw_engine *e, dw_key_change change, bool *in_doubt) {
-  dw_lsn lsn = 0;
-  *in_doubt = false;
+int dw_keys_change(dw_engine *e, dw_key_change change) {
+  CANCEL_GUARD;
+  if (!e) return dw_fail_null("dw_keys_change", "the engine");
+  if ((unsigned)change > DW_KEYS_ROTATE_MASTER) return dw_fail(DW_INVALID, "dw_keys_change: the change is unknown");
   if (!e->encryption.ring) return no_master_key();
   int rc = engine_ours(e);
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
   pthread_mutex_lock(&e->encryption.change_mu);
-  rc = change_keys(e, change, &lsn);
+  rc = change_keys(e, change);
   pthread_mutex_unlock(&e->encryption.change_mu);
-  *in_doubt = rc && lsn;
-  if (rc == DW_OK && change == DW_KEYS_ENABLE && is_primary(e)) {
-    rc = await_all_nodes(e);
-    *in_doubt = rc == DW_TIMEOUT;
-  }
+  if (rc == DW_OK && change == DW_KEYS_ENABLE && is_primary(e)) rc = await_all_nodes(e);
   engine_call_end(e, call);
   return rc;
-}
-
-int dw_keys_change(dw_engine *e, dw_key_change change) {
-  CANCEL_GUARD;
-  bool in_doubt;
-  if (!e) return dw_fail_null("dw_keys_change", "the engine");
-  if ((unsigned)change > DW_KEYS_ROTATE_MASTER) return dw_fail(DW_INVALID, "dw_keys_change: the change is unknown");
-  return encryption_change_keys(e, change, &in_doubt);
 }
 
 int dw_keys_list(dw_engine *e, uint64_t *master_id, dw_data_key *keys, size_t capacity, size_t *count) {

@@ -50,9 +50,6 @@ void encryption_close_ring(dw_engine *);
 /* Returns the node's key ring, which is valid until the engine closes, or NULL if the node has no master key. */
 struct key_ring *encryption_ring(const dw_engine *);
 
-/* As dw_keys_change. Sets *in_doubt if it fails after the change was logged, so that the change may still hold. */
-int encryption_change_keys(dw_engine *, dw_key_change, bool *in_doubt);
-
 /* A checkpoint carries the wrapped key ring as a file, because its own key record is encrypted. The first function adds
  * that file if there are data keys. The second moves its keys into the node's ring, and may return DW_BAD_KEY. */
 int encryption_add_to_checkpoint(dw_engine *, const char *dir);

@@ -198,9 +198,12 @@ static int erase(dw_engine *e, const dw_write_options *given, struct request *q)
 static int explain_outcome(int rc, const struct request *q) {
   if (rc == DW_OK && q->unprotected) rc = dw_fail(DW_TIMEOUT, "too few followers are connected");
   if (rc == DW_OK || (!q->lsn && !q->record.keys)) return rc;
-  if (!q->lsn) return dw_fail_prefix(rc, "the erasure was not recorded, but some of its keys may be deleted");
-  return dw_fail_prefix(
-      rc, "the erasure is recorded and continues, but until it is complete, a failover can bring its keys back");
+  if (q->lsn)
+    dw_fail_prefix(
+        rc, "the erasure is recorded and continues, but until it is complete, a failover can bring its keys back");
+  else
+    dw_fail_prefix(rc, "the erasure was not recorded, but some of its keys may be deleted");
+  return dw_fail_in_doubt(rc, q->lsn);
 }
 
 int dw_erase(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, unsigned flags, dw_erasure *out) {

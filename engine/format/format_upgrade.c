@@ -116,6 +116,14 @@ int engine_upgrade(dw_engine *e, bool finish, dw_lsn *lsn) {
   return rc;
 }
 
+int engine_upgrade_before_write(dw_engine *e) {
+  const int rc = engine_upgrade(e, false, NULL);
+  if (rc == DW_OK || !dw_error()->in_doubt) return rc;
+  return dw_fail(
+      rc, "nothing was written: the upgrade to data format 2 must come first, and it has not committed (LSN %llu)",
+      (unsigned long long)dw_error()->lsn);
+}
+
 struct asked {
   dw_engine *e;
   dw_commit_fn fn;
@@ -187,7 +195,7 @@ int engine_format_ahead(dw_engine *e, bool may_wait) {
     if (!may_wait)
       return dw_fail(DW_WOULD_BLOCK, "nothing was written: this write requires data format 2, and the upgrade cannot "
                                      "start while earlier writes are in doubt; try again");
-    rc = engine_upgrade(e, false, NULL);
+    rc = engine_upgrade_before_write(e);
     if (rc == DW_STALE && (done(e) || atomic_load(&e->upgrading) == UPGRADE_QUEUED)) return DW_OK;
     return rc == DW_STALE ? dw_fail_prefix(DW_TIMEOUT, "the write was not performed") : rc;
   }

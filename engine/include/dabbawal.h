@@ -991,6 +991,12 @@ DW_API const char *dw_rc_name(int rc);
 /* This thread's detail of the last call that failed, "" if none. Valid until the next failing call. */
 DW_API const char *dw_last_error(void);
 
+/* Call it after a call that changes something has failed on this thread, or in a commit callback that got an error.
+ * Returns 1 if the change is in doubt, which means that it may still take effect, and 0 if it was not done. `lsn` may
+ * be NULL. It receives the LSN to pass to dw_wait, or 0 if there is none. Use this function instead of reading the
+ * text of dw_last_error, which can change between releases. */
+DW_API int dw_last_in_doubt(dw_lsn *lsn);
+
 /* "0.2.0" of the library at run time. Static. */
 DW_API const char *dw_version(void);
 

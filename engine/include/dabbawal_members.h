@@ -96,14 +96,15 @@ typedef struct {
  * block until the change is committed. A change that the record already has returns DW_OK and writes nothing.
  *
  * After these errors nothing has changed:
- *   DW_READ_ONLY, DW_FENCED  This node is not the primary.
+ *   DW_READ_ONLY             This node is not the primary.
  *   DW_INVALID               An argument is wrong, or the cluster could not work with the result.
  *   DW_NOT_FOUND             There is no such member.
  *   DW_LOCKED                Another change is in progress or pending.
  *   DW_NOT_ENOUGH_FOLLOWERS  The connected members cannot commit the change.
  *   DW_UNSUPPORTED           A node runs a release that does not support membership changes.
  *   DW_NO_SPACE, DW_NO_MEMORY
- * After DW_TIMEOUT, DW_IO and DW_CLOSED the change may still be committed; dw_member_list shows the result. */
+ * After DW_TIMEOUT, DW_FENCED, DW_IO and DW_CLOSED, dw_last_in_doubt tells whether the change may still be committed.
+ * dw_member_list on the primary then shows the result. */
 
 /* Adds the node that listens at `address` ("host:port") as a learner. The primary gives it a vote by itself once it
  * has caught up. The node must be started as a follower of the primary, before or after this call. */

@@ -99,10 +99,11 @@ inline result<dw_lsn> written(int rc, const dw_lsn &lsn) {
   if (rc != DW_OK) return error(rc, lsn);
   return lsn;
 }
-/* Converts the code of a write whose C function returns no LSN. These are the codes that can leave it in doubt. */
+/* Converts the code of a write whose C function returns no LSN. */
 inline result<> changed(int rc) {
-  if (rc == DW_TIMEOUT || rc == DW_FENCED || rc == DW_CLOSED || rc == DW_IO) return error::without_lsn(rc);
-  return try_check(rc);
+  dw_lsn lsn = 0;
+  if (rc == DW_OK || !dw_last_in_doubt(&lsn)) return try_check(rc);
+  return lsn ? error(rc, lsn) : error::without_lsn(rc);
 }
 #ifdef __cpp_exceptions
 template <class T> std::optional<T> or_none(result<T> found) {

@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 
 #include "engine/membership/membership.h"
+#include "wal/base/status.h"
 
 struct request_list;
 struct store;
@@ -30,7 +31,7 @@ struct membership_state {
   bool writing;
   int rc;
   dw_lsn lsn;
-  char why[256];
+  struct dw_message why;
 };
 
 /* The functions that find a record leave it in *out, whose `record` the caller frees. Errors: DW_CORRUPT,

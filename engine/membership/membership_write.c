@@ -21,7 +21,7 @@ static void end_write(dw_engine *e, int rc, dw_lsn lsn) {
   m->writing = false;
   m->rc = rc;
   m->lsn = lsn;
-  if (rc) dw_error_copy(m->why, sizeof m->why);
+  if (rc) m->why = dw_error_keep();
   if (e->rops && e->rops->membership_changed) e->rops->membership_changed(e->rctx);
   pthread_mutex_unlock(&e->mu);
 }
@@ -75,7 +75,7 @@ bool engine_membership_written(dw_engine *e, int *rc, dw_lsn *lsn) {
   const bool done = !m->writing;
   *rc = m->rc;
   *lsn = m->lsn;
-  if (done && m->rc) dw_fail(m->rc, "%s", m->why);
+  if (done) dw_fail_again(m->rc, &m->why);
   pthread_mutex_unlock(&e->mu);
   return done;
 }

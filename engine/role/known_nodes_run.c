@@ -191,7 +191,9 @@ int engine_known_forget(dw_engine *e, uint64_t node_id) {
   pthread_mutex_lock(&k->mu);
   const struct known_node *n = known_nodes_find(&k->list, node_id);
   if (!n)
-    rc = dw_fail(DW_NOT_FOUND, "cannot forget the node: no follower %llu is known here", (unsigned long long)node_id);
+    rc = dw_fail_reason(
+        dw_fail(DW_NOT_FOUND, "cannot forget the node: no follower %llu is known here", (unsigned long long)node_id),
+        REASON_UNKNOWN_NODE);
   else if (n->peer && engine_voters(e))
     rc = dw_fail(DW_INVALID, "cannot forget node %llu: it is a member (%s). Remove it with 'dabbawal member remove'",
                  (unsigned long long)node_id, n->address);

@@ -192,7 +192,7 @@ static void answer_later(struct write_request *r, int rc, dw_lsn repeats, dw_lsn
   r->lsn = rc ? 0 : repeats;
   r->after = after > repeats ? after : repeats;
   r->error[0] = '\0';
-  if (rc) dw_error_copy(r->error, sizeof r->error);
+  if (rc) request_keep_error(r);
 }
 
 static void record(dw_engine *e, struct write_request *r, dw_lsn lsn, bool wakes) {

@@ -192,7 +192,7 @@ static bool settings_changed(struct link_runner *r) {
  * remote that got furthest, because the remote's followers always refuse. */
 static bool try_remotes(struct link_runner *r, unsigned round) {
   char address[ADDRESS_BYTES];
-  struct dw_message why = {{0}};
+  struct dw_message why = {0};
   bool stopped = false;
   int shown_rc = DW_READ_ONLY;
   for (const char *list = r->link.remotes; address_next(&list, address) && !atomic_load(&r->stopping);) {

@@ -35,7 +35,7 @@ static const struct live_config_requester the_program = {.is_program = true};
 static void note_failure(void *arg, const char *line) {
   char *text = ((struct server *)arg)->error.text;
   const size_t n = strlen(text);
-  snprintf(text + n, sizeof(struct dw_message) - n, "%s%s", n ? " " : "", line);
+  snprintf(text + n, sizeof dw_error()->text - n, "%s%s", n ? " " : "", line);
 }
 
 /* A daemon exits here. A library must not, so the node stays without data. */

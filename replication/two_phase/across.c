@@ -183,6 +183,8 @@ int dw_commit_across(const dw_participant *parts, size_t count, const dw_across_
                : dw_fail(DW_INVALID, "a transaction needs 1 to %u participants", DW_MAX_PARTICIPANTS);
   if (rc == DW_OK) rc = run(&a);
   a.why = dw_error_keep();
+  a.why.in_doubt = a.machine.state != DW_TXN_ABORTED; /* the transaction's outcome, not that of its last step */
+  a.why.lsn = 0;
   for (size_t i = 0; parts && i < count; i++) dw_remote_discard(parts[i].remote);
   if (result) *result = (dw_across_result){.id = a.id, .state = a.machine.state};
   if (result) memcpy(result->decider, a.decider, sizeof a.decider);

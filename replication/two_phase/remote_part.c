@@ -92,7 +92,9 @@ int dw_remote_call(dw_remote *r, const dw_bytes *arguments, size_t count, dw_byt
   if (rc) return rc;
   rc = remote_part_connect(r, remote_now_ms() + r->timeout_ms);
   if (is_named(arguments[0], "watch") && !r->watched_on) r->watched_on = r->connection.connections;
-  if (rc || (rc = call(r, arguments, count, &text))) return rc;
+  if (rc) return rc;
+  rc = call(r, arguments, count, &text);
+  if (rc) return rc == DW_IO || rc == DW_TIMEOUT || rc == DW_FENCED ? dw_fail_in_doubt(rc, 0) : rc;
   if (is_named(arguments[0], "unwatch")) r->watched_on = 0;
   if (reply) *reply = text;
   return DW_OK;

@@ -9,9 +9,9 @@
 
 #include "wal/base/dir_handle.h"
 
-#define MESSAGE_BYTES sizeof(struct dw_message)
-
 static _Thread_local struct dw_message message;
+
+#define MESSAGE_BYTES sizeof message.text
 
 int dw_fail(int rc, const char *fmt, ...) {
   char text[MESSAGE_BYTES]; /* the arguments may point into the present message */
@@ -21,6 +21,9 @@ int dw_fail(int rc, const char *fmt, ...) {
   va_end(ap);
   dir_handle_restore_names(text, sizeof text);
   memcpy(message.text, text, sizeof message.text);
+  message.reason = REASON_NONE;
+  message.in_doubt = false;
+  message.lsn = 0;
   return rc;
 }
 
@@ -38,17 +41,20 @@ int dw_fail_errno(int err, const char *fmt, ...) {
   int rc = err == ENOSPC || err == EDQUOT ? DW_NO_SPACE : DW_IO;
   for (size_t i = 0; i < NONE_LEFT; i++)
     if (err == none_left[i]) rc = DW_NO_MEMORY;
-  return dw_fail(rc, "%s: %s", text, why);
+  dw_fail(rc, "%s: %s", text, why);
+  if (err == EMFILE || err == ENFILE) message.reason = REASON_NO_DESCRIPTORS;
+  if (err == EACCES) message.reason = REASON_PERMISSION_DENIED;
+  return rc;
 }
 
-bool dw_says_none_left(const char *text) {
+int dw_says_none_left(const char *text) {
   for (size_t i = 0; i < NONE_LEFT; i++) {
     char reason[128];
     const char *why = strerror_r(none_left[i], reason, sizeof reason);
     const size_t n = strlen(text), m = strlen(why);
-    if (n >= m && strcmp(text + n - m, why) == 0) return true;
+    if (n >= m && strcmp(text + n - m, why) == 0) return none_left[i];
   }
-  return false;
+  return 0;
 }
 
 int dw_fail_prefix(int rc, const char *fmt, ...) {
@@ -57,7 +63,10 @@ int dw_fail_prefix(int rc, const char *fmt, ...) {
   va_start(ap, fmt);
   vsnprintf(text, sizeof text, fmt, ap);
   va_end(ap);
-  return dw_fail(rc, "%s: %s", text, message.text);
+  const struct dw_message cause = message;
+  dw_fail(rc, "%s: %s", text, cause.text);
+  message.reason = cause.reason;
+  return cause.in_doubt ? dw_fail_in_doubt(rc, cause.lsn) : rc;
 }
 
 int dw_fail_null(const char *call, const char *what) {
@@ -78,5 +87,24 @@ struct dw_message dw_error_keep(void) {
 
 int dw_fail_again(int rc, const struct dw_message *kept) {
   if (rc != DW_OK) message = *kept;
+  return rc;
+}
+
+const struct dw_message *dw_error(void) {
+  return &message;
+}
+
+enum error_reason dw_error_reason(void) {
+  return message.reason;
+}
+
+int dw_fail_reason(int rc, enum error_reason reason) {
+  message.reason = reason;
+  return rc;
+}
+
+int dw_fail_in_doubt(int rc, dw_lsn lsn) {
+  message.in_doubt = true;
+  message.lsn = lsn;
   return rc;
 }

@@ -4,6 +4,9 @@
  * so that wal/ does not include a header of engine/; a tidy test holds the two lists together). The code
  * says what kind of failure it is, the message names the file, LSN, offset or peer. Whoever detects a
  * failure sets the message with dw_fail(); whoever passes it on may prefix it with dw_fail_prefix().
+ *
+ * The text is for people only. What a caller must decide on stands beside it as values: a reason code, and whether a
+ * write may still take effect. dw_fail() resets both, and dw_fail_prefix() and dw_fail_again() keep them.
  */
 #ifndef DW_BASE_STATUS_H
 #define DW_BASE_STATUS_H
@@ -43,6 +46,20 @@ enum {
 
 typedef uint64_t dw_lsn;
 
+/* Tells apart failures that have the same result code. */
+enum error_reason {
+  REASON_NONE,
+  REASON_NO_DESCRIPTORS,    /* DW_NO_MEMORY, because there are too many open files */
+  REASON_PERMISSION_DENIED, /* by the operating system, a server or a node */
+  REASON_LOGIN_REQUIRED,
+  REASON_TLS_REQUIRED,
+  REASON_UNKNOWN_COMMAND,   /* the node runs an older release */
+  REASON_UNKNOWN_NODE,
+  REASON_NEEDS_SWITCHOVER,  /* the request is possible once another node is the primary */
+  REASON_CLIENT_MEMORY,     /* one client has reached its own memory limit, so a retry cannot help */
+  REASON_NEEDS_DESTINATION, /* the request must say where the data will go */
+};
+
 /* Sets this thread's message (cut at 511 bytes) and returns `rc`, so that `return dw_fail(...)` reads well. */
 int dw_fail(int rc, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
@@ -50,8 +67,8 @@ int dw_fail(int rc, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
  * DW_NO_MEMORY, as EMFILE and ENFILE do, everything else DW_IO. */
 int dw_fail_errno(int err, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
-/* Does a text of somebody else's end with the system's words for an error that gives DW_NO_MEMORY there? */
-bool dw_says_none_left(const char *text);
+/* For the error text of a library: returns the errno that it ends with, if that gives DW_NO_MEMORY above, or else 0. */
+int dw_says_none_left(const char *text);
 
 /* Puts text and ": " before the message that is already there; returns `rc`. */
 int dw_fail_prefix(int rc, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -73,8 +90,22 @@ void dw_error_copy(char *dst, size_t cap);
  */
 struct dw_message {
   char text[512];
+  enum error_reason reason;
+  bool in_doubt; /* the write may still take effect; false means that it was not done */
+  dw_lsn lsn;    /* of a write in doubt, or 0 if it is not known */
 };
 struct dw_message dw_error_keep(void);
 int dw_fail_again(int rc, const struct dw_message *); /* returns `rc`; DW_OK changes no message */
+
+/* This thread's message, which the next failure overwrites. */
+const struct dw_message *dw_error(void);
+enum error_reason dw_error_reason(void);
+
+/* These add a value to the message that is already there, and return `rc`:
+ *
+ *   return dw_fail_in_doubt(dw_fail(DW_TIMEOUT, "..."), lsn);
+ */
+int dw_fail_reason(int rc, enum error_reason);
+int dw_fail_in_doubt(int rc, dw_lsn lsn);
 
 #endif

@@ -31,6 +31,7 @@
 #include "engine/store/rocksdb/rocksdb_process.h"
 #include "engine/store/sort.h"
 
+#include <errno.h>
 #include <limits.h>
 #include <pthread.h>
 #include <rocksdb/c.h>
@@ -78,6 +79,7 @@ int rocks_fail(const char *dir, char *err) {
   int rc = store_reads.memory_only && (starts_with(err, "Result incomplete") || starts_with(err, "Operation timed out"))
                ? DW_WOULD_BLOCK
                : dw_fail(code_of(err), "%s: RocksDB: %s", dir, err);
+  if (rc == DW_NO_MEMORY && dw_says_none_left(err) != ENOMEM) dw_fail_reason(rc, REASON_NO_DESCRIPTORS);
   rocksdb_free(err);
   return rc;
 }

@@ -66,7 +66,7 @@ int archive_keys_masters(struct bucket *bucket, const struct hash128 *cluster,
  * largest one also names the current key. */
 int archive_keys_load(struct bucket *bucket, const struct hash128 *cluster, struct key_ring *ring) {
   struct buf list = {0}, wrapped = {0};
-  struct dw_message first_failure = {""};
+  struct dw_message first_failure = {0};
   int rc = bucket_list(bucket, archive_name(cluster, "keys/").text, NULL, list_ring, &list);
   struct listed_ring *rings = (struct listed_ring *)list.data;
   const size_t count = list.len / sizeof *rings;

@@ -99,8 +99,9 @@ int cli_archive_drill(int argc, char **argv) {
   if (code) return code;
   archive_cli_wait_for_outages(&u);
   const struct archive_cli_text own = archive_cli_hash(&node.cluster_id);
-  struct dw_message why = {"the cluster to restore could not be selected: the archive cannot be read, or does not hold "
-                           "exactly one matching cluster"};
+  struct dw_message why = {
+      .text = "the cluster to restore could not be selected: the archive cannot be read, or does not hold "
+              "exactly one matching cluster"};
   code = archive_cli_cluster(&u, cluster || hash128_zero(&node.cluster_id) ? cluster : own.text, &opt.cluster);
   if (code == EXIT_OK) {
     const int rc = run_restore_test(&u, &opt, temporary, &d);

@@ -40,7 +40,7 @@ bool member_request_poll(struct node *n, struct member_request *r, int *rc) {
   pthread_mutex_lock(&n->role_mu);
   const bool done = r->done;
   *rc = r->rc;
-  if (done && r->rc) dw_fail(r->rc, "%s", r->why);
+  if (done) dw_fail_again(r->rc, &r->why);
   pthread_mutex_unlock(&n->role_mu);
   return done;
 }
@@ -62,7 +62,7 @@ static void answer(struct node *n, struct member_request *r, int rc) {
   pthread_mutex_lock(&n->role_mu);
   atomic_store(&n->membership.request, NULL);
   r->rc = rc;
-  snprintf(r->why, sizeof r->why, "%.499s", rc ? why.text : "");
+  r->why = why;
   r->done = true;
   pthread_cond_signal(&r->cond);
   pthread_mutex_unlock(&n->role_mu);
@@ -116,7 +116,8 @@ static int check_request(struct node *n, const struct member_change *c, struct m
   if (rc == DW_OK && member_record_features(next) & BLOCK_FEATURE_RESIDENCY)
     rc = features_check(n->e, BLOCK_FEATURE_RESIDENCY);
   if (rc == DW_OK && *needed && is_removed_in(next, n->members.self.node_id))
-    return dw_fail(DW_INVALID, "the primary cannot remove itself; switch over to another member first");
+    return dw_fail_reason(dw_fail(DW_INVALID, "the primary cannot remove itself; switch over to another member first"),
+                          REASON_NEEDS_SWITCHOVER);
   return rc;
 }
 
@@ -143,7 +144,8 @@ static int start_request(struct node *n, struct member_request *r, uint64_t now_
 static void serve_request(struct node *n, struct member_request *r, uint64_t now_ns) {
   const struct node_membership *m = &n->membership;
   if (n->stopping || atomic_load(&n->hurry)) {
-    answer(n, r, dw_fail(DW_CLOSED, "the engine is closing%s", m->for_request ? "; the change may still commit" : ""));
+    dw_fail(DW_CLOSED, "the engine is closing%s", m->for_request ? "; the change may still commit" : "");
+    answer(n, r, m->for_request ? dw_fail_in_doubt(DW_CLOSED, 0) : DW_CLOSED);
     return;
   }
   if (m->for_request) return;
@@ -184,13 +186,15 @@ static void poll_write(struct node *n, struct member_request *r, uint64_t now_ns
   if (!engine_membership_written(n->e, &rc, &lsn)) return;
   m->writing = false;
   if (rc) m->retry_ns = now_ns + AUTOMATIC_RETRY_NS;
-  if (rc == DW_TIMEOUT && lsn && !engine_membership_committed(n->e, lsn))
+  if (rc == DW_TIMEOUT && lsn && !engine_membership_committed(n->e, lsn)) {
     dw_fail(rc, "the change is logged at LSN %llu but still pending, and later writes wait behind it. %s", (ull)lsn,
             r && m->for_request && r->change.force
                 ? "Earlier writes in doubt still need other voters. Bring those voters back, remove them with --force "
                   "too, or run 'dabbawal config NODE mode=async'"
                 : "It commits when its voters have stored it and all earlier writes are committed. If they will not "
                   "return, repeat it with --force");
+    dw_fail_in_doubt(rc, lsn);
+  }
   if (r && m->for_request)
     answer(n, r, rc);
   else if (rc)

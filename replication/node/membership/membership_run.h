@@ -7,6 +7,7 @@
 
 #include "engine/membership/membership.h"
 #include "replication/membership/member_change.h"
+#include "wal/base/status.h"
 
 /* How long a membership change waits for followers after a promotion, or after an unidentified one has connected. */
 #define FOLLOWERS_DUE_NS 1000000000ull
@@ -22,7 +23,7 @@ struct member_request {
   bool done;
   bool needs_switchover; /* it failed because it asks a follower to remove the primary */
   int rc;
-  char why[500];
+  struct dw_message why;
   uint64_t deadline_ns;
   pthread_cond_t cond;
 };

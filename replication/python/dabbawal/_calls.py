@@ -43,8 +43,10 @@ def check(rc: int, lsn: int = 0) -> None:
 def check_change(rc: int) -> None:
     """Checks the code of a change whose function returns no LSN."""
     if rc:
-        error = error_for(rc)
-        error.in_doubt = rc in (constants.TIMEOUT, constants.FENCED, constants.CLOSED, constants.IO)
+        lsn = ctypes.c_uint64()
+        in_doubt = bool(_c.dw_last_in_doubt(lsn))
+        error = error_for(rc, lsn.value)
+        error.in_doubt = in_doubt
         raise error
 
 

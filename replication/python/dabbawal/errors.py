@@ -10,7 +10,7 @@ class Error(Exception):
 
     code: int
     in_doubt = False  # whether the call's change may take effect despite this error
-    lsn = 0  # of a write of keys that is in doubt, for Engine.wait
+    lsn = 0  # of a write that is in doubt, for Engine.wait; 0 if it is not known
     id = b""  # after commit_across: the transaction's id
     decider = ""  # after commit_across: the cluster id with which to ask for the decision
     state = constants.TXN_ABORTED  # after commit_across: its outcome

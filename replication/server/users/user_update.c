@@ -178,7 +178,7 @@ static int write_draft(struct users *u, struct draft *d) {
   d->stamp.changes++;
   stamp_encode(&d->stamp, stamp);
   int rc = batch_put_in(d->batch, NS_USERS, stamp_key, sizeof stamp_key, stamp, sizeof stamp);
-  if (rc == DW_OK) rc = engine_upgrade(u->e, false, NULL);
+  if (rc == DW_OK) rc = engine_upgrade_before_write(u->e);
   return rc ? rc : conditional_write(u->e, NULL, d->batch, &write, &d->c->lsn);
 }
 

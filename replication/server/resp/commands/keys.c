@@ -18,7 +18,7 @@
 
 struct keys_work {
   struct work w;
-  bool changes, in_doubt;
+  bool changes;
   dw_key_change change;
   int rc;
   struct dw_message error;
@@ -54,7 +54,7 @@ static bool keys_run(struct work *w) {
   struct keys_work *k = (struct keys_work *)w;
   uint64_t master_id = 0;
   size_t count = 0;
-  if (k->changes) k->rc = encryption_change_keys(w->e, k->change, &k->in_doubt);
+  if (k->changes) k->rc = dw_keys_change(w->e, k->change);
   if (k->rc == DW_OK) k->rc = dw_keys_list(w->e, &master_id, k->keys, KEY_RING_MAX_KEYS, &count);
   if (k->rc == DW_OK) describe(k, master_id, count);
   if (k->rc == DW_OK) k->rc = buf_append(&k->reply, k->text, k->length);
@@ -65,7 +65,7 @@ static bool keys_run(struct work *w) {
 
 static void keys_after(struct work *w) {
   struct keys_work *k = (struct keys_work *)w;
-  if (k->in_doubt)
+  if (k->rc && k->error.in_doubt)
     conn_error(w->c, "INDOUBT %s", k->error.text);
   else if (k->rc)
     reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error.text);

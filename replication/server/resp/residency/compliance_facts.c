@@ -125,7 +125,7 @@ static void keep_first(void *message, const char *sentence) {
 
 static int add_audit(cJSON *all, dw_engine *e, const char *dir) {
   struct buf anchors = {0};
-  struct dw_message problem = {""};
+  struct dw_message problem = {0};
   int rc = dir ? read_anchors(e, &anchors) : dw_fail(DW_NOT_FOUND, "this server has none");
   struct audit_check c = {.anchors = (struct anchor *)anchors.data,
                           .anchor_count = anchors.len / sizeof(struct anchor),
