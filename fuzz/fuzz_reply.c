@@ -6,6 +6,7 @@
 #include "replication/router/reply_scan.h"
 #include "replication/server/resp/feed/change_wire.h"
 #include "replication/server/resp/protocol/codec.h"
+#include "replication/server/resp/protocol/error_reply.h"
 #include "replication/server/resp/protocol/reply.h"
 
 #define TEXT_MAX 64u
@@ -88,6 +89,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   struct buf whole = {0}, pieces = {0};
   if (size) convert(p, size, piece % 2 ? RESP2 : RESP3);
   decode_changes(p, size);
+  const struct error_reply error = error_reply_parse(p, size);
+  CHECK(error.in_doubt ? memmem(p, size, "INDOUBT", 7) != NULL : error.lsn == 0);
   if (size) scan_as_router(p, size, piece);
   int rc = read_all(p, size, size ? size : 1, &whole);
   CHECK(rc == DW_OK || rc == DW_CORRUPT);

@@ -35,7 +35,7 @@ static _Noreturn void run(int fd, const char *address, const struct dial_access 
   bool by_http = false;
   char kind;
   if (status_query_fetch(address, access, timeout_ms, &text, &by_http) != DW_OK) {
-    dprintf(fd, "%c%s%c", FAILED, dw_last_error(), 0);
+    dprintf(fd, "%c%c%s%c", FAILED, 'A' + (int)dw_error_reason(), dw_last_error(), 0);
     _exit(0);
   }
   dprintf(fd, "%c%s%c", by_http ? BY_HTTP : BY_RESP, (const char *)text.data, 0);
@@ -46,6 +46,7 @@ static _Noreturn void run(int fd, const char *address, const struct dial_access 
 
 static void fail(struct async_query *e) {
   text_clean(e->error, sizeof e->error, dw_last_error());
+  e->reason = dw_error_reason();
 }
 
 void async_query_start(struct async_query *e, const char *address, const struct dial_access *access,
@@ -96,8 +97,8 @@ static void end_child(struct async_query *e, bool ended) {
 static void finish(struct async_query *e, bool ended) {
   const char *text = (const char *)e->got.data, *zero = text ? memchr(text, 0, e->got.len) : NULL;
   end_child(e, ended);
-  if (zero && text[0] == FAILED) {
-    dw_fail(DW_IO, "%s", text + 1);
+  if (zero && text[0] == FAILED && text[1]) {
+    dw_fail_reason(dw_fail(DW_IO, "%s", text + 2), (enum error_reason)(text[1] - 'A'));
   } else if (zero && text[0]) {
     const size_t more = e->got.len - (size_t)(zero + 1 - text);
     e->by_http = text[0] == BY_HTTP;

@@ -8,6 +8,7 @@
 #include <sys/types.h>
 
 #include "replication/cli/status_query.h"
+#include "wal/base/status.h"
 
 #define ASYNC_QUERY_ERROR_BYTES 600u
 
@@ -18,7 +19,8 @@ struct async_query {
   cJSON *status, *config; /* owned by the query; NULL if not received */
   bool by_http;
   char error[ASYNC_QUERY_ERROR_BYTES]; /* why status is NULL; includes the address */
-  double sent_ms, came_ms;             /* local wall clock; the node built its status in this interval */
+  enum error_reason reason;
+  double sent_ms, came_ms; /* local wall clock; the node built its status in this interval */
 
   pid_t child;
   uint64_t until_ms;

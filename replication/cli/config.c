@@ -33,7 +33,7 @@ static int ask(const char *address, size_t argc, const void *const *argv, const 
   char kind = 0;
   const int rc = resp_call_argv(address, TIMEOUT_MS, argc, argv, argl, &kind, text);
   if (rc == DW_OK) return EXIT_OK;
-  if (rc == DW_INVALID && resp_is_unknown_command(dw_last_error()))
+  if (rc == DW_INVALID && dw_error_reason() == REASON_UNKNOWN_COMMAND)
     return cli_fail("config", EXIT_RUNTIME,
                     "%s runs an older release that cannot show or change its settings while running", address);
   return cli_fail("config", EXIT_RUNTIME, "%s", dw_last_error());

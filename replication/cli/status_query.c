@@ -44,7 +44,12 @@ static int take_answer(const struct dial *d, struct buf *answer) {
   }
   snprintf(said, sizeof said, "%.3s %.*s", text + 9, (int)(answer->len - head), text + head);
   said[strcspn(said, "\r\n")] = 0;
-  return dw_fail(DW_CORRUPT, "%s: GET /status failed with '%.9s%s'%s", d->address, text, said, dial_advice(d, said));
+  enum error_reason reason = REASON_NONE;
+  if (memcmp(text + 8, " 401", 4) == 0) reason = REASON_LOGIN_REQUIRED;
+  if (memcmp(text + 8, " 400", 4) == 0 && !d->tls)
+    reason = REASON_TLS_REQUIRED; /* nothing else is wrong with our request */
+  dw_fail(DW_CORRUPT, "%s: GET /status failed with '%.9s%s'%s", d->address, text, said, dial_advice(d, reason));
+  return dw_fail_reason(DW_CORRUPT, reason);
 }
 
 static int fetch_by_http(const char *address, const struct dial_access *access, unsigned timeout_ms, struct buf *body) {

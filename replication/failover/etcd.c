@@ -307,7 +307,7 @@ static int etcd_age(struct coordinator *base, uint64_t lease, unsigned timeout_m
 }
 
 static bool denied(int rc) {
-  return rc == DW_IO && strstr(dw_last_error(), "permission denied");
+  return rc == DW_IO && dw_error_reason() == REASON_PERMISSION_DENIED;
 }
 
 /* Finds out without the status whether etcd is full: a full etcd grants no lease. The lease has no keys and expires

@@ -348,5 +348,6 @@ int etcd_get_error(const uint8_t *p, size_t n, long status) {
   if (status == 404 && !grpc)
     return dw_fail(rc, "HTTP status 404: the JSON gateway is off, or this is not etcd's client port. Set "
                        "'enable-grpc-gateway: true' in etcd's configuration file");
-  return dw_fail(rc, "HTTP status %ld: %s", status, reason);
+  dw_fail(rc, "HTTP status %ld: %s", status, reason);
+  return strstr(reason, "permission denied") ? dw_fail_reason(rc, REASON_PERMISSION_DENIED) : rc; /* etcd's words */
 }

@@ -1,10 +1,10 @@
 /* See retry.h. */
 #include "replication/router/retry.h"
 
-#include <string.h>
+#include "replication/server/resp/protocol/error_reply.h"
 
 void retry_attempt_ended(struct attempts *a, const uint8_t *refusal, size_t n) {
-  const bool not_done = refusal && !memmem(refusal, n, "INDOUBT", 7);
+  const bool not_done = refusal && !error_reply_parse(refusal, n).in_doubt;
   a->maybe_done |= a->changes && a->in_flight && !not_done;
   a->in_flight = false;
 }

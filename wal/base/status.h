@@ -51,6 +51,7 @@ enum error_reason {
   REASON_NONE,
   REASON_NO_DESCRIPTORS,    /* DW_NO_MEMORY, because there are too many open files */
   REASON_PERMISSION_DENIED, /* by the operating system, a server or a node */
+  REASON_TEMPORARY,         /* a node has refused a request that it may accept later */
   REASON_LOGIN_REQUIRED,
   REASON_TLS_REQUIRED,
   REASON_UNKNOWN_COMMAND,   /* the node runs an older release */

@@ -11,9 +11,6 @@
 #include "engine/core/engine.h"
 #include "replication/archive/backup/backup_manifest.h"
 
-/* The answer to a DW.BACKUP command that must be repeated with the URL. Older releases accept no URL. */
-#define BACKUP_NEEDS_URL "the cluster has residency rules, so the command must name the URL of the archive"
-
 struct backup_checkpoint;
 
 /* Returns the cluster id and the applied log position. Fails with DW_INVALID on a follower that has no data yet, and

@@ -1,17 +1,12 @@
 /* See unreadable.h. */
 #include "replication/archive/log/unreadable.h"
 
-#include <errno.h>
 #include <string.h>
 
 #include "wal/base/status.h"
 
 static bool file_access_denied(const struct bucket *b) {
-  char buffer[128];
-  const struct dw_message error = dw_error_keep();
-  const char *denied = strerror_r(EACCES, buffer, sizeof buffer);
-  const size_t n = strlen(error.text), m = strlen(denied);
-  return strncmp(b->url, "file:", 5) == 0 && n >= m && strcmp(error.text + n - m, denied) == 0;
+  return strncmp(b->url, "file:", 5) == 0 && dw_error_reason() == REASON_PERMISSION_DENIED;
 }
 
 static bool store_access_denied(const char *code) {

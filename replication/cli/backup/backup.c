@@ -10,6 +10,7 @@
 #include "replication/cli/interrupt.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
+#include "replication/server/resp/protocol/error_reply.h"
 
 #define DEFAULT_NODE "6400"
 #define DEFAULT_MAX_REPLAY_MS 600000u
@@ -36,8 +37,8 @@ static int take_answer(void *arg, const struct resp_reader *reply) {
   if (!r->answer || r->answered) return dw_fail(DW_IO, "%s sent an unexpected reply", r->address);
   r->answered = true;
   r->answer->len = 0;
-  if (reply->kind == '-' && !r->names_destination && n &&
-      memmem(reply->text.data, reply->text.len, BACKUP_NEEDS_URL, strlen(BACKUP_NEEDS_URL))) {
+  if (reply->kind == '-' && !r->names_destination &&
+      error_reply_parse(reply->text.data, reply->text.len).reason == REASON_NEEDS_DESTINATION) {
     r->names_destination = true;
     return DW_OK;
   }

@@ -59,7 +59,8 @@ static int last_commit(const char *address, const struct hash128 *cluster, dw_ls
   int rc = status_query_fetch(address, NULL, STATUS_MS, &json, &by_http);
   cJSON *status = rc ? NULL : status_query_parse(address, (const char *)json.data);
   if (rc == DW_OK && !status) rc = DW_CORRUPT;
-  if (rc == DW_INVALID && (strstr(dw_last_error(), ": NOPERM") || resp_is_unknown_command(dw_last_error())))
+  if (rc == DW_INVALID &&
+      (dw_error_reason() == REASON_PERMISSION_DENIED || dw_error_reason() == REASON_UNKNOWN_COMMAND))
     rc = DW_OK; /* these errors are permanent; after others, a retry may work */
   const double lsn =
       field_is(status, "cluster_id", archive_cli_hash(cluster).text) ? field_number(status, "commit_lsn") : 0;

@@ -32,7 +32,7 @@ static int forget_elsewhere(const cJSON *status, const char *node) {
     const char *at = field_text(one, "client_address");
     if (!*at || strcmp(field_text(one, "node_id"), field_text(status, "node_id")) == 0) continue;
     int rc = forget_at(at, node);
-    if (rc && !strstr(dw_last_error(), "is known here") && !resp_is_unknown_command(dw_last_error()))
+    if (rc && dw_error_reason() != REASON_UNKNOWN_NODE && dw_error_reason() != REASON_UNKNOWN_COMMAND)
       code = cli_fail("forget", EXIT_RUNTIME,
                       "the node at %s did not drop the follower from its status and metrics: %s", at, dw_last_error());
   }

@@ -29,7 +29,7 @@ static int run_list(struct member_session *s, const struct arguments *a) {
   const int rc = resp_call(s->node, LIST_MS, "DW.MEMBER LIST", &kind, &json);
   cJSON *membership = rc ? NULL : status_query_parse_json((const char *)json.data);
   int code = EXIT_OK;
-  if (rc && resp_is_unknown_command(dw_last_error())) {
+  if (rc && dw_error_reason() == REASON_UNKNOWN_COMMAND) {
     code = cli_fail(s->command, EXIT_RUNTIME, "%s runs an older release that does not have this command", s->node);
   } else if (rc) {
     code = cli_fail(s->command, EXIT_RUNTIME, "%s", dw_last_error());

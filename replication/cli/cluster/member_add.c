@@ -41,7 +41,7 @@ static bool is_client_port(const char *address) {
   if (cli_access_get(&access) != DW_OK) return false;
   access = (struct dial_access){.tls = access.tls, .tls_optional = true};
   const int rc = resp_call_as(address, &access, PROBE_MS, "PING", &kind, &reply);
-  const bool is = rc == DW_OK || (rc == DW_INVALID && strstr(dw_last_error(), "NOAUTH"));
+  const bool is = rc == DW_OK || (rc == DW_INVALID && dw_error_reason() == REASON_LOGIN_REQUIRED);
   buf_free(&reply);
   return is;
 }

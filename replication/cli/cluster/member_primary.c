@@ -207,7 +207,7 @@ static bool has_code(const char *refusal, const char *code) {
 
 static int report_failure(const struct member_session *s, int rc, const char *refusal, bool switched) {
   const char *after = switched ? ". The switchover has taken place, so you can repeat the command" : "";
-  if (has_code(refusal, "INDOUBT") || rc != DW_INVALID)
+  if (dw_error()->in_doubt || rc != DW_INVALID)
     return cli_fail(s->command, EXIT_RUNTIME, "%s. The outcome is unknown: check with dabbawal member list %s",
                     *refusal ? refusal : dw_last_error(), s->primary);
   return cli_fail(s->command, EXIT_RUNTIME, "%s%s",
@@ -226,10 +226,9 @@ int member_send(struct member_session *s, const char *const *words) {
   while (code == EXIT_OK && (rc = send_once(s, words, &reply, &refusal)) != DW_OK) {
     const bool moved = has_code(refusal, "READONLY") || has_code(refusal, "FENCED");
     /* After a switchover, the followers need a moment to connect to the new primary. */
-    const bool temporary =
-        moved || has_code(refusal, "LOCKED") || (switched && *refusal && !has_code(refusal, "INDOUBT"));
+    const bool temporary = moved || has_code(refusal, "LOCKED") || (switched && *refusal && !dw_error()->in_doubt);
     /* The primary gives this answer only if nothing else speaks against the removal. */
-    if (!switched && strstr(refusal, "cannot remove itself")) {
+    if (!switched && dw_error_reason() == REASON_NEEDS_SWITCHOVER) {
       code = switch_over(s);
       switched = true;
       slept_ms = 0;

@@ -53,7 +53,7 @@ static int check_all_nodes(const char *command, const struct feed_nodes *nodes, 
     struct feed_client *node = NULL;
     int rc = feed_client_open(nodes->at[i], NULL, &node);
     if (rc == DW_OK) rc = feed_client_call(node, words, ANSWER_MS, NULL);
-    if (rc && strstr(dw_last_error(), "RESIDENCY nothing was changed"))
+    if (rc == DW_RESIDENCY)
       code = cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error());
     else if (rc && i != nodes->primary_index)
       cli_wrong(command, "warning: the followers and the archive of %s were not checked: %s", nodes->at[i],

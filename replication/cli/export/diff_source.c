@@ -9,6 +9,7 @@
 #include "replication/cli/connect_options.h"
 #include "replication/cli/load/load_command.h"
 #include "replication/server/resp/command.h"
+#include "replication/server/resp/protocol/error_reply.h"
 #include "wal/base/status.h"
 
 #define CONNECT_MS 10000u
@@ -20,7 +21,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
   s->reply = reply;
   if (!reply->has_error) return DW_OK;
   snprintf(text, sizeof text, "%.*s", (int)reply->text.len, reply->text.len ? (const char *)reply->text.data : "");
-  if (resp_is_unknown_command(text))
+  if (error_reply_parse(reply->text.data, reply->text.len).reason == REASON_UNKNOWN_COMMAND)
     return dw_fail(DW_UNSUPPORTED, "%s does not have the command DW.DIGEST; diff needs a current dabbawal node",
                    s->name);
   return dw_fail(DW_INVALID, "%s answers: %s", s->name, text);

@@ -67,7 +67,7 @@ static int acknowledge(struct session *s) {
   s->acknowledged_ms = async_query_now_ms();
   s->unacknowledged = rc != DW_OK;
   if (rc) dw_fail_prefix(rc, "cannot acknowledge");
-  return rc == DW_NOT_FOUND || (rc == DW_INVALID && strstr(dw_last_error(), "NOPERM")) ? fatal(s, rc) : rc;
+  return rc == DW_NOT_FOUND || (rc && dw_error_reason() == REASON_PERMISSION_DENIED) ? fatal(s, rc) : rc;
 }
 
 /* Reading continues while the cluster has no primary to acknowledge to. */

@@ -8,6 +8,7 @@
 
 #include "replication/server/resp/client/call.h"
 #include "replication/server/resp/feed/change_wire.h"
+#include "replication/server/resp/protocol/error_reply.h"
 #include "replication/util/text.h"
 #include "replication/util/values.h"
 #include "wal/base/status.h"
@@ -51,18 +52,14 @@ static bool begins_with(const char *text, const char *start) {
   return strncmp(text, start, strlen(start)) == 0;
 }
 
-static int code_of(const char *error) {
-  static const char *const temporary[] = {"NOFEED",         "UNBLOCKED", "LOADING",   "STALE",      "OOM",
-                                          "IOERR",          "TIMEOUT",   "TRYAGAIN",  "NOREPLICAS", "NOSPACE",
-                                          "ERR max number", "INDOUBT",   "OVERLOADED"};
+static int code_of(const char *error, enum error_reason reason) {
   if (begins_with(error, "DROPPED")) return DW_DIVERGED;
   if (begins_with(error, "BEHIND")) return DW_STALE;
   if (begins_with(error, "NOCONSUMER")) return DW_NOT_FOUND;
   if (begins_with(error, "READONLY")) return DW_READ_ONLY;
-  if (begins_with(error, "OOM this client would need")) return DW_NO_MEMORY;
-  for (size_t i = 0; i < sizeof temporary / sizeof *temporary; i++)
-    if (begins_with(error, temporary[i])) return DW_IO;
-  return DW_INVALID;
+  if (begins_with(error, "RESIDENCY")) return DW_RESIDENCY;
+  if (reason == REASON_CLIENT_MEMORY) return DW_NO_MEMORY;
+  return reason == REASON_TEMPORARY ? DW_IO : DW_INVALID;
 }
 
 /* Returns the message after the fields, or the whole error if it has no fields. */
@@ -84,19 +81,18 @@ static int refused(struct feed_client *c) {
   snprintf(error, sizeof error, "%.*s", (int)(text->len < sizeof error ? text->len : sizeof error),
            text->len ? (const char *)text->data : "");
   text_printable(error);
-  if (resp_is_unknown_command(error))
+  const enum error_reason reason = error_reply_parse(text->data, text->len).reason;
+  if (reason == REASON_UNKNOWN_COMMAND)
     return dw_fail(DW_UNSUPPORTED, "%s runs an older release that has no change feed; upgrade it", c->address);
-  const int rc = code_of(error);
-  return dw_fail(rc, "%s: %s", c->address, rc == DW_DIVERGED ? parse_dropped(c, error) : error);
+  const int rc = code_of(error, reason);
+  dw_fail(rc, "%s: %s", c->address, rc == DW_DIVERGED ? parse_dropped(c, error) : error);
+  return error_reply_attach(rc, text->data, text->len);
 }
 
-/* A refusal of the connection or the login arrives as DW_INVALID, with the node's error after the address. */
-static int connection_failed(const struct feed_client *c, int rc) {
-  const char *message = dw_last_error();
-  if (rc == DW_TIMEOUT || rc == DW_CLOSED) return DW_IO;
-  if (rc != DW_INVALID || !begins_with(message, c->address) || !begins_with(message + strlen(c->address), ": "))
-    return rc;
-  return code_of(message + strlen(c->address) + 2) == DW_IO ? DW_IO : rc;
+/* A refusal of the connection or the login arrives as DW_INVALID. */
+static int connection_failed(int rc) {
+  const bool temporary = rc == DW_INVALID && dw_error_reason() == REASON_TEMPORARY;
+  return temporary || rc == DW_TIMEOUT || rc == DW_CLOSED ? DW_IO : rc;
 }
 
 /* ---- commands -------------------------------------------------------------------------------------- */
@@ -117,7 +113,7 @@ static int call(struct feed_client *c, const struct words *w, unsigned timeout_m
   c->next = 0;
   resp_client_patience(c->connection, timeout_ms);
   while (rc == DW_OK && !c->reply) rc = resp_client_pump(c->connection);
-  if (rc) return connection_failed(c, rc);
+  if (rc) return connection_failed(rc);
   return c->reply->kind == '-' ? refused(c) : DW_OK;
 }
 
@@ -164,7 +160,7 @@ int feed_client_open(const char *address, const dw_feed_options *options, struct
   struct feed_client *c = calloc(1, sizeof *c);
   if (!c) return dw_fail_nomem(sizeof *c);
   snprintf(c->address, sizeof c->address, "%s", address);
-  int rc = connection_failed(c, resp_client_open(address, CONNECT_MS, REPLY_MAX_BYTES, on_reply, c, &c->connection));
+  int rc = connection_failed(resp_client_open(address, CONNECT_MS, REPLY_MAX_BYTES, on_reply, c, &c->connection));
   if (rc == DW_OK && options) rc = open_feed(c, options);
   if (rc)
     feed_client_close(c);

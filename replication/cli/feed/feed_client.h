@@ -12,9 +12,11 @@ struct resp_reader;
 
 /* Connects with dial.h's default access, and opens a feed unless the options are NULL. Of the options, it ignores
  * `progress_ms`, and `read` unless that is DW_STRONG. Besides the errors of the C API, all functions that use the
- * connection give: DW_IO           the connection failed, or the node cannot serve the feed at present; a new client
- * may succeed DW_INVALID      the node refused, for example for lack of permission DW_UNSUPPORTED  the node runs a
- * release without the feed */
+ * connection give these:
+ * - DW_IO: the connection failed, or the node cannot serve the feed at present; a new client may succeed.
+ * - DW_INVALID: the node refused, for example for lack of permission.
+ * - DW_RESIDENCY: a residency rule forbids the request.
+ * - DW_UNSUPPORTED: the node runs a release without the feed. */
 int feed_client_open(const char *address, const dw_feed_options *, struct feed_client **);
 void feed_client_close(struct feed_client *); /* accepts NULL */
 

@@ -32,6 +32,7 @@
 #include "replication/cli/load/load_ttl.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
+#include "replication/server/resp/protocol/error_reply.h"
 #include "replication/server/text/input.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
@@ -170,7 +171,7 @@ static int on_reply(void *arg, const struct resp_reader *r) {
     return dw_fail(DW_INVALID, "the server rejected --mode '%s': %s", l->mode, text);
   }
   if (sscanf(text, "ERR unknown command '%31[^']", name) == 1) count_kind(l, name);
-  const bool in_doubt = strstr(text, "INDOUBT lsn="); /* also of a primary that was fenced */
+  const bool in_doubt = error_reply_parse(text, strlen(text)).in_doubt;
   const bool is_about_data = r->kind == '*' || strncmp(text, "ERR ", 4) == 0 || strncmp(text, "WRONGTYPE ", 10) == 0 ||
                              strncmp(text, "EXECABORT ", 10) == 0 || strncmp(text, "NOGROUP ", 8) == 0;
   *(in_doubt ? &l->in_doubt : &l->refused) += sent->records;

@@ -78,7 +78,7 @@ static void ask_all(struct round_trip *r) {
   for (size_t i = 0; i < r->count; i++) {
     const struct async_query *e = &r->async_query[i];
     const char *expected = r->asked[i].expected;
-    const bool kept = *expected && r->named.password && !r->told.password && strstr(e->error, "NOAUTH");
+    const bool kept = *expected && r->named.password && !r->told.password && e->reason == REASON_LOGIN_REQUIRED;
     r->asked[i] = (struct asked){
         .address = e->address,
         .expected = expected,

@@ -36,6 +36,7 @@
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
+#include "replication/server/resp/protocol/error_reply.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 60000u
@@ -230,7 +231,8 @@ static int take_time(struct replay *r, const struct resp_reader *reply) {
 static bool is_older_release(const struct resp_reader *reply) {
   char error[200];
   snprintf(error, sizeof error, "%.*s", (int)reply->text.len, (const char *)reply->text.data);
-  return resp_is_unknown_command(error) || strstr(error, "number of arguments");
+  return error_reply_parse(error, strlen(error)).reason == REASON_UNKNOWN_COMMAND ||
+         strstr(error, "number of arguments");
 }
 
 static int on_reply(void *arg, const struct resp_reader *reply) {

@@ -205,8 +205,9 @@ void accept_open(struct resp_loop *l) {
                                          .via = "resp",
                                          .tls = o->tls,
                                          .tls_required = o->tls_required,
-                                         .wants_tls = "-ERR this port wants TLS, but the client sent plain text. No "
-                                                      "command was run; enable TLS in the client\r\n",
+                                         .wants_tls =
+                                             "-ERR this port wants TLS, but the client sent plain text. No "
+                                             "command was run; enable TLS in the client (reason=tls-required)\r\n",
                                          .patience_ms = o->login_ms,
                                          .total = &l->s->unauthenticated_count,
                                          .audit = o->audit,

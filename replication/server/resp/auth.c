@@ -30,6 +30,13 @@ void auth_audit(const struct conn *c, struct audit_event event) {
   audit_record(c->s->opt.audit, &event);
 }
 
+void auth_audit_change(const struct conn *c, const char *event, const char *what, int rc,
+                       const struct dw_message *why) {
+  char text[600];
+  if (rc) snprintf(text, sizeof text, "%s: %.500s", why->in_doubt ? "in doubt" : "refused", why->text);
+  auth_audit(c, (struct audit_event){.event = event, .what = what, .why = rc ? text : NULL});
+}
+
 static void record_log_in(const struct conn *c) {
   auth_audit(c, (struct audit_event){.kind = AUDIT_LOGIN, .event = "log-in"});
 }

@@ -8,6 +8,7 @@
 #include "replication/server/resp/command.h"
 #include "replication/server/users/user_table.h"
 #include "replication/util/audit.h"
+#include "wal/base/status.h"
 
 struct conn;
 struct job;
@@ -80,6 +81,8 @@ void auth_refuse_unauthenticated(struct conn *,
  * connection is held. If the event's `user` is NULL, the connection's user is filled in, which is safe only on the
  * connection's loop. */
 void auth_audit(const struct conn *, struct audit_event);
+/* Records an administrative change with its outcome. `why` is read only if `rc` is an error. */
+void auth_audit_change(const struct conn *, const char *event, const char *what, int rc, const struct dw_message *why);
 /* Call after a handler has run. Records the command in the audit log if it is administrative. `errors` is the loop's
  * error count before the handler ran. */
 void auth_audit_command(struct conn *, const struct cmd *, const struct cmd_spec *, uint64_t errors);

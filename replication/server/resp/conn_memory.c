@@ -49,11 +49,13 @@ static int ask(struct conn *c, size_t wanted) {
   struct budget *b = &c->s->memory;
   c->memory.wanted = 0;
   if (budget_ask(b, &c->memory.held, wanted, BUDGET_KEEP_ALL)) return DW_OK;
-  if (wanted > b->limit)
-    return dw_fail(DW_NO_MEMORY,
-                   "this client would need %zu bytes for commands and replies, but the limit for all clients together "
-                   "is %zu (--client-memory). Send or request less data at once, or raise the limit",
-                   wanted, b->limit);
+  if (wanted > b->limit) {
+    dw_fail(DW_NO_MEMORY,
+            "this client would need %zu bytes for commands and replies, but the limit for all clients together "
+            "is %zu (--client-memory). Send or request less data at once, or raise the limit",
+            wanted, b->limit);
+    return dw_fail_reason(DW_NO_MEMORY, REASON_CLIENT_MEMORY);
+  }
   c->memory.wanted = wanted;
   return dw_fail(DW_NO_MEMORY,
                  "not enough client memory: the commands and replies of all clients use %zu of %zu bytes "

@@ -2,7 +2,6 @@
  * flight, and the consistency that reads must meet. */
 #include "replication/server/resp/dispatch.h"
 
-#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,6 +25,7 @@
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/policy/command_policy.h"
+#include "replication/server/resp/protocol/error_reply.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/reply_mode.h"
 #include "replication/server/resp/residency/client_region.h"
@@ -85,12 +85,6 @@ void conn_error(struct conn *c, const char *fmt, ...) {
   conn_said(c);
 }
 
-/* The engine's code is that of memory for both: nothing was done, and later there may be some again. To Redis' clients
- * OOM is a full data set, and they go looking for memory. */
-static bool is_about_files(const char *message) {
-  return strstr(message, strerror(EMFILE)) || strstr(message, strerror(ENFILE));
-}
-
 void conn_wrote(struct conn *c, dw_lsn lsn) {
   if (!lsn) return;
   c->last_lsn = lsn;
@@ -112,39 +106,77 @@ static bool router_may_retry(const struct conn *c, int rc) {
          rc == DW_CLOSED || rc == DW_IO;
 }
 
-void reply_rc(struct conn *c, struct buf *out, int rc, dw_lsn lsn, const char *message) {
-  struct loop_counts *counts = &c->l->counts;
-  unsigned long long n = lsn;
-  const size_t before = out->len;
-  count_up(&counts->errors);
-  if (rc == DW_STALE) count_up(&counts->stale);
-  if (rc == DW_NO_MEMORY) resp_lost(); /* that is what the answer is about */
+static void reply_in_doubt(struct buf *out, const struct dw_message *why) {
+  if (why->lsn)
+    resp_error(out, "INDOUBT lsn=%llu %s", (unsigned long long)why->lsn, why->text);
+  else
+    resp_error(out, "INDOUBT %s", why->text);
+}
+
+static void reply_not_done(struct conn *c, struct buf *out, int rc, const struct dw_message *why) {
+  const char *text = why->text, *reason = error_reply_suffix(why->reason);
   switch (rc) {
   case DW_READ_ONLY: reply_read_only(c, out); break;
-  case DW_FENCED: reply_fenced(c, out, lsn); break;
-  case DW_NOT_ENOUGH_FOLLOWERS: resp_error(out, "NOREPLICAS Not enough good replicas to write. (%s)", message); break;
-  case DW_OVERLOADED: resp_error(out, "OVERLOADED %s", message); break;
-  case DW_NOT_HOME: resp_error(out, "NOTHOME %s", message); break;
-  case DW_RESIDENCY: resp_error(out, "RESIDENCY %s", message); break;
-  case DW_STALE: resp_error(out, "STALE %s", message); break;
-  case DW_NO_SPACE: resp_error(out, "NOSPACE %s", message); break;
-  case DW_NO_MEMORY: resp_error(out, is_about_files(message) ? "IOERR nothing was done: %s" : "OOM %s", message); break;
-  case DW_INVALID: resp_error(out, "ERR %s", message); break;
-  case DW_WRONG_TYPE: resp_error(out, WRONGTYPE); break;
-  case DW_CONFLICT: resp_error(out, "CONFLICT %s", message); break;
-  case DW_TIMEOUT:
-  case DW_CLOSED:
-  case DW_IO:
-    if (lsn)
-      resp_error(out, "INDOUBT lsn=%llu %s", n, message);
+  case DW_FENCED: reply_fenced(c, out, 0); break;
+  case DW_NOT_ENOUGH_FOLLOWERS: resp_error(out, "NOREPLICAS Not enough good replicas to write. (%s)", text); break;
+  case DW_OVERLOADED: resp_error(out, "OVERLOADED %s", text); break;
+  case DW_NOT_HOME: resp_error(out, "NOTHOME %s", text); break;
+  case DW_RESIDENCY: resp_error(out, "RESIDENCY %s%s", text, reason); break;
+  case DW_STALE: resp_error(out, "STALE %s", text); break;
+  case DW_NO_SPACE: resp_error(out, "NOSPACE %s", text); break;
+  case DW_NO_MEMORY: /* Redis clients take OOM for a full data set, which would mislead if descriptors have run out */
+    if (why->reason == REASON_NO_DESCRIPTORS)
+      resp_error(out, "IOERR nothing was done: %s", text);
     else
-      resp_error(out, rc == DW_TIMEOUT ? "TIMEOUT certainly not done: %s" : "IOERR %s", message);
+      resp_error(out, "OOM %s%s", text, reason);
     break;
-  default: resp_error(out, "ERR %s: %s", dw_rc_name(rc), message); break;
+  case DW_INVALID: resp_error(out, "ERR %s%s", text, reason); break;
+  case DW_WRONG_TYPE: resp_error(out, WRONGTYPE); break;
+  case DW_CONFLICT: resp_error(out, "CONFLICT %s", text); break;
+  case DW_TIMEOUT: resp_error(out, "TIMEOUT certainly not done: %s", text); break;
+  case DW_CLOSED:
+  case DW_IO: resp_error(out, "IOERR %s", text); break;
+  default: resp_error(out, "ERR %s: %s%s", dw_rc_name(rc), text, reason); break;
   }
+}
+
+/* Counts the error reply that begins at `before`. */
+static void replied_error(struct conn *c, size_t before) {
+  const struct buf *out = &c->output.buf;
+  count_up(&c->l->counts.errors);
   if (out->len > before + 1) stats_error(c->l, out->data + before + 1, out->len - before - 1);
-  if (router_may_retry(c, rc)) conn_mark_retryable(c, out, before);
   conn_said(c);
+}
+
+void reply_rc(struct conn *c, int rc, const struct dw_message *why) {
+  struct buf *out = &c->output.buf;
+  const size_t before = out->len;
+  if (rc == DW_STALE) count_up(&c->l->counts.stale);
+  if (rc == DW_NO_MEMORY) resp_lost(); /* that is what the answer is about */
+  if (why->in_doubt) count_up(&c->l->counts.indoubt);
+  if (!why->in_doubt)
+    reply_not_done(c, out, rc, why);
+  else if (rc == DW_FENCED)
+    reply_fenced(c, out, why->lsn);
+  else
+    reply_in_doubt(out, why);
+  if (router_may_retry(c, rc)) conn_mark_retryable(c, out, before);
+  replied_error(c, before);
+}
+
+void reply_change(struct conn *c, int rc, const struct dw_message *why) {
+  if (rc == DW_OK) {
+    resp_simple(&c->output.buf, "OK");
+  } else if (why->in_doubt) {
+    const size_t before = c->output.buf.len;
+    count_up(&c->l->counts.indoubt);
+    reply_in_doubt(&c->output.buf, why);
+    replied_error(c, before);
+  } else if (rc == DW_LOCKED || rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED) {
+    conn_error(c, "%s %s", rc == DW_LOCKED ? "LOCKED" : "ERR", why->text);
+  } else {
+    reply_rc(c, rc, why);
+  }
 }
 
 /* Redis' words, and its limit of 128 bytes for the arguments it quotes. */
@@ -260,7 +292,7 @@ static bool strong_enough(struct conn *c, enum handled *h) {
     return true;
   *h = HANDLED;
   if (c->current.strong_done) {
-    reply_rc(c, &c->output.buf, c->current.strong_rc, 0, c->current.strong_error);
+    reply_rc(c, dw_fail(c->current.strong_rc, "%s", c->current.strong_error), dw_error());
     return false;
   }
   struct strong_work *k = calloc(1, sizeof *k);
@@ -329,7 +361,7 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
     /* it has been answered */
   } else if (spec->flags & CMD_DUMPS &&
              client_region_check(c, NULL, spec->name, (dw_bytes){cmd->argv[1], cmd->argl[1]}, true)) {
-    reply_rc(c, &c->output.buf, DW_RESIDENCY, 0, dw_last_error());
+    reply_rc(c, DW_RESIDENCY, dw_error());
   } else if (c->txn.open && spec->flags & CMD_BAD_MULTI) {
     conn_error(c, "ERR Command not allowed inside a transaction");
   } else if (c->pubsub.subscriber && c->proto == RESP2 && !(spec->flags & CMD_PUBSUB)) {
@@ -340,11 +372,11 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
         spec->name);
   } else if (spec->flags & CMD_WRITE && server_role(c->s) == DW_FOLLOWER && !c->current.large_command) {
     /* A command that a worker has run reports its own result: READONLY would make the client repeat the write. */
-    reply_rc(c, &c->output.buf, DW_READ_ONLY, 0, "");
+    reply_rc(c, DW_READ_ONLY, &(struct dw_message){0});
   } else if (queueing && bad_key_subcommand(cmd, spec)) {
     (void)cmd_container(c, cmd); /* only sends the error */
   } else if (queueing && (rc = queue_command(c, cmd)) != DW_OK) {
-    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    reply_rc(c, rc, dw_error());
   } else if (queueing) {
     resp_simple(&c->output.buf, "QUEUED");
     return HANDLED;

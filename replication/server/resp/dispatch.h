@@ -6,6 +6,7 @@
 #include "dabbawal.h"
 #include "replication/server/resp/command.h"
 #include "wal/base/bytes.h"
+#include "wal/base/status.h"
 
 enum handled resp_dispatch(struct conn *, const struct cmd *); /* runs one parsed command */
 /* Checks and runs the command that DW.ONCE wraps. The spec is NULL for an unknown command. */
@@ -14,8 +15,13 @@ enum handled resp_run_inner(struct conn *, const struct cmd *, const struct cmd_
 void resp_refused_unread(struct conn *, const uint8_t *name, size_t n);
 void spoil_multi(struct conn *); /* frees the open transaction's commands and makes its EXEC fail */
 
-/* Both send an error reply and count it. reply_rc translates an engine error. */
-void reply_rc(struct conn *, struct buf *out, int rc, dw_lsn lsn, const char *message);
+/* Sends the reply to an engine error, and counts it. Only the outcome in `why` decides whether the reply says that the
+ * write is in doubt. `why` may be dw_error(). */
+void reply_rc(struct conn *, int rc, const struct dw_message *why);
+/* Likewise for an administrative change, which gets OK for DW_OK. If the change is in doubt, the reply begins with
+ * INDOUBT also on a fenced node, and no router repeats it. */
+void reply_change(struct conn *, int rc, const struct dw_message *why);
+/* Sends an error reply and counts it. */
 void conn_error(struct conn *, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 bool waits_in_thread(dw_consistency); /* true if a read at this level may block, so the event loop must not start it */

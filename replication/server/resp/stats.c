@@ -394,7 +394,7 @@ static enum handled slowlog_get(struct conn *c, const struct cmd *cmd) {
   const int rc = memory_reserve(c, &c->output.buf, bytes);
   if (rc) {
     pthread_mutex_unlock(&s->mu);
-    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    reply_rc(c, rc, dw_error());
     return HANDLED;
   }
   resp_array(&c->output.buf, n);

@@ -70,6 +70,7 @@ struct work *work_list_pop(struct work_list *l) {
 static bool run_for_user(struct work *w) {
   write_user_set(w->user);
   write_source_of_thread = w->source;
+  dw_fail(DW_OK, "%s", ""); /* the outcome of an earlier item must not reach this one's reply */
   const bool again = w->run(w);
   write_source_of_thread = (struct write_source){0};
   write_user_set(0);

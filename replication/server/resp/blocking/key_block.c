@@ -170,7 +170,7 @@ enum handled run_blocking_read(struct conn *c, const struct cmd *cmd) {
   }
   const int rc = w->started ? DW_OK : begin_reading(w, cmd);
   if (rc) {
-    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    reply_rc(c, rc, dw_error());
     return HANDLED;
   }
   cold_keys_discard(c);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/server/resp/protocol/error_reply.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 
@@ -45,13 +46,16 @@ static int send_some(struct resp_client *c) {
 
 /* If the first answer turns the connection away, it is no answer to a command. */
 static int take_reply(struct resp_client *c) {
-  char text[300];
+  const struct buf *text = &c->reader.text;
   const bool first = !c->answered;
   c->answered = true;
-  if (first && c->reader.kind == '-' && c->reader.text.len) {
-    snprintf(text, sizeof text, "%.*s", (int)c->reader.text.len, (const char *)c->reader.text.data);
-    const char *advice = dial_advice(&c->dial, text);
-    if (*advice) return dw_fail(DW_INVALID, "%s: %s%s", c->dial.address, text, advice);
+  if (first && c->reader.kind == '-' && text->len) {
+    const enum error_reason reason = error_reply_parse(text->data, text->len).reason;
+    const char *advice = dial_advice(&c->dial, reason);
+    const int n = text->len < 300 ? (int)text->len : 300;
+    if (*advice)
+      return dw_fail_reason(dw_fail(DW_INVALID, "%s: %.*s%s", c->dial.address, n, (const char *)text->data, advice),
+                            reason);
   }
   if (!c->bulk) return c->reply(c->arg, &c->reader);
   c->bulk = false; /* an error is harmless: a server that lacks the command never refuses for overload */
@@ -153,7 +157,10 @@ static int call(struct resp_client *c, const struct resp_words *w, uint64_t bega
   c->arg = NULL;
   if (rc == DW_TIMEOUT) return dw_fail(rc, "%s has not answered within %.1f s", c->dial.address, timeout_ms / 1000.0);
   if (rc) return rc;
-  if (call.kind == '-') return dw_fail(DW_INVALID, "%s: %.300s", c->dial.address, (const char *)text->data);
+  if (call.kind == '-') {
+    dw_fail(DW_INVALID, "%s: %.300s", c->dial.address, (const char *)text->data);
+    return error_reply_attach(DW_INVALID, text->data, text->len - 1);
+  }
   text->len--;
   *kind = call.kind;
   return DW_OK;
@@ -251,8 +258,4 @@ int resp_call_as(const char *address, const struct dial_access *access, unsigned
 
 int resp_call(const char *address, unsigned timeout_ms, const char *words, char *kind, struct buf *text) {
   return resp_call_as(address, NULL, timeout_ms, words, kind, text);
-}
-
-bool resp_is_unknown_command(const char *error) {
-  return strstr(error, "unknown command") != NULL;
 }

@@ -36,15 +36,11 @@ int resp_command_append(struct buf *, size_t argc, const void *const *argv, cons
 /* One command of words, one reply, on a connection of its own: for status and checksum. timeout_ms: to connect, and for
  * the whole answer from the call on. What was sent may be carried out all the same after DW_TIMEOUT. The reply's kind and
  * text; text is the caller's to free. An error reply is DW_INVALID with its text as the message; `text` also holds it,
- * with a terminating 0. */
+ * with a terminating 0. The message carries the reply's reason and outcome (error_reply.h). */
 int resp_call(const char *address, unsigned timeout_ms, const char *words, char *kind, struct buf *text);
 /* Likewise with an access of its own; with arguments of any bytes. */
 int resp_call_as(const char *address, const struct dial_access *, unsigned timeout_ms, const char *words, char *kind, struct buf *text);
 int resp_call_argv(const char *address, unsigned timeout_ms, size_t argc, const void *const *argv, const size_t *argl, char *kind,
                    struct buf *text);
-
-/* Returns whether an error reply, or a message that quotes one, says that the node does not know the command. This usually means
- * that the node runs an older release. */
-bool resp_is_unknown_command(const char *error);
 
 #endif

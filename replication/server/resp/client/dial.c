@@ -28,11 +28,10 @@ bool dial_is_local(const char *address) {
   return strchr(address, '/') != NULL;
 }
 
-const char *dial_advice(const struct dial *d, const char *refusal) {
+const char *dial_advice(const struct dial *d, enum error_reason refusal) {
   if (!get_default) return "";
-  if (strstr(refusal, "this port wants TLS"))
-    return " (to use TLS, give the node's CA certificate with --tls-dir or --tls-ca)";
-  if (d->access.password || !(strncmp(refusal, "NOAUTH", 6) == 0 || strncmp(refusal, "401", 3) == 0)) return "";
+  if (refusal == REASON_TLS_REQUIRED) return " (to use TLS, give the node's CA certificate with --tls-dir or --tls-ca)";
+  if (d->access.password || refusal != REASON_LOGIN_REQUIRED) return "";
   return " (log in: --user NAME with a password, or --tls-dir DIR with a user's certificate)";
 }
 

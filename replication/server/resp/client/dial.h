@@ -4,6 +4,7 @@
 #define DW_RESP_CLIENT_DIAL_H
 
 #include "replication/tls/tls.h"
+#include "wal/base/status.h"
 
 /* The TLS context and credentials for connecting. All zero means no TLS and no login. */
 struct dial_access {
@@ -45,6 +46,6 @@ int dial_exchange(struct dial *, const void *, size_t n, struct buf *into, unsig
 
 /* Returns a hint about the options that would fix the node's error `refusal`, to append to the message, or "" if
  * there is none. */
-const char *dial_advice(const struct dial *, const char *refusal);
+const char *dial_advice(const struct dial *, enum error_reason refusal);
 
 #endif

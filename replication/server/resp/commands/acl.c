@@ -51,7 +51,7 @@ static bool is_named(const struct user_record *u, const struct cmd *cmd, size_t 
 static enum handled answer(struct conn *c, struct user_list *all, struct buf *reply, int rc) {
   if (rc == DW_OK) rc = memory_reserve(c, &c->output.buf, reply->len);
   if (rc)
-    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    reply_rc(c, rc, dw_error());
   else
     resp_raw(&c->output.buf, reply->data, reply->len);
   buf_free(reply);
@@ -169,13 +169,13 @@ struct user_change_work {
   struct user_change change;
   char by[USER_NAME_BYTES]; /* the name of the requesting user, copied because the change may delete that user */
   int rc;
-  char error[400];
+  struct dw_message error;
 };
 
 static bool user_change_run(struct work *w) {
   struct user_change_work *k = (struct user_change_work *)w;
   k->rc = k->deletes ? users_delete(k->users, &k->change) : users_set(k->users, &k->change);
-  if (k->rc) dw_error_copy(k->error, sizeof k->error);
+  if (k->rc) k->error = dw_error_keep();
   return false;
 }
 
@@ -201,7 +201,7 @@ static void user_change_after(struct work *w) {
   record_change(k);
   conn_wrote(w->c, k->change.lsn);
   if (k->rc)
-    reply_rc(w->c, &w->c->output.buf, k->rc, k->change.lsn, k->error);
+    reply_rc(w->c, k->rc, &k->error);
   else if (k->deletes)
     resp_int(&w->c->output.buf, (long long)k->change.deleted);
   else
@@ -219,7 +219,7 @@ static bool may_change(struct conn *c, const struct cmd *cmd) {
   else if (!c->s->opt.users)
     conn_error(c, "ERR cannot change users: this server was started without support for user accounts");
   else if (server_role(c->s) == DW_FOLLOWER)
-    reply_rc(c, &c->output.buf, DW_READ_ONLY, 0, "");
+    reply_rc(c, DW_READ_ONLY, &(struct dw_message){0});
   else if (cmd_bytes(cmd) > CHANGE_BYTES_MAX || cmd->argc - 2 > CHANGE_WORDS_MAX)
     conn_error(c, "ERR ACL SETUSER and ACL DELUSER accept at most %u arguments and %u bytes; no user was changed",
                CHANGE_WORDS_MAX, CHANGE_BYTES_MAX);

@@ -20,7 +20,7 @@ struct role_work {
   char primary[DW_ADDRESS_BYTES]; /* "": nobody */
   uint64_t begun_ns, took_ns;
   int rc;
-  char error[400];
+  struct dw_message error;
 };
 
 static bool role_run(struct work *w) {
@@ -31,7 +31,7 @@ static bool role_run(struct work *w) {
           : k->promote ? dw_promote(w->e, &k->opt)
           : k->rejoin  ? dw_rejoin(w->e, primary)
                        : dw_follow(w->e, primary);
-  if (k->rc) dw_error_copy(k->error, sizeof k->error);
+  if (k->rc) k->error = dw_error_keep();
   k->took_ns = server_now_ns() - start;
   return false;
 }
@@ -39,11 +39,11 @@ static bool role_run(struct work *w) {
 static void role_after(struct work *w) {
   struct role_work *k = (struct role_work *)w;
   if (k->rc == DW_FENCED) { /* who was faster, not whom to write to */
-    conn_error(w->c, "FENCED %s", k->error);
+    conn_error(w->c, "FENCED %s", k->error.text);
   } else if (k->rc == DW_NOT_ENOUGH_FOLLOWERS) { /* to promise, not to write */
-    conn_error(w->c, "NOREPLICAS %s", k->error);
+    conn_error(w->c, "NOREPLICAS %s", k->error.text);
   } else if (k->rc) {
-    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
+    reply_rc(w->c, k->rc, &k->error);
   } else if (k->promote) {
     dw_status *s = malloc(sizeof *s);
     char text[100] = "OK";
@@ -153,13 +153,13 @@ struct upgrade_work {
   bool finish;
   dw_lsn lsn;
   int rc;
-  char error[400];
+  struct dw_message error;
 };
 
 static bool upgrade_run(struct work *w) {
   struct upgrade_work *k = (struct upgrade_work *)w;
   k->rc = engine_upgrade(w->e, k->finish, &k->lsn);
-  if (k->rc) dw_error_copy(k->error, sizeof k->error);
+  if (k->rc) k->error = dw_error_keep();
   return false;
 }
 
@@ -168,7 +168,7 @@ static void upgrade_after(struct work *w) {
   char text[80];
   snprintf(text, sizeof text, "OK format=%u lsn=%llu", engine_format(w->e), (unsigned long long)k->lsn);
   if (k->rc)
-    reply_rc(w->c, &w->c->output.buf, k->rc, k->lsn, k->error);
+    reply_rc(w->c, k->rc, &k->error);
   else
     resp_simple(&w->c->output.buf, text);
   free(k);
@@ -206,7 +206,7 @@ struct diverged_work {
   struct buf lines; /* each with its terminator */
   uint32_t count;
   int rc;
-  char error[200];
+  struct dw_message error;
 };
 
 static int diverged_line(void *arg, const char *name, int rc, const struct diverged_header *h) {
@@ -228,14 +228,14 @@ static bool diverged_run(struct work *w) {
   struct diverged_work *k = (struct diverged_work *)w;
   int rc = engine_diverged(w->e, diverged_line, k);
   if (k->rc == DW_OK) k->rc = rc;
-  if (k->rc) dw_error_copy(k->error, sizeof k->error);
+  if (k->rc) k->error = dw_error_keep();
   return false;
 }
 
 static void diverged_after(struct work *w) {
   struct diverged_work *k = (struct diverged_work *)w;
   if (k->rc) {
-    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
+    reply_rc(w->c, k->rc, &k->error);
   } else {
     resp_array(&w->c->output.buf, k->count);
     const char *line = (const char *)k->lines.data;

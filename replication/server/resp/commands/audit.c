@@ -17,7 +17,7 @@ struct page {
   uint8_t cursor[ANCHOR_CURSOR_BYTES];
   struct buf rows, text;
   int rc;
-  char error[200];
+  struct dw_message error;
 };
 
 static int add_line(struct buf *text, const uint8_t *bytes, size_t n) {
@@ -34,14 +34,14 @@ static bool run(struct work *w) {
   if (k->rc == DW_OK) k->rc = add_line(&k->text, k->cursor, more ? sizeof k->cursor : 0);
   for (size_t at = 0; k->rc == DW_OK && at < k->rows.len; at += ANCHOR_ROW_BYTES)
     k->rc = add_line(&k->text, k->rows.data + at, ANCHOR_ROW_BYTES);
-  if (k->rc) dw_error_copy(k->error, sizeof k->error);
+  if (k->rc) k->error = dw_error_keep();
   return false;
 }
 
 static void after(struct work *w) {
   struct page *k = (struct page *)w;
   if (k->rc)
-    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
+    reply_rc(w->c, k->rc, &k->error);
   else
     resp_bulk(&w->c->output.buf, k->text.data, k->text.len);
   buf_free(&k->rows);

@@ -28,7 +28,7 @@ struct backup_work {
   struct buf bytes;
   dw_lsn lsn;
   int rc;
-  char error[400];
+  struct dw_message error;
 };
 
 void backup_release_checkpoint(struct conn *c) {
@@ -52,7 +52,7 @@ static bool backup_run(struct work *w) {
   if (k->step == STEP_BEGIN) k->rc = backup_checkpoint_make(w->e, check_cancelled, w, &k->copy);
   if (k->step == STEP_READ) k->rc = backup_checkpoint_read(k->copy, k->piece, &k->bytes);
   if (k->step == STEP_RESUME_EXPIRY) k->rc = dw_go_on(w->e, &k->lsn);
-  if (k->rc) dw_error_copy(k->error, sizeof k->error);
+  if (k->rc) k->error = dw_error_keep();
   return false;
 }
 
@@ -61,7 +61,7 @@ static void backup_after(struct work *w) {
   struct conn *c = w->c;
   c->backup = k->copy;
   if (k->rc)
-    reply_rc(c, &c->output.buf, k->rc, k->lsn, k->error);
+    reply_rc(c, k->rc, &k->error);
   else if (k->step == STEP_BEGIN)
     resp_bulk(&c->output.buf, backup_checkpoint_manifest(k->copy)->data, backup_checkpoint_manifest(k->copy)->len);
   else if (k->step == STEP_READ)
@@ -111,11 +111,12 @@ static bool may_send(struct conn *c, const struct cmd *cmd, size_t url) {
   if (!residency_in_use(engine_residency(c->s->e))) return true;
   if (!client_region_permits(c, "dw.backup", (dw_bytes){0})) return false;
   if (cmd->argc <= url) {
-    conn_error(c, "RESIDENCY " BACKUP_NEEDS_URL);
+    dw_fail(DW_RESIDENCY, "the cluster has residency rules, so the command must name the URL of the archive");
+    reply_rc(c, dw_fail_reason(DW_RESIDENCY, REASON_NEEDS_DESTINATION), dw_error());
     return false;
   }
   if (residency_check_archive(c->s->e, (dw_bytes){cmd->argv[url], cmd->argl[url]}) == DW_OK) return true;
-  reply_rc(c, &c->output.buf, client_region_refused(c, NULL, "dw.backup"), 0, dw_last_error());
+  reply_rc(c, client_region_refused(c, NULL, "dw.backup"), dw_error());
   return false;
 }
 

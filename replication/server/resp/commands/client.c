@@ -186,7 +186,7 @@ static enum handled client_list(struct conn *c, const struct cmd *cmd) {
   free(f.ids);
   const int rc = memory_reserve(c, &c->output.buf, all.len);
   if (rc)
-    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    reply_rc(c, rc, dw_error());
   else
     resp_text(&c->output.buf, c->proto, all.data, all.len);
   buf_free(&all);

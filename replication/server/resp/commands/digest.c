@@ -15,13 +15,13 @@ struct digest_work {
   struct range_digest *digest;
   bool done;
   int rc;
-  char error[200];
+  struct dw_message error;
 };
 
 static bool run(struct work *w) {
   struct digest_work *k = (struct digest_work *)w;
   k->rc = range_digest_step(k->digest, &k->done);
-  if (k->rc) dw_error_copy(k->error, sizeof k->error);
+  if (k->rc) k->error = dw_error_keep();
   return k->rc == DW_OK && !k->done;
 }
 
@@ -29,7 +29,7 @@ static void after(struct work *w) {
   struct digest_work *k = (struct digest_work *)w;
   struct buf *out = &w->c->output.buf;
   if (k->rc)
-    reply_rc(w->c, out, k->rc, 0, k->error);
+    reply_rc(w->c, k->rc, &k->error);
   else if (!k->done)
     conn_error(w->c, "ERR DW.DIGEST was cancelled");
   else

@@ -198,20 +198,20 @@ struct checksum_work {
   dw_lsn lsn;
   struct hash128 hash;
   int rc;
-  char error[200];
+  struct dw_message error;
 };
 
 static bool checksum_run(struct work *w) {
   struct checksum_work *k = (struct checksum_work *)w;
   k->rc = records_hash(w->e, &k->ro, &w->cancel, &k->records, &k->lsn, &k->hash);
-  if (k->rc) dw_error_copy(k->error, sizeof k->error);
+  if (k->rc) k->error = dw_error_keep();
   return false;
 }
 
 static void checksum_after(struct work *w) {
   struct checksum_work *k = (struct checksum_work *)w;
   if (k->rc) {
-    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
+    reply_rc(w->c, k->rc, &k->error);
   } else {
     char hex[33];
     hash128_hex(&k->hash, hex);
@@ -279,7 +279,7 @@ struct wait_work {
   dw_lsn lsn;
   uint64_t deadline_ns;
   int rc;
-  char error[200];
+  struct dw_message error;
 };
 
 /* In slices, so that the server can end and more clients than threads can wait. */
@@ -288,15 +288,14 @@ static bool wait_run(struct work *w) {
   uint64_t now = server_now_ns(), left_ms = k->deadline_ns > now ? (k->deadline_ns - now) / 1000000u : 0;
   k->wo.timeout_ms = left_ms >= WAIT_SLICE_MS ? WAIT_SLICE_MS : (uint32_t)left_ms + 1;
   k->rc = dw_wait(w->e, k->lsn, &k->wo);
-  if (k->rc) dw_error_copy(k->error, sizeof k->error);
+  if (k->rc) k->error = dw_error_keep();
   return k->rc == DW_TIMEOUT && server_now_ns() < k->deadline_ns;
 }
 
 static void wait_after(struct work *w) {
   struct wait_work *k = (struct wait_work *)w;
   if (k->rc)
-    reply_rc(w->c, &w->c->output.buf, k->rc,
-             k->rc == DW_TIMEOUT || k->rc == DW_CLOSED || k->rc == DW_FENCED ? k->lsn : 0, k->error);
+    reply_rc(w->c, k->rc, &k->error);
   else
     resp_simple(&w->c->output.buf, "OK");
   free(k);

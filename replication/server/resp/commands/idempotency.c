@@ -34,7 +34,7 @@ struct request_work {
   int64_t left;
   int rc;
   dw_lsn lsn;
-  char error[200];
+  struct dw_message error;
   size_t klen;
   uint8_t key[]; /* for REPEATING: the tokens */
 };
@@ -78,7 +78,7 @@ static bool run(struct work *w) {
   struct request_work *k = (struct request_work *)w;
   if (k->user) k->rc = reservation_write(w->e, &k->wo, &k->id, &(struct conditional_write){check_counter, k}, &k->lsn);
   if (k->rc == DW_OK && !k->forbidden) run_request(w);
-  if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
+  if (k->rc) k->error = dw_error_keep();
   return false;
 }
 
@@ -91,7 +91,7 @@ static void after(struct work *w) {
   else if (k->rc == DW_NOT_FOUND && k->ask == OUTCOME)
     resp_nil(out, w->c->proto);
   else if (k->rc)
-    reply_rc(w->c, out, k->rc, k->lsn, k->error);
+    reply_rc(w->c, k->rc, &k->error);
   else if (k->ask == OUTCOME)
     resp_int(out, (long long)k->lsn);
   else if (k->ask == RESERVE)
@@ -131,7 +131,7 @@ static enum handled ask(struct conn *c, const struct cmd *cmd, enum ask what) {
   if (what != OUTCOME) k->w.source = admission_source(c, k->klen);
   if (what == CONFIRM || what == CANCEL) k->w.source.priority = admission_priority(c->s->e, PRIORITY_CRITICAL);
   if (what == RESERVE && admission_charge_user(c)) {
-    reply_rc(c, &c->output.buf, DW_OVERLOADED, 0, dw_last_error());
+    reply_rc(c, DW_OVERLOADED, dw_error());
     free(k);
     return HANDLED;
   }

@@ -65,10 +65,8 @@ static bool keys_run(struct work *w) {
 
 static void keys_after(struct work *w) {
   struct keys_work *k = (struct keys_work *)w;
-  if (k->rc && k->error.in_doubt)
-    conn_error(w->c, "INDOUBT %s", k->error.text);
-  else if (k->rc)
-    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error.text);
+  if (k->rc)
+    reply_change(w->c, k->rc, &k->error);
   else
     resp_bulk(&w->c->output.buf, (const char *)k->reply.data, k->reply.len);
   buf_free(&k->reply);

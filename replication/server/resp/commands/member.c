@@ -66,18 +66,13 @@ static bool change_run(struct work *w) {
   return false;
 }
 
-static bool in_doubt(const struct member_work *k) {
-  return (k->rc == DW_TIMEOUT || k->rc == DW_IO || k->rc == DW_CLOSED) && !strstr(k->why.text, "nothing was changed");
-}
-
 /* Unlike other commands, a change is audited when its result is known, and a refused one keeps its arguments. */
 static void audit_change(struct conn *c, const struct member_work *k) {
-  char what[COMMAND_NAME_BYTES + sizeof k->word + 16], why[600];
+  char what[COMMAND_NAME_BYTES + sizeof k->word + 16];
   size_t n = (size_t)snprintf(what, sizeof what, "%s", k->command);
   for (size_t i = 0; i < k->words; i++) n += (size_t)snprintf(what + n, sizeof what - n, " %s", k->word[i]);
   snprintf(what + n, sizeof what - n, "%s", k->opt.force ? " FORCE" : "");
-  snprintf(why, sizeof why, "%s: %.500s", in_doubt(k) ? "in doubt" : "refused", k->why.text);
-  auth_audit(c, (struct audit_event){.event = "membership", .what = what, .why = k->rc ? why : NULL});
+  auth_audit_change(c, "membership", what, k->rc, &k->why);
 }
 
 static void change_after(struct work *w) {
@@ -88,16 +83,10 @@ static void change_after(struct work *w) {
   if (k->result.count) snprintf(text, sizeof text, "OK version=%llu", (unsigned long long)k->result.version);
   if (k->rc == DW_OK)
     resp_simple(&c->output.buf, text);
-  else if (in_doubt(k))
-    conn_error(c, "INDOUBT %s", k->why.text);
-  else if (k->rc == DW_LOCKED)
-    conn_error(c, "LOCKED %s", k->why.text);
   else if (k->rc == DW_NOT_ENOUGH_FOLLOWERS)
     conn_error(c, "NOREPLICAS %s", k->why.text);
-  else if (k->rc == DW_NOT_FOUND || k->rc == DW_UNSUPPORTED)
-    conn_error(c, "ERR %s", k->why.text);
   else
-    reply_rc(c, &c->output.buf, k->rc, 0, k->why.text);
+    reply_change(c, k->rc, &k->why);
   free(k);
 }
 

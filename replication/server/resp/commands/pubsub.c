@@ -71,7 +71,7 @@ static enum handled subscribe(struct conn *c, const struct cmd *cmd, enum topic_
     const struct topic_name name = name_at(cmd, i, kind);
     int rc = add(c, &name);
     if (rc)
-      reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+      reply_rc(c, rc, dw_error());
     else
       confirm(c, "subscribe", &name);
     conn_said(c);
@@ -184,7 +184,7 @@ static enum handled cmd_publish(struct conn *c, const struct cmd *cmd) {
     rc = queue_message(c, &m);
   else if (rc == DW_OK)
     resp_int(&c->output.buf, (long long)delivery_publish(c->s, &m));
-  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+  if (rc) reply_rc(c, rc, dw_error());
   delivery_after_publish(c);
   return HANDLED;
 }
@@ -215,7 +215,7 @@ static enum handled pubsub_channels(struct conn *c, const struct cmd *cmd) {
   const size_t n = rc ? 0 : channels_list(c->s->delivery.channels, kind, cmd->argc == 3 ? &pattern : NULL, &names);
   if (rc == DW_OK) rc = memory_reserve(c, &c->output.buf, names.len);
   if (rc)
-    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    reply_rc(c, rc, dw_error());
   else if (resp_array(&c->output.buf, n) == DW_OK && names.len)
     resp_raw(&c->output.buf, names.data, names.len);
   buf_free(&names);

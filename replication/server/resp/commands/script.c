@@ -168,7 +168,7 @@ struct load_work {
   uint64_t began_ns;
   struct buf refusal;
   int rc;
-  char error[200];
+  struct dw_message error;
   uint8_t text[];
 };
 
@@ -176,14 +176,14 @@ static bool load_run(struct work *w) {
   struct load_work *k = (struct load_work *)w;
   k->rc = scripts_run(k->scripts, &k->run);
   if (resp_lost() && k->rc == DW_OK) k->rc = dw_fail_nomem(k->refusal.len);
-  if (k->rc) dw_error_copy(k->error, sizeof k->error);
+  if (k->rc) k->error = dw_error_keep();
   return false;
 }
 
 static void load_after(struct work *w) {
   struct load_work *k = (struct load_work *)w;
   if (k->rc)
-    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
+    reply_rc(w->c, k->rc, &k->error);
   else if (k->run.task.compiled)
     resp_bulk_str(&w->c->output.buf, k->run.task.sha);
   else

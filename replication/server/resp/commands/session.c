@@ -38,7 +38,7 @@ bool reserve_echo_reply(struct conn *c, const struct cmd *cmd, size_t first) {
   size_t bytes = 0;
   for (size_t i = first; i < cmd->argc; i++) bytes += cmd->argl[i] + 64;
   int rc = memory_reserve(c, &c->output.buf, bytes);
-  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+  if (rc) reply_rc(c, rc, dw_error());
   return rc == DW_OK;
 }
 

@@ -179,7 +179,7 @@ static enum handled read_here(struct conn *c, struct job *j, size_t keys) {
   const bool later = read_later(c, rc);
   if (rc == DW_OK) delivery_publish_all(c->s, &j->news);
   if (rc == DW_OK && j->news.len) delivery_after_publish(c);
-  if (rc && !later) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+  if (rc && !later) reply_rc(c, rc, dw_error());
   if (rc == DW_OK && j->selects) c->db = j->selected;
   if (rc == DW_OK && c->output.buf.len) {
     resp_raw(&c->output.buf, r.reply.data, r.reply.len);
@@ -241,7 +241,7 @@ static enum handled exec(struct conn *c, const struct cmd *cmd, bool prepares) {
   if (c->tracker) tracking_add_job(c, j); /* only now, because one of the others may have turned tracking on */
   if (rc) {
     job_free(j);
-    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    reply_rc(c, rc, dw_error());
     return HANDLED;
   }
   if (!prepares && large_job_needed(c, j, c->txn.commands.len)) return large_job_run(c, j, f.keys, in_log_order);

@@ -125,7 +125,7 @@ enum handled cmd_watch(struct conn *c, const struct cmd *cmd) {
   if (rc == DW_OK && engine_format(c->s->e) < 2) return reply_ok(c, cmd); /* no key has an expiry time */
   if (rc == DW_OK) rc = look_up_keys(c, cmd, before);
   if (rc) {
-    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    reply_rc(c, rc, dw_error());
     watches_refuse(&c->txn.watches);
   }
   return HANDLED;

@@ -133,6 +133,8 @@ static bool erase_run(struct work *w) {
   if (k->rc == DW_OK && k->verb != LIST) o = erasure_json(&k->erasure);
   if (k->rc == DW_OK && k->verb == STATUS && o) k->rc = add_backups(k, o);
   if (k->rc == DW_OK && !(k->json = cJSON_PrintUnformatted(o))) k->rc = dw_fail_nomem(sizeof *o);
+  if (k->rc && k->erasure.lsn && k->verb != STATUS) /* the client needs the id to follow an erasure that is in doubt */
+    dw_fail_in_doubt(dw_fail(k->rc, "id=%s %s", k->erasure.id, dw_error()->text), k->erasure.lsn);
   if (k->rc) k->why = dw_error_keep();
   cJSON_Delete(o);
   return false;
@@ -144,19 +146,15 @@ static void audit(const struct erase_work *k) {
   const int n = snprintf(what, sizeof what, "dw.erase|%s", k->verb == ERASE_PREFIX ? "prefix" : "key");
   if (k->erasure.id[0])
     snprintf(what + n, sizeof what - (size_t)n, " %s, %llu keys", k->erasure.id, (unsigned long long)k->erasure.keys);
-  const char *why = !k->rc ? NULL : k->erasure.lsn ? "the erasure is in doubt" : "the command failed";
+  const char *why = !k->rc ? NULL : k->why.in_doubt ? "the erasure is in doubt" : "the command failed";
   auth_audit(k->w.c, (struct audit_event){.event = "command", .what = what, .why = why});
 }
 
 static void erase_after(struct work *w) {
   struct erase_work *k = (struct erase_work *)w;
   if (k->verb == ERASE_KEY || k->verb == ERASE_PREFIX) audit(k);
-  if (k->rc && k->erasure.lsn && k->verb != STATUS)
-    conn_error(w->c, "INDOUBT lsn=%llu id=%s %s", (unsigned long long)k->erasure.lsn, k->erasure.id, k->why.text);
-  else if (k->rc == DW_TIMEOUT) /* the usual reply would claim that nothing was done */
-    conn_error(w->c, "ERR %s", k->why.text);
-  else if (k->rc)
-    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->why.text);
+  if (k->rc)
+    reply_change(w->c, k->rc, &k->why);
   else
     resp_bulk_str(&w->c->output.buf, k->json);
   free(k->json);
@@ -177,7 +175,7 @@ static enum handled erase_command(struct conn *c, const struct cmd *cmd) {
   struct erase_work *k = calloc(1, sizeof *k + n + 1);
   const int rc = !k ? dw_fail_nomem(n) : cmd->argc > 3 ? parse_policy(cmd, k) : DW_OK;
   if (rc || !k) {
-    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    reply_rc(c, rc, dw_error());
     free(k);
     return HANDLED;
   }

@@ -55,6 +55,6 @@ enum handled format_upgrade_await(struct conn *c) {
     rc = dw_fail(
         DW_TIMEOUT,
         "the command needs data format 2, and the cluster's upgrade to that format is not committed yet. Try again");
-  reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+  reply_rc(c, rc, dw_error());
   return HANDLED;
 }

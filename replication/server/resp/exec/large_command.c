@@ -56,7 +56,7 @@ struct large_command {
   size_t bytes; /* the size of the arguments, which the batch holds a second time */
   int rc;
   dw_lsn lsn;
-  char error[200];
+  struct dw_message error;
 };
 
 /* ---- on the worker --------------------------------------------------------------------------------- */
@@ -145,7 +145,7 @@ static bool run(struct work *w) {
     k->rc = gone();
   else
     k->rc = k->writes ? write_it(w->e, k) : engine_at_point(w->e, &k->ro, k->keys, at_point, k);
-  if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
+  if (k->rc) k->error = dw_error_keep();
   return false;
 }
 
@@ -179,7 +179,7 @@ static enum handled begin(struct conn *c, struct large_command *k, size_t room) 
       large_command_free(c);
       return HANDLE_LATER;
     }
-    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    reply_rc(c, rc, dw_error());
     large_command_free(c);
     return HANDLED;
   }
@@ -257,8 +257,7 @@ static enum handled ends(struct conn *c) {
   if (k->job->lost) {
     resp_nil_array(&c->output.buf, c->proto);
   } else if (k->rc) {
-    if (k->lsn) count_up(&c->l->counts.indoubt);
-    reply_rc(c, &c->output.buf, k->rc, k->lsn, k->error);
+    reply_rc(c, k->rc, &k->error);
   } else {
     if (k->job->selects) c->db = k->job->selected;
     if (k->job->news.len) delivery_after_publish(c);
@@ -276,7 +275,7 @@ static enum handled ends(struct conn *c) {
   }
   if (k->job->merged_bytes) {
     merged_job_consume(c, k->job);
-    merged_job_reply(c, k->job, &c->output.buf, k->rc, k->lsn, k->error);
+    merged_job_reply(c, k->job, &c->output.buf, k->rc, &k->error);
   }
   large_command_free(c);
   return HANDLED;
@@ -313,7 +312,7 @@ enum handled large_job_run(struct conn *c, struct job *j, size_t keys, bool writ
   for (size_t i = 0; writes && i < j->begin[j->count]; i++) k->bytes += j->argl[i];
   const int rc = writes ? admit_write(c, k) : DW_OK;
   if (rc) {
-    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    reply_rc(c, rc, dw_error());
     job_free(j);
     free(k);
     return HANDLED;

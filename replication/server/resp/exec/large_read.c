@@ -31,7 +31,7 @@ struct large_read {
   struct buf out;
   uint64_t begun_ns;
   int rc;
-  char error[200];
+  struct dw_message error;
 };
 
 bool any_large(const struct conn *c, const struct cmd *cmd, size_t count) {
@@ -57,7 +57,7 @@ static bool run(struct work *w) {
   struct large_read *k = (struct large_read *)w;
   k->rc = atomic_load(&w->cancel) ? DW_CLOSED : reading_run(&k->r);
   if (k->rc == DW_OK && resp_lost()) k->rc = dw_fail_nomem(k->out.len);
-  if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
+  if (k->rc) k->error = dw_error_keep();
   return false;
 }
 
@@ -97,7 +97,7 @@ static enum handled begin(struct conn *c, const struct reading *r, size_t room) 
   struct large_read *k = rc == DW_OK ? large_read_create(r) : NULL;
   if (!k) {
     c->memory.for_worker = 0;
-    return reading_ends(c, r, rc ? rc : dw_fail_nomem(sizeof *k), dw_last_error());
+    return reading_ends(c, r, rc ? rc : dw_fail_nomem(sizeof *k), dw_error());
   }
   k->r.room = room;
   k->begun_ns = c->l->now_ns;
@@ -138,7 +138,7 @@ enum handled large_read_run(struct conn *c, const struct reading *r) {
   c->l->now_ns = k->begun_ns; /* the command's duration includes the worker's time */
   struct reading done = *r;
   done.hits = k->r.hits;
-  enum handled h = reading_ends(c, &done, k->rc, k->error);
+  enum handled h = reading_ends(c, &done, k->rc, &k->error);
   large_read_free(k);
   return h;
 }

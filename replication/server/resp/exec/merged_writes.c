@@ -81,13 +81,12 @@ void merged_job_consume(struct conn *c, const struct job *j) {
   count_more(&c->l->counts.by_command[c->current.spec->index].calls, j->count - 1);
 }
 
-void merged_job_reply(struct conn *c, const struct job *j, const struct buf *replies, int rc, dw_lsn lsn,
-                      const char *error) {
+void merged_job_reply(struct conn *c, const struct job *j, const struct buf *replies, int rc,
+                      const struct dw_message *why) {
   struct loop_counts *counts = &c->l->counts;
   if (rc) {
-    for (uint32_t k = 1; k < j->count && !c->closing; k++) reply_rc(c, &c->output.buf, rc, lsn, error);
+    for (uint32_t k = 1; k < j->count && !c->closing; k++) reply_rc(c, rc, why);
     count_more(&counts->by_command[resp_find(j->argv[0], j->argl[0])->index].failed, j->count - 1);
-    if (lsn) count_more(&counts->indoubt, j->count - 1);
     return;
   }
   for (size_t i = 1; i + 1 < replies->len; i++) {

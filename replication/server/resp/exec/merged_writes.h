@@ -10,6 +10,7 @@
 #define DW_RESP_EXEC_MERGED_WRITES_H
 
 #include "replication/server/resp/exec/key_command.h"
+#include "wal/base/status.h"
 
 /* Returns a job with copies of the current command and of those that can be merged with it. Returns NULL if there are
  * none, or if memory runs out. The input is not consumed. */
@@ -19,6 +20,7 @@ struct job *merged_job_create(const struct conn *, const struct cmd *);
 void merged_job_consume(struct conn *, const struct job *);
 /* Completes the replies after the first command's result has been handled. If rc is DW_OK, counts the errors among the
  * further replies in `replies`. Otherwise sends the error of the commit once for each further command. */
-void merged_job_reply(struct conn *, const struct job *, const struct buf *replies, int rc, dw_lsn, const char *error);
+void merged_job_reply(struct conn *, const struct job *, const struct buf *replies, int rc,
+                      const struct dw_message *why);
 
 #endif

@@ -311,7 +311,7 @@ static bool late_read_run(struct work *w) {
   struct late_read *k = (struct late_read *)w;
   struct pending_write *p = k->p;
   p->rc = is_walk(p) ? walk(k) : engine_at_point(w->e, &k->ro, SIZE_MAX, read_at_point, p);
-  if (p->rc) p->error = strdup(dw_last_error());
+  if (p->rc) pending_keep_error(p);
   if (p->ordered.state == ORDERED_FAILED) {
     struct engine_positions now;
     engine_positions(w->e, &now);
@@ -383,7 +383,7 @@ bool ordered_finish(struct conn *c, struct pending_write *p) {
   if (p->ordered.state != ORDERED_FINAL && !c->closing) {
     if (start_late_read(c, p)) return false;
     p->rc = dw_fail_nomem(sizeof(struct late_read));
-    p->error = strdup(dw_last_error());
+    pending_keep_error(p);
   }
   drop_snapshot(p);
   if (!p->job->array && !(p->spec->flags & CMD_SCRIPT)) { /* as for reads that do not come this way */

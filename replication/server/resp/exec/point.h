@@ -8,6 +8,7 @@
 #include "replication/server/resp/exec/command_context.h"
 #include "replication/server/resp/protocol/codec.h"
 #include "wal/base/bytes.h"
+#include "wal/base/status.h"
 
 bool answers_values(const char *name); /* true if the reply contains values: get, getrange and mget */
 /* Reads all keys at one point and appends the reply. On an error, nothing is appended. */
@@ -18,7 +19,7 @@ int reading_run_key_command(struct reading *r, struct engine_point *, key_comman
 enum handled read_command(struct conn *, const struct cmd *, const char *name, bool array, bool counts);
 enum handled read_as(struct conn *, struct reading *); /* the same for any read; fills in the connection's settings */
 /* Finishes a read with the result rc: counts it, sends the error with the message `why`, or arranges a retry. */
-enum handled reading_ends(struct conn *, const struct reading *, int rc, const char *why);
+enum handled reading_ends(struct conn *, const struct reading *, int rc, const struct dw_message *why);
 
 struct get_ahead {
   const uint8_t *key;

@@ -133,10 +133,10 @@ int reading_run(struct reading *r) {
   return rc;
 }
 
-enum handled reading_ends(struct conn *c, const struct reading *r, int rc, const char *why) {
+enum handled reading_ends(struct conn *c, const struct reading *r, int rc, const struct dw_message *why) {
   if (read_later(c, rc) || memory_later(c, rc)) return HANDLE_LATER;
   if (rc)
-    reply_rc(c, &c->output.buf, rc, 0, why);
+    reply_rc(c, rc, why);
   else
     count_more(&c->l->counts.hits, r->hits);
   if (!r->walks) count_more(&c->l->counts.reads, r->cmd->argc - 1 - r->non_keys);
@@ -152,14 +152,14 @@ enum handled read_as(struct conn *c, struct reading *r) {
   r->out = &c->output.buf;
   r->c = c;
   int rc = memory_refuses(c);
-  if (rc) return reading_ends(c, r, rc, dw_last_error());
+  if (rc) return reading_ends(c, r, rc, dw_error());
   const size_t keys = cmd->argc - 1 - r->non_keys;
   if (c->current.large_read || r->walks || any_large(c, cmd, keys)) return large_read_run(c, r);
   memory_reads_begin(c->prefetch.set);
   rc = reading_run(r);
   memory_reads_end();
   if (rc == DW_WOULD_BLOCK) return cold_keys_missed(c, cmd, keys) ? HANDLE_LATER : large_read_run(c, r);
-  return reading_ends(c, r, rc, rc ? dw_last_error() : "");
+  return reading_ends(c, r, rc, dw_error());
 }
 
 enum handled read_command(struct conn *c, const struct cmd *cmd, const char *name, bool array, bool counts) {

@@ -23,14 +23,14 @@ struct scan_work {
   struct work w;
   struct scan_call call;
   int rc;
-  char error[200];
+  struct dw_message error;
   uint8_t match[]; /* a copy of the pattern, because the connection's input buffer may move */
 };
 
 static bool scan_run(struct work *w) {
   struct scan_work *k = (struct scan_work *)w;
   k->rc = scan_some(w->e, &k->call);
-  if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
+  if (k->rc) k->error = dw_error_keep();
   return false;
 }
 
@@ -38,7 +38,7 @@ static void scan_after(struct work *w) {
   struct scan_work *k = (struct scan_work *)w;
   const bool found = k->rc == DW_OK;
   if (found) k->rc = w->c->closing ? DW_OK : scan_reply(&w->c->s->cursors, &w->c->output.buf, &k->call);
-  if (k->rc) reply_rc(w->c, &w->c->output.buf, k->rc, 0, found ? dw_last_error() : k->error);
+  if (k->rc) reply_rc(w->c, k->rc, found ? dw_error() : &k->error);
   scan_free(&k->call);
   free(k);
 }
@@ -82,7 +82,7 @@ enum handled cmd_scan(struct conn *c, const struct cmd *cmd) {
   if (rc == DW_OK) rc = scan_reply(&c->s->cursors, &c->output.buf, &k);
   scan_free(&k);
   if (read_later(c, rc)) return HANDLE_LATER;
-  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+  if (rc) reply_rc(c, rc, dw_error());
   return HANDLED;
 }
 
@@ -108,20 +108,20 @@ struct count_work {
   struct reading r;
   long long count;
   int rc;
-  char error[200];
+  struct dw_message error;
 };
 
 static bool count_run(struct work *w) {
   struct count_work *k = (struct count_work *)w;
   k->rc = count_keys(&k->r, &k->count);
-  if (k->rc) snprintf(k->error, sizeof k->error, "%s", dw_last_error());
+  if (k->rc) k->error = dw_error_keep();
   return false;
 }
 
 static void count_after(struct work *w) {
   struct count_work *k = (struct count_work *)w;
   if (k->rc)
-    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->error);
+    reply_rc(w->c, k->rc, &k->error);
   else
     resp_int(&w->c->output.buf, k->count);
   free(k);

@@ -95,6 +95,17 @@ static void publish(struct conn *c, struct pending_write *p) {
   if (!c->closing) resp_int(&p->reply, (long long)reached);
 }
 
+void pending_keep_error(struct pending_write *p) {
+  p->error = strdup(dw_last_error());
+  p->reason = dw_error_reason();
+}
+
+static struct dw_message failure_of(const struct pending_write *p) {
+  struct dw_message why = {.reason = p->reason, .in_doubt = p->lsn != 0, .lsn = p->lsn};
+  snprintf(why.text, sizeof why.text, "%s", p->error ? p->error : "");
+  return why;
+}
+
 static void say(struct conn *c, struct pending_write *p) {
   if (p->job && p->job->two_phase) two_phase_set_reply(p);
   if (p->job && p->job->lost) { /* WATCH */
@@ -104,8 +115,8 @@ static void say(struct conn *c, struct pending_write *p) {
   }
   if (p->rc) {
     if (p->rc == DW_TIMEOUT && p->lsn) c->last_lsn = p->lsn;
-    if (p->lsn) count_up(&c->l->counts.indoubt); /* else it is certainly not done */
-    reply_rc(c, &c->output.buf, p->rc, p->lsn, p->error ? p->error : "");
+    const struct dw_message why = failure_of(p);
+    reply_rc(c, p->rc, &why);
     return;
   }
   conn_wrote(c, p->lsn);
@@ -135,8 +146,11 @@ void queue_drain(struct conn *c) {
     c->queue.bytes -= p->counted;
     publish(c, p);
     if (!c->closing) say(c, p);
-    if (p->job && p->job->merged_bytes && !c->closing)
-      merged_job_reply(c, p->job, &p->reply, p->rc, p->lsn, p->error ? p->error : "");
+    if (p->job && p->job->merged_bytes && !c->closing) {
+      struct dw_message why;
+      if (p->rc) why = failure_of(p);
+      merged_job_reply(c, p->job, &p->reply, p->rc, p->rc ? &why : NULL);
+    }
     pending_free(p);
     conn_unref(c);
   }
@@ -156,7 +170,7 @@ void queue_committed(void *arg, int rc, dw_lsn lsn) {
   atomic_fetch_add(&l->in_callback, 1);
   p->rc = rc;
   p->lsn = lsn;
-  if (rc) p->error = strdup(dw_last_error());
+  if (rc) pending_keep_error(p);
   struct pending_write *top = atomic_load_explicit(&l->done, memory_order_relaxed);
   do {
     p->done_next = top;
@@ -221,10 +235,10 @@ static void write_start(struct conn *c, struct pending_write *p, dw_batch *batch
   write_source_of_thread = (struct write_source){0};
   write_user_set(0);
   if (rc) { /* refused at once: certainly not done. The dispatcher queues this behind what is in flight */
-    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    reply_rc(c, rc, dw_error());
     if (rc == DW_OVERLOADED && p->job && p->job->merged_bytes) { /* or each command would merge the rest again */
       merged_job_consume(c, p->job);
-      merged_job_reply(c, p->job, &c->output.buf, rc, 0, dw_last_error());
+      merged_job_reply(c, p->job, &c->output.buf, rc, dw_error());
     }
     c->current.answers_later = false;
     pending_free(p);
@@ -266,7 +280,7 @@ enum handled write_pairs(struct conn *c, const struct cmd *cmd, size_t pairs) {
   int rc;
   dw_batch *b = large_write_batch(c, cmd, pairs, &rc);
   struct pending_write *p = rc == DW_OK ? pending_create(c, cmd, bytes) : NULL;
-  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+  if (rc) reply_rc(c, rc, dw_error());
   if (p) write_start(c, p, b, bytes < LARGE_COMMAND ? SEND_COPY : SEND_TAKING);
   if (bytes > (1u << 20)) batch_done(c->l);
   return HANDLED;
@@ -289,7 +303,7 @@ enum handled write_until(struct conn *c, const struct cmd *cmd, size_t val, uint
   const bool stored = rc == DW_OK && !b->ops;
   if (rc == DW_OK) rc = batch_put_head(b, tag, ns, cmd->argv[1], cmd->argl[1], &head, cmd->argv[val], cmd->argl[val]);
   struct pending_write *p = rc == DW_OK ? pending_create(c, cmd, bytes) : NULL;
-  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+  if (rc) reply_rc(c, rc, dw_error());
   if (p) write_start(c, p, b, SEND_COPY);
   if (stored && c->queue.count) c->queue.announced = hint;
   return HANDLED;

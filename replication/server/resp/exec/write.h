@@ -7,6 +7,7 @@
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/exec/token.h"
 #include "replication/server/resp/protocol/codec.h"
+#include "wal/base/status.h"
 
 #define NOTED_BYTES 32u
 
@@ -32,7 +33,8 @@ struct pending_write {
   bool done;
   int rc;
   dw_lsn lsn;
-  char *error;      /* the message for rc; NULL if there was no memory for it */
+  char *error; /* the message for rc; NULL if there was no memory for it */
+  enum error_reason reason;
   struct buf reply; /* sent if rc is DW_OK; empty means +OK */
   bool publishes;   /* `reply` is a Pub/Sub message (pubsub_item.h), published when the entry reaches the head */
   size_t counted;   /* this entry's share of the connection's queue.bytes */
@@ -74,6 +76,7 @@ void batch_done(struct resp_loop *);      /* frees that batch; call after a larg
 
 void queue_reply(struct conn *, struct buf *reply);           /* takes ownership of the reply's memory */
 int queue_message(struct conn *, const struct pubsub_item *); /* queues a copy of a PUBLISH; DW_OK or DW_NO_MEMORY */
+void pending_keep_error(struct pending_write *);              /* stores this thread's error message and reason */
 void queue_append(struct conn *, struct pending_write *);     /* takes ownership of the entry */
 void queue_drain(struct conn *);                   /* sends the replies of the finished entries at the head */
 void queue_committed(void *entry, int rc, dw_lsn); /* a dw_commit_fn; any thread */

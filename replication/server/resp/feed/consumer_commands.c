@@ -44,16 +44,12 @@ static void change_after(struct work *w) {
   struct consumer_work *k = (struct consumer_work *)w;
   struct conn *c = w->c;
   audit(c, k, k->rc ? k->why.text : NULL);
-  if (k->rc == DW_OK)
-    resp_simple(&c->output.buf, "OK");
-  else if (k->rc == DW_NOT_FOUND)
+  if (k->rc == DW_NOT_FOUND)
     conn_error(c, "NOCONSUMER %s", k->why.text);
   else if (k->rc == DW_DIVERGED)
     conn_error(c, "DROPPED %s", k->why.text);
-  else if (k->rc == DW_TIMEOUT || k->rc == DW_IO || k->rc == DW_CLOSED || k->rc == DW_FENCED)
-    conn_error(c, "INDOUBT %s", k->why.text);
   else
-    reply_rc(c, &c->output.buf, k->rc, 0, k->why.text);
+    reply_change(c, k->rc, &k->why);
   free(k);
 }
 
@@ -165,7 +161,7 @@ static void add_consumer(struct conn *c, const dw_consumer *one) {
 static void list_after(struct work *w) {
   struct list_work *k = (struct list_work *)w;
   if (k->all.rc)
-    reply_rc(w->c, &w->c->output.buf, k->all.rc, 0, k->why.text);
+    reply_rc(w->c, k->all.rc, &k->why);
   else
     resp_array(&w->c->output.buf, k->all.count);
   for (size_t i = 0; i < k->all.count; i++) add_consumer(w->c, &k->all.at[i]);

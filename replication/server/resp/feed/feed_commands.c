@@ -53,7 +53,7 @@ static void open_after(struct work *w) {
   else if (k->rc == DW_NOT_FOUND)
     conn_error(w->c, "NOCONSUMER %s", k->why.text);
   else
-    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->why.text);
+    reply_rc(w->c, k->rc, &k->why);
   free(k);
 }
 

@@ -161,7 +161,7 @@ static enum handled start_batch(struct conn *c, struct feed_reader *r) {
   if (rc) rc = memory_reserve_for_worker(c, next > SMALL_BATCH_BYTES ? next : SMALL_BATCH_BYTES);
   if (memory_later(c, rc)) return HANDLE_LATER;
   if (rc) {
-    reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+    reply_rc(c, rc, dw_error());
     return HANDLED;
   }
   r->max_bytes = c->memory.for_worker;
@@ -200,7 +200,7 @@ static void reply_failure(struct conn *c, const struct feed_reader *r) {
   else if (r->rc == DW_NOT_FOUND)
     conn_error(c, "NOFEED the snapshot is complete, and SNAPSHOT-ONLY does not continue with changes");
   else
-    reply_rc(c, &c->output.buf, r->rc, 0, r->why.text);
+    reply_rc(c, r->rc, &r->why);
 }
 
 /* The feed reports progress only from time to time. A client that stops at the first empty reply needs it now, or the

@@ -46,15 +46,10 @@ static void change_after(struct work *w) {
   struct change_work *k = (struct change_work *)w;
   struct conn *c = w->c;
   audit(c, k, k->rc ? k->why.text : NULL);
-  if (k->rc == DW_OK)
-    resp_simple(&c->output.buf, "OK");
-  else if (k->rc == DW_NOT_FOUND)
+  if (k->rc == DW_NOT_FOUND)
     conn_error(c, "NOLINK %s", k->why.text);
-  else if ((k->rc == DW_TIMEOUT || k->rc == DW_IO || k->rc == DW_CLOSED || k->rc == DW_FENCED) &&
-           !strstr(k->why.text, "nothing was"))
-    conn_error(c, "INDOUBT %s", k->why.text);
   else
-    reply_rc(c, &c->output.buf, k->rc, 0, k->why.text);
+    reply_change(c, k->rc, &k->why);
   free(k);
 }
 
@@ -189,7 +184,7 @@ static void add_link(struct conn *c, const dw_link *l) {
 static void list_after(struct work *w) {
   struct list_work *k = (struct list_work *)w;
   if (k->rc)
-    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->why.text);
+    reply_rc(w->c, k->rc, &k->why);
   else
     resp_array(&w->c->output.buf, k->count);
   for (size_t i = 0; i < k->count; i++) add_link(w->c, &k->links[i]);

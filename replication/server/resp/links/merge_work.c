@@ -46,11 +46,6 @@ static void audit(const struct merge_work *k) {
              (struct audit_event){.event = k->command.event, .what = what, .why = k->rc ? k->error.text : NULL});
 }
 
-static bool in_doubt(const struct merge_work *k) {
-  return k->command.event && (k->rc == DW_TIMEOUT || k->rc == DW_IO || k->rc == DW_CLOSED || k->rc == DW_FENCED) &&
-         !k->call.lsn && !strstr(k->error.text, "nothing was");
-}
-
 static void after(struct work *w) {
   struct merge_work *k = (struct merge_work *)w;
   struct merge_call *m = &k->call;
@@ -59,12 +54,10 @@ static void after(struct work *w) {
   if (k->rc == DW_OK) conn_wrote(c, m->lsn);
   if (m->key_denied)
     auth_refuse_key(c, k->name);
-  else if (in_doubt(k))
-    conn_error(c, "INDOUBT %s", k->error.text);
-  else if (k->rc == DW_NOT_FOUND || k->rc == DW_UNSUPPORTED)
-    conn_error(c, "ERR %s", k->error.text);
+  else if (k->rc && m->lsn) /* it wrote a key, and is answered like any such write */
+    reply_rc(c, k->rc, &k->error);
   else if (k->rc)
-    reply_rc(c, &c->output.buf, k->rc, m->lsn, k->error.text);
+    reply_change(c, k->rc, &k->error);
   else if (m->reply.len)
     resp_raw(&c->output.buf, m->reply.data, m->reply.len);
   else

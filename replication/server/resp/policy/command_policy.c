@@ -84,7 +84,7 @@ bool command_policy_read(struct conn *c, const struct cmd *cmd, const struct cmd
     adopt(c, &l);
     return true;
   }
-  reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+  reply_rc(c, rc, dw_error());
   if (is_exec) txn_leave(c);
   return false;
 }

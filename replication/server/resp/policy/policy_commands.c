@@ -40,7 +40,7 @@ static enum handled policy_reads(struct conn *c, const struct cmd *cmd) {
   const int rc = policies_copy(c->s->e, &all);
   for (size_t i = 0; i < all.count; i++) shown += shown_to(&all.at[i], user);
   if (rc)
-    reply_rc(c, out, rc, 0, dw_last_error());
+    reply_rc(c, rc, dw_error());
   else
     resp_array(out, 5 * shown);
   for (size_t i = 0; i < all.count; i++) {
@@ -81,22 +81,8 @@ static bool change_run(struct work *w) {
 /* A change is audited when its result is known, and a refused one keeps its arguments. */
 static void change_after(struct work *w) {
   struct policy_work *k = (struct policy_work *)w;
-  struct conn *c = w->c;
-  const bool in_doubt = (k->rc == DW_TIMEOUT || k->rc == DW_IO || k->rc == DW_CLOSED || k->rc == DW_FENCED) &&
-                        !strstr(k->why.text, "nothing was");
-  char why[600];
-  snprintf(why, sizeof why, "%s: %.500s", in_doubt ? "in doubt" : "refused", k->why.text);
-  auth_audit(c, (struct audit_event){.event = "setting", .what = k->what, .why = k->rc ? why : NULL});
-  if (k->rc == DW_OK)
-    resp_simple(&c->output.buf, "OK");
-  else if (in_doubt)
-    conn_error(c, "INDOUBT %s", k->why.text);
-  else if (k->rc == DW_LOCKED)
-    conn_error(c, "LOCKED %s", k->why.text);
-  else if (k->rc == DW_NOT_FOUND || k->rc == DW_UNSUPPORTED)
-    conn_error(c, "ERR %s", k->why.text);
-  else
-    reply_rc(c, &c->output.buf, k->rc, 0, k->why.text);
+  auth_audit_change(w->c, "setting", k->what, k->rc, &k->why);
+  reply_change(w->c, k->rc, &k->why);
   free(k);
 }
 

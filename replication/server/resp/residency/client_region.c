@@ -27,6 +27,6 @@ int client_region_check(const struct conn *c, const char *user, const char *comm
 
 bool client_region_permits(struct conn *c, const char *command, dw_bytes keys) {
   const int rc = client_region_check(c, NULL, command, keys, false);
-  if (rc) reply_rc(c, &c->output.buf, rc, 0, dw_last_error());
+  if (rc) reply_rc(c, rc, dw_error());
   return rc == DW_OK;
 }

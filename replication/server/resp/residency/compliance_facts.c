@@ -259,7 +259,7 @@ static bool run(struct work *w) {
 static void after(struct work *w) {
   struct facts_work *k = (struct facts_work *)w;
   if (k->rc)
-    reply_rc(w->c, &w->c->output.buf, k->rc, 0, k->why.text);
+    reply_rc(w->c, k->rc, &k->why);
   else
     resp_bulk_str(&w->c->output.buf, k->json);
   free(k->json);

@@ -49,36 +49,27 @@ static bool run(struct work *w) {
 }
 
 /* A URL that is not valid may contain a password, so it is not recorded. */
-static void audit(const struct residency_work *k, bool in_doubt) {
+static void audit(const struct residency_work *k) {
   const dw_residency *r = &k->entry;
   const dw_bytes name = {r->name, r->name_len};
   const bool hidden = k->rc == DW_INVALID || (k->rc && memchr(r->name, '@', r->name_len));
-  char what[500], why[600];
+  char what[500];
   if (k->verb == FORGET)
     snprintf(what, sizeof what, "dw.residency|forget %.100s", residency_name(name).text);
   else
     snprintf(what, sizeof what, "dw.residency|%s %s %s", k->verb == SET ? "set" : "remove",
              hidden ? "..." : residency_title(r->kind, name).text, hidden ? "" : r->regions);
-  snprintf(why, sizeof why, "%s: %.500s", in_doubt ? "in doubt" : "refused", k->why.text);
-  auth_audit(k->w.c, (struct audit_event){.event = "setting", .what = what, .why = k->rc ? why : NULL});
+  auth_audit_change(k->w.c, "setting", what, k->rc, &k->why);
 }
 
 static void after(struct work *w) {
   struct residency_work *k = (struct residency_work *)w;
   struct conn *c = w->c;
-  const bool in_doubt = k->verb >= SET && !strstr(k->why.text, "nothing was") &&
-                        (k->rc == DW_TIMEOUT || k->rc == DW_IO || k->rc == DW_CLOSED || k->rc == DW_FENCED);
-  if (k->verb >= SET) audit(k, in_doubt);
+  if (k->verb >= SET) audit(k);
   if (k->json)
     resp_bulk_str(&c->output.buf, k->json);
-  else if (k->rc == DW_OK)
-    resp_simple(&c->output.buf, "OK");
-  else if (in_doubt)
-    conn_error(c, "INDOUBT %s", k->why.text);
-  else if (k->rc == DW_NOT_FOUND || k->rc == DW_UNSUPPORTED)
-    conn_error(c, "ERR %s", k->why.text);
   else
-    reply_rc(c, &c->output.buf, k->rc, 0, k->why.text);
+    reply_change(c, k->rc, &k->why);
   free(k->json);
   free(k);
 }

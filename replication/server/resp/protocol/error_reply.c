@@ -1,0 +1,104 @@
+/* See error_reply.h. */
+#include "replication/server/resp/protocol/error_reply.h"
+
+#include <string.h>
+
+#define COUNT(array) (sizeof(array) / sizeof *(array))
+
+/* Older releases send no reason, so only their wording tells. */
+static const struct {
+  enum error_reason reason;
+  const char *suffix, *code, *older_wording;
+} named[] = {
+    {REASON_TLS_REQUIRED, " (reason=tls-required)", "ERR ", "this port wants TLS"},
+    {REASON_UNKNOWN_NODE, " (reason=unknown-node)", "ERR ", "is known here"},
+    {REASON_NEEDS_SWITCHOVER, " (reason=needs-switchover)", "ERR ", "the primary cannot remove itself"},
+    {REASON_CLIENT_MEMORY, " (reason=client-memory)", "OOM ", "this client would need"},
+    {REASON_NEEDS_DESTINATION, " (reason=needs-destination)", "RESIDENCY ", "must name the URL of the archive"},
+};
+
+/* The rows that begin with ERR are Redis's own errors, which client libraries know by these words. */
+static const struct {
+  const char *start;
+  enum error_reason reason;
+} coded[] = {
+    {"NOAUTH", REASON_LOGIN_REQUIRED},
+    {"NOPERM", REASON_PERMISSION_DENIED},
+    {"ERR unknown command", REASON_UNKNOWN_COMMAND},
+    {"ERR max number of clients", REASON_TEMPORARY},
+    {"INDOUBT", REASON_TEMPORARY},
+    {"IOERR", REASON_TEMPORARY},
+    {"LOADING", REASON_TEMPORARY},
+    {"NOFEED", REASON_TEMPORARY},
+    {"NOREPLICAS", REASON_TEMPORARY},
+    {"NOSPACE", REASON_TEMPORARY},
+    {"OOM", REASON_TEMPORARY},
+    {"OVERLOADED", REASON_TEMPORARY},
+    {"STALE", REASON_TEMPORARY},
+    {"TIMEOUT", REASON_TEMPORARY},
+    {"TRYAGAIN", REASON_TEMPORARY},
+    {"UNBLOCKED", REASON_TEMPORARY},
+};
+
+struct text {
+  const char *at;
+  size_t n;
+};
+
+static bool begins_with(struct text t, const char *start) {
+  return t.n >= strlen(start) && memcmp(t.at, start, strlen(start)) == 0;
+}
+
+static bool ends_with(struct text t, const char *end) {
+  return t.n >= strlen(end) && memcmp(t.at + t.n - strlen(end), end, strlen(end)) == 0;
+}
+
+static bool skip(struct text *t, const char *start) {
+  if (!begins_with(*t, start)) return false;
+  t->at += strlen(start);
+  t->n -= strlen(start);
+  return true;
+}
+
+/* Skips a field such as "epoch=5 ". */
+static void skip_field(struct text *t, const char *name) {
+  if (!skip(t, name)) return;
+  while (t->n && !skip(t, " ")) t->at++, t->n--;
+}
+
+static enum error_reason reason_of(struct text t) {
+  for (size_t i = 0; i < COUNT(named); i++)
+    if (begins_with(t, named[i].code) && ends_with(t, named[i].suffix)) return named[i].reason;
+  for (size_t i = 0; i < COUNT(named); i++)
+    if (begins_with(t, named[i].code) && memmem(t.at, t.n, named[i].older_wording, strlen(named[i].older_wording)))
+      return named[i].reason;
+  for (size_t i = 0; i < COUNT(coded); i++)
+    if (begins_with(t, coded[i].start)) return coded[i].reason;
+  return REASON_NONE;
+}
+
+struct error_reply error_reply_parse(const void *reply, size_t n) {
+  struct text t = {reply, n};
+  if (ends_with(t, "\r\n")) t.n -= 2;
+  struct error_reply e = {.reason = reason_of(t)};
+  if (skip(&t, "FENCED ")) {
+    skip_field(&t, "epoch=");
+    skip_field(&t, "primary=");
+  }
+  e.in_doubt = skip(&t, "INDOUBT");
+  if (e.in_doubt && skip(&t, " lsn="))
+    for (; t.n && *t.at >= '0' && *t.at <= '9'; t.at++, t.n--) e.lsn = e.lsn * 10 + (dw_lsn)(*t.at - '0');
+  return e;
+}
+
+int error_reply_attach(int rc, const void *reply, size_t n) {
+  const struct error_reply e = error_reply_parse(reply, n);
+  dw_fail_reason(rc, e.reason);
+  return e.in_doubt ? dw_fail_in_doubt(rc, e.lsn) : rc;
+}
+
+const char *error_reply_suffix(enum error_reason reason) {
+  for (size_t i = 0; i < COUNT(named); i++)
+    if (named[i].reason == reason) return named[i].suffix;
+  return "";
+}
