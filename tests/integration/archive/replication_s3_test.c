@@ -374,8 +374,9 @@ static void expect_keys_used(const char *ids) {
 }
 
 START_TEST(container_credentials_are_refreshed_before_expiry_and_outlast_a_failed_refresh) {
-  static const char *const replies[] = {JSON_KEYS("A", "01"), "500\n\n", JSON_KEYS("B", "02"), "403\n\nhush", NULL};
-  ANSWERS(1, STORED, STORED, STORED, STORED);
+  static const char *const replies[] = {JSON_KEYS("A", "01"), "500\n\n",     JSON_KEYS("B", "02"),
+                                        "403\n\nhush",        "403\n\nhush", NULL};
+  ANSWERS(1, STORED, STORED, STORED, STORED, ("400" ERROR("ExpiredToken")));
   use_issuer("AWS_CONTAINER_CREDENTIALS_FULL_URI", replies);
   setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", home_file("token", "first\n"), 1);
   put_at_minute(0, DW_OK);
@@ -388,9 +389,25 @@ START_TEST(container_credentials_are_refreshed_before_expiry_and_outlast_a_faile
   SAYS("container credentials endpoint: the server answers 403");
   ck_assert_ptr_null(strstr(dw_error_keep().text, "hush"));
   s3_mock_stop(&issuer);
-  expect_keys_used("AAAB");
+  expect_keys_used("AAABB");
   ck_assert(strstr(issuer.heads[0], "authorization: first\r") && strstr(issuer.heads[2], "authorization: second\r") &&
             strstr(mock.heads[3], "x-amz-security-token: token-B\r"));
+}
+
+START_TEST(credentials_are_used_while_their_source_is_down_unless_the_store_rejects_them) {
+  static const char *const replies[] = {"200\n\nsession", "200\n\nrole", JSON_KEYS("A", "01"), "500\n\n", "", "", "",
+                                        "200\n\nsession", "200\n\nrole", JSON_KEYS("B", "09"), NULL};
+  ANSWERS(2, STORED, STORED, ("403" ERROR("InvalidAccessKeyId")), STORED, STORED);
+  use_issuer("AWS_EC2_METADATA_SERVICE_ENDPOINT", replies);
+  setenv("DABBAWAL_S3_INSTANCE_ROLE", "true", 1);
+  put_at_minute(0, DW_OK);
+  put_at_minute(120, DW_OK); /* an hour after the expiry time */
+  put_at_minute(121, DW_IO); /* after the rejection, the retries ask only the source */
+  SAYS("tried 2 times: cannot get credentials from the instance metadata service");
+  put_at_minute(121, DW_OK); /* the next request tries the keys again */
+  put_at_minute(125, DW_OK);
+  s3_mock_stop(&issuer);
+  expect_keys_used("AAAAB");
 }
 
 START_TEST(the_instance_role_is_used_only_when_enabled_and_never_through_a_proxy) {
@@ -418,15 +435,21 @@ START_TEST(the_instance_role_is_used_only_when_enabled_and_never_through_a_proxy
   "</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>2099-01-01T01:00:00.5Z" \
   "</Expiration></Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>"
 
-START_TEST(web_identity_is_retried_when_throttled_and_refreshed_when_the_store_rejects_it) {
-  static const char *const replies[] = {
-      STS_ERROR("InvalidIdentityToken"), STS_ERROR("Throttling"), STS_KEYS("A"), STS_KEYS("B"), STS_KEYS("C"), NULL};
-  ANSWERS(2, "400" ERROR("ExpiredToken"), STORED, "403" ERROR("InvalidAccessKeyId"), "403" ERROR("InvalidAccessKeyId"));
+START_TEST(web_identity_is_retried_after_temporary_errors_and_refreshed_when_the_store_rejects_it) {
+  static const char *const replies[] = {STS_ERROR("AccessDenied"),
+                                        STS_ERROR("InvalidIdentityToken"),
+                                        STS_ERROR("Throttling"),
+                                        STS_KEYS("A"),
+                                        STS_KEYS("B"),
+                                        STS_KEYS("C"),
+                                        NULL};
+  ANSWERS(3, "400" ERROR("ExpiredToken"), STORED, "403" ERROR("InvalidAccessKeyId"), "403" ERROR("InvalidAccessKeyId"));
   use_issuer("AWS_ENDPOINT_URL_STS", replies);
   setenv("AWS_WEB_IDENTITY_TOKEN_FILE", home_file("token", "hush"), 1);
   setenv("AWS_ROLE_ARN", "arn:aws:iam::1:role/r", 1);
   put_at_minute(0, DW_IO);
-  SAYS("400 InvalidIdentityToken");
+  SAYS("400 AccessDenied");
+  ck_assert_int_eq(issuer.asked, 1);
   ck_assert_ptr_null(strstr(dw_error_keep().text, "hush"));
   put_at_minute(0, DW_OK);
   put_at_minute(0, DW_IO);
@@ -498,8 +521,9 @@ int main(void) {
   tcase_add_test(bad, encryption_and_storage_class_are_signed_with_uploads_and_must_be_confirmed);
   tcase_add_test(bad, an_outage_is_waited_out_with_a_notice_up_to_the_limit);
   tcase_add_test(bad, container_credentials_are_refreshed_before_expiry_and_outlast_a_failed_refresh);
+  tcase_add_test(bad, credentials_are_used_while_their_source_is_down_unless_the_store_rejects_them);
   tcase_add_test(bad, the_instance_role_is_used_only_when_enabled_and_never_through_a_proxy);
-  tcase_add_test(bad, web_identity_is_retried_when_throttled_and_refreshed_when_the_store_rejects_it);
+  tcase_add_test(bad, web_identity_is_retried_after_temporary_errors_and_refreshed_when_the_store_rejects_it);
   tcase_add_test(bad, credential_process_runs_once_and_its_output_reaches_no_message);
   tcase_add_test(bad, a_command_that_hangs_or_writes_without_end_is_stopped);
   tcase_add_test(bad, a_retry_reads_the_current_keys);

@@ -21,6 +21,7 @@ from processes import HOST, Processes, await_, free_ports, http_ok  # noqa: E402
 
 URL = "s3://bucket/pay"
 TOKEN = "eyJ.a+b/c&d=.secret"
+SESSION_TOKEN = "session" * 8000  # AWS promises no maximum size
 ROLE = "arn:aws:iam::1:role/pay"
 
 
@@ -48,8 +49,8 @@ class Store(http.server.BaseHTTPRequestHandler):
         if form != expected or self.headers["Content-Type"] != "application/x-www-form-urlencoded":
             return self.reply(400)
         self.reply(200, b"<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>"
-                        b"<AccessKeyId>A</AccessKeyId><SecretAccessKey>secret</SecretAccessKey></Credentials>"
-                        b"</AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>")
+                        b"<AccessKeyId>A</AccessKeyId><SecretAccessKey>secret</SecretAccessKey><SessionToken>%s</SessionToken>"
+                        b"</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>" % SESSION_TOKEN.encode())
 
     def listing(self, query):
         prefix, rows = query["prefix"], {}
@@ -63,6 +64,8 @@ class Store(http.server.BaseHTTPRequestHandler):
     def serve(self):
         url, body = urllib.parse.urlsplit(self.path), self.body()
         key = url.path[len("/bucket/"):]
+        if self.headers["x-amz-security-token"] != SESSION_TOKEN:
+            return self.reply(403)
         if "/pieces/" in key:
             if len(self.pieces) == Store.piece_limit:
                 return self.reply(503)

@@ -12,8 +12,7 @@
 #include "replication/archive/bucket/s3/s3_reply.h"
 #include "wal/base/status.h"
 
-#define REPLY_MAX 65536u
-#define TOKEN_FILE_MAX 32768u
+#define REPLY_MAX ((size_t)2 * AWS_TOKEN_BYTES)
 #define PROCESS_TIMEOUT_MS 60000u
 #define REFRESH_BEFORE_S 300 /* EC2 offers new credentials at least five minutes before the old ones expire */
 #define REFRESH_AGAIN_S 10   /* after a refresh that failed, or that returned expired credentials */
@@ -44,7 +43,7 @@ static struct aws_span without_trailing_space(const uint8_t *text, size_t n) {
 
 /* The file is read for each refresh, because Kubernetes replaces the token. The caller erases `file`. */
 static int read_token(struct fetch *f, struct buf *file, struct aws_span *token) {
-  const int rc = env_read_file(f->env, f->source->token_file, TOKEN_FILE_MAX, &file->data, &file->len);
+  const int rc = env_read_file(f->env, f->source->token_file, AWS_TOKEN_BYTES, &file->data, &file->len);
   file->cap = file->len;
   *token = without_trailing_space(file->data, file->len);
   if (rc) return dw_fail_prefix(DW_IO, "cannot read the token file");
@@ -179,25 +178,24 @@ static int64_t next_refresh_s(int64_t now_s, int64_t expires_s) {
   return expires_s - (left_s / 2 < REFRESH_BEFORE_S ? left_s / 2 : REFRESH_BEFORE_S);
 }
 
-static int refresh(struct aws_credentials *c, struct fetch *f, int64_t now_s) {
+static int refresh(struct aws_credentials *c, struct fetch *f, int64_t now_s, bool rejected) {
   const uint64_t began_ns = f->env->ops->mono_ns(f->env);
   const int rc = fetch(f);
   now_s += (int64_t)((f->env->ops->mono_ns(f->env) - began_ns) / 1000000000u); /* a timeout takes up to a minute */
   if (rc == DW_OK) {
-    c->keys = f->keys, c->expires_s = f->expires_s;
-    c->refresh_s = next_refresh_s(now_s, c->expires_s);
+    c->keys = f->keys;
+    c->refresh_s = next_refresh_s(now_s, f->expires_s);
     return DW_OK;
   }
   if (!c->keys.id[0] || (rc != DW_IO && rc != DW_TIMEOUT)) return rc;
   f->transient = true; /* the source has worked before, so the settings are right */
-  if (!c->refresh_s || (c->expires_s && now_s >= c->expires_s)) return rc;
+  /* The expiry time does not end the use of the cached keys: AWS extends their life while their source is down. */
   c->refresh_s = now_s + REFRESH_AGAIN_S;
-  if (c->expires_s && c->refresh_s > c->expires_s) c->refresh_s = c->expires_s;
-  return DW_OK;
+  return rejected ? rc : DW_OK;
 }
 
 int aws_credentials_get(struct aws_credentials *c, struct env *env, const struct bucket *owner, int64_t now_s,
-                        struct s3_settings *settings, bool *transient) {
+                        bool rejected, struct s3_settings *settings, bool *transient) {
   const struct aws_source *source = &settings->source;
   int rc = DW_OK;
   *transient = false;
@@ -206,15 +204,18 @@ int aws_credentials_get(struct aws_credentials *c, struct env *env, const struct
     explicit_bzero(c, sizeof *c);
     c->source = *source;
   }
-  if (now_s >= c->refresh_s) {
-    struct fetch f = {.env = env, .owner = owner, .settings = settings, .source = source};
-    rc = refresh(c, &f, now_s);
-    *transient = f.transient;
-    s3_http_close(f.http);
-    erase(&f.header);
-    erase(&f.form);
-    erase(&f.reply);
-    explicit_bzero(&f.keys, sizeof f.keys);
+  if (rejected || now_s >= c->refresh_s) {
+    struct fetch *f = calloc(1, sizeof *f);
+    if (!f) return dw_fail_nomem(sizeof *f);
+    f->env = env, f->owner = owner, f->settings = settings, f->source = source;
+    rc = refresh(c, f, now_s, rejected);
+    *transient = f->transient;
+    s3_http_close(f->http);
+    erase(&f->header);
+    erase(&f->form);
+    erase(&f->reply);
+    explicit_bzero(&f->keys, sizeof f->keys);
+    free(f);
   }
   if (rc == DW_OK) settings->keys = c->keys;
   return rc;

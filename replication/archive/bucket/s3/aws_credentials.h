@@ -10,13 +10,13 @@
 struct aws_credentials {
   struct aws_source source;
   struct s3_keys keys; /* an empty id: this source has not delivered yet */
-  int64_t refresh_s;   /* set it to 0 to force a refresh */
-  int64_t expires_s;   /* 0: the source has given no expiry time */
+  int64_t refresh_s;   /* when to ask the source again */
 };
 
 /* Fills settings->keys, unless the settings hold keys themselves. Blocks while it refreshes. If a refresh fails, the
- * cached keys are used until they expire. After an error, *transient says whether a later call may succeed. */
+ * cached keys are used even after their expiry time. `rejected` says that the store has refused them; the call then
+ * refreshes them or fails. After an error, *transient says whether a later call may succeed. */
 int aws_credentials_get(struct aws_credentials *, struct env *, const struct bucket *owner, int64_t now_s,
-                        struct s3_settings *settings, bool *transient);
+                        bool rejected, struct s3_settings *settings, bool *transient);
 
 #endif

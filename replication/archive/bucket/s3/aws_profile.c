@@ -92,7 +92,9 @@ int aws_profile_load(struct env *env, s3_getenv *variable, struct aws_profile *p
   if (rc == DW_OK) rc = read_file(env, p, "AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials", &p->credentials);
   if (rc == DW_OK || rc == DW_NOT_FOUND) rc = read_file(env, p, "AWS_CONFIG_FILE", "~/.aws/config", &p->config);
   p->has_config = rc == DW_OK;
-  return rc == DW_NOT_FOUND ? DW_OK : rc;
+  if (rc != DW_OK && rc != DW_NOT_FOUND) return rc;
+  return aws_boolean(aws_setting(p, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "ignore_configured_endpoint_urls"),
+                     "ignore_configured_endpoint_urls (AWS_IGNORE_CONFIGURED_ENDPOINT_URLS)", &p->ignores_endpoints);
 }
 
 static void erase(struct aws_span file) {

@@ -12,6 +12,7 @@ struct aws_profile {
   char name[128];
   struct aws_span credentials, config; /* the text of the files; owned */
   bool has_config;                     /* the config file exists */
+  bool ignores_endpoints;              /* ignore_configured_endpoint_urls: S3 and STS use Amazon's endpoints */
 };
 
 /* DW_INVALID; DW_IO: a file exists or is named by a variable, and cannot be read. Free the profile in any case. */

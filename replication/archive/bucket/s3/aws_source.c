@@ -36,6 +36,7 @@ static int use_web_identity(const struct aws_profile *p, const char *default_sts
   struct aws_span url = aws_either(aws_variable(p, "AWS_ENDPOINT_URL_STS"), aws_variable(p, "AWS_ENDPOINT_URL"));
   url = aws_either(url, aws_lookup(p->config, "services", aws_in_profile(p, "services"), "sts.endpoint_url"));
   url = aws_either(url, aws_in_profile(p, "endpoint_url"));
+  if (p->ignores_endpoints) url.n = 0;
   out->kind = AWS_SOURCE_WEB_IDENTITY;
   if (!role.n) return dw_fail(DW_INVALID, "a web identity token needs a role: set AWS_ROLE_ARN or role_arn");
   if (!url.n && !default_sts_host[0])

@@ -5,7 +5,8 @@
 
 #include "replication/archive/bucket/s3/aws_profile.h"
 
-#define AWS_TOKEN_BYTES 8192
+/* AWS promises no maximum size for a session token; most are below 4 KiB. Keep these structs off the stack. */
+#define AWS_TOKEN_BYTES 65536
 
 struct s3_keys {
   char id[256], secret[256], token[AWS_TOKEN_BYTES]; /* token: "" unless the key is temporary */

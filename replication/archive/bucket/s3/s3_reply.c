@@ -39,7 +39,9 @@ bool s3_error_is_transient(long status, const char *code) {
   static const char *const codes[] = {
       "RequestTimeout", "RequestTimeoutException", "InternalError", "ServiceUnavailable", "OperationAborted",
       "ConditionalRequestConflict", "IncompleteBody", "BadDigest", "XAmzContentSHA256Mismatch", "TemporaryRedirect",
-      "IDPCommunicationError", "KMS.KMSInternalException",
+      "KMS.KMSInternalException",
+      /* STS also calls a valid token invalid while it cannot get the identity provider's keys. */
+      "IDPCommunicationError", "InvalidIdentityToken",
       /* Throttling, as the AWS SDKs recognize it. The other such codes contain "Throttl". */
       "SlowDown", "TooManyRequestsException", "ProvisionedThroughputExceededException",
       "TransactionInProgressException", "RequestLimitExceeded", "BandwidthLimitExceeded", "LimitExceededException",
@@ -59,8 +61,7 @@ struct page_reader {
 };
 
 static int keep_text(char **kept, const char *text, size_t max) {
-  if (strlen(text) > max)
-    return s3_xml_malformed("an object key or a continuation token in the bucket listing is too long");
+  if (strlen(text) > max) return s3_xml_malformed("an object key or a token in it is too long");
   free(*kept);
   return (*kept = strdup(text)) ? DW_OK : dw_fail_nomem(strlen(text));
 }

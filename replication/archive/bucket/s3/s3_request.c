@@ -27,6 +27,7 @@ struct call {
   struct s3_http_answer answer;
   int64_t signed_s;
   enum next_step next;
+  bool rejected;                 /* the store rejected the credentials, and no refresh has succeeded since */
   bool refreshed;                /* the credentials were refreshed because the store rejected them */
   uint64_t failed_ms, notice_ms; /* monotonic: the first failure, and the last notice; 0: none */
 };
@@ -145,7 +146,7 @@ static int refused(struct call *c, struct s3_error *e) {
     return dw_fail(DW_NOT_FOUND, "the object does not exist");
   const bool full = is_full(status, e->code);
   if (!full) c->next = correct(c, e) ? REPEAT_CORRECTED : after_refusal(c, e->code);
-  if (c->next == REPEAT_WITH_NEW_KEYS || is_expired(e->code)) c->store->credentials.refresh_s = 0;
+  c->rejected = c->next == REPEAT_WITH_NEW_KEYS || is_expired(e->code);
   if (quotes(e->code, keys->secret) || quotes(e->code, keys->token)) e->code[0] = 0;
   if (quotes(e->message, keys->secret) || quotes(e->message, keys->token)) e->message[0] = 0;
   snprintf(c->store->bucket.refusal, sizeof c->store->bucket.refusal, "%s", e->code);
@@ -161,7 +162,9 @@ static int read_settings(struct call *c) {
   bool transient = false;
   int rc = s3_settings_read(s->env, getenv, &c->settings);
   if (rc == DW_OK)
-    rc = aws_credentials_get(&s->credentials, s->env, &s->bucket, wall_s(s) + s->ahead_s, &c->settings, &transient);
+    rc = aws_credentials_get(&s->credentials, s->env, &s->bucket, wall_s(s) + s->ahead_s, c->rejected, &c->settings,
+                             &transient);
+  if (rc == DW_OK) c->rejected = false;
   if (rc && transient) c->next = PAUSE_AND_REPEAT;
   return rc;
 }

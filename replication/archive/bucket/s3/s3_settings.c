@@ -164,7 +164,7 @@ int s3_settings_read(struct env *env, s3_getenv *variable, struct s3_settings *o
   struct aws_profile s;
   memset(out, 0, sizeof *out);
   int rc = aws_profile_load(env, variable, &s);
-  if (rc == DW_OK) rc = read_endpoint(&s, out);
+  if (rc == DW_OK && !s.ignores_endpoints) rc = read_endpoint(&s, out);
   if (rc == DW_OK) rc = read_the_rest(&s, out);
   if (rc == DW_OK) rc = read_variant(&s, out);
   if (rc == DW_OK) rc = read_upload_headers(&s, out);

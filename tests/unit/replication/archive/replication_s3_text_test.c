@@ -272,6 +272,7 @@ static int read_config(const char *config, const char *const *given) {
 #define FULL_URI "AWS_CONTAINER_CREDENTIALS_FULL_URI="
 #define RELATIVE_URI "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI="
 #define INSTANCE "DABBAWAL_S3_INSTANCE_ROLE=true"
+#define IGNORE "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS="
 #define REFUSED (-1)
 static const struct {
   const char *profile, *variables[5];
@@ -313,6 +314,14 @@ static const struct {
      "https://sts.us-gov-west-1.amazonaws.com"},
     {"endpoint_url = https://store.test\n", {WEB}, AWS_SOURCE_WEB_IDENTITY, "https://store.test"},
     {"", {WEB, "AWS_ENDPOINT_URL_S3=https://store.test"}, REFUSED, "AWS_ENDPOINT_URL_STS"},
+    {"endpoint_url = https://store.test\n",
+     {WEB, IGNORE "true", "AWS_ENDPOINT_URL_STS=https://sts.test"},
+     AWS_SOURCE_WEB_IDENTITY,
+     "https://sts.us-east-1.amazonaws.com"},
+    {"",
+     {INSTANCE, IGNORE "true", "AWS_EC2_METADATA_SERVICE_ENDPOINT=http://127.0.0.1:1"},
+     AWS_SOURCE_INSTANCE,
+     "http://127.0.0.1:1"},
     {"", {"AWS_WEB_IDENTITY_TOKEN_FILE=/token"}, REFUSED, "AWS_ROLE_ARN"},
     {KEYS "credential_process = get\n", {WEB, INSTANCE}, AWS_SOURCE_PROFILE, ""},
 };
@@ -372,6 +381,20 @@ START_TEST(endpoint_and_upload_settings_take_effect_or_are_refused) {
   }
   ck_assert_msg(rc == DW_OK, "%s", dw_error_keep().text);
   ck_assert_str_eq(address("pay"), option_cases[_i].host);
+}
+
+START_TEST(configured_endpoints_can_be_ignored) {
+  static const char amazon[] = "pay.s3.us-east-1.amazonaws.com ";
+  static const char config[] =
+      "[default]\n" KEYS "endpoint_url = https://store.test\nignore_configured_endpoint_urls = True\n";
+  ck_assert_int_eq(
+      read_config(config, (const char *const[]){"HOME=home", "AWS_ENDPOINT_URL_S3=https://other.test", NULL}), DW_OK);
+  ck_assert_str_eq(address("pay"), amazon);
+  ck_assert_int_eq(read_config(config, (const char *const[]){"HOME=home", IGNORE "false", NULL}), DW_OK);
+  ck_assert_str_eq(address("pay"), "store.test /pay");
+  ck_assert_int_eq(SETTINGS("HOME=home", "AWS_PROFILE=bank", IGNORE "true"), DW_OK); /* it has a services section */
+  ck_assert_str_eq(address("pay"), amazon);
+  expect_refusal(SETTINGS("HOME=home", IGNORE "1"), "true or false");
 }
 
 START_TEST(a_limit_on_attempts_turns_off_the_default_outage_wait) {
@@ -474,6 +497,7 @@ int main(void) {
                       sizeof source_cases / sizeof *source_cases);
   tcase_add_loop_test(c, endpoint_and_upload_settings_take_effect_or_are_refused, 0,
                       sizeof option_cases / sizeof *option_cases);
+  tcase_add_test(c, configured_endpoints_can_be_ignored);
   tcase_add_test(c, a_limit_on_attempts_turns_off_the_default_outage_wait);
   tcase_add_test(c, a_default_file_that_cannot_be_reached_counts_as_missing);
   tcase_add_test(c, keys_are_decoded_if_the_store_says_that_it_encoded_them);
