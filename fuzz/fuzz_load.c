@@ -136,7 +136,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   CHECK(rc == DW_OK || ((rc == DW_CORRUPT || rc == DW_UNSUPPORTED) && (format == LOAD_RESP || format == LOAD_ANY)));
   CHECK(parse(format, none, text, size, piece + size / 64, &pieces) == rc);
   CHECK(same(&whole.all, &pieces.all));
-  CHECK(parse(LOAD_TSV, none, whole.tsv.data, whole.tsv.len, 1 + whole.tsv.len, &again) == DW_OK);
+  const struct load_options only_data = {.header = HEADER_ABSENT};
+  CHECK(parse(LOAD_TSV, only_data, whole.tsv.data, whole.tsv.len, 1 + whole.tsv.len, &again) == DW_OK);
   CHECK(same(&whole.tsv, &again.tsv));
   as_manifest(text, size);
   if (format == LOAD_ANY) {

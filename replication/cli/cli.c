@@ -51,6 +51,10 @@ static const char *spelt_like(const struct cli_option *o, size_t n, const char *
 static bool unknown_option(const char *command, const char *arg, const struct cli_option *o, size_t n) {
   char name[64];
   snprintf(name, sizeof name, "%.*s", (int)strcspn(arg, "="), arg);
+  if (strcmp(name, "--port") == 0 || strcmp(name, "-p") == 0 || strcmp(name, "--host") == 0)
+    return cli_wrong(command,
+                     "unknown option %.200s: name a node as HOST:PORT, or by its port alone; see dabbawal %s --help",
+                     arg, command);
   const char *meant = spelt_like(o, n, name);
   if (!meant) meant = spelt_like(cli_access_options, cli_access_option_count, name);
   return meant ? cli_wrong(command, "unknown option %.200s: did you mean %s?", arg, meant)

@@ -252,6 +252,8 @@ static const struct cli_command data[] = {
                                 "unchanged with 'binary'"},
          {"--allow-duplicates", NULL, "if CSV or JSON rows have the same key, keep the last one instead of reporting "
                                       "an error"},
+         {"--allow-empty", NULL, "accept an empty dump, or empty input from a pipe; otherwise these are errors, unless "
+                                 "--format names a format other than resp"},
          {"--pipeline", "N", "maximum number of records awaiting a reply; they are also limited to 8 MiB in total "
                              "[1024]"},
          {"--mode", "MODE", "acknowledgement mode for the writes, as for DW.MODE: for example 'async', 'semisync 1' "
@@ -637,6 +639,27 @@ const struct cli_group cli_groups[] = {
   {"Backups", backups},
   {"Users and certificates", security}, {0}};
 
+/* What the subcommands of a command have in common. */
+static const struct {
+  const char *name, *text;
+} summaries[] = {
+  {"drill", "rehearse the loss of the primary or of a region"},
+  {"member", "manage the nodes of a running cluster"},
+  {"policy", "set durability and priority by key prefix or user"},
+  {"consumer", "manage the named consumers of the change feed"},
+  {"wal", "inspect or repair a data directory's log"},
+  {"diverged", "recover the writes that a failover left behind"},
+  {"link", "replicate changes from other clusters"},
+  {"merge", "choose how linked clusters merge concurrent writes"},
+  {"conflicts", "review the values that lost to concurrent writes"},
+  {"prepared", "list or resolve two-phase commits"},
+  {"archive", "check and maintain an archive"},
+  {"user", "manage users and their permissions"},
+  {"erasure", "show the progress of erasures"},
+  {"keys", "manage the keys for encryption at rest"},
+  {"residency", "keep data in permitted regions"},
+  {"certs", "issue and revoke TLS certificates"}};
+
 const char cli_access_text[] =
   "Every command accepts these options for connecting to a node and for reading encrypted data. An option that takes a value can also be set with an "
   "environment variable: DABBAWAL_TLS_DIR, DABBAWAL_USER and so on. If you give a data directory instead of "
@@ -679,13 +702,10 @@ struct cli_title cli_command_title(const struct cli_command *c) {
   return t;
 }
 
-struct cli_title cli_command_subs(const struct cli_command *first) {
-  struct cli_title t = {""};
-  for (const struct cli_command *c = first; c->name && strcmp(c->name, first->name) == 0; c++) {
-    const size_t n = strlen(t.text);
-    if (c->sub) snprintf(t.text + n, sizeof t.text - n, "%s%s", n ? "|" : "", c->sub);
-  }
-  return t;
+const char *cli_command_summary(const struct cli_command *first) {
+  for (size_t i = 0; i < sizeof summaries / sizeof *summaries; i++)
+    if (strcmp(summaries[i].name, first->name) == 0) return summaries[i].text;
+  return first->summary;
 }
 
 const struct cli_command *cli_command_at(size_t i) {

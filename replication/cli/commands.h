@@ -45,7 +45,9 @@ struct cli_title {
   char text[80];
 };
 struct cli_title cli_command_title(const struct cli_command *); /* "status", "wal dump" */
-struct cli_title cli_command_subs(const struct cli_command *);  /* subcommands from this row on: "verify|dump|repair" */
+
+/* Returns the summary of a command with all of its subcommands, given its first row. */
+const char *cli_command_summary(const struct cli_command *first);
 
 /* Returns row i, counting across all groups, or NULL if i is past the end. */
 const struct cli_command *cli_command_at(size_t i);

@@ -3,6 +3,7 @@
 
 #include <stdbool.h>
 #include <string.h>
+#include <strings.h>
 
 #include "replication/server/config/config.h"
 #include "replication/server/text/text_wrap.h"
@@ -11,8 +12,15 @@
 #define SUMMARY_COLUMN 21
 #define FLAG_COLUMN 26
 
-/* Prints one line of the overview and returns the next row. A command with more than two subcommands gets a single
- * line. */
+static void how_to_start(FILE *f) {
+  fputs("To start a primary and a follower, run the daemons (each has its own --help):\n"
+        "  dabbawal-primary  --data DIR1 --listen 7400 --resp 6400\n"
+        "  dabbawal-follower --data DIR2 --primary 7400 --resp 6401\n"
+        "Then try `dabbawal status 6400`, and read and write with `redis-cli -p 6400`.\n",
+        f);
+}
+
+/* Prints one entry of the overview and returns the next row. More than two subcommands share an entry. */
 static const struct cli_command *overview_line(FILE *f, const struct cli_command *c) {
   const struct cli_command *end = c;
   while (end->name && strcmp(end->name, c->name) == 0) end++;
@@ -20,12 +28,17 @@ static const struct cli_command *overview_line(FILE *f, const struct cli_command
     text_wrap_entry(f, c->name, c->sub, SUMMARY_COLUMN, c->summary);
     return c + 1;
   }
-  fprintf(f, "  %s %s\n", c->name, cli_command_subs(c).text);
+  char text[1024];
+  size_t n = (size_t)snprintf(text, sizeof text, "%s:", cli_command_summary(c));
+  for (const struct cli_command *row = c; row < end && n < sizeof text; row++)
+    if (row->sub) n += (size_t)snprintf(text + n, sizeof text - n, " %s%s", row->sub, row + 1 < end ? "," : "");
+  text_wrap_entry(f, c->name, "...", SUMMARY_COLUMN, text);
   return end;
 }
 
 void help_overview(FILE *f) {
-  fputs("usage: dabbawal COMMAND [arguments] [options]\n", f);
+  fputs("usage: dabbawal COMMAND [arguments] [options]\n\n", f);
+  how_to_start(f);
   for (const struct cli_group *g = cli_groups; g->title; g++) {
     fprintf(f, "\n%s\n", g->title);
     for (const struct cli_command *c = g->commands; c->name;) c = overview_line(f, c);
@@ -34,7 +47,7 @@ void help_overview(FILE *f) {
   text_wrap_entry(f, "help", "COMMAND", SUMMARY_COLUMN, "show a command's options; same as COMMAND --help");
   text_wrap_entry(f, "help", "access", SUMMARY_COLUMN, "show the TLS, login and key options of all commands");
   text_wrap_entry(f, "help", "all", SUMMARY_COLUMN, "show all commands and exit codes, like man dabbawal");
-  text_wrap_entry(f, "-V,", "--version", SUMMARY_COLUMN, "print the version");
+  text_wrap_entry(f, "version", NULL, SUMMARY_COLUMN, "print the version; same as -V or --version");
 }
 
 /* Returns whether the command has options that its usage line does not already show. */
@@ -81,7 +94,7 @@ static unsigned about_commands(const char *name, const char *sub) {
 }
 
 int help_about(const char *name, const char *sub) {
-  if (strcmp(name, "help") == 0) {
+  if (strcmp(name, "help") == 0 || strcmp(name, "version") == 0) {
     help_overview(stdout);
   } else if (strcmp(name, "access") == 0) {
     about_access();
@@ -99,21 +112,43 @@ int help_about(const char *name, const char *sub) {
   return EXIT_OK;
 }
 
+static bool is_among(const char *name, const char *const *words) {
+  while (*words && strcasecmp(name, *words) != 0) words++;
+  return *words;
+}
+
+/* Returns advice for a first word that users of other servers try, or NULL. */
+static const char *newcomer_advice(const char *name) {
+  static const char *const node_words[] = {"start", "stop",    "restart",  "run",  "serve", "server",
+                                           "init",  "primary", "follower", "node", NULL};
+  static const char *const redis_words[] = {"get",  "set", "put",   "del",     "ping",
+                                            "info", "cli", "shell", "connect", NULL};
+  if (name[0] == '-') return "options go after a command; see dabbawal --help";
+  if (is_among(name, node_words)) return "a node is a separate program, which SIGTERM stops";
+  return is_among(name, redis_words) ? "use a Redis client to read and write keys" : NULL;
+}
+
 int help_unknown(const char *name) {
   char shown[101], meant[200] = "";
+  const char *advice = newcomer_advice(name);
   const struct cli_command *c, *last = NULL;
   size_t n = 0;
   for (size_t i = 0; (c = cli_command_at(i)) && n < sizeof meant; i++) {
     const bool sub = c->sub && strcmp(name, c->sub) == 0, again = last && strcmp(last->name, c->name) == 0;
-    if (!sub && (again || !close_spelling(name, c->name))) continue;
+    if (!sub && (advice || again || !close_spelling(name, c->name))) continue;
     n += (size_t)snprintf(meant + n, sizeof meant - n, "%s'%s%s%s'", n ? " or " : "", c->name, sub ? " " : "",
                           sub ? c->sub : "");
     last = c;
   }
   text_clean(shown, sizeof shown, name);
+  fprintf(stderr, "dabbawal: unknown command '%s': ", shown);
+  if (advice) {
+    fprintf(stderr, "%s\n", advice);
+    how_to_start(stderr);
+  }
   if (n)
-    fprintf(stderr, "dabbawal: unknown command '%s': did you mean %s?\n", shown, meant);
-  else
-    fprintf(stderr, "dabbawal: unknown command '%s': see dabbawal --help\n", shown);
+    fprintf(stderr, "%s %s?\n", advice ? "Or did you mean" : "did you mean", meant);
+  else if (!advice)
+    fputs("see dabbawal --help\n", stderr);
   return EXIT_CONFIG;
 }

@@ -13,7 +13,7 @@ void help_overview(FILE *);
  * of that command, only it is shown; otherwise `sub`, which may be NULL, is ignored. */
 int help_about(const char *name, const char *sub);
 
-/* Reports an unknown command on stderr and suggests similar ones. Returns the exit code. */
+/* Reports an unknown command on stderr and suggests similar ones, or the program to use. Returns the exit code. */
 int help_unknown(const char *name);
 
 /* Prints one line for each form of the command, such as "dabbawal wal dump DIR [options]". `first` is the prefix of

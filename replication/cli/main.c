@@ -46,7 +46,8 @@ int main(int argc, char **argv) {
   }
   int code = help(argc, argv);
   if (code >= 0) return code;
-  if (strcmp(argv[1], "--version") == 0 || strcmp(argv[1], "-V") == 0) {
+  if (strcmp(argv[1], "version") == 0 || strcmp(argv[1], "--version") == 0 || strcmp(argv[1], "-V") == 0 ||
+      strcmp(argv[1], "-v") == 0) {
     build_print_version("dabbawal");
     return EXIT_OK;
   }

@@ -196,8 +196,7 @@ static void tool(FILE *f, const struct shell *s) {
   const struct cli_command *c;
   s->begin(f, "dabbawal");
   for (size_t i = 0; (c = cli_command_at(i)); i++)
-    if (c == cli_command_find(c->name, NULL))
-      s->command(f, "dabbawal", c->name, c->sub ? cli_command_subs(c).text : c->summary);
+    if (c == cli_command_find(c->name, NULL)) s->command(f, "dabbawal", c->name, cli_command_summary(c));
   s->command(f, "dabbawal", "help", "show the help for a command");
   s->option(f, "dabbawal", &(struct cli_flag){"--help", NULL, "list the commands"});
   s->option(f, "dabbawal", &(struct cli_flag){"--version", NULL, "print the version"});

@@ -53,7 +53,11 @@ NAMES = {title.split()[0] for title in TITLES}
 def help_is_about_what_was_asked():
     overview = tool("--help").stdout
     assert overview == tool("help").stdout == tool("-h").stdout == tool(code=2).stderr
-    assert len(overview.splitlines()) <= 66 and all(f"\n  {name} " in overview for name in NAMES), overview
+    assert len(overview.splitlines()) <= 95 and max(map(len, overview.splitlines())) <= 80, overview
+    assert "dabbawal-primary  --data" in overview and "dabbawal-follower --data" in overview, overview
+    entries = re.findall(r"^  (\S+)(.{0,18})  (\S.*(?:\n {21}.*)*)", overview, re.M)
+    for name, *sub in map(str.split, TITLES):
+        assert any(name == listed and set(sub) <= set(re.findall(r"[a-z-]+", rest + " " + text)) for listed, rest, text in entries), (name, sub)
     for title in TITLES:
         text = tool(*title.split(), "--help").stdout
         assert text.startswith(f"usage: dabbawal {title}"), text
@@ -72,7 +76,30 @@ def a_mistyped_command_gets_a_suggestion():
     assert tool("\x1b[2Jnothing", code=2).stderr == "dabbawal: unknown command '?[2Jnothing': see dabbawal --help\n"
 
 
+def a_habit_from_redis_gets_advice():
+    for words in ("--port", "6379"), ("start",), ("get", "k"):
+        assert "dabbawal-primary  --data" in tool(*words, code=2).stderr, words
+    for option in "--port", "-p", "--host":
+        assert "as HOST:PORT" in tool("status", option, "x", "y", code=2).stderr, option
+    for daemon in DAEMONS:
+        said = run(f"{BUILD}/{daemon}", "--port", "6379", "--dir", "d", code=2).stderr
+        assert "--port: use --resp PORT" in said and "--dir: use --data DIR" in said, said
+
+
+def the_manual_lists_the_packages_of_all_libraries():
+    if not os.path.exists("/etc/debian_version") or not read("/etc/debian_version").startswith("12."):
+        return  # the list is for Debian 12
+    listed = set(re.search(r"needs these Debian packages:\s+`(.*?)`", read(f"{SOURCE}/docs/operations/README.md"), re.S)[1].split())
+    programs = [f"{BUILD}/{name}" for name in ("dabbawal", "dabbawal-router", *DAEMONS)]
+    linked = set(re.findall(r"\(NEEDED\).*\[(.*)\]", run("readelf", "-d", *programs).stdout))
+    ours = [f"*-linux-gnu/{name}" for name in linked if not re.match(r"ld-|lib(c|m|gcc_s|stdc\+\+|[a-z]+san)\.", name)]
+    needed = set(re.findall(r"^[^:\s]+", run("dpkg", "-S", *ours).stdout, re.M))
+    loaded_on_first_use = run("grep", "-rhoP", r'\.package = "\K[^"]+', "wal", "engine", "replication", "--include=*.c", cwd=SOURCE)
+    assert needed | set(loaded_on_first_use.stdout.split()) <= listed, (needed - listed, loaded_on_first_use.stdout)
+
+
 def all_programs_say_their_version():
+    assert tool("version").stdout == tool("--version").stdout
     for program in ("dabbawal", *DAEMONS):
         said = run(f"{BUILD}/{program}", "-V").stdout
         commit = "[0-9a-f]{8,}" if os.path.exists(f"{SOURCE}/.git") else "unknown"
@@ -247,6 +274,8 @@ def the_shells_complete(folder):
 
 help_is_about_what_was_asked()
 a_mistyped_command_gets_a_suggestion()
+a_habit_from_redis_gets_advice()
+the_manual_lists_the_packages_of_all_libraries()
 all_programs_say_their_version()
 each_command_parses_the_options_of_its_rows_and_no_others()
 man_pages_are_clean_and_whole()

@@ -17,9 +17,13 @@ static bool take_ending(struct slice *name, const char *ending) {
   return found;
 }
 
-static void format_of_name(const char *file_name, struct load_flags *out) {
+static struct slice without_compression(const char *file_name) {
   struct slice name = cell_of(file_name);
   if (!take_ending(&name, ".gz") && !take_ending(&name, ".xz")) take_ending(&name, ".zst");
+  return name;
+}
+
+static void format_of_name(struct slice name, struct load_flags *out) {
   out->format = LOAD_ANY;
   if (take_ending(&name, ".resp")) {
     out->format = LOAD_RESP;
@@ -90,7 +94,9 @@ bool load_flags_parse(const struct load_flag_texts *t, const char *file_name, st
   if (t->value && !*t->value) good = cli_wrong("load", "--value needs the name or the number of a column");
   if (t->value && t->hash) good = cli_wrong("load", "--value and --hash cannot be used together");
   if (t->header && t->no_header) good = cli_wrong("load", "--header and --no-header cannot be used together");
+  struct slice name = without_compression(file_name);
+  out->is_dump = take_ending(&(struct slice){name.data, name.n}, ".rdb");
   if (t->format) return parse_format(t->format, &out->format) && good;
-  format_of_name(file_name, out);
+  format_of_name(name, out);
   return good;
 }

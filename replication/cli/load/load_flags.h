@@ -12,6 +12,7 @@ struct load_flag_texts { /* NULL or false if not given */
 struct load_flags {
   enum load_format format, suggested; /* as in struct load_parser */
   struct load_options options;
+  bool is_dump;        /* the file name ends in .rdb */
   const char *charset; /* to convert the input from; NULL if there is none */
 };
 

@@ -33,6 +33,7 @@ void load_parser_free(struct load_parser *p) {
   for (size_t i = 0; i < 3; i++) buf_free(&p->field[i]);
   buf_free(&p->key);
   buf_free(&p->value);
+  for (size_t i = 0; i < TSV_START_LINES; i++) buf_free(&p->start.lines[i].text);
   buf_free(&p->pending);
   resp_parser_free(&p->resp);
   rdb_file_free(&p->rdb);
@@ -98,10 +99,11 @@ int load_parser_feed(struct load_parser *p, const uint8_t *data, size_t n) {
 }
 
 bool load_parser_looks_ahead(const struct load_parser *p) {
-  return p->pending.len && (p->format == LOAD_ANY || p->format == LOAD_CSV);
+  return p->start.count || (p->pending.len && (p->format == LOAD_ANY || p->format == LOAD_CSV));
 }
 
 int load_parser_pause(struct load_parser *p) {
+  if (p->format == LOAD_TSV) return load_tsv_release(p);
   const bool has_csv_lines =
       p->format == LOAD_ANY && memchr(p->pending.data, '\n', p->pending.len) && load_guess(p, true) == LOAD_CSV;
   const int rc = has_csv_lines ? feed_first(p, true) : DW_OK;
@@ -114,6 +116,7 @@ int load_parser_finish(struct load_parser *p) {
   if (p->format == LOAD_RESP) return load_resp_end(p, true);
   rc = p->format == LOAD_CSV ? load_csv_end(p) : lines_finish(&p->lines, line, p);
   if (rc == DW_OK && p->records.is_export) rc = load_export_end(p);
+  if (rc == DW_OK && p->format == LOAD_TSV) rc = load_tsv_release(p);
   if (rc == DW_OK && p->format == LOAD_DEB822) rc = load_deb822_end(p);
   return rc;
 }

@@ -18,6 +18,8 @@
 enum load_format { LOAD_DEB822, LOAD_TSV, LOAD_RESP, LOAD_ANY, LOAD_CSV, LOAD_JSONL, LOAD_FORMATS };
 extern const char *const load_format_names[LOAD_FORMATS]; /* as for --format; NULL for LOAD_ANY */
 
+#define TSV_START_LINES 8u
+
 /* What a parser finds. A non-zero return stops it with that code. */
 struct load_sink {
   /* A string that begins in this line. The sink adds the key prefix and the TTL of the options. */
@@ -49,7 +51,16 @@ struct load_parser {
   struct buf key;
   /* tsv */
   struct buf value;
-  bool told_quotes, told_tabs, past_first_row;
+  bool told_quotes, told_tabs;
+  struct tsv_start {
+    struct tsv_line {
+      uint64_t number;
+      struct buf text;
+    } lines[TSV_START_LINES]; /* the first lines, until it is known whether they are titles and a header */
+    size_t count;
+    bool decided;
+    struct slice header; /* the one of those lines that was skipped as the header, or empty */
+  } start;
   struct buf pending; /* resp; csv and any: what has come so far */
   struct resp_parser resp;
   struct resp_skip skip; /* the rest of a command that is too large */
@@ -85,6 +96,7 @@ int load_parser_pause(struct load_parser *);
 int load_deb822_line(struct load_parser *, const uint8_t *, size_t);
 int load_deb822_end(struct load_parser *);
 int load_tsv_line(struct load_parser *, const uint8_t *, size_t);
+int load_tsv_release(struct load_parser *); /* passes on the lines that wait for a next line */
 void load_resp_init(struct load_parser *);
 /* load_resp.c. A file has ended; unless it is the last one nothing may be cut off. */
 int load_resp_end(struct load_parser *, bool last);

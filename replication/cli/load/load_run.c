@@ -60,9 +60,10 @@ struct load {
   struct input *input; /* one of these two */
   struct aof_dir *aof;
   bool follow, caught_up;
-  bool has_databases;   /* the server has taken a SELECT of another one than 0 */
-  uint64_t input_bytes; /* size of the file, 0: unknown */
-  bool whole;           /* all of it was read */
+  bool piped, allow_empty, has_input; /* piped: from standard input or a pipe; has_input: after decompression */
+  bool has_databases;                 /* the server has taken a SELECT of another one than 0 */
+  uint64_t input_bytes;               /* size of the file, 0: unknown */
+  bool whole;                         /* all of it was read */
   struct resp_client *client;
   bool connected;
   struct buf command, key;
@@ -295,6 +296,19 @@ static int await_input(struct load *l) {
   return rc == DW_OK && interrupt_signal() ? STOPPED : rc;
 }
 
+/* A dump or an export is never empty, so an empty one means that its writer failed, and a shell pipeline hides that
+ * failure. Files of records and an append-only file may well be empty. */
+static int report_empty_input(struct load *l) {
+  const bool any_format = l->flags.format == LOAD_ANY || l->flags.format == LOAD_RESP;
+  if (l->flags.is_dump || (l->piped && any_format))
+    return dw_fail(DW_CORRUPT,
+                   "%s: the input is empty, so the command that wrote it has probably failed; if empty input is "
+                   "expected, use --allow-empty",
+                   l->name);
+  load_progress_clear(&l->progress);
+  return cli_fail("load", DW_OK, "%s: the input is empty", l->name);
+}
+
 static int read_all(struct load *l) {
   int rc = DW_OK;
   for (bool end = false; rc == DW_OK && !end;) {
@@ -302,11 +316,13 @@ static int read_all(struct load *l) {
     size_t n;
     rc = await_input(l);
     if (rc == DW_OK) rc = input_next(l->input, &bytes, &n, &end);
+    l->has_input |= rc == DW_OK && n;
     if (rc == DW_OK && n) rc = load_parser_feed(&l->parser, bytes, n);
     load_progress_show(&l->progress, l->loaded, read_bytes(l), l->input_bytes, false);
   }
   if (rc == DW_OK) rc = load_parser_finish(&l->parser);
   l->whole = rc == DW_OK;
+  if (l->whole && !l->has_input && !l->allow_empty) return report_empty_input(l);
   return rc == DW_CORRUPT ? load_export_abandon(&l->parser, rc) : rc;
 }
 
@@ -412,6 +428,7 @@ static int open_input(struct load *l) {
     return cli_fail("load", EXIT_RUNTIME, "%s is a directory, but not a Redis appendonlydir: it has no manifest",
                     l->name);
   }
+  l->piped = strcmp(l->name, "-") == 0 || S_ISFIFO(st.st_mode);
   l->input_bytes = S_ISREG(st.st_mode) ? (uint64_t)st.st_size : 0;
   if (input_open(fd, l->name, &l->input)) return cli_fail("load", EXIT_RUNTIME, "%s", dw_last_error());
   input_set_encoding(l->input, l->flags.charset);
@@ -450,15 +467,23 @@ int cli_load(int argc, char **argv) {
   const char *rest[2], *pipeline = NULL, *timeout = NULL;
   struct load l = {.window = WINDOW, .timeout_ms = TIMEOUT_MS};
   struct load_flag_texts f = {0};
-  const struct cli_option options[] = {
-      {"--format", &f.format, NULL},       {"--pipeline", &pipeline, NULL},
-      {"--mode", &l.mode, NULL},           {"--timeout", &timeout, NULL},
-      {"--follow", NULL, &l.follow},       {"--key", &f.key, NULL},
-      {"--value", &f.value, NULL},         {"--hash", NULL, &f.hash},
-      {"--key-prefix", &f.prefix, NULL},   {"--ttl", &f.ttl, NULL},
-      {"--delimiter", &f.delimiter, NULL}, {"--header", NULL, &f.header},
-      {"--no-header", NULL, &f.no_header}, {"--skip-lines", &f.skip_lines, NULL},
-      {"--encoding", &f.encoding, NULL},   {"--allow-duplicates", NULL, &f.allow_duplicates}};
+  const struct cli_option options[] = {{"--format", &f.format, NULL},
+                                       {"--pipeline", &pipeline, NULL},
+                                       {"--mode", &l.mode, NULL},
+                                       {"--timeout", &timeout, NULL},
+                                       {"--follow", NULL, &l.follow},
+                                       {"--key", &f.key, NULL},
+                                       {"--value", &f.value, NULL},
+                                       {"--hash", NULL, &f.hash},
+                                       {"--key-prefix", &f.prefix, NULL},
+                                       {"--ttl", &f.ttl, NULL},
+                                       {"--delimiter", &f.delimiter, NULL},
+                                       {"--header", NULL, &f.header},
+                                       {"--no-header", NULL, &f.no_header},
+                                       {"--skip-lines", &f.skip_lines, NULL},
+                                       {"--encoding", &f.encoding, NULL},
+                                       {"--allow-duplicates", NULL, &f.allow_duplicates},
+                                       {"--allow-empty", NULL, &l.allow_empty}};
   size_t n;
   bool good = cli_arguments("load", argc, argv, options, sizeof options / sizeof *options, rest, 2, 2, &n);
   l.name = n == 2 ? rest[1] : "";

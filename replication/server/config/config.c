@@ -91,6 +91,25 @@ const char *config_program(enum daemon_kind kind) {
   return kind == DAEMON_PRIMARY ? "dabbawal-primary" : "dabbawal-follower";
 }
 
+/* Returns what replaces a setting of Redis, or NULL. */
+static const char *advice_for_redis_setting(const char *name) {
+  static const struct {
+    const char *name, *advice;
+  } settings[] = {
+      {"port", "use --resp PORT for Redis clients, --listen PORT for other nodes, and --http PORT for monitoring"},
+      {"bind", "give the address with each port, as in --resp HOST:PORT"},
+      {"host", "give the address with each port, as in --resp HOST:PORT"},
+      {"dir", "use --data DIR"},
+      {"replicaof", "run dabbawal-follower with --primary HOST:PORT"},
+      {"maxmemory", "use --memory to limit memory, or --max-bytes to limit the stored data"},
+      {"requirepass", "create users with `dabbawal user add`"},
+      {"appendonly", "every write is logged; --durability sets when the log is synced"},
+      {"daemonize", "the node always runs in the foreground; use a service manager such as systemd"}};
+  for (size_t i = 0; i < sizeof settings / sizeof *settings; i++)
+    if (strcmp(name, settings[i].name) == 0) return settings[i].advice;
+  return NULL;
+}
+
 /* What to say about a name that is not in the table, or is the other program's. */
 static void unknown(struct loading *l, const struct place *at, const char *name, size_t i) {
   const char *dashes = at ? "" : "--";
@@ -99,10 +118,12 @@ static void unknown(struct loading *l, const struct place *at, const char *name,
     complain(l, at, "%s%s is an option of %s, not of %s", dashes, name, config_program(other), config_program(l->kind));
     return;
   }
-  const char *meant = NULL;
+  const char *meant = NULL, *advice = advice_for_redis_setting(name);
   for (size_t j = 0; j < option_count && !meant; j++)
     if ((option_table[j].kinds & l->kind) && close_spelling(name, option_table[j].name)) meant = option_table[j].name;
-  if (meant)
+  if (advice)
+    complain(l, at, "unknown option %s%s: %s", dashes, name, advice);
+  else if (meant)
     complain(l, at, "unknown option %s%.80s: did you mean %s%s?", dashes, name, dashes, meant);
   else
     complain(l, at, "unknown option %s%.80s", dashes, name);

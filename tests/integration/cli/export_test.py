@@ -4,6 +4,7 @@ usage: export_test.py SOURCE_DIR BUILD_DIR [TEST...]
 """
 
 import csv
+import gzip
 import io
 import itertools
 import json
@@ -255,6 +256,17 @@ def a_user_sees_only_permitted_keys():
     assert not tool("export", A, code=1).stdout
 
 
+def an_empty_dump_is_an_error_and_an_empty_table_is_not():
+    unreachable = subprocess.run(["redis-cli", "-h", HOST, "-p", str(*free_ports(1)), "--rdb", "-"], capture_output=True, timeout=PATIENCE_S, check=False)
+    for data, *options in [unreachable.stdout], [gzip.compress(b"")], [b"", "--format=resp"]:
+        assert b"has probably failed" in tool("load", B, "-", *options, input=data, code=1).stderr, options
+    assert b"has probably failed" in load(b"", "dump.rdb", code=1).stderr
+    assert not tool("load", B, "-", "--allow-empty", input=b"").stderr
+    assert b"is empty" in tool("load", B, "-", "--format=tsv", input=b"").stderr
+    for name in "empty.tsv", "Packages", "appendonly.aof":
+        assert b"is empty" in load(b"", name).stderr
+
+
 def start_node(name):
     port, listen = free_ports(2)
     node = processes.run(name, f"{BUILD}/dabbawal-primary", f"--data={DIR}/{name}", f"--listen={HOST}:{listen}", f"--resp={HOST}:{port}", "--durability=os")
@@ -278,7 +290,8 @@ with Processes("export") as processes:
     REDIS, A = start_both(processes, BUILD)
     _, B = start_node("b")
     for test in (export_then_load_gives_equal_data, a_directory_gives_the_same_as_its_node, other_programs_can_read_the_output,
-                 no_cell_is_a_formula_with_the_option, load_refuses_an_export_without_its_end, a_failed_write_fails_the_export, an_export_is_one_snapshot,
+                 no_cell_is_a_formula_with_the_option, load_refuses_an_export_without_its_end,
+                 an_empty_dump_is_an_error_and_an_empty_table_is_not, a_failed_write_fails_the_export, an_export_is_one_snapshot,
                  an_interrupted_export_fails, a_lost_connection_fails_the_export_and_its_reader, diff_ignores_how_data_is_stored,
                  the_hash_is_the_same_in_every_release, diff_finds_each_kind_of_difference, diff_transfers_little_and_handles_many_ranges,
                  diff_allows_for_expiry_and_reports_failures, a_user_sees_only_permitted_keys):

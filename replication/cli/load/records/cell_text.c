@@ -99,7 +99,7 @@ static bool ends_in_word(struct slice name, const char *const *words) {
   return false;
 }
 
-static bool is_name(struct slice s) {
+bool cell_is_name(struct slice s) {
   for (size_t i = 0; i < s.n; i++)
     if (!isalpha(s.data[i]) && (!i || (s.data[i] != '_' && s.data[i] != ' '))) return false;
   return s.n > 0 && s.n <= 40;
@@ -110,7 +110,7 @@ bool cells_look_like_header(struct slice key, struct slice value, bool certain) 
   static const char *const values[] = {"value", "values", "val", "name", "description", NULL};
   key = cell_trim(key);
   value = cell_trim(value);
-  if (!is_name(key) || !is_name(value)) return false;
+  if (!cell_is_name(key) || !cell_is_name(value)) return false;
   if (!certain) return ends_in_word(key, keys) || ends_in_word(value, values);
   return ends_in_word(key, keys) && ends_in_word(value, values);
 }

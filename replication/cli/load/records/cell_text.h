@@ -29,6 +29,7 @@ struct shown cell_show(struct slice);
 
 /* Column names rarely start with a digit or contain a separator, as in "17", "user:1" or "ann@example.org". */
 bool cell_looks_like_key(struct slice);
+bool cell_is_name(struct slice); /* a few words of ASCII letters */
 /* Returns whether a key and a value are typical column names. `certain` accepts fewer names. */
 bool cells_look_like_header(struct slice key, struct slice value, bool certain);
 

@@ -125,9 +125,39 @@ START_TEST(the_first_row_is_never_dropped_silently) {
   expect("x.csv", WITH(.header = true), "city,Pune\nriver,Mula\n", "2:river=Mula / END");
   expect("x.csv", WITH(.header = true), ",total\n0,7\n", "2:0=7 / END");
   expect("x.csv", WITH(.hash = true), "1,Anna\n2,Ravi\n", "STOP line 1: cannot tell*");
-  expect("x.tsv", PLAIN, "\nKey\tValue\nid\tname\n", "2?looks like a header*--header* / 2:Key=Value / 3:id=name / END");
+  expect("x.tsv", PLAIN, "\nKey\tValue\nid\tname\n",
+         "2?*looks like a header*--header* / 2:Key=Value / 3:id=name / END");
   expect("x.tsv", WITH(.header = true), "\nKey\tValue\na\t1\n", "3:a=1 / END");
   expect("x.tsv", WITH(.no_header = true), "Key\tValue\n", "1:Key=Value / END");
+}
+END_TEST
+
+START_TEST(a_tsv_title_or_header_is_skipped_or_stored_with_a_warning) {
+#define SKIPPED "is read as a header*--no-header / "
+  expect("-", PLAIN, "key\tvalue\na\t1\nkey\tvalue\nb\t2",
+         "1?('key') " SKIPPED "2:a=1 / 3?repeats the header* / 4:b=2 / END");
+  expect("x.tsv", PLAIN, "Prices\t\nMay\n\t\nid\tcity\n7\tPune\n",
+         "1?('Prices') is above the header* / 2?('May') is above the header* / 4?('id') " SKIPPED "5:7=Pune / END");
+  expect("x.tsv", WITH(.header = true), "Prices\t\nid\tcity\na\tb\n",
+         "1?('Prices') is above the header* / 3:a=b / END");
+  expect("x.tsv", WITH(.header = true), "id\t\na\tb\n", "2:a=b / END");
+  expect("x.tsv", WITH(.header = true), "col 1\tcol 2\na\tb\n", "2:a=b / END");
+  expect("x.tsv", WITH(.no_header = true), "flag\t\nkey\tvalue\na\t1\n", "1:flag= / 2:key=value / 3:a=1 / END");
+  /* These may be records. */
+  expect("x.tsv", PLAIN, "key\tvalue\n", "1?*looks like a header* / 1:key=value / END");
+  expect("x.tsv", PLAIN, "key\tvalue\nkey2\tvalue2\n", "1?*looks like a header* / 1:key=value / 2:key2=value2 / END");
+  expect("x.tsv", PLAIN, "Account\tBalance\n17\t5\n", "1?*looks like a header* / 1:Account=Balance / 2:17=5 / END");
+  expect("x.tsv", PLAIN, "Prices\t\na:1\t5\n", "1?*looks like a title* / 1:Prices= / 2:a:1=5 / END");
+  expect("x.tsv", PLAIN, "city\tMumbai\nriver\tMithi\n", "1:city=Mumbai / 2:river=Mithi / END");
+  expect("x.tsv", PLAIN, "a\t\nb\t\nc\t\nd\t\ne\t\nf\t\ng\t\nh\t\ni\t\n",
+         "1:a= / 2:b= / 3:c= / 4:d= / 5:e= / 6:f= / 7:g= / 8:h= / 9:i= / END");
+
+  begin("-", &PLAIN);
+  ck_assert_int_eq(load_parser_feed(&parser, (const uint8_t *)"city\tPune\n", 10), DW_OK);
+  ck_assert(load_parser_looks_ahead(&parser) && load_parser_pause(&parser) == DW_OK);
+  fflush(out);
+  ck_assert_str_eq(said, "1:city=Pune / ");
+  end(DW_OK);
 }
 END_TEST
 
@@ -294,6 +324,7 @@ int main(void) {
   tcase_add_test(t, csv_is_read_as_people_save_it);
   tcase_add_test(t, a_title_is_skipped_with_a_warning);
   tcase_add_test(t, the_first_row_is_never_dropped_silently);
+  tcase_add_test(t, a_tsv_title_or_header_is_skipped_or_stored_with_a_warning);
   tcase_add_test(t, an_ambiguous_table_names_the_option);
   tcase_add_test(t, bad_rows_are_reported_with_their_lines);
   tcase_add_test(t, windows_1252_is_converted_unless_the_file_is_utf8);
