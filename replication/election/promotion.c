@@ -12,6 +12,8 @@
 #define READ_REGIONS_NS 3000000000ull
 #define SILENCE_NS 500000000ull
 #define FOLLOWING_MS 2000u /* a follower whose data is older may be unable to follow */
+#define FETCHES_MAX 6u     /* a source that still follows a primary is always ahead */
+#define FETCH_ATTEMPTS 2u  /* for each source */
 
 typedef unsigned long long ull;
 
@@ -88,8 +90,8 @@ bool promotion_has_more(const struct wal_pos *a, const struct wal_pos *b) {
 }
 
 static bool settled(const struct promotion *p) {
-  for (size_t i = 0; i < p->cfg.peers; i++)
-    if (!p->peer[i].answered && !p->peer[i].unreachable) return false;
+  for (const struct promotion_peer *peer = p->peer; peer < p->peer + p->cfg.peers; peer++)
+    if (!peer->answered && !peer->unreachable && !(peer->silent && p->phase == PROMOTING_ASKING)) return false;
   return true;
 }
 
@@ -188,24 +190,67 @@ static void how_much_more(const struct wal_pos *theirs, const struct wal_pos *ou
     snprintf(out, 40, "more");
 }
 
-static bool somebody_has_more(struct promotion *p) {
-  for (size_t i = 0; i < p->cfg.peers; i++) {
-    const struct promotion_peer *peer = &p->peer[i];
+static bool is_running_primary(const struct msg_fenced *m) {
+  return m->role == DW_PRIMARY && !m->fenced;
+}
+
+/* An automatic failover does without a node that can neither be promoted nor send its log, as if that node were down.
+ * The promises of the others then cover every acknowledged sync write. */
+static bool is_passed_over(const struct promotion *p, const struct promotion_peer *peer) {
+  if (peer->failed_fetches < FETCH_ATTEMPTS || peer->last.priority) return false;
+  const struct tally t = tally(p, FENCE_TOLD);
+  return p->cfg.min_term && p->cfg.mode == DW_SYNC && t.have >= t.need;
+}
+
+/* Returns the peer that is furthest ahead of this node, or NULL. A running primary comes first, and among equal logs
+ * one that may be promoted. */
+static const struct promotion_peer *furthest_ahead(const struct promotion *p) {
+  const struct promotion_peer *best = NULL;
+  for (const struct promotion_peer *peer = p->peer; peer < p->peer + p->cfg.peers; peer++) {
     const struct msg_fenced *m = &peer->last;
-    char more[40];
-    if (!peer->answered || !promotion_has_more(&m->durable, &p->self.durable)) continue;
+    if (!peer->answered || !promotion_has_more(&m->durable, &p->self.durable) || is_passed_over(p, peer)) continue;
     if (!m->has_data && p->cfg.mode != DW_ASYNC) continue; /* it lacks what it once had: it can't be promoted itself */
-    how_much_more(&m->durable, &p->self.durable, more);
-    fail(p, DW_STALE,
-         "node %llu (a %s%s%s) has %s than this node: its log ends at LSN %llu of epoch %llu, this node's at LSN %llu "
-         "of epoch %llu%s",
-         (ull)m->node_id, m->role == DW_PRIMARY ? m->fenced ? "fenced primary" : "primary" : "follower",
-         peer->name[0] ? ", " : "", peer->name, more, (ull)m->durable.lsn, (ull)m->durable.epoch,
-         (ull)p->self.durable.lsn, (ull)p->self.durable.epoch,
-         m->role == DW_PRIMARY && !m->fenced ? ". To replace a running primary, use 'dabbawal switchover'" : "");
-    return true;
+    if (is_running_primary(m)) return peer;
+    if (best && promotion_has_more(&best->last.durable, &m->durable)) continue;
+    if (!best || promotion_has_more(&m->durable, &best->last.durable) || (m->priority && !best->last.priority) ||
+        (!m->priority == !best->last.priority && peer->failed_fetches < best->failed_fetches))
+      best = peer;
   }
-  return false;
+  return best;
+}
+
+static bool somebody_has_more(struct promotion *p) {
+  const struct promotion_peer *peer = furthest_ahead(p);
+  char more[40];
+  if (!peer) return false;
+  const struct msg_fenced *m = &peer->last;
+  const char *error = peer == &p->peer[p->source] ? p->fetch_error : "";
+  how_much_more(&m->durable, &p->self.durable, more);
+  fail(p, DW_STALE,
+       "node %llu (a %s%s%s) has %s than this node: its log ends at LSN %llu of epoch %llu, this node's at LSN %llu "
+       "of epoch %llu%s%s",
+       (ull)m->node_id, m->role == DW_PRIMARY ? m->fenced ? "fenced primary" : "primary" : "follower",
+       peer->name[0] ? ", " : "", peer->name, more, (ull)m->durable.lsn, (ull)m->durable.epoch,
+       (ull)p->self.durable.lsn, (ull)p->self.durable.epoch,
+       is_running_primary(m) ? ". To replace a running primary, use 'dabbawal switchover'"
+       : error[0]            ? ". Fetching them failed: "
+                             : "",
+       error);
+  return true;
+}
+
+/* Returns true, and fails, if this node is known to lack commits that may have been acknowledged. */
+static bool log_is_incomplete(struct promotion *p) {
+  const struct wal_pos recorded = {.lsn = p->regions.lsn, .epoch = p->regions.epoch};
+  if (p->cfg.force) return false;
+  if (p->self.lacks && p->cfg.mode != DW_ASYNC) /* in async mode no write has waited for its acknowledgements */
+    fail(p, DW_STALE,
+         "cannot promote this node until it has received the commits that it dropped when it installed a checkpoint "
+         "older than its own log");
+  else if (!p->cfg.handover && promotion_has_more(&recorded, &p->self.durable))
+    fail(p, DW_STALE, "cannot promote this node: its log ends before LSN %llu of epoch %llu, which its region has had",
+         (ull)recorded.lsn, (ull)recorded.epoch);
+  return p->phase == PROMOTING_FAILED;
 }
 
 /* A forced promotion may lose commits, but not the one that began encryption: this node would write plain text. */
@@ -234,6 +279,31 @@ static bool too_stale(struct promotion *p) {
          "this node is too stale to promote: its data is %llu ms old, and the limit for a promotion is %llu ms",
          (ull)p->self.staleness_ms, (ull)p->cfg.max_lag_ms);
   return true;
+}
+
+/* ---- fetching missing commits ------------------------------------------------------------------- */
+
+/* Returns true if a fetch has begun, or if the promotion has failed because the fetched data would be too old. */
+static bool begins_fetch(struct promotion *p) {
+  const struct promotion_peer *peer = furthest_ahead(p);
+  if (!peer || p->cfg.handover || p->cfg.force || is_running_primary(&peer->last)) return false;
+  if (peer->last.priority && !p->cfg.min_term) return false;
+  if (p->fetches == FETCHES_MAX || peer->failed_fetches >= FETCH_ATTEMPTS) return false;
+  if (peer->last.staleness_ms < p->self.staleness_ms) p->self.staleness_ms = peer->last.staleness_ms;
+  if (too_stale(p)) return true;
+  p->source = (size_t)(peer - p->peer);
+  p->fetches++;
+  p->phase = PROMOTING_FETCHING;
+  return true;
+}
+
+static void await_fetch(struct promotion *p) {
+  const struct msg_fenced *m = &p->peer[p->source].last;
+  if (p->now_ns - p->start_ns < p->cfg.timeout_ns) return;
+  fail(p, DW_TIMEOUT,
+       "this node is still fetching missing commits from node %llu, and has reached LSN %llu of %llu. The fetch "
+       "continues; try again",
+       (ull)m->node_id, (ull)p->self.durable.lsn, (ull)m->durable.lsn);
 }
 
 /* ---- a primary that hands over ------------------------------------------------------------------ */
@@ -371,15 +441,11 @@ static void await_regions(struct promotion *p) {
 static bool region_is_behind(struct promotion *p) {
   const struct voters *v = p->cfg.voters;
   const struct voter_set *own = &v->set[VOTERS_NEW];
-  const struct wal_pos recorded = {.lsn = p->regions.lsn, .epoch = p->regions.epoch};
   if (!region_counts(own, p->in_sync, own->self_region) && !region_names_has(&p->regions.in_sync, p->cfg.old_region))
     fail(p, DW_STALE,
          "cannot promote this node: its region '%s' is recorded as out of sync, so it may lack acknowledged writes. "
          "Wait until the region is in sync, or promote a node in %.200s. A forced promotion loses those writes",
          v->region[own->self_region], region_names_text(&p->regions.in_sync).text);
-  else if (!p->cfg.handover && promotion_has_more(&recorded, &p->self.durable))
-    fail(p, DW_STALE, "cannot promote this node: its log ends before LSN %llu of epoch %llu, which its region has had",
-         (ull)recorded.lsn, (ull)recorded.epoch);
   return p->phase == PROMOTING_FAILED;
 }
 
@@ -414,6 +480,7 @@ static uint64_t asking_end_ns(const struct promotion *p) {
 static void asked_around(struct promotion *p) {
   char missing[300];
   if (!settled(p) && p->now_ns < asking_end_ns(p)) return;
+  if (begins_fetch(p) || log_is_incomplete(p)) return;
   const struct tally t = tally(p, -1);
   if (p->cfg.handover ? !find_primary(p) : !p->cfg.force && (somebody_has_more(p) || too_stale(p))) return;
   if (p->cfg.force && would_end_encryption(p)) return;
@@ -506,6 +573,7 @@ static void ended_in_time(struct promotion *p) {
 static void advance(struct promotion *p) {
   if (p->phase == PROMOTING_READING) await_regions(p);
   if (p->phase == PROMOTING_ASKING) asked_around(p);
+  if (p->phase == PROMOTING_FETCHING) await_fetch(p);
   if (p->phase == PROMOTING_DRAINING) drained(p);
   if (p->phase == PROMOTING_HANDING) handed(p);
   if (p->tries_handover) end_handover_try(p);
@@ -600,6 +668,23 @@ void promotion_claimed(struct promotion *p, int rc, uint64_t now_ns) {
     fail(p, DW_TIMEOUT, "the promotion could not write its term to the coordinator (etcd); try again");
 }
 
+void promotion_fetched(struct promotion *p, const char *why, const struct promotion_self *self, uint64_t now_ns) {
+  clock_to(p, now_ns);
+  if (p->phase != PROMOTING_FETCHING) return;
+  struct promotion_peer *source = &p->peer[p->source];
+  const bool complete = !promotion_has_more(&source->last.durable, &self->durable);
+  const uint64_t used_ns = p->now_ns - p->start_ns;
+  p->self = *self;
+  source->failed_fetches += !complete;
+  snprintf(p->fetch_error, sizeof p->fetch_error, "%s", complete ? "" : why);
+  if (complete) p->cfg.max_lag_ms = 0; /* begins_fetch has checked it, and without a primary the age is unknown now */
+  p->cfg.timeout_ns -= used_ns < p->cfg.timeout_ns ? used_ns : p->cfg.timeout_ns;
+  p->start_ns = p->now_ns;
+  for (size_t i = 0; i < p->cfg.peers; i++) p->peer[i].silent = !p->peer[i].answered;
+  ask_all(p);
+  begin_asking(p);
+}
+
 void promotion_tick(struct promotion *p, uint64_t now_ns) {
   clock_to(p, now_ns);
   advance(p);
@@ -614,6 +699,7 @@ void promotion_promised(struct promotion *p, int rc, const char *text, const str
     return;
   }
   p->self = *self;
+  if (!p->cfg.handover && log_is_incomplete(p)) return; /* the stream may have installed a checkpoint before it ended */
   ask_all(p);
   if (p->cfg.handover) {
     p->peer[p->primary].asked = p->peer[p->primary].answered = true;
@@ -654,6 +740,7 @@ enum promotion_step promotion_next(const struct promotion *p) {
   switch (p->phase) {
   case PROMOTING_READING: return PROMOTION_READ_REGIONS;
   case PROMOTING_CLAIMING: return PROMOTION_CLAIM;
+  case PROMOTING_FETCHING: return PROMOTION_FETCH;
   case PROMOTING_SELF: return PROMOTION_PROMISE_SELF;
   case PROMOTING_BEGINNING: return PROMOTION_BEGIN;
   case PROMOTING_BEGUN: return PROMOTION_BEGUN;
@@ -691,6 +778,7 @@ uint64_t promotion_next_tick(const struct promotion *p) {
   if (p->phase == PROMOTING_READING) return read_end_ns(p);
   if (p->phase == PROMOTING_CLAIMING) return claim_end_ns(p);
   if (p->phase == PROMOTING_ASKING) return asking_end_ns(p);
+  if (p->phase == PROMOTING_FETCHING) return end_ns(p);
   uint64_t end = p->tries_handover ? try_end_ns(p) : end_ns(p);
   if (p->phase == PROMOTING_DRAINING) return p->peer[p->primary].answered && p->pause_ns < end ? p->pause_ns : end;
   if (p->phase == PROMOTING_SELF && p->cfg.handover) return UINT64_MAX;

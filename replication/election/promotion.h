@@ -15,6 +15,10 @@
  * If only the regions that are in sync count (docs/internals/regions.md), READING comes first: it waits for the
  * coordinator's record of them. CLAIMING then comes before BEGINNING, and writes the new term to that record.
  *
+ * If a node that is not a running primary has the longest log, FETCHING gets the missing commits from it, and ASKING is
+ * repeated. A promotion with a coordinator's term does this for any such node, because that node has had its turn to take
+ * the lease. An operator's promotion does it only if the node reports priority 0, and otherwise names the better choice.
+ *
  * A plain promotion turns into a handover if the primary answers and the cluster could take no writes without it.
  *
  * Until PROMISING_SELF nothing has changed anywhere: a promotion that can't succeed disturbs nobody. From then on those
@@ -59,12 +63,14 @@ struct promotion_self {
   uint64_t staleness_ms; /* UINT64_MAX: unknown */
   uint64_t promised_epoch;
   bool encrypted; /* its log has a key record */
+  bool lacks;     /* it has installed a checkpoint that is older than its log was */
 };
 
 enum promotion_step {
   PROMOTION_WAIT,         /* for answers or time */
   PROMOTION_READ_REGIONS, /* read the coordinator's record of the regions, promotion_regions_read */
   PROMOTION_CLAIM,        /* write `regions` to the coordinator, promotion_claimed */
+  PROMOTION_FETCH,        /* get the log of peer `source`, promotion_fetched */
   PROMOTION_PROMISE_SELF, /* end the stream, promise promotion_epoch to ourselves durably, promotion_promised */
   PROMOTION_BEGIN,        /* begin promotion_epoch in the log, promotion_begun */
   PROMOTION_BEGUN,        /* tell the peers (promotion_wants: FENCE_BEGUN), then done */
@@ -76,6 +82,8 @@ struct promotion_peer {
   bool asked, answered, unreachable; /* of the present question */
   struct msg_fenced last;            /* if it ever answered */
   bool known;
+  bool silent;             /* it had not answered before a fetch, so it is not waited for again */
+  unsigned failed_fetches;
   char why[120]; /* unreachable: why */
 };
 
@@ -85,6 +93,7 @@ struct promotion {
   enum {
     PROMOTING_READING,
     PROMOTING_ASKING,
+    PROMOTING_FETCHING,
     PROMOTING_DRAINING,
     PROMOTING_HANDING,
     PROMOTING_SELF,
@@ -97,6 +106,9 @@ struct promotion {
   uint64_t start_ns, asking_ns, now_ns, epoch;
   size_t primary;    /* from DRAINING on: the peer that hands over */
   uint64_t pause_ns; /* when it is asked again */
+  size_t source;     /* the peer of the last fetch */
+  unsigned fetches;
+  char fetch_error[200]; /* of the last fetch, or "" */
   /* cfg.handover was not requested: the promotion tries one first, and goes on without it if the primary fails to
    * promise. Until then cfg.force is off, and was_forced holds it. */
   bool tries_handover, was_forced;
@@ -127,6 +139,8 @@ void promotion_answer(struct promotion *, size_t i, const struct msg_fenced *, u
 void promotion_unreachable(struct promotion *, size_t i, const char *why, uint64_t now_ns);
 void promotion_regions_read(struct promotion *, const struct region_record *, uint64_t now_ns);
 void promotion_claimed(struct promotion *, int rc, uint64_t now_ns); /* rc: as in struct region_reply */
+/* The fetch has ended, complete or not. why: the error, if any. self: now. cfg.timeout_ns becomes the time that is left. */
+void promotion_fetched(struct promotion *, const char *why, const struct promotion_self *self, uint64_t now_ns);
 void promotion_tick(struct promotion *, uint64_t now_ns);
 /* What this node has now; before each tick while it still follows. */
 void promotion_self_now(struct promotion *, const struct promotion_self *);

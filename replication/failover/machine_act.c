@@ -232,10 +232,20 @@ static bool open_as_follower(const struct failover *f, bool leads) {
   return leads || !failover_returns(f);
 }
 
+static bool follow_source(struct failover *f, const struct failover_member *source, struct failover_action *a) {
+  if (strcmp(source->address, f->st.following) == 0) return false;
+  memcpy(a->address, source->address, sizeof a->address);
+  a->kind = FO_FOLLOW;
+  f->follow_at = f->now + f->opt.renew_ns;
+  return true;
+}
+
 static bool follow_next(struct failover *f, struct failover_action *a) {
   const struct failover_view *v = &f->view;
   if (f->promoting || f->stopping || f->st.primary || f->want_demote || f->now < f->follow_at) return false;
   if (f->state != FO_WAITING && f->state != FO_STANDING) return false;
+  const struct failover_member *source = f->st.open ? failover_members_source(f) : NULL;
+  if (source) return follow_source(f, source, a);
   bool other = f->seen && v->has_leader && v->leader.node_id != f->opt.node_id && !failover_stranger(f);
   bool leads = other && v->leader.epoch && !f->st.removed;
   if (f->st.open ? !leads || strcmp(v->leader.address, f->st.following) == 0 : !open_as_follower(f, other))

@@ -130,6 +130,9 @@ bool failover_eligible(const struct failover *, const struct failover_member *);
 uint64_t failover_members_version(const struct failover *);
 /* Returns true if this node lacks a committed membership change, which may be its own removal. */
 bool failover_members_outdated(const struct failover *);
+/* Such a node may not stand, so it cannot fetch the change in a promotion. If there is no primary and no candidate has a
+ * longer log, returns the voter that it should follow instead. Otherwise returns NULL. */
+const struct failover_member *failover_members_source(const struct failover *);
 /* machine_regions.c. These take each new status, each view, and the answer to FO_REGIONS. */
 void failover_regions_step(struct failover *);
 void failover_regions_viewed(struct failover *);

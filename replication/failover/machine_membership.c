@@ -41,6 +41,19 @@ bool failover_members_outdated(const struct failover *f) {
   return f->view.has_record && f->st.membership.version < f->view.record.members_version;
 }
 
+const struct failover_member *failover_members_source(const struct failover *f) {
+  const struct failover_member *source = NULL;
+  if (!f->lost || f->st.removed || !failover_members_outdated(f)) return NULL;
+  for (const struct failover_member *m = f->view.members; m < f->view.members + f->view.member_count; m++) {
+    const bool longer = m->epoch > f->st.epoch || (m->epoch == f->st.epoch && m->durable_lsn > f->st.durable_lsn);
+    if (!longer || !m->has_data || m->node_id == f->opt.node_id || !failover_is_voter(f, m->node_id)) continue;
+    if (f->view.has_leader && f->view.leader.node_id == m->node_id) continue; /* it is dead */
+    if (failover_eligible(f, m)) return NULL;
+    if (!source || failover_compare(&f->opt, m, source) > 0) source = m;
+  }
+  return source;
+}
+
 bool failover_eligible(const struct failover *f, const struct failover_member *m) {
   return m->healthy && m->has_data && m->priority && failover_is_voter(f, m->node_id) &&
          !failover_out_of_sync(f, m->region);

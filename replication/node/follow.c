@@ -52,7 +52,9 @@ struct follow_job {
 
 struct follow {
   struct receiver *r;
-  struct node_link *conn; /* NULL: none */
+  struct node_link *conn;          /* NULL: none */
+  char upstream[DW_ADDRESS_BYTES]; /* the primary, or the source of a fetch */
+  bool fetch;                      /* see follow_create_fetch */
   bool connected, dirty;
   atomic_bool stopped; /* workers look at it */
   struct ckpt_in *in;
@@ -72,14 +74,16 @@ struct follow {
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
-int follow_create(struct node *n) {
+static int create(struct node *n, const char *upstream, bool fetch) {
   struct engine_identity id;
   struct receiver_config cfg = {
-      .heartbeat_ms = n->opt->heartbeat_ms, .peer_timeout_ms = n->opt->peer_timeout_ms, .primary = n->primary};
+      .heartbeat_ms = n->opt->heartbeat_ms, .peer_timeout_ms = n->opt->peer_timeout_ms, .primary = upstream};
   char incoming[4000];
   struct follow *f = calloc(1, sizeof *f);
   if (!f) return dw_fail_nomem(sizeof *f);
   n->follow = f;
+  snprintf(f->upstream, sizeof f->upstream, "%s", upstream);
+  cfg.fetch = f->fetch = fetch;
   engine_identity(n->e, &id);
   cfg.node_id = id.node_id;
   cfg.incarnation = id.incarnation;
@@ -89,7 +93,7 @@ int follow_create(struct node *n) {
   cfg.min_node = promise.node_id;
   cfg.rejoin = n->opt->auto_rejoin;
   cfg.rejoin_once = n->rejoin;
-  cfg.archive_ns = n->opt->archive ? n->opt->archive_ms * 1000000ull : 0;
+  cfg.archive_ns = n->opt->archive && !fetch ? n->opt->archive_ms * 1000000ull : 0;
   memcpy(cfg.region, id.region, sizeof cfg.region);
   cfg.self = n->members.self;
   cfg.formats = n->members.self.formats;
@@ -102,6 +106,14 @@ int follow_create(struct node *n) {
   engine_fresh_as_of(n->e, UINT64_MAX);
   atomic_store(&n->following, rc == DW_OK);
   return rc;
+}
+
+int follow_create(struct node *n) {
+  return create(n, n->primary, false);
+}
+
+int follow_create_fetch(struct node *n, const char *source) {
+  return create(n, source, true);
 }
 
 void follow_destroy(struct node *n) {
@@ -146,6 +158,19 @@ void follow_formats(struct node *n) {
 
 bool follow_stopped(const struct node *n) {
   return n->follow->stopped;
+}
+
+bool follow_fetches_from(const struct node *n, const char *source) {
+  const struct follow *f = n->follow;
+  return f && f->fetch && !f->stopped && strcmp(f->upstream, source) == 0;
+}
+
+bool follow_is_of(const struct node *n, const char *primary) {
+  return n->follow && !n->follow->fetch && strcmp(n->primary, primary) == 0;
+}
+
+const char *follow_error(const struct node *n) {
+  return n->follow->last_end;
 }
 
 bool follow_idle(const struct node *n) {
@@ -230,8 +255,15 @@ static void on_connect(struct node *n) {
     receiver_connect_failed(f->r, dw_last_error(), node_now(n));
     return;
   }
-  f->conn = link_connect(n, n->primary, &follow_events, n);
+  f->conn = link_connect(n, f->upstream, &follow_events, n);
   if (!f->conn) receiver_connect_failed(f->r, "out of memory", node_now(n));
+}
+
+/* The promotion or change_role_resume takes it from here. */
+static void end_fetch(struct node *n) {
+  follow_stop(n);
+  n->report_urgent = true;
+  transport_pump_again(n->t);
 }
 
 static void on_close(struct node *n, int code, const char *why, uint64_t retry_ns) {
@@ -244,13 +276,18 @@ static void on_close(struct node *n, int code, const char *why, uint64_t retry_n
   if (removal_reported(n, sender, removal)) return;
   bool refused = receiver_state(f->r) == DW_PEER_REFUSED, again = strcmp(f->last_end, why) == 0;
   snprintf(f->last_end, sizeof f->last_end, "%s", why);
+  if (f->fetch && !receiver_seeking(f->r)) {
+    engine_log(n->e, DW_LOG_WARN, "cannot fetch the missing commits from %s: %s", f->upstream, why);
+    end_fetch(n);
+    return;
+  }
   if (retry_ns == UINT64_MAX) {
     engine_log(n->e, DW_LOG_ERROR, "primary %s: %s", n->primary, why);
     engine_log(n->e, DW_LOG_ERROR, FOLLOWER_GAVE_UP_ADVICE);
     return;
   }
   if (code == DW_STALE || code == DW_FENCED) { /* expected during a role change */
-    engine_log(n->e, again ? DW_LOG_DEBUG : DW_LOG_INFO, "primary %s: reconnecting in %llu ms: %s", n->primary,
+    engine_log(n->e, again ? DW_LOG_DEBUG : DW_LOG_INFO, "primary %s: reconnecting in %llu ms: %s", f->upstream,
                (unsigned long long)(retry_ns / 1000000), why);
     return;
   }
@@ -337,8 +374,10 @@ static void job_on_log(struct node *n, const char *why) {
 }
 
 static void on_truncate(struct node *n, const struct recv_action *a) {
-  n->follow->job = (struct follow_job){
-      .n = n, .task = TASK_CUT, .parting = {.at = a->truncate.pos, .peer_id = a->truncate.peer_id, .peer = n->primary}};
+  struct follow *f = n->follow;
+  f->job = (struct follow_job){.n = n,
+                               .task = TASK_CUT,
+                               .parting = {.at = a->truncate.pos, .peer_id = a->truncate.peer_id, .peer = f->upstream}};
   job_on_log(n, "the upstream node is truncating its log; reconnect shortly");
 }
 
@@ -468,7 +507,7 @@ static void on_part(struct node *n, const struct recv_action *a) {
                                        .asked = a->part.asked,
                                        .parting = {.at = a->part.pos,
                                                    .peer_id = a->part.peer_id,
-                                                   .peer = n->primary,
+                                                   .peer = n->follow->upstream,
                                                    .rejoin = a->part.rejoin,
                                                    .incomplete_will_do = a->part.incomplete_will_do}};
   job_start(n);
@@ -594,7 +633,7 @@ static void follow_do(struct node *n, const struct recv_action *a) {
     strong_lost(n);
     relays_lost(n);
     break;
-  case RECV_MEMBERS: members_heard(n, a->members, a->epoch); break;
+  case RECV_MEMBERS: members_heard(n, a->members, a->epoch, n->follow->upstream); break;
   case RECV_NEWS: pubsub_relay_received(n, &a->news); break;
   case RECV_LOG: engine_log(n->e, a->log.level, "%s", a->log.text); break;
   case RECV_CLOSE:
@@ -659,11 +698,12 @@ uint64_t follow_pump(struct node *n, unsigned wake, bool tick, uint64_t now_ns) 
         transport_pump_again(n->t);
         break;
       }
-      if (!receiver_next(f->r, &a)) break;
+      if (f->stopped || !receiver_next(f->r, &a)) break;
       follow_do(n, &a);
     }
     if (f->connected) link_read(f->conn, receiver_wants_input(f->r));
     note_state(n);
+    if (f->fetch && !f->dirty && receiver_has_all(f->r)) end_fetch(n);
   }
   return receiver_next_tick(f->r);
 }
@@ -689,6 +729,12 @@ bool follow_relayed(const struct node *n) {
 }
 
 void follow_report(struct node *n, struct node_report *r) {
+  if (n->follow->fetch) { /* the source is not a primary, and the failover machine must not take it for one */
+    r->primary_state = DW_PEER_DISCONNECTED;
+    snprintf(r->error, sizeof r->error, "this node is fetching missing commits from %s for its promotion",
+             n->follow->upstream);
+    return;
+  }
   r->primary_state = receiver_state(n->follow->r);
   const char *why = r->primary_state == DW_PEER_REFUSED ? receiver_refusal(n->follow->r) : n->follow->last_end;
   snprintf(r->error, sizeof r->error, "%.255s", why);

@@ -381,6 +381,12 @@ bool health_elsewhere(const struct node *, uint64_t node_id); /* it follows, but
 
 /* follow.c */
 int follow_create(struct node *);
+/* Like follow_create, but fetches the log of `source` for a promotion. The stream stops by itself when it has the whole
+ * log or loses its connection. */
+int follow_create_fetch(struct node *, const char *source);
+bool follow_fetches_from(const struct node *, const char *source); /* and has not stopped */
+bool follow_is_of(const struct node *, const char *primary);       /* there is a stream for it, and it is not a fetch */
+const char *follow_error(const struct node *);                     /* why the last connection ended, or "" */
 void follow_destroy(struct node *);
 uint64_t follow_pump(struct node *, unsigned wake, bool tick, uint64_t now_ns);
 void follow_stop(struct node *);
@@ -437,6 +443,7 @@ void promote_begun(struct node *, int rc, const char *why); /* the engine's answ
 /* Another candidate is about to be promised `epoch`: ours gives up. False: it is too late, its epoch is being begun. */
 bool promote_yield(struct node *, uint64_t epoch, uint64_t node_id);
 void promote_stop(struct node *);
+uint32_t promote_priority(struct node *); /* the failover priority, or 0 if this follower is unfit to be the primary */
 const struct promotion *promote_current(const struct node *); /* NULL if none is under way */
 void promote_end_news(struct node *); /* of an epoch that has begun; else nothing happens */
 void promote_own_address(const struct node *, char out[MSG_ADDRESS_BYTES]);
@@ -463,7 +470,7 @@ void fence_heard(struct node *, uint64_t epoch, uint64_t node_id);
 
 /* members.c: loop thread, but for members_status */
 void members_setup(struct node *);
-void members_heard(struct node *, const struct msg_members *, uint64_t epoch); /* from upstream; epoch: of its log */
+void members_heard(struct node *, const struct msg_members *, uint64_t epoch, const char *upstream); /* epoch: of its log */
 void members_careful(struct node *, struct node_settings *); /* ours, and those that peers had: what a promotion counts with */
 void members_pump(struct node *, bool tick);                              /* renews the list and tells it, if it has changed */
 void members_delayed(void *node, dw_status *); /* replication_ops.delayed */

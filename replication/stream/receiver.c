@@ -537,6 +537,14 @@ dw_peer_state receiver_state(const struct receiver *r) {
   }
 }
 
+bool receiver_has_all(const struct receiver *r) {
+  return receiver_state(r) == DW_PEER_STREAMING && r->pos.tail.epoch >= r->welcome.epoch;
+}
+
+bool receiver_seeking(const struct receiver *r) {
+  return r->end_code == DW_STALE && r->seek.rounds && r->welcome.node_id;
+}
+
 const char *receiver_refusal(const struct receiver *r) {
   return r->end_text;
 }

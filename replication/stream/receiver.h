@@ -75,6 +75,9 @@ struct receiver_config {
   const char *primary; /* "host:port" for messages; copied */
   struct msg_member self; /* what others are told; node id, role and region are filled in */
   uint64_t min_epoch, min_node; /* what this node has promised, and to whom: no stream below it. 0: nothing */
+  /* A candidate fetches the commits that it lacks. The stream acknowledges nothing and confirms no read, so its epoch
+   * may be lower than the promised one. */
+  bool fetch;
   bool rejoin;                  /* what is applied here beyond the primary's history gives way, once it is kept */
   bool rejoin_once; /* likewise, until it has come to a stream; and what the log has lost already can't be kept */
   uint64_t archive_ns; /* the driver can read an archive, which may be so far behind the log; 0: there is none */
@@ -235,6 +238,8 @@ uint64_t receiver_next_tick(const struct receiver *);
 
 /* ---- looking ------------------------------------------------------------------------------- */
 dw_peer_state receiver_state(const struct receiver *);
+bool receiver_has_all(const struct receiver *); /* the log is as long as the upstream node's, including epoch records */
+bool receiver_seeking(const struct receiver *); /* it has disconnected only to propose an older divergence point */
 const char *receiver_refusal(const struct receiver *); /* text of the last refusal or error, "" once streaming */
 /* Returns the removal that a REFUSE on the last connection reported (node_id 0 if none did), and the sender's id. */
 const struct msg_removal *receiver_removal(const struct receiver *, uint64_t *sender);

@@ -187,7 +187,7 @@ void receiver_synced(struct receiver *r, int rc, dw_lsn durable, const char *tex
   stall_synced(&r->stall, took_ns(r, now_ns));
   if (recv_answer(r, RS_SYNC, rc, text, now_ns)) {
     if (durable > r->durable) r->durable = durable;
-    r->me.epoch = r->sync_epoch;
+    if (!r->cfg.fetch) r->me.epoch = r->sync_epoch; /* no node counts an acknowledgement of epoch 0 */
     r->ack_now = true;
   }
   recv_advance(r);
@@ -221,7 +221,7 @@ void recv_send_ack(struct receiver *r) {
 }
 
 static uint64_t send_probe(struct receiver *r, uint8_t hops, bool awaited) {
-  if (r->phase != RP_STREAMING || r->out.bytes > 65536) return 0;
+  if (r->phase != RP_STREAMING || r->out.bytes > 65536 || r->cfg.fetch) return 0;
   struct msg_probe m = {.id = staleness_sent(&r->stale, r->now_ns, awaited), .mono_ns = r->now_ns, .hops = hops};
   m.stall = r->stall.sums;
   m.round_trip_ns = r->round_trip_ns;

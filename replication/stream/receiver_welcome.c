@@ -34,7 +34,7 @@ static int check_identity(const struct receiver *r, const struct msg_welcome *w)
         DW_DIVERGED,
         "the primary is at epoch %llu, but the follower has followed epoch %llu: a newer primary has replaced this one",
         (ull)w->epoch, (ull)r->pos.tail.epoch);
-  if (w->epoch < r->cfg.min_epoch)
+  if (w->epoch < r->cfg.min_epoch && !r->cfg.fetch)
     return dw_fail(DW_FENCED,
                    "the primary is outdated: it is at epoch %llu, but the follower has promised epoch %llu to node "
                    "%llu in an election",

@@ -7,12 +7,13 @@
  * reached. clean stop     A handover takes at most three seconds if etcd, the network and the nodes' workers are fast.
  */
 #include "engine/core/disk_watchdog.h"
+#include "tests/sim/failover/sim_fetch.h"
 #include "tests/sim/failover/sim_lease.h"
 
 #define LOOK_NS (200 * MS)
 #define IDLE_NS (10 * SEC) /* the disk of an idle primary is asked for something once within this */
 
-static struct sim_node *new_leader(struct world *w) {
+struct sim_node *calm_new_leader(struct world *w) {
   const struct failover_leader *l = &w->lease->etcd.kv.leader;
   if (!w->lease->etcd.kv.has_leader || !l->epoch || l->node_id == (uint64_t)w->calm.leader + 1) return NULL;
   struct sim_node *n = &w->node[l->node_id - 1];
@@ -20,7 +21,7 @@ static struct sim_node *new_leader(struct world *w) {
 }
 
 static void look_event(struct world *w, struct sim_node *none, void *arg) {
-  struct sim_node *old = &w->node[w->calm.leader], *n = new_leader(w);
+  struct sim_node *old = &w->node[w->calm.leader], *n = calm_new_leader(w);
   double took = (double)(w->now - w->calm.since_ns) / 1e9;
   (void)none, (void)arg;
   if (n) {
@@ -67,6 +68,7 @@ static void lose_event(struct world *w, struct sim_node *none, void *arg) {
 
 /* Not at once: what the nodes have told the coordinator is of the trouble yet. */
 bool calm_begin(struct world *w) {
+  if (fetch_world(w)) return fetch_begin(w);
   if (!w->lease || w->members || !rng_percent(&w->r_hang, 40)) return false;
   w->calm.waits = true;
   world_at(w, w->now + w->lease->plan.opt.ttl_ns, NULL, lose_event, NULL);

@@ -9,6 +9,7 @@
 
 #include "engine/core/testing.h"
 #include "tests/sim/membership/sim_members.h"
+#include "tests/sim/failover/sim_fetch.h"
 #include "wal/base/status.h"
 
 #define LATE_NS (2 * SEC) /* an answer may come so much after its time-out: engine steps and stalls */
@@ -132,6 +133,7 @@ struct rec *check_applied(struct world *w, struct sim_node *n) {
 /* Whose history n is to take: the primary's, or that of a relay which follows somebody whose history is another. */
 static const struct sim_node *model_of(struct world *w, struct sim_node *n) {
   const struct sim_node *p = roles_root(w, n), *up = n->upstream >= 0 ? &w->node[n->upstream] : NULL;
+  if (fetch_source(n)) return fetch_source(n);
   if (!p || p == n || !up || up == p || !up->tail || !p->tail) return p;
   return model_before(w, up->tail, p->tail) ? p : up;
 }

@@ -26,7 +26,8 @@ static void usage(FILE *to) {
               "Seeds from 10000000 to 29999999 change the members of the cluster.\n"
               "Seeds from 30000000 to 49999999 also lose whole regions.\n"
               "Seeds from 70000000 to 79999999 run three linked clusters.\n"
-              "Seeds from 80000000 to 89999999 move money between three clusters with two-phase commit.\n");
+              "Seeds from 80000000 to 89999999 move money between three clusters with two-phase commit.\n"
+              "Seeds from 110000000 to 119999999 have voters that cannot be promoted.\n");
 }
 
 static double seconds(void) {

@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 
+#include "tests/sim/failover/sim_fetch.h"
+
 uint64_t plan_pick(struct rng *r, const uint64_t *of, size_t n) {
   return of[rng_below(r, n)];
 }
@@ -105,6 +107,7 @@ void plan_draw(struct world *w) {
   struct plan *p = &w->plan;
   struct rng *r = &w->r_plan;
   p->nodes = (unsigned)PICK(r, 2, 2, 3, 3, 3, 4, 5);
+  fetch_plan_nodes(w);
   for (unsigned i = 0; i < p->nodes; i++) p->upstream[i] = i == 0 ? -1 : 0;
   if (p->nodes > 2 && rng_percent(r, 25)) p->upstream[p->nodes - 1] = 1; /* a cascade */
   draw_options(p, r);
@@ -136,6 +139,7 @@ void plan_draw(struct world *w) {
   settings_plan(w);
   p->lost_clocks = rng_percent(&w->r_clock, 20);
   p->hangs = p->fault_gap_ns && rng_percent(&w->r_hang, w->lease ? 40 : 10);
+  fetch_plan(w);
 }
 
 uint16_t plan_named(const struct world *w) {

@@ -11,6 +11,7 @@
 
 #include "engine/core/internal.h"
 #include "replication/node/node.h"
+#include "tests/sim/failover/sim_fetch.h"
 #include "wal/base/status.h"
 
 const char *sim_label = "";
@@ -269,6 +270,7 @@ void node_start(struct world *w, struct sim_node *n) {
   o.node_id = (uint64_t)n->idx + 1;
   o.acks = plan_acks(w, n->idx);
   o.apply_delay_ms = lag_of(n);
+  o.priority = fetch_priority(n);
   o.region = regions_option(n);
   o.log = log_line;
   o.log_arg = n;

@@ -35,13 +35,22 @@ static bool is_out_of_sync(const struct diagnosis *d, const struct doctor_node *
   return false;
 }
 
-/* If logs are equal, prefers a node that can be promoted without further steps. */
+static bool has_priority_0(const struct doctor_node *n) {
+  const cJSON *self = field_find(n->status, "members", "node_id", n->id);
+  return self && field_is(n->status, "role", "follower") && field_number(self, "priority") == 0;
+}
+
+/* If logs are equal, prefers a node that can be promoted without further steps. A follower with priority 0 comes last,
+ * because another candidate fetches the missing commits from it. */
 static const struct doctor_node *longest_log(const struct diagnosis *d) {
   const struct doctor_node *best = NULL;
   EACH_NODE(n, d) {
     if (!has_usable_log(n) || is_out_of_sync(d, n)) continue;
     const bool handy = field_is(n->status, "role", "follower") && !field_object(n->status, "delay");
-    if (!best || has_more(n->status, best->status) || (handy && !has_more(best->status, n->status))) best = n;
+    if (best && has_priority_0(n) != has_priority_0(best))
+      best = has_priority_0(n) ? best : n;
+    else if (!best || has_more(n->status, best->status) || (handy && !has_more(best->status, n->status)))
+      best = n;
   }
   return best;
 }
@@ -65,12 +74,15 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
   const double need = field_number(quorum, "promises_needed");
   const bool by_region = field_uses_regions(best->status) && !field_is(best->status, "mode", "async");
   double promises = 1;
+  bool fetches = false;
   cJSON_ArrayForEach(one, peers) {
     const struct doctor_node *n = doctor_node_by_id(d, field_id(one, "node_id"));
     promises += n && n != best && has_usable_log(n);
+    fetches |= n && has_usable_log(n) && has_priority_0(n) && has_more(n->status, best->status);
   }
-  sentences_add(f->what, "Among the %s that respond, node %s has the longest log",
-                field_has_record(best->status) ? "voters" : "nodes", best->name);
+  sentences_add(f->what, "Among the %s that respond, node %s has the longest log%s",
+                field_has_record(best->status) ? "voters" : "nodes", best->name,
+                fetches ? ", except for a node with priority 0, from which it would fetch the missing commits" : "");
   if (peers && !peers->child && !field_has_record(best->status)) {
     sentences_add(
         f->advice,

@@ -142,10 +142,10 @@ static void role_changed(struct node *n, const char *why) {
 }
 
 void change_role_resume(struct node *n) {
-  if (!n->primary[0] || n->stopping || n->role != DW_FOLLOWER || engine_removed(n->e)) return;
+  if (n->stopping || n->role != DW_FOLLOWER || engine_removed(n->e)) return;
   /* A promotion that has failed may have stopped it, and its jobs are not back yet: then with a later pump. */
   if (n->follow && (!follow_stopped(n) || !change_role_stream_ended(n))) return;
-  if (follow_create(n) == DW_OK) return;
+  if (!n->primary[0] || follow_create(n) == DW_OK) return;
   char why[300];
   dw_error_copy(why, sizeof why);
   engine_log(n->e, DW_LOG_ERROR, "cannot start following %s; will retry: %s", n->primary, why);
@@ -260,7 +260,7 @@ static bool busy(const struct node *n) {
 bool change_role_follow_told(struct node *n, const char *primary) {
   struct role_change *c = &n->role_change;
   if (busy(n) || n->stopping) return false;
-  if (n->follow && strcmp(n->primary, primary) == 0) return true;
+  if (follow_is_of(n, primary)) return true;
   *c = (struct role_change){.step = ROLE_ENDING_STREAM};
   snprintf(c->primary, sizeof c->primary, "%s", primary);
   transport_pump_again(n->t);

@@ -26,7 +26,7 @@ static void fill(struct node *n, struct msg_fenced *m) {
   m->role = (uint8_t)pos.role;
   m->fenced = pos.fenced;
   m->has_data = pos.tail.epoch != 0 && !pos.lacks;
-  m->priority = engine_priority(n->e);
+  m->priority = promote_priority(n);
   m->promised_epoch = promise.epoch;
   m->promised_node = promise.node_id;
   m->durable = pos.tail; /* of a primary perhaps a little more than that: then it has more, which is the safe side */

@@ -137,7 +137,7 @@ static void found(struct look *k, size_t i) {
   }
   /* As when the news of it comes (fence.c): who handed over to this epoch has nothing that it lacks. */
   if (n->role == DW_PRIMARY && !n->opt->auto_rejoin && seen->epoch != n->handed_over_epoch) return;
-  if (n->follow && strcmp(n->primary, p->address) == 0) return;
+  if (follow_is_of(n, p->address)) return;
   engine_log(n->e, DW_LOG_INFO, "found the primary of epoch %llu: node %s (%s)", (ull)seen->epoch,
              node_label(n, seen->node_id).text, p->address);
   (void)change_role_follow_told(n, p->address); /* if another change is under way: in the next round */

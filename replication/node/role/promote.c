@@ -5,6 +5,9 @@
  * unless others gave theirs; what is promised stands, so an old primary of a lower epoch is fenced as soon as one of
  * them comes to it: the next promotion, or a newer primary, ends that.
  *
+ * To fetch missing commits, the candidate follows the node that has them, like a cascaded follower. That stream
+ * outlives a promotion that times out, so that a large fetch completes during later attempts.
+ *
  * Once the epoch has begun the asker has his answer; the news goes to the peers for a moment longer, or until somebody
  * wants another change of roles: a primary that has to stand down can't wait for peers that do not listen.
  */
@@ -13,6 +16,7 @@
 #include <string.h>
 
 #include "engine/encryption/encryption.h"
+#include "engine/maintenance/forecast.h"
 #include "engine/membership/removed.h"
 #include "replication/election/promotion.h"
 #include "replication/node/node.h"
@@ -33,7 +37,7 @@ struct candidate {
   struct engine_identity id;
   char own[MSG_ADDRESS_BYTES];
   struct engine_promise before; /* what this node had promised when it promised itself the new epoch */
-  bool promised, beginning, answered;
+  bool fetching, promised, beginning, answered;
   uint64_t news_ns; /* until then peers are told */
   size_t count;
   struct asker peer[PROMOTION_PEERS];
@@ -63,6 +67,11 @@ static void peer_pump(struct node *n, struct candidate *c, size_t i) {
   struct asker *a = &c->peer[i];
   enum fence_what what;
   enum asker_state state = asker_pump(a);
+  /* While a silent node is waited for, the others close their idle connections. Their answers still count. */
+  if (state == ASKER_FAILED && c->p.phase == PROMOTING_ASKING && c->p.peer[i].answered) {
+    asker_drop(a);
+    return;
+  }
   if (state == ASKER_FAILED) {
     unreachable(c, i);
     return;
@@ -94,10 +103,11 @@ static void fill_self(struct node *n, struct promotion_self *self) {
   *self = (struct promotion_self){.durable = pos.tail,
                                   .staleness_ms = pos.staleness_ms,
                                   .promised_epoch = promise.epoch,
+                                  .lacks = pos.lacks,
                                   .encrypted = encryption_log_key(n->e) != 0};
 }
 
-static int check_start(struct node *n, const dw_promote_options *opt, dw_mode mode) {
+static int check_start(struct node *n, bool force) {
   struct engine_positions pos;
   engine_positions(n->e, &pos);
   if (n->role == DW_PRIMARY)
@@ -106,17 +116,20 @@ static int check_start(struct node *n, const dw_promote_options *opt, dw_mode mo
   if (encryption_check_promotion(n->e)) return DW_BAD_KEY;
   if (residency_check_promotion(n)) return DW_RESIDENCY;
   if (pos.tail.epoch == 0) return dw_fail(DW_INVALID, "cannot promote this follower: it has no data yet");
-  if (pos.lacks && !opt->force && mode != DW_ASYNC) /* there nobody has waited for its acks */
-    return dw_fail(DW_STALE, "cannot promote this node until it has received the commits that it dropped when it "
-                             "installed a checkpoint older than its own log");
   if (engine_removed(n->e)) return engine_refuse_removed(n->e);
-  if (n->membership.record && !n->ids.voters.set[VOTERS_NEW].self && !opt->force)
+  if (n->membership.record && !n->ids.voters.set[VOTERS_NEW].self && !force)
     return dw_fail(DW_INVALID, "cannot promote this node: it is not a voter of the cluster. A new member gets its vote "
                                "from the primary once it has caught up; see 'dabbawal member list'");
-  if (!n->membership.record && !n->opt->peers && !opt->force)
+  if (!n->membership.record && !n->opt->peers && !force)
     return dw_fail(DW_INVALID, "cannot promote this node: no peers are configured, so no other node can vote. List the "
                                "other nodes in the peers option, or force the promotion");
   return engine_sound(n->e); /* else the old primary would be fenced for nothing */
+}
+
+uint32_t promote_priority(struct node *n) {
+  struct disk_usage_report disk;
+  engine_disk_usage(n->e, &disk);
+  return n->role == DW_FOLLOWER && (disk.full || check_start(n, false)) ? 0 : engine_priority(n->e);
 }
 
 static void finish(struct node *n) {
@@ -149,6 +162,24 @@ static void failed(struct node *n, int code, const char *why) {
   finish(n);
 }
 
+/* Starts the machine with the current members. */
+static void start_machine(struct node *n, struct promotion_config *cfg, uint64_t now_ns) {
+  struct candidate *c = n->candidate;
+  struct promotion_self self;
+  c->count = asker_peers(n, c->peer, PROMOTION_PEERS);
+  fill_self(n, &self);
+  cfg->node_id = c->id.node_id;
+  cfg->peers = c->count;
+  c->voters = n->ids.voters;
+  c->changes = n->membership.changes;
+  c->views = n->membership.views;
+  cfg->voters = c->voters.sets ? &c->voters : NULL;
+  const struct member_entry *me = membership_self(n);
+  snprintf(cfg->old_region, sizeof cfg->old_region, "%s", me && me->was_voter ? me->old_region : "");
+  promotion_start(&c->p, cfg, &self, now_ns);
+  for (size_t i = 0; i < c->count; i++) promotion_name(&c->p, i, c->peer[i].address);
+}
+
 void promote_start(struct node *n, const struct role_request *r, uint64_t now_ns) {
   const dw_promote_options *opt = &r->opt;
   char why[400];
@@ -163,7 +194,7 @@ void promote_start(struct node *n, const struct role_request *r, uint64_t now_ns
                                  .min_term = opt->min_term,
                                  .timeout_ns = (opt->timeout_ms ? opt->timeout_ms : PROMOTE_TIMEOUT_MS) * 1000000ull};
   struct candidate *c = NULL;
-  if (rc == DW_OK) rc = check_start(n, opt, cfg.mode);
+  if (rc == DW_OK) rc = check_start(n, opt->force);
   /* The lease that it was asked for under may be another's by now. */
   if (rc == DW_OK && opt->min_term && now_ns > r->asked_ns + cfg.timeout_ns)
     rc = dw_fail(DW_TIMEOUT, "the promotion timed out before it could start. Nothing was changed");
@@ -174,23 +205,11 @@ void promote_start(struct node *n, const struct role_request *r, uint64_t now_ns
     change_role_answer(n, rc, why);
     return;
   }
-  struct promotion_self self;
   n->candidate = c;
   engine_identity(n->e, &c->id);
   promote_own_address(n, c->own);
   if (daemon_hooks_advertise(n->e)) snprintf(c->own, sizeof c->own, "%s", daemon_hooks_advertise(n->e));
-  c->count = asker_peers(n, c->peer, PROMOTION_PEERS);
-  fill_self(n, &self);
-  cfg.node_id = c->id.node_id;
-  cfg.peers = c->count;
-  c->voters = n->ids.voters;
-  c->changes = n->membership.changes;
-  c->views = n->membership.views;
-  cfg.voters = c->voters.sets ? &c->voters : NULL;
-  const struct member_entry *me = membership_self(n);
-  if (me && me->was_voter) memcpy(cfg.old_region, me->old_region, sizeof cfg.old_region);
-  promotion_start(&c->p, &cfg, &self, now_ns);
-  for (size_t i = 0; i < c->count; i++) promotion_name(&c->p, i, c->peer[i].address);
+  start_machine(n, &cfg, now_ns);
   engine_log(n->e, opt->force ? DW_LOG_WARN : DW_LOG_INFO,
              "starting promotion with %zu peers%s; promises (votes) needed: %zu", c->count,
              opt->force ? " (forced)" : "", promotion_need(&cfg));
@@ -261,6 +280,55 @@ static void promise_self(struct node *n) {
   promotion_promised(&c->p, rc, why, &self, node_now(n));
 }
 
+/* Replaces the stream from the old primary, unless an earlier promotion has left a fetch from the same node running. */
+static int begin_fetch(struct node *n, const char *source) {
+  struct candidate *c = n->candidate;
+  for (size_t i = 0; i < c->count; i++) asker_drop(&c->peer[i]); /* idle connections would time out */
+  c->fetching = follow_fetches_from(n, source);
+  if (c->fetching || !change_role_stream_ended(n)) return DW_OK;
+  engine_log(n->e, DW_LOG_INFO, "fetching missing commits from %s, whose log ends at LSN %llu, before the promotion",
+             source, (unsigned long long)c->p.peer[c->p.source].last.durable.lsn);
+  const int rc = follow_create_fetch(n, source);
+  if (rc) follow_destroy(n);
+  c->fetching = rc == DW_OK;
+  transport_pump_again(n->t);
+  return rc;
+}
+
+/* The fetched log may have other members, or a record that forbids this node's promotion. */
+static int end_fetch(struct node *n, uint64_t now_ns) {
+  struct candidate *c = n->candidate;
+  struct promotion_self self;
+  char why[MSG_TEXT_BYTES];
+  snprintf(why, sizeof why, "%s", n->follow ? follow_error(n) : "");
+  if (!change_role_stream_ended(n)) return DW_OK;
+  c->fetching = false;
+  int rc = engine_replica_sync(n->e, NULL);
+  if (rc == DW_OK) rc = membership_refresh(n);
+  if (rc == DW_OK) rc = check_start(n, false);
+  if (rc) return rc;
+  change_role_resume(n);
+  fill_self(n, &self);
+  promotion_fetched(&c->p, why, &self, now_ns);
+  if (n->membership.changes != c->changes) {
+    struct promotion_config cfg = c->p.cfg;
+    regions_end_promotion(n);
+    start_machine(n, &cfg, now_ns);
+  }
+  transport_pump_again(n->t);
+  return DW_OK;
+}
+
+static void fetch(struct node *n, uint64_t now_ns) {
+  struct candidate *c = n->candidate;
+  const char *source = c->peer[c->p.source].address;
+  char why[400];
+  const int rc = !c->fetching ? begin_fetch(n, source) : follow_fetches_from(n, source) ? DW_OK : end_fetch(n, now_ns);
+  if (rc == DW_OK) return;
+  dw_error_copy(why, sizeof why);
+  failed(n, rc, why);
+}
+
 static bool all_told(const struct candidate *c) {
   for (size_t i = 0; i < c->count; i++)
     if (!c->p.peer[i].answered && !c->p.peer[i].unreachable) return false;
@@ -299,7 +367,7 @@ uint64_t promote_pump(struct node *n, uint64_t now_ns) {
   struct node_settings all; /* the primary may still tell who has others */
   members_careful(n, &all);
   promotion_count_with(&c->p, (dw_mode)all.mode, all.acks);
-  (void)same_members(n);
+  if (!c->fetching) (void)same_members(n);
   promotion_tick(&c->p, now_ns);
   for (size_t i = 0; i < c->count && !engine_removed(n->e); i++) peer_pump(n, c, i);
   if (engine_removed(n->e)) {
@@ -310,6 +378,7 @@ uint64_t promote_pump(struct node *n, uint64_t now_ns) {
   case PROMOTION_WAIT: break;
   case PROMOTION_READ_REGIONS:
   case PROMOTION_CLAIM: regions_serve_promotion(n, &c->p); break;
+  case PROMOTION_FETCH: fetch(n, now_ns); break;
   case PROMOTION_PROMISE_SELF:
     if (change_role_stream_ended(n)) {
       promise_self(n);

@@ -18,6 +18,7 @@
 #include "engine/lifecycle/identity.h"
 #include "replication/failover/machine_node.h"
 #include "replication/node/regions/regions_run.h"
+#include "tests/sim/failover/sim_fetch.h"
 #include "wal/base/status.h"
 
 #define REST_NS (100 * MS)
@@ -405,6 +406,7 @@ void lease_start(struct world *w) {
     r->opt.node_id = i + 1;
     r->opt.address = r->address;
     r->opt.first = i == 0;
+    r->opt.priority = fetch_priority(&w->node[i]);
     if (w->regions) r->opt.region = regions_option(r->n);
   }
 }

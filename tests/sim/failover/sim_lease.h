@@ -4,6 +4,7 @@
  *   sim_etcd.c          the coordinator: leases by its own clock, keys, compare-and-swap; what goes wrong with it
  *   sim_lease.c         a node's process: waits for its role, opens, obeys the machine, stops
  *   sim_handover.c      a primary that is told to stop lets another one take over first
+ *   sim_fetch.c         the longest log is on a node that cannot be promoted
  *   sim_lease_judge.c   who may acknowledge, judged by the coordinator's truth and the simulator's time
  *   sim_lease_faults.c  what goes wrong, and what the operator still does
  */
@@ -107,7 +108,16 @@ struct lease_run {
   uint64_t resigned_ns;  /* when it last gave it back */
 };
 
+/* sim_fetch.c */
+struct lease_fetch {
+  struct rng rng;
+  bool no_coordinator;     /* instead of priority 0 */
+  bool disturbs;           /* the source of the next fetch fails */
+  unsigned losses, writes; /* still to come */
+};
+
 struct sim_lease {
+  struct lease_fetch fetch;
   struct lease_plan plan;
   struct sim_etcd etcd;
   struct lease_run run[SIM_NODES];
@@ -126,6 +136,9 @@ void etcd_answer_in(struct world *, struct lease_request *, uint64_t ns);
 /* Until when it is certain that the leader key is, or was, this node's: true time. */
 uint64_t etcd_leads_until(const struct world *, int node);
 void etcd_outage(struct world *, uint64_t ns);
+
+/* sim_calm.c: returns the primary that has replaced calm.leader, or NULL */
+struct sim_node *calm_new_leader(struct world *);
 
 /* sim_lease.c */
 void lease_turn_at(struct lease_run *, uint64_t at);

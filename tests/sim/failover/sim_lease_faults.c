@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "tests/sim/failover/sim_fetch.h"
 #include "tests/sim/membership/sim_members.h"
 
 #define PATIENCE_NS (60 * SEC)
@@ -16,7 +17,7 @@
 void lease_draw(struct world *w) {
   struct plan *p = &w->plan;
   struct rng *r = &w->r_lease;
-  if (!w->regions && !rng_percent(r, 33)) return;
+  if (!w->regions && !fetch_world(w) && !rng_percent(r, 33)) return;
   w->lease = calloc(1, sizeof *w->lease);
   struct lease_plan *l = &w->lease->plan;
   /* A machine whose workers are slow steps down slowly; its lease has to be as long. */

@@ -156,6 +156,7 @@ static void asked(struct member *n, const struct letter *l) {
     }
   }
   m.durable = end_of(&n->log);
+  m.priority = 100;
   m.promised_epoch = n->promised;
   m.promised_node = n->promised_to;
   post(&(struct letter){.kind = ANSWER, .from = l->to, .to = l->from, .id = l->id, .m = m});

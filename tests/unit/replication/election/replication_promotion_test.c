@@ -29,6 +29,7 @@ static struct msg_fenced answer(uint64_t node, uint64_t epoch, dw_lsn lsn, enum 
   return (struct msg_fenced){.node_id = node,
                              .role = DW_FOLLOWER,
                              .has_data = epoch != 0,
+                             .priority = 100,
                              .verdict = (uint8_t)verdict,
                              .durable = {.lsn = lsn, .epoch = epoch}};
 }
@@ -211,6 +212,94 @@ START_TEST(a_node_that_lacks_commits_counts_as_having_more_in_async_mode_only) {
     else
       failed(DW_NOT_ENOUGH_FOLLOWERS, "peer 1: lacks commits that it had before it rejoined");
   }
+}
+END_TEST
+
+static void told_with_priority_0(size_t i, uint64_t node, dw_lsn lsn) {
+  struct msg_fenced m = answer(node, 5, lsn, FENCE_TOLD);
+  m.priority = 0;
+  says(i, FENCE_ASK, &m, 1);
+}
+
+static void fetched(size_t source, dw_lsn lsn, uint64_t now_ns) {
+  struct promotion_self self = self_at(5, lsn);
+  self.staleness_ms = UINT64_MAX;
+  ck_assert_int_eq(promotion_next(&p), PROMOTION_FETCH);
+  ck_assert_uint_eq(p.source, source);
+  promotion_fetched(&p, "the log is damaged", &self, now_ns);
+}
+
+START_TEST(the_longest_log_is_fetched_unless_an_operator_could_promote_its_node) {
+  const bool automatic = _i & 1, priority_0 = _i & 2;
+  struct promotion_config cfg = config(3, 1);
+  cfg.min_term = automatic;
+  cfg.max_lag_ms = 10;
+  start(&cfg, 5, 100);
+  told(0, 2, 5, 110);
+  if (priority_0)
+    told_with_priority_0(1, 3, 120);
+  else
+    told(1, 3, 5, 120);
+  promotion_tick(&p, 500 * MS); /* the old primary is silent */
+  if (!automatic && !priority_0) {
+    failed(DW_STALE, "node 3 (a follower) has 20 more commits");
+    return;
+  }
+  fetched(1, 120, 600 * MS);
+  ck_assert_uint_eq(promotion_next_tick(&p), 800 * MS);
+  told(0, 2, 5, 110);
+  told_with_priority_0(1, 3, 120);
+  promise_self(5, 120); /* without waiting for the old primary again */
+  ck_assert_uint_eq(promotion_next_tick(&p), 1000 * MS);
+}
+END_TEST
+
+START_TEST(nothing_is_fetched_from_a_running_primary_or_if_it_would_be_too_old) {
+  struct promotion_config cfg = config(1, 1);
+  struct promotion_self self = self_at(5, 100);
+  struct msg_fenced m = answer(2, 5, 120, FENCE_TOLD);
+  cfg.min_term = 1;
+  cfg.max_lag_ms = 10;
+  self.staleness_ms = UINT64_MAX;
+  m.staleness_ms = 11;
+  m.role = _i ? DW_PRIMARY : DW_FOLLOWER;
+  promotion_start(&p, &cfg, &self, 0);
+  says(0, FENCE_ASK, &m, 1);
+  failed(DW_STALE, _i ? "To replace a running primary" : "its data is 11 ms old");
+}
+END_TEST
+
+/* In case 0 the other voters' promises cover every acknowledged write. */
+START_TEST(a_source_that_cannot_send_its_log_is_passed_over_only_if_that_is_safe) {
+  struct promotion_config cfg = config(2, _i == 1 ? 0 : 1);
+  cfg.min_term = _i != 2;
+  cfg.mode = _i == 3 ? DW_SEMI_SYNC : DW_SYNC;
+  start(&cfg, 5, 100);
+  for (int attempt = 0; attempt < 3; attempt++) {
+    told(0, 2, 5, 100);
+    told_with_priority_0(1, 3, 120);
+    if (attempt < 2) fetched(1, 100, 1);
+  }
+  if (_i)
+    failed(DW_STALE, "Fetching them failed: the log is damaged");
+  else
+    ck_assert_int_eq(promotion_next(&p), PROMOTION_PROMISE_SELF);
+}
+END_TEST
+
+START_TEST(a_node_that_dropped_commits_is_promoted_only_after_it_has_fetched_them) {
+  const struct promotion_config cfg = config(1, 1);
+  struct promotion_self self = self_at(5, 100);
+  self.lacks = true;
+  promotion_start(&p, &cfg, &self, 0);
+  told_with_priority_0(0, 2, _i ? 120 : 100);
+  if (!_i) {
+    failed(DW_STALE, "commits that it dropped");
+    return;
+  }
+  fetched(0, 120, 1);
+  told_with_priority_0(0, 2, 120);
+  ck_assert_int_eq(promotion_next(&p), PROMOTION_PROMISE_SELF);
 }
 END_TEST
 
@@ -665,6 +754,10 @@ int main(void) {
   tcase_add_test(t, a_node_without_data_has_nothing_to_promise);
   tcase_add_test(t, who_has_more_stands_in_the_way);
   tcase_add_test(t, a_node_that_lacks_commits_counts_as_having_more_in_async_mode_only);
+  tcase_add_loop_test(t, the_longest_log_is_fetched_unless_an_operator_could_promote_its_node, 0, 4);
+  tcase_add_loop_test(t, nothing_is_fetched_from_a_running_primary_or_if_it_would_be_too_old, 0, 2);
+  tcase_add_loop_test(t, a_source_that_cannot_send_its_log_is_passed_over_only_if_that_is_safe, 0, 4);
+  tcase_add_loop_test(t, a_node_that_dropped_commits_is_promoted_only_after_it_has_fetched_them, 0, 2);
   tcase_add_test(t, a_promise_with_a_longer_log_does_not_count);
   tcase_add_test(t, force_is_content_with_itself_and_less);
   tcase_add_test(t, data_that_is_too_old_or_of_unknown_age_is_refused_if_asked);

@@ -22,6 +22,7 @@ static int r_truncate_rc;
 static bool r_hold_truncate;
 static dw_lsn r_commit;
 static dw_lsn r_acked;       /* the durable mark of the last ACK that went out */
+static uint64_t r_ack_epoch; /* in its header */
 static dw_lsn r_acked_first; /* ... before r_commit came */
 
 static struct recv_action r_part;
@@ -43,7 +44,7 @@ static void note_hello(void) {
   while (frame_reader_next(&in, &f) == DW_OK) {
     struct msg_ack ack;
     if (f.h.type == MSG_HELLO && msg_get_hello(&f, &h) == DW_OK) r_at = h.at;
-    if (f.h.type == MSG_ACK) msg_get_ack(&f, &ack), r_acked = ack.durable;
+    if (f.h.type == MSG_ACK) msg_get_ack(&f, &ack), r_acked = ack.durable, r_ack_epoch = f.h.epoch;
   }
   frame_reader_free(&in);
 }
@@ -204,6 +205,24 @@ START_TEST(an_honest_primary_is_followed) {
   ck_assert(!r_closed);
   ck_assert_uint_eq(r_appended, 5);
   ck_assert_uint_eq(r_commit, 10);
+}
+END_TEST
+
+START_TEST(a_fetch_passes_a_promise_but_vouches_for_nothing) {
+  const struct receiver_config cfg = {
+      .node_id = 2, .heartbeat_ms = HB, .peer_timeout_ms = LIMIT, .min_epoch = 9, .min_node = 2, .fetch = true};
+  struct msg_welcome w = good_welcome();
+  receiver_destroy(recv_);
+  ck_assert_int_eq(receiver_create(&cfg, now, &recv_), DW_OK);
+  receiver_tick(recv_, now);
+  recv_drive();
+  say_welcome(&w);
+  ck_assert(!receiver_has_all(recv_));
+  say_blocks(6, 11);
+  recv_say();
+  ck_assert(receiver_has_all(recv_));
+  ck_assert(r_acked == 10 && r_ack_epoch == 0);
+  ck_assert_uint_eq(receiver_probe(recv_, 0, now), 0);
 }
 END_TEST
 
@@ -751,6 +770,7 @@ int main(void) {
   tcase_set_timeout(t, 60);
   tcase_add_checked_fixture(t, recv_setup, recv_teardown);
   tcase_add_test(t, an_honest_primary_is_followed);
+  tcase_add_test(t, a_fetch_passes_a_promise_but_vouches_for_nothing);
   tcase_add_test(t, packs_and_blocks_follow_each_other);
   tcase_add_test(t, packs_were_not_agreed_on_in_version_1);
   tcase_add_test(t, blocks_of_a_newer_format_do_not_reach_the_log_and_those_before_them_do);
