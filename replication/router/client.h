@@ -62,6 +62,7 @@ struct request {
   bool valid;    /* SETS_READ_LEVEL: the arguments are valid */
   bool conflict; /* EXECUTES: DISCARD was sent in its place, because the watched keys were lost */
   bool prepares; /* EXECUTES: the command is DW.PREPARE */
+  bool refused;  /* TO_ROUTER: it belongs to a transaction whose MULTI was refused */
   int selects;   /* QUEUES: the database that a queued SELECT names, or -1 */
   bool flushes_scripts;
   uint32_t text_at, text_n; /* where the request has a script, or the client name of HELLO; text_n is 0 if none */
@@ -79,6 +80,8 @@ struct link {
   bool has_level, scripts_sent;
   bool repeating; /* the last command of the setup is DW.REPEATING */
   bool fresh;     /* no request has been sent yet */
+  bool reopening; /* the last of the `replayed` replies is for MULTI, and the queued commands wait for it */
+  bool has_multi; /* the node has accepted a MULTI on this link */
   size_t seen;    /* bytes of wire.in at the last look */
 };
 
@@ -105,12 +108,12 @@ struct client {
   /* The session after the last parsed request */
   struct {
     bool barrier; /* nothing more is parsed until the queue is empty */
-    bool multi, multi_writes, watching;
+    bool multi, multi_writes, multi_refused, watching;
   } parsed;
   /* The session after the last answered request */
   struct buf setup[SETUP_SLOTS];
-  struct buf multi; /* the commands of the open transaction */
-  unsigned multi_count;
+  struct buf multi;     /* the queued commands of the open transaction */
+  unsigned multi_count; /* their number, plus one for MULTI */
   int multi_selects;
   bool resp3, watching, watch_lost, uses_scripts;
   bool has_level; /* the client has chosen `level` with DW.READ */

@@ -133,6 +133,27 @@ static bool is_refusal(const struct client *c, const uint8_t *reply, size_t n) {
   return c->links[c->node]->setup && (starts_with(reply, n, "-TRYAGAIN ") || starts_with(reply, n, "-LOADING "));
 }
 
+/* Takes the reply to a MULTI that the router has sent again. Returns false if the link has been closed. */
+static bool take_reopening(struct client *c, struct link *l, const uint8_t *reply, size_t n) {
+  if (reply[0] == '-') return take_setup_error(c, reply, n);
+  if (c->multi.len) wire_put(&l->wire, c->multi.data, c->multi.len);
+  l->replayed = c->multi_count - 1;
+  l->reopening = false;
+  l->has_multi = true;
+  return true;
+}
+
+/* After a refusal, the router takes over from the node in refusing the rest of the transaction, so the link must not
+ * be used again. Returns false if it has been closed. */
+static bool take_multi(struct client *c, struct link *l, const uint8_t *reply, size_t n) {
+  take_result(c, reply, n);
+  l->has_multi = reply[0] != '-';
+  if (l->has_multi) return true;
+  c->watch_lost |= c->watching;
+  forward_close_links(c, NO_NODE);
+  return false;
+}
+
 /* Returns false if the link has been closed. */
 static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t n) {
   if (reply[0] == '@') {
@@ -164,6 +185,9 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
   } else if (l->replayed) {
     l->replayed--;
     if (l->scripts && !--l->scripts) c->router->scripts.on_primary |= reply[0] != '-';
+    if (l->reopening && !l->replayed && !take_reopening(c, l, reply, n)) return false;
+  } else if (q->effect == OPENS_MULTI) {
+    if (!take_multi(c, l, reply, n)) return false;
   } else {
     take_result(c, reply, n);
   }
@@ -306,8 +330,9 @@ static bool enter_node(struct client *c, int node) {
     if (c->on_primary) revoke_skipped_writes(c, l);
     if (c->multi_count) {
       load_scripts(c, l);
-      wire_put(&l->wire, c->multi.data, c->multi.len);
-      l->replayed += c->multi_count;
+      wire_command(&l->wire, "MULTI");
+      l->replayed++;
+      l->reopening = true;
     }
   }
   c->node = node;
@@ -390,6 +415,8 @@ static bool may_join(const struct client *c, const struct request *q) {
   if (q->route == TO_ROUTER || q->route == TO_PINNED || retry_decide(&q->attempts, false) != RETRY_SEND) return false;
   if (q->effect == WAITS_FOR_FOLLOWERS || (q->effect == EXECUTES && c->watch_lost)) return false;
   if (request_at(c, c->sent - 1)->blocks) return false; /* a token must not age behind a blocking command */
+  /* A node of an earlier release runs what follows a refused MULTI, unless it has accepted one on the same link. */
+  if (request_at(c, c->sent - 1)->effect == OPENS_MULTI && !c->links[c->node]->has_multi) return false;
   if (!c->multi_count && must_load_scripts(c, c->links[c->node])) return false;
   if (c->on_primary) return !c->failures; /* after a failure, one request finds out whether the node works */
   return q->route == TO_READER && q->level.kind < READ_STRONG && c->router->now_us - c->began_us < FOLLOWER_TURN_US;
@@ -450,7 +477,7 @@ static bool start_first(struct client *c) {
     if (node == NO_NODE || !enter_node(c, node)) return false;
   }
   struct link *l = c->links[c->node];
-  if (l->setup) return false;
+  if (l->setup || l->reopening) return false;
   if (!c->multi_count && !l->replayed) load_scripts(c, l);
   (q->route == TO_PINNED ? pin : send_request)(c, l, q);
   return q->route != TO_PINNED;

@@ -4,6 +4,7 @@
 #include "replication/router/client.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/server/resp/command_catalog.h"
+#include "replication/server/resp/exec/refused_multi.h"
 
 #define POLICIES_RETRY_MS 1000u
 
@@ -119,6 +120,19 @@ static void classify_in_multi(struct client *c, const struct cmd *cmd, const str
   c->parsed.multi = c->parsed.watching = false;
 }
 
+/* The router refuses these commands itself, because they could reach a node that has not seen the MULTI. */
+static void classify_refused(struct client *c, const struct cmd *cmd, struct request *q) {
+  const bool ends = command_ends_transaction(cmd);
+  *q = (struct request){.route = TO_ROUTER,
+                        .effect = !ends                       ? NO_EFFECT
+                                  : cmd_is(cmd, 0, "discard") ? DISCARDS
+                                                              : EXECUTES,
+                        .refused = true};
+  c->parsed.multi_refused = !ends;
+  c->parsed.watching &= !ends;
+  c->parsed.barrier = true;
+}
+
 static void classify_by_flags(struct client *c, const struct cmd *cmd, const struct cmd_spec *spec, struct request *q) {
   const struct traits *t = traits_of(spec);
   q->blocks = t->blocks;
@@ -163,7 +177,8 @@ void request_classify(struct client *c, const struct cmd *cmd, struct request *q
   *q = (struct request){.effect = NO_EFFECT,
                         .level = c->has_level ? c->level : (struct read_level){READ_SESSION, 0},
                         .attempts.changes = !spec};
-  if (spec && !arity_fits(spec->arity, cmd->argc)) spec = NULL;
+  /* The reply to a malformed MULTI counts as a refusal of the transaction. */
+  if (spec && !arity_fits(spec->arity, cmd->argc) && (c->parsed.multi || !cmd_is(cmd, 0, "multi"))) spec = NULL;
   const struct rule *rule = spec && traits_of(spec)->has_rule ? rule_of(cmd) : NULL;
   if (rule) {
     q->route = rule->route;
@@ -172,6 +187,10 @@ void request_classify(struct client *c, const struct cmd *cmd, struct request *q
   } else if (spec) {
     classify_by_flags(c, cmd, spec, q);
   }
+  if (c->parsed.multi_refused && (!spec || q->route == TO_PINNED || !command_runs_after_refused_multi(cmd, spec))) {
+    classify_refused(c, cmd, q);
+    return;
+  }
   if (c->parsed.multi) {
     classify_in_multi(c, cmd, spec, q);
   } else if (q->effect == EXECUTES || q->effect == DISCARDS) {
@@ -179,6 +198,7 @@ void request_classify(struct client *c, const struct cmd *cmd, struct request *q
   } else if (rule) {
     c->parsed.multi = q->effect == OPENS_MULTI;
     c->parsed.multi_writes = false;
+    c->parsed.multi_refused &= q->effect != OPENS_MULTI;
     c->parsed.watching = q->effect == WATCHES || (c->parsed.watching && q->effect != UNWATCHES && q->effect != RESETS);
   }
   if (spec && traits_of(spec)->scripting) classify_script(c, cmd, q);
@@ -226,7 +246,7 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
   } else if (q->effect == RESETS && ok) {
     for (size_t i = 0; i < SETUP_SLOTS; i++) buf_free(&c->setup[i]);
     c->resp3 = false;
-    c->has_level = false;
+    c->has_level = c->parsed.multi_refused = false;
     c->policies_until_ms = 0;
     end_transaction(c);
     forward_close_links(c, c->node);
@@ -236,15 +256,19 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
     c->watch_lost &= c->watching;
   } else if (q->effect == OPENS_MULTI && !ok) {
     c->parsed.multi = false;
+    c->parsed.multi_refused = true;
     /* Later requests were taken for queued commands, so they have no tokens, and their settings would be lost. */
     if (c->tail - c->head > 1)
-      client_end(c, "ERR the router closed this connection because MULTI failed. The commands that were sent after it "
-                    "may have run outside a transaction");
-  } else if (q->effect == OPENS_MULTI || (q->effect == QUEUES && c->multi_count)) {
+      client_end(c,
+                 "ERR the router closed this connection because MULTI failed. No command of that transaction has run");
+  } else if (q->effect == OPENS_MULTI) {
+    c->multi_count = 1;
+    c->multi_selects = -1;
+  } else if (q->effect == QUEUES && c->multi_count) {
     /* A command that failed must also abort the transaction when that is sent again. */
     remember(c, &c->multi, ok ? (const void *)bytes : "GET\r\n", ok ? q->size : 5);
-    if (!c->multi_count++) c->multi_selects = -1;
-    if (q->effect == QUEUES && q->selects >= 0) c->multi_selects = q->selects;
+    c->multi_count++;
+    if (q->selects >= 0) c->multi_selects = q->selects;
   } else if (q->effect == EXECUTES || q->effect == DISCARDS) {
     if (type == '*' && c->multi_count && c->multi_selects >= 0)
       remember_setting(c, SETS_DATABASE, text, (size_t)snprintf(text, sizeof text, "SELECT %d\r\n", c->multi_selects));
@@ -285,6 +309,8 @@ void request_answer_locally(struct client *c) {
   char text[200] = "+OK\r\n";
   if (q->effect == MALFORMED)
     snprintf(text, sizeof text, "-ERR %s\r\n", c->parse_error);
+  else if (q->refused && q->effect != DISCARDS)
+    snprintf(text, sizeof text, "-%s\r\n", q->effect == EXECUTES ? REFUSED_MULTI_ENDS : REFUSED_MULTI);
   else if (q->effect == SETS_READ_LEVEL && !q->valid)
     snprintf(text, sizeof text, "-ERR usage: DW.READ <EVENTUAL|BOUNDED ms|SESSION [lsn]|STRONG|SETTLED|DEFAULT>\r\n");
   if (q->valid) {

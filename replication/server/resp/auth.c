@@ -178,7 +178,6 @@ static bool permits(struct conn *c, const struct cmd *cmd, const struct cmd_spec
   command_name(cmd, spec, name);
   const bool ends = strcmp(name, "exec") == 0; /* a refused EXEC ends the transaction too */
   if (ends) txn_leave(c);
-  c->quit |= c->access.used_multi && strcmp(name, "multi") == 0;
   refuse(c, name, denial, ends ? EXEC_ABORTED " " : before);
   return false;
 }

@@ -23,7 +23,6 @@ struct access {
   char region[DW_REGION_BYTES];  /* in that certificate, or ""; any thread may read it */
   bool ended;                    /* the login was revoked, so the connection closes after the next refusal */
   bool changed;                  /* the user may have changed since the subscriptions were checked */
-  bool used_multi;               /* so the client may pipeline commands that must not run if MULTI is refused */
   struct password_work *password_work;
   enum auth_result verdict; /* the result of the current command's password check */
   bool password_checked;    /* that check has finished, so `verdict` is valid */

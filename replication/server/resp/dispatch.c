@@ -12,6 +12,7 @@
 #include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/blocking/blocking.h"
+#include "replication/server/resp/exec/refused_multi.h"
 #include "replication/server/resp/commands/txn.h"
 #include "replication/server/resp/commands/watch.h"
 #include "replication/server/resp/conn.h"
@@ -338,10 +339,27 @@ static void after_rejection(struct conn *c, const struct cmd *cmd) {
     spoil_multi(c);
   else if (cmd->argc > 1 && cmd_is(cmd, 0, "watch"))
     watches_refuse(&c->txn.watches);
+  else if (cmd_is(cmd, 0, "multi"))
+    c->txn.refused = true;
+  else if (c->txn.refused && command_ends_transaction(cmd))
+    txn_leave(c);
+}
+
+/* A client may have sent a whole transaction before it reads the reply to MULTI. Closing the connection would not be
+ * enough, because some clients connect again and send the rest. Returns false if the command may run. */
+static bool refuse_after_multi(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {
+  if (command_runs_after_refused_multi(cmd, spec)) return false;
+  if (cmd_is(cmd, 0, "discard"))
+    resp_simple(&c->output.buf, "OK");
+  else
+    conn_error(c, command_ends_transaction(cmd) ? REFUSED_MULTI_ENDS : REFUSED_MULTI);
+  return true;
 }
 
 void resp_refused_unread(struct conn *c, const uint8_t *name, size_t n) {
   const struct cmd cmd = {2, (const uint8_t *[]){name, NULL}, (size_t[]){n, 0}};
+  /* A command without arguments whose name has not arrived may be MULTI. */
+  c->quit |= !name && !c->txn.open && c->input.parser.expect <= 1 && !c->input.parser.skippable;
   after_rejection(c, &cmd);
   if (c->tracker) tracking_after_command(c, NULL);
   tokens_command_ended(c, &cmd, name ? resp_find(name, n) : NULL, true);
@@ -357,7 +375,8 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
     const bool ends = strcmp(spec->name, "exec") == 0; /* a transaction, whatever is wrong with it */
     if (ends) txn_leave(c);
     conn_error(c, "%s wrong number of arguments for '%s' command", ends ? EXEC_ABORTED : "ERR", spec->name);
-  } else if (!auth_is_unrestricted(&c->access) && !auth_permits(c, cmd, spec)) {
+  } else if ((!auth_is_unrestricted(&c->access) && !auth_permits(c, cmd, spec)) ||
+             (c->txn.refused && refuse_after_multi(c, cmd, spec))) {
     /* it has been answered */
   } else if (spec->flags & CMD_DUMPS &&
              client_region_check(c, NULL, spec->name, (dw_bytes){cmd->argv[1], cmd->argl[1]}, true)) {

@@ -381,8 +381,9 @@ def logins_and_tls(processes):
     blocked.expect("*2")
     c.send("INCR app:k", "GET other").expect(":2", "-NOPERM")
 
-    # Commands after a MULTI that failed are not queued.
-    late = Raw(router).send("MULTI").expect("-NOAUTH").send("AUTH app app-password", "SELECT 3", "SET app:db 3").expect("+OK", "+OK", "+OK")
+    # A client can log in after a MULTI that failed, and must then end that transaction.
+    late = Raw(router).send("MULTI").expect("-NOAUTH").send("AUTH app app-password", "SET app:db 0").expect("+OK", "-ERR nothing was done")
+    late.send("DISCARD", "SELECT 3", "SET app:db 3").expect("+OK", "+OK", "+OK")
     Raw(router).send("MULTI", "PING").expect("-NOAUTH", "-ERR the router closed").expect_end()
     root = ("--tls", "--cacert", "certs/ca.crt", "--user", "root", "--pass", PASSWORD)
     assert node.redis(*root, "DW.POLICY", "SET", "USER", "app", "write-rate=20") == "OK"

@@ -29,7 +29,7 @@
 #include "wal/base/status.h"
 
 void txn_leave(struct conn *c) {
-  c->txn.open = c->txn.aborted = false;
+  c->txn.open = c->txn.aborted = c->txn.refused = false;
   c->txn.count = 0;
   tokens_use_up(&c->tokens);
   buf_free(&c->txn.commands);
@@ -42,7 +42,8 @@ static enum handled cmd_multi(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "ERR MULTI calls can not be nested");
     return HANDLED;
   }
-  c->txn.open = c->access.used_multi = true;
+  c->txn.open = true;
+  c->txn.refused = false;
   resp_simple(&c->output.buf, "OK");
   return HANDLED;
 }
