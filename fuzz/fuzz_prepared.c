@@ -10,7 +10,7 @@ static void check_locks(struct slice locks) {
   struct lock_table table = {.buckets = NULL};
   struct buf merged = {0};
   CHECK(key_locks_merge(locks, &merged) == DW_OK && merged.len <= locks.n);
-  CHECK(lock_table_add(&table, &id, buf_slice(&merged)) == DW_OK);
+  CHECK(lock_table_add(&table, &id, 0, buf_slice(&merged)) == DW_OK);
   for (struct key_lock l; key_lock_next(&locks, &l);) {
     const bool is_range = l.flags & LOCK_RANGE;
     l.flags |= LOCK_WRITTEN;

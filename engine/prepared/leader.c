@@ -71,7 +71,7 @@ static int add_locks(struct prepared_state *p, const uint8_t *key, struct slice 
   dw_token id;
   memcpy(&id, key + 1, sizeof id);
   const int rc = prepared_record_decode(value, &r);
-  return rc ? rc : lock_table_add(&p->locks, &id, r.locks);
+  return rc ? rc : lock_table_add(&p->locks, &id, r.writer, r.locks);
 }
 
 struct loading {

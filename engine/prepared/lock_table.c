@@ -17,7 +17,8 @@ struct held_lock {
 struct lock_holder {
   LIST_ENTRY(lock_holder) link;
   dw_token id;
-  size_t count, bytes;
+  uint32_t user;
+  size_t count, ranges, bytes;
   struct held_lock locks[]; /* the first stands for the id; the encoded locks follow the last */
 };
 
@@ -50,7 +51,7 @@ static size_t *counter_of(struct lock_table *t, const struct held_lock *h) {
   return h->lock.flags & LOCK_RANGE ? &t->range_count : &t->key_count;
 }
 
-int lock_table_add(struct lock_table *t, const dw_token *id, struct slice locks) {
+int lock_table_add(struct lock_table *t, const dw_token *id, uint32_t user, struct slice locks) {
   size_t count = 1;
   struct key_lock l;
   for (struct slice rest = locks; key_lock_next(&rest, &l);) count++;
@@ -58,7 +59,7 @@ int lock_table_add(struct lock_table *t, const dw_token *id, struct slice locks)
   const size_t bytes = sizeof(struct lock_holder) + count * sizeof(struct held_lock) + locks.n;
   struct lock_holder *holder = malloc(bytes);
   if (!holder) return dw_fail_nomem(bytes);
-  *holder = (struct lock_holder){.id = *id, .count = count, .bytes = bytes};
+  *holder = (struct lock_holder){.id = *id, .user = user, .count = count, .bytes = bytes};
   if (locks.n) locks.data = memcpy(holder->locks + count, locks.data, locks.n);
   l = (struct key_lock){.ns = NS_PREPARED, .key = {holder->id.bytes, sizeof *id}};
   for (struct held_lock *h = holder->locks; h < holder->locks + count; h++, key_lock_next(&locks, &l)) {
@@ -66,6 +67,7 @@ int lock_table_add(struct lock_table *t, const dw_token *id, struct slice locks)
     *h = (struct held_lock){.holder = holder, .lock = l};
     LIST_INSERT_HEAD(list, h, link);
     ++*counter_of(t, h);
+    holder->ranges += (l.flags & LOCK_RANGE) != 0;
   }
   LIST_INSERT_HEAD(&t->holders, holder, link);
   t->holder_count++;
@@ -82,6 +84,13 @@ static struct lock_holder *find(const struct lock_table *t, const dw_token *id) 
 
 bool lock_table_has(const struct lock_table *t, const dw_token *id) {
   return find(t, id) != NULL;
+}
+
+struct lock_usage lock_table_usage_of(const struct lock_table *t, uint32_t user) {
+  struct lock_usage u = {0};
+  for (const struct lock_holder *h = LIST_FIRST(&t->holders); h; h = LIST_NEXT(h, link))
+    if (h->user == user) u = (struct lock_usage){u.holders + 1, u.ranges + h->ranges, u.bytes + h->bytes};
+  return u;
 }
 
 void lock_table_remove(struct lock_table *t, const dw_token *id) {

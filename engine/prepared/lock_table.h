@@ -15,10 +15,15 @@ struct lock_table {
 };
 
 /* Copies the encoded locks. Errors: DW_NO_MEMORY. */
-int lock_table_add(struct lock_table *, const dw_token *id, struct slice locks);
+int lock_table_add(struct lock_table *, const dw_token *id, uint32_t user, struct slice locks);
 void lock_table_remove(struct lock_table *, const dw_token *id); /* accepts an id that it does not have */
 void lock_table_clear(struct lock_table *);                      /* also frees its memory */
 bool lock_table_has(const struct lock_table *, const dw_token *id);
+
+struct lock_usage {
+  size_t holders, ranges, bytes;
+};
+struct lock_usage lock_table_usage_of(const struct lock_table *, uint32_t user); /* visits every holder */
 
 /* These two return the highest id among the holders of matching locks, or NULL. It is valid until the table changes. */
 const dw_token *lock_table_conflict(const struct lock_table *, const struct key_lock *wanted);

@@ -2,6 +2,7 @@
  * through its view and at what it would log, so it covers every API and every command. */
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
+#include "engine/feed/filter.h"
 #include "engine/merge/merge.h"
 #include "engine/prepared/leader.h"
 #include "wal/base/status.h"
@@ -76,6 +77,17 @@ int prepare_note_read(struct write_view *v, const struct key_lock *l) {
   return rc ? rc : key_lock_encode(&noted, used);
 }
 
+bool prepare_reads_only(struct write_view *v, bool (*allows)(const void *arg, const dw_lock *), const void *arg) {
+  struct key_lock l;
+  for (struct slice rest = buf_slice(&state_of(v)->used); key_lock_next(&rest, &l);)
+    if (!allows(arg, &(dw_lock){.database = database_of_ns(l.ns),
+                                .is_range = (l.flags & LOCK_RANGE) != 0,
+                                .key = {l.key.data, l.key.n},
+                                .end = {l.end.data, l.end.n}}))
+      return false;
+  return true;
+}
+
 static bool key_begins(const struct wal_op *op, const char *text) {
   return op->klen > strlen(text) && memcmp(op->key + 1, text, strlen(text)) == 0;
 }
@@ -125,6 +137,28 @@ static int check_locks(struct write_view *v, struct slice locks) {
   return prepared_await(v, awaited);
 }
 
+static bool exceeds_share(struct lock_usage own, struct lock_usage added, struct lock_usage all) {
+  return own.holders + added.holders + all.holders > DW_MAX_PREPARED ||
+         own.bytes + added.bytes + all.bytes > MAX_TABLE_BYTES ||
+         (added.ranges && own.ranges + added.ranges + all.ranges > MAX_TABLE_RANGES);
+}
+
+/* A user may hold as much of each limit as is still free. So one user gets half of it, and the next half of the rest.
+ */
+static int check_share(const struct lock_table *t, uint32_t user, struct slice locks) {
+  const struct lock_usage all = {t->holder_count, t->range_count, t->bytes};
+  struct lock_usage added = {.holders = 1, .bytes = locks.n};
+  if (!user) return DW_OK;
+  for (struct key_lock l; key_lock_next(&locks, &l);) added.ranges += (l.flags & LOCK_RANGE) != 0;
+  if (!exceeds_share(all, added, all)) return DW_OK; /* the usual case needs no count of the user's transactions */
+  const struct lock_usage own = lock_table_usage_of(t, user);
+  if (!exceeds_share(own, added, all)) return DW_OK;
+  return dw_fail(DW_OVERLOADED,
+                 "retry-after-ms=1000 nothing was prepared: this user's %zu prepared transactions have used up its "
+                 "share of the cluster's limits; see 'dabbawal prepared list'",
+                 own.holders);
+}
+
 int prepare_take(struct write_view *v, struct slice own, const dw_batch *out) {
   struct prepared_state *p = state_of(v);
   const struct slice extension = {out->body.data, out->ext_bytes};
@@ -149,7 +183,8 @@ int prepare_store(struct write_view *v, uint32_t user, struct write_policy polic
   out->tag = write_view_tag(v);
   p->record.writer = user;
   p->record.policy = policy;
-  int rc = prepared_protect(v, p->record.flags);
+  int rc = check_share(&p->locks, user, p->record.locks);
+  if (rc == DW_OK) rc = prepared_protect(v, p->record.flags);
   p->record.copies = write_view_chosen_copies(v);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_TWO_PHASE_COMMIT);
   if (rc == DW_OK && features) rc = write_view_require_feature(v, out, features);

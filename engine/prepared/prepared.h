@@ -16,6 +16,8 @@ int prepare_check(const dw_token *id, const dw_prepare_options *);
  * checks through the view. The arguments must stay valid until the write completes. The write has the results of
  * dw_txn_prepare. If the function returns an error, nothing is prepared. */
 int write_view_prepare(struct write_view *, const dw_token *id, const dw_prepare_options *);
+/* Returns true if `allows` accepts each key and range that such a write has read so far, and would therefore lock. */
+bool prepare_reads_only(struct write_view *, bool (*allows)(const void *arg, const dw_lock *), const void *arg);
 
 /* ---- the later steps ------------------------------------------------------------------------------- */
 

@@ -86,12 +86,23 @@ struct two_phase_job *two_phase_parse_prepare(struct conn *c, const struct cmd *
   return refuse(c, t, "NOPERM", needs_credentials);
 }
 
+/* A scan locks its whole database, whatever its pattern. */
+static bool may_lock(const void *user, const dw_lock *l) {
+  if (l->is_range) return user_may_every_key(user, PERM_READ) || user_may_every_key(user, PERM_WRITE);
+  return user_may_key(user, PERM_READ, l->key.data, l->key.size) ||
+         user_may_key(user, PERM_WRITE, l->key.data, l->key.size);
+}
+
 int two_phase_run_prepare(struct job *j, struct key_command *e) {
   const dw_prepare_options *o = &j->two_phase->options;
   int rc = two_phase_check_credentials(write_view_engine(e->log), o->credentials, o->remotes);
   if (rc) return dw_fail_prefix(rc, "nothing was prepared");
   rc = write_view_prepare(e->log, &j->two_phase->step.id, o);
   if (rc == DW_OK) rc = job_run(j, e);
+  if (rc == DW_OK && user_is(j->user) && !prepare_reads_only(e->log, may_lock, user_is(j->user)))
+    return dw_fail(DW_INVALID,
+                   "nothing was prepared: the transaction would lock keys outside this user's key patterns. "
+                   "KEYS, SCAN and RANDOMKEY lock the whole database, so name the keys instead");
   if (rc || !j->news.len) return rc;
   return dw_fail(DW_INVALID, "nothing was prepared: a prepared transaction cannot publish messages");
 }
