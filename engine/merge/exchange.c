@@ -227,10 +227,11 @@ static int load_incoming(struct write_view *v, dw_bytes record_key, struct merge
   if (!merge_key_parse(slice_of_bytes(record_key), k))
     return dw_fail(DW_CORRUPT, "the key of a merge record is damaged");
   if (!merge_rows_ready(&(*m)->state.settings, k->key))
-    return dw_fail(DW_STALE, "cannot merge the key \"%s\" yet: its prefix is not ready", merge_printable(k->key).text);
+    return dw_fail(DW_STALE, "cannot merge the key %s yet: its prefix is not ready",
+                   merge_key_label(write_view_engine(v), k->key).text);
   if (k->has_field != (merge_rule_type(merge_rule_of(&(*m)->state, k->key)) != VALUE_BYTES))
-    return dw_fail(DW_CONFLICT, "cannot merge the key \"%s\": it was written under another merge rule",
-                   merge_printable(k->key).text);
+    return dw_fail(DW_CONFLICT, "cannot merge the key %s: it was written under another merge rule",
+                   merge_key_label(write_view_engine(v), k->key).text);
   return merge_key_load(*m, v, k);
 }
 

@@ -13,20 +13,20 @@ struct check {
 };
 
 /* Returns an error if the key's rule cannot merge the iterator's value. */
-static int check_key(const struct merge_state *s, const dw_iter *it, struct slice key) {
+static int check_key(dw_engine *e, const struct merge_state *s, const dw_iter *it, struct slice key) {
   const struct value_head head = {.type = engine_iter_type(it), .deadline_ms = dw_iter_deadline(it)};
-  const int rc = merge_check_value(s, key, &head);
+  const int rc = merge_check_value(s, key, &head, e);
   if (rc || head.type) return rc;
   const enum merge_rule_kind kind = merge_rule_of(s, key).kind;
   size_t n;
   int64_t number;
   const char *value = dw_iter_value(it, &n);
   if (n > DW_MAX_LINKED_VALUE_BYTES)
-    return dw_fail(DW_INVALID, "the value of the key \"%s\" has more than %u bytes", merge_printable(key).text,
+    return dw_fail(DW_INVALID, "the value of the key %s has more than %u bytes", merge_key_label(e, key).text,
                    DW_MAX_LINKED_VALUE_BYTES);
   if ((kind == MERGE_COUNTER || kind == MERGE_BOUNDED) && !counter_parse(value, n, &number))
-    return dw_fail(DW_INVALID, "the value of the key \"%s\" is not an integer, which its merge rule requires",
-                   merge_printable(key).text);
+    return dw_fail(DW_INVALID, "the value of the key %s is not an integer, which its merge rule requires",
+                   merge_key_label(e, key).text);
   return DW_OK;
 }
 
@@ -40,7 +40,7 @@ static int check_database(const struct check *c, unsigned database, struct slice
        dw_iter_next(it)) {
     key.data = (const uint8_t *)dw_iter_key(it, &key.n);
     if (!slice_begins(key, prefix)) break;
-    if (check_key(&c->state, it, key))
+    if (check_key(c->e, &c->state, it, key))
       rc = dw_fail_prefix(DW_INVALID,
                           "nothing was linked, because of a key in database %u. Set another rule, delete the key, or "
                           "link other prefixes. The reason",

@@ -1,7 +1,11 @@
 /* One merge record and the user's key that shows it (state.h). */
+#include <stdio.h>
+
 #include "engine/collections/map.h"
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/core/access.h"
+#include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
 #include "engine/merge/tasks.h"
 #include "engine/txn/counter.h"
@@ -20,18 +24,27 @@ struct merge_writer merge_writer_of(struct merge *m, struct write_view *v) {
   return (struct merge_writer){m->origin, write_view_lsn(v), hybrid_clock_next(&m->clock, now_ms), now_ms};
 }
 
-int merge_check_value(const struct merge_state *s, struct slice key, const struct value_head *head) {
+struct merge_key_label merge_key_label(dw_engine *e, struct slice key) {
+  struct merge_key_label label;
+  snprintf(label.text, sizeof label.text, "\"%s\"", merge_printable(key).text);
+  if (!e || !engine_has_users(e)) return label;
+  engine_log(e, DW_LOG_DEBUG, "an error about linked keys concerns the key %s", label.text);
+  return (struct merge_key_label){"(named in the node's log at the level debug)"};
+}
+
+int merge_check_value(const struct merge_state *s, struct slice key, const struct value_head *head,
+                      dw_engine *for_label) {
   const struct merge_rule merges = merge_rule_of(s, key);
   const uint8_t type = merge_rule_type(merges);
   if (head->type == type && !(head->deadline_ms && (type || merges.kind == MERGE_BOUNDED))) return DW_OK;
   const struct merge_text rule = merge_rule_text(merge_rows_match(&s->settings, ROW_RULE, key));
   if (head->type == type)
-    return dw_fail(DW_UNSUPPORTED, "the key \"%s\" is linked with the merge rule %s, which cannot merge an expiry time",
-                   merge_printable(key).text, rule.text);
+    return dw_fail(DW_UNSUPPORTED, "the key %s is linked with the merge rule %s, which cannot merge an expiry time",
+                   merge_key_label(for_label, key).text, rule.text);
   return dw_fail(DW_UNSUPPORTED,
-                 "the key \"%s\" is linked with the merge rule %s, which can merge a %s but not a %s; use another "
+                 "the key %s is linked with the merge rule %s, which can merge a %s but not a %s; use another "
                  "prefix or another rule",
-                 merge_printable(key).text, rule.text, value_type_name(type), value_type_name(head->type));
+                 merge_key_label(for_label, key).text, rule.text, value_type_name(type), value_type_name(head->type));
 }
 
 /* ---- the record ------------------------------------------------------------------------------------ */
@@ -90,8 +103,8 @@ static int cover_dropped(struct merge *m, struct slice key) {
 int merge_key_update(struct merge *m, struct write_view *v, dw_batch *out, const struct merge_key *k,
                      const struct merge_update *update) {
   if (update->vlen > DW_MAX_LINKED_VALUE_BYTES)
-    return dw_fail(DW_INVALID, "the key \"%s\" is linked, so its value is limited to %u bytes",
-                   merge_printable(k->key).text, DW_MAX_LINKED_VALUE_BYTES);
+    return dw_fail(DW_INVALID, "the key %s is linked, so its value is limited to %u bytes",
+                   merge_key_label(write_view_engine(v), k->key).text, DW_MAX_LINKED_VALUE_BYTES);
   const struct merge_rule rule = merge_rule_of(&m->state, k->key);
   const struct merge_writer writer = merge_writer_of(m, v);
   int rc = m->stored.len ? DW_OK : cover_dropped(m, k->key);
@@ -200,7 +213,7 @@ int merge_key_adopt_part(struct merge *m, struct write_view *v, dw_batch *out, c
   struct value_head head = {0};
   struct buf value = {0};
   int rc = keyspace_get(&(struct keyspace){.log = v}, database_ns(k->database), k->key, &head, &value);
-  if (rc == DW_OK) rc = merge_check_value(&m->state, k->key, &head);
+  if (rc == DW_OK) rc = merge_check_value(&m->state, k->key, &head, write_view_engine(v));
   if (rc == DW_OK)
     rc = head.type ? adopt_fields(m, v, out, *k, &head, buf_slice(&value), slots)
                    : adopt_value(m, v, out, k, buf_slice(&value), head.deadline_ms);

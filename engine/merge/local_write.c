@@ -248,7 +248,7 @@ static int apply_change(struct local *l, const struct wal_commit *commit, const 
   if (c->kind == CHANGE_COLLECTION && c->emptied) return delete_key(l, c->ns, c->key, DELETE_REQUESTED);
   int rc = c->kind == CHANGE_COLLECTION && c->old_ns ? delete_key(l, c->old_ns, c->old_key, DELETE_REQUESTED) : DW_OK;
   if (rc || !merge_is_linked(s, c->key)) return rc;
-  if ((rc = check_home(s, c->key)) || (rc = merge_check_value(s, c->key, &c->head))) return rc;
+  if ((rc = check_home(s, c->key)) || (rc = merge_check_value(s, c->key, &c->head, NULL))) return rc;
   const struct merge_key k = {.database = database_of_ns(c->ns), .key = c->key};
   return c->kind == CHANGE_STRING ? put_string(l, &k, c) : change_collection(l, &k, c);
 }

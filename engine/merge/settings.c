@@ -79,9 +79,9 @@ static int check_no_records(struct merge *m, struct write_view *v, unsigned data
     const struct merge_row *rule = merge_rows_match(&m->state.settings, ROW_RULE, k.key);
     if (!rule || rule->prefix_n <= prefix.n)
       rc = dw_fail(DW_INVALID,
-                   "cannot change the rule: the linked key \"%s\" was written under %s, whose records the new rule "
+                   "cannot change the rule: the linked key %s was written under %s, whose records the new rule "
                    "cannot use. Use a new prefix",
-                   merge_printable(k.key).text, merge_rule_text(rule).text);
+                   merge_key_label(write_view_engine(v), k.key).text, merge_rule_text(rule).text);
   }
   if (rc == DW_OK) rc = dw_iter_status(it);
   dw_iter_destroy(it);
@@ -101,6 +101,7 @@ static int check_family(struct merge *m, struct write_view *v, struct slice pref
 }
 
 struct home {
+  dw_engine *e;
   const struct merge_state *state;
   struct slice prefix; /* that of the change */
   const struct merge_row *rule;
@@ -113,14 +114,14 @@ static int check_reservation(void *arg, const struct reservation *r) {
       merge_rows_match(&h->state->settings, ROW_RULE, key) != h->rule)
     return DW_OK;
   return dw_fail(DW_CONFLICT,
-                 "the rule was not changed: the key \"%s\" has an open reservation, which only this cluster can refund "
+                 "the rule was not changed: the key %s has an open reservation, which only this cluster can refund "
                  "while it is the home. Stop reserving, and try again when the reservations have ended",
-                 merge_printable(key).text);
+                 merge_key_label(h->e, key).text);
 }
 
 /* Reservations are not linked, so a cluster must not give up the home of their counters. */
 static int check_reservations(struct merge *m, struct write_view *v, struct slice prefix, struct merge_rule after) {
-  struct home h = {&m->state, prefix, merge_rows_match(&m->state.settings, ROW_RULE, prefix)};
+  struct home h = {write_view_engine(v), &m->state, prefix, merge_rows_match(&m->state.settings, ROW_RULE, prefix)};
   if (!h.rule || h.rule->rule.kind != MERGE_HOME || h.rule->rule.cluster != m->state.cluster) return DW_OK;
   if (after.kind == MERGE_HOME && after.cluster == m->state.cluster) return DW_OK;
   return m->state.any_linked ? reservations_each_held(v, check_reservation, &h) : DW_OK;

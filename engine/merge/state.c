@@ -214,9 +214,7 @@ int merge_check_lock(struct write_view *v, const struct key_lock *l, bool *linke
   *linked = r != NULL;
   if (!r || is_at_home(&m->state, l)) return DW_OK;
   if (l->flags & LOCK_RANGE)
-    return dw_fail(DW_NOT_HOME,
-                   "nothing was prepared: a range of keys that includes the linked prefix \"%s\" cannot be locked",
-                   merge_printable(row_prefix(r)).text);
+    return dw_fail(DW_NOT_HOME, "nothing was prepared: a range of keys that includes a linked prefix cannot be locked");
   return dw_fail(DW_NOT_HOME,
                  "nothing was prepared: the key \"%s\" is linked with the merge rule %s; it can be locked only in the "
                  "cluster that the rule home:CLUSTER names",

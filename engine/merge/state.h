@@ -76,6 +76,12 @@ struct merge_text {
 };
 struct merge_text merge_rule_text(const struct merge_row *);
 struct merge_text merge_printable(struct slice); /* the beginning of a key, for a message */
+/* Names a key in a message that users who may not read the key can see. If the cluster has users, the name goes only to
+ * the debug log, which the node does not serve. Without an engine, it is the key of the caller's own write. */
+struct merge_key_label {
+  char text[sizeof(struct merge_text) + 2];
+};
+struct merge_key_label merge_key_label(dw_engine *, struct slice key);
 bool merge_name_valid(const char *);
 
 /* ---- state.c --------------------------------------------------------------------------------------- */
@@ -158,7 +164,8 @@ int merge_key_adopt(struct merge *, struct write_view *, dw_batch *out, const st
  * left. Begin with UINT64_MAX, and continue until it is 0. */
 int merge_key_adopt_part(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *, uint64_t *slots);
 /* Returns DW_UNSUPPORTED, with a message, if the rule cannot merge a value of that type, or its expiry time. */
-int merge_check_value(const struct merge_state *, struct slice key, const struct value_head *);
+int merge_check_value(const struct merge_state *, struct slice key, const struct value_head *,
+                      dw_engine *for_label /* see merge_key_label */);
 
 /* ---- forget.c -------------------------------------------------------------------------------------- */
 
