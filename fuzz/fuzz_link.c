@@ -6,6 +6,7 @@
 #include "replication/links/link_prefixes.h"
 #include "replication/links/link_resp.h"
 #include "replication/two_phase/remote_reply.h"
+#include "replication/util/address.h"
 
 static void check_prefixes(dw_bytes encoded) {
   struct link_prefixes p;
@@ -42,11 +43,18 @@ static void check_remote_reply(const uint8_t *data, size_t size) {
   if (whole.kind == '-') CHECK(remote_reply_error((dw_bytes){data + whole.text, whole.bytes}) != DW_OK);
 }
 
+static void check_remote_nodes(dw_bytes info) {
+  char list[DW_LINK_REMOTES_BYTES];
+  remote_reply_nodes(info, list);
+  CHECK(address_check_peers(list) == DW_OK);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   struct link_reply reply;
   check_message((dw_bytes){data, size});
   check_prefixes((dw_bytes){data, size});
   check_remote_reply(data, size);
+  check_remote_nodes((dw_bytes){data, size});
   const int rc = link_resp_parse(data, size, &reply);
   CHECK(rc == DW_OK || rc == DW_WOULD_BLOCK || rc == DW_CORRUPT);
   if (rc) return 0;

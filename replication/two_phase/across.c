@@ -5,6 +5,7 @@
 #include "replication/two_phase/coordinator.h"
 #include "replication/two_phase/credentials.h"
 #include "replication/two_phase/remote_part.h"
+#include "replication/two_phase/remote_reply.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
@@ -15,6 +16,7 @@ struct across {
   dw_across_options options;
   dw_token id;
   char decider[DW_CLUSTER_ID_BYTES];
+  char remotes[DW_LINK_REMOTES_BYTES]; /* for the options, if the caller has given none */
   struct coordinator machine;
   struct dw_message why;
 };
@@ -138,13 +140,28 @@ static int check_part(const struct across *a, uint32_t i) {
   return remote_part_connect(p->remote, remote_now_ms() + a->options.timeout_ms);
 }
 
+/* The caller may have opened a single node, or a router that dies with it, so this adds the decider's own addresses.
+ * With credentials, the others use the addresses that their operators have listed instead. */
+static int add_nodes_of_decider(struct across *a) {
+  dw_remote *first = a->parts[0].remote;
+  const uint64_t now = remote_now_ms();
+  int rc = remote_refresh(&first->connection, now + a->options.timeout_ms / 2);
+  if (rc) rc = remote_part_connect(first, now + a->options.timeout_ms);
+  if (rc) return dw_fail_prefix(rc, "participant 0");
+  remote_list_add(a->remotes, first->connection.addresses);
+  remote_list_add(a->remotes, first->connection.nodes);
+  a->options.remotes = a->remotes;
+  return DW_OK;
+}
+
 static int begin(struct across *a) {
   dw_across_options *o = &a->options;
   const dw_remote *first = a->parts[0].remote;
   if (o->flags & ~DW_PREPARED_ACCEPT_RISK || o->reserved[0] || o->reserved[1] || o->reserved[2] || o->reserved[3])
     return dw_fail(DW_INVALID, "dw_across_options has an unknown flag, or a reserved field that is not 0");
   if (!o->timeout_ms) o->timeout_ms = REMOTE_DEFAULT_TIMEOUT_MS;
-  if (!o->remotes && first) {
+  const bool chooses_remotes = !o->remotes && first;
+  if (chooses_remotes) {
     if (first->connection.login.credentials[0] && !o->credentials && a->count > 1)
       return dw_fail(DW_INVALID,
                      "the first participant was opened with credentials, but the others have none with which "
@@ -156,8 +173,9 @@ static int begin(struct across *a) {
     if (rc) return dw_fail_prefix(rc, "participant %u", i);
   }
   cluster_of(&a->parts[0], a->decider);
+  int rc = chooses_remotes && !o->credentials && a->count > 1 ? add_nodes_of_decider(a) : DW_OK;
+  if (rc == DW_OK) rc = dw_token_make(&a->id);
   const dw_prepare_options last = prepare_options(a, a->count - 1);
-  const int rc = dw_token_make(&a->id);
   return rc ? rc : prepare_check(&a->id, &last);
 }
 

@@ -7,32 +7,35 @@
 
 #include "engine/core/access.h"
 #include "replication/links/link_socket.h"
+#include "replication/two_phase/remote_reply.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
 
 #define ALLOWED_FILE_BYTES 65536u
 
-static bool is_listed(const char *list, const char *address) {
-  char one[ADDRESS_BYTES];
-  while (address_next(&list, one))
-    if (strcmp(one, address) == 0) return true;
-  return false;
-}
-
-static int check_allowed(dw_engine *e, const char *dir, const char *remotes) {
-  char path[PATH_MAX], address[ADDRESS_BYTES];
+int two_phase_allowed_addresses(dw_engine *e, const char *name, char **list) {
+  char path[PATH_MAX];
   uint8_t *bytes;
   size_t n;
-  snprintf(path, sizeof path, "%s/%s/remotes", engine_dir(e), dir);
+  *list = NULL;
+  snprintf(path, sizeof path, "%s/" LINK_CREDENTIALS_DIR "/%s/remotes", engine_dir(e), name);
   if (env_read_file(engine_env(e), path, ALLOWED_FILE_BYTES, &bytes, &n))
-    return dw_fail(DW_INVALID, "this node cannot read %s/remotes, which must list the decider's addresses", dir);
-  char *allowed = strndup(n ? (const char *)bytes : "", n);
+    return dw_fail(DW_INVALID,
+                   "this node cannot read " LINK_CREDENTIALS_DIR "/%s/remotes, which must list the decider's addresses",
+                   name);
+  *list = strndup(n ? (const char *)bytes : "", n);
   free(bytes);
-  if (!allowed) return dw_fail_nomem(n);
-  for (char *end = allowed; (end = strpbrk(end, "\r\n"));) *end = ' ';
-  int rc = DW_OK;
-  while (rc == DW_OK && address_next(&remotes, address))
-    if (!is_listed(allowed, address)) rc = dw_fail(DW_INVALID, "the file %s/remotes does not list %s", dir, address);
+  if (!*list) return dw_fail_nomem(n);
+  for (char *end = *list; (end = strpbrk(end, "\r\n"));) *end = ' ';
+  return DW_OK;
+}
+
+static int check_allowed(dw_engine *e, const char *name, const char *remotes) {
+  char address[ADDRESS_BYTES], *allowed;
+  int rc = two_phase_allowed_addresses(e, name, &allowed);
+  while (allowed && rc == DW_OK && address_next(&remotes, address))
+    if (!remote_list_has(allowed, address))
+      rc = dw_fail(DW_INVALID, "the file " LINK_CREDENTIALS_DIR "/%s/remotes does not list %s", name, address);
   free(allowed);
   return rc;
 }
@@ -41,5 +44,5 @@ int two_phase_check_credentials(dw_engine *e, const char *name, const char *remo
   char dir[sizeof LINK_CREDENTIALS_DIR + DW_LINK_NAME_BYTES];
   if (!name || !name[0] || !remotes || !remotes[0]) return DW_OK;
   snprintf(dir, sizeof dir, LINK_CREDENTIALS_DIR "/%s", name);
-  return link_login_check(&(struct link_login){engine_dir(e), dir, ""}) ? DW_INVALID : check_allowed(e, dir, remotes);
+  return link_login_check(&(struct link_login){engine_dir(e), dir, ""}) ? DW_INVALID : check_allowed(e, name, remotes);
 }

@@ -8,5 +8,7 @@
  * A client chooses the addresses, so the operator must say where the credentials may be sent. Does nothing if either
  * string is NULL or empty. Any thread may call it; it reads small files. */
 int two_phase_check_credentials(dw_engine *, const char *name, const char *remotes);
+/* Reads that file as a list for address_next, which the caller frees. Errors: DW_INVALID, DW_NO_MEMORY. */
+int two_phase_allowed_addresses(dw_engine *, const char *name, char **list);
 
 #endif

@@ -13,6 +13,7 @@
 #include "wal/base/status.h"
 
 #define SILENT_NODE_MS 3000u /* after which the next address is tried */
+#define NODES_FRESH_MS 1000u
 #define NS_PER_MS 1000000u
 
 uint64_t remote_now_ms(void) {
@@ -122,20 +123,11 @@ int remote_receive_step(struct remote *r, uint64_t deadline_ms, struct prepared_
 
 /* ---- connecting ------------------------------------------------------------------------------------ */
 
-/* Copies the start of a field's value, or "" if the reply to INFO lacks the field. */
-static void copy_field(dw_bytes info, const char *name, char *out, size_t cap) {
-  char start[32];
-  const size_t n = (size_t)snprintf(start, sizeof start, "\r\n%s:", name);
-  const char *at = memmem(info.data, info.size, start, n), *end = (const char *)info.data + info.size;
-  const char *value = at ? at + n : end, *line_end = memchr(value, '\r', (size_t)(end - value));
-  link_copy_printable(out, cap, (dw_bytes){value, line_end ? (size_t)(line_end - value) : 0});
-}
-
 static int take_info(struct remote *r, dw_bytes info) {
   char role[16], cluster[sizeof r->cluster], epoch[24];
-  copy_field(info, "role", role, sizeof role);
-  copy_field(info, "master_replid", cluster, sizeof cluster);
-  copy_field(info, "dw_epoch", epoch, sizeof epoch);
+  remote_reply_field(info, "role", role, sizeof role);
+  remote_reply_field(info, "master_replid", cluster, sizeof cluster);
+  remote_reply_field(info, "dw_epoch", epoch, sizeof epoch);
   r->epoch = strtoull(epoch, NULL, 10);
   if (strlen(cluster) != sizeof cluster - 1) return dw_fail(DW_IO, "the node does not report a cluster id");
   if (r->cluster[0] && strcmp(cluster, r->cluster) != 0)
@@ -143,13 +135,23 @@ static int take_info(struct remote *r, dw_bytes info) {
                    "the node is in cluster %s instead of %s; the address is wrong, or the cluster was restored from a "
                    "backup",
                    cluster, r->cluster);
+  remote_reply_nodes(info, r->nodes);
+  r->nodes_ms = remote_now_ms();
   if (strcmp(role, "master") != 0) return dw_fail(DW_READ_ONLY, "the node is not the primary");
   if (r->epoch < r->min_epoch) return dw_fail(DW_READ_ONLY, "another node has replaced this one as the primary");
   memcpy(r->cluster, cluster, sizeof cluster);
   return DW_OK;
 }
 
-/* It tries MULTI now, because commands that were pipelined after a refused MULTI would run at once. */
+int remote_refresh(struct remote *r, uint64_t deadline_ms) {
+  dw_bytes reply = {"", 0};
+  if (remote_now_ms() < r->nodes_ms + NODES_FRESH_MS) return DW_OK;
+  int rc = remote_send(r, &(struct words){2, {{"INFO", 4}, {"replication", 11}}});
+  if (rc == DW_OK) rc = remote_receive(r, deadline_ms, &reply);
+  return rc == DW_OK && (rc = take_info(r, reply)) ? leave_node(r, rc) : rc;
+}
+
+/* It tries MULTI now, because a node of an earlier release runs the commands that follow a refused first MULTI. */
 static int greet(struct remote *r, uint64_t deadline_ms) {
   char requests[80];
   dw_bytes reply = {"", 0};

@@ -29,6 +29,8 @@ struct remote {
   uint64_t epoch;       /* of the node when the connection was made */
   uint64_t connections; /* how many have been made */
   char address[DW_ADDRESS_BYTES];
+  char nodes[DW_LINK_REMOTES_BYTES]; /* as the last node of the cluster that answered has reported them */
+  uint64_t nodes_ms;
   unsigned turn; /* selects the address to try first */
   size_t consumed;
   struct link_socket socket; /* append requests to its `out` */
@@ -39,6 +41,8 @@ void remote_sleep_until(uint64_t until_ms);
 
 /* Does nothing if the connection is open. Otherwise tries each address once. */
 int remote_connect(struct remote *, uint64_t deadline_ms);
+/* Asks the node again for its role and the `nodes`, unless it has just told them. Needs an open, idle connection. */
+int remote_refresh(struct remote *, uint64_t deadline_ms);
 void remote_disconnect(struct remote *); /* keeps the thread's error message */
 int remote_flush(struct remote *, uint64_t deadline_ms);
 /* Waits for the next reply, with the results of dw_remote_call. */

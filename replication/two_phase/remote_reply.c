@@ -1,9 +1,11 @@
 /* See remote_reply.h. */
 #include "replication/two_phase/remote_reply.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "replication/links/link_resp.h"
+#include "replication/util/address.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
@@ -96,4 +98,45 @@ int remote_reply_error(dw_bytes text) {
   for (size_t i = 0; i < sizeof codes / sizeof *codes; i++)
     if (strncmp(line, codes[i].start, strlen(codes[i].start)) == 0) rc = codes[i].rc;
   return dw_fail(rc, "%s", line);
+}
+
+/* ---- INFO and addresses ---------------------------------------------------------------------------- */
+
+void remote_reply_field(dw_bytes info, const char *name, char *out, size_t cap) {
+  char start[32];
+  const size_t n = (size_t)snprintf(start, sizeof start, "\r\n%s:", name);
+  const char *at = memmem(info.data, info.size, start, n), *end = (const char *)info.data + info.size;
+  const char *value = at ? at + n : end, *line_end = memchr(value, '\r', (size_t)(end - value));
+  link_copy_printable(out, cap, (dw_bytes){value, line_end ? (size_t)(line_end - value) : 0});
+}
+
+void remote_reply_nodes(dw_bytes info, char list[DW_LINK_REMOTES_BYTES]) {
+  char name[24], text[ADDRESS_BYTES];
+  list[0] = 0;
+  remote_reply_field(info, "dw_primary", text, sizeof text);
+  remote_list_add(list, text);
+  for (unsigned i = 0; i < PEERS_MAX; i++) {
+    struct address a;
+    snprintf(name, sizeof name, "slave%u", i);
+    remote_reply_field(info, name, text, sizeof text);
+    if (!text[0]) return;
+    if (sscanf(text, "ip=%255[^,],port=%5[0-9]", a.host, a.port) == 2 && address_join(&a, text, sizeof text))
+      remote_list_add(list, text);
+  }
+}
+
+bool remote_list_has(const char *list, const char *address) {
+  char one[ADDRESS_BYTES];
+  while (address_next(&list, one))
+    if (strcmp(one, address) == 0) return true;
+  return false;
+}
+
+void remote_list_add(char list[DW_LINK_REMOTES_BYTES], const char *more) {
+  for (char one[ADDRESS_BYTES]; address_next(&more, one);) {
+    const size_t n = strlen(list);
+    if (remote_list_has(list, one)) continue;
+    const int added = snprintf(list + n, DW_LINK_REMOTES_BYTES - n, "%s%s", n ? "," : "", one);
+    if (n + (size_t)added >= DW_LINK_REMOTES_BYTES || address_check_peers(list)) list[n] = 0;
+  }
 }

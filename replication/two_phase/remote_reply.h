@@ -5,6 +5,7 @@
 #include <stdbool.h>
 
 #include "dabbawal_collections.h"
+#include "dabbawal_links.h"
 
 #define REMOTE_REPLY_MAX_BYTES ((size_t)256 << 20)
 
@@ -19,5 +20,14 @@ struct remote_reply {
 int remote_reply_parse(struct remote_reply *, const uint8_t *, size_t n);
 /* Returns the result code of an error reply, and makes its text this thread's error message. */
 int remote_reply_error(dw_bytes text);
+
+/* Copies the start of a field's value, or "" if the reply to INFO lacks the field. */
+void remote_reply_field(dw_bytes info, const char *name, char *out, size_t cap);
+/* Lists the Redis ports of the primary and of the followers that a reply to INFO names. */
+void remote_reply_nodes(dw_bytes info, char list[DW_LINK_REMOTES_BYTES]);
+
+bool remote_list_has(const char *list, const char *address);
+/* Appends those addresses of `more` that are valid and new, as far as a prepare accepts them. */
+void remote_list_add(char list[DW_LINK_REMOTES_BYTES], const char *more);
 
 #endif

@@ -1,84 +1,123 @@
-/* See resolver.h. One thread reads the list of prepared transactions, and hands the questions to the workers. */
+/* See resolver.h. One thread reads the list of prepared transactions, and starts workers for their deciders. */
 #include "replication/two_phase/resolver.h"
 
 #include <stdlib.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
 #include "engine/core/access.h"
 #include "engine/format/features.h"
-#include "replication/two_phase/resolution.h"
+#include "replication/two_phase/remote.h"
 #include "replication/two_phase/resolver_worker.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
 #define SCAN_NS 500000000u
-#define MAX_WORKERS 64u
-#define IDLE_SCANS 120u /* after which a worker ends */
+#define IDLE_MS 60000u /* after which a decider without transactions is forgotten */
 
 struct slot {
-  struct resolver_worker *worker;
+  struct resolver_shared *shared;
+  pthread_t thread;
+  bool started;
+  atomic_bool ended;
+  struct decider *decider;
   struct buf questions;
-  unsigned idle_scans;
 };
 
 struct resolver {
-  dw_engine *e;
+  struct resolver_shared shared; /* its mutex also guards changes of `started` and `stopping` */
   atomic_bool started;
   pthread_t thread;
-  struct slot slots[MAX_WORKERS]; /* only for the thread, as is the count */
-  size_t count;
-
-  pthread_mutex_t mu; /* guards `stopping` */
   pthread_cond_t changed;
-  bool stopping;
+  struct slot slots[DECIDERS_MAX_BUSY]; /* only for the thread */
 };
 
-/* Whatever fails here is tried again at the next scan. */
-static int take_entry(void *resolver, const dw_prepared *p) {
-  struct resolver *r = resolver;
-  struct prepared_step question;
-  if (!resolution_question(p, &question)) return DW_OK;
-  struct slot *s = r->slots;
-  while (s < r->slots + r->count && !resolver_worker_serves(s->worker, p)) s++;
-  if (s == r->slots + r->count) {
-    if (r->count == MAX_WORKERS || resolver_worker_start(r->e, p, &s->worker)) return DW_OK;
-    r->count++;
+static void *work(void *slot) {
+  struct slot *s = slot;
+  while (s->decider) {
+    const bool reached = resolver_worker_ask(s->shared, s->decider, &s->questions);
+    pthread_mutex_lock(&s->shared->mu);
+    deciders_put_back(&s->shared->deciders, s->decider, reached);
+    s->decider = deciders_take(&s->shared->deciders, &s->questions);
+    pthread_mutex_unlock(&s->shared->mu);
   }
-  return buf_append(&s->questions, &question, sizeof question);
+  atomic_store(&s->ended, true);
+  return NULL;
 }
 
-static void scan(struct resolver *r, bool stopping) {
-  const bool runs = !stopping && engine_role(r->e) == DW_PRIMARY;
-  if (runs) (void)prepared_each(r->e, NULL, take_entry, r);
-  for (size_t i = r->count; i-- > 0;) {
-    struct slot *s = &r->slots[i];
-    s->idle_scans = s->questions.len ? 0 : s->idle_scans + 1;
-    if (s->questions.len) resolver_worker_give(s->worker, &s->questions);
-    if (runs && s->idle_scans < (r->count == MAX_WORKERS ? 1 : IDLE_SCANS)) continue;
-    resolver_worker_stop(s->worker);
-    *s = r->slots[--r->count];
-    r->slots[r->count] = (struct slot){0};
+static void join_workers(struct resolver *r, bool all) {
+  for (struct slot *s = r->slots; s < r->slots + DECIDERS_MAX_BUSY; s++) {
+    if (!s->started || !(all || atomic_load(&s->ended))) continue;
+    pthread_join(s->thread, NULL);
+    s->started = false;
   }
+}
+
+/* Requires the mutex. */
+static void start_workers(struct resolver *r) {
+  struct resolver_shared *shared = &r->shared;
+  for (struct slot *s = r->slots; s < r->slots + DECIDERS_MAX_BUSY; s++) {
+    if (s->started) continue;
+    if (!(s->decider = deciders_take(&shared->deciders, &s->questions))) return;
+    if (shared->wake_fd < 0) shared->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK | EFD_SEMAPHORE);
+    s->shared = shared;
+    atomic_store(&s->ended, false);
+    s->started = shared->wake_fd >= 0 && thread_start(&s->thread, work, s, "dw-resolve") == DW_OK;
+    if (s->started) continue;
+    buf_free(&s->questions);
+    deciders_put_back(&shared->deciders, s->decider, true);
+    return;
+  }
+}
+
+static int note_entry(void *resolver_shared, const dw_prepared *p) {
+  struct resolver_shared *shared = resolver_shared;
+  pthread_mutex_lock(&shared->mu);
+  const int rc = deciders_note(&shared->deciders, p, remote_now_ms());
+  pthread_mutex_unlock(&shared->mu);
+  return rc;
+}
+
+/* Requires the mutex. Whatever fails here is tried again at the next scan. */
+static void scan(struct resolver *r) {
+  struct resolver_shared *shared = &r->shared;
+  pthread_mutex_unlock(&shared->mu);
+  const uint64_t now_ms = remote_now_ms();
+  if (engine_role(shared->e) == DW_PRIMARY) (void)prepared_each(shared->e, NULL, note_entry, shared);
+  join_workers(r, false);
+  pthread_mutex_lock(&shared->mu);
+  deciders_drop(&shared->deciders, now_ms - least(now_ms, IDLE_MS), resolver_worker_close);
+  start_workers(r);
 }
 
 static void *run(void *resolver) {
   struct resolver *r = resolver;
-  struct env *env = engine_env(r->e);
-  for (bool stopping = false; !stopping;) {
+  struct resolver_shared *shared = &r->shared;
+  struct env *env = engine_env(shared->e);
+  pthread_mutex_lock(&shared->mu);
+  for (;;) {
     const uint64_t until_ns = env->ops->mono_ns(env) + SCAN_NS;
-    pthread_mutex_lock(&r->mu);
-    while (!r->stopping && env_cond_wait(env, &r->changed, &r->mu, until_ns)) continue;
-    stopping = r->stopping;
-    pthread_mutex_unlock(&r->mu);
-    scan(r, stopping);
+    while (!shared->stopping && env_cond_wait(env, &r->changed, &shared->mu, until_ns)) continue;
+    deciders_begin_scan(&shared->deciders);
+    if (shared->stopping) break;
+    scan(r);
   }
+  pthread_mutex_unlock(&shared->mu);
+  if (shared->wake_fd >= 0) (void)eventfd_write(shared->wake_fd, UINT32_MAX); /* enough for every worker */
+  join_workers(r, true);
+  deciders_drop(&shared->deciders, UINT64_MAX, resolver_worker_close);
+  if (shared->wake_fd >= 0) close(shared->wake_fd);
   return NULL;
 }
 
 int two_phase_resolver_create(dw_engine *e) {
   struct resolver *r = calloc(1, sizeof *r);
   if (!r) return dw_fail_nomem(sizeof *r);
-  r->e = e;
-  pthread_mutex_init(&r->mu, NULL);
+  r->shared.e = e;
+  r->shared.wake_fd = -1;
+  deciders_init(&r->shared.deciders);
+  pthread_mutex_init(&r->shared.mu, NULL);
   pthread_cond_init(&r->changed, NULL);
   prepared_set_resolver(e, two_phase_resolver_check, r);
   two_phase_resolver_check(e);
@@ -88,18 +127,18 @@ int two_phase_resolver_create(dw_engine *e) {
 void two_phase_resolver_check(dw_engine *e) {
   struct resolver *r = engine_features(e) & BLOCK_FEATURE_TWO_PHASE_COMMIT ? prepared_resolver(e) : NULL;
   if (!r || atomic_load(&r->started)) return;
-  pthread_mutex_lock(&r->mu);
-  if (!r->stopping && !r->started) r->started = thread_start(&r->thread, run, r, "dw-resolver") == DW_OK;
-  pthread_mutex_unlock(&r->mu);
+  pthread_mutex_lock(&r->shared.mu);
+  if (!r->shared.stopping && !r->started) r->started = thread_start(&r->thread, run, r, "dw-resolver") == DW_OK;
+  pthread_mutex_unlock(&r->shared.mu);
 }
 
 void two_phase_resolver_stop(dw_engine *e) {
   struct resolver *r = prepared_resolver(e);
   if (!r) return;
-  pthread_mutex_lock(&r->mu);
-  r->stopping = true;
+  pthread_mutex_lock(&r->shared.mu);
+  r->shared.stopping = true;
   pthread_cond_signal(&r->changed);
-  pthread_mutex_unlock(&r->mu);
+  pthread_mutex_unlock(&r->shared.mu);
   if (atomic_load(&r->started)) pthread_join(r->thread, NULL);
 }
 
@@ -108,6 +147,6 @@ void two_phase_resolver_destroy(dw_engine *e) {
   if (!r) return;
   prepared_set_resolver(e, NULL, NULL);
   pthread_cond_destroy(&r->changed);
-  pthread_mutex_destroy(&r->mu);
+  pthread_mutex_destroy(&r->shared.mu);
   free(r);
 }

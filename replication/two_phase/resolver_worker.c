@@ -1,37 +1,31 @@
 /* See resolver_worker.h. */
 #include "replication/two_phase/resolver_worker.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/eventfd.h>
-#include <unistd.h>
 
 #include "engine/core/access.h"
 #include "engine/prepared/record.h"
 #include "replication/two_phase/credentials.h"
 #include "replication/two_phase/remote.h"
-#include "replication/two_phase/resolution.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
-#include "wal/base/thread.h"
 
 #define BATCH ((size_t)256) /* questions that share a round trip */
-#define ANSWER_MS 3000u
 #define LOG_EVERY_MS 60000u
 
+/* A decider's `connection`. Only the thread that has taken the decider uses it. */
 struct resolver_worker {
+  struct resolver_shared *shared;
   dw_engine *e;
-  dw_prepared route; /* the first entry, for its decider, remotes, user and credentials */
+  struct decider *decider;
   char credentials[sizeof LINK_CREDENTIALS_DIR + DW_LINK_NAME_BYTES];
-  pthread_t thread;
-  atomic_bool stopping;
-  struct remote decider; /* only for the thread, as is the next */
+  struct decider_address address;
+  struct remote remote; /* to that address */
   uint64_t quiet_until_ms;
 
-  pthread_mutex_t mu; /* guards the rest */
+  pthread_mutex_t mu; /* guards `writing` */
   pthread_cond_t changed;
-  struct buf questions;
   size_t writing;
 };
 
@@ -95,12 +89,11 @@ static int ask_decider(struct resolver_worker *w, struct prepared_step *question
   struct local_step steps[BATCH];
   struct dw_message why = {0};
   size_t count = 0;
-  int rc = two_phase_check_credentials(w->e, w->route.credentials, w->route.remotes);
-  if (rc == DW_OK) rc = remote_connect(&w->decider, UINT64_MAX);
-  for (size_t i = 0; rc == DW_OK && i < n; i++) rc = remote_send_step(&w->decider, &questions[i]);
+  int rc = DW_OK;
+  for (size_t i = 0; rc == DW_OK && i < n; i++) rc = remote_send_step(&w->remote, &questions[i]);
   if (rc) return rc;
-  for (struct prepared_step *q = questions; q < questions + n && w->decider.connected; q++) {
-    int answered = remote_receive_step(&w->decider, remote_now_ms() + ANSWER_MS, q);
+  for (struct prepared_step *q = questions; q < questions + n && w->remote.connected; q++) {
+    int answered = remote_receive_step(&w->remote, remote_now_ms() + DECIDER_SILENT_MS, q);
     if (answered == DW_OK) answered = check_answer(w, q);
     if (answered) {
       rc = answered;
@@ -109,7 +102,6 @@ static int ask_decider(struct resolver_worker *w, struct prepared_step *question
       count += resolution_step(q, &steps[count].step);
     }
   }
-  if (rc == DW_INVALID) remote_disconnect(&w->decider); /* its login may have been revoked */
   const int taken = take_steps(w, steps, count);
   return taken ? taken : dw_fail_again(rc, &why);
 }
@@ -120,89 +112,124 @@ static int ask_this_cluster(struct resolver_worker *w, const struct prepared_ste
   return take_steps(w, steps, n);
 }
 
-/* ---- the thread ------------------------------------------------------------------------------------ */
-
-static void ask_all(struct resolver_worker *w, struct prepared_step *questions, size_t n) {
-  const bool remote = w->route.participant != 0;
-  for (size_t at = 0; at < n && !atomic_load(&w->stopping); at += BATCH) {
+static int ask_all(struct resolver_worker *w, const struct buf *questions) {
+  struct prepared_step *all = (void *)questions->data;
+  const size_t n = questions->len / sizeof *all;
+  const bool remote = w->decider->cluster[0];
+  struct dw_message why = {0};
+  int result = DW_OK;
+  for (size_t at = 0; at < n && !atomic_load(&w->shared->stopping) && (!remote || w->remote.connected); at += BATCH) {
     const size_t some = least(n - at, BATCH);
-    const int rc = remote ? ask_decider(w, questions + at, some) : ask_this_cluster(w, questions + at, some);
-    if (rc && rc != DW_CLOSED && remote_now_ms() >= w->quiet_until_ms) {
-      engine_log(w->e, DW_LOG_WARN, "cannot finish prepared transactions that %s decides: %s",
-                 remote ? w->route.remotes : "this cluster", dw_last_error());
-      w->quiet_until_ms = remote_now_ms() + LOG_EVERY_MS;
-    }
-    if (remote && !w->decider.connected) return;
+    const int rc = remote ? ask_decider(w, all + at, some) : ask_this_cluster(w, all + at, some);
+    if (!rc) continue;
+    result = rc;
+    why = dw_error_keep();
   }
+  return dw_fail_again(result, &why);
 }
 
-static void *run(void *worker) {
-  struct resolver_worker *w = worker;
-  while (!atomic_load(&w->stopping)) {
-    pthread_mutex_lock(&w->mu);
-    while (!w->questions.len && !atomic_load(&w->stopping)) pthread_cond_wait(&w->changed, &w->mu);
-    struct buf questions = w->questions;
-    w->questions = (struct buf){0};
-    pthread_mutex_unlock(&w->mu);
-    ask_all(w, (void *)questions.data, questions.len / sizeof(struct prepared_step));
-    buf_free(&questions);
+/* ---- finding the decider --------------------------------------------------------------------------- */
+
+static int connect_to_address(struct resolver_worker *w) {
+  struct remote *r = &w->remote;
+  r->turn = w->address.failures; /* so that each IP address of a host name gets a turn */
+  int rc = two_phase_check_credentials(w->e, w->decider->credentials, w->address.text);
+  if (rc == DW_OK) rc = remote_connect(r, UINT64_MAX);
+  return rc ? rc : remote_refresh(r, remote_now_ms() + DECIDER_SILENT_MS);
+}
+
+/* After any error, another address may do better: this node may be a replaced primary or a copy of the decider. */
+static int ask_at_address(struct resolver_worker *w, const struct buf *questions, bool *reached) {
+  int rc = connect_to_address(w);
+  if (rc == DW_OK) rc = ask_all(w, questions);
+  *reached |= w->remote.connected && !w->remote.lacks_followers;
+  if (rc) remote_disconnect(&w->remote);
+  pthread_mutex_lock(&w->shared->mu);
+  const struct dw_message why = dw_error_keep();
+  decider_add_addresses(w->decider, w->remote.nodes, true, remote_now_ms());
+  if (rc)
+    decider_address_failed(w->decider, w->address.text);
+  else
+    decider_address_worked(w->decider, w->address.text, remote_now_ms());
+  pthread_mutex_unlock(&w->shared->mu);
+  return dw_fail_again(rc, &why);
+}
+
+/* An operator who lists new addresses for the credentials makes them available to earlier transactions too. */
+static void add_allowed_addresses(struct resolver_worker *w) {
+  char *allowed;
+  if (!w->credentials[0] || two_phase_allowed_addresses(w->e, w->decider->credentials, &allowed)) return;
+  pthread_mutex_lock(&w->shared->mu);
+  decider_add_addresses(w->decider, allowed, false, remote_now_ms());
+  pthread_mutex_unlock(&w->shared->mu);
+  free(allowed);
+}
+
+static bool choose_address(struct resolver_worker *w, uint64_t since) {
+  if (w->remote.connected) return true;
+  add_allowed_addresses(w);
+  pthread_mutex_lock(&w->shared->mu);
+  const bool found = decider_next_address(w->decider, since, &w->address);
+  pthread_mutex_unlock(&w->shared->mu);
+  return found;
+}
+
+static void complain(struct resolver_worker *w, const struct buf *questions, const char *why) {
+  if (!questions->len || atomic_load(&w->shared->stopping) || remote_now_ms() < w->quiet_until_ms) return;
+  engine_log(w->e, DW_LOG_WARN, "cannot finish prepared transactions that %s%s decides: %s",
+             w->decider->cluster[0] ? "the cluster " : "this cluster", w->decider->cluster, why);
+  w->quiet_until_ms = remote_now_ms() + LOG_EVERY_MS;
+}
+
+static bool ask_other_cluster(struct resolver_worker *w, const struct buf *questions) {
+  const uint64_t until_ms = remote_now_ms() + DECIDER_SILENT_MS, since = decider_failures(w->decider);
+  char reasons[600] = "";
+  bool reached = false;
+  while (remote_now_ms() < until_ms && !atomic_load(&w->shared->stopping) && choose_address(w, since)) {
+    const size_t n = strlen(reasons);
+    if (ask_at_address(w, questions, &reached) == DW_OK) return true;
+    (void)snprintf(reasons + n, sizeof reasons - n, "%s%s", n ? "; " : "", dw_last_error());
   }
-  remote_disconnect(&w->decider);
-  return NULL;
+  complain(w, questions, reasons);
+  return reached;
 }
 
-static void destroy(struct resolver_worker *w) {
-  if (w->decider.wake_fd >= 0) close(w->decider.wake_fd);
-  pthread_cond_destroy(&w->changed);
-  pthread_mutex_destroy(&w->mu);
-  buf_free(&w->questions);
-  free(w);
-}
+/* ---- the attempt ----------------------------------------------------------------------------------- */
 
-int resolver_worker_start(dw_engine *e, const dw_prepared *p, struct resolver_worker **out) {
+static struct resolver_worker *create(struct resolver_shared *shared, struct decider *d) {
   struct resolver_worker *w = calloc(1, sizeof *w);
-  if (!w) return dw_fail_nomem(sizeof *w);
-  w->e = e;
-  w->route = *p;
-  if (p->credentials[0]) snprintf(w->credentials, sizeof w->credentials, LINK_CREDENTIALS_DIR "/%s", p->credentials);
-  w->decider = (struct remote){.addresses = w->route.remotes,
-                               .login = {engine_dir(e), w->credentials, w->route.user},
-                               .wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK),
-                               .stopping = &w->stopping};
-  memcpy(w->decider.cluster, p->decider, sizeof p->decider);
+  if (!w) return NULL;
+  w->shared = shared;
+  w->e = shared->e;
+  w->decider = d;
+  if (d->credentials[0]) snprintf(w->credentials, sizeof w->credentials, LINK_CREDENTIALS_DIR "/%s", d->credentials);
+  w->remote = (struct remote){.addresses = w->address.text,
+                              .login = {engine_dir(w->e), w->credentials, d->user},
+                              .wake_fd = shared->wake_fd,
+                              .stopping = &shared->stopping};
+  memcpy(w->remote.cluster, d->cluster, sizeof d->cluster);
   pthread_mutex_init(&w->mu, NULL);
   pthread_cond_init(&w->changed, NULL);
-  const int rc = w->decider.wake_fd < 0 ? dw_fail_errno(errno, "cannot create an eventfd")
-                                        : thread_start(&w->thread, run, w, "dw-resolve");
-  if (rc)
-    destroy(w);
-  else
-    *out = w;
-  return rc;
+  return w;
 }
 
-bool resolver_worker_serves(const struct resolver_worker *w, const dw_prepared *p) {
-  const dw_prepared *r = &w->route;
-  if (!r->participant || !p->participant) return r->participant == p->participant;
-  return strcmp(r->decider, p->decider) == 0 && strcmp(r->remotes, p->remotes) == 0 && strcmp(r->user, p->user) == 0 &&
-         strcmp(r->credentials, p->credentials) == 0;
+bool resolver_worker_ask(struct resolver_shared *shared, struct decider *d, struct buf *questions) {
+  if (!d->connection) d->connection = create(shared, d);
+  struct resolver_worker *w = d->connection;
+  bool reached = w != NULL;
+  if (w && d->cluster[0])
+    reached = ask_other_cluster(w, questions);
+  else if (w && ask_all(w, questions))
+    complain(w, questions, dw_error_keep().text);
+  buf_free(questions);
+  return reached;
 }
 
-void resolver_worker_give(struct resolver_worker *w, struct buf *questions) {
-  pthread_mutex_lock(&w->mu);
-  buf_free(&w->questions);
-  w->questions = *questions;
-  pthread_cond_signal(&w->changed);
-  pthread_mutex_unlock(&w->mu);
-  *questions = (struct buf){0};
-}
-
-void resolver_worker_stop(struct resolver_worker *w) {
-  pthread_mutex_lock(&w->mu);
-  atomic_store(&w->stopping, true);
-  pthread_cond_signal(&w->changed);
-  pthread_mutex_unlock(&w->mu);
-  (void)eventfd_write(w->decider.wake_fd, 1);
-  pthread_join(w->thread, NULL);
-  destroy(w);
+void resolver_worker_close(struct decider *d) {
+  struct resolver_worker *w = d->connection;
+  if (!w) return;
+  remote_disconnect(&w->remote);
+  pthread_cond_destroy(&w->changed);
+  pthread_mutex_destroy(&w->mu);
+  free(w);
 }

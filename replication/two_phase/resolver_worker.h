@@ -1,20 +1,25 @@
-/* A thread that asks one decider and acts on its answers, so that an unreachable decider delays no other. */
+/* One attempt to ask a decider and to act on its answers. Each runs on a thread of its own, so that an unreachable
+ * decider delays no other. */
 #ifndef DW_TWO_PHASE_RESOLVER_WORKER_H
 #define DW_TWO_PHASE_RESOLVER_WORKER_H
 
-#include <stdbool.h>
+#include <pthread.h>
+#include <stdatomic.h>
 
-#include "dabbawal_prepared.h"
-#include "wal/base/bytes.h"
+#include "replication/two_phase/deciders.h"
 
-struct resolver_worker;
+/* What the resolver shares with its workers. */
+struct resolver_shared {
+  dw_engine *e;
+  atomic_bool stopping;
+  int wake_fd; /* an eventfd that becomes readable with `stopping` */
 
-/* The entry says how the decider is reached. */
-int resolver_worker_start(dw_engine *, const dw_prepared *, struct resolver_worker **);
-bool resolver_worker_serves(const struct resolver_worker *, const dw_prepared *);
-/* Takes an array of struct prepared_step, which replaces one that the worker has not begun. Leaves the buffer zeroed.
- */
-void resolver_worker_give(struct resolver_worker *, struct buf *questions);
-void resolver_worker_stop(struct resolver_worker *); /* also frees it */
+  pthread_mutex_t mu; /* guards the deciders */
+  struct deciders deciders;
+};
+
+/* Takes the results of deciders_take, without the mutex. Returns true if it has reached the decider's primary. */
+bool resolver_worker_ask(struct resolver_shared *, struct decider *, struct buf *questions);
+void resolver_worker_close(struct decider *); /* frees its connection */
 
 #endif

@@ -12,7 +12,7 @@ import tempfile
 import threading
 
 import redis
-from clusters import BUILD, HOST, PATIENCE_S, SOURCE, address, await_, await_nothing_listed, free_ports, guide_blocks, kill_and_promote, play, start_sync
+from clusters import BUILD, HOST, PATIENCE_S, SOURCE, address, await_, await_nothing_listed, free_ports, guide_blocks, kill_and_promote, listed, play, start_sync
 
 os.environ["DABBAWAL_LIBRARY"] = f"{BUILD}/libdabbawal.so"
 sys.path[:0] = [f"{SOURCE}/replication/python", f"{SOURCE}/docs/examples"]
@@ -165,6 +165,29 @@ def engines_remotes_and_refusals(one, two, replaced):
     assert outcome and two.redis.get("late") == b"1"
 
 
+def participants_learn_the_nodes_behind_a_router(a1, a2, b):
+    start_sync(a1, a2)
+    b.start("--mode", "async")
+    port, = free_ports(1)
+    a1.processes.run("router", f"{BUILD}/dabbawal-router", f"--nodes={address(a1)}", f"--resp={port}")
+    holder = a1.redis.execute_command("DW.TOKEN")  # its lock keeps the transfer prepared in the other cluster
+    a1.redis.pipeline(transaction=False).execute_command("MULTI").execute_command("EVAL", "redis.call('SET', 'k', 0)", 0).execute_command(
+        "DW.PREPARE", holder).execute()
+    source, target = dabbawal.Remote(f"{HOST}:{port}", **PATIENT), dabbawal.Remote(address(b), **PATIENT)
+    source.queue("SET", "k", 1)
+
+    def commit():
+        with contextlib.suppress(dabbawal.Error):  # on a busy machine, the resolver may abort it first
+            dabbawal.commit_across([source, target], accept_risk=True, **PATIENT)
+
+    caller = threading.Thread(target=commit)
+    caller.start()
+    entry, = await_("the prepare", lambda: listed(b))
+    a1.redis.execute_command("DW.ABORT", holder)
+    caller.join()
+    assert entry["remotes"] == f"{HOST}:{port},{address(a1, a2)}", entry
+
+
 def transfer_and_die(node, steps):
     """Runs the example, and kills it after that many of its requests."""
     def counted(function):
@@ -242,4 +265,5 @@ def a_transfer_to_postgres_is_killed_at_each_step(node, follower):
         shutil.rmtree(server.data)
 
 
-play(the_total_survives_killed_callers_and_a_failover, a_transfer_to_postgres_is_killed_at_each_step, engines_remotes_and_refusals)
+play(the_total_survives_killed_callers_and_a_failover, a_transfer_to_postgres_is_killed_at_each_step, engines_remotes_and_refusals,
+     participants_learn_the_nodes_behind_a_router)

@@ -83,6 +83,9 @@ void bank_write_now(struct bank *, write_decide_fn, void *arg);
 void bank_crash(struct bank *, bool power_cut);
 void bank_fail_over(struct bank *);
 
+/* sim_two_phase_deciders.c. It has its own clock and random numbers, and uses the bank only to report a violation. */
+void check_deciders_are_reached(const struct bank *);
+
 /* sim_two_phase_calls.c */
 int bank_put(dw_batch *out, struct bank_key, int64_t number);
 void transfer_begin(struct bank_world *);

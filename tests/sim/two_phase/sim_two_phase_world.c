@@ -190,6 +190,7 @@ uint64_t two_phase_run(uint64_t seed, bool trace, struct sim_stats *stats) {
     bank_write_now(b, set_balances, w); /* a lock that only the memory still has would hold this up */
     bank_destroy(b);
   }
+  if (seed % 16 == 1) check_deciders_are_reached(w->banks);
   const uint64_t hash = w->hash;
   stats->seeds++;
   stats->virtual_ns += w->now % (3 * 3600 * SEC);
