@@ -65,7 +65,9 @@ def run_guide(block, a, b):
            "DABBAWAL_USER": "root", "DABBAWAL_PASSWORD_FILE": "b-password"}
     if "user add" not in block:
         del env["DABBAWAL_USER"], env["DABBAWAL_PASSWORD_FILE"]
-    subprocess.run(["bash", "-eu", "-c", block], env=env, cwd=a.processes.dir, check=True, timeout=PATIENCE_S, stdout=subprocess.DEVNULL)
+    strict = ["-e"] if "user add" in block else []  # a pasted transfer must be safe without it
+    return subprocess.run(["bash", "-u", *strict, "-c", block], env=env, cwd=a.processes.dir, check=True, timeout=PATIENCE_S, text=True,
+                          stdout=subprocess.PIPE).stdout
 
 
 def refusals_and_operators(node, restored):
@@ -153,22 +155,131 @@ def users_and_credentials(a, b):
     allowed.write_text(guide_list)
     await_("the confirmation", lambda: at_a.call("DW.PREPARED") == at_b.call("DW.PREPARED") == "[]")
 
-    root = Client(b.resp, "root", password)
-    root.expect("ACL SETUSER app -multi", "+OK")
-    at_b.socket.sendall(b"MULTI\r\nSET outside 1\r\n")
-    assert at_b.read().startswith("-NOPERM") and not at_b.replies.readline() and root.call("GET outside") == "$-1"
+    # The operator lists the decider's new address, and that finishes a transaction which names only the old one.
+    gone = f"{HOST}:{free_ports(1)[0]}"
+    allowed.write_text(gone)
+    Client(a.resp, "root", password).expect(f"ACL SETUSER bank-c on >{password} +@link", "+OK")
+    txn = at_b.prepare(f"{RISK} DECIDER {decider} 1 2 REMOTES {gone} USER bank-c CREDENTIALS bank-a", "SET k 2")
+    at_a.prepare(f"{RISK} DECIDER {decider} 0 2", txn=txn)
+    at_a.expect(f"DW.COMMIT {txn}", "+OK")
+    at_b.expect(f"DW.COMMIT {txn}", "+OK")
+    allowed.write_text(guide_list)
+    await_("the confirmation", lambda: at_a.call("DW.PREPARED") == at_b.call("DW.PREPARED") == "[]")
+
+
+def start_router(node):
+    port, http = free_ports(2)
+    node.processes.run("router", f"{BUILD}/dabbawal-router", f"--nodes={address(node)}", f"--resp={port}", f"--http={http}")
+    await_("the router", lambda: http_ok(http, "/readyz"))
+    return port
+
+
+def a_refused_multi_runs_nothing(a1, a2):
+    start_sync(a1, a2)
+    admin = Client(a1.resp)
+    admin.expect("ACL SETUSER default", "+OK")
+    admin.expect("ACL SETUSER app on >secret ~* +@all", "+OK")
+    router = start_router(a1)
+    half_sent, known = Client(router, "app", "secret"), Client(router, "app", "secret")
+    assert known.call("MULTI", "EXEC") == "[]" and half_sent.call("MULTI", "INCR alone") == "+QUEUED"
+    admin.expect("ACL SETUSER app -multi", "+OK")
+    for port in (a1.resp, router):
+        for c, multi, refusal in ((Client(port, "app", "secret"), "MULTI", "-NOPERM"), (Client(port), "MULTI now", "-ERR wrong")):
+            for end, reply in (("EXEC", "-EXECABORT"), (f"DW.PREPARE {c.call('DW.TOKEN')}", "-EXECABORT"), ("DISCARD", "+OK")):
+                c.expect(multi, refusal)
+                c.expect("INCR alone", "-ERR nothing was done")
+                c.expect(end, reply)
+                c.expect("GET alone", "$-1")
+            c.expect(multi, refusal)
+            assert c.call("RESET", "GET alone") == "$-1"
+    assert Client(a1.resp, "app", "secret").call("MULTI", "INCR alone", "EXEC", "GET alone") == "$-1"
+
+    waiting = Client(router, "app", "secret")
+    waiting.expect("MULTI", "-NOPERM")
+    dabbawal("switchover", a1.resp, a2.resp)
+    await_("the router to follow", lambda: Client(router).call("SET moved 1") == "+OK")
+    waiting.expect("INCR alone", "-ERR nothing was done")
+    half_sent.expect("INCR alone", "-NOPERM")
+    half_sent.expect("EXEC", "-NOPERM")
+    known.socket.sendall(b"MULTI\r\nINCR alone\r\nEXEC\r\n")
+    says(known.replies.read().decode(), "-NOPERM", "No command of that transaction has run")
+
+    Client(a2.resp).expect("ACL SETUSER app +multi", "+OK")
+    assert waiting.call("MULTI", "INCR together", "EXEC") == "[:1]"
+    waiting.expect("ACL SETUSER default off", "+OK")
+    assert Client(a2.resp).call("MULTI", "AUTH app secret", "INCR alone", "EXEC", "GET alone") == "$-1"
+
+
+def users_are_kept_apart(node):
+    admin = Client(node.start("--mode", "async").resp)
+    for user in ("default", "anna on >secret ~a:* +@all", "ben on >secret ~* +@all"):
+        admin.expect(f"ACL SETUSER {user}", "+OK")
+    anna, ben = Client(node.resp, "anna", "secret"), Client(node.resp, "ben", "secret")
+    for scan in ("KEYS a:*", "SCAN 0 MATCH a:*", "RANDOMKEY", "EVAL \"return redis.call('KEYS', 'a:*')\" 0"):
+        anna.prepare(RISK, "SET a:1 1", scan, start="-ERR nothing was prepared: the transaction would lock keys outside")
+    admin.expect("HSET b:private field 1", ":1")
+    txn = ben.prepare(RISK, "SET a:1 1", "HSET b:private field 2")
+    admin.expect("DW.MERGE NAME here", "+OK")
+    shown = anna.call("DW.PREPARED") + anna.call(f"DW.PREPARED {txn}") + anna.call(f"DW.LINK ADD other {address(node)} PREFIX b:")
+    says(shown, txn, "a:1", "nothing was linked")
+    assert "private" not in shown + anna.call("DW.STATUS") + node.page("/events")
+    ben.expect(f"DW.ABORT {txn}", "+OK")
+
+    def fill(client, count, *commands):
+        stem = client.call("DW.TOKEN")[:-4]
+        for start in range(0, count, 256):
+            client.call(*(c for i in range(start, min(start + 256, count)) for c in ("MULTI", *commands, f"DW.PREPARE {stem}{i:04x} {RISK}")))
+        client.prepare(RISK, *commands, start="-OVERLOADED")
+
+    fill(anna, 5000)
+    fill(ben, 512, "KEYS nothing")
+    admin.prepare(RISK, "KEYS nothing")
+    assert len(node.redis.execute_command("DW.PREPARED")) == 5000 + 512 + 1
+
+
+def the_guide_aborts_after_a_refused_prepare(a1, a2, b):
+    start_sync(a1, a2)
+    b.start("--mode", "async")
+    for first, second in ((a1, b), (b, a1)):
+        assert run_guide(guide_blocks("sh")[0], first, second).startswith("aborted")
+        assert a1.redis.keys() == b.redis.keys() == [] and listed(a1) == listed(b) == []
+
+
+def healthy_deciders_are_found(a1, a2, a3, moved, b):
+    start_sync(a1, a2, a3)
+    c = Client(b.start("--mode", "async").resp)
+    decider, other = Client(a1.resp).cluster(), Client(moved.start("--mode", "async").resp).cluster()
+
+    def prepare(key, cluster, remotes):
+        return c.prepare(f"{RISK} DECIDER {cluster} 1 2 REMOTES {remotes}", f"SET {key} 1")
+
+    def prepared():
+        return {entry["keys"][0] for entry in listed(b) if entry["keys"]}
+
+    with socket.create_server((HOST, 0), backlog=1000) as frozen, socket.socket() as refusing:
+        refusing.bind((HOST, 0))
+        silent, gone = (f"{HOST}:{s.getsockname()[1]}" for s in (frozen, refusing))
+        for i in range(70):
+            prepare("dead" + str(i), f"{i + 1:032x}", silent if i % 2 else gone)
+        prepare("through-a-follower", decider, f"{silent},{address(a2)}")
+        prepare("old-address", other, gone)
+        await_("the resolver to find the primary", lambda: "through-a-follower" not in prepared())
+        kill_and_promote(a1, a2, a3)
+        prepare("through-the-old-primary", decider, address(a1))
+        assert "old-address" in prepared()
+        prepare("new-address", other, address(moved))
+        await_("only the dead deciders to be left", lambda: prepared() == {f"dead{i}" for i in range(70)})
+        b.end()
 
 
 def a_dead_caller_and_failovers_behind_the_router(a1, a2, a3, b1, b2, b3):
     start_sync(a1, a2, a3)
     start_sync(b1, b2, b3)
-    run_guide(guide_blocks("sh")[0], a1, b1)
+    assert run_guide(guide_blocks("sh")[0], a1, b1) == "committed\nOK\n"
     assert (a1.redis.get("alice"), b1.redis.get("bob")) == (b"-10", b"10")
     await_nothing_listed(a1, b1)
 
-    port, http = free_ports(2)
-    a1.processes.run("router", f"{BUILD}/dabbawal-router", f"--nodes={address(a1)}", f"--resp={port}", f"--http={http}")
-    await_("the router", lambda: http_ok(http, "/readyz"))
+    port = start_router(a1)
     a, b, watcher = Client(port), Client(b1.resp), Client(port)
     decider = a.cluster()
     second = f"DECIDER {decider} 1 2 REMOTES {address(a1, b2, a2, a3)}"  # b2 is a mistake, which the resolver must pass over
@@ -187,4 +298,5 @@ def a_dead_caller_and_failovers_behind_the_router(a1, a2, a3, b1, b2, b3):
     a.expect(f"DW.COMMIT {undecided}", "-CONFLICT")
 
 
-play(refusals_and_operators, users_and_credentials, a_dead_caller_and_failovers_behind_the_router)
+play(refusals_and_operators, users_and_credentials, a_refused_multi_runs_nothing, users_are_kept_apart,
+     the_guide_aborts_after_a_refused_prepare, healthy_deciders_are_found, a_dead_caller_and_failovers_behind_the_router)
