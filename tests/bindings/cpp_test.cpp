@@ -229,6 +229,7 @@ START_TEST(an_error_says_whether_the_write_is_in_doubt) {
   const dw_lsn lsn = primary.put("paid", "100");
   ck_assert(*follower.get("paid", {DW_SESSION, 0, lsn, 60000 * PATIENCE}) == "100");
   ck_assert_int_eq(thrown([&] { follower.put("paid", "200"); }), DW_READ_ONLY);
+  dabbawal::feed::consumer_create(primary, "audit", {}, sync);
   proxy_mode(link, PROXY_STALL);
   dw_lsn doubt = 0;
   try {
@@ -242,6 +243,8 @@ START_TEST(an_error_says_whether_the_write_is_in_doubt) {
   }
   const auto waited = primary.try_wait(doubt, {DW_SYNC, DW_ACK_DURABLE, 1, 20});
   ck_assert(!waited && waited.error().in_doubt());
+  const auto removed = dabbawal::feed::try_consumer_remove(primary, "audit", {DW_SYNC, DW_ACK_DURABLE, 1, 20});
+  ck_assert(!removed && removed.error().in_doubt() && removed.error().lsn() > doubt);
   proxy_mode(link, PROXY_PASS);
   primary.wait(doubt, sync);
   ck_assert(*primary.get("paid") == "200");

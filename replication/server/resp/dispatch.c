@@ -173,11 +173,16 @@ void reply_change(struct conn *c, int rc, const struct dw_message *why) {
     count_up(&c->l->counts.indoubt);
     reply_in_doubt(&c->output.buf, why);
     replied_error(c, before);
-  } else if (rc == DW_LOCKED || rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED) {
-    conn_error(c, "%s %s", rc == DW_LOCKED ? "LOCKED" : "ERR", why->text);
   } else {
     reply_rc(c, rc, why);
   }
+}
+
+void reply_setting(struct conn *c, int rc, const struct dw_message *why) {
+  if (rc == DW_LOCKED || rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED)
+    conn_error(c, "%s %s", rc == DW_LOCKED ? "LOCKED" : "ERR", why->text);
+  else
+    reply_change(c, rc, why);
 }
 
 /* Redis' words, and its limit of 128 bytes for the arguments it quotes. */

@@ -21,6 +21,8 @@ void reply_rc(struct conn *, int rc, const struct dw_message *why);
 /* Likewise for an administrative change, which gets OK for DW_OK. If the change is in doubt, the reply begins with
  * INDOUBT also on a fenced node, and no router repeats it. */
 void reply_change(struct conn *, int rc, const struct dw_message *why);
+/* As reply_change, for the commands whose refusals say LOCKED or a plain ERR instead of naming the result code. */
+void reply_setting(struct conn *, int rc, const struct dw_message *why);
 /* Sends an error reply and counts it. */
 void conn_error(struct conn *, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 

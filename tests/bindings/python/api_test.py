@@ -382,15 +382,18 @@ class Clusters(Case):
             self.assertEqual((remote.call("INCRBY", "n", 5), remote.call("GET", "x"), db["n"]), (b"5", None, b"5"))
         self.assertRaisesRegex(d.Invalid, "no-such", self.open, "other", d.Server, no_such=1)
 
-    def test_changes_without_an_lsn_can_be_in_doubt(self):
+    def test_changes_without_an_lsn_say_whether_they_are_in_doubt(self):
         db = self.server()
-        with d.Remote(f"{HOST}:{db.ports()[0]}", timeout_ms=WAIT_MS) as remote:
+        with d.Remote(f"{HOST}:{db.ports()[0]}", timeout_ms=3000) as remote:
+            with self.assertRaises(d.Timeout) as unanswered:
+                remote.call("BLPOP", "empty", 0)
             db.stop()
             with self.assertRaises(d.Closed) as stopped:
                 db.policy_set("a", priority=d.POLICY_CRITICAL)
             with self.assertRaises(d.Invalid) as refused:
                 remote.call("MULTI")
-        self.assertEqual([pickle.loads(pickle.dumps(raised.exception)).in_doubt for raised in (stopped, refused)], [True, False])
+        errors = [pickle.loads(pickle.dumps(raised.exception)) for raised in (unanswered, stopped, refused)]
+        self.assertEqual([error.in_doubt for error in errors], [True, False, False])
 
     def test_backup_restore_and_encryption(self):
         key, url = os.urandom(32).hex(), f"file://{self.root}/archive"

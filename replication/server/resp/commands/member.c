@@ -86,7 +86,7 @@ static void change_after(struct work *w) {
   else if (k->rc == DW_NOT_ENOUGH_FOLLOWERS)
     conn_error(c, "NOREPLICAS %s", k->why.text);
   else
-    reply_change(c, k->rc, &k->why);
+    reply_setting(c, k->rc, &k->why);
   free(k);
 }
 

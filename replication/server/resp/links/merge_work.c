@@ -57,7 +57,7 @@ static void after(struct work *w) {
   else if (k->rc && m->lsn) /* it wrote a key, and is answered like any such write */
     reply_rc(c, k->rc, &k->error);
   else if (k->rc)
-    reply_change(c, k->rc, &k->error);
+    reply_setting(c, k->rc, &k->error);
   else if (m->reply.len)
     resp_raw(&c->output.buf, m->reply.data, m->reply.len);
   else

@@ -82,7 +82,7 @@ static bool change_run(struct work *w) {
 static void change_after(struct work *w) {
   struct policy_work *k = (struct policy_work *)w;
   auth_audit_change(w->c, "setting", k->what, k->rc, &k->why);
-  reply_change(w->c, k->rc, &k->why);
+  reply_setting(w->c, k->rc, &k->why);
   free(k);
 }
 

@@ -69,7 +69,7 @@ static void after(struct work *w) {
   if (k->json)
     resp_bulk_str(&c->output.buf, k->json);
   else
-    reply_change(c, k->rc, &k->why);
+    reply_setting(c, k->rc, &k->why);
   free(k->json);
   free(k);
 }

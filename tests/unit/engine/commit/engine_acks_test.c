@@ -27,8 +27,14 @@ START_TEST(a_sync_write_that_gets_no_ack_is_in_doubt_invisible_and_can_be_asked_
   dw_lsn lsn;
   ck_assert_int_eq(dw_put(e, &wo, "k", 1, "v", 1, &lsn), DW_TIMEOUT);
   ck_assert_uint_eq(lsn, 1);
+  dw_lsn reported = 0;
+  ck_assert(dw_last_in_doubt(&reported) && reported == 1);
+  ck_assert_int_eq(dw_put(e, &(dw_write_options){.mode = DW_SYNC, .acks = 2}, "k", 1, "w", 1, NULL),
+                   DW_NOT_ENOUGH_FOLLOWERS);
+  ck_assert(!dw_last_in_doubt(&reported) && reported == 0);
   expect("k", NULL);
   ck_assert_int_eq(dw_wait(e, lsn, &wo), DW_TIMEOUT);
+  ck_assert(dw_last_in_doubt(NULL));
   acks(e, 1, 0);
   wo.timeout_ms = LONG_MS;
   ck_assert_int_eq(dw_wait(e, lsn, &wo), DW_OK);

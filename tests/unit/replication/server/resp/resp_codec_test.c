@@ -1,6 +1,7 @@
 /* The RESP parser against tables: what each input means, however it is cut into pieces, and that hostile lengths cost
  * nothing. The reply writer against the bytes of the protocol's description. */
 #include "replication/server/resp/protocol/codec.h"
+#include "replication/server/resp/protocol/error_reply.h"
 #include "replication/server/resp/protocol/glob.h"
 
 #include <math.h>
@@ -283,6 +284,34 @@ START_TEST(test_a_hostile_glob_takes_bounded_time) {
 }
 END_TEST
 
+static const struct {
+  const char *reply;
+  struct error_reply means;
+} error_replies[] = {
+    {"INDOUBT lsn=17 the write timed out\r\n", {REASON_TEMPORARY, true, 17}},
+    {"INDOUBT the erasure was not recorded", {REASON_TEMPORARY, true, 0}},
+    {"FENCED epoch=2 primary=[::1]:6400 INDOUBT lsn=5: this node logged the write", {REASON_NONE, true, 5}},
+    {"FENCED epoch=2 primary=unknown nothing was done", {REASON_NONE, false, 0}},
+    {"TIMEOUT certainly not done: the key \"INDOUBT lsn=3\" is locked", {REASON_TEMPORARY, false, 0}},
+    {"ERR the key \"NOAUTH\" is an unknown command", {REASON_NONE, false, 0}},
+    {"ERR unknown command 'DW.MEMBER'", {REASON_UNKNOWN_COMMAND, false, 0}},
+    {"NOPERM in any words", {REASON_PERMISSION_DENIED, false, 0}},
+    {"ERR in any words (reason=needs-switchover)\r\n", {REASON_NEEDS_SWITCHOVER, false, 0}},
+    {"OOM in any words (reason=client-memory)", {REASON_CLIENT_MEMORY, false, 0}},
+    {"ERR the primary cannot remove itself; switch over first",
+     {REASON_NEEDS_SWITCHOVER, false, 0}}, /* an older node */
+    {"FENCED epoch=", {REASON_NONE, false, 0}},
+    {"", {REASON_NONE, false, 0}},
+};
+
+START_TEST(test_an_error_reply_means_what_its_code_and_fields_say) {
+  const struct error_reply read = error_reply_parse(error_replies[_i].reply, strlen(error_replies[_i].reply));
+  ck_assert_int_eq(read.reason, error_replies[_i].means.reason);
+  ck_assert_int_eq(read.in_doubt, error_replies[_i].means.in_doubt);
+  ck_assert_uint_eq(read.lsn, error_replies[_i].means.lsn);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("cmd_resp_codec");
   TCase *t = tcase_create("parser");
@@ -297,6 +326,8 @@ int main(void) {
   t = tcase_create("replies");
   tcase_add_test(t, test_replies_are_the_protocols_bytes);
   tcase_add_test(t, test_resp3_has_types_that_resp2_says_with_its_own);
+  tcase_add_loop_test(t, test_an_error_reply_means_what_its_code_and_fields_say, 0,
+                      sizeof error_replies / sizeof *error_replies);
   suite_add_tcase(s, t);
   t = tcase_create("glob");
   tcase_add_test(t, test_a_glob_matches_as_in_redis);

@@ -1,0 +1,289 @@
+"""Fences the primary while each command that writes waits for its commit. The reply must say that the write is in doubt,
+with an LSN that the new primary commits. The same command on the fenced node must say that it was not done.
+
+usage: fenced_writes_test.py SOURCE_DIR BUILD_DIR
+"""
+
+import json
+import re
+import select
+import signal
+import subprocess
+import sys
+
+SOURCE, BUILD = sys.argv[1:3]
+sys.path.insert(0, f"{SOURCE}/tests/support")
+
+import redis  # noqa: E402
+from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+
+LATER_S, LATER_MS = 4000000000, 4000000000000
+SCRIPT = "redis.call('SET',KEYS[1],'v')"
+
+# Each command gets keys of its own: @ is followed by a letter that selects the value in FILL. Other letters are free keys.
+FILL = {"@s": "SET @s 1 EX 9000", "@h": "HSET @h f 1", "@l": "RPUSH @l 1 2", "@S": "SADD @S a b", "@z": "ZADD @z 1 a 2 b",
+        "@x": "XADD @x 1-1 f v; XADD @x 2-1 f v; XGROUP CREATE @x g 0; XREADGROUP GROUP g c COUNT 1 STREAMS @x >"}
+KEY_WRITES = f"""
+    SET @n v|SETEX @n 9000 v|PSETEX @n 9000000 v|SETNX @n v|GETSET @s v|GETDEL @s|MSET @n v @m v|MSETNX @n v|APPEND @s v|SETRANGE @s 1 v
+    INCR @s|DECR @s|INCRBY @s 2|DECRBY @s 2|INCRBYFLOAT @s 0.5|DEL @s|UNLINK @s|RENAME @s @n|RENAMENX @s @n|COPY @s @n|MOVE @s 1
+    EXPIRE @s 8000|PEXPIRE @s 8000000|EXPIREAT @s {LATER_S}|PEXPIREAT @s {LATER_MS}|PERSIST @s|GETEX @s PERSIST|RESTORE @n 0 $dump
+    EVAL {SCRIPT} 1 @n|EVALSHA $script 1 @n|MULTI; SET @n v; INCR @s; EXEC|DW.ONCE $token INCR @s|DW.REPLAYED $token|DW.OUTCOME $token
+    SETBIT @s 20 1|BITOP NOT @n @s|BITFIELD @s SET u8 8 5
+    HSET @h g 1|HMSET @h g 1|HSETNX @h g 1|HINCRBY @h f 1|HINCRBYFLOAT @h f 0.5|HDEL @h f
+    SADD @S c|SMOVE @S @n a|SPOP @S|SINTERSTORE @n @S|SUNIONSTORE @n @S|SDIFFSTORE @n @S|SREM @S a
+    LPUSH @l a|RPUSH @l a|LPUSHX @l a|RPUSHX @l a|LSET @l 0 a|LTRIM @l 0 0|LINSERT @l BEFORE 2 a|LREM @l 1 1|LPOP @l|RPOP @l|SORT @l STORE @n
+    LMOVE @l @n LEFT LEFT|RPOPLPUSH @l @n|LMPOP 1 @l LEFT|BLPOP @l 0|BRPOP @l 0|BLMOVE @l @n LEFT LEFT 0|BRPOPLPUSH @l @n 0|BLMPOP 0 1 @l LEFT
+    ZADD @z 3 c|ZINCRBY @z 1 a|ZREM @z a|ZPOPMIN @z|ZPOPMAX @z|ZMPOP 1 @z MIN|BZPOPMIN @z 0|BZPOPMAX @z 0|BZMPOP 0 1 @z MIN
+    ZRANGESTORE @n @z 0 0|ZREMRANGEBYRANK @z 0 0|ZREMRANGEBYSCORE @z 1 1|ZREMRANGEBYLEX @z - +|ZUNIONSTORE @n 1 @z|ZINTERSTORE @n 1 @z
+    ZDIFFSTORE @n 1 @z|XADD @x * f v|XTRIM @x MAXLEN 1|XDEL @x 2-1|XSETID @x 9-1|XREADGROUP GROUP g c STREAMS @x >|XACK @x g 1-1
+    XCLAIM @x g d 0 1-1|XAUTOCLAIM @x g d 0 0|XGROUP CREATE @x h 0|XGROUP CREATECONSUMER @x g d|XGROUP DELCONSUMER @x g c|XGROUP DESTROY @x g
+    XGROUP SETID @x g 2-1|DW.XRESTORE @x g d 1000|DW.RESERVE $token stock 1 900000|DW.CONFIRM $reservation|DW.CANCEL $reservation
+    DW.REPEATING $token $used|MULTI; SET @n v; DW.PREPARE $token|DW.COMMIT $prepared|DW.ABORT $prepared|DW.DECISION $token $cluster
+"""
+# Each of these has a failover to itself, because it waits for earlier writes, or later writes wait for it.
+ONE_AT_A_TIME = """
+    DW.FORCE COMMIT $prepared|DW.FORCE ABORT $prepared|DW.FORCE FORGET $unconfirmed
+    DW.CONFLICTS RESTORE $conflict|DW.LINK PAUSE far|DW.LINK RESUME far|DW.LINK REMOVE far|DW.LINK ADD other $unused PREFIX both:
+    DW.RESIDENCY FORGET far|DW.MERGE FORGET far FORCE|DW.MERGE SET best: script:1|DW.RESOLVER SET best: return(1)|DW.RESOLVER REMOVE best:
+    DW.MERGE REMOVE best:|DW.POLICY SET PREFIX pay: priority=normal|DW.POLICY REMOVE PREFIX pay:
+    DW.RESIDENCY SET ARCHIVE file:///backups eu|DW.RESIDENCY REMOVE ARCHIVE file:///backups
+    DW.FEED CREATE reader|DW.FEED ACK reader $position|DW.FEED REMOVE reader|DW.GOON|DW.KEYS ROTATE DATA
+    DW.MEMBER SET 3 PRIORITY 77|DW.MEMBER ADD $unused|DW.MEMBER REMOVE $unused|DW.CLUSTER SET REGION-TIMEOUT 9s
+    DW.ERASE KEY @s|DW.ERASE PREFIX @s
+"""
+FLUSHES = "FLUSHDB|FLUSHALL"
+USER_CHANGES, FIRST_USER = "ACL SETUSER ann on|ACL DELUSER ann", ["ACL", "SETUSER", "default", "on", ">secret", "+@all", "~*"]
+UPGRADE, NAMING = "DW.UPGRADE FINISH", "DW.MERGE NAME near"  # a cluster does these only once
+
+# These commands write nothing to the log for which they wait. Every other DW and ACL command needs a sample above.
+NO_COMMIT = re.compile(r"""dw\.(lsn|routed|read|mode|bulk|status|checksum|booked|wait|token|prepared|promote|follow|forget|rejoin|diverged
+    |anchors|backup|hold|compliance|digest|shares|config\|.*|drill\|.*)|acl\|(whoami|users|getuser|cat|log)
+    |.*\|(list|show|status|reads|check|open|read|close|consumers|pull|help)""", re.VERBOSE)
+
+
+def samples(text):
+    return [sample.strip() for sample in re.split(r"[|\n]", text) if sample.strip()]
+
+
+class Daemon:
+    def __init__(self, processes, name):
+        self.processes, self.name, self.options = processes, name, ()
+        self.listen, self.resp, self.http = free_ports(3)
+        self.log_in(None)
+
+    def log_in(self, password):
+        self.password = password
+        self.client = redis.Redis(HOST, self.resp, password=password, socket_timeout=PATIENCE_S)
+        self.client.response_callbacks.clear()
+
+    def start(self, primary):
+        program = [f"{BUILD}/dabbawal-follower", f"--primary={primary.listen}"] if primary is not self else [f"{BUILD}/dabbawal-primary"]
+        self.process = self.processes.run(self.name, *program, f"--data={self.processes.dir}/{self.name}", f"--listen={self.listen}",
+                                          f"--resp={self.resp}", f"--http={self.http}", *self.options)
+        await_(f"{self.name} to start", lambda: self.attempt("PING"))
+
+    def call(self, *words):
+        return self.client.execute_command(*words)
+
+    def attempt(self, *words):
+        try:
+            return self.call(*words)
+        except redis.RedisError:
+            self.client.connection_pool.disconnect()
+            return None
+
+    def status(self):
+        return json.loads(self.call("DW.STATUS"))
+
+    def send(self, commands):
+        """Returns a connection on which only the last command is unanswered."""
+        connection = redis.Connection(HOST, self.resp, password=self.password, socket_timeout=PATIENCE_S)
+        for words in commands[:-1]:
+            connection.send_command(*words)
+            connection.read_response()
+        connection.send_command(*commands[-1])
+        return connection
+
+
+def raw_reply(connection):
+    """The client library would cut the code off some errors."""
+    with connection._sock.makefile("rb") as replies:
+        line = replies.readline().decode(errors="replace").strip()
+    connection.disconnect()
+    return line
+
+
+class Cluster:
+    """Each write needs both followers, so it waits while the third node is frozen, and the second node has it."""
+
+    def __init__(self, processes, *more):
+        self.primary, self.next, self.third = nodes = [Daemon(processes, name) for name in ("n1", "n2", "n3")]
+        self.keys, self.unused, self.far = 0, f"{HOST}:{free_ports(1)[0]}", Daemon(processes, "far")
+        for number, node in enumerate(nodes, 1):
+            peers = ",".join(str(other.listen) for other in nodes if other is not node)
+            node.options = (f"--node-id={number}", "--mode=sync", "--acks=2", "--ack-timeout=50s", "--peer-timeout=50s",
+                            f"--peers={peers}", *more)
+            node.start(self.primary)
+        self.await_writes()
+
+    def await_writes(self):
+        await_("a write", lambda: self.primary.attempt("SET", "ready", "yes"))
+
+    def call(self, *words):
+        return self.primary.call(*words)
+
+    def prepare(self, *options):
+        token = self.call("DW.TOKEN")
+        assert not raw_reply(self.primary.send([["MULTI"], ["SET", token, "v"], ["DW.PREPARE", token, *options]])).startswith("-")
+        return token
+
+    def value_of(self, word):
+        """Makes what a word such as $token stands for."""
+        token = self.call("DW.TOKEN") if word in ("$token", "$used", "$reservation") else None
+        if word == "$used":
+            self.call("DW.ONCE", token, "SET", "used", "v")
+        if word == "$reservation":
+            self.call("DW.RESERVE", token, "stock", 1, 900000)
+        if word == "$unconfirmed":
+            token = self.prepare("DECIDER", self.value_of("$cluster"), 0, 2)
+            self.call("DW.COMMIT", token)
+        makers = {"$prepared": self.prepare, "$dump": lambda: self.call("DUMP", "ready"), "$unused": lambda: self.unused,
+                  "$script": lambda: self.call("SCRIPT", "LOAD", SCRIPT), "$cluster": lambda: self.primary.status()["cluster_id"],
+                  "$conflict": self.conflict, "$position": self.position}
+        return token or makers[word]()
+
+    def conflict(self):
+        first = self.call("DW.CONFLICTS", "LIST")[0]
+        return first[first.index(b"id") + 1]
+
+    def position(self):
+        self.call("DW.FEED", "CREATE", "later")
+        entry = next(entry for entry in self.call("DW.FEED", "CONSUMERS") if b"later" in entry)
+        return entry[entry.index(b"position") + 1]
+
+    def commands_of(self, sample):
+        """Fills the sample's keys, and returns its commands as lists of words."""
+        self.keys += 1
+
+        def expand(text):
+            return [[self.value_of(word) if word[0] == "$" else word.replace("@", f"{self.keys}:") for word in command.split()]
+                    for command in text.split(";")]
+
+        for key, fill in FILL.items():
+            for words in expand(fill) if key in sample else ():
+                self.call(*words)
+        return expand(sample)
+
+    def fence(self, prepared):
+        """Fences the primary while the commands wait. Returns each one's reply, and the last LSN before it."""
+        old, waiting = self.primary, []
+        self.third.process.send_signal(signal.SIGSTOP)
+        for commands in prepared:
+            before = old.status()["written_lsn"]
+            connection = old.send(commands)
+            await_(f"{commands} to be logged", lambda c=connection, lsn=before: has_reply(c) or old.status()["written_lsn"] > lsn)
+            assert not has_reply(connection), f"{commands} did not wait: {raw_reply(connection)}"
+            waiting.append((connection, before))
+        end = old.status()["written_lsn"]
+        await_("the next primary to have the writes", lambda: self.next.status()["written_lsn"] >= end)
+        self.third.process.kill()  # the promotion would wait for a frozen node
+        self.third.process.wait()
+        # A promotion first gives the old primary most of its time to finish the writes.
+        await_("the promotion", lambda: self.next.attempt("DW.PROMOTE", "FORCE", "TIMEOUT", 300))
+        return [(raw_reply(connection), before) for connection, before in waiting]
+
+    def recover(self):
+        self.primary, self.next = self.next, self.primary
+        self.next.call("DW.REJOIN", f"{HOST}:{self.primary.listen}")
+        self.third.start(self.primary)
+        self.await_writes()
+
+    def check_outcomes(self, *texts):
+        prepared, logged = [self.commands_of(text) for text in texts], []
+        for text, commands, (reply, before) in zip(texts, prepared, self.fence(prepared), strict=True):
+            in_doubt = re.match(r"-(FENCED \S+ \S+ )?INDOUBT( lsn=(\d+))?", reply)
+            assert in_doubt, f"{text} was logged, but the reply is {reply}"
+            if not text.startswith("DW.ERASE"):  # it waits for its first deletes, before the erasure has an LSN
+                assert int(in_doubt[3] or 0) > before, f"{text} was logged after LSN {before}, but the reply is {reply}"
+                logged.append(in_doubt[3])
+            if len(commands) == 1:
+                reply = raw_reply(self.primary.send(commands))
+                assert reply.startswith("-") and "INDOUBT" not in reply, f"a fenced node answers {text} with {reply}"
+        self.recover()
+        for lsn in logged:
+            assert self.call("DW.WAIT", lsn) == b"OK"
+
+    def make_a_conflict(self):
+        far = self.far
+        far.start(far)
+        far.call("DW.MERGE", "NAME", "far")
+        for node in (self.primary, far):
+            node.call("DW.MERGE", "SET", "both:", "prefer:far")
+        far.call("DW.LINK", "ADD", "near", f"{HOST}:{self.primary.resp}", "PREFIX", "both:")
+        self.call("DW.LINK", "ADD", "far", f"{HOST}:{far.resp}", "PREFIX", "both:")
+        far.call("SET", "both:ready", "yes")
+        await_("the link", lambda: self.call("GET", "both:ready"))
+        self.call("DW.LINK", "PAUSE", "far")
+        far.call("DW.LINK", "PAUSE", "near")
+        self.call("SET", "both:key", "loses")
+        far.call("SET", "both:key", "wins")
+        self.call("DW.LINK", "RESUME", "far")
+        await_("the conflict", lambda: self.call("DW.CONFLICTS", "LIST"))
+        far.process.kill()
+
+
+def has_reply(connection):
+    return bool(select.select([connection._sock], [], [], 0)[0])
+
+
+def every_command_has_a_sample(cluster):
+    covered = set()
+    for sample in samples(f"{UPGRADE}|{FLUSHES}|{USER_CHANGES}|{NAMING}|{KEY_WRITES}|{ONE_AT_A_TIME}"):
+        words = sample.split(";")[-1].lower().split()
+        covered |= {words[0], "|".join(words[:2])}
+    for command in cluster.call("COMMAND"):
+        for name, _, flags, *_ in command[9] or [command]:
+            name = name.decode()
+            may_write = b"write" in flags or (name.startswith(("dw.", "acl|")) and not NO_COMMIT.fullmatch(name))
+            assert name in covered or not may_write, f"{name} needs a sample, or an entry in NO_COMMIT"
+
+
+def every_command_reports_its_outcome(processes):
+    key_file = f"{processes.dir}/master.key"
+    subprocess.run([f"{BUILD}/dabbawal", "keys", "init", key_file], check=True, capture_output=True)
+    cluster = Cluster(processes, f"--key-file={key_file}")
+    every_command_has_a_sample(cluster)
+    cluster.check_outcomes(NAMING)
+    for sample in samples(FLUSHES):
+        cluster.check_outcomes(sample)
+    cluster.call("SET", "stock", 1000)
+    cluster.check_outcomes(*samples(KEY_WRITES))
+    cluster.make_a_conflict()
+    for sample in samples(ONE_AT_A_TIME):
+        cluster.check_outcomes(sample)
+
+
+def the_upgrade_and_user_changes_report_their_outcome(processes):
+    cluster = Cluster(processes)
+    cluster.check_outcomes(UPGRADE)
+    cluster.call(*FIRST_USER)
+    for node in (cluster.primary, cluster.next, cluster.third):
+        node.log_in("secret")
+        await_("the user", lambda node=node: node.attempt("PING"))
+    for sample in samples(USER_CHANGES):
+        cluster.check_outcomes(sample)
+
+
+def a_change_is_not_done_if_only_the_upgrade_before_it_was_logged(processes):
+    cluster = Cluster(processes)
+    [(reply, _)] = cluster.fence([[FIRST_USER]])
+    assert reply.startswith(("-FENCED", "-READONLY")) and "INDOUBT" not in reply, reply
+    cluster.recover()
+    assert redis.Redis(HOST, cluster.primary.resp).get("ready"), "the cluster asks for a password"
+
+
+for case in (every_command_reports_its_outcome, the_upgrade_and_user_changes_report_their_outcome,
+             a_change_is_not_done_if_only_the_upgrade_before_it_was_logged):
+    with Processes("fenced-writes") as started:
+        case(started)
+    print("ok:", case.__name__)
