@@ -47,8 +47,8 @@ typedef struct {
 
 typedef struct {
   /* How the other participants reach the first one if the caller dies, as in dw_prepare_options. If `remotes` is NULL,
-   * they use the addresses of its dw_remote, and need `credentials` if that has any. `remotes` is required if the first
-   * one is an engine and another one is remote. */
+   * they use the addresses of its dw_remote and of its cluster's nodes, and need `credentials` if the dw_remote has
+   * any. `remotes` is required if the first one is an engine and another one is remote. */
   const char *remotes, *user, *credentials;
   uint32_t timeout_ms; /* for each step: preparing, deciding, and committing or aborting the others; 0 means 10 s */
   unsigned flags;      /* DW_PREPARED_ACCEPT_RISK */

@@ -283,7 +283,7 @@ enum handled cmd_dw_prepare(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("multi", 1, CMD_NO_MULTI | CMD_PIPELINE, ANY_USER, cmd_multi, NULL, NO_KEY, "transactions", "", "Starts a transaction. The following commands are queued until EXEC or DISCARD.", SAME),
+    COMMAND("multi", 1, CMD_NO_MULTI | CMD_PIPELINE, ANY_USER, cmd_multi, NULL, NO_KEY, "transactions", "", "Starts a transaction. The following commands are queued until EXEC or DISCARD.", "If MULTI is refused, the following commands are refused too, until EXEC, DISCARD or a successful MULTI."),
     COMMAND("exec", 1, CMD_NO_MULTI | CMD_PIPELINE | CMD_READ, ANY_USER, cmd_exec, NULL, NO_KEY, "transactions", "",
             "Runs the queued commands atomically. They read from one point in time, and their writes form one commit.", SAME),
     COMMAND("discard", 1, CMD_NO_MULTI | CMD_PIPELINE, ANY_USER, cmd_discard, NULL, NO_KEY, "transactions", "", "Ends a transaction without running its queued commands.", SAME),
