@@ -96,8 +96,10 @@ static void serve(int fd, const char *line) {
     memset(&jobs[i], 0, sizeof jobs[i]);
     jobs[i].plain = strcmp(side, "theirs") == 0;
     jobs[i].scan = strcmp(kind, "scan") == 0;
-    jobs[i].options = (dw_read_options){
-        .consistency = (dw_consistency)consistency, .max_staleness_ms = BOUND_MS, .min_lsn = lsn, .wait_ms = WAIT_MS};
+    jobs[i].options = (dw_read_options){.consistency = (dw_consistency)consistency,
+                                        .max_staleness_ms = consistency == DW_BOUNDED ? BOUND_MS : 0,
+                                        .min_lsn = consistency == DW_SESSION ? lsn : 0,
+                                        .wait_ms = WAIT_MS};
     jobs[i].seed = start + (uint64_t)i * 7919;
     jobs[i].end_ns = start + (uint64_t)(seconds * 1e9);
     if (pthread_create(&jobs[i].thread, NULL, read_loop, &jobs[i])) bench_die("no thread");

@@ -50,7 +50,7 @@ int dw_key_describe(dw_engine *e, const dw_read_options *ro, const void *key, si
   if (!e || !out) return dw_fail_null("dw_key_describe", e ? "the output pointer" : "the engine");
   const int rc = engine_at_point(e, ro, 1, describe, &d);
   if (rc == DW_OK) *out = d.info;
-  return rc;
+  return read_result(rc);
 }
 
 /* ---- one element
@@ -61,7 +61,8 @@ static int find(struct collection *c, struct slice name, struct slice *value) {
   struct map_entry entry;
   if (name.n && !name.data) return dw_fail(DW_INVALID, "the field name or member is NULL but its length is not 0");
   const int rc = map_find(c, name, &entry);
-  if (rc || !entry.found) return rc ? rc : DW_NOT_FOUND;
+  if (rc) return rc;
+  if (!entry.found) return dw_fail_text(DW_NOT_FOUND, c->exists ? "no such field or member" : "no such key");
   *value = entry.value;
   return DW_OK;
 }
@@ -142,7 +143,8 @@ uint64_t dw_fields_count(const dw_fields *f) {
 int dw_fields_at(dw_fields *f, uint64_t index, dw_field *out) {
   CANCEL_GUARD;
   if (!f || !out) return dw_fail_null("dw_fields_at", f ? "the output pointer" : "the reader");
-  const int rc = index < f->collection.count ? map_at(&f->collection, index, &f->entry) : DW_NOT_FOUND;
+  if (index >= f->collection.count) return dw_fail_text(DW_NOT_FOUND, "the index is beyond the last element");
+  const int rc = map_at(&f->collection, index, &f->entry);
   if (rc == DW_OK) *out = (dw_field){{f->entry.field.data, f->entry.field.n}, {f->entry.value.data, f->entry.value.n}};
   return rc;
 }

@@ -49,7 +49,8 @@ static int need_from_options(const dw_engine *e, const dw_write_options *wo, str
     return dw_fail(DW_INVALID, "only a write in sync mode can wait for other regions");
   const struct commit_defaults usual = live_commit_defaults(&e->tuned);
   *need = (struct block_need){0};
-  need->mode = (uint8_t)(wo->mode ? wo->mode : regions ? DW_SYNC : usual.mode);
+  const bool implies_sync = regions || (usual.mode == DW_ASYNC && (acks || wo->ack));
+  need->mode = (uint8_t)(wo->mode ? wo->mode : implies_sync ? DW_SYNC : usual.mode);
   need->ack = (uint8_t)(wo->ack ? wo->ack : usual.ack);
   need->acks = (uint16_t)(acks ? acks : atomic_load_explicit(&e->membership.acks, memory_order_relaxed));
   need->default_acks = !acks;
@@ -689,11 +690,21 @@ static int await_lsn(dw_engine *e, dw_lsn lsn, const dw_write_options *wo, bool 
   return rc == DW_OK || rc == DW_NOT_FOUND ? rc : dw_fail_in_doubt(rc, lsn);
 }
 
+/* The write may have asked for less durability than the caller of dw_wait does. */
+static int sync_up_to(dw_engine *e, dw_lsn lsn) {
+  struct engine_positions at;
+  if (e->read_only) return DW_OK;
+  engine_positions(e, &at);
+  const int rc = at.durable_lsn >= lsn ? DW_OK : dw_sync(e, NULL);
+  return rc ? dw_fail_in_doubt(rc, lsn) : DW_OK;
+}
+
 int dw_wait(dw_engine *e, dw_lsn lsn, const dw_write_options *wo) {
   CANCEL_GUARD;
   if (!e) return dw_fail_null("dw_wait", "the engine");
   const unsigned call = engine_call_begin(e);
   int rc = await_lsn(e, lsn, wo, true);
+  if (rc == DW_OK && wo && wo->durability == DW_DURABILITY_DISK) rc = sync_up_to(e, lsn);
   engine_call_end(e, call);
   return rc;
 }

@@ -122,13 +122,52 @@ static int options_check(const dw_options *o) {
 }
 
 /* What the engine has copies of. */
-#define AT(field) offsetof(dw_options, field)
-static const size_t strings[] = {AT(region),         AT(listen),           AT(primary),   AT(repair_from), AT(peers),
-                                 AT(client_address), AT(max_bytes_prefix), AT(tls_dir),   AT(tls_cert),    AT(tls_key),
-                                 AT(tls_ca),         AT(tls_crl),          AT(tls_nodes), AT(archive),     AT(name)};
+#define FIELD(name)                                                                                                    \
+  { #name, offsetof(dw_options, name), sizeof(((dw_options *)0)->name) }
+static const struct field {
+  const char *name;
+  size_t at, size;
+} strings[] = {FIELD(region),         FIELD(listen),           FIELD(primary),   FIELD(repair_from), FIELD(peers),
+               FIELD(client_address), FIELD(max_bytes_prefix), FIELD(tls_dir),   FIELD(tls_cert),    FIELD(tls_key),
+               FIELD(tls_ca),         FIELD(tls_crl),          FIELD(tls_nodes), FIELD(archive),     FIELD(name)};
 
 static const char **string_of(dw_options *o, size_t i) {
-  return (const char **)(void *)((char *)o + strings[i]);
+  return (const char **)(void *)((char *)o + strings[i].at);
+}
+
+static const struct field fixed_numbers[] = {FIELD(node_id),
+                                             FIELD(acks),
+                                             FIELD(segment_bytes),
+                                             FIELD(block_cache_bytes),
+                                             FIELD(memtable_bytes),
+                                             FIELD(heartbeat_ms),
+                                             FIELD(peer_timeout_ms),
+                                             FIELD(auto_rejoin),
+                                             FIELD(record_cache_bytes),
+                                             FIELD(evict),
+                                             FIELD(max_bytes),
+                                             FIELD(tls),
+                                             FIELD(archive_ms),
+                                             FIELD(apply_delay_ms),
+                                             FIELD(memory_bytes)};
+
+static int refuse_change(const char *name) {
+  return dw_fail(DW_INVALID, "nothing was changed: option %s cannot change while the engine is open", name);
+}
+
+int options_check_fixed(const dw_options *opened, const dw_options *wanted) {
+  dw_options usual, now = *opened, next = *wanted;
+  defaults(&usual);
+  for (size_t i = 0; i < sizeof fixed_numbers / sizeof *fixed_numbers; i++) {
+    const size_t at = fixed_numbers[i].at, size = fixed_numbers[i].size;
+    const char *value = (const char *)wanted + at;
+    if (memcmp(value, (const char *)opened + at, size) != 0 && memcmp(value, (const char *)&usual + at, size) != 0)
+      return refuse_change(fixed_numbers[i].name);
+  }
+  next.primary = NULL; /* a role change or the coordinator may have overridden it at open */
+  for (size_t i = 0; i < sizeof strings / sizeof *strings; i++)
+    if (*string_of(&next, i) && !*string_of(&now, i)) return refuse_change(strings[i].name);
+  return DW_OK;
 }
 
 static int copy_string(const char **s) {

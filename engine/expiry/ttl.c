@@ -109,7 +109,7 @@ int dw_get_deadline(dw_engine *e, const dw_read_options *ro, const void *key, si
   const int rc = engine_at_point(e, ro, 1, look, &a);
   if (rc) {
     store_free_copy(a.copy.val);
-    return rc;
+    return read_result(rc);
   }
   if (out) read_give(out, &a.copy);
   *deadline_ms = a.deadline_ms;

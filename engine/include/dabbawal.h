@@ -152,6 +152,7 @@ typedef enum {
                   rests on (docs/guides/embedding.md has a transfer example). Followers answer DW_STALE */
 } dw_consistency;
 
+/* If a write sets `ack` or `acks` but no mode, and the engine's mode is DW_ASYNC, the write uses DW_SYNC. */
 typedef struct {
   dw_mode mode;
   dw_ack ack;
@@ -160,10 +161,11 @@ typedef struct {
   dw_durability durability;
 } dw_write_options;
 
+/* A read meets the level and each bound that is not 0. */
 typedef struct {
   dw_consistency consistency;
-  uint64_t max_staleness_ms; /* DW_BOUNDED */
-  dw_lsn min_lsn;            /* DW_SESSION */
+  uint64_t max_staleness_ms; /* as for DW_BOUNDED; at that level, 0 is a bound too */
+  dw_lsn min_lsn;            /* as for DW_SESSION */
   uint32_t wait_ms;          /* how long to wait for the consistency; 0: not at all
                                 (DW_STRONG, DW_SETTLED: 0 means the engine's ack_timeout_ms) */
 } dw_read_options;
@@ -275,7 +277,7 @@ typedef struct {
   const char *tls_dir;   /* has ca.crt, tls.crt, tls.key and perhaps ca.crl, as `dabbawal certs node` makes it; or name them: */
   const char *tls_cert, *tls_key, *tls_ca, *tls_crl;
   const char *tls_nodes; /* "NAME[,NAME...]": only certificates of these names are nodes; NULL: all that are made for nodes of this cluster */
-  dw_may_follow_fn may_follow; /* NULL: none but nodes */
+  dw_may_follow_fn may_follow; /* NULL: none but nodes. Without TLS it is never called, and dw_open logs a warning */
   void *may_follow_arg;
   /* "file:///DIR" or "s3://BUCKET/PREFIX": the committed log is copied there, by one of the nodes that name it; NULL: nowhere. Log that is
    * not there yet is kept, up to retain_bytes; no write ever waits for it. docs/operations/backup/archive.md */
@@ -514,16 +516,18 @@ typedef struct {
 
 /* ---- life cycle ---------------------------------------------------------------------------- */
 
-/* dw_options and dw_status grow at their ends. A program hands over the size that it was compiled with, and does so without knowing,
- * by the macros at the end of this file: a newer library leaves alone what lies beyond, and takes the defaults for what the program
- * does not know. The functions of the plain names, which bindings and older programs call, know the fields up to `log_arg` and
- * `followers`. Sizes below that are DW_INVALID; a larger one than the library knows is DW_UNSUPPORTED where a field is set that it
- * does not have, and such fields of a status are 0. */
+/* Rust, Go and other languages must call these three functions, with the size of their own struct.
+ *
+ * dw_options and dw_status grow at their ends. In C and C++, the macros at the end of this file pass the size for you. A newer
+ * library does not touch what lies beyond that size, and uses the defaults for the options that the program does not know. An older
+ * library returns DW_UNSUPPORTED if an option is set that it does not have, and sets such fields of a status to 0. A size that ends
+ * before `log_arg` or `followers` is DW_INVALID. */
 DW_API void dw_options_init_sized(dw_options *, size_t size);
 DW_API int dw_open_sized(const char *dir, const dw_options *, size_t size, dw_engine **);
 DW_API int dw_status_get_sized(dw_engine *, dw_status *, size_t size);
 
-/* Fills in the defaults named above. */
+/* Fills in the defaults named above.
+ * OUTSIDE C AND C++, CALL dw_options_init_sized: the exported symbol leaves the fields after `log_arg` uninitialized. */
 DW_API void dw_options_init(dw_options *);
 
 /* Opens DIR (made if missing, for its owner alone; parent must exist), recovers, starts threads and listeners. A damaged log is
@@ -534,7 +538,11 @@ DW_API void dw_options_init(dw_options *);
  * left DW_SEMI_SYNC writes `peers` are asked whether there is a newer primary; for one that is silent that takes peer_timeout_ms.
  * Errors: DW_LOCKED, DW_CORRUPT (names file, offset, LSN, and what was tried), DW_UNSUPPORTED (newer format; a forked child),
  * DW_INVALID (an option, or DIR is not a dabbawal directory and not empty), DW_IO (a port in use...),
- * DW_DIVERGED (the log is of another cluster or history than the store), DW_NO_SPACE, DW_NO_MEMORY. */
+ * DW_DIVERGED (the log is of another cluster or history than the store), DW_NO_SPACE, DW_NO_MEMORY.
+ *
+ * OUTSIDE C AND C++, CALL dw_open_sized. The exported symbol dw_open, which bindgen, cgo, dlsym and function pointers use, gets no
+ * struct size. It IGNORES every option after `log_arg`, including tls, archive and memory_bytes. See docs/examples/open_sized.rs
+ * and docs/examples/open_sized.go. */
 DW_API int dw_open(const char *dir, const dw_options *, dw_engine **);
 
 /* Opens DIR for reading only: for reports, checks, exports. Also beside a dw_engine that has it open, in another
@@ -577,7 +585,8 @@ typedef struct {
   int handover;         /* the primary lives: it pauses its writes until this node has everything, then is fenced. It answers
                            all logged writes first, so none is left in doubt. Writes that wait meanwhile are not done, or go on if
                            this fails. DW_NOT_FOUND: no primary answers */
-  uint64_t max_lag_ms;  /* refuse if this node's data is staler than that, or of unknown age; 0: any age will do */
+  uint64_t max_lag_ms;  /* refuse if this node's data is staler than that, or of unknown age; 0: any age will do.
+                           `force` overrides it, and a handover catches up first */
   uint32_t timeout_ms;  /* for all of it; 0: 5000 */
   uint32_t min_term;    /* the new epoch's term is at least this: a coordinator was told so, and may know of terms that no node in
                            reach knows; 0: the next one of what the nodes know */
@@ -681,7 +690,8 @@ DW_API int dw_drain(dw_engine *, uint32_t timeout_ms);
 DW_API int dw_sync(dw_engine *, dw_lsn *synced);
 
 /* Waits until `lsn` of this engine's present epoch is committed and has the acks that the options ask
- * for (timeout_ms included), and applied here. On a follower: until it is applied. DW_OK, DW_TIMEOUT (still in doubt),
+ * for (timeout_ms included), and applied here. On a follower: until it is applied. If the options set DW_DURABILITY_DISK, it
+ * also syncs the log, with the errors of dw_sync. DW_OK, DW_TIMEOUT (still in doubt),
  * DW_NOT_FOUND (never logged here), DW_FENCED (in doubt: this primary is fenced, or has become a follower while it
  * was waited for), DW_INVALID, DW_CLOSED. */
 DW_API int dw_wait(dw_engine *, dw_lsn lsn, const dw_write_options *);
@@ -875,10 +885,14 @@ DW_API int dw_txn_commit(dw_txn *, const dw_write_options *, dw_lsn *lsn);
 DW_API int dw_txn_commit_async(dw_txn *, const dw_write_options *, dw_commit_fn fn, void *arg);
 DW_API int dw_txn_commit_try(dw_txn *, const dw_write_options *, dw_commit_fn fn, void *arg);
 DW_API void dw_txn_destroy(dw_txn *); /* may come after dw_close */
+/* After a commit has returned DW_CONFLICT, in the same thread or in its callback: returns 1 if what the transaction read may have
+ * changed, so that a new one can succeed. Returns 0 if a condition, a bound or a token has refused the write. */
+DW_API int dw_reads_changed(void);
 
 /* Calls `fn` with a new transaction, and commits it if that is DW_OK; any other code comes back as it is, and nothing is done.
- * After DW_CONFLICT, of the commit or of `fn`, it begins again: at once, then after pauses that grow; but not once timeout_ms are
- * over (0: the engine's ack_timeout_ms). So `fn` has to do again what it did, and leave everything else as it is. It neither commits
+ * If the commit fails with dw_reads_changed, or `fn` asks for a retry by returning DW_CONFLICT, it begins again: at once, then after
+ * pauses that grow, until timeout_ms are over (0: the engine's ack_timeout_ms). A condition or bound that does not hold is
+ * DW_CONFLICT at once. So `fn` has to do again what it did, and leave everything else as it is. It neither commits
  * nor destroys. Errors: as dw_txn_commit's. */
 typedef int (*dw_txn_fn)(void *arg, dw_txn *);
 DW_API int dw_transact(dw_engine *, const dw_write_options *, dw_txn_fn fn, void *arg, dw_lsn *lsn);
@@ -906,7 +920,8 @@ typedef struct {
  * reads and writes go on. Blocks until it is there; after any error the archive restores what it did before, and the next call goes on
  * with what has arrived. result may be NULL. DW_INVALID (the URL; a follower that has no data yet), DW_READ_ONLY (opened for reading
  * only), DW_CLOSED, and DW_IO, DW_TIMEOUT, DW_NO_SPACE of the archive or of this node's disk. DW_CORRUPT: data in this
- * node's checkpoint or in the archive is damaged. */
+ * node's checkpoint or in the archive is damaged.
+ * OUTSIDE C AND C++, CALL dw_backup_sized: the exported symbol will ignore the fields that later releases add. */
 DW_API int dw_backup(dw_engine *, const char *url, const dw_backup_options *, dw_backup_result *result);
 /* Both structs grow at their ends, as dw_options and dw_status do; a macro hands over their sizes. The plain name knows the fields up to
  * `progress_arg` and `replay_ms`. */
@@ -920,7 +935,8 @@ DW_API int dw_go_on(dw_engine *, dw_lsn *lsn);
 
 /* ---- asking -------------------------------------------------------------------------------- */
 
-/* A snapshot of the node's state; never blocks on disk or network. DW_OK, but for DW_INVALID where something is NULL, or in a child. */
+/* A snapshot of the node's state; never blocks on disk or network. DW_OK, but for DW_INVALID where something is NULL, or in a child.
+ * OUTSIDE C AND C++, CALL dw_status_get_sized: the exported symbol does not write the fields after `followers`. */
 DW_API int dw_status_get(dw_engine *, dw_status *);
 
 /* Followers whose acknowledgements count for no write, because `peers` is set and they have not been found behind any address

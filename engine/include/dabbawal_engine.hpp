@@ -69,8 +69,8 @@ public:
   }
 
   /* Runs a transaction: db.transact([&](dabbawal::transaction &t) { ... }). Commits the function's writes, and calls
-   * the function again if another writer changed what it read. If the function throws, the transaction ends and
-   * nothing is written. */
+   * the function again if another writer changed what it read. A bound or condition that does not hold throws
+   * DW_CONFLICT at once. If the function throws, the transaction ends and nothing is written. */
   template <class F> dw_lsn transact(F body, const write_options &how = {});
 
   /* These read one key, its expiry time, or several keys from one consistent view. */
@@ -112,7 +112,6 @@ public:
   result<std::uint64_t> try_deadline(std::string_view key, const read_options &how = {}) const { /* 0: no expiry */
     std::uint64_t ms = 0;
     int rc = dw_get_deadline(handle(), detail::in_c(how), key.data(), key.size(), nullptr, &ms);
-    if (rc == DW_NOT_FOUND) return error(rc, 0, "no such key");
     if (rc != DW_OK) return error(rc, 0);
     return ms;
   }
@@ -168,7 +167,7 @@ public:
 
   result<value> try_get(std::string_view key, const read_options &how = {}) const { /* DW_NOT_FOUND: no such key */
     dw_value raw{};
-    return detail::found(dw_get(handle(), detail::in_c(how), key.data(), key.size(), &raw), raw);
+    return detail::made<value>(dw_get(handle(), detail::in_c(how), key.data(), key.size(), &raw), raw);
   }
   result<std::vector<std::optional<value>>> try_get_many(const std::vector<std::string_view> &keys,
                                                          const read_options &how = {}) const {
@@ -263,7 +262,7 @@ public:
   }
   result<value> try_get(std::string_view key) const {
     dw_value raw{};
-    return detail::found(dw_snapshot_get(raw_.get(), key.data(), key.size(), &raw), raw);
+    return detail::made<value>(dw_snapshot_get(raw_.get(), key.data(), key.size(), &raw), raw);
   }
   result<iterator> try_range(std::string_view from = {}, std::string_view to = {}) const {
     const dw_range range = {from.data(), from.size(), to.data(), to.size()};
@@ -289,7 +288,7 @@ private:
 
 /* An optimistic transaction. It reads from a consistent view, and commits only if no other writer has changed what
  * it read. engine::transact creates, commits and retries it for you. If you create one yourself and commit() reports
- * DW_CONFLICT, retry with a new transaction. */
+ * DW_CONFLICT with reads_changed(), retry with a new transaction. */
 class transaction {
 public:
 #ifdef __cpp_exceptions
@@ -320,7 +319,7 @@ public:
   }
   result<value> try_get(std::string_view key) {
     dw_value raw{};
-    return detail::found(dw_txn_get(handle(), key.data(), key.size(), &raw), raw);
+    return detail::made<value>(dw_txn_get(handle(), key.data(), key.size(), &raw), raw);
   }
   result<iterator> try_range(std::string_view from = {}, std::string_view to = {}) {
     const dw_range range = {from.data(), from.size(), to.data(), to.size()};

@@ -78,9 +78,6 @@ private:
 };
 
 namespace detail {
-inline result<value> found(int rc, const dw_value &raw) {
-  return rc == DW_NOT_FOUND ? error(rc, 0, "no such key") : made<value>(rc, raw);
-}
 template <class F> void answer(void *arg, int rc, dw_lsn lsn) noexcept {
   const std::unique_ptr<F> done(static_cast<F *>(arg));
   (*done)(written(rc, lsn));
@@ -119,6 +116,11 @@ inline std::vector<std::int64_t> added() {
 inline std::optional<std::uint32_t> failed_condition() noexcept {
   const std::uint32_t index = dw_failed_condition();
   return index == UINT32_MAX ? std::nullopt : std::optional(index);
+}
+
+/* After a commit has failed with DW_CONFLICT, returns whether a new transaction can succeed. Call it like added(). */
+inline bool reads_changed() noexcept {
+  return dw_reads_changed() != 0;
 }
 
 /* A set of writes that is applied atomically. If adding an operation fails, the batch keeps the error; write() then

@@ -116,7 +116,7 @@ static int report(const struct merge_state *s, uint64_t id, struct slice in, dw_
   c.cluster = names[0].text;
   c.winner = names[1].text;
   c.winner_deleted = deleted != 0;
-  return fn(arg, &c);
+  return dw_fail_callback(fn(arg, &c));
 }
 
 static int list(dw_engine *e, uint64_t from_id, size_t limit, bool exact, dw_conflict_fn fn, void *arg) {

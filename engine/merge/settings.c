@@ -199,7 +199,7 @@ int dw_merge_rules(dw_engine *e, int (*fn)(void *arg, const dw_merge_rule *), vo
   if (s.settings.count) qsort(s.settings.at, s.settings.count, sizeof *s.settings.at, by_prefix);
   EACH_ROW(r, &s.settings, ROW_RULE) {
     const struct merge_text rule = merge_rule_text(r);
-    if (rc == DW_OK) rc = fn(arg, &(dw_merge_rule){{r->prefix, r->prefix_n}, rule.text, r->number});
+    if (rc == DW_OK) rc = dw_fail_callback(fn(arg, &(dw_merge_rule){{r->prefix, r->prefix_n}, rule.text, r->number}));
   }
   merge_state_free(&s);
   return rc;

@@ -80,7 +80,7 @@ static int see_record(void *arg, const char *val, size_t n) {
                                                    .is_range = (l.flags & LOCK_RANGE) != 0,
                                                    .key = {l.key.data, l.key.n},
                                                    .end = {l.end.data, l.end.n}});
-  return rc;
+  return dw_fail_callback(rc);
 }
 
 static int read_listed(dw_snapshot *snapshot, struct reading *reading) {

@@ -64,6 +64,8 @@ int prepare_check(const dw_token *id, const dw_prepare_options *o) {
   if (check_id(id)) return DW_INVALID;
   if (!o) return DW_OK;
   if (o->flags & ~DW_PREPARED_ACCEPT_RISK) return dw_fail(DW_INVALID, "a prepare cannot have the flags 0x%x", o->flags);
+  if (o->reserved[0] || o->reserved[1] || o->reserved[2] || o->reserved[3])
+    return dw_fail(DW_INVALID, "a reserved field of dw_prepare_options is not 0");
   if (!o->decider) {
     if (!o->participant && !o->participants && !o->remotes && !o->user && !o->credentials) return DW_OK;
     return dw_fail(DW_INVALID, "a prepare that has participants or remotes must also name the decider's cluster id");

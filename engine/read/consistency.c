@@ -8,6 +8,7 @@
  *   SESSION   applied >= min_lsn
  *   STRONG    applied >= the primary's commit_lsn, obtained after the read began
  *   SETTLED   primary only: as STRONG, and applied >= the last write reported as in doubt before the read began
+ * A min_lsn or max_staleness_ms that is not 0 also applies at the other levels.
  *
  * The fast path does not take `mu`: each LSN is published in an atomic after the state that it describes. Only readers
  * that must wait take the lock.
@@ -24,7 +25,8 @@
 
 /* What a read waits for. */
 struct read_goal {
-  dw_lsn lsn;            /* the minimum applied LSN */
+  dw_lsn lsn;            /* the minimum applied LSN of a strong or settled read; UINT64_MAX without a lease */
+  dw_lsn min_lsn;        /* the minimum applied LSN that the caller has given */
   uint64_t staleness_ns; /* UINT64_MAX if there is no bound */
   bool settled;          /* also wait for writes that were reported as in doubt */
 };
@@ -44,7 +46,7 @@ static int stale(dw_engine *e, const struct read_goal *goal, uint64_t staleness)
     role_refuse_fenced(e, "this primary is fenced, so another node may have newer data");
     return dw_fail_prefix(DW_STALE, "stale");
   }
-  if (goal->staleness_ns != UINT64_MAX) {
+  if (staleness > goal->staleness_ns) {
     if (staleness == UINT64_MAX)
       return dw_fail(DW_STALE, "staleness_ms=unknown bound_ms=%llu",
                      (unsigned long long)(goal->staleness_ns / 1000000u));
@@ -54,13 +56,13 @@ static int stale(dw_engine *e, const struct read_goal *goal, uint64_t staleness)
   if (goal->lsn == UINT64_MAX)
     return dw_fail(DW_STALE,
                    "this primary does not currently hold its lease, so it cannot guarantee an up-to-date read");
-  if (goal->settled)
+  if (goal->settled && goal->lsn > goal->min_lsn)
     return dw_fail(DW_STALE,
                    "cannot serve a settled read (one that waits for in-doubt writes): writes up to LSN %llu are still "
                    "in doubt, and this node has applied up to LSN %llu",
                    (unsigned long long)goal->lsn, (unsigned long long)e->applied.lsn);
   return dw_fail(DW_STALE, "applied_lsn=%llu wanted_lsn=%llu%s", (unsigned long long)shown_lsn(e),
-                 (unsigned long long)goal->lsn,
+                 (unsigned long long)(goal->lsn > goal->min_lsn ? goal->lsn : goal->min_lsn),
                  delay_lags(&e->delay.machine) ? ": this follower is configured to delay applying writes" : "");
 }
 
@@ -75,7 +77,7 @@ static int wait_for(dw_engine *e, struct read_goal *goal, uint64_t deadline) {
     uint64_t staleness = goal->staleness_ns == UINT64_MAX ? 0 : staleness_now(e, now);
     if (goal->lsn == UINT64_MAX && is_primary(e))
       goal->lsn = primary_goal(e, goal->settled); /* the lease may have been acquired meanwhile */
-    if (shown_lsn(e) >= goal->lsn && staleness <= goal->staleness_ns) break;
+    if (shown_lsn(e) >= goal->lsn && shown_lsn(e) >= goal->min_lsn && staleness <= goal->staleness_ns) break;
     if (now >= deadline || e->stopping || e->tenure.fenced ||
         !e->threads) { /* without threads, waiting cannot make progress */
       rc = stale(e, goal, staleness);
@@ -114,10 +116,18 @@ static uint64_t bound_ns(const dw_read_options *ro) {
   return ro->max_staleness_ms > UINT64_MAX / 2000000u ? UINT64_MAX / 2 : ro->max_staleness_ms * 1000000u;
 }
 
+/* A staleness bound raises the weaker levels to DW_BOUNDED. The stronger levels meet every bound. */
+static dw_consistency level_of(const dw_read_options *ro) {
+  const bool weak = ro->consistency == DW_EVENTUAL || ro->consistency == DW_SESSION;
+  return weak && ro->max_staleness_ms ? DW_BOUNDED : ro->consistency;
+}
+
 bool read_holds_now(dw_engine *e, const dw_read_options *ro) {
-  if (!ro || ro->consistency == DW_EVENTUAL) return true;
-  switch (ro->consistency) {
-  case DW_SESSION: return applied_reaches(e, ro->min_lsn);
+  if (!ro) return true;
+  if (!applied_reaches(e, ro->min_lsn)) return false;
+  switch (level_of(ro)) {
+  case DW_EVENTUAL:
+  case DW_SESSION: return true;
   case DW_BOUNDED:
     if (e->opt.apply_delay_ms && !is_primary(e)) return false;
     return is_primary(e) ? engine_strong_now(e) : follower_staleness(e, engine_now_ns(e)) <= bound_ns(ro);
@@ -130,11 +140,12 @@ bool read_holds_now(dw_engine *e, const dw_read_options *ro) {
 int read_consistent(dw_engine *e, const dw_read_options *ro) {
   if (engine_ours(e)) return DW_INVALID;
   if (read_holds(e, ro)) return DW_OK;
-  if (delay_refuse_read(e, ro->consistency)) return DW_STALE;
+  if (delay_refuse_read(e, level_of(ro))) return DW_STALE;
   uint64_t start = engine_now_ns(e), wait_ns = (uint64_t)ro->wait_ms * 1000000u;
-  struct read_goal goal = {0, UINT64_MAX, false};
-  switch (ro->consistency) {
-  case DW_SESSION: goal.lsn = ro->min_lsn; break;
+  struct read_goal goal = {.min_lsn = ro->min_lsn, .staleness_ns = UINT64_MAX};
+  switch (level_of(ro)) {
+  case DW_EVENTUAL:
+  case DW_SESSION: break;
   case DW_BOUNDED: goal.staleness_ns = bound_ns(ro); break;
   case DW_STRONG:
   case DW_SETTLED:

@@ -10,7 +10,7 @@ int read_consistent(dw_engine *, const dw_read_options *);
 /* Returns true if the level is known to be met without waiting. */
 bool read_holds_now(dw_engine *, const dw_read_options *);
 static inline bool read_holds(dw_engine *e, const dw_read_options *ro) {
-  return !ro || ro->consistency == DW_EVENTUAL || read_holds_now(e, ro);
+  return !ro || (ro->consistency == DW_EVENTUAL && !ro->min_lsn && !ro->max_staleness_ms) || read_holds_now(e, ro);
 }
 
 #endif

@@ -117,13 +117,17 @@ void read_give(dw_value *out, const struct store_copy *copy) {
   memcpy(&out->owner, &release, sizeof release); /* who frees it; the value outlives even the engine */
 }
 
+int read_result(int rc) {
+  return rc == DW_NOT_FOUND ? dw_fail_text(rc, "no such key") : rc;
+}
+
 int dw_get(dw_engine *e, const dw_read_options *ro, const void *key, size_t klen, dw_value *out) {
   CANCEL_GUARD;
   struct store_copy copy = {0};
   if (!e || !out) return dw_fail(DW_INVALID, "dw_get: the engine and the output pointer must not be NULL");
   int rc = engine_look(e, ro, NS_USER, key, klen, store_copy_value, &copy);
   if (rc == DW_OK) read_give(out, &copy);
-  return rc;
+  return read_result(rc);
 }
 
 dw_point engine_read_point(dw_engine *e) {
@@ -166,7 +170,7 @@ int dw_get_into(dw_engine *e, const dw_read_options *ro, const void *key, size_t
                    "dw_get_into: the engine, the buffer and the output pointer for the length must not be NULL");
   int rc = engine_look(e, ro, NS_USER, key, klen, see_into, &into);
   if (rc == DW_OK) *vlen = into.n;
-  return rc;
+  return read_result(rc);
 }
 
 void dw_value_release(dw_value *v) {

@@ -7,6 +7,8 @@
 
 /* Waits for the requested consistency. After DW_OK, the store stays valid until store_leave. */
 int read_enter(dw_engine *, const dw_read_options *, struct store **, unsigned *ticket);
+/* Returns the code of a public read of a key. Internal lookups set no message for a missing key, so this sets it. */
+int read_result(int rc);
 /* Transfers ownership of the copy to the caller's value. */
 void read_give(dw_value *, const struct store_copy *);
 

@@ -229,7 +229,7 @@ int dw_snapshot_get(dw_snapshot *s, const void *key, size_t klen, dw_value *out)
   }
   read_key_free(&k);
   if (rc == DW_OK) read_give(out, &copy);
-  return rc;
+  return read_result(rc);
 }
 
 int engine_snapshot_look(dw_snapshot *s, uint8_t ns, const void *key, size_t klen, struct value_head *head,

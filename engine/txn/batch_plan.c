@@ -82,6 +82,10 @@ int plan_copy_own(struct plan_own *own, uint32_t ops, dw_batch *out) {
 
 static _Thread_local struct plan_result last = {.failed = UINT32_MAX};
 
+struct plan_result plan_result_last(void) {
+  return last;
+}
+
 void plan_result_publish(const struct plan_result *r) {
   last = *r;
 }
@@ -93,6 +97,10 @@ void plan_result_finish(struct plan_result *r, int rc, dw_lsn lsn) {
 
 uint32_t dw_failed_condition(void) {
   return last.failed;
+}
+
+int dw_reads_changed(void) {
+  return last.reads_changed;
 }
 
 uint32_t dw_added(int64_t *values, uint32_t cap) {
@@ -119,8 +127,9 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   if (rc == DW_OK && p->prepare_id && p->reads) rc = read_set_lock(p->reads, v);
   if (rc == DW_OK && p->has_token) rc = token_check(v, &p->token, &r->result, NULL, &repeats);
   if (rc || repeats) return rc;
-  if (p->reads && (rc = read_set_validate(p->reads, v))) return rc;
-  rc = conditions_check(p, v, &r->result.failed);
+  if (p->reads) rc = read_set_validate(p->reads, v);
+  r->result.reads_changed = rc == DW_CONFLICT;
+  if (rc == DW_OK) rc = conditions_check(p, v, &r->result.failed);
   if (rc == DW_OK) rc = adds_apply(p, v, out, &r->result);
   return rc || !p->has_token ? rc : token_record_write(v, &p->token, &r->result, NULL, out);
 }

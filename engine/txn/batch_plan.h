@@ -30,7 +30,9 @@ struct plan_result {
   uint32_t failed; /* the index of the condition that failed; UINT32_MAX if none did */
   uint32_t added_n;
   int64_t added[DW_MAX_ADDED]; /* the counters' values; after DW_CONFLICT, the last is the one that failed */
+  bool reads_changed;          /* the transaction's read set was not valid any more */
 };
+struct plan_result plan_result_last(void);            /* returns the calling thread's result */
 void plan_result_publish(const struct plan_result *); /* publishes the result to the calling thread */
 /* Like plan_result_publish, for a write that returned `rc` and this LSN. Drops the counter values if the write
  * definitely failed, unless the error is DW_CONFLICT. */

@@ -122,7 +122,7 @@ int dw_txn_get(dw_txn *t, const void *key, size_t klen, dw_value *out) {
   }
   read_key_free(&k);
   if (rc == DW_OK) read_give(out, &copy);
-  return rc;
+  return read_result(rc);
 }
 
 static int iterate(dw_txn *t, const dw_range *range, dw_iter **out) {
@@ -168,6 +168,7 @@ int dw_txn_delete(dw_txn *t, const void *key, size_t klen) {
 
 /* Freezes the read set and attaches it to the batch. */
 static int close_reads(dw_txn *t) {
+  plan_result_publish(&(struct plan_result){.failed = UINT32_MAX}); /* a batch without a plan publishes no result */
   if (!t->reads) return DW_OK;
   struct plan *p = plan_of(&t->batch);
   if (!p) return DW_NO_MEMORY;
@@ -261,12 +262,14 @@ static void pause_before(dw_engine *e, unsigned attempt) {
   pthread_mutex_destroy(&mu);
 }
 
-static int attempt_once(dw_engine *e, const dw_write_options *wo, dw_txn_fn fn, void *arg, dw_lsn *lsn) {
+static int attempt_once(dw_engine *e, const dw_write_options *wo, dw_txn_fn fn, void *arg, dw_lsn *lsn, bool *retry) {
   dw_txn *t = NULL;
   int rc = dw_txn_begin(e, NULL, &t);
   if (rc) return rc;
-  rc = fn(arg, t);
-  if (rc == DW_OK) rc = dw_txn_commit(t, wo, lsn);
+  rc = dw_fail_callback(fn(arg, t));
+  const bool commits = rc == DW_OK;
+  if (commits) rc = dw_txn_commit(t, wo, lsn);
+  *retry = rc == DW_CONFLICT && (!commits || dw_reads_changed());
   dw_txn_destroy(t);
   return rc;
 }
@@ -282,8 +285,9 @@ int dw_transact(dw_engine *e, const dw_write_options *wo, dw_txn_fn fn, void *ar
   struct env *env = engine_env(e);
   const uint64_t end = env->ops->mono_ns(env) + ms * 1000000u;
   for (unsigned attempt = 1;; attempt++) {
-    rc = attempt_once(e, wo, fn, arg, lsn);
-    if (rc != DW_CONFLICT || env->ops->mono_ns(env) >= end) break;
+    bool retry = false;
+    rc = attempt_once(e, wo, fn, arg, lsn, &retry);
+    if (!retry || env->ops->mono_ns(env) >= end) break;
     pause_before(e, attempt);
   }
   engine_call_end(e, call);

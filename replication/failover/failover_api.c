@@ -205,7 +205,8 @@ int dw_options_change(dw_engine *e, const dw_options *given, size_t size) {
   const unsigned call = engine_call_begin(e);
   const struct daemon_hooks *hooks = daemon_hooks_of(e);
   rc = hooks->has_settings ? dw_fail(DW_INVALID, "dw_server_open opened this engine, so use dw_server_set to change it")
-                           : engine_set_live_options(e, &opt);
+                           : options_check_fixed(engine_options(e), &opt);
+  if (rc == DW_OK) rc = engine_set_live_options(e, &opt);
   if (rc == DW_OK && hooks->failover) failover_run_set_priority(hooks->failover, engine_live_options(e)->priority);
   engine_call_end(e, call);
   return rc;

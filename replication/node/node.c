@@ -14,6 +14,7 @@
 #include "engine/encryption/encryption.h"
 #include "replication/archive/service.h"
 #include "replication/links/link_service.h"
+#include "replication/tls/tls.h"
 #include "replication/two_phase/resolver.h"
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/node/node.h"
@@ -303,6 +304,10 @@ static int node_start(dw_engine *e, const dw_options *opt, const struct options_
   }
   if (n->listen_port)
     engine_log(e, DW_LOG_INFO, "listening for followers on %s (port %u)", n->opt->listen, n->listen_port);
+  if (n->listen_port && n->opt->may_follow && !tls_is_enabled(n->opt))
+    engine_log(e, DW_LOG_WARN,
+               "option may_follow is never called without TLS, so any client of %s can follow this node",
+               n->opt->listen);
   return DW_OK;
 }
 

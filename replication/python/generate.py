@@ -19,7 +19,7 @@ NOTICE = "generate.py writes this file from the C headers. Do not edit it."
 INTEGERS = {"int": "INT", "unsigned": "U32", "uint8_t": "U8", "uint16_t": "U16", "uint32_t": "U32", "uint64_t": "U64",
             "int32_t": "INT", "int64_t": "I64", "size_t": "SIZE", "dw_lsn": "U64"}  # fmt: skip
 # Python code passes these structs as keyword arguments, so they need no record class.
-ARGUMENTS = re.compile(r"options$|^dw_(coordinator|master_key|range|bounds)$")
+ARGUMENTS = re.compile(r"options$|^dw_(coordinator|master_key|range|bounds|callbacks|relay|completion)$")
 # These structs appear in Python as one value: its type, and the wrapper that converts it.
 PLAIN = {
     "dw_bytes": ("bytes", 'Only("data", {})'),

@@ -30,6 +30,7 @@
 #include "replication/server/security_setup.h"
 #include "replication/server/status/status_json.h"
 #include "replication/server/users/users.h"
+#include "replication/tls/tls.h"
 #include "replication/util/text.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
@@ -227,7 +228,7 @@ static const char *choose_name(struct daemon *d) {
 }
 
 static int open_engine(struct daemon *d) {
-  d->c.engine.may_follow = may_follow;
+  if (tls_is_enabled(&d->c.engine)) d->c.engine.may_follow = may_follow;
   d->c.engine.may_follow_arg = d;
   logger_options(d->log, &d->c.engine);
   int rc = role_hook_install(&d->c, d->log, d->audit, &d->host.options, &d->role_hook);

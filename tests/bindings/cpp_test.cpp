@@ -315,6 +315,13 @@ START_TEST(a_transaction_begins_again_if_others_write_what_it_read) {
                    DW_NO_SPACE);
   ck_assert(db.get("n").has_value());
 
+  const auto overdraw = [&](dabbawal::transaction &t) {
+    calls++;
+    t.add("balance", -10, {0, 100});
+  };
+  ck_assert_int_eq(thrown([&] { db.transact(overdraw); }), DW_CONFLICT);
+  ck_assert(calls == 3 && !dabbawal::reads_changed());
+
   dabbawal::transaction t(db);
   t.get("n");
   t.erase("n");

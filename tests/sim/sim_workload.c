@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/core/live_options.h"
 #include "wal/base/status.h"
 
 typedef unsigned long long ull;
@@ -82,6 +83,9 @@ void workload_expect(struct world *w, struct sim_node *n, struct wreq *q) {
   w->st.writes++;
   world_trace(w, n, "write %u: %u operations, mode %d ack %d acks %u durability %d timeout %u ms", q->id, q->ops,
               (int)q->wo.mode, (int)q->wo.ack, q->wo.acks, (int)q->wo.durability, q->wo.timeout_ms);
+  /* The model expects a drawn ack level or count to leave an async node's mode alone, so the write must say that. */
+  const bool asks = (q->wo.ack || q->wo.acks) && q->wo.acks < DW_ACK_REGIONS(1);
+  if (asks && !q->wo.mode && live_commit_defaults(engine_live_options(n->e)).mode == DW_ASYNC) q->wo.mode = DW_ASYNC;
 }
 
 void workload_refused(struct world *w, struct sim_node *n, struct wreq *q, int rc) {

@@ -20,11 +20,22 @@ int dw_fail(int rc, const char *fmt, ...) {
   vsnprintf(text, sizeof text, fmt, ap);
   va_end(ap);
   dir_handle_restore_names(text, sizeof text);
-  memcpy(message.text, text, sizeof message.text);
+  return dw_fail_text(rc, text);
+}
+
+int dw_fail_text(int rc, const char *text) {
+  const size_t n = strnlen(text, MESSAGE_BYTES - 1);
+  memcpy(message.text, text, n);
+  message.text[n] = '\0';
+  message.rc = rc;
   message.reason = REASON_NONE;
   message.in_doubt = false;
   message.lsn = 0;
   return rc;
+}
+
+int dw_fail_callback(int rc) {
+  return rc == DW_OK || rc == message.rc ? rc : dw_fail(rc, "the program's callback returned the code %d", rc);
 }
 
 /* Out of file descriptors is like out of memory: nothing is wrong with the disk, and later there may be some again. */

@@ -64,6 +64,12 @@ enum error_reason {
 /* Sets this thread's message (cut at 511 bytes) and returns `rc`, so that `return dw_fail(...)` reads well. */
 int dw_fail(int rc, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
+/* As dw_fail for a fixed text. It formats nothing, so use it for frequent results such as a missing key. */
+int dw_fail_text(int rc, const char *text);
+
+/* For the result of a callback of the program: sets a message, unless the last failure already had this code. */
+int dw_fail_callback(int rc);
+
 /* As dw_fail, with ": " and strerror(err) appended; ENOSPC and EDQUOT give DW_NO_SPACE, ENOMEM
  * DW_NO_MEMORY, as EMFILE and ENFILE do, everything else DW_IO. */
 int dw_fail_errno(int err, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -91,6 +97,7 @@ void dw_error_copy(char *dst, size_t cap);
  */
 struct dw_message {
   char text[512];
+  int rc; /* the code that the text was set with */
   enum error_reason reason;
   bool in_doubt; /* the write may still take effect; false means that it was not done */
   dw_lsn lsn;    /* of a write in doubt, or 0 if it is not known */

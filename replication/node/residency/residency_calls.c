@@ -36,7 +36,7 @@ static int show(void *census, dw_copy *copy) {
   const struct census *c = census;
   const struct recipient to = as_recipient(copy);
   copy->permitted = residency_decide((dw_bytes){c->record.data, c->record.len}, &to) == DW_OK;
-  return c->visit(c->arg, copy);
+  return dw_fail_callback(c->visit(c->arg, copy));
 }
 
 static const struct served_node *find_served(const struct census *c, uint64_t node_id) {

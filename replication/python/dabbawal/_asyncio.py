@@ -1,18 +1,18 @@
-"""Connects the engine's commit callback to an asyncio event loop, and keeps writes in order while its queue is full."""
+"""Brings the results of writes to an asyncio event loop through a descriptor, and keeps writes in order while its queue is full."""
 
 from __future__ import annotations
 
 import collections
-import contextlib
 import itertools
 import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from . import _c
+from . import _c, constants
 from ._calls import added, check, error_for
 from ._handles import Node
+from ._relay import Relay
 from .errors import Timeout, WouldBlock
 
 
@@ -20,12 +20,11 @@ from .errors import Timeout, WouldBlock
 class _Write:
     attempt: Callable[[Any, int], int]  # takes the callback and its argument
     future: Any
+    results: _Results
     deadline: float = float("inf")
 
 
 _RETRY_S = 0.002
-_tickets = itertools.count(1)
-_accepted: dict[int, Any] = {}  # the future of each write that an engine has accepted
 # The writes that wait for room, by event loop and engine. A timer of the loop keeps each backlog alive.
 _backlogs: weakref.WeakValueDictionary[Any, collections.deque[_Write]] = weakref.WeakValueDictionary()
 
@@ -39,21 +38,34 @@ def _settle(future: Any, error: Exception | None, result: object = None) -> None
         future.set_result(result)
 
 
-@_c.dw_write_try.parameters[-2].ctype
-def _committed(ticket: int, rc: int, lsn: int) -> None:
-    with contextlib.suppress(KeyError, RuntimeError):  # the task was interrupted or its loop is closed, so nobody waits
-        future = _accepted.pop(ticket)
-        future.get_loop().call_soon_threadsafe(_settle, future, error_for(rc, lsn) if rc else None, (lsn, added()))
+class _Results:
+    """Settles the futures of one event loop. The loop's reader keeps this object alive until the loop is closed."""
+
+    def __init__(self, loop: Any) -> None:
+        self.relay = Relay()
+        self.tags = itertools.count()
+        self.accepted: dict[int, Any] = {}  # the future of each write that an engine has accepted, by tag
+        loop.add_reader(self.relay.raw.fd, self._read)
+
+    def _read(self) -> None:
+        done = _c.dw_completion.ctype()
+        while _c.dw_relay_next.raw(self.relay.raw, done) == constants.OK:
+            if future := self.accepted.pop(done.tag, None):
+                _settle(future, error_for(done.rc, done.lsn) if done.rc else None, (done.lsn, added()))
+
+
+_results: weakref.WeakValueDictionary[int, _Results] = weakref.WeakValueDictionary()  # by the id() of the event loop
 
 
 def _offer(write: _Write) -> bool:
     """Returns False if the engine has no room for the write."""
-    ticket = next(_tickets)
-    _accepted[ticket] = write.future
+    results = write.results
+    tag = next(results.tags) % 2**32
+    results.accepted[tag] = write.future
     try:
-        check(write.attempt(_committed, ticket))
+        check(write.attempt(results.relay.raw.commit, _c.dw_relay_tag.raw(results.relay.raw, tag)))
     except Exception as e:
-        _accepted.pop(ticket, None)
+        del results.accepted[tag]
         if isinstance(e, WouldBlock):
             return False
         _settle(write.future, e)
@@ -81,7 +93,8 @@ async def submit(node: Node, how: dict[str, int], attempt: Callable[[Any, Any, i
     import asyncio  # it takes longer to import than this whole package
 
     loop, options = asyncio.get_running_loop(), node._write_options(how)
-    write = _Write(lambda callback, ticket: attempt(options, callback, ticket), loop.create_future())
+    results = _results.get(id(loop)) or _results.setdefault(id(loop), _Results(loop))
+    write = _Write(lambda callback, argument: attempt(options, callback, argument), loop.create_future(), results)
     try:
         backlog = _backlogs.get((loop, node))
         if backlog or not _offer(write):

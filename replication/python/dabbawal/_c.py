@@ -677,6 +677,28 @@ dw_lock = Struct(
     key=dw_bytes,
     end=dw_bytes,
 )
+dw_callbacks = Struct(
+    dict,
+    log=Callback(VOID, ADDRESS, ENUM, TEXT),
+    on_role_change=Callback(VOID, ADDRESS, Pointer(dw_role_event)),
+    on_primary=Callback(VOID, ADDRESS, Pointer(dw_primary)),
+    may_follow=Callback(INT, ADDRESS, TEXT),
+    key=Callback(INT, ADDRESS, ADDRESS, SIZE, Output(SIZE)),
+    resolver=Callback(INT, ADDRESS, Pointer(dw_merge_conflict), Output(dw_merge_version)),
+    arg=ADDRESS,
+)
+dw_relay = Struct(
+    dict,
+    callbacks=dw_callbacks,
+    commit=Callback(VOID, ADDRESS, INT, U64),
+    fd=INT,
+)
+dw_completion = Struct(
+    dict,
+    tag=U32,
+    rc=INT,
+    lsn=U64,
+)
 dw_residency = Struct(
     records.Residency,
     kind=ENUM,
@@ -820,6 +842,7 @@ dw_txn_commit = Function("dw_txn_commit", INT, ADDRESS, Pointer(dw_write_options
 dw_txn_commit_async = Function("dw_txn_commit_async", INT, ADDRESS, Pointer(dw_write_options), Callback(VOID, ADDRESS, INT, U64), ADDRESS)
 dw_txn_commit_try = Function("dw_txn_commit_try", INT, ADDRESS, Pointer(dw_write_options), Callback(VOID, ADDRESS, INT, U64), ADDRESS)
 dw_txn_destroy = Function("dw_txn_destroy", VOID, ADDRESS)
+dw_reads_changed = Function("dw_reads_changed", INT)
 dw_transact = Function("dw_transact", INT, ADDRESS, Pointer(dw_write_options), Callback(INT, ADDRESS, ADDRESS), ADDRESS, Output(U64))
 dw_backup = Function("dw_backup", INT, ADDRESS, TEXT, Pointer(dw_backup_options), Output(dw_backup_result))
 dw_backup_sized = Function("dw_backup_sized", INT, ADDRESS, TEXT, Pointer(dw_backup_options), SIZE, Output(dw_backup_result), SIZE)
@@ -909,6 +932,10 @@ dw_prepared_list = Function("dw_prepared_list", INT, ADDRESS, Pointer(dw_read_op
 dw_prepared_get = Function("dw_prepared_get", INT, ADDRESS, Pointer(dw_read_options), Pointer(dw_token), Output(dw_prepared))
 dw_prepared_locks = Function("dw_prepared_locks", INT, ADDRESS, Pointer(dw_read_options), Pointer(dw_token), Callback(INT, ADDRESS, Pointer(dw_lock)), ADDRESS)
 dw_txn_state_name = Function("dw_txn_state_name", ADDRESS, ENUM)
+dw_relay_open = Function("dw_relay_open", INT, Pointer(dw_callbacks), Output(dw_relay))
+dw_relay_tag = Function("dw_relay_tag", ADDRESS, Pointer(dw_relay), U32)
+dw_relay_next = Function("dw_relay_next", INT, Pointer(dw_relay), Output(dw_completion))
+dw_relay_close = Function("dw_relay_close", VOID, Pointer(dw_relay))
 dw_residency_set = Function("dw_residency_set", INT, ADDRESS, Pointer(dw_write_options), ENUM, DATA, TEXT)
 dw_residency_remove = Function("dw_residency_remove", INT, ADDRESS, Pointer(dw_write_options), ENUM, DATA)
 dw_residency_list = Function("dw_residency_list", INT, ADDRESS, Output(dw_residency), SIZE, Output(SIZE))

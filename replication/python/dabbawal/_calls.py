@@ -32,6 +32,7 @@ def error_for(rc: int, lsn: int = 0) -> Error:
     if isinstance(error, Conflict):
         index = _c.dw_failed_condition()
         error.failed_condition, error.added = None if index == 2**32 - 1 else index, added()
+        error.reads_changed = bool(_c.dw_reads_changed())
     return error
 
 
@@ -84,7 +85,7 @@ def take(value: Any) -> bytes:
 
 
 def read_options(how: dict[str, Any]) -> dict[str, Any] | None:
-    """Selects the consistency level that a bound implies. C would ignore a bound that belongs to another level."""
+    """Selects the consistency level that a bound implies, even a bound of 0, and refuses a level that contradicts it."""
     if not how:
         return None
     bounds = {"max_staleness_ms": constants.BOUNDED, "min_lsn": constants.SESSION}
@@ -92,7 +93,7 @@ def read_options(how: dict[str, Any]) -> dict[str, Any] | None:
     level = how.get("consistency", bounds[given[0]] if given else constants.EVENTUAL)
     for name in given:
         if how[name] and level not in (bounds[name], constants.STRONG, constants.SETTLED):
-            raise Invalid(f"{name} would have no effect at this consistency level; give only one bound, and omit consistency")
+            raise Invalid(f"{name} belongs to another consistency level; give only one bound, and omit consistency")
     return {**how, "consistency": level}
 
 

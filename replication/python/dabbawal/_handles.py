@@ -14,12 +14,15 @@ import ctypes
 import os
 import threading
 import traceback
+import warnings
+import weakref
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
-from . import _c, constants
+from . import _c
 from ._calls import check, check_change, fetch, fetch_list, in_thread, write
 from ._marshal import Function
+from ._relay import CallbackThread, Relay
 from .errors import Closed, Error, Invalid
 
 try:
@@ -32,7 +35,7 @@ C = TypeVar("C", bound="Child")
 
 # How long close() lets the calls of other threads run before it ends them. Ending them also rules out a handover.
 _GRACE_S = 0.5
-_open_nodes: set[Node] = set()
+_open_nodes: weakref.WeakValueDictionary[int, Node] = weakref.WeakValueDictionary()  # by id()
 
 
 def _no_fast_get(key: object, default: object) -> Any:
@@ -47,15 +50,18 @@ class _Owner:
 class Node(_Owner):
     """Owns a dw_engine."""
 
+    _raw: int | None = None
+
     def __init__(self) -> None:
-        self._raw: int | None = None
         self._closed = False
         self._pid = os.getpid()
         self._inherited = False
         self._locks: dict[int, Any] = collections.defaultdict(threading.RLock)
         self._closing = threading.RLock()
         self._callback_threads: set[int] = set()
-        self._retained: list[Any] = []  # callbacks that C may call until the engine is closed
+        self._relays: list[Relay] = []  # of the callbacks that C may call until the engine is closed
+        self._resolver: Relay | None = None
+        self._changing = threading.Lock()  # held while the options or the resolver change
         self._reader: Any = None
         self._fast_get: Callable[[Any, Any], Any] = _no_fast_get
 
@@ -77,7 +83,7 @@ class Node(_Owner):
                 check(function(*arguments, raw))
             finally:
                 self._raw = raw.value
-            _open_nodes.add(self)
+            _open_nodes[id(self)] = self
             if Reader:
                 get, release = (ctypes.cast(f.raw, ctypes.c_void_p).value for f in (_c.dw_get, _c.dw_value_release))
                 self._reader = Reader(self._raw, get, release)
@@ -100,27 +106,25 @@ class Node(_Owner):
 
     def _callback(self, function: Callable[..., Any]) -> Callable[..., Any]:
         """Wraps a callback that would deadlock if it called the engine."""
+        threads = self._callback_threads  # a reference to self would delay the closing of a dropped engine
 
         def call(*arguments: Any) -> Any:
-            self._callback_threads.add(threading.get_ident())
+            threads.add(threading.get_ident())
             try:
                 return function(*arguments)
             finally:
-                self._callback_threads.discard(threading.get_ident())
+                threads.discard(threading.get_ident())
 
         return call
 
-    def _is_async(self) -> bool:
-        """Returns whether writes wait for no follower by default."""
-        raise NotImplementedError
+    def _relay(self, **functions: Callable[..., Any]) -> Relay:
+        self._relays.append(relay := Relay(**functions))
+        return relay
 
     def _ack_timeout_ms(self) -> int:
         raise NotImplementedError
 
     def _write_options(self, how: dict[str, Any] | None) -> dict[str, Any] | None:
-        """Selects SYNC for a write that asks for acknowledgements. C would ignore them if the engine's mode is ASYNC."""
-        if how and (how.get("acks") or how.get("ack")) and not how.get("mode") and self._is_async():
-            return {**how, "mode": constants.SYNC}
         return how or None
 
     def _call(self, function: Function, *arguments: Any) -> Any:
@@ -180,34 +184,63 @@ class Node(_Owner):
             threading.Thread(target=self.close, name="dabbawal").start()
             return
         with self._closing, own_lock:
-            if not self._raw:
-                return
-            for lock in list(self._locks.values()):
-                if not lock.acquire(timeout=_GRACE_S):
-                    _c.dw_stop(self._raw)
-                    lock.acquire()
-                lock.release()
-            if self._reader:
-                self._reader.stop()
-            raw, self._raw = self._raw, None
             try:
-                check(_c.dw_close(raw))
+                if self._raw:
+                    self._close_engine()
             finally:
-                _open_nodes.discard(self)
+                if not self._raw:  # a relay is closed when it is dropped
+                    self._relays, self._resolver = [], None
 
-
-@atexit.register
-def _close_all() -> None:
-    """Threads of an engine must not call back into an interpreter that is shutting down."""
-    for node in list(_open_nodes):
+    def _close_engine(self) -> None:
+        for lock in list(self._locks.values()):
+            if not lock.acquire(timeout=_GRACE_S):
+                _c.dw_stop(self._raw)
+                lock.acquire()
+            lock.release()
+        if self._reader:
+            self._reader.stop()
+        raw, self._raw = self._raw, None
         try:
-            node.close()
-        except Error:
-            traceback.print_exc()
+            check(_c.dw_close(raw))
+        finally:
+            _open_nodes.pop(id(self), None)
+
+    def __del__(self) -> None:
+        if not self._raw or self._closed or self._pid != os.getpid():
+            return
+        try:
+            warnings.warn(f"unclosed {self!r}; call close() or use a with statement", ResourceWarning, stacklevel=2, source=self)
+        finally:
+            if isinstance(threading.current_thread(), CallbackThread):  # dw_close would wait for this very callback
+                threading.Thread(target=self.close, name="dabbawal", daemon=False).start()
+            else:
+                self.close()
+
+
+def _nodes() -> list[Node]:
+    return [node for reference in _open_nodes.valuerefs() if (node := reference()) is not None]
+
+
+class _CloseAtExit:
+    """Closes the open engines after all exit handlers, including those that were registered before this import.
+
+    atexit releases the handlers' arguments after it has run the last handler. Daemon threads are still running then, so
+    their calls can end and the last callbacks are delivered.
+    """
+
+    def __del__(self) -> None:
+        for node in _nodes():
+            try:
+                node.close()
+            except Error:
+                traceback.print_exc()
+
+
+atexit.register(lambda _: None, _CloseAtExit())
 
 
 def _after_fork() -> None:
-    for node in _open_nodes:
+    for node in _nodes():
         node._inherited, node._fast_get = True, _no_fast_get
     _open_nodes.clear()
 

@@ -7,6 +7,7 @@ fields of the function's options struct, and `how` for those of dw_write_options
 from __future__ import annotations
 
 import ctypes
+import weakref
 from collections.abc import Callable
 from typing import Any
 
@@ -14,6 +15,7 @@ from . import _c, constants, records
 from ._calls import check, read_options, with_progress, write
 from ._handles import Node
 from ._marshal import SIZE, Data, Function, decode
+from ._relay import Relay
 from .errors import Closed
 
 _TEXT_BYTES = 16384
@@ -221,23 +223,28 @@ class Administration(Node):
     def merge_set_resolver(self, resolver: Callable[[records.MergeConflict], Data | None] | None) -> None:
         """Sets the function that returns the value of a key with the `script` rule after concurrent writes.
 
-        It returns None to delete the key. If it raises an exception, the latest write wins. It runs on a thread of the
-        engine, and may read but must not write.
+        It returns None to delete the key. If it raises an exception, the latest write wins. It runs on a background
+        thread, and may read but must not write.
         """
         kept = [None]  # the value must outlive the callback
+        engine = weakref.ref(self)
 
         def resolve(conflict: records.MergeConflict, result: Any) -> int:
-            with self._guard():
-                if self._closed or not resolver:
+            node = engine()
+            if node is None:
+                return constants.NOT_FOUND
+            with node._guard():
+                if node._closed or not resolver:
                     return constants.NOT_FOUND
                 value = resolver(conflict)
             kept[0] = result.contents.value = _c.dw_bytes.to_c(b"" if value is None else value)
             result.contents.deleted = value is None
             return constants.OK
 
-        callback = _c.dw_merge_set_resolver.parameters[1].to_c(resolve if resolver else None)
-        self._retained.append(callback)
-        self._do(_c.dw_merge_set_resolver, callback, None)
+        with self._guard(), self._changing:
+            relay = Relay(resolver=resolve) if resolver else None
+            self._do(_c.dw_merge_set_resolver, relay and relay.address("resolver"), relay and relay.arg)
+            self._resolver = relay  # this drops the previous relay, which closes it
 
     def conflicts_list(self, from_id: int = 0, limit: int = SIZE.most) -> list[records.Conflict]:
         return self._visit(_c.dw_conflicts_list, from_id, limit)

@@ -154,7 +154,7 @@ class Store(Node, MutableMapping[Any, Any]):
     def _read(self, function: Function, how: dict[str, int], key: Data, *arguments: Any) -> Any:
         try:
             return self._fetch(function, read_options(how), key, *arguments)
-        except NotFound:  # C sets no message, so the error has that of an earlier call
+        except NotFound:  # a KeyError carries the key
             raise NotFound(key) from None
 
     def get_into(self, key: Data, buffer: bytearray | memoryview, **how: int) -> int:
@@ -203,7 +203,8 @@ class Store(Node, MutableMapping[Any, Any]):
     def transact(self, function: Callable[[Transaction], T], **how: int) -> T:
         """Calls function(transaction), commits its writes, and returns the function's result.
 
-        After a Conflict, the function is called again, until the timeout. If it raises another exception, nothing is written.
+        The function is called again, until the timeout, if others have changed what it read or if it raises its own
+        Conflict. A condition or bound that does not hold raises Conflict at once. After an exception, nothing is written.
         """
         start, pause_s = time.monotonic(), 0.0
         while True:
@@ -213,8 +214,8 @@ class Store(Node, MutableMapping[Any, Any]):
                     if not transaction._ended:
                         transaction.commit(**how)
                     return result
-            except Conflict:
-                if time.monotonic() >= start + (how.get("timeout_ms") or self._ack_timeout_ms()) / 1000:
+            except Conflict as e:
+                if e.reads_changed is False or time.monotonic() >= start + (how.get("timeout_ms") or self._ack_timeout_ms()) / 1000:
                     raise
             time.sleep(_jitter.uniform(0, pause_s))
             pause_s = min(max(2 * pause_s, 0.0002), 0.05)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import inspect
 import os
@@ -10,9 +11,10 @@ import traceback
 from collections.abc import Callable, Iterable
 from typing import Any, Union
 
-from . import _c, constants, records
+from . import _c, records
 from ._calls import has_run, in_thread, with_progress
 from ._marshal import Data, decode, to_bytes, to_list
+from ._relay import Relay
 from .admin import Administration
 from .data import Store
 from .errors import BadKey, Invalid, NotFound
@@ -22,14 +24,13 @@ from .two_phase import Participant
 Path = Union[str, bytes, "os.PathLike[str]"]
 MasterKey = Union[dict[str, Any], Callable[[], Data], None]  # {"file": path}, {"command": text}, or a function that returns the key
 
-# dw_close and a failed open wait only 2 s for a slow callback, so the code of these callbacks can never be freed.
-_callback_owners: list[Any] = []
+_RELAYED = ("log", "on_role_change", "on_primary", "may_follow")  # the engine's threads call these; the opening thread calls `cancel`
 _LIVE_OPTIONS = """mode ack durability ack_timeout_ms sync_interval_ms priority zstd_level retain_bytes retain_ms scrub_bytes_per_s
     scrub_interval_ms token_ms token_bytes catch_up_bytes_per_s""".split()
 _UNIT_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
-def _master_key(source: MasterKey) -> Any:
+def _master_key(source: MasterKey, open_relay: Callable[..., Relay]) -> Any:
     def read(text: int, capacity: int, length: Any) -> None:
         assert callable(source)
         key = to_bytes(source())
@@ -38,7 +39,13 @@ def _master_key(source: MasterKey) -> Any:
         ctypes.memmove(text, key, len(key))
         length[0] = len(key)
 
-    return None if source is None else _c.dw_master_key.to_c({"fn": read} if callable(source) else source)
+    if source is None:
+        return None
+    fields = {"fn": read} if callable(source) else source
+    if isinstance(fields, dict) and callable(fields.get("fn")):
+        relay = open_relay(key=fields["fn"])
+        fields = {**fields, "fn": relay.address("key"), "arg": relay.arg}
+    return _c.dw_master_key.to_c(fields)
 
 
 def _refuse_on_error(may_follow: Callable[[str], object]) -> Callable[[str], bool]:
@@ -54,6 +61,7 @@ def _refuse_on_error(may_follow: Callable[[str], object]) -> Callable[[str], boo
 
 class Engine(Store, Feeds, Administration, Participant):
     """A node with its data directory. It stays open until close(), the end of a with statement, or the program's exit.
+    If the program drops an open engine, it is closed with a ResourceWarning.
 
     The options are the fields of dw_options. `coordinator` has the fields of dw_coordinator, and turns on automatic
     failover. With read_only, the engine shows the directory as it is now, even while another process writes to it.
@@ -69,17 +77,16 @@ class Engine(Store, Feeds, Administration, Participant):
         **options: Any,
     ) -> None:
         super().__init__()
-        path, size, key = os.fsencode(directory), _c.dw_options.size, _master_key(master_key)
-        self._retained.append(key)
-        self._changing = threading.Lock()
+        path, size = os.fsencode(directory), _c.dw_options.size
         self._options = _c.dw_options.ctype()
         _c.dw_options_init_sized(self._options, size)
-        self._fill(_c.dw_options, self._options, options)
         with self._opening():
+            key = _master_key((coordinator or {}).get("master_key", master_key), self._relay)
+            self._fill(_c.dw_options, self._options, options)
             if coordinator is not None:
                 if read_only:
                     raise Invalid("a read-only engine cannot use a coordinator")
-                in_thread(lambda interrupted: self._open_coordinated(path, {"master_key": key, **(coordinator or {})}, interrupted))
+                in_thread(lambda interrupted: self._open_coordinated(path, {**(coordinator or {}), "master_key": key}, interrupted))
             elif read_only and key:
                 self._adopt(_c.dw_open_read_only_encrypted, path, self._options, key)
             elif read_only:
@@ -88,9 +95,6 @@ class Engine(Store, Feeds, Administration, Participant):
                 self._adopt(_c.dw_open_encrypted, path, self._options, size, key)
             else:
                 self._adopt(_c.dw_open_sized, path, self._options, size)
-
-    def _is_async(self) -> bool:
-        return self._options.mode in (constants.MODE_DEFAULT, constants.ASYNC)
 
     def _ack_timeout_ms(self) -> int:
         return int(self._options.ack_timeout_ms)
@@ -102,9 +106,15 @@ class Engine(Store, Feeds, Administration, Participant):
                 raise TypeError(f"{name} cannot be async, because the engine calls it outside any event loop; pass a plain function")
         if "may_follow" in callbacks:
             callbacks["may_follow"] = _refuse_on_error(callbacks["may_follow"])
-        if callbacks:
-            _callback_owners.append(struct)
-        return kind.fill(struct, {**options, **{name: self._callback(function) for name, function in callbacks.items()}})
+        fields: dict[str, Any] = {name: self._callback(function) for name, function in callbacks.items()}
+        if relayed := {name: fields[name] for name in _RELAYED if name in fields}:
+            shares_arg = "arg" in kind.fields
+            if shares_arg and options.get("arg"):
+                raise Invalid("arg cannot be combined with a callback that is a Python function")
+            relay = self._relay(**relayed)
+            for name in relayed:
+                fields[name], fields["arg" if shares_arg else f"{name}_arg"] = relay.address(name), relay.arg
+        return kind.fill(struct, {**options, **fields})
 
     def _open_coordinated(self, path: bytes, options: dict[str, Any], interrupted: threading.Event) -> None:
         coordinator, size = _c.dw_coordinator.ctype(), _c.dw_coordinator.size
@@ -155,9 +165,6 @@ class Server(Engine):
         with self._opening():
             in_thread(open_server)
 
-    def _is_async(self) -> bool:
-        return self.setting("mode") == "async"
-
     def _ack_timeout_ms(self) -> int:
         text = str(self.setting("ack-timeout"))
         unit = text.lstrip("0123456789")
@@ -205,6 +212,11 @@ def restore(
     """Restores an archive into a new directory. The options are the fields of dw_restore_options, such as to_lsn."""
     result, size = _c.dw_restore_result.ctype(), _c.dw_restore_result.size
     path = None if directory is None else os.fsencode(directory)
-    options["master_key"] = _master_key(master_key)
-    with_progress(lambda report: _c.dw_restore(url, path, {**options, "progress": report}, _c.dw_restore_options.size, result, size), progress)
+
+    def call(report: Any) -> int:
+        return int(_c.dw_restore(url, path, {**options, "progress": report}, _c.dw_restore_options.size, result, size))
+
+    with contextlib.ExitStack() as relays:
+        options["master_key"] = _master_key(master_key, lambda **functions: relays.enter_context(contextlib.closing(Relay(**functions))))
+        with_progress(call, progress)
     return _c.dw_restore_result.from_c(result)

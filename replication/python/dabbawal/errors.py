@@ -118,6 +118,7 @@ class Conflict(Error):
     code = constants.CONFLICT
     failed_condition: int | None = None  # the index of the batch's condition that does not hold
     added: tuple[int, ...] = ()  # if a counter would leave its bounds, the last number is its current value
+    reads_changed: bool | None = None  # whether a new transaction can succeed; None if the program raised this error itself
 
 
 class WrongType(Error, TypeError):

@@ -132,6 +132,22 @@ class Mistakes(Case):
             self.assertRaisesRegex(TypeError, "async def", db.transact, function)
         self.assertEqual(db.transact(lambda transaction: transaction.__setitem__("b", "2") or transaction.commit()), 1)
 
+    def test_transact_repeats_only_what_a_retry_can_cure(self):
+        db, calls, payment = self.open(), [], d.Batch()
+        payment.add("balance", -10, least=0)
+
+        def pay(transaction):
+            calls.append(transaction.get("price"))
+            if len(calls) == 1:
+                raise d.Conflict("try again")
+            if len(calls) == 2:
+                db["price"] = "10"
+            transaction.include(payment)
+
+        with self.assertRaises(d.Conflict) as raised:
+            db.transact(pay, timeout_ms=WAIT_MS // 4)
+        self.assertEqual((calls, raised.exception.reads_changed), ([None, None, b"10"], False))
+
     def test_acknowledgements_select_sync_mode(self):
         def commit(db, **how):
             db.transact(lambda transaction: transaction.__setitem__("a", "1"), **how)
@@ -147,7 +163,6 @@ class Mistakes(Case):
                 self.assertRaises(d.NotEnoughFollowers, write, db, ack=d.DURABLE)
             self.assertEqual(dict(db), {})
             db.put("a", "1", acks=1, mode=d.ASYNC)
-        self.assertEqual(self.open("semi", mode=d.SEMI_SYNC, listen=address())._write_options({"acks": 1}), {"acks": 1})
 
     def test_copies_are_independent(self):
         db, batch, start = self.open(), d.Batch(d.make_token()), bytearray(b"a")

@@ -1,15 +1,19 @@
 """Nothing crashes or hangs after close, a close from another thread, a signal, a fork or the interpreter's exit."""
 
+import asyncio
+import gc
+import os
 import queue
 import subprocess
 import sys
 import textwrap
 import threading
+import weakref
 
 from support import HOST, INSTALLED, WAIT_MS, Case, address, main
 from support import dabbawal as d
 
-from processes import PATIENCE_S  # isort: skip
+from processes import PATIENCE_S, await_  # isort: skip
 
 
 class Lifetimes(Case):
@@ -200,8 +204,84 @@ class Lifetimes(Case):
                          lambda: db.transact(lambda _: time.sleep(1000))):
                 threading.Thread(target=repeat, args=(call,), daemon=True).start()
                 started.acquire()
-        """, first="import atexit; atexit.register(lambda: print(db.closed, noisy.closed))")
-        self.assertEqual((printed, self.open()["a"]), (["True", "True"], b"1"))
+        """)
+        self.assertEqual((printed, self.open()["a"]), ([], b"1"))
+
+    def test_engines_close_after_all_exit_handlers(self):
+        printed = self.program("""
+            from dabbawal import _c
+            close = _c.dw_close.raw
+            _c.dw_close.raw = lambda engine: print("closing") or close(engine)
+        """, first="import atexit; atexit.register(lambda: print(db.add('a')))")
+        self.assertEqual(printed, ["2", "closing"])
+
+    def test_a_dropped_engine_closes_with_a_warning(self):
+        def ignore(*_):
+            pass
+
+        def open_engine(kind=d.Engine, **options):
+            db = kind(f"{self.root}/db", listen=address(), log=ignore, **options)
+            db.merge_set_resolver(ignore)
+            asyncio.run(db.put_async("a", "1"))
+            return db
+
+        class Owner:
+            def __init__(self):
+                self.db = open_engine(on_role_change=self.changed)
+
+            def changed(self, _):
+                pass
+
+        threads = set(threading.enumerate())
+        for make in open_engine, lambda: open_engine(d.Server, resp=f"{HOST}:0", http=f"{HOST}:0"):
+            snapshot = make().snapshot()
+            self.assertEqual(snapshot["a"], b"1")
+            gc.collect()  # asyncio leaves cycles
+            with self.assertWarns(ResourceWarning):
+                del snapshot
+        with self.assertWarns(ResourceWarning):
+            owner = weakref.ref(Owner())
+            await_("the collection", lambda: gc.collect() is not None and not owner())
+        await_("the end of the callback threads", lambda: set(threading.enumerate()) <= threads)
+        self.assertEqual(self.open()["a"], b"1")
+
+    def test_an_engine_can_be_dropped_by_its_own_callback(self):
+        opened, threads = queue.Queue(), set(threading.enumerate())
+
+        def on_role_change(event):
+            if event.kind == d.ROLE_STARTUP:
+                opened.get().clear()
+
+        holder = [d.Engine(f"{self.root}/db", listen=address(), on_role_change=on_role_change)]
+        with self.assertWarns(ResourceWarning):
+            opened.put(holder)
+            await_("the end of its threads", lambda: set(threading.enumerate()) <= threads)
+        self.open()
+
+    def test_no_thread_of_the_engine_runs_python_code(self):
+        """threading makes a dummy object for a thread that Python did not start."""
+        ran = {}
+
+        def note(name, result=None):
+            return lambda *_: ran.setdefault(name, set()).add(type(threading.current_thread()).__name__) or result
+
+        db = self.open(listen=address(), log=note("log"), on_role_change=note("role"), master_key=note("key", os.urandom(32).hex()))
+        await_("the callbacks", lambda: len(ran) == 3)
+        self.assertNotIn("_DummyThread", set().union(*ran.values()))
+
+        async def write():
+            loop, wakers = asyncio.get_running_loop(), []
+            wake = loop.call_soon_threadsafe
+            loop.call_soon_threadsafe = lambda *arguments: wakers.append(threading.get_ident()) or wake(*arguments)
+            self.assertEqual(len(set(await asyncio.gather(*(db.put_async("a", "1") for _ in range(20))))), 20)
+            self.assertEqual(wakers, [])
+
+        asyncio.run(write())
+
+    def test_a_slow_callback_delays_no_other(self):
+        logged, changed = threading.Event(), threading.Event()
+        self.open(listen=address(), log=lambda *_: changed.wait(PATIENCE_S) and logged.set(), on_role_change=lambda _: changed.set())
+        self.assertTrue(logged.wait(PATIENCE_S))
 
 
 main()

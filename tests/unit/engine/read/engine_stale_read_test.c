@@ -15,7 +15,8 @@ static uint64_t now_ns(void) {
 #define HOUR_NS 3600000000000ull
 
 static int get_as(dw_consistency consistency, const char *key) {
-  dw_read_options ro = {.consistency = consistency, .max_staleness_ms = 60000, .wait_ms = 20};
+  dw_read_options ro = {
+      .consistency = consistency, .max_staleness_ms = consistency == DW_BOUNDED ? 60000 : 0, .wait_ms = 20};
   dw_value v = {0};
   int rc = dw_get(e, &ro, key, strlen(key), &v);
   dw_value_release(&v);

@@ -549,6 +549,49 @@ START_TEST(who_conflicts_again_and_again_hears_it_when_his_time_is_up) {
 }
 END_TEST
 
+enum obstacle { BOUND, CONDITION, REVOKED_TOKEN, OBSTACLES };
+struct payment {
+  enum obstacle obstacle;
+  dw_token token;
+  int calls;
+};
+
+/* The first attempt also meets a conflicting write, which a retry cures. */
+static int pay(void *arg, dw_txn *t) {
+  struct payment *p = arg;
+  read_in(t, "price");
+  if (++p->calls == 1) put("price", "10");
+  write_in(t, "order", "tea");
+  if (p->obstacle == BOUND) return dw_batch_add(dw_txn_batch(t), "anna", 4, -10, &(dw_bounds){0, INT64_MAX});
+  if (p->obstacle == CONDITION) return dw_batch_if_absent(dw_txn_batch(t), "anna", 4);
+  return p->calls == 1 ? DW_OK : dw_batch_token(dw_txn_batch(t), &p->token);
+}
+
+START_TEST(a_conflict_that_no_retry_can_cure_is_returned_at_once) {
+  struct payment p = {.obstacle = (enum obstacle)_i};
+  open_engine();
+  put("anna", "5");
+  ck_assert(dw_token_make(&p.token) == DW_OK && dw_outcome(e, NULL, &p.token, NULL) == DW_NOT_FOUND);
+  ck_assert_int_eq(dw_transact(e, NULL, pay, &p, NULL), DW_CONFLICT);
+  ck_assert_int_eq(p.calls, 2);
+  ck_assert(!dw_reads_changed());
+  expect("anna", "5");
+}
+END_TEST
+
+static int ask_for_one_retry(void *calls, dw_txn *t) {
+  (void)t;
+  return ++*(int *)calls == 1 ? DW_CONFLICT : DW_OK;
+}
+
+START_TEST(the_function_can_ask_for_a_retry) {
+  int calls = 0;
+  open_engine();
+  ck_assert_int_eq(dw_transact(e, NULL, ask_for_one_retry, &calls, NULL), DW_OK);
+  ck_assert_int_eq(calls, 2);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("engine_txn");
   TCase *t = tcase_create("txn");
@@ -572,6 +615,8 @@ int main(void) {
   tcase_add_test(t, whoever_has_read_much_hears_of_each_change_in_it);
   tcase_add_test(t, money_that_eight_threads_move_stays_the_same_sum_at_each_point);
   tcase_add_test(t, who_conflicts_again_and_again_hears_it_when_his_time_is_up);
+  tcase_add_loop_test(t, a_conflict_that_no_retry_can_cure_is_returned_at_once, 0, OBSTACLES);
+  tcase_add_test(t, the_function_can_ask_for_a_retry);
   suite_add_tcase(s, t);
   return check_main(s);
 }
