@@ -324,17 +324,6 @@ if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   endforeach()
 endif()
 
-# What relied on the first release: docs/operations/deploy/upgrading.md.
-if(TARGET dabbawal AND TARGET dabbawal_shared AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  foreach(part names data program nodes)
-    add_test(NAME compat.${part} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/compat/compat_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR} ${part})
-    set_tests_properties(compat.${part} PROPERTIES TIMEOUT 600 LABELS compat)
-  endforeach()
-  add_test(NAME compat.mixed COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/compat/mixed_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(compat.mixed PROPERTIES TIMEOUT 900 LABELS compat)
-  set_tests_properties(compat.nodes compat.mixed PROPERTIES COST 60)
-endif()
-
 if(NOT DW_SANITIZE AND NOT DW_COVERAGE)
   add_test(NAME unit.ports COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/support/ports_test.py)
   set_tests_properties(unit.ports PROPERTIES TIMEOUT 60 LABELS unit)

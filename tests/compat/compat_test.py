@@ -1,9 +1,11 @@
-"""Checks compatibility with the first release: its data opens, its names still exist, its programs run, and its nodes work with ours.
+"""Checks compatibility with earlier releases: their data opens, their names still exist, their programs run, and their nodes work with ours.
 
-usage: compat_test.py SOURCE_DIR BUILD_DIR names|data|program|nodes        runs one check against the programs in BUILD_DIR
-       compat_test.py SOURCE_DIR BUILD_DIR make                            regenerates the data; BUILD_DIR must hold that release
+usage: compat_test.py SOURCE_DIR BUILD_DIR names|data|program            runs one check against the programs in BUILD_DIR
+       compat_test.py SOURCE_DIR BUILD_DIR nodes RELEASE [OLD_BIN_DIR]   without OLD_BIN_DIR, builds RELEASE from the project's history
+       compat_test.py SOURCE_DIR BUILD_DIR make RELEASE                  regenerates the files of RELEASE, which BUILD_DIR must hold
 """
 
+import glob
 import json
 import os
 import re
@@ -13,13 +15,17 @@ import sys
 import tarfile
 import urllib.request
 
-SOURCE, BUILD, PART = sys.argv[1:4]
+SOURCE, BUILD, PART, *ARGUMENTS = sys.argv[1:]
+sys.dont_write_bytecode = True
 sys.path.insert(0, f"{SOURCE}/tests/support")
-from old_release import build_release  # noqa: E402
+import c_declarations  # noqa: E402
+import features  # noqa: E402
+from old_release import build_release, extract_release  # noqa: E402
 from processes import HOST, Processes, await_, free_ports, http_ok  # noqa: E402
 
-FIRST = "54d37e1"
-THEN = f"{SOURCE}/tests/compat/{FIRST}"
+FIRST, *LATER = RELEASES = features.RELEASES
+HERE = f"{SOURCE}/tests/compat"
+THEN = f"{HERE}/{FIRST}"
 KINDS = ("primary", "follower", "killed")
 
 
@@ -81,8 +87,8 @@ def fetch(port, path):
         return answer.read().decode()
 
 
-def names_now(nodes):
-    """Everything that a primary and its follower, with a coordinator, answer to; by kind."""
+def start_named_nodes(nodes, release):
+    """Returns the Redis and HTTP ports of a pair with a coordinator, and of the nodes that have the release's stored features."""
     etcd = nodes.start_etcd()
     flags = [f"--coordinator=etcd://{HOST}:{etcd}", "--cluster-name=c", "--max-staleness=1h"]
     ports = free_ports(2)
@@ -90,39 +96,97 @@ def names_now(nodes):
     _, _, *follower = nodes.start("f", "--node-id=2", *flags, f"--peers={HOST}:{ports[0]}", follows=listen, listen=ports[1])
     await_("a follower that streams", lambda: "slave0:" in redis(primary[0], "INFO"))
     await_("its metrics", lambda: "dabbawal_follower_connected{" in fetch(primary[1], "/metrics"))
-    both = (primary, follower)
-    metrics = "".join(fetch(http, "/metrics") for _, http in both)
-    commands = redis(primary[0], "--json", "COMMAND")
+    stored = features.open_stored(nodes, BUILD, release)
+    return [primary, follower, (stored.primary.resp, stored.primary.http)]
+
+
+def start_router(nodes, primary):
+    """Returns its HTTP port, or None if the release has no router."""
+    if not os.path.exists(f"{BUILD}/dabbawal-router"):
+        return None
+    resp, http = free_ports(2)
+    nodes.run("router", f"{BUILD}/dabbawal-router", f"--nodes={HOST}:{primary}", f"--resp={HOST}:{resp}", f"--http={HOST}:{http}")
+    await_("the router", lambda: http_ok(http, "/readyz"))
+    return http
+
+
+def flags_of(program):
+    return set(re.findall(r"--[a-z][a-z-]*", output(f"{BUILD}/dabbawal-{program}", "--help")))
+
+
+def names_now(ports, router):
+    """Returns everything that the programs answer to, as lines of names.txt."""
+    metrics = "".join(fetch(http, "/metrics") for http in [*(http for _, http in ports), router] if http)
+    commands = json.loads(redis(ports[0][0], "--json", "COMMAND"))
+    info = "\n".join(redis(resp, "INFO", "everything") for resp, _ in ports)
+    routes = ("/", "/metrics", "/healthz", "/readyz", "/status", "/events", "/primary", "/replica")
     now = {
-        "flag": set(re.findall(r"--[a-z-]+", output(f"{BUILD}/dabbawal-follower", "--help"))),
-        "info": {line.split(":")[0] for resp, _ in both for line in redis(resp, "INFO", "everything").splitlines()},
+        "flag": flags_of("primary") | flags_of("follower"),
+        "info": set(re.findall(r"^([^#:\s]+):", info, re.M)),
         "metric": {" ".join(m) for m in re.findall(r"^# TYPE (\S+) (\S+)", metrics, re.M)},
-        "command": {f"{c[0]} {c[1]}" for c in json.loads(commands)},
-        "status": set().union(*(json_names(json.loads(fetch(http, "/status"))) for _, http in both)),
-        "symbol": set(re.findall(r" T (\w+)", output("nm", "-D", "--defined-only", f"{BUILD}/libdabbawal.so"))),
-        "route": set(),
+        "command": {f"{c[0]} {c[1]}" for c in commands} | {c[0] for top in commands for c in [top, *(top[9] if top[9:] else [])]},
+        "status": set().union(*(json_names(json.loads(fetch(http, "/status"))) for _, http in ports)) - {""},
+        "route": {path for path in routes if any(http_ok(http, path) for _, http in ports)},
+        "tool": {"access"},  # the options that every command accepts
     }
-    for path in ("/", "/metrics", "/healthz", "/readyz", "/status", "/primary", "/replica"):
-        if any(http_ok(http, path) for _, http in both):
-            now["route"].add(path)
-    return now
+    for kind, library in ("symbol", "libdabbawal.so"), ("server-symbol", "libdabbawal-server.so"):
+        now[kind] = set(re.findall(r" T (\w+)", output("nm", "-D", "--defined-only", f"{BUILD}/{library}")))
+    if router:
+        now["router-flag"], now["router-status"] = flags_of("router"), json_names(json.loads(fetch(router, "/status"))) - {""}
+    for text in output(f"{BUILD}/dabbawal", "help", "all").split("usage: dabbawal ")[1:]:
+        title = re.match(r"[a-z][a-z-]*( [a-z][a-z-]*(?=\s))?", text)[0]
+        now["tool"] |= {title, *(f"{title} {flag}" for flag in re.findall(r"^  (--[a-z-]+)", text.split("\nEvery command")[0], re.M))}
+    now["tool"] |= {f"access {flag}" for flag in re.findall(r"^  (--[a-z-]+)", output(f"{BUILD}/dabbawal", "help", "access"), re.M)}
+    return {f"{kind} {name}" for kind, of_kind in now.items() for name in of_kind}
+
+
+def listed(file, releases):
+    """Each release's file has only the lines that no earlier release has."""
+    lines = set()
+    for path in (f"{HERE}/{release}/{file}" for release in releases):
+        if os.path.exists(path):
+            with open(path) as f:
+                lines |= set(f.read().splitlines())
+    return lines
+
+
+def promised_names(releases):
+    promised = set()
+    for line in listed("names.txt", releases):
+        name, *flags = re.split(r" (?=--)", line) if line.startswith("tool ") else [line]
+        promised |= {name, *(f"{name} {flag}" for flag in flags)}
+    return promised
 
 
 def names():
+    c_declarations.check(f"{SOURCE}/engine/include", listed("declarations.txt", RELEASES))
+    gone = promised_names(RELEASES)
+
+    def all_seen():  # some metrics and fields appear only after a moment
+        now = names_now(ports, router)
+        gone.difference_update(now, [name for name in gone if name.startswith("tool ") and f"tool access {name.split()[-1]}" in now])
+        return not gone
+
     with Nodes() as nodes:
-        now = names_now(nodes)
-        gone = []
-        with open(f"{THEN}/names.txt") as f:
-            for line in f.read().splitlines():
-                kind, name = line.split(" ", 1)
-                if kind == "tool":
-                    words = re.split(r" (?=--)", name)
-                    tool = output(f"{BUILD}/dabbawal", *words[0].split(), "--help")
-                    missing = [w for w in words if w not in tool]
-                    gone += [f"tool {name}: {m}" for m in missing]
-                elif name not in now[kind]:
-                    gone.append(line)
-        assert not gone, "gone since the first release: " + "; ".join(gone)
+        ports = start_named_nodes(nodes, RELEASES[-1])
+        router = start_router(nodes, ports[0][0])
+        try:
+            await_("all names", all_seen)
+        finally:
+            print(*(f"gone: {name}\n" for name in sorted(gone)), sep="", end="")
+
+
+def make_names(release):
+    earlier = RELEASES[: RELEASES.index(release)]
+    with Nodes() as nodes:
+        ports = start_named_nodes(nodes, release)
+        now = names_now(ports, start_router(nodes, ports[0][0]))
+    # The lines of INFO about single commands, errors and databases depend on the traffic, and a command may accept more arguments later.
+    now = {name for name in now if not re.match(r"info (cmdstat_|errorstat_|latency_perc|db\d)|command \S+ ", name)}
+    declared = c_declarations.describe(f"{BUILD}/include")
+    for file, lines in ("names.txt", now - promised_names(earlier)), ("declarations.txt", declared - listed("declarations.txt", earlier)):
+        with open(f"{HERE}/{release}/{file}", "w") as f:
+            f.writelines(f"{line}\n" for line in sorted(lines))
 
 
 # ---- data --------------------------------------------------------------------------------------------------------------
@@ -144,9 +208,20 @@ def data():
             assert checksum(resp) == was[kind], f"{kind}: is {checksum(resp)}, was {was[kind]}"
         write(primary, 3)
         nodes.equal(primary, follower)
+    for release in LATER:
+        with Processes("compat") as processes:
+            features.check_stored(processes, BUILD, release)
 
 
-def make():
+def make(release):
+    if release == FIRST:
+        return make_first()
+    with Processes("compat") as processes:
+        features.make_stored(processes, BUILD, release)
+    return make_names(release)
+
+
+def make_first():
     small = ["--segment-bytes=64KiB", "--memtable=64KiB"]
     was = {}
     with Nodes() as nodes:
@@ -176,14 +251,22 @@ def make():
 
 
 def program():
-    """Compiled with that day's header, linked with today's library."""
+    """Compiles the programs with the headers of each release that can build them, and links them with today's library."""
     with Processes("compat") as p:
-        built = f"{p.dir}/program"
-        said = output("cc", "-std=gnu11", "-O1", f"-I{THEN}", "-o", built, f"{THEN}/program.c", f"-L{BUILD}", "-ldabbawal", "-lpthread",
-                      f"-Wl,-rpath,{BUILD}")
-        assert os.path.exists(built), said
-        said = output(built, f"{p.dir}/data")
-        assert said.endswith("\nok\n"), said[-1000:]
+        headers = {FIRST: THEN}
+        for release in LATER:
+            if old := extract_release(SOURCE, release, p.dir, "engine/include"):
+                headers[release] = f"{old}/engine/include"
+            else:
+                print(f"NO HISTORY in this copy: the headers of release {release} were not tried")
+        for release, include in headers.items():
+            for written in RELEASES[: RELEASES.index(release) + 1]:
+                for source in glob.glob(f"{HERE}/{written}/program.c"):
+                    built = f"{p.dir}/{written}-with-{release}"
+                    said = output("cc", "-std=gnu11", f"-I{include}", "-o", built, source, f"-L{BUILD}", "-ldabbawal", "-lpthread", f"-Wl,-rpath,{BUILD}")
+                    assert os.path.exists(built), said
+                    said = output(built, f"{built}-data")
+                    assert said.splitlines()[-1:] == ["ok"], (built, said[-1000:])
 
 
 def step(run, old):
@@ -218,12 +301,8 @@ def step(run, old):
     assert "format   2" in shown, shown
 
 
-def nodes():
+def nodes_of_first_release(old):
     with Nodes() as run:
-        old = build_release(SOURCE, FIRST, run.dir)
-        if not old:
-            print("NO HISTORY in this copy: nodes of the first release were not tried")
-            return
         for name, ours, theirs in (("old-follower", BUILD, old), ("old-primary", old, BUILD)):
             p, listen, primary, _ = run.start(f"{name}-p", "--mode=semi-sync", programs=ours)
             write(primary, 1)
@@ -244,4 +323,17 @@ def nodes():
         step(run, old)
 
 
-{"names": names, "data": data, "make": make, "program": program, "nodes": nodes}[PART]()
+def nodes(release, old=None):
+    with Processes("compat") as building:
+        old = old or build_release(SOURCE, release, building.dir)
+        if not old:
+            print(f"NO HISTORY in this copy: nodes of release {release} were not tried")
+        elif release == FIRST:
+            nodes_of_first_release(old)
+        else:
+            for first, second in (old, BUILD), (BUILD, old):
+                with Processes("compat") as processes:
+                    features.check_mixed(processes, BUILD, release, first, second)
+
+
+{"names": names, "data": data, "make": make, "program": program, "nodes": nodes}[PART](*ARGUMENTS)

@@ -4,54 +4,15 @@ It must also block a feature of data format 3, and refuse all data that requires
 usage: mixed_test.py SOURCE_DIR BUILD_DIR [OLD_BIN_DIR]      without OLD_BIN_DIR, that release is built from the project's history
 """
 
-import json
-import pathlib
 import subprocess
 import sys
 
 SOURCE, BUILD = sys.argv[1:3]
+sys.dont_write_bytecode = True
 sys.path.insert(0, f"{SOURCE}/tests/support")
+from node import Node  # noqa: E402
 from old_release import build_release  # noqa: E402
-from processes import HOST, Processes, await_, free_ports, http_ok  # noqa: E402
-
-
-class Node:
-    def __init__(self, processes, name):
-        self.processes, self.name = processes, name
-        self.listen, self.resp, self.http = free_ports(3)
-
-    def start(self, programs, primary=None, *options):
-        role = ["follower", f"--primary={HOST}:{primary.listen}"] if primary else ["primary"]
-        self.process = self.processes.run(
-            self.name, f"{programs}/dabbawal-{role[0]}", *role[1:], f"--data={self.processes.dir}/{self.name}",
-            f"--listen={HOST}:{self.listen}", f"--resp={HOST}:{self.resp}", f"--http={HOST}:{self.http}", *options)
-        await_(f"{self.name} to start", lambda: http_ok(self.http, "/healthz"))
-        return self
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def ask(self, *lines):
-        """Sends the commands on one connection, and returns the last line of the replies."""
-        done = subprocess.run(["redis-cli", "-h", HOST, "-p", str(self.resp)], input="\n".join(lines) + "\n", capture_output=True,
-                              text=True, timeout=60)
-        return (done.stdout.strip().splitlines() or [""])[-1]
-
-    def expect(self, start, *lines):
-        said = self.ask(*lines)
-        assert said.startswith(start) and (start or not said), f"{self.name}: {lines}: expected {start!r}, got {said!r}"
-
-    def status(self):
-        return json.loads(self.ask("DW.STATUS"))
-
-    def files(self):
-        """Returns the contents of the data directory, without the files that RocksDB rewrites whenever it opens a store."""
-        paths = pathlib.Path(self.processes.dir, self.name).rglob("*")
-        return {p: p.read_bytes() for p in paths if p.is_file() and (not p.parent.name.startswith("store") or p.suffix == ".sst")}
-
-    def await_equal(self, other):
-        await_("both nodes to hold the same data", lambda: self.ask("DW.CHECKSUM") == other.ask("DW.CHECKSUM") != "")
+from processes import HOST, Processes, await_  # noqa: E402
 
 
 def tokens_and_reservations(processes, old):
@@ -79,6 +40,7 @@ def tokens_and_reservations(processes, old):
     b.expect("3", f"DW.RESERVE {third} seats 4 600000")
     again = b.ask("DW.TOKEN")
     b.expect("40", f"DW.TOKEN {again}", "DECRBY balance 30")
+    Node(processes, "c").start(BUILD, b).await_equal(b)  # a new node follows the old primary
 
     b.kill()
     b.start(BUILD)
