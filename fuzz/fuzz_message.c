@@ -123,6 +123,7 @@ static void fence(struct seen *x) {
   CHECK(m.what <= FENCE_PAUSE && m.node_id && m.id && strlen(m.address) < MSG_ADDRESS_BYTES);
   CHECK(msg_put_fence(&x->again, &x->s, &m) == DW_OK);
   bool plain = printable(x->f->body + 48, strnlen((const char *)x->f->body + 48, MSG_ADDRESS_BYTES));
+  if (m.take_over_ms && !m.formats.features) return; /* the features before it may have been ignored */
   if (plain && x->again.len == MSG_HEADER_BYTES + x->f->h.body_len) same(x); /* a longer one is of a later version */
 }
 

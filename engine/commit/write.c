@@ -184,9 +184,12 @@ static bool time_out(dw_engine *e, struct write_request *r, struct request_list 
     if (e->writers.waiting == r) e->writers.waiting = NULL;
     pthread_cond_broadcast(&e->writers.space_cond);
     request_stop_stream(r);
-    rc = token_valid(&r->lock_holder)
-             ? lock_waits_fail(r)
-             : dw_fail(DW_TIMEOUT, "nothing was written: the write timed out in the queue before it reached the WAL");
+    if (token_valid(&r->lock_holder))
+      rc = lock_waits_fail(r);
+    else if (role_awaits_followers(e, &r->need))
+      rc = write_refuse_few(e, &r->need);
+    else
+      rc = dw_fail(DW_TIMEOUT, "nothing was written: the write timed out in the queue before it reached the WAL");
   } else if (r->state == REQUEST_LOGGED && !shows_soon(e, r)) {
     if (!request_list_remove(&e->writers.pending, r)) request_list_remove(&e->writers.lingering, r);
     char unnamed[GATE_UNNAMED_BYTES];

@@ -67,7 +67,8 @@ DW_API void dw_coordinator_init(dw_coordinator *, size_t size);
  *
  * The options must have `node_id` and `listen`, and `peers` as for daemons. A node with the role DW_PRIMARY may create
  * the cluster if none exists; a DW_FOLLOWER only joins. `primary` is ignored. Set `auto_rejoin`, so that a former
- * primary rejoins by itself. dw_close gives the lease back, so that another node takes over at once.
+ * primary rejoins by itself. dw_close on the primary first hands over to a follower, which can take a few seconds and
+ * does not count as a failover. Then it gives the lease back.
  *
  * Additional errors: DW_TIMEOUT (wait_ms), DW_CLOSED (cancel), DW_UNSUPPORTED (libcurl or cJSON is missing). */
 DW_API int dw_open_coordinated(const char *dir, const dw_options *, size_t options_size, const dw_coordinator *,

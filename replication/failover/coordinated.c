@@ -1,17 +1,26 @@
 /* See coordinated.h. */
 #include "replication/failover/coordinated.h"
 
+#include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "engine/apply/delay.h"
 #include "engine/commit/write.h"
 #include "engine/core/engine.h"
 #include "engine/lifecycle/identity.h"
+#include "replication/membership/members.h"
+#include "replication/membership/uncounted_followers.h"
+#include "replication/node/role/take_over.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 
 #define MS 1000000ull
+#define HANDOVER_MS 3000u
+#define CONNECTING_MS 1000u
+#define READY_LAG_MS 1000u /* a follower with more lag would block writes while it catches up */
 #define LAST_WRITES_MS 2000u
 
 static uint32_t count_addresses(const char *list) {
@@ -121,18 +130,117 @@ int coordinated_attach(struct failover_run *run, const dw_options *opt, dw_engin
   return rc;
 }
 
-void coordinated_await_follower(dw_engine *e, dw_log_fn log, void *log_arg) {
-  const dw_write_options one = {.mode = DW_SYNC, .ack = DW_ACK_RECEIVED, .acks = 1, .timeout_ms = LAST_WRITES_MS};
-  struct engine_positions pos;
-  engine_positions(e, &pos);
-  if (pos.role != DW_PRIMARY || pos.fenced || !pos.tail.lsn) return;
-  if (write_wait_at_close(e, pos.tail.lsn, &one) == DW_TIMEOUT)
-    log(log_arg, DW_LOG_WARN,
-        "stopping: no follower has confirmed the last writes, so a failover may lose those that were asynchronous");
-}
-
 int coordinated_check_app_address(const char *text) {
   if (!text || (strlen(text) < DW_APP_ADDRESS_BYTES && text_is_utf8(text, strlen(text)))) return DW_OK;
   return dw_fail(DW_INVALID, "app_address must be UTF-8 text of at most %d bytes, without control characters",
                  DW_APP_ADDRESS_BYTES - 1);
+}
+
+/* ---- closing ---- */
+
+struct handover {
+  dw_engine *e;
+  const struct client_port_caller *older;
+  dw_log_fn log;
+  void *log_arg;
+  uint64_t until_ms;
+  dw_status status; /* as of the last call of is_primary */
+  struct uncounted uncounted;
+  struct msg_members known;
+};
+
+static void say(const struct handover *h, dw_log_level level, const char *fmt, ...)
+    __attribute__((format(printf, 3, 4)));
+static void say(const struct handover *h, dw_log_level level, const char *fmt, ...) {
+  char line[700];
+  va_list ap;
+  va_start(ap, fmt);
+  vsnprintf(line, sizeof line, fmt, ap);
+  va_end(ap);
+  h->log(h->log_arg, level, line);
+}
+
+static uint64_t now_ms(void) {
+  return env_posix()->ops->mono_ns(env_posix()) / MS;
+}
+
+static uint32_t left_ms(const struct handover *h) {
+  const uint64_t now = now_ms();
+  return h->until_ms > now ? (uint32_t)(h->until_ms - now) : 0;
+}
+
+static bool is_primary(struct handover *h) {
+  uncounted_get(h->e, &h->uncounted);
+  return dw_status_get(h->e, &h->status) == DW_OK && h->status.role == DW_PRIMARY && !h->status.fenced;
+}
+
+static bool is_ready(const struct handover *h, uint64_t id) {
+  const dw_status *s = &h->status;
+  bool ready = false;
+  for (uint32_t i = 0; i < s->follower_count && i < DW_STATUS_MAX_FOLLOWERS; i++)
+    ready |= s->followers[i].node_id == id && s->followers[i].state == DW_PEER_STREAMING &&
+             s->followers[i].lag_ms < READY_LAG_MS;
+  return ready && !uncounted_has(&h->uncounted, id);
+}
+
+/* In a rolling restart, the followers may be connecting at this moment. */
+static void await_ready(struct handover *h, const uint64_t *ids, uint32_t count) {
+  for (const uint64_t until_ms = now_ms() + CONNECTING_MS; count && now_ms() < until_ms && is_primary(h);) {
+    for (uint32_t i = 0; i < count; i++)
+      if (is_ready(h, ids[i])) return;
+    nanosleep(&(struct timespec){.tv_nsec = 10 * MS}, NULL);
+  }
+}
+
+static int ask(const struct handover *h, uint64_t id) {
+  const struct msg_member *m = members_find(&h->known, id);
+  const int rc = take_over_ask(h->e, id, left_ms(h));
+  if (rc != DW_UNSUPPORTED || !h->older || !m || !m->client[0] || !left_ms(h)) return rc;
+  return h->older->ask(h->older->arg, m->client, left_ms(h));
+}
+
+static void ask_in_turn(struct handover *h, struct failover_run *run) {
+  uint64_t ids[FAILOVER_MEMBERS];
+  const uint64_t start_ms = now_ms();
+  const uint32_t count = failover_run_heirs(run, ids);
+  h->until_ms = now_ms() + HANDOVER_MS;
+  await_ready(h, ids, count);
+  members_known_get(h->e, &h->known);
+  for (uint32_t i = 0; i < count && left_ms(h) && is_primary(h); i++) {
+    if (!is_ready(h, ids[i])) continue;
+    const struct node_label name = members_label(&h->known, ids[i]);
+    say(h, DW_LOG_INFO, "stopping: asking node %s to take over as primary", name.text);
+    if (ask(h, ids[i]) == DW_OK) {
+      say(h, DW_LOG_INFO, "stopping: node %s has taken over as primary, %llu ms after the request to stop", name.text,
+          (unsigned long long)(now_ms() - start_ms));
+      return;
+    }
+    say(h, DW_LOG_WARN, "stopping: node %s has not taken over as primary: %s", name.text, dw_last_error());
+  }
+}
+
+/* The follower that a failover promotes would drop the asynchronous writes that it lacks. */
+static void await_last_writes(const struct handover *h) {
+  const dw_write_options one = {.mode = DW_SYNC, .ack = DW_ACK_RECEIVED, .acks = 1, .timeout_ms = LAST_WRITES_MS};
+  struct engine_positions pos;
+  engine_positions(h->e, &pos);
+  if (pos.tail.lsn && write_wait_at_close(h->e, pos.tail.lsn, &one) == DW_TIMEOUT)
+    say(h, DW_LOG_WARN,
+        "stopping: no follower has confirmed the last writes, so a failover may lose those that were asynchronous");
+}
+
+static bool has_candidate(const dw_status *s) {
+  for (uint32_t i = 0; i < s->member_count && i < DW_STATUS_MAX_MEMBERS; i++)
+    if (s->members[i].node_id != s->node_id && s->members[i].priority) return true;
+  return false;
+}
+
+void coordinated_hand_over(dw_engine *e, struct failover_run *run, const struct client_port_caller *older,
+                           dw_log_fn log, void *log_arg) {
+  struct handover *h = malloc(sizeof *h);
+  if (!h) return;
+  *h = (struct handover){.e = e, .older = older, .log = log, .log_arg = log_arg};
+  if (is_primary(h)) ask_in_turn(h, run);
+  if (is_primary(h) && has_candidate(&h->status)) await_last_writes(h);
+  free(h);
 }

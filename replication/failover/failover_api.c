@@ -101,7 +101,7 @@ struct embedded_node {
 
 static int close_node(void *arg) {
   struct embedded_node *n = arg;
-  if (n->engine) coordinated_await_follower(n->engine, logger_queue_add, n->log);
+  if (n->engine) coordinated_hand_over(n->engine, n->hooks.failover, NULL, logger_queue_add, n->log);
   if (n->hooks.failover) failover_run_stop(n->hooks.failover);
   const int rc = n->engine ? node_close_engine(n->engine) : DW_OK;
   failover_run_free(n->hooks.failover);

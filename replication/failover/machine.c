@@ -83,7 +83,7 @@ static void step_down(struct failover *f, bool resign, const char *why) {
   f->audits[f->audit_count - 1].to_node = 0;
   f->state = FO_WAITING;
   f->want_demote = true;
-  f->demote_at = 0;
+  f->demote_at = f->resign_at = 0;
   f->want_resign = resign;
   f->want_record = f->want_promote = f->want_restricted = false;
   f->lost = false;
@@ -139,6 +139,7 @@ static void make_way(struct failover *f) {
   step_down(f, true, "fenced: a newer epoch was promised to another node");
   f->demote_at = f->now + f->opt.renew_ns;
   f->makes_way = true;
+  failover_keep_key_for_successor(f);
 }
 
 static void watch_leading(struct failover *f) {
@@ -228,7 +229,7 @@ static void primary_without_lease(struct failover *f) {
   const struct failover_leader *l = &f->view.leader;
   uint64_t grace = f->opt.ttl_ns + f->opt.missed_renewals * f->opt.renew_ns;
   if (!f->odd_since_ns) f->odd_since_ns = f->now;
-  if (l->epoch < f->st.epoch && f->now < f->odd_since_ns + grace) return;
+  if (l->epoch < f->st.epoch && f->view_sent_ns < f->odd_since_ns + grace) return;
   f->odd_since_ns = 0;
   char why[FAILOVER_WHY];
   snprintf(why, sizeof why, "this node is primary, but node %llu has the lease", (ull)l->node_id);
@@ -261,6 +262,7 @@ static void note_unleased(struct failover *f) {
 static bool turn(struct failover *f, bool at_once) {
   uint32_t missing, better = failover_rank(f, f->score, &missing);
   if (!f->lease || f->now >= f->valid_until_ns || f->now < f->not_before_ns) return false;
+  if (failover_awaits_successor(f)) return false;
   if (at_once) return true;
   uint64_t settled = f->lost_ns + f->opt.poll_ns;
   if (f->published_ns < f->lost_ns || f->view_sent_ns < settled) return false; /* others must know, and be known */
@@ -326,6 +328,7 @@ static void decide(struct failover *f) {
  * claimed term may be used up, and a last primary is none any more. */
 static bool overtaken(const struct failover *f) {
   if (!f->want_promote || !f->st.open || f->st.primary) return false;
+  if (failover_awaits_successor(f)) return true;
   return f->st.epoch > f->claimed_over || f->st.epoch >> 32 >= f->term || (!f->stamp && !failover_returns(f));
 }
 
@@ -343,12 +346,15 @@ void failover_step(struct failover *f, uint64_t now_ns, uint64_t wall_ms, const 
     f->quick_until_ns = f->now + f->opt.ttl_ns;
   }
   /* Whoever is being promoted tells his followers himself; the leader key names his predecessor for a moment longer. */
-  if (f->st.open && st->promised_epoch > f->st.promised_epoch) f->follow_at = f->now + 2 * f->opt.renew_ns;
+  const bool voted = f->st.open && st->promised_epoch > f->st.promised_epoch;
+  if (voted) f->follow_at = f->now + 2 * f->opt.renew_ns;
   f->st = *st;
   failover_judge_space(f);
   failover_regions_step(f);
   if ((!st->open || st->primary || st->fenced) && st->epoch > f->own_epoch) f->own_epoch = st->epoch;
   if (!st->at_tail || st->lag_ms < f->opt.ttl_ns / MS) f->heard_ns = now_ns;
+  failover_successor_step(f, voted);
+  if (f->state == FO_TAKING && failover_awaits_successor(f)) f->state = FO_WAITING;
   if (st->open) f->opening = false;
   if (f->makes_way && !st->fenced) f->want_demote = f->makes_way = false; /* it follows, or was promoted anew */
   if (!f->began_ns) f->began_ns = now_ns;
@@ -372,6 +378,7 @@ void failover_step(struct failover *f, uint64_t now_ns, uint64_t wall_ms, const 
   if (f->state == FO_PROMOTING && !f->promoting && !f->want_promote) { /* primary already: it only lacked the lease */
     f->state = FO_LEADING;
     f->want_record = true;
+    f->stamp = false; /* no failover has promoted it, even if it began to ask for the lease as a follower */
   }
   /* Promoted by hand, and fenced before it had the lease: with the longest log it would be in everybody's way. */
   f->want_demote |= idle && st->fenced;
@@ -590,7 +597,7 @@ void failover_stop(struct failover *f) {
   if (f->state == FO_LEADING || f->state == FO_KEPT || f->state == FO_PROMOTING)
     step_down(f, true, "this node is stopping");
   f->want_demote |= f->st.primary;
-  f->demote_at = 0;
+  f->demote_at = f->resign_at = 0;
 }
 
 /* It stands for nothing, and follows nobody, until it is done: nor does it keep others from leading, by a leader key

@@ -103,6 +103,7 @@ struct failover_status {
                     and epoch: the last one that it has begun */
   bool primary;  /* and not fenced */
   bool fenced;   /* a primary that is: it must become a follower before it can be promoted */
+  bool handed_over; /* it was fenced by a switchover */
   bool healthy;  /* log and store work */
   bool hangs;    /* ... they do not because the disk does not answer */
   bool removed;  /* it was removed from the cluster; `healthy` is then false, too */
@@ -245,7 +246,7 @@ void failover_answer(struct failover *, uint64_t now_ns, const struct failover_a
 void failover_promoted(struct failover *, uint64_t now_ns, int rc, const char *why);
 /* DEMOTE was not carried out: it is asked for again. Whoever carries it out lets the node acknowledge nothing all the same. */
 void failover_not_demoted(struct failover *, uint64_t now_ns);
-/* Who may take over from this node, which leads and is to stop: the best first, all of them taken to have its whole log by
+/* Who may take over from this node, which is the primary and is to stop: the best first, all of them taken to have its whole log by
  * then. Nobody while failover is paused or nobody could take the lease. A planned change: neither cool-down nor cap hold it
  * back. False: a view is needed that was asked for after since_ns; call it again after the next answer. */
 bool failover_heirs(struct failover *, uint64_t since_ns, uint64_t ids[FAILOVER_MEMBERS], uint32_t *count);

@@ -204,7 +204,7 @@ static bool request_next(struct failover *f, struct failover_action *a) {
   if (f->stopping) return stop_next(f, a);
   if (failover_stranger(f)) return stranger_next(f, a);
   bool valid = f->lease && f->now < f->valid_until_ns;
-  if (f->want_resign && f->now >= f->retry_at) {
+  if (f->want_resign && f->now >= max64(f->retry_at, f->resign_at)) {
     if (f->lease) return ask(f, FO_RESIGN, a);
     f->want_resign = false; /* it went with the lease */
   }
@@ -314,7 +314,8 @@ uint64_t failover_wake(const struct failover *f) {
   uint64_t at = f->want_demote ? f->demote_at : UINT64_MAX;
   if (f->state == FO_LEADING) at = min64(at, f->valid_until_ns);
   if (f->asking || f->stopping || f->state == FO_STOPPED) return at; /* an answer, or the end of a promotion, is next */
-  if (f->want_resign || (f->want_record && f->state == FO_LEADING)) at = min64(at, f->retry_at);
+  if (f->want_resign) at = min64(at, max64(f->retry_at, f->resign_at));
+  if (f->want_record && f->state == FO_LEADING) at = min64(at, f->retry_at);
   if (failover_stranger(f)) return min64(at, f->look_at);
   if (failover_regions_due(f) && !stays_out(f)) at = min64(at, f->retry_at);
   if (!f->lease && !stays_out(f)) at = min64(at, f->grant_at);

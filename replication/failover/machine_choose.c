@@ -356,7 +356,7 @@ bool failover_heirs(struct failover *f, uint64_t since_ns, uint64_t ids[FAILOVER
   struct failover_member best[FAILOVER_MEMBERS];
   uint32_t n = 0;
   *count = 0;
-  if (f->state != FO_LEADING || f->full || !f->reachable) return true;
+  if (!f->st.primary || f->stranger || f->full || !f->reachable) return true;
   if (f->view_sent_ns < since_ns) { /* the operator's pause may be younger */
     f->look_at = f->now;
     return false;

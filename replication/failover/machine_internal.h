@@ -20,6 +20,14 @@ struct failover_yield {
   bool active; /* st.healthy is false only so that another node takes over */
 };
 
+/* machine_successor.c's. */
+struct failover_successor {
+  uint64_t led_term;       /* the record's term when a promoted leader was last seen */
+  uint64_t since_ns;       /* since when a successor could have taken the lease */
+  uint64_t voted_until_ns; /* the end of the wait after a vote */
+  uint64_t heard_until_ns; /* the end of the wait after the stream was last up */
+};
+
 /* machine_regions.c's. */
 struct failover_regions {
   uint64_t id;   /* of the node's current request */
@@ -35,6 +43,7 @@ struct failover {
   uint64_t now, wall_ms;
   struct failover_status st;
   struct failover_yield yield;
+  struct failover_successor successor;
   struct failover_regions regions;
   uint64_t own_epoch; /* the last one that it has begun, as far as it was seen */
 
@@ -47,7 +56,7 @@ struct failover {
   /* the lease */
   uint64_t lease, valid_until_ns; /* 0: none */
   bool spent;                     /* the leader key was asked for with it: the next time there must be a new one */
-  uint64_t demote_at, renew_at, publish_at, look_at, grant_at, follow_at, probe_at, retry_at;
+  uint64_t demote_at, renew_at, publish_at, look_at, grant_at, follow_at, probe_at, retry_at, resign_at;
   uint64_t renewed_ns; /* when the last renewal that was answered was sent */
   /* This leader may have been suspected meanwhile: its renewal counts, until then, once its member key is put anew. */
   bool anew;
@@ -118,6 +127,11 @@ uint32_t failover_count_last_hour(const struct failover *);
 void failover_report_limits(const struct failover *, struct failover_report *); /* the cool-down and the cap */
 /* machine_disk_full.c. Called with each new status; clears st.healthy while this node steps aside because its disk is full. */
 void failover_judge_space(struct failover *);
+/* machine_successor.c. Called with each new status; `voted`: the node has just promised a newer epoch. */
+void failover_successor_step(struct failover *, bool voted);
+void failover_keep_key_for_successor(struct failover *); /* called when a leader finds that it is fenced */
+/* Returns true if a node that an operator or a stopping primary has chosen is about to take the lease. */
+bool failover_awaits_successor(const struct failover *);
 /* machine_membership.c. These return the value from the membership record if there is one, else from the options. */
 uint32_t failover_nodes(const struct failover *);
 uint32_t failover_priority(const struct failover *);

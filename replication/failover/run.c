@@ -25,7 +25,7 @@
 
 #define MS 1000000ull
 #define PROBE_MS 200
-#define HEIRS_NS (1000 * MS)
+#define HEIRS_NS (4000 * MS) /* with the default lease, a slow coordinator has answered or failed by then */
 #define FOLLOW_RETRY_NS 10000000l
 
 typedef unsigned long long ull;
@@ -147,6 +147,7 @@ static void take_status(struct failover_run *r) {
     failover_see(r->engine_status, &u, &r->status);
     failover_see_membership(e, r->engine_status, &r->status);
     r->status.promised_epoch = r->engine_status->promised_epoch;
+    r->status.handed_over = r->status.fenced && engine_stepped_aside(e);
     struct disk_usage_report disk;
     engine_disk_usage(e, &disk);
     failover_see_disk(&disk, &r->status);
@@ -688,6 +689,7 @@ uint32_t failover_run_heirs(struct failover_run *r, uint64_t ids[FAILOVER_MEMBER
   const uint64_t start = now_ns(), until = start + HEIRS_NS;
   pthread_mutex_lock(&r->mu);
   r->heirs_since_ns = start;
+  r->woken = true;
   pthread_cond_signal(&r->wake);
   while (r->heirs_since_ns && now_ns() < until) env_cond_wait(env_posix(), &r->decided, &r->mu, until);
   uint32_t n = r->heirs_since_ns ? 0 : r->heir_count;

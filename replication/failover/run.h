@@ -53,7 +53,7 @@ void failover_run_report(struct failover_run *, struct failover_report *); /* an
 /* For drills: while `on`, the node accepts no writes, and its requests to the coordinator fail. Any thread. */
 void failover_run_isolate(struct failover_run *, bool on);
 /* Who may take over from this node when it stops: ids, the best first; returns how many. Waits for a fresh look at the
- * coordinator, a second at most. One thread at a time, before failover_run_stop. */
+ * coordinator, four seconds at most. One thread at a time, before failover_run_stop. */
 uint32_t failover_run_heirs(struct failover_run *, uint64_t ids[FAILOVER_MEMBERS]);
 /* Steps down, gives the lease back, as far as the coordinator answers; a few seconds at most. Before the engine closes. */
 void failover_run_stop(struct failover_run *);

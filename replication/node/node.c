@@ -19,6 +19,7 @@
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/node/node.h"
 #include "replication/node/role/role_watch.h"
+#include "replication/node/role/take_over.h"
 #include "replication/protocol/node_name.h"
 #include "replication/node/repair_source.h"
 #include "replication/util/address.h"
@@ -160,6 +161,7 @@ static void node_pump(void *ctx) {
   next = sooner(next, serve_pump(n, wake, now));
   change_role_pump(n, now);
   next = sooner(next, promote_pump(n, now));
+  next = sooner(next, take_over_pump(n, now));
   if (tick || n->look) next = sooner(next, look_pump(n, now));
   peer_identity_pump(n, now, tick);
   regions_pump(n, now, tick || wake & WAKE_ROLE);
@@ -190,6 +192,7 @@ static void node_pump(void *ctx) {
 static void node_free(struct node *n) {
   transport_destroy(n->t); /* joins the thread */
   role_watch_destroy(n);
+  take_over_destroy(n);
   trust_destroy(n);
   bootstrap_expire(n, UINT64_MAX);
   follow_destroy(n);
@@ -230,6 +233,7 @@ static int node_build(dw_engine *e, struct node **out) {
   int rc = transport_create(&events, &n->t);
   if (rc == DW_OK) rc = trust_create(n);
   if (rc == DW_OK) rc = role_watch_create(n);
+  if (rc == DW_OK) rc = take_over_create(n);
   if (rc == DW_OK && n->opt->listen) rc = transport_listen(n->t, n->opt->listen, &n->listen_port);
   if (rc == DW_OK) members_setup(n);
   if (rc == DW_OK && n->primary[0] && n->role == DW_FOLLOWER && !engine_removed(e)) rc = follow_create(n);
@@ -396,6 +400,17 @@ static int start_services(dw_engine *e, dw_engine **out) {
   return dw_fail_again(rc, &why);
 }
 
+/* The followers of a primary that has restarted connect with their next attempt, and are identified a moment later. */
+static void expect_former_followers(dw_engine *e) {
+  const struct node *n = engine_replication(e);
+  struct known_nodes *known = n && n->listen_port && engine_role(e) == DW_PRIMARY ? malloc(sizeof *known) : NULL;
+  if (!known) return;
+  engine_known_nodes(e, known);
+  for (uint32_t i = 0; i < known->count; i++)
+    if (known->node[i].follower) engine_expect_followers(e, node_now(n) + RECV_BACKOFF_MAX_NS + FOLLOWERS_DUE_NS);
+  free(known);
+}
+
 static int open_node(const char *dir, const dw_options *opt, struct engine_config config, dw_engine **out) {
   if (!out) return dw_fail(DW_INVALID, "dw_open: the output pointer must not be NULL");
   dw_engine *e = NULL;
@@ -413,6 +428,7 @@ static int open_node(const char *dir, const dw_options *opt, struct engine_confi
     return dw_fail_again(rc, &why);
   }
   rc = finish_open(e, opt, &told, &e);
+  if (rc == DW_OK) expect_former_followers(e);
   return rc ? rc : start_services(e, out);
 }
 

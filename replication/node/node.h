@@ -73,6 +73,7 @@ struct look;
 struct asker;
 struct cycle_check;
 struct role_watch;
+struct take_over;
 
 /* ---- serving --------------------------------------------------------------------------------- */
 
@@ -147,8 +148,9 @@ struct peer {
   bool withheld;          /* the cursor has reached the record that removes this follower, so it gets no more blocks */
   bool spoke;             /* it has acknowledged something since its last HELLO */
   atomic_bool gone;       /* what a worker still does for it is of no use */
-  bool fence_waits;       /* a candidate's question, until the log was cut */
+  bool fence_waits;       /* a FENCE, until the log was cut or the switchover that it asks for has ended */
   bool asked_pause;       /* a candidate that has asked this primary to pause for a switchover */
+  bool asked_take_over;   /* a stopping primary whose request has started a switchover to this node */
   bool make_waits;        /* for the resumed checkpoint: the connection before this one still has a job on it; or for
                              the one that is being made for somebody else */
   struct hash128 make_id; /* then */
@@ -299,6 +301,7 @@ struct node {
   bool alone;                     /* it was told to follow nobody */
   struct look *look;              /* look.c's; NULL: no peers are named */
   struct candidate *candidate;    /* promote.c's; NULL: no promotion is under way */
+  struct take_over *take_over;    /* take_over.h */
   struct role_watch *role_watch;  /* role_watch.h; NULL without dw_options.on_role_change */
 
   pthread_mutex_t strong_mu;

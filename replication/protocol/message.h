@@ -315,6 +315,7 @@ struct msg_fence {
   uint64_t epoch_hash;    /* appended later: epoch_record_hash() of the epoch that it is of; 0: an older candidate */
   struct msg_formats formats; /* appended later */
   struct hash128 incarnation; /* appended later; zero if the sender did not report it */
+  uint32_t take_over_ms; /* appended later, for FENCE_ASK: a primary asks for a switchover with this timeout; or 0 */
 };
 enum fence_verdict { FENCE_TOLD = 0, FENCE_PROMISED = 1, FENCE_REFUSED = 2 };
 struct msg_fenced {

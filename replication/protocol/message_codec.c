@@ -502,16 +502,18 @@ static bool get_text(const uint8_t *p, char *out, size_t cap) {
 #define FENCE_BYTES 160u /* without what later versions appended */
 #define FENCE_INCARNATION_AT (FENCE_BYTES + 8 + MSG_FORMATS_BYTES)
 #define FENCE_FEATURES_AT (FENCE_INCARNATION_AT + 16)
+#define FENCE_TAKE_OVER_AT (FENCE_FEATURES_AT + MSG_FEATURES_BYTES)
 
 static size_t fence_bytes(const struct msg_fence *m) {
-  if (m->formats.features) return FENCE_FEATURES_AT + MSG_FEATURES_BYTES;
+  if (m->take_over_ms) return FENCE_TAKE_OVER_AT + 4;
+  if (m->formats.features) return FENCE_TAKE_OVER_AT;
   if (!hash128_zero(&m->incarnation)) return FENCE_FEATURES_AT;
   if (m->formats.reads) return FENCE_INCARNATION_AT;
   return m->epoch_hash ? FENCE_BYTES + 8 : FENCE_BYTES;
 }
 
 int msg_put_fence(struct buf *b, const struct msg_sender *s, const struct msg_fence *m) {
-  uint8_t p[FENCE_FEATURES_AT + MSG_FEATURES_BYTES] = {0};
+  uint8_t p[FENCE_TAKE_OVER_AT + 4] = {0};
   put_u16(p, m->version_min);
   put_u16(p + 2, m->version_max);
   p[4] = m->what;
@@ -526,6 +528,7 @@ int msg_put_fence(struct buf *b, const struct msg_sender *s, const struct msg_fe
   msg_formats_encode(&m->formats, p + FENCE_BYTES + 8);
   put_hash(p + FENCE_INCARNATION_AT, &m->incarnation);
   msg_features_encode(&m->formats, p + FENCE_FEATURES_AT);
+  put_u32(p + FENCE_TAKE_OVER_AT, m->take_over_ms);
   return msg_put(b, s, MSG_FENCE, p, fence_bytes(m));
 }
 
@@ -543,6 +546,8 @@ int msg_get_fence(const struct frame *f, struct msg_fence *m) {
   m->durable = wal_pos_get(p + 112);
   if (f->h.body_len >= FENCE_BYTES + 8) m->epoch_hash = get_u64(p + FENCE_BYTES);
   if (f->h.body_len >= FENCE_INCARNATION_AT + 16) m->incarnation = get_hash(p + FENCE_INCARNATION_AT);
+  if (f->h.body_len >= FENCE_TAKE_OVER_AT + 4 && m->what == FENCE_ASK)
+    m->take_over_ms = get_u32(p + FENCE_TAKE_OVER_AT);
   if (p[5] > 1 || !all_zero(p + 6, 2) || !all_zero(p + 144, 16)) return bad(f, "reserved bytes are not zero");
   if (!get_text(p + 48, m->address, MSG_ADDRESS_BYTES)) return bad(f, "the address is not terminated");
   if (m->what > FENCE_PAUSE) return bad(f, "unknown request type");

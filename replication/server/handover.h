@@ -1,14 +1,6 @@
-/* Hands the primary role to a follower before a clean shutdown, as `dabbawal switchover` does. Writes then pause for
- * tens of milliseconds instead of waiting for a failover.
- *
- * failover_run_heirs ranks the candidates by the coordinator's view of priority, health and pause state. The primary
- * tries each candidate that is streaming and lags by less than a second: it sends PING and then DW.PROMOTE HANDOVER
- * to the candidate's client address. If no candidate is ready or time runs out, the primary stops anyway and
- * automatic failover elects a successor. If a follower has no client address, the primary first waits until its last
- * writes have been shipped.
- *
- * With TLS, the primary authenticates with its node certificate. The PING detects a hung follower, which must not
- * find an old promotion command in its socket when it resumes. */
+/* A daemon's part of the handover before a clean shutdown (coordinated_hand_over). A follower of an older release does
+ * not understand the request on its replication port, so the daemon sends DW.PROMOTE HANDOVER to its client address.
+ * With TLS, the primary authenticates with its node certificate. */
 #ifndef DW_HANDOVER_H
 #define DW_HANDOVER_H
 

@@ -630,6 +630,9 @@ void restore_end(struct world *);
 
 /* sim_calm.c: everybody has caught up. False: that was all */
 bool calm_begin(struct world *);
+/* sim_switchover.c: likewise, with a planned change of primary; and a write was refused for lack of followers. */
+bool switchover_begin(struct world *);
+void switchover_refused(struct world *, const struct wreq *);
 
 /* sim_lease*.c: nothing happens in these without a coordinator */
 void lease_draw(struct world *);

@@ -1,14 +1,14 @@
-/* Simulates a primary that is told to stop, like replication/server/handover.c. It asks the eligible followers to take
+/* Simulates a primary that is told to stop, like coordinated_hand_over. It asks the eligible followers to take
  * over, best first, and then stops whatever the result.
  *
- *   stop requested --> get candidates from the coordinator (at most 1 s) --> ask each one that is streaming --> stop
+ *   stop requested --> get candidates from the coordinator (at most 4 s) --> ask each one that is streaming --> stop
  */
 #include "tests/sim/failover/sim_lease.h"
 
 #include "wal/base/status.h"
 
 #define ALL_NS (3 * SEC)
-#define HEIRS_NS (1 * SEC)
+#define HEIRS_NS (4 * SEC)
 #define PING_NS (500 * MS)
 #define READY_LAG_MS 1000u
 
@@ -46,6 +46,7 @@ bool handover_ends(struct lease_run *r) {
   if (!h->known) {
     h->known = failover_heirs(r->f, h->since_ns, h->ids, &h->count);
     if (!h->known) return w->now >= h->began_ns + HEIRS_NS;
+    h->began_ns = w->now;
   }
   if (h->asked && w->node[h->asked - 1].asking && w->now < h->began_ns + ALL_NS) return false;
   if (w->now < h->pause_ns) return false;

@@ -92,6 +92,7 @@ void workload_refused(struct world *w, struct sim_node *n, struct wreq *q, int r
   q->state = WRITE_NOT_DONE;
   w->st.not_done++;
   world_trace(w, n, "write %u is refused: %s", q->id, dw_rc_name(rc));
+  if (rc == DW_NOT_ENOUGH_FOLLOWERS) switchover_refused(w, q);
 }
 
 static void write_one(struct world *w, struct sim_node *n) {

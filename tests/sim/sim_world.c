@@ -504,7 +504,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   faults_end(w);
   world_trace(w, NULL, "faults end");
   settle(w);
-  if (w->regions ? regions_lose_one(w) : calm_begin(w)) settle(w);
+  if (w->regions ? regions_lose_one(w) : calm_begin(w) || switchover_begin(w)) settle(w);
   archive_end(w);
   for (unsigned i = 0; i < w->plan.nodes; i++) check_files(w, &w->node[i]);
   lease_end(w);

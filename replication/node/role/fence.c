@@ -11,6 +11,7 @@
 #include "engine/encryption/encryption.h"
 #include "replication/node/node.h"
 #include "replication/node/role/role_watch.h"
+#include "replication/node/role/take_over.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
 
@@ -181,6 +182,8 @@ void fence_answer(struct peer *p, const struct msg_fence *ask) {
   p->fence_waits = (ask->what == FENCE_PROMISE || ask->what == FENCE_BEGUN) && follow_cutting(n); /* not for long */
   if (p->fence_waits) return;
   struct msg_fenced m = {.verdict = FENCE_TOLD};
+  p->fence_waits = ask->take_over_ms && !take_over_answer(p, ask, &m);
+  if (p->fence_waits) return;
   formats_heard(n, ask->node_id, &ask->formats);
   role_watch_log_end(n, ask->node_id, &ask->durable, false);
   char address[DW_ADDRESS_BYTES];

@@ -27,7 +27,7 @@
 
 #define PROMOTE_TIMEOUT_MS 5000u
 #define PROMOTE_NEWS_NS 2000000000ull /* for telling the peers that the epoch has begun */
-#define FOLLOWERS_NS 2000000000ull    /* after a switchover, for the followers to connect to the new primary */
+#define FOLLOWERS_NS 2000000000ull    /* for the followers to connect to the new primary */
 
 struct candidate {
   struct promotion p;
@@ -243,8 +243,17 @@ void promote_stop(struct node *n) {
   give_up(n, DW_CLOSED, "the engine is closing");
 }
 
+/* The nodes that have answered are about to follow. A node that is promoted alone refuses sync writes at once. */
+static void expect_followers(struct node *n, uint64_t until_ns) {
+  const struct candidate *c = n->candidate;
+  bool answered = false;
+  for (size_t i = 0; i < c->count; i++) answered |= c->p.peer[i].known;
+  engine_expect_followers(n->e, answered ? until_ns : 0);
+}
+
 void promote_begun(struct node *n, int rc, const char *why) {
   if (!n->candidate) return;
+  expect_followers(n, node_now(n) + FOLLOWERS_NS);
   promotion_begun(&n->candidate->p, rc, why, node_now(n));
   if (n->stopping && rc == DW_OK) {
     change_role_answer(n, DW_OK, "");
@@ -388,7 +397,7 @@ uint64_t promote_pump(struct node *n, uint64_t now_ns) {
   case PROMOTION_BEGIN:
     if (!c->beginning) {
       c->beginning = true;
-      if (c->p.cfg.handover) engine_expect_followers(n->e, now_ns + FOLLOWERS_NS);
+      expect_followers(n, UINT64_MAX); /* their time starts when the disk has the epoch */
       role_watch_elected(n, &c->p.cfg);
       change_role_begin_epoch(n, promotion_epoch(&c->p));
     }

@@ -33,7 +33,7 @@ except ImportError:  # only a wheel has the compiled module
 N = TypeVar("N", bound="Node")
 C = TypeVar("C", bound="Child")
 
-# How long close() lets the calls of other threads run before it ends them. Ending them also rules out a handover.
+# How long close() lets the calls of other threads run before it ends them.
 _GRACE_S = 0.5
 _open_nodes: weakref.WeakValueDictionary[int, Node] = weakref.WeakValueDictionary()  # by id()
 

@@ -14,7 +14,7 @@ from unittest import mock
 import redis
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
-from common import BUILD, HOST, PATIENCE_S, await_, doctor, freeze, play, tool  # noqa: E402
+from common import BUILD, HOST, PATIENCE_S, await_, doctor, eventually, freeze, play, tool  # noqa: E402
 from nodes import dabbawal, says  # noqa: E402
 from processes import free_ports  # noqa: E402
 from redis_data import answers  # noqa: E402
@@ -50,8 +50,8 @@ def await_followers(primary, count):
     await_(f"{count} followers at {primary.name}", lambda: sum(f["state"] == "streaming" and f["counts"] for f in primary.status()["followers"]) == count)
 
 
-def member_key(etcd_port, node_id):
-    request = json.dumps({"key": base64.b64encode(b"/dabbawal/shop/members/%d" % node_id).decode()}).encode()
+def etcd_key(etcd_port, name):
+    request = json.dumps({"key": base64.b64encode(f"/dabbawal/shop/{name}".encode()).decode()}).encode()
     with urllib.request.urlopen(f"http://{HOST}:{etcd_port}/v3/kv/range", request, timeout=PATIENCE_S) as answer:
         found = json.load(answer).get("kvs")
     return json.loads(base64.b64decode(found[0]["value"])) if found else {}
@@ -117,9 +117,7 @@ def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     await_primary(server, "2 self=1 app=app-2")
     await_writes(server)
 
-    # No node is a candidate during the planned changes, because an automatic failover can overtake a slow one.
-    server.redis.config_set("priority", 0)
-    embed(library, "embedding_host", *flags(1, 0))
+    embed(library, "embedding_host")
     await_primary(library, "2 self=0 app=app-2")
     await_followers(server, 2)
     dabbawal("switchover", server.resp, daemon.resp)
@@ -128,11 +126,6 @@ def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     await_followers(daemon, 2)
     dabbawal("promote", server.resp)
     await_primary(library, "2 self=0 app=app-2")
-    await_followers(server, 2)
-    server.redis.config_set("priority", 100)
-    library.end()
-    await_followers(server, 1)
-    embed(library, "embedding_host", *flags(1, 50))
     await_followers(server, 2)
 
     end_primary(server, kill=True)
@@ -150,7 +143,7 @@ def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     await_writes(server)
 
     daemon.redis.config_set("priority", 100)
-    await_("the new priority in etcd", lambda: member_key(etcd_port, 3).get("priority") == "100")
+    await_("the new priority in etcd", lambda: etcd_key(etcd_port, "members/3").get("priority") == "100")
     await_followers(server, 1)
     embed(library, "embedding_host")
     await_("a handover", lambda: ends_with_handover(server))
@@ -180,6 +173,31 @@ def the_tools_work_against_a_program(node):
     assert redis.Redis(HOST, router, socket_timeout=PATIENCE_S).set("routed", 1) and node.redis.get("routed") == b"1"
     node.end()
     assert node.process.returncode == 0
+
+
+def closing_hands_over_between_programs_without_ports(first, second):
+    etcd_port = first.processes.start_etcd()
+    flags = ("--coordinator", f"etcd://{HOST}:{etcd_port}", "--cluster-name", "shop", "--priority", 100)
+    embed(first, "embedding_host", *flags, "--node-id", 1, "--peers", f"{HOST}:{second.listen}")
+    embed(second, "embedding_host", *flags, "--node-id", 2, "--peers", f"{HOST}:{first.listen}", "--primary", first.listen)
+    turns = [first, second]
+
+    def record_of(node):
+        await_writes(node)
+        return eventually("the record", lambda: etcd_key(etcd_port, "epoch"), lambda record: record["node"] == node.name[1:])
+
+    # On a busy machine, the follower may respond too late to be asked.
+    for _ in range(4):
+        old, new = turns
+        failovers = record_of(old)["failovers_ms"]
+        old.end()
+        assert old.process.returncode == 0
+        await_primary(new, f"{new.name[1:]} self=1 app=app-{new.name[1:]}")
+        embed(old, "embedding_host")
+        if record_of(new)["failovers_ms"] == failovers:
+            return
+        turns.reverse()
+    raise AssertionError("every dw_close has counted as a failover")
 
 
 def closing_waits_for_a_follower_that_cannot_be_asked_to_take_over(server, library):
@@ -252,6 +270,7 @@ def the_libraries_export_only_the_api_and_leave_the_process_alone():
 
 
 play(both_libraries_and_a_daemon_share_a_cluster, the_tools_work_against_a_program, a_program_without_a_coordinator_loads_no_extra_library,
-     closing_waits_for_a_follower_that_cannot_be_asked_to_take_over, the_locale_of_the_program_does_not_change_numbers,
+     closing_hands_over_between_programs_without_ports, closing_waits_for_a_follower_that_cannot_be_asked_to_take_over,
+     the_locale_of_the_program_does_not_change_numbers,
      a_program_that_links_both_libraries_is_refused, a_program_may_exit_while_its_server_is_open,
      a_node_that_protected_mode_refuses_serves_nobody, the_libraries_export_only_the_api_and_leave_the_process_alone)

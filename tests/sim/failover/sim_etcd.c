@@ -314,7 +314,7 @@ static void arrive_event(struct world *w, struct sim_node *none, void *arg) {
     etcd_request_unref(q);
   } else {
     bool slow = rng_percent(&w->r_lease, e->loss_pct ? 8 : 0);
-    uint64_t disk = w->lease->plan.answer_ns + (adds(&q->action) ? w->lease->plan.put_ns : 0);
+    uint64_t disk = w->lease->plan.answer_ns + (adds(&q->action) ? w->lease->plan.put_ns : 0) + e->far_ns[q->node];
     etcd_answer_in(w, q, disk + (slow ? rng_below(&w->r_lease, 2 * SEC) : rng_skewed(&w->r_lease, 200000, 20 * MS)));
   }
 }

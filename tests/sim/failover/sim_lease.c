@@ -146,6 +146,7 @@ static void status_of(struct lease_run *r, struct failover_status *st) {
   failover_see(s, &u, st);
   failover_see_membership(r->n->e, s, st);
   st->promised_epoch = s->promised_epoch;
+  st->handed_over = st->fenced && engine_stepped_aside(r->n->e);
   st->hangs = engine_disk_hangs(r->n->e);
 }
 

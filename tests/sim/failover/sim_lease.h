@@ -1,10 +1,12 @@
-/* Automatic failover in the simulator: each node's process runs the production lease machine (replication/failover/machine.h)
- * over a model of etcd, and what the machine asks for drives the same calls as replication/failover/run.c makes.
+/* Automatic failover in the simulator: each node's process runs the production lease machine
+ * (replication/failover/machine.h) over a model of etcd, and what the machine asks for drives the same calls as
+ * replication/failover/run.c makes.
  *
  *   sim_etcd.c          the coordinator: leases by its own clock, keys, compare-and-swap; what goes wrong with it
  *   sim_lease.c         a node's process: waits for its role, opens, obeys the machine, stops
  *   sim_handover.c      a primary that is told to stop lets another one take over first
  *   sim_fetch.c         the longest log is on a node that cannot be promoted
+ *   sim_switchover.c    a planned change of primary with a slow target, after the faults have ended
  *   sim_lease_judge.c   who may acknowledge, judged by the coordinator's truth and the simulator's time
  *   sim_lease_faults.c  what goes wrong, and what the operator still does
  */
@@ -29,6 +31,7 @@ struct sim_etcd {
   uint64_t ttl_ns, down_ns;                        /* down until then */
   uint64_t full_ns;                                /* until then it takes no puts */
   uint64_t cut_to[SIM_NODES], cut_from[SIM_NODES]; /* requests, answers: until then */
+  uint64_t far_ns[SIM_NODES];                      /* added to each answer for that node */
   uint32_t loss_pct;
   int64_t revision;
   uint64_t next_lease;
@@ -36,14 +39,15 @@ struct sim_etcd {
   uint32_t leases;
   struct failover_view kv;
   uint64_t member_lease[FAILOVER_MEMBERS], member_since_ns[FAILOVER_MEMBERS]; /* with it, and as sound as now */
-  int claimed_by; /* whose FO_TAKE was the last one that was carried out */
+  int claimed_by;                      /* whose FO_TAKE was the last one that was carried out */
   uint64_t recorded_ns, leaderless_ns; /* since when there is the last failover, and no leader key */
 };
 
 struct lease_plan {
   struct failover_options opt; /* what all nodes have in common */
   uint64_t gap_ns;             /* between events of sim_lease_faults.c */
-  uint64_t put_ns, answer_ns;  /* that the coordinator needs to put something on disk, and for each answer, to the very end */
+  uint64_t put_ns,
+      answer_ns; /* that the coordinator needs to put something on disk, and for each answer, to the very end */
   bool pauses, switchovers, hand;
 };
 
@@ -71,6 +75,17 @@ struct lease_handover {
   uint32_t count, next;
 };
 
+/* sim_switchover.c */
+struct lease_switchover {
+  struct rng rng;
+  struct sim_node *target; /* NULL: none is under way */
+  bool stops, cut_off;
+  uint64_t stall_ns; /* the target is yet to stand still for so long */
+  uint64_t epoch;    /* the old primary's, and the target's once it is promoted */
+  uint64_t term;     /* on record before */
+  uint64_t promoted_ns;
+};
+
 /* A node's process, and what is known of it from outside. */
 struct lease_run {
   struct world *w;
@@ -86,7 +101,7 @@ struct lease_run {
   struct lease_handover handover;
   dw_role open_as;
   int open_follow;
-  struct lease_request *out;      /* it waits for the coordinator */
+  struct lease_request *out;     /* it waits for the coordinator */
   bool changing, demoting, ours; /* it waits for its engine, until then: */
   uint64_t patience_ns;
   bool following, begun; /* a thread beside it does; begun: the node has taken it on */
@@ -120,6 +135,7 @@ struct sim_lease {
   struct lease_fetch fetch;
   struct lease_plan plan;
   struct sim_etcd etcd;
+  struct lease_switchover switchover;
   struct lease_run run[SIM_NODES];
   dw_status *status;
   struct lease_request *requests;

@@ -112,6 +112,65 @@ START_TEST(a_primary_made_by_hand_without_a_coordinator_goes_on_and_takes_the_le
 }
 END_TEST
 
+/* Node 2 ranks first, and learns of the vacant lease long before the target does. */
+static void switch_over_to_a_node_without_coordinator(void) {
+  s.n[1].opt.priority = 200;
+  start_all();
+  s.n[2].cut_coordinator = true;
+  fsim_switch_over(&s);
+  fsim_run(&s, 3000);
+  ck_assert(!s.kv.has_leader && s.n[2].primary);
+}
+
+START_TEST(a_target_that_is_late_for_the_lease_stays_primary_and_is_no_failover) {
+  switch_over_to_a_node_without_coordinator();
+  s.n[2].cut_coordinator = false;
+  fsim_run(&s, 30000);
+  ck_assert_int_eq(fsim_leader(&s), 2);
+  ck_assert_uint_eq(s.n[2].demotions + s.kv.record.count, 0);
+}
+END_TEST
+
+START_TEST(a_target_that_dies_is_replaced_as_quickly_as_any_primary) {
+  switch_over_to_a_node_without_coordinator();
+  fsim_kill(&s, 2);
+  ck_assert(fsim_run_until_acks(&s, 1, 3000));
+  ck_assert_int_eq(fsim_leader(&s), 1);
+}
+END_TEST
+
+START_TEST(a_target_that_never_gets_the_lease_is_replaced) {
+  switch_over_to_a_node_without_coordinator();
+  ck_assert(fsim_run_until_acks(&s, 1, 15000));
+  ck_assert(!s.n[2].primary);
+}
+END_TEST
+
+START_TEST(a_node_that_missed_the_switchover_leaves_the_lease_to_the_target) {
+  start_all();
+  const uint64_t before = s.n[1].epoch;
+  s.n[1].cut_nodes = s.n[0].cut_coordinator = true;
+  fsim_switch_over(&s);
+  s.n[1].epoch = s.n[1].promised = before;
+  fsim_run(&s, 1000); /* the target publishes its epoch */
+  s.n[2].cut_coordinator = true;
+  fsim_drop_lease(&s);
+  s.n[0].cut_coordinator = false;
+  fsim_run(&s, 4000);
+  ck_assert_msg(!strstr(s.n[1].events, "lease-taken"), "%s", s.n[1].events);
+}
+END_TEST
+
+START_TEST(a_target_that_stops_before_it_has_the_lease_names_a_successor) {
+  uint64_t ids[FAILOVER_MEMBERS];
+  start_all();
+  s.n[0].cut_coordinator = true; /* so it keeps the key */
+  fsim_switch_over(&s);
+  fsim_run(&s, 100);
+  ck_assert_uint_eq(heirs(2, ids), 2);
+}
+END_TEST
+
 static void fill_disk(int i) {
   s.n[i].disk_full = true;
   s.n[i].space = FO_SPACE_LOW;
@@ -182,6 +241,11 @@ int main(void) {
   tcase_add_test(t, a_follower_is_not_led_back_to_whom_the_leader_key_still_names);
   tcase_add_test(t, no_cool_down_waits_for_a_primary_that_was_replaced_by_hand);
   tcase_add_test(t, a_primary_made_by_hand_without_a_coordinator_goes_on_and_takes_the_lease_later);
+  tcase_add_test(t, a_target_that_is_late_for_the_lease_stays_primary_and_is_no_failover);
+  tcase_add_test(t, a_target_that_dies_is_replaced_as_quickly_as_any_primary);
+  tcase_add_test(t, a_target_that_never_gets_the_lease_is_replaced);
+  tcase_add_test(t, a_node_that_missed_the_switchover_leaves_the_lease_to_the_target);
+  tcase_add_test(t, a_target_that_stops_before_it_has_the_lease_names_a_successor);
   tcase_add_test(t, a_full_primary_hands_over_to_the_follower_with_space_and_it_stays_there);
   tcase_add_loop_test(t, a_full_primary_stays_if_no_follower_can_do_better, 0, REASONS);
   tcase_add_test(t, a_full_primary_returns_if_no_follower_takes_over);

@@ -675,6 +675,22 @@ START_TEST(what_nodes_read_and_their_clocks_survive) {
 }
 END_TEST
 
+START_TEST(only_an_ask_can_request_a_takeover) {
+  struct msg_fence ask = {
+      .version_min = 1, .version_max = 3, .cluster_id = sim_id(4), .node_id = 77, .id = 1, .take_over_ms = 1500};
+  struct msg_fence got;
+  struct buf b = {0};
+  if (_i) ask.what = FENCE_PAUSE;
+  ck_assert_int_eq(msg_put_fence(&b, &me, &ask), DW_OK);
+  const struct frame f = {.h = {.type = MSG_FENCE, .sender = 77, .body_len = 200}, .body = b.data + MSG_HEADER_BYTES};
+  ck_assert_uint_eq(b.len, MSG_HEADER_BYTES + f.h.body_len);
+  ck_assert_uint_eq(get_u32(f.body + 196), 1500);
+  ck_assert_int_eq(msg_get_fence(&f, &got), DW_OK);
+  ck_assert_uint_eq(got.take_over_ms, _i ? 0 : 1500);
+  buf_free(&b);
+}
+END_TEST
+
 START_TEST(impossible_formats_are_refused) {
   struct msg_formats got;
   const uint8_t bad[][4] = {{0, 1, 0, 0}, {0, 0, 1, 0}, {2, 0, 1, 0}, {2, 3, 1, 0},
@@ -817,6 +833,7 @@ int main(void) {
   tcase_add_test(t, older_peers_are_told_nothing_that_they_would_stumble_over);
   tcase_add_test(t, what_nodes_read_and_their_clocks_survive);
   tcase_add_test(t, impossible_formats_are_refused);
+  tcase_add_loop_test(t, only_an_ask_can_request_a_takeover, 0, 2);
   tcase_add_test(t, what_a_hello_asks_for_besides_is_read_and_unknown_wishes_are_not_minded);
   tcase_add_test(t, a_manifest_with_hashes_survives_and_is_checked_like_one_without);
   tcase_add_test(t, text_from_a_peer_can_not_forge_log_lines);

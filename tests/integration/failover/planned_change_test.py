@@ -1,0 +1,82 @@
+"""Tests what follows a change of primary, with real daemons and etcd.   usage: planned_change_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+
+import sys
+import time
+
+import redis
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
+from common import HOST, await_, eventually, freeze, play, start, tool  # noqa: E402
+from wan import Wan  # noqa: E402
+
+FOLLOWERS_WAIT_S = 2
+
+
+def await_followers(primary, count):
+    await_(f"{count} followers at {primary.name}", lambda: sum(f["state"] == "streaming" and f["counts"] for f in primary.status()["followers"]) == count)
+
+
+def await_leader(*nodes):
+    """Returns the node that holds the lease."""
+    return eventually("a node with the lease", lambda: [n for n in nodes if n.status()["coordinator"]["state"] == "leading"], bool)[0]
+
+
+def switch_over(old, new):
+    """Returns the new epoch."""
+    await_followers(old, 2)
+    await_(f"a switchover to {new.name}", lambda: new.status()["role"] == "primary" or tool("switchover", old.resp, new.resp).returncode == 0)
+    return new.status()["epoch"]
+
+
+def a_target_with_a_slow_etcd_stays_primary_but_a_dead_one_is_replaced(n1, n2, n3):
+    etcd = n1.processes.start_etcd()
+    far = Wan(400).expose("etcd", etcd)
+    peers = ",".join(f"{HOST}:{n.listen}" for n in (n1, n2, n3))
+    # The third node ranks first, so it would take a vacant lease without waiting for another candidate.
+    for number, (node, port) in enumerate(((n1, etcd), (n2, far), (n3, etcd)), 1):
+        node.start("--node-id", number, "--peers", peers, "--priority", number, "--mode", "sync", "--auto-rejoin", "--coordinator", f"etcd://{HOST}:{port}",
+                   "--cluster-name", "shop", "--lease-ttl", "30s", "--poll-interval", "20ms", *(("--primary", n1.listen) if number > 1 else ()))
+    epoch = switch_over(await_leader(n1), n2)
+    assert await_leader(n1, n2, n3) is n2 and n2.status()["epoch"] == epoch
+    assert "lease-taken" not in n3.log()
+
+    switch_over(n2, n1)
+    switch_over(await_leader(n1), n2)
+    n2.end(kill=True)
+    await_leader(n1, n3)
+
+
+def assert_waited(reply, since):
+    """On a busy machine, a follower may need longer to connect than the primary waits."""
+    assert reply is True or ("NOREPLICAS" in str(reply) and time.monotonic() - since >= FOLLOWERS_WAIT_S), reply
+
+
+def writes_wait_for_followers_after_a_promotion(n1, n2, n3):
+    start((n1, n2, n3), "--mode", "sync")
+    await_followers(n1, 2)
+    lsn = n1.set("k", 0)
+    for node in n2, n3:
+        node.await_lsn("applied_lsn", lsn)
+    n1.end(kill=True)
+    since = time.monotonic()
+    promoted, reply = n2.redis.pipeline(transaction=False).execute_command("DW.PROMOTE", "TIMEOUT", 60000).set("k", 1).execute(raise_on_error=False)
+    assert not isinstance(promoted, redis.RedisError), promoted
+    assert_waited(reply, since)
+
+
+def a_restarted_primary_waits_for_its_follower_and_then_refuses(primary, follower):
+    start((primary, follower), "--mode", "sync")
+    await_followers(primary, 1)
+    primary.end()
+    freeze(follower)
+    since = time.monotonic()
+    primary.start()
+    # A write with a short timeout gets the reason, too.
+    for timeout_ms in 100, 60000:
+        reply = primary.redis.pipeline(transaction=False).execute_command("DW.MODE", "SYNC", 1, "TIMEOUT", timeout_ms).set("k", 1).execute(raise_on_error=False)[1]
+        assert "NOREPLICAS" in str(reply), reply
+    assert_waited(reply, since)
+
+
+play(a_target_with_a_slow_etcd_stays_primary_but_a_dead_one_is_replaced, writes_wait_for_followers_after_a_promotion,
+     a_restarted_primary_waits_for_its_follower_and_then_refuses)
