@@ -296,7 +296,8 @@ bool mark_decode(const uint8_t in[WAL_MARK_BYTES], struct mark_frame *m) {
 void epoch_record_encode(const struct epoch_record *r, uint8_t out[WAL_EPOCH_RECORD_BYTES]) {
   memset(out, 0, WAL_EPOCH_RECORD_BYTES);
   put_u32(out, WAL_FORMAT_VERSION);
-  put_u32(out + 4, r->reason);
+  put_u16(out + 4, (uint16_t)r->reason);
+  put_u16(out + 6, r->gap); /* older releases take it for a part of the reason, and keep it */
   put_u64(out + 8, r->epoch);
   put_u64(out + 16, r->node_id);
   put_u64(out + 24, r->wall_ns);
@@ -313,7 +314,8 @@ int epoch_record_decode(const uint8_t *in, size_t n, struct epoch_record *r) {
         DW_UNSUPPORTED,
         "an epoch record in the WAL has format version %u, which this release cannot read; use a newer release",
         get_u32(in));
-  r->reason = get_u32(in + 4);
+  r->reason = get_u16(in + 4);
+  r->gap = get_u16(in + 6);
   r->epoch = get_u64(in + 8);
   r->node_id = get_u64(in + 16);
   r->wall_ns = get_u64(in + 24);

@@ -103,6 +103,7 @@ struct block_need {
 #define BLOCK_FEATURES 0xffffff00u
 #define NODE_HAS_MASTER_KEY 0x2u /* is reported along with the features that a node supports; never in a block */
 #define NODE_LOG_ENCRYPTED 0x4u  /* likewise: the node's log has a key record */
+#define NODE_MAY_LACK_WRITES 0x10u /* likewise: see engine/role/history.h */
 #define BLOCK_FEATURE_MEMBERSHIP 0x100u /* the block holds one commit, which writes a membership record */
 #define BLOCK_FEATURE_COLLECTIONS 0x200u /* hashes, lists, sets, sorted sets and streams: engine/collections/ */
 #define BLOCK_FEATURE_MULTI_PRIMARY 0x400u
@@ -305,6 +306,7 @@ struct epoch_record {
   uint64_t wall_ns;
   uint32_t reason;
   struct wal_pos start; /* the boundary that the epoch starts from */
+  uint16_t gap;         /* a dw_history_gap: why confirmed writes may be missing before this epoch; or 0 */
 };
 #define WAL_EPOCH_RECORD_BYTES 80u
 void epoch_record_encode(const struct epoch_record *, uint8_t out[WAL_EPOCH_RECORD_BYTES]);

@@ -64,6 +64,7 @@ struct engine_config {
   uint32_t features; /* likewise the BLOCK_FEATURE_* flags that it supports, if it reads format 3; 0: those of this release */
   size_t replay_bytes; /* of the log, that a replay at open puts into the store at once, about; 0: 64 MiB */
   const struct key_source *key_source; /* of the master key; copied. NULL: the one of `host`, or none */
+  uint16_t gap; /* a dw_history_gap that a primary records in the epoch that it opens with; 0: the engine decides */
 };
 
 /* Formats of log, store and checkpoints together; docs/operations/deploy/upgrading.md. 1: the first release. */

@@ -70,6 +70,7 @@
 #include "engine/prepared/lock_waits.h"
 #include "engine/residency/residency.h"
 #include "engine/role/epochs.h"
+#include "engine/role/history.h"
 #include "engine/store/readers.h"
 #include "engine/store/write_pacing.h"
 #include "wal/base/thread_pool.h"
@@ -222,6 +223,7 @@ struct dw_engine {
 
   struct writers writers; /* only engine/commit/ changes it */
   struct tenure tenure;   /* only engine/role/ changes it */
+  struct history_state history;
   bool apply_busy;        /* mu; a thread holds the apply role. Only engine/apply/ changes it */
   struct membership_state membership; /* only engine/membership/ changes it */
   struct encryption encryption;

@@ -1,4 +1,4 @@
-/* Administration of an embedded node: changing its settings while it runs, and restoring a backup. */
+/* Administration of an embedded node: changing its settings while it runs, and recovering from a backup or a copy. */
 #ifndef DABBAWAL_ADMIN_H
 #define DABBAWAL_ADMIN_H
 
@@ -55,6 +55,33 @@ typedef struct {
  * DW_BAD_KEY, DW_CORRUPT, DW_DIVERGED, DW_UNSUPPORTED, DW_IO, DW_TIMEOUT, DW_NO_SPACE, DW_NO_MEMORY. */
 DW_API int dw_restore(const char *url, const char *dir, const dw_restore_options *, size_t options_size,
                       dw_restore_result *, size_t result_size);
+
+/* Why a cluster may have continued without writes that it had confirmed. The numbers are stored. */
+typedef enum {
+  DW_GAP_NONE,
+  DW_GAP_RESTORE, /* it was restored from a backup */
+  DW_GAP_COPY,    /* its primary began with a copied data directory */
+  DW_GAP_FORCED   /* a follower became the primary without the required votes */
+} dw_history_gap;
+
+/* A node's history may be incomplete if one of the first two fields is not 0. */
+typedef struct {
+  int unverified;     /* this node began with copied data, and has not caught up with a primary since */
+  dw_history_gap gap; /* the cluster's latest gap. It is the same on all nodes, and is kept for good */
+  uint64_t gap_epoch; /* the first epoch after the gap; 0 without a gap, as are the next two */
+  dw_lsn gap_lsn;     /* the last LSN before it */
+  uint64_t gap_ms;    /* when that epoch began, since the Unix epoch */
+  uint64_t reserved[4];
+} dw_history;
+DW_API int dw_history_get(dw_engine *, dw_history *); /* any thread */
+
+/* Declares that the data directory is an older copy of itself, for example after a disk snapshot was rolled back. The
+ * engine cannot detect that. A primary records a gap. A follower is unverified until it has caught up. Any thread may
+ * call these; they wait for the disk. Prefer dw_declare_copy_dir before dw_open, because an open primary decides
+ * prepared transactions within a second.
+ * Errors: DW_INVALID, DW_IO, DW_NO_SPACE, DW_NO_MEMORY, DW_READ_ONLY, and DW_LOCKED if `dir` is open. */
+DW_API int dw_declare_copy(dw_engine *);
+DW_API int dw_declare_copy_dir(const char *dir);
 
 #ifdef __cplusplus
 }

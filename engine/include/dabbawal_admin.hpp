@@ -28,6 +28,9 @@ DABBAWAL_CALL(dw_restore_result, restore,
                 return dw_restore(url.c_str(), dir.c_str(), &how, sizeof how, out, sizeof *out);
               }));
 DABBAWAL_CALL(dw_lsn, go_on, (engine & db), detail::logged(dw_go_on, db.handle()));
+DABBAWAL_CALL(dw_history, history_get, (const engine &db), detail::output<dw_history>(dw_history_get, db.handle()));
+DABBAWAL_CALL(void, declare_copy, (engine & db), try_check(dw_declare_copy(db.handle())));
+DABBAWAL_CALL(void, declare_copy_dir, (const std::string &dir), try_check(dw_declare_copy_dir(dir.c_str())));
 
 /* ---- encryption ---- */
 

@@ -49,7 +49,8 @@ typedef struct {
  *   DW_TIMEOUT               with LSN 0, a lock was not released in time. With an LSN, it may be prepared: abort it
  *   DW_NOT_ENOUGH_FOLLOWERS  also if the cluster is in async mode or degraded, unless the flags accept the risk
  *   DW_NOT_HOME              it uses a linked key whose merge rule does not name this cluster as the home
- *   DW_STALE                 the id is older than DW_PREPARED_ID_MS, or more than an hour ahead of the cluster's clock
+ *   DW_STALE                 the id is older than DW_PREPARED_ID_MS, or more than an hour ahead of the cluster's clock,
+ *                            or it predates a gap in the decider's history
  *   DW_OVERLOADED            too many transactions or locks are prepared
  *   DW_INVALID               the id is in use, a limit is exceeded, or the batch has an idempotency token
  *   DW_UNSUPPORTED           not all nodes support two-phase commit yet */
@@ -57,19 +58,19 @@ DW_API int dw_txn_prepare(dw_txn *, const dw_write_options *, const dw_token *id
 
 /* Both release the locks, are as durable as the prepare, and may be repeated. They return DW_CONFLICT if the
  * transaction has the opposite outcome, and DW_STALE if its id is so old that the outcome is no longer known. An abort
- * of an unknown id is remembered, so that its prepare fails. A commit of an unknown id is DW_NOT_FOUND. A decider that
- * was restored from a backup refuses to commit an earlier transaction with DW_DIVERGED, unless it is forced. */
+ * of an unknown id is remembered, so that its prepare fails. A commit of an unknown id is DW_NOT_FOUND. A decider with
+ * a gap in its history (dw_history) refuses to commit an earlier transaction with DW_DIVERGED, unless it is forced. */
 DW_API int dw_prepared_commit(dw_engine *, const dw_write_options *, const dw_token *id, unsigned flags, dw_lsn *);
 DW_API int dw_prepared_abort(dw_engine *, const dw_write_options *, const dw_token *id, unsigned flags, dw_lsn *);
 
 /* The numbers are stored. */
 typedef enum {
-  DW_TXN_UNKNOWN,  /* this is not the cluster that the prepare named; for example, it was restored. Ask an operator */
+  DW_TXN_UNKNOWN,  /* this is not the decider, or it may have lost the decision (dw_history). Ask an operator */
   DW_TXN_PREPARED, /* not decided yet */
   DW_TXN_COMMITTED,
   DW_TXN_ABORTED,
   /* It was aborted long ago, or every participant has confirmed its commit. So a participant on which it is still
-   * prepared must abort it, unless that participant was restored. */
+   * prepared must abort it, unless the transaction predates a gap in that participant's history. */
   DW_TXN_FORGOTTEN
 } dw_txn_state;
 
@@ -89,7 +90,7 @@ typedef struct {
   dw_token id;
   dw_txn_state state;
   unsigned flags;
-  int restored;                      /* it was prepared in the cluster from whose backup this one was restored */
+  int restored;                      /* it predates a restore, or a gap on its decider: an operator must finish it */
   uint64_t prepared_ms, finished_ms; /* cluster time since the Unix epoch; 0 if it has not happened */
   uint64_t age_ms;                   /* since the later of the two */
   uint32_t participant, participants;
@@ -99,7 +100,8 @@ typedef struct {
   char decider[DW_CLUSTER_ID_BYTES]; /* this and the next three are empty if the prepare did not give them */
   char remotes[DW_LINK_REMOTES_BYTES];
   char user[DW_LINK_NAME_BYTES], credentials[DW_LINK_NAME_BYTES];
-  uint64_t reserved[4];
+  uint64_t predates_gap; /* 1 if it began before the gap that dw_history_get reports, or before a restore */
+  uint64_t reserved[3];
 } dw_prepared;
 
 /* Lists the prepared transactions, and then the committed ones that wait for a confirmation, each in the order of their

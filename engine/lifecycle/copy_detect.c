@@ -107,17 +107,20 @@ static bool is_snapshot(struct env *env, const struct place_file *was, const str
          env->ops->place(env, where + strcspn(where, "/"), NAME, &there) == DW_OK && same_files(&there, &was->here);
 }
 
-static int compare(struct env *env, struct env_file *f, const struct place_file *was, struct place_file *now,
+/* Once PLACE is updated, no later open detects the copy. So the node becomes unverified first. */
+static int compare(dw_engine *e, struct env_file *f, const struct place_file *was, struct place_file *now,
                    struct copy_status *v) {
+  struct env *env = e->env;
   const bool same = same_files(&was->here, &now->here);
-  int rc = DW_OK;
+  int rc = same ? DW_OK : history_suspect(e);
   v->newly_detected = !same;
   memcpy(now->copy_of, same ? was->copy_of : was->here.where, sizeof now->copy_of);
-  if (!same || strcmp(was->here.where, now->here.where) != 0) rc = store(env, f, now);
+  if (rc == DW_OK && (!same || strcmp(was->here.where, now->here.where) != 0)) rc = store(env, f, now);
   if (rc == DW_OK && same && is_snapshot(env, was, now)) {
     v->newly_detected = true;
     memcpy(now->copy_of, was->here.where, sizeof now->copy_of);
-    rc = store(env, f, now);
+    rc = history_suspect(e);
+    if (rc == DW_OK) rc = store(env, f, now);
   }
   memcpy(v->copy_of, now->copy_of, sizeof v->copy_of);
   v->original_is_local = rc == DW_OK && v->copy_of[0] && original_exists_at(env, v->copy_of, now);
@@ -125,7 +128,10 @@ static int compare(struct env *env, struct env_file *f, const struct place_file 
   return rc;
 }
 
-static int look(struct env *env, const char *dir, const struct node_file *node, struct copy_status *v) {
+static int look(dw_engine *e, struct copy_status *v) {
+  struct env *env = e->env;
+  const char *dir = e->dir;
+  const struct node_file *node = &e->node;
   struct place_file was, now = {.incarnation = node->incarnation};
   struct env_file *f;
   const bool known = load(env, dir, &was) && hash128_eq(&was.incarnation, &node->incarnation);
@@ -134,7 +140,7 @@ static int look(struct env *env, const char *dir, const struct node_file *node, 
   free(path);
   if (rc) return rc;
   rc = env->ops->place(env, dir, NAME, &now.here);
-  if (rc == DW_OK) rc = known ? compare(env, f, &was, &now, v) : store(env, f, &now);
+  if (rc == DW_OK) rc = known ? compare(e, f, &was, &now, v) : store(env, f, &now);
   env->ops->close(f);
   return rc;
 }
@@ -149,7 +155,7 @@ static int take_new_identity(dw_engine *e, struct copy_status *v) {
   engine_log(e, DW_LOG_WARN,
              "%s is a copy of %s, which is running as node %llu. The copy now has a new identity, node %llu", e->dir,
              v->copy_of, old, (ull)e->node.node_id);
-  (void)look(e->env, e->dir, &e->node, v); /* on failure the next open does it */
+  (void)look(e, v); /* on failure the next open does it */
   return DW_OK;
 }
 
@@ -161,7 +167,9 @@ static bool meets_others(const dw_options *o) {
 int copy_detect_open(dw_engine *e) {
   struct copy_status v = {0};
   if (!e->env->ops->place) return DW_OK;
-  if (look(e->env, e->dir, &e->node, &v) != DW_OK)
+  const int rc = history_open(e);
+  if (rc) return rc;
+  if (look(e, &v) != DW_OK)
     engine_log(e, DW_LOG_WARN, "cannot update the PLACE file, so copies of this data directory may not be detected: %s",
                dw_last_error());
   if (v.original_runs && !is_primary(e) && meets_others(&e->opt) && e->opt.node_id != e->node.node_id)

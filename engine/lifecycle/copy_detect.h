@@ -5,9 +5,9 @@
  * other inode numbers. A file system snapshot has the same ones, and is detected if the original is still at the
  * recorded path.
  *
- * A directory that was moved to another file system looks like a copy. So a detected copy causes only a warning, and
- * never prevents opening. The exception is a follower whose original is running on the same machine: two nodes would
- * certainly share one identity, so the follower takes a new one. */
+ * A directory that was moved to another file system looks like a copy. So a detected copy causes a warning and makes
+ * the node unverified (engine/role/history.h), but never prevents opening. The exception is a follower whose original
+ * is running on the same machine: two nodes would certainly share one identity, so the follower takes a new one. */
 #ifndef DW_ENGINE_LIFECYCLE_COPY_DETECT_H
 #define DW_ENGINE_LIFECYCLE_COPY_DETECT_H
 
@@ -25,7 +25,7 @@ size_t place_encode(const struct place_file *, uint8_t out[PLACE_MAX_BYTES]);
 bool place_decode(const uint8_t *in, size_t n, struct place_file *); /* false if invalid; treat the file as missing */
 
 /* Call at open, after NODE is loaded. Updates DIR/PLACE without syncing it, logs what it finds, and takes a new
- * identity if necessary. Fails only if the new identity cannot be written to NODE. */
+ * identity if necessary. Fails only if DIR/UNVERIFIED cannot be looked up, or NODE cannot be written. */
 int copy_detect_open(dw_engine *);
 
 #endif

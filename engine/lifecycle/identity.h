@@ -7,6 +7,7 @@
  *   DIR/wal-%06u      the log of generation g
  *   DIR/DELAY         of a follower that lags on purpose: delay_file.h
  *   DIR/PLACE         where the directory was made, so that a copy knows that it is one: copy_detect.h
+ *   DIR/UNVERIFIED    exists while the data is a copy that may lack confirmed writes: engine/role/history.h
  *   DIR/incoming/     a bootstrap on its way in (survives restarts, so that it can be resumed)
  *   DIR/checkpoints/  copies on their way out (removed at open)
  *

@@ -502,6 +502,7 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
   e->host = config ? config->host : NULL;
   if (config) e->encryption.source = config->key_source || !e->host ? config->key_source : &e->host->key_source;
   e->latency_stats.on = e->host != NULL;
+  e->history.opening_gap = config ? (dw_history_gap)config->gap : DW_GAP_NONE;
   e->threads = config ? config->threads : true;
   e->reads = config && config->reads ? config->reads : ENGINE_READS;
   if (e->reads >= WAL_BLOCK_FEATURED)

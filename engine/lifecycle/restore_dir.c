@@ -14,6 +14,7 @@
 #include "engine/format/format_key.h"
 #include "engine/lifecycle/identity.h"
 #include "engine/prepared/prepared.h"
+#include "engine/role/history.h"
 #include "engine/store/store_files.h"
 #include "wal/base/status.h"
 
@@ -305,7 +306,8 @@ static void discard_log_line(void *arg, dw_log_level level, const char *line) {
 
 static int open_engine(struct restore_dir *r, dw_role role, dw_engine **out) {
   /* A primary without threads deletes nothing that has expired. */
-  const struct engine_config config = {.env = r->env, .threads = role == DW_FOLLOWER, .key_source = r->key_source};
+  const struct engine_config config = {
+      .env = r->env, .threads = role == DW_FOLLOWER, .key_source = r->key_source, .gap = DW_GAP_RESTORE};
   dw_options opt;
   dw_options_init_sized(&opt, sizeof opt);
   opt.role = role;
@@ -495,5 +497,6 @@ int restore_dir_finish(struct restore_dir *r, struct restore_dir_end *end) {
   if (rc == DW_OK) rc = make_node(r, end);
   end->cluster = r->node.cluster_id;
   end->node_id = r->node.node_id;
-  return rc ? rc : publish(r);
+  if (rc == DW_OK) rc = publish(r);
+  return rc || !end->rejoin ? rc : history_file_write(r->env, r->dir);
 }

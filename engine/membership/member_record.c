@@ -154,3 +154,16 @@ uint32_t member_record_count(const struct member_record *r, dw_member_state stat
   for (uint32_t i = 0; i < r->count; i++) count += r->entry[i].state == state;
   return count;
 }
+
+static bool region_counted_before(const struct member_record *r, const struct member_entry *m) {
+  for (const struct member_entry *other = r->entry; other < m; other++)
+    if (other->state == DW_MEMBER_VOTER && strcmp(other->region, m->region) == 0) return true;
+  return false;
+}
+
+uint32_t member_record_voter_regions(const struct member_record *r) {
+  uint32_t count = 0;
+  for (const struct member_entry *m = r->entry; m < r->entry + r->count; m++)
+    count += m->state == DW_MEMBER_VOTER && m->region[0] && !region_counted_before(r, m);
+  return count;
+}

@@ -65,6 +65,7 @@ const struct member_entry *member_record_find(const struct member_record *, uint
 /* Returns the current member with this node id, or NULL. The record may be NULL. */
 const struct member_entry *member_record_by_id(const struct member_record *, uint64_t node_id);
 uint32_t member_record_count(const struct member_record *, dw_member_state);
+uint32_t member_record_voter_regions(const struct member_record *); /* the named regions that have a voter */
 /* Returns the BLOCK_FEATURE_* flags that a node must support to read the record. */
 uint32_t member_record_features(const struct member_record *);
 static inline uint32_t member_record_region_timeout_ms(const struct member_record *r) {

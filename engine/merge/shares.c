@@ -11,6 +11,8 @@
 
 /* In NS_CLUSTER: the id of the cluster that may use this cluster's shares. */
 static const struct slice owner_key = {(const uint8_t *)"shares", 6};
+/* In NS_CLUSTER: the epoch of the last gap (history.h) after which this cluster has caught up. */
+static const struct slice gap_key = {(const uint8_t *)"shares-gap", 10};
 
 /* The clusters that take part in a key: this one, and those whose progress includes the key, unless they are forgotten.
  */
@@ -35,7 +37,7 @@ static void find_sellers(const struct merge_state *s, struct slice key, struct s
     if (merge_is_forgotten(s, all->at[i])) all->at[i] = all->at[--all->n];
 }
 
-/* ---- restores -------------------------------------------------------------------------------------- */
+/* ---- lost history ---------------------------------------------------------------------------------- */
 
 static int compare_owner(void *arg, const struct value_head *head, const char *val, size_t n) {
   const dw_engine *e = arg;
@@ -43,14 +45,27 @@ static int compare_owner(void *arg, const struct value_head *head, const char *v
   return n == sizeof e->node.cluster_id && memcmp(val, &e->node.cluster_id, n) == 0 ? DW_OK : DW_STALE;
 }
 
-/* Returns DW_STALE if this cluster was restored and has not caught up, and DW_NOT_FOUND if no owner is recorded. */
+static int compare_gap(void *epoch, const struct value_head *head, const char *val, size_t n) {
+  (void)head;
+  return n == sizeof(uint64_t) && get_u64(val) == *(const uint64_t *)epoch ? DW_OK : DW_STALE;
+}
+
+/* Returns DW_STALE if this cluster may have lost sales and has not caught up, and DW_NOT_FOUND if no owner is recorded.
+ * The owner reveals a restore by a release that did not record gaps. */
 static int check_owner(struct merge *m, struct write_view *v) {
-  return write_view_get(v, NS_CLUSTER, owner_key.data, owner_key.n, compare_owner, m->engine);
+  int rc = write_view_get(v, NS_CLUSTER, owner_key.data, owner_key.n, compare_owner, m->engine);
+  uint64_t gap = rc ? 0 : history_get(m->engine).gap_epoch;
+  if (!gap) return rc;
+  rc = write_view_get(v, NS_CLUSTER, gap_key.data, gap_key.n, compare_gap, &gap);
+  return rc == DW_NOT_FOUND ? DW_STALE : rc;
 }
 
 static int put_owner(struct merge *m, dw_batch *out) {
   const struct hash128 *id = &m->engine->node.cluster_id;
-  return batch_put_in(out, NS_CLUSTER, owner_key.data, owner_key.n, id, sizeof *id);
+  uint8_t gap[sizeof(uint64_t)];
+  put_u64(gap, history_get(m->engine).gap_epoch);
+  const int rc = get_u64(gap) ? batch_put_in(out, NS_CLUSTER, gap_key.data, gap_key.n, gap, sizeof gap) : DW_OK;
+  return rc ? rc : batch_put_in(out, NS_CLUSTER, owner_key.data, owner_key.n, id, sizeof *id);
 }
 
 int shares_note_owner(struct merge *m, struct write_view *v, dw_batch *out) {
@@ -59,7 +74,7 @@ int shares_note_owner(struct merge *m, struct write_view *v, dw_batch *out) {
 }
 
 /* Another cluster's progress is recorded only after its changes. So if it has seen a write of the current origin, this
- * cluster has everything that it had received before the restore. */
+ * cluster has everything that it had received before the gap. */
 static bool caught_up_within(const struct merge *m, struct slice prefix) {
   EACH_ROW(r, &m->state.progress, ROW_SEEN) {
     const bool is_other = r->holder != EVERY_CLUSTER && r->holder != m->state.cluster;
@@ -96,9 +111,9 @@ int shares_recover(struct merge *m, struct write_view *v, dw_batch *out, bool *w
 int shares_prepare_sale(struct merge *m, struct write_view *v, uint64_t amount) {
   const int rc = check_owner(m, v);
   if (rc == DW_STALE)
-    return dw_fail(DW_CONFLICT,
-                   "nothing was done: this cluster was restored from a backup, so it cannot sell `bounded` "
-                   "stock until it has caught up with all linked clusters; see `dabbawal link list`");
+    return dw_fail(DW_CONFLICT, "nothing was done: this cluster was restored from a backup, copied or promoted by "
+                                "force, so it cannot sell `bounded` "
+                                "stock until it has caught up with all linked clusters; see `dabbawal link list`");
   if (rc && rc != DW_NOT_FOUND) return rc;
   const int64_t share = stock_share(&m->record, m->state.cluster), total = stock_total(&m->record);
   if (share > 0 && amount <= (uint64_t)share) return write_view_require_failover_safety(v);

@@ -12,17 +12,9 @@
 #include "engine/policy/policies.h"
 #include "wal/base/status.h"
 
-static bool region_counted_before(const struct member_record *r, const struct member_entry *m) {
-  for (const struct member_entry *other = r->entry; other < m; other++)
-    if (other->state == DW_MEMBER_VOTER && strcmp(other->region, m->region) == 0) return true;
-  return false;
-}
-
 static struct promotion_rule rule_of_record(const struct member_record *r) {
-  struct promotion_rule rule = {(dw_mode)r->mode, r->acks, member_record_count(r, DW_MEMBER_VOTER), 0};
-  for (const struct member_entry *m = r->entry; m < r->entry + r->count; m++)
-    rule.regions += m->state == DW_MEMBER_VOTER && m->region[0] && !region_counted_before(r, m);
-  return rule;
+  return (struct promotion_rule){(dw_mode)r->mode, r->acks, member_record_count(r, DW_MEMBER_VOTER),
+                                 member_record_voter_regions(r)};
 }
 
 static struct promotion_rule current_rule(dw_engine *e) {

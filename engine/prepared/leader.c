@@ -27,9 +27,15 @@ static int see_record(void *arg, const struct value_head *head, const char *val,
   return rc ? rc : prepared_record_decode(buf_slice(&p->stored), &p->record);
 }
 
+/* A restored cluster has a new id, so no transaction from before that gap names it. */
+struct prepared_context prepared_context_at(dw_engine *e, uint64_t now_ms) {
+  const dw_history h = history_get(e);
+  return (struct prepared_context){prepared_cluster_id(e), now_ms, h.gap == DW_GAP_RESTORE ? 0 : h.gap_ms};
+}
+
 int prepared_record_load(struct write_view *v, const dw_token *id, struct prepared_context *c) {
   static const enum prepared_kind kinds[] = {KIND_PREPARED, KIND_UNCONFIRMED, KIND_OUTCOME};
-  *c = (struct prepared_context){prepared_cluster_id(write_view_engine(v)), write_view_now_ms(v)};
+  *c = prepared_context_at(write_view_engine(v), write_view_now_ms(v));
   int rc = prepared_load(v);
   if (rc) return rc;
   write_view_read_from_group(v);

@@ -7,6 +7,7 @@
 
 #include "engine/prepared/lock_table.h"
 #include "engine/prepared/rules.h"
+#include "engine/prepared/summary.h"
 
 /* It starts zeroed. */
 struct prepared_state {
@@ -16,6 +17,7 @@ struct prepared_state {
   uint64_t epoch;            /* in which `locks` was last loaded */
   atomic_uint tail_features; /* of the unapplied log when this node became primary; any thread */
   struct lock_table locks;
+  struct prepared_summary_cache summary;      /* the engine's mutex */
   void (*_Atomic wake_resolver)(dw_engine *); /* any thread, like the next field */
   void *_Atomic resolver;
 
@@ -51,6 +53,7 @@ int prepared_await_matching(struct write_view *, bool (*matches)(const void *arg
                             const void *arg);
 int prepared_await(struct write_view *, const dw_token *holder); /* likewise unless `holder` is NULL */
 
+struct prepared_context prepared_context_at(dw_engine *, uint64_t now_ms); /* any thread; takes the engine's mutex */
 /* Loads the transaction's record into the state, or zeroes that record. */
 int prepared_record_load(struct write_view *, const dw_token *id, struct prepared_context *);
 int prepared_record_put(dw_batch *out, const dw_token *id, const struct prepared_record *);

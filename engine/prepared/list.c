@@ -45,7 +45,8 @@ static void describe(const struct prepared_context *c, const dw_token *id, const
                        .participant = r->participant,
                        .participants = r->participants,
                        .unconfirmed = r->unconfirmed,
-                       .user_id = r->writer};
+                       .user_id = r->writer,
+                       .predates_gap = rules_predates_gap(c, id, r)};
   struct key_lock l;
   for (struct slice rest = r->locks; key_lock_next(&rest, &l);) out->locks++;
   if (r->participants) hash128_hex(&r->decider, out->decider);
@@ -116,7 +117,7 @@ static int read_records(dw_engine *e, const dw_read_options *ro, const dw_token 
   if (engine_ours(e)) return DW_INVALID;
   const unsigned call = engine_call_begin(e);
   int rc = dw_snapshot_create(e, ro, &snapshot);
-  reading->context = (struct prepared_context){prepared_cluster_id(e), cluster_time_now_ms(e)};
+  reading->context = prepared_context_at(e, cluster_time_now_ms(e));
   if (id) reading->id = *id;
   if (rc == DW_OK) rc = id ? read_one(snapshot, reading) : read_listed(snapshot, reading);
   dw_snapshot_destroy(snapshot);

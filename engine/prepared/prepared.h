@@ -30,6 +30,7 @@ struct prepared_step {
   unsigned flags;
   char decider[DW_CLUSTER_ID_BYTES];
   uint32_t participant;
+  bool predates_gap;     /* only for the asker of a question: as in its dw_prepared */
   write_decide_fn check; /* may be NULL. It runs first, with the step as its argument, and its error refuses the step */
   dw_txn_state state;    /* the result; valid once the write has completed with DW_OK */
 };

@@ -8,6 +8,7 @@
 struct prepared_context {
   struct hash128 cluster;
   uint64_t now_ms; /* cluster time, which never decreases along the log */
+  uint64_t gap_ms; /* before this time, steps may have been taken that the log lacks; 0 if there is no such time */
 };
 
 /* In both functions, *r is the stored record or all zero, and becomes the record to store. */
@@ -16,7 +17,9 @@ int rules_prepare(const struct prepared_context *, const dw_token *id, const dw_
 /* Sets the step's result. Sets *changed if the record must be stored. */
 int rules_step(const struct prepared_context *, struct prepared_step *, struct prepared_record *r, bool *changed);
 
-/* Returns true if the record was written by the cluster from whose backup this one was restored. */
+/* Returns true if the transaction began before a gap or a restore, so that steps of it may be lost. */
+bool rules_predates_gap(const struct prepared_context *, const dw_token *id, const struct prepared_record *);
+/* Returns true if, for that reason, this cluster must not finish the transaction by itself. */
 bool rules_is_restored(const struct prepared_context *, const struct prepared_record *);
 /* Returns true if an outcome may be deleted. */
 bool rules_outcome_expired(uint64_t now_ms, const dw_token *id, const struct prepared_record *);

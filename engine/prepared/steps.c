@@ -1,11 +1,15 @@
 /* Logs the steps that follow a prepare, as rules.h decides them, and deletes expired outcomes along the way. */
+#include <stdlib.h>
+
 #include "engine/admission/admission_run.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
+#include "engine/membership/membership.h"
 #include "engine/prepared/leader.h"
 #include "engine/txn/token_internal.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 #define EXPIRE_EVERY_MS 10000u
@@ -88,12 +92,52 @@ static int delete_record(dw_batch *out, enum prepared_kind kind, const dw_token 
   return batch_delete_in(out, NS_PREPARED, &key, sizeof key);
 }
 
-/* A step is as durable as its prepare, unless the risk is accepted. */
-static int protect(struct write_view *v, const struct prepared_record *r, unsigned flags) {
+/* Lowers what a policy asked of the prepare to what the policies ask of the same writes now. */
+static int follow_policies(struct write_view *v, const dw_token *id, const struct prepared_record *r,
+                           struct chosen_copies *copies) {
+  struct policy_lookup now;
+  dw_batch writes = {0};
+  const struct prepared_key key = prepared_key(KIND_WRITES, id);
+  int rc = write_view_get(v, NS_PREPARED, &key, sizeof key, see_writes, &writes);
+  if (rc == DW_OK) rc = policy_lookup_begin(write_view_engine(v), r->writer, &now);
+  if (rc == DW_OK) {
+    if (writes.ops) policy_lookup_body(&now, writes.body.data + writes.ext_bytes, writes.body.len - writes.ext_bytes);
+    policy_lookup_end(&now);
+    const struct write_policy *asked = &now.write.minimum;
+    if (copies->regions <= r->policy.regions && copies->regions > asked->regions) copies->regions = asked->regions;
+    if (copies->acks <= r->policy.acks && copies->acks > asked->acks) copies->acks = asked->acks;
+  }
+  buf_free(&writes.body);
+  return rc;
+}
+
+/* Lowers the copies to those that the cluster's voters can give. */
+static int follow_members(dw_engine *e, struct chosen_copies *copies) {
+  struct member_record *m = malloc(sizeof *m);
+  dw_lsn lsn;
+  if (!m) return dw_fail_nomem(sizeof *m);
+  if (engine_membership_get(e, m, &lsn)) {
+    copies->acks = (uint8_t)least(copies->acks, member_record_count(m, DW_MEMBER_VOTER) - 1);
+    copies->regions = (uint8_t)least(copies->regions, greatest(member_record_voter_regions(m), 1u) - 1);
+  }
+  free(m);
+  return DW_OK;
+}
+
+/* A step is as durable as its prepare, unless the risk is accepted, or an operator has since relaxed the policy or
+ * removed members. The loss of a confirmation changes no outcome, so it takes the copies only if they are available. */
+static int protect(struct write_view *v, const struct prepared_step *s, const struct prepared_record *r,
+                   bool was_prepared) {
+  const unsigned flags = r->flags | s->flags;
+  struct chosen_copies copies = r->copies;
   int rc = prepared_protect(v, flags);
-  if (rc) return rc;
-  rc = write_view_require_chosen(v, r->copies);
-  return rc == DW_NOT_ENOUGH_FOLLOWERS && flags & (DW_PREPARED_ACCEPT_RISK | DW_PREPARED_FORCE) ? DW_OK : rc;
+  if (rc || (!copies.acks && !copies.regions)) return rc;
+  if (was_prepared && (r->policy.acks || r->policy.regions)) rc = follow_policies(v, &s->id, r, &copies);
+  if (rc == DW_OK) rc = write_view_require_chosen(v, copies);
+  if (rc != DW_NOT_ENOUGH_FOLLOWERS) return rc;
+  if (!was_prepared || flags & (DW_PREPARED_ACCEPT_RISK | DW_PREPARED_FORCE)) return DW_OK;
+  rc = follow_members(write_view_engine(v), &copies);
+  return rc ? rc : write_view_require_chosen(v, copies);
 }
 
 int prepared_step_decide(void *step, struct write_view *v, dw_batch *out) {
@@ -110,7 +154,7 @@ int prepared_step_decide(void *step, struct write_view *v, dw_batch *out) {
   const enum prepared_kind was = prepared_kind_of(r);
   if ((rc = rules_step(&c, s, r, &changed)) || !changed) return rc;
   write_view_prepared(v)->finishes = true;
-  if (s->action != PREPARED_FORGET) rc = protect(v, r, r->flags | s->flags); /* a lost forget is repeated */
+  if (s->action != PREPARED_FORGET) rc = protect(v, s, r, was == KIND_PREPARED); /* a lost forget is repeated */
   if (rc == DW_OK && s->action == PREPARED_COMMIT) rc = add_writes(v, &s->id, r->writer, out);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_TWO_PHASE_COMMIT);
   if (rc == DW_OK) rc = delete_expired(e, c.now_ms, out);

@@ -24,6 +24,7 @@
 #include "engine/format/features.h"
 #include "engine/format/value_header.h"
 #include "wal/base/status.h"
+#include "wal/base/thread.h"
 
 #define SPANS 64u
 #define SPAN_KEYS 500u          /* the most keys to scan in each span */
@@ -287,12 +288,6 @@ bool key_count_databases(dw_engine *e, struct database_count out[DATABASES]) {
   return known;
 }
 
-/* Returns this thread's CPU time. Elapsed time would overstate the cost on a busy machine. */
-static uint64_t cpu_ns(void) {
-  struct timespec t;
-  return clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t) ? 0 : (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
-}
-
 static uint64_t rest_ns(uint64_t cpu, uint64_t wall) {
   return REST_CPU * cpu > REST_WALL * wall ? REST_CPU * cpu : REST_WALL * wall;
 }
@@ -312,7 +307,7 @@ void key_count_step(dw_engine *e) {
   pthread_mutex_unlock(&e->mu);
   uint64_t keys = 0;
   if (due) {
-    const uint64_t cpu = cpu_ns();
+    const uint64_t cpu = thread_cpu_ns();
     const unsigned databases = store_value_tag(ref->store) ? DATABASES : 1; /* format 1 has only one database */
     struct database_count found[DATABASES] = {0};
     int rc = DW_OK;
@@ -322,7 +317,7 @@ void key_count_step(dw_engine *e) {
     }
     const uint64_t now = engine_now_ns(e);
     pthread_mutex_lock(&e->mu);
-    k->next_ns = now + (rc ? RETRY_NS : rest_ns(cpu_ns() - cpu, now - start));
+    k->next_ns = now + (rc ? RETRY_NS : rest_ns(thread_cpu_ns() - cpu, now - start));
     if (rc == DW_OK) {
       k->keys = keys;
       memcpy(k->databases, found, sizeof found);

@@ -3,7 +3,8 @@
  * The primary finds this out when a follower reports an epoch of the current term that this node began but has no
  * record of. Epoch numbers within a term are random, so the follower's epoch may be the higher one, and no node goes
  * back to a lower epoch. The primary therefore begins an epoch above it, and keeps serving: it takes the log role
- * between two groups, then appends and syncs the epoch record as it does at open. */
+ * between two groups, then appends and syncs the epoch record as it does at open. It does the same if an
+ * operator declares the copy. */
 #include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
 #include "engine/role/epochs.h"
@@ -33,10 +34,10 @@ static int begin_after(dw_engine *e, uint64_t last, dw_lsn commit) {
   int rc = e->env->ops->random(e->env, &draw, sizeof draw);
   uint64_t epoch = epoch_next_opening(last, draw);
   if (rc == DW_OK) rc = role_save(e, epoch, false);
-  return rc ? rc : epoch_start(e, epoch, EPOCH_OPENED, commit);
+  return rc ? rc : epoch_start(e, epoch, EPOCH_OPENED, DW_GAP_COPY, commit);
 }
 
-int engine_begin_above(dw_engine *e, uint64_t above) {
+static int begin_above(dw_engine *e, uint64_t above, bool declared) {
   struct request_list done;
   request_list_init(&done);
   pthread_mutex_lock(&e->mu);
@@ -54,7 +55,7 @@ int engine_begin_above(dw_engine *e, uint64_t above) {
     pthread_mutex_lock(&e->mu);
     if (begins && rc) role_not_begun(e, rc, &done);
     if (begins && rc == DW_OK && e->rops) e->rops->log_grew(e->rctx, true);
-    if (begins && rc == DW_OK)
+    if (begins && rc == DW_OK && !declared)
       engine_log(e, DW_LOG_WARN,
                  "starting epoch %llu: a follower has epoch %llu, which this node began but has no record of. This "
                  "data directory is an older copy and lacks the writes made since it was copied",
@@ -64,4 +65,15 @@ int engine_begin_above(dw_engine *e, uint64_t above) {
   pthread_mutex_unlock(&e->mu);
   pipeline_wake(&done);
   return rc;
+}
+
+int engine_begin_above(dw_engine *e, uint64_t above) {
+  return begin_above(e, above, false);
+}
+
+int engine_begin_after_gap(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const uint64_t epoch = e->tenure.epoch;
+  pthread_mutex_unlock(&e->mu);
+  return begin_above(e, epoch, true);
 }

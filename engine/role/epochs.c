@@ -48,6 +48,7 @@ int epochs_reserve(struct epoch_list *l, size_t more) {
 
 void epochs_add(struct epoch_list *l, const struct epoch_record *rec) {
   size_t at = l->count;
+  if (rec->gap && rec->epoch >= l->last_gap.epoch) l->last_gap = *rec;
   while (at && l->records[at - 1].epoch > rec->epoch) at--;
   if (at && l->records[at - 1].epoch == rec->epoch) {
     l->records[at - 1] = *rec;
@@ -67,6 +68,10 @@ void epochs_add(struct epoch_list *l, const struct epoch_record *rec) {
 
 void epochs_cut(struct epoch_list *l, uint64_t above) {
   while (l->count && l->records[l->count - 1].epoch > above) l->count--;
+  if (l->last_gap.epoch <= above) return;
+  l->last_gap = (struct epoch_record){0};
+  for (size_t i = 0; i < l->count; i++)
+    if (l->records[i].gap) l->last_gap = l->records[i];
 }
 
 uint64_t epoch_next_opening(uint64_t last, uint32_t draw) {
@@ -113,6 +118,7 @@ int epochs_load(dw_engine *e, struct store *store, struct epoch_list *l) {
   int rc = store->ops->iter_create(store, NS_SYSTEM, &it);
   if (rc) return rc;
   l->count = 0;
+  l->last_gap = (struct epoch_record){0};
   for (store->ops->iter_seek(it, key_prefix, strlen(key_prefix)); rc == DW_OK && store->ops->iter_valid(it);
        store->ops->iter_next(it)) {
     size_t klen, vlen;
@@ -143,14 +149,16 @@ uint64_t epochs_last_taken(const dw_engine *e) {
   return e->node.own_epoch > last ? e->node.own_epoch : last;
 }
 
-int epoch_start(dw_engine *e, uint64_t epoch, uint32_t reason, dw_lsn commit_lsn) {
+/* The time of a gap must not be earlier than any commit before it, whatever this node's clock shows. */
+int epoch_start(dw_engine *e, uint64_t epoch, uint32_t reason, dw_history_gap gap, dw_lsn commit_lsn) {
   struct wal_stat st;
   wal_stat(e->wal, &st);
   struct epoch_record rec = {.epoch = epoch,
                              .node_id = e->node.node_id,
-                             .wall_ns = e->env->ops->wall_ns(e->env),
+                             .wall_ns = gap ? cluster_time_estimate(e) : e->env->ops->wall_ns(e->env),
                              .reason = reason,
-                             .start = st.end};
+                             .start = st.end,
+                             .gap = (uint16_t)gap};
   uint8_t raw[WAL_EPOCH_RECORD_BYTES];
   epoch_record_encode(&rec, raw);
   struct block_header like = {.kind = BLOCK_EPOCH,
@@ -172,6 +180,7 @@ int epoch_start(dw_engine *e, uint64_t epoch, uint32_t reason, dw_lsn commit_lsn
     epochs_add(&e->epochs, &rec);
     e->tenure.epoch = rec.epoch;
     pthread_mutex_unlock(&e->mu);
+    history_epoch_begun(e, gap);
   }
   wal_block_unref(block);
   return rc ? dw_fail_prefix(rc, "cannot start epoch %llu", (unsigned long long)rec.epoch) : DW_OK;

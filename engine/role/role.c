@@ -459,6 +459,13 @@ static uint64_t opening_epoch(const dw_engine *e, uint64_t last, uint32_t draw) 
   return e->noted_epoch > last ? e->noted_epoch : epoch_next_opening(epochs_last_taken(e), draw);
 }
 
+/* A follower's directory that opens as primary has won no election. */
+static dw_history_gap opening_gap(dw_engine *e, uint32_t reason) {
+  if (e->history.opening_gap) return e->history.opening_gap;
+  if (history_unverified(e)) return DW_GAP_COPY;
+  return reason == EPOCH_PROMOTED || (reason == EPOCH_OPENED && e->node.follows) ? DW_GAP_FORCED : DW_GAP_NONE;
+}
+
 int role_open(dw_engine *e, const struct wal_recovery *rec) {
   const struct epoch_list *known = &e->epochs;
   uint64_t last = epochs_last(e), epoch = 1;
@@ -484,9 +491,10 @@ int role_open(dw_engine *e, const struct wal_recovery *rec) {
                    "%s: cannot open as primary: term %llu has no epoch numbers left. Open the node as a follower and "
                    "promote it. No data is lost",
                    e->dir, (ull)epoch_term(epochs_last_taken(e)));
+  const dw_history_gap gap = opening_gap(e, reason);
   if (epoch != e->noted_epoch) rc = role_save(e, epoch, false);
   cluster_time_begin(e);
-  return rc ? rc : epoch_start(e, epoch, reason, e->gate.commit);
+  return rc ? rc : epoch_start(e, epoch, reason, gap, e->gate.commit);
 }
 
 /* ---- promotion and demotion ------------------------------------------------------------------ */
@@ -572,7 +580,7 @@ static int check_promotion(dw_engine *e, uint64_t epoch) {
 /* The apply role held, not mu. Nothing of the tail is committed, and nobody hears of it, before the epoch's record is
  * durable: what needed no followers is committed by this epoch alone, and where it does not come about the next
  * primary's log may lack it. */
-static int begin_epoch(dw_engine *e, uint64_t epoch, dw_lsn commit, bool followed) {
+static int begin_epoch(dw_engine *e, uint64_t epoch, dw_history_gap gap, dw_lsn commit, bool followed) {
   struct log_tail tail = {0};
   disk_begin(e, DISK_SYNC);
   int rc = wal_sync(e->wal, NULL);
@@ -581,7 +589,7 @@ static int begin_epoch(dw_engine *e, uint64_t epoch, dw_lsn commit, bool followe
   if (rc == DW_OK) rc = tail_read(e, &tail);
   if (rc == DW_OK) rc = role_save(e, epoch, false);
   cluster_time_begin(e);
-  if (rc == DW_OK && (rc = epoch_start(e, epoch, EPOCH_PROMOTED, commit))) {
+  if (rc == DW_OK && (rc = epoch_start(e, epoch, EPOCH_PROMOTED, gap, commit))) {
     const struct dw_message why = dw_error_keep();
     (void)role_save(e, 0, followed); /* else its history would call it a primary, once others have newer epochs */
     dw_fail_again(rc, &why);
@@ -615,6 +623,10 @@ static void become_primary(dw_engine *e, uint64_t epoch) {
 }
 
 int engine_promote(dw_engine *e, uint64_t epoch) {
+  return engine_promote_with_gap(e, epoch, history_unverified(e) ? DW_GAP_COPY : DW_GAP_NONE);
+}
+
+int engine_promote_with_gap(dw_engine *e, uint64_t epoch, dw_history_gap gap) {
   struct request_list done;
   request_list_init(&done);
   pthread_mutex_lock(&e->mu);
@@ -624,7 +636,7 @@ int engine_promote(dw_engine *e, uint64_t epoch) {
     const dw_lsn commit = e->gate.commit;
     const bool followed = e->node.follows;
     pthread_mutex_unlock(&e->mu);
-    rc = begin_epoch(e, epoch, commit, followed);
+    rc = begin_epoch(e, epoch, gap, commit, followed);
     pthread_mutex_lock(&e->mu);
     if (rc == DW_OK)
       become_primary(e, epoch);

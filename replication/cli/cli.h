@@ -63,6 +63,7 @@ int cli_go_on(int argc, char **argv);
 int cli_archive(int argc, char **argv);
 int cli_archive_drill(int argc, char **argv);
 int cli_new_identity(int argc, char **argv);
+int cli_declare_copy(int argc, char **argv);
 int cli_promote(int argc, char **argv);
 int cli_switchover(int argc, char **argv);
 int cli_drill(int argc, char **argv);

@@ -196,6 +196,12 @@ static const struct cli_command roles[] = {
    "was removed from its cluster be added again. The data is kept. The directory must not be in use.",
    NO_FLAGS},
 
+  {"declare-copy", NULL, "DIR|HOST:PORT", cli_declare_copy, CLI_ACTS | CLI_DIALS, "declare that a node was rolled back to a snapshot",
+   "Declares that a data directory is an older copy of itself, which the node cannot detect after a disk or virtual "
+   "machine snapshot was rolled back. The node then does not guess decisions about earlier prepared transactions. Run "
+   "it on the directory before you start the node, if you can. See docs/operations/backup/copying.md.",
+   NO_FLAGS},
+
   {"pause", NULL, COORDINATOR_USAGE, cli_pause, CLI_ACTS, "turn automatic failover off",
    "Turns automatic failover off for the whole cluster until you run `dabbawal resume`. See docs/concepts/failover.md.",
    coordinator_flags},

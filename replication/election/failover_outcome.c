@@ -29,10 +29,13 @@ static bool extend_loss(struct failover_outcome *o, dw_point end) {
   return true;
 }
 
-bool outcome_log_end(struct failover_outcome *o, uint64_t node_id, dw_point end, bool stopped) {
+bool outcome_log_end(struct failover_outcome *o, uint64_t node_id, dw_point end, enum log_end_kind kind) {
   dw_failover *r = &o->report;
   if (end.epoch > o->longest.epoch || (end.epoch == o->longest.epoch && end.lsn > o->longest.lsn)) o->longest = end;
-  const bool now_final = !r->loss_final && stopped && node_id == r->old_primary && ends_in_replaced_epoch(o, end);
+  /* The old primary's log has its own epoch, so an earlier end is that of a new directory. */
+  if (node_id == r->old_primary && (kind == LOG_END_OF_A_COPY || end.epoch < o->old_epoch)) o->old_log_lost = true;
+  const bool now_final = !r->loss_final && kind == LOG_END_FINAL && node_id == r->old_primary && !o->old_log_lost &&
+                         ends_in_replaced_epoch(o, end);
   if (now_final) r->loss_final = 1;
   return extend_loss(o, end) || now_final;
 }
@@ -45,6 +48,7 @@ void outcome_start(struct failover_outcome *o, const dw_promote_options *opt, ui
                             .wall_ms = wall_ms,
                             .old_primary = old_primary};
   o->started_ns = now_ns;
+  o->old_log_lost = false;
 }
 
 void outcome_elected(struct failover_outcome *o, bool handover, bool forced, bool sync) {
@@ -53,6 +57,11 @@ void outcome_elected(struct failover_outcome *o, bool handover, bool forced, boo
   r->forced = forced;
   o->handover = handover && !forced;
   o->sync = sync;
+}
+
+void outcome_from_copy(struct failover_outcome *o) {
+  o->sync = false;
+  o->old_log_lost = true;
 }
 
 void outcome_complete(struct failover_outcome *o, const struct epoch_record *begun, const struct epoch_record *previous,

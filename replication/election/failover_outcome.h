@@ -14,19 +14,27 @@ struct failover_outcome {
   dw_point longest;               /* the most advanced log end that another node has reported */
   uint64_t old_epoch, started_ns;
   bool handover, sync; /* as given to outcome_elected */
+  bool old_log_lost;   /* a node with the old primary's id may not have that primary's log */
+};
+
+enum log_end_kind {
+  LOG_END_MAY_GROW,
+  LOG_END_FINAL,    /* the node does not write to its log any more */
+  LOG_END_OF_A_COPY /* the node may once have had a longer log */
 };
 
 /* The primary of `epoch` was alive at `at_ns`. */
 void outcome_primary_alive(struct failover_outcome *, uint64_t epoch, uint64_t at_ns);
-/* Another node's log ends at `end`. `stopped`: that node does not write to it any more. Returns true if this changes
- * the report of a completed promotion. */
-bool outcome_log_end(struct failover_outcome *, uint64_t node_id, dw_point end, bool stopped);
+/* Another node's log ends at `end`. Returns true if this changes the report of a completed promotion. */
+bool outcome_log_end(struct failover_outcome *, uint64_t node_id, dw_point end, enum log_end_kind);
 
 void outcome_start(struct failover_outcome *, const dw_promote_options *, uint64_t old_primary, uint64_t wall_ms,
                    uint64_t now_ns);
 /* The promotion has its promises. It may have turned into a handover, or may no longer be forced. `sync`: writes wait
  * until followers have them on disk. */
 void outcome_elected(struct failover_outcome *, bool handover, bool forced, bool sync);
+/* Call this after outcome_elected if the election relied on a copied data directory. */
+void outcome_from_copy(struct failover_outcome *);
 /* `previous` is the last epoch before `begun`; all zero if it is unknown. If another node began it, that node is the
  * old primary. */
 void outcome_complete(struct failover_outcome *, const struct epoch_record *begun, const struct epoch_record *previous,

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "engine/encryption/encryption.h"
+#include "engine/role/history.h"
 #include "replication/checkpoint/checkpoint_reuse.h"
 #include "replication/node/bootstrap/archive_catch_up.h"
 #include "replication/node/node.h"
@@ -607,6 +608,24 @@ static void relays_lost(struct node *n) {
 
 /* ---- driving --------------------------------------------------------------------------------- */
 
+/* Only a primary answers a probe. The log counts, and not what is applied, so a delayed follower catches up too. */
+static void verify_history(struct node *n, dw_lsn primary_commit, uint64_t round_trip_ns) {
+  struct engine_positions pos;
+  if (!history_unverified(n->e) || receiver_state(n->follow->r) != DW_PEER_STREAMING) return;
+  engine_positions(n->e, &pos);
+  if (pos.tail.lsn >= primary_commit) history_caught_up(n->e, node_now(n) - round_trip_ns);
+}
+
+/* Data that comes from an unverified node is no better here. */
+static void on_members(struct node *n, const struct recv_action *a) {
+  struct receiver_upstream upstream;
+  members_heard(n, a->members, a->epoch, n->follow->upstream);
+  receiver_upstream(n->follow->r, &upstream);
+  const struct msg_member *m = members_find(a->members, upstream.node_id);
+  if (m && m->formats.features & NODE_MAY_LACK_WRITES && !history_unverified(n->e) && history_suspect(n->e))
+    engine_log(n->e, DW_LOG_WARN, "cannot record that this node has copied data: %s", dw_last_error());
+}
+
 static void follow_do(struct node *n, const struct recv_action *a) {
   switch (a->type) {
   case RECV_CONNECT: on_connect(n); break;
@@ -626,6 +645,7 @@ static void follow_do(struct node *n, const struct recv_action *a) {
       engine_clock_heard(n->e, a->probe.clock.node_id, a->probe.clock.wall_ns, a->probe.round_trip_ns);
     if (a->probe.clock.log_ns) engine_log_time_heard(n->e, a->probe.clock.log_ns, a->probe.round_trip_ns);
     engine_primary_answered(n->e, a->probe.clock.log_ns ? 0 : a->probe.clock.wall_ns, a->probe.round_trip_ns);
+    verify_history(n, a->probe.commit_lsn, a->probe.round_trip_ns);
     strong_answered(n, a->probe.id, a->probe.commit_lsn);
     relays_answer(n, a->probe.id, a->probe.commit_lsn, &a->probe.clock);
     break;
@@ -633,7 +653,7 @@ static void follow_do(struct node *n, const struct recv_action *a) {
     strong_lost(n);
     relays_lost(n);
     break;
-  case RECV_MEMBERS: members_heard(n, a->members, a->epoch, n->follow->upstream); break;
+  case RECV_MEMBERS: on_members(n, a); break;
   case RECV_NEWS: pubsub_relay_received(n, &a->news); break;
   case RECV_LOG: engine_log(n->e, a->log.level, "%s", a->log.text); break;
   case RECV_CLOSE:

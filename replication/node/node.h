@@ -33,6 +33,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "dabbawal_admin.h"
 #include "engine/core/engine.h"
 #include "engine/core/live_options.h"
 #include "replication/checkpoint/checkpoint_recv.h"
@@ -200,6 +201,7 @@ struct role_change {
   bool job;                       /* demotion or promotion runs in a worker */
   struct node *n;
   uint64_t epoch;
+  dw_history_gap gap;
   int rc;
   char why[400];
 };
@@ -435,7 +437,7 @@ void change_role_pump(struct node *, uint64_t now_ns);
 bool change_role_idle(const struct node *);                       /* no job is left */
 bool change_role_follow_told(struct node *, const char *primary); /* by a new primary; false: another change is under way */
 bool change_role_stream_ended(struct node *);                      /* ends it; false: its jobs are not back yet, ask again */
-void change_role_begin_epoch(struct node *, uint64_t epoch);      /* promote_begun follows */
+void change_role_begin_epoch(struct node *, uint64_t epoch, dw_history_gap); /* promote_begun follows */
 void change_role_resume(struct node *);                           /* follows n->primary again, if anybody */
 void change_role_answer(struct node *, int rc, const char *why);  /* the request is done */
 

@@ -10,6 +10,7 @@
 #include "engine/encryption/encryption.h"
 #include "engine/erasure/erasure.h"
 #include "engine/format/features.h"
+#include "engine/role/history.h"
 #include "replication/membership/members.h"
 #include "replication/node/node.h"
 
@@ -50,6 +51,7 @@ void formats_pump(struct node *n) {
   if (now.holds > now.reads) now.holds = now.reads;
   now.lowest = now.reads;
   now.features = now.shared_features = engine_supported_features(n->e) | encryption_node_flags(n->e);
+  if (history_unverified(n->e)) now.features |= NODE_MAY_LACK_WRITES;
   now.purged_lsn = n->role == DW_FOLLOWER ? erasures_report(n->e, answers_for_purge, n) : 0;
   if (n->role == DW_FOLLOWER) add_followers(n, &now); /* A primary tracks its followers individually. */
   if (memcmp(&now, &n->members.self.formats, sizeof now) == 0) return;
@@ -60,5 +62,5 @@ void formats_pump(struct node *n) {
 
 void formats_heard(struct node *n, uint64_t node_id, const struct msg_formats *m) {
   engine_known_reads(n->e, node_id, m->reads, m->lowest);
-  engine_known_features(n->e, node_id, m->features, m->shared_features);
+  engine_known_features(n->e, node_id, m->features & ~NODE_MAY_LACK_WRITES, m->shared_features);
 }

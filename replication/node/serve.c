@@ -424,7 +424,9 @@ static void on_locate(struct peer *p, const struct msg_hello *hello) {
     residency_note_follower(p);
     formats_heard(n, hello->node_id, &hello->formats);
     erasures_note_node(n->e, hello->node_id, 0); /* its directory may be an older copy */
-    if (!p->guest) role_watch_log_end(n, hello->node_id, &hello->tail, true);
+    if (!p->guest)
+      role_watch_log_end(n, hello->node_id, &hello->tail,
+                         hello->formats.features & NODE_MAY_LACK_WRITES ? LOG_END_OF_A_COPY : LOG_END_FINAL);
     p->admitted = n->members_changed = true;
     p->spoke = false;
     peer_identity_new_follower(n, p);

@@ -232,7 +232,7 @@ static int finish_prepared(struct engines all, dw_engine *e, const dw_prepared *
     cluster_id_text(all.at[i], cluster);
     if (strcmp(cluster, p->decider) == 0) rc = dw_prepared_decision(all.at[i], NULL, &p->id, cluster, flags, &state);
   }
-  if (rc || state == DW_TXN_UNKNOWN || !p->participant) return rc;
+  if (rc || state == DW_TXN_UNKNOWN || !p->participant || (p->predates_gap && state == DW_TXN_FORGOTTEN)) return rc;
   return (state == DW_TXN_COMMITTED ? dw_prepared_commit : dw_prepared_abort)(e, NULL, &p->id, flags, &lsn);
 }
 

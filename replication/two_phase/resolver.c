@@ -7,6 +7,7 @@
 
 #include "engine/core/access.h"
 #include "engine/format/features.h"
+#include "engine/prepared/summary.h"
 #include "replication/two_phase/remote.h"
 #include "replication/two_phase/resolver_worker.h"
 #include "wal/base/minmax.h"
@@ -85,6 +86,7 @@ static void scan(struct resolver *r) {
   pthread_mutex_unlock(&shared->mu);
   const uint64_t now_ms = remote_now_ms();
   if (engine_role(shared->e) == DW_PRIMARY) (void)prepared_each(shared->e, NULL, note_entry, shared);
+  prepared_summary_refresh(shared->e);
   join_workers(r, false);
   pthread_mutex_lock(&shared->mu);
   deciders_drop(&shared->deciders, now_ms - least(now_ms, IDLE_MS), resolver_worker_close);

@@ -76,7 +76,9 @@ static int take_steps(struct resolver_worker *w, struct local_step *steps, size_
 
 static int check_answer(struct resolver_worker *w, const struct prepared_step *q) {
   if (q->state == DW_TXN_UNKNOWN)
-    return dw_fail(DW_DIVERGED, "it is not the cluster that transaction %s names; it may have been restored",
+    return dw_fail(DW_DIVERGED,
+                   "it does not know the decision about transaction %s, because it was restored, copied or promoted by "
+                   "force; see 'dabbawal prepared resolve'",
                    prepared_id_text(&q->id).text);
   if (q->action == PREPARED_CONFIRM && q->state == DW_TXN_ABORTED)
     engine_log(w->e, DW_LOG_ERROR,

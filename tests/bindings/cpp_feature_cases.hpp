@@ -130,6 +130,10 @@ START_TEST(an_encrypted_node_is_backed_up_and_restored) {
   ck_assert(made.made && admin::restore(url, root / "copy", how).lsn == made.lsn);
   engine copy = admin::open_encrypted(root / "copy", key);
   admin::go_on(copy);
+  ck_assert(admin::history_get(copy).gap == DW_GAP_RESTORE);
+  ck_assert(admin::try_declare_copy_dir(root / "copy").error().code() == DW_LOCKED);
+  admin::declare_copy(copy);
+  ck_assert(admin::history_get(copy).gap == DW_GAP_COPY);
   ck_assert(*copy.get("a") == "1");
 }
 END_TEST

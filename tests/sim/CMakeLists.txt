@@ -56,6 +56,9 @@ add_test(NAME sim.feed COMMAND nice $<TARGET_FILE:dw_sim> --count ${collection_s
 add_test(NAME sim.links COMMAND nice $<TARGET_FILE:dw_sim> --count ${link_seeds} --seed 70000001)
 # The seeds from 80000000 on move money between three clusters with two-phase commit.
 add_test(NAME sim.two_phase COMMAND nice $<TARGET_FILE:dw_sim> --count ${link_seeds} --seed 80000001 --twice)
+# The seeds from 120000000 on do so while clusters lose history or a site.
+add_test(NAME sim.disasters COMMAND nice $<TARGET_FILE:dw_sim> --count ${link_seeds} --seed 120000001)
+set_tests_properties(sim.disasters PROPERTIES TIMEOUT 3600 LABELS sim)
 set_tests_properties(sim.members sim.regions sim.collections sim.feed sim.links sim.two_phase PROPERTIES TIMEOUT 3600 LABELS sim COST 30)
 # The seeds from 110000000 on have voters that cannot be promoted, from which a candidate must fetch commits.
 add_test(NAME sim.fetch COMMAND nice $<TARGET_FILE:dw_sim> --count ${member_seeds} --seed 110000001)

@@ -27,7 +27,8 @@ static void usage(FILE *to) {
               "Seeds from 30000000 to 49999999 also lose whole regions.\n"
               "Seeds from 70000000 to 79999999 run three linked clusters.\n"
               "Seeds from 80000000 to 89999999 move money between three clusters with two-phase commit.\n"
-              "Seeds from 110000000 to 119999999 have voters that cannot be promoted.\n");
+              "Seeds from 110000000 to 119999999 have voters that cannot be promoted.\n"
+              "Seeds from 120000000 to 129999999 run two-phase commit while clusters lose history or a site.\n");
 }
 
 static double seconds(void) {
@@ -40,7 +41,8 @@ static double seconds(void) {
 static uint64_t run_seed(uint64_t seed, bool trace, struct sim_stats *sum) {
   static struct world w;
   if (seed - LINKS_FIRST_SEED < LINKS_SEEDS) return links_run(seed, trace, sum);
-  if (seed - TWO_PHASE_FIRST_SEED < TWO_PHASE_SEEDS) return two_phase_run(seed, trace, sum);
+  if (seed - TWO_PHASE_FIRST_SEED < TWO_PHASE_SEEDS || seed - DISASTER_FIRST_SEED < TWO_PHASE_SEEDS)
+    return two_phase_run(seed, trace, sum);
   world_run(&w, seed, trace, sum);
   return w.trace_hash;
 }

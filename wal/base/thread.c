@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "wal/base/status.h"
@@ -100,4 +101,9 @@ int threads_available(unsigned n) {
   pthread_cond_destroy(&probe.over_cond);
   pthread_mutex_destroy(&probe.mu);
   return rc;
+}
+
+uint64_t thread_cpu_ns(void) {
+  struct timespec t;
+  return clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t) ? 0 : (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
 }

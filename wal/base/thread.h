@@ -9,6 +9,7 @@
 
 #include <pthread.h>
 #include <signal.h>
+#include <stdint.h>
 
 #define THREAD_NAME_BYTES 16
 
@@ -25,5 +26,8 @@ int threads_available(unsigned n);
  * signals_block saves the previous mask in `before` for signals_restore. */
 void signals_block(sigset_t *before);
 void signals_restore(const sigset_t *before);
+
+/* Returns this thread's CPU time. Elapsed time would overstate a cost on a busy machine. */
+uint64_t thread_cpu_ns(void);
 
 #endif

@@ -1,7 +1,10 @@
-/* dabbawal restore, and dabbawal go-on, which resumes key expiry in a restored cluster. */
+/* dabbawal restore, and the commands that follow a recovery: go-on and declare-copy. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
 
+#include "dabbawal_admin.h"
 #include "replication/cli/backup/archive_common.h"
 #include "replication/cli/backup/restore_keys.h"
 #include "replication/cli/cli.h"
@@ -12,7 +15,7 @@
 #include "replication/server/resp/client/call.h"
 #include "wal/base/rfc3339.h"
 
-#define GO_ON_MS 30000u
+#define COMMAND_MS 30000u
 
 typedef unsigned long long ull;
 
@@ -115,18 +118,40 @@ int cli_restore(int argc, char **argv) {
   return code;
 }
 
-int cli_go_on(int argc, char **argv) {
-  const char *node;
+static int send_command(const char *node, const char *command) {
   struct buf text = {0};
-  size_t n;
   char kind;
-  if (!cli_arguments("go-on", argc, argv, NULL, 0, &node, 1, 1, &n)) return EXIT_CONFIG;
   char *address = cli_node(node);
-  if (!address) return cli_fail("go-on", EXIT_CONFIG, "%s", dw_last_error());
-  const int rc = resp_call(address, GO_ON_MS, "DW.GOON", &kind, &text);
+  if (!address) return EXIT_CONFIG;
+  const int rc = resp_call(address, COMMAND_MS, command, &kind, &text);
   free(address);
   buf_free(&text);
-  if (rc) return cli_fail("go-on", EXIT_RUNTIME, "%s", dw_last_error());
+  return rc ? EXIT_RUNTIME : EXIT_OK;
+}
+
+int cli_go_on(int argc, char **argv) {
+  const char *node;
+  size_t n;
+  if (!cli_arguments("go-on", argc, argv, NULL, 0, &node, 1, 1, &n)) return EXIT_CONFIG;
+  const int code = send_command(node, "DW.GOON");
+  if (code) return cli_fail("go-on", code, "%s", dw_last_error());
   printf("key expiry has resumed\n");
+  return EXIT_OK;
+}
+
+static int declare_directory(const char *dir) {
+  int rc = owner_check(dir, "NODE");
+  if (rc == DW_OK) rc = dw_declare_copy_dir(dir);
+  return rc == DW_OK ? EXIT_OK : rc == DW_LOCKED ? EXIT_LOCKED : EXIT_RUNTIME;
+}
+
+int cli_declare_copy(int argc, char **argv) {
+  const char *where;
+  size_t n;
+  if (!cli_arguments("declare-copy", argc, argv, NULL, 0, &where, 1, 1, &n)) return EXIT_CONFIG;
+  const bool is_path = strchr(where, '/') ? !strstr(where, "://") : access(where, F_OK) == 0;
+  const int code = is_path ? declare_directory(where) : send_command(where, "DW.DECLARECOPY");
+  if (code) return cli_fail("declare-copy", code, "%s", dw_last_error());
+  printf("%s is now treated as a copy that may lack confirmed writes\n", where);
   return EXIT_OK;
 }

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "engine/lifecycle/identity.h"
+#include "engine/role/history.h"
 #include "replication/cli/cli.h"
 #include "replication/server/config/config.h"
 #include "replication/server/process/dir_owner.h"
@@ -17,6 +18,7 @@ typedef unsigned long long ull;
 static int renew(struct env *env, const char *dir, struct node_file *node) {
   int rc = node_file_load(env, dir, node);
   const ull old = node->node_id;
+  if (rc == DW_OK) rc = history_file_write(env, dir); /* copy detection ignores a PLACE file of another identity */
   if (rc == DW_OK) rc = node_file_renew(env, node, 0);
   if (rc == DW_OK) rc = node_file_save(env, dir, node);
   if (rc == DW_OK) printf("the node id of %s was changed from %llu to %llu\n", dir, old, (ull)node->node_id);

@@ -24,7 +24,7 @@ static void print_transaction(const struct record *r) {
   record_print_text(r, "", "id");
   record_print_text(r, ": ", "state");
   printf(" %s ago", words_time((double)record_number(r, "age_ms")).text);
-  if (record_number(r, "restored")) fputs(", restored from a backup", stdout);
+  if (record_number(r, "restored")) fputs(", before a gap in the history; an operator must resolve it", stdout);
   print_decider(r);
   if (record_bytes(r, "unconfirmed").size) record_print_text(r, "\n  not confirmed by participant ", "unconfirmed");
   if (locks) fputs("\n  locks:", stdout);

@@ -275,6 +275,11 @@ static void node_lines(FILE *f, const cJSON *o) {
   const char *copy_of = text_of(o, "copy_of");
   if (*copy_of && strcmp(copy_of, "?") != 0)
     fprintf(f, "  COPY     this data directory is a copy of %s and has the same node id\n", copy_of);
+  const cJSON *history = cJSON_GetObjectItemCaseSensitive(o, "history");
+  if (is_true(history, "unverified")) fputs("  history  copied data that has not caught up with a primary\n", f);
+  if (history && *text_of(history, "gap"))
+    fprintf(f, "  history  confirmed writes may be missing after LSN %s (%s)\n", number_of(history, "gap_lsn", a),
+            text_of(history, "gap"));
   format_line(f, o);
   tls_line(f, o);
   archive_line(f, o);

@@ -111,7 +111,10 @@ enum asker_state asker_pump(struct asker *a) {
 
 const struct msg_fenced *asker_take(struct asker *a) {
   const struct msg_fenced *m = fencer_take(&a->f);
-  if (m->has_data) role_watch_log_end(a->n, m->node_id, &m->durable, m->fenced || m->role == DW_FOLLOWER);
+  const enum log_end_kind kind = !m->has_data || m->formats.features & NODE_MAY_LACK_WRITES ? LOG_END_OF_A_COPY
+                                 : m->fenced || m->role == DW_FOLLOWER                      ? LOG_END_FINAL
+                                                                                            : LOG_END_MAY_GROW;
+  role_watch_log_end(a->n, m->node_id, &m->durable, kind);
   return m;
 }
 

@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "engine/role/history.h"
 #include "replication/node/node.h"
 #include "replication/node/role/role_watch.h"
 #include "replication/util/address.h"
@@ -214,7 +215,7 @@ static void demote_done(void *arg) {
 
 static void promote_run(void *arg) { /* worker */
   struct role_change *c = arg;
-  c->rc = engine_promote(c->n->e, c->epoch);
+  c->rc = engine_promote_with_gap(c->n->e, c->epoch, c->gap);
   if (c->rc) dw_error_copy(c->why, sizeof c->why);
 }
 
@@ -244,8 +245,9 @@ static void start_job(struct node *n, void (*run)(void *), void (*done)(void *))
   done(c);
 }
 
-void change_role_begin_epoch(struct node *n, uint64_t epoch) {
+void change_role_begin_epoch(struct node *n, uint64_t epoch, dw_history_gap gap) {
   n->role_change.epoch = epoch;
+  n->role_change.gap = gap;
   start_job(n, promote_run, promote_done);
 }
 

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "engine/role/history.h"
 #include "replication/election/promotion.h"
 #include "engine/encryption/encryption.h"
 #include "replication/node/node.h"
@@ -36,6 +37,8 @@ static void fill(struct node *n, struct msg_fenced *m) {
   m->staleness_ms = pos.staleness_ms;
   m->formats = n->members.self.formats;
   if (encryption_log_key(n->e)) m->formats.features |= NODE_LOG_ENCRYPTED; /* the copy above can be a tick old */
+  m->formats.features &= ~NODE_MAY_LACK_WRITES;
+  if (history_may_lack_writes(n->e)) m->formats.features |= NODE_MAY_LACK_WRITES;
   snprintf(m->primary, sizeof m->primary, "%s", pos.role == DW_PRIMARY ? n->members.self.client : n->primary);
 }
 
@@ -185,7 +188,7 @@ void fence_answer(struct peer *p, const struct msg_fence *ask) {
   p->fence_waits = ask->take_over_ms && !take_over_answer(p, ask, &m);
   if (p->fence_waits) return;
   formats_heard(n, ask->node_id, &ask->formats);
-  role_watch_log_end(n, ask->node_id, &ask->durable, false);
+  role_watch_log_end(n, ask->node_id, &ask->durable, LOG_END_MAY_GROW);
   char address[DW_ADDRESS_BYTES];
   reach(p, ask->address, address);
   if (n->trust || n->membership.record) reach_as_named(n, ask->node_id, address);

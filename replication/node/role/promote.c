@@ -18,6 +18,7 @@
 #include "engine/encryption/encryption.h"
 #include "engine/maintenance/forecast.h"
 #include "engine/membership/removed.h"
+#include "engine/role/history.h"
 #include "replication/election/promotion.h"
 #include "replication/node/node.h"
 #include "replication/node/role/asker.h"
@@ -338,6 +339,16 @@ static void fetch(struct node *n, uint64_t now_ns) {
   failed(n, rc, why);
 }
 
+/* An election proves that nothing is lost only if every voter remembers what it has acknowledged. A primary that hands
+ * over has all writes, and has checked that this node has them too. */
+static dw_history_gap gap_of(struct node *n, const struct promotion *p) {
+  if (p->cfg.handover && !p->cfg.force) return DW_GAP_NONE;
+  bool copied = history_may_lack_writes(n->e);
+  for (size_t i = 0; i < p->cfg.peers; i++)
+    copied |= p->peer[i].answered && p->peer[i].last.formats.features & NODE_MAY_LACK_WRITES;
+  return copied ? DW_GAP_COPY : p->cfg.force ? DW_GAP_FORCED : DW_GAP_NONE;
+}
+
 static bool all_told(const struct candidate *c) {
   for (size_t i = 0; i < c->count; i++)
     if (!c->p.peer[i].answered && !c->p.peer[i].unreachable) return false;
@@ -398,8 +409,9 @@ uint64_t promote_pump(struct node *n, uint64_t now_ns) {
     if (!c->beginning) {
       c->beginning = true;
       expect_followers(n, UINT64_MAX); /* their time starts when the disk has the epoch */
-      role_watch_elected(n, &c->p.cfg);
-      change_role_begin_epoch(n, promotion_epoch(&c->p));
+      const dw_history_gap gap = gap_of(n, &c->p);
+      role_watch_elected(n, &c->p.cfg, gap == DW_GAP_COPY);
+      change_role_begin_epoch(n, promotion_epoch(&c->p), gap);
     }
     break;
   case PROMOTION_BEGUN: begun(n, now_ns); break;

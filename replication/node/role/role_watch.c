@@ -149,11 +149,12 @@ void role_watch_promoting(struct node *n, const dw_promote_options *opt, uint64_
        failover_cause_name(w->outcome.report.cause), opt->force ? ", forced" : "");
 }
 
-void role_watch_elected(struct node *n, const struct promotion_config *cfg) {
+void role_watch_elected(struct node *n, const struct promotion_config *cfg, bool from_copy) {
   if (!n->role_watch) return;
   const struct commit_defaults usual = live_commit_defaults(engine_live_options(n->e));
   outcome_elected(&n->role_watch->outcome, cfg->handover, cfg->force,
                   cfg->mode == DW_SYNC && usual.mode == DW_SYNC && usual.ack != DW_ACK_RECEIVED);
+  if (from_copy) outcome_from_copy(&n->role_watch->outcome);
 }
 
 void role_watch_promoted(struct node *n, int rc, const char *why) {
@@ -192,15 +193,15 @@ void role_watch_input(struct node *n, const struct receiver *r, uint64_t now_ns)
   /* A relay's own messages say nothing about the primary, but the answers that it passes on do. */
   const uint64_t alive_ns = u.role == DW_PRIMARY ? now_ns : receiver_fresh_as_of(r);
   if (alive_ns != UINT64_MAX) outcome_primary_alive(&n->role_watch->outcome, u.epoch, alive_ns);
-  role_watch_log_end(n, u.node_id, &(struct wal_pos){.epoch = u.epoch, .lsn = u.tail_lsn}, false);
+  role_watch_log_end(n, u.node_id, &(struct wal_pos){.epoch = u.epoch, .lsn = u.tail_lsn}, LOG_END_MAY_GROW);
 }
 
-void role_watch_log_end(struct node *n, uint64_t node_id, const struct wal_pos *end, bool stopped) {
+void role_watch_log_end(struct node *n, uint64_t node_id, const struct wal_pos *end, enum log_end_kind kind) {
   struct role_watch *w = n->role_watch;
   if (!w) return;
   const dw_failover *r = &w->outcome.report;
   const dw_lsn known = r->lost_last_lsn;
-  if (!outcome_log_end(&w->outcome, node_id, (dw_point){end->epoch, end->lsn}, stopped) || !w->replaced) return;
+  if (!outcome_log_end(&w->outcome, node_id, (dw_point){end->epoch, end->lsn}, kind) || !w->replaced) return;
   publish(n);
   if (r->lost_last_lsn > known)
     emit(n, DW_ROLE_LOSS, r, "node %s has writes from before the failover that this node lacks: %s",

@@ -25,6 +25,7 @@ from .batch import make_token as make_token
 from .constants import *
 from .engine import Engine as Engine
 from .engine import Server as Server
+from .engine import declare_copy_dir as declare_copy_dir
 from .engine import restore as restore
 from .errors import *
 from .errors import Invalid as Invalid

@@ -326,6 +326,15 @@ dw_restore_result = Struct(
     frozen_ns=U64,
     archive_ends=INT,
 )
+dw_history = Struct(
+    records.History,
+    unverified=INT,
+    gap=ENUM,
+    gap_epoch=U64,
+    gap_lsn=U64,
+    gap_ms=U64,
+    reserved=Array(U64, 4),
+)
 dw_bytes = Only("data", Struct(
     dict,
     data=Counted(BINARY, "size"),
@@ -667,7 +676,8 @@ dw_prepared = Struct(
     remotes=Chars(1024),
     user=Chars(65),
     credentials=Chars(65),
-    reserved=Array(U64, 4),
+    predates_gap=U64,
+    reserved=Array(U64, 3),
 )
 dw_lock = Struct(
     records.Lock,
@@ -860,6 +870,9 @@ dw_last_in_doubt = Function("dw_last_in_doubt", INT, Output(U64))
 dw_version = Function("dw_version", ADDRESS)
 dw_options_change = Function("dw_options_change", INT, ADDRESS, Pointer(dw_options), SIZE)
 dw_restore = Function("dw_restore", INT, TEXT, TEXT, Pointer(dw_restore_options), SIZE, Output(dw_restore_result), SIZE)
+dw_history_get = Function("dw_history_get", INT, ADDRESS, Output(dw_history))
+dw_declare_copy = Function("dw_declare_copy", INT, ADDRESS)
+dw_declare_copy_dir = Function("dw_declare_copy_dir", INT, TEXT)
 dw_key_describe = Function("dw_key_describe", INT, ADDRESS, Pointer(dw_read_options), DATA, Output(dw_key_info))
 dw_iter_show_collections = Function("dw_iter_show_collections", VOID, ADDRESS, INT)
 dw_iter_type = Function("dw_iter_type", ENUM, ADDRESS)

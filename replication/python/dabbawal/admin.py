@@ -108,6 +108,14 @@ class Administration(Node):
         with self._guard():
             return write(_c.dw_go_on, self._handle)
 
+    def history_get(self) -> records.History:
+        """Says whether this node or its cluster may lack confirmed writes."""
+        return self._fetch(_c.dw_history_get)
+
+    def declare_copy(self) -> None:
+        """Declares that the data directory was rolled back to a snapshot."""
+        self._do(_c.dw_declare_copy)
+
     # ---- members
 
     def member_list(self) -> records.Membership:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Union
 
 from . import _c, records
-from ._calls import has_run, in_thread, with_progress
+from ._calls import check, has_run, in_thread, with_progress
 from ._marshal import Data, decode, to_bytes, to_list
 from ._relay import Relay
 from .admin import Administration
@@ -199,6 +199,11 @@ def _word(name: str, value: Any) -> bytes:
     if not isinstance(value, (int, str, bytes, os.PathLike)):
         raise TypeError(f"{name} must be text or an integer, as on a daemon's command line, but it is a {type(value).__name__}")
     return os.fsencode(str(value) if isinstance(value, int) else value)
+
+
+def declare_copy_dir(directory: Path) -> None:
+    """Declares that a data directory, which must not be open, was rolled back to a snapshot."""
+    check(_c.dw_declare_copy_dir(os.fsencode(directory)))
 
 
 def restore(

@@ -227,6 +227,17 @@ class RestoreResult:
 
 
 @dataclass(frozen=True)
+class History:
+    """dw_history"""
+
+    unverified: int
+    gap: int
+    gap_epoch: int
+    gap_lsn: int
+    gap_ms: int
+
+
+@dataclass(frozen=True)
 class Field:
     """dw_field"""
 
@@ -534,6 +545,7 @@ class Prepared:
     remotes: str
     user: str
     credentials: str
+    predates_gap: int
 
 
 @dataclass(frozen=True)

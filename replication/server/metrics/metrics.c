@@ -454,8 +454,8 @@ static void erasure_metrics(struct exposition *x) {
 }
 
 static void prepared_metrics(struct exposition *x) {
-  const struct prepared_status *p = &x->v->epochs.prepared;
-  if (p->unknown) return;
+  const struct prepared_summary *p = &x->v->epochs.prepared.summary;
+  if (x->v->epochs.prepared.unknown) return;
   expose_gauge(x, "prepared_transactions", p->count, "Prepared transactions, which hold locks until their decision.");
   expose_seconds(x, "prepared_oldest_seconds", p->oldest_ms, "Age of the oldest prepared transaction, or 0.");
   expose_gauge(x, "prepared_unconfirmed", p->unconfirmed, "Commits across clusters that wait for a confirmation.");

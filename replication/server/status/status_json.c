@@ -10,6 +10,7 @@
 
 #include "engine/encryption/key_usage.h"
 #include "engine/apply/delay.h"
+#include "engine/role/history.h"
 #include "replication/election/failover_outcome.h"
 #include "replication/health/delay_status.h"
 #include "replication/server/process/build_info.h"
@@ -202,6 +203,14 @@ static const char *reason_of(uint32_t reason) {
   return reason && reason < sizeof names / sizeof *names ? names[reason] : "unknown";
 }
 
+static bool add_history(cJSON *status, const dw_history *h) {
+  static const char *const names[] = {"", "restore", "copy", "forced"};
+  cJSON *o = cJSON_AddObjectToObject(status, "history");
+  return o && add_bool(o, "unverified", h->unverified) &&
+         add_text(o, "gap", h->gap <= DW_GAP_FORCED ? names[h->gap] : "unknown") && add_u64(o, "gap_lsn", h->gap_lsn) &&
+         add_u64(o, "gap_ms", h->gap_ms);
+}
+
 static bool add_epoch(cJSON *list, const struct epoch_record *r) {
   cJSON *o = cJSON_CreateObject();
   if (!o || !cJSON_AddItemToArray(list, o)) {
@@ -246,6 +255,7 @@ int status_epochs_get(dw_engine *e, struct status_epochs *out) {
   out->residency = residency_status_get(e);
   link_status_get(e, &out->links);
   prepared_status_get(e, &out->prepared);
+  out->history = history_get(e);
   erasure_status_get(e, &out->erasures);
   quorum_report_get(e, &out->quorum);
   members_known_get(e, &out->known);
@@ -433,8 +443,8 @@ char *status_json(const dw_status *s, const struct uncounted *u, const struct st
                        (!e || consumer_status_json(o, &e->consumers)) && (!e || policy_status_json(o, &e->policies)) &&
                        (!e || residency_status_json(o, &e->residency)) && (!e || link_status_json(o, &e->links)) &&
                        (!e || prepared_status_json(o, &e->prepared)) && (!e || erasure_status_json(o, &e->erasures)) &&
-                       add_text(o, "copy_of", s->copy_of) && add_outlook(o, e) && add_memory(o, s, e) &&
-                       add_state(o, s, &health) && add_last_failover(o, &s->last_failover, e)
+                       add_text(o, "copy_of", s->copy_of) && (!e || add_history(o, &e->history)) && add_outlook(o, e) &&
+                       add_memory(o, s, e) && add_state(o, s, &health) && add_last_failover(o, &s->last_failover, e)
                    ? cJSON_PrintUnformatted(o)
                    : NULL;
   cJSON_Delete(o);

@@ -6,6 +6,7 @@
 
 #include <stdbool.h>
 
+#include "dabbawal_admin.h"
 #include "dabbawal_members.h"
 #include "engine/encryption/key_usage.h"
 #include "engine/core/engine.h"
@@ -45,6 +46,7 @@ struct status_epochs {
   struct residency_status residency;
   struct link_status links;
   struct prepared_status prepared;
+  dw_history history;
   struct erasure_status erasures;
   char region_option[DW_REGION_BYTES], preferred_region[DW_REGION_BYTES]; /* --region and --prefer-region */
   size_t total, count;

@@ -423,7 +423,12 @@ class Clusters(Case):
             file.write(key)
         master_key = {"file": f"{self.root}/key"}
         self.assertEqual(d.restore(url, f"{self.root}/copy", master_key=master_key, log=lambda *_: None).lsn, backup.lsn)
-        self.open("copy", master_key=master_key).go_on()
+        copy = self.open("copy", master_key=master_key)
+        copy.go_on()
+        self.assertEqual(copy.history_get().gap, d.GAP_RESTORE)
+        self.assertRaises(d.Locked, d.declare_copy_dir, f"{self.root}/copy")
+        copy.declare_copy()
+        self.assertEqual(copy.history_get().gap, d.GAP_COPY)
         self.assertEqual(self.open("copy", master_key=master_key, read_only=True)["a"], b"1")
 
     def test_policies_residency_and_erasure(self):

@@ -10,6 +10,7 @@
 #include "tests/sim/sim.h"
 
 #define TWO_PHASE_FIRST_SEED 80000000u
+#define DISASTER_FIRST_SEED 120000000u /* the same worlds, with lost history or a lost site */
 #define TWO_PHASE_SEEDS 10000000u
 
 #define BANKS 3u
@@ -30,6 +31,9 @@ struct bank {
   dw_mode mode;
   int64_t clock_offset_ns;
   struct bank_node nodes[3], *primary, *follower, *deposed;
+  struct bank_node copy; /* of a node's disk, if `disk` is not NULL; it does not run */
+  bool copy_is_primary;
+  dw_lsn second_site_upto; /* 0: there is none; UINT64_MAX: it has what the follower has; else it was lost here */
   uint64_t down_until, cut_until, follower_stalled_until, deposed_until, resolve_at;
 };
 
@@ -45,7 +49,8 @@ struct transfer {
   } parts[BANKS];
   struct coordinator coordinator;
   uint32_t timeout_ms;
-  bool running; /* the caller is alive and has no result yet */
+  dw_txn_state outcome; /* the first that any cluster has given */
+  bool running;         /* the caller is alive and has no result yet */
 };
 
 struct bank_world {
@@ -58,6 +63,9 @@ struct bank_world {
   struct transfer transfers[MAX_TRANSFERS];
   unsigned transfers_n;
   struct bank_call *calls;
+  enum { DISASTER_NONE, DISASTER_HISTORY, DISASTER_SITE } disaster;
+  struct rng r_disaster;
+  unsigned transfers_before_gap; /* these may have lost a part in some cluster */
 };
 
 /* sim_two_phase_world.c */
@@ -82,6 +90,18 @@ void bank_step(struct bank *);
 void bank_write_now(struct bank *, write_decide_fn, void *arg);
 void bank_crash(struct bank *, bool power_cut);
 void bank_fail_over(struct bank *);
+void bank_replicate(struct bank *);
+void bank_copy(struct bank *, const struct bank_node *);
+/* How the copy of a follower becomes the primary. The copy of a primary just opens. */
+enum bank_return { RETURN_OPENED, RETURN_FORCED, RETURN_DECLARED, BANK_RETURNS };
+void bank_roll_back(struct bank *, enum bank_return); /* loses all nodes, and continues with the copy */
+
+/* sim_two_phase_disasters.c */
+void disaster_begin(struct bank_world *);
+void disaster_step(struct bank_world *);
+void disaster_end(struct bank_world *);
+void operator_step(struct bank *);
+void check_outcome(const struct bank *, const struct prepared_step *); /* of a step that has succeeded */
 
 /* sim_two_phase_deciders.c. It has its own clock and random numbers, and uses the bank only to report a violation. */
 void check_deciders_are_reached(const struct bank *);
@@ -90,6 +110,8 @@ void check_deciders_are_reached(const struct bank *);
 int bank_put(dw_batch *out, struct bank_key, int64_t number);
 void transfer_begin(struct bank_world *);
 void local_transfer(struct bank *);
-void calls_step(struct bank_world *); /* gives the callers, the resolvers and the network a turn */
+void calls_send(struct bank *, const struct prepared_step *);
+void calls_drop_resolver(struct bank *); /* its process has ended */
+void calls_step(struct bank_world *);    /* gives the callers, the resolvers and the network a turn */
 
 #endif

@@ -82,6 +82,7 @@ static void completed(void *arg, int rc, dw_lsn lsn) {
   bank_trace(c->to, "%s of %u: %s at LSN %llu, %s", c->prepares ? "prepare" : actions[c->step.action],
              get_u32(c->step.id.bytes + 12), dw_rc_name(rc), (unsigned long long)lsn,
              rc ? dw_last_error() : dw_txn_state_name(c->step.state));
+  if (rc == DW_OK && !c->prepares) check_outcome(c->to, &c->step);
   c->rc = rc;
   c->state = CALL_ANSWERED;
   travel(c);
@@ -186,6 +187,18 @@ static void resolver_step(struct bank *b) {
   b->resolve_at = b->w->now + SEC;
   if (b->primary->e) BANK_MUST(b, prepared_each(b->primary->e, NULL, resolve_entry, b));
   if (b->deposed->e) BANK_MUST(b, prepared_each(b->deposed->e, NULL, resolve_entry, b));
+}
+
+void calls_send(struct bank *b, const struct prepared_step *step) {
+  send_call((struct bank_call){.step = *step, .to = b});
+}
+
+/* A resolver's steps in its own cluster travel like messages here, but in fact they never leave its process. */
+void calls_drop_resolver(struct bank *b) {
+  for (struct bank_call *c = b->w->calls; c; c = c->next) {
+    if (c->resolver == b) c->awaited = false;
+    if (c->to == b && !c->transfer && !c->resolver && c->state == CALL_SENT) c->state = CALL_OVER;
+  }
 }
 
 /* ---- turns ----------------------------------------------------------------------------------------- */

@@ -1,6 +1,9 @@
 /* One cluster of the two-phase worlds: its primary, its follower, and what can happen to them. */
+#include "engine/admission/admission_run.h"
 #include "engine/format/features.h"
+#include "engine/role/history.h"
 #include "tests/sim/two_phase/sim_two_phase.h"
+#include "wal/base/minmax.h"
 
 /* ---- nodes ----------------------------------------------------------------------------------------- */
 
@@ -38,7 +41,7 @@ static void log_line(void *arg, dw_log_level level, const char *line) {
 }
 
 /* The defaults are weak, so that each step must raise its own protection. */
-static void open_engine(struct bank_node *n, dw_role role) {
+static void open_engine(struct bank_node *n, dw_role role, dw_history_gap gap) {
   dw_options o;
   dw_options_init(&o);
   o.mode = n->bank->mode;
@@ -53,7 +56,7 @@ static void open_engine(struct bank_node *n, dw_role role) {
   o.node_id = n->id;
   o.log = log_line;
   o.log_arg = n;
-  const struct engine_config config = {.env = disk_boot(n->disk), .store = store_mem()};
+  const struct engine_config config = {.env = disk_boot(n->disk), .store = store_mem(), .gap = (uint16_t)gap};
   BANK_MUST(n->bank, engine_open(SIM_DIR, &o, &config, &n->e));
 }
 
@@ -71,7 +74,7 @@ static void discard(struct bank_node *n) {
   n->disk = NULL;
 }
 
-static void replace(struct bank_node *n, dw_role role) {
+static void create_disk(struct bank_node *n) {
   struct bank_world *w = n->bank->w;
   discard(n);
   n->id = ++w->nodes;
@@ -84,7 +87,21 @@ static void replace(struct bank_node *n, dw_role role) {
                                                                      .synced = ignore_file,
                                                                      .syncing = ignore_sync,
                                                                      .step = ignore_step});
-  open_engine(n, role);
+}
+
+static void replace(struct bank_node *n, dw_role role) {
+  create_disk(n);
+  open_engine(n, role, DW_GAP_NONE);
+}
+
+static void ignore_copy(struct inode *from, struct inode *to) {
+  (void)from, (void)to;
+}
+
+static void copy_node(struct bank_node *to, const struct bank_node *from) {
+  create_disk(to);
+  disk_copy(to->disk, from->disk, ignore_copy);
+  to->id = from->id;
 }
 
 /* ---- the follower ---------------------------------------------------------------------------------- */
@@ -111,7 +128,7 @@ static void add_follower(struct bank *b) {
 }
 
 /* The follower often applies late, so that a promotion finds prepared transactions only in its log. */
-static void replicate(struct bank *b) {
+void bank_replicate(struct bank *b) {
   dw_engine *e = b->primary->e;
   struct ack_marks marks = {.connected = 1, .known = 1};
   struct engine_positions at;
@@ -123,6 +140,10 @@ static void replicate(struct bank *b) {
   engine_known_features(e, id.node_id, engine_supported_features(e), engine_supported_features(e));
   BANK_MUST(b, engine_replica_sync(b->follower->e, &marks.mark[LEVEL_DURABLE][0]));
   marks.mark[LEVEL_RECEIVED][0] = marks.mark[LEVEL_DURABLE][0];
+  if (b->second_site_upto) {
+    marks.regions = (struct region_marks){.others = 1, .connected = b->second_site_upto == UINT64_MAX};
+    marks.regions.durable[0] = least(marks.mark[LEVEL_DURABLE][0], b->second_site_upto);
+  }
   engine_acks(e, &marks);
   if (!rng_percent(&b->w->r_schedule, 10)) return;
   engine_positions(e, &at);
@@ -139,11 +160,11 @@ void bank_step(struct bank *b) {
   if (!b->primary->e) {
     if (b->down_until > w->now) return;
     bank_trace(b, "the primary starts");
-    open_engine(b->primary, DW_PRIMARY);
+    open_engine(b->primary, DW_PRIMARY, DW_GAP_NONE);
     if (!copy_log(b)) add_follower(b);
   }
   for (uint64_t n = rng_below(&w->r_schedule, 12); n && engine_step(b->primary->e); n--) continue;
-  if (b->follower_stalled_until <= w->now && rng_percent(&w->r_schedule, 70)) replicate(b);
+  if (b->follower_stalled_until <= w->now && rng_percent(&w->r_schedule, 70)) bank_replicate(b);
 }
 
 static void note_result(void *result, int rc, dw_lsn lsn) {
@@ -159,9 +180,12 @@ static void await_result(struct bank *b, const int *result) {
 
 void bank_write_now(struct bank *b, write_decide_fn decide, void *arg) {
   const dw_write_options durable = {.mode = DW_SYNC, .durability = DW_DURABILITY_DISK};
+  struct write_stream own = {0}; /* so that it does not queue behind a write that waits for a lock */
   int result = -1;
+  write_source_of_thread.stream = &own;
   BANK_MUST(b, conditional_write_async(b->primary->e, &durable, NULL, &(struct conditional_write){decide, arg}, true,
                                        note_result, &result));
+  write_source_of_thread.stream = NULL;
   await_result(b, &result);
 }
 
@@ -171,7 +195,7 @@ void bank_create(struct bank *b) {
   b->primary = &b->nodes[0], b->follower = &b->nodes[1], b->deposed = &b->nodes[2];
   replace(b->primary, DW_PRIMARY);
   add_follower(b);
-  replicate(b);
+  bank_replicate(b);
   BANK_MUST(b, engine_upgrade_async(b->primary->e, true, note_result, &result));
   await_result(b, &result);
   const struct hash128 id = prepared_cluster_id(b->primary->e);
@@ -180,6 +204,7 @@ void bank_create(struct bank *b) {
 
 void bank_destroy(struct bank *b) {
   for (size_t i = 0; i < 3; i++) discard(&b->nodes[i]);
+  discard(&b->copy);
 }
 
 void bank_crash(struct bank *b, bool power_cut) {
@@ -189,15 +214,43 @@ void bank_crash(struct bank *b, bool power_cut) {
   b->w->stats->crashes++;
 }
 
-void bank_fail_over(struct bank *b) {
-  struct bank_node *old = b->primary;
+static uint64_t promise_next_term(struct bank *b) {
   struct engine_positions at;
-  bank_trace(b, "the follower is promoted");
-  b->primary = b->follower, b->follower = b->deposed, b->deposed = old;
   engine_positions(b->primary->e, &at);
   const uint64_t epoch = epoch_next_term(at.epoch, (uint32_t)rng_next(&b->w->r_fault));
   BANK_MUST(b, engine_promise(b->primary->e, epoch, b->primary->id, ""));
-  BANK_MUST(b, engine_promote(b->primary->e, epoch));
+  return epoch;
+}
+
+void bank_fail_over(struct bank *b) {
+  struct bank_node *old = b->primary;
+  bank_trace(b, "the follower is promoted");
+  b->primary = b->follower, b->follower = b->deposed, b->deposed = old;
+  BANK_MUST(b, engine_promote(b->primary->e, promise_next_term(b)));
   add_follower(b);
   b->w->stats->failovers++;
+}
+
+void bank_copy(struct bank *b, const struct bank_node *n) {
+  bank_trace(b, "a node is copied");
+  b->copy.bank = b;
+  b->copy_is_primary = n == b->primary;
+  copy_node(&b->copy, n);
+}
+
+/* The simulated disk has no inode numbers, so the engine is told that it opens a copy of a primary. */
+void bank_roll_back(struct bank *b, enum bank_return how) {
+  struct bank_node *n = b->primary;
+  const bool opens = b->copy_is_primary || how == RETURN_OPENED;
+  bank_trace(b, "all nodes are lost, and the copy takes over");
+  discard(b->deposed);
+  copy_node(n, &b->copy);
+  discard(&b->copy);
+  open_engine(n, opens ? DW_PRIMARY : DW_FOLLOWER, b->copy_is_primary ? DW_GAP_COPY : DW_GAP_NONE);
+  if (!opens && how == RETURN_FORCED) BANK_MUST(b, engine_promote_with_gap(n->e, promise_next_term(b), DW_GAP_FORCED));
+  if (!opens && how == RETURN_DECLARED) {
+    BANK_MUST(b, dw_declare_copy(n->e));
+    BANK_MUST(b, engine_promote(n->e, promise_next_term(b)));
+  }
+  add_follower(b);
 }

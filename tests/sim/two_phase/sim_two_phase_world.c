@@ -67,6 +67,7 @@ static void check_books(const struct bank *b) {
 
 /* A strong read waits until a new primary has applied its log. */
 void check_told_committed(const struct transfer *t) {
+  if (t->number < t->parts->bank->w->transfers_before_gap) return;
   for (const struct transfer_part *p = t->parts; p < t->parts + t->parts_n; p++)
     if (p->bank->primary->e && engine_settled(p->bank->primary->e, NULL) == DW_OK &&
         number_at(p->bank, bank_key('r', t->number)) != p->amount)
@@ -142,6 +143,7 @@ static void settle(struct bank_world *w) {
   EACH_BANK(b, w) b->down_until = b->cut_until = b->follower_stalled_until = b->deposed_until = 0;
   for (unsigned quiet = 0; quiet < 10; quiet = is_quiet(w, &busy) ? quiet + 1 : 0) {
     if (w->now > patience) bank_violation(busy, "no lock remains", "a transaction or a decision is still listed");
+    if (w->now > patience - 90 * SEC) EACH_BANK(b, w) operator_step(b);
     step(w, 200);
   }
 }
@@ -164,6 +166,7 @@ static void run(struct bank_world *w) {
     if (rng_ppm(&w->r_work, transfer_ppm)) transfer_begin(w);
     if (rng_percent(&w->r_work, 15)) local_transfer(&w->banks[rng_below(&w->r_work, BANKS)]);
     if (rng_ppm(&w->r_fault, fault_ppm)) inject_fault(w);
+    disaster_step(w);
     step(w, 60);
     if (steps % 16 == 0) check_books(&w->banks[steps % BANKS]);
   }
@@ -182,9 +185,11 @@ uint64_t two_phase_run(uint64_t seed, bool trace, struct sim_stats *stats) {
     bank_create(b);
     bank_write_now(b, set_balances, w);
   }
+  disaster_begin(w);
   run(w);
+  disaster_end(w);
   settle(w);
-  for (unsigned i = 0; i < w->transfers_n; i++) check_transfer(&w->transfers[i]);
+  for (unsigned i = w->transfers_before_gap; i < w->transfers_n; i++) check_transfer(&w->transfers[i]);
   EACH_BANK(b, w) {
     check_books(b);
     bank_write_now(b, set_balances, w); /* a lock that only the memory still has would hold this up */

@@ -1,4 +1,4 @@
-/* DW.BACKUP, and DW.GOON, which resumes expiry after a restore.
+/* DW.BACKUP, and the commands that follow a recovery: DW.GOON and DW.DECLARECOPY.
  *
  * `dabbawal backup` downloads a checkpoint through the Redis port and writes it to the archive itself. The node
  * therefore never opens a path or URL that a client names, and needs no access to the archive. A connection holds at
@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "dabbawal_admin.h"
 #include "engine/core/engine.h"
 #include "engine/residency/residency.h"
 #include "replication/archive/backup/backup_source.h"
@@ -18,7 +19,7 @@
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/work.h"
 
-enum step { STEP_BEGIN, STEP_READ, STEP_END, STEP_RESUME_EXPIRY };
+enum step { STEP_BEGIN, STEP_READ, STEP_END, STEP_RESUME_EXPIRY, STEP_DECLARE_COPY };
 
 struct backup_work {
   struct work w;
@@ -52,6 +53,7 @@ static bool backup_run(struct work *w) {
   if (k->step == STEP_BEGIN) k->rc = backup_checkpoint_make(w->e, check_cancelled, w, &k->copy);
   if (k->step == STEP_READ) k->rc = backup_checkpoint_read(k->copy, k->piece, &k->bytes);
   if (k->step == STEP_RESUME_EXPIRY) k->rc = dw_go_on(w->e, &k->lsn);
+  if (k->step == STEP_DECLARE_COPY) k->rc = dw_declare_copy(w->e);
   if (k->rc) k->error = dw_error_keep();
   return false;
 }
@@ -81,7 +83,7 @@ static enum handled start(struct conn *c, enum step step, uint32_t piece) {
   k->w.run = backup_run;
   k->w.after = backup_after;
   k->w.waits = step == STEP_BEGIN;
-  k->w.operators = step == STEP_RESUME_EXPIRY;
+  k->w.operators = step == STEP_RESUME_EXPIRY || step == STEP_DECLARE_COPY;
   k->step = step;
   k->piece = piece;
   k->copy = c->backup;
@@ -141,9 +143,15 @@ static enum handled cmd_dw_goon(struct conn *c, const struct cmd *cmd) {
   return start(c, STEP_RESUME_EXPIRY, 0);
 }
 
+static enum handled cmd_dw_declarecopy(struct conn *c, const struct cmd *cmd) {
+  (void)cmd;
+  return start(c, STEP_DECLARE_COPY, 0);
+}
+
 /* clang-format off */
 static struct cmd_spec specs[] = {
     COMMAND("dw.backup", -2, CMD_BAD_MULTI, PERM_ADMIN | RECORDS_BEGIN, cmd_dw_backup, NULL, NO_KEY, "dabbawal", "WHERE | BEGIN [url] | READ chunk [url] | END", "Used by `dabbawal backup` to download a checkpoint of all data. WHERE returns the cluster ID, log position and archive URL. BEGIN creates the checkpoint, READ returns one chunk of it, and END releases it. Under residency rules, the URL of the destination is required.", "Not in Redis."),
+    COMMAND("dw.declarecopy", 1, CMD_BAD_MULTI, PERM_ADMIN, cmd_dw_declarecopy, NULL, NO_KEY, "dabbawal", "", "Declares that this node runs on an older copy of its data directory, such as a snapshot that was rolled back. A primary records a gap in the history. A follower is unverified until it has caught up.", "Not in Redis."),
     COMMAND("dw.goon", 1, CMD_BAD_MULTI, PERM_ADMIN | ADMIN_WRITE, cmd_dw_goon, NULL, NO_KEY, "dabbawal", "", "Resumes key expiry in a cluster that was restored from a backup. Expiry is frozen after a restore until this command is run.", "Not in Redis."),
 };
 /* clang-format on */

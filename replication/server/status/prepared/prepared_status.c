@@ -2,27 +2,12 @@
 #include "replication/server/status/prepared/prepared_status.h"
 
 #include "engine/format/features.h"
-#include "engine/prepared/prepared.h"
 #include "engine/store/prefetch_set.h"
 #include "replication/server/status/findings.h"
 #include "replication/server/status/status_fields.h"
-#include "wal/base/minmax.h"
 
 #define OLD_MS 30000.0
 #define OLD_UNCONFIRMED_MS 600000.0
-
-static int count_entry(void *status, const dw_prepared *p) {
-  struct prepared_status *s = status;
-  if (p->state == DW_TXN_PREPARED) {
-    s->count++;
-    s->restored += p->restored != 0;
-    s->oldest_ms = greatest(s->oldest_ms, p->age_ms);
-  } else {
-    s->unconfirmed++;
-    s->oldest_unconfirmed_ms = greatest(s->oldest_unconfirmed_ms, p->age_ms);
-  }
-  return DW_OK;
-}
 
 /* The status must still answer while the disk hangs, so it then reads only from memory. */
 void prepared_status_get(dw_engine *e, struct prepared_status *out) {
@@ -30,12 +15,13 @@ void prepared_status_get(dw_engine *e, struct prepared_status *out) {
   if (!(engine_features(e) & BLOCK_FEATURE_TWO_PHASE_COMMIT)) return;
   const bool disk_hangs = dw_problems(e, NULL, 0) & DW_PROBLEM_DISK_HANGS;
   if (disk_hangs) memory_reads_begin(NULL);
-  out->unknown = prepared_each(e, NULL, count_entry, out) != DW_OK;
+  out->unknown = prepared_summary_get(e, &out->summary) != DW_OK;
   if (disk_hangs) memory_reads_end();
 }
 
-bool prepared_status_json(cJSON *status, const struct prepared_status *s) {
-  if (s->unknown) return cJSON_AddNullToObject(status, "prepared") != NULL;
+bool prepared_status_json(cJSON *status, const struct prepared_status *p) {
+  const struct prepared_summary *s = &p->summary;
+  if (p->unknown) return cJSON_AddNullToObject(status, "prepared") != NULL;
   cJSON *o = cJSON_AddObjectToObject(status, "prepared");
   return cJSON_AddNumberToObject(o, "count", (double)s->count) &&
          cJSON_AddNumberToObject(o, "restored", (double)s->restored) &&
@@ -54,9 +40,11 @@ void findings_of_prepared(struct findings *all, const cJSON *status, const char 
                      "A transaction has been prepared for %s, and its keys stay locked",
                      words_time(field_number(p, "oldest_ms")).text);
     sentences_add(f->advice, "%s",
-                  restored > 0 ? "The backup contained prepared transactions. Find out their outcomes, and resolve them"
-                               : "Check that this node can reach the cluster that decides it; the node's log has the "
-                                 "reason. Force an outcome only if you know the decision");
+                  restored > 0
+                      ? "The cluster was restored, copied or promoted by force, so it may have lost decisions. Find "
+                        "out the outcomes from the other participants, and resolve the transactions"
+                      : "Check that this node can reach the cluster that decides it; the node's log has the "
+                        "reason. Force an outcome only if you know the decision");
     COMMANDS_ADD(&f->commands, all->options, "prepared", "list", self);
   }
   if (unconfirmed_ms >= OLD_UNCONFIRMED_MS) {

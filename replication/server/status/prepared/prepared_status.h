@@ -5,12 +5,11 @@
 #include <cjson/cJSON.h>
 #include <stdbool.h>
 
-#include "dabbawal.h"
+#include "engine/prepared/summary.h"
 
 struct prepared_status {
   bool unknown; /* the node cannot read its store */
-  uint64_t count, restored, oldest_ms;
-  uint64_t unconfirmed, oldest_unconfirmed_ms;
+  struct prepared_summary summary;
 };
 void prepared_status_get(dw_engine *, struct prepared_status *);
 /* Adds the member "prepared". Returns false if out of memory. */

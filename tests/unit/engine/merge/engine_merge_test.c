@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "dabbawal_admin.h"
 #include "engine/collections/map.h"
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
@@ -859,6 +860,22 @@ START_TEST(a_stock_forgets_old_origins_and_its_record_goes_with_it) {
 }
 END_TEST
 
+START_TEST(a_cluster_that_starts_from_a_copy_does_not_sell_its_share_twice) {
+  OK(add(A, "xb", 90));
+  AWAIT("shares", (exchange(), share(B) && share(C)));
+  back_up(B);
+  AWAIT("the sale", (exchange(), add(B, "xb", -90) == DW_OK));
+  exchange();
+  lose_commits(B);
+  OK(dw_declare_copy(engines[B])); /* the copy may have got the same inode numbers */
+  FAILS(add(B, "xb", -1), DW_CONFLICT, "caught up");
+  exchange();
+  everywhere("xb", "0");
+  OK(add(B, "xb", 5));
+  AWAIT("a sale after catching up", (exchange(), add(B, "xb", -1) == DW_OK));
+}
+END_TEST
+
 START_TEST(a_semi_sync_primary_that_knows_no_follower_does_not_sell) {
   OK(add(A, "xb", 10));
   options.mode = DW_SEMI_SYNC;
@@ -1070,6 +1087,7 @@ int main(void) {
   tcase_add_loop_test(t, one_cluster_inherits_the_shares_of_a_forgotten_one, 0, 2);
   tcase_add_test(t, nothing_waits_for_a_forgotten_cluster_and_it_is_refused);
   tcase_add_test(t, setting_the_same_expiry_time_again_loses_no_step);
+  tcase_add_test(t, a_cluster_that_starts_from_a_copy_does_not_sell_its_share_twice);
   tcase_add_test(t, a_semi_sync_primary_that_knows_no_follower_does_not_sell);
   tcase_add_test(t, a_rule_can_be_removed);
   tcase_add_test(t, linked_values_and_commits_are_limited);

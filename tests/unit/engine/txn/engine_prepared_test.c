@@ -701,6 +701,78 @@ START_TEST(a_restored_decider_answers_unknown_and_keeps_no_erased_key) {
 }
 END_TEST
 
+static int commit_by_force(const dw_token *id) {
+  return dw_prepared_commit(e, NULL, id, DW_PREPARED_FORCE, NULL);
+}
+
+START_TEST(after_a_gap_the_decider_decides_only_later_transactions) {
+  const dw_prepare_options o = {.decider = own_cluster, .participants = 2, .flags = RISK};
+  dw_history history;
+  dw_prepared entry;
+  start();
+  OK(prepare(writing(begin(), "k"), &a, &o));
+  OK(abort_it(&c));
+  pass(60000);
+  dw_token ahead = make_id(4); /* by a client whose clock is fast */
+  put_big_endian(ahead.bytes, BEGIN_MS + atomic_load(&passed_ms) + HOUR / 2, 6);
+  if (_i) OK(dw_declare_copy(e));
+  close_engine();
+  config.gap = _i ? DW_GAP_NONE : DW_GAP_FORCED;
+  open_engine();
+  config.gap = DW_GAP_NONE;
+  OK(dw_history_get(e, &history));
+  ck_assert(history.gap == (_i ? DW_GAP_COPY : DW_GAP_FORCED) && !history.unverified);
+  for (int round = 0; round < 2; round++) { /* the second time, all ids are old */
+    ck_assert(decision(&a, own_cluster) == DW_TXN_UNKNOWN && is_locked("k"));
+    ck_assert(decision(&b, own_cluster) == DW_TXN_UNKNOWN && decision(&ahead, own_cluster) == DW_TXN_UNKNOWN);
+    ck_assert(round || decision(&c, own_cluster) == DW_TXN_ABORTED);
+    ck_assert_int_eq(commit(&a), DW_DIVERGED);
+    ck_assert_int_eq(prepare(writing(begin(), "k2"), &b, &o), DW_STALE);
+    ck_assert_int_eq(prepare(writing(begin(), "k2"), &ahead, &o), DW_STALE);
+    pass(round ? 1000 : 20000);
+    const dw_token fresh = make_id(5), unheard = make_id(6);
+    OK(prepare(writing(begin(), "k2"), &fresh, &o));
+    OK(commit(&fresh));
+    ck_assert(decision(&unheard, own_cluster) == DW_TXN_ABORTED);
+    pass(3 * HOUR);
+    const dw_token cleanup = make_id(7);
+    OK(abort_it(&cleanup)); /* a step deletes the expired outcomes */
+  }
+  OK(dw_prepared_get(e, NULL, &a, &entry));
+  ck_assert(entry.restored && entry.predates_gap);
+  OK(commit_by_force(&a));
+  ck_assert(decision(&a, own_cluster) == DW_TXN_COMMITTED);
+  expect("k", "new");
+}
+END_TEST
+
+/* ---- the status ------------------------------------------------------------------------------------ */
+
+static uint64_t counted(void) {
+  struct prepared_summary s;
+  OK(prepared_summary_get(e, &s));
+  return s.count;
+}
+
+START_TEST(a_long_list_is_counted_only_in_the_background) {
+  struct prepared_summary s;
+  start();
+  for (unsigned i = 0; i < 600; i++) {
+    dw_token id = make_id((uint8_t)i);
+    id.bytes[14] = (uint8_t)(1 + i / 256);
+    OK(prepare(begin(), &id, &alone));
+  }
+  ck_assert_uint_eq(counted(), 600);
+  prepared_summary_refresh(e);
+  OK(prepare(begin(), &a, &alone));
+  pass(HOUR / 2);
+  OK(prepared_summary_get(e, &s));
+  ck_assert(s.count == 600 && s.oldest_ms >= HOUR / 2);
+  prepared_summary_refresh(e);
+  ck_assert_uint_eq(counted(), 601);
+}
+END_TEST
+
 /* ---- threads --------------------------------------------------------------------------------------- */
 
 #define ROUNDS 100
@@ -774,6 +846,8 @@ int main(void) {
   tcase_add_test(t, eviction_skips_locked_keys);
   tcase_add_test(t, linked_keys_are_prepared_only_at_home_and_no_new_link_breaks_a_commit);
   tcase_add_test(t, a_restored_decider_answers_unknown_and_keeps_no_erased_key);
+  tcase_add_loop_test(t, after_a_gap_the_decider_decides_only_later_transactions, 0, 2);
+  tcase_add_test(t, a_long_list_is_counted_only_in_the_background);
   tcase_add_test(t, blocking_calls_wait_for_locks_and_lose_no_update);
   suite_add_tcase(s, t);
   return check_main(s);

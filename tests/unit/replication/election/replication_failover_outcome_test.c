@@ -24,7 +24,7 @@ static void promote(dw_promote_options opt, bool sync) {
 }
 
 static bool log_end(uint64_t node_id, uint64_t epoch, dw_lsn lsn, bool stopped) {
-  return outcome_log_end(&o, node_id, (dw_point){epoch, lsn}, stopped);
+  return outcome_log_end(&o, node_id, (dw_point){epoch, lsn}, stopped ? LOG_END_FINAL : LOG_END_MAY_GROW);
 }
 
 START_TEST(the_rto_starts_at_the_last_sign_of_life) {
@@ -84,12 +84,20 @@ END_TEST
 START_TEST(logs_of_other_epochs_say_nothing_about_the_loss) {
   ck_assert(!log_end(OTHER, EARLIER_EPOCH, 500, true));
   promote((dw_promote_options){0}, false);
-  ck_assert(!log_end(OLD_PRIMARY, 0, 0, true)); /* its directory was emptied */
-  ck_assert(!log_end(OLD_PRIMARY, EARLIER_EPOCH, 500, true));
+  ck_assert(!log_end(OTHER, EARLIER_EPOCH, 500, true));
   ck_assert(!log_end(OLD_PRIMARY, NEW_EPOCH, 500, true));
   ck_assert(!r->loss_final && !r->lost_last_lsn);
   ck_assert(log_end(OLD_PRIMARY, OLD_EPOCH, START_LSN, true));
   ck_assert_str_eq(failover_loss_text(r).text, "no writes were lost");
+}
+END_TEST
+
+START_TEST(another_directory_cannot_speak_for_the_old_primary) {
+  promote((dw_promote_options){0}, true);
+  if (_i == 0) ck_assert(!log_end(OLD_PRIMARY, 0, 0, true)); /* its directory was emptied */
+  if (_i == 1) ck_assert(!log_end(OLD_PRIMARY, EARLIER_EPOCH, 500, true));
+  if (_i == 2) ck_assert(!outcome_log_end(&o, OLD_PRIMARY, (dw_point){OLD_EPOCH, 90}, LOG_END_OF_A_COPY));
+  ck_assert(!log_end(OLD_PRIMARY, OLD_EPOCH, START_LSN, true) && !r->loss_final && !r->lost_last_lsn);
 }
 END_TEST
 
@@ -101,6 +109,7 @@ int main(void) {
   tcase_add_test(t, only_a_handover_or_an_unforced_sync_promotion_is_safe);
   tcase_add_test(t, the_loss_grows_with_what_other_nodes_report);
   tcase_add_test(t, logs_of_other_epochs_say_nothing_about_the_loss);
+  tcase_add_loop_test(t, another_directory_cannot_speak_for_the_old_primary, 0, 3);
   suite_add_tcase(s, t);
   return check_main(s);
 }

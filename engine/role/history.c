@@ -1,0 +1,137 @@
+/* See history.h. */
+#include "engine/role/history.h"
+
+#include <stdlib.h>
+
+#include "engine/core/cancel_guard.h"
+#include "engine/core/internal.h"
+#include "wal/base/status.h"
+
+#define FILE_NAME "UNVERIFIED"
+
+/* ---- the answer ------------------------------------------------------------------------------------ */
+
+dw_history history_get(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const struct epoch_record gap = e->epochs.last_gap;
+  pthread_mutex_unlock(&e->mu);
+  return (dw_history){.unverified = history_unverified(e),
+                      .gap = (dw_history_gap)gap.gap,
+                      .gap_epoch = gap.epoch,
+                      .gap_lsn = gap.start.lsn,
+                      .gap_ms = gap.wall_ns / 1000000};
+}
+
+bool history_unverified(dw_engine *e) {
+  return e->history.unverified;
+}
+
+bool history_may_lack_writes(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const struct epoch_record *last = e->epochs.count ? &e->epochs.records[e->epochs.count - 1] : NULL;
+  const bool replaced = last && last->node_id == e->node.node_id && last->epoch > e->node.own_epoch;
+  pthread_mutex_unlock(&e->mu);
+  return replaced || history_unverified(e);
+}
+
+const char *history_gap_text(dw_history_gap gap) {
+  return gap == DW_GAP_RESTORE  ? "a restore from a backup"
+         : gap == DW_GAP_FORCED ? "a forced promotion"
+                                : "a start from a copied data directory";
+}
+
+/* ---- unverified nodes ------------------------------------------------------------------------------ */
+
+int history_file_write(struct env *env, const char *dir) {
+  return env_write_file_atomic(env, dir, FILE_NAME, "\n", 1);
+}
+
+static void set_unverified(dw_engine *e) {
+  e->history.since_ns = engine_now_ns(e);
+  e->history.unverified = true;
+}
+
+int history_open(dw_engine *e) {
+  bool exists = false;
+  char *path = path_join(e->dir, FILE_NAME);
+  const int rc = path ? e->env->ops->exists(e->env, path, &exists) : DW_NO_MEMORY;
+  free(path);
+  if (exists) set_unverified(e);
+  return rc;
+}
+
+int history_suspect(dw_engine *e) {
+  pthread_mutex_lock(&e->node_mu);
+  set_unverified(e);
+  const int rc = history_file_write(e->env, e->dir);
+  pthread_mutex_unlock(&e->node_mu);
+  return rc;
+}
+
+/* A file that survives makes the next opening too cautious, which is safe. */
+static void end_unverified(dw_engine *e) {
+  char *path = path_join(e->dir, FILE_NAME);
+  pthread_mutex_lock(&e->node_mu);
+  if (path && env_remove_tree(e->env, path) == DW_OK) (void)e->env->ops->sync_dir(e->env, e->dir);
+  e->history.unverified = false;
+  pthread_mutex_unlock(&e->node_mu);
+  free(path);
+}
+
+void history_caught_up(dw_engine *e, uint64_t as_of_ns) {
+  if (!history_unverified(e) || as_of_ns < e->history.since_ns) return;
+  if (engine_replica_sync(e, NULL) != DW_OK) return;
+  end_unverified(e);
+  engine_log(e, DW_LOG_INFO, "this node began with copied data, and has now caught up with the primary");
+}
+
+void history_epoch_begun(dw_engine *e, dw_history_gap gap) {
+  if (history_unverified(e)) end_unverified(e);
+  if (gap)
+    engine_log(e, DW_LOG_WARN,
+               "after %s, this cluster may lack writes that were confirmed after LSN %llu. It does not decide "
+               "prepared transactions from before this point by itself",
+               history_gap_text(gap), (unsigned long long)history_get(e).gap_lsn);
+}
+
+/* ---- the public calls ------------------------------------------------------------------------------ */
+
+int dw_history_get(dw_engine *e, dw_history *out) {
+  CANCEL_GUARD;
+  if (!e || !out) return dw_fail_null("dw_history_get", e ? "the output pointer" : "the engine");
+  if (engine_ours(e)) return DW_INVALID;
+  *out = history_get(e);
+  return DW_OK;
+}
+
+int dw_declare_copy(dw_engine *e) {
+  CANCEL_GUARD;
+  if (!e) return dw_fail_null("dw_declare_copy", "the engine");
+  if (engine_ours(e)) return DW_INVALID;
+  if (e->read_only) return dw_fail(DW_READ_ONLY, "nothing was done: this engine was opened read-only");
+  const unsigned call = engine_call_begin(e);
+  int rc = history_suspect(e);
+  pthread_mutex_lock(&e->mu);
+  const bool writes = is_primary(e) && !e->tenure.fenced;
+  pthread_mutex_unlock(&e->mu);
+  if (rc == DW_OK && writes) rc = engine_begin_after_gap(e);
+  engine_call_end(e, call);
+  return rc;
+}
+
+int dw_declare_copy_dir(const char *dir) {
+  CANCEL_GUARD;
+  struct env *env = env_posix();
+  struct env_file *lock = NULL;
+  struct node_file node;
+  if (!dir) return dw_fail_null("dw_declare_copy_dir", "the directory");
+  int rc = node_file_load(env, dir, &node);
+  if (rc) return rc == DW_NOT_FOUND ? dw_fail(DW_INVALID, "%s: not a data directory (no NODE file)", dir) : rc;
+  char *path = path_join(dir, "LOCK");
+  rc = path ? env->ops->lock(env, path, &lock) : DW_NO_MEMORY;
+  free(path);
+  if (rc) return rc;
+  rc = history_file_write(env, dir);
+  env->ops->unlock(lock);
+  return rc;
+}

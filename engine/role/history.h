@@ -1,0 +1,48 @@
+/* Answers the question "may this node's history be incomplete?". docs/operations/backup/copying.md describes what the
+ * answer is used for.
+ *
+ * A node that runs on a copied directory is "unverified": it may lack writes that its cluster has confirmed. The file
+ * DIR/UNVERIFIED keeps that state over restarts. It ends in one of two ways:
+ *
+ *   - The node catches up with a primary. Its history is then complete.
+ *   - The node becomes the primary. Its epoch record then marks a "gap", as does that of a restore or of a forced
+ *     promotion. Epoch records reach every follower, checkpoint and backup, so no later failover forgets a gap.
+ *
+ * Any thread may call these functions, without the engine's mutex. */
+#ifndef DW_ENGINE_ROLE_HISTORY_H
+#define DW_ENGINE_ROLE_HISTORY_H
+
+#include <stdatomic.h>
+
+#include "dabbawal_admin.h"
+#include "engine/core/engine.h"
+
+struct history_state {
+  dw_history_gap opening_gap;    /* engine_config.gap */
+  atomic_bool unverified;        /* changes with node_mu held */
+  atomic_uint_fast64_t since_ns; /* monotonic time at which that was set */
+};
+
+dw_history history_get(dw_engine *);
+bool history_unverified(dw_engine *); /* takes no lock */
+/* Also true if this node began the last epoch of its log, but in a directory that has since been replaced. */
+bool history_may_lack_writes(dw_engine *);
+const char *history_gap_text(dw_history_gap); /* such as "a forced promotion"; static */
+
+/* Creates DIR/UNVERIFIED durably. The caller holds the directory's lock. */
+int history_file_write(struct env *, const char *dir);
+/* At open: reads that file. */
+int history_open(dw_engine *);
+/* Makes the node unverified. If the file cannot be written, that lasts only until the engine closes. */
+int history_suspect(dw_engine *);
+/* Reports that this follower has everything that its primary had committed at that monotonic time. */
+void history_caught_up(dw_engine *, uint64_t as_of_ns);
+/* Call this after an epoch record with this `gap` is durable. */
+void history_epoch_begun(dw_engine *, dw_history_gap);
+
+/* Like engine_promote, which marks a gap only if this node is unverified. */
+int engine_promote_with_gap(dw_engine *, uint64_t epoch, dw_history_gap);
+/* Makes a running primary begin an epoch that marks a gap. Has the errors of engine_begin_above. */
+int engine_begin_after_gap(dw_engine *);
+
+#endif

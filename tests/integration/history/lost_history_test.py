@@ -1,0 +1,140 @@
+"""Tests what daemons do after they have lost history or a site. Takes SOURCE_DIR BUILD_DIR [SCENARIO...]."""
+
+import shutil
+import subprocess
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/integration/two_phase")
+from clusters import HOST, await_, dabbawal, kill_and_promote, listed, play, refusal, says, start_sync  # noqa: E402
+
+
+def prepare(node, key, *options):
+    """Returns the id."""
+    txn = node.redis.execute_command("DW.TOKEN").decode()
+    pipe = node.redis.pipeline(transaction=False).execute_command("MULTI").execute_command("SET", key, 1)
+    pipe.response_callbacks = {}
+    assert pipe.execute_command("DW.PREPARE", txn, *options).execute()[-1] == [b"OK"]
+    return txn
+
+
+def decision(node, txn):
+    return node.redis.execute_command("DW.DECISION", txn, node.status()["cluster_id"], "ACCEPTRISK").decode()
+
+
+def history(node):
+    h = node.status()["history"]
+    return h["gap"], h["unverified"]
+
+
+def take_copy(node):
+    node.end()
+    subprocess.run(["cp", "-a", node.dir, f"{node.dir}.copy"], check=True)
+    node.start()
+
+
+def lose(*some):
+    for node in some:
+        node.end(kill=True)
+        shutil.rmtree(node.dir)
+
+
+def await_copied(source, *some):
+    for node in some:
+        node.await_lsn("applied_lsn", source.status()["applied_lsn"])
+
+
+def a_cluster_that_starts_from_a_copy_knows_it_on_every_node(a, b, c):
+    peers = ",".join(f"{HOST}:{node.listen}" for node in (a, b, c))
+    flags = {node: ("--mode", "sync", "--peers", peers, "--node-id", i + 1) for i, node in enumerate((a, b, c))}
+    a.start(*flags[a])
+    for node in (b, c):
+        node.start(*flags[node], "--primary", a.listen)
+    await_("the followers", lambda: all(n.status()["failover"].startswith("ready") for n in (a, b, c)))
+    as_decider = ("DECIDER", a.status()["cluster_id"], 0, 2)
+    kept = prepare(a, "kept")  # its application decides, so that the test may take any time
+    await_copied(a, b, c)
+    take_copy(b)
+    a.redis.execute_command("DW.COMMIT", kept)
+    unheard = a.redis.execute_command("DW.TOKEN").decode()
+    lose(a, b, c)
+
+    shutil.move(f"{b.dir}.copy", b.dir)
+    b.start()
+    b.end()
+    assert history(b.start()) == ("", True)
+    for node in (a, c):
+        node.start(*flags[node], "--primary", b.listen)
+        await_("the copied data", lambda: history(node) == ("", True))  # noqa: B023
+    await_copied(b, a, c)
+    dabbawal("promote", c.resp)
+    await_("the probe write", lambda: c.status()["last_failover"]["probe_lsn"])
+    report = c.status()["last_failover"]
+    assert not report["sync_writes_safe"] and not report["loss_final"], report
+    await_("all nodes to know", lambda: all(history(node) == ("copy", False) for node in (a, b, c)))
+    says(dabbawal("status", c.resp), "confirmed writes may be missing")
+
+    await_("a failover to be possible", lambda: all(n.status()["failover"].startswith("ready") for n in (a, b)))
+    new = kill_and_promote(c, a, b)
+    await_("the follower", lambda: new.status()["takes_writes"])
+    assert history(new) == ("copy", False) and decision(new, unheard) == "unknown"
+    assert [entry["id"] for entry in listed(new)] == [kept]
+    new.redis.execute_command("DW.COMMIT", prepare(new, "later", *as_decider))
+
+
+def a_copy_that_has_caught_up_is_complete(a, b, c):
+    start_sync(a, b, c)
+    a.set("k", 1)
+    take_copy(b)
+    lose(b)
+    shutil.move(f"{b.dir}.copy", b.dir)
+    b.start()
+    await_("the copy to catch up", lambda: history(b) == ("", False))
+    says(b.log(), "has now caught up")
+    await_copied(a, b, c)
+    new = kill_and_promote(a, b, c)
+    assert history(new) == ("", False) and new.status()["last_failover"]["sync_writes_safe"]
+    other = c if new is b else b
+    await_("the new epoch", lambda: other.status()["epoch"] == new.status()["epoch"])
+    assert history(kill_and_promote(new, other, force=True)) == ("forced", False)
+
+
+def an_operator_declares_a_snapshot(node):
+    node.start("--mode", "async")
+    as_decider = ("DECIDER", node.status()["cluster_id"], 0, 2, "ACCEPTRISK")
+    says(dabbawal("declare-copy", node.dir, code=3), "declare-copy")
+    unheard = node.redis.execute_command("DW.TOKEN").decode()
+    node.end()
+    dabbawal("declare-copy", node.dir)
+    assert history(node.start()) == ("copy", False) and decision(node, unheard) == "unknown"
+
+    def prepared_before_a_declaration():
+        """On a slow machine, the resolver may abort it first."""
+        txn = prepare(node, "k", *as_decider)
+        dabbawal("declare-copy", node.resp)
+        return decision(node, txn) == "unknown" and txn
+
+    txn = await_("a kept transaction", prepared_before_a_declaration)
+    assert listed(node)[0]["restored"] and "prepared-old" in [f["finding"] for f in node.status()["findings"]]
+    says(refusal(node.redis, "DW.COMMIT", txn), "prepared resolve")
+    dabbawal("prepared", "resolve", node.resp, txn, "commit", "--force")
+    assert decision(node, txn) == "committed" and node.redis.get("k") == b"1"
+
+
+def transactions_finish_once_the_policy_of_a_lost_site_is_removed(a, b, far):
+    start_sync(a, b, far)
+    for node, region in ((a, "near"), (b, "near"), (far, "far")):
+        dabbawal("member", "set", a.resp, node.status()["node_id"], f"region={region}")
+    dabbawal("policy", "set", a.resp, "pay:", "mode=sync", "ack-regions=1")
+    first, second = prepare(a, "pay:1"), prepare(a, "pay:2")
+    far.end(kill=True)
+    await_("the loss to be noticed", lambda: sum(f["state"] == "streaming" for f in a.status()["followers"]) == 1)
+    for step in ("DW.COMMIT", "DW.ABORT"):
+        says(refusal(a.redis, step, first), "region")
+    dabbawal("policy", "remove", a.resp, "pay:")
+    a.redis.execute_command("DW.COMMIT", first)
+    a.redis.execute_command("DW.ABORT", second)
+    assert a.redis.mget("pay:1", "pay:2") == [b"1", None] and not listed(a)
+
+
+play(a_cluster_that_starts_from_a_copy_knows_it_on_every_node, a_copy_that_has_caught_up_is_complete,
+     an_operator_declares_a_snapshot, transactions_finish_once_the_policy_of_a_lost_site_is_removed)
