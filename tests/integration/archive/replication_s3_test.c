@@ -397,7 +397,7 @@ START_TEST(container_credentials_are_refreshed_before_expiry_and_outlast_a_faile
 START_TEST(credentials_are_used_while_their_source_is_down_unless_the_store_rejects_them) {
   static const char *const replies[] = {"200\n\nsession", "200\n\nrole", JSON_KEYS("A", "01"), "500\n\n", "", "", "",
                                         "200\n\nsession", "200\n\nrole", JSON_KEYS("B", "09"), NULL};
-  ANSWERS(2, STORED, STORED, ("403" ERROR("InvalidAccessKeyId")), STORED, STORED);
+  ANSWERS(2, STORED, STORED, ("403" ERROR("AccessDenied")), STORED, STORED);
   use_issuer("AWS_EC2_METADATA_SERVICE_ENDPOINT", replies);
   setenv("DABBAWAL_S3_INSTANCE_ROLE", "true", 1);
   put_at_minute(0, DW_OK);

@@ -183,8 +183,8 @@ static int refresh(struct aws_credentials *c, struct fetch *f, int64_t now_s, bo
   const int rc = fetch(f);
   now_s += (int64_t)((f->env->ops->mono_ns(f->env) - began_ns) / 1000000000u); /* a timeout takes up to a minute */
   if (rc == DW_OK) {
-    c->keys = f->keys;
-    c->refresh_s = next_refresh_s(now_s, f->expires_s);
+    c->keys = f->keys, c->expires_s = f->expires_s;
+    c->refresh_s = next_refresh_s(now_s, c->expires_s);
     return DW_OK;
   }
   if (!c->keys.id[0] || (rc != DW_IO && rc != DW_TIMEOUT)) return rc;

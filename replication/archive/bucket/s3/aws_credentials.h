@@ -11,6 +11,7 @@ struct aws_credentials {
   struct aws_source source;
   struct s3_keys keys; /* an empty id: this source has not delivered yet */
   int64_t refresh_s;   /* when to ask the source again */
+  int64_t expires_s;   /* 0: the source has given no expiry time */
 };
 
 /* Fills settings->keys, unless the settings hold keys themselves. Blocks while it refreshes. If a refresh fails, the

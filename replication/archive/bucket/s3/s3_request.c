@@ -99,7 +99,11 @@ static enum next_step after_refusal(const struct call *c, const char *code) {
   if (s3_error_is_transient(c->answer.status, code)) return PAUSE_AND_REPEAT;
   if (c->settings.source.kind == AWS_SOURCE_VARIABLES) return GIVE_UP; /* nothing renews them */
   if (is_expired(code) && c->refreshed) return PAUSE_AND_REPEAT;
-  return !c->refreshed && (is_expired(code) || among(code, rejected)) ? REPEAT_WITH_NEW_KEYS : GIVE_UP;
+  /* Not every store has a code of its own for expired keys. */
+  const int64_t expires_s = c->store->credentials.expires_s;
+  const bool denied_after_expiry = expires_s && c->signed_s >= expires_s && strcmp(code, "AccessDenied") == 0;
+  return !c->refreshed && (is_expired(code) || denied_after_expiry || among(code, rejected)) ? REPEAT_WITH_NEW_KEYS
+                                                                                             : GIVE_UP;
 }
 
 static bool is_full(long status, const char *code) {
