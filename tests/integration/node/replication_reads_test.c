@@ -112,7 +112,7 @@ START_TEST(a_stalled_link_makes_staleness_grow_at_once_and_bounded_reads_refuse)
   dw_read_options ro = {.consistency = DW_BOUNDED, .max_staleness_ms = 300};
   ck_assert_str_eq(node_get(f1, &ro, "k"), "DW_STALE");
   ck_assert_ptr_nonnull(strstr(dw_last_error(), "bound_ms=300"));
-  ro.consistency = DW_EVENTUAL;
+  ro = (dw_read_options){.consistency = DW_EVENTUAL};
   ck_assert_str_eq(node_get(f1, &ro, "k"), "old");
   proxy_mode(proxy, PROXY_PASS);
   ro = (dw_read_options){.consistency = DW_BOUNDED, .max_staleness_ms = 300, .wait_ms = AWAIT_MS};
