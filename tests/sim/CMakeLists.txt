@@ -61,7 +61,7 @@ add_test(NAME sim.disasters COMMAND nice $<TARGET_FILE:dw_sim> --count ${link_se
 set_tests_properties(sim.disasters PROPERTIES TIMEOUT 3600 LABELS sim)
 set_tests_properties(sim.members sim.regions sim.collections sim.feed sim.links sim.two_phase PROPERTIES TIMEOUT 3600 LABELS sim COST 30)
 # The seeds from 110000000 on have voters that cannot be promoted, from which a candidate must fetch commits.
-add_test(NAME sim.fetch COMMAND nice $<TARGET_FILE:dw_sim> --count ${member_seeds} --seed 110000001)
+add_test(NAME sim.fetch COMMAND nice $<TARGET_FILE:dw_sim> --count ${collection_seeds} --seed 110000001)
 set_tests_properties(sim.fetch PROPERTIES TIMEOUT 3600 LABELS sim COST 30)
 if(replays)
   add_test(NAME sim.replay COMMAND nice $<TARGET_FILE:dw_sim> --count ${replays} --seed 5001 --twice)

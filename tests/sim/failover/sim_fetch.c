@@ -79,6 +79,16 @@ static void disturb_source(struct world *w) {
   }
 }
 
+/* A node gives up applied commits that it cannot save to a file only at an operator's request. */
+static void rejoin_if_trimmed(struct world *w, struct sim_node *n) {
+  if (n->idx == w->calm.leader || !node_up(n) || !n->applied || n->told_rejoin) return;
+  for (const struct sim_node *source = w->node + CANDIDATES; source < w->node + w->plan.nodes; source++) {
+    if (source->idx == w->calm.leader || !source->tail || !roles_has_more(source, n)) continue;
+    if (model_before(w, n->applied, source->tail)) continue;
+    if (model_common(w, n->applied, source->tail)->last_lsn < n->oldest && roles_rejoin(w, n, source)) return;
+  }
+}
+
 static void starve(struct world *w, int leader);
 
 static void look_event(struct world *w, struct sim_node *none, void *arg) {
@@ -94,6 +104,7 @@ static void look_event(struct world *w, struct sim_node *none, void *arg) {
                     w->calm.leader, (double)LIMIT_NS / 1e9);
   } else {
     disturb_source(w);
+    for (int i = 0; i < CANDIDATES && w->now > w->calm.until_ns - LIMIT_NS / 2; i++) rejoin_if_trimmed(w, &w->node[i]);
     world_at(w, w->now + LOOK_NS, NULL, look_event, NULL);
   }
 }
