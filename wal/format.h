@@ -103,6 +103,7 @@ struct block_need {
 #define BLOCK_FEATURES 0xffffff00u
 #define NODE_HAS_MASTER_KEY 0x2u /* is reported along with the features that a node supports; never in a block */
 #define NODE_LOG_ENCRYPTED 0x4u  /* likewise: the node's log has a key record */
+#define NODE_MODE_LOWERED 0x8u   /* likewise: the node was started in sync mode, but now runs in a weaker mode */
 #define NODE_MAY_LACK_WRITES 0x10u /* likewise: see engine/role/history.h */
 #define BLOCK_FEATURE_MEMBERSHIP 0x100u /* the block holds one commit, which writes a membership record */
 #define BLOCK_FEATURE_COLLECTIONS 0x200u /* hashes, lists, sets, sorted sets and streams: engine/collections/ */

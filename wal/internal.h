@@ -100,6 +100,7 @@ struct wal {
   pthread_mutex_t mu;
   struct segment **segments; /* oldest first; mu */
   size_t count, cap;
+  uint64_t file_bytes; /* of all segments; mu */
   struct segment *newest; /* == the last of segments; moved by the appender only, so it reads this without mu */
   struct segment *cut; /* dropped by a truncation while cursors stood in them; freed with the log; mu */
   dw_lsn durable_lsn; /* mu */

@@ -157,6 +157,7 @@ static int drop_segments(struct wal *w, size_t n) {
   int rc = DW_OK;
   for (size_t i = 0; i < n; i++) {
     if (rc == DW_OK) rc = w->env->ops->unlink(w->env, w->segments[i]->path);
+    w->file_bytes -= w->segments[i]->file_bytes;
     segment_free(w, w->segments[i]);
   }
   memmove(w->segments, w->segments + n, (w->count - n) * sizeof *w->segments);
@@ -447,7 +448,10 @@ static int settle_last(struct wal *w, struct segment *s, uint64_t cut_bytes, con
     rc = w->env->ops->fdatasync(s->file);
   /* A process that died between a rename and its sync left a name that a power cut would take back. */
   if (rc == DW_OK && !w->opt.names_synced) rc = w->env->ops->sync_dir(w->env, w->dir);
-  if (w->copies && s->file_bytes < w->opt.segment_bytes) s->file_bytes = w->opt.segment_bytes; /* it goes on growing */
+  if (w->copies && s->file_bytes < w->opt.segment_bytes) { /* it goes on growing */
+    w->file_bytes += w->opt.segment_bytes - s->file_bytes;
+    s->file_bytes = w->opt.segment_bytes;
+  }
   return rc;
 }
 

@@ -67,6 +67,7 @@ int segment_push(struct wal *w, struct segment *s) {
     w->cap = cap;
   }
   w->segments[w->count++] = s;
+  w->file_bytes += s->file_bytes;
   return DW_OK;
 }
 

@@ -41,6 +41,7 @@ static struct segment *take_oldest(struct wal *w, dw_lsn lsn) {
   tail_drop_before(w, w->segments[1]->h.seq);
   memmove(w->segments, w->segments + 1, (w->count - 1) * sizeof *w->segments);
   w->count--;
+  w->file_bytes -= s->file_bytes;
   return s;
 }
 
@@ -325,6 +326,7 @@ static int drop_newer(struct wal *w, const struct segment *keep) {
     if (rc == DW_OK) rc = w->env->ops->sync_dir(w->env, w->dir);
     if (rc) break;
     w->count--;
+    w->file_bytes -= s->file_bytes;
     tail_drop_from(w, s->h.seq, 0); /* also if this stops here: readers go on */
     if (w->durable_lsn > segment_start(&s->h).lsn)
       w->durable_lsn = segment_start(&s->h).lsn; /* also if this stops here */

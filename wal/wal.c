@@ -396,6 +396,7 @@ void wal_stat(struct wal *w, struct wal_stat *st) {
                           .oldest = segment_start(&w->segments[0]->h),
                           .end_bytes = last->base_bytes + last->end - WAL_SEGMENT_HEADER_BYTES,
                           .segments = w->count,
+                          .log_bytes = w->file_bytes,
                           .segment_bytes = w->segment_bytes,
                           .tail_cache_bytes = w->tail_bytes,
                           .syncs = w->syncs,
@@ -404,6 +405,5 @@ void wal_stat(struct wal *w, struct wal_stat *st) {
                           .raw_bytes = w->raw_bytes,
                           .stored_bytes = w->stored_bytes,
                           .stopped = w->stop_rc != 0};
-  for (size_t i = 0; i < w->count; i++) st->log_bytes += w->segments[i]->file_bytes;
   pthread_mutex_unlock(&w->mu);
 }

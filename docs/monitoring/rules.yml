@@ -50,7 +50,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: the protection against the loss of a region is {{ $labels.state }}."
-          action: If it is reduced, bring the lost region back, because new writes are stored in too few regions. If it is unknown, check etcd.
+          action: If it is reduced, run dabbawal status to see why. If it is unknown, check etcd.
           runbook: docs/operations/two-sites.md#losses
 
       # With three or more regions, the others may still give full protection.
@@ -129,6 +129,31 @@ groups:
           summary: "{{ $labels.cluster }}: {{ $labels.instance }} has a storage failure ({{ $labels.problem }})."
           action: If the node is the primary, promote another node. Fix the disk, and then restart the failed node.
           runbook: docs/operations/damage.md
+
+      - alert: DabbawalStoreDamaged
+        expr: dabbawal_problem{problem="store-damaged"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: a file of the store on {{ $labels.instance }} is corrupt or unreadable, so some reads fail."
+          action: Check the node's disk. If the file is corrupt, replace the node, because a restart does not repair it.
+          runbook: docs/operations/damage.md
+
+      - alert: DabbawalCommitsStalled
+        expr: dabbawal_problem{problem="commit-stalled"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: writes on {{ $labels.instance }} are making no progress."
+          action: Run dabbawal status to see what the primary is doing.
+          runbook: docs/monitoring/health.md#stalled-commits
+
+      - alert: DabbawalRoleHookFailed
+        expr: dabbawal_role_hook_failed == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: the on-role-change command of {{ $labels.instance }} has failed, so clients may not reach the primary."
+          action: Read the command's output in the node's log, fix the cause, and move the address by hand.
+          runbook: docs/operations/role-change-hook.md#when-the-command-fails
 
       - alert: DabbawalLogDamaged
         expr: dabbawal_log_damaged_segments > 0

@@ -187,6 +187,24 @@ tests:
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="DabbawalNodeFailed", alertstate="firing", severity="critical", cluster="shop", instance="db1", problem="store-refuses"}'}
 
+  - name: a damaged store and a failed hook fire at once, and a stall only if it persists
+    interval: 1m
+    input_series:
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="store-damaged"}', values: 0 0 0 1}
+      - {series: 'dabbawal_problem{cluster="shop", instance="db1", problem="commit-stalled"}', values: 1 0 1 1}
+      - {series: 'dabbawal_role_hook_failed{cluster="shop", instance="db1"}', values: 0 0 0 1}
+    alert_rule_test:
+      - {alertname: DabbawalStoreDamaged, eval_time: 2m, exp_alerts: []}
+      - {alertname: DabbawalCommitsStalled, eval_time: 2m, exp_alerts: []}
+      - {alertname: DabbawalRoleHookFailed, eval_time: 2m, exp_alerts: []}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalStoreDamaged", alertstate="firing", severity="critical", cluster="shop", instance="db1", problem="store-damaged"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalCommitsStalled", alertstate="firing", severity="critical", cluster="shop", instance="db1", problem="commit-stalled"}'}
+          - {value: 1, labels: 'ALERTS{alertname="DabbawalRoleHookFailed", alertstate="firing", severity="critical", cluster="shop", instance="db1"}'}
+
   - name: log damage is repaired from a peer the first time, but not the second time
     interval: 1m
     input_series:

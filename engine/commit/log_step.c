@@ -402,7 +402,7 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   size_t built = 0;
   while (built < n && (rc = run_block(e, &runs[built], wall)) == DW_OK) blocks[built] = runs[built].block, built++;
   if (rc == DW_OK && deletes_only) rc = reserve_admit(e, blocks, n);
-  disk_begin_at(e, DISK_APPEND, start);
+  disk_begin_at(e, DISK_APPEND, exact ? engine_now_ns(e) : start); /* a long script is not a hung disk */
   if (rc == DW_OK && n) rc = append_and_obey(e, runs, blocks, n, epoch, commit);
   disk_end(e, DISK_APPEND);
   if (rc == DW_NO_SPACE) {

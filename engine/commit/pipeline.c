@@ -218,6 +218,7 @@ void pipeline_deliver_once(dw_engine *e) {
   if (e->writers.delivering || !r) return;
   const bool drained = e->writers.drains; /* who begins to wait later waits for all of these */
   e->writers.delivering = true;
+  e->writers.deliveries++;
   request_list_init(&e->writers.answers);
   pthread_mutex_unlock(&e->mu);
   for (; r; r = next) {

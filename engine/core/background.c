@@ -258,6 +258,46 @@ static void say_hang(dw_engine *e) {
   e->trouble.disk_hung = hangs;
 }
 
+static enum commit_activity log_activity(const dw_engine *e) {
+  if (!e->writers.log_busy) return COMMIT_IDLE;
+  if (disk_call_runs(&e->disk, DISK_APPEND)) return COMMIT_APPENDING;
+  return disk_call_runs(&e->disk, DISK_SYNC) ? COMMIT_SYNCING : COMMIT_EVALUATING;
+}
+
+static enum commit_activity queue_activity(dw_engine *e) {
+  const struct write_request *first = e->writers.queue.head;
+  if (!first) return COMMIT_IDLE;
+  if (e->tenure.paused_until_ns) return COMMIT_PAUSED;
+  if (e->writers.held_back) return COMMIT_AWAITING_EVICTION;
+  return e->writers.lingering.head || e->tenure.followers_due_ns ? COMMIT_AWAITING_FOLLOWERS : COMMIT_QUEUED;
+}
+
+struct commit_stall background_check_stall(dw_engine *e) {
+  const struct writers *w = &e->writers;
+  struct stage_sample now[COMMIT_STAGES] = {0};
+  if (is_primary(e) && !e->tenure.fenced && !e->trouble.failed_rc) {
+    now[STAGE_LOG] = (struct stage_sample){log_activity(e), w->group};
+    if (e->applied.lsn < e->gate.commit) now[STAGE_APPLY] = (struct stage_sample){COMMIT_APPLYING, e->applied.lsn};
+    if (w->delivering) now[STAGE_CALLBACKS] = (struct stage_sample){COMMIT_CALLING_BACK, w->deliveries};
+    if (e->gate.count)
+      now[STAGE_GATE] = (struct stage_sample){
+          e->awaited_lsn > e->gate.commit ? COMMIT_AWAITING_FOLLOWERS : COMMIT_SYNCING, e->gate.commit};
+    now[STAGE_QUEUE] = (struct stage_sample){queue_activity(e), w->group};
+  }
+  return commit_watchdog_check(&e->trouble.commit_watchdog, now, engine_now_ns(e));
+}
+
+/* Requires mu. */
+static void log_stall(dw_engine *e) {
+  const struct commit_stall stall = background_check_stall(e);
+  if (stall.doing == e->trouble.stall_logged) return;
+  e->trouble.stall_logged = stall.doing;
+  if (stall.doing)
+    engine_log(e, DW_LOG_WARN, "%s", commit_stall_text(&stall).text);
+  else
+    engine_log(e, DW_LOG_INFO, "writes are no longer stalled");
+}
+
 static void background_tick(dw_engine *e, struct request_list *done) {
   uint64_t now = engine_now_ns(e);
   say_hang(e);
@@ -269,6 +309,7 @@ static void background_tick(dw_engine *e, struct request_list *done) {
   if (e->stopping) pipeline_fail_all(e, DW_CLOSED, "the engine is closing", done);
   forecast_tick(e, now);
   role_expire_pause(e, now);
+  log_stall(e);
   struct lag_sample *last = &e->lag[(e->next_lag + LAG_SAMPLES - 1) % LAG_SAMPLES];
   if (now - last->at_ns >= LAG_SAMPLE_NS && e->gate.commit != last->commit) {
     e->lag[e->next_lag] = (struct lag_sample){now, e->gate.commit};
@@ -286,7 +327,7 @@ static bool tick_quiet(const dw_engine *e) {
   const struct lag_sample *last = &e->lag[(e->next_lag + LAG_SAMPLES - 1) % LAG_SAMPLES];
   return !e->writers.log_busy && !e->apply_busy && !e->log_users.maint_busy && !e->tenure.paused_until_ns &&
          !e->stopping && !e->trouble.disk_hung && !e->gate.degraded_pairs && last->commit == e->gate.commit &&
-         !disk_call_in_progress(&e->disk);
+         !disk_call_in_progress(&e->disk) && commit_watchdog_idle(&e->trouble.commit_watchdog);
 }
 
 static void tick_run(void *arg) {

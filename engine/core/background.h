@@ -7,6 +7,9 @@
 int background_start(dw_engine *);
 void background_stop(dw_engine *);
 
+/* Samples the commit path for commit_watchdog.h. Requires mu. */
+struct commit_stall background_check_stall(dw_engine *);
+
 /* Wakes the log job, for queued requests that no writer thread will log. Requires mu. */
 void background_log(dw_engine *);
 /* Chooses the job that will log the queued asynchronous requests. Returns a condition variable to signal, or NULL, as

@@ -29,7 +29,7 @@ int daemon_hooks_may_join(dw_engine *e, const struct hash128 *cluster_id) {
 }
 
 void daemon_hooks_get_warnings(dw_engine *e, struct daemon_warnings *w) {
-  w->security[0] = w->audit[0] = 0;
+  *w = (struct daemon_warnings){0};
   if (e->host && e->host->warnings) e->host->warnings(e->host->arg, w);
 }
 
@@ -40,6 +40,10 @@ const char *daemon_hooks_preferred_region(const dw_engine *e) {
 const char *daemon_hooks_advertise(const dw_engine *e) {
   const char *address = e->host ? e->host->advertise : NULL;
   return address && strlen(address) < DW_ADDRESS_BYTES ? address : NULL;
+}
+
+void daemon_hooks_await_reads(dw_engine *e, bool begins) {
+  if (e->host && e->host->awaits_reads) e->host->awaits_reads(e->host->owner, begins);
 }
 
 void daemon_hooks_report_replay(dw_engine *e, dw_lsn lsn, dw_lsn end) {

@@ -16,8 +16,15 @@
 void cluster_id_protect(struct hash128 *); /* Marks a randomly generated id as protected. */
 bool cluster_id_is_protected(const struct hash128 *);
 
+struct role_hook_status { /* Of the --on-role-change command. */
+  bool configured, running;
+  uint64_t failures; /* since the start */
+  char error[260];   /* the last failure that no later run has made up for, or "" */
+};
+
 struct daemon_warnings { /* Complete sentences. An empty string means no warning. */
   char security[300], audit[300];
+  struct role_hook_status role_hook;
 };
 
 struct replay_progress { /* Progress of the log replay while the engine opens. Any thread may read it. */
@@ -43,6 +50,8 @@ struct daemon_hooks {
   bool has_settings;                /* The owner keeps the live options, so nobody else may change them. */
   /* If it is set, dw_close calls it, and it closes the engine together with what the owner runs around it. */
   int (*close)(void *owner);
+  /* The closing engine begins (true) or ends a wait for threads that may be reading files. May be NULL. */
+  void (*awaits_reads)(void *owner, bool begins);
   void *owner;
 };
 
@@ -53,6 +62,7 @@ int daemon_hooks_may_join(dw_engine *, const struct hash128 *cluster_id);
 void daemon_hooks_get_warnings(dw_engine *, struct daemon_warnings *);
 const char *daemon_hooks_preferred_region(const dw_engine *); /* "" if there is none */
 const char *daemon_hooks_advertise(const dw_engine *); /* NULL if there is none, or if it is too long for a message */
+void daemon_hooks_await_reads(dw_engine *, bool begins);
 void daemon_hooks_report_replay(dw_engine *, dw_lsn lsn, dw_lsn end);
 
 #endif

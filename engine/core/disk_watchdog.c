@@ -12,7 +12,7 @@ void disk_call_end(struct disk_watchdog *d, enum disk_call call) {
 
 bool disk_call_in_progress(const struct disk_watchdog *d) {
   for (size_t i = 0; i < DISK_CALLS; i++)
-    if (atomic_load_explicit(&d->since_ns[i], memory_order_relaxed)) return true;
+    if (disk_call_runs(d, (enum disk_call)i)) return true;
   return false;
 }
 

@@ -24,6 +24,9 @@ struct disk_watchdog {
 void disk_call_begin(struct disk_watchdog *, enum disk_call, uint64_t now_ns);
 void disk_call_end(struct disk_watchdog *, enum disk_call);
 
+static inline bool disk_call_runs(const struct disk_watchdog *d, enum disk_call call) {
+  return atomic_load_explicit(&d->since_ns[call], memory_order_relaxed) != 0;
+}
 bool disk_call_in_progress(const struct disk_watchdog *); /* Returns true if any call is in progress. */
 
 /* Returns true if a call has been in progress for DISK_HANG_NS, and describes that call in `why`, which may be NULL.

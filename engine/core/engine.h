@@ -18,6 +18,7 @@
 #include "engine/commit/commit_gate.h"
 #include "engine/commit/recent_acks.h"
 #include "engine/core/cancel_guard.h"
+#include "engine/core/commit_watchdog.h"
 #include "engine/core/daemon_hooks.h"
 #include "engine/format/format_upgrade_policy.h"
 #include "engine/format/value_header.h"
@@ -417,6 +418,8 @@ struct engine_condition {
   dw_lsn commit_lsn;
   bool read_only; /* it is to follow nobody */
   bool newer;     /* applying has met what a newer release has written, see `why`; reads go on */
+  char store_damage[256]; /* what the store has found in a damaged file, or "" */
+  struct commit_stall stall;
   char clock[300]; /* primary: why commits do not go by this node's clock, or "" */
 };
 void engine_condition(dw_engine *, struct engine_condition *);

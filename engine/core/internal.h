@@ -61,6 +61,7 @@
 #include "engine/core/latency_stats.h"
 #include "engine/core/live_options.h"
 #include "engine/core/memory_plan.h"
+#include "engine/core/store_damage.h"
 #include "engine/encryption/encryption.h"
 #include "engine/lifecycle/identity.h"
 #include "engine/maintenance/archive_hooks.h"
@@ -110,6 +111,7 @@ struct writers {
   struct request_list answers;   /* asynchronous and answered, to be called back */
   atomic_size_t unheard_bytes;   /* of those that nobody has begun to call back; rises with mu held */
   bool delivering;               /* a thread calls back */
+  uint32_t deliveries;           /* how often a thread has begun to */
   struct drain *drains;          /* drain.c's, as the next two */
   uint64_t accepted, unanswered; /* writes */
   bool log_busy;
@@ -155,6 +157,8 @@ struct trouble {
   struct store_health health;
   bool flushing;            /* the maint job asks the store for a flush, and sees nothing of its health meanwhile */
   bool disk_hung;           /* and said so */
+  enum commit_activity stall_logged; /* COMMIT_IDLE: none */
+  struct commit_watchdog commit_watchdog;
   bool log_damaged;         /* the applier met damage in an old segment and waits for its repair */
   bool log_newer;           /* it met what a newer release has written: waits until that opens the directory, or the log is replaced */
 };
@@ -233,6 +237,7 @@ struct dw_engine {
   struct admission admission; /* mu */
   atomic_bool has_overload_target;
   struct trouble trouble;
+  struct store_damage store_damage;
   struct log_users log_users;
   struct archiving archiving;
   struct parting parting;

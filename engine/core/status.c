@@ -7,6 +7,7 @@
 #include "engine/clock/cluster_time.h"
 #include "engine/commit/pipeline.h"
 #include "engine/core/access.h"
+#include "engine/core/background.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
@@ -172,7 +173,9 @@ void engine_condition(dw_engine *e, struct engine_condition *c) {
   *c = (struct engine_condition){0};
   c->lease_over = engine_lease_over(e);
   if (is_primary(e)) cluster_time_describe_problem(e, c->clock, sizeof c->clock);
+  store_damage_get(e, c->store_damage);
   pthread_mutex_lock(&e->mu);
+  c->stall = background_check_stall(e);
   c->stopped = e->trouble.failed_rc != DW_OK;
   c->store_rc = e->trouble.store_error_rc;
   c->damaged = e->trouble.log_damaged;

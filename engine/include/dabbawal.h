@@ -986,7 +986,9 @@ enum {
   DW_PROBLEM_ARCHIVE_BEHIND = 1 << 16, /* commits have been waiting to be archived for too long */
   DW_PROBLEM_ARCHIVE_LOSS = 1 << 17,   /* objects were deleted from the archive other than by retention */
   DW_PROBLEM_ARCHIVE_MAINTENANCE = 1 << 18, /* checking the archive, merging its objects or making a base backup keeps failing */
-  DW_PROBLEM_REMOVED = 1 << 19 /* this node was removed from the cluster; it no longer replicates and cannot be promoted */
+  DW_PROBLEM_REMOVED = 1 << 19, /* this node was removed from the cluster; it no longer replicates and cannot be promoted */
+  DW_PROBLEM_STORE_DAMAGED = 1 << 20, /* a file of the store is corrupt or unreadable, so reads of some keys fail */
+  DW_PROBLEM_COMMIT_STALLED = 1 << 21 /* a primary's writes have made no progress for 5 s, and no other problem explains it */
 };
 
 /* Returns the bits of all that is wrong, 0: nothing. text (may be NULL) gets the reasons, most serious first, at most `cap` bytes

@@ -59,10 +59,18 @@ DW_API int dw_member_list(dw_engine *, dw_membership *);
 
 typedef enum {
   DW_PROTECTION_OFF,     /* "ack-regions" is 0 */
-  DW_PROTECTION_FULL,    /* every acknowledged sync write is in as many regions as "ack-regions" asks for */
-  DW_PROTECTION_REDUCED, /* the cluster has continued without a region, and sync writes are in fewer */
+  DW_PROTECTION_FULL,    /* writes reach as many regions as "ack-regions" asks for, and another region can take over */
+  DW_PROTECTION_REDUCED, /* one of those does not hold; dw_regions.reason says why */
   DW_PROTECTION_UNKNOWN  /* the coordinator's record of the regions is missing, or this node has not read it */
 } dw_protection;
+
+/* Why the protection is reduced. If several reasons apply, the first is given. Later versions may add more. */
+typedef enum {
+  DW_REDUCED_NONE,
+  DW_REDUCED_OUT_OF_SYNC, /* the cluster has continued without a region, and sync writes are in fewer */
+  DW_REDUCED_NOT_SYNC,    /* the mode of a voter is not sync, so as the primary it waits for no other region */
+  DW_REDUCED_NO_FAILOVER  /* the voters outside the primary's region could not promote one of themselves */
+} dw_reduced_reason;
 
 typedef struct {
   char name[DW_REGION_BYTES];
@@ -76,7 +84,8 @@ typedef struct {
   int blocked; /* on a primary: too few regions are connected, so sync writes fail */
   uint32_t count;
   dw_region_info region[DW_MAX_REGIONS];
-  uint64_t reserved[8];
+  uint64_t reason; /* a dw_reduced_reason */
+  uint64_t reserved[7];
 } dw_regions;
 
 /* Copies the state of the voters' regions; there are none without a membership record. Any thread, on any node; does

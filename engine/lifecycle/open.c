@@ -74,6 +74,8 @@ static int open_store_as(dw_engine *e, const char *dir, bool must_exist, bool lo
                              .large = e->large,
                              .pacing = &e->pacing,
                              .counts = e->latency_stats.on ? &e->latency_stats.blocks : NULL,
+                             .damaged = store_damage_note,
+                             .damaged_arg = e,
                              .loading = loading,
                              .pause_compactions = disk_space_pauses_compactions(e),
                              .block_cache_bytes = e->opt.block_cache_bytes,
@@ -404,6 +406,7 @@ static int init_state(dw_engine *e) {
   pthread_mutex_init(&e->node_mu, NULL);
   pthread_mutex_init(&e->retire_mu, NULL);
   pthread_mutex_init(&e->upgrade_mu, NULL);
+  pthread_mutex_init(&e->store_damage.mu, NULL);
   pthread_mutex_init(&e->encryption.change_mu, NULL);
   pthread_cond_init(&e->background.log.cond, NULL);
   pthread_cond_init(&e->background.apply.cond, NULL);
@@ -451,6 +454,7 @@ static void free_engine(dw_engine *e) {
   pthread_cond_destroy(&e->background.log.cond);
   encryption_close_ring(e);
   pthread_mutex_destroy(&e->encryption.change_mu);
+  pthread_mutex_destroy(&e->store_damage.mu);
   pthread_mutex_destroy(&e->upgrade_mu);
   pthread_mutex_destroy(&e->retire_mu);
   pthread_mutex_destroy(&e->node_mu);
@@ -599,6 +603,7 @@ void engine_await_calls(dw_engine *e) {
 
 int engine_close(dw_engine *e) {
   struct request_list done;
+  daemon_hooks_await_reads(e, true);
   engine_await_calls(e);
   request_list_init(&done);
   atomic_store(&e->stop_asking, true);
@@ -608,6 +613,7 @@ int engine_close(dw_engine *e) {
   if (e->background.manned) erasures_stop(e);
   feeds_close(e);
   background_stop(e);
+  daemon_hooks_await_reads(e, false);
   pthread_mutex_lock(&e->mu);
   pipeline_fail_all(e, DW_CLOSED, "the engine closed", &done);
   pipeline_wake_queuers(e);

@@ -451,6 +451,7 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
   in->wal = old_wal;
   in->store = old_store;
   old_store->delete_on_release = true;
+  store_damage_clear(e);
   struct epoch_list old_epochs = e->epochs;
   e->epochs = in->epochs;
   in->epochs = old_epochs;

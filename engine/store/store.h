@@ -37,6 +37,10 @@ struct store_options {
   struct large_values *large; /* store_front notes in it what has large values, and keeps it; NULL: nowhere */
   struct pacing *pacing;      /* store_front sets its rate, and keeps the pointer; NULL: writers are not paced */
   struct block_counts *counts; /* RocksDB adds to them, and keeps the pointer; NULL: nothing is counted */
+  /* Called by any thread that meets corruption in the open store (DW_CORRUPT) or cannot read a file (another code).
+   * It must not call the store. May be NULL. */
+  void (*damaged)(void *arg, int rc, const char *why);
+  void *damaged_arg;
   /* Encrypts new files with its current key, and must outlive the store. NULL: files are plain, but a read-only store
    * can use any ring that is open in this process. */
   const struct key_ring *keys;

@@ -46,6 +46,7 @@ static void name_missing(const struct failover_readiness_input *in, struct failo
 static void name_uncovered(const struct failover_readiness_input *in, struct failover_readiness *t, size_t *at) {
   const size_t voters = in->peers + !in->no_vote, covered = voters > in->need ? voters - in->need : 0;
   if (in->least_acks >= covered) return;
+  t->may_lose = true;
   if (covered == 1)
     add(t, at, "; a failover may lose writes that wait for no follower");
   else
@@ -58,6 +59,7 @@ void failover_readiness_check(const struct failover_readiness_input *in, struct 
   for (size_t i = 0; i < in->peers; i++) givers += in->peer[i].there && !in->peer[i].primary && !in->peer[i].self;
   if (in->recorded && in->peers + !in->no_vote < 2) {
     t->state = READINESS_NO_PEERS;
+    t->one_voter = true;
     add(t, &at, "only one member has a vote, so no node could take over");
   } else if (!in->peers) {
     t->state = READINESS_NO_PEERS;

@@ -44,7 +44,12 @@ struct failover_readiness_input {
 struct failover_readiness {
   enum { READINESS_NO_PEERS, READINESS_UNKNOWN, READINESS_NOT_READY, READINESS_READY } state;
   char text[READINESS_TEXT_BYTES]; /* begins with "ready", or gives the obstacle */
+  bool one_voter;                  /* with READINESS_NO_PEERS: the cause is the membership record */
+  bool may_lose; /* with READINESS_READY: some writes wait for too few followers to survive a failover */
 };
+
+/* Copies the result of a running engine. Without replication, its text is "". Any thread. See node/status/. */
+void failover_readiness_get(dw_engine *, struct failover_readiness *);
 
 void failover_readiness_check(const struct failover_readiness_input *, struct failover_readiness *);
 

@@ -643,6 +643,7 @@ void failover_report(const struct failover *f, uint64_t now_ns, struct failover_
     memcpy(r->leader, f->view.leader.address, sizeof r->leader);
     memcpy(r->leader_client, f->view.leader.client, sizeof r->leader_client);
   }
+  r->held_back = f->held[0] && f->view.has_record;
   memcpy(r->decision, f->decision, sizeof r->decision);
   failover_report_limits(f, r);
   uint32_t missing;

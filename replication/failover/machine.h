@@ -280,6 +280,7 @@ struct failover_report {
   uint64_t cooldown_left_ms;
   uint32_t failovers_left; /* until max_per_hour is reached; UINT32_MAX: there is no limit */
   char leader[FAILOVER_TEXT], leader_client[FAILOVER_TEXT];
+  bool held_back; /* there is no primary, and this node is not a candidate */
   char decision[FAILOVER_WHY];
   char score[FAILOVER_WHY]; /* as it stands now; a primary that lives counts as a better one */
 };

@@ -24,7 +24,8 @@ static bool add_report(cJSON *o, const struct failover_report *r) {
          (r->has_leader ? add_u64(o, "leader", r->leader_node, true) : cJSON_AddNullToObject(o, "leader") != NULL) &&
          add_text(o, "leader_address", r->leader) && add_text(o, "leader_client", r->leader_client) &&
          add_u64(o, "failovers", r->failovers, false) && add_text(o, "decision", r->decision) &&
-         add_text(o, "score", r->score) && cJSON_AddBoolToObject(o, "writable", r->writable) &&
+         cJSON_AddBoolToObject(o, "held_back", r->held_back) && add_text(o, "score", r->score) &&
+         cJSON_AddBoolToObject(o, "writable", r->writable) &&
          cJSON_AddBoolToObject(o, "never_compacted", r->never_compacted) &&
          add_u64(o, "database_bytes", r->database_bytes, false) && cJSON_AddBoolToObject(o, "stranger", r->stranger) &&
          add_u64(o, "cooldown_left_ms", r->cooldown_left_ms, false) &&

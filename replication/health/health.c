@@ -6,7 +6,6 @@
 
 #include "engine/membership/removed.h"
 #include "replication/membership/region_record.h"
-#include "replication/stream/follower_reasons.h"
 #include "replication/tls/cert_name.h"
 
 typedef unsigned long long ull;
@@ -15,7 +14,8 @@ enum {
   RESTART_HELPS = DW_PROBLEM_LOG_STOPPED | DW_PROBLEM_DISK_HANGS,
   BROKEN = RESTART_HELPS | DW_PROBLEM_STORE | DW_PROBLEM_LOG_DAMAGED,
   REPLACED = DW_PROBLEM_FENCED | DW_PROBLEM_LEASE_OVER | DW_PROBLEM_REMOVED,
-  NO_WRITES = BROKEN | REPLACED | DW_PROBLEM_DISK_FULL | DW_PROBLEM_FEW_FOLLOWERS | DW_PROBLEM_IN_DOUBT
+  LACKS_FOLLOWERS = DW_PROBLEM_FEW_FOLLOWERS | DW_PROBLEM_IN_DOUBT,
+  NO_WRITES = BROKEN | REPLACED | LACKS_FOLLOWERS | DW_PROBLEM_DISK_FULL | DW_PROBLEM_COMMIT_STALLED
 };
 
 static void add(struct health *h, uint32_t problem, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
@@ -37,6 +37,7 @@ static void judge_disk(const dw_status *s, const struct engine_condition *c, str
     add(h, DW_PROBLEM_LOG_STOPPED, "%s", why[0] ? why : "the log or the store has stopped after an error");
   if (c->store_rc && c->store_rc != DW_NO_SPACE) add(h, DW_PROBLEM_STORE, "the store is refusing writes: %s", why);
   if (c->damaged) add(h, DW_PROBLEM_LOG_DAMAGED, "the log is damaged: %s", why);
+  if (c->store_damage[0]) add(h, DW_PROBLEM_STORE_DAMAGED, "the store is damaged: %s", c->store_damage);
   if (c->newer)
     add(h, DW_PROBLEM_LOG_NEWER,
         "replication has stopped until dabbawal is upgraded on this node; existing data can still be read: %s", why);
@@ -68,6 +69,14 @@ static void add_few_followers(const dw_status *s, const struct health_facts *f, 
         s->acks - c->lacking, c->unnamed);
 }
 
+/* Call it last, because other problems may explain the stall better. */
+static void judge_stall(const struct commit_stall *stall, struct health *h) {
+  const uint32_t causes = BROKEN | (stall->doing == COMMIT_AWAITING_FOLLOWERS ? LACKS_FOLLOWERS
+                                    : stall->doing == COMMIT_APPLYING         ? DW_PROBLEM_DISK_FULL
+                                                                              : 0);
+  if (stall->doing && !(h->problems & causes)) add(h, DW_PROBLEM_COMMIT_STALLED, "%s", commit_stall_text(stall).text);
+}
+
 static void judge_primary(const dw_status *s, const struct health_facts *f, struct health *h) {
   const struct engine_condition *c = &f->engine;
   if (s->fenced) {
@@ -86,11 +95,12 @@ static void judge_primary(const dw_status *s, const struct health_facts *f, stru
   if (s->degraded)
     add(h, DW_PROBLEM_DEGRADED, "semi-sync mode is degraded: writes return OK without acknowledgements from followers");
   if (c->clock[0]) add(h, DW_PROBLEM_CLOCK, "%s", c->clock);
+  judge_stall(&c->stall, h);
 }
 
 static void judge_follower(const dw_status *s, const struct health_facts *f, struct health *h) {
   const char *why = f->link[0] ? f->link : s->error;
-  if (s->primary_state == DW_PEER_REFUSED && strstr(why, FOLLOWER_GAVE_UP))
+  if (s->primary_state == DW_PEER_REFUSED && f->link_end == LINK_END_GAVE_UP)
     add(h, DW_PROBLEM_NOT_FOLLOWING, "%s", why);
   else if (s->primary_state == DW_PEER_REFUSED)
     add(h, DW_PROBLEM_REFUSED, "the primary %s refuses this follower: %s", s->primary, why);
@@ -139,10 +149,10 @@ void health_evaluate(const dw_status *s, const struct health_facts *f, struct he
 
 const char *health_name(unsigned bit) {
   static const char *const names[HEALTH_PROBLEMS] = {
-      "log-stopped", "disk-hangs",     "store-refuses", "log-damaged",         "disk-full",
-      "fenced",      "lease-over",     "few-followers", "writes-in-doubt",     "degraded",
-      "refused",     "not-following",  "clock-wrong",   "log-newer",           "certificate",
-      "archive-gap", "archive-behind", "archive-loss",  "archive-maintenance", "removed"};
+      "log-stopped",         "disk-hangs",    "store-refuses",   "log-damaged",   "disk-full",      "fenced",
+      "lease-over",          "few-followers", "writes-in-doubt", "degraded",      "refused",        "not-following",
+      "clock-wrong",         "log-newer",     "certificate",     "archive-gap",   "archive-behind", "archive-loss",
+      "archive-maintenance", "removed",       "store-damaged",   "commit-stalled"};
   return bit < HEALTH_PROBLEMS ? names[bit] : "unknown";
 }
 

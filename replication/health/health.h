@@ -4,7 +4,9 @@
  *   problem              restart helps   accepts writes   serves reads   passes the primary check
  *   log stopped          yes             no               no             no
  *   disk hangs           yes             no               no             no
- *   store or log damage  no              no               no             no
+ *   store or log failure no              no               no             no
+ *   damaged store file   no              yes              as the primary yes
+ *   stalled commits      no              no               yes            yes
  *   disk full            no              no               yes            yes
  *   fenced, lease over   no              no               no             no
  *   too few followers    no              no               yes            yes
@@ -25,8 +27,9 @@
 
 #include "dabbawal_members.h"
 #include "engine/core/engine.h"
+#include "replication/stream/follower_reasons.h"
 
-#define HEALTH_PROBLEMS 20u /* The number of bits in dw_problems. */
+#define HEALTH_PROBLEMS 22u /* The number of bits in dw_problems. */
 #define HEALTH_WHY_BYTES 320u
 /* All problems except the warnings that have their own status fields. */
 #define HEALTH_SERIOUS (~(uint32_t)(DW_PROBLEM_DEGRADED | DW_PROBLEM_CERTIFICATE))
@@ -35,7 +38,8 @@
 struct health_facts {
   struct engine_condition engine;
   dw_regions regions;
-  bool removed;   /* The node was removed from the cluster. */
+  bool removed; /* The node was removed from the cluster. */
+  enum link_end link_end;
   char link[256]; /* On a follower: why the last connection to the primary ended, or "" while replication works. */
 };
 

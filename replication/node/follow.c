@@ -756,6 +756,7 @@ void follow_report(struct node *n, struct node_report *r) {
     return;
   }
   r->primary_state = receiver_state(n->follow->r);
+  r->link_end = receiver_link_end(n->follow->r);
   const char *why = r->primary_state == DW_PEER_REFUSED ? receiver_refusal(n->follow->r) : n->follow->last_end;
   snprintf(r->error, sizeof r->error, "%.255s", why);
   if (n->follow->catch_up) catch_up_describe(n->follow->catch_up, r->error, sizeof r->error);

@@ -224,6 +224,7 @@ struct node_report {
   struct follower_reasons reasons;
   struct follower_forecasts outlooks; /* of those that are connected */
   dw_peer_state primary_state;
+  enum link_end link_end;
   char primary[DW_ADDRESS_BYTES];
   uint32_t bootstraps;
   uint64_t bootstrap_bytes, bootstrap_reused;
@@ -382,6 +383,8 @@ void forecast_sample_follower(struct peer *, const dw_follower_status *, const s
 
 /* health_log.c: at ticks */
 void health_pump(struct node *, uint64_t now_ns);
+/* Could the voters outside the primary's region promote one of themselves? Requires a membership record. */
+bool health_survives_region_loss(struct node *);
 bool health_elsewhere(const struct node *, uint64_t node_id); /* it follows, but somebody else: nobody misses it here */
 
 /* follow.c */

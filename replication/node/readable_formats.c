@@ -52,6 +52,9 @@ void formats_pump(struct node *n) {
   now.lowest = now.reads;
   now.features = now.shared_features = engine_supported_features(n->e) | encryption_node_flags(n->e);
   if (history_unverified(n->e)) now.features |= NODE_MAY_LACK_WRITES;
+  const bool uses_regions = n->membership.record && n->membership.record->regions.acks; /* nothing else needs it */
+  if (uses_regions && n->opt->mode == DW_SYNC && live_commit_defaults(engine_live_options(n->e)).mode != DW_SYNC)
+    now.features |= NODE_MODE_LOWERED;
   now.purged_lsn = n->role == DW_FOLLOWER ? erasures_report(n->e, answers_for_purge, n) : 0;
   if (n->role == DW_FOLLOWER) add_followers(n, &now); /* A primary tracks its followers individually. */
   if (memcmp(&now, &n->members.self.formats, sizeof now) == 0) return;

@@ -174,7 +174,7 @@ static void peer_close(struct peer *p, int code, const char *why) {
   p->make_waits = false;
   ack_stats_end(p);
   report_note_followers(n);
-  quorum_ended(&n->quorum, p, why);
+  quorum_ended(&n->quorum, p, shipper_link_end(p->ship, code), why);
   quorum_gone(&n->quorum, p, node_now(n));
   if (n->follow) follow_relays_gone(n, p);
   n->acks_changed = n->pins_changed = n->report_urgent = n->members_changed = true;

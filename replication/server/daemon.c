@@ -241,6 +241,8 @@ static int open_engine(struct daemon *d) {
   d->security_setup.host.failover = d->failover;
   d->security_setup.host.has_settings = true;
   d->security_setup.host.close = d->host.close;
+  d->security_setup.host.awaits_reads = d->host.awaits_reads;
+  d->security_setup.role_hook = d->role_hook;
   d->security_setup.host.owner = d->host.arg;
   d->security_setup.host.memory = &d->c.memory;
   d->c.engine.name = choose_name(d);
@@ -261,6 +263,10 @@ static int open_guard(struct daemon *d) {
 
 int daemon_collect(struct daemon *d, dw_engine *e, struct node_view *v) {
   struct failover_run *failover = daemon_hooks_of(e)->failover;
+  if (v->for_health_check) {
+    const int rc = status_essentials_get(e, &v->epochs);
+    return rc ? rc : dw_status_get(e, &v->status);
+  }
   v->start_time_s = d ? d->started_s : 0;
   v->has_resp = d && d->resp;
   if (v->has_resp) resp_server_metrics(d->resp, &v->resp);
@@ -409,6 +415,7 @@ int daemon_close(struct daemon *d, int code) {
   role_hook_stopping(d->role_hook);
   drill_stop(d->drill);
   if (d->failover) failover_run_stop(d->failover); /* first: others may go on at once */
+  if (d->engine) daemon_hooks_await_reads(d->engine, true);
   http_server_stop(d->http);
   if (d->engine) dw_stop(d->engine);                 /* nobody's patience with followers holds up the end */
   if (d->engine) (void)dw_drain(d->engine, HEAR_MS); /* but clients hear which of their writes are in doubt */
@@ -416,6 +423,7 @@ int daemon_close(struct daemon *d, int code) {
   if (d->resp_bound) close(d->resp_bound);
   tls_context_close(d->tls);
   security_end(&d->security_setup);
+  if (d->engine) daemon_hooks_await_reads(d->engine, false);
   int rc = d->engine ? node_close_engine(d->engine) : DW_OK;
   if (rc) {
     daemon_fail(d, rc, "error while closing the database: %s: %s", dw_rc_name(rc), dw_last_error());
@@ -433,7 +441,7 @@ int daemon_close(struct daemon *d, int code) {
  * with a disk that hangs or with followers holds up the end. */
 static void finish_writes(struct daemon *d) {
   const uint32_t late = DW_PROBLEM_LOG_STOPPED | DW_PROBLEM_DISK_HANGS | DW_PROBLEM_STORE | DW_PROBLEM_FENCED |
-                        DW_PROBLEM_FEW_FOLLOWERS | DW_PROBLEM_IN_DOUBT;
+                        DW_PROBLEM_FEW_FOLLOWERS | DW_PROBLEM_IN_DOUBT | DW_PROBLEM_COMMIT_STALLED;
   if (!d->resp || engine_role(d->engine) != DW_PRIMARY || dw_problems(d->engine, NULL, 0) & late) return;
   if (!resp_server_finish(d->resp, FINISH_MS))
     logger_line(d->log, DW_LOG_WARN,

@@ -28,6 +28,7 @@ struct daemon_host {
   void (*waiting)(void *arg);                    /* the node starts to wait for the coordinator */
   struct replay_progress *(*opening)(void *arg); /* the engine is about to open */
   int (*close)(void *arg);                       /* daemon_hooks.close */
+  void (*awaits_reads)(void *arg, bool begins);  /* daemon_hooks.awaits_reads */
   void *arg;
 };
 

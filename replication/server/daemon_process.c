@@ -24,6 +24,7 @@
 #include "replication/server/process/allocator.h"
 #include "replication/server/process/build_info.h"
 #include "replication/server/process/oom_retry.h"
+#include "replication/server/process/stop_watchdog.h"
 #include "replication/server/systemd_notify.h"
 #include "wal/base/standard_fds.h"
 #include "wal/base/status.h"
@@ -34,6 +35,7 @@ enum reload { RELOAD_NONE, RELOAD_RUNS, RELOAD_DUE };
 struct process {
   struct daemon node;
   struct notify *notify; /* NULL: no service manager */
+  struct stop_watchdog stop_watchdog;
   bool pid_written;
   bool has_reloader;  /* to be joined; the signal thread's, until that has ended */
   enum reload reload; /* mu */
@@ -202,6 +204,26 @@ static struct replay_progress *on_opening(void *arg) {
   return notify_opening(((struct process *)arg)->notify);
 }
 
+static void exit_without_readers(void *arg, int sync_rc) {
+  struct process *p = arg;
+  struct daemon *d = &p->node;
+  if (sync_rc) daemon_fail(d, sync_rc, "cannot sync the log: %s", dw_last_error());
+  logger_line(d->log, DW_LOG_WARN, "stopped without waiting for a thread that is blocked, probably reading the disk");
+  logger_flush(d->log, 2000);
+  if (p->pid_written) unlink(d->c.pid_file);
+  _exit(d->rc ? EXIT_RUNTIME : EXIT_OK);
+}
+
+static void on_awaiting_reads(void *arg, bool begins) {
+  struct process *p = arg;
+  if (begins && p->node.engine) { /* an engine that fails to open is closed too */
+    p->stop_watchdog = (struct stop_watchdog){.engine = p->node.engine, .give_up = exit_without_readers, .arg = p};
+    stop_watchdog_begin(&p->stop_watchdog);
+  } else {
+    stop_watchdog_end(&p->stop_watchdog);
+  }
+}
+
 static void raise_file_limit(struct logger *log) {
   struct rlimit r;
   if (getrlimit(RLIMIT_NOFILE, &r) != 0 || r.rlim_cur == r.rlim_max) return;
@@ -260,6 +282,7 @@ int daemon_main(enum daemon_kind kind, int argc, char **argv) {
                                      .refused = stop_refused,
                                      .waiting = on_waiting,
                                      .opening = on_opening,
+                                     .awaits_reads = on_awaiting_reads,
                                      .arg = &p};
   standard_fds_reserve(); /* before anything is opened; for good */
   allocator_configure();

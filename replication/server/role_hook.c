@@ -31,8 +31,10 @@ struct role_hook {
   struct audit *audit;
   dw_role_fn program_fn; /* may be NULL */
   void *program_arg;
-  bool ready, running, ending;
-  uint64_t stopping_ns; /* since when; 0: the daemon is not stopping */
+  bool ready, ending;
+  struct role_hook_status status;
+  dw_role_event_kind failed_kind; /* of status.error */
+  uint64_t stopping_ns;           /* since when; 0: the daemon is not stopping */
 };
 
 /* The engine may start a callback just as dw_close stops waiting for it. So the callback gets an id instead of a
@@ -171,7 +173,7 @@ static void run_command(struct role_hook *hook, const dw_role_event *e, struct r
   char *command = strdup(hook->config->role_hook);
   inherit(&v);
   describe(&v, e, hook->config);
-  hook->running = true;
+  hook->status.running = true;
   pthread_mutex_unlock(&hooks.mu);
   if (!command || v.no_memory) {
     snprintf(run->outcome, sizeof run->outcome, "could not be started: out of memory");
@@ -184,7 +186,7 @@ static void run_command(struct role_hook *hook, const dw_role_event *e, struct r
   free(command);
   while (v.count) free(v.list[--v.count]);
   pthread_mutex_lock(&hooks.mu);
-  hook->running = false;
+  hook->status.running = false;
   pthread_cond_broadcast(&hooks.changed);
 }
 
@@ -194,14 +196,30 @@ static void record(struct role_hook *hook, const char *event, const char *what, 
   audit_record(hook->audit, &(struct audit_event){.event = event, .via = "node", .what = what, .why = why});
 }
 
+/* Returns true for the events at which a command moves the clients' address. */
+static bool sets_role(dw_role_event_kind kind) {
+  return kind == DW_ROLE_STARTUP || kind == DW_ROLE_COMPLETED || kind == DW_ROLE_DEMOTED;
+}
+
+/* Most commands ignore the other events, so their success must not hide that the address was not moved. */
+static void note_outcome(struct role_hook *hook, dw_role_event_kind kind, bool succeeded, const char *outcome) {
+  struct role_hook_status *s = &hook->status;
+  s->failures += !succeeded;
+  if (succeeded && (sets_role(kind) || kind == hook->failed_kind)) s->error[0] = '\0';
+  if (succeeded || (s->error[0] && sets_role(hook->failed_kind) && !sets_role(kind))) return;
+  hook->failed_kind = kind;
+  snprintf(s->error, sizeof s->error, "the command for '%s' %s", event_name(kind), outcome);
+}
+
 static void report_dropped(struct role_hook *hook, uint64_t count) {
   char why[100];
   snprintf(why, sizeof why, "was skipped for %llu events, because too many were waiting", (ull)count);
   record(hook, "role-hook", "dropped", why);
+  hook->status.failures += count;
   logger_line(hook->log, DW_LOG_ERROR, "the --on-role-change command %s", why);
 }
 
-/* The output may hold secrets, so the audit log does not get it. */
+/* The output may hold secrets, so neither the audit log nor the status gets it. */
 static void run_and_report(struct role_hook *hook, const dw_role_event *e) {
   struct run run = {.outcome = "was skipped, because the daemon is stopping"};
   if (e->dropped) report_dropped(hook, e->dropped);
@@ -211,6 +229,7 @@ static void run_and_report(struct role_hook *hook, const dw_role_event *e) {
   text_printable(run.output);
   const bool show = !run.succeeded && run.output[0];
   record(hook, "role-hook", event_name(e->kind), run.outcome);
+  note_outcome(hook, e->kind, run.succeeded, run.outcome);
   logger_line(hook->log, run.succeeded ? DW_LOG_INFO : DW_LOG_ERROR, "the --on-role-change command for '%s' %s%s%s",
               event_name(e->kind), run.outcome, show ? "; its output ended with: " : "", show ? run.output : "");
 }
@@ -232,7 +251,7 @@ static void handle(struct role_hook *hook, const dw_role_event *e) {
     hook->program_fn(hook->program_arg, e);
     pthread_mutex_lock(&hooks.mu);
   }
-  if (hook->config && hook->ready && hook->config->role_hook && hook->config->role_hook[0]) run_and_report(hook, e);
+  if (hook->config && hook->ready && hook->status.configured) run_and_report(hook, e);
 }
 
 static void on_role_change(void *id, const dw_role_event *e) {
@@ -258,6 +277,7 @@ int role_hook_install(struct config *c, struct logger *log, struct audit *audit,
                              .id = ++hooks.last_id,
                              .references = 1,
                              .config = c,
+                             .status.configured = c->role_hook && c->role_hook[0],
                              .log = log,
                              .audit = audit,
                              .program_fn = program->on_role_change,
@@ -277,6 +297,12 @@ void role_hook_ready(struct role_hook *hook) {
   pthread_mutex_unlock(&hooks.mu);
 }
 
+void role_hook_get_status(struct role_hook *hook, struct role_hook_status *out) {
+  pthread_mutex_lock(&hooks.mu);
+  *out = hook->status;
+  pthread_mutex_unlock(&hooks.mu);
+}
+
 void role_hook_stopping(struct role_hook *hook) {
   if (!hook) return;
   pthread_mutex_lock(&hooks.mu);
@@ -290,7 +316,7 @@ void role_hook_end(struct role_hook *hook) {
   const uint64_t until_ns = now_ns() + KILL_NS;
   pthread_mutex_lock(&hooks.mu);
   hook->ending = true;
-  while (hook->running && env_cond_wait(env_posix(), &hooks.changed, &hooks.mu, until_ns)) continue;
+  while (hook->status.running && env_cond_wait(env_posix(), &hooks.changed, &hooks.mu, until_ns)) continue;
   hook->config = NULL;
   release(hook);
   pthread_mutex_unlock(&hooks.mu);

@@ -5,6 +5,7 @@
 #define DW_SERVER_ROLE_HOOK_H
 
 #include "dabbawal_server.h"
+#include "engine/core/daemon_hooks.h"
 #include "replication/server/config/config.h"
 #include "replication/server/process/log.h"
 #include "replication/util/audit.h"
@@ -16,6 +17,7 @@ int role_hook_install(struct config *c, struct logger *, struct audit *, const d
                       struct role_hook **);
 /* The daemon serves clients. Commands wait for this, so a daemon that fails to start runs none. */
 void role_hook_ready(struct role_hook *);
+void role_hook_get_status(struct role_hook *, struct role_hook_status *); /* any thread, until role_hook_end */
 /* The daemon is stopping. Other commands get one more second, to leave time for the `demoted` command. Accepts NULL. */
 void role_hook_stopping(struct role_hook *);
 /* Call it after dw_close. Kills a command that is still running, and frees the hook. Accepts NULL. */

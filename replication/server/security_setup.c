@@ -5,6 +5,7 @@
 #include "engine/lifecycle/identity.h"
 #include "replication/server/audit/audit_anchors.h"
 #include "replication/server/audit/audit_writer.h"
+#include "replication/server/role_hook.h"
 #include "replication/server/users/users.h"
 #include "wal/base/status.h"
 
@@ -27,6 +28,7 @@ static void warnings(void *arg, struct daemon_warnings *w) {
   protected_mode_warning(&g->protected_mode, g->protected_mode.clients && users_login_required(g->users), w->security,
                          sizeof w->security);
   audit_writer_problem(g->audit, w->audit, sizeof w->audit);
+  if (g->role_hook) role_hook_get_status(g->role_hook, &w->role_hook);
 }
 
 int security_begin(struct security_setup *g, const char *const *own_files) {

@@ -16,6 +16,7 @@
 
 struct users;
 struct anchorer;
+struct role_hook;
 
 struct security_setup {
   /* The daemon sets these fields before security_begin. */
@@ -27,9 +28,10 @@ struct security_setup {
 
   struct daemon_hooks host; /* for the engine */
   struct protected_mode protected_mode;
-  bool empty;          /* the data directory belonged to no cluster at startup */
-  atomic_bool refused; /* a check failed; protected_mode_refusal gives the reason */
-  struct users *users; /* set before any status request can arrive */
+  bool empty;                  /* the data directory belonged to no cluster at startup */
+  atomic_bool refused;         /* a check failed; protected_mode_refusal gives the reason */
+  struct users *users;         /* set before any status request can arrive */
+  struct role_hook *role_hook; /* for the status; set before the engine opens */
   struct anchorer *anchorer;
 };
 

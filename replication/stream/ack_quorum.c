@@ -150,9 +150,11 @@ bool quorum_marks(struct ack_quorum *q, void *conn, const struct msg_ack *m, uin
   return moved;
 }
 
-void quorum_ended(struct ack_quorum *q, const void *conn, const char *why) {
+void quorum_ended(struct ack_quorum *q, const void *conn, enum link_end end, const char *why) {
   struct quorum_follower *f = by_conn(q, conn);
-  if (f) snprintf(f->why, sizeof f->why, "%s", why);
+  if (!f) return;
+  f->end = end;
+  snprintf(f->why, sizeof f->why, "%s", why);
 }
 
 void quorum_gone(struct ack_quorum *q, void *conn, uint64_t now_ns) {

@@ -46,6 +46,7 @@ struct quorum_follower {
   uint64_t rival_ns;   /* ... the last time here */
   bool guest;          /* it has a client's certificate: its word never counts */
   bool told;           /* somebody was told that its word does not count */
+  enum link_end end; /* valid while `why` is set */
   char why[FOLLOWER_WHY_BYTES]; /* its last connection ended, "" once it is at the live tail again */
 };
 
@@ -90,7 +91,7 @@ void quorum_state(struct ack_quorum *, void *conn, dw_peer_state, uint64_t now_n
 bool quorum_marks(struct ack_quorum *, void *conn, const struct msg_ack *, uint64_t now_ns);
 /* The connection ended; why: quorum_ended, before it. */
 void quorum_gone(struct ack_quorum *, void *conn, uint64_t now_ns);
-void quorum_ended(struct ack_quorum *, const void *conn, const char *why);
+void quorum_ended(struct ack_quorum *, const void *conn, enum link_end, const char *why);
 /* Drops the entry of a removed node, also if its connection is still closing. Returns true if there was one. */
 bool quorum_forget(struct ack_quorum *, uint64_t node_id, const struct hash128 *incarnation);
 

@@ -107,7 +107,7 @@ void recv_end(struct receiver *r, int code, bool tell, const char *fmt, ...) {
   va_end(ap);
   begin_closing(r, code, r->end_text);
   if (!tell || !talking) return;
-  struct msg_refuse m = {.code = (uint16_t)code};
+  struct msg_refuse m = {.code = (uint16_t)code, .lsn = r->gave_up ? REFUSE_GAVE_UP : 0};
   struct msg_sender me = r->me;
   struct buf b = {0};
   if (code == DW_FENCED) { /* the old primary learns from it what has been promised to whom */
@@ -543,6 +543,11 @@ bool receiver_has_all(const struct receiver *r) {
 
 bool receiver_seeking(const struct receiver *r) {
   return r->end_code == DW_STALE && r->seek.rounds && r->welcome.node_id;
+}
+
+enum link_end receiver_link_end(const struct receiver *r) {
+  if (receiver_state(r) != DW_PEER_REFUSED) return LINK_END_OTHER;
+  return r->gave_up ? LINK_END_GAVE_UP : r->end_code == DW_DIVERGED ? LINK_END_DIVERGED : LINK_END_OTHER;
 }
 
 const char *receiver_refusal(const struct receiver *r) {

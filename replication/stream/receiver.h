@@ -51,6 +51,7 @@
 #include "replication/protocol/checkpoint_manifest.h"
 #include "replication/protocol/message.h"
 #include "replication/protocol/outq.h"
+#include "replication/stream/follower_reasons.h"
 #include "replication/stream/staleness.h"
 
 #define RECV_LAZY_SYNC_NS 20000000ull
@@ -240,6 +241,7 @@ uint64_t receiver_next_tick(const struct receiver *);
 dw_peer_state receiver_state(const struct receiver *);
 bool receiver_has_all(const struct receiver *); /* the log is as long as the upstream node's, including epoch records */
 bool receiver_seeking(const struct receiver *); /* it has disconnected only to propose an older divergence point */
+enum link_end receiver_link_end(const struct receiver *);
 const char *receiver_refusal(const struct receiver *); /* text of the last refusal or error, "" once streaming */
 /* Returns the removal that a REFUSE on the last connection reported (node_id 0 if none did), and the sender's id. */
 const struct msg_removal *receiver_removal(const struct receiver *, uint64_t *sender);

@@ -59,6 +59,7 @@ struct receiver {
   /* between connections */
   uint64_t retry_ns;
   unsigned failures;
+  bool gave_up;         /* on the primary's checkpoints; it does not dial again */
   bool refused;         /* the last end was a refusal */
   bool connect_wanted;
   int end_code;

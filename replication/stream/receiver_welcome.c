@@ -297,6 +297,7 @@ int recv_on_done(struct receiver *r, const struct frame *f) {
 static void give_up(struct receiver *r, const char *why, uint64_t now_ns) {
   recv_clock(r, now_ns);
   if (!recv_talking(r)) return;
+  r->gave_up = true;
   recv_end(r, DW_UNSUPPORTED, true, FOLLOWER_GAVE_UP ": %s", why ? why : "");
   r->retry_ns = UINT64_MAX;
 }

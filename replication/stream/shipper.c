@@ -405,6 +405,9 @@ bool shipper_wants_input(const struct shipper *s) {
 dw_peer_state shipper_state(const struct shipper *s) {
   return s->state;
 }
+enum link_end shipper_link_end(const struct shipper *s, int code) {
+  return s->peer_gave_up ? LINK_END_GAVE_UP : code == DW_DIVERGED ? LINK_END_DIVERGED : LINK_END_OTHER;
+}
 const struct msg_hello *shipper_hello(const struct shipper *s) {
   return s->have_hello ? &s->hello : NULL;
 }

@@ -42,6 +42,7 @@
 #include "replication/protocol/checkpoint_manifest.h"
 #include "replication/protocol/message.h"
 #include "replication/protocol/outq.h"
+#include "replication/stream/follower_reasons.h"
 #include "replication/stream/position_on_reconnect.h"
 #include "replication/stream/rate_limit.h"
 
@@ -192,6 +193,7 @@ uint64_t shipper_next_tick(const struct shipper *); /* when a tick is due at the
  * with the text for its REFUSE. */
 int shipper_reads(const struct msg_hello *, uint32_t format, uint32_t features, dw_lsn lsn);
 dw_peer_state shipper_state(const struct shipper *); /* CONNECTING, BOOTSTRAPPING, CATCHING_UP, STREAMING, DISCONNECTED */
+enum link_end shipper_link_end(const struct shipper *, int code); /* code: with which the connection ended */
 const struct msg_hello *shipper_hello(const struct shipper *); /* NULL: none came yet */
 /* What the log calls the peer: member_label once it has sent HELLO, else its source address. Owned by the shipper. */
 const char *shipper_peer_name(const struct shipper *);

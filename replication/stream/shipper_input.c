@@ -240,6 +240,9 @@ static void on_refuse(struct shipper *s, const struct frame *f) {
     s->heard_epoch = f->h.epoch;
     s->heard_node = m.lsn;
   }
+  /* Older releases say it only in the text. */
+  s->peer_gave_up =
+      m.code == DW_UNSUPPORTED && (m.lsn ? m.lsn == REFUSE_GAVE_UP : strstr(m.text, FOLLOWER_GAVE_UP) != NULL);
   ship_end(s, m.code, 0, false, "the peer ended the connection: %s", m.text);
 }
 

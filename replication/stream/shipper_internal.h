@@ -78,6 +78,7 @@ struct shipper {
   bool have_fetch;
   struct msg_fence fence_msg;
   bool have_fence;
+  bool peer_gave_up;
   uint64_t heard_epoch, heard_node; /* a follower has promised this one; 0: none, or told */
   uint64_t fetch_ns; /* the next answer is not due before */
   struct buf anchors; /* of the last heartbeat that had some, until the driver has them */

@@ -130,11 +130,21 @@ static bool is_clean_error(int rc) {
   return rc == DW_CORRUPT || rc == DW_IO || rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED;
 }
 
+static atomic_uint damage_reports;
+
+static void count_damage(void *arg, int rc, const char *why) {
+  (void)arg;
+  ck_assert_msg(rc == DW_CORRUPT || rc == DW_IO, "%d %s", rc, why);
+  damage_reports++;
+}
+
 /* Opens and reads everything: DW_OK if what is there is right. */
 static int open_and_read(const char *dir, bool read_only) {
   struct store_options opt = f.opt;
   opt.must_exist = true;
   opt.read_only = read_only;
+  opt.damaged = count_damage;
+  damage_reports = 0;
   struct store *s;
   int rc = f.ops->open(dir, &opt, &s);
   char msg[512];
@@ -149,6 +159,7 @@ static int open_and_read(const char *dir, bool read_only) {
   if (rc) {
     dw_error_copy(msg, sizeof msg);
     ck_assert_msg(rc == DW_CORRUPT || rc == DW_IO, "%d %s", rc, msg);
+    ck_assert_msg(damage_reports > 0, "not reported: %s", msg);
     struct wal_pos pos;
     char *val;
     size_t n;
@@ -156,11 +167,34 @@ static int open_and_read(const char *dir, bool read_only) {
     if (f.ops->get(s, "\1last", 5, &val, &n) == DW_OK) f.ops->free_value(val);
   } else {
     history_check(f.ops, s, 500);
+    ck_assert_uint_eq(damage_reports, 0);
   }
   buf_free(&all);
   f.ops->close(s);
   return rc;
 }
+
+START_TEST(damage_that_only_a_compaction_meets_is_reported) {
+  fixture_init(&f, FIXTURE_ROCKSDB);
+  f.opt.damaged = count_damage;
+  fixture_open(&f);
+  for (dw_lsn i = 1; i <= 200; i++) ck_assert_int_eq(history_write(&f, i, 500), DW_OK);
+  ck_assert_int_eq(f.ops->flush(f.store, true), DW_OK);
+  DIR *d = opendir(f.dir);
+  ck_assert_ptr_nonnull(d);
+  for (struct dirent *e; (e = readdir(d));) {
+    char path[PATH_MAX];
+    join(path, sizeof path, f.dir, e->d_name);
+    if (strstr(e->d_name, ".sst")) damage_file(path, FLIPPED_MIDDLE);
+  }
+  closedir(d);
+  damage_reports = 0;
+  ck_assert_int_ne(f.ops->rewrite(f.store, NULL), DW_OK);
+  ck_assert_int_eq(history_write(&f, 201, 500), DW_CORRUPT);
+  ck_assert_uint_gt(damage_reports, 0);
+  fixture_free(&f);
+}
+END_TEST
 
 START_TEST(damaged_files_are_errors_or_harmless) {
   fixture_init(&f, _i);
@@ -352,6 +386,7 @@ int main(void) {
   tcase_add_test(tc, a_marker_survives_its_encoding_and_no_other_bytes_pass);
   tcase_add_loop_test(tc, a_malformed_body_is_refused_and_leaves_the_files_right, 0, FIXTURE_KINDS);
   tcase_add_loop_test(tc, damaged_files_are_errors_or_harmless, 0, FIXTURE_ROCKSDB + 1);
+  tcase_add_test(tc, damage_that_only_a_compaction_meets_is_reported);
   tcase_add_loop_test(tc, a_full_disk_is_no_space_and_a_reopen_recovers, 0, FIXTURE_KINDS);
   tcase_add_test(tc, an_image_with_a_right_checksum_and_wrong_contents_is_corrupt);
   tcase_add_test(tc, a_foreign_value_under_the_marker_key_is_corrupt);

@@ -206,10 +206,11 @@ class Sites(Processes):
         return await_(f"a primary with {count} followers", ready)
 
     def await_protection(self, state):
-        """Returns the primary, when it reports that state."""
+        """Returns the primary, when it reports that state. "reduced" means that it has continued without a region."""
         def reached():
             primary = self.primary()
-            return primary and primary.status().get("regions", {}).get("protection") == state and primary
+            regions = primary.status().get("regions", {}) if primary else {}
+            return regions.get("protection") == state and regions.get("reason") != "no-failover" and primary
 
         return await_(f"{state} protection", reached)
 

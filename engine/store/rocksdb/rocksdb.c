@@ -74,14 +74,23 @@ static int code_of(const char *msg) {
   return DW_IO;
 }
 
-int rocks_fail(const char *dir, char *err) {
+/* A compaction that meets corruption arrives here too, as the error of the next write. */
+int rocks_fail(const struct rocks *r, char *err) {
   if (!err) return DW_OK;
+  if (r->damaged && code_of(err) == DW_CORRUPT) r->damaged(r->damaged_arg, DW_CORRUPT, err);
   int rc = store_reads.memory_only && (starts_with(err, "Result incomplete") || starts_with(err, "Operation timed out"))
                ? DW_WOULD_BLOCK
-               : dw_fail(code_of(err), "%s: RocksDB: %s", dir, err);
+               : dw_fail(code_of(err), "%s: RocksDB: %s", r->dir, err);
   if (rc == DW_NO_MEMORY && dw_says_none_left(err) != ENOMEM) dw_fail_reason(rc, REASON_NO_DESCRIPTORS);
   rocksdb_free(err);
   return rc;
+}
+
+int rocks_fail_read(const struct rocks *r, char *err) {
+  const int rc = err ? code_of(err) : DW_OK;
+  if (r->damaged && (rc == DW_BAD_KEY || (rc == DW_IO && starts_with(err, "IO error"))))
+    r->damaged(r->damaged_arg, rc, err);
+  return rocks_fail(r, err);
 }
 
 #define BLOCK_CACHE_TIER 1 /* rocksdb::kBlockCacheTier; the C API has no name for it */
@@ -237,7 +246,7 @@ static int write_batch(struct rocks *r, const struct store_body *bodies, size_t 
   if (may) rocksdb_write(r->db, r->write, wb, &err);
   if (may) process_leave();
   rocksdb_writebatch_destroy(wb);
-  return may ? rocks_fail(r->dir, err) : DW_CLOSED;
+  return may ? rocks_fail(r, err) : DW_CLOSED;
 }
 
 static _Thread_local bool ours;
@@ -353,7 +362,7 @@ static int rocks_write_emptying(struct store *s, const struct store_body *bodies
     rocksdb_writebatch_destroy(wb);
   }
   process_leave();
-  return rc ? rc : rocks_fail(r->dir, err);
+  return rc ? rc : rocks_fail(r, err);
 }
 
 /* ---- open and close ------------------------------------------------------------------------ */
@@ -431,7 +440,7 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
     /* A read-only open has no create_if_missing to complain about: it just misses CURRENT. */
     bool missing = opt->read_only && strstr(err, "No such file or directory") && strstr(err, "/CURRENT");
     const bool too_many = opt->beside && strstr(err, "Too many open files");
-    rc = rocks_encryption_explain(r, rocks_fail(dir, err));
+    rc = rocks_encryption_explain(r, rocks_fail(r, err));
     if (too_many)
       rc = dw_fail_prefix(DW_NO_MEMORY,
                           "cannot keep all RocksDB table files open; raise the file descriptor limit (ulimit -n)");
@@ -447,6 +456,8 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
     rocks_free(r);
     return rc;
   }
+  r->damaged = opt->damaged;
+  r->damaged_arg = opt->damaged_arg;
   reclaim_open(r, opt);
   *out = &r->base;
   return DW_OK;
@@ -485,7 +496,7 @@ static int rocks_flush(struct store *s, bool wait) {
     rocksdb_free(err);
     return DW_OK;
   }
-  return rocks_fail(r->dir, err);
+  return rocks_fail(r, err);
 }
 
 /* The flush only saves the next open a replay: its failure loses nothing. */
@@ -516,7 +527,7 @@ int rocks_look_with(struct rocks *r, const rocksdb_readoptions_t *o, const void 
     rocksdb_pinnableslice_destroy(pinned);
   }
   process_leave();
-  return err ? rocks_fail(r->dir, err) : rc;
+  return err ? rocks_fail_read(r, err) : rc;
 }
 
 #define PROBE_MISSES 32u /* the highest miss score */
@@ -596,7 +607,7 @@ static int checkpoint(struct rocks *r, const char *dir, uint64_t log_size_for_fl
     rocksdb_checkpoint_object_destroy(cp);
   }
   process_leave();
-  int rc = rocks_fail(r->dir, err);
+  int rc = rocks_fail(r, err);
   return rc ? dw_fail_prefix(rc, "cannot create a checkpoint in %s", dir) : DW_OK;
 }
 

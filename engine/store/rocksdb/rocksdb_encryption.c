@@ -97,7 +97,7 @@ static bool rewrite_tables(struct rocks *r, uint64_t last, bool yields, const at
 static int rewrite_manifest(struct rocks *r) {
   char *err = NULL;
   rocksdb_delete(r->db, r->write, UNUSED_KEY, sizeof UNUSED_KEY - 1, &err);
-  return err ? rocks_fail(r->dir, err) : r->base.ops->flush(&r->base, true);
+  return err ? rocks_fail(r, err) : r->base.ops->flush(&r->base, true);
 }
 
 struct remaining {

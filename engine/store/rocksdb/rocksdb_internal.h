@@ -61,8 +61,10 @@ struct rocks {
   rocksdb_writeoptions_t *write;
   rocksdb_cache_t *cache; /* the block cache, or NULL */
   uint64_t cache_bytes;
-  struct block_counts *counts; /* may be NULL */
-  struct buf batch, sort;      /* the writer's buffers, reused between writes */
+  struct block_counts *counts;                         /* may be NULL */
+  void (*damaged)(void *arg, int rc, const char *why); /* see store_options; NULL until the store is open */
+  void *damaged_arg;
+  struct buf batch, sort; /* the writer's buffers, reused between writes */
   struct bulk *bulk;
   const struct key_ring *keys;     /* may be NULL */
   struct encrypted_env *encrypted; /* NULL if RocksDB uses the files directly */
@@ -82,8 +84,9 @@ static inline struct rocks *rocks_of(struct store *s) {
 
 /* rocksdb.c */
 /* Converts RocksDB's error text to a DW_* code and message, and frees it. NULL means success. */
-int rocks_fail(const char *dir, char *err);
-void rocks_forbid_io(rocksdb_readoptions_t *); /* for reads under store_reads.memory_only */
+int rocks_fail(const struct rocks *, char *err);
+int rocks_fail_read(const struct rocks *, char *err); /* the same for a read, for which an I/O error is damage too */
+void rocks_forbid_io(rocksdb_readoptions_t *);        /* for reads under store_reads.memory_only */
 int rocks_look_with(struct rocks *, const rocksdb_readoptions_t *, const void *key, size_t klen, store_see_fn,
                     void *arg);
 int rocks_read_marker(struct rocks *, const rocksdb_readoptions_t *, struct wal_pos *);

@@ -175,7 +175,7 @@ int rocks_iter_status(const struct store_iter *base) {
   if (it->failed) return dw_fail(it->failed, "%s: out of memory for a seek", it->db->dir);
   char *err = NULL;
   rocksdb_iter_get_error(it->it, &err);
-  return rocks_fail(it->db->dir, err);
+  return rocks_fail_read(it->db, err);
 }
 
 struct store_iter *rocks_iter_settled(struct store_iter *it, int64_t *added) {

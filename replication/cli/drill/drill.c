@@ -74,6 +74,7 @@ static void check(struct drill_run *run) {
   struct drill_lines *reasons = &run->reasons;
   drill_check_idle(&run->cluster, reasons);
   drill_check_health(&run->cluster, reasons);
+  drill_check_hooks(&run->cluster, NULL, reasons);
   if (!choose_targets(run))
     drill_lines_add(reasons, "no member is in the region %s; see 'dabbawal member list'", run->region);
   if (reasons->count) return;

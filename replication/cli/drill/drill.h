@@ -75,6 +75,8 @@ const char *drill_lines_add(struct drill_lines *, const char *fmt, ...) __attrib
 /* Is the original primary in charge, with all members in good health? Used before and after the drill. */
 void drill_check_health(const struct drill_cluster *, struct drill_lines *reasons);
 void drill_check_idle(const struct drill_cluster *, struct drill_lines *reasons); /* can the nodes start a drill? */
+/* Has a node's --on-role-change command failed? `before` has the nodes' earlier counts of failures, or is NULL. */
+void drill_check_hooks(const struct drill_cluster *, const double *before, struct drill_lines *reasons);
 /* Can a healthy cluster continue without the targets, and without losing a write? */
 void drill_check_isolation(const struct drill_cluster *, struct drill_lines *reasons);
 

@@ -34,6 +34,10 @@ static void check_node(const struct drill_node *n, struct drill_lines *reasons) 
                     n->name, n->address);
   else if (field_false(coordinator_of(n), "reachable"))
     drill_lines_add(reasons, "%s cannot reach etcd", n->name);
+  else if (field_find(n->status, "problems", "problem", "store-damaged"))
+    drill_lines_add(reasons, "the store of %s is damaged", n->name);
+  else if (field_true(n->status, "failed"))
+    drill_lines_add(reasons, "%s has failed: %s", n->name, field_text(n->status, "error"));
 }
 
 static void check_follower(const cJSON *primary, const struct drill_node *n, struct drill_lines *reasons) {
@@ -66,8 +70,24 @@ void drill_check_health(const struct drill_cluster *c, struct drill_lines *reaso
   if (field_true(status, "degraded")) drill_lines_add(reasons, "semi-sync replication is degraded");
   if (field_true(field_object(status, "membership"), "pending"))
     drill_lines_add(reasons, "a membership change is pending");
-  if (field_uses_regions(status) && !field_is(regions, "protection", "full"))
-    drill_lines_add(reasons, "the protection against the loss of a region is %s", field_text(regions, "protection"));
+  /* Whether a node can take over depends on the drill's targets, which drill_check_isolation checks. */
+  if (field_uses_regions(status) && !field_is(regions, "protection", "full") &&
+      !field_is(regions, "reason", "no-failover"))
+    drill_lines_add(reasons, "the protection against the loss of a region is %s; see 'dabbawal status %s'",
+                    field_text(regions, "protection"), primary->address);
+}
+
+void drill_check_hooks(const struct drill_cluster *c, const double *before, struct drill_lines *reasons) {
+  for (size_t i = 0; i < c->count; i++) {
+    const cJSON *hook = field_object(c->node[i].status, "role_hook");
+    if (*field_text(hook, "last_error"))
+      drill_lines_add(reasons, "the role change hook of %s has failed: %s", c->node[i].name,
+                      field_text(hook, "last_error"));
+    else if (hook && before && field_number(hook, "failures") > before[i])
+      drill_lines_add(reasons, "the role change hook of %s failed during the drill; see its log", c->node[i].name);
+    else if (before && field_true(hook, "running"))
+      drill_lines_add(reasons, "the role change hook of %s has not finished", c->node[i].name);
+  }
 }
 
 void drill_check_idle(const struct drill_cluster *c, struct drill_lines *reasons) {
@@ -131,9 +151,13 @@ static void check_writes_survive(const struct drill_cluster *c, struct drill_lin
   if (!field_is(status, "mode", "sync"))
     drill_lines_add(reasons, "the cluster is in %s mode, so a failover could lose acknowledged writes",
                     field_text(status, "mode"));
-  else if (strstr(field_text(status, "failover"), "may lose writes"))
+  else if (field_failover_may_lose(status))
     drill_lines_add(reasons, "clients have recently sent writes that wait for fewer followers than the cluster's "
                              "setting, and a failover could lose such writes");
+  for (size_t i = 1; i < c->count && field_is(status, "mode", "sync"); i++)
+    if (!c->node[i].target && !field_is(c->node[i].status, "mode", "sync"))
+      drill_lines_add(reasons, "%s is in %s mode, so as the primary it could lose acknowledged writes", c->node[i].name,
+                      field_text(c->node[i].status, "mode"));
   if (is_write_quorum(field_object(status, "membership"), group_of(c, true)))
     drill_lines_add(reasons, "no other node could take over, because the isolated nodes acknowledge writes among "
                              "themselves; set ack-regions=1");

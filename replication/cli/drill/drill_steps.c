@@ -26,7 +26,7 @@ struct steps {
   uint64_t until_ms;             /* the fault must end by then, which is shortly before the nodes' deadline */
   uint64_t fault_ms, restore_ms; /* when the fault began and ended */
   bool ended_early;              /* on some node, which may have deleted probe keys */
-  double diverged_files[DRILL_NODES];
+  double diverged_files[DRILL_NODES], hook_failures[DRILL_NODES]; /* at the start */
 };
 
 static void event(struct steps *s, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -72,6 +72,7 @@ static bool start(struct steps *s) {
   s->until_ms = async_query_now_ms() + s->run->deadline_ms - s->run->deadline_ms / 10;
   for (size_t i = 0; i < s->cluster->count; i++) {
     s->diverged_files[i] = field_number(s->cluster->node[i].status, "diverged_files");
+    s->hook_failures[i] = field_number(field_object(s->cluster->node[i].status, "role_hook"), "failures");
     if (send_start(s, i) == DW_OK) continue;
     drill_lines_add(&s->run->reasons, "%s cannot start the drill: %s", s->cluster->node[i].name, dw_last_error());
     while (i--) (void)drill_node_send(&s->cluster->node[i], "DW.DRILL END %s", s->run->id);
@@ -254,6 +255,26 @@ static void measure(struct steps *s) {
     drill_lines_add(&run->reasons, "the RPO is unknown, because a node that left the drill may have deleted probes");
 }
 
+static bool some_hook(const struct drill_cluster *c, bool running) {
+  for (size_t i = 0; i < c->count; i++) {
+    const cJSON *hook = field_object(c->node[i].status, "role_hook");
+    if (running ? field_true(hook, "running") : hook != NULL) return true;
+  }
+  return false;
+}
+
+/* The commands for the way back may still be running. One quiet poll may fall between two commands. */
+static void judge_hooks(struct steps *s) {
+  const uint64_t until_ms = async_query_now_ms() + s->run->timeout_ms;
+  for (int quiet = 0;
+       quiet < 2 && some_hook(s->cluster, false) && async_query_now_ms() < until_ms && !interrupted(s);) {
+    member_sleep_ms(POLL_MS);
+    drill_cluster_refresh(s->cluster);
+    quiet = some_hook(s->cluster, true) ? 0 : quiet + 1;
+  }
+  drill_check_hooks(s->cluster, s->hook_failures, &s->run->reasons);
+}
+
 static void end(struct steps *s) {
   struct drill_cluster *c = s->cluster;
   const uint64_t until_ms = async_query_now_ms() + CLEANUP_MS;
@@ -291,6 +312,7 @@ void drill_carry_out(struct drill_run *run) {
   drill_probes_stop(&s.probes);
   if (run->disturbed) measure(&s);
   end(&s);
+  if (run->disturbed) judge_hooks(&s);
   drill_probes_free(&s.probes);
   drill_judge(run);
 }

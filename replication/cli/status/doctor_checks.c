@@ -95,7 +95,7 @@ static void advise_promotion(struct diagnosis *d, struct finding *f, const struc
                   "Start the nodes that are down: a promotion needs votes from %.0f nodes, and only %.0f can vote",
                   need, promises);
   } else if (field_true(coordinator, "reachable") && field_true(coordinator, "writable") &&
-             !field_true(coordinator, "paused") && strncmp(field_text(coordinator, "decision"), "held-back", 9) != 0) {
+             !field_true(coordinator, "paused") && !field_held_back(coordinator)) {
     sentences_add(
         f->advice,
         "Automatic failover will promote a node when the primary's lease expires. Check again in a few seconds");

@@ -51,8 +51,8 @@ static bool counts(const struct question *q, const cJSON *entry) {
 }
 
 static bool is_unhealthy(const struct doctor_node *n) {
-  static const char *const bad[] = {"log-stopped", "disk-hangs", "store-refuses",
-                                    "log-damaged", "disk-full",  "log-newer"};
+  static const char *const bad[] = {"log-stopped", "disk-hangs", "store-refuses", "log-damaged",
+                                    "disk-full",   "log-newer",  "store-damaged"};
   for (size_t i = 0; i < sizeof bad / sizeof *bad; i++)
     if (doctor_has_problem(n, bad[i])) return true;
   return field_true(n->status, "failed") || !field_is(n->status, "primary_state", "streaming");

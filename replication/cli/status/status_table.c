@@ -301,7 +301,8 @@ static void node_lines(FILE *f, const cJSON *o) {
             "  DIVERGED %s commits that the current primary does not have are saved in %s files: see dabbawal diverged "
             "list\n",
             number_of(o, "diverged_commits", a), number_of(o, "diverged_files", b));
-  if (follower && strcmp(text_of(o, "primary_state"), "refused") == 0 && strstr(text_of(o, "error"), "DW_DIVERGED"))
+  if (follower && strcmp(text_of(o, "primary_state"), "refused") == 0 &&
+      field_link_end(o, "primary_reason", text_of(o, "error")) == LINK_END_DIVERGED)
     fprintf(f, "  DIVERGED this node serves stale data; run dabbawal rejoin to save its extra commits to files and "
                "resume replication\n");
   if (is_true(o, "write_stalled")) fprintf(f, "  the store is stalling writes until compaction catches up\n");

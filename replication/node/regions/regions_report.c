@@ -23,14 +23,35 @@ static bool is_unknown(const struct node *n, const struct voter_set *within) {
   return within->all || (within->regions.since && n->role == DW_PRIMARY && !n->regions.sync.intact);
 }
 
-static void describe(const struct node *n, dw_regions *out) {
+/* A follower's mode matters too, because it applies as soon as that follower is promoted. */
+static bool all_voters_sync(const struct node *n) {
+  const struct msg_members *list = &n->members.list;
+  for (const struct msg_member *m = list->member; m < list->member + list->count; m++) {
+    const struct member_entry *entry = member_record_by_id(n->membership.record, m->node_id);
+    const bool weaker = (m->settings.mode && m->settings.mode != DW_SYNC) || m->formats.features & NODE_MODE_LOWERED;
+    if (weaker && entry && entry->state == DW_MEMBER_VOTER && (m->priority || m->role == DW_PRIMARY)) return false;
+  }
+  return n->role != DW_PRIMARY || live_commit_defaults(engine_live_options(n->e)).mode == DW_SYNC;
+}
+
+static void judge_protection(struct node *n, const struct voter_set *within, dw_regions *out) {
+  const uint32_t asked = n->ids.voters.set[VOTERS_NEW].regions.acks;
+  if (!asked || is_unknown(n, within)) {
+    out->protection = asked ? DW_PROTECTION_UNKNOWN : DW_PROTECTION_OFF;
+    return;
+  }
+  out->reason = within->regions.acks < asked      ? DW_REDUCED_OUT_OF_SYNC
+                : !all_voters_sync(n)             ? DW_REDUCED_NOT_SYNC
+                : !health_survives_region_loss(n) ? DW_REDUCED_NO_FAILOVER
+                                                  : DW_REDUCED_NONE;
+  out->protection = out->reason ? DW_PROTECTION_REDUCED : DW_PROTECTION_FULL;
+}
+
+static void describe(struct node *n, dw_regions *out) {
   const struct voters *v = &n->ids.voters;
   const struct voter_set *set = &v->set[VOTERS_NEW], within = voters_within(set, regions_in_sync(n));
   const bool primary = n->role == DW_PRIMARY;
-  out->protection = !set->regions.acks                        ? DW_PROTECTION_OFF
-                    : is_unknown(n, &within)                  ? DW_PROTECTION_UNKNOWN
-                    : within.regions.acks < set->regions.acks ? DW_PROTECTION_REDUCED
-                                                              : DW_PROTECTION_FULL;
+  judge_protection(n, &within, out);
   for (unsigned id = 1; id < REGION_IDS && out->count < DW_MAX_REGIONS; id++) {
     if (!set->in_region[id]) continue;
     dw_region_info *r = &out->region[out->count++];
@@ -51,7 +72,7 @@ static void log_changes(struct node *n, const dw_regions *now) {
   char what[sizeof(struct region_text) + 120];
   if (n->role != DW_PRIMARY || recorded->kind != LIST_NAMED || region_names_equal(logged, &recorded->names)) return;
   *logged = recorded->names;
-  const bool reduced = now->protection == DW_PROTECTION_REDUCED;
+  const bool reduced = now->reason == DW_REDUCED_OUT_OF_SYNC;
   snprintf(what, sizeof what, "the regions in sync are now: %s%s", region_names_text(logged).text,
            reduced ? ". Protection is reduced: sync writes no longer wait for as many regions as ack-regions says"
                    : "");

@@ -117,6 +117,10 @@ void quorum_report_get(dw_engine *e, struct quorum_report *out) {
   pthread_mutex_unlock(&n->report_mu);
 }
 
+static bool can_promise(const struct node *n, size_t i, const struct quorum_peer *p) {
+  return p->node_id && !p->replaced_by && !has_wrong_address(n, i) && is_there(n, p->node_id);
+}
+
 /* Checks one set of voters, or all peers if there is no record. */
 static void check_set(const struct node *n, const struct promotion_config *cfg, unsigned set,
                       const struct acks_required *asked, struct failover_readiness *out) {
@@ -138,7 +142,6 @@ static void check_set(const struct node *n, const struct promotion_config *cfg, 
     if (cfg->voters && (!(cfg->voters->other[i].sets >> set & 1) || !voters.in_region[region])) continue;
     const struct quorum_peer p = describe_peer(n, i);
     const struct msg_member *member = members_find(&n->members.known, p.node_id);
-    const bool answers = p.node_id && !p.replaced_by && !has_wrong_address(n, i);
     peer[in.peers++] =
         (struct failover_readiness_peer){.address = n->ids.at[i].address,
                                          .name = member && member->name[0] ? member->name : NULL,
@@ -146,26 +149,67 @@ static void check_set(const struct node *n, const struct promotion_config *cfg, 
                                          .self = !in.recorded && p.node_id && p.node_id == n->members.self.node_id,
                                          .primary = in.follower && primary && p.node_id == primary->node_id,
                                          .replaced = p.replaced_by != 0,
-                                         .there = answers && is_there(n, p.node_id)};
+                                         .there = can_promise(n, i, &p)};
     if (peer[in.peers - 1].there && !peer[in.peers - 1].primary) givers[region]++;
   }
   if (in.follower && voters.self) givers[voters.self_region]++;
   in.by_region = voters_outnumber_by_region(&voters, givers);
   failover_readiness_check(&in, out);
   if (out->state == READINESS_NO_PEERS && cfg->voters && cfg->voters->set[set].voters > 1)
-    *out = (struct failover_readiness){READINESS_NOT_READY, "only one voter is in a region that is in sync"};
+    *out = (struct failover_readiness){.state = READINESS_NOT_READY,
+                                       .text = "only one voter is in a region that is in sync"};
+}
+
+static struct promotion_config config_of(struct node *n) {
+  struct node_settings all;
+  members_careful(n, &all);
+  return (struct promotion_config){.mode = (dw_mode)all.mode,
+                                   .acks = all.acks,
+                                   .peers = n->ids.count,
+                                   .voters = n->ids.voters.sets ? &n->ids.voters : NULL};
+}
+
+/* Returns 0 if the primary is unknown or has no vote. */
+static unsigned region_of_primary(const struct node *n) {
+  const struct voters *v = &n->ids.voters;
+  const struct msg_member *primary = members_primary(&n->members.list);
+  if (n->role == DW_PRIMARY) return v->set[VOTERS_NEW].self_region;
+  for (size_t i = 0; primary && i < n->ids.count; i++)
+    if (v->other[i].node_id == primary->node_id) return v->other[i].region[VOTERS_NEW];
+  return 0;
+}
+
+bool health_survives_region_loss(struct node *n) {
+  const struct promotion_config cfg = config_of(n);
+  const unsigned lost = cfg.voters ? region_of_primary(n) : 0;
+  if (!lost) return false;
+  const struct voter_set voters = promotion_voters(&cfg, VOTERS_NEW, regions_in_sync(n));
+  const bool self = voters.self && voters.self_region != lost;
+  uint8_t givers[REGION_IDS] = {0};
+  size_t promises = self;
+  bool candidate = self && engine_priority(n->e);
+  givers[voters.self_region] = self;
+  for (size_t i = 0; i < n->ids.count; i++) {
+    const struct voter *other = &cfg.voters->other[i];
+    const uint8_t region = other->region[VOTERS_NEW];
+    const struct quorum_peer p = describe_peer(n, i);
+    if (!(other->sets >> VOTERS_NEW & 1) || region == lost || !voters.in_region[region] || !can_promise(n, i, &p))
+      continue;
+    const struct msg_member *member = members_find(&n->members.list, p.node_id); /* NULL if it follows a relay */
+    candidate |= !member || member->priority;
+    givers[region]++;
+    promises++;
+  }
+  return candidate && (promises >= voters_promises(&voters) || voters_outnumber_by_region(&voters, givers));
 }
 
 static void look(struct node *n, uint64_t now_ns, struct failover_readiness *out) {
   const struct voters *v = &n->ids.voters;
-  struct node_settings all;
-  members_careful(n, &all);
   const struct acks_required lately = engine_acks_asked(n->e);
   struct acks_required asked = lately;
   const dw_mode mode = live_commit_defaults(engine_live_options(n->e)).mode;
   acks_required_add(&asked, &(struct block_need){.mode = (uint8_t)mode, .acks = (uint16_t)engine_default_acks(n->e)});
-  const struct promotion_config cfg = {
-      .mode = (dw_mode)all.mode, .acks = all.acks, .peers = n->ids.count, .voters = v->sets ? v : NULL};
+  const struct promotion_config cfg = config_of(n);
   check_set(n, &cfg, VOTERS_NEW, &asked, out);
   if (v->sets == VOTER_SETS && out->state == READINESS_READY) { /* a pending record needs the promises of both sets */
     struct failover_readiness old;
@@ -206,17 +250,21 @@ void health_pump(struct node *n, uint64_t now_ns) {
   log_failover_readiness(n, now_ns);
 }
 
+void failover_readiness_get(dw_engine *e, struct failover_readiness *out) {
+  struct node *n = engine_replication(e);
+  *out = (struct failover_readiness){.state = READINESS_NO_PEERS};
+  if (!n) return;
+  pthread_mutex_lock(&n->report_mu);
+  *out = n->failover_readiness;
+  pthread_mutex_unlock(&n->report_mu);
+}
+
 int dw_failover_ready(dw_engine *e, char *text, uint32_t cap) {
   CANCEL_GUARD;
   if (!e && text) snprintf(text, cap, "the engine pointer is NULL");
   if (!e) return 0;
-  struct node *n = engine_ours(e) ? NULL : engine_replication(e);
-  if (text && cap) text[0] = '\0';
-  if (!n) return -1;
-  pthread_mutex_lock(&n->report_mu);
-  const int ready =
-      n->failover_readiness.state == READINESS_NO_PEERS ? -1 : n->failover_readiness.state == READINESS_READY;
-  if (text && cap) snprintf(text, cap, "%s", n->failover_readiness.text);
-  pthread_mutex_unlock(&n->report_mu);
-  return ready;
+  struct failover_readiness now = {.state = READINESS_NO_PEERS};
+  if (engine_ours(e) == DW_OK) failover_readiness_get(e, &now);
+  if (text && cap) snprintf(text, cap, "%s", now.text);
+  return now.state == READINESS_NO_PEERS ? -1 : now.state == READINESS_READY;
 }

@@ -127,6 +127,7 @@ static void fill_followers(struct node *n, struct node_report *r) {
       forecast_sample_follower(peer_of(n, q->conn), f, &pos, q->delayed, &r->outlooks);
       struct follower_reason *why = &r->reasons.at[r->reasons.count++];
       why->node_id = q->node_id;
+      why->end = q->why[0] ? q->end : LINK_END_OTHER;
       memcpy(why->why, q->why, sizeof why->why);
       if (q->word != ACKS_COUNTED) r->uncounted.node[r->uncounted.count++] = q->node_id;
     }
@@ -145,6 +146,7 @@ static void copy_report(struct node_report *to, const struct node_report *from) 
   to->outlooks.count = from->outlooks.count;
   memcpy(to->outlooks.at, from->outlooks.at, from->outlooks.count * sizeof *from->outlooks.at);
   to->primary_state = from->primary_state;
+  to->link_end = from->link_end;
   memcpy(to->primary, from->primary, sizeof to->primary);
   to->bootstraps = from->bootstraps;
   to->bootstrap_bytes = from->bootstrap_bytes;
@@ -228,8 +230,10 @@ void health_facts_get(dw_engine *e, struct health_facts *f) {
   f->removed = engine_removed(e);
   if (dw_regions_get(e, &f->regions) != DW_OK) f->regions = (dw_regions){0};
   f->link[0] = '\0';
+  f->link_end = LINK_END_OTHER;
   if (!n) return;
   pthread_mutex_lock(&n->report_mu);
+  f->link_end = n->report.link_end;
   memcpy(f->link, n->report.error, sizeof f->link);
   pthread_mutex_unlock(&n->report_mu);
 }

@@ -568,7 +568,8 @@ dw_regions = Struct(
     blocked=INT,
     count=U32,
     region=Counted(Array(dw_region_info, 8), "count"),
-    reserved=Array(U64, 8),
+    reason=U64,
+    reserved=Array(U64, 7),
 )
 dw_member_options = Struct(
     dict,

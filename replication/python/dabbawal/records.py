@@ -433,6 +433,7 @@ class Regions:
     blocked: int
     count: int
     region: list[RegionInfo]
+    reason: int
 
 
 @dataclass(frozen=True)

@@ -151,7 +151,7 @@ static const struct {
   const char *path;
   int (*make)(const struct http_server *, struct node_view *, struct page *);
   bool options; /* answers OPTIONS as GET: what HAProxy's httpchk sends unless told otherwise */
-  enum { FOR_USERS, FOR_USERS_UNLESS_OPEN, FOR_ALL } audience;
+  enum { FOR_USERS, FOR_USERS_UNLESS_OPEN, FOR_ALL } audience; /* FOR_ALL: the health checks */
 } pages[] = {{"/metrics", page_metrics, false, FOR_USERS_UNLESS_OPEN},
              {"/healthz", page_health, false, FOR_ALL},
              {"/readyz", page_ready, false, FOR_ALL},
@@ -197,6 +197,7 @@ static int page_browser(struct page *p) {
 
 static int page_of_node(struct http_server *h, size_t i, struct page *p) {
   struct node_view *v = calloc(1, sizeof *v);
+  if (v) v->for_health_check = pages[i].audience == FOR_ALL;
   int rc = v ? h->opt.collect(h->opt.arg, v) : DW_NO_MEMORY;
   if (v) v->http_requests = atomic_load(&h->requests);
   if (rc == DW_OK) rc = pages[i].make(h, v, p);

@@ -75,11 +75,15 @@ static void node_metrics(struct exposition *x) {
   expose_gauge(x, "security_warning", x->v->epochs.warnings.security[0] != 0,
                "1 if other machines can connect to this node without TLS or without authentication.");
   expose_gauge(x, "audit_problem", x->v->epochs.warnings.audit[0] != 0, "1 if the audit log cannot be written.");
+  expose_gauge(x, "role_hook_failed", x->v->epochs.warnings.role_hook.error[0] != 0,
+               "1 if the --on-role-change command has failed, and no later run has made up for it.");
+  expose_counter(x, "role_hook_failures_total", x->v->epochs.warnings.role_hook.failures,
+                 "Runs of the --on-role-change command that failed, timed out or were skipped.");
   expose_gauge(x, "settings_differ", x->v->epochs.settings_differ[0] != 0,
                "1 while nodes of this cluster have different --mode, --acks or --peers.");
-  if (x->v->epochs.failover_ready >= 0)
+  if (x->v->epochs.readiness.state != READINESS_NO_PEERS)
     expose_gauge(
-        x, "failover_ready", x->v->epochs.failover_ready != 0,
+        x, "failover_ready", x->v->epochs.readiness.state == READINESS_READY,
         "1 if another node could be promoted if the primary failed now. If 0, dabbawal status shows the reason.");
   expose_gauge(x, "written_lsn", s->written_lsn, "Last log sequence number (LSN) written to this node's log.");
   expose_gauge(x, "durable_lsn", s->durable_lsn, "Last LSN in this node's log that has been synced to disk.");
@@ -545,6 +549,8 @@ bool node_ready(const dw_status *s, const struct health *h, uint64_t bound, char
     snprintf(why, cap, "not ready: fenced");
   } else if (!health_reads(h)) {
     snprintf(why, cap, "not ready: %s", health_first(h, HEALTH_SERIOUS));
+  } else if (s->role == DW_FOLLOWER && h->problems & DW_PROBLEM_STORE_DAMAGED) { /* a primary has no substitute */
+    snprintf(why, cap, "not ready: %s", health_first(h, DW_PROBLEM_STORE_DAMAGED));
   } else {
     ready = s->role == DW_PRIMARY || follower_ready(s, bound, why, cap);
     if (s->role == DW_PRIMARY) snprintf(why, cap, "ready role=primary");

@@ -14,6 +14,7 @@
 #include "wal/base/bytes.h"
 
 struct node_view {
+  bool for_health_check; /* set before collecting: only `status` and status_essentials_get's parts are needed */
   dw_status status;
   struct uncounted uncounted; /* of its followers */
   bool has_failover; /* there is a coordinator */

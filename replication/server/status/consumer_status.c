@@ -1,14 +1,8 @@
 /* See consumer_status.h. */
 #include "replication/server/status/consumer_status.h"
 
-#include "engine/store/prefetch_set.h"
-
-/* The status must still answer while the disk hangs, so it then reads only from memory. */
 void consumer_status_get(dw_engine *e, struct consumer_status *out) {
-  const bool disk_hangs = dw_problems(e, NULL, 0) & DW_PROBLEM_DISK_HANGS;
-  if (disk_hangs) memory_reads_begin(NULL);
   out->rc = dw_consumer_list(e, NULL, out->at, DW_MAX_CONSUMERS, &out->count);
-  if (disk_hangs) memory_reads_end();
   if (out->rc) out->count = 0;
   if (out->count > DW_MAX_CONSUMERS) out->count = DW_MAX_CONSUMERS;
 }

@@ -5,7 +5,6 @@
 
 #include "replication/server/status/findings.h"
 #include "replication/server/status/status_fields.h"
-#include "replication/stream/follower_reasons.h"
 
 #define BEHIND_MS 10000.0        /* a lag that is reported unless the member has its own limit */
 #define FALLING_BEHIND_MS 3000.0 /* a lag that is reported if it is growing */
@@ -103,6 +102,11 @@ static const struct problem {
     {"removed", LEFT_OUT, "was removed from the cluster",
      "Its data is becoming stale, so send its clients to other nodes and stop it. A new identity keeps the data, but "
      "empty the directory instead if the node was promoted or accepted writes after its removal"},
+    {"store-damaged", FINDING_CRITICAL, "has a damaged or unreadable file in its store, so reads of some keys fail",
+     "Check the node's disk. If the file is corrupt, switch over if the node is the primary, then stop the node, empty "
+     "its data directory and start it as a follower. A restart alone does not repair the file"},
+    {"commit-stalled", FINDING_CRITICAL, "has writes that are making no progress",
+     "Check what the details name: the node's disk, a long script, or the followers. Writes resume automatically"},
 };
 
 static const struct problem *problem_called(const char *name) {
@@ -119,9 +123,9 @@ static const char *successor(const struct look *l) {
   return or_else(l->hints.primary, address_or_none(field_text(peer, "address")));
 }
 
-static void problem_commands(const struct look *l, struct finding *f, const char *why) {
+static void problem_commands(const struct look *l, struct finding *f, enum link_end end) {
   const char *self = l->hints.self;
-  const bool diverged = strcmp(f->name, "refused") == 0 && strstr(why, "DW_DIVERGED");
+  const bool diverged = strcmp(f->name, "refused") == 0 && end == LINK_END_DIVERGED;
   const bool alone = strcmp(f->name, "not-following") == 0;
   if (strcmp(f->name, "fenced") == 0 && *successor(l))
     COMMAND(l, f, "rejoin", self, "--primary", successor(l));
@@ -142,8 +146,10 @@ static void add_problem(const struct look *l, const char *name, const char *why)
   if (strcmp(name, "certificate") == 0 && days_left < 0) level = FINDING_CRITICAL;
   struct finding *f = findings_add(l->all, name, level, l->id, "Node %s %s", l->name, p->what);
   if (*why) sentences_add(f->what, "Details: %s", why);
-  sentences_add(f->advice, "%s", strstr(why, FOLLOWER_GAVE_UP) ? FOLLOWER_GAVE_UP_ADVICE : p->advice);
-  problem_commands(l, f, why);
+  const bool of_link = strcmp(name, "refused") == 0 || strcmp(name, "not-following") == 0;
+  const enum link_end end = of_link ? field_link_end(l->status, "primary_reason", why) : LINK_END_OTHER;
+  sentences_add(f->advice, "%s", end == LINK_END_GAVE_UP ? FOLLOWER_GAVE_UP_ADVICE : p->advice);
+  problem_commands(l, f, end);
 }
 
 /* The first release has no list of problems. */
@@ -207,7 +213,7 @@ static void follower_away(const struct look *l, const cJSON *one, const char *id
                                    "Node %s%s%s%s %s", name, *address ? " (" : "", address, *address ? ")" : "",
                                    refused ? "was rejected as a follower" : "is disconnected");
   if (*error) sentences_add(f->what, "Reason for its last disconnection from node %s: %s", l->name, error);
-  if (strstr(error, FOLLOWER_GAVE_UP))
+  if (field_link_end(one, "reason", error) == LINK_END_GAVE_UP)
     sentences_add(f->advice, FOLLOWER_GAVE_UP_ADVICE);
   else
     sentences_add(f->advice, refused ? "Run 'dabbawal status' on the follower to see why"
@@ -298,25 +304,31 @@ static void look_at_own_link(const struct look *l) {
 
 /* ---- could another node take over? --------------------------------------------------------------- */
 
-#define LOSS "; no node could take over from a failed primary: "
+/* Returns true if followers are connected to this primary, but etcd would promote none of them. */
+static bool lacks_candidate(const struct look *l) {
+  const cJSON *one, *members = field_list(l->status, "members");
+  cJSON_ArrayForEach(one, members) {
+    if (field_is(one, "role", "follower") && field_number(one, "priority") != 0) return false;
+  }
+  return l->primary && field_object(l->status, "coordinator") && cJSON_GetArraySize(members) > 1;
+}
 
 static void look_at_failover(const struct look *l) {
-  const char *text = field_text(l->status, "failover");
   const cJSON *followers = field_list(l->status, "followers");
   struct finding *f;
   if (findings_have(l->all, "removed", l->id)) return; /* it no longer knows the cluster */
-  if (!*text || strncmp(text, "ready", 5) == 0 || strncmp(text, "unknown", 7) == 0 || field_true(l->status, "fenced"))
-    return;
-  if (strncmp(text, "only one member", 15) == 0) {
+  if (field_failover_is(l->status, "unknown") || field_true(l->status, "fenced")) return;
+  if (field_failover_is(l->status, "ready")) {
+    if (!lacks_candidate(l)) return;
+    f = findings_add(l->all, "no-failover", FINDING_WARNING, "",
+                     "No node would take over if the primary failed, because all followers have priority 0");
+    sentences_add(f->advice, "Give a follower that is not delayed a priority above 0");
+  } else if (field_failover_is(l->status, "one-voter")) {
     f = findings_add(l->all, "no-peers", FINDING_NOTE, "", "Only one member has a vote, so no node could take over");
     sentences_add(f->advice, "To allow a failover, start another node and add it with 'dabbawal member add'");
-  } else if (strncmp(text, "no --peers", 10) != 0) {
+  } else if (!field_failover_is(l->status, "no-peers")) {
     f = findings_add(l->all, "no-failover", FINDING_WARNING, "", "No node could take over if the primary failed");
-    const char *loss = strstr(text, LOSS); /* the first sentence already says this */
-    if (loss)
-      sentences_add(f->what, "Node %s reports: %.*s; %s", l->name, (int)(loss - text), text, loss + strlen(LOSS));
-    else
-      sentences_add(f->what, "Node %s reports: %s", l->name, text);
+    sentences_add(f->what, "Node %s reports: %s", l->name, field_text(l->status, "failover"));
     sentences_add(f->advice,
                   "If nodes have just started, check again in a moment. Otherwise bring the missing nodes back, or %s",
                   l->recorded ? "remove those that are permanently gone with 'dabbawal member remove'"
@@ -445,6 +457,17 @@ static void look_at_remarks(const struct look *l) {
   }
 }
 
+static void look_at_role_hook(const struct look *l) {
+  const char *error = field_text(field_object(l->status, "role_hook"), "last_error");
+  if (!*error) return;
+  struct finding *f = findings_add(l->all, "role-hook-failed", FINDING_WARNING, l->id,
+                                   "The --on-role-change command of node %s has failed, so clients may not reach the "
+                                   "primary. Details: %s",
+                                   l->name, error);
+  sentences_add(f->advice, "The node's log has the command's output. Fix the cause, and move the address by hand. The "
+                           "command runs again when the node restarts or changes its role");
+}
+
 static void look_at_drill(const struct look *l) {
   const cJSON *drill = field_object(l->status, "drill");
   const bool isolated = field_is(drill, "state", "isolated");
@@ -533,6 +556,7 @@ void findings_of_node(struct findings *all, const cJSON *status, const struct fi
   findings_of_regions(all, status, l.hints.self);
   look_at_drill(&l);
   look_at_problems(&l);
+  look_at_role_hook(&l);
   look_at_own_link(&l);
   look_at_disk(&l);
   look_at_followers(&l);

@@ -63,7 +63,8 @@ static void add_unknown(const struct look *l) {
 
 static void look_at_sync(const struct look *l) {
   const cJSON *one, *list = field_list(l->regions, "list");
-  const bool reduced = field_is(l->regions, "protection", "reduced");
+  const bool reduced = field_is(l->regions, "protection", "reduced") &&
+                       (!*field_text(l->regions, "reason") || field_is(l->regions, "reason", "out-of-sync"));
   struct finding *f = NULL;
   bool absent = false;
   cJSON_ArrayForEach(one, list) {
@@ -88,6 +89,28 @@ static void look_at_sync(const struct look *l) {
   sentences_add(f->advice, "Until then the region may lack acknowledged writes, and its nodes are not promoted");
 }
 
+/* Checks the primary's mode directly too, because older releases report full protection in any mode. */
+static void look_at_takeover(const struct look *l) {
+  struct finding *f;
+  if (field_uses_regions(l->status) && !field_is(l->status, "mode", "sync")) {
+    f = findings_add(l->all, "protection-reduced", FINDING_WARNING, l->id,
+                     "Protection is reduced: the primary is in %s mode, and ack-regions protects only sync writes",
+                     field_text(l->status, "mode"));
+    sentences_add(f->advice, "Run 'dabbawal config %s mode=sync', or restart the node with --mode sync",
+                  node_argument(l));
+  } else if (field_is(l->regions, "reason", "not-sync")) {
+    f = findings_add(l->all, "protection-reduced", FINDING_WARNING, "",
+                     "Protection is reduced: a follower is not in sync mode, so after a failover to it, writes would "
+                     "not wait for another region");
+    sentences_add(f->advice, "Run 'dabbawal status' on each follower to see its mode, and set it to sync");
+  } else if (field_is(l->regions, "reason", "no-failover") && !field_true(l->regions, "blocked")) {
+    f = findings_add(l->all, "protection-reduced", FINDING_WARNING, "",
+                     "Protection is reduced: no node could take over if region %s were lost", l->region);
+    sentences_add(f->advice, "Connect all voters of the other regions. One of them must have a priority above 0, and "
+                             "must not be a delayed follower");
+  }
+}
+
 static bool has_voters_elsewhere(const struct look *l) {
   const cJSON *one, *members = field_list(l->membership, "members");
   cJSON_ArrayForEach(one, members) {
@@ -99,19 +122,13 @@ static bool has_voters_elsewhere(const struct look *l) {
 
 static void look_at_setting(const struct look *l) {
   const bool sync = field_is(l->status, "mode", "sync");
-  struct finding *f;
   if (sync && field_number(l->membership, "ack_regions") == 0 && *l->region && has_voters_elsewhere(l)) {
-    f = findings_add(l->all, "regions-unused", FINDING_NOTE, "",
-                     "The voters are in several regions, but a sync write need not reach a second one");
+    struct finding *f = findings_add(l->all, "regions-unused", FINDING_NOTE, "",
+                                     "The voters are in several regions, but a sync write need not reach a second one");
     sentences_add(f->advice,
                   "To survive the loss of a region, run 'dabbawal cluster set %s ack-regions=1'. Each sync write then "
                   "takes a round trip to another region; see " GUIDE,
                   node_argument(l));
-  } else if (!sync && field_uses_regions(l->status)) {
-    f = findings_add(l->all, "regions-unused", FINDING_NOTE, "",
-                     "The setting ack-regions protects only sync writes, but the primary is in %s mode",
-                     field_text(l->status, "mode"));
-    sentences_add(f->advice, "To survive the loss of a region, run all nodes with --mode sync");
   }
 }
 
@@ -178,6 +195,7 @@ void findings_of_regions(struct findings *all, const cJSON *status, const char *
     if (field_true(l.regions, "blocked")) add_blocked(&l);
     look_at_sync(&l);
   }
+  look_at_takeover(&l);
   look_at_setting(&l);
   look_at_preferred(&l);
 }

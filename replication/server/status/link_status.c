@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "engine/format/features.h"
-#include "engine/store/prefetch_set.h"
 #include "replication/util/text.h"
 #include "wal/format.h"
 
@@ -22,18 +21,14 @@ static void summarize(const dw_link *l, struct link_summary *out) {
   text_clean(out->error, sizeof out->error, l->error);
 }
 
-/* The status must still answer while the disk hangs, so it then reads only from memory. */
 void link_status_get(dw_engine *e, struct link_status *out) {
   size_t count = 0;
   out->known = false;
   out->count = 0;
   dw_link *links = engine_features(e) & BLOCK_FEATURE_MULTI_PRIMARY ? malloc(DW_MAX_LINKS * sizeof *links) : NULL;
   if (!links) return;
-  const bool disk_hangs = dw_problems(e, NULL, 0) & DW_PROBLEM_DISK_HANGS;
-  if (disk_hangs) memory_reads_begin(NULL);
   out->known =
       dw_merge_get_status(e, &out->merge) == DW_OK && dw_link_list(e, NULL, links, DW_MAX_LINKS, &count) == DW_OK;
-  if (disk_hangs) memory_reads_end();
   for (; out->known && out->count < count && out->count < DW_MAX_LINKS; out->count++)
     summarize(&links[out->count], &out->at[out->count]);
   free(links);

@@ -6,7 +6,6 @@
 
 #include "engine/admission/admission_run.h"
 #include "engine/policy/policies.h"
-#include "engine/store/prefetch_set.h"
 #include "replication/util/values.h"
 #include "wal/base/status.h"
 
@@ -117,16 +116,13 @@ char *policy_list_json(dw_engine *e) {
   return json;
 }
 
-/* The status must still answer while the disk hangs, so it then reads only from memory. */
 void policy_status_get(dw_engine *e, struct policy_status *out) {
   dw_policy *all;
   size_t count;
   *out = (struct policy_status){.weakened_reads = engine_policies(e)->weakened_reads};
   if (!policies_in_use(engine_policies(e))) return;
-  const bool disk_hangs = dw_problems(e, NULL, 0) & DW_PROBLEM_DISK_HANGS, overloaded = engine_overloaded(e);
-  if (disk_hangs) memory_reads_begin(NULL);
+  const bool overloaded = engine_overloaded(e);
   out->rc = list_all(e, &all, &count);
-  if (disk_hangs) memory_reads_end();
   out->count = count;
   for (size_t i = 0; i < count; i++) {
     out->unprotected += all[i].unprotected != 0;

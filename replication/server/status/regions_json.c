@@ -17,10 +17,16 @@ static bool add_region(cJSON *list, const dw_region_info *r, bool primary) {
          cJSON_AddBoolToObject(o, "in_sync", r->in_sync != 0);
 }
 
+static const char *const reasons[] = {[DW_REDUCED_NONE] = "",
+                                      [DW_REDUCED_OUT_OF_SYNC] = "out-of-sync",
+                                      [DW_REDUCED_NOT_SYNC] = "not-sync",
+                                      [DW_REDUCED_NO_FAILOVER] = "no-failover"};
+
 bool regions_json_add(cJSON *status, const dw_status *s, const struct status_epochs *e) {
   const dw_regions *all = &e->facts.regions;
   cJSON *o = cJSON_AddObjectToObject(status, "regions");
   if (!o || !cJSON_AddStringToObject(o, "protection", status_protection(all->protection)) ||
+      !cJSON_AddStringToObject(o, "reason", reasons[all->reason]) ||
       !cJSON_AddBoolToObject(o, "blocked", all->blocked != 0) || !add_region_name(o, "option", e->region_option) ||
       !add_region_name(o, "preferred", e->preferred_region))
     return false;

@@ -80,6 +80,45 @@ const cJSON *field_membership_entry(const cJSON *status, const char *id) {
   return field_find(field_object(status, "membership"), "members", "node_id", id);
 }
 
+static bool has(const cJSON *o, const char *field) {
+  return cJSON_GetObjectItemCaseSensitive(o, field) != NULL;
+}
+
+static bool text_begins(const cJSON *o, const char *field, const char *start) {
+  return strncmp(field_text(o, field), start, strlen(start)) == 0;
+}
+
+enum link_end field_link_end(const cJSON *o, const char *field, const char *text) {
+  const bool older = !has(o, field);
+  if (older ? strstr(text, FOLLOWER_GAVE_UP) != NULL : field_is(o, field, link_end_name(LINK_END_GAVE_UP)))
+    return LINK_END_GAVE_UP;
+  if (older ? strstr(text, "DW_DIVERGED") != NULL : field_is(o, field, link_end_name(LINK_END_DIVERGED)))
+    return LINK_END_DIVERGED;
+  return LINK_END_OTHER;
+}
+
+static const char *older_failover_state(const cJSON *status) {
+  if (!*field_text(status, "failover") || text_begins(status, "failover", "unknown")) return "unknown";
+  if (text_begins(status, "failover", "ready")) return "ready";
+  if (text_begins(status, "failover", "only one member")) return "one-voter";
+  return text_begins(status, "failover", "no --peers") ? "no-peers" : "not-ready";
+}
+
+bool field_failover_is(const cJSON *status, const char *state) {
+  if (has(status, "failover_state")) return field_is(status, "failover_state", state);
+  return strcmp(older_failover_state(status), state) == 0;
+}
+
+bool field_failover_may_lose(const cJSON *status) {
+  if (has(status, "failover_may_lose_writes")) return field_true(status, "failover_may_lose_writes");
+  return strstr(field_text(status, "failover"), "may lose writes") != NULL;
+}
+
+bool field_held_back(const cJSON *coordinator) {
+  if (has(coordinator, "held_back")) return field_true(coordinator, "held_back");
+  return text_begins(coordinator, "decision", "held-back");
+}
+
 bool field_uses_regions(const cJSON *status) {
   return field_number(field_object(status, "membership"), "ack_regions") > 0;
 }

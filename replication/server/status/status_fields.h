@@ -7,6 +7,8 @@
 #include <cjson/cJSON.h>
 #include <stdbool.h>
 
+#include "replication/stream/follower_reasons.h"
+
 #define FIELD_UNKNOWN (-1.0)
 
 const cJSON *field_object(const cJSON *, const char *name); /* NULL if missing */
@@ -33,6 +35,13 @@ bool field_has_record(const cJSON *status);           /* the node's members come
 const cJSON *field_member(const cJSON *status, const char *id);
 /* Returns the entry of any member, including the node itself, in `membership.members`, or NULL. */
 const cJSON *field_membership_entry(const cJSON *status, const char *id);
+/* These read the reason fields. Older releases have none, so their message texts are matched instead. */
+/* Why a connection ended: `field` is "primary_reason" in a status, or "reason" in a follower. `text` is the message. */
+enum link_end field_link_end(const cJSON *, const char *field, const char *text);
+bool field_failover_is(const cJSON *status, const char *state); /* a value of `failover_state` */
+bool field_failover_may_lose(const cJSON *status);
+bool field_held_back(const cJSON *coordinator); /* there is no primary, and the node is not a candidate */
+
 bool field_uses_regions(const cJSON *status); /* the cluster setting ack-regions is 1 or more */
 /* Returns true if the node knows that the cluster has continued without this region. */
 bool field_region_out_of_sync(const cJSON *status, const char *region);

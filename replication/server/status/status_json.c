@@ -11,6 +11,7 @@
 #include "engine/encryption/key_usage.h"
 #include "engine/apply/delay.h"
 #include "engine/role/history.h"
+#include "engine/store/prefetch_set.h"
 #include "replication/election/failover_outcome.h"
 #include "replication/health/delay_status.h"
 #include "replication/server/process/build_info.h"
@@ -116,7 +117,7 @@ static bool add_reads(cJSON *o, const struct upgrade_decision *u, uint64_t node_
 
 static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, bool delayed,
                          const struct status_epochs *e) {
-  const char *why = e ? follower_reason(&e->reasons, f->node_id) : "";
+  const struct follower_reason *why = follower_reason(e ? &e->reasons : NULL, f->node_id);
   const struct upgrade_decision *u = e ? &e->upgrade : NULL;
   cJSON *o = cJSON_CreateObject();
   if (!o || !cJSON_AddItemToArray(list, o)) {
@@ -129,8 +130,9 @@ static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, 
          add_u64(o, "lag_lsns", f->lag_lsns) && add_u64(o, "lag_bytes", f->lag_bytes) &&
          add_u64(o, "lag_ms", f->lag_ms) && add_known(o, "staleness_ms", f->staleness_ms) &&
          add_u64(o, "sent_bytes", f->sent_bytes) && add_reads(o, u, f->node_id) && add_bool(o, "counts", counts) &&
-         add_bool(o, "delayed", delayed) && add_text(o, "error", why) && add_lag(o, f, e) &&
-         add_name(o, "name", e, f->node_id) && add_listen_address(o, e, f->node_id) &&
+         add_bool(o, "delayed", delayed) && add_text(o, "error", why->why) &&
+         add_text(o, "reason", link_end_name(why->end)) && add_lag(o, f, e) && add_name(o, "name", e, f->node_id) &&
+         add_listen_address(o, e, f->node_id) &&
          (counts || add_text(o, "does_not_count", e && e->membership.version ? STATUS_NOT_A_VOTER : STATUS_UNCOUNTED));
 }
 
@@ -225,6 +227,32 @@ static bool add_epoch(cJSON *list, const struct epoch_record *r) {
          add_text(o, "start_chain", chain);
 }
 
+static bool add_readiness(cJSON *o, const struct failover_readiness *r) {
+  static const char *const states[] = {[READINESS_NO_PEERS] = "no-peers",
+                                       [READINESS_UNKNOWN] = "unknown",
+                                       [READINESS_NOT_READY] = "not-ready",
+                                       [READINESS_READY] = "ready"};
+  return add_text(o, "failover", r->text) &&
+         add_text(o, "failover_state",
+                  !r->text[0]    ? "unknown"
+                  : r->one_voter ? "one-voter"
+                                 : states[r->state]) &&
+         add_bool(o, "failover_may_lose_writes", r->may_lose);
+}
+
+static bool add_role_hook(cJSON *status, const struct role_hook_status *h) {
+  if (!h->configured) return cJSON_AddNullToObject(status, "role_hook") != NULL;
+  cJSON *o = cJSON_AddObjectToObject(status, "role_hook");
+  return o && add_bool(o, "running", h->running) && add_u64(o, "failures", h->failures) &&
+         add_text(o, "last_error", h->error);
+}
+
+static bool add_reasons(cJSON *o, const struct status_epochs *e) {
+  return !e || (add_readiness(o, &e->readiness) && add_role_hook(o, &e->warnings.role_hook) &&
+                add_text(o, "primary_reason", link_end_name(e->facts.link_end)) &&
+                add_text(o, "commit_stall", commit_activity_name(e->facts.engine.stall.doing)));
+}
+
 /* The newest ones, oldest first. */
 static bool add_epochs(cJSON *o, const struct status_epochs *e) {
   if (!e) return true;
@@ -233,42 +261,57 @@ static bool add_epochs(cJSON *o, const struct status_epochs *e) {
     if (!add_epoch(list, &e->last[i])) return false;
   return list && add_u64(o, "epochs_total", e->total) && add_u64(o, "log_lines_lost", e->log_lines_lost) &&
          add_text(o, "security_warning", e->warnings.security) && add_text(o, "audit_problem", e->warnings.audit) &&
-         add_text(o, "settings_differ", e->settings_differ) && add_text(o, "failover", e->failover) &&
+         add_text(o, "settings_differ", e->settings_differ) && add_reasons(o, e) &&
          quorum_json_add(o, &e->quorum, &e->known) &&
          membership_json_fill(cJSON_AddObjectToObject(o, "membership"), &e->membership);
 }
 
+int status_essentials_get(dw_engine *e, struct status_epochs *out) {
+  health_facts_get(e, &out->facts);
+  return dw_member_list(e, &out->membership);
+}
+
+/* The status must answer while the disk may be hung, so these parts then read only from memory. */
+static void get_stored_parts(dw_engine *e, struct status_epochs *out) {
+  const struct engine_condition *c = &out->facts.engine;
+  const bool memory_only = c->hangs || (c->stall.doing && c->stall.doing != COMMIT_AWAITING_FOLLOWERS);
+  if (memory_only) memory_reads_begin(NULL);
+  consumer_status_get(e, &out->consumers);
+  policy_status_get(e, &out->policies);
+  link_status_get(e, &out->links);
+  erasure_status_get(e, &out->erasures);
+  prepared_status_get(e, &out->prepared);
+  if (memory_only) memory_reads_end();
+}
+
 int status_epochs_get(dw_engine *e, struct status_epochs *out) {
+  const int rc = status_essentials_get(e, out);
+  if (rc) return rc;
   size_t cap = engine_epochs(e, NULL, 0) + 4;
   struct epoch_record *all = calloc(cap, sizeof *all);
   if (!all) return dw_fail_nomem(cap * sizeof *all);
   out->total = engine_epochs(e, all, cap);
   out->log_lines_lost = engine_log_lost(e);
   key_usage_progress(e, &out->encryption);
-  health_facts_get(e, &out->facts);
   daemon_hooks_get_warnings(e, &out->warnings);
   follower_reasons_get(e, &out->reasons);
   forecast_get(e, &out->node_forecast);
   process_info_get(&out->process);
-  consumer_status_get(e, &out->consumers);
-  policy_status_get(e, &out->policies);
+  get_stored_parts(e, out);
   out->residency = residency_status_get(e);
-  link_status_get(e, &out->links);
-  prepared_status_get(e, &out->prepared);
   out->history = history_get(e);
-  erasure_status_get(e, &out->erasures);
   quorum_report_get(e, &out->quorum);
   members_known_get(e, &out->known);
   snprintf(out->region_option, sizeof out->region_option, "%s", engine_options(e)->region);
   snprintf(out->preferred_region, sizeof out->preferred_region, "%s", daemon_hooks_preferred_region(e));
   engine_upgrade_look(e, &out->upgrade);
-  out->failover_ready = dw_failover_ready(e, out->failover, sizeof out->failover);
+  failover_readiness_get(e, &out->readiness);
   (void)dw_settings_differ(e, out->settings_differ, sizeof out->settings_differ);
   size_t there = out->total < cap ? out->total : cap;
   out->count = there < STATUS_EPOCHS ? there : STATUS_EPOCHS;
   memcpy(out->last, all + there - out->count, out->count * sizeof *all);
   free(all);
-  return dw_member_list(e, &out->membership);
+  return DW_OK;
 }
 
 static bool add_identity(cJSON *o, const dw_status *s) {

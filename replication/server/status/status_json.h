@@ -10,6 +10,7 @@
 #include "dabbawal_members.h"
 #include "engine/encryption/key_usage.h"
 #include "engine/core/engine.h"
+#include "replication/election/failover_readiness.h"
 #include "replication/health/forecast.h"
 #include "replication/health/health.h"
 #include "replication/health/quorum_report.h"
@@ -34,8 +35,7 @@ struct status_epochs {
   struct node_forecast node_forecast;
   struct process_info process;
   struct upgrade_decision upgrade; /* who reads which format, and who holds the next one up */
-  int failover_ready;  /* dw_failover_ready */
-  char failover[400];  /* "": nobody to tell */
+  struct failover_readiness readiness;
   char settings_differ[400]; /* dw_settings_differ */
   struct daemon_warnings warnings;
   struct quorum_report quorum;
@@ -53,6 +53,8 @@ struct status_epochs {
   struct epoch_record last[STATUS_EPOCHS]; /* oldest first */
 };
 int status_epochs_get(dw_engine *, struct status_epochs *); /* DW_NO_MEMORY */
+/* Fills only what health checks need: `facts` and `membership`. Reads no file and takes constant time. */
+int status_essentials_get(dw_engine *, struct status_epochs *);
 
 /* malloc'd text, *n its length without the terminator; NULL: no memory. Epochs may be NULL: then they are left out. */
 char *status_json(const dw_status *, const struct uncounted *, const struct status_epochs *, size_t *n);

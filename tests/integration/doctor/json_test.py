@@ -54,7 +54,7 @@ def a_cluster_with_all_that_there_is(n1, n2, reader):
     os.mkdir(f"{folder}/archive")
     etcd = ("--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop")
     common = ("--peers", f"{n1.listen},{n2.listen}", "--lease-ttl", "60s", "--archive", f"file://{folder}/archive", *etcd)
-    n1.start("--node-id", 1, *common)
+    n1.start("--node-id", 1, "--on-role-change", "true", *common)
     n2.start("--node-id", 2, "--primary", n1.listen, *common)
     reader.start("--node-id", 3, "--primary", n1.listen, "--apply-delay", "1h")
     eventually("both followers", lambda: status(n1), lambda s: [f["state"] for f in s["followers"]] == ["streaming"] * 2)

@@ -163,7 +163,7 @@ def regions_with_tls_and_users(processes):
 
     await_verdict(processes, far)
     drill = Drill(processes, *far, *LONG)
-    await_("reduced protection", lambda: status(n1)["regions"]["protection"] == "reduced")
+    await_("reduced protection", lambda: status(n1)["regions"]["reason"] == "out-of-sync")
     assert "cut off from the other nodes" in run("dabbawal", "status", "./n3")
     drill.process.send_signal(signal.SIGINT)
     assert drill.report(INTERRUPTED)["restored"] and status(n1)["regions"]["protection"] == "full" and is_undone(nodes)

@@ -8,7 +8,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
-from common import HOST, SOURCE, await_, eventually, play, start  # noqa: E402
+from common import HOST, SOURCE, await_, doctor, eventually, play, start, tool  # noqa: E402
 from nodes import dabbawal, refusal, says  # noqa: E402
 
 PAGE = pathlib.Path(SOURCE, "docs/operations/role-change-hook.md").read_text()
@@ -134,6 +134,26 @@ def a_command_that_floods_or_fails_is_logged(flooder, failer):
         assert not read(task / "children"), "a zombie"
 
 
+def a_failed_command_is_shown_until_it_is_made_up_for(n1, n2):
+    broken = pathlib.Path(n1.processes.dir, "broken")
+    start((n1, n2), "--on-role-change", f'[ $DABBAWAL_EVENT != completed ] || [ ! -e {broken} ] || {{ echo secret; exit 7; }}')
+    replicate_a_write((n1, n2))
+    drill = ("drill", "failover", n1.resp, "--hold", "0")
+    await_("a safe drill", lambda: tool(*drill, "--dry-run").returncode == 0)
+    assert n1.metric("role_hook_failed") == [0]
+    broken.touch()
+    says(dabbawal(*drill, code=1), "FAILED", "hook of n1 has failed", "hook of n2 failed during the drill")
+    status = n1.status()  # the command has since succeeded for `verified`, which moves no address
+    says(status["role_hook"]["last_error"], "'completed' failed with exit code 7")
+    assert status["verdict"]["level"] != "ok" and "secret" not in json.dumps(status)
+    assert (n1.metric("role_hook_failed"), n2.metric("role_hook_failed"), n2.metric("role_hook_failures_total")) == ([1], [0], [1])
+    assert "role-hook-failed" in [f["finding"] for f in doctor(n2.resp)["findings"]]
+    says(dabbawal(*drill, "--dry-run", code=6), "hook of n1 has failed")
+    broken.unlink()
+    dabbawal("switchover", n1.resp, n2.resp)
+    await_("the failure to be cleared", lambda: n1.metric("role_hook_failed") == [0])
+
+
 def the_command_inherits_nothing_and_no_client_can_set_it(node):
     state = f"exec >{node.dir}.state; ls -l /proc/$$/fd/; grep '^Sig[BI]' /proc/self/status"
     node.start("--name", node.name, "--on-role-change", f"{recorder(node)}; {state}")
@@ -161,4 +181,5 @@ def the_example_holds_the_address_only_on_a_primary():
 
 play(an_automatic_failover_is_reported_everywhere, a_forced_promotion_reports_what_the_old_primary_had,
      a_command_that_hangs_blocks_neither_a_switchover_nor_the_shutdown, a_command_that_floods_or_fails_is_logged,
-     the_command_inherits_nothing_and_no_client_can_set_it, the_example_holds_the_address_only_on_a_primary)
+     a_failed_command_is_shown_until_it_is_made_up_for, the_command_inherits_nothing_and_no_client_can_set_it,
+     the_example_holds_the_address_only_on_a_primary)

@@ -75,7 +75,8 @@ START_TEST(the_surviving_region_has_every_write_and_goes_on_by_force) {
   node_close(n2);
   node_close(n1);
   OK(dw_promote(n3->e, &promotion));
-  ck_assert(regions(n3).protection == DW_PROTECTION_FULL && regions(n3).count == 2);
+  ck_assert(regions(n3).protection == DW_PROTECTION_REDUCED && regions(n3).reason == DW_REDUCED_NO_FAILOVER);
+  ck_assert_uint_eq(regions(n3).count, 2);
   FAILS(put(n3, NULL, "refused"), DW_NOT_ENOUGH_FOLLOWERS, "nothing was written");
   FAILS(dw_cluster_set(n3->e, "on-region-loss", "continue", &forced), DW_INVALID, "--coordinator");
   set_live_mode(n3, DW_ASYNC);

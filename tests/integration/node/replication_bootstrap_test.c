@@ -453,6 +453,10 @@ START_TEST(a_follower_that_cannot_open_checkpoints_says_why_and_stops_retrying) 
   node_status(f1, &s);
   ck_assert_msg(strstr(s.error, FOLLOWER_GAVE_UP) && strstr(s.error, "format_version: 7"), "%s", s.error);
   await_log(p, FOLLOWER_GAVE_UP);
+  ck_assert_uint_eq(dw_problems(f1->e, NULL, 0), DW_PROBLEM_NOT_FOLLOWING);
+  static struct follower_reasons reasons;
+  AWAIT("the primary's report",
+        (follower_reasons_get(p->e, &reasons), reasons.count && reasons.at[0].end == LINK_END_GAVE_UP));
   ck_assert_int_eq(atomic_load(&opens_to_fail), 100 - RECV_UNREADABLE_LIMIT);
 
   atomic_store(&opens_to_fail, RECV_UNREADABLE_LIMIT - 1); /* a single failure is retried */

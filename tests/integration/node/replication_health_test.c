@@ -86,7 +86,7 @@ END_TEST
 static bool has_reason(struct cluster_node *n, uint64_t node_id) {
   static struct follower_reasons reasons;
   follower_reasons_get(n->e, &reasons);
-  return follower_reason(&reasons, node_id)[0] != '\0';
+  return follower_reason(&reasons, node_id)->why[0] != '\0';
 }
 
 START_TEST(a_follower_says_why_it_gets_nothing_and_so_does_its_primary) {

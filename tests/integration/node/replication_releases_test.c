@@ -89,7 +89,7 @@ static bool says(struct cluster_node *n, const char *text) {
 static bool shows(struct cluster_node *n, const struct cluster_node *follower, const char *text) {
   static struct follower_reasons reasons;
   follower_reasons_get(n->e, &reasons);
-  return strstr(follower_reason(&reasons, follower->opt.node_id), text) != NULL;
+  return strstr(follower_reason(&reasons, follower->opt.node_id)->why, text) != NULL;
 }
 
 START_TEST(an_older_follower_and_its_primary_say_why_it_gets_no_more) {

@@ -317,7 +317,7 @@ def a_learner_and_a_pending_change(p, page):
     run(TOOL, "member", "add", primary.resp, unused, "--no-wait")
     run(TOOL, "cluster", "set", primary.resp, "ack-regions=1")
     page.open(primary)
-    page.shows("#regions", "full protection", "delhi", "1 of 1 voter connected")
+    page.shows("#regions", "reduced protection", "delhi", "1 of 1 voter connected")
     page.shows("#membership", "2 voters, 1 learner", "Node n2", f"{HOST}:{unused}")
     assert "pending" not in page.text("#membership")
     voter.process.send_signal(signal.SIGSTOP)

@@ -174,7 +174,8 @@ bool regions_converged(struct world *w) {
   const struct sim_config *c = members_at(w, p->tail);
   dw_regions state;
   if (regions_of(c, c->voters) & ~regions_listed(w, c)) return false;
-  return dw_regions_get(p->e, &state) == DW_OK && !state.blocked &&
+  if (dw_regions_get(p->e, &state) != DW_OK || state.blocked) return false;
+  return state.reason > DW_REDUCED_OUT_OF_SYNC || /* the other reasons depend on the nodes' settings */
          state.protection == (c->ack_regions ? DW_PROTECTION_FULL : DW_PROTECTION_OFF);
 }
 

@@ -2,21 +2,16 @@
 #include "replication/server/status/erasure/erasure_status.h"
 
 #include "engine/erasure/erasure.h"
-#include "engine/store/prefetch_set.h"
 #include "replication/server/status/findings.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 
 #define OVERDUE_MS 3600000.0
 
-/* The status must still answer while the disk hangs, so it then reads only from memory. */
 void erasure_status_get(dw_engine *e, struct erasure_status *s) {
   struct env *env = engine_env(e);
   uint64_t oldest_ms;
-  const bool disk_hangs = dw_problems(e, NULL, 0) & DW_PROBLEM_DISK_HANGS;
-  if (disk_hangs) memory_reads_begin(NULL);
   if (erasures_list_open(e, s->newest, STATUS_ERASURES, &s->open, &s->total, &oldest_ms)) s->total = s->open = 0;
-  if (disk_hangs) memory_reads_end();
   const uint64_t now_ms = env->ops->wall_ns(env) / 1000000u;
   s->oldest_open_ms = s->open && now_ms > oldest_ms ? now_ms - oldest_ms : 0;
 }

@@ -2,21 +2,16 @@
 #include "replication/server/status/prepared/prepared_status.h"
 
 #include "engine/format/features.h"
-#include "engine/store/prefetch_set.h"
 #include "replication/server/status/findings.h"
 #include "replication/server/status/status_fields.h"
 
 #define OLD_MS 30000.0
 #define OLD_UNCONFIRMED_MS 600000.0
 
-/* The status must still answer while the disk hangs, so it then reads only from memory. */
 void prepared_status_get(dw_engine *e, struct prepared_status *out) {
   *out = (struct prepared_status){0};
   if (!(engine_features(e) & BLOCK_FEATURE_TWO_PHASE_COMMIT)) return;
-  const bool disk_hangs = dw_problems(e, NULL, 0) & DW_PROBLEM_DISK_HANGS;
-  if (disk_hangs) memory_reads_begin(NULL);
   out->unknown = prepared_summary_get(e, &out->summary) != DW_OK;
-  if (disk_hangs) memory_reads_end();
 }
 
 bool prepared_status_json(cJSON *status, const struct prepared_status *p) {

@@ -136,7 +136,16 @@ static const struct {
     {PRIMARY(SITES("'ack_regions':0,", "'region':'a',")), "ok", NULL, ""},
     {PRIMARY(SITES("'ack_regions':0,", "'state':'learner',")), "ok", NULL, ""},
     {PRIMARY("'mode':'async'," SITES("'ack_regions':0,", "")), "ok", NULL, ""},
-    {PRIMARY("'mode':'async'," SITES("", "")), "ok", "regions-unused", ""},
+    {PRIMARY("'mode':'async'," SITES("", "")), "warning", "protection-reduced", "async mode"},
+    {PRIMARY(SITES("", "") REGIONS("'protection':'reduced','reason':'no-failover',", "")), "warning",
+     "protection-reduced", "no node could take over"},
+    {PRIMARY("'failover_state':'ready','failover':'other words',"), "ok", NULL, ""},
+    {PRIMARY("'failover_state':'not-ready','failover':'ready',"), "warning", "no-failover", ""},
+    {PRIMARY("'failover_state':'one-voter','failover':'other words',"), "ok", "no-peers", ""},
+    {PRIMARY(
+         "'failover_state':'ready','coordinator':{},'members':[{'role':'primary'},{'role':'follower','priority':0}],"),
+     "warning", "no-failover", "priority 0"},
+    {FOLLOWER("'role_hook':{'last_error':'x'},"), "warning", "role-hook-failed", ""},
     {FOLLOWER(SITES("", "") REGIONS("'option':'a',", "")), "ok", NULL, ""},
     {FOLLOWER(SITES("", "") REGIONS("'option':'c',", "")), "warning", "region-differs", "--region c, but counts as"},
     {FOLLOWER(SITES("'ack_regions':0,", "") REGIONS("'option':'c',", "")), "ok", "region-differs", ""},
@@ -265,8 +274,11 @@ END_TEST
 
 START_TEST(both_nodes_advise_comparing_builds_when_a_checkpoint_cannot_be_opened) {
 #define GAVE_UP "stopped retrying: cannot open the primary\\u0027s checkpoint"
-  const char *const statuses[] = {WITH("'state':'disconnected','error':'" GAVE_UP "',"),
-                                  FOLLOWER("'problems':[{'problem':'not-following','why':'" GAVE_UP "'}],")};
+  const char *const statuses[] = {
+      WITH("'state':'disconnected','error':'" GAVE_UP "',"),
+      FOLLOWER("'problems':[{'problem':'not-following','why':'" GAVE_UP "'}],"),
+      WITH("'state':'disconnected','reason':'gave-up','error':'other words',"),
+      FOLLOWER("'primary_reason':'gave-up','problems':[{'problem':'not-following','why':'other words'}],")};
   judge(statuses[_i], &(struct findings_hints){.self = "", .primary = ""});
   ck_assert_msg(strstr(all->at[0].advice, FOLLOWER_GAVE_UP_ADVICE), "%s", all->at[0].advice);
   ck_assert_ptr_null(strstr(all->at[0].advice, "network"));
@@ -345,7 +357,7 @@ int main(void) {
   tcase_add_test(t, commands_are_made_of_addresses_and_nothing_else);
   tcase_add_test(t, of_too_many_findings_the_least_serious_give_way);
   tcase_add_test(t, the_status_keeps_its_text_and_gains_both_fields);
-  tcase_add_loop_test(t, both_nodes_advise_comparing_builds_when_a_checkpoint_cannot_be_opened, 0, 2);
+  tcase_add_loop_test(t, both_nodes_advise_comparing_builds_when_a_checkpoint_cannot_be_opened, 0, 4);
   tcase_add_test(t, with_a_record_the_advice_names_member_commands_instead_of_options);
   tcase_add_test(t, a_lost_region_is_named_and_is_not_reported_as_a_lack_of_followers);
   tcase_add_test(t, a_primary_outside_the_preferred_region_gets_a_switchover_or_the_reason_to_wait);

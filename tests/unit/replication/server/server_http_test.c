@@ -281,7 +281,10 @@ END_TEST
 static struct http_server *server;
 static char answer[65536];
 
+static atomic_uint full_collections;
+
 static int collect(void *arg, struct node_view *v) {
+  full_collections += !v->for_health_check;
   *v = view;
   return *(int *)arg;
 }
@@ -325,6 +328,16 @@ static const char *body(void) {
   const char *p = strstr(answer, "\r\n\r\n");
   return p ? p + 4 : "";
 }
+
+START_TEST(health_checks_do_not_collect_the_whole_status) {
+  static const char *const checks[] = {"/healthz", "/readyz", "/primary", "/replica"};
+  full_collections = 0;
+  for (size_t i = 0; i < sizeof checks / sizeof *checks; i++) ck_assert_int_ne(get("GET", checks[i]), 0);
+  ck_assert_uint_eq(full_collections, 0);
+  ck_assert(get("GET", "/status") == 200 && get("GET", "/metrics") == 200);
+  ck_assert_uint_eq(full_collections, 2);
+}
+END_TEST
 
 START_TEST(each_page_is_served_with_its_type) {
   ck_assert_int_eq(get("GET", "/metrics"), 200);
@@ -555,6 +568,7 @@ int main(void) {
   tcase_add_checked_fixture(t, setup, teardown);
   tcase_set_timeout(t, 30);
   tcase_add_test(t, each_page_is_served_with_its_type);
+  tcase_add_test(t, health_checks_do_not_collect_the_whole_status);
   tcase_add_test(t, a_status_table_carries_no_control_characters_to_the_terminal);
   tcase_add_test(t, a_status_table_says_who_leads_and_how_this_node_would_do);
   tcase_add_test(t, probes_turn_to_503_and_say_why);

@@ -32,6 +32,7 @@ static void fill_view(void) {
       .node_id = 11, .lag = {.has_rates = true, .trend = LAG_CATCHES_UP}, .clock_heard = true, .clock_ahead_ms = -1500};
   view.status.last_failover = (dw_failover){.epoch = 1, .rto_ms = 1};
   view.epochs.facts.regions.count = 1;
+  view.epochs.readiness.state = READINESS_NOT_READY;
   view.epochs.consumers.count = 1;
   view.epochs.links.known = true;
   view.epochs.links.count = 1;
