@@ -6,7 +6,7 @@
 #include "replication/router/reply_scan.h"
 #include "replication/server/resp/feed/change_wire.h"
 #include "replication/server/resp/protocol/codec.h"
-#include "replication/server/resp/protocol/error_reply.h"
+#include "replication/util/error_reply.h"
 #include "replication/server/resp/protocol/reply.h"
 
 #define TEXT_MAX 64u

@@ -68,7 +68,7 @@ static int resume(dw_engine *e, dw_lsn *lsn) {
     return dw_fail(DW_READ_ONLY, "cannot resume expiry on a follower; send the request to the primary");
   if (engine_format(e) < BATCH_NEWER_BLOCK) return DW_OK; /* format 1 has no TTLs, so its clock is never frozen */
   dw_batch *batch = dw_batch_create();
-  if (!batch) return DW_NO_MEMORY;
+  if (!batch) return dw_fail_nomem(sizeof *batch);
   put_u64(frozen_at, cluster_time_resume(e));
   int rc = batch_put_in(batch, NS_CLUSTER, RESUMED_KEY, sizeof RESUMED_KEY - 1, frozen_at, sizeof frozen_at);
   if (rc == DW_OK) rc = dw_write(e, NULL, batch, lsn);

@@ -254,14 +254,14 @@ static size_t decide(dw_engine *e, struct conditional_group *turn, struct run *r
  */
 static void decided(dw_engine *e, struct conditional_group *turn, int rc, struct request_list *done) {
   struct write_request *r;
-  char why[400];
-  if (rc) dw_error_copy(why, sizeof why);
+  struct dw_message why;
+  if (rc) why = dw_error_keep();
   if (rc) wait_table_note_all(waiting_writes(e));
   while ((r = request_list_pop(&turn->decided))) {
     r->state = REQUEST_LOGGED;
     if (rc && r->after > turn->written) {
       if (rc != DW_IO) r->lsn = 0; /* else what it repeats may be in the log */
-      dw_fail(rc, "%s: %s", r->lsn ? "the write is in doubt" : "nothing was written", why);
+      dw_fail_prefix(dw_fail_again(rc, &why), "%s", r->lsn ? "the write is in doubt" : "nothing was written");
       pipeline_finish(e, r, rc, done);
     } else if (r->after <= e->applied.lsn && (!r->lsn || gate_acked(&e->gate, &r->need, r->lsn))) {
       pipeline_decided(e, r, done);
@@ -280,7 +280,7 @@ static void decided(dw_engine *e, struct conditional_group *turn, int rc, struct
   }
   if (rc) prepared_invalidate(e);
   if (turn->locked.head || e->writers.lock_waits.list.head) lock_waits_update(e, &turn->locked, done);
-  if (rc) dw_fail(rc, "%s", why);
+  if (rc) dw_fail_again(rc, &why);
 }
 
 /* How many syncs' time it is worth to have a group complete: beyond, half groups are as good

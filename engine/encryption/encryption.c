@@ -301,9 +301,10 @@ static bool pause_between_polls(dw_engine *e) {
 }
 
 static int unconfirmed(int rc, const struct upgrade_node *node, const char *problem) {
-  return dw_fail(rc, "the cluster is encrypted now, but %snode %llu (%s) %s, and then run this command again",
-                 node->behind ? "a follower of " : "", (unsigned long long)node->node_id,
-                 node->address[0] ? node->address : "address unknown", problem);
+  dw_fail(rc, "the cluster is encrypted now, but %snode %llu (%s) %s, and then run this command again",
+          node->behind ? "a follower of " : "", (unsigned long long)node->node_id,
+          node->address[0] ? node->address : "address unknown", problem);
+  return dw_fail_in_doubt(rc, 0);
 }
 
 /* A node that has the key record cannot start without the master key. */
@@ -315,9 +316,8 @@ static int await_all_nodes(dw_engine *e) {
     if (d.blockers) return unconfirmed(DW_BAD_KEY, &d.node[0], "lacks its master key. Give it that key");
     known_check_feature(e, NODE_LOG_ENCRYPTED, &d);
   } while (d.blockers && engine_now_ns(e) < until_ns && pause_between_polls(e));
-  if (!d.blockers) return DW_OK;
-  unconfirmed(DW_TIMEOUT, &d.node[0], "has not confirmed it. Do not promote it; let it catch up");
-  return dw_fail_in_doubt(DW_TIMEOUT, 0);
+  return d.blockers ? unconfirmed(DW_TIMEOUT, &d.node[0], "has not confirmed it. Do not promote it; let it catch up")
+                    : DW_OK;
 }
 
 static int change_keys(dw_engine *e, dw_key_change change) {
@@ -335,7 +335,12 @@ static int change_keys(dw_engine *e, dw_key_change change) {
   if (rc == DW_OK && !encrypted) rc = check_followers_connected(e);
   if (rc == DW_OK) rc = engine_upgrade_before_write(e);
   if (rc == DW_OK) rc = change == DW_KEYS_ROTATE_MASTER ? key_ring_rewrap(ring) : key_ring_generate(ring);
-  if (rc == DW_OK) rc = write_record(e, DW_MODE_DEFAULT);
+  if (rc) return rc;
+  rc = write_record(e, DW_MODE_DEFAULT);
+  if (rc && change == DW_KEYS_ROTATE_MASTER) {
+    dw_fail_prefix(rc, "this node already needs the new master key, so keep both keys and run the command again");
+    return dw_fail_in_doubt(rc, dw_error()->lsn);
+  }
   if (rc == DW_OK)
     engine_log(e, DW_LOG_INFO, "new data is encrypted with data key %016llx, which master key %016llx wraps",
                (unsigned long long)key_ring_current(ring), (unsigned long long)key_ring_master_id(ring));

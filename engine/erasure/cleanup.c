@@ -26,6 +26,7 @@ static int decide_queued(void *arg, struct write_view *v, dw_batch *out) {
 int cleanup_flush(struct cleanup *c) {
   const struct conditional_write write = {decide_queued, c};
   const int rc = c->queued_count ? conditional_write(c->e, c->options, NULL, &write, NULL) : DW_OK;
+  c->may_have_written |= c->queued_count && (rc == DW_OK || dw_error()->in_doubt);
   c->queued.len = c->queued_count = 0;
   return rc;
 }

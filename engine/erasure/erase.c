@@ -197,7 +197,7 @@ static int erase(dw_engine *e, const dw_write_options *given, struct request *q)
 /* An erasure that a failover can undo is not acknowledged, because the keys would return unnoticed. */
 static int explain_outcome(int rc, const struct request *q) {
   if (rc == DW_OK && q->unprotected) rc = dw_fail(DW_TIMEOUT, "too few followers are connected");
-  if (rc == DW_OK || (!q->lsn && !q->record.keys)) return rc;
+  if (rc == DW_OK || (!q->lsn && !q->deletes.may_have_written)) return rc;
   if (q->lsn)
     dw_fail_prefix(
         rc, "the erasure is recorded and continues, but until it is complete, a failover can bring its keys back");

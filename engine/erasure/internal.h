@@ -77,6 +77,7 @@ struct cleanup {
   int (*finish)(struct write_view *, dw_batch *out); /* ends each write; may be NULL */
   struct buf queued;
   uint32_t queued_count;
+  bool may_have_written; /* a write was done or is in doubt */
 };
 void cleanup_postpone(struct cleanup *, dw_lsn recorded_lsn, const char *reason);
 int cleanup_queue(struct cleanup *, struct slice key);

@@ -257,8 +257,8 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
     if (x->partial) x->on = false;
   }
   const int known = tracking_sync_with_log(e, t);
-  char why[256];
-  if (known) dw_error_copy(why, sizeof why);
+  struct dw_message why;
+  if (known) why = dw_error_keep();
   dw_lsn lsn = t->written;
   request_list_init(&kept);
   request_list_init(&t->decided);
@@ -296,7 +296,7 @@ void conditional_writes_decide(dw_engine *e, struct conditional_group *t) {
          (known && may_be_linked(e, t->applied.lsn))) &&
         rc == DW_OK && !v.next_group) {
       if (r->decide) x->used_ns = t->now_ns;
-      rc = known ? dw_fail(known, "nothing was done: %s", why) : decide(e, &v, r, &ends);
+      rc = known ? dw_fail_prefix(dw_fail_again(known, &why), "nothing was done") : decide(e, &v, r, &ends);
       recent_writes_destroy(v.own_writes);
     }
     if (woken || v.wait) {

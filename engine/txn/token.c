@@ -236,6 +236,8 @@ static int decide_outcome(void *arg, struct write_view *v, dw_batch *out) {
 
 static int answer(const struct question *q, int rc, dw_lsn at) {
   plan_result_publish(&q->result);
+  if (rc && !q->done && dw_error()->in_doubt) /* the caller would take the revocation's LSN for that of its write */
+    return dw_fail(rc, "the outcome is not known yet, because the token's revocation has not committed; ask again");
   if (rc || q->done) return rc;
   return dw_fail(
       DW_NOT_FOUND,

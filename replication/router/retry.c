@@ -1,7 +1,7 @@
 /* See retry.h. */
 #include "replication/router/retry.h"
 
-#include "replication/server/resp/protocol/error_reply.h"
+#include "replication/util/error_reply.h"
 
 void retry_attempt_ended(struct attempts *a, const uint8_t *refusal, size_t n) {
   const bool not_done = refusal && !error_reply_parse(refusal, n).in_doubt;

@@ -94,7 +94,8 @@ int dw_remote_call(dw_remote *r, const dw_bytes *arguments, size_t count, dw_byt
   if (is_named(arguments[0], "watch") && !r->watched_on) r->watched_on = r->connection.connections;
   if (rc) return rc;
   rc = call(r, arguments, count, &text);
-  if (rc) return rc == DW_IO || rc == DW_TIMEOUT || rc == DW_FENCED ? dw_fail_in_doubt(rc, 0) : rc;
+  const bool unanswered = (rc == DW_IO || rc == DW_TIMEOUT) && !text.size; /* an error reply states its outcome */
+  if (rc) return unanswered ? dw_fail_in_doubt(rc, 0) : rc;
   if (is_named(arguments[0], "unwatch")) r->watched_on = 0;
   if (reply) *reply = text;
   return DW_OK;

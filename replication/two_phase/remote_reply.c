@@ -6,6 +6,7 @@
 
 #include "replication/links/link_resp.h"
 #include "replication/util/address.h"
+#include "replication/util/error_reply.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
@@ -97,7 +98,7 @@ int remote_reply_error(dw_bytes text) {
   link_copy_printable(line, sizeof line, text);
   for (size_t i = 0; i < sizeof codes / sizeof *codes; i++)
     if (strncmp(line, codes[i].start, strlen(codes[i].start)) == 0) rc = codes[i].rc;
-  return dw_fail(rc, "%s", line);
+  return error_reply_attach(dw_fail(rc, "%s", line), text.data, text.size);
 }
 
 /* ---- INFO and addresses ---------------------------------------------------------------------------- */

@@ -10,7 +10,7 @@
 #include "replication/cli/interrupt.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
-#include "replication/server/resp/protocol/error_reply.h"
+#include "replication/util/error_reply.h"
 
 #define DEFAULT_NODE "6400"
 #define DEFAULT_MAX_REPLAY_MS 600000u

@@ -9,7 +9,7 @@
 #include "replication/cli/connect_options.h"
 #include "replication/cli/load/load_command.h"
 #include "replication/server/resp/command.h"
-#include "replication/server/resp/protocol/error_reply.h"
+#include "replication/util/error_reply.h"
 #include "wal/base/status.h"
 
 #define CONNECT_MS 10000u

@@ -8,7 +8,7 @@
 
 #include "replication/server/resp/client/call.h"
 #include "replication/server/resp/feed/change_wire.h"
-#include "replication/server/resp/protocol/error_reply.h"
+#include "replication/util/error_reply.h"
 #include "replication/util/text.h"
 #include "replication/util/values.h"
 #include "wal/base/status.h"

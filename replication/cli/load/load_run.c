@@ -32,7 +32,7 @@
 #include "replication/cli/load/load_ttl.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
-#include "replication/server/resp/protocol/error_reply.h"
+#include "replication/util/error_reply.h"
 #include "replication/server/text/input.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"

@@ -36,7 +36,7 @@
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
-#include "replication/server/resp/protocol/error_reply.h"
+#include "replication/util/error_reply.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 60000u

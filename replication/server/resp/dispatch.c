@@ -26,7 +26,7 @@
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/policy/command_policy.h"
-#include "replication/server/resp/protocol/error_reply.h"
+#include "replication/util/error_reply.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/reply_mode.h"
 #include "replication/server/resp/residency/client_region.h"
@@ -150,14 +150,18 @@ static void replied_error(struct conn *c, size_t before) {
 }
 
 void reply_rc(struct conn *c, int rc, const struct dw_message *why) {
+  if (why->in_doubt) count_up(&c->l->counts.indoubt);
+  reply_outcome(c, rc, why);
+}
+
+void reply_outcome(struct conn *c, int rc, const struct dw_message *why) {
   struct buf *out = &c->output.buf;
   const size_t before = out->len;
   if (rc == DW_STALE) count_up(&c->l->counts.stale);
   if (rc == DW_NO_MEMORY) resp_lost(); /* that is what the answer is about */
-  if (why->in_doubt) count_up(&c->l->counts.indoubt);
   if (!why->in_doubt)
     reply_not_done(c, out, rc, why);
-  else if (rc == DW_FENCED)
+  else if (rc == DW_FENCED && why->lsn)
     reply_fenced(c, out, why->lsn);
   else
     reply_in_doubt(out, why);

@@ -18,7 +18,9 @@ void spoil_multi(struct conn *); /* frees the open transaction's commands and ma
 /* Sends the reply to an engine error, and counts it. Only the outcome in `why` decides whether the reply says that the
  * write is in doubt. `why` may be dw_error(). */
 void reply_rc(struct conn *, int rc, const struct dw_message *why);
-/* Likewise for an administrative change, which gets OK for DW_OK. If the change is in doubt, the reply begins with
+/* Likewise for a question about an earlier write, which is not counted as another write in doubt. */
+void reply_outcome(struct conn *, int rc, const struct dw_message *why);
+/* As reply_rc, for an administrative change, which gets OK for DW_OK. If the change is in doubt, the reply begins with
  * INDOUBT also on a fenced node, and no router repeats it. */
 void reply_change(struct conn *, int rc, const struct dw_message *why);
 /* As reply_change, for the commands whose refusals say LOCKED or a plain ERR instead of naming the result code. */

@@ -202,6 +202,9 @@ class Cluster:
         prepared, logged = [self.commands_of(text) for text in texts], []
         for text, commands, (reply, before) in zip(texts, prepared, self.fence(prepared), strict=True):
             in_doubt = re.match(r"-(FENCED \S+ \S+ )?INDOUBT( lsn=(\d+))?", reply)
+            if text.startswith("DW.OUTCOME"):  # an LSN would say that the token's write is in the log, and not its revocation
+                assert reply.startswith("-") and "lsn=" not in reply, reply
+                continue
             assert in_doubt, f"{text} was logged, but the reply is {reply}"
             if not text.startswith("DW.ERASE"):  # it waits for its first deletes, before the erasure has an LSN
                 assert int(in_doubt[3] or 0) > before, f"{text} was logged after LSN {before}, but the reply is {reply}"
@@ -261,6 +264,17 @@ def every_command_reports_its_outcome(processes):
     cluster.make_a_conflict()
     for sample in samples(ONE_AT_A_TIME):
         cluster.check_outcomes(sample)
+    only_a_partly_done_change_is_in_doubt_without_followers(cluster)
+
+
+def only_a_partly_done_change_is_in_doubt_without_followers(cluster):
+    cluster.call("SET", "personal", "data")
+    cluster.third.process.kill()
+    await_("the loss of the follower", lambda: b"connected_slaves:1" in cluster.call("INFO", "replication"))
+    assert raw_reply(cluster.primary.send([["DW.ERASE", "KEY", "personal"]])).startswith("-NOREPLICAS")
+    assert cluster.call("GET", "personal") == b"data"
+    reply = raw_reply(cluster.primary.send([["DW.KEYS", "ROTATE", "MASTER"]]))
+    assert reply.startswith("-INDOUBT this node already needs the new master key"), reply
 
 
 def the_upgrade_and_user_changes_report_their_outcome(processes):

@@ -166,7 +166,7 @@ def a_change_of_keys_is_not_repeated(processes):
     c = Raw(router).send("DW.KEYS ENABLE", "PING").expect("$").skip_to("+PONG")
     c.send("CONFIG SET ack-timeout 100").expect("+OK")
     follower.process.send_signal(signal.SIGSTOP)
-    c.send("DW.KEYS ROTATE DATA").expect("-INDOUBT the write timed out")  # the node's error, not the router's
+    c.send("DW.KEYS ROTATE DATA").expect("-INDOUBT lsn=")  # the node's error, not the router's
 
     # The log must say why a node is not used, although it has reported another reason before.
     primary.process.kill()

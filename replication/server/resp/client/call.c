@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/server/resp/protocol/error_reply.h"
+#include "replication/util/error_reply.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 

@@ -295,7 +295,7 @@ static bool wait_run(struct work *w) {
 static void wait_after(struct work *w) {
   struct wait_work *k = (struct wait_work *)w;
   if (k->rc)
-    reply_rc(w->c, k->rc, &k->error);
+    reply_outcome(w->c, k->rc, &k->error);
   else
     resp_simple(&w->c->output.buf, "OK");
   free(k);

@@ -1,7 +1,7 @@
 /* The RESP parser against tables: what each input means, however it is cut into pieces, and that hostile lengths cost
  * nothing. The reply writer against the bytes of the protocol's description. */
 #include "replication/server/resp/protocol/codec.h"
-#include "replication/server/resp/protocol/error_reply.h"
+#include "replication/util/error_reply.h"
 #include "replication/server/resp/protocol/glob.h"
 
 #include <math.h>

@@ -4,8 +4,8 @@
  *
  * A write is in doubt if the code is INDOUBT, or if that word directly follows the fields of FENCED. The functions are
  * pure, except that error_reply_attach changes this thread's error message. */
-#ifndef DW_RESP_ERROR_REPLY_H
-#define DW_RESP_ERROR_REPLY_H
+#ifndef DW_UTIL_ERROR_REPLY_H
+#define DW_UTIL_ERROR_REPLY_H
 
 #include "wal/base/status.h"
 

@@ -1,5 +1,5 @@
 /* See error_reply.h. */
-#include "replication/server/resp/protocol/error_reply.h"
+#include "replication/util/error_reply.h"
 
 #include <string.h>
 
