@@ -99,10 +99,11 @@ inline result<dw_lsn> written(int rc, const dw_lsn &lsn) {
   if (rc != DW_OK) return error(rc, lsn);
   return lsn;
 }
-/* Converts the code of a write whose C function returns no LSN. */
+/* Converts the code of a write whose C function returns no LSN. Released programs expect that DW_CLOSED always leaves
+ * such a write in doubt. */
 inline result<> changed(int rc) {
   dw_lsn lsn = 0;
-  if (rc == DW_OK || !dw_last_in_doubt(&lsn)) return try_check(rc);
+  if (rc == DW_OK || !(dw_last_in_doubt(&lsn) || rc == DW_CLOSED)) return try_check(rc);
   return lsn ? error(rc, lsn) : error::without_lsn(rc);
 }
 #ifdef __cpp_exceptions

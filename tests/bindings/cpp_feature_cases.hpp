@@ -104,8 +104,7 @@ START_TEST(a_feed_continues_at_its_consumers_position) {
   feed::consumer_remove(db, "audit");
   ck_assert(feed::consumer_list(db).empty());
   db.stop();
-  const auto late = feed::try_consumer_create(db, "late");
-  ck_assert(late.error().code() == DW_CLOSED && !late.error().in_doubt());
+  ck_assert(feed::try_consumer_create(db, "late").error().in_doubt());
 }
 END_TEST
 

@@ -47,7 +47,7 @@ def check_change(rc: int) -> None:
         lsn = ctypes.c_uint64()
         in_doubt = bool(_c.dw_last_in_doubt(lsn))
         error = error_for(rc, lsn.value)
-        error.in_doubt = in_doubt
+        error.in_doubt = in_doubt or rc == constants.CLOSED  # released programs expect this after every Closed
         raise error
 
 

@@ -408,7 +408,7 @@ class Clusters(Case):
             with self.assertRaises(d.Invalid) as refused:
                 remote.call("MULTI")
         errors = [pickle.loads(pickle.dumps(raised.exception)) for raised in (unanswered, stopped, refused)]
-        self.assertEqual([error.in_doubt for error in errors], [True, False, False])
+        self.assertEqual([error.in_doubt for error in errors], [True, True, False])
 
     def test_backup_restore_and_encryption(self):
         key, url = os.urandom(32).hex(), f"file://{self.root}/archive"
