@@ -30,9 +30,15 @@
 #include "engine/txn/token_internal.h"
 #include "wal/base/status.h"
 
+/* Released programs pass both options, so the write is not refused. */
+static void warn_of_unused_acks(dw_engine *e) {
+  if (!atomic_exchange(&e->writers.warned_of_acks, true))
+    engine_log(e, DW_LOG_WARN,
+               "a write with the mode DW_ASYNC waits for no follower, so its option acks has no effect");
+}
+
 /* Resolves defaults. */
-static int need_from_options(const dw_engine *e, const dw_write_options *wo, struct block_need *need,
-                             uint64_t *timeout_ns) {
+static int need_from_options(dw_engine *e, const dw_write_options *wo, struct block_need *need, uint64_t *timeout_ns) {
   static const dw_write_options defaults;
   if (!wo) wo = &defaults;
   if ((unsigned)wo->mode > DW_SYNC)
@@ -58,6 +64,7 @@ static int need_from_options(const dw_engine *e, const dw_write_options *wo, str
   need->durability = (uint8_t)(wo->durability ? wo->durability : usual.durability);
   need->from_default = wo->mode == DW_MODE_DEFAULT && wo->ack == DW_ACK_DEFAULT && wo->acks == 0;
   if (need->mode == DW_ASYNC) need->acks = 0;
+  if (wo->mode == DW_ASYNC && acks) warn_of_unused_acks(e);
   *timeout_ns = (uint64_t)(wo->timeout_ms ? wo->timeout_ms : e->tuned.ack_timeout_ms) * 1000000u;
   return DW_OK;
 }

@@ -124,6 +124,7 @@ struct writers {
   const struct write_request *waiting; /* the queue's head can't be decided before this is applied: */
   dw_lsn waits_for;
   struct lock_waits lock_waits; /* not yet logged, and not in the queue */
+  atomic_bool warned_of_acks;   /* a write has combined DW_ASYNC with acks */
 };
 
 /* By what right this node writes, and until when. All under mu but what says so. */

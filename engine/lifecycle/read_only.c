@@ -202,7 +202,11 @@ static int open_read_only(const char *dir, const dw_options *opt, const struct k
     used.log = opt->log;
     used.log_arg = opt->log_arg;
   }
-  return engine_open(dir, &used, &config, out);
+  const int rc = engine_open(dir, &used, &config, out);
+  if (rc == DW_OK && opt && opt->log && (opt->listen || opt->primary))
+    opt->log(opt->log_arg, DW_LOG_WARN,
+             "a read-only engine does not replicate, so the options listen and primary have no effect");
+  return rc;
 }
 
 int dw_open_read_only(const char *dir, const dw_options *opt, dw_engine **out) {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import collections
 import itertools
+import os
 import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -55,6 +56,7 @@ class _Results:
 
 
 _results: weakref.WeakValueDictionary[int, _Results] = weakref.WeakValueDictionary()  # by the id() of the event loop
+os.register_at_fork(after_in_child=_results.clear)  # the parent's relays deliver nothing in a child
 
 
 def _offer(write: _Write) -> bool:

@@ -203,19 +203,21 @@ class Store(Node, MutableMapping[Any, Any]):
     def transact(self, function: Callable[[Transaction], T], **how: int) -> T:
         """Calls function(transaction), commits its writes, and returns the function's result.
 
-        The function is called again, until the timeout, if others have changed what it read or if it raises its own
-        Conflict. A condition or bound that does not hold raises Conflict at once. After an exception, nothing is written.
+        The function is called again, until the timeout, if others have changed what it read or if it raises Conflict.
+        A condition or bound that does not hold at the commit raises Conflict at once. After an exception, nothing is written.
         """
         start, pause_s = time.monotonic(), 0.0
         while True:
+            commits = False
             try:
                 with self.transaction() as transaction:
                     result = has_run(function(transaction))
-                    if not transaction._ended:
+                    if commits := not transaction._ended:
                         transaction.commit(**how)
                     return result
             except Conflict as e:
-                if e.reads_changed is False or time.monotonic() >= start + (how.get("timeout_ms") or self._ack_timeout_ms()) / 1000:
+                refused = commits and not e.reads_changed
+                if refused or time.monotonic() >= start + (how.get("timeout_ms") or self._ack_timeout_ms()) / 1000:
                     raise
             time.sleep(_jitter.uniform(0, pause_s))
             pause_s = min(max(2 * pause_s, 0.0002), 0.05)

@@ -139,7 +139,7 @@ class Mistakes(Case):
         def pay(transaction):
             calls.append(transaction.get("price"))
             if len(calls) == 1:
-                raise d.Conflict("try again")
+                db.write(payment)  # its Conflict comes from the function, as that of a prepare would
             if len(calls) == 2:
                 db["price"] = "10"
             transaction.include(payment)

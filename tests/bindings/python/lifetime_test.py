@@ -162,6 +162,22 @@ class Lifetimes(Case):
             print(*released, d.Engine("other").add("n"))
         """))
 
+    def test_a_forked_child_can_await_its_own_engine_on_the_inherited_loop(self):
+        self.assertEqual(["0"], self.program("""
+            import asyncio, warnings
+            warnings.simplefilter("ignore", DeprecationWarning)
+            loop = asyncio.new_event_loop()
+            loop.run_until_complete(db.put_async("a", "2"))
+            db.close()
+            if not os.fork():
+                signal.alarm(50)
+                with d.Engine("child") as own:
+                    loop.run_until_complete(own.put_async("a", "3"))
+                os._exit(0)
+            print(os.wait()[1])
+            loop.close()
+        """))
+
     def test_a_forked_child_cannot_use_or_harm_the_engine(self):
         self.assertEqual(["refused"] * 4 + ["0", "2"], self.program("""
             import warnings

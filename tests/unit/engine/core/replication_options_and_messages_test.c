@@ -116,6 +116,29 @@ START_TEST(may_follow_without_tls_causes_a_warning) {
 }
 END_TEST
 
+static void count_unused_option(void *count, dw_log_level level, const char *line) {
+  *(int *)count += level == DW_LOG_WARN && strstr(line, "no effect");
+}
+
+START_TEST(an_option_without_effect_causes_one_warning) {
+  static int warnings;
+  dw_options o;
+  dw_options_init(&o);
+  o.log = count_unused_option;
+  o.log_arg = &warnings;
+  dw_engine *db;
+  ck_assert_int_eq(dw_open(dir, &o, &db), DW_OK);
+  for (int i = 0; i < 2; i++)
+    ck_assert_int_eq(dw_put(db, &(dw_write_options){.mode = DW_ASYNC, .acks = 2}, "k", 1, "v", 1, NULL), DW_OK);
+  ck_assert_int_eq(dw_close(db), DW_OK);
+  ck_assert_int_eq(warnings, 1);
+  o.listen = "127.0.0.1:0";
+  ck_assert_int_eq(dw_open_read_only(dir, &o, &db), DW_OK);
+  ck_assert_int_eq(dw_close(db), DW_OK);
+  ck_assert_int_eq(warnings, 2);
+}
+END_TEST
+
 START_TEST(a_reserved_field_of_a_prepare_is_refused) {
   dw_txn *t;
   dw_token id;
@@ -176,6 +199,7 @@ int main(void) {
   tcase_add_test(t, a_staleness_bound_applies_at_the_weaker_levels);
   tcase_add_test(t, an_option_that_cannot_change_is_refused);
   tcase_add_test(t, may_follow_without_tls_causes_a_warning);
+  tcase_add_test(t, an_option_without_effect_causes_one_warning);
   tcase_add_test(t, a_reserved_field_of_a_prepare_is_refused);
   tcase_add_test(t, whatever_is_missing_has_a_message);
   suite_add_tcase(s, t);
