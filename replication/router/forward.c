@@ -149,6 +149,7 @@ static bool take_multi(struct client *c, struct link *l, const uint8_t *reply, s
   take_result(c, reply, n);
   l->has_multi = reply[0] != '-';
   if (l->has_multi) return true;
+  if (c->sent != c->head) abandon_node(c, "the node refused MULTI", false);
   c->watch_lost |= c->watching;
   forward_close_links(c, NO_NODE);
   return false;

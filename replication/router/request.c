@@ -231,6 +231,25 @@ static void end_transaction(struct client *c) {
   c->watching = c->watch_lost = false;
 }
 
+/* Refuses the rest of a transaction whose MULTI has failed. The connection stays open, because a client that connects
+ * again would send that rest outside a transaction. */
+static void refuse_transaction(struct client *c) {
+  for (size_t i = c->head + 1; i != c->tail; i++) {
+    struct request *q = request_at(c, i);
+    if (q->effect == RESETS || q->effect == QUITS || q->effect == MALFORMED) return;
+    const bool ends = q->effect == EXECUTES || q->effect == DISCARDS;
+    /* An EXEC that may have run in an earlier attempt has no token any more, so it fails as in doubt. */
+    *q = (struct request){.size = q->size,
+                          .route = TO_ROUTER,
+                          .effect = ends ? q->effect : NO_EFFECT,
+                          .attempts = {.changes = q->attempts.changes, .maybe_done = q->attempts.maybe_done},
+                          .refused = true};
+    if (ends) return;
+  }
+  c->parsed.multi = false;
+  c->parsed.multi_refused = true;
+}
+
 static void apply_effect(struct client *c, const struct request *q, uint8_t type) {
   const uint8_t *bytes = c->wire.in.data + c->head_at;
   const bool ok = type != '-';
@@ -255,12 +274,7 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
     c->watching = q->effect == WATCHES || (c->watching && !ok);
     c->watch_lost &= c->watching;
   } else if (q->effect == OPENS_MULTI && !ok) {
-    c->parsed.multi = false;
-    c->parsed.multi_refused = true;
-    /* Later requests were taken for queued commands, so they have no tokens, and their settings would be lost. */
-    if (c->tail - c->head > 1)
-      client_end(c,
-                 "ERR the router closed this connection because MULTI failed. No command of that transaction has run");
+    refuse_transaction(c);
   } else if (q->effect == OPENS_MULTI) {
     c->multi_count = 1;
     c->multi_selects = -1;
@@ -290,10 +304,9 @@ void request_finish(struct client *c, const void *reply, size_t n, bool from_nod
     known_scripts_add(&c->router->scripts, c->wire.in.data + c->head_at + q->text_at, q->text_n);
   if (q->flushes_scripts && text[0] != '-') known_scripts_clear(&c->router->scripts);
   if (q->effect != NO_EFFECT) apply_effect(c, q, n == 5 && text[0] == '*' && text[1] == '-' ? '_' : text[0]);
-  /* The commands that were pipelined after one of these would run as another user, in another database, or outside
-   * their transaction. */
-  const bool needed =
-      q->effect < SETUP_SLOTS || q->effect == RESETS || q->effect == OPENS_MULTI || q->effect == WATCHES;
+  /* The commands that were pipelined after one of these would run as another user, in another database, or without
+   * their watched keys. */
+  const bool needed = q->effect < SETUP_SLOTS || q->effect == RESETS || q->effect == WATCHES;
   if (!from_node && (needed || q->route == TO_PINNED)) client_end(c, NULL);
   c->head_at += q->size;
   if (c->sent == c->head++) {

@@ -258,8 +258,10 @@ def lost_replies(processes):
     primary.process.wait()
     untokened.expect("-INDOUBT")
     Raw(hasty).send("INCR d").expect("-TIMEOUT certainly not done")
+    halfway = Raw(hasty).send("MULTI", "INCR d").expect("-TIMEOUT", "-TIMEOUT")
     follower.process.send_signal(signal.SIGCONT)
     primary.start("--mode=sync", "--acks=1", f"--peers={HOST}:{follower.listen}")
+    halfway.send("INCR d", "EXEC").expect("-ERR nothing was done", "-EXECABORT")
     once.expect(":1").send("MGET a b d").expect("*3", "$1", "1", "$1", "1", "$-1")
     watched.expect("+OK", "+QUEUED", "*1", ":1")
 
@@ -384,7 +386,11 @@ def logins_and_tls(processes):
     # A client can log in after a MULTI that failed, and must then end that transaction.
     late = Raw(router).send("MULTI").expect("-NOAUTH").send("AUTH app app-password", "SET app:db 0").expect("+OK", "-ERR nothing was done")
     late.send("DISCARD", "SELECT 3", "SET app:db 3").expect("+OK", "+OK", "+OK")
-    Raw(router).send("MULTI", "PING").expect("-NOAUTH", "-ERR the router closed").expect_end()
+    piped = Raw(router).send("MULTI", "SET app:db 0").expect("-NOAUTH", "-ERR nothing was done")
+    piped.send("AUTH app app-password", "SET app:db 0", "EXEC", "GET app:db").expect("+OK", "-ERR nothing was done", "-EXECABORT", "$-1")
+    # The commands after this MULTI are already on their way to the node when it is refused.
+    piped.send("MULTI", "EXEC").expect("+OK", "*0").send("MULTI x", "INCR app:n", "EXEC", "INCR app:n")
+    piped.expect("-ERR wrong number", "-ERR nothing was done", "-EXECABORT", ":1")
     root = ("--tls", "--cacert", "certs/ca.crt", "--user", "root", "--pass", PASSWORD)
     assert node.redis(*root, "DW.POLICY", "SET", "USER", "app", "write-rate=20") == "OK"
     # Repeated writes are retried after OVERLOADED, in order. Other writes get that error.

@@ -201,8 +201,11 @@ def a_refused_multi_runs_nothing(a1, a2):
     waiting.expect("INCR alone", "-ERR nothing was done")
     half_sent.expect("INCR alone", "-NOPERM")
     half_sent.expect("EXEC", "-NOPERM")
-    known.socket.sendall(b"MULTI\r\nINCR alone\r\nEXEC\r\n")
-    says(known.replies.read().decode(), "-NOPERM", "No command of that transaction has run")
+    known.socket.sendall(b"MULTI\r\nINCR alone\r\n")
+    for refusal in ("-NOPERM", "-ERR nothing was done"):
+        says(known.replies.readline().decode(), refusal)
+    known.expect("INCR alone", "-ERR nothing was done")
+    known.expect("EXEC", "-EXECABORT")
 
     Client(a2.resp).expect("ACL SETUSER app +multi", "+OK")
     assert waiting.call("MULTI", "INCR together", "EXEC") == "[:1]"
