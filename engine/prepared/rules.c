@@ -9,14 +9,8 @@ static bool is_old(uint64_t now_ms, const dw_token *id) {
   return now_ms > token_ms(id->bytes) + DW_PREPARED_ID_MS;
 }
 
-/* A record that is "forgotten" although its id was still in the future notes that the answer is "unknown". It is never
- * deleted, because a later question could not tell such an id from one that was made after the gap. */
-static bool is_noted_unknown(const dw_token *id, const struct prepared_record *r) {
-  return r->state == DW_TXN_FORGOTTEN && r->finished_ms < token_ms(id->bytes);
-}
-
 bool rules_outcome_expired(uint64_t now_ms, const dw_token *id, const struct prepared_record *r) {
-  return !is_noted_unknown(id, r) && is_old(now_ms, id) && now_ms > r->finished_ms + DW_PREPARED_ID_MS;
+  return is_old(now_ms, id) && now_ms > r->finished_ms + DW_PREPARED_ID_MS;
 }
 
 static bool is_this_cluster(const struct prepared_context *c, const struct hash128 *id) {
@@ -40,18 +34,19 @@ bool rules_is_restored(const struct prepared_context *c, const struct prepared_r
   return is_from_backup(c, r) || (is_decider(r) && is_prepared_before_gap(c, r));
 }
 
-/* Returns true if the decision about an id without a record may be in the lost part of the history. */
-static bool may_be_lost(const struct prepared_context *c, const dw_token *id) {
+static bool is_made_before_gap(const struct prepared_context *c, const dw_token *id) {
   return token_ms(id->bytes) <= c->gap_ms;
 }
 
-/* Likewise for an id that comes from a clock that is ahead, and so may be older than it looks. */
-static bool may_be_lost_despite_its_time(const struct prepared_context *c, const dw_token *id) {
-  return token_ms(id->bytes) > c->now_ms && token_ms(id->bytes) <= c->gap_ms + TOKEN_AHEAD_MS;
+/* Returns true if the decision about an id without a record may be in the lost part of the history. A prepare accepts
+ * an id from a clock that is ahead, so the id may be older than it looks. */
+static bool may_be_lost(const struct prepared_context *c, const dw_token *id) {
+  return c->gap_ms && token_ms(id->bytes) <= c->gap_ms + TOKEN_AHEAD_MS;
 }
 
 bool rules_predates_gap(const struct prepared_context *c, const dw_token *id, const struct prepared_record *r) {
-  return is_from_backup(c, r) || is_prepared_before_gap(c, r) || (r->state == DW_TXN_PREPARED && may_be_lost(c, id));
+  return is_from_backup(c, r) || is_prepared_before_gap(c, r) ||
+         (r->state == DW_TXN_PREPARED && is_made_before_gap(c, id));
 }
 
 static int check_id(const dw_token *id) {
@@ -122,7 +117,7 @@ int rules_prepare(const struct prepared_context *c, const dw_token *id, const dw
   if (is_old(c->now_ms, id) || token_ms(id->bytes) > c->now_ms + TOKEN_AHEAD_MS)
     return dw_fail(DW_STALE, "nothing was done: the time in the transaction's id differs from the cluster's clock by "
                              "more than an hour; use a new id, and check the client's clock");
-  if (o && o->decider && !o->participant && (may_be_lost(c, id) || is_noted_unknown(id, r)))
+  if (o && o->decider && !o->participant && is_made_before_gap(c, id))
     return dw_fail(DW_STALE,
                    "nothing was done: the transaction's id is from before a gap in this cluster's history, so "
                    "it may already have a decision; use a new id, and check the client's clock");
@@ -145,9 +140,9 @@ int rules_prepare(const struct prepared_context *c, const dw_token *id, const dw
 /* ---- the later steps ------------------------------------------------------------------------------- */
 
 /* A restored cluster neither sends nor gets confirmations for what it has inherited, because the original may still
- * run. After a gap, the confirmations may be in the lost part. */
+ * run. */
 static uint64_t confirmations_needed(const struct prepared_context *c, const struct prepared_record *r) {
-  if (rules_is_restored(c, r)) return 0;
+  if (is_from_backup(c, r)) return 0;
   if (is_decider(r)) return UINT64_MAX >> (64 - r->participants) & ~1ull;
   return r->remotes.n ? 1ull << r->participant : 0;
 }
@@ -161,6 +156,14 @@ static void finish(const struct prepared_context *c, const struct prepared_step 
   r->locks.n = 0;
 }
 
+/* Returns true if the step could contradict a decision that is in the lost part of the history. The abort of a later id
+ * is safe without a record, because a caller aborts only what it has not tried to commit. */
+static bool needs_force(const struct prepared_context *c, const struct prepared_step *s,
+                        const struct prepared_record *r) {
+  if (r->state == DW_TXN_UNKNOWN) return is_made_before_gap(c, &s->id);
+  return is_decider(r) && (s->action == PREPARED_COMMIT ? rules_is_restored(c, r) : is_prepared_before_gap(c, r));
+}
+
 static int commit_or_abort(const struct prepared_context *c, const struct prepared_step *s, struct prepared_record *r) {
   const dw_txn_state wanted = s->action == PREPARED_COMMIT ? DW_TXN_COMMITTED : DW_TXN_ABORTED;
   if (r->state == wanted) return DW_OK;
@@ -172,7 +175,7 @@ static int commit_or_abort(const struct prepared_context *c, const struct prepar
   if (wanted == DW_TXN_COMMITTED && r->state != DW_TXN_PREPARED)
     return dw_fail(DW_NOT_FOUND, "nothing was done: the transaction %s is not prepared in this cluster",
                    prepared_id_text(&s->id).text);
-  if (wanted == DW_TXN_COMMITTED && is_decider(r) && rules_is_restored(c, r) && !(s->flags & DW_PREPARED_FORCE))
+  if (needs_force(c, s, r) && !(s->flags & DW_PREPARED_FORCE))
     return dw_fail(
         DW_DIVERGED,
         "nothing was done: this cluster was restored, copied or promoted by force, so the decision about the "
@@ -193,11 +196,7 @@ static int ask_decider(const struct prepared_context *c, struct prepared_step *s
   if (prepared_kind_of(r) != KIND_OUTCOME && !is_decider(r))
     return dw_fail(DW_INVALID, "nothing was done: this cluster is not the decider of the transaction %s",
                    prepared_id_text(&s->id).text);
-  if (is_noted_unknown(&s->id, r) || (r->state == DW_TXN_UNKNOWN && may_be_lost(c, &s->id))) return DW_OK;
-  if (r->state == DW_TXN_UNKNOWN && may_be_lost_despite_its_time(c, &s->id)) {
-    finish(c, s, DW_TXN_FORGOTTEN, r);
-    return DW_OK;
-  }
+  if (r->state == DW_TXN_UNKNOWN && may_be_lost(c, &s->id)) return DW_OK;
   if (r->state == DW_TXN_UNKNOWN)
     finish(c, s, is_old(c->now_ms, &s->id) ? DW_TXN_FORGOTTEN : DW_TXN_ABORTED, r);
   else if (s->action == PREPARED_CONFIRM)

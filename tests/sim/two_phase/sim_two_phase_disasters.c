@@ -35,6 +35,15 @@ static bool may_need_operator(const struct transfer *t) {
   return t->number < t->parts->bank->w->transfers_before_gap;
 }
 
+/* The decider cannot tell an id that it has never heard of from a lost one that a fast clock has made. */
+static bool is_unheard_soon_after_gap(const struct transfer *t, const dw_prepared *p) {
+  dw_engine *decider = t->parts->bank->primary->e;
+  dw_prepared stored;
+  if (!decider || t->running || dw_prepared_get(decider, NULL, &p->id, &stored) != DW_NOT_FOUND) return false;
+  const uint64_t gap_ms = history_get(decider).gap_ms;
+  return gap_ms && get_big_endian(t->id.bytes, 6) <= gap_ms + DW_PREPARED_ID_MS;
+}
+
 /* The operator knows the true outcome. The later transfers must finish without help. */
 static int resolve_by_force(void *bank, const dw_prepared *p) {
   struct bank *b = bank;
@@ -42,7 +51,7 @@ static int resolve_by_force(void *bank, const dw_prepared *p) {
   const enum prepared_action action = p->state != DW_TXN_PREPARED      ? PREPARED_FORGET
                                       : t->outcome == DW_TXN_COMMITTED ? PREPARED_COMMIT
                                                                        : PREPARED_ABORT;
-  if (may_need_operator(t))
+  if (may_need_operator(t) || is_unheard_soon_after_gap(t, p))
     calls_send(b, &(struct prepared_step){.action = action, .id = p->id, .flags = DW_PREPARED_FORCE});
   return DW_OK;
 }

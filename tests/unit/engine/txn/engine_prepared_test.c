@@ -724,15 +724,21 @@ START_TEST(after_a_gap_the_decider_decides_only_later_transactions) {
   ck_assert(history.gap == (_i ? DW_GAP_COPY : DW_GAP_FORCED) && !history.unverified);
   for (int round = 0; round < 2; round++) { /* the second time, all ids are old */
     ck_assert(decision(&a, own_cluster) == DW_TXN_UNKNOWN && is_locked("k"));
-    ck_assert(decision(&b, own_cluster) == DW_TXN_UNKNOWN && decision(&ahead, own_cluster) == DW_TXN_UNKNOWN);
+    ck_assert_int_eq(abort_it(&a), DW_DIVERGED);
+    ck_assert_int_eq(abort_it(&b), round ? DW_STALE : DW_DIVERGED);
+    ck_assert(decision(&b, own_cluster) == DW_TXN_UNKNOWN);
     ck_assert(round || decision(&c, own_cluster) == DW_TXN_ABORTED);
     ck_assert_int_eq(commit(&a), DW_DIVERGED);
     ck_assert_int_eq(prepare(writing(begin(), "k2"), &b, &o), DW_STALE);
-    ck_assert_int_eq(prepare(writing(begin(), "k2"), &ahead, &o), DW_STALE);
-    pass(round ? 1000 : 20000);
-    const dw_token fresh = make_id(5), unheard = make_id(6);
+    pass(HOUR / 2 + 1000);
+    ck_assert(decision(&ahead, own_cluster) == DW_TXN_UNKNOWN); /* its time has passed before the first question */
+    const dw_token fresh = make_id(5), unheard = make_id(6), orphan = make_id(8);
+    OK(prepare(writing(begin(), "k2"), &orphan, &o));
+    ck_assert(decision(&orphan, own_cluster) == DW_TXN_ABORTED);
     OK(prepare(writing(begin(), "k2"), &fresh, &o));
     OK(commit(&fresh));
+    ck_assert(decision(&unheard, own_cluster) == (round ? DW_TXN_ABORTED : DW_TXN_UNKNOWN));
+    OK(abort_it(&unheard));
     ck_assert(decision(&unheard, own_cluster) == DW_TXN_ABORTED);
     pass(3 * HOUR);
     const dw_token cleanup = make_id(7);
@@ -741,7 +747,10 @@ START_TEST(after_a_gap_the_decider_decides_only_later_transactions) {
   OK(dw_prepared_get(e, NULL, &a, &entry));
   ck_assert(entry.restored && entry.predates_gap);
   OK(commit_by_force(&a));
-  ck_assert(decision(&a, own_cluster) == DW_TXN_COMMITTED);
+  pass(3 * HOUR);
+  const dw_token cleanup = make_id(7);
+  OK(abort_it(&cleanup));
+  ck_assert(listed() == 3 && decision(&a, own_cluster) == DW_TXN_COMMITTED); /* all three commits are unconfirmed */
   expect("k", "new");
 }
 END_TEST
