@@ -28,8 +28,10 @@
 
 typedef unsigned long long ull;
 
+#define UNVERIFIED "UNVERIFIED" /* see engine/role/history.h */
+
 /* The entries that are moved from the work directory to DIR, in this order. The last one makes DIR a data directory. */
-static const char *const results[] = {STORE, "wal-000001", "KNOWN", KEY_RING_FILE, "NODE"};
+static const char *const results[] = {STORE, "wal-000001", "KNOWN", KEY_RING_FILE, UNVERIFIED, "NODE"};
 #define RESULTS (sizeof results / sizeof *results)
 
 struct restore_dir {
@@ -149,6 +151,7 @@ static int remove_results(struct restore_dir *r, bool keep_store) {
   if (rc == DW_OK) rc = env_remove_tree(r->env, path_in(r->dir, "wal-000001").text);
   if (rc == DW_OK) rc = r->env->ops->unlink(r->env, path_in(r->dir, "KNOWN").text);
   if (rc == DW_OK || rc == DW_NOT_FOUND) rc = r->env->ops->unlink(r->env, path_in(r->dir, KEY_RING_FILE).text);
+  if (rc == DW_OK || rc == DW_NOT_FOUND) rc = r->env->ops->unlink(r->env, path_in(r->dir, UNVERIFIED).text);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
@@ -480,10 +483,11 @@ static int make_node(struct restore_dir *r, struct restore_dir_end *end) {
   return close_engine(e, rc);
 }
 
-static int publish(struct restore_dir *r) {
-  int rc = DW_OK;
+static int publish(struct restore_dir *r, bool rejoin) {
+  int rc = rejoin ? history_file_write(r->env, r->work) : DW_OK;
   for (size_t i = 0; rc == DW_OK && i < RESULTS; i++) {
     if (!r->keys && strcmp(results[i], KEY_RING_FILE) == 0) continue;
+    if (!rejoin && strcmp(results[i], UNVERIFIED) == 0) continue;
     rc = r->env->ops->rename(r->env, path_in(r->work, results[i]).text, path_in(r->dir, results[i]).text);
     r->finished = rc == DW_OK && i + 1 == RESULTS;
     if (rc == DW_OK) rc = r->env->ops->sync_dir(r->env, r->dir);
@@ -497,6 +501,5 @@ int restore_dir_finish(struct restore_dir *r, struct restore_dir_end *end) {
   if (rc == DW_OK) rc = make_node(r, end);
   end->cluster = r->node.cluster_id;
   end->node_id = r->node.node_id;
-  if (rc == DW_OK) rc = publish(r);
-  return rc || !end->rejoin ? rc : history_file_write(r->env, r->dir);
+  return rc ? rc : publish(r, end->rejoin);
 }

@@ -26,6 +26,7 @@
 #include "engine/maintenance/disk_space.h"
 #include "engine/maintenance/scrub_run.h"
 #include "engine/role/epochs.h"
+#include "engine/role/history.h"
 #include "engine/role/parting.h"
 #include "engine/role/role.h"
 #include "wal/base/status.h"
@@ -192,6 +193,13 @@ static int check_boundary(dw_engine *e, const struct wal_pos *pos) {
                            : rc;
 }
 
+/* A gap has replaced this node's mark as a copy. The mark returns before that gap is dropped, because the history that
+ * this node follows next may not have it. A full disk must not stop the node from following. */
+static void before_gap_is_dropped(dw_engine *e) {
+  if (history_get(e).gap == DW_GAP_COPY && !history_unverified(e) && history_suspect(e))
+    engine_log(e, DW_LOG_WARN, "cannot record that this node has copied data: %s", dw_last_error());
+}
+
 int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
   const struct wal_pos *pos = &p->at;
   int rc = check_follower(e);
@@ -213,6 +221,7 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
   if (rc == DW_OK && e->residency.changes) rc = residency_find(e->store->store, e->wal, &e->applied, pos->lsn, &rules);
   if (rc == DW_OK) rc = parting_keep(e, p, NULL);
   if (rc == DW_OK) {
+    if (history_get(e).gap_epoch > pos->epoch) before_gap_is_dropped(e);
     wal_cursor_close(e->apply_cursor);
     e->apply_cursor = NULL;
     rc = wal_truncate(e->wal, pos);
@@ -384,6 +393,7 @@ static int install_build(dw_engine *e, struct install *in, const struct wal_pos 
                    (unsigned long long)marker.lsn, (unsigned long long)marker.epoch, (unsigned long long)pos->lsn,
                    (unsigned long long)pos->epoch);
   rc = epochs_load(e, store, &in->epochs);
+  if (rc == DW_OK && in->epochs.last_gap.epoch != history_get(e).gap_epoch) before_gap_is_dropped(e);
   if (rc == DW_OK) rc = cluster_time_load(e, store, &in->time);
   if (rc == DW_OK) rc = parting_check_history(e, &in->epochs);
   if (rc) return rc;

@@ -95,17 +95,25 @@ static bool settled(const struct promotion *p) {
   return true;
 }
 
+#define VERIFIED (-2)
+
+static bool has_answered(const struct promotion_peer *peer, int verdict) {
+  return verdict == VERIFIED ? peer->known : peer->answered;
+}
+
 /* Peers whose answers count: with data, and without more than we have. verdict -1: those who could promise, once we
- * have what they have. */
+ * have what they have. VERIFIED: those who have given any answer, and remember what they have acknowledged. */
 static size_t count(const struct promotion *p, unsigned set, int verdict, uint8_t by_region[REGION_IDS]) {
   size_t n = 0;
   for (size_t i = 0; i < p->cfg.peers; i++) {
     const struct promotion_peer *peer = &p->peer[i];
-    if (!peer->answered || !peer->last.has_data) continue;
+    if (!has_answered(peer, verdict) || !peer->last.has_data) continue;
+    if (verdict == VERIFIED && peer->last.formats.features & NODE_MAY_LACK_WRITES) continue;
     if (!votes_in(p, i, set)) continue;
-    if (verdict >= 0 && promotion_has_more(&peer->last.durable, &p->self.durable)) continue;
+    if (verdict != -1 && promotion_has_more(&peer->last.durable, &p->self.durable)) continue;
     bool twice = peer->last.node_id == p->cfg.node_id; /* one node under two addresses */
-    for (size_t k = 0; k < i; k++) twice |= p->peer[k].answered && p->peer[k].last.node_id == peer->last.node_id;
+    for (size_t k = 0; k < i; k++)
+      twice |= has_answered(&p->peer[k], verdict) && p->peer[k].last.node_id == peer->last.node_id;
     if (twice || (verdict >= 0 && peer->last.verdict != verdict)) continue;
     n++;
     if (p->cfg.voters) by_region[p->cfg.voters->other[i].region[set]]++;
@@ -132,6 +140,15 @@ static struct tally tally(const struct promotion *p, int verdict) {
     if (t.have < t.need && voters_outnumber_by_region(&t.set, by_region)) t.need = t.have;
   }
   return t;
+}
+
+/* An unverified node keeps its promise, but may have forgotten what it acknowledged. Any other voter's answer shows
+ * that as well as its promise does, so the result does not depend on whose promise came first. */
+bool promotion_relies_on_unverified(const struct promotion *p) {
+  const struct tally t = tally(p, VERIFIED);
+  bool any = false;
+  for (size_t i = 0; i < p->cfg.peers; i++) any |= p->peer[i].last.formats.features & NODE_MAY_LACK_WRITES;
+  return any && t.have < t.need;
 }
 
 /* A log that ends somewhere, and no data to speak of. */

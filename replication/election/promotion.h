@@ -159,6 +159,8 @@ bool promotion_settled(const struct promotion *);                          /* be
 bool promotion_has_more(const struct wal_pos *a, const struct wal_pos *b); /* a than b */
 uint64_t promotion_epoch(const struct promotion *);
 bool promotion_lonely(const struct promotion *); /* nobody else can have promised that epoch */
+/* Returns true if too few verified voters (engine/role/history.h) have answered to show that nothing is lost. */
+bool promotion_relies_on_unverified(const struct promotion *);
 struct region_names promotion_regions_heard(const struct promotion *); /* those from which a voter has answered */
 uint64_t promotion_next_tick(const struct promotion *);
 int promotion_error(const struct promotion *, const char **text);

@@ -20,7 +20,16 @@
 
 typedef unsigned long long ull;
 
-static void fill(struct node *n, struct msg_fenced *m) {
+/* A copy that ran as the primary has only a gap to show for it. That gap does not help a candidate whose log lacks it.
+ * Once a later term has begun, an election has already taken it into account. */
+static bool has_gap_unknown_to(struct node *n, const struct msg_fence *ask, const struct wal_pos *tail) {
+  const dw_history h = history_get(n->e);
+  if (ask->what == FENCE_BEGUN || h.gap != DW_GAP_COPY || epoch_term(h.gap_epoch) != epoch_term(tail->epoch))
+    return false;
+  return ask->durable.epoch < h.gap_epoch || !engine_epoch_hash(n->e, ask->durable.epoch);
+}
+
+static void fill(struct node *n, const struct msg_fence *ask, struct msg_fenced *m) {
   struct engine_positions pos;
   struct engine_promise promise;
   engine_positions(n->e, &pos);
@@ -38,7 +47,8 @@ static void fill(struct node *n, struct msg_fenced *m) {
   m->formats = n->members.self.formats;
   if (encryption_log_key(n->e)) m->formats.features |= NODE_LOG_ENCRYPTED; /* the copy above can be a tick old */
   m->formats.features &= ~NODE_MAY_LACK_WRITES;
-  if (history_may_lack_writes(n->e)) m->formats.features |= NODE_MAY_LACK_WRITES;
+  if (history_may_lack_writes(n->e) || has_gap_unknown_to(n, ask, &pos.tail))
+    m->formats.features |= NODE_MAY_LACK_WRITES;
   snprintf(m->primary, sizeof m->primary, "%s", pos.role == DW_PRIMARY ? n->members.self.client : n->primary);
 }
 
@@ -206,7 +216,7 @@ void fence_answer(struct peer *p, const struct msg_fence *ask) {
                  retries ? "postponed" : "refused", node_label(n, ask->node_id).text, address[0] ? address : p->address,
                  (ull)ask->epoch, m.text);
   }
-  fill(n, &m);
+  fill(n, ask, &m);
   shipper_fence_answer(p->ship, &m, node_now(n));
   p->dirty = true;
 }

@@ -339,13 +339,11 @@ static void fetch(struct node *n, uint64_t now_ns) {
   failed(n, rc, why);
 }
 
-/* An election proves that nothing is lost only if every voter remembers what it has acknowledged. A primary that hands
- * over has all writes, and has checked that this node has them too. */
+/* An election proves that nothing is lost only if enough voters remember what they have acknowledged. A primary that
+ * hands over has all writes, and has checked that this node has them too. */
 static dw_history_gap gap_of(struct node *n, const struct promotion *p) {
   if (p->cfg.handover && !p->cfg.force) return DW_GAP_NONE;
-  bool copied = history_may_lack_writes(n->e);
-  for (size_t i = 0; i < p->cfg.peers; i++)
-    copied |= p->peer[i].answered && p->peer[i].last.formats.features & NODE_MAY_LACK_WRITES;
+  const bool copied = history_may_lack_writes(n->e) || promotion_relies_on_unverified(p);
   return copied ? DW_GAP_COPY : p->cfg.force ? DW_GAP_FORCED : DW_GAP_NONE;
 }
 

@@ -98,6 +98,24 @@ def a_copy_that_has_caught_up_is_complete(a, b, c):
     assert history(kill_and_promote(new, other, force=True)) == ("forced", False)
 
 
+def a_copy_that_ran_as_the_primary_cannot_vouch_for_an_election(a, b, c):
+    start_sync(a, b, c)
+    take_copy(a)
+    await_("the followers", lambda: all(n.status()["epoch"] == a.status()["epoch"] for n in (b, c)))
+    await_copied(a, b, c)
+    new = kill_and_promote(a, b, c)
+    other = c if new is b else b
+    await_("the new epoch", lambda: other.status()["epoch"] == new.status()["epoch"])
+    for node in (new, other):
+        node.end(kill=True)
+    shutil.rmtree(a.dir)
+    shutil.move(f"{a.dir}.copy", a.dir)
+    assert history(a.start()) == ("copy", False)
+    assert history(other.start()) == ("", False)
+    dabbawal("promote", other.resp)
+    assert history(other) == ("copy", False)
+
+
 def an_operator_declares_a_snapshot(node):
     node.start("--mode", "async")
     as_decider = ("DECIDER", node.status()["cluster_id"], 0, 2, "ACCEPTRISK")
@@ -137,4 +155,5 @@ def transactions_finish_once_the_policy_of_a_lost_site_is_removed(a, b, far):
 
 
 play(a_cluster_that_starts_from_a_copy_knows_it_on_every_node, a_copy_that_has_caught_up_is_complete,
-     an_operator_declares_a_snapshot, transactions_finish_once_the_policy_of_a_lost_site_is_removed)
+     a_copy_that_ran_as_the_primary_cannot_vouch_for_an_election, an_operator_declares_a_snapshot,
+     transactions_finish_once_the_policy_of_a_lost_site_is_removed)

@@ -194,6 +194,21 @@ START_TEST(a_fenced_primary_that_becomes_a_follower_takes_another_ones_blocks) {
 }
 END_TEST
 
+START_TEST(a_copy_is_unverified_again_when_its_gap_is_dropped) {
+  dw_history h;
+  open_follower();
+  ck_assert_int_eq(dw_declare_copy(e), DW_OK);
+  ck_assert_int_eq(engine_promote(e, promise_self()), DW_OK);
+  const struct wal_pos shared = last_epoch(e).start;
+  ck_assert(dw_history_get(e, &h) == DW_OK && h.gap == DW_GAP_COPY && !h.unverified);
+  ck_assert_int_eq(engine_demote(e), DW_OK);
+  ck_assert_int_eq(engine_replica_truncate(e, &(struct engine_parting){.at = shared}), DW_OK);
+  ck_assert_int_eq(dw_history_get(e, &h), DW_OK);
+  ck_assert_int_eq(h.gap, DW_GAP_NONE);
+  ck_assert(h.unverified);
+}
+END_TEST
+
 /* The epochs that it began when it was opened again are all that it has alone: nothing to part with. */
 START_TEST(an_old_primary_that_was_opened_again_and_again_drops_its_bare_epochs) {
   open_node(DW_PRIMARY);
@@ -322,6 +337,7 @@ int main(void) {
   tcase_add_test(t, whoever_waits_for_an_lsn_of_a_demoted_primary_never_gets_anothers_ok);
   tcase_add_test(t, a_primary_demoted_with_writes_in_doubt_drops_them_for_another_history);
   tcase_add_test(t, a_fenced_primary_that_becomes_a_follower_takes_another_ones_blocks);
+  tcase_add_test(t, a_copy_is_unverified_again_when_its_gap_is_dropped);
   tcase_add_test(t, an_old_primary_that_was_opened_again_and_again_drops_its_bare_epochs);
   tcase_add_test(t, a_primary_that_can_not_note_that_it_follows_goes_on);
   tcase_add_test(t, a_primary_that_is_told_to_stop_while_it_fails_to_follow_does_not_go_on);

@@ -158,6 +158,31 @@ START_TEST(the_result_is_the_primary_of_a_new_cluster_or_a_follower_of_the_old_o
 }
 END_TEST
 
+static bool marked_before_published;
+
+static int note_mark_and_rename(struct env *env, const char *from, const char *to) {
+  char path[300];
+  snprintf(path, sizeof path, "%s/NODE", target);
+  if (strcmp(to, path) == 0) {
+    snprintf(path, sizeof path, "%s/UNVERIFIED", target);
+    OK(env->ops->exists(env, path, &marked_before_published));
+  }
+  return env_posix()->ops->rename(env, from, to);
+}
+
+START_TEST(a_node_that_rejoins_is_unverified_before_its_directory_can_be_opened) {
+  struct env_ops ops = *env_posix()->ops;
+  struct env env = *env_posix();
+  ops.rename = note_mark_and_rename;
+  env.ops = &ops;
+  back_up();
+  how.rejoin = _i;
+  how.target.kind = TIMELINE_TO_END;
+  OK(restore_run(&env, bucket, target, &how, &report));
+  ck_assert(marked_before_published == how.rejoin);
+}
+END_TEST
+
 START_TEST(a_node_without_a_commit_is_backed_up_and_restored) {
   back_up();
   restores(TIMELINE_TO_END, 0, 0, 0);
@@ -467,6 +492,7 @@ int main(void) {
   tcase_add_test(t, a_time_takes_the_commits_up_to_and_with_it_over_epochs);
   tcase_add_test(t, nothing_earlier_is_given_for_a_moment_in_a_gap);
   tcase_add_test(t, the_result_is_the_primary_of_a_new_cluster_or_a_follower_of_the_old_one);
+  tcase_add_loop_test(t, a_node_that_rejoins_is_unverified_before_its_directory_can_be_opened, 0, 2);
   tcase_add_test(t, a_node_without_a_commit_is_backed_up_and_restored);
   tcase_add_test(t, a_damaged_or_missing_piece_is_named_and_an_earlier_base_taken_if_one_leads_there);
   tcase_add_test(t, an_unreadable_end_is_not_taken_for_the_end);

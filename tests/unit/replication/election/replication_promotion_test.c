@@ -70,6 +70,24 @@ static void failed(int code, const char *text) {
 
 /* ---- how many ---------------------------------------------------------------------------------- */
 
+START_TEST(an_unverified_vote_matters_only_if_the_verified_voters_are_too_few) {
+  const struct promotion_config cfg = config(2, 1);
+  struct msg_fenced copy = answer(2, 5, 3, FENCE_TOLD);
+  copy.formats.features = NODE_MAY_LACK_WRITES;
+  start(&cfg, 5, 10);
+  says(0, FENCE_ASK, &copy, 1);
+  if (_i)
+    told(1, 3, 5, 10);
+  else
+    promotion_unreachable(&p, 1, "refused", 1);
+  promise_self(5, 10);
+  copy.verdict = FENCE_PROMISED;
+  says(0, FENCE_PROMISE, &copy, 2);
+  ck_assert_int_eq(promotion_next(&p), PROMOTION_BEGIN);
+  ck_assert(promotion_relies_on_unverified(&p) == !_i);
+}
+END_TEST
+
 START_TEST(so_many_promises_are_needed_that_every_ack_quorum_is_met) {
   for (size_t nodes = 1; nodes <= 7; nodes++)
     for (uint32_t acks = 0; acks <= 8; acks++) {
@@ -779,6 +797,7 @@ int main(void) {
   tcase_add_test(t, a_primary_that_is_lost_or_refuses_ends_a_handover);
   tcase_add_test(t, a_promotion_becomes_a_handover_if_the_cluster_depends_on_its_live_primary);
   tcase_add_loop_test(t, a_promotion_goes_on_if_the_primary_is_too_broken_to_hand_over, 0, 5);
+  tcase_add_loop_test(t, an_unverified_vote_matters_only_if_the_verified_voters_are_too_few, 0, 2);
   tcase_add_test(t, answers_to_nothing_change_nothing);
   suite_add_tcase(s, t);
   return check_main(s);
