@@ -285,6 +285,20 @@ static bool would_end_encryption(struct promotion *p) {
   return false;
 }
 
+/* A fetch leaves the age of this node's data as it was, so a later promotion must learn the age from the source again.
+ * Logs of one epoch have one writer, so this node has everything that such a follower has applied if its log is no
+ * longer. The time since the question counts as well. */
+static void adopt_age_of_sources(struct promotion *p) {
+  const uint64_t waited_ms = (p->now_ns - p->asking_ns) / 1000000;
+  for (const struct promotion_peer *peer = p->peer; peer < p->peer + p->cfg.peers; peer++) {
+    const struct msg_fenced *m = &peer->last;
+    if (!peer->answered || m->role != DW_FOLLOWER || !m->has_data || (m->priority && !p->cfg.min_term)) continue;
+    if (m->durable.epoch != p->self.durable.epoch || m->durable.lsn > p->self.durable.lsn) continue;
+    if (m->staleness_ms < p->self.staleness_ms && waited_ms < p->self.staleness_ms - m->staleness_ms)
+      p->self.staleness_ms = m->staleness_ms + waited_ms;
+  }
+}
+
 static bool too_stale(struct promotion *p) {
   if (!p->cfg.max_lag_ms || p->self.staleness_ms <= p->cfg.max_lag_ms) return false;
   if (p->self.staleness_ms == UINT64_MAX)
@@ -497,6 +511,7 @@ static uint64_t asking_end_ns(const struct promotion *p) {
 static void asked_around(struct promotion *p) {
   char missing[300];
   if (!settled(p) && p->now_ns < asking_end_ns(p)) return;
+  adopt_age_of_sources(p);
   if (begins_fetch(p) || log_is_incomplete(p)) return;
   const struct tally t = tally(p, -1);
   if (p->cfg.handover ? !find_primary(p) : !p->cfg.force && (somebody_has_more(p) || too_stale(p))) return;

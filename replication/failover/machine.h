@@ -208,6 +208,7 @@ struct failover_action {
   uint64_t lease;
   uint64_t term; /* FO_PROMOTE: the one that was claimed; the epoch is of it or of a later one */
   bool if_leading, on;
+  bool fetch; /* FO_FOLLOW: only fetch the log of `address`; repeated until the node has it */
   struct failover_expect expect;
   struct failover_leader leader;
   struct failover_member member;

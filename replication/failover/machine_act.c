@@ -232,8 +232,12 @@ static bool open_as_follower(const struct failover *f, bool leads) {
   return leads || !failover_returns(f);
 }
 
+/* A promise of a higher epoch forbids an ordinary stream from the source, but not a fetch. A stream that is up in spite
+ * of the promise is of that newer epoch, and is left alone. */
 static bool follow_source(struct failover *f, const struct failover_member *source, struct failover_action *a) {
-  if (strcmp(source->address, f->st.following) == 0) return false;
+  const bool fetch = f->st.promised_epoch > source->epoch;
+  if (fetch ? f->st.link_up : strcmp(source->address, f->st.following) == 0) return false;
+  a->fetch = fetch;
   memcpy(a->address, source->address, sizeof a->address);
   a->kind = FO_FOLLOW;
   f->follow_at = f->now + f->opt.renew_ns;

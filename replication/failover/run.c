@@ -18,6 +18,7 @@
 #include "replication/failover/machine_node.h"
 #include "replication/failover/resolver.h"
 #include "replication/node/regions/regions_run.h"
+#include "replication/node/role/change_role.h"
 #include "replication/node/role/role_events.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
@@ -69,6 +70,7 @@ struct failover_run {
   uint32_t writes_acks;
   bool following;                  /* dw_follow runs */
   char follow_whom[FAILOVER_TEXT]; /* "": nobody */
+  bool follow_fetches;
   int follow_rc;
   char follow_why[300];
   enum promotion_state promotion;
@@ -226,8 +228,9 @@ static void promote(struct failover_run *r, uint64_t timeout_ns, uint64_t term) 
 static void *follow_main(void *arg) {
   struct failover_run *r = arg;
   const char *whom = r->follow_whom[0] ? r->follow_whom : NULL; /* stays while this runs */
+  int (*const change)(dw_engine *, const char *) = r->follow_fetches ? change_role_fetch : dw_follow;
   int rc;
-  while ((rc = whom || engine_role(r->engine) == DW_PRIMARY ? dw_follow(r->engine, whom) : DW_OK) == DW_LOCKED && !whom)
+  while ((rc = whom || engine_role(r->engine) == DW_PRIMARY ? change(r->engine, whom) : DW_OK) == DW_LOCKED && !whom)
     nanosleep(&(struct timespec){.tv_nsec = FOLLOW_RETRY_NS}, NULL);
   pthread_mutex_lock(&r->mu);
   r->following = false;
@@ -240,7 +243,7 @@ static void *follow_main(void *arg) {
 
 /* dw_follow waits for the disk, and the lease does not: so it runs in a thread of its own. DW_TIMEOUT: it goes on
  * there, or what was asked for before does. */
-static int follow_soon(struct failover_run *r, const char *whom, char why[300]) {
+static int follow_soon(struct failover_run *r, const char *whom, bool fetch, char why[300]) {
   uint64_t until = now_ns() + r->opt.machine.ttl_ns / 10;
   pthread_t t;
   int err = DW_OK;
@@ -248,6 +251,7 @@ static int follow_soon(struct failover_run *r, const char *whom, char why[300]) 
   bool ours = !r->following;
   if (ours) {
     snprintf(r->follow_whom, sizeof r->follow_whom, "%s", whom);
+    r->follow_fetches = fetch;
     err = thread_start(&t, follow_main, r, "dw-follow");
     r->following = !err;
     if (!err) pthread_detach(t); /* failover_run_stop waits for its end */
@@ -264,13 +268,13 @@ static int follow_soon(struct failover_run *r, const char *whom, char why[300]) 
   return rc;
 }
 
-static void follow(struct failover_run *r, const char *address) {
+static void follow(struct failover_run *r, const char *address, bool fetch) {
   char why[300];
   if (!engine_of(r)) {
     open_as(r, DW_FOLLOWER, address);
     return;
   }
-  int rc = follow_soon(r, address, why);
+  int rc = follow_soon(r, address, fetch, why);
   if (rc && rc != DW_TIMEOUT) say(r, DW_LOG_WARN, "coordinator: can't follow %s: %s", address, why);
 }
 
@@ -279,7 +283,7 @@ static void follow(struct failover_run *r, const char *address) {
 static void demote(struct failover_run *r) {
   dw_engine *e = engine_of(r);
   char why[300];
-  int rc = e && engine_role(e) == DW_PRIMARY ? follow_soon(r, "", why) : DW_OK;
+  int rc = e && engine_role(e) == DW_PRIMARY ? follow_soon(r, "", false, why) : DW_OK;
   if (rc) engine_cease(e);
   if (rc && !r->said_not_demoted && engine_goes_on(e) == DW_OK)
     say(r, DW_LOG_ERROR,
@@ -466,7 +470,7 @@ static void ask(struct failover_run *r, const struct failover_action *a) {
 static void carry_out(struct failover_run *r, const struct failover_action *a) {
   switch (a->kind) {
   case FO_PROMOTE: promote(r, a->timeout_ns, a->term); break;
-  case FO_FOLLOW: follow(r, a->address); break;
+  case FO_FOLLOW: follow(r, a->address, a->fetch); break;
   case FO_DEMOTE: demote(r); break;
   case FO_RESTRICT: restrict_writes(r, a->on); break;
   case FO_REGIONS_REPLY: regions_reply(engine_of(r), &a->reply); break;

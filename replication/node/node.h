@@ -179,10 +179,11 @@ struct catch_up_limit {
 
 /* ---- changing roles --------------------------------------------------------------------------- */
 
-/* What somebody asked for; all but the first four fields under role_mu. The asker's, in place until it is done. */
+/* A requested role change; all but the first five fields under role_mu. The asker's, in place until it is done. */
 struct role_request {
   bool promote; /* else follow */
   bool rejoin;  /* follow: what is applied gives way */
+  bool fetch;   /* follow: see change_role_fetch */
   dw_promote_options opt;
   char primary[DW_ADDRESS_BYTES]; /* follow: "": nobody */
   uint64_t asked_ns;

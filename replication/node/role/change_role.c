@@ -13,6 +13,7 @@
 
 #include "engine/role/history.h"
 #include "replication/node/node.h"
+#include "replication/node/role/change_role.h"
 #include "replication/node/role/role_watch.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
@@ -112,6 +113,12 @@ int dw_rejoin(dw_engine *e, const char *primary) {
   return follow(e, primary, true);
 }
 
+int change_role_fetch(dw_engine *e, const char *source) {
+  struct role_request r = {.fetch = true};
+  const int rc = take_address(&r, source);
+  return rc ? rc : role_call(e, &r);
+}
+
 /* ---- the loop thread ---------------------------------------------------------------------------- */
 
 /* Who has the answer may ask for the status next: it shows what was done. */
@@ -199,6 +206,18 @@ static void follow_now(struct node *n) {
   engine_log(n->e, DW_LOG_INFO, "now following %s", n->primary[0] ? n->primary : "no primary");
   change_role_resume(n); /* or again later: it is no more to the asker than a primary that can't be reached */
   change_role_answer(n, DW_OK, "");
+}
+
+static void fetch_now(struct node *n) {
+  char why[400] = "";
+  engine_log(n->e, DW_LOG_INFO, "fetching missing commits from %s", n->role_change.primary);
+  const int rc = follow_create_fetch(n, n->role_change.primary);
+  if (rc) {
+    dw_error_copy(why, sizeof why);
+    follow_destroy(n);
+  }
+  transport_pump_again(n->t);
+  change_role_answer(n, rc, why);
 }
 
 static void demote_done(void *arg) {
@@ -297,6 +316,8 @@ static void take_request(struct node *n, uint64_t now_ns) {
     promote_start(n, r, now_ns);
   } else if (engine_removed(n->e) && (r->primary[0] || r->rejoin)) {
     change_role_answer(n, DW_INVALID, REMOVED_TEXT);
+  } else if (r->fetch && follow_fetches_from(n, r->primary)) {
+    change_role_answer(n, DW_OK, "");
   } else {
     c->rejoin = r->rejoin;
     bool as_before = r->rejoin && !r->primary[0] && n->role == DW_FOLLOWER;
@@ -332,10 +353,12 @@ void change_role_pump(struct node *n, uint64_t now_ns) {
   }
   if (c->step == ROLE_LOOKING_AHEAD) look_ahead(n, cycle_check_pump(n, now_ns));
   if (c->step == ROLE_ENDING_STREAM && change_role_stream_ended(n)) {
-    if (n->role == DW_FOLLOWER)
-      follow_now(n);
-    else
+    if (n->role != DW_FOLLOWER)
       c->step = ROLE_DEMOTING;
+    else if (c->request && c->request->fetch)
+      fetch_now(n);
+    else
+      follow_now(n);
   }
   if (c->step == ROLE_DEMOTING) start_job(n, demote_run, demote_done);
 }

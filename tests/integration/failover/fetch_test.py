@@ -78,7 +78,8 @@ def a_failover_gets_a_checkpoint_from_a_node_without_a_coordinator(n1, n2, n3):
     says(n2.log(), "installed the checkpoint")
 
 
-def a_candidate_that_has_missed_a_membership_change_takes_over(n1, n2, n3):
+def miss_a_membership_change(n1, n2, n3):
+    """Returns the values that n2 lacks. Only n3 is left running, and it has priority 0."""
     etcd = coordinator(n1)
     start((n1, n2, n3), etcd, etcd, etcd)
     dabbawal("member", "set", n1.resp, 3, "priority=1")
@@ -88,7 +89,28 @@ def a_candidate_that_has_missed_a_membership_change_takes_over(n1, n2, n3):
     version = n1.status()["membership"]["version"]
     await_("the version in etcd", lambda: recorded_version(etcd[1]) == version)
     n1.end(kill=True)
+    return values
+
+
+def a_candidate_that_has_missed_a_membership_change_takes_over(n1, n2, n3):
+    values = miss_a_membership_change(n1, n2, n3)
     n2.start()
+    check_takeover(n2, n3, values)
+
+
+def it_also_does_if_it_has_voted_for_a_node_that_died(n1, n2, n3, spare):
+    values = miss_a_membership_change(n1, n2, n3)
+    with_coordinator, old_address = n2.flags, n1.listen
+    n2.start("--node-id", 2, "--mode", "sync", "--primary", old_address)
+    n1.listen = spare.listen  # its voters know only the old address, so it never streams to them
+    n1.start("--node-id", 1, "--mode", "sync")
+    dabbawal("follow", n1.resp, n3.listen)
+    dabbawal("promote", n1.resp)
+    await_("the vote", lambda: "promised epoch" in n2.log())
+    n1.end(kill=True)
+    assert n2.status()["durable_lsn"] < n3.status()["durable_lsn"]
+    n2.end(kill=True)
+    n2.start(*with_coordinator)
     check_takeover(n2, n3, values)
 
 
@@ -123,5 +145,6 @@ def a_fetch_outlasts_its_promotion_and_the_loss_of_its_source_loses_nothing(n1, 
 play(a_failover_fetches_from_a_node_with_priority_0_over_tls_and_with_encryption,
      a_failover_gets_a_checkpoint_from_a_node_without_a_coordinator,
      a_candidate_that_has_missed_a_membership_change_takes_over,
+     it_also_does_if_it_has_voted_for_a_node_that_died,
      an_operator_promotes_past_a_delayed_follower,
      a_fetch_outlasts_its_promotion_and_the_loss_of_its_source_loses_nothing)

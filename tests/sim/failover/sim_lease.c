@@ -200,12 +200,12 @@ static void follow_try(struct lease_run *r) {
 }
 
 /* Who obeys the machine waits for a tenth of the lease: the disk may need longer. */
-static void follow_soon(struct lease_run *r, const char *address) {
+static void follow_soon(struct lease_run *r, const char *address, bool fetch) {
   r->ours = !r->following;
   r->changing = true;
   r->patience_ns = r->w->now + r->opt.ttl_ns / 10;
   if (r->ours) {
-    r->change = (struct role_request){0};
+    r->change = (struct role_request){.fetch = fetch};
     snprintf(r->change.primary, sizeof r->change.primary, "%s", address);
     r->following = true;
     follow_try(r);
@@ -213,21 +213,21 @@ static void follow_soon(struct lease_run *r, const char *address) {
   lease_turn_at(r, r->w->now + RETRY_NS);
 }
 
-static void follow(struct lease_run *r, const char *address) {
+static void follow(struct lease_run *r, const char *address, bool fetch) {
   if (r->n->state != NODE_UP) {
     open_as(r, DW_FOLLOWER, address);
     return;
   }
   world_trace(r->w, r->n, "lease: follow %s", address);
   r->demoting = false;
-  follow_soon(r, address);
+  follow_soon(r, address, fetch);
 }
 
 static void demote(struct lease_run *r) {
   if (r->n->state != NODE_UP || engine_role(r->n->e) == DW_FOLLOWER) return;
   world_trace(r->w, r->n, "lease: acknowledge nothing");
   r->demoting = true;
-  follow_soon(r, "");
+  follow_soon(r, "", false);
 }
 
 /* False: it still waits. */
@@ -287,7 +287,7 @@ static void probe(struct world *w, struct lease_run *r, const struct failover_ac
 static void carry_out(struct world *w, struct lease_run *r, const struct failover_action *a) {
   switch (a->kind) {
   case FO_PROMOTE: promote(r, a->timeout_ns, a->term); break;
-  case FO_FOLLOW: follow(r, a->address); break;
+  case FO_FOLLOW: follow(r, a->address, a->fetch); break;
   case FO_DEMOTE: demote(r); break;
   case FO_RESTRICT:
     world_trace(w, r->n, "lease: %s", a->on ? "only writes that followers confirm" : "all writes");

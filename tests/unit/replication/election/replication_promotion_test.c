@@ -287,6 +287,41 @@ START_TEST(nothing_is_fetched_from_a_running_primary_or_if_it_would_be_too_old) 
 }
 END_TEST
 
+/* An earlier promotion has fetched the log, and this node's own age is unknown. */
+START_TEST(the_age_of_a_source_counts_if_this_node_has_its_whole_log) {
+  static const struct {
+    uint64_t epoch, lsn, age_ms;
+    uint32_t priority, min_term;
+    bool primary, lacks;
+    const char *refusal;
+  } cases[] = {{5, 120, 900, .min_term = 1},
+               {5, 110, 900, .min_term = 1, .priority = 100},
+               {5, 120, 900, .min_term = 0},
+               {5, 120, 901, .min_term = 1, .refusal = "its data is 1001 ms old"},
+               {5, 120, UINT64_MAX, .min_term = 1, .refusal = "unknown"},
+               {4, 110, 0, .min_term = 1, .refusal = "unknown"},
+               {5, 120, 0, .priority = 100, .refusal = "unknown"},
+               {5, 120, 0, .min_term = 1, .primary = true, .refusal = "unknown"},
+               {5, 110, 0, .min_term = 1, .lacks = true, .refusal = "unknown"}};
+  struct promotion_config cfg = config(1, 1);
+  struct promotion_self self = self_at(5, 120);
+  struct msg_fenced m = answer(2, cases[_i].epoch, cases[_i].lsn, FENCE_TOLD);
+  cfg.min_term = cases[_i].min_term;
+  cfg.max_lag_ms = 1000;
+  self.staleness_ms = UINT64_MAX;
+  m.staleness_ms = cases[_i].age_ms;
+  m.priority = cases[_i].priority;
+  m.role = cases[_i].primary ? DW_PRIMARY : DW_FOLLOWER;
+  m.has_data = !cases[_i].lacks;
+  promotion_start(&p, &cfg, &self, 0);
+  says(0, FENCE_ASK, &m, 100 * MS);
+  if (cases[_i].refusal)
+    failed(DW_STALE, cases[_i].refusal);
+  else
+    ck_assert_int_eq(promotion_next(&p), PROMOTION_PROMISE_SELF);
+}
+END_TEST
+
 /* In case 0 the other voters' promises cover every acknowledged write. */
 START_TEST(a_source_that_cannot_send_its_log_is_passed_over_only_if_that_is_safe) {
   struct promotion_config cfg = config(2, _i == 1 ? 0 : 1);
@@ -774,6 +809,7 @@ int main(void) {
   tcase_add_test(t, a_node_that_lacks_commits_counts_as_having_more_in_async_mode_only);
   tcase_add_loop_test(t, the_longest_log_is_fetched_unless_an_operator_could_promote_its_node, 0, 4);
   tcase_add_loop_test(t, nothing_is_fetched_from_a_running_primary_or_if_it_would_be_too_old, 0, 2);
+  tcase_add_loop_test(t, the_age_of_a_source_counts_if_this_node_has_its_whole_log, 0, 9);
   tcase_add_loop_test(t, a_source_that_cannot_send_its_log_is_passed_over_only_if_that_is_safe, 0, 4);
   tcase_add_loop_test(t, a_node_that_dropped_commits_is_promoted_only_after_it_has_fetched_them, 0, 2);
   tcase_add_test(t, a_promise_with_a_longer_log_does_not_count);

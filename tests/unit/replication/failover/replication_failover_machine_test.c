@@ -689,6 +689,24 @@ START_TEST(it_gets_that_change_from_a_follower_if_no_candidate_has_it) {
 }
 END_TEST
 
+START_TEST(it_fetches_that_change_if_it_has_promised_a_higher_epoch) {
+  with_record();
+  view.record.members_version = 5;
+  st.membership.version = 4;
+  other_key(3, st.epoch);
+  view.members[0].priority = 0;
+  strcpy(view.members[0].address, "10.0.0.3:7400");
+  ck_assert(until(FO_FOLLOW) && !act.fetch);
+  strcpy(st.following, act.address);
+  st.promised_epoch = st.epoch + (1ull << 32);
+  for (int attempt = 0; attempt < 2; attempt++) ck_assert(until(FO_FOLLOW) && act.fetch);
+  ck_assert_str_eq(act.address, "10.0.0.3:7400");
+  strcpy(st.following, "10.0.0.4:7400");
+  st.link_up = true; /* to the node that has the promise */
+  ck_assert(!until(FO_FOLLOW));
+}
+END_TEST
+
 START_TEST(the_leader_records_a_membership_version_once_it_is_committed) {
   with_record();
   leads();
@@ -804,6 +822,7 @@ int main(void) {
   tcase_add_loop_test(t, a_node_without_a_vote_publishes_priority_0_and_never_takes_the_lease, 0, 2);
   tcase_add_test(t, a_node_that_missed_a_membership_change_does_not_take_the_lease);
   tcase_add_loop_test(t, it_gets_that_change_from_a_follower_if_no_candidate_has_it, 0, 2);
+  tcase_add_test(t, it_fetches_that_change_if_it_has_promised_a_higher_epoch);
   tcase_add_test(t, the_leader_records_a_membership_version_once_it_is_committed);
   tcase_add_test(t, only_voters_are_waited_for);
   tcase_add_test(t, a_primary_neither_hands_over_nor_gives_way_to_a_node_without_a_vote);
