@@ -59,7 +59,8 @@ DW_API int dw_txn_prepare(dw_txn *, const dw_write_options *, const dw_token *id
 /* Both release the locks, are as durable as the prepare, and may be repeated. They return DW_CONFLICT if the
  * transaction has the opposite outcome, and DW_STALE if its id is so old that the outcome is no longer known. An abort
  * of an unknown id is remembered, so that its prepare fails. A commit of an unknown id is DW_NOT_FOUND. A decider with
- * a gap in its history (dw_history) refuses to commit an earlier transaction with DW_DIVERGED, unless it is forced. */
+ * a gap in its history (dw_history) refuses to commit or abort an earlier transaction with DW_DIVERGED, unless forced.
+ */
 DW_API int dw_prepared_commit(dw_engine *, const dw_write_options *, const dw_token *id, unsigned flags, dw_lsn *);
 DW_API int dw_prepared_abort(dw_engine *, const dw_write_options *, const dw_token *id, unsigned flags, dw_lsn *);
 

@@ -108,7 +108,8 @@ static const struct cli_command roles[] = {
   {"promote", NULL, "HOST:PORT", cli_promote, CLI_ACTS | CLI_DIALS, "make a follower the primary after the primary is "
           "lost",
    "Makes a follower the primary. HOST:PORT is the follower's --resp port. Promotion succeeds only if enough nodes "
-   "promise to reject the old primary and none of them has a more recent log than this follower.",
+   "promise to reject the old primary and none of them has a more recent log than this follower. The follower "
+   "first fetches the commits that it lacks from a node that cannot be promoted itself.",
    FLAGS({"--force", NULL, "promote even if too few nodes agree or another node has a more recent log; acknowledged "
                            "writes may be lost"},
          {"--max-lag", "MS", "refuse to promote unless the follower is known to have been caught up with the primary "
