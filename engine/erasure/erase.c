@@ -4,6 +4,7 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
+#include "engine/core/internal.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
 #include "engine/prepared/prepared.h"
@@ -41,16 +42,20 @@ static int newest_first(const void *x, const void *y) {
   return (a->recorded_lsn < b->recorded_lsn) - (a->recorded_lsn > b->recorded_lsn);
 }
 
+/* Open erasures have no limit, and pile up while a node is away. The status shares a thread with the health checks. */
+#define STATUS_SAMPLE 256u
+
 struct listing {
   dw_erasure *out;
   size_t cap, count;
   uint64_t oldest_ms;
+  bool sample; /* read at most STATUS_SAMPLE open erasures */
 };
 
 static int list_part(dw_engine *e, dw_snapshot *snapshot, bool closed, struct listing *l) {
   struct erasure_set set = {0};
   struct gathered_facts *g = NULL;
-  int rc = erasure_load(snapshot, closed, &set);
+  int rc = l->sample ? erasure_load_some_open(snapshot, STATUS_SAMPLE, &set) : erasure_load(snapshot, closed, &set);
   const size_t n = erasure_set_count(&set);
   if (rc == DW_OK && n && !closed) rc = erasure_gather_facts(e, snapshot, &g);
   if (n) qsort(set.bytes.data, n, sizeof(struct erasure), newest_first);
@@ -77,7 +82,7 @@ static int list(dw_engine *e, bool closed_too, struct listing *l) {
 
 int dw_erasure_list(dw_engine *e, dw_erasure *out, size_t cap, size_t *count) {
   CANCEL_GUARD;
-  struct listing l = {out, cap, 0, UINT64_MAX};
+  struct listing l = {out, cap, 0, UINT64_MAX, false};
   if (!e || !count || (cap && !out)) return dw_fail_null("dw_erasure_list", e ? "an output pointer" : "the engine");
   const int rc = engine_ours(e) ? DW_INVALID : list(e, true, &l);
   *count = l.count;
@@ -85,10 +90,15 @@ int dw_erasure_list(dw_engine *e, dw_erasure *out, size_t cap, size_t *count) {
 }
 
 int erasures_list_open(dw_engine *e, dw_erasure *out, size_t cap, size_t *count, uint64_t *total, uint64_t *oldest_ms) {
-  struct listing l = {out, cap, 0, UINT64_MAX};
-  struct erasure_summary s;
+  struct listing l = {out, cap, 0, UINT64_MAX, true};
+  struct erasure_summary s = {0};
   int rc = erasure_summary_applied(e, &s);
   if (rc == DW_OK && s.open) rc = list(e, false, &l);
+  if (l.count == STATUS_SAMPLE && s.open > STATUS_SAMPLE) {
+    const uint64_t of_all_ms = atomic_load(&e->erasures->oldest_open_ms);
+    if (of_all_ms) l.oldest_ms = least(l.oldest_ms, of_all_ms);
+    l.count = (size_t)s.open;
+  }
   *count = l.count;
   *total = s.total;
   *oldest_ms = l.oldest_ms;

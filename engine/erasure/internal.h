@@ -21,6 +21,7 @@ struct purge {
 struct erasures {
   struct thread_pool_job job;
   atomic_uint_fast64_t purged_lsn, trim_lsn, archived_lsn;
+  atomic_uint_fast64_t oldest_open_ms; /* the earliest recorded_ms at the job's last run; 0 on a follower */
 
   pthread_mutex_t mu; /* guards the next fields; taken after all other locks */
   struct erasure_reason cleaning, purging;
@@ -53,6 +54,8 @@ int erasure_get(const struct keyspace *, const struct hash128 *id, struct erasur
 int erasure_put(struct write_view *, dw_batch *out, struct erasure *, bool closed);
 /* Adds the open or the closed erasures to the set. */
 int erasure_load(dw_snapshot *, bool closed, struct erasure_set *);
+/* Adds at most `limit` open erasures. They are in the order of their ids, so they are a random sample. */
+int erasure_load_some_open(dw_snapshot *, size_t limit, struct erasure_set *);
 
 /* Calls `visit` for each key of the namespace that begins with `prefix`, also if it has expired. */
 typedef int (*erasure_visit_fn)(void *arg, struct slice key, struct slice value);

@@ -184,12 +184,15 @@ static int advance_erasures(dw_engine *e, bool *any_purging) {
   if (rc == DW_OK) rc = erasure_load(snapshot, false, &open);
   if (rc == DW_OK) rc = erasure_gather_facts(e, snapshot, &g);
   dw_snapshot_destroy(snapshot);
+  uint64_t oldest_ms = 0;
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&open); i++) {
     const struct erasure *r = erasure_set_at(&open, i);
+    oldest_ms = i ? least(oldest_ms, r->recorded_ms) : r->recorded_ms;
     const enum erasure_action action = erasure_next(r, &g->facts, &unused);
     *any_purging |= r->stage == ERASURE_CLEANED;
     if (action != ERASURE_WAIT) rc = erasure_set_add(&due[action], r);
   }
+  if (rc == DW_OK) atomic_store(&e->erasures->oldest_open_ms, oldest_ms);
   for (int action = ERASURE_CLOSE; action > ERASURE_WAIT; action--) {
     struct cleanup c = {.e = e, .set = &due[action], .now_ms = rc ? 0 : g->facts.now_ms};
     if (rc == DW_OK) rc = action == ERASURE_CLEAN ? clean_if_due(&c) : carry_out(&c, (enum erasure_action)action);
@@ -218,6 +221,7 @@ static int keep_log_moving(dw_engine *e, uint64_t pause_ns) {
 
 static void run_primary(dw_engine *e, const struct erasure_summary *s, uint64_t pause_ns) {
   struct erasure_reason failure;
+  if (!s->open) atomic_store(&e->erasures->oldest_open_ms, 0);
   bool purging = erasures_purged_lsn(e) < s->cleaned_lsn;
   int rc = s->open ? advance_erasures(e, &purging) : DW_OK;
   if (rc == DW_OK && purging) rc = keep_log_moving(e, pause_ns);
@@ -243,7 +247,10 @@ static void run(void *arg) {
   if (s.changed_lsn != x->seen_lsn || step != x->purge.step) x->changed_ns = engine_now_ns(e);
   x->seen_lsn = s.changed_lsn;
   const uint64_t pause_ns = least(PAUSE_MIN_NS + (engine_now_ns(e) - x->changed_ns) / 16, PAUSE_MAX_NS);
-  if (is_primary(e)) run_primary(e, &s, pause_ns);
+  if (is_primary(e))
+    run_primary(e, &s, pause_ns);
+  else
+    atomic_store(&x->oldest_open_ms, 0);
   x->due_ns = engine_now_ns(e) + pause_ns;
   if (s.open || reason.text[0]) thread_pool_schedule_at(&x->job, e->env, x->due_ns + MS);
 }

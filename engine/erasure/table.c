@@ -131,6 +131,22 @@ int erasure_load(dw_snapshot *snapshot, bool closed, struct erasure_set *set) {
   return load_after(snapshot, closed, 0, set);
 }
 
+struct sample {
+  struct loading loading;
+  size_t limit;
+};
+
+static int load_into_sample(void *arg, struct slice key, struct slice value) {
+  struct sample *s = arg;
+  return erasure_set_count(s->loading.set) < s->limit ? load_record(&s->loading, key, value) : DW_NOT_FOUND;
+}
+
+int erasure_load_some_open(dw_snapshot *snapshot, size_t limit, struct erasure_set *set) {
+  const struct slice prefix = {(const uint8_t *)"o", 1};
+  const int rc = erasure_scan(snapshot, NS_ERASURES, prefix, load_into_sample, &(struct sample){{set, 0}, limit});
+  return rc == DW_NOT_FOUND ? DW_OK : rc; /* the sample is full */
+}
+
 int erasures_changed(dw_engine *e, dw_snapshot *snapshot, dw_lsn *lsn, struct erasure_set *set) {
   struct keyspace k = {.snapshot = snapshot};
   struct erasure_summary s;

@@ -1,4 +1,4 @@
-/* The public calls that involve a coordinator: dabbawal_failover.h, and dw_options_change. */
+/* The public calls that involve a coordinator: dabbawal_failover.h, dw_regions_get and dw_options_change. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +12,7 @@
 #include "engine/encryption/encryption.h"
 #include "replication/failover/coordinated.h"
 #include "replication/node/node.h"
+#include "replication/node/regions/regions_report.h"
 #include "replication/util/address.h"
 #include "replication/util/sized_struct.h"
 #include "replication/util/text.h"
@@ -192,6 +193,28 @@ int dw_primary_get(dw_engine *e, dw_primary *out) {
   engine_call_end(e, call);
   free(status);
   return rc;
+}
+
+static bool failover_is_blocked(struct failover_run *run) {
+  struct failover_report r;
+  if (!run) return false;
+  failover_run_report(run, &r);
+  return r.paused || r.failovers_left == 0 || (r.reachable && !r.writable);
+}
+
+int dw_regions_get(dw_engine *e, dw_regions *out) {
+  CANCEL_GUARD;
+  if (!e || !out) return dw_fail_null("dw_regions_get", e ? "the output pointer" : "the engine");
+  const int rc = engine_ours(e);
+  if (rc) return rc;
+  const unsigned call = engine_call_begin(e);
+  regions_report_get(e, out);
+  if (out->protection == DW_PROTECTION_FULL && failover_is_blocked(daemon_hooks_of(e)->failover)) {
+    out->protection = DW_PROTECTION_REDUCED;
+    out->reason = DW_REDUCED_NO_FAILOVER;
+  }
+  engine_call_end(e, call);
+  return DW_OK;
 }
 
 int dw_options_change(dw_engine *e, const dw_options *given, size_t size) {

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "replication/membership/settings_mismatch.h"
+#include "replication/membership/priority_flags.h"
 #include "replication/node/node.h"
 #include "replication/node/role/asker.h"
 
@@ -155,8 +156,13 @@ void members_pump(struct node *n, bool tick) {
   n->membership.listed_views = n->membership.views;
   log_override(n);
   members_begin(&n->members, role, &next);
-  for (const struct peer *p = n->peers; p; p = p->next)
-    if (connected(p)) members_add(&n->members, &next, &shipper_hello(p->ship)->member, p->address);
+  for (const struct peer *p = n->peers; p; p = p->next) {
+    if (!connected(p)) continue;
+    struct msg_member one;
+    memcpy(&one, &shipper_hello(p->ship)->member, sizeof one); /* members are compared as bytes */
+    one.priority = priority_reported(&one);
+    members_add(&n->members, &next, &one, p->address);
+  }
   apply_record(n, &next);
   bool changed = members_end(&n->members, &next);
   pthread_mutex_lock(&n->report_mu);

@@ -12,6 +12,7 @@
 #include "engine/format/features.h"
 #include "engine/role/history.h"
 #include "replication/membership/members.h"
+#include "replication/membership/priority_flags.h"
 #include "replication/node/node.h"
 
 static bool follows_us(const struct node *n, uint64_t node_id) {
@@ -55,6 +56,7 @@ void formats_pump(struct node *n) {
   const bool uses_regions = n->membership.record && n->membership.record->regions.acks; /* nothing else needs it */
   if (uses_regions && n->opt->mode == DW_SYNC && live_commit_defaults(engine_live_options(n->e)).mode != DW_SYNC)
     now.features |= NODE_MODE_LOWERED;
+  now.features |= priority_flag(&n->members.self, n->opt->priority);
   now.purged_lsn = n->role == DW_FOLLOWER ? erasures_report(n->e, answers_for_purge, n) : 0;
   if (n->role == DW_FOLLOWER) add_followers(n, &now); /* A primary tracks its followers individually. */
   if (memcmp(&now, &n->members.self.formats, sizeof now) == 0) return;
@@ -65,5 +67,5 @@ void formats_pump(struct node *n) {
 
 void formats_heard(struct node *n, uint64_t node_id, const struct msg_formats *m) {
   engine_known_reads(n->e, node_id, m->reads, m->lowest);
-  engine_known_features(n->e, node_id, m->features & ~NODE_MAY_LACK_WRITES, m->shared_features);
+  engine_known_features(n->e, node_id, m->features & ~(NODE_MAY_LACK_WRITES | NODE_PRIORITY_FLAGS), m->shared_features);
 }

@@ -416,9 +416,9 @@ int daemon_close(struct daemon *d, int code) {
   drill_stop(d->drill);
   if (d->failover) failover_run_stop(d->failover); /* first: others may go on at once */
   if (d->engine) daemon_hooks_await_reads(d->engine, true);
-  http_server_stop(d->http);
-  if (d->engine) dw_stop(d->engine);                 /* nobody's patience with followers holds up the end */
-  if (d->engine) (void)dw_drain(d->engine, HEAR_MS); /* but clients hear which of their writes are in doubt */
+  if (d->engine) dw_stop(d->engine); /* nobody's patience with followers holds up the end */
+  http_server_stop(d->http); /* it may wait for a hung read, so writes have ended and `demoted` was reported first */
+  if (d->engine) (void)dw_drain(d->engine, HEAR_MS); /* clients hear which of their writes are in doubt */
   if (d->resp) resp_server_stop(d->resp);
   if (d->resp_bound) close(d->resp_bound);
   tls_context_close(d->tls);

@@ -25,6 +25,7 @@
 #include "replication/server/process/build_info.h"
 #include "replication/server/process/oom_retry.h"
 #include "replication/server/process/stop_watchdog.h"
+#include "replication/server/role_hook.h"
 #include "replication/server/systemd_notify.h"
 #include "wal/base/standard_fds.h"
 #include "wal/base/status.h"
@@ -208,6 +209,7 @@ static void exit_without_readers(void *arg, int sync_rc) {
   struct process *p = arg;
   struct daemon *d = &p->node;
   if (sync_rc) daemon_fail(d, sync_rc, "cannot sync the log: %s", dw_last_error());
+  role_hook_kill(d->role_hook); /* an orphaned command could take the address from the restarted node */
   logger_line(d->log, DW_LOG_WARN, "stopped without waiting for a thread that is blocked, probably reading the disk");
   logger_flush(d->log, 2000);
   if (p->pid_written) unlink(d->c.pid_file);

@@ -311,12 +311,19 @@ void role_hook_stopping(struct role_hook *hook) {
   pthread_mutex_unlock(&hooks.mu);
 }
 
-void role_hook_end(struct role_hook *hook) {
+void role_hook_kill(struct role_hook *hook) {
   if (!hook) return;
   const uint64_t until_ns = now_ns() + KILL_NS;
   pthread_mutex_lock(&hooks.mu);
   hook->ending = true;
   while (hook->status.running && env_cond_wait(env_posix(), &hooks.changed, &hooks.mu, until_ns)) continue;
+  pthread_mutex_unlock(&hooks.mu);
+}
+
+void role_hook_end(struct role_hook *hook) {
+  if (!hook) return;
+  role_hook_kill(hook);
+  pthread_mutex_lock(&hooks.mu);
   hook->config = NULL;
   release(hook);
   pthread_mutex_unlock(&hooks.mu);

@@ -20,7 +20,9 @@ void role_hook_ready(struct role_hook *);
 void role_hook_get_status(struct role_hook *, struct role_hook_status *); /* any thread, until role_hook_end */
 /* The daemon is stopping. Other commands get one more second, to leave time for the `demoted` command. Accepts NULL. */
 void role_hook_stopping(struct role_hook *);
-/* Call it after dw_close. Kills a command that is still running, and frees the hook. Accepts NULL. */
+/* Kills a command that is still running, and lets no other one run. Any thread, until role_hook_end. Accepts NULL. */
+void role_hook_kill(struct role_hook *);
+/* Call it after dw_close. Calls role_hook_kill, and frees the hook. Accepts NULL. */
 void role_hook_end(struct role_hook *);
 
 #endif

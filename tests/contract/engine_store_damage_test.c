@@ -192,6 +192,34 @@ START_TEST(damage_that_only_a_compaction_meets_is_reported) {
   ck_assert_int_ne(f.ops->rewrite(f.store, NULL), DW_OK);
   ck_assert_int_eq(history_write(&f, 201, 500), DW_CORRUPT);
   ck_assert_uint_gt(damage_reports, 0);
+
+  char copy[PATH_MAX]; /* as for a reopen */
+  join(copy, sizeof copy, f.root, "copy");
+  ck_assert_int_eq(f.ops->copy(f.store, copy), DW_OK);
+  struct store *reopened;
+  damage_reports = 0;
+  f.opt.read_only = true;
+  ck_assert_int_eq(f.ops->open(copy, &f.opt, &reopened), DW_OK);
+  ck_assert_uint_eq(damage_reports, 1);
+  f.ops->close(reopened);
+  fixture_free(&f);
+}
+END_TEST
+
+START_TEST(a_checkpoint_does_not_inherit_the_record_of_damage) {
+  char path[PATH_MAX + 16], checkpoint[PATH_MAX];
+  fixture_init(&f, FIXTURE_ROCKSDB);
+  f.opt.damaged = count_damage;
+  fixture_open(&f);
+  for (dw_lsn i = 1; i <= 5; i++) ck_assert_int_eq(history_write(&f, i, 500), DW_OK);
+  join(path, sizeof path, f.dir, "DAMAGED");
+  write_file(path, "", 0);
+  damage_reports = 0;
+  fixture_reopen(&f);
+  ck_assert_uint_eq(damage_reports, 1);
+  join(checkpoint, sizeof checkpoint, f.root, "checkpoint");
+  ck_assert_int_eq(f.ops->checkpoint(f.store, checkpoint), DW_OK);
+  ck_assert_int_eq(open_and_read(checkpoint, false), DW_OK); /* it asserts that nothing is reported */
   fixture_free(&f);
 }
 END_TEST
@@ -386,6 +414,7 @@ int main(void) {
   tcase_add_test(tc, a_marker_survives_its_encoding_and_no_other_bytes_pass);
   tcase_add_loop_test(tc, a_malformed_body_is_refused_and_leaves_the_files_right, 0, FIXTURE_KINDS);
   tcase_add_loop_test(tc, damaged_files_are_errors_or_harmless, 0, FIXTURE_ROCKSDB + 1);
+  tcase_add_test(tc, a_checkpoint_does_not_inherit_the_record_of_damage);
   tcase_add_test(tc, damage_that_only_a_compaction_meets_is_reported);
   tcase_add_loop_test(tc, a_full_disk_is_no_space_and_a_reopen_recovers, 0, FIXTURE_KINDS);
   tcase_add_test(tc, an_image_with_a_right_checksum_and_wrong_contents_is_corrupt);

@@ -32,11 +32,14 @@
 #include "engine/store/sort.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <pthread.h>
 #include <rocksdb/c.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "wal/base/bytes.h"
 #include "wal/base/page_alloc.h"
@@ -74,10 +77,40 @@ static int code_of(const char *msg) {
   return DW_IO;
 }
 
+/* An empty file in the store's directory remembers corruption over a restart. It goes away with the store, and
+ * RocksDB leaves it out of checkpoints. It does not hold RocksDB's message, which may quote keys. */
+#define DAMAGED_FILE "DAMAGED"
+
+struct damaged_path {
+  char text[PATH_MAX + sizeof DAMAGED_FILE + 1];
+};
+
+static struct damaged_path damaged_path(const char *dir) {
+  struct damaged_path p;
+  snprintf(p.text, sizeof p.text, "%s/" DAMAGED_FILE, dir);
+  return p;
+}
+
+static bool is_marked_damaged(const char *dir) {
+  return access(damaged_path(dir).text, F_OK) == 0;
+}
+
+/* The file is not synced, because the caller may serve clients. If it is lost, the next failed read creates it again.
+ */
+static void mark_damaged(const char *dir) {
+  const int fd = open(damaged_path(dir).text, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+  if (fd >= 0) close(fd);
+}
+
+static void report_corruption(const struct rocks *r, const char *why) {
+  if (!r->read_only) mark_damaged(r->dir);
+  r->damaged(r->damaged_arg, DW_CORRUPT, why);
+}
+
 /* A compaction that meets corruption arrives here too, as the error of the next write. */
 int rocks_fail(const struct rocks *r, char *err) {
   if (!err) return DW_OK;
-  if (r->damaged && code_of(err) == DW_CORRUPT) r->damaged(r->damaged_arg, DW_CORRUPT, err);
+  if (r->damaged && code_of(err) == DW_CORRUPT) report_corruption(r, err);
   int rc = store_reads.memory_only && (starts_with(err, "Result incomplete") || starts_with(err, "Operation timed out"))
                ? DW_WOULD_BLOCK
                : dw_fail(code_of(err), "%s: RocksDB: %s", r->dir, err);
@@ -458,6 +491,9 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
   }
   r->damaged = opt->damaged;
   r->damaged_arg = opt->damaged_arg;
+  if (r->damaged && is_marked_damaged(dir))
+    r->damaged(r->damaged_arg, DW_CORRUPT,
+               "corruption was found before the store was last opened; see the earlier log");
   reclaim_open(r, opt);
   *out = &r->base;
   return DW_OK;
@@ -616,7 +652,9 @@ static int rocks_checkpoint(struct store *s, const char *dir) {
 }
 
 static int rocks_copy(struct store *s, const char *dir) {
-  return checkpoint(rocks_of(s), dir, UINT64_MAX);
+  const int rc = checkpoint(rocks_of(s), dir, UINT64_MAX);
+  if (rc == DW_OK && is_marked_damaged(rocks_of(s)->dir)) mark_damaged(dir); /* the copy replaces this store */
+  return rc;
 }
 
 static void rocks_health(struct store *s, struct store_health *h) {

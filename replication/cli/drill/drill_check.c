@@ -163,7 +163,8 @@ static void check_writes_survive(const struct drill_cluster *c, struct drill_lin
                              "themselves; set ack-regions=1");
 }
 
-/* Uses the node's own status, because the primary does not see a change made with `dabbawal config`. */
+/* Uses the node's own status, because a primary of an older release does not see a change made with `dabbawal config`.
+ */
 static bool is_candidate(const struct drill_node *n) {
   return !n->target && coordinator_of(n) && !field_true(coordinator_of(n), "stranger") &&
          field_number(field_membership_entry(n->status, n->id), "priority") > 0;

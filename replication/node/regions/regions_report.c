@@ -1,11 +1,12 @@
 /* The state of the regions, for dw_regions_get, the log and the audit log. */
+#include "replication/node/regions/regions_report.h"
+
 #include <stdio.h>
 #include <string.h>
 
 #include "replication/node/node.h"
 #include "replication/stream/ack_voters.h"
 #include "replication/util/audit.h"
-#include "wal/base/status.h"
 
 static uint32_t connected_in(const struct node *n, unsigned id) {
   const struct voter_set *set = &n->ids.voters.set[VOTERS_NEW];
@@ -102,16 +103,11 @@ bool regions_have_quorum(dw_engine *e) {
   return has;
 }
 
-int dw_regions_get(dw_engine *e, dw_regions *out) {
-  CANCEL_GUARD;
-  if (!e || !out) return dw_fail_null("dw_regions_get", e ? "the output pointer" : "the engine");
-  const int rc = engine_ours(e);
-  if (rc) return rc;
+void regions_report_get(dw_engine *e, dw_regions *out) {
   struct node *n = engine_replication(e);
   memset(out, 0, sizeof *out);
-  if (!n) return DW_OK;
+  if (!n) return;
   pthread_mutex_lock(&n->regions.mu);
   *out = n->regions.report;
   pthread_mutex_unlock(&n->regions.mu);
-  return DW_OK;
 }

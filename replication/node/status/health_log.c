@@ -8,6 +8,7 @@
 #include "replication/election/promotion.h"
 #include "replication/health/health.h"
 #include "replication/node/node.h"
+#include "replication/node/regions/regions_report.h"
 
 #define SETTLE_NS 3000000000ull
 
@@ -23,7 +24,7 @@ static void log_write_problems(struct node *n, bool settled) {
   struct health h;
   const dw_status s = {.role = DW_PRIMARY, .acks = engine_default_acks(n->e)};
   engine_condition(n->e, &facts.engine);
-  if (facts.engine.lacking) (void)dw_regions_get(n->e, &facts.regions);
+  if (facts.engine.lacking) regions_report_get(n->e, &facts.regions);
   health_evaluate(&s, &facts, &h);
   for (size_t i = 0; i < sizeof told / sizeof *told; i++) {
     const uint32_t p = told[i].problem;

@@ -9,6 +9,7 @@
 #include "engine/role/known_nodes_run.h"
 #include "replication/health/health.h"
 #include "replication/node/node.h"
+#include "replication/node/regions/regions_report.h"
 #include "wal/base/status.h"
 
 #define REPORT_NS 5000000ull  /* between two snapshots for moving marks */
@@ -228,7 +229,7 @@ void health_facts_get(dw_engine *e, struct health_facts *f) {
   struct node *n = engine_replication(e);
   engine_condition(e, &f->engine);
   f->removed = engine_removed(e);
-  if (dw_regions_get(e, &f->regions) != DW_OK) f->regions = (dw_regions){0};
+  regions_report_get(e, &f->regions);
   f->link[0] = '\0';
   f->link_end = LINK_END_OTHER;
   if (!n) return;

@@ -362,6 +362,13 @@ static void look_at_coordinator(const struct look *l) {
         f->advice,
         "Free space in etcd: run 'etcdctl compact REVISION', 'etcdctl defrag --cluster' and 'etcdctl alarm disarm'");
   }
+  if (field_number(c, "failovers_left") == 0) {
+    f = findings_add(l->all, "failover-limit", FINDING_WARNING, "",
+                     "Automatic failover is suspended because the cluster has reached --max-failovers-per-hour");
+    sentences_add(f->advice,
+                  "Find out why the primaries failed. Failover resumes when the oldest of those failovers is "
+                  "an hour old, or when you raise the limit on all nodes with 'dabbawal config'");
+  }
   if (!field_true(c, "paused")) return;
   f = findings_add(l->all, "failover-paused", FINDING_WARNING, "", "Automatic failover is paused");
   sentences_add(f->advice, "When the maintenance is over, run 'dabbawal resume' to turn automatic failover back on");

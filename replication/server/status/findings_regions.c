@@ -89,6 +89,13 @@ static void look_at_sync(const struct look *l) {
   sentences_add(f->advice, "Until then the region may lack acknowledged writes, and its nodes are not promoted");
 }
 
+/* findings_of_node reports each of these with its own advice. */
+static bool coordinator_blocks_failover(const struct look *l) {
+  const cJSON *c = field_object(l->status, "coordinator");
+  return field_true(c, "paused") || field_number(c, "failovers_left") == 0 ||
+         (field_true(c, "reachable") && field_false(c, "writable"));
+}
+
 /* Checks the primary's mode directly too, because older releases report full protection in any mode. */
 static void look_at_takeover(const struct look *l) {
   struct finding *f;
@@ -103,7 +110,8 @@ static void look_at_takeover(const struct look *l) {
                      "Protection is reduced: a follower is not in sync mode, so after a failover to it, writes would "
                      "not wait for another region");
     sentences_add(f->advice, "Run 'dabbawal status' on each follower to see its mode, and set it to sync");
-  } else if (field_is(l->regions, "reason", "no-failover") && !field_true(l->regions, "blocked")) {
+  } else if (field_is(l->regions, "reason", "no-failover") && !field_true(l->regions, "blocked") &&
+             !coordinator_blocks_failover(l)) {
     f = findings_add(l->all, "protection-reduced", FINDING_WARNING, "",
                      "Protection is reduced: no node could take over if region %s were lost", l->region);
     sentences_add(f->advice, "Connect all voters of the other regions. One of them must have a priority above 0, and "

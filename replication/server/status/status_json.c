@@ -285,7 +285,8 @@ static void get_stored_parts(dw_engine *e, struct status_epochs *out) {
 }
 
 int status_epochs_get(dw_engine *e, struct status_epochs *out) {
-  const int rc = status_essentials_get(e, out);
+  int rc = status_essentials_get(e, out);
+  if (rc == DW_OK) rc = dw_regions_get(e, &out->facts.regions); /* adds what the coordinator says */
   if (rc) return rc;
   size_t cap = engine_epochs(e, NULL, 0) + 4;
   struct epoch_record *all = calloc(cap, sizeof *all);

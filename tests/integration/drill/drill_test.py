@@ -160,6 +160,10 @@ def regions_with_tls_and_users(processes):
     assert status(n1)["regions"]["protection"] == "full" and is_undone(nodes)
     audited(n1, f"dw.drill|isolate {report['id']}")
     audited(n1, "took the primary role back")
+    for limit, protection in (1, "reduced"), (10, "full"):  # the drill has used one failover
+        assert command(n1, "CONFIG", "SET", "max-failovers-per-hour", limit) == "OK"
+        await_(f"{protection} protection", lambda p=protection: status(n1)["regions"]["protection"] == p)
+        assert ("failover-limit" in [f["finding"] for f in status(n1)["findings"]]) == (limit == 1)
 
     await_verdict(processes, far)
     drill = Drill(processes, *far, *LONG)

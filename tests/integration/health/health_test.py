@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import shutil
 import socket
 import sys
 
@@ -46,14 +47,15 @@ def failed_reads(node):
 
 
 def damage_a_table(node):
-    """Overwrites bytes in the largest table file while the node is stopped. Returns the file's name."""
+    """Overwrites bytes in the largest table file while the node is stopped. Returns its name and former contents."""
     node.end()
     table = max(pathlib.Path(node.dir).glob("store*/*.sst"), key=lambda path: path.stat().st_size)
+    intact = table.read_bytes()
     with table.open("r+b") as f:
         f.seek(table.stat().st_size // 2)
         f.write(b"damage" * 10)
     node.start()
-    return table.name
+    return table.name, intact
 
 
 def a_damaged_table_is_reported(primary, follower):
@@ -62,7 +64,7 @@ def a_damaged_table_is_reported(primary, follower):
     fill(primary)
     follower.await_lsn("applied_lsn", primary.set("last", 1))
     for node, ready in (follower, "503"), (primary, "200"):
-        table = damage_a_table(node)
+        table, _ = damage_a_table(node)
         assert failed_reads(node)
         says(finding(node, "store-damaged")["what"], table)
         assert node.status()["verdict"]["level"] == "critical"
@@ -74,8 +76,30 @@ def a_damaged_table_is_reported(primary, follower):
     says(dabbawal("drill", "failover", primary.resp, "--dry-run", code=6), "the store of n1 is damaged")
 
 
+def damage_is_remembered_until_the_store_is_replaced(primary, follower):
+    def problems():
+        return [p["problem"] for p in follower.status()["problems"]]
+
+    primary.start()
+    follower.start("--primary", primary.listen)
+    fill(primary)
+    follower.await_lsn("applied_lsn", primary.set("last", 1))
+    table, intact = damage_a_table(follower)
+    assert failed_reads(follower)
+    follower.end(kill=True)
+    (table,) = pathlib.Path(follower.dir).glob(f"store*/{table}")
+    table.write_bytes(intact)  # so that no read at the start can find the damage again
+    follower.start()
+    assert "store-damaged" in problems()
+    follower.end()
+    shutil.rmtree(follower.dir)
+    follower.start().await_lsn("applied_lsn", primary.set("last", 2))
+    assert "store-damaged" not in problems() and not failed_reads(follower)
+
+
 def a_failing_read_is_reported_and_a_hung_one_does_not_delay_the_shutdown(node):
-    start(node, "--durability", "os", "--pid-file", f"{node.dir}.pid", "--block-cache", "1", "--record-cache", "1")
+    start(node, "--durability", "os", "--pid-file", f"{node.dir}.pid", "--block-cache", "1", "--record-cache", "1",
+          "--on-role-change", "if [ $DABBAWAL_EVENT = demoted ]; then exec sleep 20; fi")
     fill(node)
     node.end()
     start(node)
@@ -93,6 +117,7 @@ def a_failing_read_is_reported_and_a_hung_one_does_not_delay_the_shutdown(node):
         node.end()
     assert node.process.returncode == 0 and not os.path.exists(f"{node.dir}.pid")
     says(node.log(), "stopped without waiting")
+    says(node.log().rsplit("ready role=", 1)[1], "command for 'demoted' was killed")
     assert node.start().redis.get("last") == b"1" and not failed_reads(node)
 
 
@@ -143,6 +168,12 @@ def protection_is_full_only_if_another_region_can_take_over_with_all_writes(n1, 
         dabbawal("config", node.resp, "mode=sync")
         await_protection("full", "")
 
+    dabbawal("config", n3.resp, "priority=0")
+    for priority, state, reason in (0, "reduced", "no-failover"), (100, "full", ""):
+        dabbawal("config", n2.resp, f"priority={priority}")
+        await_protection(state, reason)
+    dabbawal("config", n3.resp, "--reset", "priority")
+
     n3.end()  # n2 alone cannot collect enough votes
     await_protection("reduced", "no-failover")
     says(finding(n1, "protection-reduced")["what"], "no node could take over if region west were lost")
@@ -154,5 +185,41 @@ def protection_is_full_only_if_another_region_can_take_over_with_all_writes(n1, 
     await_protection("reduced", "no-failover")
 
 
-play(a_damaged_table_is_reported, a_failing_read_is_reported_and_a_hung_one_does_not_delay_the_shutdown,
+def protection_is_reduced_while_automatic_failover_is_off(n1, n2, n3):
+    def await_state(node, state, names):
+        def look():
+            status = node.status()
+            return status["regions"]["protection"], {f["finding"] for f in status["findings"]} & {"failover-paused", "failover-limit", "protection-reduced"}
+        eventually(f"{state} {names}", look, lambda seen: seen == (state, names))
+        says(node.page("/metrics"), f'state="{state}"}} 1')
+        assert node.redis.info()["dw_region_protection"] == state
+
+    etcd = ("--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop")
+    common = ("--peers", f"{n1.listen},{n2.listen},{n3.listen}", "--mode", "sync", "--lease-ttl", "60s", *etcd)
+    n1.start("--node-id", 1, "--region", "west", *common)
+    n2.start("--node-id", 2, "--region", "east", "--primary", n1.listen, "--priority", 0, *common)
+    n3.start("--node-id", 3, "--region", "east", "--primary", n1.listen, "--priority", 0, *common)
+    await_("ack-regions", lambda: tool("cluster", "set", n1.resp, "ack-regions=1").returncode == 0)
+    await_state(n1, "reduced", {"protection-reduced"})
+    dabbawal("config", n2.resp, "priority=5")
+    await_state(n1, "full", set())
+    dabbawal("pause", *etcd)
+    await_state(n1, "reduced", {"failover-paused"})
+    dabbawal("resume", *etcd)
+    await_state(n1, "full", set())
+
+
+def the_status_counts_more_open_erasures_than_it_reads(primary, follower):
+    primary.start("--durability", "os")
+    follower.start("--primary", primary.listen).await_lsn("applied_lsn", primary.set("a", 1))
+    follower.end()  # it keeps the erasures open
+    for i in range(300):
+        says(refusal(primary.redis, "DW.ERASE", "KEY", f"person:{i}"), "the erasure is recorded")
+    erasures = primary.status()["erasures"]
+    assert (erasures["total"], erasures["open"], len(erasures["list"])) == (300, 300, 16) and erasures["oldest_open_ms"] > 0, erasures
+
+
+play(a_damaged_table_is_reported, damage_is_remembered_until_the_store_is_replaced,
+     protection_is_reduced_while_automatic_failover_is_off, the_status_counts_more_open_erasures_than_it_reads,
+     a_failing_read_is_reported_and_a_hung_one_does_not_delay_the_shutdown,
      stalled_commits_are_reported_with_their_cause, protection_is_full_only_if_another_region_can_take_over_with_all_writes)

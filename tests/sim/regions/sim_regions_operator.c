@@ -1,5 +1,6 @@
 /* The operator of a region world makes the region settings at the start, and later changes them at random. After the
  * other faults have ended, the cluster must survive the loss of one more region and then be fully protected again. */
+#include "replication/node/regions/regions_report.h"
 #include "tests/sim/regions/sim_regions.h"
 
 #include <stdio.h>
@@ -174,7 +175,8 @@ bool regions_converged(struct world *w) {
   const struct sim_config *c = members_at(w, p->tail);
   dw_regions state;
   if (regions_of(c, c->voters) & ~regions_listed(w, c)) return false;
-  if (dw_regions_get(p->e, &state) != DW_OK || state.blocked) return false;
+  regions_report_get(p->e, &state);
+  if (state.blocked) return false;
   return state.reason > DW_REDUCED_OUT_OF_SYNC || /* the other reasons depend on the nodes' settings */
          state.protection == (c->ack_regions ? DW_PROTECTION_FULL : DW_PROTECTION_OFF);
 }

@@ -76,6 +76,7 @@ static const struct {
     {PRIMARY("'coordinator':{'reachable':true,'writable':false},"), "warning", "coordinator-full", ""},
     {PRIMARY("'coordinator':{'stranger':true},"), "critical", "coordinator-stranger", ""},
     {PRIMARY("'coordinator':{'paused':true},"), "warning", "failover-paused", ""},
+    {PRIMARY("'coordinator':{'failovers_left':0},"), "warning", "failover-limit", ""},
     {PRIMARY("'disk':{'full_in_ms':null,'left_bytes':6e9,'total_bytes':1e12},"), "ok", NULL, ""},
     {PRIMARY("'disk':{'full_in_ms':null,'left_bytes':1e9,'total_bytes':1e12},"), "warning", "disk-soon-full", "1.0 GB"},
     {PRIMARY("'disk':{'full_in_ms':9e7},"), "ok", NULL, ""},
