@@ -27,10 +27,12 @@ static int see_record(void *arg, const struct value_head *head, const char *val,
   return rc ? rc : prepared_record_decode(buf_slice(&p->stored), &p->record);
 }
 
-/* A restored cluster has a new id, so no transaction from before that gap names it. */
+/* A restored cluster has a new id, so no transaction from before that gap names it. A person may still ask it about
+ * one. */
 struct prepared_context prepared_context_at(dw_engine *e, uint64_t now_ms) {
   const dw_history h = history_get(e);
-  return (struct prepared_context){prepared_cluster_id(e), now_ms, h.gap == DW_GAP_RESTORE ? 0 : h.gap_ms};
+  const bool restored = h.gap == DW_GAP_RESTORE;
+  return (struct prepared_context){prepared_cluster_id(e), now_ms, restored ? 0 : h.gap_ms, restored ? h.gap_ms : 0};
 }
 
 int prepared_record_load(struct write_view *v, const dw_token *id, struct prepared_context *c) {

@@ -161,7 +161,7 @@ static void finish(const struct prepared_context *c, const struct prepared_step 
 static bool needs_force(const struct prepared_context *c, const struct prepared_step *s,
                         const struct prepared_record *r) {
   if (r->state == DW_TXN_UNKNOWN) return is_made_before_gap(c, &s->id);
-  return is_decider(r) && (s->action == PREPARED_COMMIT ? rules_is_restored(c, r) : is_prepared_before_gap(c, r));
+  return is_decider(r) && rules_is_restored(c, r);
 }
 
 static int commit_or_abort(const struct prepared_context *c, const struct prepared_step *s, struct prepared_record *r) {
@@ -196,7 +196,7 @@ static int ask_decider(const struct prepared_context *c, struct prepared_step *s
   if (prepared_kind_of(r) != KIND_OUTCOME && !is_decider(r))
     return dw_fail(DW_INVALID, "nothing was done: this cluster is not the decider of the transaction %s",
                    prepared_id_text(&s->id).text);
-  if (r->state == DW_TXN_UNKNOWN && may_be_lost(c, &s->id)) return DW_OK;
+  if (r->state == DW_TXN_UNKNOWN && (may_be_lost(c, &s->id) || token_ms(s->id.bytes) <= c->restored_ms)) return DW_OK;
   if (r->state == DW_TXN_UNKNOWN)
     finish(c, s, is_old(c->now_ms, &s->id) ? DW_TXN_FORGOTTEN : DW_TXN_ABORTED, r);
   else if (s->action == PREPARED_CONFIRM)

@@ -146,11 +146,13 @@ static int decide_start(struct load_parser *p, struct slice next_line) {
     s->header = text_of(&s->lines[count - 1]);
     return DW_OK;
   }
+  const struct tsv_line *first = &s->lines[0];
+  const bool skipped_a_title = told && row_of(text_of(first)).key.n == first->text.len; /* a header would have a tab */
   for (size_t i = told; rc == DW_OK && i < count; i++) {
     const struct tsv_line *line = &s->lines[i];
     const bool is_names = i + 1 == count && !last.is_title;
     const bool is_stored = row_of(text_of(line)).key.n < line->text.len; /* a line without a tab is malformed */
-    if (is_names && may_be_header(last, next))
+    if (is_names && (skipped_a_title || may_be_header(last, next)))
       warn(p, line,
            "looks like a header, but is stored as a record; use --header or --skip-lines to skip it, or --no-header if "
            "it is data");

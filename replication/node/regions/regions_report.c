@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "engine/policy/policies.h"
 #include "replication/node/node.h"
 #include "replication/stream/ack_voters.h"
 #include "replication/util/audit.h"
@@ -35,14 +36,24 @@ static bool all_voters_sync(const struct node *n) {
   return n->role != DW_PRIMARY || live_commit_defaults(engine_live_options(n->e)).mode == DW_SYNC;
 }
 
+/* A policy for the empty prefix sets the mode of ordinary writes, as the node's own mode does. */
+static bool policy_weakens_all_writes(dw_engine *e) {
+  struct policy_lookup lookup;
+  if (!policies_in_use(engine_policies(e)) || policy_lookup_begin(e, 0, &lookup) != DW_OK) return false;
+  policy_lookup_key(&lookup, "", 0);
+  policy_lookup_end(&lookup);
+  return lookup.write.minimum.mode && lookup.write.minimum.mode != DW_SYNC;
+}
+
 static void judge_protection(struct node *n, const struct voter_set *within, dw_regions *out) {
   const uint32_t asked = n->ids.voters.set[VOTERS_NEW].regions.acks;
   if (!asked || is_unknown(n, within)) {
     out->protection = asked ? DW_PROTECTION_UNKNOWN : DW_PROTECTION_OFF;
     return;
   }
+  const bool sync = all_voters_sync(n) && !(n->role == DW_PRIMARY && policy_weakens_all_writes(n->e));
   out->reason = within->regions.acks < asked      ? DW_REDUCED_OUT_OF_SYNC
-                : !all_voters_sync(n)             ? DW_REDUCED_NOT_SYNC
+                : !sync                           ? DW_REDUCED_NOT_SYNC
                 : !health_survives_region_loss(n) ? DW_REDUCED_NO_FAILOVER
                                                   : DW_REDUCED_NONE;
   out->protection = out->reason ? DW_PROTECTION_REDUCED : DW_PROTECTION_FULL;

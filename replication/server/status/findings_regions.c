@@ -106,10 +106,13 @@ static void look_at_takeover(const struct look *l) {
     sentences_add(f->advice, "Run 'dabbawal config %s mode=sync', or restart the node with --mode sync",
                   node_argument(l));
   } else if (field_is(l->regions, "reason", "not-sync")) {
-    f = findings_add(l->all, "protection-reduced", FINDING_WARNING, "",
-                     "Protection is reduced: a follower is not in sync mode, so after a failover to it, writes would "
-                     "not wait for another region");
-    sentences_add(f->advice, "Run 'dabbawal status' on each follower to see its mode, and set it to sync");
+    f = findings_add(
+        l->all, "protection-reduced", FINDING_WARNING, "",
+        "Protection is reduced: a follower is not in sync mode, or a policy for all keys sets a weaker mode. "
+        "Such writes do not wait for another region");
+    sentences_add(
+        f->advice,
+        "Run 'dabbawal status' on each follower to see its mode, and 'dabbawal policy list'. Set the mode to sync");
   } else if (field_is(l->regions, "reason", "no-failover") && !field_true(l->regions, "blocked") &&
              !coordinator_blocks_failover(l)) {
     f = findings_add(l->all, "protection-reduced", FINDING_WARNING, "",

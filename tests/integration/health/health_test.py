@@ -168,6 +168,13 @@ def protection_is_full_only_if_another_region_can_take_over_with_all_writes(n1, 
         dabbawal("config", node.resp, "mode=sync")
         await_protection("full", "")
 
+    dabbawal("policy", "set", n1.resp, "analytics:", "mode=async")
+    dabbawal("policy", "set", n1.resp, "", "mode=async")
+    await_protection("reduced", "not-sync")
+    dabbawal("policy", "remove", n1.resp, "")
+    await_protection("full", "")
+    dabbawal("policy", "remove", n1.resp, "analytics:")
+
     dabbawal("config", n3.resp, "priority=0")
     for priority, state, reason in (0, "reduced", "no-failover"), (100, "full", ""):
         dabbawal("config", n2.resp, f"priority={priority}")

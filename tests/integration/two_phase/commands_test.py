@@ -106,10 +106,14 @@ def refusals_and_operators(node, restored):
     assert node.status()["prepared"]["count"] == 1 and node.metric("prepared_transactions") == [1]
 
     dabbawal("backup", archive, "--from", node.resp)
+    after_backup = c.call("DW.TOKEN")
     says(dabbawal("restore", archive, restored.dir), "contains 1 prepared transaction", txn)
     assert "prepared-old" in [f["finding"] for f in restored.start("--mode", "async").status()["findings"]]
     assert listed(restored)[0]["restored"]
     Client(restored.resp).expect(f"DW.DECISION {txn} {c.cluster()} {RISK}", "+unknown")
+    later = Client(restored.resp)
+    later.expect(f"DW.ABORT {txn} {RISK}", "-ERR DW_DIVERGED")
+    later.expect(f"DW.DECISION {after_backup} {later.cluster()} {RISK}", "+unknown")
 
     says(dabbawal("prepared", "resolve", restored.resp, txn, "commit", code=2), "warning", "--force")
     says(dabbawal("prepared", "resolve", restored.resp, c.call("DW.TOKEN"), "abort", "--force", code=1), "no record")

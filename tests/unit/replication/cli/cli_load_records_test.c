@@ -140,6 +140,8 @@ START_TEST(a_tsv_title_or_header_is_skipped_or_stored_with_a_warning) {
          "1?('Prices') is above the header* / 2?('May') is above the header* / 4?('id') " SKIPPED "5:7=Pune / END");
   expect("x.tsv", WITH(.header = true), "Prices\t\nid\tcity\na\tb\n",
          "1?('Prices') is above the header* / 3:a=b / END");
+  expect("x.tsv", WITH(.header = true), "Cities of India\ncity\tstate\nPune\tMH\n",
+         "2?*looks like a header* / 2:city=state / 3:Pune=MH / END");
   expect("x.tsv", WITH(.header = true), "id\t\na\tb\n", "2:a=b / END");
   expect("x.tsv", WITH(.header = true), "col 1\tcol 2\na\tb\n", "2:a=b / END");
   expect("x.tsv", WITH(.no_header = true), "flag\t\nkey\tvalue\na\t1\n", "1:flag= / 2:key=value / 3:a=1 / END");
