@@ -23,7 +23,7 @@ static void check_locks(struct slice locks) {
 }
 
 static void check_steps(const struct prepared_record *stored) {
-  const struct prepared_context c = {stored->cluster, 1, stored->finished_ms};
+  const struct prepared_context c = {.cluster = stored->cluster, .now_ms = 1, .gap_ms = stored->finished_ms};
   for (enum prepared_action action = PREPARED_COMMIT; action <= PREPARED_FORGET; action++) {
     struct prepared_step step = {.action = action, .id = id, .participant = 1};
     struct prepared_record r = *stored;
