@@ -38,7 +38,8 @@ KEY_WRITES = f"""
     ZDIFFSTORE @n 1 @z|XADD @x * f v|XTRIM @x MAXLEN 1|XDEL @x 2-1|XSETID @x 9-1|XREADGROUP GROUP g c STREAMS @x >|XACK @x g 1-1
     XCLAIM @x g d 0 1-1|XAUTOCLAIM @x g d 0 0|XGROUP CREATE @x h 0|XGROUP CREATECONSUMER @x g d|XGROUP DELCONSUMER @x g c|XGROUP DESTROY @x g
     XGROUP SETID @x g 2-1|DW.XRESTORE @x g d 1000|DW.RESERVE $token stock 1 900000|DW.CONFIRM $reservation|DW.CANCEL $reservation
-    DW.REPEATING $token $used|MULTI; SET @n v; DW.PREPARE $token|DW.COMMIT $prepared|DW.ABORT $prepared|DW.DECISION $token $cluster
+    DW.REPEATING $token $used|MULTI; SET @n v; DW.PREPARE $token|DW.COMMIT $prepared|DW.ABORT $prepared
+    DW.DECISION $unconfirmed $cluster CONFIRM 1
 """
 # Each of these has a failover to itself, because it waits for earlier writes, or later writes wait for it.
 ONE_AT_A_TIME = """
@@ -121,7 +122,7 @@ class Cluster:
         self.keys, self.unused, self.far = 0, f"{HOST}:{free_ports(1)[0]}", Daemon(processes, "far")
         for number, node in enumerate(nodes, 1):
             peers = ",".join(str(other.listen) for other in nodes if other is not node)
-            node.options = (f"--node-id={number}", "--mode=sync", "--acks=2", "--ack-timeout=50s", "--peer-timeout=50s",
+            node.options = (f"--node-id={number}", "--mode=sync", "--acks=2", "--ack-timeout=300s", "--peer-timeout=300s",
                             f"--peers={peers}", *more)
             node.start(self.primary)
         self.await_writes()

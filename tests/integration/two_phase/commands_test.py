@@ -112,7 +112,6 @@ def refusals_and_operators(node, restored):
     assert listed(restored)[0]["restored"]
     Client(restored.resp).expect(f"DW.DECISION {txn} {c.cluster()} {RISK}", "+unknown")
     later = Client(restored.resp)
-    later.expect(f"DW.ABORT {txn} {RISK}", "-ERR DW_DIVERGED")
     later.expect(f"DW.DECISION {after_backup} {later.cluster()} {RISK}", "+unknown")
 
     says(dabbawal("prepared", "resolve", restored.resp, txn, "commit", code=2), "warning", "--force")

@@ -696,6 +696,7 @@ START_TEST(a_restored_decider_answers_unknown_and_keeps_no_erased_key) {
   expect("erased", NULL);
   ck_assert(decision(&a, own_cluster) == DW_TXN_UNKNOWN && decision(&c, own_cluster) == DW_TXN_UNKNOWN);
   FAILS(commit(&a), DW_DIVERGED, "restored");
+  FAILS(dw_prepared_abort(e, NULL, &a, 0, NULL), DW_DIVERGED, "restored");
   OK(dw_prepared_commit(e, NULL, &a, DW_PREPARED_FORCE, NULL));
   expect("k", "new");
 }
