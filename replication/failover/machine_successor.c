@@ -46,8 +46,10 @@ static bool successor_has_begun(const struct failover *f) {
 
 void failover_successor_step(struct failover *f, bool voted) {
   struct failover_successor *s = &f->successor;
-  if (f->view.has_leader && f->view.leader.epoch) s->led_term = f->view.record.term;
-  if (voted || !f->lost || !f->reachable) s->since_ns = f->now;
+  /* A candidate's key has no epoch. If it keeps failing, it must not prolong the wait of a node that could succeed. */
+  const bool led = f->view.has_leader && f->view.leader.epoch;
+  if (led) s->led_term = f->view.record.term;
+  if (voted || (led && !f->lost) || !f->reachable) s->since_ns = f->now;
   if (voted) s->voted_until_ns = f->now + promotion_ns(f);
   /* The age of the data says nothing here, because a primary confirms it only once it has the lease. */
   if (f->st.link_up && f->st.epoch >= f->st.promised_epoch) {
