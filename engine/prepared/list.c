@@ -75,7 +75,7 @@ static int see_record(void *arg, const char *val, size_t n) {
     describe(&reading->context, &reading->id, &r, &entry);
     return reading->on_entry(reading->arg, &entry);
   }
-  for (struct key_lock l; rc == DW_OK && key_lock_next(&r.locks, &l);)
+  for (struct key_lock l; rc == DW_OK && reading->on_lock && key_lock_next(&r.locks, &l);)
     rc = reading->on_lock(reading->arg, &(dw_lock){.database = database_of_ns(l.ns),
                                                    .written = (l.flags & LOCK_WRITTEN) != 0,
                                                    .is_range = (l.flags & LOCK_RANGE) != 0,

@@ -49,7 +49,7 @@ void failover_successor_step(struct failover *f, bool voted) {
   /* A candidate's key has no epoch. If it keeps failing, it must not prolong the wait of a node that could succeed. */
   const bool led = f->view.has_leader && f->view.leader.epoch;
   if (led) s->led_term = f->view.record.term;
-  if (voted || (led && !f->lost) || !f->reachable) s->since_ns = f->now;
+  if (voted || (led && !f->lost) || !f->reachable || !s->since_ns) s->since_ns = f->now;
   if (voted) s->voted_until_ns = f->now + promotion_ns(f);
   /* The age of the data says nothing here, because a primary confirms it only once it has the lease. */
   if (f->st.link_up && f->st.epoch >= f->st.promised_epoch) {
