@@ -177,8 +177,7 @@ void request_classify(struct client *c, const struct cmd *cmd, struct request *q
   *q = (struct request){.effect = NO_EFFECT,
                         .level = c->has_level ? c->level : (struct read_level){READ_SESSION, 0},
                         .attempts.changes = !spec};
-  /* The reply to a malformed MULTI counts as a refusal of the transaction. */
-  if (spec && !arity_fits(spec->arity, cmd->argc) && (c->parsed.multi || !cmd_is(cmd, 0, "multi"))) spec = NULL;
+  if (spec && !arity_fits(spec->arity, cmd->argc)) spec = NULL;
   const struct rule *rule = spec && traits_of(spec)->has_rule ? rule_of(cmd) : NULL;
   if (rule) {
     q->route = rule->route;

@@ -12,8 +12,9 @@
 
 #define DECIDERS_MAX_BUSY 64u    /* attempts at a time */
 #define DECIDERS_MAX_FAILING 48u /* of those, for deciders whose last attempt failed */
-#define DECIDER_SILENT_MS 3000u  /* the wait for an answer; an attempt also begins no further address after this time  \
-                                  */
+#define DECIDER_SILENT_MS                                                                                              \
+  3000u /* the wait for an answer; an attempt also begins no further address after this time                           \
+         */
 
 struct decider_address {
   char text[ADDRESS_BYTES];

@@ -348,7 +348,7 @@ static void after_rejection(struct conn *c, const struct cmd *cmd) {
     spoil_multi(c);
   else if (cmd->argc > 1 && cmd_is(cmd, 0, "watch"))
     watches_refuse(&c->txn.watches);
-  else if (cmd_is(cmd, 0, "multi"))
+  else if (cmd_is(cmd, 0, "multi") && (cmd->argc == 1 || !cmd->argv[1])) /* as in Redis, "MULTI x" has no effect */
     c->txn.refused = true;
   else if (c->txn.refused && command_ends_transaction(cmd))
     txn_leave(c);

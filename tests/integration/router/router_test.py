@@ -388,9 +388,9 @@ def logins_and_tls(processes):
     late.send("DISCARD", "SELECT 3", "SET app:db 3").expect("+OK", "+OK", "+OK")
     piped = Raw(router).send("MULTI", "SET app:db 0").expect("-NOAUTH", "-ERR nothing was done")
     piped.send("AUTH app app-password", "SET app:db 0", "EXEC", "GET app:db").expect("+OK", "-ERR nothing was done", "-EXECABORT", "$-1")
-    # The commands after this MULTI are already on their way to the node when it is refused.
+    # As in Redis, a malformed MULTI has no effect on the commands after it.
     piped.send("MULTI", "EXEC").expect("+OK", "*0").send("MULTI x", "INCR app:n", "EXEC", "INCR app:n")
-    piped.expect("-ERR wrong number", "-ERR nothing was done", "-EXECABORT", ":1")
+    piped.expect("-ERR wrong number", ":1", "-ERR EXEC without MULTI", ":2")
     root = ("--tls", "--cacert", "certs/ca.crt", "--user", "root", "--pass", PASSWORD)
     assert node.redis(*root, "DW.POLICY", "SET", "USER", "app", "write-rate=20") == "OK"
     # Repeated writes are retried after OVERLOADED, in order. Other writes get that error.

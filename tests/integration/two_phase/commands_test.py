@@ -187,14 +187,14 @@ def a_refused_multi_runs_nothing(a1, a2):
     assert known.call("MULTI", "EXEC") == "[]" and half_sent.call("MULTI", "INCR alone") == "+QUEUED"
     admin.expect("ACL SETUSER app -multi", "+OK")
     for port in (a1.resp, router):
-        for c, multi, refusal in ((Client(port, "app", "secret"), "MULTI", "-NOPERM"), (Client(port), "MULTI now", "-ERR wrong")):
-            for end, reply in (("EXEC", "-EXECABORT"), (f"DW.PREPARE {c.call('DW.TOKEN')}", "-EXECABORT"), ("DISCARD", "+OK")):
-                c.expect(multi, refusal)
-                c.expect("INCR alone", "-ERR nothing was done")
-                c.expect(end, reply)
-                c.expect("GET alone", "$-1")
-            c.expect(multi, refusal)
-            assert c.call("RESET", "GET alone") == "$-1"
+        c = Client(port, "app", "secret")
+        for end, reply in (("EXEC", "-EXECABORT"), (f"DW.PREPARE {c.call('DW.TOKEN')}", "-EXECABORT"), ("DISCARD", "+OK")):
+            c.expect("MULTI", "-NOPERM")
+            c.expect("INCR alone", "-ERR nothing was done")
+            c.expect(end, reply)
+            c.expect("GET alone", "$-1")
+        c.expect("MULTI", "-NOPERM")
+        assert c.call("RESET", "GET alone") == "$-1"
     assert Client(a1.resp, "app", "secret").call("MULTI", "INCR alone", "EXEC", "GET alone") == "$-1"
 
     waiting = Client(router, "app", "secret")
