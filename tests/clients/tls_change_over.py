@@ -152,13 +152,23 @@ class Test(Processes):
         self.start(n)
         self.settled()
 
+    def stop_with_a_long_segment(self, primary, n):
+        """Returns the node's oldest segment. The node may have trimmed all but the newest one, which can be nearly empty."""
+        for _ in range(5):
+            with self.connect(primary) as line:
+                for i in range(100):
+                    assert self.ask(line, f"SET filler{i} {ssl.RAND_bytes(1000).hex()}") == "+OK"
+            await_("it has all", lambda: self.status(n)["durable_lsn"] == self.status(primary)["commit_lsn"])
+            self.stop(n)
+            segments = sorted(glob.glob(f"{n['data']}/wal-*/*.wal"))
+            if len(segments) > 1:
+                return segments[0]
+            self.start(n)
+            self.settled()
+        raise AssertionError("the node never kept a full segment")
+
     def repair(self, primary, n):
-        with self.connect(primary) as line:
-            for i in range(100):
-                assert self.ask(line, f"SET filler{i} {ssl.RAND_bytes(1000).hex()}") == "+OK"
-        await_("it has all", lambda: self.status(n)["durable_lsn"] == self.status(primary)["commit_lsn"])
-        self.stop(n)
-        with open(sorted(glob.glob(f"{n['data']}/wal-*/*.wal"))[0], "r+b") as f:
+        with open(self.stop_with_a_long_segment(primary, n), "r+b") as f:
             f.seek(8192)
             f.write(b"rot" * 100)
         words = ("wal", "repair", n["data"], "--from", f"{HOST}:{primary['listen']}")
