@@ -115,10 +115,15 @@ def it_also_does_if_it_has_voted_for_a_node_that_died(n1, n2, n3, spare):
 
 
 def an_operator_promotes_past_a_delayed_follower(n1, n2, n3):
+    def await_third_node():
+        await_("the second node to identify the third", lambda: any(peer["node_id"] == "3" for peer in n2.status()["quorum"]["peers"]))
+
     start((n1, n2, n3), (), (), ("--apply-delay", "1h"))
+    await_third_node()
     values, _ = write_without(n2, n1)
     n1.end(kill=True)
     n2.start()
+    await_third_node()
     advice = next(f for f in doctor(n2.resp, n3.resp)["findings"] if f["finding"] == "no-primary")
     assert [c.split()[1:3] for c in advice["commands"]] == [["promote", f"{HOST}:{n2.resp}"]], advice
     dabbawal("promote", n2.resp)
