@@ -120,7 +120,10 @@ START_TEST(alternating_conditional_writes_each_get_their_own_need) {
   for (unsigned i = 0; i < WRITES; i++) {
     dw_batch_clear(b);
     OK(dw_batch_add(b, i % 2 ? "pay:n" : "log:n", 5, 1, NULL));
-    OK(dw_write_async(e, &(dw_write_options){.timeout_ms = AWAIT_MS}, b, keep_lsn, &lsn[i]));
+    const dw_write_options patient = {.timeout_ms = AWAIT_MS};
+    int rc; /* the policies turn admission control on, and it refuses writes on a slow machine */
+    while ((rc = dw_write_async(e, &patient, b, keep_lsn, &lsn[i])) == DW_OVERLOADED) OK(dw_drain(e, AWAIT_MS));
+    OK(rc);
   }
   dw_batch_destroy(b);
   OK(dw_drain(e, AWAIT_MS));
