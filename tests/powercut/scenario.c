@@ -151,8 +151,9 @@ static void kill9(struct daemon_proc *a, struct daemon_proc *b) {
 
 /* The log runs away from the follower; what comes back gets a checkpoint. */
 static void bootstrap(void) {
-  long long there = status_number(follower.resp_port, "applied_lsn");
   kill9(&follower, NULL);
+  /* The follower's log can end after its applied LSN, but not after the primary's log. */
+  long long there = status_number(primary.resp_port, "written_lsn");
   AWAIT("the log to be trimmed", (write_rounds(20, 300), status_number(primary.resp_port, "oldest_lsn") > there + 1));
   daemon_start(&follower);
   AWAIT("the bootstrap", (write_rounds(1, 300), status_number(follower.resp_port, "bootstraps") == 1));
