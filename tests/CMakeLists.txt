@@ -155,15 +155,6 @@ if(TARGET users_login_throttle_test AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   dw_unit_mutants(login_throttle users_login_throttle_test)
 endif()
 
-if(NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME unit.tidy COMMAND ${PROJECT_SOURCE_DIR}/tests/tidy_test.sh ${PROJECT_SOURCE_DIR})
-  add_test(NAME unit.lint COMMAND nice ${PROJECT_SOURCE_DIR}/tests/lint_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(unit.lint PROPERTIES TIMEOUT 3600 COST 170)
-  add_test(NAME unit.dw COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/dw_test.py ${PROJECT_SOURCE_DIR})
-  add_test(NAME integration.readme COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/readme_test.py ${PROJECT_SOURCE_DIR})
-  set_tests_properties(unit.dw integration.readme PROPERTIES TIMEOUT 1200 COST 60)
-endif()
-
 # Real processes that crash: docs/contributing/crash-testing.md. Slow, so in CI by the plain build alone.
 if(TARGET dw_programs)
   function(dw_crash_program name)
@@ -223,272 +214,57 @@ if(TARGET dw_programs)
   endif()
 endif()
 
-# The demo as newcomers run it.
+# Libraries that scripts preload into a daemon: a slow disk, and a deadlock.
 if(TARGET dabbawal AND NOT DW_SANITIZE)
-  add_test(NAME integration.demo COMMAND ${PROJECT_SOURCE_DIR}/tests/demo/demo.sh --bin ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.demo PROPERTIES TIMEOUT 180 LABELS integration)
-endif()
-
-# Linked clusters, as users see them: docs/guides/multi-primary.md.
-if(TARGET dabbawal AND DW_LUA AND NOT DW_SANITIZE STREQUAL "thread")
-  add_test(NAME integration.links_guide COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/links/links_guide_test.py
-    ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.links_guide PROPERTIES TIMEOUT 300 LABELS integration)
-endif()
-if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME integration.demo_regions COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/demo/regions.py --bin ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.demo_regions PROPERTIES TIMEOUT 120 LABELS integration)
-endif()
-
-# The loss of a site, with real daemons and etcd: docs/operations/two-sites.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME integration.demo_disaster COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/demo/disaster.py --bin ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.demo_disaster PROPERTIES TIMEOUT 300 LABELS integration)
-  foreach(scenario continue_without_either_site wait_for_either_site lose_the_second_site lose_etcd run_without_etcd)
-    add_test(NAME operations.${scenario} COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/operations/two_sites_test.py
-      ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR} ${scenario})
-    set_tests_properties(operations.${scenario} PROPERTIES TIMEOUT 300 LABELS integration)
+  add_library(dwslow SHARED integration/server/forecast_slow.c)
+  add_library(dwstuck SHARED package/stuck.c)
+  foreach(library dwslow dwstuck)
+    target_link_libraries(${library} PRIVATE dw_flags ${CMAKE_DL_LIBS})
   endforeach()
 endif()
 
-# Redis clients against a real daemon. What clients see does not depend on the build, so one is enough.
-if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME integration.clients COMMAND ${CMAKE_SOURCE_DIR}/tests/clients/clients_test.sh ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
-  add_test(NAME integration.versus COMMAND python3 ${CMAKE_SOURCE_DIR}/tests/clients/versus.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
-  add_test(NAME integration.users COMMAND python3 ${CMAKE_SOURCE_DIR}/tests/clients/users_test.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
-  add_test(NAME integration.commands_versus COMMAND python3 ${CMAKE_SOURCE_DIR}/tests/clients/commands_versus.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
-  set_tests_properties(integration.clients integration.versus integration.commands_versus integration.users PROPERTIES TIMEOUT 300 LABELS integration)
-  if(DW_LUA)
-    add_test(NAME integration.scripts_versus COMMAND python3 ${CMAKE_SOURCE_DIR}/tests/clients/scripts_versus.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
-    add_test(NAME integration.everyday COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tests/clients/everyday_test.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
-    # BullMQ is left out if npm could not reach its registry.
-    add_test(NAME integration.job_queues WORKING_DIRECTORY ${CMAKE_BINARY_DIR} COMMAND sh -c
-      "\"$0\" --bin . --kills 0 --jobs 5 --libraries rq $(test -e clients/installed && echo bullmq)" ${CMAKE_SOURCE_DIR}/bench/queues/trial.py)
-    set_tests_properties(integration.scripts_versus integration.everyday integration.job_queues PROPERTIES TIMEOUT 600 LABELS integration)
-    set_tests_properties(integration.clients PROPERTIES FIXTURES_SETUP npm) # it installs the packages
-    set_tests_properties(integration.everyday integration.job_queues PROPERTIES FIXTURES_REQUIRED npm)
-  endif()
-endif()
-
-# TLS and log-ins, with real clients and a real etcd: docs/guides/connecting.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME integration.etcd_secure COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/etcd_secure.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  add_test(NAME integration.etcd_recovers COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/etcd_recovers.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.etcd_recovers PROPERTIES TIMEOUT 300 LABELS integration)
-  add_test(NAME integration.secure COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/secure_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  add_test(NAME integration.tls_change_over COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/tls_change_over.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.tls_change_over integration.etcd_secure integration.secure PROPERTIES TIMEOUT 300 LABELS integration)
-  set_tests_properties(integration.secure PROPERTIES FIXTURES_REQUIRED npm)
-endif()
-
-# Encrypted stores, archives and restores: docs/operations/security/encryption.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE STREQUAL "thread")
-  add_test(NAME integration.encrypted_files COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/encryption/encrypted_files_test.py
-    ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.encrypted_files PROPERTIES TIMEOUT 300 LABELS integration)
-endif()
-
-# Settings that change while daemons run: docs/reference/configuration.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE)
-  add_test(NAME integration.settings COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/server/settings_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.settings PROPERTIES TIMEOUT 300 LABELS integration)
-endif()
-
-# Random histories of daemons that archive, restored to random points: docs/operations/backup/backups.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE)
-  add_test(NAME integration.backups COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/archive/backups.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.backups PROPERTIES TIMEOUT 600 LABELS integration)
-endif()
-
-# What a real Redis has stored, moved over: docs/guides/from-redis.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE STREQUAL "thread")
-  add_test(NAME integration.from_redis COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/clients/from_redis.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.from_redis PROPERTIES TIMEOUT 600 LABELS integration)
-endif()
-
-# Exports, loading them again, and diff: docs/guides/export-import.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE STREQUAL "thread")
-  add_test(NAME integration.export COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/cli/export_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.export PROPERTIES TIMEOUT 600 LABELS integration)
-endif()
-
-# An archive in a real S3 server: docs/operations/backup/s3.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME integration.s3_archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/archive/s3_archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.s3_archive PROPERTIES TIMEOUT 300 LABELS integration)
-  add_test(NAME integration.s3_outage COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/archive/s3_outage_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.s3_outage PROPERTIES TIMEOUT 120 LABELS integration)
-  foreach(bucket minio write_once) # docs/operations/backup/s3-buckets.md
-    add_test(NAME integration.s3_${bucket} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/archive/s3_buckets_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR} ${bucket})
-    set_tests_properties(integration.s3_${bucket} PROPERTIES TIMEOUT 300 LABELS integration)
-  endforeach()
-endif()
-
-if(NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME unit.ports COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/support/ports_test.py)
-  set_tests_properties(unit.ports PROPERTIES TIMEOUT 60 LABELS unit)
-endif()
-
-# Daemons that archive, and are killed: docs/operations/backup/archive.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME integration.archive COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/archive/archive_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  add_test(NAME integration.archive_faults COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/archive/faults_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.archive integration.archive_faults PROPERTIES TIMEOUT 600 LABELS integration)
-endif()
-
-# Real daemons that lag on purpose, keys that are put back, and the commands of docs/operations/backup/copying.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  foreach(name delayed_follower restoring_keys recovering_collections restoring_members copying change_feed)
-    add_test(NAME integration.${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/recovery/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-    set_tests_properties(integration.${name} PROPERTIES TIMEOUT 300 LABELS integration)
-  endforeach()
-endif()
-
-# Links between real daemons: docs/internals/multi-primary.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME integration.links COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/links/links_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.links PROPERTIES TIMEOUT 300 LABELS integration)
-endif()
-
-# Help, man pages, the sample file, and completion in the real shells: docs/reference/cli.md.
-if(TARGET dw_manual)
-  add_test(NAME integration.manual COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/manual/manual_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  add_test(NAME integration.c_api COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/manual/c_api_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.manual integration.c_api PROPERTIES TIMEOUT 300 LABELS integration)
-endif()
-
-# A folder can register its own scripts in a file named tests.cmake.
+# A folder can add the programs that its scripts need in a file named tests.cmake.
 file(GLOB_RECURSE FOLDER_TESTS CONFIGURE_DEPENDS tests.cmake)
 foreach(file ${FOLDER_TESTS})
   include(${file})
 endforeach()
 
-# What moves which metric: docs/reference/metrics.md.
-if(TARGET dwhang AND NOT DW_COVERAGE)
-  add_test(NAME integration.metrics COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/server/metrics_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.metrics PROPERTIES TIMEOUT 300 LABELS integration)
-endif()
-
-# Why followers are behind, and writes in doubt: docs/monitoring/forecasts.md. The script of docs/operations/deploy/sizing.md, shortly.
-if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_library(dwslow SHARED integration/server/forecast_slow.c)
-  target_link_libraries(dwslow PRIVATE dw_flags ${CMAKE_DL_LIBS})
-  add_test(NAME integration.forecast COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/server/forecast_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}
-    $<TARGET_FILE:dwslow>)
-  add_test(NAME integration.sizing COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/server/sizing_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.forecast integration.sizing PROPERTIES TIMEOUT 300 LABELS integration)
-endif()
-
-# The doctor's advice acted on, status and top on a terminal, and the fields of --json: docs/monitoring/doctor.md, docs/reference/status.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  foreach(name doctor terminal json)
-    add_test(NAME integration.doctor_${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/doctor/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-    set_tests_properties(integration.doctor_${name} PROPERTIES TIMEOUT 300 LABELS integration)
-  endforeach()
-endif()
-
-# The commands that change the members: docs/operations/members.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE)
-  add_test(NAME integration.member_commands COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/membership/member_commands_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  add_test(NAME integration.member_secure_failover COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/membership/member_secure_failover_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  add_test(NAME integration.drill COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/drill/drill_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.drill PROPERTIES TIMEOUT 300 LABELS integration)
-  add_test(NAME integration.member_kills COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/membership/member_kills_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.member_commands integration.member_secure_failover integration.member_kills PROPERTIES TIMEOUT 300 LABELS integration)
-endif()
-
-# Policies for prefixes and users: docs/guides/policies.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE)
-  add_test(NAME integration.policy_commands COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/policy/policy_commands_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.policy_commands PROPERTIES TIMEOUT 300 LABELS integration)
-endif()
-
-# Residency rules and the compliance report: docs/operations/security/residency.md and compliance.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE)
-  foreach(name residency compliance)
-    add_test(NAME integration.${name} COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/residency/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-    set_tests_properties(integration.${name} PROPERTIES TIMEOUT 300 LABELS integration)
-  endforeach()
-endif()
-
-# Erasure, and the search for marker strings in all files: docs/operations/security/erasure.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE)
-  foreach(name erasure marker)
-    add_test(NAME integration.${name} COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/erasure/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-    set_tests_properties(integration.${name} PROPERTIES TIMEOUT 300 LABELS integration)
-  endforeach()
-endif()
-
-# The role change hook and the failover report: docs/operations/role-change-hook.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE)
-  add_test(NAME integration.role_hook COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/failover/role_hook_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.role_hook PROPERTIES TIMEOUT 300 LABELS integration)
-endif()
-
-# The planner, and the commands that it prints: docs/operations/planning.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE)
-  add_test(NAME integration.plan COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/cli/plan_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.plan PROPERTIES TIMEOUT 300 LABELS integration)
-endif()
-
-# The commands of docs/operations/, and the files of docs/monitoring/ in a real Prometheus.
-if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  foreach(name pages monitoring)
-    add_test(NAME operations.${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/operations/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-    set_tests_properties(operations.${name} PROPERTIES TIMEOUT 600 LABELS integration)
-  endforeach()
-  set_tests_properties(operations.pages PROPERTIES COST 60)
-endif()
-
-if(TARGET dabbawal-router AND DW_LUA)
-  add_test(NAME integration.router COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/router/router_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.router PROPERTIES TIMEOUT 300 LABELS integration)
-  if(NOT DW_SANITIZE AND NOT DW_COVERAGE) # what other programs see does not depend on the build
-    foreach(name clients sharding)
-      add_test(NAME integration.router_${name} COMMAND /usr/bin/python3 ${PROJECT_SOURCE_DIR}/tests/integration/router/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-      set_tests_properties(integration.router_${name} PROPERTIES TIMEOUT 600 LABELS integration)
-    endforeach()
-    set_tests_properties(integration.router_clients PROPERTIES FIXTURES_REQUIRED npm)
+if(TARGET dabbawal)
+  set(variant plain)
+  if(DW_SANITIZE STREQUAL "address")
+    set(variant asan)
+  elseif(DW_SANITIZE)
+    set(variant tsan)
+  elseif(DW_COVERAGE)
+    set(variant coverage)
   endif()
+  find_program(DW_PYTHON python3 HINTS /usr/bin) # the scripts import Debian's modules
+  file(CONFIGURE OUTPUT find_scripts.cmake CONTENT [[
+set(source "@PROJECT_SOURCE_DIR@")
+set(build "@PROJECT_BINARY_DIR@")
+set(variant @variant@)
+set(has_lua @DW_LUA@)
+set(python "@DW_PYTHON@")
+include("${source}/tests/scripts.cmake")
+]] @ONLY)
+  set_property(DIRECTORY APPEND PROPERTY TEST_INCLUDE_FILES ${CMAKE_CURRENT_BINARY_DIR}/find_scripts.cmake)
 endif()
 
-if(TARGET dabbawal-router AND DW_LUA)
-  set(two_phase_tests commands locks)
-  if(NOT DW_SANITIZE AND NOT DW_COVERAGE) # Python loads the library
-    list(APPEND two_phase_tests library)
+# Programs for users, which take their own arguments.
+if(TARGET dabbawal AND NOT DW_SANITIZE)
+  add_test(NAME demo.cluster COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/demo/demo.sh --bin ${PROJECT_BINARY_DIR})
+  set_tests_properties(demo.cluster PROPERTIES TIMEOUT 300 LABELS script)
+endif()
+if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
+  foreach(name regions disaster)
+    add_test(NAME demo.${name} COMMAND ${DW_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/demo/${name}.py --bin ${PROJECT_BINARY_DIR})
+    set_tests_properties(demo.${name} PROPERTIES TIMEOUT 300 LABELS script)
+  endforeach()
+  if(DW_LUA) # BullMQ is left out if npm could not reach its registry.
+    add_test(NAME clients.job_queues WORKING_DIRECTORY ${PROJECT_BINARY_DIR} COMMAND sh -c
+      "\"$0\" --bin . --kills 0 --jobs 5 --libraries rq $(test -e clients/installed && echo bullmq)" ${PROJECT_SOURCE_DIR}/bench/queues/trial.py)
+    set_tests_properties(clients.job_queues PROPERTIES TIMEOUT 600 LABELS script FIXTURES_REQUIRED npm)
   endif()
-  foreach(name ${two_phase_tests})
-    add_test(NAME integration.two_phase_${name} COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tests/integration/two_phase/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-    set_tests_properties(integration.two_phase_${name} PROPERTIES TIMEOUT 300 LABELS integration)
-  endforeach()
-endif()
-
-# The example for load balancers. What HAProxy sees does not depend on the build either.
-if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME integration.haproxy COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/haproxy/haproxy_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.haproxy PROPERTIES TIMEOUT 300 LABELS integration)
-endif()
-
-# The page at /, in Chromium: docs/monitoring/status-page.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME integration.page COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/status_page/page_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.page PROPERTIES TIMEOUT 600 LABELS integration)
-endif()
-
-# Certificates, what is closed, who did what: docs/operations/security/README.md, docs/operations/security/audit.md.
-if(TARGET dabbawal AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  foreach(part certs chains closed audit root)
-    add_test(NAME security.${part} COMMAND python3 ${PROJECT_SOURCE_DIR}/tests/integration/security/${part}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-    set_tests_properties(security.${part} PROPERTIES TIMEOUT 300 LABELS integration)
-  endforeach()
-endif()
-
-# Scripts. An install needs every target built; sanitized libraries can't be linked by a plain cc.
-if(TARGET dabbawal_shared AND NOT DW_SANITIZE)
-  add_test(NAME integration.install COMMAND ${PROJECT_SOURCE_DIR}/tests/install_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.install PROPERTIES TIMEOUT 300 LABELS integration)
-  add_test(NAME integration.subproject COMMAND nice ${PROJECT_SOURCE_DIR}/tests/subproject_test.sh ${PROJECT_SOURCE_DIR})
-  set_tests_properties(integration.subproject PROPERTIES TIMEOUT 3600 LABELS integration COST 170)
 endif()
 
 # The benches, shortly: that they run and their figures can be true. Speed is not a test's business.

@@ -2,6 +2,7 @@
 # One bench, shortly: it runs through, its output is valid JSON, and each figure is one that can be true. Nothing is
 # said about speed. Without a name: run.sh's report of two benches.
 # usage: bench_test.sh SOURCE_DIR BIN_DIR [NAME [FLAGS...]]
+# test: off
 set -euo pipefail
 source=$1 bin=$2 name=${3:-}
 dir=$(mktemp -d "${TMPDIR:-/tmp}/dabbawal-bench-test.XXXXXX")

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The README's embed example compiles and runs against an installed dabbawal: through pkg-config, shared and static.
 # CMake's find_package: bindings/embedding_test.sh.   usage: install_test.sh SOURCE_DIR BUILD_DIR
+# test: coverage
 set -euo pipefail
 source=$1
 build=$2

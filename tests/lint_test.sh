@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs clang-tidy (.clang-tidy), shellcheck, ruff and mypy. The files of the first release, listed in lint/first_release.txt, are exempt.
 # usage: lint_test.sh SOURCE_DIR BUILD_DIR      BUILD_DIR: has compile_commands.json
+# test: computes seconds=600
 set -uo pipefail
 cd "$1" || exit 1
 build=$2

@@ -5,6 +5,7 @@ lists its tests because CI has run them already.
 
 usage: readme_test.py SOURCE_DIR
 """
+# test: seconds=120
 
 import os
 import re

@@ -4,6 +4,7 @@
 #   FetchContent from a local git URL, ninja, clang, the programs too
 #   by itself, make, gcc, without the packages that only the programs need: the library
 # usage: subproject_test.sh SOURCE_DIR
+# test: computes seconds=400
 set -euo pipefail
 source=$1
 dir=$(mktemp -d "${TMPDIR:-/tmp}/dw-sub.XXXXXX")

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # House rules as a test: which way includes point, the two copies of the result codes, no promises left in code.
 # usage: tidy_test.sh SOURCE_DIR
+# test: computes
 set -uo pipefail
 cd "$1" || exit 1
 bad=0

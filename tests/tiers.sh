@@ -23,7 +23,7 @@ needs_full_setup='etcd_proc\.h|netns\.h|own_mounts|swift_start|/usr/bin/python3|
 # Tests that only compute and have no time limit inside. They run at low priority alongside all other tests of
 # `./dw test --rest`, which spend much of their time waiting.
 # shellcheck disable=SC2034 # read by run.sh
-background_tests='^(unit\.lint|integration\.subproject|sim\.seeds|sim\.replay|sim\.members|sim\.members_replay|sim\.regions|sim\.regions_replay)$'
+background_tests='^(lint|subproject|sim\.seeds|sim\.replay|sim\.members|sim\.members_replay|sim\.regions|sim\.regions_replay)$'
 
 is_quick() {
   local name=$1 source

@@ -1,22 +1,4 @@
-# Tests of the language bindings and the embedding guide. The C++ tests are built only if a C++ compiler is available.
-if(NOT DW_SANITIZE AND NOT DW_COVERAGE)
-  add_test(NAME bindings.python COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/python_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  add_test(NAME bindings.embedding COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/embedding_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  add_test(NAME bindings.wallet COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/wallet_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  add_test(NAME bindings.compilers COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/compilers_test.sh ${PROJECT_SOURCE_DIR})
-  add_test(NAME bindings.rust_and_go COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/rust_and_go_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(bindings.python bindings.embedding bindings.wallet bindings.compilers bindings.rust_and_go PROPERTIES TIMEOUT 300 LABELS bindings)
-  if(TARGET dabbawal_server)
-    foreach(name api lifetime wallet_service)
-      add_test(NAME bindings.python_${name} COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/python/${name}_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-    endforeach()
-    add_test(NAME bindings.python_wheel COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/python/wheel_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-    add_test(NAME bindings.counterparts COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/counterparts_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-    set_tests_properties(bindings.python_api bindings.python_lifetime bindings.python_wallet_service bindings.python_wheel bindings.counterparts
-      PROPERTIES TIMEOUT 300 LABELS bindings)
-  endif()
-endif()
-
+# The tests of the C++ header. They are built only if a C++ compiler is available.
 include(CheckLanguage)
 check_language(CXX)
 if(NOT CMAKE_CXX_COMPILER)

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Checks that dabbawal.hpp compiles without warnings with other compilers and standards. (cpp_test covers g++ with C++17.)
 # usage: compilers_test.sh SOURCE_DIR
+# test: computes
 set -euo pipefail
 program='#include <dabbawal.hpp>
 template class dabbawal::result<dw_lsn>;

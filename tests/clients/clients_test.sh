@@ -2,6 +2,7 @@
 # Runs common Redis clients with their default settings against a primary that is killed and restarted while they are
 # connected: node-redis and ioredis (the npm versions in package.json), redis-py, hiredis, and redis-cli with RESP2 and RESP3.
 # usage: clients_test.sh SOURCE_DIR BUILD_DIR
+# test: installs-npm seconds=100
 set -euo pipefail
 here=$1/tests/clients
 build=$2

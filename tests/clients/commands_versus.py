@@ -2,6 +2,7 @@
 
 usage: commands_versus.py SOURCE_DIR BUILD_DIR
 """
+# test:
 
 import sys
 

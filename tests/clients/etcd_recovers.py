@@ -3,6 +3,7 @@ switched off and on, the loss of all data, and a status that only root may read.
 
 usage: etcd_recovers.py SOURCE_DIR BUILD_DIR
 """
+# test:
 
 import base64
 import http.client

@@ -3,6 +3,7 @@ token becomes invalid, and each configuration mistake must produce a clear error
 
 usage: etcd_secure.py SOURCE_DIR BUILD_DIR
 """
+# test:
 
 import base64
 import json

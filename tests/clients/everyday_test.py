@@ -5,6 +5,7 @@ of its work, the primary is killed, and the job does the other half. The jobs fo
 
 usage: everyday_test.py SOURCE_DIR BUILD_DIR
 """
+# test: lua npm
 
 import os
 import select

@@ -3,6 +3,7 @@ Also loads the files of newer servers in from_redis_files/, and exchanges DUMP p
 
 usage: from_redis.py SOURCE_DIR BUILD_DIR
 """
+# test: asan coverage
 
 import ast
 import gzip

@@ -3,6 +3,7 @@
 Each line of scripts.txt is one script. Random patterns compare our pattern matcher with Lua's own, which Redis uses.
 usage: scripts_versus.py SOURCE_DIR BUILD_DIR [PATTERNS]
 """
+# test: lua
 
 import hashlib
 import random

@@ -3,6 +3,7 @@ users. A rejected client must get an error and no data, and the node must log th
 
 usage: secure_test.py SOURCE_DIR BUILD_DIR
 """
+# test: npm
 
 import json
 import os

@@ -3,6 +3,7 @@ client writes, and must lose no write. The test then revokes a certificate, repl
 
 usage: tls_change_over.py SOURCE_DIR BUILD_DIR
 """
+# test:
 
 import glob
 import json

@@ -11,6 +11,7 @@ of one millisecond, and the test waits until it has expired on both servers.
 
 usage: versus.py SOURCE_DIR BUILD_DIR [--seed FIRST] [--count SEQUENCES] [--types MODULE,...]
 """
+# test:
 
 import argparse
 import importlib

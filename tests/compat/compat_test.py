@@ -4,6 +4,11 @@ usage: compat_test.py SOURCE_DIR BUILD_DIR names|data|program            runs on
        compat_test.py SOURCE_DIR BUILD_DIR nodes RELEASE [OLD_BIN_DIR]   without OLD_BIN_DIR, builds RELEASE from the project's history
        compat_test.py SOURCE_DIR BUILD_DIR make RELEASE                  regenerates the files of RELEASE, which BUILD_DIR must hold
 """
+# test: lock=stored_ports -- names
+# test: lock=stored_ports -- data
+# test: -- program
+# test: seconds=60 -- nodes 54d37e1
+# test: seconds=60 -- nodes 9fddb84
 
 import glob
 import json

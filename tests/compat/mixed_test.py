@@ -3,6 +3,7 @@ It must also block a feature of data format 3, and refuse all data that requires
 
 usage: mixed_test.py SOURCE_DIR BUILD_DIR [OLD_BIN_DIR]      without OLD_BIN_DIR, that release is built from the project's history
 """
+# test: seconds=60
 
 import subprocess
 import sys

@@ -2,6 +2,7 @@
 
 usage: monitoring_test.py SOURCE_DIR BUILD_DIR [--real-time]      --real-time: keep the configured delays (takes four minutes)
 """
+# test: seconds=60
 
 import http.server
 import json

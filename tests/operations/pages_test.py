@@ -5,6 +5,7 @@ usage: pages_test.py SOURCE_DIR BUILD_DIR [--show] [PAGE...]      --show: print 
 Each scenario function is named after its page. It starts with the cluster from three-nodes.md, with db1 as the primary.
 Every scenario except the last must leave the cluster in that state.
 """
+# test: seconds=60
 
 import contextlib
 import ctypes

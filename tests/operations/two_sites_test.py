@@ -5,6 +5,11 @@ usage: two_sites_test.py SOURCE_DIR BUILD_DIR [--real] [--show] [SCENARIO...]
 By default etcd has one member, and lost hosts refuse connections, so that no lease has to expire. With --real, etcd has
 three members, the sites are 35 ms apart, a lost site is silent, and the nodes' timeouts have their defaults.
 """
+# test: -- continue_without_either_site
+# test: -- wait_for_either_site
+# test: -- lose_the_second_site
+# test: -- lose_etcd
+# test: -- run_without_etcd
 
 import base64
 import os

@@ -3,6 +3,7 @@
 # usage: packages_test.sh SOURCE_DIR BUILD_DIR [--long] [--no-boot] [--like VARIANT]
 #   --long     build the packages as they are shipped, with Debian's flags, and also test three nodes with etcd
 #   --no-boot  behave as on a machine that cannot run systemd in the root
+# test: seconds=400
 set -euo pipefail
 source=$(readlink -f "$1") build=$(readlink -f "$2")
 shift 2

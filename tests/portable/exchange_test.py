@@ -2,6 +2,7 @@
 
 usage: exchange_test.py SOURCE_DIR BUILD_DIR OTHER_BUILD_DIR
 """
+# test: off
 
 import glob
 import subprocess

@@ -5,6 +5,7 @@ failovers, crashes, archive outages and backups, and restores to 20 random point
 
 usage: backups.py SOURCE_DIR BUILD_DIR [SEED [EVENTS]]
 """
+# test: coverage
 
 import datetime
 import json

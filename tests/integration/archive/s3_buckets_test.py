@@ -5,6 +5,8 @@ usage: s3_buckets_test.py SOURCE_DIR BUILD_DIR minio|write_once
 minio       a real MinIO with versioning and Object Lock, from PATH or SOURCE_DIR/build/minio/bin; skipped without one
 write_once  a mock that refuses to overwrite or delete, with the error codes of GCS and R2
 """
+# test: -- minio
+# test: -- write_once
 
 import base64
 import hashlib

@@ -2,6 +2,7 @@
 
 usage: export_test.py SOURCE_DIR BUILD_DIR [TEST...]
 """
+# test: asan coverage
 
 import csv
 import gzip

@@ -2,6 +2,7 @@
 
 usage: plan_test.py SOURCE_DIR BUILD_DIR
 """
+# test: coverage
 
 import json
 import os

@@ -1,4 +1,5 @@
 """`dabbawal drill` with real daemons and a real etcd.   usage: drill_test.py SOURCE_DIR BUILD_DIR [TEST...]"""
+# test: coverage
 
 import json
 import os

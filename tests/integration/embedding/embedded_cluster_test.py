@@ -1,4 +1,5 @@
 """Tests programs that embed a node, beside daemons and under the tools.   usage: embedded_cluster_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: asan
 
 import base64
 import contextlib

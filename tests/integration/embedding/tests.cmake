@@ -9,7 +9,4 @@ if(TARGET dabbawal_server AND NOT DW_COVERAGE AND NOT DW_SANITIZE STREQUAL "thre
   target_link_libraries(embedding_both_host PRIVATE dabbawal::dabbawal dabbawal::server)
   target_compile_definitions(embedding_server_host PRIVATE WITH_SERVER)
   target_compile_definitions(embedding_both_host PRIVATE WITH_SERVER)
-  add_test(NAME integration.embedded_cluster
-    COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_LIST_DIR}/embedded_cluster_test.py ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  set_tests_properties(integration.embedded_cluster PROPERTIES TIMEOUT 300 LABELS integration ENVIRONMENT DW_LUA=${DW_LUA})
 endif()

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Encrypted stores, archives and restores, with real daemons: encrypted_files_test.py SOURCE BUILD."""
+# test: asan coverage
 import contextlib
 import json
 import os

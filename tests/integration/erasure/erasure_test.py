@@ -1,4 +1,5 @@
 """Tests what keeps an erasure open, what it survives, and bad input.   usage: erasure_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: coverage
 
 import os
 import pathlib

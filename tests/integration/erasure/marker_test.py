@@ -1,5 +1,6 @@
 """Writes marker strings through every feature, and searches all files: the data directories, the archive, the temporary
 directory and the daemons' output.   usage: marker_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: coverage
 
 import os
 import pathlib

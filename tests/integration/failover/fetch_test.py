@@ -1,4 +1,5 @@
 """Tests promotions that must first fetch commits, with real daemons.   usage: fetch_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: asan tsan coverage
 
 import base64
 import json

@@ -1,4 +1,5 @@
 """Tests what follows a change of primary, with real daemons and etcd.   usage: planned_change_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: asan tsan coverage
 
 import sys
 import time

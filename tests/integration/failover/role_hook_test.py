@@ -1,4 +1,5 @@
 """Tests --on-role-change and the failover report with real daemons.   usage: role_hook_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: coverage
 
 import json
 import os

@@ -1,4 +1,5 @@
 """Tests what daemons do after they have lost history or a site. Takes SOURCE_DIR BUILD_DIR [SCENARIO...]."""
+# test: asan tsan coverage
 
 import shutil
 import subprocess

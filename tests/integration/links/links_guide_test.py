@@ -2,6 +2,7 @@
 
 usage: links_guide_test.py SOURCE_DIR BUILD_DIR
 """
+# test: asan coverage lua
 
 import base64
 import json

@@ -1,4 +1,5 @@
 """Tests `dabbawal member`, `dabbawal cluster` and their Redis commands.   usage: member_commands_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: coverage
 
 import json
 import pathlib

@@ -3,6 +3,7 @@
 A node is killed with SIGKILL during each change. Every acknowledged write must be on every member at the end.
 usage: member_kills_test.py SOURCE_DIR BUILD_DIR [SEED]
 """
+# test: coverage
 
 import contextlib
 import json

@@ -1,4 +1,5 @@
 """Membership changes in a cluster with TLS and etcd.   usage: member_secure_failover_test.py SOURCE_DIR BUILD_DIR"""
+# test: coverage
 
 import json
 import pathlib

@@ -3,6 +3,7 @@ with an LSN that the new primary commits. The same command on the fenced node mu
 
 usage: fenced_writes_test.py SOURCE_DIR BUILD_DIR
 """
+# test: asan lua seconds=60
 
 import json
 import re

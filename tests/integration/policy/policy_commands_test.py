@@ -1,4 +1,5 @@
 """Tests `dabbawal policy`, and what policies do to Redis clients.   usage: policy_commands_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: coverage
 
 import json
 import pathlib

@@ -1,4 +1,5 @@
 """Tests `dabbawal doctor --compliance`, and runs the commands that it suggests.   usage: compliance_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: coverage
 
 import json
 import os

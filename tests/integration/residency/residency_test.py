@@ -1,4 +1,5 @@
 """Tests each way in which data leaves a node under residency rules.   usage: residency_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: coverage
 
 import json
 import pathlib

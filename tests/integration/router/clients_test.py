@@ -7,6 +7,7 @@ counter, and moves 1 from the shared key "bank" to its account twice: with MULTI
 and reads it back on another connection. Any error ends the program. When its standard input ends, the program prints
 each worker's name and number of rounds.
 """
+# test: lua npm
 
 import os
 import random

@@ -1,4 +1,5 @@
 """Tests dabbawal-router with real daemons. Usage: router_test.py SOURCE_DIR BUILD_DIR [TEST...]"""
+# test: asan tsan coverage lua
 
 import os
 import pathlib

@@ -1,4 +1,5 @@
 """Tests docs/guides/sharding.md: twemproxy, two routers and two clusters. Usage: sharding_test.py SOURCE_DIR BUILD_DIR"""
+# test: lua
 
 import os
 import shutil

@@ -2,7 +2,7 @@
 network, a slow disk, a slow CPU and an apply delay, and the primary must report each cause. It must also count writes in doubt,
 including after kill -9.
 
-usage: forecast_test.py SOURCE_DIR BUILD_DIR LIBDWSLOW
+usage: forecast_test.py SOURCE_DIR BUILD_DIR
 """
 
 import contextlib
@@ -17,7 +17,8 @@ import threading
 import time
 import urllib.request
 
-SOURCE, BUILD, SLOW = sys.argv[1:4]
+SOURCE, BUILD = sys.argv[1:3]
+SLOW = f"{BUILD}/tests/libdwslow.so"
 sys.path.insert(0, f"{SOURCE}/tests/support")
 from processes import HOST, PATIENCE_S, Processes, await_, free_ports, http_ok  # noqa: E402
 

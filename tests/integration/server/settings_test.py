@@ -2,6 +2,7 @@
 
 usage: settings_test.py SOURCE_DIR BIN_DIR
 """
+# test: coverage
 
 import base64
 import fcntl

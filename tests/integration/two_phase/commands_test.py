@@ -1,4 +1,5 @@
 """Tests the commands of two-phase commit with real daemons: Redis clients, users, operators, the router and failovers."""
+# test: asan tsan coverage lua
 
 import json
 import os

@@ -1,4 +1,5 @@
 """Tests dw_commit_across with real daemons, through the Python package, and the example for PostgreSQL."""
+# test: lua
 
 import contextlib
 import glob

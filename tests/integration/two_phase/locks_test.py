@@ -1,4 +1,5 @@
 """Tests that each kind of Redis write respects the locks of a prepared transaction, and that no reader sees its writes."""
+# test: asan tsan coverage lua
 
 import pathlib
 
