@@ -1,5 +1,6 @@
 """Runs programs for a test in a separate folder, stops them at the end, and prints their logs if the test fails."""
 
+import http.client
 import os
 import random
 import resource
@@ -9,7 +10,6 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 
 HOST = "127.0.0.1"
 PATIENCE_S = 60
@@ -56,10 +56,38 @@ def await_(what, condition):
         time.sleep(min(max(0.02, 4 * (_cpu_seconds() - cpu_before)), 0.2))
 
 
+def eventually(what, look, good):
+    """Returns the first result of look() that is good. If none is, it prints the last one."""
+    last = []
+
+    def once():
+        last[:] = [look()]
+        return good(last[0])
+    try:
+        await_(what, once)
+    except SystemExit:
+        print(*last)
+        raise
+    return last[0]
+
+
+def fetch(port, path, body=None, headers=None, method=None, tls=None):
+    """Returns the status code, the headers and the text of an HTTP response. A request with a body is a POST by default."""
+    options = {"host": HOST, "port": port, "timeout": PATIENCE_S}
+    connection = http.client.HTTPSConnection(**options, context=tls) if tls else http.client.HTTPConnection(**options)
+    try:
+        connection.request(method or ("GET" if body is None else "POST"), path, body, headers or {})
+        response = connection.getresponse()
+        return response.status, response.headers, response.read().decode()
+    except http.client.HTTPException as error:
+        raise ConnectionError(f"incomplete response to {path}") from error
+    finally:
+        connection.close()
+
+
 def http_ok(port, path):
     try:
-        with urllib.request.urlopen(f"http://{HOST}:{port}{path}", timeout=2):
-            return True
+        return fetch(port, path)[0] == 200
     except OSError:
         return False
 
@@ -71,9 +99,10 @@ class Processes:
     def __enter__(self):
         return self
 
-    def run(self, name, *command):
+    def run(self, name, *command, env=None):
+        """`env` adds to this process's environment."""
         with open(f"{self.dir}/{name}.log", "a") as log:
-            p = subprocess.Popen([str(c) for c in command], stdout=log, stderr=subprocess.STDOUT)
+            p = subprocess.Popen([str(c) for c in command], stdout=log, stderr=subprocess.STDOUT, env={**os.environ, **(env or {})})
         self.running.append(p)
         return p
 
