@@ -2,7 +2,7 @@
 #
 # Each NAME_test.py and NAME_test.sh under tests/ is a test, and so is any other script there that has a "# test:" line. It is called
 # with SOURCE_DIR BUILD_DIR, and runs in the builds without instrumentation. Its name comes from its path:
-# integration/doctor/json_test.py is integration.doctor_json. Each "# test:" line registers the script once, with these words:
+# integration/doctor/json_test.py is integration.doctor.json. Each "# test:" line registers the script once, with these words:
 #   asan, tsan, coverage   also run it in that build
 #   lua                    it needs daemons that have Lua
 #   npm                    it needs the packages that the test with the word installs-npm installs
@@ -26,14 +26,8 @@ function(register_script path line)
   endif()
 
   string(REGEX REPLACE "(_test)?\\.(py|sh)$" "" name ${path})
-  cmake_path(GET name PARENT_PATH folder)
-  cmake_path(GET folder FILENAME subject)
-  if(folder MATCHES / AND name MATCHES "/[^/]*${subject}[^/]*$") # links/links_guide is links_guide
-    string(REPLACE /${subject}/ / name ${name})
-  endif()
-  string(JOIN _ name ${name} ${arguments})
-  string(REGEX REPLACE "^([a-z]+)/" "\\1." name ${name})
-  string(REPLACE / _ name ${name})
+  string(REPLACE / . name ${name})
+  string(JOIN . name ${name} ${arguments})
 
   set(labels script)
   set(properties "")
