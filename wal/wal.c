@@ -84,6 +84,7 @@ static int sync_segment(struct wal *w, struct segment *s) {
   if (w->opt.sync_times) latency_add(w->opt.sync_times, began, w->env->ops->mono_ns(w->env), 1);
   if (rc == DW_OK && s->synced < upto) s->synced = upto;
   if (rc == DW_OK && w->durable_lsn < lsn) w->durable_lsn = lsn;
+  assert(w->durable_lsn <= last_segment(w)->end_pos.lsn); /* a truncation waits for this sync */
   segment_close_unused(w, s);
   return rc;
 }
@@ -119,6 +120,7 @@ static int roll(struct wal *w, size_t need) {
   rc = segment_create(w, &old->end_pos, old->h.seq + 1, need, &s);
   if (rc) return rc;
   pthread_mutex_lock(&w->mu);
+  assert(old->synced == old->end); /* wal_sync only syncs the newest segment */
   s->base_bytes = old->base_bytes + old->end - WAL_SEGMENT_HEADER_BYTES;
   rc = segment_push(w, s);
   if (rc == DW_OK) {
@@ -216,6 +218,8 @@ static int write_frames(struct wal *w, struct wal_block **blocks, size_t n, bool
   uint64_t at = off + (marked ? WAL_MARK_BYTES : 0);
   for (size_t i = 0; i < n; i++) {
     const struct block_header *h = &blocks[i]->h;
+    assert(h->first_lsn == s->end_pos.lsn + 1);
+    assert(h->epoch >= s->end_pos.epoch);
     (void)segment_index_add(s, at, &s->end_pos); /* an index with holes is a slower index */
     tail_push(w, s->h.seq, at, blocks[i]);
     s->end_pos = (struct wal_pos){block_last_lsn(h), h->epoch, h->chain};

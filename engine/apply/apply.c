@@ -108,6 +108,8 @@ static void publish_format(dw_engine *e, uint32_t features) {
 
 /* Takes the result over into the engine's state. mu held. */
 static void apply_took(dw_engine *e, const struct apply_batch *b) {
+  assert(b->end.lsn >= e->applied.lsn);
+  assert(b->end.lsn <= e->gate.commit); /* only the holder of the apply role lowers the commit LSN */
   /* First: a thread that saw the upgrade's LSN applied with the old format would start a second upgrade. */
   if (b->newer.tag) publish_format(e, engine_features(e) | b->newer.features);
   if (b->newer.policies || (b->newer.users && policies_in_use(&e->policies))) policies_invalidate(&e->policies);
@@ -280,6 +282,7 @@ static int replay_read(struct replay *r, struct apply_batch *b, uint64_t *number
 
 static int replay_write(dw_engine *e, const struct apply_batch *b, struct store_file *file) {
   struct store *store = e->store->store;
+  assert(b->blocks[0]->h.first_lsn == e->applied.lsn + 1); /* the two threads write in log order */
   int rc = reserve_epochs(e, b);
   if (rc && file) store->ops->drop(file);
   if (rc) return rc;

@@ -1,6 +1,8 @@
 /* See commit_gate_run.h. */
 #include "engine/commit/commit_gate_run.h"
 
+#include <assert.h>
+
 #include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
 #include "engine/role/lease_end.h"
@@ -24,6 +26,7 @@ void commit_log_reached(dw_engine *e, dw_lsn written, dw_lsn durable, uint64_t n
 }
 
 void commit_log_truncated(dw_engine *e, dw_lsn lsn) {
+  assert(lsn >= e->applied.lsn);
   e->gate.written = e->gate.durable = lsn;
   if (e->gate.commit > lsn) e->gate.commit = lsn;
 }

@@ -205,8 +205,10 @@ static size_t take_group(dw_engine *e, struct request_list *group, struct run *r
 /* The group is in the log: LSNs, gate entries, the pending list. mu held. */
 static bool logged(dw_engine *e, struct request_list *group, const struct run *runs, size_t n_runs, uint64_t now) {
   bool sync = false;
+  assert(runs[0].block->h.first_lsn == e->gate.written + 1); /* conditional writes were decided for these LSNs */
   for (size_t i = 0; i < n_runs; i++) {
     const struct block_header *h = &runs[i].block->h;
+    assert(h->commit_count == runs[i].commits);
     gate_push(&e->gate, &(struct gate_entry){.last_lsn = block_last_lsn(h),
                                              .commits = h->commit_count,
                                              .need = h->need,
@@ -460,6 +462,7 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
     if (rc) {
       engine_stop(e, rc, done);
     } else {
+      assert(durable == e->gate.written); /* only the holder of the log role appends */
       uint64_t then = now;
       now = engine_now_ns(e);
       hold_synced(&e->writers.hold, now - then);

@@ -11,6 +11,7 @@
  */
 #include "engine/commit/pipeline.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -44,8 +45,16 @@ size_t pipeline_memory(const dw_engine *e) {
 }
 
 void pipeline_finish(dw_engine *e, struct write_request *r, int rc, struct request_list *done) {
+  assert(r->state != REQUEST_DONE);
   r->rc = rc;
   r->state = REQUEST_DONE;
+  if (rc) {
+    assert(request_lsn(r) == r->lsn); /* an error that means "nothing was written" is never given to a logged write */
+  } else if (!r->decided) {           /* a decided request has logged nothing itself */
+    assert(r->lsn && r->lsn <= e->applied.lsn);
+    assert(r->need.durability != DW_DURABILITY_DISK || r->lsn <= e->gate.durable);
+    assert(!e->tenure.fenced);
+  }
   if (r->admitted_cost) admission_leave(e, r);
   if (e->latency_stats.on) latency_stats_add_commit(e, r);
   if (rc == DW_OK)
@@ -137,6 +146,7 @@ void pipeline_advance(dw_engine *e) {
   uint64_t commits = e->gate.degraded_commits, now = engine_now_ns(e);
   e->latency_stats.now_ns = now;
   unsigned events = gate_advance(&e->gate, now);
+  assert(e->gate.commit <= e->gate.written);
   if (before <= e->applied.lsn) e->behind_since_ns = now;
   if (is_primary(e)) atomic_store_explicit(&e->commit_lsn, e->gate.commit, memory_order_release);
   char unnamed[GATE_UNNAMED_BYTES];

@@ -178,6 +178,7 @@ int epoch_start(dw_engine *e, uint64_t epoch, uint32_t reason, dw_history_gap ga
   if (rc == DW_OK) {
     pthread_mutex_lock(&e->mu);
     epochs_add(&e->epochs, &rec);
+    assert(rec.epoch > e->tenure.epoch);
     e->tenure.epoch = rec.epoch;
     pthread_mutex_unlock(&e->mu);
     history_epoch_begun(e, gap);

@@ -8,6 +8,7 @@
  * What is heard may be ahead of what the log holds (known_commit); the gate's commit is the smaller of the two.
  * There are no needs to wait for: the primary has decided.
  */
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -89,6 +90,9 @@ static int append_blocks(dw_engine *e, struct wal_block **blocks, size_t n, stru
   }
   cluster_time_seen(e, time);
   pthread_mutex_lock(&e->mu);
+  /* The WAL has checked the peer's blocks against its own end. These compare the engine's state with that end. */
+  assert(blocks[0]->h.first_lsn > e->gate.written);
+  assert(last->epoch >= e->tenure.epoch);
   commit_log_reached(e, block_last_lsn(last), 0, engine_now_ns(e));
   if (members->record) membership_swap(e, members);
   e->tenure.epoch = last->epoch;

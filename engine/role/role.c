@@ -16,6 +16,7 @@
  */
 #include "engine/role/role.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -504,6 +505,7 @@ static void gate_restart(dw_engine *e) {
   struct wal_stat st;
   wal_stat(e->wal, &st);
   dw_lsn commit = e->gate.commit;
+  assert(commit <= st.end.lsn);
   commit_reset(e, commit);
   commit_log_reached(e, st.end.lsn, st.durable_lsn, engine_now_ns(e));
   e->known_commit = commit;
@@ -597,6 +599,7 @@ static int begin_epoch(dw_engine *e, uint64_t epoch, dw_history_gap gap, dw_lsn 
   if (rc == DW_OK) {
     pthread_mutex_lock(&e->mu);
     gate_restart(e);
+    assert(e->gate.durable == e->gate.written); /* tail_need relies on it */
     e->tenure.recovered_lsn = e->gate.written;
     e->unapplied_bytes = 0;
     tail_enter(e, &tail);

@@ -347,7 +347,7 @@ static atomic_int answered;
 static void answer_one(dw_commit_fn fn) { /* mu held */
   struct request_list none;
   struct write_request *r = calloc(1, sizeof *r);
-  *r = (struct write_request){.fn = fn, .lsn = 1};
+  *r = (struct write_request){.fn = fn, .decided = true};
   request_list_init(&none);
   pipeline_finish(e, r, DW_OK, &none);
 }
