@@ -26,7 +26,8 @@ void live_options_store(struct live_options *t, const dw_options *o) {
 
 int engine_set_live_options(dw_engine *e, const dw_options *wanted) {
   dw_options o = *wanted;
-  o.apply_delay_ms = e->opt.apply_delay_ms; /* the priority depends on it */
+  o.apply_delay_ms = e->opt.apply_delay_ms;                            /* the priority depends on it */
+  o.region = o.primary = o.client_address = o.max_bytes_prefix = NULL; /* the checks read them, and they may be freed */
   const int rc = options_normalize(&o);
   if (rc) return rc;
   if (!live_options_allow_mode(e->opt.mode, o.mode))

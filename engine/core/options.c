@@ -2,6 +2,7 @@
 #include "engine/core/options.h"
 
 #include <stddef.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -121,7 +122,8 @@ static int options_check(const dw_options *o) {
   return DW_OK;
 }
 
-/* What the engine has copies of. */
+/* ---- options that cannot change ---- */
+
 #define FIELD(name)                                                                                                    \
   { #name, offsetof(dw_options, name), sizeof(((dw_options *)0)->name) }
 static const struct field {
@@ -130,52 +132,84 @@ static const struct field {
 } strings[] = {FIELD(region),         FIELD(listen),           FIELD(primary),   FIELD(repair_from), FIELD(peers),
                FIELD(client_address), FIELD(max_bytes_prefix), FIELD(tls_dir),   FIELD(tls_cert),    FIELD(tls_key),
                FIELD(tls_ca),         FIELD(tls_crl),          FIELD(tls_nodes), FIELD(archive),     FIELD(name)};
+#define STRINGS (sizeof strings / sizeof *strings)
 
-static const char **string_of(dw_options *o, size_t i) {
-  return (const char **)(void *)((char *)o + strings[i].at);
+static const struct field fixed_values[] = {FIELD(role),
+                                            FIELD(node_id),
+                                            FIELD(acks),
+                                            FIELD(segment_bytes),
+                                            FIELD(block_cache_bytes),
+                                            FIELD(memtable_bytes),
+                                            FIELD(heartbeat_ms),
+                                            FIELD(peer_timeout_ms),
+                                            FIELD(stay_follower),
+                                            FIELD(auto_rejoin),
+                                            FIELD(log),
+                                            FIELD(log_arg),
+                                            FIELD(record_cache_bytes),
+                                            FIELD(evict),
+                                            FIELD(max_bytes),
+                                            FIELD(tls),
+                                            FIELD(may_follow),
+                                            FIELD(may_follow_arg),
+                                            FIELD(archive_ms),
+                                            FIELD(apply_delay_ms),
+                                            FIELD(memory_bytes),
+                                            FIELD(on_role_change),
+                                            FIELD(on_role_change_arg)};
+
+/* The one allocation behind a copy of the options. `text` holds the strings in the order of `strings`. The first is
+ * `region`, which is never NULL, so the copy leads back here. */
+struct storage {
+  dw_options given; /* as the program passed them; their strings may have been freed */
+  char text[];
+};
+
+static struct storage *storage_of(const dw_options *copy) {
+  return (struct storage *)(uintptr_t)(copy->region - offsetof(struct storage, text));
 }
 
-static const struct field fixed_numbers[] = {FIELD(node_id),
-                                             FIELD(acks),
-                                             FIELD(segment_bytes),
-                                             FIELD(block_cache_bytes),
-                                             FIELD(memtable_bytes),
-                                             FIELD(heartbeat_ms),
-                                             FIELD(peer_timeout_ms),
-                                             FIELD(auto_rejoin),
-                                             FIELD(record_cache_bytes),
-                                             FIELD(evict),
-                                             FIELD(max_bytes),
-                                             FIELD(tls),
-                                             FIELD(archive_ms),
-                                             FIELD(apply_delay_ms),
-                                             FIELD(memory_bytes)};
-
-static int refuse_change(const char *name) {
-  return dw_fail(DW_INVALID, "nothing was changed: option %s cannot change while the engine is open", name);
+static const char *string_of(const dw_options *o, const struct field *f) {
+  return *(const char *const *)(const void *)((const char *)o + f->at);
 }
 
-int options_check_fixed(const dw_options *opened, const dw_options *wanted) {
-  dw_options usual, now = *opened, next = *wanted;
+static bool same_bytes(const dw_options *a, const dw_options *b, const struct field *f) {
+  return memcmp((const char *)a + f->at, (const char *)b + f->at, f->size) == 0;
+}
+
+static bool same_text(const char *wanted, const char *opened) {
+  return wanted && strcmp(wanted, opened ? opened : "") == 0;
+}
+
+/* A default may mean "not given", and a program may keep `role` and `primary` in step with its role changes. Neither
+ * can be refused, so they are listed in `kept`. */
+static int differs(const dw_options *wanted, const struct field *f, char kept[OPTIONS_KEPT_BYTES]) {
+  dw_options usual;
   defaults(&usual);
-  for (size_t i = 0; i < sizeof fixed_numbers / sizeof *fixed_numbers; i++) {
-    const size_t at = fixed_numbers[i].at, size = fixed_numbers[i].size;
-    const char *value = (const char *)wanted + at;
-    if (memcmp(value, (const char *)opened + at, size) != 0 && memcmp(value, (const char *)&usual + at, size) != 0)
-      return refuse_change(fixed_numbers[i].name);
-  }
-  next.primary = NULL; /* a role change or the coordinator may have overridden it at open */
-  for (size_t i = 0; i < sizeof strings / sizeof *strings; i++)
-    if (*string_of(&next, i) && !*string_of(&now, i)) return refuse_change(strings[i].name);
+  if (!same_bytes(wanted, &usual, f) && f->at != offsetof(dw_options, role) && f->at != offsetof(dw_options, primary))
+    return dw_fail(DW_INVALID, "nothing was changed: option %s cannot change while the engine is open", f->name);
+  const size_t n = strlen(kept);
+  snprintf(kept + n, OPTIONS_KEPT_BYTES - n, "%s%s", n ? ", " : "", f->name);
   return DW_OK;
 }
 
-static int copy_string(const char **s) {
-  if (!*s) return DW_OK;
-  size_t n = strlen(*s) + 1;
-  *s = strdup(*s);
-  return *s ? DW_OK : dw_fail_nomem(n);
+void options_set_given(const dw_options *copy, const dw_options *given) {
+  storage_of(copy)->given = *given;
 }
+
+int options_check_fixed(const dw_options *copy, const dw_options *wanted, char kept[OPTIONS_KEPT_BYTES]) {
+  const dw_options *given = &storage_of(copy)->given;
+  int rc = DW_OK;
+  kept[0] = 0;
+  for (const struct field *f = fixed_values; !rc && f < fixed_values + sizeof fixed_values / sizeof *f; f++)
+    if (!same_bytes(wanted, given, f)) rc = differs(wanted, f, kept);
+  for (const struct field *f = strings; !rc && f < strings + STRINGS; f++)
+    if (!same_bytes(wanted, given, f) && !same_text(string_of(wanted, f), string_of(copy, f)))
+      rc = differs(wanted, f, kept);
+  return rc;
+}
+
+/* ---- the engine's copy ---- */
 
 int options_normalize(dw_options *o) {
   if (o->mode == DW_MODE_DEFAULT) o->mode = DW_ASYNC;
@@ -188,22 +222,28 @@ int options_normalize(dw_options *o) {
 }
 
 int options_copy(dw_options *dst, const dw_options *src) {
-  dw_options o;
-  dw_options_init(&o);
-  if (src) o = *src;
-  int rc = options_normalize(&o);
+  dw_options given;
+  dw_options_init(&given);
+  if (src) given = *src;
+  dw_options o = given;
+  const int rc = options_normalize(&o);
   if (rc) return rc;
-  for (size_t i = 0; i < sizeof strings / sizeof *strings; i++) {
-    rc = copy_string(string_of(&o, i));
-    if (rc) {
-      while (i-- > 0) free((char *)(uintptr_t)*string_of(&o, i));
-      return rc;
-    }
-  }
+  size_t bytes = sizeof(struct storage);
+  for (const struct field *f = strings; f < strings + STRINGS; f++)
+    if (string_of(&o, f)) bytes += strlen(string_of(&o, f)) + 1;
+  struct storage *s = malloc(bytes);
+  if (!s) return dw_fail_nomem(bytes);
+  s->given = given;
   *dst = o;
+  char *next = s->text;
+  for (const struct field *f = strings; f < strings + STRINGS; f++) {
+    if (!string_of(&o, f)) continue;
+    memcpy((char *)dst + f->at, (const void *)&next, sizeof next);
+    next = stpcpy(next, string_of(&o, f)) + 1;
+  }
   return DW_OK;
 }
 
 void options_free(dw_options *o) {
-  for (size_t i = 0; i < sizeof strings / sizeof *strings; i++) free((char *)(uintptr_t)*string_of(o, i));
+  if (o->region) free(storage_of(o));
 }

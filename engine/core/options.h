@@ -8,9 +8,14 @@
 int options_normalize(dw_options *);
 /* Like options_normalize, on a copy that owns its strings. Release the copy with options_free. */
 int options_copy(dw_options *dst, const dw_options *src);
-/* Returns DW_INVALID if `wanted` asks for a new value of an option that cannot change at run time. A default value asks
- * for nothing. It does not read the strings. */
-int options_check_fixed(const dw_options *opened, const dw_options *wanted);
+/* Records what the program itself passed, if the library adjusted the options before it made the copy. Call it before
+ * the program gets the engine. */
+void options_set_given(const dw_options *copy, const dw_options *given);
+#define OPTIONS_KEPT_BYTES 512u
+/* Returns DW_INVALID if `wanted` has a new value for an option that cannot change at run time. `kept` receives the
+ * names of such options that differ but are tolerated. A string is read only if its pointer is not the one that was
+ * given. */
+int options_check_fixed(const dw_options *copy, const dw_options *wanted, char kept[OPTIONS_KEPT_BYTES]);
 void options_free(dw_options *);
 
 #endif

@@ -154,14 +154,16 @@ static int open_node(struct embedded_node *n, const char *dir, dw_options *opt, 
 int dw_open_coordinated(const char *dir, const dw_options *given_options, size_t options_size,
                         const dw_coordinator *given, size_t size, dw_engine **out) {
   CANCEL_GUARD;
-  dw_options opt;
+  dw_options whole;
   dw_coordinator c;
   if (!dir || !given_options) return dw_fail_null("dw_open_coordinated", dir ? "the dw_options" : "the directory");
   if (!given || !out) return dw_fail_null("dw_open_coordinated", given ? "the output pointer" : "the dw_coordinator");
   dw_coordinator_init(&c, sizeof c);
-  int rc = options_whole(&opt, given_options, options_size);
+  int rc = options_whole(&whole, given_options, options_size);
+  if (rc) return rc;
+  dw_options opt = whole;
   opt.primary = NULL;
-  if (rc == DW_OK) rc = options_normalize(&opt);
+  rc = options_normalize(&opt);
   if (rc == DW_OK) rc = sized_read(COORDINATOR, &c, given, size);
   if (rc == DW_OK) rc = check(&opt, &c);
   if (rc) return rc;
@@ -170,6 +172,7 @@ int dw_open_coordinated(const char *dir, const dw_options *given_options, size_t
   n->hooks = (struct daemon_hooks){.close = close_node, .owner = n};
   standard_fds_reserve();
   rc = open_node(n, dir, &opt, &c);
+  if (rc == DW_OK) options_set_given(engine_options(n->engine), &whole);
   const struct dw_message why = dw_error_keep();
   if (rc)
     (void)close_node(n);
@@ -220,6 +223,7 @@ int dw_regions_get(dw_engine *e, dw_regions *out) {
 int dw_options_change(dw_engine *e, const dw_options *given, size_t size) {
   CANCEL_GUARD;
   dw_options opt;
+  char kept[OPTIONS_KEPT_BYTES] = "";
   if (!e || !given) return dw_fail_null("dw_options_change", e ? "the dw_options" : "the engine");
   int rc = engine_ours(e);
   if (rc == DW_OK) rc = engine_refuse_read_only(e);
@@ -228,8 +232,10 @@ int dw_options_change(dw_engine *e, const dw_options *given, size_t size) {
   const unsigned call = engine_call_begin(e);
   const struct daemon_hooks *hooks = daemon_hooks_of(e);
   rc = hooks->has_settings ? dw_fail(DW_INVALID, "dw_server_open opened this engine, so use dw_server_set to change it")
-                           : options_check_fixed(engine_options(e), &opt);
+                           : options_check_fixed(engine_options(e), &opt, kept);
   if (rc == DW_OK) rc = engine_set_live_options(e, &opt);
+  if (rc == DW_OK && kept[0])
+    engine_log(e, DW_LOG_WARN, "dw_options_change cannot change these options, so they keep their values: %s", kept);
   if (rc == DW_OK && hooks->failover) failover_run_set_priority(hooks->failover, engine_live_options(e)->priority);
   engine_call_end(e, call);
   return rc;

@@ -11,6 +11,7 @@
 
 #include "replication/archive/bucket/bucket.h"
 #include "engine/core/daemon_hooks.h"
+#include "engine/core/options.h"
 #include "engine/encryption/encryption.h"
 #include "replication/archive/service.h"
 #include "replication/links/link_service.h"
@@ -358,6 +359,7 @@ int node_check_options(const dw_options *opt) {
 
 /* The engine is open: its replication. Closes it if that fails. */
 static int finish_open(dw_engine *e, const dw_options *opt, const struct options_told *told, dw_engine **out) {
+  if (opt) options_set_given(engine_options(e), opt);
   int rc = opt && (opt->listen || opt->primary || opt->peers) ? node_start(e, opt, told) : DW_OK;
   if (rc) {
     const struct dw_message why = dw_error_keep();

@@ -2,6 +2,7 @@
  *
  * With WITH_SERVER, it passes them to libdabbawal-server. Otherwise it uses libdabbawal and knows only a few of them.
  * While it is the primary, it writes keys. It prints each key that was acknowledged, and each new primary. */
+#include <dabbawal_admin.h>
 #include <dabbawal_server.h>
 #include <link.h>
 #include <locale.h>
@@ -51,7 +52,11 @@ static int open_node(dw_role role, const char *app_address, dw_engine **db) {
   c.cooldown_ms = 0;
   c.app_address = app_address;
   c.on_primary = on_primary;
-  return dw_open_coordinated(flag("--data"), &o, sizeof o, &c, sizeof c, db);
+  char region[100] = "";
+  o.region = region;
+  const int rc = dw_open_coordinated(flag("--data"), &o, sizeof o, &c, sizeof c, db);
+  memset(region, 'x', sizeof region - 1); /* the strings need not outlive the open, not even for dw_options_change */
+  return rc ? rc : dw_options_change(*db, &o, sizeof o);
 #endif
 }
 

@@ -1,4 +1,5 @@
 /* A public call does what its options ask or refuses, and each failure has its own message. */
+#include <stdio.h>
 #include <string.h>
 
 #include "dabbawal_admin.h"
@@ -72,23 +73,45 @@ START_TEST(a_staleness_bound_applies_at_the_weaker_levels) {
 }
 END_TEST
 
+static char kept[600]; /* the last warning of dw_options_change */
+
+static void keep_warning(void *arg, dw_log_level level, const char *line) {
+  (void)arg;
+  if (level == DW_LOG_WARN && strstr(line, "dw_options_change")) snprintf(kept, sizeof kept, "%s", line);
+}
+
+#define CHANGE_IS_REFUSED(field, value)                                                                                \
+  do {                                                                                                                 \
+    dw_options changed = o;                                                                                            \
+    changed.field = value;                                                                                             \
+    FAILS_WITH(dw_options_change(db, &changed, sizeof changed), DW_INVALID, "option " #field " cannot change");        \
+  } while (0)
+
 START_TEST(an_option_that_cannot_change_is_refused) {
+  char region[100] = "east", name[] = "db1";
   dw_options o;
   dw_options_init(&o);
   o.acks = 2;
   o.memory_bytes = 256u << 20;
-  o.region = "east";
+  o.region = region;
+  o.name = "db1";
+  o.log = keep_warning;
   dw_engine *db;
   ck_assert_int_eq(dw_open(dir, &o, &db), DW_OK);
+  memset(region, 'x', sizeof region - 1); /* as if it had been freed and reused */
+  o.name = name;                          /* the same text at another address */
   o.ack_timeout_ms = 5;
   ck_assert_int_eq(dw_options_change(db, &o, sizeof o), DW_OK);
-  o.acks = 3;
-  FAILS_WITH(dw_options_change(db, &o, sizeof o), DW_INVALID, "option acks cannot change");
+  CHANGE_IS_REFUSED(acks, 3);
+  CHANGE_IS_REFUSED(region, "west");
+  CHANGE_IS_REFUSED(name, "db2");
+  CHANGE_IS_REFUSED(archive, "file:///archive");
+  CHANGE_IS_REFUSED(log_arg, name);
   dw_options_init(&o);
+  o.primary = "127.0.0.1:7400";
   ck_assert_int_eq(dw_options_change(db, &o, sizeof o), DW_OK);
-  o.archive = "file:///archive";
-  FAILS_WITH(dw_options_change(db, &o, sizeof o), DW_INVALID, "option archive cannot change");
   ck_assert_int_eq(dw_close(db), DW_OK);
+  ck_assert_msg(strstr(kept, "values: acks, log, memory_bytes, region, primary, name"), "%s", kept);
 }
 END_TEST
 
