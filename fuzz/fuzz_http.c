@@ -11,6 +11,8 @@
  * libFuzzer's counters; cJSON, which is not ours to check, allocates from an arena; the process' own figures come from
  * the input instead of /proc. */
 #define metrics_process fuzz_metrics_process
+#define http_acceptor_job fuzz_job
+#define http_acceptor_run_job fuzz_run_job
 #include "replication/server/http/http.c" /* its handler is static */
 
 #include <cjson/cJSON.h>
@@ -79,6 +81,21 @@ enum MHD_Result MHD_queue_response(struct MHD_Connection *c, unsigned status, st
   queued_status = status;
   queued_count++;
   return MHD_YES;
+}
+
+/* ---- the acceptor's jobs, which run at once ---- */
+
+static struct page_job current_job;
+
+struct http_job *http_acceptor_job(struct MHD_Connection *c, size_t size) {
+  (void)c;
+  CHECK(size == sizeof current_job);
+  return &current_job.job;
+}
+
+void http_acceptor_run_job(struct MHD_Connection *c) {
+  (void)c;
+  current_job.job.run(&current_job.job);
 }
 
 /* ---- a node -------------------------------------------------------------------------------------------------- */
@@ -313,6 +330,7 @@ static void request(struct http_server *h, const char *method, const char *url, 
   void *state = NULL;
   size_t n = 0;
   queued_count = 0;
+  current_job = (struct page_job){0};
   enum MHD_Result rc = on_request(h, NULL, url, method, "HTTP/1.1", NULL, &n, &state);
   while (rc == MHD_YES && !queued_count && body) {
     n = body > 10 ? 10 : body;
@@ -323,8 +341,9 @@ static void request(struct http_server *h, const char *method, const char *url, 
     CHECK(rc == MHD_YES && n < given);
   }
   n = 0;
-  if (rc == MHD_YES && !queued_count) rc = on_request(h, NULL, url, method, "HTTP/1.1", NULL, &n, &state);
-  CHECK(rc == MHD_YES);
+  for (int calls = 0; calls < 3 && rc == MHD_YES && !queued_count; calls++)
+    rc = on_request(h, NULL, url, method, "HTTP/1.1", NULL, &n, &state);
+  CHECK(rc == MHD_YES && !current_job.job.output.data);
   check_response(url);
 }
 

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/store/store.h"
 #include "replication/failover/status.h"
 #include "replication/server/http/http_accept.h"
 #include "replication/server/http/status_page.h"
@@ -18,6 +19,7 @@
 #include "replication/server/status/status_json.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
+#include "wal/base/thread_pool.h"
 
 struct http_server {
   struct http_options opt;
@@ -173,9 +175,7 @@ static bool allowed(const char *method, const char *url) {
   return strcmp(method, MHD_HTTP_METHOD_OPTIONS) == 0 && i < sizeof pages / sizeof *pages && pages[i].options;
 }
 
-static bool needs_login(const struct http_server *h, const char *url) {
-  const size_t i = find_page(url);
-  if (i == sizeof pages / sizeof *pages || pages[i].audience == FOR_ALL) return false;
+static bool needs_login(const struct http_server *h, size_t i) {
   if (pages[i].audience == FOR_USERS_UNLESS_OPEN && h->opt.open_metrics) return false;
   struct login nobody = {0}; /* he may be `default` */
   const bool free_for_all = users_allow(h->opt.users, &nobody, PERM_MONITOR);
@@ -205,19 +205,82 @@ static int page_of_node(struct http_server *h, size_t i, struct page *p) {
   return rc;
 }
 
-static void make_page(struct http_server *h, struct MHD_Connection *c, const char *url, struct page *p) {
+static void page_unavailable(struct page *p) {
+  p->body.len = 0;
+  p->type = "text/plain; charset=utf-8";
+  page_text(p, MHD_HTTP_INTERNAL_SERVER_ERROR, "the node's status is temporarily unavailable; try again");
+}
+
+static void make_page(struct http_server *h, size_t i, bool for_browser, struct page *p) {
   *p = (struct page){.status = MHD_HTTP_OK, .type = "text/plain; charset=utf-8"};
-  size_t i = find_page(url);
-  if (i == sizeof pages / sizeof *pages) {
+  if (i == sizeof pages / sizeof *pages)
     page_text(p, MHD_HTTP_NOT_FOUND, "not found: try / /status /metrics /healthz /readyz /primary /replica /events");
+  else if (for_browser ? page_browser(p) : page_of_node(h, i, p))
+    page_unavailable(p);
+}
+
+/* A request for a page that is not a health check. Both the users and the status may have to be read from the disk. */
+struct page_job {
+  struct http_job job;
+  struct http_server *h;
+  size_t index;
+  bool for_browser;
+  enum { PAGE_NEW, PAGE_UNCHECKED, PAGE_NEEDS_LOGIN, PAGE_ALLOWED, PAGE_MADE } state;
+  struct page page; /* its body is in job.output */
+};
+
+static void run_page_job(struct http_job *job) {
+  struct page_job *j = (struct page_job *)job;
+  if (j->state == PAGE_UNCHECKED && needs_login(j->h, j->index)) {
+    j->state = PAGE_NEEDS_LOGIN;
     return;
   }
-  const int rc = strcmp(url, "/") == 0 && from_browser(c) ? page_browser(p) : page_of_node(h, i, p);
-  if (rc) {
-    p->body.len = 0;
-    p->type = "text/plain; charset=utf-8";
-    page_text(p, MHD_HTTP_INTERNAL_SERVER_ERROR, "the node's status is temporarily unavailable; try again");
+  make_page(j->h, j->index, j->for_browser, &j->page);
+  job->output = j->page.body;
+  j->state = PAGE_MADE;
+}
+
+/* Returns false if there is no page yet; the handler is then called again. */
+static bool page_from_job(struct http_server *h, struct MHD_Connection *c, const char *url, struct page *p) {
+  struct page_job *j = (struct page_job *)http_acceptor_job(c, sizeof *j);
+  if (!j) {
+    page_unavailable(p);
+    return true;
   }
+  switch (j->state) {
+  case PAGE_NEW:
+    atomic_fetch_add(&h->requests, 1);
+    j->job.run = run_page_job;
+    j->h = h;
+    j->index = find_page(url);
+    j->for_browser = strcmp(url, "/") == 0 && from_browser(c);
+    j->state = PAGE_UNCHECKED;
+    /* After this return, libmicrohttpd stops reading. If the connection were suspended now, it would read again when it
+     * resumes, and drop a client that has shut down its sending side. */
+    return false;
+  case PAGE_UNCHECKED: break;
+  case PAGE_NEEDS_LOGIN: {
+    const char *why = "";
+    const enum http_verdict verdict = http_acceptor_login(c, url, &why);
+    if (verdict == HTTP_PENDING) return false;
+    if (verdict == HTTP_ALLOWED) {
+      j->state = PAGE_ALLOWED;
+      break;
+    }
+    page_text(p,
+              verdict == HTTP_UNKNOWN     ? MHD_HTTP_UNAUTHORIZED
+              : verdict == HTTP_FORBIDDEN ? MHD_HTTP_FORBIDDEN
+                                          : MHD_HTTP_SERVICE_UNAVAILABLE,
+              why);
+    return true;
+  }
+  default:
+    *p = j->page;
+    j->job.output = (struct buf){0};
+    return true;
+  }
+  http_acceptor_run_job(c);
+  return false;
 }
 
 /* ---- libmicrohttpd ------------------------------------------------------------------------------ */
@@ -262,18 +325,13 @@ static enum MHD_Result on_request(void *arg, struct MHD_Connection *c, const cha
     *upload_size = 0;
     return MHD_YES;
   }
-  const char *why = "";
-  const enum http_verdict verdict = needs_login(h, url) ? http_acceptor_login(c, url, &why) : HTTP_ALLOWED;
-  if (verdict == HTTP_PENDING) return MHD_YES;
-  atomic_fetch_add(&h->requests, 1);
-  if (verdict == HTTP_ALLOWED)
-    make_page(h, c, url, &p);
-  else
-    page_text(&p,
-              verdict == HTTP_UNKNOWN     ? MHD_HTTP_UNAUTHORIZED
-              : verdict == HTTP_FORBIDDEN ? MHD_HTTP_FORBIDDEN
-                                          : MHD_HTTP_SERVICE_UNAVAILABLE,
-              why);
+  const size_t i = find_page(url);
+  if (i == sizeof pages / sizeof *pages || pages[i].audience == FOR_ALL) {
+    atomic_fetch_add(&h->requests, 1);
+    make_page(h, i, false, &p);
+  } else if (!page_from_job(h, c, url, &p)) {
+    return MHD_YES;
+  }
   return answer(c, &p, NULL);
 }
 
@@ -282,7 +340,8 @@ int http_server_start(const struct http_options *opt, struct http_server **out) 
   if (!h) return dw_fail_nomem(sizeof *h);
   h->opt = *opt;
   h->opt.listen = NULL; /* borrowed */
-  int rc = http_acceptor_open(opt, on_request, h, &h->acceptor, &h->port);
+  int rc = thread_pool_acquire(store_thread_uncounted);
+  if (rc == DW_OK && (rc = http_acceptor_open(opt, on_request, h, &h->acceptor, &h->port))) thread_pool_release();
   if (rc)
     free(h);
   else
@@ -306,5 +365,6 @@ void http_server_tune(struct http_server *h, uint64_t max_staleness_ms, bool ope
 void http_server_stop(struct http_server *h) {
   if (!h) return;
   http_acceptor_close(h->acceptor);
+  thread_pool_release();
   free(h);
 }

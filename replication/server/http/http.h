@@ -1,5 +1,6 @@
 /* HTTP for operators: /metrics /healthz /readyz /status /events /primary /replica, and /: for browsers the page (status_page.h), for
- * programs a list of routes. One thread (http_accept.h).
+ * programs a list of routes. One thread (http_accept.h) answers the health checks itself, and leaves the other pages, which may
+ * wait for the disk, to the thread pool.
  * Where the node asks for a log-in, the four that load balancers need are free; the others are for users (http_auth.h). */
 #ifndef DW_HTTP_SERVER_H
 #define DW_HTTP_SERVER_H
@@ -10,7 +11,7 @@
 
 struct http_options {
   const char *listen; /* "host:port", port 0: any */
-  /* Fills what is asked for; called in the server's thread. Non-zero: answers 500. */
+  /* Fills what is asked for; a call for a health check must not block, and may run beside another call. Non-zero: answers 500. */
   int (*collect)(void *arg, struct node_view *);
   void *arg;
   _Atomic uint64_t max_staleness_ms; /* for /readyz, see node_ready */

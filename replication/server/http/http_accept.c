@@ -12,6 +12,7 @@
 #include "replication/server/security/preauth.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
+#include "wal/base/thread_pool.h"
 
 #define CONNECTIONS_MAX 256u
 #define CONNECTIONS_MAX_TLS 128u /* three descriptors each */
@@ -26,7 +27,8 @@ struct http_conn {
   int given;                   /* the socket that libmicrohttpd owns and closes */
   struct MHD_Connection *conn; /* NULL before libmicrohttpd starts the connection and after it closes it */
   bool suspended, end_shown;
-  atomic_bool proved;
+  atomic_bool may_resume; /* its password check or its job has ended */
+  struct http_job *job;
   unsigned handles; /* open libuv handles; this and the fields below are only for TLS */
   struct tls *tls;
   struct side {
@@ -49,6 +51,9 @@ struct http_acceptor {
   struct http_conn *conns;
   pthread_t thread;
   atomic_bool stop;
+  struct thread_pool_job worker;
+  pthread_mutex_t jobs_mu; /* guards the next two fields, and the private fields of their jobs */
+  struct http_job *queued, *running;
 };
 
 /* ---- running libmicrohttpd ------------------------------------------------------------------------- */
@@ -88,6 +93,58 @@ static void on_events(uv_poll_t *h, int status, int events) {
   on_soon(&((struct http_acceptor *)h->data)->soon);
 }
 
+/* ---- work in other threads ---- */
+
+static void resume_soon(void *arg) {
+  struct http_conn *v = arg;
+  atomic_store(&v->may_resume, true);
+  uv_async_send(&v->acceptor->wake);
+}
+
+static void free_job(struct http_job *job) {
+  buf_free(&job->output);
+  free(job);
+}
+
+static void run_jobs(void *arg) {
+  C_LOCALE_GUARD;
+  struct http_acceptor *d = arg;
+  pthread_mutex_lock(&d->jobs_mu);
+  for (struct http_job *job; (job = d->running = d->queued);) {
+    d->queued = job->next;
+    pthread_mutex_unlock(&d->jobs_mu);
+    job->run(job);
+    pthread_mutex_lock(&d->jobs_mu);
+    if (job->conn)
+      resume_soon(job->conn);
+    else
+      free_job(job);
+  }
+  pthread_mutex_unlock(&d->jobs_mu);
+}
+
+/* Returns the link to `job` in the queue, or else the queue's last link. Requires jobs_mu. */
+static struct http_job **link_to(struct http_acceptor *d, const struct http_job *job) {
+  struct http_job **link = &d->queued;
+  while (*link && *link != job) link = &(*link)->next;
+  return link;
+}
+
+/* The job leaves the queue, so the connection limit also limits the queue. run_jobs frees a job that is running. */
+static void end_request(struct http_conn *v) {
+  struct http_acceptor *d = v->acceptor;
+  struct http_job *job = v->job;
+  http_login_cancel(&v->caller);
+  if (!job) return;
+  v->job = NULL;
+  pthread_mutex_lock(&d->jobs_mu);
+  struct http_job **link = link_to(d, job);
+  if (*link) *link = job->next;
+  job->conn = NULL;
+  if (job != d->running) free_job(job);
+  pthread_mutex_unlock(&d->jobs_mu);
+}
+
 /* ---- closing a connection ---- */
 
 static void free_if_over(struct http_conn *v) {
@@ -95,7 +152,7 @@ static void free_if_over(struct http_conn *v) {
   preauth_forget(&v->acceptor->preauth, &v->s);
   *(v->prev ? &v->prev->next : &v->acceptor->conns) = v->next;
   if (v->next) v->next->prev = v->prev;
-  http_login_cancel(&v->caller);
+  end_request(v);
   tls_free(v->tls);
   buf_free(&v->outer.unsent);
   buf_free(&v->inner.unsent);
@@ -125,7 +182,7 @@ static void resume(struct http_conn *v) {
 /* libmicrohttpd sees EOF on its socket, and calls on_connection when it has finished with it. */
 static void end(struct http_conn *v) {
   preauth_forget(&v->acceptor->preauth, &v->s);
-  http_login_cancel(&v->caller);
+  end_request(v);
   close_side(&v->outer);
   close_side(&v->inner);
   if (v->conn) shutdown(v->given, SHUT_RDWR);
@@ -253,17 +310,11 @@ static bool open_relay(struct http_conn *v, const struct admitted_conn *e) {
   return false;
 }
 
-/* ---- logging in ------------------------------------------------------------------------------------ */
+/* ---- calls from the handler ---- */
 
 static struct http_conn *conn_of(struct MHD_Connection *c) {
   const union MHD_ConnectionInfo *info = MHD_get_connection_info(c, MHD_CONNECTION_INFO_SOCKET_CONTEXT);
   return info ? info->socket_context : NULL;
-}
-
-static void on_proved(void *arg) {
-  struct http_conn *v = arg;
-  atomic_store(&v->proved, true);
-  uv_async_send(&v->acceptor->wake);
 }
 
 enum http_verdict http_acceptor_login(struct MHD_Connection *c, const char *url, const char **why) {
@@ -276,6 +327,25 @@ enum http_verdict http_acceptor_login(struct MHD_Connection *c, const char *url,
   if (v->suspended) MHD_suspend_connection(c);
   preauth_watch(&v->acceptor->preauth, &v->s, v->suspended ? PREAUTH_PASSWORD : PREAUTH_LOGIN);
   return verdict;
+}
+
+struct http_job *http_acceptor_job(struct MHD_Connection *c, size_t size) {
+  struct http_conn *v = conn_of(c);
+  if (!v || v->s.line == PREAUTH_NONE) return NULL;
+  if (!v->job && (v->job = calloc(1, size))) v->job->conn = v;
+  return v->job;
+}
+
+void http_acceptor_run_job(struct MHD_Connection *c) {
+  struct http_conn *v = conn_of(c);
+  struct http_acceptor *d = v->acceptor;
+  v->suspended = true;
+  MHD_suspend_connection(c);
+  pthread_mutex_lock(&d->jobs_mu);
+  v->job->next = NULL;
+  *link_to(d, NULL) = v->job;
+  pthread_mutex_unlock(&d->jobs_mu);
+  thread_pool_schedule(&d->worker);
 }
 
 /* ---- accepting connections ---- */
@@ -303,7 +373,7 @@ static void on_answered(void *arg, struct MHD_Connection *c, void **state, enum 
   struct http_conn *v = conn_of(c);
   (void)state, (void)how;
   if (!v || v->s.line == PREAUTH_NONE) return;
-  http_login_cancel(&v->caller); /* cancel a password check that the request no longer needed */
+  end_request(v);
   d->preauth.served = true;
   preauth_forget(&d->preauth, &v->s);
   v->s.since_ns = preauth_now_ns();
@@ -323,7 +393,7 @@ static void admitted(void *arg, struct admitted_conn *e) {
     return;
   }
   v->s = (struct unauthenticated){.since_ns = e->since_ns, .expel = expel};
-  v->caller = (struct http_caller){.users = d->opt.users, .audit = d->opt.audit, .ready = on_proved, .arg = v};
+  v->caller = (struct http_caller){.users = d->opt.users, .audit = d->opt.audit, .ready = resume_soon, .arg = v};
   address_format((struct sockaddr *)&from, v->caller.peer, sizeof v->caller.peer);
   v->acceptor = d;
   v->given = e->fd;
@@ -367,7 +437,7 @@ static void close_handles(struct http_acceptor *d) {
 static void on_wake(uv_async_t *h) {
   struct http_acceptor *d = h->data;
   for (struct http_conn *v = d->conns; v; v = v->next)
-    if (atomic_exchange(&v->proved, false)) resume(v);
+    if (atomic_exchange(&v->may_resume, false)) resume(v);
   if (atomic_load(&d->stop)) close_handles(d);
 }
 
@@ -433,6 +503,8 @@ int http_acceptor_open(const struct http_options *opt, MHD_AccessHandlerCallback
     return dw_fail_errno(-err, "HTTP: cannot create the event loop");
   }
   d->opt = *opt;
+  d->worker = (struct thread_pool_job){.run = run_jobs, .arg = d};
+  d->jobs_mu = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
   uv_idle_init(&d->uv, &d->soon);
   d->soon.data = d;
   open_lobby(d);
@@ -455,6 +527,8 @@ void http_acceptor_close(struct http_acceptor *d) {
   atomic_store(&d->stop, true);
   uv_async_send(&d->wake);
   pthread_join(d->thread, NULL);
+  thread_pool_cancel(&d->worker);
+  pthread_mutex_destroy(&d->jobs_mu);
   uv_loop_close(&d->uv);
   free(d);
 }

@@ -19,10 +19,26 @@ struct http_acceptor;
 /* Starts listening, with the same errors as http_server_start. The handler is called in the acceptor's thread. */
 int http_acceptor_open(const struct http_options *, MHD_AccessHandlerCallback, void *arg, struct http_acceptor **out,
                        uint16_t *port);
-void http_acceptor_close(struct http_acceptor *);
+void http_acceptor_close(struct http_acceptor *); /* waits for a running job */
 
 /* Calls http_login for the handler's current request. On HTTP_PENDING the handler must not queue a response; it will
  * be called again. */
 enum http_verdict http_acceptor_login(struct MHD_Connection *, const char *url, const char **why);
+
+/* The part of a request that may wait for the disk. Jobs run one at a time, in the thread pool. */
+struct http_job {
+  void (*run)(struct http_job *);
+  struct buf output; /* freed with the job */
+  /* Private to http_accept.c. */
+  struct http_job *next;
+  struct http_conn *conn; /* NULL once the request has ended */
+};
+
+/* Returns the job of the handler's current request. The first call allocates it as the start of `size` zeroed bytes.
+ * The handler may use it until it returns. Returns NULL if memory runs out or the connection is being closed. */
+struct http_job *http_acceptor_job(struct MHD_Connection *, size_t size);
+/* Queues that job. The handler must not queue a response; it is called again when the job has run or the connection is
+ * being closed. The owner of the acceptor must have acquired the thread pool. */
+void http_acceptor_run_job(struct MHD_Connection *);
 
 #endif

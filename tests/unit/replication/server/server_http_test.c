@@ -282,9 +282,11 @@ static struct http_server *server;
 static char answer[65536];
 
 static atomic_uint full_collections;
+static atomic_bool disk_hangs;
 
 static int collect(void *arg, struct node_view *v) {
   full_collections += !v->for_health_check;
+  while (!v->for_health_check && disk_hangs) usleep(1000);
   *v = view;
   return *(int *)arg;
 }
@@ -301,8 +303,7 @@ static void teardown(void) {
   http_server_stop(server);
 }
 
-/* Sends bytes, reads until the server closes; the status code, 0 if there was no answer. */
-static int exchange(const char *request, size_t n) {
+static int send_request(const char *request, size_t n) {
   char address[32];
   int fd;
   snprintf(address, sizeof address, "127.0.0.1:%u", http_server_port(server));
@@ -312,12 +313,19 @@ static int exchange(const char *request, size_t n) {
     if (put <= 0) break;
     at += (size_t)put;
   }
+  return fd;
+}
+/* Reads until the server closes. Returns the status code, or 0 if there was no answer. */
+static int read_answer(int fd) {
   size_t len = 0;
   for (ssize_t got; len < sizeof answer - 1 && (got = recv(fd, answer + len, sizeof answer - 1 - len, 0)) > 0;)
     len += (size_t)got;
   answer[len] = 0;
   close(fd);
   return strncmp(answer, "HTTP/1.", 7) == 0 ? atoi(answer + 9) : 0;
+}
+static int exchange(const char *request, size_t n) {
+  return read_answer(send_request(request, n));
 }
 static int get(const char *method, const char *path) {
   char request[200];
@@ -335,6 +343,45 @@ START_TEST(health_checks_do_not_collect_the_whole_status) {
   for (size_t i = 0; i < sizeof checks / sizeof *checks; i++) ck_assert_int_ne(get("GET", checks[i]), 0);
   ck_assert_uint_eq(full_collections, 0);
   ck_assert(get("GET", "/status") == 200 && get("GET", "/metrics") == 200);
+  ck_assert_uint_eq(full_collections, 2);
+}
+END_TEST
+
+static const char metrics_request[] = "GET /metrics HTTP/1.0\r\n\r\n";
+
+/* Returns the connection of a request that waits in `collect`. */
+static int hang_a_request(void) {
+  full_collections = 0;
+  disk_hangs = true;
+  const int fd = send_request(metrics_request, strlen(metrics_request));
+  while (!full_collections) usleep(1000);
+  return fd;
+}
+
+START_TEST(health_checks_answer_while_other_pages_wait_for_the_disk) {
+  int fds[4] = {hang_a_request()};
+  for (size_t i = 1; i < 4; i++) fds[i] = send_request(metrics_request, strlen(metrics_request));
+  while (http_server_requests(server) < 4) usleep(1000);
+  close(fds[1]);
+  shutdown(fds[2], SHUT_WR); /* as netcat does */
+  ck_assert_int_eq(get("GET", "/healthz"), 200);
+  ck_assert_int_eq(get("GET", "/replica"), 503);
+  ck_assert_uint_eq(full_collections, 1);
+  disk_hangs = false;
+  for (size_t i = 0; i < 4; i++)
+    if (i != 1) ck_assert_int_eq(read_answer(fds[i]), 200);
+}
+END_TEST
+
+START_TEST(requests_that_time_out_behind_a_hung_read_are_dropped) {
+  http_server_stop(server);
+  const struct http_options o = {.listen = "127.0.0.1:0", .collect = collect, .arg = &collect_rc, .patience_ms = 2000};
+  ck_assert_int_eq(http_server_start(&o, &server), DW_OK);
+  const int running = hang_a_request();
+  ck_assert_int_eq(get("GET", "/status"), 0);
+  ck_assert_int_eq(read_answer(running), 0);
+  disk_hangs = false;
+  ck_assert_int_eq(get("GET", "/status"), 200);
   ck_assert_uint_eq(full_collections, 2);
 }
 END_TEST
@@ -569,6 +616,8 @@ int main(void) {
   tcase_set_timeout(t, 30);
   tcase_add_test(t, each_page_is_served_with_its_type);
   tcase_add_test(t, health_checks_do_not_collect_the_whole_status);
+  tcase_add_test(t, health_checks_answer_while_other_pages_wait_for_the_disk);
+  tcase_add_test(t, requests_that_time_out_behind_a_hung_read_are_dropped);
   tcase_add_test(t, a_status_table_carries_no_control_characters_to_the_terminal);
   tcase_add_test(t, a_status_table_says_who_leads_and_how_this_node_would_do);
   tcase_add_test(t, probes_turn_to_503_and_say_why);
