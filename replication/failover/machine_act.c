@@ -244,12 +244,24 @@ static bool follow_source(struct failover *f, const struct failover_member *sour
   return true;
 }
 
+/* The only node with the missed membership change may be cut off from the coordinator. A fetch without an address lets
+ * the node choose among the peers that answer it. A stream that still brings commits or a primary's news is left alone.
+ */
+static bool fetch_from_unlisted(struct failover *f, struct failover_action *a) {
+  if (f->now < max64(f->fetch_at, f->lost_ns + f->opt.candidate_wait_ns) || failover_primary_talks(f)) return false;
+  a->kind = FO_FOLLOW;
+  a->fetch = true;
+  f->fetch_at = f->now + f->opt.renew_ns;
+  return true;
+}
+
 static bool follow_next(struct failover *f, struct failover_action *a) {
   const struct failover_view *v = &f->view;
   if (f->promoting || f->stopping || f->st.primary || f->want_demote || f->now < f->follow_at) return false;
   if (f->state != FO_WAITING && f->state != FO_STANDING) return false;
   const struct failover_member *source = f->st.open ? failover_members_source(f) : NULL;
   if (source) return follow_source(f, source, a);
+  if (f->st.open && failover_members_source_unlisted(f) && fetch_from_unlisted(f, a)) return true;
   bool other = f->seen && v->has_leader && v->leader.node_id != f->opt.node_id && !failover_stranger(f);
   bool leads = other && v->leader.epoch && !f->st.removed;
   if (f->st.open ? !leads || strcmp(v->leader.address, f->st.following) == 0 : !open_as_follower(f, other))

@@ -246,7 +246,7 @@ bool failover_returns(const struct failover *f) {
 
 /* Followers that were told to follow each other, in a circle, hear from each other and from no primary: then nothing
  * confirms what they have. */
-static bool primary_talks(const struct failover *f) {
+bool failover_primary_talks(const struct failover *f) {
   return f->st.link_up && f->now < f->heard_ns + f->opt.ttl_ns;
 }
 
@@ -276,7 +276,8 @@ bool failover_held(const struct failover *f, char why[FAILOVER_WHY]) {
   else if (f->st.membership.no_vote && !f->st.primary)
     text = "it is not a voting member of the cluster; see 'dabbawal member list'";
   else if (failover_members_outdated(f) && !failover_returns(f))
-    text = "it has missed a change of the cluster's members, and may have been removed";
+    text =
+        "it has missed a change of the cluster's members, and may have been removed. Start a node that has that change";
   else if (failover_out_of_sync(f, failover_region(f)) && failover_out_of_sync(f, f->st.membership.old_region) &&
            !f->st.primary)
     text = "its region is recorded as out of sync, so it may lack acknowledged writes";
@@ -290,7 +291,7 @@ bool failover_held(const struct failover *f, char why[FAILOVER_WHY]) {
   else if (f->now < f->unsure_until_ns && !f->refused && !failover_returns(f))
     text = "the coordinator dropped the last primary's lease before it was due to expire, and that node is unreachable "
            "and may still act as primary";
-  else if (f->opt.keep && primary_talks(f) && !failover_returns(f))
+  else if (f->opt.keep && failover_primary_talks(f) && !failover_returns(f))
     text = "this node is still connected to the old primary, which may keep running without the coordinator";
   if (text) snprintf(why, FAILOVER_WHY, "%s", text);
   return text || (!failover_returns(f) && limited(f, why));

@@ -56,7 +56,7 @@ struct failover {
   /* the lease */
   uint64_t lease, valid_until_ns; /* 0: none */
   bool spent;                     /* the leader key was asked for with it: the next time there must be a new one */
-  uint64_t demote_at, renew_at, publish_at, look_at, grant_at, follow_at, probe_at, retry_at, resign_at;
+  uint64_t demote_at, renew_at, publish_at, look_at, grant_at, follow_at, fetch_at, probe_at, retry_at, resign_at;
   uint64_t renewed_ns; /* when the last renewal that was answered was sent */
   /* This leader may have been suspected meanwhile: its renewal counts, until then, once its member key is put anew. */
   bool anew;
@@ -67,7 +67,7 @@ struct failover {
   uint64_t heard_ns; /* nothing spoke against a primary at the other end of the link, by then */
 
   /* what was seen */
-  bool seen; /* a view at all */
+  bool seen;               /* a view at all */
   uint64_t recorded_epoch; /* the highest that any view has had on record for this cluster */
   struct failover_view view;
   uint64_t view_sent_ns, look_took_ns;
@@ -80,7 +80,8 @@ struct failover {
   uint64_t renewed_by_ns; /* its last renewal was not later; 0: unknown */
   uint64_t aged_ns;       /* when that was asked for last */
   uint64_t age_at, quick_until_ns;
-  uint64_t unsure_until_ns; /* the last lease may have ended before its time; by then its holder has stopped all the same */
+  uint64_t
+      unsure_until_ns; /* the last lease may have ended before its time; by then its holder has stopped all the same */
 
   /* standing */
   bool lost; /* there is no leader, or a dead one */
@@ -92,7 +93,7 @@ struct failover {
   struct failover_leader before; /* whom it replaces */
   uint64_t before_lsn;
   uint64_t term;
-  uint64_t claimed_over;  /* the log's epoch when it asked for the lease; UINT64_MAX: it was not open yet */
+  uint64_t claimed_over; /* the log's epoch when it asked for the lease; UINT64_MAX: it was not open yet */
 
   bool unleased;  /* primary without a lease, and nobody to ask for one */
   bool makes_way; /* fenced, and given a moment to be told whom to follow */
@@ -122,10 +123,13 @@ uint64_t failover_publish_due(const struct failover *);
 void failover_take_age(struct failover *, uint64_t idle_ns);
 /* The leader missed its renewals, as far as this node can see. */
 bool failover_suspect(const struct failover *);
+bool failover_primary_talks(
+    const struct failover *); /* the stream is catching up, or a primary has confirmed it recently */
 bool failover_fresh(const struct failover *, const struct failover_member *);
 uint32_t failover_count_last_hour(const struct failover *);
 void failover_report_limits(const struct failover *, struct failover_report *); /* the cool-down and the cap */
-/* machine_disk_full.c. Called with each new status; clears st.healthy while this node steps aside because its disk is full. */
+/* machine_disk_full.c. Called with each new status; clears st.healthy while this node steps aside because its disk is
+ * full. */
 void failover_judge_space(struct failover *);
 /* machine_successor.c. Called with each new status; `voted`: the node has just promised a newer epoch. */
 void failover_successor_step(struct failover *, bool voted);
@@ -144,9 +148,11 @@ bool failover_eligible(const struct failover *, const struct failover_member *);
 uint64_t failover_members_version(const struct failover *);
 /* Returns true if this node lacks a committed membership change, which may be its own removal. */
 bool failover_members_outdated(const struct failover *);
-/* Such a node may not stand, so it cannot fetch the change in a promotion. If there is no primary and no candidate has a
- * longer log, returns the voter that it should follow instead. Otherwise returns NULL. */
+/* Such a node may not stand, so it cannot fetch the change in a promotion. If there is no primary and no candidate has
+ * a longer log, returns the voter that it should follow instead. Otherwise returns NULL. */
 const struct failover_member *failover_members_source(const struct failover *);
+/* Returns true if the node needs such a voter, but no key in the coordinator shows a longer log. */
+bool failover_members_source_unlisted(const struct failover *);
 /* machine_regions.c. These take each new status, each view, and the answer to FO_REGIONS. */
 void failover_regions_step(struct failover *);
 void failover_regions_viewed(struct failover *);

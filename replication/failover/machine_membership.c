@@ -41,13 +41,27 @@ bool failover_members_outdated(const struct failover *f) {
   return f->view.has_record && f->st.membership.version < f->view.record.members_version;
 }
 
+static bool lacks_change(const struct failover *f) {
+  return f->lost && !f->st.removed && failover_members_outdated(f);
+}
+
+static bool may_have_change(const struct failover *f, const struct failover_member *m) {
+  const bool longer = m->epoch > f->st.epoch || (m->epoch == f->st.epoch && m->durable_lsn > f->st.durable_lsn);
+  const bool dead = f->view.has_leader && f->view.leader.node_id == m->node_id;
+  return longer && !dead && m->has_data && m->node_id != f->opt.node_id && failover_is_voter(f, m->node_id);
+}
+
+bool failover_members_source_unlisted(const struct failover *f) {
+  for (uint32_t i = 0; i < f->view.member_count; i++)
+    if (may_have_change(f, &f->view.members[i])) return false;
+  return lacks_change(f);
+}
+
 const struct failover_member *failover_members_source(const struct failover *f) {
   const struct failover_member *source = NULL;
-  if (!f->lost || f->st.removed || !failover_members_outdated(f)) return NULL;
+  if (!lacks_change(f)) return NULL;
   for (const struct failover_member *m = f->view.members; m < f->view.members + f->view.member_count; m++) {
-    const bool longer = m->epoch > f->st.epoch || (m->epoch == f->st.epoch && m->durable_lsn > f->st.durable_lsn);
-    if (!longer || !m->has_data || m->node_id == f->opt.node_id || !failover_is_voter(f, m->node_id)) continue;
-    if (f->view.has_leader && f->view.leader.node_id == m->node_id) continue; /* it is dead */
+    if (!may_have_change(f, m)) continue;
     if (failover_eligible(f, m)) return NULL;
     if (!source || failover_compare(&f->opt, m, source) > 0) source = m;
   }

@@ -229,8 +229,10 @@ static void *follow_main(void *arg) {
   struct failover_run *r = arg;
   const char *whom = r->follow_whom[0] ? r->follow_whom : NULL; /* stays while this runs */
   int (*const change)(dw_engine *, const char *) = r->follow_fetches ? change_role_fetch : dw_follow;
+  const bool steps_down = !whom && !r->follow_fetches;
   int rc;
-  while ((rc = whom || engine_role(r->engine) == DW_PRIMARY ? change(r->engine, whom) : DW_OK) == DW_LOCKED && !whom)
+  while ((rc = !steps_down || engine_role(r->engine) == DW_PRIMARY ? change(r->engine, whom) : DW_OK) == DW_LOCKED &&
+         steps_down)
     nanosleep(&(struct timespec){.tv_nsec = FOLLOW_RETRY_NS}, NULL);
   pthread_mutex_lock(&r->mu);
   r->following = false;
@@ -275,7 +277,8 @@ static void follow(struct failover_run *r, const char *address, bool fetch) {
     return;
   }
   int rc = follow_soon(r, address, fetch, why);
-  if (rc && rc != DW_TIMEOUT) say(r, DW_LOG_WARN, "coordinator: can't follow %s: %s", address, why);
+  if (rc && rc != DW_TIMEOUT)
+    say(r, DW_LOG_WARN, "coordinator: can't follow %s: %s", address[0] ? address : "a peer", why);
 }
 
 /* If it can't be noted on disk the engine acknowledges nothing all the same, but can't be promoted again before it has

@@ -115,7 +115,7 @@ int dw_rejoin(dw_engine *e, const char *primary) {
 
 int change_role_fetch(dw_engine *e, const char *source) {
   struct role_request r = {.fetch = true};
-  const int rc = take_address(&r, source);
+  const int rc = source ? take_address(&r, source) : DW_OK;
   return rc ? rc : role_call(e, &r);
 }
 
@@ -316,7 +316,7 @@ static void take_request(struct node *n, uint64_t now_ns) {
     promote_start(n, r, now_ns);
   } else if (engine_removed(n->e) && (r->primary[0] || r->rejoin)) {
     change_role_answer(n, DW_INVALID, REMOVED_TEXT);
-  } else if (r->fetch && follow_fetches_from(n, r->primary)) {
+  } else if (r->fetch && (!(r->primary[0] || look_longest_log(n, r->primary)) || follow_fetches_from(n, r->primary))) {
     change_role_answer(n, DW_OK, "");
   } else {
     c->rejoin = r->rejoin;

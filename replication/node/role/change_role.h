@@ -2,11 +2,19 @@
 #ifndef DW_REPLICATION_NODE_CHANGE_ROLE_H
 #define DW_REPLICATION_NODE_CHANGE_ROLE_H
 
+#include <stdbool.h>
+
 #include "dabbawal.h"
 
 /* Makes a follower fetch the log of `source` even if it has promised a higher epoch, and then return to its primary. A
  * fetch acknowledges nothing, so the promise is kept. Returns once the fetch is running. On a primary this is
- * dw_follow, and it has the same errors. For any thread but the loop thread. */
+ * dw_follow, and it has the same errors. For any thread but the loop thread.
+ * If `source` is NULL, look_longest_log chooses it; without one, the call does nothing and must be repeated. */
 int change_role_fetch(dw_engine *, const char *source);
+
+/* look.c, in the loop thread. Makes a follower ask its peers for their log positions. Returns true if an earlier answer
+ * shows a longer log than its own, and sets `address` to the peer with the longest. Running primaries do not count. */
+struct node;
+bool look_longest_log(struct node *, char address[DW_ADDRESS_BYTES]);
 
 #endif

@@ -11,8 +11,10 @@
 #include <string.h>
 
 #include "replication/election/lookout.h"
+#include "replication/election/promotion.h"
 #include "replication/node/node.h"
 #include "replication/node/role/asker.h"
+#include "replication/node/role/change_role.h"
 #include "wal/base/status.h"
 
 typedef unsigned long long ull;
@@ -20,9 +22,12 @@ typedef unsigned long long ull;
 struct look {
   struct node *n;
   struct lookout l;
-  uint64_t lost_ns; /* since when nothing confirms the data; 0: something does */
+  uint64_t lost_ns;         /* since when nothing confirms the data; 0: something does */
+  uint64_t search_until_ns; /* look_longest_log wants the peers to be asked until then */
   size_t count;
   struct asker peer[LOOKOUT_PEERS];
+  struct wal_pos
+      log_end[LOOKOUT_PEERS]; /* from each peer's last answer; zero if it is unreachable or a running primary */
 };
 
 /* ---- peers -------------------------------------------------------------------------------------- */
@@ -54,9 +59,11 @@ static void peer_pump(struct look *k, size_t i, uint64_t now_ns) {
   }
   if (state == ASKER_ANSWERED) {
     const struct msg_fenced *m = asker_take(a);
+    k->log_end[i] = m->has_data && (m->role != DW_PRIMARY || m->fenced) ? m->durable : (struct wal_pos){0};
     peer_identity_answered(n, i, m);
     if (k->l.asking) answered(k, i, m);
   } else if (state == ASKER_FAILED || peer_ids_late(&n->ids, i, now_ns)) {
+    k->log_end[i] = (struct wal_pos){0};
     peer_identity_failed(n, i, asker_refuser(a));
     if (k->l.asking) lookout_unreachable(&k->l, i);
   } else {
@@ -147,6 +154,21 @@ bool look_asked_all(const struct node *n) {
   return !n->look || !n->look->count || (n->look->l.end_ns && !n->look->l.asking);
 }
 
+bool look_longest_log(struct node *n, char address[DW_ADDRESS_BYTES]) {
+  struct look *k = n->look;
+  struct engine_positions own;
+  if (!k || n->role != DW_FOLLOWER) return false;
+  k->search_until_ns = node_now(n) + k->l.timeout_ns;
+  engine_positions(n->e, &own);
+  const struct wal_pos *longest = &own.tail;
+  for (size_t i = 0; i < k->count; i++) {
+    if (!promotion_has_more(&k->log_end[i], longest)) continue;
+    longest = &k->log_end[i];
+    snprintf(address, DW_ADDRESS_BYTES, "%.*s", DW_ADDRESS_BYTES - 1, k->peer[i].address);
+  }
+  return longest != &own.tail;
+}
+
 uint64_t look_pump(struct node *n, uint64_t now_ns) {
   struct look *k = n->look;
   struct engine_positions pos;
@@ -158,7 +180,7 @@ uint64_t look_pump(struct node *n, uint64_t now_ns) {
   engine_promised(n->e, &promise);
   struct lookout_self self = {.role = (dw_role)n->role,
                               .fenced = pos.fenced,
-                              .lost = lost(k, now_ns) || left_behind(n),
+                              .lost = lost(k, now_ns) || left_behind(n) || now_ns < k->search_until_ns,
                               .epoch = pos.tail.epoch,
                               .promised_epoch = promise.epoch};
   if (lookout_tick(&k->l, &self, now_ns, &which)) found(k, which);

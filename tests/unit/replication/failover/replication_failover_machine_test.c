@@ -707,6 +707,20 @@ START_TEST(it_fetches_that_change_if_it_has_promised_a_higher_epoch) {
 }
 END_TEST
 
+START_TEST(it_asks_its_peers_for_that_change_if_no_key_shows_a_longer_log) {
+  with_record();
+  view.record.members_version = 5;
+  st.membership.version = 4;
+  for (int attempt = 0; attempt < 2; attempt++) ck_assert(until(FO_FOLLOW) && act.fetch && !act.address[0]);
+  st.link_up = true; /* the fetch is running */
+  ck_assert(!until(FO_FOLLOW));
+  ck_assert_uint_eq(asked[FO_TAKE], 0);
+  st.link_up = false;
+  st.membership.version = 5;
+  ck_assert(!until(FO_FOLLOW));
+}
+END_TEST
+
 START_TEST(the_leader_records_a_membership_version_once_it_is_committed) {
   with_record();
   leads();
@@ -823,6 +837,7 @@ int main(void) {
   tcase_add_test(t, a_node_that_missed_a_membership_change_does_not_take_the_lease);
   tcase_add_loop_test(t, it_gets_that_change_from_a_follower_if_no_candidate_has_it, 0, 2);
   tcase_add_test(t, it_fetches_that_change_if_it_has_promised_a_higher_epoch);
+  tcase_add_test(t, it_asks_its_peers_for_that_change_if_no_key_shows_a_longer_log);
   tcase_add_test(t, the_leader_records_a_membership_version_once_it_is_committed);
   tcase_add_test(t, only_voters_are_waited_for);
   tcase_add_test(t, a_primary_neither_hands_over_nor_gives_way_to_a_node_without_a_vote);
