@@ -148,9 +148,19 @@ def a_fetch_outlasts_its_promotion_and_the_loss_of_its_source_loses_nothing(n1, 
     check_takeover(n2, n3, values)
 
 
+def a_missed_membership_change_is_fetched_from_a_node_without_a_coordinator(n1, n2, n3):
+    values = miss_a_membership_change(n1, n2, n3)
+    n3.process.terminate()  # a clean stop removes its key from etcd
+    n3.process.wait()
+    n3.start("--node-id", 3, "--mode", "sync", "--primary", n1.listen)
+    n2.start()
+    check_takeover(n2, n3, values)
+
+
 play(a_failover_fetches_from_a_node_with_priority_0_over_tls_and_with_encryption,
      a_failover_gets_a_checkpoint_from_a_node_without_a_coordinator,
      a_candidate_that_has_missed_a_membership_change_takes_over,
      it_also_does_if_it_has_voted_for_a_node_that_died,
+     a_missed_membership_change_is_fetched_from_a_node_without_a_coordinator,
      an_operator_promotes_past_a_delayed_follower,
      a_fetch_outlasts_its_promotion_and_the_loss_of_its_source_loses_nothing)

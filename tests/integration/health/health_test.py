@@ -1,5 +1,6 @@
 """Tests that a node does not report health that it lacks.   usage: health_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 
+import concurrent.futures
 import os
 import pathlib
 import shutil
@@ -226,7 +227,25 @@ def the_status_counts_more_open_erasures_than_it_reads(primary, follower):
     assert (erasures["total"], erasures["open"], len(erasures["list"])) == (300, 300, 16) and erasures["oldest_open_ms"] > 0, erasures
 
 
+def health_checks_answer_while_the_metrics_wait_for_the_disk(node):
+    start(node, "--durability", "os", "--block-cache", "1", "--record-cache", "1")
+    dabbawal("policy", "set", node.resp, "analytics:", "mode=async")
+    fill(node)
+    node.process.terminate()
+    node.process.wait()
+    start(node)
+    fault(node, "DW_HANG_READS").touch()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        metrics = pool.submit(node.page, "/metrics")
+        await_("the read to hang", fault(node, "DW_HANG_READS").read_text)
+        assert [node.page(path)[:3] for path in ("/healthz", "/readyz", "/primary", "/replica")] == ["200", "200", "200", "503"]
+        assert not metrics.done()
+        fault(node, "DW_HANG_READS").unlink()
+        assert metrics.result().startswith("200")
+
+
 play(a_damaged_table_is_reported, damage_is_remembered_until_the_store_is_replaced,
      protection_is_reduced_while_automatic_failover_is_off, the_status_counts_more_open_erasures_than_it_reads,
      a_failing_read_is_reported_and_a_hung_one_does_not_delay_the_shutdown,
+     health_checks_answer_while_the_metrics_wait_for_the_disk,
      stalled_commits_are_reported_with_their_cause, protection_is_full_only_if_another_region_can_take_over_with_all_writes)
