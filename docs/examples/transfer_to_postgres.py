@@ -20,7 +20,12 @@ import redis  # type: ignore[import]
 
 DEBIT = """if tonumber(redis.call('GET', KEYS[1]) or 0) < tonumber(ARGV[1]) then return redis.error_reply('not enough money') end
 return redis.call('DECRBY', KEYS[1], ARGV[1])"""
-CREDIT = """BEGIN;
+# Each participant must refuse an id whose time is an hour off, because a decider that has lost history relies on that.
+CREDIT = """SELECT abs(extract(epoch FROM now()) * 1000 - :id_ms) > 3600000 AS stale \\gset
+\\if :stale
+DO $$BEGIN RAISE 'the clocks of dabbawal and PostgreSQL differ by more than an hour'; END$$;
+\\endif
+BEGIN;
 UPDATE accounts SET balance = balance + :amount WHERE name = :'payee';
 INSERT INTO transfers VALUES (:'id', :'payee');
 PREPARE TRANSACTION :'gid';"""
@@ -56,20 +61,20 @@ def follow_decision(db: redis.Redis, gid: str) -> None:
     elif decision in ("aborted", "forgotten"):
         postgres("ROLLBACK PREPARED :'gid'", gid=gid)
     else:
-        print(f"{gid} needs an operator: this is not the cluster that decides it", file=sys.stderr)
+        print(f"{gid} needs an operator: this cluster is not its decider, or has lost history", file=sys.stderr)
 
 
 def transfer(db: redis.Redis, payer: str, payee: str, amount: int) -> None:
-    """dabbawal is participant 0, so its commit is the decision. After an error, run recover and look in `transfers`."""
+    """dabbawal is participant 0, so it prepares first and its commit decides. After an error, run recover and look in `transfers`."""
     if amount <= 0:
         raise ValueError("the amount must be positive")
     decider, txn = cluster_id(db), dabbawal(db, ("DW.TOKEN",))
     gid = f"dabbawal:{decider}:{txn}"
-    postgres(CREDIT, amount=amount, payee=payee, id=txn, gid=gid)
+    dabbawal(db, ("MULTI",), ("EVAL", DEBIT, 1, payer, amount), ("DW.PREPARE", txn, "DECIDER", decider, 0, 2))
     try:
-        dabbawal(db, ("MULTI",), ("EVAL", DEBIT, 1, payer, amount), ("DW.PREPARE", txn, "DECIDER", decider, 0, 2))
-    except redis.RedisError:
-        postgres("ROLLBACK PREPARED :'gid'", gid=gid)  # this is safe only because no commit has been sent
+        postgres(CREDIT, amount=amount, payee=payee, id=txn, id_ms=int(txn.replace("-", "")[:12], 16), gid=gid)
+    except subprocess.CalledProcessError:
+        dabbawal(db, ("DW.ABORT", txn))  # this is safe only because no commit has been sent
         raise
     dabbawal(db, ("DW.COMMIT", txn))
     postgres("COMMIT PREPARED :'gid'", gid=gid)

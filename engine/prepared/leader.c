@@ -4,6 +4,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
 #include "engine/format/features.h"
+#include "engine/prepared/horizon.h"
 #include "wal/base/status.h"
 
 static struct prepared_state *state_of(const struct write_view *v) {
@@ -27,20 +28,43 @@ static int see_record(void *arg, const struct value_head *head, const char *val,
   return rc ? rc : prepared_record_decode(buf_slice(&p->stored), &p->record);
 }
 
-/* A restored cluster has a new id, so no transaction from before that gap names it. A person may still ask it about
- * one. */
+/* horizon_set_context adds the rest. */
 struct prepared_context prepared_context_at(dw_engine *e, uint64_t now_ms) {
-  const dw_history h = history_get(e);
-  const bool restored = h.gap == DW_GAP_RESTORE;
-  return (struct prepared_context){prepared_cluster_id(e), now_ms, restored ? 0 : h.gap_ms, restored ? h.gap_ms : 0};
+  return (struct prepared_context){.cluster = prepared_cluster_id(e), .now_ms = now_ms};
+}
+
+static int see_horizon(void *horizon, const struct value_head *head, const char *val, size_t n) {
+  (void)head;
+  return horizon_decode((struct slice){(const uint8_t *)val, n}, horizon);
+}
+
+static int load_horizon(struct write_view *v, dw_history *history, struct horizon *h) {
+  *history = history_get(write_view_engine(v));
+  *h = (struct horizon){0};
+  const int rc = history->gap ? write_view_get(v, NS_PREPARED, HORIZON_KEY, 1, see_horizon, h) : DW_OK;
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+int prepared_horizon_update(struct write_view *v, const dw_token *id, dw_batch *out) {
+  uint8_t value[HORIZON_BYTES];
+  dw_history history;
+  struct horizon h;
+  const int rc = load_horizon(v, &history, &h);
+  if (rc || !horizon_note(&h, &history, id, &state_of(v)->record)) return rc;
+  horizon_encode(&h, value);
+  return batch_put_in(out, NS_PREPARED, HORIZON_KEY, 1, value, sizeof value);
 }
 
 int prepared_record_load(struct write_view *v, const dw_token *id, struct prepared_context *c) {
   static const enum prepared_kind kinds[] = {KIND_PREPARED, KIND_UNCONFIRMED, KIND_OUTCOME};
+  dw_history history;
+  struct horizon h;
   *c = prepared_context_at(write_view_engine(v), write_view_now_ms(v));
   int rc = prepared_load(v);
   if (rc) return rc;
   write_view_read_from_group(v);
+  if ((rc = load_horizon(v, &history, &h))) return rc;
+  horizon_set_context(&h, &history, c);
   for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
     const struct prepared_key key = prepared_key(kinds[i], id);
     if ((rc = write_view_get(v, NS_PREPARED, &key, sizeof key, see_record, state_of(v))) != DW_NOT_FOUND) return rc;

@@ -4,7 +4,7 @@
 #include "engine/core/internal.h"
 #include "engine/feed/filter.h"
 #include "engine/format/features.h"
-#include "engine/prepared/rules.h"
+#include "engine/prepared/horizon.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
@@ -112,12 +112,27 @@ static int read_one(dw_snapshot *snapshot, struct reading *reading) {
   return dw_fail(DW_NOT_FOUND, "this node has no record of the transaction %s", prepared_id_text(&reading->id).text);
 }
 
+static int see_horizon(void *horizon, const char *val, size_t n) {
+  return horizon_decode((struct slice){(const uint8_t *)val, n}, horizon);
+}
+
+static int read_context(dw_engine *e, dw_snapshot *snapshot, struct prepared_context *c) {
+  const dw_history history = history_get(e);
+  struct horizon h = {0};
+  struct value_head head;
+  const int rc =
+      history.gap ? engine_snapshot_look(snapshot, NS_PREPARED, HORIZON_KEY, 1, &head, see_horizon, &h) : DW_OK;
+  *c = prepared_context_at(e, cluster_time_now_ms(e));
+  horizon_set_context(&h, &history, c);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
 static int read_records(dw_engine *e, const dw_read_options *ro, const dw_token *id, struct reading *reading) {
   dw_snapshot *snapshot = NULL;
   if (engine_ours(e)) return DW_INVALID;
   const unsigned call = engine_call_begin(e);
   int rc = dw_snapshot_create(e, ro, &snapshot);
-  reading->context = prepared_context_at(e, cluster_time_now_ms(e));
+  if (rc == DW_OK) rc = read_context(e, snapshot, &reading->context);
   if (id) reading->id = *id;
   if (rc == DW_OK) rc = id ? read_one(snapshot, reading) : read_listed(snapshot, reading);
   dw_snapshot_destroy(snapshot);

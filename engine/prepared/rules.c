@@ -1,6 +1,7 @@
 /* See rules.h. */
 #include "engine/prepared/rules.h"
 
+#include "engine/clock/commit_clock.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/status.h"
 
@@ -34,14 +35,19 @@ bool rules_is_restored(const struct prepared_context *c, const struct prepared_r
   return is_from_backup(c, r) || (is_decider(r) && is_prepared_before_gap(c, r));
 }
 
+/* A gap whose time is still in the future was recorded by a wrong clock, and must not refuse every new id. */
 static bool is_made_before_gap(const struct prepared_context *c, const dw_token *id) {
-  return token_ms(id->bytes) <= c->gap_ms;
+  return token_ms(id->bytes) <= c->gap_ms && c->gap_ms <= c->now_ms + COMMIT_CLOCK_MAX_SKEW_NS / 1000000;
 }
 
-/* Returns true if the decision about an id without a record may be in the lost part of the history. A prepare accepts
- * an id from a clock that is ahead, so the id may be older than it looks. */
-static bool may_be_lost(const struct prepared_context *c, const dw_token *id) {
-  return c->gap_ms && token_ms(id->bytes) <= c->gap_ms + TOKEN_AHEAD_MS;
+static bool lacks_decision(const struct prepared_record *r) {
+  return r->state == DW_TXN_UNKNOWN || r->state == DW_TXN_FORGOTTEN;
+}
+
+/* Returns true if the decision may be in the lost part of the history. After any kind of gap, restored_ms is the
+ * horizon (horizon.h). */
+static bool may_be_lost(const struct prepared_context *c, const dw_token *id, const struct prepared_record *r) {
+  return lacks_decision(r) && c->restored_ms && token_ms(id->bytes) <= c->restored_ms;
 }
 
 bool rules_predates_gap(const struct prepared_context *c, const dw_token *id, const struct prepared_record *r) {
@@ -117,12 +123,12 @@ int rules_prepare(const struct prepared_context *c, const dw_token *id, const dw
   if (is_old(c->now_ms, id) || token_ms(id->bytes) > c->now_ms + TOKEN_AHEAD_MS)
     return dw_fail(DW_STALE, "nothing was done: the time in the transaction's id differs from the cluster's clock by "
                              "more than an hour; use a new id, and check the client's clock");
+  if (r->state == DW_TXN_FORGOTTEN) return refuse_finished(id, &(struct prepared_record){.state = DW_TXN_ABORTED});
   if (o && o->decider && !o->participant && is_made_before_gap(c, id))
     return dw_fail(DW_STALE,
                    "nothing was done: the transaction's id is from before a gap in this cluster's history, so "
                    "it may already have a decision; use a new id, and check the client's clock");
   *r = (struct prepared_record){.state = DW_TXN_PREPARED, .prepared_ms = c->now_ms, .cluster = c->cluster};
-  if (r->prepared_ms == c->gap_ms) r->prepared_ms++; /* it must not seem to predate the gap */
   if (o) r->flags = o->flags;
   if (!o || !o->decider) return DW_OK;
   r->participant = (uint8_t)o->participant;
@@ -156,8 +162,7 @@ static void finish(const struct prepared_context *c, const struct prepared_step 
   r->locks.n = 0;
 }
 
-/* Returns true if the step could contradict a decision that is in the lost part of the history. The abort of a later id
- * is safe without a record, because a caller aborts only what it has not tried to commit. */
+/* Returns true if the transaction began before the gap, so that the step could contradict a lost decision. */
 static bool needs_force(const struct prepared_context *c, const struct prepared_step *s,
                         const struct prepared_record *r) {
   if (r->state == DW_TXN_UNKNOWN) return is_made_before_gap(c, &s->id);
@@ -181,7 +186,8 @@ static int commit_or_abort(const struct prepared_context *c, const struct prepar
         "nothing was done: this cluster was restored, copied or promoted by force, so the decision about the "
         "transaction %s is unknown; see 'dabbawal prepared resolve'",
         prepared_id_text(&s->id).text);
-  finish(c, s, wanted, r);
+  /* A caller must be able to abort a refused prepare. If the id may be lost, that only stops a late prepare. */
+  finish(c, s, may_be_lost(c, &s->id, r) && !(s->flags & DW_PREPARED_FORCE) ? DW_TXN_FORGOTTEN : wanted, r);
   return DW_OK;
 }
 
@@ -196,7 +202,7 @@ static int ask_decider(const struct prepared_context *c, struct prepared_step *s
   if (prepared_kind_of(r) != KIND_OUTCOME && !is_decider(r))
     return dw_fail(DW_INVALID, "nothing was done: this cluster is not the decider of the transaction %s",
                    prepared_id_text(&s->id).text);
-  if (r->state == DW_TXN_UNKNOWN && (may_be_lost(c, &s->id) || token_ms(s->id.bytes) <= c->restored_ms)) return DW_OK;
+  if (may_be_lost(c, &s->id, r)) return DW_OK;
   if (r->state == DW_TXN_UNKNOWN)
     finish(c, s, is_old(c->now_ms, &s->id) ? DW_TXN_FORGOTTEN : DW_TXN_ABORTED, r);
   else if (s->action == PREPARED_CONFIRM)

@@ -7,6 +7,7 @@
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/membership/membership.h"
+#include "engine/prepared/horizon.h"
 #include "engine/prepared/leader.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/minmax.h"
@@ -157,6 +158,7 @@ int prepared_step_decide(void *step, struct write_view *v, dw_batch *out) {
   if (s->action != PREPARED_FORGET) rc = protect(v, s, r, was == KIND_PREPARED); /* a lost forget is repeated */
   if (rc == DW_OK && s->action == PREPARED_COMMIT) rc = add_writes(v, &s->id, r->writer, out);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_TWO_PHASE_COMMIT);
+  if (rc == DW_OK && s->action == PREPARED_COMMIT) rc = prepared_horizon_update(v, &s->id, out);
   if (rc == DW_OK) rc = delete_expired(e, c.now_ms, out);
   if (rc == DW_OK && was == KIND_PREPARED) rc = delete_record(out, KIND_WRITES, &s->id);
   if (rc == DW_OK && was != KIND_OUTCOME && was != prepared_kind_of(r)) rc = delete_record(out, was, &s->id);

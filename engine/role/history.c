@@ -72,7 +72,7 @@ int history_suspect(dw_engine *e) {
 static void end_unverified(dw_engine *e) {
   char *path = path_join(e->dir, FILE_NAME);
   pthread_mutex_lock(&e->node_mu);
-  if (path && env_remove_tree(e->env, path) == DW_OK) (void)e->env->ops->sync_dir(e->env, e->dir);
+  if (path && e->env->ops->unlink(e->env, path) == DW_OK) (void)e->env->ops->sync_dir(e->env, e->dir);
   e->history.unverified = false;
   pthread_mutex_unlock(&e->node_mu);
   free(path);

@@ -2,6 +2,7 @@
  * requests first, so that they work at the same time as the embedded ones. */
 #include "engine/core/engine.h"
 #include "engine/prepared/record.h"
+#include "engine/role/history.h"
 #include "replication/two_phase/coordinator.h"
 #include "replication/two_phase/credentials.h"
 #include "replication/two_phase/remote_part.h"
@@ -16,6 +17,7 @@ struct across {
   dw_across_options options;
   dw_token id;
   char decider[DW_CLUSTER_ID_BYTES];
+  uint64_t gap_epoch;                  /* of the decider, before any prepare was sent */
   char remotes[DW_LINK_REMOTES_BYTES]; /* for the options, if the caller has given none */
   struct coordinator machine;
   struct dw_message why;
@@ -31,6 +33,10 @@ static void cluster_of(const dw_participant *p, char out[DW_CLUSTER_ID_BYTES]) {
     memcpy(out, p->remote->connection.cluster, DW_CLUSTER_ID_BYTES);
   else
     cluster_id_text(p->engine, out);
+}
+
+static uint64_t gap_epoch_of(const dw_participant *p) {
+  return p->remote ? p->remote->connection.gap_epoch : history_get(p->engine).gap_epoch;
 }
 
 /* Returns the number of an earlier participant in the same cluster as participant i, or else i. */
@@ -96,13 +102,15 @@ static int receive_answer(const struct across *a, uint32_t i) {
   dw_remote *r = a->parts[i].remote;
   struct prepared_step step = step_of(a);
   const uint64_t deadline_ms = a->machine.deadline_ms;
-  if (a->machine.phase == COORDINATOR_PREPARE) return remote_part_receive_prepare(r, deadline_ms);
+  if (a->machine.phase == COORDINATOR_PREPARE) return remote_part_receive_prepare(r, i == 0, deadline_ms);
   return remote_receive_step(&r->connection, least(deadline_ms, remote_now_ms() + a->options.timeout_ms / 2), &step);
 }
 
 /* ---- the transaction ------------------------------------------------------------------------------- */
 
 static void answer(struct across *a, uint32_t i, int rc) {
+  if (rc == DW_OK && i == 0 && a->machine.phase == COORDINATOR_PREPARE)
+    rc = coordinator_check_decider(a->gap_epoch, gap_epoch_of(a->parts));
   if (!coordinator_answer(&a->machine, remote_now_ms(), i, rc)) return;
   dw_fail_prefix(rc, "participant %u", i);
   a->why = dw_error_keep();
@@ -174,6 +182,7 @@ static int begin(struct across *a) {
   }
   cluster_of(&a->parts[0], a->decider);
   int rc = chooses_remotes && !o->credentials && a->count > 1 ? add_nodes_of_decider(a) : DW_OK;
+  a->gap_epoch = gap_epoch_of(&a->parts[0]);
   if (rc == DW_OK) rc = dw_token_make(&a->id);
   const dw_prepare_options last = prepare_options(a, a->count - 1);
   return rc ? rc : prepare_check(&a->id, &last);

@@ -1,6 +1,8 @@
 /* See coordinator.h. */
 #include "replication/two_phase/coordinator.h"
 
+#include "wal/base/status.h"
+
 static void begin(struct coordinator *c, enum coordinator_phase phase, uint64_t participants, uint64_t now_ms) {
   c->phase = participants ? phase : COORDINATOR_DONE;
   c->unsent = participants;
@@ -24,6 +26,12 @@ bool coordinator_next(struct coordinator *c, uint64_t now_ms, uint32_t *particip
   c->in_flight |= UINT64_C(1) << *participant;
   c->unsent &= c->unsent - 1;
   return true;
+}
+
+/* Another participant may have asked before this prepare arrived, and the abort that it was told may be lost. */
+int coordinator_check_decider(uint64_t gap_before, uint64_t gap_after) {
+  if (gap_before == gap_after) return DW_OK;
+  return dw_fail(DW_CONFLICT, "the decider may have lost history during the prepare; try again");
 }
 
 static bool may_have_happened(int rc) {

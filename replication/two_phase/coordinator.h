@@ -34,6 +34,9 @@ struct coordinator {
 void coordinator_init(struct coordinator *, uint32_t participants, bool confirms, uint32_t timeout_ms, uint64_t now_ms);
 /* Returns false if there is nothing to send now: wait for an answer or, if none is outstanding, until retry_ms. */
 bool coordinator_next(struct coordinator *, uint64_t now_ms, uint32_t *participant);
+/* Gives the answer to report for a prepare that the decider has accepted. It takes the decider's dw_history.gap_epoch
+ * from before any prepare was sent, and from after this one. */
+int coordinator_check_decider(uint64_t gap_before, uint64_t gap_after);
 /* Returns true if the message of this answer is the best explanation of the coordinator's `rc` so far. */
 bool coordinator_answer(struct coordinator *, uint64_t now_ms, uint32_t participant, int rc);
 

@@ -123,12 +123,18 @@ int remote_receive_step(struct remote *r, uint64_t deadline_ms, struct prepared_
 
 /* ---- connecting ------------------------------------------------------------------------------------ */
 
+static uint64_t number_in(dw_bytes info, const char *name) {
+  char text[24];
+  remote_reply_field(info, name, text, sizeof text);
+  return strtoull(text, NULL, 10);
+}
+
 static int take_info(struct remote *r, dw_bytes info) {
-  char role[16], cluster[sizeof r->cluster], epoch[24];
+  char role[16], cluster[sizeof r->cluster];
   remote_reply_field(info, "role", role, sizeof role);
   remote_reply_field(info, "master_replid", cluster, sizeof cluster);
-  remote_reply_field(info, "dw_epoch", epoch, sizeof epoch);
-  r->epoch = strtoull(epoch, NULL, 10);
+  r->epoch = number_in(info, "dw_epoch");
+  r->gap_epoch = number_in(info, "dw_gap_epoch");
   if (strlen(cluster) != sizeof cluster - 1) return dw_fail(DW_IO, "the node does not report a cluster id");
   if (r->cluster[0] && strcmp(cluster, r->cluster) != 0)
     return dw_fail(DW_READ_ONLY,
@@ -143,10 +149,21 @@ static int take_info(struct remote *r, dw_bytes info) {
   return DW_OK;
 }
 
+int remote_send_info(struct remote *r) {
+  return remote_send(r, &(struct words){2, {{"INFO", 4}, {"replication", 11}}});
+}
+
+int remote_receive_gap(struct remote *r, uint64_t deadline_ms) {
+  dw_bytes reply = {"", 0};
+  const int rc = remote_receive(r, deadline_ms, &reply);
+  if (rc == DW_OK) r->gap_epoch = number_in(reply, "dw_gap_epoch");
+  return rc;
+}
+
 int remote_refresh(struct remote *r, uint64_t deadline_ms) {
   dw_bytes reply = {"", 0};
   if (remote_now_ms() < r->nodes_ms + NODES_FRESH_MS) return DW_OK;
-  int rc = remote_send(r, &(struct words){2, {{"INFO", 4}, {"replication", 11}}});
+  int rc = remote_send_info(r);
   if (rc == DW_OK) rc = remote_receive(r, deadline_ms, &reply);
   return rc == DW_OK && (rc = take_info(r, reply)) ? leave_node(r, rc) : rc;
 }

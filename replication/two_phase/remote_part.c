@@ -152,16 +152,18 @@ int remote_part_send_prepare(dw_remote *r, const dw_token *id, const dw_prepare_
   if (rc == DW_OK && r->selects)
     rc = buf_append(out, select, (size_t)snprintf(select, sizeof select, "SELECT %u\r\n", r->connection.database));
   if (rc) remote_disconnect(&r->connection);
-  return rc ? rc : remote_send(&r->connection, &w);
+  if (rc == DW_OK) rc = remote_send(&r->connection, &w);
+  return rc || o->participant ? rc : remote_send_info(&r->connection);
 }
 
 /* The first error is the cause of the later ones. */
-int remote_part_receive_prepare(dw_remote *r, uint64_t deadline_ms) {
+int remote_part_receive_prepare(dw_remote *r, bool is_decider, uint64_t deadline_ms) {
   struct dw_message why = {0};
   dw_bytes reply;
   int first = DW_OK;
-  for (size_t left = r->queued_count + r->selects + 2; left && r->connection.connected; left--) {
-    const int rc = remote_receive(&r->connection, deadline_ms, &reply);
+  for (size_t left = r->queued_count + r->selects + 2 + is_decider; left && r->connection.connected; left--) {
+    const int rc = is_decider && left == 1 ? remote_receive_gap(&r->connection, deadline_ms)
+                                           : remote_receive(&r->connection, deadline_ms, &reply);
     if (first || !rc) continue;
     first = rc;
     why = dw_error_keep();

@@ -17,8 +17,8 @@ struct dw_remote {
 
 /* Connects, and tries again until the deadline while the cluster may be in a failover. */
 int remote_part_connect(dw_remote *, uint64_t deadline_ms);
-/* Both need an open connection. */
+/* Both need an open connection. On the decider, they also update its `gap_epoch`, in the same round trip. */
 int remote_part_send_prepare(dw_remote *, const dw_token *id, const dw_prepare_options *);
-int remote_part_receive_prepare(dw_remote *, uint64_t deadline_ms);
+int remote_part_receive_prepare(dw_remote *, bool is_decider, uint64_t deadline_ms);
 
 #endif

@@ -31,6 +31,7 @@ struct resolver {
   atomic_bool started;
   pthread_t thread;
   pthread_cond_t changed;
+  dw_token oldest;                      /* the mutex */
   struct slot slots[DECIDERS_MAX_BUSY]; /* only for the thread */
 };
 
@@ -72,8 +73,16 @@ static void start_workers(struct resolver *r) {
   }
 }
 
-static int note_entry(void *resolver_shared, const dw_prepared *p) {
-  struct resolver_shared *shared = resolver_shared;
+struct scan {
+  struct resolver_shared *shared;
+  dw_token oldest;
+  uint64_t oldest_ms;
+};
+
+static int note_entry(void *scan, const dw_prepared *p) {
+  struct scan *s = scan;
+  struct resolver_shared *shared = s->shared;
+  if (p->state == DW_TXN_PREPARED && p->age_ms > s->oldest_ms) s->oldest = p->id, s->oldest_ms = p->age_ms;
   pthread_mutex_lock(&shared->mu);
   const int rc = deciders_note(&shared->deciders, p, remote_now_ms());
   pthread_mutex_unlock(&shared->mu);
@@ -83,12 +92,14 @@ static int note_entry(void *resolver_shared, const dw_prepared *p) {
 /* Requires the mutex. Whatever fails here is tried again at the next scan. */
 static void scan(struct resolver *r) {
   struct resolver_shared *shared = &r->shared;
+  struct scan found = {.shared = shared};
   pthread_mutex_unlock(&shared->mu);
   const uint64_t now_ms = remote_now_ms();
-  if (engine_role(shared->e) == DW_PRIMARY) (void)prepared_each(shared->e, NULL, note_entry, shared);
+  if (engine_role(shared->e) == DW_PRIMARY) (void)prepared_each(shared->e, NULL, note_entry, &found);
   prepared_summary_refresh(shared->e);
   join_workers(r, false);
   pthread_mutex_lock(&shared->mu);
+  r->oldest = found.oldest;
   deciders_drop(&shared->deciders, now_ms - least(now_ms, IDLE_MS), resolver_worker_close);
   start_workers(r);
 }
@@ -132,6 +143,15 @@ void two_phase_resolver_check(dw_engine *e) {
   pthread_mutex_lock(&r->shared.mu);
   if (!r->shared.stopping && !r->started) r->started = thread_start(&r->thread, run, r, "dw-resolver") == DW_OK;
   pthread_mutex_unlock(&r->shared.mu);
+}
+
+dw_token two_phase_resolver_oldest(dw_engine *e) {
+  struct resolver *r = prepared_resolver(e);
+  if (!r) return (dw_token){{0}};
+  pthread_mutex_lock(&r->shared.mu);
+  const dw_token oldest = r->oldest;
+  pthread_mutex_unlock(&r->shared.mu);
+  return oldest;
 }
 
 void two_phase_resolver_stop(dw_engine *e) {

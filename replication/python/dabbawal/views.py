@@ -200,7 +200,7 @@ class Transaction(_View):
         return self._end(_c.dw_txn_commit, how)
 
     def prepare(self, txn_id: Data, *, accept_risk: bool = False, how: dict[str, int] | None = None, **options: Any) -> int:
-        """Prepares a two-phase commit, and ends the transaction. The options are the fields of dw_prepare_options."""
+        """Prepares a two-phase commit, and ends the transaction. Prepare on the decider first. The options are those of dw_prepare_options."""
         options = {"flags": constants.PREPARED_ACCEPT_RISK if accept_risk else 0, **options}
         return self._end(_c.dw_txn_prepare, how, token_bytes(txn_id), options)
 

@@ -1,6 +1,7 @@
 """Tests what daemons do after they have lost history or a site. Takes SOURCE_DIR BUILD_DIR [SCENARIO...]."""
 # test: asan tsan coverage
 
+import os
 import shutil
 import subprocess
 import sys
@@ -91,6 +92,7 @@ def a_copy_that_has_caught_up_is_complete(a, b, c):
     b.start()
     await_("the copy to catch up", lambda: history(b) == ("", False))
     says(b.log(), "has now caught up")
+    assert not os.path.exists(f"{b.dir}/UNVERIFIED"), "its next start would suspect a copy again"
     await_copied(a, b, c)
     new = kill_and_promote(a, b, c)
     assert history(new) == ("", False) and new.status()["last_failover"]["sync_writes_safe"]
@@ -125,6 +127,10 @@ def an_operator_declares_a_snapshot(node):
     node.end()
     dabbawal("declare-copy", node.dir)
     assert history(node.start()) == ("copy", False) and decision(node, unheard) == "unknown"
+    ahead = f"{int(unheard[:8], 16) + 300:08x}{unheard[8:]}"  # by five hours, as if the snapshot's clock were behind
+    assert decision(node, ahead) == "unknown"
+    node.redis.execute_command("DW.ABORT", ahead, "ACCEPTRISK")
+    assert decision(node, ahead) == "unknown"
 
     def prepared_before_a_declaration():
         """On a slow machine, the resolver may abort it first."""

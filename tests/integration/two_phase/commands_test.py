@@ -61,9 +61,9 @@ class Client:
         return self.call("INFO replication").split("master_replid:")[1][:32]
 
 
-def run_guide(block, a, b):
+def run_guide(block, a, b, **variables):
     env = {**os.environ, "PATH": f"{os.path.abspath(BUILD)}:{os.environ['PATH']}", "A": address(a), "B": address(b), "DATA": b.dir,
-           "DABBAWAL_USER": "root", "DABBAWAL_PASSWORD_FILE": "b-password"}
+           "DABBAWAL_USER": "root", "DABBAWAL_PASSWORD_FILE": "b-password", **variables}
     if "user add" not in block:
         del env["DABBAWAL_USER"], env["DABBAWAL_PASSWORD_FILE"]
     strict = ["-e"] if "user add" in block else []  # a pasted transfer must be safe without it
@@ -252,10 +252,24 @@ def the_guide_aborts_after_a_refused_prepare(a1, a2, b):
         assert a1.redis.keys() == b.redis.keys() == [] and listed(a1) == listed(b) == []
 
 
-def healthy_deciders_are_found(a1, a2, a3, moved, b):
+def an_operator_gives_the_addresses_of_a_replaced_decider(moved, b):
+    c, at_decider = Client(b.start("--mode", "async").resp), Client(moved.start("--mode", "async").resp)
+    decider = at_decider.cluster()
+    with socket.socket() as refusing:
+        refusing.bind((HOST, 0))
+        txn = c.prepare(f"{RISK} DECIDER {decider} 1 2 REMOTES {HOST}:{refusing.getsockname()[1]}", "SET k 1")
+        at_decider.prepare(f"{RISK} DECIDER {decider} 0 2", txn=txn)
+        at_decider.expect(f"DW.COMMIT {txn}", "+OK")
+        await_("the status to name the transaction", lambda: b.status()["prepared"]["oldest_id"] == txn)
+        run_guide(guide_blocks("sh")[2], moved, b, decider=decider, options=RISK)
+        await_nothing_listed(moved, b)
+    assert c.call("GET k") == "1" and b.status()["prepared"]["oldest_id"] == ""
+
+
+def healthy_deciders_are_found(a1, a2, a3, b):
     start_sync(a1, a2, a3)
     c = Client(b.start("--mode", "async").resp)
-    decider, other = Client(a1.resp).cluster(), Client(moved.start("--mode", "async").resp).cluster()
+    decider = Client(a1.resp).cluster()
 
     def prepare(key, cluster, remotes):
         return c.prepare(f"{RISK} DECIDER {cluster} 1 2 REMOTES {remotes}", f"SET {key} 1")
@@ -269,12 +283,9 @@ def healthy_deciders_are_found(a1, a2, a3, moved, b):
         for i in range(70):
             prepare("dead" + str(i), f"{i + 1:032x}", silent if i % 2 else gone)
         prepare("through-a-follower", decider, f"{silent},{address(a2)}")
-        prepare("old-address", other, gone)
         await_("the resolver to find the primary", lambda: "through-a-follower" not in prepared())
         kill_and_promote(a1, a2, a3)
         prepare("through-the-old-primary", decider, address(a1))
-        assert "old-address" in prepared()
-        prepare("new-address", other, address(moved))
         await_("only the dead deciders to be left", lambda: prepared() == {f"dead{i}" for i in range(70)})
         b.end()
 
@@ -306,4 +317,5 @@ def a_dead_caller_and_failovers_behind_the_router(a1, a2, a3, b1, b2, b3):
 
 
 play(refusals_and_operators, users_and_credentials, a_refused_multi_runs_nothing, users_are_kept_apart,
-     the_guide_aborts_after_a_refused_prepare, healthy_deciders_are_found, a_dead_caller_and_failovers_behind_the_router)
+     the_guide_aborts_after_a_refused_prepare, an_operator_gives_the_addresses_of_a_replaced_decider,
+     healthy_deciders_are_found, a_dead_caller_and_failovers_behind_the_router)

@@ -11,9 +11,11 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 
 import redis
 from clusters import BUILD, HOST, PATIENCE_S, SOURCE, address, await_, await_nothing_listed, free_ports, guide_blocks, kill_and_promote, listed, play, start_sync
+from clusters import dabbawal as run_cli
 
 os.environ["DABBAWAL_LIBRARY"] = f"{BUILD}/libdabbawal.so"
 sys.path[:0] = [f"{SOURCE}/replication/python", f"{SOURCE}/docs/examples"]
@@ -189,6 +191,27 @@ def participants_learn_the_nodes_behind_a_router(a1, a2, b):
     assert entry["remotes"] == f"{HOST}:{port},{address(a1, a2)}", entry
 
 
+def a_gap_during_the_prepare_aborts(a, b):
+    """The router keeps the caller's connection, so the caller learns of the gap only with the reply to its prepare."""
+    for node in (a, b):
+        node.start("--mode", "async")
+    port, = free_ports(1)
+    a.processes.run("router", f"{BUILD}/dabbawal-router", f"--nodes={address(a)}", f"--resp={port}")
+    parts = [dabbawal.Remote(f"{HOST}:{port}", **PATIENT), dabbawal.Remote(address(b), **PATIENT)]
+
+    def commit():
+        for part in parts:
+            part.queue("INCR", "k")
+        dabbawal.commit_across(parts, remotes=address(a), accept_risk=True, **PATIENT)
+
+    run_cli("declare-copy", a.resp)
+    gap_ms = a.status()["history"]["gap_ms"]
+    await_("ids that are later than the gap", lambda: time.time() * 1000 > gap_ms + 1)
+    fails(dabbawal.Conflict, "lost history", commit)
+    commit()
+    assert a.redis.get("k") == b.redis.get("k") == b"1"
+
+
 def transfer_and_die(node, steps):
     """Runs the example, and kills it after that many of its requests."""
     def counted(function):
@@ -242,6 +265,9 @@ def a_transfer_to_postgres_is_killed_at_each_step(node, follower):
         with contextlib.suppress(redis.ResponseError):
             example.main([address(node), "transfer", "alice", "bob", "101"])
         assert example.postgres("SELECT count(*) FROM pg_prepared_xacts") == ["0"], "a refused payment has left a lock"
+        with contextlib.suppress(subprocess.CalledProcessError):
+            example.postgres(example.CREDIT, amount=1, payee="bob", id="0" * 32, id_ms=0, gid="stale")
+        assert example.postgres("SELECT count(*) FROM pg_prepared_xacts") == ["0"], "the id of a wrong clock was accepted"
         # The requests are: an id, the two prepares, the decision, PostgreSQL's commit, and the confirmation.
         for steps, moved in enumerate((0, 0, 0, 1, 2, 3), 1):
             caller = FORK.Process(target=transfer_and_die, args=(node, steps))
@@ -255,7 +281,9 @@ def a_transfer_to_postgres_is_killed_at_each_step(node, follower):
                 node.start()
                 await_("the follower", lambda: [f["state"] for f in node.status()["followers"]] == ["streaming"])
                 node.redis.set("settled", steps)
-            if steps == 2:
+            if steps == 2:  # only dabbawal has prepared, and it aborts by itself
+                await_nothing_listed(node)
+            if steps == 3:
                 example.main([address(node), "recover", "3600"])
                 assert example.postgres("SELECT count(*) FROM pg_prepared_xacts") == ["1"], "a young transfer was aborted"
             example.main([address(node), "recover"])
@@ -267,4 +295,4 @@ def a_transfer_to_postgres_is_killed_at_each_step(node, follower):
 
 
 play(the_total_survives_killed_callers_and_a_failover, a_transfer_to_postgres_is_killed_at_each_step, engines_remotes_and_refusals,
-     participants_learn_the_nodes_behind_a_router)
+     participants_learn_the_nodes_behind_a_router, a_gap_during_the_prepare_aborts)

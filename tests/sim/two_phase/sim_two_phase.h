@@ -29,10 +29,13 @@ struct bank {
   struct bank_world *w;
   char name[2], cluster_id[DW_CLUSTER_ID_BYTES];
   dw_mode mode;
-  int64_t clock_offset_ns;
+  int64_t clock_offset_ns, clock_error_ns; /* the error begins at a gap, and is corrected later */
   struct bank_node nodes[3], *primary, *follower, *deposed;
   struct bank_node copy; /* of a node's disk, if `disk` is not NULL; it does not run */
   bool copy_is_primary;
+  uint64_t copied_at, clock_wrong_until;
+  unsigned transfers_before_gap;
+  uint64_t gap_epoch, committed_id_ms; /* its latest gap, and the time of the first later transfer that it committed */
   dw_lsn second_site_upto; /* 0: there is none; UINT64_MAX: it has what the follower has; else it was lost here */
   uint64_t down_until, cut_until, follower_stalled_until, deposed_until, resolve_at;
 };
@@ -48,6 +51,7 @@ struct transfer {
     dw_prepare_options options;
   } parts[BANKS];
   struct coordinator coordinator;
+  uint64_t gap_epoch; /* of the decider, when the caller began */
   uint32_t timeout_ms;
   dw_txn_state outcome; /* the first that any cluster has given */
   bool running;         /* the caller is alive and has no result yet */
@@ -64,7 +68,8 @@ struct bank_world {
   unsigned transfers_n;
   struct bank_call *calls;
   enum { DISASTER_NONE, DISASTER_HISTORY, DISASTER_SITE } disaster;
-  struct rng r_disaster;
+  struct rng r_disaster, r_clocks;
+  bool wrong_clocks;             /* of the first cluster at its gaps, and of callers */
   unsigned transfers_before_gap; /* these may have lost a part in some cluster */
 };
 
@@ -101,7 +106,7 @@ void disaster_begin(struct bank_world *);
 void disaster_step(struct bank_world *);
 void disaster_end(struct bank_world *);
 void operator_step(struct bank *);
-void check_outcome(const struct bank *, const struct prepared_step *); /* of a step that has succeeded */
+void check_outcome(struct bank *, const struct prepared_step *); /* of a step that has succeeded */
 
 /* sim_two_phase_deciders.c. It has its own clock and random numbers, and uses the bank only to report a violation. */
 void check_deciders_are_reached(const struct bank *);

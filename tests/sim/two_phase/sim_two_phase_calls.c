@@ -18,6 +18,7 @@ struct bank_call {
   bool awaited;
   uint64_t arrives, deadline;
   int rc;
+  uint64_t gap_epoch;         /* of the cluster that has answered */
   struct write_stream stream; /* each call has its own connection */
 };
 
@@ -42,9 +43,14 @@ static void send_once(struct bank_call call) {
   travel(c);
 }
 
+/* Only the clocks stop a prepare that is repeated after a gap, and no real caller repeats one. */
 static void send_call(struct bank_call call) {
   struct bank_world *w = call.to->w;
   send_once(call);
+  if (w->wrong_clocks && call.prepares) {
+    if (!call.participant && rng_percent(&w->r_clocks, 25)) w->calls->arrives += rng_between(&w->r_clocks, 6, 12) * SEC;
+    return;
+  }
   call.awaited = false;
   if (w->faulty && rng_ppm(&w->r_network, w->network_ppm)) send_once(call);
 }
@@ -84,6 +90,7 @@ static void completed(void *arg, int rc, dw_lsn lsn) {
              rc ? dw_last_error() : dw_txn_state_name(c->step.state));
   if (rc == DW_OK && !c->prepares) check_outcome(c->to, &c->step);
   c->rc = rc;
+  c->gap_epoch = c->to->gap_epoch;
   c->state = CALL_ANSWERED;
   travel(c);
 }
@@ -110,7 +117,7 @@ void transfer_begin(struct bank_world *w) {
   t->timeout_ms = (uint32_t)PICK(r, 1000, 5000, 15000);
   const unsigned first = (unsigned)rng_below(r, BANKS), stride = (unsigned)rng_between(r, 1, 2);
   const struct bank *decider = &w->banks[first];
-  const uint64_t ms = bank_wall_ns(decider) / MS;
+  const uint64_t ms = bank_wall_ns(decider) / MS + (w->wrong_clocks ? PICK(&w->r_clocks, 0, 60, 1800) * 1000 : 0);
   for (int i = 0; i < 6; i++) t->id.bytes[i] = (uint8_t)(ms >> (40 - 8 * i));
   t->id.bytes[6] = 0x70, t->id.bytes[8] = 0x80;
   put_u32(t->id.bytes + 12, t->number);
@@ -123,6 +130,7 @@ void transfer_begin(struct bank_world *w) {
         .amount = i == payer ? -amount * (t->parts_n - 1) : amount,
         .options = {
             .decider = decider->cluster_id, .participant = i, .participants = t->parts_n, .remotes = decider->name}};
+  t->gap_epoch = decider->gap_epoch;
   coordinator_init(&t->coordinator, t->parts_n, rng_percent(r, 20), t->timeout_ms, w->now / MS);
   bank_trace(decider, "transfer %u begins with %u participants", t->number, t->parts_n);
 }
@@ -206,6 +214,8 @@ void calls_drop_resolver(struct bank *b) {
 static void deliver(struct bank_call *c, int rc) {
   struct bank_call next = {.to = c->resolver};
   c->awaited = false;
+  if (c->prepares && !c->participant && rc == DW_OK)
+    rc = coordinator_check_decider(c->transfer->gap_epoch, c->gap_epoch);
   if (c->transfer) (void)coordinator_answer(&c->transfer->coordinator, c->to->w->now / MS, c->participant, rc);
   if (!c->resolver || rc || !resolution_step(&c->step, &next.step)) return;
   c->to->w->stats->resolved += next.step.action != PREPARED_FORGET;

@@ -8,7 +8,7 @@
 /* ---- nodes ----------------------------------------------------------------------------------------- */
 
 uint64_t bank_wall_ns(const struct bank *b) {
-  return (uint64_t)((int64_t)(1700000000 * SEC + b->w->now) + b->clock_offset_ns);
+  return (uint64_t)((int64_t)(1700000000 * SEC + b->w->now) + b->clock_offset_ns + b->clock_error_ns);
 }
 
 static uint64_t mono_ns(void *arg) {
@@ -50,6 +50,8 @@ static void open_engine(struct bank_node *n, dw_role role, dw_history_gap gap) {
   o.sync_interval_ms = 10000;
   o.segment_bytes = o.memtable_bytes = 65536;
   o.retain_bytes = 1u << 30; /* a new follower copies the whole log */
+  o.retain_ms = UINT64_MAX;
+  o.listen = "node"; /* without it, a node retains no log for followers */
   o.zstd_level = 0;
   o.scrub_bytes_per_s = 0;
   o.role = role;
@@ -234,6 +236,7 @@ void bank_fail_over(struct bank *b) {
 void bank_copy(struct bank *b, const struct bank_node *n) {
   bank_trace(b, "a node is copied");
   b->copy.bank = b;
+  b->copied_at = b->w->now;
   b->copy_is_primary = n == b->primary;
   copy_node(&b->copy, n);
 }

@@ -8,40 +8,76 @@
 #include "engine/role/history.h"
 #include "tests/sim/two_phase/sim_two_phase.h"
 
+#define HOUR (3600 * SEC)
+
 /* ---- a decision never changes ---------------------------------------------------------------------- */
 
-void check_outcome(const struct bank *b, const struct prepared_step *s) {
+void check_outcome(struct bank *b, const struct prepared_step *s) {
   struct transfer *t = &b->w->transfers[get_u32(s->id.bytes + 12)];
   if (s->state != DW_TXN_COMMITTED && s->state != DW_TXN_ABORTED) return;
   if (t->outcome && t->outcome != s->state)
     bank_violation(b, "a decision never changes", "transfer %u is %s, but was %s before", t->number,
                    dw_txn_state_name(s->state), dw_txn_state_name(t->outcome));
   t->outcome = s->state;
+  if (s->action == PREPARED_COMMIT && !s->flags && t->number >= b->transfers_before_gap && !b->committed_id_ms)
+    b->committed_id_ms = get_big_endian(t->id.bytes, 6);
 }
 
 /* ---- lost history ---------------------------------------------------------------------------------- */
 
+/* A machine that starts from a snapshot may have the time of that snapshot. Some clocks are corrected before any write.
+ */
+static void set_wrong_clock(struct bank *b) {
+  struct bank_world *w = b->w;
+  b->clock_error_ns = rng_percent(&w->r_clocks, 70) ? -(int64_t)(w->now - b->copied_at) : (int64_t)(5 * HOUR);
+  b->clock_wrong_until = w->now + PICK(&w->r_clocks, 0, 0, 3, 20) * SEC;
+  bank_trace(b, "its clock is wrong by %lld s", (long long)(b->clock_error_ns / (int64_t)SEC));
+}
+
+static void correct_clock(struct bank *b) {
+  if (b->clock_wrong_until <= b->w->now) b->clock_error_ns = 0;
+}
+
+/* A user aborts a transfer whose commit may be lost. The protocol forbids that, but it must not become a decision. */
+static void abort_blindly(struct bank *b) {
+  struct bank_world *w = b->w;
+  for (const struct transfer *t = w->transfers; t < w->transfers + w->transfers_n; t++)
+    if (t->parts->bank == b && rng_percent(&w->r_clocks, 10))
+      calls_send(b, &(struct prepared_step){.action = PREPARED_ABORT, .id = t->id});
+}
+
 static void lose_history(struct bank *b) {
   struct bank_world *w = b->w;
   calls_drop_resolver(b);
+  if (w->wrong_clocks && b == w->banks) set_wrong_clock(b);
   bank_roll_back(b, (enum bank_return)rng_below(&w->r_disaster, BANK_RETURNS));
-  w->transfers_before_gap = w->transfers_n;
+  correct_clock(b);
+  w->transfers_before_gap = b->transfers_before_gap = w->transfers_n;
+  b->gap_epoch = history_get(b->primary->e).gap_epoch;
+  b->committed_id_ms = 0;
+  if (w->wrong_clocks) abort_blindly(b);
+}
+
+static void take_copy(struct bank *b) {
+  struct bank_world *w = b->w;
+  bank_copy(b, rng_percent(&w->r_disaster, 40) ? b->primary : b->follower);
+  if (w->wrong_clocks && b == w->banks && rng_percent(&w->r_clocks, 50)) w->now += 3 * HOUR;
 }
 
 /* The clusters' clocks differ, so the id of a later transfer can also seem to predate a gap. */
-static bool may_need_operator(const struct transfer *t) {
-  for (const struct transfer_part *p = t->parts; p < t->parts + t->parts_n; p++)
-    if (p->bank->primary->e && get_big_endian(t->id.bytes, 6) <= history_get(p->bank->primary->e).gap_ms) return true;
-  return t->number < t->parts->bank->w->transfers_before_gap;
+static bool may_need_operator(const struct transfer *t, const dw_prepared *p) {
+  return t->number < t->parts->bank->w->transfers_before_gap || (p->participant && p->predates_gap);
 }
 
-/* The decider cannot tell an id that it has never heard of from a lost one that a fast clock has made. */
+/* The decider cannot tell an id that it has not prepared from a lost one, until two hours after the id of its first
+ * commit. That id may be two hours later than the one that was seen here. */
 static bool is_unheard_soon_after_gap(const struct transfer *t, const dw_prepared *p) {
-  dw_engine *decider = t->parts->bank->primary->e;
+  const struct bank *decider = t->parts->bank;
   dw_prepared stored;
-  if (!decider || t->running || dw_prepared_get(decider, NULL, &p->id, &stored) != DW_NOT_FOUND) return false;
-  const uint64_t gap_ms = history_get(decider).gap_ms;
-  return gap_ms && get_big_endian(t->id.bytes, 6) <= gap_ms + DW_PREPARED_ID_MS;
+  if (!decider->primary->e || t->running || !history_get(decider->primary->e).gap) return false;
+  if (dw_prepared_get(decider->primary->e, NULL, &p->id, &stored) == DW_OK && stored.state != DW_TXN_FORGOTTEN)
+    return false;
+  return !decider->committed_id_ms || get_big_endian(t->id.bytes, 6) <= decider->committed_id_ms + 4 * HOUR / MS;
 }
 
 /* The operator knows the true outcome. The later transfers must finish without help. */
@@ -51,7 +87,7 @@ static int resolve_by_force(void *bank, const dw_prepared *p) {
   const enum prepared_action action = p->state != DW_TXN_PREPARED      ? PREPARED_FORGET
                                       : t->outcome == DW_TXN_COMMITTED ? PREPARED_COMMIT
                                                                        : PREPARED_ABORT;
-  if (may_need_operator(t) || is_unheard_soon_after_gap(t, p))
+  if (may_need_operator(t, p) || is_unheard_soon_after_gap(t, p))
     calls_send(b, &(struct prepared_step){.action = action, .id = p->id, .flags = DW_PREPARED_FORCE});
   return DW_OK;
 }
@@ -97,20 +133,23 @@ static void lose_second_site(struct bank *b) {
 
 void disaster_begin(struct bank_world *w) {
   if (w->seed - DISASTER_FIRST_SEED >= TWO_PHASE_SEEDS) return;
-  w->r_disaster = rng_make(w->seed, 6);
+  w->r_disaster = rng_make(w->seed, 6), w->r_clocks = rng_make(w->seed, 7);
+  w->wrong_clocks = w->seed % 4 == 3;
   w->disaster = w->seed % 4 ? DISASTER_HISTORY : DISASTER_SITE;
   for (size_t i = 0; w->disaster == DISASTER_SITE && i < BANKS; i++) require_second_site(&w->banks[i]);
 }
 
 void disaster_step(struct bank_world *w) {
+  correct_clock(w->banks);
   if (w->disaster != DISASTER_HISTORY || !rng_ppm(&w->r_disaster, 25000)) return;
   struct bank *b = &w->banks[rng_below(&w->r_disaster, BANKS)];
   if (b->copy.disk)
     lose_history(b);
   else
-    bank_copy(b, rng_percent(&w->r_disaster, 40) ? b->primary : b->follower);
+    take_copy(b);
 }
 
 void disaster_end(struct bank_world *w) {
+  w->banks->clock_error_ns = 0;
   for (size_t i = 0; w->disaster == DISASTER_SITE && i < BANKS; i++) lose_second_site(&w->banks[i]);
 }

@@ -13,6 +13,7 @@
 #include "engine/expiry/orphan_stats.h"
 #include "engine/policy/policies.h"
 #include "engine/read/key_count.h"
+#include "engine/role/history.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/clients.h"
 #include "replication/server/resp/commands/config.h"
@@ -134,6 +135,7 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   add(b, "dw_epoch:%llu\r\ndw_commit_lsn:%llu\r\ndw_applied_lsn:%llu\r\ndw_durable_lsn:%llu\r\ndw_degraded:%d\r\n",
       (unsigned long long)s->epoch, (unsigned long long)s->commit_lsn, (unsigned long long)s->applied_lsn,
       (unsigned long long)s->durable_lsn, s->degraded);
+  add(b, "dw_gap_epoch:%llu\r\n", (unsigned long long)history_get(c->s->e).gap_epoch); /* for dw_commit_across */
   if (s->staleness_ms == UINT64_MAX)
     add(b, "dw_staleness_ms:-1\r\n");
   else

@@ -10,6 +10,7 @@
 struct prepared_status {
   bool unknown; /* the node cannot read its store */
   struct prepared_summary summary;
+  dw_token oldest;
 };
 void prepared_status_get(dw_engine *, struct prepared_status *);
 /* Adds the member "prepared". Returns false if out of memory. */

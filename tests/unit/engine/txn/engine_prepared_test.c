@@ -740,7 +740,8 @@ START_TEST(after_a_gap_the_decider_decides_only_later_transactions) {
     OK(commit(&fresh));
     ck_assert(decision(&unheard, own_cluster) == (round ? DW_TXN_ABORTED : DW_TXN_UNKNOWN));
     OK(abort_it(&unheard));
-    ck_assert(decision(&unheard, own_cluster) == DW_TXN_ABORTED);
+    ck_assert(decision(&unheard, own_cluster) == (round ? DW_TXN_ABORTED : DW_TXN_UNKNOWN));
+    ck_assert_int_eq(prepare(writing(begin(), "k2"), &unheard, &o), DW_CONFLICT);
     pass(3 * HOUR);
     const dw_token cleanup = make_id(7);
     OK(abort_it(&cleanup)); /* a step deletes the expired outcomes */
@@ -753,6 +754,88 @@ START_TEST(after_a_gap_the_decider_decides_only_later_transactions) {
   OK(abort_it(&cleanup));
   ck_assert(listed() == 3 && decision(&a, own_cluster) == DW_TXN_COMMITTED); /* all three commits are unconfirmed */
   expect("k", "new");
+}
+END_TEST
+
+static dw_token id_in(uint64_t ms, uint8_t n) {
+  dw_token id = make_id(n);
+  put_big_endian(id.bytes, BEGIN_MS + atomic_load(&passed_ms) + ms, 6);
+  return id;
+}
+
+/* The clock is five hours behind at the gap, so the lost transaction seems to be from the future. */
+START_TEST(a_slow_clock_at_a_gap_invents_no_decision) {
+  const dw_prepare_options two = {.decider = own_cluster, .participants = 2, .flags = RISK};
+  const dw_prepare_options one = {.decider = own_cluster, .participants = 1, .flags = RISK};
+  start();
+  OK(prepare(writing(begin(), "earlier"), &a, &two));
+  const dw_token lost = id_in(5 * HOUR, 4);
+  if (_i)
+    restore_with(NULL);
+  else
+    OK(dw_declare_copy(e));
+  const struct hash128 cluster = prepared_cluster_id(e);
+  hash128_hex(&cluster, own_cluster);
+  ck_assert(decision(&lost, own_cluster) == DW_TXN_UNKNOWN);
+  OK(dw_prepared_abort(e, NULL, &lost, RISK, NULL));
+  ck_assert(decision(&lost, own_cluster) == DW_TXN_UNKNOWN);
+  ck_assert_int_eq(commit(&lost), DW_NOT_FOUND);
+  pass(60000);
+  b = make_id(5), c = make_id(6); /* no other cluster vouches for the times of these three commits */
+  OK(prepare(writing(begin(), "k"), &b, &one));
+  OK(commit(&b));
+  OK(prepare(writing(begin(), "k"), &c, &two));
+  OK(commit_by_force(&c));
+  OK(commit_by_force(&a));
+  pass(7 * HOUR);
+  const dw_token first = make_id(7), last = id_in(2 * HOUR, 8), beyond = id_in(2 * HOUR + 1, 9);
+  ck_assert(decision(&lost, own_cluster) == DW_TXN_UNKNOWN && decision(&beyond, own_cluster) == DW_TXN_UNKNOWN);
+  OK(prepare(writing(begin(), "k"), &first, &two));
+  OK(commit(&first));
+  close_engine();
+  open_engine();
+  ck_assert(decision(&lost, own_cluster) == DW_TXN_UNKNOWN && decision(&last, own_cluster) == DW_TXN_UNKNOWN);
+  ck_assert(decision(&beyond, own_cluster) == DW_TXN_ABORTED);
+  OK(dw_declare_copy(e));
+  const dw_token later = id_in(9 * HOUR, 10);
+  ck_assert_msg(decision(&later, own_cluster) == DW_TXN_UNKNOWN, "the horizon of an earlier gap was used");
+}
+END_TEST
+
+static bool predates_gap(const dw_token *id) {
+  dw_prepared entry;
+  OK(dw_prepared_get(e, NULL, id, &entry));
+  return entry.restored;
+}
+
+static uint64_t a_year_later(struct env *env) {
+  (void)env;
+  return (BEGIN_MS + HOUR * 24 * 365) * 1000000;
+}
+
+/* The clock is a year ahead only while the gap is recorded. It then stands still until a second gap. */
+START_TEST(a_fast_clock_at_a_gap_stops_no_later_transaction) {
+  const dw_prepare_options o = {.decider = own_cluster, .participants = 2, .flags = RISK};
+  dw_history history;
+  start();
+  OK(prepare(writing(begin(), "earlier"), &a, &o));
+  struct env_ops ops = *config.env->ops;
+  const struct env_ops *right = config.env->ops;
+  ops.wall_ns = a_year_later;
+  config.env->ops = &ops;
+  OK(dw_declare_copy(e));
+  config.env->ops = right;
+  OK(dw_history_get(e, &history));
+  ck_assert_uint_gt(history.gap_ms, dw_now_ms(e) + HOUR);
+  OK(prepare(writing(begin(), "k"), &b, &o));
+  ck_assert(predates_gap(&a) && !predates_gap(&b));
+  OK(dw_declare_copy(e));
+  ck_assert(predates_gap(&a) && predates_gap(&b));
+  pass(1000);
+  c = make_id(4);
+  OK(prepare(writing(begin(), "k2"), &c, &o));
+  OK(commit(&c));
+  ck_assert(decision(&a, own_cluster) == DW_TXN_UNKNOWN && decision(&b, own_cluster) == DW_TXN_UNKNOWN);
 }
 END_TEST
 
@@ -857,6 +940,8 @@ int main(void) {
   tcase_add_test(t, linked_keys_are_prepared_only_at_home_and_no_new_link_breaks_a_commit);
   tcase_add_test(t, a_restored_decider_answers_unknown_and_keeps_no_erased_key);
   tcase_add_loop_test(t, after_a_gap_the_decider_decides_only_later_transactions, 0, 2);
+  tcase_add_loop_test(t, a_slow_clock_at_a_gap_invents_no_decision, 0, 2);
+  tcase_add_test(t, a_fast_clock_at_a_gap_stops_no_later_transaction);
   tcase_add_test(t, a_long_list_is_counted_only_in_the_background);
   tcase_add_test(t, blocking_calls_wait_for_locks_and_lose_no_update);
   suite_add_tcase(s, t);

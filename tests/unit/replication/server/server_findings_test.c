@@ -103,6 +103,7 @@ static const struct {
     {PRIMARY("'multi_primary':{'links':[{'name':'a','state':'snapshot','lag_ms':10000}]},"), "warning", "link-behind",
      ""},
     {PRIMARY("'prepared':{'count':1,'oldest_ms':30000},"), "warning", "prepared-old", "its keys stay locked"},
+    {PRIMARY("'prepared':{'oldest_ms':30000,'oldest_id':'x'},"), "warning", "prepared-old", "The transaction x has"},
     {PRIMARY("'prepared':{'oldest_unconfirmed_ms':600000},"), "warning", "prepared-unconfirmed", ""},
     {PRIMARY("'write_stalled':true,"), "warning", "store-stalls", ""},
     {PRIMARY("'settings_differ':'x','security_warning':'y','audit_problem':'z',"), "warning", "settings-differ",
