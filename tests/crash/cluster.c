@@ -48,7 +48,7 @@ void cluster_open(struct crash_cluster *c, const char *dir, const struct cluster
       daemon_add_flag(d, "--acks=%d", plan->acks);
       daemon_add_flag(d, "--ack=%s", plan->ack);
       daemon_add_flag(d, "--durability=%s", plan->durability);
-      daemon_add_flag(d, "--ack-timeout=3000");
+      daemon_add_flag(d, "--ack-timeout=%d", WRITE_TIMEOUT_MS);
     }
     daemon_start(d);
   }

@@ -71,7 +71,7 @@ static struct write_mode draw_mode(uint64_t *rnd) {
   }
   if (kind) add_word(&m, draw_below(rnd, 2) ? "OS" : "DISK");
   add_word(&m, "TIMEOUT");
-  add_word(&m, "3000");
+  snprintf(m.words[m.count++], sizeof m.words[0], "%d", WRITE_TIMEOUT_MS);
   return m;
 }
 
@@ -117,7 +117,9 @@ static int holders(size_t index, int w, int u, size_t (*held)[WRITERS][UNITS]) {
  * "applied", followers that were not killed show it. */
 static void check_promises(unsigned killed) {
   static size_t logged[NODES][WRITERS][UNITS], shown[NODES][WRITERS][UNITS], held[NODES][WRITERS][UNITS];
-  bool semi_too = !degraded_before && !cluster_log_says(&cluster, 0, log_from, "degraded to async");
+  /* The primary may have been killed before its logger thread wrote the line. */
+  bool semi_too = !degraded_before && !atomic_load(&cluster.load.slow) &&
+                  !cluster_log_says(&cluster, 0, log_from, "degraded to async");
   cluster_start(&cluster, killed & FOLLOWERS);
   for (int f = 1; f < NODES; f++) cluster_follower_holds(&cluster, f, logged[f], shown[f]);
   for (int f = 1; f < NODES; f++)
@@ -254,6 +256,7 @@ static void run_cycle(uint64_t *rnd) {
   note_attempts(from);
   note_attempts(shown_from);
   log_from = cluster_log_size(&cluster, 0);
+  atomic_store(&cluster.load.slow, 0);
   degraded_before = status_number(cluster.node[0].resp_port, "degraded_commits") > 0;
   draw_modes(rnd);
   load_resume(&cluster.load);

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "tests/crash/cluster.h"
 #include "tests/support/resp_wire.h"
 
 #define DEPTH_MAX 6
@@ -158,6 +159,7 @@ static bool write_some(struct writer *w) {
   int depth = draw_below(&w->rnd, 3) ? 1 : 1 + draw_below(&w->rnd, DEPTH_MAX);
   bool refused = false;
   for (int i = 0; i < depth; i++) add_write(w, &sent[i]);
+  const double began_s = now_s();
   bool alive = wire_flush(&w->wire);
   for (int i = 0; i < depth; i++) {
     enum outcome o = IN_DOUBT;
@@ -167,6 +169,7 @@ static bool write_some(struct writer *w) {
     count(w, o);
     refused |= o == REFUSED;
   }
+  if ((now_s() - began_s) * 1000 >= WRITE_TIMEOUT_MS) atomic_fetch_add(&w->l->slow, 1);
   if (refused) poll(NULL, 0, 3); /* too few followers: not a busy loop */
   return alive;
 }

@@ -15,6 +15,8 @@ struct write_mode {
   struct promise promise;
 };
 
+#define WRITE_TIMEOUT_MS 3000
+
 struct load {
   struct model *model;
   int port[NODES];
@@ -25,6 +27,7 @@ struct load {
   atomic_bool stop, pause;
   atomic_int resting; /* writers that obey `pause` */
   atomic_ulong acked, in_doubt, refused, reads;
+  atomic_ulong slow; /* pipelines that waited for WRITE_TIMEOUT_MS, so that a semi-sync write may have degraded */
   atomic_bool wrong; /* a reader or writer has a complaint */
   pthread_mutex_t why_mu;
   char why[300];

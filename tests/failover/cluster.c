@@ -62,6 +62,12 @@ bool all_follow(int primary) {
   return primary >= 0;
 }
 
+int await_cluster(void) {
+  int primary = -1;
+  AWAIT("a primary that all nodes follow", all_follow(primary = leader()));
+  return primary;
+}
+
 void node_away(int i) {
   atomic_store(&away, i);
 }
@@ -226,8 +232,7 @@ void cluster_start(void) {
     configure(i);
     daemon_start(&node[i]);
   }
-  AWAIT("a first primary", leader() >= 0);
-  AWAIT("followers", all_follow(leader()));
+  await_cluster();
   if (settings.tls) AWAIT("links with TLS", all_have_bound_ids());
 }
 

@@ -1,5 +1,6 @@
 /* How long does the disk let anybody wait? Who stands down or takes over writes a small file first, and so does this
- * thread, all the time: what other tests or the machine's other guests make it wait for is not the failover's fault. */
+ * thread, all the time: what other tests or the machine's other guests make it wait for is not the failover's fault.
+ * It also measures how late it wakes up, which shows a machine without free CPU time. */
 #include <check.h>
 #include <poll.h>
 #include <pthread.h>
@@ -12,7 +13,7 @@
 
 static pthread_t thread;
 static atomic_bool over;
-static atomic_ullong began_us, longest_us; /* began_us: of the file that is being written, 0: none is */
+static atomic_ullong began_us, longest_us; /* began_us: when the thread was last due to start a file */
 
 static void seen(uint64_t took) {
   if (took > atomic_load(&longest_us)) atomic_store(&longest_us, took);
@@ -21,16 +22,16 @@ static void seen(uint64_t took) {
 static void *probe(void *arg) {
   (void)arg;
   while (!atomic_load(&over)) {
-    atomic_store(&began_us, now_us());
     if (env_write_file_atomic(env_posix(), dir, "probe", "x", 1)) give_up("no file can be written");
-    seen(now_us() - atomic_load(&began_us));
-    atomic_store(&began_us, 0);
+    disk_wait_us();
+    atomic_store(&began_us, now_us() + PAUSE_MS * 1000ull);
     poll(NULL, 0, PAUSE_MS);
   }
   return NULL;
 }
 
 void disk_start(void) {
+  atomic_store(&began_us, now_us());
   ck_assert_int_eq(pthread_create(&thread, NULL, probe, NULL), 0);
 }
 
@@ -44,7 +45,7 @@ void disk_wait_begin(void) {
 }
 
 uint64_t disk_wait_us(void) {
-  uint64_t began = atomic_load(&began_us);
-  if (began) seen(now_us() - began);
+  const uint64_t began = atomic_load(&began_us), now = now_us();
+  if (now > began) seen(now - began);
   return atomic_load(&longest_us);
 }

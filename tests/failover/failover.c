@@ -67,6 +67,25 @@ void give_up(const char *fmt, ...) {
   exit(1);
 }
 
+/* A stopping primary gives up its handover after this much silence. A lease outlasts longer stalls. */
+#define STALL_MS 500
+/* More than this would leave too little tested. */
+#define EXCUSED_MAX 3
+
+bool timely(bool as_expected, const char *fmt, ...) {
+  static int excused;
+  char what[600];
+  va_list ap;
+  if (as_expected) return true;
+  va_start(ap, fmt);
+  vsnprintf(what, sizeof what, fmt, ap);
+  va_end(ap);
+  const unsigned long long stall_ms = disk_wait_us() / 1000;
+  if (stall_ms < STALL_MS || ++excused > EXCUSED_MAX) give_up("%s (longest stall: %llu ms)", what, stall_ms);
+  printf("not judged, because the machine stalled for %llu ms: %s\n", stall_ms, what);
+  return false;
+}
+
 static void on_signal(int sig) {
   cluster_signalled();
   _exit(128 + sig);

@@ -62,6 +62,7 @@ bool node_is(int i, const char *name, const char *value); /* a string of DW.STAT
 bool node_state_is(int i, const char *state);             /* its coordinator's */
 int leader(void);                                         /* -1: nobody */
 bool all_follow(int primary);
+int await_cluster(void); /* waits until all nodes follow one primary, and returns it */
 /* Out of reach or hung: it is not asked who leads, until it is told otherwise (-1). */
 void node_away(int i);
 void node_kill9(int i);
@@ -103,9 +104,12 @@ unsigned long load_lost(int at);
 
 void disk_start(void);
 void disk_stop(void);
-/* The longest that a small file took to be on the disk, from disk_wait_begin until now. */
+/* The longest that a thread waited for the CPU and for a small file to be on the disk, from disk_wait_begin until now. */
 void disk_wait_begin(void);
 uint64_t disk_wait_us(void);
+/* Judges an outcome that depends on the nodes' timers, and returns `as_expected`. A different outcome ends the program,
+ * unless the machine stalled in this round for long enough to explain it. */
+bool timely(bool as_expected, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* ---- registers.c ---------------------------------------------------------------------------- */
 

@@ -29,6 +29,7 @@ static atomic_bool over;
 static atomic_ulong acks;
 static atomic_int watched = -1;
 static atomic_uint_fast64_t last_there_us, last_asked_there_us, first_elsewhere_us, last_us, gap_us;
+static atomic_uint_fast64_t watched_since_us;
 
 static void acknowledged(const struct writer *w, uint64_t asked_us) {
   uint64_t now = now_us(), none = 0, before = atomic_exchange(&last_us, now);
@@ -39,7 +40,7 @@ static void acknowledged(const struct writer *w, uint64_t asked_us) {
     uint64_t last = atomic_load(&last_asked_there_us);
     while (asked_us > last && !atomic_compare_exchange_weak(&last_asked_there_us, &last, asked_us)) continue;
     atomic_store(&last_there_us, now);
-  } else {
+  } else if (asked_us >= atomic_load(&watched_since_us)) { /* not a late reply of an earlier primary */
     atomic_compare_exchange_strong(&first_elsewhere_us, &none, now);
   }
 }
@@ -105,6 +106,7 @@ unsigned long load_acks(void) {
 }
 
 void load_watch(int at) {
+  atomic_store(&watched_since_us, now_us());
   atomic_store(&last_there_us, 0);
   atomic_store(&last_asked_there_us, 0);
   atomic_store(&watched, at);

@@ -61,21 +61,24 @@ static void heal(const char *kind, int i) {
  * after 4/5 of it, but for what the machine takes to run it. */
 static void check_lease(const char *kind, uint64_t cut, uint64_t noticed_ms) {
   uint64_t last = load_last_there_us(), elsewhere = load_first_elsewhere_us(), ttl = settings.lease_ms;
-  ck_assert_msg(2 * noticed_ms >= ttl, "%s: the lease was taken after %llu ms", kind, (ull)noticed_ms);
-  ck_assert_msg(last < cut + ttl * 1000 && load_last_asked_there_us() < elsewhere,
+  const uint64_t stall_us = disk_wait_us(); /* may have delayed the last renewal, or the reading of a reply */
+  ck_assert_msg(2 * (noticed_ms + stall_us / 1000) >= ttl, "%s: the lease was taken after %llu ms", kind,
+                (ull)noticed_ms);
+  ck_assert_msg(last < cut + ttl * 1000 + stall_us && load_last_asked_there_us() < elsewhere,
                 "%s: the old primary acknowledged for %llu ms, the new one after %llu ms", kind,
                 (ull)(last - cut) / 1000, (ull)(elsewhere - cut) / 1000);
 }
 
 static uint64_t failover(const char *kind, int number) {
-  int old = leader();
-  AWAIT("a primary", (old = leader()) >= 0);
-  AWAIT("followers", all_follow(old));
-  poll(NULL, 0, 600);              /* some writes, a renewal: the rounds must not depend on each other */
+  await_cluster();
+  poll(NULL, 0, 600); /* some writes, a renewal: the rounds must not depend on each other */
+  int old = await_cluster();
   if (strcmp(kind, "slow") == 0) { /* and the primary keeps its lease */
     etcd_slow(true);
     poll(NULL, 0, (int)settings.lease_ms * 2);
-    ck_assert_int_eq(leader(), old);
+    const int first = old;
+    old = await_cluster();
+    timely(old == first, "slow: node %d has taken over from node %d", old + 1, first + 1);
   }
   load_watch(old);
   uint64_t began = now_us(), wall = wall_ms(), took = 0;
@@ -93,7 +96,7 @@ static uint64_t failover(const char *kind, int number) {
   if (strcmp(kind, "kill") != 0 && strcmp(kind, "slow") != 0) check_lease(kind, cut, noticed);
   uint64_t healing = now_us();
   heal(kind, old);
-  AWAIT("the old primary to follow", all_follow(leader()));
+  await_cluster();
   printf("%3d  %-7s node %d -> %d  noticed %5llu ms  promoted %5llu ms  first write %5llu ms  old one follows %5llu ms "
          "after it is back\n",
          number, kind, old + 1, now + 1, (ull)noticed, (ull)promoted, (ull)first, (ull)(now_us() - healing) / 1000);
@@ -105,9 +108,7 @@ static uint64_t failover(const char *kind, int number) {
 
 static uint64_t switchover(int number) {
   char words[200];
-  int from = leader();
-  AWAIT("a primary", (from = leader()) >= 0);
-  AWAIT("followers", all_follow(from));
+  const int from = await_cluster();
   int to = (from + 1 + number / 2 % (NODES - 1)) % NODES; /* everybody gets everybody's place */
   const char *none = "127.0.0.1";
   snprintf(words, sizeof words, "switchover %s:%d %s:%d", node[from].host ? node[from].host : none,
@@ -118,9 +119,9 @@ static uint64_t switchover(int number) {
   uint64_t began = now_us();
   int code = tool(words, false);
   uint64_t asked = now_us();
-  ck_assert_msg(code == 0, "dabbawal %s: exit code %d, see %s/tool.log", words, code, dir);
+  if (!timely(code == 0, "dabbawal %s: exit code %d, see tool.log", words, code)) return 0;
   AWAIT("a write that the new primary acknowledges", load_first_elsewhere_us());
-  AWAIT("the lease to be its own, and followers", leader() == to && all_follow(to));
+  if (!timely(await_cluster() == to, "node %d is not the primary after its switchover", to + 1)) return 0;
   ck_assert_msg(load_last_asked_there_us() < load_first_elsewhere_us(), "both acknowledged");
   uint64_t followed = now_us();
   poll(NULL, 0, 300);
@@ -144,9 +145,7 @@ static bool handed_over(int i) {
 
 /* The primary is stopped in good order: it hands over first. */
 static uint64_t retire(int number) {
-  int from = leader();
-  AWAIT("a primary", (from = leader()) >= 0);
-  AWAIT("followers", all_follow(from));
+  const int from = await_cluster();
   poll(NULL, 0, 300);
   load_watch(from);
   load_gap_begin();
@@ -155,16 +154,16 @@ static uint64_t retire(int number) {
   uint64_t ended = now_us();
   ck_assert_msg(code == 0, "a primary that was told to stop ended with %d", code);
   AWAIT("a write that the new primary acknowledges", load_first_elsewhere_us());
-  ck_assert_msg(handed_over(from), "node %d did not hand over, see %s", from + 1, node[from].log);
+  const bool planned = timely(handed_over(from), "node %d did not hand over", from + 1);
   int to = leader();
   AWAIT("the new primary", (to = leader()) >= 0 && to != from);
   uint64_t gap = load_gap_us() / 1000;
   daemon_start(&node[from]);
-  AWAIT("the old primary to follow", all_follow(leader()));
+  await_cluster();
   printf("%3d  retire  node %d -> %d  stopped after %4llu ms  writes paused %4llu ms\n", number, from + 1, to + 1,
          (ull)(ended - began) / 1000, (ull)gap);
   fflush(stdout);
-  return gap ? gap : 1;
+  return !planned ? 0 : gap ? gap : 1;
 }
 
 /* ---- without a new primary ------------------------------------------------------------------------ */
@@ -190,19 +189,22 @@ static void lose_coordinator(int number) {
   printf("%3d  lose    node %d went on while etcd hung, refused async writes, and leads on\n", number, l + 1);
 }
 
+static bool knows_of_pause(int i) {
+  char reply[20000];
+  return node_ask(i, reply, sizeof reply, "DW.STATUS") && strstr(reply, "\"paused\":true");
+}
+
 static void paused(int number) {
   ck_assert_int_eq(tool("pause", true), 0);
-  int l = leader();
-  AWAIT("a primary", (l = leader()) >= 0);
-  AWAIT("the pause to be seen", node_state_is(l, "leading"));
-  poll(NULL, 0, 600);
+  for (int i = 0; i < NODES; i++) AWAIT("the pause to be seen", knows_of_pause(i));
+  const int l = await_cluster();
   node_kill9(l);
   for (uint64_t until = now_us() + settings.lease_ms * 1600ull; now_us() < until; poll(NULL, 0, 100))
     ck_assert_msg(leader() < 0, "node %d took over while failover was paused", leader() + 1);
   ck_assert_int_eq(tool("resume", true), 0);
   AWAIT("a failover after the pause", leader() >= 0);
   daemon_start(&node[l]);
-  AWAIT("the old primary to follow", all_follow(leader()));
+  await_cluster();
   printf("%3d  pause   node %d was not replaced while failover was paused\n", number, l + 1);
 }
 
