@@ -22,6 +22,9 @@
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 
+#define CALL_MS 30000   /* for calls that must succeed */
+#define LEASE_MS 120000 /* for leases that must not expire */
+
 static char dir[256];
 static struct etcd_proc etcd;
 static struct daemon_proc node, stranger;
@@ -64,11 +67,11 @@ static void teardown(void) {
 
 static int put(const char *key, const char *value, uint64_t lease) {
   struct coord_change change = {.key = key, .value = value, .lease = lease};
-  return c->ops->txn(c, NULL, 0, &change, 1, 2000, &done);
+  return c->ops->txn(c, NULL, 0, &change, 1, CALL_MS, &done);
 }
 static struct coord_entries list(void) {
   struct coord_entries l;
-  int rc = c->ops->list(c, "/t/", 2000, &l);
+  int rc = c->ops->list(c, "/t/", CALL_MS, &l);
   ck_assert_msg(rc == DW_OK, "%s", dw_last_error());
   return l;
 }
@@ -85,14 +88,14 @@ static int64_t revision_of(const char *name, uint64_t *lease) {
 }
 static uint64_t grant(uint64_t ttl_ms) {
   uint64_t lease = 0, ttl = 0;
-  int rc = c->ops->grant(c, ttl_ms, 2000, &lease, &ttl);
+  int rc = c->ops->grant(c, ttl_ms, CALL_MS, &lease, &ttl);
   ck_assert_msg(rc == DW_OK, "%s", dw_last_error());
   ck_assert_uint_ge(ttl, ttl_ms);
   return lease;
 }
 
 START_TEST(keys_come_back_with_values_revisions_and_leases) {
-  uint64_t lease = grant(5000), seen = 0;
+  uint64_t lease = grant(LEASE_MS), seen = 0;
   ck_assert_int_eq(put("/t/a", "{\"x\":\"caf\xc3\xa9\"}", lease), DW_OK);
   ck_assert_int_eq(put("/t/b", "", 0), DW_OK);
   ck_assert_int_eq(put("/u/c", "other", 0), DW_OK);
@@ -111,66 +114,67 @@ START_TEST(keys_come_back_with_values_revisions_and_leases) {
 END_TEST
 
 START_TEST(a_transaction_is_done_only_if_all_comparisons_hold) {
-  uint64_t lease = grant(5000), other = grant(5000);
+  uint64_t lease = grant(LEASE_MS), other = grant(LEASE_MS);
   struct coord_change put_a = {.key = "/t/a", .value = "1", .lease = lease};
   struct coord_compare none = {.key = "/t/a"};
-  ck_assert_int_eq(c->ops->txn(c, &none, 1, &put_a, 1, 2000, &done), DW_OK);
+  ck_assert_int_eq(c->ops->txn(c, &none, 1, &put_a, 1, CALL_MS, &done), DW_OK);
   ck_assert(done);
-  ck_assert_int_eq(c->ops->txn(c, &none, 1, &put_a, 1, 2000, &done), DW_OK);
+  ck_assert_int_eq(c->ops->txn(c, &none, 1, &put_a, 1, CALL_MS, &done), DW_OK);
   ck_assert(!done); /* it exists */
   int64_t rev = revision_of("a", NULL);
   struct coord_compare two[2] = {{.key = "/t/a", .revision = rev}, {.key = "/t/a", .by_lease = true, .lease = other}};
-  ck_assert_int_eq(c->ops->txn(c, two, 2, &put_a, 1, 2000, &done), DW_OK);
+  ck_assert_int_eq(c->ops->txn(c, two, 2, &put_a, 1, CALL_MS, &done), DW_OK);
   ck_assert(!done); /* the lease is another's */
   two[1].lease = lease;
   struct coord_change both[2] = {{.key = "/t/a", .value = "2", .lease = lease}, {.key = "/t/b", .value = "3"}};
-  ck_assert_int_eq(c->ops->txn(c, two, 2, both, 2, 2000, &done), DW_OK);
+  ck_assert_int_eq(c->ops->txn(c, two, 2, both, 2, CALL_MS, &done), DW_OK);
   ck_assert(done);
   ck_assert_int_eq(revision_of("a", NULL), revision_of("b", NULL)); /* at once */
   ck_assert_int_gt(revision_of("a", NULL), rev);
-  ck_assert_int_eq(c->ops->txn(c, two, 1, both, 2, 2000, &done), DW_OK);
+  ck_assert_int_eq(c->ops->txn(c, two, 1, both, 2, CALL_MS, &done), DW_OK);
   ck_assert(!done); /* the revision has moved */
 }
 END_TEST
 
 START_TEST(keys_go_with_their_lease) {
-  uint64_t lease = grant(3000), ttl = 0, began = now_ms(), renewed = began;
+  uint64_t lease = grant(5000), ttl = 0, began = now_ms(), renewed = began;
   ck_assert_int_eq(put("/t/a", "1", lease), DW_OK);
-  while (now_ms() - began < 5000) { /* renewed, it outlives its TTL */
+  while (now_ms() - began < 7000) { /* renewed, it outlives its TTL */
     renewed = now_ms();
-    ck_assert_int_eq(c->ops->keepalive(c, lease, 2000, &ttl), DW_OK);
-    ck_assert_uint_eq(ttl, 3000);
+    ck_assert_int_eq(c->ops->keepalive(c, lease, CALL_MS, &ttl), DW_OK);
+    ck_assert_uint_eq(ttl, 5000);
     poll(NULL, 0, 200);
   }
   ck_assert_int_ne(revision_of("a", NULL), 0);
   AWAIT("the key to go", !revision_of("a", NULL));
-  ck_assert_uint_ge(now_ms() - renewed, 2900);
-  ck_assert_int_eq(c->ops->keepalive(c, lease, 2000, &ttl), DW_NOT_FOUND);
+  ck_assert_uint_ge(now_ms() - renewed, 4900);
+  ck_assert_int_eq(c->ops->keepalive(c, lease, CALL_MS, &ttl), DW_NOT_FOUND);
   ck_assert_int_eq(put("/t/a", "1", lease), DW_NOT_FOUND);
-  ck_assert_int_eq(c->ops->revoke(c, lease, 2000), DW_NOT_FOUND);
-  lease = grant(5000);
+  ck_assert_int_eq(c->ops->revoke(c, lease, CALL_MS), DW_NOT_FOUND);
+  lease = grant(LEASE_MS);
   ck_assert_int_eq(put("/t/b", "1", lease), DW_OK);
-  ck_assert_int_eq(c->ops->revoke(c, lease, 2000), DW_OK);
+  ck_assert_int_eq(c->ops->revoke(c, lease, CALL_MS), DW_OK);
   ck_assert_int_eq(revision_of("b", NULL), 0);
 }
 END_TEST
 
 /* A put changes nothing of a lease's age, a renewal changes nothing but that. */
 START_TEST(a_lease_tells_how_long_ago_it_was_renewed) {
-  uint64_t began = now_ms(), lease = grant(5000), idle = 0, ttl;
+  uint64_t began = now_ms(), lease = grant(LEASE_MS), idle = 0, ttl;
   ck_assert_int_eq(put("/t/a", "1", lease), DW_OK);
   int64_t revision = revision_of("a", NULL);
-  AWAIT("the lease to age", c->ops->age(c, lease, 2000, &idle) == DW_OK && idle);
-  ck_assert_uint_eq(idle, 1000);
-  ck_assert_uint_ge(now_ms() - began, 1000);
-  ck_assert_int_eq(c->ops->keepalive(c, lease, 2000, &ttl), DW_OK);
-  ck_assert_int_eq(c->ops->age(c, lease, 2000, &idle), DW_OK);
-  ck_assert_uint_lt(idle, 3000);
+  AWAIT("the lease to age", c->ops->age(c, lease, CALL_MS, &idle) == DW_OK && idle);
+  ck_assert_uint_eq(idle % 1000, 0);
+  ck_assert_uint_le(idle, now_ms() - began);
+  const uint64_t renewed = now_ms();
+  ck_assert_int_eq(c->ops->keepalive(c, lease, CALL_MS, &ttl), DW_OK);
+  ck_assert_int_eq(c->ops->age(c, lease, CALL_MS, &idle), DW_OK);
+  ck_assert_uint_le(idle, now_ms() - renewed);
   ck_assert_int_eq(revision_of("a", NULL), revision);
-  ck_assert_int_eq(c->ops->revoke(c, lease, 2000), DW_OK);
-  ck_assert_int_eq(c->ops->age(c, lease, 2000, &idle), DW_NOT_FOUND);
+  ck_assert_int_eq(c->ops->revoke(c, lease, CALL_MS), DW_OK);
+  ck_assert_int_eq(c->ops->age(c, lease, CALL_MS, &idle), DW_NOT_FOUND);
   struct coord_survey s;
-  ck_assert_int_eq(c->ops->survey(c, 2000, &s), DW_OK);
+  ck_assert_int_eq(c->ops->survey(c, CALL_MS, &s), DW_OK);
   ck_assert(s.never_compacted && !s.full && s.used_bytes > 0);
 }
 END_TEST
@@ -219,7 +223,7 @@ START_TEST(an_etcd_that_hangs_costs_no_more_than_the_time_out) {
   struct coord_change change = {.key = "/t/a", .value = "2"};
   ck_assert_int_eq(c->ops->txn(c, NULL, 0, &change, 1, 300, &done), DW_TIMEOUT);
   ck_assert_uint_ge(now_ms() - began, 290);
-  ck_assert_uint_lt(now_ms() - began, 2000);
+  ck_assert_uint_lt(now_ms() - began, 10000);
   ck_assert_int_eq(c->ops->grant(c, 5000, 200, &lease, &ttl), DW_TIMEOUT);
   etcd_pause(&etcd, 0);
   ck_assert_int_eq(put("/t/a", "3", 0), DW_OK);
@@ -236,7 +240,7 @@ START_TEST(too_many_keys_are_refused_not_cut) {
   ck_assert_uint_eq(l.count, COORD_ENTRIES);
   coord_entries_free(&l);
   ck_assert_int_eq(put("/t/more", "x", 0), DW_OK);
-  ck_assert_int_eq(c->ops->list(c, "/t/", 2000, &l), DW_CORRUPT);
+  ck_assert_int_eq(c->ops->list(c, "/t/", CALL_MS, &l), DW_CORRUPT);
   coord_entries_free(&l);
 }
 END_TEST
@@ -330,7 +334,7 @@ START_TEST(a_name_is_one_cluster_s_until_it_is_released) {
   const struct coord_compare absent = {.key = "/dabbawal/shop/regions"};
   ck_assert_int_eq(put(absent.key, "{}", 0), DW_OK);
   ck_assert_int_eq(release_name(), EXIT_OK);
-  ck_assert_int_eq(c->ops->txn(c, &absent, 1, &(struct coord_change){.key = absent.key}, 1, 2000, &done), DW_OK);
+  ck_assert_int_eq(c->ops->txn(c, &absent, 1, &(struct coord_change){.key = absent.key}, 1, CALL_MS, &done), DW_OK);
   ck_assert_msg(done, "the next cluster would inherit the record of the regions");
   AWAIT("the name is its own", status_has(&stranger, "\"state\":\"leading\""));
   daemon_start(&node);

@@ -123,7 +123,7 @@ static bool is_degraded(struct cluster_node *n, const dw_status *s, uint64_t wan
 
 START_TEST(semi_sync_degrades_visibly_and_returns_by_itself) {
   p->opt.mode = DW_SEMI_SYNC;
-  p->opt.ack_timeout_ms = 200;
+  p->opt.ack_timeout_ms = 3000; /* also limits the wait for the store after the write has committed */
   node_open(p);
   dw_status s;
   ck_assert_int_eq(put(NULL, "alone", NULL), DW_OK);

@@ -90,7 +90,7 @@ START_TEST(three_nodes_stream_promise_and_change_their_primary) {
   node_fill(first, 0, 200, 100);
   await_same(first, second), await_same(first, third);
   node_close(first);
-  ck_assert_msg(dw_promote(second->e, NULL) == DW_OK, "%s", dw_last_error());
+  ck_assert_msg(dw_promote(second->e, &(dw_promote_options){.timeout_ms = AWAIT_MS}) == DW_OK, "%s", dw_last_error());
   await_streaming(second, 1);
   await_applied(third, node_put(second, "after", "the promotion"));
   assert_equal_data(second, third);
@@ -119,7 +119,7 @@ START_TEST(a_new_primary_is_followed_by_the_name_that_its_certificate_has) {
   await_applied(second, lsn), await_applied(third, lsn);
   AWAIT("it knows its peers", dw_failover_ready(third->e, NULL, 0) == 1);
   node_close(first);
-  ck_assert_msg(dw_promote(second->e, NULL) == DW_OK, "%s", dw_last_error());
+  ck_assert_msg(dw_promote(second->e, &(dw_promote_options){.timeout_ms = AWAIT_MS}) == DW_OK, "%s", dw_last_error());
   await_streaming(second, 1);
   ck_assert(!node_logged(third, "is not valid for the host"));
 }

@@ -63,7 +63,7 @@ static void part(void) {
   node_close(p);
   node_open(f1);
   node_open(f2);
-  ck_assert_msg(dw_promote(f1->e, NULL) == DW_OK, "%s", dw_last_error());
+  ck_assert_msg(dw_promote(f1->e, &(dw_promote_options){.timeout_ms = AWAIT_MS}) == DW_OK, "%s", dw_last_error());
   await_streaming(f1, 1);
   node_put(f1, "new", "1");
   p->opt.auto_rejoin = 1;
@@ -303,7 +303,8 @@ START_TEST(a_primary_that_handed_over_follows_also_if_nobody_tells_it_that_the_e
   await_same(p, f1);
   fault_env_only(disk, "/NODE");
   fault_env_meanwhile(disk, FAULT_RENAME, 2, cut_link, NULL); /* the first: its own promise; this: it begins */
-  ck_assert_msg(dw_promote(f1->e, &(dw_promote_options){.handover = 1}) == DW_OK, "%s", dw_last_error());
+  ck_assert_msg(dw_promote(f1->e, &(dw_promote_options){.handover = 1, .timeout_ms = AWAIT_MS}) == DW_OK, "%s",
+                dw_last_error());
   ck_assert_int_eq(proxy_mode_now(proxy), PROXY_CUT);
   await_rejoined();
 }

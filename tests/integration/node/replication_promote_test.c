@@ -2,6 +2,7 @@
 #include <arpa/inet.h>
 #include <check.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +13,7 @@
 
 #include "engine/core/engine.h"
 #include "replication/election/fencer.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
 #include "tests/support/faults/proxy.h"
@@ -36,7 +38,7 @@ static void teardown(void) {
 }
 
 static void promote(struct cluster_node *n) {
-  int rc = dw_promote(n->e, NULL);
+  int rc = dw_promote(n->e, &(dw_promote_options){.timeout_ms = AWAIT_MS});
   ck_assert_msg(rc == DW_OK, "promoting node %d: %s: %s", n->number, dw_rc_name(rc), dw_last_error());
 }
 
@@ -191,6 +193,7 @@ START_TEST(too_few_promises_change_nothing) {
 END_TEST
 
 START_TEST(a_candidate_that_lacks_something_is_refused_with_who_and_how_much) {
+  f1->opt.peer_timeout_ms = AWAIT_MS; /* otherwise it could find the primary beside the proxy */
   node_open(p);
   node_open(f2);
   proxy = proxy_start(p->port);
@@ -290,7 +293,7 @@ END_TEST
 struct writer {
   struct cluster_node *n;
   int id;
-  unsigned acked, refused;
+  atomic_uint acked;
 };
 
 static void *write_until_fenced(void *arg) {
@@ -300,7 +303,7 @@ static void *write_until_fenced(void *arg) {
     snprintf(key, sizeof key, "w%d-%06u", w->id, w->acked);
     int rc = put(w->n, key, key, NULL);
     if (rc == DW_OK) w->acked++;
-    if (rc == DW_FENCED) return NULL;
+    if (rc == DW_FENCED || rc == DW_READ_ONLY) return NULL;
     ck_assert_msg(rc == DW_OK || rc == DW_TIMEOUT || rc == DW_NOT_ENOUGH_FOLLOWERS, "%s: %s", dw_rc_name(rc),
                   dw_last_error());
   }
@@ -315,7 +318,8 @@ START_TEST(a_primary_under_load_hands_over_and_nothing_is_lost) {
     pthread_create(&t[i], NULL, write_until_fenced, &w[i]);
   }
   await_applied(f1, 200);
-  int rc = dw_promote(f1->e, &(dw_promote_options){.handover = 1});
+  for (int i = 0; i < 4; i++) AWAIT("a write of each thread", w[i].acked > 0);
+  int rc = dw_promote(f1->e, &(dw_promote_options){.handover = 1, .timeout_ms = AWAIT_MS});
   ck_assert_msg(rc == DW_OK, "%s: %s", dw_rc_name(rc), dw_last_error());
   for (int i = 0; i < 4; i++) pthread_join(t[i], NULL);
   await_streaming(f1, 2); /* the old primary, too */
@@ -323,7 +327,7 @@ START_TEST(a_primary_under_load_hands_over_and_nothing_is_lost) {
   await_same(f1, f2);
   dw_read_options strong = {.consistency = DW_STRONG, .wait_ms = 5000};
   for (int i = 0; i < 4; i++) {
-    ck_assert_uint_gt(w[i].acked, 0);
+
     for (unsigned k = 0; k < w[i].acked; k++) {
       char key[40];
       snprintf(key, sizeof key, "w%d-%06u", i, k);
@@ -420,7 +424,7 @@ START_TEST(with_peers_a_directory_opens_as_what_its_history_says) {
   node_fill(p, 0, 20, 100);
   await_same(p, f1);
   await_same(p, f2);
-  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.handover = 1}), DW_OK);
+  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.handover = 1, .timeout_ms = AWAIT_MS}), DW_OK);
   await_status(p, "a follower", role_is, DW_FOLLOWER); /* it handed over, so it follows by itself */
   await_streaming(f1, 2);
   node_put(f1, "x", "1");

@@ -12,6 +12,7 @@
 #include "engine/core/engine.h"
 #include "engine/lifecycle/identity.h"
 #include "replication/node/node.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
 #include "tests/support/faults/fault_env.h"
@@ -30,7 +31,7 @@ static void setup(void) {
   cluster_of_three(&c);
   for (int i = 0; i < 3; i++) {
     c.node[i].opt.ack_timeout_ms = AWAIT_MS;
-    c.node[i].opt.peer_timeout_ms = 2500; /* so soon a follower looks for another primary */
+    c.node[i].opt.peer_timeout_ms = 4000; /* so soon a follower looks for another primary */
   }
 }
 
@@ -74,7 +75,7 @@ static void part_with_applied_commits(unsigned count) {
   node_close(p);
   node_open(f1);
   node_open(f2);
-  int rc = dw_promote(f1->e, NULL);
+  int rc = dw_promote(f1->e, &(dw_promote_options){.timeout_ms = AWAIT_MS});
   ck_assert_msg(rc == DW_OK, "%s", dw_last_error());
   await_streaming(f1, 1);
   node_put(f1, "new", "1");
@@ -206,6 +207,7 @@ START_TEST(an_old_primary_with_commits_of_its_own_keeps_them_and_rejoins_by_itse
   ck_assert_uint_eq(s.diverged_files, 1);
   ck_assert_uint_eq(s.diverged_commits, 11);
   ck_assert_uint_eq(s.bootstraps, 1);
+  await_log(p, "receiving a checkpoint");
   const char *said = strstr(p->log, "11 commits, LSN 201 to 211, are not in the history of node 2");
   const char *took = strstr(p->log, "receiving a checkpoint");
   ck_assert(said && took && said < took);
@@ -269,7 +271,7 @@ START_TEST(an_unapplied_tail_is_kept_before_it_is_cut) {
   node_close(p);
   proxy_mode(proxy, PROXY_CUT);
   proxy_mode(proxy2, PROXY_CUT);
-  ck_assert_int_eq(dw_promote(f1->e, NULL), DW_OK);
+  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.timeout_ms = AWAIT_MS}), DW_OK);
   await_streaming(f1, 1);
   node_put(f1, "new", "1");
   node_forget_log(p);
@@ -282,15 +284,16 @@ START_TEST(an_unapplied_tail_is_kept_before_it_is_cut) {
   ck_assert_uint_eq(s.diverged_commits, 1);
   ck_assert_uint_eq(puts_kept(p, "doubt"), 1);
   ck_assert_uint_eq(kept_by(p).h.reason, DIVERGED_CUT);
+  await_log(p, "dropped the unapplied log tail");
   const char *said = strstr(p->log, "1 commits, LSN 21 to 21"), *cut = strstr(p->log, "dropped the unapplied log tail");
   ck_assert(said && cut && said < cut);
 }
 END_TEST
 
-static void run(const char *fmt, const char *a, const char *b) {
-  char command[1300];
-  snprintf(command, sizeof command, fmt, a, b, a);
-  ck_assert_int_eq(system(command), 0);
+static bool runs(const char *fmt, const char *dir) {
+  char command[1800];
+  snprintf(command, sizeof command, fmt, dir, dir, dir);
+  return system(command) == 0;
 }
 
 static bool has_written(struct cluster_node *n, const dw_status *s, uint64_t lsn) {
@@ -311,7 +314,8 @@ START_TEST(a_fenced_primary_that_lost_its_tail_takes_nothing_from_its_followers)
   node_fill(p, 0, 20, 100);
   await_same(p, f1);
   await_same(p, f2);
-  run("cp -a %s %s.lost", p->dir, p->dir);
+  /* cp fails if the running node renames a file meanwhile. */
+  AWAIT("a copy", runs("rm -rf %s.lost && cp -a %s %s.lost", p->dir));
   proxy_mode(proxy, PROXY_STALL);
   dw_lsn lsn = 0;
   dw_write_options both = {.mode = DW_SYNC, .acks = 2, .timeout_ms = 100};
@@ -320,7 +324,7 @@ START_TEST(a_fenced_primary_that_lost_its_tail_takes_nothing_from_its_followers)
   await_status(f1, "it has LSN 21", has_written, 21);
   node_close(p);
   node_close(f1);
-  run("rm -rf %s && mv %s.lost %s", p->dir, p->dir);
+  ck_assert(runs("rm -rf %s && mv %s.lost %s", p->dir));
   node_open(p); /* its log ends in another epoch now, so that it is not merely the shorter one */
   node_close(p);
   struct node_file node;
@@ -437,7 +441,7 @@ START_TEST(an_old_primary_that_can_not_note_what_it_hears_acknowledges_nothing_e
   ck_assert_int_eq(dw_put(p->e, &both, "before", 6, "x", 1, NULL), DW_OK); /* who has no data yet promises nothing */
   fault_env_only(faults, "/NODE");
   fault_env_fail(faults, FAULT_RENAME, 1, DW_NO_SPACE, true);
-  int rc = dw_promote(f1->e, NULL); /* with f2's promise */
+  int rc = dw_promote(f1->e, &(dw_promote_options){.timeout_ms = AWAIT_MS}); /* with f2's promise */
   ck_assert_msg(rc == DW_OK, "%s", dw_last_error());
   await_status(p, "fenced", is_fenced, 0);
   ck_assert_int_eq(dw_put(p->e, &async, "after", 5, "x", 1, NULL), DW_FENCED);
@@ -447,7 +451,8 @@ END_TEST
 static char self[400];
 
 static void kill_at(const char *what) {
-  char path[600];
+  char path[600], installed[600];
+  snprintf(installed, sizeof installed, "%s/store-000002", p->dir);
   snprintf(path, sizeof path, "%s/%s", p->dir, what);
   pid_t child = fork();
   ck_assert_int_ge(child, 0);
@@ -462,7 +467,7 @@ static void kill_at(const char *what) {
     if (strcmp(what, "diverged") == 0)
       there = kept_by(p).files > 0;
     else
-      ck_assert_int_eq(env_posix()->ops->exists(env_posix(), path, &there), DW_OK);
+      there = access(path, F_OK) == 0 || access(installed, F_OK) == 0; /* incoming/ exists only for a moment */
   }
   kill(child, SIGKILL);
   int status;

@@ -36,7 +36,7 @@ static void setup(void) {
     c.node[i].opt.segment_bytes = 65536;
     c.node[i].opt.scrub_bytes_per_s = 0;
     c.node[i].opt.scrub_interval_ms = 20;
-    c.node[i].opt.peer_timeout_ms = 1500;
+    c.node[i].opt.peer_timeout_ms = 10000; /* also limits the wait for a peer in a repair */
   }
 }
 static void teardown(void) {

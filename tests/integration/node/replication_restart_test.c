@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "replication/protocol/message.h"
+#include "tests/support/await.h"
 #include "tests/support/cluster.h"
 #include "tests/support/faults/proxy.h"
 #include "wal/base/env.h"
@@ -41,9 +42,9 @@ static void teardown(void) {
 }
 
 static void copy_dir(const struct cluster_node *from, const struct cluster_node *to) {
-  char cmd[1000];
-  snprintf(cmd, sizeof cmd, "cp -r '%s' '%s'", from->dir, to->dir);
-  ck_assert_int_eq(system(cmd), 0);
+  char cmd[1300];
+  snprintf(cmd, sizeof cmd, "rm -rf '%s' && cp -r '%s' '%s'", to->dir, from->dir, to->dir);
+  AWAIT("a copy", system(cmd) == 0); /* cp fails if a running node renames a file meanwhile */
 }
 
 static bool written_is(struct cluster_node *n, const dw_status *s, uint64_t lsn) {

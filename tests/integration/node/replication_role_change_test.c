@@ -82,6 +82,7 @@ static void open_with_ten_writes(void) {
 }
 
 static const dw_failover *promote(struct cluster_node *n, dw_promote_options opt) {
+  opt.timeout_ms = AWAIT_MS;
   ck_assert_msg(dw_promote(n->e, &opt) == DW_OK, "%s", dw_last_error());
   expect(n, DW_ROLE_STARTED, DW_FOLLOWER);
   return &expect(n, DW_ROLE_COMPLETED, DW_PRIMARY)->failover;
@@ -117,7 +118,7 @@ START_TEST(without_the_callback_there_is_no_probe) {
   f1->opt.on_role_change = NULL;
   cluster_open_three(&c);
   await_applied(f1, node_put(p, "a", "1"));
-  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.handover = 1}), DW_OK);
+  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.handover = 1, .timeout_ms = AWAIT_MS}), DW_OK);
   await_streaming(f1, 2);
   ck_assert_uint_eq(node_put(f1, "b", "2"), 2);
   ck_assert_uint_eq(last_failover(f1).epoch, 0);
@@ -224,7 +225,7 @@ END_TEST
 START_TEST(a_callback_that_hangs_does_not_hold_up_a_failover) {
   open_with_ten_writes();
   recorder_of(p)->hangs = recorder_of(f1)->hangs = true;
-  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.handover = 1}), DW_OK);
+  ck_assert_int_eq(dw_promote(f1->e, &(dw_promote_options){.handover = 1, .timeout_ms = AWAIT_MS}), DW_OK);
   AWAIT("the probe", last_failover(f1).probe_lsn);
   expect(f1, DW_ROLE_STARTED, DW_FOLLOWER);
   ck_assert_uint_eq(recorder_of(f1)->count, 2);

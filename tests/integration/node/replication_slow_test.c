@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tests/support/await.h"
 #include "tests/support/cluster.h"
 #include "tests/support/patience.h"
 #include "tests/support/faults/proxy.h"
@@ -19,6 +20,8 @@ static void setup(void) {
   p = &c.node[0];
   f1 = &c.node[1];
   f2 = &c.node[2];
+  p->opt.ack_timeout_ms = AWAIT_MS;
+  p->opt.peer_timeout_ms = f1->opt.peer_timeout_ms = f2->opt.peer_timeout_ms = 3600000; /* no link times out */
 }
 static void teardown(void) {
   proxy_stop(proxy);
@@ -42,6 +45,21 @@ static size_t allocated(void) {
 #endif
 #define BIG 100000u
 
+/* Logs `count` large values. Most of them overwrite earlier ones, so the stores stay small: compacting hundreds of
+ * megabytes takes minutes on a busy machine. */
+static void log_big_values(unsigned count) {
+  enum { AT_ONCE = 20 };
+  for (unsigned i = 0; i < count / AT_ONCE; i++) node_fill(p, i, AT_ONCE, BIG);
+}
+
+/* Limits the time for each step, not for the whole backlog. */
+static void await_backlog(struct cluster_node *follower) {
+  dw_status s;
+  node_status(p, &s);
+  for (dw_lsn lsn = 0; lsn < s.commit_lsn; lsn += 100) await_applied(follower, lsn);
+  await_same(p, follower);
+}
+
 static void open_all(void) {
   p->opt.segment_bytes = 8u << 20;
   p->opt.durability = DW_DURABILITY_OS;
@@ -54,47 +72,42 @@ static void open_all(void) {
 }
 
 START_TEST(a_stalled_follower_holds_up_neither_the_primary_nor_the_other_and_costs_no_memory) {
-  p->opt.peer_timeout_ms = f1->opt.peer_timeout_ms = 3600000; /* whoever waits for it waits in vain */
   open_all();
-  node_fill(p, 0, MANY / 5, BIG);
-  await_same(p, f2);
-  await_same(p, f1);
+  log_big_values(MANY / 5);
+  await_backlog(f2);
+  await_backlog(f1);
   size_t before = allocated();
   proxy_mode(proxy, PROXY_STALL);
-  node_fill(p, 0, MANY, BIG);
-  await_same(p, f2);
-  size_t after = allocated();
-  /* Three nodes' tail caches may have filled up meanwhile; the backlog is another 150 MB. */
-  ck_assert_msg(SANITIZED || after < before + (96u << 20), "memory grew from %zu to %zu", before, after);
+  log_big_values(MANY);
+  await_backlog(f2);
+  /* Three nodes' tail caches may have filled up meanwhile; the backlog is another 150 MB. Flushes and compactions
+   * release their memory when they end, but a buffered backlog would stay. */
+  AWAIT("memory use to fall", SANITIZED || allocated() < before + (96u << 20));
   dw_follower_status fs;
   ck_assert(node_as_follower(p, f1, &fs));
   ck_assert_uint_gt(fs.lag_lsns, MANY * 3 / 4);
   ck_assert_uint_gt(fs.lag_bytes, (uint64_t)MANY * BIG / 4);
   proxy_mode(proxy, PROXY_PASS);
-  await_same(p, f1);
+  await_backlog(f1);
   assert_equal_data(p, f1);
 }
 END_TEST
 
 START_TEST(a_follower_far_behind_that_takes_nothing_costs_no_memory_either) {
-  p->opt.peer_timeout_ms = f1->opt.peer_timeout_ms = 60000;
   open_all();
   node_close(f1);
   await_streaming(p, 1);
-  node_fill(p, 0, MANY / 2, BIG);
-  await_same(p, f2);
+  log_big_values(MANY / 2);
+  await_backlog(f2);
   size_t before = allocated();
   proxy_mode(proxy, PROXY_STALL_DOWN); /* it asks for everything and reads nothing */
   node_open(f1);
-  dw_follower_status fs = {0};
-  for (uint64_t until = now_ms() + AWAIT_MS; now_ms() < until && fs.sent_bytes == 0;)
-    ck_assert(node_as_follower(p, f1, &fs));
-  ck_assert_uint_gt(fs.sent_bytes, 0);
-  size_t after = allocated();
-  ck_assert_msg(after < before + (32u << 20), "memory grew from %zu to %zu", before, after);
+  dw_follower_status fs;
+  AWAIT("the primary to send", node_as_follower(p, f1, &fs) && fs.sent_bytes > 0);
+  AWAIT("memory use to fall", allocated() < before + (32u << 20));
   ck_assert_uint_gt(fs.lag_bytes, (uint64_t)MANY / 2 * BIG / 4);
   proxy_mode(proxy, PROXY_PASS);
-  await_same(p, f1);
+  await_backlog(f1);
   assert_equal_data(p, f1);
 }
 END_TEST
@@ -118,7 +131,6 @@ END_TEST
 START_TEST(a_lost_ack_on_a_quiet_system_heals) {
   p->opt.mode = DW_SYNC;
   p->opt.acks = 2;
-  p->opt.peer_timeout_ms = f1->opt.peer_timeout_ms = 10000;
   open_all();
   for (int i = 0; i < 5; i++) {
     proxy_mode(proxy, PROXY_STALL); /* the block, or its ack, hangs */
@@ -156,7 +168,7 @@ int main(void) {
   Suite *s = suite_create("replication: slow followers");
   TCase *t = tcase_create("slow");
   tcase_add_checked_fixture(t, setup, teardown);
-  tcase_set_timeout(t, 180);
+  tcase_set_timeout(t, 600);
   tcase_add_test(t, a_stalled_follower_holds_up_neither_the_primary_nor_the_other_and_costs_no_memory);
   if (!SANITIZED) tcase_add_test(t, a_follower_far_behind_that_takes_nothing_costs_no_memory_either);
   tcase_add_test(t, a_stalled_follower_is_disconnected_in_time_and_catches_up_later);

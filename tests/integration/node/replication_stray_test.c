@@ -208,7 +208,7 @@ START_TEST(a_new_primary_with_a_long_name_is_followed_under_all_of_it) {
   await_same(p, f1);
   await_same(p, f2);
   node_close(p);
-  ck_assert_msg(dw_promote(f1->e, NULL) == DW_OK, "%s", dw_last_error());
+  ck_assert_msg(dw_promote(f1->e, &(dw_promote_options){.timeout_ms = AWAIT_MS}) == DW_OK, "%s", dw_last_error());
   await_streaming(f1, 1);
   dw_status s;
   node_status(f2, &s);

@@ -114,22 +114,20 @@ static void host_log(void *arg, dw_log_level level, const char *line) {
   pthread_mutex_unlock(&host.mu);
 }
 
-/* Without a follower the engine says so, and goes on. */
-static void put_semi_sync(dw_engine *e) {
-  dw_write_options semi = {.mode = DW_SEMI_SYNC};
-  ck_assert_int_eq(dw_put(e, &semi, "k", 1, "v", 1, NULL), DW_OK);
+/* The engine logs a warning for the first such write, because `acks` has no effect in this mode. */
+static int put_with_warning(dw_engine *e) {
+  return dw_put(e, &(dw_write_options){.mode = DW_ASYNC, .acks = 1}, "k", 1, "v", 1, NULL);
 }
 
 START_TEST(a_program_may_hold_a_lock_that_its_log_function_takes) {
   dw_options o;
   dw_options_init(&o);
   o.log = host_log;
-  o.ack_timeout_ms = 50;
   dw_engine *e = open_small("data", &o);
   engine_log_flush(e, 60000);
   unsigned before = atomic_load(&host.lines);
   pthread_mutex_lock(&host.mu);
-  put_semi_sync(e);
+  ck_assert_int_eq(put_with_warning(e), DW_OK);
   AWAIT("the engine's line", atomic_load(&host.inside) > before);
   put(e, "k", "2", 1);
   dw_status s;
@@ -145,12 +143,11 @@ START_TEST(an_engine_closes_although_its_log_function_hangs) {
   dw_options o;
   dw_options_init(&o);
   o.log = host_log;
-  o.ack_timeout_ms = 50;
   dw_engine *e = open_small("data", &o);
   engine_log_flush(e, 60000);
   unsigned before = atomic_load(&host.lines);
   pthread_mutex_lock(&host.mu);
-  put_semi_sync(e);
+  ck_assert_int_eq(put_with_warning(e), DW_OK);
   ck_assert_int_eq(dw_close(e), DW_OK);
   expect_keys("data", 1, "k");
   pthread_mutex_unlock(&host.mu);
@@ -163,8 +160,7 @@ END_TEST
 /* Has the engine say something; how many bytes more the file has then. -1: that failed. */
 static long grown(dw_engine *e, int fd) {
   struct stat before, after;
-  dw_write_options semi = {.mode = DW_SEMI_SYNC};
-  if (fstat(fd, &before) || dw_put(e, &semi, "k", 1, "v", 1, NULL)) return -1;
+  if (fstat(fd, &before) || put_with_warning(e)) return -1;
   engine_log_flush(e, 60000);
   return fstat(fd, &after) ? -1 : (long)(after.st_size - before.st_size);
 }
@@ -175,7 +171,6 @@ static int log_without_stderr(void) {
   dw_options o;
   dw_engine *e;
   dw_options_init(&o);
-  o.ack_timeout_ms = 50;
   if (dw_open("data", &o, &e)) return 1;
   close(STDERR_FILENO);
   int fd = open("data/store-000001/LOCK", O_RDWR | O_CLOEXEC);

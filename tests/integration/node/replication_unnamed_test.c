@@ -68,7 +68,8 @@ START_TEST(a_write_that_only_an_unnamed_follower_has_is_not_acknowledged) {
     ck_assert_msg(strstr(dw_last_error(), "acks of node 4 are ignored: add it to --peers on all nodes") != NULL, "%s",
                   dw_last_error());
   }
-  ck_assert_int_eq(put(p, &(dw_write_options){.mode = DW_SEMI_SYNC, .acks = 1, .timeout_ms = 500}, "c"), DW_OK);
+  /* The timeout also limits the wait for the store after the write has committed. */
+  ck_assert_int_eq(put(p, &(dw_write_options){.mode = DW_SEMI_SYNC, .acks = 1, .timeout_ms = 3000}, "c"), DW_OK);
   dw_status s;
   node_status(p, &s);
   ck_assert_uint_eq(s.degraded_commits, 1); /* nobody whose word counts has acknowledged it */

@@ -6,16 +6,19 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "replication/node/node.h"
 #include "replication/server/resp/server.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
+#include "tests/support/faults/fault_env.h"
 #include "tests/support/faults/proxy.h"
 #include "tests/support/resp_talk.h"
 
 static struct cluster cluster;
 static struct cluster_node *primary = &cluster.node[0], *follower = &cluster.node[1];
 static struct proxy *proxy;
+static struct fault_env *primary_env;
 static struct resp_server *at_primary, *at_follower;
 static int p, f; /* connections to them */
 
@@ -44,7 +47,13 @@ static bool knows_primary(struct cluster_node *n, const dw_status *s, uint64_t u
 static void setup(void) {
   cluster_init(&cluster);
   primary->opt.client_address = "10.9.8.7:6379";
-  node_open(primary);
+  primary->opt.peer_timeout_ms = follower->opt.peer_timeout_ms = AWAIT_MS;
+  primary_env = fault_env_create(env_posix());
+  const struct engine_config config = {.threads = true, .env = fault_env_env(primary_env)};
+  ck_assert_int_eq(node_open_engine(primary->dir, &primary->opt, &config, &primary->e), DW_OK);
+  dw_status s;
+  node_status(primary, &s);
+  primary->port = s.listen_port;
   proxy = proxy_start(primary->port);
   node_follow_port(follower, proxy_port(proxy));
   node_open(follower);
@@ -52,7 +61,7 @@ static void setup(void) {
   await_status(follower, "its staleness", is_fresh, 500);
   await_status(follower, "the primary's client address", knows_primary, 0);
   at_primary = serve(primary, 0);
-  at_follower = serve(follower, 2000);
+  at_follower = serve(follower, AWAIT_MS);
   p = talk_connect(resp_server_port(at_primary));
   f = talk_connect(resp_server_port(at_follower));
 }
@@ -65,6 +74,16 @@ static void teardown(void) {
   node_close(follower);
   proxy_stop(proxy);
   cluster_free(&cluster);
+  fault_env_destroy(primary_env);
+}
+
+#define MODE_IN_DOUBT "DW.MODE SYNC 1 OS TIMEOUT 4000\r\n"
+
+/* Lets the writes of MODE_IN_DOUBT time out once they are logged. With a short timeout, they could time out in the
+ * queue instead, and would not be in doubt. */
+static void time_out_when_logged(dw_lsn last) {
+  await_status(primary, "the writes in its log", has_written, last);
+  fault_env_advance(primary_env, 4000000000);
 }
 
 START_TEST(test_writes_at_a_follower_are_refused_in_redis_words) {
@@ -163,14 +182,18 @@ END_TEST
 
 START_TEST(test_a_cut_link_makes_reads_stale_by_the_default_bound) {
   char got[256] = "";
-  talk(f, "GET k\r\n", "$-1\r\n");
+  close(f);
+  resp_server_stop(at_follower);
+  at_follower = serve(follower, 500);
+  f = talk_connect(resp_server_port(at_follower));
+  AWAIT("a read within the bound", (talk_send(f, "GET k\r\n"), talk_reply(f, got, sizeof got), got[0] == '$'));
   proxy_mode(proxy, PROXY_CUT);
   for (uint64_t begin = now_ms(); strncmp(got, "-STALE staleness_ms=", 20) != 0;) {
     ck_assert_uint_lt(now_ms() - begin, AWAIT_MS);
     talk_send(f, "GET k\r\n");
     talk_reply(f, got, sizeof got);
   }
-  ck_assert_msg(strstr(got, " bound_ms=2000\r\n") != NULL, "%s", got);
+  ck_assert_msg(strstr(got, " bound_ms=500\r\n") != NULL, "%s", got);
   static const char *const reads[] = {"MGET a b\r\n",    "SCAN 0\r\n",    "DBSIZE\r\n",    "EXISTS a b\r\n",
                                       "DW.CHECKSUM\r\n", "HGETALL a\r\n", "SINTER a b\r\n"};
   for (size_t i = 0; i < sizeof reads / sizeof *reads; i++) {
@@ -197,13 +220,12 @@ START_TEST(test_a_cut_link_makes_reads_stale_by_the_default_bound) {
 }
 END_TEST
 
-/* TIMEOUT 200 goes with OS: a write that waits for a busy disk behind another one is certainly not done, not in doubt.
- */
 START_TEST(test_an_in_doubt_write_names_its_lsn_and_can_be_asked_again) {
   char got[256];
-  talk(p, "SET a 1\r\nDW.MODE SYNC 1 OS TIMEOUT 200\r\n", "+OK\r\n+OK\r\n");
+  talk(p, "SET a 1\r\n" MODE_IN_DOUBT, "+OK\r\n+OK\r\n");
   proxy_mode(proxy, PROXY_STALL);
   talk_send(p, "SET a 2\r\nSET b 1\r\nGET a\r\n");
+  time_out_when_logged(3);
   talk_reply(p, got, sizeof got);
   ck_assert_msg(strncmp(got, "-INDOUBT lsn=2 ", 15) == 0, "%s", got);
   talk_reply(p, got, sizeof got);
@@ -251,7 +273,7 @@ START_TEST(test_a_stop_does_not_wait_for_an_answer_of_the_primary) {
   resp_server_stop(at_follower);
   ck_assert_uint_lt(now_ms() - begin, AWAIT_MS);
   node_reopen(follower);
-  at_follower = serve(follower, 2000); /* for the fixture */
+  at_follower = serve(follower, AWAIT_MS); /* for the fixture */
 }
 END_TEST
 
@@ -289,10 +311,11 @@ static int blocked_clients(int fd) {
 START_TEST(test_a_lock_that_was_taken_in_doubt_is_not_taken_by_another) {
   char got[256];
   int other = talk_connect(resp_server_port(at_primary));
-  talk(p, "DW.MODE SYNC 1 OS TIMEOUT 200\r\n", "+OK\r\n");
+  talk(p, MODE_IN_DOUBT, "+OK\r\n");
   talk(other, "DW.MODE SYNC 1 TIMEOUT 15000\r\n", "+OK\r\n");
   proxy_mode(proxy, PROXY_STALL);
   talk_send(p, "SETNX lock 1\r\n");
+  time_out_when_logged(1);
   talk_reply(p, got, sizeof got);
   ck_assert_msg(strncmp(got, "-INDOUBT lsn=1 ", 15) == 0, "%s", got);
   talk_send(other, "SETNX lock 2\r\nDEL lock\r\n");
@@ -307,9 +330,10 @@ END_TEST
 /* What is in doubt counts for who looks: each builds on it, and shares its fate. */
 START_TEST(test_who_looks_before_it_writes_does_not_wait_for_ever_for_what_is_in_doubt) {
   char got[256], in_doubt[32];
-  talk(p, "DW.MODE SYNC 1 OS TIMEOUT 200\r\n", "+OK\r\n");
+  talk(p, MODE_IN_DOUBT, "+OK\r\n");
   proxy_mode(proxy, PROXY_STALL);
   talk_send(p, "SET a 1\r\nDEL a\r\nMULTI\r\nSETNX a 2\r\nEXEC\r\nGET a\r\nMULTI\r\nGET a\r\nEXEC\r\n");
+  time_out_when_logged(3);
   for (int lsn = 1; lsn <= 3; lsn++) {
     if (lsn == 3) talk_expect(p, "+OK\r\n+QUEUED\r\n");
     snprintf(in_doubt, sizeof in_doubt, "-INDOUBT lsn=%d ", lsn);

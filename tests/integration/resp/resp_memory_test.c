@@ -228,9 +228,10 @@ START_TEST(test_a_value_over_the_limit_is_answered_and_the_connection_goes_on) {
   send_too_long();
   talk_expect(fd, too_long);
   talk(fd, "EXEC\r\nEXISTS b\r\n", "-EXECABORT Transaction discarded because of previous errors.\r\n:0\r\n");
-  talk(fd, "DW.MODE SEMISYNC 1 TIMEOUT 100\r\n", "+OK\r\n");
+  talk(fd, "DW.MODE SEMISYNC 1 TIMEOUT 600000\r\n", "+OK\r\n");
   talk_send(fd, "SET a 2\r\n"); /* nobody follows: it waits, and the answer behind it, too */
   send_too_long();
+  node_open(&cluster.node[1]);
   talk_expect(fd, "+OK\r\n");
   talk_expect(fd, too_long);
   talk(fd, "GET a\r\n", "$1\r\n2\r\n");

@@ -268,7 +268,8 @@ START_TEST(an_unacknowledged_sync_write_is_in_doubt_and_seen_on_no_node_until_it
   process_pause(follower[0].pid, true);
   int fd = resp_connect(primary.resp_port);
   ck_assert(resp_ask(fd, reply, sizeof reply, "DW.MODE SYNC 1 TIMEOUT 300"));
-  ck_assert(resp_ask(fd, reply, sizeof reply, "SET doubtful yes"));
+  do ck_assert(resp_ask(fd, reply, sizeof reply, "SET doubtful yes"));
+  while (strncmp(reply, "-TIMEOUT ", 9) == 0); /* the write may time out before it is logged */
   ck_assert_msg(strncmp(reply, "-INDOUBT lsn=1 ", 15) == 0, "%s", reply);
   ck_assert(resp_ask(fd, reply, sizeof reply, "GET doubtful"));
   ck_assert_str_eq(reply, "(nil)");

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "tests/support/check_main.h"
+#include "tests/support/faults/own_time.h"
 #include "tests/support/fixtures/engine_fixture.h"
 
 #define LONG_MS 30000u /* For waits that must succeed. Short timeouts are only for those that must expire. */
@@ -78,20 +79,28 @@ START_TEST(the_applied_level_answers_once_followers_have_applied) {
 }
 END_TEST
 
+static void keep_rc(void *arg, int rc, dw_lsn lsn) {
+  (void)lsn;
+  *(int *)arg = rc;
+}
+
 START_TEST(semi_sync_degrades_after_its_time_out_and_says_so) {
+  int rc = -1;
   options.mode = DW_SEMI_SYNC;
   options.ack_timeout_ms = 60;
   open_engine();
-  /* Applying the first commit of an epoch can take longer than this timeout allows. */
-  const dw_write_options first = {.mode = DW_ASYNC, .timeout_ms = LONG_MS};
-  ck_assert_int_eq(dw_put(e, &first, "first", 5, "v", 1, NULL), DW_OK);
-  put("k", "v");
+  ck_assert_int_eq(put_async(NULL, "k", keep_rc, &rc), DW_OK);
+  step();
+  pass(59);
+  ck_assert_int_eq(rc, -1);
+  pass(200);
+  ck_assert_int_eq(rc, DW_OK);
   dw_status s;
   dw_status_get(e, &s);
   ck_assert_int_eq(s.degraded, 1);
   ck_assert_uint_eq(s.degraded_commits, 1);
   ck_assert_uint_eq(s.degraded_count, 1);
-  acks(e, 2, 2);
+  acks(e, 1, 1);
   dw_status_get(e, &s);
   ck_assert_int_eq(s.degraded, 0);
 }
@@ -209,12 +218,15 @@ int main(void) {
   tcase_add_test(t, a_sync_write_that_gets_no_ack_is_in_doubt_invisible_and_can_be_asked_for_again);
   tcase_add_test(t, a_pending_sync_tail_stays_pending_over_a_restart_until_it_is_acked);
   tcase_add_test(t, the_applied_level_answers_once_followers_have_applied);
-  tcase_add_test(t, semi_sync_degrades_after_its_time_out_and_says_so);
   tcase_add_test(t, a_semi_sync_write_degrades_even_if_the_timer_is_late);
   tcase_add_test(t, what_semi_sync_answered_without_acks_is_there_when_the_engine_is_open_again);
   tcase_add_loop_test(t, what_only_a_primary_has_that_was_succeeded_meanwhile_waits_instead, 0, 2);
   tcase_add_loop_test(t, what_was_answered_stays_readable_where_the_settings_ask_for_more_than_they_did, 0, 2);
   tcase_add_test(t, what_stands_behind_a_sync_write_in_doubt_waits_with_it_over_a_crash);
+  suite_add_tcase(s, t);
+  t = tcase_create("controlled clock");
+  tcase_add_checked_fixture(t, own_time_start, engine_fixture_end);
+  tcase_add_test(t, semi_sync_degrades_after_its_time_out_and_says_so);
   suite_add_tcase(s, t);
   return check_main(s);
 }

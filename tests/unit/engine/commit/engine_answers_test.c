@@ -11,6 +11,7 @@
 #include "tests/support/check_main.h"
 #include "tests/support/faults/fault_env.h"
 #include "tests/support/faults/held_writes.h"
+#include "tests/support/faults/own_time.h"
 #include "tests/support/fixtures/engine_fixture.h"
 
 static void setup(void) {
@@ -93,22 +94,27 @@ static uint64_t accepted(void) {
 /* ---- time-outs --------------------------------------------------------------------------------- */
 
 START_TEST(a_write_whose_deadline_passes_while_it_is_being_logged_still_times_out) {
+  static struct env_ops ops;
+  static struct env env = {&ops};
+  ops = *config.env->ops;
+  ops.pwritev = held_env()->ops->pwritev;
+  config.env = &env;
+  config.threads = true;
   open_engine();
   acks(e, 0, 0);
   struct seen first = SEEN_INIT;
   hold_writes(true);
   ck_assert_int_eq(put_async(NULL, "first", on_commit, &first), DW_OK);
   await_held(); /* the log role is taken: the next ones queue up */
-  /* Long enough to be logged in time on a machine with much else to do: what is late already is never logged. */
-  dw_write_options wo = {.mode = DW_SYNC, .acks = 1, .timeout_ms = 2500};
+  dw_write_options wo = {.mode = DW_SYNC, .acks = 1, .timeout_ms = 20};
   pthread_t a, b;
   pthread_create(&a, NULL, put_sync, &wo);
   pthread_create(&b, NULL, put_sync, &wo);
   AWAIT("both writes to be queued", accepted() == 3);
   let_one_through(); /* the next, the group of both, is held */
   await_held();
-  struct timespec past = {2, 600000000}; /* both deadlines pass while their leader is writing */
-  nanosleep(&past, NULL);
+  passed_ms += 21;    /* both deadlines pass while their leader is writing */
+  poll(NULL, 0, 100); /* lets the other writer notice; the answers are the same if it does not */
   hold_writes(false);
   void *ra = NULL, *rb = NULL;
   ck_assert(joined(a, &ra));
@@ -118,19 +124,19 @@ START_TEST(a_write_whose_deadline_passes_while_it_is_being_logged_still_times_ou
 }
 END_TEST
 
+/* Exceeds the write's timeout and its grace period. */
+static void take_two_seconds(void *unused) {
+  (void)unused;
+  fault_env_advance(faults, 2000000000);
+}
+
 START_TEST(a_semi_sync_write_that_was_logged_late_degrades_instead_of_timing_out) {
+  config.env = fault_env_env(faults);
+  config.threads = false; /* the writer does not depend on another thread to apply its write in time */
   open_engine();
-  dw_write_options wo = {.mode = DW_SEMI_SYNC, .acks = 1, .timeout_ms = 300};
-  hold_writes(true);
-  pthread_t t;
-  pthread_create(&t, NULL, put_sync, &wo);
-  await_held();
-  struct timespec past = {1, 100000000}; /* beyond its time-out and what is granted on top of it */
-  nanosleep(&past, NULL);
-  hold_writes(false);
-  void *rc = NULL;
-  ck_assert(joined(t, &rc));
-  ck_assert_int_eq((intptr_t)rc / 1000, DW_OK);
+  const dw_write_options wo = {.mode = DW_SEMI_SYNC, .acks = 1, .timeout_ms = 300};
+  fault_env_meanwhile(faults, FAULT_PWRITEV, 1, take_two_seconds, NULL);
+  ck_assert_int_eq(dw_put(e, &wo, "k", 1, "v", 1, NULL), DW_OK);
   dw_status s;
   dw_status_get(e, &s);
   ck_assert_uint_eq(s.degraded_commits, 1);
@@ -412,11 +418,9 @@ static void look_at_the_clock(void) {
 
 START_TEST(what_is_committed_when_its_time_is_up_is_ok_once_the_store_shows_it) {
   struct seen s = SEEN_INIT;
-  struct fault_env *clock = fault_env_create(env_posix());
-  config = (struct engine_config){.env = fault_env_env(clock), .store = store_mem()};
   open_engine();
   commit_one(&s, 1);
-  fault_env_advance(clock, 1500000000);
+  passed_ms += 1500;
   look_at_the_clock();
   while (engine_step(e)) {
   }
@@ -424,14 +428,12 @@ START_TEST(what_is_committed_when_its_time_is_up_is_ok_once_the_store_shows_it) 
   ck_assert_int_eq(s.rc, DW_OK);
 
   commit_one(&s, 2);
-  fault_env_advance(clock, 2500000000); /* nobody waits for a store that hangs */
+  passed_ms += 2500; /* nobody waits for a store that hangs */
   look_at_the_clock();
   while (engine_step(e)) {
   }
   ck_assert_int_eq(s.called, 2);
   ck_assert_int_eq(s.rc, DW_TIMEOUT);
-  close_engine();
-  fault_env_destroy(clock);
 }
 END_TEST
 
@@ -440,7 +442,6 @@ int main(void) {
   TCase *t = tcase_create("answers");
   tcase_set_timeout(t, 300);
   tcase_add_checked_fixture(t, setup, teardown);
-  tcase_add_test(t, a_write_whose_deadline_passes_while_it_is_being_logged_still_times_out);
   tcase_add_test(t, a_semi_sync_write_that_was_logged_late_degrades_instead_of_timing_out);
   tcase_add_test(t, time_outs_in_a_full_queue_make_room_for_those_who_wait);
   tcase_add_test(t, asynchronous_writes_are_answered_once_each_in_order);
@@ -451,6 +452,10 @@ int main(void) {
   tcase_add_test(t, who_queues_more_waits_where_callbacks_are_slower_than_the_log);
   tcase_add_test(t, who_helps_with_callbacks_is_not_kept_by_those_that_come_meanwhile);
   tcase_add_test(t, what_is_unanswered_counts_with_all_that_a_request_takes);
+  suite_add_tcase(s, t);
+  t = tcase_create("controlled clock");
+  tcase_add_checked_fixture(t, own_time_start, teardown);
+  tcase_add_test(t, a_write_whose_deadline_passes_while_it_is_being_logged_still_times_out);
   tcase_add_test(t, what_is_committed_when_its_time_is_up_is_ok_once_the_store_shows_it);
   suite_add_tcase(s, t);
   return check_main(s);

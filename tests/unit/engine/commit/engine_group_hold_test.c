@@ -128,7 +128,7 @@ static void open_engine(void) {
   dw_options o;
   dw_options_init(&o);
   o.segment_bytes = 1u << 20;
-  o.ack_timeout_ms = 2000;
+  o.ack_timeout_ms = 20000;
   o.log = quiet;
   struct engine_config config = {.threads = true, .store = store_mem()};
   ck_assert_int_eq(engine_open(dir, &o, &config, &e), DW_OK);

@@ -9,6 +9,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/large_write.h"
 #include "engine/core/internal.h"
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
 
@@ -255,7 +256,8 @@ START_TEST(a_step_that_is_in_doubt_is_not_made_again) {
   options.ack_timeout_ms = 50;
   open_engine();
   acks(e, 0, 0);
-  ck_assert_int_eq(engine_upgrade(e, false, &lsn), DW_TIMEOUT);
+  do ck_assert_int_eq(engine_upgrade(e, false, &lsn), DW_TIMEOUT);
+  while (!written()); /* the write may time out before it is logged */
   ck_assert_uint_eq(lsn, 1);
   ck_assert_int_eq(engine_upgrade(e, false, &lsn), DW_STALE);
   ck_assert_uint_eq(written(), 1);

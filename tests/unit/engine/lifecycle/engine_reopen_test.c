@@ -42,16 +42,21 @@ static dw_status status(void) {
   return s;
 }
 
-/* A flush fails, and the disk is well again. */
-static void fail_store(void) {
+#define COPY "store-000001.new" /* the first path that a reopen touches */
+
+/* Makes one flush fail. The engine starts to reopen the store a second later, so that attempt is held at `hold_at`. */
+static void fail_store(const char *hold_at) {
   struct engine_checkpoint copy;
+  fault_env_hold(faults, hold_at);
   fault_env_fail(faults, FAULT_PWRITEV, 1, DW_IO, false);
   ck_assert_int_eq(engine_checkpoint_create(e, "for-a-follower", &copy), DW_IO);
+  AWAIT("the status says so", status().failed);
 }
 
-/* The pause before the next attempt is over. */
+/* Releases a held attempt, and ends the pause before the next one. */
 #define AWAIT_WRITES()                                                                                                 \
   do {                                                                                                                 \
+    fault_env_hold(faults, NULL);                                                                                      \
     fault_env_advance(faults, 61000000000ull);                                                                         \
     AWAIT("it takes writes again", dw_put(e, NULL, "x", 1, "", 0, NULL) == DW_OK);                                     \
   } while (0)
@@ -71,8 +76,7 @@ START_TEST(a_store_that_failed_is_opened_anew_and_nothing_of_it_is_lost) {
   dw_iter *it;
   ck_assert_int_eq(dw_get(e, NULL, "b", 1, &old), DW_OK);
   ck_assert_int_eq(dw_iter_create(e, NULL, &it), DW_OK);
-  fail_store();
-  AWAIT("the status says so", status().failed);
+  fail_store(COPY);
   ck_assert_int_eq(dw_put(e, NULL, "c", 1, "3", 1, NULL), DW_IO);
   ck_assert_ptr_nonnull(strstr(dw_last_error(), "nothing was written"));
   expect("b", "2");
@@ -141,13 +145,10 @@ START_TEST(readers_never_see_an_older_state_while_it_is_opened_anew) {
       snprintf(val, sizeof val, "%u", ++n);
       put("n", val);
     }
-    fault_env_hold(faults, round ? "store-000001.2" : "store-000001.1"); /* the new one */
-    fail_store();
-    AWAIT("the status says so", status().failed);
+    fail_store(round ? "store-000001.2" : "store-000001.1"); /* the new one */
     fault_env_advance(faults, 61000000000ull);
     AWAIT("another one is made", fault_env_held(faults));
     expect("n", val);
-    fault_env_hold(faults, NULL);
     AWAIT_WRITES();
   }
   atomic_store(&r.stop, true);
@@ -180,8 +181,7 @@ START_TEST(a_read_that_a_failing_disk_holds_up_holds_up_nobody_else) {
   put("a", "1");
   pthread_create(&thread, NULL, read_long, NULL);
   AWAIT("it is in the store", atomic_load(&looking));
-  fail_store();
-  AWAIT("the status says so", status().failed);
+  fail_store(COPY);
   AWAIT_WRITES();
   expect("a", "1");
   ck_assert(there("store-000001"));
@@ -196,13 +196,13 @@ END_TEST
 START_TEST(what_fails_is_tried_again_later_and_leaves_nothing_behind) {
   open_engine();
   put("a", "1");
-  fail_store();
-  AWAIT("the status says so", status().failed);
-  fault_env_only(faults, _i ? "store-000001.new" : "store-000001.1");
+  fail_store(COPY);
+  fault_env_only(faults, _i ? COPY : "store-000001.1");
   fault_env_fail(faults, _i ? FAULT_PWRITEV : FAULT_OPEN, 1, DW_IO, true);
+  fault_env_hold(faults, NULL);
   fault_env_advance(faults, 61000000000ull);
-  AWAIT("an attempt in vain", atomic_load(&vain) == 1);
-  ck_assert(!there("store-000001.1"));
+  AWAIT("an attempt in vain", atomic_load(&vain) > 0);
+  AWAIT("its copy to be removed", !there("store-000001.1"));
   expect("a", "1");
   ck_assert_int_eq(dw_put(e, NULL, "b", 1, "2", 1, NULL), DW_IO);
   fault_env_fail(faults, _i ? FAULT_PWRITEV : FAULT_OPEN, 0, DW_OK, false);
@@ -224,10 +224,8 @@ START_TEST(a_crash_on_the_way_loses_nothing) {
     put(key, "v");
     if (i == 20) ck_assert_int_eq(e->store->store->ops->flush(e->store->store, true), DW_OK);
   }
-  fail_store();
-  AWAIT("the status says so", status().failed);
+  fail_store("store-000001.1");
   if (_i == 0) {
-    fault_env_hold(faults, "store-000001.1");
     fault_env_advance(faults, 61000000000ull);
     AWAIT("it has its name", fault_env_held(faults) && there("store-000001.1"));
   } else {
@@ -258,6 +256,7 @@ START_TEST(rocksdb_is_opened_anew_after_its_disk_has_failed) {
   config.store = NULL;
   options.segment_bytes = 65536;
   open_engine();
+  fault_env_hold(faults, COPY); /* no reopen may meet the limit */
   signal(SIGXFSZ, SIG_IGN);
   struct rlimit old, small;
   ck_assert_int_eq(getrlimit(RLIMIT_FSIZE, &old), 0);

@@ -104,7 +104,19 @@ static int open_store(const char *name, const struct store_options *o, struct st
   return rc;
 }
 
+static atomic_uint_fast64_t stopped_at_ns; /* the engine's clock; 0: it runs */
+
+static uint64_t stoppable_ns(struct env *env) {
+  const uint64_t stopped = stopped_at_ns;
+  return stopped ? stopped : env_posix()->ops->mono_ns(env);
+}
+
 static void setup(void) {
+  static struct env_ops env_ops;
+  static struct env env = {&env_ops};
+  env_ops = *env_posix()->ops;
+  env_ops.mono_ns = stoppable_ns;
+  stopped_at_ns = 0;
   store = *store_mem();
   store.open = open_store;
   store.look = look;
@@ -118,7 +130,7 @@ static void setup(void) {
   o.node_id = 1;
   o.durability = DW_DURABILITY_OS;
   o.log = quiet;
-  struct engine_config config = {.env = env_posix(), .threads = true, .store = &store};
+  struct engine_config config = {.env = &env, .threads = true, .store = &store};
   ck_assert_int_eq(engine_open(dir, &o, &config, &e), DW_OK);
   know(1, "*:6379", DW_PEER_DISCONNECTED);
   engine_attach(e, &ops, NULL);
@@ -289,11 +301,13 @@ START_TEST(a_switchover_holds_writes_and_then_answers_as_a_follower) {
   ck_assert(!pause_writes());
   talk_send(fd, "SET a 1\r\n");
   await_writes_received(1);
+  stopped_at_ns = stoppable_ns(env_posix()); /* writes are held for only two seconds after the fence */
   fence();
   talk_send(fd, "INCR b\r\n");
   await_writes_received(2);
   ck_assert_int_eq(recv(fd, &byte, 1, MSG_DONTWAIT), -1);
   if (_i) ck_assert_int_eq(engine_demote(e), DW_OK);
+  stopped_at_ns = 0;
   talk_expect(fd, READONLY READONLY);
   talk_expect_end(fd);
   /* A reset could discard replies that the client has not read yet. */

@@ -6,6 +6,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/resp_fixture.h"
 #include "tests/support/patience.h"
@@ -83,21 +84,25 @@ START_TEST(test_a_transaction_knows_the_writes_before_it) {
 END_TEST
 
 START_TEST(test_a_reply_never_overtakes_a_write_that_still_waits) {
-  /* nobody follows: the SET is held back until semi-sync gives up; what comes behind it is known at once */
-  talk(fd, "DW.MODE SEMISYNC 1 TIMEOUT 300\r\n", "+OK\r\n");
-  talk(fd,
-       "SET a 1\r\nSET \"\" x\r\nMSET a\r\nDEL nosuch\r\nSETNX b 1\r\nMULTI\r\nPING\r\nEXEC\r\nPING\r\nFOO\r\n*x\r\n",
-       "+OK\r\n-ERR empty key: keys are 1 to 65536 bytes\r\n-ERR wrong number of arguments for 'mset' "
-       "command\r\n:0\r\n:1\r\n"
-       "+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n+PONG\r\n-ERR unknown command 'FOO', with args beginning with: \r\n"
-       "-ERR Protocol error: invalid multibulk length\r\n");
+  /* The SET waits until the follower is opened; what comes behind it is known at once. */
+  talk(fd, "DW.MODE SEMISYNC 1 TIMEOUT 600000\r\n", "+OK\r\n");
+  talk_send(
+      fd,
+      "SET a 1\r\nSET \"\" x\r\nMSET a\r\nDEL nosuch\r\nSETNX b 1\r\nMULTI\r\nPING\r\nEXEC\r\nPING\r\nFOO\r\n*x\r\n");
+  node_open(&cluster.node[1]);
+  talk_expect(fd, "+OK\r\n-ERR empty key: keys are 1 to 65536 bytes\r\n-ERR wrong number of arguments for 'mset' "
+                  "command\r\n:0\r\n:1\r\n"
+                  "+OK\r\n+QUEUED\r\n*1\r\n+PONG\r\n+PONG\r\n-ERR unknown command 'FOO', with args beginning with: \r\n"
+                  "-ERR Protocol error: invalid multibulk length\r\n");
   talk_expect_end(fd);
 }
 END_TEST
 
 START_TEST(test_a_protocol_error_does_not_overtake_a_write_that_still_waits) {
-  talk(fd, "DW.MODE SEMISYNC 1 TIMEOUT 300\r\n", "+OK\r\n");
-  talk(fd, "SET a 1\r\n*x\r\n", "+OK\r\n-ERR Protocol error: invalid multibulk length\r\n");
+  talk(fd, "DW.MODE SEMISYNC 1 TIMEOUT 600000\r\n", "+OK\r\n");
+  talk_send(fd, "SET a 1\r\n*x\r\n");
+  node_open(&cluster.node[1]);
+  talk_expect(fd, "+OK\r\n-ERR Protocol error: invalid multibulk length\r\n");
   talk_expect_end(fd);
 }
 END_TEST
@@ -423,8 +428,10 @@ START_TEST(test_the_server_ends_under_clients_in_every_state) {
                                      "DW.CHECKSUM\r\nDBSIZE\r\nDW.CHECKSUM\r\n",
                                      ""};
   int fds[N];
-  talk(fd, "DW.MODE SEMISYNC 1 TIMEOUT 1000\r\n", "+OK\r\n");
-  talk_send(fd, "SET a 1\r\nGET a\r\n"); /* in flight */
+  talk(fd, "DW.MODE SEMISYNC 1 TIMEOUT 3000\r\n", "+OK\r\n");
+  talk_send(fd, "SET a 1\r\nGET a\r\n");
+  dw_status s;
+  AWAIT("the write in flight", (node_status(&cluster.node[0], &s), s.written_lsn > 0));
   for (int i = 0; i < N; i++) {
     fds[i] = talk_connect(port());
     talk(fds[i], "PING\r\n", "+PONG\r\n");
