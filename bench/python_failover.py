@@ -15,8 +15,9 @@ import time
 import redis  # type: ignore[import]
 
 sys.path.insert(0, f"{os.path.dirname(os.path.abspath(__file__))}/../tests/support")
+from nodes import await_settled
 from processes import HOST, PATIENCE_S, Processes
-from wallets import Member, await_primary, request, send_transfer, start_cluster
+from wallets import Member, request, send_transfer, start_members
 
 
 def write(member: Member, daemons: bool) -> bool:
@@ -31,7 +32,7 @@ def write(member: Member, daemons: bool) -> bool:
 
 
 def failover_ms(members: list[Member], daemons: bool) -> float:
-    primary = await_primary(members)
+    primary = await_settled(members)
     write(primary, daemons)
     time.sleep(random.uniform(1, 2))  # the time depends on where the kill falls between two renewals of the lease
     start = time.monotonic()
@@ -41,8 +42,8 @@ def failover_ms(members: list[Member], daemons: bool) -> float:
             sys.exit("no follower has taken over")
         time.sleep(0.01)
     elapsed = time.monotonic() - start
-    primary.start()
-    await_primary(members)
+    primary.start(wait=False)
+    await_settled(members)
     return elapsed * 1000
 
 
@@ -53,7 +54,7 @@ def main() -> None:
     args = parser.parse_args()
     build = os.path.abspath(args.bin)
     with Processes("wallets") as embedded, Processes("daemons") as separate:
-        clusters = {False: start_cluster(embedded, build), True: start_cluster(separate, build, daemons=True)}
+        clusters = {False: start_members(embedded, build), True: start_members(separate, build, daemons=True)}
         rounds = [{daemons: failover_ms(members, daemons) for daemons, members in clusters.items()} for _ in range(args.rounds)]
     for daemons in clusters:
         times = sorted(result[daemons] for result in rounds)

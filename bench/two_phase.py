@@ -17,8 +17,8 @@ from typing import Any
 
 ROOT = f"{os.path.dirname(os.path.abspath(__file__))}/.."
 sys.path[:0] = [f"{ROOT}/tests/support", f"{ROOT}/replication/python"]
-from processes import HOST, Processes, await_, free_ports, http_ok  # noqa: E402
-from sites import Client  # noqa: E402
+from nodes import Client, Node  # noqa: E402
+from processes import HOST, Processes, await_  # noqa: E402
 from wan import Wan  # noqa: E402
 
 
@@ -29,12 +29,10 @@ def status(port: int) -> Any:
 
 def start_cluster(processes: Processes, build: str, name: str) -> int:
     """Returns the primary's Redis port."""
-    listen, resp, http, other = free_ports(4)
-    processes.run(name, f"{build}/dabbawal-primary", f"--data={processes.dir}/{name}", f"--listen={listen}", f"--resp={resp}",
-                  f"--http={http}", "--mode=sync")
-    processes.run(f"{name}2", f"{build}/dabbawal-follower", f"--data={processes.dir}/{name}2", f"--listen={other}", f"--primary={listen}")
-    await_("the follower", lambda: http_ok(http, "/healthz") and [f["state"] for f in status(resp)["followers"]] == ["streaming"])
-    return resp
+    primary = Node(processes, name, programs=build).start("--mode=sync")
+    Node(processes, f"{name}2", primary, programs=build).start()
+    primary.await_followers(1)
+    return primary.resp
 
 
 def times_ms(count: int, work: Callable[[], object]) -> list[float]:

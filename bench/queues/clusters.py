@@ -8,6 +8,7 @@ import subprocess
 import sys
 
 import redis  # type: ignore[import]
+from nodes import Etcd
 from processes import HOST, PATIENCE_S, Processes, await_, free_ports
 
 SERVICE = "jobs"
@@ -67,7 +68,7 @@ class Dabbawal(Cluster):
     def __init__(self, processes: Processes, size: int, programs: str) -> None:
         super().__init__(processes, size)
         self.programs, self.listen = programs, free_ports(size)
-        self.etcd = processes.start_etcd() if size > 1 else None
+        self.etcd = Etcd(processes).start().http if size > 1 else None
         for i in range(size):
             self.start_node(i)
 

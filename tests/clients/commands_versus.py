@@ -8,7 +8,8 @@ import sys
 
 SOURCE, BUILD = sys.argv[1:3]
 sys.path.insert(0, f"{SOURCE}/tests/support")
-from beside_redis import Connection, start_both  # noqa: E402
+from beside_redis import start_both  # noqa: E402
+from nodes import Client, use_programs  # noqa: E402
 from processes import Processes  # noqa: E402
 from versus_replies import elements  # noqa: E402
 
@@ -24,8 +25,7 @@ def decode(reply):
 
 
 def ask(connection, line):
-    connection.send([line.encode().split()])
-    return decode(connection.reply())
+    return decode(connection.send(line.split()).raw())
 
 
 def as_map(flat):
@@ -39,8 +39,9 @@ def description(connection, name):
     return info[1], info[3:6], sorted(COMPARED_WORDS & {*info[2], *info[6]}), specs, group
 
 
+use_programs(BUILD)
 with Processes("commands") as processes:
-    redis, ours = (Connection(port, 2) for port in start_both(processes, BUILD))
+    redis, ours = (Client(port) for port in start_both(processes))
     names = {name for category in CATEGORIES for name in ask(redis, f"ACL CAT {category}") if not name.endswith("|help")}
     found = [(name, description(redis, name), description(ours, name)) for name in sorted({*names, "lcs", "dump", "restore"})]
     for example in KEY_EXAMPLES.replace("\n", ",").split(","):

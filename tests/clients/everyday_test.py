@@ -7,7 +7,6 @@ usage: everyday_test.py SOURCE_DIR BUILD_DIR
 """
 # test: lua npm
 
-import os
 import select
 import subprocess
 import sys
@@ -16,10 +15,11 @@ import redis
 from django.conf import settings
 from django.core.cache import cache
 
-SOURCE, BUILD = sys.argv[1:3]
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from balanced import Balanced  # noqa: E402
-from processes import HOST, PATIENCE_S, await_  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from balanced import Balanced
+from nodes import await_settled
+from processes import HOST, PATIENCE_S, await_
+from scenes import BUILD, SOURCE, has_npm_packages
 
 HOUR_S = 3600
 
@@ -62,8 +62,7 @@ def redis_benchmark(port):
 
 
 def from_npm(port):
-    if not os.path.exists(f"{BUILD}/clients/installed"):
-        print("NO NPM REGISTRY: the tools of everyday.js were not tried")
+    if not has_npm_packages():
         return
     node = subprocess.Popen(["node", f"{BUILD}/clients/everyday.js", str(port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     cluster.running.append(node)
@@ -80,18 +79,17 @@ def writable(port):
         return False
 
 
-with Balanced("everyday", SOURCE, BUILD, patient=True) as cluster:
+with Balanced("everyday", SOURCE, patient=True) as cluster:
     cluster.start()
-    old = cluster.settled()
+    old = await_settled(cluster.nodes)
     cluster.start_haproxy()
     # HAProxy begins with all nodes in turn.
     await_("one way to the primary", lambda: all(writable(cluster.writes) for _ in cluster.nodes))
     jobs = [job(cluster.writes) for job in (from_npm, redis_py_lock, django_cache, redis_benchmark)]
     for job in jobs:
         next(job, None)
-    assert cluster.settled() is old
-    old["process"].kill()
-    old["process"].wait()
+    assert await_settled(cluster.nodes) is old
+    old.kill()
     await_("the next primary", lambda: all(writable(cluster.writes) for _ in cluster.nodes))
     for job in jobs:
         next(job, None)

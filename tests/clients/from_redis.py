@@ -10,16 +10,16 @@ import gzip
 import pathlib
 import random
 import re
-import shutil
 import signal
 import subprocess
 import sys
 import time
 
-SOURCE, BUILD = sys.argv[1:]
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
-from redis_data import answers, collections, contents, encode, payload, rewrite, say  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from beside_redis import start_both
+from processes import HOST, PATIENCE_S, Processes, await_
+from redis_data import as_file, collections, contents, payload, rewrite, say
+from scenes import BUILD, SOURCE
 
 DAY = 86400
 
@@ -85,7 +85,7 @@ def payloads_in_both_directions():
 
 def deadlines_that_have_passed_in_the_middle_of_a_history():
     tomorrow = int(time.time() + DAY) * 1000
-    load("-", stdin=encode("SELECT 0", "SET session v PXAT 1000", f"PEXPIREAT session {tomorrow}", "INCR over", "PEXPIREAT over 1000", "INCR over"))
+    load("-", stdin=as_file("SELECT 0", "SET session v PXAT 1000", f"PEXPIREAT session {tomorrow}", "INCR over", "PEXPIREAT over 1000", "INCR over"))
     assert contents(NODE) == {(0, b"session"): (b"v", b"%d" % tomorrow)}
 
 
@@ -95,7 +95,7 @@ def one_file_with_a_cut_tail():
 
     await_("a timestamp", lambda: say(REDIS, "INCR n") and b"#TS:" in joined())
     whole = joined()
-    for tail, warning in ((encode("SET cut off")[:-4], "ends in the middle of this command"), (encode("MULTI", "SET cut off"), "has no EXEC")):
+    for tail, warning in ((as_file("SET cut off")[:-4], "ends in the middle of this command"), (as_file("MULTI", "SET cut off"), "has no EXEC")):
         assert warning in load("-", stdin=whole + tail, code=1)
         assert_equal()
 
@@ -157,7 +157,7 @@ def old_encodings():
     malformed = [*(value[:n] for value in (values[0], values[-1]) for n in range(len(value))), values[0] + b"\0", b"\x63\0", b"\1\0",
                  b"\x10" + packed([a]), b"\x11" + packed([a, one, a, one]), b"\x11" + packed([a, nan]), b"\x14" + packed([b"\xf0\xff\xff\xff\x7f"]),
                  b"\1\x81" + b"\xff" * 8, b"\0\xc3\1\x80\3\0\0\0x", b"\x0f" + stream[:-17] + b"\0", b"\x0b\x08\3\0\0\0\0\0\0\0"]
-    said = load("-", stdin=encode(*(["RESTORE", f"bad:{i}", 0, payload(value)] for i, value in enumerate(malformed))), code=1)
+    said = load("-", stdin=as_file(*(["RESTORE", f"bad:{i}", 0, payload(value)] for i, value in enumerate(malformed))), code=1)
     assert all(f"ERR Bad data format (key 'bad:{i}' of database 0)" in said for i in range(len(malformed))), said
     assert not contents(NODE)
 
@@ -178,20 +178,16 @@ def refused_entries_are_named():
         assert text in said, said
     assert_equal()
     assert "key 'k' of database 0: the RDB type 99 is unknown" in load("-", stdin=b"REDIS0099\xfe\0\x63\1k", code=1)
-    assert "not an integer" in load("-", stdin=encode("MULTI", "SET a x", "INCR a", "EXEC"), code=1)
-    load("-", stdin=encode("SELECT 0", "SET a 0", "MULTI", "SELECT 2", "PFADD h v", "EXEC", "SET a 2"), code=1)
+    assert "not an integer" in load("-", stdin=as_file("MULTI", "SET a x", "INCR a", "EXEC"), code=1)
+    load("-", stdin=as_file("SELECT 0", "SET a 0", "MULTI", "SELECT 2", "PFADD h v", "EXEC", "SET a 2"), code=1)
     assert contents(NODE) == {(0, b"a"): (b"0", b"-1"), (2, b"a"): (b"2", b"-1")}, "the SELECT of a refused transaction counts"
 
 
 with Processes("from-redis") as processes:
     DIR = pathlib.Path(processes.dir)
-    REDIS, NODE, listen_port = free_ports(3)
+    REDIS, NODE = start_both(processes, "--appendonly", "yes", "--appendfsync", "no", "--aof-timestamp-enabled", "yes",
+                             "--repl-diskless-sync-delay", 0, "--sanitize-dump-payload", "yes")
     LOAD = [f"{BUILD}/dabbawal", "load", f"{HOST}:{NODE}"]
-    (DIR / "redis-server").symlink_to(shutil.which("redis-check-rdb"))  # one program, which goes by the name it is called by
-    processes.run("redis", DIR / "redis-server", "--port", REDIS, "--bind", HOST, "--dir", DIR, "--save", "", "--appendonly", "yes",
-                  "--appendfsync", "no", "--aof-timestamp-enabled", "yes", "--repl-diskless-sync-delay", 0, "--sanitize-dump-payload", "yes")
-    processes.run("node", f"{BUILD}/dabbawal-primary", f"--data={DIR}/data", f"--listen={HOST}:{listen_port}", f"--resp={HOST}:{NODE}", "--durability=os")
-    await_("both servers", lambda: answers(REDIS) and answers(NODE))
     for scenario in (an_append_only_directory_and_a_dump, payloads_in_both_directions, deadlines_that_have_passed_in_the_middle_of_a_history,
                      one_file_with_a_cut_tail, following_through_a_rewrite, redis_cli_pipe, files_of_newer_servers, old_encodings,
                      refused_entries_are_named):

@@ -12,7 +12,8 @@ import sys
 SOURCE, BUILD = sys.argv[1:3]
 PATTERNS = int(sys.argv[3]) if len(sys.argv) > 3 else 1500
 sys.path.insert(0, f"{SOURCE}/tests/support")
-from beside_redis import Connection, start_both  # noqa: E402
+from beside_redis import connect, start_both  # noqa: E402
+from nodes import use_programs  # noqa: E402
 from processes import Processes  # noqa: E402
 
 COUNT = "return redis.call('incr', KEYS[1])"
@@ -65,15 +66,16 @@ def commands(r):
                r.choice(["", "x", "<%0>", "%1%1", "%2", "%%", "%"]), r.randrange(-12, 12)]
 
 
+use_programs(BUILD)
 with Processes("scripts") as processes:
-    ports = start_both(processes, BUILD, "--script-timeout=1m")
+    ports = start_both(processes)
     different = 0
     for protocol in (2, 3):
-        both = [Connection(port, protocol) for port in ports]
+        both = [connect(port, protocol) for port in ports]
         for command in commands(random.Random(protocol)):
             for server in both:
-                server.send([[str(word).encode() for word in command]])
-            redis, ours = (server.reply() for server in both)
+                server.send(command)
+            redis, ours = (server.raw() for server in both)
             if redis != ours:
                 different += 1
                 print(f"RESP{protocol} {[str(word)[:200] for word in command]}\n  Redis says    {redis[:600]}\n  dabbawal says {ours[:600]}")

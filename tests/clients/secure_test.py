@@ -10,14 +10,12 @@ import os
 import pty
 import select
 import shutil
-import socket
-import ssl
-import subprocess
 import sys
 
-SOURCE, BUILD = (os.path.abspath(path) for path in sys.argv[1:3])
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Etcd, Node, attempt, execute, start_cluster, tls_context
+from processes import HOST, PATIENCE_S, Processes, await_
+from scenes import BUILD, SOURCE, has_npm_packages, says
 
 TOOL = f"{BUILD}/dabbawal"
 LONG = "a-directory-with-a-name-that-is-longer-than-the-address-of-a-socket-" * 2
@@ -25,13 +23,8 @@ LONG = "a-directory-with-a-name-that-is-longer-than-the-address-of-a-socket-" * 
 
 def run(*command, env=None, stdin=""):
     """What it has printed. It has no terminal."""
-    done = subprocess.run([str(c) for c in command], input=stdin, capture_output=True, text=True, errors="replace", check=False,
-                          timeout=PATIENCE_S, env={**os.environ, **(env or {})}, start_new_session=True)
+    done = execute(*command, stdin=stdin, env=env, start_new_session=True)
     return f"{done.stdout}{done.stderr}exit {done.returncode}"
-
-
-def says(said, *expected):
-    assert all(e in said for e in expected), (expected, said)
 
 
 def read(path):
@@ -59,20 +52,14 @@ def make_certificates():
             f.write(read("neighbour/ca.crt"))
 
 
-class Node:
-    def __init__(self, p, name, data, *options, program="primary"):
-        self.name, self.data = name, data
-        self.resp, self.http = free_ports(2)
-        self.process = p.run(name, f"{BUILD}/dabbawal-{program}", "--data", data, "--resp", self.resp, "--http", self.http, *options)
-
-    def logs(self, words):
-        await_(f"{self.name} to log '{words}'", lambda: words in read(f"{self.name}.log"))
+class Reached(Node):
+    """Adds the ways in which other programs reach a node."""
 
     def cli(self, *words, holder=None, ca="certs/ca.crt"):
         own = ("--cert", f"{holder}/tls.crt", "--key", f"{holder}/tls.key") if holder else ()
         return run("redis-cli", "-h", HOST, "-p", self.resp, *(("--tls", "--cacert", ca) if ca else ()), *own, *words)
 
-    def admin(self, *words):
+    def as_admin(self, *words):
         return self.cli(*words, holder="certs/client-admin")
 
     def curl(self, path, *words, holder=None, scheme="https"):
@@ -80,35 +67,26 @@ class Node:
         return run("curl", "-sS", "--noproxy", "*", "-w", " status %{http_code}\n", "--cacert", "certs/ca.crt", *own, *words,
                    f"{scheme}://{HOST}:{self.http}{path}")
 
-    def connect(self, holder):
-        tls = ssl.create_default_context(cafile="certs/ca.crt")
-        tls.load_cert_chain(f"{holder}/tls.crt", f"{holder}/tls.key")
-        return tls.wrap_socket(socket.create_connection((HOST, self.resp), PATIENCE_S), server_hostname=HOST)
 
-
-def answer(connection, command):
-    try:
-        connection.sendall(command + b"\r\n")
-        return connection.recv(1000)
-    except (ConnectionError, ssl.SSLError):
-        return b""
+def is_served(connection):
+    return attempt(connection.call, "GET", "k") == "served"
 
 
 def on_record(node, event, via):
-    whole = (json.loads(line) for line in read(f"{node.data}/audit.log").split("\n")[:-1])
+    whole = (json.loads(line) for line in read(f"{node.dir}/audit.log").split("\n")[:-1])
     return [e for e in whole if e["event"] == event and e.get("via") == via]
 
 
 def first_users_come_by_the_local_socket(primary, follower):
-    os.symlink(primary.data, "short")
-    await_("format 2, which users need", lambda: "exit 0" in run(TOOL, "upgrade", "finish", primary.data))
+    os.symlink(primary.dir, "short")
+    await_("format 2, which users need", lambda: "exit 0" in run(TOOL, "upgrade", "finish", primary.dir))
     for user, *rules in (("admin", "+@all", "~*", "&*"), ("app", ">app secret", "+@read", "+@write", "~*", "&*"),
                          ("watch", ">watch secret", "+@monitor"), ("later", "+@read", "~*"), ("revoked", "+@all", "~*"),
                          ("expired", "+@all", "~*")):
         says(run("redis-cli", "-s", "short/admin.sock", "ACL", "SETUSER", user, "on", *rules), "OK")
-    await_("the users at the follower", lambda: "expired" in follower.admin("ACL", "LIST"))
-    says(run(TOOL, "status", primary.data), "primary", "exit 0")
-    says(run(TOOL, "checksum", f"{primary.data}/admin.sock"), "exit 0")
+    await_("the users at the follower", lambda: "expired" in follower.admin("ACL", "USERS"))
+    says(run(TOOL, "status", primary.dir), "primary", "exit 0")
+    says(run(TOOL, "checksum", f"{primary.dir}/admin.sock"), "exit 0")
     says(run(TOOL, "status", "./certs"), "no node is listening at ./certs/admin.sock", "exit 1")
 
 
@@ -131,7 +109,7 @@ def curl_logs_in(node):
     says(node.curl("/status", holder="certs/node-n2"), "status 401")
     says(node.curl("/status", "-u", "watch secret:watch"), "status 401")  # the wrong way round
     await_("both refusals on record", lambda: len(on_record(node, "log-in-refused", "http")) == 2)
-    assert [e["user"] for e in on_record(node, "log-in-refused", "http")] == ["watch", "(unknown)"], read(f"{node.data}/audit.log")
+    assert [e["user"] for e in on_record(node, "log-in-refused", "http")] == ["watch", "(unknown)"], read(f"{node.dir}/audit.log")
 
 
 def bad_certificates_are_sentences(node):
@@ -143,7 +121,7 @@ def bad_certificates_are_sentences(node):
         says(node.curl("/healthz", holder=holder), "status 000")
         for port in "RESP", "HTTP":
             await_(f"{port} to say why: {holder}", lambda: any(f" {port}: " in line and logged in line  # noqa: B023
-                                                               for line in read(f"{node.name}.log").splitlines()))
+                                                               for line in node.log().splitlines()))
         says(run(TOOL, "status", node.resp, "--tls-ca", "certs/ca.crt", "--tls-cert", f"{holder}/tls.crt", "--tls-key",
                  f"{holder}/tls.key"), told, "exit 1")
     await_("refusals on record", lambda: on_record(node, "tls-refused", "resp"))
@@ -156,16 +134,15 @@ def bad_certificates_are_sentences(node):
 def plain_and_tls_do_not_mix(p, node):
     says(node.cli("GET", "k", ca=None), "ERR this port wants TLS")
     says(node.curl("/healthz", scheme="http"), "this port wants TLS", "status 400")
-    plain = Node(p, "plain", "plain", "--listen", 0)
-    plain.logs("ready")
+    plain = Reached(p, "plain").start()
     says(plain.cli("PING"), "handshake failure")
     says(plain.curl("/healthz"), "handshake failure")
     assert not os.path.exists("plain/admin.sock")
     for name, port in ("RESP", "resp"), ("HTTP", "http"):
         says(run(TOOL, "status", getattr(node, port)), "this port wants TLS", "--tls-ca", "exit 1")
         says(run(TOOL, "status", getattr(plain, port), "--tls-ca", "certs/ca.crt"), "does not use TLS", "exit 1")
-        says("".join(line for line in read("plain.log").splitlines() if f" {name}: " in line), "TLS is not enabled on this port")
-    node.logs("sent unencrypted data to a port that requires TLS")
+        says("".join(line for line in plain.log().splitlines() if f" {name}: " in line), "TLS is not enabled on this port")
+    node.await_log("sent unencrypted data to a port that requires TLS")
 
 
 def typed(password, *command):
@@ -202,12 +179,11 @@ def the_command_line_logs_in(node):
     records = "".join(f"load:{i}\t{i:0500}\n" for i in range(5000))
     says(run(TOOL, "load", node.resp, "-", "--format", "tsv", *ca, stdin=records,
              env={"DABBAWAL_USER": "app", "DABBAWAL_PASSWORD": "app secret"}), "exit 0")
-    says(node.admin("GET", "load:4999"), "004999\n")
+    says(node.as_admin("GET", "load:4999"), "004999\n")
 
 
 def node_clients(primary, follower):
-    if not os.path.exists(f"{BUILD}/clients/installed"):
-        print("NO NPM PACKAGES: node-redis and ioredis were not tried")
+    if not has_npm_packages():
         return
     shutil.copy(f"{SOURCE}/tests/clients/secure.js", f"{BUILD}/clients")
     says(run("node", f"{BUILD}/clients/secure.js", primary.resp, follower.resp, "certs"), "exit 0")
@@ -215,29 +191,29 @@ def node_clients(primary, follower):
 
 def certificates_change_under_open_connections(node):
     def serial():
-        with node.connect("certs/client-app") as c:
-            return c.getpeercert()["serialNumber"]
+        with node.connect(tls=tls_context("certs/client-app")) as c:
+            return c.socket.getpeercert()["serialNumber"]
 
-    with node.connect("certs/client-app") as stays, node.connect("certs/client-later") as goes:
+    with node.connect(tls=tls_context("certs/client-app")) as stays, node.connect(tls=tls_context("certs/client-later")) as goes:
         before = serial()
-        assert b"served" in answer(stays, b"GET k") and b"served" in answer(goes, b"GET k")
+        assert is_served(stays) and is_served(goes)
         certs("node", node.name, HOST, "--renew")
         await_("the new certificate", lambda: serial() != before)
         certs("revoke", "client", "later")
         shutil.copy("certs/ca.crl", f"certs/node-{node.name}/ca.crl")
-        await_("the end of a revoked connection", lambda: answer(goes, b"GET k") == b"")
-        assert b"served" in answer(stays, b"GET k")
+        await_("the end of a revoked connection", lambda: attempt(goes.ask, "GET", "k") is None)
+        assert is_served(stays)
 
 
 def a_stopping_primary_hands_over(primary, follower):
-    await_("a follower that may take over", lambda: '"streaming"' in primary.admin("DW.STATUS"))
+    primary.await_followers(1)
     says(follower.cli("PING", holder="certs/node-n1"), "PONG")
     says(follower.cli("DW.PROMOTE", "FORCE", holder="certs/node-n1"), "NOPERM")
     said = primary.cli("DW.PROMOTE", "HANDOVER", "TIMEOUT", 1000, holder="certs/node-n2")  # it is primary already
     assert "NOAUTH" not in said and "NOPERM" not in said, said
-    primary.process.terminate()
-    assert primary.process.wait(PATIENCE_S) == 0 and not os.path.exists(f"{primary.data}/admin.sock")
-    log = read(f"{primary.name}.log")  # on a busy machine the time for it may be over, but it must not be turned away
+    primary.stop()
+    assert not os.path.exists(f"{primary.dir}/admin.sock")
+    log = primary.log()  # on a busy machine the time for it may be over, but it must not be turned away
     failures = [line for line in log.splitlines() if "has not taken over" in line]
     assert not any(word in line for line in failures for word in ("NOAUTH", "NOPERM", "wants TLS", "requires TLS", "certificate")), failures
     print("handover:", "has taken over" in log)
@@ -248,14 +224,12 @@ def main():
     with Processes("secure") as p:
         os.chdir(p.dir)
         make_certificates()
-        etcd, listen = p.start_etcd(), free_ports(2)
-        primary, follower = (
-            Node(p, f"n{i + 1}", f"{p.dir}/{LONG}{i}", "--node-id", i + 1, "--listen", listen[i], "--peers", listen[1 - i], "--mode", "sync",
-                 "--cluster-name", "c", "--coordinator", f"etcd://{HOST}:{etcd}", "--lease-ttl", "20s", "--ack-timeout", "60s",
-                 "--tls-dir", f"certs/node-n{i + 1}", *more, program=program)
-            for i, program, more in ((0, "primary", ()), (1, "follower", ("--open-metrics",))))
-        await_("a follower", lambda: '"streaming"' in run(TOOL, "status", "--json", primary.data))
-        follower.logs("ready")
+        primary, follower = Reached(p, "n1"), Reached(p, "n2")
+        for node in primary, follower:
+            node.dir = f"{p.dir}/{LONG}{node.name}"
+        start_cluster((primary, follower), "--mode", "sync", "--ack-timeout", "60s", *Etcd(p).start().node_flags("c"),
+                      own=lambda node: ("--tls-dir", f"certs/node-{node.name}", *(["--open-metrics"] if node is follower else [])))
+        primary.await_followers(1)
         first_users_come_by_the_local_socket(primary, follower)
         redis_cli_logs_in(primary)
         curl_logs_in(primary)

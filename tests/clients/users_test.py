@@ -25,8 +25,9 @@ parser.add_argument("--older-bin")
 args = parser.parse_args()
 sys.path.insert(0, f"{args.source}/tests/support")
 
-from beside_redis import Connection, answers, start_both  # noqa: E402
-from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+from beside_redis import start_both  # noqa: E402
+from nodes import Client, Node, use_programs  # noqa: E402
+from processes import HOST, PATIENCE_S, Processes, await_  # noqa: E402
 
 OK = b"+OK\r\n"
 
@@ -129,8 +130,7 @@ app GET a:1
 
 
 def ask(connection, *words):
-    connection.send([[str(word).encode() for word in words]])
-    return connection.reply()
+    return connection.send(words).raw()
 
 
 def expect(what, got, wanted):
@@ -139,45 +139,29 @@ def expect(what, got, wanted):
 
 
 def beside_redis(processes):
-    sides = [{"port": port} for port in start_both(processes, args.bin)]
+    sides = [{"port": port} for port in start_both(processes)]
     for line in SAME_AS_REDIS.strip().splitlines():
         who, *words = line.split()
         for side in sides:
-            side[who] = side.get(who) or Connection(side["port"], 2)
+            side[who] = side.get(who) or Client(side["port"])
         theirs, ours = (ask(side[who], *(word.replace("_", " ") for word in words)) for side in sides)
         expect(line, ours, theirs)
 
 
-class Node:
-    def __init__(self, processes, name, follows=None, *options, programs=args.bin):
-        self.processes, self.name, self.programs = processes, name, programs
-        self.listen, self.port = free_ports(2)
-        self.address = f"{HOST}:{self.port}"
-        self.start(follows, *options)
+def start_node(processes, name, follows=None, programs=None):
+    return Node(processes, name, follows, programs=programs).start(f"--max-clients={args.connections + 100}")
 
-    def start(self, follows=None, *options):
-        role = [f"{self.programs}/dabbawal-follower", f"--primary={HOST}:{follows.listen}"] if follows else [f"{self.programs}/dabbawal-primary"]
-        self.process = self.processes.run(self.name, *role, f"--data={self.processes.dir}/{self.name}", f"--resp={self.address}",
-                                          f"--listen={HOST}:{self.listen}", f"--max-clients={args.connections + 100}", *options)
-        await_(self.name, lambda: answers(self.port))
 
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def ask(self, user, password, *words):
-        c = Connection(self.port, 2)
-        reply = ask(c, "AUTH", user, password) if user else OK
-        if reply == OK:
-            reply = ask(c, *words)
-        c.close()
-        return reply
+def ask_as(node, user, password, *words):
+    with node.connect() as client:
+        reply = ask(client, "AUTH", user, password) if user else OK
+        return ask(client, *words) if reply == OK else reply
 
 
 def tool(*words, code=0, says="", **variables):
     env = {name: value for name, value in os.environ.items() if not name.startswith("DABBAWAL_")}
     env |= {"DABBAWAL_USER": "root", "DABBAWAL_PASSWORD": "root's password"} | {f"DABBAWAL_{k}": v for k, v in variables.items()}
-    done = subprocess.run([f"{args.bin}/dabbawal", *words], env=env, capture_output=True, text=True, check=False,
+    done = subprocess.run(["dabbawal", *words], env=env, capture_output=True, text=True, check=False,
                           stdin=subprocess.DEVNULL, start_new_session=True)
     expect(f"{words}: {done.stderr}", (done.returncode, says in done.stdout + done.stderr), (code, True))
     return done.stdout
@@ -208,14 +192,14 @@ def by_the_command_line(processes, node):
     tool("user", "allow", at, "shop", "@admin", code=2, says="use grant")
     tool("user", "deny", at, "shop", "flushal", code=1, says="Unknown command")
     tool("user", "grant", at, "shop", "write")
-    expect("FLUSHALL after a grant", node.ask("shop", "first", "FLUSHALL")[:7], b"-NOPERM")
+    expect("FLUSHALL after a grant", ask_as(node, "shop", "first", "FLUSHALL")[:7], b"-NOPERM")
     tool("user", "list", at, says=" -@all +@read +@write -@dangerous -getdel +keys\n")
     local = subprocess.run(["redis-cli", "-s", f"{processes.dir}/{node.name}/admin.sock", "CLIENT", "INFO"], capture_output=True, text=True, check=True)
     expect("CLIENT INFO on the local socket", dict(field.split("=") for field in local.stdout.split())["user"], "(local-socket)")
     tool("user", "password", at, "shop", "--keep", NEW_PASSWORD="second")
-    expect("the password that is kept", node.ask("shop", "first", "GET", "early"), b"$1\r\n1\r\n")
+    expect("the password that is kept", ask_as(node, "shop", "first", "GET", "early"), b"$1\r\n1\r\n")
     tool("user", "password", at, "shop", NEW_PASSWORD="third")
-    expect("the old password", node.ask("shop", "first", "PING")[:10], b"-WRONGPASS")
+    expect("the old password", ask_as(node, "shop", "first", "PING")[:10], b"-WRONGPASS")
     tool("user", "add", at, "gone", "--no-password")
     tool("user", "delete", at, "gone")
     tool("user", "delete", at, "root", code=1, says="no enabled administrator")
@@ -243,10 +227,10 @@ def crowd(port):
 
 
 def over_a_failover(processes):
-    first = Node(processes, "first")
-    expect("before there are users", first.ask("default", "any", "SET", "early", 1), OK)
-    second = Node(processes, "second", first)
-    await_("the follower", lambda: second.ask(None, None, "GET", "early") == b"$1\r\n1\r\n")
+    first = start_node(processes, "first")
+    expect("before there are users", ask_as(first, "default", "any", "SET", "early", 1), OK)
+    second = start_node(processes, "second", first)
+    await_("the follower", lambda: ask_as(second, None, None, "GET", "early") == b"$1\r\n1\r\n")
     by_the_command_line(processes, first)
     for i in range(args.users):
         tool("user", "add", first.address, f"app{i}", "read", NEW_PASSWORD=f"password{i}")
@@ -255,18 +239,18 @@ def over_a_failover(processes):
     first.kill()
     first.start()
     expect("after kill -9", tool("user", "list", first.address), users)
-    await_("users at the follower", lambda: b"app%d" % (args.users - 1) in second.ask("root", "root's password", "ACL", "USERS"))
+    await_("users at the follower", lambda: b"app%d" % (args.users - 1) in ask_as(second, "root", "root's password", "ACL", "USERS"))
     first.kill()
-    expect("a stranger at the follower", second.ask(None, None, "DW.PROMOTE", "FORCE")[:7], b"-NOAUTH")
+    expect("a stranger at the follower", ask_as(second, None, None, "DW.PROMOTE", "FORCE")[:7], b"-NOAUTH")
     tool("promote", second.address, "--force")
-    crowd(second.port)
+    crowd(second.resp)
     expect("after the failover", tool("user", "list", second.address), users)
 
-    third = Node(processes, "third", second)
-    await_("users at the new follower", lambda: third.ask("root", "root's password", "PING") == b"+PONG\r\n")
-    expect("a stranger there", third.ask(None, None, "GET", "early")[:7], b"-NOAUTH")
+    third = start_node(processes, "third", second)
+    await_("users at the new follower", lambda: ask_as(third, "root", "root's password", "PING") == b"+PONG\r\n")
+    expect("a stranger there", ask_as(third, None, None, "GET", "early")[:7], b"-NOAUTH")
     expect("after a bootstrap", tool("user", "list", third.address), users)
-    expect("a user there", third.ask("shop", "third", "GET", "early"), b"$1\r\n1\r\n")
+    expect("a user there", ask_as(third, "shop", "third", "GET", "early"), b"$1\r\n1\r\n")
     for name in ("first", "second"):
         for file in (f"{name}/audit.log", f"{name}.log"):
             with open(f"{processes.dir}/{file}") as f:
@@ -274,56 +258,51 @@ def over_a_failover(processes):
 
 
 def with_an_older_release(processes):
-    primary = Node(processes, "primary")
-    older = Node(processes, "older", primary, programs=args.older_bin)
-    expect("the first user", primary.ask(None, None, *"ACL SETUSER root on nopass ~* +@all -flushall".split()), OK)
+    primary = start_node(processes, "primary")
+    older = start_node(processes, "older", primary, programs=args.older_bin)
+    expect("the first user", ask_as(primary, None, None, *"ACL SETUSER root on nopass ~* +@all -flushall".split()), OK)
     for name, rule in (("mute", "-ping"), ("strict", "-@dangerous"), ("gone", "-get"), ("app", "-flushall")):
-        expect(name, primary.ask("root", "x", "ACL", "SETUSER", name, "on", ">pw", "~*", "+@read", "+@write", rule), OK)
-    expect("a write", primary.ask("app", "pw", "SET", "a", 1), OK)
-    await_("the older follower", lambda: older.ask("app", "pw", "GET", "a") == b"$1\r\n1\r\n")
-    expect("KEYS at the follower", older.ask("strict", "pw", "KEYS", "*")[:7], b"-NOPERM")
+        expect(name, ask_as(primary, "root", "x", "ACL", "SETUSER", name, "on", ">pw", "~*", "+@read", "+@write", rule), OK)
+    expect("a write", ask_as(primary, "app", "pw", "SET", "a", 1), OK)
+    await_("the older follower", lambda: ask_as(older, "app", "pw", "GET", "a") == b"$1\r\n1\r\n")
+    expect("KEYS at the follower", ask_as(older, "strict", "pw", "KEYS", "*")[:7], b"-NOPERM")
     primary.kill()
     tool("promote", older.address, "--force")
     for name, password in (("root", "x"), ("app", "pw"), ("strict", "pw")):
-        expect(f"a write by {name}", older.ask(name, password, "SET", "b", 1), OK)
-        expect(f"FLUSHALL by {name}", older.ask(name, password, "FLUSHALL")[:7], b"-NOPERM")
-        expect(f"a script of {name}", b"can't run" in older.ask(name, password, "EVAL", "return redis.call('flushall')", 0), True)
-    expect("a user who may not PING", older.ask("mute", "pw", "PING")[:10], b"-WRONGPASS")
+        expect(f"a write by {name}", ask_as(older, name, password, "SET", "b", 1), OK)
+        expect(f"FLUSHALL by {name}", ask_as(older, name, password, "FLUSHALL")[:7], b"-NOPERM")
+        expect(f"a script of {name}", b"can't run" in ask_as(older, name, password, "EVAL", "return redis.call('flushall')", 0), True)
+    expect("a user who may not PING", ask_as(older, "mute", "pw", "PING")[:10], b"-WRONGPASS")
     for change in ("SETUSER app resetpass >new", "SETUSER strict -@write", "DELUSER gone", "SETUSER gone on nopass"):
-        expect(change, older.ask("root", "x", "ACL", *change.split())[:1] in b"+:", True)
+        expect(change, ask_as(older, "root", "x", "ACL", *change.split())[:1] in b"+:", True)
     older.kill()
-    older.programs = args.bin
+    older.programs = older.follows = None
     older.start()
-    expect("the new password", older.ask("app", "new", "FLUSHALL")[:7], b"-NOPERM")
+    expect("the new password", ask_as(older, "app", "new", "FLUSHALL")[:7], b"-NOPERM")
     for line in (" ~* resetchannels -@all +@read +@write -flushall\n", "user gone on nopass resetchannels -@all\n"):
         tool("user", "list", older.address, says=line)
-    expect("a permission that the older release removed", older.ask("strict", "pw", "SET", "b", 2)[:7], b"-NOPERM")
-
-
-def log_has(node, text):
-    with open(f"{node.processes.dir}/{node.name}.log") as f:
-        return text in f.read()
+    expect("a permission that the older release removed", ask_as(older, "strict", "pw", "SET", "b", 2)[:7], b"-NOPERM")
 
 
 def with_a_clients_certificate(processes):
     certs = f"{processes.dir}/certs"
     for words in (["init"], ["node", "one", HOST], ["client", "copy"]):
         tool("certs", *words, "--dir", certs)
-    primary = Node(processes, "primary")
-    expect("the first user", primary.ask(None, None, "ACL", "SETUSER", "root", "on", "nopass", "~*", "+@all"), OK)
+    primary = start_node(processes, "primary")
+    expect("the first user", ask_as(primary, None, None, "ACL", "SETUSER", "root", "on", "nopass", "~*", "+@all"), OK)
     tool("user", "add", primary.address, "copy", "all", "--no-password")
     primary.kill()
-    primary.start(None, f"--tls-dir={certs}/node-one", "--tls=optional")
-    copy = processes.run("copy", f"{args.bin}/dabbawal-follower", f"--primary={HOST}:{primary.listen}", f"--data={processes.dir}/copy",
-                         f"--tls-dir={certs}/client-copy")
-    await_("the refusal", lambda: log_has(primary, "does not have the replicate permission"))
+    primary.start(f"--tls-dir={certs}/node-one", "--tls=optional")
+    copy = Node(processes, "copy", primary).start(f"--tls-dir={certs}/client-copy")
+    primary.await_log("does not have the replicate permission")
     tool("user", "grant", primary.address, "copy", "replicate")
-    await_("the follower", lambda: b"connected_slaves:1" in primary.ask("root", "any", "INFO"))
+    await_("the follower", lambda: b"connected_slaves:1" in ask_as(primary, "root", "any", "INFO"))
     tool("user", "revoke", primary.address, "copy", "replicate")
-    await_("the end of its link", lambda: b"connected_slaves:0" in primary.ask("root", "any", "INFO"))
-    expect("the follower's exit code", copy.poll(), None)
+    await_("the end of its link", lambda: b"connected_slaves:0" in ask_as(primary, "root", "any", "INFO"))
+    expect("the follower's exit code", copy.process.poll(), None)
 
 
+use_programs(args.bin)
 resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
 for part in [with_an_older_release] if args.older_bin else [beside_redis, over_a_failover, with_a_clients_certificate]:
     with Processes("users") as running:

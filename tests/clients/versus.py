@@ -15,6 +15,7 @@ usage: versus.py SOURCE_DIR BUILD_DIR [--seed FIRST] [--count SEQUENCES] [--type
 
 import argparse
 import importlib
+import os
 import pkgutil
 import random
 import sys
@@ -28,7 +29,8 @@ parser.add_argument("--types", help="use only these modules of versus_types/, in
 options = parser.parse_args()
 sys.path.insert(0, f"{options.source}/tests/support")
 import versus_types  # noqa: E402
-from beside_redis import Connection, start_both  # noqa: E402
+from beside_redis import connect, start_both  # noqa: E402
+from nodes import Client, attempt, use_programs  # noqa: E402
 from processes import Processes, await_  # noqa: E402
 from versus_replies import any_order, elements, header  # noqa: E402
 
@@ -275,11 +277,8 @@ def difference(command, redis, ours, earlier, queued=()):
 
 
 def ask(port, command):
-    connection = Connection(port, 2)
-    connection.send([command])
-    reply = connection.reply()
-    connection.close()
-    return reply
+    with Client(port) as client:
+        return client.send(command).raw()
 
 
 def run_out(port, key):
@@ -299,7 +298,7 @@ def run(seed, ports, scripts):
     """Returns how many commands both have answered in the same way. Ends the program if they have not."""
     generator = Generator(seed, scripts)
     protocol, sent = generator.r.choice([2, 3]), []
-    both = [[Connection(port, protocol) for _ in range(2)] for port in ports]
+    both = [[connect(port, protocol) for _ in range(2)] for port in ports]
     queued, earlier = [[], []], []
     for who, commands in [(0, [[b"FLUSHALL"]]), *generator.steps()]:
         if who == EXCHANGE:
@@ -313,10 +312,10 @@ def run(seed, ports, scripts):
                 run_out(port, commands)
             continue
         for server in both:
-            server[who].send(commands)
+            server[who].send(*commands)
         for command in commands:
             sent.append(("AB"[who] + ("" if command is commands[0] else "+"), command))
-            redis, ours = (server[who].reply() for server in both)
+            redis, ours = (attempt(server[who].raw) or b"(closed)" for server in both)
             name = command[0].upper()
             if redis == ours == b"+QUEUED\r\n":
                 queued[who].append(command)
@@ -333,8 +332,9 @@ def run(seed, ports, scripts):
     return len(sent)
 
 
+use_programs(options.build)
 with Processes("versus") as processes:
-    ports = start_both(processes, options.build)
-    has_lua = ask(ports[1], [b"EVAL", b"return 1", b"0"]) == b":1\r\n"
+    ports = start_both(processes)
+    has_lua = os.environ.get("DW_LUA") != "OFF"  # asking the node would skip the scripts if EVAL were broken
     total = sum(run(seed, ports, has_lua) for seed in range(options.seed, options.seed + options.count))
     print(f"{total} commands in {options.count} sequences: the same replies")

@@ -14,19 +14,17 @@ import glob
 import json
 import os
 import re
-import signal
-import subprocess
 import sys
 import tarfile
-import urllib.request
 
-SOURCE, BUILD, PART, *ARGUMENTS = sys.argv[1:]
-sys.dont_write_bytecode = True
-sys.path.insert(0, f"{SOURCE}/tests/support")
-import c_declarations  # noqa: E402
-import features  # noqa: E402
-from old_release import build_release, extract_release  # noqa: E402
-from processes import HOST, Processes, await_, free_ports, http_ok  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+import c_declarations
+import features
+from old_release import build_release, extract_release
+from node import ReleaseNode
+from nodes import Etcd, Router, dabbawal, peers, run
+from processes import Processes, await_
+from scenes import BUILD, SOURCE, says, skip
 
 FIRST, *LATER = RELEASES = features.RELEASES
 HERE = f"{SOURCE}/tests/compat"
@@ -34,46 +32,20 @@ THEN = f"{HERE}/{FIRST}"
 KINDS = ("primary", "follower", "killed")
 
 
-def output(*command, stdin=None):
-    p = subprocess.run([str(c) for c in command], capture_output=True, text=True, input=stdin, timeout=120)
-    return p.stdout + p.stderr
+def output(*command):
+    return run(*command, code=None)
 
 
-def redis(port, *words, stdin=None):
-    return output("redis-cli", "-h", HOST, "-p", port, *words, stdin=stdin).strip()
+def checksum(node):
+    return dabbawal("checksum", node.address).strip()
 
 
-class Nodes(Processes):
-    def __init__(self):
-        super().__init__("compat")
-
-    def start(self, name, *flags, programs=BUILD, follows=None, listen=None):
-        """Returns its ports: for nodes, for clients, for HTTP."""
-        listen, resp, http = listen or free_ports(1)[0], *free_ports(2)
-        role = ["follower", f"--primary={HOST}:{follows}"] if follows else ["primary"]
-        p = self.run(name, f"{programs}/dabbawal-{role[0]}", *role[1:], f"--data={self.dir}/{name}", f"--listen={HOST}:{listen}",
-                     f"--resp={HOST}:{resp}", f"--http={HOST}:{http}", *flags)
-        await_(f"{name} to be ready", lambda: p.poll() is not None or http_ok(http, "/healthz"))
-        assert p.poll() is None, f"{name} has ended"
-        return p, listen, resp, http
-
-    def equal(self, primary, follower):
-        """Once the follower has all that the primary has."""
-        await_("both to hold the same", lambda: checksum(primary) == checksum(follower))
-
-
-def checksum(resp):
-    return output(f"{BUILD}/dabbawal", "checksum", f"{HOST}:{resp}").strip()
-
-
-def write(resp, part):
+def write(node, part):
     """Many small records, some of them deleted or changed, binary, empty and larger ones."""
-    lines = [f'SET plain:{part}:{i} "{"value " * (i % 5)}{i}"' for i in range(800)]
-    lines += [f"DEL plain:{part}:{i}" for i in range(0, 800, 7)]
-    lines += [f'SET "\\x00\\xff{i}" ""' for i in range(20)]
-    lines += [f"SET large:{part} {'dabbawal' * 40000}", "MULTI", f"SET multi:a {part}", f"SET multi:b {part}", "EXEC"]
-    answers = redis(resp, stdin="\n".join(lines) + "\n")
-    assert not re.search("(?i)error", answers), answers[-300:]
+    commands = [("SET", f"plain:{part}:{i}", f"{'value ' * (i % 5)}{i}") for i in range(800)]
+    commands += [f"DEL plain:{part}:{i}" for i in range(0, 800, 7)]
+    commands += [("SET", b"\0\xff%d" % i, "") for i in range(20)]
+    node.pipeline(*commands, ("SET", f"large:{part}", "dabbawal" * 40000), "MULTI", f"SET multi:a {part}", f"SET multi:b {part}", "EXEC")
 
 
 # ---- names -------------------------------------------------------------------------------------------------------------
@@ -87,61 +59,45 @@ def json_names(value, path=""):
     return {path}
 
 
-def fetch(port, path):
-    with urllib.request.urlopen(f"http://{HOST}:{port}{path}", timeout=60) as answer:
-        return answer.read().decode()
-
-
-def start_named_nodes(nodes, release):
-    """Returns the Redis and HTTP ports of a pair with a coordinator, and of the nodes that have the release's stored features."""
-    etcd = nodes.start_etcd()
-    flags = [f"--coordinator=etcd://{HOST}:{etcd}", "--cluster-name=c", "--max-staleness=1h"]
-    ports = free_ports(2)
-    _, listen, *primary = nodes.start("p", "--node-id=1", *flags, f"--peers={HOST}:{ports[1]}", listen=ports[0])
-    _, _, *follower = nodes.start("f", "--node-id=2", *flags, f"--peers={HOST}:{ports[0]}", follows=listen, listen=ports[1])
-    await_("a follower that streams", lambda: "slave0:" in redis(primary[0], "INFO"))
-    await_("its metrics", lambda: "dabbawal_follower_connected{" in fetch(primary[1], "/metrics"))
-    stored = features.open_stored(nodes, BUILD, release)
-    return [primary, follower, (stored.primary.resp, stored.primary.http)]
-
-
-def start_router(nodes, primary):
-    """Returns its HTTP port, or None if the release has no router."""
-    if not os.path.exists(f"{BUILD}/dabbawal-router"):
-        return None
-    resp, http = free_ports(2)
-    nodes.run("router", f"{BUILD}/dabbawal-router", f"--nodes={HOST}:{primary}", f"--resp={HOST}:{resp}", f"--http={HOST}:{http}")
-    await_("the router", lambda: http_ok(http, "/readyz"))
-    return http
+def start_named_nodes(processes, release):
+    """Returns a pair with a coordinator, a node that has the release's stored features, and a router if the release has one."""
+    primary, follower = ReleaseNode(processes, "p"), ReleaseNode(processes, "f")
+    flags = *Etcd(processes).start().coordinator("c"), "--max-staleness=1h"
+    primary.run(BUILD, None, "--node-id=1", *flags, *peers(follower))
+    follower.run(BUILD, primary, "--node-id=2", *flags, *peers(primary))
+    await_("a follower that streams", lambda: "slave0:" in primary.call("INFO"))
+    await_("its metrics", lambda: primary.metric("follower_connected"))
+    router = Router(processes, primary).start() if os.path.exists(f"{BUILD}/dabbawal-router") else None
+    return [primary, follower, features.open_stored(processes, BUILD, release).primary], router
 
 
 def flags_of(program):
     return set(re.findall(r"--[a-z][a-z-]*", output(f"{BUILD}/dabbawal-{program}", "--help")))
 
 
-def names_now(ports, router):
+def names_now(nodes, router):
     """Returns everything that the programs answer to, as lines of names.txt."""
-    metrics = "".join(fetch(http, "/metrics") for http in [*(http for _, http in ports), router] if http)
-    commands = json.loads(redis(ports[0][0], "--json", "COMMAND"))
-    info = "\n".join(redis(resp, "INFO", "everything") for resp, _ in ports)
+    metrics = "".join(server.get("/metrics") for server in [*nodes, router] if server)
+    commands = nodes[0].call("COMMAND")
+    info = "\n".join(node.call("INFO", "everything") for node in nodes)
     routes = ("/", "/metrics", "/healthz", "/readyz", "/status", "/events", "/primary", "/replica")
     now = {
         "flag": flags_of("primary") | flags_of("follower"),
         "info": set(re.findall(r"^([^#:\s]+):", info, re.M)),
         "metric": {" ".join(m) for m in re.findall(r"^# TYPE (\S+) (\S+)", metrics, re.M)},
         "command": {f"{c[0]} {c[1]}" for c in commands} | {c[0] for top in commands for c in [top, *(top[9] if top[9:] else [])]},
-        "status": set().union(*(json_names(json.loads(fetch(http, "/status"))) for _, http in ports)) - {""},
-        "route": {path for path in routes if any(http_ok(http, path) for _, http in ports)},
+        "status": set().union(*(json_names(json.loads(node.get("/status"))) for node in nodes)) - {""},
+        "route": {path for path in routes if any(node.ok(path) for node in nodes)},
         "tool": {"access"},  # the options that every command accepts
     }
     for kind, library in ("symbol", "libdabbawal.so"), ("server-symbol", "libdabbawal-server.so"):
         now[kind] = set(re.findall(r" T (\w+)", output("nm", "-D", "--defined-only", f"{BUILD}/{library}")))
     if router:
-        now["router-flag"], now["router-status"] = flags_of("router"), json_names(json.loads(fetch(router, "/status"))) - {""}
-    for text in output(f"{BUILD}/dabbawal", "help", "all").split("usage: dabbawal ")[1:]:
+        now["router-flag"], now["router-status"] = flags_of("router"), json_names(router.status()) - {""}
+    for text in output("dabbawal", "help", "all").split("usage: dabbawal ")[1:]:
         title = re.match(r"[a-z][a-z-]*( [a-z][a-z-]*(?=\s))?", text)[0]
         now["tool"] |= {title, *(f"{title} {flag}" for flag in re.findall(r"^  (--[a-z-]+)", text.split("\nEvery command")[0], re.M))}
-    now["tool"] |= {f"access {flag}" for flag in re.findall(r"^  (--[a-z-]+)", output(f"{BUILD}/dabbawal", "help", "access"), re.M)}
+    now["tool"] |= {f"access {flag}" for flag in re.findall(r"^  (--[a-z-]+)", output("dabbawal", "help", "access"), re.M)}
     return {f"{kind} {name}" for kind, of_kind in now.items() for name in of_kind}
 
 
@@ -166,15 +122,15 @@ def promised_names(releases):
 def names():
     c_declarations.check(f"{SOURCE}/engine/include", listed("declarations.txt", RELEASES))
     gone = promised_names(RELEASES)
+    assert gone, "the lists of names are missing"
 
     def all_seen():  # some metrics and fields appear only after a moment
-        now = names_now(ports, router)
+        now = names_now(*servers)
         gone.difference_update(now, [name for name in gone if name.startswith("tool ") and f"tool access {name.split()[-1]}" in now])
         return not gone
 
-    with Nodes() as nodes:
-        ports = start_named_nodes(nodes, RELEASES[-1])
-        router = start_router(nodes, ports[0][0])
+    with Processes("compat") as processes:
+        servers = start_named_nodes(processes, RELEASES[-1])
         try:
             await_("all names", all_seen)
         finally:
@@ -183,9 +139,8 @@ def names():
 
 def make_names(release):
     earlier = RELEASES[: RELEASES.index(release)]
-    with Nodes() as nodes:
-        ports = start_named_nodes(nodes, release)
-        now = names_now(ports, start_router(nodes, ports[0][0]))
+    with Processes("compat") as processes:
+        now = names_now(*start_named_nodes(processes, release))
     # The lines of INFO about single commands, errors and databases depend on the traffic, and a command may accept more arguments later.
     now = {name for name in now if not re.match(r"info (cmdstat_|errorstat_|latency_perc|db\d)|command \S+ ", name)}
     declared = c_declarations.describe(f"{BUILD}/include")
@@ -200,19 +155,17 @@ def make_names(release):
 def data():
     with open(f"{THEN}/data.json") as f:
         was = json.load(f)
-    with Nodes() as nodes:
+    with Processes("compat") as processes:
         with tarfile.open(f"{THEN}/data.tar.xz") as tar:
-            tar.extractall(nodes.dir)
+            tar.extractall(processes.dir)
         for kind in KINDS:
-            verified = output(f"{BUILD}/dabbawal", "wal", "verify", f"{nodes.dir}/{kind}")
+            verified = output("dabbawal", "wal", "verify", f"{processes.dir}/{kind}")
             assert "sound" in verified, verified
-        _, listen, primary, _ = nodes.start("primary")
-        _, _, follower, _ = nodes.start("follower", follows=listen)
-        _, _, killed, _ = nodes.start("killed")
-        for kind, resp in zip(KINDS, (primary, follower, killed), strict=True):
-            assert checksum(resp) == was[kind], f"{kind}: is {checksum(resp)}, was {was[kind]}"
+        primary, follower, killed = (ReleaseNode(processes, kind) for kind in KINDS)
+        for node in primary.run(BUILD), follower.run(BUILD, primary), killed.run(BUILD):
+            assert checksum(node) == was[node.name], f"{node.name}: is {checksum(node)}, was {was[node.name]}"
         write(primary, 3)
-        nodes.equal(primary, follower)
+        follower.await_equal(primary)
     for release in LATER:
         with Processes("compat") as processes:
             features.check_stored(processes, BUILD, release)
@@ -229,24 +182,22 @@ def make(release):
 def make_first():
     small = ["--segment-bytes=64KiB", "--memtable=64KiB"]
     was = {}
-    with Nodes() as nodes:
+    with Processes("compat") as processes:
+        primary, follower, killed = (ReleaseNode(processes, kind) for kind in KINDS)
         for part in (1, 2):  # stopped and started again in between
-            p, listen, primary, _ = nodes.start("primary", *small, "--node-id=101")
-            f, _, follower, _ = nodes.start("follower", *small, "--node-id=102", follows=listen)
+            primary.run(BUILD, None, *small, "--node-id=101")
+            follower.run(BUILD, primary, *small, "--node-id=102")
             write(primary, part)
-            nodes.equal(primary, follower)
+            follower.await_equal(primary)
             was["primary"], was["follower"] = checksum(primary), checksum(follower)
-            for node in (f, p):
-                node.terminate()
-                node.wait()
-        k, _, killed, _ = nodes.start("killed", *small, "--node-id=103", "--durability=os")
-        write(killed, 1)
+            follower.stop()
+            primary.stop()
+        write(killed.run(BUILD, None, *small, "--node-id=103", "--durability=os"), 1)
         was["killed"] = checksum(killed)
-        k.send_signal(signal.SIGKILL)
-        k.wait()
+        killed.kill()
         with tarfile.open(f"{THEN}/data.tar.xz", "w:xz") as tar:
             for kind in KINDS:
-                tar.add(f"{nodes.dir}/{kind}", kind)
+                tar.add(f"{processes.dir}/{kind}", kind)
     with open(f"{THEN}/data.json", "w") as f:
         json.dump(was, f, indent=2)
         f.write("\n")
@@ -259,11 +210,12 @@ def program():
     """Compiles the programs with the headers of each release that can build them, and links them with today's library."""
     with Processes("compat") as p:
         headers = {FIRST: THEN}
+        assert os.path.exists(f"{THEN}/program.c")
         for release in LATER:
             if old := extract_release(SOURCE, release, p.dir, "engine/include"):
                 headers[release] = f"{old}/engine/include"
             else:
-                print(f"NO HISTORY in this copy: the headers of release {release} were not tried")
+                skip(f"this copy has no history, so the headers of release {release} were not tried")
         for release, include in headers.items():
             for written in RELEASES[: RELEASES.index(release) + 1]:
                 for source in glob.glob(f"{HERE}/{written}/program.c"):
@@ -274,65 +226,51 @@ def program():
                     assert said.splitlines()[-1:] == ["ok"], (built, said[-1000:])
 
 
-def step(run, old):
+def step(processes, old):
     """A follower of the first release holds the step to format 2 up; past it, it keeps what it has until it is upgraded."""
-    _, listen, primary, _ = run.start("step-p")
-    f, _, follower, _ = run.start("step-f", "--node-id=77", programs=old, follows=listen)
+    primary = ReleaseNode(processes, "step-p").run(BUILD)
+    follower = ReleaseNode(processes, "step-f").run(old, primary, "--node-id=77")
     write(primary, 1)
-    run.equal(primary, follower)
-    f.terminate()
-    f.wait()  # who is away is asked, too
-    said = redis(primary, "DW.UPGRADE", "STEP")
-    assert "waiting for node 77 " in said and "nothing was written" in said, said
-    f, _, follower, _ = run.start("step-f", programs=old, follows=listen)
-    run.equal(primary, follower)
+    follower.await_equal(primary)
+    follower.stop()  # a node that is down is asked, too
+    says(primary.ask("DW.UPGRADE", "STEP"), "waiting for node 77 ", "nothing was written")
+    follower.run(old, primary).await_equal(primary)
     was = checksum(follower)
-    said = redis(primary, "DW.UPGRADE", "STEP")
-    assert "waiting for node 77 " in said, said
-    shown = output(f"{BUILD}/dabbawal", "upgrade", f"{HOST}:{primary}")
-    assert "BLOCKS THE UPGRADE" in shown and "the log and the store use format 1" in shown, shown
-    said = output(f"{BUILD}/dabbawal", "upgrade", "finish", f"{HOST}:{primary}")
-    assert "OK format=2" in said and "This cannot be undone" in said, said
+    says(primary.ask("DW.UPGRADE", "STEP"), "waiting for node 77 ")
+    says(output("dabbawal", "upgrade", primary.address), "BLOCKS THE UPGRADE", "the log and the store use format 1")
+    says(dabbawal("upgrade", "finish", primary.address), "OK format=2", "This cannot be undone")
     write(primary, 2)
-    await_("the older one to stop", lambda: "master_link_status:down" in redis(follower, "INFO", "replication"))
-    await_("its reason", lambda: "node 77 reads only up to format 1; upgrade that node" in redis(follower, "DW.STATUS"))
+    await_("the older one to stop", lambda: "master_link_status:down" in follower.call("INFO", "replication"))
+    await_("its reason", lambda: "node 77 reads only up to format 1; upgrade that node" in follower.call("DW.STATUS"))
     assert checksum(follower) == was, "it has changed"
-    assert redis(follower, "GET", "multi:a") == "1"
-    f.terminate()
-    f.wait()
-    _, _, follower, _ = run.start("step-f", follows=listen)
-    run.equal(primary, follower)
-    shown = output(f"{BUILD}/dabbawal", "status", f"{HOST}:{follower}")
-    assert "format   2" in shown, shown
+    assert follower.call("GET", "multi:a") == "1"
+    follower.stop().run(BUILD, primary).await_equal(primary)
+    says(dabbawal("status", follower.address), "format   2")
 
 
 def nodes_of_first_release(old):
-    with Nodes() as run:
+    with Processes("compat") as processes:
         for name, ours, theirs in (("old-follower", BUILD, old), ("old-primary", old, BUILD)):
-            p, listen, primary, _ = run.start(f"{name}-p", "--mode=semi-sync", programs=ours)
+            primary = ReleaseNode(processes, f"{name}-p").run(ours, None, "--mode=semi-sync")
             write(primary, 1)
-            f, port, follower, http = run.start(f"{name}-f", programs=theirs, follows=listen)
+            follower = ReleaseNode(processes, f"{name}-f").run(theirs, primary)
             write(primary, 2)
-            run.equal(primary, follower)
-            f.kill()  # and comes back
-            f.wait()
+            follower.await_equal(primary)
+            follower.kill()  # and comes back
             write(primary, 3)
-            f, port, follower, http = run.start(f"{name}-f", programs=theirs, follows=listen)
-            run.equal(primary, follower)
+            follower.start().await_equal(primary)
             # The directory goes to the other release's program, as in an upgrade node by node, and the other way round.
-            f.terminate()
-            f.wait()
-            _, _, follower, _ = run.start(f"{name}-f", programs=ours, follows=listen)
+            follower.stop().run(ours, primary)
             write(primary, 4)
-            run.equal(primary, follower)
-        step(run, old)
+            follower.await_equal(primary)
+        step(processes, old)
 
 
 def nodes(release, old=None):
     with Processes("compat") as building:
         old = old or build_release(SOURCE, release, building.dir)
         if not old:
-            print(f"NO HISTORY in this copy: nodes of release {release} were not tried")
+            skip(f"this copy has no history, so nodes of release {release} were not tried")
         elif release == FIRST:
             nodes_of_first_release(old)
         else:
@@ -341,4 +279,4 @@ def nodes(release, old=None):
                     features.check_mixed(processes, BUILD, release, first, second)
 
 
-{"names": names, "data": data, "make": make, "program": program, "nodes": nodes}[PART](*ARGUMENTS)
+{"names": names, "data": data, "make": make, "program": program, "nodes": nodes}[sys.argv[3]](*sys.argv[4:])

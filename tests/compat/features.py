@@ -9,11 +9,11 @@ import os
 import pathlib
 import re
 import socket
-import subprocess
 import tarfile
 
-from node import Node
-from processes import HOST, await_
+from node import ReleaseNode
+from nodes import tool
+from processes import await_
 
 RELEASES = ("54d37e1", "3a33994", "9fddb84")
 HERE = pathlib.Path(__file__).parent
@@ -33,25 +33,22 @@ class Cluster:
         self.key = ["--key-file", f"{processes.dir}/master.key"] if Encryption in self.features else []
         self.options = ["--segment-bytes=64KiB", f"--archive={self.archive}", "--archive-interval=100ms", *self.key]
         self.primary, self.follower, self.remote = (
-            Node(processes, name, first_port and range(first_port + 3 * i, first_port + 3 * i + 3)) for i, name in enumerate(("a", "b", "remote")))
+            ReleaseNode(processes, name, first_port and range(first_port + 3 * i, first_port + 3 * i + 3)) for i, name in enumerate(("a", "b", "remote")))
         self.nodes = [self.follower, self.primary, *([self.remote] if Links in self.features else [])]
 
     def start(self, first, second):
         """The primary runs the programs in `first`, and the other nodes run those in `second`."""
         if self.key and not os.path.exists(self.key[1]):
             self.tool("keys", "init", self.key[1])
-        self.primary.start(first, None, "--node-id=1", *self.options)
-        self.follower.start(second, self.primary, "--node-id=2", *self.options)
+        self.primary.run(first, None, "--node-id=1", *self.options)
+        self.follower.run(second, self.primary, "--node-id=2", *self.options)
         if self.remote in self.nodes:
-            self.remote.start(second, None, "--node-id=3", "--segment-bytes=64KiB", *self.key)
+            self.remote.run(second, None, "--node-id=3", "--segment-bytes=64KiB", *self.key)
         await_("the follower to connect", lambda: "master_link_status:up" in self.follower.replies("INFO replication"))
         return self
 
-    def run_tool(self, *words):
-        return subprocess.run([f"{self.tools}/dabbawal", *map(str, words)], capture_output=True, text=True, timeout=120)
-
     def tool(self, *words):
-        done = self.run_tool(*words)
+        done = tool(*words)
         assert done.returncode == 0, done
         return done.stdout
 
@@ -72,7 +69,7 @@ class Cluster:
 
 def is_written(node, *commands):
     """Repeats the first use of a feature until all nodes have reported that they support it."""
-    await_(f"{node.name} to accept {commands}", lambda: node.ask(*commands) in ("OK", "1"))
+    await_(f"{node.name} to accept {commands}", lambda: node.last(*commands) in ("OK", "1"))
 
 
 def expect_all(node, replies, *commands):
@@ -88,7 +85,7 @@ class Strings:
         is_written(node, f"SET session v PXAT {YEAR_2100_MS}")
         node.expect("OK", "MSET " + " ".join(f"plain:{i} {i}" for i in range(200)), "DEL plain:7", f"SET large {'dabbawal' * 10000}",
                     "SELECT 15", "SET plain:7 other")
-        token = node.ask("DW.TOKEN")
+        token = node.last("DW.TOKEN")
         node.expect("7", "SET seats 10", f"DW.RESERVE {token} seats 3 600000", f"DW.CONFIRM {token}", "GET seats")
 
     @staticmethod
@@ -138,7 +135,7 @@ class Members:
 
     @staticmethod
     def store(c):
-        c.tool("member", "add", c.primary.resp, f"{HOST}:{c.follower.listen}")
+        c.tool("member", "add", c.primary.resp, c.follower.peer)
         c.tool("member", "set", c.primary.resp, 2, "priority=77")
 
     @staticmethod
@@ -173,19 +170,14 @@ class Archive:
         c.primary.expect("OK", "SET after-backup 1")
 
     @staticmethod
-    def await_log(c):
-        lsn = c.primary.status()["commit_lsn"]
-        await_("the archive to have the log", lambda: c.primary.status()["archive"]["archived_lsn"] >= lsn)
-
-    @staticmethod
     def check(c):
         if Residency in c.features:  # the archive has moved with the test's directory
             c.tool("residency", "archive", c.primary.resp, c.archive, "east")
         c.primary.expect("OK", "SET after-opening 1")
-        Archive.await_log(c)
+        c.primary.await_archived()
         c.tool("archive", "verify", c.archive)
         c.tool("restore", c.archive, f"{c.processes.dir}/restored", *c.key)
-        restored = Node(c.processes, "restored").start(c.tools, None, *c.key)
+        restored = ReleaseNode(c.processes, "restored").run(c.tools, None, *c.key)
         Strings.read(restored)
         expect_all(restored, "1 1", "GET after-backup", "GET after-opening")
         restored.kill()
@@ -202,7 +194,7 @@ class Encryption:
     @staticmethod
     def check(c):
         c.primary.expect("under-the-second-key", "GET rotated")
-        assert c.run_tool("checksum", f"{c.processes.dir}/a").returncode, "the directory was read without its key"
+        assert tool("checksum", f"{c.processes.dir}/a").returncode, "the directory was read without its key"
         c.tool("keys", "rotate", c.primary.resp, "--data")
 
 
@@ -239,8 +231,8 @@ class Links:
             c.tool("merge", "name", node.resp, name)
             c.tool("merge", "set", node.resp, "l:count", "counter")
             c.tool("merge", "set", node.resp, "l:set", "set")
-        c.tool("link", "add", c.primary.resp, "west", f"{HOST}:{c.remote.resp}", "--prefix", "l:")
-        c.tool("link", "add", c.remote.resp, "east", f"{HOST}:{c.primary.resp},{HOST}:{c.follower.resp}", "--prefix", "l:")
+        c.tool("link", "add", c.primary.resp, "west", c.remote.address, "--prefix", "l:")
+        c.tool("link", "add", c.remote.resp, "east", f"{c.primary.address},{c.follower.address}", "--prefix", "l:")
         c.primary.expect("OK", "INCRBY l:count 1", "SADD l:set a", "SET l:name first")
         c.remote.expect("1", "INCRBY l:count 10", "SADD l:set b")
         Links.await_merged(c, "11 2 first")
@@ -291,7 +283,7 @@ class Prepared:
 
     @staticmethod
     def store(c):
-        c.notes["transaction"] = c.primary.ask("DW.TOKEN")
+        c.notes["transaction"] = c.primary.last("DW.TOKEN")
         c.primary.expect("OK", "MULTI", "SET prepared yes", f"DW.PREPARE {c.notes['transaction']} ACCEPTRISK")
 
     @staticmethod
@@ -324,8 +316,8 @@ def make_stored(processes, build, release):
     reserve_stored_ports()
     cluster = Cluster(processes, build, release, STORED_PORTS).start(build, build)
     cluster.store()
-    Archive.await_log(cluster)
-    killed = Node(processes, "killed").start(build, None, "--segment-bytes=64KiB")  # its data is only in its log
+    cluster.primary.await_archived()
+    killed = ReleaseNode(processes, "killed").run(build, None, "--segment-bytes=64KiB")  # its data is only in its log
     Strings.write(killed)
     killed.expect("OK", "ACL SETUSER root on >root-password ~* &* +@all")
     killed.expect("OK", LOGIN, "ACL SETUSER shop on >shop-password ~plain:* +@read")
@@ -354,7 +346,7 @@ def open_stored(processes, build, release):
 
 def check_stored(processes, build, release):
     open_stored(processes, build, release).check()
-    killed = Node(processes, "killed").start(build)
+    killed = ReleaseNode(processes, "killed").run(build)
     Strings.read(killed, LOGIN)
     killed.expect("1", "AUTH shop shop-password", "GET plain:1")
     killed.expect("NOPERM", "AUTH shop shop-password", "GET seats")
@@ -370,4 +362,4 @@ def check_mixed(processes, build, release, first, second):
     cluster.check()
     cluster.follower.kill()  # its directory goes to the other release, as in a rolling upgrade or downgrade
     cluster.primary.expect("OK", "SET while-down 1")
-    cluster.follower.start(second, cluster.primary, *cluster.options).await_equal(cluster.primary)
+    cluster.follower.run(second, cluster.primary, *cluster.options).await_equal(cluster.primary)

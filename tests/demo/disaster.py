@@ -14,6 +14,7 @@ from narration import say, step, stop_on_signals
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, f"{SOURCE}/tests/support")
+from nodes import dabbawal, use_programs  # noqa: E402
 from processes import await_  # noqa: E402
 from sites import MAIN, RECOVERY, THIRD, Sites  # noqa: E402
 
@@ -22,10 +23,10 @@ RTO_TARGET_S = 10
 WRITERS_PER_SITE = 4
 
 
-def run(sites, *words):
+def operate(*words):
     """Shows and runs a dabbawal command. A node among the words stands for its address."""
     say(f"$ dabbawal {' '.join(getattr(word, 'name', word) for word in words)}")
-    sites.cli(*(getattr(word, "client", word) for word in words))
+    dabbawal(*(getattr(word, "far_client", word) for word in words))
 
 
 def show_protection(sites, state):
@@ -53,7 +54,9 @@ def set_up(sites):
         say(f"{site:10} " + ", ".join(f"{'node' if server in sites.nodes else 'etcd'} {server.name}" for server in sites.at(site)))
     say(f"etcd's leader is in {MAIN}, which is the slowest case")
     say("the nodes use their default timeouts; etcd's election timeout is 500 ms, to suit the link")
-    run(sites, "cluster", "set", sites.nodes[0], "ack-regions=1", "on-region-loss=continue")
+    operate("cluster", "set", sites.nodes[0], "ack-regions=1", "on-region-loss=continue")
+    if (primary := sites.await_protection("full")).site != MAIN:  # on a busy machine, the first primary can lose its lease
+        operate("switchover", primary, sites.nodes[0])
     show_protection(sites, "full")
 
     step(f"2. Load: {WRITERS_PER_SITE} clients at each site write whenever their site has the primary")
@@ -90,7 +93,7 @@ def fail_back(sites):
     primary = sites.await_followers(3)
     sites.await_writes(RECOVERY)
     before = len(sites.acknowledged())
-    run(sites, "switchover", primary, sites.nodes[0])
+    operate("switchover", primary, sites.nodes[0])
     sites.await_writes(MAIN)
     replies = [replied for _, _, replied in sites.acknowledged()[before - 1:]]
     say(f"writes paused for {max(b - a for a, b in itertools.pairwise(replies)):.1f} s")
@@ -110,10 +113,10 @@ def verify(sites):
 def main():
     parser = argparse.ArgumentParser(prog="./dw demo disaster", description=__doc__)
     parser.add_argument("--bin", default=f"{SOURCE}/build/release", help="the directory of the dabbawal programs")
-    binaries = parser.parse_args().bin
+    use_programs(parser.parse_args().bin)
     stop_on_signals()
     began = time.monotonic()
-    with Sites("disaster", binaries, ROUND_TRIP_MS) as sites:
+    with Sites("disaster", ROUND_TRIP_MS) as sites:
         try:
             set_up(sites)
             rto_s = lose_main_site(sites)

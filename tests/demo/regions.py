@@ -16,8 +16,8 @@ from narration import say, step, stop_on_signals
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, f"{SOURCE}/tests/support")
-from processes import HOST, PATIENCE_S, Processes, await_, free_ports, http_ok  # noqa: E402
-from sites import Client, Refused  # noqa: E402
+from nodes import Node, Refused, execute, use_programs  # noqa: E402
+from processes import HOST, PATIENCE_S, Processes, await_  # noqa: E402
 from wan import Wan  # noqa: E402
 
 ROUND_TRIP_MS = {("mumbai", "chennai"): 35, ("chennai", "singapore"): 45, ("mumbai", "singapore"): 65}
@@ -30,23 +30,15 @@ def require(condition, failure):
         sys.exit(failure)
 
 
-class Region:
+class Region(Node):
     """A cluster of one node."""
 
-    def __init__(self, processes, binaries, name):
-        self.name, self.tool = name, f"{binaries}/dabbawal"
-        listen, self.port, http = free_ports(3)
-        processes.run(name, f"{binaries}/dabbawal-primary", "--data", f"{processes.dir}/{name}", "--listen", listen,
-                      "--resp", self.port, "--http", http, "--region", name)
-        await_(f"the node in {name}", lambda: http_ok(http, "/primary"))
-
-    def call(self, line):
-        with Client(self.port) as client:
-            return client.call(*line.split())
+    def send(self, line):
+        return self.call(*line.split())
 
     def show(self, line):
         try:
-            reply = self.call(line)
+            reply = self.send(line)
         except Refused as error:
             reply = f"(error) {error}"
         text = " ".join(reply) if isinstance(reply, list) else reply
@@ -55,8 +47,7 @@ class Region:
 
     def cli(self, *words, quiet=False):
         """Runs a dabbawal command. A region among the words stands for its address."""
-        done = subprocess.run([self.tool, *(f"{HOST}:{word.port}" if isinstance(word, Region) else word for word in words)],
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=PATIENCE_S, check=False)
+        done = execute("dabbawal", *(getattr(word, "address", word) for word in words), stderr=subprocess.STDOUT)
         if not quiet:
             say(f"$ dabbawal {' '.join(getattr(word, 'name', word) for word in words)}")
             for line in done.stdout.splitlines() if done.stdout != "OK\n" else ():
@@ -65,10 +56,10 @@ class Region:
         return done
 
     def links(self):
-        return {link["name"]: link for link in json.loads(self.call("DW.STATUS"))["multi_primary"]["links"]}
+        return {link["name"]: link for link in self.status()["multi_primary"]["links"]}
 
     def share(self):
-        return int(self.call("DW.SHARES stock:tea")[0][1])
+        return int(self.send("DW.SHARES stock:tea")[0][1])
 
 
 def set_up(regions):
@@ -83,7 +74,7 @@ def set_up(regions):
     networks = {pair: Wan(ms) for pair, ms in ROUND_TRIP_MS.items()}
     for pair, network in networks.items():
         for here, there in pair, pair[::-1]:
-            relay = network.expose(there, regions[there].port)
+            relay = network.expose(there, regions[there].resp)
             regions[here].cli("link", "add", regions[here], there, f"{HOST}:{relay}", quiet=here != "mumbai")
     say("chennai and singapore get the same commands; all other keys use the rule lww")
     await_("all links", lambda: all(link["state"] == "streaming" for r in regions.values() for link in r.links().values()))
@@ -103,7 +94,7 @@ def await_equal(first, *others):
 def write_locally(mumbai, chennai, singapore):
     step("2. A write commits in its own region, and reaches the others a moment later")
     commits, arrivals = [], []
-    with Client(mumbai.port) as near, Client(singapore.port) as far:
+    with mumbai.connect() as near, singapore.connect() as far:
         for i in map(str, range(15)):
             began = time.monotonic()
             near.call("SET", "ping", i)
@@ -116,7 +107,7 @@ def write_locally(mumbai, chennai, singapore):
         f"{statistics.median(arrivals) * 1000:.0f} ms (medians)")
     for line in f"INCRBY stock:tea {STOCK}", "SADD cart:asha tea", "SET balance:asha 500", "SET session:asha open EX 3600":
         mumbai.show(line)
-    await_("a share of the stock in each region", lambda: all(r.call("GET stock:tea") and r.share() for r in (chennai, singapore)))
+    await_("a share of the stock in each region", lambda: all(r.send("GET stock:tea") and r.share() for r in (chennai, singapore)))
     await_equal(mumbai, chennai, singapore)
     mumbai.cli("merge", "shares", mumbai, "stock:tea")
 
@@ -125,7 +116,7 @@ def sell_out(region):
     sold = 0
     with contextlib.suppress(Refused):
         while sold <= STOCK:
-            region.call("DECR stock:tea")
+            region.send("DECR stock:tea")
             sold += 1
     say(f"{region.name} sells {sold} of stock:tea, and then has no share left")
     return sold
@@ -142,7 +133,7 @@ def write_on_both_sides(mumbai, singapore):
     require("NOTHOME" in singapore.show("INCRBY balance:asha -400"), "singapore wrote a key whose home is mumbai")
     sold = sell_out(singapore) + sell_out(mumbai)
     await_("the lag to show", lambda: mumbai.links()["singapore"]["lag_ms"] > 2000)
-    require(singapore.call("GET visits:home") == "23", "a write crossed the cut")
+    require(singapore.send("GET visits:home") == "23", "a write crossed the cut")
     mumbai.cli("link", "list", mumbai)
     return sold
 
@@ -173,12 +164,12 @@ def merge(mumbai, chennai, singapore, sold):
 def main():
     parser = argparse.ArgumentParser(prog="./dw demo regions", description=__doc__)
     parser.add_argument("--bin", default=f"{SOURCE}/build/release", help="the directory of the dabbawal programs")
-    binaries = parser.parse_args().bin
+    use_programs(parser.parse_args().bin)
     stop_on_signals()
     began = time.monotonic()
     with Processes("regions") as processes:
         try:
-            regions = {name: Region(processes, binaries, name) for name in ("mumbai", "chennai", "singapore")}
+            regions = {name: Region(processes, name).start("--region", name) for name in ("mumbai", "chennai", "singapore")}
             mumbai, chennai, singapore = regions.values()
             cut = set_up(regions)
             write_locally(mumbai, chennai, singapore)

@@ -88,7 +88,8 @@ def a_habit_from_redis_gets_advice():
 
 def the_manual_lists_the_packages_of_all_libraries():
     if not os.path.exists("/etc/debian_version") or not read("/etc/debian_version").startswith("12."):
-        return  # the list is for Debian 12
+        print("skipped: the list of packages is for Debian 12")
+        return
     listed = set(re.search(r"needs these Debian packages:\s+`(.*?)`", read(f"{SOURCE}/docs/operations/README.md"), re.S)[1].split())
     programs = [f"{BUILD}/{name}" for name in ("dabbawal", "dabbawal-router", *DAEMONS)]
     linked = set(re.findall(r"\(NEEDED\).*\[(.*)\]", run("readelf", "-d", *programs).stdout))
@@ -109,7 +110,7 @@ def all_programs_say_their_version():
 
 def each_command_parses_the_options_of_its_rows_and_no_others():
     """It is given every option that any source file names, and one that none does, so it only lists its complaints."""
-    sources = "".join(read(path) for path in glob.glob(f"{SOURCE}/replication/cli/*.c"))
+    sources = "".join(read(path) for path in glob.glob(f"{SOURCE}/replication/cli/**/*.c", recursive=True))
     known = sorted(set(re.findall(r'"(--[a-z][a-z-]*)"', sources)) - {"--help", "--password"} | {"--no-such-option"})
     access = options_in(tool("help", "access").stdout)
     for name in NAMES:

@@ -22,11 +22,10 @@ import sys
 import time
 from dataclasses import dataclass, field
 
-import redis
-
-SOURCE, BUILD = map(os.path.abspath, sys.argv[1:3])
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from processes import HOST, PATIENCE_S, Processes, await_, free_ports, http_ok  # noqa: E402, F401
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Client, Etcd
+from processes import HOST, PATIENCE_S, Processes, await_, free_ports
+from scenes import SOURCE
 
 HOSTS = "db1", "db2", "db3", "db4"
 PORTS = "7400", "7401", "7402", "6400", "6401", "6402", "8400", "8401", "8402"
@@ -127,7 +126,7 @@ class Site(Processes):
         os.mkdir(f"{self.dir}/bin")
         for program in STAND_INS:
             os.symlink(f"{SOURCE}/tests/operations/stand_in.sh", f"{self.dir}/bin/{program}")
-        self.env = {"PATH": f"{self.dir}/bin:{BUILD}:{os.environ['PATH']}", "SITE": self.dir, "HOST": "here", "TMPDIR": self.dir,
+        self.env = {"PATH": f"{self.dir}/bin:{os.environ['PATH']}", "SITE": self.dir, "HOST": "here", "TMPDIR": self.dir,
                     "LC_ALL": "C.UTF-8"}
         with open(f"{self.dir}/shell", "w") as f:
             f.write(f"cd {self.dir}/here/root\n")
@@ -145,7 +144,7 @@ class Site(Processes):
     @functools.cached_property
     def etcd(self):
         """Starts it. Is the pages' example of its members, and what replaces that."""
-        return {"e1:2379,e2:2379,e3:2379": f"{HOST}:{self.start_etcd()}"}
+        return {"e1:2379,e2:2379,e3:2379": f"{HOST}:{Etcd(self).start().http}"}
 
     def path(self, host, path):
         return f"{self.dir}/{self.names.get(host, host)}{path}"
@@ -192,8 +191,8 @@ class Site(Processes):
         return self.obey(commands_of(text)[0], "the test")
 
     def status(self, host):
-        with redis.Redis(unix_socket_path=self.path(host, "/var/lib/dabbawal/shop/admin.sock"), socket_timeout=PATIENCE_S) as client:
-            return json.loads(client.execute_command("DW.STATUS"))
+        with Client(self.path(host, "/var/lib/dabbawal/shop/admin.sock")) as client:
+            return json.loads(client.call("DW.STATUS"))
 
     def await_followers(self, primary, count):
         """Until so many count, and have applied all or lag on purpose."""

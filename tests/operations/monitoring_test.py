@@ -12,12 +12,15 @@ import subprocess
 import sys
 import threading
 import time
-import urllib.error
 import urllib.parse
-import urllib.request
 
 import yaml
-from hosts import HOST, PATIENCE_S, SOURCE, Site, await_, free_ports, http_ok
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from hosts import Site
+from nodes import Etcd
+from processes import HOST, await_, fetch, free_ports, http_ok
+from scenes import SOURCE
 
 FOLDER = f"{SOURCE}/docs/monitoring"
 REAL_TIME = "--real-time" in sys.argv
@@ -40,12 +43,9 @@ def labels_of(series):
 
 
 def ask(port, path, body=None):
-    request = urllib.request.Request(f"http://{HOST}:{port}{path}", body and json.dumps(body).encode(), {"Content-Type": "application/json"})
-    try:
-        with urllib.request.urlopen(request, timeout=PATIENCE_S) as answer:
-            return json.loads(answer.read() or "null")
-    except urllib.error.HTTPError as e:
-        sys.exit(f"{urllib.parse.unquote_plus(path)}: {e.read().decode()}")
+    code, _, text = fetch(port, path, body and json.dumps(body), {"Content-Type": "application/json"})
+    assert code == 200, f"{urllib.parse.unquote_plus(path)}: {text}"
+    return json.loads(text or "null")
 
 
 # ---- the files by themselves ----
@@ -61,8 +61,8 @@ def each_rule_says_what_to_do_and_leads_to_a_page():
 
 
 def each_rule_has_a_situation_that_fires_it_and_one_that_does_not():
-    quiet = {check["alertname"] for s in SITUATIONS for check in s.get("alert_rule_test", ()) if not check["exp_alerts"]}
-    fired = [labels_of(sample["labels"]) for s in SITUATIONS for check in s["promql_expr_test"] for sample in check["exp_samples"]]
+    quiet = {test["alertname"] for s in SITUATIONS for test in s.get("alert_rule_test", ()) if not test["exp_alerts"]}
+    fired = [labels_of(sample["labels"]) for s in SITUATIONS for test in s["promql_expr_test"] for sample in test["exp_samples"]]
     assert quiet == set(RULES), f"no situation in which it is quiet, or no such rule: {quiet ^ set(RULES)}"
     unfired = set(RULES) - {labels["alertname"] for labels in fired}
     assert not unfired, f"no situation fires {unfired}"
@@ -147,7 +147,7 @@ class Watch:
 
 def give_the_nodes_all_that_has_metrics(site):
     """A coordinator, an archive, a region, a feed consumer, a link, and db3 as a delayed follower."""
-    lines = f"coordinator = etcd://127.0.0.1:{site.start_etcd()}\\narchive = file:///var/backups/dabbawal/shop\\n"
+    lines = f"coordinator = {Etcd(site).start().url}\\narchive = file:///var/backups/dabbawal/shop\\n"
     site.do("ssh db3 'echo apply-delay = 1h >> /etc/dabbawal/shop.conf'")
     for host in "db1", "db2", "db3":
         site.do(f"printf '{lines}' | ssh {host} 'cat >> /etc/dabbawal/shop.conf && systemctl restart dabbawal@shop'")
@@ -228,13 +228,13 @@ def a_cause_silences_what_follows_from_it_at_its_own_node_or_cluster_alone(watch
     await_("the causes and what has none", lambda: active() == causes + others)
 
 
-def play(*scenes, **arguments):
+def check(*scenes, **arguments):
     for scene in scenes:
         scene(**arguments)
         print(scene.__name__.replace("_", " "), flush=True)
 
 
-play(each_rule_says_what_to_do_and_leads_to_a_page, each_rule_has_a_situation_that_fires_it_and_one_that_does_not,
+check(each_rule_says_what_to_do_and_leads_to_a_page, each_rule_has_a_situation_that_fires_it_and_one_that_does_not,
      critical_alerts_go_to_the_pager_and_the_others_to_the_tickets)
 with Site("monitoring") as site:
     site.set_up_cluster()
@@ -242,6 +242,6 @@ with Site("monitoring") as site:
         readme.run_rest()
     site.await_followers("db1", 2)  # db3 has Prometheus' user before it begins to lag
     give_the_nodes_all_that_has_metrics(site)
-    play(rules_and_situations_have_only_metrics_and_labels_that_daemons_give, each_problem_that_a_node_knows_has_a_rule,
+    check(rules_and_situations_have_only_metrics_and_labels_that_daemons_give, each_problem_that_a_node_knows_has_a_rule,
          a_follower_that_is_killed_reaches_the_tickets_and_pages_nobody, each_query_of_the_dashboard_has_series_with_the_labels_of_its_legend,
          a_cause_silences_what_follows_from_it_at_its_own_node_or_cluster_alone, watch=Watch(site))

@@ -16,7 +16,10 @@ import signal
 import subprocess
 import sys
 
-from hosts import SOURCE, Site, await_
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from hosts import Site
+from processes import await_
+from scenes import SOURCE, skip
 
 DATA = "/var/lib/dabbawal/shop"
 CONF = "/etc/dabbawal/shop.conf"
@@ -223,7 +226,7 @@ def damage(site, page):
 def full_disk(site, page):
     disk = site.path("db1", "/var/lib/dabbawal")
     if not os.path.ismount(disk):
-        print("NO MOUNTS here: the commands for a full disk were not run")
+        skip("mounting is not permitted, so the commands for a full disk were not run")
         page.left.clear()
         return
     os.mkdir(f"{disk}/shop.old")

@@ -11,20 +11,20 @@ three members, the sites are 35 ms apart, a lost site is silent, and the nodes' 
 # test: -- lose_etcd
 # test: -- run_without_etcd
 
-import base64
-import os
 import pathlib
 import re
 import subprocess
 import sys
 
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 import hosts
-from hosts import BUILD, PATIENCE_S, await_
-from sites import MAIN, RECOVERY, THIRD, Refused, Sites
+from nodes import dabbawal, execute
+from processes import await_
+from scenes import play, says
+from sites import MAIN, RECOVERY, THIRD, Sites
 
 REAL = "--real" in sys.argv
 QUICK_OPTIONS = "--heartbeat=100ms", "--lease-ttl=30s", "--renew-interval=200ms", "--candidate-wait=200ms", "--failover-cooldown=0"
-REGIONS_KEY = base64.b64encode(b"/dabbawal/shop/regions").decode()
 BLOCKS = dict(hosts.Page(None, "operations/two-sites.md").left)
 
 
@@ -33,15 +33,14 @@ class Cluster(Sites):
 
     def __init__(self, etcd=True):
         etcd_sites = () if not etcd else (MAIN, RECOVERY, THIRD) if REAL else (THIRD,)
-        super().__init__("two-sites", BUILD, 35 if REAL else 0, etcd_sites, () if REAL else QUICK_OPTIONS)
+        super().__init__("two-sites", 35 if REAL else 0, etcd_sites, () if REAL else QUICK_OPTIONS)
         self.db1, self.db2, self.db3, self.db4 = self.nodes
 
     def shell(self, text):
         for node in self.nodes:
-            text = text.replace(f"{node.name}:6400", node.client).replace(f"cli {node.name}", f"redis-cli -p {node.client_port}")
-        text = text.replace("e3:2379", self.etcd[-1].client) if self.etcd else text
-        done = subprocess.run(["bash", "-ec", text], env={"PATH": f"{BUILD}:{os.environ['PATH']}"}, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, text=True, timeout=2 * PATIENCE_S, check=False)
+            text = text.replace(f"{node.name}:6400", node.far_client).replace(f"cli {node.name}", f"redis-cli -p {node.resp}")
+        text = text.replace("e3:2379", self.etcd[-1].far_client) if self.etcd else text
+        done = execute("bash", "-ec", text, stderr=subprocess.STDOUT)
         return done.returncode, done.stdout
 
     def follow_guide(self, heading, db3=None):
@@ -58,7 +57,7 @@ class Cluster(Sites):
         self.await_writes(MAIN, 5)
 
     def lose(self, site):
-        if REAL and self.etcd and all(member.process.poll() is None for member in self.etcd):
+        if REAL and self.etcd and all(member.is_running() for member in self.etcd):
             self.move_etcd_leader(site)
         super().lose(site, silent=REAL)
 
@@ -73,12 +72,8 @@ class Cluster(Sites):
     def await_refusal(self, primary):
         """A node refuses a write at once only when it knows that a region is missing."""
         await_("blocked writes", lambda: primary.status()["regions"]["blocked"])
-        try:
-            primary.call("SET", "refused", "1")
-        except Refused as error:
-            assert str(error).startswith("NOREPLICAS") and "region" in str(error), error
-        else:
-            sys.exit(f"{primary.name} acknowledged a write without the other region")
+        says(reply := primary.ask("SET", "refused", "1"), "region")
+        assert reply.startswith("NOREPLICAS"), reply
 
     def go_back(self):
         primary = self.await_followers(3)
@@ -145,7 +140,7 @@ def lose_etcd():
     with Cluster() as c:
         c.set_up(continues=True)
         c.follow_guide("etcd's data")
-        await_("the key to be written again", lambda: c.etcd[-1].call("kv/range", key=REGIONS_KEY).get("kvs"))
+        await_("the key to be written again", lambda: c.etcd[-1].value("/dabbawal/shop/regions"))
         c.await_protection("full")
         c.await_writes(MAIN, 5)
         c.lose(THIRD)
@@ -166,16 +161,13 @@ def run_without_etcd():
         c.follow_guide("Go on alone", primary)
         c.await_writes(RECOVERY, 5)
         c.restore(MAIN)
-        await_("db2 to start", c.db2.status)
-        c.cli("follow", c.db2.client, primary.peer)
+        c.db2.await_ready()
+        dabbawal("follow", c.db2.far_client, primary.far_peer)
         c.await_followers(3)
-        c.cli("cluster", "set", primary.client, "ack-regions=1")
+        dabbawal("cluster", "set", primary.far_client, "ack-regions=1")
         c.go_back()
 
 
-SCENARIOS = {f.__name__: f for f in (continue_without_either_site, wait_for_either_site, lose_the_second_site, lose_etcd, run_without_etcd)}
 unused = set(BLOCKS) - set(re.findall(r'follow_guide\("([^"]+)"', pathlib.Path(__file__).read_text()))
 assert not unused, f"no scenario runs the commands under {unused}"
-for name in [word for word in sys.argv[3:] if not word.startswith("--")] or SCENARIOS:
-    SCENARIOS[name]()
-    print(f"ok: {name}", flush=True)
+play(continue_without_either_site, wait_for_either_site, lose_the_second_site, lose_etcd, run_without_etcd)

@@ -14,24 +14,25 @@ import threading
 import time
 
 SOURCE, BUILD = sys.argv[1], os.path.abspath(sys.argv[2])
-sys.dont_write_bytecode = True
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from processes import PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Node  # noqa: E402
+from processes import PATIENCE_S, await_  # noqa: E402
+from scenes import play  # noqa: E402
 
 FED = "WATCHDOG=1"
 
 
-class Node:
+class Service(Node):
     """A daemon, and the service manager that it talks to."""
 
     def __init__(self, processes, name, *options, abstract=False):
-        self.processes, self.name, self.options = processes, name, options
-        self.listen, self.resp = free_ports(2)
+        super().__init__(processes, name)
+        self.flags = options
         self.stuck = f"{processes.dir}/{name}.stuck"
         os.mkdir(self.stuck)
-        self.address = f"{'@' if abstract else ''}{processes.dir}/{name}.sock"
+        self.manager = f"{'@' if abstract else ''}{processes.dir}/{name}.sock"
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        self.socket.bind(re.sub("^@", "\0", self.address))
+        self.socket.bind(re.sub("^@", "\0", self.manager))
         self.said = queue.Queue()
         threading.Thread(target=self.hear, daemon=True).start()
 
@@ -39,13 +40,10 @@ class Node:
         while True:
             self.said.put(self.socket.recv(4096).decode())
 
-    def start(self, *env):
-        program = "follower" if "--primary" in self.options else "primary"
-        self.process = self.processes.run(
-            self.name, "env", f"NOTIFY_SOCKET={self.address}", f"LD_PRELOAD={BUILD}/tests/libdwstuck.so", f"DW_STUCK={self.stuck}",
-            *env, f"{BUILD}/dabbawal-{program}", "--data", f"{self.processes.dir}/{self.name}", "--listen", self.listen,
-            "--resp", self.resp, *self.options)
-        return self
+    def run(self, *variables):
+        self.env = {"NOTIFY_SOCKET": self.manager, "LD_PRELOAD": f"{BUILD}/tests/libdwstuck.so", "DW_STUCK": self.stuck,
+                    **dict(variable.split("=", 1) for variable in variables)}
+        return self.start(wait=False)
 
     def says(self, pattern, never=r"(?!)"):
         """The next datagram that has the pattern; neither it nor one before has `never`."""
@@ -73,16 +71,6 @@ class Node:
         tasks = f"/proc/{self.process.pid}/task"
         return any(re.match(r"\d+ 0x(ffffffff)?ffffff9c ", read(f"{tasks}/{t}/syscall")) for t in os.listdir(tasks))
 
-    def log(self):
-        return read(f"{self.processes.dir}/{self.name}.log")
-
-    def redis(self, *words):
-        return subprocess.check_output(["redis-cli", "-p", str(self.resp), *words], text=True, timeout=PATIENCE_S).strip()
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
 
 def read(path):
     try:
@@ -93,10 +81,10 @@ def read(path):
 
 
 def a_life_from_ready_to_stopping(processes):
-    primary = Node(processes, "life", abstract=True).start("WATCHDOG_USEC=1000", "WATCHDOG_PID=1")
+    primary = Service(processes, "life", abstract=True).run("WATCHDOG_USEC=1000", "WATCHDOG_PID=1")
     primary.says("^READY=1", never=FED)
-    assert primary.redis("SET", "k", "v") == "OK"
-    follower = Node(processes, "life-follower", "--primary", primary.listen).start()
+    assert primary.call("SET", "k", "v") == "OK"
+    follower = Service(processes, "life-follower", "--primary", primary.listen).run()
     primary.says("^STATUS=Primary with 1 follower$", never=FED)
     follower.says(rf"^STATUS=Follower of 127.0.0.1:{primary.listen} \(streaming\)", never=FED)
     primary.process.send_signal(signal.SIGHUP)
@@ -104,7 +92,7 @@ def a_life_from_ready_to_stopping(processes):
     primary.says("^READY=1", never="STOPPING")
     primary.process.terminate()
     primary.says("^STOPPING=1")
-    assert primary.process.wait(PATIENCE_S) == 0
+    assert primary.wait() == 0
     follower.kill()
 
 
@@ -119,54 +107,54 @@ def a_reload_fails_if_the_node_refuses_its_file(processes):
                               env={**os.environ, "RUNTIME_DIRECTORY": runtime}, timeout=PATIENCE_S, check=False)
 
     with open(conf, "w"):
-        node = Node(processes, "reload", "--config", conf).start(f"RUNTIME_DIRECTORY={runtime}")
+        node = Service(processes, "reload", "--config", conf).run(f"RUNTIME_DIRECTORY={runtime}")
     node.says("^READY=1")
     for minutes in 77, 78:
         refused = reload("retain = long\n")
         assert refused.returncode == 1 and "nothing was changed" in refused.stderr and "retain" in refused.stderr, refused
         assert reload(f"retain = {minutes} min\n").returncode == 0
-        assert node.redis("CONFIG", "GET", "retain").split() == ["retain", f"{minutes}m"]
+        assert node.call("CONFIG", "GET", "retain") == ["retain", f"{minutes}m"]
     os.unlink(f"{runtime}/reload-result")  # as with a daemon of an older release
     assert reload("retain = 79m\n").returncode == 0
-    await_("the reload", lambda: "79m" in node.redis("CONFIG", "GET", "retain"))
+    await_("the reload", lambda: "79m" in node.call("CONFIG", "GET", "retain"))
     node.kill()
 
 
 def a_long_recovery_tells_how_far_it_is_and_asks_for_time(processes):
-    node = Node(processes, "recovery").start()
+    node = Service(processes, "recovery").run()
     node.says("^READY=1")
     for i in range(5):  # large enough to be packed
-        assert node.redis("SET", f"k{i}", "tiffin " * 15000) == "OK"
+        assert node.call("SET", f"k{i}", "tiffin " * 15000) == "OK"
     node.kill()
-    node.socket.sendto(b"killed", node.address)
+    node.socket.sendto(b"killed", node.manager)
     node.says("killed")
     node.hold("replay")
     node.hold("listen")
-    node.start("WATCHDOG_USEC=1000")
+    node.run("WATCHDOG_USEC=1000")
     node.says(r"^STATUS=Recovering: replayed the log up to LSN \d+ of [1-9]\d* .*\nEXTEND_TIMEOUT_USEC=60000000$", never=f"READY|{FED}")
     node.let_go("replay")
     node.says("^STATUS=Recovering: the log is replayed", never=f"READY|{FED}")
     node.let_go("listen")
     node.says("^READY=1", never=FED)
-    assert node.redis("STRLEN", "k4") == "105000"
+    assert node.call("STRLEN", "k4") == 105000
     node.kill()
 
 
 def a_node_that_waits_for_its_coordinator_says_so_and_asks_for_no_time(processes):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"etcd://127.0.0.1:{silent.getsockname()[1]}"
-        node = Node(processes, "waits", "--coordinator", url, "--cluster-name", "c", "--node-id", 1, "--peers", silent.getsockname()[1])
-        node.start().says(f"^STATUS=Waiting for a role from the coordinator {url} [^\n]*$", never="READY")
+        node = Service(processes, "waits", "--coordinator", url, "--cluster-name", "c", "--node-id", 1, "--peers", silent.getsockname()[1])
+        node.run().says(f"^STATUS=Waiting for a role from the coordinator {url} [^\n]*$", never="READY")
         node.process.terminate()
         node.says("^STOPPING=1", never="READY")
-    assert node.process.wait(PATIENCE_S) == 0
+    assert node.wait() == 0
 
 
 def a_disk_that_hangs_is_no_deadlock(processes):
     """A follower's loop sits in the sync itself; a primary's waits for a mutex that the writer has."""
-    primary = Node(processes, "slow", "--mode", "sync", "--ack-timeout", "1h", "--peer-timeout", "1h").start("WATCHDOG_USEC=200000")
+    primary = Service(processes, "slow", "--mode", "sync", "--ack-timeout", "1h", "--peer-timeout", "1h").run("WATCHDOG_USEC=200000")
     primary.says("^READY=1")
-    follower = Node(processes, "slow-follower", "--primary", primary.listen, "--peer-timeout", "1h").start("WATCHDOG_USEC=200000")
+    follower = Service(processes, "slow-follower", "--primary", primary.listen, "--peer-timeout", "1h").run("WATCHDOG_USEC=200000")
     primary.says("with 1 follower")
     for node in follower, primary:
         node.hold("disk")
@@ -183,11 +171,11 @@ def a_disk_that_hangs_is_no_deadlock(processes):
 
 
 def a_deadlock_starves_the_watchdog(processes):
-    node = Node(processes, "deadlock").start("WATCHDOG_USEC=200000")
+    node = Service(processes, "deadlock").run("WATCHDOG_USEC=200000")
     node.says(FED)
     with open(f"{node.stuck}/deadlock", "w"):
         pass
-    await_("the deadlock in the log", lambda: "possible deadlock: thread" in node.log())
+    node.await_log("possible deadlock: thread")
 
     def starves():  # a thread that the machine keeps from running is taken to work, so one word may come now and then
         node.forget()
@@ -196,23 +184,19 @@ def a_deadlock_starves_the_watchdog(processes):
 
     await_("two time-outs without a word", starves)
     node.kill()
-    node.start("WATCHDOG_USEC=200000").says(r"^STATUS=Deadlocked while starting \(\d+ s\)$", never="^READY")  # it asks for no time
+    node.run("WATCHDOG_USEC=200000").says(r"^STATUS=Deadlocked while starting \(\d+ s\)$", never="^READY")  # it asks for no time
     node.kill()
 
 
 def a_service_manager_that_is_not_there_costs_a_warning(processes):
     for name, address, warning in (("gone", f"{processes.dir}/nobody", "cannot send the notification READY=1"),
                                    ("odd", "nonsense", "is not the address")):
-        node = Node(processes, name).start(f"NOTIFY_SOCKET={address}")
+        node = Service(processes, name).run(f"NOTIFY_SOCKET={address}")
         await_(warning, lambda node=node, warning=warning: warning in node.log() and "ready role=" in node.log())
-        assert node.redis("PING") == "PONG"
+        assert node.call("PING") == "PONG"
         node.kill()
 
 
-for test in (a_life_from_ready_to_stopping, a_reload_fails_if_the_node_refuses_its_file,
-             a_long_recovery_tells_how_far_it_is_and_asks_for_time,
-             a_node_that_waits_for_its_coordinator_says_so_and_asks_for_no_time, a_disk_that_hangs_is_no_deadlock,
-             a_deadlock_starves_the_watchdog, a_service_manager_that_is_not_there_costs_a_warning):
-    with Processes("notify") as running:
-        test(running)
-    print("ok:", test.__name__.replace("_", " "))
+play(a_life_from_ready_to_stopping, a_reload_fails_if_the_node_refuses_its_file, a_long_recovery_tells_how_far_it_is_and_asks_for_time,
+     a_node_that_waits_for_its_coordinator_says_so_and_asks_for_no_time, a_disk_that_hangs_is_no_deadlock,
+     a_deadlock_starves_the_watchdog, a_service_manager_that_is_not_there_costs_a_warning)

@@ -1,64 +1,38 @@
-"""A real Redis and a node side by side, and a client that returns their replies unchanged."""
+"""A real Redis and a node side by side."""
 
 import os
 import shutil
-import socket
 import sys
 
-from processes import HOST, PATIENCE_S, await_, free_ports
+from nodes import Client, Node, RespServer, attempt
+from processes import HOST, free_ports
 
 
-class Connection:
-    def __init__(self, port, protocol):
-        self.socket = socket.create_connection((HOST, port), PATIENCE_S)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.file = self.socket.makefile("rb")
-        if protocol == 3:
-            self.send([[b"HELLO", b"3"]])
-            self.reply()  # names the server
+class Redis(RespServer):
+    def __init__(self, processes, path=None):
+        super().__init__(processes, "redis")
+        self.path, (self.resp,) = path or f"{processes.dir}/redis-server", free_ports(1)
+        if not path:
+            # Debian's redis-server is a link to this program, which goes by the name it is called by; its package would start a server.
+            os.symlink(shutil.which("redis-server") or shutil.which("redis-check-rdb") or sys.exit("no Redis: ./dw setup full"), self.path)
 
-    def send(self, commands):
-        words = []
-        for command in commands:
-            words.append(b"*%d\r\n" % len(command))
-            words += [b"$%d\r\n%s\r\n" % (len(word), word) for word in command]
-        self.socket.sendall(b"".join(words))
+    def program(self, _given):
+        return self.path
 
-    def reply(self):
-        """One, as it came."""
-        line = self.file.readline()
-        if not line.endswith(b"\r\n"):
-            return line + b"(closed)"
-        if line[:1] in b"$=" and line[1:2] != b"-":
-            return line + self.file.read(int(line[1:]) + 2)
-        if line[:1] in b"*~>%" and line[1:2] != b"-":
-            count = int(line[1:]) * (2 if line[:1] == b"%" else 1)
-            return line + b"".join(self.reply() for _ in range(count))
-        return line
+    def options(self):
+        return {"--port": self.resp, "--bind": HOST, "--save": "", "--dir": self.processes.dir}
 
-    def close(self):
-        self.file.close()
-        self.socket.close()
+    def is_ready(self):
+        return attempt(self.call, "PING")
 
 
-def answers(port):
-    try:
-        Connection(port, 3).close()
-    except OSError:
-        return False
-    return True
+def connect(port, protocol):
+    client = Client(port)
+    if protocol == 3:
+        client.call("HELLO", 3)
+    return client
 
 
-def start_both(processes, build, *node_options):
-    """Returns their ports, Redis's first."""
-    redis_port, our_port, listen_port = free_ports(3)
-    # Debian's redis-server is a link to this program, which goes by the name it is called by; its package would start a server.
-    program = shutil.which("redis-server") or shutil.which("redis-check-rdb") or sys.exit("no Redis: ./dw setup full")
-    link = f"{processes.dir}/redis-server"
-    os.symlink(program, link)
-    processes.run("redis", link, "--port", redis_port, "--bind", HOST, "--save", "", "--appendonly", "no", "--dir", processes.dir)
-    processes.run("node", f"{build}/dabbawal-primary", f"--data={processes.dir}/data", f"--listen={HOST}:{listen_port}", f"--resp={HOST}:{our_port}",
-                  "--durability=os", *node_options)
-    for port in (redis_port, our_port):
-        await_("a server", lambda port=port: answers(port))
-    return redis_port, our_port
+def start_both(processes, *redis_flags):
+    """Returns their ports, Redis's first. The node's directory is `data`."""
+    return Redis(processes).start(*redis_flags).resp, Node(processes, "data").start("--durability=os").resp

@@ -381,15 +381,16 @@ class Router(RespServer):
     def is_ready(self):
         return self.ok("/readyz")
 
-    def request(self, path, body=None, headers=None):
-        return fetch(self.http, path, body, headers)  # this port has neither TLS nor users
-
     def status(self):
         return json.loads(self.get("/status"))
 
     def followers(self):
         status = self.status()
         return [n for n in status["nodes"] if n["role"] == "follower" and n["epoch"] == status["epoch"]]
+
+    def node(self, node):
+        """Returns what it knows about that node."""
+        return next(n for n in self.status()["nodes"] if n["address"] == node.address)
 
     def await_followers(self, count):
         await_("the router to find the followers", lambda: len(self.followers()) >= count)
@@ -427,7 +428,7 @@ class Etcd(Server):
 
     def node_flags(self, cluster="shop"):
         """A busy machine does not end such a long lease. A killed primary refuses connections, so it is replaced early."""
-        return *self.coordinator(cluster), "--lease-ttl", "60s", "--renew-interval", "200ms"
+        return *self.coordinator(cluster), "--lease-ttl", "60s"
 
     def call(self, path, **body):
         """Calls the JSON API. Keys are given as text."""

@@ -106,16 +106,6 @@ class Processes:
         self.running.append(p)
         return p
 
-    def start_etcd(self):
-        """Returns its port."""
-        port, peer_port = free_ports(2)
-        client, peer = f"http://{HOST}:{port}", f"http://{HOST}:{peer_port}"
-        self.run("etcd", "etcd", "--name=e", f"--data-dir={self.dir}/etcd", f"--listen-client-urls={client}",
-                 f"--advertise-client-urls={client}", f"--listen-peer-urls={peer}",
-                 f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=e={peer}")
-        await_("etcd", lambda: http_ok(port, "/health"))
-        return port
-
     def __exit__(self, failed, *_):
         for p in self.running:
             p.kill()

@@ -1,41 +1,32 @@
 """Writes sample data to a Redis server or a node, and reads all of it back in a form that can be compared."""
 
-import socket
-
-from processes import HOST, PATIENCE_S, await_
+from nodes import Client, encode
+from processes import await_
 
 FAR_MS = 4102444800000  # the year 2100
 NUMBERS = [0, 12, 13, 127, 128, -1, -128, 4095, -4096, 4096, -32769, 2**23, -2**31, 2**31, -2**63]  # each packed size
 
 
-def encode(*commands):
-    out = []
-    for command in commands:
-        words = [w if isinstance(w, bytes) else str(w).encode() for w in (command.split() if isinstance(command, str) else command)]
-        out += [b"*%d\r\n" % len(words), *(b"$%d\r\n%s\r\n" % (len(w), w) for w in words)]
-    return b"".join(out)
+def words_of(command):
+    return command.split() if isinstance(command, str) else command
 
 
-def reply(stream):
-    line = stream.readline()
-    kind, rest = line[:1], line[1:-2]
-    assert kind and kind != b"-", line
-    if kind == b"*":
-        return [reply(stream) for _ in range(int(rest))]
-    return stream.read(int(rest) + 2)[:-2] if kind == b"$" and rest != b"-1" else rest
+def as_file(*commands):
+    """Returns the commands as an append-only file has them."""
+    return b"".join(encode(words_of(command)) for command in commands)
+
+
+def as_bytes(reply):
+    """Numbers and nil appear as their digits, as in the saved files of tests/clients/from_redis_files/."""
+    if isinstance(reply, list):
+        return [as_bytes(item) for item in reply]
+    return reply if isinstance(reply, bytes) else b"%d" % (-1 if reply is None else reply)
 
 
 def say(port, *commands):
-    with socket.create_connection((HOST, port), PATIENCE_S) as s, s.makefile("rb") as stream:
-        s.sendall(encode(*commands))
-        return [reply(stream) for _ in commands]
-
-
-def answers(port):
-    try:
-        return say(port, "PING")
-    except (OSError, AssertionError):
-        return False
+    with Client(port) as client:
+        client.send(*map(words_of, commands))
+        return [as_bytes(client.reply(binary=True)) for _ in commands]
 
 
 def rewrite(port):

@@ -1,27 +1,23 @@
 """Runs three processes of docs/examples/wallet/wallet.py, or three daemons with the same settings, and talks to them."""
 
-import http.client
 import json
 import os
 import sys
 import urllib.parse
 
-from processes import HOST, PATIENCE_S, await_, free_ports
+from nodes import Etcd, Node, peers
+from processes import HOST, fetch, free_ports
 
 SOURCE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
 
 def request(port, method, path, body=None):
     """Returns the status, the body and the Location header. The status is None if there is no complete response."""
-    connection = http.client.HTTPConnection(HOST, port, timeout=PATIENCE_S)
     try:
-        connection.request(method, path, body and json.dumps(body))
-        response = connection.getresponse()
-        return response.status, json.load(response), response.getheader("Location")
-    except (OSError, http.client.HTTPException, json.JSONDecodeError):
+        status, headers, text = fetch(port, path, body and json.dumps(body), method=method)
+        return status, json.loads(text), headers["Location"]
+    except (OSError, json.JSONDecodeError):
         return None, None, None
-    finally:
-        connection.close()
 
 
 def send_transfer(port, transfer_id, order):
@@ -33,41 +29,24 @@ def send_transfer(port, transfer_id, order):
     return status, body
 
 
-class Member:
-    def __init__(self, processes, number):
-        self.processes, self.name = processes, f"n{number}"
-        self.app, self.listen, self.resp, self.http = free_ports(4)
-        self.command, self.process = [], None
+class Member(Node):
+    """A wallet, which serves its own requests at the port `app`."""
 
-    def start(self):
-        self.process = self.processes.run(self.name, *self.command)
+    def __init__(self, processes, name, build):
+        super().__init__(processes, name, env={"DABBAWAL_LIBRARY": f"{build}/libdabbawal-server.so", "PYTHONPATH": f"{SOURCE}/replication/python"})
+        (self.app,) = free_ports(1)
 
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
+    def command(self, *flags):
+        return [sys.executable, "-B", f"{SOURCE}/docs/examples/wallet/wallet.py", f"{HOST}:{self.app}", *super().command(*flags)[1:]]
 
-    def status(self):
-        assert self.process.poll() is None, f"{self.name} has ended"
-        return request(self.http, "GET", "/status")[1] or {}
+    def is_ready(self):
+        return self.ok("/healthz")
 
 
-def start_cluster(processes, build, *flags, daemons=False):
-    etcd = f"etcd://{HOST}:{processes.start_etcd()}"
-    members = [Member(processes, number) for number in (1, 2, 3)]
+def start_members(processes, build, *flags, daemons=False):
+    etcd = Etcd(processes).start()
+    members = [Node(processes, name, programs=build) if daemons else Member(processes, name, build) for name in ("n1", "n2", "n3")]
     for number, m in enumerate(members, 1):
-        wallet = ["env", f"DABBAWAL_LIBRARY={build}/libdabbawal-server.so", f"PYTHONPATH={SOURCE}/replication/python",
-                  sys.executable, "-B", f"{SOURCE}/docs/examples/wallet/wallet.py", f"{HOST}:{m.app}"]
-        m.command = [*([f"{build}/dabbawal-primary", "--mode", "sync", "--auto-rejoin"] if daemons else wallet),
-                     "--data", f"{processes.dir}/{m.name}", "--node-id", number, "--listen", m.listen, "--resp", m.resp, "--http", m.http,
-                     "--peers", ",".join(str(other.listen) for other in members), "--coordinator", etcd, "--cluster-name", "wallet",
-                     "--failover-cooldown", 0, "--max-failovers-per-hour", 0, *flags]
-        m.start()
+        m.start("--node-id", number, *peers(*members), *etcd.coordinator("wallet"), "--failover-cooldown", 0, "--max-failovers-per-hour", 0,
+                *(("--mode", "sync", "--auto-rejoin") if daemons else ()), *flags)
     return members
-
-
-def await_primary(members):
-    """Returns the primary once both followers count for its writes."""
-    def is_ready(status):
-        return status.get("role") == "primary" and sum(f["state"] == "streaming" and f["counts"] for f in status["followers"]) == 2
-
-    return await_("a primary with two followers", lambda: next((m for m in members if is_ready(m.status())), None))

@@ -18,6 +18,7 @@ from support import HOST, SOURCE, WAIT_MS, Case, address, main
 from support import dabbawal as d
 
 from dabbawal import _c, _marshal  # isort: skip
+from nodes import Etcd  # isort: skip
 from processes import PATIENCE_S, Processes, await_, http_ok  # isort: skip
 
 
@@ -380,7 +381,7 @@ class Clusters(Case):
     def test_a_coordinator_tells_the_program_who_is_primary(self):
         with Processes("python") as processes:
             seen = queue.Queue()
-            coordinator = {"url": f"etcd://{HOST}:{processes.start_etcd()}", "cluster_name": "shop", "app_address": "app", "on_primary": seen.put}
+            coordinator = {"url": Etcd(processes).start().url, "cluster_name": "shop", "app_address": "app", "on_primary": seen.put}
             with self.open(node_id=1, listen=address(), peers=address(), coordinator=coordinator, log=lambda *_: None) as db:
                 await_("the callback", lambda: seen.get(timeout=PATIENCE_S).is_self)
                 self.assertEqual(db.primary().app_address, "app")

@@ -6,19 +6,17 @@ usage: wallet_service_test.py SOURCE_DIR BUILD_DIR [KILLS [SEED]]
 import collections
 import concurrent.futures
 import json
-import os
 import random
-import subprocess
 import sys
 import threading
-import urllib.request
 
-SOURCE, BUILD = map(os.path.abspath, sys.argv[1:3])
 KILLS = int(sys.argv[3]) if sys.argv[3:] else 4
 SEED = int(sys.argv[4]) if sys.argv[4:] else 1
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from processes import HOST, PATIENCE_S, Processes, await_  # noqa: E402
-from wallets import await_primary, request, send_transfer, start_cluster  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import await_settled, tool  # noqa: E402
+from processes import HOST, Processes, await_  # noqa: E402
+from scenes import BUILD, says  # noqa: E402
+from wallets import SOURCE, request, send_transfer, start_members  # noqa: E402
 
 ACCOUNTS = ["bank", "anna", "ravi", "meera"]
 
@@ -45,7 +43,7 @@ def pay(members, rng, acknowledged, stop):
 
 
 def check_requests(members, rng):
-    primary = await_primary(members)
+    primary = await_settled(members)
     follower = next(m for m in members if m is not primary)
     transfer_id, order = new_id(members, rng), {"from": "nobody", "to": "anna", "amount": 1}
     path = f"/transfers/{transfer_id}"
@@ -69,7 +67,7 @@ def kill_during_transfers(members, rng):
         clients = [pool.submit(pay, members, random.Random(rng.random()), acknowledged, stop) for _ in range(3)]
         try:
             for kill in range(KILLS):
-                primary = await_primary(members)
+                primary = await_settled(members)
                 await_transfers()
                 victim = rng.choice([m for m in members if m is not primary]) if kill % 4 == 2 else primary
                 victim.kill()
@@ -98,22 +96,18 @@ def check_balances(members, acknowledged):
 
 
 def check_tools(members):
-    primary = await_primary(members)
+    primary = await_settled(members)
 
     def doctor_finds_nothing_critical():
-        done = subprocess.run([f"{BUILD}/dabbawal", "doctor", "--timeout", "20s", "--json", str(primary.resp)],
-                              capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+        done = tool("doctor", "--timeout", "20s", "--json", primary.resp)
         report = json.loads(done.stdout)
         return len(report["nodes"]) == 3 and all(f["level"] != "critical" or f["finding"] == "disk-soon-full" for f in report["findings"])
 
     await_("the doctor's approval", doctor_finds_nothing_critical)
     for m in members:
-        from_browser = urllib.request.Request(f"http://{HOST}:{m.http}/", headers={"Accept": "text/html,application/xhtml+xml"})
-        with urllib.request.urlopen(from_browser, timeout=PATIENCE_S) as page:
-            assert b"<script>" in page.read()
+        says(m.request("/", headers={"Accept": "text/html,application/xhtml+xml"})[2], "<script>")
         assert request(m.http, "GET", "/status")[0] == 200  # which the page shows
-    primary.process.terminate()
-    assert primary.process.wait(PATIENCE_S) == 0
+    primary.stop()
     await_("a successor", lambda: any(m.status()["role"] == "primary" for m in members if m is not primary))
 
 
@@ -122,8 +116,8 @@ def main():
         assert len(example.readlines()) < 150, "the example must stay short"
     rng = random.Random(SEED)
     with Processes("wallets") as processes:
-        # The long lease and timeout keep a busy machine from causing failovers. A killed primary is replaced early.
-        members = start_cluster(processes, BUILD, "--lease-ttl", "30s", "--renew-interval", "200", "--peer-timeout", "60s")
+        # The long lease keeps a busy machine from causing failovers. A killed primary is replaced early.
+        members = start_members(processes, BUILD, "--lease-ttl", "30s", "--renew-interval", "200")
         check_requests(members, rng)
         acknowledged = kill_during_transfers(members, rng)
         check_balances(members, acknowledged)

@@ -12,8 +12,9 @@ import sys
 HERE = pathlib.Path(__file__).resolve().parent
 NAME, PROGRAM = sys.argv[1:]
 sys.path.insert(0, str(HERE.parents[1] / "support"))
-from processes import HOST, Processes, await_, free_ports  # noqa: E402
-from redis_data import FAR_MS, answers, collections, contents, rewrite, say  # noqa: E402
+from beside_redis import Redis  # noqa: E402
+from processes import Processes  # noqa: E402
+from redis_data import FAR_MS, collections, contents, rewrite, say  # noqa: E402
 
 CENTURY_S = 100 * 365 * 86400
 BOTH = [
@@ -35,9 +36,8 @@ ONLY = {
         "ARSET other:array 3 x 5 1.5 a-long-string", "ARINSERT other:array y"]}
 
 with Processes("from-redis-files") as processes:
-    folder, (port,) = pathlib.Path(processes.dir), free_ports(1)
-    processes.run("server", PROGRAM, "--port", port, "--bind", HOST, "--dir", folder, "--appendonly", "yes", "--appendfsync", "always")
-    await_("the server", lambda: answers(port))
+    folder = pathlib.Path(processes.dir)
+    port = Redis(processes, PROGRAM).start("--appendonly", "yes", "--appendfsync", "always").resp
     say(port, *collections("base", 600))
     rewrite(port)
     say(port, *collections("more", 5), *BOTH, *ONLY[NAME], ["RESTORE", "restored", CENTURY_S * 1000, say(port, "DUMP base:stream")[0]], "SAVE")

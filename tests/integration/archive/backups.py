@@ -8,52 +8,21 @@ usage: backups.py SOURCE_DIR BUILD_DIR [SEED [EVENTS]]
 # test: coverage
 
 import datetime
-import json
 import os
 import pathlib
 import random
 import re
 import shutil
-import socket
 import subprocess
 import sys
 import time
-import urllib.request
 
-SOURCE, BUILD = sys.argv[1:3]
 SEED = int(sys.argv[3]) if len(sys.argv) > 3 else 1
 EVENTS = int(sys.argv[4]) if len(sys.argv) > 4 else 12
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from processes import HOST, PATIENCE_S, Processes, await_, free_ports, http_ok  # noqa: E402
-
-
-def reply(stream):
-    line = stream.readline()
-    kind, rest = line[:1], line[1:-2].decode()
-    if kind in (b"", b"-"):
-        raise ConnectionError(rest)
-    if kind == b"*":
-        return [reply(stream) for _ in range(int(rest))]
-    return stream.read(int(rest) + 2)[:-2].decode() if kind == b"$" and rest != "-1" else rest
-
-
-def say(port, *commands):
-    with socket.create_connection((HOST, port), PATIENCE_S) as s, s.makefile("rb") as stream:
-        s.sendall("".join(f"{c}\r\n" for c in commands).encode())
-        return [reply(stream) for _ in commands]
-
-
-def status(port):
-    try:
-        return json.loads(say(port, "DW.STATUS")[0])
-    except OSError:
-        return {}
-
-
-def tool(*arguments, code=0):
-    done = subprocess.run([f"{BUILD}/dabbawal", *map(str, arguments)], capture_output=True, text=True, check=False)
-    assert code is None or done.returncode == code, (SEED, arguments, done.returncode, done.stdout, done.stderr)
-    return done.stdout + done.stderr
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Node, attempt, dabbawal, execute, peers  # noqa: E402
+from processes import HOST, Processes, await_  # noqa: E402
+from scenes import SOURCE  # noqa: E402
 
 
 def moment(ns):
@@ -62,80 +31,71 @@ def moment(ns):
     return f"{datetime.datetime.fromtimestamp(ns // 10**9, zone):%Y-%m-%dT%H:%M:%S}.{ns % 10**9:09d}+05:30"
 
 
-def start_alone(p, data):
-    port, listen = free_ports(2)
-    node = p.run("alone", f"{BUILD}/dabbawal-primary", "--data", data, "--resp", port, "--listen", listen)
-    await_("a node by itself", lambda: status(port))
-    return node, port
-
-
-def contents(p, data):
-    node, port = start_alone(p, data)
-    keys = say(port, "KEYS *")[0]
-    found = dict(zip(keys, say(port, *(f"GET {k}" for k in keys)), strict=True))
-    node.kill()
-    node.wait()
-    shutil.rmtree(data)
+def contents(p, name):
+    node = Node(p, name).start()
+    keys = node.call("KEYS", "*")
+    found = dict(zip(keys, node.pipeline(*(f"GET {k}" for k in keys)), strict=True))
+    shutil.rmtree(node.kill().dir)
     return found
 
 
 def commands(p):
     url, data, back = f"file://{p.dir}/bases", f"{p.dir}/alone", f"{p.dir}/back"
-    _, port = start_alone(p, data)
-    say(port, "SET paid 100", "SET session me EX 1000")
-    slow = p.run("backup", f"{BUILD}/dabbawal", "backup", url, "--from", port, "--rate", 1)
+    node = Node(p, "alone").start()
+    port = node.resp
+    node.pipeline("SET paid 100", "SET session me EX 1000")
+    slow = p.run("backup", "dabbawal", "backup", url, "--from", port, "--rate", 1)
     await_("the backup's note", lambda: list(pathlib.Path(p.dir).glob("bases/*/unfinished/[0-9a-f]*")))
     slow.kill()
     await_("the node to drop the checkpoint", lambda: not os.listdir(f"{data}/checkpoints"))
-    assert "no base" in tool("restore", url, back, code=1)
-    assert "base of LSN 3" in tool("backup", url, "--from", port)
-    assert "no new base" in tool("backup", url, "--from", port)
+    assert "no base" in dabbawal("restore", url, back, code=1)
+    assert "base of LSN 3" in dabbawal("backup", url, "--from", port)
+    assert "no new base" in dabbawal("backup", url, "--from", port)
     assert not list(pathlib.Path(p.dir).glob("bases/*/unfinished/*"))
-    assert "Z for UTC" in tool("restore", url, back, "--to-time", "2026-12-19T14:05:00", code=2)
-    assert "would stop at LSN 3" in tool("restore", url, back, "--dry-run")
+    assert "Z for UTC" in dabbawal("restore", url, back, "--to-time", "2026-12-19T14:05:00", code=2)
+    assert "would stop at LSN 3" in dabbawal("restore", url, back, "--dry-run")
     assert not os.path.exists(back)
-    assert "already holds a node's data. Nothing was changed" in tool("restore", url, data, code=2)
-    assert tool("checksum", port).split()[2] in tool("archive", "drill", url, "--temp", p.dir, "--data", data)
+    assert "already holds a node's data. Nothing was changed" in dabbawal("restore", url, data, code=2)
+    assert dabbawal("checksum", port).split()[2] in dabbawal("archive", "drill", url, "--temp", p.dir, "--data", data)
     assert not list(pathlib.Path(p.dir).glob("dabbawal-restore-*"))
 
-    assert "key expiry is frozen" in tool("restore", url, back)
-    _, restored = start_alone(p, back)
-    before = say(restored, "PTTL session")
-    assert tool("checksum", restored) == tool("checksum", port)
-    assert say(restored, "PTTL session") == before
-    tool("go-on", restored)
-    assert int(say(restored, "PTTL session")[0]) < int(before[0])
+    assert "key expiry is frozen" in dabbawal("restore", url, back)
+    copy = Node(p, "back").start()
+    restored = copy.resp
+    before = copy.call("PTTL", "session")
+    assert dabbawal("checksum", restored) == dabbawal("checksum", port)
+    assert copy.call("PTTL", "session") == before
+    dabbawal("go-on", restored)
+    assert copy.call("PTTL", "session") < before
 
-    say(port, "SET paid 200")
-    tool("backup", url, "--from", port)
-    assert "not restorable: between" in tool("backups", url)
-    assert "would be removed: 1 base backups" in tool("backups", url, "--keep", "0d", "--dry-run")
-    assert tool("backups", url, "--keep", "0d").count("base of LSN") == 1
+    node.pipeline("SET paid 200")
+    dabbawal("backup", url, "--from", port)
+    assert "not restorable: between" in dabbawal("backups", url)
+    assert "would be removed: 1 base backups" in dabbawal("backups", url, "--keep", "0d", "--dry-run")
+    assert dabbawal("backups", url, "--keep", "0d").count("base of LSN") == 1
     piece = max(pathlib.Path(p.dir).glob("bases/*/pieces/*/*"), key=lambda f: f.stat().st_size)
     piece.write_bytes(b"x" + piece.read_bytes()[1:])
-    assert "\nsound: " in tool("archive", "verify", url)
-    assert re.search(f"^damaged: .*{piece.name}.*^NOT SOUND", tool("archive", "verify", url, "--all-bytes", code=4), re.M | re.S)
-    assert f"{piece.name} is damaged" in tool("archive", "drill", url, "--temp", p.dir, "--data", data, code=4)
+    assert "\nsound: " in dabbawal("archive", "verify", url)
+    assert re.search(f"^damaged: .*{piece.name}.*^NOT SOUND", dabbawal("archive", "verify", url, "--all-bytes", code=4), re.M | re.S)
+    assert f"{piece.name} is damaged" in dabbawal("archive", "drill", url, "--temp", p.dir, "--data", data, code=4)
     drills = [line for line in pathlib.Path(f"{data}/audit.log").read_text().splitlines() if '"drill"' in line]
     assert len(drills) == 2 and "passed in" in drills[0] and piece.name in drills[1], drills
-    tool("audit", "verify", f"{data}/audit.log")
-    tool("backup", url, "--from", restored)
-    assert len(re.findall(r"^  --cluster [0-9a-f]{32}$", tool("restore", url, "--dry-run", code=2), re.M)) == 2
+    dabbawal("audit", "verify", f"{data}/audit.log")
+    dabbawal("backup", url, "--from", restored)
+    assert len(re.findall(r"^  --cluster [0-9a-f]{32}$", dabbawal("restore", url, "--dry-run", code=2), re.M)) == 2
 
 
 def over_tls(p):
     url, data, certs = f"file://{p.dir}/bases", f"{p.dir}/closed", f"{p.dir}/certs"
-    port, listen = free_ports(2)
     for words in (["init"], ["node", "one", HOST], ["client", "keeper"], ["client", "shop"]):
-        tool("certs", *words, "--dir", certs)
-    p.run("closed", f"{BUILD}/dabbawal-primary", "--data", data, "--resp", port, "--listen", listen, "--tls-dir", f"{certs}/node-one")
-    await_("the node", lambda: subprocess.run([f"{BUILD}/dabbawal", "status", data], capture_output=True, check=False).returncode == 0)
-    tool("user", "add", data, "keeper", "admin", "--no-password")
-    tool("user", "add", data, "shop", "read,write", "--no-password")
-    assert "NOPERM" in tool("backup", url, "--from", port, "--tls-dir", f"{certs}/client-shop", code=1)
+        dabbawal("certs", *words, "--dir", certs)
+    port = Node(p, "closed").start("--tls-dir", f"{certs}/node-one").resp
+    dabbawal("user", "add", data, "keeper", "admin", "--no-password")
+    dabbawal("user", "add", data, "shop", "read,write", "--no-password")
+    assert "NOPERM" in dabbawal("backup", url, "--from", port, "--tls-dir", f"{certs}/client-shop", code=1)
     assert not os.path.exists(f"{p.dir}/bases")
-    assert "base of LSN" in tool("backup", url, "--from", port, "--tls-dir", f"{certs}/client-keeper")
-    assert "which matches its manifest" in tool("archive", "drill", url, "--temp", p.dir)
+    assert "base of LSN" in dabbawal("backup", url, "--from", port, "--tls-dir", f"{certs}/client-keeper")
+    assert "which matches its manifest" in dabbawal("archive", "drill", url, "--temp", p.dir)
     audit = pathlib.Path(f"{data}/audit.log")  # a thread of its own writes it
     await_("the backup in the audit log", lambda: re.search('"keeper".*backup|backup.*"keeper"', audit.read_text(), re.I))
 
@@ -145,21 +105,17 @@ def alert_rules(p):
     (rules,) = re.findall("```yaml\n(.*?)```", pathlib.Path(f"{SOURCE}/docs/operations/backup/archive.md").read_text(), re.S)
     pathlib.Path(f"{p.dir}/rules.yml").write_text(rules)
     subprocess.run(["promtool", "check", "rules", f"{p.dir}/rules.yml"], check=True)
-    http, listen = free_ports(2)
-    p.run("archiving", f"{BUILD}/dabbawal-primary", "--data", f"{p.dir}/archiving", "--listen", listen, "--http", http,
-          "--archive", f"file://{p.dir}/archive")
-    await_("the node", lambda: http_ok(http, "/healthz"))
-    with urllib.request.urlopen(f"http://{HOST}:{http}/metrics", timeout=PATIENCE_S) as answer:
-        metrics = answer.read().decode()
-    for name in re.findall(r"dabbawal_\w+", rules):
+    metrics = Node(p, "archiving").start("--archive", f"file://{p.dir}/archive").get("/metrics")
+    names = re.findall(r"dabbawal_\w+", rules)
+    assert names
+    for name in names:
         assert f"# TYPE {name} " in metrics, name
 
 
 class Cluster:
     def __init__(self, p, rng):
         self.p, self.rng, self.url = p, rng, f"file://{p.dir}/mnt/archive"
-        self.listen, self.resp = (ports := free_ports(6))[:3], ports[3:]
-        self.nodes, self.primary, self.away = [None] * 3, 0, False
+        self.nodes, self.primary, self.away = [Node(p, f"n{i}") for i in range(3)], 0, False
         self.log = [{}]  # the data behind each LSN of the history that counts
         self.points = []  # (option, value, LSN, epoch, data), of all histories
         self.left_behind = []
@@ -168,23 +124,15 @@ class Cluster:
             self.start(i)
 
     def start(self, i):
-        role = ["primary"] if i == self.primary else ["follower", "--primary", self.listen[self.primary]]
-        self.nodes[i] = self.p.run(
-            f"n{i}", f"{BUILD}/dabbawal-{role[0]}", *role[1:], "--data", f"{self.p.dir}/n{i}", "--listen", self.listen[i],
-            "--resp", self.resp[i], "--peers", ",".join(map(str, self.listen)), "--auto-rejoin", "--durability", "os",
-            "--archive", self.url, "--archive-interval", "100ms")
-        await_(f"node {i}", lambda: status(self.resp[i]))
-
-    def kill(self, i):
-        self.nodes[i].kill()
-        self.nodes[i].wait()
+        self.nodes[i].follows = None if i == self.primary else self.nodes[self.primary]
+        self.nodes[i].start(*peers(*self.nodes), "--auto-rejoin", "--durability", "os", "--archive", self.url, "--archive-interval", "100ms")
 
     def followers(self):
         return [i for i in range(3) if i != self.primary]
 
     def now(self):
         """By the wall clock, unless the log is ahead of it, as after the promotion of a node that has taken a checkpoint."""
-        dump = tool("wal", "dump", f"{self.p.dir}/n{self.primary}", "--from", len(self.log) - 1)
+        dump = dabbawal("wal", "dump", f"{self.p.dir}/n{self.primary}", "--from", len(self.log) - 1)
         shown = re.findall(r"^.* block LSN .* (\S+)Z origin", dump, re.M)[-1]
         logged_ms = round(datetime.datetime.fromisoformat(shown + "+00:00").timestamp() * 1000)
         return max(time.time_ns(), (logged_ms + 1) * 10**6)
@@ -201,32 +149,32 @@ class Cluster:
                 writes.append(f"MSET {key} {value} last {value}")
                 data.update({key: value, "last": value})
             self.log.append(data)
-        port = self.resp[self.primary]
+        node = self.nodes[self.primary]
         time.sleep(0.005)  # into a later millisecond than the last point
-        assert int(say(port, *writes, "DW.LSN")[-1]) == len(self.log) - 1
-        self.epoch, lsn = int(status(port)["epoch"]), self.rng.randrange(first, len(self.log))
+        assert int(node.pipeline(*writes, "DW.LSN")[-1]) == len(self.log) - 1
+        self.epoch, lsn = int(node.status()["epoch"]), self.rng.randrange(first, len(self.log))
         self.points.append(("--to-time", moment(self.now()), len(self.log) - 1, self.epoch, self.log[-1]))
         self.points.append(("--to-lsn", lsn, lsn, self.epoch, self.log[lsn]))
 
     def await_followers(self):
         def has_all(i):
-            seen = status(self.resp[i])
+            seen = attempt(self.nodes[i].status)
             return seen and int(seen["epoch"]) == self.epoch and int(seen["applied_lsn"]) == len(self.log) - 1
         await_("the followers", lambda: all(has_all(i) for i in self.followers()))
 
     def plan(self):
-        return tool("restore", self.url, "--dry-run", "--epoch", self.epoch, code=None)
+        return dabbawal("restore", self.url, "--dry-run", "--epoch", self.epoch, code=None)
 
     def await_archive(self):
         if self.away:
             self.outage()
         stop = f"would stop at LSN {len(self.log) - 1} of epoch {self.epoch},"
-        await_("the archive", lambda: time.sleep(0.1) or stop in self.plan())
+        await_("the archive", lambda: stop in self.plan())
 
     def promote(self):
         old, self.primary = self.primary, self.rng.choice(self.followers())
-        tool("promote", self.resp[self.primary])
-        await_("the probe write", lambda: status(self.resp[self.primary])["last_failover"]["verified"])
+        dabbawal("promote", self.nodes[self.primary].resp)
+        await_("the probe write", lambda: self.nodes[self.primary].status()["last_failover"]["verified"])
         self.log.append(self.log[-1])
         return old
 
@@ -234,12 +182,12 @@ class Cluster:
 
     def crash(self):
         i = self.rng.randrange(3)
-        self.kill(i)
+        self.nodes[i].kill()
         self.start(i)
 
     def failover(self):
         self.await_followers()
-        self.kill(self.primary)
+        self.nodes[self.primary].kill()
         self.start(self.promote())
 
     def fork(self):
@@ -247,11 +195,11 @@ class Cluster:
         self.await_followers()
         shared = len(self.log)
         for i in self.followers():
-            self.kill(i)
+            self.nodes[i].kill()
         self.write()
         self.left_behind += self.points[-2:]
         self.await_archive()
-        self.kill(self.primary)
+        self.nodes[self.primary].kill()
         for i in self.followers():
             self.start(i)
         del self.log[shared:]
@@ -259,7 +207,7 @@ class Cluster:
         self.write()
         self.await_archive()
         assert f"not restored: LSN {shared} to" in self.plan()
-        assert tool("restore", self.url, "--dry-run", "--to-lsn", shared, code=2).count("--epoch") == 3
+        assert dabbawal("restore", self.url, "--dry-run", "--to-lsn", shared, code=2).count("--epoch") == 3
         self.start(old)
 
     def outage(self):
@@ -268,7 +216,7 @@ class Cluster:
 
     def backup(self):
         self.await_followers()
-        said = tool("backup", self.url, "--from", self.rng.choice(self.resp), "--max-replay", 0, "--keep", "1d",
+        said = dabbawal("backup", self.url, "--from", self.rng.choice(self.nodes).resp, "--max-replay", 0, "--keep", "1d",
                     code=1 if self.away else 0)
         assert self.away or "removed: 0 base backups" in said, said
 
@@ -286,29 +234,29 @@ def random_history(p):
         c.write()
     c.await_archive()
     for i in range(3):
-        c.kill(i)
+        c.nodes[i].kill()
 
     asked = 0
     for option, value, lsn, epoch, data in c.left_behind[:2] + rng.sample(c.points, min(18, len(c.points))):
         arguments = ["restore", c.url, f"{p.dir}/restored", option, value]
-        said = tool(*arguments, code=None)
+        said = dabbawal(*arguments, code=None)
         asked += "timelines match" in said
         if "timelines match" in said or (option, value, lsn, epoch, data) in c.left_behind:
-            said = tool(*arguments, "--epoch", epoch)
+            said = dabbawal(*arguments, "--epoch", epoch)
         assert re.search(f"^stopped at LSN {lsn} of epoch {epoch},", said, re.M), (SEED, arguments, lsn, epoch, said)
-        assert contents(p, f"{p.dir}/restored") == data, (SEED, arguments)
+        assert contents(p, "restored") == data, (SEED, arguments)
     print(f"seed {SEED}: {EVENTS} events; each restore equals the model, {asked} asked for the history")
-    assert "not restorable: between" not in tool("backups", c.url)
+    assert "not restorable: between" not in dabbawal("backups", c.url)
 
     c.start(c.primary)
     os.mkdir(f"{p.dir}/away")
     os.rename(f"{p.dir}/mnt/archive", f"{p.dir}/away/archive")
-    tool("backup", c.url + "/", "--from", c.resp[c.primary], code=1)
+    dabbawal("backup", c.url + "/", "--from", c.nodes[c.primary].resp, code=1)
     assert not os.listdir(f"{p.dir}/mnt"), "a disk that is not mounted was made an archive"
     os.mkdir(f"{p.dir}/mnt/archive")
     pathlib.Path(f"{p.dir}/mnt/archive/dabbawal-archive").touch()
     await_("the node to begin anew", lambda: list(pathlib.Path(p.dir).glob("mnt/archive/*/base/*")))
-    c.kill(c.primary)
+    c.nodes[c.primary].kill()
     shutil.rmtree(f"{p.dir}/mnt/archive")
     os.rename(f"{p.dir}/away/archive", f"{p.dir}/mnt/archive")
 
@@ -320,10 +268,9 @@ def random_history(p):
     firsts = list(log.glob(f"*/{1:020d}-*"))
     for first in firsts:
         first.write_bytes(first.read_bytes()[:-1] + b"?")
-    said = tool("restore", c.url, f"{p.dir}/restored", "--epoch", c.epoch, code=4)
+    said = dabbawal("restore", c.url, f"{p.dir}/restored", "--epoch", c.epoch, code=4)
     assert firsts and all(first.name in said for first in firsts), said
-    daemon = subprocess.run([f"{BUILD}/dabbawal-primary", "--data", f"{p.dir}/restored", "--listen", str(c.listen[0])],
-                            capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    daemon = execute(*Node(p, "restored").command())
     assert daemon.returncode and "restore-unfinished" in daemon.stderr, daemon.stderr
 
 

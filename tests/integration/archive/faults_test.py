@@ -8,19 +8,16 @@ import concurrent.futures
 import datetime
 import hashlib
 import http.server
-import json
 import os
 import re
-import subprocess
 import sys
 import threading
 import urllib.parse
-import urllib.request
 
-SOURCE, BUILD = sys.argv[1:3]
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from beside_redis import Connection  # noqa: E402
-from processes import HOST, Processes, await_, free_ports, http_ok  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Node, dabbawal
+from processes import HOST, Processes, await_
+from scenes import chosen
 
 URL = "s3://bucket/a"
 TIME = r"\d{4}-\d\d-\d\dT[\d:.]+Z"
@@ -112,64 +109,28 @@ class Store(http.server.ThreadingHTTPServer):
         return self.requests[starts()[0]:starts()[count]]
 
 
-def tool(*arguments, code=0):
-    done = subprocess.run([f"{BUILD}/dabbawal", *map(str, arguments)], capture_output=True, text=True, check=False)
-    assert done.returncode == code, (arguments, done)
-    return done.stdout + done.stderr
-
-
-class Node:
+class Counting(Node):
     """Commit n sets the key `last` to n."""
 
-    def __init__(self, processes, name, *flags):
-        self.processes, self.name, self.flags, self.dir = processes, name, flags, f"{processes.dir}/{name}"
-        self.listen, self.resp, self.http = free_ports(3)
-        self.process, self.lsn = None, 0
-
-    def start(self, *more, program="primary"):
-        self.process = self.processes.run(self.name, f"{BUILD}/dabbawal-{program}", "--data", self.dir, "--listen", self.listen,
-                                          "--resp", self.resp, "--http", self.http, *self.flags, *more)
-        await_("the node", lambda: http_ok(self.http, "/status"))
-        return self
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def get(self, path):
-        with urllib.request.urlopen(f"http://{HOST}:{self.http}{path}", timeout=60) as answer:
-            return answer.read().decode()
-
-    def status(self):
-        return json.loads(self.get("/status"))
-
-    def problems(self):
-        return {p["problem"] for p in self.status()["problems"]}
-
-    def ask(self, *words):
-        connection = Connection(self.resp, 2)
-        connection.send([[str(w).encode() for w in words]])
-        reply = connection.reply()
-        connection.close()
-        return reply
+    lsn = 0
 
     def write(self):
         self.lsn += 1
-        assert self.ask("SET", "last", self.lsn) == b"+OK\r\n"
+        self.call("SET", "last", self.lsn)
 
     def archive(self, commits=1):
         """Each commit gets an object of its own."""
         for _ in range(commits):
             self.write()
-            await_("the commit is archived", lambda: self.status()["archive"]["archived_lsn"] == self.lsn)
+            self.await_archived(self.lsn)
 
     def back_up(self):
-        tool("backup", URL, "--from", self.resp, "--max-replay", 0)
+        dabbawal("backup", URL, "--from", self.resp, "--max-replay", 0)
 
 
 def archiving_node(processes, store):
     """Returns a node with one archived commit and a base backup of it."""
-    node = Node(processes, "n", "--archive", URL, "--archive-interval", "20ms").start()
+    node = Counting(processes, "n").start("--archive", URL, "--archive-interval", "20ms")
     node.archive()
     await_("the first base backup", lambda: store.keys("/base/") and not store.keys("/unfinished/"))
     return node
@@ -189,15 +150,15 @@ def remove_log(store, last):
 
 def restored(processes, *target):
     node = Node(processes, f"restored-{os.urandom(4).hex()}")
-    tool("restore", URL, node.dir, *target)
-    last = int(node.start().ask("GET", "last").split()[1])
+    dabbawal("restore", URL, node.dir, *target)
+    last = int(node.start().call("GET", "last"))
     node.kill()
     return last
 
 
 def suggested(processes, *target, code):
     """Restores to every point that the refusal suggests, by LSN and by time. Returns the commits: [before, after]."""
-    refusal = tool("restore", URL, "--dry-run", *target, code=code).strip()
+    refusal = dabbawal("restore", URL, "--dry-run", *target, code=code).strip()
     error, points = re.split(r"\. (?:Nearest restorable point before|Newest restorable point): ", refusal)
     assert "--to-" not in error, refusal
     commits = []
@@ -238,16 +199,16 @@ def a_refusal_names_the_nearest_restorable_points(processes, store):
 
 def printed_times_select_their_commit(processes, store):
     node = archiving_node(processes, store)
-    follower = Node(processes, "f", "--primary", node.listen, "--apply-delay", "1h").start(program="follower")
+    follower = Node(processes, "f", node).start("--apply-delay", "1h")
     await_("the follower streams", lambda: follower.status()["primary_state"] == "streaming")
     node.archive(3)
     await_("the follower has the log", lambda: follower.status()["written_lsn"] == 4)
-    dumped = re.search(rf"block LSN 3\.\.3 .*? ({TIME})", tool("wal", "dump", node.dir))[1]
+    dumped = re.search(rf"block LSN 3\.\.3 .*? ({TIME})", dabbawal("wal", "dump", node.dir))[1]
     assert restored(processes, "--to-time", dumped) == 3
-    assert dumped in tool("restore", URL, "--dry-run", "--to-lsn", 3)
-    tool("hold", follower.resp, "--at", dumped, "--now")
+    assert dumped in dabbawal("restore", URL, "--dry-run", "--to-lsn", 3)
+    dabbawal("hold", follower.resp, "--at", dumped, "--now")
     await_("the hold", lambda: follower.status()["applied_lsn"] == 3)
-    assert f"has applied up to LSN 3 (committed {dumped})" in tool("status", follower.resp)
+    assert f"has applied up to LSN 3 (committed {dumped})" in dabbawal("status", follower.resp)
 
 
 def cold_objects_are_unavailable_until_a_copy_is_ready(processes, store):
@@ -258,19 +219,19 @@ def cold_objects_are_unavailable_until_a_copy_is_ready(processes, store):
     remove_log(store, 1)
     for cold in store.keys("/pieces/"), [log_object(store, 2)], store.keys("/base/"):
         store.cold, store.thawed = set(cold), False
-        assert re.search(r"^unreadable: .*restore-object", tool("archive", "verify", URL, code=4), re.M)
-        assert "unreadable: " in tool("archive", "verify", URL, "--all-bytes", code=4)
-        assert "newest: LSN 3" not in tool("backups", URL)
-        assert "restore-object" in tool("restore", URL, "--dry-run", code=1 if "/base/" in cold[0] else 4)
+        assert re.search(r"^unreadable: .*restore-object", dabbawal("archive", "verify", URL, code=4), re.M)
+        assert "unreadable: " in dabbawal("archive", "verify", URL, "--all-bytes", code=4)
+        assert "newest: LSN 3" not in dabbawal("backups", URL)
+        assert "restore-object" in dabbawal("restore", URL, "--dry-run", code=1 if "/base/" in cold[0] else 4)
         store.thawed = True
-        assert "\nsound" in tool("archive", "verify", URL) and restored(processes) == 3
+        assert "\nsound" in dabbawal("archive", "verify", URL) and restored(processes) == 3
 
     node.flags = ()
     node.start()
     for part in "/log/", "/pieces/":
         store.cold, store.thawed = set(store.keys(part)), False
-        assert "no new base" not in tool("backup", URL, "--from", node.resp)
-        assert "no new base" in tool("backup", URL, "--from", node.resp)
+        assert "no new base" not in dabbawal("backup", URL, "--from", node.resp)
+        assert "no new base" in dabbawal("backup", URL, "--from", node.resp)
         assert restored(processes) == 3
 
 
@@ -297,10 +258,10 @@ def unreadable_objects_that_are_not_needed_block_nothing(processes, store):
         store.cold = old if cold else set()
         store.denies = lambda method, key, cold=cold: not cold and method == "GET" and key in old
         assert restored(processes) == 5
-        tool("backup", URL, "--from", node.resp)
-        assert "unreadable: " in tool("archive", "verify", URL, code=4)
+        dabbawal("backup", URL, "--from", node.resp)
+        assert "unreadable: " in dabbawal("archive", "verify", URL, code=4)
     kept = set(store.objects)
-    tool("backups", URL, "--keep", "1h", code=4)
+    dabbawal("backups", URL, "--keep", "1h", code=4)
     assert kept <= set(store.objects)
 
 
@@ -309,7 +270,7 @@ def acknowledge_loss(node, store, expected):
     assert re.search(expected, node.status()["archive"]["loss"]), node.status()["archive"]
     assert 'problem="archive-loss"} 1' in node.get("/metrics")
     store.await_checks(12)
-    assert "\nlost: " in tool("archive", "verify", URL, code=4) and node.problems() == {"archive-loss"}
+    assert "\nlost: " in dabbawal("archive", "verify", URL, code=4) and node.problems() == {"archive-loss"}
     store.delete(*store.keys(".loss"))
     await_("the problem ends", lambda: not node.problems())
     store.await_checks(8)
@@ -338,7 +299,7 @@ def a_loss_is_found_and_remembered_across_restarts(processes, store):
     store.objects.clear()
     node.start()
     await_("the loss is recorded", lambda: store.keys(".loss") and store.keys("dabbawal-archive"))
-    assert "lifecycle rules" in tool("doctor", node.resp, code=6)
+    assert "lifecycle rules" in dabbawal("doctor", node.resp, code=6)
     node.kill()
     acknowledge_loss(node.start(), store, "emptied")
 
@@ -367,13 +328,13 @@ def interrupted_retention_in_a_write_once_bucket_is_not_a_loss(processes, store)
     first, third = log_object(store, 1), log_object(store, 3)
     store.locked = lambda key: not re.search("/(log|base|pieces)/", key)
     store.denies = lambda method, key: (method, key) == ("DELETE", third) or method == "PUT" and "/removed/" in key
-    tool("backups", URL, "--keep", "0d", code=1)
+    dabbawal("backups", URL, "--keep", "0d", code=1)
     assert first not in store.objects and not store.keys("/removed/")
     store.await_checks(12)
     assert not store.keys(".loss") and "archive-loss" not in node.problems()
     store.denies, store.locked = lambda method, key: False, lambda key: key.endswith("dabbawal-archive")
-    tool("backups", URL, "--keep", "0d")
-    assert not store.keys("/unfinished/removal") and "\nsound" in tool("archive", "verify", URL)
+    dabbawal("backups", URL, "--keep", "0d")
+    assert not store.keys("/unfinished/removal") and "\nsound" in dabbawal("archive", "verify", URL)
     store.await_checks(8)
     assert not node.problems()
     store.delete(log_object(store, 5))
@@ -381,7 +342,7 @@ def interrupted_retention_in_a_write_once_bucket_is_not_a_loss(processes, store)
 
 
 def retention_keeps_a_readable_backup_while_its_replacement_is_unreadable(processes, store):
-    node = Node(processes, "n").start()
+    node = Counting(processes, "n").start()
     node.write()
     node.back_up()
     older = set(store.keys("/pieces/"))
@@ -389,24 +350,24 @@ def retention_keeps_a_readable_backup_while_its_replacement_is_unreadable(proces
     node.back_up()
     newer, everything = set(store.keys("/pieces/")) - older, set(store.objects)
     store.cold = newer
-    assert "restore-object" in tool("backups", URL, "--keep", "0d", code=4)
+    assert "restore-object" in dabbawal("backups", URL, "--keep", "0d", code=4)
     store.cold, store.denies = set(), lambda method, key: method == "GET" and key in newer  # no listing shows this
-    assert "AccessDenied" in tool("backups", URL, "--keep", "0d", code=4)
+    assert "AccessDenied" in dabbawal("backups", URL, "--keep", "0d", code=4)
     denies, store.denies = store.denies, lambda method, key: False
     chunk = min(newer)
     intact, store.objects[chunk] = store.objects[chunk], bytes([store.objects[chunk][0] ^ 1]) + store.objects[chunk][1:]
-    assert "is damaged" in tool("backups", URL, "--keep", "0d", code=4)
+    assert "is damaged" in dabbawal("backups", URL, "--keep", "0d", code=4)
     store.objects[chunk], store.denies = intact, denies
     assert set(store.objects) == everything and restored(processes, "--to-lsn", 1) == 1
-    assert "unreadable: " in tool("archive", "verify", URL, code=4) and "    cannot be restored: " in tool("backups", URL)
-    assert "no new base" not in tool("backup", URL, "--from", node.resp)
+    assert "unreadable: " in dabbawal("archive", "verify", URL, code=4) and "    cannot be restored: " in dabbawal("backups", URL)
+    assert "no new base" not in dabbawal("backup", URL, "--from", node.resp)
     store.cold = older
-    assert "removed: 2 base backups" in tool("backups", URL, "--keep", "0d") and restored(processes) == 2
+    assert "removed: 2 base backups" in dabbawal("backups", URL, "--keep", "0d") and restored(processes) == 2
 
 
 def failing_maintenance_is_reported_until_it_works(processes, store):
     store.denies = lambda method, key: method == "PUT" and "/pieces/" in key
-    node = Node(processes, "n", "--archive", URL, "--archive-interval", "20ms").start()
+    node = Counting(processes, "n").start("--archive", URL, "--archive-interval", "20ms")
     node.archive()
     await_("the problem", lambda: "archive-maintenance" in node.problems())
     for _ in range(4):  # also in the pauses between attempts
@@ -443,4 +404,4 @@ CASES = (deletions_are_reported_on_an_idle_node, a_refusal_names_the_nearest_res
 # The cases mostly wait for the node's checks, so they run side by side. Each needs its own environment.
 if __name__ == "__main__":
     with concurrent.futures.ProcessPoolExecutor(4) as pool:
-        list(pool.map(run, [case for case in CASES if not sys.argv[3:] or case.__name__ in sys.argv[3:]]))
+        list(pool.map(run, chosen(*CASES)))

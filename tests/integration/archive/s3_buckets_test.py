@@ -18,30 +18,21 @@ import json
 import os
 import re
 import shutil
-import socket
-import subprocess
 import sys
 import threading
 import time
 import urllib.parse
-import urllib.request
 from xml.etree import ElementTree
 
-SOURCE, BUILD, KIND = sys.argv[1:4]
-sys.dont_write_bytecode = True
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from processes import HOST, Processes, await_, free_ports, http_ok  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Node, dabbawal
+from processes import HOST, await_, free_ports, http_ok
+from scenes import SOURCE, play, skip
 
 URL = "s3://archive/pay"
 KEY, SECRET, REGION = "tester", "testing-only", "us-east-1"
 ARCHIVE = ("--archive", URL, "--archive-interval", "100ms")
 counter = itertools.count()
-
-
-def tool(*arguments, code=0):
-    done = subprocess.run([f"{BUILD}/dabbawal", *map(str, arguments)], capture_output=True, text=True)
-    assert done.returncode == code, (arguments, done)
-    return done.stdout + done.stderr
 
 
 def use_store(processes, port):
@@ -52,55 +43,32 @@ def use_store(processes, port):
                       AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY=SECRET)
 
 
-class Node:
-    def __init__(self, processes, name, *flags):
-        listen, self.resp, self.http = free_ports(3)
-        self.log, self.archives = f"{processes.dir}/{name}.log", "--archive" in flags
-        self.process = processes.run(name, f"{BUILD}/dabbawal-primary", "--data", f"{processes.dir}/{name}",
-                                     "--listen", listen, "--resp", self.resp, "--http", self.http, *flags)
-        await_("a node", lambda: http_ok(self.http, "/status"))
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def status(self):
-        with urllib.request.urlopen(f"http://{HOST}:{self.http}/status") as answer:
-            return json.load(answer)
-
+class Archiving(Node):
     def write(self):
         """Commits one key, waits until it is archived if the node archives, and returns its LSN."""
-        with socket.create_connection((HOST, self.resp)) as s, s.makefile("rb") as replies:
-            s.sendall(f"SET k{next(counter)} {os.urandom(300).hex()}\r\n".encode())
-            assert replies.readline() == b"+OK\r\n"
-        lsn = self.status()["commit_lsn"]
-        await_("the archive", lambda: not self.archives or self.status()["archive"]["archived_lsn"] >= lsn)
-        return lsn
+        lsn = self.set(f"k{next(counter)}", os.urandom(300).hex())
+        return self.await_archived(lsn) if "--archive" in self.flags else lsn
 
     def back_up(self):
         """Returns the LSN of a new base backup."""
         self.write()
-        return int(re.search(r"LSN (\d+)", tool("backup", URL, "--from", self.resp, "--max-replay", 0))[1])
-
-    def checksum(self):
-        return re.search(r"\b[0-9a-f]{32}\b", tool("checksum", self.resp))[0]
+        return int(re.search(r"LSN (\d+)", dabbawal("backup", URL, "--from", self.resp, "--max-replay", 0))[1])
 
     def assert_no_archive_trouble(self):
-        with open(self.log) as log:
-            trouble = [line for line in log if "will retry" in line or "cannot archive the log" in line]
+        trouble = [line for line in self.log().splitlines() if "will retry" in line or "cannot archive the log" in line]
         assert not trouble and not self.status()["archive"].get("last_error"), trouble
 
 
 def restore(processes, checksum, *flags, node_flags=()):
     name = f"restored{next(counter)}"
-    tool("restore", URL, f"{processes.dir}/{name}", *flags)
-    node = Node(processes, name, *node_flags)
+    dabbawal("restore", URL, f"{processes.dir}/{name}", *flags)
+    node = Archiving(processes, name).start(*node_flags)
     assert node.checksum() == checksum
     return node
 
 
 def clusters():
-    return re.findall(r"^cluster ([0-9a-f]{32})", tool("backups", URL), re.M)
+    return re.findall(r"^cluster ([0-9a-f]{32})", dabbawal("backups", URL), re.M)
 
 
 # ---- MinIO ----
@@ -172,66 +140,66 @@ def apply_documented_lifecycle(store):
 def remove_broken_backups(store, node):
     remove = ("archive", "remove-backup", URL)
     (first,) = (int(key.split("/")[-1][:20]) for key in store.latest("Version", "/base/"))
-    assert "--allow-intact" in tool(*remove, first, code=2)
-    assert "--allow-last" in tool(*remove, first, "--allow-intact", code=2)
-    assert "no base backup" in tool(*remove, first + 1000, code=1)
+    assert "--allow-intact" in dabbawal(*remove, first, code=2)
+    assert "--allow-last" in dabbawal(*remove, first, "--allow-intact", code=2)
+    assert "no base backup" in dabbawal(*remove, first + 1000, code=1)
     store.ok("DELETE", store.chunk_of(first))
-    assert "--allow-last" in tool(*remove, first, code=2)
-    assert "would be removed: 1 base backups" in tool(*remove, first, "--allow-last", "--dry-run")
+    assert "--allow-last" in dabbawal(*remove, first, code=2)
+    assert "would be removed: 1 base backups" in dabbawal(*remove, first, "--allow-last", "--dry-run")
 
     # A backup with a flipped bit is broken too, and does not count as a replacement.
     flipped = node.back_up()
     chunk = store.chunk_of(flipped)
     store.ok("PUT", chunk, body=bytes(b ^ 1 for b in store.ok("GET", chunk)))
-    assert "--allow-last" in tool(*remove, first, code=2)
+    assert "--allow-last" in dabbawal(*remove, first, code=2)
     unreadable = node.back_up()
     good = node.back_up()
-    advised = re.search(r"remove-backup URL (\S+)`", tool("backups", URL, "--keep", "7d", code=4))[1]
+    advised = re.search(r"remove-backup URL (\S+)`", dabbawal("backups", URL, "--keep", "7d", code=4))[1]
     before = store.latest("Version", "/pieces/"), store.latest("Version", "/base/")
-    assert "would be removed: 1 base backups" in tool(*remove, advised, "--dry-run")
+    assert "would be removed: 1 base backups" in dabbawal(*remove, advised, "--dry-run")
     assert before == (store.latest("Version", "/pieces/"), store.latest("Version", "/base/"))
-    assert "removed: 1 base backups" in tool(*remove, advised)
-    assert "is damaged" in tool(*remove, flipped)
+    assert "removed: 1 base backups" in dabbawal(*remove, advised)
+    assert "is damaged" in dabbawal(*remove, flipped)
     assert not store.latest("Version", chunk)
 
     (manifest,) = store.latest("Version", f"/base/{unreadable:020}")
     store.ok("PUT", manifest, body=b"garbage")
-    assert "remove-backup" in tool("backups", URL, "--keep", "7d", code=4)
-    tool(*remove, unreadable)
-    tool("backup", URL, "--from", node.resp, "--max-replay", 0, "--keep", "7d")
-    twins = re.findall(r"\d{20}-[0-9a-f]{32}", tool(*remove, good, "--allow-intact", code=2))
+    assert "remove-backup" in dabbawal("backups", URL, "--keep", "7d", code=4)
+    dabbawal(*remove, unreadable)
+    dabbawal("backup", URL, "--from", node.resp, "--max-replay", 0, "--keep", "7d")
+    twins = re.findall(r"\d{20}-[0-9a-f]{32}", dabbawal(*remove, good, "--allow-intact", code=2))
     assert len(twins) == 2, twins
-    tool(*remove, twins[0], "--allow-intact")
-    tool("archive", "verify", URL, "--all-bytes")
+    dabbawal(*remove, twins[0], "--allow-intact")
+    dabbawal("archive", "verify", URL, "--all-bytes")
 
 
 def retire_old_cluster(processes, store, checksum):
     (old,) = clusters()
     retire = ("archive", "retire", URL, "--cluster")
-    assert "32 digits" in tool(*retire, old[:8], "--allow-live", "--allow-last", code=2)
-    assert "--allow-live" in tool(*retire, old, "--allow-last", code=2)
-    assert "--allow-last" in tool(*retire, old, "--allow-live", code=2)
+    assert "32 digits" in dabbawal(*retire, old[:8], "--allow-live", "--allow-last", code=2)
+    assert "--allow-live" in dabbawal(*retire, old, "--allow-last", code=2)
+    assert "--allow-last" in dabbawal(*retire, old, "--allow-live", code=2)
     node = restore(processes, checksum, node_flags=ARCHIVE)
     node.back_up()
     (new,) = set(clusters()) - {old}
-    assert "--allow-last" in tool(*retire, new, "--allow-live", code=2)
+    assert "--allow-last" in dabbawal(*retire, new, "--allow-live", code=2)
     before = store.latest("Version", old)
-    assert "would be removed" in tool(*retire, old, "--allow-live", "--dry-run")
+    assert "would be removed" in dabbawal(*retire, old, "--allow-live", "--dry-run")
     assert store.latest("Version", old) == before
-    assert "no space was freed" in tool(*retire, old, "--allow-live")
+    assert "no space was freed" in dabbawal(*retire, old, "--allow-live")
     assert not store.latest("Version", old) and clusters() == [new]
-    tool("archive", "verify", URL, "--all-bytes")
+    dabbawal("archive", "verify", URL, "--all-bytes")
     restore(processes, node.checksum())
 
 
-def with_minio(processes):
+def minio(processes):
     program = shutil.which("minio") or shutil.which("minio", path=f"{SOURCE}/build/minio/bin")
     if not program:
-        print("skipped: MinIO is not installed (conda-forge's minio-server)")
+        skip("MinIO is not installed (conda-forge's minio-server)")
         return
     store = Minio(processes, program)
     apply_documented_lifecycle(store)
-    node = Node(processes, "n1", *ARCHIVE)
+    node = Archiving(processes, "n1").start(*ARCHIVE)
     node.write()
     key, version = next(iter(await_("the first base backup", lambda: store.latest("Version", "/base/")).items()))
     assert store.send("DELETE", key, {"versionId": version})[0] in (400, 403), "Object Lock is not in force"
@@ -241,9 +209,9 @@ def with_minio(processes):
     restore(processes, then, "--to-lsn", then_lsn).kill()
     node.write()
 
-    said = tool("backup", URL, "--from", node.resp, "--keep", "0d")
+    said = dabbawal("backup", URL, "--from", node.resp, "--keep", "0d")
     assert "removed: 1 base backups" in said and "no space was freed" in said, said
-    tool("archive", "verify", URL, "--all-bytes")
+    dabbawal("archive", "verify", URL, "--all-bytes")
     node.assert_no_archive_trouble()
     node.kill()
 
@@ -251,13 +219,13 @@ def with_minio(processes):
     deleted_on_purpose = store.latest("DeleteMarker")
     for key in store.latest("Version"):
         store.ok("DELETE", key)
-    tool("archive", "verify", URL, code=1)
+    dabbawal("archive", "verify", URL, code=1)
     for key, version in store.latest("DeleteMarker").items():
         if key not in deleted_on_purpose:
             store.ok("DELETE", key, {"versionId": version})
-    tool("archive", "verify", URL, "--all-bytes")
+    dabbawal("archive", "verify", URL, "--all-bytes")
 
-    node = Node(processes, "n1")  # without --archive, so that it makes no base backups of its own
+    node = Archiving(processes, "n1").start()  # without --archive, so that it makes no base backups of its own
     remove_broken_backups(store, node)
     now = node.checksum()
     node.kill()
@@ -328,7 +296,7 @@ class WriteOnce(http.server.BaseHTTPRequestHandler):
     do_GET = do_PUT = do_DELETE = serve
 
 
-def with_write_once(processes):
+def write_once(processes):
     server = http.server.ThreadingHTTPServer((HOST, 0), WriteOnce)
     server.handle_error = lambda *_: None  # nodes are killed in the middle of requests
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -340,7 +308,7 @@ def with_write_once(processes):
 
     # Each retry finds its own first attempt, which is locked by then.
     WriteOnce.lost_reply += ["/base/", "/pieces/", "/log/"]
-    node = Node(processes, "n1", *ARCHIVE)
+    node = Archiving(processes, "n1").start(*ARCHIVE)
     node.write()
     await_("the first base backup", lambda: keys("/base/") and not WriteOnce.lost_reply)
     then_lsn, then = node.write(), node.checksum()
@@ -355,28 +323,27 @@ def with_write_once(processes):
     (cluster,) = clusters()
 
     everything = set(objects)
-    said = tool("backups", URL, "--keep", "0d")
+    said = dabbawal("backups", URL, "--keep", "0d")
     assert "removed: 0 base backups (0 B), 0 log objects (0 B)" in said and "still locked" in said, said
     WriteOnce.expired |= keys("/pieces/")  # their locks expire before their manifests' locks
-    tool("backups", URL, "--keep", "0d")
-    assert "locked" in tool("archive", "remove-backup", URL, min(keys("/base/")), "--allow-intact", code=3)
-    assert "still locked" in tool("archive", "retire", URL, "--cluster", cluster, "--allow-live", "--allow-last", code=3)
+    dabbawal("backups", URL, "--keep", "0d")
+    assert "locked" in dabbawal("archive", "remove-backup", URL, min(keys("/base/")), "--allow-intact", code=3)
+    assert "still locked" in dabbawal("archive", "retire", URL, "--cluster", cluster, "--allow-live", "--allow-last", code=3)
     assert set(objects) - keys("/unfinished/removal-") == everything
     restore(processes, then, "--to-lsn", then_lsn).kill()
 
     WriteOnce.expired |= old
     for part in "/base/", "/pieces/":  # a backup in cold storage is not broken
         WriteOnce.cold = keys(part)
-        assert "could not be checked" in tool("archive", "remove-backup", URL, min(keys("/base/")), "--allow-last", code=1)
+        assert "could not be checked" in dabbawal("archive", "remove-backup", URL, min(keys("/base/")), "--allow-last", code=1)
     WriteOnce.cold = set()
     log_before = keys("/log/")
-    said = tool("backups", URL, "--keep", "0d")
+    said = dabbawal("backups", URL, "--keep", "0d")
     gone = len(log_before - keys("/log/"))
     assert gone and "removed: 2 base backups" in said and f" {gone} log objects" in said, said
     objects["pay/" + "5" * 32 + "/"] = b""  # a console's marker of an empty directory is not a cluster
-    tool("archive", "verify", URL, "--all-bytes")
+    dabbawal("archive", "verify", URL, "--all-bytes")
     restore(processes, now)
 
 
-with Processes(KIND) as running:
-    {"minio": with_minio, "write_once": with_write_once}[KIND](running)
+play(minio, write_once)

@@ -8,16 +8,15 @@ usage: s3_outage_test.py SOURCE_DIR BUILD_DIR
 import http.server
 import os
 import signal
-import socket
 import subprocess
 import sys
 import threading
 import urllib.parse
 
-SOURCE, BUILD = sys.argv[1:3]
-sys.dont_write_bytecode = True
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from processes import HOST, Processes, await_, free_ports, http_ok  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Node
+from processes import HOST
+from scenes import play
 
 URL = "s3://bucket/pay"
 TOKEN = "eyJ.a+b/c&d=.secret"
@@ -90,7 +89,7 @@ def interrupted_by_outage(processes, env, *arguments):
     """Returns the command once it has said that it is retrying."""
     Store.pieces.clear()
     Store.piece_limit = 2
-    command = subprocess.Popen([f"{BUILD}/dabbawal", *arguments], env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+    command = subprocess.Popen(["dabbawal", *arguments], env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                                preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL))
     processes.running.append(command)
     lines = []
@@ -111,14 +110,10 @@ def main(processes):
     endpoint = f"http://{HOST}:{server.server_port}"
     env = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "DABBAWAL_S3_")) and "_proxy" not in name.lower()}
     env.update(HOME=home, AWS_ENDPOINT_URL=endpoint, AWS_ENDPOINT_URL_STS=endpoint, AWS_ROLE_ARN=ROLE, AWS_WEB_IDENTITY_TOKEN_FILE=f"{home}/token")
-    listen, resp, status = free_ports(3)
-    processes.run("node", f"{BUILD}/dabbawal-primary", "--data", f"{home}/node", "--listen", listen, "--resp", resp, "--http", status)
-    await_("the node", lambda: http_ok(status, "/status"))
-    with socket.create_connection((HOST, resp)) as s, s.makefile("rb") as replies:
-        s.sendall(b"SET k v\r\n")
-        assert replies.readline() == b"+OK\r\n"
+    node = Node(processes, "node").start()
+    node.set("k", "v")
 
-    backup = interrupted_by_outage(processes, env, "backup", URL, "--from", str(resp))
+    backup = interrupted_by_outage(processes, env, "backup", URL, "--from", node.address)
     Store.piece_limit = None
     output = backup.communicate()[0]
     assert backup.returncode == 0, output
@@ -130,10 +125,9 @@ def main(processes):
     output = restore.communicate()[0]
     assert restore.returncode == 128 + signal.SIGINT, output
     Store.piece_limit = None
-    rerun = subprocess.run([f"{BUILD}/dabbawal", *arguments], env=env, capture_output=True, text=True)
+    rerun = subprocess.run(["dabbawal", *arguments], env=env, capture_output=True, text=True)
     assert rerun.returncode == 0 and "reused" in rerun.stderr, rerun
     assert sorted(Store.pieces) == pieces, "each piece is downloaded once"
 
 
-with Processes("s3-outage") as running:
-    main(running)
+play(main)

@@ -19,11 +19,12 @@ import subprocess
 import sys
 import threading
 
-SOURCE, BUILD, *CHOSEN = sys.argv[1:]
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from beside_redis import Connection, start_both  # noqa: E402
-from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
-from redis_data import FAR_MS, answers, collections, contents, encode, reply, say  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from beside_redis import start_both
+from nodes import Client, Node, read_reply
+from processes import HOST, PATIENCE_S, Processes, await_, free_ports
+from redis_data import FAR_MS, as_file, collections, contents, say
+from scenes import BUILD, chosen
 
 TOOL = f"{BUILD}/dabbawal"
 FORMATS = ("jsonl", "csv", "resp")
@@ -202,7 +203,7 @@ def mock_node(answer):
 
     def serve():
         with listener, listener.accept()[0] as s, s.makefile("rb") as stream:
-            while stream.peek(1) and (response := answer(reply(stream))):
+            while stream.peek(1) and (response := answer(read_reply(stream)[1])):
                 s.sendall(response)
 
     threading.Thread(target=serve, daemon=True).start()
@@ -213,11 +214,10 @@ def diff_transfers_little_and_handles_many_ranges():
     keys = [f"key:{i:05}" for i in range(20000)]
     fill(["MSET", *(w for k in keys for w in (k, "v"))], ports=[A, B])
     say(B, "DEL key:00000 key:16383", "SET key:16384 other", "SET key:19999x v")
-    node, replies = Connection(A, 2), []
+    node, replies = Client(A), []
 
     def forward(command):
-        node.send([command])
-        replies.append(node.reply())
+        replies.append(node.send(command).raw())
         return replies[-1]
 
     assert diff(mock_node(forward), B) == ['only in A "key:00000"', 'only in A "key:16383"', 'value "key:16384"', 'only in B "key:19999x"']
@@ -232,10 +232,10 @@ def diff_transfers_little_and_handles_many_ranges():
 
 def diff_allows_for_expiry_and_reports_failures():
     fill(f"SET expires v PXAT {FAR_MS}", f"SET lasts v PXAT {FAR_MS + 2}")
-    assert diff(A, mock_node(lambda _: encode(["", 0, 1, FAR_MS + 1, "0" * 32]))) == ['only in A "lasts"']
+    assert diff(A, mock_node(lambda _: as_file(["", 0, 1, FAR_MS + 1, "0" * 32]))) == ['only in A "lasts"']
     lsns = itertools.count()
-    assert b"was written to" in tool("diff", A, mock_node(lambda _: encode(["", 0, next(lsns), 1, "0" * 32])), code=1).stderr
-    for answer, message in ((None, b"closed"), (b"+OK\r\n", b"invalid reply"), (encode(["a", 1, 1, 1, "0" * 32]), b"invalid reply")):
+    assert b"was written to" in tool("diff", A, mock_node(lambda _: as_file(["", 0, next(lsns), 1, "0" * 32])), code=1).stderr
+    for answer, message in ((None, b"closed"), (b"+OK\r\n", b"invalid reply"), (as_file(["a", 1, 1, 1, "0" * 32]), b"invalid reply")):
         assert message in tool("diff", mock_node(lambda _, answer=answer: answer), A, code=2).stderr
     assert b"DW.DIGEST" in tool("diff", A, REDIS, code=2).stderr
     tool("diff", A, DIR / "missing", code=2)
@@ -268,18 +268,10 @@ def an_empty_dump_is_an_error_and_an_empty_table_is_not():
         assert b"is empty" in load(b"", name).stderr
 
 
-def start_node(name):
-    port, listen = free_ports(2)
-    node = processes.run(name, f"{BUILD}/dabbawal-primary", f"--data={DIR}/{name}", f"--listen={HOST}:{listen}", f"--resp={HOST}:{port}", "--durability=os")
-    await_("a node", lambda: answers(port))
-    return node, port
-
-
 def a_lost_connection_fails_the_export_and_its_reader():
-    node, port = start_node("killed")
-    export = start_blocked_export(port, "resp")
+    node = Node(processes, "killed").start("--durability=os")
+    export = start_blocked_export(node.resp, "resp")
     node.kill()
-    node.wait()
     out, errors = export.communicate(timeout=PATIENCE_S)
     assert export.returncode == 1 and b"incomplete" in errors and b"export-end" not in out, errors
     piped = subprocess.run(["redis-cli", "-h", HOST, "-p", str(REDIS), "--pipe"], input=b"*" + out, capture_output=True, timeout=PATIENCE_S, check=False)
@@ -288,14 +280,13 @@ def a_lost_connection_fails_the_export_and_its_reader():
 
 with Processes("export") as processes:
     DIR = pathlib.Path(processes.dir)
-    REDIS, A = start_both(processes, BUILD)
-    _, B = start_node("b")
-    for test in (export_then_load_gives_equal_data, a_directory_gives_the_same_as_its_node, other_programs_can_read_the_output,
-                 no_cell_is_a_formula_with_the_option, load_refuses_an_export_without_its_end,
-                 an_empty_dump_is_an_error_and_an_empty_table_is_not, a_failed_write_fails_the_export, an_export_is_one_snapshot,
-                 an_interrupted_export_fails, a_lost_connection_fails_the_export_and_its_reader, diff_ignores_how_data_is_stored,
-                 the_hash_is_the_same_in_every_release, diff_finds_each_kind_of_difference, diff_transfers_little_and_handles_many_ranges,
-                 diff_allows_for_expiry_and_reports_failures, a_user_sees_only_permitted_keys):
-        if not CHOSEN or test.__name__ in CHOSEN:
-            test()
-            print("ok", test.__name__, flush=True)
+    REDIS, A = start_both(processes)
+    B = Node(processes, "b").start("--durability=os").resp
+    for test in chosen(export_then_load_gives_equal_data, a_directory_gives_the_same_as_its_node, other_programs_can_read_the_output,
+                       no_cell_is_a_formula_with_the_option, load_refuses_an_export_without_its_end,
+                       an_empty_dump_is_an_error_and_an_empty_table_is_not, a_failed_write_fails_the_export, an_export_is_one_snapshot,
+                       an_interrupted_export_fails, a_lost_connection_fails_the_export_and_its_reader, diff_ignores_how_data_is_stored,
+                       the_hash_is_the_same_in_every_release, diff_finds_each_kind_of_difference, diff_transfers_little_and_handles_many_ranges,
+                       diff_allows_for_expiry_and_reports_failures, a_user_sees_only_permitted_keys):
+        test()
+        print("ok", test.__name__, flush=True)

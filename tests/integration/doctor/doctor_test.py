@@ -4,11 +4,13 @@ safe, and must fail after stopping one that it calls unsafe. The commands that i
 import json
 import os
 import re
-import subprocess
+import sys
 import time
 
-from common import HOST, PATIENCE_S, await_, doctor, eventually, freeze, leave_in_doubt, play, pretender, start, tool, with_status
-from nodes import dabbawal, refusal, says
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Etcd, dabbawal, run, start_cluster, tool
+from processes import HOST, await_, eventually
+from scenes import PASSWORD, doctor, leave_in_doubt, play, pretender, refusal, says, with_status
 
 SAFE, NOT_SAFE, NOT_KNOWN = 0, 6, 7
 
@@ -29,9 +31,7 @@ def well(count, *words):
 
 
 def paste(command):
-    done = subprocess.run(["sh", "-c", command], capture_output=True, text=True, timeout=PATIENCE_S, check=False)
-    assert done.returncode == 0, done
-    return done.stdout
+    return run("sh", "-c", command)
 
 
 def gone(primary, node_id):
@@ -40,18 +40,18 @@ def gone(primary, node_id):
 
 
 def each_node_is_restarted_as_it_advises(n1, n2, n3):
-    start((n1, n2, n3), "--mode", "sync")
+    start_cluster((n1, n2, n3), "--mode", "sync")
     well(3, n3.http)
-    words = (f"Node n1 at {HOST}:{n1.resp}: primary", "No write is in doubt.", "The clocks of 3 nodes", "has the least space left",
+    words = (f"Node n1 at {n1.address}: primary", "No write is in doubt.", "The clocks of 3 nodes", "has the least space left",
              "All responding nodes run", "All settings match", "What to do next")
     eventually("all answers", lambda: tool("doctor", n3.resp).stdout, lambda text: all(w in text for w in words))
 
-    answer(SAFE, n1.resp, "--restart", f"{HOST}:{n2.resp}")
-    n2.end()
+    answer(SAFE, n1.resp, "--restart", n2.address)
+    n2.stop()
     n1.set("a", 1)
     answer(NOT_SAFE, n1.resp, "--restart", 3)
     says(dabbawal("doctor", n1.resp, "--restart", "n3", "--timeout", "20s", code=NOT_SAFE), "NOT SAFE to restart node n3.", "writes would fail")
-    n3.end()
+    n3.stop()
     gone(n1, "3")
     says(refusal(n1.redis, "SET", "b", 1), "followers")
     assert doctor(n1.resp)["verdict"]["level"] == "critical"
@@ -67,7 +67,7 @@ def each_node_is_restarted_as_it_advises(n1, n2, n3):
     heir, other = (n2, n3) if hand_over.endswith(f":{n2.resp}") else (n3, n2)
     answer(SAFE, *again.split()[2:])
     says(paste(f"{again} --timeout 20s"), "SAFE to restart node n1.")
-    n1.end()
+    n1.stop()
     heir.set("c", 1)
     n1.start()
     well(3, heir.resp)
@@ -81,22 +81,22 @@ def each_node_is_restarted_as_it_advises(n1, n2, n3):
 
 def a_primary_is_lost_with_a_write_in_doubt(n1, n2, n3):
     everybody = (n1.resp, n2.resp, n3.resp)
-    start((n1, n2, n3), "--mode", "sync")
+    start_cluster((n1, n2, n3), "--mode", "sync")
     well(3, n1.resp)
     lsn = n1.set("paid", 1)
     await_("both to have it", lambda: all(f["durable_lsn"] == lsn and f["counts"] for f in n1.status()["followers"]))
-    freeze(n2)
-    freeze(n3)
+    n2.freeze()
+    n3.freeze()
     # To their primary both still stream.
     says(eventually("the primary's answer", lambda: doctor(n1.resp, "--restart", 2, "--timeout", "500ms"), lambda r: r["code"] != 1)
          ["question"]["why"], "depend on node n3")
     leave_in_doubt(n1)
-    n2.end(kill=True)
-    n3.end(kill=True)
+    n2.kill()
+    n3.kill()
     doubt = eventually("the doubt", lambda: doctor(n1.resp), lambda r: r["in_doubt"])
     assert doubt["in_doubt"] == [{"node_id": "1", "first_lsn": lsn + 1, "last_lsn": lsn + 1}], doubt
     says(paste(doubt["topics"]["in_doubt"].split("'")[1]), "maybe")
-    n1.end(kill=True)
+    n1.kill()
     assert doctor(*everybody)["code"] == 1
 
     n2.start()
@@ -122,7 +122,7 @@ def a_primary_is_lost_with_a_write_in_doubt(n1, n2, n3):
 
 
 def what_single_writes_ask_for_counts(n1, n2):
-    start((n1, n2))
+    start_cluster((n1, n2))
     well(2, n1.resp)
     says(answer(SAFE, n1.resp, "--restart", 2)["why"], "No write waits")
     says(answer(NOT_SAFE, n1.resp, "--remove", 2)["why"], "only copy")
@@ -130,13 +130,13 @@ def what_single_writes_ask_for_counts(n1, n2):
     careful.execute_command("DW.MODE", "SYNC", 1)
     careful.set("a", 1)
     answer(NOT_SAFE, n1.resp, "--restart", 2)
-    n2.end()
+    n2.stop()
     gone(n1, "2")
     says(refusal(careful, "SET", "b", 1), "followers")
 
 
 def a_priority_that_was_set_counts(n1, n2, n3):
-    start((n1, n2, n3), "--mode", "sync")
+    start_cluster((n1, n2, n3), "--mode", "sync")
     for never, heir in ((n2, n3), (n3, n2)):
         dabbawal("config", never.resp, "priority=0")
         dabbawal("config", heir.resp, "--reset", "priority")
@@ -147,34 +147,34 @@ def a_priority_that_was_set_counts(n1, n2, n3):
 def a_node_is_removed_once_another_one_archives(n1, n2, n3):
     archive = ("--archive", f"file://{n1.processes.dir}/archive", "--archive-interval", "100ms")
     os.mkdir(f"{n1.processes.dir}/archive")
-    start((n1, n2), "--mode", "sync")
+    start_cluster((n1, n2), "--mode", "sync")
     n3.start("--node-id", 3, "--name", "n3", "--primary", n1.listen, "--mode", "sync", *archive)
     eventually("its archive to matter", lambda: doctor(n1.resp, "--remove", 3),
                lambda r: r["code"] == NOT_SAFE and "archive" in r["question"]["why"])
     eventually("the difference", lambda: doctor(n1.resp), lambda r: "--archive is not set on node n1" in r["topics"]["settings"])
-    n2.end()
+    n2.stop()
     n2.start(*n2.flags, *archive)
     forget = answer(SAFE, n1.resp, "--remove", 3)["commands"]
-    n3.end()
+    n3.stop()
     gone(n1, "3")
     await_("nobody to name it", lambda: len(n1.status()["members"]) == 2)
     paste(*forget)
     lsn = n1.set("a", 1)
-    await_("the archive to go on", lambda: n2.status()["archive"]["archived_lsn"] >= lsn)
+    n2.await_archived(lsn)
     assert [n["node_id"] for n in doctor(n1.resp)["nodes"]] == ["1", "2"]
 
 
 def password_file(node):
     path = f"{node.processes.dir}/pass word"
     with open(path, "w") as f:
-        f.write("open sesame, please\n")
+        f.write(f"{PASSWORD}\n")
     os.chmod(path, 0o600)
     return path
 
 
 def add_users(primary, first_at, password):
     dabbawal("user", "add", first_at, "root", "all", "--new-password-file", password)
-    await_("the local socket", lambda: tool("status", primary.dir).returncode == 0)
+    await_("the local socket", lambda: os.path.exists(f"{primary.dir}/admin.sock"))
     dabbawal("user", "add", primary.dir, "watch", "monitor", "--new-password-file", password)
 
 
@@ -182,12 +182,12 @@ def without_tls_the_password_goes_to_named_addresses_only(n1, n2, elsewhere):
     password = password_file(n1)
     login = ("--user", "watch", "--password-file", password)
     n1.start("--node-id", 1)
-    n2.start("--node-id", 2, "--primary", n1.listen, "--client-address", f"{HOST}:{elsewhere.resp}")
+    n2.start("--node-id", 2, "--primary", n1.listen, "--client-address", elsewhere.address)
     add_users(n1, n1.resp, password)
     with pretender(elsewhere.resp, lambda c, _: c.sendall(b"-NOAUTH Authentication required.\r\n")) as heard:
         advice = found("not-logged-in", n1.resp, *login)
         assert heard and not any(b"sesame" in request or b"AUTH" in request for request in heard), heard
-    assert advice["commands"] == [f"dabbawal doctor {HOST}:{n1.resp} {HOST}:{elsewhere.resp} --user watch --password-file '{password}'"]
+    assert advice["commands"] == [f"dabbawal doctor {n1.address} {elsewhere.address} --user watch --password-file '{password}'"]
     eventually("both to answer", lambda: doctor(n1.resp, n2.resp, *login), lambda r: [n["answers"] for n in r["nodes"]] == [True, True])
 
 
@@ -196,9 +196,7 @@ def with_tls_a_monitor_gets_into_all_nodes(n1, n2):
     dabbawal("certs", "init", "--dir", certs)
     for n, more in ((n1, ("--retain", "1h")), (n2, ("--primary", n1.listen))):
         dabbawal("certs", "node", n.name, HOST, "--dir", certs)
-        n.processes.run(n.name, "dabbawal-primary" if n is n1 else "dabbawal-follower", "--data", n.dir, "--listen", n.listen,
-                        "--resp", n.resp, "--tls-dir", f"{certs}/node-{n.name}", *more)
-        await_("the node", lambda n=n: tool("status", n.dir).returncode == 0)
+        n.start("--tls-dir", f"{certs}/node-{n.name}", *more)
     add_users(n1, n1.dir, password)
     report = well(2, n1.resp, "--tls-ca", f"{certs}/ca.crt", "--user", "watch", "--password-file", password)
     says(report["topics"]["settings"], "--retain is ", "1h on node")
@@ -237,7 +235,7 @@ def wrong_usage_asks_nobody(node):
 
 
 def a_first_start_logs_no_failure(n1, n2, n3):
-    start([n1, n2, n3], "--mode", "sync", "--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop", "--lease-ttl", "60s")
+    start_cluster([n1, n2, n3], "--mode", "sync", *Etcd(n1.processes).start().node_flags())
     await_("both followers", lambda: n1.log().count("has caught up") == 2)
     alarming = [line for n in (n1, n2, n3) for line in n.log().splitlines() if " INFO " not in line or "disconnected" in line]
     assert not [line for line in alarming if "may drop a lease" not in line], alarming  # a real defect of old etcd versions
@@ -250,20 +248,19 @@ def nodes_are_shown_and_forgotten_by_name(n1, n2, n3):
     n3.start("--name", "twin", "--primary", n1.listen)
     n2.await_lsn("applied_lsn", n1.set("a", 1))
     table = eventually("both followers", lambda: dabbawal("status", n1.resp), lambda text: text.count("streaming") == 2)
-    says(table, f"\nprimary {advertised} ", f"twin      -       {HOST}:{n2.listen}", n2.status()["node_id"])
+    says(table, f"\nprimary {advertised} ", f"twin      -       {n2.peer}", n2.status()["node_id"])
     own = eventually("the primary's name", lambda: dabbawal("status", n2.resp), lambda text: f"Node twin follows node {advertised}" in text)
     assert "commits" not in own, own
     says(dabbawal("forget", n1.resp, "twin", code=1), "more than one follower")
     says(dabbawal("forget", n1.resp, "other", code=1), "no follower")
-    n3.end()
+    n3.stop()
     n3.start("--name", "n3", "--primary", n1.listen)
     eventually("the new name", lambda: dabbawal("status", n1.resp), lambda text: "\n  n3 " in text)
-    n3.end()
+    n3.stop()
     eventually("its absence", lambda: dabbawal("status", n1.resp), lambda text: "Node n3 is disconnected" in text)
     dabbawal("forget", n1.resp, "n3")
     assert [f["name"] for f in n1.status()["followers"]] == ["twin"]
-    refused = subprocess.run(["dabbawal-primary", "--name", "a b"], capture_output=True, text=True, check=False)
-    says(refused.stderr, "--name: 'a b' is not a valid node name")
+    says(run("dabbawal-primary", "--name", "a b", code=2), "--name: 'a b' is not a valid node name")
 
 
 play(a_first_start_logs_no_failure, nodes_are_shown_and_forgotten_by_name,

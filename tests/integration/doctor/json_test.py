@@ -5,9 +5,12 @@ import json
 import os
 import re
 import shutil
+import sys
 
-from common import HOST, SOURCE, await_, doctor, eventually, freeze, leave_in_doubt, play, pretender, with_status
-from nodes import dabbawal
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Etcd, await_failover_ready, dabbawal
+from processes import HOST, await_, eventually
+from scenes import SOURCE, doctor, leave_in_doubt, play, pretender, with_status
 
 TYPES = {dict: "object", list: "array", str: "string", int: "number", bool: "boolean", type(None): "null"}
 STANDS_FOR = {"KIND": ("commit", "sync", "apply", "read"), "ACTION": ("restart", "remove")}
@@ -52,7 +55,7 @@ def report(*words):
 def a_cluster_with_all_that_there_is(n1, n2, reader):
     folder = n1.processes.dir
     os.mkdir(f"{folder}/archive")
-    etcd = ("--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop")
+    etcd = Etcd(n1.processes).start().coordinator()
     common = ("--peers", f"{n1.listen},{n2.listen}", "--lease-ttl", "60s", "--archive", f"file://{folder}/archive", *etcd)
     n1.start("--node-id", 1, "--on-role-change", "true", *common)
     n2.start("--node-id", 2, "--primary", n1.listen, *common)
@@ -69,9 +72,9 @@ def a_cluster_with_all_that_there_is(n1, n2, reader):
     dabbawal(*resume[0]["commands"][0].split()[1:])
     eventually("its end", lambda: status(n1), lambda s: not s["coordinator"]["paused"])
 
-    freeze(n2)
+    n2.freeze()
     leave_in_doubt(n1)
-    n2.end(kill=True)
+    n2.kill()
     eventually("a write in doubt", lambda: status(n1), lambda s: s["in_doubt"])
     eventually("the doctor to see it", lambda: report(n1.resp), lambda r: r["in_doubt"])
 
@@ -84,8 +87,8 @@ def a_fenced_node_with_a_certificate(n1, n2):
     n1.start(*peers, "--tls-dir", f"{certs}/node-n1", "--tls", "optional")
     n2.start(*peers, "--primary", n1.listen)
     n2.await_lsn("applied_lsn", n1.set("a", 1))
-    await_("each to know the other", lambda: all(n.status()["failover"].startswith("ready") for n in (n1, n2)))
-    n1.end()
+    await_failover_ready(n1, n2)
+    n1.stop()
     dabbawal("promote", n2.resp)
     eventually("the probe write", lambda: status(n2), lambda s: s["last_failover"]["verified"])
     n1.start()
@@ -97,13 +100,12 @@ def a_learner_and_a_replaced_voter(n1, n2, learner):
     n2.start("--primary", n1.listen)
     await_("the follower", lambda: n2.status()["primary_state"] == "streaming")
     dabbawal("consumer", "create", n1.resp, "search")
-    dabbawal("member", "add", n1.resp, f"{HOST}:{n2.listen}")
-    dabbawal("member", "add", n1.resp, f"{HOST}:{learner.listen}", "--no-wait")
-    n2.end()
+    dabbawal("member", "add", n1.resp, n2.peer)
+    dabbawal("member", "add", n1.resp, learner.peer, "--no-wait")
+    n2.stop()
     shutil.rmtree(n2.dir)
     n2.start("--primary", learner.listen)  # so it never catches up
-    n1.end()
-    n1.start()
+    n1.restart()
     expected = {"learner", "member-replaced", "follower-away"}
     eventually("the findings", lambda: status(n1), lambda s: expected <= {f["finding"].removesuffix("-stalled") for f in s["findings"]})
 

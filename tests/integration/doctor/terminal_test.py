@@ -9,10 +9,13 @@ import select
 import signal
 import struct
 import subprocess
+import sys
 import termios
 
-from common import HOST, PATIENCE_S, await_, play, pretender, tool, with_status
-from nodes import dabbawal, says
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import dabbawal, tool
+from processes import PATIENCE_S, await_
+from scenes import play, pretender, says, with_status
 
 ENTER, LEAVE, HOME = "\033[?1049h\033[?25l", "\033[?25h\033[?1049l", "\033[H"
 OUR_CODES = re.compile(r"\033\[(\?1049[hl]|\?25[hl]|[HKJ]|[013;2]+m)")
@@ -39,8 +42,7 @@ class Terminal:
         return self
 
     def __exit__(self, failed, *_):
-        self.process.kill()
-        self.process.wait()
+        self.kill()
         if failed:
             print(repr(self.text()[-3000:]))
         os.close(self.master)
@@ -70,7 +72,7 @@ def status_has_colour_on_a_terminal_only(node):
     node.start("--node-id", 1)
     plain = dabbawal("status", node.resp)
     assert re.match(r"(OK|WARNING|CRITICAL): ", plain) and "\033" not in plain, plain
-    says(plain, f"Node {HOST}:{node.listen} has no followers.", f"\nprimary {HOST}:{node.listen}  epoch 1  mode async\n  id       1;")
+    says(plain, f"Node {node.peer} has no followers.", f"\nprimary {node.peer}  epoch 1  mode async\n  id       1;")
     for env, coloured in (({}, True), ({"NO_COLOR": "1"}, False), ({"TERM": "dumb"}, False)):
         with Terminal("status", node.http, **env) as t:
             shown = t.ends()
@@ -91,9 +93,9 @@ def top_follows_the_node_and_the_window(primary, follower):
         t.resize(6, 40)
         await_("a smaller screen", fits)
         t.resize(40, 100)
-        follower.end()
+        follower.stop()
         t.shows("Node n2 is disconnected")
-        primary.end(kill=True)
+        primary.kill()
         t.shows("CRITICAL: The node has not responded")
         primary.start()
         t.shows("commits")
@@ -109,7 +111,7 @@ def top_gives_the_terminal_back_while_a_node_hangs(node):
                 os.write(t.master, b"\x1a")
                 os.waitpid(t.process.pid, os.WUNTRACED)
                 assert termios.tcgetattr(t.slave) == t.before
-                t.process.send_signal(signal.SIGCONT)
+                t.thaw()
                 await_("its return", lambda t=t: t.text().count(ENTER) == 2)
                 end(t)
                 assert t.ends().endswith(LEAVE)

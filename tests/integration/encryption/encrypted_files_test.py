@@ -7,14 +7,13 @@ import os
 import pathlib
 import re
 import shutil
-import subprocess
 import sys
 import unittest
 
-SOURCE, BUILD = sys.argv[1:3]
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from processes import HOST, Processes, await_, free_ports  # noqa: E402
-from sites import Client  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import PATIENT, Node, execute, tool
+from processes import HOST, Processes, await_, free_ports
+from scenes import BUILD
 
 MARKER = "Zq7marker"
 
@@ -33,32 +32,17 @@ def files_with_marker(root):
     return [str(path) for path, text in contents(root).items() if MARKER.encode() in text]
 
 
-class Node:
-    def __init__(self, test, name, *options, role="primary"):
-        self.port, self.listen = test.ports.setdefault(name, free_ports(2))
-        self.follow = f"--primary={HOST}:{self.listen}"
-        self.address, self.dir = f"{HOST}:{self.port}", f"{test.dir}/{name}"
-        self.process = test.processes.run(name, f"{BUILD}/dabbawal-{role}", "--data", self.dir, "--resp", self.address,
-                                          "--listen", f"{HOST}:{self.listen}", "--segment-bytes=65536",
-                                          "--memtable=65536", *options)
-        await_(f"{name} to start", self.answers)
+class Marked(Node):
+    """A node with small files, whose keys and values contain the marker."""
 
-    def answers(self):
-        assert self.process.poll() is None, "the node has exited"
-        try:
-            return self.status()
-        except OSError:
-            return False
-
-    def call(self, *words):
-        with Client(self.port) as client:
-            return client.call(*words)
-
-    def status(self):
-        return json.loads(self.call("DW.STATUS"))
+    def __init__(self, test, name, *flags):
+        super().__init__(test.processes, name, defaults={**PATIENT, "--segment-bytes": 65536, "--memtable": 65536},
+                         ports=test.ports.setdefault(name, free_ports(3)))
+        self.follow = f"--primary={self.peer}"
+        self.start(*flags)
 
     def write(self, name, count=100):
-        with Client(self.port) as client:
+        with self.connect() as client:
             for i in range(count):
                 client.call("SET", f"{MARKER}:{name}:{i}", MARKER + os.urandom(500).hex())
 
@@ -75,13 +59,10 @@ class Node:
             return needed == {current} and status["store_plain_bytes"] == status["store_old_key_bytes"] == 0
         await_("the store to be rewritten", done)
 
-    def await_archive(self):
-        await_("the archive", lambda: (s := self.status())["archive"]["archived_lsn"] == s["written_lsn"])
-
     def await_state(self, state):
         await_(f"the state {state}", lambda: self.status()["encryption_state"] == state)
 
-    def await_followers(self, *states):
+    def await_follower_states(self, *states):
         await_(f"the followers {states}", lambda: tuple(f["state"] for f in self.status()["followers"]) == states)
 
     def catch_up(self, primary):
@@ -92,14 +73,17 @@ class Node:
         await_("the log to be trimmed",
                lambda: self.call("SET", "filler", os.urandom(20000).hex()) and self.status()["oldest_lsn"] > lsn)
 
-    def stop(self):
-        self.process.terminate()
-        assert self.process.wait() == 0
-
 
 class EncryptedFiles(unittest.TestCase):
+    def run(self, result):
+        before = len(result.failures) + len(result.errors)
+        self.processes = Processes("encrypted-files")
+        try:
+            super().run(result)
+        finally:  # unittest catches the failure, so a `with` block would not print the logs
+            self.processes.__exit__(len(result.failures) + len(result.errors) > before)
+
     def setUp(self):
-        self.processes = self.enterContext(Processes("encrypted-files"))
         self.dir, self.ports = self.processes.dir, {}
         self.url = f"file://{self.dir}/archive"
         self.archive = (f"--archive={self.url}", "--archive-interval=100ms")
@@ -109,12 +93,9 @@ class EncryptedFiles(unittest.TestCase):
         self.cli("keys", "init", self.other_key)
 
     def cli(self, *words, fails=False):
-        r = subprocess.run([f"{BUILD}/dabbawal", *words], capture_output=True, text=True, check=False)
+        r = tool(*words)
         self.assertEqual(r.returncode != 0, fails, f"{words}: {r.stdout}{r.stderr}")
         return r.stdout + r.stderr
-
-    def succeeds(self, *words):
-        return subprocess.run([f"{BUILD}/dabbawal", *words], capture_output=True, check=False).returncode == 0
 
     def checksum(self, *words):
         return re.search(r"\b[0-9a-f]{32}\b", self.cli("checksum", *words))[0]
@@ -126,11 +107,11 @@ class EncryptedFiles(unittest.TestCase):
             self.assertNotRegex(said.lower(), "corrupt|damaged")
 
     def test_a_running_cluster_rewrites_cold_files_when_it_is_encrypted_and_after_a_rotation(self):
-        plain = Node(self, "plain")
+        plain = Marked(self, "plain")
         plain.write("cold")
         plain.stop()
         self.assertTrue(files_with_marker(f"{plain.dir}/store-000001"))
-        node = Node(self, "plain", self.with_key)
+        node = Marked(self, "plain", self.with_key)
         self.assertIn("NOT ENABLED", self.cli("status", node.address))
         expected = self.checksum(node.address)
         self.cli("keys", "enable", node.address)
@@ -148,35 +129,35 @@ class EncryptedFiles(unittest.TestCase):
         self.assertEqual(self.checksum(node.dir, self.with_key), expected)
 
     def test_no_plain_text_stays_in_spare_or_recycled_segments(self):
-        plain = Node(self, "node", "--retain-bytes=0")
+        plain = Marked(self, "node", "--retain-bytes=0")
         await_("a recycled segment", lambda: plain.write("old") or plain.status()["oldest_lsn"] > 200)
         plain.stop()
-        node = Node(self, "node", "--retain-bytes=0", self.with_key)
+        node = Marked(self, "node", "--retain-bytes=0", self.with_key)
         self.cli("keys", "enable", node.address)
         node.trim(node.status()["written_lsn"])
         node.await_state("complete")
         self.assertEqual(files_with_marker(node.dir), [])
 
     def test_a_cluster_is_not_encrypted_while_a_follower_lacks_the_key(self):
-        primary = Node(self, "primary")
-        follower = Node(self, "follower", primary.follow, role="follower")
+        primary = Marked(self, "primary")
+        follower = Marked(self, "follower", primary.follow)
         primary.write("old", 5)
         follower.catch_up(primary)
         primary.stop()
-        primary = Node(self, "primary", self.with_key)
+        primary = Marked(self, "primary", self.with_key)
         self.assertIn("has no master key", self.cli("keys", "enable", primary.address, fails=True))
         self.assertFalse(os.path.exists(f"{primary.dir}/KEYS"))
         follower.stop()
-        follower = Node(self, "follower", primary.follow, f"--key-file={self.other_key}", role="follower")
+        follower = Marked(self, "follower", primary.follow, f"--key-file={self.other_key}")
         primary.write("new", 1)
         follower.catch_up(primary)
         follower.stop()
-        primary.await_followers("disconnected")
+        primary.await_follower_states("disconnected")
         self.assertIn("is not following", self.cli("keys", "enable", primary.address, fails=True))
         self.assertFalse(os.path.exists(f"{primary.dir}/KEYS"))
         shutil.copytree(follower.dir, f"{self.dir}/copy")
-        follower = Node(self, "follower", primary.follow, f"--key-file={self.other_key}", role="follower")
-        primary.await_followers("streaming")
+        follower = Marked(self, "follower", primary.follow, f"--key-file={self.other_key}")
+        primary.await_follower_states("streaming")
         self.assertIn("lacks its master key", self.cli("keys", "enable", primary.address, fails=True))
         follower.await_state("no_key")
         self.assertIn("master key", self.cli("promote", follower.address, "--force", fails=True))
@@ -184,17 +165,16 @@ class EncryptedFiles(unittest.TestCase):
         follower.catch_up(primary)
         follower.await_rewrite()
         self.assertEqual(files_with_marker(f"{follower.dir}/store-000001"), [])
-        await_("the follower's report", lambda: self.succeeds("keys", "enable", primary.address))
+        await_("the follower's report", lambda: tool("keys", "enable", primary.address).returncode == 0)
 
         follower.stop()
-        copy = Node(self, "copy", f"--primary={HOST}:{free_ports(1)[0]}", f"--peers={HOST}:{primary.listen}",
-                    role="follower")
+        copy = Marked(self, "copy", f"--primary={HOST}:{free_ports(1)[0]}", f"--peers={primary.peer}")
         self.assertIn("before encryption began", self.cli("promote", copy.address, "--force", fails=True))
 
     def test_key_problems_change_nothing_and_the_archive_has_a_copy_of_the_ring(self):
-        node = Node(self, "node", f"--key-command=cat {self.key}", *self.archive)
+        node = Marked(self, "node", f"--key-command=cat {self.key}", *self.archive)
         node.write("a", 5)
-        node.await_archive()
+        node.await_archived(node.status()["written_lsn"])
         process = pathlib.Path(f"/proc/{node.process.pid}")
         self.assertRegex((process / "limits").read_text(), r"core file size +0 +0")
         seen = [(process / name).read_bytes() for name in ("cmdline", "environ")]
@@ -205,9 +185,7 @@ class EncryptedFiles(unittest.TestCase):
 
         def refusal(*options):
             before = contents(node.dir)
-            r = subprocess.run([f"{BUILD}/dabbawal-primary", "--data", node.dir, "--resp", node.address,
-                                "--listen", f"{HOST}:{node.listen}", *options],
-                               capture_output=True, text=True, check=False, timeout=60)
+            r = execute(*node.command(*options))
             self.assertNotEqual(r.returncode, 0)
             self.assertNotIn("corrupt", r.stderr.lower())
             after = contents(node.dir)
@@ -223,21 +201,21 @@ class EncryptedFiles(unittest.TestCase):
         self.assertIn("keys/", refusal(self.with_key))
         self.assertIn("keys/", refusal())
         shutil.copy(next(pathlib.Path(f"{self.dir}/archive").glob("*/keys/*")), ring)
-        self.assertTrue(Node(self, "node", self.with_key).call("GET", f"{MARKER}:a:0"))
+        self.assertTrue(Marked(self, "node", self.with_key).call("GET", f"{MARKER}:a:0"))
 
     def test_diverged_writes_stay_encrypted_and_the_log_is_repaired_without_a_key(self):
-        old = Node(self, "old", self.with_key)
-        new = Node(self, "new", old.follow, self.with_key, role="follower")
+        old = Marked(self, "old", self.with_key)
+        new = Marked(self, "new", old.follow, self.with_key)
         old.write("shared", 5)
         new.catch_up(old)
         new.stop()
         self.cli("keys", "rotate", old.address, "--data")
         old.write("lost", 2)
         old.stop()
-        new = Node(self, "new", old.follow, self.with_key, role="follower")
+        new = Marked(self, "new", old.follow, self.with_key)
         self.cli("promote", new.address, "--force")
         new.write("after", 5)
-        old = Node(self, "old", new.follow, self.with_key, role="follower")
+        old = Marked(self, "old", new.follow, self.with_key)
         self.cli("rejoin", old.address)
         old.catch_up(new)
         diverged = str(next(pathlib.Path(old.dir).glob("diverged/*.blocks")))
@@ -257,15 +235,15 @@ class EncryptedFiles(unittest.TestCase):
         damaged[8000] ^= 1
         segment.write_bytes(damaged)
         self.cli("wal", "verify", old.dir, fails=True)
-        self.cli("wal", "repair", old.dir, "--from", f"{HOST}:{new.listen}")
+        self.cli("wal", "repair", old.dir, "--from", new.peer)
         self.cli("wal", "verify", old.dir)
         self.refused("diff", old.dir, new.address)
         self.cli("diff", old.dir, new.address, self.with_key)
 
     def test_a_feed_and_a_follower_read_the_encrypted_archive(self):
         options = (self.with_key, *self.archive)
-        primary = Node(self, "primary", "--retain=1ms", *options)
-        follower = Node(self, "follower", primary.follow, "--apply-delay=1ms", *options, role="follower")
+        primary = Marked(self, "primary", "--retain=1ms", *options)
+        follower = Marked(self, "follower", primary.follow, "--apply-delay=1ms", *options)
         primary.write("first", 2)
         follower.catch_up(primary)
         follower.stop()
@@ -274,12 +252,12 @@ class EncryptedFiles(unittest.TestCase):
         self.cli("keys", "rotate", primary.address, "--data")
         primary.write("second", 2)
         primary.trim(primary.status()["written_lsn"])
-        primary.await_archive()
+        primary.await_archived(primary.status()["written_lsn"])
         fed = self.cli("feed", primary.address, "--from", "0", "--prefix", MARKER, "--no-follow")
         self.assertEqual(re.findall(f"{MARKER}:(\\w+):1", fed), ["first", "second"])
-        follower = Node(self, "follower", primary.follow, *options, role="follower")
+        follower = Marked(self, "follower", primary.follow, *options)
         follower.catch_up(primary)
-        self.assertIn("from the archive", pathlib.Path(f"{self.dir}/follower.log").read_text())
+        self.assertIn("from the archive", follower.log())
 
         shutil.rmtree(next(pathlib.Path(f"{self.dir}/archive").glob("*/keys")))
         self.refused("restore", self.url, f"{self.dir}/restored")
@@ -288,21 +266,21 @@ class EncryptedFiles(unittest.TestCase):
         self.assertEqual(files_with_marker(self.dir), [])
 
     def test_a_follower_joins_with_only_the_new_master_key(self):
-        primary = Node(self, "primary", self.with_key)
+        primary = Marked(self, "primary", self.with_key)
         primary.write("a", 2)
         shutil.copy(self.other_key, self.key)
         first_master = self.cli("keys", "list", primary.address).splitlines()[1]
         self.assertIn(first_master, self.cli("keys", "rotate", primary.address, "--data"))
         self.assertNotIn(first_master, self.cli("keys", "rotate", primary.address, "--master"))
-        Node(self, "follower", primary.follow, self.with_key, role="follower").catch_up(primary)
+        Marked(self, "follower", primary.follow, self.with_key).catch_up(primary)
 
     def test_a_follower_bootstraps_after_a_rotation_and_one_without_the_key_does_not(self):
-        primary = Node(self, "primary", self.with_key, "--retain-bytes=0")
+        primary = Marked(self, "primary", self.with_key, "--retain-bytes=0")
         self.cli("keys", "rotate", primary.address, "--data")
         primary.write("a")
         primary.trim(10)
-        keyless = Node(self, "keyless", primary.follow, role="follower")
-        follower = Node(self, "follower", primary.follow, f"--key-file={self.other_key}", role="follower")
+        keyless = Marked(self, "keyless", primary.follow)
+        follower = Marked(self, "follower", primary.follow, f"--key-file={self.other_key}")
         for name in ("keyless", "follower"):
             log = pathlib.Path(f"{self.dir}/{name}.log")
             await_("the next attempt", lambda log=log: re.search("cannot connect: .*master key", log.read_text()))
@@ -315,7 +293,7 @@ class EncryptedFiles(unittest.TestCase):
         self.assertEqual(files_with_marker(self.dir), [])
 
     def test_a_restore_needs_only_the_archive_and_the_newest_master_key(self):
-        node = Node(self, "primary", self.with_key, *self.archive)
+        node = Marked(self, "primary", self.with_key, *self.archive)
         node.write("first")
         backup = self.processes.run("backup", f"{BUILD}/dabbawal", "backup", self.url, "--from", node.address)
         self.cli("keys", "rotate", node.address, "--data")
@@ -326,7 +304,7 @@ class EncryptedFiles(unittest.TestCase):
         self.cli("keys", "rotate", node.address, "--master")
         self.cli("keys", "rotate", node.address, "--data")
         node.write("second")
-        node.await_archive()
+        node.await_archived(node.status()["written_lsn"])
         expected, key = self.checksum(node.address), f"--key-file={new_key}"
 
         self.cli("archive", "verify", self.url)
@@ -351,41 +329,37 @@ class EncryptedFiles(unittest.TestCase):
         for command in (("wal", "dump", node.dir), ("export", node.dir)):
             self.refused(*command)
             self.assertIn(MARKER, self.cli(*command, key))
-        again = Node(self, "restored", key)
+        again = Marked(self, "restored", key)
         again.write("third", 1)
         self.assertEqual(files_with_marker(self.dir), [])
 
     def test_a_restore_stops_inside_an_encrypted_block(self):
-        node = Node(self, "primary", self.with_key, *self.archive)
+        node = Marked(self, "primary", self.with_key, *self.archive)
 
         def shared_block():
             """Returns the first LSN of a block that has several commits."""
-            with Client(node.port) as client:
-                client.socket.sendall(f"INCR {MARKER}\r\n".encode() * 50)
-                client.call("PING")
-                while client.replies.readline() != b"+PONG\r\n":
-                    pass
+            node.pipeline(*[f"INCR {MARKER}"] * 50)
             blocks = re.findall(r"lsn (\d+)\.\.(\d+)", self.cli("wal", "dump", node.dir, self.with_key), re.I)
             return next((int(first) for first, last in blocks if first != last), None)
         lsn = await_("a block with several commits", shared_block)
         count, written = int(node.call("GET", MARKER)), node.status()["written_lsn"]
-        node.await_archive()
+        node.await_archived(node.status()["written_lsn"])
         self.cli("restore", self.url, f"{self.dir}/restored", f"--to-lsn={lsn}", self.with_key)
-        self.assertEqual(int(Node(self, "restored", self.with_key).call("GET", MARKER)), count - (written - lsn))
+        self.assertEqual(int(Marked(self, "restored", self.with_key).call("GET", MARKER)), count - (written - lsn))
         self.assertEqual(files_with_marker(self.dir), [])
 
     def test_a_plain_backup_that_is_restored_with_a_key_is_encrypted(self):
-        node = Node(self, "primary", *self.archive)
+        node = Marked(self, "primary", *self.archive)
         node.write("first")
         self.cli("backup", self.url, "--from", node.address)
         node.write("second")
-        node.await_archive()
+        node.await_archived(node.status()["written_lsn"])
         self.assertTrue(files_with_marker(f"{self.dir}/archive"))
         self.assertRegex(self.cli("keys", "list", self.url), r"backup .* is not encrypted")
         self.cli("archive", "drill", self.url, "--temp", self.dir, self.with_key)
         self.cli("restore", self.url, f"{self.dir}/restored", self.with_key)
         self.assertEqual(files_with_marker(f"{self.dir}/restored"), [])
-        restored = Node(self, "restored", self.with_key)
+        restored = Marked(self, "restored", self.with_key)
         self.assertEqual(self.checksum(restored.address), self.checksum(node.address))
         restored.write("third", 1)
         self.assertEqual(files_with_marker(restored.dir), [])

@@ -3,28 +3,29 @@
 
 import os
 import pathlib
+import sys
 
-from markers import Markers, await_archived, await_complete, await_followers, await_reason, erase, erasures, report, token
-
-from common import HOST, await_, play, start, tool  # isort: skip
-from nodes import dabbawal, refusal, says  # isort: skip
-from processes import free_ports  # isort: skip
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from markers import Markers, archive_a_write, await_complete, await_reason, erase, erasures, report, token
+from nodes import dabbawal, start_cluster, tool
+from processes import await_, free_ports
+from scenes import play, refusal, says
 
 
 def an_erasure_waits_for_a_follower_and_survives_a_failover(n1, n2, n3):
     m = Markers()
-    start((n1, n2, n3), "--mode", "sync", "--auto-rejoin")
-    await_followers(n1, 2)
+    start_cluster((n1, n2, n3), "--mode", "sync", "--auto-rejoin")
+    n1.await_followers(2, counting=False)
     erase(n1, "enables the feature")
     await_complete(n1)
     n1.redis.rpush(m["key"], m["value"], *range(2000))
     n3.await_lsn("applied_lsn", n1.set(m["key"] + "2", "another key"))
     n1.redis.delete(m["key"] + "2")
-    n3.end(kill=True)
+    n3.kill()
     erase(n2, m["key"])
     await_reason(n1, "node 3")
     assert n1.metric("erasures_open") == [1] and m.find(n3.dir)
-    n1.end(kill=True)
+    n1.kill()
     n3.start()
     dabbawal("promote", n2.resp)
     await_reason(n2, "node 1")
@@ -35,21 +36,20 @@ def an_erasure_waits_for_a_follower_and_survives_a_failover(n1, n2, n3):
 
 def an_erasure_finds_the_nodes_behind_a_relay(n1, relay, member, other):
     m = Markers()
-    start((n1, relay, member), "--mode", "sync", "--retain", "1ms")
+    start_cluster((n1, relay, member), "--mode", "sync", "--retain", "1ms")
     other.start("--node-id", 4, "--primary", relay.listen)
-    member.redis.execute_command("DW.FOLLOW", f"{HOST}:{relay.listen}")
-    await_followers(relay, 2)
-    await_followers(n1, 1)
+    member.redis.execute_command("DW.FOLLOW", relay.peer)
+    relay.await_followers(2, counting=False)
+    n1.await_followers(1, counting=False)
     other.await_lsn("applied_lsn", n1.set(m["key"], m["value"]))
-    other.end()
+    other.stop()
     erase(n1, m["key"])
     await_reason(relay, "node 4")
     dabbawal("forget", relay.resp, 4)
-    relay.end(kill=True)
+    relay.kill()
     relay.start()
     await_("the member's purge", lambda: os.path.exists(f"{member.dir}/PURGED") and erasures(member))
-    n1.end()  # otherwise it asks its peers only once a minute
-    n1.start()
+    n1.restart()  # otherwise it asks its peers only once a minute
     await_complete(n1)
     assert not (found := m.find(n1.dir, relay.dir, member.dir)), found
 
@@ -60,8 +60,8 @@ def an_erasure_that_a_failover_can_lose_is_not_acknowledged(n1, n2):
     n2.start("--node-id", 2, "--primary", n1.listen)
     n2.await_lsn("applied_lsn", n1.set("key", 1))
     erase(n1, "enables the feature")
-    n2.end()
-    await_followers(n1, 0)
+    n2.stop()
+    n1.await_followers(0, counting=False)
     for i in range(200):
         n1.set("raises the LSN", i)
     dabbawal("backup", f"file://{archive}", "--from", n1.resp, "--max-replay", 0)
@@ -71,8 +71,8 @@ def an_erasure_that_a_failover_can_lose_is_not_acknowledged(n1, n2):
     await_("both records", lambda: len(list(archive.glob("*/erasures/*"))) == 2)
     n2.start("--node-id", 2, "--primary", *free_ports(1))  # nothing listens there, so it stays behind
     dabbawal("promote", n2.resp, "--force")
-    n1.redis.execute_command("DW.REJOIN", f"{HOST}:{n2.listen}")
-    await_followers(n2, 1)
+    n1.redis.execute_command("DW.REJOIN", n2.peer)
+    n2.await_followers(1, counting=False)
     again = erase(n2, "key")
     await_("the record of an erasure with a reused LSN", lambda: list(archive.glob(f"*/erasures/{again}")))
     await_complete(n1, 2)
@@ -100,16 +100,16 @@ def an_erasure_continues_after_kill_9_and_spares_newer_values(node, early, late)
     url = f"file://{node.processes.dir}/archive"
     node.start("--archive", url, "--archive-interval", "50ms")
     node.redis.mset({f"user:{i}": "old" for i in range(1500)} | {"user;": "kept", "user": "kept"})
-    before = await_archived(node)
+    before = archive_a_write(node)
     erase(node, "--prefix", "user:")
     node.set("user:1", "new")
     node.redis.set("user:2", 5)
     node.redis.execute_command("DW.RESERVE", held := token(), "user:2", 1, 3600000)
-    node.end(kill=True)
+    node.kill()
     node.start()
     await_complete(node)
     assert erasures(node)[0]["keys"] == 1500 and node.redis.execute_command("DW.CONFIRM", held)
-    await_archived(node)
+    archive_a_write(node)
     says(dabbawal("restore", url, early.dir, "--to-lsn", before), "applied 1 later erasure")
     assert "applied" not in dabbawal("restore", url, late.dir)
     assert sorted(early.start("--mode", "async").redis.keys("user*")) == [b"user", b"user;"]

@@ -5,11 +5,13 @@ directory and the daemons' output.   usage: marker_test.py SOURCE_DIR BUILD_DIR 
 import os
 import pathlib
 import shutil
+import sys
 
-from markers import Markers, await_archived, await_complete, await_followers, erase, report, token
-
-from common import await_, eventually, play, tool  # isort: skip
-from nodes import dabbawal, refusal, says  # isort: skip
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from markers import Markers, archive_a_write, await_complete, erase, report, token
+from nodes import dabbawal, tool
+from processes import await_, eventually
+from scenes import play, refusal, says
 
 
 class Story:
@@ -41,16 +43,16 @@ class Story:
         old.start("--node-id", 1, *flags)
         primary.start("--node-id", 2, "--primary", old.listen, "--archive", self.url, "--archive-interval", "50ms", *flags)
         primary.await_lsn("applied_lsn", old.set(self.key("bootstrap"), self.m["bootstrap"]))
-        primary.end()
+        primary.stop()
         old.set(self.key("divergence"), self.m["divergence"])
         old.redis.pipeline(transaction=False).execute_command("MULTI").execute_command(
             "SET", self.key("prepared"), self.m["prepared"]).execute_command("DW.PREPARE", token(), "ACCEPTRISK").execute()
         old.set("lost but not erased", "evidence")
-        old.end()
+        old.stop()
         primary.start()
         dabbawal("promote", primary.resp, "--force")
         old.start("--node-id", 1, "--primary", primary.listen, "--auto-rejoin", *flags)
-        await_followers(primary, 1)
+        primary.await_followers(1, counting=False)
         assert old.status()["bootstraps"] == 1
 
     def write_local(self):
@@ -111,7 +113,7 @@ class Story:
     def copy_out(self):
         self.backup()
         self.primary.set(self.key("archived log"), self.m["archived log"])
-        self.early_lsn = await_archived(self.primary)
+        self.early_lsn = archive_a_write(self.primary)
         dabbawal("restore", self.url, self.copy, *self.key_flags)
         dabbawal("archive", "drill", self.url, *self.key_flags)
         self.downloader = self.primary.client()
@@ -167,11 +169,11 @@ def all_markers_are_in_plain_files_until_they_are_erased(old, primary, remote, r
     copies = report(primary, s.ids[0])["backups"]
     assert {c["name"] for c in copies[:-1]} == manifests and "archived log" in copies[-1]["name"], (copies, manifests)
     assert copies[-1]["needs_new_backup"]
-    await_archived(primary)
+    archive_a_write(primary)
     s.backup()
     week = report(primary, s.ids[0], "--keep", "7d")
     assert 0 <= week["backups"][-2]["until_ms"] - week["requested_ms"] - 7 * 86400e3 < 3600e3, week
-    await_archived(primary)
+    archive_a_write(primary)
     dabbawal("backups", s.url, "--keep", "0h")
     left = s.m.find(s.root)
     copies = report(primary, s.ids[0])["backups"]

@@ -12,9 +12,9 @@ import sys
 import time
 import uuid
 
-sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
-from common import await_, eventually, tool  # noqa: E402
-from nodes import dabbawal  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import dabbawal, tool
+from processes import eventually
 
 ZSTD = ctypes.CDLL("libzstd.so.1")
 ZSTD.ZSTD_findFrameCompressedSize.restype = ZSTD.ZSTD_decompress.restype = ctypes.c_ssize_t
@@ -62,7 +62,7 @@ def erase(node, *words):
 
 
 def erasures(node):
-    return json.loads(node.redis.execute_command("DW.ERASE", "LIST"))
+    return json.loads(node.call("DW.ERASE", "LIST"))
 
 
 def await_complete(node, count=1):
@@ -73,14 +73,8 @@ def await_reason(node, text):
     eventually(f"a wait for {text}", lambda: erasures(node), lambda e: text in e[0]["waiting_for"])
 
 
-def await_followers(primary, count):
-    await_("the followers", lambda: sum(f["state"] == "streaming" for f in primary.status()["followers"]) == count)
-
-
-def await_archived(node):
-    lsn = node.set("tick", 1)
-    await_("the archive", lambda: node.status()["archive"]["archived_lsn"] >= lsn)
-    return lsn
+def archive_a_write(node):
+    return node.await_archived(node.set("tick", 1))
 
 
 def report(node, erasure, *words):

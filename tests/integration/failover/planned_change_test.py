@@ -6,15 +6,13 @@ import time
 
 import redis
 
-sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
-from common import HOST, await_, eventually, freeze, play, start, tool  # noqa: E402
-from wan import Wan  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Etcd, start_cluster, tool
+from processes import HOST, await_, eventually
+from scenes import play
+from wan import Wan
 
 FOLLOWERS_WAIT_S = 2
-
-
-def await_followers(primary, count):
-    await_(f"{count} followers at {primary.name}", lambda: sum(f["state"] == "streaming" and f["counts"] for f in primary.status()["followers"]) == count)
 
 
 def await_leader(*nodes):
@@ -24,15 +22,15 @@ def await_leader(*nodes):
 
 def switch_over(old, new):
     """Returns the new epoch."""
-    await_followers(old, 2)
+    old.await_followers(2)
     await_(f"a switchover to {new.name}", lambda: new.status()["role"] == "primary" or tool("switchover", old.resp, new.resp).returncode == 0)
     return new.status()["epoch"]
 
 
 def a_target_with_a_slow_etcd_stays_primary_but_a_dead_one_is_replaced(n1, n2, n3):
-    etcd = n1.processes.start_etcd()
+    etcd = Etcd(n1.processes).start().http
     far = Wan(400).expose("etcd", etcd)
-    peers = ",".join(f"{HOST}:{n.listen}" for n in (n1, n2, n3))
+    peers = ",".join(n.peer for n in (n1, n2, n3))
     # The third node ranks first, so it would take a vacant lease without waiting for another candidate.
     for number, (node, port) in enumerate(((n1, etcd), (n2, far), (n3, etcd)), 1):
         node.start("--node-id", number, "--peers", peers, "--priority", number, "--mode", "sync", "--auto-rejoin", "--coordinator", f"etcd://{HOST}:{port}",
@@ -43,7 +41,7 @@ def a_target_with_a_slow_etcd_stays_primary_but_a_dead_one_is_replaced(n1, n2, n
 
     switch_over(n2, n1)
     switch_over(await_leader(n1), n2)
-    n2.end(kill=True)
+    n2.kill()
     await_leader(n1, n3)
 
 
@@ -53,12 +51,12 @@ def assert_waited(reply, since):
 
 
 def writes_wait_for_followers_after_a_promotion(n1, n2, n3):
-    start((n1, n2, n3), "--mode", "sync")
-    await_followers(n1, 2)
+    start_cluster((n1, n2, n3), "--mode", "sync")
+    n1.await_followers(2)
     lsn = n1.set("k", 0)
     for node in n2, n3:
         node.await_lsn("applied_lsn", lsn)
-    n1.end(kill=True)
+    n1.kill()
     since = time.monotonic()
     promoted, reply = n2.redis.pipeline(transaction=False).execute_command("DW.PROMOTE", "TIMEOUT", 60000).set("k", 1).execute(raise_on_error=False)
     assert not isinstance(promoted, redis.RedisError), promoted
@@ -66,10 +64,10 @@ def writes_wait_for_followers_after_a_promotion(n1, n2, n3):
 
 
 def a_restarted_primary_waits_for_its_follower_and_then_refuses(primary, follower):
-    start((primary, follower), "--mode", "sync")
-    await_followers(primary, 1)
-    primary.end()
-    freeze(follower)
+    start_cluster((primary, follower), "--mode", "sync")
+    primary.await_followers(1)
+    primary.stop()
+    follower.freeze()
     since = time.monotonic()
     primary.start()
     # A write with a short timeout gets the reason, too.

@@ -8,9 +8,10 @@ import re
 import subprocess
 import sys
 
-sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
-from common import HOST, SOURCE, await_, doctor, eventually, play, start, tool  # noqa: E402
-from nodes import dabbawal, refusal, says  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Etcd, dabbawal, run, start_cluster, tool
+from processes import await_, eventually
+from scenes import SOURCE, doctor, play, refusal, says
 
 PAGE = pathlib.Path(SOURCE, "docs/operations/role-change-hook.md").read_text()
 os.environ.update(AWS_SECRET_ACCESS_KEY="secret", SOME_TOKEN="secret")
@@ -44,7 +45,7 @@ def audited(node, event, what):
 
 def replicate_a_write(cluster):
     primary = cluster[0]
-    await_("the followers", lambda: sum(f["state"] == "streaming" and f["counts"] for f in primary.status()["followers"]) == len(cluster) - 1)
+    primary.await_followers(len(cluster) - 1)
     lsn = primary.set("a", 1)
     for node in cluster[1:]:
         node.await_lsn("applied_lsn", lsn)
@@ -56,13 +57,13 @@ def is_running(pid):
 
 
 def an_automatic_failover_is_reported_everywhere(n1, n2, n3):
-    etcd = ("--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop")
+    etcd = Etcd(n1.processes).start().coordinator()
     region = "$(exit 1);`x`"
-    start((n1, n2, n3), "--mode", "sync", *etcd, "--lease-ttl", "60s", "--renew-interval", "200", "--region", region, "--on-role-change", recorder(n1))
+    start_cluster((n1, n2, n3), "--mode", "sync", *etcd, "--lease-ttl", "60s", "--renew-interval", "200", "--region", region, "--on-role-change", recorder(n1))
     lsn = replicate_a_write((n1, n2, n3))
     await_events(n1, "startup/primary")
     assert n2.status()["last_failover"] is None and not n2.metric("last_failover_verified")
-    n1.end(kill=True)
+    n1.kill()
     new = await_("a verified primary", lambda: next((n for n in (n2, n3) if (n.status()["last_failover"] or {}).get("verified")), None))
 
     report = new.status()["last_failover"]
@@ -70,7 +71,7 @@ def an_automatic_failover_is_reported_everywhere(n1, n2, n3):
                 "sync_writes_safe": True, "lost_first_lsn": None, "loss_final": False}
     assert expected.items() <= report.items() and report["rto_ms"] > report["promotion_ms"], report
     events = await_events(new, "started/follower", "completed/primary", "verified/primary")
-    expected = {"CAUSE": "automatic", "CLUSTER": "shop", "REGION": region, "OLD_PRIMARY_NAME": "n1", "CLIENT_ADDRESS": f"{HOST}:{new.resp}",
+    expected = {"CAUSE": "automatic", "CLUSTER": "shop", "REGION": region, "OLD_PRIMARY_NAME": "n1", "CLIENT_ADDRESS": new.address,
                 "EPOCH": str(report["epoch"]), "RTO_MS": str(report["rto_ms"]), "LOST_FIRST_LSN": "", "SYNC_WRITES_SAFE": "1"}
     assert expected.items() <= events["verified"].items() and events["completed"]["RTO_MS"] == "", events
     says(audited(new, "failover", "verified"), f"was {report['rto_ms']} ms", "no acknowledged sync write was lost")
@@ -78,19 +79,19 @@ def an_automatic_failover_is_reported_everywhere(n1, n2, n3):
     says(dabbawal("status", new.resp), "promoted in place of n1 (automatic); verified by a probe write; RTO")
     assert new.metric("last_failover_rto_seconds") == [report["rto_ms"] / 1000]
     assert new.redis.keys() == [b"a"]
-    new.end()
+    new.stop()
     assert "skipped" not in audited(new, "role-hook", "demoted")
 
 
 def a_forced_promotion_reports_what_the_old_primary_had(n1, n2):
-    start((n1, n2), "--on-role-change", recorder(n1))
+    start_cluster((n1, n2), "--on-role-change", recorder(n1))
     lsn = replicate_a_write((n1, n2))
     await_events(n1, "startup/primary")
     await_events(n2, "startup/follower")
-    n2.end()
+    n2.stop()
     n1.set("b", 1)
     n1.set("c", 1)
-    n1.end(kill=True)
+    n1.kill()
     n2.start()
     refusal(n2.redis, "DW.PROMOTE", "HANDOVER")
     dabbawal("promote", n2.resp, "--force")
@@ -109,7 +110,7 @@ def a_forced_promotion_reports_what_the_old_primary_had(n1, n2):
 
 def a_command_that_hangs_blocks_neither_a_switchover_nor_the_shutdown(n1, n2):
     hang = f"sleep 600 & echo $! >{n1.processes.dir}/$DABBAWAL_NODE_NAME.$DABBAWAL_EVENT; wait"
-    start((n1, n2), "--on-role-change", hang, "--on-role-change-timeout", "1h")
+    start_cluster((n1, n2), "--on-role-change", hang, "--on-role-change-timeout", "1h")
     replicate_a_write((n1, n2))
     sleeper = await_("the command", lambda: read(f"{n2.dir}.startup").strip())
     dabbawal("switchover", n1.resp, n2.resp)
@@ -118,8 +119,7 @@ def a_command_that_hangs_blocks_neither_a_switchover_nor_the_shutdown(n1, n2):
     for node in n1, n2:
         node.process.terminate()
     for node in n1, n2:
-        node.process.wait(60)
-        assert node.process.returncode == 0
+        assert node.wait() == 0
     says(audited(n2, "role-hook", "startup"), "was killed", "the daemon is stopping")
     await_("the process group to end", lambda: not is_running(sleeper))
 
@@ -129,15 +129,14 @@ def a_command_that_floods_or_fails_is_logged(flooder, failer):
     failer.start("--on-role-change", "echo first; echo no such zone >&2; exit 3")
     says(audited(flooder, "role-hook", "startup"), "was killed", "it timed out")
     says(audited(failer, "role-hook", "startup"), "failed with exit code 3")
-    await_("the output", lambda: "its output ended with: first no such zone\n" in failer.log())
+    failer.await_log("its output ended with: first no such zone\n")
     assert len(flooder.log()) < 10000
-    for task in pathlib.Path(f"/proc/{flooder.process.pid}/task").iterdir():
-        assert not read(task / "children"), "a zombie"
+    run("pgrep", "--parent", flooder.process.pid, code=1)  # no child is left, not even a zombie
 
 
 def a_failed_command_is_shown_until_it_is_made_up_for(n1, n2):
     broken = pathlib.Path(n1.processes.dir, "broken")
-    start((n1, n2), "--on-role-change", f'[ $DABBAWAL_EVENT != completed ] || [ ! -e {broken} ] || {{ echo secret; exit 7; }}')
+    start_cluster((n1, n2), "--on-role-change", f'[ $DABBAWAL_EVENT != completed ] || [ ! -e {broken} ] || {{ echo secret; exit 7; }}')
     replicate_a_write((n1, n2))
     drill = ("drill", "failover", n1.resp, "--hold", "0")
     await_("a safe drill", lambda: tool(*drill, "--dry-run").returncode == 0)

@@ -6,52 +6,50 @@ dead node must not delay any client.
 usage: haproxy_test.py SOURCE_DIR BUILD_DIR
 """
 
+import contextlib
 import signal
-import socket
 import sys
 import time
 
-SOURCE, BUILD = sys.argv[1:3]
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from balanced import Balanced  # noqa: E402
-from processes import HOST, PATIENCE_S, await_  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from balanced import Balanced
+from nodes import Client, attempt, await_primary, await_settled
+from processes import await_
+from scenes import SOURCE
 
 ATTEMPT_S = 2.5  # HAProxy's own retries at a dead node would take three seconds
 
 
 class Test(Balanced):
     def ask(self, port, words):
-        """The first line of the answer on a connection of its own; "" if there is none."""
+        """Returns the reply on a new connection, or None. Only the way to a node is timed, because a write may wait for the disk."""
         start = time.monotonic()
-        try:
-            with socket.create_connection((HOST, port), PATIENCE_S) as s:
-                s.sendall(words.encode() + b"\r\n")
-                answer = s.makefile("rb").readline().decode().strip()
-        except OSError:
-            answer = ""
-        took = time.monotonic() - start
-        assert took < ATTEMPT_S, f"{words}: a client was held for {took:.1f} s"
-        return answer
+        with contextlib.suppress(OSError), Client(port) as client:
+            attempt(client.call, "PING")
+            took = time.monotonic() - start
+            assert took < ATTEMPT_S, f"{words}: a client was held for {took:.1f} s"
+            return client.ask(*words.split())
+        return None
 
     def change(self, sig):
-        old = self.settled()
-        old["process"].send_signal(sig)
+        old = await_settled(self.nodes)
+        old.process.send_signal(sig)
         start = time.monotonic()
         await_("a write by the next primary",
-               lambda: self.ask(self.writes, f"SET k {sig}") == "+OK" and self.primary() not in (None, old))
+               lambda: self.ask(self.writes, f"SET k {sig}") == "OK" and await_primary(self.nodes) is not old)
         print(f"{signal.Signals(sig).name}: written again by the next primary after {time.monotonic() - start:.2f} s")
-        old["process"].wait(PATIENCE_S)
-        self.start_node(old)
+        old.wait()
+        old.start()
 
     def play(self):
         self.start()
         self.start_haproxy()
-        await_("a write", lambda: self.ask(self.writes, "SET k 1") == "+OK")
-        await_("a follower for reads", lambda: self.ask(self.reads, "SET k 2").startswith("-READONLY"))
+        await_("a write", lambda: self.ask(self.writes, "SET k 1") == "OK")
+        await_("a follower for reads", lambda: str(self.ask(self.reads, "SET k 2")).startswith("READONLY"))
         self.change(signal.SIGTERM)
         self.change(signal.SIGKILL)
-        await_("a read", lambda: self.ask(self.reads, "GET k").startswith("$"))
+        await_("a read", lambda: str(self.ask(self.reads, "GET k")).isdigit())
 
 
-with Test("haproxy", SOURCE, BUILD) as test:
+with Test("haproxy", SOURCE) as test:
     test.play()

@@ -4,36 +4,24 @@ import concurrent.futures
 import os
 import pathlib
 import shutil
-import socket
 import sys
 
-sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
-from common import BUILD, HOST, PATIENCE_S, await_, eventually, freeze, play, tool  # noqa: E402
-from nodes import dabbawal, refusal, says  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Etcd, dabbawal, tool
+from processes import await_, eventually
+from scenes import BUILD, has_lua, play, refusal, says
 
 KEYS = [f"key:{i:04}" for i in range(1000)]
 
 
 def start(node, *flags):
     """Starts the node with a disk that fault() can break."""
-    os.environ.update(LD_PRELOAD=f"{BUILD}/tests/libdwhang.so", **{v: f"{node.dir}.{v}" for v in ("DW_HANG", "DW_HANG_READS", "DW_FAIL_READS")})
+    node.env = {"LD_PRELOAD": f"{BUILD}/tests/libdwhang.so", **{v: str(fault(node, v)) for v in ("DW_HANG", "DW_HANG_READS", "DW_FAIL_READS")}}
     node.start(*flags)
-    del os.environ["LD_PRELOAD"]
 
 
 def fault(node, variable):
     return pathlib.Path(f"{node.dir}.{variable}")
-
-
-def send(node, line):
-    """Sends a command without awaiting its reply."""
-    connection = socket.create_connection((HOST, node.resp), PATIENCE_S)
-    connection.sendall(f"{line}\r\n".encode())
-    return connection
-
-
-def finding(node, name):
-    return await_(f"{name} at {node.name}", lambda: next((f for f in node.status()["findings"] if f["finding"] == name), None))
 
 
 def fill(node):
@@ -49,7 +37,7 @@ def failed_reads(node):
 
 def damage_a_table(node):
     """Overwrites bytes in the largest table file while the node is stopped. Returns its name and former contents."""
-    node.end()
+    node.stop()
     table = max(pathlib.Path(node.dir).glob("store*/*.sst"), key=lambda path: path.stat().st_size)
     intact = table.read_bytes()
     with table.open("r+b") as f:
@@ -67,7 +55,7 @@ def a_damaged_table_is_reported(primary, follower):
     for node, ready in (follower, "503"), (primary, "200"):
         table, _ = damage_a_table(node)
         assert failed_reads(node)
-        says(finding(node, "store-damaged")["what"], table)
+        says(node.await_finding("store-damaged")["what"], table)
         assert node.status()["verdict"]["level"] == "critical"
         says(node.page("/metrics"), 'problem="store-damaged"} 1')
         says(node.page("/readyz"), ready, "damaged")
@@ -78,73 +66,71 @@ def a_damaged_table_is_reported(primary, follower):
 
 
 def damage_is_remembered_until_the_store_is_replaced(primary, follower):
-    def problems():
-        return [p["problem"] for p in follower.status()["problems"]]
-
     primary.start()
     follower.start("--primary", primary.listen)
     fill(primary)
     follower.await_lsn("applied_lsn", primary.set("last", 1))
     table, intact = damage_a_table(follower)
     assert failed_reads(follower)
-    follower.end(kill=True)
+    follower.kill()
     (table,) = pathlib.Path(follower.dir).glob(f"store*/{table}")
     table.write_bytes(intact)  # so that no read at the start can find the damage again
     follower.start()
-    assert "store-damaged" in problems()
-    follower.end()
+    assert "store-damaged" in follower.problems()
+    follower.stop()
     shutil.rmtree(follower.dir)
     follower.start().await_lsn("applied_lsn", primary.set("last", 2))
-    assert "store-damaged" not in problems() and not failed_reads(follower)
+    assert "store-damaged" not in follower.problems() and not failed_reads(follower)
 
 
 def a_failing_read_is_reported_and_a_hung_one_does_not_delay_the_shutdown(node):
     start(node, "--durability", "os", "--pid-file", f"{node.dir}.pid", "--block-cache", "1", "--record-cache", "1",
           "--on-role-change", "if [ $DABBAWAL_EVENT = demoted ]; then exec sleep 20; fi")
     fill(node)
-    node.end()
+    node.stop()
     start(node)
     fault(node, "DW_FAIL_READS").touch()
     refusal(node.redis, "GET", KEYS[100])
     fault(node, "DW_FAIL_READS").unlink()
-    says(finding(node, "store-damaged")["what"], "Input/output error")
+    says(node.await_finding("store-damaged")["what"], "Input/output error")
 
     node.set("last", 1)
     fault(node, "DW_HANG_READS").touch()
-    with send(node, f"GET {KEYS[700]}"):
+    with node.connect().send(f"GET {KEYS[700]}"):
         await_("the read to hang", fault(node, "DW_HANG_READS").read_text)
         for path in "/healthz", "/readyz", "/primary":
             says(node.page(path), "200")
-        node.end()
-    assert node.process.returncode == 0 and not os.path.exists(f"{node.dir}.pid")
+        node.stop()
+    assert not os.path.exists(f"{node.dir}.pid")
     says(node.log(), "stopped without waiting")
     says(node.log().rsplit("ready role=", 1)[1], "command for 'demoted' was killed")
+    node.env = {}
     assert node.start().redis.get("last") == b"1" and not failed_reads(node)
 
 
 def stalled_commits_are_reported_with_their_cause(syncing, waiting, follower, evaluating):
     start(syncing, "--ack-timeout", "10m")
     waiting.start("--mode", "sync", "--ack-timeout", "10m")
-    follower.start("--primary", waiting.listen, "--peer-timeout", "60s")
+    follower.start("--primary", waiting.listen)
     evaluating.start("--script-timeout", "1m", "--ack-timeout", "10m")
     await_("the follower", lambda: waiting.status()["takes_writes"])
     assert [node.status()["commit_stall"] for node in (syncing, waiting)] == ["", ""]
     fault(syncing, "DW_HANG").touch()
-    freeze(follower)
+    follower.freeze()
     stalls = [(syncing, "SET a 1", "syncing", "syncing the log"), (waiting, "SET a 1", "followers", "waiting for followers")]
-    if os.environ.get("DW_LUA") != "OFF":
+    if has_lua():
         stalls.append((evaluating, """EVAL "redis.call('SET', KEYS[1], 1) while true do end" 1 a""", "evaluating", "evaluating a write"))
-    writers = [send(node, command) for node, command, _, _ in stalls]
+    writers = [node.connect().send(command) for node, command, _, _ in stalls]
     for node, _, activity, text in reversed(stalls):
         status = eventually(f"{activity} at {node.name}", node.status, lambda s: s["commit_stall"])
         assert (status["commit_stall"], status["verdict"]["level"], status["takes_writes"]) == (activity, "critical", False), status
         await_(f"'{text}' in the log", lambda n=node, t=text: f"s: the primary is {t}" in n.log())
         if node is evaluating:
-            node.end(kill=True)
+            node.kill()
     says(waiting.page("/primary"), "200", "waiting for followers")
     says(waiting.page("/metrics"), 'problem="commit-stalled"} 1')
     fault(syncing, "DW_HANG").unlink()
-    assert writers[0].recv(100) == b"+OK\r\n"
+    assert writers[0].reply() == "OK"
     await_("the end of the stall", lambda: "no longer stalled" in syncing.log() and syncing.status()["takes_writes"])
     for writer in writers:
         writer.close()
@@ -164,7 +150,7 @@ def protection_is_full_only_if_another_region_can_take_over_with_all_writes(n1, 
     for node, mode, text in (n1, "async", "the primary is in async mode"), (n2, "semi-sync", "a follower is not in sync mode"):
         dabbawal("config", node.resp, f"mode={mode}")
         await_protection("reduced", "not-sync")
-        says(finding(n1, "protection-reduced")["what"], text)
+        says(n1.await_finding("protection-reduced")["what"], text)
         says(dabbawal("drill", "failover", n1.resp, "--dry-run", code=6), "is reduced")
         dabbawal("config", node.resp, "mode=sync")
         await_protection("full", "")
@@ -182,9 +168,9 @@ def protection_is_full_only_if_another_region_can_take_over_with_all_writes(n1, 
         await_protection(state, reason)
     dabbawal("config", n3.resp, "--reset", "priority")
 
-    n3.end()  # n2 alone cannot collect enough votes
+    n3.stop()  # n2 alone cannot collect enough votes
     await_protection("reduced", "no-failover")
-    says(finding(n1, "protection-reduced")["what"], "no node could take over if region west were lost")
+    says(n1.await_finding("protection-reduced")["what"], "no node could take over if region west were lost")
     n3.start(*(flag if flag != "sync" else "async" for flag in n3.flags))
     await_protection("reduced", "not-sync")
     dabbawal("member", "set", n1.resp, "n3", "priority=0")
@@ -202,7 +188,7 @@ def protection_is_reduced_while_automatic_failover_is_off(n1, n2, n3):
         says(node.page("/metrics"), f'state="{state}"}} 1')
         assert node.redis.info()["dw_region_protection"] == state
 
-    etcd = ("--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop")
+    etcd = Etcd(n1.processes).start().coordinator()
     common = ("--peers", f"{n1.listen},{n2.listen},{n3.listen}", "--mode", "sync", "--lease-ttl", "60s", *etcd)
     n1.start("--node-id", 1, "--region", "west", *common)
     n2.start("--node-id", 2, "--region", "east", "--primary", n1.listen, "--priority", 0, *common)
@@ -220,7 +206,7 @@ def protection_is_reduced_while_automatic_failover_is_off(n1, n2, n3):
 def the_status_counts_more_open_erasures_than_it_reads(primary, follower):
     primary.start("--durability", "os")
     follower.start("--primary", primary.listen).await_lsn("applied_lsn", primary.set("a", 1))
-    follower.end()  # it keeps the erasures open
+    follower.stop()  # it keeps the erasures open
     for i in range(300):
         says(refusal(primary.redis, "DW.ERASE", "KEY", f"person:{i}"), "the erasure is recorded")
     erasures = primary.status()["erasures"]
@@ -231,8 +217,7 @@ def health_checks_answer_while_the_metrics_wait_for_the_disk(node):
     start(node, "--durability", "os", "--block-cache", "1", "--record-cache", "1")
     dabbawal("policy", "set", node.resp, "analytics:", "mode=async")
     fill(node)
-    node.process.terminate()
-    node.process.wait()
+    node.stop()
     start(node)
     fault(node, "DW_HANG_READS").touch()
     with concurrent.futures.ThreadPoolExecutor() as pool:

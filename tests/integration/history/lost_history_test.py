@@ -3,24 +3,25 @@
 
 import os
 import shutil
-import subprocess
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/two_phase")
-from clusters import HOST, await_, dabbawal, kill_and_promote, listed, play, refusal, says, start_sync  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from clusters import listed, start_sync
+from nodes import await_failover_ready, dabbawal, kill_and_promote, peers, run
+from processes import await_
+from scenes import play, refusal, says
 
 
 def prepare(node, key, *options):
     """Returns the id."""
-    txn = node.redis.execute_command("DW.TOKEN").decode()
-    pipe = node.redis.pipeline(transaction=False).execute_command("MULTI").execute_command("SET", key, 1)
-    pipe.response_callbacks = {}
-    assert pipe.execute_command("DW.PREPARE", txn, *options).execute()[-1] == [b"OK"]
+    txn = node.call("DW.TOKEN")
+    assert node.pipeline("MULTI", ("SET", key, 1), ("DW.PREPARE", txn, *options))[-1] == ["OK"]
     return txn
 
 
 def decision(node, txn):
-    return node.redis.execute_command("DW.DECISION", txn, node.status()["cluster_id"], "ACCEPTRISK").decode()
+    return node.call("DW.DECISION", txn, node.status()["cluster_id"], "ACCEPTRISK")
 
 
 def history(node):
@@ -29,14 +30,14 @@ def history(node):
 
 
 def take_copy(node):
-    node.end()
-    subprocess.run(["cp", "-a", node.dir, f"{node.dir}.copy"], check=True)
+    node.stop()
+    run("cp", "-a", node.dir, f"{node.dir}.copy")
     node.start()
 
 
 def lose(*some):
     for node in some:
-        node.end(kill=True)
+        node.kill()
         shutil.rmtree(node.dir)
 
 
@@ -46,23 +47,22 @@ def await_copied(source, *some):
 
 
 def a_cluster_that_starts_from_a_copy_knows_it_on_every_node(a, b, c):
-    peers = ",".join(f"{HOST}:{node.listen}" for node in (a, b, c))
-    flags = {node: ("--mode", "sync", "--peers", peers, "--node-id", i + 1) for i, node in enumerate((a, b, c))}
+    flags = {node: ("--mode", "sync", *peers(a, b, c), "--node-id", i + 1) for i, node in enumerate((a, b, c))}
     a.start(*flags[a])
     for node in (b, c):
         node.start(*flags[node], "--primary", a.listen)
-    await_("the followers", lambda: all(n.status()["failover"].startswith("ready") for n in (a, b, c)))
+    await_failover_ready(a, b, c)
     as_decider = ("DECIDER", a.status()["cluster_id"], 0, 2)
     kept = prepare(a, "kept")  # its application decides, so that the test may take any time
     await_copied(a, b, c)
     take_copy(b)
     a.redis.execute_command("DW.COMMIT", kept)
-    unheard = a.redis.execute_command("DW.TOKEN").decode()
+    unheard = a.call("DW.TOKEN")
     lose(a, b, c)
 
     shutil.move(f"{b.dir}.copy", b.dir)
     b.start()
-    b.end()
+    b.stop()
     assert history(b.start()) == ("", True)
     for node in (a, c):
         node.start(*flags[node], "--primary", b.listen)
@@ -75,7 +75,7 @@ def a_cluster_that_starts_from_a_copy_knows_it_on_every_node(a, b, c):
     await_("all nodes to know", lambda: all(history(node) == ("copy", False) for node in (a, b, c)))
     says(dabbawal("status", c.resp), "confirmed writes may be missing")
 
-    await_("a failover to be possible", lambda: all(n.status()["failover"].startswith("ready") for n in (a, b)))
+    await_failover_ready(a, b)
     new = kill_and_promote(c, a, b)
     await_("the follower", lambda: new.status()["takes_writes"])
     assert history(new) == ("copy", False) and decision(new, unheard) == "unknown"
@@ -110,7 +110,7 @@ def a_copy_that_ran_as_the_primary_cannot_vouch_for_an_election(a, b, c):
     other = c if new is b else b
     await_("the new epoch", lambda: other.status()["epoch"] == new.status()["epoch"])
     for node in (new, other):
-        node.end(kill=True)
+        node.kill()
     shutil.rmtree(a.dir)
     shutil.move(f"{a.dir}.copy", a.dir)
     assert history(a.start()) == ("copy", False)
@@ -123,8 +123,8 @@ def an_operator_declares_a_snapshot(node):
     node.start("--mode", "async")
     as_decider = ("DECIDER", node.status()["cluster_id"], 0, 2, "ACCEPTRISK")
     says(dabbawal("declare-copy", node.dir, code=3), "declare-copy")
-    unheard = node.redis.execute_command("DW.TOKEN").decode()
-    node.end()
+    unheard = node.call("DW.TOKEN")
+    node.stop()
     dabbawal("declare-copy", node.dir)
     assert history(node.start()) == ("copy", False) and decision(node, unheard) == "unknown"
     ahead = f"{int(unheard[:8], 16) + 300:08x}{unheard[8:]}"  # by five hours, as if the snapshot's clock were behind
@@ -151,8 +151,8 @@ def transactions_finish_once_the_policy_of_a_lost_site_is_removed(a, b, far):
         dabbawal("member", "set", a.resp, node.status()["node_id"], f"region={region}")
     dabbawal("policy", "set", a.resp, "pay:", "mode=sync", "ack-regions=1")
     first, second = prepare(a, "pay:1"), prepare(a, "pay:2")
-    far.end(kill=True)
-    await_("the loss to be noticed", lambda: sum(f["state"] == "streaming" for f in a.status()["followers"]) == 1)
+    far.kill()
+    a.await_followers(1, counting=False)
     for step in ("DW.COMMIT", "DW.ABORT"):
         says(refusal(a.redis, step, first), "region")
     dabbawal("policy", "remove", a.resp, "pay:")

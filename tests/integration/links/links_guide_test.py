@@ -6,16 +6,14 @@ usage: links_guide_test.py SOURCE_DIR BUILD_DIR
 
 import base64
 import json
-import os
 import pathlib
 import re
-import subprocess
 import sys
 
-import redis
-
-sys.path.insert(0, f"{sys.argv[1]}/tests/integration/recovery")
-from nodes import BUILD, HOST, PATIENCE_S, SOURCE, await_, dabbawal, play, refusal, says  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import dabbawal, run
+from processes import PATIENCE_S, await_
+from scenes import SOURCE, play, refusal, says
 
 GUIDE = pathlib.Path(f"{SOURCE}/docs/guides/multi-primary.md").read_text()
 TUTORIAL, SECURITY = GUIDE.split("\n## Security\n")
@@ -24,15 +22,12 @@ FAST = ("--durability", "os")
 
 def run_blocks(text, mumbai, chennai, kind="sh", **more):
     """A command's output must contain the comment that follows the command."""
-    env = {**os.environ, "PATH": f"{os.path.abspath(BUILD)}:{os.environ['PATH']}", "MUMBAI": f"{HOST}:{mumbai.resp}",
-           "CHENNAI": f"{HOST}:{chennai.resp}", "DATA": chennai.dir, **more}
+    env = {"MUMBAI": mumbai.address, "CHENNAI": chennai.address, "DATA": chennai.dir, **more}
     blocks = re.findall(rf"^```{kind}\n(.*?)^```", text, re.M | re.S)
     assert blocks
     for block in blocks:
-        done = subprocess.run(["timeout", str(PATIENCE_S), "bash", "-eu", "-c", block.replace("sleep 1", "sleep 0.1")], env=env,
-                              cwd=mumbai.processes.dir, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
-        assert done.returncode == 0, f"{block}exit code {done.returncode}: {done.stdout}"
-        says(done.stdout, *re.findall(r"  # (.*)", block))
+        # Unlike the harness, `timeout` also ends the commands that the shell has started.
+        says(run("timeout", PATIENCE_S, "bash", "-eu", "-c", block.replace("sleep 1", "sleep 0.1"), env=env), *re.findall(r"  # (.*)", block))
 
 
 def listed(*words):
@@ -50,7 +45,7 @@ def findings(node):
 def join(a, b):
     for node, remote in (a, b), (b, a):
         dabbawal("link", "add", node.resp, "peer", remote.resp)
-    await_("both links", lambda: all(links(node)["peer"]["state"] == "streaming" for node in (a, b)))
+    await_("both links", lambda: all(node.status()["multi_primary"]["links"][0]["state"] == "streaming" for node in (a, b)))
 
 
 def set_links(verb, *nodes):
@@ -170,9 +165,9 @@ def conflicts_of_any_bytes_are_listed_within_the_users_patterns(a, b):
     await_("the restored field", lambda: b.client(db=3).hget("profile:asha", "") == b"Pune")
 
     a.redis.execute_command("ACL", "SETUSER", "root", "on", ">root-password", "~*", "+@all")
-    root = redis.Redis(HOST, a.resp, username="root", password="root-password", socket_timeout=PATIENCE_S)
+    root = a.client(username="root", password="root-password")
     root.execute_command("ACL", "SETUSER", "clerk", "on", ">clerk-password", "~shop:*", "%R~long:00*", "+@read", "+@write")
-    clerk = redis.Redis(HOST, a.resp, username="clerk", password="clerk-password", socket_timeout=PATIENCE_S)
+    clerk = a.client(username="clerk", password="clerk-password")
     visible = clerk.execute_command("DW.CONFLICTS", "LIST")
     assert [c[7][:7] for c in visible] == [b"shop:1", b"long:00"]
     for words in (("DW.CONFLICTS", "SHOW", hr["id"]), ("DW.CONFLICTS", "RESTORE", hr["id"]), ("DW.CONFLICTS", "RESTORE", visible[1][1]),
@@ -192,10 +187,9 @@ def a_link_logs_in_as_the_guide_says(mumbai, chennai):
     pathlib.Path(f"{mumbai.processes.dir}/link-password").write_text("a password for the link\n")
     (pathlib.Path(mumbai.processes.dir) / "link-password").chmod(0o600)
     run_blocks(SECURITY, mumbai, chennai, DABBAWAL_USER="root", DABBAWAL_PASSWORD="root-password")
-    root = redis.Redis(HOST, chennai.resp, username="root", password="root-password", socket_timeout=PATIENCE_S)
+    root = chennai.client(username="root", password="root-password")
     await_("the remote's order", lambda: root.get(f"order:{mumbai.name}") == b"paid")
 
 
-SCENES = (the_guide_works_and_the_operator_sees_the_links, stock_resolvers_and_mistakes,
-          conflicts_of_any_bytes_are_listed_within_the_users_patterns, a_link_logs_in_as_the_guide_says)
-play(*(scene for scene in SCENES if os.environ.get("DW_SCENE", "") in scene.__name__))
+play(the_guide_works_and_the_operator_sees_the_links, stock_resolvers_and_mistakes,
+     conflicts_of_any_bytes_are_listed_within_the_users_patterns, a_link_logs_in_as_the_guide_says)

@@ -4,21 +4,22 @@ import glob
 import json
 import os
 import shutil
-import socket
 import sys
 import threading
 import time
 
 import redis
 
-sys.path.insert(0, f"{sys.argv[1]}/tests/integration/recovery")
-from nodes import HOST, PATIENCE_S, await_, dabbawal, play, refusal, says  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import dabbawal
+from processes import HOST, await_, eventually
+from scenes import play, refusal, says
 
 FAST = ("--durability", "os")
 
 
 def address(*nodes):
-    return ",".join(f"{HOST}:{node.resp}" for node in nodes)
+    return ",".join(node.address for node in nodes)
 
 
 def link(node, name, remotes, *options):
@@ -34,16 +35,8 @@ def state(node, name):
 
 
 def await_state(node, name, wanted, error=""):
-    def reached():
-        now = state(node, name)
-        return now["state"] == wanted and error in now["error"]
-
-    try:
-        await_(f"link {name} of {node.name} is {wanted} {error}", reached)
-    except BaseException:
-        print(state(node, name))
-        raise
-    return state(node, name)
+    return eventually(f"link {name} of {node.name} to be {wanted} {error}", lambda: state(node, name),
+                      lambda now: now["state"] == wanted and error in now["error"])
 
 
 def data(node, pattern="*"):
@@ -106,8 +99,7 @@ def a_ring_becomes_a_mesh_and_nothing_returns_to_its_origin(a, b, c):
     assert data(a) == data(b) == data(c) and len(data(a)) == 1798
     await_("no lag", lambda: state(a, b.name)["lag_commits"] == 0)
     for node in nodes:  # open links do not hold up a shutdown
-        node.end()
-        assert node.process.returncode == 0
+        node.stop()
 
 
 def a_hub_forwards_within_prefixes_and_commits_stay_atomic(hub, one, two):
@@ -150,7 +142,7 @@ def a_hub_forwards_within_prefixes_and_commits_stay_atomic(hub, one, two):
 
 def links_survive_kills_and_failovers_and_lost_commits_come_back(a1, a2, b):
     a1.start(*FAST)
-    a2.start(*FAST, "--primary", f"{HOST}:{a1.listen}")
+    a2.start(*FAST, "--primary", a1.peer)
     b.start(*FAST)
     a2.await_lsn("applied_lsn", a1.set("first", 1))
     await_("the first rule is accepted", lambda: accepted(a1, "DW.MERGE", "SET", "n:", "counter"))
@@ -162,7 +154,7 @@ def links_survive_kills_and_failovers_and_lost_commits_come_back(a1, a2, b):
     await_state(b, "a", "streaming")
     for victim, writer in ((b, a1), (a1, b)):
         fill(writer, f"{victim.name}:before:", 2000)
-        victim.end(kill=True)
+        victim.kill()
         fill(writer, f"{victim.name}:during:", 200)
         victim.start()
         await_("equal data", lambda: a1.redis.dbsize() == b.redis.dbsize())
@@ -170,13 +162,13 @@ def links_survive_kills_and_failovers_and_lost_commits_come_back(a1, a2, b):
     a2.await_lsn("applied_lsn", a1.set("shared", 1))
     assert state(a2, "b")["state"] == "standby"
 
-    a2.end(kill=True)
+    a2.kill()
     a1.redis.incrby("n:lost", 100)
     a1.redis.set("lost", "only a1 and b have it")
     b.redis.set("merged", "only b and a1 have it")
     await_value(b, "lost", b"only a1 and b have it")  # the exchange goes on with a follower down
     await_value(a1, "merged", b"only b and a1 have it")
-    a1.end(kill=True)
+    a1.kill()
     a2.start()
     dabbawal("promote", address(a2), "--force")
     a2.redis.set("new", "primary")
@@ -186,7 +178,7 @@ def links_survive_kills_and_failovers_and_lost_commits_come_back(a1, a2, b):
     await_("equal data", lambda: data(a2) == data(b))
 
     a2.redis.set("merged", "newer")
-    a1.start(*FAST, "--primary", f"{HOST}:{a2.listen}")
+    a1.start(*FAST, "--primary", a2.peer)
     dabbawal("rejoin", address(a1))
     saved = await_("the saved commits", lambda: glob.glob(f"{a1.dir}/diverged/*.blocks"))
     says(dabbawal("diverged", "replay", saved[0], "--to", address(a2)), 'add 100 to "n:lost"')
@@ -198,7 +190,7 @@ def a_forget_that_a_failover_loses_comes_back_and_shares_are_inherited_once(a1, 
         return {s["cluster"]: s["share"] for s in json.loads(dabbawal("merge", "shares", node.resp, "tea", "--json"))}
 
     a1.start(*FAST)
-    a2.start(*FAST, "--primary", f"{HOST}:{a1.listen}")
+    a2.start(*FAST, "--primary", a1.peer)
     a2.await_lsn("applied_lsn", a1.set("first", 1))
     for node, name in ((a1, "a"), (b.start(*FAST), "b"), (c.start(*FAST), "c")):
         await_("the name is accepted", lambda node=node, name=name: accepted(node, "DW.MERGE", "NAME", name))
@@ -209,14 +201,14 @@ def a_forget_that_a_failover_loses_comes_back_and_shares_are_inherited_once(a1, 
     await_value(a1, "tea", b"300")
     await_("a hears of c", lambda: "c" in shares(a1))
     a2.await_lsn("applied_lsn", a1.set("before", 1))
-    a2.end(kill=True)
+    a2.kill()
 
     dabbawal("merge", "forget", a1.resp, "c", "--force")
     await_state(b, "c", "stopped", "forgotten")
-    a1.end(kill=True)
+    a1.kill()
     a2.start()
     dabbawal("promote", address(a2), "--force")
-    a1.start(*FAST, "--primary", f"{HOST}:{a2.listen}")  # the inheritance waits for a follower
+    a1.start(*FAST, "--primary", a2.peer)  # the inheritance waits for a follower
     dabbawal("rejoin", address(a1))
     await_("the inheritance", lambda: "c" not in shares(a2) and shares(a2) == shares(b))
     assert sum(shares(a2).values()) == 300 and a2.redis.get("tea") == b.redis.get("tea") == b"300"
@@ -248,7 +240,7 @@ def return_after_the_log_is_gone(a, b, *flags):
 
     def log_is_gone():
         if flags:
-            await_("the log is archived", lambda: a.status()["archive"]["archived_lsn"] >= a.status()["commit_lsn"])
+            a.await_archived()
         a.redis.set("filler", os.urandom(200_000))
         return int(min(map(os.path.basename, segments(a)))[:20]) > lsn
 
@@ -279,16 +271,15 @@ def a_link_stops_and_says_why(a, b):
     says(refusal(a.redis, "DW.LINK", "ADD", "x", address(b), "RATE", "-1"), "RATE must be")
     says(refusal(a.redis, "DW.LINK", "ADD", "x", address(b), *["PREFIX", "p"] * 17), "16 prefixes")
     says(refusal(a.redis, "DW.LINK", "PAUSE", "x"), "NOLINK")
-    with socket.create_connection((HOST, a.resp), PATIENCE_S) as raw:
-        raw.sendall(b"DW.LINK PULL nonsense\r\n")
-        says(raw.makefile("rb").read().decode("latin-1"), "link message")
+    with a.connect() as raw:
+        says(raw.send("DW.LINK PULL nonsense").file.read().decode("latin-1"), "link message")
 
     link(a, "self", [a])
     says(refusal(a.redis, "DW.LINK", "ADD", "self", address(b)), "already exists")
     await_state(a, "self", "stopped", "belongs to the cluster that pulls")
     link(a, "b", [b])
     await_state(a, "b", "streaming")
-    b.end(kill=True)
+    b.kill()
     shutil.rmtree(b.dir)
     b.start().redis.set("foreign", 1)
     await_state(a, "b", "stopped", "another cluster")
@@ -304,7 +295,7 @@ def a_link_logs_in_with_a_password_or_a_certificate(a, b):
     b.start(*FAST, "--zstd-level", 0)
     a.redis.mset({"a:1": 1, "b:1": 2, "c:1": 3})
     a.redis.execute_command("ACL", "SETUSER", "root", "on", ">root-password", "~*", "+@all")
-    a.redis = redis.Redis(HOST, a.resp, username="root", password="root-password", socket_timeout=PATIENCE_S)
+    a.redis = a.client(username="root", password="root-password")
     a.redis.execute_command("ACL", "SETUSER", "by-password", "on", f">{secret}", "~a:*", "+@all")
     a.redis.execute_command("ACL", "SETUSER", "by-certificate", "on", "~b:*", "+@link")
 
@@ -471,15 +462,15 @@ def a_home_with_an_open_reservation_does_not_move(a, b):
 
 def merged_changes_meet_the_write_policy_of_their_keys(a, b1, b2):
     a.start(*FAST)
-    peers = ("--mode", "sync", "--peers", f"{HOST}:{b1.listen},{HOST}:{b2.listen}")
+    peers = ("--mode", "sync", "--peers", f"{b1.peer},{b2.peer}")
     b1.start(*FAST, *peers)
-    b2.start(*FAST, *peers, "--primary", f"{HOST}:{b1.listen}")
+    b2.start(*FAST, *peers, "--primary", b1.peer)
     await_("the policy is accepted", lambda: accepted(b1, "DW.POLICY", "SET", "PREFIX", "", "mode=async"))
     b1.redis.execute_command("DW.POLICY", "SET", "PREFIX", "pay:", "mode=sync")
     link(b1, "a", [a])
     a.redis.set("first", 1)
     await_value(b2, "first", b"1")
-    b2.end(kill=True)
+    b2.kill()
     a.redis.set("view", 1)
     await_value(b1, "view", b"1")
     a.redis.set("pay:1", 1)
@@ -492,12 +483,11 @@ def merged_changes_meet_the_write_policy_of_their_keys(a, b1, b2):
     await_value(b2, "pay:1", b"1")
 
 
-SCENES = (a_ring_becomes_a_mesh_and_nothing_returns_to_its_origin, a_hub_forwards_within_prefixes_and_commits_stay_atomic,
-          links_survive_kills_and_failovers_and_lost_commits_come_back, a_link_whose_log_is_gone_reads_the_archive,
-          a_link_without_log_or_archive_copies_only_what_differs,
-          a_link_stops_and_says_why, a_link_logs_in_with_a_password_or_a_certificate,
-          orders_pass_a_catalogue_that_has_a_bandwidth_limit, every_way_to_increment_adds_up_between_encrypted_clusters,
-          the_last_write_of_a_transaction_to_each_key_arrives, merged_changes_meet_the_write_policy_of_their_keys,
-          small_writes_that_conflict_with_large_values_do_not_stop_a_link, a_link_that_cannot_work_links_nothing,
-          a_forget_that_a_failover_loses_comes_back_and_shares_are_inherited_once, a_home_with_an_open_reservation_does_not_move)
-play(*(scene for scene in SCENES if os.environ.get("DW_SCENE", "") in scene.__name__))
+play(a_ring_becomes_a_mesh_and_nothing_returns_to_its_origin, a_hub_forwards_within_prefixes_and_commits_stay_atomic,
+     links_survive_kills_and_failovers_and_lost_commits_come_back, a_link_whose_log_is_gone_reads_the_archive,
+     a_link_without_log_or_archive_copies_only_what_differs,
+     a_link_stops_and_says_why, a_link_logs_in_with_a_password_or_a_certificate,
+     orders_pass_a_catalogue_that_has_a_bandwidth_limit, every_way_to_increment_adds_up_between_encrypted_clusters,
+     the_last_write_of_a_transaction_to_each_key_arrives, merged_changes_meet_the_write_policy_of_their_keys,
+     small_writes_that_conflict_with_large_values_do_not_stop_a_link, a_link_that_cannot_work_links_nothing,
+     a_forget_that_a_failover_loses_comes_back_and_shares_are_inherited_once, a_home_with_an_open_reservation_does_not_move)

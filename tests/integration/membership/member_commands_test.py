@@ -3,30 +3,21 @@
 
 import json
 import pathlib
-import signal
-import socket
 import sys
 
-sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
-from common import HOST, PATIENCE_S, await_, freeze, leave_in_doubt, play, pretender, start, tool, with_status  # noqa: E402
-from nodes import dabbawal, free_ports, refusal, says  # noqa: E402
-
-
-def address(node):
-    return f"{HOST}:{node.listen}"
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Etcd, dabbawal, start_cluster, tool
+from processes import HOST, PATIENCE_S, await_, free_ports
+from scenes import leave_in_doubt, play, pretender, refusal, says, with_status
 
 
 def states(node):
     return {m["name"] or m["address"]: m["state"] for m in node.status()["membership"]["members"]}
 
 
-def await_followers(primary, count):
-    await_(f"{count} followers", lambda: sum(f["state"] == "streaming" and f["counts"] for f in primary.status()["followers"]) == count)
-
-
-def start_cluster(cluster, *flags):
-    start(cluster, "--mode", "sync", *flags)
-    await_followers(cluster[0], len(cluster) - 1)
+def start_sync(cluster, *flags):
+    start_cluster(cluster, "--mode", "sync", *flags)
+    cluster[0].await_followers(len(cluster) - 1)
     for node in cluster[1:]:
         await_("the primary to be known", lambda n=node: len(n.status()["members"]) == len(cluster))
 
@@ -61,7 +52,7 @@ def bad_input_changes_nothing(n1, old):
                         (("cluster", "set", n1.resp, "acks=1", "on-region-loss=stop"), "is not wait or continue"),
                         (("cluster", "set", n1.resp, "acks=1", "region-timeout=soon"), "is not a duration")):
         says(dabbawal(*words, code=2), text)
-    for words, text in ((("member", "add", n1.resp, n1.resp), f"give its --listen address instead ({address(n1)})"),
+    for words, text in ((("member", "add", n1.resp, n1.resp), f"give its --listen address instead ({n1.peer})"),
                         (("member", "remove", n1.resp, "nobody"), "no member has the name"),
                         (("member", "remove", n1.resp, "n1"), "the last voter"),
                         (("member", "set", n1.resp, "n1", "region=two words"), "without spaces"),
@@ -70,10 +61,10 @@ def bad_input_changes_nothing(n1, old):
         says(dabbawal(*words, code=1), text)
     for words, text in ((("ADD",), "wrong number of arguments"),
                         (("ADD", "x" * 64), "at most 63 bytes"),
-                        (("ADD", address(old) + "\0"), "must be text"),
-                        (("ADD", f"me:secret@{address(old)}"), "must not contain '@'"),
-                        (("ADD", address(old), "TIMEOUT"), "the options are"),
-                        (("ADD", address(old), "TIMEOUT", 0), "the options are"),
+                        (("ADD", old.peer + "\0"), "must be text"),
+                        (("ADD", f"me:secret@{old.peer}"), "must not contain '@'"),
+                        (("ADD", old.peer, "TIMEOUT"), "the options are"),
+                        (("ADD", old.peer, "TIMEOUT", 0), "the options are"),
                         (("SET", "n1", "colour", "red"), "is not a setting")):
         says(refusal(n1.redis, "DW.MEMBER", *words), text)
     with pretender(old.resp, with_status(b'{"role":"primary","node_id":"1"}')):
@@ -90,39 +81,39 @@ def one_node_grows_to_three(n1, n2, n3):
     says(dabbawal("member", "list", n1.resp), "version 0 (from --peers): 1 voter")
     n2.start("--name", "n2", "--primary", n1.listen, "--priority", 7)
     says(dabbawal("member", "add", n1.resp, n2.listen), "OK version=", "n2 is a voter")
-    audited(n1, event="membership", what=f"dw.member|add {address(n2)}", via="resp", why=None)
+    audited(n1, event="membership", what=f"dw.member|add {n2.peer}", via="resp", why=None)
     audited(n1, event="membership", what="gets its vote", via="node")
     says(dabbawal("member", "add", n2.resp, n2.listen), "is already a voter")
 
     dabbawal("member", "add", n2.resp, n3.listen, "--no-wait")
     says(dabbawal("member", "add", n2.resp, n3.listen, "--timeout", "100ms", code=1),
-         "has answered the primary", "Check that the node runs", f"dabbawal member remove {HOST}:{n2.resp} {address(n3)}")
-    says(dabbawal("status", n1.resp), "2 voters, 1 learner", f"at {address(n3)} is a learner")
+         "has answered the primary", "Check that the node runs", f"dabbawal member remove {n2.address} {n3.peer}")
+    says(dabbawal("status", n1.resp), "2 voters, 1 learner", f"at {n3.peer} is a learner")
     assert [n1.metric(f"membership_{name}") for name in ("voters", "learners", "pending")] == [[2], [1], [0]]
     n3.start("--name", "n3", "--primary", n1.listen)
     says(dabbawal("member", "add", n1.resp, n3.listen), "n3 is a voter")
 
     dabbawal("member", "set", n3.resp, n3.status()["node_id"], "priority=0")
-    dabbawal("member", "set", n3.resp, address(n3), "region=delhi")
+    dabbawal("member", "set", n3.resp, n3.peer, "region=delhi")
     n1.redis.execute_command("DW.CLUSTER", "set", "ACKS", 2)
     version = n1.metric("membership_version")[0]
     await_("n2 to have it", lambda: (m := n2.status()["membership"])["version"] == version and not m["pending"])
     listed = json.loads(dabbawal("member", "list", n2.resp, "--json"))
     assert listed == n2.status()["membership"] and (listed["acks"], listed["voters"], listed["learners"]) == (2, 3, 0), listed
     rows = [line.split() for line in dabbawal("member", "list", n2.resp).splitlines()[2:]]
-    assert rows == [[n.name, "voter", address(n), f"{HOST}:{n.resp}", region, priority, n.status()["node_id"]]
+    assert rows == [[n.name, "voter", n.peer, n.address, region, priority, n.status()["node_id"]]
                     for n, region, priority in ((n1, "pune", "100"), (n2, "-", "7"), (n3, "delhi", "0"))], rows
     assert len({m["incarnation"] for m in listed["members"]} - {None}) == 3, listed
-    says(refusal(n2.redis, "DW.MEMBER", "REMOVE", "n1"), f"primary={HOST}:{n1.resp}")
+    says(refusal(n2.redis, "DW.MEMBER", "REMOVE", "n1"), f"primary={n1.address}")
 
 
 def a_wrong_address_is_explained_and_taken_back(n1, n2, other):
-    start_cluster((n1, n2))
+    start_sync((n1, n2))
     other.start()
     says(dabbawal("member", "add", n1.resp, other.resp, code=1), "is a client port", "dabbawal member remove")
-    dabbawal("member", "remove", n1.resp, f"{HOST}:{other.resp}")
+    dabbawal("member", "remove", n1.resp, other.address)
     alias = f"localhost:{n2.listen}"
-    says(dabbawal("member", "add", n1.resp, alias, code=1), f"like the member at {address(n2)}")
+    says(dabbawal("member", "add", n1.resp, alias, code=1), f"like the member at {n2.peer}")
     n1.set("a", 1)
     dabbawal("member", "remove", n1.resp, alias)
     assert states(n1) == {"n1": "voter", "n2": "voter"}
@@ -152,21 +143,21 @@ def changes_need_the_admin_permission(n1):
 
 
 def a_pending_change_blocks_others_until_it_is_forced(n1, n2, n3):
-    start_cluster((n1, n2, n3))
+    start_sync((n1, n2, n3))
     dabbawal("cluster", "set", n1.resp, "acks=2")
     await_("an idle log", lambda: (s := n1.status())["written_lsn"] == s["commit_lsn"])
-    freeze(n3)
+    n3.freeze()
     says(dabbawal("member", "set", n1.resp, "n2", "priority=1", "--timeout", "1s", code=1), "The outcome is unknown")
     audited(n1, event="membership", what="priority 1", why="in doubt")
     says(dabbawal("member", "list", n1.resp), "CHANGE PENDING")
     assert n1.metric("membership_pending") == [1]
     says(dabbawal("member", "set", n1.resp, "n2", "priority=2", "--timeout", "100ms", code=1), "LOCKED", "--force")
     audited(n1, event="membership", what="priority 2", why="refused")
-    n3.process.send_signal(signal.SIGCONT)
+    n3.thaw()
     await_("the commit", lambda: n1.metric("membership_pending") == [0])
 
-    n3.end(kill=True)
-    await_followers(n1, 1)
+    n3.kill()
+    n1.await_followers(1)
     says(dabbawal("cluster", "set", n2.resp, "acks=1", code=1), "NOREPLICAS", "second primary")
     dabbawal("cluster", "set", n2.resp, "acks=1", "--force")
     audited(n1, event="membership", what="dw.cluster|set acks 1 FORCE", why=None)
@@ -174,10 +165,10 @@ def a_pending_change_blocks_others_until_it_is_forced(n1, n2, n3):
 
 
 def a_forced_change_says_what_it_still_waits_for(n1, n2, n3):
-    start_cluster((n1, n2, n3))
+    start_sync((n1, n2, n3))
     dabbawal("cluster", "set", n1.resp, "acks=1")
-    freeze(n2)
-    freeze(n3)
+    n2.freeze()
+    n3.freeze()
     leave_in_doubt(n1)
     says(dabbawal("member", "remove", n1.resp, "n2", "--force", "--timeout", "1s", code=1), "remove them with --force too")
     dabbawal("member", "remove", n1.resp, "n3", "--force")
@@ -187,7 +178,7 @@ def a_forced_change_says_what_it_still_waits_for(n1, n2, n3):
 def a_voter_with_a_wrong_address_cannot_vote(n1, n2, n3):
     def failover():
         return n1.status()["failover"]
-    start_cluster((n1, n2, n3), "--peer-timeout", "1s")
+    start_sync((n1, n2, n3), "--peer-timeout", "1s")
     (unused,) = free_ports(1)
     says(dabbawal("member", "set", n1.resp, "n3", f"address={n2.listen}", code=1), "swapped addresses")
     await_("the change", lambda: tool("member", "set", n1.resp, "n3", f"address={unused}").returncode == 0)
@@ -229,12 +220,12 @@ def remove_the_primary(n1, n2, n3):
 
 
 def the_primary_is_removed_after_a_switchover(n1, n2, n3):
-    start_cluster((n1, n2, n3))
-    n3.end()
-    await_followers(n1, 1)
+    start_sync((n1, n2, n3))
+    n3.stop()
+    n1.await_followers(1)
     says(dabbawal("member", "remove", n1.resp, "n1", code=1), "NOREPLICAS")
     n3.start()
-    await_followers(n1, 2)
+    n1.await_followers(2)
     dabbawal("member", "set", n1.resp, "n2", "priority=0")
     dabbawal("config", n3.resp, "priority=0")
     await_("n3 to list both", lambda: [m["priority"] for m in n3.status()["membership"]["members"]].count(0) == 2)
@@ -245,18 +236,18 @@ def the_primary_is_removed_after_a_switchover(n1, n2, n3):
 
 
 def the_primary_is_removed_under_etcd(n1, n2, n3):
-    etcd = ("--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop", "--lease-ttl", "60s")
-    start_cluster((n1, n2, n3), *etcd)
-    with socket.create_connection((HOST, n1.resp), PATIENCE_S) as subscriber:
-        subscriber.sendall(b"SUBSCRIBE news\r\n")
+    etcd = Etcd(n1.processes).start().node_flags()
+    start_sync((n1, n2, n3), *etcd)
+    with n1.connect() as subscriber:
+        subscriber.send("SUBSCRIBE news")
         remove_the_primary(n1, n2, n3)
-        says(subscriber.makefile().read(), "news")  # returns when the removed node disconnects its subscribers
+        says(subscriber.file.read().decode(), "news")  # returns when the removed node disconnects its subscribers
     await_("n3 to hold the lease", lambda: n3.status()["coordinator"]["leader"] == "3")
 
 
 def a_voter_without_etcd_does_not_succeed_the_primary(n1, n2, n3):
-    etcd = ("--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop", "--lease-ttl", "60s")
-    start_cluster((n1, n2), *etcd)
+    etcd = Etcd(n1.processes).start().node_flags()
+    start_sync((n1, n2), *etcd)
     n3.start("--name", "n3", "--mode", "sync", "--primary", n1.listen, "--priority", 200)
     dabbawal("member", "add", n1.resp, n3.listen)
     says(dabbawal("member", "remove", n1.resp, "n1"), "switching over to n2", "OK version=")
@@ -291,16 +282,9 @@ def settings_are_lowered_first_and_raised_last(node):
         assert b"continue" in heard[-1]
 
 
-def finding(node, name):
-    return await_(name, lambda: next((f for f in node.status()["findings"] if f["finding"] == name), None))
-
-
 def start_regions(cluster, regions, *flags):
-    peers = ",".join(str(n.listen) for n in cluster)
-    for node, region in zip(cluster, regions, strict=True):
-        role = () if node is cluster[0] else ("--primary", cluster[0].listen)
-        node.start("--node-id", node.name[1:], "--name", node.name, "--mode", "sync", "--peers", peers, "--region", region, *role, *flags)
-    await_followers(cluster[0], len(cluster) - 1)
+    start_cluster(cluster, "--mode", "sync", *flags, own=lambda node: ("--region", regions[cluster.index(node)]))
+    cluster[0].await_followers(len(cluster) - 1)
 
 
 def the_primary_is_recorded_under_its_advertised_address(n1):
@@ -312,9 +296,9 @@ def the_primary_is_recorded_under_its_advertised_address(n1):
 
 def a_lost_region_blocks_writes_and_is_named(n1, n2, n3, n4):
     start_regions((n1, n2, n3), ("pune", "pune", "delhi"), "--prefer-region", "delhi")
-    says(finding(n1, "regions-unused")["advice"], "ack-regions=1")
-    switchover = f"dabbawal switchover {HOST}:{n1.resp} {HOST}:{n3.resp}"
-    await_("the way back to delhi", lambda: finding(n1, "outside-preferred-region")["commands"] == [switchover])
+    says(n1.await_finding("regions-unused")["advice"], "ack-regions=1")
+    switchover = f"dabbawal switchover {n1.address} {n3.address}"
+    await_("the way back to delhi", lambda: n1.await_finding("outside-preferred-region")["commands"] == [switchover])
     dabbawal("member", "set", n2.resp, "n3", "max-lag=1 min")
     says(dabbawal("member", "list", n1.resp), "MAX LAG", "60.0 s")
     assert sorted(n1.metric("follower_max_lag_seconds")) == [0, 60]
@@ -331,28 +315,28 @@ def a_lost_region_blocks_writes_and_is_named(n1, n2, n3, n4):
     says(dabbawal("status", n1.resp), "ack-regions 1, on-region-loss wait", "protection full", "delhi: voters 1, connected 1, in sync")
     n4.start("--name", "n4", "--mode", "sync", "--primary", n1.listen)
     says(dabbawal("member", "add", n1.resp, n4.listen, code=1), "has no region")
-    finding(n1, "learner-no-region")
-    dabbawal("member", "remove", n1.resp, address(n4))
+    n1.await_finding("learner-no-region")
+    dabbawal("member", "remove", n1.resp, n4.peer)
     await_("the doctor", lambda: "other region" in tool("doctor", n1.resp, "--restart", "n3").stdout)
 
-    n3.end(kill=True)
-    says(finding(n1, "region-lost")["what"], "region delhi")
+    n3.kill()
+    says(n1.await_finding("region-lost")["what"], "region delhi")
     await_("the problem", lambda: "no voter is connected in delhi" in n1.page("/primary"))
     says(refusal(n1.redis, "SET", "a", 1), "region")
     assert (n1.metric("region_blocked"), n1.metric("takes_writes"), n1.redis.info()["dw_region_blocked"]) == ([1], [0], 1)
 
 
 def reduced_protection_is_shown_and_wait_counts_no_absent_follower(n1, n2):
-    etcd = ("--coordinator", f"etcd://{HOST}:{n1.processes.start_etcd()}", "--cluster-name", "shop", "--lease-ttl", "60s")
+    etcd = Etcd(n1.processes).start().node_flags()
     start_regions((n1, n2), ("pune", "delhi"), *etcd)
     dabbawal("cluster", "set", n1.resp, "ack-regions=1", "on-region-loss=continue", "region-timeout=500ms")
     await_("full protection", lambda: n1.redis.info()["dw_region_protection"] == "full")
-    freeze(n2)
+    n2.freeze()
     client = n1.client().client()
     client.execute_command("DW.MODE", "DEFAULT", "TIMEOUT", 1000 * PATIENCE_S)
     client.set("alone", 1)
     assert client.execute_command("WAIT", 1, 1) == 0
-    says(finding(n1, "protection-reduced")["what"], "Region delhi is out of sync")
+    says(n1.await_finding("protection-reduced")["what"], "Region delhi is out of sync")
     says(dabbawal("status", n1.resp), "protection reduced", "OUT OF SYNC")
     says(n1.page("/metrics"), 'state="reduced"} 1', 'voter_region="delhi"} 0')
     await_("the reason why no node could take over", lambda: "in sync" in n1.status()["failover"])

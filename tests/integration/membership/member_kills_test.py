@@ -6,44 +6,25 @@ usage: member_kills_test.py SOURCE_DIR BUILD_DIR [SEED]
 # test: coverage
 
 import contextlib
-import json
-import os
+import itertools
 import random
-import signal
 import sys
 import threading
 import time
 
-import redis
-
-SOURCE, BUILD = sys.argv[1:3]
 SEED = int(sys.argv[3]) if sys.argv[3:] else random.randrange(1 << 32)
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Etcd, Node, Refused, attempt, peers  # noqa: E402
+from processes import Processes, await_  # noqa: E402
+from scenes import BUILD  # noqa: E402
 
 WRITERS = 3
 DOWNTIME_S = 3  # the longest time that a killed node stays down, because some changes cannot finish without it
 
 
-class Node:
-    def __init__(self, number):
-        self.number, self.name = number, f"n{number}"
-        listen, self.port = free_ports(2)
-        self.listen, self.client = f"{HOST}:{listen}", f"{HOST}:{self.port}"
-        self.process, self.command = None, None
-
-    def connect(self, timeout_s=2):
-        return redis.Redis(HOST, self.port, socket_timeout=timeout_s)
-
-    def status(self):
-        """Returns {} if the node does not answer."""
-        with contextlib.suppress(redis.RedisError), self.connect() as client:
-            return json.loads(client.execute_command("DW.STATUS"))
-        return {}
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
+def status(node):
+    """Returns {} if the node does not answer."""
+    return attempt(node.status) or {}
 
 
 class Writer(threading.Thread):
@@ -51,42 +32,40 @@ class Writer(threading.Thread):
 
     def __init__(self, number, nodes):
         super().__init__(daemon=True)
-        self.number, self.clients = number, [node.connect() for node in nodes]
+        self.number, self.nodes = number, nodes
         self.acknowledged, self.stopping = [], threading.Event()
 
     def run(self):
-        attempts, at = 0, 0
-        while not self.stopping.wait(0.002):
-            attempts += 1
-            key = f"w{self.number}-{attempts}"
-            try:
-                self.clients[at].set(key, key)
-                self.acknowledged.append(key)
-            except redis.RedisError:
-                at = (at + 1) % len(self.clients)
+        attempts = 0
+        for node in itertools.cycle(self.nodes):
+            if self.stopping.wait(0.002):
+                return
+            with contextlib.suppress(OSError, Refused), node.connect(timeout_s=2) as client:  # a timeout only moves it to the next node
+                while not self.stopping.wait(0.002):
+                    attempts += 1
+                    key = f"w{self.number}-{attempts}"
+                    client.call("SET", key, key)
+                    self.acknowledged.append(key)
 
 
 class Cluster(Processes):
     def __init__(self):
         super().__init__("members")
         self.random = random.Random(SEED)
-        self.nodes = [Node(number) for number in range(1, 7)]
+        self.nodes = [Node(self, f"n{number}", role="primary" if number == 1 else "follower") for number in range(1, 7)]
         self.members = self.nodes[:3]
         self.writers = [Writer(number, self.nodes) for number in range(WRITERS)]
         self.victims, self.etcd = [], None
 
     def start(self, node):
         """A node keeps its first options, so its --peers and --acks become outdated."""
-        node.command = node.command or (
-            f"{BUILD}/dabbawal-{'primary' if node.number == 1 else 'follower'}", f"--data={self.dir}/{node.name}",
-            f"--name={node.name}", f"--listen={node.listen}", f"--resp={node.client}", "--mode=sync", "--acks=1",
-            f"--peers={','.join(member.listen for member in self.members)}", f"--coordinator=etcd://{HOST}:{self.etcd}",
-            "--lease-ttl=3s", "--renew-interval=200ms", "--candidate-wait=200ms", "--failover-cooldown=0",
-            "--max-failovers-per-hour=0", "--cluster-name=shop", f"--node-id={node.number}")
-        node.process = self.run(node.name, *node.command)
+        node.flags = node.flags or (
+            f"--node-id={node.name[1:]}", f"--name={node.name}", "--mode=sync", "--acks=1", *peers(*self.members), *self.etcd.coordinator(),
+            "--lease-ttl=3s", "--renew-interval=200ms", "--candidate-wait=200ms", "--failover-cooldown=0", "--max-failovers-per-hour=0")
+        node.start(wait=False)
 
     def primary(self):
-        return next((node for node in self.nodes if node.status().get("writable")), None)
+        return next((node for node in self.nodes if status(node).get("writable")), None)
 
     def acknowledged(self):
         return sum(len(writer.acknowledged) for writer in self.writers)
@@ -94,15 +73,15 @@ class Cluster(Processes):
     def await_healthy(self):
         def healthy():
             for node in self.members:
-                assert node.process.poll() is None, f"{node.name} has exited"
-            following = sum(node.status().get("primary_state") == "streaming" for node in self.members)
+                assert node.is_running(), f"{node.name} has exited"
+            following = sum(status(node).get("primary_state") == "streaming" for node in self.members)
             return following == len(self.members) - 1 and self.primary()
         before = self.acknowledged()
         await_("acknowledged writes", lambda: self.acknowledged() > before + 20)
         return await_("a primary that all members follow", healthy)
 
     def cli(self, node, group, verb, argument):
-        return self.run("cli", f"{BUILD}/dabbawal", group, verb, node.client, argument, "--timeout=3s")
+        return self.run("cli", f"{BUILD}/dabbawal", group, verb, node.address, argument, "--timeout=3s")
 
     def choose_victim(self, primary, subject):
         """Each kind of victim is chosen once in three changes."""
@@ -115,15 +94,15 @@ class Cluster(Processes):
         """Suspends the followers, so that a record stays pending until the kill. Returns the command's process."""
         followers = [node for node in self.members if node is not primary]
         for node in followers:
-            os.kill(node.process.pid, signal.SIGSTOP)
+            node.freeze()
         command = self.cli(primary, *words)
         until = time.monotonic() + 0.3  # The first change and a switchover need the followers before they log a record.
-        while time.monotonic() < until and not primary.status().get("membership", {}).get("pending"):
+        while time.monotonic() < until and not status(primary).get("membership", {}).get("pending"):
             time.sleep(0.005)
         victim.kill()
         for node in followers:
             if node is not victim:
-                os.kill(node.process.pid, signal.SIGCONT)
+                node.thaw()
         return command
 
     def kill_at_random(self, primary, victim, words):
@@ -140,14 +119,14 @@ class Cluster(Processes):
         print(f"{' '.join(words)}: primary {primary.name}, {kill.__name__} {victim.name}", flush=True)
         command = kill(primary, victim, words)
         restart_at = time.monotonic() + self.random.choice((0, DOWNTIME_S))
-        wanted = sorted((node.listen, "voter") for node in members)
+        wanted = sorted((node.peer, "voter") for node in members)
 
         def done():
             nonlocal command
-            if victim.process.poll() is not None and time.monotonic() >= restart_at:
+            if not victim.is_running() and time.monotonic() >= restart_at:
                 self.start(victim)
             primary = self.primary()
-            seen = primary and primary.status().get("membership")
+            seen = primary and status(primary).get("membership")
             if not seen or seen["pending"]:
                 return False
             if sorted((m["address"], m["state"]) for m in seen["members"]) == wanted and seen["acks"] == acks:
@@ -157,31 +136,30 @@ class Cluster(Processes):
             return False
         await_(" ".join(words), done)
         command.kill()
-        if victim.process.poll() is not None:
+        if not victim.is_running():
             self.start(victim)
         self.members = members
 
     def add(self, node, acks):
         self.start(node)
-        await_(f"{node.name} answers", node.status)
-        self.change(("member", "add", node.listen), node, [*self.members, node], acks)
+        node.await_ready()
+        self.change(("member", "add", node.peer), node, [*self.members, node], acks)
 
     def remove(self, node, acks):
-        self.change(("member", "remove", node.listen), node, [m for m in self.members if m is not node], acks)
+        self.change(("member", "remove", node.peer), node, [m for m in self.members if m is not node], acks)
 
     def set_acks(self, acks):
         self.change(("cluster", "set", f"acks={acks}"), None, self.members, acks)
 
 
 def missing_keys(node, keys):
-    with node.connect(PATIENCE_S) as client:
-        return [key for key, value in zip(keys, client.mget(keys), strict=True) if value != key.encode()]
+    return [key for key, value in zip(keys, node.call("MGET", *keys), strict=True) if value != key]
 
 
 def main():
     print(f"seed {SEED}", flush=True)
     with Cluster() as cluster:
-        cluster.etcd = cluster.start_etcd()
+        cluster.etcd = Etcd(cluster).start()
         for node in cluster.members:
             cluster.start(node)
         for writer in cluster.writers:

@@ -5,18 +5,15 @@ usage: fenced_writes_test.py SOURCE_DIR BUILD_DIR
 """
 # test: asan lua seconds=60
 
-import json
 import re
 import select
-import signal
-import subprocess
 import sys
 
-SOURCE, BUILD = sys.argv[1:3]
-sys.path.insert(0, f"{SOURCE}/tests/support")
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 
-import redis  # noqa: E402
-from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+from nodes import Client, Node, attempt, dabbawal, peers
+from processes import HOST, await_, free_ports
+from scenes import play
 
 LATER_S, LATER_MS = 4000000000, 4000000000000
 SCRIPT = "redis.call('SET',KEYS[1],'v')"
@@ -67,76 +64,38 @@ def samples(text):
     return [sample.strip() for sample in re.split(r"[|\n]", text) if sample.strip()]
 
 
-class Daemon:
-    def __init__(self, processes, name):
-        self.processes, self.name, self.options = processes, name, ()
-        self.listen, self.resp, self.http = free_ports(3)
-        self.log_in(None)
-
-    def log_in(self, password):
-        self.password = password
-        self.client = redis.Redis(HOST, self.resp, password=password, socket_timeout=PATIENCE_S)
-        self.client.response_callbacks.clear()
-
-    def start(self, primary):
-        program = [f"{BUILD}/dabbawal-follower", f"--primary={primary.listen}"] if primary is not self else [f"{BUILD}/dabbawal-primary"]
-        self.process = self.processes.run(self.name, *program, f"--data={self.processes.dir}/{self.name}", f"--listen={self.listen}",
-                                          f"--resp={self.resp}", f"--http={self.http}", *self.options)
-        await_(f"{self.name} to start", lambda: self.attempt("PING"))
-
-    def call(self, *words):
-        return self.client.execute_command(*words)
-
-    def attempt(self, *words):
-        try:
-            return self.call(*words)
-        except redis.RedisError:
-            self.client.connection_pool.disconnect()
-            return None
-
-    def status(self):
-        return json.loads(self.call("DW.STATUS"))
-
-    def send(self, commands):
-        """Returns a connection on which only the last command is unanswered."""
-        connection = redis.Connection(HOST, self.resp, password=self.password, socket_timeout=PATIENCE_S)
-        for words in commands[:-1]:
-            connection.send_command(*words)
-            connection.read_response()
-        connection.send_command(*commands[-1])
-        return connection
+def send(node, commands):
+    """Returns a connection on which only the last command is unanswered."""
+    connection = node.connect()
+    connection.pipeline(*commands[:-1])
+    return connection.send(commands[-1])
 
 
 def raw_reply(connection):
-    """The client library would cut the code off some errors."""
-    with connection._sock.makefile("rb") as replies:
-        line = replies.readline().decode(errors="replace").strip()
-    connection.disconnect()
-    return line
+    with connection:
+        return connection.raw().decode(errors="replace").strip()
 
 
 class Cluster:
     """Each write needs both followers, so it waits while the third node is frozen, and the second node has it."""
 
     def __init__(self, processes, *more):
-        self.primary, self.next, self.third = nodes = [Daemon(processes, name) for name in ("n1", "n2", "n3")]
-        self.keys, self.unused, self.far = 0, f"{HOST}:{free_ports(1)[0]}", Daemon(processes, "far")
+        self.primary, self.next, self.third = nodes = [Node(processes, name) for name in ("n1", "n2", "n3")]
+        self.keys, self.unused, self.far = 0, f"{HOST}:{free_ports(1)[0]}", Node(processes, "far")
         for number, node in enumerate(nodes, 1):
-            peers = ",".join(str(other.listen) for other in nodes if other is not node)
-            node.options = (f"--node-id={number}", "--mode=sync", "--acks=2", "--ack-timeout=300s", "--peer-timeout=300s",
-                            f"--peers={peers}", *more)
-            node.start(self.primary)
+            node.follows = None if node is self.primary else self.primary
+            node.start(f"--node-id={number}", "--mode=sync", "--acks=2", "--ack-timeout=300s", "--peer-timeout=300s", *peers(*nodes), *more)
         self.await_writes()
 
     def await_writes(self):
-        await_("a write", lambda: self.primary.attempt("SET", "ready", "yes"))
+        await_("a write", lambda: attempt(self.primary.call, "SET", "ready", "yes"))
 
     def call(self, *words):
         return self.primary.call(*words)
 
     def prepare(self, *options):
         token = self.call("DW.TOKEN")
-        assert not raw_reply(self.primary.send([["MULTI"], ["SET", token, "v"], ["DW.PREPARE", token, *options]])).startswith("-")
+        assert not raw_reply(send(self.primary, [["MULTI"], ["SET", token, "v"], ["DW.PREPARE", token, *options]])).startswith("-")
         return token
 
     def value_of(self, word):
@@ -156,12 +115,12 @@ class Cluster:
 
     def conflict(self):
         first = self.call("DW.CONFLICTS", "LIST")[0]
-        return first[first.index(b"id") + 1]
+        return first[first.index("id") + 1]
 
     def position(self):
         self.call("DW.FEED", "CREATE", "later")
-        entry = next(entry for entry in self.call("DW.FEED", "CONSUMERS") if b"later" in entry)
-        return entry[entry.index(b"position") + 1]
+        entry = next(entry for entry in self.call("DW.FEED", "CONSUMERS") if "later" in entry)
+        return entry[entry.index("position") + 1]
 
     def commands_of(self, sample):
         """Fills the sample's keys, and returns its commands as lists of words."""
@@ -179,25 +138,25 @@ class Cluster:
     def fence(self, prepared):
         """Fences the primary while the commands wait. Returns each one's reply, and the last LSN before it."""
         old, waiting = self.primary, []
-        self.third.process.send_signal(signal.SIGSTOP)
+        self.third.freeze()
         for commands in prepared:
             before = old.status()["written_lsn"]
-            connection = old.send(commands)
+            connection = send(old, commands)
             await_(f"{commands} to be logged", lambda c=connection, lsn=before: has_reply(c) or old.status()["written_lsn"] > lsn)
             assert not has_reply(connection), f"{commands} did not wait: {raw_reply(connection)}"
             waiting.append((connection, before))
         end = old.status()["written_lsn"]
         await_("the next primary to have the writes", lambda: self.next.status()["written_lsn"] >= end)
-        self.third.process.kill()  # the promotion would wait for a frozen node
-        self.third.process.wait()
+        self.third.kill()  # the promotion would wait for a frozen node
         # A promotion first gives the old primary most of its time to finish the writes.
-        await_("the promotion", lambda: self.next.attempt("DW.PROMOTE", "FORCE", "TIMEOUT", 300))
+        await_("the promotion", lambda: attempt(self.next.call, "DW.PROMOTE", "FORCE", "TIMEOUT", 300))
         return [(raw_reply(connection), before) for connection, before in waiting]
 
     def recover(self):
         self.primary, self.next = self.next, self.primary
-        self.next.call("DW.REJOIN", f"{HOST}:{self.primary.listen}")
-        self.third.start(self.primary)
+        self.next.call("DW.REJOIN", self.primary.peer)
+        self.third.follows = self.primary
+        self.third.start()
         self.await_writes()
 
     def check_outcomes(self, *texts):
@@ -212,20 +171,20 @@ class Cluster:
                 assert int(in_doubt[3] or 0) > before, f"{text} was logged after LSN {before}, but the reply is {reply}"
                 logged.append(in_doubt[3])
             if len(commands) == 1:
-                reply = raw_reply(self.primary.send(commands))
+                reply = raw_reply(send(self.primary, commands))
                 assert reply.startswith("-") and "INDOUBT" not in reply, f"a fenced node answers {text} with {reply}"
         self.recover()
         for lsn in logged:
-            assert self.call("DW.WAIT", lsn) == b"OK"
+            assert self.call("DW.WAIT", lsn) == "OK"
 
     def make_a_conflict(self):
         far = self.far
-        far.start(far)
+        far.start()
         far.call("DW.MERGE", "NAME", "far")
         for node in (self.primary, far):
             node.call("DW.MERGE", "SET", "both:", "prefer:far")
-        far.call("DW.LINK", "ADD", "near", f"{HOST}:{self.primary.resp}", "PREFIX", "both:")
-        self.call("DW.LINK", "ADD", "far", f"{HOST}:{far.resp}", "PREFIX", "both:")
+        far.call("DW.LINK", "ADD", "near", self.primary.address, "PREFIX", "both:")
+        self.call("DW.LINK", "ADD", "far", far.address, "PREFIX", "both:")
         far.call("SET", "both:ready", "yes")
         await_("the link", lambda: self.call("GET", "both:ready"))
         self.call("DW.LINK", "PAUSE", "far")
@@ -234,11 +193,11 @@ class Cluster:
         far.call("SET", "both:key", "wins")
         self.call("DW.LINK", "RESUME", "far")
         await_("the conflict", lambda: self.call("DW.CONFLICTS", "LIST"))
-        far.process.kill()
+        far.kill()
 
 
 def has_reply(connection):
-    return bool(select.select([connection._sock], [], [], 0)[0])
+    return bool(select.select([connection.socket], [], [], 0)[0])
 
 
 def every_command_has_a_sample(cluster):
@@ -248,14 +207,13 @@ def every_command_has_a_sample(cluster):
         covered |= {words[0], "|".join(words[:2])}
     for command in cluster.call("COMMAND"):
         for name, _, flags, *_ in command[9] or [command]:
-            name = name.decode()
-            may_write = b"write" in flags or (name.startswith(("dw.", "acl|")) and not NO_COMMIT.fullmatch(name))
+            may_write = "write" in flags or (name.startswith(("dw.", "acl|")) and not NO_COMMIT.fullmatch(name))
             assert name in covered or not may_write, f"{name} needs a sample, or an entry in NO_COMMIT"
 
 
 def every_command_reports_its_outcome(processes):
     key_file = f"{processes.dir}/master.key"
-    subprocess.run([f"{BUILD}/dabbawal", "keys", "init", key_file], check=True, capture_output=True)
+    dabbawal("keys", "init", key_file)
     cluster = Cluster(processes, f"--key-file={key_file}")
     every_command_has_a_sample(cluster)
     cluster.check_outcomes(NAMING)
@@ -271,11 +229,11 @@ def every_command_reports_its_outcome(processes):
 
 def only_a_partly_done_change_is_in_doubt_without_followers(cluster):
     cluster.call("SET", "personal", "data")
-    cluster.third.process.kill()
-    await_("the loss of the follower", lambda: b"connected_slaves:1" in cluster.call("INFO", "replication"))
-    assert raw_reply(cluster.primary.send([["DW.ERASE", "KEY", "personal"]])).startswith("-NOREPLICAS")
-    assert cluster.call("GET", "personal") == b"data"
-    reply = raw_reply(cluster.primary.send([["DW.KEYS", "ROTATE", "MASTER"]]))
+    cluster.third.kill()
+    await_("the loss of the follower", lambda: "connected_slaves:1" in cluster.call("INFO", "replication"))
+    assert raw_reply(send(cluster.primary, [["DW.ERASE", "KEY", "personal"]])).startswith("-NOREPLICAS")
+    assert cluster.call("GET", "personal") == "data"
+    reply = raw_reply(send(cluster.primary, [["DW.KEYS", "ROTATE", "MASTER"]]))
     assert reply.startswith("-INDOUBT this node already needs the new master key"), reply
 
 
@@ -284,8 +242,8 @@ def the_upgrade_and_user_changes_report_their_outcome(processes):
     cluster.check_outcomes(UPGRADE)
     cluster.call(*FIRST_USER)
     for node in (cluster.primary, cluster.next, cluster.third):
-        node.log_in("secret")
-        await_("the user", lambda node=node: node.attempt("PING"))
+        node.login = ("default", "secret")
+        await_("the user", lambda node=node: "NOAUTH" in Client(node.resp).ask("PING"))
     for sample in samples(USER_CHANGES):
         cluster.check_outcomes(sample)
 
@@ -295,11 +253,8 @@ def a_change_is_not_done_if_only_the_upgrade_before_it_was_logged(processes):
     [(reply, _)] = cluster.fence([[FIRST_USER]])
     assert reply.startswith(("-FENCED", "-READONLY")) and "INDOUBT" not in reply, reply
     cluster.recover()
-    assert redis.Redis(HOST, cluster.primary.resp).get("ready"), "the cluster asks for a password"
+    assert cluster.primary.ask("GET", "ready") == "yes", "the cluster asks for a password"
 
 
-for case in (every_command_reports_its_outcome, the_upgrade_and_user_changes_report_their_outcome,
-             a_change_is_not_done_if_only_the_upgrade_before_it_was_logged):
-    with Processes("fenced-writes") as started:
-        case(started)
-    print("ok:", case.__name__)
+play(every_command_reports_its_outcome, the_upgrade_and_user_changes_report_their_outcome,
+     a_change_is_not_done_if_only_the_upgrade_before_it_was_logged)

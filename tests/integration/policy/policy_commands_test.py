@@ -3,21 +3,21 @@
 
 import json
 import pathlib
-import signal
 import sys
 import time
 import uuid
 
 import redis
 
-sys.path.insert(0, f"{sys.argv[1]}/tests/integration/doctor")
-from common import HOST, PATIENCE_S, await_, eventually, freeze, play, start, tool  # noqa: E402
-from nodes import dabbawal, refusal, says  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import dabbawal, start_cluster, tool
+from processes import await_, eventually
+from scenes import play, refusal, says
 
 
 def start_sync(*cluster, flags=()):
-    start(cluster, "--mode", "sync", *flags)
-    await_("the followers", lambda: sum(f["state"] == "streaming" for f in cluster[0].status()["followers"]) == len(cluster) - 1)
+    start_cluster(cluster, "--mode", "sync", *flags)
+    cluster[0].await_followers(len(cluster) - 1, counting=False)
 
 
 def set_policy(node, *words):
@@ -26,15 +26,15 @@ def set_policy(node, *words):
 
 
 def session(node, *first, **login):
-    client = redis.Redis(HOST, node.resp, socket_timeout=PATIENCE_S, single_connection_client=True, **login)
+    client = node.client(single_connection_client=True, **login)
     if first:
         client.execute_command(*first)
     return client
 
 
 def stop_follower(primary, follower):
-    follower.end()
-    await_("the follower to be gone", lambda: all(f["state"] != "streaming" for f in primary.status()["followers"]))
+    follower.stop()
+    primary.await_followers(0, counting=False)
 
 
 def no_client_undercuts_a_policy(n1, n2):
@@ -68,7 +68,7 @@ def no_client_undercuts_a_policy(n1, n2):
     assert n1.redis.set("log:1", 1) and n1.redis.incr("log:n") == 1  # The policy replaces the node's sync mode.
     says(refusal(n1.redis, "MSET", "log:1", 1, "a", 1), "NOREPLICAS")
     says(refusal(n1.redis, "EVAL", "return redis.call('SET', 'a', 2)", 1, "log:1"), "NOREPLICAS")
-    n1.end()
+    n1.stop()
     n1.start("--node-id", 1, "--mode", "async")
     says(refusal(n1.redis, "SET", "pay:1", 2), "NOREPLICAS")
     says(dabbawal("policy", "list", n1.resp), "prefix 'log:': mode=async\n", "prefix 'pay:': mode=sync; UNPROTECTED")
@@ -80,11 +80,11 @@ def no_client_undercuts_a_policy(n1, n2):
 def a_new_primary_obeys_a_policy_that_it_has_not_applied(n1, n2):
     start_sync(n1, n2)
     set_policy(n1, "log:", "mode=async")
-    freeze(n2)
+    n2.freeze()
     hasty = session(n1, "DW.MODE", "DEFAULT", "TIMEOUT", 200)
     eventually("a policy in doubt", lambda: refusal(hasty, "DW.POLICY", "SET", "PREFIX", "pay:", "mode=sync"), lambda text: "INDOUBT" in text)
-    n1.end(kill=True)
-    n2.end(kill=True)
+    n1.kill()
+    n2.kill()
     n1.start()
     assert "INDOUBT" not in refusal(session(n1, "DW.MODE", "ASYNC", "TIMEOUT", 200), "SET", "pay:1", 1)
     says(dabbawal("policy", "list", n1.resp), "'pay:'")
@@ -101,7 +101,7 @@ def policies_survive_a_switchover_and_choose_the_read_level(n1, n2):
     assert client.get("pay:1") == b"1"
     stop_follower(n2, n1)
     says(refusal(session(n2, "DW.MODE", "ASYNC"), "SET", "pay:1", 2), "nothing was written")
-    n2.end()
+    n2.stop()
     n1.start("--node-id", 1, "--mode", "sync", "--primary", n2.listen, "--ack-timeout", "100ms")
     client = session(n1)
     for words in ("GET", "pay:1"), ("MGET", "a", "pay:1"), ("HGET", "stock:1", "f"):
@@ -146,8 +146,7 @@ def a_user_has_a_policy_and_cannot_change_it(n1, n2):
     root.execute_command("DW.POLICY", "SET", "USER", "teller", "mode=sync", "read=session")
     root.execute_command("ACL", "DELUSER", "teller")
     root.execute_command(*add_teller)  # The user now has another id.
-    n2.end()
-    await_("the follower to be gone", lambda: "streaming" not in root.execute_command("DW.STATUS").decode().split('"followers"')[1].split("]")[0])
+    stop_follower(n1, n2)
     teller = session(n1, "DW.MODE", "ASYNC", username="teller", password="the-password-of-teller")
     for words in ("SET", "a", 1), ("INCR", "a"):
         says(refusal(teller, *words), "NOREPLICAS")
@@ -204,7 +203,7 @@ def a_lagging_quorum_refuses_every_kind_of_async_write_except_critical_ones(n1, 
     n1.redis.set("n", 9)
     confirmed = new_id()
     n1.redis.execute_command("DW.RESERVE", confirmed, "n", 1, 600000)
-    freeze(n2)
+    n2.freeze()
     for words in each_path_of_a_write("n"):
         await_refusal(n1.redis, words)
     # A bulk pipeline is slowed for one target, in which a few writes fit. The rest is refused.
@@ -220,7 +219,7 @@ def a_lagging_quorum_refuses_every_kind_of_async_write_except_critical_ones(n1, 
     patient = session(n1, "DW.BULK")
     for words in each_path_of_a_write("m"):
         patient.execute_command(*words)
-    n2.process.send_signal(signal.SIGCONT)
+    n2.thaw()
     await_("the end of the overload", lambda: all(r is True for r in n1.redis.pipeline(transaction=False).set("a", 1).set("a", 2)
                                                   .execute(raise_on_error=False)))
 
@@ -251,7 +250,7 @@ def the_policy_of_a_user_limits_the_rate_of_every_kind_of_write(n1):
 
 def restoring_keys_waits_for_the_rate_limit(n1, n2):
     n2.start().redis.mset({f"k{i}": i for i in range(150)})
-    n2.end()
+    n2.stop()
     n1.start().redis.execute_command("ACL", "SETUSER", "default", "on", "nopass", "~*", "+@all")
     set_policy(n1, "--for-user", "default", "write-rate=100")
     dabbawal("restore", n2.dir, "--keys", "k", "--into", n1.resp)

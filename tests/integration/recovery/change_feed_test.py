@@ -9,7 +9,10 @@ import sqlite3
 import subprocess
 import sys
 
-from nodes import BUILD, HOST, PATIENCE_S, SOURCE, await_, dabbawal, play, says
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import await_failover_ready, dabbawal
+from processes import PATIENCE_S, await_
+from scenes import SOURCE, play, says
 
 DATABASES = (0, 3)
 
@@ -27,7 +30,7 @@ class Reader:
 
     def start(self, *arguments):
         with open(self.path, "wb") as out, open(f"{self.processes.dir}/feed.log", "ab") as log:
-            self.process = subprocess.Popen([f"{BUILD}/dabbawal", "feed", *map(str, arguments)], stdout=out, stderr=log)
+            self.process = subprocess.Popen(["dabbawal", "feed", *map(str, arguments)], stdout=out, stderr=log)
         self.processes.running.append(self.process)
         self.pending, self.offset = [], 0
 
@@ -130,7 +133,7 @@ def start_pair(n1, n2, first_mode, *flags):
     common = ("--peers", f"{n1.listen},{n2.listen}", "--durability", "os", *flags)
     n1.start(*common, "--mode", first_mode)
     n2.start(*common, "--primary", n1.listen)
-    await_("both to be ready", lambda: all(n.status()["failover"].startswith("ready") for n in (n1, n2)))
+    await_failover_ready(n1, n2)
 
 
 def consumer(node):
@@ -162,7 +165,7 @@ def a_reader_rebuilds_the_data_after_kills_a_failover_and_a_gap(n1, n2):
 
     # The reader was given only n1. It has to find n2, also for its acknowledgements.
     await_("no lag", lambda: consumer(n1)["lag_commits"] == 0)
-    n1.end(kill=True)
+    n1.kill()
     dabbawal("promote", n2.resp, "--force")
     write_all_types(n2, 5)
     n2.redis.set("brief", 1, px=1)
@@ -174,9 +177,8 @@ def a_reader_rebuilds_the_data_after_kills_a_failover_and_a_gap(n1, n2):
     write_all_types(n2, 6)
     for i in range(6):
         lsn = n2.set("filler", random.Random(i).randbytes(50000))
-    await_("the archive", lambda: n2.status()["archive"]["archived_lsn"] >= lsn)
-    n2.end()
-    n2.start()
+    n2.await_archived(lsn)
+    n2.restart()
     await_("the log to be trimmed", lambda: consumer(n2)["trimmed"])
     says(dabbawal("status", n2.resp), "copy: ", "TRIMMED")
     assert n2.metric("consumer_trimmed") == [1]
@@ -200,7 +202,7 @@ def a_consumer_acknowledges_only_what_was_written(node):
     node.set("a:1", "v")
     lag = node.set("b:1", "v") - acknowledged_lsn(node)
     with open("/dev/full", "w") as full:
-        done = subprocess.run([f"{BUILD}/dabbawal", "feed", str(node.resp), "--consumer", "search"], stdout=full,
+        done = subprocess.run(["dabbawal", "feed", str(node.resp), "--consumer", "search"], stdout=full,
                               stderr=subprocess.PIPE, text=True, timeout=PATIENCE_S, check=False)
     assert done.returncode == 1 and "cannot write to standard output" in done.stderr, done
     assert consumer(node)["lag_commits"] == lag >= 2 and node.metric("consumer_lag_commits") == [lag]
@@ -225,8 +227,8 @@ def a_snapshot_has_the_expired_keys_that_later_commits_may_renew(n1, n2):
     """If the primary is so slow that it deletes the key before it is killed, the log and the snapshot still agree."""
     start_pair(n1, n2, "async")
     start = lines(n1.resp, "--snapshot")[-1]["position"]
-    n2.await_lsn("applied_lsn", n1.set("session", 1, px=300))
-    n1.end(kill=True)
+    n2.await_lsn("applied_lsn", n1.set("session", 1, "PX", 300))
+    n1.kill()
     await_("the expiry", lambda: not n2.redis.exists("session"))
     snapshot = lines(n2.resp, "--snapshot")
     logged = [c["action"] for c in lines(n2.resp, "--from", start) if "key" in c and c["lsn"] <= snapshot[-1]["lsn"]]
@@ -238,7 +240,7 @@ def dropped_commits_are_reported_and_the_example_recovers(n1, n2):
 
     def start_example():
         return n1.processes.run("example", sys.executable, f"{SOURCE}/docs/examples/feed_to_sqlite.py", path,
-                                f"{HOST}:{n1.resp}", f"{HOST}:{n2.resp}")
+                                n1.address, n2.address)
 
     def await_table(node):
         expected = {(*k, field, t, value, ms) for k, (t, ms, v) in contents(node).items() if t in ("string", "hash")
@@ -266,11 +268,11 @@ def dropped_commits_are_reported_and_the_example_recovers(n1, n2):
     await_table(n1)
 
     n2.await_lsn("applied_lsn", kept := n1.set("kept", 1))
-    n2.end()
+    n2.stop()
     first, last = n1.set("lost", 1), n1.set("lost", 2)
     position = lines(n1.resp, "--snapshot", "--prefix", "lost")[-1]["position"]
     await_table(n1)
-    n1.end(kill=True)
+    n1.kill()
     n2.start()
     dabbawal("promote", n2.resp, "--force")
     n2.set("new", 1)

@@ -7,9 +7,13 @@ import datetime
 import glob
 import os
 import re
+import sys
 import time
 
-from nodes import HOST, await_, dabbawal, play, refusal, says
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import dabbawal
+from processes import await_
+from scenes import play, refusal, says, skip
 
 HOUR = ("--apply-delay", "1h")
 SMALL_LOG = ("--segment-bytes", "64KiB", "--memtable", "64KiB", "--retain-bytes", "0", "--retain", "1ms")
@@ -43,7 +47,7 @@ def commits_come_late_and_never_early_also_after_kill_9(p, f):
         before = time.time()
         p.redis.set("k", str(kill))
         if kill:
-            f.end(kill=True)
+            f.kill()
             f.start()
         await_("the value", lambda kill=kill: f.redis.get("k") == str(kill).encode())
         assert time.time() - before > 1.45
@@ -62,7 +66,7 @@ def it_acknowledges_is_well_and_gets_no_readers(p, f, other):
     p.start("--mode", "sync")
     follow(f, p, *HOUR)
     lsn = write(p, [("k", "v")])
-    f.end(kill=True)
+    f.kill()
     follow(f, p, *HOUR)
     f.await_lsn("commit_lsn", lsn)
     await_("ready", lambda: f.page("/readyz").startswith("200"))
@@ -74,7 +78,7 @@ def it_acknowledges_is_well_and_gets_no_readers(p, f, other):
     assert (f.metric("apply_delay_seconds"), f.metric("hold")) == ([3600], [0])
     await_("the primary knows it", lambda: p.metric("follower_delayed") == [1])
     says(dabbawal("status", f.resp), "delayed by 1 h; has applied up to LSN 0")
-    says(dabbawal("status", p.resp), f"follower {HOST}:{f.listen} is a delayed follower")
+    says(dabbawal("status", p.resp), f"follower {f.peer} is a delayed follower")
     for level in ("STRONG",), ("BOUNDED", 86400000):
         client = f.client()
         client.execute_command("DW.READ", *level)
@@ -91,11 +95,13 @@ def it_does_not_go_looking_for_a_primary(p, relay, f):
     quick = ("--heartbeat", "50", "--peer-timeout", "2s")
     p.start(*quick)
     follow(relay, p, *quick)
-    follow(f, relay, *HOUR, *quick, "--peers", f"{HOST}:{p.listen},{HOST}:{relay.listen}")
+    follow(f, relay, *HOUR, *quick, "--peers", f"{p.peer},{relay.peer}")
     await_("its data is confirmed", lambda: f.status()["staleness_ms"] is not None)
     f.await_lsn("commit_lsn", p.set("k", "v"))
     await_("its data is older than two time-outs", lambda: (age := f.status()["staleness_ms"]) is None or age > 4000)
-    if "received nothing from" not in p.log() + f.log() + relay.log():  # else the machine has stood still, and it was lost indeed
+    if "received nothing from" in p.log() + f.log() + relay.log():
+        skip("the machine stalled for longer than --peer-timeout, so the follower was right to look for a primary")
+    else:
         assert "the primary of epoch" not in f.log()
 
 
@@ -112,23 +118,25 @@ def a_hold_is_exact_inside_a_block_and_outlives_kill_9(p, f):
         assert f.redis.dbsize() == f.status()["applied_lsn"] == mistake - 1
         assert dabbawal("checksum", f.dir) == dabbawal("checksum", f.resp)
         assert (f.metric("hold"), f.metric("hold_reached")) == ([1], [1])
-        f.end(kill=True)
+        f.kill()
         f.start()
     says(dabbawal("hold", f.resp, "--at", mistake - 2, code=1), "too late", f"has already applied LSN {mistake - 1}")
     says(dabbawal("promote", f.resp, "--force", code=1), "is held at")
     says(dabbawal("hold", p.resp, code=1), "only a delayed follower")
-    f.end()
+    f.stop()
     if os.geteuid() == 0:  # what root would write there the node's user could not read
         os.chown(f"{f.dir}/DELAY", 4711, -1)
         says(dabbawal("hold", f.dir, code=1), "sudo -u '#4711'")
         os.chown(f"{f.dir}/DELAY", 0, -1)
+    else:
+        skip("only root can give a file to another user")
     says(dabbawal("hold", f.dir, "--at", mistake, "--now"), f"HELD at LSN {mistake}")
     f.start()
     assert f.redis.dbsize() == mistake
     dabbawal("hold", f.resp, "--release")
     assert f.redis.dbsize() == mistake
     records, lsn, checksum = dabbawal("checksum", p.resp).split()
-    p.end(kill=True)
+    p.kill()
     dabbawal("promote", f.resp, "--force")
     await_("all that the primary had, and the probe write", lambda: dabbawal("checksum", f.resp).split() == [records, str(int(lsn) + 1), checksum])
 
@@ -137,14 +145,14 @@ def its_deadlines_stand_with_its_log(p, f):
     p.start()
     follow(f, p, *HOUR)
     await_("the step to format 2", lambda: p.redis.set("warm", "v", ex=3600))
-    lsn = p.set("session", "v", px=1, nx=True)  # with a condition its deadline counts from its commit
+    lsn = p.set("session", "v", "PX", 1, "NX")  # with a condition its deadline counts from its commit
     set_ms = time.time_ns() // 1000000
     f.await_lsn("commit_lsn", lsn + 1)  # the primary has deleted it
     says(dabbawal("hold", f.resp, "--at", "2030-01-01T14:05", code=2), "has no time zone")
     dabbawal("hold", f.resp, "--at", lsn, "--now")
     for _ in range(2):
         assert (f.redis.get("session"), f.redis.pttl("session")) == (b"v", 1)
-        f.end(kill=True)
+        f.kill()
         f.start()
     india = datetime.timezone(datetime.timedelta(hours=5, minutes=30))
     then = datetime.datetime.fromtimestamp(set_ms / 1000, india)
@@ -162,8 +170,8 @@ def hold_now_fails_if_the_engine_stops_before_the_hold(p, f):
     follow(f, p, *HOUR)
     lsn = max(p.set(f"k{i}", "v") for i in range(5))
     f.await_lsn("commit_lsn", lsn)
-    f.end()
-    p.end()
+    f.stop()
+    p.stop()
     f.start()
     for segment in glob.glob(f"{f.dir}/wal-*/*"):
         os.unlink(segment)
@@ -174,8 +182,8 @@ def hold_now_fails_if_the_commit_is_not_known_to_be_committed(p, f):
     p.start("--mode", "sync")
     follow(f, p, *HOUR)
     lsn = max(p.set(f"k{i}", "v") for i in range(5))
-    f.end()
-    p.end()
+    f.stop()
+    p.stop()
     says(dabbawal("hold", f.dir, "--at", lsn, "--now", code=1), f"has applied up to LSN {lsn - 1}", "needs a primary")
     f.start()
     says(dabbawal("hold", f.resp, "--at", lsn, "--now", code=1), "needs a primary")
@@ -188,18 +196,18 @@ def its_log_keeps_the_delay_and_a_checkpoint_brings_the_present(p, f):
     await_("the primary has trimmed its log", lambda: fill(p, 10) and p.status()["oldest_lsn"] > 100)
     assert f.status()["oldest_lsn"] == 1
     dabbawal("hold", f.resp, "--at", 50, "--now")
-    f.end(kill=True)
+    f.kill()
     end = p.status()["commit_lsn"]
     await_("the primary lacks what it needs", lambda: fill(p, 50) and p.status()["oldest_lsn"] > end + 1)
     f.start()
     await_("it refuses the checkpoint", lambda: "is held at LSN 50" in f.status()["error"])
     assert f.redis.dbsize() == 50
-    f.end()
+    f.stop()
     dabbawal("hold", f.dir, "--release")
     f.start()
     f.await_lsn("applied_lsn", end + 1)
     says(dabbawal("status", f.resp), "THE FULL DELAY IS NOT IN EFFECT")
-    await_("a line in its log", lambda: "installing a checkpoint bypassed the apply delay" in f.log())
+    f.await_log("installing a checkpoint bypassed the apply delay")
     assert f.metric("apply_delay_short_seconds")[0] > 3000
 
 

@@ -2,8 +2,12 @@
 
 import glob
 import shutil
+import sys
 
-from nodes import await_, dabbawal, play, says
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import dabbawal
+from processes import await_
+from scenes import play, says
 
 FAR_MS = 4102444800000
 LONG = "f" * 300
@@ -43,7 +47,7 @@ def restoring_keys(p):
     run(r, ("RPUSH k:pieces", *(f"{i}" * 100000 for i in range(25))), "SET k:string v", f"PEXPIREAT k:pieces {FAR_MS}",
         f"PEXPIREAT k:large:set {FAR_MS}", "XGROUP CREATE k:large:stream g 0", "XREADGROUP GROUP g c COUNT 2 STREAMS k:large:stream >")
     good, source = contents(r), f"{p.dir}.copy"
-    p.end()
+    p.stop()
     shutil.copytree(p.dir, source)
     shutil.rmtree(p.dir)
 
@@ -69,10 +73,10 @@ def diverge(a, b, lost):
     for name, members in ("small", MANY[:3]), ("full", MANY[:64]), ("large", MANY), ("old", MANY[:3]), ("oldlarge", MANY):
         fill(a.redis, name, members)
     b.await_lsn("applied_lsn", a.set("string", "v"))
-    b.end()
+    b.stop()
     run(a.redis, *lost)
     then = contents(a.redis)
-    a.end(kill=True)
+    a.kill()
     b.start()
     dabbawal("promote", b.resp)
     b.set("string", "v")

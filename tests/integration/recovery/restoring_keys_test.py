@@ -5,9 +5,13 @@ import os
 import signal
 import socketserver
 import subprocess
+import sys
 import threading
 
-from nodes import BUILD, HOST, PATIENCE_S, await_, dabbawal, play, says
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import dabbawal, execute
+from processes import HOST, await_
+from scenes import play, says
 
 PREFIX = "pay[1]:"  # a pattern would take it for "pay1:"
 FAR_MS = 4102444800000
@@ -23,7 +27,7 @@ def write_then_blunder(p):
     pipe.set(BINARY, b"\0\r\n" * 100000).set(f"{PREFIX}empty", "").set("pay1:other", "then").execute()
     r.set(f"{PREFIX}ends", "v", pxat=FAR_MS)
     p.client(3).set(f"{PREFIX}in-3", "v")
-    good = p.set(f"{PREFIX}ended", "then", px=1, nx=True)  # with a condition its deadline counts from its commit
+    good = p.set(f"{PREFIX}ended", "then", "PX", 1, "NX")  # with a condition its deadline counts from its commit
     p.await_lsn("applied_lsn", good + 1)  # the primary has deleted it
     r.delete(*(f"{PREFIX}{i}" for i in range(590)), BINARY, f"{PREFIX}empty")
     p.client(3).flushdb()
@@ -68,7 +72,7 @@ def from_an_archive(p):
     os.mkdir(temporary)
     p.start("--archive", url, "--archive-interval", "20ms")
     good = write_then_blunder(p)
-    await_("it is archived", lambda: p.status()["archive"]["archived_lsn"] > good)
+    p.await_archived(good + 1)
     put_back(p, url, "--to-lsn", good, "--temp", temporary)
     assert os.listdir(temporary) == []
 
@@ -93,21 +97,16 @@ def from_an_archive_that_has_not_come_so_far(p):
     url = f"file://{p.dir}.archive"
     archiving = "--archive", url, "--archive-interval", "20ms"
     os.mkdir(url[7:])
-
-    def await_archived():
-        lsn = p.status()["commit_lsn"]
-        await_("it is archived", lambda: p.status()["archive"]["archived_lsn"] >= lsn)
-
     p.start(*archiving).set("balance", 100)
-    await_archived()
-    p.end()
+    p.await_archived()
+    p.stop()
     p.start("--mode", "async").set("balance", 200)
     good = datetime.datetime.now(datetime.UTC) + datetime.timedelta(milliseconds=100)
     await_("that time to be over", lambda: datetime.datetime.now(datetime.UTC) > good + datetime.timedelta(milliseconds=100))
     p.redis.delete("balance")
-    command = [f"{BUILD}/dabbawal", "restore", url, "--to-time", good.isoformat(timespec="milliseconds"), "--keys", "balance",
+    command = ["dabbawal", "restore", url, "--to-time", good.isoformat(timespec="milliseconds"), "--keys", "balance",
                "--only-missing", "--into", str(p.resp), "--temp", p.processes.dir]
-    refused = subprocess.run(command, capture_output=True, text=True, timeout=30 + PATIENCE_S, check=False)
+    refused = execute(*command)
     assert refused.returncode == 1 and not p.redis.exists("balance"), refused
     says(refused.stderr, "the archive ends before --to-time", "nothing was changed", "--to-lsn")
     for answer in b"-ERR max number of clients reached", b"+{}":
@@ -125,9 +124,9 @@ def from_an_archive_that_has_not_come_so_far(p):
         says(waiting.stdout.readline(), "waiting up to")
         waiting.send_signal(signal.SIGSTOP)
         try:
-            p.end()
+            p.stop()
             p.start(*archiving)
-            await_archived()
+            p.await_archived()
         finally:
             waiting.send_signal(signal.SIGCONT)
         says(waiting.stdout.read(), "1 keys were missing")

@@ -2,12 +2,12 @@
 
 import os
 import shutil
+import sys
 
-from nodes import HOST, await_, dabbawal, play, says
-
-
-def address(node):
-    return f"{HOST}:{node.listen}"
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import dabbawal
+from processes import await_
+from scenes import play, says
 
 
 def members(node):
@@ -17,27 +17,27 @@ def members(node):
 def start_pair(primary, follower, *flags):
     primary.start("--mode", "sync", *flags)
     follower.start("--mode", "sync", "--primary", primary.listen)
-    await_("the follower", lambda: [f["state"] for f in primary.status()["followers"]] == ["streaming"])
-    dabbawal("member", "add", primary.resp, address(follower))
+    primary.await_followers(1, counting=False)
+    dabbawal("member", "add", primary.resp, follower.peer)
 
 
 def a_restored_cluster_starts_without_a_record(n1, n2, restored, added):
     url = f"file://{n1.dir}.archive"
     os.mkdir(url[7:])
     start_pair(n1, n2, "--archive", url, "--archive-interval", "20ms")
-    await_("the automatic base backup", lambda: "is complete" in n1.log())
+    n1.await_log("is complete")
     n1.set("k", "v")
     dabbawal("backup", url, "--from", n1.resp, "--max-replay", 0)
     in_backup = n1.set("k", "v")
-    dabbawal("member", "set", n1.resp, address(n2), "priority=7")
+    dabbawal("member", "set", n1.resp, n2.peer, "priority=7")
     last = n1.set("later", "v")
-    await_("the archive", lambda: n1.status()["archive"]["archived_lsn"] >= last)
+    n1.await_archived(last)
     dabbawal("archive", "drill", url, "--temp", n1.processes.dir)
 
     dabbawal("restore", url, added.dir, "--rejoin")
     added.start("--primary", restored.listen)  # nothing listens there, so it has only what was restored
     assert members(added) == members(n1)
-    added.end()
+    added.stop()
     shutil.rmtree(added.dir)
 
     # The second target is the record itself, which no later block marks as committed.
@@ -47,22 +47,22 @@ def a_restored_cluster_starts_without_a_record(n1, n2, restored, added):
         assert restored.status()["membership"]["version"] == 0
         assert restored.redis.get("k") == b"v" and restored.set("new", "v")
         if target == in_backup:
-            restored.end()
+            restored.stop()
             shutil.rmtree(restored.dir)
 
     added.start("--primary", restored.listen)
     await_("the copy", lambda: added.status()["primary_state"] == "streaming")
     assert added.status()["membership"]["version"] == 0
-    dabbawal("member", "add", restored.resp, address(added))
-    restored.end(kill=True)
+    dabbawal("member", "add", restored.resp, added.peer)
+    restored.kill()
     restored.start()
-    assert members(restored) == {address(restored): "voter", address(added): "voter"}
+    assert members(restored) == {restored.peer: "voter", added.peer: "voter"}
 
 
 def a_copy_with_a_new_identity_is_not_a_member_until_it_is_added(n1, n2, copy):
     start_pair(n1, n2)
     n2.await_lsn("applied_lsn", n1.set("k", "v"))
-    n2.end()
+    n2.stop()
     shutil.copytree(n2.dir, copy.dir)
     dabbawal("new-identity", copy.dir)
     assert dabbawal("checksum", copy.dir) == dabbawal("checksum", n2.dir)
@@ -70,8 +70,8 @@ def a_copy_with_a_new_identity_is_not_a_member_until_it_is_added(n1, n2, copy):
     copy.start("--mode", "sync", "--primary", n1.listen)
     await_("two followers", lambda: sorted((f["state"], f["counts"]) for f in n1.status()["followers"]) == [("streaming", False), ("streaming", True)])
     says(dabbawal("promote", copy.resp, code=1), "not a voter")
-    dabbawal("member", "add", n1.resp, address(copy))
-    assert members(n1) == {address(n): "voter" for n in (n1, n2, copy)}
+    dabbawal("member", "add", n1.resp, copy.peer)
+    assert members(n1) == {n.peer: "voter" for n in (n1, n2, copy)}
 
 
 play(a_restored_cluster_starts_without_a_record, a_copy_with_a_new_identity_is_not_a_member_until_it_is_added)

@@ -2,13 +2,15 @@
 # test: coverage
 
 import json
-import os
 import pathlib
 import shlex
-import subprocess
+import sys
 
-from regions import (HOST, PATIENCE_S, await_, await_log, await_lsn, await_streaming, dabbawal, eventually, play, says, start, start_in,
-                     succeeds, tool)
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import dabbawal, execute, start_cluster, tool
+from processes import HOST, await_, eventually
+from regions import start_in, succeeds
+from scenes import play, says
 
 PASSWORD = "a-password-for-the-test"
 
@@ -22,60 +24,59 @@ def findings(name, *words):
     return [f for f in report(*words)["findings"] if f["finding"] == name]
 
 
-def run(node, command, *more):
-    return subprocess.run([*shlex.split(command), *more], cwd=node.processes.dir, capture_output=True, text=True, timeout=PATIENCE_S,
-                          check=False, env={**os.environ, "DABBAWAL_NEW_PASSWORD": PASSWORD})
+def paste(command, *more):
+    return execute(*shlex.split(command), *more, env={"DABBAWAL_NEW_PASSWORD": PASSWORD})
 
 
-def fix(node, name, text, *words, more=()):
+def fix(name, text, *words, more=()):
     """Runs the commands of the finding as they are printed, and waits until the finding is gone."""
     def matching():
         return [f for f in findings(name, *words) if text in f["what"]]
     commands = eventually(f"the finding {name}", matching, bool)[0]["commands"]
     assert commands
     for command in commands:
-        eventually(command, lambda command=command: run(node, command, *more), lambda done: done.returncode == 0)
+        eventually(command, lambda command=command: paste(command, *more), lambda done: done.returncode == 0)
     eventually(f"the end of {name}", matching, lambda found: not found)
 
 
 def the_suggested_commands_fix_a_new_cluster(n1, n2):
     archive = ("--archive", f"file://{n1.processes.dir}/archive", "--archive-interval", "100ms", "--mode", "sync")
-    start((n1, n2), *archive)
-    await_streaming(n1, 1)
+    start_cluster((n1, n2), *archive)
+    n1.await_followers(1, counting=False)
     n1.set("a", 1)
     first = report(n2.resp)
     assert first["complete"] and first["code"] == 6 and len(first["nodes"]) == 2 and len(first["copies"]) == 3, first
     says(dabbawal("doctor", "--compliance", n1.resp, code=6), "It is not a certification", "node n2: no confirmed region", "n1: off",
          "clients need NO LOGIN", "n2: intact", "restore test: none recorded", "Open erasures\n  none", "Give it with --keep")
-    assert run(n1, findings("no-tls", n1.resp)[0]["commands"][0]).returncode == 0
-    assert run(n1, findings("no-master-key", n1.resp)[0]["commands"][0]).returncode == 0
+    assert paste(findings("no-tls", n1.resp)[0]["commands"][0]).returncode == 0
+    assert paste(findings("no-master-key", n1.resp)[0]["commands"][0]).returncode == 0
     await_("a base backup", lambda: report(n1.resp)["backups"][0]["count"])
-    fix(n1, "restore-test", "No audit log", n1.resp)
+    fix("restore-test", "No audit log", n1.resp)
     n2.redis.execute_command("DW.DRILL", "VERDICT", "earlier", "FAILED")
-    fix(n1, "failover-drill", "did not pass", n1.resp)
+    fix("failover-drill", "did not pass", n1.resp)
     says(report(n1.resp)["nodes"][0]["last_failover_drill"]["what"], "passed")
     lsn = n1.set("b", 1)
     succeeds("backup", archive[1], "--from", n1.resp, "--max-replay", 0)
     n1.set("c", 1)
     await_("the archive", lambda: any(n.status()["archive"]["archived_lsn"] > lsn + 1 for n in (n1, n2)) or not n1.set("c", 1))
     assert not findings("retention", n1.resp, "--keep", "7d")
-    fix(n1, "retention", "policy 0h", n1.resp, "--keep", "0h")
+    fix("retention", "policy 0h", n1.resp, "--keep", "0h")
     key = ("--key-file", f"{n1.processes.dir}/master.key")
     for node in n2, n1:
-        node.end()
-    peers = ("--peers", f"{HOST}:{n1.listen},{HOST}:{n2.listen}")
+        node.stop()
+    peers = ("--peers", f"{n1.peer},{n2.peer}")
     start_in(n1, "eu", *peers, *archive, *key)
     start_in(n2, "eu", *peers, *archive, *key, follows=n1)
-    await_streaming(n1, 1)
-    fix(n1, "not-encrypted", "", n1.resp)
+    n1.await_followers(1, counting=False)
+    fix("not-encrypted", "", n1.resp)
     assert findings("old-master-key", n1.resp, "--max-key-age", "0") and not findings("old-master-key", n1.resp)
     old = findings("old-data-key", n1.resp, "--max-key-age", "0")[0]
-    assert run(n1, old["commands"][0]).returncode == 0
+    assert paste(old["commands"][0]).returncode == 0
     keys = report(n1.resp)["nodes"][0]["encryption"]["data_keys"]
     assert len(keys) == 2 and min(keys, key=lambda k: k["age_ms"])["current"] and not findings("old-data-key", n1.resp)
-    n2.end()  # The age survives a restart and a new data key.
+    n2.stop()  # The age survives a restart and a new data key.
     n2.start()
-    await_streaming(n1, 1)
+    n1.await_followers(1, counting=False)
     for e in (node["encryption"] for node in report(n1.resp)["nodes"]):
         assert e["master_key_age_ms"] > min(k["age_ms"] for k in e["data_keys"]), e
     succeeds("residency", "archive", n1.resp, archive[1], "eu")  # These are encrypted log blocks.
@@ -83,29 +84,29 @@ def the_suggested_commands_fix_a_new_cluster(n1, n2):
     assert n2.status()["residency"]["rules"] == 1 and not findings("residency", n1.resp)
     dabbawal("certs", "node", "n2", HOST, "--dir", f"{n1.processes.dir}/certs", "--renew", "--region", "eu", "--days", 5)
     says(eventually("a warning", lambda: findings("certificate", n1.resp), bool)[0]["commands"][0], "--region eu")
-    fix(n1, "certificate", "n2", n1.resp)
+    fix("certificate", "n2", n1.resp)
     assert all(f["commands"] for f in report(n1.resp)["findings"] if f["level"] != "note")
     assert len(findings("tls-optional", n1.resp)) == 2 and not findings("no-tls", n1.resp)
-    assert run(n1, findings("no-login", n1.resp)[0]["commands"][0]).returncode == 0
+    assert paste(findings("no-login", n1.resp)[0]["commands"][0]).returncode == 0
     password = pathlib.Path(n1.processes.dir, "password")
     password.write_text(PASSWORD)
     login = ("--user", "admin", "--password-file", password)
-    both = (f"{HOST}:{n1.resp}", f"{HOST}:{n2.resp}", *login)
+    both = (n1.address, n2.address, *login)
     assert not findings("no-login", *both)
     n1.redis.execute_command("AUTH", "admin", PASSWORD)
     n1.redis.execute_command("ACL", "SETUSER", "anyone", "on", "nopass", "~*", "+@read")
     n1.redis.execute_command("ACL", "SETUSER", "narrow", "on", "nopass", "~a:*", "+@read")
     assert [u["name"] for u in report(*both)["users"]["broad"]] == ["admin", "anyone"]
-    fix(n1, "no-password", "anyone", *both)
-    assert run(n1, f"dabbawal user add {n1.resp} watcher monitor", *map(str, login)).returncode == 0
+    fix("no-password", "anyone", *both)
+    assert paste(f"dabbawal user add {n1.resp} watcher monitor", *map(str, login)).returncode == 0
     limited = report(n1.resp, "--user", "watcher", "--password-file", password)
     assert not limited["complete"] and limited["code"] == 7 and limited["users"] is None, limited
     says(str(limited["not_checked"]), "Node n1:", "NOPERM", "Node n2:")
 
 
 def the_suggested_commands_fix_residency_violations(n1, n2, n3):
-    start((n1, n2), "--region", "eu")
-    await_streaming(n1, 1)
+    start_cluster((n1, n2), "--region", "eu")
+    n1.await_followers(1, counting=False)
     for name in "n1", "n2":
         succeeds("member", "set", n1.resp, name, "confirmed-region=eu")
     succeeds("residency", "set", n1.resp, "--cluster", "eu")
@@ -113,22 +114,22 @@ def the_suggested_commands_fix_residency_violations(n1, n2, n3):
     for region, command in ("us", "member remove"), ("eu", "confirmed-region=eu"):
         n3.dir += region
         n3.start("--node-id", 3, "--region", region, "--primary", n1.listen)
-        succeeds("member", "add", n1.resp, f"{HOST}:{n3.listen}", "--no-wait")
+        succeeds("member", "add", n1.resp, n3.peer, "--no-wait")
         eventually(command, lambda: str(findings("residency", n1.resp, n3.resp)), lambda text, command=command: command in text)
-        fix(n1, "residency", "has no confirmed region", n1.resp, *((n3.resp,) if region == "eu" else ()))
+        fix("residency", "has no confirmed region", n1.resp, *((n3.resp,) if region == "eu" else ()))
         if region == "us":
-            n3.end()
-    await_streaming(n1, 2)
-    n2.end()
+            n3.stop()
+    n1.await_followers(2, counting=False)
+    n2.stop()
     n2.start(*n2.flags, "--archive", f"file://{n1.processes.dir}/it's new")
-    fix(n1, "residency", "The archive", n1.resp, n2.resp)
+    fix("residency", "The archive", n1.resp, n2.resp)
     succeeds("erase", n1.resp, "enables-the-feature")
-    n3.end()
-    await_streaming(n1, 1)
+    n3.stop()
+    n1.await_followers(1, counting=False)
     # The erasure waits for the node that is down. The command reports it as in doubt only if that node already has a vote.
-    erased = run(n1, f"dabbawal erase {n1.resp} a")
+    erased = paste(f"dabbawal erase {n1.resp} a")
     assert erased.returncode == 0 or "INDOUBT" in erased.stdout + erased.stderr, erased
-    says(run(n1, findings("open-erasures", n1.resp)[0]["commands"][0]).stdout, report(n1.resp)["erasures"]["list"][0]["id"])
+    says(paste(findings("open-erasures", n1.resp)[0]["commands"][0]).stdout, report(n1.resp)["erasures"]["list"][0]["id"])
     silent = report(n1.resp)
     assert not silent["complete"] and "incomplete" in [f["finding"] for f in silent["findings"]], silent
     assert [c["permitted"] for c in silent["copies"]] == [True] * 4, silent
@@ -138,19 +139,18 @@ def a_cascaded_copy_and_a_changed_audit_log_are_found(n1, n2, n3):
     start_in(n1, "eu")
     start_in(n2, "eu", follows=n1)
     start_in(n3, "us", follows=n2)
-    await_lsn(n3, "applied_lsn", n1.set("a", 1))
-    eventually("the rule", lambda: n1.redis.pipeline(transaction=False).execute_command("DW.RESIDENCY", "SET", "PREFIX", "", "eu")
-               .execute(raise_on_error=False)[0], lambda reply: reply == b"OK")
-    await_log(n3, "permits only eu")
-    n3.end()
-    fix(n1, "residency", "is in us", n1.resp)
+    n3.await_lsn("applied_lsn", n1.set("a", 1))
+    eventually("the rule", lambda: n1.ask("DW.RESIDENCY", "SET", "PREFIX", "", "eu"), lambda reply: reply == "OK")
+    n3.await_log("permits only eu")
+    n3.stop()
+    fix("residency", "is in us", n1.resp)
     log = pathlib.Path(n1.dir, "audit.log")
     await_("the audit entry", lambda: "cluster eu" in log.read_text())
     with log.open("r+b") as f:
         f.seek(log.read_bytes().index(b"cluster eu"))
         f.write(b"cluster us")
     broken = findings("audit-chain", n1.resp)[0]
-    assert broken["level"] == "critical" and run(n1, broken["commands"][0]).returncode == 4
+    assert broken["level"] == "critical" and paste(broken["commands"][0]).returncode == 4
     for words in ("--restart", "n1"), ("--max-key-age", "soon"), ("--keep", "soon"):
         dabbawal("doctor", "--compliance", n1.resp, *words, code=2)
     says(dabbawal("doctor", "--compliance", n3.resp, code=1), "Residency rules\n  not checked", "Open erasures\n  not checked")

@@ -4,10 +4,15 @@
 import json
 import pathlib
 import shutil
+import sys
 
 import redis
-from regions import (HOST, await_, await_log, await_lsn, await_streaming, certificate, client_in, contains, dabbawal, eventually, play,
-                     refusal, says, start, start_in, succeeds)
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import dabbawal, start_cluster
+from processes import await_, eventually
+from regions import certificate, client_in, contains, start_in, succeeds
+from scenes import play, refusal, says
 
 MARKER = "q7Zk2-marker-Xw93"
 FORBIDDEN = "the residency rule for the prefix 'eu:' permits only eu,ch"
@@ -24,47 +29,46 @@ def copies(node):
 def followers_need_a_permitted_certificate(n1, n2, n3):
     start_in(n1, "eu")
     start_in(n2, "us", follows=n1)
-    await_streaming(n1, 1)
+    n1.await_followers(1, counting=False)
     says(dabbawal("residency", "set", n2.resp, "eu:", "eu,ch", code=1), "existing copies violate the rule: node n2 (us)")
-    n2.end()
+    n2.stop()
     says(refusal(n1.redis, "DW.RESIDENCY", "SET", "PREFIX", "eu:", "eu,ch"), "RESIDENCY", "(us)")  # It still has the data.
     assert n1.status()["format"] == 1
     succeeds("forget", n1.resp, 2)
     set_rule(n1)
     lsn = n1.set("eu:1", MARKER)
     n2.start()
-    await_log(n2, FORBIDDEN, "node 2 is in us", "filtered link")
+    n2.await_log(FORBIDDEN, "node 2 is in us", "filtered link")
     start_in(n3, None, "--region", "eu", follows=n1)
-    await_log(n3, FORBIDDEN, "node 3 has no confirmed region", "--region option does not count")
+    n3.await_log(FORBIDDEN, "node 3 has no confirmed region", "--region option does not count")
     assert not contains(n2.dir, MARKER) and not contains(n3.dir, MARKER)
-    n3.end()
-    await_lsn(start_in(n3, "ch", follows=n1), "applied_lsn", lsn)
+    n3.stop()
+    start_in(n3, "ch", follows=n1).await_lsn("applied_lsn", lsn)
     assert contains(n3.dir, MARKER)
     says(dabbawal("residency", "list", n1.resp), "prefix 'eu:': eu,ch\n", "node n3: ch, by certificate\n")
     says(dabbawal("status", n1.resp), "residency rules: 1; refusals")
     assert n1.metric("residency_rules") == [1] and n1.metric("residency_refusals_total")[0] >= 2
     await_("the audit entries", lambda: contains(n1.dir, '"residency-refused"') and contains(n1.dir, "dw.residency|set the prefix 'eu:' eu,ch"))
-    n1.end(kill=True)
+    n1.kill()
     n1.start()
     assert n1.status()["residency"]["rules"] == 1
-    await_streaming(n1, 1)
+    n1.await_followers(1, counting=False)
     succeeds("residency", "remove", n1.resp, "eu:")
-    n2.end()
-    await_lsn(n2.start(), "applied_lsn", lsn)
+    n2.stop()
+    n2.start().await_lsn("applied_lsn", lsn)
 
 
 def a_delayed_relay_cuts_off_its_connected_follower(n1, n2, n3):
     start_in(n1, "eu")
     start_in(n2, "eu", "--apply-delay", "1h", follows=n1)
     start_in(n3, "us", follows=n2)
-    await_lsn(n3, "written_lsn", n1.set("a", 1))
+    n3.await_lsn("written_lsn", n1.set("a", 1))
     says(dabbawal("residency", "set", n1.resp, "eu:", "eu,ch", code=1), "node n3 (us)")  # Only n2 knows this copy.
-    eventually("the rule", lambda: n1.redis.pipeline(transaction=False).execute_command("DW.RESIDENCY", "SET", "PREFIX", "eu:", "eu,ch")
-               .execute(raise_on_error=False)[0], lambda reply: reply == b"OK")
-    await_lsn(n2, "written_lsn", n1.set("eu:1", MARKER))
-    await_log(n3, FORBIDDEN)
+    eventually("the rule", lambda: n1.ask("DW.RESIDENCY", "SET", "PREFIX", "eu:", "eu,ch"), lambda reply: reply == "OK")
+    n2.await_lsn("written_lsn", n1.set("eu:1", MARKER))
+    n3.await_log(FORBIDDEN)
     assert n2.redis.get("a") is None and contains(n2.dir, MARKER) and not contains(n3.dir, MARKER)
-    n2.end(kill=True)
+    n2.kill()
     assert n2.start().status()["residency"]["rules"] == 1  # The rule is only in its log.
 
 
@@ -76,19 +80,19 @@ def checkpoints_readers_and_repairs_are_checked(n1, n2, n3):
     for i in range(50):
         lsn = n1.set(f"eu:{i}", MARKER)
     start_in(n2, "us", follows=n1, kind="client")
-    await_log(n2, FORBIDDEN, "node 2 is in us")
+    n2.await_log(FORBIDDEN, "node 2 is in us")
     assert "checkpoint" not in n1.log() and not contains(n2.dir, MARKER)
-    await_lsn(start_in(n3, "eu", follows=n1), "applied_lsn", lsn)
+    start_in(n3, "eu", follows=n1).await_lsn("applied_lsn", lsn)
     assert n3.status()["residency"]["rules"] == 1
     await_("the checkpoint to be reported", lambda: n3.status()["bootstraps"] == 1)
     for i in range(5):
-        await_lsn(n3, "durable_lsn", n1.set(f"eu:{i}", f"later-{i}-{MARKER}"))
-    n3.end()
+        n3.await_lsn("durable_lsn", n1.set(f"eu:{i}", f"later-{i}-{MARKER}"))
+    n3.stop()
     segment = next(p for p in pathlib.Path(n3.dir).rglob("*") if "wal" in str(p.relative_to(n3.dir)) and p.is_file() and b"later-1-" in p.read_bytes())
     with segment.open("r+b") as f:
         f.seek(segment.read_bytes().index(b"later-1-"))
         f.write(b"damage")
-    repair = ("wal", "repair", n3.dir, "--from", f"{HOST}:{n1.listen}", "--tls-dir")
+    repair = ("wal", "repair", n3.dir, "--from", n1.peer, "--tls-dir")
     says(dabbawal(*repair, certificate(n3, "node", "n3", "us"), code=4), FORBIDDEN)
     assert b"later-1-" not in segment.read_bytes()
     dabbawal(*repair, certificate(n3, "node", "n3", "eu"))
@@ -96,8 +100,8 @@ def checkpoints_readers_and_repairs_are_checked(n1, n2, n3):
 
 
 def only_an_operator_gives_a_member_its_region(n1, n2, n3):
-    start((n1, n2), "--mode", "sync", "--region", "eu")
-    await_streaming(n1, 1)
+    start_cluster((n1, n2), "--mode", "sync", "--region", "eu")
+    n1.await_followers(1, counting=False)
     succeeds("member", "set", n1.resp, "n2", "priority=5")  # This copies the nodes' own options into the record.
     says(dabbawal("residency", "set", n1.resp, "--cluster", "eu", code=1), "node n1 (no confirmed region), node n2 (no confirmed region)")
     for name in "n1", "n2":
@@ -107,15 +111,15 @@ def only_an_operator_gives_a_member_its_region(n1, n2, n3):
         says(dabbawal("member", "set", n1.resp, "n2", setting, "--force", code=1), "the whole cluster permits only eu")
     lsn = n1.set("a", MARKER)
     n3.start("--node-id", 3, "--name", "n3", "--mode", "sync", "--region", "eu", "--primary", n1.listen)
-    succeeds("member", "add", n1.resp, f"{HOST}:{n3.listen}", "--no-wait")
-    await_log(n3, "node 3 has no confirmed region")
-    n2.end()
-    await_streaming(n1, 0)
+    succeeds("member", "add", n1.resp, n3.peer, "--no-wait")
+    n3.await_log("node 3 has no confirmed region")
+    n2.stop()
+    n1.await_followers(0, counting=False)
     says(refusal(n1.redis, "SET", "b", 1), "NOREPLICAS")  # n3 could have kept the cluster writable.
     assert not contains(n3.dir, MARKER)
     n2.start()
-    succeeds("member", "set", n1.resp, f"{HOST}:{n3.listen}", "confirmed-region=eu")
-    await_lsn(n3, "applied_lsn", lsn)
+    succeeds("member", "set", n1.resp, n3.peer, "confirmed-region=eu")
+    n3.await_lsn("applied_lsn", lsn)
     await_("its vote", lambda: n1.status()["membership"]["voters"] == 3)
     succeeds("switchover", n1.resp, n2.resp)
     assert n2.status()["residency"]["rules"] == 1 and all(c["permitted"] and c["source"] == "membership" for c in copies(n2).values())
@@ -124,13 +128,13 @@ def only_an_operator_gives_a_member_its_region(n1, n2, n3):
 def force_does_not_promote_a_node_in_another_region(n1, n2):
     start_in(n1, "eu")
     start_in(n2, "eu", follows=n1)
-    await_streaming(n1, 1)
+    n1.await_followers(1, counting=False)
     set_rule(n1)
-    n1.end(kill=True)
-    n2.end()
+    n1.kill()
+    n2.stop()
     start_in(n2, "us", follows=n1)
     says(dabbawal("promote", n2.resp, "--force", code=1), "not even by force", FORBIDDEN)
-    n2.end()
+    n2.stop()
     start_in(n2, "ch", follows=n1)
     dabbawal("promote", n2.resp, "--force")
 
@@ -162,13 +166,12 @@ def feeds_exports_dumps_and_conflicts_need_a_permitted_client(n1):
         except redis.ResponseError as e:
             says(str(e), FORBIDDEN)
     assert us.dump("us:1") and us.dump("e") is None and us.get("eu:1") == MARKER.encode()  # Reads are a matter of permissions.
-    address = f"{HOST}:{n1.resp}"
+    address = n1.address
     says(dabbawal("export", address, *us.tls, code=1), FORBIDDEN, "Nothing was exported")
     says(dabbawal("feed", address, *us.tls, code=1), FORBIDDEN)
     says(dabbawal("export", address, "--prefix", "us:", *us.tls), "public")
     says(dabbawal("export", address, *eu.tls), MARKER)
-    local = redis.Redis(unix_socket_path=str(next(p for p in pathlib.Path(n1.dir).iterdir() if p.is_socket())))
-    assert local.dump("eu:1")
+    assert n1.admin("DUMP", "eu:1")  # through the local socket
 
 
 def archives_and_backups_need_a_declared_region(n1):
@@ -182,25 +185,25 @@ def archives_and_backups_need_a_declared_region(n1):
     says(dabbawal("residency", "archive", n1.resp, first, "us", code=1), FORBIDDEN)
     says(dabbawal("residency", "remove", n1.resp, "--archive", first, code=1), "this node writes to that archive")
     lsn = n1.set("eu:1", MARKER)
-    await_("the archive", lambda: n1.status()["archive"]["archived_lsn"] >= lsn)
-    backup = ("backup", "--from", f"{HOST}:{n1.resp}", "--max-replay", 0)
+    n1.await_archived(lsn)
+    backup = ("backup", "--from", n1.address, "--max-replay", 0)
     eu, us = client_in(n1, "eu"), client_in(n1, "us")
     says(dabbawal(*backup, first, *us.tls, code=1), FORBIDDEN, "the client is in us")
     says(dabbawal(*backup, second, *eu.tls, code=1), FORBIDDEN, f"the archive {second} has no confirmed region")
     says(refusal(eu, "DW.BACKUP", "BEGIN"), "must name the URL")
     says(dabbawal(*backup, first, *eu.tls), "written to")
-    n1.end()
+    n1.stop()
     start_in(n1, "eu", "--archive", second, "--archive-interval", "100ms")
     eventually("the refusal", n1.status, lambda status: "has no confirmed region" in status["archive"]["last_error"])
     assert not list(pathlib.Path(second[7:]).glob("*/*/*"))
     succeeds("residency", "archive", n1.resp, second, "ch")
-    await_("the second archive", lambda: n1.status()["archive"]["archived_lsn"] >= lsn)
+    n1.await_archived(lsn)
     assert list(pathlib.Path(second[7:]).glob("*/*/*"))
 
 
 def link(puller, region, name, source, *prefixes):
     shutil.copytree(certificate(puller, "client", f"link-{puller.name}", region), f"{puller.dir}/link-credentials/{name}")
-    succeeds("link", "add", puller.resp, name, f"{HOST}:{source.resp}", "--credentials", name, *(w for p in prefixes for w in ("--prefix", p)))
+    succeeds("link", "add", puller.resp, name, source.address, "--credentials", name, *(w for p in prefixes for w in ("--prefix", p)))
 
 
 def await_link_error(node, *parts):
@@ -254,10 +257,10 @@ def bad_input_is_refused(n1):
     says(dabbawal("residency", "list", n1.resp), r"prefix '\x1b\x00\xff': eu")
     n1.redis.execute_command("ACL", "SETUSER", "default", "on", "nopass", "~*", "+@all")
     n1.redis.execute_command("ACL", "SETUSER", "teller", "on", "nopass", "~*", "+@read", "+@write")
-    teller = redis.Redis(HOST, n1.resp, username="teller", password="any")
+    teller = n1.client(username="teller", password="any")
     for words in ("DW.RESIDENCY", "REMOVE", "PREFIX", "a"), ("DW.RESIDENCY", "LIST"), ("DW.COMPLIANCE",):
         says(refusal(teller, *words), "no permissions")
-    n1.end()
+    n1.stop()
     assert not contains(n1.dir, "secret")
 
 

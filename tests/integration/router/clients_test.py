@@ -12,64 +12,36 @@ each worker's name and number of rounds.
 import os
 import random
 import subprocess
+import sys
 
-from routed import BUILD, HOST, PATIENCE_S, Node, Router, await_, http_ok, run, run_tests
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Etcd, Router, await_primary, await_settled, run, start_cluster, tool
+from processes import PATIENCE_S, await_
+from scenes import BUILD, has_npm_packages, play
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 FAULTS = int(os.environ.get("FAULTS", "4"))
 
 
-class Cluster:
-    def __init__(self, processes):
-        self.etcd = processes.start_etcd()
-        self.nodes = [Node(processes, "n0")]
-        self.nodes += [Node(processes, f"n{i}", self.nodes[0]) for i in (1, 2)]
-        for node in self.nodes:
-            self.start(node)
-
-    def start(self, node):
-        peers = ",".join(f"{HOST}:{other.listen}" for other in self.nodes if other is not node)
-        node.start(f"--node-id={node.listen}", f"--peers={peers}", "--mode=sync", "--acks=1", f"--coordinator=etcd://{HOST}:{self.etcd}",
-                   "--cluster-name=bank", "--failover-cooldown=0", "--auto-rejoin")
-
-    def primary(self):
-        return next((n for n in self.nodes if n.process.poll() is None and http_ok(n.http, "/primary")), None)
-
-    def settled(self):
-        primary = self.primary()
-        return primary if primary and all(n is primary or http_ok(n.http, "/replica") for n in self.nodes) else None
-
-    def restart(self, node, after_failover=False):
-        node.process.kill()
-        node.process.wait()
-        if after_failover:
-            await_("another primary", self.primary)
-        self.start(node)
-
-    def switch_over(self, old, new):
-        """On a busy machine, a switchover may time out, or finish after it has timed out."""
-        def done():
-            run("dabbawal", "switchover", f"{HOST}:{old.resp}", f"{HOST}:{new.resp}", code=None)
-            return self.primary() not in (old, None)
-
-        await_("the switchover", done)
+def switch_over(nodes, old, new):
+    """On a busy machine, a switchover may time out, or finish after it has timed out."""
+    await_("the switchover", lambda: tool("switchover", old.address, new.address) and await_primary(nodes) is not old)
 
 
 def client_commands():
-    run("go", "build", "-o", "transfers", f"{HERE}/transfers.go",
+    run("go", "build", "-o", "transfers", f"{HERE}/transfers.go", timeout=None,  # with an empty cache, it compiles for minutes on a busy machine
         env={"GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOCACHE": f"{BUILD}/go-cache", "CGO_ENABLED": "0"})
     commands = {"redis-py": ["/usr/bin/python3", f"{HERE}/transfers.py"], "go-redis": ["./transfers"]}
-    if os.path.exists(f"{BUILD}/clients/installed"):
+    if has_npm_packages():
         commands["ioredis"] = ["env", f"NODE_PATH={BUILD}/clients/node_modules", "node", f"{HERE}/transfers.js"]
-    else:
-        print("NO NPM REGISTRY: ioredis was not tried")
     return commands
 
 
-def no_fault_reaches_the_clients(processes):
+def no_fault_reaches_the_clients(n1, n2, n3, processes):
     commands = client_commands()
-    cluster = Cluster(processes)
-    router = Router(processes, await_("the cluster", cluster.settled), "--timeout=50s").ready(2)
+    nodes = n1, n2, n3
+    start_cluster(nodes, "--mode=sync", *Etcd(processes).start().node_flags(), "--failover-cooldown=0", "--auto-rejoin")
+    router = Router(processes, await_settled(nodes)).start("--timeout=50s").await_followers(2)
     observer, clients, workers = router.client(), [], []
     observer.set("bank", 0)
     for library, command in commands.items():
@@ -87,13 +59,16 @@ def no_fault_reaches_the_clients(processes):
 
     choice = random.Random(1)
     for fault in range(FAULTS):
-        primary = await_("the cluster to settle", cluster.settled)
-        follower = choice.choice([n for n in cluster.nodes if n is not primary])
+        primary = await_settled(nodes)
+        follower = choice.choice([n for n in nodes if n is not primary])
         await_progress()
         if fault % 5 in (0, 4):
-            cluster.switch_over(primary, follower)
+            switch_over(nodes, primary, follower)
         else:
-            cluster.restart(follower if fault % 5 == 3 else primary, after_failover=fault % 5 == 1)
+            victim = (follower if fault % 5 == 3 else primary).kill()
+            if fault % 5 == 1:
+                await_primary(nodes)
+            victim.start()
     await_progress()
     done = dict(line.split() for client in clients for line in client.communicate(timeout=PATIENCE_S)[0].splitlines())
     assert not any(client.returncode for client in clients) and sorted(done) == sorted(workers), done
@@ -106,4 +81,4 @@ def no_fault_reaches_the_clients(processes):
     router.stop()
 
 
-run_tests(no_fault_reaches_the_clients)
+play(no_fault_reaches_the_clients)

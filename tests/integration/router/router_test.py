@@ -3,18 +3,20 @@
 
 import os
 import pathlib
-import shutil
-import signal
 import sys
 import threading
 import time
 
-from routed import HOST, PASSWORD, Node, Raw, Router, await_, kill_and_promote, run, run_tests, start_cluster, switch_over
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Node, Router, attempt, dabbawal, kill_and_promote, run, tls_context
+from processes import HOST, await_
+from routed import Raw, new_cluster, switch_over
+from scenes import PASSWORD, SOURCE, add_user, play
 
 
 def commands_and_sessions(processes):
-    nodes = start_cluster(processes, 3)
-    router = Router(processes, nodes[2]).ready(2)  # a follower is enough to find the cluster
+    nodes = new_cluster(processes, 3)
+    router = Router(processes, nodes[2]).start().await_followers(2)  # a follower is enough to find the cluster
     writer, reader = router.client(), router.client()
     for i in range(200):  # as in a pool, the read uses another connection than the write
         writer.set("k", i)
@@ -46,7 +48,7 @@ def commands_and_sessions(processes):
     Raw(router).send("PING", "*1\r\n$x").expect("+PONG", "-ERR Protocol error").expect_end()
 
     # Neither a script's text nor its failure after a write may be taken for a refusal.
-    for r in (router, Router(processes, nodes[0], "--no-tokens").ready()):
+    for r in (router, Router(processes, nodes[0]).start("--no-tokens")):
         c = Raw(r).send("DEL runs").expect(":")
         for i, error in enumerate(("READONLY no", "INDOUBT lsn=1", "STALE x")):
             c.send(f"EVAL \"redis.call('incr','runs'); return redis.error_reply('{error}')\" 0", "GET runs")
@@ -59,11 +61,10 @@ def commands_and_sessions(processes):
     assert writer.execute_command("DW.ERASE", "KEY", "k") and reader.get("k") is None
     await_("the router to wait for the erasure", lambda: router.status()["acknowledged_lsn"] > lsn)
 
-    metrics = router.page("/metrics")
+    metrics = router.get("/metrics")
     assert 'dabbawal_router_has_primary{region=""} 1' in metrics
-    if shutil.which("promtool"):
-        run("promtool", "check", "metrics", stdin=metrics)
-    with open(f"{sys.argv[1]}/docs/guides/router.md") as guide:
+    run("promtool", "check", "metrics", stdin=metrics)
+    with open(f"{SOURCE}/docs/guides/router.md") as guide:
         text = guide.read()
     for line in metrics.splitlines():
         assert not line.startswith("# TYPE") or f"`{line.split()[2].removeprefix('dabbawal_router_')}`" in text, line
@@ -100,8 +101,8 @@ class Load(threading.Thread):
 
 
 def failovers_are_hidden(processes):
-    nodes = start_cluster(processes, 3, "--mode=sync", "--acks=1")
-    router = Router(processes, nodes[0], "--timeout=50s").ready(2)
+    nodes = new_cluster(processes, 3, "--mode=sync", "--acks=1")
+    router = Router(processes, nodes[0]).start("--timeout=50s").await_followers(2)
     loads = [Load(router, f"count{i}") for i in range(3)]
     in_multi = Raw(router).send("SELECT 1", "MULTI", "INCR t").expect("+OK", "+OK", "+QUEUED")
     watching = Raw(router).send("WATCH w").expect("+OK")
@@ -121,7 +122,7 @@ def failovers_are_hidden(processes):
             load.await_progress()
         switch_over(nodes[old], nodes[new])
         router.await_primary(nodes[new])
-        router.ready(2)
+        router.await_ready().await_followers(2)
     for load in loads:
         load.await_progress()
     kill_and_promote(*nodes)
@@ -144,42 +145,39 @@ def failovers_are_hidden(processes):
 
 
 def scripts_and_pinning(processes):
-    node, = start_cluster(processes, 1)
-    router = Router(processes, node).ready()
+    node, = new_cluster(processes, 1)
+    router = Router(processes, node).start()
     script = router.client().script_load("return 7")
     subscriber = Raw(router).send(f"EVALSHA {script} 0").expect(":7")
     for first in (lambda: subscriber.send("SUBSCRIBE news").expect("*3"),
                   lambda: Raw(router).send("SELECT 1").expect("+OK").send(f"EVALSHA {script} 0").expect(":7")):
-        node.stop()
-        node.start()
+        node.restart()
         first()
     Raw(router).send(f"EVALSHA {script} 0").expect(":7")
-    assert "cmdstat_script:calls=1," in node.redis("INFO", "commandstats")  # once for the primary, not for each client
+    assert "cmdstat_script:calls=1," in node.ask("INFO", "commandstats")  # once for the primary, not for each client
     # The read level is set before the connection is pinned.
     Raw(router).send("DW.READ SETTLED", "CLIENT TRACKING ON", "GET none").expect("+OK", "+OK", "$-1")
-    assert "cmdstat_dw.read:calls=1," in node.redis("INFO", "commandstats")
+    assert "cmdstat_dw.read:calls=1," in node.ask("INFO", "commandstats")
 
 
 def a_change_of_keys_is_not_repeated(processes):
-    run("dabbawal", "keys", "init", "master.key")
-    primary, follower = start_cluster(processes, 2, "--mode=sync", "--acks=1", "--key-file=master.key")
-    router = Router(processes, primary).ready(1)
+    dabbawal("keys", "init", "master.key")
+    primary, follower = new_cluster(processes, 2, "--mode=sync", "--acks=1", "--key-file=master.key")
+    router = Router(processes, primary).start().await_followers(1)
     c = Raw(router).send("DW.KEYS ENABLE", "PING").expect("$").skip_to("+PONG")
     c.send("CONFIG SET ack-timeout 100").expect("+OK")
-    follower.process.send_signal(signal.SIGSTOP)
+    follower.freeze()
     c.send("DW.KEYS ROTATE DATA").expect("-INDOUBT lsn=")  # the node's error, not the router's
 
     # The log must say why a node is not used, although it has reported another reason before.
-    primary.process.kill()
-    primary.process.wait()
-    primary.name = "other"
-    primary.start()
-    await_("the router to name the reason", lambda: "restart the router" in pathlib.Path("router.log").read_text())
+    primary.kill()
+    Node(processes, "other", ports=(primary.listen, primary.resp, primary.http)).start()
+    router.await_log("restart the router")
 
 
 def refused_writes_keep_their_order(processes):
-    primary, follower = start_cluster(processes, 2, "--mode=sync", "--acks=1", "--script-timeout=50s")
-    router = Router(processes, primary, "--timeout=50s").ready(1)
+    primary, follower = new_cluster(processes, 2, "--mode=sync", "--acks=1", "--script-timeout=50s")
+    router = Router(processes, primary).start("--timeout=50s").await_followers(1)
     client = router.client()
     for prefix, mode in (("", "async"), ("pay:", "sync")):
         assert client.execute_command("DW.POLICY", "SET", "PREFIX", prefix, f"mode={mode}")
@@ -193,13 +191,13 @@ def refused_writes_keep_their_order(processes):
     c.send("RPUSH queued b")
     until = time.monotonic() + 0.3  # on a busy machine, the script may have started too late to delay the writes
     await_("the timeout", lambda: router.status()["retries"] or time.monotonic() > until)
-    await_("the script to be stopped", lambda: "+OK" in Raw(primary).send("SCRIPT KILL").file.readline().decode())
+    await_("the script to be stopped", lambda: primary.ask("SCRIPT", "KILL") == "OK")
     endless.expect("-")
     c.expect(":1", ":2")
 
     # Only the first write needs the follower, and the primary finds that out when it runs the script.
     follower.stop()
-    await_("the follower to be gone", lambda: "connected_slaves:0" in primary.redis("INFO", "replication"))
+    await_("the follower to be gone", lambda: "connected_slaves:0" in primary.ask("INFO", "replication"))
     before = client.ping() and router.status()["retries"]
     c = Raw(router).send("EVAL \"redis.call('set', 'pay:1', 1); return redis.call('rpush', KEYS[1], 'a')\" 1 l", "RPUSH l b")
     await_("the refusal", lambda: router.status()["retries"] > before + 2)
@@ -210,14 +208,14 @@ def refused_writes_keep_their_order(processes):
 def a_refused_write_is_not_repeated_after_a_later_one(processes):
     """The first write waits for the follower and holds back all replies, so the crash loses the refusals."""
     flags = ("--mode=sync", "--acks=1", "--ack-timeout=50s")
-    primary, follower = start_cluster(processes, 2, *flags)
-    assert primary.add_user("root")
-    root = ("--user", "root", "--pass", PASSWORD)
-    assert primary.redis(*root, "DW.POLICY", "SET", "USER", "root", "write-rate=10") == "OK"
+    primary, follower = new_cluster(processes, 2, *flags)
+    add_user(primary, "root")
+    primary.login = ("root", PASSWORD)
+    assert primary.ask("DW.POLICY", "SET", "USER", "root", "write-rate=10") == "OK"
     pathlib.Path("password").write_text(PASSWORD)
-    router = Router(processes, primary, "--timeout=50s", "--user=root", "--password-file=password").ready(1)
+    router = Router(processes, primary).start("--timeout=50s", "--user=root", "--password-file=password").await_followers(1)
     c = Raw(router).send(f"AUTH root '{PASSWORD}'", "SET k start").expect("+OK", "+OK")
-    follower.process.send_signal(signal.SIGSTOP)
+    follower.freeze()
     sent = []
 
     def counts():
@@ -234,63 +232,61 @@ def a_refused_write_is_not_repeated_after_a_later_one(processes):
 
     await_("the rate limit to refuse a write", lambda: write(15))
     await_("the rate limit to admit a write", lambda: not write(1))
-    primary.process.kill()
-    primary.process.wait()
-    follower.process.send_signal(signal.SIGCONT)
-    primary.start(*flags, f"--peers={HOST}:{follower.listen}")
+    primary.kill()
+    follower.thaw()
+    primary.start(*flags, f"--peers={follower.peer}")
     acknowledged = [i for i in sent if c.file.readline() == b"+OK\r\n"]
-    assert primary.redis(*root, "GET", "k") == str(acknowledged[-1]), acknowledged
+    assert primary.ask("GET", "k") == str(acknowledged[-1]), acknowledged
 
 
 def lost_replies(processes):
     """The primary logs writes that it cannot acknowledge, and then restarts."""
-    primary, follower = start_cluster(processes, 2, "--mode=sync", "--acks=1", "--ack-timeout=50s")
-    router, plain = Router(processes, primary, "--timeout=50s").ready(1), Router(processes, primary, "--no-tokens").ready(1)
-    hasty = Router(processes, primary, "--timeout=300ms").ready(1)
+    primary, follower = new_cluster(processes, 2, "--mode=sync", "--acks=1", "--ack-timeout=50s")
+    router, plain = Router(processes, primary).start("--timeout=50s").await_followers(1), Router(processes, primary).start("--no-tokens").await_followers(1)
+    hasty = Router(processes, primary).start("--timeout=300ms").await_followers(1)
     once, watched = Raw(router).send("SET a 0").expect("+OK"), Raw(router).send("WATCH w").expect("+OK")
-    follower.process.send_signal(signal.SIGSTOP)
+    follower.freeze()
     lsn = primary.status()["written_lsn"]
     once.send("INCR a")
     watched.send("MULTI", "INCR w", "EXEC")
     untokened = Raw(plain).send("INCR b")
     await_("the writes to be logged", lambda: primary.status()["written_lsn"] >= lsn + 3)
     Raw(hasty).send("INCR c").expect(("-INDOUBT", "-TIMEOUT"))
-    primary.process.kill()
-    primary.process.wait()
+    primary.kill()
     untokened.expect("-INDOUBT")
     Raw(hasty).send("INCR d").expect("-TIMEOUT certainly not done")
     halfway = Raw(hasty).send("MULTI", "INCR d").expect("-TIMEOUT", "-TIMEOUT")
-    follower.process.send_signal(signal.SIGCONT)
-    primary.start("--mode=sync", "--acks=1", f"--peers={HOST}:{follower.listen}")
+    follower.thaw()
+    primary.start("--mode=sync", "--acks=1", f"--peers={follower.peer}")
     halfway.send("INCR d", "EXEC").expect("-ERR nothing was done", "-EXECABORT")
     once.expect(":1").send("MGET a b d").expect("*3", "$1", "1", "$1", "1", "$-1")
     watched.expect("+OK", "+QUEUED", "*1", ":1")
 
 
 def hung_follower_and_lost_tail(processes):
-    nodes = start_cluster(processes, 3, regions=("far", "near", "far"))
-    router = Router(processes, nodes[0], "--region=near", "--read-timeout=100ms").ready(2)
+    nodes = new_cluster(processes, 3, regions=("far", "near", "far"))
+    router = Router(processes, nodes[0]).start("--region=near", "--read-timeout=100ms").await_followers(2)
     client = router.client()
     client.set("k", 1)
     await_("the local follower to serve reads", lambda: client.get("k") and router.node(nodes[1])["reads"] > 20)
     readers = [Raw(router) for _ in range(5)]
-    nodes[1].process.send_signal(signal.SIGSTOP)
+    nodes[1].freeze()
     for reader in readers:
         reader.send("GET k")
     for reader in readers:
         reader.expect("$1", "1")
     await_("the hung follower to be left out", lambda: (n := router.node(nodes[1]))["breaker"] != "closed" or n["role"] == "down")
-    nodes[1].process.send_signal(signal.SIGCONT)
+    nodes[1].thaw()
 
     for node in nodes[1:]:
-        await_("the key to arrive", lambda node=node: node.redis("GET", "k") == "1")
+        await_("the key to arrive", lambda node=node: node.ask("GET", "k") == "1")
         node.stop()
     for i in range(100):
         client.set("lost", i)
     lost = await_("the router to report the writes", lambda: (n := router.status()["acknowledged_lsn"]) > 100 and n)
-    nodes[0].process.kill()
+    nodes[0].kill()
     for node, other in ((nodes[1], nodes[2]), (nodes[2], nodes[1])):
-        node.start(f"--peers={HOST}:{nodes[0].listen},{HOST}:{other.listen}")
+        node.start(f"--peers={nodes[0].peer},{other.peer}")
     kill_and_promote(nodes[0], nodes[1], force=True)
     router.await_primary(nodes[1])
     before = router.node(nodes[2])["reads"]
@@ -299,19 +295,19 @@ def hung_follower_and_lost_tail(processes):
 
 
 def a_hung_primary_does_not_stop_reads(processes):
-    nodes = start_cluster(processes, 2)
-    router = Router(processes, nodes[0], "--timeout=50s").ready(1)
+    nodes = new_cluster(processes, 2)
+    router = Router(processes, nodes[0]).start("--timeout=50s").await_followers(1)
     client = router.client()
     client.set("k", 1)
     await_("the follower to serve reads", lambda: client.get("k") and router.node(nodes[1])["reads"])
-    nodes[0].process.send_signal(signal.SIGSTOP)
+    nodes[0].freeze()
     Raw(router).send("SELECT 0", "PING", "GET k").expect("+OK", "+PONG", "$1", "1")
     assert client.get("k") == b"1" and not router.status()["timeouts"]
 
 
 def policies_and_overload(processes):
-    primary, follower = start_cluster(processes, 2, "--mode=sync", "--acks=1", "--overload-target=1ms")
-    router = Router(processes, primary).ready(1)
+    primary, follower = new_cluster(processes, 2, "--mode=sync", "--acks=1", "--overload-target=1ms")
+    router = Router(processes, primary).start().await_followers(1)
     client = router.client()
 
     def served_by(node, reader):
@@ -355,29 +351,30 @@ def policies_and_overload(processes):
 
 
 def a_full_follower_is_passed_over(processes):
-    primary, follower = start_cluster(processes, 2)
+    primary, follower = new_cluster(processes, 2)
     follower.stop()
     follower.start("--max-clients=1")  # the router's probe takes that place
-    router = Router(processes, primary).ready(1)
+    router = Router(processes, primary).start().await_followers(1)
     client = router.client()
     client.set("k", 1)
     await_("a read to try the follower", lambda: client.get("k") == b"1" and router.status()["retries"])
 
 
 def logins_and_tls(processes):
-    run("dabbawal", "certs", "init")
-    run("dabbawal", "certs", "node", "n0", HOST)
+    dabbawal("certs", "init")
+    dabbawal("certs", "node", "n0", HOST)
     node = Node(processes, "n0").start("--tls-dir=certs/node-n0", "--tls=optional")
-    assert node.add_user("root")
-    assert node.redis("--user", "root", "--pass", PASSWORD, "ACL", "SETUSER", "app", "on", ">app-password", "+@read", "+@write", "~app:*") == "OK"
+    add_user(node, "root")
+    node.login = ("root", PASSWORD)
+    assert node.ask("ACL", "SETUSER", "app", "on", ">app-password", "+@read", "+@write", "~app:*") == "OK"
     with open("password", "w") as f:
         f.write(PASSWORD)
     flags = ("--user=root", "--password-file=password", "--tls-ca=certs/ca.crt")
-    router = Router(processes, node, *flags).ready()
+    router = Router(processes, node).start(*flags)
     c = Raw(router).send("GET app:k", "SET app:k 1", "AUTH app wrong").expect("-NOAUTH", "-NOAUTH", "-WRONGPASS")
     c.send("AUTH app app-password", "SET app:k 1", "GET other").expect("+OK", "+OK", "-NOPERM")
     blocked = Raw(router).send("AUTH app app-password", "BLPOP app:jobs 0").expect("+OK")
-    await_("the pop to wait", lambda: "blocked_clients:1" in node.redis("--user", "root", "--pass", PASSWORD, "INFO"))
+    await_("the pop to wait", lambda: "blocked_clients:1" in node.ask("INFO"))
     node.stop()
     node.start("--tls-dir=certs/node-n0")  # the router logs the clients in again
     c.send("RPUSH app:jobs job").expect(":1")
@@ -392,42 +389,38 @@ def logins_and_tls(processes):
     # As in Redis, a malformed MULTI has no effect on the commands after it.
     piped.send("MULTI", "EXEC").expect("+OK", "*0").send("MULTI x", "INCR app:n", "EXEC", "INCR app:n")
     piped.expect("-ERR wrong number", ":1", "-ERR EXEC without MULTI", ":2")
-    root = ("--tls", "--cacert", "certs/ca.crt", "--user", "root", "--pass", PASSWORD)
-    assert node.redis(*root, "DW.POLICY", "SET", "USER", "app", "write-rate=20") == "OK"
+    node.tls = tls_context("certs", certificate=False)
+    assert node.ask("DW.POLICY", "SET", "USER", "app", "write-rate=20") == "OK"
     # Repeated writes are retried after OVERLOADED, in order. Other writes get that error.
-    node.process.send_signal(signal.SIGSTOP)
+    node.freeze()
     writes = router.status()["writes"]
     late.send(*["RPUSH app:list x"] * 28)
     await_("the writes to be sent", lambda: router.status()["writes"] >= writes + 28)
-    node.process.kill()
-    node.process.wait()
+    node.kill()
     node.start("--tls-dir=certs/node-n0")
     late.expect(*(f":{i}\r" for i in range(1, 29))).send("GET app:db").expect("$1", "3")
     late.send(*["INCR app:n"] * 100, "PING").skip_to("-OVERLOADED").skip_to("+PONG")
-    assert node.redis(*root, "ACL", "SETUSER", "app", "off") == "OK"
+    assert node.ask("ACL", "SETUSER", "app", "off") == "OK"
     blocked.send("GET app:k").skip_to("-WRONGPASS").expect_end()
-    assert node.redis(*root, "ACL", "SETUSER", "app", "on") == "OK"
+    assert node.ask("ACL", "SETUSER", "app", "on") == "OK"
 
-    secure = Router(processes, node, *flags, "--resp-tls-dir=certs/node-n0")
-    ask = ("redis-cli", "--tls", "--cacert", "certs/ca.crt", "-h", HOST, "-p", secure.resp, "--user", "app", "--pass", "app-password", "--no-auth-warning")
-    await_("a read over TLS", lambda: run(*ask, "GET", "app:k", code=None).strip() == "2")
+    secure = Router(processes, node)
+    secure.tls, secure.login = node.tls, ("app", "app-password")
+    assert secure.start(*flags, "--resp-tls-dir=certs/node-n0").call("GET", "app:k") == "2"
     secure.stop()
 
 
 def limits(processes):
-    node, = start_cluster(processes, 1)
+    node, = new_cluster(processes, 1)
     for flags in ("--client-memory=2M", "--memory=2M"):
-        router = Router(processes, node, flags).ready()
+        router = Router(processes, node).start(flags)
         small, greedy = Raw(router).send("PING").expect("+PONG"), Raw(router)
-        try:
-            greedy.send("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$9000000", "x" * 8000000)
-        except OSError:
-            pass
+        attempt(greedy.send, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$9000000", "x" * 8000000)
         await_("the connection to be closed", lambda router=router: router.status()["memory_closes"] == 1)
         small.send("PING").expect("+PONG")
         router.stop()
     # A pipeline may be much larger than the limit in both directions, as long as the client reads.
-    router = Router(processes, node, "--client-memory=8M").ready()
+    router = Router(processes, node).start("--client-memory=8M")
     pipe, value = router.client().pipeline(transaction=False), b"v" * 100000
     for _ in range(200):
         pipe.set("k", value)
@@ -435,22 +428,22 @@ def limits(processes):
     for _ in range(400):
         pipe.get("k")
     assert pipe.execute() == [value] * 400 and not router.status()["memory_closes"]
-    router = Router(processes, node, "--client-memory=8M", "--timeout=1s").ready()
+    router = Router(processes, node).start("--client-memory=8M", "--timeout=1s")
     deaf = Raw(router).send(*["GET k"] * 1000)
     await_("a client that never reads to be closed", lambda: router.status()["memory_closes"])
-    deaf.socket.close()
-    router = Router(processes, node, "--max-clients=1").ready()
+    deaf.close()
+    router = Router(processes, node).start("--max-clients=1")
     first = Raw(router).send("PING").expect("+PONG")
     Raw(router).expect("-ERR max number").expect_end()
     first.send("PING").expect("+PONG")
-    seed = f"--nodes={HOST}:{node.resp}"
+    seed = f"--nodes={node.address}"
     assert "--allow-remote" in run("dabbawal-router", seed, "--resp=*:0", code=2)
     assert "50s" in run("dabbawal-router", seed, "--resp=0", "--timeout=2m", code=2)
     for option in {w for w in run("dabbawal-router", "--help").split() if w.startswith("--") and w[-1].isalpha()}:
-        with open(f"{sys.argv[1]}/replication/manual/templates/dabbawal-router.8.in") as page:
+        with open(f"{SOURCE}/replication/manual/templates/dabbawal-router.8.in") as page:
             assert option.replace("-", "\\-") in page.read(), option
 
 
-run_tests(commands_and_sessions, failovers_are_hidden, scripts_and_pinning, refused_writes_keep_their_order, lost_replies,
+play(commands_and_sessions, failovers_are_hidden, scripts_and_pinning, refused_writes_keep_their_order, lost_replies,
           hung_follower_and_lost_tail, a_hung_primary_does_not_stop_reads, policies_and_overload,
           a_refused_write_is_not_repeated_after_a_later_one, a_change_of_keys_is_not_repeated, a_full_follower_is_passed_over, logins_and_tls, limits)

@@ -3,12 +3,16 @@
 
 import os
 import shutil
-import socket
 import sys
 import types
 
 import redis
-from routed import HOST, PATIENCE_S, SOURCE, Raw, Router, await_, free_ports, kill_and_promote, run_tests, start_cluster, switch_over
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Client, Router, attempt, kill_and_promote
+from processes import HOST, PATIENCE_S, await_, free_ports
+from routed import Raw, new_cluster, switch_over
+from scenes import SOURCE, play
 
 
 def start_twemproxy(processes, routers):
@@ -21,18 +25,13 @@ def start_twemproxy(processes, routers):
         config.write(text)
     program = shutil.which("nutcracker", path=os.environ["PATH"] + ":/usr/sbin") or sys.exit("no nutcracker: ./dw setup full")
     processes.run("twemproxy", program, "--conf-file=nutcracker.yml", f"--stats-addr={HOST}", f"--stats-port={stats}")
-
-    def listens():
-        with socket.socket() as s:
-            return s.connect_ex((HOST, port)) == 0
-
-    await_("twemproxy", listens)
+    await_("twemproxy", lambda: attempt(Client, port))
     return types.SimpleNamespace(resp=port)
 
 
 def two_shards(processes):
-    first, second = (start_cluster(processes, 3, "--mode=sync", "--acks=1", name=name) for name in "ab")
-    routers = [Router(processes, nodes[0], "--timeout=50s").ready(2) for nodes in (first, second)]
+    first, second = (new_cluster(processes, 3, "--mode=sync", "--acks=1", name=name) for name in "ab")
+    routers = [Router(processes, nodes[0]).start("--timeout=50s").await_followers(2) for nodes in (first, second)]
     proxy = start_twemproxy(processes, routers)
     client, shards = redis.Redis(HOST, proxy.resp, socket_timeout=PATIENCE_S), [r.client() for r in routers]
 
@@ -48,15 +47,14 @@ def two_shards(processes):
     client.eval(transfer, 2, f"{{{a}}}:from", b)
     assert client.get(b) == b"0" and shards[0].get(b) == b"1"
     for words in ("MULTI", f"WATCH {a}", "SCAN 0", "KEYS *", f"BLPOP {a} 1", "SUBSCRIBE news", "SELECT 1", "HELLO 3", "DW.READ STRONG"):
-        command = f"*{len(words.split())}" + "".join(f"\r\n${len(word)}\r\n{word}" for word in words.split())
-        assert Raw(proxy).send(command).file.readline()[:1] in (b"", b"-"), words
+        assert Raw(proxy).send(words.split()).file.readline()[:1] in (b"", b"-"), words
 
     def incr(connection, key):
-        return connection.send(*[f"*2\r\n$4\r\nINCR\r\n${len(key)}\r\n{key}"] * 100)
+        return connection.send(*[("INCR", key)] * 100)
 
     # While one shard has no primary, its writes wait and the other shard goes on.
     waiting = incr(Raw(proxy), a)
-    first[0].process.kill()
+    first[0].kill()
     incr(waiting, a)
     incr(Raw(proxy), b).expect(*(f":{i}\r" for i in range(1, 101)))
     kill_and_promote(*first)
@@ -67,4 +65,4 @@ def two_shards(processes):
     assert client.mget(a, b) == [b"200", b"300"]
 
 
-run_tests(two_shards)
+play(two_shards)

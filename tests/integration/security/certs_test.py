@@ -2,21 +2,15 @@
 
 import os
 import pathlib
-import subprocess
 import sys
-import tempfile
 
-TOOL = os.path.abspath(f"{sys.argv[2]}/dabbawal")
-
-
-def run(*command, code=0):
-    p = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=60, check=False)
-    assert p.returncode == code, (command, p.returncode, p.stdout)
-    return p.stdout
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import dabbawal, run
+from scenes import play
 
 
 def certs(*args, code=0):
-    return run(TOOL, "certs", *args, code=code)
+    return dabbawal("certs", *args, code=code)
 
 
 def verify(holder, *more, code=0, cert=None):
@@ -100,11 +94,6 @@ def an_authority_that_exists_signs_too():
 
 
 os.umask(0)
-for test in (what_is_signed_is_good_for_its_names_and_its_purpose_alone, what_is_refused_changes_nothing,
-             revoking_a_name_takes_in_the_certificates_that_it_had_before,
-             days_are_as_asked_for_but_end_with_the_authority, an_authority_that_exists_signs_too):
-    with tempfile.TemporaryDirectory(prefix="dw-certs-") as folder:
-        os.chdir(folder)
-        test()
-        os.chdir("/")
-    print("ok", test.__name__)
+play(what_is_signed_is_good_for_its_names_and_its_purpose_alone, what_is_refused_changes_nothing,
+     revoking_a_name_takes_in_the_certificates_that_it_had_before, days_are_as_asked_for_but_end_with_the_authority,
+     an_authority_that_exists_signs_too)

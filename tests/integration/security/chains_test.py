@@ -6,9 +6,13 @@ import pathlib
 import re
 import socket
 import ssl
+import sys
 import time
 
-from cluster import HOST, PATIENCE_S, Node, await_, run, run_tests
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Node, run
+from processes import HOST, PATIENCE_S, await_
+from scenes import play
 
 DAY = 86400
 CA = "basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign,cRLSign\n"
@@ -119,7 +123,7 @@ def links(follower):
     def outcome():
         if follower.status()["primary_state"] == "streaming":
             return "accepted"
-        return re.search(r"replication connection to \S+ failed", follower.log()) and "refused"
+        return re.search(r"replication connection to \S+ failed", follower.log()[follower.log_start:]) and "refused"
     return await_("the follower to be accepted or refused", outcome) == "accepted"
 
 
@@ -205,7 +209,6 @@ def every_port_and_the_health_report_agree_with_openssl(processes):
     for trusted, chain, crls, expected in SET_UPS:
         install("p-tls", f"{trusted} home", "db1", crls)
         install("f-tls", f"{trusted} home", chain, crls)
-        pathlib.Path("f.log").write_text("")
         start(primary), start(follower)
         seen = {"openssl": openssl_accepts(trusted, chain, crls), "link": links(follower), "health": not problem(follower),
                 "redis": accepts(primary.resp, b"PING\r\n"), "http": accepts(primary.http, b"GET /healthz HTTP/1.0\r\n\r\n")}
@@ -245,9 +248,9 @@ def a_revoked_intermediate_ends_connections_even_while_a_renewal_is_rejected(pro
     with connect(primary.resp) as client:
         assert answers(client, b"PING\r\n")
         install("p-tls", f"{BUNDLE} home", "renewed", "~policy-issuing")
-        await_("the link to end", lambda: "disconnected: a CA in the certificate chain" in primary.log())
+        primary.await_log("disconnected: a CA in the certificate chain")
         await_("the client's connection to end", lambda: not answers(client, b"PING\r\n"))
-    await_("the follower to be refused", lambda: "refuses our certificate: it is revoked" in follower.log())
+    follower.await_log("refuses our certificate: it is revoked")
     assert "the new certificate is rejected" in problem(primary)
 
 
@@ -303,6 +306,6 @@ def a_node_without_peers_may_renew_for_servers_only(processes):
     assert not problem(node)
 
 
-run_tests(every_port_and_the_health_report_agree_with_openssl, a_crl_that_openssl_cannot_use_still_revokes,
+play(every_port_and_the_health_report_agree_with_openssl, a_crl_that_openssl_cannot_use_still_revokes,
           a_revoked_intermediate_ends_connections_even_while_a_renewal_is_rejected,
           a_renewal_that_peers_would_refuse_is_rejected, a_node_without_peers_may_renew_for_servers_only)

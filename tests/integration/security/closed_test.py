@@ -4,14 +4,23 @@ import os
 import pathlib
 import re
 import shlex
+import sys
 
-from cluster import HOST, SOURCE, Node, await_, free_ports, run, run_tests
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Etcd, Node, dabbawal, peers, run, tls_context
+from processes import HOST, await_, free_ports
+from scenes import SOURCE, add_user, play
 
 ALL = ("listen", "resp", "http")
 
 
+def exposed(node, options=ALL):
+    """Returns the flags that open these ports to other machines."""
+    return [f"--{option}=0.0.0.0:{getattr(node, option)}" for option in options]
+
+
 def refused(node, *flags, beyond=ALL):
-    said = run(*node.command(*flags, beyond=beyond), code=2)
+    said = run(*node.command(*flags, *exposed(node, beyond)), code=2)
     assert "is reachable from other machines" in said and "--insecure" in said, said
     return said
 
@@ -27,57 +36,59 @@ def a_new_directory_is_refused_with_lines_that_mend_it_and_stays_new(processes):
     refused(node, "--log-file=n/log")
     os.remove("n/log")
     run("sh", "-ec", re.search("dabbawal certs init.*", said)[0])
-    node.start(*shlex.split(re.search("--tls-dir .*", said)[0]), beyond=ALL)
+    node.start(*shlex.split(re.search("--tls-dir .*", said)[0]), *exposed(node))
     assert node.status()["security_warning"] == ""
 
 
 def certificates_without_users_serve_the_administrator_alone_at_followers_too(processes):
     for words in "init", f"node p {HOST}", f"node f {HOST}", "client admin", "client bob":
-        run("dabbawal", "certs", *words.split())
-    primary = Node(processes, "p").start("--tls-dir=certs/node-p", beyond=ALL)
-    follower = Node(processes, "f", primary).start("--tls-dir=certs/node-f", beyond=ALL)
+        dabbawal("certs", *words.split())
+    primary = Node(processes, "p")
+    primary.start("--tls-dir=certs/node-p", *exposed(primary))
+    follower = Node(processes, "f", primary)
+    follower.start("--tls-dir=certs/node-f", *exposed(follower))
     await_("the follower", lambda: follower.status()["primary_state"] == "streaming")
     for node in primary, follower:
         for who, served in (None, False), ("bob", False), ("admin", True):
-            shown = ["--cert", f"certs/client-{who}/tls.crt", "--key", f"certs/client-{who}/tls.key"] if who else []
-            assert ("NOAUTH" not in node.redis("--tls", "--cacert", "certs/ca.crt", *shown, "GET", "k")) == served
-            page = run("curl", "-s", "--cacert", "certs/ca.crt", *shown, f"https://{HOST}:{node.http}/status")
+            node.tls = tls_context(f"certs/client-{who}" if who else "certs", certificate=bool(who))
+            reply, page = node.ask("GET", "k"), node.page("/status")
+            assert reply is None if served else "NOAUTH" in reply, reply
             assert ("node_id" in page) == served, page
 
 
 def one_that_began_on_loopback_stays_closed_and_so_does_who_joins_it(processes):
     primary = Node(processes, "p").start()
-    assert primary.redis("SET", "k", "v") == "OK" and primary.status()["security_warning"] == ""
+    assert primary.ask("SET", "k", "v") == "OK" and primary.status()["security_warning"] == ""
     follower = Node(processes, "f", primary)
     for _ in range(2):
         assert "the cluster that this node is joining" in refused(follower, beyond=["resp"])
     assert not list(pathlib.Path("f").glob("wal-*/*"))
     follower.start()
-    await_("the key", lambda: follower.redis("GET", "k") == "v")
+    await_("the key", lambda: follower.ask("GET", "k") == "v")
     for node in follower, primary:
         node.stop()
         for option in ALL:
             refused(node, beyond=[option])
-    primary.start("--insecure", beyond=ALL)
-    assert primary.redis("GET", "k") == "v" and "anyone who can reach" in primary.status()["security_warning"]
+    primary.start("--insecure", *exposed(primary))
+    assert primary.ask("GET", "k") == "v" and "anyone who can reach" in primary.status()["security_warning"]
     primary.stop()
     refused(primary)
 
 
 def users_open_the_ports_of_clients_but_not_that_of_nodes(processes):
     node = Node(processes, "n").start()
-    assert node.add_user("root")
+    add_user(node, "root")
     node.stop()
     refused(node, beyond=["listen"])
-    node.start(beyond=["resp"])
-    assert "NOAUTH" in node.redis("GET", "k") and "cross the network unencrypted" in node.status()["security_warning"]
+    node.start(*exposed(node, ["resp"]))
+    assert "NOAUTH" in node.ask("GET", "k") and "cross the network unencrypted" in node.status()["security_warning"]
 
 
 def starts_with_a_warning(node):
-    node.start(beyond=ALL)
+    node.start(*exposed(node))
     assert "WARN  anyone who can reach" in node.log()
-    assert "INSECURE anyone who can reach" in run("dabbawal", "status", node.resp)
-    assert re.search("(?m)^dabbawal_security_warning.* 1$", run("curl", "-s", f"http://{HOST}:{node.http}/metrics"))
+    assert "INSECURE anyone who can reach" in dabbawal("status", node.resp)
+    assert re.search("(?m)^dabbawal_security_warning.* 1$", node.get("/metrics"))
     return node
 
 
@@ -87,26 +98,27 @@ def a_directory_of_an_older_release_and_who_joins_it_start_with_a_warning(proces
     os.rename("primary", "p")
     follower = starts_with_a_warning(Node(processes, "f", primary))  # before there is anybody to ask
     starts_with_a_warning(primary)
-    assert primary.redis("SET", "k", "v") == "OK"
-    await_("the key", lambda: follower.redis("GET", "k") == "v")
+    assert primary.ask("SET", "k", "v") == "OK"
+    await_("the key", lambda: follower.ask("GET", "k") == "v")
     follower.stop()
-    run("dabbawal", "certs", "init")
-    run("dabbawal", "certs", "node", "f", HOST)
-    follower.start("--tls-dir=certs/node-f", beyond=ALL)  # certificates lock none of its clients out
-    assert follower.redis("--tls", "--cacert", "certs/ca.crt", "GET", "k") == "v"
+    dabbawal("certs", "init")
+    dabbawal("certs", "node", "f", HOST)
+    follower.start("--tls-dir=certs/node-f", *exposed(follower))  # certificates lock none of its clients out
+    follower.tls = tls_context("certs", certificate=False)
+    assert follower.ask("GET", "k") == "v"
     assert "no login is required" in follower.status()["security_warning"]
 
 
 def the_coordinator_says_whether_an_empty_primary_begins_or_joins(processes):
-    etcd = processes.start_etcd()
+    etcd = Etcd(processes).start()
     a, b = Node(processes, "a"), Node(processes, "b")
-    flags = [f"--coordinator=etcd://{HOST}:{etcd}", "--cluster-name=c", f"--peers={a.listen},{b.listen}"]
+    flags = [*etcd.node_flags(), *peers(a, b)]
     refused(a, "--node-id=1", *flags, beyond=["resp"])
     assert not os.path.exists("a")
-    a.start("--node-id=1", "--insecure", *flags, beyond=["resp"])
-    await_("a write", lambda: a.redis("SET", "k", "v") == "OK")
-    b.start("--node-id=2", *flags, beyond=["resp"])
-    await_("the key", lambda: b.redis("GET", "k") == "v")
+    a.start("--node-id=1", "--insecure", *flags, *exposed(a, ["resp"]))
+    await_("a write", lambda: a.ask("SET", "k", "v") == "OK")
+    b.start("--node-id=2", *flags, *exposed(b, ["resp"]))
+    await_("the key", lambda: b.ask("GET", "k") == "v")
 
 
 def the_commands_of_the_manual_let_in_who_may_and_nobody_else(processes):
@@ -125,7 +137,7 @@ def the_commands_of_the_manual_let_in_who_may_and_nobody_else(processes):
     assert run("sh", "-ec", "\n".join(use)).endswith("OK\n")
 
 
-run_tests(a_new_directory_is_refused_with_lines_that_mend_it_and_stays_new,
+play(a_new_directory_is_refused_with_lines_that_mend_it_and_stays_new,
           certificates_without_users_serve_the_administrator_alone_at_followers_too,
           one_that_began_on_loopback_stays_closed_and_so_does_who_joins_it,
           users_open_the_ports_of_clients_but_not_that_of_nodes,

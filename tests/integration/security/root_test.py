@@ -4,7 +4,10 @@ import os
 import pathlib
 import sys
 
-from cluster import HOST, Node, run, run_tests
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Node, dabbawal, run
+from processes import HOST
+from scenes import play, skip
 
 USER = 4711
 
@@ -25,9 +28,9 @@ def root_is_refused_in_the_directories_of_another_user(processes):
     stopped = Node(processes, "home/stopped").start()
     stopped.stop()
     node = Node(processes, "p").start()
-    assert node.redis("SET", "k", "v") == "OK"
+    assert node.ask("SET", "k", "v") == "OK"
     backup = ["--from", node.resp, "--max-replay", 0]
-    run("dabbawal", "backup", archive, *backup)
+    dabbawal("backup", archive, *backup)
     os.mkdir("home/empty")
     give_away("home")
     before = tree("home")
@@ -36,18 +39,18 @@ def root_is_refused_in_the_directories_of_another_user(processes):
                     ["dabbawal", "restore", archive, "home/empty"], stopped.command(),
                     ["dabbawal", "wal", "repair", stopped.name, "--from", node.listen]):
         assert f"sudo -u '#{USER}'" in run(*command, code=2), command
-    assert f"sudo -u '#{USER}'" in run("dabbawal", "new-identity", stopped.name, code=1)
+    assert f"sudo -u '#{USER}'" in dabbawal("new-identity", stopped.name, code=1)
 
     # These write elsewhere, or nothing.
     for command in (["backups", archive, "--keep", "1d", "--dry-run"], ["archive", "verify", archive],
                     ["restore", archive, "home/new", "--dry-run"], ["restore", archive, "restored"],
                     ["checksum", f"./{stopped.name}"], ["wal", "verify", stopped.name], ["wal", "dump", stopped.name, "--who"]):
-        run("dabbawal", *command)
+        dabbawal(*command)
     assert tree("home") == before
 
     for audit_log in pathlib.Path(stopped.name).glob("audit*"):
         audit_log.unlink()
-    run("dabbawal", "archive", "drill", archive, "--temp", ".", "--data", stopped.name, code=None)
+    dabbawal("archive", "drill", archive, "--temp", ".", "--data", stopped.name, code=None)
     assert list(pathlib.Path(stopped.name).glob("audit*"))
     assert {uid for uid, _, _ in tree("home").values()} == {USER}
 
@@ -58,30 +61,30 @@ def root_is_refused_in_the_directories_of_another_user(processes):
     Node(processes, "restored").start().stop()
 
 
-def certificates_keep_their_owner(_processes):
+def certificates_keep_their_owner():
     def owners(directory):
         return {(uid, gid) for uid, gid, _ in tree(directory).values()}
 
-    run("dabbawal", "certs", "init")
+    dabbawal("certs", "init")
     for name in "a", "b":
-        run("dabbawal", "certs", "node", name, HOST)
+        dabbawal("certs", "node", name, HOST)
     give_away("certs/node-a")
     os.chown("certs/node-b/tls.key", 0, USER)
     os.chmod("certs/node-b/tls.key", 0o640)
     for name in "a", "b":
-        run("dabbawal", "certs", "node", name, HOST, "--renew")
-    run("dabbawal", "certs", "revoke", "node", "b")
+        dabbawal("certs", "node", name, HOST, "--renew")
+    dabbawal("certs", "revoke", "node", "b")
     assert owners("certs/node-a") == {(USER, USER)} and owners("certs/issued") == {(0, 0)}
     key = os.stat("certs/node-b/tls.key")
     assert (key.st_uid, key.st_gid, key.st_mode & 0o777) == (0, USER, 0o640)
     assert os.stat("certs/node-a/tls.key").st_mode & 0o777 == 0o600
 
     give_away("certs")
-    run("dabbawal", "certs", "client", "alice")
+    dabbawal("certs", "client", "alice")
     assert owners("certs") == {(USER, USER)}
 
 
 if os.geteuid() != 0:
-    print("skipped: only root can write as another user")
-    sys.exit(0)
-run_tests(root_is_refused_in_the_directories_of_another_user, certificates_keep_their_owner)
+    skip("only root can write as another user")
+else:
+    play(root_is_refused_in_the_directories_of_another_user, certificates_keep_their_owner)

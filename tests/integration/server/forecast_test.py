@@ -6,24 +6,22 @@ usage: forecast_test.py SOURCE_DIR BUILD_DIR
 """
 
 import contextlib
-import json
 import os
 import pathlib
 import re
-import signal
 import socket
 import sys
 import threading
 import time
-import urllib.request
 
-SOURCE, BUILD = sys.argv[1:3]
-SLOW = f"{BUILD}/tests/libdwslow.so"
-sys.path.insert(0, f"{SOURCE}/tests/support")
-from processes import HOST, PATIENCE_S, Processes, await_, free_ports, http_ok  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Node
+from processes import HOST, await_, eventually
+from scenes import BUILD, play
 
 CAUSES = {"2": "network", "3": "disk", "4": "processor", "5": "on-purpose", "6": "no"}
 WRITES_PER_S = 100
+SLOW = f"{BUILD}/tests/libdwslow.so"
 
 
 class ThinLink:
@@ -49,71 +47,23 @@ class ThinLink:
                     time.sleep(len(data) / 10000)
 
 
-class Primary:
-    def __init__(self, processes):
-        self.processes = processes
-        self.listen, self.resp, self.http = free_ports(3)
-
-    def start(self, *flags):
-        self.process = self.processes.run(
-            "1", "env", f"LD_PRELOAD={SLOW}", f"{BUILD}/dabbawal-primary", "--data", f"{self.processes.dir}/1",
-            "--node-id", 1, "--listen", f"{HOST}:{self.listen}", "--resp", f"{HOST}:{self.resp}",
-            "--http", f"{HOST}:{self.http}", "--peer-timeout", "10m", "--max-clients", 77, *flags)
-        await_("the primary", lambda: http_ok(self.http, "/healthz"))
-
-    def get(self, path):
-        time.sleep(0.1)  # whoever polls
-        with urllib.request.urlopen(f"http://{HOST}:{self.http}{path}", timeout=PATIENCE_S) as answer:
-            return answer.read().decode()
-
-    def status(self):
-        return json.loads(self.get("/status"))
-
-    def followers(self):
-        return {f["node_id"]: f for f in self.status()["followers"]}
-
-    def metric(self, name, labels=""):
-        found = re.search(rf"^dabbawal_{name}\{{.*{labels}.*\}} (\S+)$", self.get("/metrics"), re.MULTILINE)
-        return float(found[1]) if found else None
-
-    @contextlib.contextmanager
-    def client(self):
-        with socket.create_connection((HOST, self.resp), PATIENCE_S) as s, s.makefile("r") as answers:
-
-            def say(command):
-                s.sendall(f"{command}\r\n".encode())
-                return answers.readline().strip()
-
-            yield say
-
-
-def start_follower(processes, node, port, *flags, slow="DW_SLOW_NOTHING"):
-    return processes.run(
-        node, "env", f"LD_PRELOAD={SLOW}", f"{slow}={processes.dir}/slow", f"{BUILD}/dabbawal-follower",
-        "--data", f"{processes.dir}/{node}", "--node-id", node, "--primary", f"{HOST}:{port}", "--peer-timeout", "10m",
-        *flags)
+def start(processes, number, *flags, slow="DW_SLOW_NOTHING"):
+    node = Node(processes, f"n{number}", env={"LD_PRELOAD": SLOW, slow: f"{processes.dir}/slow"})
+    return node.start("--node-id", number, "--peer-timeout", "10m", *flags)
 
 
 def write(primary, enough):
-    with primary.client() as say:
+    """On a busy machine, it sends several writes at once to stay faster than the thin link."""
+    with primary.connect() as client:
+        last = time.monotonic()
         while not enough.wait(1 / WRITES_PER_S):
-            assert say(f"SET k {os.urandom(1000).hex()}{'x' * 20000}") == "+OK"  # enough to be compressed
+            due, last = min(int((time.monotonic() - last) * WRITES_PER_S), 10), time.monotonic()
+            client.pipeline(*(("SET", "k", os.urandom(1000).hex() + "x" * 20000) for _ in range(due)))  # enough to be compressed
 
 
 def await_followers(primary, what, wanted):
     """Until it is true of all of them in one answer, which is returned."""
-    seen = {}
-
-    def so():
-        seen.update(primary.followers())
-        return wanted(seen)
-
-    try:
-        await_(what, so)
-    except SystemExit:
-        print(json.dumps(seen, indent=1))
-        raise
-    return seen
+    return eventually(what, lambda: {f["node_id"]: f for f in primary.status()["followers"]}, wanted)
 
 
 def causes(followers):
@@ -121,14 +71,13 @@ def causes(followers):
 
 
 def each_cause_is_named(processes):
-    primary = Primary(processes)
-    primary.start()
+    primary = start(processes, 1)
     link, slow = ThinLink(primary.listen), pathlib.Path(processes.dir, "slow")
-    start_follower(processes, 2, link.port)
-    start_follower(processes, 3, primary.listen, slow="DW_SLOW_DISK")
-    start_follower(processes, 4, primary.listen, slow="DW_SLOW_APPLY")
-    start_follower(processes, 5, primary.listen, "--apply-delay", "1h")
-    well = start_follower(processes, 6, primary.listen)
+    start(processes, 2, "--primary", link.port)
+    start(processes, 3, "--primary", primary.listen, slow="DW_SLOW_DISK")
+    start(processes, 4, "--primary", primary.listen, slow="DW_SLOW_APPLY")
+    start(processes, 5, "--primary", primary.listen, "--apply-delay", "1h")
+    well = start(processes, 6, "--primary", primary.listen)
     await_followers(primary, "five that are not behind", lambda f: causes(f) == dict.fromkeys(CAUSES, "no"))
 
     slow.touch()
@@ -140,9 +89,9 @@ def each_cause_is_named(processes):
     assert seen["2"]["caught_up_in_ms"] is None and "will not catch up" in seen["2"]["behind_text"], seen
     assert seen["6"]["caught_up_in_ms"] == 0 and seen["6"]["behind_text"] == "", seen
     assert seen["5"]["catches_up"] is None and seen["6"]["clock_ahead_ms"] is not None, seen
-    await_("the cause as a metric", lambda: primary.metric("follower_behind", 'follower="2".*cause="network"') == 1)
-    await_("no end", lambda: primary.metric("follower_catch_up_seconds", 'follower="2"') == float("inf"))
-    assert primary.metric("follower_behind", 'follower="2".*cause="on-purpose"') == 0
+    await_("the cause as a metric", lambda: primary.metric("follower_behind", 'follower="2".*cause="network"') == [1])
+    await_("no end", lambda: primary.metric("follower_catch_up_seconds", 'follower="2"') == [float("inf")])
+    assert primary.metric("follower_behind", 'follower="2".*cause="on-purpose"') == [0]
 
     await_followers(primary, "a backlog that outlasts what rates remember", lambda f: f["2"]["lag_lsns"] > 300)
     enough.set()
@@ -164,39 +113,33 @@ def the_node_tells_of_itself(primary):
     assert s["clients"]["limit"] == 77 and s["clients"]["rejected"] == 0, s
     disk = s["disk"]
     assert 0 < disk["left_bytes"] < disk["free_bytes"] <= disk["total_bytes"] and disk["log_replay_bytes"] > 0, disk
-    assert primary.metric("disk_left_bytes") > 0
+    assert primary.metric("disk_left_bytes")[0] > 0
 
 
 def writes_in_doubt_are_counted(processes):
-    primary = Primary(processes)
-    primary.start("--mode", "sync")
+    primary = start(processes, 1, "--mode", "sync", "--max-clients", 77)
     the_node_tells_of_itself(primary)
-    follower = start_follower(processes, 2, primary.listen)
+    follower = start(processes, 2, "--primary", primary.listen)
     await_("writes", lambda: primary.status()["takes_writes"])
-    with primary.client() as say:
-        assert say("SET a 1") == "+OK" and primary.status()["in_doubt"] is None
-        follower.send_signal(signal.SIGSTOP)
-        os.waitpid(follower.pid, os.WUNTRACED)
-        assert say("DW.MODE SYNC 1 TIMEOUT 300") == "+OK"
+    with primary.connect() as client:
+        assert client.call("SET", "a", 1) == "OK" and primary.status()["in_doubt"] is None
+        follower.freeze()
+        client.call("DW.MODE", "SYNC", 1, "TIMEOUT", 300)
         lsns = []
         while len(lsns) < 3:  # on a busy machine one may time out before it is logged
-            lsns += map(int, re.findall(r"^-INDOUBT lsn=(\d+)", say("SET a 2")))
+            lsns += map(int, re.findall(r"^INDOUBT lsn=(\d+)", client.ask("SET", "a", 2)))
     these = {"writes": 3, "first_lsn": lsns[0], "last_lsn": lsns[2]}
     doubt = await_("an age", lambda: (d := primary.status()["in_doubt"])["for_ms"] > 1000 and d)
     assert doubt == these | {"for_ms": doubt["for_ms"], "since_open": False}, doubt
-    assert primary.metric("writes_in_doubt") == 3 and primary.metric("writes_in_doubt_age_seconds") > 1
+    assert primary.metric("writes_in_doubt") == [3] and primary.metric("writes_in_doubt_age_seconds")[0] > 1
     await_followers(primary, "no cause for silence", lambda f: causes(f) == {"2": "unknown"})
 
-    primary.process.kill()
-    primary.process.wait()
-    primary.start("--mode", "sync")
+    primary.kill().start()
     doubt = primary.status()["in_doubt"]
     assert doubt["since_open"] and doubt["first_lsn"] <= lsns[0] and doubt["last_lsn"] == lsns[2], doubt
-    follower.send_signal(signal.SIGCONT)
+    follower.thaw()
     await_("that they commit", lambda: primary.status()["in_doubt"] is None)
-    assert primary.metric("writes_in_doubt") == 0
+    assert primary.metric("writes_in_doubt") == [0]
 
 
-for test in each_cause_is_named, writes_in_doubt_are_counted:
-    with Processes("outlook") as started:
-        test(started)
+play(each_cause_is_named, writes_in_doubt_are_counted)

@@ -12,14 +12,14 @@ import pathlib
 import random
 import re
 import resource
-import signal
-import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-sys.path.insert(0, f"{sys.argv[1]}/tests/integration/recovery")
-from nodes import BUILD, HOST, SOURCE, await_, play, refusal  # noqa: E402
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import execute
+from processes import await_
+from scenes import BUILD, SOURCE, play, refusal
 
 HELD_S = 0.3
 HISTOGRAMS = ("commit", "log_sync", "apply", "read", "follower_ack")
@@ -28,10 +28,8 @@ pool = ThreadPoolExecutor()
 
 def scrape(node):
     """Values by name and the values of labels besides node and regions, such as "commit_duration_seconds_count sync"."""
-    code, text = node.page("/metrics").split(" ", 1)
-    assert code == "200", text
     samples = {}
-    for name, labels, value in re.findall(r"^(\w+)\{(.*)\} (\S+)$", text, re.M):
+    for name, labels, value in re.findall(r"^(\w+)\{(.*)\} (\S+)$", node.get("/metrics"), re.M):
         more = [v for k, v in re.findall(r'(\w+)="([^"]*)"', labels) if k not in ("node", "region", "follower_region")]
         samples[" ".join([name.removeprefix("dabbawal_") if "dabbawal_process" not in name else name, *more])] = float(value)
     return samples
@@ -64,15 +62,14 @@ class Change:
 
 def start(node, *flags):
     """With a disk that can be held up."""
-    os.environ.update(LD_PRELOAD=f"{BUILD}/tests/libdwhang.so", DW_HANG=f"{node.dir}.hang")
+    node.env = {"LD_PRELOAD": f"{BUILD}/tests/libdwhang.so", "DW_HANG": f"{node.dir}.hang"}
     node.start("--ack-timeout", "60s", *flags)
-    del os.environ["LD_PRELOAD"]
 
 
 def start_both(primary, follower):
     start(primary, "--node-id", 1, "--mode", "sync")
-    start(follower, "--node-id", 2, "--primary", f"{HOST}:{primary.listen}")
-    await_("the follower", lambda: [f["state"] for f in primary.status()["followers"]] == ["streaming"])
+    start(follower, "--node-id", 2, "--primary", primary.peer)
+    primary.await_followers(1, counting=False)
     written(primary, follower)
 
 
@@ -108,12 +105,12 @@ def the_text_is_sound_and_documented(primary, follower):
     with open(f"{SOURCE}/docs/reference/metrics.md") as f:
         documented = set(re.findall(r"^\| `(\w+)\S*` \| (\w+) \|", f.read(), re.M))
     for node in (primary, follower):
-        text = node.page("/metrics").removeprefix("200 ")
-        check = subprocess.run(["promtool", "check", "metrics"], input=text, text=True, capture_output=True, check=False)
+        text = node.get("/metrics")
+        check = execute("promtool", "check", "metrics", stdin=text)
         assert (check.returncode, check.stdout, check.stderr) == (0, "", ""), check
         assert not (missing := set(re.findall(r"^# TYPE (\S+) (\S+)", text, re.M)) - documented), missing
         m = scrape(node)
-        for latency in (node.status()["latency"], json.loads(node.page("/status")[4:])["latency"]):
+        for latency in (node.status()["latency"], json.loads(node.get("/status"))["latency"]):
             for field, series in (("commit", "commit_duration_seconds_%s sync"), ("sync", "log_sync_duration_seconds_%s"),
                                   ("apply", "apply_duration_seconds_%s"), ("read", "read_duration_seconds_%s eventual")):
                 assert latency[field]["count"] == m[series % "count"], field
@@ -132,7 +129,7 @@ def writes_count_by_mode(primary, follower):
         assert here.of("log_syncs_total") == 1 and here.of("resp_command_calls_total set") == 1
     here = Change(primary)
     assert not primary.redis.set("k", "other", nx=True)
-    follower.end()
+    follower.stop()
     await_("the follower's end", lambda: scrape(primary)["follower_connected 2"] == 0)
     assert "NOREPLICAS" in refusal(primary.redis, "SET", "k", "v")
     assert here.counts() == {}, here.counts()
@@ -155,12 +152,15 @@ def a_slow_disk_shows_where_it_is(primary, follower):
         changes[primary].one_was_held("commit", "sync")
     changes[primary].one_was_held("follower_ack", "2", "durable")
 
-    here = Change(primary)
+    def in_doubt():
+        """On a busy machine, a write may time out before it is logged."""
+        here = Change(primary)
+        return "INDOUBT" in refusal(client, "SET", "k", "v") and here
+
     with disk_hangs(follower):
         client = primary.client()
         client.execute_command("DW.MODE", "SYNC", 1, "TIMEOUT", int(HELD_S * 1000))
-        assert "INDOUBT" in refusal(client, "SET", "k", "v")
-        here.one_was_held("commit", "sync")
+        await_("a write in doubt", in_doubt).one_was_held("commit", "sync")
 
 
 def reads_count_by_consistency_with_their_waits(primary, follower):
@@ -187,8 +187,7 @@ def reads_count_by_consistency_with_their_waits(primary, follower):
     assert there.of("read_duration_seconds_sum eventual") <= time.monotonic() - there.began
 
     there, client = waiting_read("STRONG", "WAIT", int(HELD_S * 1000))
-    primary.process.send_signal(signal.SIGSTOP)
-    os.waitpid(primary.process.pid, os.WUNTRACED)
+    primary.freeze()
     assert "STALE" in refusal(client, "GET", "k")
     there.one_was_held("read", "strong")
 
@@ -200,7 +199,7 @@ def the_store_and_its_caches(node):
     assert m["block_cache_hits_total"] == m["block_cache_misses_total"] == m["store_merge_backlog_bytes"] == 0
     assert m["store_size_bytes"] < 10000
     node.redis.mset({key: value(3000) for key in keys})
-    node.end()
+    node.stop()
     start(node, "--record-cache", 1)  # all is in files, and nothing in a cache
 
     def on_disk():
@@ -223,7 +222,7 @@ def the_store_and_its_caches(node):
     node.redis.set("key1", "after a write the store is looked at sooner")
     await_("the cache's size", lambda: scrape(node)["block_cache_bytes"] > 3000000)
     unmerged = scrape(node)["store_unmerged_files"]
-    node.end()
+    node.stop()
     start(node)
     assert scrape(node)["store_unmerged_files"] > unmerged
 
@@ -232,7 +231,7 @@ def the_process_and_its_limits(node):
     began = time.time()
     start(node, "--max-clients", 7)
     resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, (500, 500))
-    clients = [node.client() for _ in range(5)]
+    clients = [node.client() for _ in range(6)]
     change = Change(node)
     assert all(client.ping() for client in clients)
     m = scrape(node)

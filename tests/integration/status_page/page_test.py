@@ -12,15 +12,9 @@ import json
 import os
 import pathlib
 import random
-import signal
-import socket
-import ssl
-import subprocess
 import sys
 import threading
 import time
-import urllib.error
-import urllib.request
 
 parser = argparse.ArgumentParser()
 for argument in "source", "build", "--shots":
@@ -28,52 +22,17 @@ for argument in "source", "build", "--shots":
 ARGS = parser.parse_args()
 sys.path.insert(0, f"{ARGS.source}/tests/support")
 from browser import Browser  # noqa: E402
-from processes import HOST, PATIENCE_S, Processes, await_, free_ports  # noqa: E402
+from nodes import Etcd, Node, dabbawal, peers, run, start_cluster, tls_context, use_programs  # noqa: E402
+from processes import HOST, Processes, await_, free_ports  # noqa: E402
 
-TOOL = f"{ARGS.build}/dabbawal"
 PASSWORD = "open-sesame-please"
 REGION, CLUSTER = '<img src=x onerror="hit=1">', "</title><script>hit=1</script>" + "W" * 30
 SCREENS = {"light": (1200, "light"), "dark": (1200, "dark"), "phone": (360, "light")}
 AS_BROWSER = {"Accept": "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"}
 
 
-def run(*command, stdin=None):
-    return subprocess.run([str(c) for c in command], input=stdin, stdout=subprocess.PIPE, timeout=PATIENCE_S, check=True).stdout
-
-
-class Node:
-    def __init__(self, p, name, *flags, program="follower", listen=None, scheme="http"):
-        self.p, self.name, self.program = p, name, program
-        self.listen, self.resp, self.http = free_ports(3)
-        self.listen = listen or self.listen
-        self.flags = [f"--data={name}", f"--listen={HOST}:{self.listen}", f"--resp={HOST}:{self.resp}", f"--http={HOST}:{self.http}", *flags]
-        self.url = f"{scheme}://{HOST}:{self.http}/"
-        self.tls = ssl.create_default_context(cafile="certs/ca.crt") if scheme == "https" else None
-        self.start()
-
-    def start(self):
-        self.process = self.p.run(self.name, f"{ARGS.build}/dabbawal-{self.program}", *self.flags)
-        log = pathlib.Path(f"{self.name}.log")
-        await_(f"{self.name} to be ready", lambda: f" pid={self.process.pid} " in log.read_text() or self.process.poll() is not None)
-        assert self.process.poll() is None, log.read_text()
-
-    def status(self):
-        return json.loads(self.get("status")[2])
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def get(self, route, headers=None, user=None):
-        """Returns code, headers and text."""
-        login = {"Authorization": "Basic " + base64.b64encode(f"{user}:{PASSWORD}".encode()).decode()} if user else {}
-        request = urllib.request.Request(self.url + route, headers={**(headers or {}), **login})
-        try:
-            answer = urllib.request.urlopen(request, timeout=PATIENCE_S, context=self.tls)
-        except urllib.error.HTTPError as refusal:
-            answer = refusal
-        with answer:
-            return answer.status, answer.headers, answer.read().decode()
+def url_of(node):
+    return f"http{'s' if node.tls else ''}://{HOST}:{node.http}/"
 
 
 @contextlib.contextmanager
@@ -82,10 +41,9 @@ def clients(node):
     over = threading.Event()
 
     def work():
-        with socket.create_connection((HOST, node.resp), PATIENCE_S) as s:
+        with node.connect() as client:
             while not over.wait(0.1):
-                s.sendall(b"SET k v\r\n" * random.randint(1, 40) + b"GET k\r\n")
-                s.recv(1 << 16)
+                client.pipeline(*["SET k v"] * random.randint(1, 40), "GET k")
 
     thread = threading.Thread(target=work)
     thread.start()
@@ -106,7 +64,7 @@ class Page:
         self.leave()
         self.node = node
         self.b.screen(*SCREENS["light"])
-        assert "errorText" not in self.b.call("Page.navigate", url=node.url.replace("//", f"//{login}"))
+        assert "errorText" not in self.b.call("Page.navigate", url=url_of(node).replace("//", f"//{login}"))
         self.shows("h1", "as seen from node")
 
     def leave(self):
@@ -158,9 +116,9 @@ class Page:
 
 def programs_get_what_they_got(node):
     for accept in None, "*/*", "text/html, image/gif, image/jpeg, */*; q=0.2":
-        code, _, text = node.get("", accept and {"Accept": accept})
+        code, _, text = node.request("/", None, accept and {"Accept": accept})
         assert code == 200 and ", primary</h1>" in text and "<a href=/metrics>" in text and "<script" not in text, text
-    _, headers, text = node.get("", AS_BROWSER)
+    _, headers, text = node.request("/", None, AS_BROWSER)
     assert text == pathlib.Path(f"{ARGS.source}/replication/server/http/status_page.html").read_text()
     policy = headers["Content-Security-Policy"]
     assert "default-src 'none'" in policy and "frame-ancestors 'none'" in policy and "unsafe" not in policy, policy
@@ -213,7 +171,7 @@ def a_follower_is_killed(page, nodes):
 def a_follower_says_what_it_knows(page, nodes):
     """Node 3 is still dead."""
     page.open(nodes[1])
-    page.shows("#primary", "Node n1 is primary", "mumbai", f"{HOST}:{nodes[0].resp}")
+    page.shows("#primary", "Node n1 is primary", "mumbai", nodes[0].address)
     page.shows("#members", "Node n3 disconnected", "Open the primary's status page")
     page.look("follower-trouble")
     nodes[2].start()
@@ -243,7 +201,7 @@ def old_figures_are_never_shown_as_fresh(page, node):
         assert not page.figures("") and "live" not in page.text("header") and "Node n2 was primary" in page.text(".old")
         assert page.b.value("document.title").startswith("No answer")
 
-    node.process.send_signal(signal.SIGSTOP)
+    node.freeze()
     all_is_old("did not respond within")
     node.kill()
     all_is_old("cannot connect to the node")
@@ -251,12 +209,10 @@ def old_figures_are_never_shown_as_fresh(page, node):
 
 
 def three_nodes_with_a_coordinator(p, page):
-    etcd, ports = p.start_etcd(), free_ports(3)
-    nodes = [Node(p, f"n{i + 1}", f"--node-id={i + 1}", f"--name=n{i + 1}",
-                  f"--region={region}", f"--priority={priority}", "--mode=semi-sync", "--cluster-name=bank",
-                  f"--coordinator=etcd://{HOST}:{etcd}", "--lease-ttl=20s", "--peers=" + ",".join(f"{HOST}:{port}" for port in ports),
-                  program="follower" if i else "primary", listen=ports[i])
-             for i, (region, priority) in enumerate((("mumbai", 100), ("pune", 100), ("chennai", 0)))]
+    nodes = [Node(p, f"n{number}") for number in (1, 2, 3)]
+    places = dict(zip(nodes, (("mumbai", 100), ("pune", 100), ("chennai", 0)), strict=True))
+    start_cluster(nodes, "--mode=semi-sync", *Etcd(p).start().node_flags("bank"),
+                  own=lambda node: ("--region", places[node][0], "--priority", places[node][1]))
     programs_get_what_they_got(nodes[0])
     with clients(nodes[0]):
         a_healthy_cluster(page, nodes)
@@ -273,18 +229,18 @@ def three_nodes_with_a_coordinator(p, page):
 
 
 def a_primary_that_takes_no_writes(p, page):
-    ports = free_ports(2)
-    old = Node(p, "s1", "--node-id=1", "--name=n1", "--mode=sync", f"--peers={HOST}:{ports[1]}", program="primary", listen=ports[0])
+    old, new = Node(p, "s1"), Node(p, "s2")
+    old.start("--node-id=1", "--name=n1", "--mode=sync", *peers(new))
     page.open(old)
     page.shows("#verdict", "Critical", "too few followers")
     page.shows("#primary", "Writes not accepted")
     page.look("critical")
-    new = Node(p, "s2", "--node-id=2", "--name=n2", "--mode=sync", f"--peers={HOST}:{ports[0]}", f"--primary={HOST}:{ports[0]}", listen=ports[1])
+    new.start("--node-id=2", "--name=n2", "--mode=sync", *peers(old), "--primary", old.peer)
     page.shows("#followers", "streaming")
-    run("redis-cli", "-h", HOST, "-p", old.resp, "SET", "k", "v")
-    old.process.send_signal(signal.SIGSTOP)  # a primary that answers would hand over and follow
-    run(TOOL, "promote", f"{HOST}:{new.resp}")
-    old.process.send_signal(signal.SIGCONT)
+    old.ask("SET", "k", "v")
+    old.freeze()  # a primary that answers would hand over and follow
+    dabbawal("promote", new.address)
+    old.thaw()
     page.shows("h2", "Node n2 is primary", "Node n1 is fenced")
     page.shows("#verdict code", "dabbawal rejoin")
     page.look("fenced")
@@ -293,16 +249,16 @@ def a_primary_that_takes_no_writes(p, page):
 
 
 def links_and_prepared_transactions(p, page):
-    here, there = (Node(p, name, program="primary") for name in ("l1", "l2"))
-    run(TOOL, "merge", "name", there.resp, "chennai")
-    run(TOOL, "link", "add", here.resp, "south", there.resp)
+    here, there = (Node(p, name).start() for name in ("l1", "l2"))
+    dabbawal("merge", "name", there.resp, "chennai")
+    dabbawal("link", "add", here.resp, "south", there.resp)
     page.open(here)
     page.shows("#links", "south", "streaming", "lag ", "from cluster chennai", "0 conflicts in the log")
-    run(TOOL, "link", "pause", here.resp, "south")
+    dabbawal("link", "pause", here.resp, "south")
     page.shows("#links .warning", "paused")
     page.look("links")
-    txn = run("redis-cli", "-h", HOST, "-p", here.resp, "DW.TOKEN").decode().strip()
-    run("redis-cli", "-h", HOST, "-p", here.resp, stdin=f"MULTI\nDW.PREPARE {txn} ACCEPTRISK\n".encode())
+    txn = here.call("DW.TOKEN")
+    here.pipeline("MULTI", f"DW.PREPARE {txn} ACCEPTRISK")
     page.shows("#prepared", "1 prepared transaction", "oldest ")
     page.look("prepared")
     here.kill()
@@ -310,19 +266,18 @@ def links_and_prepared_transactions(p, page):
 
 
 def a_learner_and_a_pending_change(p, page):
-    primary = Node(p, "v1", "--name=n1", "--region=pune", "--peer-timeout=60s", program="primary")
-    voter = Node(p, "v2", "--name=n2", "--region=delhi", f"--primary={HOST}:{primary.listen}", "--peer-timeout=60s")
+    primary = Node(p, "v1").start("--name=n1", "--region=pune")
+    voter = Node(p, "v2").start("--name=n2", "--region=delhi", f"--primary={primary.peer}")
     (unused,) = free_ports(1)
-    run(TOOL, "member", "add", primary.resp, voter.listen)
-    run(TOOL, "member", "add", primary.resp, unused, "--no-wait")
-    run(TOOL, "cluster", "set", primary.resp, "ack-regions=1")
+    dabbawal("member", "add", primary.resp, voter.listen)
+    dabbawal("member", "add", primary.resp, unused, "--no-wait")
+    dabbawal("cluster", "set", primary.resp, "ack-regions=1")
     page.open(primary)
     page.shows("#regions", "reduced protection", "delhi", "1 of 1 voter connected")
     page.shows("#membership", "2 voters, 1 learner", "Node n2", f"{HOST}:{unused}")
     assert "pending" not in page.text("#membership")
-    voter.process.send_signal(signal.SIGSTOP)
-    os.waitpid(voter.process.pid, os.WUNTRACED)
-    run("redis-cli", "-h", HOST, "-p", primary.resp, "DW.MEMBER", "SET", "n2", "priority", 7, "TIMEOUT", 200)
+    voter.freeze()
+    primary.ask("DW.MEMBER", "SET", "n2", "priority", 7, "TIMEOUT", 200)
     page.shows("#membership", "Change pending")
     page.look("membership")
     page.leave()
@@ -331,8 +286,8 @@ def a_learner_and_a_pending_change(p, page):
 
 
 def markup_stays_text(p, page):
-    primary = Node(p, "m1", f"--region={REGION}", f"--cluster-name={CLUSTER}", program="primary")
-    follower = Node(p, "m2", f"--region={REGION}", f"--primary={HOST}:{primary.listen}")
+    primary = Node(p, "m1").start(f"--region={REGION}", f"--cluster-name={CLUSTER}")
+    follower = Node(p, "m2").start(f"--region={REGION}", f"--primary={primary.peer}")
     page.open(primary)
     page.shows("#followers h2", "1 of 1")
     for selector, text in ("h1", CLUSTER), ("#primary", REGION), ("#followers", REGION), ("#events", REGION):
@@ -351,34 +306,36 @@ def markup_stays_text(p, page):
     assert "was primary" in page.b.value("woken") and "1\u00a0h ago" in page.b.value("woken")
 
     assert not page.b.errors, page.b.errors
-    asked = page.b.value(f"fetch('{follower.url}healthz', {{mode: 'no-cors'}}).then(() => 'answered', () => 'forbidden')")
+    asked = page.b.value(f"fetch('{url_of(follower)}healthz', {{mode: 'no-cors'}}).then(() => 'answered', () => 'forbidden')")
     assert asked == "forbidden", "the policy lets the page talk to another node"
     page.until("the browser to name the policy", lambda: page.text("h1") and "connect-src" in str(page.b.errors))
-    page.b.errors[:] = [e for e in page.b.errors if follower.url not in str(e)]
+    page.b.errors[:] = [e for e in page.b.errors if url_of(follower) not in str(e)]
     page.leave()
     primary.kill()
     follower.kill()
 
 
 def with_tls_and_users(p, page):
-    node = Node(p, "t1", "--tls-dir=certs/node-t1", program="primary", scheme="https")
+    node = Node(p, "t1").start("--tls-dir=certs/node-t1")
+    node.tls = tls_context("certs", certificate=False)
     for user, rights in ("root", ["+@all", "~*"]), ("watch", ["+@monitor"]), ("shop", ["+@read", "~*"]):
-        assert run("redis-cli", "-s", "t1/admin.sock", "ACL", "SETUSER", user, "on", f">{PASSWORD}", *rights) == b"OK\n"
-    for route in "", "events":
-        assert [node.get(route, AS_BROWSER, user)[0] for user in (None, "shop", "watch")] == [401, 403, 200], route
-    events = node.get("events", user="watch")[2]
+        node.admin("ACL", "SETUSER", user, "on", f">{PASSWORD}", *rights)
+    for login, code in ((), 401), (("shop", PASSWORD), 403), (("watch", PASSWORD), 200):
+        node.login = login
+        assert [node.request(route, None, AS_BROWSER)[0] for route in ("/", "/events")] == [code] * 2, login
+    events = node.get("/events")
     assert PASSWORD not in events and any(e["text"].startswith("ready ") for e in json.loads(events)["events"]), events
     page.open(node, f"watch:{PASSWORD}@")
     page.shows("#primary h2", "is primary")
-    assert run("redis-cli", "-s", "t1/admin.sock", "ACL", "SETUSER", "watch", "-@all") == b"OK\n"
+    node.admin("ACL", "SETUSER", "watch", "-@all")
     page.shows("#verdict", "Refused", "does not have the monitor permission")
     page.leave()
     node.kill()
 
 
 def twenty_followers(p, page):
-    primary = Node(p, "w", "--node-id=1", "--mode=semi-sync", "--region=mumbai", "--cluster-name=wide", program="primary")
-    followers = [Node(p, f"w{i}", f"--node-id={i}", f"--primary={HOST}:{primary.listen}", f"--region={('pune', 'delhi', 'chennai')[i % 3]}",
+    primary = Node(p, "w").start("--node-id=1", "--mode=semi-sync", "--region=mumbai", "--cluster-name=wide")
+    followers = [Node(p, f"w{i}").start(f"--node-id={i}", f"--primary={primary.peer}", f"--region={('pune', 'delhi', 'chennai')[i % 3]}",
                       "--mode=semi-sync", *(["--apply-delay=1h"] if i == 21 else [])) for i in range(2, 22)]
     with clients(primary):
         page.open(primary)
@@ -390,16 +347,17 @@ def twenty_followers(p, page):
 
 def key_pin(certificate):
     """How Chromium is told to trust one key."""
-    key = run("openssl", "pkey", "-pubin", "-outform", "der", stdin=run("openssl", "x509", "-in", certificate, "-pubkey", "-noout"))
+    key = run("openssl", "pkey", "-pubin", "-outform", "der", stdin=run("openssl", "x509", "-in", certificate, "-pubkey", "-noout", stdin=b""))
     return base64.b64encode(hashlib.sha256(key).digest()).decode()
 
 
+use_programs(ARGS.build)
 with Processes("page") as processes:
     os.chdir(processes.dir)
     if ARGS.shots:
         os.makedirs(ARGS.shots, exist_ok=True)
-    run(TOOL, "certs", "init")
-    run(TOOL, "certs", "node", "t1", HOST)
+    dabbawal("certs", "init")
+    dabbawal("certs", "node", "t1", HOST)
     with Browser(processes.dir, f"--ignore-certificate-errors-spki-list={key_pin('certs/node-t1/tls.crt')}") as chromium:
         tab = Page(chromium)
         tests = [three_nodes_with_a_coordinator, a_primary_that_takes_no_writes, a_learner_and_a_pending_change, markup_stays_text,

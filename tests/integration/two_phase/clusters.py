@@ -5,9 +5,10 @@ import pathlib
 import re
 import sys
 
-sys.path.insert(0, f"{sys.argv[1]}/tests/integration/recovery")
-import nodes  # noqa: E402
-from nodes import BUILD, HOST, PATIENCE_S, SOURCE, await_, dabbawal, free_ports, refusal, says  # noqa: E402, F401
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import await_failover_ready, dabbawal, peers
+from processes import await_
+from scenes import SOURCE
 
 GUIDE = pathlib.Path(f"{SOURCE}/docs/guides/two-phase-commit.md").read_text()
 
@@ -17,30 +18,15 @@ def guide_blocks(kind):
 
 
 def address(*some):
-    return ",".join(f"{HOST}:{node.resp}" for node in some)
+    return ",".join(node.address for node in some)
 
 
 def start_sync(primary, *followers):
-    common = ("--mode", "sync", "--peers", ",".join(f"{HOST}:{node.listen}" for node in (primary, *followers)))
+    common = ("--mode", "sync", *peers(primary, *followers))
     primary.start(*common)
     for node in followers:
         node.start(*common, "--primary", primary.listen)
-    await_("the cluster to be ready", lambda: all(n.status()["failover"].startswith("ready") for n in (primary, *followers)))
-
-
-def kill_and_promote(old, *followers, force=False):
-    """Returns the new primary. It must have the longest log, and the logs can still grow just after the kill."""
-    def promote():
-        new = max(followers, key=lambda node: node.status()["written_lsn"])
-        try:
-            dabbawal("promote", new.resp, *["--force"] * force)
-        except AssertionError as refused:
-            says(str(refused), "STALE", "than this node")
-            return None
-        return new
-
-    old.end(kill=True)
-    return await_("the promotion", promote)
+    await_failover_ready(primary, *followers)
 
 
 def listed(node, *words):
@@ -49,7 +35,3 @@ def listed(node, *words):
 
 def await_nothing_listed(*some):
     await_("all transactions to be finished and confirmed", lambda: not any(n.redis.execute_command("DW.PREPARED") for n in some))
-
-
-def play(*scenarios):
-    nodes.play(*(s for s in scenarios if s.__name__ in sys.argv[3:] or not sys.argv[3:]))

@@ -14,8 +14,12 @@ import threading
 import time
 
 import redis
-from clusters import BUILD, HOST, PATIENCE_S, SOURCE, address, await_, await_nothing_listed, free_ports, guide_blocks, kill_and_promote, listed, play, start_sync
-from clusters import dabbawal as run_cli
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from clusters import address, await_nothing_listed, guide_blocks, listed, start_sync
+from nodes import Router, kill_and_promote, run
+from processes import HOST, PATIENCE_S, await_, free_ports
+from scenes import BUILD, SOURCE, play
 
 os.environ["DABBAWAL_LIBRARY"] = f"{BUILD}/libdabbawal.so"
 sys.path[:0] = [f"{SOURCE}/replication/python", f"{SOURCE}/docs/examples"]
@@ -156,7 +160,7 @@ def engines_remotes_and_refusals(one, two, replaced):
     reader = threading.Thread(target=lambda: read.append(idle.call("GET", "text")))
     caller.start()
     await_("the prepare", lambda: two.status()["prepared"]["count"])
-    two.end()
+    two.stop()
     reader.start()
     one.redis.execute_command("DW.ABORT", holder)
     await_("the decision", lambda: one.redis.get("late"))
@@ -171,8 +175,7 @@ def engines_remotes_and_refusals(one, two, replaced):
 def participants_learn_the_nodes_behind_a_router(a1, a2, b):
     start_sync(a1, a2)
     b.start("--mode", "async")
-    port, = free_ports(1)
-    a1.processes.run("router", f"{BUILD}/dabbawal-router", f"--nodes={address(a1)}", f"--resp={port}")
+    port = Router(a1.processes, a1).start().resp
     holder = a1.redis.execute_command("DW.TOKEN")  # its lock keeps the transfer prepared in the other cluster
     a1.redis.pipeline(transaction=False).execute_command("MULTI").execute_command("EVAL", "redis.call('SET', 'k', 0)", 0).execute_command(
         "DW.PREPARE", holder).execute()
@@ -195,16 +198,14 @@ def a_gap_during_the_prepare_aborts(a, b):
     """The router keeps the caller's connection, so the caller learns of the gap only with the reply to its prepare."""
     for node in (a, b):
         node.start("--mode", "async")
-    port, = free_ports(1)
-    a.processes.run("router", f"{BUILD}/dabbawal-router", f"--nodes={address(a)}", f"--resp={port}")
-    parts = [dabbawal.Remote(f"{HOST}:{port}", **PATIENT), dabbawal.Remote(address(b), **PATIENT)]
+    parts = [dabbawal.Remote(Router(a.processes, a).start().address, **PATIENT), dabbawal.Remote(address(b), **PATIENT)]
 
     def commit():
         for part in parts:
             part.queue("INCR", "k")
         dabbawal.commit_across(parts, remotes=address(a), accept_risk=True, **PATIENT)
 
-    run_cli("declare-copy", a.resp)
+    run("dabbawal", "declare-copy", a.resp)
     gap_ms = a.status()["history"]["gap_ms"]
     await_("ids that are later than the gap", lambda: time.time() * 1000 > gap_ms + 1)
     fails(dabbawal.Conflict, "lost history", commit)
@@ -275,11 +276,11 @@ def a_transfer_to_postgres_is_killed_at_each_step(node, follower):
             caller.join()
             assert caller.exitcode == -signal.SIGKILL
             if steps in (3, 4):  # both servers crash too, just before and just after the decision
-                node.end(kill=True)
+                node.kill()
                 server.crash()
                 server.start()
                 node.start()
-                await_("the follower", lambda: [f["state"] for f in node.status()["followers"]] == ["streaming"])
+                node.await_followers(1, counting=False)
                 node.redis.set("settled", steps)
             if steps == 2:  # only dabbawal has prepared, and it aborts by itself
                 await_nothing_listed(node)

@@ -2,9 +2,13 @@
 # test: asan tsan coverage lua
 
 import pathlib
+import select
+import sys
 
-import redis
-from clusters import PATIENCE_S, await_, dabbawal, play, refusal, says
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import dabbawal
+from processes import PATIENCE_S, await_
+from scenes import play, refusal, says
 
 
 def prepare(client, *commands):
@@ -18,9 +22,7 @@ def prepare(client, *commands):
 
 def send(node, *commands):
     """Returns a new connection on which the commands are in flight."""
-    connection = redis.Connection(**node.redis.connection_pool.connection_kwargs)
-    connection.send_packed_command(connection.pack_commands([command.split() for command in commands]))
-    return connection
+    return node.connect().send(*(command.split() for command in commands))
 
 
 def locked_out(write, *arguments, **options):
@@ -35,7 +37,7 @@ def every_write_waits_and_then_fails(node):
     r.rpush("queue", "a")
     node.client(db=1).set("new", "other database")
     txn = prepare(r, "GET read", "SET new prepared-value", "HSET large f prepared-value", "LPOP queue", "XADD stream * a 1")
-    node.end(kill=True)
+    node.kill()
     r = node.start("--mode", "async", "--ack-timeout", "20ms").redis
     for command in ("SET new 1", "SET read 1 EX 100", "MSET x 1 new 1", "INCR read", "DEL read", "EXPIRE read 1", "HDEL large 7",
                     "RENAME free new", "RENAME large x", "COPY free new", "MOVE read 2", "BLPOP queue 0", "XADD stream * b 2",
@@ -79,8 +81,8 @@ def waiting_writes_continue_in_order(node):
     r.set("marker", 1)
     assert (r.get("later"), r.llen("source")) == (None, 1)
     r.execute_command("DW.COMMIT", txn)
-    assert [pipelined.read_response() for _ in range(4)] == [11, b"11", b"OK", 12]
-    assert (mover.read_response(), popper.read_response()) == (b"second", [b"jobs", b"job"])
+    assert [pipelined.reply(binary=True) for _ in range(4)] == [11, b"11", b"OK", 12]
+    assert (mover.reply(binary=True), popper.reply(binary=True)) == (b"second", [b"jobs", b"job"])
     assert r.lrange("target", 0, -1) == [b"first", b"second"]
     heard = events.listen()
     assert [next(heard)["channel"].split(b":")[1] for _ in range(2)] == [b"marker", b"n"]
@@ -91,7 +93,7 @@ def large_commands_that_wait_leave_workers_for_others(node):
     value = "x" * (256 << 10)
     txn = prepare(r, "GET k")
     senders = [send(node, f"APPEND k {value}") for _ in range(16)]
-    await_("half of them to be refused", lambda: sum(bool(s.can_read()) for s in senders) == 8)
+    await_("half of them to be refused", lambda: len(select.select([s.socket for s in senders], [], [], 0)[0]) == 8)
     assert r.append("free", value) == len(value) and r.execute_command("DW.PREPARED")
     r.execute_command("DW.ABORT", txn)
     await_("the others to be written", lambda: r.strlen("k") == 8 * len(value))
