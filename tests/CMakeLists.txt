@@ -125,14 +125,14 @@ function(dw_unit_mutants patches program)
   set_target_properties(${program} PROPERTIES EXCLUDE_FROM_ALL FALSE)
   file(GENERATE OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/${name}.env CONTENT
 "CC='${CMAKE_C_COMPILER}'
-FLAGS='${DW_LINKER} ${CMAKE_C_FLAGS} -O1 -D_GNU_SOURCE -fno-strict-aliasing -fvisibility=hidden'
+FLAGS='${DW_LINKER} ${CMAKE_C_FLAGS} -O0 -D_GNU_SOURCE -fno-strict-aliasing -fvisibility=hidden'
 SOURCE='${PROJECT_SOURCE_DIR}'
 PATCHES='${CMAKE_CURRENT_SOURCE_DIR}/mutants/${patches}'
 OBJECTS='$<JOIN:$<TARGET_OBJECTS:${program}>;$<TARGET_OBJECTS:dw_wal>;$<TARGET_OBJECTS:dw_engine>;${ARGN}, >'
 LIBS='$<TARGET_FILE:dw_test_support> ${ROCKSDB_LIB} $<JOIN:${CHECK_LINK_LIBRARIES};${ZSTD_LINK_LIBRARIES};${XXHASH_LINK_LIBRARIES}, > -lstdc++ -lpthread -lm'
 ")
-  add_test(NAME unit.${name} COMMAND nice ${CMAKE_CURRENT_SOURCE_DIR}/mutants/run.sh ${CMAKE_CURRENT_BINARY_DIR}/${name}.env)
-  set_tests_properties(unit.${name} PROPERTIES TIMEOUT 900 LABELS unit ENVIRONMENT CK_DEFAULT_TIMEOUT=60)
+  add_test(NAME unit.${name} COMMAND nice ${CMAKE_CURRENT_SOURCE_DIR}/mutants/run.py ${CMAKE_CURRENT_BINARY_DIR}/${name}.env)
+  set_tests_properties(unit.${name} PROPERTIES TIMEOUT 900 LABELS unit)
 endfunction()
 if(TARGET dw_engine AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   dw_unit_mutants(row_cache engine_store_cache_test)

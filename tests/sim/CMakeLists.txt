@@ -76,11 +76,12 @@ endif()
 if(NOT DW_SANITIZE AND NOT DW_COVERAGE)
   file(GENERATE OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/mutants.env CONTENT
 "CC='${CMAKE_C_COMPILER}'
-FLAGS='${DW_LINKER} ${CMAKE_C_FLAGS} -O1 -D_GNU_SOURCE -fno-strict-aliasing -fvisibility=hidden'
+FLAGS='${DW_LINKER} ${CMAKE_C_FLAGS} -O0 -D_GNU_SOURCE -fno-strict-aliasing -fvisibility=hidden'
 SOURCE='${PROJECT_SOURCE_DIR}'
+PATCHES='${PROJECT_SOURCE_DIR}/tests/mutants/sim'
 OBJECTS='$<JOIN:${sim_objects}, >'
 LIBS='${ROCKSDB_LIB} $<JOIN:${ZSTD_LINK_LIBRARIES};${XXHASH_LINK_LIBRARIES};${UV_LINK_LIBRARIES}, > -lstdc++ -lpthread -lm'
 ")
-  add_test(NAME sim.mutants COMMAND nice ${PROJECT_SOURCE_DIR}/tests/mutants/run.sh ${CMAKE_CURRENT_BINARY_DIR}/mutants.env)
+  add_test(NAME sim.mutants COMMAND nice ${PROJECT_SOURCE_DIR}/tests/mutants/run.py ${CMAKE_CURRENT_BINARY_DIR}/mutants.env)
   set_tests_properties(sim.mutants PROPERTIES TIMEOUT 1800 LABELS sim COST 80)
 endif()

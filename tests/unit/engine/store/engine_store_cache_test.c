@@ -324,6 +324,31 @@ START_TEST(no_reader_gets_an_old_value_whichever_way_it_was_written) {
 }
 END_TEST
 
+/* Unlike the test above, this one depends on no race. */
+START_TEST(a_cached_scan_sees_a_write_whichever_way_it_was_written) {
+  static const unsigned rounds[] = {2, 3, 11}; /* write_some: into the write buffer, past it, and as a file */
+  struct test_batch b = {0};
+  unsigned seen[PAIRS] = {0};
+  char why[sizeof wrong] = "no iterator";
+  fixture_init(&f, FIXTURE_FRONT);
+  f.opt.memtable_bytes = 65536;
+  fixture_open(&f);
+  for (unsigned i = 0; i < PAIRS; i++) {
+    put_pair(&b, i, 1, 0);
+    atomic_store(&written[i], 1);
+  }
+  must_write(&f, &b, 1);
+  batch_free(&b);
+  ck_assert_int_eq(f.ops->flush(f.store, true), DW_OK);
+  for (int times = 0; times < 10; times++) ck_assert_msg(scan_is_right(seen, why, sizeof why), "%s", why);
+  ck_assert_uint_gt(cached().range_bytes, 0);
+  write_some(rounds[_i]);
+  ck_assert_int_eq(f.ops->flush(f.store, true), DW_OK);
+  ck_assert_msg(scan_is_right(seen, why, sizeof why), "%s", why);
+  fixture_free(&f);
+}
+END_TEST
+
 /* In the store's files, and in the cache. */
 static void put_and_read(const char *key, const char *val, dw_lsn lsn) {
   struct test_batch b = {0};
@@ -433,6 +458,7 @@ int main(void) {
   tcase_add_test(t, it_keeps_to_its_limit_and_what_is_asked_for_stays);
   tcase_add_test(t, what_is_read_once_drives_out_nothing);
   tcase_add_test(in_front, no_reader_gets_an_old_value_whichever_way_it_was_written);
+  tcase_add_loop_test(in_front, a_cached_scan_sees_a_write_whichever_way_it_was_written, 0, 3);
   tcase_add_test(t, what_a_writer_may_wait_for_does_not_grow_with_the_cache);
   tcase_add_test(t, a_cache_takes_memory_when_it_is_used_and_too_little_makes_none);
   tcase_add_test(in_front, that_a_key_is_not_there_is_known_until_it_is_written);
