@@ -105,6 +105,9 @@ if(DW_SANITIZE STREQUAL "thread")
   list(FILTER TEST_SOURCES EXCLUDE REGEX "/(engine_commit_clock|engine_member_record|engine_primary_clock|engine_expiry_map|engine_store_admission|engine_calls|engine_replica_calls|replication_checkpoint_calls)_test")
   list(FILTER TEST_SOURCES EXCLUDE REGEX "/(server_config|server_config_table|replication_(history|exact)_check|cli_load|cli_load_records|resp_codec|resp_cursors|resp_table|users_login_throttle)_test")
 endif()
+set_source_files_properties(unit/replication/server/resp/resp_token_test.c unit/replication/server/resp/resp_tools_test.c
+  unit/replication/server/resp/commands/resp_write_cost_test.c integration/resp/resp_users_permissions_test.c
+  integration/links/links_rules_test.c PROPERTIES COMPILE_DEFINITIONS DW_HAS_LUA=$<BOOL:${DW_LUA}>) # support/has_lua.h
 if(NOT DW_LUA)
   list(FILTER TEST_SOURCES EXCLUDE REGEX "resp_script_test")
 endif()

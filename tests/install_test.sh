@@ -26,7 +26,7 @@ cc example.c $(pkg-config --cflags dabbawal) "$libdir/libdabbawal.a" $(pkg-confi
 ./static | grep -q '^Mumbai$'
 rm -rf data
 # The guide's example for libdabbawal-server compiles, and that library can take the place of the other.
-if [ -e "$libdir/libdabbawal-server.so" ]; then
+if [ -e "$build/dabbawal-server.pc" ]; then
   awk '/^```c ports.c$/ {on=1; next} /^```$/ {on=0} on' "$source/docs/guides/embedding.md" >ports.c
   for program in ports example; do
     # shellcheck disable=SC2046
@@ -39,6 +39,8 @@ if [ -e "$libdir/libdabbawal-server.so" ]; then
     'target_link_libraries(ports PRIVATE dabbawal::server)' >CMakeLists.txt
   cmake -S . -B b -DCMAKE_PREFIX_PATH="$dir/prefix" >/dev/null
   cmake --build b >/dev/null
+else
+  echo "skipped: this build has no libdabbawal-server"
 fi
 awk '/^```c failover.c$/ {on=1; next} /^```$/ {on=0} on' "$source/docs/guides/embedding.md" >failover.c
 # shellcheck disable=SC2046
@@ -58,6 +60,8 @@ if grep -E '__attribute__|__extension__|__inline|__asm__|_Static_assert|__restri
 fi
 if python3 -c 'import pycparser' 2>/dev/null; then
   python3 -c 'import sys; from pycparser import c_parser; c_parser.CParser().parse(sys.stdin.read())' <plain.h
+else
+  echo "skipped: parsing the header: pycparser is not installed"
 fi
 # Only dw_ names leave the shared library.
 if nm -D --defined-only "$libdir/libdabbawal.so" | awk '{print $3}' | grep -v '^dw_'; then

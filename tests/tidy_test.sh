@@ -17,9 +17,9 @@ hits=$(grep -rnE '^# *include "' engine wal replication --include='*.[ch]' --inc
   { split($0, quoted, "\""); from = folder($1); to = folder(quoted[2]) }
   !(from in rank) || !(to in rank) || rank[to] > rank[from]' tests/folder_order.txt -)
 [ -z "$hits" ] || complain "these includes break the order of tests/folder_order.txt:"$'\n'"$hits"
-hits=$(grep -nE '^#include "(engine/|replication/server/resp/(conn|loop|server|exec/))' replication/server/resp/lua/*.[ch])
+hits=$(grep -nE '^#include "(engine/|replication/server/resp/(conn|loop|server|exec/))' replication/server/resp/lua/*.[ch] 2>&1)
 [ -z "$hits" ] || complain "the Lua interpreter may not include the engine or the server's state:"$'\n'"$hits"
-hits=$(grep -nP '^#include "replication/server/resp/(?!data_commands/|collection_commands/collection_context\.h|protocol/|command\.h|exec/(command_context|handlers|overlay|scan_cursors)\.h)' replication/server/resp/{data_commands/*,command.h,exec/{command_context,handlers,overlay,scan_cursors}.h})
+hits=$(grep -nP '^#include "replication/server/resp/(?!data_commands/|collection_commands/collection_context\.h|protocol/|command\.h|exec/(command_context|handlers|overlay|scan_cursors)\.h)' replication/server/resp/{data_commands/*,command.h,exec/{command_context,handlers,overlay,scan_cursors}.h} 2>&1)
 [ -z "$hits" ] || complain "data commands may use exec/command_context.h, but not the connection, the loop or the server:"$'\n'"$hits"
 hits=$(grep -rlE '#include.*rocksdb/c\.h' engine wal replication | grep -v '^engine/store/rocksdb/')
 [ -z "$hits" ] || complain "only engine/store/rocksdb/ may include rocksdb/c.h: $hits"
@@ -68,7 +68,7 @@ pure=(
   replication/util/*.c
   wal/{format,format_payload,pack}.c
 )
-hits=$(grep -nE '\b(pthread_create|thread_start|clock_gettime|time\(|usleep|nanosleep|poll|socket|open|fopen|read|write|uv_[a-z_]+)\(' "${pure[@]}" | grep -vE '^\S+:[0-9]+: *(/?\*|//)')
+hits=$(grep -nE '\b(pthread_create|thread_start|clock_gettime|time\(|usleep|nanosleep|poll|socket|open|fopen|read|write|uv_[a-z_]+)\(' "${pure[@]}" 2>&1 | grep -vE '^\S+:[0-9]+: *(/?\*|//)')
 [ -z "$hits" ] || complain "pure files do I/O:"$'\n'"$hits"
 
 hits=$(grep -nE '\b(TODO|FIXME|XXX|not implemented)\b' -r engine wal replication bench tests --include='*.c' --include='*.h' --include='*.sh' | grep -v tidy_test.sh)
@@ -91,12 +91,15 @@ for target in $(printf '%s\n' fuzz/fuzz_*.c | sed 's/.*fuzz_//; s/\.c$//'); do
 done
 
 # What users can type a fuzzer has to know, too.
+options=$(sed -nE 's/^  \{"([a-z-]+)".*/\1/p' replication/server/config/config_table.c)
+commands=$(sed -nE 's/^ +(COMMAND|CONTAINER)\("([a-z.]+)",.*/\U\2/p' replication/server/resp/{,*/}*.c)
+[[ $options && $commands ]] || complain "the options or the commands were not found"
 while read -r name; do
   grep -qxF "\"$name\"" fuzz/dict/config.dict || complain "option $name is not in fuzz/dict/config.dict"
-done < <(sed -nE 's/^  \{"([a-z-]+)".*/\1/p' replication/server/config/config_table.c)
+done <<<"$options"
 while read -r name; do
   grep -qE "^\"${name//./\\.}\\b" fuzz/dict/commands.dict || complain "command $name is not in fuzz/dict/commands.dict"
-done < <(sed -nE 's/^ +(COMMAND|CONTAINER)\("([a-z.]+)",.*/\U\2/p' replication/server/resp/{,*/}*.c)
+done <<<"$commands"
 
 # A mutant that has lost its place shows here in a second, not after all others have run.
 while read -r mutant; do
@@ -104,6 +107,7 @@ while read -r mutant; do
 done < <(find tests -name '*.patch')
 
 # One format, by .clang-format.
+{ command -v clang-format >/dev/null && [ -e .git ]; } || echo "skipped: the format check needs clang-format and a git checkout"
 if command -v clang-format >/dev/null && [ -e .git ] && ! out=$(./dw fmt --check 2>&1); then
   complain "not formatted (./dw fmt):"$'\n'"$(grep -m5 'error:' <<<"$out")"
 fi

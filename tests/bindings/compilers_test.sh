@@ -14,6 +14,6 @@ void visit(engine &db) {
   for (auto [key, value] : db.prefix("user:")) db.put(value, key);
 }'
 for compiler in "g++ -std=c++20" "clang++ -std=c++17" "clang++ -std=c++20"; do
-  command -v "${compiler%% *}" >/dev/null || continue
+  command -v "${compiler%% *}" >/dev/null || { echo "skipped: $compiler: it is not installed"; continue; }
   $compiler -Wall -Wextra -Wconversion -Wshadow -Wpedantic -Wold-style-cast -Werror "-I$1/engine/include" -fsyntax-only -xc++ - <<<"$program"
 done

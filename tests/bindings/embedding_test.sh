@@ -51,9 +51,7 @@ cmake --build b >/dev/null
 rm -r alone first second
 prints 1 b/app
 
-if command -v c++ >/dev/null; then
-  snippets cpp >app.cpp
-  read -ra flags < <(pkg-config --cflags --libs dabbawal)
-  c++ -std=c++17 -Wall -Wextra -Werror app.cpp "${flags[@]}" -o cpp-app
-  prints 2 ./cpp-app
-fi
+snippets cpp >app.cpp
+read -ra flags < <(pkg-config --cflags --libs dabbawal)
+c++ -std=c++17 -Wall -Wextra -Werror app.cpp "${flags[@]}" -o cpp-app
+prints 2 ./cpp-app

@@ -91,6 +91,6 @@ if install_node_clients; then
   try node-redis node "$build/clients/node_redis.js" "$port"
   try ioredis node "$build/clients/ioredis.js" "$port"
 else
-  echo "NO NPM REGISTRY: node-redis and ioredis were not tried"
+  echo "skipped: node-redis and ioredis: the npm registry is unreachable"
 fi
 exit $bad

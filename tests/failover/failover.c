@@ -252,7 +252,7 @@ int main(int argc, char **argv) {
   settings.namespaces = !loopback && net_begin(why, sizeof why);
   if (!settings.namespaces)
     fprintf(stderr,
-            "failover: NO NETWORK NAMESPACES (%s): all on loopback, and partitions are cuts from etcd by a proxy\n",
+            "skipped: no network namespaces (%s): all on loopback, and partitions are cuts from etcd by a proxy\n",
             loopback ? "--loopback" : why);
   atexit(cluster_kill);
   signal(SIGTERM, on_signal);

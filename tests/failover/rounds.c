@@ -218,7 +218,7 @@ bool is_round(const char *kind) {
 
 uint64_t play_round(const char *kind, int number) {
   if (is_partition(kind) && !settings.namespaces && strcmp(kind, "cut") != 0) {
-    fprintf(stderr, "failover: NO NETWORK NAMESPACES: round %d cuts off etcd alone, by a proxy, in place of %s\n",
+    fprintf(stderr, "skipped: no network namespaces: round %d cuts off etcd alone, by a proxy, in place of %s\n",
             number, kind);
     kind = "cut";
   }

@@ -74,7 +74,7 @@ if [ -e "$dir/empty/pid" ]; then
     play with_a_coordinator_any_node_may_start_first
   fi
 else
-  echo "NO SYSTEMD IN THE EMPTY ROOT: the unit's command is run as its user instead"
+  echo "skipped: no systemd in the empty root: the unit's command is run as its user instead"
   coproc python3 -B "$source/tests/support/hold_ports.py" 3
   read -r ports <&"${COPROC[0]}"
   echo "$ports" >"$dir/empty/root/root/ports"
@@ -88,4 +88,6 @@ if [ -e "$source/.git" ]; then
   git clone --quiet --bare --depth 1 "file://$source" "$dir/empty/root/root/dabbawal.git"
   install g++ cmake ninja-build git librocksdb-dev libssl-dev
   play the_readme_embeds_it_from_a_git_url_with_cmake
+else
+  echo "skipped: embedding from a git URL: this copy is not a git checkout"
 fi

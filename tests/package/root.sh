@@ -12,7 +12,7 @@ set -euo pipefail
 self=$(readlink -f "$0")
 
 cannot() {
-  echo "NO EMPTY ROOT: $*"
+  echo "skipped: no empty root: $*"
   exit 77
 }
 
@@ -136,7 +136,7 @@ up() {
   down
   boot && return
   down
-  echo "NO SYSTEMD IN THE EMPTY ROOT: this machine does not let it boot. $(tail -n 3 "$dir/boot.log" 2>/dev/null)"
+  echo "This machine does not let systemd boot in the empty root. $(tail -n 3 "$dir/boot.log" 2>/dev/null)"
 }
 
 if [ $# -lt 2 ]; then

@@ -23,6 +23,7 @@ export PYTHONPATH=$dir/installed
 block() { awk -v fence="\`\`\`$1" '$0 == fence {on = 1; next} /^```/ {on = 0} on' "$source/README.md" "$source/docs/guides/python.md"; }
 block python >guide.py
 "$python" guide.py >printed
+[ -s printed ] || { echo "the programs of the README and the guide printed nothing"; exit 1; }
 sed -nE 's/^ *print\(.*\)  # (.*)/\1/p' guide.py | diff - printed
 
 export DW_INSTALLED_PACKAGE=$dir/installed

@@ -12,6 +12,7 @@
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
+#include "tests/support/has_lua.h"
 #include "tests/support/resp_talk.h"
 
 #define OK(x) ck_assert_msg((x) == DW_OK, "%s: %s", #x, dw_last_error())
@@ -267,9 +268,9 @@ END_TEST
 START_TEST(a_lua_resolver_merges_and_a_broken_one_loses_nothing) {
   char reply[512];
   begin(2);
+  if (!has_lua()) return;
   talk_send(A->fd, "DW.RESOLVER SET cart: 'return +'\r\n");
   talk_reply(A->fd, reply, sizeof reply);
-  if (strstr(reply, "built without Lua")) return;
   ck_assert_msg(strstr(reply, "the script failed"), "%s", reply);
   talk(A->fd, "DW.RESOLVER SET cart: \"table.sort(ARGV) return KEYS[1] .. '=' .. table.concat(ARGV, '+')\"\r\n",
        "+OK\r\n");

@@ -7,6 +7,7 @@
 #include "replication/server/resp/command_catalog.h"
 #include "tests/integration/resp/resp_users_fixture.h"
 #include "tests/support/await.h"
+#include "tests/support/has_lua.h"
 
 /* ---- the table ------------------------------------------------------------------------------------- */
 
@@ -128,8 +129,7 @@ START_TEST(test_sorted_set_commands_and_sort_need_each_key_that_they_may_access)
     ck_assert_msg(strcmp(ask(app, "%s", refused[i]), NOT_HIS_KEY) == 0, "%s: %s", refused[i], reply);
   ANSWERS(reader, "*1\r\n$1\r\nx\r\n", "SORT_RO r:z GET w:secret:*");
   talk(app, "MULTI\r\nSORT_RO r:z GET w:secret:*\r\nDISCARD\r\n", OK NOT_HIS_KEY OK);
-  if (strstr(ask(fd, "EVAL \"return 7\" 0"), ":7")) /* the build has Lua */
-    MENTIONS(app, "can't access", "EVAL_RO \"return redis.call('sort_ro','r:z','get','w:secret:*')\" 0");
+  if (has_lua()) MENTIONS(app, "can't access", "EVAL_RO \"return redis.call('sort_ro','r:z','get','w:secret:*')\" 0");
   close(app);
   close(reader);
 }
@@ -168,10 +168,7 @@ START_TEST(test_a_transaction_is_checked_when_it_is_queued_and_when_it_runs) {
 END_TEST
 
 START_TEST(test_a_script_has_the_rights_of_who_runs_it) {
-  if (!strstr(ask(fd, "EVAL \"return 7\" 0"), ":7")) {
-    fprintf(stderr, "skipped: the permissions of scripts: built without Lua\n");
-    return;
-  }
+  if (!has_lua()) return;
   const int app = user("app", PATTERNS);
   MENTIONS(app, "can't access at least one of the keys", "EVAL \"return redis.call('set','r:1','x')\" 0");
   MENTIONS(app, "can't access at least one of the keys", "EVAL_RO \"return redis.call('get','w:1')\" 0");
@@ -294,7 +291,7 @@ START_TEST(test_a_denied_command_is_refused_alone_in_transactions_and_in_scripts
   ANSWERS(app, "-" NO_RIGHT " 'flushall' command\r\n", "FLUSHALL");
   talk(app, "MULTI\r\nflushall\r\nEXEC\r\n",
        OK "-" NO_RIGHT " 'flushall' command\r\n-EXECABORT Transaction discarded because of previous errors.\r\n");
-  if (strstr(ask(app, "EVAL \"return 7\" 0"), ":7")) { /* built with Lua */
+  if (has_lua()) {
     MENTIONS(app, "can't run this command", "EVAL \"return redis.call('flushall')\" 0");
     ANSWERS(app, "$-1\r\n", "EVAL \"return redis.acl_check_cmd('flushall')\" 0");
   }

@@ -124,6 +124,7 @@ bool fault_walk_next(struct fault_walk *w) {
   } else {
     atomic_store(&advanced_ns, 0); /* Check reads the clock too */
     printf("%s: %u fault points\n", w->title, w->points);
+    ck_assert_msg(w->points, "%s: no call was made to fail", w->title);
     return false;
   }
   if (getenv("DW_FAULT_TRACE")) fprintf(stderr, "%s: point %u (before: %s)\n", w->title, w->nth, faults_where());

@@ -444,7 +444,7 @@ START_TEST(on_media_that_cannot_be_written_everything_is_there) {
   ck_assert_int_eq(waitpid(pid, &status, 0), pid);
   ck_assert(WIFEXITED(status));
   if (WEXITSTATUS(status) == 77)
-    fprintf(stderr, "NO MOUNT NAMESPACES: not tried on a read-only mount\n");
+    fprintf(stderr, "skipped: a read-only mount is not permitted here\n");
   else
     ck_assert_int_eq(WEXITSTATUS(status), 0);
 }

@@ -179,7 +179,9 @@ static void make_openly(const char *path) {
 }
 
 static bool knows_acls(void) {
-  return getxattr(root, "system.posix_acl_default", NULL, 0) >= 0 || errno == ENODATA;
+  const bool knows = getxattr(root, "system.posix_acl_default", NULL, 0) >= 0 || errno == ENODATA;
+  if (!knows) fprintf(stderr, "skipped: this file system has no access control lists\n");
+  return knows;
 }
 
 START_TEST(a_new_directory_is_for_its_owner_alone_whatever_the_umask) {

@@ -7,15 +7,12 @@
 #include "replication/server/resp/exec/token.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
+#include "tests/support/has_lua.h"
 #include "tests/unit/replication/server/resp/resp_ask.h"
 
 #define QUEUED "+QUEUED\r\n"
 #define NIL "$-1\r\n"
 #define DIFFERENT "-ERR nothing was done: this idempotency token was already used with a different command"
-
-static bool has_lua(void) {
-  return ask("EVAL 'return 1' 0")[0] == ':';
-}
 
 /* ---- DW.ONCE --------------------------------------------------------------------------------------- */
 

@@ -9,6 +9,7 @@
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/resp_fixture.h"
+#include "tests/support/has_lua.h"
 #include "tests/support/resp_talk.h"
 
 static char got[262144];
@@ -196,7 +197,7 @@ START_TEST(test_text_from_users_cannot_break_the_lines_of_info) {
   server_options.cluster_name = "a=b,c\r\nd:\xff\xe2\x80\xa8";
   start_server();
   expect_part(ask("INFO replication\r\n"), "\r\ndw_cluster_name:a?b,c??d:????\r\n");
-  if (!strstr(ask("EVAL \"return 7\" 0\r\n"), ":7")) return; /* built without Lua */
+  if (!has_lua()) return;
   ask("EVAL \"return {err='word'}\" 0\r\n");
   ask("EVAL \"return {err=' x'}\" 0\r\n");
   ask("EVAL \"return {err=ARGV[1]}\" 0 \"a:b,c=#\\xff\\x00 x\"\r\n");

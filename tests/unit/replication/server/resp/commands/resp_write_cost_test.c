@@ -9,6 +9,7 @@
 #include "replication/server/resp/exec/large_write.h"
 #include "replication/server/resp/exec/overlay.h"
 #include "tests/support/check_main.h"
+#include "tests/support/has_lua.h"
 #include "tests/unit/replication/server/resp/resp_ask.h"
 
 #define RUN 200
@@ -71,14 +72,8 @@ START_TEST(a_transaction_logs_a_value_once) {
 }
 END_TEST
 
-static bool lacks_lua(void) {
-  const bool lacks = !strstr(ask("EVAL \"return 7\" 0"), ":7");
-  if (lacks) fprintf(stderr, "skipped: the cost of writes in scripts: built without Lua\n");
-  return lacks;
-}
-
 START_TEST(a_script_logs_a_value_once) {
-  if (lacks_lua()) return;
+  if (!has_lua()) return;
   const int n = create_value(_i);
   const uint64_t before = logged_bytes();
   EXPECT("$4\r\n9200\r\n",
@@ -89,7 +84,7 @@ START_TEST(a_script_logs_a_value_once) {
 END_TEST
 
 START_TEST(a_script_may_shorten_a_value_that_its_transaction_has_written) {
-  if (lacks_lua()) return;
+  if (!has_lua()) return;
   EXPECT("*2\r\n:4000001\r\n:1000\r\n", "MULTI\nSETRANGE k 4000000 x\n"
                                         "EVAL \"redis.call('set', 'k', 1) return #('x'):rep(1000)\" 0\nEXEC");
 }
