@@ -1,6 +1,7 @@
 """Tests `dabbawal policy`, and what policies do to Redis clients.   usage: policy_commands_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: coverage
 
+import concurrent.futures
 import json
 import pathlib
 import sys
@@ -183,15 +184,18 @@ def new_id():
 
 def each_path_of_a_write(key):
     """The event loop, the log leader, a blocking command, and two commands that run on a worker."""
-    return (("SET", key, 1), ("INCR", key), ("BLPOP", f"{key}:list", 0.001), ("APPEND", f"{key}:large", "x" * (5 << 20)),
+    return (("SET", key, 1), ("INCR", key), ("BLPOP", f"{key}:list", 0.001), ("SETRANGE", f"{key}:large", 0, "x" * (5 << 20)),
             ("DW.RESERVE", new_id(), key, 1, 60000))
 
 
 def await_refusal(client, words):
-    """Even under overload a write is admitted now and then, so this sends two at once."""
-    def replies():
+    """Even under overload a write is admitted now and then, so this sends several at once.
+
+    It uses several connections, because one connection's large writes run one after another, which is slow on a busy machine."""
+    def replies(_):
         return str(client.pipeline(transaction=False).execute_command(*words).execute_command(*words).execute(raise_on_error=False))
-    eventually(f"a refusal of {words[0]}", replies, lambda text: "OVERLOADED retry-after-ms=" in text)
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        eventually(f"a refusal of {words[0]}", lambda: "".join(pool.map(replies, range(3))), lambda text: "OVERLOADED retry-after-ms=" in text)
 
 
 def a_lagging_quorum_refuses_every_kind_of_async_write_except_critical_ones(n1, n2):
