@@ -102,6 +102,7 @@ START_TEST(a_repeat_is_answered_in_the_protocol_of_the_client_that_asks) {
   for (int i = 0; i < 3; i++) {
     char plain[300];
     snprintf(plain, sizeof plain, "%.299s", ask("HELLO %d\n%s", 2 + (_i + i) % 2, commands[_i / 2]));
+    ck_assert_msg(plain[0] != '-', "%s", plain);
     ck_assert_str_eq(ask("DW.ONCE %s %s", t.text, commands[_i / 2]), plain);
   }
 }
