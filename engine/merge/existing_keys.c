@@ -1,4 +1,6 @@
 /* Checks the existing keys of a prefix before it is linked (exchange.h). */
+#include <inttypes.h>
+
 #include "engine/core/internal.h"
 #include "engine/merge/state.h"
 #include "engine/txn/counter.h"
@@ -24,9 +26,15 @@ static int check_key(dw_engine *e, const struct merge_state *s, const dw_iter *i
   if (n > DW_MAX_LINKED_VALUE_BYTES)
     return dw_fail(DW_INVALID, "the value of the key %s has more than %u bytes", merge_key_label(e, key).text,
                    DW_MAX_LINKED_VALUE_BYTES);
-  if ((kind == MERGE_COUNTER || kind == MERGE_BOUNDED) && !counter_parse(value, n, &number))
+  if (kind != MERGE_COUNTER && kind != MERGE_BOUNDED) return DW_OK;
+  if (!counter_parse(value, n, &number))
     return dw_fail(DW_INVALID, "the value of the key %s is not an integer, which its merge rule requires",
                    merge_key_label(e, key).text);
+  const int64_t lowest = kind == MERGE_BOUNDED ? 0 : -MERGE_COUNTER_MAX;
+  if (number < lowest || number > MERGE_COUNTER_MAX)
+    return dw_fail(DW_INVALID,
+                   "the value of the key %s is not between %" PRId64 " and %" PRId64 ", which its merge rule requires",
+                   merge_key_label(e, key).text, lowest, MERGE_COUNTER_MAX);
   return DW_OK;
 }
 

@@ -433,6 +433,10 @@ def a_link_that_cannot_work_links_nothing(a, b):
     for first in range(0, 3000, 500):  # more than one write gives records to
         a.redis.hset("h", mapping={i: "v" * 1000 for i in range(first, first + 500)})
     says(refusal(a.redis, "DW.LINK", "ADD", "b", address(b)), "nothing was linked", '"h"')
+    for key, rule, value in (("stock", "bounded", -1), ("visits", "counter", 2**58 + 1)):
+        a.redis.set(key, value)
+        a.redis.execute_command("DW.MERGE", "SET", key, rule)
+        says(refusal(a.redis, "DW.LINK", "ADD", "b", address(b), "PREFIX", key), "nothing was linked", f'"{key}" is not between')
     for node, prefix, rule in ((a, "h", "hash"), (b, "h", "hash"), (b, "n", "counter")):
         node.redis.execute_command("DW.MERGE", "SET", prefix, rule)
     link(b, "jobs", [a], "PREFIX", "j")
