@@ -1,0 +1,254 @@
+"""What the operator does in normal times, by the runbooks in docs/operations/. Each action is a step; see schedule.py."""
+
+import json
+import shutil
+import tempfile
+import time
+
+from checks import await_erasures, status_tells_the_truth, verify_erased
+from schedule import step
+from violations import DATA, need
+from workloads import Catalogue
+from world import LINKED, PRIMARY
+
+
+def switch_over_to(region, node):
+    def once():
+        if region.primary() is not node:
+            region.cli("switchover", PRIMARY, node.address)
+    region.roles()
+    region.world.until(f"the switchover to {node.name}", once)
+
+
+def ask_doctor(world, region, question, node):
+    """Waits until the node is a follower that the cluster can do without."""
+    def once():
+        primary, follower, *_ = region.roles()
+        if primary is node:
+            region.cli("switchover", node.address, follower.address)
+        region.cli("doctor", *(member.address for member in region.members), question, node.address)
+    world.until(f"the doctor to allow {question} {node.name}", once)
+
+
+def restart(world, region, node):
+    """restart.md."""
+    ask_doctor(world, region, "--restart", node)
+    world.stop(node)
+    world.start(node)
+    region.roles()
+
+
+def maybe_crash(world, region, rng):
+    """For work that must continue after a crash."""
+    crashes, number = rng.random() < 0.5, rng.randrange(3)
+    if crashes:
+        node = region.roles()[number]
+        world.kill(node)
+        world.start(node)
+
+
+def rebuild(world, region, node):
+    """members.md, "Replace an emptied node"."""
+    world.kill(node)
+    region.mark()  # a node's data must not be erased while there is no primary
+    region.wipe(node)
+    region.start_on_new_data(node, world.until("a primary", region.primary))
+
+
+def restore_options(region, mark):
+    return "--cluster", region.status()["cluster_id"], "--to-lsn", mark.lsn, "--epoch", mark.epoch
+
+
+def restored_data(region, *options):
+    """Returns the export of a restore."""
+    def once():
+        with tempfile.TemporaryDirectory(dir=f"{region.world.dir}/disks") as directory:
+            region.cli("restore", region.archive, f"{directory}/data", *options)
+            return region.cli("export", f"{directory}/data") + region.cli("wal", "dump", f"{directory}/data", "--values")
+    return region.world.until("a trial restore", once)
+
+
+@step
+def upgrade(world, _region, _rng):
+    """upgrade.md, for both regions, from the last release."""
+    for region in world.regions:
+        for node in region.machines:
+            node.programs = None
+        old, first, second = region.roles()
+        for node in (first, second):
+            world.stop(node)
+            world.start(node)
+            region.roles()
+        switch_over_to(region, first)
+        region.roles()
+        world.stop(old)
+        world.start(old)
+
+
+@step
+def switchover(world, region, rng):
+    switch_over_to(region, region.roles()[rng.choice((1, 2))])
+
+
+@step
+def rolling_restart(world, region, rng):
+    for node in reversed(region.roles()):
+        restart(world, region, node)
+
+
+@step
+def rebuild_node(world, region, rng):
+    rebuild(world, region, region.roles()[rng.randrange(3)])
+
+
+@step
+def replace_member(world, region, rng):
+    """members.md: adds the spare machine and removes another, or the other way round if that one has died."""
+    old, is_dead = region.roles()[rng.randrange(3)], rng.random() < 0.5
+    new = next(node for node in region.machines if node not in region.members)
+
+    def voters():
+        membership = region.primary().status()["membership"]
+        need(not membership["pending"], "a change is pending")
+        return {member["address"]: member["state"] for member in membership["members"]}
+
+    def add():
+        region.certify("node", new.name, "127.0.0.1", "--renew")
+        shutil.copy(f"{region.certs}/ca.crl", f"{region.certs}/node-{new.name}")
+        region.give_new_id(new)
+        region.start_on_new_data(new, world.until("a primary", region.primary))
+        region.members = [*region.members, new]
+        region.insist("member", "add", PRIMARY, new.peer, "--timeout", "30s", done=lambda: voters().get(new.peer) == "voter")
+
+    def remove():
+        region.insist("member", "remove", PRIMARY, old.peer, done=lambda: old.peer not in voters())
+        region.members = [node for node in region.members if node is not old]
+
+    if is_dead:
+        world.kill(old)
+        remove()
+        add()
+    else:
+        add()
+        ask_doctor(world, region, "--remove", old)
+        remove()
+        world.stop(old)
+    region.wipe(old)
+    region.certify("revoke", "node", old.name)
+    for node in region.members:
+        shutil.copy(f"{region.certs}/ca.crl", f"{region.certs}/node-{node.name}")
+        if node.follows is old:
+            node.follows = next(other for other in region.members if other is not node)
+
+
+@step
+def change_rule(world, region, rng):
+    """multi-primary.md, "Change a rule". The links stop until both regions have the new rule."""
+    rule = world.rules["offer:"] = f"prefer:{region.merge_name}" if world.rules["offer:"] == "lww" else "lww"
+    region.insist("merge", "set", PRIMARY, f"{LINKED}offer:", rule)
+    status_tells_the_truth(world, region)
+    region.other.insist("merge", "set", PRIMARY, f"{LINKED}offer:", rule)
+
+
+@step
+def move_home(world, _region, rng):
+    old = next(region for region in world.regions if world.workloads["wallet"].can_write(region))
+    rule = world.rules["wallet:"] = f"home:{old.other.merge_name}"
+    old.insist("merge", "set", PRIMARY, f"{LINKED}wallet:", rule, done=lambda: rule in old.cli("merge", "list", PRIMARY))
+    maybe_crash(world, old, rng)
+
+
+@step
+def change_policy(world, region, rng):
+    prefix = rng.choice(("journal:", "bank:", LINKED))
+    region.insist("policy", "set", PRIMARY, prefix, *rng.sample(("mode=sync", "acks=2", "read=strong", "priority=critical"), 2))
+    maybe_crash(world, region, rng)
+    time.sleep(1)
+    region.insist("policy", "remove", PRIMARY, prefix, done=lambda: prefix not in region.cli("policy", "list", PRIMARY))
+
+
+@step
+def deny_command(world, region, rng):
+    """users.md, "Denying commands". No transfer may run in part, also on the connections that the router opens meanwhile."""
+    region.insist("user", "deny", PRIMARY, "teller", "multi")
+    switchover(world, region, rng)
+    time.sleep(1.5)
+    region.insist("user", "allow", PRIMARY, "teller", "multi")
+
+
+@step
+def renew_certificates(world, region, rng):
+    for node in region.members:
+        region.certify("node", node.name, "127.0.0.1", "--renew")
+    maybe_crash(world, region, rng)
+
+
+@step
+def rotate_keys(world, region, rng):
+    """encryption.md: the master key, and then the data key."""
+    new_file = region.dir / "new.key"
+    region.cli("keys", "init", new_file)
+    new_key, both = new_file.read_text(), region.dir / "both.key"
+    both.write_text(new_key + region.key_file.read_text())
+    both.chmod(0o600)
+    both.replace(region.key_file)
+
+    def master_key(node):
+        return json.loads(region.cli("keys", "list", node.address, "--json"))["master_key"]
+
+    def all_have_it():
+        region.cli("keys", "rotate", PRIMARY, "--master")
+        new_id = master_key(region.primary())
+        for node in region.members:
+            if master_key(node) != new_id:
+                region.cli("keys", "rotate", node.address, "--master")
+                need(master_key(node) == new_id, f"{node.name} has the old master key")
+        return new_id
+
+    new_id = world.until("the new master key", all_have_it)
+    world.until("the new key ring in the archive", lambda: need(f"needs {new_id}" in region.cli("keys", "list", region.archive), "none"))
+    new_file.replace(region.key_file)
+    region.insist("keys", "rotate", PRIMARY, "--data")
+    maybe_crash(world, region, rng)
+    old_clusters = [] if "master-rotation-strands-backups-before-restore" in world.tolerated else region.earlier_clusters[-1:]
+    for cluster in (region.status()["cluster_id"], *old_clusters):
+        restored_data(region, "--cluster", cluster)
+
+
+@step
+def back_up(world, region, rng):
+    """backup.md: the jobs for cron."""
+    node, cluster = region.roles()[rng.choice((1, 2))], region.status()["cluster_id"]
+    region.insist("backup", region.archive, "--from", node.address, "--max-replay", 0, "--keep", "1h")
+    region.insist("archive", "verify", region.archive, "--cluster", cluster)
+    region.insist("archive", "drill", region.archive, "--data", node.dir, "--temp", f"{world.dir}/disks")
+
+
+@step
+def restore_keys(world, region, rng):
+    """backup.md, "Restore selected keys", after a wrong delete."""
+    mark = region.mark()
+    region.write(("DEL", *rng.sample(sorted(Catalogue.ITEMS), 20)))
+    region.await_archived(mark.lsn)
+    region.insist("restore", region.archive, *restore_options(region, mark), "--keys", Catalogue.PREFIX, "--only-missing", "--into", PRIMARY,
+                  "--temp", f"{world.dir}/disks")
+
+
+@step
+def erase(world, region, rng):
+    """erasure.md. The purge takes over a minute, so it runs beside the next steps, and a later check searches the files."""
+    await_erasures(world)
+    people = world.workloads["people"]
+    name, before = people.names[region], region.mark()
+    for prefix in (name, LINKED + name):
+        region.insist("erase", PRIMARY, "--prefix", prefix)
+    world.erased.append(name)
+    world.purging = name
+    maybe_crash(world, region, rng)
+
+    region.await_archived(region.mark().lsn)
+    options = restore_options(region, before)
+    world.until("a restore without the erased keys", lambda: need(name not in restored_data(region, *options), f"it has {name}"), DATA)
+    if "erasure-misses-backups-before-restore" not in world.tolerated and region.earlier_clusters:
+        verify_erased(name, "a restore of the previous cluster", restored_data(region, "--cluster", region.earlier_clusters[-1]))
+    people.begin(region)

@@ -1,0 +1,148 @@
+"""The checks that follow each step, and the check of the status during a fault. Each workload checks its own data."""
+
+import glob
+import os
+import time
+
+from clients import pause, resume
+from copies import differences, export
+from violations import DATA, STATUS, WRITES, NotYet, need, verify
+from workloads import Sessions
+from world import LINKED, PRIMARY, Loss
+
+KEPT_ROUNDS = 4
+IGNORED_FINDINGS = {"disk-soon-full"}  # the forecast is right: on these small disks, it would hide every other finding
+
+
+def alarms(region):
+    return [f"{node.name}: {finding['what']}" for node, status in region.statuses().items() for finding in status["findings"]
+            if finding["level"] != "note" and finding["finding"] not in IGNORED_FINDINGS]
+
+
+def status_tells_the_truth(world, region):
+    """Call this while a fault lasts. It waits until the region either works in full, or says that it does not."""
+    value = str(time.monotonic())
+
+    def works_or_says_so():
+        if alarms(region) or not region.statuses():
+            return
+        for where in world.regions:
+            where.primary().call("SET", f"{LINKED}probe:{where.name}", value)
+        for node in region.members:
+            need(node.is_running() and node not in world.frozen, f"{node.name} is down")
+            node.checksum()
+            need(node.call("MGET", *(f"{LINKED}probe:{where.name}" for where in world.regions)) == [value] * 2, f"{node.name} is behind")
+    world.until(f"{region.name} to work or to report a problem; its status is OK", works_or_says_so, STATUS)
+
+
+def accept_reported_loss(region, mark, ended):
+    """Excuses the writes between the mark and the time `ended`, but only if the cluster says that it may have lost them."""
+    status = region.status()
+    if "history" in status:
+        reported = status["history"]["gap"] and status["history"]["gap_lsn"] >= mark.lsn
+    else:  # a release that records no gaps
+        reported = not (status["last_failover"] or {}).get("sync_writes_safe")
+    verify(STATUS, reported, f"{region.name} has lost history, but says: {status.get('history') or status['last_failover']}")
+    region.losses.append(Loss(mark.time, ended))
+
+
+def clients_write_again(world):
+    for region in world.regions:
+        region.roles()
+    since = time.monotonic()
+
+    def all_have_written():
+        for worker in world.clients:
+            need(worker.last_success > since or not worker.workload.can_write(worker.region), f"the last operation was {worker.last}")
+    world.until("every client to write again", all_have_written)
+
+
+def status_is_ok_again(world, region):
+    def look():
+        for node in region.members:  # the runbook's last step after a failover; the workloads check that no such write was acknowledged
+            for path in glob.glob(f"{node.dir}/diverged/*.blocks"):
+                os.remove(path)
+        need(len(region.statuses()) == len(region.members), "a node does not answer")
+        need(not (found := alarms(region)), found)
+    world.until(f"the status of {region.name} to be OK", look)
+
+
+def converged(world):
+    """Returns the data of each region, once it is the same on its nodes, in its consumer and, where linked, in the other region."""
+    def look():
+        for region in world.regions:
+            need(not region.primary().call("KEYS", f"{Sessions.BRIEF}*"), f"keys in {region.name} do not expire")
+            sums = {node.name: node.checksum() for node in region.members}
+            need(len(set(sums.values())) == 1, f"the nodes have different checksums: {sums}")
+        data = {region: export(region) for region in world.regions}
+        linked = [{key: value for key, value in data[region].items() if key.startswith(LINKED)} for region in world.regions]
+        need(linked[0] == linked[1], f"the regions differ in {differences(*linked)}")
+        for region in world.regions:
+            if (copy := world.consumers[region].copy()) != data[region]:
+                raise NotYet(f"{region.name} and its feed differ in {differences(data[region], copy)}")
+        return data
+    return world.until("all copies to converge", look, DATA)
+
+
+def verify_erased(name, place, text):
+    verify(DATA, name not in text, f"{place} has the erased {name}: {next((line for line in text.splitlines() if name in line), '')}")
+
+
+def open_erasures(world):
+    return [erasure for region in world.regions for erasure in (region.status()["erasures"] or {"list": []})["list"]]
+
+
+def search_for_erased(world):
+    """Call this once all erasures are complete."""
+    name, world.purging = world.purging, None
+    for region in world.regions:
+        for node in region.members:
+            verify_erased(name, f"the log of {node.name}", region.insist("wal", "dump", node.dir, "--values"))
+        if "erased-values-in-feed" not in world.tolerated:
+            verify_erased(name, "the feed", region.cli("feed", PRIMARY, "--from", 0, "--no-follow", "--prefix", name, codes=(0, 1)))
+
+
+def await_erasures(world):
+    if world.purging:
+        world.until("the erasures to complete", lambda: need(not (left := open_erasures(world)), left))
+        search_for_erased(world)
+
+
+def round_of(key):
+    return int(key.rpartition("#")[2]) if "#" in key else None
+
+
+def retire_round(world, round_):
+    for region in world.regions:
+        keys = [key for key in world.consumers[region].copy() if round_of(key) == round_]
+        if keys:
+            region.write(("DEL", *keys))
+    for workload in world.workloads.values():
+        workload.retire(round_)
+
+
+def check_data(world):
+    """The clients must be paused."""
+    world.workloads["bank"].await_finished()
+    data = converged(world)
+    for region in world.regions:
+        back = [key for key in data[region] if round_of(key) is not None and round_of(key) <= world.round - KEPT_ROUNDS]
+        verify(WRITES, not back, f"deleted keys are back in {region.name}: {back[:5]}")
+        dropped, world.consumers[region].dropped = world.consumers[region].dropped, []
+        verify(WRITES, not dropped or region.has_just_lost_history(), f"the feed of {region.name} reports lost commits: {dropped}")
+    for workload in world.workloads.values():
+        workload.check(data)
+
+
+def check_all(world):
+    """Ends the round."""
+    clients_write_again(world)
+    pause(world)
+    retire_round(world, world.round - KEPT_ROUNDS)
+    check_data(world)
+    for region in world.regions:
+        status_is_ok_again(world, region)
+    world.round, world.checked_at = world.round + 1, time.monotonic()
+    resume(world)
+    if world.purging and not open_erasures(world):
+        search_for_erased(world)

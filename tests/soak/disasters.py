@@ -1,0 +1,145 @@
+"""Disasters that lose acknowledged writes, and the operator's recovery from them. Each is a step; see schedule.py."""
+
+import shutil
+import time
+
+from actions import restore_options
+from checks import accept_reported_loss
+from clients import pause, resume
+from nodes import run
+from schedule import step
+from violations import need
+from world import LINKED, PRIMARY, Loss
+
+
+def destroy(world, region, nodes):
+    """Returns the time after which they have acknowledged nothing."""
+    world.kill(*nodes)
+    for node in nodes:
+        region.wipe(node)
+    return time.monotonic()
+
+
+def release_name(world, region):
+    region.insist("release", *world.etcd.coordinator(region.name))
+
+
+def restart_router(world, region):
+    """router.md: a router stays with its first cluster, and never returns to a lower epoch."""
+    world.kill(region.router)
+    region.start_router()
+
+
+def repair_transfers(world, region):
+    region.roles()
+    pause(world)
+    world.workloads["bank"].repair(region)
+    resume(world)
+
+
+def promote(world, region, node, *flags):
+    """Automatic failover may be faster than the operator."""
+    def once():
+        if not any(status["writable"] for status in region.statuses().values()):
+            region.cli("promote", node.address, *flags)
+    world.until(f"the promotion of {node.name}", once)
+
+
+@step
+def restore(world, region, rng):
+    """backup.md, "Restore the whole cluster"."""
+    first, mark = region.roles()[0], region.mark()
+    options = restore_options(region, mark)
+    time.sleep(rng.uniform(0, 2))
+    region.await_archived(mark.lsn)
+    region.earlier_clusters.append(options[1])
+    for node in reversed(region.roles()):
+        world.stop(node)
+        region.wipe(node)
+    ended = time.monotonic()
+    region.cli("restore", region.archive, first.dir, "--node-id", first.defaults["--node-id"], *options)
+    release_name(world, region)
+    region.start_cluster(first)
+    restart_router(world, region)
+    region.roles()
+    region.insist("go-on", PRIMARY)
+    accept_reported_loss(region, mark, ended)
+    world.consumers[region].restart(snapshot=True)
+    repair_transfers(world, region)
+
+
+@step
+def start_from_copy(world, region, rng):
+    """copying.md, "Recovering after the loss of all nodes". A frozen node's files are as consistent as a snapshot."""
+    node, mark, copy = region.roles()[rng.randrange(2)], region.mark(), f"{world.dir}/disks/copy"
+    region.await_applied(node, mark.lsn)
+    world.freeze(node)
+    run("cp", "-a", node.dir, copy)
+    world.thaw(node)
+    time.sleep(rng.uniform(1, 2))
+    region.mark()
+    ended = destroy(world, region, region.members)
+    run("mv", copy, node.dir)
+    world.start(node)
+    others = [other for other in region.members if other is not node]
+    for other in others:
+        region.start_on_new_data(other, node)
+    for other in others:
+        world.until(f"{other.name} to get the data", lambda other=other: need(other.status()["applied_lsn"], "it is empty"))
+    promote(world, region, node)
+    restart_router(world, region)
+    region.roles()
+    accept_reported_loss(region, mark, ended)
+    repair_transfers(world, region)
+
+
+@step
+def force_promotion(world, region, rng):
+    """primary-is-dead.md. The two nodes with the latest writes fail. They return later, with or without their disks."""
+    survivor, mark, keep_disks = region.roles()[1], region.mark(), rng.random() < 0.5
+    others = [node for node in region.members if node is not survivor]
+    region.await_applied(survivor, mark.lsn)
+    world.kill(survivor)
+    time.sleep(rng.uniform(0.5, 1.5))
+    region.mark()
+    world.kill(*others)
+    ended = time.monotonic()
+    world.start(survivor)
+    promote(world, region, survivor, "--force")
+    for node in others:
+        if keep_disks:
+            world.start(node)
+        else:
+            region.wipe(node)
+            region.start_on_new_data(node, survivor)
+    region.roles()
+    accept_reported_loss(region, mark, ended)
+    repair_transfers(world, region)
+
+
+@step
+def rebuild_region(world, region, rng):
+    """multi-primary.md, "Take a cluster out for good", and then a new, empty cluster with another name."""
+    survivor, old_name = region.other, region.merge_name
+    time.sleep(rng.uniform(0, 2))
+    region.is_open = False  # until it has its rules and links again
+    world.kill(region.router)
+    region.losses.append(Loss(world.checked_at, destroy(world, region, region.members), total=True))
+    if world.workloads["wallet"].can_write(region):
+        world.rules["wallet:"] = f"home:{survivor.merge_name}"
+        survivor.insist("merge", "set", PRIMARY, f"{LINKED}wallet:", world.rules["wallet:"], "--force")
+    survivor.insist("merge", "forget", PRIMARY, old_name, "--force")
+    survivor.insist("link", "remove", PRIMARY, old_name, done=lambda: old_name not in survivor.cli("link", "list", PRIMARY))
+
+    region.merge_name, region.earlier_clusters = f"{region.name}-{world.round}", []
+    shutil.rmtree(region.archive.removeprefix("file://"))
+    release_name(world, region)
+    region.start_empty()
+    region.configure()
+    for where in world.regions:
+        where.link()
+    for workload in world.workloads.values():
+        workload.begin(region)
+    region.open_to_clients()
+    world.consumers[region].restart(snapshot=True)
+    repair_transfers(world, region)

@@ -1,0 +1,187 @@
+"""The faults. Each is a step; see schedule.py."""
+
+import contextlib
+import errno
+import glob
+import os
+import pathlib
+import time
+
+from actions import rebuild, switch_over_to
+from checks import status_tells_the_truth
+from nodes import attempt
+from schedule import step
+from violations import WRITES, need, verify
+from world import LINKED, PRIMARY
+
+
+def victim(region, rng):
+    """The primary half of the time."""
+    return region.roles()[rng.choice((0, 0, 1, 2))]
+
+
+def endure(world, region, rng):
+    """Lets a fault last for a while."""
+    status_tells_the_truth(world, region)
+    time.sleep(rng.uniform(0, 2))
+
+
+@step
+def crash(world, region, rng):
+    node = victim(region, rng)
+    world.kill(node)
+    endure(world, region, rng)
+    if rng.random() < 0.7:
+        region.mark()  # the other two must take writes without it
+    world.start(node)
+
+
+@step
+def crash_all(world, region, rng):
+    world.kill(*region.members)
+    time.sleep(rng.uniform(0, 2))
+    for node in rng.sample(region.members, len(region.members)):
+        world.start(node)
+
+
+@step
+def crash_beside_priority_zero(world, region, rng):
+    """The primary dies while the only follower that may be promoted is behind."""
+    _, never, behind = region.roles()
+    region.insist("member", "set", PRIMARY, never.name, "priority=0")
+    world.kill(behind)
+    region.mark()
+    primary = world.until("a primary", region.primary)
+    world.kill(primary)
+    world.start(behind)
+    region.mark()
+    world.start(primary)
+    region.insist("member", "set", PRIMARY, never.name, "priority=100")
+
+
+@step
+def crash_clients(world, region, rng):
+    """The application's machine dies, with its router, its consumer and its transfers in progress."""
+    time.sleep(rng.uniform(0.5, 1.5))
+    world.kill(region.router)
+    world.consumers[region].restart()
+    time.sleep(rng.uniform(0, 1))
+    region.start_router()
+
+
+@step
+def freeze(world, region, rng):
+    node = victim(region, rng)
+    world.freeze(node)
+    endure(world, region, rng)
+    if rng.random() < 0.7:
+        region.mark()
+    world.thaw(node)
+
+
+@step
+def freeze_followers(world, region, rng):
+    """Leaves writes in doubt."""
+    _, *followers = region.roles()
+    for node in followers:
+        world.freeze(node)
+    endure(world, region, rng)
+    for node in followers:
+        world.thaw(node)
+
+
+@step
+def lose_etcd(world, region, rng):
+    begin, end = rng.choice(((world.freeze, world.thaw), (world.kill, world.start)))
+    begin(world.etcd)
+    time.sleep(rng.uniform(1, 11))  # sometimes for longer than the lease
+    status_tells_the_truth(world, region)
+    end(world.etcd)
+
+
+@step
+def full_disk(world, region, rng):
+    node = victim(region, rng)
+    filler = pathlib.Path(node.dir).with_name("filler")
+    world.note(f"fill the disk of {node.name}")
+    with open(filler, "wb") as file:
+        for _ in range(rng.randint(4, 24)):  # it also takes the space that the node frees
+            disk = os.statvfs(filler)
+            try:
+                os.posix_fallocate(file.fileno(), os.fstat(file.fileno()).st_size, disk.f_bavail * disk.f_frsize or 1)
+            except OSError as error:
+                if error.errno != errno.ENOSPC:
+                    raise
+            time.sleep(0.5)
+    status_tells_the_truth(world, region)
+    filler.unlink()
+
+
+@step
+def damage_table(world, region, rng):
+    """The operator replaces the node once the status has had its chance to show the damage."""
+    node = region.roles()[rng.choice((1, 2))]
+    world.stop(node)
+    tables = glob.glob(f"{node.dir}/store-*/**/*.sst", recursive=True)
+    with open(max(tables, key=os.path.getsize), "r+b") as table:
+        table.seek(os.fstat(table.fileno()).st_size // 3)
+        table.write(b"\x55" * 64)
+    node.start(wait=False)  # it may refuse to start
+    world.until(f"{node.name} to start or to exit", lambda: not node.is_running() or node.status())
+    attempt(node.checksum)
+    for _ in range(3):  # the first alarm may be about the restart
+        status_tells_the_truth(world, region)
+        time.sleep(0.5)
+    rebuild(world, region, node)
+
+
+@contextlib.contextmanager
+def own_clocks(world, nodes, offset_s=0):
+    """Nodes that start within the block get libfaketime. Yields a function that moves their wall clocks."""
+    libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1") + glob.glob("/usr/lib*/faketime/libfaketimeMT.so.1")
+    assert libraries, "libfaketime is not installed"
+    clock = pathlib.Path(f"{world.dir}/clock")
+
+    def move(seconds):
+        world.note(f"the clocks of {[node.name for node in nodes]} are {seconds:+} s off")
+        clock.with_suffix(".new").write_text(f"{seconds:+}\n")
+        clock.with_suffix(".new").replace(clock)
+
+    move(offset_s)
+    for node in nodes:
+        node.env = {"LD_PRELOAD": libraries[0], "FAKETIME_TIMESTAMP_FILE": str(clock), "FAKETIME_CACHE_DURATION": "1",
+                    "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
+    yield move
+    move(0)
+    for node in nodes:
+        node.env = {}
+
+
+@step
+def clock_jump(world, region, rng):
+    node, offset_s = region.roles()[1], rng.choice((-7200, -60, 60, 7200, 40 * 86400))
+    with own_clocks(world, [node]) as move:
+        world.stop(node)
+        world.start(node)
+        if rng.random() < 0.7:
+            switch_over_to(region, node)
+        region.roles()
+        move(offset_s)
+        world.until("the clock to jump", lambda: need(abs(node.status()["wall_ms"] / 1000 - time.time()) > 30, "it has not"))
+        time.sleep(2)
+        endure(world, region, rng)
+    world.until("the clock to return", lambda: need(abs(node.status()["wall_ms"] / 1000 - time.time()) < 30, "it has not"))
+    world.stop(node)  # later steps must not move its clock
+    world.start(node)
+
+
+@step
+def one_wrong_clock_empties_all_regions(world, region, rng):
+    with own_clocks(world, region.members, 19800):
+        world.kill(*region.members)
+        for node in region.members:
+            world.start(node)
+        region.mark()
+        time.sleep(3)
+        sessions = region.other.write(("KEYS", f"{LINKED}session:*#{world.round - 1}"))[0]
+        verify(WRITES, sessions, f"all sessions in {region.other.name} have expired early")

@@ -1,0 +1,235 @@
+"""What the clients do, and how their results are checked. A new workload is a class here and an entry in `all_workloads` of soak.py.
+
+A round lasts for one step. Keys that end in `#ROUND` are deleted a few rounds later, which keeps the data small in a long run.
+"""
+
+import collections
+import random
+
+from clients import DONE, IN_DOUBT, NOT_DONE, new_token
+from violations import DATA, WRITES, verify
+from world import LINKED
+
+PADDING = "." * 80  # so that a collection changes from the small stored form to the large one within a round
+
+
+def elements(data, key):
+    return data[key].elements if key in data else {}
+
+
+class Workload:
+    has_clients = True
+
+    def __init__(self, world, name):
+        self.world, self.name, self.ops = world, name, []
+
+    def operate(self, worker, op, rng):
+        """Performs one operation, and returns its outcome and the reply. Runs in the client's thread."""
+        raise NotImplementedError
+
+    def check(self, data):
+        """Raises a Violation. `data` has the export of each region. The clients are paused, and all copies have converged."""
+        raise NotImplementedError
+
+    def begin(self, region):
+        """Runs when a region starts without data."""
+
+    def retire(self, round_):
+        """Runs when the keys of a checked round are deleted."""
+        self.ops = [op for op in self.ops if op.round != round_]
+
+    def shows_progress(self, op):
+        """After each step, every client must complete such an operation again, if it can write."""
+        return True
+
+    def can_write(self, region):
+        return True
+
+
+class Journal(Workload):
+    """Adds each operation's id to values of one or several types. Most of the commands would show it if they ran twice."""
+
+    # For each type: the command that adds an id, and how often each id is in the elements.
+    TYPES = {
+        "string": (lambda key, id_: ("APPEND", key, f"{id_} "), lambda e: collections.Counter(e.get(None, "").split())),
+        "list": (lambda key, id_: ("RPUSH", key, id_), lambda e: collections.Counter(e.values())),
+        "hash": (lambda key, id_: ("HINCRBY", key, id_, 1), lambda e: {id_: int(n) for id_, n in e.items()}),
+        "set": (lambda key, id_: ("SADD", key, id_), lambda e: dict.fromkeys(e, 1)),
+        "zset": (lambda key, id_: ("ZINCRBY", key, 1, id_), lambda e: e),
+        "stream": (lambda key, id_: ("XADD", key, "*", "id", id_), lambda e: collections.Counter(fields[1] for fields in e.values())),
+    }
+    SCRIPT = "for _, command in ipairs(ARGV) do redis.call(unpack(cjson.decode(command))) end return 1"
+
+    def __init__(self, world, name, through_router=False, tokens=False):
+        super().__init__(world, name)
+        self.through_router, self.tokens = through_router, tokens
+
+    def key(self, kind, op):
+        return f"journal:{self.name}:{kind}#{op.round}"
+
+    def operate(self, worker, op, rng):
+        op.detail, as_script = rng.sample(sorted(self.TYPES), rng.choice((1, 1, 2, 3))), rng.random() < 0.3
+        commands = [self.TYPES[kind][0](self.key(kind, op), op.id + PADDING) for kind in op.detail]
+        if as_script:
+            texts = ['["' + '","'.join(map(str, command)) + '"]' for command in commands]
+            commands = [("EVAL", self.SCRIPT, len(commands), *(command[1] for command in commands), *texts)]
+        elif len(commands) > 1:
+            commands = [["MULTI"], *commands, ["EXEC"]]
+        connection = worker.connection(self.through_router)
+        if not self.tokens:
+            return connection.send(*commands)
+        commands[-1] = ("DW.ONCE", new_token(), *commands[-1])
+        results = [connection.send(*commands) for _ in range(rng.choice((1, 1, 2)))]
+        while results[-1][0] != DONE and any(outcome == IN_DOUBT for outcome, _ in results) and len(results) < 8:
+            results.append(connection.send(*commands))
+        return min(results, key=lambda result: (DONE, IN_DOUBT, NOT_DONE).index(result[0]))
+
+    def check(self, data):
+        found = {}
+        for op in self.ops:
+            for kind in op.detail:
+                if (place := (op.region, self.key(kind, op))) not in found:
+                    found[place] = dict(self.TYPES[kind][1](elements(data[op.region], place[1])))
+            times = {kind: found[op.region, self.key(kind, op)].pop(op.id + PADDING, 0) for kind in op.detail}
+            verify(WRITES, len(set(times.values())) == 1, f"{op} took effect in part: {times}")
+            op.judge(times[op.detail[0]])
+        for (region, key), rest in found.items():
+            verify(WRITES, not rest, f"{key} in {region.name} has elements that no client wrote: {rest}")
+
+
+class Balance(Workload):
+    """Both regions change one linked number. Each change writes a linked receipt in the same transaction.
+
+    The clients do not use the router. Its tokens hold within one cluster, so a change that it repeats after lost history could
+    also come back over the link.
+    """
+
+    def __init__(self, world, name):
+        super().__init__(world, name)
+        self.key, self.retired, self.applied = f"{LINKED}{name}:balance", 0, collections.Counter()
+
+    def receipts(self, op):
+        return f"{LINKED}hash:{self.name}#{op.round}"
+
+    def operate(self, worker, op, rng):
+        op.detail = 4 if rng.random() < 0.3 else -rng.randint(1, 3)
+        change = ("INCRBY" if op.detail > 0 else "DECRBY", self.key, abs(op.detail))
+        return worker.connection(False).send(["MULTI"], change, ("HSET", self.receipts(op), op.id, op.detail), ["EXEC"])
+
+    def balance(self, data):
+        return int(elements(data[self.world.regions[0]], self.key).get(None, 0))
+
+    def check(self, data):
+        self.applied.clear()
+        for op in self.ops:
+            seen = op.id in elements(data[op.region], self.receipts(op))
+            op.judge(seen, linked=True)
+            self.applied[op.round] += seen * op.detail
+        self.compare(self.balance(data), self.retired + self.applied.total())
+
+    def compare(self, balance, expected):
+        verify(DATA, balance == expected, f"{self.key} is {balance}, but its receipts add up to {expected}")
+
+    def retire(self, round_):
+        super().retire(round_)
+        self.retired += self.applied[round_]
+
+
+class Stock(Balance):
+    """Sales exceed deliveries, so the stock is always near zero."""
+
+    def shows_progress(self, op):
+        return op.detail < 0
+
+    def compare(self, balance, expected):
+        super().compare(balance, expected)
+        verify(DATA, balance >= 0, f"the stock is oversold: {balance}")
+
+
+class Wallet(Balance):
+    """Only its home may change it."""
+
+    def can_write(self, region):
+        return self.world.rules["wallet:"] == f"home:{region.merge_name}"
+
+    def compare(self, balance, expected):
+        if "restored-home-pays-twice" in self.world.tolerated and any(region.has_just_lost_history() for region in self.world.regions):
+            self.retired += balance - expected
+        else:
+            super().compare(balance, expected)
+
+
+class Sessions(Workload):
+    """Writes linked keys with a TTL through the router, and reads them back. The check waits for the brief ones to expire."""
+
+    BRIEF = f"{LINKED}brief:"
+
+    def operate(self, worker, op, rng):
+        connection = worker.connection(True)
+        if rng.random() < 0.5:
+            return connection.send(("SET", self.BRIEF + op.id, 1, "PX", rng.randint(50, 500)))
+        op.detail = {"key": f"{LINKED}session:{op.id}#{op.round}", "stale": False}
+        result = connection.send(("SET", op.detail["key"], op.id, "EX", 3600))
+        if result[0] == DONE:
+            outcome, value = connection.send(("GET", op.detail["key"]))
+            op.detail["stale"] = outcome == DONE and value != op.id
+        return result
+
+    def check(self, data):
+        for op in self.ops:
+            if op.detail:
+                verify(WRITES, not op.detail["stale"] or op.may_be_lost(linked=True), f"a read through the router did not see {op}")
+                value, op.detail["stale"] = data[op.region].get(op.detail["key"]), False
+                verify(WRITES, not value or (value.expires_ms and value.elements[None] == op.id), f"{op} has become {value}")
+                op.judge(value is not None, linked=True)
+
+
+class Conflicts(Workload):
+    """Both regions overwrite and delete the same few linked keys. Any result will do, if both regions have the same one."""
+
+    def operate(self, worker, op, rng):
+        name = rng.randrange(3)
+        return worker.connection(True).send(rng.choice((
+            ("SET", f"{LINKED}offer:{name}", op.id), ("DEL", f"{LINKED}offer:{name}"),
+            ("SADD", f"{LINKED}set:tags", name), ("SREM", f"{LINKED}set:tags", name),
+            ("HSET", f"{LINKED}hash:cart", name, op.id), ("HDEL", f"{LINKED}hash:cart", name))))
+
+    def check(self, data):
+        pass
+
+
+class Catalogue(Workload):
+    """Data that is written once, so it ends up in the oldest files and backups."""
+
+    has_clients, PREFIX = False, "catalogue:"
+    ITEMS = {f"catalogue:{n}": random.Random(n).randbytes(400).hex() for n in range(200)}
+
+    def begin(self, region):
+        region.write(("MSET", *(word for item in self.ITEMS.items() for word in item)))
+
+    def check(self, data):
+        for region in self.world.regions:
+            wrong = [key for key, value in self.ITEMS.items() if elements(data[region], key).get(None) != value]
+            verify(WRITES, not wrong, f"{len(wrong)} old keys are lost or changed in {region.name}, such as {wrong[:3]}")
+
+
+class People(Workload):
+    """Keeps one person in each region for the next erasure. The name is in all keys and values, of every type."""
+
+    has_clients = False
+
+    def __init__(self, world, name):
+        super().__init__(world, name)
+        self.count, self.names = 0, {}
+
+    def begin(self, region):
+        self.count += 1
+        name = self.names[region] = f"person-{self.count}-private"
+        commands = [add(f"{name}:{kind}", name) for kind, (add, _) in Journal.TYPES.items()]
+        region.write(*commands, ("SET", f"{LINKED}{name}:address", name))
+
+    def check(self, data):
+        for region in self.world.regions:
+            for name in self.world.erased:
+                found = [key for key in data[region] if name in key]
+                verify(DATA, not found, f"erased keys are back in {region.name}: {found}")
