@@ -42,7 +42,8 @@ class Terminal:
         return self
 
     def __exit__(self, failed, *_):
-        self.kill()
+        self.process.kill()
+        self.process.wait()
         if failed:
             print(repr(self.text()[-3000:]))
         os.close(self.master)
@@ -111,7 +112,7 @@ def top_gives_the_terminal_back_while_a_node_hangs(node):
                 os.write(t.master, b"\x1a")
                 os.waitpid(t.process.pid, os.WUNTRACED)
                 assert termios.tcgetattr(t.slave) == t.before
-                t.thaw()
+                t.process.send_signal(signal.SIGCONT)
                 await_("its return", lambda t=t: t.text().count(ENTER) == 2)
                 end(t)
                 assert t.ends().endswith(LEAVE)
