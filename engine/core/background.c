@@ -43,6 +43,7 @@
 #include "engine/read/key_count.h"
 #include "engine/role/known_nodes_run.h"
 #include "engine/role/lease_end.h"
+#include "engine/role/parting.h"
 #include "engine/role/role.h"
 #include "engine/txn/reservations.h"
 #include "engine/txn/token_gc.h"
@@ -445,6 +446,7 @@ void background_maintain(dw_engine *e, bool has_log) {
   if (now - e->background.last_poll_ns >= STORE_POLL_NS) {
     e->background.last_poll_ns = now;
     poll_store(e, has_log);
+    parting_notice_deletions(e);
   }
   known_save(e, false);
   reservations_step(e);

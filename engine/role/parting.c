@@ -11,6 +11,7 @@
 
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
+#include "engine/lifecycle/identity.h"
 #include "engine/role/diverged.h"
 #include "engine/role/epochs.h"
 #include "wal/base/status.h"
@@ -54,6 +55,26 @@ int parting_count(dw_engine *e) {
                "%s/%s holds %llu commits in %llu files that are not in the cluster's history: see `dabbawal diverged`",
                e->dir, DIVERGED_DIR, (ull)c.commits, (ull)c.files);
   return rc;
+}
+
+static int count_name(void *arg, const char *name, bool is_dir) {
+  const char *suffix = strrchr(name, '.');
+  *(uint64_t *)arg += !is_dir && suffix && strcmp(suffix, ".blocks") == 0;
+  return 0;
+}
+
+void parting_notice_deletions(dw_engine *e) {
+  uint64_t files = 0;
+  pthread_mutex_lock(&e->mu);
+  const uint64_t counted = e->parting.diverged_files;
+  pthread_mutex_unlock(&e->mu);
+  /* An engine without threads runs in the simulator, where no other program deletes files. */
+  char *dir = counted && e->threads ? path_join(e->dir, DIVERGED_DIR) : NULL;
+  if (!dir) return;
+  const int rc = e->env->ops->list(e->env, dir, count_name, &files);
+  free(dir);
+  if ((rc == DW_OK || rc == DW_NOT_FOUND) && files < counted)
+    (void)recount(e, &(struct counts){.e = e}); /* if it fails, the next call tries again */
 }
 
 static void say(dw_engine *e, const struct engine_parting *p, const struct diverged_saved *s) {

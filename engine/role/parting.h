@@ -6,6 +6,8 @@
 
 /* Counts the files and commits in DIR/diverged. */
 int parting_count(dw_engine *);
+/* Lowers those counts if an operator has deleted files. It reads nothing while they are 0. */
+void parting_notice_deletions(dw_engine *);
 /* Copies the log after `pos` to the log `to`. If a part of it is no longer here, sets *lacks to the end of the missing
  * part. Otherwise leaves *lacks unchanged. */
 int parting_carry(dw_engine *, const struct wal_pos *pos, struct wal *to, uint64_t *bytes, struct wal_pos *lacks);

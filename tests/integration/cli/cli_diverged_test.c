@@ -177,6 +177,10 @@ START_TEST(what_only_the_old_primary_had_is_listed_shown_and_written_again) {
                    EXIT_OK); /* nothing to write */
   ck_assert_int_eq(tool(cli_rejoin, fmt("rejoin 127.0.0.1:%d", b.resp_port)), EXIT_RUNTIME);
   has("this node is not following a primary");
+
+  ck_assert_int_eq(unlink(file), 0);
+  await_number(&a, "diverged_files", 0);
+  ck_assert_int_eq(status_number(a.resp_port, "diverged_commits"), 0);
 }
 END_TEST
 
