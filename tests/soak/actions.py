@@ -161,7 +161,7 @@ def move_home(world, _region, rng):
 @step
 def change_policy(world, region, rng):
     prefix = rng.choice(("journal:", "bank:", LINKED))
-    region.insist("policy", "set", PRIMARY, prefix, *rng.sample(("mode=sync", "acks=2", "read=strong", "priority=critical"), 2))
+    region.insist("policy", "set", PRIMARY, prefix, "mode=sync", *rng.sample(("acks=2", "read=strong", "priority=critical"), 2))
     maybe_crash(world, region, rng)
     time.sleep(1)
     region.insist("policy", "remove", PRIMARY, prefix, done=lambda: prefix not in region.cli("policy", "list", PRIMARY))

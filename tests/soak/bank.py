@@ -50,7 +50,7 @@ class Bank(Workload):
                 connection.send(("DW.ABORT", token))
             return NOT_DONE, reply
         time.sleep(thinks_s)  # so that faults meet prepared transactions
-        op.began += thinks_s
+        op.idle_s = thinks_s
         outcome, reply = decider.send(("DW.COMMIT", token))
         if outcome == DONE:
             other.send(("DW.COMMIT", token))

@@ -114,7 +114,7 @@ def round_of(key):
 
 def retire_round(world, round_):
     for region in world.regions:
-        keys = [key for key in world.consumers[region].copy() if round_of(key) == round_]
+        _, keys = region.write(("DW.READ", "STRONG"), ("KEYS", f"*#{round_}"))
         if keys:
             region.write(("DEL", *keys))
     for workload in world.workloads.values():

@@ -1,8 +1,8 @@
 """Clients, and their record of what they were told. Each workload has one client in each region."""
 
-import contextlib
 import dataclasses
 import random
+import re
 import threading
 import time
 import uuid
@@ -21,6 +21,7 @@ class Operation:
     round: int
     began: float
     ended: float = 0
+    idle_s: float = 0  # the time in between that does not count as latency
     outcome: str = NOT_DONE
     told: str = "nothing"
     detail: object = None  # belongs to the workload
@@ -50,7 +51,7 @@ class Connection:
 
     def __init__(self, region, through_router, user="app"):
         self.region, self.through_router, self.user, self.client, self.turn = region, through_router, user, None, 0
-        self.tls = tls_context(f"{region.certs}/client-app")
+        self.tls, self.hint = tls_context(f"{region.certs}/client-app"), None  # the port at which a node has said that the primary is
 
     def open(self):
         if self.client:
@@ -62,11 +63,9 @@ class Connection:
             return
         members = self.region.members
         self.turn += 1
-        with contextlib.ExitStack() as opening:
-            client = opening.enter_context(Client(members[self.turn % len(members)].resp, self.tls, timeout_s=8))
-            if client.call("ROLE")[0] != "master":
-                raise ConnectionError("not the primary")
-            self.client, _ = client, opening.pop_all()
+        port = self.hint or members[self.turn % len(members)].resp
+        self.hint = None
+        self.client = Client(port, self.tls, timeout_s=8)
 
     def close(self):
         if self.client:
@@ -94,6 +93,7 @@ class Connection:
         if not isinstance(last, Refused):
             return DONE, last
         if any(error.startswith(("READONLY", "FENCED", "NOAUTH")) for error in errors):
+            self.hint = next((int(port) for port in re.findall(r"primary=\S+:(\d+)", " ".join(errors))), None)
             self.close()
         if errors[-1].startswith("DONE"):
             return DONE, errors[-1]
@@ -128,10 +128,12 @@ class Worker(threading.Thread):
                 op.outcome, reply = self.workload.operate(self, op, rng)
                 op.ended, op.told = time.monotonic(), str(reply)
                 self.workload.ops.append(op)
-                self.finished.append((op.outcome, op.ended - op.began))
+                latency_s = op.ended - op.began - op.idle_s
+                self.finished.append((op.outcome, latency_s))
                 if op.outcome == DONE and self.workload.shows_progress(op):
                     self.last_success = op.began
-            time.sleep(max(1 / self.rate, min(3 * (op.ended - op.began), 1.5)))  # a slow machine gets less load
+            is_cut_off = not all(connection.client for connection in self.connections.values())
+            time.sleep(max(1 / self.rate, is_cut_off, min(3 * latency_s, 1.5)))  # a slow machine gets less load
 
 
 def resume(world):

@@ -79,7 +79,7 @@ class Consumer(threading.Thread):
                 for text in self.process.stdout:
                     if text.endswith(b"\n"):
                         self.take(json.loads(text))
-            time.sleep(0.5)
+            time.sleep(1.5)
 
     def take(self, line):
         with self.lock:

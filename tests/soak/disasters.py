@@ -8,7 +8,6 @@ from checks import accept_reported_loss
 from clients import pause, resume
 from nodes import run
 from schedule import step
-from violations import need
 from world import LINKED, PRIMARY, Loss
 
 
@@ -81,11 +80,10 @@ def start_from_copy(world, region, rng):
     ended = destroy(world, region, region.members)
     run("mv", copy, node.dir)
     world.start(node)
-    others = [other for other in region.members if other is not node]
-    for other in others:
-        region.start_on_new_data(other, node)
-    for other in others:
-        world.until(f"{other.name} to get the data", lambda other=other: need(other.status()["applied_lsn"], "it is empty"))
+    for other in region.members:
+        if other is not node:
+            region.start_on_new_data(other, node)
+    region.await_data(node)
     promote(world, region, node)
     restart_router(world, region)
     region.roles()
@@ -112,6 +110,7 @@ def force_promotion(world, region, rng):
         else:
             region.wipe(node)
             region.start_on_new_data(node, survivor)
+    region.await_data(survivor)
     region.roles()
     accept_reported_loss(region, mark, ended)
     repair_transfers(world, region)

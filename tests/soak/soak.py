@@ -69,7 +69,7 @@ def parse(arguments):
     parser.add_argument("--with-fault", **names_of(KNOWN_FAULTS), help="do not avoid or tolerate these known faults")
     parser.add_argument("--bin", default=f"{SOURCE}/build/release", metavar="DIR", help="the programs to test (build/release)")
     parser.add_argument("--old-bin", metavar="DIR", help=f"the daemons to upgrade from (built from commit {LAST_RELEASE})")
-    parser.add_argument("--rate", type=positive, default=2, help="operations per second for each client (2)")
+    parser.add_argument("--rate", type=positive, default=1, help="operations per second for each client (1)")
     parser.add_argument("--patience", type=positive, default=180, metavar="SECONDS", help="the longest wait for any condition (180)")
     parser.add_argument("--samples", default=f"{SOURCE}/build/soak/samples.jsonl", metavar="FILE", help="(build/soak/samples.jsonl)")
     options = parser.parse_args(arguments)

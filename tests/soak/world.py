@@ -75,7 +75,7 @@ class World:
 
     def until(self, what, action, check=RECOVERY):
         """Repeats `action` until it raises nothing, and returns its result."""
-        deadline, pause_s = time.monotonic() + self.patience_s, 0.05
+        deadline, pause_s = time.monotonic() + self.patience_s, 0.1
         self.note(f"waiting for {what}")
         while True:
             for server in list(self.up):
@@ -87,7 +87,7 @@ class World:
                 if time.monotonic() > deadline:
                     raise Violation(check, f"waited {self.patience_s} s for {what}: {reason}") from None
             time.sleep(pause_s)
-            pause_s = min(pause_s * 1.3, 1)
+            pause_s = min(pause_s * 1.4, 1)
 
     def start(self, server, *flags):
         self.note(f"start {server.name}")
@@ -248,6 +248,17 @@ class Region:
         shutil.copy(f"{self.other.certs}/ca.crt", login)
         (login / "remotes").write_text(f"{self.other.addresses}\n")
 
+    def await_data(self, source):
+        """copying.md: an empty node cannot vote, and with automatic failover it follows only a primary, unless it is told to."""
+        def look():
+            statuses = {node: node.status() for node in self.members}
+            empty = [node for node, status in statuses.items() if not status["applied_lsn"] and node is not source]
+            for node in empty:
+                if not any(status["writable"] for status in statuses.values()) and statuses[node].get("primary") != source.peer:
+                    self.cli("follow", node.address, source.peer)
+            need(not empty, f"{[node.name for node in empty]} have none")
+        self.world.until(f"all members of {self.name} to have data", look)
+
     def give_new_id(self, node):
         self.last_id += 1
         node.defaults["--node-id"] = self.last_id
@@ -258,6 +269,7 @@ class Region:
             node.defaults["--peers"] = ",".join(member.peer for member in self.members)
         for node in sorted(self.members, key=lambda node: node is not first):
             self.start_on_new_data(node, None if node is first else first)
+        self.await_data(first)
 
     def start_empty(self):
         for node in self.members:
