@@ -23,7 +23,8 @@ int linked_clusters(dw_engine *e, const struct keyspace *k, uint64_t *own,
   const int rc = merge_state_read(e, k, &s);
   *own = s.cluster;
   EACH_ROW(r, &s.progress, ROW_NAME) {
-    if (!others || *count == ERASURE_MAX_CLUSTERS || r->holder == s.cluster) continue;
+    if (!others || *count == ERASURE_MAX_CLUSTERS || r->holder == s.cluster || merge_is_forgotten(&s, r->holder))
+      continue;
     others[*count].id = r->holder;
     memcpy(others[(*count)++].name, r->name, sizeof r->name);
   }

@@ -120,6 +120,21 @@ def an_erasure_continues_after_kill_9_and_spares_newer_values(node, early, late)
     dabbawal("archive", "verify", url)
 
 
+def an_erasure_does_not_wait_for_a_forgotten_cluster(here, lost):
+    for node, name in ((here, "here"), (lost, "lost")):
+        dabbawal("merge", "name", node.start().resp, name)
+    for node, other in ((here, lost), (lost, here)):
+        dabbawal("link", "add", node.resp, "in", other.resp)
+    lost.set("customer", 1)
+    await_("the link", lambda: here.redis.exists("customer") and "streaming" in dabbawal("link", "list", lost.resp))
+    lost.kill()
+    erase(here, "customer")
+    await_reason(here, "the cluster lost")
+    dabbawal("merge", "forget", here.resp, "lost")
+    dabbawal("link", "remove", here.resp, "in")
+    await_complete(here)
+
+
 def bad_input_erases_nothing(node, follower):
     node.start("--node-id", 1)
     node.redis.mset({"c1": 1, "c2": 2})
@@ -143,4 +158,4 @@ def bad_input_erases_nothing(node, follower):
 
 play(an_erasure_waits_for_a_follower_and_survives_a_failover, an_erasure_finds_the_nodes_behind_a_relay,
      an_erasure_that_a_failover_can_lose_is_not_acknowledged, an_erasure_waits_for_a_consumer_and_overwrites_the_log,
-     an_erasure_continues_after_kill_9_and_spares_newer_values, bad_input_erases_nothing)
+     an_erasure_continues_after_kill_9_and_spares_newer_values, an_erasure_does_not_wait_for_a_forgotten_cluster, bad_input_erases_nothing)
