@@ -103,8 +103,8 @@ class Bank(Workload):
         committed = {token for token, op in ops.items() if op.outcome == DONE or any(op.id in ids for ids in have.values())}
 
         prepared = [(token, region) for region in states for token, state in states[region].items() if state == "prepared"]
-        for token, region in sorted(prepared, key=lambda entry: entry[1] is not ops[entry[0]].region):  # the decider first
-            if region is ops[token].region or token not in states[ops[token].region] or states[ops[token].region][token] != "prepared":
+        for token, region in prepared:  # a participant waits until its decider has an outcome
+            if region is ops[token].region or states[ops[token].region].get(token) != "prepared":
                 region.cli("prepared", "resolve", PRIMARY, token, "commit" if token in committed else "abort", "--force")
         need(not prepared, f"still prepared: {prepared}")
 

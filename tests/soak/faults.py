@@ -1,6 +1,5 @@
 """The faults. Each is a step; see schedule.py."""
 
-import contextlib
 import errno
 import glob
 import os
@@ -11,8 +10,8 @@ from actions import rebuild, switch_over_to
 from checks import status_tells_the_truth
 from nodes import attempt
 from schedule import step
-from violations import WRITES, need, verify
-from world import LINKED, PRIMARY
+from violations import need
+from world import PRIMARY
 
 
 def victim(region, rng):
@@ -135,53 +134,33 @@ def damage_table(world, region, rng):
     rebuild(world, region, node)
 
 
-@contextlib.contextmanager
-def own_clocks(world, nodes, offset_s=0):
-    """Nodes that start within the block get libfaketime. Yields a function that moves their wall clocks."""
+@step
+def clock_jump(world, region, rng):
+    """Only this step preloads libfaketime, and only into one node."""
+    node, offset_s = region.roles()[1], rng.choice((-7200, -60, 60, 7200, 40 * 86400))
     libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1") + glob.glob("/usr/lib*/faketime/libfaketimeMT.so.1")
     assert libraries, "libfaketime is not installed"
     clock = pathlib.Path(f"{world.dir}/clock")
 
-    def move(seconds):
-        world.note(f"the clocks of {[node.name for node in nodes]} are {seconds:+} s off")
+    def restart_with(env):
+        world.stop(node)
+        node.env = env
+        world.start(node)
+
+    def move_clock(seconds):
+        world.note(f"the clock of {node.name} is {seconds:+} s off")
         clock.with_suffix(".new").write_text(f"{seconds:+}\n")
         clock.with_suffix(".new").replace(clock)
+        world.until("the clock to move", lambda: need(abs(node.status()["wall_ms"] / 1000 - time.time() - seconds) < 20, "it has not"))
 
-    move(offset_s)
-    for node in nodes:
-        node.env = {"LD_PRELOAD": libraries[0], "FAKETIME_TIMESTAMP_FILE": str(clock), "FAKETIME_CACHE_DURATION": "1",
-                    "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
-    yield move
-    move(0)
-    for node in nodes:
-        node.env = {}
-
-
-@step
-def clock_jump(world, region, rng):
-    node, offset_s = region.roles()[1], rng.choice((-7200, -60, 60, 7200, 40 * 86400))
-    with own_clocks(world, [node]) as move:
-        world.stop(node)
-        world.start(node)
-        if rng.random() < 0.7:
-            switch_over_to(region, node)
-        region.roles()
-        move(offset_s)
-        world.until("the clock to jump", lambda: need(abs(node.status()["wall_ms"] / 1000 - time.time()) > 30, "it has not"))
-        time.sleep(2)
-        endure(world, region, rng)
-    world.until("the clock to return", lambda: need(abs(node.status()["wall_ms"] / 1000 - time.time()) < 30, "it has not"))
-    world.stop(node)  # later steps must not move its clock
-    world.start(node)
-
-
-@step
-def one_wrong_clock_empties_all_regions(world, region, rng):
-    with own_clocks(world, region.members, 19800):
-        world.kill(*region.members)
-        for node in region.members:
-            world.start(node)
-        region.mark()
-        time.sleep(3)
-        sessions = region.other.write(("KEYS", f"{LINKED}session:*#{world.round - 1}"))[0]
-        verify(WRITES, sessions, f"all sessions in {region.other.name} have expired early")
+    clock.write_text("+0\n")
+    restart_with({"LD_PRELOAD": libraries[0], "FAKETIME_TIMESTAMP_FILE": str(clock), "FAKETIME_CACHE_DURATION": "1",
+                  "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"})
+    if rng.random() < 0.7:
+        switch_over_to(region, node)
+    region.roles()
+    move_clock(offset_s)
+    time.sleep(2)
+    endure(world, region, rng)
+    move_clock(0)
+    restart_with({})

@@ -130,7 +130,7 @@ def new_world(options, programs=None):
         yield world
 
 
-def open_for_business(world, options):
+def start_clients_on_new_clusters(world, options):
     world.set_up()
     for workload in all_workloads(world):
         world.workloads[workload.name] = workload
@@ -167,10 +167,10 @@ def main(arguments):
     print(f"Seed {options.seed}. Known faults that are switched off:", *(f"  {name}: {KNOWN_FAULTS[name]}" for name in options.tolerated), sep="\n")
 
     with new_world(options, old_programs if "upgrade" in options.names else None) as world:
-        sampler, began, number, name, code = Sampler(world, options.samples), time.monotonic(), 0, "set-up", 1
+        sampler, began, number, name, result = Sampler(world, options.samples), time.monotonic(), 0, "set-up", "FAILED"
         sampler.start()
         try:
-            open_for_business(world, options)
+            start_clients_on_new_clusters(world, options)
             steps = itertools.islice(schedule(options.seed, options.names), None if options.minutes else options.steps or len(options.names))
             for number, name in enumerate(steps, 1):
                 rng = random.Random(f"{options.seed}/{number}")
@@ -182,9 +182,9 @@ def main(arguments):
                 if options.minutes and time.monotonic() - began > 60 * options.minutes:
                     break
             await_erasures(world)
-            code = 0
+            result = "PASSED"
         except KeyboardInterrupt:
-            print("Interrupted.")
+            result = "INTERRUPTED"
         except Exception as error:
             print(f"\nFAILED with seed {options.seed} at step {number} ({name})")
             print(f"  Check: {error.check}\n  Evidence: {error.evidence}" if isinstance(error, Violation) else traceback.format_exc())
@@ -192,8 +192,8 @@ def main(arguments):
             print(f"  Replay: {replay_command(options, number)}")
         sampler.report()
     cpu = sum(os.times()[:4])
-    print(f"{'FAILED' if code else 'PASSED'}: seed {options.seed}, {number} steps, {time.monotonic() - began:.0f} s, {cpu:.0f} s of CPU time")
-    return code
+    print(f"{result}: seed {options.seed}, {number} steps, {time.monotonic() - began:.0f} s, {cpu:.0f} s of CPU time")
+    return int(result != "PASSED")
 
 
 if __name__ == "__main__":

@@ -1,0 +1,90 @@
+"""Breaks the soak's clusters behind the clients' backs, to show that each of its checks can fail. Takes SOURCE_DIR BUILD_DIR."""
+# test: lua seconds=40
+
+import contextlib
+import sys
+
+import soak
+import checks
+from clients import DONE, NOT_DONE, pause
+from violations import DATA, RECOVERY, STATUS, WRITES, Violation, need
+from workloads import PADDING
+from world import LINKED, PRIMARY
+
+
+@contextlib.contextmanager
+def fails(check, evidence):
+    try:
+        yield
+    except Violation as violation:
+        assert violation.check == check and evidence in violation.evidence, violation
+        print("ok", violation)
+    else:
+        raise AssertionError(f"no check has found: {evidence}")
+
+
+@contextlib.contextmanager
+def impatient(world):
+    """For conditions that never hold."""
+    patience_s, world.patience_s = world.patience_s, 0
+    yield
+    world.patience_s = patience_s
+
+
+def wrong_data_is_found(world, east):
+    journal = world.workloads["direct"]
+    op = next(op for op in journal.ops if op.region is east and op.outcome == DONE)
+    op.detail, journal.ops = ["hash"], [op]  # a journal of one operation
+    key, field = journal.key("hash", op), op.id + PADDING
+    east.write(("DEL", key), ("HSET", key, field, 1))
+    person = f"{world.workloads['people'].names[east]}:string"
+    for change, undo, check, evidence in (
+        (("HSET", key, field, 0), ("HSET", key, field, 1), WRITES, "is lost"),
+        (("HSET", key, field, 2), ("HSET", key, field, 1), WRITES, "took effect 2 times"),
+        (("SET", "bank:account:forged", 5), ("DEL", "bank:account:forged"), DATA, "the receipts add up to"),
+    ):
+        east.write(change)
+        with fails(check, evidence):
+            checks.check_data(world)
+        east.write(undo)
+
+    data = checks.converged(world)
+    op.outcome = NOT_DONE
+    with fails(WRITES, "not done"):
+        journal.check(data)
+    world.workloads["stock"].retired += 1
+    with fails(DATA, "its receipts add up to"):
+        world.workloads["stock"].check(data)
+    world.erased.append(person)
+    with fails(DATA, "erased keys are back"):
+        world.workloads["people"].check(data)
+
+
+def a_stopped_link_is_found(world, east):
+    east.insist("link", "pause", PRIMARY, "west")
+    world.until("the link to pause", lambda: need(east.status()["multi_primary"]["links"][0]["state"] == "paused", "it runs"))
+    east.other.write(("SET", f"{LINKED}offer:late", 1))
+    checks.status_tells_the_truth(world, east)
+    with impatient(world), fails(DATA, "to converge"):
+        checks.converged(world)
+    checks.alarms = lambda region: []  # as if the product said OK
+    with impatient(world), fails(STATUS, "its status is OK"):
+        checks.status_tells_the_truth(world, east)
+
+
+def a_dead_end_is_found(world, east):
+    world.kill(*east.members[:2])
+    with impatient(world), fails(RECOVERY, "waited"):
+        checks.clients_write_again(world)
+
+
+if not soak.enter_own_mounts():
+    print("skipped: no mount namespace")
+    sys.exit()
+soak.use_programs(sys.argv[2])
+options = soak.parse(["--bin", sys.argv[2], "--seed", "1"])
+with soak.new_world(options) as the_world:
+    soak.start_clients_on_new_clusters(the_world, options)
+    pause(the_world)
+    for test in (wrong_data_is_found, a_stopped_link_is_found, a_dead_end_is_found):
+        test(the_world, the_world.regions[0])
