@@ -3,7 +3,7 @@
  * A transaction over several clusters has one id, from dw_token_make. Its participants are numbered from 0. Participant
  * 0 is the decider: its commit or abort is the decision for all. The steps are:
  *
- *   1. Prepare on every participant, in any order. Unless all return DW_OK, abort on every participant.
+ *   1. Prepare on the decider, then on the others. Unless all return DW_OK, abort on every participant.
  *   2. Commit on the decider. If the result is in doubt, repeat the commit or call dw_prepared_decision. Do not abort.
  *   3. Commit on the other participants.
  *   4. For each of those, dw_prepared_confirm on the decider, and then dw_prepared_forget on the participant.

@@ -29,7 +29,7 @@ void horizon_set_context(const struct horizon *h, const dw_history *history, str
   if (!history->gap) return;
   const struct horizon current = h->gap_epoch == history->gap_epoch ? *h : of_new_gap(h, history, UINT64_MAX);
   c->gap_ms = history->gap == DW_GAP_RESTORE ? 0 : current.gap_ms;
-  c->restored_ms = current.until_ms;
+  c->horizon_ms = current.until_ms;
 }
 
 /* A clock that was ahead at the gap may never have reached the log, so the first prepare lowers the gap's time. */

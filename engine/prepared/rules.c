@@ -44,10 +44,9 @@ static bool lacks_decision(const struct prepared_record *r) {
   return r->state == DW_TXN_UNKNOWN || r->state == DW_TXN_FORGOTTEN;
 }
 
-/* Returns true if the decision may be in the lost part of the history. After any kind of gap, restored_ms is the
- * horizon (horizon.h). */
+/* Returns true if the decision may be in the lost part of the history. */
 static bool may_be_lost(const struct prepared_context *c, const dw_token *id, const struct prepared_record *r) {
-  return lacks_decision(r) && c->restored_ms && token_ms(id->bytes) <= c->restored_ms;
+  return lacks_decision(r) && c->horizon_ms && token_ms(id->bytes) <= c->horizon_ms;
 }
 
 bool rules_predates_gap(const struct prepared_context *c, const dw_token *id, const struct prepared_record *r) {
