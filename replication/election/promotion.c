@@ -44,7 +44,10 @@ static bool is_learner(const struct promotion *p, size_t i) {
 static void begin_asking(struct promotion *p) {
   p->phase = PROMOTING_ASKING;
   p->asking_ns = p->now_ns;
-  for (size_t i = 0; i < p->cfg.peers; i++) p->peer[i].unreachable = is_learner(p, i); /* until the epoch has begun */
+  for (size_t i = 0; i < p->cfg.peers; i++) {
+    p->peer[i].unreachable = is_learner(p, i); /* until the epoch has begun */
+    p->peer[i].empty = false;
+  }
 }
 
 /* The next question goes to everybody who can be reached. */
@@ -121,6 +124,14 @@ static size_t count(const struct promotion *p, unsigned set, int verdict, uint8_
   return n;
 }
 
+/* A node without data cannot promise, and gets data only from a primary. So the last primary of a new cluster needs
+ * only the promises of all nodes that have data. No other node has a commit that it lacks. */
+static bool all_others_are_empty(const struct promotion *p, unsigned set, size_t missing) {
+  size_t empty = 0;
+  for (size_t i = 0; i < p->cfg.peers; i++) empty += p->peer[i].empty && votes_in(p, i, set);
+  return p->cfg.was_last_primary && empty && empty == missing;
+}
+
 /* The promises from one set of voters, including this node's own. */
 struct tally {
   struct voter_set set;
@@ -138,6 +149,7 @@ static struct tally tally(const struct promotion *p, int verdict) {
     t.have = count(p, s, verdict, by_region) + (t.set.self || p->cfg.force);
     t.need = p->cfg.force ? 1 : voters_promises(&t.set);
     if (t.have < t.need && voters_outnumber_by_region(&t.set, by_region)) t.need = t.have;
+    if (t.have < t.need && all_others_are_empty(p, s, t.set.voters - t.have)) t.need = t.have;
   }
   return t;
 }
@@ -666,6 +678,10 @@ void promotion_unreachable(struct promotion *p, size_t i, const char *why, uint6
   if (!has_handed_over(p, i)) peer->answered = false;
   snprintf(peer->why, sizeof peer->why, "%s", why);
   advance(p);
+}
+
+void promotion_peer_is_empty(struct promotion *p, size_t i) {
+  if (i < p->cfg.peers && p->phase == PROMOTING_ASKING) p->peer[i].empty = true;
 }
 
 void promotion_self_now(struct promotion *p, const struct promotion_self *self) {

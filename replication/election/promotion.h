@@ -46,6 +46,7 @@ struct promotion_config {
   bool force;          /* the operator's word: any promise will do, and who has more loses it */
   uint64_t max_lag_ms; /* 0: any */
   uint32_t min_term;   /* of the epoch; 0: the next one of what nodes know */
+  bool was_last_primary; /* by the coordinator's record */
   uint64_t timeout_ns;
   uint32_t draw; /* random, for the epoch */
   /* The voters of the membership record, or NULL without one. Peer i is then voters->other[i], and the record's acks
@@ -82,6 +83,7 @@ struct promotion_peer {
   bool asked, answered, unreachable; /* of the present question */
   struct msg_fenced last;            /* if it ever answered */
   bool known;
+  bool empty; /* it is unreachable only in that it has no data */
   bool silent;             /* it had not answered before a fetch, so it is not waited for again */
   unsigned failed_fetches;
   char why[120]; /* unreachable: why */
@@ -137,6 +139,7 @@ void promotion_asked(struct promotion *, size_t i);
 /* ---- events -------------------------------------------------------------------------------- */
 void promotion_answer(struct promotion *, size_t i, const struct msg_fenced *, uint64_t now_ns);
 void promotion_unreachable(struct promotion *, size_t i, const char *why, uint64_t now_ns);
+void promotion_peer_is_empty(struct promotion *, size_t i); /* call it before promotion_unreachable */
 void promotion_regions_read(struct promotion *, const struct region_record *, uint64_t now_ns);
 void promotion_claimed(struct promotion *, int rc, uint64_t now_ns); /* rc: as in struct region_reply */
 /* The fetch has ended, complete or not. why: the error, if any. self: now. cfg.timeout_ns becomes the time that is left. */

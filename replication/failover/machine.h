@@ -208,6 +208,7 @@ struct failover_action {
   uint64_t lease;
   uint64_t term; /* FO_PROMOTE: the one that was claimed; the epoch is of it or of a later one */
   bool if_leading, on;
+  bool was_last_primary; /* FO_PROMOTE: by the coordinator's record, no other node has led since this one */
   bool fetch; /* FO_FOLLOW: only fetch the log of `address`; repeated until the node has it */
   struct failover_expect expect;
   struct failover_leader leader;

@@ -305,6 +305,7 @@ static bool local_next(struct failover *f, struct failover_action *a) {
     a->kind = FO_PROMOTE;
     a->timeout_ns = f->valid_until_ns - f->now;
     a->term = f->term;
+    a->was_last_primary = failover_returns(f);
     return true;
   }
   if (f->want_promote) { /* too late: the view decides anew */

@@ -75,6 +75,7 @@ struct failover_run {
   char follow_why[300];
   enum promotion_state promotion;
   uint32_t promote_timeout_ms, promote_term;
+  bool was_last_primary;
   int promote_rc;
   char promote_why[400];
   struct failover_report report;
@@ -192,7 +193,7 @@ static void *promote_main(void *arg) {
   struct failover_run *r = arg;
   dw_promote_options o = {
       .timeout_ms = r->promote_timeout_ms, .max_lag_ms = r->opt.max_lag_ms, .min_term = r->promote_term};
-  int rc = dw_promote(r->engine, &o);
+  int rc = change_role_promote(r->engine, &o, r->was_last_primary);
   char why[400];
   snprintf(why, sizeof why, "%s: %.300s", dw_rc_name(rc), rc ? dw_last_error() : "");
   pthread_mutex_lock(&r->mu);
@@ -210,10 +211,11 @@ static void start_promoter(struct failover_run *r) {
     pthread_detach(r->promoter); /* joined by its result: nobody frees the run before that */
 }
 
-static void promote(struct failover_run *r, uint64_t timeout_ns, uint64_t term) {
-  r->promote_timeout_ms = (uint32_t)(timeout_ns / MS);
+static void promote(struct failover_run *r, const struct failover_action *a) {
+  r->was_last_primary = a->was_last_primary;
+  r->promote_timeout_ms = (uint32_t)(a->timeout_ns / MS);
   if (r->promote_timeout_ms == 0) r->promote_timeout_ms = 1;
-  r->promote_term = term > UINT32_MAX ? 0 : (uint32_t)term;
+  r->promote_term = a->term > UINT32_MAX ? 0 : (uint32_t)a->term;
   if (!engine_of(r)) {
     open_as(r, DW_PRIMARY, "");
     return;
@@ -472,7 +474,7 @@ static void ask(struct failover_run *r, const struct failover_action *a) {
 
 static void carry_out(struct failover_run *r, const struct failover_action *a) {
   switch (a->kind) {
-  case FO_PROMOTE: promote(r, a->timeout_ns, a->term); break;
+  case FO_PROMOTE: promote(r, a); break;
   case FO_FOLLOW: follow(r, a->address, a->fetch); break;
   case FO_DEMOTE: demote(r); break;
   case FO_RESTRICT: restrict_writes(r, a->on); break;

@@ -184,6 +184,7 @@ struct role_request {
   bool promote; /* else follow */
   bool rejoin;  /* follow: what is applied gives way */
   bool fetch;   /* follow: see change_role_fetch */
+  bool was_last_primary; /* promote: see change_role_promote */
   dw_promote_options opt;
   char primary[DW_ADDRESS_BYTES]; /* follow: "": nobody */
   uint64_t asked_ns;

@@ -122,6 +122,10 @@ const char *asker_why(const struct asker *a) {
   return a->f.q.text;
 }
 
+bool asker_found_no_data(const struct asker *a) {
+  return a->f.q.refuser && a->f.q.code == DW_STALE; /* ship_check_cluster */
+}
+
 uint64_t asker_refuser(const struct asker *a) {
   return a->f.q.refuser;
 }

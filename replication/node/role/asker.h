@@ -36,6 +36,7 @@ enum asker_state asker_pump(struct asker *);
 const struct msg_fenced *asker_take(struct asker *); /* only when ANSWERED */
 const char *asker_why(const struct asker *);
 uint64_t asker_refuser(const struct asker *); /* the node that refused to answer, 0: none did */
+bool asker_found_no_data(const struct asker *); /* the peer refused because it belongs to no cluster yet */
 void asker_drop(struct asker *);
 
 #endif

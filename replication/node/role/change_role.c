@@ -87,6 +87,11 @@ int dw_promote(dw_engine *e, const dw_promote_options *opt) {
   return role_call(e, &r);
 }
 
+int change_role_promote(dw_engine *e, const dw_promote_options *opt, bool was_last_primary) {
+  struct role_request r = {.promote = true, .was_last_primary = was_last_primary, .opt = *opt};
+  return role_call(e, &r);
+}
+
 static int take_address(struct role_request *r, const char *primary) {
   int rc = address_check_peer(primary);
   if (rc == DW_OK && strlen(primary) >= sizeof r->primary)

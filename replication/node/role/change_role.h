@@ -12,6 +12,9 @@
  * If `source` is NULL, look_longest_log chooses it; without one, the call does nothing and must be repeated. */
 int change_role_fetch(dw_engine *, const char *source);
 
+/* dw_promote for failover. If this node was the last primary, voters that have no data need not promise. */
+int change_role_promote(dw_engine *, const dw_promote_options *, bool was_last_primary);
+
 /* look.c, in the loop thread. Makes a follower ask its peers for their log positions. Returns true if an earlier answer
  * shows a longer log than its own, and sets `address` to the peer with the longest. Running primaries do not count. */
 struct node;

@@ -59,6 +59,7 @@ static void unreachable(struct candidate *c, size_t i) {
   struct asker *a = &c->peer[i];
   char text[200];
   snprintf(text, sizeof text, "%.190s", asker_why(a));
+  if (asker_found_no_data(a)) promotion_peer_is_empty(&c->p, i);
   asker_drop(a);
   promotion_unreachable(&c->p, i, text, node_now(a->n));
   transport_pump_again(a->n->t);
@@ -193,6 +194,7 @@ void promote_start(struct node *n, const struct role_request *r, uint64_t now_ns
                                  .force = opt->force,
                                  .max_lag_ms = opt->max_lag_ms,
                                  .min_term = opt->min_term,
+                                 .was_last_primary = r->was_last_primary,
                                  .timeout_ns = (opt->timeout_ms ? opt->timeout_ms : PROMOTE_TIMEOUT_MS) * 1000000ull};
   struct candidate *c = NULL;
   if (rc == DW_OK) rc = check_start(n, opt->force);

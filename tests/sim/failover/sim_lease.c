@@ -183,9 +183,11 @@ static void open_as(struct lease_run *r, dw_role role, const char *primary) {
   node_start(r->w, r->n);
 }
 
-static void promote(struct lease_run *r, uint64_t timeout_ns, uint64_t term) {
-  uint32_t ms = (uint32_t)(timeout_ns / MS);
-  r->promo = (struct role_request){.promote = true, .opt = {.timeout_ms = ms ? ms : 1, .min_term = (uint32_t)term}};
+static void promote(struct lease_run *r, const struct failover_action *a) {
+  uint32_t ms = (uint32_t)(a->timeout_ns / MS);
+  r->promo = (struct role_request){.promote = true,
+                                   .was_last_primary = a->was_last_primary,
+                                   .opt = {.timeout_ms = ms ? ms : 1, .min_term = (uint32_t)a->term}};
   if (r->n->state != NODE_UP)
     open_as(r, DW_PRIMARY, "");
   else
@@ -290,7 +292,7 @@ static void probe(struct world *w, struct lease_run *r, const struct failover_ac
 
 static void carry_out(struct world *w, struct lease_run *r, const struct failover_action *a) {
   switch (a->kind) {
-  case FO_PROMOTE: promote(r, a->timeout_ns, a->term); break;
+  case FO_PROMOTE: promote(r, a); break;
   case FO_FOLLOW: follow(r, a->address, a->fetch); break;
   case FO_DEMOTE: demote(r); break;
   case FO_RESTRICT:

@@ -88,6 +88,27 @@ START_TEST(an_unverified_vote_matters_only_if_the_verified_voters_are_too_few) {
 }
 END_TEST
 
+/* Case 0 succeeds. In case 1 the candidate was not the last primary, and in case 2 a voter does not answer. */
+START_TEST(the_last_primary_needs_no_promises_from_empty_voters_if_all_others_promise) {
+  struct promotion_config cfg = config(3, 1);
+  cfg.was_last_primary = _i != 1;
+  start(&cfg, 1, 10);
+  told(0, 2, 1, 4);
+  for (size_t i = 1; i < 3; i++) {
+    if (i == 1 || _i != 2) promotion_peer_is_empty(&p, i);
+    promotion_unreachable(&p, i, "refused", 1);
+  }
+  if (_i) {
+    failed(DW_NOT_ENOUGH_FOLLOWERS, "only 2 nodes can give one");
+    return;
+  }
+  promise_self(1, 10);
+  ck_assert_int_eq(promotion_next(&p), PROMOTION_WAIT);
+  promises(0, 2, 1, 4);
+  ck_assert_int_eq(promotion_next(&p), PROMOTION_BEGIN);
+}
+END_TEST
+
 START_TEST(so_many_promises_are_needed_that_every_ack_quorum_is_met) {
   for (size_t nodes = 1; nodes <= 7; nodes++)
     for (uint32_t acks = 0; acks <= 8; acks++) {
@@ -834,6 +855,7 @@ int main(void) {
   tcase_add_test(t, a_promotion_becomes_a_handover_if_the_cluster_depends_on_its_live_primary);
   tcase_add_loop_test(t, a_promotion_goes_on_if_the_primary_is_too_broken_to_hand_over, 0, 5);
   tcase_add_loop_test(t, an_unverified_vote_matters_only_if_the_verified_voters_are_too_few, 0, 2);
+  tcase_add_loop_test(t, the_last_primary_needs_no_promises_from_empty_voters_if_all_others_promise, 0, 3);
   tcase_add_test(t, answers_to_nothing_change_nothing);
   suite_add_tcase(s, t);
   return check_main(s);
