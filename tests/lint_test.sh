@@ -16,14 +16,8 @@ fresh() { # PATTERN...: the files that match, except those of the first release
 }
 bad=0
 
-mapfile -t c < <(fresh '*.c' | while read -r file; do ! grep -qF "/$file\"" "$build/compile_commands.json" || echo "$file"; done)
-if [ ${#c[@]} -gt 0 ]; then
-  # The analyzer gives a function up after so many steps: a tenth of its default, in a quarter of the time.
-  steps=(--extra-arg=-Xclang --extra-arg=-analyzer-config --extra-arg=-Xclang --extra-arg=max-nodes=20000)
-  # The analyzer takes three quarters of the time, much of it in page faults. Huge pages, and a heap that is not trimmed, avoid most of them.
-  heap=glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864:glibc.malloc.trim_threshold=1073741824
-  printf '%s\0' "${c[@]}" | GLIBC_TUNABLES=$heap xargs -0 -n 8 -P "$(nproc)" clang-tidy -p "$build" --quiet "${steps[@]}" 2> >(grep -vE '^[0-9]+ warnings? generated' >&2) || bad=1
-fi
+mapfile -t c < <(fresh '*.c')
+python3 -B tests/lint/clang_tidy.py "$build" "${c[@]}" || bad=1
 
 mapfile -t sh < <({ fresh '*.sh'; fresh tests fuzz bench | xargs -r grep -lE '^#!.*\b(ba)?sh\b'; } | sort -u)
 [ ${#sh[@]} = 0 ] || shellcheck "${sh[@]}" || bad=1
@@ -41,5 +35,5 @@ mapfile -t typed < <(fresh '*.py' | grep -vE '^(tests/|docs/examples/dabbawal\.p
 if [ ${#typed[@]} -gt 0 ]; then # the benches import helpers of the tests, which have no annotations
   MYPYPATH=tests/support mypy --cache-dir="$build/lint/mypy" --follow-imports=silent --disallow-untyped-defs "${typed[@]}" || bad=1
 fi
-echo "lint: ${#c[@]} C files, ${#sh[@]} scripts, ${#py[@]} Python files"
+echo "lint: ${#sh[@]} scripts, ${#py[@]} Python files"
 exit $bad

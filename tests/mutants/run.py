@@ -17,6 +17,9 @@ import sys
 import tempfile
 from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "support"))
+from cache import cache_directory  # noqa: E402
+
 SEEDS_PER_WORLD = 10_000_000  # each range of this size selects one kind of simulated world
 SEARCH_PER_MUTANT = 200  # attempts to replace a stale pin; counts rather than seconds, so that load changes no result
 SEARCH_PER_RUN = 2000
@@ -178,11 +181,6 @@ def digest(*inputs):
     return hashlib.sha256(b"".join(hashlib.sha256(part).digest() for part in parts)).hexdigest()
 
 
-def cache_directory():
-    root = os.environ.get("DW_CACHE") or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "dabbawal"
-    return None if root == "off" else Path(root) / "mutants"
-
-
 class Pins:
     """A file with the lines 'NAME PIN VIOLATION'."""
 
@@ -210,7 +208,7 @@ class Runner:
         self.build, self.pins, self.repin = build, pins, repin
         self.per_mutant = search if search is not None else SEARCH_TO_REPIN if repin else SEARCH_PER_MUTANT
         self.attempts_left = float("inf") if repin else SEARCH_PER_RUN
-        self.cache = cache_directory()
+        self.cache = cache_directory("mutants")
         self.fingerprint = self.cache and build.fingerprint()
 
     def check(self, patch):
@@ -231,7 +229,6 @@ class Runner:
             else:
                 raise Failure(f"it has no expected violation. Put this line into {self.pins.path}:\n{line}")
         if self.cache:
-            self.cache.mkdir(parents=True, exist_ok=True)
             (self.cache / digest(*inputs, *found)).touch()
         return f"caught{'' if found == (pin, expected) else ' and pinned'}: {' '.join(found)}"
 

@@ -4,6 +4,10 @@ import os
 import shutil
 import subprocess
 
+from cache import cache_directory
+
+DAEMONS = ("dabbawal-primary", "dabbawal-follower")
+
 
 def extract_release(source, commit, folder, *paths):
     """Returns the directory of the release's files, or None if this copy of the source does not have the commit."""
@@ -16,8 +20,7 @@ def extract_release(source, commit, folder, *paths):
     return old
 
 
-def build_release(source, commit, folder):
-    """Returns the directory of the programs, or None as extract_release does."""
+def compile_release(source, commit, folder):
     old = extract_release(source, commit, folder)
     if not old:
         return None
@@ -25,7 +28,23 @@ def build_release(source, commit, folder):
     env = {**os.environ, "CCACHE_BASEDIR": old, "CCACHE_NOHASHDIR": "1"}
     for command in (["cmake", "-S", old, "-B", f"{old}/b", "-G", "Ninja", "-DDW_TESTS=OFF", "-DCMAKE_BUILD_TYPE=Debug",
                      "-DCMAKE_C_FLAGS_DEBUG=-O0", *compiler],
-                    ["ninja", "-C", f"{old}/b", "dabbawal-primary", "dabbawal-follower"]):
+                    ["ninja", "-C", f"{old}/b", *DAEMONS]):
         done = subprocess.run(command, capture_output=True, text=True, env=env)
         assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-2000:]
     return f"{old}/b"
+
+
+def starts(program):
+    """A kept program stops working when one of its libraries is replaced by an incompatible version."""
+    return program.exists() and subprocess.run([program, "--help"], capture_output=True).returncode == 0
+
+
+def build_release(source, commit, folder):
+    """Returns a directory in `folder` with the daemons, or None as extract_release does. A release never changes, so they are kept."""
+    cache = cache_directory(f"releases/{commit}")
+    if cache and all(starts(cache / name) for name in DAEMONS):
+        return shutil.copytree(cache, f"{folder}/programs-{commit}", ignore=shutil.ignore_patterns("*.new"))
+    built = compile_release(source, commit, folder)
+    for name in DAEMONS if cache and built else ():
+        os.rename(shutil.copy(f"{built}/{name}", cache / f"{name}.{os.getpid()}.new"), cache / name)
+    return built
