@@ -74,8 +74,11 @@ target_compile_options(dw_flags INTERFACE -Wall -Wextra -Wconversion -Wshadow $<
   $<$<BOOL:${DW_WERROR}>:-Werror> -fno-strict-aliasing -fvisibility=hidden)
 target_include_directories(dw_flags INTERFACE $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}>
   $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/engine/include>)
+target_compile_options(dw_flags INTERFACE $<$<CONFIG:Release,MinSizeRel>:-UNDEBUG>) # these build types keep the assertions too
 if(DW_SANITIZE) # a third less to compile in each CI run; of lengths -O1 knows too little to warn rightly
   target_compile_options(dw_flags INTERFACE -O1 -g1 -Wno-restrict -Wno-format-truncation)
+  # The tests call internal functions in shared libraries: tests/CMakeLists.txt.
+  target_compile_options(dw_flags INTERFACE $<$<COMPILE_LANGUAGE:C>:-fvisibility=default -fno-semantic-interposition>)
 endif()
 if(DW_SANITIZE STREQUAL "address")
   target_compile_options(dw_flags INTERFACE -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer)

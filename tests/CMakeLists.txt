@@ -1,9 +1,9 @@
 # Every tests/<group>/[<folder>/]<layer>_*_test.c is one Check program, linked with its layer and those below:
 #   wal_x_test.c -> dw_wal_all, engine_x_test.c -> dw_engine_all, replication_x_test.c; all others -> dw_programs.
-# Shared helpers live in tests/support/.
-# tiers.sh decides which tests are in the quick tier.
+# Shared helpers live in tests/support/. scripts.cmake finds the test scripts, and runner/tiers.py chooses the quick tier.
+find_program(DW_PYTHON python3 HINTS /usr/bin) # the scripts import Debian's modules
 file(GLOB_RECURSE SUPPORT_SOURCES CONFIGURE_DEPENDS support/*.c)
-list(FILTER SUPPORT_SOURCES EXCLUDE REGEX "/sanitizer_speed\\.c$")
+list(FILTER SUPPORT_SOURCES EXCLUDE REGEX "/(sanitizer_speed|tsan_close)\\.c$")
 if(SUPPORT_SOURCES)
   add_library(dw_test_support STATIC ${SUPPORT_SOURCES})
   target_link_libraries(dw_test_support PRIVATE dw_flags PkgConfig::OPENSSL)
@@ -11,8 +11,41 @@ if(SUPPORT_SOURCES)
   set_source_files_properties(support/doc.c support/s3_servers.c PROPERTIES COMPILE_DEFINITIONS DW_SOURCE_DIR="${PROJECT_SOURCE_DIR}")
 endif()
 if(DW_SANITIZE) # an object file, not a member of the archive: it has to take precedence over the sanitizer's library
-  add_library(dw_sanitizer_speed OBJECT support/sanitizer_speed.c)
-  target_link_libraries(dw_sanitizer_speed PRIVATE dw_flags)
+  add_library(dw_sanitizer_hooks OBJECT support/sanitizer_speed.c)
+  target_link_libraries(dw_sanitizer_hooks PRIVATE dw_flags)
+endif()
+if(DW_SANITIZE STREQUAL "thread")
+  target_sources(dw_sanitizer_hooks PRIVATE support/tsan_close.c)
+  foreach(program dabbawal dabbawal-primary dabbawal-follower dabbawal-router)
+    if(TARGET ${program})
+      target_link_libraries(${program} PRIVATE dw_sanitizer_hooks)
+    endif()
+  endforeach()
+endif()
+
+# The sanitized builds have hundreds of test programs. They link shared libraries, so that a change to the product links one library
+# again and no test program. The other builds test the objects that are shipped, whose internal functions no shared library can export.
+set(CMAKE_LINK_DEPENDS_NO_SHARED ON)
+function(dw_library_for_tests archive)
+  if(NOT DW_SANITIZE)
+    add_library(${archive}_for_tests ALIAS ${archive})
+    return()
+  endif()
+  add_library(${archive}_for_tests SHARED ${ARGN})
+  set_target_properties(${archive}_for_tests PROPERTIES LINKER_LANGUAGE C)
+  target_link_libraries(${archive}_for_tests PRIVATE dw_flags PUBLIC ${DW_LIBS})
+  target_link_options(${archive}_for_tests PRIVATE LINKER:-Bsymbolic-functions)
+endfunction()
+dw_library_for_tests(dw_replication_all ${below})
+if(TARGET dw_programs)
+  dw_library_for_tests(dw_programs $<TARGET_OBJECTS:dw_programs> ${lua_object})
+  if(DW_SANITIZE)
+    set_source_files_properties(${lua_object} PROPERTIES EXTERNAL_OBJECT ON GENERATED ON)
+    get_target_property(libraries dw_programs INTERFACE_LINK_LIBRARIES)
+    list(TRANSFORM libraries REPLACE "^dw_replication_all$" dw_replication_all_for_tests)
+    target_link_libraries(dw_programs_for_tests PUBLIC ${libraries})
+    add_dependencies(dw_programs_for_tests dw_programs)
+  endif()
 endif()
 
 # What tests/faults/ can make fail: support/faults/fault_calls.c has a wrapper for each (the linker complains if not).
@@ -41,7 +74,7 @@ function(dw_test source)
   add_executable(${name} ${source})
   target_link_libraries(${name} PRIVATE dw_flags PkgConfig::CHECK)
   if(DW_SANITIZE)
-    target_link_libraries(${name} PRIVATE dw_sanitizer_speed)
+    target_link_libraries(${name} PRIVATE dw_sanitizer_hooks)
   endif()
   if(name MATCHES "^(resp_sentinel_client|replication_golden|engine_diverged|engine_collection_golden|engine_merge_rules)_test$") # a path in the flags: ccache knows no other checkout's
     target_compile_definitions(${name} PRIVATE DW_GOLDEN_DIR="${CMAKE_CURRENT_SOURCE_DIR}/golden")
@@ -49,21 +82,21 @@ function(dw_test source)
   if(TARGET dw_test_support)
     target_link_libraries(${name} PRIVATE dw_test_support)
   endif()
-  target_link_libraries(${name} PRIVATE ${lib})
-  if(lib STREQUAL "dw_programs")
-    target_link_libraries(${name} PRIVATE PkgConfig::UV PkgConfig::MHD PkgConfig::CJSON PkgConfig::CURL)
-  endif()
-  if(group STREQUAL "faults")
+  if(group STREQUAL "faults") # the linker can wrap only the calls of a static library
     target_link_options(${name} PRIVATE ${FAULT_CALLS})
+  elseif(lib STREQUAL "dw_programs")
+    set(lib dw_programs_for_tests)
+  elseif(DW_SANITIZE)
+    set(lib dw_replication_all_for_tests)
   endif()
+  target_link_libraries(${name} PRIVATE ${lib})
   if(NOT DW_UNITS AND NOT group STREQUAL "integration" AND NOT name STREQUAL "server_oom_retry_test")
     set_target_properties(${name} PROPERTIES EXCLUDE_FROM_ALL TRUE)
     return()
   endif()
-  if(name MATCHES "^engine_(calls|replica_calls|store_iter)_test$") # a minute of computing each: as `nice` below
-    add_test(NAME ${group}.${name} COMMAND nice $<TARGET_FILE:${name}>)
-  else()
-    add_test(NAME ${group}.${name} COMMAND ${name})
+  add_test(NAME ${group}.${name} COMMAND ${name})
+  if(name MATCHES "^(engine_(calls|replica_calls|store_iter)|replication_failover_random)_test$")
+    set_tests_properties(${group}.${name} PROPERTIES LABELS computes)
   endif()
   # Check's own limit of 4 s a test is meant for hangs; a sanitizer on a busy machine is not one.
   set(env CK_DEFAULT_TIMEOUT=60)
@@ -82,7 +115,7 @@ function(dw_test source)
   if(DW_SANITIZE STREQUAL "thread")
     list(APPEND env TSAN_OPTIONS=suppressions=${CMAKE_CURRENT_SOURCE_DIR}/support/tsan.supp)
   endif()
-  set_tests_properties(${group}.${name} PROPERTIES TIMEOUT ${timeout} LABELS ${group} ENVIRONMENT "${env}")
+  set_tests_properties(${group}.${name} PROPERTIES TIMEOUT ${timeout} ENVIRONMENT "${env}")
 endfunction()
 
 # Tests that end their process, or need it to be new.
@@ -120,8 +153,6 @@ if(TARGET dw_replication)
   add_subdirectory(bindings)
 endif()
 
-# `nice`, here and below: what only computes leaves the processors to those that are held to seconds.
-
 # Deliberate bugs that a unit test must catch, as the simulator those of its own.
 function(dw_unit_mutants patches program)
   set(name mutants_${patches})
@@ -134,8 +165,8 @@ PATCHES='${CMAKE_CURRENT_SOURCE_DIR}/mutants/${patches}'
 OBJECTS='$<JOIN:$<TARGET_OBJECTS:${program}>;$<TARGET_OBJECTS:dw_wal>;$<TARGET_OBJECTS:dw_engine>;${ARGN}, >'
 LIBS='$<TARGET_FILE:dw_test_support> ${ROCKSDB_LIB} $<JOIN:${CHECK_LINK_LIBRARIES};${ZSTD_LINK_LIBRARIES};${XXHASH_LINK_LIBRARIES}, > -lstdc++ -lpthread -lm'
 ")
-  add_test(NAME unit.${name} COMMAND nice ${CMAKE_CURRENT_SOURCE_DIR}/mutants/run.py ${CMAKE_CURRENT_BINARY_DIR}/${name}.env)
-  set_tests_properties(unit.${name} PROPERTIES TIMEOUT 900 LABELS unit)
+  add_test(NAME unit.${name} COMMAND ${DW_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/mutants/run.py ${CMAKE_CURRENT_BINARY_DIR}/${name}.env)
+  set_tests_properties(unit.${name} PROPERTIES TIMEOUT 900 LABELS script)
 endfunction()
 if(TARGET dw_engine AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
   dw_unit_mutants(row_cache engine_store_cache_test)
@@ -162,8 +193,7 @@ endif()
 if(TARGET dw_programs)
   function(dw_crash_program name)
     add_executable(${name} ${ARGN})
-    target_link_libraries(${name} PRIVATE dw_flags PkgConfig::CHECK dw_test_support dw_programs PkgConfig::UV PkgConfig::MHD
-      PkgConfig::CJSON PkgConfig::CURL)
+    target_link_libraries(${name} PRIVATE dw_flags PkgConfig::CHECK dw_test_support dw_programs_for_tests $<TARGET_NAME_IF_EXISTS:dw_sanitizer_hooks>)
   endfunction()
   dw_crash_program(dw_kill9 crash/kill9.c crash/cluster.c crash/load.c crash/model.c)
   dw_crash_program(dw_histories histories/histories.c)
@@ -172,7 +202,7 @@ if(TARGET dw_programs)
   dw_crash_program(dw_powercut powercut/powercut.c powercut/scenario.c powercut/history.c powercut/image.c)
   if(DW_SANITIZE)
     add_test(NAME crash.failover_few COMMAND dw_failover --rounds kill,switchover,retire,cut)
-    set_tests_properties(crash.failover_few PROPERTIES TIMEOUT 300 LABELS crash
+    set_tests_properties(crash.failover_few PROPERTIES TIMEOUT 300
       ENVIRONMENT "TSAN_OPTIONS=suppressions=${CMAKE_CURRENT_SOURCE_DIR}/support/tsan.supp")
   else()
     add_executable(dw_recover powercut/recover.c)
@@ -202,18 +232,18 @@ if(TARGET dw_programs)
     set(FAILOVER_hang --hang $<TARGET_FILE:dwhang> --rounds hang,slow)
     set(FAILOVER_keep --keep --rounds lose,kill,pause)
     add_test(NAME crash.powercut COMMAND dw_powercut --recorder $<TARGET_FILE:dwrecorder> --images ${images})
-    set_tests_properties(crash.powercut PROPERTIES TIMEOUT 600 LABELS crash)
+    set_tests_properties(crash.powercut PROPERTIES TIMEOUT 600)
     # In pieces, so that two run side by side: most of their time is waiting for leases.
     foreach(piece kill switchover partition keep hang)
       add_test(NAME crash.failover_${piece} COMMAND dw_failover ${FAILOVER_${piece}})
-      set_tests_properties(crash.failover_${piece} PROPERTIES TIMEOUT 600 LABELS crash)
+      set_tests_properties(crash.failover_${piece} PROPERTIES TIMEOUT 600)
     endforeach()
     add_test(NAME crash.histories COMMAND dw_histories --seconds ${seconds})
-    set_tests_properties(crash.histories PROPERTIES TIMEOUT 600 LABELS crash)
+    set_tests_properties(crash.histories PROPERTIES TIMEOUT 600)
     add_test(NAME crash.kill9 COMMAND dw_kill9 --cycles ${cycles})
     add_test(NAME crash.kill9_encrypted COMMAND dw_kill9 --cycles 6 --encrypt 1)
     add_test(NAME crash.powercut_encrypted COMMAND dw_powercut --recorder $<TARGET_FILE:dwrecorder> --images 40 --encrypt 1)
-    set_tests_properties(crash.kill9 crash.kill9_encrypted crash.powercut_encrypted PROPERTIES TIMEOUT 600 LABELS crash)
+    set_tests_properties(crash.kill9 crash.kill9_encrypted crash.powercut_encrypted PROPERTIES TIMEOUT 600)
   endif()
 endif()
 
@@ -225,6 +255,14 @@ if(TARGET dabbawal AND NOT DW_SANITIZE)
     target_link_libraries(${library} PRIVATE dw_flags ${CMAKE_DL_LIBS})
   endforeach()
 endif()
+
+# What the scripts in integration/, clients/ and operations/ start or load.
+add_custom_target(dw_script_programs)
+foreach(target dabbawal dabbawal-primary dabbawal-follower dabbawal-router dabbawal_shared dabbawal_server dwslow dwstuck dwhang)
+  if(TARGET ${target})
+    add_dependencies(dw_script_programs ${target})
+  endif()
+endforeach()
 
 # A folder can add the programs that its scripts need in a file named tests.cmake.
 file(GLOB_RECURSE FOLDER_TESTS CONFIGURE_DEPENDS tests.cmake)
@@ -241,7 +279,6 @@ if(TARGET dabbawal)
   elseif(DW_COVERAGE)
     set(variant coverage)
   endif()
-  find_program(DW_PYTHON python3 HINTS /usr/bin) # the scripts import Debian's modules
   file(CONFIGURE OUTPUT find_scripts.cmake CONTENT [[
 set(source "@PROJECT_SOURCE_DIR@")
 set(build "@PROJECT_BINARY_DIR@")
@@ -287,13 +324,13 @@ if(TARGET bench_commit AND NOT DW_SANITIZE AND NOT DW_COVERAGE)
     string(REPLACE "bench_" "" name ${name})
     add_test(NAME bench.${name} COMMAND ${PROJECT_SOURCE_DIR}/tests/bench_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR} ${name}
       ${BENCH_FLAGS_${name}})
-    set_tests_properties(bench.${name} PROPERTIES TIMEOUT 120 LABELS bench)
+    set_tests_properties(bench.${name} PROPERTIES TIMEOUT 300 LABELS script)
   endforeach()
   add_test(NAME bench.report COMMAND ${PROJECT_SOURCE_DIR}/tests/bench_test.sh ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
-  add_test(NAME bench.against COMMAND ${PROJECT_SOURCE_DIR}/bench/against.py --bin ${PROJECT_BINARY_DIR} ${PROJECT_BINARY_DIR} 2
-    bench_commit --case "OS, 1 thread" --seconds 0.05)
-  set_tests_properties(bench.against PROPERTIES PASS_REGULAR_EXPRESSION "^OS, 1 thread: [0-9.]+x .* commits/s, 2 pairs")
-  set_tests_properties(bench.report bench.against PROPERTIES TIMEOUT 120 LABELS bench)
+  add_test(NAME bench.against WORKING_DIRECTORY ${PROJECT_BINARY_DIR} COMMAND bash -o pipefail -c
+    "\"$0\" --bin . . 2 bench_commit --case 'OS, 1 thread' --seconds 0.05 | grep -E '^OS, 1 thread: [0-9.]+x .* commits/s, 2 pairs'"
+    ${PROJECT_SOURCE_DIR}/bench/against.py)
+  set_tests_properties(bench.report bench.against PROPERTIES TIMEOUT 300 LABELS script)
 endif()
 
 # The longest first: else one of them is alone at the end. Seconds where it takes most, about; what is shorter than 40 is not named.

@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 SOURCE = Path(sys.argv[1])
-SHELL_TOOLS = "bash sh dirname readlink awk find grep sed paste mkdir tee chmod rm touch env cat nproc ctest sleep pgrep".split()
+SHELL_TOOLS = "bash sh dirname readlink awk find grep sed paste mkdir tee chmod rm touch env cat sort ctest sleep".split()
 SERVERS = {"etcd-server", "haproxy", "prometheus", "prometheus-alertmanager", "chromium"}
 BUILD_TOOLS = {"gcc": "echo /", "g++": "", "cmake": "", "ninja": "", "pkg-config": ""}
 APT = {"dpkg-query": "exit 1", "id": "echo 0", "apt-get": 'case $* in install*) echo "$@" >asked ;; esac'}
@@ -22,8 +22,9 @@ def machine(programs):
     root = Path(tempfile.mkdtemp(dir=WORK))
     for name in ("bin", "tests/unit"):
         (root / name).mkdir(parents=True)
-    for name in ("dw", "tests/run.sh", "tests/tiers.sh", "tests/count.awk"):
+    for name in ("dw", "tests/run.sh"):
         shutil.copy(SOURCE / name, root / name)
+    shutil.copytree(SOURCE / "tests/runner", root / "tests/runner")
     for name in SHELL_TOOLS:
         (root / "bin" / name).symlink_to(shutil.which(name))
     for name, body in programs.items():
@@ -33,8 +34,8 @@ def machine(programs):
 
 
 def dw(root, *words, **env):
-    return subprocess.run([root / "dw", *words], env={"PATH": f"{root}/bin", **env}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                          text=True, timeout=300)
+    return subprocess.run([root / "dw", *words], env={"PATH": f"{root}/bin", "TMPDIR": WORK, **env}, stdout=subprocess.PIPE,
+                          stderr=subprocess.STDOUT, text=True, timeout=300)
 
 
 def asked_by(*words):
@@ -50,7 +51,7 @@ def each_command_has_its_own_list():
     assert "librocksdb-dev" in build and not build & SERVERS, build
     assert asked_by("setup", "demo") - build == {"redis-tools"}
     assert asked_by("setup", "disaster") - build == {"etcd-server", "python3"}
-    assert asked_by("setup", "test") - build == {"check", "libasan8", "libubsan1"}
+    assert asked_by("setup", "test") - build == {"python3", "check", "libasan8", "libubsan1"}
     assert asked_by("setup", "full") >= build | SERVERS | {"mypy"}
 
 
@@ -81,12 +82,14 @@ def warnings_are_errors_only_on_request():
         assert f"-DDW_WERROR:BOOL={value}" in (root / "asked").read_text()
 
 
-def with_tests(variants, **programs):
+def with_tests(variants, properties="", **programs):
     root = machine({**BUILD_TOOLS, **dict.fromkeys("redis-cli etcd ip dh rsync node npm".split(), ""), **programs})
-    for variant, tests in variants.items():
-        (root / "build" / variant).mkdir(parents=True)
+    (root / "bin/python3").symlink_to(sys.executable)
+    for variant, tests in {"asan": {}, "release": {}, "tsan": {}, **variants}.items():
+        (root / "build" / variant / "tests").mkdir(parents=True)
         lines = [f'add_test({name} sh -c "echo {variant}/{name} >>{root}/ran; {script}")\n' for name, script in tests.items()]
-        (root / "build" / variant / "CTestTestfile.cmake").write_text("".join(lines))
+        (root / "build" / variant / "CTestTestfile.cmake").write_text("subdirs(tests)")
+        (root / "build" / variant / "tests/CTestTestfile.cmake").write_text("".join(lines) + (properties if tests else ""))
     for name in ("a_test", "resp_script_test"):
         (root / f"tests/unit/{name}.c").touch()
     return root
@@ -97,17 +100,18 @@ def both_tiers_run_each_test_once_and_add_up():
     variants = {
         "asan": {"unit.a_test": f"{cases}; echo 'skipped: no mounts'", "unit.resp_script_test": cases, "sim.seeds": "", "crash.few": ""},
         "tsan": {"unit.a_test": cases, "sim.seeds": ""},
-        "release": {"unit.lint": "", "integration.clients": "echo 'NO NPM REGISTRY: not tried'", "integration.new": ""},
+        "release": {"lint": "", "integration.clients": "echo 'NO NPM REGISTRY: not tried'", "integration.new": ""},
     }
     everything = sorted(f"{variant}/{name}" for variant, tests in variants.items() for name in tests)
     for calls in ([["test"], ["test", "--rest"]], [["test", "--full"]]):
         root = with_tests(variants)
         for words in calls:
-            done = dw(root, *words, DW_RESULTS=f"{root}/results", DW_BUILD_AHEAD="1")
+            done = dw(root, *words, DW_RESULTS=f"{root}/results")
             assert done.returncode == 0, done.stdout
             if words == ["test"]:
                 assert done.stdout.endswith("\n9 passed, 0 failed, 1 skipped\n"), done.stdout
         assert sorted((root / "ran").read_text().split()) == everything
+        assert sorted(line.split()[2] for line in (root / "build/runs/times.txt").read_text().splitlines()[1:]) == everything
         assert done.stdout.endswith("\n19 passed, 0 failed, 2 skipped\n"), done.stdout
         assert "skipped: asan/unit.a_test: no mounts\n" in done.stdout and "skipped: release/integration.clients: NO NPM" in done.stdout
 
@@ -115,18 +119,44 @@ def both_tiers_run_each_test_once_and_add_up():
 def every_kind_of_failure_is_counted():
     leak = "echo '100%: Checks: 2, Failures: 0, Errors: 0'; exit 1"
     variants = {"asan": {"crash.few": "echo '50%: Checks: 4, Failures: 1, Errors: 1'; exit 1", "crash.leak": leak},
-                "release": {"unit.lint": "exit 1", "integration.killed": "kill -9 $$"}}
+                "release": {"lint": "exit 1", "integration.killed": "kill -9 $$"}}
     root = with_tests(variants, ninja="case $* in *tsan*) exit 1 ;; esac")
     done = dw(root, "test", "--rest")
     assert done.returncode == 1 and done.stdout.endswith("\n3 passed, 6 failed\n"), done.stdout
-    for name in ("asan/crash.few", "asan/crash.leak", "release/unit.lint", "release/integration.killed", "build of tsan"):
+    for name in ("asan/crash.few", "asan/crash.leak", "release/lint", "release/integration.killed", "build of tsan"):
         assert f"failed: {name}\n" in done.stdout, done.stdout
     assert dw(with_tests(variants), "test", "--release", "no_such_test").returncode == 1
+
+
+def a_sanitizer_report_of_a_daemon_fails_its_test():
+    report = "echo 'SUMMARY: ThreadSanitizer: data race' >$(printenv TSAN_OPTIONS | sed s/.*log_path=//).123"
+    root = with_tests({"release": {"racing": report}}, printenv=f'exec {shutil.which("printenv")} "$@"')
+    done = dw(root, "test", "--release", "racing")
+    assert done.stdout.endswith("\n0 passed, 1 failed\n") and "SUMMARY: ThreadSanitizer" in done.stdout, done.stdout
+
+
+def a_deadlock_ends_with_the_stacks_of_all_processes():
+    root = with_tests({"release": {"stuck": "sleep 1001 & sleep 1002"}}, gdb="echo stack of $8")
+    done = dw(root, "test", "--release", "stuck", DW_DEADLOCK_SECONDS="1")
+    assert done.stdout.endswith("\n0 passed, 1 failed\n") and "FAILED (deadlock" in done.stdout, done.stdout
+    assert "sleep 1001" in done.stdout and "sleep 1002" in done.stdout and done.stdout.count("stack of ") >= 2, done.stdout
+
+
+def locks_and_fixtures_order_the_tests():
+    alone = "mkdir ../held && sleep 0.2 && rm -r ../held"
+    tests = {"needs": "test -e installed", "installs": "sleep 0.2; touch installed", "first": alone, "second": alone}
+    properties = """set_tests_properties(needs PROPERTIES FIXTURES_REQUIRED f COST 9)
+                    set_tests_properties(installs PROPERTIES FIXTURES_SETUP f LABELS computes)
+                    set_tests_properties(first second PROPERTIES RESOURCE_LOCK l COST 5)"""
+    done = dw(with_tests({"release": tests}, properties), "test", "--release", "needs|first|second")
+    assert done.stdout.endswith("\n4 passed, 0 failed\n"), done.stdout
 
 
 with tempfile.TemporaryDirectory(prefix="dw-dw-") as WORK:
     os.chdir(WORK)
     for test in (each_command_has_its_own_list, services_are_neither_started_nor_enabled, other_distributions_need_no_dpkg,
-                 warnings_are_errors_only_on_request, both_tiers_run_each_test_once_and_add_up, every_kind_of_failure_is_counted):
+                 warnings_are_errors_only_on_request, both_tiers_run_each_test_once_and_add_up, every_kind_of_failure_is_counted,
+                 a_sanitizer_report_of_a_daemon_fails_its_test, a_deadlock_ends_with_the_stacks_of_all_processes,
+                 locks_and_fixtures_order_the_tests):
         test()
         print("ok:", test.__name__)

@@ -13,11 +13,11 @@ endif()
 function(dw_cpp_test name)
   add_executable(${name} ${name}.cpp)
   set_target_properties(${name} PROPERTIES CXX_STANDARD 17 CXX_STANDARD_REQUIRED ON CXX_EXTENSIONS OFF)
-  target_link_libraries(${name} PRIVATE dw_flags ${ARGN})
+  target_link_libraries(${name} PRIVATE dw_flags ${ARGN} $<TARGET_NAME_IF_EXISTS:dw_sanitizer_hooks>)
   # Optimizing the templates takes far longer than the test runs. _FORTIFY_SOURCE needs at least -Og.
   set_source_files_properties(${name}.cpp PROPERTIES COMPILE_OPTIONS $<IF:$<BOOL:${DW_SANITIZE}>,-O0,-Og>)
   add_test(NAME bindings.${name} COMMAND ${name})
-  set_tests_properties(bindings.${name} PROPERTIES TIMEOUT 600 LABELS bindings
+  set_tests_properties(bindings.${name} PROPERTIES TIMEOUT 600
     ENVIRONMENT "TSAN_OPTIONS=suppressions=${PROJECT_SOURCE_DIR}/tests/support/tsan.supp")
 endfunction()
 if(TARGET dabbawal_server AND NOT DW_COVERAGE AND NOT DW_SANITIZE STREQUAL "thread")

@@ -8,7 +8,7 @@ add_executable(dw_sim ${sim_objects})
 set_target_properties(dw_sim PROPERTIES LINKER_LANGUAGE C)
 target_link_libraries(dw_sim PRIVATE dw_flags ${DW_LIBS})
 if(DW_SANITIZE)
-  target_link_libraries(dw_sim PRIVATE dw_sanitizer_speed)
+  target_link_libraries(dw_sim PRIVATE dw_sanitizer_hooks)
 endif()
 
 # CI's share; bigger runs: ./dw sim --count N. In a program of one thread TSan finds no races, but wrong uses of mutexes and locks
@@ -42,34 +42,34 @@ else()
   set(link_seeds 300)
   set(replays 100)
 endif()
-add_test(NAME sim.seeds COMMAND nice $<TARGET_FILE:dw_sim> --count ${seeds})
-set_tests_properties(sim.seeds PROPERTIES TIMEOUT 3600 LABELS sim COST 90)
+function(dw_sim_test name first_seed count)
+  add_test(NAME sim.${name} COMMAND dw_sim --count ${count} --seed ${first_seed} ${ARGN})
+  set_tests_properties(sim.${name} PROPERTIES TIMEOUT 900 LABELS computes COST 30)
+endfunction()
+dw_sim_test(seeds 1 ${seeds})
+set_tests_properties(sim.seeds PROPERTIES COST 300)
 # The seeds from 10000000 on change the members of the cluster.
-add_test(NAME sim.members COMMAND nice $<TARGET_FILE:dw_sim> --count ${member_seeds} --seed 10000001)
+dw_sim_test(members 10000001 ${member_seeds})
 # The seeds from 30000000 on do that too, and lose whole regions. So they replace some of the seeds above.
-add_test(NAME sim.regions COMMAND nice $<TARGET_FILE:dw_sim> --count ${region_seeds} --seed 30000001)
+dw_sim_test(regions 30000001 ${region_seeds})
 # The seeds from 50000000 on also change hashes, lists and sorted sets.
-add_test(NAME sim.collections COMMAND nice $<TARGET_FILE:dw_sim> --count ${collection_seeds} --seed 50000001)
+dw_sim_test(collections 50000001 ${collection_seeds})
 # The seeds from 60000000 on have a reader of the change feed.
-add_test(NAME sim.feed COMMAND nice $<TARGET_FILE:dw_sim> --count ${collection_seeds} --seed 60000001)
+dw_sim_test(feed 60000001 ${collection_seeds})
 # The seeds from 70000000 on run three linked clusters.
-add_test(NAME sim.links COMMAND nice $<TARGET_FILE:dw_sim> --count ${link_seeds} --seed 70000001)
+dw_sim_test(links 70000001 ${link_seeds})
 # The seeds from 80000000 on move money between three clusters with two-phase commit.
-add_test(NAME sim.two_phase COMMAND nice $<TARGET_FILE:dw_sim> --count ${link_seeds} --seed 80000001 --twice)
+dw_sim_test(two_phase 80000001 ${link_seeds} --twice)
 # The seeds from 120000000 on do so while clusters lose history or a site.
-add_test(NAME sim.disasters COMMAND nice $<TARGET_FILE:dw_sim> --count ${link_seeds} --seed 120000001)
-set_tests_properties(sim.disasters PROPERTIES TIMEOUT 3600 LABELS sim)
-set_tests_properties(sim.members sim.regions sim.collections sim.feed sim.links sim.two_phase PROPERTIES TIMEOUT 3600 LABELS sim COST 30)
+dw_sim_test(disasters 120000001 ${link_seeds})
 # The seeds from 110000000 on have voters that cannot be promoted, from which a candidate must fetch commits.
-add_test(NAME sim.fetch COMMAND nice $<TARGET_FILE:dw_sim> --count ${collection_seeds} --seed 110000001)
-set_tests_properties(sim.fetch PROPERTIES TIMEOUT 3600 LABELS sim COST 30)
+dw_sim_test(fetch 110000001 ${collection_seeds})
 if(replays)
-  add_test(NAME sim.replay COMMAND nice $<TARGET_FILE:dw_sim> --count ${replays} --seed 5001 --twice)
+  dw_sim_test(replay 5001 ${replays} --twice)
   math(EXPR member_replays "(${replays} + 4) / 8")
-  add_test(NAME sim.members_replay COMMAND nice $<TARGET_FILE:dw_sim> --count ${member_replays} --seed 10005001 --twice)
-  add_test(NAME sim.regions_replay COMMAND nice $<TARGET_FILE:dw_sim> --count ${member_replays} --seed 30005001 --twice)
-  add_test(NAME sim.links_replay COMMAND nice $<TARGET_FILE:dw_sim> --count ${member_replays} --seed 70005001 --twice)
-  set_tests_properties(sim.replay sim.members_replay sim.regions_replay sim.links_replay PROPERTIES TIMEOUT 3600 LABELS sim COST 40)
+  dw_sim_test(members_replay 10005001 ${member_replays} --twice)
+  dw_sim_test(regions_replay 30005001 ${member_replays} --twice)
+  dw_sim_test(links_replay 70005001 ${member_replays} --twice)
 endif()
 
 # The mutants need the objects, not the flags of a sanitizer.
@@ -82,6 +82,6 @@ PATCHES='${PROJECT_SOURCE_DIR}/tests/mutants/sim'
 OBJECTS='$<JOIN:${sim_objects}, >'
 LIBS='${ROCKSDB_LIB} $<JOIN:${ZSTD_LINK_LIBRARIES};${XXHASH_LINK_LIBRARIES};${UV_LINK_LIBRARIES}, > -lstdc++ -lpthread -lm'
 ")
-  add_test(NAME sim.mutants COMMAND nice ${PROJECT_SOURCE_DIR}/tests/mutants/run.py ${CMAKE_CURRENT_BINARY_DIR}/mutants.env)
-  set_tests_properties(sim.mutants PROPERTIES TIMEOUT 1800 LABELS sim COST 80)
+  add_test(NAME sim.mutants COMMAND ${DW_PYTHON} -B ${PROJECT_SOURCE_DIR}/tests/mutants/run.py ${CMAKE_CURRENT_BINARY_DIR}/mutants.env)
+  set_tests_properties(sim.mutants PROPERTIES TIMEOUT 1800 LABELS "script;computes" COST 200)
 endif()

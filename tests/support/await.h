@@ -4,6 +4,7 @@
 
 #include <check.h>
 #include <poll.h>
+#include <stdbool.h>
 #include <time.h>
 
 #include "tests/support/patience.h"
@@ -14,12 +15,16 @@ static inline double mono_s(void) {
   return (double)ts.tv_sec + (double)ts.tv_nsec / 1e9;
 }
 
-/* Polls until it holds; fails the test after a minute (patience.h). */
+/* Returns false once a wait that began at this mono_s() has lasted too long. Under the test runner, it first prints the
+ * stacks of the test and its daemons. */
+bool keep_waiting(double began_s);
+
+/* Polls until the condition holds, and fails the test after a minute. */
 #define AWAIT(what, condition)                                                                                         \
   do {                                                                                                                 \
-    double deadline_ = mono_s() + 60 * PATIENCE;                                                                                  \
+    double began_ = mono_s();                                                                                          \
     while (!(condition)) {                                                                                             \
-      ck_assert_msg(mono_s() < deadline_, "waited in vain for: %s", what);                                             \
+      ck_assert_msg(keep_waiting(began_), "waited in vain for: %s", what);                                             \
       poll(NULL, 0, 5);                                                                                                \
     }                                                                                                                  \
   } while (0)

@@ -7,6 +7,7 @@
 
 #include "engine/core/engine.h"
 #include "replication/node/node.h"
+#include "tests/support/await.h"
 #include "tests/support/ports.h"
 #include "tests/support/cluster.h"
 #include "wal/base/env.h"
@@ -283,7 +284,7 @@ static void give_up(struct cluster_node *n, const char *what) {
 
 void await_status(struct cluster_node *n, const char *what, status_fn fn, uint64_t arg) {
   dw_status s;
-  for (uint64_t until = now_ms() + AWAIT_MS; now_ms() < until; poll_pause()) {
+  for (double began = mono_s(); keep_waiting(began); poll_pause()) {
     node_status(n, &s);
     if (fn(n, &s, arg)) return;
   }

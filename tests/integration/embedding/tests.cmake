@@ -3,6 +3,7 @@ if(TARGET dabbawal_server AND NOT DW_COVERAGE AND NOT DW_SANITIZE STREQUAL "thre
   foreach(host embedding_host embedding_server_host embedding_both_host)
     add_executable(${host} ${CMAKE_CURRENT_LIST_DIR}/host.c)
     target_link_libraries(${host} PRIVATE dw_flags)
+    add_dependencies(dw_script_programs ${host})
   endforeach()
   target_link_libraries(embedding_host PRIVATE dabbawal::dabbawal)
   target_link_libraries(embedding_server_host PRIVATE dabbawal::server)

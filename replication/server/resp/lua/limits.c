@@ -36,7 +36,7 @@ _Static_assert(7 * BLOCK_MAX_BYTES + 3 <= (size_t)1023 << 21, "cjson's buffer si
 
 /* Debian's archives address libc's streams in a way that only a program can link, so they get copies of the pointers.
  * That lets them be part of libdabbawal-server. Scripts cannot reach the functions that use the streams. */
-FILE *bounded_stdin, *bounded_stdout, *bounded_stderr;
+__attribute__((visibility("hidden"))) FILE *bounded_stdin, *bounded_stdout, *bounded_stderr;
 __attribute__((constructor)) static void copy_streams(void) {
   bounded_stdin = stdin;
   bounded_stdout = stdout;

@@ -1,0 +1,103 @@
+"""Runs the tests of one or more builds in one queue, and records the result and the CPU and wall time of each. tests/run.sh calls it.
+
+usage: run.py [--tier quick|rest|all] [--match REGEX] [--list] [--results FILE] VARIANT...
+"""
+
+import argparse
+import os
+import signal
+import sys
+import time
+from pathlib import Path
+
+from catalog import load_tests
+from job import Job
+from tiers import is_quick
+
+CPUS = len(os.sched_getaffinity(0))
+MAX_TIMED = 3 * CPUS
+TICK_S = 0.04
+SETTLE_S = 0.3  # how long a new test needs to show its load
+
+
+class Queue:
+    """Tests with timers misfire when they wait for a CPU. So a further one starts only while the running ones leave CPU time unused.
+    Tests that only compute take the rest of the CPU time, at the lowest priority."""
+
+    def __init__(self, tests, full_stacks):
+        self.waiting = sorted(tests, key=lambda test: -test.cost)
+        self.running = []
+        self.full_stacks = full_stacks
+        self.demand = 0.0  # the moving average of the machine's runnable threads, without those of low priority
+        self.last_start = 0.0
+
+    def measure_demand(self):
+        runnable = int(Path("/proc/loadavg").read_text().split()[3].split("/")[0]) - 1
+        runnable -= sum(job.test.computes for job in self.running)
+        self.demand += (max(runnable, 0) - self.demand) * TICK_S / SETTLE_S
+
+    def has_room(self, computes):
+        running = sum(job.test.computes == computes for job in self.running)
+        if running < CPUS or computes:
+            return running < CPUS
+        return running < MAX_TIMED and self.demand < CPUS and time.monotonic() > self.last_start + SETTLE_S
+
+    def is_ready(self, test):
+        if any(test.locks & job.test.locks for job in self.running):
+            return False
+        return not test.needs or not any(test.needs & other.provides for other in self.waiting + [job.test for job in self.running])
+
+    def start_next(self):
+        for computes in (False, True):
+            while self.has_room(computes) and (test := next((t for t in self.waiting if t.computes == computes and self.is_ready(t)), None)):
+                self.waiting.remove(test)
+                self.running.append(Job(test, self.full_stacks))
+                if not computes:
+                    self.last_start = time.monotonic()
+
+    def __iter__(self):
+        """Yields each job when it has ended."""
+        try:
+            while self.waiting or self.running:
+                self.start_next()
+                time.sleep(TICK_S)
+                self.measure_demand()
+                for job in [job for job in self.running if job.poll()]:
+                    self.running.remove(job)
+                    yield job
+        finally:
+            for job in self.running:
+                job.kill()
+
+
+def select(arguments):
+    tests = [test for variant in arguments.variants for test in load_tests(variant, arguments.match)]
+    if arguments.tier == "all":
+        return tests
+    quick = arguments.variants[0]  # the quick tier runs in the first build only
+    return [test for test in tests if (test.variant == quick and is_quick(test.name)) == (arguments.tier == "quick")]
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--tier", choices=("quick", "rest", "all"), default="all")
+    parser.add_argument("--match")
+    parser.add_argument("--list", action="store_true")
+    parser.add_argument("--results", default=os.devnull)
+    parser.add_argument("variants", nargs="+")
+    arguments = parser.parse_args()
+    tests = select(arguments)
+    if arguments.list:
+        print(*(test.title for test in tests), sep="\n", end="\n" if tests else "")
+        return
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    with open(arguments.results, "a", buffering=1) as results:
+        for number, job in enumerate(Queue(tests, full_stacks=bool(arguments.match)), 1):
+            verdict = f"FAILED ({job.failure})" if job.failure else "ok"
+            print(f"{number:4}/{len(tests)} {job.wall_s:6.1f} s, CPU {job.cpu_s:6.1f} s  {job.test.title}: {verdict}", flush=True)
+            if job.failure:
+                print(job.output_tail(), flush=True)
+            print(f"time {job.cpu_s:.1f} {job.wall_s:.1f} {job.test.title}", *job.counts(), sep="\n", file=results)
+
+
+main()
