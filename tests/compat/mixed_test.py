@@ -95,6 +95,7 @@ def required_features(processes, old):
     b.stop()  # now the store has it too
     refuses_directory(b, old, "format 3")
     b.run(BUILD, a, "--node-id=2", *options)
+    b.await_equal(a)
     b.expect("1", "GET after")
 
 
@@ -120,6 +121,7 @@ def collections(processes, old):
     b.kill()
     refuses_directory(b, old, "version 3", "format 3")
     b.run(BUILD, a, "--node-id=2", peers)
+    b.await_equal(a)  # after kill -9, a follower applies its last commits again once the primary has confirmed them
     b.expect("v", "HGET k f")
 
 

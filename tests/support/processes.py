@@ -107,7 +107,7 @@ class Processes:
         return p
 
     def __exit__(self, failed, *_):
-        if failed and (watchdog := os.environ.get("DW_PRINT_STACKS")):
+        if failed in (SystemExit, TimeoutError, subprocess.TimeoutExpired) and (watchdog := os.environ.get("DW_PRINT_STACKS")):
             for p in self.running:
                 if p.poll() is None and "dabbawal" in os.path.basename(p.args[0]):
                     subprocess.run([*watchdog.split(), str(p.pid)], check=False)
