@@ -62,6 +62,8 @@ class Job:
     def enter_own_group(self):
         # Not a new session: Linux shares the CPU equally between sessions, whatever their priorities are.
         os.setpgid(0, 0)
+        for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):  # a run in the background or under nohup ignores them
+            signal.signal(number, signal.SIG_DFL)
         ctypes.CDLL(None).prctl(PR_SET_PTRACER, PR_SET_PTRACER_ANY, 0, 0, 0)  # so that gdb needs no root to print the stacks
         if self.test.computes:
             os.nice(19)

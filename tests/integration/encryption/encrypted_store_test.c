@@ -1,4 +1,5 @@
 /* Tests the encrypted RocksDB store on real files. */
+#include <pthread.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -174,6 +175,47 @@ START_TEST(each_file_has_its_own_key_stream_which_can_start_at_any_offset) {
 }
 END_TEST
 
+#define ROUNDS 100
+static struct file_cipher *shared_cipher;
+static char shared_stream[64];
+
+/* Makes the calls of RocksDB's threads: reads of one shared file, and new files. Returns NULL if all were correct. */
+static void *use_ciphers(void *failed) {
+  static const char zeros[sizeof shared_stream];
+  for (int i = 0; i < ROUNDS; i++) {
+    char part[sizeof zeros];
+    uint8_t header[STORE_HEADER_BYTES];
+    struct file_cipher *created = NULL, *opened = NULL;
+    const bool correct = file_cipher_apply(shared_cipher, 0, zeros, sizeof zeros, part) == DW_OK &&
+                         memcmp(part, shared_stream, sizeof part) == 0 &&
+                         file_cipher_create(ring, header, &created) == DW_OK &&
+                         file_cipher_open(ring, header, sizeof header, &opened) == DW_OK;
+    file_cipher_free(created);
+    file_cipher_free(opened);
+    if (!correct) return failed;
+  }
+  return NULL;
+}
+
+/* tests/support/tsan.supp hides these calls when RocksDB makes them. */
+START_TEST(threads_share_a_cipher_while_keys_are_rotated) {
+  uint8_t header[STORE_HEADER_BYTES];
+  pthread_t threads[3];
+  void *failed;
+  memset(shared_stream, 0, sizeof shared_stream);
+  OK(key_ring_generate(ring));
+  OK(file_cipher_create(ring, header, &shared_cipher));
+  OK(file_cipher_apply(shared_cipher, 0, shared_stream, sizeof shared_stream, shared_stream));
+  for (size_t i = 0; i < 3; i++) ck_assert_int_eq(pthread_create(&threads[i], NULL, use_ciphers, &failed), 0);
+  for (int i = 0; i < ROUNDS; i++) OK(key_ring_generate(ring));
+  for (size_t i = 0; i < 3; i++) {
+    ck_assert_int_eq(pthread_join(threads[i], &failed), 0);
+    ck_assert_ptr_null(failed);
+  }
+  file_cipher_free(shared_cipher);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("encrypted store");
   TCase *t = tcase_create("encrypted store");
@@ -184,6 +226,7 @@ int main(void) {
   tcase_add_loop_test(t, a_requested_rewrite_replaces_a_file_that_has_the_current_key, 0, 2);
   tcase_add_test(t, torn_files_are_ignored_and_a_missing_key_is_not_corruption);
   tcase_add_test(t, each_file_has_its_own_key_stream_which_can_start_at_any_offset);
+  tcase_add_test(t, threads_share_a_cipher_while_keys_are_rotated);
   suite_add_tcase(s, t);
   return check_main(s);
 }
