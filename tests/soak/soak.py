@@ -1,6 +1,7 @@
 """Runs real daemons with every feature on, under faults and an operator's actions. See docs/contributing/soak.md."""
 
 import argparse
+import atexit
 import contextlib
 import itertools
 import json
@@ -94,19 +95,10 @@ def enter_own_mounts():
 
 
 def last_release():
-    """Returns the directory of its daemons, which are built once, or None if this copy of the source has no history."""
-    kept = SOURCE / "build/soak" / LAST_RELEASE
-    if not kept.exists():
-        kept.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=kept.parent) as folder:
-            if not (built := build_release(str(SOURCE), LAST_RELEASE, folder)):
-                return None
-            os.mkdir(f"{folder}/bin")
-            for program in ("dabbawal-primary", "dabbawal-follower"):
-                shutil.move(f"{built}/{program}", f"{folder}/bin")
-            with contextlib.suppress(OSError):  # another run was faster
-                os.rename(f"{folder}/bin", kept)
-    return str(kept)
+    """Returns the directory of its daemons, or None if this copy of the source has no history."""
+    folder = tempfile.mkdtemp(prefix="dw-release-")
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    return build_release(str(SOURCE), LAST_RELEASE, folder)
 
 
 def keep_evidence(world):

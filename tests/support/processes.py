@@ -62,7 +62,10 @@ def eventually(what, look, good):
 
     def once():
         last[:] = [look()]
-        return good(last[0])
+        try:
+            return good(last[0])
+        except LookupError:  # the awaited item or field is not there yet
+            return False
     try:
         await_(what, once)
     except SystemExit:
