@@ -125,11 +125,12 @@ static size_t count(const struct promotion *p, unsigned set, int verdict, uint8_
 }
 
 /* A node without data cannot promise, and gets data only from a primary. So the last primary of a new cluster needs
- * only the promises of all nodes that have data. No other node has a commit that it lacks. */
-static bool all_others_are_empty(const struct promotion *p, unsigned set, size_t missing) {
+ * only the promises of all nodes that have data. No other node has a commit that it lacks. A membership record names
+ * only voters that once had data. */
+static bool all_others_are_empty(const struct promotion *p, size_t missing) {
   size_t empty = 0;
-  for (size_t i = 0; i < p->cfg.peers; i++) empty += p->peer[i].empty && votes_in(p, i, set);
-  return p->cfg.was_last_primary && empty && empty == missing;
+  for (size_t i = 0; i < p->cfg.peers; i++) empty += p->peer[i].empty;
+  return p->cfg.was_last_primary && !p->cfg.voters && empty && empty == missing;
 }
 
 /* The promises from one set of voters, including this node's own. */
@@ -149,7 +150,7 @@ static struct tally tally(const struct promotion *p, int verdict) {
     t.have = count(p, s, verdict, by_region) + (t.set.self || p->cfg.force);
     t.need = p->cfg.force ? 1 : voters_promises(&t.set);
     if (t.have < t.need && voters_outnumber_by_region(&t.set, by_region)) t.need = t.have;
-    if (t.have < t.need && all_others_are_empty(p, s, t.set.voters - t.have)) t.need = t.have;
+    if (t.have < t.need && all_others_are_empty(p, t.set.voters - t.have)) t.need = t.have;
   }
   return t;
 }
