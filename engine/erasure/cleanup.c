@@ -244,5 +244,6 @@ static int delete_other_records(struct cleanup *c) {
 }
 
 int cleanup_other_records(struct cleanup *c) {
-  return run_pass(c, delete_other_records);
+  const int rc = run_pass(c, linked_delete_older_of_forgotten);
+  return rc ? rc : run_pass(c, delete_other_records);
 }

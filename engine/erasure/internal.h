@@ -96,6 +96,8 @@ int cleanup_other_records(struct cleanup *);
 /* ---- linked_keys.c --------------------------------------------------------------------------------- */
 
 int linked_delete_older(struct cleanup *);
+/* A cluster removes its own older values when it learns of an erasure. This does it for forgotten clusters. */
+int linked_delete_older_of_forgotten(struct cleanup *);
 int linked_clean(struct cleanup *);
 /* Sets `linked` and requested_ms of a new erasure. That time is not before any write that this cluster has seen. */
 int linked_describe(struct write_view *, struct slice name, struct erasure *);

@@ -74,14 +74,23 @@ static int load(struct cleanup *c, struct write_view *v, struct slice record_key
 /* Removes a value that the requesting cluster had not seen yet. Like an expiry, this leaves no tombstone that could
  * beat a newer write. Increments have no time, so a counter that survives the requester's own delete is left alone. A
  * restored counter has not had that delete. */
-static int decide_older(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key) {
+static int remove_older(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key,
+                        bool also_own_erasures) {
   struct loaded l;
   int rc = load(c, v, record_key, &l);
-  if (rc || !l.erasure->remote || !l.shown.exists || (l.m->record.sums_n && !c->restoring) ||
+  if (rc || !(l.erasure->remote || also_own_erasures) || !l.shown.exists || (l.m->record.sums_n && !c->restoring) ||
       hybrid_time_ms(merge_record_time(&l.m->record)) >= l.erasure->requested_ms)
     return rc;
   rc = merge_key_update(l.m, v, out, &l.key, &(struct merge_update){.kind = MERGE_EXPIRE});
   return rc ? rc : merge_key_show(v, out, &l.key, l.rule, &(struct merge_visible){0});
+}
+
+static int decide_older(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key) {
+  return remove_older(c, v, out, record_key, false);
+}
+
+static int decide_any_older(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key) {
+  return remove_older(c, v, out, record_key, true);
 }
 
 static int save_mark(struct write_view *v, dw_batch *out) {
@@ -93,6 +102,22 @@ static int save_mark(struct write_view *v, dw_batch *out) {
 int linked_delete_older(struct cleanup *c) {
   c->ns = NS_MERGE_STATE;
   c->decide = decide_older;
+  c->finish = save_mark;
+  return cleanup_scan(c, (struct slice){0}, visit_record);
+}
+
+int linked_delete_older_of_forgotten(struct cleanup *c) {
+  if (c->restoring || !(engine_features(c->e) & BLOCK_FEATURE_MULTI_PRIMARY)) return DW_OK;
+  struct merge_state s = {0};
+  bool any = false;
+  const int rc = merge_state_read(c->e, &(struct keyspace){.snapshot = c->snapshot}, &s);
+  EACH_ROW(r, &s.progress, ROW_NAME) {
+    any |= merge_is_forgotten(&s, r->holder);
+  }
+  merge_state_free(&s);
+  if (rc || !any) return rc;
+  c->ns = NS_MERGE_STATE;
+  c->decide = decide_any_older;
   c->finish = save_mark;
   return cleanup_scan(c, (struct slice){0}, visit_record);
 }

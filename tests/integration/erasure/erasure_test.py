@@ -4,6 +4,7 @@
 import os
 import pathlib
 import sys
+import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from markers import Markers, archive_a_write, await_complete, await_reason, erase, erasures, report, token
@@ -127,12 +128,21 @@ def an_erasure_does_not_wait_for_a_forgotten_cluster(here, lost):
         dabbawal("link", "add", node.resp, "in", other.resp)
     lost.set("customer", 1)
     await_("the link", lambda: here.redis.exists("customer") and "streaming" in dabbawal("link", "list", lost.resp))
-    lost.kill()
-    erase(here, "customer")
+    for node in (here, lost):
+        dabbawal("link", "pause", node.resp, "in")
+    lost.set("customer:late", 1)
+    written_s = time.time()
+    await_("a later time than that of the write", lambda: time.time() > written_s + 0.1)
+    erase(here, "--prefix", "customer")
     await_reason(here, "the cluster lost")
+    dabbawal("link", "resume", here.resp, "in")
+    await_("the write from before the erasure", lambda: here.redis.exists("customer:late"))
+    lost.kill()
+    here.set("customer:new", 1)
     dabbawal("merge", "forget", here.resp, "lost")
     dabbawal("link", "remove", here.resp, "in")
     await_complete(here)
+    assert here.redis.keys("customer*") == [b"customer:new"]
 
 
 def bad_input_erases_nothing(node, follower):
