@@ -39,6 +39,7 @@ void peer_request_input(struct peer_request *q, const void *p, size_t n, peer_re
     if (rc == DW_OK && frame.h.type == q->answer) rc = take(arg, &frame);
     if (rc == DW_OK && frame.h.type == MSG_REFUSE && (rc = msg_get_refuse(&frame, &m)) == DW_OK) {
       q->refuser = frame.h.sender;
+      q->refuser_epoch = frame.h.epoch;
       q->removal = m.removal;
       fail(q, m.code, m.text);
     }

@@ -16,9 +16,10 @@ struct peer_request {
   uint16_t answer; /* The MSG_* type of the expected response. */
   struct frame_reader in;
   struct outq out;
-  uint64_t id;      /* The id of the last request. */
-  int code;         /* If FAILED: the peer's or a local error code. `text` has the reason. */
-  uint64_t refuser; /* If FAILED: the id of the node that refused, or 0. */
+  uint64_t id;            /* The id of the last request. */
+  int code;               /* If FAILED: the peer's or a local error code. `text` has the reason. */
+  uint64_t refuser;       /* If FAILED: the id of the node that refused, or 0. */
+  uint64_t refuser_epoch; /* The last epoch in that node's log, or 0 if it has no data. */
   char text[MSG_TEXT_BYTES + 32];
   struct msg_removal removal; /* If FAILED: the node that the peer reported as removed, if any. */
 };

@@ -123,7 +123,7 @@ const char *asker_why(const struct asker *a) {
 }
 
 bool asker_found_no_data(const struct asker *a) {
-  return a->f.q.refuser && a->f.q.code == DW_STALE; /* ship_check_cluster */
+  return a->f.q.refuser && a->f.q.code == DW_STALE && a->f.q.refuser_epoch == 0;
 }
 
 uint64_t asker_refuser(const struct asker *a) {
