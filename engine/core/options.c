@@ -181,32 +181,22 @@ static bool same_text(const char *wanted, const char *opened) {
   return wanted && strcmp(wanted, opened ? opened : "") == 0;
 }
 
-/* A default may mean "not given", and a program may keep `role` and `primary` in step with its role changes. Neither
- * can be refused, so they are listed in `kept`. */
-static int differs(const dw_options *wanted, const struct field *f, char kept[OPTIONS_KEPT_BYTES]) {
-  dw_options usual;
-  defaults(&usual);
-  if (!same_bytes(wanted, &usual, f) && f->at != offsetof(dw_options, role) && f->at != offsetof(dw_options, primary))
-    return dw_fail(DW_INVALID, "nothing was changed: option %s cannot change while the engine is open", f->name);
-  const size_t n = strlen(kept);
-  snprintf(kept + n, OPTIONS_KEPT_BYTES - n, "%s%s", n ? ", " : "", f->name);
-  return DW_OK;
+static void add_name(const struct field *f, char names[OPTIONS_KEPT_BYTES]) {
+  const size_t n = strlen(names);
+  snprintf(names + n, OPTIONS_KEPT_BYTES - n, "%s%s", n ? ", " : "", f->name);
 }
 
 void options_set_given(const dw_options *copy, const dw_options *given) {
   storage_of(copy)->given = *given;
 }
 
-int options_check_fixed(const dw_options *copy, const dw_options *wanted, char kept[OPTIONS_KEPT_BYTES]) {
+void options_list_fixed_changes(const dw_options *copy, const dw_options *wanted, char names[OPTIONS_KEPT_BYTES]) {
   const dw_options *given = &storage_of(copy)->given;
-  int rc = DW_OK;
-  kept[0] = 0;
-  for (const struct field *f = fixed_values; !rc && f < fixed_values + sizeof fixed_values / sizeof *f; f++)
-    if (!same_bytes(wanted, given, f)) rc = differs(wanted, f, kept);
-  for (const struct field *f = strings; !rc && f < strings + STRINGS; f++)
-    if (!same_bytes(wanted, given, f) && !same_text(string_of(wanted, f), string_of(copy, f)))
-      rc = differs(wanted, f, kept);
-  return rc;
+  names[0] = 0;
+  for (const struct field *f = fixed_values; f < fixed_values + sizeof fixed_values / sizeof *f; f++)
+    if (!same_bytes(wanted, given, f)) add_name(f, names);
+  for (const struct field *f = strings; f < strings + STRINGS; f++)
+    if (!same_bytes(wanted, given, f) && !same_text(string_of(wanted, f), string_of(copy, f))) add_name(f, names);
 }
 
 /* ---- the engine's copy ---- */

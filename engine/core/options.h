@@ -12,10 +12,9 @@ int options_copy(dw_options *dst, const dw_options *src);
  * the program gets the engine. */
 void options_set_given(const dw_options *copy, const dw_options *given);
 #define OPTIONS_KEPT_BYTES 512u
-/* Returns DW_INVALID if `wanted` has a new value for an option that cannot change at run time. `kept` receives the
- * names of such options that differ but are tolerated. A string is read only if its pointer is not the one that was
- * given. */
-int options_check_fixed(const dw_options *copy, const dw_options *wanted, char kept[OPTIONS_KEPT_BYTES]);
+/* Lists the options that cannot change at run time and differ in `wanted`. A string is read only if its pointer is not
+ * the one that was given. */
+void options_list_fixed_changes(const dw_options *copy, const dw_options *wanted, char names[OPTIONS_KEPT_BYTES]);
 void options_free(dw_options *);
 
 #endif

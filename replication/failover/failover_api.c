@@ -232,8 +232,9 @@ int dw_options_change(dw_engine *e, const dw_options *given, size_t size) {
   const unsigned call = engine_call_begin(e);
   const struct daemon_hooks *hooks = daemon_hooks_of(e);
   rc = hooks->has_settings ? dw_fail(DW_INVALID, "dw_server_open opened this engine, so use dw_server_set to change it")
-                           : options_check_fixed(engine_options(e), &opt, kept);
-  if (rc == DW_OK) rc = engine_set_live_options(e, &opt);
+                           : engine_set_live_options(e, &opt);
+  /* Released programs rely on the call ignoring these options, so they cause a warning and no error. */
+  if (rc == DW_OK) options_list_fixed_changes(engine_options(e), &opt, kept);
   if (rc == DW_OK && kept[0])
     engine_log(e, DW_LOG_WARN, "dw_options_change cannot change these options, so they keep their values: %s", kept);
   if (rc == DW_OK && hooks->failover) failover_run_set_priority(hooks->failover, engine_live_options(e)->priority);

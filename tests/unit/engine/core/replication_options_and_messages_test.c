@@ -73,21 +73,23 @@ START_TEST(a_staleness_bound_applies_at_the_weaker_levels) {
 }
 END_TEST
 
-static char kept[600]; /* the last warning of dw_options_change */
+static char kept[600]; /* the names in each warning of dw_options_change; complete once the engine is closed */
 
 static void keep_warning(void *arg, dw_log_level level, const char *line) {
+  const size_t n = strlen(kept);
   (void)arg;
-  if (level == DW_LOG_WARN && strstr(line, "dw_options_change")) snprintf(kept, sizeof kept, "%s", line);
+  if (level == DW_LOG_WARN && strstr(line, "dw_options_change"))
+    snprintf(kept + n, sizeof kept - n, "%s", strrchr(line, ':'));
 }
 
-#define CHANGE_IS_REFUSED(field, value)                                                                                \
+#define TRY_TO_CHANGE(field, value)                                                                                    \
   do {                                                                                                                 \
     dw_options changed = o;                                                                                            \
     changed.field = value;                                                                                             \
-    FAILS_WITH(dw_options_change(db, &changed, sizeof changed), DW_INVALID, "option " #field " cannot change");        \
+    ck_assert_int_eq(dw_options_change(db, &changed, sizeof changed), DW_OK);                                          \
   } while (0)
 
-START_TEST(an_option_that_cannot_change_is_refused) {
+START_TEST(an_option_that_cannot_change_is_reported) {
   char region[100] = "east", name[] = "db1";
   dw_options o;
   dw_options_init(&o);
@@ -102,16 +104,16 @@ START_TEST(an_option_that_cannot_change_is_refused) {
   o.name = name;                          /* the same text at another address */
   o.ack_timeout_ms = 5;
   ck_assert_int_eq(dw_options_change(db, &o, sizeof o), DW_OK);
-  CHANGE_IS_REFUSED(acks, 3);
-  CHANGE_IS_REFUSED(region, "west");
-  CHANGE_IS_REFUSED(name, "db2");
-  CHANGE_IS_REFUSED(archive, "file:///archive");
-  CHANGE_IS_REFUSED(log_arg, name);
+  TRY_TO_CHANGE(acks, 3);
+  TRY_TO_CHANGE(region, "west");
+  TRY_TO_CHANGE(name, "db2");
+  TRY_TO_CHANGE(archive, "file:///archive");
+  TRY_TO_CHANGE(log_arg, name);
   dw_options_init(&o);
   o.primary = "127.0.0.1:7400";
   ck_assert_int_eq(dw_options_change(db, &o, sizeof o), DW_OK);
   ck_assert_int_eq(dw_close(db), DW_OK);
-  ck_assert_msg(strstr(kept, "values: acks, log, memory_bytes, region, primary, name"), "%s", kept);
+  ck_assert_str_eq(kept, ": acks: region: name: archive: log_arg: acks, log, memory_bytes, region, primary, name");
 }
 END_TEST
 
@@ -220,7 +222,7 @@ int main(void) {
   tcase_add_test(t, a_wait_for_the_disk_syncs_the_log);
   tcase_add_loop_test(t, a_minimum_lsn_applies_at_every_level, DW_EVENTUAL, DW_SETTLED + 1);
   tcase_add_test(t, a_staleness_bound_applies_at_the_weaker_levels);
-  tcase_add_test(t, an_option_that_cannot_change_is_refused);
+  tcase_add_test(t, an_option_that_cannot_change_is_reported);
   tcase_add_test(t, may_follow_without_tls_causes_a_warning);
   tcase_add_test(t, an_option_without_effect_causes_one_warning);
   tcase_add_test(t, a_reserved_field_of_a_prepare_is_refused);
