@@ -12,12 +12,10 @@ extern "C" {
 /* Changes the settings of an open engine. Pass the options that you opened it with, changed as needed, and
  * sizeof(dw_options). These fields are applied, all or none: mode, ack, durability, ack_timeout_ms, sync_interval_ms,
  * priority, zstd_level, retain_bytes, retain_ms, scrub_bytes_per_s, scrub_interval_ms, token_ms, token_bytes and
- * catch_up_bytes_per_s. Writes in progress keep their settings. The other fields cannot change. If one is back at its
- * default, or role or primary differs, the call logs a warning. A string is read only if its pointer differs from the
- * one given to dw_open.
- * Any thread. Errors: DW_READ_ONLY (dw_open_read_only), and DW_INVALID if a value is out of range, if another field has
- * a new value, if an engine that was opened with DW_ASYNC is given another mode, or if dw_server_open opened the engine
- * (use dw_server_set). */
+ * catch_up_bytes_per_s. Writes in progress keep their settings. The other fields cannot change; if one differs, the
+ * call logs a warning. A string is read only if its pointer differs from the one given to dw_open.
+ * Any thread. Errors: DW_READ_ONLY (dw_open_read_only), and DW_INVALID if a value is out of range, if an engine that
+ * was opened with DW_ASYNC is given another mode, or if dw_server_open opened the engine (use dw_server_set). */
 DW_API int dw_options_change(dw_engine *, const dw_options *, size_t size);
 
 /* All zero means: restore everything, as the primary of a new cluster. The struct grows at its end. The comments name
