@@ -45,6 +45,8 @@ if(TARGET dw_programs)
     list(TRANSFORM libraries REPLACE "^dw_replication_all$" dw_replication_all_for_tests)
     target_link_libraries(dw_programs_for_tests PUBLIC ${libraries})
     add_dependencies(dw_programs_for_tests dw_programs)
+    # This build also exports dw_fail. The check for a second copy of the library needs this library's own.
+    target_link_options(dabbawal_server PRIVATE LINKER:-Bsymbolic-functions)
   endif()
 endif()
 
