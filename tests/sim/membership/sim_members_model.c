@@ -250,8 +250,21 @@ static unsigned may_have_promised(const struct world *w, uint64_t epoch) {
   return nodes;
 }
 
+/* Before the first membership record, the last primary needs no promise from a node that has no data. */
+static unsigned without_data(const struct world *w) {
+  unsigned nodes = 0;
+  for (unsigned i = 0; i < w->plan.nodes; i++) {
+    const struct sim_node *n = &w->node[i];
+    struct engine_positions pos;
+    if (!node_up(n) || n->on_stack) continue;
+    engine_positions(n->e, &pos);
+    if (pos.tail.epoch == 0) nodes |= 1u << i;
+  }
+  return nodes;
+}
+
 static void check_promises(struct sim_node *n, const struct sim_config *c, uint64_t epoch) {
-  const unsigned promised = may_have_promised(n->w, epoch);
+  const unsigned promised = may_have_promised(n->w, epoch) | (c->version ? 0 : without_data(n->w));
   if (!(c->since ? regions_can_elect(n->w, c, regions_claimed(n, c, epoch), promised)
                  : members_can_elect(n->w, c, promised)))
     world_violation(n->w, n, "promise quorum",
