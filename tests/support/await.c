@@ -4,11 +4,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define AWAIT_LIMIT_S (60 * PATIENCE)
+#define AWAIT_LIMIT_S 60
 
 bool keep_waiting(double began_s) {
-  static _Thread_local int said;
-  if ((int)((mono_s() - began_s) / 10) > said) fprintf(stderr, "SLOWWAIT %d0\n", ++said);
   if (mono_s() < began_s + AWAIT_LIMIT_S) return true;
   if (getenv("DW_PRINT_STACKS") && system("exec $DW_PRINT_STACKS $PPID") != 0)
     fputs("no stacks are available\n", stderr);
