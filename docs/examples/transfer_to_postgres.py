@@ -20,12 +20,7 @@ import redis  # type: ignore[import]
 
 DEBIT = """if tonumber(redis.call('GET', KEYS[1]) or 0) < tonumber(ARGV[1]) then return redis.error_reply('not enough money') end
 return redis.call('DECRBY', KEYS[1], ARGV[1])"""
-# Each participant must refuse an id whose time is an hour off, because a decider that has lost history relies on that.
-CREDIT = """SELECT abs(extract(epoch FROM now()) * 1000 - :id_ms) > 3600000 AS stale \\gset
-\\if :stale
-DO $$BEGIN RAISE 'the clocks of dabbawal and PostgreSQL differ by more than an hour'; END$$;
-\\endif
-BEGIN;
+CREDIT = """BEGIN;
 UPDATE accounts SET balance = balance + :amount WHERE name = :'payee';
 INSERT INTO transfers VALUES (:'id', :'payee');
 PREPARE TRANSACTION :'gid';"""
@@ -72,7 +67,7 @@ def transfer(db: redis.Redis, payer: str, payee: str, amount: int) -> None:
     gid = f"dabbawal:{decider}:{txn}"
     dabbawal(db, ("MULTI",), ("EVAL", DEBIT, 1, payer, amount), ("DW.PREPARE", txn, "DECIDER", decider, 0, 2))
     try:
-        postgres(CREDIT, amount=amount, payee=payee, id=txn, id_ms=int(txn.replace("-", "")[:12], 16), gid=gid)
+        postgres(CREDIT, amount=amount, payee=payee, id=txn, gid=gid)
     except subprocess.CalledProcessError:
         dabbawal(db, ("DW.ABORT", txn))  # this is safe only because no commit has been sent
         raise

@@ -1,7 +1,7 @@
 /* Prepared transactions: one cluster's part in a two-phase commit. The conventions of dabbawal.h apply.
  *
- * A transaction over several clusters has one id, from dw_token_make. Its participants are numbered from 0. Participant
- * 0 is the decider: its commit or abort is the decision for all. The steps are:
+ * A transaction over several clusters has one id, from dw_prepared_make_id. Its participants are numbered from 0.
+ * Participant 0 is the decider: its commit or abort is the decision for all. The steps are:
  *
  *   1. Prepare on the decider, then on the others. Unless all return DW_OK, abort on every participant.
  *   2. Commit on the decider. If the result is in doubt, repeat the commit or call dw_prepared_decision. Do not abort.
@@ -40,6 +40,10 @@ typedef struct {
   unsigned flags; /* DW_PREPARED_ACCEPT_RISK, which then also holds for the later steps in this cluster */
   uint64_t reserved[4];
 } dw_prepare_options;
+
+/* Makes the id of a new transaction, on any node of its decider. An id from dw_token_make works too, but a decider with
+ * a gap in its history (dw_history) then answers DW_TXN_UNKNOWN if it has no record of it. Errors: as dw_token_make. */
+DW_API int dw_prepared_make_id(dw_engine *, dw_token *id);
 
 /* Validates the transaction like dw_txn_commit, stores its writes without making them visible, and locks the keys and
  * ranges that it has read or written. It waits for the disk, and for enough followers that no failover can lose it.

@@ -84,6 +84,8 @@ DABBAWAL_CALL(void, recover_across, (const std::vector<engine *> &engines), impl
 
 /* ---- the single steps ---- */
 
+DABBAWAL_CALL(dw_token, prepared_make_id, (const engine &decider),
+              detail::output<dw_token>(dw_prepared_make_id, decider.handle()));
 DABBAWAL_CALL(dw_lsn, txn_prepare,
               (transaction & part, const dw_token &id, const dw_prepare_options &what = {},
                const write_options &how = {}),

@@ -4,7 +4,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
 #include "engine/format/features.h"
-#include "engine/prepared/horizon.h"
+#include "engine/prepared/gap_time.h"
 #include "wal/base/status.h"
 
 static struct prepared_state *state_of(const struct write_view *v) {
@@ -28,43 +28,43 @@ static int see_record(void *arg, const struct value_head *head, const char *val,
   return rc ? rc : prepared_record_decode(buf_slice(&p->stored), &p->record);
 }
 
-/* horizon_set_context adds the rest. */
+/* gap_time_set_context adds the rest. */
 struct prepared_context prepared_context_at(dw_engine *e, uint64_t now_ms) {
   return (struct prepared_context){.cluster = prepared_cluster_id(e), .now_ms = now_ms};
 }
 
-static int see_horizon(void *horizon, const struct value_head *head, const char *val, size_t n) {
+static int see_gap_time(void *gap_time, const struct value_head *head, const char *val, size_t n) {
   (void)head;
-  return horizon_decode((struct slice){(const uint8_t *)val, n}, horizon);
+  return gap_time_decode((struct slice){(const uint8_t *)val, n}, gap_time);
 }
 
-static int load_horizon(struct write_view *v, dw_history *history, struct horizon *h) {
+static int load_gap_time(struct write_view *v, dw_history *history, struct gap_time *gap) {
   *history = history_get(write_view_engine(v));
-  *h = (struct horizon){0};
-  const int rc = history->gap ? write_view_get(v, NS_PREPARED, HORIZON_KEY, 1, see_horizon, h) : DW_OK;
+  *gap = (struct gap_time){0};
+  const int rc = history->gap ? write_view_get(v, NS_PREPARED, GAP_TIME_KEY, 1, see_gap_time, gap) : DW_OK;
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-int prepared_horizon_update(struct write_view *v, const dw_token *id, dw_batch *out) {
-  uint8_t value[HORIZON_BYTES];
+int prepared_gap_time_update(struct write_view *v, dw_batch *out) {
+  uint8_t value[GAP_TIME_BYTES];
   dw_history history;
-  struct horizon h;
-  const int rc = load_horizon(v, &history, &h);
-  if (rc || !horizon_note(&h, &history, id, &state_of(v)->record)) return rc;
-  horizon_encode(&h, value);
-  return batch_put_in(out, NS_PREPARED, HORIZON_KEY, 1, value, sizeof value);
+  struct gap_time gap;
+  const int rc = load_gap_time(v, &history, &gap);
+  if (rc || !gap_time_note_prepare(&gap, &history, &state_of(v)->record)) return rc;
+  gap_time_encode(&gap, value);
+  return batch_put_in(out, NS_PREPARED, GAP_TIME_KEY, 1, value, sizeof value);
 }
 
 int prepared_record_load(struct write_view *v, const dw_token *id, struct prepared_context *c) {
   static const enum prepared_kind kinds[] = {KIND_PREPARED, KIND_UNCONFIRMED, KIND_OUTCOME};
   dw_history history;
-  struct horizon h;
+  struct gap_time gap;
   *c = prepared_context_at(write_view_engine(v), write_view_now_ms(v));
   int rc = prepared_load(v);
   if (rc) return rc;
   write_view_read_from_group(v);
-  if ((rc = load_horizon(v, &history, &h))) return rc;
-  horizon_set_context(&h, &history, c);
+  if ((rc = load_gap_time(v, &history, &gap))) return rc;
+  gap_time_set_context(&gap, &history, c);
   for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
     const struct prepared_key key = prepared_key(kinds[i], id);
     if ((rc = write_view_get(v, NS_PREPARED, &key, sizeof key, see_record, state_of(v))) != DW_NOT_FOUND) return rc;

@@ -4,7 +4,7 @@
 #include "engine/core/internal.h"
 #include "engine/feed/filter.h"
 #include "engine/format/features.h"
-#include "engine/prepared/horizon.h"
+#include "engine/prepared/gap_time.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
@@ -112,18 +112,18 @@ static int read_one(dw_snapshot *snapshot, struct reading *reading) {
   return dw_fail(DW_NOT_FOUND, "this node has no record of the transaction %s", prepared_id_text(&reading->id).text);
 }
 
-static int see_horizon(void *horizon, const char *val, size_t n) {
-  return horizon_decode((struct slice){(const uint8_t *)val, n}, horizon);
+static int see_gap_time(void *gap_time, const char *val, size_t n) {
+  return gap_time_decode((struct slice){(const uint8_t *)val, n}, gap_time);
 }
 
 static int read_context(dw_engine *e, dw_snapshot *snapshot, struct prepared_context *c) {
   const dw_history history = history_get(e);
-  struct horizon h = {0};
+  struct gap_time gap = {0};
   struct value_head head;
   const int rc =
-      history.gap ? engine_snapshot_look(snapshot, NS_PREPARED, HORIZON_KEY, 1, &head, see_horizon, &h) : DW_OK;
+      history.gap ? engine_snapshot_look(snapshot, NS_PREPARED, GAP_TIME_KEY, 1, &head, see_gap_time, &gap) : DW_OK;
   *c = prepared_context_at(e, cluster_time_now_ms(e));
-  horizon_set_context(&h, &history, c);
+  gap_time_set_context(&gap, &history, c);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 

@@ -4,7 +4,7 @@
 #include "engine/core/internal.h"
 #include "engine/feed/filter.h"
 #include "engine/merge/merge.h"
-#include "engine/prepared/horizon.h"
+#include "engine/prepared/gap_time.h"
 #include "engine/prepared/leader.h"
 #include "wal/base/status.h"
 
@@ -190,6 +190,6 @@ int prepare_store(struct write_view *v, uint32_t user, struct write_policy polic
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_TWO_PHASE_COMMIT);
   if (rc == DW_OK && features) rc = write_view_require_feature(v, out, features);
   if (rc == DW_OK) rc = batch_put_in(out, NS_PREPARED, &key, sizeof key, p->writes.data, p->writes.len);
-  if (rc == DW_OK) rc = prepared_horizon_update(v, id, out);
+  if (rc == DW_OK) rc = prepared_gap_time_update(v, out);
   return rc ? rc : prepared_record_put(out, id, &p->record);
 }

@@ -2,6 +2,7 @@
 #include "engine/prepared/rules.h"
 
 #include "engine/clock/commit_clock.h"
+#include "engine/prepared/id_mark.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/status.h"
 
@@ -46,7 +47,7 @@ static bool lacks_decision(const struct prepared_record *r) {
 
 /* Returns true if the decision may be in the lost part of the history. */
 static bool may_be_lost(const struct prepared_context *c, const dw_token *id, const struct prepared_record *r) {
-  return lacks_decision(r) && c->horizon_ms && token_ms(id->bytes) <= c->horizon_ms;
+  return lacks_decision(r) && (!id_is_marked(id, c->gap_epoch) || is_made_before_gap(c, id));
 }
 
 bool rules_predates_gap(const struct prepared_context *c, const dw_token *id, const struct prepared_record *r) {

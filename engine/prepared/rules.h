@@ -7,9 +7,9 @@
 
 struct prepared_context {
   struct hash128 cluster;
-  uint64_t now_ms;     /* cluster time, which never decreases along the log */
-  uint64_t gap_ms;     /* before this time, steps may have been taken that the log lacks; 0 if there is no such time */
-  uint64_t horizon_ms; /* no lost transaction has a later id (horizon.h); 0 without a gap */
+  uint64_t now_ms;    /* cluster time, which never decreases along the log */
+  uint64_t gap_ms;    /* before this time, steps may have been taken that the log lacks; 0 if there is no such time */
+  uint64_t gap_epoch; /* as in dw_history */
 };
 
 /* In both functions, *r is the stored record or all zero, and becomes the record to store. */

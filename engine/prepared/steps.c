@@ -7,8 +7,9 @@
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/membership/membership.h"
-#include "engine/prepared/horizon.h"
+#include "engine/prepared/id_mark.h"
 #include "engine/prepared/leader.h"
+#include "engine/role/history.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
@@ -158,7 +159,6 @@ int prepared_step_decide(void *step, struct write_view *v, dw_batch *out) {
   if (s->action != PREPARED_FORGET) rc = protect(v, s, r, was == KIND_PREPARED); /* a lost forget is repeated */
   if (rc == DW_OK && s->action == PREPARED_COMMIT) rc = add_writes(v, &s->id, r->writer, out);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_TWO_PHASE_COMMIT);
-  if (rc == DW_OK && s->action == PREPARED_COMMIT) rc = prepared_horizon_update(v, &s->id, out);
   if (rc == DW_OK) rc = delete_expired(e, c.now_ms, out);
   if (rc == DW_OK && was == KIND_PREPARED) rc = delete_record(out, KIND_WRITES, &s->id);
   if (rc == DW_OK && was != KIND_OUTCOME && was != prepared_kind_of(r)) rc = delete_record(out, was, &s->id);
@@ -167,6 +167,22 @@ int prepared_step_decide(void *step, struct write_view *v, dw_batch *out) {
 }
 
 /* ---- the public calls ------------------------------------------------------------------------------ */
+
+/* The mark leaves fewer random bits. A counter in the first 12 of them keeps a busy node from repeating an id. */
+int dw_prepared_make_id(dw_engine *e, dw_token *id) {
+  static atomic_uint counter;
+  CANCEL_GUARD;
+  if (!e || !id) return dw_fail_null("dw_prepared_make_id", e ? "the output pointer" : "the engine");
+  if (engine_ours(e)) return DW_INVALID;
+  const uint64_t gap_epoch = history_get(e).gap_epoch;
+  const int rc = dw_token_make(id);
+  if (rc || !gap_epoch) return rc;
+  const unsigned n = counter++;
+  id->bytes[6] = (uint8_t)(0x70 | (n >> 8 & 0x0f));
+  id->bytes[7] = (uint8_t)n;
+  id_mark(id, gap_epoch);
+  return DW_OK;
+}
 
 static int run(const char *name, dw_engine *e, const dw_write_options *wo, const dw_token *id, struct prepared_step *s,
                dw_lsn *lsn) {

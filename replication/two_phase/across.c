@@ -1,6 +1,7 @@
 /* dw_commit_across, which drives coordinator.h, and dw_recover_across. In each round, the remote participants get their
  * requests first, so that they work at the same time as the embedded ones. */
 #include "engine/core/engine.h"
+#include "engine/prepared/id_mark.h"
 #include "engine/prepared/record.h"
 #include "engine/role/history.h"
 #include "replication/two_phase/coordinator.h"
@@ -184,6 +185,7 @@ static int begin(struct across *a) {
   int rc = chooses_remotes && !o->credentials && a->count > 1 ? add_nodes_of_decider(a) : DW_OK;
   a->gap_epoch = gap_epoch_of(&a->parts[0]);
   if (rc == DW_OK) rc = dw_token_make(&a->id);
+  if (rc == DW_OK) id_mark(&a->id, a->gap_epoch);
   const dw_prepare_options last = prepare_options(a, a->count - 1);
   return rc ? rc : prepare_check(&a->id, &last);
 }

@@ -259,7 +259,7 @@ START_TEST(a_transaction_is_prepared_and_finished_in_single_steps) {
   std::string decider;
   for (int byte : db.status().cluster_id) decider += {"0123456789abcdef"[byte / 16], "0123456789abcdef"[byte % 16]};
   const dw_prepare_options what = {decider.c_str(), 0, 2, nullptr, nullptr, nullptr, DW_PREPARED_ACCEPT_RISK, {}};
-  const dw_token id = dabbawal::make_token(), other = dabbawal::make_token();
+  const dw_token id = two_phase::prepared_make_id(db), other = dabbawal::make_token();
   transaction t(db);
   t.put("a", "1");
   const dw_lsn lsn = two_phase::txn_prepare(t, id, what);

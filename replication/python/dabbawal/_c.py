@@ -936,6 +936,7 @@ dw_policy_set = Function("dw_policy_set", INT, ADDRESS, Pointer(dw_write_options
 dw_policy_remove = Function("dw_policy_remove", INT, ADDRESS, Pointer(dw_write_options), ENUM, DATA)
 dw_policy_list = Function("dw_policy_list", INT, ADDRESS, Output(dw_policy), SIZE, Output(SIZE))
 dw_overload_target_set = Function("dw_overload_target_set", INT, ADDRESS, U32)
+dw_prepared_make_id = Function("dw_prepared_make_id", INT, ADDRESS, Output(dw_token))
 dw_txn_prepare = Function("dw_txn_prepare", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_token), Pointer(dw_prepare_options), Output(U64))
 dw_prepared_commit = Function("dw_prepared_commit", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_token), U32, Output(U64))
 dw_prepared_abort = Function("dw_prepared_abort", INT, ADDRESS, Pointer(dw_write_options), Pointer(dw_token), U32, Output(U64))

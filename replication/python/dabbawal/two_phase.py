@@ -108,6 +108,10 @@ class Participant(Node):
         self._change_with(function, how, *arguments, state)
         return state.value
 
+    def prepared_make_id(self) -> bytes:
+        """Returns the id for a new transaction that this cluster will decide."""
+        return bytes(self._fetch(_c.dw_prepared_make_id))
+
     def prepared_commit(self, txn_id: Data, *, accept_risk: bool = False, force: bool = False, **how: int) -> int:
         return self._write(_c.dw_prepared_commit, how, token_bytes(txn_id), _flags(accept_risk, force))
 

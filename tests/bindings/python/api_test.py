@@ -476,7 +476,8 @@ class Clusters(Case):
         self.assertRaises(d.NotFound, east.merge_forget, "north", force=True)
 
     def test_a_prepared_transaction(self):
-        db, first, second = self.open(), d.make_token(), d.make_token()
+        db = self.open()
+        first, second = db.prepared_make_id(), d.make_token()
         decider = db.status().cluster_id.hex()
         for txn_id in first, second:
             with db.transaction() as transaction:

@@ -266,9 +266,6 @@ def a_transfer_to_postgres_is_killed_at_each_step(node, follower):
         with contextlib.suppress(redis.ResponseError):
             example.main([address(node), "transfer", "alice", "bob", "101"])
         assert example.postgres("SELECT count(*) FROM pg_prepared_xacts") == ["0"], "a refused payment has left a lock"
-        with contextlib.suppress(subprocess.CalledProcessError):
-            example.postgres(example.CREDIT, amount=1, payee="bob", id="0" * 32, id_ms=0, gid="stale")
-        assert example.postgres("SELECT count(*) FROM pg_prepared_xacts") == ["0"], "the id of a wrong clock was accepted"
         # The requests are: an id, the two prepares, the decision, PostgreSQL's commit, and the confirmation.
         for steps, moved in enumerate((0, 0, 0, 1, 2, 3), 1):
             caller = FORK.Process(target=transfer_and_die, args=(node, steps))

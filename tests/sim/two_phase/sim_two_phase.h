@@ -34,8 +34,7 @@ struct bank {
   struct bank_node copy; /* of a node's disk, if `disk` is not NULL; it does not run */
   bool copy_is_primary;
   uint64_t copied_at, clock_wrong_until;
-  unsigned transfers_before_gap;
-  uint64_t gap_epoch, committed_id_ms; /* its latest gap, and the time of the first later transfer that it committed */
+  uint64_t gap_epoch, latest_gap_ms; /* the epoch of its latest gap, and the highest time of any gap */
   dw_lsn second_site_upto; /* 0: there is none; UINT64_MAX: it has what the follower has; else it was lost here */
   uint64_t down_until, cut_until, follower_stalled_until, deposed_until, resolve_at;
 };
@@ -54,6 +53,7 @@ struct transfer {
   uint64_t gap_epoch; /* of the decider, when the caller began */
   uint32_t timeout_ms;
   dw_txn_state outcome; /* the first that any cluster has given */
+  bool marked;          /* the id is from the decider or the library, and not from a UUID generator */
   bool running;         /* the caller is alive and has no result yet */
 };
 

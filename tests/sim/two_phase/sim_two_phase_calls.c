@@ -3,6 +3,7 @@
 
 #include "engine/admission/admission_run.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/prepared/id_mark.h"
 #include "tests/sim/two_phase/sim_two_phase.h"
 
 /* A request and its answer. It goes on after its sender has given up. */
@@ -121,6 +122,8 @@ void transfer_begin(struct bank_world *w) {
   for (int i = 0; i < 6; i++) t->id.bytes[i] = (uint8_t)(ms >> (40 - 8 * i));
   t->id.bytes[6] = 0x70, t->id.bytes[8] = 0x80;
   put_u32(t->id.bytes + 12, t->number);
+  t->marked = t->number % 4 != 3;
+  if (t->marked) id_mark(&t->id, decider->gap_epoch);
   const int64_t amount = (int64_t)rng_between(r, 1, 300);
   const uint64_t payer = rng_below(r, t->parts_n);
   for (uint32_t i = 0; i < t->parts_n; i++)

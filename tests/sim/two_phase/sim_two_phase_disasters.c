@@ -6,7 +6,9 @@
 #include "engine/format/features.h"
 #include "engine/policy/policies.h"
 #include "engine/role/history.h"
+#include "engine/role/known_nodes_run.h"
 #include "tests/sim/two_phase/sim_two_phase.h"
+#include "wal/base/minmax.h"
 
 #define HOUR (3600 * SEC)
 
@@ -19,8 +21,6 @@ void check_outcome(struct bank *b, const struct prepared_step *s) {
     bank_violation(b, "a decision never changes", "transfer %u is %s, but was %s before", t->number,
                    dw_txn_state_name(s->state), dw_txn_state_name(t->outcome));
   t->outcome = s->state;
-  if (s->action == PREPARED_COMMIT && !s->flags && t->number >= b->transfers_before_gap && !b->committed_id_ms)
-    b->committed_id_ms = get_big_endian(t->id.bytes, 6);
 }
 
 /* ---- lost history ---------------------------------------------------------------------------------- */
@@ -52,15 +52,19 @@ static void lose_history(struct bank *b) {
   if (w->wrong_clocks && b == w->banks) set_wrong_clock(b);
   bank_roll_back(b, (enum bank_return)rng_below(&w->r_disaster, BANK_RETURNS));
   correct_clock(b);
-  w->transfers_before_gap = b->transfers_before_gap = w->transfers_n;
+  w->transfers_before_gap = w->transfers_n;
   b->gap_epoch = history_get(b->primary->e).gap_epoch;
-  b->committed_id_ms = 0;
+  b->latest_gap_ms = greatest(b->latest_gap_ms + 1, history_get(b->primary->e).gap_ms);
   if (w->wrong_clocks) abort_blindly(b);
 }
 
+/* A new node saves its list of known nodes with its first tick. A copy without that list enables no feature for a day.
+ */
 static void take_copy(struct bank *b) {
   struct bank_world *w = b->w;
-  bank_copy(b, rng_percent(&w->r_disaster, 40) ? b->primary : b->follower);
+  const struct bank_node *n = rng_percent(&w->r_disaster, 40) ? b->primary : b->follower;
+  if (n->e && known_first_save_pending(n->e)) return;
+  bank_copy(b, n);
   if (w->wrong_clocks && b == w->banks && rng_percent(&w->r_clocks, 50)) w->now += 3 * HOUR;
 }
 
@@ -69,15 +73,15 @@ static bool may_need_operator(const struct transfer *t, const dw_prepared *p) {
   return t->number < t->parts->bank->w->transfers_before_gap || (p->participant && p->predates_gap);
 }
 
-/* The decider cannot tell an id that it has not prepared from a lost one, until two hours after the id of its first
- * commit. That id may be two hours later than the one that was seen here. */
-static bool is_unheard_soon_after_gap(const struct transfer *t, const dw_prepared *p) {
+/* The decider cannot tell an id that it has not prepared from a lost one, unless the id is marked and later than the
+ * gap. */
+static bool is_unheard_after_gap(const struct transfer *t, const dw_prepared *p) {
   const struct bank *decider = t->parts->bank;
   dw_prepared stored;
-  if (!decider->primary->e || t->running || !history_get(decider->primary->e).gap) return false;
+  if (!decider->primary->e || t->running || !decider->gap_epoch) return false;
   if (dw_prepared_get(decider->primary->e, NULL, &p->id, &stored) == DW_OK && stored.state != DW_TXN_FORGOTTEN)
     return false;
-  return !decider->committed_id_ms || get_big_endian(t->id.bytes, 6) <= decider->committed_id_ms + 4 * HOUR / MS;
+  return !t->marked || get_big_endian(t->id.bytes, 6) <= decider->latest_gap_ms;
 }
 
 /* The operator knows the true outcome. The later transfers must finish without help. */
@@ -87,7 +91,7 @@ static int resolve_by_force(void *bank, const dw_prepared *p) {
   const enum prepared_action action = p->state != DW_TXN_PREPARED      ? PREPARED_FORGET
                                       : t->outcome == DW_TXN_COMMITTED ? PREPARED_COMMIT
                                                                        : PREPARED_ABORT;
-  if (may_need_operator(t, p) || is_unheard_soon_after_gap(t, p))
+  if (may_need_operator(t, p) || is_unheard_after_gap(t, p))
     calls_send(b, &(struct prepared_step){.action = action, .id = p->id, .flags = DW_PREPARED_FORCE});
   return DW_OK;
 }

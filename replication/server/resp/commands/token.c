@@ -193,7 +193,7 @@ static enum handled cmd_dw_token(struct conn *c, const struct cmd *cmd) {
     c->tokens.next = (struct write_token){FROM_DW_TOKEN, id};
     c->tokens.refused = false;
     resp_simple(&c->output.buf, "OK");
-  } else if (dw_token_make(&id) == DW_OK) {
+  } else if (dw_prepared_make_id(c->s->e, &id) == DW_OK) {
     token_text(&id, text);
     resp_bulk_str(&c->output.buf, text);
   } else {

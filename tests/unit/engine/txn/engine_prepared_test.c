@@ -13,6 +13,7 @@
 #include "engine/lifecycle/restore_dir.h"
 #include "engine/maintenance/disk_reserve.h"
 #include "engine/merge/exchange.h"
+#include "engine/prepared/id_mark.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/faults/own_time.h"
@@ -738,9 +739,9 @@ START_TEST(after_a_gap_the_decider_decides_only_later_transactions) {
     ck_assert(decision(&orphan, own_cluster) == DW_TXN_ABORTED);
     OK(prepare(writing(begin(), "k2"), &fresh, &o));
     OK(commit(&fresh));
-    ck_assert(decision(&unheard, own_cluster) == (round ? DW_TXN_ABORTED : DW_TXN_UNKNOWN));
+    ck_assert(decision(&unheard, own_cluster) == DW_TXN_UNKNOWN);
     OK(abort_it(&unheard));
-    ck_assert(decision(&unheard, own_cluster) == (round ? DW_TXN_ABORTED : DW_TXN_UNKNOWN));
+    ck_assert(decision(&unheard, own_cluster) == DW_TXN_UNKNOWN);
     ck_assert_int_eq(prepare(writing(begin(), "k2"), &unheard, &o), DW_CONFLICT);
     pass(3 * HOUR);
     const dw_token cleanup = make_id(7);
@@ -766,7 +767,6 @@ static dw_token id_in(uint64_t ms, uint8_t n) {
 /* The clock is five hours behind at the gap, so the lost transaction seems to be from the future. */
 START_TEST(a_slow_clock_at_a_gap_invents_no_decision) {
   const dw_prepare_options two = {.decider = own_cluster, .participants = 2, .flags = RISK};
-  const dw_prepare_options one = {.decider = own_cluster, .participants = 1, .flags = RISK};
   start();
   OK(prepare(writing(begin(), "earlier"), &a, &two));
   const dw_token lost = id_in(5 * HOUR, 4);
@@ -781,24 +781,36 @@ START_TEST(a_slow_clock_at_a_gap_invents_no_decision) {
   ck_assert(decision(&lost, own_cluster) == DW_TXN_UNKNOWN);
   ck_assert_int_eq(commit(&lost), DW_NOT_FOUND);
   pass(60000);
-  b = make_id(5), c = make_id(6); /* no other cluster vouches for the times of these three commits */
-  OK(prepare(writing(begin(), "k"), &b, &one));
+  b = make_id(5); /* the other participant of this commit has a slow clock too */
+  OK(prepare(writing(begin(), "k"), &b, &two));
   OK(commit(&b));
-  OK(prepare(writing(begin(), "k"), &c, &two));
-  OK(commit_by_force(&c));
-  OK(commit_by_force(&a));
+  ck_assert(decision(&lost, own_cluster) == DW_TXN_UNKNOWN);
   pass(7 * HOUR);
-  const dw_token first = make_id(7), last = id_in(2 * HOUR, 8), beyond = id_in(2 * HOUR + 1, 9);
-  ck_assert(decision(&lost, own_cluster) == DW_TXN_UNKNOWN && decision(&beyond, own_cluster) == DW_TXN_UNKNOWN);
-  OK(prepare(writing(begin(), "k"), &first, &two));
-  OK(commit(&first));
-  close_engine();
-  open_engine();
-  ck_assert(decision(&lost, own_cluster) == DW_TXN_UNKNOWN && decision(&last, own_cluster) == DW_TXN_UNKNOWN);
-  ck_assert(decision(&beyond, own_cluster) == DW_TXN_ABORTED);
+  ck_assert(decision(&lost, own_cluster) == DW_TXN_UNKNOWN);
+}
+END_TEST
+
+static dw_token marked(dw_token id) {
+  dw_history history;
+  OK(dw_history_get(e, &history));
+  id_mark(&id, history.gap_epoch);
+  return id;
+}
+
+START_TEST(after_a_gap_only_an_id_with_its_mark_is_aborted_unheard) {
+  start();
+  pass(1000);
   OK(dw_declare_copy(e));
-  const dw_token later = id_in(9 * HOUR, 10);
-  ck_assert_msg(decision(&later, own_cluster) == DW_TXN_UNKNOWN, "the horizon of an earlier gap was used");
+  pass(1000);
+  a = marked(a), b = marked(make_id(4)), c = marked(id_in(HOUR / 2, 5));
+  ck_assert_msg(decision(&a, own_cluster) == DW_TXN_UNKNOWN, "the time in the id is before the gap");
+  ck_assert(decision(&b, own_cluster) == DW_TXN_ABORTED);
+  OK(dw_declare_copy(e));
+  ck_assert_msg(decision(&c, own_cluster) == DW_TXN_UNKNOWN, "the mark of an earlier gap was accepted");
+  pass(1000);
+  c = marked(make_id(6));
+  pass(2 * HOUR);
+  ck_assert(decision(&c, own_cluster) == DW_TXN_FORGOTTEN);
 }
 END_TEST
 
@@ -941,6 +953,7 @@ int main(void) {
   tcase_add_test(t, a_restored_decider_answers_unknown_and_keeps_no_erased_key);
   tcase_add_loop_test(t, after_a_gap_the_decider_decides_only_later_transactions, 0, 2);
   tcase_add_loop_test(t, a_slow_clock_at_a_gap_invents_no_decision, 0, 2);
+  tcase_add_test(t, after_a_gap_only_an_id_with_its_mark_is_aborted_unheard);
   tcase_add_test(t, a_fast_clock_at_a_gap_stops_no_later_transaction);
   tcase_add_test(t, a_long_list_is_counted_only_in_the_background);
   tcase_add_test(t, blocking_calls_wait_for_locks_and_lose_no_update);

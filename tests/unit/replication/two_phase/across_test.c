@@ -1,7 +1,9 @@
 /* Tests the coordinator's decisions, the parser of remote replies, and transactions between embedded engines. */
 #include <stdio.h>
 
+#include "dabbawal_admin.h"
 #include "dabbawal_two_phase.h"
+#include "engine/prepared/id_mark.h"
 #include "engine/prepared/prepared.h"
 #include "replication/two_phase/coordinator.h"
 #include "replication/two_phase/remote_reply.h"
@@ -136,6 +138,21 @@ START_TEST(test_both_commit_or_neither) {
 }
 END_TEST
 
+START_TEST(test_ids_carry_the_mark_of_the_deciders_gap) {
+  dw_across_result result;
+  dw_history history;
+  dw_token first, second;
+  OK(dw_declare_copy(engines[0]));
+  OK(dw_history_get(engines[0], &history));
+  OK(dw_prepared_make_id(engines[0], &first) || dw_prepared_make_id(engines[0], &second));
+  ck_assert(id_is_marked(&first, history.gap_epoch) && id_is_marked(&second, history.gap_epoch));
+  ck_assert_uint_eq((uint8_t)(second.bytes[7] - first.bytes[7]), 1);
+  begin_both();
+  (void)dw_commit_across(parts, 2, &risky, &result); /* an id from the millisecond of the gap is refused */
+  ck_assert(id_is_marked(&result.id, history.gap_epoch));
+}
+END_TEST
+
 /* The caller stops after _i of the two commits. */
 START_TEST(test_recovery_finishes_an_interrupted_transaction) {
   const struct hash128 cluster = prepared_cluster_id(engines[0]);
@@ -168,6 +185,7 @@ int main(void) {
   tcase_set_timeout(embedded, 120);
   tcase_add_checked_fixture(embedded, setup, teardown);
   tcase_add_test(embedded, test_both_commit_or_neither);
+  tcase_add_test(embedded, test_ids_carry_the_mark_of_the_deciders_gap);
   tcase_add_loop_test(embedded, test_recovery_finishes_an_interrupted_transaction, 0, 3);
   suite_add_tcase(s, embedded);
   return check_main(s);
