@@ -193,7 +193,7 @@ static bool time_out(dw_engine *e, struct write_request *r, struct request_list 
     request_stop_stream(r);
     if (token_valid(&r->lock_holder))
       rc = lock_waits_fail(r);
-    else if (role_awaits_followers(e, &r->need))
+    else if (r->queued_ns < e->tenure.followers_due_ns && gate_lacking(&e->gate, &r->need))
       rc = write_refuse_few(e, &r->need);
     else
       rc = dw_fail(DW_TIMEOUT, "nothing was written: the write timed out in the queue before it reached the WAL");

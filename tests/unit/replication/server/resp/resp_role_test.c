@@ -349,6 +349,17 @@ START_TEST(a_new_primary_holds_sync_writes_until_its_followers_connect_or_are_ov
 }
 END_TEST
 
+/* The pause keeps the write in the queue after the followers are overdue, as a late tick does. */
+START_TEST(a_write_that_times_out_after_waiting_for_followers_says_that_they_are_missing) {
+  engine_expect_followers(e, UINT64_MAX);
+  pause_writes();
+  talk(fd, "DW.MODE SYNC 1 TIMEOUT 500\r\nSET a 1\r\n", "+OK\r\n");
+  await_writes_received(1);
+  engine_expect_followers(e, env_posix()->ops->mono_ns(env_posix()) + 100000000);
+  talk_expect(fd, "-NOREPLICAS ");
+}
+END_TEST
+
 START_TEST(a_node_that_is_promoted_takes_writes_on_connections_it_had) {
   fence();
   ck_assert_int_eq(engine_demote(e), DW_OK);
@@ -630,6 +641,7 @@ int main(void) {
   tcase_add_loop_test(t, a_switchover_holds_writes_and_then_answers_as_a_follower, 0, 2);
   tcase_add_loop_test(t, a_paused_primary_reports_a_write_that_is_not_answered_yet, 0, 2);
   tcase_add_test(t, a_new_primary_holds_sync_writes_until_its_followers_connect_or_are_overdue);
+  tcase_add_test(t, a_write_that_times_out_after_waiting_for_followers_says_that_they_are_missing);
   tcase_add_loop_test(t, a_node_that_cannot_follow_disconnects_subscribers_except_sentinel_clients, 0, 3);
   tcase_add_test(t, a_follower_that_has_only_lost_its_connection_keeps_its_subscribers);
   tcase_add_test(t, who_finds_no_descriptor_left_is_not_told_of_memory);
