@@ -229,6 +229,10 @@ static bool open_as_follower(const struct failover *f, bool leads) {
   bool serves = f->st.has_data && (!f->opt.first || f->st.epoch);
   if (failover_stranger(f)) return true;
   if (!f->seen) return serves && f->now >= f->began_ns + f->opt.ttl_ns;
+  /* After `dabbawal release`, the keys of the former members can remain for up to one lease. */
+  const bool may_begin_cluster =
+      f->opt.first && !f->st.has_data && !f->view.has_record && hash128_zero(&f->view.cluster);
+  if (!leads && may_begin_cluster && f->now < f->began_ns + f->opt.ttl_ns) return false;
   return leads || !failover_returns(f);
 }
 

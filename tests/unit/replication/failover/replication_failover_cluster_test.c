@@ -36,6 +36,31 @@ START_TEST(the_first_primary_takes_the_lease_at_once_and_others_follow) {
 }
 END_TEST
 
+/* The leases of the lost nodes end at different times, and the name can be released after the first. */
+START_TEST(a_new_cluster_begins_under_a_released_name_while_old_members_are_still_listed) {
+  start_all();
+  fsim_kill(&s, 0);
+  fsim_run(&s, 1000);
+  fsim_kill(&s, 1);
+  fsim_kill(&s, 2);
+  while (s.kv.has_leader) fsim_run(&s, 10);
+  ck_assert_uint_gt(s.kv.member_count, 0);
+  s.kv.has_record = false;
+  s.kv.record = (struct failover_record){0};
+  s.kv.cluster = (struct hash128){0};
+  s.kv.cluster_revision = 0;
+  s.acked_lsn = s.acked_epoch = s.max_term = 0;
+  for (int i = 0; i < FSIM_NODES; i++) {
+    s.n[i].epoch = s.n[i].lsn = s.n[i].promised = s.n[i].cluster = 0;
+    s.n[i].id = s.n[i].opt.node_id += 10;
+    fsim_start(&s, i);
+  }
+  ck_assert(fsim_run_until_acks(&s, 100, 20000));
+  ck_assert_int_eq(fsim_leader(&s), 0);
+  sound();
+}
+END_TEST
+
 START_TEST(followers_without_a_record_or_without_data_never_stand) {
   fsim_start(&s, 1);
   fsim_start(&s, 2);
@@ -627,6 +652,7 @@ int main(void) {
   TCase *t = tcase_create("cluster");
   tcase_add_checked_fixture(t, setup, teardown);
   tcase_add_test(t, the_first_primary_takes_the_lease_at_once_and_others_follow);
+  tcase_add_test(t, a_new_cluster_begins_under_a_released_name_while_old_members_are_still_listed);
   tcase_add_test(t, followers_without_a_record_or_without_data_never_stand);
   tcase_add_test(t, a_killed_primary_is_replaced_within_three_seconds);
   tcase_add_test(t, without_the_early_way_the_whole_lease_is_waited_for);
