@@ -150,6 +150,7 @@ void members_pump(struct node *n, bool tick) {
   dw_role role = (dw_role)n->role;
   if (n->settings_due && tick) note_settings(n);
   if (tick) note_priority(n);
+  if (n->members.self.role != role) formats_pump(n); /* a new primary's followers must not get its earlier flags */
   const bool new_record = n->membership.listed_views != n->membership.views;
   if (!n->members_changed && !new_record && n->members.self.role == role) return;
   n->members_changed = false;
