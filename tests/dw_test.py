@@ -125,6 +125,7 @@ def every_kind_of_failure_is_counted():
     assert done.returncode == 1 and done.stdout.endswith("\n3 passed, 6 failed\n"), done.stdout
     for name in ("asan/crash.few", "asan/crash.leak", "release/lint", "release/integration.killed", "build of tsan"):
         assert f"failed: {name}\n" in done.stdout, done.stdout
+    assert "failed: asan/crash.few\n    50%: Checks: 4" in done.stdout, "the summary repeats the end of the output"
     assert dw(with_tests(variants), "test", "--release", "no_such_test").returncode == 1
 
 

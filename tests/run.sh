@@ -137,6 +137,7 @@ summary() {
   awk '
     $1 == "time" { next }
     $1 == "phase" { print "  " substr($0, 7); next }
+    $1 == "output" { named["failed"] = named["failed"] "    " substr($0, 8) "\n"; next }
     { count[$1] += $2 }
     $1 != "passed" { kind = $1; sub(/^[a-z]+ [0-9]+ /, ""); named[kind] = named[kind] kind ": " $0 "\n" }
     END {

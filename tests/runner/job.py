@@ -16,6 +16,7 @@ from pathlib import Path
 from watchdog import Watchdog, print_stacks, process_tree
 
 SHOWN_LINES = 300
+SUMMARY_LINES = 10  # of a failed test, repeated at the end of the run, because a CI service may keep only that
 MEMORY_DIRECTORY_BYTES = 6 << 30
 PR_SET_PTRACER, PR_SET_PTRACER_ANY = 0x59616D61, ctypes.c_ulong(-1)
 CHECK_SUMMARY = re.compile(r"^\d+%: Checks: (\d+), Failures: (\d+), Errors: (\d+)", re.M)
@@ -125,6 +126,7 @@ class Job:
         skipped = min(len(reasons), max(cases, 1) - failed)
         if failed:
             yield f"failed {failed} {self.test.title}"
+            yield from (f"output {line[:400]}" for line in output.splitlines()[-SUMMARY_LINES:])
         if skipped:
             yield f"skipped {skipped} {self.test.title}: {'; '.join(dict.fromkeys(reasons))}"
         yield f"passed {max(cases, 1) - failed - skipped}"
