@@ -41,8 +41,9 @@ typedef struct {
   uint64_t reserved[4];
 } dw_prepare_options;
 
-/* Makes the id of a new transaction, on any node of its decider. An id from dw_token_make works too, but a decider with
- * a gap in its history (dw_history) then answers DW_TXN_UNKNOWN if it has no record of it. Errors: as dw_token_make. */
+/* Makes the id of a new transaction, on the primary of its decider. An id from dw_token_make works too, but a decider
+ * with a gap in its history (dw_history) then answers DW_TXN_UNKNOWN if it has no record of it. Errors: as
+ * dw_token_make. */
 DW_API int dw_prepared_make_id(dw_engine *, dw_token *id);
 
 /* Validates the transaction like dw_txn_commit, stores its writes without making them visible, and locks the keys and

@@ -124,7 +124,7 @@ int rules_prepare(const struct prepared_context *c, const dw_token *id, const dw
     return dw_fail(DW_STALE, "nothing was done: the time in the transaction's id differs from the cluster's clock by "
                              "more than an hour; use a new id, and check the client's clock");
   if (r->state == DW_TXN_FORGOTTEN) return refuse_finished(id, &(struct prepared_record){.state = DW_TXN_ABORTED});
-  if (o && o->decider && !o->participant && is_made_before_gap(c, id))
+  if (o && o->decider && !o->participant && is_made_before_gap(c, id) && !id_is_marked(id, c->gap_epoch))
     return dw_fail(DW_STALE,
                    "nothing was done: the transaction's id is from before a gap in this cluster's history, so "
                    "it may already have a decision; use a new id, and check the client's clock");

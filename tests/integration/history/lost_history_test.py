@@ -131,7 +131,7 @@ def an_operator_declares_a_snapshot(node):
     assert decision(node, ahead) == "unknown"
     node.redis.execute_command("DW.ABORT", ahead, "ACCEPTRISK")
     assert decision(node, ahead) == "unknown"
-    assert decision(node, node.call("DW.TOKEN")) == "aborted", "a new transaction needs no operator"
+    await_("a new transaction to need no operator", lambda: decision(node, node.call("DW.TOKEN")) == "aborted")
 
     def prepared_before_a_declaration():
         """On a slow machine, the resolver may abort it first."""

@@ -237,10 +237,11 @@ def the_guide_aborts_after_a_refused_prepare(a1, a2, b):
 def an_operator_gives_the_addresses_of_a_replaced_decider(moved, b):
     c, at_decider = Session(b.start("--mode", "async").resp), Session(moved.start("--mode", "async").resp)
     decider = at_decider.cluster()
+    dabbawal("declare-copy", moved.resp)  # it then finishes an empty transaction only if it has made the id
     with socket.socket() as refusing:
         refusing.bind((HOST, 0))
-        txn = c.prepare(f"{RISK} DECIDER {decider} 1 2 REMOTES {HOST}:{refusing.getsockname()[1]}", "SET k 1")
-        at_decider.prepare(f"{RISK} DECIDER {decider} 0 2", txn=txn)
+        txn = at_decider.prepare(f"{RISK} DECIDER {decider} 0 2")
+        c.prepare(f"{RISK} DECIDER {decider} 1 2 REMOTES {HOST}:{refusing.getsockname()[1]}", "SET k 1", txn=txn)
         at_decider.expect(f"DW.COMMIT {txn}", "+OK")
         await_("the status to name the transaction", lambda: b.status()["prepared"]["oldest_id"] == txn)
         run_guide(guide_blocks("sh")[2], moved, b, decider=decider, options=RISK)

@@ -804,6 +804,9 @@ START_TEST(after_a_gap_only_an_id_with_its_mark_is_aborted_unheard) {
   pass(1000);
   a = marked(a), b = marked(make_id(4)), c = marked(id_in(HOUR / 2, 5));
   ck_assert_msg(decision(&a, own_cluster) == DW_TXN_UNKNOWN, "the time in the id is before the gap");
+  const dw_prepare_options o = {.decider = own_cluster, .participants = 2, .flags = RISK};
+  OK(prepare(writing(begin(), "k"), &a, &o)); /* its caller's clock is slow */
+  ck_assert(decision(&a, own_cluster) == DW_TXN_ABORTED);
   ck_assert(decision(&b, own_cluster) == DW_TXN_ABORTED);
   OK(dw_declare_copy(e));
   ck_assert_msg(decision(&c, own_cluster) == DW_TXN_UNKNOWN, "the mark of an earlier gap was accepted");

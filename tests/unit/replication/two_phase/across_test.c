@@ -148,7 +148,7 @@ START_TEST(test_ids_carry_the_mark_of_the_deciders_gap) {
   ck_assert(id_is_marked(&first, history.gap_epoch) && id_is_marked(&second, history.gap_epoch));
   ck_assert_uint_eq((uint8_t)(second.bytes[7] - first.bytes[7]), 1);
   begin_both();
-  (void)dw_commit_across(parts, 2, &risky, &result); /* an id from the millisecond of the gap is refused */
+  OK(dw_commit_across(parts, 2, &risky, &result));
   ck_assert(id_is_marked(&result.id, history.gap_epoch));
 }
 END_TEST
