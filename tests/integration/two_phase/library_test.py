@@ -198,7 +198,8 @@ def a_gap_during_the_prepare_aborts(a, b):
     """The router keeps the caller's connection, so the caller learns of the gap only with the reply to its prepare."""
     for node in (a, b):
         node.start("--mode", "async")
-    parts = [dabbawal.Remote(Router(a.processes, a).start().address, **PATIENT), dabbawal.Remote(address(b), **PATIENT)]
+    router = Router(a.processes, a).start()
+    parts = [dabbawal.Remote(router.address, **PATIENT), dabbawal.Remote(address(b), **PATIENT)]
 
     def commit():
         for part in parts:
@@ -208,6 +209,7 @@ def a_gap_during_the_prepare_aborts(a, b):
     run("dabbawal", "declare-copy", a.resp)
     gap_ms = a.status()["history"]["gap_ms"]
     await_("ids that are later than the gap", lambda: time.time() * 1000 > gap_ms + 1)
+    await_("the router to see the new epoch", lambda: router.status()["epoch"] == a.status()["epoch"])  # or it interrupts the prepare
     fails(dabbawal.Conflict, "lost history", commit)
     commit()
     assert a.redis.get("k") == b.redis.get("k") == b"1"
