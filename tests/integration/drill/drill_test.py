@@ -139,7 +139,8 @@ def regions_with_tls_and_users(n1, n2, n3, processes):
     report = Drill(processes, *main, "--hold=0", "--max-rto=1m").report()
     assert report["isolated"] == ["n1", "n2"] and report["primary_during_fault"] == "n3" and report["probes_lost"] == 0, report
     assert n3.status()["coordinator"]["failovers"] >= 1
-    assert n1.status()["regions"]["protection"] == "full" and is_undone(nodes)
+    assert n1.status()["regions"]["reason"] != "out-of-sync" and is_undone(nodes)
+    await_("full protection", lambda: n1.status()["regions"]["protection"] == "full")
     audited(n1, f"dw.drill|isolate {report['id']}")
     audited(n1, "took the primary role back")
     for limit, protection in (1, "reduced"), (10, "full"):  # the drill has used one failover
@@ -152,7 +153,8 @@ def regions_with_tls_and_users(n1, n2, n3, processes):
     await_("reduced protection", lambda: n1.status()["regions"]["reason"] == "out-of-sync")
     assert "cut off from the other nodes" in dabbawal("status", "./n3")
     drill.process.send_signal(signal.SIGINT)
-    assert drill.report(INTERRUPTED)["restored"] and n1.status()["regions"]["protection"] == "full" and is_undone(nodes)
+    assert drill.report(INTERRUPTED)["restored"] and n1.status()["regions"]["reason"] != "out-of-sync" and is_undone(nodes)
+    await_("full protection", lambda: n1.status()["regions"]["protection"] == "full")
     for name in "DABBAWAL_USER", "DABBAWAL_PASSWORD", "DABBAWAL_TLS_CA":
         del os.environ[name]
 

@@ -61,7 +61,7 @@ def closes_on_exec(pid, port):
     return False
 
 
-def ends_with_handover(server):
+def ends_with_handover(server, heir):
     """A stopping primary skips a follower that does not respond within half a second. The server then starts again."""
     def leads():
         if server.status()["role"] != "primary":
@@ -71,7 +71,7 @@ def ends_with_handover(server):
 
     await_("the server to lead two followers", leads)
     server.stop()
-    if "has taken over as primary" in server.log():
+    if "has taken over as primary" in server.log()[server.log_start:] and heir.status()["role"] == "primary":
         return True
     server.embed("embedding_server_host")
     return False
@@ -136,7 +136,7 @@ def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     await_("the new priority in etcd", lambda: etcd_key(etcd, "members/3").get("priority") == "100")
     server.await_followers(1)
     library.embed("embedding_host")
-    await_("a handover", lambda: ends_with_handover(server))
+    await_("a handover", lambda: ends_with_handover(server, daemon))
     keys = acknowledged(library, server)
     assert daemon.status()["role"] == "primary"
     await_("every acknowledged key", lambda: daemon.redis.exists(*keys) == len(keys))
