@@ -115,6 +115,8 @@ def both_libraries_and_a_daemon_share_a_cluster(library, server, daemon):
     for node in library, server:
         await_primary(node, "3 self=0 app=")
     daemon.await_followers(2)
+    daemon.await_log("failover verified")  # its probe write must not overtake the promotion
+    server.await_lsn("durable_lsn", daemon.status()["commit_lsn"])
     dabbawal("promote", server.resp)
     await_primary(library, "2 self=0 app=app-2")
     server.await_followers(2)

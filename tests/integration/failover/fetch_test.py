@@ -120,7 +120,8 @@ def an_operator_promotes_past_a_delayed_follower(n1, n2, n3):
     n1.kill()
     n2.start()
     await_third_node()
-    advice = next(f for f in doctor(n2.resp, n3.resp)["findings"] if f["finding"] == "no-primary")
+    advice = await_("the doctor to miss the primary",
+                    lambda: next((f for f in doctor(n2.resp, n3.resp)["findings"] if f["finding"] == "no-primary"), None))
     assert [c.split()[1:3] for c in advice["commands"]] == [["promote", n2.address]], advice
     dabbawal("promote", n2.resp)
     check_takeover(n2, n3, values)

@@ -15,9 +15,14 @@ from wan import Wan
 FOLLOWERS_WAIT_S = 2
 
 
+def leads(status):
+    """A fenced node reports the state "leading" until its next poll of etcd."""
+    return status["coordinator"]["state"] == "leading" and status["role"] == "primary" and not status["fenced"]
+
+
 def await_leader(*nodes):
     """Returns the node that holds the lease."""
-    return eventually("a node with the lease", lambda: [n for n in nodes if n.status()["coordinator"]["state"] == "leading"], bool)[0]
+    return eventually("a node with the lease", lambda: [n for n in nodes if leads(n.status())], bool)[0]
 
 
 def switch_over(old, new):

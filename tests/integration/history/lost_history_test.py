@@ -91,7 +91,7 @@ def a_copy_that_has_caught_up_is_complete(a, b, c):
     shutil.move(f"{b.dir}.copy", b.dir)
     b.start()
     await_("the copy to catch up", lambda: history(b) == ("", False))
-    says(b.log(), "has now caught up")
+    b.await_log("has now caught up")
     assert not os.path.exists(f"{b.dir}/UNVERIFIED"), "its next start would suspect a copy again"
     await_copied(a, b, c)
     new = kill_and_promote(a, b, c)
@@ -140,7 +140,8 @@ def an_operator_declares_a_snapshot(node):
         return decision(node, txn) == "unknown" and txn
 
     txn = await_("a kept transaction", prepared_before_a_declaration)
-    assert listed(node)[0]["restored"] and "prepared-old" in [f["finding"] for f in node.status()["findings"]]
+    assert listed(node)[0]["restored"]
+    node.await_status("the finding", lambda s: s["prepared"]["restored"] and "prepared-old" in [f["finding"] for f in s["findings"]])
     says(refusal(node.redis, "DW.COMMIT", txn), "prepared resolve")
     dabbawal("prepared", "resolve", node.resp, txn, "commit", "--force")
     assert decision(node, txn) == "committed" and node.redis.get("k") == b"1"

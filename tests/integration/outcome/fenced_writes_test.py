@@ -157,6 +157,7 @@ class Cluster:
         self.next.call("DW.REJOIN", self.primary.peer)
         self.third.follows = self.primary
         self.third.start()
+        self.primary.await_status("the probe write", lambda s: s["last_failover"]["probe_lsn"])  # it could pass for the next command
         self.await_writes()
 
     def check_outcomes(self, *texts):

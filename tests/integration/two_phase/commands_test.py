@@ -246,7 +246,8 @@ def an_operator_gives_the_addresses_of_a_replaced_decider(moved, b):
         await_("the status to name the transaction", lambda: b.status()["prepared"]["oldest_id"] == txn)
         run_guide(guide_blocks("sh")[2], moved, b, decider=decider, options=RISK)
         await_nothing_listed(moved, b)
-    assert c.last("GET k") == "1" and b.status()["prepared"]["oldest_id"] == ""
+    assert c.last("GET k") == "1"
+    await_("the status to name no transaction", lambda: b.status()["prepared"]["oldest_id"] == "")
 
 
 def healthy_deciders_are_found(a1, a2, a3, b):

@@ -279,7 +279,7 @@ def a_transfer_to_postgres_is_killed_at_each_step(node, follower):
                 server.crash()
                 server.start()
                 node.start()
-                node.await_followers(1, counting=False)
+                node.await_followers(1)
                 node.redis.set("settled", steps)
             if steps == 2:  # only dabbawal has prepared, and it aborts by itself
                 await_nothing_listed(node)
