@@ -72,6 +72,7 @@ def start_from_copy(world, region, rng):
     """copying.md, "Recovering after the loss of all nodes". A frozen node's files are as consistent as a snapshot."""
     node, mark, copy = region.roles()[rng.randrange(2)], region.mark(), f"{world.dir}/disks/copy"
     region.await_applied(node, mark.lsn)
+    has_record = bool((node.status().get("membership") or {}).get("version"))
     world.freeze(node)
     run("cp", "-a", node.dir, copy)
     world.thaw(node)
@@ -84,7 +85,7 @@ def start_from_copy(world, region, rng):
         if other is not node:
             region.start_on_new_data(other, node)
     region.await_data(node)
-    promote(world, region, node)
+    promote(world, region, node, *(["--force"] if has_record else []))
     restart_router(world, region)
     region.roles()
     accept_reported_loss(region, mark, ended)
