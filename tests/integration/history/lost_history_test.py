@@ -83,6 +83,24 @@ def a_cluster_that_starts_from_a_copy_knows_it_on_every_node(a, b, c):
     new.redis.execute_command("DW.COMMIT", prepare(new, "later", *as_decider))
 
 
+def members_recover_from_the_copy_of_a_follower(a, b, c):
+    start_sync(a, b, c)
+    dabbawal("member", "set", a.resp, a.status()["node_id"], "priority=50")  # creates the membership record
+    a.set("k", 1)
+    await_copied(a, b)
+    take_copy(b)
+    lose(a, b, c)
+    shutil.move(f"{b.dir}.copy", b.dir)
+    b.start()
+    for node in (a, c):
+        node.start("--mode", "sync", *peers(a, b, c), "--primary", b.listen)
+    dabbawal("promote", b.resp, "--force")
+    b.await_followers(2)
+    assert history(b) == ("copy", False) and b.redis.get("k") == b"1"
+    b.await_status("three voters", lambda s: not s["membership"]["pending"] and {m["node_id"] for m in s["membership"]["members"]
+                                             if m["state"] == "voter"} == {str(node.status()["node_id"]) for node in (a, b, c)})
+
+
 def a_copy_that_has_caught_up_is_complete(a, b, c):
     start_sync(a, b, c)
     a.set("k", 1)
@@ -163,6 +181,7 @@ def transactions_finish_once_the_policy_of_a_lost_site_is_removed(a, b, far):
     assert a.redis.mget("pay:1", "pay:2") == [b"1", None] and not listed(a)
 
 
-play(a_cluster_that_starts_from_a_copy_knows_it_on_every_node, a_copy_that_has_caught_up_is_complete,
+play(a_cluster_that_starts_from_a_copy_knows_it_on_every_node, members_recover_from_the_copy_of_a_follower,
+     a_copy_that_has_caught_up_is_complete,
      a_copy_that_ran_as_the_primary_cannot_vouch_for_an_election, an_operator_declares_a_snapshot,
      transactions_finish_once_the_policy_of_a_lost_site_is_removed)
