@@ -249,7 +249,7 @@ START_TEST(a_key_that_expired_at_a_follower_stays_expired_after_its_restart) {
   node_close(follower);
   follower->opt.primary = NULL;
   follower->opt.stay_follower = 1;
-  node_open(follower);
+  ck_assert_int_eq(dw_open(follower->dir, &follower->opt, &follower->e), DW_OK); /* node_open would set a primary */
   ck_assert_str_eq(node_get(follower, NULL, "session"), "DW_NOT_FOUND");
   ck_assert_str_eq(node_get(follower, NULL, "last"), "1");
 }

@@ -362,9 +362,7 @@ START_TEST(a_follower_reports_commits_and_what_it_has_missed) {
   struct resp_server *slow, *quick;
   char address[40];
   DO(fd, "SET k 1 EX 1000");
-  follower->opt.primary = NULL;
-  follower->opt.stay_follower = 1;
-  node_open(follower);
+  open_without_primary(follower);
   ck_assert_int_eq(resp_server_start(follower->e, &o, &slow), DW_OK); /* its timer does nothing during the test */
   o.watch_ms = 1;
   ck_assert_int_eq(resp_server_start(follower->e, &o, &quick), DW_OK);

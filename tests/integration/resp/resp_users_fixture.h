@@ -94,6 +94,13 @@ static inline void start_with(const struct users_options *o) {
   start_server();
 }
 
+/* node_open would make it follow the first node at once. dw_follow needs a node with a replication port. */
+static inline void open_without_primary(struct cluster_node *follower) {
+  follower->opt.stay_follower = 1;
+  follower->opt.listen = follower->listen;
+  ck_assert_int_eq(dw_open(follower->dir, &follower->opt, &follower->e), DW_OK);
+}
+
 static inline void setup_open(void) {
   start_with(&(struct users_options){0});
 }

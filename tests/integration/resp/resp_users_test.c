@@ -250,9 +250,7 @@ START_TEST(test_a_new_follower_is_never_open_and_changes_reach_its_connections) 
   char address[40];
   ANSWERS(fd, OK, "SET a:1 1");
   close(user("app", PATTERNS));
-  follower->opt.primary = NULL;
-  follower->opt.stay_follower = 1;
-  node_open(follower);
+  open_without_primary(follower);
   ck_assert_int_eq(users_open(follower->e, &(struct users_options){.guarded = true}, &o.users), DW_OK);
   ck_assert_int_eq(resp_server_start(follower->e, &o, &its), DW_OK);
   const int app = talk_connect(resp_server_port(its));
@@ -298,9 +296,7 @@ START_TEST(test_who_reads_at_an_empty_follower_gets_nothing_of_what_comes_with_t
   struct resp_server *its;
   char address[40];
   ANSWERS(fd, OK, "SET a:1 1");
-  follower->opt.primary = NULL;
-  follower->opt.stay_follower = 1;
-  node_open(follower);
+  open_without_primary(follower);
   ck_assert_int_eq(users_open(follower->e, &(struct users_options){0}, &o.users), DW_OK);
   ck_assert_int_eq(resp_server_start(follower->e, &o, &its), DW_OK);
   const int eager = talk_connect(resp_server_port(its));
