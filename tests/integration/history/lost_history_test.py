@@ -2,6 +2,7 @@
 # test: asan tsan coverage
 
 import os
+import re
 import shutil
 import sys
 
@@ -27,6 +28,10 @@ def decision(node, txn):
 def history(node):
     h = node.status()["history"]
     return h["gap"], h["unverified"]
+
+
+def replication_id(node):
+    return re.search(r"master_replid:(\w+)", node.call("INFO", "replication"))[1]
 
 
 def take_copy(node):
@@ -141,10 +146,14 @@ def an_operator_declares_a_snapshot(node):
     node.start("--mode", "async")
     as_decider = ("DECIDER", node.status()["cluster_id"], 0, 2, "ACCEPTRISK")
     says(dabbawal("declare-copy", node.dir, code=3), "declare-copy")
-    unheard = node.call("DW.TOKEN")
+    unheard, before = node.call("DW.TOKEN"), replication_id(node)
+    node.stop()
+    assert replication_id(node.start()) == before
     node.stop()
     dabbawal("declare-copy", node.dir)
     assert history(node.start()) == ("copy", False) and decision(node, unheard) == "unknown"
+    after = replication_id(node)
+    assert len(after) == 40 and after[:32] == before[:32] and after != before, (before, after)
     ahead = f"{int(unheard[:8], 16) + 300:08x}{unheard[8:]}"  # by five hours, as if the snapshot's clock were behind
     assert decision(node, ahead) == "unknown"
     node.redis.execute_command("DW.ABORT", ahead, "ACCEPTRISK")
@@ -158,7 +167,7 @@ def an_operator_declares_a_snapshot(node):
         return decision(node, txn) == "unknown" and txn
 
     txn = await_("a kept transaction", prepared_before_a_declaration)
-    assert listed(node)[0]["restored"]
+    assert listed(node)[0]["restored"] and replication_id(node) not in (before, after)
     node.await_status("the finding", lambda s: s["prepared"]["restored"] and "prepared-old" in [f["finding"] for f in s["findings"]])
     says(refusal(node.redis, "DW.COMMIT", txn), "prepared resolve")
     dabbawal("prepared", "resolve", node.resp, txn, "commit", "--force")

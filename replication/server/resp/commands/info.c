@@ -120,8 +120,10 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
     add(b, "slave%u:ip=%s,port=%d,state=%s,offset=%llu,lag=%llu\r\n", k++, as_value(host, true), port,
         redis_state(f->state), (unsigned long long)f->applied_lsn, (unsigned long long)(f->lag_ms / 1000));
   }
-  add(b, "master_replid:%s00000000\r\nmaster_repl_offset:%llu\r\nsecond_repl_offset:-1\r\n", cluster,
-      (unsigned long long)s->written_lsn);
+  /* As in Redis, the id changes with the history. A client of two-phase commit compares it when it connects again. */
+  const uint64_t gap_epoch = history_get(c->s->e).gap_epoch;
+  add(b, "master_replid:%s%08x\r\nmaster_repl_offset:%llu\r\nsecond_repl_offset:-1\r\n", cluster,
+      (unsigned)(gap_epoch ^ epoch_term(gap_epoch)), (unsigned long long)s->written_lsn);
   char primary[DW_ADDRESS_BYTES];
   conn_reach(c, s->primary_client, primary);
   add_text(b, "dw_cluster_name", c->s->cluster_name);
@@ -135,7 +137,7 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   add(b, "dw_epoch:%llu\r\ndw_commit_lsn:%llu\r\ndw_applied_lsn:%llu\r\ndw_durable_lsn:%llu\r\ndw_degraded:%d\r\n",
       (unsigned long long)s->epoch, (unsigned long long)s->commit_lsn, (unsigned long long)s->applied_lsn,
       (unsigned long long)s->durable_lsn, s->degraded);
-  add(b, "dw_gap_epoch:%llu\r\n", (unsigned long long)history_get(c->s->e).gap_epoch); /* for dw_commit_across */
+  add(b, "dw_gap_epoch:%llu\r\n", (unsigned long long)gap_epoch); /* for dw_commit_across */
   if (s->staleness_ms == UINT64_MAX)
     add(b, "dw_staleness_ms:-1\r\n");
   else
