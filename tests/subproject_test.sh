@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # dabbawal as a part of other people's CMake projects, built as they build it: Release, where gcc at -O3 warns of more. Warnings are errors here.
 #   add_subdirectory, make, gcc, Debian's hardening flags, the programs too
-#   FetchContent from a local git URL, ninja, clang, the programs too
+#   FetchContent from a local git URL, ninja, clang, lld, the programs too
 #   by itself, make, gcc, without the packages that only the programs need: the library
 # usage: subproject_test.sh SOURCE_DIR
 # test: computes seconds=400
@@ -80,10 +80,10 @@ cmake --build "$dir/sub/b" --target dabbawal-primary >"$dir/log" || { cat "$dir/
 python3 "$source/tests/clients/without_lua.py" "$source" "$dir/sub/b/dabbawal"
 
 project fetch "include(FetchContent)
-FetchContent_Declare(dabbawal GIT_REPOSITORY \"file://$source\" GIT_TAG HEAD)
+FetchContent_Declare(dabbawal GIT_REPOSITORY \"file://$source\" GIT_TAG HEAD GIT_SHALLOW ON)
 FetchContent_MakeAvailable(dabbawal)"
 # clang warns of the same at every level.
-CC=clang CFLAGS="" LDFLAGS="" cmake -G Ninja -S "$dir/fetch" -B "$dir/fetch/b" -DCMAKE_BUILD_TYPE=Release -DCMAKE_C_FLAGS_RELEASE="-O0 -DNDEBUG" -DDW_WERROR=ON -DDW_PROGRAMS=ON >/dev/null
+CC=clang CFLAGS="" LDFLAGS=-fuse-ld=lld cmake -G Ninja -S "$dir/fetch" -B "$dir/fetch/b" -DCMAKE_BUILD_TYPE=Release -DCMAKE_C_FLAGS_RELEASE="-O0 -DNDEBUG" -DDW_WERROR=ON -DDW_PROGRAMS=ON >/dev/null
 cmake --build "$dir/fetch/b" >"$dir/log" || { grep -A9 'error:' "$dir/log"; exit 1; }
 run fetch
 

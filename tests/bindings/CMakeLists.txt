@@ -4,7 +4,6 @@ check_language(CXX)
 if(NOT CMAKE_CXX_COMPILER)
   return()
 endif()
-set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_C_COMPILER_LAUNCHER})
 enable_language(CXX)
 if(DW_SANITIZE AND NOT CMAKE_CXX_COMPILER_ID STREQUAL CMAKE_C_COMPILER_ID) # two compilers' sanitizers do not mix
   return()
