@@ -120,9 +120,13 @@ int rules_prepare(const struct prepared_context *c, const dw_token *id, const dw
   if (r->state == DW_TXN_PREPARED || r->state == DW_TXN_COMMITTED)
     return dw_fail(DW_INVALID, "nothing was done: the transaction %s is already %s; use each id once in a cluster",
                    prepared_id_text(id).text, dw_txn_state_name(r->state));
-  if (is_old(c->now_ms, id) || token_ms(id->bytes) > c->now_ms + TOKEN_AHEAD_MS)
-    return dw_fail(DW_STALE, "nothing was done: the time in the transaction's id differs from the cluster's clock by "
-                             "more than an hour; use a new id, and check the client's clock");
+  /* The decider's clock may be ahead for days, because cluster time never goes back. So the others follow it. */
+  const bool follows = o && o->participant;
+  if (is_old(c->now_ms, id) || (!follows && token_ms(id->bytes) > c->now_ms + TOKEN_AHEAD_MS))
+    return dw_fail(DW_STALE,
+                   "nothing was done: the time in the transaction's id differs from the cluster's clock by more than "
+                   "an hour; use a new id from the decider%s",
+                   follows ? ". If this cluster's clock is ahead of the decider's, make it the decider" : "");
   if (r->state == DW_TXN_FORGOTTEN) return refuse_finished(id, &(struct prepared_record){.state = DW_TXN_ABORTED});
   if (o && o->decider && !o->participant && is_made_before_gap(c, id) && !id_is_marked(id, c->gap_epoch))
     return dw_fail(DW_STALE,

@@ -168,7 +168,8 @@ int prepared_step_decide(void *step, struct write_view *v, dw_batch *out) {
 
 /* ---- the public calls ------------------------------------------------------------------------------ */
 
-/* The mark leaves fewer random bits. A counter in the first 12 of them keeps a busy node from repeating an id. */
+/* The primary judges an id by cluster time, which may differ from its wall clock. The mark leaves fewer random bits, so
+ * a counter in the first 12 of them keeps a busy node from repeating an id. */
 int dw_prepared_make_id(dw_engine *e, dw_token *id) {
   static atomic_uint counter;
   CANCEL_GUARD;
@@ -176,6 +177,7 @@ int dw_prepared_make_id(dw_engine *e, dw_token *id) {
   if (engine_ours(e)) return DW_INVALID;
   const uint64_t gap_epoch = history_get(e).gap_epoch;
   const int rc = dw_token_make(id);
+  if (rc == DW_OK && is_primary(e)) id_set_time(id, dw_now_ms(e));
   if (rc || !gap_epoch) return rc;
   const unsigned n = counter++;
   id->bytes[6] = (uint8_t)(0x70 | (n >> 8 & 0x0f));

@@ -59,21 +59,6 @@ static bool starts_with(const uint8_t *reply, size_t n, const char *text) {
   return n >= strlen(text) && memcmp(reply, text, strlen(text)) == 0;
 }
 
-/* Handles "!". Returns false if the link has been closed. */
-static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_t n) {
-  struct request *q = request_at(c, c->head);
-  if (!l->setup && !l->replayed && !q->prefix) {
-    retry_attempt_ended(&q->attempts, reply + 1, n - 1);
-    q->token_made &= q->attempts.maybe_done; /* an unused token may have become too old while the command blocked */
-    /* The node refuses for overload before it looks at the next command, so it has run none of the later ones. */
-    for (size_t i = c->head; i < c->sent && starts_with(reply, n, "!OVERLOADED "); i++)
-      request_at(c, i)->attempts.in_flight = false;
-  }
-  reply[n - 2] = 0;
-  abandon_node(c, (const char *)reply + 1, false);
-  return false;
-}
-
 /* The request must not run with the wrong user, database or read level. Only the primary's error is final, because a
  * follower may not know a new user yet, or may have too many clients. */
 static bool take_setup_error(struct client *c, const uint8_t *reply, size_t n) {
@@ -124,6 +109,30 @@ static void take_result(struct client *c, const uint8_t *reply, size_t n) {
     return;
   }
   request_finish(c, reply, n, true);
+}
+
+/* The router can replace its own token, but the client's token or transaction id stays too old for every attempt. */
+static bool is_final_refusal(const struct request *q, const uint8_t *reply, size_t n) {
+  return starts_with(reply, n, "!STALE ") && (q->prepares || (q->attempts.has_token && !q->wrap));
+}
+
+/* Handles "!", after which the node closes the link. Returns false. */
+static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_t n) {
+  struct request *q = request_at(c, c->head);
+  if (!l->setup && !l->replayed && !q->prefix) {
+    retry_attempt_ended(&q->attempts, reply + 1, n - 1);
+    q->token_made &= q->attempts.maybe_done; /* an unused token may have become too old while the command blocked */
+    /* The node gives these refusals before it looks at the next command, so it has run none of the later ones. */
+    const bool stopped = q->effect == QUEUES || starts_with(reply, n, "!OVERLOADED ");
+    for (size_t i = c->head; i < c->sent && stopped; i++) request_at(c, i)->attempts.in_flight = false;
+    if (is_final_refusal(q, reply, n)) {
+      reply[0] = '-';
+      take_result(c, reply, n);
+    }
+  }
+  reply[n - 2] = 0;
+  abandon_node(c, (const char *)reply + 1, false);
+  return false;
 }
 
 /* True if the reply is a refusal that another attempt may overcome. */

@@ -163,6 +163,18 @@ static int add_nodes_of_decider(struct across *a) {
   return DW_OK;
 }
 
+/* The id has the decider's time, so that the caller's clock does not matter. */
+static int make_id(struct across *a) {
+  const dw_remote *first = a->parts[0].remote;
+  const int rc = dw_token_make(&a->id);
+  if (rc) return rc;
+  if (!first) id_set_time(&a->id, dw_now_ms(a->parts[0].engine));
+  if (first && first->connection.time_offset_ms)
+    id_set_time(&a->id, remote_now_ms() + first->connection.time_offset_ms);
+  id_mark(&a->id, a->gap_epoch);
+  return DW_OK;
+}
+
 static int begin(struct across *a) {
   dw_across_options *o = &a->options;
   const dw_remote *first = a->parts[0].remote;
@@ -184,8 +196,7 @@ static int begin(struct across *a) {
   cluster_of(&a->parts[0], a->decider);
   int rc = chooses_remotes && !o->credentials && a->count > 1 ? add_nodes_of_decider(a) : DW_OK;
   a->gap_epoch = gap_epoch_of(&a->parts[0]);
-  if (rc == DW_OK) rc = dw_token_make(&a->id);
-  if (rc == DW_OK) id_mark(&a->id, a->gap_epoch);
+  if (rc == DW_OK) rc = make_id(a);
   const dw_prepare_options last = prepare_options(a, a->count - 1);
   return rc ? rc : prepare_check(&a->id, &last);
 }

@@ -129,12 +129,18 @@ static uint64_t number_in(dw_bytes info, const char *name) {
   return strtoull(text, NULL, 10);
 }
 
+static void take_gap_and_time(struct remote *r, dw_bytes info) {
+  const uint64_t cluster_ms = number_in(info, "dw_cluster_time_ms");
+  r->gap_epoch = number_in(info, "dw_gap_epoch");
+  r->time_offset_ms = cluster_ms ? cluster_ms - remote_now_ms() : 0;
+}
+
 static int take_info(struct remote *r, dw_bytes info) {
   char role[16], cluster[sizeof r->cluster];
   remote_reply_field(info, "role", role, sizeof role);
   remote_reply_field(info, "master_replid", cluster, sizeof cluster);
   r->epoch = number_in(info, "dw_epoch");
-  r->gap_epoch = number_in(info, "dw_gap_epoch");
+  take_gap_and_time(r, info);
   if (strlen(cluster) != sizeof cluster - 1) return dw_fail(DW_IO, "the node does not report a cluster id");
   if (r->cluster[0] && strcmp(cluster, r->cluster) != 0)
     return dw_fail(DW_READ_ONLY,
@@ -156,7 +162,7 @@ int remote_send_info(struct remote *r) {
 int remote_receive_gap(struct remote *r, uint64_t deadline_ms) {
   dw_bytes reply = {"", 0};
   const int rc = remote_receive(r, deadline_ms, &reply);
-  if (rc == DW_OK) r->gap_epoch = number_in(reply, "dw_gap_epoch");
+  if (rc == DW_OK) take_gap_and_time(r, reply);
   return rc;
 }
 

@@ -25,10 +25,11 @@ struct remote {
   uint64_t min_epoch; /* a primary with a lower epoch is not accepted; may change at any time */
 
   bool connected;
-  bool lacks_followers; /* so the node may have been replaced, and remote_connect tries the others first */
-  uint64_t epoch;       /* of the node when the connection was made */
-  uint64_t gap_epoch;   /* as the node has last reported it; 0 also if its release records no gaps */
-  uint64_t connections; /* how many have been made */
+  bool lacks_followers;    /* so the node may have been replaced, and remote_connect tries the others first */
+  uint64_t epoch;          /* of the node when the connection was made */
+  uint64_t gap_epoch;      /* as the node has last reported it; 0 also if its release records no gaps */
+  uint64_t time_offset_ms; /* its cluster time minus remote_now_ms, or 0 if its release does not report that time */
+  uint64_t connections;    /* how many have been made */
   char address[DW_ADDRESS_BYTES];
   char nodes[DW_LINK_REMOTES_BYTES]; /* as the last node of the cluster that answered has reported them */
   uint64_t nodes_ms;
@@ -44,7 +45,7 @@ void remote_sleep_until(uint64_t until_ms);
 int remote_connect(struct remote *, uint64_t deadline_ms);
 /* Asks the node again for its role and the `nodes`, unless it has just told them. Needs an open, idle connection. */
 int remote_refresh(struct remote *, uint64_t deadline_ms);
-/* Both need an open connection. The first appends a request for `gap_epoch`, and the second sets it. */
+/* Both need an open connection. The first appends a request for the gap and the time, and the second sets them. */
 int remote_send_info(struct remote *);
 int remote_receive_gap(struct remote *, uint64_t deadline_ms);
 void remote_disconnect(struct remote *); /* keeps the thread's error message */

@@ -8,7 +8,7 @@ import time
 
 from actions import rebuild, switch_over_to
 from checks import status_tells_the_truth
-from nodes import attempt
+from nodes import attempt, faked_clock
 from schedule import step
 from violations import need
 from world import PRIMARY
@@ -138,8 +138,6 @@ def damage_table(world, region, rng):
 def clock_jump(world, region, rng):
     """Only this step preloads libfaketime, and only into one node."""
     node, offset_s = region.roles()[1], rng.choice((-7200, -60, 60, 7200, 40 * 86400))
-    libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1") + glob.glob("/usr/lib*/faketime/libfaketimeMT.so.1")
-    assert libraries, "libfaketime is not installed"
     clock = pathlib.Path(f"{world.dir}/clock")
 
     def restart_with(env):
@@ -154,8 +152,7 @@ def clock_jump(world, region, rng):
         world.until("the clock to move", lambda: need(abs(node.status()["wall_ms"] / 1000 - time.time() - seconds) < 20, "it has not"))
 
     clock.write_text("+0\n")
-    restart_with({"LD_PRELOAD": libraries[0], "FAKETIME_TIMESTAMP_FILE": str(clock), "FAKETIME_CACHE_DURATION": "1",
-                  "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"})
+    restart_with(faked_clock(FAKETIME_TIMESTAMP_FILE=str(clock), FAKETIME_CACHE_DURATION="1"))
     if rng.random() < 0.7:
         switch_over_to(region, node)
     region.roles()

@@ -13,6 +13,7 @@ It needs only the standard library, except for `client` and `redis`, which retur
 import base64
 import contextlib
 import functools
+import glob
 import json
 import os
 import pathlib
@@ -35,6 +36,13 @@ def use_programs(directory):
     """Puts a build's programs first on the PATH."""
     assert os.path.exists(f"{directory}/dabbawal-primary"), f"{directory} has no dabbawal-primary"
     os.environ["PATH"] = f"{os.path.abspath(directory)}:{os.environ['PATH']}"
+
+
+def faked_clock(**settings):
+    """Returns the environment of a process whose wall clock libfaketime changes. It does not work with a sanitizer."""
+    libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1") + glob.glob("/usr/lib*/faketime/libfaketimeMT.so.1")
+    assert libraries, "libfaketime is not installed"
+    return {"LD_PRELOAD": libraries[0], "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1", **settings}
 
 
 def execute(*command, stdin="", env=None, **options):

@@ -239,6 +239,30 @@ def a_refused_write_is_not_repeated_after_a_later_one(processes):
     assert primary.ask("GET", "k") == str(acknowledged[-1]), acknowledged
 
 
+def an_old_id_is_refused_at_once(processes):
+    """The router must not turn STALE, which leaves the outcome of an earlier attempt open, into "certainly not done"."""
+    primary, = new_cluster(processes, 1, "--mode=async")
+    c, old = Raw(Router(processes, primary).start("--timeout=20s")), "01700000-0000-7000-8000-000000000000"
+    for command in ("DW.ONCE {} INCR n", "DW.OUTCOME {}", "DW.RESERVE {} stock 1 1000", "DW.COMMIT {}", "DW.ABORT {}"):
+        c.send(command.format(old)).expect("-STALE")
+    c.send("MULTI", "INCR n", f"DW.PREPARE {old} ACCEPTRISK").expect("+OK", "+QUEUED", "-STALE")
+    c.send("INCR n", f"DW.ONCE {old} INCR n", "INCR n", "GET n").expect(":1", "-STALE", ":2", "$1", "2")
+
+
+def a_refused_prepare_is_not_in_doubt(processes):
+    """The old primary refuses the queued command. Only if its reply comes after the news of the switchover is there any doubt."""
+    old, new = new_cluster(processes, 2, "--mode=async")
+    c = Raw(Router(processes, old).start().await_followers(1))
+    for i in range(8):
+        txn = old.call("DW.TOKEN")
+        c.send("MULTI", f"SET before {i}", "EXEC", "MULTI").expect("+OK", "+QUEUED", "*1", "+OK", "+OK")
+        switch_over(old, new)
+        reply = c.send(f"SET k{i} 1", f"DW.PREPARE {txn} ACCEPTRISK").expect("+QUEUED").raw().decode()
+        assert reply.startswith(("*1", "-INDOUBT")) and "READONLY" not in reply, reply
+        old, new = new, old
+        old.await_followers(1, counting=False)
+
+
 def lost_replies(processes):
     """The primary logs writes that it cannot acknowledge, and then restarts."""
     primary, follower = new_cluster(processes, 2, "--mode=sync", "--acks=1", "--ack-timeout=50s")
@@ -446,4 +470,5 @@ def limits(processes):
 
 play(commands_and_sessions, failovers_are_hidden, scripts_and_pinning, refused_writes_keep_their_order, lost_replies,
           hung_follower_and_lost_tail, a_hung_primary_does_not_stop_reads, policies_and_overload,
-          a_refused_write_is_not_repeated_after_a_later_one, a_change_of_keys_is_not_repeated, a_full_follower_is_passed_over, logins_and_tls, limits)
+          a_refused_write_is_not_repeated_after_a_later_one, a_change_of_keys_is_not_repeated, a_full_follower_is_passed_over, logins_and_tls, limits,
+          an_old_id_is_refused_at_once, a_refused_prepare_is_not_in_doubt)

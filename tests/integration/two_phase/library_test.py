@@ -17,7 +17,7 @@ import redis
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from clusters import address, await_nothing_listed, guide_blocks, listed, start_sync
-from nodes import Router, kill_and_promote, run
+from nodes import Router, faked_clock, kill_and_promote, run
 from processes import HOST, PATIENCE_S, await_, free_ports
 from scenes import BUILD, SOURCE, play
 
@@ -49,6 +49,26 @@ def transfer_forever(source, target, payer, payee, count):
                     count.value += 1
             except dabbawal.Error:
                 a.discard()
+
+
+def transfers_work_while_a_cluster_is_hours_ahead(ahead, other):
+    """Cluster time never goes back, so a wrong clock lasts for days after it was corrected."""
+    ahead.env = faked_clock(FAKETIME="+5h")
+    ahead.start("--mode", "async").redis.set("a", 0)
+    ahead.stop()
+    ahead.env = {}
+    for node in (ahead, other):
+        node.start("--mode", "async")
+    assert ahead.call("DW.ONCE", ahead.call("DW.TOKEN"), "INCR", "a") == 1
+    with dabbawal.Remote(ahead.address, **PATIENT) as a, dabbawal.Remote(other.address, **PATIENT) as b:
+        a.queue("INCR", "a")
+        b.queue("INCR", "b")
+        fails(dabbawal.Stale, "make it the decider", dabbawal.commit_across, [b, a], accept_risk=True)
+        a.queue("INCR", "a")
+        b.queue("INCR", "b")
+        dabbawal.commit_across([a, b], accept_risk=True)
+    assert (ahead.redis.get("a"), other.redis.get("b")) == (b"2", b"1")
+    await_nothing_listed(ahead, other)
 
 
 def the_total_survives_killed_callers_and_a_failover(a1, a2, a3, b1, b2):
@@ -294,5 +314,5 @@ def a_transfer_to_postgres_is_killed_at_each_step(node, follower):
         shutil.rmtree(server.data)
 
 
-play(the_total_survives_killed_callers_and_a_failover, a_transfer_to_postgres_is_killed_at_each_step, engines_remotes_and_refusals,
+play(transfers_work_while_a_cluster_is_hours_ahead, the_total_survives_killed_callers_and_a_failover, a_transfer_to_postgres_is_killed_at_each_step, engines_remotes_and_refusals,
      participants_learn_the_nodes_behind_a_router, a_gap_during_the_prepare_aborts)
