@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "dabbawal.h"
+#include "engine/store/rocksdb/call_order.hpp"
 #include "engine/store/rocksdb/file_cipher.h"
 
 using namespace rocksdb;
@@ -41,12 +42,14 @@ public:
       : file_(std::move(file)), cipher_(std::move(cipher)) {}
 
   IOStatus Read(size_t n, const IOOptions &o, Slice *result, char *scratch, IODebugContext *d) override {
+    const serial_call call(order_);
     IOStatus s = file_->Read(n, o, result, scratch, d);
     if (s.ok()) s = decrypt(cipher_, offset_, result, scratch);
     if (s.ok()) offset_ += result->size();
     return s;
   }
   IOStatus Skip(uint64_t n) override {
+    const serial_call call(order_);
     offset_ += n;
     return file_->Skip(n);
   }
@@ -55,6 +58,7 @@ private:
   std::unique_ptr<FSSequentialFile> file_;
   cipher_ptr cipher_;
   uint64_t offset_ = 0;
+  call_order order_;
 };
 
 class random_access_file : public FSRandomAccessFile {
@@ -64,17 +68,23 @@ public:
 
   IOStatus Read(uint64_t offset, size_t n, const IOOptions &o, Slice *result, char *scratch,
                 IODebugContext *d) const override {
+    const concurrent_call call(order_);
     const IOStatus s = file_->Read(offset + header_bytes, n, o, result, scratch, d);
     return s.ok() ? decrypt(cipher_, offset, result, scratch) : s;
   }
   IOStatus Prefetch(uint64_t offset, size_t n, const IOOptions &o, IODebugContext *d) override {
+    const concurrent_call call(order_);
     return file_->Prefetch(offset + header_bytes, n, o, d);
   }
-  void Hint(AccessPattern pattern) override { file_->Hint(pattern); }
+  void Hint(AccessPattern pattern) override {
+    const concurrent_call call(order_);
+    file_->Hint(pattern);
+  }
 
 private:
   std::unique_ptr<FSRandomAccessFile> file_;
   cipher_ptr cipher_;
+  call_order order_;
 };
 
 /* Without a cipher, the file can only be synced. */
@@ -85,6 +95,7 @@ public:
 
   using FSWritableFile::Append;
   IOStatus Append(const Slice &data, const IOOptions &o, IODebugContext *d) override {
+    const serial_call call(order_);
     constexpr size_t step_bytes = 1u << 20;
     if (!cipher_) return IOStatus::IOError("cannot append to a file that was reopened or had a write error");
     buffer_.resize(std::max(buffer_.size(), std::min(data.size(), step_bytes)));
@@ -98,21 +109,41 @@ public:
     if (!s.ok()) cipher_.reset(); /* a part may be on disk, and its key stream must not be used again */
     return s;
   }
-  IOStatus Close(const IOOptions &o, IODebugContext *d) override { return file_->Close(o, d); }
-  IOStatus Flush(const IOOptions &o, IODebugContext *d) override { return file_->Flush(o, d); }
-  IOStatus Sync(const IOOptions &o, IODebugContext *d) override { return file_->Sync(o, d); }
-  IOStatus Fsync(const IOOptions &o, IODebugContext *d) override { return file_->Fsync(o, d); }
+  IOStatus Close(const IOOptions &o, IODebugContext *d) override {
+    const serial_call call(order_);
+    return file_->Close(o, d);
+  }
+  IOStatus Flush(const IOOptions &o, IODebugContext *d) override {
+    const serial_call call(order_);
+    return file_->Flush(o, d);
+  }
+  IOStatus Sync(const IOOptions &o, IODebugContext *d) override {
+    const serial_call call(order_);
+    return file_->Sync(o, d);
+  }
+  IOStatus Fsync(const IOOptions &o, IODebugContext *d) override {
+    const serial_call call(order_);
+    return file_->Fsync(o, d);
+  }
   IOStatus RangeSync(uint64_t offset, uint64_t n, const IOOptions &o, IODebugContext *d) override {
+    const serial_call call(order_);
     return file_->RangeSync(offset, n, o, d); /* not shifted by the header, so that the range stays aligned to pages */
   }
-  IOStatus InvalidateCache(size_t offset, size_t n) override { return file_->InvalidateCache(offset, n); }
-  uint64_t GetFileSize(const IOOptions &, IODebugContext *) override { return size_; }
+  IOStatus InvalidateCache(size_t offset, size_t n) override {
+    const serial_call call(order_);
+    return file_->InvalidateCache(offset, n);
+  }
+  uint64_t GetFileSize(const IOOptions &, IODebugContext *) override {
+    const serial_call call(order_);
+    return size_;
+  }
 
 private:
   std::unique_ptr<FSWritableFile> file_;
   cipher_ptr cipher_;
   std::vector<char> buffer_;
   uint64_t size_ = 0;
+  call_order order_;
 };
 
 /* RocksDB's messages can quote keys. */
@@ -130,6 +161,7 @@ public:
 
   IOStatus NewSequentialFile(const std::string &path, const FileOptions &o, std::unique_ptr<FSSequentialFile> *file,
                              IODebugContext *d) override {
+    const concurrent_call call(order_);
     char bytes[header_bytes];
     Slice header;
     cipher_ptr cipher;
@@ -144,6 +176,7 @@ public:
 
   IOStatus NewRandomAccessFile(const std::string &path, const FileOptions &o, std::unique_ptr<FSRandomAccessFile> *file,
                                IODebugContext *d) override {
+    const concurrent_call call(order_);
     char bytes[header_bytes];
     Slice header;
     cipher_ptr cipher;
@@ -157,6 +190,7 @@ public:
   /* The file exists before its key is chosen, so a scan after a rotation sees every file that may get the old key. */
   IOStatus NewWritableFile(const std::string &path, const FileOptions &o, std::unique_ptr<FSWritableFile> *file,
                            IODebugContext *d) override {
+    const concurrent_call call(order_);
     uint8_t header[header_bytes];
     file_cipher *created = nullptr;
     IOStatus s = target()->NewWritableFile(path, o, file, d);
@@ -171,6 +205,7 @@ public:
   /* Ingestion reopens a file to sync it. */
   IOStatus ReopenWritableFile(const std::string &path, const FileOptions &o, std::unique_ptr<FSWritableFile> *file,
                               IODebugContext *d) override {
+    const concurrent_call call(order_);
     const IOStatus s = target()->ReopenWritableFile(path, o, file, d);
     if (s.ok()) *file = std::make_unique<writable_file>(std::move(*file), nullptr, o);
     return s;
@@ -187,6 +222,7 @@ public:
   }
 
   IOStatus GetFileSize(const std::string &path, const IOOptions &o, uint64_t *size, IODebugContext *d) override {
+    const concurrent_call call(order_);
     store_file_key file = {};
     IOStatus s = target()->GetFileSize(path, o, size, d);
     if (!s.ok() || *size < header_bytes || !store_file_has_user_data(path.c_str())) return s;
@@ -216,6 +252,7 @@ private:
   }
 
   const key_ring *ring_;
+  call_order order_;
 };
 
 /* The C API can select an environment only by a registered name. This variable tells the factory which one is meant. */
