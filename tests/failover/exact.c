@@ -21,7 +21,7 @@ static bool connect_next(struct exact_client *c) {
 }
 
 static void *run(void *arg) {
-  exact_run(arg, &over, connect_next);
+  exact_run(arg, &over, connect_next, settings.pause_ms);
   return NULL;
 }
 

@@ -2,7 +2,7 @@
  * clients whose history of reads and writes is judged in the end.
  *
  *   dw_failover [--rounds KIND[*N],...] [--acks N] [--keep] [--lease MS] [--limits FIRST50,FIRSTMAX,PAUSE99]
- *               [--loopback] [--leave] [--hang libdwhang.so] [--tls]
+ *               [--loopback] [--leave] [--hang libdwhang.so] [--tls] [--pause MS]
  *
  * Most rounds hurt the primary - kill: kill -9; stop: SIGSTOP until somebody else has taken over; hang (with --hang):
  * no sync returns until then; partition.c has a table of who is cut from whom -, wait for the first write that is
@@ -16,7 +16,8 @@
  * --limits: fail if of the kills the median or the longest time to the first write, or of the planned changes the 99th
  * percentile of the pause, is more, in ms, without what the disk made it wait in that round (disk.c). --loopback: no
  * namespaces, though they could be had. --leave: the directory stays also if all is well. --tls: between nodes;
- * it is optional there, so that the clients are the same in both runs.
+ * it is optional there, so that the clients are the same in both runs. --pause: between the requests of the
+ * clients other than the eight writers, and before a writer tries again.
  *
  * All in network namespaces of its own (netns.h), in a temporary directory; every process is ended by its id.
  */
@@ -35,7 +36,7 @@
 
 #define ROUNDS_MAX 1000
 
-struct settings settings = {.acks = 1, .lease_ms = 5000};
+struct settings settings = {.acks = 1, .lease_ms = 5000, .pause_ms = 3};
 
 static struct round {
   char kind[16];
@@ -229,12 +230,14 @@ static bool take_options(int argc, char **argv) {
       settings.acks = atoi(value);
     else if (strcmp(argv[i - 1], "--hang") == 0)
       settings.hang = value;
+    else if (strcmp(argv[i - 1], "--pause") == 0)
+      settings.pause_ms = atoi(value);
     else if (strcmp(argv[i - 1], "--lease") == 0)
       settings.lease_ms = (unsigned)atoi(value);
     else if (strcmp(argv[i - 1], "--limits") != 0 || sscanf(value, "%u,%u,%u", &limits[0], &limits[1], &limits[2]) != 3)
       return false;
   }
-  return settings.lease_ms >= 1000 && take_rounds(plan);
+  return settings.lease_ms >= 1000 && settings.pause_ms > 0 && take_rounds(plan);
 }
 
 int main(int argc, char **argv) {
@@ -242,7 +245,7 @@ int main(int argc, char **argv) {
   if (!take_options(argc, argv)) {
     fprintf(stderr,
             "usage: dw_failover [--rounds KIND[*N],...] [--acks N] [--keep] [--lease MS] [--limits P50,MAX,PAUSE99] "
-            "[--loopback] [--leave] [--hang libdwhang.so] [--tls]\n"
+            "[--loopback] [--leave] [--hang libdwhang.so] [--tls] [--pause MS]\n"
             "KIND: kill, slow (likewise, while etcd is), stop, hang (with --hang), switchover, retire, lose, pause, or "
             "a partition: cut, isolate, unplug, "
             "deaf, mute, nopeers, "

@@ -28,6 +28,7 @@ struct settings {
   bool keep;         /* --on-coordinator-loss=keep */
   bool tls;          /* between nodes */
   unsigned lease_ms;
+  int pause_ms;      /* between the requests of each client, except the eight writers while their writes succeed */
   const char *hang;  /* libdwhang.so, for the rounds of that name; NULL: there are none */
   bool namespaces;   /* else all on loopback, etcd behind proxies */
 };

@@ -64,7 +64,7 @@ static void write_next(struct writer *w, struct wire *wire) {
   snprintf(value, sizeof value, "v%u", w->tried);
   if (wire->fd < 0 && !wire_open_to(wire, node[w->at].host, node[w->at].resp_port, PATIENCE_MS)) {
     w->at = (w->at + 1) % NODES;
-    poll(NULL, 0, 5);
+    poll(NULL, 0, settings.pause_ms);
     return;
   }
   uint64_t asked = now_us();
@@ -78,7 +78,7 @@ static void write_next(struct writer *w, struct wire *wire) {
   w->at = answered && r.kind == '-' ? named(&r, w->at) : (w->at + 1) % NODES;
   if (!answered || strncmp(r.text, "READONLY", 8) != 0) w->tried++; /* perhaps done: never asked again */
   wire_close(wire);
-  poll(NULL, 0, 5);
+  poll(NULL, 0, settings.pause_ms);
 }
 
 static void *write_main(void *arg) {

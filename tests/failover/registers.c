@@ -17,7 +17,6 @@
 #define READERS_PER_NODE 2
 #define CLIENT_COUNT (REGISTER_WRITERS + NODES * READERS_PER_NODE)
 #define PATIENCE_MS 1000
-#define BREATH_MS 3
 
 struct client {
   pthread_t thread;
@@ -43,7 +42,7 @@ static void *run_writer(void *arg) {
       wire_close(&c->wire);
       c->node = (c->node + 1) % NODES;
     }
-    poll(NULL, 0, BREATH_MS);
+    poll(NULL, 0, settings.pause_ms);
   }
   wire_free(&c->wire);
   return NULL;
@@ -53,7 +52,7 @@ static void *run_reader(void *arg) {
   struct register_client *c = arg;
   while (!atomic_load(&over)) {
     if (!connected(c) || !register_read(c)) wire_close(&c->wire);
-    poll(NULL, 0, BREATH_MS);
+    poll(NULL, 0, settings.pause_ms);
   }
   wire_free(&c->wire);
   return NULL;

@@ -134,7 +134,7 @@ static bool connect_exact(struct exact_client *c) {
 }
 
 static void *run_exact(void *arg) {
-  exact_run(arg, &stop, connect_exact);
+  exact_run(arg, &stop, connect_exact, 4);
   return NULL;
 }
 

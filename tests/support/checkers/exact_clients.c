@@ -12,7 +12,6 @@
 
 #define SHORT_MS 300
 #define LONG_MS 600000
-#define BREATH_MS 4
 
 typedef unsigned long long ull;
 
@@ -316,8 +315,8 @@ void exact_init(struct exact_client *c, uint64_t rnd, bool reads) {
   *c = (struct exact_client){.rnd = rnd, .wire = WIRE_INIT, .reads = reads};
 }
 
-void exact_run(struct exact_client *c, const atomic_bool *over, bool (*connect)(struct exact_client *)) {
-  for (uint64_t until = 0; !c->wrong[0]; poll(NULL, 0, BREATH_MS)) {
+void exact_run(struct exact_client *c, const atomic_bool *over, bool (*connect)(struct exact_client *), int pause_ms) {
+  for (uint64_t until = 0; !c->wrong[0]; poll(NULL, 0, pause_ms)) {
     if (atomic_load(over)) {
       if (c->doing == EXACT_NOTHING) break;
       if (!until) until = register_now_ns() + 1000000000ull * WIRE_PATIENCE_S;

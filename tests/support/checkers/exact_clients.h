@@ -44,7 +44,7 @@ void exact_init(struct exact_client *, uint64_t rnd, bool reads);
 /* Goes on until it is over and it knows what came of all it has asked. Who reads looks at all accounts at one point, of
  * any node: transfers leave their sum alone. `connect` opens the wire, or does not; it is asked again each time that
  * the last connection was of no use. */
-void exact_run(struct exact_client *, const atomic_bool *over, bool (*connect)(struct exact_client *));
+void exact_run(struct exact_client *, const atomic_bool *over, bool (*connect)(struct exact_client *), int pause_ms);
 /* After that. The last of the n reads. `primary` is connected. Prints what was done; frees the events. */
 bool exact_judge(struct exact_client *, int n, struct wire *primary, char *why, size_t cap);
 
