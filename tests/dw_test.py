@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 SOURCE = Path(sys.argv[1])
-SHELL_TOOLS = "bash sh dirname readlink awk find grep sed paste mkdir tee chmod rm touch env cat sort ctest sleep".split()
+SHELL_TOOLS = "bash sh dirname readlink awk find grep sed paste mkdir tee chmod rm touch env cat sort ctest sleep ldd".split()
 SERVERS = {"etcd-server", "haproxy", "prometheus", "prometheus-alertmanager", "chromium"}
 BUILD_TOOLS = {"gcc": "echo /", "g++": "", "cmake": "", "ninja": "", "pkg-config": ""}
 APT = {"dpkg-query": "exit 1", "id": "echo 0", "apt-get": 'case $* in install*) echo "$@" >asked ;; esac'}
@@ -20,9 +20,9 @@ APT = {"dpkg-query": "exit 1", "id": "echo 0", "apt-get": 'case $* in install*) 
 def machine(programs):
     """A copy of dw, on a machine that has the shell's tools and these stand-ins."""
     root = Path(tempfile.mkdtemp(dir=WORK))
-    for name in ("bin", "tests/unit"):
+    for name in ("bin", "tests/unit", "tests/support"):
         (root / name).mkdir(parents=True)
-    for name in ("dw", "tests/run.sh"):
+    for name in ("dw", "tests/run.sh", "tests/support/cache.py", "tests/support/tsan.supp"):
         shutil.copy(SOURCE / name, root / name)
     shutil.copytree(SOURCE / "tests/runner", root / "tests/runner")
     for name in SHELL_TOOLS:
@@ -153,11 +153,31 @@ def locks_and_fixtures_order_the_tests():
     assert done.stdout.endswith("\n4 passed, 0 failed\n"), done.stdout
 
 
+def a_deterministic_test_runs_again_only_if_it_has_failed_or_changed():
+    root = with_tests({"release": {}})
+    program = Path(shutil.copy(shutil.which("sh"), root / "program"))
+
+    def runs(script, label="deterministic", cache=f"{root}/cache"):
+        """Returns whether the test has run, and the counts."""
+        (root / "ran").unlink(missing_ok=True)
+        (root / "build/release/tests/CTestTestfile.cmake").write_text(
+            f'add_test(seeds {program} -c "touch {root}/ran; {script}")\nset_tests_properties(seeds PROPERTIES LABELS {label})')
+        counts = dw(root, "test", "--release", "seeds", DW_CACHE=cache).stdout.splitlines()[-1]
+        return (root / "ran").exists(), counts
+
+    cases, passed = "echo '100%: Checks: 5, Failures: 0, Errors: 0'", "5 passed, 0 failed"
+    assert [runs(cases), runs(cases)] == [(True, passed), (False, passed)]
+    assert runs(cases, label="computes") == runs(cases, cache="off") == runs(f"{cases}; true") == (True, passed)
+    assert runs("exit 1") == runs("exit 1") == (True, "0 passed, 1 failed")
+    program.write_bytes(program.read_bytes() + b"changed")
+    assert runs(cases) == (True, passed)
+
+
 with tempfile.TemporaryDirectory(prefix="dw-dw-") as WORK:
     os.chdir(WORK)
     for test in (each_command_has_its_own_list, services_are_neither_started_nor_enabled, other_distributions_need_no_dpkg,
                  warnings_are_errors_only_on_request, both_tiers_run_each_test_once_and_add_up, every_kind_of_failure_is_counted,
                  a_sanitizer_report_of_a_daemon_fails_its_test, a_deadlock_ends_with_the_stacks_of_all_processes,
-                 locks_and_fixtures_order_the_tests):
+                 locks_and_fixtures_order_the_tests, a_deterministic_test_runs_again_only_if_it_has_failed_or_changed):
         test()
         print("ok:", test.__name__)

@@ -115,11 +115,17 @@ fi
 prose() { awk '/^ *```/ {code = !code; next} !code' "$1"; }
 anchors() { prose "$1" | sed -nE 's/^#+ +//p' | tr '[:upper:]' '[:lower:]' | sed -E 's/[^a-z0-9 _-]//g; s/ /-/g'; }
 
+declare -A headings
+has_heading() { # FILE ANCHOR
+  [ -n "${headings[$1]:-}" ] || headings[$1]=" $(anchors "$1" | paste -sd' ') "
+  [[ ${headings[$1]} == *" $2 "* ]]
+}
+
 # Pages and headings that messages, comments and alerts cite exist.
 while read -r cited; do
   if [ ! -f "${cited%%#*}" ]; then
     complain "$cited is cited, but the page does not exist"
-  elif [[ $cited == *#* ]] && ! grep -qxF -e "${cited#*#}" <(anchors "${cited%%#*}"); then
+  elif [[ $cited == *#* ]] && ! has_heading "${cited%%#*}" "${cited#*#}"; then
     complain "$cited is cited, but the page has no such heading"
   fi
 done < <(grep -IohE '\bdocs/[A-Za-z0-9/-]+\.md(#[a-z0-9_-]+)?' -r ./*.md dw docs engine wal replication bench tests | sort -u)
@@ -138,10 +144,10 @@ done < <(find docs -name '*.md' ! -path docs/README.md -printf '%P\n')
 for doc in ./*.md bench/README.md $(find docs -name '*.md'); do
   while read -r link; do
     file=$doc
-    [ -z "${link%%#*}" ] || file=$(dirname "$doc")/${link%%#*}
+    [ -z "${link%%#*}" ] || file=${doc%/*}/${link%%#*}
     if [ ! -e "$file" ]; then
       complain "$doc links to $link, which is not there"
-    elif [[ $link == *#* ]] && ! grep -qxF -e "${link#*#}" <(anchors "$file"); then
+    elif [[ $link == *#* ]] && ! has_heading "$file" "${link#*#}"; then
       complain "$doc links to $link, but no heading there is called so"
     fi
   done < <(prose "$doc" | grep -oE '\]\([^) ]+\)' | sed -E 's/^..//; s/.$//' | grep -vE '^[a-z]+:')

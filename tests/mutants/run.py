@@ -18,7 +18,7 @@ import tempfile
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "support"))
-from cache import cache_directory  # noqa: E402
+from cache import cache_directory, program_fingerprint  # noqa: E402
 
 SEEDS_PER_WORLD = 10_000_000  # each range of this size selects one kind of simulated world
 SEARCH_PER_MUTANT = 200  # attempts to replace a stale pin; counts rather than seconds, so that load changes no result
@@ -116,10 +116,8 @@ class Build:
 
     def fingerprint(self):
         """Returns the inputs that all mutants share. The program without debug information stands for its objects."""
-        libraries = re.findall(r"(/\S+) \(0x", tool("cannot list the libraries", "ldd", self.original).decode())
-        versions = [(path, os.stat(path).st_size, os.stat(path).st_mtime_ns) for path in libraries]
         compiler = tool("cannot run the compiler", *self.cc, "--version")
-        return digest(Path(__file__).read_bytes(), self.original.read_bytes(), self.cc, compiler, versions)
+        return digest(Path(__file__).read_bytes(), program_fingerprint(self.original), self.cc, compiler)
 
     def preprocess(self, patch):
         """Returns the path of the patched file, and its text with all headers included."""

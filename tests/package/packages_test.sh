@@ -86,8 +86,11 @@ install './libdabbawal0_*.deb' './libdabbawal-dev_*.deb' './libdabbawal-server0_
 play the_readme_embeds_the_packaged_library
 if [ -e "$source/.git" ]; then
   git clone --quiet --bare --depth 1 "file://$source" "$dir/empty/root/root/dabbawal.git"
-  install g++ cmake ninja-build git librocksdb-dev libssl-dev
+  install g++ cmake ninja-build git librocksdb-dev libssl-dev ccache
+  kept=$(python3 -B "$source/tests/support/cache.py" packaged-ccache)
+  [ -z "$kept" ] || rsync -a "$kept/" "$dir/empty/root/root/ccache/"
   play the_readme_embeds_it_from_a_git_url_with_cmake
+  [ -z "$kept" ] || rsync -a --delete "$dir/empty/root/root/ccache/" "$kept/"
 else
   echo "skipped: embedding from a git URL: this copy is not a git checkout"
 fi

@@ -93,7 +93,7 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     with open(arguments.results, "a", buffering=1) as results:
         for number, job in enumerate(Queue(tests, full_stacks=bool(arguments.match)), 1):
-            verdict = f"FAILED ({job.failure})" if job.failure else "ok"
+            verdict = f"FAILED ({job.failure})" if job.failure else "ok (unchanged since it passed)" if job.is_cached else "ok"
             print(f"{number:4}/{len(tests)} {job.wall_s:6.1f} s, CPU {job.cpu_s:6.1f} s  {job.test.title}: {verdict}", flush=True)
             if job.failure:
                 print(job.output_tail(), flush=True)

@@ -2,6 +2,7 @@
 #include "tests/sim/links/sim_links.h"
 #include "tests/sim/two_phase/sim_two_phase.h"
 
+#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -38,13 +39,26 @@ static double seconds(void) {
 }
 
 /* Returns a hash of all that happened. */
-static uint64_t run_seed(uint64_t seed, bool trace, struct sim_stats *sum) {
+static uint64_t run_world(uint64_t seed, bool trace, struct sim_stats *sum) {
   static struct world w;
   if (seed - LINKS_FIRST_SEED < LINKS_SEEDS) return links_run(seed, trace, sum);
   if (seed - TWO_PHASE_FIRST_SEED < TWO_PHASE_SEEDS || seed - DISASTER_FIRST_SEED < TWO_PHASE_SEEDS)
     return two_phase_run(seed, trace, sum);
   world_run(&w, seed, trace, sum);
   return w.trace_hash;
+}
+
+/* With one thread, TSan can find only misused mutexes. It still does so while it ignores the memory accesses. */
+static uint64_t run_seed(uint64_t seed, bool trace, struct sim_stats *sum) {
+#ifdef __SANITIZE_THREAD__
+  void __tsan_ignore_thread_begin(void), __tsan_ignore_thread_end(void);
+  __tsan_ignore_thread_begin();
+  const uint64_t hash = run_world(seed, trace, sum);
+  __tsan_ignore_thread_end();
+  return hash;
+#else
+  return run_world(seed, trace, sum);
+#endif
 }
 
 /* Every jobs-th seed from a->from + part on. */
@@ -207,6 +221,8 @@ int main(int argc, char **argv) {
   if (a.jobs < 1 || a.jobs > 64) a.jobs = 1;
   struct sim_stats sum = {0};
   double start = seconds();
+  mallopt(M_MMAP_THRESHOLD, 32 << 20); /* reusing the memory of earlier seeds saves page faults */
+  mallopt(M_TRIM_THRESHOLD, 512 << 20);
   int rc = a.jobs == 1 ? run_part(&a, 0, &sum) : run_jobs(&a, &sum);
   if (!one || count) report(&sum, seconds() - start);
   return rc;
