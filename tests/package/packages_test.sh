@@ -88,9 +88,9 @@ if [ -e "$source/.git" ]; then
   git clone --quiet --bare --depth 1 "file://$source" "$dir/empty/root/root/dabbawal.git"
   install g++ cmake ninja-build git librocksdb-dev libssl-dev ccache
   kept=$(python3 -B "$source/tests/support/cache.py" packaged-ccache)
-  [ -z "$kept" ] || rsync -a "$kept/" "$dir/empty/root/root/ccache/"
+  [ -z "$kept" ] || flock "$kept" rsync -a "$kept/" "$dir/empty/root/root/ccache/"
   play the_readme_embeds_it_from_a_git_url_with_cmake
-  [ -z "$kept" ] || rsync -a --delete "$dir/empty/root/root/ccache/" "$kept/"
+  [ -z "$kept" ] || flock "$kept" rsync -a --delete "$dir/empty/root/root/ccache/" "$kept/"
 else
   echo "skipped: embedding from a git URL: this copy is not a git checkout"
 fi

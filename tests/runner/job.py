@@ -54,14 +54,13 @@ class Job:
         self.scratch = Path(tempfile.mkdtemp(prefix="dw-", dir=memory_directory() if sanitized else None))
         self.scratch.chmod(0o1777)  # some tests run daemons as another user
         command = [*(fixed_addresses() if sanitized else []), *(test.command or ["false"])]
-        environment = self.environment(full_stacks)
-        self.kept = kept_output(test, environment)
+        self.kept = kept_output(test)
         self.is_cached = bool(self.kept and self.kept.exists())
         if self.is_cached:
             command = ["cat", self.kept]
         self.log.unlink(missing_ok=True)
         with self.log.open("a") as log:
-            self.process = subprocess.Popen(command, cwd=test.directory, env=environment, stdin=subprocess.DEVNULL,
+            self.process = subprocess.Popen(command, cwd=test.directory, env=self.environment(full_stacks), stdin=subprocess.DEVNULL,
                                             stdout=log, stderr=log, preexec_fn=self.enter_own_group)
         self.began = time.monotonic()
         self.watchdog = Watchdog(self.process.pid, test)
@@ -114,7 +113,7 @@ class Job:
             self.failure = self.failure or "a sanitizer has reported an error"
         if not self.failure:
             shutil.rmtree(self.scratch, ignore_errors=True)
-        if not self.failure and self.kept and not self.is_cached:
+        if not self.failure and self.kept and not self.is_cached and self.kept == kept_output(self.test):  # unless it was rebuilt
             os.rename(shutil.copy(self.log, f"{self.kept}.{os.getpid()}.new"), self.kept)
         return True
 

@@ -162,8 +162,7 @@ static void on_commit(void *arg, int rc, dw_lsn lsn) {
   pthread_mutex_unlock(&f->mu);
 }
 
-/* Half of it does not compress. */
-/* The sanitizers would check each of these bytes separately. */
+/* Half of it does not compress. The sanitizers would check each of these bytes separately. */
 __attribute__((no_sanitize("address", "thread"))) static void fill_value(char *value, size_t bytes, unsigned seed) {
   uint64_t x = seed * 2654435761u + 88172645463325252ull;
   for (size_t i = 0; i < bytes; i++) {
