@@ -146,6 +146,17 @@ uint64_t cluster_time_estimate(dw_engine *e) {
   return frozen ? frozen : wall > on ? wall : on;
 }
 
+uint64_t cluster_time_for_id_ms(dw_engine *e) {
+  struct commit_clock_event event;
+  pthread_mutex_lock(&e->time->mu);
+  struct commit_clock copy = e->time->clock;
+  const uint64_t frozen = e->time->frozen;
+  pthread_mutex_unlock(&e->time->mu);
+  const uint64_t mono = engine_now_ns(e);
+  if (frozen) return frozen / MS + mono / MS % 60000;
+  return commit_clock_stamp(&copy, e->env->ops->wall_ns(e->env), mono, &event) / MS;
+}
+
 uint64_t cluster_time_of_primary(dw_engine *e, uint64_t mono_ns) {
   pthread_mutex_lock(&e->time->mu);
   const uint64_t time = primary_clock_now(&e->time->primary, mono_ns);

@@ -26,6 +26,10 @@ uint64_t cluster_time_expiry_ms(dw_engine *);
 uint64_t cluster_time_last(dw_engine *);
 /* Estimates the timestamp of the next block without advancing the clock. */
 uint64_t cluster_time_estimate(dw_engine *);
+/* Returns a primary's time for a new token or transaction id. It does not advance the clock, so a wrong wall clock that
+ * is corrected before the next write leaves no trace. If the clock is frozen, the result varies by up to a minute,
+ * because ids with the same time could repeat. */
+uint64_t cluster_time_for_id_ms(dw_engine *);
 /* Returns a follower's estimate of the primary's clock at the given monotonic time. */
 uint64_t cluster_time_of_primary(dw_engine *, uint64_t mono_ns);
 /* Returns the timestamp for a block that is written now. */

@@ -41,9 +41,9 @@ typedef struct {
   uint64_t reserved[4];
 } dw_prepare_options;
 
-/* Makes the id of a new transaction, on the primary of its decider. An id from dw_token_make works too, but a decider
- * with a gap in its history (dw_history) then answers DW_TXN_UNKNOWN if it has no record of it. Errors: as
- * dw_token_make. */
+/* Makes the id of a new transaction from the cluster's time, on the primary of its decider. An id from dw_token_make
+ * works too, but a decider with a gap in its history (dw_history) then answers DW_TXN_UNKNOWN if it has no record of
+ * it. Errors: as dw_token_make. */
 DW_API int dw_prepared_make_id(dw_engine *, dw_token *id);
 
 /* Validates the transaction like dw_txn_commit, stores its writes without making them visible, and locks the keys and
@@ -54,7 +54,7 @@ DW_API int dw_prepared_make_id(dw_engine *, dw_token *id);
  *   DW_TIMEOUT               with LSN 0, a lock was not released in time. With an LSN, it may be prepared: abort it
  *   DW_NOT_ENOUGH_FOLLOWERS  also if the cluster is in async mode or degraded, unless the flags accept the risk
  *   DW_NOT_HOME              it uses a linked key whose merge rule does not name this cluster as the home
- *   DW_STALE                 the id is older than DW_PREPARED_ID_MS, or more than an hour ahead of the cluster's clock,
+ *   DW_STALE                 the id is older than DW_PREPARED_ID_MS, or more than an hour ahead of the decider's time,
  *                            or it predates a gap in the decider's history
  *   DW_OVERLOADED            too many transactions or locks are prepared
  *   DW_INVALID               the id is in use, a limit is exceeded, or the batch has an idempotency token

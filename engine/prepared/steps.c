@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "engine/admission/admission_run.h"
+#include "engine/clock/cluster_time.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
 #include "engine/core/internal.h"
@@ -177,7 +178,7 @@ int dw_prepared_make_id(dw_engine *e, dw_token *id) {
   if (engine_ours(e)) return DW_INVALID;
   const uint64_t gap_epoch = history_get(e).gap_epoch;
   const int rc = dw_token_make(id);
-  if (rc == DW_OK && is_primary(e)) id_set_time(id, dw_now_ms(e));
+  if (rc == DW_OK && is_primary(e)) id_set_time(id, cluster_time_for_id_ms(e));
   if (rc || !gap_epoch) return rc;
   const unsigned n = counter++;
   id->bytes[6] = (uint8_t)(0x70 | (n >> 8 & 0x0f));

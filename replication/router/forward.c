@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "replication/router/client.h"
+#include "replication/util/error_reply.h"
 
 #define FOLLOWER_WAIT_MS 50u   /* how long a follower may wait to reach the read level */
 #define FOLLOWER_TURN_US 5000u /* after this time, a client that never stops sending chooses a follower again */
@@ -111,24 +112,23 @@ static void take_result(struct client *c, const uint8_t *reply, size_t n) {
   request_finish(c, reply, n, true);
 }
 
-/* The router can replace its own token, but the client's token or transaction id stays too old for every attempt. */
-static bool is_final_refusal(const struct request *q, const uint8_t *reply, size_t n) {
-  return starts_with(reply, n, "!STALE ") && (q->prepares || (q->attempts.has_token && !q->wrap));
-}
-
-/* Handles "!", after which the node closes the link. Returns false. */
+/* Handles "!". Always returns false, because the link is closed. */
 static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_t n) {
   struct request *q = request_at(c, c->head);
-  if (!l->setup && !l->replayed && !q->prefix) {
+  const bool answers_request = !l->setup && !l->replayed && !q->prefix;
+  if (answers_request) {
     retry_attempt_ended(&q->attempts, reply + 1, n - 1);
     q->token_made &= q->attempts.maybe_done; /* an unused token may have become too old while the command blocked */
-    /* The node gives these refusals before it looks at the next command, so it has run none of the later ones. */
-    const bool stopped = q->effect == QUEUES || starts_with(reply, n, "!OVERLOADED ");
-    for (size_t i = c->head; i < c->sent && stopped; i++) request_at(c, i)->attempts.in_flight = false;
-    if (is_final_refusal(q, reply, n)) {
-      reply[0] = '-';
-      take_result(c, reply, n);
-    }
+  }
+  /* A node refuses to queue a command, or refuses for overload, before it looks at the next command. It has then run
+   * none of the later ones. */
+  const bool stopped = answers_request ? q->effect == QUEUES || starts_with(reply, n, "!OVERLOADED ")
+                                       : !l->setup && l->replayed && c->multi_count;
+  for (size_t i = c->head; i < c->sent && stopped; i++) request_at(c, i)->attempts.in_flight = false;
+  /* The router can replace its own token, but not the client's token or transaction id. */
+  if (answers_request && !q->wrap && error_reply_parse(reply + 1, n - 1).reason == REASON_ID_TIME) {
+    reply[0] = '-';
+    take_result(c, reply, n);
   }
   reply[n - 2] = 0;
   abandon_node(c, (const char *)reply + 1, false);

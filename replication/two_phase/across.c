@@ -12,6 +12,8 @@
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
+#define TIME_FRESH_MS 60000u /* the decider's time may run slower than the caller's clock, or jump */
+
 struct across {
   const dw_participant *parts;
   uint32_t count;
@@ -149,14 +151,20 @@ static int check_part(const struct across *a, uint32_t i) {
   return remote_part_connect(p->remote, remote_now_ms() + a->options.timeout_ms);
 }
 
-/* The caller may have opened a single node, or a router that dies with it, so this adds the decider's own addresses.
- * With credentials, the others use the addresses that their operators have listed instead. */
-static int add_nodes_of_decider(struct across *a) {
+static int refresh_decider(const struct across *a) {
   dw_remote *first = a->parts[0].remote;
   const uint64_t now = remote_now_ms();
   int rc = remote_refresh(&first->connection, now + a->options.timeout_ms / 2);
   if (rc) rc = remote_part_connect(first, now + a->options.timeout_ms);
-  if (rc) return dw_fail_prefix(rc, "participant 0");
+  return rc ? dw_fail_prefix(rc, "participant 0") : DW_OK;
+}
+
+/* The caller may have opened a single node, or a router that dies with it, so this adds the decider's own addresses.
+ * With credentials, the others use the addresses that their operators have listed instead. */
+static int add_nodes_of_decider(struct across *a) {
+  const dw_remote *first = a->parts[0].remote;
+  const int rc = refresh_decider(a);
+  if (rc) return rc;
   remote_list_add(a->remotes, first->connection.addresses);
   remote_list_add(a->remotes, first->connection.nodes);
   a->options.remotes = a->remotes;
@@ -166,13 +174,11 @@ static int add_nodes_of_decider(struct across *a) {
 /* The id has the decider's time, so that the caller's clock does not matter. */
 static int make_id(struct across *a) {
   const dw_remote *first = a->parts[0].remote;
+  if (!first) return dw_prepared_make_id(a->parts[0].engine, &a->id);
   const int rc = dw_token_make(&a->id);
-  if (rc) return rc;
-  if (!first) id_set_time(&a->id, dw_now_ms(a->parts[0].engine));
-  if (first && first->connection.time_offset_ms)
-    id_set_time(&a->id, remote_now_ms() + first->connection.time_offset_ms);
+  if (first->connection.time_offset_ms) id_set_time(&a->id, remote_now_ms() + first->connection.time_offset_ms);
   id_mark(&a->id, a->gap_epoch);
-  return DW_OK;
+  return rc;
 }
 
 static int begin(struct across *a) {
@@ -195,6 +201,7 @@ static int begin(struct across *a) {
   }
   cluster_of(&a->parts[0], a->decider);
   int rc = chooses_remotes && !o->credentials && a->count > 1 ? add_nodes_of_decider(a) : DW_OK;
+  if (rc == DW_OK && first && remote_now_ms() > first->connection.nodes_ms + TIME_FRESH_MS) rc = refresh_decider(a);
   a->gap_epoch = gap_epoch_of(&a->parts[0]);
   if (rc == DW_OK) rc = make_id(a);
   const dw_prepare_options last = prepare_options(a, a->count - 1);

@@ -130,7 +130,7 @@ static uint64_t number_in(dw_bytes info, const char *name) {
 }
 
 static void take_gap_and_time(struct remote *r, dw_bytes info) {
-  const uint64_t cluster_ms = number_in(info, "dw_cluster_time_ms");
+  const uint64_t cluster_ms = number_in(info, "dw_id_time_ms");
   r->gap_epoch = number_in(info, "dw_gap_epoch");
   r->time_offset_ms = cluster_ms ? cluster_ms - remote_now_ms() : 0;
 }

@@ -15,6 +15,9 @@ static const struct {
     {REASON_NEEDS_SWITCHOVER, " (reason=needs-switchover)", "ERR ", "the primary cannot remove itself"},
     {REASON_CLIENT_MEMORY, " (reason=client-memory)", "OOM ", "this client would need"},
     {REASON_NEEDS_DESTINATION, " (reason=needs-destination)", "RESIDENCY ", "must name the URL of the archive"},
+    {REASON_ID_TIME, " (reason=id-time)", "STALE ", "idempotency token"},
+    {REASON_ID_TIME, " (reason=id-time)", "STALE ", "reservation id"},
+    {REASON_ID_TIME, " (reason=id-time)", "STALE ", "the transaction"},
 };
 
 /* The rows that begin with ERR are Redis's own errors, which client libraries know by these words. */

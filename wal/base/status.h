@@ -59,6 +59,7 @@ enum error_reason {
   REASON_NEEDS_SWITCHOVER,  /* the request is possible once another node is the primary */
   REASON_CLIENT_MEMORY,     /* one client has reached its own memory limit, so a retry cannot help */
   REASON_NEEDS_DESTINATION, /* the request must say where the data will go */
+  REASON_ID_TIME,           /* DW_STALE, because of the time in a token or id, so a retry with that id cannot help */
 };
 
 /* Sets this thread's message (cut at 511 bytes) and returns `rc`, so that `return dw_fail(...)` reads well. */

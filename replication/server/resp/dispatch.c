@@ -123,7 +123,7 @@ static void reply_not_done(struct conn *c, struct buf *out, int rc, const struct
   case DW_OVERLOADED: resp_error(out, "OVERLOADED %s", text); break;
   case DW_NOT_HOME: resp_error(out, "NOTHOME %s", text); break;
   case DW_RESIDENCY: resp_error(out, "RESIDENCY %s%s", text, reason); break;
-  case DW_STALE: resp_error(out, "STALE %s", text); break;
+  case DW_STALE: resp_error(out, "STALE %s%s", text, reason); break;
   case DW_NO_SPACE: resp_error(out, "NOSPACE %s", text); break;
   case DW_NO_MEMORY: /* Redis clients take OOM for a full data set, which would mislead if descriptors have run out */
     if (why->reason == REASON_NO_DESCRIPTORS)

@@ -246,7 +246,26 @@ def an_old_id_is_refused_at_once(processes):
     for command in ("DW.ONCE {} INCR n", "DW.OUTCOME {}", "DW.RESERVE {} stock 1 1000", "DW.COMMIT {}", "DW.ABORT {}"):
         c.send(command.format(old)).expect("-STALE")
     c.send("MULTI", "INCR n", f"DW.PREPARE {old} ACCEPTRISK").expect("+OK", "+QUEUED", "-STALE")
+    c.send("WATCH n", "MULTI", "INCR n", f"DW.ONCE {old} EXEC").expect("+OK", "+OK", "+QUEUED", "-STALE")
     c.send("INCR n", f"DW.ONCE {old} INCR n", "INCR n", "GET n").expect(":1", "-STALE", ":2", "$1", "2")
+
+
+def a_transaction_with_its_own_token_waits_for_a_strong_read(processes):
+    """A restarted primary without its follower answers STALE until its last write is confirmed. That is no reason to give up."""
+    flags = ("--mode=sync", "--acks=1")
+    primary, follower = new_cluster(processes, 2, *flags)
+    router = Router(processes, primary).start("--timeout=50s").await_followers(1)
+    c = Raw(router).send("SET n 1").expect("+OK")
+    follower.freeze()
+    Raw(primary).send("DW.MODE SYNC 1 TIMEOUT 50", "SET other 1").expect("+OK", ("-INDOUBT", "-NOREPLICAS"))
+    primary.kill()
+    primary.start(*flags, f"--peers={follower.peer}")
+    c.send("MULTI", "INCR n").expect("+OK", "+QUEUED")
+    before = router.status()["retries"]
+    c.send(f"DW.ONCE {primary.call('DW.TOKEN')} EXEC")
+    await_("a refusal", lambda: router.status()["retries"] > before)
+    follower.thaw()
+    c.expect("*1", ":2")
 
 
 def a_refused_prepare_is_not_in_doubt(processes):
@@ -471,4 +490,4 @@ def limits(processes):
 play(commands_and_sessions, failovers_are_hidden, scripts_and_pinning, refused_writes_keep_their_order, lost_replies,
           hung_follower_and_lost_tail, a_hung_primary_does_not_stop_reads, policies_and_overload,
           a_refused_write_is_not_repeated_after_a_later_one, a_change_of_keys_is_not_repeated, a_full_follower_is_passed_over, logins_and_tls, limits,
-          an_old_id_is_refused_at_once, a_refused_prepare_is_not_in_doubt)
+          an_old_id_is_refused_at_once, a_transaction_with_its_own_token_waits_for_a_strong_read, a_refused_prepare_is_not_in_doubt)
