@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/prepared/id_mark.h"
 #include "replication/router/client.h"
 #include "replication/util/error_reply.h"
 
@@ -391,9 +392,14 @@ static void set_read_level(struct client *c, struct link *l, struct request *q) 
   q->prefix++;
 }
 
-static void put_with_token(struct link *l, struct request *q, const uint8_t *bytes) {
-  if (!q->token_made && dw_token_make(&q->token)) l->wire.out_of_memory = true;
+/* The primary judges a token by cluster time, which differs from any clock after a restore or a wrong clock. */
+static void make_token(const struct router *r, struct link *l, struct request *q) {
+  if (dw_token_make(&q->token)) l->wire.out_of_memory = true;
+  if (r->id_time_offset_ms) id_set_time(&q->token, r->v.now_ms + r->id_time_offset_ms);
   q->token_made = true;
+}
+
+static void put_with_token(struct link *l, const struct request *q, const uint8_t *bytes) {
   char start[48];
   const uint8_t *args = (const uint8_t *)memchr(bytes, '\n', q->size) + 1;
   const int n =
@@ -409,6 +415,7 @@ static void send_request(struct client *c, struct link *l, struct request *q) {
   q->prefix = 0;
   if (q->reads) set_read_level(c, l, q);
   q->conflict = q->effect == EXECUTES && c->watch_lost && !q->attempts.maybe_done;
+  if (q->wrap && !q->token_made) make_token(c->router, l, q);
   if (q->conflict)
     wire_command(&l->wire, "DISCARD");
   else if (q->wrap)

@@ -89,7 +89,8 @@ static void note_primary(struct router *r, int index, const char *info, bool was
   }
   r->v.primary = index;
   r->scripts.on_primary &= same_epoch && was_up;
-  const uint64_t log_end = number(info, "master_repl_offset");
+  const uint64_t log_end = number(info, "master_repl_offset"), id_time_ms = number(info, "dw_id_time_ms");
+  r->id_time_offset_ms = id_time_ms ? id_time_ms - r->v.now_ms : 0;
   mark_primary_seen(&r->v.mark, n->epoch, log_end, r->probes[index].acks);
   note_policies(r, number(info, "dw_policy_changes"), log_end, !same_epoch || !was_up);
 }

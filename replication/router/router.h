@@ -69,6 +69,7 @@ struct router {
     bool just_changed;
   } policies;
   char cluster_id[33];
+  uint64_t id_time_offset_ms; /* the primary's time for tokens minus v.now_ms, or 0 if its release does not report it */
   uint64_t now_us, next_tick_ms, next_trim_ms, random;
   LIST_HEAD(, client) clients;
   struct client *dirty; /* the clients that have something to do */

@@ -8,6 +8,7 @@
 #include "engine/core/access.h"
 #include "engine/format/features.h"
 #include "engine/prepared/summary.h"
+#include "replication/two_phase/frozen_ages.h"
 #include "replication/two_phase/remote.h"
 #include "replication/two_phase/resolver_worker.h"
 #include "wal/base/minmax.h"
@@ -33,6 +34,7 @@ struct resolver {
   pthread_cond_t changed;
   dw_token oldest;                      /* the mutex */
   struct slot slots[DECIDERS_MAX_BUSY]; /* only for the thread */
+  struct frozen_ages ages;              /* likewise */
 };
 
 static void *work(void *slot) {
@@ -75,16 +77,19 @@ static void start_workers(struct resolver *r) {
 
 struct scan {
   struct resolver_shared *shared;
+  struct frozen_ages *ages;
   dw_token oldest;
   uint64_t oldest_ms;
 };
 
-static int note_entry(void *scan, const dw_prepared *p) {
+static int note_entry(void *scan, const dw_prepared *entry) {
   struct scan *s = scan;
   struct resolver_shared *shared = s->shared;
-  if (p->state == DW_TXN_PREPARED && p->age_ms > s->oldest_ms) s->oldest = p->id, s->oldest_ms = p->age_ms;
+  dw_prepared p = *entry;
+  p.age_ms = frozen_ages_note(s->ages, entry, remote_now_ms());
+  if (p.state == DW_TXN_PREPARED && p.age_ms > s->oldest_ms) s->oldest = p.id, s->oldest_ms = p.age_ms;
   pthread_mutex_lock(&shared->mu);
-  const int rc = deciders_note(&shared->deciders, p, remote_now_ms());
+  const int rc = deciders_note(&shared->deciders, &p, remote_now_ms());
   pthread_mutex_unlock(&shared->mu);
   return rc;
 }
@@ -92,8 +97,9 @@ static int note_entry(void *scan, const dw_prepared *p) {
 /* Requires the mutex. Whatever fails here is tried again at the next scan. */
 static void scan(struct resolver *r) {
   struct resolver_shared *shared = &r->shared;
-  struct scan found = {.shared = shared};
+  struct scan found = {.shared = shared, .ages = &r->ages};
   pthread_mutex_unlock(&shared->mu);
+  frozen_ages_begin_scan(&r->ages);
   const uint64_t now_ms = remote_now_ms();
   if (engine_role(shared->e) == DW_PRIMARY) (void)prepared_each(shared->e, NULL, note_entry, &found);
   prepared_summary_refresh(shared->e);
@@ -120,6 +126,7 @@ static void *run(void *resolver) {
   if (shared->wake_fd >= 0) (void)eventfd_write(shared->wake_fd, UINT32_MAX); /* enough for every worker */
   join_workers(r, true);
   deciders_drop(&shared->deciders, UINT64_MAX, resolver_worker_close);
+  frozen_ages_free(&r->ages);
   if (shared->wake_fd >= 0) close(shared->wake_fd);
   return NULL;
 }

@@ -247,6 +247,7 @@ def an_operator_gives_the_addresses_of_a_replaced_decider(moved, b):
         run_guide(guide_blocks("sh")[2], moved, b, decider=decider, options=RISK)
         await_nothing_listed(moved, b)
     assert c.last("GET k") == "1"
+    c.expect(f"DW.DECISION {txn} {c.cluster()} {RISK}", "+committed")
     await_("the status to name no transaction", lambda: b.status()["prepared"]["oldest_id"] == "")
 
 

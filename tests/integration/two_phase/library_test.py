@@ -71,6 +71,22 @@ def transfers_work_while_a_cluster_is_hours_ahead(ahead, other):
     await_nothing_listed(ahead, other)
 
 
+def a_cluster_with_a_frozen_clock_releases_locks_and_serves_a_router(original, restored, decider):
+    archive = f"file://{original.processes.dir}/archive"
+    original.env = faked_clock(FAKETIME="-5h")
+    original.start("--mode", "async").redis.set("expires", 1, ex=10**6)
+    os.mkdir(archive[7:])
+    run("dabbawal", "backup", archive, "--from", original.address)
+    run("dabbawal", "restore", archive, restored.dir)
+    for node in (restored, decider):
+        node.start("--mode", "async")
+    assert restored.redis.info("replication")["dw_id_time_ms"] / 1000 < time.time() - 4 * 3600
+    txn, options = decider.call("DW.TOKEN"), ("ACCEPTRISK", "DECIDER", decider.status()["cluster_id"])
+    assert restored.pipeline("MULTI", "INCR k", ("DW.PREPARE", txn, *options, 1, 2, "REMOTES", decider.address))[-1] == [1]
+    await_nothing_listed(restored)
+    assert Router(restored.processes, restored).start().client().incr("k") == 1
+
+
 def the_total_survives_killed_callers_and_a_failover(a1, a2, a3, b1, b2):
     start_sync(a1, a2, a3)
     start_sync(b1, b2)
@@ -314,5 +330,6 @@ def a_transfer_to_postgres_is_killed_at_each_step(node, follower):
         shutil.rmtree(server.data)
 
 
-play(transfers_work_while_a_cluster_is_hours_ahead, the_total_survives_killed_callers_and_a_failover, a_transfer_to_postgres_is_killed_at_each_step, engines_remotes_and_refusals,
+play(transfers_work_while_a_cluster_is_hours_ahead, a_cluster_with_a_frozen_clock_releases_locks_and_serves_a_router,
+     the_total_survives_killed_callers_and_a_failover, a_transfer_to_postgres_is_killed_at_each_step, engines_remotes_and_refusals,
      participants_learn_the_nodes_behind_a_router, a_gap_during_the_prepare_aborts)
