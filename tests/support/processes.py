@@ -64,7 +64,7 @@ def eventually(what, look, good):
         last[:] = [look()]
         try:
             return good(last[0])
-        except LookupError:  # the awaited item or field is not there yet
+        except (LookupError, TypeError):  # the awaited item or field is not there yet, or its object is still null
             return False
     try:
         await_(what, once)

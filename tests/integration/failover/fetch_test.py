@@ -112,7 +112,7 @@ def it_also_does_if_it_has_voted_for_a_node_that_died(n1, n2, n3, spare):
 
 def an_operator_promotes_past_a_delayed_follower(n1, n2, n3):
     def await_third_node():
-        await_("the second node to identify the third", lambda: any(peer["node_id"] == "3" for peer in n2.status()["quorum"]["peers"]))
+        n2.await_status("the id of the third node", lambda status: any(peer["node_id"] == "3" for peer in status["quorum"]["peers"]))
 
     start((n1, n2, n3), (), (), ("--apply-delay", "1h"))
     await_third_node()
