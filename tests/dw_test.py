@@ -153,6 +153,19 @@ def locks_and_fixtures_order_the_tests():
     assert done.stdout.endswith("\n4 passed, 0 failed\n"), done.stdout
 
 
+def tests_that_compute_are_not_starved_by_other_programs():
+    root = with_tests({"release": {"compiles": f"{shutil.which('nice')} >../../../priority"}}, "set_tests_properties(compiles PROPERTIES LABELS computes)")
+    cpus = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {min(cpus)})
+    with subprocess.Popen(["sh", "-c", "while :; do :; done"]) as busy:
+        try:
+            assert dw(root, "test", "--release", "compiles").returncode == 0
+        finally:
+            busy.kill()
+            os.sched_setaffinity(0, cpus)
+    assert int((root / "priority").read_text()) == os.nice(0)
+
+
 def a_deterministic_test_runs_again_only_if_it_has_failed_or_changed():
     root = with_tests({"release": {}})
     program = Path(shutil.copy(shutil.which("sh"), root / "program"))
@@ -178,6 +191,7 @@ with tempfile.TemporaryDirectory(prefix="dw-dw-") as WORK:
     for test in (each_command_has_its_own_list, services_are_neither_started_nor_enabled, other_distributions_need_no_dpkg,
                  warnings_are_errors_only_on_request, both_tiers_run_each_test_once_and_add_up, every_kind_of_failure_is_counted,
                  a_sanitizer_report_of_a_daemon_fails_its_test, a_deadlock_ends_with_the_stacks_of_all_processes,
-                 locks_and_fixtures_order_the_tests, a_deterministic_test_runs_again_only_if_it_has_failed_or_changed):
+                 locks_and_fixtures_order_the_tests, tests_that_compute_are_not_starved_by_other_programs,
+                 a_deterministic_test_runs_again_only_if_it_has_failed_or_changed):
         test()
         print("ok:", test.__name__)

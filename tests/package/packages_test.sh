@@ -41,8 +41,8 @@ play() {
 
 debs=$build/package-test
 # lintian judges the maintainer's address, too, and who made the last commit is no matter of the packages.
-DEBFULLNAME="Test build" DEBEMAIL=build@dabbawal.example nice "$source/dw" package --out "$debs" "${like[@]}" >/dev/null
-nice lintian --allow-root --fail-on error,warning "$debs"/*.deb || fail "lintian"
+DEBFULLNAME="Test build" DEBEMAIL=build@dabbawal.example "$source/dw" package --out "$debs" "${like[@]}" >/dev/null
+lintian --allow-root --fail-on error,warning "$debs"/*.deb || fail "lintian"
 echo "ok: lintian finds nothing"
 
 mkdir "$dir/given"

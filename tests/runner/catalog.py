@@ -17,6 +17,7 @@ class Test:
         self.timeout_s = properties.get("TIMEOUT", DEFAULT_TIMEOUT_S)
         self.cost = properties.get("COST", 0)
         self.computes = "computes" in properties.get("LABELS", ())
+        self.is_background = False  # the queue sets this if the test runs at the lowest priority
         self.is_deterministic = "deterministic" in properties.get("LABELS", ())
         self.is_script = "script" in properties.get("LABELS", ())
         self.locks = set(properties.get("RESOURCE_LOCK", ()))

@@ -71,7 +71,7 @@ class Job:
         for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):  # a run in the background or under nohup ignores them
             signal.signal(number, signal.SIG_DFL)
         ctypes.CDLL(None).prctl(PR_SET_PTRACER, PR_SET_PTRACER_ANY, 0, 0, 0)  # so that gdb needs no root to print the stacks
-        if self.test.computes:
+        if self.test.is_background:
             os.nice(19)
 
     def environment(self, full_stacks):

@@ -20,25 +20,42 @@ TICK_S = 0.04
 SETTLE_S = 0.3  # how long a new test needs to show its load
 
 
+def runnable_threads():
+    """Counts those of the whole machine, except this one."""
+    return int(Path("/proc/loadavg").read_text().split()[3].split("/")[0]) - 1
+
+
+def other_load():
+    """Returns how many threads of other programs compute all the time."""
+    counts = []
+    for _ in range(5):
+        time.sleep(TICK_S)
+        counts.append(runnable_threads())
+    return min(counts)
+
+
 class Queue:
-    """Tests with timers misfire when they wait for a CPU. So a further one starts only while the running ones leave CPU time unused.
-    Tests that only compute take the rest of the CPU time, at the lowest priority."""
+    """Tests with timers misfire when they wait for a CPU. So a further one starts only while the running ones have fewer runnable threads
+    than there are CPUs. Tests that only compute take the rest of the CPU time, at the lowest priority. If other programs leave none, they
+    run like the others."""
 
     def __init__(self, tests, full_stacks):
+        self.other_load = other_load()
+        for test in tests:
+            test.is_background = test.computes and self.other_load < CPUS
         self.waiting = sorted(tests, key=lambda test: -test.cost)
         self.running = []
         self.full_stacks = full_stacks
-        self.demand = 0.0  # the moving average of the machine's runnable threads, without those of low priority
+        self.demand = 0.0  # the moving average of the tests' runnable threads, without those of low priority
         self.last_start = 0.0
 
     def measure_demand(self):
-        runnable = int(Path("/proc/loadavg").read_text().split()[3].split("/")[0]) - 1
-        runnable -= sum(job.test.computes for job in self.running)
+        runnable = runnable_threads() - self.other_load - sum(job.test.is_background for job in self.running)
         self.demand += (max(runnable, 0) - self.demand) * TICK_S / SETTLE_S
 
-    def has_room(self, computes):
-        running = sum(job.test.computes == computes for job in self.running)
-        if running < CPUS or computes:
+    def has_room(self, in_background):
+        running = sum(job.test.is_background == in_background for job in self.running)
+        if running < CPUS or in_background:
             return running < CPUS
         return running < MAX_TIMED and self.demand < CPUS and time.monotonic() > self.last_start + SETTLE_S
 
@@ -48,11 +65,13 @@ class Queue:
         return not test.needs or not any(test.needs & other.provides for other in self.waiting + [job.test for job in self.running])
 
     def start_next(self):
-        for computes in (False, True):
-            while self.has_room(computes) and (test := next((t for t in self.waiting if t.computes == computes and self.is_ready(t)), None)):
+        for in_background in (False, True):
+            waiting = [test for test in self.waiting if test.is_background == in_background]
+            while self.has_room(in_background) and (test := next(filter(self.is_ready, waiting), None)):
+                waiting.remove(test)
                 self.waiting.remove(test)
                 self.running.append(Job(test, self.full_stacks))
-                if not computes:
+                if not in_background:
                     self.last_start = time.monotonic()
 
     def __iter__(self):
