@@ -3,17 +3,11 @@
 
 #include <string.h>
 
-#include "engine/collections/encoding.h"
 #include "wal/base/bytes.h"
 #include "wal/base/hash.h"
 
-#define TIME_BYTES 6u
 #define MARK_AT 9u /* the first random bytes after the UUID's variant */
 #define MARK_BYTES 3u
-
-void id_set_time(dw_token *id, uint64_t ms) {
-  put_big_endian(id->bytes, ms, TIME_BYTES);
-}
 
 void id_mark(dw_token *id, uint64_t gap_epoch) {
   uint8_t input[sizeof id->bytes + 8], hash[8];

@@ -7,11 +7,8 @@
 
 #include "dabbawal.h"
 
-/* Replaces the time in a new id, in ms since the Unix epoch. Call it before id_mark. */
-void id_set_time(dw_token *id, uint64_t ms);
-
-/* `gap_epoch` is that of the decider's dw_history. If it is 0, the id does not change, and every id counts as marked.
- */
+/* The mark covers the id's time, so set that first. `gap_epoch` is that of the decider's dw_history. If it is 0, the id
+ * does not change, and every id counts as marked. */
 void id_mark(dw_token *id, uint64_t gap_epoch);
 bool id_is_marked(const dw_token *id, uint64_t gap_epoch);
 

@@ -123,18 +123,14 @@ int rules_prepare(const struct prepared_context *c, const dw_token *id, const dw
   /* The decider's clock may be ahead for days, because cluster time never goes back. So the others follow it. */
   const bool follows = o && o->participant;
   if (is_old(c->now_ms, id) || (!follows && token_ms(id->bytes) > c->now_ms + TOKEN_AHEAD_MS))
-    return dw_fail_reason(
-        dw_fail(DW_STALE,
-                "nothing was done: the time in the transaction's id differs from the cluster's clock by more than "
-                "an hour; use a new id, and check the client's clock%s",
-                follows ? ". If this cluster's clock is ahead of the decider's, make it the decider" : ""),
-        REASON_ID_TIME);
+    return token_fail_stale(
+        "nothing was done: the time in the transaction's id differs from the cluster's clock by more than "
+        "an hour; use a new id, and check the client's clock%s",
+        follows ? ". If this cluster's clock is ahead of the decider's, make it the decider" : "");
   if (r->state == DW_TXN_FORGOTTEN) return refuse_finished(id, &(struct prepared_record){.state = DW_TXN_ABORTED});
   if (o && o->decider && !o->participant && is_made_before_gap(c, id) && !id_is_marked(id, c->gap_epoch))
-    return dw_fail_reason(
-        dw_fail(DW_STALE, "nothing was done: the transaction's id is from before a gap in this cluster's history, so "
-                          "it may already have a decision; use a new id, and check the client's clock"),
-        REASON_ID_TIME);
+    return token_fail_stale("nothing was done: the transaction's id is from before a gap in this cluster's history, so "
+                            "it may already have a decision; use a new id, and check the client's clock");
   *r = (struct prepared_record){.state = DW_TXN_PREPARED, .prepared_ms = c->now_ms, .cluster = c->cluster};
   if (o) r->flags = o->flags;
   if (!o || !o->decider) return DW_OK;
@@ -181,11 +177,9 @@ static int commit_or_abort(const struct prepared_context *c, const struct prepar
   if (r->state == wanted) return DW_OK;
   if (r->state == DW_TXN_COMMITTED || r->state == DW_TXN_ABORTED) return refuse_finished(&s->id, r);
   if (r->state != DW_TXN_PREPARED && is_old(c->now_ms, &s->id))
-    return dw_fail_reason(
-        dw_fail(DW_STALE,
-                "nothing was done: the transaction %s is not prepared, and too old for its outcome to be known",
-                prepared_id_text(&s->id).text),
-        REASON_ID_TIME);
+    return token_fail_stale(
+        "nothing was done: the transaction %s is not prepared, and too old for its outcome to be known",
+        prepared_id_text(&s->id).text);
   if (wanted == DW_TXN_COMMITTED && r->state != DW_TXN_PREPARED)
     return dw_fail(DW_NOT_FOUND, "nothing was done: the transaction %s is not prepared in this cluster",
                    prepared_id_text(&s->id).text);

@@ -178,7 +178,7 @@ int dw_prepared_make_id(dw_engine *e, dw_token *id) {
   if (engine_ours(e)) return DW_INVALID;
   const uint64_t gap_epoch = history_get(e).gap_epoch;
   const int rc = dw_token_make(id);
-  if (rc == DW_OK && is_primary(e)) id_set_time(id, cluster_time_for_id_ms(e));
+  if (rc == DW_OK && is_primary(e)) token_set_ms(id, cluster_time_for_id_ms(e));
   if (rc || !gap_epoch) return rc;
   const unsigned n = counter++;
   id->bytes[6] = (uint8_t)(0x70 | (n >> 8 & 0x0f));

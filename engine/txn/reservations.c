@@ -225,19 +225,15 @@ static void show_left(struct asked *a, int64_t left) {
 static int can_be_new(struct write_view *v, const dw_token *id) {
   const uint64_t made = token_ms(id->bytes), now = write_view_now_ms(v);
   if (made > now + RESERVATION_AHEAD_MS)
-    return dw_fail_reason(
-        dw_fail(DW_STALE,
-                "nothing was done: the timestamp in the reservation id is %llu s ahead of the cluster's clock, and "
-                "the limit is %llu s. Check the client's clock",
-                (ull)(made - now) / 1000, RESERVATION_AHEAD_MS / 1000),
-        REASON_ID_TIME);
+    return token_fail_stale(
+        "nothing was done: the timestamp in the reservation id is %llu s ahead of the cluster's clock, and "
+        "the limit is %llu s. Check the client's clock",
+        (ull)(made - now) / 1000, RESERVATION_AHEAD_MS / 1000);
   if (made + RESERVATION_KEPT_MS > now) return token_check_not_revoked(v, id);
-  return dw_fail_reason(
-      dw_fail(DW_STALE,
-              "nothing was done now, and the outcome of any earlier attempt is unknown: the reservation id is %llu "
-              "s old, and reservations are remembered for only %llu s after they end",
-              (ull)(now - made) / 1000, RESERVATION_KEPT_MS / 1000),
-      REASON_ID_TIME);
+  return token_fail_stale(
+      "nothing was done now, and the outcome of any earlier attempt is unknown: the reservation id is %llu "
+      "s old, and reservations are remembered for only %llu s after they end",
+      (ull)(now - made) / 1000, RESERVATION_KEPT_MS / 1000);
 }
 
 static int again(struct write_view *v, struct asked *a, const struct reservation *r) {

@@ -20,7 +20,7 @@ int dw_token_make(dw_token *t) {
   const uint64_t ms = env->ops->wall_ns(env) / 1000000u;
   int rc = env->ops->random(env, made.bytes, sizeof made.bytes);
   if (rc) return rc;
-  for (int i = 0; i < 6; i++) made.bytes[i] = (uint8_t)(ms >> (40 - 8 * i));
+  token_set_ms(&made, ms);
   made.bytes[6] = (uint8_t)(0x70 | (made.bytes[6] & 0x0f));
   made.bytes[8] = (uint8_t)(0x80 | (made.bytes[8] & 0x3f));
   *t = made;
@@ -139,10 +139,8 @@ int token_check_not_revoked(struct write_view *v, const dw_token *t) {
   if (rc || memcmp(t->bytes, highest.bytes, TOKEN_BYTES) > 0) return rc;
   rc = token_floor(v, &floor);
   if (rc || memcmp(t->bytes, floor.bytes, TOKEN_BYTES) >= 0) return rc;
-  return dw_fail_reason(
-      dw_fail(DW_STALE, "nothing was done: the reservation id (an idempotency token) is so old that the cluster no "
-                        "longer remembers whether dw_outcome revoked it. Use a new id"),
-      REASON_ID_TIME);
+  return token_fail_stale("nothing was done: the reservation id (an idempotency token) is so old that the cluster no "
+                          "longer remembers whether dw_outcome revoked it. Use a new id");
 }
 
 /* ---- token age --------------------------------------------------------------------------------------- */
@@ -152,23 +150,19 @@ static int can_be_new(struct write_view *v, const dw_token *t) {
   const uint64_t ms = token_ms(t->bytes), now = write_view_now_ms(v), keep = write_view_options(v)->token_ms;
   dw_token floor;
   if (ms > now + TOKEN_AHEAD_MS)
-    return dw_fail_reason(
-        dw_fail(DW_STALE,
-                "nothing was done: the timestamp in the idempotency token is %llu s ahead of the cluster's clock, "
-                "and the limit is %u s. Check the client's clock",
-                (ull)((ms - now) / 1000), TOKEN_AHEAD_MS / 1000),
-        REASON_ID_TIME);
+    return token_fail_stale(
+        "nothing was done: the timestamp in the idempotency token is %llu s ahead of the cluster's clock, "
+        "and the limit is %u s. Check the client's clock",
+        (ull)((ms - now) / 1000), TOKEN_AHEAD_MS / 1000);
   if (ms + TOKEN_MIN_KEEP_MS > now) return DW_OK;
   int rc = token_floor(v, &floor);
   if (rc) return rc;
   if (ms + keep >= now && memcmp(t->bytes, floor.bytes, TOKEN_BYTES) >= 0) return DW_OK;
   const uint64_t reach = now - token_ms(floor.bytes) < keep ? now - token_ms(floor.bytes) : keep;
-  return dw_fail_reason(
-      dw_fail(DW_STALE,
-              "nothing was done now, and the outcome of any earlier attempt is unknown: the idempotency token is "
-              "%llu s old, and tokens are remembered for only %llu s",
-              (ull)((now - ms) / 1000), (ull)(reach / 1000)),
-      REASON_ID_TIME);
+  return token_fail_stale(
+      "nothing was done now, and the outcome of any earlier attempt is unknown: the idempotency token is "
+      "%llu s old, and tokens are remembered for only %llu s",
+      (ull)((now - ms) / 1000), (ull)(reach / 1000));
 }
 
 /* ---- deciding ---------------------------------------------------------------------------------------- */

@@ -129,12 +129,9 @@ int engine_token_look(dw_engine *e, const dw_token *t, dw_lsn *lsn) {
     const int looked = look_at_floor(ref->store, &floor);
     const bool old = memcmp(t->bytes, floor.bytes, TOKEN_BYTES) < 0 ||
                      token_ms(t->bytes) + e->tuned.token_ms < cluster_time_last(e) / 1000000u;
-    rc =
-        looked ? looked
-        : old
-            ? dw_fail_reason(dw_fail(DW_STALE, "the idempotency token is too old: its outcome is no longer remembered"),
-                             REASON_ID_TIME)
-            : rc;
+    rc = looked ? looked
+         : old  ? token_fail_stale("the idempotency token is too old: its outcome is no longer remembered")
+                : rc;
   }
   store_ref_put(ref);
   *lsn = rc == DW_OK ? r.lsn : 0;

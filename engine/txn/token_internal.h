@@ -15,6 +15,7 @@
 #define DW_ENGINE_TXN_TOKEN_INTERNAL_H
 
 #include "engine/txn/batch_plan.h"
+#include "wal/base/status.h"
 
 #define TOKEN_BYTES 16u
 #define TOKEN_MIN_KEEP_MS 60000u /* the minimum retention, however many tokens there are */
@@ -73,5 +74,10 @@ static inline uint64_t token_ms(const uint8_t token[TOKEN_BYTES]) {
   for (int i = 0; i < 6; i++) ms = ms << 8 | token[i];
   return ms;
 }
+static inline void token_set_ms(dw_token *t, uint64_t ms) {
+  for (int i = 0; i < 6; i++) t->bytes[i] = (uint8_t)(ms >> (40 - 8 * i));
+}
+/* Like dw_fail, for a token or id that is refused because of when it was made. */
+#define token_fail_stale(...) dw_fail_reason(dw_fail(DW_STALE, __VA_ARGS__), REASON_ID_TIME)
 
 #endif

@@ -32,6 +32,7 @@ void client_accept(void *arg, struct tp_conn *conn, const char *peer) {
     return;
   }
   *c = (struct client){.router = r, .wire = {.changed = client_wake, .owner = c}, .node = NO_NODE};
+  if (r->v.primary != NO_NODE) c->gap_epoch = r->v.nodes[r->v.primary].gap_epoch;
   snprintf(c->peer, sizeof c->peer, "%s", peer);
   resp_parser_init(&c->parser);
   LIST_INSERT_HEAD(&r->clients, c, all);
@@ -247,6 +248,7 @@ static void serve(struct client *c) {
     if (!c->closing) parse_requests(c);
     forward_send(c);
   } while (c->head != answered && !c->closing);
+  if (c->leaves && c->head == c->tail) client_end(c, NULL);
   drop_answered_input(c);
   const bool was_held = held_back(c);
   wire_flush(&c->wire);

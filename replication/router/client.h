@@ -90,6 +90,8 @@ struct client {
   LIST_ENTRY(client) all;
   struct client *next_dirty;
   bool dirty, closing, pinned;
+  bool leaves;        /* the router closes the connection once all requests are answered */
+  uint64_t gap_epoch; /* of the primary when the client connected; the node checks prepares against it */
   struct wire wire;
   char peer[ADDRESS_SOCKET_BYTES];
   size_t memory;

@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "engine/prepared/id_mark.h"
+#include "engine/txn/token_internal.h"
 #include "replication/router/client.h"
 #include "replication/util/error_reply.h"
 
@@ -128,6 +128,7 @@ static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_
   for (size_t i = c->head; i < c->sent && stopped; i++) request_at(c, i)->attempts.in_flight = false;
   /* The router can replace its own token, but not the client's token or transaction id. */
   if (answers_request && !q->wrap && error_reply_parse(reply + 1, n - 1).reason == REASON_ID_TIME) {
+    c->leaves |= q->prepares && c->gap_epoch != c->router->v.nodes[c->node].gap_epoch; /* as the node's clients do */
     reply[0] = '-';
     take_result(c, reply, n);
   }
@@ -328,7 +329,9 @@ static bool enter_node(struct client *c, int node) {
     *l = (struct link){
         .wire = {.changed = client_wake, .owner = c}, .epoch = r->v.mark.epoch, .setup = 1, .fresh = true};
     wire_dial(&l->wire, r->transport, r->v.nodes[node].address, r->opt.node_tls);
-    wire_command(&l->wire, "DW.ROUTED %llu%s", (ull)c->last_lsn, has_repeats(c) ? " REPEATS" : "");
+    char gap[32] = "";
+    if (r->v.nodes[node].checks_gaps) snprintf(gap, sizeof gap, " GAP %llu", (ull)c->gap_epoch);
+    wire_command(&l->wire, "DW.ROUTED %llu%s%s", (ull)c->last_lsn, has_repeats(c) ? " REPEATS" : "", gap);
     for (size_t i = 0; i < SETUP_SLOTS; i++) {
       if (c->setup[i].len) wire_put(&l->wire, c->setup[i].data, c->setup[i].len);
       l->setup += c->setup[i].len > 0;
@@ -395,7 +398,7 @@ static void set_read_level(struct client *c, struct link *l, struct request *q) 
 /* The primary judges a token by cluster time, which differs from any clock after a restore or a wrong clock. */
 static void make_token(const struct router *r, struct link *l, struct request *q) {
   if (dw_token_make(&q->token)) l->wire.out_of_memory = true;
-  if (r->id_time_offset_ms) id_set_time(&q->token, r->v.now_ms + r->id_time_offset_ms);
+  if (r->id_time_offset_ms) token_set_ms(&q->token, r->v.now_ms + r->id_time_offset_ms);
   q->token_made = true;
 }
 

@@ -115,6 +115,8 @@ static const char *take_info(struct probe *p, const char *info) {
   n->up = true;
   n->overloaded = number(info, "dw_overloaded");
   n->epoch = number(info, "dw_epoch");
+  n->gap_epoch = number(info, "dw_gap_epoch");
+  n->checks_gaps = number(info, "dw_id_time_ms"); /* one release added both */
   n->applied_lsn = number(info, "dw_applied_lsn");
   n->delayed = number(info, "dw_apply_delay_ms");
   c->staleness_ms = number(info, "dw_staleness_ms");

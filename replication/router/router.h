@@ -27,7 +27,8 @@ struct node_facts {
   char address[ADDRESS_BYTES]; /* "": the slot is free */
   char region[DW_REGION_BYTES];
   bool up, is_primary, delayed, overloaded;
-  uint64_t epoch, applied_lsn;
+  bool checks_gaps; /* its release takes GAP in DW.ROUTED */
+  uint64_t epoch, gap_epoch, applied_lsn;
   uint64_t reads, failures;
 };
 

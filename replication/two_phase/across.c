@@ -4,6 +4,7 @@
 #include "engine/prepared/id_mark.h"
 #include "engine/prepared/record.h"
 #include "engine/role/history.h"
+#include "engine/txn/token_internal.h"
 #include "replication/two_phase/coordinator.h"
 #include "replication/two_phase/credentials.h"
 #include "replication/two_phase/remote_part.h"
@@ -176,7 +177,7 @@ static int make_id(struct across *a) {
   const dw_remote *first = a->parts[0].remote;
   if (!first) return dw_prepared_make_id(a->parts[0].engine, &a->id);
   const int rc = dw_token_make(&a->id);
-  if (first->connection.time_offset_ms) id_set_time(&a->id, remote_now_ms() + first->connection.time_offset_ms);
+  if (first->connection.time_offset_ms) token_set_ms(&a->id, remote_now_ms() + first->connection.time_offset_ms);
   id_mark(&a->id, a->gap_epoch);
   return rc;
 }

@@ -17,6 +17,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "engine/role/history.h"
 #include "replication/net/listener.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/clients.h"
@@ -151,6 +152,7 @@ static void welcome(struct conn *c) {
   c->id = clients_next_id(c->s);
   c->read = conn_default_read(c->s);
   c->was_master = server_role(c->s) == DW_PRIMARY;
+  c->gap_epoch = history_get(c->s->e).gap_epoch;
   c->unauthenticated = (struct unauthenticated){.since_ns = c->since_ns, .expel = expel};
   identify_peer(c);
   clients_show(c);

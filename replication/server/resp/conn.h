@@ -163,8 +163,9 @@ struct conn {
   char peer[DW_ADDRESS_BYTES];
   unsigned refs; /* one each for the handle, every queue entry, a work item and a socket write */
   bool closing, quit;
-  bool was_master; /* this node has accepted writes at some time since the client connected */
-  bool leave;      /* close after answering all received commands, so that the client looks for the primary again */
+  uint64_t gap_epoch; /* of the dw_history when the client connected to the node or to its router */
+  bool was_master;    /* this node has accepted writes at some time since the client connected */
+  bool leave;         /* close after answering all received commands, so that the client looks for the primary again */
 
   /* Transport and authentication (accept.h) */
   bool needs_login; /* the client has not authenticated yet */

@@ -9,8 +9,8 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/integration/two_phase")
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from clusters import listed, start_sync
-from nodes import await_failover_ready, dabbawal, kill_and_promote, peers, run
-from processes import await_
+from nodes import Router, await_failover_ready, dabbawal, kill_and_promote, peers, run
+from processes import await_, free_ports
 from scenes import play, refusal, says
 
 
@@ -32,6 +32,11 @@ def history(node):
 
 def replication_id(node):
     return re.search(r"master_replid:(\w+)", node.call("INFO", "replication"))[1]
+
+
+def ahead(txn, minutes):
+    """Returns the id with a later time, as if the decider's clock were behind. An id loses its mark."""
+    return f"{int(txn[:8], 16) + minutes * 60000 // 2**16:08x}{txn[8:]}"
 
 
 def take_copy(node):
@@ -154,10 +159,10 @@ def an_operator_declares_a_snapshot(node):
     assert history(node.start()) == ("copy", False) and decision(node, unheard) == "unknown"
     after = replication_id(node)
     assert len(after) == 40 and after[:32] == before[:32] and after != before, (before, after)
-    ahead = f"{int(unheard[:8], 16) + 300:08x}{unheard[8:]}"  # by five hours, as if the snapshot's clock were behind
-    assert decision(node, ahead) == "unknown"
-    node.redis.execute_command("DW.ABORT", ahead, "ACCEPTRISK")
-    assert decision(node, ahead) == "unknown"
+    later = ahead(unheard, 5 * 60)
+    assert decision(node, later) == "unknown"
+    node.redis.execute_command("DW.ABORT", later, "ACCEPTRISK")
+    assert decision(node, later) == "unknown"
     await_("a new transaction to need no operator", lambda: decision(node, node.call("DW.TOKEN")) == "aborted")
 
     def prepared_before_a_declaration():
@@ -172,6 +177,57 @@ def an_operator_declares_a_snapshot(node):
     says(refusal(node.redis, "DW.COMMIT", txn), "prepared resolve")
     dabbawal("prepared", "resolve", node.resp, txn, "commit", "--force")
     assert decision(node, txn) == "committed" and node.redis.get("k") == b"1"
+
+
+def a_late_prepare_cannot_contradict_a_lost_abort(old, new):
+    """The caller prepares the decider last, on a connection that survives the promotion. The new primary's clock is behind its own."""
+    def own_id():
+        return ahead(old.call("DW.TOKEN"), 10)
+
+    def try_prepare(client, txn, *options):
+        client.send("MULTI", ("SET", txn, 1), ("DW.PREPARE", txn, *options, "ACCEPTRISK"))
+        return [client.raw() for _ in range(3)][-1].decode()
+
+    prepared = "*1\r\n+OK\r\n"
+    old.start("--mode", "async")
+    new.start("--mode", "async", "--primary", old.listen)
+    new.await_lsn("applied_lsn", old.set("k", 1))
+    router = Router(old.processes, old, new).start()
+    as_decider = ("DECIDER", old.status()["cluster_id"], 0, 2)
+    callers = [(server, server.connect(), own_id(), own_id(), own_id()) for server in (new, router, router)]
+    before = {re.search(r"master_replid:(\w+)", client.call("INFO", "replication"))[1] for _, client, *_ in callers}
+    dabbawal("follow", new.resp, free_ports(1)[0])
+    await_("the follower to be cut off", lambda: not any(f["state"] == "streaming" for f in old.status()["followers"]))
+    for _, _, late, *_ in callers:
+        assert decision(old, late) == "aborted"
+    kill_and_promote(old, new, force=True)
+    router.await_primary(new)
+    callers[-1][1].call("UNSUBSCRIBE")  # from here on, the router passes this connection's bytes on without parsing them
+
+    for server, client, late, other, next_one in callers:
+        assert try_prepare(client, new.call("DW.TOKEN"), *as_decider) == prepared
+        assert try_prepare(client, other, "DECIDER", "ab" * 16, 1, 2) == prepared
+        says(try_prepare(client, late, *as_decider), "-STALE ", "lost history", "(reason=id-time)")
+        assert client.file.read()[:12] in (b"", b"-UNAVAILABLE"), "the connection must be closed"
+        assert replication_id(server) not in before and late not in [entry["id"] for entry in listed(new)]
+        assert try_prepare(server.connect(), next_one, *as_decider) == prepared
+
+
+def a_router_closes_old_connections_when_the_primary_returns_as_a_copy_of_an_earlier_term(node):
+    node.start("--mode", "async")
+    take_copy(node)
+    dabbawal("declare-copy", node.resp)
+    dabbawal("declare-copy", node.resp)
+    router = Router(node.processes, node).start()
+    client, late = router.connect(), ahead(node.call("DW.TOKEN"), 10)
+    client.call("PING")
+    lose(node)
+    shutil.move(f"{node.dir}.copy", node.dir)
+    node.start()
+    await_("the router to see the copy", lambda: router.node(node)["epoch"] == node.status()["epoch"])
+    client.send("MULTI", "SET k 1", ("DW.PREPARE", late, "DECIDER", node.status()["cluster_id"], 0, 2, "ACCEPTRISK"), "PING")
+    replies = client.file.read().decode().split("\r\n")
+    assert replies[2].startswith("-STALE ") and replies[3:] == ["+PONG", ""] and not listed(node), replies
 
 
 def transactions_finish_once_the_policy_of_a_lost_site_is_removed(a, b, far):
@@ -193,4 +249,5 @@ def transactions_finish_once_the_policy_of_a_lost_site_is_removed(a, b, far):
 play(a_cluster_that_starts_from_a_copy_knows_it_on_every_node, members_recover_from_the_copy_of_a_follower,
      a_copy_that_has_caught_up_is_complete,
      a_copy_that_ran_as_the_primary_cannot_vouch_for_an_election, an_operator_declares_a_snapshot,
+     a_late_prepare_cannot_contradict_a_lost_abort, a_router_closes_old_connections_when_the_primary_returns_as_a_copy_of_an_earlier_term,
      transactions_finish_once_the_policy_of_a_lost_site_is_removed)

@@ -48,17 +48,20 @@ static bool number(const struct cmd *cmd, size_t i, unsigned long long max, unsi
 }
 
 static enum handled cmd_dw_routed(struct conn *c, const struct cmd *cmd) {
-  unsigned long long lsn;
+  unsigned long long lsn, gap_epoch = c->gap_epoch;
   if (!number(cmd, 1, INT64_MAX, &lsn)) {
     conn_error(c, NOT_AN_INTEGER);
     return HANDLED;
   }
-  if (cmd->argc > 2 && (cmd->argc > 3 || !cmd_is(cmd, 2, "REPEATS"))) {
+  const bool repeats = cmd->argc > 2 && cmd_is(cmd, 2, "REPEATS");
+  const size_t i = repeats ? 3 : 2;
+  if (cmd->argc > i && (cmd->argc != i + 2 || !cmd_is(cmd, i, "GAP") || !number(cmd, i + 1, INT64_MAX, &gap_epoch))) {
     conn_error(c, SYNTAX_ERROR);
     return HANDLED;
   }
   c->routed = c->write_stream.stops_at_refusal = true;
-  c->repeats = cmd->argc > 2;
+  c->repeats = repeats;
+  c->gap_epoch = gap_epoch;
   c->last_lsn = lsn;
   return reply_ok(c, cmd);
 }
@@ -387,7 +390,7 @@ static enum handled cmd_wait(struct conn *c, const struct cmd *cmd) {
 static struct cmd_spec specs[] = {
     COMMAND("wait", 3, 0, ANY_USER, cmd_wait, NULL, NO_KEY, "generic", "numreplicas timeout", "Waits until the given number of followers have this connection's writes, or until the timeout (in milliseconds) ends. Returns how many followers have the writes. Inside MULTI, it does not wait.", SAME),
     COMMAND("dw.lsn", 1, CMD_PIPELINE, ANY_USER, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "Returns the log sequence number (LSN) of this connection's last write.", "Not in Redis."),
-    COMMAND("dw.routed", -2, CMD_BAD_MULTI, ANYBODY, cmd_dw_routed, NULL, NO_KEY, "dabbawal", "lsn [REPEATS]", "Used by `dabbawal-router`. Sets the LSN of this connection's last write, and extends the protocol: `@lsn` precedes the reply to a write, and an error that a retry may overcome starts with `!` and ends the connection. With REPEATS, that includes OVERLOADED.", "Not in Redis."),
+    COMMAND("dw.routed", -2, CMD_BAD_MULTI, ANYBODY, cmd_dw_routed, NULL, NO_KEY, "dabbawal", "lsn [REPEATS] [GAP epoch]", "Used by `dabbawal-router`. Sets the LSN of this connection's last write, and extends the protocol: `@lsn` precedes the reply to a write, and an error that a retry may overcome starts with `!` and ends the connection. With REPEATS, that includes OVERLOADED. GAP gives `dw_gap_epoch` as it was when the router's client connected.", "Not in Redis."),
     COMMAND("dw.read", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_read, NULL, NO_KEY, "dabbawal", "level [WAIT ms]", "Sets the consistency level for this connection's reads: `EVENTUAL`, `BOUNDED ms`, `SESSION lsn`, `STRONG`, `SETTLED` or `DEFAULT`. WAIT sets how long a read may wait for the node to reach that level.", "Not in Redis."),
     COMMAND("dw.mode", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [REGIONS r] [level] [OS | DISK] [TIMEOUT ms]", "Sets what this connection's writes wait for before they are acknowledged. The mode is `ASYNC`, `SEMISYNC n`, `SYNC n` or `DEFAULT`, where n is a number of followers. `REGIONS r` makes `SYNC n` also wait for voters in r other regions, from 1 to 7. In place of the mode, it selects sync mode with the cluster's number of followers. The level is the state that a write must reach on those followers: `RECEIVED`, `DURABLE` or `APPLIED`. On a node in async mode, `DEFAULT` with a level selects sync mode. DISK waits for an fsync on the primary, and OS only for the write to the operating system.", "Not in Redis."),
     COMMAND("dw.bulk", 1, CMD_BAD_MULTI, ANY_USER, cmd_dw_bulk, NULL, NO_KEY, "dabbawal", "", "Marks this connection's writes as bulk work, until `RESET`. Under overload or a rate limit they yield to other writes, and wait instead of being refused.", "Not in Redis."),

@@ -138,7 +138,7 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   add(b, "dw_epoch:%llu\r\ndw_commit_lsn:%llu\r\ndw_applied_lsn:%llu\r\ndw_durable_lsn:%llu\r\ndw_degraded:%d\r\n",
       (unsigned long long)s->epoch, (unsigned long long)s->commit_lsn, (unsigned long long)s->applied_lsn,
       (unsigned long long)s->durable_lsn, s->degraded);
-  /* dw_commit_across reads both of these, and the router reads the second. */
+  /* dw_commit_across and the router read these. */
   add(b, "dw_gap_epoch:%llu\r\ndw_id_time_ms:%llu\r\n", (unsigned long long)gap_epoch,
       (unsigned long long)cluster_time_for_id_ms(c->s->e));
   if (s->staleness_ms == UINT64_MAX)

@@ -3,6 +3,9 @@
 
 #include <stdlib.h>
 
+#include "engine/prepared/id_mark.h"
+#include "engine/role/history.h"
+#include "engine/txn/token_internal.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/format_upgrade.h"
@@ -73,6 +76,7 @@ struct two_phase_job *two_phase_parse_prepare(struct conn *c, const struct cmd *
   if (!t) return NULL;
   const dw_prepare_options *o = &t->options;
   t->prepares = true;
+  t->gap_epoch = c->gap_epoch;
   for (size_t i = 2, n; i < cmd->argc; i += n)
     if (!(n = parse_option(cmd, i, t)))
       return refuse(c, t, "ERR",
@@ -86,6 +90,18 @@ struct two_phase_job *two_phase_parse_prepare(struct conn *c, const struct cmd *
   return refuse(c, t, "NOPERM", needs_credentials);
 }
 
+/* A client that prepares the decider last learns of lost history only when it connects again, so it must do that. This
+ * check runs in log order, so no gap can come between it and the prepare. */
+static int check_connection(dw_engine *e, struct two_phase_job *t) {
+  if (!t->options.decider || t->options.participant) return DW_OK;
+  const uint64_t gap_epoch = history_get(e).gap_epoch;
+  if (gap_epoch == t->gap_epoch || (gap_epoch && id_is_marked(&t->step.id, gap_epoch))) return DW_OK;
+  t->is_old_connection = true;
+  return token_fail_stale("nothing was prepared: this cluster has lost history since the connection was opened, so the "
+                          "transaction may already have a decision; abort it on the other participants, connect again "
+                          "and use a new id");
+}
+
 /* A scan locks its whole database, whatever its pattern. */
 static bool may_lock(const void *user, const dw_lock *l) {
   if (l->is_range) return user_may_every_key(user, PERM_READ) || user_may_every_key(user, PERM_WRITE);
@@ -97,7 +113,8 @@ int two_phase_run_prepare(struct job *j, struct key_command *e) {
   const dw_prepare_options *o = &j->two_phase->options;
   int rc = two_phase_check_credentials(write_view_engine(e->log), o->credentials, o->remotes);
   if (rc) return dw_fail_prefix(rc, "nothing was prepared");
-  rc = write_view_prepare(e->log, &j->two_phase->step.id, o);
+  rc = check_connection(write_view_engine(e->log), j->two_phase);
+  if (rc == DW_OK) rc = write_view_prepare(e->log, &j->two_phase->step.id, o);
   if (rc == DW_OK) rc = job_run(j, e);
   if (rc == DW_OK && user_is(j->user) && !prepare_reads_only(e->log, may_lock, user_is(j->user)))
     return dw_fail(DW_INVALID,
@@ -135,6 +152,7 @@ static void audit_refusal(const struct conn *c, enum prepared_action action, con
 void two_phase_set_reply(struct pending_write *p) {
   const struct two_phase_job *t = p->job->two_phase;
   p->job->lost = false; /* EXEC's null reply could be mistaken for success */
+  p->c->leave |= t->is_old_connection;
   if (t->denied && p->rc == DW_INVALID) {
     audit_refusal(p->c, t->step.action, "another user has prepared the transaction");
     p->rc = DW_OK;

@@ -16,6 +16,8 @@ struct two_phase_job {
   char remotes[DW_LINK_REMOTES_BYTES], user[DW_LINK_NAME_BYTES], credentials[DW_LINK_NAME_BYTES];
   uint32_t user_id; /* for the step's check of the owner */
   bool denied;
+  uint64_t gap_epoch;     /* of a prepare's connection */
+  bool is_old_connection; /* the prepare was refused, because the connection is older than the gap */
 };
 
 /* Parses DW.PREPARE. Returns NULL after it has sent an error. */
