@@ -26,10 +26,10 @@
 
 #include "engine/core/engine.h"
 #include "replication/server/resp/accept.h"
+#include "replication/server/resp/admin/backup_commands.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/blocking/blocking.h"
 #include "replication/server/resp/clients.h"
-#include "replication/server/resp/commands/backup.h"
 #include "replication/server/resp/commands/watch.h"
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/dispatch.h"

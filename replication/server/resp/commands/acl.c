@@ -3,15 +3,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/command_catalog.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/dispatch.h"
-#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
-#include "replication/server/resp/work.h"
 #include "replication/server/users/acl_rules.h"
 #include "replication/server/users/user_update.h"
 #include "wal/base/status.h"
@@ -161,59 +160,62 @@ static enum handled acl_cat(struct conn *c, const struct cmd *cmd) {
 
 #define CHANGE_BYTES_MAX 65536u
 
-struct user_change_work {
-  struct work w;
-  struct users *users;
-  struct job *job; /* an owned copy of the command */
+struct request {
   bool deletes;
   struct user_change change;
   char by[USER_NAME_BYTES]; /* the name of the requesting user, copied because the change may delete that user */
-  int rc;
-  struct dw_message error;
 };
 
-static bool user_change_run(struct work *w) {
-  struct user_change_work *k = (struct user_change_work *)w;
-  k->rc = k->deletes ? users_delete(k->users, &k->change) : users_set(k->users, &k->change);
-  if (k->rc) k->error = dw_error_keep();
-  return false;
+static int prepare_change(struct admin_call *call) {
+  const struct cmd *cmd = &call->cmd;
+  const struct login *login = &call->c->access.login;
+  struct request *k = call->state;
+  k->deletes = cmd_is(cmd, 1, "deluser");
+  k->change = (struct user_change){
+      .count = cmd->argc - 2, .word = cmd->argv + 2, .bytes = cmd->argl + 2, .by = login->by, .commands = catalog()};
+  snprintf(k->by, sizeof k->by, "%s", login_name(login));
+  return DW_OK;
+}
+
+static int change_users(struct admin_call *call) {
+  struct request *k = call->state;
+  return (k->deletes ? users_delete : users_set)(call->options->users, &k->change);
 }
 
 /* Writes the audit record. It shows the result of the rules and never the rules themselves, because a mistyped rule
  * may be a password. */
-static void record_change(const struct user_change_work *k) {
+static void record_change(const struct admin_call *call, const struct request *k) {
   char what[PATTERNS_BYTES + COMMAND_RULES_BYTES];
   const struct buf *told = &k->change.told;
-  const bool may_be_applied = told->len && (k->rc == DW_OK || k->change.lsn);
-  snprintf(what, sizeof what, "acl|%s%s%.*s", k->deletes ? "deluser" : "setuser", may_be_applied ? " " : "",
-           may_be_applied ? (int)told->len : 0, may_be_applied ? (const char *)told->data : "");
-  auth_audit(k->w.c, (struct audit_event){
-                         .event = may_be_applied ? "user" : "command",
-                         .user = *k->by ? k->by : NULL,
-                         .what = what,
-                         .why = !k->rc           ? NULL
-                                : may_be_applied ? "the change to the users is in doubt: it may or may not be committed"
-                                                 : "the change to the users failed and was not applied"});
+  const bool may_be_applied = told->len && (call->rc == DW_OK || k->change.lsn);
+  snprintf(what, sizeof what, "%s%s%.*s", call->name, may_be_applied ? " " : "", may_be_applied ? (int)told->len : 0,
+           may_be_applied ? (const char *)told->data : "");
+  auth_audit(call->c,
+             (struct audit_event){.event = may_be_applied ? "user" : "command",
+                                  .user = *k->by ? k->by : NULL,
+                                  .what = what,
+                                  .why = !call->rc ? NULL
+                                         : may_be_applied
+                                             ? "the change to the users is in doubt: it may or may not be committed"
+                                             : "the change to the users failed and was not applied"});
 }
 
-static void user_change_after(struct work *w) {
-  struct user_change_work *k = (struct user_change_work *)w;
-  record_change(k);
-  conn_wrote(w->c, k->change.lsn);
-  if (k->rc)
-    reply_rc(w->c, k->rc, &k->error);
-  else if (k->deletes)
-    resp_int(&w->c->output.buf, (long long)k->change.deleted);
-  else
-    resp_simple(&w->c->output.buf, "OK");
-  for (size_t i = 0; i < k->change.count; i++) explicit_bzero((void *)(uintptr_t)k->change.word[i], k->change.bytes[i]);
+static void finish_change(struct admin_call *call) {
+  struct request *k = call->state;
+  record_change(call, k);
+  conn_wrote(call->c, k->change.lsn); /* also if it is in doubt */
+  if (k->deletes && call->rc == DW_OK) resp_int(&call->reply, (long long)k->change.deleted);
   buf_free(&k->change.told);
-  job_free(k->job);
-  free(k);
 }
 
-/* Returns false if an error has been sent. */
-static bool may_change(struct conn *c, const struct cmd *cmd) {
+ADMIN_COMMAND(start_change) = {.parse = prepare_change,
+                               .run = change_users,
+                               .finish = finish_change,
+                               .state_bytes = sizeof(struct request),
+                               .writes = true,
+                               .not_started = "no user was changed"};
+
+static enum handled acl_change(struct conn *c, const struct cmd *cmd) {
   if (c->txn.open)
     conn_error(c, "ERR ACL SETUSER and ACL DELUSER are not allowed inside MULTI");
   else if (!c->s->opt.users)
@@ -224,28 +226,7 @@ static bool may_change(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "ERR ACL SETUSER and ACL DELUSER accept at most %u arguments and %u bytes; no user was changed",
                CHANGE_WORDS_MAX, CHANGE_BYTES_MAX);
   else
-    return true;
-  return false;
-}
-
-static enum handled acl_change(struct conn *c, const struct cmd *cmd) {
-  if (!may_change(c, cmd)) return HANDLED;
-  struct user_change_work *k = calloc(1, sizeof *k);
-  if (!k || !(k->job = job_copy(cmd))) {
-    free(k);
-    conn_error(c, "OOM out of memory; no user was changed");
-    return HANDLED;
-  }
-  k->w = (struct work){.run = user_change_run, .after = user_change_after, .writes = true};
-  k->users = c->s->opt.users;
-  k->deletes = cmd_is(cmd, 1, "deluser");
-  k->change = (struct user_change){.count = cmd->argc - 2,
-                                   .word = k->job->argv + 2,
-                                   .bytes = k->job->argl + 2,
-                                   .by = c->access.login.by,
-                                   .commands = catalog()};
-  snprintf(k->by, sizeof k->by, "%s", login_name(&c->access.login));
-  work_start(c, &k->w);
+    return start_change(c, cmd);
   return HANDLED;
 }
 

@@ -9,12 +9,12 @@
 
 #include "engine/core/engine.h"
 #include "replication/server/config/config_live.h"
+#include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/protocol/glob.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/stats.h"
-#include "replication/server/resp/work.h"
 #include "wal/base/status.h"
 
 #define SLOWLOG_MAX_LEN_LIMIT 10000
@@ -218,47 +218,24 @@ static enum handled dw_config_change(struct conn *c, const struct cmd *cmd) {
   return change(c, all, count) ? reply_ok(c, cmd) : HANDLED;
 }
 
-/* A reload reads a file, so it runs on a worker thread that is reserved for administrative commands. */
-struct reload_work {
-  struct work w;
-  struct live_config *live_config;
-  struct live_config_requester who;
-  int rc;
-  struct dw_message why;
-  char said[3 + LIVE_CONFIG_SUMMARY_BYTES];
-};
-
-static bool reload_run(struct work *w) {
-  struct reload_work *k = (struct reload_work *)w;
-  k->rc = live_config_reload(k->live_config, &k->who, k->said + 3);
-  if (k->rc) k->why = dw_error_keep();
-  return false;
+static int prepare_reload(struct admin_call *call) {
+  *(struct live_config_requester *)call->state = requester_of(call->c);
+  return is_daemon(call->c) ? DW_OK : ADMIN_REPLIED;
 }
 
-static void reload_after(struct work *w) {
-  struct reload_work *k = (struct reload_work *)w;
-  if (k->rc)
-    conn_error(w->c, "ERR %s", k->why.text);
-  else
-    resp_simple(&w->c->output.buf, k->said);
-  free(k);
+static int reload(struct admin_call *call) {
+  char summary[LIVE_CONFIG_SUMMARY_BYTES] = "";
+  const int rc = live_config_reload(call->options->live_config, call->state, summary);
+  snprintf(call->ok, sizeof call->ok, "OK %s", summary);
+  return rc;
 }
 
-static enum handled dw_config_reload(struct conn *c, const struct cmd *cmd) {
-  (void)cmd;
-  if (!is_daemon(c)) return HANDLED;
-  struct reload_work *k = malloc(sizeof *k);
-  if (!k) {
-    conn_error(c, "OOM out of memory; the configuration file was not reloaded");
-    return HANDLED;
-  }
-  *k = (struct reload_work){.w = {.run = reload_run, .after = reload_after, .operators = true},
-                            .live_config = c->s->opt.live_config,
-                            .who = requester_of(c),
-                            .said = "OK "};
-  work_start(c, &k->w);
-  return HANDLED;
-}
+ADMIN_COMMAND(dw_config_reload) = {.parse = prepare_reload,
+                                   .run = reload,
+                                   .state_bytes = sizeof(struct live_config_requester),
+                                   .operators = true,
+                                   .error_words = {{ANY_ERROR, "ERR"}},
+                                   .not_started = "the configuration file was not reloaded"};
 
 static const struct subcommand dw_config_subs[] = {
     {"show", 2, PERM_MONITOR, dw_config_show, "",

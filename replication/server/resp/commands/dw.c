@@ -9,13 +9,13 @@
 #include "engine/txn/reservations.h"
 #include "replication/failover/status.h"
 #include "replication/server/drill/drill.h"
+#include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/pipeline_reads.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
-#include "replication/server/resp/work.h"
 #include "replication/server/status/clients_json.h"
 #include "replication/server/status/data_checksum.h"
 #include "replication/server/status/findings.h"
@@ -194,52 +194,24 @@ static enum handled cmd_dw_status(struct conn *c, const struct cmd *cmd) {
 
 /* ---- DW.CHECKSUM: records, applied LSN, XXH3-128 over all records in key order ------------------------------ */
 
-struct checksum_work {
-  struct work w;
-  dw_read_options ro;
-  uint64_t records;
-  dw_lsn lsn;
-  struct hash128 hash;
-  int rc;
-  struct dw_message error;
-};
-
-static bool checksum_run(struct work *w) {
-  struct checksum_work *k = (struct checksum_work *)w;
-  k->rc = records_hash(w->e, &k->ro, &w->cancel, &k->records, &k->lsn, &k->hash);
-  if (k->rc) k->error = dw_error_keep();
-  return false;
+static int checksum(struct admin_call *call) {
+  uint64_t records = 0;
+  dw_lsn lsn = 0;
+  struct hash128 hash = {0};
+  char hex[33];
+  const int rc = records_hash(call->e, &call->read, &call->work.cancel, &records, &lsn, &hash);
+  if (rc) return rc;
+  hash128_hex(&hash, hex);
+  resp_array(&call->reply, 3);
+  resp_int(&call->reply, (long long)records);
+  resp_int(&call->reply, (long long)lsn);
+  return resp_bulk_str(&call->reply, hex);
 }
-
-static void checksum_after(struct work *w) {
-  struct checksum_work *k = (struct checksum_work *)w;
-  if (k->rc) {
-    reply_rc(w->c, k->rc, &k->error);
-  } else {
-    char hex[33];
-    hash128_hex(&k->hash, hex);
-    resp_array(&w->c->output.buf, 3);
-    resp_int(&w->c->output.buf, (long long)k->records);
-    resp_int(&w->c->output.buf, (long long)k->lsn);
-    resp_bulk_str(&w->c->output.buf, hex);
-  }
-  free(k);
-}
+ADMIN_COMMAND(start_checksum) = {.run = checksum, .not_started = "cannot run DW.CHECKSUM"};
 
 static enum handled cmd_dw_checksum(struct conn *c, const struct cmd *cmd) {
   enum handled h;
-  (void)cmd;
-  if (!may_count(c, &h)) return h;
-  struct checksum_work *k = calloc(1, sizeof *k);
-  if (!k) {
-    conn_error(c, "OOM out of memory; cannot run DW.CHECKSUM");
-    return HANDLED;
-  }
-  k->w.run = checksum_run;
-  k->w.after = checksum_after;
-  k->ro = read_now(c);
-  work_start(c, &k->w);
-  return HANDLED;
+  return may_count(c, &h) ? start_checksum(c, cmd) : h;
 }
 
 static enum handled cmd_dw_booked(struct conn *c, const struct cmd *cmd) {
@@ -276,55 +248,37 @@ static enum handled cmd_dw_booked(struct conn *c, const struct cmd *cmd) {
 #define WAIT_SLICE_MS 50u
 #define WAIT_DEFAULT_MS 10000u
 
-struct wait_work {
-  struct work w;
-  dw_write_options wo;
+struct awaited {
   dw_lsn lsn;
   uint64_t deadline_ns;
-  int rc;
-  struct dw_message error;
 };
 
-/* In slices, so that the server can end and more clients than threads can wait. */
-static bool wait_run(struct work *w) {
-  struct wait_work *k = (struct wait_work *)w;
-  uint64_t now = server_now_ns(), left_ms = k->deadline_ns > now ? (k->deadline_ns - now) / 1000000u : 0;
-  k->wo.timeout_ms = left_ms >= WAIT_SLICE_MS ? WAIT_SLICE_MS : (uint32_t)left_ms + 1;
-  k->rc = dw_wait(w->e, k->lsn, &k->wo);
-  if (k->rc) k->error = dw_error_keep();
-  return k->rc == DW_TIMEOUT && server_now_ns() < k->deadline_ns;
-}
-
-static void wait_after(struct work *w) {
-  struct wait_work *k = (struct wait_work *)w;
-  if (k->rc)
-    reply_outcome(w->c, k->rc, &k->error);
-  else
-    resp_simple(&w->c->output.buf, "OK");
-  free(k);
-}
-
-static enum handled cmd_dw_wait(struct conn *c, const struct cmd *cmd) {
+static int parse_wait(struct admin_call *call) {
+  const struct cmd *cmd = &call->cmd;
   unsigned long long lsn, ms = 0;
-  if (cmd->argc > 3 || !number(cmd, 1, INT64_MAX, &lsn) || (cmd->argc == 3 && !number(cmd, 2, 86400000, &ms))) {
-    conn_error(c, "ERR usage: DW.WAIT lsn [ms]");
-    return HANDLED;
-  }
-  struct wait_work *k = calloc(1, sizeof *k);
-  if (!k) {
-    conn_error(c, "OOM out of memory; DW.WAIT did not check whether the write is committed");
-    return HANDLED;
-  }
-  if (!ms) ms = c->write.timeout_ms ? c->write.timeout_ms : WAIT_DEFAULT_MS;
-  k->w.run = wait_run;
-  k->w.after = wait_after;
-  k->w.waits = true;
-  k->wo = c->write;
-  k->lsn = lsn;
-  k->deadline_ns = server_now_ns() + ms * 1000000u;
-  work_start(c, &k->w);
-  return HANDLED;
+  if (cmd->argc > 3 || !number(cmd, 1, INT64_MAX, &lsn) || (cmd->argc == 3 && !number(cmd, 2, 86400000, &ms)))
+    return dw_fail(DW_INVALID, "usage: DW.WAIT lsn [ms]");
+  if (!ms) ms = call->write.timeout_ms ? call->write.timeout_ms : WAIT_DEFAULT_MS;
+  *(struct awaited *)call->state = (struct awaited){lsn, server_now_ns() + ms * 1000000u};
+  return DW_OK;
 }
+
+/* In slices, so that the server can end and more clients than threads can wait. */
+static int wait_run(struct admin_call *call) {
+  const struct awaited *k = call->state;
+  uint64_t now = server_now_ns(), left_ms = k->deadline_ns > now ? (k->deadline_ns - now) / 1000000u : 0;
+  call->write.timeout_ms = left_ms >= WAIT_SLICE_MS ? WAIT_SLICE_MS : (uint32_t)left_ms + 1;
+  const int rc = dw_wait(call->e, k->lsn, &call->write);
+  call->again = rc == DW_TIMEOUT && server_now_ns() < k->deadline_ns;
+  return rc;
+}
+
+ADMIN_COMMAND(cmd_dw_wait) = {.parse = parse_wait,
+                              .run = wait_run,
+                              .state_bytes = sizeof(struct awaited),
+                              .waits = true,
+                              .reply_error = reply_outcome,
+                              .not_started = "DW.WAIT did not check whether the write is committed"};
 
 /* ---- WAIT replicas ms: how many followers have this connection's last write ---------------------------------- */
 

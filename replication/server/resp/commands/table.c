@@ -3,48 +3,20 @@
 
 #include "replication/server/resp/command.h"
 
-extern const struct command_list read_commands, string_commands, key_commands, scan_commands, object_commands,
-    txn_commands, session_commands, client_commands, help_commands, config_commands, info_and_role_commands,
-    stats_commands, pubsub_commands, sentinel_commands, dw_commands, token_commands, idempotency_commands,
-    admin_commands, script_commands;
-extern const struct command_list audit_commands, expire_commands, database_commands, backup_commands, acl_commands;
-extern const struct command_list encryption_commands;
-extern const struct command_list hold_commands, member_commands, drill_commands, feed_commands;
-extern const struct command_list hash_commands, set_commands, map_commands;
-extern const struct command_list list_commands, list_pop_commands, blocking_pop_commands;
-extern const struct command_list zset_commands, zset_range_commands, zset_combine_commands, sort_commands;
-extern const struct command_list stream_commands, stream_read_commands, stream_pending_commands, stream_admin_commands;
-extern const struct command_list bit_commands, lcs_commands;
-extern const struct command_list digest_commands;
-extern const struct command_list conflict_commands;
-extern const struct command_list link_commands;
-extern const struct command_list two_phase_commands;
-extern const struct command_list dump_commands;
-extern const struct command_list policy_commands;
-extern const struct command_list erasure_commands;
-extern const struct command_list residency_commands;
-extern const struct command_list compliance_commands;
-extern const struct command_list merge_rule_commands;
-static const struct command_list *const lists[] = {
-    &read_commands,         &string_commands,       &key_commands,
-    &expire_commands,       &database_commands,     &scan_commands,
-    &object_commands,       &txn_commands,          &script_commands,
-    &session_commands,      &client_commands,       &help_commands,
-    &config_commands,       &acl_commands,          &info_and_role_commands,
-    &stats_commands,        &pubsub_commands,       &sentinel_commands,
-    &dw_commands,           &token_commands,        &idempotency_commands,
-    &two_phase_commands,    &admin_commands,        &audit_commands,
-    &backup_commands,       &encryption_commands,   &hold_commands,
-    &member_commands,       &policy_commands,       &erasure_commands,
-    &residency_commands,    &compliance_commands,   &drill_commands,
-    &bit_commands,          &lcs_commands,          &hash_commands,
-    &set_commands,          &map_commands,          &list_commands,
-    &list_pop_commands,     &blocking_pop_commands, &zset_commands,
-    &zset_range_commands,   &zset_combine_commands, &sort_commands,
-    &stream_commands,       &stream_read_commands,  &stream_pending_commands,
-    &stream_admin_commands, &dump_commands,         &feed_commands,
-    &digest_commands,       &merge_rule_commands,   &conflict_commands,
-    &link_commands};
+/* Each word names the COMMAND_LIST of one file. COMMAND and the reference show them in this order. */
+/* clang-format off */
+#define LISTS(X) \
+  X(read) X(string) X(key) X(expire) X(database) X(scan) X(object) X(txn) X(script) X(session) X(client) X(help) \
+  X(config) X(acl) X(info_and_role) X(stats) X(pubsub) X(sentinel) X(dw) X(token) X(idempotency) X(two_phase) \
+  X(admin) X(audit) X(backup) X(encryption) X(hold) X(member) X(policy) X(erasure) X(residency) X(compliance) \
+  X(drill) X(bit) X(lcs) X(hash) X(set) X(map) X(list) X(list_pop) X(blocking_pop) X(zset) X(zset_range) \
+  X(zset_combine) X(sort) X(stream) X(stream_read) X(stream_pending) X(stream_admin) X(dump) X(feed) X(digest) \
+  X(merge_rule) X(conflict) X(link)
+/* clang-format on */
+#define DECLARE(name) extern const struct command_list name##_commands;
+#define ADDRESS(name) &name##_commands,
+LISTS(DECLARE)
+static const struct command_list *const lists[] = {LISTS(ADDRESS)};
 
 /* A hash table with open addressing. The hash covers the length and the first 16 letters of the name. */
 #define SLOTS 1024u

@@ -1,59 +1,18 @@
 /* The subcommands of DW.FEED for named consumers. They wait for a commit or the disk, so they run on a worker. */
 #include <stdio.h>
-#include <stdlib.h>
 
-#include "replication/server/resp/acl_check.h"
+#include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/conn.h"
-#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/feed/feed_commands.h"
-#include "replication/server/resp/work.h"
 #include "replication/server/status/consumer_status.h"
-#include "wal/base/status.h"
 
-enum action { CREATE, ACK, REMOVE };
-
-struct consumer_work {
-  struct work w;
-  enum action action;
+struct change {
   char name[DW_CONSUMER_NAME_BYTES];
   dw_position position;
   dw_consumer_options options;
-  dw_write_options write;
-  int rc;
-  struct dw_message why;
 };
 
-static bool change_run(struct work *w) {
-  struct consumer_work *k = (struct consumer_work *)w;
-  k->rc = k->action == CREATE ? dw_consumer_create(w->e, &k->write, k->name, &k->options)
-          : k->action == ACK  ? dw_consumer_ack(w->e, &k->write, k->name, &k->position)
-                              : dw_consumer_remove(w->e, &k->write, k->name);
-  if (k->rc) k->why = dw_error_keep();
-  return false;
-}
-
-/* Acknowledgements are not audited, because they are routine and frequent. */
-static void audit(struct conn *c, const struct consumer_work *k, const char *failure) {
-  char what[COMMAND_NAME_BYTES + DW_CONSUMER_NAME_BYTES];
-  if (k->action == ACK) return;
-  snprintf(what, sizeof what, "dw.feed|%s %s", k->action == CREATE ? "create" : "remove", k->name);
-  auth_audit(c, (struct audit_event){.event = "command", .what = what, .why = failure});
-}
-
-static void change_after(struct work *w) {
-  struct consumer_work *k = (struct consumer_work *)w;
-  struct conn *c = w->c;
-  audit(c, k, k->rc ? k->why.text : NULL);
-  if (k->rc == DW_NOT_FOUND)
-    conn_error(c, "NOCONSUMER %s", k->why.text);
-  else if (k->rc == DW_DIVERGED)
-    conn_error(c, "DROPPED %s", k->why.text);
-  else
-    reply_change(c, k->rc, &k->why);
-  free(k);
-}
-
-static bool parse_create(struct conn *c, const struct cmd *cmd, struct consumer_work *k) {
+static bool parse_options(struct conn *c, const struct cmd *cmd, struct change *k) {
   dw_consumer_options *o = &k->options;
   for (size_t i = 3; i < cmd->argc; i++) {
     const bool has_start = o->from || o->snapshot, has_value = i + 1 < cmd->argc;
@@ -88,94 +47,65 @@ static bool may_acknowledge(struct conn *c, const char *name) {
   return false;
 }
 
-static bool parse(struct conn *c, const struct cmd *cmd, struct consumer_work *k) {
-  if (!feed_name_argument(c, cmd, 2, k->name)) return false;
-  if (k->action == ACK) return may_acknowledge(c, k->name) && feed_position_argument(c, cmd, 3, &k->position);
-  return k->action == REMOVE || parse_create(c, cmd, k);
+static int parse(struct admin_call *call) {
+  const struct cmd *cmd = &call->cmd;
+  struct change *k = call->state;
+  struct conn *c = call->c;
+  if (!feed_name_argument(c, cmd, 2, k->name)) return ADMIN_REPLIED;
+  if (!cmd_is(cmd, 1, "ACK")) return parse_options(c, cmd, k) ? DW_OK : ADMIN_REPLIED;
+  return may_acknowledge(c, k->name) && feed_position_argument(c, cmd, 3, &k->position) ? DW_OK : ADMIN_REPLIED;
 }
 
-static enum handled change(struct conn *c, const struct cmd *cmd, enum action action) {
-  struct consumer_work *k = calloc(1, sizeof *k);
-  if (!k) {
-    conn_error(c, "OOM out of memory; the consumer was not changed");
-    return HANDLED;
-  }
-  k->w = (struct work){.run = change_run, .after = change_after, .operators = action != ACK, .writes = true};
-  k->action = action;
-  k->write = c->write;
-  if (parse(c, cmd, k)) {
-    work_start(c, &k->w);
-  } else {
-    audit(c, k, "the command failed");
-    free(k);
-  }
-  return HANDLED;
+static int change(struct admin_call *call) {
+  const struct change *k = call->state;
+  if (cmd_is(&call->cmd, 1, "CREATE")) return dw_consumer_create(call->e, &call->write, k->name, &k->options);
+  if (cmd_is(&call->cmd, 1, "ACK")) return dw_consumer_ack(call->e, &call->write, k->name, &k->position);
+  return dw_consumer_remove(call->e, &call->write, k->name);
 }
 
-enum handled consumer_create_command(struct conn *c, const struct cmd *cmd) {
-  return change(c, cmd, CREATE);
+static void audit(struct admin_call *call) {
+  char what[COMMAND_NAME_BYTES + DW_CONSUMER_NAME_BYTES];
+  snprintf(what, sizeof what, "%s %s", call->name, ((struct change *)call->state)->name);
+  const char *why = !call->rc ? NULL : call->started ? call->why.text : "the command failed";
+  auth_audit(call->c, (struct audit_event){.event = "command", .what = what, .why = why});
 }
-enum handled consumer_ack_command(struct conn *c, const struct cmd *cmd) {
-  return change(c, cmd, ACK);
-}
-enum handled consumer_remove_command(struct conn *c, const struct cmd *cmd) {
-  return change(c, cmd, REMOVE);
+
+#define CHANGE                                                                                                         \
+  .parse = parse, .run = change, .state_bytes = sizeof(struct change), .writes = true,                                 \
+  .error_words = {{DW_NOT_FOUND, "NOCONSUMER"}, {DW_DIVERGED, "DROPPED"}}, .reply_error = reply_change,                \
+  .not_started = "the consumer was not changed"
+
+/* Acknowledgements are routine and frequent, so they are not audited and use the clients' workers. */
+enum handled consumer_change_command(struct conn *c, const struct cmd *cmd) {
+  static const struct admin_command ack = {CHANGE}, manage = {CHANGE, .finish = audit, .operators = true};
+  return admin_start(c, cmd, cmd_is(cmd, 1, "ACK") ? &ack : &manage);
 }
 
 /* ---- CONSUMERS ------------------------------------------------------------------------------------- */
 
-struct list_work {
-  struct work w;
-  struct consumer_status all;
-  struct dw_message why;
-};
-
-static bool list_run(struct work *w) {
-  struct list_work *k = (struct list_work *)w;
-  consumer_status_get(w->e, &k->all);
-  if (k->all.rc) k->why = dw_error_keep();
-  return false;
-}
-
-static void add_number(struct buf *out, const char *name, uint64_t value) {
-  resp_bulk_str(out, name);
-  resp_int(out, (long long)value);
-}
-
-static void add_consumer(struct conn *c, const dw_consumer *one) {
-  struct buf *out = &c->output.buf;
+static void add_consumer(struct buf *out, enum resp_proto proto, const dw_consumer *one) {
   char position[DW_POSITION_BYTES];
-  resp_map(out, c->proto, 8);
-  resp_bulk_str(out, "name");
-  resp_bulk_str(out, one->name);
-  resp_bulk_str(out, "position");
-  resp_bulk_str(out, dw_position_format(&one->position, position));
-  add_number(out, "lag_commits", one->lag);
-  add_number(out, "lag_bytes", one->lag_bytes);
-  add_number(out, "retain_bytes", one->retain_bytes);
-  add_number(out, "acknowledged_ms", one->acknowledged_ms);
-  add_number(out, "snapshot", one->snapshot != 0);
-  add_number(out, "trimmed", one->trimmed != 0);
+  resp_map(out, proto, 8);
+  map_add_text(out, "name", one->name);
+  map_add_text(out, "position", dw_position_format(&one->position, position));
+  map_add_number(out, "lag_commits", one->lag);
+  map_add_number(out, "lag_bytes", one->lag_bytes);
+  map_add_number(out, "retain_bytes", one->retain_bytes);
+  map_add_number(out, "acknowledged_ms", one->acknowledged_ms);
+  map_add_number(out, "snapshot", one->snapshot != 0);
+  map_add_number(out, "trimmed", one->trimmed != 0);
 }
 
-static void list_after(struct work *w) {
-  struct list_work *k = (struct list_work *)w;
-  if (k->all.rc)
-    reply_rc(w->c, k->all.rc, &k->why);
-  else
-    resp_array(&w->c->output.buf, k->all.count);
-  for (size_t i = 0; i < k->all.count; i++) add_consumer(w->c, &k->all.at[i]);
-  free(k);
+static int list(struct admin_call *call) {
+  struct consumer_status *all = call->state;
+  consumer_status_get(call->e, all);
+  if (all->rc == DW_OK) resp_array(&call->reply, all->count);
+  for (size_t i = 0; i < all->count; i++) add_consumer(&call->reply, call->proto, &all->at[i]);
+  return all->rc;
 }
 
 enum handled consumer_list_command(struct conn *c, const struct cmd *cmd) {
-  struct list_work *k = calloc(1, sizeof *k);
-  (void)cmd;
-  if (!k) {
-    conn_error(c, "OOM out of memory; cannot list the consumers");
-    return HANDLED;
-  }
-  k->w = (struct work){.run = list_run, .after = list_after};
-  work_start(c, &k->w);
-  return HANDLED;
+  static const struct admin_command command = {
+      .run = list, .state_bytes = sizeof(struct consumer_status), .not_started = "cannot list the consumers"};
+  return admin_start(c, cmd, &command);
 }

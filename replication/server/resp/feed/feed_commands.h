@@ -13,9 +13,7 @@ void feed_reader_close(struct conn *); /* if a feed is open; no READ may be in p
 enum handled feed_read_command(struct conn *, const struct cmd *);
 
 /* consumer_commands.c */
-enum handled consumer_create_command(struct conn *, const struct cmd *);
-enum handled consumer_ack_command(struct conn *, const struct cmd *);
-enum handled consumer_remove_command(struct conn *, const struct cmd *);
+enum handled consumer_change_command(struct conn *, const struct cmd *); /* CREATE, ACK and REMOVE */
 enum handled consumer_list_command(struct conn *, const struct cmd *);
 
 /* feed_commands.c. These parse argument i. If it is invalid, they send the error and return false. */

@@ -3,214 +3,140 @@
 #include "replication/server/resp/links/link_commands.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "dabbawal_links.h"
-#include "replication/server/resp/conn.h"
-#include "replication/server/resp/dispatch.h"
-#include "replication/server/resp/links/merge_work.h"
-#include "replication/server/resp/work.h"
-#include "wal/base/status.h"
+#include "replication/server/resp/admin/runner.h"
 
 /* ---- ADD, PAUSE, RESUME and REMOVE ----------------------------------------------------------------- */
 
-typedef int (*change_fn)(dw_engine *, const dw_write_options *, const char *name);
-
-struct change_work {
-  struct work w;
-  const char *verb;
-  change_fn change; /* NULL for ADD */
-  dw_write_options write;
-  dw_link given; /* holds what `options` points to */
-  dw_bytes prefixes[DW_MAX_LINK_PREFIXES];
+/* The strings and prefixes point into the call's arguments. The library checks more than `parse` does. */
+struct change {
+  const char *name;
   dw_link_options options;
-  int rc;
-  struct dw_message why;
+  dw_bytes prefixes[DW_MAX_LINK_PREFIXES];
 };
 
-static bool change_run(struct work *w) {
-  struct change_work *k = (struct change_work *)w;
-  const char *name = k->given.name;
-  k->rc = k->change ? k->change(w->e, &k->write, name) : dw_link_add(w->e, &k->write, name, &k->options);
-  if (k->rc) k->why = dw_error_keep();
-  return false;
+static int add_prefix(struct change *k, dw_bytes prefix) {
+  if (k->options.prefix_count == DW_MAX_LINK_PREFIXES || prefix.size > DW_MAX_PREFIX_BYTES)
+    return dw_fail(DW_INVALID, "a link can have 16 prefixes of up to 255 bytes");
+  k->prefixes[k->options.prefix_count++] = prefix;
+  return DW_OK;
 }
 
-static void audit(struct conn *c, const struct change_work *k, const char *failure) {
-  char what[32 + DW_LINK_NAME_BYTES + DW_LINK_REMOTES_BYTES];
-  snprintf(what, sizeof what, "dw.link|%s %s%s%s", k->verb, k->given.name, k->change ? "" : " ", k->given.remotes);
-  auth_audit(c, (struct audit_event){.event = "command", .what = what, .why = failure});
-}
-
-static void change_after(struct work *w) {
-  struct change_work *k = (struct change_work *)w;
-  struct conn *c = w->c;
-  audit(c, k, k->rc ? k->why.text : NULL);
-  if (k->rc == DW_NOT_FOUND)
-    conn_error(c, "NOLINK %s", k->why.text);
-  else
-    reply_change(c, k->rc, &k->why);
-  free(k);
-}
-
-/* `out` is zeroed. Returns NULL if the argument does not fit or has a zero byte. The library checks the rest. */
-static const char *copy_text(const struct cmd *cmd, size_t i, char *out, size_t cap) {
-  if (cmd->argl[i] >= cap || memchr(cmd->argv[i], 0, cmd->argl[i])) return NULL;
-  return memcpy(out, cmd->argv[i], cmd->argl[i]);
-}
-
-static const char *add_prefix(const struct cmd *cmd, size_t i, struct change_work *k) {
-  const size_t at = k->options.prefix_count, n = cmd->argl[i];
-  if (at == DW_MAX_LINK_PREFIXES || n > DW_MAX_PREFIX_BYTES)
-    return "ERR a link can have 16 prefixes of up to 255 bytes";
-  k->prefixes[k->options.prefix_count++] = (dw_bytes){memcpy(k->given.prefixes[at].data, cmd->argv[i], n), n};
-  return NULL;
-}
-
-static const char *parse_priority(const struct cmd *cmd, size_t i, dw_link_priority *out) {
+static int parse_priority(const struct cmd *cmd, size_t i, dw_link_priority *out) {
   for (*out = DW_LINK_NORMAL; *out <= DW_LINK_LOW; ++*out)
-    if (cmd_is(cmd, i, dw_link_priority_name(*out))) return NULL;
-  return "ERR PRIORITY must be high, normal or low";
+    if (cmd_is(cmd, i, dw_link_priority_name(*out))) return DW_OK;
+  return dw_fail(DW_INVALID, "PRIORITY must be high, normal or low");
 }
 
-/* Parses the option at argument i, which has a value. Returns NULL, or the error to send. */
-static const char *parse_option(const struct cmd *cmd, size_t i, struct change_work *k) {
-  static const char too_long[] = "ERR the names of a user and of credentials can have at most 64 characters";
+static int parse_name(const struct admin_call *call, size_t i, const char **out) {
+  if ((*out = admin_text(call, i, DW_LINK_NAME_BYTES))) return DW_OK;
+  return dw_fail(DW_INVALID, "the names of a user and of credentials can have at most 64 characters");
+}
+
+/* Parses the option at argument i, which has a value. */
+static int parse_option(const struct admin_call *call, size_t i, struct change *k) {
+  const struct cmd *cmd = &call->cmd;
   dw_link_options *o = &k->options;
   long long rate;
-  if (cmd_is(cmd, i, "PREFIX")) return add_prefix(cmd, i + 1, k);
+  if (cmd_is(cmd, i, "PREFIX")) return add_prefix(k, admin_arg(call, i + 1));
   if (cmd_is(cmd, i, "PRIORITY")) return parse_priority(cmd, i + 1, &o->priority);
-  if (cmd_is(cmd, i, "USER") && !o->user)
-    return (o->user = copy_text(cmd, i + 1, k->given.user, sizeof k->given.user)) ? NULL : too_long;
-  if (cmd_is(cmd, i, "CREDENTIALS") && !o->credentials)
-    return (o->credentials = copy_text(cmd, i + 1, k->given.credentials, sizeof k->given.credentials)) ? NULL
-                                                                                                       : too_long;
-  if (!cmd_is(cmd, i, "RATE")) return SYNTAX_ERROR;
+  if (cmd_is(cmd, i, "USER") && !o->user) return parse_name(call, i + 1, &o->user);
+  if (cmd_is(cmd, i, "CREDENTIALS") && !o->credentials) return parse_name(call, i + 1, &o->credentials);
+  if (!cmd_is(cmd, i, "RATE")) return dw_fail(DW_INVALID, "syntax error");
   if (!cmd_int(cmd, i + 1, &rate) || rate < 0)
-    return "ERR RATE must be a number of bytes per second, or 0 for no limit";
+    return dw_fail(DW_INVALID, "RATE must be a number of bytes per second, or 0 for no limit");
   o->bytes_per_s = (uint64_t)rate;
-  return NULL;
+  return DW_OK;
 }
 
-static const char *parse(const struct cmd *cmd, struct change_work *k) {
-  if (!copy_text(cmd, 2, k->given.name, sizeof k->given.name))
-    return "ERR a link's name must have 1 to 64 letters, digits, _ or -";
-  if (k->change) return NULL;
+static int parse(struct admin_call *call) {
+  struct change *k = call->state;
+  if (!(k->name = admin_text(call, 2, DW_LINK_NAME_BYTES)))
+    return dw_fail(DW_INVALID, "a link's name must have 1 to 64 letters, digits, _ or -");
+  if (!cmd_is(&call->cmd, 1, "ADD")) return DW_OK;
   k->options.prefixes = k->prefixes;
-  if (!(k->options.remotes = copy_text(cmd, 3, k->given.remotes, sizeof k->given.remotes)))
-    return "ERR the list of remote nodes must be text of at most 1023 bytes";
-  const char *error = cmd->argc % 2 ? SYNTAX_ERROR : NULL;
-  for (size_t i = 4; !error && i < cmd->argc; i += 2) error = parse_option(cmd, i, k);
-  return error;
+  if (!(k->options.remotes = admin_text(call, 3, DW_LINK_REMOTES_BYTES)))
+    return dw_fail(DW_INVALID, "the list of remote nodes must be text of at most 1023 bytes");
+  int rc = call->cmd.argc % 2 ? dw_fail(DW_INVALID, "syntax error") : DW_OK;
+  for (size_t i = 4; rc == DW_OK && i < call->cmd.argc; i += 2) rc = parse_option(call, i, k);
+  return rc;
 }
 
-static enum handled start_change(struct conn *c, const struct cmd *cmd, const char *verb, change_fn change) {
-  struct change_work *k = calloc(1, sizeof *k);
-  if (!k) {
-    conn_error(c, "OOM out of memory; the link was not changed");
-    return HANDLED;
-  }
-  k->w = (struct work){.run = change_run, .after = change_after, .operators = true, .writes = true};
-  k->verb = verb;
-  k->change = change;
-  k->write = c->write;
-  const char *error = parse(cmd, k);
-  if (error) {
-    audit(c, k, error);
-    conn_error(c, "%s", error);
-    free(k);
-  } else {
-    work_start(c, &k->w);
-  }
-  return HANDLED;
+static int change(struct admin_call *call) {
+  const struct change *k = call->state;
+  if (cmd_is(&call->cmd, 1, "ADD")) return dw_link_add(call->e, &call->write, k->name, &k->options);
+  if (cmd_is(&call->cmd, 1, "REMOVE")) return dw_link_remove(call->e, &call->write, k->name);
+  return (cmd_is(&call->cmd, 1, "PAUSE") ? dw_link_pause : dw_link_resume)(call->e, &call->write, k->name);
 }
 
-static enum handled add_command(struct conn *c, const struct cmd *cmd) {
-  return start_change(c, cmd, "add", NULL);
+static void audit(struct admin_call *call) {
+  const struct change *k = call->state;
+  char what[COMMAND_NAME_BYTES + DW_LINK_NAME_BYTES + DW_LINK_REMOTES_BYTES], why[4 + sizeof call->why.text];
+  snprintf(what, sizeof what, "%s %s%s%s", call->name, k->name ? k->name : "", cmd_is(&call->cmd, 1, "ADD") ? " " : "",
+           k->options.remotes ? k->options.remotes : "");
+  snprintf(why, sizeof why, "%s%s", call->started ? "" : "ERR ", call->why.text);
+  auth_audit(call->c, (struct audit_event){.event = "command", .what = what, .why = call->rc ? why : NULL});
 }
-static enum handled pause_command(struct conn *c, const struct cmd *cmd) {
-  return start_change(c, cmd, "pause", dw_link_pause);
-}
-static enum handled resume_command(struct conn *c, const struct cmd *cmd) {
-  return start_change(c, cmd, "resume", dw_link_resume);
-}
-static enum handled remove_command(struct conn *c, const struct cmd *cmd) {
-  return start_change(c, cmd, "remove", dw_link_remove);
-}
+
+ADMIN_COMMAND(change_command) = {.parse = parse,
+                                 .run = change,
+                                 .finish = audit,
+                                 .state_bytes = sizeof(struct change),
+                                 .operators = true,
+                                 .writes = true,
+                                 .error_words = {{DW_NOT_FOUND, "NOLINK"}},
+                                 .reply_error = reply_change,
+                                 .not_started = "the link was not changed"};
 
 /* ---- LIST ------------------------------------------------------------------------------------------ */
 
-struct list_work {
-  struct work w;
-  dw_link links[DW_MAX_LINKS];
-  size_t count;
-  int rc;
-  struct dw_message why;
-};
-
-static bool list_run(struct work *w) {
-  struct list_work *k = (struct list_work *)w;
-  k->rc = dw_link_list(w->e, NULL, k->links, DW_MAX_LINKS, &k->count);
-  if (k->rc) k->why = dw_error_keep();
-  if (k->count > DW_MAX_LINKS) k->count = DW_MAX_LINKS;
-  return false;
-}
-
-static void add_link(struct conn *c, const dw_link *l) {
-  struct buf *out = &c->output.buf;
-  resp_map(out, c->proto, 18);
-  merge_reply_text(out, "name", l->name);
-  merge_reply_text(out, "remotes", l->remotes);
-  merge_reply_number(out, "prefix_count", l->prefix_count);
+static void add_link(struct buf *out, enum resp_proto proto, const dw_link *l) {
+  resp_map(out, proto, 18);
+  map_add_text(out, "name", l->name);
+  map_add_text(out, "remotes", l->remotes);
+  map_add_number(out, "prefix_count", l->prefix_count);
   resp_bulk_str(out, "prefixes");
   resp_array(out, l->prefix_count);
   for (size_t i = 0; i < l->prefix_count; i++) resp_bulk(out, l->prefixes[i].data, l->prefixes[i].size);
-  merge_reply_text(out, "user", l->user);
-  merge_reply_text(out, "credentials", l->credentials);
-  merge_reply_number(out, "bytes_per_s", l->bytes_per_s);
-  merge_reply_text(out, "priority", dw_link_priority_name(l->priority));
-  merge_reply_text(out, "state", dw_link_state_name(l->state));
-  merge_reply_text(out, "error", l->error);
-  merge_reply_text(out, "remote_cluster", l->remote_cluster);
-  merge_reply_number(out, "remote_lsn", l->remote_lsn);
-  merge_reply_number(out, "lag_commits", l->lag_commits);
-  merge_reply_number(out, "lag_ms", l->lag_ms);
-  merge_reply_number(out, "received_changes", l->received_changes);
-  merge_reply_number(out, "received_bytes", l->received_bytes);
-  merge_reply_number(out, "connections", l->connections);
-  merge_reply_number(out, "snapshots", l->snapshots);
+  map_add_text(out, "user", l->user);
+  map_add_text(out, "credentials", l->credentials);
+  map_add_number(out, "bytes_per_s", l->bytes_per_s);
+  map_add_text(out, "priority", dw_link_priority_name(l->priority));
+  map_add_text(out, "state", dw_link_state_name(l->state));
+  map_add_text(out, "error", l->error);
+  map_add_text(out, "remote_cluster", l->remote_cluster);
+  map_add_number(out, "remote_lsn", l->remote_lsn);
+  map_add_number(out, "lag_commits", l->lag_commits);
+  map_add_number(out, "lag_ms", l->lag_ms);
+  map_add_number(out, "received_changes", l->received_changes);
+  map_add_number(out, "received_bytes", l->received_bytes);
+  map_add_number(out, "connections", l->connections);
+  map_add_number(out, "snapshots", l->snapshots);
 }
 
-static void list_after(struct work *w) {
-  struct list_work *k = (struct list_work *)w;
-  if (k->rc)
-    reply_rc(w->c, k->rc, &k->why);
-  else
-    resp_array(&w->c->output.buf, k->count);
-  for (size_t i = 0; i < k->count; i++) add_link(w->c, &k->links[i]);
-  free(k);
+static int list(struct admin_call *call) {
+  dw_link *links = call->state;
+  size_t count = 0;
+  const int rc = dw_link_list(call->e, NULL, links, DW_MAX_LINKS, &count);
+  if (rc) return rc;
+  if (count > DW_MAX_LINKS) count = DW_MAX_LINKS;
+  resp_array(&call->reply, count);
+  for (size_t i = 0; i < count; i++) add_link(&call->reply, call->proto, &links[i]);
+  return DW_OK;
 }
 
-static enum handled list_command(struct conn *c, const struct cmd *cmd) {
-  struct list_work *k = calloc(1, sizeof *k);
-  (void)cmd;
-  if (!k) {
-    conn_error(c, "OOM out of memory; cannot list the links");
-    return HANDLED;
-  }
-  k->w = (struct work){.run = list_run, .after = list_after};
-  work_start(c, &k->w);
-  return HANDLED;
-}
+ADMIN_COMMAND(list_command) = {
+    .run = list, .state_bytes = DW_MAX_LINKS * sizeof(dw_link), .not_started = "cannot list the links"};
 
 #define MANAGES (PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE)
 
 /* clang-format off */
 static const struct subcommand subs[] = {
-    {"add", -4, MANAGES, add_command, "<name> <host:port>[,<host:port> ...] [PREFIX <prefix> ...] [USER <user>] [CREDENTIALS <name>] [RATE <bytes-per-second>] [PRIORITY HIGH|NORMAL|LOW]", "Makes this cluster pull changes from the cluster that has these Redis ports. CREDENTIALS names a directory in link-credentials/ of each node's data directory. Send it to the primary.", 0},
-    {"pause", 3, MANAGES, pause_command, "<name>", "Stops merging a link's changes, and keeps its position. Send it to the primary.", 0},
-    {"resume", 3, MANAGES, resume_command, "<name>", "Continues a paused link. Send it to the primary.", 0},
-    {"remove", 3, MANAGES, remove_command, "<name>", "Removes a link, and keeps the keys that it has merged. Send it to the primary.", 0},
+    {"add", -4, MANAGES, change_command, "<name> <host:port>[,<host:port> ...] [PREFIX <prefix> ...] [USER <user>] [CREDENTIALS <name>] [RATE <bytes-per-second>] [PRIORITY HIGH|NORMAL|LOW]", "Makes this cluster pull changes from the cluster that has these Redis ports. CREDENTIALS names a directory in link-credentials/ of each node's data directory. Send it to the primary.", 0},
+    {"pause", 3, MANAGES, change_command, "<name>", "Stops merging a link's changes, and keeps its position. Send it to the primary.", 0},
+    {"resume", 3, MANAGES, change_command, "<name>", "Continues a paused link. Send it to the primary.", 0},
+    {"remove", 3, MANAGES, change_command, "<name>", "Removes a link, and keeps the keys that it has merged. Send it to the primary.", 0},
     {"list", 2, PERM_MONITOR, list_command, "", "Returns the links. On the primary, it also returns their state and lag.", 0},
     {"pull", 3, PERM_LINK, link_pull_command, "<message>", "The protocol of links, which another cluster sends. The user's key patterns must include the link's prefixes.", 0},
 };

@@ -1,122 +1,113 @@
 /* DW.MERGE manages the cluster's name and merge rules. DW.SHARES and DW.RESOLVER serve `bounded` and `script`. */
+#include "dabbawal_merge.h"
+#include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/links/lua_resolver.h"
-#include "replication/server/resp/links/merge_work.h"
-#include "wal/base/status.h"
+
+#define REPORT .reads_data = true, .reply_error = reply_setting
+#define SETTING .event = "setting", .max_args = 6, .operators = true, .writes = true, .reply_error = reply_setting
+
+/* An argument that contains a zero byte becomes empty, which the library refuses. */
+static const char *text(const struct admin_call *call, size_t i) {
+  const char *valid = admin_text(call, i, SIZE_MAX);
+  return valid ? valid : "";
+}
 
 /* ---- DW.MERGE -------------------------------------------------------------------------------------- */
 
-static int set_name(struct merge_call *m) {
-  return dw_merge_set_name(m->e, merge_call_text(m, 2));
+static int set_name(struct admin_call *call) {
+  return dw_merge_set_name(call->e, text(call, 2));
 }
 
-static int set_rule(struct merge_call *m) {
-  const bool force = m->cmd.argc == 5 && cmd_is(&m->cmd, 4, "FORCE");
-  if (m->cmd.argc > 4 && !force) return dw_fail(DW_INVALID, "syntax error");
-  return dw_merge_set_rule(m->e, m->cmd.argv[2], m->cmd.argl[2], merge_call_text(m, 3), force ? DW_MERGE_FORCE : 0);
+static int set_rule(struct admin_call *call) {
+  const bool force = call->cmd.argc == 5 && cmd_is(&call->cmd, 4, "FORCE");
+  if (call->cmd.argc > 4 && !force) return dw_fail(DW_INVALID, "syntax error");
+  return dw_merge_set_rule(call->e, call->cmd.argv[2], call->cmd.argl[2], text(call, 3), force ? DW_MERGE_FORCE : 0);
 }
 
-static int remove_rule(struct merge_call *m) {
-  return dw_merge_set_rule(m->e, m->cmd.argv[2], m->cmd.argl[2], "none", 0);
+static int remove_rule(struct admin_call *call) {
+  return dw_merge_set_rule(call->e, call->cmd.argv[2], call->cmd.argl[2], "none", 0);
 }
 
-static int forget_cluster(struct merge_call *m) {
-  const bool force = m->cmd.argc == 4 && cmd_is(&m->cmd, 3, "FORCE");
-  if (m->cmd.argc > 3 && !force) return dw_fail(DW_INVALID, "syntax error");
-  return dw_merge_forget(m->e, merge_call_text(m, 2), force ? DW_MERGE_FORCE : 0);
+static int forget_cluster(struct admin_call *call) {
+  const bool force = call->cmd.argc == 4 && cmd_is(&call->cmd, 3, "FORCE");
+  if (call->cmd.argc > 3 && !force) return dw_fail(DW_INVALID, "syntax error");
+  return dw_merge_forget(call->e, text(call, 2), force ? DW_MERGE_FORCE : 0);
 }
 
 static int add_rule(void *arg, const dw_merge_rule *rule) {
-  struct merge_call *m = arg;
-  m->items_n++;
-  resp_map(&m->items, m->proto, 3);
-  merge_reply_bytes(&m->items, "prefix", rule->prefix);
-  merge_reply_text(&m->items, "rule", rule->rule);
-  merge_reply_number(&m->items, "version", rule->version);
+  struct admin_call *call = arg;
+  call->items_n++;
+  resp_map(&call->items, call->proto, 3);
+  map_add_bytes(&call->items, "prefix", rule->prefix);
+  map_add_text(&call->items, "rule", rule->rule);
+  map_add_number(&call->items, "version", rule->version);
   return DW_OK;
 }
 
-static int list_rules(struct merge_call *m) {
-  const int rc = dw_merge_rules(m->e, add_rule, m);
-  return rc ? rc : resp_array(&m->reply, m->items_n);
+static int list_rules(struct admin_call *call) {
+  const int rc = dw_merge_rules(call->e, add_rule, call);
+  return rc ? rc : resp_array(&call->reply, call->items_n);
 }
 
-static int show_status(struct merge_call *m) {
+static int show_status(struct admin_call *call) {
   dw_merge_status s;
-  const int rc = dw_merge_get_status(m->e, &s);
+  const int rc = dw_merge_get_status(call->e, &s);
   if (rc) return rc;
-  resp_map(&m->reply, m->proto, 8);
-  merge_reply_text(&m->reply, "name", s.name);
-  merge_reply_number(&m->reply, "rules", s.rules);
-  merge_reply_number(&m->reply, "linked_prefixes", s.linked_prefixes);
-  merge_reply_number(&m->reply, "pending_prefixes", s.pending_prefixes);
-  merge_reply_number(&m->reply, "clusters", s.clusters);
-  merge_reply_number(&m->reply, "conflicts", s.conflicts);
-  merge_reply_number(&m->reply, "conflict_bytes", s.conflict_bytes);
-  merge_reply_number(&m->reply, "conflicts_total", s.conflicts_total);
+  resp_map(&call->reply, call->proto, 8);
+  map_add_text(&call->reply, "name", s.name);
+  map_add_number(&call->reply, "rules", s.rules);
+  map_add_number(&call->reply, "linked_prefixes", s.linked_prefixes);
+  map_add_number(&call->reply, "pending_prefixes", s.pending_prefixes);
+  map_add_number(&call->reply, "clusters", s.clusters);
+  map_add_number(&call->reply, "conflicts", s.conflicts);
+  map_add_number(&call->reply, "conflict_bytes", s.conflict_bytes);
+  map_add_number(&call->reply, "conflicts_total", s.conflicts_total);
   return DW_OK;
 }
 
-static enum handled name_command(struct conn *c, const struct cmd *cmd) {
-  return merge_work_start(c, cmd, (struct merge_command){set_name, 0, "setting", 1});
-}
-static enum handled set_command(struct conn *c, const struct cmd *cmd) {
-  return merge_work_start(c, cmd, (struct merge_command){set_rule, 0, "setting", 3});
-}
-static enum handled remove_command(struct conn *c, const struct cmd *cmd) {
-  return merge_work_start(c, cmd, (struct merge_command){remove_rule, 0, "setting", 1});
-}
-static enum handled forget_command(struct conn *c, const struct cmd *cmd) {
-  return merge_work_start(c, cmd, (struct merge_command){forget_cluster, 0, "setting", 2});
-}
-static enum handled rules_command(struct conn *c, const struct cmd *cmd) {
-  return merge_work_start(c, cmd, (struct merge_command){.run = list_rules});
-}
-static enum handled status_command(struct conn *c, const struct cmd *cmd) {
-  return merge_work_start(c, cmd, (struct merge_command){.run = show_status});
-}
+ADMIN_COMMAND(name_command) = {.run = set_name, .audited_args = 1, SETTING};
+ADMIN_COMMAND(set_command) = {.run = set_rule, .audited_args = 3, SETTING};
+ADMIN_COMMAND(remove_command) = {.run = remove_rule, .audited_args = 1, SETTING};
+ADMIN_COMMAND(forget_command) = {.run = forget_cluster, .audited_args = 2, SETTING};
+ADMIN_COMMAND(rules_command) = {.run = list_rules, REPORT};
+ADMIN_COMMAND(status_command) = {.run = show_status, REPORT};
 
 /* ---- DW.SHARES and DW.RESOLVER --------------------------------------------------------------------- */
 
-static int list_shares(struct merge_call *m) {
+static int list_shares(struct admin_call *call) {
   dw_share shares[DW_MAX_SHARES];
   size_t n;
-  const int rc = dw_merge_shares(m->e, m->db, m->cmd.argv[1], m->cmd.argl[1], shares, &n);
+  const int rc = dw_merge_shares(call->e, call->db, call->cmd.argv[1], call->cmd.argl[1], shares, &n);
   if (rc && rc != DW_NOT_FOUND) return rc;
-  resp_array(&m->reply, n);
+  resp_array(&call->reply, n);
   for (size_t i = 0; i < n; i++) {
-    resp_array(&m->reply, 3);
-    resp_bulk_str(&m->reply, shares[i].cluster);
-    resp_int(&m->reply, shares[i].amount);
-    resp_int(&m->reply, shares[i].requested);
+    resp_array(&call->reply, 3);
+    resp_bulk_str(&call->reply, shares[i].cluster);
+    resp_int(&call->reply, shares[i].amount);
+    resp_int(&call->reply, shares[i].requested);
   }
   return DW_OK;
 }
 
-static int store_script(struct merge_call *m) {
-  return lua_resolver_store(m->e, merge_call_arg(m, 2), merge_call_arg(m, 3));
+static int store_script(struct admin_call *call) {
+  return lua_resolver_store(call->e, admin_arg(call, 2), admin_arg(call, 3));
 }
 
 static int add_script(void *arg, dw_bytes prefix, dw_bytes script) {
-  struct merge_call *m = arg;
-  m->items_n++;
-  resp_bulk(&m->items, prefix.data, prefix.size);
-  return resp_bulk(&m->items, script.data, script.size);
+  struct admin_call *call = arg;
+  call->items_n++;
+  resp_bulk(&call->items, prefix.data, prefix.size);
+  return resp_bulk(&call->items, script.data, script.size);
 }
 
-static int list_scripts(struct merge_call *m) {
-  const int rc = lua_resolver_list(m->e, add_script, m);
-  return rc ? rc : resp_map(&m->reply, m->proto, m->items_n);
+static int list_scripts(struct admin_call *call) {
+  const int rc = lua_resolver_list(call->e, add_script, call);
+  return rc ? rc : resp_map(&call->reply, call->proto, call->items_n);
 }
 
-static enum handled cmd_dw_shares(struct conn *c, const struct cmd *cmd) {
-  return merge_work_start(c, cmd, (struct merge_command){.run = list_shares});
-}
-static enum handled store_command(struct conn *c, const struct cmd *cmd) {
-  return merge_work_start(c, cmd, (struct merge_command){store_script, 0, "setting", 1});
-}
-static enum handled list_command(struct conn *c, const struct cmd *cmd) {
-  return merge_work_start(c, cmd, (struct merge_command){.run = list_scripts});
-}
+ADMIN_COMMAND(cmd_dw_shares) = {.run = list_shares, REPORT};
+ADMIN_COMMAND(store_command) = {.run = store_script, .audited_args = 1, SETTING};
+ADMIN_COMMAND(list_command) = {.run = list_scripts, REPORT};
 
 #define CHANGES (PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE)
 

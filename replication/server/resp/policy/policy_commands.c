@@ -5,12 +5,10 @@
 
 #include "engine/admission/admission_run.h"
 #include "engine/policy/policies.h"
+#include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/conn.h"
-#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/server_state.h"
-#include "replication/server/resp/work.h"
 #include "replication/server/status/policy_status.h"
-#include "wal/base/status.h"
 
 #define SETTING_BYTES 64u
 #define FIRST_SETTING 4u /* among the arguments */
@@ -59,73 +57,49 @@ static enum handled policy_reads(struct conn *c, const struct cmd *cmd) {
 
 /* ---- changes --------------------------------------------------------------------------------------- */
 
-struct policy_work {
-  struct work w;
+struct change {
   dw_policy policy;
-  bool remove;
-  dw_write_options options;
-  char what[128 + POLICY_SETTINGS * SETTING_BYTES]; /* for the audit log */
-  int rc;
-  struct dw_message why;
+  char what[128 + POLICY_SETTINGS * SETTING_BYTES]; /* for the audit log: the arguments that are valid */
 };
 
-static bool change_run(struct work *w) {
-  struct policy_work *k = (struct policy_work *)w;
-  const dw_policy *p = &k->policy;
-  k->rc = k->remove ? dw_policy_remove(w->e, &k->options, p->kind, p->name, p->name_len)
-                    : dw_policy_set(w->e, &k->options, p);
-  if (k->rc) k->why = dw_error_keep();
-  return false;
-}
-
-/* A change is audited when its result is known, and a refused one keeps its arguments. */
-static void change_after(struct work *w) {
-  struct policy_work *k = (struct policy_work *)w;
-  auth_audit_change(w->c, "setting", k->what, k->rc, &k->why);
-  reply_setting(w->c, k->rc, &k->why);
-  free(k);
-}
-
-static int parse(const struct cmd *cmd, struct policy_work *k) {
+static int parse(struct admin_call *call) {
+  const struct cmd *cmd = &call->cmd;
+  struct change *k = call->state;
   dw_policy *p = &k->policy;
+  size_t n = (size_t)snprintf(k->what, sizeof k->what, "%s", call->name);
   if (!cmd_is(cmd, 2, "PREFIX") && !cmd_is(cmd, 2, "USER")) return dw_fail(DW_INVALID, "expected PREFIX or USER");
   if (cmd->argl[3] > DW_MAX_POLICY_NAME)
     return dw_fail(DW_INVALID, "a policy's prefix or user name has at most %d bytes", DW_MAX_POLICY_NAME);
   p->kind = cmd_is(cmd, 2, "USER") ? DW_POLICY_USER : DW_POLICY_PREFIX;
   p->name_len = (uint32_t)cmd->argl[3];
   memcpy(p->name, cmd->argv[3], p->name_len);
-  size_t n = strlen(k->what);
   n += (size_t)snprintf(k->what + n, sizeof k->what - n, " %s", policy_title(p).text);
   for (size_t i = FIRST_SETTING; i < cmd->argc; i++) { /* no more than POLICY_SETTINGS can be valid */
-    char word[SETTING_BYTES] = "";
-    if (cmd->argl[i] >= sizeof word || memchr(cmd->argv[i], 0, cmd->argl[i]))
-      return dw_fail(DW_INVALID, "a setting must be text of at most %zu bytes", sizeof word - 1);
-    memcpy(word, cmd->argv[i], cmd->argl[i]);
+    const char *word = admin_text(call, i, SETTING_BYTES);
+    if (!word) return dw_fail(DW_INVALID, "a setting must be text of at most %u bytes", SETTING_BYTES - 1);
     if (policy_parse_setting(p, word)) return DW_INVALID;
     n += (size_t)snprintf(k->what + n, sizeof k->what - n, " %s", word);
   }
   return DW_OK;
 }
 
-static enum handled policy_change(struct conn *c, const struct cmd *cmd) {
-  struct policy_work *k = calloc(1, sizeof *k);
-  if (!k) {
-    conn_error(c, "OOM out of memory; the policy was not changed");
-    return HANDLED;
-  }
-  k->w = (struct work){.c = c, .run = change_run, .after = change_after, .operators = true};
-  k->remove = cmd_is(cmd, 1, "REMOVE");
-  k->options = c->write;
-  snprintf(k->what, sizeof k->what, "dw.policy|%s", k->remove ? "remove" : "set");
-  k->rc = parse(cmd, k);
-  if (k->rc) {
-    k->why = dw_error_keep();
-    change_after(&k->w);
-  } else {
-    work_start(c, &k->w);
-  }
-  return HANDLED;
+static int change(struct admin_call *call) {
+  const dw_policy *p = &((struct change *)call->state)->policy;
+  if (cmd_is(&call->cmd, 1, "SET")) return dw_policy_set(call->e, &call->write, p);
+  return dw_policy_remove(call->e, &call->write, p->kind, p->name, p->name_len);
 }
+
+static void audit(struct admin_call *call) {
+  auth_audit_change(call->c, "setting", ((struct change *)call->state)->what, call->rc, &call->why);
+}
+
+ADMIN_COMMAND(policy_change) = {.parse = parse,
+                                .run = change,
+                                .finish = audit,
+                                .state_bytes = sizeof(struct change),
+                                .operators = true,
+                                .reply_error = reply_setting,
+                                .not_started = "the policy was not changed"};
 
 #define CHANGES (PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE)
 

@@ -14,25 +14,11 @@
 #include "replication/server/audit/audit_anchors.h"
 #include "replication/server/audit/audit_read.h"
 #include "replication/server/audit/audit_verify.h"
-#include "replication/server/resp/conn.h"
-#include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/server_state.h"
-#include "replication/server/resp/work.h"
 #include "replication/server/status/residency_status.h"
 #include "wal/base/minmax.h"
-#include "wal/base/status.h"
 #include "wal/crypto/key_ring.h"
-
-struct facts_work {
-  struct work w;
-  bool backups, has_policy;
-  struct retention_policy policy;
-  const char *dir; /* NULL if the server has none */
-  struct users *users;
-  char *json;
-  int rc;
-  struct dw_message why;
-};
 
 static double age_ms(dw_engine *e, uint64_t then_ns) {
   const uint64_t now_ns = engine_env(e)->ops->wall_ns(engine_env(e)),
@@ -195,33 +181,32 @@ static bool note_error(cJSON *errors, const char *part, int rc) {
   return rc == DW_OK || cJSON_AddItemToArray(errors, cJSON_CreateString(dw_last_error()));
 }
 
-static int add_facts(cJSON *o, const struct facts_work *k) {
-  dw_engine *e = k->w.e;
+static int add_facts(cJSON *o, dw_engine *e, const struct resp_options *server) {
   const char *archive = engine_options(e)->archive;
-  char *dir = k->dir ? realpath(k->dir, NULL) : NULL;
+  char *dir = server->data ? realpath(server->data, NULL) : NULL;
   cJSON *errors = cJSON_AddArrayToObject(o, "errors");
   const bool added =
       errors && cJSON_AddStringToObject(o, "data_directory", dir ? dir : "") &&
       cJSON_AddStringToObject(o, "archive", archive ? archive : "") &&
       note_error(errors, "the copies", residency_json_fill(o, e)) && note_error(errors, "the keys", add_keys(o, e)) &&
-      note_error(errors, "the users", add_users(o, k->users)) &&
+      note_error(errors, "the users", add_users(o, server->users)) &&
       note_error(errors, "the audit log", add_audit(o, e, dir)) && note_error(errors, "the drills", add_drills(o, dir));
   free(dir);
   return unless_out_of_memory(added);
 }
 
 /* Counts what the policy would delete. */
-static bool add_overdue(cJSON *o, const struct facts_work *k, struct bucket *bucket, const struct hash128 *cluster) {
-  struct env *env = engine_env(k->w.e);
+static bool add_overdue(cJSON *o, struct env *env, const struct retention_policy *policy, struct bucket *bucket,
+                        const struct hash128 *cluster) {
   struct prune_report r;
-  if (prune_run(bucket, cluster, &k->policy, env->ops->wall_ns(env), true, NULL, NULL, &r))
+  if (prune_run(bucket, cluster, policy, env->ops->wall_ns(env), true, NULL, NULL, &r))
     return cJSON_AddStringToObject(o, "error", dw_last_error()) != NULL;
   return cJSON_AddNumberToObject(o, "overdue_backups", (double)r.bases) &&
          cJSON_AddNumberToObject(o, "overdue_log_objects", (double)r.log_objects);
 }
 
-static int add_backups(cJSON *o, const struct facts_work *k) {
-  dw_engine *e = k->w.e;
+/* The policy may be NULL. */
+static int add_backups(cJSON *o, dw_engine *e, const struct retention_policy *policy) {
   const char *url = engine_options(e)->archive;
   struct engine_identity self;
   struct bucket *bucket = NULL;
@@ -230,7 +215,7 @@ static int add_backups(cJSON *o, const struct facts_work *k) {
   engine_identity(e, &self);
   int rc = url ? bucket_open(engine_env(e), url, &bucket) : dw_fail(DW_INVALID, "this node has no archive");
   if (rc == DW_OK) rc = bases_list(bucket, &self.cluster_id, NULL, NULL, &bases);
-  const bool checked = rc || !k->has_policy || bases.unread || add_overdue(o, k, bucket, &self.cluster_id);
+  const bool checked = rc || !policy || bases.unread || add_overdue(o, engine_env(e), policy, bucket, &self.cluster_id);
   bucket_close(bucket);
   if (rc) return rc;
   for (size_t i = 0; i < bases.count; i++) {
@@ -246,54 +231,27 @@ static int add_backups(cJSON *o, const struct facts_work *k) {
   return unless_out_of_memory(added);
 }
 
-static bool run(struct work *w) {
-  struct facts_work *k = (struct facts_work *)w;
+static int parse(struct admin_call *call) {
+  const struct cmd *cmd = &call->cmd;
+  if (cmd->argc > 3 || (cmd->argc > 1 && !cmd_is(cmd, 1, "BACKUPS")))
+    return dw_fail(DW_INVALID, "usage: DW.COMPLIANCE [BACKUPS [policy]]");
+  if (cmd->argc < 3) return DW_OK;
+  if (cmd->argl[2] >= 64) return dw_fail(DW_INVALID, "the retention policy is too long");
+  return retention_parse(admin_arg(call, 2).data, call->state);
+}
+
+static int run(struct admin_call *call) {
+  const struct retention_policy *policy = call->cmd.argc == 3 ? call->state : NULL;
   cJSON *o = cJSON_CreateObject();
-  k->rc = k->backups ? add_backups(o, k) : add_facts(o, k);
-  if (k->rc == DW_OK) k->rc = unless_out_of_memory((k->json = cJSON_PrintUnformatted(o)) != NULL);
-  if (k->rc) k->why = dw_error_keep();
-  cJSON_Delete(o);
-  return false;
+  const int rc = call->cmd.argc > 1 ? add_backups(o, call->e, policy) : add_facts(o, call->e, call->options);
+  return admin_reply_json(call, o, rc);
 }
 
-static void after(struct work *w) {
-  struct facts_work *k = (struct facts_work *)w;
-  if (k->rc)
-    reply_rc(w->c, k->rc, &k->why);
-  else
-    resp_bulk_str(&w->c->output.buf, k->json);
-  free(k->json);
-  free(k);
-}
-
-static int parse_policy(const struct cmd *cmd, struct retention_policy *policy) {
-  char text[64];
-  if (cmd->argl[2] >= sizeof text) return dw_fail(DW_INVALID, "the retention policy is too long");
-  snprintf(text, sizeof text, "%.*s", (int)cmd->argl[2], (const char *)cmd->argv[2]);
-  return retention_parse(text, policy);
-}
-
-static enum handled compliance_command(struct conn *c, const struct cmd *cmd) {
-  const bool backups = cmd->argc > 1 && cmd_is(cmd, 1, "BACKUPS");
-  struct retention_policy policy = {0};
-  struct facts_work *k = NULL;
-  if (cmd->argc > 1u + 2 * backups) {
-    conn_error(c, "ERR usage: DW.COMPLIANCE [BACKUPS [policy]]");
-  } else if (cmd->argc == 3 && parse_policy(cmd, &policy)) {
-    conn_error(c, "ERR %s", dw_last_error());
-  } else if ((k = malloc(sizeof *k))) {
-    *k = (struct facts_work){.w = {.run = run, .after = after, .waits = true},
-                             .backups = backups,
-                             .has_policy = cmd->argc == 3,
-                             .policy = policy,
-                             .dir = c->s->opt.data,
-                             .users = c->s->opt.users};
-    work_start(c, &k->w);
-  } else {
-    conn_error(c, "OOM out of memory; the command was not run");
-  }
-  return HANDLED;
-}
+ADMIN_COMMAND(compliance_command) = {.parse = parse,
+                                     .run = run,
+                                     .state_bytes = sizeof(struct retention_policy),
+                                     .waits = true,
+                                     .not_started = "the command was not run"};
 
 /* clang-format off */
 static struct cmd_spec specs[] = {

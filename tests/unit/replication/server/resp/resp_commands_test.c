@@ -248,6 +248,7 @@ static const struct {
     /* what operators type */
     {"DW.PROMOTE FOO\r\nDW.PROMOTE MAXLAG\r\nDW.PROMOTE MAXLAG 0\r\nDW.PROMOTE FORCE TIMEOUT 86400001\r\n",
      USAGE_PROMOTE USAGE_PROMOTE USAGE_PROMOTE USAGE_PROMOTE},
+    {"DW.PROMOTE MAXLAG TIMEOUT 5\r\n", USAGE_PROMOTE},
     {"DW.PROMOTE FORCE HANDOVER MAXLAG 5 TIMEOUT 5\r\n", "-ERR this node is already the primary\r\n"},
     {"DW.FOLLOW\r\nDW.FOLLOW " A64 "\r\n",
      "-ERR wrong number of arguments for 'dw.follow' command\r\n-ERR usage: DW.FOLLOW <host:port|NOBODY>\r\n"},

@@ -1,6 +1,6 @@
 /* Cleanup of the per-connection state of DW.BACKUP. */
-#ifndef DW_RESP_COMMANDS_BACKUP_H
-#define DW_RESP_COMMANDS_BACKUP_H
+#ifndef DW_RESP_ADMIN_BACKUP_COMMANDS_H
+#define DW_RESP_ADMIN_BACKUP_COMMANDS_H
 
 struct conn;
 

@@ -3,7 +3,7 @@
  * `dabbawal backup` downloads a checkpoint through the Redis port and writes it to the archive itself. The node
  * therefore never opens a path or URL that a client names, and needs no access to the archive. A connection holds at
  * most one checkpoint, which is released by DW.BACKUP END, by the next BEGIN, or when the connection closes. */
-#include "replication/server/resp/commands/backup.h"
+#include "replication/server/resp/admin/backup_commands.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,13 +13,16 @@
 #include "engine/residency/residency.h"
 #include "replication/archive/backup/backup_source.h"
 #include "replication/archive/bucket/bucket.h"
+#include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/residency/client_region.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/work.h"
 
-enum step { STEP_BEGIN, STEP_READ, STEP_END, STEP_RESUME_EXPIRY, STEP_DECLARE_COPY };
+#define NOT_RUN "the command was not run"
+
+enum step { STEP_BEGIN, STEP_READ, STEP_END };
 
 struct backup_work {
   struct work w;
@@ -27,7 +30,6 @@ struct backup_work {
   struct backup_checkpoint *copy; /* the connection's checkpoint, owned by this job while it runs */
   uint32_t piece;
   struct buf bytes;
-  dw_lsn lsn;
   int rc;
   struct dw_message error;
 };
@@ -52,8 +54,6 @@ static bool backup_run(struct work *w) {
   }
   if (k->step == STEP_BEGIN) k->rc = backup_checkpoint_make(w->e, check_cancelled, w, &k->copy);
   if (k->step == STEP_READ) k->rc = backup_checkpoint_read(k->copy, k->piece, &k->bytes);
-  if (k->step == STEP_RESUME_EXPIRY) k->rc = dw_go_on(w->e, &k->lsn);
-  if (k->step == STEP_DECLARE_COPY) k->rc = dw_declare_copy(w->e);
   if (k->rc) k->error = dw_error_keep();
   return false;
 }
@@ -77,13 +77,12 @@ static void backup_after(struct work *w) {
 static enum handled start(struct conn *c, enum step step, uint32_t piece) {
   struct backup_work *k = calloc(1, sizeof *k);
   if (!k) {
-    conn_error(c, "OOM out of memory; the command was not run");
+    conn_error(c, "OOM out of memory; " NOT_RUN);
     return HANDLED;
   }
   k->w.run = backup_run;
   k->w.after = backup_after;
   k->w.waits = step == STEP_BEGIN;
-  k->w.operators = step == STEP_RESUME_EXPIRY || step == STEP_DECLARE_COPY;
   k->step = step;
   k->piece = piece;
   k->copy = c->backup;
@@ -138,15 +137,16 @@ static enum handled cmd_dw_backup(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-static enum handled cmd_dw_goon(struct conn *c, const struct cmd *cmd) {
-  (void)cmd;
-  return start(c, STEP_RESUME_EXPIRY, 0);
+static int resume_expiry(struct admin_call *call) {
+  dw_lsn lsn;
+  return dw_go_on(call->e, &lsn);
 }
+ADMIN_COMMAND(cmd_dw_goon) = {.run = resume_expiry, .operators = true, .not_started = NOT_RUN};
 
-static enum handled cmd_dw_declarecopy(struct conn *c, const struct cmd *cmd) {
-  (void)cmd;
-  return start(c, STEP_DECLARE_COPY, 0);
+static int declare_copy(struct admin_call *call) {
+  return dw_declare_copy(call->e);
 }
+ADMIN_COMMAND(cmd_dw_declarecopy) = {.run = declare_copy, .operators = true, .not_started = NOT_RUN};
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
