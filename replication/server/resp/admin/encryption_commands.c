@@ -56,7 +56,8 @@ static int run(struct admin_call *call) {
   const bool changes = call->cmd.argc > 1;
   uint64_t master_id = 0;
   size_t count = 0;
-  int rc = changes ? dw_keys_change(call->e, change_of(&call->cmd)) : DW_OK;
+  int rc = buf_reserve(&call->text, sizeof k->text); /* after a change, OOM would read as "not done" */
+  if (rc == DW_OK && changes) rc = dw_keys_change(call->e, change_of(&call->cmd));
   if (rc == DW_OK) rc = dw_keys_list(call->e, &master_id, k->keys, KEY_RING_MAX_KEYS, &count);
   if (rc == DW_OK) rc = buf_append(&call->text, k->text, describe(k, master_id, count));
   return rc || changes || !count ? rc : key_usage_of_engine(call->e, describe_file, &call->text);
