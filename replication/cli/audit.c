@@ -183,20 +183,27 @@ static int verify_file(const char *path) {
   return EXIT_OK;
 }
 
-int cli_audit(int argc, char **argv) {
-  const char *rest[2], *with = NULL, *from = NULL;
-  const struct cli_option options[] = {{"--with", &with, NULL}, {"--from", &from, NULL}};
-  size_t n;
+static struct { const char *with, *from; } flag;
+
+static int verify(struct cli_call *c) {
   uint64_t file = 1;
   struct stat st;
-  if (!cli_arguments("audit", argc, argv, options, 2, rest, 2, 2, &n)) return EXIT_CONFIG;
-  if (strcmp(rest[0], "verify") != 0)
-    return cli_fail("audit", EXIT_CONFIG, "unknown command '%.100s': expected verify", rest[0]);
-  if (from && !parse_number(from, 1, UINT32_MAX, &file))
-    return cli_fail("audit", EXIT_CONFIG, "--from: '%.100s' is not an audit file number", from);
-  if (stat(rest[1], &st) == 0 && S_ISDIR(st.st_mode)) return verify_dir(rest[1], with, file);
-  if (with || from)
+  if (flag.from && !parse_number(flag.from, 1, UINT32_MAX, &file))
+    return cli_fail("audit", EXIT_CONFIG, "--from: '%.100s' is not an audit file number", flag.from);
+  if (stat(c->word[1], &st) == 0 && S_ISDIR(st.st_mode)) return verify_dir(c->word[1], flag.with, file);
+  if (flag.with || flag.from)
     return cli_fail("audit", EXIT_CONFIG,
                     "--with and --from can be used only when verifying a data directory, not a single file");
-  return verify_file(rest[1]);
+  return verify_file(c->word[1]);
 }
+
+/* clang-format off */
+static const struct cli_family family = {.shares_options = true};
+cli_table cli_audit = {
+  {"audit", "verify", "DIR\nFILE", 2, 2, verify, CLI_DIALS, "check the audit log for tampering",
+   "With DIR, checks the audit log of a data directory against its checkpoints, which are hashes of the log that other "
+   "nodes store. With FILE, checks only the hash chain of that one file. See docs/operations/security/audit.md.",
+   FLAGS(OPTION("--with", "HOST:PORT,...", flag.with, "the --resp ports of the other nodes that store hashes of this "
+                "audit log; by default, all nodes known to the daemon running in DIR"),
+         OPTION("--from", "N", flag.from, "start the check at the audit file with this number")), .family = &family},
+  {0}};

@@ -1,10 +1,9 @@
 /* `dabbawal config`: shows the settings of a running node with the source of each value, and changes them. */
 #include <cjson/cJSON.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
-#include "replication/cli/connect_options.h"
+#include "replication/cli/request.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
@@ -14,11 +13,7 @@
 #define TIMEOUT_MS 10000u
 #define VALUE_WIDTH 24 /* a longer value shifts the rest of its line to the right */
 
-struct request {
-  const char *rest[1 + OPTIONS_MAX]; /* the node, then NAME or NAME=VALUE */
-  size_t count, values;
-  bool reset, reload, changed, json;
-};
+static struct { bool reset, reload, changed, json; } flag;
 
 static const char *text_of(const cJSON *o, const char *name, const char *otherwise) {
   char *s = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, name));
@@ -39,19 +34,19 @@ static int ask(const char *address, size_t argc, const void *const *argv, const 
   return cli_fail("config", EXIT_RUNTIME, "%s", dw_last_error());
 }
 
-static int change(const char *address, const struct request *w) {
-  const char *verb = w->reload ? "RELOAD" : w->reset ? "RESET" : "SET";
+static int change(const char *address, const struct cli_call *c) {
+  const char *verb = flag.reload ? "RELOAD" : flag.reset ? "RESET" : "SET";
   const void *argv[2 + 2 * OPTIONS_MAX] = {"DW.CONFIG", verb};
   size_t argl[2 + 2 * OPTIONS_MAX] = {9, strlen(verb)}, argc = 2;
-  for (size_t i = 1; i < w->count && !w->reload; i++) {
-    const char *arg = w->rest[i];
+  for (size_t i = 1; i < c->count && !flag.reload; i++) {
+    const char *arg = c->word[i];
     const size_t n = strcspn(arg, "=");
     argv[argc] = arg, argl[argc++] = n;
     if (arg[n]) argv[argc] = arg + n + 1, argl[argc++] = strlen(arg + n + 1);
   }
   struct buf text = {0};
   const int code = ask(address, argc, argv, argl, &text);
-  if (code == EXIT_OK && w->reload && !w->json) {
+  if (code == EXIT_OK && flag.reload && !flag.json) {
     char said[200];
     snprintf(said, sizeof said, "%.*s", (int)(text.len < sizeof said ? text.len : sizeof said),
              (const char *)text.data);
@@ -73,28 +68,28 @@ static bool names(const char *arg, const cJSON *setting) {
                           : strlen(name) == n && strncasecmp(arg, name, n) == 0;
 }
 
-static bool all_known(const struct request *w, const cJSON *settings) {
+static bool all_known(const struct cli_call *c, const cJSON *settings) {
   bool good = true;
-  for (size_t i = 1; i < w->count; i++) {
+  for (size_t i = 1; i < c->count; i++) {
     const cJSON *one;
     const char *meant = NULL;
     bool known = false;
     cJSON_ArrayForEach(one, settings) {
-      known |= names(w->rest[i], one);
-      if (!meant && close_spelling(w->rest[i], text_of(one, "name", ""))) meant = text_of(one, "name", "");
+      known |= names(c->word[i], one);
+      if (!meant && close_spelling(c->word[i], text_of(one, "name", ""))) meant = text_of(one, "name", "");
     }
     if (!known)
-      good = cli_wrong("config", "the node has no setting '%.80s'%s%s%s", w->rest[i], meant ? ": did you mean " : "",
+      good = cli_wrong("config", "the node has no setting '%.80s'%s%s%s", c->word[i], meant ? ": did you mean " : "",
                        meant ? meant : "", meant ? "?" : "");
   }
   return good;
 }
 
-static bool wanted(const struct request *w, const cJSON *setting) {
-  bool named = w->count == 1;
-  for (size_t i = 1; i < w->count; i++) named |= names(w->rest[i], setting);
+static bool wanted(const struct cli_call *c, const cJSON *setting) {
+  bool named = c->count == 1;
+  for (size_t i = 1; i < c->count; i++) named |= names(c->word[i], setting);
   if (strcmp(text_of(setting, "source", ""), "default") != 0 || field_true(setting, "waits_for_restart")) return named;
-  return named && !w->changed && !(w->reload && w->count == 1);
+  return named && !flag.changed && !(flag.reload && c->count == 1);
 }
 
 /* ---- showing --------------------------------------------------------------------------------------- */
@@ -138,59 +133,57 @@ static void show_table(const cJSON *top, const cJSON *settings) {
   if (error) printf("THE LAST RELOAD FAILED and changed nothing: %s\n", error);
 }
 
-static int show_chosen(const struct request *w, cJSON *top, cJSON *settings) {
-  if (!all_known(w, settings)) return EXIT_RUNTIME;
+static int show_chosen(const struct cli_call *c, cJSON *top, cJSON *settings) {
+  if (!all_known(c, settings)) return EXIT_RUNTIME;
   for (cJSON *one = settings->child, *next; one; one = next) {
     next = one->next;
-    if (!wanted(w, one)) cJSON_Delete(cJSON_DetachItemViaPointer(settings, one));
+    if (!wanted(c, one)) cJSON_Delete(cJSON_DetachItemViaPointer(settings, one));
   }
-  if (!w->json) return show_table(top, settings), EXIT_OK;
-  char *json = cJSON_PrintUnformatted(top);
-  if (!json) return cli_fail("config", EXIT_RUNTIME, "out of memory");
-  puts(json);
-  free(json);
-  return EXIT_OK;
+  if (!flag.json) return show_table(top, settings), EXIT_OK;
+  return cli_print_json(c, top);
 }
 
-static int show(const char *address, const struct request *w) {
+static int show(const char *address, const struct cli_call *c) {
   struct buf text = {0};
   int code = ask(address, 2, (const void *const[]){"DW.CONFIG", "SHOW"}, (const size_t[]){9, 4}, &text);
   cJSON *top = code ? NULL : cJSON_ParseWithLength((const char *)text.data, text.len);
   cJSON *settings = cJSON_GetObjectItemCaseSensitive(top, "settings");
   if (code == EXIT_OK)
     code = cJSON_IsArray(settings)
-               ? show_chosen(w, top, settings)
+               ? show_chosen(c, top, settings)
                : cli_fail("config", EXIT_RUNTIME, "the reply from %s contains no list of settings", address);
   cJSON_Delete(top);
   buf_free(&text);
   return code;
 }
 
-static bool parse_request(int argc, char **argv, struct request *w) {
-  const struct cli_option options[] = {{"--reset", NULL, &w->reset},
-                                       {"--reload", NULL, &w->reload},
-                                       {"--changed", NULL, &w->changed},
-                                       {"--json", NULL, &w->json}};
-  if (!cli_arguments("config", argc, argv, options, sizeof options / sizeof *options, w->rest, 1, 1 + OPTIONS_MAX,
-                     &w->count))
-    return false;
-  for (size_t i = 1; i < w->count; i++) w->values += strchr(w->rest[i], '=') != NULL;
-  if ((w->values > 0) + w->reset + w->reload > 1)
-    return cli_wrong("config", "use only one of NAME=VALUE, --reset and --reload at a time");
-  if (w->values && w->values != w->count - 1)
-    return cli_wrong(
-        "config",
+/* The arguments are the node, and then NAME or NAME=VALUE. */
+static int run(struct cli_call *c) {
+  size_t values = 0;
+  for (size_t i = 1; i < c->count; i++) values += strchr(c->word[i], '=') != NULL;
+  if ((values > 0) + flag.reset + flag.reload > 1)
+    return cli_fail("config", EXIT_CONFIG, "use only one of NAME=VALUE, --reset and --reload at a time");
+  if (values && values != c->count - 1)
+    return cli_fail(
+        "config", EXIT_CONFIG,
         "cannot mix NAME and NAME=VALUE: give a value for every name to change settings, or for none to show them");
-  return !w->reset || w->count > 1 || cli_wrong("config", "--reset needs the NAME of a setting");
+  if (flag.reset && c->count == 1) return cli_fail("config", EXIT_CONFIG, "--reset needs the NAME of a setting");
+  if (!cli_address(c, c->word[0])) return EXIT_CONFIG;
+  const int code = values || flag.reset || flag.reload ? change(c->address, c) : EXIT_OK;
+  return code ? code : show(c->address, c);
 }
 
-int cli_config(int argc, char **argv) {
-  struct request w = {0};
-  if (!parse_request(argc, argv, &w)) return EXIT_CONFIG;
-  char *address = cli_node(w.rest[0]);
-  if (!address) return cli_fail("config", EXIT_CONFIG, "%s", dw_last_error());
-  int code = w.values || w.reset || w.reload ? change(address, &w) : EXIT_OK;
-  if (code == EXIT_OK) code = show(address, &w);
-  free(address);
-  return code;
-}
+/* clang-format off */
+cli_table cli_config = {
+  {"config", NULL, "HOST:PORT [NAME...]\nHOST:PORT NAME=VALUE...\nHOST:PORT --reset NAME...\nHOST:PORT --reload",
+   1, 1 + OPTIONS_MAX, run, CLI_DIALS, "show or change the settings of a running node",
+   "Shows each setting, the source of its value, and whether changing it requires a restart. NAME=VALUE changes "
+   "settings that can be changed at run time. Either all of the given changes are applied or none is. They affect only "
+   "this node and last until it stops. See docs/reference/configuration.md.",
+   FLAGS(SWITCH("--reset", flag.reset, "undo run-time changes to the named settings, restoring the values from the "
+                "flags and the configuration file"),
+         SWITCH("--reload", flag.reload,
+                "make the node reload its configuration file, as SIGHUP does, and report the result"),
+         SWITCH("--changed", flag.changed, "omit settings that are left at their default"),
+         SWITCH("--json", flag.json, "print the settings as JSON"))},
+  {0}};

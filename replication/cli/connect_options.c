@@ -20,18 +20,32 @@ static struct {
   struct key_source key;
 } given;
 
-const struct cli_option cli_access_options[] = {{"--tls-dir", &given.tls.dir, NULL},
-                                                {"--tls-ca", &given.tls.ca, NULL},
-                                                {"--tls-cert", &given.tls.cert, NULL},
-                                                {"--tls-key", &given.tls.key, NULL},
-                                                {"--tls-crl", &given.tls.crl, NULL},
-                                                {"--user", &given.user, NULL},
-                                                {"--tls-nodes", &given.tls.nodes, NULL},
-                                                {"--ask-password", NULL, &given.ask},
-                                                {"--password-file", &given.password_file, NULL},
-                                                {"--key-file", &given.key.file, NULL},
-                                                {"--key-command", &given.key.command, NULL}};
-const size_t cli_access_option_count = sizeof cli_access_options / sizeof *cli_access_options;
+/* clang-format off */
+const char cli_access_text[] =
+  "Every command accepts these options for connecting to a node and for reading encrypted data. An option that takes a "
+  "value can also be set with an environment variable: DABBAWAL_TLS_DIR, DABBAWAL_USER and so on. If you give a data "
+  "directory instead of HOST:PORT, the command connects through that node's local socket, and the directory's owner "
+  "needs no TLS or login options.";
+
+const struct cli_flag cli_access_flags[] = {
+  OPTION("--tls-dir", "DIR", given.tls.dir,
+         "connect with TLS, using ca.crt from DIR, and also tls.crt, tls.key and ca.crl if they exist"),
+  OPTION("--tls-ca", "FILE", given.tls.ca, "trusted CA certificates; overrides ca.crt in --tls-dir"),
+  OPTION("--tls-cert", "FILE", given.tls.cert, "client certificate to present; overrides tls.crt in --tls-dir"),
+  OPTION("--tls-key", "FILE", given.tls.key, "private key of the client certificate; overrides tls.key in --tls-dir"),
+  OPTION("--tls-crl", "FILE", given.tls.crl, "certificate revocation lists; overrides ca.crl in --tls-dir"),
+  OPTION("--tls-nodes", "NAME,...", given.tls.nodes,
+         "the nodes' --tls-nodes setting; needed by commands that connect to a --listen port"),
+  OPTION("--user", "NAME", given.user,
+         "log in as this user; prompts for the password unless DABBAWAL_PASSWORD or --password-file supplies it"),
+  OPTION("--password-file", "FILE", given.password_file, "read the password from this file"),
+  SWITCH("--ask-password", given.ask, "always prompt for the password"),
+  OPTION("--key-file", "FILE", given.key.file, "read the master key from this file; needed to read an encrypted data "
+         "directory or to restore an encrypted archive"),
+  OPTION("--key-command", "COMMAND", given.key.command,
+         "run this shell command to get the master key, instead of --key-file"),
+  {0}};
+/* clang-format on */
 
 static bool or_variable(const char **value, const char *variable) {
   const char *text = getenv(variable);

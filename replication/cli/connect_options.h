@@ -1,6 +1,6 @@
 /* The TLS, login and master key options, and their environment variables, that all CLI commands share.
  *
- * cli_arguments parses the options. They are evaluated only when replication/server/resp/client/dial.h opens a
+ * cli_run parses the options. They are evaluated only when replication/server/resp/client/dial.h opens a
  * connection, so a command that contacts no node reads no TLS files and prompts for no password. Not thread-safe. */
 #ifndef DW_CLI_CONNECT_OPTIONS_H
 #define DW_CLI_CONNECT_OPTIONS_H
@@ -10,8 +10,8 @@
 #include "replication/tls/tls.h"
 #include "wal/crypto/key_ring.h"
 
-extern const struct cli_option cli_access_options[];
-extern const size_t cli_access_option_count;
+extern const struct cli_flag cli_access_flags[];
+extern const char cli_access_text[]; /* introduces them in the help */
 
 void cli_access_install(void); /* makes these options dial.h's default; call once, in main */
 /* Returns the default TLS context and credentials, for callers that need a modified copy. They stay valid until the

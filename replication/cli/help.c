@@ -5,6 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "replication/cli/connect_options.h"
 #include "replication/server/config/config.h"
 #include "replication/server/text/text_wrap.h"
 #include "replication/util/text.h"
@@ -20,18 +21,19 @@ static void how_to_start(FILE *f) {
         f);
 }
 
-/* Prints one entry of the overview and returns the next row. More than two subcommands share an entry. */
-static const struct cli_command *overview_line(FILE *f, const struct cli_command *c) {
-  const struct cli_command *end = c;
-  while (end->name && strcmp(end->name, c->name) == 0) end++;
-  if (end - c <= 2) {
+/* Prints the overview's entry for row i and returns the next row. More than two subcommands share an entry. */
+static size_t overview_line(FILE *f, size_t i) {
+  const struct cli_command *c = cli_command_at(i);
+  size_t end = i;
+  while (cli_command_at(end) && strcmp(cli_command_at(end)->name, c->name) == 0) end++;
+  if (end - i <= 2) {
     text_wrap_entry(f, c->name, c->sub, SUMMARY_COLUMN, c->summary);
-    return c + 1;
+    return i + 1;
   }
   char text[1024];
   size_t n = (size_t)snprintf(text, sizeof text, "%s:", cli_command_summary(c));
-  for (const struct cli_command *row = c; row < end && n < sizeof text; row++)
-    if (row->sub) n += (size_t)snprintf(text + n, sizeof text - n, " %s%s", row->sub, row + 1 < end ? "," : "");
+  for (; i < end && n < sizeof text; i++)
+    n += (size_t)snprintf(text + n, sizeof text - n, " %s%s", cli_command_at(i)->sub, i + 1 < end ? "," : "");
   text_wrap_entry(f, c->name, "...", SUMMARY_COLUMN, text);
   return end;
 }
@@ -39,9 +41,9 @@ static const struct cli_command *overview_line(FILE *f, const struct cli_command
 void help_overview(FILE *f) {
   fputs("usage: dabbawal COMMAND [arguments] [options]\n\n", f);
   how_to_start(f);
-  for (const struct cli_group *g = cli_groups; g->title; g++) {
-    fprintf(f, "\n%s\n", g->title);
-    for (const struct cli_command *c = g->commands; c->name;) c = overview_line(f, c);
+  for (size_t i = 0; cli_command_at(i); i = overview_line(f, i)) {
+    const char *group = cli_group_title(cli_command_at(i));
+    if (group) fprintf(f, "\n%s\n", group);
   }
   fputs("\nMore\n", f);
   text_wrap_entry(f, "help", "COMMAND", SUMMARY_COLUMN, "show a command's options; same as COMMAND --help");

@@ -1,4 +1,4 @@
-/* The CLI's help output, generated from the table in commands.h. */
+/* The CLI's help output, generated from the tables in commands.h. */
 #ifndef DW_CLI_HELP_H
 #define DW_CLI_HELP_H
 

@@ -53,6 +53,6 @@ int main(int argc, char **argv) {
   }
   const struct cli_command *c = cli_command_find(argv[1], NULL);
   if (!c) return help_unknown(argv[1]);
-  code = c->run(argc - 1, argv + 1);
+  code = cli_run(c->name, argc - 1, argv + 1);
   return c->traits & CLI_ACTS ? code : check_stdout(code);
 }

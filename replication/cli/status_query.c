@@ -116,8 +116,7 @@ cJSON *status_query_parse(const char *address, const char *json) {
 
 void status_query_options(char out[COMMAND_BYTES]) {
   out[0] = '\0';
-  for (size_t i = 0; i < cli_access_option_count; i++) {
-    const struct cli_option *o = &cli_access_options[i];
+  for (const struct cli_flag *o = cli_access_flags; o->name; o++) {
     const size_t before = strlen(out);
     if (o->value ? !*o->value : !*o->given) continue;
     if (!shell_word(out, COMMAND_BYTES, o->name) || (o->value && !shell_word(out, COMMAND_BYTES, *o->value)))

@@ -1,11 +1,10 @@
 /* `dabbawal upgrade`: shows which data formats the nodes of a cluster can read, and forces the format upgrade. */
 #include <cjson/cJSON.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "engine/format/format_upgrade_policy.h"
-#include "replication/cli/connect_options.h"
+#include "replication/cli/request.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/util/text.h"
@@ -86,18 +85,21 @@ static int finish(const char *address) {
   return code;
 }
 
-int cli_upgrade(int argc, char **argv) {
-  const char *rest[2];
-  size_t n;
-  if (!cli_arguments("upgrade", argc, argv, NULL, 0, rest, 1, 2, &n)) return EXIT_CONFIG;
-  if (n == 2 && strcmp(rest[0], "finish") != 0) {
-    cli_wrong("upgrade", "unknown command '%.50s': expected 'upgrade HOST:PORT' or 'upgrade finish HOST:PORT'",
-              rest[0]);
-    return EXIT_CONFIG;
-  }
-  char *address = cli_node(rest[n - 1]);
-  if (!address) return cli_fail("upgrade", EXIT_CONFIG, "%s", dw_last_error());
-  int code = n == 2 ? finish(address) : show(address);
-  free(address);
-  return code;
+/* The first row has no subcommand, so it takes both forms. */
+static int run(struct cli_call *c) {
+  if (c->count == 2 && strcmp(c->word[0], "finish") != 0)
+    return cli_fail("upgrade", EXIT_CONFIG,
+                    "unknown command '%.50s': expected 'upgrade HOST:PORT' or 'upgrade finish HOST:PORT'", c->word[0]);
+  if (!cli_address(c, c->word[c->count - 1])) return EXIT_CONFIG;
+  return c->count == 2 ? finish(c->address) : show(c->address);
 }
+
+/* clang-format off */
+cli_table cli_upgrade = {
+  {"upgrade", NULL, "HOST:PORT", 1, 2, run, CLI_DIALS, "show the data format and what blocks an upgrade",
+   "Shows the format version of the log and the store, the enabled features, what each node supports, and which nodes "
+   "block the format upgrade. See docs/operations/deploy/upgrading.md.", NO_FLAGS},
+  {"upgrade", "finish", "HOST:PORT", 1, 2, run, CLI_DIALS, "force the upgrade to data format 2",
+   "Makes the primary upgrade to data format 2 now, without waiting for all nodes to support it. Nodes that cannot "
+   "read the new format stop replicating until their software is upgraded. This cannot be undone.", NO_FLAGS},
+  {0}};

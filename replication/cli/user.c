@@ -2,10 +2,9 @@
  * docs/operations/security/users.md. */
 #include <ctype.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
-#include "replication/cli/connect_options.h"
+#include "replication/cli/request.h"
 #include "replication/failover/password_input.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
@@ -17,8 +16,7 @@
 #define WORDS_MAX (20u + COMMAND_RULES_BYTES / 4) /* a command rule takes at least 4 bytes */
 
 struct request {
-  char *node;
-  const char *name, *keys, *channels, *password_file, *commands;
+  const char *node, *name, *keys, *channels, *password_file, *commands;
   unsigned rights;
   bool no_password, keep;
 };
@@ -263,38 +261,59 @@ static bool check_words(const struct request *a) {
          cli_wrong("user", "--no-password and --new-password-file cannot be used together");
 }
 
-int cli_user(int argc, char **argv) {
-  struct request a = {0};
-  const struct cli_option options[] = {{"--keys", &a.keys, NULL},
-                                       {"--channels", &a.channels, NULL},
-                                       {"--no-password", NULL, &a.no_password},
-                                       {"--new-password-file", &a.password_file, NULL},
-                                       {"--keep", NULL, &a.keep}};
-  static const struct {
-    const char *name;
-    int (*run)(const struct request *);
-    size_t least, most, first_option, options;
-  } verbs[] = {{"add", user_add, 2, 3, 0, 4},       {"grant", user_grant, 3, 3, 0, 2},
-               {"revoke", user_revoke, 3, 3, 0, 2}, {"password", user_password, 2, 2, 3, 2},
-               {"delete", user_delete, 2, 2, 0, 0}, {"list", user_list, 1, 1, 0, 0},
-               {"deny", user_deny, 3, 3, 0, 0},     {"allow", user_allow, 3, 3, 0, 0}};
-  const char *rest[3] = {NULL};
-  size_t v = 0, n;
-  while (v < sizeof verbs / sizeof *verbs && (argc < 2 || strcmp(argv[1], verbs[v].name) != 0)) v++;
-  if (v == sizeof verbs / sizeof *verbs)
-    return cli_fail("user", EXIT_CONFIG,
-                    "expected add, grant, revoke, deny, allow, password, delete or list: see dabbawal user --help");
-  if (!cli_arguments("user", argc - 1, argv + 1, options + verbs[v].first_option, verbs[v].options, rest,
-                     verbs[v].least, verbs[v].most, &n))
-    return EXIT_CONFIG;
-  const unsigned all = verbs[v].run != user_revoke ? PERMS_OF_COMMANDS
-                       : a.keys || a.channels      ? READ_AND_WRITE
-                                                   : PERMS_ALL;
-  a.name = rest[1];
-  if (verbs[v].run == user_deny || verbs[v].run == user_allow) a.commands = rest[2];
-  if ((rest[2] && !a.commands && !parse_rights(rest[2], all, &a.rights)) || !check_words(&a)) return EXIT_CONFIG;
-  if (!(a.node = cli_node(rest[0]))) return cli_fail("user", EXIT_CONFIG, "%s", dw_last_error());
-  const int code = verbs[v].run(&a);
-  free(a.node);
-  return code;
+struct verb {
+  int (*run)(const struct request *);
+};
+
+static struct request flag;
+
+static int run(struct cli_call *c) {
+  const struct verb *verb = c->command->data;
+  struct request a = flag;
+  const unsigned all = verb->run != user_revoke ? PERMS_OF_COMMANDS : a.keys || a.channels ? READ_AND_WRITE : PERMS_ALL;
+  a.name = c->word[1];
+  if (verb->run == user_deny || verb->run == user_allow) a.commands = c->word[2];
+  if ((c->word[2] && !a.commands && !parse_rights(c->word[2], all, &a.rights)) || !check_words(&a)) return EXIT_CONFIG;
+  a.node = cli_address(c, c->word[0]);
+  return a.node ? verb->run(&a) : EXIT_CONFIG;
 }
+
+/* clang-format off */
+#define VERB(function) .data = &(const struct verb){function}
+#define USER_NODE " NODE is the primary's --resp port or data directory."
+#define USER_RIGHTS " RIGHTS is a comma-separated list of the permissions read, write, admin, monitor, " \
+                    "replicate and link, or the word all."
+#define USER_PASSWORD " The password is read from --new-password-file, DABBAWAL_NEW_PASSWORD or the terminal."
+#define USER_PATTERNS \
+  OPTION("--keys", "PATTERN", flag.keys, "the keys that the read and write permissions apply to"), \
+  OPTION("--channels", "PATTERN", flag.channels, "the Pub/Sub channels that the read and write permissions apply to")
+#define NEW_PASSWORD OPTION("--new-password-file", "FILE", flag.password_file, "read the new password from this file")
+
+static const struct cli_family family = {.summary = "manage users and their permissions", .short_name = true};
+cli_table cli_user = {
+  {"user", "add", "NODE NAME [RIGHTS]", 2, 3, run, CLI_ACTS | CLI_DIALS, "create a user",
+   "Creates a user. The first user must be an administrator; creating it turns on authentication for all clients."
+   USER_NODE USER_RIGHTS USER_PASSWORD " See docs/operations/security/users.md.",
+   FLAGS(USER_PATTERNS,
+         NEW_PASSWORD,
+         SWITCH("--no-password", flag.no_password, "set no password; the user logs in with a client certificate only")),
+   VERB(user_add), .family = &family},
+  {"user", "grant", "NODE NAME RIGHTS", 3, 3, run, CLI_ACTS | CLI_DIALS, "grant permissions to a user",
+   "Grants permissions to a user." USER_NODE USER_RIGHTS, FLAGS(USER_PATTERNS), VERB(user_grant)},
+  {"user", "revoke", "NODE NAME RIGHTS", 3, 3, run, CLI_ACTS | CLI_DIALS, "revoke permissions from a user",
+   "Revokes permissions from a user." USER_NODE USER_RIGHTS, FLAGS(USER_PATTERNS), VERB(user_revoke)},
+  {"user", "deny", "NODE NAME COMMANDS", 3, 3, run, CLI_ACTS | CLI_DIALS, "deny individual commands to a user",
+   "Denies Redis commands to a user. COMMANDS is a list such as flushall,config|set,@dangerous." USER_NODE, NO_FLAGS,
+   VERB(user_deny)},
+  {"user", "allow", "NODE NAME COMMANDS", 3, 3, run, CLI_ACTS | CLI_DIALS, "allow denied commands again",
+   "Undoes `user deny` for these commands. The user must still have the permissions that the commands require."
+   USER_NODE, NO_FLAGS, VERB(user_allow)},
+  {"user", "password", "NODE NAME", 2, 2, run, CLI_ACTS | CLI_DIALS, "set a user's password",
+   "Gives a user a new password." USER_NODE USER_PASSWORD,
+   FLAGS(NEW_PASSWORD,
+         SWITCH("--keep", flag.keep, "keep the user's existing passwords valid as well")), VERB(user_password)},
+  {"user", "delete", "NODE NAME", 2, 2, run, CLI_ACTS | CLI_DIALS, "delete a user",
+   "Deletes a user." USER_NODE, NO_FLAGS, VERB(user_delete)},
+  {"user", "list", "NODE", 1, 1, run, CLI_ACTS | CLI_DIALS, "list users and their permissions",
+   "Lists the users and their permissions. NODE is a node's --resp port or data directory.", NO_FLAGS, VERB(user_list)},
+  {0}};

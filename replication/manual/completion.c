@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "replication/cli/commands.h"
+#include "replication/cli/connect_options.h"
 #include "replication/manual/parts.h"
 
 struct offer {
@@ -169,7 +170,8 @@ static void daemon_options(FILE *f, const struct shell *s, enum daemon_kind kind
     char name[64];
     snprintf(name, sizeof name, "--%s", o->name);
     if (o->kinds & kind)
-      s->option(f, config_program(kind), &(struct cli_flag){name, facts.words[0] ? facts.words : o->arg, o->help});
+      s->option(f, config_program(kind),
+                &(struct cli_flag){name, facts.words[0] ? facts.words : o->arg, .text = o->help});
   }
   fputs(s->end, f);
 }
@@ -188,7 +190,7 @@ static void place(FILE *f, const struct shell *s, const char *title, const struc
     for (const struct cli_flag *o = cli_access_flags; o->name && (c->traits & CLI_DIALS); o++) s->option(f, where, o);
     s->arguments(f, where, &arguments);
   }
-  s->option(f, where, &(struct cli_flag){"--help", NULL, "show the help for this command"});
+  s->option(f, where, &(struct cli_flag){"--help", .text = "show the help for this command"});
   fputs(s->end, f);
 }
 
@@ -198,8 +200,8 @@ static void tool(FILE *f, const struct shell *s) {
   for (size_t i = 0; (c = cli_command_at(i)); i++)
     if (c == cli_command_find(c->name, NULL)) s->command(f, "dabbawal", c->name, cli_command_summary(c));
   s->command(f, "dabbawal", "help", "show the help for a command");
-  s->option(f, "dabbawal", &(struct cli_flag){"--help", NULL, "list the commands"});
-  s->option(f, "dabbawal", &(struct cli_flag){"--version", NULL, "print the version"});
+  s->option(f, "dabbawal", &(struct cli_flag){"--help", .text = "list the commands"});
+  s->option(f, "dabbawal", &(struct cli_flag){"--version", .text = "print the version"});
   fputs(s->end, f);
   for (size_t i = 0; (c = cli_command_at(i)); i++) {
     if (c->sub && c == cli_command_find(c->name, NULL)) place(f, s, c->name, NULL);

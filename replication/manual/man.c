@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "replication/cli/commands.h"
+#include "replication/cli/connect_options.h"
 #include "replication/manual/parts.h"
 
 /* Writes n bytes, escaped so that roff prints them literally and they can be pasted into a shell. */
@@ -71,16 +72,15 @@ static void flags(FILE *f, const struct cli_flag *o) {
 /* ---- the tool ------------------------------------------------------------------------------------ */
 
 void man_overview(FILE *f) {
-  for (const struct cli_group *g = cli_groups; g->title; g++) {
-    fprintf(f, ".SS %s\n.PD 0\n", g->title);
-    for (const struct cli_command *c = g->commands; c->name; c++) {
-      fputs(".TP 18\n", f);
-      in_font(f, 'B', cli_command_title(c).text, strlen(cli_command_title(c).text));
-      fputc('\n', f);
-      text(f, c->summary, ".IP");
-    }
-    fputs(".PD\n", f);
+  const struct cli_command *c;
+  for (size_t i = 0; (c = cli_command_at(i)); i++) {
+    if (cli_group_title(c)) fprintf(f, "%s.SS %s\n.PD 0\n", i ? ".PD\n" : "", cli_group_title(c));
+    fputs(".TP 18\n", f);
+    in_font(f, 'B', cli_command_title(c).text, strlen(cli_command_title(c).text));
+    fputc('\n', f);
+    text(f, c->summary, ".IP");
   }
+  fputs(".PD\n", f);
 }
 
 void man_commands(FILE *f) {

@@ -1,18 +1,15 @@
-/* dabbawal archive: verify, and dispatch to the other subcommands. */
+/* dabbawal archive verify. The other subcommands are in drill.c and archive_remove.c. */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "replication/archive/backup/loss_detect.h"
 #include "replication/archive/backup/verify.h"
 #include "replication/cli/backup/archive_common.h"
-#include "replication/cli/backup/archive_remove.h"
 #include "replication/cli/cli.h"
 #include "replication/server/config/config.h"
 #include "replication/util/text.h"
 #include "replication/util/values.h"
 #include "wal/base/rfc3339.h"
-
-#define COMMAND "archive verify"
 
 /* Other programs may store objects next to the clusters' directories. These get a note, but are not a problem. */
 static int note_foreign_entry(void *arg, const struct bucket_entry *entry) {
@@ -48,24 +45,24 @@ static void show(const struct hash128 *cluster, const struct verify_options *o, 
          o->all_bytes ? "every byte was read" : "add --all-bytes to check the contents of the objects too");
 }
 
-static int verify(int argc, char **argv) {
-  const char *only = NULL, *from = NULL, *url;
+static struct {
+  const char *cluster, *from_lsn;
+  bool all_bytes;
+} flag;
+
+static int verify(struct cli_call *c) {
   struct archive_cli u;
-  struct verify_options o = {.progress = archive_cli_progress, .arg = &u};
-  const struct cli_option options[] = {
-      {"--cluster", &only, NULL}, {"--from-lsn", &from, NULL}, {"--all-bytes", NULL, &o.all_bytes}};
+  struct verify_options o = {.all_bytes = flag.all_bytes, .progress = archive_cli_progress, .arg = &u};
   struct hash128 clusters[ARCHIVE_CLI_MAX_CLUSTERS];
-  size_t n;
-  if (!cli_arguments(COMMAND, argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n))
-    return EXIT_CONFIG;
-  if (from && !parse_number(from, 0, UINT64_MAX, &o.from_lsn))
-    return cli_fail(COMMAND, EXIT_CONFIG, "--from-lsn must be a number");
-  int code = archive_cli_open(&u, COMMAND, url), rc = DW_OK;
-  if (code == EXIT_OK && !only && (rc = bucket_list_folders(u.bucket, "", note_foreign_entry, u.bucket->url)))
+  size_t n = 0;
+  if (flag.from_lsn && !parse_number(flag.from_lsn, 0, UINT64_MAX, &o.from_lsn))
+    return cli_fail(c->name, EXIT_CONFIG, "--from-lsn must be a number");
+  int code = archive_cli_open(&u, c->name, c->word[0]), rc = DW_OK;
+  if (code == EXIT_OK && !flag.cluster && (rc = bucket_list_folders(u.bucket, "", note_foreign_entry, u.bucket->url)))
     code = archive_cli_fail(&u, rc);
-  if (code == EXIT_OK) code = archive_cli_clusters(&u, only, clusters, &n);
-  if (code == EXIT_OK && from && n > 1)
-    code = cli_fail(COMMAND, EXIT_CONFIG,
+  if (code == EXIT_OK) code = archive_cli_clusters(&u, flag.cluster, clusters, &n);
+  if (code == EXIT_OK && flag.from_lsn && n > 1)
+    code = cli_fail(c->name, EXIT_CONFIG,
                     "--from-lsn applies to one cluster, but the archive has several: choose one with --cluster");
   bool sound = true;
   for (size_t i = 0; code == EXIT_OK && i < n; i++) {
@@ -83,10 +80,15 @@ static int verify(int argc, char **argv) {
   return code || sound ? code : EXIT_BAD_DATA;
 }
 
-int cli_archive(int argc, char **argv) {
-  if (argc > 1 && strcmp(argv[1], "verify") == 0) return verify(argc - 1, argv + 1);
-  if (argc > 1 && strcmp(argv[1], "drill") == 0) return cli_archive_drill(argc - 1, argv + 1);
-  if (argc > 1 && strcmp(argv[1], "remove-backup") == 0) return cli_archive_remove_backup(argc - 1, argv + 1);
-  if (argc > 1 && strcmp(argv[1], "retire") == 0) return cli_archive_retire(argc - 1, argv + 1);
-  return cli_fail("archive", EXIT_CONFIG, "give a subcommand: verify, drill, remove-backup or retire");
-}
+/* clang-format off */
+static const struct cli_family family = {
+  .summary = "check and maintain an archive",
+  .expected = "give a subcommand: verify, drill, remove-backup or retire"};
+cli_table cli_archive = {
+  {"archive", "verify", "URL", 1, 1, verify, 0, "check that the archived log has no gaps",
+   "Follows the hash chain of the archived log to check that it has no gaps. Reports objects that are damaged, missing "
+   "or do not belong to the log. See docs/operations/backup/archive-verify.md.",
+   FLAGS(SWITCH("--all-bytes", flag.all_bytes, "also download and verify the contents of every object"),
+         OPTION("--from-lsn", "N", flag.from_lsn, "start the check at this LSN"),
+         CLUSTER_FLAG(flag.cluster)), .family = &family},
+  {0}};

@@ -7,6 +7,13 @@
 
 #define ARCHIVE_CLI_MAX_CLUSTERS 256u
 
+/* clang-format off */
+#define CLUSTER_FLAG(variable) OPTION("--cluster", "ID", variable, "the cluster to use, if the archive holds several")
+#define KEEP_FLAG(variable) \
+  OPTION("--keep", "7d,4w,12m,7y", variable, "retention policy; 7d,4w,12m,7y keeps every point in time of the last 7 " \
+         "days and the start of each of the last 4 weeks, 12 months and 7 years, and deletes the rest")
+/* clang-format on */
+
 struct archive_cli {
   const char *command;
   struct bucket *bucket;

@@ -25,60 +25,56 @@ void print_removed(const struct bucket *bucket, const struct prune_report *r, bo
            (ull)r->locked);
 }
 
-static int open_cluster(struct archive_cli *u, const char *command, const char *url, const char *id, bool dry_run,
-                        struct hash128 *cluster) {
-  int code = archive_cli_open(u, command, url);
-  if (code == EXIT_OK && !dry_run) code = archive_cli_check_writer(u);
-  return code ? code : archive_cli_cluster(u, id, cluster);
-}
+static struct {
+  const char *cluster;
+  struct archive_remove_options how;
+} flag;
 
-static int finish(struct archive_cli *u, int rc, const struct prune_report *report, bool dry_run) {
-  if (rc) return archive_cli_fail(u, rc);
-  print_removed(u->bucket, report, dry_run);
-  return report->locked ? EXIT_LOCKED : EXIT_OK;
-}
-
-int cli_archive_remove_backup(int argc, char **argv) {
-  static const char command[] = "archive remove-backup";
-  const char *id = NULL, *words[2];
+/* Deletes one base backup for remove-backup, and the whole cluster for retire, which has no second argument. */
+static int remove_objects(struct cli_call *c) {
   struct archive_cli u;
-  struct archive_remove_options o = {.say = archive_cli_print, .arg = &u};
-  const struct cli_option options[] = {{"--cluster", &id, NULL},
-                                       {"--dry-run", NULL, &o.dry_run},
-                                       {"--allow-intact", NULL, &o.allow_intact},
-                                       {"--allow-last", NULL, &o.allow_last}};
+  struct archive_remove_options o = flag.how;
   struct hash128 cluster;
   struct prune_report report;
-  size_t n;
-  if (!cli_arguments(command, argc, argv, options, sizeof options / sizeof *options, words, 2, 2, &n))
-    return EXIT_CONFIG;
-  int code = open_cluster(&u, command, words[0], id, o.dry_run, &cluster);
-  if (code == EXIT_OK)
-    code = finish(&u, archive_remove_backup(u.bucket, &cluster, words[1], &o, &report), &report, o.dry_run);
-  archive_cli_close(&u);
-  return code;
-}
-
-int cli_archive_retire(int argc, char **argv) {
-  static const char command[] = "archive retire";
-  const char *id = NULL, *url;
-  struct archive_cli u;
-  struct archive_remove_options o = {.say = archive_cli_print, .arg = &u};
-  const struct cli_option options[] = {{"--cluster", &id, NULL},
-                                       {"--dry-run", NULL, &o.dry_run},
-                                       {"--allow-live", NULL, &o.allow_live},
-                                       {"--allow-last", NULL, &o.allow_last}};
-  struct hash128 cluster;
-  struct prune_report report;
-  size_t n;
-  if (!cli_arguments(command, argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n))
-    return EXIT_CONFIG;
-  if (!id || strlen(id) != 2 * sizeof cluster.b)
-    return cli_fail(command, EXIT_CONFIG, "--cluster needs all 32 digits of the id; `dabbawal backups URL` shows them");
   const uint64_t now_ns = env_posix()->ops->wall_ns(env_posix());
-  int code = open_cluster(&u, command, url, id, o.dry_run, &cluster);
-  if (code == EXIT_OK)
-    code = finish(&u, archive_remove_cluster(u.bucket, &cluster, now_ns, &o, &report), &report, o.dry_run);
+  o.say = archive_cli_print;
+  o.arg = &u;
+  int code = archive_cli_open(&u, c->name, c->word[0]);
+  if (code == EXIT_OK && !o.dry_run) code = archive_cli_check_writer(&u);
+  if (code == EXIT_OK) code = archive_cli_cluster(&u, flag.cluster, &cluster);
+  if (code == EXIT_OK) {
+    const int rc = c->word[1] ? archive_remove_backup(u.bucket, &cluster, c->word[1], &o, &report)
+                              : archive_remove_cluster(u.bucket, &cluster, now_ns, &o, &report);
+    if (rc == DW_OK) print_removed(u.bucket, &report, o.dry_run);
+    code = rc ? archive_cli_fail(&u, rc) : report.locked ? EXIT_LOCKED : EXIT_OK;
+  }
   archive_cli_close(&u);
   return code;
 }
+
+static int retire(struct cli_call *c) {
+  if (!flag.cluster || strlen(flag.cluster) != 2 * sizeof(struct hash128))
+    return cli_fail(c->name, EXIT_CONFIG, "--cluster needs all 32 digits of the id; `dabbawal backups URL` shows them");
+  return remove_objects(c);
+}
+
+/* clang-format off */
+cli_table cli_archive_remove = {
+  {"archive", "remove-backup", "URL LSN", 2, 2, remove_objects, 0, "delete one broken base backup",
+   "Deletes the base backup with that LSN, after checking that it is broken and that another one is intact. If several "
+   "have that LSN, give the name LSN-ID instead. See docs/operations/backup/backups.md.",
+   FLAGS(SWITCH("--dry-run", flag.how.dry_run, "check and report, but delete nothing"),
+         SWITCH("--allow-intact", flag.how.allow_intact, "delete the backup even if it is not broken"),
+         SWITCH("--allow-last", flag.how.allow_last,
+                "delete the backup even if no other intact backup can restore to an equally recent point"),
+         CLUSTER_FLAG(flag.cluster))},
+  {"archive", "retire", "URL --cluster ID", 1, 1, retire, 0, "delete all backups and log of an old cluster",
+   "Deletes all objects of a cluster that no longer runs, such as the one that a restore has replaced. See "
+   "docs/operations/backup/backups.md.",
+   FLAGS(OPTION("--cluster", "ID", flag.cluster,
+                "the id of the cluster to delete, with all 32 digits, as `dabbawal backups` shows it"),
+         SWITCH("--dry-run", flag.how.dry_run, "check and report, but delete nothing"),
+         SWITCH("--allow-live", flag.how.allow_live, "delete the cluster even if it was active in the last 7 days"),
+         SWITCH("--allow-last", flag.how.allow_last,
+                "delete the cluster even if no more recently active cluster has an intact backup in the archive"))},
+  {0}};

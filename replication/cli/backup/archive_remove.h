@@ -4,10 +4,6 @@
 
 #include "replication/archive/backup/prune.h"
 
-/* Both return an exit code. argv[0] is the subcommand's name. */
-int cli_archive_remove_backup(int argc, char **argv);
-int cli_archive_retire(int argc, char **argv);
-
 /* Prints to stdout what was removed through this handle, and what still takes up space. */
 void print_removed(const struct bucket *, const struct prune_report *, bool dry_run);
 

@@ -12,7 +12,6 @@
 #include "replication/server/resp/client/call.h"
 #include "replication/util/error_reply.h"
 
-#define DEFAULT_NODE "6400"
 #define DEFAULT_MAX_REPLAY_MS 600000u
 #define LOOK_UP_MS 200u
 #define ANSWER_MS 60000u
@@ -146,32 +145,41 @@ static int back_up(struct archive_cli *u, const char *address, const dw_backup_o
   return rule ? archive_cli_prune(u, &r.cluster, rule, false) : EXIT_OK;
 }
 
-int cli_backup(int argc, char **argv) {
-  const char *from = DEFAULT_NODE, *rate = NULL, *max_replay = NULL, *keep = NULL, *url;
-  const struct cli_option options[] = {
-      {"--from", &from, NULL}, {"--rate", &rate, NULL}, {"--max-replay", &max_replay, NULL}, {"--keep", &keep, NULL}};
+static struct { const char *from, *rate, *max_replay, *keep; } flag;
+
+static int run(struct cli_call *c) {
   struct archive_cli u;
   struct retention_policy rule;
   dw_backup_options opt = {
       .max_replay_ms = DEFAULT_MAX_REPLAY_MS, .progress = archive_cli_progress, .progress_arg = &u};
-  size_t n;
-  if (!cli_arguments("backup", argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n))
-    return EXIT_CONFIG;
-  if (rate && !parse_size(rate, &opt.bytes_per_s))
-    return cli_fail("backup", EXIT_CONFIG, "--rate '%.60s': expected bytes per second, such as 50MiB", rate);
-  if (max_replay && !parse_duration_ms(max_replay, &opt.max_replay_ms))
+  if (flag.rate && !parse_size(flag.rate, &opt.bytes_per_s))
+    return cli_fail("backup", EXIT_CONFIG, "--rate '%.60s': expected bytes per second, such as 50MiB", flag.rate);
+  if (flag.max_replay && !parse_duration_ms(flag.max_replay, &opt.max_replay_ms))
     return cli_fail("backup", EXIT_CONFIG,
                     "--max-replay '%.60s': expected a duration such as 10m, or 0 to always make a base backup",
-                    max_replay);
-  if (archive_cli_retention("backup", keep, &rule)) return EXIT_CONFIG;
-  char *address = cli_node(from);
+                    flag.max_replay);
+  if (archive_cli_retention("backup", flag.keep, &rule)) return EXIT_CONFIG;
+  char *address = cli_node(flag.from);
   if (!address) return cli_fail("backup", EXIT_CONFIG, "--from: %s", dw_last_error());
   (void)interrupt_install();
-  int code = archive_cli_open(&u, "backup", url);
+  int code = archive_cli_open(&u, "backup", c->word[0]);
   if (code == EXIT_OK) archive_cli_wait_for_outages(&u);
   if (code == EXIT_OK) code = archive_cli_check_writer(&u);
-  if (code == EXIT_OK) code = back_up(&u, address, &opt, keep ? &rule : NULL);
+  if (code == EXIT_OK) code = back_up(&u, address, &opt, flag.keep ? &rule : NULL);
   archive_cli_close(&u);
   free(address);
   return code;
 }
+
+/* clang-format off */
+cli_table cli_backup = {
+  {"backup", NULL, "URL", 1, 1, run, CLI_ACTS | CLI_DIALS, "store a base backup of a running node in an archive",
+   "Stores a base backup of a running node in the archive at URL, which is file:///DIR or s3://BUCKET/PREFIX. The "
+   "backup is skipped if the archive can already restore the node with less log replay than --max-replay. If the "
+   "command is interrupted, run it again to resume. See docs/operations/backup/backups.md.",
+   FLAGS(OPTION_OR("--from", "HOST:PORT", flag.from, "6400", "the --resp port of the node to back up [6400]"),
+         OPTION("--rate", "SIZE", flag.rate, "limit the backup to SIZE bytes per second"),
+         OPTION("--max-replay", "TIME", flag.max_replay,
+                "skip the backup if a restore would replay the log for less than TIME; 0 always makes a backup [10m]"),
+         KEEP_FLAG(flag.keep))},
+  {0}};

@@ -108,24 +108,34 @@ static int show_cluster(struct archive_cli *u, const struct hash128 *cluster) {
   return rc ? archive_cli_fail(u, rc) : EXIT_OK;
 }
 
-int cli_backups(int argc, char **argv) {
-  const char *cluster = NULL, *keep = NULL, *url;
-  bool dry_run = false;
-  const struct cli_option options[] = {
-      {"--cluster", &cluster, NULL}, {"--keep", &keep, NULL}, {"--dry-run", NULL, &dry_run}};
+static struct {
+  const char *cluster, *keep;
+  bool dry_run;
+} flag;
+
+static int run(struct cli_call *c) {
   struct hash128 clusters[ARCHIVE_CLI_MAX_CLUSTERS];
   struct archive_cli u;
   struct retention_policy rule;
-  size_t n;
-  if (!cli_arguments("backups", argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n) ||
-      archive_cli_retention("backups", keep, &rule))
-    return EXIT_CONFIG;
-  int code = archive_cli_open(&u, "backups", url);
-  if (code == EXIT_OK && keep && !dry_run) code = archive_cli_check_writer(&u);
+  size_t n = 1;
+  if (archive_cli_retention("backups", flag.keep, &rule)) return EXIT_CONFIG;
+  int code = archive_cli_open(&u, "backups", c->word[0]);
+  if (code == EXIT_OK && flag.keep && !flag.dry_run) code = archive_cli_check_writer(&u);
   if (code == EXIT_OK)
-    code = keep ? archive_cli_cluster(&u, cluster, clusters) : archive_cli_clusters(&u, cluster, clusters, &n);
-  if (code == EXIT_OK && keep) code = archive_cli_prune(&u, clusters, &rule, dry_run);
+    code = flag.keep ? archive_cli_cluster(&u, flag.cluster, clusters)
+                     : archive_cli_clusters(&u, flag.cluster, clusters, &n);
+  if (code == EXIT_OK && flag.keep) code = archive_cli_prune(&u, clusters, &rule, flag.dry_run);
   for (size_t i = 0; code == EXIT_OK && i < n; i++) code = show_cluster(&u, &clusters[i]);
   archive_cli_close(&u);
   return code;
 }
+
+/* clang-format off */
+cli_table cli_backups = {
+  {"backups", NULL, "URL", 1, 1, run, 0, "list the backups in an archive, or delete old ones",
+   "Lists the base backups in an archive, the time range that each can restore, and the ranges that cannot be "
+   "restored.",
+   FLAGS(CLUSTER_FLAG(flag.cluster),
+         KEEP_FLAG(flag.keep),
+         SWITCH("--dry-run", flag.dry_run, "report what --keep would delete, but delete nothing"))},
+  {0}};

@@ -80,38 +80,46 @@ static int record(const char *data_dir, const char *url, const struct drill *d, 
   return cli_fail(COMMAND, EXIT_RUNTIME, "cannot record the restore test in the audit log: %s", dw_last_error());
 }
 
-int cli_archive_drill(int argc, char **argv) {
-  const char *cluster = NULL, *temporary = NULL, *data_dir = NULL, *url;
-  const struct cli_option options[] = {
-      {"--cluster", &cluster, NULL}, {"--temp", &temporary, NULL}, {"--data", &data_dir, NULL}};
+static struct { const char *cluster, *temp, *data; } flag;
+
+static int run(struct cli_call *c) {
   struct archive_cli u;
   struct restore_options opt = {.prove = true, .say = archive_cli_print, .progress = archive_cli_progress, .arg = &u};
   struct drill d = {0};
   struct node_file node = {0};
-  size_t n;
-  if (!cli_arguments(COMMAND, argc, argv, options, sizeof options / sizeof *options, &url, 1, 1, &n))
-    return EXIT_CONFIG;
   opt.key = cli_key_source();
-  if (data_dir && node_file_load(env_posix(), data_dir, &node))
+  if (flag.data && node_file_load(env_posix(), flag.data, &node))
     return cli_fail(COMMAND, EXIT_CONFIG, "--data: %s", dw_last_error());
   (void)interrupt_install();
-  int code = archive_cli_open(&u, COMMAND, url);
+  int code = archive_cli_open(&u, COMMAND, c->word[0]);
   if (code) return code;
   archive_cli_wait_for_outages(&u);
   const struct archive_cli_text own = archive_cli_hash(&node.cluster_id);
   struct dw_message why = {
       .text = "the cluster to restore could not be selected: the archive cannot be read, or does not hold "
               "exactly one matching cluster"};
-  code = archive_cli_cluster(&u, cluster || hash128_zero(&node.cluster_id) ? cluster : own.text, &opt.cluster);
+  code =
+      archive_cli_cluster(&u, flag.cluster || hash128_zero(&node.cluster_id) ? flag.cluster : own.text, &opt.cluster);
   if (code == EXIT_OK) {
-    const int rc = run_restore_test(&u, &opt, temporary, &d);
+    const int rc = run_restore_test(&u, &opt, flag.temp, &d);
     why = dw_error_keep();
     if (rc) code = archive_cli_fail(&u, rc);
   }
   if (code == EXIT_OK) say_passed(&d);
-  if (code == EXIT_OK && !data_dir)
+  if (code == EXIT_OK && !flag.data)
     printf("the restore test was not recorded in an audit log; add --data DIR to record it in that node's log\n");
-  const int recorded = data_dir ? record(data_dir, u.bucket->url, &d, code ? why.text : NULL) : EXIT_OK;
+  const int recorded = flag.data ? record(flag.data, u.bucket->url, &d, code ? why.text : NULL) : EXIT_OK;
   archive_cli_close(&u);
   return code ? code : recorded;
 }
+
+/* clang-format off */
+cli_table cli_archive_drill = {
+  {"archive", "drill", "URL", 1, 1, run, 0, "test a restore and measure how long it takes",
+   "Tests a restore: restores the archive into a temporary directory, compares checksums, and reports how long it "
+   "took.",
+   FLAGS(OPTION("--data", "DIR", flag.data, "data directory of a node; the test restores that node's cluster and "
+                "records the result in its audit log"),
+         OPTION("--temp", "DIR", flag.temp, "where to create the temporary directory [/var/tmp]"),
+         CLUSTER_FLAG(flag.cluster))},
+  {0}};

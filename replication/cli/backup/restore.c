@@ -1,6 +1,5 @@
 /* dabbawal restore, and the commands that follow a recovery: go-on and declare-copy. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -10,9 +9,9 @@
 #include "replication/cli/cli.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/interrupt.h"
+#include "replication/cli/request.h"
 #include "replication/server/config/config.h"
 #include "replication/server/process/dir_owner.h"
-#include "replication/server/resp/client/call.h"
 #include "wal/base/rfc3339.h"
 
 #define COMMAND_MS 30000u
@@ -75,83 +74,99 @@ static int restore(struct archive_cli *u, const char *dir, const struct restore_
   return EXIT_OK;
 }
 
-int cli_restore(int argc, char **argv) {
-  const char *to_time = NULL, *to_lsn = NULL, *epoch = NULL, *cluster = NULL, *node_id = NULL, *rest[2] = {0};
+static struct {
+  const char *to_time, *to_lsn, *epoch, *cluster, *node_id;
+  bool rejoin, go_on, dry_run;
+  struct restore_keys keys;
+} flag;
+
+static int run(struct cli_call *c) {
   struct archive_cli u;
-  struct restore_keys keys = {0};
   struct restore_options opt = {.say = archive_cli_print, .progress = archive_cli_progress, .arg = &u};
-  const struct cli_option options[] = {{"--to-time", &to_time, NULL},
-                                       {"--to-lsn", &to_lsn, NULL},
-                                       {"--epoch", &epoch, NULL},
-                                       {"--cluster", &cluster, NULL},
-                                       {"--node-id", &node_id, NULL},
-                                       {"--rejoin", NULL, &opt.rejoin},
-                                       {"--go-on", NULL, &opt.go_on},
-                                       {"--dry-run", NULL, &opt.dry_run},
-                                       {"--keys", &keys.prefix, NULL},
-                                       {"--into", &keys.into, NULL},
-                                       {"--db", &keys.database, NULL},
-                                       {"--temp", &keys.temporary, NULL},
-                                       {"--only-missing", NULL, &keys.only_missing},
-                                       {"--delete-newer", NULL, &keys.delete_newer}};
-  size_t n;
-  if (!cli_arguments("restore", argc, argv, options, sizeof options / sizeof *options, rest, 1, 2, &n) ||
-      take_target(to_time, to_lsn, epoch, &opt.target))
-    return EXIT_CONFIG;
+  if (take_target(flag.to_time, flag.to_lsn, flag.epoch, &opt.target)) return EXIT_CONFIG;
+  opt.rejoin = flag.rejoin;
+  opt.go_on = flag.go_on;
+  opt.dry_run = flag.dry_run;
   opt.key = cli_key_source();
-  if (node_id && !parse_number(node_id, 1, UINT64_MAX, &opt.node_id))
-    return cli_fail("restore", EXIT_CONFIG, "--node-id '%.60s': expected a number, 1 or higher", node_id);
-  if (restore_keys_asked(&keys))
-    return n == 1 ? restore_keys_run(rest[0], &keys, cluster, &opt, &u)
-                  : cli_fail("restore", EXIT_CONFIG,
-                             "give either a directory to restore into, or --keys and --into to restore keys into a "
-                             "running cluster, but not both");
-  if (n < 2 && !opt.dry_run)
+  if (flag.node_id && !parse_number(flag.node_id, 1, UINT64_MAX, &opt.node_id))
+    return cli_fail("restore", EXIT_CONFIG, "--node-id '%.60s': expected a number, 1 or higher", flag.node_id);
+  if (restore_keys_asked(&flag.keys))
+    return c->count == 1
+               ? restore_keys_run(c->word[0], &flag.keys, flag.cluster, &opt, &u)
+               : cli_fail("restore", EXIT_CONFIG,
+                          "give either a directory to restore into, or --keys and --into to restore keys into a "
+                          "running cluster, but not both");
+  if (c->count < 2 && !opt.dry_run)
     return cli_fail("restore", EXIT_CONFIG, "give the directory to restore into after the archive URL");
-  if (!opt.dry_run && owner_check_new(rest[1], "NODE")) return cli_fail("restore", EXIT_CONFIG, "%s", dw_last_error());
+  if (!opt.dry_run && owner_check_new(c->word[1], "NODE"))
+    return cli_fail("restore", EXIT_CONFIG, "%s", dw_last_error());
   (void)interrupt_install();
-  int code = archive_cli_open(&u, "restore", rest[0]);
+  int code = archive_cli_open(&u, "restore", c->word[0]);
   if (code == EXIT_OK) archive_cli_wait_for_outages(&u);
-  if (code == EXIT_OK) code = archive_cli_cluster(&u, cluster, &opt.cluster);
-  if (code == EXIT_OK) code = restore(&u, rest[1], &opt);
+  if (code == EXIT_OK) code = archive_cli_cluster(&u, flag.cluster, &opt.cluster);
+  if (code == EXIT_OK) code = restore(&u, c->word[1], &opt);
   archive_cli_close(&u);
   return code;
 }
 
-static int send_command(const char *node, const char *command) {
-  struct buf text = {0};
-  char kind;
-  char *address = cli_node(node);
-  if (!address) return EXIT_CONFIG;
-  const int rc = resp_call(address, COMMAND_MS, command, &kind, &text);
-  free(address);
-  buf_free(&text);
-  return rc ? EXIT_RUNTIME : EXIT_OK;
-}
-
-int cli_go_on(int argc, char **argv) {
-  const char *node;
-  size_t n;
-  if (!cli_arguments("go-on", argc, argv, NULL, 0, &node, 1, 1, &n)) return EXIT_CONFIG;
-  const int code = send_command(node, "DW.GOON");
-  if (code) return cli_fail("go-on", code, "%s", dw_last_error());
-  printf("key expiry has resumed\n");
-  return EXIT_OK;
+static int go_on(struct cli_call *c) {
+  const int code = cli_ask(c, c->word[0], COMMAND_MS, "DW.GOON", NULL);
+  if (code == EXIT_OK) printf("key expiry has resumed\n");
+  return code;
 }
 
 static int declare_directory(const char *dir) {
   int rc = owner_check(dir, "NODE");
   if (rc == DW_OK) rc = dw_declare_copy_dir(dir);
-  return rc == DW_OK ? EXIT_OK : rc == DW_LOCKED ? EXIT_LOCKED : EXIT_RUNTIME;
+  return rc ? cli_fail("declare-copy", rc == DW_LOCKED ? EXIT_LOCKED : EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
 }
 
-int cli_declare_copy(int argc, char **argv) {
-  const char *where;
-  size_t n;
-  if (!cli_arguments("declare-copy", argc, argv, NULL, 0, &where, 1, 1, &n)) return EXIT_CONFIG;
+static int declare_copy(struct cli_call *c) {
+  const char *where = c->word[0];
   const bool is_path = strchr(where, '/') ? !strstr(where, "://") : access(where, F_OK) == 0;
-  const int code = is_path ? declare_directory(where) : send_command(where, "DW.DECLARECOPY");
-  if (code) return cli_fail("declare-copy", code, "%s", dw_last_error());
-  printf("%s is now treated as a copy that may lack confirmed writes\n", where);
-  return EXIT_OK;
+  const int code = is_path ? declare_directory(where) : cli_ask(c, where, COMMAND_MS, "DW.DECLARECOPY", NULL);
+  if (code == EXIT_OK) printf("%s is now treated as a copy that may lack confirmed writes\n", where);
+  return code;
 }
+
+/* clang-format off */
+cli_table cli_restore = {
+  {"restore", NULL, "URL DIR\nURL|DIR --keys PREFIX --into HOST:PORT", 1, 2, run, CLI_ACTS | CLI_DIALS,
+   "restore a node or some keys to a point in time",
+   "The first form restores the data as of a point in time, by default the latest, into DIR. DIR becomes the primary "
+   "of a new cluster. Key expiry stays frozen until you run `dabbawal go-on`, unless you pass --go-on. See "
+   "docs/operations/backup/backups.md.\n"
+   "The second form restores keys into a running primary. The keys come from an archive, as of a point in time, or "
+   "from a data directory, such as that of a paused delayed follower. See docs/operations/backup/restoring-keys.md.",
+   FLAGS(OPTION("--to-time", "TIME", flag.to_time,
+                "restore to this time, which must include a time zone: 2026-12-19T14:05:00+05:30"),
+         OPTION("--to-lsn", "N", flag.to_lsn, "restore up to and including the commit with this LSN"),
+         OPTION("--epoch", "N", flag.epoch, "the epoch of the timeline to restore, if a failover left several "
+                "timelines (branches of the log) that match the requested time or LSN"),
+         CLUSTER_FLAG(flag.cluster),
+         SWITCH("--dry-run", flag.dry_run, "report what would be restored, but change nothing"),
+         OPTION("--node-id", "N", flag.node_id, "node id for the restored directory; random by default"),
+         SWITCH("--rejoin", flag.rejoin, "make DIR a follower of the original cluster instead of a new primary"),
+         SWITCH("--go-on", flag.go_on, "resume key expiry as soon as the restored node starts"),
+         OPTION("--keys", "PREFIX", flag.keys.prefix,
+                "restore only the keys that start with PREFIX, into a running primary"),
+         OPTION("--into", "HOST:PORT", flag.keys.into, "with --keys: the --resp port of the primary to write to"),
+         OPTION("--db", "N", flag.keys.database, "with --keys: restore only keys of database N"),
+         SWITCH("--only-missing", flag.keys.only_missing,
+                "with --keys: restore only keys that do not exist on the primary"),
+         SWITCH("--delete-newer", flag.keys.delete_newer,
+                "with --keys: also delete matching keys that did not exist at the restore point"),
+         OPTION("--temp", "DIR", flag.keys.temporary,
+                "with --keys: where to put the temporary copy restored from the archive [/var/tmp]"))},
+  {"go-on", NULL, "HOST:PORT", 1, 1, go_on, CLI_ACTS | CLI_DIALS, "resume key expiry after a restore",
+   "Resumes key expiry in a restored cluster. Expiry is frozen after a restore so that keys do not disappear before "
+   "you can inspect them.", NO_FLAGS},
+  {0}};
+
+cli_table cli_declare_copy = {
+  {"declare-copy", NULL, "DIR|HOST:PORT", 1, 1, declare_copy, CLI_ACTS | CLI_DIALS,
+   "declare that a node was rolled back to a snapshot",
+   "Declares that a data directory is an older copy of itself, which the node cannot detect after a disk or virtual "
+   "machine snapshot was rolled back. The node then does not guess decisions about earlier prepared transactions. Run "
+   "it on the directory before you start the node, if you can. See docs/operations/backup/copying.md.", NO_FLAGS},
+  {0}};

@@ -21,7 +21,7 @@
 #define HOSTS_MAX 100
 
 struct request {
-  const char *dir, *cluster, *region;
+  const char *dir, *cluster, *region, *days_text;
   int days; /* 0: not given */
   bool renew;
   const char *const *args; /* the arguments after the subcommand */
@@ -219,23 +219,19 @@ static int revoke_named(struct authority *a, const struct request *w) {
 
 enum needs { NOTHING, CERTIFICATE, KEY };
 
-static const struct action {
-  const char *word, *usage;
+struct action {
   int (*run)(struct authority *, const struct request *);
-  size_t least, most;
+  size_t least, most; /* arguments after the subcommand */
   enum needs needs;
   bool makes;
-} actions[] = {{"init", "", init, 0, 0, NOTHING, true},
-               {"node", " NAME HOST...", node, 2, 1 + HOSTS_MAX, KEY, true},
-               {"client", " USER", client, 1, 1, KEY, true},
-               {"revoke", " node NAME|client USER|SERIAL", revoke_named, 1, 2, KEY, false},
-               {"list", "", list, 0, 0, CERTIFICATE, false},
-               {"show", " FILE|DIR", show, 1, 1, NOTHING, false}};
+};
+
+static struct request flag;
 
 static bool take_days(const char *text, int *days) {
-  char *end;
-  const long n = strtol(text, &end, 10);
-  if (*end || !n || n > DAYS_MAX || n < -DAYS_MAX)
+  char *end = NULL;
+  const long n = text ? strtol(text, &end, 10) : 0;
+  if (text && (*end || !n || n > DAYS_MAX || n < -DAYS_MAX))
     return cli_wrong("certs",
                      "--days must be a number from 1 to %d, or negative to create an already expired certificate",
                      DAYS_MAX);
@@ -243,33 +239,74 @@ static bool take_days(const char *text, int *days) {
   return true;
 }
 
-int cli_certs(int argc, char **argv) {
-  const char *rest[2 + HOSTS_MAX], *days = NULL;
-  struct request w = {.dir = "certs", .args = rest + 1};
-  const struct cli_option options[] = {{"--dir", &w.dir, NULL},
-                                       {"--cluster-name", &w.cluster, NULL},
-                                       {"--days", &days, NULL},
-                                       {"--region", &w.region, NULL},
-                                       {"--renew", NULL, &w.renew}};
-  const struct action *act = actions, *const end = actions + sizeof actions / sizeof *actions;
-  if (!cli_arguments("certs", argc, argv, options, 5, rest, 1, 2 + HOSTS_MAX, &w.count) ||
-      (days && !take_days(days, &w.days)))
-    return EXIT_CONFIG;
-  while (act < end && strcmp(act->word, rest[0]) != 0) act++;
-  if (act == end)
-    return cli_fail("certs", EXIT_CONFIG, "unknown command '%.100s': expected init, node, client, revoke, list or show",
-                    rest[0]);
-  if (--w.count < act->least || w.count > act->most)
-    return cli_fail("certs", EXIT_CONFIG, "usage: dabbawal certs %s%s", act->word, act->usage);
-  if ((!act->makes && (days || w.cluster)) || ((w.renew || w.region) && !(act->makes && act->needs == KEY)))
-    return cli_fail("certs", EXIT_CONFIG,
-                    "%s does not take one of the given options (--days, --cluster-name, --region or --renew): see "
-                    "dabbawal certs --help",
-                    act->word);
+static bool check(const struct cli_call *c) {
+  char usage[80];
+  if (!take_days(flag.days_text, &flag.days)) return false;
+  if (!c->command)
+    return cli_wrong("certs", "unknown command '%.100s': expected init, node, client, revoke, list or show",
+                     c->word[0]);
+  const struct action *act = c->command->data;
+  snprintf(usage, sizeof usage, "%s%s", *c->command->usage ? " " : "", c->command->usage);
+  for (char *at = usage; (at = strchr(at, '\n'));) *at = '|';
+  if (c->count - 1 < act->least || c->count - 1 > act->most)
+    return cli_wrong("certs", "usage: dabbawal certs %s%s", c->word[0], usage);
+  if ((!act->makes && (flag.days || flag.cluster)) ||
+      ((flag.renew || flag.region) && !(act->makes && act->needs == KEY)))
+    return cli_wrong("certs",
+                     "%s does not take one of the given options (--days, --cluster-name, --region or --renew): see "
+                     "dabbawal certs --help",
+                     c->word[0]);
+  return true;
+}
+
+static int run(struct cli_call *c) {
+  const struct action *act = c->command->data;
+  struct request w = flag;
   struct authority *a = NULL;
+  w.args = c->word + 1;
+  w.count = c->count - 1;
   int rc = act->needs == NOTHING ? DW_OK : ca_open(w.dir, act->needs == KEY, &a);
   if (rc == DW_OK) rc = act->run(a, &w);
   ca_close(a);
   if (rc == DW_OK) return EXIT_OK;
   return cli_fail("certs", rc == DW_INVALID || rc == DW_NOT_FOUND ? EXIT_CONFIG : EXIT_RUNTIME, "%s", dw_last_error());
 }
+
+/* clang-format off */
+#define ACTION(...) .data = &(const struct action){__VA_ARGS__}
+#define CERTS_DIR OPTION_OR("--dir", "DIR", flag.dir, "certs", "directory of the certificate authority (CA) [./certs]")
+#define CERTS_SIGNS \
+  CERTS_DIR, \
+  OPTION("--days", "N", flag.days_text, "number of days for which the certificate is valid [730]"), \
+  SWITCH("--renew", flag.renew, "replace the existing key and certificate"), \
+  OPTION("--region", "NAME", flag.region, "certify that the holder is in this region, for residency rules"), \
+  OPTION("--cluster-name", "NAME", flag.cluster, \
+         "cluster name to put in the certificate; by default, the CA's cluster name")
+
+static const struct cli_family family = {
+  .summary = "issue and revoke TLS certificates",
+  .shares_options = true, .check = check};
+cli_table cli_certs = {
+  {"certs", "init", "", 1, 2 + HOSTS_MAX, run, 0, "create a certificate authority (CA) for a cluster",
+   "Creates a private certificate authority (CA) that signs certificates for a cluster's nodes and clients. See "
+   "docs/operations/security/README.md.",
+   FLAGS(CERTS_DIR,
+         OPTION("--cluster-name", "NAME", flag.cluster, "name of the cluster that the CA is for"),
+         OPTION("--days", "N", flag.days_text, "number of days for which the CA is valid [3650]")),
+   ACTION(init, 0, 0, NOTHING, true), .family = &family},
+  {"certs", "node", "NAME HOST...", 1, 2 + HOSTS_MAX, run, 0, "issue a certificate for a node",
+   "Issues a key and certificate for a node in certs/node-NAME, for use as --tls-dir. Each HOST is a host name or IP "
+   "address by which clients and other nodes reach the node.", FLAGS(CERTS_SIGNS),
+   ACTION(node, 2, 1 + HOSTS_MAX, KEY, true)},
+  {"certs", "client", "USER", 1, 2 + HOSTS_MAX, run, 0, "issue a client certificate for a user",
+   "Issues a key and client certificate for a user in certs/client-USER, for use as --tls-dir.", FLAGS(CERTS_SIGNS),
+   ACTION(client, 1, 1, KEY, true)},
+  {"certs", "revoke", "node NAME\nclient USER\nSERIAL", 1, 2 + HOSTS_MAX, run, 0, "revoke a certificate",
+   "Adds a certificate to the revocation list certs/ca.crl. Copy that file to each node's --tls-dir for the revocation "
+   "to take effect.", FLAGS(CERTS_DIR), ACTION(revoke_named, 1, 2, KEY, false)},
+  {"certs", "list", "", 1, 2 + HOSTS_MAX, run, 0, "list all issued certificates",
+   "Lists all certificates that the CA has issued.", FLAGS(CERTS_DIR), ACTION(list, 0, 0, CERTIFICATE, false)},
+  {"certs", "show", "FILE|DIR", 1, 2 + HOSTS_MAX, run, 0, "show a certificate",
+   "Shows the certificate in FILE, or the certificate in the --tls-dir directory DIR.", NO_FLAGS,
+   ACTION(show, 1, 1, NOTHING, false)},
+  {0}};

@@ -1,13 +1,12 @@
 /* `dabbawal erase` and `dabbawal erasure`, through DW.ERASE. */
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
 #include "dabbawal_erasure.h"
 #include "replication/archive/backup/retention_policy.h"
 #include "replication/cli/cli.h"
-#include "replication/cli/connect_options.h"
 #include "replication/cli/feed/feed_nodes.h"
+#include "replication/cli/request.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
@@ -83,26 +82,23 @@ static void print_backups(const cJSON *r) {
   }
 }
 
-static int print_json(const char *command, const cJSON *o) {
-  char *text = cJSON_PrintUnformatted(o);
-  if (text) puts(text);
-  free(text);
-  return text ? EXIT_OK : cli_fail(command, EXIT_RUNTIME, "out of memory");
-}
+static struct {
+  const char *prefix, *keep;
+  bool json, wait;
+} flag;
 
-static bool check_policy(const char *command, const char *keep) {
+static bool check_policy(const char *command) {
   struct retention_policy policy;
-  if (!keep || retention_parse(keep, &policy) == DW_OK) return true;
-  (void)cli_fail(command, EXIT_CONFIG, "--keep: %s", dw_last_error());
-  return false;
+  return !flag.keep || retention_parse(flag.keep, &policy) == DW_OK ||
+         cli_wrong(command, "--keep: %s", dw_last_error());
 }
 
-static int report(const char *command, const char *node, const char *id, const char *keep, bool as_json) {
+static int report(const struct cli_call *c, const char *node, const char *id) {
   cJSON *r;
-  if (ask(node, ASK_MS, (const char *[]){"DW.ERASE", "STATUS", id, keep ? "KEEP" : NULL, keep, NULL}, &r, NULL))
-    return cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error());
-  const int code = as_json ? print_json(command, r) : EXIT_OK;
-  if (!as_json) {
+  const int rc = ask(node, ASK_MS, WORDS("DW.ERASE", "STATUS", id, flag.keep ? "KEEP" : NULL, flag.keep), &r, NULL);
+  if (rc) return cli_result(c, rc);
+  const int code = flag.json ? cli_print_json(c, r) : EXIT_OK;
+  if (!flag.json) {
     print_erasure(r);
     print_backups(r);
   }
@@ -116,7 +112,7 @@ static int await_completion(const char *node, const char *id) {
   for (bool open = true; open;) {
     const cJSON *r;
     cJSON *all;
-    const int rc = ask(node, ASK_MS, (const char *[]){"DW.ERASE", "LIST", NULL}, &all, NULL);
+    const int rc = ask(node, ASK_MS, WORDS("DW.ERASE", "LIST"), &all, NULL);
     if (rc) return rc;
     open = false;
     cJSON_ArrayForEach(r, all) {
@@ -140,73 +136,76 @@ static void warn_if_unexpected(const char *name, bool prefix, const cJSON *start
     fputs("warning: no existing key matched; only keys that were deleted earlier are purged\n", stderr);
 }
 
-int cli_erase(int argc, char **argv) {
-  const char *rest[2], *prefix = NULL, *keep = NULL;
-  bool as_json = false, waits = false;
-  const struct cli_option options[] = {
-      {"--prefix", &prefix, NULL}, {"--keep", &keep, NULL}, {"--wait", NULL, &waits}, {"--json", NULL, &as_json}};
+static int erase(struct cli_call *c) {
   struct feed_nodes nodes;
   cJSON *started = NULL;
-  size_t count;
-  if (!cli_arguments("erase", argc, argv, options, 4, rest, 1, 2, &count) || !check_policy("erase", keep))
-    return EXIT_CONFIG;
-  if ((count == 2) == (prefix != NULL)) return cli_fail("erase", EXIT_CONFIG, "give either a key or --prefix");
-  const char *name = prefix ? prefix : rest[1];
+  if (!check_policy("erase")) return EXIT_CONFIG;
+  if ((c->count == 2) == (flag.prefix != NULL)) return cli_fail("erase", EXIT_CONFIG, "give either a key or --prefix");
+  const char *name = flag.prefix ? flag.prefix : c->word[1];
   if (!*name) return cli_fail("erase", EXIT_CONFIG, "nothing was erased: the key or prefix must not be empty");
-  if (feed_nodes_init(&nodes, rest[0])) return cli_fail("erase", EXIT_CONFIG, "%s", dw_last_error());
+  if (feed_nodes_init(&nodes, c->word[0])) return cli_fail("erase", EXIT_CONFIG, "%s", dw_last_error());
   int rc = feed_nodes_discover(&nodes, 0);
   feed_nodes_free(&nodes);
   char id[DW_ERASURE_ID_BYTES] = "";
   const char *primary = rc ? "" : nodes.at[nodes.primary_index];
-  if (rc == DW_OK)
-    rc = ask(primary, ERASE_MS, (const char *[]){"DW.ERASE", prefix ? "PREFIX" : "KEY", name, NULL}, &started, id);
+  if (rc == DW_OK) rc = ask(primary, ERASE_MS, WORDS("DW.ERASE", flag.prefix ? "PREFIX" : "KEY", name), &started, id);
   const bool in_doubt = id[0] != 0;
-  if (rc && !(in_doubt && waits))
+  if (rc && !(in_doubt && flag.wait))
     return cli_fail("erase", EXIT_RUNTIME, "%s%s", dw_last_error(),
                     in_doubt ? ". Check with 'dabbawal erasure status' that it completes, or run it again" : "");
   if (in_doubt)
     fprintf(stderr, "warning: %s\n", dw_last_error());
   else
     snprintf(id, sizeof id, "%.32s", field_text(started, "id"));
-  warn_if_unexpected(name, prefix != NULL, started);
-  const int code = waits && await_completion(primary, id)
+  warn_if_unexpected(name, flag.prefix != NULL, started);
+  const int code = flag.wait && await_completion(primary, id)
                        ? cli_fail("erase", EXIT_RUNTIME, "the erasure %.32s continues, but cannot be watched: %s", id,
                                   dw_last_error())
-                       : report("erase", primary, id, keep, as_json);
+                       : report(c, primary, id);
   cJSON_Delete(started);
   return code;
 }
 
-static int list(const char *command, const char *node, bool as_json) {
+static int list(struct cli_call *c) {
   const cJSON *r;
   cJSON *all;
-  if (ask(node, ASK_MS, (const char *[]){"DW.ERASE", "LIST", NULL}, &all, NULL))
-    return cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error());
-  const int code = as_json ? print_json(command, all) : EXIT_OK;
-  if (!as_json && !all->child) puts("no erasures");
+  if (!cli_address(c, c->word[0])) return EXIT_CONFIG;
+  const int rc = ask(c->address, ASK_MS, WORDS("DW.ERASE", "LIST"), &all, NULL);
+  if (rc) return cli_result(c, rc);
+  const int code = flag.json ? cli_print_json(c, all) : EXIT_OK;
+  if (!flag.json && !all->child) puts("no erasures");
   cJSON_ArrayForEach(r, all) {
-    if (!as_json) print_erasure(r);
+    if (!flag.json) print_erasure(r);
   }
   cJSON_Delete(all);
   return code;
 }
 
-int cli_erasure(int argc, char **argv) {
-  const char *verb = argc > 1 ? argv[1] : "", *rest[2], *keep = NULL;
-  const bool lists = strcmp(verb, "list") == 0;
-  const char *command = lists ? "erasure list" : "erasure status";
-  bool as_json = false;
-  const struct cli_option options[] = {{"--json", NULL, &as_json}, {"--keep", &keep, NULL}};
-  const size_t wanted = lists ? 1 : 2;
-  size_t count;
-  if (!lists && strcmp(verb, "status") != 0)
-    return cli_fail("erasure", EXIT_CONFIG, "expected list or status: see dabbawal erasure --help");
-  if (!cli_arguments(command, argc - 1, argv + 1, options, wanted, rest, wanted, wanted, &count) ||
-      !check_policy(command, keep))
-    return EXIT_CONFIG;
-  char *node = cli_node(rest[0]);
-  if (!node) return cli_fail(command, EXIT_CONFIG, "%s", dw_last_error());
-  const int code = lists ? list(command, node, as_json) : report(command, node, rest[1], keep, as_json);
-  free(node);
-  return code;
+static int status(struct cli_call *c) {
+  return check_policy(c->name) && cli_address(c, c->word[0]) ? report(c, c->address, c->word[1]) : EXIT_CONFIG;
 }
+
+/* clang-format off */
+cli_table cli_erase = {
+  {"erase", NULL, "NODE KEY\nNODE --prefix PREFIX", 1, 2, erase, CLI_ACTS | CLI_DIALS,
+   "delete keys, and remove them from all nodes' files",
+   "Deletes the key, or all keys with the prefix, in all databases, and prints how many there were. The nodes of this "
+   "cluster and of linked clusters then remove them from their stores and logs. This cannot be undone, not even by a "
+   "restore. NODE is any node; the command finds the primary. See docs/operations/security/erasure.md.",
+   FLAGS(OPTION("--prefix", "PREFIX", flag.prefix, "erase all keys that begin with this; it is not a pattern"),
+         SWITCH("--wait", flag.wait, "wait until the erasure is complete"),
+         OPTION("--keep", "POLICY", flag.keep, "your retention policy, to show until when backups hold the keys"),
+         SWITCH("--json", flag.json, "print the erasure as JSON"))},
+  {0}};
+
+static const struct cli_family family = {.summary = "show the progress of erasures"};
+cli_table cli_erasure = {
+  {"erasure", "list", "NODE", 1, 1, list, CLI_DIALS, "list the erasures, and what the open ones wait for",
+   "Lists the erasures, the open ones first. The primary knows which nodes have not finished; a follower knows only "
+   "its own part.",
+   FLAGS(SWITCH("--json", flag.json, "print the erasures as JSON")), .family = &family},
+  {"erasure", "status", "NODE ID", 2, 2, status, CLI_DIALS, "show an erasure, and the backups that hold its keys",
+   "Shows one erasure, and the copies in the archive of NODE that may still hold its keys.",
+   FLAGS(OPTION("--keep", "POLICY", flag.keep, "your retention policy, to show until when backups hold the keys"),
+         SWITCH("--json", flag.json, "print the erasure as JSON"))},
+  {0}};

@@ -10,35 +10,30 @@
 #define TIMEOUT_MS 5000u
 
 struct named {
-  const char *cluster;
   char prefix[COORD_KEY_BYTES];
   struct coordinator *c;
 };
 
-/* Opens the coordinator that the arguments name. Returns EXIT_OK, or prints an error and returns an exit code. */
-static int find_cluster(const char *command, int argc, char **argv, struct named *n) {
-  const char *url = NULL, *rest[1];
-  const char *ca = NULL, *cert = NULL, *key = NULL, *user = NULL, *password_file = NULL;
-  const struct cli_option options[] = {
-      {"--coordinator", &url, NULL},       {"--cluster-name", &n->cluster, NULL},
-      {"--cluster", &n->cluster, NULL},    {"--coordinator-ca", &ca, NULL},
-      {"--coordinator-cert", &cert, NULL}, {"--coordinator-key", &key, NULL},
-      {"--coordinator-user", &user, NULL}, {"--coordinator-password-file", &password_file, NULL}};
-  size_t count;
-  if (!cli_arguments(command, argc, argv, options, sizeof options / sizeof *options, rest, 0, 0, &count))
-    return EXIT_CONFIG;
-  if (!url || !n->cluster) return cli_fail(command, EXIT_CONFIG, "--coordinator and --cluster-name are required");
-  int rc = failover_prefix(n->cluster, n->prefix);
-  const struct coord_access access = {ca, cert, key, user, password_file};
-  if (rc == DW_OK) rc = coordinator_open_with(url, &access, &n->c);
+static struct {
+  const char *url, *cluster;
+  struct coord_access access;
+} flag;
+
+/* Opens the coordinator that the options name. Returns EXIT_OK, or prints an error and returns an exit code. */
+static int find_cluster(const char *command, struct named *n) {
+  if (!flag.url || !flag.cluster)
+    return cli_fail(command, EXIT_CONFIG, "--coordinator and --cluster-name are required");
+  int rc = failover_prefix(flag.cluster, n->prefix);
+  if (rc == DW_OK) rc = coordinator_open_with(flag.url, &flag.access, &n->c);
   return rc ? cli_fail(command, EXIT_CONFIG, "%s", dw_last_error()) : EXIT_OK;
 }
 
 /* Puts or deletes the pause key. */
-static int set_paused(const char *command, int argc, char **argv, bool on) {
+static int set_paused(struct cli_call *c) {
+  const bool on = strcmp(c->name, "pause") == 0;
   struct named n = {0};
   char key[COORD_KEY_BYTES + 8];
-  int code = find_cluster(command, argc, argv, &n);
+  int code = find_cluster(c->name, &n);
   if (code) return code;
   snprintf(key, sizeof key, "%s" KEY_PAUSE, n.prefix);
   bool done = false;
@@ -46,20 +41,20 @@ static int set_paused(const char *command, int argc, char **argv, bool on) {
   int rc = n.c->ops->txn(n.c, NULL, 0, &change, 1, TIMEOUT_MS, &done);
   if (rc || !done)
     code =
-        cli_fail(command, EXIT_RUNTIME, "%s", rc ? dw_last_error() : "etcd rejected the request; nothing was changed");
+        cli_fail(c->name, EXIT_RUNTIME, "%s", rc ? dw_last_error() : "etcd rejected the request; nothing was changed");
   else
-    printf("automatic failover of cluster %s is %s\n", n.cluster, on ? "paused" : "on");
+    printf("automatic failover of cluster %s is %s\n", flag.cluster, on ? "paused" : "on");
   n.c->ops->destroy(n.c);
   return code;
 }
 
 /* Deletes the records of which cluster owns the name, of its last primary and of its regions, so that another cluster
  * can use the name. Fails while a primary holds the lease, because that primary would write the records again. */
-int cli_release(int argc, char **argv) {
+static int release(struct cli_call *c) {
   struct named n = {0};
   char leader[COORD_KEY_BYTES + 8], record[COORD_KEY_BYTES + 8], owner[COORD_KEY_BYTES + 8],
       regions[COORD_KEY_BYTES + 8];
-  int code = find_cluster("release", argc, argv, &n);
+  int code = find_cluster(c->name, &n);
   if (code) return code;
   snprintf(leader, sizeof leader, "%s" KEY_LEADER, n.prefix);
   snprintf(record, sizeof record, "%s" KEY_RECORD, n.prefix);
@@ -75,16 +70,37 @@ int cli_release(int argc, char **argv) {
     code = cli_fail("release", EXIT_RUNTIME,
                     "nothing was changed: cluster %s still has a primary. Stop its nodes first, or give them another "
                     "--cluster-name",
-                    n.cluster);
+                    flag.cluster);
   else
-    printf("the cluster name %s is released; the next cluster that starts with this name will own it\n", n.cluster);
+    printf("the cluster name %s is released; the next cluster that starts with this name will own it\n", flag.cluster);
   n.c->ops->destroy(n.c);
   return code;
 }
 
-int cli_pause(int argc, char **argv) {
-  return set_paused("pause", argc, argv, true);
-}
-int cli_resume(int argc, char **argv) {
-  return set_paused("resume", argc, argv, false);
-}
+/* clang-format off */
+#define COORDINATOR_USAGE "--coordinator etcd://HOST:PORT,... --cluster-name NAME"
+static const struct cli_flag coordinator_flags[] = {
+  OPTION("--coordinator", "etcd://HOST:PORT,...", flag.url,
+         "the etcd endpoints that the nodes use; write etcds:// for TLS"),
+  OPTION("--cluster-name", "NAME", flag.cluster, "the cluster name that the nodes use"),
+  OPTION("--cluster", "NAME", flag.cluster, "alias for --cluster-name"),
+  OPTION("--coordinator-ca", "FILE", flag.access.ca,
+         "CA certificates for verifying etcd; the system's CAs by default"),
+  OPTION("--coordinator-cert", "FILE", flag.access.cert, "client certificate to present to etcd"),
+  OPTION("--coordinator-key", "FILE", flag.access.key, "private key for --coordinator-cert"),
+  OPTION("--coordinator-user", "NAME", flag.access.user, "user name for logging in to etcd"),
+  OPTION("--coordinator-password-file", "FILE", flag.access.password_file,
+         "file with the etcd user's password; DABBAWAL_COORDINATOR_PASSWORD is used by default"),
+  {0}};
+
+cli_table cli_failover = {
+  {"pause", NULL, COORDINATOR_USAGE, 0, 0, set_paused, CLI_ACTS, "turn automatic failover off",
+   "Turns automatic failover off for the whole cluster until you run `dabbawal resume`. See docs/concepts/failover.md.",
+   .flags = coordinator_flags},
+  {"resume", NULL, COORDINATOR_USAGE, 0, 0, set_paused, CLI_ACTS, "turn automatic failover back on",
+   "Turns automatic failover back on after `dabbawal pause`. See docs/concepts/failover.md.",
+   .flags = coordinator_flags},
+  {"release", NULL, COORDINATOR_USAGE, 0, 0, release, CLI_ACTS, "release a cluster name in etcd for reuse",
+   "Releases a cluster name in etcd so that another cluster can use it. First stop the nodes that used the name, or "
+   "give them a different one.", .flags = coordinator_flags},
+  {0}};

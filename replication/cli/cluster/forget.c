@@ -3,10 +3,9 @@
  * follower again. */
 #include <cjson/cJSON.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
-#include "replication/cli/connect_options.h"
+#include "replication/cli/request.h"
 #include "replication/protocol/node_name.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
@@ -77,17 +76,18 @@ static int forget(const char *address, const char *given) {
   return code;
 }
 
-int cli_forget(int argc, char **argv) {
-  const char *rest[2];
-  size_t n;
-  if (!cli_arguments("forget", argc, argv, NULL, 0, rest, 2, 2, &n)) return EXIT_CONFIG;
-  if (!is_id(rest[1]) && !node_name_valid(rest[1]) && !field_is_address(rest[1])) {
-    cli_wrong("forget", "'%.50s' is not a node id or name: see dabbawal status", rest[1]);
-    return EXIT_CONFIG;
-  }
-  char *address = cli_node(rest[0]);
-  if (!address) return cli_fail("forget", EXIT_CONFIG, "%s", dw_last_error());
-  int code = forget(address, rest[1]);
-  free(address);
-  return code;
+static int run(struct cli_call *c) {
+  const char *node = c->word[1];
+  if (!is_id(node) && !node_name_valid(node) && !field_is_address(node))
+    return cli_fail("forget", EXIT_CONFIG, "'%.50s' is not a node id or name: see dabbawal status", node);
+  return cli_address(c, c->word[0]) ? forget(c->address, node) : EXIT_CONFIG;
 }
+
+/* clang-format off */
+cli_table cli_forget = {
+  {"forget", NULL, "HOST:PORT NODE", 2, 2, run, CLI_ACTS | CLI_DIALS,
+   "drop a follower that is gone from status and metrics",
+   "Drops a follower that is permanently gone from the status and metrics of the node at HOST:PORT and of all nodes "
+   "that it knows. NODE is the follower's name or node id. For a member of the cluster, use `dabbawal member remove` "
+   "instead.", NO_FLAGS},
+  {0}};

@@ -13,6 +13,7 @@
 #include "engine/core/engine.h"
 #include "engine/lifecycle/identity.h"
 #include "replication/cli/connect_options.h"
+#include "replication/cli/request.h"
 #include "replication/health/delay_status.h"
 #include "replication/server/config/config.h"
 #include "replication/server/process/dir_owner.h"
@@ -101,13 +102,10 @@ static int show(const char *address, bool waits) {
   }
 }
 
-static int hold_node(const char *where, const dw_hold *hold) {
-  char *address = cli_node(where);
-  if (!address) return cli_fail("hold", EXIT_CONFIG, "%s", dw_last_error());
-  int rc = ask(address, hold);
-  if (rc == DW_OK) rc = show(address, hold->at_once);
-  free(address);
-  return rc ? cli_fail("hold", EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
+static int hold_node(struct cli_call *c, const dw_hold *hold) {
+  if (!cli_address(c, c->word[0])) return EXIT_CONFIG;
+  const int rc = ask(c->address, hold);
+  return cli_result(c, rc ? rc : show(c->address, hold->at_once));
 }
 
 /* ---- a stopped node ---- */
@@ -156,21 +154,33 @@ static int hold_directory(struct env *env, const char *dir, const dw_hold *hold)
   return rc ? dw_fail_again(rc, &why) : closed;
 }
 
-int cli_hold(int argc, char **argv) {
-  const char *where[1], *at = NULL, *before = NULL;
-  bool now = false, release = false;
-  const struct cli_option options[] = {
-      {"--at", &at, NULL}, {"--before", &before, NULL}, {"--now", NULL, &now}, {"--release", NULL, &release}};
-  size_t n;
-  if (!cli_arguments("hold", argc, argv, options, sizeof options / sizeof *options, where, 1, 1, &n))
-    return EXIT_CONFIG;
-  if ((at != NULL) + (before != NULL) + release > 1)
+static struct {
+  const char *at, *before;
+  bool now, release;
+} flag;
+
+static int run(struct cli_call *c) {
+  const char *at = flag.at, *before = flag.before;
+  if ((at != NULL) + (before != NULL) + flag.release > 1)
     return cli_fail("hold", EXIT_CONFIG, "only one of --at, --before and --release can be given");
-  if (now && !at && !before) return cli_fail("hold", EXIT_CONFIG, "--now needs --at or --before");
-  dw_hold hold = {.kind = release ? DW_HOLD_NONE : DW_HOLD_HERE, .at_once = now};
+  if (flag.now && !at && !before) return cli_fail("hold", EXIT_CONFIG, "--now needs --at or --before");
+  dw_hold hold = {.kind = flag.release ? DW_HOLD_NONE : DW_HOLD_HERE, .at_once = flag.now};
   if ((at || before) && parse_point(at ? at : before, !at, &hold) != DW_OK)
     return cli_fail("hold", EXIT_CONFIG, "%s takes an LSN or a time: %s", at ? "--at" : "--before", dw_last_error());
-  if (!is_stopped_node(env_posix(), where[0])) return hold_node(where[0], &hold);
-  const int rc = hold_directory(env_posix(), where[0], &hold);
+  if (!is_stopped_node(env_posix(), c->word[0])) return hold_node(c, &hold);
+  const int rc = hold_directory(env_posix(), c->word[0], &hold);
   return rc ? cli_fail("hold", rc == DW_LOCKED ? EXIT_LOCKED : EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
 }
+
+/* clang-format off */
+cli_table cli_hold = {
+  {"hold", NULL, "HOST:PORT|DIR", 1, 1, run, CLI_ACTS | CLI_DIALS,
+   "pause a delayed follower before it applies a mistake",
+   "Stops a follower that has --apply-delay from applying commits, either at its current position or at a given LSN or "
+   "time. The stop point survives restarts. TIME must include a time zone: 2026-12-19T14:05:00+05:30. See "
+   "docs/operations/backup/delayed-follower.md.",
+   FLAGS(OPTION("--at", "LSN|TIME", flag.at, "stop applying just after this commit or time"),
+         OPTION("--before", "LSN|TIME", flag.before, "stop applying just before this commit or time"),
+         SWITCH("--now", flag.now, "apply up to the stop point immediately, ignoring --apply-delay"),
+         SWITCH("--release", flag.release, "remove the stop point and resume applying"))},
+  {0}};

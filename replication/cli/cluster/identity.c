@@ -25,21 +25,25 @@ static int renew(struct env *env, const char *dir, struct node_file *node) {
   return rc;
 }
 
-int cli_new_identity(int argc, char **argv) {
-  const char *rest[1];
-  size_t n;
-  if (!cli_arguments("new-identity", argc, argv, NULL, 0, rest, 1, 1, &n)) return EXIT_CONFIG;
+static int run(struct cli_call *c) {
   struct env *env = env_posix();
   struct env_file *lock = NULL;
   struct node_file node;
-  int rc = node_file_load(env, rest[0], &node);
-  if (rc == DW_NOT_FOUND) rc = dw_fail(DW_INVALID, "%s: not a data directory (no NODE file)", rest[0]);
-  if (rc == DW_OK) rc = owner_check(rest[0], "NODE");
-  char *path = rc == DW_OK ? path_join(rest[0], "LOCK") : NULL;
+  int rc = node_file_load(env, c->word[0], &node);
+  if (rc == DW_NOT_FOUND) rc = dw_fail(DW_INVALID, "%s: not a data directory (no NODE file)", c->word[0]);
+  if (rc == DW_OK) rc = owner_check(c->word[0], "NODE");
+  char *path = rc == DW_OK ? path_join(c->word[0], "LOCK") : NULL;
   if (rc == DW_OK) rc = path ? env->ops->lock(env, path, &lock) : DW_NO_MEMORY;
-  if (rc == DW_OK) rc = renew(env, rest[0], &node);
+  if (rc == DW_OK) rc = renew(env, c->word[0], &node);
   free(path);
   if (lock) env->ops->unlock(lock);
   if (rc == DW_OK) return EXIT_OK;
   return cli_fail("new-identity", rc == DW_LOCKED ? EXIT_LOCKED : EXIT_RUNTIME, "%s", dw_last_error());
 }
+
+/* clang-format off */
+cli_table cli_new_identity = {
+  {"new-identity", NULL, "DIR", 1, 1, run, CLI_ACTS, "give a copied data directory a new node id",
+   "Gives a copied data directory a new node id, so that it can run as a separate node. It also lets a node that was "
+   "removed from its cluster be added again. The data is kept. The directory must not be in use.", NO_FLAGS},
+  {0}};

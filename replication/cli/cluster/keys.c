@@ -9,9 +9,8 @@
 #include "replication/archive/log/archive_keys.h"
 #include "replication/cli/backup/archive_common.h"
 #include "replication/cli/cli.h"
-#include "replication/cli/connect_options.h"
+#include "replication/cli/request.h"
 #include "replication/server/config/config.h"
-#include "replication/server/resp/client/call.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 #include "wal/crypto/cipher.h"
@@ -32,7 +31,8 @@ static int write_new_key(int fd, const char *path) {
   return rc ? rc : env_sync_parent(env, path);
 }
 
-static int init(const char *path) {
+static int init(struct cli_call *c) {
+  const char *path = c->word[1];
   const int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
   if (fd < 0) return cli_fail("keys init", EXIT_RUNTIME, "cannot create %s: %s", path, strerror(errno));
   const int rc = write_new_key(fd, path);
@@ -64,26 +64,14 @@ static bool add_line(cJSON *o, const char *line) {
          (words == 3 ? cJSON_AddStringToObject(item, "key", id) : cJSON_AddNullToObject(item, "key"));
 }
 
-static int print_json(struct buf *text) {
+static int print_json(const struct cli_call *c, struct buf *text) {
   cJSON *o = cJSON_CreateObject();
   bool ok =
       buf_append(text, "", 1) == DW_OK && cJSON_AddArrayToObject(o, "data_keys") && cJSON_AddArrayToObject(o, "files");
   for (char *rest = (char *)text->data; ok && rest;) ok = add_line(o, strsep(&rest, "\n"));
-  char *json = ok ? cJSON_PrintUnformatted(o) : NULL;
-  if (json) puts(json);
-  const int code = json ? EXIT_OK : cli_fail("keys", EXIT_RUNTIME, "out of memory");
-  cJSON_free(json);
+  const int code = ok ? cli_print_json(c, o) : cli_fail("keys", EXIT_RUNTIME, "out of memory");
   cJSON_Delete(o);
   return code;
-}
-
-static int send_request(const char *node, const char *request, struct buf *text) {
-  char kind = 0;
-  char *address = cli_node(node);
-  if (!address) return cli_fail("keys", EXIT_CONFIG, "%s", dw_last_error());
-  const int rc = resp_call(address, TIMEOUT_MS, request, &kind, text);
-  free(address);
-  return rc ? cli_fail("keys", EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
 }
 
 static int add_object(void *text, const char *name, uint64_t key_id) {
@@ -106,34 +94,60 @@ static int list_archive(const char *url, struct buf *text) {
   return code;
 }
 
-static int run(const char *command, const char *target, bool data, struct buf *text) {
-  if (strcmp(command, "rotate") == 0)
-    return send_request(target, data ? "DW.KEYS ROTATE DATA" : "DW.KEYS ROTATE MASTER", text);
-  if (strcmp(command, "init") == 0) return init(target);
-  if (strcmp(command, "enable") == 0) return send_request(target, "DW.KEYS ENABLE", text);
-  if (strcmp(command, "list") == 0)
-    return strstr(target, "://") ? list_archive(target, text) : send_request(target, "DW.KEYS", text);
-  return cli_fail("keys", EXIT_CONFIG, "unknown command '%.50s': expected init, enable, rotate or list", command);
-}
+static struct { bool data, master, json; } flag;
 
-int cli_keys(int argc, char **argv) {
-  bool data = false, master = false, json = false;
-  const struct cli_option options[] = {{"--data", NULL, &data}, {"--master", NULL, &master}, {"--json", NULL, &json}};
-  const char *rest[2];
+/* Prints the reply to `request`, or the keys of an archive if it is NULL. */
+static int show(struct cli_call *c, const char *request) {
   struct buf text = {0};
-  size_t n;
-  if (!cli_arguments("keys", argc, argv, options, 3, rest, 2, 2, &n)) return EXIT_CONFIG;
-  const bool rotates = strcmp(rest[0], "rotate") == 0;
-  if (rotates && data == master) return cli_fail("keys rotate", EXIT_CONFIG, "give either --data or --master");
-  if (!rotates && (data || master))
-    return cli_fail("keys", EXIT_CONFIG, "--data and --master belong to `dabbawal keys rotate`");
-  if (json && strcmp(rest[0], "list") != 0)
-    return cli_fail("keys", EXIT_CONFIG, "--json belongs to `dabbawal keys list`");
-  int code = run(rest[0], rest[1], data, &text);
-  if (code == EXIT_OK && json)
-    code = print_json(&text);
+  int code = request ? cli_ask(c, c->word[1], TIMEOUT_MS, request, &text) : list_archive(c->word[1], &text);
+  if (code == EXIT_OK && flag.json)
+    code = print_json(c, &text);
   else if (code == EXIT_OK && text.len)
     fwrite(text.data, 1, text.len, stdout);
   buf_free(&text);
   return code;
 }
+
+static int enable(struct cli_call *c) {
+  return show(c, "DW.KEYS ENABLE");
+}
+
+static int rotate(struct cli_call *c) {
+  return show(c, flag.data ? "DW.KEYS ROTATE DATA" : "DW.KEYS ROTATE MASTER");
+}
+
+static int list(struct cli_call *c) {
+  return show(c, strstr(c->word[1], "://") ? NULL : "DW.KEYS");
+}
+
+static bool check(const struct cli_call *c) {
+  int (*const run)(struct cli_call *) = c->command ? c->command->run : NULL;
+  if (run == rotate && flag.data == flag.master) return cli_wrong("keys rotate", "give either --data or --master");
+  if (run != rotate && (flag.data || flag.master))
+    return cli_wrong("keys", "--data and --master belong to `dabbawal keys rotate`");
+  if (run != list && flag.json) return cli_wrong("keys", "--json belongs to `dabbawal keys list`");
+  return run || cli_wrong("keys", "unknown command '%.50s': expected init, enable, rotate or list", c->word[0]);
+}
+
+/* clang-format off */
+static const struct cli_family family = {
+  .summary = "manage the keys for encryption at rest",
+  .shares_options = true, .check = check};
+cli_table cli_keys = {
+  {"keys", "init", "FILE", 2, 2, init, CLI_ACTS, "create a master key for encryption at rest",
+   "Writes a new master key to FILE, which must not exist. See docs/operations/security/encryption.md.", NO_FLAGS,
+   .family = &family},
+  {"keys", "enable", "HOST:PORT", 2, 2, enable, CLI_ACTS | CLI_DIALS, "start encrypting a running cluster",
+   "Makes the cluster encrypt new data and rewrite its stores. Every node must have the master key. This cannot be "
+   "undone.", NO_FLAGS},
+  {"keys", "rotate", "HOST:PORT", 2, 2, rotate, CLI_ACTS | CLI_DIALS, "change the master key or the data key",
+   "Changes a key of the cluster whose primary is at HOST:PORT. It is safe to repeat after an error.",
+   FLAGS(SWITCH("--data", flag.data, "encrypt new data with a new data key"),
+         SWITCH("--master", flag.master, "read the master key again, and wrap the data keys with it"))},
+  {"keys", "list", "HOST:PORT|URL", 2, 2, list, CLI_ACTS | CLI_DIALS,
+   "list the keys, and the files and backups that need them",
+   "Shows whether a node encrypts its data, the ids of its keys, and which of its files need which key or are not "
+   "encrypted. With the URL of an archive, shows the same for its backups and log objects, and which master key each "
+   "copy of the key ring needs. It reads the whole log.",
+   FLAGS(SWITCH("--json", flag.json, "print the keys and files as JSON"))},
+  {0}};

@@ -7,6 +7,7 @@
 #include "dabbawal.h"
 #include "replication/cli/async_query.h"
 #include "replication/cli/connect_options.h"
+#include "replication/cli/request.h"
 #include "replication/cli/status_query.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
@@ -17,25 +18,24 @@
 #define LIST_MS 5000u
 #define DOUBTFUL_MS 600000u /* a duration without a unit draws a warning if it is at most this as seconds */
 
-struct arguments {
-  const char *word[1 + CLUSTER_SETTINGS]; /* the first is NODE */
-  size_t words;
-  bool json, no_wait;
-};
+static struct {
+  const char *timeout;
+  bool json, force, no_wait;
+} flag;
 
-static int run_list(struct member_session *s, const struct arguments *a) {
+static int run_list(struct member_session *s, const struct cli_call *c) {
   struct buf json = {0};
   char kind = 0;
   const int rc = resp_call(s->node, LIST_MS, "DW.MEMBER LIST", &kind, &json);
   cJSON *membership = rc ? NULL : status_query_parse_json((const char *)json.data);
   int code = EXIT_OK;
   if (rc && dw_error_reason() == REASON_UNKNOWN_COMMAND) {
-    code = cli_fail(s->command, EXIT_RUNTIME, "%s runs an older release that does not have this command", s->node);
+    code = cli_fail(c->name, EXIT_RUNTIME, "%s runs an older release that does not have this command", s->node);
   } else if (rc) {
-    code = cli_fail(s->command, EXIT_RUNTIME, "%s", dw_last_error());
+    code = cli_fail(c->name, EXIT_RUNTIME, "%s", dw_last_error());
   } else if (!field_list(membership, "members")) {
-    code = cli_fail(s->command, EXIT_RUNTIME, "%s: the reply is not a list of members; check the address", s->node);
-  } else if (a->json) {
+    code = cli_fail(c->name, EXIT_RUNTIME, "%s: the reply is not a list of members; check the address", s->node);
+  } else if (flag.json) {
     text_printable((char *)json.data);
     puts((const char *)json.data);
   } else {
@@ -43,7 +43,7 @@ static int run_list(struct member_session *s, const struct arguments *a) {
     member_table_print(stdout, membership);
   }
   if (code == EXIT_OK && (fflush(stdout) != 0 || ferror(stdout)))
-    code = cli_fail(s->command, EXIT_RUNTIME, "cannot write the list to standard output");
+    code = cli_fail(c->name, EXIT_RUNTIME, "cannot write the list to standard output");
   cJSON_Delete(membership);
   buf_free(&json);
   return code;
@@ -88,15 +88,15 @@ static int begin_and_send(struct member_session *s, const char *const *words) {
   return code ? code : member_send(s, words);
 }
 
-static int run_add(struct member_session *s, const struct arguments *a) {
+static int run_add(struct member_session *s, const struct cli_call *c) {
   char address[DW_ADDRESS_BYTES];
-  if (!take_address(s->command, a->word[1], address)) return EXIT_CONFIG;
+  if (!take_address(s->command, c->word[1], address)) return EXIT_CONFIG;
   const int code = member_begin(s);
-  return code ? code : member_add(s, address, !a->no_wait);
+  return code ? code : member_add(s, address, !flag.no_wait);
 }
 
-static int run_remove(struct member_session *s, const struct arguments *a) {
-  return begin_and_send(s, (const char *[]){"DW.MEMBER", "REMOVE", a->word[1], NULL});
+static int run_remove(struct member_session *s, const struct cli_call *c) {
+  return begin_and_send(s, (const char *[]){"DW.MEMBER", "REMOVE", c->word[1], NULL});
 }
 
 static int move_member(struct member_session *s, const char *member, const char *text) {
@@ -107,75 +107,94 @@ static int move_member(struct member_session *s, const char *member, const char 
   return code ? code : member_send(s, (const char *[]){"DW.MEMBER", "SET", member, "address", address, NULL});
 }
 
-static int run_set(struct member_session *s, const struct arguments *a) {
-  const char *priority = member_value_of(a->word[2], "priority"), *region = member_value_of(a->word[2], "region"),
-             *address = member_value_of(a->word[2], "address"), *max_lag = member_value_of(a->word[2], "max-lag");
-  const char *confirmed = member_value_of(a->word[2], "confirmed-region");
+static int run_set(struct member_session *s, const struct cli_call *c) {
+  const char *priority = member_value_of(c->word[2], "priority"), *region = member_value_of(c->word[2], "region"),
+             *address = member_value_of(c->word[2], "address"), *max_lag = member_value_of(c->word[2], "max-lag");
+  const char *confirmed = member_value_of(c->word[2], "confirmed-region");
   if (confirmed)
-    return begin_and_send(s, (const char *[]){"DW.MEMBER", "SET", a->word[1], "confirmed-region", confirmed, NULL});
-  if (address) return move_member(s, a->word[1], address);
+    return begin_and_send(s, (const char *[]){"DW.MEMBER", "SET", c->word[1], "confirmed-region", confirmed, NULL});
+  if (address) return move_member(s, c->word[1], address);
   if (!priority && !region && !max_lag)
     return cli_fail(s->command, EXIT_CONFIG,
                     "'%.50s' is not priority=N, region=NAME, confirmed-region=NAME, address=HOST:PORT or max-lag=TIME",
-                    a->word[2]);
+                    c->word[2]);
   if (priority && !member_check_number(s->command, "priority", priority)) return EXIT_CONFIG;
   if (max_lag && !member_check_duration(s->command, "max-lag", max_lag)) return EXIT_CONFIG;
   const char *name = priority ? "priority" : region ? "region" : "max-lag";
   return begin_and_send(
-      s, (const char *[]){"DW.MEMBER", "SET", a->word[1], name, member_value_of(a->word[2], name), NULL});
+      s, (const char *[]){"DW.MEMBER", "SET", c->word[1], name, member_value_of(c->word[2], name), NULL});
 }
 
-static int run_cluster_set(struct member_session *s, const struct arguments *a) {
-  return cluster_set(s, a->word + 1, a->words - 1);
+static int run_cluster_set(struct member_session *s, const struct cli_call *c) {
+  return cluster_set(s, c->word + 1, c->count - 1);
 }
 
 struct verb {
-  const char *name, *command;
-  int (*run)(struct member_session *, const struct arguments *);
-  size_t least_words, most_words, first_option, options;
+  int (*run)(struct member_session *, const struct cli_call *);
 };
 
-/* argv[0] is the verb. */
-static int run_verb(const struct verb *v, int argc, char **argv) {
-  struct member_session s = {.command = v->command};
-  struct arguments a = {0};
+static int run(struct cli_call *c) {
+  const struct verb *verb = c->command->data;
   struct dial_access access;
-  const char *timeout = NULL;
-  const struct cli_option options[] = {{"--json", NULL, &a.json},
-                                       {"--force", NULL, &s.force},
-                                       {"--timeout", &timeout, NULL},
-                                       {"--no-wait", NULL, &a.no_wait}};
   uint64_t ms = 0;
-  if (!cli_arguments(v->command, argc, argv, options + v->first_option, v->options, a.word, v->least_words,
-                     v->most_words, &a.words))
-    return EXIT_CONFIG;
-  if (timeout && (!parse_duration_ms(timeout, &ms) || ms == 0 || ms > 86400000))
-    return cli_fail(v->command, EXIT_CONFIG, "--timeout: '%.50s' is not a duration from 1 ms to 24 h", timeout);
-  cli_doubt(v->command, "--timeout", timeout, MEMBER_TIMEOUT_MS);
-  char *node = cli_node(a.word[0]);
-  if (!node) return cli_fail(v->command, EXIT_CONFIG, "%s", dw_last_error());
-  if (!dial_is_local(node)) (void)cli_access_get(&access); /* a password prompt does not count towards --timeout */
-  s.node = node;
-  s.timeout_ms = (unsigned)ms;
+  if (flag.timeout && (!parse_duration_ms(flag.timeout, &ms) || ms == 0 || ms > 86400000))
+    return cli_fail(c->name, EXIT_CONFIG, "--timeout: '%.50s' is not a duration from 1 ms to 24 h", flag.timeout);
+  cli_doubt(c->name, "--timeout", flag.timeout, MEMBER_TIMEOUT_MS);
+  struct member_session s = {
+      .command = c->name, .node = cli_address(c, c->word[0]), .force = flag.force, .timeout_ms = (unsigned)ms};
+  if (!s.node) return EXIT_CONFIG;
+  if (!dial_is_local(s.node)) (void)cli_access_get(&access); /* a password prompt does not count towards --timeout */
   s.began_ms = async_query_now_ms();
-  const int code = v->run(&s, &a);
+  const int code = verb->run(&s, c);
   cJSON_Delete(s.status);
-  free(node);
   return code;
 }
 
-int cli_member(int argc, char **argv) {
-  static const struct verb verbs[] = {{"list", "member list", run_list, 1, 1, 0, 1},
-                                      {"add", "member add", run_add, 2, 2, 1, 3},
-                                      {"remove", "member remove", run_remove, 2, 2, 1, 2},
-                                      {"set", "member set", run_set, 3, 3, 1, 2}};
-  for (size_t i = 0; argc > 1 && i < sizeof verbs / sizeof *verbs; i++)
-    if (strcmp(argv[1], verbs[i].name) == 0) return run_verb(&verbs[i], argc - 1, argv + 1);
-  return cli_fail("member", EXIT_CONFIG, "expected list, add, remove or set: see dabbawal member --help");
-}
+/* clang-format off */
+#define VERB(function) .data = &(const struct verb){function}
+#define MEMBER_NAME " MEMBER is a name, an address or a node id."
+#define MEMBER_GUIDE " See docs/operations/members.md."
+#define MEMBER_FORCE \
+  SWITCH("--force", flag.force, "commit the change even if too few voters can store it, or another change is pending; " \
+         "nodes that miss it can elect a second primary")
+#define MEMBER_FLAGS \
+  FLAGS(MEMBER_FORCE, OPTION("--timeout", "TIME", flag.timeout, "time limit for the whole command [30s]"))
 
-int cli_cluster(int argc, char **argv) {
-  static const struct verb set = {"set", "cluster set", run_cluster_set, 2, 1 + CLUSTER_SETTINGS, 1, 2};
-  if (argc > 1 && strcmp(argv[1], set.name) == 0) return run_verb(&set, argc - 1, argv + 1);
-  return cli_fail("cluster", EXIT_CONFIG, "expected set: see dabbawal cluster --help");
-}
+static const struct cli_family family = {.summary = "manage the nodes of a running cluster"};
+cli_table cli_member = {
+  {"member", "list", "NODE", 1, 1, run, CLI_ACTS | CLI_DIALS, "list the members of the cluster",
+   "Lists the members as NODE knows them, and shows whether a change is pending. NODE is a node's --resp port or data "
+   "directory.",
+   FLAGS(SWITCH("--json", flag.json, "print the membership as JSON")), VERB(run_list), .family = &family},
+  {"member", "add", "NODE ADDRESS", 2, 2, run, CLI_ACTS | CLI_DIALS, "add a node to the running cluster",
+   "Adds the node whose --listen address is ADDRESS. Start that node as a follower of the primary. It joins as a "
+   "learner, which has no vote, and the primary gives it a vote once it has caught up. The command waits for that, but "
+   "interrupting it does not stop the node from joining." MEMBER_NODE MEMBER_GUIDE,
+   FLAGS(SWITCH("--no-wait", flag.no_wait, "return as soon as the node is a learner"),
+         MEMBER_FORCE,
+         OPTION("--timeout", "TIME", flag.timeout,
+                "time limit for the whole command; by default 10m, or 30s if the new node is not replicating")),
+   VERB(run_add)},
+  {"member", "remove", "NODE MEMBER", 2, 2, run, CLI_ACTS | CLI_DIALS, "remove a node from the running cluster",
+   "Removes a member, which may be running or down. The other nodes refuse it from then on. If the member is the "
+   "primary, the command first switches over to another voter." MEMBER_NAME MEMBER_NODE MEMBER_GUIDE, MEMBER_FLAGS,
+   VERB(run_remove)},
+  {"member", "set", "NODE MEMBER priority=N\nNODE MEMBER region=NAME\nNODE MEMBER confirmed-region=NAME\nNODE MEMBER "
+   "address=HOST:PORT\nNODE MEMBER max-lag=TIME", 3, 3, run, CLI_ACTS | CLI_DIALS,
+   "change a member's priority, region, address or lag limit",
+   "Changes a member's failover priority, its region, or the address at which other nodes connect to it. The value is "
+   "replicated, and overrides the node's own option. max-lag is the lag at which health checks and alerts report the "
+   "member as behind; 0 removes the limit. confirmed-region also makes the region count for residency rules."
+   MEMBER_NAME MEMBER_NODE MEMBER_GUIDE, MEMBER_FLAGS, VERB(run_set)},
+  {0}};
+
+cli_table cli_cluster = {
+  {"cluster", "set", "NODE NAME=VALUE...", 2, 1 + CLUSTER_SETTINGS, run, CLI_ACTS | CLI_DIALS,
+   "change which followers a write waits for",
+   "Changes replicated settings of the cluster. acks=N is the number of followers that must acknowledge a write, and "
+   "overrides --acks on all nodes. ack-regions=N makes a sync write wait for voters in N other regions. If a region is "
+   "lost, sync writes fail with on-region-loss=wait (the default), and resume without it with on-region-loss=continue, "
+   "which needs --coordinator. A region is lost after region-timeout=TIME (2s by default). Several settings are "
+   "applied one by one: lower numbers first, and higher numbers last." MEMBER_NODE
+   " See docs/operations/members.md and docs/operations/two-sites.md.", MEMBER_FLAGS, VERB(run_cluster_set)},
+  {0}};

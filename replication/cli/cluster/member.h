@@ -25,6 +25,9 @@ struct member_session {
 
 #define MEMBER_TIMEOUT_MS 30000u /* the default of --timeout */
 
+/* For the help of a command that finds the primary with a session. */
+#define MEMBER_NODE " NODE is the --resp port or data directory of any node; the command finds the primary."
+
 /* member.c. The checks print an error and return false if the value of the setting `name` is malformed. */
 const char *member_value_of(const char *word, const char *name); /* the value if `word` is NAME=VALUE, else NULL */
 bool member_check_number(const char *command, const char *name, const char *value);

@@ -1,12 +1,6 @@
 /* `dabbawal policy` shows and changes the policies, through DW.POLICY. */
-#include <stdlib.h>
-#include <string.h>
-
-#include "replication/cli/cli.h"
-#include "replication/cli/connect_options.h"
-#include "replication/cli/feed/feed_nodes.h"
+#include "replication/cli/request.h"
 #include "replication/server/config/config.h"
-#include "replication/server/resp/client/call.h"
 #include "replication/server/status/policy_status.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
@@ -40,65 +34,49 @@ static void print_policy(const cJSON *p) {
   puts(field_true(p, "unprotected") ? "; UNPROTECTED: the cluster's mode, acks or members no longer support it" : "");
 }
 
-static int print_list(const char *command, const cJSON *all, bool as_json) {
+static struct { bool json, for_user; } flag;
+
+static int print_list(const struct cli_call *c, const cJSON *all) {
   const cJSON *one;
-  char *json = as_json ? cJSON_PrintUnformatted(all) : NULL;
-  if (as_json && !json) return cli_fail(command, EXIT_RUNTIME, "out of memory");
-  if (json || !all->child)
-    puts(json ? json : "no policies");
-  else
-    cJSON_ArrayForEach(one, all) print_policy(one);
-  free(json);
-  return fflush(stdout) || ferror(stdout) ? cli_fail(command, EXIT_RUNTIME, "cannot write to standard output")
-                                          : EXIT_OK;
+  if (!all || !cJSON_IsArray(all)) return cli_fail(c->name, EXIT_RUNTIME, "the reply is not a list of policies");
+  if (flag.json) return cli_print_json(c, all);
+  if (!all->child) puts("no policies");
+  cJSON_ArrayForEach(one, all) print_policy(one);
+  return EXIT_OK;
 }
 
-static int list(const char *command, int argc, char **argv) {
-  const char *text;
-  bool as_json = false;
-  size_t count;
-  if (!cli_arguments(command, argc, argv, &(struct cli_option){"--json", NULL, &as_json}, 1, &text, 1, 1, &count))
-    return EXIT_CONFIG;
-  char *node = cli_node(text), kind;
-  if (!node) return cli_fail(command, EXIT_CONFIG, "%s", dw_last_error());
-  struct buf reply = {0};
-  const int rc = resp_call(node, LIST_MS, "DW.POLICY LIST", &kind, &reply);
-  cJSON *all = rc ? NULL : cJSON_ParseWithLength((const char *)reply.data, reply.len);
-  const int code = all && cJSON_IsArray(all) ? print_list(command, all, as_json)
-                                             : cli_fail(command, EXIT_RUNTIME, "%s",
-                                                        rc ? dw_last_error() : "the reply is not a list of policies");
-  cJSON_Delete(all);
-  buf_free(&reply);
-  free(node);
-  return code;
+static int list(struct cli_call *c) {
+  return cli_show(c, LIST_MS, "DW.POLICY LIST", print_list);
 }
 
-static int change(const char *command, int argc, char **argv, bool sets) {
-  const char *rest[2 + POLICY_SETTINGS], *words[4 + POLICY_SETTINGS + 1] = {"DW.POLICY", sets ? "SET" : "REMOVE"};
-  bool for_user = false;
-  size_t count;
+/* The row's data is the subcommand of DW.POLICY. */
+static int change(struct cli_call *c) {
+  const char *words[4 + POLICY_SETTINGS + 1] = {"DW.POLICY", c->command->data, flag.for_user ? "USER" : "PREFIX"};
   dw_policy policy = {0};
-  struct feed_nodes nodes;
-  if (!cli_arguments(command, argc, argv, &(struct cli_option){"--for-user", NULL, &for_user}, 1, rest, sets ? 3 : 2,
-                     sets ? 2 + POLICY_SETTINGS : 2, &count))
-    return EXIT_CONFIG;
-  words[2] = for_user ? "USER" : "PREFIX";
-  for (size_t i = 1; i < count; i++) {
-    if (i > 1 && policy_parse_setting(&policy, rest[i])) return cli_fail(command, EXIT_CONFIG, "%s", dw_last_error());
-    words[2 + i] = rest[i];
+  for (size_t i = 1; i < c->count; i++) {
+    if (i > 1 && policy_parse_setting(&policy, c->word[i]))
+      return cli_fail(c->name, EXIT_CONFIG, "%s", dw_last_error());
+    words[2 + i] = c->word[i];
   }
-  if (feed_nodes_init(&nodes, rest[0])) return cli_fail(command, EXIT_CONFIG, "%s", dw_last_error());
-  const int code =
-      feed_nodes_write(&nodes, 0, words) ? cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
-  feed_nodes_free(&nodes);
-  if (code == EXIT_OK) puts("OK");
-  return code;
+  return cli_change(c, words);
 }
 
-int cli_policy(int argc, char **argv) {
-  const char *verb = argc > 1 ? argv[1] : "";
-  if (strcmp(verb, "list") == 0) return list("policy list", argc - 1, argv + 1);
-  if (strcmp(verb, "set") == 0) return change("policy set", argc - 1, argv + 1, true);
-  if (strcmp(verb, "remove") == 0) return change("policy remove", argc - 1, argv + 1, false);
-  return cli_fail("policy", EXIT_CONFIG, "expected list, set or remove: see dabbawal policy --help");
-}
+/* clang-format off */
+static const struct cli_family family = {.summary = "set durability and priority by key prefix or user"};
+cli_table cli_policy = {
+  {"policy", "list", "NODE", 1, 1, list, CLI_ACTS | CLI_DIALS, "list the policies for prefixes and users",
+   "Lists the policies that NODE has, and marks those that the cluster no longer supports.",
+   FLAGS(SWITCH("--json", flag.json, "print the policies as JSON")), .family = &family},
+  {"policy", "set", "NODE PREFIX SETTING=VALUE...", 3, 2 + POLICY_SETTINGS, change, CLI_ACTS | CLI_DIALS,
+   "set the mode, read level and priority of a prefix or user",
+   "Creates or replaces the policy for the keys that begin with PREFIX. NODE is any node; the command finds the "
+   "primary. The first policy upgrades the cluster to data format 3.\nmode=async|semi-sync|sync, acks=N and "
+   "ack-regions=N are the minimum for writes. read=eventual|bounded:TIME|session|strong is the default for reads, and "
+   "overload-staleness=TIME allows reads that stale under overload. priority=critical|normal|bulk decides which writes "
+   "are refused first under overload. write-rate=N limits a user to N writes per second.",
+   FLAGS(SWITCH("--for-user", flag.for_user,
+                "PREFIX is the name of a user, and the policy is for that user's commands")), .data = "SET"},
+  {"policy", "remove", "NODE PREFIX", 2, 2, change, CLI_ACTS | CLI_DIALS, "remove a policy",
+   "Removes the policy for exactly this prefix.",
+   FLAGS(SWITCH("--for-user", flag.for_user, "PREFIX is the name of a user")), .data = "REMOVE"},
+  {0}};

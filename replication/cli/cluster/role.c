@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "replication/cli/connect_options.h"
+#include "replication/cli/request.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
 #include "wal/base/env.h"
@@ -126,33 +127,26 @@ static bool take_ms(const char *command, const char *option, const char *text, u
   return true;
 }
 
-int cli_promote(int argc, char **argv) {
-  const char *rest[1], *lag = NULL, *timeout = NULL;
-  bool force = false;
-  const struct cli_option options[] = {
-      {"--force", NULL, &force}, {"--max-lag", &lag, NULL}, {"--timeout", &timeout, NULL}};
+static struct {
+  const char *max_lag, *timeout;
+  bool force;
+} flag;
+
+static int promote(struct cli_call *c) {
   char words[200] = "DW.PROMOTE";
   unsigned lag_ms, timeout_ms;
-  size_t n;
-  if (!cli_arguments("promote", argc, argv, options, 3, rest, 1, 1, &n)) return EXIT_CONFIG;
-  if (force) strcat(words, " FORCE");
-  if (!take_ms("promote", "--max-lag", lag, &lag_ms) || !take_ms("promote", "--timeout", timeout, &timeout_ms))
+  if (flag.force) strcat(words, " FORCE");
+  if (!take_ms("promote", "--max-lag", flag.max_lag, &lag_ms) ||
+      !take_ms("promote", "--timeout", flag.timeout, &timeout_ms))
     return EXIT_CONFIG;
   if (lag_ms) snprintf(words + strlen(words), sizeof words - strlen(words), " MAXLAG %u", lag_ms);
-  char *address = cli_node(rest[0]);
-  if (!address) return cli_fail("promote", EXIT_CONFIG, "%s", dw_last_error());
-  int code = call("promote", address, words, timeout_ms);
-  free(address);
-  return code;
+  return cli_address(c, c->word[0]) ? call("promote", c->address, words, timeout_ms) : EXIT_CONFIG;
 }
 
-int cli_follow(int argc, char **argv) {
-  const char *rest[2];
+static int follow(struct cli_call *c) {
   char words[200];
-  size_t n;
-  if (!cli_arguments("follow", argc, argv, NULL, 0, rest, 2, 2, &n)) return EXIT_CONFIG;
-  bool nobody = strcmp(rest[1], "nobody") == 0;
-  char *address = cli_node(rest[0]), *primary = nobody ? NULL : parse_address(rest[1]);
+  bool nobody = strcmp(c->word[1], "nobody") == 0;
+  char *address = cli_node(c->word[0]), *primary = nobody ? NULL : parse_address(c->word[1]);
   int code = EXIT_CONFIG;
   if (!address || (!nobody && !primary)) {
     cli_fail("follow", EXIT_CONFIG, "%s", dw_last_error());
@@ -220,17 +214,38 @@ int cli_hand_over(const char *from, const char *to, unsigned given_ms, FILE *out
   return rc ? settle(from, to, rc == DW_TIMEOUT, &d, out) : EXIT_OK;
 }
 
-int cli_switchover(int argc, char **argv) {
-  const char *rest[2], *timeout = NULL;
-  const struct cli_option options[] = {{"--timeout", &timeout, NULL}};
+static int switchover(struct cli_call *c) {
   unsigned timeout_ms;
-  size_t n;
-  if (!cli_arguments("switchover", argc, argv, options, 1, rest, 2, 2, &n)) return EXIT_CONFIG;
-  if (!take_ms("switchover", "--timeout", timeout, &timeout_ms)) return EXIT_CONFIG;
-  char *from = cli_node(rest[0]), *to = cli_node(rest[1]);
+  if (!take_ms("switchover", "--timeout", flag.timeout, &timeout_ms)) return EXIT_CONFIG;
+  char *from = cli_node(c->word[0]), *to = cli_node(c->word[1]);
   int code = from && to ? cli_hand_over(from, to, timeout_ms, stdout)
                         : cli_fail("switchover", EXIT_CONFIG, "%s", dw_last_error());
   free(from);
   free(to);
   return code;
 }
+
+/* clang-format off */
+cli_table cli_roles = {
+  {"switchover", NULL, "FROM TO", 2, 2, switchover, CLI_ACTS | CLI_DIALS,
+   "move the primary role to a follower without data loss",
+   "Moves the primary role from FROM to the follower TO. FROM pauses writes, TO becomes the primary once it has caught "
+   "up, and the other nodes then follow TO. Give both nodes as the HOST:PORT of their --resp ports.",
+   FLAGS(OPTION("--timeout", "MS", flag.timeout, "time limit for the whole switchover; on timeout, the command reports "
+                "which node is the primary [30000]"))},
+  {"promote", NULL, "HOST:PORT", 1, 1, promote, CLI_ACTS | CLI_DIALS,
+   "make a follower the primary after the primary is lost",
+   "Makes a follower the primary. HOST:PORT is the follower's --resp port. Promotion succeeds only if enough nodes "
+   "promise to reject the old primary and none of them has a more recent log than this follower. The follower first "
+   "fetches the commits that it lacks from a node that cannot be promoted itself.",
+   FLAGS(SWITCH("--force", flag.force, "promote even if too few nodes agree or another node has a more recent log; "
+                "acknowledged writes may be lost"),
+         OPTION("--max-lag", "MS", flag.max_lag, "refuse to promote unless the follower is known to have been caught "
+                "up with the primary within the last MS milliseconds"),
+         OPTION("--timeout", "MS", flag.timeout, "time limit for the whole promotion; on timeout, the command reports "
+                "which node is the primary [30000]"))},
+  {"follow", NULL, "HOST:PORT PRIMARY|nobody", 2, 2, follow, CLI_ACTS | CLI_DIALS,
+   "change which node a node replicates from",
+   "Makes the node at HOST:PORT (its --resp port) replicate from PRIMARY (that node's --listen port). With `nobody`, "
+   "the node stops replicating. If the node is a primary, it becomes a follower.", NO_FLAGS},
+  {0}};

@@ -1,47 +1,23 @@
 /* `dabbawal residency` shows and changes the residency rules, through DW.RESIDENCY. */
-#include <stdlib.h>
-#include <string.h>
-
-#include "replication/cli/cli.h"
 #include "replication/cli/compliance/compliance.h"
-#include "replication/cli/connect_options.h"
 #include "replication/cli/feed/feed_nodes.h"
+#include "replication/cli/request.h"
 #include "replication/server/config/config.h"
-#include "replication/server/resp/client/call.h"
 #include "wal/base/status.h"
 
 #define ANSWER_MS 10000u
 
-static int print_list(const char *command, const cJSON *all, bool as_json) {
-  char *json = as_json ? cJSON_PrintUnformatted(all) : NULL;
-  if (as_json && !json) return cli_fail(command, EXIT_RUNTIME, "out of memory");
-  if (json)
-    puts(json);
-  else
-    compliance_print_residency(stdout, all);
-  free(json);
-  return fflush(stdout) || ferror(stdout) ? cli_fail(command, EXIT_RUNTIME, "cannot write to standard output")
-                                          : EXIT_OK;
+static struct { bool json, cluster, archive; } flag;
+
+static int print_list(const struct cli_call *c, const cJSON *all) {
+  if (!field_list(all, "rules")) return cli_fail(c->name, EXIT_RUNTIME, "the reply is not a list of rules");
+  if (flag.json) return cli_print_json(c, all);
+  compliance_print_residency(stdout, all);
+  return EXIT_OK;
 }
 
-static int list(const char *command, int argc, char **argv) {
-  const char *text;
-  bool as_json = false;
-  size_t count;
-  if (!cli_arguments(command, argc, argv, &(struct cli_option){"--json", NULL, &as_json}, 1, &text, 1, 1, &count))
-    return EXIT_CONFIG;
-  char *node = cli_node(text), kind;
-  if (!node) return cli_fail(command, EXIT_CONFIG, "%s", dw_last_error());
-  struct buf reply = {0};
-  const int rc = resp_call(node, ANSWER_MS, "DW.RESIDENCY LIST", &kind, &reply);
-  cJSON *all = rc ? NULL : cJSON_ParseWithLength((const char *)reply.data, reply.len);
-  const int code = field_list(all, "rules") ? print_list(command, all, as_json)
-                                            : cli_fail(command, EXIT_RUNTIME, "%s",
-                                                       rc ? dw_last_error() : "the reply is not a list of rules");
-  cJSON_Delete(all);
-  buf_free(&reply);
-  free(node);
-  return code;
+static int list(struct cli_call *c) {
+  return cli_show(c, ANSWER_MS, "DW.RESIDENCY LIST", print_list);
 }
 
 /* The primary does not know the followers of its followers, or their archives, so each node is asked first. */
@@ -63,58 +39,64 @@ static int check_all_nodes(const char *command, const struct feed_nodes *nodes, 
   return code;
 }
 
-/* `words` ends with NULL. `regions` is NULL unless the command sets a rule. */
-static int send_change(const char *command, const char *node, const char *const *words, const char *prefix,
-                       const char *regions) {
+/* Returns the prefix or URL, or NULL after an error. With --cluster, it is left out and is the empty prefix. */
+static const char *subject_of(const struct cli_call *c) {
+  if (c->count == c->command->most - flag.cluster && !(flag.cluster && flag.archive))
+    return flag.cluster ? "" : c->word[1];
+  cli_wrong(c->name, "give either a prefix or --cluster: see dabbawal residency --help");
+  return NULL;
+}
+
+static int set_rule(struct cli_call *c) {
+  const char *prefix = subject_of(c), *regions = c->word[c->count - 1];
   struct feed_nodes nodes;
-  if (feed_nodes_init(&nodes, node)) return cli_fail(command, EXIT_CONFIG, "%s", dw_last_error());
-  int code = feed_nodes_discover(&nodes, 0) ? cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
-  if (code == EXIT_OK && regions) code = check_all_nodes(command, &nodes, prefix, regions);
-  if (code == EXIT_OK && feed_nodes_write(&nodes, 0, words))
-    code = cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error());
+  if (!prefix) return EXIT_CONFIG;
+  if (feed_nodes_init(&nodes, c->word[0])) return cli_fail(c->name, EXIT_CONFIG, "%s", dw_last_error());
+  int code = cli_result(c, feed_nodes_discover(&nodes, 0));
+  if (code == EXIT_OK) code = check_all_nodes(c->name, &nodes, prefix, regions);
+  if (code == EXIT_OK)
+    code = cli_result(c, feed_nodes_write(&nodes, 0, WORDS("DW.RESIDENCY", "SET", "PREFIX", prefix, regions)));
   feed_nodes_free(&nodes);
   if (code == EXIT_OK) puts("OK");
   return code;
 }
 
-/* With --cluster, the prefix is left out and is the empty one. */
-static int change_rule(const char *command, int argc, char **argv, bool sets) {
-  const char *rest[3];
-  bool cluster = false, archive = false;
-  const struct cli_option options[] = {{"--cluster", NULL, &cluster}, {"--archive", NULL, &archive}};
-  const size_t most = sets ? 3 : 2;
-  size_t count;
-  if (!cli_arguments(command, argc, argv, options, sets ? 1 : 2, rest, most - 1, most, &count)) return EXIT_CONFIG;
-  if (count != most - cluster || (cluster && archive))
-    return cli_fail(command, EXIT_CONFIG, "give either a prefix or --cluster: see dabbawal residency --help");
-  const char *name = cluster ? "" : rest[1], *regions = sets ? rest[count - 1] : NULL;
-  const char *const words[] = {
-      "DW.RESIDENCY", sets ? "SET" : "REMOVE", archive ? "ARCHIVE" : "PREFIX", name, regions, NULL};
-  return send_change(command, rest[0], words, name, regions);
+static int remove_rule(struct cli_call *c) {
+  const char *name = subject_of(c);
+  return name ? cli_change(c, WORDS("DW.RESIDENCY", "REMOVE", flag.archive ? "ARCHIVE" : "PREFIX", name)) : EXIT_CONFIG;
 }
 
-static int declare_archive(const char *command, int argc, char **argv) {
-  const char *rest[3];
-  size_t count;
-  if (!cli_arguments(command, argc, argv, NULL, 0, rest, 3, 3, &count)) return EXIT_CONFIG;
-  return send_change(command, rest[0], (const char *[]){"DW.RESIDENCY", "SET", "ARCHIVE", rest[1], rest[2], NULL}, NULL,
-                     NULL);
+static int declare_archive(struct cli_call *c) {
+  return cli_change(c, WORDS("DW.RESIDENCY", "SET", "ARCHIVE", c->word[1], c->word[2]));
 }
 
-static int forget(const char *command, int argc, char **argv) {
-  const char *rest[2];
-  size_t count;
-  if (!cli_arguments(command, argc, argv, NULL, 0, rest, 2, 2, &count)) return EXIT_CONFIG;
-  return send_change(command, rest[0], (const char *[]){"DW.RESIDENCY", "FORGET", rest[1], NULL}, NULL, NULL);
-}
-
-int cli_residency(int argc, char **argv) {
-  const char *verb = argc > 1 ? argv[1] : "";
-  if (strcmp(verb, "list") == 0) return list("residency list", argc - 1, argv + 1);
-  if (strcmp(verb, "set") == 0) return change_rule("residency set", argc - 1, argv + 1, true);
-  if (strcmp(verb, "remove") == 0) return change_rule("residency remove", argc - 1, argv + 1, false);
-  if (strcmp(verb, "archive") == 0) return declare_archive("residency archive", argc - 1, argv + 1);
-  if (strcmp(verb, "forget") == 0) return forget("residency forget", argc - 1, argv + 1);
-  return cli_fail("residency", EXIT_CONFIG,
-                  "expected list, set, remove, archive or forget: see dabbawal residency --help");
-}
+/* clang-format off */
+static const struct cli_family family = {
+  .summary = "keep data in permitted regions",
+  .expected = "expected list, set, remove, archive or forget: see dabbawal residency --help"};
+cli_table cli_residency = {
+  {"residency", "set", "NODE PREFIX REGION[,REGION...]\nNODE --cluster REGION[,REGION...]",
+   2, 3, set_rule, CLI_ACTS | CLI_DIALS, "keep keys in permitted regions",
+   "Creates or replaces the rule for the keys that begin with PREFIX. Nodes then send those keys only to followers, "
+   "links, feeds and archives in these regions. The rule is refused if an existing copy violates it.\n"
+   "A node's own --region option does not count. Confirm a member's region with `dabbawal member set NODE MEMBER "
+   "confirmed-region=NAME`, put it in a certificate with `dabbawal certs node|client --region NAME`, and declare an "
+   "archive's region with `dabbawal residency archive`. See docs/operations/security/residency.md.",
+   FLAGS(SWITCH("--cluster", flag.cluster, "the rule covers all keys")), .family = &family},
+  {"residency", "list", "NODE", 1, 1, list, CLI_ACTS | CLI_DIALS, "list the residency rules and the copies of the data",
+   "Lists the rules, and the copies that NODE knows, with their regions. Ask the primary to see all members.",
+   FLAGS(SWITCH("--json", flag.json, "print the rules and copies as JSON"))},
+  {"residency", "remove", "NODE PREFIX\nNODE --cluster\nNODE --archive URL", 1, 2, remove_rule, CLI_ACTS | CLI_DIALS,
+   "remove a residency rule or an archive's declaration",
+   "Removes the rule for exactly this prefix.",
+   FLAGS(SWITCH("--cluster", flag.cluster, "remove the rule that covers all keys"),
+         SWITCH("--archive", flag.archive, "remove the declaration of the archive at URL"))},
+  {"residency", "archive", "NODE URL REGION[,REGION...]", 3, 3, declare_archive, CLI_ACTS | CLI_DIALS,
+   "declare the region of an archive",
+   "Declares where the archive at URL stores its data. Under residency rules, the log and backups go only to declared "
+   "archives. The cluster cannot verify the declaration. List all regions to which the storage replicates.", NO_FLAGS},
+  {"residency", "forget", "NODE CLUSTER", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS,
+   "stop counting a linked cluster as a copy",
+   "A cluster that has pulled keys counts as a copy even after its link is gone. Run this once it has deleted them.",
+   NO_FLAGS, .data = WORDS("DW.RESIDENCY", "FORGET")},
+  {0}};

@@ -6,7 +6,8 @@
 #include <string.h>
 
 #include "replication/cli/async_query.h"
-#include "replication/cli/connect_options.h"
+#include "replication/cli/cluster/member.h"
+#include "replication/cli/request.h"
 #include "replication/server/config/config.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
@@ -18,15 +19,13 @@
 #define EXIT_INTERRUPTED 130
 #define TIMEOUT_MAX_MS (DRILL_MAX_MS / 2)
 
-struct arguments {
-  const char *word[2]; /* NODE and REGION */
-  const char *report;
-  bool dry_run, json;
-};
+static struct {
+  const char *max_rto, *max_rpo, *hold, *deadline, *timeout, *report;
+  bool dry_run, json, switchover;
+} flag;
 
 static bool take_time(const char *command, const char *option, const char *text, uint64_t least, uint64_t most,
                       uint64_t *ms) {
-  if (!text) return true;
   if (!parse_duration_ms(text, ms) || *ms < least || *ms > most)
     return cli_wrong(command, "%s: '%.50s' is not a duration from %llus to %llum", option, text,
                      (unsigned long long)least / 1000, (unsigned long long)most / 60000);
@@ -34,27 +33,21 @@ static bool take_time(const char *command, const char *option, const char *text,
   return true;
 }
 
-static bool parse(int argc, char **argv, bool of_region, struct drill_run *run, struct arguments *a) {
-  const char *rto = "30s", *rpo = "0s", *hold = "5s", *deadline = "1m", *timeout = "2m", *command = run->command;
-  const struct cli_option options[] = {
-      {"--max-rto", &rto, NULL},       {"--max-rpo", &rpo, NULL},      {"--hold", &hold, NULL},
-      {"--deadline", &deadline, NULL}, {"--timeout", &timeout, NULL},  {"--dry-run", NULL, &a->dry_run},
-      {"--json", NULL, &a->json},      {"--report", &a->report, NULL}, {"--switchover", NULL, &run->switchover}};
-  const size_t words = of_region ? 2 : 1;
-  size_t n;
-  if (!cli_arguments(command, argc, argv, options, sizeof options / sizeof *options - of_region, a->word, words, words,
-                     &n) ||
-      !take_time(command, "--max-rto", rto, 0, DRILL_MAX_MS, &run->max_rto_ms) ||
-      !take_time(command, "--max-rpo", rpo, 0, DRILL_MAX_MS, &run->max_rpo_ms) ||
-      !take_time(command, "--hold", hold, 0, DRILL_MAX_MS, &run->hold_ms) ||
-      !take_time(command, "--deadline", deadline, 1000, DRILL_MAX_MS, &run->deadline_ms) ||
-      !take_time(command, "--timeout", timeout, 1000, TIMEOUT_MAX_MS, &run->timeout_ms))
+static bool parse(const struct cli_call *c, struct drill_run *run) {
+  if (!take_time(c->name, "--max-rto", flag.max_rto, 0, DRILL_MAX_MS, &run->max_rto_ms) ||
+      !take_time(c->name, "--max-rpo", flag.max_rpo, 0, DRILL_MAX_MS, &run->max_rpo_ms) ||
+      !take_time(c->name, "--hold", flag.hold, 0, DRILL_MAX_MS, &run->hold_ms) ||
+      !take_time(c->name, "--deadline", flag.deadline, 1000, DRILL_MAX_MS, &run->deadline_ms) ||
+      !take_time(c->name, "--timeout", flag.timeout, 1000, TIMEOUT_MAX_MS, &run->timeout_ms))
     return false;
-  run->region = a->word[1];
-  if (of_region && (!*run->region || !text_is_utf8(run->region, strlen(run->region))))
-    return cli_wrong(command, "REGION must be the name of a region, as 'dabbawal member list' shows it");
+  run->command = c->name;
+  run->region = c->word[1];
+  run->switchover = flag.switchover;
+  if (run->region && (!*run->region || !text_is_utf8(run->region, strlen(run->region))))
+    return cli_wrong(c->name, "REGION must be the name of a region, as 'dabbawal member list' shows it");
   return run->hold_ms < run->deadline_ms - run->deadline_ms / 10 ||
-         cli_wrong(command, "--hold (%.20s) must be shorter than nine tenths of --deadline (%.20s)", hold, deadline);
+         cli_wrong(c->name, "--hold (%.20s) must be shorter than nine tenths of --deadline (%.20s)", flag.hold,
+                   flag.deadline);
 }
 
 /* Returns false if there is no such region. */
@@ -123,57 +116,82 @@ static void rehearse(struct drill_run *run, const char *node, bool dry_run) {
 }
 
 /* The report file is opened first, so that a wrong path does not waste a drill. */
-static int run_and_report(struct drill_run *run, const char *node, const struct arguments *a) {
+static int run_and_report(struct drill_run *run, const char *node) {
   static const int codes[] = {[DRILL_FAILED] = EXIT_RUNTIME,
                               [DRILL_PASSED] = EXIT_OK,
                               [DRILL_REFUSED] = EXIT_UNSAFE,
                               [DRILL_INTERRUPTED] = EXIT_INTERRUPTED,
                               [DRILL_DRY_RUN] = EXIT_OK};
-  FILE *file = a->report ? fopen(a->report, "we") : NULL;
-  if (a->report && !file)
-    return cli_fail(run->command, EXIT_CONFIG, "cannot create %s: %s", a->report, strerror(errno));
-  rehearse(run, node, a->dry_run);
+  FILE *file = flag.report ? fopen(flag.report, "we") : NULL;
+  if (flag.report && !file)
+    return cli_fail(run->command, EXIT_CONFIG, "cannot create %s: %s", flag.report, strerror(errno));
+  rehearse(run, node, flag.dry_run);
   bool written = !file || drill_print_json(file, run);
   if (file && fclose(file) != 0) written = false;
-  if (!written) cli_fail(run->command, EXIT_RUNTIME, "cannot write %s: %s", a->report, strerror(errno));
-  if (!a->json)
+  if (!written) cli_fail(run->command, EXIT_RUNTIME, "cannot write %s: %s", flag.report, strerror(errno));
+  if (!flag.json)
     drill_print_text(stdout, run);
   else if (!drill_print_json(stdout, run))
     return cli_fail(run->command, EXIT_RUNTIME, "out of memory for the report");
   return written ? codes[run->result] : EXIT_RUNTIME;
 }
 
-static int stop(struct drill_run *run, const char *node) {
-  struct drill_cluster *c = &run->cluster;
-  int code = EXIT_OK;
-  if (drill_cluster_list(c, node) != DW_OK) return cli_fail(run->command, EXIT_RUNTIME, "%s", dw_last_error());
-  for (size_t i = 0; i < c->count; i++) {
-    if (drill_node_send(&c->node[i], "DW.DRILL END") == DW_OK)
-      printf("told %s to end any drill\n", c->node[i].name);
-    else
-      code = cli_fail(run->command, EXIT_RUNTIME, "%s: %s", c->node[i].name, dw_last_error());
-  }
+static int run_drill(struct cli_call *c) {
+  struct drill_run *run = calloc(1, sizeof *run);
+  if (!run) return cli_fail("drill", EXIT_RUNTIME, "out of memory");
+  const int code = parse(c, run) && cli_address(c, c->word[0]) ? run_and_report(run, c->address) : EXIT_CONFIG;
+  drill_cluster_free(&run->cluster);
+  free(run);
   return code;
 }
 
-int cli_drill(int argc, char **argv) {
-  const char *sub = argc > 1 ? argv[1] : "";
-  const bool of_region = strcmp(sub, "region") == 0, stops = strcmp(sub, "stop") == 0;
-  if (!of_region && !stops && strcmp(sub, "failover") != 0)
-    return cli_fail("drill", EXIT_CONFIG,
-                    "expected failover, region or stop; to test a restore, see dabbawal archive drill");
-  struct drill_run *run = calloc(1, sizeof *run);
-  struct arguments a = {0};
-  size_t n;
-  if (!run) return cli_fail("drill", EXIT_RUNTIME, "out of memory");
-  run->command = stops ? "drill stop" : of_region ? "drill region" : "drill failover";
-  const bool parsed = stops ? cli_arguments(run->command, argc - 1, argv + 1, NULL, 0, a.word, 1, 1, &n)
-                            : parse(argc - 1, argv + 1, of_region, run, &a);
-  char *node = parsed ? cli_node(a.word[0]) : NULL;
-  if (parsed && !node) cli_wrong(run->command, "%s", dw_last_error());
-  const int code = !node ? EXIT_CONFIG : stops ? stop(run, node) : run_and_report(run, node, &a);
-  drill_cluster_free(&run->cluster);
-  free(run);
-  free(node);
+static int stop(struct cli_call *c) {
+  struct drill_cluster cluster = {0};
+  if (!cli_address(c, c->word[0])) return EXIT_CONFIG;
+  const int rc = drill_cluster_list(&cluster, c->address);
+  int code = cli_result(c, rc);
+  for (const struct drill_node *n = cluster.node; rc == DW_OK && n < cluster.node + cluster.count; n++) {
+    if (drill_node_send(n, "DW.DRILL END") == DW_OK)
+      printf("told %s to end any drill\n", n->name);
+    else
+      code = cli_fail(c->name, EXIT_RUNTIME, "%s: %s", n->name, dw_last_error());
+  }
+  drill_cluster_free(&cluster);
   return code;
 }
+
+/* clang-format off */
+#define DRILL_TEXT " The command first checks that the drill is safe. It measures the recovery time (RTO) and any lost " \
+                   "writes (RPO) with probe writes, restores the original state, and prints a report." MEMBER_NODE "\n" \
+                   "The exit code is 0 if the drill passed, 1 if it failed, 6 if it was refused as unsafe, and 130 " \
+                   "after Ctrl-C. See docs/operations/drills.md."
+#define DRILL_FLAGS \
+  SWITCH("--dry-run", flag.dry_run, "check the cluster and show the steps, but change nothing"), \
+  OPTION_OR("--max-rto", "TIME", flag.max_rto, "30s", "the drill fails if writes stop for longer than this [30s]"), \
+  OPTION_OR("--max-rpo", "TIME", flag.max_rpo, "0s", \
+            "the drill fails if it loses the acknowledged writes of a longer period [0]"), \
+  OPTION_OR("--hold", "TIME", flag.hold, "5s", "how long to keep the fault after writes have resumed [5s]"), \
+  OPTION_OR("--deadline", "TIME", flag.deadline, "1m", \
+            "the nodes undo the drill by themselves after this time, at most 1h [1m]"), \
+  OPTION_OR("--timeout", "TIME", flag.timeout, "2m", \
+            "how long to wait for the original state after the fault has ended [2m]"), \
+  SWITCH("--json", flag.json, "print the report as JSON"), \
+  OPTION("--report", "FILE", flag.report, "also write the report to this file, as JSON")
+
+static const struct cli_family family = {
+  .summary = "rehearse the loss of the primary or of a region",
+  .expected = "expected failover, region or stop; to test a restore, see dabbawal archive drill"};
+cli_table cli_drill = {
+  {"drill", "failover", "NODE", 1, 1, run_drill, CLI_DIALS, "rehearse the loss of the primary",
+   "Cuts the primary off from the other nodes and from etcd, so that automatic failover replaces it. Writes fail until "
+   "then. In a cluster without etcd, the drill uses a switchover instead." DRILL_TEXT,
+   FLAGS(SWITCH("--switchover", flag.switchover,
+                "rehearse a planned switchover instead, which only pauses writes briefly"),
+         DRILL_FLAGS), .family = &family},
+  {"drill", "region", "NODE REGION", 2, 2, run_drill, CLI_DIALS, "rehearse the loss of a region",
+   "Cuts all members in REGION off from the other nodes and from etcd, as if the region were gone." DRILL_TEXT,
+   FLAGS(DRILL_FLAGS)},
+  {"drill", "stop", "NODE", 1, 1, stop, CLI_DIALS, "end a drill without waiting for its deadline",
+   "Tells NODE and all members that it knows to undo any drill now. Use it if the drill's own command was killed.",
+   NO_FLAGS},
+  {0}};

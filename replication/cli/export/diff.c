@@ -192,23 +192,22 @@ static int summarize(const struct diff *d) {
   return equal ? DIFF_EQUAL : DIFF_DIFFERENT;
 }
 
-int cli_diff(int argc, char **argv) {
-  const char *names[2], *prefix = "", *timeout = NULL;
-  bool strong = false;
-  const struct cli_option options[] = {
-      {"--prefix", &prefix, NULL}, {"--strong", NULL, &strong}, {"--timeout", &timeout, NULL}};
+static struct {
+  const char *prefix, *timeout;
+  bool strong;
+} flag;
+
+static int run(struct cli_call *c) {
   uint64_t timeout_ms = DEFAULT_TIMEOUT_MS;
-  size_t n;
-  if (!cli_arguments("diff", argc, argv, options, sizeof options / sizeof *options, names, 2, 2, &n))
-    return DIFF_FAILED;
-  if (timeout && (!parse_duration_ms(timeout, &timeout_ms) || !timeout_ms || timeout_ms > INT32_MAX))
-    return cli_fail("diff", DIFF_FAILED, "--timeout: '%.200s' is not a valid time limit, such as 30s or 10m", timeout);
-  cli_doubt("diff", "--timeout", timeout, DEFAULT_TIMEOUT_MS);
+  if (flag.timeout && (!parse_duration_ms(flag.timeout, &timeout_ms) || !timeout_ms || timeout_ms > INT32_MAX))
+    return cli_fail("diff", DIFF_FAILED, "--timeout: '%.200s' is not a valid time limit, such as 30s or 10m",
+                    flag.timeout);
+  cli_doubt("diff", "--timeout", flag.timeout, DEFAULT_TIMEOUT_MS);
   struct diff d = {0};
-  int rc = diff_source_open(&d.side[A], names[A], strong, (unsigned)timeout_ms);
-  if (rc == DW_OK) rc = diff_source_open(&d.side[B], names[B], strong, (unsigned)timeout_ms);
+  int rc = diff_source_open(&d.side[A], c->word[A], flag.strong, (unsigned)timeout_ms);
+  if (rc == DW_OK) rc = diff_source_open(&d.side[B], c->word[B], flag.strong, (unsigned)timeout_ms);
   load_progress_init(&d.progress);
-  if (rc == DW_OK) rc = compare_databases(&d, prefix);
+  if (rc == DW_OK) rc = compare_databases(&d, flag.prefix);
   load_progress_clear(&d.progress);
   const int code = rc ? cli_fail("diff", DIFF_FAILED, "%s", dw_last_error()) : summarize(&d);
   clearerr(stdout); /* the failure has been reported */
@@ -216,3 +215,15 @@ int cli_diff(int argc, char **argv) {
   diff_source_close(&d.side[B]);
   return code;
 }
+
+/* clang-format off */
+cli_table cli_diff = {
+  {"diff", NULL, "A B", 2, 2, run, CLI_DIALS, "list the keys that differ between two nodes",
+   "Compares the keys of A and B by hashes of key ranges, and lists those that differ in type, value or expiry time. "
+   "No values are transferred. A and B are --resp ports of nodes, in one cluster or in two, or data directories. A key "
+   "that changes during the comparison may be listed.\n"
+   "The exit code is 0 if the data is equal, 1 if it differs, and 2 after an error. See docs/guides/export-import.md.",
+   FLAGS(OPTION_OR("--prefix", "PREFIX", flag.prefix, "", "only compare the keys that begin with this"),
+         SWITCH("--strong", flag.strong, "make a follower catch up with its primary before it answers"),
+         OPTION("--timeout", "TIME", flag.timeout, "give up if a node sends no reply for this long [10m]"))},
+  {0}};

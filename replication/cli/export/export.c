@@ -1,5 +1,4 @@
 /* `dabbawal export NODE|DIR`. It reads the snapshot of a change feed, from a node or from a read-only engine. */
-#include <stdlib.h>
 #include <strings.h>
 #include <sys/stat.h>
 
@@ -10,6 +9,7 @@
 #include "replication/cli/feed/feed_client.h"
 #include "replication/cli/interrupt.h"
 #include "replication/cli/load/load_progress.h"
+#include "replication/cli/request.h"
 #include "replication/server/config/config.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
@@ -109,29 +109,40 @@ static const struct export_format *default_format(const char *path) {
   return format ? format : &export_jsonl;
 }
 
-int cli_export(int argc, char **argv) {
-  struct export x = {0};
-  const char *source, *prefix = "", *format = NULL, *path = NULL;
-  const struct cli_option options[] = {{"--prefix", &prefix, NULL},
-                                       {"--format", &format, NULL},
-                                       {"--output", &path, NULL},
-                                       {"--strong", NULL, &x.strong},
-                                       {"--escape-formulas", NULL, &x.writer.escape_formulas}};
+static struct {
+  const char *prefix, *format, *output;
+  bool strong, escape_formulas;
+} flag;
+
+static int run_export(struct cli_call *c) {
+  struct export x = {.strong = flag.strong, .writer.escape_formulas = flag.escape_formulas};
+  const char *source = c->word[0], *path = flag.output && strcmp(flag.output, "-") != 0 ? flag.output : NULL;
   struct stat st;
-  size_t n;
-  if (!cli_arguments("export", argc, argv, options, sizeof options / sizeof *options, &source, 1, 1, &n))
-    return EXIT_CONFIG;
-  if (path && strcmp(path, "-") == 0) path = NULL;
-  x.writer.format = format ? find_format(format) : default_format(path);
-  if (!x.writer.format) return cli_fail("export", EXIT_CONFIG, "--format: '%.200s' is not jsonl, csv or resp", format);
+  x.writer.format = flag.format ? find_format(flag.format) : default_format(path);
+  if (!x.writer.format)
+    return cli_fail("export", EXIT_CONFIG, "--format: '%.200s' is not jsonl, csv or resp", flag.format);
   if (x.writer.escape_formulas && x.writer.format != &export_csv)
     return cli_fail("export", EXIT_CONFIG, "--escape-formulas needs --format csv");
-  char *address = NULL;
-  if ((stat(source, &st) || S_ISSOCK(st.st_mode)) && !(address = cli_node(source)))
-    return cli_fail("export", EXIT_CONFIG, "%s", dw_last_error());
-  const int code = run(&x, source, address, prefix, path);
-  if (code == EXIT_OK && !x.writer.keys && strchr(prefix, '*'))
-    cli_wrong("export", "warning: no key begins with '%.200s'; --prefix takes a prefix, not a pattern", prefix);
-  free(address);
+  if ((stat(source, &st) || S_ISSOCK(st.st_mode)) && !cli_address(c, source)) return EXIT_CONFIG;
+  const int code = run(&x, source, c->address, flag.prefix, path);
+  if (code == EXIT_OK && !x.writer.keys && strchr(flag.prefix, '*'))
+    cli_wrong("export", "warning: no key begins with '%.200s'; --prefix takes a prefix, not a pattern", flag.prefix);
   return code;
 }
+
+/* clang-format off */
+cli_table cli_export = {
+  {"export", NULL, "NODE|DIR", 1, 1, run_export, CLI_DIALS, "write all keys as JSON Lines, CSV or Redis commands",
+   "Writes one snapshot of all databases, with types and expiry times, to standard output. NODE is the --resp port of "
+   "any node. DIR is a data directory, which may be in use and is not modified. `dabbawal load` reads all three "
+   "formats, and `redis-cli --pipe` reads resp. If the export is cut short, the exit code is 1 and the output lacks "
+   "its end marker. See docs/guides/export-import.md.",
+   FLAGS(OPTION("--format", "jsonl|csv|resp", flag.format,
+                "output format; by default the extension of --output, or else jsonl"),
+         OPTION_OR("--prefix", "PREFIX", flag.prefix, "", "only export the keys that begin with this"),
+         OPTION("--output", "FILE", flag.output,
+                "write to this file, which is created or replaced only if the export succeeds"),
+         SWITCH("--strong", flag.strong, "make a follower catch up with its primary first"),
+         SWITCH("--escape-formulas", flag.escape_formulas,
+                "with csv, keep spreadsheets from running cells as formulas"))},
+  {0}};

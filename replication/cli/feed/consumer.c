@@ -1,12 +1,8 @@
 /* `dabbawal consumer` manages the named consumers of the change feed. */
 #include "replication/cli/feed/consumer.h"
 
-#include <stdlib.h>
-#include <string.h>
-
-#include "replication/cli/cli.h"
-#include "replication/cli/connect_options.h"
-#include "replication/cli/feed/feed_nodes.h"
+#include "dabbawal_feed.h"
+#include "replication/cli/request.h"
 #include "replication/cli/status_query.h"
 #include "replication/server/config/config.h"
 #include "replication/server/status/status_fields.h"
@@ -29,80 +25,63 @@ void consumer_lines_print(FILE *f, const cJSON *status, const char *indent) {
   }
 }
 
-static int print_list(const char *command, const cJSON *status, bool as_json) {
+static struct {
+  const char *from, *retain;
+  bool json, snapshot;
+} flag;
+
+static int print_list(const struct cli_call *c, const cJSON *status) {
   const cJSON *list = field_list(status, "consumers");
   if (!list)
-    return cli_fail(command, EXIT_RUNTIME, "the node cannot read its consumers now, or it runs an older release");
-  char *json = as_json ? cJSON_PrintUnformatted(list) : NULL;
-  if (as_json && !json) return cli_fail(command, EXIT_RUNTIME, "out of memory");
-  if (json || !list->child)
-    puts(json ? json : "no consumers");
-  else
-    consumer_lines_print(stdout, status, "");
-  free(json);
-  return fflush(stdout) || ferror(stdout) ? cli_fail(command, EXIT_RUNTIME, "cannot write to standard output")
-                                          : EXIT_OK;
+    return cli_fail(c->name, EXIT_RUNTIME, "the node cannot read its consumers now, or it runs an older release");
+  if (flag.json) return cli_print_json(c, list);
+  if (!list->child) puts("no consumers");
+  consumer_lines_print(stdout, status, "");
+  return EXIT_OK;
 }
 
-static int list(const char *command, int argc, char **argv) {
-  const char *text;
-  bool as_json = false, by_http;
-  size_t count;
-  if (!cli_arguments(command, argc, argv, &(struct cli_option){"--json", NULL, &as_json}, 1, &text, 1, 1, &count))
-    return EXIT_CONFIG;
-  char *node = cli_node(text);
-  if (!node) return cli_fail(command, EXIT_CONFIG, "%s", dw_last_error());
+static int list(struct cli_call *c) {
   struct buf json = {0};
-  const int rc = status_query_fetch(node, NULL, LIST_MS, &json, &by_http);
-  cJSON *status = rc ? NULL : status_query_parse(node, (const char *)json.data);
+  bool by_http;
+  if (!cli_address(c, c->word[0])) return EXIT_CONFIG;
+  const int rc = status_query_fetch(c->address, NULL, LIST_MS, &json, &by_http);
+  cJSON *status = rc ? NULL : status_query_parse(c->address, (const char *)json.data);
   const int code =
-      status ? print_list(command, status, as_json) : cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error());
+      status ? cli_flush(c, print_list(c, status)) : cli_fail(c->name, EXIT_RUNTIME, "%s", dw_last_error());
   cJSON_Delete(status);
   buf_free(&json);
-  free(node);
   return code;
 }
 
-static int send_to_primary(const char *command, const char *node, const char *const *words) {
-  struct feed_nodes nodes;
-  if (feed_nodes_init(&nodes, node)) return cli_fail(command, EXIT_CONFIG, "%s", dw_last_error());
-  const int code =
-      feed_nodes_write(&nodes, 0, words) ? cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
-  feed_nodes_free(&nodes);
-  if (code == EXIT_OK) puts("OK");
-  return code;
-}
-
-static int create(const char *command, int argc, char **argv) {
-  const char *rest[2], *from = NULL, *retain = NULL;
-  bool snapshot = false;
-  size_t count;
+static int create(struct cli_call *c) {
   uint64_t bytes = DW_CONSUMER_RETAIN_BYTES;
   char number[24];
-  const struct cli_option options[] = {
-      {"--from", &from, NULL}, {"--snapshot", NULL, &snapshot}, {"--retain", &retain, NULL}};
-  if (!cli_arguments(command, argc, argv, options, 3, rest, 2, 2, &count)) return EXIT_CONFIG;
-  if (from && snapshot) return cli_fail(command, EXIT_CONFIG, "give only one of --from and --snapshot");
-  if (retain && (!parse_size(retain, &bytes) || !bytes))
-    return cli_fail(command, EXIT_CONFIG, "--retain: '%.50s' is not a size such as 10GiB", retain);
+  if (flag.from && flag.snapshot) return cli_fail(c->name, EXIT_CONFIG, "give only one of --from and --snapshot");
+  if (flag.retain && (!parse_size(flag.retain, &bytes) || !bytes))
+    return cli_fail(c->name, EXIT_CONFIG, "--retain: '%.50s' is not a size such as 10GiB", flag.retain);
   snprintf(number, sizeof number, "%llu", (unsigned long long)bytes);
-  const char *start = from ? "FROM" : snapshot ? "SNAPSHOT" : NULL;
-  return send_to_primary(command, rest[0],
-                         (const char *[]){"DW.FEED", "CREATE", rest[1], "RETAIN", number, start, from, NULL});
+  const char *start = flag.from ? "FROM" : flag.snapshot ? "SNAPSHOT" : NULL;
+  return cli_change(c, WORDS("DW.FEED", "CREATE", c->word[1], "RETAIN", number, start, flag.from));
 }
 
-/* For a subcommand without options. `count` includes the node. */
-static int send_arguments(const char *command, int argc, char **argv, const char *subcommand, size_t count) {
-  const char *rest[3] = {NULL};
-  if (!cli_arguments(command, argc, argv, NULL, 0, rest, count, count, &count)) return EXIT_CONFIG;
-  return send_to_primary(command, rest[0], (const char *[]){"DW.FEED", subcommand, rest[1], rest[2], NULL});
-}
-
-int cli_consumer(int argc, char **argv) {
-  const char *verb = argc > 1 ? argv[1] : "";
-  if (strcmp(verb, "list") == 0) return list("consumer list", argc - 1, argv + 1);
-  if (strcmp(verb, "create") == 0) return create("consumer create", argc - 1, argv + 1);
-  if (strcmp(verb, "ack") == 0) return send_arguments("consumer ack", argc - 1, argv + 1, "ACK", 3);
-  if (strcmp(verb, "remove") == 0) return send_arguments("consumer remove", argc - 1, argv + 1, "REMOVE", 2);
-  return cli_fail("consumer", EXIT_CONFIG, "expected list, create, ack or remove: see dabbawal consumer --help");
-}
+/* clang-format off */
+static const struct cli_family family = {.summary = "manage the named consumers of the change feed"};
+cli_table cli_consumer = {
+  {"consumer", "list", "NODE", 1, 1, list, CLI_ACTS | CLI_DIALS, "list the feed's named consumers and their lag",
+   "Lists the named consumers of the change feed, and how far each is behind NODE.",
+   FLAGS(SWITCH("--json", flag.json, "print the consumers as JSON, with their positions")), .family = &family},
+  {"consumer", "create", "NODE NAME", 2, 2, create, CLI_ACTS | CLI_DIALS, "create a named consumer of the feed",
+   "Creates a named consumer, by default at the present. The cluster stores its position, and each node keeps the log "
+   "after that position up to a limit. NODE is any node; the command finds the primary. The first consumer upgrades "
+   "the cluster to data format 2.",
+   FLAGS(OPTION("--from", "POSITION", flag.from, "start after this position"),
+         SWITCH("--snapshot", flag.snapshot, "start with all current data"),
+         OPTION("--retain", "SIZE", flag.retain, "the most log that a node keeps for the consumer [1GiB]"))},
+  {"consumer", "ack", "NODE NAME POSITION", 3, 3, cli_forward, CLI_ACTS | CLI_DIALS,
+   "store a named consumer's position",
+   "Records that the consumer has processed everything up to POSITION. A position never moves back.", NO_FLAGS,
+   .data = WORDS("DW.FEED", "ACK")},
+  {"consumer", "remove", "NODE NAME", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS, "remove a named consumer",
+   "Removes a named consumer, so that the nodes no longer keep log for it.", NO_FLAGS,
+   .data = WORDS("DW.FEED", "REMOVE")},
+  {0}};

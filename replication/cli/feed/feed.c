@@ -179,32 +179,30 @@ static int read_cluster(struct session *s) {
 
 /* ---- arguments ------------------------------------------------------------------------------------- */
 
-static bool parse_arguments(int argc, char **argv, struct session *s) {
-  const char *node, *from = NULL, *prefix = NULL, *database = NULL;
-  bool snapshot = false;
-  size_t count;
+static struct {
+  const char *from, *consumer, *prefix, *db;
+  bool snapshot, no_follow;
+} flag;
+
+static bool parse_arguments(const char *node, struct session *s) {
   uint64_t db;
-  const struct cli_option options[] = {
-      {"--from", &from, NULL},     {"--snapshot", NULL, &snapshot}, {"--consumer", &s->consumer, NULL},
-      {"--prefix", &prefix, NULL}, {"--db", &database, NULL},       {"--no-follow", NULL, &s->no_follow}};
-  if (!cli_arguments("feed", argc, argv, options, sizeof options / sizeof *options, &node, 1, 1, &count)) return false;
-  if (from && snapshot) return cli_wrong("feed", "give only one of --from and --snapshot");
-  if (from && dw_position_parse(from, strlen(from), &s->position))
+  if (flag.from && flag.snapshot) return cli_wrong("feed", "give only one of --from and --snapshot");
+  if (flag.from && dw_position_parse(flag.from, strlen(flag.from), &s->position))
     return cli_wrong("feed", "--from: %s", dw_last_error());
-  if (database && !parse_number(database, 0, 15, &db))
-    return cli_wrong("feed", "--db: '%.50s' is not a number from 0 to 15", database);
-  s->has_position = from != NULL;
-  if (database) s->options.databases = 1u << db;
-  if (prefix) s->options.prefix = (dw_bytes){prefix, strlen(prefix)};
+  if (flag.db && !parse_number(flag.db, 0, 15, &db))
+    return cli_wrong("feed", "--db: '%.50s' is not a number from 0 to 15", flag.db);
+  s->has_position = flag.from != NULL;
+  if (flag.db) s->options.databases = 1u << db;
+  if (flag.prefix) s->options.prefix = (dw_bytes){flag.prefix, strlen(flag.prefix)};
   /* The reader may continue later, so even with --no-follow it needs the expired keys that SNAPSHOT-ONLY omits. */
-  if (snapshot) s->options.flags = DW_FEED_SNAPSHOT;
-  if (!snapshot) s->options.consumer = s->consumer;
+  if (flag.snapshot) s->options.flags = DW_FEED_SNAPSHOT;
+  if (!flag.snapshot) s->options.consumer = s->consumer;
   return feed_nodes_init(&s->nodes, node) == DW_OK || cli_wrong("feed", "%s", dw_last_error());
 }
 
-int cli_feed(int argc, char **argv) {
-  struct session s = {0};
-  if (!parse_arguments(argc, argv, &s)) return EXIT_CONFIG;
+static int run(struct cli_call *c) {
+  struct session s = {.consumer = flag.consumer, .no_follow = flag.no_follow};
+  if (!parse_arguments(c->word[0], &s)) return EXIT_CONFIG;
   (void)interrupt_install();
   int rc = read_cluster(&s);
   if (rc == DW_OK) rc = acknowledge_at_end(&s);
@@ -215,3 +213,20 @@ int cli_feed(int argc, char **argv) {
   buf_free(&s.lines);
   return code;
 }
+
+/* clang-format off */
+cli_table cli_feed = {
+  {"feed", NULL, "NODE[,NODE...]", 1, 1, run, CLI_DIALS, "print committed changes as JSON Lines",
+   "Prints the change feed, by default from now on, until it is interrupted. NODE is the --resp port or data directory "
+   "of any node. If the node fails, the command continues on another one, which it may have learned from NODE; the "
+   "changes after the last printed position are then printed again. If a failover has dropped commits that were "
+   "printed, it prints which, and exits with 1. See docs/guides/change-feed.md.",
+   FLAGS(OPTION("--from", "POSITION", flag.from,
+                "start after this position from an earlier line; 0 is the beginning of the log"),
+         SWITCH("--snapshot", flag.snapshot, "start with all current data"),
+         OPTION("--consumer", "NAME", flag.consumer, "acknowledge what was written to this named consumer, and start "
+                "at its position unless --from or --snapshot is given"),
+         OPTION("--prefix", "PREFIX", flag.prefix, "only print the keys that begin with this"),
+         OPTION("--db", "N", flag.db, "only print this database"),
+         SWITCH("--no-follow", flag.no_follow, "exit after the snapshot, or when there are no more changes"))},
+  {0}};

@@ -1,8 +1,6 @@
 /* `dabbawal conflicts` reads the conflict log and restores values from it, through DW.CONFLICTS. */
-#include <string.h>
 #include <time.h>
 
-#include "replication/cli/cli.h"
 #include "replication/cli/export/record_text.h"
 #include "replication/cli/links/records.h"
 #include "replication/cli/wal/wal.h"
@@ -56,43 +54,50 @@ static bool parse_positive(const char *command, const char *what, const char *te
          cli_wrong(command, "%s: '%.50s' is not a whole number above 0", what, text);
 }
 
-static int list(const char *command, int argc, char **argv) {
-  struct record_output out = {.command = command, .none = "no conflicts", .print = print_line};
-  const char *node, *from_text = NULL, *limit_text = NULL;
-  const struct cli_option options[] = {
-      {"--json", NULL, &out.json}, {"--from", &from_text, NULL}, {"--limit", &limit_text, NULL}};
+static struct { const char *from, *limit; } flag;
+
+static int list(struct cli_call *c) {
+  static const struct record_layout layout = {print_line, .none = "no conflicts"};
+  struct record_output out;
   uint64_t from = 1, limit = INT64_MAX;
-  size_t count;
-  if (!cli_arguments(command, argc, argv, options, 3, &node, 1, 1, &count) ||
-      !parse_positive(command, "--from", from_text, &from) || !parse_positive(command, "--limit", limit_text, &limit))
+  if (!parse_positive(c->name, "--from", flag.from, &from) || !parse_positive(c->name, "--limit", flag.limit, &limit))
     return EXIT_CONFIG;
-  int code = records_open(&out, node);
+  int code = records_open(&out, c, &layout);
   while (code == EXIT_OK && out.printed < limit) {
     const struct number_text first = record_unsigned(from), left = record_unsigned(limit - out.printed);
-    code = records_print(&out, (const char *[]){"DW.CONFLICTS", "LIST", "FROM", first.text, "COUNT", left.text, NULL});
+    code = records_print(&out, WORDS("DW.CONFLICTS", "LIST", "FROM", first.text, "COUNT", left.text));
     if (out.last_id < from) break;
     from = out.last_id + 1;
   }
   return records_close(&out, code);
 }
 
-static int show_or_restore(const char *command, int argc, char **argv, bool restores) {
-  struct record_output out = {.command = command, .print = print_details};
-  const char *rest[2];
+static int show(struct cli_call *c) {
   uint64_t id;
-  size_t count;
-  if (!cli_arguments(command, argc, argv, &(struct cli_option){"--json", NULL, &out.json}, !restores, rest, 2, 2,
-                     &count) ||
-      !parse_positive(command, "ID", rest[1], &id))
-    return EXIT_CONFIG;
-  const char *words[] = {"DW.CONFLICTS", restores ? "RESTORE" : "SHOW", rest[1], NULL};
-  return restores ? records_change(command, rest[0], words) : records_show(out, rest[0], words);
+  if (!parse_positive(c->name, "ID", c->word[1], &id)) return EXIT_CONFIG;
+  return records_show(c, &(struct record_layout){.print = print_details}, WORDS("DW.CONFLICTS", "SHOW", c->word[1]));
 }
 
-int cli_conflicts(int argc, char **argv) {
-  const char *verb = argc > 1 ? argv[1] : "";
-  if (strcmp(verb, "list") == 0) return list("conflicts list", argc - 1, argv + 1);
-  if (strcmp(verb, "show") == 0) return show_or_restore("conflicts show", argc - 1, argv + 1, false);
-  if (strcmp(verb, "restore") == 0) return show_or_restore("conflicts restore", argc - 1, argv + 1, true);
-  return cli_fail("conflicts", EXIT_CONFIG, "expected list, show or restore: see dabbawal conflicts --help");
+static int restore(struct cli_call *c) {
+  uint64_t id;
+  if (!parse_positive(c->name, "ID", c->word[1], &id)) return EXIT_CONFIG;
+  return cli_change(c, WORDS("DW.CONFLICTS", "RESTORE", c->word[1]));
 }
+
+/* clang-format off */
+static const struct cli_family family = {
+  .summary = "review the values that lost to concurrent writes",
+  .feature = MULTI_PRIMARY};
+cli_table cli_conflicts = {
+  {"conflicts", "list", "NODE", 1, 1, list, CLI_ACTS | CLI_DIALS, "list the values that lost to concurrent writes",
+   "Lists the conflict log of NODE's cluster, oldest first, with the first 256 bytes of each value. It leaves out keys "
+   "that the user may not read.",
+   FLAGS(OPTION("--from", "ID", flag.from, "begin at this conflict"),
+         OPTION("--limit", "N", flag.limit, "list at most this many conflicts"),
+         AS_JSON), .family = &family},
+  {"conflicts", "show", "NODE ID", 2, 2, show, CLI_ACTS | CLI_DIALS, "show one conflict with its whole value",
+   "Shows a losing value, and where and when it and the winner were written.", FLAGS(AS_JSON)},
+  {"conflicts", "restore", "NODE ID", 2, 2, restore, CLI_ACTS | CLI_DIALS, "write a losing value again",
+   "Replaces the key's current value with the losing value. This is an ordinary write, which reaches the other "
+   "clusters. The conflict stays in the log." TO_PRIMARY, NO_FLAGS},
+  {0}};

@@ -1,8 +1,6 @@
 /* `dabbawal link` manages the links to other clusters, through DW.LINK. */
 #include <stdlib.h>
-#include <string.h>
 
-#include "replication/cli/cli.h"
 #include "replication/cli/links/records.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
@@ -21,53 +19,30 @@ static void add_option(struct add_words *w, const char *name, const char *value)
   w->at[w->count++] = value;
 }
 
-/* Moves each --prefix from argv to the words, because cli_arguments keeps only an option's last value. Returns false if
- * there are too many. */
-static bool take_prefixes(int *argc, char **argv, struct add_words *w) {
-  static const char joined[] = "--prefix=";
-  size_t prefixes = 0;
-  int kept = 1;
-  for (int i = 1; i < *argc; i++) {
-    const bool separate = strcmp(argv[i], "--prefix") == 0 && i + 1 < *argc && strncmp(argv[i + 1], "--", 2) != 0;
-    const char *prefix = separate                                           ? argv[++i]
-                         : strncmp(argv[i], joined, sizeof joined - 1) == 0 ? argv[i] + sizeof joined - 1
-                                                                            : NULL;
-    if (!prefix)
-      argv[kept++] = argv[i];
-    else if (++prefixes <= DW_MAX_LINK_PREFIXES)
-      add_option(w, "PREFIX", prefix);
-  }
-  *argc = kept;
-  return prefixes <= DW_MAX_LINK_PREFIXES;
-}
+static struct {
+  const char *prefix[DW_MAX_LINK_PREFIXES], *remote_user, *credentials, *rate, *priority;
+  size_t prefixes;
+} flag;
 
-static int add(const char *command, int argc, char **argv) {
-  const char *rest[3], *prefix = NULL, *user = NULL, *credentials = NULL, *rate = NULL, *priority = NULL;
-  const struct cli_option options[] = {{"--prefix", &prefix, NULL},
-                                       {"--remote-user", &user, NULL},
-                                       {"--credentials", &credentials, NULL},
-                                       {"--rate", &rate, NULL},
-                                       {"--priority", &priority, NULL}};
+static int add(struct cli_call *c) {
   struct add_words w = {4, {"DW.LINK", "ADD"}};
-  size_t count;
   uint64_t bytes_per_s = 0;
   char number[24];
-  if (!take_prefixes(&argc, argv, &w))
-    return cli_fail(command, EXIT_CONFIG, "a link can have at most %u prefixes", DW_MAX_LINK_PREFIXES);
-  if (!cli_arguments(command, argc, argv, options, sizeof options / sizeof *options, rest, 3, 3, &count))
-    return EXIT_CONFIG;
-  if (rate && !parse_size(rate, &bytes_per_s))
-    return cli_fail(command, EXIT_CONFIG, "--rate: '%.50s' is not a size such as 10MiB", rate);
-  char *remotes = parse_addresses(rest[2]);
-  if (!remotes) return cli_fail(command, EXIT_CONFIG, "%s", dw_last_error());
+  if (flag.prefixes > DW_MAX_LINK_PREFIXES)
+    return cli_fail(c->name, EXIT_CONFIG, "a link can have at most %u prefixes", DW_MAX_LINK_PREFIXES);
+  if (flag.rate && !parse_size(flag.rate, &bytes_per_s))
+    return cli_fail(c->name, EXIT_CONFIG, "--rate: '%.50s' is not a size such as 10MiB", flag.rate);
+  char *remotes = parse_addresses(c->word[2]);
+  if (!remotes) return cli_fail(c->name, EXIT_CONFIG, "%s", dw_last_error());
   snprintf(number, sizeof number, "%llu", (unsigned long long)bytes_per_s);
-  w.at[2] = rest[1];
+  w.at[2] = c->word[1];
   w.at[3] = remotes;
-  add_option(&w, "USER", user);
-  add_option(&w, "CREDENTIALS", credentials);
+  for (size_t i = 0; i < flag.prefixes; i++) add_option(&w, "PREFIX", flag.prefix[i]);
+  add_option(&w, "USER", flag.remote_user);
+  add_option(&w, "CREDENTIALS", flag.credentials);
   add_option(&w, "RATE", number);
-  add_option(&w, "PRIORITY", priority);
-  const int code = records_change(command, rest[0], w.at);
+  add_option(&w, "PRIORITY", flag.priority);
+  const int code = cli_change(c, w.at);
   free(remotes);
   return code;
 }
@@ -104,28 +79,28 @@ static void print_link(const struct record *r) {
   putchar('\n');
 }
 
-static int list(const char *command, int argc, char **argv) {
-  struct record_output out = {.command = command, .none = "no links", .print = print_link};
-  const char *node;
-  size_t count;
-  if (!cli_arguments(command, argc, argv, &(struct cli_option){"--json", NULL, &out.json}, 1, &node, 1, 1, &count))
-    return EXIT_CONFIG;
-  return records_show(out, node, (const char *[]){"DW.LINK", "LIST", NULL});
-}
-
-static int change(const char *command, int argc, char **argv) {
-  const char *rest[2];
-  size_t count;
-  if (!cli_arguments(command, argc, argv, NULL, 0, rest, 2, 2, &count)) return EXIT_CONFIG;
-  return records_change(command, rest[0], (const char *[]){"DW.LINK", argv[0], rest[1], NULL});
-}
-
-int cli_link(int argc, char **argv) {
-  const char *verb = argc > 1 ? argv[1] : "";
-  if (strcmp(verb, "add") == 0) return add("link add", argc - 1, argv + 1);
-  if (strcmp(verb, "list") == 0) return list("link list", argc - 1, argv + 1);
-  if (strcmp(verb, "pause") == 0) return change("link pause", argc - 1, argv + 1);
-  if (strcmp(verb, "resume") == 0) return change("link resume", argc - 1, argv + 1);
-  if (strcmp(verb, "remove") == 0) return change("link remove", argc - 1, argv + 1);
-  return cli_fail("link", EXIT_CONFIG, "expected add, list, pause, resume or remove: see dabbawal link --help");
-}
+/* clang-format off */
+static const struct cli_family family = {.summary = "replicate changes from other clusters", .feature = MULTI_PRIMARY};
+cli_table cli_link = {
+  {"link", "add", "NODE NAME REMOTE[,REMOTE...]", 3, 3, add, CLI_ACTS | CLI_DIALS, "pull changes from another cluster",
+   "Makes NODE's cluster pull and merge the changes of the cluster that has the --resp ports REMOTE. List every node "
+   "that may become its primary. A link has one direction, so add one in each cluster. The command does not contact "
+   "the remote; check the result with link list. See docs/guides/multi-primary.md." TO_PRIMARY,
+   FLAGS(REPEATED("--prefix", "PREFIX", flag.prefix, flag.prefixes,
+                  "only pull the keys that begin with this; may be repeated [all keys]"),
+         OPTION("--remote-user", "NAME", flag.remote_user, "the user as which the link logs in to the remote"),
+         OPTION("--credentials", "NAME", flag.credentials, "the directory in link-credentials/ of each node's data "
+                "directory that has the link's password or TLS files"),
+         OPTION("--rate", "SIZE", flag.rate, "the most bytes per second that the remote sends [no limit]"),
+         OPTION("--priority", "high|normal|low", flag.priority,
+                "while a link is behind, those of a lower priority slow down [normal]")), .family = &family},
+  {"link", "list", "NODE", 1, 1, records_report, CLI_ACTS | CLI_DIALS, "list the links, with their state and lag",
+   "Lists the links of NODE's cluster. Only the primary knows their state and lag.", FLAGS(AS_JSON),
+   REPORT(print_link, "no links", .request = WORDS("DW.LINK", "LIST"))},
+  {"link", "pause", "NODE NAME", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS, "stop merging a link's changes for a while",
+   "Pauses a link and keeps its position." TO_PRIMARY, NO_FLAGS, .data = WORDS("DW.LINK", "pause")},
+  {"link", "resume", "NODE NAME", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS, "continue a paused link",
+   "Continues a paused link at its position." TO_PRIMARY, NO_FLAGS, .data = WORDS("DW.LINK", "resume")},
+  {"link", "remove", "NODE NAME", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS, "remove a link",
+   "Removes a link, and keeps the keys that it has merged." TO_PRIMARY, NO_FLAGS, .data = WORDS("DW.LINK", "remove")},
+  {0}};

@@ -2,7 +2,6 @@
 #include <errno.h>
 #include <string.h>
 
-#include "replication/cli/cli.h"
 #include "replication/cli/links/records.h"
 #include "replication/server/config/config.h"
 #include "replication/server/status/status_fields.h"
@@ -12,48 +11,28 @@
 
 typedef unsigned long long ull;
 
+static struct {
+  const char *db;
+  bool force;
+} flag;
+
 /* ---- changes --------------------------------------------------------------------------------------- */
 
-static int set_rule(const char *command, int argc, char **argv) {
-  const char *rest[3];
-  bool force = false;
-  size_t count;
-  if (!cli_arguments(command, argc, argv, &(struct cli_option){"--force", NULL, &force}, 1, rest, 3, 3, &count))
-    return EXIT_CONFIG;
-  return records_change(command, rest[0],
-                        (const char *[]){"DW.MERGE", "SET", rest[1], rest[2], force ? "FORCE" : NULL, NULL});
+static int forward_with_force(struct cli_call *c) {
+  if (flag.force) c->word[c->count++] = "FORCE";
+  return cli_forward(c);
 }
 
-static int forget(const char *command, int argc, char **argv) {
-  const char *rest[2];
-  bool force = false;
-  size_t count;
-  if (!cli_arguments(command, argc, argv, &(struct cli_option){"--force", NULL, &force}, 1, rest, 2, 2, &count))
-    return EXIT_CONFIG;
-  return records_change(command, rest[0],
-                        (const char *[]){"DW.MERGE", "FORGET", rest[1], force ? "FORCE" : NULL, NULL});
-}
-
-static int send_argument(const char *command, int argc, char **argv, const char *container, const char *subcommand) {
-  const char *rest[2];
-  size_t count;
-  if (!cli_arguments(command, argc, argv, NULL, 0, rest, 2, 2, &count)) return EXIT_CONFIG;
-  return records_change(command, rest[0], (const char *[]){container, subcommand, rest[1], NULL});
-}
-
-static int set_resolver(const char *command, int argc, char **argv) {
+static int set_resolver(struct cli_call *c) {
   static char script[SCRIPT_MAX_BYTES + 2];
-  const char *rest[3];
-  size_t count;
-  if (!cli_arguments(command, argc, argv, NULL, 0, rest, 3, 3, &count)) return EXIT_CONFIG;
-  FILE *f = strcmp(rest[2], "-") == 0 ? stdin : fopen(rest[2], "re");
+  FILE *f = strcmp(c->word[2], "-") == 0 ? stdin : fopen(c->word[2], "re");
   const size_t n = f ? fread(script, 1, sizeof script - 1, f) : 0;
   const int error = !f || ferror(f) ? errno : 0;
   if (f && f != stdin) fclose(f);
-  if (error) return cli_fail(command, EXIT_CONFIG, "cannot read %s: %s", rest[2], strerror(error));
+  if (error) return cli_fail(c->name, EXIT_CONFIG, "cannot read %s: %s", c->word[2], strerror(error));
   if (!n || n > SCRIPT_MAX_BYTES || strlen(script) != n)
-    return cli_fail(command, EXIT_CONFIG, "%s must hold a Lua script of 1 byte to 64 KiB", rest[2]);
-  return records_change(command, rest[0], (const char *[]){"DW.RESOLVER", "SET", rest[1], script, NULL});
+    return cli_fail(c->name, EXIT_CONFIG, "%s must hold a Lua script of 1 byte to 64 KiB", c->word[2]);
+  return cli_change(c, WORDS("DW.RESOLVER", "SET", c->word[1], script));
 }
 
 /* ---- reports --------------------------------------------------------------------------------------- */
@@ -87,54 +66,57 @@ static void print_share(const struct record *r) {
   putchar('\n');
 }
 
-static int report(struct record_output out, int argc, char **argv, const char *container, const char *subcommand) {
-  const char *node;
-  size_t count;
-  if (!cli_arguments(out.command, argc, argv, &(struct cli_option){"--json", NULL, &out.json}, 1, &node, 1, 1, &count))
-    return EXIT_CONFIG;
-  return records_show(out, node, (const char *[]){container, subcommand, NULL});
-}
-
-static int shares(const char *command, int argc, char **argv) {
-  struct record_output out = {.command = command,
-                              .none = "no shares",
-                              .columns = (const char *[]){"cluster", "share", "requested", NULL},
-                              .print = print_share};
-  const char *rest[2], *db = "0";
-  const struct cli_option options[] = {{"--json", NULL, &out.json}, {"--db", &db, NULL}};
-  size_t count;
-  if (!cli_arguments(command, argc, argv, options, 2, rest, 2, 2, &count)) return EXIT_CONFIG;
-  int code = records_open(&out, rest[0]);
-  if (code == EXIT_OK && feed_client_call(out.client, (const char *[]){"SELECT", db, NULL}, REPLY_MS, NULL))
-    code = cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error());
-  if (code == EXIT_OK) code = records_print(&out, (const char *[]){"DW.SHARES", rest[1], NULL});
+static int shares(struct cli_call *c) {
+  const struct record_layout layout = {print_share, "no shares", .columns = WORDS("cluster", "share", "requested")};
+  struct record_output out;
+  int code = records_open(&out, c, &layout);
+  if (code == EXIT_OK && feed_client_call(out.client, WORDS("SELECT", flag.db), REPLY_MS, NULL))
+    code = cli_fail(c->name, EXIT_RUNTIME, "%s", dw_last_error());
+  if (code == EXIT_OK) code = records_print(&out, WORDS("DW.SHARES", c->word[1]));
   return records_close(&out, code);
 }
 
-int cli_merge(int argc, char **argv) {
-  static const char *const resolver_columns[] = {"prefix", "script", NULL};
-  static const struct record_output rules = {.command = "merge list",
-                                             .none = "no rules; all linked keys use lww",
-                                             .print = print_rule},
-                                    status = {.command = "merge status", .print = print_status},
-                                    resolvers = {.command = "merge resolvers",
-                                                 .none = "no resolvers",
-                                                 .columns = resolver_columns,
-                                                 .print = print_resolver};
-  const char *verb = argc > 1 ? argv[1] : "";
-  argc--, argv++;
-  if (strcmp(verb, "name") == 0) return send_argument("merge name", argc, argv, "DW.MERGE", "NAME");
-  if (strcmp(verb, "set") == 0) return set_rule("merge set", argc, argv);
-  if (strcmp(verb, "remove") == 0) return send_argument("merge remove", argc, argv, "DW.MERGE", "REMOVE");
-  if (strcmp(verb, "forget") == 0) return forget("merge forget", argc, argv);
-  if (strcmp(verb, "list") == 0) return report(rules, argc, argv, "DW.MERGE", "LIST");
-  if (strcmp(verb, "status") == 0) return report(status, argc, argv, "DW.MERGE", "STATUS");
-  if (strcmp(verb, "shares") == 0) return shares("merge shares", argc, argv);
-  if (strcmp(verb, "resolvers") == 0) return report(resolvers, argc, argv, "DW.RESOLVER", "LIST");
-  if (strcmp(verb, "set-resolver") == 0) return set_resolver("merge set-resolver", argc, argv);
-  if (strcmp(verb, "remove-resolver") == 0)
-    return send_argument("merge remove-resolver", argc, argv, "DW.RESOLVER", "REMOVE");
-  return cli_fail("merge", EXIT_CONFIG,
-                  "expected name, set, remove, forget, list, status, shares, resolvers, set-resolver or "
-                  "remove-resolver: see dabbawal merge --help");
-}
+/* clang-format off */
+static const struct cli_family family = {
+  .summary = "choose how linked clusters merge concurrent writes",
+  .feature = MULTI_PRIMARY};
+cli_table cli_merge = {
+  {"merge", "name", "NODE NAME", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS, "name the cluster, before it is linked",
+   "Sets the name by which rules and other clusters refer to NODE's cluster." TO_PRIMARY, NO_FLAGS,
+   .data = WORDS("DW.MERGE", "NAME"), .family = &family},
+  {"merge", "set", "NODE PREFIX RULE", 3, 3, forward_with_force, CLI_ACTS | CLI_DIALS,
+   "set how concurrent writes are merged",
+   "Sets the rule for the linked keys that begin with PREFIX. RULE is lww, prefer:CLUSTER, home:CLUSTER, counter, set, "
+   "hash, bounded or script:CLUSTER. Set the same rules in all clusters. To move a home, set the new rule only in the "
+   "current home." TO_PRIMARY,
+   FLAGS(SWITCH("--force", flag.force, "move a home whose cluster is lost; writes that only it has may then conflict")),
+   .data = WORDS("DW.MERGE", "SET")},
+  {"merge", "remove", "NODE PREFIX", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS, "remove a merge rule",
+   "Removes the rule for exactly this prefix. The rule of a shorter prefix, or lww, then applies." TO_PRIMARY, NO_FLAGS,
+   .data = WORDS("DW.MERGE", "REMOVE")},
+  {"merge", "forget", "NODE CLUSTER", 2, 2, forward_with_force, CLI_ACTS | CLI_DIALS,
+   "take another cluster out for good",
+   "Makes all linked clusters refuse CLUSTER and stop waiting for it. NODE's cluster inherits its shares of bounded "
+   "stock. Stop CLUSTER first, and run this command in only one cluster. It cannot be undone." TO_PRIMARY,
+   FLAGS(SWITCH("--force", flag.force, "accept that stock is sold again if only CLUSTER knew of its sale")),
+   .data = WORDS("DW.MERGE", "FORGET")},
+  {"merge", "list", "NODE", 1, 1, records_report, CLI_ACTS | CLI_DIALS, "list the merge rules",
+   "Lists each rule with its prefix and version.", FLAGS(AS_JSON),
+   REPORT(print_rule, "no rules; all linked keys use lww", .request = WORDS("DW.MERGE", "LIST"))},
+  {"merge", "status", "NODE", 1, 1, records_report, CLI_ACTS | CLI_DIALS,
+   "show the cluster's name and its conflict totals",
+   "Shows the cluster's name, the numbers of rules, linked prefixes and other clusters, and the size of the conflict "
+   "log.", FLAGS(AS_JSON), REPORT(print_status, .request = WORDS("DW.MERGE", "STATUS"))},
+  {"merge", "shares", "NODE KEY", 2, 2, shares, CLI_ACTS | CLI_DIALS, "show each cluster's share of a stock",
+   "Shows how much of a key with the rule bounded each cluster may sell. NODE's cluster comes first.",
+   FLAGS(OPTION_OR("--db", "N", flag.db, "0", "the key's database [0]"),
+         AS_JSON)},
+  {"merge", "resolvers", "NODE", 1, 1, records_report, CLI_ACTS | CLI_DIALS, "list the Lua resolvers",
+   "Lists the scripts that NODE's cluster has for the rule script:CLUSTER.", FLAGS(AS_JSON),
+   REPORT(print_resolver, "no resolvers", WORDS("prefix", "script"), WORDS("DW.RESOLVER", "LIST"))},
+  {"merge", "set-resolver", "NODE PREFIX FILE|-", 3, 3, set_resolver, CLI_ACTS | CLI_DIALS, "store a Lua resolver",
+   "Stores the script that resolves conflicts within PREFIX. Use the cluster that the rule script:CLUSTER names. See "
+   "docs/guides/stock-and-resolvers.md." TO_PRIMARY, NO_FLAGS},
+  {"merge", "remove-resolver", "NODE PREFIX", 2, 2, cli_forward, CLI_ACTS | CLI_DIALS, "remove a Lua resolver",
+   "Removes the script for exactly this prefix." TO_PRIMARY, NO_FLAGS, .data = WORDS("DW.RESOLVER", "REMOVE")},
+  {0}};

@@ -1,7 +1,6 @@
 /* `dabbawal prepared` lists prepared transactions and forces their outcome, through DW.PREPARED and DW.FORCE. */
 #include <string.h>
 
-#include "replication/cli/cli.h"
 #include "replication/cli/links/records.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
@@ -46,41 +45,42 @@ static void print_lock(const struct record *r) {
   putchar('\n');
 }
 
-static int list(const char *command, int argc, char **argv) {
-  struct record_output out = {.command = command};
-  const char *rest[2] = {0};
-  size_t count;
-  if (!cli_arguments(command, argc, argv, &(struct cli_option){"--json", NULL, &out.json}, 1, rest, 1, 2, &count))
-    return EXIT_CONFIG;
-  out.none = count == 2 ? "no locks" : "no prepared transactions";
-  out.print = count == 2 ? print_lock : print_transaction;
-  return records_show(out, rest[0], (const char *[]){"DW.PREPARED", rest[1], NULL});
+static struct { bool force, json; } flag;
+
+static int list(struct cli_call *c) {
+  static const struct record_layout locks = {print_lock, .none = "no locks"},
+                                    transactions = {print_transaction, .none = "no prepared transactions"};
+  return records_show(c, c->word[1] ? &locks : &transactions, WORDS("DW.PREPARED", c->word[1]));
 }
 
-static int resolve(const char *command, int argc, char **argv) {
-  const char *rest[3];
-  bool force = false, json = false;
-  const struct cli_option options[] = {{"--force", NULL, &force}, {"--json", NULL, &json}};
-  size_t count;
-  if (!cli_arguments(command, argc, argv, options, 2, rest, 3, 3, &count)) return EXIT_CONFIG;
-  const bool forgets = strcmp(rest[2], "forget") == 0;
-  if (!forgets && strcmp(rest[2], "commit") != 0 && strcmp(rest[2], "abort") != 0)
-    return cli_fail(command, EXIT_CONFIG, "the outcome must be commit, abort or forget");
+static int resolve(struct cli_call *c) {
+  const bool forgets = strcmp(c->word[2], "forget") == 0;
+  if (!forgets && strcmp(c->word[2], "commit") != 0 && strcmp(c->word[2], "abort") != 0)
+    return cli_fail(c->name, EXIT_CONFIG, "the outcome must be commit, abort or forget");
   fprintf(stderr, "warning: %s\n",
           forgets ? "a participant that has not committed yet may abort once the decision is forgotten."
                   : "this forces the outcome in one cluster only. If another participant has the opposite outcome, "
                     "only a part of the transaction takes effect.");
-  if (!force) return cli_fail(command, EXIT_CONFIG, "nothing was done; check the other participants, then add --force");
-  const int code = records_send(command, rest[0], (const char *[]){"DW.FORCE", rest[2], rest[1], NULL});
+  if (!flag.force)
+    return cli_fail(c->name, EXIT_CONFIG, "nothing was done; check the other participants, then add --force");
+  const int code = cli_send(c, WORDS("DW.FORCE", c->word[2], c->word[1]));
   /* The node has accepted the id as a UUID, so it needs no escaping. */
-  if (code == EXIT_OK && json) printf("{\"id\":\"%s\",\"forced\":\"%s\"}\n", rest[1], rest[2]);
-  if (code == EXIT_OK && !json) puts("OK");
+  if (code == EXIT_OK && flag.json) printf("{\"id\":\"%s\",\"forced\":\"%s\"}\n", c->word[1], c->word[2]);
+  if (code == EXIT_OK && !flag.json) puts("OK");
   return code;
 }
 
-int cli_prepared(int argc, char **argv) {
-  const char *verb = argc > 1 ? argv[1] : "";
-  if (strcmp(verb, "list") == 0) return list("prepared list", argc - 1, argv + 1);
-  if (strcmp(verb, "resolve") == 0) return resolve("prepared resolve", argc - 1, argv + 1);
-  return cli_fail("prepared", EXIT_CONFIG, "expected list or resolve: see dabbawal prepared --help");
-}
+/* clang-format off */
+static const struct cli_family family = {.summary = "list or resolve two-phase commits", .feature = "two-phase commit"};
+cli_table cli_prepared = {
+  {"prepared", "list", "NODE [ID]", 1, 2, list, CLI_ACTS | CLI_DIALS, "list the transactions of two-phase commits",
+   "Lists the transactions of NODE's cluster that are prepared or wait for a confirmation, with their age and first "
+   "locked keys. With an ID, lists all locks of that transaction. It leaves out keys that the user may not read. See "
+   "docs/guides/two-phase-commit.md.", FLAGS(AS_JSON), .family = &family},
+  {"prepared", "resolve", "NODE ID commit|abort|forget", 3, 3, resolve, CLI_ACTS | CLI_DIALS,
+   "force the outcome of a prepared transaction",
+   "Commits or aborts a prepared transaction in NODE's cluster only, whatever its decider says. The outcome forget "
+   "stops waiting for the confirmations of a committed one. The audit log records the command." TO_PRIMARY,
+   FLAGS(SWITCH("--force", flag.force, "accept that other participants may have the opposite outcome"),
+         SWITCH("--json", flag.json, "print JSON"))},
+  {0}};

@@ -1,14 +1,10 @@
 /* See records.h. */
 #include "replication/cli/links/records.h"
 
-#include <stdlib.h>
 #include <string.h>
 
-#include "replication/cli/cli.h"
-#include "replication/cli/connect_options.h"
 #include "replication/cli/export/change_json.h"
 #include "replication/cli/export/record_text.h"
-#include "replication/cli/feed/feed_nodes.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/protocol/reply.h"
@@ -159,19 +155,11 @@ static int print_json(const struct record *r, const char *before) {
 
 /* ---- commands -------------------------------------------------------------------------------------- */
 
-static int finish(const char *command, int rc) {
-  if (rc == DW_UNSUPPORTED)
-    return cli_fail(command, EXIT_RUNTIME, "the node runs a release without %s; upgrade it",
-                    strncmp(command, "prepared", 8) == 0 ? "two-phase commit" : "multi-primary replication");
-  return rc ? cli_fail(command, EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
-}
+bool records_json;
 
-int records_open(struct record_output *o, const char *node) {
-  char *address = cli_node(node);
-  if (!address) return cli_fail(o->command, EXIT_CONFIG, "%s", dw_last_error());
-  const int code = finish(o->command, feed_client_open(address, NULL, &o->client));
-  free(address);
-  return code;
+int records_open(struct record_output *o, struct cli_call *c, const struct record_layout *layout) {
+  *o = (struct record_output){.call = c, .layout = layout};
+  return cli_address(c, c->word[0]) ? cli_result(c, feed_client_open(c->address, NULL, &o->client)) : EXIT_CONFIG;
 }
 
 int records_print(struct record_output *o, const char *const *words) {
@@ -179,40 +167,32 @@ int records_print(struct record_output *o, const char *const *words) {
   int rc = feed_client_call(o->client, words, REPLY_MS, NULL);
   const struct resp_reader *reply = feed_client_reply(o->client);
   for (size_t at = 0; rc == DW_OK && at < resp_reader_elements(reply); o->printed++) {
-    if (!take_record(reply, &at, o->columns, &r)) rc = dw_fail(DW_CORRUPT, "the reply to %s is malformed", words[0]);
-    if (rc == DW_OK && o->json) rc = print_json(&r, !o->none ? "" : o->printed ? ",\n" : "[");
-    if (rc == DW_OK && !o->json) o->print(&r);
+    if (!take_record(reply, &at, o->layout->columns, &r))
+      rc = dw_fail(DW_CORRUPT, "the reply to %s is malformed", words[0]);
+    if (rc == DW_OK && records_json) rc = print_json(&r, !o->layout->none ? "" : o->printed ? ",\n" : "[");
+    if (rc == DW_OK && !records_json) o->layout->print(&r);
     o->last_id = record_number(&r, "id");
   }
-  return finish(o->command, rc);
+  return cli_result(o->call, rc);
 }
 
 int records_close(struct record_output *o, int code) {
   feed_client_close(o->client);
   if (code != EXIT_OK) return code;
-  if (o->json)
-    puts(!o->none ? "" : o->printed ? "]" : "[]");
-  else if (o->none && !o->printed)
-    puts(o->none);
-  return fflush(stdout) || ferror(stdout) ? cli_fail(o->command, EXIT_RUNTIME, "cannot write to standard output")
-                                          : EXIT_OK;
+  if (records_json)
+    puts(!o->layout->none ? "" : o->printed ? "]" : "[]");
+  else if (o->layout->none && !o->printed)
+    puts(o->layout->none);
+  return cli_flush(o->call, EXIT_OK);
 }
 
-int records_show(struct record_output o, const char *node, const char *const *words) {
-  const int code = records_open(&o, node);
+int records_show(struct cli_call *c, const struct record_layout *layout, const char *const *words) {
+  struct record_output o;
+  const int code = records_open(&o, c, layout);
   return records_close(&o, code == EXIT_OK ? records_print(&o, words) : code);
 }
 
-int records_send(const char *command, const char *node, const char *const *words) {
-  struct feed_nodes nodes;
-  if (feed_nodes_init(&nodes, node)) return cli_fail(command, EXIT_CONFIG, "%s", dw_last_error());
-  const int code = finish(command, feed_nodes_write(&nodes, 0, words));
-  feed_nodes_free(&nodes);
-  return code;
-}
-
-int records_change(const char *command, const char *node, const char *const *words) {
-  const int code = records_send(command, node, words);
-  if (code == EXIT_OK) puts("OK");
-  return code;
+int records_report(struct cli_call *c) {
+  const struct record_layout *layout = c->command->data;
+  return records_show(c, layout, layout->request);
 }

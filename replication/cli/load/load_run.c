@@ -23,13 +23,13 @@
 #include <unistd.h>
 
 #include "engine/collections/encoding.h"
-#include "replication/cli/connect_options.h"
 #include "replication/cli/interrupt.h"
 #include "replication/cli/load/load_aof.h"
 #include "replication/cli/load/load_flags.h"
 #include "replication/cli/load/load_parse.h"
 #include "replication/cli/load/load_progress.h"
 #include "replication/cli/load/load_ttl.h"
+#include "replication/cli/request.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/util/error_reply.h"
@@ -463,39 +463,71 @@ static int load(struct load *l, const char *address) {
   return code;
 }
 
-int cli_load(int argc, char **argv) {
-  const char *rest[2], *pipeline = NULL, *timeout = NULL;
-  struct load l = {.window = WINDOW, .timeout_ms = TIMEOUT_MS};
-  struct load_flag_texts f = {0};
-  const struct cli_option options[] = {{"--format", &f.format, NULL},
-                                       {"--pipeline", &pipeline, NULL},
-                                       {"--mode", &l.mode, NULL},
-                                       {"--timeout", &timeout, NULL},
-                                       {"--follow", NULL, &l.follow},
-                                       {"--key", &f.key, NULL},
-                                       {"--value", &f.value, NULL},
-                                       {"--hash", NULL, &f.hash},
-                                       {"--key-prefix", &f.prefix, NULL},
-                                       {"--ttl", &f.ttl, NULL},
-                                       {"--delimiter", &f.delimiter, NULL},
-                                       {"--header", NULL, &f.header},
-                                       {"--no-header", NULL, &f.no_header},
-                                       {"--skip-lines", &f.skip_lines, NULL},
-                                       {"--encoding", &f.encoding, NULL},
-                                       {"--allow-duplicates", NULL, &f.allow_duplicates},
-                                       {"--allow-empty", NULL, &l.allow_empty}};
-  size_t n;
-  bool good = cli_arguments("load", argc, argv, options, sizeof options / sizeof *options, rest, 2, 2, &n);
-  l.name = n == 2 ? rest[1] : "";
-  good &= load_flags_parse(&f, l.name, &l.flags);
-  if (pipeline && !parse_number(pipeline, 1, 65536, &l.window))
-    good = cli_wrong("load", "--pipeline: '%.100s' is not a number from 1 to 65536", pipeline);
-  if (timeout && (!parse_duration_ms(timeout, &l.timeout_ms) || !l.timeout_ms || l.timeout_ms > 86400000))
-    good = cli_wrong("load", "--timeout: '%.100s' is not a duration from 1ms to 24h", timeout);
-  if (good) cli_doubt("load", "--timeout", timeout, 10 * TIMEOUT_MS);
-  char *address = n ? cli_node(rest[0]) : NULL;
-  if (n && !address) good = cli_wrong("load", "%s", dw_last_error());
-  int code = good ? load(&l, address) : EXIT_CONFIG;
-  free(address);
-  return code;
+static struct {
+  const char *pipeline, *mode, *timeout;
+  bool follow, allow_empty;
+  struct load_flag_texts input;
+} flag;
+
+static int run_load(struct cli_call *c) {
+  struct load l = {.window = WINDOW, .timeout_ms = TIMEOUT_MS, .mode = flag.mode, .follow = flag.follow};
+  l.allow_empty = flag.allow_empty;
+  l.name = c->count == 2 ? c->word[1] : "";
+  bool good = load_flags_parse(&flag.input, l.name, &l.flags) && c->valid;
+  if (flag.pipeline && !parse_number(flag.pipeline, 1, 65536, &l.window))
+    good = cli_wrong("load", "--pipeline: '%.100s' is not a number from 1 to 65536", flag.pipeline);
+  if (flag.timeout && (!parse_duration_ms(flag.timeout, &l.timeout_ms) || !l.timeout_ms || l.timeout_ms > 86400000))
+    good = cli_wrong("load", "--timeout: '%.100s' is not a duration from 1ms to 24h", flag.timeout);
+  if (good) cli_doubt("load", "--timeout", flag.timeout, 10 * TIMEOUT_MS);
+  if (c->count && !cli_address(c, c->word[0])) good = false;
+  return good ? load(&l, c->address) : EXIT_CONFIG;
 }
+
+/* clang-format off */
+cli_table cli_load = {
+  {"load", NULL, "HOST:PORT FILE|DIR|-", 2, 2, run_load, CLI_ACTS | CLI_DIALS | CLI_LISTS_MISTAKES,
+   "import records from a file or from Redis data",
+   "Imports records through the --resp port of a primary. Malformed and rejected records are reported, counted and "
+   "skipped; if there were any, the exit code is 1. Ctrl-C stops the import and reports its progress.\n"
+   "The csv format is a table, and the jsonl format has one JSON object on each line. Each row becomes one key: choose "
+   "the columns with --key and --value, or store the whole row with --hash. The delimiter and the header are detected; "
+   "an ambiguous file causes an error that names the option to use.\n"
+   "Files written by dabbawal export need no options. Their types, TTLs and databases are restored, and a truncated "
+   "export is an error.\n"
+   "The deb822 format is a Debian package index. Each paragraph becomes a value, with Package/Version/Architecture as "
+   "its key.\n"
+   "The tsv format has a key, a tab and a value on each line. The escapes \\t, \\n, \\r and \\\\ stand for tab, line "
+   "feed, carriage return and backslash.\n"
+   "The resp format is either Redis commands, as for redis-cli --pipe, or data saved by Redis: dump.rdb, an "
+   "append-only file, or an appendonlydir given as DIR.\n"
+   "Compression (gzip, xz or zstd), UTF-16, byte-order marks and CR LF line endings are detected and converted "
+   "automatically. Use - to read standard input; records are sent as they arrive.",
+   FLAGS(OPTION("--format", "csv|jsonl|tsv|resp|deb822", flag.input.format,
+                "input format; by default detected from the file name and the first lines"),
+         OPTION("--key", "COLUMN,...", flag.input.key, "CSV column (name or number) or JSON member that holds the key; "
+                "several are joined with colons [the one named key, or else the first CSV column]"),
+         OPTION("--value", "COLUMN", flag.input.value,
+                "CSV column or JSON member that holds the value; '.' stores the whole line of JSON"),
+         SWITCH("--hash", flag.input.hash, "store each row as a hash, with one field for each column or member"),
+         OPTION("--key-prefix", "TEXT", flag.input.prefix, "put this text in front of each key"),
+         OPTION("--ttl", "TIME", flag.input.ttl,
+                "expire each key this long after it is written; needs a unit, as in 90s or 12h"),
+         SWITCH("--header", flag.input.header,
+                "the first row of the CSV or TSV table has column names and is not stored"),
+         SWITCH("--no-header", flag.input.no_header, "the first row of the CSV or TSV table is data"),
+         OPTION("--delimiter", "CHAR", flag.input.delimiter, "character between CSV cells, or 'tab'; by default a "
+                "comma, semicolon, tab or vertical bar is detected"),
+         OPTION("--skip-lines", "N", flag.input.skip_lines, "ignore the first N lines, such as a title"),
+         OPTION("--encoding", "NAME", flag.input.encoding, "convert the input from this encoding, such as "
+                "windows-1251, or store its bytes unchanged with 'binary'"),
+         SWITCH("--allow-duplicates", flag.input.allow_duplicates,
+                "if CSV or JSON rows have the same key, keep the last one instead of reporting an error"),
+         SWITCH("--allow-empty", flag.allow_empty, "accept an empty dump, or empty input from a pipe; otherwise these "
+                "are errors, unless --format names a format other than resp"),
+         OPTION("--pipeline", "N", flag.pipeline,
+                "maximum number of records awaiting a reply; they are also limited to 8 MiB in total [1024]"),
+         OPTION("--mode", "MODE", flag.mode, "acknowledgement mode for the writes, as for DW.MODE: for example "
+                "'async', 'semisync 1' or 'sync 2 applied'"),
+         OPTION("--timeout", "TIME", flag.timeout, "give up if the node sends no reply for this long [60s]"),
+         SWITCH("--follow", flag.follow, "keep importing new writes from the Redis appendonlydir DIR until Ctrl-C"))},
+  {0}};

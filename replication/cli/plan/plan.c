@@ -102,42 +102,57 @@ static int measure(struct plan *p, const char *node, bool measure_sync) {
   return rc;
 }
 
-int cli_plan(int argc, char **argv) {
+static struct {
+  const char *from, *primary, *sync_time, *max_latency, *top;
+  bool json;
+} flag;
+
+static int run(struct cli_call *c) {
   static struct plan p = {.sync_ms = 1, .sync_source = "default"};
-  const char *path, *from = NULL, *primary = NULL, *sync = NULL, *limit = NULL, *top = "3";
-  bool json = false;
-  const struct cli_option options[] = {{"--from", &from, NULL},      {"--primary", &primary, NULL},
-                                       {"--sync-time", &sync, NULL}, {"--max-latency", &limit, NULL},
-                                       {"--top", &top, NULL},        {"--json", NULL, &json}};
-  size_t paths;
+  const char *sync = flag.sync_time, *limit = flag.max_latency;
   uint64_t count;
   double max_ms = PLAN_UNKNOWN;
-  if (!cli_arguments("plan", argc, argv, options, sizeof options / sizeof *options, &path, 0, 1, &paths))
-    return EXIT_CONFIG;
-  if (!paths == !from)
+  if (!c->count == !flag.from)
     return cli_fail("plan", EXIT_CONFIG, "give either a FILE or --from NODE; see dabbawal plan --help");
-  if (!parse_number(top, 1, PLAN_TOP_MAX, &count))
-    return cli_fail("plan", EXIT_CONFIG, "--top: '%.50s' is not a number from 1 to %d", top, PLAN_TOP_MAX);
+  if (!parse_number(flag.top, 1, PLAN_TOP_MAX, &count))
+    return cli_fail("plan", EXIT_CONFIG, "--top: '%.50s' is not a number from 1 to %d", flag.top, PLAN_TOP_MAX);
   if ((sync && !plan_parse_ms(sync, &p.sync_ms)) || (limit && !plan_parse_ms(limit, &max_ms)))
     return cli_fail("plan", EXIT_CONFIG,
                     "--sync-time and --max-latency take a time below 1000ms, such as 0.4ms or 400us");
   if (sync) p.sync_source = "option";
 
-  char *node = from ? cli_node(from) : NULL;
-  const int rc = !from ? read_file(&p, path) : node ? measure(&p, node, !sync) : DW_INVALID;
+  char *node = flag.from ? cli_node(flag.from) : NULL;
+  const int rc = !flag.from ? read_file(&p, c->word[0]) : node ? measure(&p, node, !sync) : DW_INVALID;
   const int failure = node ? EXIT_RUNTIME : EXIT_CONFIG;
   free(node);
   if (rc) return cli_fail("plan", failure, "%s", dw_last_error());
   if (p.ignored[0]) cli_wrong("plan", "warning: unknown columns, such as '%s', are ignored", p.ignored);
 
-  int site = primary ? p.sites - 1 : -1;
-  while (site >= 0 && strcasecmp(p.site[site].name, primary) != 0) site--;
-  if (primary && (site < 0 || !p.site[site].data))
-    return cli_fail("plan", EXIT_CONFIG, "--primary: '%.127s' is not a site that is permitted to hold data", primary);
+  int site = flag.primary ? p.sites - 1 : -1;
+  while (site >= 0 && strcasecmp(p.site[site].name, flag.primary) != 0) site--;
+  if (flag.primary && (site < 0 || !p.site[site].data))
+    return cli_fail("plan", EXIT_CONFIG, "--primary: '%.127s' is not a site that is permitted to hold data",
+                    flag.primary);
   plan_rank(&p, site, max_ms, (int)count);
-  (json ? plan_print_json : plan_print_text)(stdout, &p);
+  (flag.json ? plan_print_json : plan_print_text)(stdout, &p);
   if (p.placements) return EXIT_OK;
   return cli_fail("plan", EXIT_RUNTIME,
                   "no placement: it needs two sites that may hold data, with a known round trip%s",
                   limit ? " that fits --max-latency" : "");
 }
+
+/* clang-format off */
+cli_table cli_plan = {
+  {"plan", NULL, "FILE|-\n--from NODE", 0, 1, run, CLI_DIALS, "rank placements of nodes and etcd votes across sites",
+   "Ranks placements of nodes and etcd votes, each with its commit latency, what it survives, and the commands that "
+   "create it. FILE is CSV with the columns from, to and rtt_ms, and optionally risk and permitted. A missing round "
+   "trip is reported, not estimated. The command changes nothing. See docs/operations/planning.md.",
+   FLAGS(OPTION("--from", "NODE", flag.from,
+                "measure a running cluster instead; NODE is the --resp port or data directory of any node"),
+         OPTION("--primary", "SITE", flag.primary, "only list placements with the primary in this site"),
+         OPTION("--max-latency", "TIME", flag.max_latency, "only list placements that commit within this time"),
+         OPTION("--sync-time", "TIME", flag.sync_time,
+                "duration of one disk sync, such as 0.4ms; --from measures it by default [1ms]"),
+         OPTION_OR("--top", "N", flag.top, "3", "number of placements to list, up to 100 [3]"),
+         SWITCH("--json", flag.json, "print the plan as JSON"))},
+  {0}};

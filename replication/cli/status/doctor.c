@@ -95,7 +95,7 @@ static void ask_all(struct round_trip *r) {
 }
 
 struct request {
-  const char *restart, *remove, *keep;
+  const char *restart, *remove, *keep, *timeout, *max_key_age;
   bool json, compliance;
   uint64_t max_key_age_ms;
 };
@@ -166,31 +166,53 @@ static int examine(char *const *addresses, size_t count, unsigned timeout_ms, co
   return code;
 }
 
-int cli_doctor(int argc, char **argv) {
-  const char *rest[DOCTOR_NODES_MAX / 2], *timeout = NULL, *key_age = NULL;
+static struct request flag;
+
+static int run(struct cli_call *c) {
   char *addresses[DOCTOR_NODES_MAX / 2];
-  struct request w = {.max_key_age_ms = MAX_KEY_AGE_MS};
-  const struct cli_option options[] = {{"--restart", &w.restart, NULL},   {"--remove", &w.remove, NULL},
-                                       {"--timeout", &timeout, NULL},     {"--compliance", NULL, &w.compliance},
-                                       {"--max-key-age", &key_age, NULL}, {"--keep", &w.keep, NULL},
-                                       {"--json", NULL, &w.json}};
+  struct request w = flag;
   struct retention_policy policy;
   uint64_t timeout_ms = TIMEOUT_MS;
-  size_t count, parsed = 0;
-  if (!cli_arguments("doctor", argc, argv, options, 7, rest, 1, DOCTOR_NODES_MAX / 2, &count)) return EXIT_CONFIG;
+  size_t parsed = 0;
+  w.max_key_age_ms = MAX_KEY_AGE_MS;
   if (w.restart && w.remove) return cli_fail("doctor", EXIT_CONFIG, "--restart and --remove cannot be used together");
   if (w.compliance && (w.restart || w.remove))
     return cli_fail("doctor", EXIT_CONFIG, "--compliance cannot be used with --restart or --remove");
-  if (key_age && (!w.compliance || !parse_duration_ms(key_age, &w.max_key_age_ms)))
+  if (w.max_key_age && (!w.compliance || !parse_duration_ms(w.max_key_age, &w.max_key_age_ms)))
     return cli_fail("doctor", EXIT_CONFIG, "--max-key-age needs --compliance, and a duration such as 90d");
   if (w.keep && (!w.compliance || retention_parse(w.keep, &policy)))
     return cli_fail("doctor", EXIT_CONFIG, "--keep needs --compliance, and a retention policy such as 7d,4w,12m");
-  if (timeout && (!parse_duration_ms(timeout, &timeout_ms) || !timeout_ms || timeout_ms > TIMEOUT_MAX_MS))
-    return cli_fail("doctor", EXIT_CONFIG, "--timeout: '%.50s' is not a duration from 1ms to 10m", timeout);
-  cli_doubt("doctor", "--timeout", timeout, TIMEOUT_MS);
-  while (parsed < count && (addresses[parsed] = cli_node(rest[parsed]))) parsed++;
-  const int code = parsed == count ? examine(addresses, count, (unsigned)timeout_ms, &w)
-                                   : cli_fail("doctor", EXIT_CONFIG, "%s", dw_last_error());
+  if (w.timeout && (!parse_duration_ms(w.timeout, &timeout_ms) || !timeout_ms || timeout_ms > TIMEOUT_MAX_MS))
+    return cli_fail("doctor", EXIT_CONFIG, "--timeout: '%.50s' is not a duration from 1ms to 10m", w.timeout);
+  cli_doubt("doctor", "--timeout", w.timeout, TIMEOUT_MS);
+  while (parsed < c->count && (addresses[parsed] = cli_node(c->word[parsed]))) parsed++;
+  const int code = parsed == c->count ? examine(addresses, c->count, (unsigned)timeout_ms, &w)
+                                      : cli_fail("doctor", EXIT_CONFIG, "%s", dw_last_error());
   while (parsed) free(addresses[--parsed]);
   return code;
 }
+
+/* clang-format off */
+cli_table cli_doctor = {
+  {"doctor", NULL, "HOST:PORT...", 1, DOCTOR_NODES_MAX / 2, run, CLI_DIALS,
+   "check the whole cluster and suggest what to do",
+   "Queries the given nodes and all nodes that they know. Reports whether each node can safely be restarted or "
+   "removed, which writes are in doubt, which resource will run out first, whether clocks, versions or settings "
+   "differ, and what to do next. It changes nothing and needs only the monitor permission. Without TLS, the password "
+   "is sent only to the addresses on the command line.\n"
+   "The exit code is 0 if the cluster is healthy or the action is safe, 5 if there are warnings, 6 if a problem is "
+   "critical or the action is unsafe, 7 if safety cannot be determined, and 1 if no node answers.",
+   FLAGS(OPTION("--restart", "NODE", flag.restart,
+                "only report whether this node (id or address) can safely be restarted now"),
+         OPTION("--remove", "NODE", flag.remove,
+                "only report whether this node (id or address) can safely be removed permanently"),
+         SWITCH("--compliance", flag.compliance, "report on copies and their regions, encryption, TLS, users, the "
+                "audit log, backups, drills and erasures instead; needs the admin permission, and exits with 7 if a "
+                "node could not be checked"),
+         OPTION("--max-key-age", "TIME", flag.max_key_age,
+                "with --compliance: report a data or master key that is older than this [365d]"),
+         OPTION("--keep", "7d,4w,12m,7y", flag.keep,
+                "with --compliance: report backups that this retention policy does not keep"),
+         OPTION("--timeout", "TIME", flag.timeout, "how long to wait for each node to answer [3s]"),
+         SWITCH("--json", flag.json, "print the report as JSON"))},
+  {0}};

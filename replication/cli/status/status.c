@@ -7,12 +7,12 @@
 #include <unistd.h>
 
 #include "replication/cli/connect_options.h"
+#include "replication/cli/request.h"
 #include "replication/cli/status/status_table.h"
 #include "replication/cli/status/verdict.h"
 #include "replication/cli/status_query.h"
 #include "replication/server/config/config.h"
 #include "replication/server/daemon.h"
-#include "replication/server/resp/client/call.h"
 #include "replication/server/status/data_checksum.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
@@ -85,21 +85,11 @@ static int watch(const char *address, bool raw) {
   }
 }
 
-int cli_status(int argc, char **argv) {
-  const char *rest[1];
-  bool again = false, raw = false;
-  const struct cli_option options[] = {{"--watch", NULL, &again}, {"--json", NULL, &raw}};
-  size_t n;
-  if (!cli_arguments("status", argc, argv, options, 2, rest, 1, 1, &n)) return EXIT_CONFIG;
-  char *address = cli_node(rest[0]);
-  if (!address) return cli_fail("status", EXIT_CONFIG, "%s", dw_last_error());
-  int code = EXIT_OK;
-  if (again)
-    code = watch(address, raw);
-  else if (show(address, raw, false) != DW_OK)
-    code = cli_fail("status", EXIT_RUNTIME, "%s", dw_last_error());
-  free(address);
-  return code;
+static struct { bool watch, json; } flag;
+
+static int run_status(struct cli_call *c) {
+  if (!cli_address(c, c->word[0])) return EXIT_CONFIG;
+  return flag.watch ? watch(c->address, flag.json) : cli_result(c, show(c->address, flag.json, false));
 }
 
 /* In use or not. */
@@ -120,24 +110,32 @@ static int checksum_dir(const char *dir) {
   return code;
 }
 
-int cli_checksum(int argc, char **argv) {
-  const char *rest[1];
-  size_t n;
+static int run_checksum(struct cli_call *c) {
   struct stat st;
-  if (!cli_arguments("checksum", argc, argv, NULL, 0, rest, 1, 1, &n)) return EXIT_CONFIG;
-  if (stat(rest[0], &st) == 0 && !S_ISSOCK(st.st_mode)) return checksum_dir(rest[0]);
-  char *address = cli_node(rest[0]), kind = 0;
   struct buf text = {0};
-  if (!address) return cli_fail("checksum", EXIT_CONFIG, "%s", dw_last_error());
-  int code = EXIT_OK;
-  if (resp_call(address, 600000, "DW.CHECKSUM", &kind, &text) != DW_OK) {
-    code = cli_fail("checksum", EXIT_RUNTIME, "%s", dw_last_error());
-  } else { /* records, applied LSN, hash: one a line */
+  if (stat(c->word[0], &st) == 0 && !S_ISSOCK(st.st_mode)) return checksum_dir(c->word[0]);
+  const int code = cli_ask(c, c->word[0], 600000, "DW.CHECKSUM", &text);
+  if (code == EXIT_OK) { /* records, applied LSN, hash: one a line */
     for (size_t i = 0; i + 1 < text.len; i++)
       if (text.data[i] == '\n') text.data[i] = ' ';
     printf("%.*s", (int)text.len, (const char *)text.data);
   }
-  free(address);
   buf_free(&text);
   return code;
 }
+
+/* clang-format off */
+cli_table cli_status = {
+  {"status", NULL, "HOST:PORT", 1, 1, run_status, CLI_DIALS, "show the health of a node and its followers",
+   "Shows the state of a node and its followers. HOST:PORT is the node's --resp or --http port. The first line gives "
+   "the overall health: OK, WARNING or CRITICAL. Any problems follow, each with advice. The exit code is 0 whenever "
+   "the node answers.",
+   FLAGS(SWITCH("--watch", flag.watch, "refresh the status every second"),
+         SWITCH("--json", flag.json, "print the status as JSON"))},
+  {0}};
+
+cli_table cli_checksum = {
+  {"checksum", NULL, "HOST:PORT|DIR", 1, 1, run_checksum, CLI_DIALS, "count and hash all records, to compare nodes",
+   "Prints the number of records, the applied LSN, and a hash of all records. Nodes with the same data have the same "
+   "hash. DIR is a data directory or a copy of one. It may be in use and is not modified.", NO_FLAGS},
+  {0}};

@@ -17,6 +17,7 @@
 
 #include "replication/cli/async_query.h"
 #include "replication/cli/connect_options.h"
+#include "replication/cli/request.h"
 #include "replication/cli/status/top_screen.h"
 #include "replication/cli/status/verdict.h"
 #include "replication/server/config/config.h"
@@ -169,18 +170,21 @@ static int show(const char *address, uint64_t interval_ms) {
   return EXIT_OK;
 }
 
-int cli_top(int argc, char **argv) {
-  const char *rest[1], *interval = NULL;
-  const struct cli_option options[] = {{"--interval", &interval, NULL}};
+static const char *interval;
+
+static int run(struct cli_call *c) {
   uint64_t interval_ms = INTERVAL_MS;
-  size_t n;
-  if (!cli_arguments("top", argc, argv, options, 1, rest, 1, 1, &n)) return EXIT_CONFIG;
   if (interval &&
       (!parse_duration_ms(interval, &interval_ms) || interval_ms < INTERVAL_MIN_MS || interval_ms > INTERVAL_MAX_MS))
     return cli_fail("top", EXIT_CONFIG, "--interval: '%.50s' is not a duration from 100ms to 1h, such as 2s", interval);
-  char *address = cli_node(rest[0]);
-  if (!address) return cli_fail("top", EXIT_CONFIG, "%s", dw_last_error());
-  const int code = show(address, interval_ms);
-  free(address);
-  return code;
+  return cli_address(c, c->word[0]) ? show(c->address, interval_ms) : EXIT_CONFIG;
 }
+
+/* clang-format off */
+cli_table cli_top = {
+  {"top", NULL, "HOST:PORT", 1, 1, run, CLI_DIALS, "watch rates, latency and followers live",
+   "Shows a node's health, request rates and latency, and each follower's lag with its cause. The display refreshes "
+   "every second. HOST:PORT is the node's --resp or --http port. Press q or Ctrl-C to quit. If the node becomes "
+   "unreachable, top keeps retrying.",
+   FLAGS(OPTION("--interval", "TIME", interval, "time between refreshes [1s]"))},
+  {0}};

@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "engine/role/diverged.h"
+#include "replication/cli/commands.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/wal/diverged.h"
 #include "replication/cli/wal/wal.h"
@@ -85,30 +86,32 @@ static int show(const char *path, bool values) {
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-int cli_diverged(int argc, char **argv) {
-  static const char *const commands[] = {"list", "show", "replay"};
-  const char *rest[2], *to = NULL;
-  bool values = false, dry = false, missing = false;
-  const struct cli_option options[] = {
-      {"--values", NULL, &values}, {"--to", &to, NULL}, {"--dry-run", NULL, &dry}, {"--only-missing", NULL, &missing}};
-  size_t n, which = 0;
-  if (!cli_arguments("diverged", argc, argv, options, 4, rest, 2, 2, &n)) return EXIT_CONFIG;
-  while (which < 3 && strcmp(rest[0], commands[which]) != 0) which++;
-  if (which == 3)
-    return cli_fail("diverged", EXIT_CONFIG, "unknown command '%.100s': expected list, show or replay", rest[0]);
-  if ((values && which != 1) || ((to || dry || missing) && which != 2))
-    return cli_fail("diverged", EXIT_CONFIG,
-                    "%s: one of the options belongs to a different subcommand: see dabbawal diverged --help", rest[0]);
-  if (which == 2 && !to) return cli_fail("diverged", EXIT_CONFIG, "replay: --to HOST:PORT is needed");
-  struct key_ring *keys = NULL;
-  int rc = which == 0 ? list(rest[1]) : cli_open_keys(rest[1], &keys);
-  if (rc == DW_OK && which != 0) rc = which == 1 ? show(rest[1], values) : cli_replay(rest[1], to, dry, missing);
-  key_ring_close(keys);
+static struct {
+  const char *to, *primary, *timeout;
+  bool values, dry_run, only_missing;
+} flag;
+
+static int finish(const struct cli_call *c, int rc) {
   fflush(stdout);
-  if (rc == DW_OK) return EXIT_OK;
-  char name[32];
-  snprintf(name, sizeof name, "diverged %s", commands[which]);
-  return cli_fail(name, daemon_exit_code(rc), "%s", dw_last_error());
+  return rc ? cli_fail(cli_command_title(c->command).text, daemon_exit_code(rc), "%s", dw_last_error()) : EXIT_OK;
+}
+
+static int run_list(struct cli_call *c) {
+  return finish(c, list(c->word[1]));
+}
+
+/* Replays the file if --to is given, and otherwise shows it. */
+static int read_file(struct cli_call *c) {
+  const char *path = c->word[1];
+  struct key_ring *keys = NULL;
+  int rc = cli_open_keys(path, &keys);
+  if (rc == DW_OK) rc = flag.to ? cli_replay(path, flag.to, flag.dry_run, flag.only_missing) : show(path, flag.values);
+  key_ring_close(keys);
+  return finish(c, rc);
+}
+
+static int run_replay(struct cli_call *c) {
+  return flag.to ? read_file(c) : cli_fail("diverged", EXIT_CONFIG, "replay: --to HOST:PORT is needed");
 }
 
 /* ---- rejoin ------------------------------------------------------------------------------------ */
@@ -155,18 +158,14 @@ static int rejoin(const char *address, const char *primary, uint64_t ms) {
   return rc;
 }
 
-int cli_rejoin(int argc, char **argv) {
-  const char *rest[1], *to = NULL, *timeout = NULL;
-  const struct cli_option options[] = {{"--primary", &to, NULL}, {"--timeout", &timeout, NULL}};
+static int run_rejoin(struct cli_call *c) {
   uint64_t ms = REJOIN_MS;
-  size_t n;
-  if (!cli_arguments("rejoin", argc, argv, options, 2, rest, 1, 1, &n)) return EXIT_CONFIG;
-  if (timeout && !parse_duration_ms(timeout, &ms))
-    return cli_fail("rejoin", EXIT_CONFIG, "--timeout: '%.100s' is not a duration, such as 30s or 10m", timeout);
-  cli_doubt("rejoin", "--timeout", timeout, REJOIN_MS);
-  char *address = cli_node(rest[0]), *primary = to ? parse_address(to) : NULL;
+  if (flag.timeout && !parse_duration_ms(flag.timeout, &ms))
+    return cli_fail("rejoin", EXIT_CONFIG, "--timeout: '%.100s' is not a duration, such as 30s or 10m", flag.timeout);
+  cli_doubt("rejoin", "--timeout", flag.timeout, REJOIN_MS);
+  char *address = cli_node(c->word[0]), *primary = flag.primary ? parse_address(flag.primary) : NULL;
   int code = EXIT_OK;
-  if (!address || (to && !primary))
+  if (!address || (flag.primary && !primary))
     code = cli_fail("rejoin", EXIT_CONFIG, "%s", dw_last_error());
   else if (rejoin(address, primary, ms) != DW_OK)
     code = cli_fail("rejoin", EXIT_RUNTIME, "%s", dw_last_error());
@@ -174,3 +173,32 @@ int cli_rejoin(int argc, char **argv) {
   free(primary);
   return code;
 }
+
+/* clang-format off */
+static const struct cli_family family = {
+  .summary = "recover the writes that a failover left behind",
+  .shares_options = true};
+cli_table cli_diverged = {
+  {"diverged", "list", "DIR|HOST:PORT", 2, 2, run_list, CLI_DIALS, "list the files of writes saved when logs diverged",
+   "Lists the files in DIR/diverged. When a node's log diverges from the primary's, the node saves the writes that the "
+   "primary does not have in such a file.", NO_FLAGS, .family = &family},
+  {"diverged", "show", "FILE", 2, 2, read_file, 0, "print the writes in a DIR/diverged file",
+   "Prints the writes that are saved in a file in DIR/diverged.",
+   FLAGS(SWITCH("--values", flag.values, "print keys and values in full, not just their first 64 bytes"))},
+  {"diverged", "replay", "FILE --to HOST:PORT", 2, 2, run_replay, CLI_DIALS, "apply a DIR/diverged file to the primary",
+   "Applies the writes that are saved in a file in DIR/diverged to a primary. Only the last operation on each key is "
+   "applied. For each key, the command reports whether the primary lacked it, had the same value or had another.",
+   FLAGS(OPTION("--to", "HOST:PORT", flag.to, "the primary's --resp port"),
+         SWITCH("--dry-run", flag.dry_run, "report what would be written, but write nothing"),
+         SWITCH("--only-missing", flag.only_missing, "write only keys that do not exist on the primary"))},
+  {0}};
+
+cli_table cli_rejoin = {
+  {"rejoin", NULL, "HOST:PORT", 1, 1, run_rejoin, CLI_ACTS | CLI_DIALS, "make a diverged node a follower again",
+   "Makes a node follow the primary again after it has applied writes that the primary does not have. The node saves "
+   "those writes in DIR/diverged and then replaces its data with the primary's. The command waits until the node is "
+   "replicating.",
+   FLAGS(OPTION("--primary", "HOST:PORT", flag.primary,
+                "the primary's --listen port; by default, the node's current upstream"),
+         OPTION("--timeout", "TIME", flag.timeout, "how long to wait for the node to start replicating [10m]"))},
+  {0}};

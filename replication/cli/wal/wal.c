@@ -15,7 +15,7 @@
 #include "engine/commit/write_user.h"
 #include "engine/format/format_key.h"
 #include "engine/lifecycle/identity.h"
-#include "replication/cli/cli.h"
+#include "replication/cli/commands.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
@@ -300,37 +300,63 @@ static int dump(const char *dir, const char *log, dw_lsn from, bool values, bool
   return dw_fail_again(d.rc ? d.rc : rc, &why);
 }
 
-int cli_wal(int argc, char **argv) {
-  static const char *const commands[] = {"verify", "dump", "repair"};
-  const char *rest[2], *from = NULL, *ask = NULL;
-  bool values = false, who = false;
-  const struct cli_option options[] = {
-      {"--from", &from, NULL}, {"--values", NULL, &values}, {"--who", NULL, &who}, {"--repair-from", &ask, NULL}};
-  size_t n, which = 0;
-  uint64_t lsn = 0;
-  if (!cli_arguments("wal", argc, argv, options, 4, rest, 2, 2, &n)) return EXIT_CONFIG;
-  while (which < 3 && strcmp(rest[0], commands[which]) != 0) which++;
-  bool is_verify = which == 0, is_dump = which == 1, is_repair = which == 2;
-  if (which == 3)
-    return cli_fail("wal", EXIT_CONFIG, "unknown command '%.100s': expected verify, dump or repair", rest[0]);
-  if (((values || who) && !is_dump) || (from && is_verify) || (ask && !is_verify))
-    return cli_fail("wal", EXIT_CONFIG,
-                    "%s: one of the options belongs to a different subcommand: see dabbawal wal --help", rest[0]);
-  if (is_dump && from && !parse_number(from, 1, UINT64_MAX, &lsn))
-    return cli_fail("wal", EXIT_CONFIG, "--from: '%.100s' is not an LSN", from);
-  if (is_repair && !from) return cli_fail("wal", EXIT_CONFIG, "repair: --from HOST:PORT is needed");
-  char *log = NULL;
-  struct key_ring *keys = NULL;
-  int rc = find_log(rest[1], &log);
-  if (rc == DW_OK && is_dump) rc = cli_open_keys(rest[1], &keys);
-  if (rc == DW_OK && is_dump) rc = dump(rest[1], log, lsn, values, who);
-  key_ring_close(keys);
-  if (rc == DW_OK && is_verify) rc = cli_wal_verify(log, ask);
-  if (rc == DW_OK && is_repair) rc = cli_wal_repair(rest[1], log, from);
+static struct {
+  const char *from, *repair_from;
+  bool values, who;
+} flag;
+
+static int finish(const struct cli_call *c, char *log, int rc) {
   free(log);
   fflush(stdout);
-  if (rc == DW_OK) return EXIT_OK;
-  char name[32];
-  snprintf(name, sizeof name, "wal %s", commands[which]);
-  return cli_fail(name, daemon_exit_code(rc), "%s", dw_last_error());
+  return rc ? cli_fail(cli_command_title(c->command).text, daemon_exit_code(rc), "%s", dw_last_error()) : EXIT_OK;
 }
+
+static int run_verify(struct cli_call *c) {
+  char *log = NULL;
+  const int rc = find_log(c->word[1], &log);
+  return finish(c, log, rc ? rc : cli_wal_verify(log, flag.repair_from));
+}
+
+static int run_dump(struct cli_call *c) {
+  uint64_t lsn = 0;
+  if (flag.from && !parse_number(flag.from, 1, UINT64_MAX, &lsn))
+    return cli_fail("wal", EXIT_CONFIG, "--from: '%.100s' is not an LSN", flag.from);
+  char *log = NULL;
+  struct key_ring *keys = NULL;
+  int rc = find_log(c->word[1], &log);
+  if (rc == DW_OK) rc = cli_open_keys(c->word[1], &keys);
+  if (rc == DW_OK) rc = dump(c->word[1], log, lsn, flag.values, flag.who);
+  key_ring_close(keys);
+  return finish(c, log, rc);
+}
+
+static int run_repair(struct cli_call *c) {
+  if (!flag.from) return cli_fail("wal", EXIT_CONFIG, "repair: --from HOST:PORT is needed");
+  char *log = NULL;
+  const int rc = find_log(c->word[1], &log);
+  return finish(c, log, rc ? rc : cli_wal_repair(c->word[1], log, flag.from));
+}
+
+/* clang-format off */
+static const struct cli_family family = {.summary = "inspect or repair a data directory's log", .shares_options = true};
+cli_table cli_wal = {
+  {"wal", "verify", "DIR", 2, 2, run_verify, CLI_DIALS, "check a data directory's log for damage",
+   "Checks the write-ahead log of a data directory for damage. The directory may be in use and is not modified. The "
+   "exit code is 0 if the log is intact.",
+   FLAGS(OPTION("--repair-from", "HOST:PORT,...", flag.repair_from,
+                "also check whether these nodes (their --listen ports) have the blocks needed to repair any damage")),
+   .family = &family},
+  {"wal", "dump", "DIR", 2, 2, run_dump, 0, "print the commits in a data directory's log",
+   "Prints the write-ahead log of a data directory. The directory may be in use.",
+   FLAGS(OPTION("--from", "LSN", flag.from, "start printing at this LSN"),
+         SWITCH("--values", flag.values, "print keys and values in full, not just their first 64 bytes"),
+         SWITCH("--who", flag.who, "show which user made each write"))},
+  {"wal", "repair", "DIR --from HOST:PORT,...", 2, 2, run_repair, CLI_DIALS,
+   "repair a damaged log with blocks from other nodes",
+   "Replaces damaged blocks in the write-ahead log with copies from nodes that have the same log. The data directory "
+   "must not be in use. Running nodes repair their logs automatically: a follower uses its primary, and any node uses "
+   "the nodes in --repair-from.\n"
+   "With TLS, give the --tls-dir of a node or of a user with the replicate permission, and the same --tls-nodes as the "
+   "nodes use.",
+   FLAGS(OPTION("--from", "HOST:PORT,...", flag.from, "the nodes to fetch blocks from (their --listen ports)"))},
+  {0}};

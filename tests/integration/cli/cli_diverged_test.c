@@ -13,7 +13,7 @@
 #include "engine/role/diverged.h"
 #include "engine/core/engine.h"
 #include "engine/lifecycle/identity.h"
-#include "replication/cli/cli.h"
+#include "replication/cli/commands.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/server.h"
 #include "tests/support/await.h"
@@ -41,7 +41,7 @@ static void teardown(void) {
 }
 
 /* A command of the tool in a child; its exit code, its output in `out`. */
-static int tool(int (*main_fn)(int, char **), const char *line) {
+static int tool(const char *line) {
   char path[300], *words = strdup(line), *argv[20] = {NULL};
   int argc = 0, status = 0;
   snprintf(path, sizeof path, "%s/out", dir);
@@ -54,7 +54,7 @@ static int tool(int (*main_fn)(int, char **), const char *line) {
     int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC, 0644);
     dup2(fd, STDOUT_FILENO);
     dup2(fd, STDERR_FILENO);
-    int code = main_fn(argc, argv);
+    int code = cli_run(argv[0], argc, argv);
     exit(code); /* not _exit: sanitizers look for leaks then, gcov writes what ran */
   }
   free(words);
@@ -128,54 +128,54 @@ START_TEST(what_only_the_old_primary_had_is_listed_shown_and_written_again) {
   resp_once(a.resp_port, reply, sizeof reply, "DEL common");
   daemon_kill9(&a);
   daemon_start(&b);
-  done(tool(cli_promote, fmt("promote 127.0.0.1:%d", b.resp_port)));
+  done(tool(fmt("promote 127.0.0.1:%d", b.resp_port)));
   ck_assert_int_eq(daemon_stop(&b), EXIT_OK);
   daemon_start(&b); /* what it is, its history says */
   set(&b, "both", "as-b-says");
   set(&b, "same", "equal");
 
   daemon_start(&a);
-  done(tool(cli_diverged, fmt("diverged list %s", a.data)));
+  done(tool(fmt("diverged list %s", a.data)));
   ck_assert_str_eq(out, "");
-  done(tool(cli_rejoin, fmt("rejoin 127.0.0.1:%d --primary 127.0.0.1:%d", a.resp_port, port_b)));
+  done(tool(fmt("rejoin 127.0.0.1:%d --primary 127.0.0.1:%d", a.resp_port, port_b)));
   has("OK streaming");
   has("5 commits saved in DIR/diverged");
   is(&a, "both", "as-b-says");
   ck_assert_int_eq(status_number(a.resp_port, "diverged_files"), 1);
-  done(tool(cli_diverged, fmt("diverged list 127.0.0.1:%d", a.resp_port)));
+  done(tool(fmt("diverged list 127.0.0.1:%d", a.resp_port)));
   has("1-2.blocks commits=5 first_lsn=2 last_lsn=6");
-  done(tool(cli_diverged, fmt("diverged list %s", a.data)));
+  done(tool(fmt("diverged list %s", a.data)));
   has("1-2.blocks commits=5 first_lsn=2 last_lsn=6");
 
   char file[600];
   snprintf(file, sizeof file, "%s/diverged/1-2.blocks", a.data);
-  done(tool(cli_diverged, fmt("diverged show %s", file)));
+  done(tool(fmt("diverged show %s", file)));
   has("2 put \"lost\" \"gone\"");
   has("6 delete \"common\"");
-  done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d --dry-run", file, b.resp_port)));
+  done(tool(fmt("diverged replay %s --to 127.0.0.1:%d --dry-run", file, b.resp_port)));
   has("put \"lost\" 9 bytes: not on the primary, would be written");
   has("put \"both\" 9 bytes: the primary has a value of 9 bytes, would be replaced");
   has("put \"same\" 5 bytes: the primary already has this value");
   has("delete \"common\": the primary has a value of 1 bytes, would be deleted");
   has("3 keys would be written, 1 already the same, 0 skipped");
   is(&b, "both", "as-b-says");
-  ck_assert_int_ne(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)), EXIT_OK);
+  ck_assert_int_ne(tool(fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)), EXIT_OK);
   has("the primary rejected a command: READONLY");
   has("0 keys written, 1 already the same, 0 skipped");
-  done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d --only-missing", file, b.resp_port)));
+  done(tool(fmt("diverged replay %s --to 127.0.0.1:%d --only-missing", file, b.resp_port)));
   has("1 keys written, 1 already the same, 2 skipped");
   is(&b, "lost", "only-at-a");
   is(&b, "both", "as-b-says");
   is(&b, "common", "1");
-  done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, b.resp_port)));
+  done(tool(fmt("diverged replay %s --to 127.0.0.1:%d", file, b.resp_port)));
   has("2 keys written, 2 already the same, 0 skipped");
   is(&b, "both", "as-a-says");
   resp_once(b.resp_port, reply, sizeof reply, "EXISTS common");
   ck_assert_str_eq(reply, ":0");
   await_number(&a, "applied_lsn", status_number(b.resp_port, "commit_lsn"));
-  ck_assert_int_eq(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)),
+  ck_assert_int_eq(tool(fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)),
                    EXIT_OK); /* nothing to write */
-  ck_assert_int_eq(tool(cli_rejoin, fmt("rejoin 127.0.0.1:%d", b.resp_port)), EXIT_RUNTIME);
+  ck_assert_int_eq(tool(fmt("rejoin 127.0.0.1:%d", b.resp_port)), EXIT_RUNTIME);
   has("this node is not following a primary");
 
   ck_assert_int_eq(unlink(file), 0);
@@ -221,7 +221,7 @@ static void save_commits(const void *payload, size_t n, uint32_t commits, char f
 START_TEST(what_format_2_has_is_written_again_as_users_know_it) {
   char file[600], reply[200];
   save_commits(newer, sizeof newer - 1, 2, file);
-  done(tool(cli_diverged, fmt("diverged show %s", file)));
+  done(tool(fmt("diverged show %s", file)));
   has("2 delete-range \"o\" \"p\"");
   has("2 put \"new\" \"value\"");
   a.exe = "dabbawal-primary";
@@ -229,7 +229,7 @@ START_TEST(what_format_2_has_is_written_again_as_users_know_it) {
   daemon_start(&a);
   set(&a, "old", "1");
   set(&a, "other", "stays");
-  done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
+  done(tool(fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
   has("3 keys written");
   is(&a, "new", "value");
   is(&a, "kept", "y");
@@ -279,7 +279,7 @@ START_TEST(writes_whose_tokens_the_new_history_has_are_left_out) {
   ck_assert_int_eq(dw_outcome(e, NULL, &t[1], NULL), DW_NOT_FOUND);
   ck_assert_int_eq(dw_close(e), DW_OK);
   daemon_start(&a);
-  done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
+  done(tool(fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
   has(fmt("LSN 1: skipped, the primary already has this write at LSN %d", (int)lsn));
   has("LSN 2: skipped, the primary has recorded this write as abandoned");
   has("LSN 4: skipped, the write's idempotency token is too old");
@@ -335,7 +335,7 @@ START_TEST(deadlines_and_databases_are_kept_and_expiry_deletes_nothing_newer) {
   save_node(e, data, file);
   ck_assert_int_eq(dw_close(e), DW_OK);
   for (int i = 0; i < 2; i++) {
-    done(i ? tool(cli_wal, fmt("wal dump %s", data)) : tool(cli_diverged, fmt("diverged show %s", file)));
+    done(i ? tool(fmt("wal dump %s", data)) : tool(fmt("diverged show %s", file)));
     has("put \"renewed\" \"v\" until 2100-01-01T00:00:00.000Z\n");
     has("put (db 15) \"renewed\" \"15\"\n");
     has("delete-range (db 15) \"\\000\" (all keys)\n");
@@ -347,14 +347,14 @@ START_TEST(deadlines_and_databases_are_kept_and_expiry_deletes_nothing_newer) {
   daemon_start(&a);
   const int fd = talk_connect((uint16_t)a.resp_port);
   talk(fd, "MSET renewed v over newer\r\nSELECT 15\r\nSET stays 1\r\n", "+OK\r\n+OK\r\n+OK\r\n");
-  done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
+  done(tool(fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
   has("(db 15) all keys were deleted");
   has("skipped, the key has expired");
   has("2 keys written, 1 already the same, 1 skipped");
   talk(fd, "MGET early stays renewed\r\n", "*3\r\n$-1\r\n$1\r\n1\r\n$2\r\n15\r\n");
   close(fd);
   is(&a, "over", "newer");
-  done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
+  done(tool(fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
   has("until 2100-01-01T00:00:00.000Z 1 bytes: the primary already has this value");
 }
 END_TEST
@@ -382,7 +382,7 @@ START_TEST(a_reservation_counts_once_whichever_history_confirmed_it) {
   resp_once(a.resp_port, reply, sizeof reply, "DW.RESERVE %s stock 1 600000", uuid(&t[0]));
   resp_once(a.resp_port, reply, sizeof reply, "DW.CONFIRM %s", uuid(&t[0]));
   resp_once(a.resp_port, reply, sizeof reply, "DW.OUTCOME %s", uuid(&t[1]));
-  done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
+  done(tool(fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
   is(&a, "stock", "105"); /* 10 were added; 1 was confirmed in both, 2 were given up, 4 were confirmed in the file */
 }
 END_TEST
@@ -409,7 +409,7 @@ START_TEST(counters_get_what_was_added_and_reservations_count_if_they_were_confi
   save_node(e, data, file);
   ck_assert_int_eq(dw_close(e), DW_OK);
 
-  done(tool(cli_diverged, fmt("diverged show %s", file)));
+  done(tool(fmt("diverged show %s", file)));
   has("put \"n\" \"38\" (-3)");
   a.exe = "dabbawal-primary";
   snprintf(a.data, sizeof a.data, "%s/a", dir);
@@ -418,11 +418,11 @@ START_TEST(counters_get_what_was_added_and_reservations_count_if_they_were_confi
   set(&a, "word", "none");
   set(&a, "set", "70");
   set(&a, "stock", "50");
-  done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d --dry-run", file, a.resp_port)));
+  done(tool(fmt("diverged replay %s --to 127.0.0.1:%d --dry-run", file, a.resp_port)));
   has("add 38 to \"n\": 100 would become 138");
   has("add 1 to \"word\": skipped, the current value is not an integer");
   is(&a, "n", "100");
-  done(tool(cli_diverged, fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
+  done(tool(fmt("diverged replay %s --to 127.0.0.1:%d", file, a.resp_port)));
   is(&a, "n", "138");
   is(&a, "word", "none");
   is(&a, "set", "6");
@@ -431,20 +431,20 @@ START_TEST(counters_get_what_was_added_and_reservations_count_if_they_were_confi
   resp_once(a.resp_port, reply, sizeof reply, "DW.UPGRADE FINISH");
   resp_once(a.resp_port, reply, sizeof reply, "DECRBY n 8");
   ck_assert_str_eq(reply, ":130");
-  done(tool(cli_wal, fmt("wal dump %s", a.data)));
+  done(tool(fmt("wal dump %s", a.data)));
   has("put \"n\" \"130\" (-8)");
 }
 END_TEST
 
 START_TEST(wrong_uses_say_what_is_wrong) {
-  ck_assert_int_eq(tool(cli_diverged, "diverged list"), EXIT_CONFIG);
-  ck_assert_int_eq(tool(cli_diverged, "diverged look x"), EXIT_CONFIG);
+  ck_assert_int_eq(tool("diverged list"), EXIT_CONFIG);
+  ck_assert_int_eq(tool("diverged look x"), EXIT_CONFIG);
   has("list, show or replay");
-  ck_assert_int_eq(tool(cli_diverged, "diverged replay x"), EXIT_CONFIG);
+  ck_assert_int_eq(tool("diverged replay x"), EXIT_CONFIG);
   has("--to HOST:PORT is needed");
-  ck_assert_int_eq(tool(cli_diverged, "diverged list x --values"), EXIT_CONFIG);
-  ck_assert_int_ne(tool(cli_diverged, fmt("diverged show %s/nothing", dir)), EXIT_OK);
-  ck_assert_int_eq(tool(cli_rejoin, "rejoin 127.0.0.1:1 --timeout soon"), EXIT_CONFIG);
+  ck_assert_int_eq(tool("diverged list x --values"), EXIT_CONFIG);
+  ck_assert_int_ne(tool(fmt("diverged show %s/nothing", dir)), EXIT_OK);
+  ck_assert_int_eq(tool("rejoin 127.0.0.1:1 --timeout soon"), EXIT_CONFIG);
 }
 END_TEST
 

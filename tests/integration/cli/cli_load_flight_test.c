@@ -8,7 +8,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "replication/cli/cli.h"
+#include "replication/cli/commands.h"
 #include "tests/support/check_main.h"
 
 #define RECORDS 24u
@@ -46,7 +46,7 @@ static int start(pid_t *pid) {
   ck_assert_int_ge(*pid, 0);
   if (!*pid) {
     char *argv[] = {(char[]){"load"}, address, path, (char[]){"--format"}, (char[]){"tsv"}, NULL};
-    exit(cli_load(5, argv));
+    exit(cli_run("load", 5, argv));
   }
   const int client = accept(fd, NULL, NULL);
   ck_assert_int_ge(client, 0);

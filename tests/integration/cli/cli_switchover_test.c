@@ -8,7 +8,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "replication/cli/cli.h"
+#include "replication/cli/commands.h"
 #include "replication/server/config/config.h"
 #include "tests/support/check_main.h"
 
@@ -124,7 +124,7 @@ START_TEST(a_switchover_that_fails_leaves_no_cluster_without_a_primary) {
     begin(&to, cases[i].to);
     snprintf(a, sizeof a, "%d", from.port);
     snprintf(b, sizeof b, "%d", to.port);
-    ck_assert_msg(cli_switchover(3, argv) == cases[i].code, "case %zu", i);
+    ck_assert_msg(cli_run("switchover", 3, argv) == cases[i].code, "case %zu", i);
     end(&from);
     end(&to);
   }
@@ -140,7 +140,7 @@ static int timed_switchover(int from, int to, const char *timeout, char *said, s
   FILE *f = tmpfile();
   int old = dup(STDERR_FILENO);
   ck_assert(f && old >= 0 && dup2(fileno(f), STDERR_FILENO) >= 0);
-  int code = cli_switchover(5, argv);
+  int code = cli_run("switchover", 5, argv);
   dup2(old, STDERR_FILENO);
   close(old);
   rewind(f);

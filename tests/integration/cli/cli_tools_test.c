@@ -8,12 +8,31 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "replication/cli/cli.h"
+#include "replication/cli/commands.h"
 #include "tests/integration/cli/programs_fixture.h"
 #include "tests/support/check_main.h"
 #include "tests/support/ports.h"
 #include "wal/base/env.h"
 #include "wal/format.h"
+
+#define COMMAND(function, name)                                                                                        \
+  static int function(int argc, char **argv) {                                                                         \
+    return cli_run(name, argc, argv);                                                                                  \
+  }
+COMMAND(cli_audit, "audit")
+COMMAND(cli_checksum, "checksum")
+COMMAND(cli_export, "export")
+COMMAND(cli_follow, "follow")
+COMMAND(cli_forget, "forget")
+COMMAND(cli_load, "load")
+COMMAND(cli_new_identity, "new-identity")
+COMMAND(cli_pause, "pause")
+COMMAND(cli_promote, "promote")
+COMMAND(cli_resume, "resume")
+COMMAND(cli_status, "status")
+COMMAND(cli_switchover, "switchover")
+COMMAND(cli_upgrade, "upgrade")
+COMMAND(cli_wal, "wal")
 
 static const char index_text[] = "Package: a\nVersion: 1\nArchitecture: all\n\n"
                                  "Package: b\nVersion: 2\nArchitecture: amd64\nDescription: two\n lines\n";

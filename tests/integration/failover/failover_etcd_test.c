@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "dabbawal.h"
-#include "replication/cli/cli.h"
+#include "replication/cli/commands.h"
 #include "replication/server/config/config.h"
 #include "replication/failover/coordinator.h"
 #include "tests/support/await.h"
@@ -312,7 +312,7 @@ END_TEST
 static int release_name(void) {
   char url[80], command[] = "release", name[] = "--cluster-name=shop";
   snprintf(url, sizeof url, "--coordinator=etcd://127.0.0.1:%d", etcd.client_port);
-  return cli_release(3, (char *[]){command, url, name, NULL});
+  return cli_run("release", 3, (char *[]){command, url, name, NULL});
 }
 
 START_TEST(a_name_is_one_cluster_s_until_it_is_released) {

@@ -11,7 +11,7 @@
 #include "engine/core/engine.h"
 #include "engine/lifecycle/identity.h"
 #include "engine/membership/membership.h"
-#include "replication/cli/cli.h"
+#include "replication/cli/commands.h"
 #include "replication/node/membership/removal.h"
 #include "tests/support/await.h"
 #include "tests/support/certs.h"
@@ -114,7 +114,7 @@ static void use_tls(void) {
 }
 
 static void give_new_identity(struct cluster_node *n) {
-  ck_assert_int_eq(cli_new_identity(2, (char *[]){(char[]){"new-identity"}, n->dir, NULL}), 0);
+  ck_assert_int_eq(cli_run("new-identity", 2, (char *[]){(char[]){"new-identity"}, n->dir, NULL}), 0);
   n->opt.node_id = 0;
 }
 

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/cli/connect_options.h"
 #include "replication/cli/help.h"
 #include "tests/support/check_main.h"
 #include "tests/support/doc.h"
@@ -34,15 +35,14 @@ START_TEST(the_page_has_every_command_as_the_tool_has_it) {
   FILE *f = open_memstream(&should, &n);
   ck_assert(f && first);
   fwrite(text, 1, (size_t)(first - text), f);
-  for (const struct cli_group *g = cli_groups; g->title; g++) {
-    fprintf(f, "\n## %s\n", g->title);
-    for (const struct cli_command *c = g->commands; c->name; c++) {
-      fprintf(f, "\n### %s\n\n", cli_command_title(c).text);
-      help_usage(f, c, "    ", "    ");
-      fputc('\n', f);
-      write_text(f, c->text);
-      write_flags(f, "option", c->flags);
-    }
+  const struct cli_command *c;
+  for (size_t i = 0; (c = cli_command_at(i)); i++) {
+    if (cli_group_title(c)) fprintf(f, "\n## %s\n", cli_group_title(c));
+    fprintf(f, "\n### %s\n\n", cli_command_title(c).text);
+    help_usage(f, c, "    ", "    ");
+    fputc('\n', f);
+    write_text(f, c->text);
+    write_flags(f, "option", c->flags);
   }
   fputs("\n## TLS and login\n\n", f);
   write_text(f, cli_access_text);
@@ -61,7 +61,11 @@ START_TEST(rows_of_one_name_stand_together_and_run_alike) {
   for (size_t i = 0; (c = cli_command_at(i)); i++) {
     const struct cli_command *first = cli_command_find(c->name, NULL);
     if (c != first) ck_assert_str_eq(cli_command_at(i - 1)->name, c->name);
-    ck_assert_msg(c->run == first->run && (c->traits & CLI_ACTS) == (first->traits & CLI_ACTS), "%s", c->name);
+    ck_assert_msg((c->traits & CLI_ACTS) == (first->traits & CLI_ACTS), "%s", c->name);
+    ck_assert_msg(c == first || !c->family, "%s", c->name);
+    ck_assert_msg(c->least <= c->most && c->most <= CLI_WORDS_MAX, "%s", c->name);
+    if (first->family && first->family->shares_options)
+      ck_assert_msg(c->least && c->least == first->least && c->most == first->most, "%s", c->name);
     ck_assert_msg(c == cli_command_find(c->name, c->sub), "%s is there twice", cli_command_title(c).text);
   }
 }

@@ -1,0 +1,71 @@
+/* See request.h. */
+#include "replication/cli/request.h"
+
+#include "replication/cli/connect_options.h"
+#include "replication/cli/feed/feed_nodes.h"
+#include "replication/server/config/config.h"
+#include "replication/server/resp/client/call.h"
+#include "wal/base/status.h"
+
+const char *cli_address(struct cli_call *c, const char *node) {
+  if (!(c->address = cli_node(node))) cli_wrong(c->name, "%s", dw_last_error());
+  return c->address;
+}
+
+int cli_result(const struct cli_call *c, int rc) {
+  if (rc == DW_UNSUPPORTED && c->family->feature)
+    return cli_fail(c->name, EXIT_RUNTIME, "the node runs a release without %s; upgrade it", c->family->feature);
+  return rc ? cli_fail(c->name, EXIT_RUNTIME, "%s", dw_last_error()) : EXIT_OK;
+}
+
+int cli_ask(struct cli_call *c, const char *node, unsigned timeout_ms, const char *request, struct buf *reply) {
+  struct buf ignored = {0};
+  char kind;
+  if (!cli_address(c, node)) return EXIT_CONFIG;
+  const int code = cli_result(c, resp_call(c->address, timeout_ms, request, &kind, reply ? reply : &ignored));
+  buf_free(&ignored);
+  return code;
+}
+
+int cli_show(struct cli_call *c, unsigned timeout_ms, const char *request,
+             int (*print)(const struct cli_call *, const cJSON *)) {
+  struct buf reply = {0};
+  int code = cli_ask(c, c->word[0], timeout_ms, request, &reply);
+  cJSON *value = code ? NULL : cJSON_ParseWithLength((const char *)reply.data, reply.len);
+  if (code == EXIT_OK) code = cli_flush(c, print(c, value));
+  cJSON_Delete(value);
+  buf_free(&reply);
+  return code;
+}
+
+int cli_send(const struct cli_call *c, const char *const *words) {
+  struct feed_nodes nodes;
+  if (feed_nodes_init(&nodes, c->word[0])) return cli_fail(c->name, EXIT_CONFIG, "%s", dw_last_error());
+  const int code = cli_result(c, feed_nodes_write(&nodes, 0, words));
+  feed_nodes_free(&nodes);
+  return code;
+}
+
+int cli_change(const struct cli_call *c, const char *const *words) {
+  const int code = cli_send(c, words);
+  if (code == EXIT_OK) puts("OK");
+  return code;
+}
+
+int cli_forward(struct cli_call *c) {
+  const char *const *request = c->command->data;
+  return cli_change(c, WORDS(request[0], request[1], c->word[1], c->word[2], c->word[3]));
+}
+
+int cli_print_json(const struct cli_call *c, const cJSON *value) {
+  char *text = cJSON_PrintUnformatted(value);
+  if (!text) return cli_fail(c->name, EXIT_RUNTIME, "out of memory");
+  puts(text);
+  cJSON_free(text);
+  return EXIT_OK;
+}
+
+int cli_flush(const struct cli_call *c, int code) {
+  if (code != EXIT_OK || (fflush(stdout) == 0 && !ferror(stdout))) return code;
+  return cli_fail(c->name, EXIT_RUNTIME, "cannot write to standard output");
+}

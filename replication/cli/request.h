@@ -1,0 +1,33 @@
+/* Sends one request to a node and prints the result. Functions that return an exit code have printed their errors. */
+#ifndef DW_CLI_REQUEST_H
+#define DW_CLI_REQUEST_H
+
+#include <cjson/cJSON.h>
+
+#include "replication/cli/cli.h"
+#include "wal/base/bytes.h"
+
+#define WORDS(...) ((const char *const[]){__VA_ARGS__, NULL})
+
+/* Like cli_node, but prints the error, and the call owns the result. Use it at most once in a call. */
+const char *cli_address(struct cli_call *, const char *node);
+/* Returns the exit code for the result of a request. */
+int cli_result(const struct cli_call *, int rc);
+
+/* Sends a request, whose words are separated by spaces, to this node. The caller frees `reply`, which may be NULL. */
+int cli_ask(struct cli_call *, const char *node, unsigned timeout_ms, const char *request, struct buf *reply);
+/* Sends a request to the node in the first argument, and passes the reply to `print`, or NULL if it is not JSON. */
+int cli_show(struct cli_call *, unsigned timeout_ms, const char *request,
+             int (*print)(const struct cli_call *, const cJSON *));
+
+/* These send a request to the primary of the cluster that the first argument names. `words` ends with NULL. */
+int cli_send(const struct cli_call *, const char *const *words);
+int cli_change(const struct cli_call *, const char *const *words); /* also prints "OK" */
+/* A `run` that calls cli_change with the two WORDS in the row's `data`, followed by up to three other arguments. */
+int cli_forward(struct cli_call *);
+
+int cli_print_json(const struct cli_call *, const cJSON *);
+/* Returns `code`, or a failure if `code` is a success but the output could not be written. */
+int cli_flush(const struct cli_call *, int code);
+
+#endif
