@@ -114,7 +114,7 @@ else()
   list(FILTER REPLICATION_SOURCES EXCLUDE REGEX "^replication/failover/(etcd|etcd_json|json_library|keys)\\.c")
 endif()
 set(PROGRAM_SOURCES ${REPLICATION_SOURCES})
-list(FILTER PROGRAM_SOURCES INCLUDE REGEX "^replication/((server|cli|manual|router)/|failover/(status|password_prompt)\\.c)")
+list(FILTER PROGRAM_SOURCES INCLUDE REGEX "^replication/((server|cli|manual|router)/|failover/(status|password_prompt)\\.c|util/json\\.c)")
 list(REMOVE_ITEM REPLICATION_SOURCES ${PROGRAM_SOURCES})
 list(FILTER PROGRAM_SOURCES EXCLUDE REGEX "^replication/(manual/|server/main_|server/resp/lua/|(cli|router)/main\\.)") # added further down
 

@@ -61,7 +61,7 @@ pure=(
   replication/server/resp/{memory_budget,acl_check}.c
   replication/server/resp/protocol/{codec,glob,discard}.c
   replication/server/resp/pubsub/channels.c
-  replication/server/status/{status_fields,findings,findings_node}.c
+  replication/server/status/{status_fields,field_table,findings/*}.c
   replication/server/users/{user_record,acl_rules,login_throttle}.c
   replication/stream/*.c
   replication/tls/{cert_binding,cert_name}.c

@@ -5,7 +5,7 @@
 #include <cjson/cJSON.h>
 
 #include "replication/server/resp/client/dial.h"
-#include "replication/server/status/findings.h"
+#include "replication/server/status/findings/findings.h"
 
 /* Fetches the status, blocking until it arrives. Stores it in `json` as one NUL-terminated line without control
  * characters; the caller frees the buffer. A NULL access means the default (dial.h). timeout_ms applies to each step

@@ -1,6 +1,5 @@
 /* The router's HTTP server: /status, /metrics, /healthz and /readyz. It runs on its own thread, and shows the copy of
  * the state that the loop makes at each tick. */
-#include <cjson/cJSON.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -8,62 +7,51 @@
 #include "replication/server/http/http_accept.h"
 #include "replication/server/metrics/exposition.h"
 
-#define FIELD(name) #name, offsetof(struct router_view, name)
-static const struct {
-  const char *name;
-  size_t offset;
-  bool counter;
-  const char *help;
-} numbers[] = {
-    {FIELD(clients), false, "Open client connections."},
-    {FIELD(memory_bytes), false, "Memory that the buffers of all clients use."},
-    {FIELD(reads), true, "Read commands received."},
-    {FIELD(weakened_reads), true, "Reads that a policy has weakened because the primary was overloaded."},
-    {FIELD(writes), true, "Write commands and writing transactions received."},
-    {FIELD(retries), true, "Attempts that ended without a final reply."},
-    {FIELD(timeouts), true, "Requests that failed because --timeout had passed."},
-    {FIELD(in_doubt), true, "Requests that were answered with INDOUBT."},
-    {FIELD(primary_changes), true, "Changes of the primary or of its epoch."},
-    {FIELD(memory_closes), true, "Connections closed because of a memory limit."},
-};
-#define NUMBERS (sizeof numbers / sizeof *numbers)
-
-static uint64_t number_of(const struct router_view *v, size_t i) {
-  return *(const uint64_t *)((const char *)v + numbers[i].offset);
-}
-
-static void add_number(cJSON *object, const char *name, uint64_t value) {
-  char text[24]; /* an epoch does not fit into a double */
-  snprintf(text, sizeof text, "%llu", (unsigned long long)value);
-  cJSON_AddRawToObject(object, name, text);
-}
+static const struct field_spec router_fields[] = {
+    {FIELD(struct router_view, clients), METRIC_GAUGE, "router_clients", "Open client connections."},
+    {FIELD(struct router_view, memory_bytes), METRIC_GAUGE, "router_memory_bytes",
+     "Memory that the buffers of all clients use."},
+    {FIELD(struct router_view, reads), METRIC_COUNTER, "router_reads_total", "Read commands received."},
+    {FIELD(struct router_view, weakened_reads), METRIC_COUNTER, "router_weakened_reads_total",
+     "Reads that a policy has weakened because the primary was overloaded."},
+    {FIELD(struct router_view, writes), METRIC_COUNTER, "router_writes_total",
+     "Write commands and writing transactions received."},
+    {FIELD(struct router_view, retries), METRIC_COUNTER, "router_retries_total",
+     "Attempts that ended without a final reply."},
+    {FIELD(struct router_view, timeouts), METRIC_COUNTER, "router_timeouts_total",
+     "Requests that failed because --timeout had passed."},
+    {FIELD(struct router_view, in_doubt), METRIC_COUNTER, "router_in_doubt_total",
+     "Requests that were answered with INDOUBT."},
+    {FIELD(struct router_view, primary_changes), METRIC_COUNTER, "router_primary_changes_total",
+     "Changes of the primary or of its epoch."},
+    {FIELD(struct router_view, memory_closes), METRIC_COUNTER, "router_memory_closes_total",
+     "Connections closed because of a memory limit."},
+    {0}};
 
 static char *status_page(const struct router *r, const struct router_view *v) {
   static const char *const breakers[] = {"closed", "open", "recovering"};
   cJSON *root = cJSON_CreateObject();
-  cJSON_AddItemToObject(root, "primary",
-                        primary_is_up(v) ? cJSON_CreateString(v->nodes[v->primary].address) : cJSON_CreateNull());
-  add_number(root, "epoch", v->mark.epoch);
-  add_number(root, "acknowledged_lsn", v->mark.lsn);
-  cJSON_AddBoolToObject(root, "primary_overloaded", primary_is_overloaded(v));
-  cJSON_AddBoolToObject(root, "tokens", r->opt.tokens);
-  for (size_t i = 0; i < NUMBERS; i++) add_number(root, numbers[i].name, number_of(v, i));
+  json_text(root, "primary", primary_is_up(v) ? v->nodes[v->primary].address : NULL);
+  json_u64(root, "epoch", v->mark.epoch);
+  json_u64(root, "acknowledged_lsn", v->mark.lsn);
+  json_bool(root, "primary_overloaded", primary_is_overloaded(v));
+  json_bool(root, "tokens", r->opt.tokens);
+  json_fields(root, router_fields, v);
   cJSON *nodes = cJSON_AddArrayToObject(root, "nodes");
   for (size_t i = 0; nodes && i < v->node_count; i++) {
     const struct node_facts *n = &v->nodes[i];
     if (!n->address[0]) continue;
-    cJSON *node = cJSON_CreateObject();
-    cJSON_AddItemToArray(nodes, node);
-    cJSON_AddStringToObject(node, "address", n->address);
-    cJSON_AddStringToObject(node, "region", n->region);
-    cJSON_AddStringToObject(node, "role", !n->up ? "down" : n->is_primary ? "primary" : "follower");
-    cJSON_AddStringToObject(node, "breaker", breakers[breaker_state(&v->candidates[i], v->now_ms)]);
-    add_number(node, "epoch", n->epoch);
-    add_number(node, "applied_lsn", n->applied_lsn);
-    add_number(node, "lag_ms", v->candidates[i].lag_ms);
-    add_number(node, "latency_us", v->candidates[i].latency_us);
-    add_number(node, "reads", n->reads);
-    add_number(node, "failures", n->failures);
+    cJSON *node = json_append_object(nodes);
+    json_text(node, "address", n->address);
+    json_text(node, "region", n->region);
+    json_text(node, "role", !n->up ? "down" : n->is_primary ? "primary" : "follower");
+    json_text(node, "breaker", breakers[breaker_state(&v->candidates[i], v->now_ms)]);
+    json_u64(node, "epoch", n->epoch);
+    json_u64(node, "applied_lsn", n->applied_lsn);
+    json_u64(node, "lag_ms", v->candidates[i].lag_ms);
+    json_u64(node, "latency_us", v->candidates[i].latency_us);
+    json_u64(node, "reads", n->reads);
+    json_u64(node, "failures", n->failures);
   }
   char *text = cJSON_Print(root);
   cJSON_Delete(root);
@@ -71,15 +59,19 @@ static char *status_page(const struct router *r, const struct router_view *v) {
 }
 
 static void node_metrics(struct exposition *x, const struct router_view *v) {
-  static const char *const families[][3] = {
-      {"router_node_up", "gauge", "1 if the node answers the router's probes."},
-      {"router_node_breaker_open", "gauge", "1 if the node's circuit breaker is open."},
-      {"router_node_latency_seconds", "gauge", "The moving average of the node's response time."},
-      {"router_node_lag_seconds", "gauge", "How long the node has been behind a position of the primary."},
-      {"router_node_reads_total", "counter", "Reads that the node has served."},
-      {"router_node_failures_total", "counter", "Connections to the node that failed or timed out."}};
+  static const struct {
+    const char *name;
+    enum metric_kind kind;
+    const char *help;
+  } families[] = {
+      {"router_node_up", METRIC_GAUGE, "1 if the node answers the router's probes."},
+      {"router_node_breaker_open", METRIC_GAUGE, "1 if the node's circuit breaker is open."},
+      {"router_node_latency_seconds", METRIC_GAUGE, "The moving average of the node's response time."},
+      {"router_node_lag_seconds", METRIC_GAUGE, "How long the node has been behind a position of the primary."},
+      {"router_node_reads_total", METRIC_COUNTER, "Reads that the node has served."},
+      {"router_node_failures_total", METRIC_COUNTER, "Connections to the node that failed or timed out."}};
   for (size_t f = 0; f < sizeof families / sizeof *families; f++) {
-    expose_family(x, families[f][0], families[f][1], families[f][2]);
+    expose_family(x, families[f].name, families[f].kind, families[f].help);
     for (size_t i = 0; i < v->node_count; i++) {
       const struct node_facts *n = &v->nodes[i];
       const struct candidate *c = &v->candidates[i];
@@ -89,10 +81,9 @@ static void node_metrics(struct exposition *x, const struct router_view *v) {
                                (double)c->lag_ms / 1e3,
                                (double)n->reads,
                                (double)n->failures};
-      char address[256];
-      expose_label(address, sizeof address, n->address);
-      if (address[0])
-        expose_print(x, "dabbawal_%s{%s,address=\"%s\"} %.15g\n", families[f][0], x->base, address, values[f]);
+      if (n->address[0])
+        expose_print(x, "dabbawal_%s{%s,address=\"%s\"} %.15g\n", x->family, x->base, expose_label(n->address).text,
+                     values[f]);
     }
   }
 }
@@ -100,15 +91,10 @@ static void node_metrics(struct exposition *x, const struct router_view *v) {
 static char *metrics_page(const struct router *r, const struct router_view *v) {
   struct buf out = {0};
   struct exposition x = {.out = &out};
-  char text[80];
-  expose_label(text, sizeof text, r->opt.region);
-  snprintf(x.base, sizeof x.base, "region=\"%s\"", text);
+  snprintf(x.base, sizeof x.base, "region=\"%s\"", expose_label(r->opt.region).text);
   expose_gauge(&x, "router_has_primary", primary_is_up(v), "1 if the router can reach a primary.");
   expose_gauge(&x, "router_primary_overloaded", primary_is_overloaded(v), "1 while policies may weaken reads.");
-  for (size_t i = 0; i < NUMBERS; i++) {
-    snprintf(text, sizeof text, "router_%s%s", numbers[i].name, numbers[i].counter ? "_total" : "");
-    (numbers[i].counter ? expose_counter : expose_gauge)(&x, text, number_of(v, i), numbers[i].help);
-  }
+  expose_fields(&x, router_fields, v);
   node_metrics(&x, v);
   if (x.no_memory || buf_append(&out, "", 1)) buf_free(&out);
   return (char *)out.data;

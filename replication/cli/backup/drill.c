@@ -10,7 +10,7 @@
 #include "replication/cli/interrupt.h"
 #include "replication/server/audit/audit_file.h"
 #include "replication/server/config/config.h"
-#include "replication/server/status/data_checksum.h"
+#include "replication/server/digest/data_checksum.h"
 #include "wal/base/rfc3339.h"
 
 #define COMMAND "archive drill"

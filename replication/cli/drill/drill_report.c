@@ -3,6 +3,7 @@
 
 #include "replication/cli/drill/drill_probes.h"
 #include "replication/server/status/status_fields.h"
+#include "replication/util/json.h"
 #include "wal/base/rfc3339.h"
 
 typedef unsigned long long ull;
@@ -114,14 +115,6 @@ void drill_print_text(FILE *out, const struct drill_run *run) {
 
 /* ---- JSON ---------------------------------------------------------------------------------------- */
 
-static bool add_text(cJSON *o, const char *name, const char *text) {
-  return text ? cJSON_AddStringToObject(o, name, text) : cJSON_AddNullToObject(o, name);
-}
-
-static bool add_number(cJSON *o, const char *name, bool known, uint64_t value) {
-  return known ? cJSON_AddNumberToObject(o, name, (double)value) : cJSON_AddNullToObject(o, name);
-}
-
 static bool add_lines(cJSON *o, const char *name, const struct drill_lines *lines) {
   cJSON *list = cJSON_AddArrayToObject(o, name);
   for (size_t i = 0; list && i < lines->count; i++)
@@ -138,30 +131,27 @@ static bool add_targets(cJSON *o, const struct drill_cluster *c) {
 
 static bool fill_json(cJSON *o, const struct drill_run *run) {
   const struct drill_figures *f = &run->figures;
-  return add_text(o, "drill", run->region ? "region" : "failover") && add_text(o, "region", run->region) &&
-         add_text(o, "method", run->switchover ? "switchover" : "isolation") && add_text(o, "id", run->id) &&
-         add_text(o, "started", rfc3339_format(run->began_wall_ms * 1000000).text) &&
-         add_text(o, "result", drill_result_name(run->result)) &&
-         add_text(o, "primary", run->cluster.count ? run->cluster.node[0].name : NULL) &&
-         add_text(o, "primary_during_fault", run->served_by ? run->served_by->name : NULL) &&
-         add_targets(o, &run->cluster) && add_number(o, "rto_ms", run->rto_known, f->rto_ms) &&
-         add_number(o, "max_rto_ms", true, run->max_rto_ms) && add_number(o, "rpo_ms", run->rpo_known, f->rpo_ms) &&
-         add_number(o, "max_rpo_ms", true, run->max_rpo_ms) &&
-         add_number(o, "probes_acknowledged", true, f->acknowledged) &&
-         add_number(o, "probes_lost", run->rpo_known, f->lost) &&
-         (run->disturbed ? cJSON_AddBoolToObject(o, "restored", run->restored)
-                         : cJSON_AddNullToObject(o, "restored")) &&
-         add_number(o, "restore_pause_ms", run->restored, f->restore_pause_ms) &&
+  return json_text(o, "drill", run->region ? "region" : "failover") && json_text(o, "region", run->region) &&
+         json_text(o, "method", run->switchover ? "switchover" : "isolation") && json_text(o, "id", run->id) &&
+         json_text(o, "started", rfc3339_format(run->began_wall_ms * 1000000).text) &&
+         json_text(o, "result", drill_result_name(run->result)) &&
+         json_text(o, "primary", run->cluster.count ? run->cluster.node[0].name : NULL) &&
+         json_text(o, "primary_during_fault", run->served_by ? run->served_by->name : NULL) &&
+         add_targets(o, &run->cluster) && json_u64_if(o, "rto_ms", run->rto_known, f->rto_ms) &&
+         json_u64(o, "max_rto_ms", run->max_rto_ms) && json_u64_if(o, "rpo_ms", run->rpo_known, f->rpo_ms) &&
+         json_u64(o, "max_rpo_ms", run->max_rpo_ms) && json_u64(o, "probes_acknowledged", f->acknowledged) &&
+         json_u64_if(o, "probes_lost", run->rpo_known, f->lost) &&
+         json_bool_if(o, "restored", run->disturbed, run->restored) &&
+         json_u64_if(o, "restore_pause_ms", run->restored, f->restore_pause_ms) &&
          add_lines(o, "reasons", &run->reasons) && add_lines(o, "notes", &run->notes) &&
          add_lines(o, "steps", &run->steps) && add_lines(o, "events", &run->events);
 }
 
 bool drill_print_json(FILE *out, const struct drill_run *run) {
   cJSON *o = cJSON_CreateObject();
-  char *json = o && fill_json(o, run) ? cJSON_PrintUnformatted(o) : NULL;
+  char *json = json_finish(o, fill_json(o, run));
   const bool made = json != NULL;
   if (made) fprintf(out, "%s\n", json);
   cJSON_free(json);
-  cJSON_Delete(o);
   return made;
 }

@@ -3,8 +3,8 @@
 #ifndef DW_CLI_EXPORT_DIFF_SOURCE_H
 #define DW_CLI_EXPORT_DIFF_SOURCE_H
 
+#include "replication/server/digest/range_digest.h"
 #include "replication/server/resp/client/call.h"
-#include "replication/server/status/range_digest.h"
 #include "wal/base/hash.h"
 
 /* Zero-initialize the struct, and do not move it. */

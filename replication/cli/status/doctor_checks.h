@@ -11,7 +11,7 @@
 #ifndef DW_CLI_STATUS_DOCTOR_CHECKS_H
 #define DW_CLI_STATUS_DOCTOR_CHECKS_H
 
-#include "replication/server/status/findings.h"
+#include "replication/server/status/findings/findings.h"
 #include "replication/server/status/status_fields.h"
 
 #define DOCTOR_NODES_MAX 128u

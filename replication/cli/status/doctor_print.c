@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "replication/cli/status/doctor_internal.h"
+#include "replication/util/json.h"
 #include "replication/util/text.h"
 
 #define JSON_VERSION 1
@@ -103,12 +104,6 @@ void doctor_print_answer(FILE *f, const struct style *s, const struct stop_quest
 
 /* ---- JSON: the add_ functions return false if out of memory ---- */
 
-static bool add_text(cJSON *o, const char *name, const char *text) {
-  char clean[SENTENCES_BYTES];
-  text_clean(clean, sizeof clean, text);
-  return cJSON_AddStringToObject(o, name, clean) != NULL;
-}
-
 static bool add_whole(cJSON *o, const char *name, double number) {
   char text[32];
   snprintf(text, sizeof text, "%.0f", number);
@@ -116,7 +111,7 @@ static bool add_whole(cJSON *o, const char *name, double number) {
 }
 
 static bool add_stop(cJSON *o, const struct stop_answer *a) {
-  return o && add_text(o, "answer", safeties[a->safety].field) && add_text(o, "why", a->why) &&
+  return json_text(o, "answer", safeties[a->safety].field) && json_text(o, "why", a->why) &&
          commands_json(o, &a->commands);
 }
 
@@ -124,11 +119,11 @@ static bool add_nodes(cJSON *all, const struct diagnosis *d) {
   cJSON *list = cJSON_AddArrayToObject(all, "nodes");
   if (!list) return false;
   EACH_NODE(n, d) {
-    cJSON *o = cJSON_CreateObject();
-    if (!cJSON_AddItemToArray(list, o) || !add_text(o, "node_id", n->id) || !add_text(o, "name", n->name) ||
-        !add_text(o, "address", n->address) || !cJSON_AddBoolToObject(o, "answers", n->status != NULL) ||
-        !add_text(o, "error", !n->status && n->asked ? n->asked->error : "") || !add_text(o, "role", role_of(n)) ||
-        !add_text(o, "version", field_text(n->status, "version")) ||
+    cJSON *o = json_append_object(list);
+    if (!json_text(o, "node_id", n->id) || !json_text(o, "name", n->name) || !json_text(o, "address", n->address) ||
+        !json_bool(o, "answers", n->status != NULL) ||
+        !json_text(o, "error", !n->status && n->asked ? n->asked->error : "") || !json_text(o, "role", role_of(n)) ||
+        !json_text(o, "version", field_text(n->status, "version")) ||
         !add_stop(cJSON_AddObjectToObject(o, "restart"), &n->restart) ||
         !add_stop(cJSON_AddObjectToObject(o, "remove"), &n->remove))
       return false;
@@ -139,32 +134,32 @@ static bool add_nodes(cJSON *all, const struct diagnosis *d) {
 static bool add_doubts(cJSON *all, const struct diagnosis *d) {
   cJSON *list = cJSON_AddArrayToObject(all, "in_doubt");
   for (size_t i = 0; list && i < d->doubts; i++) {
-    cJSON *o = cJSON_CreateObject();
-    if (!cJSON_AddItemToArray(list, o) || !add_text(o, "node_id", d->doubt[i].node->id) ||
-        !add_whole(o, "first_lsn", d->doubt[i].first_lsn) || !add_whole(o, "last_lsn", d->doubt[i].last_lsn))
+    cJSON *o = json_append_object(list);
+    if (!json_text(o, "node_id", d->doubt[i].node->id) || !add_whole(o, "first_lsn", d->doubt[i].first_lsn) ||
+        !add_whole(o, "last_lsn", d->doubt[i].last_lsn))
       return false;
   }
   return list != NULL;
 }
 
 static bool add_filling(cJSON *all, const struct diagnosis *d) {
-  if (!d->fills_first.node) return cJSON_AddNullToObject(all, "fills_first") != NULL;
+  if (!d->fills_first.node) return json_null(all, "fills_first");
   cJSON *o = cJSON_AddObjectToObject(all, "fills_first");
-  return o && add_text(o, "node_id", d->fills_first.node->id) && add_text(o, "what", d->fills_first.what) &&
+  return json_text(o, "node_id", d->fills_first.node->id) && json_text(o, "what", d->fills_first.what) &&
          add_whole(o, "in_ms", d->fills_first.in_ms);
 }
 
 static bool add_topics(cJSON *all, const struct diagnosis *d) {
   cJSON *o = cJSON_AddObjectToObject(all, "topics");
   for (size_t i = 0; o && i < TOPICS; i++)
-    if (!add_text(o, topics[i].field, d->topic[i])) return false;
+    if (!json_text(o, topics[i].field, d->topic[i])) return false;
   return o != NULL;
 }
 
 static bool add_question(cJSON *all, const struct stop_question *q) {
-  if (!q) return cJSON_AddNullToObject(all, "question") != NULL;
+  if (!q) return json_null(all, "question");
   cJSON *o = cJSON_AddObjectToObject(all, "question");
-  return o && add_text(o, "action", q->removing ? "remove" : "restart") && add_text(o, "node", q->node) &&
+  return json_text(o, "action", q->removing ? "remove" : "restart") && json_text(o, "node", q->node) &&
          add_stop(o, &q->answer);
 }
 
@@ -172,7 +167,5 @@ char *doctor_json(const struct diagnosis *d, const struct stop_question *q) {
   cJSON *o = cJSON_CreateObject();
   const bool whole = o && add_whole(o, "version", JSON_VERSION) && findings_json(o, d->findings, &d->verdict) &&
                      add_nodes(o, d) && add_doubts(o, d) && add_filling(o, d) && add_topics(o, d) && add_question(o, q);
-  char *text = whole ? cJSON_PrintUnformatted(o) : NULL;
-  cJSON_Delete(o);
-  return text;
+  return json_finish(o, whole);
 }

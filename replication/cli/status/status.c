@@ -13,7 +13,7 @@
 #include "replication/cli/status_query.h"
 #include "replication/server/config/config.h"
 #include "replication/server/daemon.h"
-#include "replication/server/status/data_checksum.h"
+#include "replication/server/digest/data_checksum.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"

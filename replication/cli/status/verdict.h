@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include "replication/server/status/findings.h"
+#include "replication/server/status/findings/findings.h"
 
 #define COLOUR_OFF "\033[0m"
 #define COLOUR_BOLD "\033[1m"

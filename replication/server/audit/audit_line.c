@@ -1,11 +1,11 @@
 /* See audit_line.h. */
 #include "replication/server/audit/audit_line.h"
 
-#include <cjson/cJSON.h>
 #include <openssl/evp.h>
 #include <stdio.h>
 #include <time.h>
 
+#include "replication/util/json.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 
@@ -71,18 +71,6 @@ void audit_entry_of(struct audit_entry *e, const struct audit_event *v, uint64_t
   e->decision.duration_ms = d->duration_ns / 1000000;
 }
 
-static bool add_id(cJSON *o, const char *name, uint64_t v) {
-  char text[24];
-  snprintf(text, sizeof text, "%llu", (ull)v);
-  return v ? cJSON_AddStringToObject(o, name, text) != NULL : cJSON_AddNullToObject(o, name) != NULL;
-}
-
-static bool add_u64(cJSON *o, const char *name, uint64_t v) {
-  char text[24];
-  snprintf(text, sizeof text, "%llu", (ull)v);
-  return cJSON_AddRawToObject(o, name, text) != NULL;
-}
-
 static bool add_text(cJSON *o, const char *name, const char *text) {
   return !text[0] || cJSON_AddStringToObject(o, name, text);
 }
@@ -98,22 +86,22 @@ static bool add_time(cJSON *o, const char *name, uint64_t wall_ms) {
 }
 
 static bool add_decision(cJSON *o, const struct audit_entry *e) {
-  return cJSON_AddStringToObject(o, "why", e->why) && add_id(o, "from", e->decision.from_node) &&
-         add_id(o, "to", e->decision.to_node) && add_id(o, "from_epoch", e->decision.from_epoch) &&
-         add_id(o, "to_epoch", e->decision.to_epoch) && add_u64(o, "from_lsn", e->decision.from_lsn) &&
-         add_u64(o, "to_lsn", e->decision.to_lsn) && add_u64(o, "duration_ms", e->decision.duration_ms);
+  return cJSON_AddStringToObject(o, "why", e->why) && json_id_or_null(o, "from", e->decision.from_node) &&
+         json_id_or_null(o, "to", e->decision.to_node) && json_id_or_null(o, "from_epoch", e->decision.from_epoch) &&
+         json_id_or_null(o, "to_epoch", e->decision.to_epoch) && json_u64(o, "from_lsn", e->decision.from_lsn) &&
+         json_u64(o, "to_lsn", e->decision.to_lsn) && json_u64(o, "duration_ms", e->decision.duration_ms);
 }
 
 static bool add_who(cJSON *o, const struct audit_entry *e) {
   return add_text(o, "via", e->via) && add_text(o, "address", e->address) && add_text(o, "user", e->user) &&
          add_text(o, "certificate", e->certificate) && add_text(o, "what", e->what) && add_text(o, "why", e->why) &&
-         (!e->count || (add_u64(o, "count", e->count) && add_time(o, "since", e->since_ms)));
+         (!e->count || (json_u64(o, "count", e->count) && add_time(o, "since", e->since_ms)));
 }
 
 static bool add_head(cJSON *o, const struct audit_head *h) {
   char after[AUDIT_SHA_HEX];
   audit_hex(h->after, AUDIT_SHA_BYTES, after);
-  return add_u64(o, "file", h->file) && add_u64(o, "kept_from", h->kept_from) && add_text(o, "after", after);
+  return json_u64(o, "file", h->file) && json_u64(o, "kept_from", h->kept_from) && add_text(o, "after", after);
 }
 
 int audit_line_make(struct audit_chain *c, uint64_t node_id, const struct audit_entry *e, char line[AUDIT_LINE_BYTES],
@@ -122,8 +110,8 @@ int audit_line_make(struct audit_chain *c, uint64_t node_id, const struct audit_
   uint8_t sha[AUDIT_SHA_BYTES];
   hash128_hex(&c->hash, hex);
   cJSON *o = cJSON_CreateObject();
-  const bool whole = o && add_u64(o, "seq", c->seq + 1) && add_time(o, "time", e->wall_ms) &&
-                     add_id(o, "node", node_id) && cJSON_AddStringToObject(o, "event", e->event) &&
+  const bool whole = o && json_u64(o, "seq", c->seq + 1) && add_time(o, "time", e->wall_ms) &&
+                     json_id_or_null(o, "node", node_id) && cJSON_AddStringToObject(o, "event", e->event) &&
                      (e->decided ? add_decision(o, e) : add_who(o, e)) &&
                      (c->seq || c->head.file == 1 || add_head(o, &c->head)) && add_text(o, "prev", hex) &&
                      cJSON_PrintPreallocated(o, line, (int)(AUDIT_LINE_BYTES - SHA_TAIL - HASH_TAIL - 1), false);

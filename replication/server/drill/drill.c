@@ -1,7 +1,6 @@
 /* See drill.h. */
 #include "replication/server/drill/drill.h"
 
-#include <cjson/cJSON.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,6 +8,7 @@
 #include "dabbawal_members.h"
 #include "replication/failover/run.h"
 #include "replication/node/node.h"
+#include "replication/util/json.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
@@ -188,21 +188,16 @@ void drill_report(struct drill *d, struct drill_report *r) {
 }
 
 static bool add_report(cJSON *status, const struct drill_report *r) {
-  if (r->state == DRILL_IDLE) return cJSON_AddNullToObject(status, "drill") != NULL;
+  if (r->state == DRILL_IDLE) return json_null(status, "drill");
   cJSON *o = cJSON_AddObjectToObject(status, "drill");
-  return o && cJSON_AddStringToObject(o, "id", r->id) &&
-         cJSON_AddStringToObject(o, "state", drill_state_name(r->state)) &&
-         cJSON_AddNumberToObject(o, "deadline_in_ms", (double)r->deadline_in_ms) &&
-         cJSON_AddBoolToObject(o, "takes_role_back", r->wants_role) && cJSON_AddStringToObject(o, "error", r->error);
+  return json_text(o, "id", r->id) && json_text(o, "state", drill_state_name(r->state)) &&
+         json_u64(o, "deadline_in_ms", r->deadline_in_ms) && json_bool(o, "takes_role_back", r->wants_role) &&
+         json_text(o, "error", r->error);
 }
 
 char *drill_json_join(char *status, const struct drill_report *r, size_t *n) {
   cJSON *o = cJSON_CreateObject();
-  char *more = o && add_report(o, r) ? cJSON_PrintUnformatted(o) : NULL;
-  cJSON_Delete(o);
-  char *all = text_json_join(status, more, n);
-  cJSON_free(more);
-  return all;
+  return json_join(status, o, add_report(o, r), n);
 }
 
 /* ---- lifecycle ----------------------------------------------------------------------------------- */

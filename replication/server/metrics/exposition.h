@@ -7,35 +7,48 @@
 #define DW_METRICS_EXPOSITION_H
 
 #include "replication/server/metrics/metrics.h"
+#include "replication/server/status/field_table.h"
 
 struct exposition {
   struct buf *out;
   const struct node_view *v;
-  char base[256]; /* labels of every sample: node="..",region=".." */
+  char base[320];     /* labels of every sample: node="..",region=".." */
+  const char *family; /* the name and kind in the last call of expose_family */
+  enum metric_kind kind;
   bool no_memory; /* set if some output could not be appended */
 };
 
 /* Appends formatted text, which must be shorter than 1 KiB. */
 void expose_print(struct exposition *, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-void expose_label(char *dst, size_t cap, const char *src); /* cleans a label value and escapes \ and " */
-void expose_ms(char *dst, size_t cap, uint64_t ms);        /* formats as seconds; UINT64_MAX becomes +Inf */
+struct label {
+  char text[256];
+};
+struct label expose_label(const char *value); /* cleans a label value and escapes \ and " */
 
-/* Writes the HELP and TYPE lines. Call it once, before the samples of that name. */
-void expose_family(struct exposition *, const char *name, const char *type, const char *help);
+/* Writes the HELP and TYPE lines. The name must stay valid while the family's samples are written. */
+void expose_family(struct exposition *, const char *name, enum metric_kind, const char *help);
+/* Writes a sample of that family. `labels` formats its additional labels, each preceded by a comma. */
+void expose_sample(struct exposition *, uint64_t value, const char *labels, ...) __attribute__((format(printf, 3, 4)));
+#define FOLLOWER_LABEL ",follower=\"%llu\""
+#define FOLLOWER_LABELS FOLLOWER_LABEL ",follower_region=\"%s\""
+void follower_sample(struct exposition *, const void *follower, uint64_t value); /* of a dw_follower_status */
+
 /* Each of these writes a family that has one sample. */
 void expose_gauge(struct exposition *, const char *name, uint64_t value, const char *help);
 void expose_counter(struct exposition *, const char *name, uint64_t value, const char *help);
-void expose_seconds(struct exposition *, const char *name, uint64_t ms, const char *help); /* a gauge; see expose_ms */
+void expose_seconds(struct exposition *, const char *name, uint64_t ms, const char *help); /* METRIC_SECONDS */
+/* Writes the metrics of a field table for one struct. */
+void expose_fields(struct exposition *, const struct field_spec *table, const void *owner);
+/* Writes them for an array of structs, unless it is empty. `sample` passes the item's labels to expose_sample. */
+void expose_each(struct exposition *, const struct field_spec *table, const void *items, size_t count, size_t size,
+                 void (*sample)(struct exposition *, const void *item, uint64_t value));
 
 /* Parts of metrics_render. */
-void latency_metrics(struct exposition *);       /* metrics_latency.c */
-void forecast_metrics(struct exposition *);      /* metrics_forecast.c */
-void last_failover_metrics(struct exposition *); /* metrics_last_failover.c */
-void process_metrics(struct exposition *);       /* metrics_process.c */
-void region_metrics(struct exposition *);        /* metrics_regions.c */
-void consumer_metrics(struct exposition *);      /* metrics_consumers.c */
-void policy_metrics(struct exposition *);        /* metrics_policies.c */
-void link_metrics(struct exposition *);          /* metrics_links.c */
-void max_lag_metrics(struct exposition *);       /* metrics_regions.c */
+void latency_metrics(struct exposition *);  /* metrics_latency.c */
+void forecast_metrics(struct exposition *); /* metrics_forecast.c */
+void process_metrics(struct exposition *);  /* metrics_process.c */
+void region_metrics(struct exposition *);   /* metrics_regions.c */
+void feature_metrics(struct exposition *);  /* metrics_features.c */
+void max_lag_metrics(struct exposition *);  /* metrics_regions.c */
 
 #endif

@@ -8,6 +8,7 @@
 #include "replication/server/metrics/exposition.h"
 #include "replication/server/status/memory_parts.h"
 #include "replication/server/status/membership_json.h"
+#include "replication/server/status/node_fields.h"
 #include "replication/server/status/status_json.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
@@ -15,7 +16,7 @@
 static void tls_metrics(struct exposition *x, const dw_status *s) {
   expose_gauge(x, "tls_required", s->tls == DW_TLS_REQUIRED, "1 if connections without TLS are refused.");
   if (s->tls == DW_TLS_DEFAULT) return;
-  expose_family(x, "tls_certificate_left_seconds", "gauge",
+  expose_family(x, "tls_certificate_left_seconds", METRIC_GAUGE,
                 "Time until this node's TLS certificate expires, rounded to whole days. Negative if it has expired.");
   expose_print(x, "dabbawal_tls_certificate_left_seconds{%s} %lld\n", x->base, (long long)s->tls_days_left * 86400);
   expose_gauge(x, "tls_plain_links", s->tls_plain_links,
@@ -32,10 +33,14 @@ static void problem_metrics(struct exposition *x) {
                "1 if this node is the primary to which clients should send writes.");
   expose_gauge(x, "takes_writes", health_takes_writes(&x->v->status, &h),
                "1 if this node can currently accept and acknowledge writes in its default commit mode.");
-  expose_family(x, "problem", "gauge",
+  expose_family(x, "problem", METRIC_GAUGE,
                 "1 while the node has the problem named in the label. See dabbawal status for details.");
   for (unsigned i = 0; i < HEALTH_PROBLEMS; i++)
-    expose_print(x, "dabbawal_problem{%s,problem=\"%s\"} %u\n", x->base, health_name(i), h.problems >> i & 1);
+    expose_sample(x, h.problems >> i & 1, ",problem=\"%s\"", health_name(i));
+}
+
+static bool is_connected(dw_peer_state state) {
+  return state == DW_PEER_BOOTSTRAPPING || state == DW_PEER_CATCHING_UP || state == DW_PEER_STREAMING;
 }
 
 static void node_metrics(struct exposition *x) {
@@ -44,14 +49,13 @@ static void node_metrics(struct exposition *x) {
   struct hash128 cluster;
   memcpy(cluster.b, s->cluster_id, 16);
   hash128_hex(&cluster, hex);
-  expose_family(x, "build_info", "gauge", "Always 1. The label gives the dabbawal version.");
-  expose_print(x, "dabbawal_build_info{%s,version=\"%s\"} 1\n", x->base, dw_version());
-  expose_family(x, "node_info", "gauge", "Always 1. The labels give this node's role and cluster id.");
-  expose_print(x, "dabbawal_node_info{%s,role=\"%s\",cluster=\"%s\"} 1\n", x->base, status_role(s->role), hex);
-  expose_family(x, "commit_mode_info", "gauge",
+  expose_family(x, "build_info", METRIC_GAUGE, "Always 1. The label gives the dabbawal version.");
+  expose_sample(x, 1, ",version=\"%s\"", dw_version());
+  expose_family(x, "node_info", METRIC_GAUGE, "Always 1. The labels give this node's role and cluster id.");
+  expose_sample(x, 1, ",role=\"%s\",cluster=\"%s\"", status_role(s->role), hex);
+  expose_family(x, "commit_mode_info", METRIC_GAUGE,
                 "Always 1. The labels give this node's default commit mode and acknowledgement level.");
-  expose_print(x, "dabbawal_commit_mode_info{%s,mode=\"%s\",ack=\"%s\"} 1\n", x->base, status_mode(s->mode),
-               status_ack(s->ack));
+  expose_sample(x, 1, ",mode=\"%s\",ack=\"%s\"", status_mode(s->mode), status_ack(s->ack));
   expose_gauge(x, "required_acks", s->mode == DW_ASYNC ? 0 : s->acks,
                "Number of followers that must acknowledge a commit by default. 0 in async mode.");
   expose_gauge(x, "epoch", s->epoch,
@@ -64,12 +68,10 @@ static void node_metrics(struct exposition *x) {
   expose_gauge(x, "fenced", s->fenced != 0,
                "1 if this node was the primary but has learned of a newer epoch, so it no longer acknowledges writes.");
   problem_metrics(x);
-  char client[2 * DW_ADDRESS_BYTES + 4];
-  expose_label(client, sizeof client, s->primary_client);
-  expose_family(x, "primary_info", "gauge",
+  expose_family(x, "primary_info", METRIC_GAUGE,
                 "Always 1. The labels give the node id and client address of the primary, as known to this node.");
-  expose_print(x, "dabbawal_primary_info{%s,primary=\"%llu\",client=\"%s\"} 1\n", x->base,
-               (unsigned long long)s->primary_node, client);
+  expose_sample(x, 1, ",primary=\"%llu\",client=\"%s\"", (unsigned long long)s->primary_node,
+                expose_label(s->primary_client).text);
   expose_gauge(x, "members", s->member_count,
                "Number of cluster nodes that this node knows to be connected, including itself.");
   expose_gauge(x, "security_warning", x->v->epochs.warnings.security[0] != 0,
@@ -85,50 +87,17 @@ static void node_metrics(struct exposition *x) {
     expose_gauge(
         x, "failover_ready", x->v->epochs.readiness.state == READINESS_READY,
         "1 if another node could be promoted if the primary failed now. If 0, dabbawal status shows the reason.");
-  expose_gauge(x, "written_lsn", s->written_lsn, "Last log sequence number (LSN) written to this node's log.");
-  expose_gauge(x, "durable_lsn", s->durable_lsn, "Last LSN in this node's log that has been synced to disk.");
-  expose_gauge(x, "commit_lsn", s->commit_lsn, "Last committed LSN that this node knows of.");
-  expose_gauge(x, "applied_lsn", s->applied_lsn, "Last LSN that is visible to reads on this node.");
-  expose_gauge(
-      x, "persisted_lsn", s->persisted_lsn,
-      "Last LSN that has been flushed to the store's table files. Crash recovery replays the log from this point.");
-  expose_gauge(x, "oldest_lsn", s->oldest_lsn, "First LSN that the log still holds; 0 if it is empty.");
-  expose_seconds(x, "staleness_seconds", s->staleness_ms,
-                 "Upper bound on how far this node's data is behind the primary. +Inf if unknown.");
-  expose_gauge(x, "format", s->format, "On-disk format version of this node's log and store.");
-  expose_gauge(x, "format_reads", s->format_reads, "Newest on-disk format version that this node can read.");
-  expose_gauge(x, "degraded", s->degraded != 0,
-               "1 while semi-sync mode has fallen back to async, so writes do not wait for followers.");
-  expose_counter(x, "degraded_commits_total", s->degraded_commits,
-                 "Commits in semi-sync mode that succeeded without the required follower acknowledgements.");
-  expose_counter(x, "degradations_total", s->degraded_count, "Number of times that semi-sync mode fell back to async.");
+  expose_fields(x, lsn_fields, s);
+  expose_fields(x, format_fields, s);
+  expose_fields(x, degraded_fields, s);
   expose_gauge(x, "failed", s->failed != 0, "1 if the log or the store stopped after an error.");
-  expose_counter(
-      x, "bootstraps_total", s->bootstraps,
-      "Full copies of the database (checkpoints) that this node has sent to followers or installed as a follower.");
-  expose_gauge(x, "catch_up_limit_bytes_per_second", s->catch_up_bytes_per_s,
-               "The limit on what this node sends for catch-up and checkpoints (--catch-up-rate). 0 if there is none.");
-  expose_counter(x, "catch_up_sent_bytes_total", s->catch_up_sent_bytes,
-                 "Bytes of log and checkpoints that this node has sent under the limit on catch-up.");
-  expose_gauge(x, "catch_up_limited_followers", s->catch_up_limited,
-               "Number of followers that the limit on catch-up is slowing down.");
-  expose_gauge(x, "bootstrap_received_bytes", s->bootstrap_bytes,
-               "Bytes downloaded for the last full copy of the database (checkpoint) that this follower installed.");
-  expose_gauge(x, "bootstrap_reused_bytes", s->bootstrap_reused_bytes,
-               "Bytes of the last full copy of the database (checkpoint) that were reused from local files instead of "
-               "downloaded.");
+  expose_fields(x, catch_up_fields, s);
+  expose_fields(x, bootstrap_fields, s);
   expose_gauge(x, "directory_is_copy", s->copy_of[0] != 0,
                "1 if the data directory was copied from another directory and still has the original's node identity.");
-  expose_gauge(x, "diverged_files", s->diverged_files,
-               "Number of files holding commits that were removed from this node's log because the new primary did not "
-               "have them.");
-  expose_gauge(
-      x, "diverged_commits", s->diverged_commits,
-      "Number of commits that were moved from this node's log to files because the new primary did not have them.");
+  expose_fields(x, diverged_fields, s);
   if (s->role == DW_FOLLOWER)
-    expose_gauge(x, "primary_connected",
-                 s->primary_state == DW_PEER_BOOTSTRAPPING || s->primary_state == DW_PEER_CATCHING_UP ||
-                     s->primary_state == DW_PEER_STREAMING,
+    expose_gauge(x, "primary_connected", is_connected(s->primary_state),
                  "1 while this follower is connected to its primary.");
 }
 
@@ -137,49 +106,24 @@ static void storage_metrics(struct exposition *x) {
   expose_gauge(x, "encryption_enabled", encryption->log_key != 0, "1 if new log blocks are encrypted.");
   expose_gauge(x, "encryption_complete", encryption->state == ENCRYPTION_COMPLETE,
                "1 if the log has no unencrypted user data, and all store files use the current data key.");
-  expose_gauge(x, "store_plain_bytes", encryption->store_plain_bytes,
-               "Bytes of store files that an encrypted node has yet to encrypt.");
-  expose_gauge(x, "store_old_key_bytes", encryption->store_old_key_bytes,
-               "Bytes of store files that still use an earlier data key.");
+  expose_fields(x, encryption_fields, encryption);
   const dw_status *s = &x->v->status;
-  expose_counter(x, "commits_total", s->commits, "Commits since the node started.");
-  expose_counter(x, "log_raw_bytes_total", s->raw_bytes, "Bytes of commits appended to the log, before compression.");
-  expose_counter(x, "log_stored_bytes_total", s->stored_bytes,
-                 "Bytes of commits appended to the log, after compression, as stored and sent to followers.");
-  expose_counter(x, "log_syncs_total", s->syncs, "Syncs of the log to disk.");
-  expose_gauge(x, "log_size_bytes", s->log_bytes, "Total size of the write-ahead log files in use.");
+  expose_fields(x, log_fields, s);
   expose_gauge(x, "scrub_pass_bytes", s->scrub_total_bytes,
                "Total bytes of log to check in the current or last background corruption check (scrub).");
   expose_gauge(x, "scrub_pass_read_bytes", s->scrub_done_bytes,
                "Bytes of log read so far by the current or last background corruption check (scrub).");
   expose_counter(x, "scrub_passes_total", s->scrub_passes,
                  "Completed background corruption checks (scrubs) of the log.");
-  char result[2 * sizeof s->scrub_result];
-  expose_label(result, sizeof result, s->scrub_result);
-  expose_family(x, "scrub_result_info", "gauge",
+  expose_family(x, "scrub_result_info", METRIC_GAUGE,
                 "Always 1. The label gives the result of the last corruption check (scrub) or repair of the log.");
-  expose_print(x, "dabbawal_scrub_result_info{%s,result=\"%s\"} 1\n", x->base, result);
-  expose_counter(x, "log_damage_found_total", s->damage_found, "Damaged log segments found.");
-  expose_counter(x, "log_damage_repaired_total", s->damage_repaired, "Damaged log segments repaired from peers.");
-  expose_gauge(x, "log_damaged_segments", s->damage_now, "Log segments known to be damaged and not repaired.");
-  expose_counter(x, "log_repaired_blocks_total", s->repaired_blocks,
-                 "Damaged log blocks that were replaced with intact copies from other nodes.");
+  expose_sample(x, 1, ",result=\"%s\"", expose_label(s->scrub_result).text);
+  expose_fields(x, damage_fields, s);
   expose_gauge(x, "store_keys", s->approximate_keys, "Estimated number of keys.");
-  expose_counter(x, "record_cache_hits_total", s->record_cache_hits,
-                 "Key reads served from the record cache, which holds recently read keys and values.");
-  expose_counter(x, "record_cache_misses_total", s->record_cache_misses,
-                 "Key reads that missed the record cache and were looked up in the store's table files.");
-  expose_gauge(x, "record_cache_bytes", s->record_cache_bytes,
-               "Memory used by the record cache, which holds recently read keys and values.");
-  expose_counter(x, "expired_keys_total", s->expired_keys, "Keys deleted because their TTL expired.");
-  expose_counter(x, "evicted_keys_total", s->evicted_keys, "Keys evicted to stay within --max-bytes.");
-  expose_gauge(x, "measured_bytes", s->measured_bytes,
-               "Total size of the keys and values that count towards --max-bytes, as last measured.");
+  expose_fields(x, record_cache_fields, s);
+  expose_fields(x, expiry_fields, s);
   tls_metrics(x, s);
-  expose_gauge(x, "tokens", s->tokens, "Number of idempotency tokens stored to detect retried writes.");
-  expose_seconds(
-      x, "token_reach_seconds", s->token_reach_ms,
-      "Maximum age of an idempotency token for which the node can still tell whether its write was already applied.");
+  expose_fields(x, token_fields, s);
   expose_gauge(x, "store_write_stalled", s->write_stalled != 0,
                "1 while the store is stalling writes so that flushes and compactions can catch up.");
 }
@@ -195,7 +139,7 @@ static void store_metrics(struct exposition *x) {
                "Rate to which bulk writers are limited while the store is behind, or 0 if they are not limited.");
   expose_counter(x, "write_pacing_delays_total", m->pacing_delays,
                  "Writes after which a bulk writer had to wait, because the store was behind.");
-  expose_family(x, "write_saturation_ratio", "gauge",
+  expose_family(x, "write_saturation_ratio", METRIC_GAUGE,
                 "Recent write latency divided by --overload-target. Writes are refused at about 1. 0 if admission "
                 "control is off.");
   expose_print(x, "dabbawal_write_saturation_ratio{%s} %.3f\n", x->base, m->saturation);
@@ -221,15 +165,11 @@ static void memory_metrics(struct exposition *x) {
   memory_parts_get(s, parts);
   expose_gauge(x, "memory_limit_bytes", s->memory_limit_bytes,
                "Memory limit of the process (--memory), or 0 if there is none.");
-  expose_family(x, "memory_part_bytes", "gauge",
+  expose_family(x, "memory_part_bytes", METRIC_GAUGE,
                 "Memory in use, by part: cache, write_buffer, log_cache or write_queue.");
-  for (size_t i = 0; i < MEMORY_PARTS; i++)
-    expose_print(x, "dabbawal_memory_part_bytes{%s,part=\"%s\"} %llu\n", x->base, parts[i].name,
-                 (unsigned long long)parts[i].used);
-  expose_family(x, "memory_part_limit_bytes", "gauge", "Size to which each part may grow.");
-  for (size_t i = 0; i < MEMORY_PARTS; i++)
-    expose_print(x, "dabbawal_memory_part_limit_bytes{%s,part=\"%s\"} %llu\n", x->base, parts[i].name,
-                 (unsigned long long)parts[i].limit);
+  for (size_t i = 0; i < MEMORY_PARTS; i++) expose_sample(x, parts[i].used, ",part=\"%s\"", parts[i].name);
+  expose_family(x, "memory_part_limit_bytes", METRIC_GAUGE, "Size to which each part may grow.");
+  for (size_t i = 0; i < MEMORY_PARTS; i++) expose_sample(x, parts[i].limit, ",part=\"%s\"", parts[i].name);
 }
 
 static void archive_metrics(struct exposition *x) {
@@ -237,115 +177,43 @@ static void archive_metrics(struct exposition *x) {
   if (s->archive_state == DW_ARCHIVE_NONE) return;
   expose_gauge(x, "archive_active", s->archive_state == DW_ARCHIVE_ACTIVE,
                "1 if this node is the one that currently copies the log to the archive.");
-  expose_gauge(x, "archived_lsn", s->archived_lsn, "Last LSN that this node knows to be archived.");
-  expose_seconds(x, "archive_age_seconds", s->archive_age_ms,
-                 "Age of the newest archived commit; +Inf if there is none.");
-  expose_seconds(x, "archive_waiting_seconds", s->archive_lag_ms,
-                 "How long the oldest commit that is not archived yet has been waiting.");
-  expose_gauge(
-      x, "archive_headroom_bytes", s->archive_headroom_bytes,
-      "Bytes that can still be written before log that is not archived yet is deleted, leaving a gap in the archive.");
-  expose_seconds(x, "archive_headroom_seconds", s->archive_headroom_ms,
-                 "Estimated time, at the recent write rate, until log that is not archived yet is deleted if archiving "
-                 "makes no progress.");
-  expose_gauge(x, "archive_gaps", s->archive_gaps,
-               "Number of ranges of commits that are missing from the last two days of the archive.");
+  expose_fields(x, archive_fields, s);
 }
 
-typedef uint64_t (*follower_fn)(const dw_follower_status *);
-static uint64_t f_received(const dw_follower_status *f) {
-  return f->received_lsn;
-}
-static uint64_t f_durable(const dw_follower_status *f) {
-  return f->durable_lsn;
-}
-static uint64_t f_applied(const dw_follower_status *f) {
-  return f->applied_lsn;
-}
-static uint64_t f_lag_lsns(const dw_follower_status *f) {
-  return f->lag_lsns;
-}
-static uint64_t f_lag_bytes(const dw_follower_status *f) {
-  return f->lag_bytes;
-}
-static uint64_t f_lag_ms(const dw_follower_status *f) {
-  return f->lag_ms;
-}
-static uint64_t f_staleness(const dw_follower_status *f) {
-  return f->staleness_ms;
-}
-static uint64_t f_sent(const dw_follower_status *f) {
-  return f->sent_bytes;
-}
-static uint64_t f_connected(const dw_follower_status *f) {
-  return f->state == DW_PEER_BOOTSTRAPPING || f->state == DW_PEER_CATCHING_UP || f->state == DW_PEER_STREAMING;
+void follower_sample(struct exposition *x, const void *follower, uint64_t value) {
+  const dw_follower_status *f = follower;
+  expose_sample(x, value, FOLLOWER_LABELS, (unsigned long long)f->node_id, expose_label(f->region).text);
 }
 
 static void follower_metrics(struct exposition *x) {
-  static const struct {
-    const char *name, *type;
-    follower_fn value;
-    bool ms;
-    const char *help;
-  } families[] = {
-      {"follower_received_lsn", "gauge", f_received, false, "Last LSN that the follower has received."},
-      {"follower_durable_lsn", "gauge", f_durable, false, "Last LSN that the follower has synced to disk."},
-      {"follower_applied_lsn", "gauge", f_applied, false, "Last LSN that is visible to reads on the follower."},
-      {"follower_lag_lsns", "gauge", f_lag_lsns, false,
-       "Number of commits (LSNs) in this node's log that the follower has not applied."},
-      {"follower_lag_bytes", "gauge", f_lag_bytes, false, "Log bytes not yet sent to the follower."},
-      {"follower_lag_seconds", "gauge", f_lag_ms, true, "Age of the oldest commit that the follower has not applied."},
-      {"follower_staleness_seconds", "gauge", f_staleness, true,
-       "Upper bound on how far the follower's data is behind the primary, as the follower last reported. +Inf if "
-       "unknown."},
-      {"follower_connected", "gauge", f_connected, false, "1 while the follower is connected."},
-      {"follower_sent_bytes_total", "counter", f_sent, false, "Bytes sent to the follower on its current connection."},
-  };
   const dw_status *s = &x->v->status;
-  if (s->follower_count) {
-    expose_family(x, "follower_counts", "gauge",
-                  "1 if the follower's acknowledgements count towards --acks. 0 if the follower was not found at any "
-                  "--peers address.");
-    for (uint32_t k = 0; k < s->follower_count && k < DW_STATUS_MAX_FOLLOWERS; k++)
-      expose_print(x, "dabbawal_follower_counts{%s,follower=\"%llu\"} %d\n", x->base,
-                   (unsigned long long)s->followers[k].node_id,
-                   !uncounted_has(&x->v->uncounted, s->followers[k].node_id));
-  }
-  for (size_t i = 0; s->follower_count && i < sizeof families / sizeof *families; i++) {
-    expose_family(x, families[i].name, families[i].type, families[i].help);
-    for (uint32_t k = 0; k < s->follower_count && k < DW_STATUS_MAX_FOLLOWERS; k++) {
-      const dw_follower_status *f = &s->followers[k];
-      char region[2 * DW_REGION_BYTES + 4], value[32];
-      expose_label(region, sizeof region, f->region);
-      uint64_t v = families[i].value(f);
-      if (families[i].ms)
-        expose_ms(value, sizeof value, v);
-      else
-        snprintf(value, sizeof value, "%llu", (unsigned long long)v);
-      expose_print(x, "dabbawal_%s{%s,follower=\"%llu\",follower_region=\"%s\"} %s\n", families[i].name, x->base,
-                   (unsigned long long)f->node_id, region, value);
-    }
-  }
+  const dw_follower_status *end = s->followers + s->follower_count;
+  if (!s->follower_count) return;
+  expose_family(x, "follower_counts", METRIC_GAUGE,
+                "1 if the follower's acknowledgements count towards --acks. 0 if the follower was not found at any "
+                "--peers address.");
+  for (const dw_follower_status *f = s->followers; f < end; f++)
+    expose_sample(x, !uncounted_has(&x->v->uncounted, f->node_id), FOLLOWER_LABEL, (unsigned long long)f->node_id);
+  expose_each(x, follower_fields, s->followers, s->follower_count, sizeof *s->followers, follower_sample);
+  expose_family(x, "follower_connected", METRIC_GAUGE, "1 while the follower is connected.");
+  for (const dw_follower_status *f = s->followers; f < end; f++) follower_sample(x, f, is_connected(f->state));
+  expose_family(x, "follower_sent_bytes_total", METRIC_COUNTER,
+                "Bytes sent to the follower on its current connection.");
+  for (const dw_follower_status *f = s->followers; f < end; f++) follower_sample(x, f, f->sent_bytes);
 }
 
 static void delay_metrics(struct exposition *x) {
   const dw_status *s = &x->v->status;
   if (s->follower_count)
-    expose_family(x, "follower_delayed", "gauge",
+    expose_family(x, "follower_delayed", METRIC_GAUGE,
                   "1 if the follower applies commits with an intentional delay (--apply-delay).");
   for (uint32_t k = 0; k < s->follower_count && k < DW_STATUS_MAX_FOLLOWERS; k++)
-    expose_print(x, "dabbawal_follower_delayed{%s,follower=\"%llu\"} %d\n", x->base,
-                 (unsigned long long)s->followers[k].node_id, delay_status_has(s, s->followers[k].node_id));
+    expose_sample(x, delay_status_has(s, s->followers[k].node_id), FOLLOWER_LABEL,
+                  (unsigned long long)s->followers[k].node_id);
   expose_seconds(x, "apply_delay_seconds", s->apply_delay_ms,
                  "Configured delay before this follower applies each commit (--apply-delay).");
   if (!s->apply_delay_ms) return;
-  expose_seconds(x, "applied_time_seconds", s->applied_time_ms,
-                 "Unix timestamp of the last commit that this delayed follower has applied.");
-  expose_seconds(x, "apply_delay_short_seconds", s->delay_short_ms,
-                 "Amount by which this follower's actual delay is shorter than --apply-delay, for example after it "
-                 "installed a full copy of the database.");
-  expose_seconds(x, "primary_heard_seconds", s->primary_heard_ms,
-                 "Time since this delayed follower last received a reply from a primary. +Inf if it never has.");
+  expose_fields(x, delay_fields, s);
   expose_gauge(
       x, "hold", s->hold.kind != DW_HOLD_NONE,
       "1 while this delayed follower has a stop point set by dabbawal hold. Its log grows until the hold is released.");
@@ -368,9 +236,9 @@ static void membership_metrics(struct exposition *x) {
 static void failover_metrics(struct exposition *x) {
   const struct failover_report *r = &x->v->failover;
   if (!x->v->has_failover) return;
-  expose_family(x, "failover_state_info", "gauge",
+  expose_family(x, "failover_state_info", METRIC_GAUGE,
                 "Always 1. The label gives this node's state in automatic failover.");
-  expose_print(x, "dabbawal_failover_state_info{%s,state=\"%s\"} 1\n", x->base, failover_state_name(r->state));
+  expose_sample(x, 1, ",state=\"%s\"", failover_state_name(r->state));
   expose_seconds(x, "lease_remaining_seconds", r->lease_left_ms,
                  "Time until this primary stops acknowledging writes if it cannot renew its lease in etcd.");
   expose_gauge(x, "coordinator_reachable", r->reachable, "1 while the coordinator (etcd) responds to this node.");
@@ -389,23 +257,41 @@ static void failover_metrics(struct exposition *x) {
   expose_counter(x, "failovers_total", r->failovers, "Failovers that made this node primary.");
 }
 
+/* A node that has not replaced another primary has none of these. */
+static void last_failover_metrics(struct exposition *x) {
+  const dw_failover *f = &x->v->status.last_failover;
+  if (!f->epoch) return;
+  expose_seconds(x, "last_failover_timestamp_seconds", f->wall_ms,
+                 "Unix time of the last failover or switchover that made this node the primary.");
+  expose_gauge(x, "last_failover_verified", f->probe_lsn != 0,
+               "1 once the probe write after that failover has committed.");
+  if (f->rto_ms)
+    expose_seconds(x, "last_failover_rto_seconds", f->rto_ms,
+                   "Time from the old primary's last message to the commit of the probe write. Absent if it is "
+                   "unknown.");
+  expose_gauge(x, "last_failover_lost_lsns", f->lost_last_lsn ? f->lost_last_lsn - f->start_lsn : 0,
+               "Number of commits (LSNs) that are known to have been logged before that failover and that this node "
+               "lacks.");
+  expose_gauge(x, "last_failover_sync_writes_safe", f->sync_writes_safe != 0,
+               "1 if that failover cannot have lost an acknowledged sync write.");
+}
+
 static void command_metrics(struct exposition *x) {
   const struct resp_metrics *r = &x->v->resp;
   if (!r->command_count) return;
-  expose_family(x, "resp_command_calls_total", "counter", "Redis commands executed, by command.");
+  expose_family(x, "resp_command_calls_total", METRIC_COUNTER, "Redis commands executed, by command.");
   for (unsigned i = 0; i < r->command_count; i++)
-    expose_print(x, "dabbawal_resp_command_calls_total{%s,command=\"%s\"} %llu\n", x->base, r->by_command[i].name,
-                 (unsigned long long)r->by_command[i].calls);
+    expose_sample(x, r->by_command[i].calls, ",command=\"%s\"", r->by_command[i].name);
   expose_family(
-      x, "resp_command_seconds_total", "counter",
+      x, "resp_command_seconds_total", METRIC_COUNTER,
       "Total time spent on Redis commands until their replies were ready, including waits for commits, by command.");
   for (unsigned i = 0; i < r->command_count; i++)
     expose_print(x, "dabbawal_resp_command_seconds_total{%s,command=\"%s\"} %.6f\n", x->base, r->by_command[i].name,
                  (double)r->by_command[i].ns / 1e9);
-  expose_family(x, "resp_command_errors_total", "counter", "Redis commands that were rejected or failed, by command.");
+  expose_family(x, "resp_command_errors_total", METRIC_COUNTER,
+                "Redis commands that were rejected or failed, by command.");
   for (unsigned i = 0; i < r->command_count; i++)
-    expose_print(x, "dabbawal_resp_command_errors_total{%s,command=\"%s\"} %llu\n", x->base, r->by_command[i].name,
-                 (unsigned long long)r->by_command[i].rejected + r->by_command[i].failed);
+    expose_sample(x, r->by_command[i].rejected + r->by_command[i].failed, ",command=\"%s\"", r->by_command[i].name);
 }
 
 static void front_end_metrics(struct exposition *x) {
@@ -417,7 +303,7 @@ static void front_end_metrics(struct exposition *x) {
     expose_gauge(x, "resp_connections_limit", r->max_clients,
                  "Maximum number of Redis clients. This is --max-clients, or less if the open file limit is too low.");
     expose_gauge(x, "resp_threads", r->threads, "Threads that serve Redis clients.");
-    expose_family(x, "resp_busy_seconds_total", "counter",
+    expose_family(x, "resp_busy_seconds_total", METRIC_COUNTER,
                   "Mean CPU time of the threads that serve Redis clients. Its rate is their saturation, from 0 to 1.");
     expose_print(x, "dabbawal_resp_busy_seconds_total{%s} %.3f\n", x->base, (double)r->busy_ms / 1000);
     expose_gauge(x, "resp_memory_bytes", r->memory, "Memory used by large commands and replies of Redis clients.");
@@ -450,28 +336,10 @@ static void front_end_metrics(struct exposition *x) {
   expose_counter(x, "http_requests_total", x->v->http_requests, "HTTP requests received.");
 }
 
-static void erasure_metrics(struct exposition *x) {
-  const struct erasure_status *s = &x->v->epochs.erasures;
-  expose_counter(x, "erasures_total", s->total, "Erasures that this cluster has recorded.");
-  expose_gauge(x, "erasures_open", s->open, "Erasures that are not complete.");
-  expose_gauge(x, "erasure_oldest_open_seconds", s->oldest_open_ms / 1000, "Age of the oldest open erasure, or 0.");
-}
-
-static void prepared_metrics(struct exposition *x) {
-  const struct prepared_summary *p = &x->v->epochs.prepared.summary;
-  if (x->v->epochs.prepared.unknown) return;
-  expose_gauge(x, "prepared_transactions", p->count, "Prepared transactions, which hold locks until their decision.");
-  expose_seconds(x, "prepared_oldest_seconds", p->oldest_ms, "Age of the oldest prepared transaction, or 0.");
-  expose_gauge(x, "prepared_unconfirmed", p->unconfirmed, "Commits across clusters that wait for a confirmation.");
-  expose_seconds(x, "prepared_oldest_unconfirmed_seconds", p->oldest_unconfirmed_ms,
-                 "Age of the oldest commit that waits for a confirmation, or 0.");
-}
-
 int metrics_render(const struct node_view *v, struct buf *out) {
   struct exposition x = {.out = out, .v = v};
-  char region[2 * DW_REGION_BYTES + 4];
-  expose_label(region, sizeof region, v->status.region);
-  snprintf(x.base, sizeof x.base, "node=\"%llu\",region=\"%s\"", (unsigned long long)v->status.node_id, region);
+  snprintf(x.base, sizeof x.base, "node=\"%llu\",region=\"%s\"", (unsigned long long)v->status.node_id,
+           expose_label(v->status.region).text);
   node_metrics(&x);
   storage_metrics(&x);
   store_metrics(&x);
@@ -483,11 +351,7 @@ int metrics_render(const struct node_view *v, struct buf *out) {
   membership_metrics(&x);
   region_metrics(&x);
   max_lag_metrics(&x);
-  consumer_metrics(&x);
-  policy_metrics(&x);
-  link_metrics(&x);
-  prepared_metrics(&x);
-  erasure_metrics(&x);
+  feature_metrics(&x);
   failover_metrics(&x);
   last_failover_metrics(&x);
   front_end_metrics(&x);

@@ -40,7 +40,7 @@ void process_metrics(struct exposition *x) {
   static const char started[] = "When the process started, Unix time.", resident[] = "Resident memory of the process.",
                     files[] = "Open file descriptors.";
   const struct node_view *v = x->v;
-  expose_family(x, "process_start_time_seconds", "gauge", started);
+  expose_family(x, "process_start_time_seconds", METRIC_GAUGE, started);
   expose_print(x, "dabbawal_process_start_time_seconds{%s} %.3f\n", x->base, v->start_time_s);
   expose_gauge(x, "process_resident_memory_bytes", v->resident_bytes, resident);
   expose_gauge(x, "process_open_fds", v->open_fds, files);

@@ -1,11 +1,11 @@
 /* See recent_events.h. */
 #include "replication/server/process/recent_events.h"
 
-#include <cjson/cJSON.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/util/json.h"
 #include "replication/util/text.h"
 
 #define EVENTS_VERSION 1
@@ -63,11 +63,9 @@ void events_add(struct events *all, const struct log_line *line) {
 
 static bool add_event(cJSON *list, uint64_t number, const struct event *e) {
   const char *level = e->level == DW_LOG_INFO ? "info" : e->level == DW_LOG_WARN ? "warn" : "error";
-  cJSON *o = cJSON_CreateObject();
-  return cJSON_AddItemToArray(list, o) && cJSON_AddNumberToObject(o, "number", (double)number) &&
-         cJSON_AddNumberToObject(o, "first_ms", (double)e->first_ms) &&
-         cJSON_AddNumberToObject(o, "last_ms", (double)e->last_ms) &&
-         cJSON_AddNumberToObject(o, "times", (double)e->times) && cJSON_AddStringToObject(o, "level", level) &&
+  cJSON *o = json_append_object(list);
+  return json_u64(o, "number", number) && json_u64(o, "first_ms", e->first_ms) && json_u64(o, "last_ms", e->last_ms) &&
+         json_u64(o, "times", e->times) && cJSON_AddStringToObject(o, "level", level) &&
          cJSON_AddStringToObject(o, "text", e->text);
 }
 
@@ -83,12 +81,7 @@ static bool add_events(cJSON *o, struct events *all) {
 }
 
 char *events_json(struct events *all, const char *cluster_name) {
-  char name[EVENT_TEXT_BYTES];
-  text_clean(name, sizeof name, cluster_name ? cluster_name : "");
   cJSON *o = cJSON_CreateObject();
-  const bool done = o && cJSON_AddNumberToObject(o, "version", EVENTS_VERSION) &&
-                    cJSON_AddStringToObject(o, "cluster_name", name) && add_events(o, all);
-  char *text = done ? cJSON_PrintUnformatted(o) : NULL;
-  cJSON_Delete(o);
-  return text;
+  return json_finish(o, json_u64(o, "version", EVENTS_VERSION) &&
+                            json_text(o, "cluster_name", cluster_name ? cluster_name : "") && add_events(o, all));
 }

@@ -1,28 +1,36 @@
 /* See consumer_status.h. */
 #include "replication/server/status/consumer_status.h"
 
+const struct field_spec consumer_fields[] = {
+    {FIELD_AS("lag_commits", dw_consumer, lag), METRIC_GAUGE, "consumer_lag_commits",
+     "Commits that this node has applied after the position that the feed consumer has acknowledged."},
+    {FIELD(dw_consumer, lag_bytes), METRIC_GAUGE, "consumer_lag_bytes",
+     "Size of this node's log segments that the feed consumer needs."},
+    {FIELD(dw_consumer, retain_bytes), METRIC_GAUGE, "consumer_retain_bytes",
+     "The most log that this node keeps for the feed consumer."},
+    {FIELD(dw_consumer, acknowledged_ms), METRIC_WHOLE_SECONDS, "consumer_acknowledged_timestamp_seconds",
+     "Unix time at which the feed consumer was created or last acknowledged a position."},
+    {FIELD(dw_consumer, snapshot)},
+    {FIELD(dw_consumer, trimmed), METRIC_GAUGE, "consumer_trimmed",
+     "1 if this node's log no longer has the feed consumer's next commit. The archive may still have it."},
+    {0}};
+
 void consumer_status_get(dw_engine *e, struct consumer_status *out) {
   out->rc = dw_consumer_list(e, NULL, out->at, DW_MAX_CONSUMERS, &out->count);
   if (out->rc) out->count = 0;
   if (out->count > DW_MAX_CONSUMERS) out->count = DW_MAX_CONSUMERS;
 }
 
-static bool add_consumer(cJSON *list, const dw_consumer *c) {
-  char position[DW_POSITION_BYTES];
-  cJSON *o = cJSON_CreateObject();
-  return cJSON_AddItemToArray(list, o) && cJSON_AddStringToObject(o, "name", c->name) &&
-         cJSON_AddStringToObject(o, "position", dw_position_format(&c->position, position)) &&
-         cJSON_AddNumberToObject(o, "lag_commits", (double)c->lag) &&
-         cJSON_AddNumberToObject(o, "lag_bytes", (double)c->lag_bytes) &&
-         cJSON_AddNumberToObject(o, "retain_bytes", (double)c->retain_bytes) &&
-         cJSON_AddNumberToObject(o, "acknowledged_ms", (double)c->acknowledged_ms) &&
-         cJSON_AddBoolToObject(o, "snapshot", c->snapshot != 0) && cJSON_AddBoolToObject(o, "trimmed", c->trimmed != 0);
-}
-
 bool consumer_status_json(cJSON *status, const struct consumer_status *all) {
-  if (all->rc) return cJSON_AddNullToObject(status, "consumers") != NULL;
+  if (all->rc) return json_null(status, "consumers");
   cJSON *list = cJSON_AddArrayToObject(status, "consumers");
-  for (size_t i = 0; list && i < all->count; i++)
-    if (!add_consumer(list, &all->at[i])) return false;
+  for (size_t i = 0; list && i < all->count; i++) {
+    const dw_consumer *c = &all->at[i];
+    char position[DW_POSITION_BYTES];
+    cJSON *o = json_append_object(list);
+    if (!json_text(o, "name", c->name) || !json_text(o, "position", dw_position_format(&c->position, position)) ||
+        !json_fields(o, consumer_fields, c))
+      return false;
+  }
   return list != NULL;
 }

@@ -8,6 +8,32 @@
 #include "replication/util/text.h"
 #include "wal/format.h"
 
+const struct field_spec merge_fields[] = {
+    {FIELD(dw_merge_status, name)},
+    {FIELD(dw_merge_status, conflicts), METRIC_GAUGE, "conflict_log_entries",
+     "Losing values that are in the conflict log."},
+    {FIELD(dw_merge_status, conflict_bytes), METRIC_GAUGE, "conflict_log_bytes", "Size of the conflict log."},
+    {FIELD(dw_merge_status, conflicts_total), METRIC_COUNTER, "conflicts_total",
+     "Losing values that this cluster has ever logged."},
+    {0}};
+
+const struct field_spec link_fields[] = {
+    {FIELD(struct link_summary, remote_cluster)},
+    {FIELD(struct link_summary, error)},
+    {FIELD(struct link_summary, lag_ms), METRIC_SECONDS, "link_lag_seconds",
+     "Time since the link last had all changes of the remote cluster. It grows while the link is down or paused."},
+    {FIELD(struct link_summary, lag_commits), METRIC_GAUGE, "link_lag_commits",
+     "Commits that the remote has reported and the link has not merged."},
+    {FIELD(struct link_summary, received_changes), METRIC_COUNTER, "link_received_changes_total",
+     "Changes that this node has received on the link."},
+    {FIELD_AS(NULL, struct link_summary, received_bytes), METRIC_COUNTER, "link_received_bytes_total",
+     "Bytes that this node has received on the link."},
+    {FIELD_AS(NULL, struct link_summary, connections), METRIC_COUNTER, "link_connections_total",
+     "Connections that this node has made for the link."},
+    {FIELD_AS(NULL, struct link_summary, snapshots), METRIC_COUNTER, "link_snapshots_total",
+     "Snapshots that this node has taken on the link."},
+    {0}};
+
 static void summarize(const dw_link *l, struct link_summary *out) {
   *out = (struct link_summary){.state = l->state,
                                .lag_ms = l->lag_ms,
@@ -35,24 +61,15 @@ void link_status_get(dw_engine *e, struct link_status *out) {
 }
 
 static bool add_link(cJSON *list, const struct link_summary *l) {
-  cJSON *o = cJSON_CreateObject();
-  return cJSON_AddItemToArray(list, o) && cJSON_AddStringToObject(o, "name", l->name) &&
-         cJSON_AddStringToObject(o, "state", dw_link_state_name(l->state)) &&
-         cJSON_AddStringToObject(o, "remote_cluster", l->remote_cluster) &&
-         cJSON_AddStringToObject(o, "error", l->error) && cJSON_AddNumberToObject(o, "lag_ms", (double)l->lag_ms) &&
-         cJSON_AddNumberToObject(o, "lag_commits", (double)l->lag_commits) &&
-         cJSON_AddNumberToObject(o, "received_changes", (double)l->received_changes);
+  cJSON *o = json_append_object(list);
+  return json_text(o, "name", l->name) && json_text(o, "state", dw_link_state_name(l->state)) &&
+         json_fields(o, link_fields, l);
 }
 
 bool link_status_json(cJSON *status, const struct link_status *s) {
-  if (!s->known) return cJSON_AddNullToObject(status, "multi_primary") != NULL;
+  if (!s->known) return json_null(status, "multi_primary");
   cJSON *o = cJSON_AddObjectToObject(status, "multi_primary");
-  cJSON *list = cJSON_AddStringToObject(o, "name", s->merge.name) &&
-                        cJSON_AddNumberToObject(o, "conflicts", (double)s->merge.conflicts) &&
-                        cJSON_AddNumberToObject(o, "conflict_bytes", (double)s->merge.conflict_bytes) &&
-                        cJSON_AddNumberToObject(o, "conflicts_total", (double)s->merge.conflicts_total)
-                    ? cJSON_AddArrayToObject(o, "links")
-                    : NULL;
+  cJSON *list = json_fields(o, merge_fields, &s->merge) ? cJSON_AddArrayToObject(o, "links") : NULL;
   for (size_t i = 0; list && i < s->count; i++)
     if (!add_link(list, &s->at[i])) return false;
   return list != NULL;

@@ -2,11 +2,9 @@
 #ifndef DW_STATUS_LINK_STATUS_H
 #define DW_STATUS_LINK_STATUS_H
 
-#include <cjson/cJSON.h>
-#include <stdbool.h>
-
 #include "dabbawal_links.h"
 #include "dabbawal_merge.h"
+#include "replication/server/status/field_table.h"
 
 /* A dw_link without its settings, which are large. */
 struct link_summary {
@@ -21,6 +19,8 @@ struct link_status {
   size_t count;
   struct link_summary at[DW_MAX_LINKS];
 };
+extern const struct field_spec merge_fields[]; /* of dw_merge_status */
+extern const struct field_spec link_fields[];  /* of struct link_summary */
 void link_status_get(dw_engine *, struct link_status *);
 /* Adds the member "multi_primary", which is null unless it is known. Returns false if out of memory. */
 bool link_status_json(cJSON *status, const struct link_status *);

@@ -81,19 +81,15 @@ int policy_parse_setting(dw_policy *p, const char *word) {
 
 /* ---- JSON -------------------------------------------------------------------------------------------- */
 
-static bool add_name(cJSON *o, const char *field, const char *name) {
-  return (name ? cJSON_AddStringToObject(o, field, name) : cJSON_AddNullToObject(o, field)) != NULL;
-}
-
 static bool add_policy(cJSON *list, const dw_policy *p) {
-  cJSON *o = cJSON_CreateObject();
-  return cJSON_AddItemToArray(list, o) && add_name(o, "kind", p->kind == DW_POLICY_USER ? "user" : "prefix") &&
-         add_name(o, "name", policy_title(p).name) && add_name(o, "mode", modes[p->mode]) &&
-         cJSON_AddNumberToObject(o, "acks", p->acks) && cJSON_AddNumberToObject(o, "ack_regions", p->ack_regions) &&
-         add_name(o, "read", reads[p->read]) && cJSON_AddNumberToObject(o, "max_staleness_ms", p->max_staleness_ms) &&
-         cJSON_AddNumberToObject(o, "overload_staleness_ms", p->overload_staleness_ms) &&
-         add_name(o, "priority", priorities[p->priority]) && cJSON_AddNumberToObject(o, "write_rate", p->write_rate) &&
-         cJSON_AddBoolToObject(o, "unprotected", p->unprotected);
+  cJSON *o = json_append_object(list);
+  return json_text(o, "kind", p->kind == DW_POLICY_USER ? "user" : "prefix") &&
+         json_text(o, "name", policy_title(p).name) && json_text(o, "mode", modes[p->mode]) &&
+         json_u64(o, "acks", p->acks) && json_u64(o, "ack_regions", p->ack_regions) &&
+         json_text(o, "read", reads[p->read]) && json_u64(o, "max_staleness_ms", p->max_staleness_ms) &&
+         json_u64(o, "overload_staleness_ms", p->overload_staleness_ms) &&
+         json_text(o, "priority", priorities[p->priority]) && json_u64(o, "write_rate", p->write_rate) &&
+         json_bool(o, "unprotected", p->unprotected);
 }
 
 /* The caller frees *all, also after an error. */
@@ -109,12 +105,22 @@ char *policy_list_json(dw_engine *e) {
   const int rc = list_all(e, &all, &count);
   cJSON *list = rc ? NULL : cJSON_CreateArray();
   while (list && added < count && add_policy(list, &all[added])) added++;
-  char *json = list && added == count ? cJSON_PrintUnformatted(list) : NULL;
+  char *json = json_finish(list, list && added == count);
   if (!json && !rc) (void)dw_fail_nomem(sizeof *all);
-  cJSON_Delete(list);
   free(all);
   return json;
 }
+
+const struct field_spec policy_fields[] = {
+    {FIELD(struct policy_status, count), METRIC_GAUGE, "policies",
+     "Policies for prefixes and users that this node has."},
+    {FIELD(struct policy_status, unprotected), METRIC_GAUGE, "policies_unprotected",
+     "Write policies that the cluster's mode, acks or members no longer support."},
+    {FIELD(struct policy_status, weakened), METRIC_GAUGE, "policies_weakened",
+     "Policies that allow weaker reads now, because this node is overloaded."},
+    {FIELD(struct policy_status, weakened_reads), METRIC_COUNTER, "policy_weakened_reads_total",
+     "Reads that this node has run at a policy's weaker level, because it was overloaded."},
+    {0}};
 
 void policy_status_get(dw_engine *e, struct policy_status *out) {
   dw_policy *all;
@@ -132,10 +138,6 @@ void policy_status_get(dw_engine *e, struct policy_status *out) {
 }
 
 bool policy_status_json(cJSON *status, const struct policy_status *s) {
-  if (s->rc) return cJSON_AddNullToObject(status, "policies") != NULL;
-  cJSON *o = cJSON_AddObjectToObject(status, "policies");
-  return cJSON_AddNumberToObject(o, "count", (double)s->count) &&
-         cJSON_AddNumberToObject(o, "unprotected", (double)s->unprotected) &&
-         cJSON_AddNumberToObject(o, "weakened", (double)s->weakened) &&
-         cJSON_AddNumberToObject(o, "weakened_reads", (double)s->weakened_reads);
+  if (s->rc) return json_null(status, "policies");
+  return json_fields(cJSON_AddObjectToObject(status, "policies"), policy_fields, s);
 }

@@ -2,10 +2,8 @@
 #ifndef DW_STATUS_POLICY_STATUS_H
 #define DW_STATUS_POLICY_STATUS_H
 
-#include <cjson/cJSON.h>
-#include <stdbool.h>
-
 #include "dabbawal_policy.h"
+#include "replication/server/status/field_table.h"
 
 #define POLICY_SETTINGS 7u /* the number of different settings */
 
@@ -21,6 +19,7 @@ struct policy_status {
   uint64_t weakened; /* policies whose weaker read level is in effect now */
   uint64_t weakened_reads;
 };
+extern const struct field_spec policy_fields[];
 void policy_status_get(dw_engine *, struct policy_status *);
 /* Adds the member "policies", which is null if they could not be read. Returns false if out of memory. */
 bool policy_status_json(cJSON *status, const struct policy_status *);

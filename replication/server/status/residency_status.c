@@ -11,8 +11,8 @@ static int add_rules(cJSON *list, dw_engine *e) {
   struct residency_entry rule;
   int rc = residency_copy(e, true, &record);
   for (dw_bytes rest = {record.data, record.len}; rc == DW_OK && residency_next(&rest, &rule);) {
-    cJSON *o = cJSON_CreateObject();
-    if (!cJSON_AddItemToArray(list, o) || !cJSON_AddStringToObject(o, "prefix", residency_name(rule.name).text) ||
+    cJSON *o = json_append_object(list);
+    if (!cJSON_AddStringToObject(o, "prefix", residency_name(rule.name).text) ||
         !cJSON_AddStringToObject(o, "regions", residency_name(rule.regions).text))
       rc = dw_fail_nomem(sizeof *o);
   }
@@ -29,13 +29,13 @@ static int add_copy(void *list, const dw_copy *c) {
   static const char *const kinds[] = {"node", "archive", "cluster"};
   char id[24] = "";
   if (c->node_id) snprintf(id, sizeof id, "%llu", (unsigned long long)c->node_id);
-  cJSON *o = cJSON_CreateObject();
-  const bool added = cJSON_AddItemToArray(list, o) && cJSON_AddStringToObject(o, "kind", kinds[c->kind]) &&
-                     cJSON_AddStringToObject(o, "node_id", id) && cJSON_AddStringToObject(o, "name", c->name) &&
+  cJSON *o = json_append_object(list);
+  const bool added = cJSON_AddStringToObject(o, "kind", kinds[c->kind]) && cJSON_AddStringToObject(o, "node_id", id) &&
+                     cJSON_AddStringToObject(o, "name", c->name) &&
                      cJSON_AddStringToObject(o, "prefix", residency_name((dw_bytes){c->prefix, c->prefix_len}).text) &&
                      cJSON_AddStringToObject(o, "regions", c->regions) &&
                      cJSON_AddStringToObject(o, "source", source_name(c->sources)) &&
-                     cJSON_AddBoolToObject(o, "permitted", c->permitted);
+                     json_bool(o, "permitted", c->permitted);
   return added ? DW_OK : dw_fail_nomem(sizeof *o);
 }
 
@@ -45,13 +45,17 @@ int residency_json_fill(cJSON *o, dw_engine *e) {
   return rc ? rc : dw_residency_copies(e, add_copy, copies);
 }
 
+const struct field_spec residency_fields[] = {
+    {FIELD(struct residency_status, rules), METRIC_GAUGE, "residency_rules", "Residency rules that this node obeys."},
+    {FIELD(struct residency_status, refusals), METRIC_COUNTER, "residency_refusals_total",
+     "Times that this node has refused to send data because of a residency rule."},
+    {0}};
+
 struct residency_status residency_status_get(dw_engine *e) {
   const struct residency *r = engine_residency(e);
   return (struct residency_status){r->rules, r->refusals};
 }
 
 bool residency_status_json(cJSON *status, const struct residency_status *s) {
-  cJSON *o = cJSON_AddObjectToObject(status, "residency");
-  return cJSON_AddNumberToObject(o, "rules", (double)s->rules) &&
-         cJSON_AddNumberToObject(o, "refusals", (double)s->refusals);
+  return json_fields(cJSON_AddObjectToObject(status, "residency"), residency_fields, s);
 }

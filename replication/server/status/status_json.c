@@ -16,9 +16,7 @@
 #include "replication/health/delay_status.h"
 #include "replication/server/process/build_info.h"
 #include "replication/server/status/membership_json.h"
-#include "replication/server/status/quorum_json.h"
-#include "replication/server/status/regions_json.h"
-#include "replication/util/text.h"
+#include "replication/server/status/node_fields.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
@@ -45,95 +43,49 @@ const char *status_protection(dw_protection p) {
   return (unsigned)p < sizeof names / sizeof *names ? names[p] : "unknown";
 }
 
-/* The add_* functions return false without memory, so that one && chain checks everything. */
-static bool add_u64(cJSON *o, const char *name, uint64_t v) {
-  char text[24];
-  snprintf(text, sizeof text, "%llu", (unsigned long long)v);
-  return cJSON_AddRawToObject(o, name, text) != NULL;
-}
-
-static bool add_known(cJSON *o, const char *name, uint64_t v) {
-  return v == UINT64_MAX ? cJSON_AddNullToObject(o, name) != NULL : add_u64(o, name, v);
-}
-
-static bool add_id(cJSON *o, const char *name, uint64_t v) {
-  char text[24];
-  snprintf(text, sizeof text, "%llu", (unsigned long long)v);
-  return cJSON_AddStringToObject(o, name, text) != NULL;
-}
-
-static bool add_text(cJSON *o, const char *name, const char *s) {
-  char clean[512];
-  text_clean(clean, sizeof clean, s);
-  return cJSON_AddStringToObject(o, name, clean) != NULL;
-}
-
-static bool add_bool(cJSON *o, const char *name, int v) {
-  return cJSON_AddBoolToObject(o, name, v != 0) != NULL;
-}
-
-static bool add_if(cJSON *o, const char *name, bool known, uint64_t v) {
-  return known ? add_u64(o, name, v) : cJSON_AddNullToObject(o, name) != NULL;
-}
-
-static bool add_signed_if(cJSON *o, const char *name, bool known, int64_t v) {
-  char text[24];
-  snprintf(text, sizeof text, "%lld", (long long)v);
-  return (known ? cJSON_AddRawToObject(o, name, text) : cJSON_AddNullToObject(o, name)) != NULL;
-}
-
 /* Node id 0 means that no node is known, and gives "". */
 static bool add_name(cJSON *o, const char *field, const struct status_epochs *e, uint64_t node_id) {
-  return !e || add_text(o, field, node_id ? members_label(&e->known, node_id).text : "");
+  return json_text(o, field, node_id ? members_label(&e->known, node_id).text : "");
 }
 
 static bool add_listen_address(cJSON *o, const struct status_epochs *e, uint64_t node_id) {
-  const struct msg_member *m = e ? members_find(&e->known, node_id) : NULL;
-  return add_text(o, "listen_address", m ? m->listen : "");
+  const struct msg_member *m = members_find(&e->known, node_id);
+  return json_text(o, "listen_address", m ? m->listen : "");
 }
 
 static bool add_lag(cJSON *o, const dw_follower_status *f, const struct status_epochs *e) {
-  if (!e) return true;
   const struct follower_forecast one = forecast_for_follower(&e->node_forecast, f);
   const struct lag_diagnosis *v = &one.lag;
   char text[LAG_TEXT_BYTES];
   lag_diagnosis_format(v, text);
-  return add_text(o, "behind", lag_cause_name(v->cause)) && add_text(o, "behind_text", text) &&
-         add_if(o, "applies_per_s", v->has_rates, v->applies_per_s) &&
-         add_signed_if(o, "gains_per_s", v->has_rates, v->gains_per_s) &&
-         (v->trend == LAG_TREND_UNKNOWN ? cJSON_AddNullToObject(o, "catches_up") != NULL
-                                        : add_bool(o, "catches_up", v->trend == LAG_CATCHES_UP)) &&
-         add_if(o, "caught_up_in_ms", v->trend == LAG_CATCHES_UP, v->caught_up_in_ms) &&
-         add_if(o, "round_trip_us", v->round_trip_ns != 0, v->round_trip_ns / 1000) &&
-         add_signed_if(o, "clock_ahead_ms", one.clock_heard, one.clock_ahead_ms);
+  return json_text(o, "behind", lag_cause_name(v->cause)) && json_text(o, "behind_text", text) &&
+         json_u64_if(o, "applies_per_s", v->has_rates, v->applies_per_s) &&
+         json_i64_if(o, "gains_per_s", v->has_rates, v->gains_per_s) &&
+         json_bool_if(o, "catches_up", v->trend != LAG_TREND_UNKNOWN, v->trend == LAG_CATCHES_UP) &&
+         json_u64_if(o, "caught_up_in_ms", v->trend == LAG_CATCHES_UP, v->caught_up_in_ms) &&
+         json_u64_if(o, "round_trip_us", v->round_trip_ns != 0, v->round_trip_ns / 1000) &&
+         json_i64_if(o, "clock_ahead_ms", one.clock_heard, one.clock_ahead_ms);
 }
 
 /* Of a node that has not said it: null. */
 static bool add_reads(cJSON *o, const struct upgrade_decision *u, uint64_t node_id) {
   uint32_t i = 0;
-  while (u && i < u->count && u->node[i].node_id != node_id) i++;
-  return add_known(o, "format_reads", u && i < u->count && u->node[i].reads ? u->node[i].reads : UINT64_MAX);
+  while (i < u->count && u->node[i].node_id != node_id) i++;
+  const uint32_t reads = i < u->count ? u->node[i].reads : 0;
+  return json_u64_if(o, "format_reads", reads, reads);
 }
 
 static bool add_follower(cJSON *list, const dw_follower_status *f, bool counts, bool delayed,
                          const struct status_epochs *e) {
-  const struct follower_reason *why = follower_reason(e ? &e->reasons : NULL, f->node_id);
-  const struct upgrade_decision *u = e ? &e->upgrade : NULL;
-  cJSON *o = cJSON_CreateObject();
-  if (!o || !cJSON_AddItemToArray(list, o)) {
-    cJSON_Delete(o);
-    return false;
-  }
-  return add_id(o, "node_id", f->node_id) && add_text(o, "region", f->region) && add_text(o, "address", f->address) &&
-         add_text(o, "state", status_peer_state(f->state)) && add_u64(o, "received_lsn", f->received_lsn) &&
-         add_u64(o, "durable_lsn", f->durable_lsn) && add_u64(o, "applied_lsn", f->applied_lsn) &&
-         add_u64(o, "lag_lsns", f->lag_lsns) && add_u64(o, "lag_bytes", f->lag_bytes) &&
-         add_u64(o, "lag_ms", f->lag_ms) && add_known(o, "staleness_ms", f->staleness_ms) &&
-         add_u64(o, "sent_bytes", f->sent_bytes) && add_reads(o, u, f->node_id) && add_bool(o, "counts", counts) &&
-         add_bool(o, "delayed", delayed) && add_text(o, "error", why->why) &&
-         add_text(o, "reason", link_end_name(why->end)) && add_lag(o, f, e) && add_name(o, "name", e, f->node_id) &&
-         add_listen_address(o, e, f->node_id) &&
-         (counts || add_text(o, "does_not_count", e && e->membership.version ? STATUS_NOT_A_VOTER : STATUS_UNCOUNTED));
+  const struct follower_reason *why = follower_reason(&e->reasons, f->node_id);
+  cJSON *o = json_append_object(list);
+  return json_id(o, "node_id", f->node_id) && json_text(o, "region", f->region) &&
+         json_text(o, "address", f->address) && json_text(o, "state", status_peer_state(f->state)) &&
+         json_fields(o, follower_fields, f) && json_u64(o, "sent_bytes", f->sent_bytes) &&
+         add_reads(o, &e->upgrade, f->node_id) && json_bool(o, "counts", counts) && json_bool(o, "delayed", delayed) &&
+         json_text(o, "error", why->why) && json_text(o, "reason", link_end_name(why->end)) && add_lag(o, f, e) &&
+         add_name(o, "name", e, f->node_id) && add_listen_address(o, e, f->node_id) &&
+         (counts || json_text(o, "does_not_count", e->membership.version ? STATUS_NOT_A_VOTER : STATUS_UNCOUNTED));
 }
 
 /* Before the node's own fields, so that a reader that greps for the last "applied_lsn" gets the node's. */
@@ -148,14 +100,11 @@ static bool add_followers(cJSON *o, const dw_status *s, const struct uncounted *
 }
 
 static bool add_member(cJSON *list, const dw_member *m, const struct status_epochs *e) {
-  cJSON *o = cJSON_CreateObject();
-  if (!o || !cJSON_AddItemToArray(list, o)) {
-    cJSON_Delete(o);
-    return false;
-  }
-  return add_id(o, "node_id", m->node_id) && add_text(o, "role", status_role(m->role)) &&
-         add_text(o, "client_address", m->client_address) && add_text(o, "address", m->address) &&
-         add_text(o, "region", m->region) && add_u64(o, "priority", m->priority) && add_name(o, "name", e, m->node_id);
+  cJSON *o = json_append_object(list);
+  return json_id(o, "node_id", m->node_id) && json_text(o, "role", status_role(m->role)) &&
+         json_text(o, "client_address", m->client_address) && json_text(o, "address", m->address) &&
+         json_text(o, "region", m->region) && json_u64(o, "priority", m->priority) &&
+         add_name(o, "name", e, m->node_id);
 }
 
 static bool add_members(cJSON *o, const dw_status *s, const struct status_epochs *e) {
@@ -168,35 +117,25 @@ static bool add_members(cJSON *o, const dw_status *s, const struct status_epochs
 static bool add_encryption(cJSON *o, const struct encryption_progress *p) {
   char key[17] = "";
   if (p->log_key) snprintf(key, sizeof key, "%016llx", (unsigned long long)p->log_key);
-  return add_text(o, "encryption_state", encryption_state_name(p->state)) && add_text(o, "encryption_key", key) &&
-         add_bool(o, "log_has_plain_data", p->log_has_plain_data) &&
-         cJSON_AddNumberToObject(o, "store_plain_bytes", (double)p->store_plain_bytes) &&
-         cJSON_AddNumberToObject(o, "store_old_key_bytes", (double)p->store_old_key_bytes);
+  return json_text(o, "encryption_state", encryption_state_name(p->state)) && json_text(o, "encryption_key", key) &&
+         json_fields(o, encryption_fields, p);
 }
 
 /* Whoever holds the next format up, by name; what the others read stands in `followers`. */
 static bool add_upgrade(cJSON *o, const dw_status *s, const struct status_epochs *e) {
   char who[UPGRADE_TEXT_BYTES] = "";
-  if (!add_u64(o, "format", s->format) || !add_u64(o, "format_reads", s->format_reads) ||
-      !add_text(o, "features", s->features))
-    return false;
-  if (!e) return true;
-  if (!add_encryption(o, &e->encryption)) return false;
+  if (!json_fields(o, format_fields, s) || !add_encryption(o, &e->encryption)) return false;
   cJSON *list = cJSON_AddArrayToObject(o, "upgrade_nodes");
   for (uint32_t i = 0; list && i < e->upgrade.count; i++) {
     const struct upgrade_node *n = &e->upgrade.node[i];
-    cJSON *one = cJSON_CreateObject();
-    if (!one || !cJSON_AddItemToArray(list, one)) {
-      cJSON_Delete(one);
-      return false;
-    }
-    if (!add_id(one, "node_id", n->node_id) || !add_text(one, "address", n->address) ||
-        !add_known(one, "format_reads", n->reads ? n->reads : UINT64_MAX) ||
-        !add_text(one, "features", block_feature_names(n->features).text) || !add_bool(one, "holds_up", n->holds))
+    cJSON *one = json_append_object(list);
+    if (!json_id(one, "node_id", n->node_id) || !json_text(one, "address", n->address) ||
+        !json_u64_if(one, "format_reads", n->reads, n->reads) ||
+        !json_text(one, "features", block_feature_names(n->features).text) || !json_bool(one, "holds_up", n->holds))
       return false;
   }
-  return list && add_bool(o, "upgrade_done", s->format >= UPGRADE_FORMAT) &&
-         add_text(o, "upgrade_waits_for", upgrade_describe_blockers(&e->upgrade, who));
+  return list && json_bool(o, "upgrade_done", s->format >= UPGRADE_FORMAT) &&
+         json_text(o, "upgrade_waits_for", upgrade_describe_blockers(&e->upgrade, who));
 }
 
 static const char *reason_of(uint32_t reason) {
@@ -208,23 +147,19 @@ static const char *reason_of(uint32_t reason) {
 static bool add_history(cJSON *status, const dw_history *h) {
   static const char *const names[] = {"", "restore", "copy", "forced"};
   cJSON *o = cJSON_AddObjectToObject(status, "history");
-  return o && add_bool(o, "unverified", h->unverified) &&
-         add_text(o, "gap", h->gap <= DW_GAP_FORCED ? names[h->gap] : "unknown") && add_u64(o, "gap_lsn", h->gap_lsn) &&
-         add_u64(o, "gap_ms", h->gap_ms);
+  return json_bool(o, "unverified", h->unverified) &&
+         json_text(o, "gap", h->gap <= DW_GAP_FORCED ? names[h->gap] : "unknown") &&
+         json_u64(o, "gap_lsn", h->gap_lsn) && json_u64(o, "gap_ms", h->gap_ms);
 }
 
 static bool add_epoch(cJSON *list, const struct epoch_record *r) {
-  cJSON *o = cJSON_CreateObject();
-  if (!o || !cJSON_AddItemToArray(list, o)) {
-    cJSON_Delete(o);
-    return false;
-  }
+  cJSON *o = json_append_object(list);
   char chain[33];
   hash128_hex(&r->start.chain, chain);
-  return add_u64(o, "epoch", r->epoch) && add_u64(o, "term", epoch_term(r->epoch)) &&
-         add_id(o, "node_id", r->node_id) && add_text(o, "reason", reason_of(r->reason)) &&
-         add_u64(o, "wall_ms", r->wall_ns / 1000000) && add_u64(o, "start_lsn", r->start.lsn) &&
-         add_text(o, "start_chain", chain);
+  return json_u64(o, "epoch", r->epoch) && json_u64(o, "term", epoch_term(r->epoch)) &&
+         json_id(o, "node_id", r->node_id) && json_text(o, "reason", reason_of(r->reason)) &&
+         json_u64(o, "wall_ms", r->wall_ns / 1000000) && json_u64(o, "start_lsn", r->start.lsn) &&
+         json_text(o, "start_chain", chain);
 }
 
 static bool add_readiness(cJSON *o, const struct failover_readiness *r) {
@@ -232,36 +167,35 @@ static bool add_readiness(cJSON *o, const struct failover_readiness *r) {
                                        [READINESS_UNKNOWN] = "unknown",
                                        [READINESS_NOT_READY] = "not-ready",
                                        [READINESS_READY] = "ready"};
-  return add_text(o, "failover", r->text) &&
-         add_text(o, "failover_state",
-                  !r->text[0]    ? "unknown"
-                  : r->one_voter ? "one-voter"
-                                 : states[r->state]) &&
-         add_bool(o, "failover_may_lose_writes", r->may_lose);
+  return json_text(o, "failover", r->text) &&
+         json_text(o, "failover_state",
+                   !r->text[0]    ? "unknown"
+                   : r->one_voter ? "one-voter"
+                                  : states[r->state]) &&
+         json_bool(o, "failover_may_lose_writes", r->may_lose);
 }
 
 static bool add_role_hook(cJSON *status, const struct role_hook_status *h) {
-  if (!h->configured) return cJSON_AddNullToObject(status, "role_hook") != NULL;
+  if (!h->configured) return json_null(status, "role_hook");
   cJSON *o = cJSON_AddObjectToObject(status, "role_hook");
-  return o && add_bool(o, "running", h->running) && add_u64(o, "failures", h->failures) &&
-         add_text(o, "last_error", h->error);
+  return json_bool(o, "running", h->running) && json_u64(o, "failures", h->failures) &&
+         json_text(o, "last_error", h->error);
 }
 
 static bool add_reasons(cJSON *o, const struct status_epochs *e) {
-  return !e || (add_readiness(o, &e->readiness) && add_role_hook(o, &e->warnings.role_hook) &&
-                add_text(o, "primary_reason", link_end_name(e->facts.link_end)) &&
-                add_text(o, "commit_stall", commit_activity_name(e->facts.engine.stall.doing)));
+  return add_readiness(o, &e->readiness) && add_role_hook(o, &e->warnings.role_hook) &&
+         json_text(o, "primary_reason", link_end_name(e->facts.link_end)) &&
+         json_text(o, "commit_stall", commit_activity_name(e->facts.engine.stall.doing));
 }
 
 /* The newest ones, oldest first. */
 static bool add_epochs(cJSON *o, const struct status_epochs *e) {
-  if (!e) return true;
   cJSON *list = cJSON_AddArrayToObject(o, "epochs");
   for (size_t i = 0; list && i < e->count; i++)
     if (!add_epoch(list, &e->last[i])) return false;
-  return list && add_u64(o, "epochs_total", e->total) && add_u64(o, "log_lines_lost", e->log_lines_lost) &&
-         add_text(o, "security_warning", e->warnings.security) && add_text(o, "audit_problem", e->warnings.audit) &&
-         add_text(o, "settings_differ", e->settings_differ) && add_reasons(o, e) &&
+  return list && json_u64(o, "epochs_total", e->total) && json_u64(o, "log_lines_lost", e->log_lines_lost) &&
+         json_text(o, "security_warning", e->warnings.security) && json_text(o, "audit_problem", e->warnings.audit) &&
+         json_text(o, "settings_differ", e->settings_differ) && add_reasons(o, e) &&
          quorum_json_add(o, &e->quorum, &e->known) &&
          membership_json_fill(cJSON_AddObjectToObject(o, "membership"), &e->membership);
 }
@@ -320,18 +254,18 @@ static bool add_identity(cJSON *o, const dw_status *s) {
   char hex[33];
   memcpy(cluster.b, s->cluster_id, 16);
   hash128_hex(&cluster, hex);
-  return add_text(o, "role", status_role(s->role)) && add_id(o, "node_id", s->node_id) &&
-         add_text(o, "cluster_id", hash128_zero(&cluster) ? "" : hex) && add_text(o, "region", s->region) &&
-         add_text(o, "version", dw_version()) && add_text(o, "build", build_name());
+  return json_text(o, "role", status_role(s->role)) && json_id(o, "node_id", s->node_id) &&
+         json_text(o, "cluster_id", hash128_zero(&cluster) ? "" : hex) && json_text(o, "region", s->region) &&
+         json_text(o, "version", dw_version()) && json_text(o, "build", build_name());
 }
 
 /* Only of a node that has it. */
 static bool add_tls(cJSON *o, const dw_status *s) {
   if (s->tls == DW_TLS_DEFAULT) return true;
   cJSON *tls = cJSON_AddObjectToObject(o, "tls");
-  return tls && add_text(tls, "mode", s->tls == DW_TLS_REQUIRED ? "required" : "optional") &&
-         add_text(tls, "name", s->tls_name) && cJSON_AddNumberToObject(tls, "days_left", (double)s->tls_days_left) &&
-         add_u64(tls, "plain_links", s->tls_plain_links) && add_u64(tls, "refused", s->tls_refused);
+  return json_text(tls, "mode", s->tls == DW_TLS_REQUIRED ? "required" : "optional") &&
+         json_text(tls, "name", s->tls_name) && json_i64_if(tls, "days_left", true, s->tls_days_left) &&
+         json_u64(tls, "plain_links", s->tls_plain_links) && json_u64(tls, "refused", s->tls_refused);
 }
 
 /* What is wrong, most serious first; `error` is the first one's reason, where the engine has none of its own. */
@@ -339,50 +273,30 @@ static bool add_problems(cJSON *o, const dw_status *s, const struct health *h) {
   cJSON *list = cJSON_AddArrayToObject(o, "problems");
   for (unsigned i = 0; list && i < HEALTH_PROBLEMS; i++) {
     if (!(h->problems & 1u << i)) continue;
-    cJSON *one = cJSON_CreateObject();
-    if (!one || !cJSON_AddItemToArray(list, one)) {
-      cJSON_Delete(one);
-      return false;
-    }
-    if (!add_text(one, "problem", health_name(i)) || !add_text(one, "why", h->why[i])) return false;
+    cJSON *one = json_append_object(list);
+    if (!json_text(one, "problem", health_name(i)) || !json_text(one, "why", h->why[i])) return false;
   }
-  return list && add_text(o, "error", s->error[0] ? s->error : health_first(h, HEALTH_SERIOUS));
+  return list && json_text(o, "error", s->error[0] ? s->error : health_first(h, HEALTH_SERIOUS));
 }
 
 static bool add_state(cJSON *o, const dw_status *s, const struct health *h) {
-  bool done =
-      add_u64(o, "epoch", s->epoch) && add_u64(o, "term", epoch_term(s->epoch)) &&
-      add_u64(o, "promised_epoch", s->promised_epoch) && add_id(o, "promised_node", s->promised_node) &&
-      add_bool(o, "fenced", s->fenced) && add_bool(o, "writable", health_leads(s, h)) &&
-      add_bool(o, "takes_writes", health_takes_writes(s, h)) && add_id(o, "primary_node", s->primary_node) &&
-      add_text(o, "primary_client", s->primary_client) && add_text(o, "mode", status_mode(s->mode)) &&
-      add_text(o, "ack", status_ack(s->ack)) && add_u64(o, "acks", s->acks) && add_bool(o, "degraded", s->degraded) &&
-      add_u64(o, "degraded_commits", s->degraded_commits) && add_u64(o, "degraded_count", s->degraded_count) &&
-      add_u64(o, "written_lsn", s->written_lsn) && add_u64(o, "durable_lsn", s->durable_lsn) &&
-      add_u64(o, "commit_lsn", s->commit_lsn) && add_u64(o, "applied_lsn", s->applied_lsn) &&
-      add_u64(o, "persisted_lsn", s->persisted_lsn) && add_u64(o, "oldest_lsn", s->oldest_lsn) &&
-      add_known(o, "staleness_ms", s->staleness_ms) && add_u64(o, "commits", s->commits) &&
-      add_u64(o, "raw_bytes", s->raw_bytes) && add_u64(o, "stored_bytes", s->stored_bytes) &&
-      add_u64(o, "syncs", s->syncs) && add_u64(o, "log_bytes", s->log_bytes) &&
-      add_u64(o, "record_cache_hits", s->record_cache_hits) &&
-      add_u64(o, "record_cache_misses", s->record_cache_misses) &&
-      add_u64(o, "record_cache_bytes", s->record_cache_bytes) && add_u64(o, "tokens", s->tokens) &&
-      add_u64(o, "token_reach_ms", s->token_reach_ms) && add_u64(o, "expired_keys", s->expired_keys) &&
-      add_u64(o, "evicted_keys", s->evicted_keys) && add_u64(o, "measured_bytes", s->measured_bytes) &&
-      add_u64(o, "approximate_keys", s->approximate_keys) && add_bool(o, "write_stalled", s->write_stalled) &&
-      add_bool(o, "failed", s->failed) && add_problems(o, s, h) && add_tls(o, s) &&
-      add_u64(o, "listen_port", s->listen_port) && add_u64(o, "bootstraps", s->bootstraps) &&
-      add_u64(o, "catch_up_bytes_per_s", s->catch_up_bytes_per_s) &&
-      add_u64(o, "catch_up_sent_bytes", s->catch_up_sent_bytes) &&
-      add_u64(o, "catch_up_limited", s->catch_up_limited) && add_u64(o, "scrub_done_bytes", s->scrub_done_bytes) &&
-      add_u64(o, "scrub_total_bytes", s->scrub_total_bytes) && add_u64(o, "scrub_passes", s->scrub_passes) &&
-      add_text(o, "scrub_result", s->scrub_result) && add_u64(o, "damage_found", s->damage_found) &&
-      add_u64(o, "damage_repaired", s->damage_repaired) && add_u64(o, "damage_now", s->damage_now) &&
-      add_u64(o, "repaired_blocks", s->repaired_blocks) && add_u64(o, "diverged_files", s->diverged_files) &&
-      add_u64(o, "diverged_commits", s->diverged_commits) && add_u64(o, "bootstrap_bytes", s->bootstrap_bytes) &&
-      add_u64(o, "bootstrap_reused_bytes", s->bootstrap_reused_bytes);
+  bool done = json_u64(o, "epoch", s->epoch) && json_u64(o, "term", epoch_term(s->epoch)) &&
+              json_u64(o, "promised_epoch", s->promised_epoch) && json_id(o, "promised_node", s->promised_node) &&
+              json_bool(o, "fenced", s->fenced) && json_bool(o, "writable", health_leads(s, h)) &&
+              json_bool(o, "takes_writes", health_takes_writes(s, h)) && json_id(o, "primary_node", s->primary_node) &&
+              json_text(o, "primary_client", s->primary_client) && json_text(o, "mode", status_mode(s->mode)) &&
+              json_text(o, "ack", status_ack(s->ack)) && json_u64(o, "acks", s->acks) &&
+              json_fields(o, degraded_fields, s) && json_fields(o, lsn_fields, s) && json_fields(o, log_fields, s) &&
+              json_fields(o, record_cache_fields, s) && json_fields(o, token_fields, s) &&
+              json_fields(o, expiry_fields, s) && json_u64(o, "approximate_keys", s->approximate_keys) &&
+              json_bool(o, "write_stalled", s->write_stalled) && json_bool(o, "failed", s->failed) &&
+              add_problems(o, s, h) && add_tls(o, s) && json_u64(o, "listen_port", s->listen_port) &&
+              json_fields(o, catch_up_fields, s) && json_u64(o, "scrub_done_bytes", s->scrub_done_bytes) &&
+              json_u64(o, "scrub_total_bytes", s->scrub_total_bytes) && json_u64(o, "scrub_passes", s->scrub_passes) &&
+              json_text(o, "scrub_result", s->scrub_result) && json_fields(o, damage_fields, s) &&
+              json_fields(o, diverged_fields, s) && json_fields(o, bootstrap_fields, s);
   if (done && s->role == DW_FOLLOWER)
-    done = add_text(o, "primary", s->primary) && add_text(o, "primary_state", status_peer_state(s->primary_state));
+    done = json_text(o, "primary", s->primary) && json_text(o, "primary_state", status_peer_state(s->primary_state));
   return done;
 }
 
@@ -391,11 +305,10 @@ static bool add_delay(cJSON *status, const dw_status *s) {
   if (!s->apply_delay_ms) return true;
   delay_status_format(s, text);
   cJSON *o = cJSON_AddObjectToObject(status, "delay");
-  return o && add_u64(o, "apply_delay_ms", s->apply_delay_ms) && add_u64(o, "applied_time_ms", s->applied_time_ms) &&
-         add_u64(o, "short_ms", s->delay_short_ms) && add_known(o, "primary_heard_ms", s->primary_heard_ms) &&
-         add_text(o, "hold", s->hold.kind ? delay_hold_text(&s->hold).text : "") &&
-         add_bool(o, "hold_at_once", s->hold.at_once) && add_bool(o, "hold_reached", s->hold_reached) &&
-         add_text(o, "text", text);
+  return json_u64(o, "apply_delay_ms", s->apply_delay_ms) && json_fields(o, delay_fields, s) &&
+         json_text(o, "hold", s->hold.kind ? delay_hold_text(&s->hold).text : "") &&
+         json_bool(o, "hold_at_once", s->hold.at_once) && json_bool(o, "hold_reached", s->hold_reached) &&
+         json_text(o, "text", text);
 }
 
 void status_health(const dw_status *s, const struct status_epochs *e, struct health *out) {
@@ -406,92 +319,85 @@ void status_health(const dw_status *s, const struct status_epochs *e, struct hea
 static bool add_archive(cJSON *status, const dw_status *s) {
   if (s->archive_state == DW_ARCHIVE_NONE) return true;
   cJSON *o = cJSON_AddObjectToObject(status, "archive");
-  return o && add_text(o, "state", s->archive_state == DW_ARCHIVE_ACTIVE ? "active" : "standby") &&
-         add_u64(o, "archived_lsn", s->archived_lsn) && add_known(o, "age_ms", s->archive_age_ms) &&
-         add_u64(o, "waiting_ms", s->archive_lag_ms) && add_u64(o, "headroom_bytes", s->archive_headroom_bytes) &&
-         add_known(o, "headroom_ms", s->archive_headroom_ms) && add_u64(o, "gaps", s->archive_gaps) &&
-         add_text(o, "gap", s->archive_gap) && add_text(o, "last_error", s->archive_error) &&
-         add_text(o, "loss", s->archive_loss) && add_text(o, "maintenance_error", s->archive_maintenance_error);
+  return json_text(o, "state", s->archive_state == DW_ARCHIVE_ACTIVE ? "active" : "standby") &&
+         json_fields(o, archive_fields, s);
 }
 
 static bool add_disk(cJSON *status, const struct disk_usage_report *d) {
-  if (!d->total_bytes) return cJSON_AddNullToObject(status, "disk") != NULL;
+  if (!d->total_bytes) return json_null(status, "disk");
   const struct disk_forecast *f = &d->forecast;
   cJSON *o = cJSON_AddObjectToObject(status, "disk");
-  return o && add_u64(o, "total_bytes", d->total_bytes) && add_u64(o, "free_bytes", d->free_bytes) &&
-         add_u64(o, "left_bytes", d->left_bytes) && add_u64(o, "store_bytes", d->store_bytes) &&
-         add_u64(o, "log_replay_bytes", d->replay_bytes) && add_u64(o, "log_connected_bytes", d->connected_bytes) &&
-         add_u64(o, "log_absent_bytes", d->absent_bytes) &&
-         add_if(o, "growth_bytes_per_hour", f->grows, f->bytes_per_hour) &&
-         add_if(o, "full_in_ms", d->full || f->grows, d->full ? 0 : f->full_in_ms) &&
-         add_u64(o, "watched_ms", f->watched_ms);
+  return json_fields(o, disk_fields, d) && json_u64_if(o, "growth_bytes_per_hour", f->grows, f->bytes_per_hour) &&
+         json_u64_if(o, "full_in_ms", d->full || f->grows, d->full ? 0 : f->full_in_ms) &&
+         json_u64(o, "watched_ms", f->watched_ms);
 }
 
 static bool add_doubt(cJSON *status, const struct in_doubt_report *d) {
-  if (!d->last_lsn) return cJSON_AddNullToObject(status, "in_doubt") != NULL;
+  if (!d->last_lsn) return json_null(status, "in_doubt");
   cJSON *o = cJSON_AddObjectToObject(status, "in_doubt");
-  return o && add_u64(o, "writes", doubt_writes(d)) && add_u64(o, "first_lsn", d->first_lsn) &&
-         add_u64(o, "last_lsn", d->last_lsn) && add_u64(o, "for_ms", d->for_ms) &&
-         add_bool(o, "since_open", d->since_open);
+  return json_u64(o, "writes", doubt_writes(d)) && json_u64(o, "first_lsn", d->first_lsn) &&
+         json_u64(o, "last_lsn", d->last_lsn) && json_u64(o, "for_ms", d->for_ms) &&
+         json_bool(o, "since_open", d->since_open);
 }
 
 static bool add_last_failover(cJSON *status, const dw_failover *f, const struct status_epochs *e) {
-  if (!f->epoch) return cJSON_AddNullToObject(status, "last_failover") != NULL;
+  if (!f->epoch) return json_null(status, "last_failover");
   cJSON *o = cJSON_AddObjectToObject(status, "last_failover");
-  return o && add_text(o, "cause", failover_cause_name(f->cause)) && add_bool(o, "forced", f->forced) &&
-         add_u64(o, "epoch", f->epoch) && add_u64(o, "wall_ms", f->wall_ms) &&
-         add_id(o, "old_primary", f->old_primary) && add_name(o, "old_primary_name", e, f->old_primary) &&
-         add_u64(o, "start_lsn", f->start_lsn) && add_u64(o, "promotion_ms", f->promotion_ms) &&
-         add_bool(o, "verified", f->probe_lsn != 0) && add_if(o, "probe_lsn", f->probe_lsn, f->probe_lsn) &&
-         add_if(o, "rto_ms", f->rto_ms, f->rto_ms) && add_bool(o, "sync_writes_safe", f->sync_writes_safe) &&
-         add_if(o, "lost_first_lsn", f->lost_last_lsn, f->lost_first_lsn) &&
-         add_if(o, "lost_last_lsn", f->lost_last_lsn, f->lost_last_lsn) && add_bool(o, "loss_final", f->loss_final) &&
-         add_text(o, "loss_text", failover_loss_text(f).text);
+  return json_text(o, "cause", failover_cause_name(f->cause)) && json_bool(o, "forced", f->forced) &&
+         json_u64(o, "epoch", f->epoch) && json_u64(o, "wall_ms", f->wall_ms) &&
+         json_id(o, "old_primary", f->old_primary) && add_name(o, "old_primary_name", e, f->old_primary) &&
+         json_u64(o, "start_lsn", f->start_lsn) && json_u64(o, "promotion_ms", f->promotion_ms) &&
+         json_bool(o, "verified", f->probe_lsn != 0) && json_u64_if(o, "probe_lsn", f->probe_lsn, f->probe_lsn) &&
+         json_u64_if(o, "rto_ms", f->rto_ms, f->rto_ms) && json_bool(o, "sync_writes_safe", f->sync_writes_safe) &&
+         json_u64_if(o, "lost_first_lsn", f->lost_last_lsn, f->lost_first_lsn) &&
+         json_u64_if(o, "lost_last_lsn", f->lost_last_lsn, f->lost_last_lsn) &&
+         json_bool(o, "loss_final", f->loss_final) && json_text(o, "loss_text", failover_loss_text(f).text);
 }
 
 static bool add_process(cJSON *status, const struct process_info *p) {
   cJSON *files = cJSON_AddObjectToObject(status, "files");
-  return files && add_if(files, "open", p->open_files, p->open_files) &&
-         add_if(files, "limit", p->file_limit, p->file_limit) && add_u64(status, "pid", p->pid) &&
-         add_u64(status, "wall_ms", p->wall_ms) && add_if(status, "uptime_ms", p->uptime_ms, p->uptime_ms) &&
-         add_if(status, "resident_bytes", p->resident_bytes, p->resident_bytes);
+  return json_u64_if(files, "open", p->open_files, p->open_files) &&
+         json_u64_if(files, "limit", p->file_limit, p->file_limit) && json_u64(status, "pid", p->pid) &&
+         json_u64(status, "wall_ms", p->wall_ms) && json_u64_if(status, "uptime_ms", p->uptime_ms, p->uptime_ms) &&
+         json_u64_if(status, "resident_bytes", p->resident_bytes, p->resident_bytes);
 }
 
 static bool add_memory(cJSON *status, const dw_status *s, const struct status_epochs *e) {
-  const uint64_t available = e ? e->process.memory_limit : 0;
+  const uint64_t available = e->process.memory_limit;
   cJSON *o = cJSON_AddObjectToObject(status, "memory");
-  return o && add_if(o, "limit_bytes", s->memory_limit_bytes, s->memory_limit_bytes) &&
-         add_if(o, "system_limit_bytes", available && available != UINT64_MAX, available) &&
-         add_u64(o, "cache_bytes", s->cache_bytes) && add_u64(o, "cache_limit_bytes", s->cache_limit_bytes) &&
-         add_u64(o, "write_buffer_bytes", s->write_buffer_bytes) &&
-         add_u64(o, "write_buffer_limit_bytes", s->write_buffer_limit_bytes) &&
-         add_u64(o, "log_cache_bytes", s->log_cache_bytes) &&
-         add_u64(o, "log_cache_limit_bytes", s->log_cache_limit_bytes) &&
-         add_u64(o, "write_queue_bytes", s->write_queue_bytes) &&
-         add_u64(o, "write_queue_limit_bytes", s->write_queue_limit_bytes);
-}
-
-static bool add_outlook(cJSON *o, const struct status_epochs *e) {
-  return !e ||
-         (add_disk(o, &e->node_forecast.disk) && add_doubt(o, &e->node_forecast.doubt) && add_process(o, &e->process));
+  return json_u64_if(o, "limit_bytes", s->memory_limit_bytes, s->memory_limit_bytes) &&
+         json_u64_if(o, "system_limit_bytes", available && available != UINT64_MAX, available) &&
+         json_u64(o, "cache_bytes", s->cache_bytes) && json_u64(o, "cache_limit_bytes", s->cache_limit_bytes) &&
+         json_u64(o, "write_buffer_bytes", s->write_buffer_bytes) &&
+         json_u64(o, "write_buffer_limit_bytes", s->write_buffer_limit_bytes) &&
+         json_u64(o, "log_cache_bytes", s->log_cache_bytes) &&
+         json_u64(o, "log_cache_limit_bytes", s->log_cache_limit_bytes) &&
+         json_u64(o, "write_queue_bytes", s->write_queue_bytes) &&
+         json_u64(o, "write_queue_limit_bytes", s->write_queue_limit_bytes);
 }
 
 char *status_json(const dw_status *s, const struct uncounted *u, const struct status_epochs *e, size_t *n) {
   cJSON *o = cJSON_CreateObject();
   struct health health;
   status_health(s, e, &health);
-  char *text = o && add_identity(o, s) && add_name(o, "name", e, s->node_id) &&
-                       add_name(o, "primary_name", e, s->primary_node) && add_followers(o, s, u, e) &&
-                       add_members(o, s, e) && add_upgrade(o, s, e) && add_epochs(o, e) &&
-                       (!e || regions_json_add(o, s, e)) && add_archive(o, s) && add_delay(o, s) &&
-                       (!e || consumer_status_json(o, &e->consumers)) && (!e || policy_status_json(o, &e->policies)) &&
-                       (!e || residency_status_json(o, &e->residency)) && (!e || link_status_json(o, &e->links)) &&
-                       (!e || prepared_status_json(o, &e->prepared)) && (!e || erasure_status_json(o, &e->erasures)) &&
-                       add_text(o, "copy_of", s->copy_of) && (!e || add_history(o, &e->history)) && add_outlook(o, e) &&
-                       add_memory(o, s, e) && add_state(o, s, &health) && add_last_failover(o, &s->last_failover, e)
-                   ? cJSON_PrintUnformatted(o)
-                   : NULL;
-  cJSON_Delete(o);
+  const bool complete =
+      add_identity(o, s) && add_name(o, "name", e, s->node_id) && add_name(o, "primary_name", e, s->primary_node) &&
+      add_followers(o, s, u, e) && add_members(o, s, e) && add_upgrade(o, s, e) && add_epochs(o, e) &&
+      regions_json_add(o, s, e) && add_archive(o, s) && add_delay(o, s) && consumer_status_json(o, &e->consumers) &&
+      policy_status_json(o, &e->policies) && residency_status_json(o, &e->residency) &&
+      link_status_json(o, &e->links) && prepared_status_json(o, &e->prepared) && erasure_status_json(o, &e->erasures) &&
+      json_text(o, "copy_of", s->copy_of) && add_history(o, &e->history) && add_disk(o, &e->node_forecast.disk) &&
+      add_doubt(o, &e->node_forecast.doubt) && add_process(o, &e->process) && add_memory(o, s, e) &&
+      add_state(o, s, &health) && add_last_failover(o, &s->last_failover, e);
+  char *text = json_finish(o, complete);
   if (text && n) *n = strlen(text);
   return text;
+}
+
+char *client_json_join(char *status, const struct resp_metrics *m, size_t *n) {
+  cJSON *more = cJSON_CreateObject(), *o = cJSON_AddObjectToObject(more, "clients");
+  const bool complete = json_u64(o, "connected", m->connections) && json_u64(o, "memory_bytes", m->memory) &&
+                        json_u64(o, "memory_limit_bytes", m->memory_limit) && json_u64(o, "limit", m->max_clients) &&
+                        json_u64(o, "rejected", m->rejected_total);
+  return json_join(status, more, complete, n);
 }

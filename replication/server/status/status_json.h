@@ -17,10 +17,11 @@
 #include "replication/membership/members.h"
 #include "replication/membership/uncounted_followers.h"
 #include "replication/server/process/process_info.h"
+#include "replication/server/status/client_metrics.h"
 #include "replication/server/status/consumer_status.h"
-#include "replication/server/status/erasure/erasure_status.h"
+#include "replication/server/status/erasure_status.h"
 #include "replication/server/status/link_status.h"
-#include "replication/server/status/prepared/prepared_status.h"
+#include "replication/server/status/prepared_status.h"
 #include "replication/server/status/policy_status.h"
 #include "replication/server/status/residency_status.h"
 #include "replication/stream/follower_reasons.h"
@@ -56,8 +57,10 @@ int status_epochs_get(dw_engine *, struct status_epochs *); /* DW_NO_MEMORY */
 /* Fills only what health checks need: `facts` and `membership`. Reads no file and takes constant time. */
 int status_essentials_get(dw_engine *, struct status_epochs *);
 
-/* malloc'd text, *n its length without the terminator; NULL: no memory. Epochs may be NULL: then they are left out. */
+/* malloc'd text, *n its length without the terminator; NULL: no memory. */
 char *status_json(const dw_status *, const struct uncounted *, const struct status_epochs *, size_t *n);
+/* Adds the field `clients` to that text, as text_json_join does. */
+char *client_json_join(char *status, const struct resp_metrics *, size_t *n);
 #define STATUS_NOT_A_VOTER "the follower is not a voter; see 'dabbawal member list' and 'dabbawal member add'"
 #define STATUS_UNCOUNTED "the follower was not found at any address in --peers; add its address to --peers on all nodes"
 /* health_evaluate; epochs may be NULL. */

@@ -2,12 +2,12 @@
  * other clients in between. */
 #include <stdlib.h>
 
+#include "replication/server/digest/range_digest.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/residency/client_region.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/work.h"
-#include "replication/server/status/range_digest.h"
 #include "wal/base/status.h"
 
 struct digest_work {

@@ -5,7 +5,7 @@
 #include "engine/core/engine.h"
 #include "replication/archive/backup/retention_policy.h"
 #include "replication/server/resp/admin/runner.h"
-#include "replication/server/status/erasure/erasure_status.h"
+#include "replication/server/status/erasure_status.h"
 #include "wal/base/minmax.h"
 
 #define LISTED_MAX 10000u

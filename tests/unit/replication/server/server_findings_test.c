@@ -5,7 +5,7 @@
 #include "replication/stream/follower_reasons.h"
 #include "replication/health/health.h"
 #include "replication/server/status/status_fields.h"
-#include "replication/server/status/findings.h"
+#include "replication/server/status/findings/findings.h"
 #include "replication/util/text.h"
 #include "tests/support/check_main.h"
 

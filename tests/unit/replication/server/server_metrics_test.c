@@ -100,6 +100,17 @@ START_TEST(the_status_has_all_modes_together) {
 }
 END_TEST
 
+START_TEST(the_status_and_the_metrics_have_every_digit_of_a_field) {
+  fill_view();
+  view.epochs.consumers.at[0].retain_bytes = INT64_MAX;
+  char *json = status_json(&view.status, &view.uncounted, &view.epochs, NULL), *m = metrics();
+  ck_assert_ptr_nonnull(strstr(json, "\"retain_bytes\":9223372036854775807,"));
+  ck_assert_ptr_nonnull(strstr(m, "_consumer_retain_bytes" BASE ",consumer=\"\"} 9223372036854775807\n"));
+  free(json);
+  free(m);
+}
+END_TEST
+
 START_TEST(a_members_own_lag_limit_is_exported_and_bounds_its_readiness) {
   fill_view();
   view.epochs.membership.count = 2;
@@ -192,6 +203,7 @@ int main(void) {
   TCase *t = tcase_create("metrics");
   tcase_add_test(t, a_bucket_has_all_up_to_its_bound);
   tcase_add_test(t, the_status_has_all_modes_together);
+  tcase_add_test(t, the_status_and_the_metrics_have_every_digit_of_a_field);
   tcase_add_test(t, a_members_own_lag_limit_is_exported_and_bounds_its_readiness);
   tcase_add_test(t, the_backlog_is_what_waits_to_be_merged);
   tcase_add_test(t, the_page_has_every_metric);

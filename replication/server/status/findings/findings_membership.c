@@ -1,6 +1,6 @@
 /* The checks on the membership record in one node's status. See findings.h. Only the primary reports them, because it
  * carries out the changes and sees the learners. */
-#include "replication/server/status/findings.h"
+#include "replication/server/status/findings/findings.h"
 #include "replication/server/status/status_fields.h"
 
 #define PENDING_MS 5000.0     /* a change normally commits within milliseconds */

@@ -1,11 +1,12 @@
 /* The list of findings, with its text, commands and JSON. findings_node.c contains the checks. */
-#include "replication/server/status/findings.h"
+#include "replication/server/status/findings/findings.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/util/json.h"
 #include "replication/util/text.h"
 
 /* ---- sentences and commands ---------------------------------------------------------------------- */
@@ -135,17 +136,16 @@ bool commands_json(cJSON *o, const struct commands *c) {
 }
 
 static bool finding_json(cJSON *list, const struct finding *f) {
-  cJSON *o = cJSON_CreateObject();
-  return cJSON_AddItemToArray(list, o) && cJSON_AddStringToObject(o, "finding", f->name) &&
-         cJSON_AddStringToObject(o, "level", finding_level_name(f->level)) &&
-         cJSON_AddStringToObject(o, "about", f->about) && cJSON_AddStringToObject(o, "what", f->what) &&
-         cJSON_AddStringToObject(o, "advice", f->advice) && commands_json(o, &f->commands);
+  cJSON *o = json_append_object(list);
+  return json_text(o, "finding", f->name) && json_text(o, "level", finding_level_name(f->level)) &&
+         json_text(o, "about", f->about) && json_text(o, "what", f->what) && json_text(o, "advice", f->advice) &&
+         commands_json(o, &f->commands);
 }
 
 bool findings_json(cJSON *o, const struct findings *all, const struct verdict *v) {
   cJSON *verdict = cJSON_AddObjectToObject(o, "verdict");
-  if (!verdict || !cJSON_AddStringToObject(verdict, "level", verdict_level_name(v->level)) ||
-      !cJSON_AddStringToObject(verdict, "summary", v->summary))
+  if (!verdict || !json_text(verdict, "level", verdict_level_name(v->level)) ||
+      !json_text(verdict, "summary", v->summary))
     return false;
   cJSON *list = cJSON_AddArrayToObject(o, "findings");
   for (size_t i = 0; list && i < all->count; i++)
@@ -153,24 +153,16 @@ bool findings_json(cJSON *o, const struct findings *all, const struct verdict *v
   return list != NULL;
 }
 
-static char *findings_as_json(const char *text) {
+char *findings_json_join(char *text, size_t *n) {
   struct findings *all = findings_new("");
   cJSON *status = all ? cJSON_Parse(text) : NULL, *o = status ? cJSON_CreateObject() : NULL;
   struct verdict v;
-  char *json = NULL;
   if (o) {
     findings_of_node(all, status, NULL);
     findings_node_verdict(all, status, &v);
-    if (findings_json(o, all, &v)) json = cJSON_PrintUnformatted(o);
   }
-  cJSON_Delete(o);
+  text = json_join(text, o, o && findings_json(o, all, &v), n);
   cJSON_Delete(status);
   free(all);
-  return json;
-}
-
-char *findings_json_join(char *status, size_t *n) {
-  char *more = findings_as_json(status), *all = text_json_join(status, more, n);
-  cJSON_free(more);
-  return all;
+  return text;
 }

@@ -1,5 +1,5 @@
 /* See range_digest.h. */
-#include "replication/server/status/range_digest.h"
+#include "replication/server/digest/range_digest.h"
 
 #include <stdlib.h>
 

@@ -63,9 +63,9 @@ void findings_of_node(struct findings *, const cJSON *status, const struct findi
 void findings_of_membership(struct findings *, const cJSON *status, const char *self);
 /* The part that checks regions. Call it first, because its findings explain others. */
 void findings_of_regions(struct findings *, const cJSON *status, const char *self);
-void findings_of_erasures(struct findings *, const cJSON *status, const char *self); /* erasure_status.c */
-void findings_of_prepared(struct findings *, const cJSON *status, const char *self); /* prepared_status.c */
-void findings_of_links(struct findings *, const cJSON *status, const char *self);    /* to other clusters */
+void findings_of_erasures(struct findings *, const cJSON *status, const char *self);
+void findings_of_prepared(struct findings *, const cJSON *status, const char *self);
+void findings_of_links(struct findings *, const cJSON *status, const char *self); /* to other clusters */
 
 /* Adds a finding and returns it, so that the caller can add advice. The pointer is never NULL and is valid until the
  * next call. A finding with the same name and `about` as an earlier one is discarded. */

@@ -1,6 +1,6 @@
 /* Computes one hash over all records, so that nodes and data directories can be compared. */
-#ifndef DW_STATUS_DATA_CHECKSUM_H
-#define DW_STATUS_DATA_CHECKSUM_H
+#ifndef DW_DIGEST_DATA_CHECKSUM_H
+#define DW_DIGEST_DATA_CHECKSUM_H
 
 #include <stdatomic.h>
 

@@ -1,5 +1,5 @@
 /* See data_checksum.h. */
-#include "replication/server/status/data_checksum.h"
+#include "replication/server/digest/data_checksum.h"
 
 #include "engine/read/store_checksum.h"
 #include "wal/base/status.h"

@@ -6,8 +6,8 @@
  * these hashes, so their definition must not change. They are not cryptographic.
  *
  * One thread at a time uses a digest. */
-#ifndef DW_STATUS_RANGE_DIGEST_H
-#define DW_STATUS_RANGE_DIGEST_H
+#ifndef DW_DIGEST_RANGE_DIGEST_H
+#define DW_DIGEST_RANGE_DIGEST_H
 
 #include "engine/collections/collection.h"
 #include "replication/server/users/user_record.h"

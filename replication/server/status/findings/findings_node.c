@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "replication/server/status/findings.h"
+#include "replication/server/status/findings/findings.h"
 #include "replication/server/status/status_fields.h"
 
 #define BEHIND_MS 10000.0        /* a lag that is reported unless the member has its own limit */

@@ -2,10 +2,8 @@
 #ifndef DW_STATUS_ERASURE_STATUS_H
 #define DW_STATUS_ERASURE_STATUS_H
 
-#include <cjson/cJSON.h>
-#include <stdbool.h>
-
 #include "dabbawal_erasure.h"
+#include "replication/server/status/field_table.h"
 
 #define STATUS_ERASURES 16u
 
@@ -14,6 +12,7 @@ struct erasure_status {
   size_t open;
   dw_erasure newest[STATUS_ERASURES]; /* of the open ones */
 };
+extern const struct field_spec erasure_fields[];
 void erasure_status_get(dw_engine *, struct erasure_status *); /* all zero if the node cannot read its store */
 /* Adds the member "erasures", which is null before the first erasure. Returns false if out of memory. */
 bool erasure_status_json(cJSON *status, const struct erasure_status *);

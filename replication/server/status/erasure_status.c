@@ -1,0 +1,39 @@
+/* See erasure_status.h. */
+#include "replication/server/status/erasure_status.h"
+
+#include "engine/erasure/erasure.h"
+
+const struct field_spec erasure_fields[] = {
+    {FIELD(struct erasure_status, total), METRIC_COUNTER, "erasures_total", "Erasures that this cluster has recorded."},
+    {FIELD(struct erasure_status, open), METRIC_GAUGE, "erasures_open", "Erasures that are not complete."},
+    {FIELD(struct erasure_status, oldest_open_ms), METRIC_WHOLE_SECONDS, "erasure_oldest_open_seconds",
+     "Age of the oldest open erasure, or 0."},
+    {0}};
+
+void erasure_status_get(dw_engine *e, struct erasure_status *s) {
+  struct env *env = engine_env(e);
+  uint64_t oldest_ms;
+  if (erasures_list_open(e, s->newest, STATUS_ERASURES, &s->open, &s->total, &oldest_ms)) s->total = s->open = 0;
+  const uint64_t now_ms = env->ops->wall_ns(env) / 1000000u;
+  s->oldest_open_ms = s->open && now_ms > oldest_ms ? now_ms - oldest_ms : 0;
+}
+
+cJSON *erasure_json(const dw_erasure *r) {
+  cJSON *o = cJSON_CreateObject();
+  if (json_text(o, "id", r->id) && json_text(o, "state", erasure_state_name(r->state)) &&
+      json_bool(o, "prefix", r->prefix) && json_bool(o, "remote", r->remote) && json_u64(o, "keys", r->keys) &&
+      json_u64(o, "requested_ms", r->requested_ms) && json_u64(o, "purged_ms", r->purged_ms) &&
+      json_text(o, "waiting_for", r->waiting_for))
+    return o;
+  cJSON_Delete(o);
+  return NULL;
+}
+
+bool erasure_status_json(cJSON *status, const struct erasure_status *s) {
+  if (!s->total) return json_null(status, "erasures");
+  cJSON *o = cJSON_AddObjectToObject(status, "erasures");
+  cJSON *list = json_fields(o, erasure_fields, s) ? cJSON_AddArrayToObject(o, "list") : NULL;
+  for (size_t i = 0; list && i < s->open && i < STATUS_ERASURES; i++)
+    if (!cJSON_AddItemToArray(list, erasure_json(&s->newest[i]))) return false;
+  return list != NULL;
+}

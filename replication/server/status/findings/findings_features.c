@@ -1,0 +1,92 @@
+/* The checks on links to other clusters, erasures and prepared transactions. See findings.h. */
+#include "dabbawal_merge.h"
+#include "replication/server/status/findings/findings.h"
+#include "replication/server/status/status_fields.h"
+
+#define BEHIND_MS 10000.0
+#define OLD_ERASURE_MS 3600000.0
+#define OLD_PREPARED_MS 30000.0
+#define OLD_UNCONFIRMED_MS 600000.0
+
+enum { STOPPED, DOWN, PAUSED, BEHIND, WELL };
+
+static const struct {
+  const char *name, *what, *advice;
+} kinds[WELL] = {
+    [STOPPED] = {"link-stopped", "has stopped", "Fix the cause. The link then continues by itself"},
+    [DOWN] = {"link-down", "is not connected",
+              "Check the network and the remote cluster. Both clusters keep taking writes, and merge them later"},
+    [PAUSED] = {"link-paused", "is paused", "Resume the link, or remove it if you no longer need it"},
+    [BEHIND] = {"link-behind", "is behind", "If the lag does not fall, check the network and the link's rate limit"},
+};
+
+static int kind_of(const cJSON *link) {
+  if (field_is(link, "state", "stopped")) return STOPPED;
+  if (field_is(link, "state", "paused")) return PAUSED;
+  if (field_number(link, "lag_ms") < BEHIND_MS) return WELL;
+  return field_is(link, "state", "connecting") ? DOWN : BEHIND;
+}
+
+/* A node has one finding of each kind, which describes the first such link and counts the others. */
+static void look_for(struct findings *all, const cJSON *status, int kind, const char *self) {
+  const cJSON *link, *first = NULL, *links = field_list(field_object(status, "multi_primary"), "links");
+  unsigned count = 0;
+  cJSON_ArrayForEach(link, links) {
+    if (kind_of(link) == kind && !count++) first = link;
+  }
+  if (!first) return;
+  struct finding *f = findings_add(all, kinds[kind].name, FINDING_WARNING, field_id(status, "node_id"),
+                                   "The link %.64s %s, and lags by %s", field_text(first, "name"), kinds[kind].what,
+                                   words_time(field_number(first, "lag_ms")).text);
+  if (*field_text(first, "error")) sentences_add(f->what, "Reason: %s", field_text(first, "error"));
+  if (count > 1) sentences_add(f->what, "The same is true of %u more link%s", count - 1, count > 2 ? "s" : "");
+  sentences_add(f->advice, "%s", kinds[kind].advice);
+  if (kind != BEHIND)
+    sentences_add(f->advice, "After %s, it needs a snapshot", words_time((double)DW_MAX_ABSENCE_MS).text);
+  COMMANDS_ADD(&f->commands, all->options, "link", "list", self);
+}
+
+void findings_of_links(struct findings *all, const cJSON *status, const char *self) {
+  for (int kind = 0; kind < WELL && field_is(status, "role", "primary"); kind++) look_for(all, status, kind, self);
+}
+
+void findings_of_erasures(struct findings *all, const cJSON *status, const char *self) {
+  const cJSON *erasures = field_object(status, "erasures"), *list = field_list(erasures, "list");
+  const double age_ms = field_number(erasures, "oldest_open_ms");
+  if (!field_is(status, "role", "primary") || !(age_ms >= OLD_ERASURE_MS)) return;
+  struct finding *f =
+      findings_add(all, "erasure-open", FINDING_WARNING, field_id(status, "node_id"),
+                   "An erasure has been open for %s, so some files may still hold its keys", words_time(age_ms).text);
+  sentences_add(f->advice, "It is waiting for %s",
+                field_text(cJSON_GetArrayItem(list, cJSON_GetArraySize(list) - 1), "waiting_for"));
+  COMMANDS_ADD(&f->commands, all->options, "erasure", "list", self);
+}
+
+void findings_of_prepared(struct findings *all, const cJSON *status, const char *self) {
+  const cJSON *p = field_object(status, "prepared");
+  const double restored = field_number(p, "restored"), unconfirmed_ms = field_number(p, "oldest_unconfirmed_ms");
+  const char *id = field_text(p, "oldest_id");
+  struct finding *f;
+  if (!field_is(status, "role", "primary")) return;
+  if (restored > 0 || field_number(p, "oldest_ms") >= OLD_PREPARED_MS) {
+    f = findings_add(all, "prepared-old", FINDING_WARNING, field_id(status, "node_id"),
+                     "%s%s has been prepared for %s, and its keys stay locked",
+                     *id ? "The transaction " : "A transaction", id, words_time(field_number(p, "oldest_ms")).text);
+    sentences_add(
+        f->advice, "%s",
+        restored > 0
+            ? "The cluster was restored, copied or promoted by force, so it may have lost decisions. Find "
+              "out the outcomes from the other participants, and resolve the transactions"
+            : "Check that this node can reach the cluster that decides it; the node's log has the "
+              "reason. If that cluster has moved, prepare an empty transaction here with its new addresses, as "
+              "docs/guides/two-phase-commit.md shows. Force an outcome only if you know the decision");
+    COMMANDS_ADD(&f->commands, all->options, "prepared", "list", self);
+  }
+  if (unconfirmed_ms >= OLD_UNCONFIRMED_MS) {
+    f = findings_add(all, "prepared-unconfirmed", FINDING_WARNING, field_id(status, "node_id"),
+                     "A commit across clusters has waited for a confirmation for %s", words_time(unconfirmed_ms).text);
+    sentences_add(f->advice, "Check that the participants can reach the cluster that decided it. Otherwise they also "
+                             "cannot finish a transaction whose caller dies");
+    COMMANDS_ADD(&f->commands, all->options, "prepared", "list", self);
+  }
+}
