@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "replication/cli/drill/drill.h"
+#include "replication/cli/status/doctor_regions.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 
@@ -106,41 +107,24 @@ void drill_check_idle(const struct drill_cluster *c, struct drill_lines *reasons
 
 /* ---- isolation ----------------------------------------------------------------------------------- */
 
-struct group {
-  double voters, regions;
-};
-
-static bool region_has(const struct drill_cluster *c, size_t among, const char *region, bool target) {
-  for (size_t i = 0; i < among; i++)
-    if (c->node[i].target == target && strcmp(c->node[i].region, region) == 0) return true;
-  return false;
-}
-
-static struct group group_of(const struct drill_cluster *c, bool target) {
-  struct group g = {0};
-  for (size_t i = 0; i < c->count; i++) {
-    if (c->node[i].target != target) continue;
-    g.voters++;
-    g.regions += !region_has(c, i, c->node[i].region, target);
-  }
+static struct voter_group group_of(const struct drill_cluster *c, bool target) {
+  struct voter_group g = {0};
+  for (size_t i = 0; i < c->count; i++)
+    if (c->node[i].target == target) voter_group_add(&g, c->node[0].status, c->node[i].id);
   return g;
 }
 
-/* docs/internals/regions.md defines write quorums, and how "continue" lowers them. */
-static bool is_write_quorum(const cJSON *membership, struct group g) {
-  return g.voters > field_number(membership, "acks") && g.regions > field_number(membership, "ack_regions");
+static bool is_write_quorum(const cJSON *status, struct voter_group g) {
+  const struct voter_set all = voter_set_of(status, "");
+  return voter_group_is_quorum(&g, &all);
 }
 
 static void check_writes_continue(const struct drill_cluster *c, struct drill_lines *reasons) {
   const cJSON *status = c->node[0].status, *membership = field_object(status, "membership");
-  const struct group rest = group_of(c, false);
-  const bool by_region = field_uses_regions(status);
-  bool whole_regions = true;
-  for (size_t i = 0; i < c->count; i++)
-    whole_regions &= !c->node[i].target || !region_has(c, c->count, c->node[i].region, false);
-  if (!field_is(status, "mode", "sync") || is_write_quorum(membership, rest)) return;
-  if (!by_region || !whole_regions)
-    drill_lines_add(reasons, "writes would stop: a write needs %.0f voters (acks=%.0f), and only %.0f would remain",
+  const struct voter_group rest = group_of(c, false);
+  if (!field_is(status, "mode", "sync") || is_write_quorum(status, rest)) return;
+  if (!field_uses_regions(status) || rest.in & group_of(c, true).in)
+    drill_lines_add(reasons, "writes would stop: a write needs %.0f voters (acks=%.0f), and only %u would remain",
                     field_number(membership, "acks") + 1, field_number(membership, "acks"), rest.voters);
   else if (!field_is(membership, "on_region_loss", "continue"))
     drill_lines_add(reasons, "writes would stop, because on-region-loss is wait");
@@ -158,7 +142,7 @@ static void check_writes_survive(const struct drill_cluster *c, struct drill_lin
     if (!c->node[i].target && !field_is(c->node[i].status, "mode", "sync"))
       drill_lines_add(reasons, "%s is in %s mode, so as the primary it could lose acknowledged writes", c->node[i].name,
                       field_text(c->node[i].status, "mode"));
-  if (is_write_quorum(field_object(status, "membership"), group_of(c, true)))
+  if (is_write_quorum(status, group_of(c, true)))
     drill_lines_add(reasons, "no other node could take over, because the isolated nodes acknowledge writes among "
                              "themselves; set ack-regions=1");
 }

@@ -58,13 +58,13 @@ static const struct doctor_node *longest_log(const struct diagnosis *d) {
 /* With ack-regions, a promotion fails if the voters that cannot vote could have acknowledged a write by themselves. */
 static bool lacks_regional_votes(const struct diagnosis *d, const cJSON *status) {
   const cJSON *one, *members = field_list(field_object(status, "membership"), "members");
-  const struct voter_group all = voter_group_all(status, "");
+  const struct voter_set all = voter_set_of(status, "");
   struct voter_group silent = {0};
   cJSON_ArrayForEach(one, members) {
     const struct doctor_node *n = doctor_node_by_id(d, field_id(one, "node_id"));
     if (!n || !has_usable_log(n)) voter_group_add(&silent, status, field_id(one, "node_id"));
   }
-  return voter_group_is_quorum(&silent, status, &all);
+  return voter_group_is_quorum(&silent, &all);
 }
 
 /* Never suggests a command with --force, because that can lose acknowledged writes. */

@@ -131,25 +131,24 @@ static double acks_asked(const cJSON *primary) {
 
 /* While a region is out of sync, the cluster's `acks` is lowered to the followers that remain. */
 static double acks_needed(const cJSON *primary) {
-  const double asked = acks_asked(primary), remaining = (double)voter_group_all(primary, "").voters - 1;
+  const double asked = acks_asked(primary), remaining = (double)voter_set_of(primary, "").voters - 1;
   const bool lowered = field_uses_regions(primary) && asked <= field_number(primary, "acks") && remaining < asked;
   return lowered ? remaining : asked;
 }
 
 /* Returns the number of regions that a write must reach, including the primary's, or 0 if regions do not matter. */
 static unsigned regions_needed(const cJSON *primary) {
-  const struct voter_group all = voter_group_all(primary, "");
-  return field_uses_regions(primary) && acks_asked(primary) > 0 ? voter_group_needed(primary, &all).regions : 0;
+  return field_uses_regions(primary) && acks_asked(primary) > 0 ? voter_set_of(primary, "").regions.acks + 1u : 0;
 }
 
 /* Would a promotion get enough votes if the primary failed while x is down, or after x has been removed? */
 static bool could_fail_over(const struct question *q, const struct others *o, double votes_needed) {
   if (!field_uses_regions(q->primary) || field_is(q->primary, "mode", "async")) return o->promisers >= votes_needed;
-  const struct voter_group all = voter_group_all(q->primary, q->removing ? q->x->id : "");
+  const struct voter_set all = voter_set_of(q->primary, q->removing ? q->x->id : "");
   struct voter_group silent = o->silent;
   voter_group_add(&silent, q->primary, q->d->leader->id);
   if (!q->removing) voter_group_add(&silent, q->primary, q->x->id);
-  return !voter_group_is_quorum(&silent, q->primary, &all);
+  return !voter_group_is_quorum(&silent, &all);
 }
 
 /* ---- rules for a follower ------------------------------------------------------------------------ */

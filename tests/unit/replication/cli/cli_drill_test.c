@@ -13,8 +13,9 @@ static const char healthy[] =
     "'followers':[{'node_id':'2','state':'streaming','counts':true,'lag_ms':1000},"
     "{'node_id':'3','state':'streaming','counts':true,'lag_ms':4000}],"
     "'membership':{'pending':false,'acks':1,'ack_regions':1,'on_region_loss':'continue','members':["
-    "{'node_id':'1','state':'voter','priority':9},{'node_id':'2','state':'voter','priority':5},"
-    "{'node_id':'3','state':'voter','priority':0,'max_lag_ms':5000}]}}";
+    "{'node_id':'1','state':'voter','priority':9,'region':'a'},{'node_id':'2','state':'voter','priority':5,'region':'b'"
+    "},"
+    "{'node_id':'3','state':'voter','priority':0,'max_lag_ms':5000,'region':'b'}]}}";
 
 static const struct {
   const char *targets, *from, *to, *reason; /* a NULL reason: the drill is safe */
@@ -61,11 +62,8 @@ START_TEST(unsafe_drills_are_refused) {
   for (char *p = json; (p = strchr(p, '\''));) *p = '"';
   for (c.count = 0; c.count < 3; c.count++) {
     const char id = (char)('1' + c.count);
-    c.node[c.count] = (struct drill_node){.id = {id},
-                                          .name = {'n', id},
-                                          .region = {c.count ? 'b' : 'a'},
-                                          .target = strchr(cases[_i].targets, id) != NULL,
-                                          .status = cJSON_Parse(json)};
+    c.node[c.count] = (struct drill_node){
+        .id = {id}, .name = {'n', id}, .target = strchr(cases[_i].targets, id) != NULL, .status = cJSON_Parse(json)};
   }
   drill_check_idle(&c, &reasons);
   drill_check_health(&c, &reasons);
