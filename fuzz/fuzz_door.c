@@ -108,26 +108,25 @@ static bool has_password(const uint8_t *p, size_t n) {
 
 static void try_port(uint16_t port, bool sealed, const uint8_t *p, size_t n) {
   char address[32];
-  struct buf got = {0};
   struct dial d;
   bool all_said = false;
   const bool impatient = has_password(p, n);
   snprintf(address, sizeof address, "127.0.0.1:%u", port);
   int rc = dial_open(&d, address, &(struct dial_access){.tls = sealed ? tls : NULL}, PATIENCE_MS);
   CHECK(rc == DW_OK);
-  setsockopt(d.fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger)); /* ports are free at once */
-  for (size_t at = 0, taken = 0; rc == DW_OK; at += taken) {
-    if (!all_said && at == n && !d.wire.len) all_said = true, shutdown(d.fd, SHUT_WR);
-    struct pollfd ready = {.fd = d.fd, .events = all_said ? POLLIN : POLLIN | POLLOUT};
-    const int found = poll(&ready, 1, impatient ? 5 : PATIENCE_MS);
-    CHECK(found == 1 || impatient);
-    if (found != 1) break;
-    taken = 0;
-    rc = ready.revents == POLLOUT ? dial_send(&d, p + at, n - at, &taken) : dial_receive(&d, &got);
+  setsockopt(d.io.fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0},
+             sizeof(struct linger)); /* ports are free at once */
+  CHECK(buf_append(&d.io.out, p, n) == DW_OK);
+  while (rc == DW_OK) {
+    struct connection_events events;
+    if (!all_said && !connection_has_unsent(&d.io)) all_said = true, shutdown(d.io.fd, SHUT_WR);
+    rc = connection_wait(&d.io, true, (const int[]){-1, -1}, impatient ? 5 : PATIENCE_MS, &events);
+    CHECK(!events.timed_out || impatient);
+    if (events.timed_out) break;
+    if (rc == DW_OK && events.writable && !events.received) rc = connection_send(&d.io);
   }
-  CHECK(!got.len || !memmem(got.data, got.len, hidden, 16));
+  CHECK(!d.io.in.len || !memmem(d.io.in.data, d.io.in.len, hidden, 16));
   dial_close(&d);
-  buf_free(&got);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {

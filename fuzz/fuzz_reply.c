@@ -1,11 +1,13 @@
-/* Replies, as the command line tools read them from any server. Whole or in pieces: the same replies and the same end;
- * never more text is kept than was asked for.
+/* Replies, as the command line, the router, links and two-phase commit read them from any server. Whole or in pieces:
+ * the same replies and the same end; never more text is kept than was asked for.
  * Input: 1 byte: size of pieces; what the server sends. */
 #include "fuzz/support/fuzz.h"
+#include "replication/client/node_info.h"
+#include "replication/client/reply_scan.h"
 #include "replication/router/read_policy.h"
-#include "replication/router/reply_scan.h"
 #include "replication/server/resp/feed/change_wire.h"
 #include "replication/server/resp/protocol/codec.h"
+#include "replication/two_phase/remote_list.h"
 #include "replication/util/error_reply.h"
 #include "replication/server/resp/protocol/reply.h"
 
@@ -65,21 +67,34 @@ static void decode_changes(const uint8_t *p, size_t n) {
   resp_reader_free(&r);
 }
 
-/* The router finds the same end of a reply whether it arrives whole or in pieces. */
-static void scan_as_router(const uint8_t *p, size_t n, size_t piece) {
+/* A reply has the same end whether it arrives whole or in pieces. */
+static void scan(enum reply_dialect dialect, const uint8_t *p, size_t n, size_t piece) {
+  const struct reply_limits limits = {.dialect = dialect, .line_bytes = 256, .length = 1u << 20, .reply_bytes = 4096};
   uint8_t *copy = exact_copy(p, n);
-  struct reply_scan whole = {0}, pieces = {0};
-  size_t used = 0, used_in_pieces = 0;
-  enum resp_result result = RESP_MORE;
-  for (size_t end = 0; result == RESP_MORE && end < n;) {
+  struct reply_scan pieces = {0};
+  struct scanned_reply whole = {0}, last = {0};
+  int rc = DW_WOULD_BLOCK;
+  for (size_t end = 0; rc == DW_WOULD_BLOCK && end < n;) {
     end = end + piece < n ? end + piece : n;
-    result = reply_scan(&pieces, copy, end, &used_in_pieces);
+    rc = reply_scan(&pieces, &limits, copy, end, &last);
   }
-  CHECK(reply_scan(&whole, copy, n, &used) == result && used == used_in_pieces && used <= n);
+  CHECK(reply_scan(&(struct reply_scan){0}, &limits, copy, n, &whole) == rc);
+  CHECK(whole.kind == last.kind && whole.size == last.size && whole.text.size == last.text.size && whole.size <= n);
+  if (rc == DW_OK) {
+    CHECK((const uint8_t *)whole.text.data + whole.text.size <= copy + whole.size);
+    CHECK(reply_scan(&(struct reply_scan){0}, &limits, copy, whole.size - 1, &last) == DW_WOULD_BLOCK);
+  }
+  free(copy);
+}
+
+static void read_contents(const uint8_t *p, size_t n) {
+  char list[DW_LINK_REMOTES_BYTES], cluster[DW_CLUSTER_ID_BYTES] = "";
+  remote_list_from_info((dw_bytes){p, n}, list);
+  CHECK(address_check_peers(list) == DW_OK);
+  CHECK(node_info_standing((dw_bytes){p, n}, cluster, 1) == NODE_IS_PRIMARY || !cluster[0]);
   struct read_policies policies = {0};
   read_policies_load(&policies, p, n);
   read_policies_free(&policies);
-  free(copy);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
@@ -91,7 +106,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   decode_changes(p, size);
   const struct error_reply error = error_reply_parse(p, size);
   CHECK(error.in_doubt ? memmem(p, size, "INDOUBT", 7) != NULL : error.lsn == 0);
-  if (size) scan_as_router(p, size, piece);
+  CHECK(error.rc != DW_OK);
+  for (enum reply_dialect d = REPLY_STRINGS; size && d <= REPLY_ROUTED; d++) scan(d, p, size, piece);
+  if (size) read_contents(p, size);
   int rc = read_all(p, size, size ? size : 1, &whole);
   CHECK(rc == DW_OK || rc == DW_CORRUPT);
   CHECK(read_all(p, size, piece, &pieces) == rc);

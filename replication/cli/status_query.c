@@ -35,7 +35,7 @@ static int take_answer(const struct dial *d, struct buf *answer) {
   if (answer->len < 12 || memcmp(answer->data, "HTTP/1.", 7) != 0)
     return dw_fail(DW_CORRUPT,
                    "%s answered with neither RESP nor HTTP; check that this is the node's --resp or --http port",
-                   d->address);
+                   d->io.name);
   const char *text = (const char *)answer->data, *split = memmem(text, answer->len, "\r\n\r\n", 4);
   const size_t head = split ? (size_t)(split + 4 - text) : answer->len;
   if (split && memcmp(text + 8, " 200", 4) == 0) {
@@ -46,9 +46,9 @@ static int take_answer(const struct dial *d, struct buf *answer) {
   said[strcspn(said, "\r\n")] = 0;
   enum error_reason reason = REASON_NONE;
   if (memcmp(text + 8, " 401", 4) == 0) reason = REASON_LOGIN_REQUIRED;
-  if (memcmp(text + 8, " 400", 4) == 0 && !d->tls)
+  if (memcmp(text + 8, " 400", 4) == 0 && !d->io.tls)
     reason = REASON_TLS_REQUIRED; /* nothing else is wrong with our request */
-  dw_fail(DW_CORRUPT, "%s: GET /status failed with '%.9s%s'%s", d->address, text, said, dial_advice(d, reason));
+  dw_fail(DW_CORRUPT, "%s: GET /status failed with '%.9s%s'%s", d->io.name, text, said, dial_advice(d, reason));
   return dw_fail_reason(DW_CORRUPT, reason);
 }
 

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "engine/residency/residency.h"
-#include "replication/links/link_resp.h"
+#include "replication/client/reply_scan.h"
 #include "replication/links/link_snapshot.h"
 #include "replication/links/link_source.h"
 #include "replication/links/link_writer.h"
@@ -184,7 +184,7 @@ static int stop(struct link_puller *p, int rc) {
 
 static int take_refusal(struct link_puller *p, const struct link_message *m) {
   char text[DW_LINK_ERROR_BYTES];
-  link_copy_printable(text, sizeof text, m->text);
+  reply_copy_printable(text, sizeof text, m->text);
   const int rc = dw_fail(m->flags & LINK_NOT_PRIMARY ? DW_READ_ONLY : DW_STALE, "the remote node answered: %s", text);
   return m->flags & LINK_PERMANENT ? stop(p, DW_INVALID) : rc;
 }
@@ -201,7 +201,7 @@ static void begin_stream(struct link_puller *p, const dw_position *position) {
 static int take_welcome(struct link_puller *p, const struct link_message *m) {
   struct link_report *r = p->opt.report;
   char source[DW_LINK_NAME_BYTES];
-  link_copy_printable(source, sizeof source, m->name);
+  reply_copy_printable(source, sizeof source, m->name);
   struct merge_origin_bytes origin;
   if (m->origin.size != sizeof origin) return dw_fail(DW_CORRUPT, "a link message is damaged");
   memcpy(&origin, m->origin.data, sizeof origin);

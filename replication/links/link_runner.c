@@ -8,10 +8,13 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "replication/client/reply_scan.h"
+#include "replication/client/request.h"
+#include "replication/links/link_message.h"
 #include "replication/links/link_puller.h"
-#include "replication/links/link_resp.h"
 #include "replication/links/link_socket.h"
 #include "replication/util/address.h"
+#include "replication/util/error_reply.h"
 #include "wal/base/minmax.h"
 #include "wal/base/thread.h"
 
@@ -92,7 +95,12 @@ void link_runner_describe(struct link_runner *r, dw_link *l) {
 
 /* ---- one connection -------------------------------------------------------------------------------- */
 
-struct connection {
+/* The puller sends each message as DW.LINK PULL <message>. The source answers with any number of bulk strings, one for
+ * each message. */
+static const struct reply_limits limits = {
+    .dialect = REPLY_STRINGS, .line_bytes = 2048, .length = LINK_MESSAGE_MAX_BYTES, .reply_bytes = UINT64_MAX};
+
+struct session {
   struct link_runner *runner;
   struct link_puller *puller;
   struct link_socket socket;
@@ -100,31 +108,37 @@ struct connection {
   bool logging_in; /* requests wait for the answer, because a node accepts only short commands before it */
 };
 
-static int send_requests(struct connection *c) {
+static int send_requests(struct session *c) {
   int rc = DW_OK;
   while (!c->logging_in && (rc = link_puller_request(c->puller, &c->request)) == DW_OK) {
-    rc =
-        link_resp_command(&c->socket.out, (dw_bytes[]){{"DW.LINK", 7}, {"PULL", 4}, {c->request.data, c->request.len}});
+    const dw_bytes words[] = {{"DW.LINK", 7}, {"PULL", 4}, link_bytes_of(&c->request)};
+    rc = resp_request_append(&c->socket.io.out, words, 3);
     if (rc) return rc;
   }
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-static int take_error(struct connection *c, dw_bytes error) {
-  static const char *const permanent[] = {"NOAUTH", "WRONGPASS", "NOPERM", "DENIED", "ERR unknown"};
+static int take_error(struct session *c, dw_bytes error) {
   char text[DW_LINK_ERROR_BYTES];
-  link_copy_printable(text, sizeof text, error);
-  for (size_t i = 0; i < sizeof permanent / sizeof *permanent; i++)
-    if (strncmp(text, permanent[i], strlen(permanent[i])) == 0) c->runner->report.state = DW_LINK_STOPPED;
+  reply_copy_printable(text, sizeof text, error);
+  if (error_reply_parse(error.data, error.size).needs_operator) c->runner->report.state = DW_LINK_STOPPED;
   return dw_fail(DW_IO, "the remote node answered: %s", text);
 }
 
-static int take_replies(struct connection *c, uint64_t now) {
-  struct buf *in = &c->socket.in;
-  struct link_reply reply;
+static int next_reply(uint8_t *data, size_t n, struct scanned_reply *reply) {
+  const int rc = reply_scan(&(struct reply_scan){0}, &limits, data, n, reply);
+  const bool no_message = rc == DW_OK && data[0] == '$' && (reply->kind == '_' || !reply->text.size);
+  if (rc != DW_CORRUPT && !no_message) return rc;
+  return dw_fail(DW_CORRUPT, "the answer is not a link message; check that the address is the Redis port (--resp) of a "
+                             "dabbawal node");
+}
+
+static int take_replies(struct session *c, uint64_t now) {
+  struct buf *in = &c->socket.io.in;
+  struct scanned_reply reply;
   size_t used = 0;
   int rc = DW_OK;
-  while (rc == DW_OK && used < in->len && (rc = link_resp_parse(in->data + used, in->len - used, &reply)) == DW_OK) {
+  while (rc == DW_OK && used < in->len && (rc = next_reply(in->data + used, in->len - used, &reply)) == DW_OK) {
     used += reply.size;
     if (reply.kind == '$')
       rc = link_puller_receive(c->puller, reply.text.data, reply.text.size, now);
@@ -145,7 +159,7 @@ static uint64_t yield_until_ns(const struct link_runner *r, uint64_t now) {
 }
 
 /* A link that does not receive fills the TCP window, which stops the source and frees the network for other links. */
-static int turn(struct connection *c) {
+static int turn(struct session *c) {
   struct link_runner *r = c->runner;
   const uint64_t now = now_ns(r), silence_ms = greatest(engine_options(r->e)->peer_timeout_ms, SILENCE_MIN_MS);
   uint64_t due_ns;
@@ -166,12 +180,12 @@ static int turn(struct connection *c) {
 
 /* Returns when the connection has failed, or the runner stops. */
 static int run_connection(struct link_runner *r, const char *address, unsigned round) {
-  struct connection c = {.runner = r};
+  struct session c = {.runner = r};
   r->report.state = DW_LINK_CONNECTING;
   int rc = link_puller_create(&(struct link_puller_options){r->e, r->name, &r->report, wake, r}, &c.puller);
   if (rc) return rc;
   rc = link_socket_open(&c.socket, r->e, &r->link, address, round, r->wake_fd);
-  c.logging_in = c.socket.out.len > 0;
+  c.logging_in = c.socket.io.out.len > 0;
   while (rc == DW_OK && !atomic_load(&r->stopping)) rc = turn(&c);
   dw_fail_prefix(rc, "%s", address);
   const struct dw_message why = dw_error_keep();

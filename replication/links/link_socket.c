@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <limits.h>
 #include <netinet/tcp.h>
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
@@ -12,12 +11,10 @@
 
 #include "engine/core/access.h"
 #include "engine/core/engine.h"
-#include "replication/links/link_resp.h"
+#include "replication/client/request.h"
 #include "replication/net/net.h"
-#include "replication/util/address.h"
 #include "wal/base/minmax.h"
 
-#define READ_BYTES 65536u
 #define PASSWORD_FILE_BYTES 4096u
 
 static uint64_t now_ns(const struct link_socket *s) {
@@ -49,7 +46,7 @@ static int queue_login(struct link_socket *s, const struct link_login *l) {
   int rc = env_read_file(s->env, path.text, PASSWORD_FILE_BYTES, &text, &n);
   if (rc) return rc;
   while (length < n && text[length] != '\n' && text[length] != '\r') length++;
-  rc = length ? link_resp_command(&s->out, (dw_bytes[]){{"AUTH", 4}, {user, strlen(user)}, {text, length}})
+  rc = length ? resp_request_append(&s->io.out, (dw_bytes[]){{"AUTH", 4}, {user, strlen(user)}, {text, length}}, 3)
               : dw_fail(DW_INVALID, "the file %s/password is empty", l->credentials);
   explicit_bzero(text, n);
   free(text);
@@ -58,11 +55,8 @@ static int queue_login(struct link_socket *s, const struct link_login *l) {
 
 static int start_tls(struct link_socket *s, const struct link_login *l, const char *address) {
   const struct path dir = credentials_path(l, "");
-  struct address a;
-  int rc = address_parse(address, &a);
-  if (rc == DW_OK) rc = tls_context_open(&(struct tls_settings){.dir = dir.text, .anonymous = true}, &s->tls_context);
-  if (rc == DW_OK) rc = tls_new(s->tls_context, TLS_TO_SERVER, address, a.host, &s->tls);
-  return rc ? rc : tls_input(s->tls, NULL, 0, &s->in, &s->wire);
+  const int rc = tls_context_open(&(struct tls_settings){.dir = dir.text, .anonymous = true}, &s->tls_context);
+  return rc ? rc : connection_start_tls(&s->io, s->tls_context, address);
 }
 
 /* A certificate without its CA is an error, so that a missing file does not switch TLS off. */
@@ -84,7 +78,7 @@ static int use_credentials(struct link_socket *s, const struct link_login *l, co
   return rc || !password ? rc : queue_login(s, l);
 }
 
-/* ---- opening and closing --------------------------------------------------------------------------- */
+/* ---- the socket ------------------------------------------------------------------------------------ */
 
 static int start_connecting(struct link_socket *s, const char *address, unsigned attempt) {
   struct addrinfo *found;
@@ -94,11 +88,11 @@ static int start_connecting(struct link_socket *s, const char *address, unsigned
   unsigned count = 1;
   for (const struct addrinfo *other = found->ai_next; other; other = other->ai_next) count++;
   for (attempt %= count; attempt && a->ai_next; attempt--) a = a->ai_next;
-  s->fd = socket(a->ai_family, a->ai_socktype | SOCK_CLOEXEC | SOCK_NONBLOCK, a->ai_protocol);
-  if (s->fd < 0 || (connect(s->fd, a->ai_addr, a->ai_addrlen) && errno != EINPROGRESS))
+  s->io.fd = socket(a->ai_family, a->ai_socktype | SOCK_CLOEXEC | SOCK_NONBLOCK, a->ai_protocol);
+  if (s->io.fd < 0 || (connect(s->io.fd, a->ai_addr, a->ai_addrlen) && errno != EINPROGRESS))
     rc = dw_fail_errno(errno, "cannot connect");
   else
-    (void)setsockopt(s->fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    (void)setsockopt(s->io.fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
   freeaddrinfo(found);
   return rc;
 }
@@ -113,7 +107,7 @@ int link_socket_open(struct link_socket *s, dw_engine *e, const dw_link *l, cons
 
 int link_socket_connect(struct link_socket *s, struct env *env, const struct link_login *l, const char *address,
                         unsigned attempt, int wake_fd) {
-  *s = (struct link_socket){.env = env, .fd = -1, .wake_fd = wake_fd};
+  *s = (struct link_socket){.io.fd = -1, .env = env, .wake_fd = wake_fd};
   int rc = l->credentials[0] ? use_credentials(s, l, address) : DW_OK;
   if (rc == DW_OK) rc = start_connecting(s, address, attempt);
   s->heard_ns = now_ns(s);
@@ -121,55 +115,18 @@ int link_socket_connect(struct link_socket *s, struct env *env, const struct lin
 }
 
 void link_socket_close(struct link_socket *s) {
-  if (s->fd >= 0) close(s->fd);
-  tls_free(s->tls);
+  connection_close(&s->io);
   tls_context_close(s->tls_context);
-  if (s->out.data) explicit_bzero(s->out.data, s->out.cap); /* it may hold the password */
-  buf_free(&s->in);
-  buf_free(&s->out);
-  buf_free(&s->wire);
-}
-
-/* ---- bytes ----------------------------------------------------------------------------------------- */
-
-static struct buf *unsent(struct link_socket *s) {
-  return s->tls ? &s->wire : &s->out;
-}
-
-bool link_socket_has_unsent(const struct link_socket *s) {
-  return s->out.len || s->wire.len;
-}
-
-static int send_some(struct link_socket *s) {
-  if (s->tls && s->out.len && tls_ready(s->tls)) {
-    size_t taken;
-    const int rc = tls_encrypt(s->tls, &(struct iovec){s->out.data, s->out.len}, 1, s->out.len, &s->wire, &taken);
-    if (rc) return rc;
-    buf_consume(&s->out, taken);
-  }
-  struct buf *b = unsent(s);
-  const ssize_t sent = b->len ? send(s->fd, b->data, b->len, MSG_NOSIGNAL) : 0;
-  if (sent > 0) buf_consume(b, (size_t)sent);
-  return sent >= 0 || errno == EAGAIN || errno == EINTR ? DW_OK : dw_fail_errno(errno, "the connection failed");
-}
-
-static int receive_some(struct link_socket *s) {
-  uint8_t bytes[READ_BYTES];
-  const ssize_t n = recv(s->fd, bytes, sizeof bytes, 0);
-  if (n < 0) return errno == EAGAIN || errno == EINTR ? DW_OK : dw_fail_errno(errno, "the connection failed");
-  if (n == 0) return dw_fail(DW_CLOSED, "the remote node closed the connection");
-  s->heard_ns = now_ns(s);
-  return s->tls ? tls_input(s->tls, bytes, (size_t)n, &s->in, &s->wire) : buf_append(&s->in, bytes, (size_t)n);
 }
 
 int link_socket_wait(struct link_socket *s, bool receives, uint64_t until_ns) {
-  const int rc = send_some(s);
-  if (rc) return rc;
-  const short events = (short)((receives ? POLLIN : 0) | (unsent(s)->len ? POLLOUT : 0));
-  struct pollfd fds[] = {{.fd = events ? s->fd : -1, .events = events}, {.fd = s->wake_fd, .events = POLLIN}};
-  const uint64_t wait_ms = (until_ns - least(now_ns(s), until_ns) + 999999u) / 1000000u;
+  struct connection_events events;
   eventfd_t wakes;
-  if (poll(fds, 2, (int)wait_ms) < 0 && errno != EINTR) return dw_fail_errno(errno, "cannot wait for the remote node");
-  if (fds[1].revents) (void)eventfd_read(s->wake_fd, &wakes);
-  return fds[0].revents & ~POLLOUT ? receive_some(s) : DW_OK;
+  int rc = connection_send(&s->io);
+  if (rc) return rc;
+  const uint64_t wait_ms = (until_ns - least(now_ns(s), until_ns) + 999999u) / 1000000u;
+  rc = connection_wait(&s->io, receives, (const int[]){s->wake_fd, -1}, (int)wait_ms, &events);
+  if (events.woken) (void)eventfd_read(s->wake_fd, &wakes);
+  if (events.received) s->heard_ns = now_ns(s);
+  return rc;
 }

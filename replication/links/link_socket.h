@@ -4,22 +4,19 @@
 #define DW_LINKS_LINK_SOCKET_H
 
 #include "dabbawal_links.h"
-#include "replication/tls/tls.h"
+#include "replication/client/connection.h"
 
 /* A link's setting names only a directory in here, so a user who may add links cannot make the node send other files.
  */
 #define LINK_CREDENTIALS_DIR "link-credentials"
 
 struct link_socket {
-  struct buf in;     /* received bytes; the caller consumes them */
-  struct buf out;    /* bytes to send; the caller appends them */
+  struct connection io;
   uint64_t heard_ns; /* when bytes last arrived, or when connecting began */
   /* The rest is private. */
   struct env *env;
-  int fd, wake_fd;
+  int wake_fd;
   struct tls_context *tls_context;
-  struct tls *tls;
-  struct buf wire; /* encrypted bytes that are not sent yet */
 };
 
 /* Reads the credentials, starts to connect, and queues the login if there is a password. `wake_fd` is an eventfd that
@@ -35,11 +32,10 @@ int link_socket_connect(struct link_socket *, struct env *, const struct link_lo
                         unsigned attempt, int wake_fd);
 int link_login_check(
     const struct link_login *); /* DW_NOT_FOUND if the directory has neither a password nor TLS files */
-bool link_socket_has_unsent(const struct link_socket *);
 void link_socket_close(struct link_socket *);
 
 /* Sends what it can. Then waits until the time, a wake-up, or progress in either direction, and receives if `receives`
- * is set. Bytes may have been appended to `in` even after an error. */
+ * is set. Bytes may have been appended to `io.in` even after an error. */
 int link_socket_wait(struct link_socket *, bool receives, uint64_t until_ns);
 
 #endif

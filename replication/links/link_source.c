@@ -6,9 +6,9 @@
 #include "engine/erasure/erasure.h"
 #include "engine/feed/commit_source.h"
 #include "engine/format/features.h"
+#include "replication/client/reply_scan.h"
 #include "replication/links/link_digest.h"
 #include "replication/links/link_records.h"
-#include "replication/links/link_resp.h"
 #include "replication/stream/rate_limit.h"
 #include "wal/base/hash.h"
 #include "wal/base/minmax.h"
@@ -148,7 +148,7 @@ static void enable_done(void *arg, int rc, dw_lsn lsn) {
 
 static int compare_rules(struct link_source *s) {
   char puller[DW_CLUSTER_NAME_BYTES];
-  link_copy_printable(puller, sizeof puller, s->hello.name);
+  reply_copy_printable(puller, sizeof puller, s->hello.name);
   return permanent(s, merge_rules_compare(s->summary.name, link_bytes_of(&s->summary.rules), puller, s->hello.rules));
 }
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/server/resp/client/call.h"
+#include "replication/client/request.h"
 
 #define WINDOW_BYTES (2u << 20)
 

@@ -14,6 +14,7 @@
 #include "replication/router/read_policy.h"
 #include "replication/router/router.h"
 #include "replication/server/resp/command.h"
+#include "replication/server/resp/protocol/codec.h"
 
 #define CLIENT_REQUESTS 1024u /* parsed requests without a reply; a power of two */
 

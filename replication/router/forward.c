@@ -209,17 +209,18 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
 
 static void read_link(struct client *c, struct link *l) {
   struct buf *in = &l->wire.in;
-  size_t at = 0, used;
-  enum resp_result result = RESP_MORE;
+  struct scanned_reply reply;
+  size_t at = 0;
+  int rc = DW_OK;
   if (in->len != l->seen) c->heard_ms = c->router->v.now_ms;
   while (!c->closing && at < in->len &&
-         (result = reply_scan(&l->scan, in->data + at, in->len - at, &used)) == RESP_COMMAND) {
-    if (!take_reply(c, l, in->data + at, used)) return;
-    at += used;
+         (rc = reply_scan(&l->scan, &node_replies, in->data + at, in->len - at, &reply)) == DW_OK) {
+    if (!take_reply(c, l, in->data + at, reply.size)) return;
+    at += reply.size;
   }
   buf_consume(in, at);
   l->seen = in->len;
-  if (result == RESP_ERROR || l->wire.error[0])
+  if (rc == DW_CORRUPT || l->wire.error[0])
     abandon_node(c, l->wire.error[0] ? l->wire.error : "the node sent a malformed reply", true);
 }
 

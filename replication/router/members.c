@@ -1,10 +1,9 @@
 /* Finds the cluster's nodes and their roles. Each node is asked for INFO REPLICATION on a connection of its own, so a
  * node that hangs delays no other probe. */
 #include <stdio.h>
-#include <stdlib.h>
 
+#include "replication/client/request.h"
 #include "replication/router/router.h"
-#include "replication/server/resp/client/call.h"
 #include "replication/util/text.h"
 
 #define PROBE_INTERVAL_MS 100u
@@ -31,31 +30,10 @@ static struct probe *add_node(struct router *r, const char *address) {
   return p;
 }
 
-/* Copies the value of a line "name:value". Returns false, and "", if there is no such line. */
-static bool field(const char *info, const char *name, char *out, size_t cap) {
-  char start[40];
-  const int n = snprintf(start, sizeof start, "\n%s:", name);
-  const char *at = strstr(info, start);
-  snprintf(out, cap, "%.*s", at ? (int)strcspn(at + n, "\r\n") : 0, at ? at + n : "");
-  return at;
-}
-
-static uint64_t number(const char *info, const char *name) {
-  char text[24];
-  field(info, name, text, sizeof text);
-  return strtoull(text, NULL, 10); /* -1, which means "unknown", becomes UINT64_MAX */
-}
-
-static void add_named_nodes(struct router *r, const char *info) {
-  char text[ADDRESS_BYTES + 100], name[24], address[ADDRESS_BYTES];
-  if (field(info, "dw_primary", address, sizeof address) && address[0]) add_node(r, address);
-  for (unsigned i = 0; i < ROUTER_NODES; i++) {
-    struct address a;
-    snprintf(name, sizeof name, "slave%u", i);
-    if (!field(info, name, text, sizeof text)) break;
-    if (sscanf(text, "ip=%255[^,],port=%5[0-9]", a.host, a.port) == 2 && address_join(&a, address, sizeof address))
-      add_node(r, address);
-  }
+static void add_named_nodes(struct router *r, dw_bytes info) {
+  char address[ADDRESS_BYTES];
+  if (node_info_text(info, "dw_primary", address, sizeof address)) add_node(r, address);
+  for (unsigned i = 0; node_info_next_follower(info, &i, address);) add_node(r, address);
 }
 
 static void update_candidates(struct router *r) {
@@ -78,10 +56,10 @@ static void note_policies(struct router *r, uint64_t changes, uint64_t log_end, 
   r->policies.just_changed = changed;
 }
 
-static void note_primary(struct router *r, int index, const char *info, bool was_up) {
+static void note_primary(struct router *r, int index, dw_bytes info, bool was_up) {
   const struct node_facts *n = &r->v.nodes[index];
   const bool same_epoch = r->v.primary != NO_NODE && n->epoch == r->v.mark.epoch;
-  if (n->epoch < r->v.mark.epoch || (same_epoch && index != r->v.primary && primary_is_up(&r->v))) return;
+  if (same_epoch && index != r->v.primary && primary_is_up(&r->v)) return;
   if (!same_epoch) {
     logger_line(r->log, DW_LOG_INFO, "the primary is %s, in epoch %llu", n->address, (unsigned long long)n->epoch);
     r->v.primary_changes += r->v.primary != NO_NODE;
@@ -89,38 +67,37 @@ static void note_primary(struct router *r, int index, const char *info, bool was
   }
   r->v.primary = index;
   r->scripts.on_primary &= same_epoch && was_up;
-  const uint64_t log_end = number(info, "master_repl_offset"), id_time_ms = number(info, "dw_id_time_ms");
+  const uint64_t log_end = node_info_number(info, "master_repl_offset"),
+                 id_time_ms = node_info_number(info, "dw_id_time_ms");
   r->id_time_offset_ms = id_time_ms ? id_time_ms - r->v.now_ms : 0;
   mark_primary_seen(&r->v.mark, n->epoch, log_end, r->probes[index].acks);
-  note_policies(r, number(info, "dw_policy_changes"), log_end, !same_epoch || !was_up);
+  note_policies(r, node_info_number(info, "dw_policy_changes"), log_end, !same_epoch || !was_up);
 }
 
 /* Returns NULL, or the reason why the node cannot be used. */
-static const char *take_info(struct probe *p, const char *info) {
+static const char *take_info(struct probe *p, dw_bytes info) {
   struct router *r = p->router;
   const int index = (int)(p - r->probes);
   struct node_facts *n = &r->v.nodes[index];
   struct candidate *c = &r->v.candidates[index];
-  char role[16], cluster[sizeof r->cluster_id];
-  if (!field(info, "dw_region", n->region, sizeof n->region))
-    return "it is not a dabbawal node that supports the router";
+  const dw_bytes region = node_info_value(info, "dw_region");
+  snprintf(n->region, sizeof n->region, "%.*s", (int)region.size, region.data ? (const char *)region.data : "");
+  if (!region.data) return "it is not a dabbawal node that supports the router";
   text_printable(n->region);
-  field(info, "role", role, sizeof role);
-  field(info, "master_replid", cluster, sizeof cluster);
-  n->is_primary = strcmp(role, "master") == 0;
-  if (!r->cluster_id[0] && n->is_primary) memcpy(r->cluster_id, cluster, sizeof cluster);
-  if (r->cluster_id[0] && strcmp(cluster, r->cluster_id) != 0)
+  const enum node_standing standing = node_info_standing(info, r->cluster_id, r->v.mark.epoch);
+  n->is_primary = standing == NODE_IS_PRIMARY || standing == NODE_IS_REPLACED;
+  if (standing == NODE_IN_OTHER_CLUSTER)
     return "it has not joined this router's cluster. If the cluster was restored from a backup, restart the router";
   const bool was_up = n->up;
   n->up = true;
-  n->overloaded = number(info, "dw_overloaded");
-  n->epoch = number(info, "dw_epoch");
-  n->gap_epoch = number(info, "dw_gap_epoch");
-  n->checks_gaps = number(info, "dw_id_time_ms"); /* one release added both */
-  n->applied_lsn = number(info, "dw_applied_lsn");
-  n->delayed = number(info, "dw_apply_delay_ms");
-  c->staleness_ms = number(info, "dw_staleness_ms");
-  if (n->is_primary) note_primary(r, index, info, was_up);
+  n->overloaded = node_info_number(info, "dw_overloaded");
+  n->epoch = node_info_number(info, "dw_epoch");
+  n->gap_epoch = node_info_number(info, "dw_gap_epoch");
+  n->checks_gaps = node_info_number(info, "dw_id_time_ms"); /* one release added both */
+  n->applied_lsn = node_info_number(info, "dw_applied_lsn");
+  n->delayed = node_info_number(info, "dw_apply_delay_ms");
+  c->staleness_ms = node_info_number(info, "dw_staleness_ms");
+  if (standing == NODE_IS_PRIMARY) note_primary(r, index, info, was_up);
   c->lag_ms = n->applied_lsn >= p->goal_lsn ? 0 : r->v.now_ms - p->goal_ms;
   if (!c->lag_ms && r->v.primary != NO_NODE) {
     p->goal_lsn = r->v.nodes[r->v.primary].applied_lsn;
@@ -155,21 +132,21 @@ static void probe_changed(void *arg) {
 static void read_replies(struct probe *p) {
   struct buf *in = &p->wire.in;
   const char *why = NULL;
-  size_t used;
+  struct scanned_reply reply;
   while (!why && in->len) {
-    const enum resp_result result = reply_scan(&p->scan, in->data, in->len, &used);
-    if (result == RESP_MORE && in->len < PROBE_REPLY_BYTES) break;
-    if (result != RESP_COMMAND || !p->awaited) {
+    const int rc = reply_scan(&p->scan, &node_replies, in->data, in->len, &reply);
+    if (rc == DW_WOULD_BLOCK && in->len < PROBE_REPLY_BYTES) break;
+    if (rc || !p->awaited) {
       why = "it does not answer in the Redis protocol; --nodes takes the addresses of --resp";
       break;
     }
     char *text = (char *)in->data;
-    text[used - 2] = 0;
+    text[reply.size - 2] = 0;
     p->awaited--;
     if (text[0] == '-')
       why = strncmp(text, "-NOAUTH", 7) ? text + 1 : "it needs a login; give --user and --password-file";
-    if (text[0] == '$') why = take_info(p, text);
-    if (!why) buf_consume(in, used);
+    if (text[0] == '$') why = take_info(p, reply.text);
+    if (!why) buf_consume(in, reply.size);
   }
   if (!why) wire_flush(&p->wire);
   wire_read(&p->wire, true);

@@ -1,8 +1,8 @@
 /* Classifies commands by the server's command table, and keeps the session state that a new link must restore. */
 #include <stdio.h>
 
+#include "replication/client/request.h"
 #include "replication/router/client.h"
-#include "replication/server/resp/client/call.h"
 #include "replication/server/resp/command_catalog.h"
 #include "replication/server/resp/exec/refused_multi.h"
 

@@ -6,13 +6,18 @@
 #include <stdatomic.h>
 #include <sys/queue.h>
 
+#include "replication/client/node_info.h"
+#include "replication/client/reply_scan.h"
 #include "replication/router/balance.h"
-#include "replication/router/reply_scan.h"
 #include "replication/router/retry.h"
 #include "replication/router/scripts.h"
 #include "replication/router/wire.h"
 #include "replication/server/process/log.h"
 #include "replication/util/address.h"
+
+/* A client's memory limit bounds the size of its replies. */
+static const struct reply_limits node_replies = {
+    .dialect = REPLY_ROUTED, .line_bytes = SIZE_MAX, .length = 9999999999, .reply_bytes = UINT64_MAX};
 
 struct router_options {
   const char *nodes, *region;
@@ -69,7 +74,7 @@ struct router {
     uint64_t changes; /* the primary's counter at its last probe */
     bool just_changed;
   } policies;
-  char cluster_id[33];
+  char cluster_id[DW_CLUSTER_ID_BYTES];
   uint64_t id_time_offset_ms; /* the primary's time for tokens minus v.now_ms, or 0 if its release does not report it */
   uint64_t now_us, next_tick_ms, next_trim_ms, random;
   LIST_HEAD(, client) clients;

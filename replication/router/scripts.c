@@ -1,7 +1,7 @@
 /* See scripts.h. */
 #include "replication/router/scripts.h"
 
-#include "replication/server/resp/client/call.h"
+#include "replication/client/request.h"
 #include "wal/base/hash.h"
 
 void known_scripts_add(struct known_scripts *s, const uint8_t *text, size_t n) {

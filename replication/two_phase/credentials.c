@@ -7,7 +7,7 @@
 
 #include "engine/core/access.h"
 #include "replication/links/link_socket.h"
-#include "replication/two_phase/remote_reply.h"
+#include "replication/two_phase/remote_list.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
 

@@ -3,11 +3,13 @@
 
 #include <poll.h>
 #include <stdio.h>
-#include <stdlib.h>
 
-#include "replication/links/link_resp.h"
-#include "replication/two_phase/remote_reply.h"
+#include "replication/client/node_info.h"
+#include "replication/client/reply_scan.h"
+#include "replication/client/request.h"
+#include "replication/two_phase/remote_list.h"
 #include "replication/util/address.h"
+#include "replication/util/error_reply.h"
 #include "wal/base/env.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
@@ -15,6 +17,9 @@
 #define SILENT_NODE_MS 3000u /* after which the next address is tried */
 #define NODES_FRESH_MS 1000u
 #define NS_PER_MS 1000000u
+
+static const struct reply_limits limits = {
+    .dialect = REPLY_RESP2, .line_bytes = 65536, .length = 256u << 20, .reply_bytes = 256u << 20};
 
 uint64_t remote_now_ms(void) {
   struct env *env = env_posix();
@@ -46,22 +51,22 @@ static int leave_node(struct remote *r, int rc) {
 static int wait_for_node(struct remote *r, uint64_t deadline_ms) {
   const uint64_t now = remote_now_ms();
   if (r->stopping && atomic_load(r->stopping)) return dw_fail(DW_CLOSED, "the engine is closing");
-  const size_t before = r->socket.in.len;
+  const size_t before = r->socket.io.in.len;
   const int rc = link_socket_wait(&r->socket, true, least(deadline_ms, now + 1000) * NS_PER_MS);
-  if (r->socket.in.len > before) return DW_OK; /* the node's last words explain more than the error */
+  if (r->socket.io.in.len > before) return DW_OK; /* the node's last words explain more than the error */
   if (rc) return DW_IO;
   return now < deadline_ms ? DW_OK : dw_fail(DW_TIMEOUT, "the node did not answer in time");
 }
 
 int remote_send(struct remote *r, const struct words *w) {
-  const int rc = link_resp_array(&r->socket.out, w->at, w->count);
-  if (rc) remote_disconnect(r); /* a part of the command may be in the buffer */
+  const int rc = resp_request_append(&r->socket.io.out, w->at, w->count);
+  if (rc) remote_disconnect(r); /* earlier commands of a pipeline may be in the buffer */
   return rc;
 }
 
 int remote_flush(struct remote *r, uint64_t deadline_ms) {
   int rc = link_socket_wait(&r->socket, false, 0) ? DW_IO : DW_OK;
-  while (rc == DW_OK && link_socket_has_unsent(&r->socket)) {
+  while (rc == DW_OK && connection_has_unsent(&r->socket.io)) {
     const uint64_t now = remote_now_ms();
     rc = now < deadline_ms ? wait_for_node(r, now + 1) : dw_fail(DW_TIMEOUT, "the node does not accept the request");
     if (rc == DW_TIMEOUT && now < deadline_ms) rc = DW_OK;
@@ -69,23 +74,33 @@ int remote_flush(struct remote *r, uint64_t deadline_ms) {
   return rc ? leave_node(r, rc) : DW_OK;
 }
 
+static int error_of(dw_bytes reply) {
+  char line[400];
+  reply_copy_printable(line, sizeof line, reply);
+  return error_reply_attach(dw_fail(error_reply_parse(reply.data, reply.size).rc, "%s", line), reply.data, reply.size);
+}
+
 int remote_receive(struct remote *r, uint64_t deadline_ms, dw_bytes *reply) {
-  struct buf *in = &r->socket.in;
-  struct remote_reply p = {0};
+  struct buf *in = &r->socket.io.in;
+  struct reply_scan scan = {0};
+  struct scanned_reply p = {.text = {"", 0}};
   int rc;
   if (r->consumed && r->consumed >= in->len / 2) {
     buf_consume(in, r->consumed);
     r->consumed = 0;
   }
   do {
-    rc = in->len ? remote_reply_parse(&p, in->data + r->consumed, in->len - r->consumed) : DW_WOULD_BLOCK;
+    rc = in->len ? reply_scan(&scan, &limits, in->data + r->consumed, in->len - r->consumed, &p) : DW_WOULD_BLOCK;
   } while (rc == DW_WOULD_BLOCK && (rc = wait_for_node(r, deadline_ms)) == DW_OK);
-  if (rc) return leave_node(r, rc == DW_CORRUPT ? DW_IO : rc);
-  *reply = (dw_bytes){in->data + r->consumed + p.text, p.bytes};
+  if (rc == DW_CORRUPT)
+    rc = dw_fail(DW_IO, "the reply is malformed or too large; check that the address is the Redis port (--resp) of a "
+                        "dabbawal node");
+  if (rc) return leave_node(r, rc);
+  *reply = p.text;
   r->consumed += p.size;
   if (p.kind == '_') return dw_fail(DW_NOT_FOUND, "the reply is null");
   if (p.kind != '-') return DW_OK;
-  rc = remote_reply_error(*reply);
+  rc = error_of(*reply);
   if (rc == DW_READ_ONLY || rc == DW_FENCED || rc == DW_IO || rc == DW_UNSUPPORTED) return leave_node(r, rc);
   dw_fail_prefix(rc, "%s", r->address);
   return rc;
@@ -123,35 +138,28 @@ int remote_receive_step(struct remote *r, uint64_t deadline_ms, struct prepared_
 
 /* ---- connecting ------------------------------------------------------------------------------------ */
 
-static uint64_t number_in(dw_bytes info, const char *name) {
-  char text[24];
-  remote_reply_field(info, name, text, sizeof text);
-  return strtoull(text, NULL, 10);
-}
-
 static void take_gap_and_time(struct remote *r, dw_bytes info) {
-  const uint64_t cluster_ms = number_in(info, "dw_id_time_ms");
-  r->gap_epoch = number_in(info, "dw_gap_epoch");
+  const uint64_t cluster_ms = node_info_number(info, "dw_id_time_ms");
+  r->gap_epoch = node_info_number(info, "dw_gap_epoch");
   r->time_offset_ms = cluster_ms ? cluster_ms - remote_now_ms() : 0;
 }
 
 static int take_info(struct remote *r, dw_bytes info) {
-  char role[16], cluster[sizeof r->cluster];
-  remote_reply_field(info, "role", role, sizeof role);
-  remote_reply_field(info, "master_replid", cluster, sizeof cluster);
-  r->epoch = number_in(info, "dw_epoch");
+  char cluster[sizeof r->cluster];
+  node_info_text(info, "master_replid", cluster, sizeof cluster);
+  r->epoch = node_info_number(info, "dw_epoch");
   take_gap_and_time(r, info);
   if (strlen(cluster) != sizeof cluster - 1) return dw_fail(DW_IO, "the node does not report a cluster id");
-  if (r->cluster[0] && strcmp(cluster, r->cluster) != 0)
+  const enum node_standing standing = node_info_standing(info, r->cluster, r->min_epoch);
+  if (standing == NODE_IN_OTHER_CLUSTER)
     return dw_fail(DW_READ_ONLY,
                    "the node is in cluster %s instead of %s; the address is wrong, or the cluster was restored from a "
                    "backup",
                    cluster, r->cluster);
-  remote_reply_nodes(info, r->nodes);
+  remote_list_from_info(info, r->nodes);
   r->nodes_ms = remote_now_ms();
-  if (strcmp(role, "master") != 0) return dw_fail(DW_READ_ONLY, "the node is not the primary");
-  if (r->epoch < r->min_epoch) return dw_fail(DW_READ_ONLY, "another node has replaced this one as the primary");
-  memcpy(r->cluster, cluster, sizeof cluster);
+  if (standing == NODE_IS_FOLLOWER) return dw_fail(DW_READ_ONLY, "the node is not the primary");
+  if (standing == NODE_IS_REPLACED) return dw_fail(DW_READ_ONLY, "another node has replaced this one as the primary");
   return DW_OK;
 }
 
@@ -179,18 +187,18 @@ static int greet(struct remote *r, uint64_t deadline_ms) {
   char requests[80];
   dw_bytes reply = {"", 0};
   const int n = snprintf(requests, sizeof requests, "MULTI\r\nDISCARD\r\nINFO replication\r\n");
-  int rc = r->socket.out.len ? remote_receive(r, deadline_ms, &reply) : DW_OK; /* the login */
-  if (rc == DW_OK) rc = buf_append(&r->socket.out, requests, (size_t)n);
+  int rc = r->socket.io.out.len ? remote_receive(r, deadline_ms, &reply) : DW_OK; /* the login */
+  if (rc == DW_OK) rc = buf_append(&r->socket.io.out, requests, (size_t)n);
   if (rc == DW_OK && r->database)
-    rc =
-        buf_append(&r->socket.out, requests, (size_t)snprintf(requests, sizeof requests, "SELECT %u\r\n", r->database));
+    rc = buf_append(&r->socket.io.out, requests,
+                    (size_t)snprintf(requests, sizeof requests, "SELECT %u\r\n", r->database));
   for (int i = 0; rc == DW_OK && i < 3; i++) rc = remote_receive(r, deadline_ms, &reply);
   if (rc == DW_OK && (rc = take_info(r, reply))) return leave_node(r, rc);
   return rc || !r->database ? rc : remote_receive(r, deadline_ms, &reply);
 }
 
 static int try_address(struct remote *r, const char *address, unsigned round, uint64_t deadline_ms) {
-  link_copy_printable(r->address, sizeof r->address, (dw_bytes){address, strlen(address)});
+  reply_copy_printable(r->address, sizeof r->address, (dw_bytes){address, strlen(address)});
   r->connected = true;
   r->connections++;
   int rc = link_socket_connect(&r->socket, env_posix(), &r->login, address, round, r->wake_fd);
@@ -208,7 +216,8 @@ int remote_connect(struct remote *r, uint64_t deadline_ms) {
   unsigned count = 0;
   if (r->lacks_followers) (void)leave_node(r, DW_NOT_ENOUGH_FOLLOWERS);
   /* Nothing is outstanding, so an error or any input means that the node has given up on the connection. */
-  if (r->connected && (link_socket_wait(&r->socket, true, 0) || r->socket.in.len > r->consumed)) remote_disconnect(r);
+  if (r->connected && (link_socket_wait(&r->socket, true, 0) || r->socket.io.in.len > r->consumed))
+    remote_disconnect(r);
   if (r->connected) return DW_OK;
   for (const char *list = r->addresses; address_next(&list, address);) count++;
   int rc = dw_fail(DW_INVALID, "give the HOST:PORT of at least one node");

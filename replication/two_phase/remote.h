@@ -35,7 +35,7 @@ struct remote {
   uint64_t nodes_ms;
   unsigned turn; /* selects the address to try first */
   size_t consumed;
-  struct link_socket socket; /* append requests to its `out` */
+  struct link_socket socket; /* append requests to its `io.out` */
 };
 
 uint64_t remote_now_ms(void);

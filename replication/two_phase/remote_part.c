@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
-#include "replication/links/link_resp.h"
+#include "replication/client/request.h"
 #include "replication/two_phase/coordinator.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
@@ -78,7 +78,7 @@ static int check_command(const char *function, const dw_bytes *arguments, size_t
 }
 
 static int call(dw_remote *r, const dw_bytes *arguments, size_t count, dw_bytes *reply) {
-  const int rc = link_resp_array(&r->connection.socket.out, arguments, count);
+  const int rc = resp_request_append(&r->connection.socket.io.out, arguments, count);
   if (rc) remote_disconnect(&r->connection);
   return rc ? rc : remote_receive(&r->connection, remote_now_ms() + r->timeout_ms, reply);
 }
@@ -104,7 +104,7 @@ int dw_remote_call(dw_remote *r, const dw_bytes *arguments, size_t count, dw_byt
 int dw_remote_queue(dw_remote *r, const dw_bytes *arguments, size_t count) {
   if (!r) return dw_fail_null("dw_remote_queue", "the connection");
   int rc = check_command("dw_remote_queue", arguments, count, "watch");
-  if (rc == DW_OK) rc = link_resp_array(&r->queued, arguments, count);
+  if (rc == DW_OK) rc = resp_request_append(&r->queued, arguments, count);
   r->incomplete |= rc != DW_OK;
   r->selects |= rc == DW_OK && is_named(arguments[0], "select");
   r->queued_count++;
@@ -131,7 +131,7 @@ static void add_option(struct words *w, const char *name, const char *value) {
 }
 
 int remote_part_send_prepare(dw_remote *r, const dw_token *id, const dw_prepare_options *o) {
-  struct buf *out = &r->connection.socket.out;
+  struct buf *out = &r->connection.socket.io.out;
   char participant[12], participants[12], select[32];
   struct words w = {2, {{"DW.PREPARE", 10}, {id->bytes, sizeof id->bytes}}};
   if (r->watched_on && r->watched_on != r->connection.connections)

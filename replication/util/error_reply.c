@@ -20,27 +20,44 @@ static const struct {
     {REASON_ID_TIME, " (reason=id-time)", "STALE ", "the transaction"},
 };
 
-/* The rows that begin with ERR are Redis's own errors, which client libraries know by these words. */
-static const struct {
+/* The first row that matches applies. "ERR unknown" and "ERR max" are Redis's own errors, which client libraries know
+ * by these words. */
+static const struct error_code {
   const char *start;
+  int rc;
   enum error_reason reason;
+  bool needs_operator;
 } coded[] = {
-    {"NOAUTH", REASON_LOGIN_REQUIRED},
-    {"NOPERM", REASON_PERMISSION_DENIED},
-    {"ERR unknown command", REASON_UNKNOWN_COMMAND},
-    {"ERR max number of clients", REASON_TEMPORARY},
-    {"INDOUBT", REASON_TEMPORARY},
-    {"IOERR", REASON_TEMPORARY},
-    {"LOADING", REASON_TEMPORARY},
-    {"NOFEED", REASON_TEMPORARY},
-    {"NOREPLICAS", REASON_TEMPORARY},
-    {"NOSPACE", REASON_TEMPORARY},
-    {"OOM", REASON_TEMPORARY},
-    {"OVERLOADED", REASON_TEMPORARY},
-    {"STALE", REASON_TEMPORARY},
-    {"TIMEOUT", REASON_TEMPORARY},
-    {"TRYAGAIN", REASON_TEMPORARY},
-    {"UNBLOCKED", REASON_TEMPORARY},
+    {"CONFLICT", DW_CONFLICT, REASON_NONE, false},
+    {"DENIED", DW_INVALID, REASON_NONE, true},
+    {"ERR DW_DIVERGED", DW_DIVERGED, REASON_NONE, false},
+    {"ERR DW_NOT_FOUND", DW_NOT_FOUND, REASON_NONE, false},
+    {"ERR DW_UNSUPPORTED", DW_UNSUPPORTED, REASON_NONE, false},
+    {"ERR max number of clients", DW_INVALID, REASON_TEMPORARY, false},
+    {"ERR unknown command 'DW.", DW_UNSUPPORTED, REASON_UNKNOWN_COMMAND, true},
+    {"ERR unknown command", DW_INVALID, REASON_UNKNOWN_COMMAND, true},
+    {"ERR unknown", DW_INVALID, REASON_NONE, true},
+    {"FENCED", DW_FENCED, REASON_NONE, false},
+    {"INDOUBT", DW_TIMEOUT, REASON_TEMPORARY, false},
+    {"IOERR", DW_IO, REASON_TEMPORARY, false},
+    {"LOADING", DW_IO, REASON_TEMPORARY, false},
+    {"NOAUTH", DW_INVALID, REASON_LOGIN_REQUIRED, true},
+    {"NOFEED", DW_INVALID, REASON_TEMPORARY, false},
+    {"NOPERM", DW_INVALID, REASON_PERMISSION_DENIED, true},
+    {"NOREPLICAS", DW_NOT_ENOUGH_FOLLOWERS, REASON_TEMPORARY, false},
+    {"NOSPACE", DW_NO_SPACE, REASON_TEMPORARY, false},
+    {"NOTHOME", DW_NOT_HOME, REASON_NONE, false},
+    {"OOM", DW_NO_MEMORY, REASON_TEMPORARY, false},
+    {"OVERLOADED", DW_OVERLOADED, REASON_TEMPORARY, false},
+    {"READONLY", DW_READ_ONLY, REASON_NONE, false},
+    {"STALE", DW_STALE, REASON_TEMPORARY, false},
+    {"TIMEOUT", DW_TIMEOUT, REASON_TEMPORARY, false},
+    {"TRYAGAIN", DW_IO, REASON_TEMPORARY, false},
+    {"UNAVAILABLE", DW_IO, REASON_NONE, false},
+    {"UNBLOCKED", DW_INVALID, REASON_TEMPORARY, false},
+    {"WRONGPASS", DW_INVALID, REASON_NONE, true},
+    {"WRONGTYPE", DW_WRONG_TYPE, REASON_NONE, false},
+    {"", DW_INVALID, REASON_NONE, false}, /* matches any reply */
 };
 
 struct text {
@@ -69,21 +86,21 @@ static void skip_field(struct text *t, const char *name) {
   while (t->n && !skip(t, " ")) t->at++, t->n--;
 }
 
-static enum error_reason reason_of(struct text t) {
+static enum error_reason reason_of(struct text t, enum error_reason otherwise) {
   for (size_t i = 0; i < COUNT(named); i++)
     if (begins_with(t, named[i].code) && ends_with(t, named[i].suffix)) return named[i].reason;
   for (size_t i = 0; i < COUNT(named); i++)
     if (begins_with(t, named[i].code) && memmem(t.at, t.n, named[i].older_wording, strlen(named[i].older_wording)))
       return named[i].reason;
-  for (size_t i = 0; i < COUNT(coded); i++)
-    if (begins_with(t, coded[i].start)) return coded[i].reason;
-  return REASON_NONE;
+  return otherwise;
 }
 
 struct error_reply error_reply_parse(const void *reply, size_t n) {
   struct text t = {reply, n};
   if (ends_with(t, "\r\n")) t.n -= 2;
-  struct error_reply e = {.reason = reason_of(t)};
+  const struct error_code *code = coded;
+  while (*code->start && !begins_with(t, code->start)) code++;
+  struct error_reply e = {.reason = reason_of(t, code->reason), .rc = code->rc, .needs_operator = code->needs_operator};
   if (skip(&t, "FENCED ")) {
     skip_field(&t, "epoch=");
     skip_field(&t, "primary=");

@@ -12,7 +12,9 @@
 struct error_reply {
   enum error_reason reason;
   bool in_doubt;
-  dw_lsn lsn; /* of a write in doubt, or 0 */
+  dw_lsn lsn;          /* of a write in doubt, or 0 */
+  int rc;              /* the nearest result code, or DW_INVALID */
+  bool needs_operator; /* the node refuses this client or lacks the command, so a retry cannot help */
 };
 
 /* Reads a reply without its type byte. It needs no terminator and may end with CRLF. Any bytes are accepted. */

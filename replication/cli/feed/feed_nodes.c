@@ -6,6 +6,7 @@
 
 #include "replication/cli/cluster/member.h"
 #include "replication/cli/connect_options.h"
+#include "replication/client/node_info.h"
 #include "replication/util/values.h"
 #include "wal/base/status.h"
 
@@ -48,31 +49,24 @@ static int get_info(struct feed_client *node, dw_bytes *reply) {
 }
 
 bool feed_node_is_cut_off(struct feed_client *node) {
-  static const char down[] = "master_link_status:down";
+  char link[8];
   dw_bytes info;
-  return get_info(node, &info) != DW_OK || (info.size && memmem(info.data, info.size, down, sizeof down - 1));
+  if (get_info(node, &info)) return true;
+  return node_info_text(info, "master_link_status", link, sizeof link) && strcmp(link, "down") == 0;
 }
 
 /* Adds the nodes that INFO names. Returns DW_READ_ONLY if the node is not the primary, and then sets *primary to the
  * index of the node that is, or to PEERS_MAX. */
 static int ask(struct feed_nodes *n, struct feed_client *node, const char *from, size_t *primary) {
-  dw_bytes reply;
+  char address[ADDRESS_BYTES], any_cluster[DW_CLUSTER_ID_BYTES] = "";
+  dw_bytes info;
   *primary = PEERS_MAX;
-  int rc = get_info(node, &reply);
+  const int rc = get_info(node, &info);
   if (rc) return rc;
-  char *info = strndup(reply.size ? reply.data : "", reply.size), *rest = NULL, joined[ADDRESS_BYTES];
-  if (!info) return dw_fail_nomem(reply.size);
-  rc = dw_fail(DW_READ_ONLY, "%s does not know of a working primary", from);
-  for (char *line = strtok_r(info, "\r\n", &rest); line; line = strtok_r(NULL, "\r\n", &rest)) {
-    struct address a;
-    if (strcmp(line, "role:master") == 0) rc = DW_OK;
-    if (rc && sscanf(line, "dw_primary:%299s", joined) == 1) *primary = add_reported(n, joined, from);
-    if (sscanf(line, "slave%*[0-9]:ip=%255[^,],port=%7[0-9]", a.host, a.port) == 2 &&
-        address_join(&a, joined, sizeof joined))
-      add_reported(n, joined, from);
-  }
-  free(info);
-  return rc;
+  for (unsigned i = 0; node_info_next_follower(info, &i, address);) add_reported(n, address, from);
+  if (node_info_standing(info, any_cluster, 0) == NODE_IS_PRIMARY) return DW_OK;
+  if (node_info_text(info, "dw_primary", address, sizeof address)) *primary = add_reported(n, address, from);
+  return dw_fail(DW_READ_ONLY, "%s does not know of a working primary", from);
 }
 
 static int try_node(struct feed_nodes *n, size_t i, size_t *primary) {

@@ -99,16 +99,17 @@ static struct dial connect_client(bool tls) {
   char address[32];
   snprintf(address, sizeof address, "127.0.0.1:%u", resp_server_port(server));
   ck_assert_msg(dial_open(&d, address, tls ? &with_tls : &plain, AWAIT_MS) == DW_OK, "%s", dw_last_error());
-  setsockopt(d.fd, SOL_SOCKET, SO_RCVBUF, &small, sizeof small);
+  setsockopt(d.io.fd, SOL_SOCKET, SO_RCVBUF, &small, sizeof small);
   return d;
 }
 
 /* Reads nothing meanwhile. False: the server has closed the connection. */
 static bool send_all(struct dial *d, const struct buf *b) {
-  for (size_t at = 0, taken; at < b->len || d->wire.len; at += taken) {
-    ck_assert_msg(poll(&(struct pollfd){.fd = d->fd, .events = POLLOUT}, 1, 20000 * PATIENCE) == 1,
-                  "the server stopped reading after %zu of %zu bytes", at, b->len);
-    if (dial_send(d, b->data + at, b->len - at, &taken)) return false;
+  ck_assert_int_eq(buf_append(&d->io.out, b->data, b->len), DW_OK);
+  while (connection_has_unsent(&d->io)) {
+    ck_assert_msg(poll(&(struct pollfd){.fd = d->io.fd, .events = POLLOUT}, 1, 20000 * PATIENCE) == 1,
+                  "the server stopped reading after %zu of %zu bytes", b->len - (d->io.out.len - d->io.sent), b->len);
+    if (connection_send(&d->io)) return false;
   }
   return true;
 }
@@ -169,7 +170,7 @@ START_TEST(test_a_client_that_sends_everything_before_it_reads_gets_every_reply)
     add(&replies, ":1\r\n");
   }
   ck_assert(send_all(&d, &commands));
-  if (_i == HALF_CLOSED) shutdown(d.fd, SHUT_WR);
+  if (_i == HALF_CLOSED) shutdown(d.io.fd, SHUT_WR);
   expect_all(&d, &replies);
   dial_close(&d);
   AWAIT("the memory to be freed", metrics().memory == 0);
@@ -220,7 +221,7 @@ START_TEST(test_a_client_that_never_reads_is_closed_at_the_limit) {
   struct buf value = store_value(never_read[_i].value_bytes), commands = {0};
   struct dial d = connect_client(never_read[_i].tls);
   for (size_t bytes = 0; bytes < 2 * CLIENT_MEMORY; bytes += value.len) add(&commands, "GET %s\r\n", key);
-  if (send_all(&d, &commands) && never_read[_i].half_closed) shutdown(d.fd, SHUT_WR);
+  if (send_all(&d, &commands) && never_read[_i].half_closed) shutdown(d.io.fd, SHUT_WR);
   AWAIT("the connection to be closed", closed_lines == 1 && metrics().connections == 1 && metrics().memory == 0);
   const size_t produced = metrics().hits_total * value.len;
   ck_assert_uint_ge(produced, CLIENT_MEMORY / 2);

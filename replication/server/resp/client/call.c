@@ -1,8 +1,5 @@
 #include "replication/server/resp/client/call.h"
 
-#include <errno.h>
-#include <poll.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -15,8 +12,6 @@
 struct resp_client {
   struct dial dial;
   unsigned timeout_ms;
-  struct buf in, out;
-  size_t sent; /* bytes of out that are gone */
   struct resp_reader reader;
   resp_reply_fn reply;
   void *arg;
@@ -25,23 +20,11 @@ struct resp_client {
 };
 
 int resp_client_queue(struct resp_client *c, const void *p, size_t n) {
-  if (c->sent && c->sent >= c->out.len / 2) {
-    buf_consume(&c->out, c->sent);
-    c->sent = 0;
-  }
-  return buf_append(&c->out, p, n);
+  return buf_append(&c->dial.io.out, p, n);
 }
 
 size_t resp_client_queued(const struct resp_client *c) {
-  return c->out.len - c->sent;
-}
-
-static int send_some(struct resp_client *c) {
-  size_t taken;
-  int rc = dial_send(&c->dial, c->out.data ? c->out.data + c->sent : NULL, resp_client_queued(c), &taken);
-  c->sent += taken;
-  if (c->sent == c->out.len) c->out.len = c->sent = 0;
-  return rc;
+  return c->dial.io.out.len - c->dial.io.sent;
 }
 
 /* If the first answer turns the connection away, it is no answer to a command. */
@@ -54,7 +37,7 @@ static int take_reply(struct resp_client *c) {
     const char *advice = dial_advice(&c->dial, reason);
     const int n = text->len < 300 ? (int)text->len : 300;
     if (*advice)
-      return dw_fail_reason(dw_fail(DW_INVALID, "%s: %.*s%s", c->dial.address, n, (const char *)text->data, advice),
+      return dw_fail_reason(dw_fail(DW_INVALID, "%s: %.*s%s", c->dial.io.name, n, (const char *)text->data, advice),
                             reason);
   }
   if (!c->bulk) return c->reply(c->arg, &c->reader);
@@ -62,33 +45,29 @@ static int take_reply(struct resp_client *c) {
   return DW_OK;
 }
 
-static int receive_some(struct resp_client *c) {
-  c->in.len = 0;
-  const int received = dial_receive(&c->dial, &c->in);
-  for (size_t at = 0; at < c->in.len;) {
+static int take_replies(struct resp_client *c, const struct buf *in) {
+  for (size_t at = 0; at < in->len;) {
     size_t used;
     bool complete;
-    int rc = resp_reader_feed(&c->reader, c->in.data + at, c->in.len - at, &used, &complete);
-    if (rc) return dw_fail_prefix(rc, "%s", c->dial.address);
+    int rc = resp_reader_feed(&c->reader, in->data + at, in->len - at, &used, &complete);
+    if (rc) return dw_fail_prefix(rc, "%s", c->dial.io.name);
     at += used;
     if (complete && (rc = take_reply(c)) != DW_OK) return rc;
   }
-  return received == DW_CLOSED && c->in.len ? DW_OK : received; /* the socket's end follows that of TLS */
+  return DW_OK;
 }
 
 int resp_client_pump_or(struct resp_client *c, const int fds[2], bool idle, bool *ready) {
-  const bool unsent = resp_client_queued(c) || c->dial.wire.len;
-  struct pollfd p[3] = {{.fd = c->dial.fd, .events = (short)(POLLIN | (unsent ? POLLOUT : 0))},
-                        {.fd = fds[0], .events = POLLIN},
-                        {.fd = fds[1], .events = POLLIN}};
-  int n = poll(p, 3, idle ? -1 : (int)c->timeout_ms);
-  *ready = n > 0 && (p[1].revents || p[2].revents);
-  if (n < 0) return errno == EINTR ? DW_OK : dw_fail_errno(errno, "poll() failed while waiting for the server");
-  if (n == 0) return dw_fail(DW_TIMEOUT, "%s has not answered for %u s", c->dial.address, c->timeout_ms / 1000);
-  int rc = DW_OK;
-  if (p[0].revents & (POLLIN | POLLERR | POLLHUP)) rc = receive_some(c);
-  if (rc == DW_OK && (p[0].revents & POLLOUT)) rc = send_some(c);
-  return rc;
+  struct connection *io = &c->dial.io;
+  struct connection_events events;
+  io->in.len = 0;
+  int received = connection_wait(io, true, fds, idle ? -1 : (int)c->timeout_ms, &events);
+  *ready = events.woken;
+  if (events.timed_out) return dw_fail(DW_TIMEOUT, "%s has not answered for %u s", io->name, c->timeout_ms / 1000);
+  if (received == DW_CLOSED && io->in.len) received = DW_OK; /* the socket's end follows that of TLS */
+  int rc = take_replies(c, &io->in);
+  if (rc == DW_OK) rc = received;
+  return rc == DW_OK && events.writable ? connection_send(io) : rc;
 }
 
 int resp_client_pump(struct resp_client *c) {
@@ -98,19 +77,6 @@ int resp_client_pump(struct resp_client *c) {
 
 void resp_client_patience(struct resp_client *c, unsigned timeout_ms) {
   c->timeout_ms = timeout_ms;
-}
-
-int resp_command_append(struct buf *out, size_t argc, const void *const *argv, const size_t *argl) {
-  char head[32];
-  size_t old = out->len;
-  int rc = buf_append(out, head, (size_t)snprintf(head, sizeof head, "*%zu\r\n", argc));
-  for (size_t i = 0; rc == DW_OK && i < argc; i++) {
-    rc = buf_append(out, head, (size_t)snprintf(head, sizeof head, "$%zu\r\n", argl[i]));
-    if (rc == DW_OK) rc = buf_append(out, argv[i], argl[i]);
-    if (rc == DW_OK) rc = buf_append(out, "\r\n", 2);
-  }
-  if (rc) out->len = old;
-  return rc;
 }
 
 /* ---- one command, and its answer --------------------------------------------------------------------- */
@@ -148,17 +114,17 @@ static int call(struct resp_client *c, const struct resp_words *w, uint64_t bega
   const uint64_t until_ms = began_ms + timeout_ms;
   c->reply = call_reply;
   c->arg = &call;
-  int rc = resp_command_append(&c->out, w->argc, w->argv, w->argl);
+  int rc = resp_command_append(&c->dial.io.out, w->argc, w->argv, w->argl);
   while (rc == DW_OK && !call.done) {
     const uint64_t now_ms = mono_ms();
     c->timeout_ms = until_ms > now_ms ? (unsigned)(until_ms - now_ms) : 0;
     rc = resp_client_pump(c);
   }
   c->arg = NULL;
-  if (rc == DW_TIMEOUT) return dw_fail(rc, "%s has not answered within %.1f s", c->dial.address, timeout_ms / 1000.0);
+  if (rc == DW_TIMEOUT) return dw_fail(rc, "%s has not answered within %.1f s", c->dial.io.name, timeout_ms / 1000.0);
   if (rc) return rc;
   if (call.kind == '-') {
-    dw_fail(DW_INVALID, "%s: %.300s", c->dial.address, (const char *)text->data);
+    dw_fail(DW_INVALID, "%s: %.300s", c->dial.io.name, (const char *)text->data);
     return error_reply_attach(DW_INVALID, text->data, text->len - 1);
   }
   text->len--;
@@ -223,8 +189,6 @@ int resp_client_open_bulk(const char *address, unsigned timeout_ms, size_t text_
 void resp_client_close(struct resp_client *c) {
   if (!c) return;
   dial_close(&c->dial);
-  buf_free(&c->in);
-  buf_free(&c->out);
   resp_reader_free(&c->reader);
   free(c);
 }

@@ -4,6 +4,7 @@
 #ifndef DW_RESP_CLIENT_H
 #define DW_RESP_CLIENT_H
 
+#include "replication/client/request.h"
 #include "replication/server/resp/client/dial.h"
 #include "replication/server/resp/protocol/reply.h"
 
@@ -29,9 +30,6 @@ int resp_client_pump(struct resp_client *);
  * awaited, so silence is no error. */
 int resp_client_pump_or(struct resp_client *, const int fds[2], bool idle, bool *ready);
 void resp_client_patience(struct resp_client *, unsigned timeout_ms); /* from now on */
-
-/* Appends one command in RESP to a buffer. */
-int resp_command_append(struct buf *, size_t argc, const void *const *argv, const size_t *argl);
 
 /* One command of words, one reply, on a connection of its own: for status and checksum. timeout_ms: to connect, and for
  * the whole answer from the call on. What was sent may be carried out all the same after DW_TIMEOUT. The reply's kind and

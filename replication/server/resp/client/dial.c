@@ -3,20 +3,14 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include "replication/net/net.h"
 #include "replication/server/security/admin_socket.h"
-#include "replication/util/address.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
-
-#define READ_BYTES 65536u
-#define SEAL_BYTES 65536u
 
 static int (*get_default)(struct dial_access *);
 
@@ -37,49 +31,22 @@ const char *dial_advice(const struct dial *d, enum error_reason refusal) {
 
 /* ---- bytes ----------------------------------------------------------------------------------------- */
 
-static int send_raw(struct dial *d, const void *p, size_t n, size_t *sent) {
-  const ssize_t put = n ? send(d->fd, p, n, MSG_NOSIGNAL) : 0;
-  *sent = put > 0 ? (size_t)put : 0;
-  return put >= 0 || errno == EAGAIN || errno == EINTR ? DW_OK : dw_fail_errno(errno, "cannot send to %s", d->address);
-}
-
-int dial_send(struct dial *d, const void *p, size_t n, size_t *taken) {
-  size_t sent = 0;
-  if (!d->tls) return send_raw(d, p, n, taken);
-  *taken = 0;
-  int rc =
-      n && !d->wire.len ? tls_encrypt(d->tls, &(struct iovec){(void *)p, n}, 1, SEAL_BYTES, &d->wire, taken) : DW_OK;
-  if (rc == DW_OK) rc = send_raw(d, d->wire.data, d->wire.len, &sent);
-  if (sent) buf_consume(&d->wire, sent);
-  return rc;
-}
-
-int dial_receive(struct dial *d, struct buf *into) {
-  uint8_t bytes[READ_BYTES];
-  const ssize_t n = recv(d->fd, bytes, sizeof bytes, 0);
-  if (n < 0)
-    return errno == EAGAIN || errno == EINTR ? DW_OK : dw_fail_errno(errno, "cannot receive from %s", d->address);
-  if (n == 0) return dw_fail(DW_CLOSED, "%s closed the connection", d->address);
-  return d->tls ? tls_input(d->tls, bytes, (size_t)n, into, &d->wire) : buf_append(into, bytes, (size_t)n);
-}
-
-/* Polls once, then receives and sends as much as possible without blocking. */
-static int move(struct dial *d, const void *bytes, size_t n, size_t *taken, struct buf *into, unsigned timeout_ms) {
-  struct pollfd p = {.fd = d->fd, .events = (short)(POLLIN | (n || d->wire.len ? POLLOUT : 0))};
-  const int ready = poll(&p, 1, (int)timeout_ms);
-  *taken = 0;
-  if (ready < 0) return errno == EINTR ? DW_OK : dw_fail_errno(errno, "poll() failed while waiting for the server");
-  if (ready == 0) return dw_fail(DW_TIMEOUT, "%s has not answered within %.1f s", d->address, timeout_ms / 1000.0);
-  int rc = p.revents & ~POLLOUT ? dial_receive(d, into) : DW_OK;
-  return rc == DW_OK && p.revents & POLLOUT ? dial_send(d, bytes, n, taken) : rc;
+/* Waits once, then receives and sends without blocking. */
+static int move(struct dial *d, unsigned timeout_ms) {
+  struct connection_events events;
+  const int rc = connection_wait(&d->io, true, (const int[]){-1, -1}, (int)timeout_ms, &events);
+  if (events.timed_out)
+    return dw_fail(DW_TIMEOUT, "%s has not answered within %.1f s", d->io.name, timeout_ms / 1000.0);
+  return rc == DW_OK && events.writable ? connection_send(&d->io) : rc;
 }
 
 int dial_exchange(struct dial *d, const void *bytes, size_t n, struct buf *into, unsigned timeout_ms) {
-  const size_t before = into->len;
-  int rc = DW_OK;
-  for (size_t at = 0, taken; rc == DW_OK && (at < n || into->len == before); at += taken)
-    rc = move(d, (const char *)bytes + at, n - at, &taken, into, timeout_ms);
-  return rc;
+  struct buf *in = &d->io.in;
+  int rc = n ? buf_append(&d->io.out, bytes, n) : DW_OK;
+  while (rc == DW_OK && (d->io.out.len || !in->len)) rc = move(d, timeout_ms);
+  const int appended = in->len ? buf_append(into, in->data, in->len) : DW_OK;
+  in->len = 0;
+  return appended ? appended : rc;
 }
 
 /* ---- begin and end --------------------------------------------------------------------------------- */
@@ -89,54 +56,44 @@ static uint64_t mono_ms(void) {
 }
 
 static int connect_plain(struct dial *d, unsigned timeout_ms) {
-  int rc = net_connect(d->address, timeout_ms, &d->fd);
-  if (rc == DW_OK && fcntl(d->fd, F_SETFL, fcntl(d->fd, F_GETFL) | O_NONBLOCK) < 0)
-    rc = dw_fail_errno(errno, "cannot connect to %s", d->address);
+  int rc = net_connect(d->io.name, timeout_ms, &d->io.fd);
+  if (rc == DW_OK && fcntl(d->io.fd, F_SETFL, fcntl(d->io.fd, F_GETFL) | O_NONBLOCK) < 0)
+    rc = dw_fail_errno(errno, "cannot connect to %s", d->io.name);
   return rc;
 }
 
-/* A node sends nothing before the first request, so no application data arrives during the handshake. */
 static int handshake(struct dial *d, unsigned timeout_ms) {
   const uint64_t until_ms = mono_ms() + timeout_ms;
-  struct buf early = {0};
-  struct address a;
-  size_t none;
-  int rc = address_parse(d->address, &a);
-  if (rc == DW_OK) rc = tls_new(d->access.tls, TLS_TO_SERVER, d->address, a.host[0] ? a.host : "localhost", &d->tls);
-  if (rc == DW_OK) rc = tls_input(d->tls, NULL, 0, &early, &d->wire);
-  for (uint64_t now; rc == DW_OK && !tls_ready(d->tls);)
-    rc = (now = mono_ms()) < until_ms ? move(d, NULL, 0, &none, &early, (unsigned)(until_ms - now)) : DW_TIMEOUT;
-  buf_free(&early);
+  int rc = connection_start_tls(&d->io, d->access.tls, d->io.name);
+  for (uint64_t now; rc == DW_OK && !tls_ready(d->io.tls);)
+    rc = (now = mono_ms()) < until_ms ? move(d, (unsigned)(until_ms - now)) : DW_TIMEOUT;
   if (rc == DW_TIMEOUT)
-    return dw_fail(rc, "%s did not complete the TLS handshake within %.1f s", d->address, timeout_ms / 1000.0);
+    return dw_fail(rc, "%s did not complete the TLS handshake within %.1f s", d->io.name, timeout_ms / 1000.0);
   if (rc == DW_CLOSED)
     return dw_fail(DW_IO, "%s closed the connection during the TLS handshake; check that this port uses TLS",
-                   d->address);
+                   d->io.name);
   return rc;
 }
 
 int dial_open(struct dial *d, const char *address, const struct dial_access *access, unsigned timeout_ms) {
-  *d = (struct dial){.fd = -1, .began_ms = mono_ms()};
-  snprintf(d->address, sizeof d->address, "%s", address);
-  if (dial_is_local(address)) return admin_socket_connect(address, &d->fd);
+  *d = (struct dial){.io.fd = -1, .began_ms = mono_ms()};
+  snprintf(d->io.name, sizeof d->io.name, "%s", address);
+  if (dial_is_local(address)) return admin_socket_connect(address, &d->io.fd);
   if (access) d->access = *access;
   int rc = !access && get_default ? get_default(&d->access) : DW_OK;
   d->began_ms = mono_ms();
   if (rc == DW_OK) rc = connect_plain(d, timeout_ms);
   if (rc || !d->access.tls) return rc;
   rc = handshake(d, d->access.tls_optional ? timeout_ms / 2 + 1 : timeout_ms); /* an older release may never answer */
-  if (rc == DW_OK || !d->access.tls_optional || (d->tls && tls_failure(d->tls) == TLS_WE_REFUSE)) return rc;
+  if (rc == DW_OK || !d->access.tls_optional || (d->io.tls && tls_failure(d->io.tls) == TLS_WE_REFUSE)) return rc;
   dial_close(d);
   return connect_plain(d, timeout_ms);
 }
 
 void dial_close(struct dial *d) {
-  if (d->tls) tls_shutdown(d->tls, &d->wire);
-  if (d->wire.len)
-    (void)send(d->fd, d->wire.data, d->wire.len, MSG_NOSIGNAL); /* best effort: close_notify or a pending alert */
-  if (d->fd >= 0) close(d->fd);
-  tls_free(d->tls);
-  buf_free(&d->wire);
-  d->fd = -1;
-  d->tls = NULL;
+  struct connection *c = &d->io;
+  if (c->tls) tls_shutdown(c->tls, &c->wire);
+  if (c->wire.len)
+    (void)send(c->fd, c->wire.data, c->wire.len, MSG_NOSIGNAL); /* best effort: close_notify or an alert */
+  connection_close(c);
 }

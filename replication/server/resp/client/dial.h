@@ -1,9 +1,8 @@
-/* A client connection to a node, for RESP or HTTP, over plain TCP, TLS or the local socket. The socket is
- * non-blocking. Not thread-safe. */
+/* Opens a program's connection to a node, for RESP or HTTP, over TCP, TLS or the local socket. Not thread-safe. */
 #ifndef DW_RESP_CLIENT_DIAL_H
 #define DW_RESP_CLIENT_DIAL_H
 
-#include "replication/tls/tls.h"
+#include "replication/client/connection.h"
 #include "wal/base/status.h"
 
 /* The TLS context and credentials for connecting. All zero means no TLS and no login. */
@@ -18,12 +17,9 @@ struct dial_access {
 void dial_set_default(int (*get)(struct dial_access *));
 
 struct dial {
-  int fd;
+  struct connection io; /* its name is the address */
   struct dial_access access;
-  struct tls *tls;
-  struct buf wire;   /* encrypted bytes that are not sent yet */
   uint64_t began_ms; /* monotonic time when connecting began, after any password prompt */
-  char address[300];
 };
 
 bool dial_is_local(const char *address); /* true if it contains '/': a data directory or its socket */
@@ -34,12 +30,6 @@ bool dial_is_local(const char *address); /* true if it contains '/': a data dire
 int dial_open(struct dial *, const char *address, const struct dial_access *, unsigned timeout_ms);
 void dial_close(struct dial *);
 
-/* Sends without blocking and sets *taken to the number of bytes accepted. Some of them may remain in `wire` until
- * the next call. */
-int dial_send(struct dial *, const void *, size_t n, size_t *taken);
-/* Appends the available bytes, if any, without blocking. Returns DW_CLOSED if the node closed the connection. Bytes
- * may be appended even on error. */
-int dial_receive(struct dial *, struct buf *into);
 /* Sends all n bytes and waits until some bytes have been appended to `into`. Returns DW_TIMEOUT after timeout_ms
  * without progress. */
 int dial_exchange(struct dial *, const void *, size_t n, struct buf *into, unsigned timeout_ms);

@@ -13,7 +13,7 @@
 #include "dabbawal_merge.h"
 #include "engine/residency/linked_copies.h"
 #include "engine/residency/residency.h"
-#include "replication/links/link_resp.h"
+#include "replication/client/reply_scan.h"
 #include "replication/links/link_source.h"
 #include "replication/server/resp/blocking/waiter.h"
 #include "replication/server/resp/dispatch.h"
@@ -65,7 +65,7 @@ static void note_copy(struct link_sender *s, const struct link_message *hello, c
   const uint64_t now_ns = server_now_ns();
   if (s->requests < 2 || (s->noted_ns && now_ns - s->noted_ns < NOTE_NS)) return;
   s->noted_ns = now_ns;
-  link_copy_printable(name, sizeof name, hello->name);
+  reply_copy_printable(name, sizeof name, hello->name);
   for (size_t i = 0; i < prefixes->count; i++)
     linked_copy_note(s->work.e, name, prefixes->at[i], s->work.c->access.region);
 }

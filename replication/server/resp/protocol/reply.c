@@ -1,16 +1,14 @@
 #include "replication/server/resp/protocol/reply.h"
 
-#include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
+#include "replication/client/reply_scan.h"
 #include "replication/util/text.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
-#define HEADER_MAX 65536u
-#define ELEMENTS_MAX (1ull << 32)
-#define BULK_MAX (1ull << 30)
+static const struct reply_limits limits = {.dialect = REPLY_RESP2, .line_bytes = 65536, .length = 1u << 30};
 
 void resp_reader_free(struct resp_reader *r) {
   buf_free(&r->text);
@@ -40,18 +38,9 @@ static int keep(struct resp_reader *r, const uint8_t *p, size_t n) {
 static int strange(const uint8_t *p, size_t n) {
   char shown[41];
   snprintf(shown, sizeof shown, "%.*s", (int)(n < 40 ? n : 40), (const char *)p);
+  shown[strcspn(shown, "\r\n")] = 0;
   text_printable(shown);
   return dw_fail(DW_CORRUPT, "the server sent data that is not a RESP reply: '%s'", shown);
-}
-
-static bool length(const uint8_t *p, size_t n, int64_t *v) {
-  char text[24], *end;
-  if (n == 0 || n >= sizeof text) return false;
-  memcpy(text, p, n);
-  text[n] = 0;
-  errno = 0;
-  *v = strtoll(text, &end, 10);
-  return errno == 0 && *end == 0 && (text[0] == '-' || (text[0] >= '0' && text[0] <= '9'));
 }
 
 /* An element has ended. */
@@ -62,58 +51,36 @@ static int element_done(struct resp_reader *r) {
   return rc || r->text_cut ? rc : buf_append(&r->ends, &r->text.len, sizeof r->text.len);
 }
 
-/* One header line without its CRLF. */
-static int header(struct resp_reader *r, const uint8_t *p, size_t n) {
-  int64_t v = 0;
-  if (n == 0 || !memchr("+-:$*", p[0], 5)) return strange(p, n);
-  char kind = (char)p[0];
+static int begin_value(struct resp_reader *r, const struct reply_header *h, const uint8_t *line) {
   if (!r->inside) {
     r->inside = true;
     r->pending = 1;
-    r->kind = kind;
+    r->kind = h->kind;
     r->text.len = r->ends.len = 0;
     r->text_cut = r->has_error = false;
   }
-  r->has_error |= kind == '-';
-  if (kind != '$' && kind != '*') {
-    int rc = keep(r, p + 1, n - 1);
-    return rc ? rc : element_done(r);
-  }
-  if (!length(p + 1, n - 1, &v) || v < -1) return strange(p, n);
-  if (v == -1) {
-    if (r->kind == kind && r->pending == 1 && r->text.len == 0) r->kind = '_';
-    return element_done(r);
-  }
-  if (kind == '$') {
-    if ((uint64_t)v > BULK_MAX) return strange(p, n);
-    r->body = (uint64_t)v + 2;
-    return DW_OK;
-  }
-  if ((uint64_t)v > ELEMENTS_MAX || r->pending + (uint64_t)v > ELEMENTS_MAX) return strange(p, n);
-  r->pending += (uint64_t)v - 1; /* the array itself is done once its elements are */
-  return DW_OK;
+  r->has_error |= h->kind == '-';
+  r->body = h->body;
+  if (h->kind == '*') r->pending += h->values - 1; /* the array itself is done once its elements are */
+  if (h->kind == '*' || h->kind == '$') return DW_OK;
+  int rc = h->kind == '_' ? DW_OK : keep(r, line + 1, h->size - 3);
+  return rc ? rc : element_done(r);
 }
 
 static int take_header(struct resp_reader *r, const uint8_t *data, size_t n, size_t *used) {
   const uint8_t *nl = memchr(data, '\n', n);
-  size_t part = nl ? (size_t)(nl - data) + 1 : n;
-  *used = part;
-  const uint8_t *line = data;
-  size_t len = part;
+  n = *used = nl ? (size_t)(nl - data) + 1 : n;
   if (r->line.len || !nl) {
-    if (r->line.len + part > HEADER_MAX) return strange(r->line.len ? r->line.data : data, HEADER_MAX);
-    int rc = buf_append(&r->line, data, part);
+    int rc = buf_append(&r->line, data, least(n, limits.line_bytes));
     if (rc) return rc;
-    /* What can't become a reply is not waited for. */
-    if (!memchr("+-:$*", r->line.data[0], 5)) return strange(r->line.data, r->line.len);
-    if (!nl) return DW_OK;
-    line = r->line.data;
-    len = r->line.len;
+    data = r->line.data;
+    n = r->line.len;
   }
+  struct reply_header h;
+  int rc = reply_header_parse(&limits, data, n, &h);
+  if (rc == DW_WOULD_BLOCK) return DW_OK;
   r->line.len = 0;
-  len--;
-  if (len && line[len - 1] == '\r') len--;
-  return header(r, line, len);
+  return rc ? strange(data, n) : begin_value(r, &h, data);
 }
 
 static int take_body(struct resp_reader *r, const uint8_t *data, size_t n, size_t *used) {

@@ -272,10 +272,10 @@ static int replies(const char *text, size_t n, size_t chunk, size_t text_max) {
 
 START_TEST(replies_are_told_apart_in_every_fragmentation) {
   static const char text[] = "+OK\r\n-ERR no\r\n:-7\r\n$0\r\n\r\n$5\r\nab\r\nc\r\n$-1\r\n*-1\r\n*0\r\n"
-                             "*3\r\n:1\r\n*2\r\n$1\r\nx\r\n$-1\r\n+y\r\n+end\r\n";
+                             "*3\r\n:1\r\n*2\r\n$1\r\nx\r\n$-1\r\n+y\r\n*1\r\n*-1\r\n+end\r\n";
   for (size_t chunk = 1; chunk < sizeof text; chunk++) {
     ck_assert_int_eq(replies(text, sizeof text - 1, chunk, 1000), DW_OK);
-    ck_assert_str_eq((char *)said.data, "+OK;-ERR no;:-7;$;$ab\r\nc;_;_;*;*1\nx\n\ny\n;+end;");
+    ck_assert_str_eq((char *)said.data, "+OK;-ERR no;:-7;$;$ab\r\nc;_;_;*;*1\nx\n\ny\n;*\n;+end;");
   }
 }
 END_TEST

@@ -1,6 +1,5 @@
-/* The router's state machines: follower choice, the circuit breaker, retries, read policies and the reply scanner. */
+/* The router's state machines: follower choice, the circuit breaker, retries and read policies. */
 #include "replication/router/read_policy.h"
-#include "replication/router/reply_scan.h"
 #include "replication/router/retry.h"
 #include "tests/support/check_main.h"
 
@@ -140,17 +139,6 @@ START_TEST(the_strictest_policy_applies) {
 }
 END_TEST
 
-START_TEST(a_reply_ends_at_the_same_byte_however_it_arrives) {
-  uint8_t reply[] = "*4\r\n%1\r\n+a\r\n_\r\n$4\r\n\r\n@1\r\n*-1\r\n!no\r\n";
-  struct reply_scan s = {0};
-  size_t used, n = sizeof reply - 1;
-  for (size_t i = 0; i < n; i++) ck_assert_int_eq(reply_scan(&s, reply, i, &used), RESP_MORE);
-  ck_assert_int_eq(reply_scan(&s, reply, n, &used), RESP_COMMAND);
-  ck_assert(used == n && reply[n - 5] == '-');
-  ck_assert_int_eq(reply_scan(&s, (uint8_t[]){"$-2\r\n"}, 5, &used), RESP_ERROR);
-}
-END_TEST
-
 int main(void) {
   Suite *s = suite_create("router");
   TCase *t = tcase_create("decisions");
@@ -162,7 +150,6 @@ int main(void) {
   tcase_add_test(t, only_safe_requests_are_repeated);
   tcase_add_test(t, the_mark_follows_a_shorter_log_but_not_an_outdated_probe);
   tcase_add_test(t, the_strictest_policy_applies);
-  tcase_add_test(t, a_reply_ends_at_the_same_byte_however_it_arrives);
   suite_add_tcase(s, t);
   return check_main(s);
 }

@@ -1,4 +1,4 @@
-/* Tests the coordinator's decisions, the parser of remote replies, and transactions between embedded engines. */
+/* Tests the coordinator's decisions, and transactions between embedded engines. */
 #include <stdio.h>
 
 #include "dabbawal_admin.h"
@@ -6,7 +6,6 @@
 #include "engine/prepared/id_mark.h"
 #include "engine/prepared/prepared.h"
 #include "replication/two_phase/coordinator.h"
-#include "replication/two_phase/remote_reply.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
 
@@ -47,20 +46,6 @@ START_TEST(test_coordinator_follows_the_protocol) {
   ck_assert_int_eq(c.phase, COORDINATOR_DONE);
   ck_assert_int_eq(c.rc, runs[_i].rc);
   ck_assert_int_eq(c.state, runs[_i].state);
-}
-END_TEST
-
-START_TEST(test_replies_may_arrive_in_pieces) {
-  static const char good[] = "*3\r\n$0\r\n\r\n*2\r\n:1\r\n$-1\r\n-ERR x\r\n";
-  static const char *const bad[] = {"HTTP/1.1", "$x\r\n", "$1\r\nab\r\n", "*-2\r\n", "$99999999999999999999999\r\n"};
-  struct remote_reply r = {0};
-  for (size_t n = 0; n < sizeof good - 1; n++)
-    ck_assert_int_eq(remote_reply_parse(&r, (const uint8_t *)good, n), DW_WOULD_BLOCK);
-  OK(remote_reply_parse(&r, (const uint8_t *)good, sizeof good));
-  ck_assert(r.kind == '*' && r.size == sizeof good - 1 && r.bytes == r.size);
-  for (size_t i = 0; i < sizeof bad / sizeof *bad; i++)
-    ck_assert_int_eq(remote_reply_parse(&(struct remote_reply){0}, (const uint8_t *)bad[i], strlen(bad[i])),
-                     DW_CORRUPT);
 }
 END_TEST
 
@@ -180,7 +165,6 @@ int main(void) {
   Suite *s = suite_create("across");
   TCase *pure = tcase_create("pure"), *embedded = tcase_create("embedded");
   tcase_add_loop_test(pure, test_coordinator_follows_the_protocol, 0, (int)(sizeof runs / sizeof *runs));
-  tcase_add_test(pure, test_replies_may_arrive_in_pieces);
   suite_add_tcase(s, pure);
   tcase_set_timeout(embedded, 120);
   tcase_add_checked_fixture(embedded, setup, teardown);

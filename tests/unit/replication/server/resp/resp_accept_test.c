@@ -115,9 +115,10 @@ static void once(const char *to, const struct dial_access *as, const char *say, 
 }
 
 static void send_all(struct dial *d, const void *bytes, size_t n) {
-  for (size_t at = 0, taken; at < n || d->wire.len; at += taken) {
-    ck_assert_int_eq(poll(&(struct pollfd){.fd = d->fd, .events = POLLOUT}, 1, WAIT_MS), 1);
-    ck_assert_int_eq(dial_send(d, (const char *)bytes + at, n - at, &taken), DW_OK);
+  ck_assert_int_eq(buf_append(&d->io.out, bytes, n), DW_OK);
+  while (connection_has_unsent(&d->io)) {
+    ck_assert_int_eq(poll(&(struct pollfd){.fd = d->io.fd, .events = POLLOUT}, 1, WAIT_MS), 1);
+    ck_assert_int_eq(connection_send(&d->io), DW_OK);
   }
 }
 
@@ -170,7 +171,7 @@ START_TEST(large_replies_wait_sealed_in_pieces_for_a_slow_reader_and_count) {
   ck_assert(got.len == 5 && memcmp(got.data, "+OK\r\n", 5) == 0);
   AWAIT("the command's memory to be free", metrics().memory == 0);
   send_all(&d, "GET k\r\nPING\r\n", 13);
-  ck_assert_int_eq(poll(&(struct pollfd){.fd = d.fd, .events = POLLIN}, 1, WAIT_MS), 1);
+  ck_assert_int_eq(poll(&(struct pollfd){.fd = d.io.fd, .events = POLLIN}, 1, WAIT_MS), 1);
   AWAIT("the reply and one sealed piece to count",
         metrics().memory > BYTES + (100 << 10) && metrics().memory < BYTES + (512 << 10));
   once(address, &sealed, "PING\r\n", "+PONG");
@@ -189,9 +190,9 @@ START_TEST(who_has_said_goodbye_still_gets_his_answers) {
   start();
   struct dial d = dial(_i ? http_address : address, &sealed);
   send_all(&d, says[_i], strlen(says[_i]));
-  tls_shutdown(d.tls, &d.wire);
+  tls_shutdown(d.io.tls, &d.io.wire);
   send_all(&d, "", 0);
-  ck_assert_int_eq(shutdown(d.fd, SHUT_WR), 0);
+  ck_assert_int_eq(shutdown(d.io.fd, SHUT_WR), 0);
   talk(&d, "", _i ? "\r\n\r\nok\n" : "+OK\r\n$1\r\nv\r\n");
   dial_close(&d);
 }
@@ -202,10 +203,10 @@ START_TEST(a_goodbye_that_comes_behind_the_last_answer_brings_no_reset) {
   start();
   struct dial d = dial(_i ? http_address : address, &sealed);
   talk(&d, _i ? "GET /healthz HTTP/1.0\r\n\r\n" : "QUIT\r\n", NULL);
-  ck_assert_int_eq(poll(&(struct pollfd){.fd = d.fd, .events = POLLRDHUP}, 1, WAIT_MS), 1);
-  tls_shutdown(d.tls, &d.wire);
-  ck_assert_int_eq(send(d.fd, d.wire.data, d.wire.len, MSG_NOSIGNAL), (ssize_t)d.wire.len);
-  ck_assert_int_eq(shutdown(d.fd, SHUT_WR), 0); /* on loopback a reset is there when send returns */
+  ck_assert_int_eq(poll(&(struct pollfd){.fd = d.io.fd, .events = POLLRDHUP}, 1, WAIT_MS), 1);
+  tls_shutdown(d.io.tls, &d.io.wire);
+  ck_assert_int_eq(send(d.io.fd, d.io.wire.data, d.io.wire.len, MSG_NOSIGNAL), (ssize_t)d.io.wire.len);
+  ck_assert_int_eq(shutdown(d.io.fd, SHUT_WR), 0); /* on loopback a reset is there when send returns */
   dial_close(&d);
 }
 END_TEST
@@ -351,8 +352,8 @@ START_TEST(a_request_that_comes_with_its_end_is_answered_and_closed) {
   static const char request[] = "GET /healthz HTTP/1.1\r\nHost: n\r\n\r\n";
   start();
   struct dial d = dial(http_address, &plain);
-  ck_assert_int_eq(send(d.fd, request, sizeof request - 1, MSG_MORE), sizeof request - 1); /* one packet for both */
-  ck_assert_int_eq(shutdown(d.fd, SHUT_WR), 0);
+  ck_assert_int_eq(send(d.io.fd, request, sizeof request - 1, MSG_MORE), sizeof request - 1); /* one packet for both */
+  ck_assert_int_eq(shutdown(d.io.fd, SHUT_WR), 0);
   talk(&d, "", "\r\n\r\nok\n");
   talk(&d, "", NULL);
   dial_close(&d);

@@ -288,20 +288,22 @@ static const struct {
   const char *reply;
   struct error_reply means;
 } error_replies[] = {
-    {"INDOUBT lsn=17 the write timed out\r\n", {REASON_TEMPORARY, true, 17}},
-    {"INDOUBT the erasure was not recorded", {REASON_TEMPORARY, true, 0}},
-    {"FENCED epoch=2 primary=[::1]:6400 INDOUBT lsn=5: this node logged the write", {REASON_NONE, true, 5}},
-    {"FENCED epoch=2 primary=unknown nothing was done", {REASON_NONE, false, 0}},
-    {"TIMEOUT certainly not done: the key \"INDOUBT lsn=3\" is locked", {REASON_TEMPORARY, false, 0}},
-    {"ERR the key \"NOAUTH\" is an unknown command", {REASON_NONE, false, 0}},
-    {"ERR unknown command 'DW.MEMBER'", {REASON_UNKNOWN_COMMAND, false, 0}},
-    {"NOPERM in any words", {REASON_PERMISSION_DENIED, false, 0}},
-    {"ERR in any words (reason=needs-switchover)\r\n", {REASON_NEEDS_SWITCHOVER, false, 0}},
-    {"OOM in any words (reason=client-memory)", {REASON_CLIENT_MEMORY, false, 0}},
+    {"INDOUBT lsn=17 the write timed out\r\n", {REASON_TEMPORARY, true, 17, DW_TIMEOUT, false}},
+    {"INDOUBT the erasure was not recorded", {REASON_TEMPORARY, true, 0, DW_TIMEOUT, false}},
+    {"FENCED epoch=2 primary=[::1]:6400 INDOUBT lsn=5: this node logged the write",
+     {REASON_NONE, true, 5, DW_FENCED, false}},
+    {"FENCED epoch=2 primary=unknown nothing was done", {REASON_NONE, false, 0, DW_FENCED, false}},
+    {"TIMEOUT certainly not done: the key \"INDOUBT lsn=3\" is locked",
+     {REASON_TEMPORARY, false, 0, DW_TIMEOUT, false}},
+    {"ERR the key \"NOAUTH\" is an unknown command", {REASON_NONE, false, 0, DW_INVALID, false}},
+    {"ERR unknown command 'DW.MEMBER'", {REASON_UNKNOWN_COMMAND, false, 0, DW_UNSUPPORTED, true}},
+    {"NOPERM in any words", {REASON_PERMISSION_DENIED, false, 0, DW_INVALID, true}},
+    {"ERR in any words (reason=needs-switchover)\r\n", {REASON_NEEDS_SWITCHOVER, false, 0, DW_INVALID, false}},
+    {"OOM in any words (reason=client-memory)", {REASON_CLIENT_MEMORY, false, 0, DW_NO_MEMORY, false}},
     {"ERR the primary cannot remove itself; switch over first",
-     {REASON_NEEDS_SWITCHOVER, false, 0}}, /* an older node */
-    {"FENCED epoch=", {REASON_NONE, false, 0}},
-    {"", {REASON_NONE, false, 0}},
+     {REASON_NEEDS_SWITCHOVER, false, 0, DW_INVALID, false}}, /* an older node */
+    {"FENCED epoch=", {REASON_NONE, false, 0, DW_FENCED, false}},
+    {"", {REASON_NONE, false, 0, DW_INVALID, false}},
 };
 
 START_TEST(test_an_error_reply_means_what_its_code_and_fields_say) {
@@ -309,6 +311,8 @@ START_TEST(test_an_error_reply_means_what_its_code_and_fields_say) {
   ck_assert_int_eq(read.reason, error_replies[_i].means.reason);
   ck_assert_int_eq(read.in_doubt, error_replies[_i].means.in_doubt);
   ck_assert_uint_eq(read.lsn, error_replies[_i].means.lsn);
+  ck_assert_int_eq(read.rc, error_replies[_i].means.rc);
+  ck_assert_int_eq(read.needs_operator, error_replies[_i].means.needs_operator);
 }
 END_TEST
 

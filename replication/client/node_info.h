@@ -1,0 +1,30 @@
+/* Reads a node's reply to INFO REPLICATION, and decides whether the node is the primary. Pure; any bytes are accepted.
+ * Each caller chooses which nodes to ask, because only it knows where its credentials may go. */
+#ifndef DW_CLIENT_NODE_INFO_H
+#define DW_CLIENT_NODE_INFO_H
+
+#include <stdbool.h>
+
+#include "dabbawal_collections.h"
+#include "dabbawal_prepared.h"
+#include "replication/util/address.h"
+
+/* Returns the value of the line "name:value". It points into `info`, and is {NULL, 0} if there is no such line. */
+dw_bytes node_info_value(dw_bytes info, const char *name);
+/* Copies the start of a value as printable ASCII, or "". Returns true unless the copy is empty. */
+bool node_info_text(dw_bytes info, const char *name, char *out, size_t cap);
+/* Returns 0 if the field is missing, and UINT64_MAX for -1, which means "unknown". */
+uint64_t node_info_number(dw_bytes info, const char *name);
+/* Copies the Redis address of the next follower. Start with *index = 0. Returns false after the last one. */
+bool node_info_next_follower(dw_bytes info, unsigned *index, char address[ADDRESS_BYTES]);
+
+enum node_standing {
+  NODE_IN_OTHER_CLUSTER,
+  NODE_IS_FOLLOWER, /* or a fenced primary */
+  NODE_IS_REPLACED, /* it claims to be the primary, but in an epoch below `min_epoch` */
+  NODE_IS_PRIMARY
+};
+/* If `cluster` is empty, any cluster is accepted, and the first primary stores its id there. */
+enum node_standing node_info_standing(dw_bytes info, char cluster[DW_CLUSTER_ID_BYTES], uint64_t min_epoch);
+
+#endif

@@ -1,0 +1,109 @@
+/* The client's reply parser, and its reading of INFO. */
+#include "replication/client/node_info.h"
+#include "replication/client/reply_scan.h"
+#include "tests/support/check_main.h"
+
+/* Scans a copy of the text as it grows by one byte at a time. The reply is valid until the next call. */
+static int scan(enum reply_dialect dialect, const char *text, struct scanned_reply *reply) {
+  static uint8_t bytes[100];
+  const struct reply_limits limits = {.dialect = dialect, .line_bytes = 30, .length = 40, .reply_bytes = 60};
+  struct reply_scan s = {0};
+  int rc = DW_WOULD_BLOCK;
+  size_t n = 0;
+  memcpy(bytes, text, strlen(text) + 1);
+  while (n <= strlen(text) && (rc = reply_scan(&s, &limits, bytes, n, reply)) == DW_WOULD_BLOCK) n++;
+  if (rc == DW_OK) ck_assert(n == strlen(text) && reply->size == n && !s.at);
+  return rc;
+}
+
+static const struct {
+  enum reply_dialect dialect;
+  char kind;
+  const char *reply, *text; /* a NULL text means the whole reply */
+} good[] = {
+    {REPLY_STRINGS, '-', "-ERR x\r\n", "ERR x"},
+    {REPLY_STRINGS, '$', "$4\r\n\r\n@1\r\n", "\r\n@1"},
+    {REPLY_STRINGS, '$', "$0\r\n\r\n", ""},
+    {REPLY_RESP2, ':', ":-7\r\n", "-7"},
+    {REPLY_RESP2, '_', "*-1\r\n", "-1"},
+    {REPLY_RESP2, '*', "*0\r\n", NULL},
+    {REPLY_RESP2, '*', "*1\r\n*-1\r\n", NULL},
+    {REPLY_RESP2, '*', "*3\r\n$0\r\n\r\n*2\r\n:1\r\n$-1\r\n-ERR x\r\n", NULL},
+    {REPLY_ROUTED, '@', "@17\r\n", "17"},
+    {REPLY_ROUTED, '!', "!no\r\n", "no"},
+    {REPLY_ROUTED, '*', "*4\r\n%1\r\n+a\r\n_\r\n$4\r\n\r\n@1\r\n*-1\r\n!no\r\n",
+     "*4\r\n%1\r\n+a\r\n_\r\n$4\r\n\r\n@1\r\n*-1\r\n-no\r\n"},
+    {REPLY_ROUTED, '>', ">4\r\n~1\r\n#t\r\n,1.5\r\n(12\r\n=5\r\ntxt:a\r\n", NULL},
+};
+
+START_TEST(a_reply_ends_at_the_same_byte_however_it_arrives) {
+  const char *text = good[_i].text ? good[_i].text : good[_i].reply;
+  struct scanned_reply reply = {.text = {"", 0}};
+  ck_assert_int_eq(scan(good[_i].dialect, good[_i].reply, &reply), DW_OK);
+  ck_assert_int_eq(reply.kind, good[_i].kind);
+  ck_assert(reply.text.size == strlen(text) && memcmp(reply.text.data, text, reply.text.size) == 0);
+}
+END_TEST
+
+START_TEST(malformed_and_oversized_replies_are_refused) {
+  static const char *const bad[] = {"H",
+                                    "+OK\n",
+                                    "$x\r\n",
+                                    "$\r\n",
+                                    "$-2\r\n",
+                                    "*-2\r\n",
+                                    "$1\r\nab\r\n",
+                                    "$41\r\n",
+                                    "$99999999999999999999999\r\n",
+                                    "+a line of thirty bytes so far",
+                                    "*40\r\n*40\r\n"};
+  struct scanned_reply reply;
+  for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+    ck_assert_msg(scan(REPLY_RESP2, bad[i], &reply) == DW_CORRUPT, "%s", bad[i]);
+    ck_assert_msg(scan(REPLY_ROUTED, bad[i], &reply) == DW_CORRUPT, "%s", bad[i]);
+  }
+  ck_assert_int_eq(scan(REPLY_STRINGS, "*", &reply), DW_CORRUPT);
+  ck_assert_int_eq(scan(REPLY_RESP2, "*1\r\n!", &reply), DW_CORRUPT);
+}
+END_TEST
+
+#define OURS "0123456789abcdef0123456789abcdef"
+#define INFO(text) ((dw_bytes){"# Replication\r\n" text, sizeof "# Replication\r\n" text - 1})
+
+START_TEST(only_a_current_primary_of_the_cluster_is_accepted) {
+  const dw_bytes primary = INFO("role:master\r\nmaster_replid:" OURS "00000000\r\ndw_epoch:5\r\n");
+  char cluster[DW_CLUSTER_ID_BYTES] = "";
+  ck_assert_int_eq(node_info_standing(INFO("role:slave\r\nmaster_replid:other\r\n"), cluster, 0), NODE_IS_FOLLOWER);
+  ck_assert_int_eq(node_info_standing(primary, cluster, 6), NODE_IS_REPLACED);
+  ck_assert_str_eq(cluster, "");
+  ck_assert_int_eq(node_info_standing(primary, cluster, 5), NODE_IS_PRIMARY);
+  ck_assert_str_eq(cluster, OURS);
+  ck_assert_int_eq(node_info_standing(INFO("role:master\r\nmaster_replid:x\r\n"), cluster, 0), NODE_IN_OTHER_CLUSTER);
+  ck_assert_int_eq(node_info_standing(INFO("role:master\r\n"), cluster, 0), NODE_IN_OTHER_CLUSTER);
+}
+END_TEST
+
+START_TEST(fields_and_followers_are_read) {
+  const dw_bytes info = INFO("slave0:ip=::1,port=7,state=online\r\nslave1:ip=,port=0\r\nslave2:ip=127.0.0.1,port=8\r\n"
+                             "dw_gap_epoch:3\r\ndw_region:\r\ndw_staleness_ms:-1\r\n");
+  char address[ADDRESS_BYTES];
+  unsigned i = 0;
+  ck_assert(node_info_next_follower(info, &i, address) && strcmp(address, "[::1]:7") == 0);
+  ck_assert(node_info_next_follower(info, &i, address) && strcmp(address, "127.0.0.1:8") == 0);
+  ck_assert(!node_info_next_follower(info, &i, address));
+  ck_assert(node_info_number(info, "epoch") == 0 && node_info_number(info, "dw_staleness_ms") == UINT64_MAX);
+  ck_assert(node_info_value(info, "dw_region").data && !node_info_value(info, "role").data);
+}
+END_TEST
+
+int main(void) {
+  Suite *s = suite_create("client");
+  TCase *t = tcase_create("replies");
+  tcase_set_timeout(t, 60);
+  tcase_add_loop_test(t, a_reply_ends_at_the_same_byte_however_it_arrives, 0, sizeof good / sizeof *good);
+  tcase_add_test(t, malformed_and_oversized_replies_are_refused);
+  tcase_add_test(t, only_a_current_primary_of_the_cluster_is_accepted);
+  tcase_add_test(t, fields_and_followers_are_read);
+  suite_add_tcase(s, t);
+  return check_main(s);
+}
