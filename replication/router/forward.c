@@ -90,6 +90,8 @@ static void take_result(struct client *c, const uint8_t *reply, size_t n) {
   }
   c->sampled = true;
   r->v.nodes[c->node].reads += q->reads && q->effect == NO_EFFECT;
+  /* The node refuses such a prepare until the client connects again. */
+  c->leaves |= q->prepares && starts_with(reply, n, "-CONFLICT ") && c->gap_epoch != r->v.nodes[c->node].gap_epoch;
   if (q->conflict && q->prepares) {
     static const char lost[] = "-CONFLICT nothing was prepared: the connection that watched the keys was lost\r\n";
     request_finish(c, lost, sizeof lost - 1, true);
@@ -128,7 +130,6 @@ static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_
   for (size_t i = c->head; i < c->sent && stopped; i++) request_at(c, i)->attempts.in_flight = false;
   /* The router can replace its own token, but not the client's token or transaction id. */
   if (answers_request && !q->wrap && error_reply_parse(reply + 1, n - 1).reason == REASON_ID_TIME) {
-    c->leaves |= q->prepares && c->gap_epoch != c->router->v.nodes[c->node].gap_epoch; /* as the node's clients do */
     reply[0] = '-';
     take_result(c, reply, n);
   }

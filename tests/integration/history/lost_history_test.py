@@ -207,7 +207,7 @@ def a_late_prepare_cannot_contradict_a_lost_abort(old, new):
     for server, client, late, other, next_one in callers:
         assert try_prepare(client, new.call("DW.TOKEN"), *as_decider) == prepared
         assert try_prepare(client, other, "DECIDER", "ab" * 16, 1, 2) == prepared
-        says(try_prepare(client, late, *as_decider), "-STALE ", "lost history", "(reason=id-time)")
+        says(try_prepare(client, late, *as_decider), "-CONFLICT ", "lost history")
         assert client.file.read()[:12] in (b"", b"-UNAVAILABLE"), "the connection must be closed"
         assert replication_id(server) not in before and late not in [entry["id"] for entry in listed(new)]
         assert try_prepare(server.connect(), next_one, *as_decider) == prepared
@@ -227,7 +227,7 @@ def a_router_closes_old_connections_when_the_primary_returns_as_a_copy_of_an_ear
     await_("the router to see the copy", lambda: router.node(node)["epoch"] == node.status()["epoch"])
     client.send("MULTI", "SET k 1", ("DW.PREPARE", late, "DECIDER", node.status()["cluster_id"], 0, 2, "ACCEPTRISK"), "PING")
     replies = client.file.read().decode().split("\r\n")
-    assert replies[2].startswith("-STALE ") and replies[3:] == ["+PONG", ""] and not listed(node), replies
+    assert replies[2].startswith("-CONFLICT ") and replies[3:] == ["+PONG", ""] and not listed(node), replies
 
 
 def transactions_finish_once_the_policy_of_a_lost_site_is_removed(a, b, far):

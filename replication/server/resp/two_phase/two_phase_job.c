@@ -5,7 +5,6 @@
 
 #include "engine/prepared/id_mark.h"
 #include "engine/role/history.h"
-#include "engine/txn/token_internal.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/format_upgrade.h"
@@ -97,9 +96,10 @@ static int check_connection(dw_engine *e, struct two_phase_job *t) {
   const uint64_t gap_epoch = history_get(e).gap_epoch;
   if (gap_epoch == t->gap_epoch || (gap_epoch && id_is_marked(&t->step.id, gap_epoch))) return DW_OK;
   t->is_old_connection = true;
-  return token_fail_stale("nothing was prepared: this cluster has lost history since the connection was opened, so the "
-                          "transaction may already have a decision; abort it on the other participants, connect again "
-                          "and use a new id");
+  return dw_fail(DW_CONFLICT,
+                 "nothing was prepared: this cluster has lost history since the connection was opened, so the "
+                 "transaction may already have a decision; abort it on the other participants, connect again "
+                 "and use a new id");
 }
 
 /* A scan locks its whole database, whatever its pattern. */
