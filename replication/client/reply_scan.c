@@ -6,6 +6,8 @@
 
 #include "wal/base/minmax.h"
 
+#define LENGTH_LINE_BYTES 23u /* limits leading zeros, because the line is scanned again while its string arrives */
+
 /* An unknown type has the dialect 0. */
 static const struct {
   uint8_t dialect;
@@ -39,7 +41,7 @@ static inline __attribute__((always_inline)) int parse_header(const struct reply
     h->kind = '_';
     return DW_OK;
   }
-  if (digit == data + 1 || digit != end || length > limits->length) return DW_CORRUPT;
+  if (digit == data + 1 || digit != end || length > limits->length || h->size > LENGTH_LINE_BYTES) return DW_CORRUPT;
   h->body = types[type].is_string ? length + 2 : 0;
   h->values = length * types[type].values;
   return DW_OK;

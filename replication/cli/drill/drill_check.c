@@ -122,10 +122,11 @@ static bool is_write_quorum(const cJSON *status, struct voter_group g) {
 static void check_writes_continue(const struct drill_cluster *c, struct drill_lines *reasons) {
   const cJSON *status = c->node[0].status, *membership = field_object(status, "membership");
   const struct voter_group rest = group_of(c, false);
+  const uint32_t acks = voter_set_of(status, "").acks;
   if (!field_is(status, "mode", "sync") || is_write_quorum(status, rest)) return;
   if (!field_uses_regions(status) || rest.in & group_of(c, true).in)
-    drill_lines_add(reasons, "writes would stop: a write needs %.0f voters (acks=%.0f), and only %u would remain",
-                    field_number(membership, "acks") + 1, field_number(membership, "acks"), rest.voters);
+    drill_lines_add(reasons, "writes would stop: a write needs %u voters (acks=%u), and only %u would remain", acks + 1,
+                    acks, rest.voters);
   else if (!field_is(membership, "on_region_loss", "continue"))
     drill_lines_add(reasons, "writes would stop, because on-region-loss is wait");
 }

@@ -102,7 +102,7 @@ static int add_backups(dw_engine *e, const struct inquiry *k, cJSON *o) {
 static int list(struct admin_call *call) {
   size_t count = 0;
   cJSON *out = cJSON_CreateArray();
-  dw_erasure *all = calloc(LISTED_MAX, sizeof *all);
+  dw_erasure *all = out ? calloc(LISTED_MAX, sizeof *all) : NULL;
   int rc = all ? dw_erasure_list(call->e, all, LISTED_MAX, &count) : dw_fail_nomem(LISTED_MAX * sizeof *all);
   for (size_t i = 0; rc == DW_OK && i < count && i < LISTED_MAX; i++)
     if (!cJSON_AddItemToArray(out, erasure_json(&all[i]))) rc = dw_fail_nomem(sizeof *all);

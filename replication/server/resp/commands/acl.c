@@ -174,7 +174,7 @@ static int prepare_change(struct admin_call *call) {
   k->change = (struct user_change){
       .count = cmd->argc - 2, .word = cmd->argv + 2, .bytes = cmd->argl + 2, .by = login->by, .commands = catalog()};
   snprintf(k->by, sizeof k->by, "%s", login_name(login));
-  return DW_OK;
+  return buf_reserve(&call->reply, 32); /* the reply must need no memory after the change */
 }
 
 static int change_users(struct admin_call *call) {

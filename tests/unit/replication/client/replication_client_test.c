@@ -54,6 +54,7 @@ START_TEST(malformed_and_oversized_replies_are_refused) {
                                     "*-2\r\n",
                                     "$1\r\nab\r\n",
                                     "$41\r\n",
+                                    "$000000000000000000001\r\nx\r\n",
                                     "$99999999999999999999999\r\n",
                                     "+a line of thirty bytes so far",
                                     "*40\r\n*40\r\n"};
