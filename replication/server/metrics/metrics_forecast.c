@@ -2,6 +2,7 @@
  * The time until an event that is not expected to happen is +Inf. */
 #include "replication/server/metrics/exposition.h"
 #include "replication/server/status/node_fields.h"
+#include "wal/base/minmax.h"
 
 static void disk_metrics(struct exposition *x, const struct disk_usage_report *d) {
   if (!d->total_bytes) return;
@@ -23,7 +24,7 @@ static void disk_metrics(struct exposition *x, const struct disk_usage_report *d
 static void lag_metrics(struct exposition *x, const dw_status *s) {
   struct follower_forecast of[DW_STATUS_MAX_FOLLOWERS];
   const dw_follower_status *f = s->followers;
-  const uint32_t count = s->follower_count;
+  const uint32_t count = (uint32_t)least(s->follower_count, DW_STATUS_MAX_FOLLOWERS);
   if (!count) return;
   for (uint32_t i = 0; i < count; i++) of[i] = forecast_for_follower(&x->v->epochs.node_forecast, &f[i]);
   expose_family(
