@@ -1,6 +1,5 @@
 /* `dabbawal audit verify`: checks the hash chain of one audit file, or checks a data directory's audit files against
  * the audit log checkpoints ("anchors") that the nodes store. */
-#include <cjson/cJSON.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,11 +8,12 @@
 
 #include "engine/lifecycle/identity.h"
 #include "replication/cli/connect_options.h"
+#include "replication/cli/request.h"
 #include "replication/server/audit/audit_anchors.h"
 #include "replication/server/audit/audit_read.h"
 #include "replication/server/audit/audit_verify.h"
 #include "replication/server/config/config.h"
-#include "replication/server/resp/client/call.h"
+#include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 
@@ -70,14 +70,14 @@ static int take_page(struct gathered *g, const struct buf *text, char cursor[2 *
 }
 
 static void ask_node(struct gathered *g, const char *address) {
-  char cursor[2 * ANCHOR_CURSOR_BYTES + 1] = "", words[80], kind;
+  char cursor[2 * ANCHOR_CURSOR_BYTES + 1] = "", words[80];
   const size_t before = g->anchors.len;
   unsigned pages = 0;
   int rc;
   do {
     struct buf text = {0};
     snprintf(words, sizeof words, "DW.ANCHORS %llu%s%s", (ull)g->node.node_id, cursor[0] ? " " : "", cursor);
-    rc = resp_call(address, TIMEOUT_MS, words, &kind, &text);
+    rc = cli_request(address, TIMEOUT_MS, words, &text);
     if (rc == DW_OK) rc = take_page(g, &text, cursor);
     if (rc == DW_OK && ++pages > PAGES_MAX)
       rc = dw_fail(DW_CORRUPT,
@@ -100,24 +100,17 @@ static bool ask_named(struct gathered *g, const char *list) {
   return true;
 }
 
-static const char *text_of(const cJSON *o, const char *name) {
-  const char *s = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, name));
-  return s ? s : "";
-}
-
 /* Queries all members that the directory's daemon knows. Does nothing if the daemon is not running. */
 static void ask_members(struct gathered *g, const char *dir) {
-  struct buf json = {0};
-  char kind, *local = cli_node(dir);
+  char *local = cli_node(dir);
+  cJSON *status = NULL;
   const cJSON *one;
-  if (local && resp_call(local, TIMEOUT_MS, "DW.STATUS", &kind, &json) != DW_OK) json.len = 0;
-  cJSON *status = json.len ? cJSON_ParseWithLength((const char *)json.data, json.len) : NULL;
-  cJSON_ArrayForEach(one, cJSON_GetObjectItemCaseSensitive(status, "members")) {
-    const char *at = text_of(one, "client_address");
-    if (*at && strcmp(text_of(one, "node_id"), text_of(status, "node_id")) != 0) ask_node(g, at);
+  if (local) (void)cli_request_json(local, TIMEOUT_MS, "DW.STATUS", &status);
+  cJSON_ArrayForEach(one, field_list(status, "members")) {
+    const char *at = field_text(one, "client_address");
+    if (*at && !field_is(one, "node_id", field_text(status, "node_id"))) ask_node(g, at);
   }
   cJSON_Delete(status);
-  buf_free(&json);
   free(local);
 }
 

@@ -1,5 +1,4 @@
 /* `dabbawal config`: shows the settings of a running node with the source of each value, and changes them. */
-#include <cjson/cJSON.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -7,6 +6,7 @@
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
+#include "replication/util/json.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 
@@ -14,13 +14,6 @@
 #define VALUE_WIDTH 24 /* a longer value shifts the rest of its line to the right */
 
 static struct { bool reset, reload, changed, json; } flag;
-
-static const char *text_of(const cJSON *o, const char *name, const char *otherwise) {
-  char *s = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, name));
-  if (!s) return otherwise;
-  text_printable(s);
-  return s;
-}
 
 /* ---- asking ---------------------------------------------------------------------------------------- */
 
@@ -62,7 +55,7 @@ static int change(const char *address, const struct cli_call *c) {
 /* Returns whether `arg` names this setting. The local option table only resolves aliases, because the node may run a
  * newer release with more settings. */
 static bool names(const char *arg, const cJSON *setting) {
-  const char *name = text_of(setting, "name", "");
+  const char *name = json_get_text(setting, "name", "");
   const size_t n = strcspn(arg, "="), k = option_find(arg, n);
   return k < option_count ? strcmp(option_table[k].name, name) == 0
                           : strlen(name) == n && strncasecmp(arg, name, n) == 0;
@@ -76,7 +69,7 @@ static bool all_known(const struct cli_call *c, const cJSON *settings) {
     bool known = false;
     cJSON_ArrayForEach(one, settings) {
       known |= names(c->word[i], one);
-      if (!meant && close_spelling(c->word[i], text_of(one, "name", ""))) meant = text_of(one, "name", "");
+      if (!meant && close_spelling(c->word[i], json_get_text(one, "name", ""))) meant = json_get_text(one, "name", "");
     }
     if (!known)
       good = cli_wrong("config", "the node has no setting '%.80s'%s%s%s", c->word[i], meant ? ": did you mean " : "",
@@ -88,21 +81,23 @@ static bool all_known(const struct cli_call *c, const cJSON *settings) {
 static bool wanted(const struct cli_call *c, const cJSON *setting) {
   bool named = c->count == 1;
   for (size_t i = 1; i < c->count; i++) named |= names(c->word[i], setting);
-  if (strcmp(text_of(setting, "source", ""), "default") != 0 || field_true(setting, "waits_for_restart")) return named;
+  if (strcmp(json_get_text(setting, "source", ""), "default") != 0 || field_true(setting, "waits_for_restart"))
+    return named;
   return named && !flag.changed && !(flag.reload && c->count == 1);
 }
 
 /* ---- showing --------------------------------------------------------------------------------------- */
 
 static void show_one(const cJSON *s, int name_width) {
-  const char *source = text_of(s, "source", "?"), *later = text_of(s, "after_restart", "unset");
+  const char *source = json_get_text(s, "source", "?"), *later = json_get_text(s, "after_restart", "unset");
   const cJSON *line = cJSON_GetObjectItemCaseSensitive(s, "line");
   char from[40];
   if (cJSON_IsNumber(line))
     snprintf(from, sizeof from, "file, line %d", line->valueint);
   else
     snprintf(from, sizeof from, "%s", strcmp(source, "set") == 0 ? "set while running" : source);
-  printf("%-*s  %-*s  %-17s  ", name_width, text_of(s, "name", "?"), VALUE_WIDTH, text_of(s, "value", "-"), from);
+  printf("%-*s  %-*s  %-17s  ", name_width, json_get_text(s, "name", "?"), VALUE_WIDTH, json_get_text(s, "value", "-"),
+         from);
   if (field_true(s, "waits_for_restart"))
     printf("RESTART NEEDED to change to %s\n", later);
   else if (cJSON_HasObjectItem(s, "after_restart"))
@@ -113,13 +108,13 @@ static void show_one(const cJSON *s, int name_width) {
 
 static void show_table(const cJSON *top, const cJSON *settings) {
   const cJSON *one;
-  const char *file = text_of(top, "file", NULL), *error = text_of(top, "reload_error", NULL);
+  const char *file = json_get_text(top, "file", NULL), *error = json_get_text(top, "reload_error", NULL);
   int width = (int)strlen("SETTING");
   bool any_set = false, any_file = false;
   cJSON_ArrayForEach(one, settings) {
-    const size_t n = strlen(text_of(one, "name", "?"));
+    const size_t n = strlen(json_get_text(one, "name", "?"));
     if (n > (size_t)width && n < 64) width = (int)n;
-    any_set |= strcmp(text_of(one, "source", ""), "set") == 0;
+    any_set |= strcmp(json_get_text(one, "source", ""), "set") == 0;
     any_file |= cJSON_HasObjectItem(one, "line");
   }
   printf("%-*s  %-*s  %-17s  %s\n", width, "SETTING", VALUE_WIDTH, "VALUE", "FROM", "CHANGES");

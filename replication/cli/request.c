@@ -7,6 +7,30 @@
 #include "replication/server/resp/client/call.h"
 #include "wal/base/status.h"
 
+int cli_request(const char *address, unsigned timeout_ms, const char *request, struct buf *reply) {
+  struct buf ignored = {0};
+  char kind;
+  const int rc = resp_call(address, timeout_ms, request, &kind, reply ? reply : &ignored);
+  buf_free(&ignored);
+  return rc;
+}
+
+int cli_request_json(const char *address, unsigned timeout_ms, const char *request, cJSON **value) {
+  struct buf reply = {0};
+  const int rc = cli_request(address, timeout_ms, request, &reply);
+  *value = rc ? NULL : cJSON_ParseWithLength((const char *)reply.data, reply.len);
+  buf_free(&reply);
+  return rc;
+}
+
+int cli_queue(struct resp_client *client, size_t argc, const void *const *argv, const size_t *argl) {
+  struct buf command = {0};
+  int rc = resp_command_append(&command, argc, argv, argl);
+  if (rc == DW_OK) rc = resp_client_queue(client, command.data, command.len);
+  buf_free(&command);
+  return rc;
+}
+
 const char *cli_address(struct cli_call *c, const char *node) {
   if (!(c->address = cli_node(node))) cli_wrong(c->name, "%s", dw_last_error());
   return c->address;
@@ -19,22 +43,16 @@ int cli_result(const struct cli_call *c, int rc) {
 }
 
 int cli_ask(struct cli_call *c, const char *node, unsigned timeout_ms, const char *request, struct buf *reply) {
-  struct buf ignored = {0};
-  char kind;
-  if (!cli_address(c, node)) return EXIT_CONFIG;
-  const int code = cli_result(c, resp_call(c->address, timeout_ms, request, &kind, reply ? reply : &ignored));
-  buf_free(&ignored);
-  return code;
+  return cli_address(c, node) ? cli_result(c, cli_request(c->address, timeout_ms, request, reply)) : EXIT_CONFIG;
 }
 
 int cli_show(struct cli_call *c, unsigned timeout_ms, const char *request,
              int (*print)(const struct cli_call *, const cJSON *)) {
-  struct buf reply = {0};
-  int code = cli_ask(c, c->word[0], timeout_ms, request, &reply);
-  cJSON *value = code ? NULL : cJSON_ParseWithLength((const char *)reply.data, reply.len);
+  cJSON *value;
+  if (!cli_address(c, c->word[0])) return EXIT_CONFIG;
+  int code = cli_result(c, cli_request_json(c->address, timeout_ms, request, &value));
   if (code == EXIT_OK) code = cli_flush(c, print(c, value));
   cJSON_Delete(value);
-  buf_free(&reply);
   return code;
 }
 

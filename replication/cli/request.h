@@ -1,4 +1,4 @@
-/* Sends one request to a node and prints the result. Functions that return an exit code have printed their errors. */
+/* Sends requests to a node and prints the results. Functions that return an exit code have printed their errors. */
 #ifndef DW_CLI_REQUEST_H
 #define DW_CLI_REQUEST_H
 
@@ -9,12 +9,21 @@
 
 #define WORDS(...) ((const char *const[]){__VA_ARGS__, NULL})
 
+struct resp_client;
+
+/* These wrap call.h, have its result codes, and print nothing. A request's words are separated by spaces. The caller
+ * frees `reply`, which may be NULL in cli_request. */
+int cli_request(const char *address, unsigned timeout_ms, const char *request, struct buf *reply);
+/* The caller deletes *value. It is NULL after an error, and also if the reply is not JSON. */
+int cli_request_json(const char *address, unsigned timeout_ms, const char *request, cJSON **value);
+int cli_queue(struct resp_client *, size_t argc, const void *const *argv, const size_t *argl);
+
 /* Like cli_node, but prints the error, and the call owns the result. Use it at most once in a call. */
 const char *cli_address(struct cli_call *, const char *node);
 /* Returns the exit code for the result of a request. */
 int cli_result(const struct cli_call *, int rc);
 
-/* Sends a request, whose words are separated by spaces, to this node. The caller frees `reply`, which may be NULL. */
+/* Like cli_request, for a node as the user has named it. Returns an exit code. */
 int cli_ask(struct cli_call *, const char *node, unsigned timeout_ms, const char *request, struct buf *reply);
 /* Sends a request to the node in the first argument, and passes the reply to `print`, or NULL if it is not JSON. */
 int cli_show(struct cli_call *, unsigned timeout_ms, const char *request,

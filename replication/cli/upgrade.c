@@ -1,23 +1,18 @@
 /* `dabbawal upgrade`: shows which data formats the nodes of a cluster can read, and forces the format upgrade. */
-#include <cjson/cJSON.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "engine/format/format_upgrade_policy.h"
 #include "replication/cli/request.h"
 #include "replication/server/config/config.h"
-#include "replication/server/resp/client/call.h"
-#include "replication/util/text.h"
+#include "replication/util/json.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 5000u
 #define STEP_MS 120000u /* the primary may have to wait for its followers twice */
 
 static const char *text_of(const cJSON *o, const char *name) {
-  char *s = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, name));
-  if (!s) return "";
-  text_printable(s);
-  return s;
+  return json_get_text(o, name, "");
 }
 
 static int number_of(const cJSON *o, const char *name) {
@@ -42,11 +37,9 @@ static void show_node(const cJSON *n) {
 }
 
 static int show(const char *address) {
-  struct buf json = {0};
-  char kind = 0;
-  if (resp_call(address, TIMEOUT_MS, "DW.STATUS", &kind, &json) != DW_OK)
+  cJSON *o;
+  if (cli_request_json(address, TIMEOUT_MS, "DW.STATUS", &o) != DW_OK)
     return cli_fail("upgrade", EXIT_RUNTIME, "%s", dw_last_error());
-  cJSON *o = cJSON_ParseWithLength((const char *)json.data, json.len);
   const int format = number_of(o, "format"), reads = number_of(o, "format_reads");
   int code = EXIT_OK;
   if (!format) {
@@ -67,15 +60,13 @@ static int show(const char *address) {
       printf("The upgrade to format %d will happen when a feature first needs it.\n", UPGRADE_FORMAT);
   }
   cJSON_Delete(o);
-  buf_free(&json);
   return code;
 }
 
 static int finish(const char *address) {
   struct buf text = {0};
-  char kind = 0;
   int code = EXIT_OK;
-  if (resp_call(address, STEP_MS, "DW.UPGRADE FINISH", &kind, &text) != DW_OK)
+  if (cli_request(address, STEP_MS, "DW.UPGRADE FINISH", &text) != DW_OK)
     code = cli_fail("upgrade finish", EXIT_RUNTIME, "%s", dw_last_error());
   else
     printf(

@@ -119,9 +119,7 @@ static int add_command_rules(const struct request *a, struct words *w) {
   struct buf text = {0};
   char kind;
   begin(&ask, "GETUSER", a->name);
-  int code = send_words(a, &ask, &kind, &text);
-  if (code == EXIT_OK && buf_append(&text, "", 1) != DW_OK)
-    code = cli_fail("user", EXIT_RUNTIME, "%s", dw_last_error());
+  const int code = send_words(a, &ask, &kind, &text);
   char *line = code ? NULL : strstr((char *)text.data, "\ncommands\n");
   if (line) {
     line += strlen("\ncommands\n");
@@ -216,8 +214,6 @@ static int user_list(const struct request *a) {
   char kind;
   begin(&w, "LIST", NULL);
   int code = send_words(a, &w, &kind, &text);
-  if (code == EXIT_OK && buf_append(&text, "", 1) != DW_OK)
-    code = cli_fail("user", EXIT_RUNTIME, "%s", dw_last_error());
   for (char *rest = code ? NULL : (char *)text.data, *line; (line = strsep(&rest, "\n")) && *line;) {
     text_printable(line);
     puts(line);

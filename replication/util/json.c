@@ -56,6 +56,12 @@ cJSON *json_append_object(cJSON *array) {
   return cJSON_AddItemToArray(array, o) ? o : NULL;
 }
 
+const char *json_get_text(const cJSON *o, const char *name, const char *otherwise) {
+  char *text = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, name));
+  if (text) text_printable(text);
+  return text ? text : otherwise;
+}
+
 char *json_finish(cJSON *o, bool complete) {
   char *text = complete ? cJSON_PrintUnformatted(o) : NULL;
   cJSON_Delete(o);

@@ -1,4 +1,4 @@
-/* Helpers for writing JSON with cJSON. Only the programs link them; the embedded library loads cJSON on demand.
+/* Helpers for JSON with cJSON. Only the programs link them; the embedded library loads cJSON on demand.
  *
  * Each function that adds something returns false or NULL if memory runs out or its first argument is NULL, so one &&
  * chain checks a whole document. The `_if` forms add null unless `known` is true. */
@@ -22,6 +22,10 @@ bool json_id_or_null(cJSON *, const char *name, uint64_t id); /* 0 adds null */
 /* Replaces unprintable bytes with '?', because the text may come from a user or another node. NULL adds null. */
 bool json_text(cJSON *, const char *name, const char *text);
 cJSON *json_append_object(cJSON *array); /* the array owns the new object */
+
+/* Returns a string member, after replacing its unprintable bytes with '?' in place. Returns `otherwise` if there is no
+ * such string. */
+const char *json_get_text(const cJSON *, const char *name, const char *otherwise);
 
 /* Deletes the document and returns its compact text, which the caller frees. Returns NULL unless it is `complete`. */
 char *json_finish(cJSON *, bool complete);

@@ -16,10 +16,6 @@
 
 #define PLAIN_NS 5000000000ull /* interval between progress lines if stderr is not a terminal */
 
-static uint64_t mono_ns(void) {
-  return env_posix()->ops->mono_ns(env_posix());
-}
-
 struct archive_cli_text archive_cli_size(uint64_t bytes) {
   struct archive_cli_text w;
   text_bytes(w.text, sizeof w.text, (double)bytes);
@@ -44,8 +40,8 @@ struct archive_cli_text archive_cli_hash(const struct hash128 *h) {
 }
 
 int archive_cli_open(struct archive_cli *u, const char *command, const char *url) {
-  *u = (struct archive_cli){.command = command, .began_ns = mono_ns()};
-  u->shown_ns = u->began_ns;
+  *u = (struct archive_cli){.command = command};
+  load_progress_init(&u->progress);
   const int rc = bucket_open(env_posix(), url, &u->bucket);
   return rc ? archive_cli_fail(u, rc) : EXIT_OK;
 }
@@ -62,8 +58,10 @@ static int waiting(void *arg, const char *notice) {
   return interrupt_signal() ? dw_fail(DW_CLOSED, "interrupted while waiting for the S3 store") : DW_OK;
 }
 
-void archive_cli_wait_for_outages(struct archive_cli *u) {
-  u->bucket->outage = (struct bucket_outage){waiting, u};
+int archive_cli_open_waiting(struct archive_cli *u, const char *command, const char *url) {
+  const int code = archive_cli_open(u, command, url);
+  if (code == EXIT_OK) u->bucket->outage = (struct bucket_outage){waiting, u};
+  return code;
 }
 
 void archive_cli_close(struct archive_cli *u) {
@@ -72,9 +70,8 @@ void archive_cli_close(struct archive_cli *u) {
 }
 
 uint64_t archive_cli_end_progress(struct archive_cli *u) {
-  if (u->drawn) fputs("\r\033[K", stderr);
-  u->drawn = false;
-  return (mono_ns() - u->began_ns) / 1000000;
+  load_progress_clear(&u->progress);
+  return (load_progress_now() - u->progress.started_ns) / 1000000;
 }
 
 int archive_cli_fail(struct archive_cli *u, int rc) {
@@ -97,9 +94,9 @@ void archive_cli_print(void *arg, const char *sentence) {
 
 int archive_cli_progress(void *arg, uint64_t done, uint64_t total, uint64_t left_ms) {
   struct archive_cli *u = arg;
-  const bool terminal = isatty(STDERR_FILENO) == 1;
-  if (!terminal && mono_ns() - u->shown_ns < PLAIN_NS) return interrupt_signal();
-  u->shown_ns = mono_ns();
+  const bool terminal = u->progress.terminal;
+  if (!terminal && load_progress_now() - u->progress.shown_ns < PLAIN_NS) return interrupt_signal();
+  u->progress.shown_ns = load_progress_now();
   archive_cli_end_progress(u);
   if (total)
     fprintf(stderr, "%3.0f%%  %s of %s", 100.0 * (double)done / (double)total, archive_cli_size(done).text,
@@ -108,7 +105,7 @@ int archive_cli_progress(void *arg, uint64_t done, uint64_t total, uint64_t left
     fputs("preparing", stderr);
   if (left_ms != UINT64_MAX) fprintf(stderr, ", %s left", archive_cli_duration(left_ms).text);
   if (!terminal) fputc('\n', stderr);
-  u->drawn = terminal;
+  u->progress.drawn = terminal;
   return interrupt_signal();
 }
 

@@ -4,6 +4,7 @@
 
 #include "replication/archive/backup/prune.h"
 #include "replication/archive/backup/restore.h"
+#include "replication/cli/load/load_progress.h"
 
 #define ARCHIVE_CLI_MAX_CLUSTERS 256u
 
@@ -17,17 +18,16 @@
 struct archive_cli {
   const char *command;
   struct bucket *bucket;
-  uint64_t began_ns, shown_ns;
-  bool drawn; /* a progress line is on the terminal */
+  struct load_progress progress;
 };
 
 /* The functions in this group return an exit code, and print any error to stderr. Close the handle even if opening
  * it fails. */
 int archive_cli_open(struct archive_cli *, const char *command, const char *url);
+/* Likewise, but later calls wait for an unavailable store, with a notice on stderr, until Ctrl-C. */
+int archive_cli_open_waiting(struct archive_cli *, const char *command, const char *url);
 int archive_cli_check_writer(
     struct archive_cli *); /* refuses to write as root to another user's archive (dir_owner.h) */
-/* Makes calls wait for an unavailable store, with a notice on stderr, until Ctrl-C. */
-void archive_cli_wait_for_outages(struct archive_cli *);
 void archive_cli_close(struct archive_cli *);
 /* Lists the clusters whose ids begin with `prefix` (NULL for all). Fails if there is none. */
 int archive_cli_clusters(struct archive_cli *, const char *prefix, struct hash128 out[ARCHIVE_CLI_MAX_CLUSTERS],

@@ -5,9 +5,9 @@
 #include "replication/archive/backup/backup.h"
 #include "replication/archive/backup/backup_source.h"
 #include "replication/cli/backup/archive_common.h"
-#include "replication/cli/cli.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/interrupt.h"
+#include "replication/cli/request.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/util/error_reply.h"
@@ -52,12 +52,9 @@ static int ask_once(struct remote *r, const char *step, const char *argument, ui
   size_t argl[4], argc = argument ? 3 : 2;
   if (r->names_destination && (argument || strcmp(step, "BEGIN") == 0)) argv[argc++] = r->destination;
   for (size_t i = 0; i < argc; i++) argl[i] = strlen(argv[i]);
-  struct buf command = {0};
   r->answer = answer;
   r->answered = false;
-  int rc = resp_command_append(&command, argc, argv, argl);
-  if (rc == DW_OK) rc = resp_client_queue(r->client, command.data, command.len);
-  buf_free(&command);
+  int rc = cli_queue(r->client, argc, argv, argl);
   resp_client_patience(r->client, go_on ? LOOK_UP_MS : (unsigned)patience_ms);
   for (uint64_t silent_ms = 0; rc == DW_OK && !r->answered;) {
     rc = resp_client_pump(r->client);
@@ -162,8 +159,7 @@ static int run(struct cli_call *c) {
   char *address = cli_node(flag.from);
   if (!address) return cli_fail("backup", EXIT_CONFIG, "--from: %s", dw_last_error());
   (void)interrupt_install();
-  int code = archive_cli_open(&u, "backup", c->word[0]);
-  if (code == EXIT_OK) archive_cli_wait_for_outages(&u);
+  int code = archive_cli_open_waiting(&u, "backup", c->word[0]);
   if (code == EXIT_OK) code = archive_cli_check_writer(&u);
   if (code == EXIT_OK) code = back_up(&u, address, &opt, flag.keep ? &rule : NULL);
   archive_cli_close(&u);

@@ -91,9 +91,8 @@ static int run(struct cli_call *c) {
   if (flag.data && node_file_load(env_posix(), flag.data, &node))
     return cli_fail(COMMAND, EXIT_CONFIG, "--data: %s", dw_last_error());
   (void)interrupt_install();
-  int code = archive_cli_open(&u, COMMAND, c->word[0]);
+  int code = archive_cli_open_waiting(&u, COMMAND, c->word[0]);
   if (code) return code;
-  archive_cli_wait_for_outages(&u);
   const struct archive_cli_text own = archive_cli_hash(&node.cluster_id);
   struct dw_message why = {
       .text = "the cluster to restore could not be selected: the archive cannot be read, or does not hold "

@@ -101,8 +101,7 @@ static int run(struct cli_call *c) {
   if (!opt.dry_run && owner_check_new(c->word[1], "NODE"))
     return cli_fail("restore", EXIT_CONFIG, "%s", dw_last_error());
   (void)interrupt_install();
-  int code = archive_cli_open(&u, "restore", c->word[0]);
-  if (code == EXIT_OK) archive_cli_wait_for_outages(&u);
+  int code = archive_cli_open_waiting(&u, "restore", c->word[0]);
   if (code == EXIT_OK) code = archive_cli_cluster(&u, flag.cluster, &opt.cluster);
   if (code == EXIT_OK) code = restore(&u, c->word[1], &opt);
   archive_cli_close(&u);

@@ -147,8 +147,7 @@ int restore_keys_run(const char *source, const struct restore_keys *k, const cha
   (void)interrupt_install();
   code = keys_copy_check_primary(&back);
   if (code == EXIT_OK && archive) {
-    code = archive_cli_open(u, "restore", source);
-    if (code == EXIT_OK) archive_cli_wait_for_outages(u);
+    code = archive_cli_open_waiting(u, "restore", source);
     if (code == EXIT_OK) code = archive_cli_cluster(u, cluster, &opt.cluster);
     if (code == EXIT_OK) code = await_the_time(u, &opt, address);
     if (code == EXIT_OK) code = from_archive(u, k->temporary, opt, &back);

@@ -16,10 +16,11 @@
 
 #include "engine/core/engine.h"
 #include "engine/expiry/ttl.h"
-#include "replication/cli/cli.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/interrupt.h"
 #include "replication/cli/load/load_value.h"
+#include "replication/cli/load/records/cell_text.h"
+#include "replication/cli/request.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
 #include "replication/server/rdb/writer.h"
@@ -115,10 +116,8 @@ static int exchange(struct run *r, int (*hear)(struct run *, size_t, const struc
 }
 
 static uint64_t number_in(const uint8_t *text, size_t n) { /* 0 if invalid or negative */
-  uint64_t v = 0;
-  char digits[24] = "";
-  if (n && n < sizeof digits) memcpy(digits, text, n);
-  return parse_number(digits, 0, UINT64_MAX, &v) ? v : 0;
+  uint64_t v;
+  return cell_number((struct slice){text, n}, &v) ? v : 0;
 }
 
 static void note(struct run *r, enum fate fate, const uint8_t *key, size_t klen) {
@@ -426,8 +425,7 @@ static bool say_counts(const struct run *r) {
 
 int keys_copy_check_primary(const struct keys_copy *opt) {
   struct buf role = {0};
-  char kind;
-  const int rc = resp_call(opt->address, TIMEOUT_MS, "ROLE", &kind, &role);
+  const int rc = cli_request(opt->address, TIMEOUT_MS, "ROLE", &role);
   const bool primary = rc == DW_OK && role.len >= 6 && memcmp(role.data, "master", 6) == 0;
   buf_free(&role);
   if (rc) return cli_fail("restore", EXIT_RUNTIME, "%s; nothing was changed", dw_last_error());

@@ -8,19 +8,15 @@
 #include "replication/cli/request.h"
 #include "replication/protocol/node_name.h"
 #include "replication/server/config/config.h"
-#include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
 #include "wal/base/status.h"
 
 #define TIMEOUT_MS 5000u
 
 static int forget_at(const char *address, const char *node) {
-  char words[64], kind = 0;
-  struct buf text = {0};
+  char words[64];
   snprintf(words, sizeof words, "DW.FORGET %.24s", node);
-  int rc = resp_call(address, TIMEOUT_MS, words, &kind, &text);
-  buf_free(&text);
-  return rc;
+  return cli_request(address, TIMEOUT_MS, words, NULL);
 }
 
 /* It is not an error if another node does not know the follower, or runs a release without DW.FORGET. */
@@ -55,11 +51,9 @@ static bool is_id(const char *text) {
 }
 
 static int forget(const char *address, const char *given) {
-  struct buf json = {0};
-  char kind = 0;
-  if (resp_call(address, TIMEOUT_MS, "DW.STATUS", &kind, &json) != DW_OK)
+  cJSON *status;
+  if (cli_request_json(address, TIMEOUT_MS, "DW.STATUS", &status) != DW_OK)
     return cli_fail("forget", EXIT_RUNTIME, "%s; nothing was changed", dw_last_error());
-  cJSON *status = cJSON_ParseWithLength((const char *)json.data, json.len);
   const char *node = given;
   const unsigned found = is_id(given) ? 1 : find_by_name(status, given, &node);
   int code = EXIT_OK;
@@ -72,7 +66,6 @@ static int forget(const char *address, const char *given) {
   if (code == EXIT_OK) code = forget_elsewhere(status, node);
   if (code == EXIT_OK) printf("OK\n");
   cJSON_Delete(status);
-  buf_free(&json);
   return code;
 }
 

@@ -17,7 +17,6 @@
 #include "replication/health/delay_status.h"
 #include "replication/server/config/config.h"
 #include "replication/server/process/dir_owner.h"
-#include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 #include "wal/base/rfc3339.h"
@@ -40,8 +39,7 @@ static int parse_point(const char *text, bool before, dw_hold *hold) {
 /* ---- a running node ---- */
 
 static int ask(const char *address, const dw_hold *hold) {
-  char words[100], kind;
-  struct buf reply = {0};
+  char words[100];
   const char *now = hold->at_once ? " NOW" : "";
   if (hold->kind == DW_HOLD_TIME)
     snprintf(words, sizeof words, "DW.HOLD TIME %s%s", rfc3339_format(hold->at).text, now);
@@ -49,8 +47,7 @@ static int ask(const char *address, const dw_hold *hold) {
     snprintf(words, sizeof words, "DW.HOLD LSN %llu%s", (unsigned long long)hold->at, now);
   else
     snprintf(words, sizeof words, "DW.HOLD %s", hold->kind ? "HERE" : "RELEASE");
-  const int rc = resp_call(address, TIMEOUT_MS, words, &kind, &reply);
-  buf_free(&reply);
+  const int rc = cli_request(address, TIMEOUT_MS, words, NULL);
   return rc == DW_TIMEOUT
              ? dw_fail_prefix(rc, "the stop point may or may not have been changed (check with dabbawal status)")
              : rc;
@@ -86,11 +83,9 @@ static int check_arrival(const cJSON *status) {
  * further. */
 static int show(const char *address, bool waits) {
   for (;; usleep(LOOK_US)) {
-    struct buf json = {0};
-    char kind, line[DELAY_STATUS_BYTES];
-    int rc = resp_call(address, TIMEOUT_MS, "DW.STATUS", &kind, &json);
-    cJSON *status = rc ? NULL : cJSON_ParseWithLength((const char *)json.data, json.len);
-    buf_free(&json);
+    char line[DELAY_STATUS_BYTES];
+    cJSON *status;
+    int rc = cli_request_json(address, TIMEOUT_MS, "DW.STATUS", &status);
     if (rc) return dw_fail_prefix(rc, "the stop point was changed, but the follower's position could not be read");
     const char *text = field_text(field_object(status, "delay"), "text");
     text_clean(line, sizeof line, *text ? text : "OK");

@@ -1,5 +1,4 @@
 /* `dabbawal keys`: creates a master key, and lists and changes the keys of a running cluster. */
-#include <cjson/cJSON.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -11,6 +10,7 @@
 #include "replication/cli/cli.h"
 #include "replication/cli/request.h"
 #include "replication/server/config/config.h"
+#include "replication/util/json.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 #include "wal/crypto/cipher.h"
@@ -55,8 +55,7 @@ static bool add_line(cJSON *o, const char *line) {
   const bool is_key = sscanf(line, "data key %16s created %23s", id, created) == 2;
   const int words = is_key ? 0 : sscanf(line, "%7s %255s needs %16s", kind, name, id);
   if (!is_key && words < 2) return true;
-  cJSON *item = cJSON_CreateObject();
-  if (!cJSON_AddItemToArray(cJSON_GetObjectItem(o, is_key ? "data_keys" : "files"), item)) return false;
+  cJSON *item = json_append_object(cJSON_GetObjectItem(o, is_key ? "data_keys" : "files"));
   if (is_key)
     return cJSON_AddStringToObject(item, "id", id) && cJSON_AddStringToObject(item, "created", created) &&
            cJSON_AddBoolToObject(item, "current", strstr(line, " current") != NULL);

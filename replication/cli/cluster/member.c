@@ -10,7 +10,6 @@
 #include "replication/cli/request.h"
 #include "replication/cli/status_query.h"
 #include "replication/server/config/config.h"
-#include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
@@ -25,8 +24,7 @@ static struct {
 
 static int run_list(struct member_session *s, const struct cli_call *c) {
   struct buf json = {0};
-  char kind = 0;
-  const int rc = resp_call(s->node, LIST_MS, "DW.MEMBER LIST", &kind, &json);
+  const int rc = cli_request(s->node, LIST_MS, "DW.MEMBER LIST", &json);
   cJSON *membership = rc ? NULL : status_query_parse_json((const char *)json.data);
   int code = EXIT_OK;
   if (rc && dw_error_reason() == REASON_UNKNOWN_COMMAND) {

@@ -3,17 +3,14 @@
 #include "replication/server/config/config.h"
 #include "replication/server/status/policy_status.h"
 #include "replication/server/status/status_fields.h"
-#include "replication/util/text.h"
+#include "replication/util/json.h"
 #include "wal/base/status.h"
 
 #define LIST_MS 5000u
 
 static void print_text(const cJSON *policy, const char *field, const char *before, const char *after) {
-  char text[4 * DW_MAX_POLICY_NAME + 1];
-  const cJSON *item = cJSON_GetObjectItemCaseSensitive(policy, field);
-  if (!cJSON_IsString(item)) return;
-  text_clean(text, sizeof text, item->valuestring);
-  printf("%s%s%s", before, text, after);
+  const char *text = json_get_text(policy, field, NULL);
+  if (text) printf("%s%s%s", before, text, after);
 }
 
 static void print_number(const cJSON *policy, const char *field, const char *before, const char *after) {

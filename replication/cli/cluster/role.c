@@ -16,7 +16,6 @@
 #include "replication/cli/connect_options.h"
 #include "replication/cli/request.h"
 #include "replication/server/config/config.h"
-#include "replication/server/resp/client/call.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
 
@@ -67,10 +66,8 @@ struct seen {
 };
 
 static int look(const char *address, const struct deadline *d, struct seen *out) {
-  struct buf json = {0};
-  char kind = 0;
-  int rc = resp_call(address, look_ms(d), "DW.STATUS", &kind, &json);
-  cJSON *o = rc == DW_OK ? cJSON_ParseWithLength((const char *)json.data, json.len) : NULL;
+  cJSON *o;
+  int rc = cli_request_json(address, look_ms(d), "DW.STATUS", &o);
   const char *role = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "role"));
   if (rc == DW_OK && !role)
     rc = dw_fail(DW_CORRUPT, "%s: the response is not a dabbawal status; check the address", address);
@@ -81,7 +78,6 @@ static int look(const char *address, const struct deadline *d, struct seen *out)
     out->coordinated = cJSON_IsObject(cJSON_GetObjectItemCaseSensitive(o, "coordinator"));
   }
   cJSON_Delete(o);
-  buf_free(&json);
   return rc;
 }
 
@@ -89,13 +85,13 @@ static int look(const char *address, const struct deadline *d, struct seen *out)
  */
 static int ask(const char *address, const char *words, bool timed, const struct deadline *d, FILE *out) {
   struct buf text = {0};
-  char kind = 0, whole[240];
+  char whole[240];
   const unsigned wait = answer_ms(d);
   if (timed)
     snprintf(whole, sizeof whole, "%s TIMEOUT %u", words, wait - wait / 8);
   else
     snprintf(whole, sizeof whole, "%s", words);
-  int rc = resp_call(address, wait, whole, &kind, &text);
+  int rc = cli_request(address, wait, whole, &text);
   if (rc == DW_OK && out) fprintf(out, "%.*s\n", (int)text.len, (const char *)text.data);
   buf_free(&text);
   return rc;
@@ -162,11 +158,7 @@ static int follow(struct cli_call *c) {
 /* ---- switchover -------------------------------------------------------------------------------- */
 
 static bool says_ok(const char *address, const char *words, const struct deadline *d) {
-  struct buf text = {0};
-  char kind = 0;
-  int rc = resp_call(address, left_ms(d), words, &kind, &text);
-  buf_free(&text);
-  return rc == DW_OK;
+  return cli_request(address, left_ms(d), words, NULL) == DW_OK;
 }
 
 /* The handover failed. Mostly nothing has changed; but a primary that had promised is fenced, and if nobody has begun

@@ -21,7 +21,6 @@ static cJSON *ask(const struct doctor_node *n, const struct compliance_request *
   }
   const struct dial_access *access = *n->asked->expected || n->asked->by_http ? r->told : r->named;
   int rc = resp_call_as(n->resp, access, (unsigned)greatest(r->timeout_ms, FACTS_MS), words, &kind, &reply);
-  if (rc == DW_OK) rc = buf_append(&reply, "", 1);
   cJSON *facts = rc ? NULL : status_query_parse_json((const char *)reply.data);
   buf_free(&reply);
   if (cJSON_IsObject(facts)) return facts;

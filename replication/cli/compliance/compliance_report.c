@@ -5,6 +5,7 @@
 
 #include "engine/residency/residency_rules.h"
 #include "replication/cli/compliance/compliance.h"
+#include "replication/util/json.h"
 #include "replication/util/text.h"
 
 #define NOTICE "This report states facts that the nodes report about themselves. It is not a certification."
@@ -88,8 +89,7 @@ static bool merge_copies(cJSON *all, const cJSON *reply, const cJSON *rules) {
 /* ---- nodes ------------------------------------------------------------------------------------------- */
 
 static bool add_node(cJSON *list, const struct doctor_node *n, const cJSON *reply) {
-  cJSON *o = cJSON_CreateObject();
-  if (!cJSON_AddItemToArray(list, o)) return false;
+  cJSON *o = json_append_object(list);
   cJSON *encryption = cJSON_AddObjectToObject(o, "encryption");
   return cJSON_AddStringToObject(o, "node_id", n->id) && cJSON_AddStringToObject(o, "name", n->name) &&
          add_copy_of(o, "data_directory", reply, "data_directory") && add_copy_of(o, "archive", reply, "archive") &&

@@ -5,36 +5,39 @@
 #include "replication/cli/async_query.h"
 #include "replication/cli/cluster/member.h"
 #include "replication/cli/drill/drill.h"
-#include "replication/server/resp/client/call.h"
+#include "replication/cli/request.h"
+#include "replication/server/resp/client/dial.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 #include "wal/base/status.h"
 
 static int call(const struct drill_node *n, const char *words, struct buf *reply) {
-  char kind = 0;
   if (!n->address[0])
     return dw_fail(DW_NOT_FOUND, "its client address is unknown, so it is down or has no --resp port");
-  return resp_call(n->address, DRILL_CALL_MS, words, &kind, reply);
+  return cli_request(n->address, DRILL_CALL_MS, words, reply);
 }
 
 int drill_node_send(const struct drill_node *n, const char *fmt, ...) {
-  struct buf reply = {0};
   char words[200];
   va_list ap;
   va_start(ap, fmt);
   vsnprintf(words, sizeof words, fmt, ap);
   va_end(ap);
-  const int rc = call(n, words, &reply);
-  buf_free(&reply);
-  return rc;
+  return call(n, words, NULL);
+}
+
+/* The caller deletes *status, which is NULL after an error. */
+static int fetch_status(const struct drill_node *n, cJSON **status) {
+  struct buf json = {0};
+  const int rc = call(n, "DW.STATUS", &json);
+  *status = rc ? NULL : status_query_parse(n->address, (const char *)json.data);
+  buf_free(&json);
+  return rc || *status ? rc : DW_CORRUPT;
 }
 
 void drill_node_refresh(struct drill_node *n) {
-  struct buf json = {0};
   cJSON_Delete(n->status);
-  n->status = call(n, "DW.STATUS", &json) ? NULL : status_query_parse(n->address, (const char *)json.data);
-  buf_free(&json);
-  if (n->status && !field_is(n->status, "node_id", n->id)) {
+  if (fetch_status(n, &n->status) == DW_OK && !field_is(n->status, "node_id", n->id)) {
     cJSON_Delete(n->status);
     n->status = NULL;
     dw_fail(DW_INVALID, "another node answers at %s", n->address);
@@ -87,13 +90,11 @@ int drill_cluster_find(struct drill_cluster *c, const char *node, const struct d
 
 int drill_cluster_list(struct drill_cluster *c, const char *node) {
   struct drill_node named = {0};
-  struct buf json = {0};
+  cJSON *status;
   snprintf(named.address, sizeof named.address, "%s", node);
-  int rc = call(&named, "DW.STATUS", &json);
-  cJSON *status = rc ? NULL : status_query_parse(node, (const char *)json.data);
-  if (rc == DW_OK) rc = status ? add_members(c, status, node) : DW_CORRUPT;
+  int rc = fetch_status(&named, &status);
+  if (rc == DW_OK) rc = add_members(c, status, node);
   if (rc == DW_OK) memcpy(c->node[0].address, named.address, sizeof named.address);
   cJSON_Delete(status);
-  buf_free(&json);
   return rc;
 }

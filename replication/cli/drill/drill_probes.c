@@ -5,6 +5,7 @@
 
 #include "replication/cli/async_query.h"
 #include "replication/cli/cluster/member.h"
+#include "replication/cli/request.h"
 #include "replication/server/resp/client/call.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
@@ -14,14 +15,10 @@
 
 /* Queues SET or GET for a probe. The value is the drill's id. */
 static int queue(struct resp_client *client, const char *id, uint64_t number, bool set) {
-  struct buf command = {0};
   char key[sizeof DRILL_KEYS + DRILL_ID_BYTES + 20];
   const int n = snprintf(key, sizeof key, DRILL_KEYS "%llu", id, (unsigned long long)number);
-  int rc = resp_command_append(&command, set ? 4 : 2, (const void *[]){set ? "SET" : "GET", key, id, "NX"},
-                               (size_t[]){3, (size_t)n, strlen(id), 2});
-  if (rc == DW_OK) rc = resp_client_queue(client, command.data, command.len);
-  buf_free(&command);
-  return rc;
+  return cli_queue(client, set ? 4 : 2, (const void *[]){set ? "SET" : "GET", key, id, "NX"},
+                   (size_t[]){3, (size_t)n, strlen(id), 2});
 }
 
 static int unexpected(const struct resp_reader *r) {

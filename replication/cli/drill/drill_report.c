@@ -4,13 +4,10 @@
 #include "replication/cli/drill/drill_probes.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/json.h"
+#include "wal/base/minmax.h"
 #include "wal/base/rfc3339.h"
 
 typedef unsigned long long ull;
-
-static uint64_t larger(uint64_t a, uint64_t b) {
-  return a > b ? a : b;
-}
 
 static struct words time_words(uint64_t ms) {
   return words_time((double)ms);
@@ -23,14 +20,14 @@ struct drill_figures drill_measure(const struct drill_probe *probe, size_t count
   uint64_t previous_ms = count ? probe[0].sent_ms : 0, survived_ms = previous_ms;
   for (const struct drill_probe *p = probe; count--; previous_ms = p++->acked_ms) {
     if (p->acked_ms > restore_ms)
-      f.restore_pause_ms = larger(f.restore_pause_ms, p->acked_ms - larger(previous_ms, restore_ms));
+      f.restore_pause_ms = greatest(f.restore_pause_ms, p->acked_ms - greatest(previous_ms, restore_ms));
     else if (p->acked_ms >= fault_ms)
-      f.rto_ms = larger(f.rto_ms, p->acked_ms - previous_ms);
+      f.rto_ms = greatest(f.rto_ms, p->acked_ms - previous_ms);
     f.lost += !p->found;
     if (p->found)
       survived_ms = p->acked_ms;
     else
-      f.rpo_ms = larger(f.rpo_ms, larger(p->acked_ms - survived_ms, 1));
+      f.rpo_ms = greatest(f.rpo_ms, greatest(p->acked_ms - survived_ms, 1));
   }
   return f;
 }

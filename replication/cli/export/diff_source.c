@@ -8,6 +8,7 @@
 #include "engine/store/store.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/load/load_command.h"
+#include "replication/server/audit/audit_line.h"
 #include "replication/server/resp/command.h"
 #include "replication/util/error_reply.h"
 #include "wal/base/status.h"
@@ -106,25 +107,15 @@ uint64_t diff_source_expiry(const struct diff_source *s, uint64_t index) {
   return parse_count(diff_source_field(s, index, DIGEST_KEY_EXPIRY), &ms) ? ms : 0;
 }
 
-static bool parse_hash(struct slice text, struct hash128 *out) {
-  static const char digits[] = "0123456789abcdef";
-  if (text.n != 2 * sizeof out->b) return false;
-  for (size_t i = 0; i < text.n; i++) {
-    const char *digit = memchr(digits, text.data[i], sizeof digits - 1);
-    if (!digit) return false;
-    out->b[i / 2] = (uint8_t)(out->b[i / 2] << 4 | (digit - digits));
-  }
-  return true;
-}
-
 /* The next key must lie ahead, or the comparison would never end. */
 static bool parse_reply(struct diff_source *s, const struct digest_request *r) {
   const size_t n = resp_reader_elements(s->reply);
   uint64_t lsn;
   if (s->reply->text_cut || n < DIGEST_FIELDS || !parse_count(element(s, DIGEST_COUNT), &s->keys) ||
-      !parse_count(element(s, DIGEST_LSN), &lsn) || !parse_count(element(s, DIGEST_TIME), &s->now_ms) ||
-      !parse_hash(element(s, DIGEST_HASH), &s->hash))
+      !parse_count(element(s, DIGEST_LSN), &lsn) || !parse_count(element(s, DIGEST_TIME), &s->now_ms))
     return false;
+  const struct slice hash = element(s, DIGEST_HASH);
+  if (!audit_unhex((const char *)hash.data, hash.n, s->hash.b, sizeof s->hash.b)) return false;
   s->changed |= s->has_lsn && lsn != s->lsn;
   s->has_lsn = true;
   s->lsn = lsn;

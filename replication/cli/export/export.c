@@ -11,7 +11,7 @@
 #include "replication/cli/load/load_progress.h"
 #include "replication/cli/request.h"
 #include "replication/server/config/config.h"
-#include "replication/util/text.h"
+#include "replication/server/status/status_fields.h"
 #include "wal/base/status.h"
 
 #define WRITE_BYTES (256u << 10)
@@ -66,10 +66,8 @@ static int report_failure(struct export *x) {
 }
 
 static int report_success(const struct export *x) {
-  char size[32];
-  text_bytes(size, sizeof size, (double)x->output.bytes);
   fprintf(stderr, "exported %llu keys (%llu records, %s) as of LSN %llu\n", (ull)x->writer.keys, (ull)x->writer.records,
-          size, (ull)x->lsn);
+          words_bytes((double)x->output.bytes).text, (ull)x->lsn);
   if (x->writer.doubtful_pending)
     cli_wrong("export",
               "warning: up to %llu pending entries refer to deleted stream entries, and RESP cannot restore "

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/cli/request.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/server/resp/feed/change_wire.h"
 #include "replication/util/error_reply.h"
@@ -105,10 +106,7 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
 }
 
 static int call(struct feed_client *c, const struct words *w, unsigned timeout_ms) {
-  struct buf command = {0};
-  int rc = resp_command_append(&command, w->count, w->at, w->size);
-  if (rc == DW_OK) rc = resp_client_queue(c->connection, command.data, command.len);
-  buf_free(&command);
+  int rc = cli_queue(c->connection, w->count, w->at, w->size);
   c->reply = NULL;
   c->next = 0;
   resp_client_patience(c->connection, timeout_ms);
@@ -184,13 +182,9 @@ bool feed_client_has_more(const struct feed_client *c) {
 
 static int read_more(struct feed_client *c, uint32_t wait_ms) {
   char ms[16];
-  struct words w = {0};
   if (wait_ms > WAIT_MAX_MS) wait_ms = WAIT_MAX_MS;
   snprintf(ms, sizeof ms, "%u", wait_ms);
-  add_word(&w, "DW.FEED");
-  add_word(&w, "READ");
-  if (wait_ms) add_word(&w, "BLOCK"), add_word(&w, ms);
-  const int rc = call(c, &w, REPLY_MS + wait_ms);
+  const int rc = feed_client_call(c, WORDS("DW.FEED", "READ", wait_ms ? "BLOCK" : NULL, ms), REPLY_MS + wait_ms, NULL);
   return rc || feed_client_has_more(c) ? rc : dw_fail(DW_TIMEOUT, "%s has no more changes", c->address);
 }
 

@@ -5,11 +5,11 @@
 
 #include "replication/cli/export/change_json.h"
 #include "replication/cli/export/record_text.h"
+#include "replication/cli/load/records/cell_text.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/protocol/reply.h"
 #include "replication/util/text.h"
-#include "replication/util/values.h"
 #include "wal/base/status.h"
 
 #define REPLY_MS 30000u
@@ -21,9 +21,7 @@ bool bytes_are(dw_bytes b, const char *text) {
 }
 
 static bool number_in(dw_bytes b, uint64_t *out) {
-  char text[24] = "";
-  if (b.size && b.size < sizeof text) memcpy(text, b.data, b.size);
-  return parse_number(text, 0, UINT64_MAX, out);
+  return cell_number((struct slice){b.data, b.size}, out);
 }
 
 dw_bytes record_bytes(const struct record *r, const char *name) {

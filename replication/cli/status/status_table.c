@@ -11,6 +11,7 @@
 #include "replication/cli/cluster/member.h"
 #include "replication/cli/feed/consumer.h"
 #include "replication/server/status/status_fields.h"
+#include "replication/util/json.h"
 #include "replication/util/text.h"
 
 #define COLUMNS 12
@@ -18,10 +19,7 @@
 #define ROWS_MAX 65
 
 static const char *text_of(const cJSON *o, const char *name) {
-  const cJSON *v = cJSON_GetObjectItemCaseSensitive(o, name);
-  if (!cJSON_IsString(v)) return "?";
-  text_printable(v->valuestring); /* it goes to a terminal */
-  return v->valuestring;
+  return json_get_text(o, name, "?");
 }
 
 static const char *number_of(const cJSON *o, const char *name, char out[32]) {

@@ -10,10 +10,10 @@
 #include "replication/cli/commands.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/wal/diverged.h"
+#include "replication/cli/request.h"
 #include "replication/cli/wal/wal.h"
 #include "replication/server/config/config.h"
 #include "replication/server/daemon.h"
-#include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
 #include "wal/base/status.h"
 
@@ -42,10 +42,10 @@ static int list_one(void *arg, const char *name, int rc, const struct diverged_h
 }
 
 static int list_node(const char *text) {
-  char *address = cli_node(text), kind = 0;
+  char *address = cli_node(text);
   struct buf lines = {0};
   if (!address) return DW_INVALID;
-  int rc = resp_call(address, ANSWER_MS, "DW.DIVERGED", &kind, &lines);
+  int rc = cli_request(address, ANSWER_MS, "DW.DIVERGED", &lines);
   if (rc == DW_OK) printf("%.*s", (int)lines.len, (const char *)lines.data);
   buf_free(&lines);
   free(address);
@@ -118,10 +118,8 @@ static int run_replay(struct cli_call *c) {
 
 /* DW_OK: it follows. DW_STALE: not yet. */
 static int look(const char *address, char state[200]) {
-  struct buf json = {0};
-  char kind = 0;
-  int rc = resp_call(address, ANSWER_MS, "DW.STATUS", &kind, &json);
-  cJSON *o = rc == DW_OK ? cJSON_ParseWithLength((const char *)json.data, json.len) : NULL;
+  cJSON *o;
+  int rc = cli_request_json(address, ANSWER_MS, "DW.STATUS", &o);
   const char *link = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "primary_state"));
   const char *error = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "error"));
   if (rc == DW_OK && !o) rc = dw_fail(DW_CORRUPT, "%s: the reply is not a dabbawal node status", address);
@@ -137,16 +135,13 @@ static int look(const char *address, char state[200]) {
            cJSON_IsNumber(commits) ? commits->valuedouble : 0);
   }
   cJSON_Delete(o);
-  buf_free(&json);
   return rc;
 }
 
 static int rejoin(const char *address, const char *primary, uint64_t ms) {
-  char words[200], kind = 0, state[200] = "";
-  struct buf text = {0};
+  char words[200], state[200] = "";
   snprintf(words, sizeof words, "DW.REJOIN%s%.150s", primary ? " " : "", primary ? primary : "");
-  int rc = resp_call(address, ANSWER_MS, words, &kind, &text);
-  buf_free(&text);
+  int rc = cli_request(address, ANSWER_MS, words, NULL);
   if (rc) return rc;
   struct env *env = env_posix();
   uint64_t end = env->ops->mono_ns(env) + ms * 1000000u;

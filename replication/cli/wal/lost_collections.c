@@ -10,6 +10,7 @@
 #include "engine/collections/zset.h"
 #include "engine/store/memory/treap.h"
 #include "engine/txn/counter.h"
+#include "replication/cli/load/load_command.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
@@ -293,49 +294,33 @@ void lost_collection_count(const struct lost_collection *l, uint64_t *written, u
   }
 }
 
-/* The command that is being built. Its arguments are copied, so they can be temporary. */
 struct writer {
+  struct load_command out; /* keeps the first error, after which nothing is sent */
+  const char *name;        /* of the command that is being built */
+  bool may_fail;
   struct slice key;
   lost_command_fn send;
   void *arg;
-  const char *command;
-  struct buf bytes, lengths;
-  int rc; /* the first error; later calls do nothing */
 };
 
-static void add(struct writer *w, struct slice word) {
-  if (w->rc == DW_OK) w->rc = buf_splice(&w->bytes, w->bytes.len, 0, &word, 1);
-  if (w->rc == DW_OK) w->rc = buf_append(&w->lengths, &word.n, sizeof word.n);
-}
-
-static void add_text(struct writer *w, const char *text) {
-  add(w, (struct slice){(const uint8_t *)text, strlen(text)});
-}
-
-static void add_score(struct writer *w, struct slice value) {
-  char text[32];
-  snprintf(text, sizeof text, "%.17g", zset_score_of(value));
-  add_text(w, text);
+static int send_command(void *arg, const uint8_t *bytes, size_t n) {
+  const struct writer *w = arg;
+  return w->send(w->arg, w->may_fail, bytes, n);
 }
 
 static void finish(struct writer *w, bool may_fail) {
-  const size_t argc = w->lengths.len / sizeof argc, *argl = (const size_t *)(void *)w->lengths.data;
-  const void **argv = argc && w->rc == DW_OK ? calloc(argc, sizeof *argv) : NULL;
-  if (argc && w->rc == DW_OK && !argv) w->rc = dw_fail_nomem(argc * sizeof *argv);
-  for (size_t i = 0, at = 0; argv && i < argc; at += argl[i++]) argv[i] = w->bytes.data + at;
-  if (argv) w->rc = w->send(w->arg, may_fail, argc, argv, argl);
-  free(argv);
-  w->bytes.len = w->lengths.len = 0;
-  w->command = NULL;
+  w->may_fail = may_fail;
+  if (w->out.argc) w->out.rc = load_command_send(&w->out);
+  w->name = NULL;
 }
 
 /* Continues the current command if it is the same and has room. */
-static void begin(struct writer *w, const char *command) {
-  if (w->command == command && w->lengths.len < COMMAND_ARGS * sizeof(size_t) && w->bytes.len < COMMAND_BYTES) return;
+static void begin(struct writer *w, const char *name) {
+  if (w->name == name && w->out.argc < COMMAND_ARGS && w->out.bytes.len < COMMAND_BYTES) return;
   finish(w, false);
-  w->command = command;
-  add_text(w, command);
-  add(w, w->key);
+  w->name = name;
+  load_command_word(&w->out, name);
+  load_command_add(&w->out, w->key);
 }
 
 static void write_entry(struct writer *w, const struct treap_node *n) {
@@ -344,8 +329,8 @@ static void write_entry(struct writer *w, const struct treap_node *n) {
   snprintf(id, sizeof id, "%" PRIu64 "-%" PRIu64, get_big_endian(n->entry->data, 8),
            get_big_endian(n->entry->data + 8, 8));
   begin(w, "XADD");
-  add_text(w, fate_of(n) == FATE_NEW_ID ? "*" : id);
-  while (stream_take_string(&strings, &string)) add(w, string);
+  load_command_word(&w->out, fate_of(n) == FATE_NEW_ID ? "*" : id);
+  while (stream_take_string(&strings, &string)) load_command_add(&w->out, string);
   finish(w, fate_of(n) != FATE_NEW_ID);
 }
 
@@ -359,9 +344,9 @@ static void write_field(struct writer *w, uint8_t type, enum fate fate, struct s
     begin(w, "ZINCRBY");
   else
     begin(w, counter_parse((const char *)value.data, value.n, &whole) ? "HINCRBY" : "HINCRBYFLOAT");
-  if (fate != FATE_DELETED && type == VALUE_ZSET) add_score(w, value);
-  add(w, field);
-  if (fate != FATE_DELETED && type == VALUE_HASH) add(w, value);
+  if (fate != FATE_DELETED && type == VALUE_ZSET) load_command_format(&w->out, "%.17g", zset_score_of(value));
+  load_command_add(&w->out, field);
+  if (fate != FATE_DELETED && type == VALUE_HASH) load_command_add(&w->out, value);
   if (fate == FATE_INCREMENTED) finish(w, true);
 }
 
@@ -375,7 +360,7 @@ static void write_elements(struct writer *w, const struct lost_collection *l) {
       write_entry(w, n);
     } else if (l->type == VALUE_LIST) {
       begin(w, "RPUSH");
-      add(w, value_of(n));
+      load_command_add(&w->out, value_of(n));
     } else {
       write_field(w, l->type, fate, name_of(n), value_of(n));
     }
@@ -384,25 +369,23 @@ static void write_elements(struct writer *w, const struct lost_collection *l) {
     if (fate_of(n) == FATE_DELETED) write_field(w, l->type, FATE_DELETED, name_of(n), value_of(n));
     if (fate_of(n) != FATE_PUSHED_LEFT) continue;
     begin(w, "LPUSH");
-    add(w, value_of(n));
+    load_command_add(&w->out, value_of(n));
   }
 }
 
 int lost_collection_write(const struct lost_collection *l, struct slice key, bool exists, lost_command_fn send,
                           void *arg) {
   struct writer w = {.key = key, .send = send, .arg = arg};
-  char deadline[24];
+  w.out = (struct load_command){.send = send_command, .arg = &w};
   if (l->replaces) begin(&w, "DEL");
   write_elements(&w, l);
   if (l->deadline_ms && (l->sets_expiry || l->replaces || !exists)) {
-    snprintf(deadline, sizeof deadline, "%" PRIu64, l->deadline_ms);
     begin(&w, "PEXPIREAT");
-    add_text(&w, deadline);
+    load_command_format(&w.out, "%" PRIu64, l->deadline_ms);
   } else if (l->sets_expiry && l->count) {
     begin(&w, "PERSIST");
   }
   finish(&w, false);
-  buf_free(&w.bytes);
-  buf_free(&w.lengths);
-  return w.rc;
+  buf_free(&w.out.bytes);
+  return w.out.rc;
 }

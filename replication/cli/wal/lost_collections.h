@@ -36,7 +36,7 @@ struct lost_collection *lost_collections_find(const struct lost_collections *, s
 void lost_collection_count(const struct lost_collection *, uint64_t *written, uint64_t *removed);
 
 /* `may_fail` marks a command that the collection's current contents can make fail, such as an increment. */
-typedef int (*lost_command_fn)(void *arg, bool may_fail, size_t argc, const void *const *argv, const size_t *argl);
+typedef int (*lost_command_fn)(void *arg, bool may_fail, const uint8_t *command, size_t n);
 /* Passes the commands to `send`. `key` has no namespace byte here. `exists` is the state on the new primary. */
 int lost_collection_write(const struct lost_collection *, struct slice key, bool exists, lost_command_fn send,
                           void *arg);

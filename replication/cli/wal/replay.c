@@ -31,6 +31,7 @@
 
 #include "engine/txn/counter.h"
 #include "replication/cli/connect_options.h"
+#include "replication/cli/request.h"
 #include "replication/cli/wal/diverged.h"
 #include "replication/cli/wal/replay_plan.h"
 #include "replication/cli/wal/wal.h"
@@ -276,12 +277,8 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
 }
 
 static int ask(struct replay *r, struct question q, size_t argc, const void *const *argv, const size_t *argl) {
-  struct buf command = {0};
-  int rc = resp_command_append(&command, argc, argv, argl);
-  if (rc == DW_OK) rc = resp_client_queue(r->client, command.data, command.len);
-  buf_free(&command);
   r->questions[r->expected++] = q;
-  return rc;
+  return cli_queue(r->client, argc, argv, argl);
 }
 
 static int ask_time(struct replay *r) {
@@ -329,11 +326,12 @@ static int await(struct replay *r) {
   return rc;
 }
 
-static int send_command(void *arg, bool may_fail, size_t argc, const void *const *argv, const size_t *argl) {
+static int send_command(void *arg, bool may_fail, const uint8_t *command, size_t n) {
   struct replay *r = arg;
   const int rc = r->expected >= GROUP_OPS || resp_client_queued(r->client) >= GROUP_BYTES ? await(r) : DW_OK;
-  const struct question q = {may_fail ? ASKED_WRITE_THAT_MAY_FAIL : ASKED_WRITE, r->writing};
-  return rc ? rc : ask(r, q, argc, argv, argl);
+  if (rc) return rc;
+  r->questions[r->expected++] = (struct question){may_fail ? ASKED_WRITE_THAT_MAY_FAIL : ASKED_WRITE, r->writing};
+  return resp_client_queue(r->client, command, n);
 }
 
 static int write_collection(struct replay *r, struct group_op *op) {

@@ -23,21 +23,15 @@ static int note(void *arg, uint64_t ordinal, const struct replay_step *s) {
   const bool collection = s->collection && op->type == OP_PUT, stands = !sum || sum->key;
   x->ordinals = ordinal + 1;
   if (s->collection && !collection && !x->renamed) return DW_OK;
-  const int rc = collection ? lost_collections_add(&x->collections, s->collection, s->wall_ms, &x->renamed)
-                 : stands   ? lost_collections_forget(&x->collections, (struct slice){op->key, op->klen})
-                            : DW_OK;
+  int rc = collection ? lost_collections_add(&x->collections, s->collection, s->wall_ms, &x->renamed)
+           : stands   ? lost_collections_forget(&x->collections, (struct slice){op->key, op->klen})
+                      : DW_OK;
   if (rc) return rc;
-  if (x->n == x->cap) {
-    size_t cap = x->cap ? 2 * x->cap : 1024;
-    struct replay_entry *grown = realloc(x->entry, cap * sizeof *grown);
-    if (!grown) return dw_fail_nomem(cap * sizeof *grown);
-    x->entry = grown;
-    x->cap = cap;
-  }
   const bool counts = sum && !deadline_passed(s->deadline_ms, x->now_ms); /* otherwise it expired with its counter */
-  x->entry[x->n++] = (struct replay_entry){
+  const struct replay_entry entry = {
       x->keys.len, op->klen, ordinal, !sum, stands, collection, counts ? sum->delta : 0, sum && s->linked};
-  return buf_append(&x->keys, op->key, op->klen);
+  rc = buf_append(&x->entries, &entry, sizeof entry);
+  return rc ? rc : buf_append(&x->keys, op->key, op->klen);
 }
 
 static int by_key(const void *pa, const void *pb, void *keys) {
@@ -76,12 +70,14 @@ static void decide(struct replay_plan *x, const struct replay_entry *op, size_t 
 }
 
 static int find_last(struct replay_plan *x) {
+  struct replay_entry *entry = (void *)x->entries.data;
+  const size_t n = x->entries.len / sizeof *entry;
   x->outcome = calloc(x->ordinals + 1, sizeof *x->outcome);
   if (!x->outcome) return dw_fail_nomem((x->ordinals + 1) * sizeof *x->outcome);
-  if (x->n) qsort_r(x->entry, x->n, sizeof *x->entry, by_key, x->keys.data);
-  for (size_t i = 0, first = 0; i < x->n; i++) {
-    if (i + 1 < x->n && same_key(x, &x->entry[i], &x->entry[i + 1])) continue;
-    decide(x, x->entry + first, i + 1 - first);
+  if (n) qsort_r(entry, n, sizeof *entry, by_key, x->keys.data);
+  for (size_t i = 0, first = 0; i < n; i++) {
+    if (i + 1 < n && same_key(x, &entry[i], &entry[i + 1])) continue;
+    decide(x, entry + first, i + 1 - first);
     first = i + 1;
   }
   return DW_OK;
@@ -94,7 +90,7 @@ int replay_plan_make(struct replay_plan *x, const char *path, struct replay_toke
 }
 
 void replay_plan_free(struct replay_plan *x) {
-  free(x->entry);
+  buf_free(&x->entries);
   free(x->outcome);
   lost_collections_free(&x->collections);
   buf_free(&x->keys);

@@ -16,8 +16,7 @@ struct replay_outcome {
 
 struct replay_plan {
   struct buf keys;
-  struct replay_entry *entry;
-  size_t n, cap;
+  struct buf entries;             /* of struct replay_entry */
   struct replay_outcome *outcome; /* per ordinal */
   size_t ordinals;
   struct lost_collections collections;
