@@ -43,8 +43,7 @@ struct cli_call {
   char *address; /* see cli_address in request.h */
 };
 
-/* What the subcommands of a command have in common. Every field is optional, but rows in several tables need
- * `expected` and cannot share options. */
+/* What the subcommands of a command have in common. Every field is optional. */
 struct cli_family {
   const char *summary;  /* by default, that of the first row */
   const char *expected; /* the error for an unknown subcommand; by default, a list of the rows */

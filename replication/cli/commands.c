@@ -14,7 +14,7 @@ GROUP(roles, cli_roles, cli_rejoin, cli_drill, cli_member, cli_cluster, cli_plan
       cli_declare_copy, cli_failover, cli_upgrade);
 GROUP(data, cli_load, cli_export, cli_diff, cli_feed, cli_policy, cli_consumer, cli_wal, cli_diverged);
 GROUP(links, cli_link, cli_merge, cli_conflicts, cli_prepared);
-GROUP(backups, cli_backup, cli_backups, cli_restore, cli_hold, cli_archive, cli_archive_drill, cli_archive_remove);
+GROUP(backups, cli_backup, cli_backups, cli_restore, cli_hold, cli_archive);
 GROUP(security, cli_user, cli_erase, cli_erasure, cli_keys, cli_residency, cli_certs, cli_audit);
 
 static const struct group {

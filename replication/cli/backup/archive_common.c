@@ -7,7 +7,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "replication/cli/backup/archive_remove.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/interrupt.h"
 #include "replication/server/config/config.h"
@@ -15,6 +14,8 @@
 #include "replication/util/text.h"
 
 #define PLAIN_NS 5000000000ull /* interval between progress lines if stderr is not a terminal */
+
+typedef unsigned long long ull;
 
 struct archive_cli_text archive_cli_size(uint64_t bytes) {
   struct archive_cli_text w;
@@ -143,13 +144,28 @@ int archive_cli_retention(const char *command, const char *text, struct retentio
   return cli_fail(command, EXIT_CONFIG, "--keep '%.60s': %s", text, dw_last_error());
 }
 
+void archive_cli_print_removed(const struct bucket *bucket, const struct prune_report *r, bool dry_run) {
+  if (bucket->keeps_versions && r->base_bytes + r->log_bytes)
+    printf("removed: %llu base backups, %llu log objects; no space was freed: the bucket keeps their %s as old "
+           "versions until a lifecycle rule expires them (docs/operations/backup/s3-buckets.md)\n",
+           (ull)r->bases, (ull)r->log_objects, archive_cli_size(r->base_bytes + r->log_bytes).text);
+  else
+    printf("%s: %llu base backups (%s), %llu log objects (%s)\n", dry_run ? "would be removed" : "removed",
+           (ull)r->bases, archive_cli_size(r->base_bytes).text, (ull)r->log_objects,
+           archive_cli_size(r->log_bytes).text);
+  if (r->locked)
+    printf("still locked: the bucket refused to delete %llu objects. They and the data that goes with them stay until "
+           "a run after their locks expire\n",
+           (ull)r->locked);
+}
+
 int archive_cli_prune(struct archive_cli *u, const struct hash128 *cluster, const struct retention_policy *rule,
                       bool dry_run) {
   struct prune_report r;
   const int rc =
       prune_run(u->bucket, cluster, rule, env_posix()->ops->wall_ns(env_posix()), dry_run, archive_cli_print, u, &r);
   if (rc) return archive_cli_fail(u, rc);
-  print_removed(u->bucket, &r, dry_run);
+  archive_cli_print_removed(u->bucket, &r, dry_run);
   return EXIT_OK;
 }
 

@@ -39,6 +39,9 @@ int archive_cli_retention(const char *command, const char *text, struct retentio
 int archive_cli_prune(struct archive_cli *, const struct hash128 *cluster, const struct retention_policy *,
                       bool dry_run);
 
+/* Prints to stdout what was removed through this handle, and what still takes up space. */
+void archive_cli_print_removed(const struct bucket *, const struct prune_report *, bool dry_run);
+
 /* Callbacks for the library; `arg` is the handle. The progress callback stops the work after Ctrl-C. */
 void archive_cli_print(void *arg, const char *sentence);
 int archive_cli_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes, uint64_t left_ms);

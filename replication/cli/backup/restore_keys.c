@@ -7,7 +7,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "replication/cli/backup/restore_keys_copy.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/interrupt.h"
 #include "replication/cli/status_query.h"

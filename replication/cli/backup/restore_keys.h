@@ -17,4 +17,19 @@ bool restore_keys_asked(const struct restore_keys *); /* whether any of them was
 int restore_keys_run(const char *source, const struct restore_keys *, const char *cluster,
                      const struct restore_options *opt, struct archive_cli *use);
 
+/* For restore_keys_copy.c, which copies the keys with a given prefix from a data directory into a running cluster, as
+ * an ordinary client. */
+struct keys_copy {
+  const char *address; /* the primary's Redis port */
+  const char *prefix;
+  unsigned first_db, last_db;
+  bool dry_run;
+  bool only_missing; /* leave existing keys unchanged */
+  bool delete_newer; /* delete keys that the directory does not have */
+};
+
+/* Both return an exit code and print any error. The first only checks that the address is that of a primary. */
+int keys_copy_check_primary(const struct keys_copy *);
+int keys_copy_run(const char *dir, const struct keys_copy *);
+
 #endif

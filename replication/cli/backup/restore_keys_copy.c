@@ -1,4 +1,4 @@
-/* See restore_keys_copy.h. Each database is processed in two passes, in batches:
+/* See restore_keys.h. Each database is processed in two passes, in batches:
  *
  *   keys of the source   GET and PEXPIRETIME read the current state; a key that differs is SET with its expiry time
  *   keys of the cluster  SCAN finds those that the source lacks; they are counted or deleted
@@ -8,7 +8,7 @@
  *
  * Only differences are written, so an interrupted run can be repeated. If the old value has expired by the cluster's
  * clock, the key is left unchanged, because that value would be gone by now anyway. */
-#include "replication/cli/backup/restore_keys_copy.h"
+#include "replication/cli/backup/restore_keys.h"
 
 #include <stdio.h>
 #include <stdlib.h>

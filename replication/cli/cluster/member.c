@@ -1,4 +1,4 @@
-/* The arguments of `dabbawal member` and `dabbawal cluster`, and `member list`. */
+/* `dabbawal member` and `dabbawal cluster`. */
 #include "replication/cli/cluster/member.h"
 
 #include <stdlib.h>
@@ -22,6 +22,67 @@ static struct {
   bool json, force, no_wait;
 } flag;
 
+/* ---- member list --------------------------------------------------------------------------------- */
+
+#define COLUMNS 8
+#define MAX_LAG_COLUMN 6 /* shown only if a member has a limit */
+#define CELL 72
+
+void member_summary_print(FILE *f, const cJSON *membership) {
+  const double version = field_number(membership, "version"), voters = field_number(membership, "voters"),
+               learners = field_number(membership, "learners");
+  const bool continues = field_is(membership, "on_region_loss", "continue");
+  fprintf(f, "version %.0f%s: %.0f voter%s", version, version > 0 ? "" : " (from --peers)", voters,
+          voters == 1 ? "" : "s");
+  if (learners > 0) fprintf(f, ", %.0f learner%s", learners, learners == 1 ? "" : "s");
+  fprintf(f, ", acks %.0f", field_number(membership, "acks"));
+  if (field_number(membership, "ack_regions") > 0 || continues)
+    fprintf(f, ", ack-regions %.0f, on-region-loss %s", field_number(membership, "ack_regions"),
+            continues ? "continue" : "wait");
+  if (continues) fprintf(f, ", region-timeout %s", words_time(field_number(membership, "region_timeout_ms")).text);
+  fprintf(f, "%s%s\n", field_true(membership, "pending") ? "  CHANGE PENDING" : "",
+          field_true(membership, "removed") ? "  THIS NODE WAS REMOVED" : "");
+}
+
+static void fill_row(char row[COLUMNS][CELL], const cJSON *member) {
+  static const char *const fields[COLUMNS] = {"name",   "state",    "address",    "client_address",
+                                              "region", "priority", "max_lag_ms", "node_id"};
+  for (size_t c = 0; c < COLUMNS; c++) {
+    const char *text = field_text(member, fields[c]);
+    const double number = field_number(member, fields[c]);
+    text_clean(row[c], CELL, *text ? text : "-");
+    if (number >= 0 && *field_id(member, "node_id")) snprintf(row[c], CELL, "%.0f", number);
+    if (c == MAX_LAG_COLUMN) snprintf(row[c], CELL, "%s", number > 0 ? words_time(number).text : "-");
+  }
+}
+
+static void print_row(FILE *f, char row[COLUMNS][CELL], const int width[COLUMNS]) {
+  for (size_t c = 0; c + 1 < COLUMNS; c++)
+    if (width[c]) fprintf(f, "%-*s  ", width[c], row[c]);
+  fprintf(f, "%s\n", row[COLUMNS - 1]);
+}
+
+static void print_table(FILE *f, const cJSON *membership) {
+  char heads[COLUMNS][CELL] = {"NAME", "STATE", "ADDRESS", "CLIENTS", "REGION", "PRIORITY", "MAX LAG", "ID"},
+       row[COLUMNS][CELL];
+  const cJSON *members = field_list(membership, "members"), *one;
+  int width[COLUMNS];
+  bool has_limit = false;
+  for (size_t c = 0; c < COLUMNS; c++) width[c] = (int)strlen(heads[c]);
+  cJSON_ArrayForEach(one, members) {
+    fill_row(row, one);
+    for (size_t c = 0; c < COLUMNS; c++)
+      if ((int)strlen(row[c]) > width[c]) width[c] = (int)strlen(row[c]);
+    has_limit |= field_number(one, "max_lag_ms") > 0;
+  }
+  if (!has_limit) width[MAX_LAG_COLUMN] = 0;
+  print_row(f, heads, width);
+  cJSON_ArrayForEach(one, members) {
+    fill_row(row, one);
+    print_row(f, row, width);
+  }
+}
+
 static int run_list(struct member_session *s, const struct cli_call *c) {
   struct buf json = {0};
   const int rc = cli_request(s->node, LIST_MS, "DW.MEMBER LIST", &json);
@@ -38,7 +99,7 @@ static int run_list(struct member_session *s, const struct cli_call *c) {
     puts((const char *)json.data);
   } else {
     member_summary_print(stdout, membership);
-    member_table_print(stdout, membership);
+    print_table(stdout, membership);
   }
   if (code == EXIT_OK && (fflush(stdout) != 0 || ferror(stdout)))
     code = cli_fail(c->name, EXIT_RUNTIME, "cannot write the list to standard output");
@@ -46,6 +107,8 @@ static int run_list(struct member_session *s, const struct cli_call *c) {
   buf_free(&json);
   return code;
 }
+
+/* ---- member add, remove and set ------------------------------------------------------------------ */
 
 /* Normalizes the address of a member. Prints an error and returns false if other nodes could not connect to it. */
 static bool take_address(const char *command, const char *text, char out[DW_ADDRESS_BYTES]) {
@@ -62,18 +125,19 @@ static bool take_address(const char *command, const char *text, char out[DW_ADDR
   return fits || cli_wrong(command, "a member's address can have at most %d bytes", DW_ADDRESS_BYTES - 1);
 }
 
-const char *member_value_of(const char *word, const char *name) {
+/* Returns the value if `word` is NAME=VALUE, and otherwise NULL. */
+static const char *value_of(const char *word, const char *name) {
   const size_t n = strlen(name);
   return strncmp(word, name, n) == 0 && word[n] == '=' ? word + n + 1 : NULL;
 }
 
-bool member_check_number(const char *command, const char *name, const char *value) {
+static bool check_number(const char *command, const char *name, const char *value) {
   uint64_t number;
   return parse_number(value, 0, UINT32_MAX, &number) ||
          cli_wrong(command, "%s: '%.50s' is not a valid number", name, value);
 }
 
-bool member_check_duration(const char *command, const char *name, const char *value) {
+static bool check_duration(const char *command, const char *name, const char *value) {
   uint64_t ms;
   if (!parse_duration_ms(value, &ms))
     return cli_wrong(command, "%s: '%.50s' is not a duration such as 2s", name, value);
@@ -106,9 +170,9 @@ static int move_member(struct member_session *s, const char *member, const char 
 }
 
 static int run_set(struct member_session *s, const struct cli_call *c) {
-  const char *priority = member_value_of(c->word[2], "priority"), *region = member_value_of(c->word[2], "region"),
-             *address = member_value_of(c->word[2], "address"), *max_lag = member_value_of(c->word[2], "max-lag");
-  const char *confirmed = member_value_of(c->word[2], "confirmed-region");
+  const char *priority = value_of(c->word[2], "priority"), *region = value_of(c->word[2], "region"),
+             *address = value_of(c->word[2], "address"), *max_lag = value_of(c->word[2], "max-lag");
+  const char *confirmed = value_of(c->word[2], "confirmed-region");
   if (confirmed)
     return begin_and_send(s, (const char *[]){"DW.MEMBER", "SET", c->word[1], "confirmed-region", confirmed, NULL});
   if (address) return move_member(s, c->word[1], address);
@@ -116,16 +180,86 @@ static int run_set(struct member_session *s, const struct cli_call *c) {
     return cli_fail(s->command, EXIT_CONFIG,
                     "'%.50s' is not priority=N, region=NAME, confirmed-region=NAME, address=HOST:PORT or max-lag=TIME",
                     c->word[2]);
-  if (priority && !member_check_number(s->command, "priority", priority)) return EXIT_CONFIG;
-  if (max_lag && !member_check_duration(s->command, "max-lag", max_lag)) return EXIT_CONFIG;
+  if (priority && !check_number(s->command, "priority", priority)) return EXIT_CONFIG;
+  if (max_lag && !check_duration(s->command, "max-lag", max_lag)) return EXIT_CONFIG;
   const char *name = priority ? "priority" : region ? "region" : "max-lag";
-  return begin_and_send(
-      s, (const char *[]){"DW.MEMBER", "SET", c->word[1], name, member_value_of(c->word[2], name), NULL});
+  return begin_and_send(s, (const char *[]){"DW.MEMBER", "SET", c->word[1], name, value_of(c->word[2], name), NULL});
 }
 
-static int run_cluster_set(struct member_session *s, const struct cli_call *c) {
-  return cluster_set(s, c->word + 1, c->count - 1);
+/* ---- cluster set --------------------------------------------------------------------------------- */
+
+#define CLUSTER_SETTINGS 4u
+
+enum setting { ACK_REGIONS, ACKS, REGION_TIMEOUT, ON_REGION_LOSS };
+
+static const char *const names[CLUSTER_SETTINGS] = {"ack-regions", "acks", "region-timeout", "on-region-loss"};
+
+static bool check_value(const char *command, enum setting which, const char *value) {
+  if (which == REGION_TIMEOUT) return check_duration(command, names[which], value);
+  if (which != ON_REGION_LOSS) return check_number(command, names[which], value);
+  return strcmp(value, "wait") == 0 || strcmp(value, "continue") == 0 ||
+         cli_wrong(command, "on-region-loss: '%.50s' is not wait or continue", value);
 }
+
+/* Stores `word` at the index of its setting. */
+static bool take_setting(const char *command, const char *word, const char *given[CLUSTER_SETTINGS]) {
+  for (enum setting which = 0; which < CLUSTER_SETTINGS; which++) {
+    const char *value = value_of(word, names[which]);
+    if (!value) continue;
+    if (given[which]) return cli_wrong(command, "%s is given twice", names[which]);
+    given[which] = word;
+    return check_value(command, which, value);
+  }
+  return cli_wrong(command,
+                   "'%.50s' is not acks=N, ack-regions=N, on-region-loss=wait|continue or region-timeout=TIME; for "
+                   "other settings, see dabbawal config --help",
+                   word);
+}
+
+static bool lowers(const cJSON *membership, enum setting which, const char *word) {
+  uint64_t value;
+  return which <= ACKS && parse_number(value_of(word, names[which]), 0, UINT32_MAX, &value) &&
+         (double)value < field_number(membership, which == ACKS ? "acks" : "ack_regions");
+}
+
+/* Requirements are lowered first and raised last. No intermediate state then asks for more than the first or the last
+ * one, and ack-regions starts with the right on-region-loss. Returns the number of settings. */
+static size_t apply_order(const cJSON *membership, const char *const given[CLUSTER_SETTINGS],
+                          enum setting order[CLUSTER_SETTINGS]) {
+  static const enum setting rest[CLUSTER_SETTINGS] = {REGION_TIMEOUT, ON_REGION_LOSS, ACKS, ACK_REGIONS};
+  size_t count = 0;
+  for (enum setting which = ACK_REGIONS; which <= ACKS; which++)
+    if (given[which] && lowers(membership, which, given[which])) order[count++] = which;
+  for (size_t i = 0; i < CLUSTER_SETTINGS; i++)
+    if (given[rest[i]] && !lowers(membership, rest[i], given[rest[i]])) order[count++] = rest[i];
+  return count;
+}
+
+/* Each setting is a membership change of its own, so the order matters. */
+static int run_cluster_set(struct member_session *s, const struct cli_call *c) {
+  const char *given[CLUSTER_SETTINGS] = {0};
+  enum setting order[CLUSTER_SETTINGS];
+  for (size_t i = 1; i < c->count; i++)
+    if (!take_setting(s->command, c->word[i], given)) return EXIT_CONFIG;
+  int code = member_begin(s);
+  if (code) return code;
+  const size_t count = apply_order(field_object(s->status, "membership"), given, order);
+  for (size_t i = 0; i < count; i++) {
+    const char *name = names[order[i]], *word = given[order[i]];
+    if (code) {
+      cli_wrong(s->command, "%.80s was not tried", word);
+      continue;
+    }
+    s->label = count > 1 ? word : NULL;
+    code = member_send(s, (const char *[]){"DW.CLUSTER", "SET", name, value_of(word, name), NULL});
+    fflush(stdout);
+    if (code && count > 1)
+      cli_wrong(s->command, "that error concerns %.80s%s", word, i ? "; the settings shown as OK stay in effect" : "");
+  }
+  return code;
+}
+
+/* ---- arguments ----------------------------------------------------------------------------------- */
 
 struct verb {
   int (*run)(struct member_session *, const struct cli_call *);

@@ -28,15 +28,6 @@ struct member_session {
 /* For the help of a command that finds the primary with a session. */
 #define MEMBER_NODE " NODE is the --resp port or data directory of any node; the command finds the primary."
 
-/* member.c. The checks print an error and return false if the value of the setting `name` is malformed. */
-const char *member_value_of(const char *word, const char *name); /* the value if `word` is NAME=VALUE, else NULL */
-bool member_check_number(const char *command, const char *name, const char *value);
-bool member_check_duration(const char *command, const char *name, const char *value);
-
-/* cluster_set.c. Takes up to CLUSTER_SETTINGS words of the form NAME=VALUE, and returns an exit code. */
-#define CLUSTER_SETTINGS 4u
-int cluster_set(struct member_session *, const char *const *words, size_t count);
-
 /* member_primary.c */
 uint64_t member_elapsed_ms(const struct member_session *);
 void member_sleep_ms(unsigned ms);
@@ -57,8 +48,7 @@ int member_send(struct member_session *, const char *const *words);
 int member_check_address(const struct member_session *, const char *address); /* refuses a known client address */
 int member_add(struct member_session *, const char *address, bool wait);
 
-/* member_table.c. `membership` is the JSON object of that name. */
+/* member.c. `membership` is the JSON object of that name. */
 void member_summary_print(FILE *, const cJSON *membership); /* one line */
-void member_table_print(FILE *, const cJSON *membership);
 
 #endif
