@@ -9,24 +9,19 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "replication/server/resp/client/call.h"
 #include "replication/util/text.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define ANSWERS_MAX (1u << 20) /* ten times the size of the largest status */
 enum { BY_RESP = 'R', BY_HTTP = 'H', FAILED = 'E' };
 
-static double clock_ms(clockid_t clock) {
-  struct timespec t;
-  clock_gettime(clock, &t);
-  return (double)t.tv_sec * 1e3 + (double)t.tv_nsec / 1e6;
-}
-
-uint64_t async_query_now_ms(void) {
-  return (uint64_t)clock_ms(CLOCK_MONOTONIC);
+/* Keeps the fraction, because the doctor compares clocks across a short interval. */
+static double wall_ms(void) {
+  return (double)env_posix()->ops->wall_ns(env_posix()) / NS_PER_MS;
 }
 
 static _Noreturn void run(int fd, const char *address, const struct dial_access *access, unsigned timeout_ms,
@@ -53,10 +48,8 @@ void async_query_start(struct async_query *e, const char *address, const struct 
                        unsigned timeout_ms, bool config) {
   const pid_t parent = getpid();
   int fds[2];
-  *e = (struct async_query){.fd = -1,
-                            .sent_ms = clock_ms(CLOCK_REALTIME),
-                            .until_ms = async_query_now_ms() + timeout_ms,
-                            .timeout_ms = timeout_ms};
+  *e = (struct async_query){
+      .fd = -1, .sent_ms = wall_ms(), .until_ms = monotonic_ms() + timeout_ms, .timeout_ms = timeout_ms};
   text_clean(e->address, sizeof e->address, address);
   if (pipe2(fds, O_CLOEXEC)) {
     dw_fail_errno(errno, "cannot query %s: pipe", address);
@@ -81,7 +74,7 @@ void async_query_start(struct async_query *e, const char *address, const struct 
 }
 
 int async_query_wait_ms(const struct async_query *e) {
-  const uint64_t now_ms = async_query_now_ms();
+  const uint64_t now_ms = monotonic_ms();
   return e->fd < 0 ? -1 : e->until_ms > now_ms ? (int)(e->until_ms - now_ms) : 0;
 }
 
@@ -117,7 +110,7 @@ void async_query_pump(struct async_query *e) {
   while (rc == DW_OK && (n = read(e->fd, bytes, sizeof bytes)) > 0) {
     rc = e->got.len < ANSWERS_MAX ? buf_append(&e->got, bytes, (size_t)n)
                                   : dw_fail(DW_CORRUPT, "%s: the reply is too large to be a node status", e->address);
-    if (e->came_ms == 0) e->came_ms = clock_ms(CLOCK_REALTIME);
+    if (e->came_ms == 0) e->came_ms = wall_ms();
   }
   if (rc == DW_OK && n == 0)
     rc = dw_fail(DW_IO, "cannot query %s: the child process exited without a result", e->address);

@@ -36,6 +36,4 @@ int async_query_wait_ms(const struct async_query *); /* timeout for poll(); -1 i
 void async_query_pump(struct async_query *);         /* reads available data; does not block */
 void async_query_free(struct async_query *);         /* kills the child if it still runs, and frees the results */
 
-uint64_t async_query_now_ms(void); /* monotonic clock */
-
 #endif

@@ -12,6 +12,7 @@
 #include "replication/server/config/config.h"
 #include "replication/server/process/dir_owner.h"
 #include "replication/util/text.h"
+#include "wal/base/service/clock.h"
 
 #define PLAIN_NS 5000000000ull /* interval between progress lines if stderr is not a terminal */
 
@@ -72,7 +73,7 @@ void archive_cli_close(struct archive_cli *u) {
 
 uint64_t archive_cli_end_progress(struct archive_cli *u) {
   load_progress_clear(&u->progress);
-  return (load_progress_now() - u->progress.started_ns) / 1000000;
+  return (monotonic_ns() - u->progress.started_ns) / 1000000;
 }
 
 int archive_cli_fail(struct archive_cli *u, int rc) {
@@ -96,8 +97,8 @@ void archive_cli_print(void *arg, const char *sentence) {
 int archive_cli_progress(void *arg, uint64_t done, uint64_t total, uint64_t left_ms) {
   struct archive_cli *u = arg;
   const bool terminal = u->progress.terminal;
-  if (!terminal && load_progress_now() - u->progress.shown_ns < PLAIN_NS) return interrupt_signal();
-  u->progress.shown_ns = load_progress_now();
+  if (!terminal && monotonic_ns() - u->progress.shown_ns < PLAIN_NS) return interrupt_signal();
+  u->progress.shown_ns = monotonic_ns();
   archive_cli_end_progress(u);
   if (total)
     fprintf(stderr, "%3.0f%%  %s of %s", 100.0 * (double)done / (double)total, archive_cli_size(done).text,

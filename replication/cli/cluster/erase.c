@@ -1,6 +1,5 @@
 /* `dabbawal erase` and `dabbawal erasure`, through DW.ERASE. */
 #include <string.h>
-#include <time.h>
 
 #include "dabbawal_erasure.h"
 #include "replication/archive/backup/retention_policy.h"
@@ -12,11 +11,12 @@
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 #include "wal/base/rfc3339.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define ERASE_MS 3600000u /* a prefix may have many keys */
 #define ASK_MS 120000u    /* the node may have to list its archive */
-#define POLL_NS 250000000
+#define POLL_MS 250u
 
 /* The caller deletes *out. If the reply is "INDOUBT lsn=N id=ID", the id goes to in_doubt, which may be NULL. */
 static int ask(const char *node, unsigned timeout_ms, const char *const *words, cJSON **out,
@@ -123,7 +123,7 @@ static int await_completion(const char *node, const char *id) {
       memcpy(shown, reason, sizeof shown);
     }
     cJSON_Delete(all);
-    if (open) nanosleep(&(struct timespec){0, POLL_NS}, NULL);
+    if (open) sleep_ms(POLL_MS);
   }
   return DW_OK;
 }

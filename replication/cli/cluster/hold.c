@@ -20,9 +20,10 @@
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
 #include "wal/base/rfc3339.h"
+#include "wal/base/service/clock.h"
 
 #define TIMEOUT_MS 30000u
-#define LOOK_US 50000u
+#define LOOK_MS 50u
 
 static int parse_point(const char *text, bool before, dw_hold *hold) {
   const bool lsn = *text && strspn(text, "0123456789") == strlen(text);
@@ -82,7 +83,7 @@ static int check_arrival(const cJSON *status) {
 /* Prints the node's position. If `waits` is set, first waits until the node has reached the stop point or cannot go
  * further. */
 static int show(const char *address, bool waits) {
-  for (;; usleep(LOOK_US)) {
+  for (;; sleep_ms(LOOK_MS)) {
     char line[DELAY_STATUS_BYTES];
     cJSON *status;
     int rc = cli_request_json(address, TIMEOUT_MS, "DW.STATUS", &status);

@@ -5,13 +5,13 @@
 #include <string.h>
 
 #include "dabbawal.h"
-#include "replication/cli/async_query.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/request.h"
 #include "replication/cli/status_query.h"
 #include "replication/server/config/config.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define LIST_MS 5000u
@@ -276,7 +276,7 @@ static int run(struct cli_call *c) {
       .command = c->name, .node = cli_address(c, c->word[0]), .force = flag.force, .timeout_ms = (unsigned)ms};
   if (!s.node) return EXIT_CONFIG;
   if (!dial_is_local(s.node)) (void)cli_access_get(&access); /* a password prompt does not count towards --timeout */
-  s.began_ms = async_query_now_ms();
+  s.began_ms = monotonic_ms();
   const int code = verb->run(&s, c);
   cJSON_Delete(s.status);
   return code;

@@ -30,7 +30,6 @@ struct member_session {
 
 /* member_primary.c */
 uint64_t member_elapsed_ms(const struct member_session *);
-void member_sleep_ms(unsigned ms);
 /* Finds the primary and renews `primary` and `status`. After a failure, `status` is NULL and dw_last_error is set. */
 int member_find_primary(struct member_session *);
 /* Like member_find_primary, but waits briefly for a failover to end. Returns an exit code. */

@@ -8,12 +8,15 @@
 #include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
+#include "wal/base/service/backoff.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define CATCH_UP_MS 600000u /* without --timeout, the longest wait for a learner that is connected */
 #define HINT_MS 2000u       /* after this time without a connection, the command says what to check */
 #define PROGRESS_MS 5000u
 #define PROBE_MS 1000u
+#define POLL_FIRST_MS 10u
 #define POLL_MAX_MS 500u
 
 enum stage { NO_PRIMARY, SILENT, NOT_FOLLOWING, COPYING, CATCHING_UP, VOTING, VOTER, DUPLICATE, NO_REGION, GONE };
@@ -137,7 +140,7 @@ static int await_vote(struct member_session *s, const char *address) {
   struct progress p;
   enum stage shown = NO_PRIMARY;
   uint64_t connected_ms = member_elapsed_ms(s), shown_ms = 0;
-  for (unsigned pause = 10;; pause = pause < POLL_MAX_MS / 2 ? 2 * pause : POLL_MAX_MS) {
+  for (struct backoff poll = {0};;) {
     look(s, address, &p);
     const uint64_t now = member_elapsed_ms(s);
     const bool absent = p.stage == SILENT || p.stage == NOT_FOLLOWING, connected = p.stage > NOT_FOLLOWING;
@@ -168,7 +171,7 @@ static int await_vote(struct member_session *s, const char *address) {
       snprintf(p.text, sizeof p.text, "gave up waiting for %s", address);
       return give_up(s, address, p.text, true);
     }
-    member_sleep_ms(pause);
+    sleep_ms(backoff_next(&poll, POLL_FIRST_MS, POLL_MAX_MS));
   }
 }
 

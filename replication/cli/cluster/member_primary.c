@@ -1,8 +1,6 @@
 /* Finds the primary from any node, and sends it a membership change. */
 #include <string.h>
-#include <time.h>
 
-#include "replication/cli/async_query.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/cluster/member.h"
 #include "replication/cli/status_query.h"
@@ -11,6 +9,7 @@
 #include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define STATUS_MS 5000u /* the longest wait for one status */
@@ -19,11 +18,7 @@
 #define HOPS 4u
 
 uint64_t member_elapsed_ms(const struct member_session *s) {
-  return async_query_now_ms() - s->began_ms;
-}
-
-void member_sleep_ms(unsigned ms) {
-  nanosleep(&(struct timespec){ms / 1000, (long)(ms % 1000) * 1000000}, NULL);
+  return monotonic_ms() - s->began_ms;
 }
 
 static unsigned limit_ms(const struct member_session *s) {
@@ -39,7 +34,7 @@ static unsigned left_ms(const struct member_session *s) {
 static bool back_off(const struct member_session *s, unsigned *slept_ms) {
   const unsigned pause = *slept_ms ? *slept_ms : 50;
   if (*slept_ms >= RETRY_MS || member_elapsed_ms(s) + pause >= limit_ms(s)) return false;
-  member_sleep_ms(pause);
+  sleep_ms(pause);
   *slept_ms += pause;
   return true;
 }

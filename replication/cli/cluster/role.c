@@ -16,7 +16,7 @@
 #include "replication/cli/connect_options.h"
 #include "replication/cli/request.h"
 #include "replication/server/config/config.h"
-#include "wal/base/env.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define ALL_MS 30000u  /* without --timeout; a node gives up a change of roles after 10 s at most */
@@ -30,13 +30,9 @@ struct deadline {
   unsigned all_ms;
 };
 
-static uint64_t mono_ms(void) {
-  return env_posix()->ops->mono_ns(env_posix()) / 1000000;
-}
-
 static struct deadline deadline_in(unsigned given_ms) {
   unsigned all = given_ms ? given_ms : ALL_MS;
-  return (struct deadline){mono_ms() + all, all};
+  return (struct deadline){monotonic_ms() + all, all};
 }
 
 static unsigned at_least(uint64_t ms) {
@@ -44,7 +40,7 @@ static unsigned at_least(uint64_t ms) {
 }
 
 static unsigned left_ms(const struct deadline *d) {
-  const uint64_t now = mono_ms();
+  const uint64_t now = monotonic_ms();
   return at_least(d->until_ms > now ? d->until_ms - now : 0);
 }
 

@@ -5,7 +5,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/cli/async_query.h"
 #include "replication/cli/cluster/member.h"
 #include "replication/cli/request.h"
 #include "replication/server/config/config.h"
@@ -13,6 +12,7 @@
 #include "replication/util/text.h"
 #include "replication/util/values.h"
 #include "wal/base/env.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define EXIT_UNSAFE 6
@@ -87,7 +87,7 @@ static int begin(struct drill_run *run, const char *node) {
   snprintf(run->id, sizeof run->id, "%016llx", id);
   run->began_wall_ms = env->ops->wall_ns(env) / 1000000;
   if (rc == DW_OK) rc = drill_cluster_find(&run->cluster, node, &run->successor);
-  run->began_ms = async_query_now_ms();
+  run->began_ms = monotonic_ms();
   return rc;
 }
 

@@ -2,13 +2,14 @@
 #include <stdarg.h>
 #include <string.h>
 
-#include "replication/cli/async_query.h"
+#include "replication/cli/status_query.h"
 #include "replication/cli/cluster/member.h"
 #include "replication/cli/drill/drill.h"
 #include "replication/cli/request.h"
 #include "replication/server/resp/client/dial.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 static int call(const struct drill_node *n, const char *words, struct buf *reply) {
@@ -76,7 +77,7 @@ static int add_members(struct drill_cluster *c, const cJSON *status, const char 
 }
 
 int drill_cluster_find(struct drill_cluster *c, const char *node, const struct drill_node **successor) {
-  struct member_session s = {.node = node, .began_ms = async_query_now_ms()};
+  struct member_session s = {.node = node, .began_ms = monotonic_ms()};
   char address[ADDRESS_BYTES];
   int rc = member_find_primary(&s);
   if (rc == DW_OK) rc = add_members(c, s.status, s.primary);

@@ -3,10 +3,10 @@
 
 #include <string.h>
 
-#include "replication/cli/async_query.h"
 #include "replication/cli/cluster/member.h"
 #include "replication/cli/request.h"
 #include "replication/server/resp/client/call.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -47,7 +47,7 @@ static int await_ack(struct writer *w, size_t node, uint64_t until_ms) {
   int rc = DW_OK;
   resp_client_patience(w->client[node], DRILL_PROBE_MS);
   while (!w->answered && (rc == DW_OK || rc == DW_TIMEOUT)) {
-    if (w->p->avoid[node] || async_query_now_ms() >= until_ms) return dw_fail(DW_TIMEOUT, "the write timed out");
+    if (w->p->avoid[node] || monotonic_ms() >= until_ms) return dw_fail(DW_TIMEOUT, "the write timed out");
     rc = resp_client_pump(w->client[node]);
   }
   return rc;
@@ -60,11 +60,11 @@ static bool write_probe(struct writer *w, size_t node) {
   int rc = *client
                ? DW_OK
                : resp_client_open(p->run->cluster.node[node].address, DRILL_CALL_MS, REPLY_BYTES, take_ack, w, client);
-  struct drill_probe probe = {.number = ++w->number, .sent_ms = async_query_now_ms(), .node = node};
+  struct drill_probe probe = {.number = ++w->number, .sent_ms = monotonic_ms(), .node = node};
   w->answered = false;
   if (rc == DW_OK) rc = queue(*client, p->run->id, probe.number, true);
   if (rc == DW_OK) rc = await_ack(w, node, probe.sent_ms + DRILL_CALL_MS);
-  probe.acked_ms = async_query_now_ms();
+  probe.acked_ms = monotonic_ms();
   pthread_mutex_lock(&p->mu);
   const bool acked = w->answered && w->rc == DW_OK && buf_append(&p->acked, &probe, sizeof probe) == DW_OK;
   if (!acked && node == 0) dw_error_copy(p->error, sizeof p->error);
@@ -79,7 +79,7 @@ static bool write_probe(struct writer *w, size_t node) {
 static void *write_probes(void *arg) {
   struct writer w = {.p = arg};
   const size_t count = w.p->run->cluster.count;
-  for (size_t node = 0; !w.p->stop; member_sleep_ms(DRILL_PROBE_MS))
+  for (size_t node = 0; !w.p->stop; sleep_ms(DRILL_PROBE_MS))
     for (size_t tried = 0; tried < count && !w.p->stop && !write_probe(&w, node); tried++) node = (node + 1) % count;
   for (size_t i = 0; i < count; i++) resp_client_close(w.client[i]);
   return NULL;

@@ -4,13 +4,13 @@
 #include <stdarg.h>
 #include <string.h>
 
-#include "replication/cli/async_query.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/cluster/member.h"
 #include "replication/cli/drill/drill_probes.h"
 #include "replication/cli/interrupt.h"
 #include "replication/server/config/config.h"
 #include "replication/server/status/status_fields.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define POLL_MS 250u
@@ -36,7 +36,7 @@ static void event(struct steps *s, const char *fmt, ...) {
   va_start(ap, fmt);
   vsnprintf(text, sizeof text, fmt, ap);
   va_end(ap);
-  const double seconds = (double)(async_query_now_ms() - s->run->began_ms) / 1000;
+  const double seconds = (double)(monotonic_ms() - s->run->began_ms) / 1000;
   const char *line = drill_lines_add(&s->run->events, "%.1f s: %s", seconds, text);
   if (*line) fprintf(stderr, "%s\n", line);
 }
@@ -69,7 +69,7 @@ static bool interrupted(struct steps *s) {
 
 /* The primary comes first, so only one of two concurrent drills gets any further. */
 static bool start(struct steps *s) {
-  s->until_ms = async_query_now_ms() + s->run->deadline_ms - s->run->deadline_ms / 10;
+  s->until_ms = monotonic_ms() + s->run->deadline_ms - s->run->deadline_ms / 10;
   for (size_t i = 0; i < s->cluster->count; i++) {
     s->diverged_files[i] = field_number(s->cluster->node[i].status, "diverged_files");
     s->hook_failures[i] = field_number(field_object(s->cluster->node[i].status, "role_hook"), "failures");
@@ -87,7 +87,7 @@ static bool await_first_probe(struct steps *s) {
   struct drill_probes *p = &s->probes;
   char error[sizeof p->error] = "";
   while (!drill_probes_latest(p).number && !error[0] && !interrupted(s)) {
-    member_sleep_ms(DRILL_PROBE_MS);
+    sleep_ms(DRILL_PROBE_MS);
     pthread_mutex_lock(&p->mu);
     memcpy(error, p->error, sizeof error);
     pthread_mutex_unlock(&p->mu);
@@ -140,10 +140,10 @@ static bool nodes_take_part(struct steps *s) {
  * cut its connections, so the fault lasts until a second one was sent after --hold. */
 static void watch(struct steps *s) {
   struct drill_run *run = s->run;
-  uint64_t after_ms = async_query_now_ms();
+  uint64_t after_ms = monotonic_ms();
   while (!interrupted(s) && nodes_take_part(s)) {
     const struct drill_probe probe = drill_probes_latest(&s->probes);
-    const uint64_t now = async_query_now_ms();
+    const uint64_t now = monotonic_ms();
     const bool late = now >= s->until_ms;
     if (probe.sent_ms > after_ms && run->served_by) {
       run->rto_known = true;
@@ -159,7 +159,7 @@ static void watch(struct steps *s) {
       run->rto_known = run->served_by && probe.acked_ms + POLL_MS >= now;
       return;
     }
-    member_sleep_ms(POLL_MS);
+    sleep_ms(POLL_MS);
   }
 }
 
@@ -174,9 +174,9 @@ static void send_restore(struct steps *s, size_t i) {
 
 /* Lists what differs from the original state. Repeats RESTORE for a node that has missed it or has restarted. */
 static void check_restored(struct steps *s, struct drill_lines *missing) {
-  const uint64_t before_ms = async_query_now_ms();
+  const uint64_t before_ms = monotonic_ms();
   missing->count = 0;
-  member_sleep_ms(POLL_MS);
+  sleep_ms(POLL_MS);
   drill_cluster_refresh(s->cluster);
   for (size_t i = 0; i < s->cluster->count; i++) {
     const struct drill_node *n = &s->cluster->node[i];
@@ -200,7 +200,7 @@ static bool has_given_up(const struct steps *s) {
 static void restore(struct steps *s) {
   struct drill_run *run = s->run;
   struct drill_lines missing;
-  s->restore_ms = async_query_now_ms();
+  s->restore_ms = monotonic_ms();
   for (int targets = 1; targets >= 0; targets--)
     for (size_t i = 0; i < s->cluster->count; i++)
       if (s->cluster->node[i].target == targets) send_restore(s, i);
@@ -208,7 +208,7 @@ static void restore(struct steps *s) {
   uint64_t report_ms = DRILL_CALL_MS, waited_ms;
   do {
     check_restored(s, &missing);
-    waited_ms = async_query_now_ms() - s->restore_ms;
+    waited_ms = monotonic_ms() - s->restore_ms;
     if (!missing.count || waited_ms < report_ms) continue;
     event(s, "still waiting: %s", missing.line[0]);
     report_ms *= 2;
@@ -265,10 +265,9 @@ static bool some_hook(const struct drill_cluster *c, bool running) {
 
 /* The commands for the way back may still be running. One quiet poll may fall between two commands. */
 static void judge_hooks(struct steps *s) {
-  const uint64_t until_ms = async_query_now_ms() + s->run->timeout_ms;
-  for (int quiet = 0;
-       quiet < 2 && some_hook(s->cluster, false) && async_query_now_ms() < until_ms && !interrupted(s);) {
-    member_sleep_ms(POLL_MS);
+  const uint64_t until_ms = monotonic_ms() + s->run->timeout_ms;
+  for (int quiet = 0; quiet < 2 && some_hook(s->cluster, false) && monotonic_ms() < until_ms && !interrupted(s);) {
+    sleep_ms(POLL_MS);
     drill_cluster_refresh(s->cluster);
     quiet = some_hook(s->cluster, true) ? 0 : quiet + 1;
   }
@@ -277,16 +276,16 @@ static void judge_hooks(struct steps *s) {
 
 static void end(struct steps *s) {
   struct drill_cluster *c = s->cluster;
-  const uint64_t until_ms = async_query_now_ms() + CLEANUP_MS;
+  const uint64_t until_ms = monotonic_ms() + CLEANUP_MS;
   for (size_t i = 0; i < c->count; i++) (void)drill_node_send(&c->node[i], "DW.DRILL END %s", s->run->id);
   if (s->run->disturbed && !s->run->restored) {
     drill_lines_add(&s->run->notes, "check the cluster with 'dabbawal doctor %s'", c->node[0].address);
     return;
   }
   for (size_t i = 0; i < c->count; i++) {
-    for (drill_node_refresh(&c->node[i]); *state_on(s, &c->node[i]) && async_query_now_ms() < until_ms;
+    for (drill_node_refresh(&c->node[i]); *state_on(s, &c->node[i]) && monotonic_ms() < until_ms;
          drill_node_refresh(&c->node[i]))
-      member_sleep_ms(DRILL_PROBE_MS);
+      sleep_ms(DRILL_PROBE_MS);
   }
   if (!s->run->disturbed) return;
   const bool read = drill_probes_read_back(&s->probes, &c->node[0]) == DW_OK;
@@ -306,7 +305,7 @@ void drill_carry_out(struct drill_run *run) {
     return;
   }
   run->disturbed = await_first_probe(&s);
-  s.fault_ms = async_query_now_ms();
+  s.fault_ms = monotonic_ms();
   if (run->disturbed && (run->switchover ? switch_over(&s) : isolate(&s))) watch(&s);
   if (run->disturbed) restore(&s);
   drill_probes_stop(&s.probes);

@@ -4,14 +4,13 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "replication/cli/async_query.h"
 #include "replication/cli/cli.h"
-#include "replication/cli/cluster/member.h"
 #include "replication/cli/export/change_json.h"
 #include "replication/cli/feed/feed_nodes.h"
 #include "replication/cli/interrupt.h"
 #include "replication/server/config/config.h"
 #include "replication/util/values.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define WAIT_MS 1000u  /* for a commit; an interrupt is noticed after at most this time */
@@ -64,7 +63,7 @@ static int acknowledge(struct session *s) {
     return fatal(s, dw_fail_errno(errno, "cannot sync standard output"));
   const char *words[] = {"DW.FEED", "ACK", s->consumer, dw_position_format(&s->position, text), NULL};
   const int rc = feed_nodes_write(&s->nodes, s->node, words);
-  s->acknowledged_ms = async_query_now_ms();
+  s->acknowledged_ms = monotonic_ms();
   s->unacknowledged = rc != DW_OK;
   if (rc) dw_fail_prefix(rc, "cannot acknowledge");
   return rc == DW_NOT_FOUND || (rc && dw_error_reason() == REASON_PERMISSION_DENIED) ? fatal(s, rc) : rc;
@@ -73,7 +72,7 @@ static int acknowledge(struct session *s) {
 /* Reading continues while the cluster has no primary to acknowledge to. */
 static int between_replies(struct session *s) {
   int rc = write_lines(s);
-  const uint64_t now_ms = async_query_now_ms();
+  const uint64_t now_ms = monotonic_ms();
   if (rc == DW_OK && now_ms - s->acknowledged_ms >= ACK_MS) {
     rc = acknowledge(s);
     if (rc && !s->fatal && !s->ack_failing) cli_fail("feed", 0, "%s; will try again", dw_last_error());
@@ -84,7 +83,7 @@ static int between_replies(struct session *s) {
 
 /* A follower that has lost its primary reports no error; it only has no more changes. */
 static int check_node(struct session *s, struct feed_client *client) {
-  const uint64_t now_ms = async_query_now_ms();
+  const uint64_t now_ms = monotonic_ms();
   if (now_ms - s->checked_ms < CHECK_MS) return DW_OK;
   s->checked_ms = now_ms;
   if (feed_nodes_discover(&s->nodes, s->node) != DW_OK || s->nodes.primary_index == s->node) return DW_OK;
@@ -94,7 +93,7 @@ static int check_node(struct session *s, struct feed_client *client) {
 static int acknowledge_at_end(struct session *s) {
   int rc = acknowledge(s);
   for (unsigned tries = 1; rc && !s->fatal && tries < LAST_ACK_TRIES; tries++) {
-    member_sleep_ms(RETRY_MS * tries);
+    sleep_ms(RETRY_MS * tries);
     rc = acknowledge(s);
   }
   return rc;
@@ -152,7 +151,7 @@ static int read_node(struct session *s) {
   s->opened = true;
   s->has_position = feed_client_position(client, &s->position) == DW_OK;
   (void)feed_nodes_discover(&s->nodes, s->node);
-  s->checked_ms = async_query_now_ms();
+  s->checked_ms = monotonic_ms();
   rc = read_changes(s, client);
   feed_client_close(client);
   return rc;
@@ -171,7 +170,7 @@ static int read_cluster(struct session *s) {
     if (failures >= s->nodes.count && (lasting || !s->opened))
       return lasting ? dw_fail_again(lasting, &lasting_why) : rc;
     if (failures == 1) cli_fail("feed", 0, "%s; reconnecting", dw_last_error());
-    member_sleep_ms(RETRY_MS * (failures <= 10 ? (unsigned)failures - 1 : 10));
+    sleep_ms(RETRY_MS * (failures <= 10 ? (unsigned)failures - 1 : 10));
     if (interrupt_signal()) return DW_OK;
     s->node = (s->node + 1) % s->nodes.count;
   }

@@ -5,18 +5,14 @@
 #include <unistd.h>
 
 #include "replication/util/text.h"
-#include "wal/base/env.h"
+#include "wal/base/service/clock.h"
 
 #define TERMINAL_NS 100000000ull
 #define PLAIN_NS 5000000000ull
 #define BAR 28
 
-uint64_t load_progress_now(void) {
-  return env_posix()->ops->mono_ns(env_posix());
-}
-
 void load_progress_init(struct load_progress *p) {
-  *p = (struct load_progress){.terminal = isatty(STDERR_FILENO) == 1, .started_ns = load_progress_now()};
+  *p = (struct load_progress){.terminal = isatty(STDERR_FILENO) == 1, .started_ns = monotonic_ns()};
   p->shown_ns = p->started_ns;
 }
 
@@ -48,7 +44,7 @@ static void draw(const struct load_progress *p, uint64_t records, uint64_t bytes
 }
 
 void load_progress_show(struct load_progress *p, uint64_t records, uint64_t bytes, uint64_t total, bool last) {
-  uint64_t now = load_progress_now();
+  uint64_t now = monotonic_ns();
   if (last ? !p->terminal : now - p->shown_ns < (p->terminal ? TERMINAL_NS : PLAIN_NS)) return;
   p->shown_ns = now;
   draw(p, records, bytes, total, (double)(now - p->started_ns) / 1e9);
@@ -57,7 +53,7 @@ void load_progress_show(struct load_progress *p, uint64_t records, uint64_t byte
 }
 
 void load_progress_count(struct load_progress *p, uint64_t count, const char *what) {
-  const uint64_t now = load_progress_now();
+  const uint64_t now = monotonic_ns();
   if (now - p->shown_ns < (p->terminal ? TERMINAL_NS : PLAIN_NS)) return;
   p->shown_ns = now;
   p->drawn = p->terminal;

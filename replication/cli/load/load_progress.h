@@ -10,7 +10,6 @@ struct load_progress {
   uint64_t started_ns, shown_ns;
 };
 
-uint64_t load_progress_now(void); /* monotonic ns */
 void load_progress_init(struct load_progress *);
 /* total 0: unknown. Cheap if it is not time yet; `last` shows the end state on a terminal and leaves the line. */
 void load_progress_show(struct load_progress *, uint64_t records, uint64_t bytes, uint64_t total, bool last);

@@ -19,7 +19,6 @@
 #include <string.h>
 #include <strings.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "engine/collections/encoding.h"
@@ -35,6 +34,7 @@
 #include "replication/util/error_reply.h"
 #include "replication/server/text/input.h"
 #include "replication/util/text.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define WINDOW 1024u
@@ -379,7 +379,7 @@ static int run(struct load *l, const char *address) {
   if (rc == DW_OK) rc = resp_client_open_bulk(address, (unsigned)l->timeout_ms, 300, on_reply, l, &l->client);
   l->connected = rc == DW_OK;
   if (rc == DW_OK && l->mode) rc = send_mode(l);
-  l->progress.started_ns = load_progress_now();
+  l->progress.started_ns = monotonic_ns();
   if (rc == DW_OK) rc = l->aof ? read_directory(l) : read_all(l);
   /* What was sent before the input went wrong, or ended, is still answered and counted. */
   if (l->client && (rc == DW_OK || rc == STOPPED || rc == DW_CORRUPT || rc == DW_UNSUPPORTED)) {
@@ -397,7 +397,7 @@ static int run(struct load *l, const char *address) {
 }
 
 static void summary(struct load *l) {
-  double s = (double)(load_progress_now() - l->progress.started_ns) / 1e9;
+  double s = (double)(monotonic_ns() - l->progress.started_ns) / 1e9;
   char bytes[32], rate[32];
   if (s < 1e-6) s = 1e-6;
   const double read = (double)read_bytes(l);

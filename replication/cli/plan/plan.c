@@ -8,13 +8,13 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "replication/cli/async_query.h"
 #include "replication/cli/cluster/member.h"
 #include "replication/cli/connect_options.h"
 #include "replication/server/config/config.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/server/text/input.h"
 #include "replication/util/text.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define FILE_BYTES (1u << 20)
@@ -95,7 +95,7 @@ static int take_status(struct plan *p, const cJSON *status, bool measure_sync) {
 }
 
 static int measure(struct plan *p, const char *node, bool measure_sync) {
-  struct member_session s = {.command = "plan", .node = node, .began_ms = async_query_now_ms()};
+  struct member_session s = {.command = "plan", .node = node, .began_ms = monotonic_ms()};
   int rc = member_find_primary(&s);
   if (rc == DW_OK) rc = take_status(p, s.status, measure_sync);
   cJSON_Delete(s.status);

@@ -21,6 +21,7 @@
 #include "replication/cli/status/top_screen.h"
 #include "replication/cli/status/verdict.h"
 #include "replication/server/config/config.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define INTERVAL_MS 1000u
@@ -75,7 +76,7 @@ static void draw(struct top *t) {
     t->screen.columns = size.ws_col ? size.ws_col : 80;
     t->screen.rows = size.ws_row ? size.ws_row : 24;
   }
-  top_draw(stdout, &t->view, &t->screen, async_query_now_ms());
+  top_draw(stdout, &t->view, &t->screen, monotonic_ms());
   fflush(stdout);
 }
 
@@ -113,8 +114,8 @@ static bool on_keys(const struct top *t) {
 }
 
 static void keep_asking(struct top *t) {
-  if (!t->asking && async_query_now_ms() >= t->due_ms) {
-    t->due_ms = async_query_now_ms() + t->interval_ms;
+  if (!t->asking && monotonic_ms() >= t->due_ms) {
+    t->due_ms = monotonic_ms() + t->interval_ms;
     t->asking = true;
     async_query_start(&t->async_query, t->view.address, &t->access, TIMEOUT_MS, false);
   }
@@ -122,7 +123,7 @@ static void keep_asking(struct top *t) {
   async_query_pump(&t->async_query);
   if (t->async_query.fd >= 0) return;
   if (t->async_query.status)
-    top_view_update(&t->view, t->async_query.status, async_query_now_ms());
+    top_view_update(&t->view, t->async_query.status, monotonic_ms());
   else
     top_view_set_error(&t->view, t->async_query.error);
   t->async_query.status = NULL;
@@ -133,7 +134,7 @@ static void keep_asking(struct top *t) {
 
 static bool turn(struct top *t) {
   keep_asking(t);
-  const uint64_t now_ms = async_query_now_ms();
+  const uint64_t now_ms = monotonic_ms();
   const int wait_ms = t->asking            ? async_query_wait_ms(&t->async_query)
                       : t->due_ms > now_ms ? (int)(t->due_ms - now_ms)
                                            : 0;

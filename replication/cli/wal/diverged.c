@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "engine/role/diverged.h"
 #include "replication/cli/commands.h"
@@ -15,6 +14,7 @@
 #include "replication/server/config/config.h"
 #include "replication/server/daemon.h"
 #include "replication/server/status/status_fields.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define ANSWER_MS 60000u
@@ -143,12 +143,11 @@ static int rejoin(const char *address, const char *primary, uint64_t ms) {
   snprintf(words, sizeof words, "DW.REJOIN%s%.150s", primary ? " " : "", primary ? primary : "");
   int rc = cli_request(address, ANSWER_MS, words, NULL);
   if (rc) return rc;
-  struct env *env = env_posix();
-  uint64_t end = env->ops->mono_ns(env) + ms * 1000000u;
+  uint64_t end = monotonic_ns() + ms * 1000000u;
   while ((rc = look(address, state)) == DW_STALE) {
-    if (env->ops->mono_ns(env) >= end)
+    if (monotonic_ns() >= end)
       return dw_fail(DW_TIMEOUT, "timed out waiting for %s to start replicating; its state is: %s", address, state);
-    nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
+    sleep_ns(POLL_NS);
   }
   return rc;
 }
