@@ -100,6 +100,7 @@ enum cmd_permissions {
   ADMIN_WRITE = 1 << 21,
   ADMIN_WRITE_WITH_ARGS = 1 << 22 /* the same, but without arguments the command only reports */
 };
+#define ADMIN_CHANGE (PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE) /* usual for a subcommand that commits a change */
 
 static inline bool arity_fits(int arity, size_t argc) {
   return arity >= 0 ? argc == (size_t)arity : argc >= (size_t)-arity;
@@ -180,10 +181,11 @@ static inline struct key_range command_keys(const struct cmd *cmd, const struct 
 #define FIRST_KEY_AND(fn) 1, 1, 1, fn /* fn also returns the first key */
 #define COMMAND(name, arity, flags, rights, fn, key_command, keys, group, args, summary, differs)                      \
   { name, arity, flags, rights, fn, key_command, keys, group, args, summary, differs, NULL, 0, 0 }
+#define SUBCOMMANDS(array) (&(const struct subcommands){array, sizeof(array) / sizeof *(array)})
 #define CONTAINER(name, flags, key_command, group, summary, differs, subs)                                             \
   {                                                                                                                    \
     name, -2, flags, ANY_USER, cmd_container, key_command, NO_KEY, group, "subcommand [argument ...]", summary,        \
-        differs, subs, 0, 0                                                                                            \
+        differs, SUBCOMMANDS(subs), 0, 0                                                                               \
   }
 #define COMMAND_LIST(variable, specs)                                                                                  \
   extern const struct command_list variable;                                                                           \

@@ -433,7 +433,6 @@ static const struct subcommand slowlog_subs[] = {
     {"len", 2, PERM_MONITOR, slowlog_len, "", "Returns the number of entries in the slow log.", 0},
     {"reset", 2, PERM_ADMIN, slowlog_reset, "", "Deletes all entries of the slow log.", 0},
 };
-static const struct subcommands slowlog_subcommands = {slowlog_subs, sizeof slowlog_subs / sizeof *slowlog_subs};
 
 /* ---- LATENCY: behaves like Redis with latency monitoring off, its default ------------------------ */
 
@@ -482,12 +481,11 @@ static const struct subcommand latency_subs[] = {
     {"reset", -2, PERM_ADMIN, latency_reset, "[<event> ...]",
      "Returns 0, because the server has no latency samples to reset.", 0},
 };
-static const struct subcommands latency_subcommands = {latency_subs, sizeof latency_subs / sizeof *latency_subs};
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("slowlog", CMD_SECRET, NULL, "server", "Reads or clears the log of slow commands.", "Writes wait for disks and followers, so a write is logged only if it takes 50 times slowlog-log-slower-than (0.5 s by " "default), and only with the start of its first argument. A command that failed is logged without its arguments.", &slowlog_subcommands),
-    CONTAINER("latency", 0, NULL, "server", "Exists for compatibility and returns no data. Use SLOWLOG, INFO commandstats or /metrics instead.", "The server records no latency samples.", &latency_subcommands),
+    CONTAINER("slowlog", CMD_SECRET, NULL, "server", "Reads or clears the log of slow commands.", "Writes wait for disks and followers, so a write is logged only if it takes 50 times slowlog-log-slower-than (0.5 s by " "default), and only with the start of its first argument. A command that failed is logged without its arguments.", slowlog_subs),
+    CONTAINER("latency", 0, NULL, "server", "Exists for compatibility and returns no data. Use SLOWLOG, INFO commandstats or /metrics instead.", "The server records no latency samples.", latency_subs),
 };
 /* clang-format on */
 COMMAND_LIST(stats_commands, specs);

@@ -74,10 +74,9 @@ static const struct subcommand subs[] = {
     {"end", -2, PERM_ADMIN, cmd_end, "[<id>]", "Restores this node and ends the drill, as its deadline would. The primary deletes the drill's probe keys.", 0},
     {"verdict", 4, PERM_ADMIN | RECORDS_ITSELF, cmd_verdict, "<id> PASSED|FAILED|INTERRUPTED", "Records the result of a drill in this node's audit log.", 0},
 };
-static const struct subcommands subcommands = {subs, sizeof subs / sizeof *subs};
 
 static struct cmd_spec specs[] = {
-    CONTAINER("dw.drill", CMD_BAD_MULTI, NULL, "dabbawal", "Controls this node's part in a failover drill. `dabbawal drill` uses this command, after checking that the drill is safe.", "Not in Redis.", &subcommands),
+    CONTAINER("dw.drill", CMD_BAD_MULTI, NULL, "dabbawal", "Controls this node's part in a failover drill. `dabbawal drill` uses this command, after checking that the drill is safe.", "Not in Redis.", subs),
 };
 /* clang-format on */
 COMMAND_LIST(drill_commands, specs);

@@ -155,19 +155,16 @@ static void audit(struct admin_call *call) {
 ADMIN_COMMAND(erase_command) = {
     .run = erase, .finish = audit, .state_bytes = sizeof(dw_erasure), .operators = true, .reply_error = reply_change};
 
-#define ERASES (PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE)
-
 /* clang-format off */
 static const struct subcommand subs[] = {
-    {"key", 3, ERASES, erase_command, "<key>", "Erases the key in all databases, and returns the new erasure as JSON.", 0},
-    {"prefix", 3, ERASES, erase_command, "<prefix>", "Erases all keys that begin with these bytes. The prefix is not a pattern, and must not be empty.", 0},
+    {"key", 3, ADMIN_CHANGE, erase_command, "<key>", "Erases the key in all databases, and returns the new erasure as JSON.", 0},
+    {"prefix", 3, ADMIN_CHANGE, erase_command, "<prefix>", "Erases all keys that begin with these bytes. The prefix is not a pattern, and must not be empty.", 0},
     {"list", 2, PERM_MONITOR, list_command, "", "Returns up to 10,000 erasures as JSON, the open ones first.", 0},
     {"status", -3, PERM_MONITOR, status_command, "<id> [KEEP <policy>]", "Returns one erasure as JSON, with the backups that may still hold its keys, and until when this retention policy keeps them.", 0},
 };
-static const struct subcommands subcommands = {subs, sizeof subs / sizeof *subs};
 
 static struct cmd_spec specs[] = {
-    CONTAINER("dw.erase", CMD_BAD_MULTI | CMD_SECRET, NULL, "dabbawal", "Deletes keys and removes them from the files of all nodes and linked clusters. Send KEY and PREFIX to the primary. `dabbawal erase` uses this command.", "Not in Redis.", &subcommands),
+    CONTAINER("dw.erase", CMD_BAD_MULTI | CMD_SECRET, NULL, "dabbawal", "Deletes keys and removes them from the files of all nodes and linked clusters. Send KEY and PREFIX to the primary. `dabbawal erase` uses this command.", "Not in Redis.", subs),
 };
 /* clang-format on */
 COMMAND_LIST(erasure_commands, specs);

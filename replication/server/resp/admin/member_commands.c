@@ -101,24 +101,20 @@ ADMIN_COMMAND(change_command) = {.parse = parse,
                                  .reply_error = reply_setting,
                                  .not_started = "the membership was not changed"};
 
-#define CHANGES (PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE)
-
 /* clang-format off */
 static const struct subcommand member_subs[] = {
     {"list", 2, PERM_ADMIN, member_list, "", "Returns the members of the cluster as JSON, as this node knows them.", 0},
-    {"add", -3, CHANGES, change_command, "<address> [FORCE] [TIMEOUT <ms>]", "Adds the node with this --listen address as a learner. The primary gives it a vote once it has caught up.", 0},
-    {"remove", -3, CHANGES, change_command, "<member> [FORCE] [TIMEOUT <ms>]", "Removes the member with this name, address or node ID. The primary cannot remove itself; switch over first.", 0},
-    {"set", -5, CHANGES, change_command, "<member> PRIORITY|REGION|CONFIRMED-REGION|ADDRESS|MAX-LAG <value> [FORCE] [TIMEOUT <ms>]", "Changes one setting of a member.", 0},
+    {"add", -3, ADMIN_CHANGE, change_command, "<address> [FORCE] [TIMEOUT <ms>]", "Adds the node with this --listen address as a learner. The primary gives it a vote once it has caught up.", 0},
+    {"remove", -3, ADMIN_CHANGE, change_command, "<member> [FORCE] [TIMEOUT <ms>]", "Removes the member with this name, address or node ID. The primary cannot remove itself; switch over first.", 0},
+    {"set", -5, ADMIN_CHANGE, change_command, "<member> PRIORITY|REGION|CONFIRMED-REGION|ADDRESS|MAX-LAG <value> [FORCE] [TIMEOUT <ms>]", "Changes one setting of a member.", 0},
 };
 static const struct subcommand cluster_subs[] = {
-    {"set", -4, CHANGES, change_command, "ACKS|ACK-REGIONS|ON-REGION-LOSS|REGION-TIMEOUT <value> [FORCE] [TIMEOUT <ms>]", "Changes one setting of the cluster, for all nodes.", 0},
+    {"set", -4, ADMIN_CHANGE, change_command, "ACKS|ACK-REGIONS|ON-REGION-LOSS|REGION-TIMEOUT <value> [FORCE] [TIMEOUT <ms>]", "Changes one setting of the cluster, for all nodes.", 0},
 };
-static const struct subcommands member_subcommands = {member_subs, sizeof member_subs / sizeof *member_subs};
-static const struct subcommands cluster_subcommands = {cluster_subs, sizeof cluster_subs / sizeof *cluster_subs};
 
 static struct cmd_spec specs[] = {
-    CONTAINER("dw.member", CMD_BAD_MULTI, NULL, "dabbawal", "Lists, adds, removes and configures the members of the cluster. Send changes to the primary. `dabbawal member` uses this command.", "Not in Redis.", &member_subcommands),
-    CONTAINER("dw.cluster", CMD_BAD_MULTI, NULL, "dabbawal", "Changes settings that are stored in the membership record. Send it to the primary. `dabbawal cluster` uses this command.", "Not in Redis.", &cluster_subcommands),
+    CONTAINER("dw.member", CMD_BAD_MULTI, NULL, "dabbawal", "Lists, adds, removes and configures the members of the cluster. Send changes to the primary. `dabbawal member` uses this command.", "Not in Redis.", member_subs),
+    CONTAINER("dw.cluster", CMD_BAD_MULTI, NULL, "dabbawal", "Changes settings that are stored in the membership record. Send it to the primary. `dabbawal cluster` uses this command.", "Not in Redis.", cluster_subs),
 };
 /* clang-format on */
 COMMAND_LIST(member_commands, specs);

@@ -247,18 +247,16 @@ static const struct subcommand xgroup_subs[] = {
     {"destroy", 4, PERM_WRITE, run_write_command, "<key> <group>", "Removes a consumer group, and returns 1 if it existed.", 2},
     {"setid", -5, PERM_WRITE, run_write_command, "<key> <group> <id | $> [ENTRIESREAD <count>]", "Makes a consumer group deliver the entries after the ID.", 2},
 };
-static const struct subcommands xgroup_subcommands = {xgroup_subs, sizeof xgroup_subs / sizeof *xgroup_subs};
 
 static const struct subcommand xinfo_subs[] = {
     {"consumers", 4, PERM_READ, run_read_command, "<key> <group>", "Describes the consumers of a group.", 2},
     {"groups", 3, PERM_READ, run_read_command, "<key>", "Describes the consumer groups of a stream.", 2},
     {"stream", -3, PERM_READ, run_read_command, "<key> [FULL [COUNT <count>]]", "Describes a stream.", 2},
 };
-static const struct subcommands xinfo_subcommands = {xinfo_subs, sizeof xinfo_subs / sizeof *xinfo_subs};
 
 static struct cmd_spec specs[] = {
-    CONTAINER("xgroup", CMD_CHANGES, xgroup, "stream", "Manages the consumer groups of a stream.", "The name of a group or consumer may have up to 500 bytes. DESTROY and DELCONSUMER log the removal of each pending entry in one commit.", &xgroup_subcommands),
-    CONTAINER("xinfo", CMD_READ, xinfo, "stream", "Describes a stream, its consumer groups or their consumers.", "`radix-tree-keys` and `radix-tree-nodes` are estimates from the length, because there is no radix tree.", &xinfo_subcommands),
+    CONTAINER("xgroup", CMD_CHANGES, xgroup, "stream", "Manages the consumer groups of a stream.", "The name of a group or consumer may have up to 500 bytes. DESTROY and DELCONSUMER log the removal of each pending entry in one commit.", xgroup_subs),
+    CONTAINER("xinfo", CMD_READ, xinfo, "stream", "Describes a stream, its consumer groups or their consumers.", "`radix-tree-keys` and `radix-tree-nodes` are estimates from the length, because there is no radix tree.", xinfo_subs),
 };
 /* clang-format on */
 COMMAND_LIST(stream_admin_commands, specs);

@@ -235,9 +235,9 @@ static const struct subcommand acl_subs[] = {
     {"users", 2, PERM_ADMIN, acl_list, "", "Returns the names of all users.", 0},
     {"list", 2, PERM_ADMIN, acl_list, "", "Returns all users and their permissions.", 0},
     {"getuser", 3, PERM_ADMIN, acl_getuser, "<username>", "Returns the permissions and settings of one user.", 0},
-    {"setuser", -3, PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE, acl_change, "<username> [<rule> ...]",
+    {"setuser", -3, ADMIN_CHANGE, acl_change, "<username> [<rule> ...]",
      "Creates or changes a user on all nodes of the cluster.", 0},
-    {"deluser", -3, PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE, acl_change, "<username> [<username> ...]",
+    {"deluser", -3, ADMIN_CHANGE, acl_change, "<username> [<username> ...]",
      "Deletes users on all nodes of the cluster.", 0},
     {"cat", -2, ANY_USER, acl_cat, "[<category>]", "Lists the ACL categories, or the commands in one category.", 0},
     {"log", -2, PERM_ADMIN, acl_log, "[<count> | RESET]",
@@ -245,11 +245,10 @@ static const struct subcommand acl_subs[] = {
      "audit.log instead.",
      0},
 };
-static const struct subcommands acl_subcommands = {acl_subs, sizeof acl_subs / sizeof *acl_subs};
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("acl", CMD_SENTINEL | CMD_SECRET, NULL, "server", "Manages users and their permissions.", "Users are replicated to all nodes and can be changed only on the primary. Individual commands and the categories of data types can be denied, but not granted. Selectors are not supported. See [users and permissions](../operations/security/users.md).", &acl_subcommands),
+    CONTAINER("acl", CMD_SENTINEL | CMD_SECRET, NULL, "server", "Manages users and their permissions.", "Users are replicated to all nodes and can be changed only on the primary. Individual commands and the categories of data types can be denied, but not granted. Selectors are not supported. See [users and permissions](../operations/security/users.md).", acl_subs),
 };
 /* clang-format on */
 COMMAND_LIST(acl_commands, specs);

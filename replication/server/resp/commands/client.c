@@ -350,11 +350,10 @@ static const struct subcommand client_subs[] = {
      "Ends the wait of a connection in BLPOP or another command that waits for keys, as a timeout or with an error.",
      0},
 };
-static const struct subcommands client_subcommands = {client_subs, sizeof client_subs / sizeof *client_subs};
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("client", CMD_SENTINEL, NULL, "connection", "Inspects and manages client connections.", "CLIENT PAUSE is not supported. For TRACKING, see [client-side caching](../guides/notifications.md#client-side-caching). A connection name can have at most 4096 bytes. UNBLOCK does not end a WAIT. LIST shows 0 for buffers that exist only in Redis. REPLY OFF and REPLY SKIP are not allowed inside MULTI.", &client_subcommands),
+    CONTAINER("client", CMD_SENTINEL, NULL, "connection", "Inspects and manages client connections.", "CLIENT PAUSE is not supported. For TRACKING, see [client-side caching](../guides/notifications.md#client-side-caching). A connection name can have at most 4096 bytes. UNBLOCK does not end a WAIT. LIST shows 0 for buffers that exist only in Redis. REPLY OFF and REPLY SKIP are not allowed inside MULTI.", client_subs),
 };
 /* clang-format on */
 COMMAND_LIST(client_commands, specs);

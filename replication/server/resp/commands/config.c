@@ -178,7 +178,6 @@ static const struct subcommand config_subs[] = {
     {"rewrite", 2, PERM_ADMIN, config_rewrite, "",
      "Always returns an error, because the server never writes its configuration file.", 0},
 };
-static const struct subcommands config_subcommands = {config_subs, sizeof config_subs / sizeof *config_subs};
 
 /* ---- DW.CONFIG --------------------------------------------------------------------------------------- */
 
@@ -248,8 +247,6 @@ static const struct subcommand dw_config_subs[] = {
      0},
     {"reload", 2, PERM_ADMIN, dw_config_reload, "", "Reloads the configuration file.", 0},
 };
-static const struct subcommands dw_config_subcommands = {dw_config_subs,
-                                                         sizeof dw_config_subs / sizeof *dw_config_subs};
 
 /* ---- modules and Redis Cluster, which are not supported ---------------------------------------------- */
 
@@ -261,7 +258,6 @@ static enum handled none(struct conn *c, const struct cmd *cmd) {
 
 static const struct subcommand module_subs[] = {
     {"list", 2, ANY_USER, none, "", "Always returns an empty list, because modules are not supported.", 0}};
-static const struct subcommands module_subcommands = {module_subs, 1};
 
 static enum handled cmd_cluster(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
@@ -271,9 +267,9 @@ static enum handled cmd_cluster(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("config", 0, NULL, "server", "Reads and changes settings: the daemon's own, and the Redis settings that tools commonly query.", "SET accepts the daemon's [live settings](configuration.md#changing-settings-at-run-time) and only five Redis settings: `maxclients`, `notify-keyspace-events`, `tracking-table-max-keys`, `slowlog-log-slower-than` and `slowlog-max-len`. REWRITE is not supported. `maxmemory` shows the value of `--max-bytes`.", &config_subcommands),
-    CONTAINER("dw.config", CMD_BAD_MULTI, NULL, "dabbawal", "Shows and changes the daemon's settings. `dabbawal config` uses this command.", "Not in Redis.", &dw_config_subcommands),
-    CONTAINER("module", 0, NULL, "server", "Reports that no modules are loaded.", "Modules cannot be loaded.", &module_subcommands),
+    CONTAINER("config", 0, NULL, "server", "Reads and changes settings: the daemon's own, and the Redis settings that tools commonly query.", "SET accepts the daemon's [live settings](configuration.md#changing-settings-at-run-time) and only five Redis settings: `maxclients`, `notify-keyspace-events`, `tracking-table-max-keys`, `slowlog-log-slower-than` and `slowlog-max-len`. REWRITE is not supported. `maxmemory` shows the value of `--max-bytes`.", config_subs),
+    CONTAINER("dw.config", CMD_BAD_MULTI, NULL, "dabbawal", "Shows and changes the daemon's settings. `dabbawal config` uses this command.", "Not in Redis.", dw_config_subs),
+    CONTAINER("module", 0, NULL, "server", "Reports that no modules are loaded.", "Modules cannot be loaded.", module_subs),
     COMMAND("cluster", -2, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "subcommand [argument ...]", "Always returns an error, as Redis does when cluster mode is disabled.", "Data is not sharded: every node has all keys."),
     COMMAND("readonly", 1, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "", "Always returns an error, because Redis Cluster is not supported.", "Followers serve reads without this command."),
     COMMAND("readwrite", 1, 0, ANY_USER, cmd_cluster, NULL, NO_KEY, "cluster", "", "Always returns an error, because Redis Cluster is not supported.", SAME),

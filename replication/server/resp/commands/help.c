@@ -316,7 +316,6 @@ static const struct subcommand command_subs[] = {
     {"getkeysandflags", -4, ANY_USER, command_getkeysandflags, "<full-command>",
      "Returns the keys of the given command, with flags that show whether each key is read or written.", 0},
 };
-static const struct subcommands command_subcommands = {command_subs, sizeof command_subs / sizeof *command_subs};
 
 static enum handled cmd_command(struct conn *c, const struct cmd *cmd) {
   return cmd->argc == 1 ? command_all(c) : cmd_container(c, cmd);
@@ -324,7 +323,7 @@ static enum handled cmd_command(struct conn *c, const struct cmd *cmd) {
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    {"command", -1, CMD_SENTINEL, ANY_USER, cmd_command, NULL, NO_KEY, "server", "[subcommand [argument ...]]", "Describes the commands that this server supports.", "The only command flags are `write`, `readonly`, `fast`, `blocking` and `movablekeys`. The ACL categories are those in [users and permissions](../operations/security/users.md). Replies contain no command tips or notes. DOCS reports the type of every argument as string, and does not accept names of the form `command|subcommand`.", &command_subcommands, 0, 0},
+    {"command", -1, CMD_SENTINEL, ANY_USER, cmd_command, NULL, NO_KEY, "server", "[subcommand [argument ...]]", "Describes the commands that this server supports.", "The only command flags are `write`, `readonly`, `fast`, `blocking` and `movablekeys`. The ACL categories are those in [users and permissions](../operations/security/users.md). Replies contain no command tips or notes. DOCS reports the type of every argument as string, and does not accept names of the form `command|subcommand`.", SUBCOMMANDS(command_subs), 0, 0},
 };
 /* clang-format on */
 COMMAND_LIST(help_commands, specs);

@@ -103,7 +103,6 @@ static const struct subcommand object_subs[] = {
     {"refcount", 3, PERM_READ, cmd_about, "<key>", "Returns 1 for an existing key, because values are never shared.",
      2},
 };
-static const struct subcommands object_subcommands = {object_subs, sizeof object_subs / sizeof *object_subs};
 
 /* ---- MEMORY ---------------------------------------------------------------------------------------- */
 
@@ -164,12 +163,11 @@ static const struct subcommand memory_subs[] = {
     {"usage", -3, PERM_READ, cmd_about, "<key> [SAMPLES <count>]", "Returns the size of a key and its value, in bytes.",
      2},
 };
-static const struct subcommands memory_subcommands = {memory_subs, sizeof memory_subs / sizeof *memory_subs};
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("object", CMD_READ, about, "generic", "Reports how Redis would store a key's value, for compatibility with Redis tools.", "ENCODING reports `listpack` only for a hash or sorted set of up to 64 elements and about 1 KiB, and never `intset`. IDLETIME always returns 0. FREQ returns an error, because access frequency is not tracked.", &object_subcommands),
-    CONTAINER("memory", CMD_READ, about, "server", "Reports the memory usage of the server, or the size of a key and its value.", "USAGE returns the uncompressed size of the key and its value or elements, in bytes.", &memory_subcommands),
+    CONTAINER("object", CMD_READ, about, "generic", "Reports how Redis would store a key's value, for compatibility with Redis tools.", "ENCODING reports `listpack` only for a hash or sorted set of up to 64 elements and about 1 KiB, and never `intset`. IDLETIME always returns 0. FREQ returns an error, because access frequency is not tracked.", object_subs),
+    CONTAINER("memory", CMD_READ, about, "server", "Reports the memory usage of the server, or the size of a key and its value.", "USAGE returns the uncompressed size of the key and its value or elements, in bytes.", memory_subs),
 };
 /* clang-format on */
 COMMAND_LIST(object_commands, specs);

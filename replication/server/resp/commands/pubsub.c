@@ -251,7 +251,6 @@ static const struct subcommand pubsub_subs[] = {
     {"shardnumsub", -2, PERM_MONITOR, pubsub_numsub, "[<shardchannel> ...]",
      "Returns the number of subscribers of each sharded channel on this node.", 0},
 };
-static const struct subcommands pubsub_subcommands = {pubsub_subs, sizeof pubsub_subs / sizeof *pubsub_subs};
 
 #define SUBSCRIBE_FLAGS (CMD_BAD_MULTI | CMD_PUBSUB | CMD_SENTINEL)
 
@@ -266,7 +265,7 @@ static struct cmd_spec specs[] = {
     COMMAND("ssubscribe", -2, CMD_BAD_MULTI | CMD_PUBSUB, PERM_READ | ON_CHANNELS, cmd_ssubscribe, NULL, NO_KEY, "pubsub", "shardchannel [shardchannel ...]", "Subscribes this connection to the given sharded channels.", "Not allowed inside MULTI. A channel name can have at most 1024 bytes."),
     COMMAND("sunsubscribe", -1, CMD_BAD_MULTI | CMD_PUBSUB, ANY_USER, cmd_sunsubscribe, NULL, NO_KEY, "pubsub", "[shardchannel [shardchannel ...]]", "Ends this connection's subscriptions to the given sharded channels, or to all of them.", "Not allowed inside MULTI."),
     COMMAND("spublish", 3, CMD_PIPELINE, PERM_WRITE | ON_CHANNEL, cmd_publish, edit_publish, NO_KEY, "pubsub", "shardchannel message", "Sends a message to the subscribers of a sharded channel, in the same way as PUBLISH.", "The limits of PUBLISH apply."),
-    CONTAINER("pubsub", 0, NULL, "pubsub", "Reports the channels and subscriptions on this node.", SAME, &pubsub_subcommands),
+    CONTAINER("pubsub", 0, NULL, "pubsub", "Reports the channels and subscriptions on this node.", SAME, pubsub_subs),
 };
 /* clang-format on */
 COMMAND_LIST(pubsub_commands, specs);

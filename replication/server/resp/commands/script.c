@@ -246,7 +246,6 @@ static const struct subcommand script_subs[] = {
     {"flush", -2, PERM_ADMIN, script_flush, "[ASYNC | SYNC]", "Removes all scripts from this node's script cache.", 0},
     {"kill", 2, PERM_ADMIN, script_kill, "", "Stops the scripts that are running now and discards their writes.", 0},
 };
-static const struct subcommands script_subcommands = {script_subs, sizeof script_subs / sizeof *script_subs};
 
 #define WORDS " numkeys [key [key ...]] [arg [arg ...]]"
 /* clang-format off */
@@ -258,7 +257,7 @@ static struct cmd_spec specs[] = {
             "Runs a read-only Lua script on a primary or a follower.", "The time and memory limits of EVAL apply."),
     COMMAND("evalsha_ro", -3, CMD_READ | CMD_SCRIPT, PERM_READ, large_command_run, evalsha_ro, NO_KEY, "scripting", "sha1" WORDS,
             "Runs a cached read-only Lua script, identified by its SHA-1 digest, on a primary or a follower.", "The time and memory limits of EVAL apply."),
-    CONTAINER("script", 0, NULL, "scripting", "Manages this node's script cache and stops running scripts.", "The cache holds at most 10,000 scripts. KILL can also stop a script that has already written. SCRIPT DEBUG is not supported.", &script_subcommands),
+    CONTAINER("script", 0, NULL, "scripting", "Manages this node's script cache and stops running scripts.", "The cache holds at most 10,000 scripts. KILL can also stop a script that has already written. SCRIPT DEBUG is not supported.", script_subs),
 };
 /* clang-format on */
 COMMAND_LIST(script_commands, specs);

@@ -246,11 +246,10 @@ static const struct subcommand subs[] = {
      "Returns OK if this node is the primary or is connected to the primary.", 0},
     {"myid", 2, ANY_USER, my_id, "", "Returns the ID of this node.", 0},
 };
-static const struct subcommands sentinel_subcommands = {subs, sizeof subs / sizeof *subs};
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    CONTAINER("sentinel", CMD_SENTINEL, NULL, "sentinel", "Tells Sentinel clients which node is the primary and which nodes are followers.", "Every node answers SENTINEL, so there are no separate Sentinel processes. The subcommands only report state and never start a failover.", &sentinel_subcommands),
+    CONTAINER("sentinel", CMD_SENTINEL, NULL, "sentinel", "Tells Sentinel clients which node is the primary and which nodes are followers.", "Every node answers SENTINEL, so there are no separate Sentinel processes. The subcommands only report state and never start a failover.", subs),
 };
 /* clang-format on */
 COMMAND_LIST(sentinel_commands, specs);

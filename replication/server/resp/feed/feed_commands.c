@@ -124,22 +124,19 @@ static enum handled close_command(struct conn *c, const struct cmd *cmd) {
   return reply_ok(c, cmd);
 }
 
-#define MANAGES (PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE)
-
 /* clang-format off */
 static const struct subcommand subs[] = {
     {"open", -2, PERM_READ, open_command, "[FROM <position> | CONSUMER <name> | SNAPSHOT | SNAPSHOT-ONLY] [PREFIX <prefix>] [DB <index> ...] [RENAMES]", "Opens this connection's feed, by default at the present and for all databases. Returns the position, or nil if a snapshot comes first.", 0},
     {"read", -2, PERM_READ, feed_read_command, "[COUNT <count>] [BLOCK <ms>]", "Returns the next changes of keys that the user may read, or nil if there are none. BLOCK waits for them; 0 waits without a limit.", 0},
     {"close", 2, PERM_READ, close_command, "", "Closes this connection's feed.", 0},
-    {"create", -3, MANAGES, consumer_change_command, "<name> [FROM <position> | SNAPSHOT] [RETAIN <bytes>]", "Creates a named consumer. Each node keeps up to RETAIN bytes of log for it. Send it to the primary.", 0},
+    {"create", -3, ADMIN_CHANGE, consumer_change_command, "<name> [FROM <position> | SNAPSHOT] [RETAIN <bytes>]", "Creates a named consumer. Each node keeps up to RETAIN bytes of log for it. Send it to the primary.", 0},
     {"ack", 4, PERM_READ | ADMIN_WRITE, consumer_change_command, "<name> <position>", "Stores a consumer's position. Unless the user is an administrator, the name must be the user's name or begin with it and a colon. Send it to the primary.", 0},
-    {"remove", 3, MANAGES, consumer_change_command, "<name>", "Removes a named consumer. Send it to the primary.", 0},
+    {"remove", 3, ADMIN_CHANGE, consumer_change_command, "<name>", "Removes a named consumer. Send it to the primary.", 0},
     {"consumers", 2, PERM_MONITOR, consumer_list_command, "", "Returns the named consumers, with their positions and their lag on this node.", 0},
 };
-static const struct subcommands subcommands = {subs, sizeof subs / sizeof *subs};
 
 static struct cmd_spec specs[] = {
-    CONTAINER("dw.feed", CMD_BAD_MULTI, NULL, "dabbawal", "Reads the change feed on any node, and manages its named consumers. `dabbawal feed` uses this command.", "Not in Redis.", &subcommands),
+    CONTAINER("dw.feed", CMD_BAD_MULTI, NULL, "dabbawal", "Reads the change feed on any node, and manages its named consumers. `dabbawal feed` uses this command.", "Not in Redis.", subs),
 };
 /* clang-format on */
 COMMAND_LIST(feed_commands, specs);

@@ -112,10 +112,9 @@ static const struct subcommand subs[] = {
     {"show", 3, PERM_READ, read_command, "<id>", "Returns one conflict with the whole losing value.", 0},
     {"restore", 3, PERM_WRITE | ADMIN_WRITE, restore_command, "<id>", "Writes the losing value to its key again. Send it to the primary.", 0},
 };
-static const struct subcommands subcommands = {subs, sizeof subs / sizeof *subs};
 
 static struct cmd_spec specs[] = {
-    CONTAINER("dw.conflicts", CMD_BAD_MULTI, NULL, "dabbawal", "Lists and restores the values that lost to concurrent writes in linked clusters. `dabbawal conflicts` uses this command.", "Not in Redis.", &subcommands),
+    CONTAINER("dw.conflicts", CMD_BAD_MULTI, NULL, "dabbawal", "Lists and restores the values that lost to concurrent writes in linked clusters. `dabbawal conflicts` uses this command.", "Not in Redis.", subs),
 };
 /* clang-format on */
 COMMAND_LIST(conflict_commands, specs);

@@ -129,21 +129,18 @@ static int list(struct admin_call *call) {
 ADMIN_COMMAND(list_command) = {
     .run = list, .state_bytes = DW_MAX_LINKS * sizeof(dw_link), .not_started = "cannot list the links"};
 
-#define MANAGES (PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE)
-
 /* clang-format off */
 static const struct subcommand subs[] = {
-    {"add", -4, MANAGES, change_command, "<name> <host:port>[,<host:port> ...] [PREFIX <prefix> ...] [USER <user>] [CREDENTIALS <name>] [RATE <bytes-per-second>] [PRIORITY HIGH|NORMAL|LOW]", "Makes this cluster pull changes from the cluster that has these Redis ports. CREDENTIALS names a directory in link-credentials/ of each node's data directory. Send it to the primary.", 0},
-    {"pause", 3, MANAGES, change_command, "<name>", "Stops merging a link's changes, and keeps its position. Send it to the primary.", 0},
-    {"resume", 3, MANAGES, change_command, "<name>", "Continues a paused link. Send it to the primary.", 0},
-    {"remove", 3, MANAGES, change_command, "<name>", "Removes a link, and keeps the keys that it has merged. Send it to the primary.", 0},
+    {"add", -4, ADMIN_CHANGE, change_command, "<name> <host:port>[,<host:port> ...] [PREFIX <prefix> ...] [USER <user>] [CREDENTIALS <name>] [RATE <bytes-per-second>] [PRIORITY HIGH|NORMAL|LOW]", "Makes this cluster pull changes from the cluster that has these Redis ports. CREDENTIALS names a directory in link-credentials/ of each node's data directory. Send it to the primary.", 0},
+    {"pause", 3, ADMIN_CHANGE, change_command, "<name>", "Stops merging a link's changes, and keeps its position. Send it to the primary.", 0},
+    {"resume", 3, ADMIN_CHANGE, change_command, "<name>", "Continues a paused link. Send it to the primary.", 0},
+    {"remove", 3, ADMIN_CHANGE, change_command, "<name>", "Removes a link, and keeps the keys that it has merged. Send it to the primary.", 0},
     {"list", 2, PERM_MONITOR, list_command, "", "Returns the links. On the primary, it also returns their state and lag.", 0},
     {"pull", 3, PERM_LINK, link_pull_command, "<message>", "The protocol of links, which another cluster sends. The user's key patterns must include the link's prefixes.", 0},
 };
-static const struct subcommands subcommands = {subs, sizeof subs / sizeof *subs};
 
 static struct cmd_spec specs[] = {
-    CONTAINER("dw.link", CMD_BAD_MULTI | CMD_SECRET, NULL, "dabbawal", "Manages the links on which this cluster pulls changes from other clusters. `dabbawal link` uses this command.", "Not in Redis.", &subcommands),
+    CONTAINER("dw.link", CMD_BAD_MULTI | CMD_SECRET, NULL, "dabbawal", "Manages the links on which this cluster pulls changes from other clusters. `dabbawal link` uses this command.", "Not in Redis.", subs),
 };
 /* clang-format on */
 COMMAND_LIST(link_commands, specs);

@@ -109,30 +109,26 @@ ADMIN_COMMAND(cmd_dw_shares) = {.run = list_shares, REPORT};
 ADMIN_COMMAND(store_command) = {.run = store_script, .audited_args = 1, SETTING};
 ADMIN_COMMAND(list_command) = {.run = list_scripts, REPORT};
 
-#define CHANGES (PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE)
-
 /* clang-format off */
 static const struct subcommand merge_subs[] = {
-    {"name", 3, CHANGES, name_command, "<name>", "Names this cluster, before it is linked. Send it to the primary.", 0},
-    {"set", -4, CHANGES, set_command, "<prefix> <rule> [FORCE]", "Sets the rule for a prefix: lww, prefer:CLUSTER, home:CLUSTER, counter, set, hash, bounded or script:CLUSTER. Only the current home can move a home, unless FORCE is given. Send it to the primary.", 0},
-    {"remove", 3, CHANGES, remove_command, "<prefix>", "Removes the rule for exactly this prefix. Send it to the primary.", 0},
-    {"forget", -3, CHANGES, forget_command, "<cluster> [FORCE]", "Takes another cluster out for good. This cluster inherits its `bounded` shares, which needs FORCE because it can oversell. Send it to the primary of one cluster.", 0},
+    {"name", 3, ADMIN_CHANGE, name_command, "<name>", "Names this cluster, before it is linked. Send it to the primary.", 0},
+    {"set", -4, ADMIN_CHANGE, set_command, "<prefix> <rule> [FORCE]", "Sets the rule for a prefix: lww, prefer:CLUSTER, home:CLUSTER, counter, set, hash, bounded or script:CLUSTER. Only the current home can move a home, unless FORCE is given. Send it to the primary.", 0},
+    {"remove", 3, ADMIN_CHANGE, remove_command, "<prefix>", "Removes the rule for exactly this prefix. Send it to the primary.", 0},
+    {"forget", -3, ADMIN_CHANGE, forget_command, "<cluster> [FORCE]", "Takes another cluster out for good. This cluster inherits its `bounded` shares, which needs FORCE because it can oversell. Send it to the primary of one cluster.", 0},
     {"list", 2, PERM_MONITOR, rules_command, "", "Returns each rule's prefix, text and version.", 0},
     {"status", 2, PERM_MONITOR, status_command, "", "Returns the cluster's name, the numbers of rules, linked prefixes and other clusters, and the size of the conflict log.", 0},
 };
-static const struct subcommands merge_subcommands = {merge_subs, sizeof merge_subs / sizeof *merge_subs};
 
 static const struct subcommand subs[] = {
-    {"set", 4, CHANGES, store_command, "<prefix> <script>", "Stores the Lua script that resolves conflicts within the prefix. Send it to the primary of the cluster that the `script` rule names.", 0},
-    {"remove", 3, CHANGES, store_command, "<prefix>", "Removes the prefix's script. Send it to the primary.", 0},
+    {"set", 4, ADMIN_CHANGE, store_command, "<prefix> <script>", "Stores the Lua script that resolves conflicts within the prefix. Send it to the primary of the cluster that the `script` rule names.", 0},
+    {"remove", 3, ADMIN_CHANGE, store_command, "<prefix>", "Removes the prefix's script. Send it to the primary.", 0},
     {"list", 2, PERM_ADMIN, list_command, "", "Lists the prefixes and their scripts.", 0},
 };
-static const struct subcommands subcommands = {subs, sizeof subs / sizeof *subs};
 
 static struct cmd_spec specs[] = {
-    CONTAINER("dw.merge", CMD_BAD_MULTI, NULL, "dabbawal", "Manages the cluster's name and the rules by which linked clusters merge their writes. `dabbawal merge` uses this command.", "Not in Redis.", &merge_subcommands),
+    CONTAINER("dw.merge", CMD_BAD_MULTI, NULL, "dabbawal", "Manages the cluster's name and the rules by which linked clusters merge their writes. `dabbawal merge` uses this command.", "Not in Redis.", merge_subs),
     COMMAND("dw.shares", 2, CMD_BAD_MULTI, PERM_READ, cmd_dw_shares, NULL, ONE_KEY, "dabbawal", "key", "Lists each cluster's name, its share of a `bounded` key, and how much it has requested. This cluster comes first.", "Not in Redis."),
-    CONTAINER("dw.resolver", CMD_BAD_MULTI, NULL, "dabbawal", "Manages the Lua scripts of the `script` merge rule.", "Not in Redis.", &subcommands),
+    CONTAINER("dw.resolver", CMD_BAD_MULTI, NULL, "dabbawal", "Manages the Lua scripts of the `script` merge rule.", "Not in Redis.", subs),
 };
 /* clang-format on */
 COMMAND_LIST(merge_rule_commands, specs);

@@ -101,19 +101,16 @@ ADMIN_COMMAND(policy_change) = {.parse = parse,
                                 .reply_error = reply_setting,
                                 .not_started = "the policy was not changed"};
 
-#define CHANGES (PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE)
-
 /* clang-format off */
 static const struct subcommand policy_subs[] = {
     {"list", 2, PERM_MONITOR, policy_list, "", "Returns the policies as JSON, as this node knows them.", 0},
     {"reads", 2, ANY_USER, policy_reads, "", "Returns the read levels that are in effect for prefixes and for this user. Each has five elements: prefix or user, the name, the level, its maximum staleness in ms, and the staleness that is allowed under overload.", 0},
-    {"set", -5, CHANGES, policy_change, "PREFIX|USER <name> <setting=value> [<setting=value> ...]", "Creates or replaces a policy. The settings are mode, acks, ack-regions, read, overload-staleness, priority and write-rate.", 0},
-    {"remove", 4, CHANGES, policy_change, "PREFIX|USER <name>", "Removes a policy.", 0},
+    {"set", -5, ADMIN_CHANGE, policy_change, "PREFIX|USER <name> <setting=value> [<setting=value> ...]", "Creates or replaces a policy. The settings are mode, acks, ack-regions, read, overload-staleness, priority and write-rate.", 0},
+    {"remove", 4, ADMIN_CHANGE, policy_change, "PREFIX|USER <name>", "Removes a policy.", 0},
 };
-static const struct subcommands policy_subcommands = {policy_subs, sizeof policy_subs / sizeof *policy_subs};
 
 static struct cmd_spec specs[] = {
-    CONTAINER("dw.policy", CMD_BAD_MULTI, NULL, "dabbawal", "Lists and changes the policies for key prefixes and users. Send changes to the primary. `dabbawal policy` uses this command.", "Not in Redis.", &policy_subcommands),
+    CONTAINER("dw.policy", CMD_BAD_MULTI, NULL, "dabbawal", "Lists and changes the policies for key prefixes and users. Send changes to the primary. `dabbawal policy` uses this command.", "Not in Redis.", policy_subs),
 };
 /* clang-format on */
 COMMAND_LIST(policy_commands, specs);

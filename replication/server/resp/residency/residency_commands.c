@@ -61,20 +61,17 @@ static void audit(struct admin_call *call) {
 ADMIN_COMMAND(change_command) = {
     .parse = parse, .run = change, .finish = audit, .state_bytes = sizeof(dw_residency), COMMON};
 
-#define CHANGES (PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE)
-
 /* clang-format off */
 static const struct subcommand subs[] = {
     {"list", 2, PERM_MONITOR, list_command, "", "Returns the rules, and the copies of the data that this node knows, as JSON.", 0},
     {"check", 5, PERM_MONITOR, check_command, "PREFIX|ARCHIVE <name> <region>[,<region> ...]", "Fails like SET if a copy that this node knows would violate the entry. It changes nothing, and works on any node.", 0},
-    {"set", 5, CHANGES, change_command, "PREFIX|ARCHIVE <name> <region>[,<region> ...]", "Keeps the keys with a prefix in these regions, or declares the region of the archive with this URL. The empty prefix covers the whole cluster.", 0},
-    {"remove", 4, CHANGES, change_command, "PREFIX|ARCHIVE <name>", "Removes a rule or an archive's declaration.", 0},
-    {"forget", 3, CHANGES, change_command, "<cluster>", "Stops counting a linked cluster as a copy, after it has deleted the keys that it pulled.", 0},
+    {"set", 5, ADMIN_CHANGE, change_command, "PREFIX|ARCHIVE <name> <region>[,<region> ...]", "Keeps the keys with a prefix in these regions, or declares the region of the archive with this URL. The empty prefix covers the whole cluster.", 0},
+    {"remove", 4, ADMIN_CHANGE, change_command, "PREFIX|ARCHIVE <name>", "Removes a rule or an archive's declaration.", 0},
+    {"forget", 3, ADMIN_CHANGE, change_command, "<cluster>", "Stops counting a linked cluster as a copy, after it has deleted the keys that it pulled.", 0},
 };
-static const struct subcommands subcommands = {subs, sizeof subs / sizeof *subs};
 
 static struct cmd_spec specs[] = {
-    CONTAINER("dw.residency", CMD_BAD_MULTI | CMD_SECRET, NULL, "dabbawal", "Lists and changes the rules that keep data in permitted regions. Send changes to the primary. `dabbawal residency` uses this command.", "Not in Redis.", &subcommands),
+    CONTAINER("dw.residency", CMD_BAD_MULTI | CMD_SECRET, NULL, "dabbawal", "Lists and changes the rules that keep data in permitted regions. Send changes to the primary. `dabbawal residency` uses this command.", "Not in Redis.", subs),
 };
 /* clang-format on */
 COMMAND_LIST(residency_commands, specs);

@@ -137,17 +137,15 @@ ADMIN_COMMAND(force_command) = {.run = force,
                                 .audited_args = 1,
                                 .reply_error = reply_setting};
 
-#define FORCES (PERM_ADMIN | RECORDS_ITSELF | ADMIN_WRITE)
 #define STEP (CMD_WRITES | CMD_FORMAT_2 | CMD_BAD_MULTI)
 #define GUIDE "Not in Redis. See [two-phase commit](../guides/two-phase-commit.md)."
 
 /* clang-format off */
 static const struct subcommand subs[] = {
-    {"commit", 3, FORCES, force_command, "<id>", "Commits a prepared transaction in this cluster, whatever its decider says.", 0},
-    {"abort", 3, FORCES, force_command, "<id>", "Aborts a prepared transaction in this cluster, whatever its decider says.", 0},
-    {"forget", 3, FORCES, force_command, "<id>", "Stops waiting for the confirmations of a committed transaction.", 0},
+    {"commit", 3, ADMIN_CHANGE, force_command, "<id>", "Commits a prepared transaction in this cluster, whatever its decider says.", 0},
+    {"abort", 3, ADMIN_CHANGE, force_command, "<id>", "Aborts a prepared transaction in this cluster, whatever its decider says.", 0},
+    {"forget", 3, ADMIN_CHANGE, force_command, "<id>", "Stops waiting for the confirmations of a committed transaction.", 0},
 };
-static const struct subcommands subcommands = {subs, sizeof subs / sizeof *subs};
 
 static struct cmd_spec specs[] = {
     COMMAND("dw.prepare", -2, CMD_WRITES | CMD_FORMAT_2 | CMD_NO_MULTI, PERM_WRITE, cmd_dw_prepare, NULL, NO_KEY, "dabbawal",
@@ -161,7 +159,7 @@ static struct cmd_spec specs[] = {
             "On the decider, returns the outcome of a transaction, and aborts it if it has none. With CONFIRM, only records that a participant has committed. It needs the permission link, or write for the user's own transactions.", GUIDE),
     COMMAND("dw.prepared", -1, CMD_BAD_MULTI, ANY_USER, cmd_dw_prepared, NULL, NO_KEY, "dabbawal", "[id]",
             "Lists up to 10,000 transactions that are prepared or wait for a confirmation, each with up to 8 keys cut to 256 bytes. With an id, lists all locks of that one. Without the permission monitor, a user sees only their own.", GUIDE),
-    CONTAINER("dw.force", CMD_BAD_MULTI, NULL, "dabbawal", "Forces the outcome of a prepared transaction. `dabbawal prepared resolve` uses this command.", GUIDE, &subcommands),
+    CONTAINER("dw.force", CMD_BAD_MULTI, NULL, "dabbawal", "Forces the outcome of a prepared transaction. `dabbawal prepared resolve` uses this command.", GUIDE, subs),
 };
 /* clang-format on */
 COMMAND_LIST(two_phase_commands, specs);
