@@ -39,6 +39,15 @@ static inline size_t cmd_bytes(const struct cmd *c) {
 /* Parses an integer as Redis does: the whole text, with no spaces, plus sign or leading zeros. False: it is invalid. */
 bool whole_number(const uint8_t *text, size_t n, long long *v);
 bool cmd_int(const struct cmd *, size_t i, long long *v); /* the same for argument i */
+/* Returns false if argument i is missing, or is not such an integer from `min` to `max`. */
+static inline bool cmd_number(const struct cmd *c, size_t i, uint64_t min, uint64_t max, uint64_t *v) {
+  long long n;
+  if (i >= c->argc || !cmd_int(c, i, &n) || n < 0 || (uint64_t)n < min || (uint64_t)n > max) return false;
+  *v = (uint64_t)n;
+  return true;
+}
+/* The arguments of "%.*s" for an error that quotes argument i. Redis quotes at most 128 bytes. */
+#define QUOTED_ARG(cmd, i) (int)((cmd)->argl[i] < 128 ? (cmd)->argl[i] : 128), (const char *)(cmd)->argv[i]
 #define WRONGPASS "WRONGPASS invalid username-password pair or user is disabled."
 #define EXEC_ABORTED "EXECABORT Transaction discarded because of:"
 #define WRONGTYPE "WRONGTYPE Operation against a key holding the wrong kind of value"

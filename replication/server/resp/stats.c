@@ -455,8 +455,7 @@ static enum handled latency_reset(struct conn *c, const struct cmd *cmd) {
 }
 
 static enum handled latency_graph(struct conn *c, const struct cmd *cmd) {
-  conn_error(c, "ERR No samples available for event '%.*s'", (int)(cmd->argl[2] < 128 ? cmd->argl[2] : 128),
-             (const char *)cmd->argv[2]);
+  conn_error(c, "ERR No samples available for event '%.*s'", QUOTED_ARG(cmd, 2));
   return HANDLED;
 }
 

@@ -8,6 +8,7 @@
 #include "replication/server/resp/residency/client_region.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/work.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 struct digest_work {
@@ -40,13 +41,12 @@ static void after(struct work *w) {
 
 /* Returns NULL, or the error to send. */
 static const char *parse_request(const struct cmd *cmd, struct digest_request *r) {
-  long long count;
   *r = (struct digest_request){
       .from = {cmd->argv[2], cmd->argl[2]}, .to = {cmd->argv[3], cmd->argl[3]}, .list = cmd->argc == 6};
   if (cmd->argc > 6 || (r->list && !cmd_is(cmd, 5, "LIST"))) return SYNTAX_ERROR;
   if (r->from.n > DW_MAX_KEY_BYTES || r->to.n > DW_MAX_KEY_BYTES) return "ERR a bound is longer than the longest key";
-  if (!cmd_int(cmd, 4, &count) || count < 1) return NOT_AN_INTEGER;
-  r->max_keys = count < DIGEST_MAX_KEYS ? (uint64_t)count : DIGEST_MAX_KEYS;
+  if (!cmd_number(cmd, 4, 1, INT64_MAX, &r->max_keys)) return NOT_AN_INTEGER;
+  r->max_keys = least(r->max_keys, DIGEST_MAX_KEYS);
   return cmd_database(cmd, 1, &r->db);
 }
 

@@ -20,9 +20,9 @@ static bool parse_id(const struct cmd *cmd, char id[DRILL_ID_BYTES]) {
 /* Returns NULL, or what is wrong with the arguments. */
 static const char *parse(const struct cmd *cmd, struct drill_request *r) {
   const bool timed = r->state == DRILL_RUNNING || r->state == DRILL_RESTORING;
-  long long ms = 0;
+  uint64_t ms = 0;
   if (cmd->argc > 2 && !parse_id(cmd, r->id)) return "a drill id consists of 1 to 32 letters and digits";
-  if (timed && (!cmd_int(cmd, 3, &ms) || ms < 1 || ms > DRILL_MAX_MS)) return "the deadline must be 1 to 3600000 ms";
+  if (timed && !cmd_number(cmd, 3, 1, DRILL_MAX_MS, &ms)) return "the deadline must be 1 to 3600000 ms";
   r->deadline_ms = (uint32_t)ms;
   r->was_primary = r->state == DRILL_RUNNING && cmd->argc == 5 && cmd_is(cmd, 4, "PRIMARY");
   return cmd->argc > 3u + timed + r->was_primary ? "syntax error" : NULL;

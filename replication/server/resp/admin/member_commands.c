@@ -52,10 +52,10 @@ static int parse(struct admin_call *call) {
   if (k->words > 1) /* the name of a setting */
     for (char *p = k->word[k->words - 2]; *p; p++) *p = (char)tolower((unsigned char)*p);
   for (size_t i = 2 + k->words; i < cmd->argc; i++) {
-    long long ms;
+    uint64_t ms;
     if (cmd_is(cmd, i, "FORCE"))
       k->opt.force = 1;
-    else if (cmd_is(cmd, i, "TIMEOUT") && ++i < cmd->argc && cmd_int(cmd, i, &ms) && ms > 0 && ms <= TIMEOUT_MAX_MS)
+    else if (cmd_is(cmd, i, "TIMEOUT") && cmd_number(cmd, ++i, 1, TIMEOUT_MAX_MS, &ms))
       k->opt.timeout_ms = (uint32_t)ms;
     else
       return dw_fail(DW_INVALID, "the options are FORCE and TIMEOUT ms, with ms from 1 to 86400000");

@@ -148,8 +148,7 @@ static enum handled acl_cat(struct conn *c, const struct cmd *cmd) {
     conn_error(c, "ERR unknown subcommand or wrong number of arguments for '%.3s'. Try ACL HELP.",
                (const char *)cmd->argv[1]);
   else if (!known)
-    conn_error(c, "ERR Unknown category '%.*s'", (int)(cmd->argl[2] < 128 ? cmd->argl[2] : 128),
-               (const char *)cmd->argv[2]);
+    conn_error(c, "ERR Unknown category '%.*s'", QUOTED_ARG(cmd, 2));
   else if (resp_array(&c->output.buf, count) == DW_OK && names.len)
     resp_raw(&c->output.buf, names.data, names.len);
   buf_free(&names);

@@ -14,25 +14,18 @@
   .operators = true, .error_words = {{DW_FENCED, "FENCED"}, {DW_NOT_ENOUGH_FOLLOWERS, "NOREPLICAS"}},                  \
   .not_started = "nothing was changed"
 
-static bool milliseconds(const struct cmd *cmd, size_t i, unsigned long long *out) {
-  long long v;
-  if (i >= cmd->argc || !cmd_int(cmd, i, &v) || v <= 0 || v > 86400000) return false;
-  *out = (unsigned long long)v;
-  return true;
-}
-
 static int parse_promote(struct admin_call *call) {
   const struct cmd *cmd = &call->cmd;
   dw_promote_options *opt = call->state;
-  unsigned long long v = 0;
+  uint64_t v = 0;
   for (size_t i = 1; i < cmd->argc; i++) {
     if (cmd_is(cmd, i, "FORCE"))
       opt->force = 1;
     else if (cmd_is(cmd, i, "HANDOVER"))
       opt->handover = 1;
-    else if (cmd_is(cmd, i, "MAXLAG") && milliseconds(cmd, i + 1, &v))
+    else if (cmd_is(cmd, i, "MAXLAG") && cmd_number(cmd, i + 1, 1, 86400000, &v))
       opt->max_lag_ms = v, i++;
-    else if (cmd_is(cmd, i, "TIMEOUT") && milliseconds(cmd, i + 1, &v))
+    else if (cmd_is(cmd, i, "TIMEOUT") && cmd_number(cmd, i + 1, 1, 86400000, &v))
       opt->timeout_ms = (uint32_t)v, i++;
     else
       return dw_fail(DW_INVALID, "usage: DW.PROMOTE [FORCE] [HANDOVER] [MAXLAG ms] [TIMEOUT ms]");

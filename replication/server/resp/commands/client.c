@@ -126,8 +126,7 @@ static bool check_type(struct conn *c, const struct cmd *cmd, size_t i) {
   static const char *const types[] = {"normal", "master", "replica", "slave", "pubsub"};
   for (size_t k = 0; k < sizeof types / sizeof *types; k++)
     if (cmd_is(cmd, i, types[k])) return true;
-  conn_error(c, "ERR Unknown client type '%.*s'", (int)(cmd->argl[i] < 128 ? cmd->argl[i] : 128),
-             (const char *)cmd->argv[i]);
+  conn_error(c, "ERR Unknown client type '%.*s'", QUOTED_ARG(cmd, i));
   return false;
 }
 
@@ -216,8 +215,7 @@ static bool kill_filter(struct conn *c, const struct cmd *cmd, struct filter *f)
     } else if (cmd_is(cmd, i, "USER")) {
       f->user = v;
       if (!is_text(cmd, v, USER_DEFAULT) && !(f->users && table_find(f->users, cmd->argv[v], cmd->argl[v]))) {
-        conn_error(c, "ERR No such user '%.*s'", (int)(cmd->argl[v] < 128 ? cmd->argl[v] : 128),
-                   (const char *)cmd->argv[v]);
+        conn_error(c, "ERR No such user '%.*s'", QUOTED_ARG(cmd, v));
         return false;
       }
     } else if (cmd_is(cmd, i, "SKIPME") && (cmd_is(cmd, v, "YES") || cmd_is(cmd, v, "NO"))) {
@@ -302,8 +300,7 @@ static enum handled client_getname(struct conn *c, const struct cmd *cmd) {
 
 static enum handled client_setinfo(struct conn *c, const struct cmd *cmd) {
   if (cmd_is(cmd, 2, "LIB-NAME") || cmd_is(cmd, 2, "LIB-VER")) return reply_ok(c, cmd);
-  conn_error(c, "ERR Unrecognized option '%.*s'", (int)(cmd->argl[2] < 128 ? cmd->argl[2] : 128),
-             (const char *)cmd->argv[2]);
+  conn_error(c, "ERR Unrecognized option '%.*s'", QUOTED_ARG(cmd, 2));
   return HANDLED;
 }
 

@@ -144,7 +144,7 @@ static enum handled config_set(struct conn *c, const struct cmd *cmd) {
       if (!slowlog_value(c, cmd, i, is_slower, is_slower ? &slower : &most)) return HANDLED;
     } else if (count == OPTIONS_MAX || !parse_daemon_setting(c, cmd, i, &own[count++])) {
       conn_error(c, "ERR CONFIG SET is not supported for '%.*s': use the daemon's flags or its config file",
-                 (int)(cmd->argl[i] < 128 ? cmd->argl[i] : 128), (const char *)cmd->argv[i]);
+                 QUOTED_ARG(cmd, i));
       return HANDLED;
     }
   }

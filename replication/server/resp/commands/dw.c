@@ -39,22 +39,16 @@ static enum handled cmd_dw_bulk(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
-static bool number(const struct cmd *cmd, size_t i, unsigned long long max, unsigned long long *out) {
-  long long v;
-  if (i >= cmd->argc || !cmd_int(cmd, i, &v) || v < 0 || (unsigned long long)v > max) return false;
-  *out = (unsigned long long)v;
-  return true;
-}
-
 static enum handled cmd_dw_routed(struct conn *c, const struct cmd *cmd) {
-  unsigned long long lsn, gap_epoch = c->gap_epoch;
-  if (!number(cmd, 1, INT64_MAX, &lsn)) {
+  uint64_t lsn, gap_epoch = c->gap_epoch;
+  if (!cmd_number(cmd, 1, 0, INT64_MAX, &lsn)) {
     conn_error(c, NOT_AN_INTEGER);
     return HANDLED;
   }
   const bool repeats = cmd->argc > 2 && cmd_is(cmd, 2, "REPEATS");
   const size_t i = repeats ? 3 : 2;
-  if (cmd->argc > i && (cmd->argc != i + 2 || !cmd_is(cmd, i, "GAP") || !number(cmd, i + 1, INT64_MAX, &gap_epoch))) {
+  if (cmd->argc > i &&
+      (cmd->argc != i + 2 || !cmd_is(cmd, i, "GAP") || !cmd_number(cmd, i + 1, 0, INT64_MAX, &gap_epoch))) {
     conn_error(c, SYNTAX_ERROR);
     return HANDLED;
   }
@@ -70,7 +64,7 @@ static const char read_usage[] = "ERR usage: DW.READ <EVENTUAL|BOUNDED ms|SESSIO
 
 static enum handled cmd_dw_read(struct conn *c, const struct cmd *cmd) {
   dw_read_options ro = {0};
-  unsigned long long v = 0;
+  uint64_t v = 0;
   size_t i = 2;
   bool ok = true;
   if (cmd_is(cmd, 1, "EVENTUAL")) {
@@ -81,11 +75,11 @@ static enum handled cmd_dw_read(struct conn *c, const struct cmd *cmd) {
     ro.consistency = DW_SETTLED;
   } else if (cmd_is(cmd, 1, "BOUNDED")) {
     ro.consistency = DW_BOUNDED;
-    ok = number(cmd, i++, UINT64_MAX / 4000000, &v);
+    ok = cmd_number(cmd, i++, 0, UINT64_MAX / 4000000, &v);
     ro.max_staleness_ms = v;
   } else if (cmd_is(cmd, 1, "SESSION")) {
     ro.consistency = DW_SESSION;
-    ok = number(cmd, i++, INT64_MAX, &v);
+    ok = cmd_number(cmd, i++, 0, INT64_MAX, &v);
     ro.min_lsn = v;
   } else if (cmd_is(cmd, 1, "DEFAULT")) {
     ro = conn_default_read(c->s);
@@ -93,8 +87,8 @@ static enum handled cmd_dw_read(struct conn *c, const struct cmd *cmd) {
     ok = false;
   }
   if (ok && i < cmd->argc) { /* STRONG waits in a thread, and the server's end waits for that: not for long */
-    unsigned long long max = waits_in_thread(ro.consistency) ? 60000 : 86400000;
-    ok = i + 2 == cmd->argc && cmd_is(cmd, i, "WAIT") && number(cmd, i + 1, max, &v);
+    uint64_t max = waits_in_thread(ro.consistency) ? 60000 : 86400000;
+    ok = i + 2 == cmd->argc && cmd_is(cmd, i, "WAIT") && cmd_number(cmd, i + 1, 0, max, &v);
     ro.wait_ms = (uint32_t)v;
   }
   if (!ok) {
@@ -113,14 +107,14 @@ static const char mode_usage[] =
 
 static enum handled cmd_dw_mode(struct conn *c, const struct cmd *cmd) {
   dw_write_options wo = {0};
-  unsigned long long v = 0, regions = 0;
+  uint64_t v = 0, regions = 0;
   size_t i = 2;
   bool ok = true;
   if (cmd_is(cmd, 1, "ASYNC")) {
     wo.mode = DW_ASYNC;
   } else if (cmd_is(cmd, 1, "SEMISYNC") || cmd_is(cmd, 1, "SYNC")) {
     wo.mode = cmd_is(cmd, 1, "SYNC") ? DW_SYNC : DW_SEMI_SYNC;
-    ok = number(cmd, i++, DW_MAX_ACKS, &v) && v > 0;
+    ok = cmd_number(cmd, i++, 1, DW_MAX_ACKS, &v);
     wo.acks = (uint32_t)v;
   } else if (cmd_is(cmd, 1, "REGIONS")) {
     wo.mode = DW_SYNC;
@@ -140,8 +134,8 @@ static enum handled cmd_dw_mode(struct conn *c, const struct cmd *cmd) {
     else if (cmd_is(cmd, i, "DISK"))
       wo.durability = DW_DURABILITY_DISK;
     else if (cmd_is(cmd, i, "REGIONS"))
-      ok = wo.mode == DW_SYNC && number(cmd, ++i, DW_MAX_REGIONS - 1, &regions) && regions > 0;
-    else if (cmd_is(cmd, i, "TIMEOUT") && number(cmd, ++i, 86400000, &v) && v > 0)
+      ok = wo.mode == DW_SYNC && cmd_number(cmd, ++i, 1, DW_MAX_REGIONS - 1, &regions);
+    else if (cmd_is(cmd, i, "TIMEOUT") && cmd_number(cmd, ++i, 1, 86400000, &v))
       wo.timeout_ms = (uint32_t)v;
     else
       ok = false;
@@ -254,8 +248,9 @@ struct awaited {
 
 static int parse_wait(struct admin_call *call) {
   const struct cmd *cmd = &call->cmd;
-  unsigned long long lsn, ms = 0;
-  if (cmd->argc > 3 || !number(cmd, 1, INT64_MAX, &lsn) || (cmd->argc == 3 && !number(cmd, 2, 86400000, &ms)))
+  uint64_t lsn, ms = 0;
+  if (cmd->argc > 3 || !cmd_number(cmd, 1, 0, INT64_MAX, &lsn) ||
+      (cmd->argc == 3 && !cmd_number(cmd, 2, 0, 86400000, &ms)))
     return dw_fail(DW_INVALID, "usage: DW.WAIT lsn [ms]");
   if (!ms) ms = call->write.timeout_ms ? call->write.timeout_ms : WAIT_DEFAULT_MS;
   *(struct awaited *)call->state = (struct awaited){lsn, server_now_ns() + ms * 1000000u};

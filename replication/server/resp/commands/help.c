@@ -62,8 +62,7 @@ enum handled cmd_container(struct conn *c, const struct cmd *cmd) {
   }
   char word[32];
   upper(word, sizeof word, spec->name);
-  conn_error(c, "ERR unknown subcommand '%.*s'. Try %s HELP.", (int)(cmd->argl[1] < 128 ? cmd->argl[1] : 128),
-             (const char *)cmd->argv[1], word);
+  conn_error(c, "ERR unknown subcommand '%.*s'. Try %s HELP.", QUOTED_ARG(cmd, 1), word);
   return HANDLED;
 }
 

@@ -7,8 +7,8 @@
 #include "replication/server/resp/exec/token.h"
 
 #include <ctype.h>
-#include <stdio.h>
 
+#include "engine/prepared/record.h"
 #include "engine/txn/token_internal.h"
 #include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/exec/write.h"
@@ -34,13 +34,6 @@ static bool parse_uuid(const uint8_t *p, size_t len, dw_token *t) {
     n++;
   }
   return true;
-}
-
-static void token_text(const dw_token *t, char out[UUID_TEXT + 1]) {
-  for (size_t i = 0, at = 0; i < sizeof t->bytes; i++) {
-    if (i == 4 || i == 6 || i == 8 || i == 10) out[at++] = '-';
-    at += (size_t)snprintf(out + at, UUID_TEXT + 1 - at, "%02x", t->bytes[i]);
-  }
 }
 
 bool token_parse(const struct cmd *cmd, size_t i, dw_token *t) {
@@ -182,7 +175,6 @@ void tokens_command_ended(struct conn *c, const struct cmd *cmd, const struct cm
 /* ---- commands -------------------------------------------------------------------------------------- */
 
 static enum handled cmd_dw_token(struct conn *c, const struct cmd *cmd) {
-  char text[UUID_TEXT + 1];
   dw_token id;
   if (cmd->argc > 1) refuse_next_write(&c->tokens);
   if (cmd->argc > 2) {
@@ -194,8 +186,7 @@ static enum handled cmd_dw_token(struct conn *c, const struct cmd *cmd) {
     c->tokens.refused = false;
     resp_simple(&c->output.buf, "OK");
   } else if (dw_prepared_make_id(c->s->e, &id) == DW_OK) {
-    token_text(&id, text);
-    resp_bulk_str(&c->output.buf, text);
+    resp_bulk_str(&c->output.buf, prepared_id_text(&id).text);
   } else {
     conn_error(c, "ERR %s", dw_last_error());
   }

@@ -99,9 +99,7 @@ static int expire_as(struct key_command *e, const struct cmd *cmd, struct expiry
   size_t n;
   for (size_t i = 3; i < cmd->argc; i++) {
     const unsigned one = condition_at(cmd, i);
-    if (!one)
-      return resp_error(e->reply, "ERR Unsupported option %.*s", (int)(cmd->argl[i] < 128 ? cmd->argl[i] : 128),
-                        (const char *)cmd->argv[i]);
+    if (!one) return resp_error(e->reply, "ERR Unsupported option %.*s", QUOTED_ARG(cmd, i));
     all |= one;
   }
   if (all & NX && all != NX)

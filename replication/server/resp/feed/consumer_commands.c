@@ -16,15 +16,12 @@ static bool parse_options(struct conn *c, const struct cmd *cmd, struct change *
   dw_consumer_options *o = &k->options;
   for (size_t i = 3; i < cmd->argc; i++) {
     const bool has_start = o->from || o->snapshot, has_value = i + 1 < cmd->argc;
-    long long bytes;
     if (cmd_is(cmd, i, "SNAPSHOT") && !has_start) {
       o->snapshot = 1;
     } else if (cmd_is(cmd, i, "FROM") && !has_start && has_value) {
       if (!feed_position_argument(c, cmd, ++i, &k->position)) return false;
       o->from = &k->position;
-    } else if (cmd_is(cmd, i, "RETAIN") && has_value && cmd_int(cmd, ++i, &bytes) && bytes > 0) {
-      o->retain_bytes = (uint64_t)bytes;
-    } else {
+    } else if (!cmd_is(cmd, i, "RETAIN") || !cmd_number(cmd, ++i, 1, INT64_MAX, &o->retain_bytes)) {
       conn_error(c, "ERR the options are FROM position or SNAPSHOT, and RETAIN with a number of bytes above 0");
       return false;
     }

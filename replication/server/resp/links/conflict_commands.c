@@ -34,15 +34,14 @@ static void add_conflict(struct buf *out, enum resp_proto proto, const dw_confli
   map_add_number(out, "winner_deleted", c->winner_deleted != 0);
 }
 
-static int parse_positive(const struct admin_call *call, size_t i, const char *what, long long *out) {
-  return i < call->cmd.argc && cmd_int(&call->cmd, i, out) && *out > 0
-             ? DW_OK
-             : dw_fail(DW_INVALID, "%s must be a whole number above 0", what);
+static int parse_positive(const struct admin_call *call, size_t i, const char *what, uint64_t *out) {
+  if (cmd_number(&call->cmd, i, 1, INT64_MAX, out)) return DW_OK;
+  return dw_fail(DW_INVALID, "%s must be a whole number above 0", what);
 }
 
 struct listing {
   struct admin_call *call;
-  long long count;
+  uint64_t count;
 };
 
 static int add_to_list(void *arg, const dw_conflict *c) {
@@ -50,24 +49,24 @@ static int add_to_list(void *arg, const dw_conflict *c) {
   struct admin_call *call = l->call;
   if (!allowed(call, PERM_READ, c)) return DW_OK;
   add_conflict(&call->items, call->proto, c, LIST_VALUE_BYTES);
-  return ++call->items_n < (size_t)l->count && call->items.len < LIST_REPLY_BYTES ? DW_OK : LIST_FULL;
+  return ++call->items_n < l->count && call->items.len < LIST_REPLY_BYTES ? DW_OK : LIST_FULL;
 }
 
 static int list(struct admin_call *call) {
   struct listing l = {call, LIST_DEFAULT};
-  long long from = 1;
+  uint64_t from = 1;
   int rc = DW_OK;
   for (size_t i = 2; rc == DW_OK && i < call->cmd.argc; i += 2)
     rc = cmd_is(&call->cmd, i, "FROM")    ? parse_positive(call, i + 1, "FROM", &from)
          : cmd_is(&call->cmd, i, "COUNT") ? parse_positive(call, i + 1, "COUNT", &l.count)
                                           : dw_fail(DW_INVALID, "syntax error");
-  if (rc == DW_OK) rc = dw_conflicts_list(call->e, (uint64_t)from, DW_MAX_CONFLICTS, add_to_list, &l);
+  if (rc == DW_OK) rc = dw_conflicts_list(call->e, from, DW_MAX_CONFLICTS, add_to_list, &l);
   return rc && rc != LIST_FULL ? rc : resp_array(&call->reply, call->items_n);
 }
 
-static int with_conflict(struct admin_call *call, dw_conflict_fn fn, long long *id) {
+static int with_conflict(struct admin_call *call, dw_conflict_fn fn, uint64_t *id) {
   const int rc = parse_positive(call, 2, "the id of a conflict", id);
-  return rc ? rc : dw_conflict_get(call->e, (uint64_t)*id, fn, call);
+  return rc ? rc : dw_conflict_get(call->e, *id, fn, call);
 }
 
 static int show_if_allowed(void *arg, const dw_conflict *c) {
@@ -78,7 +77,7 @@ static int show_if_allowed(void *arg, const dw_conflict *c) {
 }
 
 static int show_or_list(struct admin_call *call) {
-  long long id = 0;
+  uint64_t id = 0;
   return cmd_is(&call->cmd, 1, "LIST") ? list(call) : with_conflict(call, show_if_allowed, &id);
 }
 
@@ -87,9 +86,9 @@ static int require_write(void *call, const dw_conflict *c) {
 }
 
 static int restore(struct admin_call *call) {
-  long long id = 0;
+  uint64_t id = 0;
   const int rc = with_conflict(call, require_write, &id);
-  return rc ? rc : dw_conflict_restore(call->e, &call->write, (uint64_t)id, &call->lsn);
+  return rc ? rc : dw_conflict_restore(call->e, &call->write, id, &call->lsn);
 }
 
 static enum handled read_command(struct conn *c, const struct cmd *cmd) {

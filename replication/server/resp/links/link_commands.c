@@ -38,16 +38,13 @@ static int parse_name(const struct admin_call *call, size_t i, const char **out)
 static int parse_option(const struct admin_call *call, size_t i, struct change *k) {
   const struct cmd *cmd = &call->cmd;
   dw_link_options *o = &k->options;
-  long long rate;
   if (cmd_is(cmd, i, "PREFIX")) return add_prefix(k, admin_arg(call, i + 1));
   if (cmd_is(cmd, i, "PRIORITY")) return parse_priority(cmd, i + 1, &o->priority);
   if (cmd_is(cmd, i, "USER") && !o->user) return parse_name(call, i + 1, &o->user);
   if (cmd_is(cmd, i, "CREDENTIALS") && !o->credentials) return parse_name(call, i + 1, &o->credentials);
   if (!cmd_is(cmd, i, "RATE")) return dw_fail(DW_INVALID, "syntax error");
-  if (!cmd_int(cmd, i + 1, &rate) || rate < 0)
-    return dw_fail(DW_INVALID, "RATE must be a number of bytes per second, or 0 for no limit");
-  o->bytes_per_s = (uint64_t)rate;
-  return DW_OK;
+  if (cmd_number(cmd, i + 1, 0, INT64_MAX, &o->bytes_per_s)) return DW_OK;
+  return dw_fail(DW_INVALID, "RATE must be a number of bytes per second, or 0 for no limit");
 }
 
 static int parse(struct admin_call *call) {

@@ -25,8 +25,8 @@ static const char *copy_text(const struct cmd *cmd, size_t i, char *out, size_t 
 }
 
 static bool parse_count(const struct cmd *cmd, size_t i, uint32_t *out) {
-  long long n = 0;
-  const bool valid = i < cmd->argc && cmd_int(cmd, i, &n) && n >= 0 && n <= UINT32_MAX;
+  uint64_t n = 0;
+  const bool valid = cmd_number(cmd, i, 0, UINT32_MAX, &n);
   *out = (uint32_t)n;
   return valid;
 }
