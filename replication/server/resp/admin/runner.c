@@ -130,17 +130,3 @@ int admin_reply_json(struct admin_call *call, cJSON *json, int rc) {
   call->text = (struct buf){(uint8_t *)text, strlen(text), strlen(text)};
   return DW_OK;
 }
-
-void map_add_bytes(struct buf *out, const char *name, dw_bytes value) {
-  resp_bulk_str(out, name);
-  resp_bulk(out, value.data, value.size);
-}
-
-void map_add_text(struct buf *out, const char *name, const char *value) {
-  map_add_bytes(out, name, (dw_bytes){value, strlen(value)});
-}
-
-void map_add_number(struct buf *out, const char *name, uint64_t value) {
-  resp_bulk_str(out, name);
-  resp_int(out, (long long)value);
-}

@@ -5,11 +5,10 @@
 #ifndef DW_RESP_ADMIN_RUNNER_H
 #define DW_RESP_ADMIN_RUNNER_H
 
-#include "dabbawal_collections.h"
 #include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/dispatch.h"
-#include "replication/server/resp/protocol/codec.h"
+#include "replication/server/resp/protocol/map_entries.h"
 #include "replication/server/resp/work.h"
 
 struct cJSON;
@@ -96,10 +95,5 @@ const char *admin_text(const struct admin_call *, size_t i, size_t cap);
 
 /* Makes the JSON the reply if `rc` is DW_OK, and always deletes it. Returns `rc`, or DW_NO_MEMORY, also for NULL. */
 int admin_reply_json(struct admin_call *, struct cJSON *, int rc);
-
-/* Each appends one entry of a map. The runner checks for a lack of memory. */
-void map_add_bytes(struct buf *, const char *name, dw_bytes);
-void map_add_text(struct buf *, const char *name, const char *);
-void map_add_number(struct buf *, const char *name, uint64_t);
 
 #endif

@@ -10,6 +10,7 @@
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/commands/key_specs.h"
 #include "replication/server/resp/protocol/glob.h"
+#include "replication/server/resp/protocol/map_entries.h"
 
 enum handled reply_ok(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
@@ -213,12 +214,9 @@ static void document_arguments(struct conn *c, const char *args) {
   resp_array(&c->output.buf, count);
   for (const char *at = args; (at = next_argument(at, &text, &n, &optional));) {
     resp_map(&c->output.buf, c->proto, optional ? 4 : 3);
-    resp_bulk_str(&c->output.buf, "name");
-    resp_bulk(&c->output.buf, text, n);
-    resp_bulk_str(&c->output.buf, "type");
-    resp_bulk_str(&c->output.buf, "string");
-    resp_bulk_str(&c->output.buf, "display_text");
-    resp_bulk(&c->output.buf, text, n);
+    map_add_bytes(&c->output.buf, "name", (dw_bytes){text, n});
+    map_add_text(&c->output.buf, "type", "string");
+    map_add_bytes(&c->output.buf, "display_text", (dw_bytes){text, n});
     if (!optional) continue;
     resp_bulk_str(&c->output.buf, "flags");
     resp_array(&c->output.buf, 1);
@@ -230,12 +228,9 @@ static void document(struct conn *c, const char *name, const char *group, const 
                      size_t more) {
   resp_bulk_str(&c->output.buf, name);
   resp_map(&c->output.buf, c->proto, (*args ? 4u : 3u) + more);
-  resp_bulk_str(&c->output.buf, "summary");
-  resp_bulk_str(&c->output.buf, summary);
-  resp_bulk_str(&c->output.buf, "since");
-  resp_bulk_str(&c->output.buf, "0.1.0"); /* the command table does not record when a command was added */
-  resp_bulk_str(&c->output.buf, "group");
-  resp_bulk_str(&c->output.buf, group);
+  map_add_text(&c->output.buf, "summary", summary);
+  map_add_text(&c->output.buf, "since", "0.1.0"); /* the command table does not record when a command was added */
+  map_add_text(&c->output.buf, "group", group);
   if (!*args) return;
   resp_bulk_str(&c->output.buf, "arguments");
   document_arguments(c, args);

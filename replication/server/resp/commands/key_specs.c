@@ -6,6 +6,7 @@
 #include "replication/server/resp/acl_check.h"
 #include "replication/server/resp/command_catalog.h"
 #include "replication/server/resp/data_commands/expire.h"
+#include "replication/server/resp/protocol/map_entries.h"
 
 #define READS_AND_UPDATES "RW access update"
 
@@ -66,8 +67,7 @@ static void reply_field(struct buf *out, const char *name, int value) {
 static void begin_step(struct buf *out, enum resp_proto proto, const char *name, const char *type, size_t fields) {
   resp_bulk_str(out, name);
   resp_map(out, proto, 2);
-  resp_bulk_str(out, "type");
-  resp_bulk_str(out, type);
+  map_add_text(out, "type", type);
   resp_bulk_str(out, "spec");
   resp_map(out, proto, fields);
 }
@@ -106,8 +106,7 @@ static void reply_counted(struct buf *out, enum resp_proto proto, const char *fl
 /* The keys are the first half of the arguments after STREAMS, which is not before index `from`. */
 static void reply_streams(struct buf *out, enum resp_proto proto, const char *flags, int from) {
   begin_spec(out, proto, flags, "keyword", 2);
-  resp_bulk_str(out, "keyword");
-  resp_bulk_str(out, "STREAMS");
+  map_add_text(out, "keyword", "STREAMS");
   reply_field(out, "startfrom", from);
   reply_range_step(out, proto, -1, 1, 2);
 }

@@ -10,6 +10,7 @@
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/point.h"
+#include "replication/server/resp/protocol/map_entries.h"
 #include "replication/server/resp/role.h"
 #include "wal/base/status.h"
 
@@ -131,25 +132,19 @@ static enum handled memory_malloc_stats(struct conn *c, const struct cmd *cmd) {
 static enum handled memory_stats(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
   const dw_status *s = loop_view(c->l, true);
-  const long long all = memory_resident(), keys = (long long)s->approximate_keys;
-  const struct {
-    const char *name;
-    long long v;
-  } rows[] = {{"peak.allocated", memory_peak()},
-              {"total.allocated", all},
-              {"startup.allocated", 0},
-              {"replication.backlog", 0},
-              {"clients.slaves", 0},
-              {"clients.normal", 0},
-              {"aof.buffer", 0},
-              {"overhead.total", all},
-              {"keys.count", keys},
-              {"keys.bytes-per-key", keys ? all / keys : 0}};
-  resp_map(&c->output.buf, c->proto, sizeof rows / sizeof *rows);
-  for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
-    resp_bulk_str(&c->output.buf, rows[i].name);
-    resp_int(&c->output.buf, rows[i].v);
-  }
+  const uint64_t all = (uint64_t)memory_resident(), keys = s->approximate_keys;
+  struct buf *out = &c->output.buf;
+  resp_map(out, c->proto, 10);
+  map_add_number(out, "peak.allocated", (uint64_t)memory_peak());
+  map_add_number(out, "total.allocated", all);
+  map_add_number(out, "startup.allocated", 0);
+  map_add_number(out, "replication.backlog", 0);
+  map_add_number(out, "clients.slaves", 0);
+  map_add_number(out, "clients.normal", 0);
+  map_add_number(out, "aof.buffer", 0);
+  map_add_number(out, "overhead.total", all);
+  map_add_number(out, "keys.count", keys);
+  map_add_number(out, "keys.bytes-per-key", keys ? all / keys : 0);
   return HANDLED;
 }
 

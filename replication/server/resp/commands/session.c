@@ -15,6 +15,7 @@
 #include "replication/server/resp/exec/token.h"
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/feed/feed_commands.h"
+#include "replication/server/resp/protocol/map_entries.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/role.h"
 #include "wal/base/env.h"
@@ -152,18 +153,12 @@ static enum handled cmd_hello(struct conn *c, const struct cmd *cmd) {
   if (!hello_options(c, cmd, &h)) return h;
   c->proto = (enum resp_proto)version;
   resp_map(&c->output.buf, c->proto, 7);
-  resp_bulk_str(&c->output.buf, "server");
-  resp_bulk_str(&c->output.buf, "dabbawal");
-  resp_bulk_str(&c->output.buf, "version");
-  resp_bulk_str(&c->output.buf, dw_version());
-  resp_bulk_str(&c->output.buf, "proto");
-  resp_int(&c->output.buf, c->proto);
-  resp_bulk_str(&c->output.buf, "id");
-  resp_int(&c->output.buf, (long long)c->id);
-  resp_bulk_str(&c->output.buf, "mode");
-  resp_bulk_str(&c->output.buf, conn_mode(c));
-  resp_bulk_str(&c->output.buf, "role");
-  resp_bulk_str(&c->output.buf, view_is_master(loop_view(c->l, true)) ? "master" : "replica");
+  map_add_text(&c->output.buf, "server", "dabbawal");
+  map_add_text(&c->output.buf, "version", dw_version());
+  map_add_number(&c->output.buf, "proto", c->proto);
+  map_add_number(&c->output.buf, "id", c->id);
+  map_add_text(&c->output.buf, "mode", conn_mode(c));
+  map_add_text(&c->output.buf, "role", view_is_master(loop_view(c->l, true)) ? "master" : "replica");
   resp_bulk_str(&c->output.buf, "modules");
   resp_array(&c->output.buf, 0);
   return HANDLED;
