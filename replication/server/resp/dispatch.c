@@ -74,7 +74,7 @@ const char *cmd_database(const struct cmd *c, size_t i, unsigned *db) {
   return NULL;
 }
 
-void conn_error(struct conn *c, const char *fmt, ...) {
+enum handled conn_error(struct conn *c, const char *fmt, ...) {
   char line[700];
   va_list ap;
   va_start(ap, fmt);
@@ -84,6 +84,7 @@ void conn_error(struct conn *c, const char *fmt, ...) {
   stats_error(c->l, line, strlen(line));
   resp_error(&c->output.buf, "%s", line);
   conn_said(c);
+  return HANDLED;
 }
 
 void conn_wrote(struct conn *c, dw_lsn lsn) {

@@ -25,8 +25,8 @@ void reply_outcome(struct conn *, int rc, const struct dw_message *why);
 void reply_change(struct conn *, int rc, const struct dw_message *why);
 /* As reply_change, for the commands whose refusals say LOCKED or a plain ERR instead of naming the result code. */
 void reply_setting(struct conn *, int rc, const struct dw_message *why);
-/* Sends an error reply and counts it. */
-void conn_error(struct conn *, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+/* Sends an error reply and counts it. Returns HANDLED, so that a handler can end with it. */
+enum handled conn_error(struct conn *, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 bool waits_in_thread(dw_consistency); /* true if a read at this level may block, so the event loop must not start it */
 /* The connection's read options for a read that must not wait. Dispatch has already satisfied STRONG. */

@@ -6,7 +6,6 @@
 #include "replication/server/resp/admin/backup_commands.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "dabbawal_admin.h"
 #include "engine/core/engine.h"
@@ -15,23 +14,14 @@
 #include "replication/archive/bucket/bucket.h"
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/conn.h"
-#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/residency/client_region.h"
 #include "replication/server/resp/server_state.h"
-#include "replication/server/resp/work.h"
 
 #define NOT_RUN "the command was not run"
 
-enum step { STEP_BEGIN, STEP_READ, STEP_END };
-
-struct backup_work {
-  struct work w;
-  enum step step;
-  struct backup_checkpoint *copy; /* the connection's checkpoint, owned by this job while it runs */
-  uint32_t piece;
-  struct buf bytes;
-  int rc;
-  struct dw_message error;
+struct transfer {
+  struct backup_checkpoint *copy; /* the connection's checkpoint, which the call owns while it runs */
+  uint64_t chunk;
 };
 
 void backup_release_checkpoint(struct conn *c) {
@@ -46,52 +36,23 @@ static int check_cancelled(void *arg) {
              : DW_OK;
 }
 
-static bool backup_run(struct work *w) {
-  struct backup_work *k = (struct backup_work *)w;
-  if (k->step == STEP_BEGIN || k->step == STEP_END) {
-    backup_checkpoint_drop(k->copy);
-    k->copy = NULL;
-  }
-  if (k->step == STEP_BEGIN) k->rc = backup_checkpoint_make(w->e, check_cancelled, w, &k->copy);
-  if (k->step == STEP_READ) k->rc = backup_checkpoint_read(k->copy, k->piece, &k->bytes);
-  if (k->rc) k->error = dw_error_keep();
-  return false;
+static int transfer(struct admin_call *call) {
+  struct transfer *k = call->state;
+  if (cmd_is(&call->cmd, 1, "READ")) return backup_checkpoint_read(k->copy, (uint32_t)k->chunk, &call->text);
+  backup_checkpoint_drop(k->copy);
+  k->copy = NULL;
+  if (cmd_is(&call->cmd, 1, "END")) return DW_OK;
+  const int rc = backup_checkpoint_make(call->e, check_cancelled, &call->work, &k->copy);
+  if (rc) return rc;
+  const struct buf *manifest = backup_checkpoint_manifest(k->copy);
+  return buf_append(&call->text, manifest->data, manifest->len);
 }
 
-static void backup_after(struct work *w) {
-  struct backup_work *k = (struct backup_work *)w;
-  struct conn *c = w->c;
-  c->backup = k->copy;
-  if (k->rc)
-    reply_rc(c, k->rc, &k->error);
-  else if (k->step == STEP_BEGIN)
-    resp_bulk(&c->output.buf, backup_checkpoint_manifest(k->copy)->data, backup_checkpoint_manifest(k->copy)->len);
-  else if (k->step == STEP_READ)
-    resp_bulk(&c->output.buf, k->bytes.data, k->bytes.len);
-  else
-    resp_simple(&c->output.buf, "OK");
-  buf_free(&k->bytes);
-  free(k);
+static void return_checkpoint(struct admin_call *call) {
+  call->c->backup = ((struct transfer *)call->state)->copy;
 }
 
-static enum handled start(struct conn *c, enum step step, uint32_t piece) {
-  struct backup_work *k = calloc(1, sizeof *k);
-  if (!k) {
-    conn_error(c, "OOM out of memory; " NOT_RUN);
-    return HANDLED;
-  }
-  k->w.run = backup_run;
-  k->w.after = backup_after;
-  k->w.waits = step == STEP_BEGIN;
-  k->step = step;
-  k->piece = piece;
-  k->copy = c->backup;
-  c->backup = NULL;
-  work_start(c, &k->w);
-  return HANDLED;
-}
-
-static void reply_where(struct conn *c) {
+static enum handled reply_where(struct conn *c) {
   char bytes[sizeof(struct hash128) + WAL_POS_BYTES + BUCKET_URL_MAX + 1];
   const size_t url_at = sizeof(struct hash128) + WAL_POS_BYTES;
   const char *url = engine_options(c->s->e)->archive;
@@ -99,12 +60,13 @@ static void reply_where(struct conn *c) {
   struct wal_pos pos;
   if (backup_checkpoint_where(c->s->e, &cluster, &pos)) {
     conn_error(c, "ERR %s", dw_last_error());
-    return;
+    return HANDLED;
   }
   memcpy(bytes, cluster.b, sizeof cluster.b);
   wal_pos_put((uint8_t *)bytes + sizeof cluster.b, &pos);
   snprintf(bytes + url_at, sizeof bytes - url_at, "%s", url ? url : "");
   resp_bulk(&c->output.buf, bytes, url_at + strlen(bytes + url_at) + 1);
+  return HANDLED;
 }
 
 /* Under residency rules, both the client and the archive that it names must be in a permitted region. */
@@ -121,20 +83,30 @@ static bool may_send(struct conn *c, const struct cmd *cmd, size_t url) {
   return false;
 }
 
+static int parse(struct admin_call *call) {
+  const struct cmd *cmd = &call->cmd;
+  struct transfer *k = call->state;
+  k->copy = call->c->backup;
+  call->c->backup = NULL;
+  if (cmd->argc <= 3 && cmd_is(cmd, 1, "BEGIN")) return may_send(call->c, cmd, 2) ? DW_OK : ADMIN_REPLIED;
+  if (cmd->argc == 2 && cmd_is(cmd, 1, "END")) return DW_OK;
+  if (cmd->argc > 4 || !cmd_is(cmd, 1, "READ") || !cmd_number(cmd, 2, 0, BASE_MAX_CHUNKS - 1, &k->chunk))
+    return dw_fail(DW_INVALID,
+                   "usage: DW.BACKUP <WHERE|BEGIN|READ chunk|END>; to make a backup, run `dabbawal backup` instead");
+  if (!k->copy)
+    return dw_fail(DW_INVALID,
+                   "DW.BACKUP READ failed: no backup is in progress on this connection; send DW.BACKUP BEGIN first");
+  return may_send(call->c, cmd, 3) ? DW_OK : ADMIN_REPLIED;
+}
+
+#define TRANSFER                                                                                                       \
+  .parse = parse, .run = transfer, .finish = return_checkpoint, .state_bytes = sizeof(struct transfer),                \
+  .not_started = NOT_RUN
+
 static enum handled cmd_dw_backup(struct conn *c, const struct cmd *cmd) {
-  long long piece;
-  if (cmd->argc <= 3 && cmd_is(cmd, 1, "BEGIN")) return may_send(c, cmd, 2) ? start(c, STEP_BEGIN, 0) : HANDLED;
-  if (cmd->argc == 2 && cmd_is(cmd, 1, "END")) return start(c, STEP_END, 0);
-  if (cmd->argc == 2 && cmd_is(cmd, 1, "WHERE"))
-    reply_where(c);
-  else if (cmd->argc < 3 || cmd->argc > 4 || !cmd_is(cmd, 1, "READ") || !cmd_int(cmd, 2, &piece) || piece < 0 ||
-           piece >= BASE_MAX_CHUNKS)
-    conn_error(c, "ERR usage: DW.BACKUP <WHERE|BEGIN|READ chunk|END>; to make a backup, run `dabbawal backup` instead");
-  else if (!c->backup)
-    conn_error(c, "ERR DW.BACKUP READ failed: no backup is in progress on this connection; send DW.BACKUP BEGIN first");
-  else if (may_send(c, cmd, 3))
-    return start(c, STEP_READ, (uint32_t)piece);
-  return HANDLED;
+  static const struct admin_command begin = {TRANSFER, .waits = true}, other = {TRANSFER};
+  if (cmd->argc == 2 && cmd_is(cmd, 1, "WHERE")) return reply_where(c);
+  return admin_start(c, cmd, cmd_is(cmd, 1, "BEGIN") ? &begin : &other);
 }
 
 static int resume_expiry(struct admin_call *call) {

@@ -48,14 +48,14 @@ struct admin_call {
   struct dw_message why;
 };
 
-#define ADMIN_REPLIED (-1) /* from `parse`: it has sent an error itself */
+#define ADMIN_REPLIED (-1) /* from `parse`, or set as `rc` by `finish`: it has sent the reply itself */
 #define ANY_ERROR (-1)     /* in error_words */
 
 /* Only `run` is required. It and `parse` return DW_OK, or an error with its message (wal/base/status.h). */
 struct admin_command {
   int (*parse)(struct admin_call *); /* its errors do not wait for a worker */
   int (*run)(struct admin_call *);
-  void (*finish)(struct admin_call *); /* writes a special audit record; is also called after `parse` has failed */
+  void (*finish)(struct admin_call *); /* for a special audit record or reply; also called after `parse` has failed */
   size_t state_bytes;
   size_t max_args; /* counts like an arity; more arguments are a syntax error, which is not audited. 0: no limit */
 

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/core/engine.h"
+#include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/auth.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
@@ -103,44 +104,17 @@ enum handled cmd_randomkey(struct conn *c, const struct cmd *cmd) {
 
 /* ---- DBSIZE ---- */
 
-struct count_work {
-  struct work w;
-  struct reading r;
-  long long count;
-  int rc;
-  struct dw_message error;
-};
-
-static bool count_run(struct work *w) {
-  struct count_work *k = (struct count_work *)w;
-  k->rc = count_keys(&k->r, &k->count);
-  if (k->rc) k->error = dw_error_keep();
-  return false;
+static int count_database(struct admin_call *call) {
+  const struct reading r = {.e = call->e, .ro = call->read, .db = call->db, .cancel = &call->work.cancel};
+  long long count = 0;
+  const int rc = count_keys(&r, &count);
+  return rc ? rc : resp_int(&call->reply, count);
 }
-
-static void count_after(struct work *w) {
-  struct count_work *k = (struct count_work *)w;
-  if (k->rc)
-    reply_rc(w->c, k->rc, &k->error);
-  else
-    resp_int(&w->c->output.buf, k->count);
-  free(k);
-}
+ADMIN_COMMAND(start_count) = {.run = count_database, .not_started = "DBSIZE was not run"};
 
 enum handled cmd_dbsize(struct conn *c, const struct cmd *cmd) {
   enum handled h;
-  (void)cmd;
-  if (!may_count(c, &h)) return h;
-  struct count_work *k = calloc(1, sizeof *k);
-  if (!k) {
-    conn_error(c, "OOM out of memory; DBSIZE was not run");
-    return HANDLED;
-  }
-  k->w.run = count_run;
-  k->w.after = count_after;
-  k->r = (struct reading){.e = c->s->e, .ro = read_now(c), .db = c->db, .cancel = &k->w.cancel};
-  work_start(c, &k->w);
-  return HANDLED;
+  return may_count(c, &h) ? start_count(c, cmd) : h;
 }
 
 /* ---- in a transaction or script ---- */

@@ -1,13 +1,9 @@
 /* The table of DW.FEED, and its subcommands OPEN and CLOSE. */
 #include "replication/server/resp/feed/feed_commands.h"
 
-#include <stdlib.h>
-
+#include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/conn.h"
-#include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/residency/client_region.h"
-#include "replication/server/resp/work.h"
-#include "wal/base/status.h"
 
 #define PREFIX_MAX_BYTES 4096u
 
@@ -28,34 +24,12 @@ bool feed_name_argument(struct conn *c, const struct cmd *cmd, size_t i, char na
   return true;
 }
 
-struct open_work {
-  struct work w;
-  dw_feed_options options;
+struct opening {
+  dw_feed_options options; /* its prefix points into the call's arguments */
   dw_position from;
   char consumer[DW_CONSUMER_NAME_BYTES];
-  uint8_t prefix[PREFIX_MAX_BYTES];
   dw_feed *feed;
-  int rc;
-  struct dw_message why;
 };
-
-static bool open_run(struct work *w) {
-  struct open_work *k = (struct open_work *)w;
-  k->rc = dw_feed_open(w->e, &k->options, &k->feed);
-  if (k->rc) k->why = dw_error_keep();
-  return false;
-}
-
-static void open_after(struct work *w) {
-  struct open_work *k = (struct open_work *)w;
-  if (k->rc == DW_OK)
-    feed_reader_attach(w->c, k->feed, k->options.prefix);
-  else if (k->rc == DW_NOT_FOUND)
-    conn_error(w->c, "NOCONSUMER %s", k->why.text);
-  else
-    reply_rc(w->c, k->rc, &k->why);
-  free(k);
-}
 
 static bool refuse(struct conn *c, const char *error) {
   conn_error(c, "%s", error);
@@ -63,7 +37,7 @@ static bool refuse(struct conn *c, const char *error) {
 }
 
 /* Parses the option at argument i, which has a value. */
-static bool parse_option(struct conn *c, const struct cmd *cmd, size_t i, struct open_work *k) {
+static bool parse_option(struct conn *c, const struct cmd *cmd, size_t i, struct opening *k) {
   dw_feed_options *o = &k->options;
   if (cmd_is(cmd, i, "FROM") && !o->from) {
     o->from = &k->from;
@@ -74,8 +48,8 @@ static bool parse_option(struct conn *c, const struct cmd *cmd, size_t i, struct
     return feed_name_argument(c, cmd, i + 1, k->consumer);
   }
   if (cmd_is(cmd, i, "PREFIX") && !o->prefix.data) {
-    if (cmd->argl[i + 1] > sizeof k->prefix) return refuse(c, "ERR a prefix can have at most 4096 bytes");
-    o->prefix = (dw_bytes){memcpy(k->prefix, cmd->argv[i + 1], cmd->argl[i + 1]), cmd->argl[i + 1]};
+    if (cmd->argl[i + 1] > PREFIX_MAX_BYTES) return refuse(c, "ERR a prefix can have at most 4096 bytes");
+    o->prefix = (dw_bytes){cmd->argv[i + 1], cmd->argl[i + 1]};
     return true;
   }
   unsigned db = 0;
@@ -84,7 +58,7 @@ static bool parse_option(struct conn *c, const struct cmd *cmd, size_t i, struct
   return !error || refuse(c, error);
 }
 
-static bool parse_open(struct conn *c, const struct cmd *cmd, struct open_work *k) {
+static bool parse_open(struct conn *c, const struct cmd *cmd, struct opening *k) {
   dw_feed_options *o = &k->options;
   for (size_t i = 2; i < cmd->argc; i++) {
     if (cmd_is(cmd, i, "SNAPSHOT"))
@@ -102,21 +76,37 @@ static bool parse_open(struct conn *c, const struct cmd *cmd, struct open_work *
   return starts <= 1 || refuse(c, "ERR give only one of FROM, CONSUMER, SNAPSHOT and SNAPSHOT-ONLY");
 }
 
+static int parse(struct admin_call *call) {
+  struct opening *k = call->state;
+  k->options.read = call->c->read;
+  if (k->options.read.wait_ms > 60000) k->options.read.wait_ms = 60000; /* a shutdown waits for the worker */
+  if (!parse_open(call->c, &call->cmd, k)) return ADMIN_REPLIED;
+  return client_region_permits(call->c, call->name, k->options.prefix) ? DW_OK : ADMIN_REPLIED;
+}
+
+static int open_feed(struct admin_call *call) {
+  struct opening *k = call->state;
+  return dw_feed_open(call->e, &k->options, &k->feed);
+}
+
+static void attach(struct admin_call *call) {
+  const struct opening *k = call->state;
+  if (call->rc) return;
+  feed_reader_attach(call->c, k->feed, k->options.prefix);
+  call->rc = ADMIN_REPLIED;
+}
+
+ADMIN_COMMAND(start_open) = {.parse = parse,
+                             .run = open_feed,
+                             .finish = attach,
+                             .state_bytes = sizeof(struct opening),
+                             .error_words = {{DW_NOT_FOUND, "NOCONSUMER"}},
+                             .not_started = "the feed was not opened"};
+
 /* The old feed is closed even if this fails, so that a pipelined READ cannot read it by mistake. */
 static enum handled open_command(struct conn *c, const struct cmd *cmd) {
   feed_reader_close(c);
-  struct open_work *k = calloc(1, sizeof *k);
-  if (!k) {
-    conn_error(c, "OOM out of memory; the feed was not opened");
-  } else if (parse_open(c, cmd, k) && client_region_permits(c, "dw.feed|open", k->options.prefix)) {
-    k->w = (struct work){.run = open_run, .after = open_after};
-    k->options.read = c->read;
-    if (k->options.read.wait_ms > 60000) k->options.read.wait_ms = 60000; /* a shutdown waits for the worker */
-    work_start(c, &k->w);
-  } else {
-    free(k);
-  }
-  return HANDLED;
+  return start_open(c, cmd);
 }
 
 static enum handled close_command(struct conn *c, const struct cmd *cmd) {
