@@ -378,13 +378,9 @@ static void forget_erased(struct conn *c) {
 static enum handled slowlog_get(struct conn *c, const struct cmd *cmd) {
   struct statistics *s = &c->s->stats;
   long long most = 10;
-  if (cmd->argc > 3) {
-    conn_error(c, "ERR wrong number of arguments for 'slowlog|get' command");
-    return HANDLED;
-  }
+  if (cmd->argc > 3) return conn_error(c, "ERR wrong number of arguments for 'slowlog|get' command");
   if (cmd->argc == 3 && (!cmd_int(cmd, 2, &most) || most < -1)) {
-    conn_error(c, "ERR count should be greater than or equal to -1");
-    return HANDLED;
+    return conn_error(c, "ERR count should be greater than or equal to -1");
   }
   forget_erased(c);
   pthread_mutex_lock(&s->mu);
@@ -455,8 +451,7 @@ static enum handled latency_reset(struct conn *c, const struct cmd *cmd) {
 }
 
 static enum handled latency_graph(struct conn *c, const struct cmd *cmd) {
-  conn_error(c, "ERR No samples available for event '%.*s'", QUOTED_ARG(cmd, 2));
-  return HANDLED;
+  return conn_error(c, "ERR No samples available for event '%.*s'", QUOTED_ARG(cmd, 2));
 }
 
 static enum handled latency_doctor(struct conn *c, const struct cmd *cmd) {

@@ -58,10 +58,7 @@ static enum handled reply_where(struct conn *c) {
   const char *url = engine_options(c->s->e)->archive;
   struct hash128 cluster;
   struct wal_pos pos;
-  if (backup_checkpoint_where(c->s->e, &cluster, &pos)) {
-    conn_error(c, "ERR %s", dw_last_error());
-    return HANDLED;
-  }
+  if (backup_checkpoint_where(c->s->e, &cluster, &pos)) return conn_error(c, "ERR %s", dw_last_error());
   memcpy(bytes, cluster.b, sizeof cluster.b);
   wal_pos_put((uint8_t *)bytes + sizeof cluster.b, &pos);
   snprintf(bytes + url_at, sizeof bytes - url_at, "%s", url ? url : "");

@@ -54,10 +54,7 @@ static enum handled cmd_dw_digest(struct conn *c, const struct cmd *cmd) {
   struct digest_request request;
   enum handled h;
   const char *error = parse_request(cmd, &request);
-  if (error) {
-    conn_error(c, "%s", error);
-    return HANDLED;
-  }
+  if (error) return conn_error(c, "%s", error);
   size_t shared = 0; /* every key between the bounds begins with the bytes that they share */
   while (shared < cmd->argl[2] && shared < cmd->argl[3] && cmd->argv[2][shared] == cmd->argv[3][shared]) shared++;
   if (request.list && !client_region_permits(c, "dw.digest", (dw_bytes){cmd->argv[2], shared})) return HANDLED;
@@ -67,8 +64,7 @@ static enum handled cmd_dw_digest(struct conn *c, const struct cmd *cmd) {
   struct digest_work *k = calloc(1, sizeof *k);
   if (!k || !(k->digest = range_digest_create(c->s->e, &ro, &request))) {
     free(k);
-    conn_error(c, "OOM out of memory; DW.DIGEST was not run");
-    return HANDLED;
+    return conn_error(c, "OOM out of memory; DW.DIGEST was not run");
   }
   k->w.run = run;
   k->w.after = after;

@@ -34,8 +34,7 @@ static enum handled request(struct conn *c, const struct cmd *cmd, enum drill_st
   if (!error && !c->s->opt.drill) error = "this server does not support drills";
   if (!error && drill_request(c->s->opt.drill, &r) != DW_OK) error = dw_last_error();
   if (!error) return reply_ok(c, cmd);
-  conn_error(c, "ERR %s", error);
-  return HANDLED;
+  return conn_error(c, "ERR %s", error);
 }
 
 static enum handled cmd_start(struct conn *c, const struct cmd *cmd) {
@@ -55,10 +54,8 @@ static enum handled cmd_end(struct conn *c, const struct cmd *cmd) {
 static enum handled cmd_verdict(struct conn *c, const struct cmd *cmd) {
   char id[DRILL_ID_BYTES] = "", what[DRILL_ID_BYTES + 20];
   const bool passed = cmd_is(cmd, 3, "PASSED"), failed = cmd_is(cmd, 3, "FAILED");
-  if (!parse_id(cmd, id) || !(passed || failed || cmd_is(cmd, 3, "INTERRUPTED"))) {
-    conn_error(c, "ERR usage: DW.DRILL VERDICT <id> PASSED|FAILED|INTERRUPTED");
-    return HANDLED;
-  }
+  if (!parse_id(cmd, id) || !(passed || failed || cmd_is(cmd, 3, "INTERRUPTED")))
+    return conn_error(c, "ERR usage: DW.DRILL VERDICT <id> PASSED|FAILED|INTERRUPTED");
   snprintf(what, sizeof what, "%s: %s", id, passed ? "passed" : failed ? "failed" : "interrupted");
   auth_audit(c, (struct audit_event){.event = "failover-drill-verdict",
                                      .what = what,

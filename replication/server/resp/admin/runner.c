@@ -87,15 +87,10 @@ static struct admin_call *allocate(const struct cmd *cmd, size_t state_bytes) {
 }
 
 enum handled admin_start(struct conn *c, const struct cmd *cmd, const struct admin_command *command) {
-  if (command->max_args && cmd->argc > command->max_args) {
-    conn_error(c, SYNTAX_ERROR);
-    return HANDLED;
-  }
+  if (command->max_args && cmd->argc > command->max_args) return conn_error(c, SYNTAX_ERROR);
   struct admin_call *call = allocate(cmd, command->state_bytes);
-  if (!call) {
-    conn_error(c, "OOM out of memory; %s", command->not_started ? command->not_started : "nothing was done");
-    return HANDLED;
-  }
+  if (!call)
+    return conn_error(c, "OOM out of memory; %s", command->not_started ? command->not_started : "nothing was done");
   call->work = (struct work){
       .run = run, .after = after, .operators = command->operators, .writes = command->writes, .waits = command->waits};
   call->command = command;

@@ -71,8 +71,7 @@ static enum handled after_earlier_writes(struct conn *c) {
 }
 
 static enum handled out_of_memory(struct conn *c) {
-  conn_error(c, "OOM out of memory; the command was not run");
-  return HANDLED;
+  return conn_error(c, "OOM out of memory; the command was not run");
 }
 
 enum handled run_blocking_write(struct conn *c, const struct cmd *cmd) {

@@ -300,8 +300,7 @@ static enum handled client_getname(struct conn *c, const struct cmd *cmd) {
 
 static enum handled client_setinfo(struct conn *c, const struct cmd *cmd) {
   if (cmd_is(cmd, 2, "LIB-NAME") || cmd_is(cmd, 2, "LIB-VER")) return reply_ok(c, cmd);
-  conn_error(c, "ERR Unrecognized option '%.*s'", QUOTED_ARG(cmd, 2));
-  return HANDLED;
+  return conn_error(c, "ERR Unrecognized option '%.*s'", QUOTED_ARG(cmd, 2));
 }
 
 static enum handled client_id(struct conn *c, const struct cmd *cmd) {
@@ -312,8 +311,7 @@ static enum handled client_id(struct conn *c, const struct cmd *cmd) {
 
 static enum handled client_on_off(struct conn *c, const struct cmd *cmd) {
   if (cmd_is(cmd, 2, "ON") || cmd_is(cmd, 2, "OFF")) return reply_ok(c, cmd);
-  conn_error(c, "ERR syntax error");
-  return HANDLED;
+  return conn_error(c, "ERR syntax error");
 }
 
 static const struct subcommand client_subs[] = {

@@ -143,9 +143,8 @@ static enum handled config_set(struct conn *c, const struct cmd *cmd) {
     if (is_slower || cmd_is(cmd, i, "slowlog-max-len")) {
       if (!slowlog_value(c, cmd, i, is_slower, is_slower ? &slower : &most)) return HANDLED;
     } else if (count == OPTIONS_MAX || !parse_daemon_setting(c, cmd, i, &own[count++])) {
-      conn_error(c, "ERR CONFIG SET is not supported for '%.*s': use the daemon's flags or its config file",
-                 QUOTED_ARG(cmd, i));
-      return HANDLED;
+      return conn_error(c, "ERR CONFIG SET is not supported for '%.*s': use the daemon's flags or its config file",
+                        QUOTED_ARG(cmd, i));
     }
   }
   if (!change(c, own, count)) return HANDLED;
@@ -161,9 +160,9 @@ static enum handled config_resetstat(struct conn *c, const struct cmd *cmd) {
 
 static enum handled config_rewrite(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  conn_error(c, "ERR CONFIG REWRITE is not supported: to make a setting permanent, edit the daemon's flags or its "
-                "configuration file");
-  return HANDLED;
+  return conn_error(c,
+                    "ERR CONFIG REWRITE is not supported: to make a setting permanent, edit the daemon's flags or its "
+                    "configuration file");
 }
 
 static const struct subcommand config_subs[] = {
@@ -206,10 +205,8 @@ static enum handled dw_config_change(struct conn *c, const struct cmd *cmd) {
   const size_t step = cmd_is(cmd, 1, "SET") ? 2 : 1, count = (cmd->argc - 2) / step;
   struct config_change all[OPTIONS_MAX];
   if (!is_daemon(c)) return HANDLED;
-  if (cmd->argc % step || count > OPTIONS_MAX) {
-    conn_error(c, "ERR wrong number of arguments for 'dw.config|%s' command", step == 2 ? "set" : "reset");
-    return HANDLED;
-  }
+  if (cmd->argc % step || count > OPTIONS_MAX)
+    return conn_error(c, "ERR wrong number of arguments for 'dw.config|%s' command", step == 2 ? "set" : "reset");
   for (size_t k = 0, i = 2; k < count; k++, i += step) {
     all[k] = (struct config_change){.name = cmd->argv[i], .name_n = cmd->argl[i]};
     if (step == 2) all[k].value = cmd->argv[i + 1], all[k].value_n = cmd->argl[i + 1];
@@ -261,8 +258,7 @@ static const struct subcommand module_subs[] = {
 
 static enum handled cmd_cluster(struct conn *c, const struct cmd *cmd) {
   (void)cmd;
-  conn_error(c, "ERR This instance has cluster support disabled");
-  return HANDLED;
+  return conn_error(c, "ERR This instance has cluster support disabled");
 }
 
 /* clang-format off */

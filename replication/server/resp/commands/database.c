@@ -8,8 +8,7 @@
 static enum handled cmd_select(struct conn *c, const struct cmd *cmd) {
   const char *error = cmd_database(cmd, 1, &c->db);
   if (!error) return reply_ok(c, cmd);
-  conn_error(c, "%s", error);
-  return HANDLED;
+  return conn_error(c, "%s", error);
 }
 
 static int select_database(struct key_command *e, const struct cmd *cmd) {

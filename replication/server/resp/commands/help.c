@@ -57,14 +57,11 @@ enum handled cmd_container(struct conn *c, const struct cmd *cmd) {
     help(c, spec);
     return HANDLED;
   }
-  if (sub || asks_help) {
-    conn_error(c, "ERR wrong number of arguments for '%s|%s' command", spec->name, sub ? sub->name : "help");
-    return HANDLED;
-  }
+  if (sub || asks_help)
+    return conn_error(c, "ERR wrong number of arguments for '%s|%s' command", spec->name, sub ? sub->name : "help");
   char word[32];
   upper(word, sizeof word, spec->name);
-  conn_error(c, "ERR unknown subcommand '%.*s'. Try %s HELP.", QUOTED_ARG(cmd, 1), word);
-  return HANDLED;
+  return conn_error(c, "ERR unknown subcommand '%.*s'. Try %s HELP.", QUOTED_ARG(cmd, 1), word);
 }
 
 /* ---- COMMAND --------------------------------------------------------------------------------------- */
@@ -174,10 +171,8 @@ static enum handled command_list(struct conn *c, const struct cmd *cmd) {
   size_t n = 0;
   const bool filter = cmd->argc > 2;
   if (filter && (cmd->argc != 5 || !cmd_is(cmd, 2, "FILTERBY") ||
-                 !(cmd_is(cmd, 3, "PATTERN") || cmd_is(cmd, 3, "MODULE") || cmd_is(cmd, 3, "ACLCAT")))) {
-    conn_error(c, "ERR syntax error");
-    return HANDLED;
-  }
+                 !(cmd_is(cmd, 3, "PATTERN") || cmd_is(cmd, 3, "MODULE") || cmd_is(cmd, 3, "ACLCAT"))))
+    return conn_error(c, "ERR syntax error");
   for (size_t i = 0; i < catalog()->count; i++) {
     const struct acl_command *entry = &catalog()->at[i];
     if (filter && !passes_filter(cmd, entry)) continue;

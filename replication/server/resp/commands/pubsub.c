@@ -203,11 +203,9 @@ static int edit_publish(struct key_command *e, const struct cmd *cmd) {
 /* ---- PUBSUB ---------------------------------------------------------------------------------------- */
 
 static enum handled pubsub_channels(struct conn *c, const struct cmd *cmd) {
-  if (cmd->argc > 3) {
-    conn_error(c, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try PUBSUB HELP.", (int)cmd->argl[1],
-               (const char *)cmd->argv[1]);
-    return HANDLED;
-  }
+  if (cmd->argc > 3)
+    return conn_error(c, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try PUBSUB HELP.",
+                      (int)cmd->argl[1], (const char *)cmd->argv[1]);
   const struct topic_name pattern = name_at(cmd, cmd->argc - 1, TOPIC_PATTERN);
   const enum topic_kind kind = cmd_is(cmd, 1, "channels") ? TOPIC_CHANNEL : TOPIC_SHARDED;
   struct buf names = {0};

@@ -196,10 +196,7 @@ static enum handled script_load(struct conn *c, const struct cmd *cmd) {
   /* one extra byte triggers the size error */
   const size_t n = cmd->argl[2] > SCRIPT_MAX_BYTES ? SCRIPT_MAX_BYTES + 1 : cmd->argl[2];
   struct load_work *k = calloc(1, sizeof *k + n);
-  if (!k) {
-    conn_error(c, "OOM out of memory; the script was not loaded");
-    return HANDLED;
-  }
+  if (!k) return conn_error(c, "OOM out of memory; the script was not loaded");
   memcpy(k->text, cmd->argv[2], n);
   k->w = (struct work){.c = c, .run = load_run, .after = load_after, .reads = true};
   k->scripts = c->s->scripts;
@@ -224,18 +221,15 @@ static enum handled script_exists(struct conn *c, const struct cmd *cmd) {
 }
 
 static enum handled script_flush(struct conn *c, const struct cmd *cmd) {
-  if (cmd->argc > 3 || (cmd->argc == 3 && !cmd_is(cmd, 2, "SYNC") && !cmd_is(cmd, 2, "ASYNC"))) {
-    conn_error(c, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
-    return HANDLED;
-  }
+  if (cmd->argc > 3 || (cmd->argc == 3 && !cmd_is(cmd, 2, "SYNC") && !cmd_is(cmd, 2, "ASYNC")))
+    return conn_error(c, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
   scripts_forget(c->s->scripts);
   return reply_ok(c, cmd);
 }
 
 static enum handled script_kill(struct conn *c, const struct cmd *cmd) {
   if (scripts_kill(c->s->scripts)) return reply_ok(c, cmd);
-  conn_error(c, "NOTBUSY No scripts in execution right now.");
-  return HANDLED;
+  return conn_error(c, "NOTBUSY No scripts in execution right now.");
 }
 
 static const struct subcommand script_subs[] = {

@@ -141,13 +141,10 @@ static bool hello_options(struct conn *c, const struct cmd *cmd, enum handled *h
 
 static enum handled cmd_hello(struct conn *c, const struct cmd *cmd) {
   long long version = c->proto;
-  if (cmd->argc > 1 && !cmd_int(cmd, 1, &version)) {
-    conn_error(c, "ERR Protocol version is not an integer or out of range");
-    return HANDLED;
-  }
+  if (cmd->argc > 1 && !cmd_int(cmd, 1, &version))
+    return conn_error(c, "ERR Protocol version is not an integer or out of range");
   if (version != RESP2 && version != RESP3) {
-    conn_error(c, "NOPROTO unsupported protocol version");
-    return HANDLED;
+    return conn_error(c, "NOPROTO unsupported protocol version");
   }
   enum handled h = HANDLED;
   if (!hello_options(c, cmd, &h)) return h;

@@ -119,8 +119,7 @@ static enum handled refuse(struct conn *c, const struct cmd *cmd, const char *wh
   const bool aborts = c->txn.open && ends_transaction(cmd);
   if (c->txn.open) spoil_multi(c);
   if (aborts) txn_leave(c);
-  conn_error(c, "%s %s", aborts ? EXEC_ABORTED : "ERR nothing was done:", why);
-  return HANDLED;
+  return conn_error(c, "%s %s", aborts ? EXEC_ABORTED : "ERR nothing was done:", why);
 }
 
 bool tokens_admit(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, enum handled *h) {

@@ -37,33 +37,21 @@ void txn_leave(struct conn *c) {
 }
 
 static enum handled cmd_multi(struct conn *c, const struct cmd *cmd) {
-  (void)cmd;
-  if (c->txn.open) {
-    conn_error(c, "ERR MULTI calls can not be nested");
-    return HANDLED;
-  }
+  if (c->txn.open) return conn_error(c, "ERR MULTI calls can not be nested");
   c->txn.open = true;
   c->txn.refused = false;
-  resp_simple(&c->output.buf, "OK");
-  return HANDLED;
+  return reply_ok(c, cmd);
 }
 
 static enum handled cmd_discard(struct conn *c, const struct cmd *cmd) {
-  (void)cmd;
-  if (!c->txn.open) {
-    conn_error(c, "ERR DISCARD without MULTI");
-    return HANDLED;
-  }
+  if (!c->txn.open) return conn_error(c, "ERR DISCARD without MULTI");
   txn_leave(c);
-  resp_simple(&c->output.buf, "OK");
-  return HANDLED;
+  return reply_ok(c, cmd);
 }
 
 static enum handled cmd_unwatch(struct conn *c, const struct cmd *cmd) {
-  (void)cmd;
   if (!c->txn.open) watches_clear(&c->txn.watches); /* inside MULTI, UNWATCH has no effect */
-  resp_simple(&c->output.buf, "OK");
-  return HANDLED;
+  return reply_ok(c, cmd);
 }
 
 /* ---- EXEC ------------------------------------------------------------------------------------------ */
@@ -208,10 +196,7 @@ static enum handled exec(struct conn *c, const struct cmd *cmd, bool prepares) {
   struct queue_summary f = {0};
   if (c->current.large_command) return large_job_run(c, NULL, 0, false);
   struct job *j = job_from_queue(c, &f);
-  if (!j) {
-    conn_error(c, "OOM out of memory; the transaction was discarded");
-    return HANDLED;
-  }
+  if (!j) return conn_error(c, "OOM out of memory; the transaction was discarded");
   if (!permitted(c, j) || (prepares && !(j->two_phase = two_phase_parse_prepare(c, cmd)))) {
     job_free(j);
     return HANDLED;
@@ -258,15 +243,13 @@ static enum handled end_transaction(struct conn *c, const struct cmd *cmd, bool 
   if (!c->txn.open || c->txn.aborted) {
     const bool bad = c->txn.aborted;
     if (c->txn.open) txn_leave(c);
-    conn_error(c, bad        ? "EXECABORT Transaction discarded because of previous errors."
-                  : prepares ? "ERR DW.PREPARE without MULTI"
-                             : "ERR EXEC without MULTI");
-    return HANDLED;
+    return conn_error(c, bad        ? "EXECABORT Transaction discarded because of previous errors."
+                         : prepares ? "ERR DW.PREPARE without MULTI"
+                                    : "ERR EXEC without MULTI");
   }
   if (c->txn.watches.refused) {
     txn_leave(c);
-    conn_error(c, EXEC_ABORTED " an earlier WATCH failed, so its keys were not being watched");
-    return HANDLED;
+    return conn_error(c, EXEC_ABORTED " an earlier WATCH failed, so its keys were not being watched");
   }
   enum handled h = exec(c, cmd, prepares);
   if (h == HANDLED) txn_leave(c);

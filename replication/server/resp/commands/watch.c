@@ -112,10 +112,7 @@ static int look_up_keys(struct conn *c, const struct cmd *cmd, size_t from) {
 }
 
 enum handled cmd_watch(struct conn *c, const struct cmd *cmd) {
-  if (c->txn.open) {
-    conn_error(c, "ERR WATCH inside MULTI is not allowed");
-    return HANDLED;
-  }
+  if (c->txn.open) return conn_error(c, "ERR WATCH inside MULTI is not allowed");
   if (engine_format(c->s->e) >= 2 && cold_keys_before(c, cmd)) return HANDLE_LATER;
   const dw_point at = engine_read_point(c->s->e);
   const size_t before = c->txn.watches.keys.len;

@@ -25,12 +25,10 @@ enum handled cmd_set(struct conn *c, const struct cmd *cmd) {
   const struct value_options o = value_options(cmd, true);
   if (!o.syntax_error)
     return o.nx || o.xx || o.get || o.keep_ttl ? run_write_command(c, cmd) : set_until(c, cmd, 2, o.expiry_arg);
-  conn_error(c, "ERR syntax error");
-  return HANDLED;
+  return conn_error(c, "ERR syntax error");
 }
 
 enum handled cmd_mset(struct conn *c, const struct cmd *cmd) {
   if (cmd->argc % 2) return write_pairs(c, cmd, cmd->argc / 2);
-  conn_error(c, "ERR wrong number of arguments for 'mset' command");
-  return HANDLED;
+  return conn_error(c, "ERR wrong number of arguments for 'mset' command");
 }

@@ -297,8 +297,7 @@ enum handled large_job_run(struct conn *c, struct job *j, size_t keys, bool writ
   }
   if (!k) {
     job_free(j);
-    conn_error(c, "OOM out of memory; the command was not run");
-    return HANDLED;
+    return conn_error(c, "OOM out of memory; the command was not run");
   }
   job_attach(j, c);
   *k = (struct large_command){.w = {.run = run, .after = after, .reads = !writes, .writes = writes},
@@ -325,9 +324,7 @@ enum handled large_command_run(struct conn *c, const struct cmd *cmd) {
   struct job *j = c->current.large_command || c->queue.count ? NULL : job_borrow(cmd);
   if (c->current.large_command) /* the input may have moved since */
     memcpy(c->current.large_command->job->argv, cmd->argv, cmd->argc * sizeof *cmd->argv);
-  if (!j && !c->current.large_command && !c->queue.count) {
-    conn_error(c, "OOM out of memory; the command was not run");
-    return HANDLED;
-  }
+  if (!j && !c->current.large_command && !c->queue.count)
+    return conn_error(c, "OOM out of memory; the command was not run");
   return large_job_run(c, j, cmd->argc, c->current.spec->flags & CMD_WRITE);
 }

@@ -206,8 +206,7 @@ enum handled cmd_getrange(struct conn *c, const struct cmd *cmd) {
   const struct cmd key = {2, cmd->argv, cmd->argl};
   struct reading r = {.cmd = &key, .name = "getrange", .part = true};
   if (cmd_int(cmd, 2, &r.from) && cmd_int(cmd, 3, &r.to)) return read_as(c, &r);
-  conn_error(c, NOT_AN_INTEGER);
-  return HANDLED;
+  return conn_error(c, NOT_AN_INTEGER);
 }
 enum handled cmd_exists(struct conn *c, const struct cmd *cmd) {
   return read_command(c, cmd, "exists", false, true);

@@ -66,10 +66,7 @@ enum handled cmd_scan(struct conn *c, const struct cmd *cmd) {
                         .user = auth_user_for_worker(c, PERM_READ),
                         .ns = database_ns(c->db),
                         .max_bytes = soft_limit(c, OUT_SOFT)};
-  if (k.o.error) {
-    conn_error(c, "%s", k.o.error);
-    return HANDLED;
-  }
+  if (k.o.error) return conn_error(c, "%s", k.o.error);
   int rc = k.o.cursor ? cursors_find(&c->s->cursors, k.o.cursor, &k.from, &k.n) : DW_OK;
   /* Skipping forbidden keys may take long, and stepping over a large value reads all of it. */
   if (rc == DW_OK && (k.user || engine_any_large_value(c->s->e))) return scan_on_worker(c, &k);

@@ -270,10 +270,7 @@ enum handled feed_read_command(struct conn *c, const struct cmd *cmd) {
   if (!error && !r)
     error = "NOFEED this connection has no open feed, or it was not read for too long. Send DW.FEED OPEN";
   if (!error && !c->blocking.waiter) error = begin_read(c, r, count, block_ms);
-  if (error) {
-    conn_error(c, "%s", error);
-    return HANDLED;
-  }
+  if (error) return conn_error(c, "%s", error);
   if (!client_region_permits(c, "dw.feed|read", r->prefix)) return HANDLED;
   uv_timer_stop(&r->timer);
   feed_unwatch(r->feed);

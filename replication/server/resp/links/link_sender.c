@@ -196,10 +196,7 @@ static void send_message(struct conn *c, struct link_sender *s) {
 
 enum handled link_pull_command(struct conn *c, const struct cmd *cmd) {
   const char *error = c->blocking.waiter ? NULL : begin_request(c, cmd);
-  if (error) {
-    conn_error(c, "%s", error);
-    return HANDLED;
-  }
+  if (error) return conn_error(c, "%s", error);
   struct link_sender *s = c->link;
   const bool filled = s->filled;
   s->filled = false;
@@ -207,10 +204,9 @@ enum handled link_pull_command(struct conn *c, const struct cmd *cmd) {
   link_source_unwatch(s->source);
   if (filled) send_message(c, s);
   if (filled && s->rc != DW_OK && s->rc != DW_TIMEOUT) return HANDLED;
-  if (waiter_is_released(c->blocking.waiter)) {
-    conn_error(c, "UNBLOCKED this node has ended the link's connection; it may be stopping, or no longer the primary");
-    return HANDLED;
-  }
+  if (waiter_is_released(c->blocking.waiter))
+    return conn_error(
+        c, "UNBLOCKED this node has ended the link's connection; it may be stopping, or no longer the primary");
   if (filled && s->rc == DW_TIMEOUT) return pause_until(c, on_pause_over);
   if (c->output.sending) return pause_until(c, on_due);
   s->work = (struct work){.run = make_message, .after = message_made, .feeds = true};

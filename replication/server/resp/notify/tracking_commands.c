@@ -140,8 +140,7 @@ static enum handled turn_on(struct conn *c, const struct cmd *cmd, struct reques
   if (!error && !prepare(c, r)) error = NO_MEMORY;
   if (error) {
     tracker_release(target);
-    conn_error(c, "%s", error);
-    return HANDLED;
+    return conn_error(c, "%s", error);
   }
   tracking_on(c, r->mode, target, id);
   return reply_ok(c, cmd);
@@ -152,10 +151,7 @@ enum handled client_tracking(struct conn *c, const struct cmd *cmd) {
   const char *error = parse_options(cmd, &r);
   if (c->closing) return HANDLED; /* an earlier command of the same transaction has closed the connection */
   if (!error && cmd_is(cmd, 2, "ON")) return turn_on(c, cmd, &r);
-  if (error || !cmd_is(cmd, 2, "OFF")) {
-    conn_error(c, "%s", error ? error : SYNTAX_ERROR);
-    return HANDLED;
-  }
+  if (error || !cmd_is(cmd, 2, "OFF")) return conn_error(c, "%s", error ? error : SYNTAX_ERROR);
   if (c->tracker) tracking_off(c);
   return reply_ok(c, cmd);
 }

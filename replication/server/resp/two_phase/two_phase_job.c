@@ -182,8 +182,7 @@ static enum handled start_step(struct conn *c, const struct cmd *cmd, enum prepa
       auth_has_permissions(c, PERM_ADMIN) || (action == PREPARED_DECISION && auth_has_permissions(c, PERM_LINK));
   if (!for_any_owner && !auth_has_permissions(c, PERM_WRITE)) {
     audit_refusal(c, action, "the user does not have permission to run the command");
-    conn_error(c, "NOPERM this user has no permissions to run the '%s' command", name_of(action));
-    return HANDLED;
+    return conn_error(c, "NOPERM this user has no permissions to run the '%s' command", name_of(action));
   }
   if (format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
   if (c->queue.count && !admission_request(c, cmd)) return HANDLE_LATER;
