@@ -9,8 +9,8 @@
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/server/audit/audit_writer.h"
 #include "replication/server/users/users.h"
+#include "wal/base/service/service.h"
 #include "wal/base/status.h"
-#include "wal/base/thread.h"
 #include "engine/membership/member_options.h"
 
 #define KEY_BYTES (8u + ANCHOR_CURSOR_BYTES)
@@ -86,10 +86,7 @@ struct anchorer {
   struct users *users;
   uint64_t run;
   dw_status status; /* used only by the thread */
-  pthread_t thread;
-  pthread_mutex_t mu;
-  pthread_cond_t wake;
-  bool over; /* mu */
+  struct service service;
 };
 
 /* A primary without a streaming follower may have been replaced. A write would then make the logs diverge, and the
@@ -126,47 +123,26 @@ static void round_of(struct anchorer *k) {
   if (id.role == DW_PRIMARY) write_anchors(k, node);
 }
 
-static void *run(void *arg) {
+static void run(void *arg) {
   struct anchorer *k = arg;
-  struct env *env = engine_env(k->e);
-  pthread_mutex_lock(&k->mu);
-  while (!k->over) {
-    if (env_cond_wait(env, &k->wake, &k->mu, env->ops->mono_ns(env) + EVERY_NS)) continue;
-    pthread_mutex_unlock(&k->mu);
-    round_of(k);
-    pthread_mutex_lock(&k->mu);
-  }
-  pthread_mutex_unlock(&k->mu);
-  return NULL;
-}
-
-static void dispose(struct anchorer *k) {
-  pthread_cond_destroy(&k->wake);
-  pthread_mutex_destroy(&k->mu);
-  free(k);
+  while (service_sleep(&k->service, EVERY_NS)) round_of(k);
 }
 
 int anchorer_start(dw_engine *e, struct audit *audit, struct users *users, struct anchorer **out) {
   struct anchorer *k = calloc(1, sizeof *k);
   if (!k) return dw_fail_nomem(sizeof *k);
   k->e = e, k->audit = audit, k->users = users;
-  pthread_mutex_init(&k->mu, NULL);
-  pthread_cond_init(&k->wake, NULL);
+  service_init(&k->service, engine_env(e));
   int rc = engine_env(e)->ops->random(engine_env(e), &k->run, sizeof k->run);
-  if (rc == DW_OK) rc = thread_start(&k->thread, run, k, "dw-anchors");
+  if (rc == DW_OK) rc = service_start(&k->service, run, k, "dw-anchors");
   if (rc)
-    dispose(k);
+    anchorer_stop(k);
   else
     *out = k;
   return rc;
 }
 
 void anchorer_stop(struct anchorer *k) {
-  if (!k) return;
-  pthread_mutex_lock(&k->mu);
-  k->over = true;
-  pthread_cond_signal(&k->wake);
-  pthread_mutex_unlock(&k->mu);
-  pthread_join(k->thread, NULL);
-  dispose(k);
+  if (k) service_destroy(&k->service);
+  free(k);
 }

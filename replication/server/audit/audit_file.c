@@ -14,7 +14,7 @@
 #include "engine/lifecycle/identity.h"
 #include "replication/server/audit/audit_read.h"
 #include "wal/base/bytes.h"
-#include "wal/base/env.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define LOCK_TRIES 1000 /* 10 ms apart */
@@ -112,7 +112,7 @@ static int begin_file(struct audit_file *f, const uint64_t *older, size_t n) {
   next.head.kept_from = first_kept(f, older, n, full_bytes(f));
   memcpy(next.head.after, f->chain.sha, sizeof next.head.after);
   audit_entry_of(&first, &(struct audit_event){.event = "rotated", .why = f->troubled ? f->trouble : NULL},
-                 env_posix()->ops->wall_ns(env_posix()) / 1000000);
+                 env_wall_ms(env_posix()));
   int rc = audit_line_make(&next, f->node_id, &first, line, &length);
   if (rc) return rc;
   (void)unlinkat(f->dir, NEXT_NAME, 0);
@@ -254,7 +254,7 @@ int audit_append(const char *data_dir, const struct audit_event *event) {
   int rc = node_file_load(env_posix(), data_dir, &node);
   if (rc == DW_OK) rc = audit_file_open(data_dir, node.node_id, 0, &f);
   if (!f) return rc;
-  audit_entry_of(&entry, event, env_posix()->ops->wall_ns(env_posix()) / 1000000);
+  audit_entry_of(&entry, event, env_wall_ms(env_posix()));
   rc = audit_file_write(f, (const struct audit_entry *[]){&entry}, 1);
   audit_file_close(f);
   return rc ? dw_fail_prefix(rc, "%s", data_dir) : DW_OK;

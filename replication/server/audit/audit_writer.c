@@ -8,7 +8,7 @@
 
 #include "replication/server/audit/audit_file.h"
 #include "replication/server/audit/audit_rate_limit.h"
-#include "wal/base/env.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -44,14 +44,6 @@ struct writer {
   } of[KINDS];
 };
 
-static uint64_t now_ns(void) {
-  return env_posix()->ops->mono_ns(env_posix());
-}
-
-static uint64_t wall_ms(void) {
-  return env_posix()->ops->wall_ns(env_posix()) / 1000000;
-}
-
 static void say(const struct writer *w, dw_log_level, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
 static void say(const struct writer *w, dw_log_level level, const char *fmt, ...) {
   char line[700];
@@ -80,9 +72,9 @@ static void enqueue(void *arg, const struct audit_entry *e) {
 static void record(struct audit *audit, const struct audit_event *event) {
   struct writer *w = (struct writer *)audit;
   struct audit_entry e;
-  audit_entry_of(&e, event, wall_ms());
+  audit_entry_of(&e, event, env_wall_ms(env_posix()));
   pthread_mutex_lock(&w->mu);
-  if (e.kind == AUDIT_ACTION || audit_rate_limit_admit(&w->of[e.kind].rate_limit, &e, now_ns())) enqueue(w, &e);
+  if (e.kind == AUDIT_ACTION || audit_rate_limit_admit(&w->of[e.kind].rate_limit, &e, monotonic_ns())) enqueue(w, &e);
   pthread_mutex_unlock(&w->mu);
 }
 
@@ -92,7 +84,7 @@ static uint64_t sum_up(struct writer *w) {
   uint64_t next_ns = UINT64_MAX;
   for (int k = 0; k < KINDS; k++) {
     struct audit_rate_limit *t = &w->of[k].rate_limit;
-    if (t->ends_ns && (w->over || t->ends_ns <= now_ns())) audit_rate_limit_end(t, enqueue, w);
+    if (t->ends_ns && (w->over || t->ends_ns <= monotonic_ns())) audit_rate_limit_end(t, enqueue, w);
     if (t->ends_ns && t->ends_ns < next_ns) next_ns = t->ends_ns;
     if (!w->of[k].lost || w->of[k].waiting == AUDIT_WAITING) continue;
     struct audit_entry e;
@@ -101,7 +93,7 @@ static uint64_t sum_up(struct writer *w) {
                                          .event = "lost",
                                          .what = kinds[k],
                                          .why = "events arrived faster than they could be written to disk"},
-                   wall_ms());
+                   env_wall_ms(env_posix()));
     e.count = w->of[k].lost, e.since_ms = w->of[k].lost_since_ms;
     w->of[k].lost = 0;
     enqueue(w, &e);
@@ -130,7 +122,7 @@ static bool write_group(struct writer *w) {
     say(w, DW_LOG_ERROR, "audit events are queued in memory until the audit log can be written: %s", dw_last_error());
   if (!rc && w->problem[0]) say(w, DW_LOG_INFO, "writing to the audit log works again");
   snprintf(w->problem, sizeof w->problem, "%.290s", rc ? dw_last_error() : "");
-  w->again_ns = rc ? now_ns() + AGAIN_NS : n < GROUP ? now_ns() + REST_NS : 0;
+  w->again_ns = rc ? monotonic_ns() + AGAIN_NS : n < GROUP ? monotonic_ns() + REST_NS : 0;
   if (rc == DW_OK) {
     const struct audit_chain *c = audit_file_chain(w->file);
     w->reached = (struct anchor){.file = (uint32_t)c->head.file, .line = (uint32_t)c->seq};
@@ -146,7 +138,7 @@ static void *run(void *arg) {
   for (;;) {
     const uint64_t next_ns = sum_up(w);
     const bool over = w->over, work = w->first && w->file;
-    if (work && (over || w->again_ns <= now_ns())) {
+    if (work && (over || w->again_ns <= monotonic_ns())) {
       if (!write_group(w) && over) break;
     } else if (over) {
       break;
@@ -224,12 +216,12 @@ void audit_writer_problem(struct audit *audit, char *out, size_t cap) {
 void audit_writer_end(struct audit *audit) {
   struct writer *w = (struct writer *)audit;
   if (!w) return;
-  const uint64_t until_ns = now_ns() + END_NS;
+  const uint64_t until_ns = monotonic_ns() + END_NS;
   uint32_t left = 0;
   pthread_mutex_lock(&w->mu);
   w->over = true;
   pthread_cond_signal(&w->wake);
-  while (!w->done && now_ns() < until_ns) env_cond_wait(env_posix(), &w->ended, &w->mu, until_ns);
+  while (!w->done && monotonic_ns() < until_ns) env_cond_wait(env_posix(), &w->ended, &w->mu, until_ns);
   for (int k = 0; k < KINDS; k++) left += w->of[k].waiting;
   if (left && w->file) say(w, DW_LOG_ERROR, "stopping: %u queued lines could not be written to the audit log", left);
   const bool done = w->done;

@@ -10,6 +10,7 @@
 #include "replication/node/node.h"
 #include "replication/util/json.h"
 #include "replication/util/text.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -29,10 +30,6 @@ struct drill {
   pthread_t thread;
   char error[300];
 };
-
-static uint64_t now_ms(void) {
-  return env_posix()->ops->mono_ns(env_posix()) / 1000000;
-}
 
 /* Writes to the server log and the audit log. */
 static void record(const struct drill *d, dw_log_level level, const char *what, const char *why) {
@@ -106,7 +103,7 @@ static void carry_out(struct drill *d, enum drill_action action) {
   const int rc = switchover ? dw_promote(d->e, &(dw_promote_options){.handover = 1}) : delete_probes(d->e, d->m.id);
   const struct dw_message why = dw_error_keep();
   pthread_mutex_lock(&d->mu);
-  drill_machine_result(&d->m, action, rc == DW_OK, now_ms());
+  drill_machine_result(&d->m, action, rc == DW_OK, monotonic_ms());
   if (switchover) text_clean(d->error, sizeof d->error, rc ? why.text : "");
   if (rc)
     record(d, DW_LOG_WARN, switchover ? "could not take the primary role back" : "could not delete the probe keys",
@@ -117,13 +114,13 @@ static void carry_out(struct drill *d, enum drill_action action) {
 
 /* mu */
 static enum drill_action next_action(struct drill *d) {
-  if (drill_machine_expire(&d->m, now_ms())) record(d, DW_LOG_WARN, "the deadline has passed", NULL);
+  if (drill_machine_expire(&d->m, monotonic_ms())) record(d, DW_LOG_WARN, "the deadline has passed", NULL);
   apply_isolation(d);
   if (d->m.state < DRILL_RESTORING) return DRILL_WAIT;
   pthread_mutex_unlock(&d->mu);
   const struct drill_facts facts = read_facts(d);
   pthread_mutex_lock(&d->mu);
-  return d->stopped ? DRILL_WAIT : drill_machine_next(&d->m, &facts, now_ms());
+  return d->stopped ? DRILL_WAIT : drill_machine_next(&d->m, &facts, monotonic_ms());
 }
 
 /* The thread holds the mutex from DRILL_FINISHED until it ends, so the next drill can join it at once. */
@@ -133,7 +130,7 @@ static void *drill_main(void *arg) {
   while (!d->stopped && d->m.state != DRILL_IDLE) {
     const enum drill_action action = next_action(d);
     if (action == DRILL_WAIT)
-      env_cond_wait(env_posix(), &d->wake, &d->mu, (now_ms() + POLL_MS) * 1000000);
+      env_cond_wait(env_posix(), &d->wake, &d->mu, (monotonic_ms() + POLL_MS) * 1000000);
     else if (action == DRILL_GIVE_UP)
       record(d, DW_LOG_WARN, "gave up taking the primary role back",
              "use 'dabbawal switchover' when this node is ready");
@@ -154,7 +151,7 @@ static int take_request(struct drill *d, const struct drill_request *r) {
   if (r->state == DRILL_ISOLATED && !d->failover && engine_role(d->e) == DW_PRIMARY)
     return dw_fail(DW_INVALID, "a primary without --coordinator cannot be isolated, because no node would replace it");
   const bool was_idle = d->m.state == DRILL_IDLE;
-  const char *refusal = drill_machine_request(&d->m, r, now_ms());
+  const char *refusal = drill_machine_request(&d->m, r, monotonic_ms());
   if (refusal) return dw_fail(DW_INVALID, "%s", refusal);
   if (!was_idle || d->m.state == DRILL_IDLE) return DW_OK;
   if (d->joinable) pthread_join(d->thread, NULL);
@@ -178,7 +175,7 @@ void drill_report(struct drill *d, struct drill_report *r) {
   *r = (struct drill_report){0};
   if (!d) return;
   pthread_mutex_lock(&d->mu);
-  const uint64_t now = now_ms();
+  const uint64_t now = monotonic_ms();
   r->state = d->m.state;
   r->wants_role = d->m.wants_role;
   r->deadline_in_ms = d->m.deadline_ms > now ? d->m.deadline_ms - now : 0;

@@ -10,6 +10,7 @@
 #include "engine/core/c_locale.h"
 #include "replication/net/listener.h"
 #include "replication/server/security/preauth.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 #include "wal/base/thread_pool.h"
@@ -376,7 +377,7 @@ static void on_answered(void *arg, struct MHD_Connection *c, void **state, enum 
   end_request(v);
   d->preauth.served = true;
   preauth_forget(&d->preauth, &v->s);
-  v->s.since_ns = preauth_now_ns();
+  v->s.since_ns = monotonic_ns();
   preauth_watch(&d->preauth, &v->s, PREAUTH_LOGIN);
 }
 

@@ -3,30 +3,25 @@
 #include <dlfcn.h>
 #include <stdint.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
-#define PAUSE_NS 10000000L
+#include "wal/base/service/clock.h"
+
+#define PAUSE_MS 10
 #define WAIT_NS 60000000000ull
 #define APART_NS 1000000000ull /* calls that are further apart belong to different shortages */
 
 typedef void (*new_handler)(void);
 static new_handler (*set_new_handler)(new_handler);
 
-static uint64_t now_ns(void) {
-  struct timespec t;
-  clock_gettime(CLOCK_MONOTONIC, &t);
-  return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
-}
-
 /* `new` calls this whenever an allocation fails, and retries when it returns. */
 static void wait_for_memory(void) {
   static _Thread_local uint64_t since, last;
-  uint64_t now = now_ns();
+  uint64_t now = monotonic_ns();
   if (!last || now - last > APART_NS) since = now;
   last = now;
   if (now - since < WAIT_NS) {
-    nanosleep(&(struct timespec){0, PAUSE_NS}, NULL);
+    sleep_ms(PAUSE_MS);
     return;
   }
   static const char why[] =

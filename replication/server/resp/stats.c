@@ -28,6 +28,7 @@
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/server_state.h"
 #include "wal/base/env.h"
+#include "wal/base/service/clock.h"
 
 #define SLOW_US 10000
 #define SLOW_WRITE_FACTOR 50 /* multiplies the slow log threshold for writes, which wait for disks and followers */
@@ -128,8 +129,7 @@ static void remember(struct conn *c, const struct buf *args, uint64_t ns) {
   struct statistics *s = &c->s->stats;
   struct slow_command *k = resp_lost() ? NULL : malloc(sizeof *k + args->len);
   if (!k) return;
-  *k = (struct slow_command){
-      .us = ns / 1000, .wall_s = env_posix()->ops->wall_ns(env_posix()) / 1000000000u, .n = args->len};
+  *k = (struct slow_command){.us = ns / 1000, .wall_s = env_wall_s(env_posix()), .n = args->len};
   memcpy(k->peer, c->peer, sizeof k->peer);
   snprintf(k->name, sizeof k->name, "%s", c->name ? c->name : "");
   memcpy(k->args, args->data, args->len);

@@ -12,6 +12,7 @@
 
 #include "replication/util/address.h"
 #include "wal/base/env.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define MS 1000000ull
@@ -39,10 +40,6 @@ static void on_turn(uv_idle_t *);
 static void on_sweep(uv_timer_t *);
 static void on_ready(uv_poll_t *, int status, int events);
 
-uint64_t preauth_now_ns(void) {
-  return env_posix()->ops->mono_ns(env_posix());
-}
-
 /* ---- logging --------------------------------------------------------------------------------------- */
 
 static void say(const struct preauth *l, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -67,7 +64,7 @@ static void without_port(const char *why, const char *peer, char *out, size_t ca
 }
 
 void preauth_refused(struct preauth *l, const char *peer, const struct tls *tls, const char *why) {
-  const uint64_t now = preauth_now_ns();
+  const uint64_t now = monotonic_ns();
   char reason[500];
   without_port(why, peer, reason, sizeof reason);
   audit_record(l->opt.audit,
@@ -271,7 +268,7 @@ void preauth_accept(struct preauth *l, int fd) {
     if (l->opt.left) l->opt.left(l->opt.ctx);
     return;
   }
-  g->s = (struct unauthenticated){.since_ns = preauth_now_ns(), .expel = expel_pending};
+  g->s = (struct unauthenticated){.since_ns = monotonic_ns(), .expel = expel_pending};
   g->preauth = l;
   g->fd = fd;
   g->poll.data = g;
@@ -332,12 +329,12 @@ static struct pending_conn *next_pending(struct preauth *l, uint64_t now) {
 
 static void on_turn(uv_idle_t *h) {
   struct preauth *l = h->data;
-  const uint64_t began = preauth_now_ns();
+  const uint64_t began = monotonic_ns();
   const bool yields = l->served && began < l->yields_until_ns;
   uint64_t now = began;
   l->served = false;
   if (yields) return;
-  for (struct pending_conn *g; now - began < SLICE_NS; now = preauth_now_ns()) {
+  for (struct pending_conn *g; now - began < SLICE_NS; now = monotonic_ns()) {
     if (!(g = next_pending(l, now))) {
       uv_idle_stop(h);
       break;
@@ -356,7 +353,7 @@ static bool may_stay_silent(const struct preauth *l, const struct unauthenticate
 
 static void on_sweep(uv_timer_t *h) {
   struct preauth *l = h->data;
-  const uint64_t now = preauth_now_ns();
+  const uint64_t now = monotonic_ns();
   for (unsigned i = PREAUTH_SILENT; i < PREAUTH_QUEUES; i++)
     for (struct unauthenticated *s = l->lines[i].head, *next; s; s = next) {
       next = s->next;

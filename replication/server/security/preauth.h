@@ -46,7 +46,7 @@ enum preauth_queue {
 struct unauthenticated {
   struct unauthenticated *prev, *next;
   enum preauth_queue line;
-  uint64_t since_ns; /* start of the timeout, by preauth_now_ns */
+  uint64_t since_ns; /* start of the timeout, by monotonic_ns */
   /* Closes the connection, which has already left its queue. `late` means that it timed out; otherwise it is
    * evicted. */
   void (*expel)(struct unauthenticated *, bool late);
@@ -92,7 +92,6 @@ struct preauth {
 
 void preauth_open(struct preauth *, uv_loop_t *, const struct preauth_options *);
 void preauth_close(struct preauth *); /* closes all connections; the struct must stay valid until the loop ends */
-uint64_t preauth_now_ns(void);
 
 /* Takes ownership of a newly accepted non-blocking socket. Calls `admitted` or `left`, possibly before it returns. */
 void preauth_accept(struct preauth *, int fd);

@@ -2,6 +2,7 @@
 #include "replication/server/status/erasure_status.h"
 
 #include "engine/erasure/erasure.h"
+#include "wal/base/service/clock.h"
 
 const struct field_spec erasure_fields[] = {
     {FIELD(struct erasure_status, total), METRIC_COUNTER, "erasures_total", "Erasures that this cluster has recorded."},
@@ -11,10 +12,9 @@ const struct field_spec erasure_fields[] = {
     {0}};
 
 void erasure_status_get(dw_engine *e, struct erasure_status *s) {
-  struct env *env = engine_env(e);
   uint64_t oldest_ms;
   if (erasures_list_open(e, s->newest, STATUS_ERASURES, &s->open, &s->total, &oldest_ms)) s->total = s->open = 0;
-  const uint64_t now_ms = env->ops->wall_ns(env) / 1000000u;
+  const uint64_t now_ms = env_wall_ms(engine_env(e));
   s->oldest_open_ms = s->open && now_ms > oldest_ms ? now_ms - oldest_ms : 0;
 }
 

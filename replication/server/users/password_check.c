@@ -15,6 +15,7 @@
 
 #include "replication/server/users/internal.h"
 #include "wal/base/env.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -48,10 +49,6 @@ struct password_workers {
   unsigned count;
   bool stop;
 };
-
-static uint64_t now_ns(void) {
-  return env_posix()->ops->mono_ns(env_posix());
-}
 
 /* Returns the index of the user's password that is cached with this digest, or -1. */
 static int proven_place(const struct user *one, const uint8_t secret[SECRET_DIGEST_BYTES]) {
@@ -94,7 +91,7 @@ static void take_turn(struct users *u, unsigned place) {
     if (rc == DW_OK) at = user_password_index(is, hash);
   }
   if (at >= 0 && k->user) memcpy(k->user->proven[at], secret, SECRET_DIGEST_BYTES);
-  login_throttle_end(&all->login_throttle, place, at < 0, now_ns());
+  login_throttle_end(&all->login_throttle, place, at < 0, monotonic_ns());
   all->trials[place] = NULL;
   trial_end(k, rc ? AUTH_BUSY : at < 0 ? AUTH_WRONG : AUTH_OK, at < 0 ? NULL : is->hash[at]);
   pthread_cond_broadcast(&all->moved);
@@ -106,18 +103,10 @@ static void *password_worker(void *arg) {
   for (struct password_workers *all = u->password_workers; !all->stop;) {
     unsigned place;
     uint64_t wake_ns;
-    const uint64_t now = now_ns();
-    if (login_throttle_begin(&all->login_throttle, now, &place, &wake_ns)) {
+    if (login_throttle_begin(&all->login_throttle, monotonic_ns(), &place, &wake_ns))
       take_turn(u, place);
-    } else if (wake_ns == UINT64_MAX) {
-      pthread_cond_wait(&all->moved, &u->mu);
-    } else {
-      struct timespec at;
-      clock_gettime(CLOCK_MONOTONIC, &at);
-      const uint64_t ns = (uint64_t)at.tv_nsec + (wake_ns - now);
-      at = (struct timespec){at.tv_sec + (time_t)(ns / 1000000000u), (long)(ns % 1000000000u)};
-      pthread_cond_clockwait(&all->moved, &u->mu, CLOCK_MONOTONIC, &at);
-    }
+    else
+      env_cond_wait(env_posix(), &all->moved, &u->mu, wake_ns);
   }
   pthread_mutex_unlock(&u->mu);
   return NULL;
@@ -202,7 +191,7 @@ static enum auth_result ask(struct users *u, struct user *one, const struct cred
   struct trial *k = malloc(sizeof *k + c->password_n);
   if (!k) return AUTH_BUSY;
   const int proven = proven_place(one, a.secret);
-  const enum turn_answer answer = login_throttle_submit(&all->login_throttle, &a, proven >= 0, now_ns(), &place);
+  const enum turn_answer answer = login_throttle_submit(&all->login_throttle, &a, proven >= 0, monotonic_ns(), &place);
   if (answer == TURN_NEW || answer == TURN_DISPLACES) {
     if (answer == TURN_DISPLACES) trial_end(all->trials[place], AUTH_BUSY, NULL);
     *k = (struct trial){.user = user_hold(one), .n = c->password_n};

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "replication/util/error_reply.h"
-#include "wal/base/env.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define TEXT_MAX (16u << 20)
@@ -103,10 +103,6 @@ static int call_reply(void *arg, const struct resp_reader *r) {
   return rc ? rc : buf_append(c->text, "", 1); /* terminated, for people who print */
 }
 
-static uint64_t mono_ms(void) {
-  return env_posix()->ops->mono_ns(env_posix()) / 1000000;
-}
-
 /* On a connection that has nothing under way. The answer is due timeout_ms after began_ms. */
 static int call(struct resp_client *c, const struct resp_words *w, uint64_t began_ms, unsigned timeout_ms, char *kind,
                 struct buf *text) {
@@ -116,7 +112,7 @@ static int call(struct resp_client *c, const struct resp_words *w, uint64_t bega
   c->arg = &call;
   int rc = resp_command_append(&c->dial.io.out, w->argc, w->argv, w->argl);
   while (rc == DW_OK && !call.done) {
-    const uint64_t now_ms = mono_ms();
+    const uint64_t now_ms = monotonic_ms();
     c->timeout_ms = until_ms > now_ms ? (unsigned)(until_ms - now_ms) : 0;
     rc = resp_client_pump(c);
   }

@@ -9,7 +9,7 @@
 
 #include "replication/net/net.h"
 #include "replication/server/security/admin_socket.h"
-#include "wal/base/env.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 static int (*get_default)(struct dial_access *);
@@ -51,10 +51,6 @@ int dial_exchange(struct dial *d, const void *bytes, size_t n, struct buf *into,
 
 /* ---- begin and end --------------------------------------------------------------------------------- */
 
-static uint64_t mono_ms(void) {
-  return env_posix()->ops->mono_ns(env_posix()) / 1000000;
-}
-
 static int connect_plain(struct dial *d, unsigned timeout_ms) {
   int rc = net_connect(d->io.name, timeout_ms, &d->io.fd);
   if (rc == DW_OK && fcntl(d->io.fd, F_SETFL, fcntl(d->io.fd, F_GETFL) | O_NONBLOCK) < 0)
@@ -63,10 +59,10 @@ static int connect_plain(struct dial *d, unsigned timeout_ms) {
 }
 
 static int handshake(struct dial *d, unsigned timeout_ms) {
-  const uint64_t until_ms = mono_ms() + timeout_ms;
+  const uint64_t until_ms = monotonic_ms() + timeout_ms;
   int rc = connection_start_tls(&d->io, d->access.tls, d->io.name);
   for (uint64_t now; rc == DW_OK && !tls_ready(d->io.tls);)
-    rc = (now = mono_ms()) < until_ms ? move(d, (unsigned)(until_ms - now)) : DW_TIMEOUT;
+    rc = (now = monotonic_ms()) < until_ms ? move(d, (unsigned)(until_ms - now)) : DW_TIMEOUT;
   if (rc == DW_TIMEOUT)
     return dw_fail(rc, "%s did not complete the TLS handshake within %.1f s", d->io.name, timeout_ms / 1000.0);
   if (rc == DW_CLOSED)
@@ -76,12 +72,12 @@ static int handshake(struct dial *d, unsigned timeout_ms) {
 }
 
 int dial_open(struct dial *d, const char *address, const struct dial_access *access, unsigned timeout_ms) {
-  *d = (struct dial){.io.fd = -1, .began_ms = mono_ms()};
+  *d = (struct dial){.io.fd = -1, .began_ms = monotonic_ms()};
   snprintf(d->io.name, sizeof d->io.name, "%s", address);
   if (dial_is_local(address)) return admin_socket_connect(address, &d->io.fd);
   if (access) d->access = *access;
   int rc = !access && get_default ? get_default(&d->access) : DW_OK;
-  d->began_ms = mono_ms();
+  d->began_ms = monotonic_ms();
   if (rc == DW_OK) rc = connect_plain(d, timeout_ms);
   if (rc || !d->access.tls) return rc;
   rc = handshake(d, d->access.tls_optional ? timeout_ms / 2 + 1 : timeout_ms); /* an older release may never answer */

@@ -31,7 +31,7 @@ static int parse_id(struct admin_call *call) {
   return DW_OK;
 }
 
-/* A call that has failed may also have an LSN, if it is in doubt. */
+/* The runner would note the LSN only after a success, but a call that is in doubt has one too. */
 static void note_lsn(struct admin_call *call) {
   conn_wrote(call->c, call->lsn);
   call->lsn = 0;
