@@ -97,7 +97,7 @@ void auth_reset(struct conn *c) {
   struct access *a = &c->access;
   login_end(&a->login);
   a->ended = false;
-  if (a->transport_login == LOGIN_LOCAL) users_login_local(c->s->opt.users, &a->login);
+  if (a->transport_login == LOGIN_LOCAL) users_login_local(&a->login);
   if (a->transport_login == LOGIN_NODE && auth_has_users(c)) users_login_node(&a->login);
   if (a->login.user) record_log_in(c);
   (void)refresh_login(c);

@@ -8,8 +8,6 @@
  * without a password, which takes the same time.
  */
 #include <arpa/inet.h>
-#include <errno.h>
-#include <semaphore.h>
 #include <stdlib.h>
 #include <time.h>
 
@@ -20,7 +18,6 @@
 #include "wal/base/thread.h"
 
 #define PASSWORD_WORKERS 2u /* each uses 16 MiB while it runs scrypt */
-#define PATIENCE_S 20
 
 struct proof {
   struct proof *next, **from; /* in its turn's list, while it is pending */
@@ -258,24 +255,4 @@ enum auth_result users_check_password_end(struct users *u, struct proof *p, stru
   user_release(p->user);
   free(p);
   return verdict;
-}
-
-static void post(void *done) {
-  sem_post(done);
-}
-
-enum auth_result users_check_password_sync(struct users *u, const struct credentials *c, struct login *l) {
-  struct timespec until;
-  struct proof *p = NULL;
-  sem_t done;
-  sem_init(&done, 0, 0);
-  enum auth_result verdict = users_check_password(u, c, l, post, &done, &p);
-  if (verdict == AUTH_PENDING) {
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_sec += PATIENCE_S;
-    while (sem_clockwait(&done, CLOCK_MONOTONIC, &until) != 0 && errno == EINTR) continue;
-    verdict = users_check_password_end(u, p, l);
-  }
-  sem_destroy(&done);
-  return verdict == AUTH_PENDING ? AUTH_BUSY : verdict;
 }

@@ -73,8 +73,7 @@ const char *login_name(const struct login *l) {
   return l->user ? l->user->is.name : "";
 }
 
-void users_login_local(struct users *u, struct login *l) {
-  (void)u;
+void users_login_local(struct login *l) {
   login_set(l, LOGIN_LOCAL, &local, NULL);
 }
 

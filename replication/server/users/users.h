@@ -12,9 +12,8 @@
  *   cannot read its users (no    the admin socket, and the certificate named USER_FIRST_ADMIN
  *   data yet, or a store error)
  *
- * All functions are safe in any thread, and only users_check_password_sync waits for a password check. A `struct
- * login` belongs to one thread at a time. A NULL `struct users *` means that there are no users and every client is
- * served.
+ * All functions are safe in any thread, and none waits for a password check. A `struct login` belongs to one thread at
+ * a time. A NULL `struct users *` means that there are no users and every client is served.
  */
 #ifndef DW_USERS_USERS_H
 #define DW_USERS_USERS_H
@@ -75,7 +74,7 @@ const char *login_name(const struct login *); /* valid until the login changes; 
 
 /* Logs in a client of the admin socket. It always has all permissions, because it can read the data directory
  * anyway. */
-void users_login_local(struct users *, struct login *);
+void users_login_local(struct login *);
 void users_login_node(struct login *); /* for a peer with a node certificate */
 /* Logs in the user named in a verified client certificate; never pass a node's name. Returns false and leaves the
  * login unchanged if the user does not exist or is disabled. */
@@ -118,8 +117,6 @@ enum auth_result users_check_password(struct users *, const struct credentials *
 /* Frees the check and returns its result, like users_check_password. Calling it before `ready` cancels the check: it
  * returns AUTH_PENDING, and `ready` is never called. `login` may be NULL. */
 enum auth_result users_check_password_end(struct users *, struct proof *, struct login *);
-/* Checks a password and waits for the result. Returns AUTH_BUSY after 20 s. */
-enum auth_result users_check_password_sync(struct users *, const struct credentials *, struct login *);
 
 /* ---- names of user ids ----------------------------------------------------------------------------- */
 

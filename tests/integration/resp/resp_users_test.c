@@ -72,7 +72,7 @@ START_TEST(test_a_closed_node_without_users_takes_the_local_socket_and_the_first
   start_with(&(struct users_options){.closed = true});
   ANSWERS(fd, NOAUTH, "ACL SETUSER me on nopass +@all");
   ANSWERS(fd, WRONG, "AUTH default whatever");
-  users_login_local(users, &local);
+  users_login_local(&local);
   ck_assert(users_allow(users, &local, PERMS_ALL));
   ck_assert(!users_login_certificate(users, "alice", &other));
   ck_assert(!users_allow(users, &other, 0));
@@ -223,7 +223,9 @@ START_TEST(test_many_who_come_at_once_share_a_proof_and_later_ones_need_none) {
   ANSWERS(fd, OK, "ACL SETUSER app +@read");
   ck_assert_int_eq(users_check_password(users, &who, &l, wake, NULL, proofs), AUTH_OK);
   who.password = "secreT";
-  ck_assert_int_eq(users_check_password_sync(users, &who, &l), AUTH_WRONG);
+  ck_assert_int_eq(users_check_password(users, &who, &l, wake, NULL, proofs), AUTH_PENDING);
+  AWAIT("the wrong proof", atomic_load(&woken) == pending + 1);
+  ck_assert_int_eq(users_check_password_end(users, proofs[0], &l), AUTH_WRONG);
   login_end(&l);
 }
 END_TEST
