@@ -23,7 +23,6 @@
 #include "replication/server/daemon.h"
 #include "replication/server/process/allocator.h"
 #include "replication/server/process/build_info.h"
-#include "replication/server/process/oom_retry.h"
 #include "replication/server/process/stop_watchdog.h"
 #include "replication/server/role_hook.h"
 #include "replication/server/systemd_notify.h"

@@ -47,8 +47,8 @@ void expose_each(struct exposition *, const struct field_spec *table, const void
 void latency_metrics(struct exposition *);  /* metrics_latency.c */
 void forecast_metrics(struct exposition *); /* metrics_forecast.c */
 void process_metrics(struct exposition *);  /* metrics_process.c */
-void region_metrics(struct exposition *);   /* metrics_regions.c */
+void region_metrics(struct exposition *);   /* metrics_features.c */
 void feature_metrics(struct exposition *);  /* metrics_features.c */
-void max_lag_metrics(struct exposition *);  /* metrics_regions.c */
+void max_lag_metrics(struct exposition *);  /* metrics_features.c */
 
 #endif

@@ -1,5 +1,6 @@
-/* The metrics of the features that have their own status file and field tables. */
+/* The metrics of regions, lag limits, and the features that have their own status file and field tables. */
 #include "replication/server/metrics/exposition.h"
+#include "replication/server/status/membership_json.h"
 
 static void consumer_sample(struct exposition *x, const void *consumer, uint64_t value) {
   const dw_consumer *c = consumer;
@@ -30,4 +31,44 @@ void feature_metrics(struct exposition *x) {
   if (e->links.known) link_metrics(x, &e->links);
   if (!e->prepared.unknown) expose_fields(x, prepared_fields, &e->prepared);
   expose_fields(x, erasure_fields, &e->erasures);
+}
+
+static void region_sample(struct exposition *x, const dw_region_info *r, uint32_t value) {
+  expose_sample(x, value, ",voter_region=\"%s\"", expose_label(r->name).text);
+}
+
+void region_metrics(struct exposition *x) {
+  const dw_regions *all = &x->v->epochs.facts.regions;
+  const dw_region_info *end = all->region + all->count;
+  expose_gauge(x, "ack_regions", x->v->epochs.membership.ack_regions,
+               "Number of other regions that a sync write must reach (the cluster setting ack-regions).");
+  expose_family(x, "region_protection", METRIC_GAUGE,
+                "1 for the current protection against the loss of a region: off, full, reduced or unknown.");
+  for (dw_protection p = DW_PROTECTION_OFF; p <= DW_PROTECTION_UNKNOWN; p++)
+    expose_sample(x, p == all->protection, ",state=\"%s\"", status_protection(p));
+  expose_gauge(x, "region_blocked", all->blocked != 0,
+               "1 while sync writes fail on this primary because too few regions are connected.");
+  if (!all->count) return;
+  expose_family(x, "region_voters", METRIC_GAUGE, "Number of voters in the region.");
+  for (const dw_region_info *r = all->region; r < end; r++) region_sample(x, r, r->voters);
+  expose_family(x, "region_connected_voters", METRIC_GAUGE,
+                "Number of the region's voters that are connected to this primary, including itself. 0 on a follower.");
+  for (const dw_region_info *r = all->region; r < end; r++) region_sample(x, r, r->connected);
+  expose_family(x, "region_in_sync", METRIC_GAUGE,
+                "1 if the region's voters count for writes and can be promoted. 0 if the cluster has continued without "
+                "the region, or if the protection is unknown.");
+  for (const dw_region_info *r = all->region; r < end; r++) region_sample(x, r, r->in_sync != 0);
+}
+
+void max_lag_metrics(struct exposition *x) {
+  const dw_status *s = &x->v->status;
+  const dw_membership *m = &x->v->epochs.membership;
+  expose_seconds(x, "max_lag_seconds", membership_max_lag_ms(m, s->node_id),
+                 "This member's own lag limit (max-lag), or 0 if it has none.");
+  if (s->follower_count)
+    expose_family(x, "follower_max_lag_seconds", METRIC_SECONDS,
+                  "The follower's own lag limit (max-lag), or 0 if it has none.");
+  for (uint32_t k = 0; k < s->follower_count && k < DW_STATUS_MAX_FOLLOWERS; k++)
+    expose_sample(x, membership_max_lag_ms(m, s->followers[k].node_id), FOLLOWER_LABEL,
+                  (unsigned long long)s->followers[k].node_id);
 }

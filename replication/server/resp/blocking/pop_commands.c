@@ -2,8 +2,7 @@
 #include <limits.h>
 
 #include "replication/server/resp/blocking/key_block.h"
-#include "replication/server/resp/collection_commands/list_pop.h"
-#include "replication/server/resp/collection_commands/zset_pop.h"
+#include "replication/server/resp/collection_commands/pop.h"
 #include "replication/server/resp/data_commands/numbers.h"
 
 struct pop {

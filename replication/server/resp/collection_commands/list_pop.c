@@ -1,5 +1,5 @@
 /* The commands that take elements from the ends of lists. LMPOP is in blocking/pop_commands.c. */
-#include "replication/server/resp/collection_commands/list_pop.h"
+#include "replication/server/resp/collection_commands/pop.h"
 
 bool list_end_argument(const struct cmd *cmd, size_t i, enum list_end *end) {
   *end = cmd_is(cmd, i, "left") ? LIST_LEFT : LIST_RIGHT;

@@ -1,7 +1,7 @@
 /* Sorted set commands that name their members, and the pops. */
 #include <math.h>
 
-#include "replication/server/resp/collection_commands/zset_pop.h"
+#include "replication/server/resp/collection_commands/pop.h"
 #include "replication/server/resp/collection_commands/zset_walk.h"
 
 /* ---- ZADD ------------------------------------------------------------------------------------------ */

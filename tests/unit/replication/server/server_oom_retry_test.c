@@ -1,5 +1,5 @@
 /* Tests that operator new, which RocksDB allocates with, waits for memory to be freed after an allocation fails. */
-#include "replication/server/process/oom_retry.h"
+#include "replication/server/process/allocator.h"
 
 #include <dlfcn.h>
 #include <pthread.h>
