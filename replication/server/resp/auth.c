@@ -41,8 +41,7 @@ static void record_log_in(const struct conn *c) {
   auth_audit(c, (struct audit_event){.kind = AUDIT_LOGIN, .event = "log-in"});
 }
 
-/* The arguments are not recorded, because keys can be as sensitive as values. */
-static void record_refusal(const struct conn *c, const char *name, const char *why) {
+void auth_audit_refusal(const struct conn *c, const char *name, const char *why) {
   auth_audit(c, (struct audit_event){.kind = AUDIT_REFUSAL, .event = "refused", .what = name, .why = why});
 }
 
@@ -158,7 +157,7 @@ void auth_refuse_unauthenticated(struct conn *c, const char *noauth) {
 }
 
 static void refuse(struct conn *c, const char *name, enum denial denial, const char *before) {
-  record_refusal(c, name, denial_text(denial));
+  auth_audit_refusal(c, name, denial_text(denial));
   if (denial == ACL_DENIED_COMMAND)
     conn_error(c, "%sNOPERM this user has no permissions to run the '%s' command", before, name);
   else
@@ -190,8 +189,8 @@ bool auth_permits(struct conn *c, const struct cmd *cmd, const struct cmd_spec *
   if (s == ACCESS_GRANTED) return permits(c, cmd, spec, "");
   const bool ends = strcmp(spec->name, "exec") == 0;
   if (ends) txn_leave(c);
-  record_refusal(c, spec->name,
-                 s == ACCESS_UNKNOWN ? "this node cannot read its user accounts" : "the client has not logged in");
+  auth_audit_refusal(c, spec->name,
+                     s == ACCESS_UNKNOWN ? "this node cannot read its user accounts" : "the client has not logged in");
   conn_error(c, "%s%s", ends ? EXEC_ABORTED " " : "", unauthenticated_error(c, s, NOAUTH));
   return false;
 }

@@ -80,6 +80,8 @@ void auth_refuse_unauthenticated(struct conn *,
  * connection is held. If the event's `user` is NULL, the connection's user is filled in, which is safe only on the
  * connection's loop. */
 void auth_audit(const struct conn *, struct audit_event);
+/* Records that a command was refused, without its arguments, because keys can be as sensitive as values. */
+void auth_audit_refusal(const struct conn *, const char *name, const char *why);
 /* Records an administrative change with its outcome. `why` is read only if `rc` is an error. */
 void auth_audit_change(const struct conn *, const char *event, const char *what, int rc, const struct dw_message *why);
 /* Call after a handler has run. Records the command in the audit log if it is administrative. `errors` is the loop's

@@ -21,15 +21,12 @@
 #include "replication/server/resp/memory_budget.h"
 #include "replication/server/resp/pubsub/channels.h"
 #include "replication/server/resp/server_state.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
-
-static size_t more(size_t a, size_t b) {
-  return a > b ? a : b;
-}
 
 /* Returns the memory that the connection holds, not counting the buffer `without`. */
 static size_t size_of(const struct conn *c, const struct buf *without) {
-  return (without == &c->input.buf ? 0 : more(c->input.buf.cap, c->input.reserved)) +
+  return (without == &c->input.buf ? 0 : greatest(c->input.buf.cap, c->input.reserved)) +
          (without == &c->output.buf ? 0 : c->output.buf.cap) + c->output.sending + c->output.encrypted.cap +
          c->queue.bytes + c->memory.for_worker + c->prefetch.bytes +
          (without == &c->txn.commands ? 0 : c->txn.commands.cap) +
@@ -139,7 +136,7 @@ static size_t next_size(const struct conn *c) {
   const size_t need = c->input.buf.len + IN_CHUNK;
   return c->input.buf.cap >= need    ? c->input.buf.cap
          : c->input.reserved >= need ? c->input.reserved
-                                     : more(need, c->input.buf.cap + c->input.buf.cap / 2);
+                                     : greatest(need, c->input.buf.cap + c->input.buf.cap / 2);
 }
 
 int memory_for_input(struct conn *c) {
@@ -150,8 +147,8 @@ int memory_for_input(struct conn *c) {
     c->input.used = 0;
   }
   size_t wanted = next_size(c);
-  if (p->expect > 0 && p->bulk >= 0) wanted = more(wanted, p->pos + (size_t)p->bulk + 2 + IN_CHUNK);
-  if (wanted <= more(c->input.buf.cap, c->input.reserved)) return DW_OK;
+  if (p->expect > 0 && p->bulk >= 0) wanted = greatest(wanted, p->pos + (size_t)p->bulk + 2 + IN_CHUNK);
+  if (wanted <= greatest(c->input.buf.cap, c->input.reserved)) return DW_OK;
   int rc = ask(c, size_of(c, &c->input.buf) + wanted);
   if (rc == DW_OK) c->input.reserved = wanted;
   return rc;
@@ -167,7 +164,7 @@ int input_grow(struct conn *c) {
     buf_consume(&c->input.buf, c->input.used);
     c->input.used = 0;
   }
-  size_t size = c->needs_login ? more(c->input.buf.cap, PREAUTH_COMMAND_BYTES) : next_size(c);
+  size_t size = c->needs_login ? greatest(c->input.buf.cap, PREAUTH_COMMAND_BYTES) : next_size(c);
   if (size == c->input.buf.cap) return DW_OK;
   uint8_t *grown = realloc(c->input.buf.data, size);
   if (!grown) return dw_fail_nomem(size);

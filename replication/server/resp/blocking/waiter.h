@@ -41,6 +41,7 @@ void waiter_start(struct waiter *);                       /* starts the timers, 
 void waiter_notify(struct waiter *);                      /* makes the loop look at it; any thread */
 /* Any thread. Returns false if the state was not `from`. */
 bool waiter_change_state(struct waiter *, enum wait_state from, enum wait_state to);
+void waiter_block(struct waiter *); /* blocks the connection of a read that waits for no keys, until waiter_notify */
 bool waiter_is_released(const struct waiter *); /* any thread */
 /* Returns true if the login allows the write's command. Any thread. */
 bool waiter_is_permitted(const struct waiter *, struct login *);

@@ -151,6 +151,12 @@ void waiter_start(struct waiter *w) {
   uv_timer_start(w->timer, on_timeout, timeout_ms < passed_ms ? 0 : timeout_ms - passed_ms + 1, 0);
 }
 
+void waiter_block(struct waiter *w) {
+  if (!w->started) waiter_start(w);
+  waiter_change_state(w, WAIT_RUNNING, WAIT_BLOCKED);
+  set_block(w->c, BLOCK_KEYS);
+}
+
 /* ---- a waiter's life ------------------------------------------------------------------------------- */
 
 struct waiter *waiter_create(struct conn *c, bool writes) {

@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/collections/encoding.h"
 #include "engine/core/engine.h"
 #include "engine/format/value_header.h"
 #include "engine/read/iterator.h"
@@ -175,12 +176,7 @@ void scan_free(struct scan_call *k) {
 static int make_array(struct buf *out, size_t count) {
   char head[32];
   const size_t n = (size_t)snprintf(head, sizeof head, "*%zu\r\n", count);
-  int rc = buf_reserve(out, n);
-  if (rc) return rc;
-  memmove(out->data + n, out->data, out->len);
-  memcpy(out->data, head, n);
-  out->len += n;
-  return DW_OK;
+  return buf_splice(out, 0, 0, &(struct slice){(const uint8_t *)head, n}, 1);
 }
 
 /* Once the reply exceeds the reserved memory, this only measures its size. The caller then reserves more and runs it

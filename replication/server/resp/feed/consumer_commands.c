@@ -35,10 +35,7 @@ static bool may_acknowledge(struct conn *c, const char *name) {
   const char *user = login_name(&c->access.login);
   const size_t n = strlen(user);
   if (strncmp(name, user, n) == 0 && (!name[n] || name[n] == ':')) return true;
-  auth_audit(c, (struct audit_event){.kind = AUDIT_REFUSAL,
-                                     .event = "refused",
-                                     .what = "dw.feed|ack",
-                                     .why = "the consumer is not named after the user"});
+  auth_audit_refusal(c, "dw.feed|ack", "the consumer is not named after the user");
   conn_error(c, "NOPERM this user may only acknowledge the consumer '%s' and those whose names begin with '%s:'", user,
              user);
   return false;

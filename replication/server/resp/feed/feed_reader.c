@@ -180,11 +180,8 @@ static void on_pause_over(uv_timer_t *t) {
 }
 
 static enum handled await_commit(struct conn *c, struct feed_reader *r) {
-  struct waiter *w = c->blocking.waiter;
-  if (!w->started) waiter_start(w);
-  waiter_change_state(w, WAIT_RUNNING, WAIT_BLOCKED);
   c->memory.wait_until_ns = 0;
-  set_block(c, BLOCK_KEYS);
+  waiter_block(c->blocking.waiter);
   uv_timer_start(&r->timer, on_pause_over, feed_pause_ms(r->feed), 0);
   return HANDLE_LATER;
 }

@@ -181,10 +181,7 @@ static void on_pause_over(uv_timer_t *t) {
 }
 
 static enum handled pause_until(struct conn *c, uv_timer_cb then) {
-  struct waiter *w = c->blocking.waiter;
-  if (!w->started) waiter_start(w);
-  waiter_change_state(w, WAIT_RUNNING, WAIT_BLOCKED);
-  set_block(c, BLOCK_KEYS);
+  waiter_block(c->blocking.waiter);
   uv_timer_start(&c->link->timer, then, PAUSE_MS, 0);
   return HANDLE_LATER;
 }

@@ -54,6 +54,13 @@ int sandbox_load(lua_State *, const char *text, size_t n,
 
 /* ---- pattern.c, msgpack.c, struct.c, redis_api.c ---- */
 
+union float_bits {
+  float f32;
+  uint32_t u32;
+  double f64;
+  uint64_t u64;
+};
+
 extern const luaL_Reg pattern_functions[], msgpack_functions[], struct_functions[];
 void redis_open(lua_State *); /* pushes the `redis` table */
 

@@ -25,13 +25,6 @@ enum {
   MP_NEGATIVE = 0xe0
 };
 
-union float_bits {
-  float f32;
-  uint32_t u32;
-  double f64;
-  uint64_t u64;
-};
-
 /* ---- packing --------------------------------------------------------------------------------------- */
 
 /* The output is a userdata in a fixed stack slot, so the collector frees it after an error. A luaL_Buffer would need

@@ -7,13 +7,6 @@
 #define INTEGER_BYTES_MAX 32
 #define DEFAULT_ALIGNMENT 8
 
-union float_bits {
-  float f32;
-  uint32_t u32;
-  double f64;
-  uint64_t u64;
-};
-
 /* A format string that is being read, and its current item. */
 struct format {
   lua_State *L;

@@ -128,11 +128,8 @@ void delivery_disconnect_slow(struct conn *c) {
 
 static void check_permissions(struct conn *c) {
   if (!c->pubsub.subscriber || auth_permits_subscriptions(c)) return;
-  auth_audit(c, (struct audit_event){
-                    .kind = AUDIT_REFUSAL,
-                    .event = "refused",
-                    .what = "subscribe",
-                    .why = "disconnected a Pub/Sub subscriber because its user lost access to a subscribed channel"});
+  auth_audit_refusal(c, "subscribe",
+                     "disconnected a Pub/Sub subscriber because its user lost access to a subscribed channel");
   conn_drop(c);
 }
 

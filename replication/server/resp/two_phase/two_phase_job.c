@@ -84,8 +84,7 @@ struct two_phase_job *two_phase_parse_prepare(struct conn *c, const struct cmd *
   if (prepare_check(&t->step.id, o) || address_check_peers(o->remotes)) return refuse(c, t, "ERR", dw_last_error());
   /* The directory of the credentials lists the addresses to which the operator lets this node connect. */
   if (!o->remotes || o->credentials || auth_has_permissions(c, PERM_ADMIN)) return t;
-  auth_audit(c, (struct audit_event){
-                    .kind = AUDIT_REFUSAL, .event = "refused", .what = "dw.prepare", .why = needs_credentials});
+  auth_audit_refusal(c, "dw.prepare", needs_credentials);
   return refuse(c, t, "NOPERM", needs_credentials);
 }
 
@@ -145,16 +144,12 @@ static const char *name_of(enum prepared_action action) {
   return action == PREPARED_COMMIT ? "dw.commit" : action == PREPARED_ABORT ? "dw.abort" : "dw.decision";
 }
 
-static void audit_refusal(const struct conn *c, enum prepared_action action, const char *why) {
-  auth_audit(c, (struct audit_event){.kind = AUDIT_REFUSAL, .event = "refused", .what = name_of(action), .why = why});
-}
-
 void two_phase_set_reply(struct pending_write *p) {
   const struct two_phase_job *t = p->job->two_phase;
   p->job->lost = false; /* EXEC's null reply could be mistaken for success */
   p->c->leave |= t->is_old_connection;
   if (t->denied && p->rc == DW_INVALID) {
-    audit_refusal(p->c, t->step.action, "another user has prepared the transaction");
+    auth_audit_refusal(p->c, name_of(t->step.action), "another user has prepared the transaction");
     p->rc = DW_OK;
     resp_error(&p->reply, "NOPERM another user has prepared this transaction");
   } else if (p->rc == DW_OK && (t->step.action == PREPARED_DECISION || t->step.action == PREPARED_CONFIRM)) {
@@ -181,7 +176,7 @@ static enum handled start_step(struct conn *c, const struct cmd *cmd, enum prepa
   const bool for_any_owner =
       auth_has_permissions(c, PERM_ADMIN) || (action == PREPARED_DECISION && auth_has_permissions(c, PERM_LINK));
   if (!for_any_owner && !auth_has_permissions(c, PERM_WRITE)) {
-    audit_refusal(c, action, "the user does not have permission to run the command");
+    auth_audit_refusal(c, name_of(action), "the user does not have permission to run the command");
     return conn_error(c, "NOPERM this user has no permissions to run the '%s' command", name_of(action));
   }
   if (format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
