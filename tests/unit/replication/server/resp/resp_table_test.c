@@ -134,11 +134,24 @@ START_TEST(test_reference_page_matches_the_table) {
 }
 END_TEST
 
+START_TEST(test_a_number_argument_must_be_present_canonical_and_in_range) {
+  const uint8_t *argv[] = {(const uint8_t *)"7", (const uint8_t *)"-1", (const uint8_t *)"07"};
+  const struct cmd cmd = {3, argv, (size_t[]){1, 2, 2}};
+  uint64_t v = 0;
+  ck_assert(!cmd_number(&cmd, 0, 8, 9, &v) && !cmd_number(&cmd, 0, 0, 6, &v));
+  for (size_t i = 1; i <= cmd.argc; i++) ck_assert(!cmd_number(&cmd, i, 0, UINT64_MAX, &v));
+  ck_assert_uint_eq(v, 0);
+  ck_assert(cmd_number(&cmd, 0, 7, 7, &v));
+  ck_assert_uint_eq(v, 7);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("cmd_resp_table");
   TCase *t = tcase_create("table");
   tcase_add_test(t, test_every_command_is_documented);
   tcase_add_test(t, test_reference_page_matches_the_table);
+  tcase_add_test(t, test_a_number_argument_must_be_present_canonical_and_in_range);
   suite_add_tcase(s, t);
   return check_main(s);
 }
