@@ -108,7 +108,7 @@ list(FILTER REPLICATION_SOURCES EXCLUDE REGEX "^replication/python/") # pip buil
 if(CJSON_FOUND AND CURL_FOUND)
   list(FILTER REPLICATION_SOURCES EXCLUDE REGEX "^replication/failover/etcd_stub\\.c")
   set_source_files_properties(replication/failover/etcd.c replication/failover/etcd_json.c replication/failover/json_library.c
-    replication/failover/keys.c PROPERTIES INCLUDE_DIRECTORIES "${CURL_INCLUDE_DIRS};${CJSON_INCLUDE_DIRS}")
+    replication/failover/keys.c replication/net/curl_library.c PROPERTIES INCLUDE_DIRECTORIES "${CURL_INCLUDE_DIRS};${CJSON_INCLUDE_DIRS}")
 else()
   message(WARNING "libcurl (7.87 or newer) or libcjson was not found: dw_open_coordinated will return an error. Install their headers to use it.")
   list(FILTER REPLICATION_SOURCES EXCLUDE REGEX "^replication/failover/(etcd|etcd_json|json_library|keys)\\.c")

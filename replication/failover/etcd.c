@@ -15,9 +15,7 @@
  * until it has reached that index. So the token is also replaced after a read or a lease renewal has timed out.
  * To check a password takes etcd a tenth of a second, so one that was refused is not sent again for LOGIN_PAUSE_MS.
  */
-#define CURL_DISABLE_TYPECHECK /* its macros have the names of the functions */
 #include <arpa/inet.h>
-#include <curl/curl.h>
 #include <errno.h>
 #include <netdb.h>
 #include <stdio.h>
@@ -31,13 +29,10 @@
 #include "replication/failover/json_library.h"
 #include "replication/failover/password_input.h"
 #include "replication/failover/resolver.h"
-#include "replication/net/curl_socket.h"
+#include "replication/net/curl_library.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
 #include "wal/crypto/cipher.h"
-
-#undef curl_easy_setopt
-#undef curl_easy_getinfo
 
 #define ENDPOINTS_MAX 16u
 #define ANSWER_MAX (4u << 20)
@@ -46,26 +41,6 @@
 #define LOGIN_PAUSE_MS 1000u
 #define PATH_RANGE "/v3/kv/range"
 #define PATH_KEEPALIVE "/v3/lease/keepalive"
-
-// clang-format off
-#define CURL_FUNCTIONS(F) \
-  F(curl_global_init) F(curl_easy_init) F(curl_easy_cleanup) F(curl_easy_setopt) F(curl_easy_perform) \
-  F(curl_easy_getinfo) F(curl_easy_strerror) F(curl_slist_append) F(curl_slist_free_all)
-// clang-format on
-static struct { CURL_FUNCTIONS(DYNLIB_POINTER) } curl;
-
-static int begin_curl(void) {
-  const CURLcode code = curl.curl_global_init(CURL_GLOBAL_DEFAULT);
-  return code ? dw_fail(DW_UNSUPPORTED, "cannot initialize libcurl: %s", curl.curl_easy_strerror(code)) : DW_OK;
-}
-
-#define ROW(name) DYNLIB_FUNCTION(curl, name)
-static const struct dynlib_function curl_functions[] = {CURL_FUNCTIONS(ROW){0}};
-static struct dynlib curl_library = {.file = "libcurl.so.4",
-                                     .package = "libcurl4",
-                                     .needed_by = "a coordinator",
-                                     .functions = curl_functions,
-                                     .begin = begin_curl};
 
 struct etcd {
   struct coordinator base;
@@ -461,7 +436,7 @@ int coordinator_open(const char *url, struct coordinator **out) {
 int coordinator_open_with(const char *url, const struct coord_access *access, struct coordinator **out) {
   static const struct coord_access none;
   (void)cipher_load(); /* before libcurl, which would let OpenSSL free its tables at exit while threads use them */
-  int rc = dynlib_load(&curl_library);
+  int rc = curl_library_load("a coordinator");
   if (rc == DW_OK) rc = json_library_load();
   if (rc) return rc;
   struct etcd *c = calloc(1, sizeof *c);

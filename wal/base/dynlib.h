@@ -41,5 +41,7 @@ struct dynlib {
  * function is missing; the message says which, and what to install. After a failure the next call tries again.
  * Thread-safe; after success a call costs one atomic load. */
 int dynlib_load(struct dynlib *);
+/* The same for a library that several features need. */
+int dynlib_load_for(struct dynlib *, const char *needed_by);
 
 #endif

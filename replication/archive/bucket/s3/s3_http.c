@@ -5,18 +5,12 @@
 #include "wal/base/status.h"
 
 #if __has_include(<curl/curl.h>)
-#define CURL_DISABLE_TYPECHECK /* its macros have the names of the functions */
-#include <curl/curl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
 
-#include "replication/net/curl_socket.h"
-#include "wal/base/dynlib.h"
+#include "replication/net/curl_library.h"
 #include "wal/base/thread.h"
-
-#undef curl_easy_setopt
-#undef curl_easy_getinfo
 
 #define TEXT_MAX 65536u
 #define CONNECT_S 10L
@@ -24,25 +18,6 @@
 #define STALL_BYTES 1024L
 #define LOCAL_TIMEOUT_S 5L
 #define LOOK_MS 50
-
-// clang-format off
-#define CURL_FUNCTIONS(F) \
-  F(curl_global_init) F(curl_easy_init) F(curl_easy_reset) F(curl_easy_cleanup) F(curl_easy_setopt) \
-  F(curl_easy_getinfo) F(curl_easy_strerror) F(curl_multi_init) F(curl_multi_cleanup) F(curl_multi_add_handle) \
-  F(curl_multi_remove_handle) F(curl_multi_perform) F(curl_multi_poll) F(curl_multi_info_read) \
-  F(curl_slist_append) F(curl_slist_free_all) F(curl_getdate)
-// clang-format on
-static struct { CURL_FUNCTIONS(DYNLIB_POINTER) } curl;
-
-static int begin(void) {
-  CURLcode code = curl.curl_global_init(CURL_GLOBAL_DEFAULT);
-  return code ? dw_fail(DW_UNSUPPORTED, "cannot initialize libcurl: %s", curl.curl_easy_strerror(code)) : DW_OK;
-}
-
-#define ROW(name) DYNLIB_FUNCTION(curl, name)
-static const struct dynlib_function functions[] = {CURL_FUNCTIONS(ROW){0}};
-static struct dynlib library = {
-    .file = "libcurl.so.4", .package = "libcurl4", .needed_by = "s3://", .functions = functions, .begin = begin};
 
 struct s3_http {
   CURLM *multi;
@@ -169,7 +144,7 @@ static int transfer(struct s3_http *h, const struct bucket *owner, CURLcode *res
 }
 
 static int create(struct s3_http **out) {
-  int rc = dynlib_load(&library);
+  int rc = curl_library_load("s3://");
   if (rc) return rc;
   struct s3_http *h = calloc(1, sizeof *h);
   if (h && (h->multi = curl.curl_multi_init()) && (h->easy = curl.curl_easy_init())) {
