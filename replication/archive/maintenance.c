@@ -8,6 +8,7 @@
 #include "replication/archive/backup/backup.h"
 #include "replication/archive/log/merge.h"
 #include "replication/archive/log/timeline.h"
+#include "wal/base/service/clock.h"
 
 #define BASE_BACK_OFF_INTERVALS 6u
 #define BASE_BACK_OFF_MOST_NS 3600000000000ull
@@ -193,7 +194,7 @@ static int sync_loss_record(struct archive_maintenance *k) {
   char what[LOSS_TEXT_BYTES];
   int rc = DW_OK;
   if (k->unrecorded[0]) {
-    rc = loss_record_write(k->bucket, &k->turn.cluster, env->ops->wall_ns(env), k->unrecorded);
+    rc = loss_record_write(k->bucket, &k->turn.cluster, env_wall_ns(env), k->unrecorded);
     if (rc == DW_OK && k->marker_missing) rc = bucket_begin(k->bucket);
     if (rc)
       return dw_fail_prefix(rc, "objects were lost from the archive, and the record of that loss cannot be written");
@@ -216,16 +217,15 @@ static int make_base(struct archive_maintenance *k) {
   struct engine_positions at;
   dw_backup_result result;
   engine_positions(k->engine, &at);
-  if (at.applied.lsn == 0 || at.applied.lsn < k->base_from || env->ops->mono_ns(env) < k->next_base_ns) return DW_OK;
+  if (at.applied.lsn == 0 || at.applied.lsn < k->base_from || env_mono_ns(env) < k->next_base_ns) return DW_OK;
   engine_log(k->engine, DW_LOG_INFO, "archive: starting a base backup");
   int rc = backup_of_engine(k->engine, k->bucket, NULL, &result);
   const uint64_t least_ns = BASE_BACK_OFF_INTERVALS * engine_options(k->engine)->archive_ms * 1000000;
-  k->base_back_off_ns = k->base_back_off_ns ? 2 * k->base_back_off_ns : least_ns;
-  if (k->base_back_off_ns > BASE_BACK_OFF_MOST_NS) k->base_back_off_ns = BASE_BACK_OFF_MOST_NS;
-  k->next_base_ns = env->ops->mono_ns(env) + k->base_back_off_ns;
+  const uint64_t pause_ns = backoff_next(&k->base_backoff, least_ns, BASE_BACK_OFF_MOST_NS);
+  k->next_base_ns = env_mono_ns(env) + pause_ns;
   if (rc) {
     dw_fail_prefix(rc, "cannot make a base backup");
-    if (k->base_back_off_ns > least_ns && rc != DW_CLOSED) dw_error_copy(k->base_error, sizeof k->base_error);
+    if (pause_ns > least_ns && rc != DW_CLOSED) dw_error_copy(k->base_error, sizeof k->base_error);
     return rc;
   }
   k->base_error[0] = '\0';
@@ -233,7 +233,7 @@ static int make_base(struct archive_maintenance *k) {
   rc = judge(k);
   if (rc || k->based || k->unread_lsn < result.lsn) return rc;
   /* Another base backup would be just as unreadable. */
-  k->next_base_ns = env->ops->mono_ns(env) + ARCHIVE_DAY_NS;
+  k->next_base_ns = env_mono_ns(env) + ARCHIVE_DAY_NS;
   snprintf(k->base_error, sizeof k->base_error, "the new base backup cannot be read back: see dabbawal archive verify");
   return DW_OK;
 }
@@ -254,8 +254,7 @@ static void report_round(struct archive_maintenance *k, int rc) {
 
 bool archive_maintenance_round(struct archive_maintenance *k, const struct archiver_state *turn) {
   struct env *env = engine_env(k->engine);
-  const struct merge_limits limits = {OBJECT_CLOSE_BYTES, MERGE_MANY,
-                                      (uint32_t)(env->ops->wall_ns(env) / ARCHIVE_DAY_NS)};
+  const struct merge_limits limits = {OBJECT_CLOSE_BYTES, MERGE_MANY, (uint32_t)(env_wall_ns(env) / ARCHIVE_DAY_NS)};
   k->turn = *turn;
   k->rounds++;
   k->log_lost = false;
@@ -268,7 +267,7 @@ bool archive_maintenance_round(struct archive_maintenance *k, const struct archi
   engine_archive_gaps(k->engine, &k->gaps); /* a base backup can take hours */
   if (rc == DW_OK && turn->should_maintain && !k->based) rc = make_base(k);
   if (rc == DW_OK && turn->should_maintain) rc = merge_round(&k->recent, &limits);
-  if (k->based) k->base_back_off_ns = k->next_base_ns = 0;
+  if (k->based) k->base_backoff.pause = k->next_base_ns = 0;
   report_round(k, rc);
   return k->log_lost;
 }

@@ -15,6 +15,7 @@
 #include "engine/maintenance/archive_hooks.h"
 #include "replication/archive/backup/backup_list.h"
 #include "replication/archive/backup/loss_detect.h"
+#include "wal/base/service/backoff.h"
 
 /* The state of the node's archiver at the start of a round. */
 struct archiver_state {
@@ -34,7 +35,8 @@ struct archive_maintenance {
   bool based;            /* a usable base backup exists on the newest timeline */
   uint64_t checked_hash; /* a hash of the archive's state when `based` was computed */
   dw_lsn base_from;      /* the lowest LSN at which a new base backup is useful */
-  uint64_t next_base_ns, base_back_off_ns;
+  uint64_t next_base_ns;
+  struct backoff base_backoff;
   struct base_info base; /* the backup that `based` refers to; its name is empty if there is none */
   struct loss_watch watch;
   char unrecorded[LOSS_TEXT_BYTES]; /* a loss that is not yet recorded in the archive */

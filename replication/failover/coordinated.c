@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "engine/apply/delay.h"
 #include "engine/commit/write.h"
@@ -15,9 +14,9 @@
 #include "replication/membership/uncounted_followers.h"
 #include "replication/node/role/take_over.h"
 #include "replication/util/text.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
-#define MS 1000000ull
 #define HANDOVER_MS 3000u
 #define CONNECTING_MS 1000u
 #define READY_LAG_MS 1000u /* a follower with more lag would block writes while it catches up */
@@ -86,11 +85,11 @@ int coordinated_start(const dw_coordinator *c, const struct coordinated_node *n,
                                         .first = opt->role == DW_PRIMARY && n->may_create,
                                         .keep = c->keep != 0,
                                         .early = c->early != 0,
-                                        .ttl_ns = c->lease_ttl_ms * MS,
-                                        .renew_ns = c->renew_ms * MS,
-                                        .poll_ns = c->poll_ms * MS,
-                                        .candidate_wait_ns = c->candidate_wait_ms * MS,
-                                        .cooldown_ns = c->cooldown_ms * MS,
+                                        .ttl_ns = c->lease_ttl_ms * NS_PER_MS,
+                                        .renew_ns = c->renew_ms * NS_PER_MS,
+                                        .poll_ns = c->poll_ms * NS_PER_MS,
+                                        .candidate_wait_ns = c->candidate_wait_ms * NS_PER_MS,
+                                        .cooldown_ns = c->cooldown_ms * NS_PER_MS,
                                         .missed_renewals = c->missed_renewals,
                                         .max_per_hour = c->max_per_hour};
   return failover_run_start(&o, out);
@@ -105,13 +104,13 @@ struct role_wait {
 static bool wait_ends(void *arg) {
   struct role_wait *w = arg;
   const dw_coordinator *c = w->coordinator;
-  w->timed_out = c->wait_ms && (env_posix()->ops->mono_ns(env_posix()) - w->start_ns) / MS >= c->wait_ms;
+  w->timed_out = c->wait_ms && (monotonic_ns() - w->start_ns) / NS_PER_MS >= c->wait_ms;
   return w->timed_out || (c->cancel && c->cancel(c->arg));
 }
 
 int coordinated_await_role(struct failover_run *run, const dw_coordinator *c, dw_options *opt,
                            char primary[FAILOVER_TEXT]) {
-  struct role_wait w = {.coordinator = c, .start_ns = env_posix()->ops->mono_ns(env_posix())};
+  struct role_wait w = {.coordinator = c, .start_ns = monotonic_ns()};
   if (failover_run_role(run, wait_ends, &w, &opt->role, primary)) {
     opt->stay_follower = 1;
     opt->primary = opt->role == DW_FOLLOWER && primary[0] ? primary : NULL;
@@ -160,12 +159,8 @@ static void say(const struct handover *h, dw_log_level level, const char *fmt, .
   h->log(h->log_arg, level, line);
 }
 
-static uint64_t now_ms(void) {
-  return env_posix()->ops->mono_ns(env_posix()) / MS;
-}
-
 static uint32_t left_ms(const struct handover *h) {
-  const uint64_t now = now_ms();
+  const uint64_t now = monotonic_ms();
   return h->until_ms > now ? (uint32_t)(h->until_ms - now) : 0;
 }
 
@@ -185,10 +180,10 @@ static bool is_ready(const struct handover *h, uint64_t id) {
 
 /* In a rolling restart, the followers may be connecting at this moment. */
 static void await_ready(struct handover *h, const uint64_t *ids, uint32_t count) {
-  for (const uint64_t until_ms = now_ms() + CONNECTING_MS; count && now_ms() < until_ms && is_primary(h);) {
+  for (const uint64_t until_ms = monotonic_ms() + CONNECTING_MS; count && monotonic_ms() < until_ms && is_primary(h);) {
     for (uint32_t i = 0; i < count; i++)
       if (is_ready(h, ids[i])) return;
-    nanosleep(&(struct timespec){.tv_nsec = 10 * MS}, NULL);
+    sleep_ms(10);
   }
 }
 
@@ -201,9 +196,9 @@ static int ask(const struct handover *h, uint64_t id) {
 
 static void ask_in_turn(struct handover *h, struct failover_run *run) {
   uint64_t ids[FAILOVER_MEMBERS];
-  const uint64_t start_ms = now_ms();
+  const uint64_t start_ms = monotonic_ms();
   const uint32_t count = failover_run_heirs(run, ids);
-  h->until_ms = now_ms() + HANDOVER_MS;
+  h->until_ms = monotonic_ms() + HANDOVER_MS;
   await_ready(h, ids, count);
   members_known_get(h->e, &h->known);
   for (uint32_t i = 0; i < count && left_ms(h) && is_primary(h); i++) {
@@ -212,7 +207,7 @@ static void ask_in_turn(struct handover *h, struct failover_run *run) {
     say(h, DW_LOG_INFO, "stopping: asking node %s to take over as primary", name.text);
     if (ask(h, ids[i]) == DW_OK) {
       say(h, DW_LOG_INFO, "stopping: node %s has taken over as primary, %llu ms after the request to stop", name.text,
-          (unsigned long long)(now_ms() - start_ms));
+          (unsigned long long)(monotonic_ms() - start_ms));
       return;
     }
     say(h, DW_LOG_WARN, "stopping: node %s has not taken over as primary: %s", name.text, dw_last_error());

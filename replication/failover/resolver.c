@@ -8,12 +8,11 @@
 
 #include "replication/net/net.h"
 #include "replication/util/address.h"
-#include "wal/base/env.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
 #define NAMES_MAX 32u
-#define MS 1000000ull
 #define FAILED_AGAIN_MS 1000u
 
 struct name {
@@ -37,10 +36,6 @@ struct lookup {
   struct resolver *n;
   struct name *name;
 };
-
-static uint64_t now_ns(void) {
-  return env_posix()->ops->mono_ns(env_posix());
-}
 
 static void take(struct name_addresses *out, const struct addrinfo *found) {
   *out = (struct name_addresses){0};
@@ -70,7 +65,8 @@ static void *lookup_main(void *arg) {
     dw_error_copy(l.name->why, sizeof l.name->why);
   else
     take(&l.name->known, found);
-  l.name->ask_at = now_ns() + (rc && l.n->again_ms > FAILED_AGAIN_MS ? FAILED_AGAIN_MS : l.n->again_ms) * MS;
+  l.name->ask_at =
+      monotonic_ns() + (rc && l.n->again_ms > FAILED_AGAIN_MS ? FAILED_AGAIN_MS : l.n->again_ms) * NS_PER_MS;
   l.name->busy = false;
   pthread_cond_broadcast(&l.n->heard);
   unlock_unref(l.n);
@@ -121,11 +117,12 @@ int resolver_find(struct resolver *n, const char *address, unsigned wait_ms, str
   int rc = address_parse(address, &a);
   if (rc || is_number(&a, out)) return rc;
   pthread_mutex_lock(&n->mu);
-  uint64_t now = now_ns(), until = now + wait_ms * MS;
+  uint64_t now = monotonic_ns(), until = now + wait_ms * NS_PER_MS;
   struct name *e = entry(n, address);
   if (e) e->used_ns = now;
   if (e && !e->busy && now >= e->ask_at) look_up(n, e);
-  while (e && !e->known.count && e->busy && now_ns() < until) env_cond_wait(env_posix(), &n->heard, &n->mu, until);
+  while (e && !e->known.count && e->busy && monotonic_ns() < until)
+    env_cond_wait(env_posix(), &n->heard, &n->mu, until);
   if (e && e->known.count)
     *out = e->known;
   else if (!e || e->busy)

@@ -10,15 +10,15 @@
 #include "replication/links/link_source.h"
 #include "replication/links/link_writer.h"
 #include "wal/base/minmax.h"
+#include "wal/base/service/clock.h"
 
-#define MS 1000000ull
-#define CHECK_NS (100 * MS)       /* between checks of the role, the settings and the rules */
-#define QUIET_WRITE_NS (100 * MS) /* the least time between writes that have no changes */
+#define CHECK_NS (100 * NS_PER_MS)       /* between checks of the role, the settings and the rules */
+#define QUIET_WRITE_NS (100 * NS_PER_MS) /* the least time between writes that have no changes */
 /* A position alone is stored only after this many commits of the source. Storing it is a commit too, so two idle
  * clusters would otherwise never stop writing. */
 #define QUIET_COMMITS 16u
 #define BEHIND_MS 100u
-#define YIELD_PERIOD_NS (500 * MS)
+#define YIELD_PERIOD_NS (500 * NS_PER_MS)
 
 struct link_puller {
   struct link_puller_options opt;
@@ -52,7 +52,7 @@ struct link_puller {
 uint64_t link_report_lag_ms(const struct link_report *r, uint64_t now_ns) {
   const uint64_t age_ns = now_ns - least(r->current_ns, now_ns);
   const bool has_all = r->state == DW_LINK_STREAMING && r->merged_lsn >= r->end_lsn;
-  return has_all && age_ns < 2 * LINK_HEARTBEAT_NS ? 0 : age_ns / MS;
+  return has_all && age_ns < 2 * LINK_HEARTBEAT_NS ? 0 : age_ns / NS_PER_MS;
 }
 
 bool link_report_is_behind(const struct link_report *r, uint64_t now_ns) {
@@ -71,14 +71,14 @@ uint64_t link_yield_until_ns(dw_link_priority priority, unsigned behind, uint64_
 /* Returns when a message would have arrived if it had not waited in a buffer. The clocks may drift apart by 1 ms in
  * 2 s. */
 static uint64_t earliest_arrival_ns(struct link_puller *p, uint64_t clock_ms, uint64_t now_ns) {
-  const int64_t offset_ms = (int64_t)(now_ns / MS) - (int64_t)(clock_ms & (UINT64_MAX >> 16));
-  if (now_ns - p->clock_ns >= 2000 * MS) {
+  const int64_t offset_ms = (int64_t)(now_ns / NS_PER_MS) - (int64_t)(clock_ms & (UINT64_MAX >> 16));
+  if (now_ns - p->clock_ns >= 2000 * NS_PER_MS) {
     p->clock_offset_ms++;
     p->clock_ns = now_ns;
   }
   if (!p->has_clock || offset_ms < p->clock_offset_ms) p->clock_offset_ms = offset_ms;
   p->has_clock = true;
-  return now_ns - least((uint64_t)(offset_ms - p->clock_offset_ms), now_ns / MS) * MS;
+  return now_ns - least((uint64_t)(offset_ms - p->clock_offset_ms), now_ns / NS_PER_MS) * NS_PER_MS;
 }
 
 /* ---- the start ------------------------------------------------------------------------------------- */
@@ -103,7 +103,7 @@ static int prepare(struct link_puller *p, const char *name) {
   if (p->link.paused) return dw_fail(DW_STALE, "the link is paused");
   struct env *env = engine_env(p->opt.engine);
   /* The other clusters have stopped keeping tombstones for a cluster that was away for so long. */
-  if (env->ops->wall_ns(env) / MS > p->place.stored_ms + DW_MAX_ABSENCE_MS) p->place.has_position = false;
+  if (env_wall_ms(env) > p->place.stored_ms + DW_MAX_ABSENCE_MS) p->place.has_position = false;
   p->prefix_bytes = link_settings_prefixes(&p->link, p->prefix_room);
   (void)link_prefixes_decode(p->prefix_bytes, &p->prefixes);
   rc = dw_snapshot_create(p->opt.engine, NULL, &p->local);
@@ -327,7 +327,8 @@ static int write_batch(struct link_puller *p, uint64_t now_ns, uint64_t *due_ns)
     if (now_ns < p->written_ns + QUIET_WRITE_NS) return DW_OK;
   }
   const int rc = link_writer_submit(p->writer);
-  if (rc == DW_WOULD_BLOCK && link_writer_is_idle(p->writer)) *due_ns = now_ns + MS; /* the engine's queue is full */
+  if (rc == DW_WOULD_BLOCK && link_writer_is_idle(p->writer))
+    *due_ns = now_ns + NS_PER_MS; /* the engine's queue is full */
   if (rc) return rc == DW_WOULD_BLOCK ? DW_OK : merge_failed(p, rc);
   p->must_write = false;
   p->written_lsn = lsn;

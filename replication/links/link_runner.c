@@ -16,9 +16,9 @@
 #include "replication/util/address.h"
 #include "replication/util/error_reply.h"
 #include "wal/base/minmax.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/thread.h"
 
-#define MS 1000000ull
 #define RETRY_MS 100u /* after a round in which no remote worked; it grows up to RETRY_MAX_MS */
 #define RETRY_MAX_MS 1000u
 #define STOPPED_RETRY_MS 3000u
@@ -43,11 +43,6 @@ struct link_runner {
   char error[DW_LINK_ERROR_BYTES];
 };
 
-static uint64_t now_ns(const struct link_runner *r) {
-  struct env *env = engine_env(r->e);
-  return env->ops->mono_ns(env);
-}
-
 static void wake(void *runner) {
   (void)eventfd_write(((struct link_runner *)runner)->wake_fd, 1);
 }
@@ -60,7 +55,7 @@ static bool is_connected(const struct link_report *report) {
 
 /* `error` is the message of `rc`, or empty. Each change of it is logged once. */
 static void publish(struct link_runner *r, int rc, const char *error) {
-  const bool behind = link_report_is_behind(&r->report, now_ns(r));
+  const bool behind = link_report_is_behind(&r->report, env_mono_ns(engine_env(r->e)));
   atomic_uint *counter = behind && r->link.priority <= DW_LINK_LOW ? &r->backlog->behind[r->link.priority] : NULL;
   if (counter != r->counted) {
     if (counter) atomic_fetch_add(counter, 1);
@@ -86,7 +81,7 @@ void link_runner_describe(struct link_runner *r, dw_link *l) {
   memcpy(l->remote_cluster, report.source, sizeof l->remote_cluster);
   l->remote_lsn = report.merged_lsn;
   l->lag_commits = report.end_lsn - least(report.merged_lsn, report.end_lsn);
-  l->lag_ms = link_report_lag_ms(&report, now_ns(r));
+  l->lag_ms = link_report_lag_ms(&report, env_mono_ns(engine_env(r->e)));
   l->received_changes = report.changes;
   l->received_bytes = report.bytes;
   l->connections = report.connections;
@@ -161,7 +156,8 @@ static uint64_t yield_until_ns(const struct link_runner *r, uint64_t now) {
 /* A link that does not receive fills the TCP window, which stops the source and frees the network for other links. */
 static int turn(struct session *c) {
   struct link_runner *r = c->runner;
-  const uint64_t now = now_ns(r), silence_ms = greatest(engine_options(r->e)->peer_timeout_ms, SILENCE_MIN_MS);
+  const uint64_t now = env_mono_ns(engine_env(r->e)),
+                 silence_ms = greatest(engine_options(r->e)->peer_timeout_ms, SILENCE_MIN_MS);
   uint64_t due_ns;
   int rc = link_puller_step(c->puller, now, &due_ns);
   if (rc || (rc = send_requests(c))) return rc;
@@ -170,11 +166,11 @@ static int turn(struct session *c) {
   const bool receives = !yield_ns && link_puller_wants_input(c->puller);
   if (!receives) c->socket.heard_ns = now;
   rc = link_socket_wait(&c->socket, receives, yield_ns ? least(yield_ns, due_ns) : due_ns);
-  if (rc == DW_OK && now > c->socket.heard_ns + silence_ms * MS)
+  if (rc == DW_OK && now > c->socket.heard_ns + silence_ms * NS_PER_MS)
     rc = dw_fail(DW_TIMEOUT, "the remote node has sent nothing for %.1f s", (double)silence_ms / 1000);
-  if (rc == DW_OK) return take_replies(c, now_ns(r));
+  if (rc == DW_OK) return take_replies(c, env_mono_ns(engine_env(r->e)));
   const struct dw_message why = dw_error_keep();
-  const int said = take_replies(c, now_ns(r)); /* the remote's last words explain more */
+  const int said = take_replies(c, env_mono_ns(engine_env(r->e))); /* the remote's last words explain more */
   return said ? said : dw_fail_again(rc, &why);
 }
 
@@ -246,7 +242,7 @@ static void *run(void *arg) {
   for (unsigned round = 0, retry_ms = RETRY_MS; !atomic_load(&r->stopping); round++) {
     struct link_place place;
     if (link_settings_find(r->e, r->name, &r->link, &place)) {
-      (void)poll(NULL, 0, RETRY_MS); /* it was removed, and the service is about to stop this runner */
+      sleep_ms(RETRY_MS); /* it was removed, and the service is about to stop this runner */
       continue;
     }
     r->generation = place.generation;
@@ -271,7 +267,7 @@ int link_runner_start(dw_engine *e, const char *name, struct link_backlog *backl
   r->e = e;
   r->backlog = backlog;
   snprintf(r->name, sizeof r->name, "%s", name);
-  r->report = r->shown = (struct link_report){.state = DW_LINK_CONNECTING, .current_ns = now_ns(r)};
+  r->report = r->shown = (struct link_report){.state = DW_LINK_CONNECTING, .current_ns = env_mono_ns(engine_env(r->e))};
   pthread_mutex_init(&r->mu, NULL);
   r->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
   const int rc =

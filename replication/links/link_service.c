@@ -7,20 +7,17 @@
 #include "engine/format/features.h"
 #include "replication/links/link_runner.h"
 #include "wal/base/minmax.h"
-#include "wal/base/thread.h"
+#include "wal/base/service/service.h"
 
 #define CHECK_NS 200000000u /* between checks of the role and of the list of links */
 
 struct link_service {
   dw_engine *e;
   struct link_backlog backlog;
-  atomic_bool started;
-  pthread_t thread;
+  struct service thread;
   dw_lsn listed; /* only for the thread: the runners match the links of this LSN, or it is UINT64_MAX */
 
   pthread_mutex_t mu; /* guards the rest. Only the thread changes the runners */
-  pthread_cond_t changed;
-  bool stopping, refresh;
   struct link_runner *runners[DW_MAX_LINKS];
   size_t count;
 };
@@ -70,20 +67,12 @@ static void update_runners(struct link_service *s) {
   free(links);
 }
 
-static void *run(void *arg) {
+static void run(void *arg) {
   struct link_service *s = arg;
-  struct env *env = engine_env(s->e);
-  for (bool stopping = false; !stopping;) {
+  do {
     update_runners(s);
-    const uint64_t until_ns = env->ops->mono_ns(env) + CHECK_NS;
-    pthread_mutex_lock(&s->mu);
-    while (!s->stopping && !s->refresh && env_cond_wait(env, &s->changed, &s->mu, until_ns)) continue;
-    s->refresh = false;
-    stopping = s->stopping;
-    pthread_mutex_unlock(&s->mu);
-  }
+  } while (service_sleep(&s->thread, CHECK_NS));
   stop_others(s, NULL, 0);
-  return NULL;
 }
 
 int link_service_create(dw_engine *e) {
@@ -92,7 +81,7 @@ int link_service_create(dw_engine *e) {
   s->e = e;
   s->listed = UINT64_MAX;
   pthread_mutex_init(&s->mu, NULL);
-  pthread_cond_init(&s->changed, NULL);
+  service_init(&s->thread, engine_env(e));
   feed_set_link_service(e, s);
   link_service_check(e);
   return DW_OK;
@@ -100,10 +89,7 @@ int link_service_create(dw_engine *e) {
 
 void link_service_check(dw_engine *e) {
   struct link_service *s = engine_features(e) & BLOCK_FEATURE_MULTI_PRIMARY ? feed_link_service(e) : NULL;
-  if (!s || atomic_load(&s->started)) return;
-  pthread_mutex_lock(&s->mu);
-  if (!s->stopping && !s->started) s->started = thread_start(&s->thread, run, s, "dw-links") == DW_OK;
-  pthread_mutex_unlock(&s->mu);
+  if (s) (void)service_start(&s->thread, run, s, "dw-links");
 }
 
 void link_service_refresh(dw_engine *e) {
@@ -111,10 +97,9 @@ void link_service_refresh(dw_engine *e) {
   if (!s) return;
   link_service_check(e);
   pthread_mutex_lock(&s->mu);
-  s->refresh = true;
   for (size_t i = 0; i < s->count; i++) link_runner_wake(s->runners[i]);
-  pthread_cond_signal(&s->changed);
   pthread_mutex_unlock(&s->mu);
+  service_wake(&s->thread);
 }
 
 void link_service_describe(dw_engine *e, dw_link *l) {
@@ -130,19 +115,14 @@ void link_service_describe(dw_engine *e, dw_link *l) {
 
 void link_service_stop(dw_engine *e) {
   struct link_service *s = feed_link_service(e);
-  if (!s) return;
-  pthread_mutex_lock(&s->mu);
-  s->stopping = true;
-  pthread_cond_signal(&s->changed);
-  pthread_mutex_unlock(&s->mu);
-  if (atomic_load(&s->started)) pthread_join(s->thread, NULL);
+  if (s) service_stop(&s->thread);
 }
 
 void link_service_destroy(dw_engine *e) {
   struct link_service *s = feed_link_service(e);
   if (!s) return;
   feed_set_link_service(e, NULL);
-  pthread_cond_destroy(&s->changed);
+  service_destroy(&s->thread);
   pthread_mutex_destroy(&s->mu);
   free(s);
 }

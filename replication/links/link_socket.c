@@ -14,12 +14,9 @@
 #include "replication/client/request.h"
 #include "replication/net/net.h"
 #include "wal/base/minmax.h"
+#include "wal/base/service/clock.h"
 
 #define PASSWORD_FILE_BYTES 4096u
-
-static uint64_t now_ns(const struct link_socket *s) {
-  return s->env->ops->mono_ns(s->env);
-}
 
 /* ---- credentials ----------------------------------------------------------------------------------- */
 
@@ -110,7 +107,7 @@ int link_socket_connect(struct link_socket *s, struct env *env, const struct lin
   *s = (struct link_socket){.io.fd = -1, .env = env, .wake_fd = wake_fd};
   int rc = l->credentials[0] ? use_credentials(s, l, address) : DW_OK;
   if (rc == DW_OK) rc = start_connecting(s, address, attempt);
-  s->heard_ns = now_ns(s);
+  s->heard_ns = env_mono_ns(s->env);
   return rc;
 }
 
@@ -124,9 +121,9 @@ int link_socket_wait(struct link_socket *s, bool receives, uint64_t until_ns) {
   eventfd_t wakes;
   int rc = connection_send(&s->io);
   if (rc) return rc;
-  const uint64_t wait_ms = (until_ns - least(now_ns(s), until_ns) + 999999u) / 1000000u;
+  const uint64_t wait_ms = (until_ns - least(env_mono_ns(s->env), until_ns) + 999999u) / 1000000u;
   rc = connection_wait(&s->io, receives, (const int[]){s->wake_fd, -1}, (int)wait_ms, &events);
   if (events.woken) (void)eventfd_read(s->wake_fd, &wakes);
-  if (events.received) s->heard_ns = now_ns(s);
+  if (events.received) s->heard_ns = env_mono_ns(s->env);
   return rc;
 }

@@ -60,7 +60,7 @@ void peer_ids_newcomer(struct peer_ids *p, uint64_t now_ns) {
   for (size_t i = 0; i < p->count; i++) {
     struct peer_id *a = &p->at[i];
     uint64_t soon = a->asked_ns && !over(a->asked_ns, PEER_IDS_GAP_NS, now_ns) ? a->asked_ns + PEER_IDS_GAP_NS : now_ns;
-    a->wait_ns = 0;
+    a->backoff = (struct backoff){0};
     a->again = a->asking;
     if (soon < a->next_ns) a->next_ns = soon;
   }
@@ -96,7 +96,7 @@ bool peer_ids_answered(struct peer_ids *p, size_t i, uint64_t node_id, const str
                        uint64_t now_ns) {
   struct peer_id *a = &p->at[i];
   a->told_ns = a->asked_ns;
-  a->wait_ns = 0;
+  a->backoff = (struct backoff){0};
   ended(a, now_ns, PEER_IDS_REFRESH_NS);
   return peer_ids_met(p, i, node_id, incarnation);
 }
@@ -106,9 +106,7 @@ bool peer_ids_silent(struct peer_ids *p, size_t i, uint64_t refuser, uint64_t no
   bool gone = refuser && a->known && a->node_id != refuser;
   if (gone) a->known = false;
   a->refuser = refuser;
-  a->wait_ns = a->wait_ns ? 2 * a->wait_ns : PEER_IDS_GAP_NS;
-  if (a->wait_ns > p->timeout_ns) a->wait_ns = p->timeout_ns;
-  ended(a, now_ns, a->wait_ns);
+  ended(a, now_ns, backoff_next(&a->backoff, PEER_IDS_GAP_NS, p->timeout_ns));
   return gone;
 }
 

@@ -24,6 +24,7 @@
 #include "dabbawal.h"
 #include "replication/membership/voters.h"
 #include "wal/base/hash.h"
+#include "wal/base/service/backoff.h"
 
 #define PEER_IDS_MAX 64u
 #define PEER_IDS_GAP_NS 20000000ull        /* The minimum interval between queries to one address. */
@@ -41,7 +42,8 @@ struct peer_id {
   uint64_t asked_ns;  /* When the last query was sent. */
   uint64_t told_ns;   /* When the last answered query was sent. */
   bool relayed;       /* In that answer, the node followed another of these addresses. */
-  uint64_t next_ns, wait_ns;
+  uint64_t next_ns;
+  struct backoff backoff;
 };
 
 struct peer_ids {

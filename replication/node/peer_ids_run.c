@@ -64,7 +64,7 @@ int peer_identity_setup(struct node *n, const struct asker *peers, size_t count)
 
 /* ---- answers from peers ------------------------------------------------------------------------ */
 
-static bool follows(const struct node *n, uint64_t node_id) {
+bool peer_identity_follows(const struct node *n, uint64_t node_id) {
   for (const struct peer *p = n->peers; p; p = p->next)
     if (p->conn && p->admitted && shipper_hello(p->ship)->node_id == node_id) return true;
   return false;
@@ -77,7 +77,7 @@ static void replaced(struct node *n, const struct peer_id *old, ull by) {
   const struct member_entry *member = member_record_by_id(n->membership.record, old->node_id);
   if (!member || member->state != DW_MEMBER_VOTER) { /* a voter is expected until a record removes it */
     engine_known_no_peer(n->e, old->node_id);
-    if (!follows(n, old->node_id)) (void)engine_known_forget(n->e, old->node_id);
+    if (!peer_identity_follows(n, old->node_id)) (void)engine_known_forget(n->e, old->node_id);
   }
   engine_log(n->e, DW_LOG_WARN,
              "the node at %s now has id %llu instead of %llu; acknowledgements from the old id no longer count",
@@ -110,7 +110,8 @@ static void answered(struct node *n, size_t i, uint64_t node_id, const struct ha
 static void note_purge(struct node *n, const struct msg_fenced *m) {
   struct engine_positions own;
   engine_positions(n->e, &own);
-  if (m->role == DW_FOLLOWER && !follows(n, m->node_id) && epoch_term(m->durable.epoch) == epoch_term(own.tail.epoch))
+  if (m->role == DW_FOLLOWER && !peer_identity_follows(n, m->node_id) &&
+      epoch_term(m->durable.epoch) == epoch_term(own.tail.epoch))
     erasures_note_node(n->e, m->node_id, m->formats.purged_lsn);
 }
 
@@ -119,7 +120,7 @@ void peer_identity_answered(struct node *n, size_t i, const struct msg_fenced *m
   for (size_t k = 0; m->role == DW_FOLLOWER && k < n->ids.count; k++)
     relayed |= strcmp(n->ids.at[k].address, m->primary) == 0;
   n->ids.at[i].relayed = relayed;
-  if (m->role == DW_FOLLOWER && follows(n, m->node_id) && membership_needs_own_address(n))
+  if (m->role == DW_FOLLOWER && peer_identity_follows(n, m->node_id) && membership_needs_own_address(n))
     memcpy(n->membership.own_address, m->primary, sizeof n->membership.own_address);
   answered(n, i, m->node_id, &m->incarnation);
   note_purge(n, m);

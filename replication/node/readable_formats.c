@@ -15,12 +15,6 @@
 #include "replication/membership/priority_flags.h"
 #include "replication/node/node.h"
 
-static bool follows_us(const struct node *n, uint64_t node_id) {
-  for (const struct peer *p = n->peers; p; p = p->next)
-    if (p->conn && p->admitted && shipper_hello(p->ship)->node_id == node_id) return true;
-  return false;
-}
-
 /* A node that has not reported a format counts as format 1. */
 static void add_follower(struct msg_formats *own, uint8_t lowest, uint32_t shared_features) {
   const uint8_t reads = lowest ? lowest : 1;
@@ -36,7 +30,7 @@ static void add_followers(const struct node *n, struct msg_formats *own) {
   }
   for (size_t i = 0; i < n->expected_count; i++) {
     const struct known_node *k = &n->expected[i];
-    if (k->follower && !follows_us(n, k->node_id) && !members_find(&n->members.told, k->node_id))
+    if (k->follower && !peer_identity_follows(n, k->node_id) && !members_find(&n->members.told, k->node_id))
       add_follower(own, k->all_read, k->shared_features);
   }
 }
@@ -44,7 +38,8 @@ static void add_followers(const struct node *n, struct msg_formats *own) {
 /* An absent follower holds an erasure up for longer than its log is kept. The primary waits for its peers itself. */
 static bool answers_for_purge(void *node, const struct known_node *k) {
   const struct node *n = node;
-  return follows_us(n, k->node_id) || (k->follower && !k->peer && !members_find(&n->members.told, k->node_id));
+  return peer_identity_follows(n, k->node_id) ||
+         (k->follower && !k->peer && !members_find(&n->members.told, k->node_id));
 }
 
 void formats_pump(struct node *n) {

@@ -12,8 +12,9 @@
 #include "replication/tls/tls_internal.h"
 #include "replication/util/text.h"
 #include "wal/base/env.h"
+#include "wal/base/service/clock.h"
+#include "wal/base/service/service.h"
 #include "wal/base/status.h"
-#include "wal/base/thread.h"
 
 #define FILE_BYTES (64u << 20) /* a company's revocation list may be large */
 #define WATCH_NS 250000000u
@@ -29,8 +30,7 @@ struct stamp {
 struct tls_context {
   char *path[FILES];            /* never change; NULL: none */
   struct tls_cert_usage duties; /* never change */
-  bool watching;
-  pthread_t watcher;
+  struct service watcher;
   void (*told)(void *, bool, const char *);
   void *arg;
 
@@ -41,8 +41,6 @@ struct tls_context {
       reread_s; /* reading: when a certificate becomes valid or expires, so that unchanged files are checked again */
 
   pthread_mutex_t lock;
-  pthread_cond_t closing_changed;
-  bool closing;           /* lock */
   SSL_CTX *ssl;           /* lock */
   struct tls_own own;     /* lock */
   uint64_t reloads;       /* lock */
@@ -165,11 +163,6 @@ static bool is_there(const struct stamp *s) {
   return s->inode || s->bytes;
 }
 
-static int64_t now_seconds(void) {
-  struct env *env = env_posix();
-  return (int64_t)(env->ops->wall_ns(env) / 1000000000u);
-}
-
 /* Takes ownership of `ssl`. */
 static void put_in_use(struct tls_context *c, SSL_CTX *ssl, const struct tls_own *own, const char *rejected,
                        const struct stamp stamps[FILES]) {
@@ -219,7 +212,7 @@ static int read_files(struct tls_context *c, const struct stamp stamps[FILES]) {
   for (enum file i = 0; !rc && i < FILES; i++)
     if (c->needed[i] || is_there(&stamps[i == KEY ? CERT : i])) rc = take_file(c, ssl, i);
   if (!rc) {
-    const int64_t now_s = now_seconds();
+    const int64_t now_s = (int64_t)env_wall_s(env_posix());
     struct tls_own own;
     tls_own_check(ssl, &c->duties, now_s, &own);
     c->reread_s = own.changes_s;
@@ -245,8 +238,8 @@ static int read_files(struct tls_context *c, const struct stamp stamps[FILES]) {
  * result should be logged. */
 static int refresh(struct tls_context *c, const struct stamp stamps[FILES], bool *news) {
   pthread_mutex_lock(&c->reading);
-  const bool due =
-      !c->ssl || c->unreadable[0] || memcmp(c->taken, stamps, sizeof c->taken) != 0 || now_seconds() >= c->reread_s;
+  const bool due = !c->ssl || c->unreadable[0] || memcmp(c->taken, stamps, sizeof c->taken) != 0 ||
+                   (int64_t)env_wall_s(env_posix()) >= c->reread_s;
   const int rc = due ? read_files(c, stamps) : DW_OK;
   *news = due && (!rc || memcmp(c->tried, stamps, sizeof c->tried) != 0);
   memcpy(c->tried, stamps, sizeof c->tried);
@@ -272,28 +265,17 @@ static void tell(struct tls_context *c) {
   c->told(c->arg, facts.problem[0], facts.problem[0] ? facts.problem : line);
 }
 
-static bool rest(struct tls_context *c) {
-  struct env *env = env_posix();
-  const uint64_t until_ns = env->ops->mono_ns(env) + WATCH_NS;
-  pthread_mutex_lock(&c->lock);
-  while (!c->closing && env_cond_wait(env, &c->closing_changed, &c->lock, until_ns)) continue;
-  const bool go_on = !c->closing;
-  pthread_mutex_unlock(&c->lock);
-  return go_on;
-}
-
 /* Reloads only when two polls see the same files, so that a copy in progress is not loaded. */
-static void *watch(void *arg) {
+static void watch(void *arg) {
   struct tls_context *c = arg;
   struct stamp before[FILES] = {0}, now[FILES];
-  while (rest(c)) {
+  while (service_sleep(&c->watcher, WATCH_NS)) {
     bool news = false;
     stamp_files(c, now);
     if (memcmp(before, now, sizeof now) == 0) refresh(c, now, &news);
     if (news && c->told) tell(c);
     memcpy(before, now, sizeof now);
   }
-  return NULL;
 }
 
 /* ---- the context ---------------------------------------------------------------------------- */
@@ -347,12 +329,12 @@ int tls_context_open(const struct tls_settings *s, struct tls_context **out) {
   if (!c) return dw_fail_nomem(sizeof *c);
   pthread_mutex_init(&c->reading, NULL);
   pthread_mutex_init(&c->lock, NULL);
-  pthread_cond_init(&c->closing_changed, NULL);
+  service_init(&c->watcher, env_posix());
   c->told = s->told, c->arg = s->arg;
   rc = copy_duties(s, &c->duties);
   if (!rc) rc = place_files(c, s);
   if (!rc) rc = tls_context_refresh(c);
-  if (!rc && s->watch) c->watching = (rc = thread_start(&c->watcher, watch, c, "dw-tls-files")) == DW_OK;
+  if (!rc && s->watch) rc = service_start(&c->watcher, watch, c, "dw-tls-files");
   if (rc)
     tls_context_close(c);
   else
@@ -385,15 +367,10 @@ int tls_context_of(const dw_options *o, void (*told)(void *, bool, const char *)
 
 void tls_context_close(struct tls_context *c) {
   if (!c) return;
-  pthread_mutex_lock(&c->lock);
-  c->closing = true;
-  pthread_cond_signal(&c->closing_changed);
-  pthread_mutex_unlock(&c->lock);
-  if (c->watching) pthread_join(c->watcher, NULL);
+  service_destroy(&c->watcher);
   openssl.SSL_CTX_free(c->ssl);
   for (int i = 0; i < FILES; i++) free(c->path[i]);
   free(c->duties.nodes);
-  pthread_cond_destroy(&c->closing_changed);
   pthread_mutex_destroy(&c->lock);
   pthread_mutex_destroy(&c->reading);
   free(c);
@@ -407,7 +384,7 @@ void tls_context_now(struct tls_context *c, struct tls_loaded *now) {
 }
 
 void tls_context_info(struct tls_context *c, struct tls_info *f) {
-  const int64_t now_s = now_seconds();
+  const int64_t now_s = (int64_t)env_wall_s(env_posix());
   pthread_mutex_lock(&c->lock);
   const int64_t left_s = c->own.ends_s - now_s;
   *f = (struct tls_info){.own = c->own.who, .reloads = c->reloads};

@@ -10,6 +10,7 @@
 #include "replication/two_phase/remote_list.h"
 #include "replication/two_phase/remote_part.h"
 #include "wal/base/minmax.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -67,7 +68,7 @@ static dw_prepare_options prepare_options(const struct across *a, uint32_t i) {
 }
 
 static int run_embedded(const struct across *a, uint32_t i) {
-  const uint64_t now = remote_now_ms();
+  const uint64_t now = monotonic_ms();
   const dw_write_options wo = {.timeout_ms = (uint32_t)(greatest(a->machine.deadline_ms, now + 1) - now)};
   const dw_prepare_options prepare = prepare_options(a, i);
   const unsigned flags = a->options.flags;
@@ -107,7 +108,7 @@ static int receive_answer(const struct across *a, uint32_t i) {
   struct prepared_step step = step_of(a);
   const uint64_t deadline_ms = a->machine.deadline_ms;
   if (a->machine.phase == COORDINATOR_PREPARE) return remote_part_receive_prepare(r, i == 0, deadline_ms);
-  return remote_receive_step(&r->connection, least(deadline_ms, remote_now_ms() + a->options.timeout_ms / 2), &step);
+  return remote_receive_step(&r->connection, least(deadline_ms, monotonic_ms() + a->options.timeout_ms / 2), &step);
 }
 
 /* ---- the transaction ------------------------------------------------------------------------------- */
@@ -115,7 +116,7 @@ static int receive_answer(const struct across *a, uint32_t i) {
 static void answer(struct across *a, uint32_t i, int rc) {
   if (rc == DW_OK && i == 0 && a->machine.phase == COORDINATOR_PREPARE)
     rc = coordinator_check_decider(a->gap_epoch, gap_epoch_of(a->parts));
-  if (!coordinator_answer(&a->machine, remote_now_ms(), i, rc)) return;
+  if (!coordinator_answer(&a->machine, monotonic_ms(), i, rc)) return;
   dw_fail_prefix(rc, "participant %u", i);
   a->why = dw_error_keep();
 }
@@ -124,7 +125,7 @@ static void run_round(struct across *a) {
   uint32_t embedded[DW_MAX_PARTICIPANTS], remote[DW_MAX_PARTICIPANTS], embedded_n = 0, remote_n = 0;
   bool sent[DW_MAX_PARTICIPANTS];
   remote_sleep_until(a->machine.retry_ms);
-  for (uint32_t i; coordinator_next(&a->machine, remote_now_ms(), &i);)
+  for (uint32_t i; coordinator_next(&a->machine, monotonic_ms(), &i);)
     *(a->parts[i].remote ? &remote[remote_n++] : &embedded[embedded_n++]) = i;
   for (uint32_t k = 0; k < remote_n; k++) {
     const int rc = send_request(a, remote[k]);
@@ -149,12 +150,12 @@ static int check_part(const struct across *a, uint32_t i) {
   if (!a->options.remotes)
     return dw_fail(DW_INVALID, "it could not ask the embedded first participant for the decision. Make a remote "
                                "participant the first, or set `remotes` to the first one's Redis ports");
-  return remote_part_connect(p->remote, remote_now_ms() + a->options.timeout_ms);
+  return remote_part_connect(p->remote, monotonic_ms() + a->options.timeout_ms);
 }
 
 static int refresh_decider(const struct across *a) {
   dw_remote *first = a->parts[0].remote;
-  const uint64_t now = remote_now_ms();
+  const uint64_t now = monotonic_ms();
   int rc = remote_refresh(&first->connection, now + a->options.timeout_ms / 2);
   if (rc) rc = remote_part_connect(first, now + a->options.timeout_ms);
   return rc ? dw_fail_prefix(rc, "participant 0") : DW_OK;
@@ -177,7 +178,7 @@ static int make_id(struct across *a) {
   const dw_remote *first = a->parts[0].remote;
   if (!first) return dw_prepared_make_id(a->parts[0].engine, &a->id);
   const int rc = dw_token_make(&a->id);
-  if (first->connection.time_offset_ms) token_set_ms(&a->id, remote_now_ms() + first->connection.time_offset_ms);
+  if (first->connection.time_offset_ms) token_set_ms(&a->id, monotonic_ms() + first->connection.time_offset_ms);
   id_mark(&a->id, a->gap_epoch);
   return rc;
 }
@@ -202,7 +203,7 @@ static int begin(struct across *a) {
   }
   cluster_of(&a->parts[0], a->decider);
   int rc = chooses_remotes && !o->credentials && a->count > 1 ? add_nodes_of_decider(a) : DW_OK;
-  if (rc == DW_OK && first && remote_now_ms() > first->connection.nodes_ms + TIME_FRESH_MS) rc = refresh_decider(a);
+  if (rc == DW_OK && first && monotonic_ms() > first->connection.nodes_ms + TIME_FRESH_MS) rc = refresh_decider(a);
   a->gap_epoch = gap_epoch_of(&a->parts[0]);
   if (rc == DW_OK) rc = make_id(a);
   const dw_prepare_options last = prepare_options(a, a->count - 1);
@@ -211,7 +212,7 @@ static int begin(struct across *a) {
 
 static int run(struct across *a) {
   struct coordinator *m = &a->machine;
-  coordinator_init(m, a->count, !a->options.remotes, a->options.timeout_ms, remote_now_ms());
+  coordinator_init(m, a->count, !a->options.remotes, a->options.timeout_ms, monotonic_ms());
   while (m->phase != COORDINATOR_DONE) run_round(a);
   if (m->rc == DW_OK) return DW_OK;
   return dw_fail(m->rc, "transaction %s %s: %s", prepared_id_text(&a->id).text,

@@ -1,7 +1,6 @@
 /* See remote.h. */
 #include "replication/two_phase/remote.h"
 
-#include <poll.h>
 #include <stdio.h>
 
 #include "replication/client/node_info.h"
@@ -10,24 +9,18 @@
 #include "replication/two_phase/remote_list.h"
 #include "replication/util/address.h"
 #include "replication/util/error_reply.h"
-#include "wal/base/env.h"
 #include "wal/base/minmax.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define SILENT_NODE_MS 3000u /* after which the next address is tried */
 #define NODES_FRESH_MS 1000u
-#define NS_PER_MS 1000000u
 
 static const struct reply_limits limits = {
     .dialect = REPLY_RESP2, .line_bytes = 65536, .length = 256u << 20, .reply_bytes = 256u << 20};
 
-uint64_t remote_now_ms(void) {
-  struct env *env = env_posix();
-  return env->ops->mono_ns(env) / NS_PER_MS;
-}
-
 void remote_sleep_until(uint64_t until_ms) {
-  for (uint64_t now; (now = remote_now_ms()) < until_ms;) (void)poll(NULL, 0, (int)(until_ms - now));
+  for (uint64_t now; (now = monotonic_ms()) < until_ms;) sleep_ms(until_ms - now);
 }
 
 void remote_disconnect(struct remote *r) {
@@ -49,7 +42,7 @@ static int leave_node(struct remote *r, int rc) {
 /* ---- requests and replies -------------------------------------------------------------------------- */
 
 static int wait_for_node(struct remote *r, uint64_t deadline_ms) {
-  const uint64_t now = remote_now_ms();
+  const uint64_t now = monotonic_ms();
   if (r->stopping && atomic_load(r->stopping)) return dw_fail(DW_CLOSED, "the engine is closing");
   const size_t before = r->socket.io.in.len;
   const int rc = link_socket_wait(&r->socket, true, least(deadline_ms, now + 1000) * NS_PER_MS);
@@ -67,7 +60,7 @@ int remote_send(struct remote *r, const struct words *w) {
 int remote_flush(struct remote *r, uint64_t deadline_ms) {
   int rc = link_socket_wait(&r->socket, false, 0) ? DW_IO : DW_OK;
   while (rc == DW_OK && connection_has_unsent(&r->socket.io)) {
-    const uint64_t now = remote_now_ms();
+    const uint64_t now = monotonic_ms();
     rc = now < deadline_ms ? wait_for_node(r, now + 1) : dw_fail(DW_TIMEOUT, "the node does not accept the request");
     if (rc == DW_TIMEOUT && now < deadline_ms) rc = DW_OK;
   }
@@ -141,7 +134,7 @@ int remote_receive_step(struct remote *r, uint64_t deadline_ms, struct prepared_
 static void take_gap_and_time(struct remote *r, dw_bytes info) {
   const uint64_t cluster_ms = node_info_number(info, "dw_id_time_ms");
   r->gap_epoch = node_info_number(info, "dw_gap_epoch");
-  r->time_offset_ms = cluster_ms ? cluster_ms - remote_now_ms() : 0;
+  r->time_offset_ms = cluster_ms ? cluster_ms - monotonic_ms() : 0;
 }
 
 static int take_info(struct remote *r, dw_bytes info) {
@@ -157,7 +150,7 @@ static int take_info(struct remote *r, dw_bytes info) {
                    "backup",
                    cluster, r->cluster);
   remote_list_from_info(info, r->nodes);
-  r->nodes_ms = remote_now_ms();
+  r->nodes_ms = monotonic_ms();
   if (standing == NODE_IS_FOLLOWER) return dw_fail(DW_READ_ONLY, "the node is not the primary");
   if (standing == NODE_IS_REPLACED) return dw_fail(DW_READ_ONLY, "another node has replaced this one as the primary");
   return DW_OK;
@@ -176,7 +169,7 @@ int remote_receive_gap(struct remote *r, uint64_t deadline_ms) {
 
 int remote_refresh(struct remote *r, uint64_t deadline_ms) {
   dw_bytes reply = {"", 0};
-  if (remote_now_ms() < r->nodes_ms + NODES_FRESH_MS) return DW_OK;
+  if (monotonic_ms() < r->nodes_ms + NODES_FRESH_MS) return DW_OK;
   int rc = remote_send_info(r);
   if (rc == DW_OK) rc = remote_receive(r, deadline_ms, &reply);
   return rc == DW_OK && (rc = take_info(r, reply)) ? leave_node(r, rc) : rc;
@@ -203,7 +196,7 @@ static int try_address(struct remote *r, const char *address, unsigned round, ui
   r->connections++;
   int rc = link_socket_connect(&r->socket, env_posix(), &r->login, address, round, r->wake_fd);
   if (rc) return leave_node(r, rc);
-  rc = greet(r, least(deadline_ms, remote_now_ms() + SILENT_NODE_MS));
+  rc = greet(r, least(deadline_ms, monotonic_ms() + SILENT_NODE_MS));
   if (rc && r->connected) {
     remote_disconnect(r);
     r->turn++;
@@ -221,7 +214,7 @@ int remote_connect(struct remote *r, uint64_t deadline_ms) {
   if (r->connected) return DW_OK;
   for (const char *list = r->addresses; address_next(&list, address);) count++;
   int rc = dw_fail(DW_INVALID, "give the HOST:PORT of at least one node");
-  for (unsigned tried = 0; rc && tried < count && (!tried || remote_now_ms() < deadline_ms); tried++) {
+  for (unsigned tried = 0; rc && tried < count && (!tried || monotonic_ms() < deadline_ms); tried++) {
     const char *list = r->addresses;
     for (unsigned i = 0; i <= r->turn % count; i++) (void)address_next(&list, address);
     rc = try_address(r, address, r->turn / count, deadline_ms);

@@ -1,5 +1,5 @@
 /* A connection to the primary of another cluster, for the coordinator and the resolver. Requests may be pipelined.
- * Times are milliseconds of remote_now_ms. After an error that concerns the node, the connection closes itself, and the
+ * Times are milliseconds of monotonic_ms. After an error that concerns the node, the connection closes itself, and the
  * next attempt begins with the next node. */
 #ifndef DW_TWO_PHASE_REMOTE_H
 #define DW_TWO_PHASE_REMOTE_H
@@ -28,7 +28,7 @@ struct remote {
   bool lacks_followers;    /* so the node may have been replaced, and remote_connect tries the others first */
   uint64_t epoch;          /* of the node when the connection was made */
   uint64_t gap_epoch;      /* as the node has last reported it; 0 also if its release records no gaps */
-  uint64_t time_offset_ms; /* its cluster time minus remote_now_ms, or 0 if its release does not report that time */
+  uint64_t time_offset_ms; /* its cluster time minus monotonic_ms, or 0 if its release does not report that time */
   uint64_t connections;    /* how many have been made */
   char address[DW_ADDRESS_BYTES];
   char nodes[DW_LINK_REMOTES_BYTES]; /* as the last node of the cluster that answered has reported them */
@@ -38,7 +38,6 @@ struct remote {
   struct link_socket socket; /* append requests to its `io.out` */
 };
 
-uint64_t remote_now_ms(void);
 void remote_sleep_until(uint64_t until_ms);
 
 /* Does nothing if the connection is open. Otherwise tries each address once. */

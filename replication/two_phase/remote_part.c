@@ -8,13 +8,14 @@
 #include "replication/client/request.h"
 #include "replication/two_phase/coordinator.h"
 #include "replication/util/address.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
 int remote_part_connect(dw_remote *r, uint64_t deadline_ms) {
   for (;;) {
     const int rc = remote_connect(&r->connection, deadline_ms);
-    const uint64_t retry_ms = remote_now_ms() + COORDINATOR_RETRY_MS;
+    const uint64_t retry_ms = monotonic_ms() + COORDINATOR_RETRY_MS;
     if ((rc != DW_IO && rc != DW_TIMEOUT && rc != DW_READ_ONLY) || retry_ms >= deadline_ms) return rc;
     remote_sleep_until(retry_ms);
   }
@@ -38,7 +39,7 @@ int dw_remote_open(const char *remotes, const dw_remote_options *options, dw_rem
   memcpy(dir_copy, dir, strlen(dir) + 1);
   r->connection = (struct remote){r->strings, {NULL, dir_copy, user_copy}, o.database, .wake_fd = -1};
   r->timeout_ms = o.timeout_ms ? o.timeout_ms : REMOTE_DEFAULT_TIMEOUT_MS;
-  rc = remote_part_connect(r, remote_now_ms() + r->timeout_ms);
+  rc = remote_part_connect(r, monotonic_ms() + r->timeout_ms);
   if (rc)
     dw_remote_close(r);
   else
@@ -80,7 +81,7 @@ static int check_command(const char *function, const dw_bytes *arguments, size_t
 static int call(dw_remote *r, const dw_bytes *arguments, size_t count, dw_bytes *reply) {
   const int rc = resp_request_append(&r->connection.socket.io.out, arguments, count);
   if (rc) remote_disconnect(&r->connection);
-  return rc ? rc : remote_receive(&r->connection, remote_now_ms() + r->timeout_ms, reply);
+  return rc ? rc : remote_receive(&r->connection, monotonic_ms() + r->timeout_ms, reply);
 }
 
 int dw_remote_call(dw_remote *r, const dw_bytes *arguments, size_t count, dw_bytes *reply) {
@@ -90,7 +91,7 @@ int dw_remote_call(dw_remote *r, const dw_bytes *arguments, size_t count, dw_byt
   if (!r) return dw_fail_null("dw_remote_call", "the connection");
   int rc = check_command("dw_remote_call", arguments, count, "select");
   if (rc) return rc;
-  rc = remote_part_connect(r, remote_now_ms() + r->timeout_ms);
+  rc = remote_part_connect(r, monotonic_ms() + r->timeout_ms);
   if (is_named(arguments[0], "watch") && !r->watched_on) r->watched_on = r->connection.connections;
   if (rc) return rc;
   rc = call(r, arguments, count, &text);

@@ -9,9 +9,10 @@
 #include "engine/format/features.h"
 #include "engine/prepared/summary.h"
 #include "replication/two_phase/frozen_ages.h"
-#include "replication/two_phase/remote.h"
 #include "replication/two_phase/resolver_worker.h"
 #include "wal/base/minmax.h"
+#include "wal/base/service/clock.h"
+#include "wal/base/service/service.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -28,11 +29,9 @@ struct slot {
 };
 
 struct resolver {
-  struct resolver_shared shared; /* its mutex also guards changes of `started` and `stopping` */
-  atomic_bool started;
-  pthread_t thread;
-  pthread_cond_t changed;
-  dw_token oldest;                      /* the mutex */
+  struct resolver_shared shared;
+  struct service thread;
+  dw_token oldest;                      /* guarded by shared.mu */
   struct slot slots[DECIDERS_MAX_BUSY]; /* only for the thread */
   struct frozen_ages ages;              /* likewise */
 };
@@ -86,21 +85,27 @@ static int note_entry(void *scan, const dw_prepared *entry) {
   struct scan *s = scan;
   struct resolver_shared *shared = s->shared;
   dw_prepared p = *entry;
-  p.age_ms = frozen_ages_note(s->ages, entry, remote_now_ms());
+  p.age_ms = frozen_ages_note(s->ages, entry, monotonic_ms());
   if (p.state == DW_TXN_PREPARED && p.age_ms > s->oldest_ms) s->oldest = p.id, s->oldest_ms = p.age_ms;
   pthread_mutex_lock(&shared->mu);
-  const int rc = deciders_note(&shared->deciders, &p, remote_now_ms());
+  const int rc = deciders_note(&shared->deciders, &p, monotonic_ms());
   pthread_mutex_unlock(&shared->mu);
   return rc;
 }
 
-/* Requires the mutex. Whatever fails here is tried again at the next scan. */
+static void begin_scan(struct resolver_shared *shared) {
+  pthread_mutex_lock(&shared->mu);
+  deciders_begin_scan(&shared->deciders);
+  pthread_mutex_unlock(&shared->mu);
+}
+
+/* Whatever fails here is tried again at the next scan. */
 static void scan(struct resolver *r) {
   struct resolver_shared *shared = &r->shared;
   struct scan found = {.shared = shared, .ages = &r->ages};
-  pthread_mutex_unlock(&shared->mu);
+  begin_scan(shared);
   frozen_ages_begin_scan(&r->ages);
-  const uint64_t now_ms = remote_now_ms();
+  const uint64_t now_ms = monotonic_ms();
   if (engine_role(shared->e) == DW_PRIMARY) (void)prepared_each(shared->e, NULL, note_entry, &found);
   prepared_summary_refresh(shared->e);
   join_workers(r, false);
@@ -108,27 +113,19 @@ static void scan(struct resolver *r) {
   r->oldest = found.oldest;
   deciders_drop(&shared->deciders, now_ms - least(now_ms, IDLE_MS), resolver_worker_close);
   start_workers(r);
+  pthread_mutex_unlock(&shared->mu);
 }
 
-static void *run(void *resolver) {
+static void run(void *resolver) {
   struct resolver *r = resolver;
   struct resolver_shared *shared = &r->shared;
-  struct env *env = engine_env(shared->e);
-  pthread_mutex_lock(&shared->mu);
-  for (;;) {
-    const uint64_t until_ns = env->ops->mono_ns(env) + SCAN_NS;
-    while (!shared->stopping && env_cond_wait(env, &r->changed, &shared->mu, until_ns)) continue;
-    deciders_begin_scan(&shared->deciders);
-    if (shared->stopping) break;
-    scan(r);
-  }
-  pthread_mutex_unlock(&shared->mu);
+  while (service_sleep(&r->thread, SCAN_NS)) scan(r);
+  begin_scan(shared); /* drops the open questions, so that the workers end */
   if (shared->wake_fd >= 0) (void)eventfd_write(shared->wake_fd, UINT32_MAX); /* enough for every worker */
   join_workers(r, true);
   deciders_drop(&shared->deciders, UINT64_MAX, resolver_worker_close);
   frozen_ages_free(&r->ages);
   if (shared->wake_fd >= 0) close(shared->wake_fd);
-  return NULL;
 }
 
 int two_phase_resolver_create(dw_engine *e) {
@@ -138,7 +135,7 @@ int two_phase_resolver_create(dw_engine *e) {
   r->shared.wake_fd = -1;
   deciders_init(&r->shared.deciders);
   pthread_mutex_init(&r->shared.mu, NULL);
-  pthread_cond_init(&r->changed, NULL);
+  service_init(&r->thread, engine_env(e));
   prepared_set_resolver(e, two_phase_resolver_check, r);
   two_phase_resolver_check(e);
   return DW_OK;
@@ -146,10 +143,7 @@ int two_phase_resolver_create(dw_engine *e) {
 
 void two_phase_resolver_check(dw_engine *e) {
   struct resolver *r = engine_features(e) & BLOCK_FEATURE_TWO_PHASE_COMMIT ? prepared_resolver(e) : NULL;
-  if (!r || atomic_load(&r->started)) return;
-  pthread_mutex_lock(&r->shared.mu);
-  if (!r->shared.stopping && !r->started) r->started = thread_start(&r->thread, run, r, "dw-resolver") == DW_OK;
-  pthread_mutex_unlock(&r->shared.mu);
+  if (r) (void)service_start(&r->thread, run, r, "dw-resolver");
 }
 
 dw_token two_phase_resolver_oldest(dw_engine *e) {
@@ -164,18 +158,15 @@ dw_token two_phase_resolver_oldest(dw_engine *e) {
 void two_phase_resolver_stop(dw_engine *e) {
   struct resolver *r = prepared_resolver(e);
   if (!r) return;
-  pthread_mutex_lock(&r->shared.mu);
-  r->shared.stopping = true;
-  pthread_cond_signal(&r->changed);
-  pthread_mutex_unlock(&r->shared.mu);
-  if (atomic_load(&r->started)) pthread_join(r->thread, NULL);
+  atomic_store(&r->shared.stopping, true);
+  service_stop(&r->thread);
 }
 
 void two_phase_resolver_destroy(dw_engine *e) {
   struct resolver *r = prepared_resolver(e);
   if (!r) return;
   prepared_set_resolver(e, NULL, NULL);
-  pthread_cond_destroy(&r->changed);
+  service_destroy(&r->thread);
   pthread_mutex_destroy(&r->shared.mu);
   free(r);
 }

@@ -9,6 +9,7 @@
 #include "replication/two_phase/credentials.h"
 #include "replication/two_phase/remote.h"
 #include "wal/base/minmax.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define BATCH ((size_t)256) /* questions that share a round trip */
@@ -95,7 +96,7 @@ static int ask_decider(struct resolver_worker *w, struct prepared_step *question
   for (size_t i = 0; rc == DW_OK && i < n; i++) rc = remote_send_step(&w->remote, &questions[i]);
   if (rc) return rc;
   for (struct prepared_step *q = questions; q < questions + n && w->remote.connected; q++) {
-    int answered = remote_receive_step(&w->remote, remote_now_ms() + DECIDER_SILENT_MS, q);
+    int answered = remote_receive_step(&w->remote, monotonic_ms() + DECIDER_SILENT_MS, q);
     if (answered == DW_OK) answered = check_answer(w, q);
     if (answered) {
       rc = answered;
@@ -137,7 +138,7 @@ static int connect_to_address(struct resolver_worker *w) {
   r->turn = w->address.failures; /* so that each IP address of a host name gets a turn */
   int rc = two_phase_check_credentials(w->e, w->decider->credentials, w->address.text);
   if (rc == DW_OK) rc = remote_connect(r, UINT64_MAX);
-  return rc ? rc : remote_refresh(r, remote_now_ms() + DECIDER_SILENT_MS);
+  return rc ? rc : remote_refresh(r, monotonic_ms() + DECIDER_SILENT_MS);
 }
 
 /* After any error, another address may do better: this node may be a replaced primary or a copy of the decider. */
@@ -148,11 +149,11 @@ static int ask_at_address(struct resolver_worker *w, const struct buf *questions
   if (rc) remote_disconnect(&w->remote);
   pthread_mutex_lock(&w->shared->mu);
   const struct dw_message why = dw_error_keep();
-  decider_add_addresses(w->decider, w->remote.nodes, true, remote_now_ms());
+  decider_add_addresses(w->decider, w->remote.nodes, true, monotonic_ms());
   if (rc)
     decider_address_failed(w->decider, w->address.text);
   else
-    decider_address_worked(w->decider, w->address.text, remote_now_ms());
+    decider_address_worked(w->decider, w->address.text, monotonic_ms());
   pthread_mutex_unlock(&w->shared->mu);
   return dw_fail_again(rc, &why);
 }
@@ -162,7 +163,7 @@ static void add_allowed_addresses(struct resolver_worker *w) {
   char *allowed;
   if (!w->credentials[0] || two_phase_allowed_addresses(w->e, w->decider->credentials, &allowed)) return;
   pthread_mutex_lock(&w->shared->mu);
-  decider_add_addresses(w->decider, allowed, false, remote_now_ms());
+  decider_add_addresses(w->decider, allowed, false, monotonic_ms());
   pthread_mutex_unlock(&w->shared->mu);
   free(allowed);
 }
@@ -177,17 +178,17 @@ static bool choose_address(struct resolver_worker *w, uint64_t since) {
 }
 
 static void complain(struct resolver_worker *w, const struct buf *questions, const char *why) {
-  if (!questions->len || atomic_load(&w->shared->stopping) || remote_now_ms() < w->quiet_until_ms) return;
+  if (!questions->len || atomic_load(&w->shared->stopping) || monotonic_ms() < w->quiet_until_ms) return;
   engine_log(w->e, DW_LOG_WARN, "cannot finish prepared transactions that %s%s decides: %s",
              w->decider->cluster[0] ? "the cluster " : "this cluster", w->decider->cluster, why);
-  w->quiet_until_ms = remote_now_ms() + LOG_EVERY_MS;
+  w->quiet_until_ms = monotonic_ms() + LOG_EVERY_MS;
 }
 
 static bool ask_other_cluster(struct resolver_worker *w, const struct buf *questions) {
-  const uint64_t until_ms = remote_now_ms() + DECIDER_SILENT_MS, since = decider_failures(w->decider);
+  const uint64_t until_ms = monotonic_ms() + DECIDER_SILENT_MS, since = decider_failures(w->decider);
   char reasons[600] = "";
   bool reached = false;
-  while (remote_now_ms() < until_ms && !atomic_load(&w->shared->stopping) && choose_address(w, since)) {
+  while (monotonic_ms() < until_ms && !atomic_load(&w->shared->stopping) && choose_address(w, since)) {
     const size_t n = strlen(reasons);
     if (ask_at_address(w, questions, &reached) == DW_OK) return true;
     (void)snprintf(reasons + n, sizeof reasons - n, "%s%s", n ? "; " : "", dw_last_error());

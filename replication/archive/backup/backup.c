@@ -9,9 +9,11 @@
 #include "replication/archive/backup/backup_list.h"
 #include "replication/archive/backup/backup_source.h"
 #include "replication/archive/log/archive_keys.h"
+#include "replication/util/sized_struct.h"
+#include "wal/base/minmax.h"
+#include "wal/base/service/clock.h"
 
-#define MS 1000000ull
-#define TELL_NS (100 * MS)
+#define TELL_NS (100 * NS_PER_MS)
 #define ROUNDS 3 /* attempts to upload the chunks that a listing does not show */
 
 struct run {
@@ -25,20 +27,16 @@ struct run {
   uint64_t done, sent;         /* bytes of the backup that are in the archive, and how many of them this run uploaded */
 };
 
-static uint64_t now_ns(const struct run *r) {
-  return r->env->ops->mono_ns(r->env);
-}
-
 static uint64_t left_ms(const struct run *r) {
   const double left = (double)(r->base.copy.total_bytes - r->done);
   if (!r->began_ns) return UINT64_MAX;
-  if (r->sent) return (uint64_t)(left / (double)r->sent * (double)(now_ns(r) - r->began_ns) / MS);
+  if (r->sent) return (uint64_t)(left / (double)r->sent * (double)(env_mono_ns(r->env) - r->began_ns) / NS_PER_MS);
   return r->opt.bytes_per_s ? (uint64_t)(left * 1000 / (double)r->opt.bytes_per_s) : UINT64_MAX;
 }
 
 static int goes_on(void *arg) {
   struct run *r = arg;
-  const uint64_t now = now_ns(r);
+  const uint64_t now = env_mono_ns(r->env);
   if (r->opt.progress && now - r->told_ns >= TELL_NS) {
     r->told_ns = now;
     if (r->opt.progress(r->opt.progress_arg, r->done, r->base.copy.total_bytes, left_ms(r)))
@@ -51,8 +49,8 @@ static int goes_on(void *arg) {
 
 static int pause_until(struct run *r, uint64_t until_ns) {
   int rc = goes_on(r);
-  for (uint64_t now; rc == DW_OK && (now = now_ns(r)) < until_ns; rc = goes_on(r))
-    nanosleep(&(struct timespec){.tv_nsec = (long)(until_ns - now < TELL_NS ? until_ns - now : TELL_NS)}, NULL);
+  for (uint64_t now; rc == DW_OK && (now = env_mono_ns(r->env)) < until_ns; rc = goes_on(r))
+    sleep_ns(least(until_ns - now, TELL_NS));
   return rc;
 }
 
@@ -68,7 +66,7 @@ static int look_whether_due(struct run *r, dw_backup_result *out) {
   for (unsigned looks = 0; rc == DW_OK && r->opt.max_replay_ms; looks++) {
     rc = backup_due(r->bucket, &cluster, &pos, r->opt.max_replay_ms, &due);
     if (rc || !due.may_come || looks == BACKUP_DUE_LOOKS) break;
-    rc = pause_until(r, now_ns(r) + 1000 * MS);
+    rc = pause_until(r, env_mono_ns(r->env) + 1000 * NS_PER_MS);
   }
   *out = (dw_backup_result){.made = due.due, .lsn = due.lsn, .bytes = due.bytes, .replay_ms = due.replay_ms};
   return rc;
@@ -106,7 +104,7 @@ static bool may_be_finished(const struct run *r, const struct base_set *set) {
 static int take_set(struct run *r) {
   const struct base_name folder = base_folder(&r->base.cluster, "unfinished");
   struct base_set left = {.node_id = r->base.set.node_id};
-  struct resumption resumption = {strlen(folder.text), r->env->ops->wall_ns(r->env), &left};
+  struct resumption resumption = {strlen(folder.text), env_wall_ns(r->env), &left};
   const int rc = bucket_list(r->bucket, folder.text, NULL, take_unfinished, &resumption);
   if (rc) return rc;
   if (left.begun_ns && !may_be_finished(r, &left)) {
@@ -173,7 +171,7 @@ static int put_keys(struct run *r) {
 static int put_base(struct run *r) {
   struct buf manifest = {0};
   int rc = take_set(r);
-  r->began_ns = now_ns(r);
+  r->began_ns = env_mono_ns(r->env);
   if (rc == DW_OK) rc = put_keys(r);
   if (rc == DW_OK) rc = put_chunks(r);
   if (rc == DW_OK) rc = base_encode(&r->base, &manifest);
@@ -312,10 +310,8 @@ int dw_backup_sized(dw_engine *e, const char *url, const dw_backup_options *give
   if (rc == DW_OK) rc = backup_of_engine(e, bucket, &opt, &result);
   bucket_close(bucket);
   engine_call_end(e, call);
-  if (rc || !out) return rc;
-  memset(out, 0, result_size);
-  memcpy(out, &result, result_size < sizeof result ? result_size : sizeof result);
-  return DW_OK;
+  if (rc == DW_OK) sized_write(SIZED_STRUCT(dw_backup_result, replay_ms), &result, out, result_size);
+  return rc;
 }
 
 int(dw_backup)(dw_engine *e, const char *url, const dw_backup_options *opt, dw_backup_result *out) {

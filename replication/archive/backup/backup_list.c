@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "replication/archive/log/object.h"
 #include "replication/archive/log/unreadable.h"
 #include "replication/util/text.h"
 
@@ -108,8 +109,8 @@ struct chunk_listing {
 static int take_chunk(void *arg, const struct bucket_entry *entry) {
   struct chunk_listing *l = arg;
   struct listed_chunk chunk = {.bytes = entry->bytes, .cold = entry->cold};
-  const char *rest = base_hash_parse(entry->name + l->prefix, &chunk.hash);
-  return rest && !*rest ? buf_append(&l->all, &chunk, sizeof chunk) : DW_OK;
+  const char *hex = entry->name + l->prefix;
+  return archive_name_hash(&hex, '\0', &chunk.hash) ? buf_append(&l->all, &chunk, sizeof chunk) : DW_OK;
 }
 
 static int by_hash(const void *a, const void *b) {
@@ -147,10 +148,6 @@ static int find_chunks(struct bucket *bucket, const struct base *b, size_t *prob
 
 int bases_find_chunks(struct bucket *bucket, const struct base *b, bool *has, uint32_t *missing) {
   return find_chunks(bucket, b, NULL, has, missing, &(bool){false});
-}
-
-int bases_check(struct bucket *bucket, const struct base_info *info) {
-  return bases_check_readable(bucket, info, 0, NULL);
 }
 
 int bases_check_readable(struct bucket *bucket, const struct base_info *info, size_t probes, bool *unreadable) {

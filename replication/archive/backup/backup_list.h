@@ -39,12 +39,10 @@ int bases_read(struct bucket *, const char *name, struct base *);
 /* Sets has[i] for each chunk that is listed with the right size and is not in cold storage. *missing counts the
  * others. */
 int bases_find_chunks(struct bucket *, const struct base *, bool *has, uint32_t *missing);
-/* Checks that all chunks exist, in any storage class. Returns DW_CORRUPT with the name of the first missing chunk,
- * or DW_NOT_FOUND if the backup has been removed. */
-int bases_check(struct bucket *, const struct base_info *);
-/* Like bases_check, but also returns DW_CORRUPT if a chunk is in a cold storage class without a readable copy. Reads
- * one byte of at most `probes` cold chunks, and stops at the first unreadable one. Sets *unreadable (may be NULL) to
- * whether the cause of DW_CORRUPT is an object that cannot be read but may be intact (unreadable.h). */
+/* Checks that all chunks exist. Returns DW_NOT_FOUND if the backup has been removed, and DW_CORRUPT with the name of
+ * the first chunk that is missing, or is in a cold storage class without a readable copy. Reads one byte of at most
+ * `probes` cold chunks, and stops at the first unreadable one. Sets *unreadable (may be NULL) to whether the cause of
+ * DW_CORRUPT is an object that cannot be read but may be intact (unreadable.h). */
 int bases_check_readable(struct bucket *, const struct base_info *, size_t probes, bool *unreadable);
 /* Like bases_check_readable for all cold chunks. It also reads one byte of the largest chunk, because listings show
  * neither denied access nor the archive tiers of Intelligent-Tiering, which take no small objects. */

@@ -135,22 +135,10 @@ struct base_name base_chunk_name(const struct hash128 *cluster, const struct bas
   return name;
 }
 
-const char *base_hash_parse(const char *text, struct hash128 *out) {
-  if (strspn(text, "0123456789abcdef") != 32) return NULL;
-  for (unsigned i = 0; i < 32; i++) {
-    const unsigned digit = (unsigned)(text[i] <= '9' ? text[i] - '0' : text[i] - 'a' + 10);
-    out->b[i / 2] = (uint8_t)(i % 2 ? out->b[i / 2] | digit : digit << 4);
-  }
-  return text + 32;
-}
-
 const char *base_set_parse(const char *text, struct base_set *set) {
-  struct hash128 both;
-  const char *rest = base_hash_parse(text, &both);
-  *set = (struct base_set){0};
-  for (unsigned i = 0; rest && i < 8; i++) {
-    set->begun_ns = set->begun_ns << 8 | both.b[i];
-    set->node_id = set->node_id << 8 | both.b[8 + i];
-  }
-  return rest;
+  if (strspn(text, "0123456789abcdef") != 32) return NULL;
+  char begun[17] = "", node[17] = "";
+  set->begun_ns = strtoull(memcpy(begun, text, 16), NULL, 16);
+  set->node_id = strtoull(memcpy(node, text + 16, 16), NULL, 16);
+  return text + 32;
 }

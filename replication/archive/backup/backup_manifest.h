@@ -65,7 +65,5 @@ struct base_name base_chunk_name(const struct hash128 *cluster, const struct bas
 /* Parses the set name at the start of `text`, which follows "unfinished/" or "pieces/". Returns the rest of the
  * text, or NULL if it does not start with a set name. */
 const char *base_set_parse(const char *text, struct base_set *);
-/* Like base_set_parse, for 32 lower-case hex digits. */
-const char *base_hash_parse(const char *text, struct hash128 *);
 
 #endif

@@ -67,8 +67,8 @@ static int look(struct run *r, bases_say_fn *say, void *arg) {
 static int remove_chunk(void *arg, const struct bucket_entry *entry) {
   struct run *r = arg;
   struct hash128 hash;
-  const char *rest = base_hash_parse(entry->name + r->prefix, &hash);
-  if (!rest || *rest) return DW_OK; /* another program put it there */
+  const char *hex = entry->name + r->prefix;
+  if (!archive_name_hash(&hex, '\0', &hash)) return DW_OK; /* another program put it there */
   bool deleted = true;
   const int rc = r->dry_run ? DW_OK : write_once_try_delete(r->bucket, entry->name, &deleted);
   if (deleted) r->report->base_bytes += entry->bytes;

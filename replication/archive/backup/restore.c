@@ -19,9 +19,9 @@
 #include "replication/archive/log/reader.h"
 #include "replication/archive/log/unreadable.h"
 #include "wal/base/rfc3339.h"
+#include "wal/base/service/clock.h"
 
-#define MS 1000000ull
-#define TELL_NS (100 * MS)
+#define TELL_NS (100 * NS_PER_MS)
 #define TELL_BLOCKS 1024u
 
 typedef unsigned long long ull;
@@ -71,12 +71,12 @@ static void print_timelines(const struct run *r) {
 
 static int goes_on(void *arg) {
   struct run *r = arg;
-  const uint64_t now = r->env->ops->mono_ns(r->env), all = r->report->base.bytes + r->report->log_bytes;
+  const uint64_t now = env_mono_ns(r->env), all = r->report->base.bytes + r->report->log_bytes;
   if (r->opt->progress && now - r->told_ns >= TELL_NS) {
     const uint64_t done = r->done < all ? r->done : all;
     const uint64_t left_ms =
         done > r->reused
-            ? (uint64_t)((double)(all - done) / (double)(done - r->reused) * (double)(now - r->began_ns) / MS)
+            ? (uint64_t)((double)(all - done) / (double)(done - r->reused) * (double)(now - r->began_ns) / NS_PER_MS)
             : UINT64_MAX;
     r->told_ns = now;
     if (r->opt->progress(r->opt->arg, done, all, left_ms)) return dw_fail(DW_CLOSED, "the restore was interrupted");
@@ -279,7 +279,7 @@ static bool is_bad_data(int rc) {
 static int restore_dir(struct run *r, const char *dir, bool may_resume) {
   const struct restore_plan *p = &r->plan;
   struct wal_pos from;
-  r->began_ns = r->env->ops->mono_ns(r->env);
+  r->began_ns = env_mono_ns(r->env);
   r->done = r->reused = 0;
   r->base_bad = r->resumed = false;
   int rc = restore_dir_begin(r->env, dir, r->opt->round_bytes ? r->opt->round_bytes : RESTORE_DIR_ROUND_BYTES,

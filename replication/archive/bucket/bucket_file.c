@@ -18,6 +18,7 @@
 #include <string.h>
 
 #include "replication/archive/bucket/bucket_internal.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define INCOMING ".incoming"
@@ -54,10 +55,6 @@ static int check_mark(const struct folder *f) {
   if (rc || there) return rc;
   return dw_fail(DW_IO, "%s is not an archive, or its disk is not mounted: the file " BUCKET_MARK " is missing",
                  f->bucket.url);
-}
-
-static uint64_t wall_s(const struct folder *f) {
-  return f->env->ops->wall_ns(f->env) / 1000000000u;
 }
 
 /* ---- sorted directory entries ---- */
@@ -112,7 +109,7 @@ static void sweep_incoming(struct folder *f) {
   f->swept = names_read(f, INCOMING "/", &all) == DW_OK;
   for (size_t i = 0; i < all.count; i++) {
     char name[sizeof INCOMING + NAME_MAX + 2], *end;
-    uint64_t begun_s = strtoull(all.at[i], &end, 10), now_s = wall_s(f);
+    uint64_t begun_s = strtoull(all.at[i], &end, 10), now_s = env_wall_s(f->env);
     snprintf(name, sizeof name, INCOMING "/%s", all.at[i]);
     if (*end == '-' && begun_s < now_s && now_s - begun_s > ABANDONED_AFTER_S)
       (void)f->env->ops->unlink(f->env, path_of(f, name).text); /* after a failure, the next handle tries again */
@@ -174,7 +171,7 @@ static int write_object(struct folder *f, const char *name, const void *data, si
   int rc = env->ops->random(env, &random, sizeof random);
   if (rc == DW_OK) rc = env->ops->mkdir(env, path_of(f, INCOMING).text);
   if (rc) return rc;
-  snprintf(unique, sizeof unique, INCOMING "/%" PRIu64 "-%016" PRIx64, wall_s(f), random);
+  snprintf(unique, sizeof unique, INCOMING "/%" PRIu64 "-%016" PRIx64, env_wall_s(f->env), random);
   const struct path from = path_of(f, unique), to = path_of(f, name);
   rc = write_synced(f, from.text, data, n);
   if (rc == DW_OK) rc = place(f, from.text, &to);

@@ -8,6 +8,7 @@
 #include "engine/erasure/erasure.h"
 #include "replication/archive/log/object.h"
 #include "replication/archive/log/unreadable.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define FOLDER "erasures/"
@@ -59,7 +60,7 @@ void archive_erasures_update(dw_engine *e, struct bucket *bucket, const struct h
   if (now.applied.epoch != a->epoch) erasures_note_archived(e, a->lsn = 0); /* a failover may have reused the LSNs */
   a->epoch = now.applied.epoch;
   dw_lsn lsn = a->lsn;
-  if (a->failing && env->ops->mono_ns(env) < a->retry_ns) return;
+  if (a->failing && env_mono_ns(env) < a->retry_ns) return;
   int rc = erasures_changed(e, NULL, &lsn, &changed);
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&changed); i++) {
     const struct erasure *r = erasure_set_at(&changed, i);
@@ -69,7 +70,7 @@ void archive_erasures_update(dw_engine *e, struct bucket *bucket, const struct h
   if (rc && rc != DW_CLOSED && !a->failing)
     engine_log(e, DW_LOG_WARN, "cannot archive the record of an erasure; will retry: %s", dw_error_keep().text);
   a->failing = rc != DW_OK;
-  a->retry_ns = env->ops->mono_ns(env) + RETRY_NS;
+  a->retry_ns = env_mono_ns(env) + RETRY_NS;
   if (rc == DW_OK) erasures_note_archived(e, a->lsn = lsn);
 }
 

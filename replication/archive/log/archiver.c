@@ -209,7 +209,7 @@ int archiver_put(struct archiver *a, const struct object_header *h) {
   bool rose;
   a->archived.by_us = a->fresh = true;
   a->archived.error[0] = '\0';
-  a->back_off_ns = 0;
+  a->backoff = (struct backoff){0};
   a->puts++;
   return raise_tip(a, h, &rose);
 }
@@ -221,8 +221,7 @@ void archiver_skipped(struct archiver *a, const struct wal_pos *pos) {
 void archiver_failed(struct archiver *a, const char *why, uint64_t now_ns) {
   const uint64_t most = a->config.interval_ns;
   snprintf(a->archived.error, sizeof a->archived.error, "%.255s", why);
-  a->back_off_ns = !a->back_off_ns ? most / 8 : 2 * a->back_off_ns < most ? 2 * a->back_off_ns : most;
-  a->not_before_ns = now_ns + a->back_off_ns;
+  a->not_before_ns = now_ns + backoff_next(&a->backoff, most / 8, most);
   a->gap_since_ns = 0; /* the other nodes could not upload either */
 }
 

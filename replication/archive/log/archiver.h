@@ -21,6 +21,7 @@
 
 #include "engine/maintenance/archive_hooks.h"
 #include "replication/archive/log/object.h"
+#include "wal/base/service/backoff.h"
 
 #define ARCHIVER_SAMPLES 128u
 #define ARCHIVER_TICKS 25u /* how often per interval the archiver checks for new commits */
@@ -63,7 +64,7 @@ struct archiver {
   uint64_t puts;    /* consecutive uploads by this node */
   uint64_t looked_ns, looked_bytes;
   uint64_t not_before_ns; /* set after a failure, or while another node works through a backlog */
-  uint64_t back_off_ns;
+  struct backoff backoff;
   uint64_t gap_since_ns; /* since when this node cannot continue from the end of the archive; 0 if it can */
   uint64_t others_ns;    /* when this node last saw an upload by another node, or when it started */
 };

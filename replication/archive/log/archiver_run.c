@@ -7,16 +7,12 @@
 #include "engine/encryption/encryption.h"
 #include "engine/membership/removed.h"
 #include "replication/archive/log/catalog.h"
-
-static uint64_t now_ns(const struct archiver_runner *d) {
-  struct env *env = engine_env(d->engine);
-  return env->ops->mono_ns(env);
-}
+#include "wal/base/service/clock.h"
 
 void archiver_runner_init(struct archiver_runner *d, dw_engine *e, struct bucket *bucket,
                           const struct archiver_config *config) {
-  *d = (struct archiver_runner){.engine = e, .bucket = bucket};
-  archiver_init(&d->machine, config, now_ns(d));
+  *d = (struct archiver_runner){.engine = e, .env = engine_env(e), .bucket = bucket};
+  archiver_init(&d->machine, config, env_mono_ns(d->env));
 }
 
 void archiver_runner_free(struct archiver_runner *d) {
@@ -47,7 +43,7 @@ static int look_at_all(struct archiver_runner *d) {
   archiver_forget(&d->machine);
   d->keys = (struct archived_keys){0}; /* the archive may have lost them too */
   for (size_t i = 0; rc == DW_OK && i < c.object_count; i++)
-    if (c.objects[i].usable) rc = archiver_found(&d->machine, &c.objects[i].h, now_ns(d));
+    if (c.objects[i].usable) rc = archiver_found(&d->machine, &c.objects[i].h, env_mono_ns(d->env));
   catalog_free(&c);
   return rc;
 }
@@ -71,7 +67,7 @@ static int take_best(struct partial_listing *g) {
                      strcmp(object_name(&h).text, name.text) == 0;
   buf_free(&header);
   if (!valid) return rc == DW_NOT_FOUND ? DW_STALE : rc; /* it was merged into a newer object */
-  return archiver_found(&d->machine, &h, now_ns(d));
+  return archiver_found(&d->machine, &h, env_mono_ns(d->env));
 }
 
 static int see_object(void *arg, const struct bucket_entry *entry) {
@@ -94,7 +90,7 @@ static int look(struct archiver_runner *d, const struct object_header *last) {
   int rc = last->to.lsn ? bucket_list(d->bucket, archive_name(&d->log.cluster, "log/").text, after.text, see_object, &g)
                         : DW_OK;
   if (rc == DW_OK) rc = g.reaches ? take_best(&g) : look_at_all(d);
-  if (rc == DW_OK) archiver_looked(&d->machine, now_ns(d));
+  if (rc == DW_OK) archiver_looked(&d->machine, env_mono_ns(d->env));
   return rc;
 }
 
@@ -156,18 +152,18 @@ static int put(struct archiver_runner *d, const struct archiver_action *action) 
 
 uint64_t archiver_runner_step(struct archiver_runner *d) {
   struct archiver *a = &d->machine;
-  const uint64_t soon = now_ns(d) + a->config.interval_ns / ARCHIVER_TICKS;
+  const uint64_t soon = env_mono_ns(d->env) + a->config.interval_ns / ARCHIVER_TICKS;
   if (engine_committed_log(d->engine, &d->log)) return soon;
   /* A removed node gets no more commits, so it would never notice that another node has taken over. */
   if (engine_removed(d->engine)) a->archived.by_us = false;
   const bool failed_before = a->archived.error[0];
-  const struct archiver_action action = archiver_next(a, &d->log, now_ns(d));
+  const struct archiver_action action = archiver_next(a, &d->log, env_mono_ns(d->env));
   engine_archived(d->engine, &a->archived);
   const int rc = action.kind == ARCHIVER_LOOK  ? look(d, &action.last)
                  : action.kind == ARCHIVER_PUT ? put(d, &action)
                                                : DW_OK;
   if (rc == DW_STALE || rc == DW_CLOSED) return soon;
-  if (rc) archiver_failed(a, dw_error_keep().text, now_ns(d));
+  if (rc) archiver_failed(a, dw_error_keep().text, env_mono_ns(d->env));
   if (rc && !failed_before)
     engine_log(d->engine, DW_LOG_WARN, "cannot archive the log; the node keeps the unarchived log and will retry: %s",
                a->archived.error);

@@ -8,7 +8,8 @@
 #include "replication/archive/log/archiver.h"
 
 struct archiver_runner {
-  dw_engine *engine;     /* borrowed */
+  dw_engine *engine; /* borrowed */
+  struct env *env;
   struct bucket *bucket; /* borrowed */
   struct archiver machine;
   struct committed_log log;

@@ -8,6 +8,7 @@
 #include "replication/archive/log/backlog.h"
 #include "replication/node/node.h"
 #include "replication/stream/fetcher.h"
+#include "wal/base/service/clock.h"
 
 /* A checkpoint is faster if the log to read exceeds both WORTH_BYTES and WORTH_STORES times the size of the store. */
 #define WORTH_BYTES ((uint64_t)1 << 30)
@@ -64,7 +65,7 @@ static void give_up(struct catch_up *c, enum recv_archive outcome, const char *w
 }
 
 static enum recv_archive later_if_alive(const struct catch_up *c) {
-  const uint64_t wall_ns = c->n->env->ops->wall_ns(c->n->env), newest_ns = c->backlog.newest_ns;
+  const uint64_t wall_ns = env_wall_ns(c->n->env), newest_ns = c->backlog.newest_ns;
   const uint64_t alive_ns = ALIVE_INTERVALS * c->n->opt->archive_ms * 1000000ull;
   return newest_ns && (newest_ns > wall_ns || wall_ns - newest_ns < alive_ns) ? RECV_ARCHIVE_LATER
                                                                               : RECV_ARCHIVE_CANNOT;

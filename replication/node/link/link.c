@@ -6,7 +6,7 @@
 
 /* ---- lifecycle ------------------------------------------------------------------------------ */
 
-struct node_link *link_new(struct node *n, const char *address) {
+static struct node_link *link_new(struct node *n, const char *address) {
   struct node_link *l = calloc(1, sizeof *l);
   if (!l) return NULL;
   l->n = n;

@@ -77,7 +77,6 @@ struct trust {
 /* ---- link.c --------------------------------------------------------------------------------- */
 
 extern const struct conn_events link_events;
-struct node_link *link_new(struct node *, const char *address);
 void link_sweep(struct trust *);
 int link_push(struct node_link *,
               const char **why); /* Continues writing `wire` and `later`. Returns DW_IO on failure. */

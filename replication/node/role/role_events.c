@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -110,7 +111,7 @@ void role_events_add_primary(struct role_events *q, const dw_primary *primary) {
 
 void role_events_close(struct role_events *q, uint32_t timeout_ms) {
   if (!q) return;
-  const uint64_t until_ns = q->env->ops->mono_ns(q->env) + timeout_ms * 1000000ull;
+  const uint64_t until_ns = env_mono_ns(q->env) + timeout_ms * NS_PER_MS;
   const pthread_t thread = q->thread;
   pthread_mutex_lock(&q->mu);
   q->closing = true;

@@ -10,6 +10,7 @@
 #include "replication/node/node.h"
 #include "replication/node/role/role_events.h"
 #include "replication/util/text.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define PROBE_POLL_NS 2000000u
@@ -142,7 +143,7 @@ void role_watch_promoting(struct node *n, const dw_promote_options *opt, uint64_
   struct role_watch *w = n->role_watch;
   if (!w || n->role == DW_PRIMARY) return;
   check_role(n);
-  outcome_start(&w->outcome, opt, last_primary(n), n->env->ops->wall_ns(n->env) / 1000000, now_ns);
+  outcome_start(&w->outcome, opt, last_primary(n), env_wall_ms(n->env), now_ns);
   w->promoting = true;
   w->replaced = false;
   emit(n, DW_ROLE_STARTED, &w->outcome.report, "the promotion of this node has started (%s%s)",

@@ -71,7 +71,7 @@ static bool is_there(const struct node *n, uint64_t node_id) {
  * for its promise. A query and the pause before it each last up to one timeout, so the failure is not an old one. */
 static bool has_wrong_address(const struct node *n, size_t i) {
   const struct quorum_follower *q = n->ids.voters.sets ? as_follower(n, n->ids.voters.other[i].node_id) : NULL;
-  return q && q->conn && n->ids.at[i].wait_ns && node_now(n) > q->came_ns + 2 * n->ids.timeout_ns;
+  return q && q->conn && n->ids.at[i].backoff.pause && node_now(n) > q->came_ns + 2 * n->ids.timeout_ns;
 }
 
 /* Describes the node at address i. A voter keeps the id that the record gives it, whatever answers at its address. */

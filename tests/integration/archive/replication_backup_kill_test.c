@@ -136,7 +136,7 @@ START_TEST(a_killed_backup_leaves_no_base_but_a_whole_one_and_can_be_repeated) {
   for (; killed("backup", dir, steps); steps += STRIDE) {
     OK(bases_list(bucket, &cluster_id, NULL, NULL, &bases));
     ck_assert_uint_eq(bases.unread, 0);
-    for (size_t i = 0; i < bases.count; i++) OK(bases_check(bucket, &bases.all[i]));
+    for (size_t i = 0; i < bases.count; i++) OK(bases_check_readable(bucket, &bases.all[i], 0, NULL));
     bases_free(&bases);
   }
   ck_assert_int_gt(steps, 4);

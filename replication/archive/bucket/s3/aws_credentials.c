@@ -10,6 +10,7 @@
 #include "replication/archive/bucket/s3/aws_process.h"
 #include "replication/archive/bucket/s3/s3_http.h"
 #include "replication/archive/bucket/s3/s3_reply.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define REPLY_MAX ((size_t)2 * AWS_TOKEN_BYTES)
@@ -179,9 +180,9 @@ static int64_t next_refresh_s(int64_t now_s, int64_t expires_s) {
 }
 
 static int refresh(struct aws_credentials *c, struct fetch *f, int64_t now_s, bool rejected) {
-  const uint64_t began_ns = f->env->ops->mono_ns(f->env);
+  const uint64_t began_ns = env_mono_ns(f->env);
   const int rc = fetch(f);
-  now_s += (int64_t)((f->env->ops->mono_ns(f->env) - began_ns) / 1000000000u); /* a timeout takes up to a minute */
+  now_s += (int64_t)((env_mono_ns(f->env) - began_ns) / NS_PER_S); /* a timeout takes up to a minute */
   if (rc == DW_OK) {
     c->keys = f->keys, c->expires_s = f->expires_s;
     c->refresh_s = next_refresh_s(now_s, c->expires_s);

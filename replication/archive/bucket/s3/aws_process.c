@@ -5,6 +5,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 #include "wal/base/subprocess.h"
 
@@ -17,13 +18,13 @@ static bool read_available(int fd, struct buf *out) {
 
 static int collect(struct env *env, const struct bucket *owner, struct subprocess *p, uint32_t timeout_ms,
                    struct buf *out) {
-  const uint64_t until_ns = env->ops->mono_ns(env) + timeout_ms * 1000000ull;
+  const uint64_t until_ns = env_mono_ns(env) + timeout_ms * NS_PER_MS;
   int rc = DW_OK;
   while (rc == DW_OK && !p->exited) {
     const bool exited = subprocess_exited(p), is_open = read_available(p->output, out);
     if (out->len == out->cap)
       rc = dw_fail(DW_IO, "the output of the command is too long: it must be under %zu bytes", out->cap);
-    else if (!exited && env->ops->mono_ns(env) >= until_ns)
+    else if (!exited && env_mono_ns(env) >= until_ns)
       rc = dw_fail(DW_TIMEOUT, "the command did not finish within %u ms", timeout_ms);
     else if (!exited && (rc = bucket_keep_waiting(owner)) == DW_OK)
       subprocess_pause(p, is_open);

@@ -1,11 +1,12 @@
 /* See s3_request.h. */
 #include "replication/archive/bucket/s3/s3_request.h"
 
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "replication/archive/bucket/s3/s3_reply.h"
+#include "wal/base/service/backoff.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
 #define PAUSE_FIRST_MS 100u
@@ -35,12 +36,6 @@ struct call {
 static const char *region_of(const struct call *c) {
   return c->store->region[0] ? c->store->region : c->settings.region;
 }
-static int64_t wall_s(const struct s3_store *s) {
-  return (int64_t)(s->env->ops->wall_ns(s->env) / 1000000000u);
-}
-static uint64_t mono_ms(const struct s3_store *s) {
-  return s->env->ops->mono_ns(s->env) / 1000000u;
-}
 
 static const char *upload_header(const struct call *c, const char *value) {
   return c->request->body && value[0] ? value : NULL;
@@ -55,7 +50,7 @@ static int exchange(struct call *c) {
     snprintf(path, sizeof path, "%s/%s%s", c->address.path, s->prefix, r->object);
   else
     snprintf(path, sizeof path, "%s", c->address.path[0] ? c->address.path : "/");
-  c->signed_s = wall_s(s) + s->ahead_s;
+  c->signed_s = (int64_t)env_wall_s(s->env) + s->ahead_s;
   /* For a request with a body, libcurl would add its own Content-Type, and Ceph rejects one that is not signed. */
   const struct s3_pair given[] = {
       {"range", r->range},
@@ -131,7 +126,7 @@ static bool correct(struct call *c, const struct s3_error *e) {
   }
   if ((a->status == 400 || a->status == 401 || a->status == 403) && a->date_s &&
       llabs(a->date_s - c->signed_s) > SKEW_S) {
-    s->ahead_s = a->date_s - wall_s(s);
+    s->ahead_s = a->date_s - (int64_t)env_wall_s(s->env);
     corrected = true;
   }
   return corrected;
@@ -166,8 +161,8 @@ static int read_settings(struct call *c) {
   bool transient = false;
   int rc = s3_settings_read(s->env, getenv, &c->settings);
   if (rc == DW_OK)
-    rc = aws_credentials_get(&s->credentials, s->env, &s->bucket, wall_s(s) + s->ahead_s, c->rejected, &c->settings,
-                             &transient);
+    rc = aws_credentials_get(&s->credentials, s->env, &s->bucket, (int64_t)env_wall_s(s->env) + s->ahead_s, c->rejected,
+                             &c->settings, &transient);
   if (rc == DW_OK) c->rejected = false;
   if (rc && transient) c->next = PAUSE_AND_REPEAT;
   return rc;
@@ -224,7 +219,7 @@ static uint64_t outage_wait_ms(const struct call *c) {
 /* Reports the failure that is in this thread's message, if a notice is due. */
 static int give_notice(struct call *c, unsigned failures) {
   const struct bucket_outage *outage = &c->store->bucket.outage;
-  const uint64_t now = mono_ms(c->store), waited = now - c->failed_ms;
+  const uint64_t now = env_mono_ms(c->store->env), waited = now - c->failed_ms;
   char line[sizeof(struct dw_message) + 100];
   if (waited >= outage_wait_ms(c) || waited < NOTICE_FIRST_MS || (c->notice_ms && now - c->notice_ms < NOTICE_EVERY_MS))
     return DW_OK;
@@ -235,19 +230,21 @@ static int give_notice(struct call *c, unsigned failures) {
   return outage->waiting(outage->arg, line);
 }
 
-static int pause_after(struct call *c, unsigned failures) {
+static int pause_after(struct call *c, unsigned failures, uint64_t ms) {
   const struct s3_store *s = c->store;
-  uint32_t random = 0, ms = failures > 6 ? PAUSE_MAX_MS : PAUSE_FIRST_MS << (failures - 1);
+  uint32_t random = 0;
   int rc = give_notice(c, failures);
   (void)s->env->ops->random(s->env, &random, sizeof random); /* on failure, the shortest pause is used */
-  for (const uint64_t until = mono_ms(s) + ms / 2 + random % (ms / 2); rc == DW_OK && mono_ms(s) < until;) {
-    poll(NULL, 0, PAUSE_SLICE_MS);
+  for (const uint64_t until = env_mono_ms(s->env) + ms / 2 + random % (ms / 2);
+       rc == DW_OK && env_mono_ms(s->env) < until;) {
+    sleep_ms(PAUSE_SLICE_MS);
     rc = bucket_keep_waiting(&s->bucket);
   }
   return rc;
 }
 
 static int attempts(struct call *c) {
+  struct backoff backoff = {0};
   for (unsigned failures = 0, corrections = 0;;) {
     int rc = attempt(c);
     if (c->next == GIVE_UP) return rc;
@@ -256,10 +253,10 @@ static int attempts(struct call *c) {
       c->refreshed = true;
       continue;
     }
-    if (failures++ == 0) c->failed_ms = mono_ms(c->store);
-    if (failures >= c->settings.attempts && mono_ms(c->store) - c->failed_ms >= outage_wait_ms(c))
+    if (failures++ == 0) c->failed_ms = env_mono_ms(c->store->env);
+    if (failures >= c->settings.attempts && env_mono_ms(c->store->env) - c->failed_ms >= outage_wait_ms(c))
       return failures > 1 ? dw_fail_prefix(rc, "tried %u times", failures) : rc;
-    if ((rc = pause_after(c, failures))) return rc;
+    if ((rc = pause_after(c, failures, backoff_next(&backoff, PAUSE_FIRST_MS, PAUSE_MAX_MS)))) return rc;
   }
 }
 

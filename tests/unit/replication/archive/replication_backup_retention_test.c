@@ -195,7 +195,8 @@ static size_t check_promises(struct rng *rng, int seed) {
     ck_assert_msg(!was.lsn || (was.lsn == is.lsn && was.epoch == is.epoch), "seed %d: %s gave LSN %d, and gives %d: %s",
                   seed, rfc3339_format(moments[i]).text, (int)was.lsn, (int)is.lsn, dw_error_keep().text);
   }
-  for (size_t i = 0; i < thinned.bases.count; i++) OK(bases_check(buckets[THINNED], &thinned.bases.all[i]));
+  for (size_t i = 0; i < thinned.bases.count; i++)
+    OK(bases_check_readable(buckets[THINNED], &thinned.bases.all[i], 0, NULL));
   ck_assert_uint_eq(thinned.c.fault_count, 0);
   view_free(&whole);
   view_free(&thinned);
