@@ -40,6 +40,11 @@ bool node_info_next_follower(dw_bytes info, unsigned *index, char address[ADDRES
   return false;
 }
 
+uint64_t node_info_time_offset(dw_bytes info, uint64_t now_ms) {
+  const uint64_t cluster_ms = node_info_number(info, "dw_id_time_ms");
+  return cluster_ms ? cluster_ms - now_ms : 0;
+}
+
 enum node_standing node_info_standing(dw_bytes info, char cluster[DW_CLUSTER_ID_BYTES], uint64_t min_epoch) {
   char role[16], id[DW_CLUSTER_ID_BYTES] = "";
   node_info_text(info, "role", role, sizeof role);

@@ -17,6 +17,8 @@ bool node_info_text(dw_bytes info, const char *name, char *out, size_t cap);
 uint64_t node_info_number(dw_bytes info, const char *name);
 /* Copies the Redis address of the next follower. Start with *index = 0. Returns false after the last one. */
 bool node_info_next_follower(dw_bytes info, unsigned *index, char address[ADDRESS_BYTES]);
+/* Returns the cluster's time for tokens minus `now_ms`, or 0 if the node's release does not report that time. */
+uint64_t node_info_time_offset(dw_bytes info, uint64_t now_ms);
 
 enum node_standing {
   NODE_IN_OTHER_CLUSTER,

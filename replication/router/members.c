@@ -67,9 +67,8 @@ static void note_primary(struct router *r, int index, dw_bytes info, bool was_up
   }
   r->v.primary = index;
   r->scripts.on_primary &= same_epoch && was_up;
-  const uint64_t log_end = node_info_number(info, "master_repl_offset"),
-                 id_time_ms = node_info_number(info, "dw_id_time_ms");
-  r->id_time_offset_ms = id_time_ms ? id_time_ms - r->v.now_ms : 0;
+  const uint64_t log_end = node_info_number(info, "master_repl_offset");
+  r->id_time_offset_ms = node_info_time_offset(info, r->v.now_ms);
   mark_primary_seen(&r->v.mark, n->epoch, log_end, r->probes[index].acks);
   note_policies(r, node_info_number(info, "dw_policy_changes"), log_end, !same_epoch || !was_up);
 }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "replication/client/node_info.h"
+#include "replication/client/primary_search.h"
 #include "replication/client/reply_scan.h"
 #include "replication/client/request.h"
 #include "replication/two_phase/remote_list.h"
@@ -132,9 +133,8 @@ int remote_receive_step(struct remote *r, uint64_t deadline_ms, struct prepared_
 /* ---- connecting ------------------------------------------------------------------------------------ */
 
 static void take_gap_and_time(struct remote *r, dw_bytes info) {
-  const uint64_t cluster_ms = node_info_number(info, "dw_id_time_ms");
   r->gap_epoch = node_info_number(info, "dw_gap_epoch");
-  r->time_offset_ms = cluster_ms ? cluster_ms - monotonic_ms() : 0;
+  r->time_offset_ms = node_info_time_offset(info, monotonic_ms());
 }
 
 static int take_info(struct remote *r, dw_bytes info) {
@@ -204,20 +204,29 @@ static int try_address(struct remote *r, const char *address, unsigned round, ui
   return rc;
 }
 
+struct attempt {
+  struct remote *remote;
+  uint64_t deadline_ms;
+};
+
+static int ask_seed(void *arg, struct primary_search *search) {
+  const struct attempt *a = arg;
+  char address[ADDRESS_BYTES];
+  const char *list = a->remote->addresses;
+  for (size_t i = 0; i <= search->seed; i++) (void)address_next(&list, address);
+  const int rc = try_address(a->remote, address, (unsigned)(a->remote->turn / search->seeds), a->deadline_ms);
+  search->give_up = monotonic_ms() >= a->deadline_ms;
+  return rc;
+}
+
 int remote_connect(struct remote *r, uint64_t deadline_ms) {
   char address[ADDRESS_BYTES];
-  unsigned count = 0;
   if (r->lacks_followers) (void)leave_node(r, DW_NOT_ENOUGH_FOLLOWERS);
   /* Nothing is outstanding, so an error or any input means that the node has given up on the connection. */
   if (r->connected && (link_socket_wait(&r->socket, true, 0) || r->socket.io.in.len > r->consumed))
     remote_disconnect(r);
   if (r->connected) return DW_OK;
-  for (const char *list = r->addresses; address_next(&list, address);) count++;
-  int rc = dw_fail(DW_INVALID, "give the HOST:PORT of at least one node");
-  for (unsigned tried = 0; rc && tried < count && (!tried || monotonic_ms() < deadline_ms); tried++) {
-    const char *list = r->addresses;
-    for (unsigned i = 0; i <= r->turn % count; i++) (void)address_next(&list, address);
-    rc = try_address(r, address, r->turn / count, deadline_ms);
-  }
-  return rc;
+  struct primary_search search = {.first = r->turn}; /* no hints: the login may go only to the given addresses */
+  for (const char *list = r->addresses; address_next(&list, address);) search.seeds++;
+  return primary_search_run(&search, ask_seed, &(struct attempt){r, deadline_ms});
 }

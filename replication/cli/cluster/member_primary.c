@@ -4,6 +4,7 @@
 #include "replication/cli/cli.h"
 #include "replication/cli/cluster/member.h"
 #include "replication/cli/status_query.h"
+#include "replication/client/primary_search.h"
 #include "replication/membership/members.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
@@ -68,24 +69,24 @@ static int no_primary(const cJSON *status, const char *address) {
                  address);
 }
 
-static int follow_hops(struct member_session *s, const char *start) {
-  char at[ADDRESS_BYTES], next[MSG_ADDRESS_BYTES];
-  snprintf(at, sizeof at, "%s", start);
-  for (unsigned hop = 0;; hop++) {
-    const int rc = fetch_status(s, at);
-    if (rc) return hop ? dw_fail_prefix(DW_READ_ONLY, "cannot reach the primary") : rc;
-    if (field_is(s->status, "role", "primary") && !field_true(s->status, "fenced")) break;
-    if (hop == HOPS || !member_reachable_address(field_text(s->status, "primary_client"), at, next))
-      return no_primary(s->status, at);
-    snprintf(at, sizeof at, "%s", next);
+/* The seeds are the node that the user named and the last known primary, which is asked first. */
+static int ask(void *arg, struct primary_search *search) {
+  struct member_session *s = arg;
+  char at[ADDRESS_BYTES];
+  snprintf(at, sizeof at, "%s", search->hops ? search->address : search->seed ? s->primary : s->node);
+  const int rc = fetch_status(s, at);
+  if (rc) return search->hops ? dw_fail_prefix(DW_READ_ONLY, "cannot reach the primary") : rc;
+  if (field_is(s->status, "role", "primary") && !field_true(s->status, "fenced")) {
+    memcpy(s->primary, at, sizeof at);
+    return DW_OK;
   }
-  memcpy(s->primary, at, sizeof at);
-  return DW_OK;
+  if (!member_reachable_address(field_text(s->status, "primary_client"), at, search->hint)) search->hint[0] = 0;
+  return no_primary(s->status, at);
 }
 
 int member_find_primary(struct member_session *s) {
-  int rc = s->primary[0] && strcmp(s->primary, s->node) != 0 ? follow_hops(s, s->primary) : DW_NOT_FOUND;
-  if (rc) rc = follow_hops(s, s->node);
+  const size_t seeds = s->primary[0] && strcmp(s->primary, s->node) != 0 ? 2 : 1;
+  const int rc = primary_search_run(&(struct primary_search){.seeds = seeds, .first = 1, .max_hops = HOPS}, ask, s);
   if (rc) {
     cJSON_Delete(s->status);
     s->status = NULL;

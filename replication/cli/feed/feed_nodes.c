@@ -7,6 +7,7 @@
 #include "replication/cli/cluster/member.h"
 #include "replication/cli/connect_options.h"
 #include "replication/client/node_info.h"
+#include "replication/client/primary_search.h"
 #include "replication/util/values.h"
 #include "wal/base/status.h"
 
@@ -55,38 +56,36 @@ bool feed_node_is_cut_off(struct feed_client *node) {
   return node_info_text(info, "master_link_status", link, sizeof link) && strcmp(link, "down") == 0;
 }
 
-/* Adds the nodes that INFO names. Returns DW_READ_ONLY if the node is not the primary, and then sets *primary to the
- * index of the node that is, or to PEERS_MAX. */
-static int ask(struct feed_nodes *n, struct feed_client *node, const char *from, size_t *primary) {
+/* Asks the node of the open connection, and adds the nodes that it names. Returns DW_READ_ONLY if it is not the
+ * primary, and then sets `hint` if it knows the primary. */
+static int ask_connected(struct feed_nodes *n, char hint[ADDRESS_BYTES]) {
   char address[ADDRESS_BYTES], any_cluster[DW_CLUSTER_ID_BYTES] = "";
+  const char *from = n->at[n->primary_index];
   dw_bytes info;
-  *primary = PEERS_MAX;
-  const int rc = get_info(node, &info);
+  const int rc = get_info(n->primary, &info);
   if (rc) return rc;
   for (unsigned i = 0; node_info_next_follower(info, &i, address);) add_reported(n, address, from);
   if (node_info_standing(info, any_cluster, 0) == NODE_IS_PRIMARY) return DW_OK;
-  if (node_info_text(info, "dw_primary", address, sizeof address)) *primary = add_reported(n, address, from);
+  const size_t primary =
+      node_info_text(info, "dw_primary", address, sizeof address) ? add_reported(n, address, from) : PEERS_MAX;
+  if (primary < PEERS_MAX) memcpy(hint, n->at[primary], ADDRESS_BYTES);
   return dw_fail(DW_READ_ONLY, "%s does not know of a working primary", from);
 }
 
-static int try_node(struct feed_nodes *n, size_t i, size_t *primary) {
-  *primary = PEERS_MAX;
-  int rc = feed_client_open(n->at[i], NULL, &n->primary);
-  if (rc == DW_OK) rc = ask(n, n->primary, n->at[i], primary);
+static int ask(void *arg, struct primary_search *search) {
+  struct feed_nodes *n = arg;
+  n->primary_index = search->hops ? add_node(n, search->address) : search->seed; /* a hint is in the list already */
+  int rc = feed_client_open(n->at[n->primary_index], NULL, &n->primary);
+  if (rc == DW_OK) rc = ask_connected(n, search->hint);
   if (rc) feed_nodes_free(n);
-  n->primary_index = i;
   return rc;
 }
 
 int feed_nodes_discover(struct feed_nodes *n, size_t first) {
-  size_t next;
-  int rc = n->primary ? ask(n, n->primary, n->at[n->primary_index], &next) : DW_NOT_FOUND;
-  if (rc) feed_nodes_free(n);
-  for (size_t i = 0, count = n->count; rc && i < count; i++) {
-    rc = try_node(n, (first + i) % count, &next);
-    if (next < PEERS_MAX) rc = try_node(n, next, &next);
-  }
-  return rc;
+  char hint[ADDRESS_BYTES];
+  if (n->primary && ask_connected(n, hint) == DW_OK) return DW_OK;
+  feed_nodes_free(n);
+  return primary_search_run(&(struct primary_search){.seeds = n->count, .first = first, .max_hops = 1}, ask, n);
 }
 
 int feed_nodes_write(struct feed_nodes *n, size_t first, const char *const *words) {

@@ -1,5 +1,8 @@
-/* The client's reply parser, and its reading of INFO. */
+/* The client's reply parser, its reading of INFO, and the search for the primary. */
+#include <stdio.h>
+
 #include "replication/client/node_info.h"
+#include "replication/client/primary_search.h"
 #include "replication/client/reply_scan.h"
 #include "tests/support/check_main.h"
 
@@ -97,6 +100,50 @@ START_TEST(fields_and_followers_are_read) {
 }
 END_TEST
 
+START_TEST(the_time_offset_is_zero_only_for_an_older_release) {
+  ck_assert_uint_eq(node_info_time_offset(INFO("dw_id_time_ms:500\r\n"), 700) + 710, 510);
+  ck_assert_uint_eq(node_info_time_offset(INFO("role:master\r\n"), 700), 0);
+}
+END_TEST
+
+/* The nodes are named by digits. Each has one letter: P is the primary, a digit is a follower that names that node,
+ * '-' does not answer, and '!' makes the caller give up. */
+static const struct {
+  const char *nodes;
+  size_t seeds, first;
+  unsigned max_hops;
+  int rc;
+  const char *asked;
+} searches[] = {{"P--", 3, 4, 0, DW_OK, "120"},          {"2-P", 2, 0, 0, DW_IO, "01"},
+                {"2-P", 2, 0, 1, DW_OK, "02"},           {"2P-", 2, 0, 4, DW_OK, "021"},
+                {"10", 2, 0, 2, DW_READ_ONLY, "010101"}, {"-!P", 3, 0, 1, DW_TIMEOUT, "01"},
+                {"P", 0, 0, 1, DW_INVALID, ""}};
+
+struct fake_cluster {
+  const char *nodes;
+  char asked[20];
+};
+
+static int ask_fake(void *arg, struct primary_search *s) {
+  struct fake_cluster *c = arg;
+  const size_t index = s->hops ? (size_t)(s->address[0] - '0') : s->seed;
+  const char node = c->nodes[index];
+  c->asked[strlen(c->asked)] = (char)('0' + index);
+  s->give_up = node == '!';
+  if (node < '0' || node > '9') return node == 'P' ? DW_OK : node == '!' ? DW_TIMEOUT : DW_IO;
+  snprintf(s->hint, sizeof s->hint, "%c", node);
+  return DW_READ_ONLY;
+}
+
+START_TEST(seeds_are_asked_in_turn_and_hints_only_as_far_as_allowed) {
+  struct fake_cluster c = {.nodes = searches[_i].nodes};
+  struct primary_search s = {
+      .seeds = searches[_i].seeds, .first = searches[_i].first, .max_hops = searches[_i].max_hops};
+  ck_assert_int_eq(primary_search_run(&s, ask_fake, &c), searches[_i].rc);
+  ck_assert_str_eq(c.asked, searches[_i].asked);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("client");
   TCase *t = tcase_create("replies");
@@ -105,6 +152,9 @@ int main(void) {
   tcase_add_test(t, malformed_and_oversized_replies_are_refused);
   tcase_add_test(t, only_a_current_primary_of_the_cluster_is_accepted);
   tcase_add_test(t, fields_and_followers_are_read);
+  tcase_add_test(t, the_time_offset_is_zero_only_for_an_older_release);
+  tcase_add_loop_test(t, seeds_are_asked_in_turn_and_hints_only_as_far_as_allowed, 0,
+                      sizeof searches / sizeof *searches);
   suite_add_tcase(s, t);
   return check_main(s);
 }
