@@ -14,10 +14,7 @@ void known_scripts_add(struct known_scripts *s, const uint8_t *text, size_t n) {
     memmove(s->at, s->at + 1, --s->count * sizeof *s->at);
   }
   const size_t before = s->commands.len;
-  if (resp_command_append(&s->commands, 3, (const void *[]){"SCRIPT", "LOAD", text}, (size_t[]){6, 4, n})) {
-    s->commands.len = before;
-    return;
-  }
+  if (resp_command_append(&s->commands, 3, (const void *[]){"SCRIPT", "LOAD", text}, (size_t[]){6, 4, n})) return;
   s->at[s->count].hash = hash;
   s->at[s->count++].size = s->commands.len - before;
 }

@@ -10,13 +10,12 @@
 #include "replication/election/failover_outcome.h"
 #include "replication/server/status/status_json.h"
 #include "replication/util/text.h"
-#include "wal/base/env.h"
+#include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 #include "wal/base/subprocess.h"
 
-#define MS 1000000ull
-#define STOPPING_NS (1000 * MS)
-#define KILL_NS (1000 * MS) /* a process that waits for a hung disk does not die */
+#define STOPPING_NS NS_PER_S
+#define KILL_NS NS_PER_S /* a process that waits for a hung disk does not die */
 #define VARIABLES_MAX 40
 #define OUTPUT_BYTES 200
 
@@ -45,10 +44,6 @@ static struct {
   struct role_hook *first;
   uintptr_t last_id;
 } hooks = {.mu = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
-
-static uint64_t now_ns(void) {
-  return env_posix()->ops->mono_ns(env_posix());
-}
 
 static const char *event_name(dw_role_event_kind kind) {
   static const char *const names[] = {
@@ -117,7 +112,8 @@ static void describe(struct environment *v, const dw_role_event *e, const struct
 
 /* Requires mu. */
 static bool out_of_time(struct role_hook *hook, dw_role_event_kind kind) {
-  return hook->ending || (hook->stopping_ns && kind != DW_ROLE_DEMOTED && now_ns() >= hook->stopping_ns + STOPPING_NS);
+  return hook->ending ||
+         (hook->stopping_ns && kind != DW_ROLE_DEMOTED && monotonic_ns() >= hook->stopping_ns + STOPPING_NS);
 }
 
 /* Keeps the end of the output. One call reads at most the capacity of a pipe, which limits what a flood costs. */
@@ -142,9 +138,9 @@ struct run {
 
 static void supervise(struct role_hook *hook, struct subprocess *p, dw_role_event_kind kind, uint64_t timeout_ms,
                       struct run *run) {
-  const uint64_t start_ns = now_ns();
+  const uint64_t start_ns = monotonic_ns();
   bool stop = false;
-  while (!subprocess_exited(p) && !stop && now_ns() - start_ns < timeout_ms * MS) {
+  while (!subprocess_exited(p) && !stop && monotonic_ns() - start_ns < timeout_ms * NS_PER_MS) {
     read_output(p, run->output);
     subprocess_pause(p, false);
     pthread_mutex_lock(&hooks.mu);
@@ -152,7 +148,7 @@ static void supervise(struct role_hook *hook, struct subprocess *p, dw_role_even
     pthread_mutex_unlock(&hooks.mu);
   }
   read_output(p, run->output);
-  const ull ms = (now_ns() - start_ns) / MS;
+  const ull ms = (monotonic_ns() - start_ns) / NS_PER_MS;
   run->succeeded = p->exited && !p->status;
   if (run->succeeded)
     snprintf(run->outcome, sizeof run->outcome, "succeeded after %llu ms", ms);
@@ -306,14 +302,14 @@ void role_hook_get_status(struct role_hook *hook, struct role_hook_status *out) 
 void role_hook_stopping(struct role_hook *hook) {
   if (!hook) return;
   pthread_mutex_lock(&hooks.mu);
-  hook->stopping_ns = now_ns();
+  hook->stopping_ns = monotonic_ns();
   pthread_cond_broadcast(&hooks.changed);
   pthread_mutex_unlock(&hooks.mu);
 }
 
 void role_hook_kill(struct role_hook *hook) {
   if (!hook) return;
-  const uint64_t until_ns = now_ns() + KILL_NS;
+  const uint64_t until_ns = monotonic_ns() + KILL_NS;
   pthread_mutex_lock(&hooks.mu);
   hook->ending = true;
   while (hook->status.running && env_cond_wait(env_posix(), &hooks.changed, &hooks.mu, until_ns)) continue;

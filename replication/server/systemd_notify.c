@@ -17,9 +17,9 @@
 #include "replication/server/status/status_json.h"
 #include "replication/util/text.h"
 #include "replication/util/values.h"
-#include "wal/base/env.h"
+#include "wal/base/service/clock.h"
+#include "wal/base/service/service.h"
 #include "wal/base/status.h"
-#include "wal/base/thread.h"
 
 #define SECOND_US 1000000ull
 #define QUIET_US (3 * SECOND_US)   /* no status is sent during this first part of startup */
@@ -29,7 +29,7 @@
 #define SEND_S 5                   /* send timeout, in case the service manager stops reading */
 #define LINE_BYTES 900
 
-enum phase { OPENING, WAITING, READY, RELOADING, STOPPING, ENDED };
+enum phase { OPENING, WAITING, READY, RELOADING, STOPPING };
 
 struct notify {
   struct logger *log;
@@ -40,11 +40,9 @@ struct notify {
   struct replay_progress replay;
   atomic_bool send_failed; /* the last send failed, and that was logged */
   atomic_bool deadlocked;  /* result of the last check */
-  pthread_t status_thread, watchdog_thread;
-  bool telling, feeding; /* the thread must be joined */
+  struct service status_thread, watchdog_thread;
 
   pthread_mutex_t mu; /* Guards the fields below and the order of messages. Never held while calling the engine. */
-  pthread_cond_t moved;
   enum phase phase;
   dw_engine *engine;
   char coordinator[300], refused[400], told[LINE_BYTES];
@@ -56,7 +54,7 @@ struct notify {
 };
 
 static uint64_t now_us(void) {
-  return env_posix()->ops->mono_ns(env_posix()) / 1000;
+  return monotonic_ns() / 1000;
 }
 
 static void say(struct notify *n, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -71,14 +69,6 @@ static void say(struct notify *n, const char *fmt, ...) {
     logger_line(n->log, DW_LOG_WARN,
                 "cannot send the notification %.*s to the service manager (systemd): %s; the node keeps running",
                 (int)strcspn(text, "\n"), text, strerror(errno));
-}
-
-/* Sleeps for `us`. Requires mu. Returns false as soon as the phase `end` is reached. */
-static bool pause_unless(struct notify *n, uint64_t us, enum phase end) {
-  const uint64_t until = now_us() + us;
-  const struct timespec at = {(time_t)(until / SECOND_US), (long)(until % SECOND_US * 1000)};
-  while (n->phase < end && pthread_cond_clockwait(&n->moved, &n->mu, CLOCK_MONOTONIC, &at) == 0) continue;
-  return n->phase < end;
 }
 
 /* ---- the status line ----------------------------------------------------------------------------- */
@@ -127,26 +117,25 @@ static void tell_role(struct notify *n) {
   say(n, "STATUS=%s", line);
 }
 
-static void *tell(void *arg) {
+static void tell(void *arg) {
   struct notify *n = arg;
-  pthread_mutex_lock(&n->mu);
-  while (pause_unless(n, SECOND_US, STOPPING)) {
+  while (service_sleep(&n->status_thread, NS_PER_S)) {
+    pthread_mutex_lock(&n->mu);
     if (n->phase == READY)
       tell_role(n);
     else if (n->phase < READY && now_us() - n->began_us >= QUIET_US)
       tell_start(n);
+    pthread_mutex_unlock(&n->mu);
   }
-  pthread_mutex_unlock(&n->mu);
-  return NULL;
 }
 
 /* ---- the watchdog -------------------------------------------------------------------------------- */
 
-static void *feed(void *arg) {
+static void feed(void *arg) {
   struct notify *n = arg;
   struct watchdog dog = {0};
-  pthread_mutex_lock(&n->mu);
-  while (pause_unless(n, n->check_us, ENDED)) {
+  while (service_sleep(&n->watchdog_thread, n->check_us * 1000)) {
+    pthread_mutex_lock(&n->mu);
     const bool watched = n->phase >= READY;
     pthread_mutex_unlock(&n->mu);
     const uint64_t stuck = watchdog_check(&dog, n->seen, watchdog_threads(n->seen));
@@ -157,10 +146,7 @@ static void *feed(void *arg) {
           "possible deadlock: thread %llu is waiting for a lock, and no thread is running or waiting for the disk. If "
           "this continues, the systemd watchdog will kill the node. Acknowledged writes remain in its write-ahead log",
           (unsigned long long)stuck);
-    pthread_mutex_lock(&n->mu);
   }
-  pthread_mutex_unlock(&n->mu);
-  return NULL;
 }
 
 /* Returns 0 if the watchdog is disabled or is meant for another process. */
@@ -233,11 +219,11 @@ int notify_start(struct logger *log, struct notify **out) {
   n->began_us = now_us();
   n->check_us = check_interval_us();
   pthread_mutex_init(&n->mu, NULL);
-  pthread_cond_init(&n->moved, NULL);
+  service_init(&n->status_thread, env_posix());
+  service_init(&n->watchdog_thread, env_posix());
   int rc = open_socket(n, name);
-  if (rc == DW_OK) n->telling = (rc = thread_start(&n->status_thread, tell, n, "dw-notify")) == DW_OK;
-  if (rc == DW_OK && n->check_us)
-    n->feeding = (rc = thread_start(&n->watchdog_thread, feed, n, "dw-watchdog")) == DW_OK;
+  if (rc == DW_OK) rc = service_start(&n->status_thread, tell, n, "dw-notify");
+  if (rc == DW_OK && n->check_us) rc = service_start(&n->watchdog_thread, feed, n, "dw-watchdog");
   if (rc == DW_INVALID)
     logger_line(log, DW_LOG_WARN, "%s; the node will not send notifications to the service manager (systemd)",
                 dw_last_error());
@@ -302,22 +288,15 @@ void notify_stopping(struct notify *n) {
   pthread_mutex_lock(&n->mu);
   n->phase = STOPPING;
   say(n, "STOPPING=1\nSTATUS=Stopping");
-  pthread_cond_broadcast(&n->moved);
   pthread_mutex_unlock(&n->mu);
-  if (n->telling) pthread_join(n->status_thread, NULL);
-  n->telling = false;
+  service_stop(&n->status_thread);
 }
 
 void notify_end(struct notify *n) {
   if (!n) return;
-  pthread_mutex_lock(&n->mu);
-  n->phase = ENDED;
-  pthread_cond_broadcast(&n->moved);
-  pthread_mutex_unlock(&n->mu);
-  if (n->telling) pthread_join(n->status_thread, NULL);
-  if (n->feeding) pthread_join(n->watchdog_thread, NULL);
+  service_destroy(&n->status_thread);
+  service_destroy(&n->watchdog_thread);
   if (n->fd >= 0) close(n->fd);
-  pthread_cond_destroy(&n->moved);
   pthread_mutex_destroy(&n->mu);
   free(n);
 }
