@@ -91,7 +91,7 @@ for target in $(printf '%s\n' fuzz/fuzz_*.c | sed 's/.*fuzz_//; s/\.c$//'); do
 done
 
 # What users can type a fuzzer has to know, too.
-options=$(sed -nE 's/^  \{"([a-z-]+)".*/\1/p' replication/server/config/config_table.c)
+options=$(sed -nE 's/^  (\{|(LIVE|FIXED)\([^"]*)"([a-z-]+)".*/\3/p' replication/server/config/config_table.c engine/settings/option_table.h)
 commands=$(sed -nE 's/^ +(COMMAND|CONTAINER)\("([a-z.]+)",.*/\U\2/p' replication/server/resp/{,*/}*.c)
 [[ $options && $commands ]] || complain "the options or the commands were not found"
 while read -r name; do

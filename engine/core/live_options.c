@@ -9,19 +9,10 @@ const struct live_options *engine_live_options(const dw_engine *e) {
   return &e->tuned;
 }
 
+#define STORE(field, ...) t->field = o->field;
 void live_options_store(struct live_options *t, const dw_options *o) {
   t->commits = (unsigned)o->mode | (unsigned)o->ack << 8 | (unsigned)o->durability << 16;
-  t->ack_timeout_ms = o->ack_timeout_ms;
-  t->sync_interval_ms = o->sync_interval_ms;
-  t->priority = o->priority;
-  t->zstd_level = o->zstd_level;
-  t->retain_bytes = o->retain_bytes;
-  t->retain_ms = o->retain_ms;
-  t->scrub_bytes_per_s = o->scrub_bytes_per_s;
-  t->scrub_interval_ms = o->scrub_interval_ms;
-  t->token_ms = o->token_ms;
-  t->token_bytes = o->token_bytes;
-  t->catch_up_bytes_per_s = o->catch_up_bytes_per_s;
+  ENGINE_OPTIONS(STORE, OPTION_SKIP)
 }
 
 int engine_set_live_options(dw_engine *e, const dw_options *wanted) {

@@ -13,14 +13,12 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 
-#include "dabbawal.h"
+#include "engine/settings/option_table.h"
 
+#define LIVE_FIELD(field, ...) _Atomic(__typeof__(((dw_options *)0)->field)) field;
 struct live_options {  /* The fields have the same meaning as in dw_options. */
   atomic_uint commits; /* Mode, ack and durability in one word, so that a write never sees half of a change. */
-  _Atomic uint32_t ack_timeout_ms, sync_interval_ms, priority;
-  atomic_int zstd_level;
-  _Atomic uint64_t retain_bytes, retain_ms, scrub_bytes_per_s, scrub_interval_ms, token_ms, token_bytes;
-  _Atomic uint64_t catch_up_bytes_per_s;
+  ENGINE_OPTIONS(LIVE_FIELD, OPTION_SKIP)
 };
 
 struct commit_defaults {

@@ -8,34 +8,15 @@
 
 #include "engine/apply/delay.h"
 #include "engine/core/engine.h"
+#include "engine/settings/option_table.h"
 #include "wal/base/status.h"
 
 #define FIRST_BYTES (offsetof(dw_options, log_arg) + sizeof(void *)) /* of programs that hand over no size */
 
+#define SET_DEFAULT(field, usual, ...) o->field = usual;
 static void defaults(dw_options *o) {
-  *o = (dw_options){
-      .role = DW_PRIMARY,
-      .mode = DW_ASYNC,
-      .ack = DW_ACK_DURABLE,
-      .acks = 1,
-      .ack_timeout_ms = 10000,
-      .durability = DW_DURABILITY_DISK,
-      .sync_interval_ms = 1000,
-      .segment_bytes = 64u << 20,
-      .retain_bytes = 1u << 30,
-      .retain_ms = 24u * 3600u * 1000u,
-      .block_cache_bytes = 64u << 20,
-      .memtable_bytes = 64u << 20,
-      .zstd_level = 1,
-      .heartbeat_ms = 500,
-      .peer_timeout_ms = 5000,
-      .scrub_bytes_per_s = 4u << 20,
-      .scrub_interval_ms = 24u * 3600u * 1000u,
-      .priority = DEFAULT_PRIORITY,
-      .token_ms = 24u * 3600u * 1000u,
-      .token_bytes = 64u << 20,
-      .archive_ms = 5000,
-  };
+  *o = (dw_options){.role = DW_PRIMARY, .mode = DW_ASYNC, .ack = DW_ACK_DURABLE, .durability = DW_DURABILITY_DISK};
+  ENGINE_OPTIONS(SET_DEFAULT, SET_DEFAULT)
 }
 
 void dw_options_init_sized(dw_options *o, size_t size) {
@@ -75,35 +56,24 @@ static int check_range(const char *name, uint64_t value, uint64_t min, uint64_t 
                  (unsigned long long)min, (unsigned long long)max);
 }
 
+#define RANGE(field, usual, min, max, checked, ...) {#field, (uint64_t)o->field, (uint64_t)(min), max, checked},
 static int options_check(const dw_options *o) {
   const struct {
     const char *name;
     uint64_t value, min, max;
+    bool checked;
   } ranges[] = {
-      {"role", (uint64_t)o->role, DW_PRIMARY, DW_FOLLOWER},
-      {"mode", (uint64_t)o->mode, DW_ASYNC, DW_SYNC},
-      {"ack", (uint64_t)o->ack, DW_ACK_RECEIVED, DW_ACK_APPLIED},
-      {"acks", o->acks, 1, DW_MAX_ACKS},
-      {"ack_timeout_ms", o->ack_timeout_ms, 1, 86400000},
-      {"durability", (uint64_t)o->durability, DW_DURABILITY_OS, DW_DURABILITY_DISK},
-      {"sync_interval_ms", o->sync_interval_ms, 1, 3600000},
-      {"segment_bytes", o->segment_bytes, WAL_MIN_SEGMENT_BYTES, 4ull << 30},
-      {"memtable_bytes", o->memtable_bytes, 65536, 16ull << 30},
-      {"heartbeat_ms", o->heartbeat_ms, 10, 60000},
-      {"scrub_bytes_per_s", o->scrub_bytes_per_s, 0, 1ull << 40},
-      {"scrub_interval_ms", o->scrub_interval_ms, 1, 3650ull * 24 * 3600 * 1000},
-      {"token_ms", o->token_ms, 60000, 3650ull * 24 * 3600 * 1000},
-      {"token_bytes", o->token_bytes, 0, 1ull << 50},
-      {"evict", (uint64_t)o->evict, DW_EVICT_DEADLINE, DW_EVICT_UNUSED},
-      {"tls", (uint64_t)o->tls, DW_TLS_DEFAULT, DW_TLS_REQUIRED},
-      {"apply_delay_ms", o->apply_delay_ms, 0, 366ull * 24 * 3600 * 1000},
-      {"max_bytes", o->max_bytes, 0, 1ull << 50},
-      {"archive_ms", o->archive_ms, 20, 60000},
-      {"catch_up_bytes_per_s", o->catch_up_bytes_per_s, 0, 1ull << 40},
-      {"peer_timeout_ms", o->peer_timeout_ms, 2ull * o->heartbeat_ms, 3600000},
+      {"role", (uint64_t)o->role, DW_PRIMARY, DW_FOLLOWER, true},
+      {"mode", (uint64_t)o->mode, DW_ASYNC, DW_SYNC, true},
+      {"ack", (uint64_t)o->ack, DW_ACK_RECEIVED, DW_ACK_APPLIED, true},
+      {"durability", (uint64_t)o->durability, DW_DURABILITY_OS, DW_DURABILITY_DISK, true},
+      {"evict", (uint64_t)o->evict, DW_EVICT_DEADLINE, DW_EVICT_UNUSED, true},
+      {"tls", (uint64_t)o->tls, DW_TLS_DEFAULT, DW_TLS_REQUIRED, true},
+      ENGINE_OPTIONS(RANGE, RANGE) /* heartbeat_ms is among them, and must be checked before the next row */
+      {"peer_timeout_ms", o->peer_timeout_ms, 2ull * o->heartbeat_ms, 3600000, true},
   };
   for (size_t i = 0; i < sizeof ranges / sizeof *ranges; i++) {
-    int rc = check_range(ranges[i].name, ranges[i].value, ranges[i].min, ranges[i].max);
+    int rc = ranges[i].checked ? check_range(ranges[i].name, ranges[i].value, ranges[i].min, ranges[i].max) : DW_OK;
     if (rc) return rc;
   }
   if (o->zstd_level < -5 || o->zstd_level > 19)

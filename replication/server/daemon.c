@@ -158,12 +158,6 @@ static dw_coordinator coordinator_of(const struct daemon *d) {
   all.url = c->coordinator;
   all.cluster_name = c->cluster_name;
   all.advertise = c->advertise;
-  all.preferred_region = c->preferred_region;
-  all.ca = c->coordinator_access.ca;
-  all.cert = c->coordinator_access.cert;
-  all.key = c->coordinator_access.key;
-  all.user = c->coordinator_access.user;
-  all.password_file = c->coordinator_access.password_file;
   all.app_address = o->app_address;
   all.on_primary = o->on_primary;
   all.cancel = o->cancel;
@@ -290,35 +284,38 @@ static void report_failover(void *arg, struct failover_report *r) {
   failover_run_report(arg, r);
 }
 
+static struct resp_options resp_options_of(const struct daemon *d, const struct config *c) {
+  return (struct resp_options){.listen = c->resp,
+                               .bound = d->resp_bound,
+                               .tls = d->tls,
+                               .tls_required = c->engine.tls != DW_TLS_OPTIONAL,
+                               .login_ms = c->login_ms,
+                               .data = c->data,
+                               .cluster_name = c->cluster_name,
+                               .max_staleness_ms = c->max_staleness_ms,
+                               .max_clients = c->max_clients,
+                               .client_memory = c->client_memory,
+                               .script_timeout_ms = c->script_timeout_ms,
+                               .script_memory = c->script_memory,
+                               .keyspace_events = c->keyspace_events,
+                               .tracking_max_keys = c->tracking_max_keys,
+                               .user_write_rate = c->user_write_rate,
+                               .threads = c->resp_threads,
+                               .log = logger_engine,
+                               .log_arg = d->log,
+                               .failover = d->failover ? report_failover : NULL,
+                               .audit = d->audit,
+                               .users = d->users,
+                               .live_config = d->live_config,
+                               .drill = d->drill,
+                               .failover_arg = d->failover};
+}
+
 static int open_front_ends(struct daemon *d) {
   d->drill = drill_create(d->engine, d->failover, d->audit);
   int rc = d->drill ? tls_context_of(&d->c.engine, NULL, NULL, &d->tls) : dw_fail_nomem(0);
-  const bool tls_required = d->c.engine.tls != DW_TLS_OPTIONAL;
   if (rc == DW_OK && d->c.resp) {
-    struct resp_options ro = {.listen = d->c.resp,
-                              .bound = d->resp_bound,
-                              .tls = d->tls,
-                              .tls_required = tls_required,
-                              .login_ms = d->c.login_ms,
-                              .data = d->c.data,
-                              .cluster_name = d->c.cluster_name,
-                              .max_staleness_ms = d->c.max_staleness_ms,
-                              .max_clients = d->c.max_clients,
-                              .client_memory = d->c.client_memory,
-                              .script_timeout_ms = d->c.script_timeout_ms,
-                              .script_memory = d->c.script_memory,
-                              .keyspace_events = d->c.keyspace_events,
-                              .tracking_max_keys = d->c.tracking_max_keys,
-                              .user_write_rate = d->c.user_write_rate,
-                              .threads = d->c.resp_threads,
-                              .log = logger_engine,
-                              .log_arg = d->log,
-                              .failover = d->failover ? report_failover : NULL,
-                              .audit = d->audit,
-                              .users = d->users,
-                              .live_config = d->live_config,
-                              .drill = d->drill,
-                              .failover_arg = d->failover};
+    const struct resp_options ro = resp_options_of(d, &d->c);
     d->resp_bound = 0; /* the server takes it */
     rc = resp_server_start(d->engine, &ro, &d->resp);
   }
@@ -328,7 +325,7 @@ static int open_front_ends(struct daemon *d) {
                               .arg = d,
                               .max_staleness_ms = d->c.max_staleness_ms,
                               .tls = d->tls,
-                              .tls_required = tls_required,
+                              .tls_required = d->c.engine.tls != DW_TLS_OPTIONAL,
                               .users = d->users,
                               .audit = d->audit,
                               .events = logger_events(d->log),
@@ -349,16 +346,8 @@ static int apply_settings(void *arg, const struct config *c) {
   int rc = config_memory_check(c);
   if (rc == DW_OK) rc = engine_set_live_options(d->engine, &c->engine);
   if (rc) return rc;
-  if (d->resp)
-    resp_server_tune(d->resp, &(struct resp_options){.login_ms = c->login_ms,
-                                                     .max_staleness_ms = c->max_staleness_ms,
-                                                     .max_clients = c->max_clients,
-                                                     .client_memory = c->client_memory,
-                                                     .keyspace_events = c->keyspace_events,
-                                                     .tracking_max_keys = c->tracking_max_keys,
-                                                     .user_write_rate = c->user_write_rate,
-                                                     .script_timeout_ms = c->script_timeout_ms,
-                                                     .script_memory = c->script_memory});
+  const struct resp_options clients = resp_options_of(d, c);
+  if (d->resp) resp_server_tune(d->resp, &clients);
   engine_set_overload_target(d->engine, c->overload_target_ms);
   if (d->http) http_server_tune(d->http, c->max_staleness_ms, c->open_metrics);
   if (d->failover)

@@ -35,7 +35,7 @@ int security_begin(struct security_setup *g, const char *const *own_files) {
   const struct config *c = g->config;
   struct node_file node = {0};
   g->host = (struct daemon_hooks){.protects = !c->insecure, .may_join = may_join, .warnings = warnings, .arg = g};
-  g->host.preferred_region = c->preferred_region;
+  g->host.preferred_region = c->failover.preferred_region;
   g->host.advertise = c->advertise;
   g->host.key_source = (struct key_source){.file = c->key_file, .command = c->key_command};
   if (c->key_file && c->key_command)

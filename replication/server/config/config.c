@@ -19,7 +19,6 @@
 
 #include "replication/failover/coordinator.h"
 #include "replication/failover/keys.h"
-#include "replication/server/config/client_defaults.h"
 #include "replication/server/config/config_memory.h"
 #include "replication/server/config/event_classes.h"
 #include "replication/server/text/input.h"
@@ -546,14 +545,9 @@ static void failover_checks(struct loading *l) {
 }
 
 void config_init(struct config *c, enum daemon_kind kind) {
-  *c = (struct config){.log_level = DW_LOG_INFO,
-                       .max_clients = 10000,
-                       .login_ms = RESP_LOGIN_MS,
-                       .script_timeout_ms = RESP_SCRIPT_TIMEOUT_MS,
-                       .tracking_max_keys = 1000000,
-                       .audit_keep_bytes = 1u << 30,
-                       .role_hook_timeout_ms = 30000,
-                       .script_memory = RESP_SCRIPT_MEMORY};
+  *c = (struct config){0};
+  for (const struct option *o = option_table; o < option_table + option_count; o++)
+    if (o->usual) option_store(c, o, o->usual);
   dw_coordinator_init(&c->failover, sizeof c->failover);
   dw_options_init(&c->engine);
   c->engine.role = kind == DAEMON_PRIMARY ? DW_PRIMARY : DW_FOLLOWER;
@@ -579,11 +573,8 @@ int config_load(struct config *c, enum daemon_kind kind, int argc, char **argv, 
   if (!l.failed && config_memory_plan(c)) complain(&l, &(struct place){.name = "memory"}, "%s", dw_last_error());
   c->engine.listen = c->listen;
   c->engine.primary = c->primary;
-  c->engine.repair_from = c->repair_from;
   c->engine.peers = c->peers;
   c->engine.auto_rejoin = c->auto_rejoin;
-  c->engine.region = c->region;
-  c->engine.max_bytes_prefix = c->max_bytes_prefix;
   c->engine.client_address = c->client_address;
   if (l.no_memory) return dw_fail_nomem(0);
   return l.failed ? dw_fail(DW_INVALID, "the configuration is invalid") : DW_OK;

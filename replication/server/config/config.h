@@ -35,12 +35,9 @@ struct config_origin {
 /* Strings are the config's own; NULL: not given. `engine` points to them. */
 struct config {
   dw_options engine;
-  char *data, *listen, *primary, *repair_from, *peers, *region, *resp, *http, *client_address, *cluster_name, *file, *log_file,
-      *pid_file;
-  char *name, *preferred_region, *max_bytes_prefix;
+  char *data, *listen, *primary, *peers, *name, *resp, *http, *client_address, *cluster_name, *file, *log_file, *pid_file;
   char *coordinator, *advertise; /* coordinator NULL: no automatic failover */
-  struct coord_access coordinator_access;
-  dw_coordinator failover; /* only its numbers are used */
+  dw_coordinator failover; /* coordinator_of in daemon.c completes it */
   char *key_file, *key_command; /* where the master key comes from */
   char *role_hook; /* --on-role-change */
   uint64_t role_hook_timeout_ms;
@@ -101,6 +98,7 @@ struct option {
   uint64_t max;
   const struct option_word *words;
   bool live; /* changes while the node runs, by a reload or CONFIG SET; else it takes a restart */
+  uint64_t usual; /* the default, unless it is 0 or the library's */
 };
 extern const struct option option_table[];
 extern const size_t option_count;
