@@ -7,7 +7,7 @@
 static const dw_token id = {.bytes = {[6] = 0x70, [8] = 0x80}};
 
 static void check_locks(struct slice locks) {
-  struct lock_table table = {.buckets = NULL};
+  struct lock_table table = {0};
   struct buf merged = {0};
   CHECK(key_locks_merge(locks, &merged) == DW_OK && merged.len <= locks.n);
   CHECK(lock_table_add(&table, &id, 0, buf_slice(&merged)) == DW_OK);
@@ -18,7 +18,7 @@ static void check_locks(struct slice locks) {
     CHECK(is_range || key_lock_meets_prefix(&l, (struct slice){l.key.data, l.key.n / 2}));
   }
   lock_table_remove(&table, &id);
-  CHECK(!table.buckets);
+  CHECK(!table.locks.buckets);
   buf_free(&merged);
 }
 

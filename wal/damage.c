@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "wal/internal.h"
+#include "wal/segment_list.h"
 
 static bool same_place(const struct wal_pos *a, const struct wal_pos *b) {
   return a->lsn == b->lsn && hash128_eq(&a->chain, &b->chain);
@@ -107,7 +108,6 @@ int damage_walk(struct frame_scan *s, struct wal_damage *d) {
     if (!d->newest && d->end_known && same_place(&s->pos, &d->end)) return DW_OK;
     int rc = frame_next(s, &kind);
     if (rc) return rc;
-    d->kept_blocks += kind == FRAME_BLOCK;
     if (kind != FRAME_NONE) continue;
     rc = hole_survivor(s, d, &next);
     if (rc) return rc;
@@ -115,7 +115,6 @@ int damage_walk(struct frame_scan *s, struct wal_damage *d) {
     add_hole(d, s->off, next.off, &s->pos, next.upto);
     s->off = next.off + next.bytes;
     s->pos = next.pos;
-    d->kept_blocks += !next.mark;
   }
   /* Nothing more stands here. Is it the end? */
   if (d->newest) {
@@ -176,32 +175,8 @@ struct found {
 struct finder {
   const struct wal_find *f;
   struct found *seg;
-  size_t count, cap;
-  int rc;
+  size_t count;
 };
-
-static int on_name(void *arg, const char *name, bool is_dir) {
-  struct finder *x = arg;
-  struct found s = {0};
-  if (is_dir || !segment_name_parse(name, &s.first_lsn, &s.seq)) return 0;
-  if (x->count == x->cap) {
-    size_t cap = x->cap ? 2 * x->cap : 64;
-    struct found *grown = realloc(x->seg, cap * sizeof *grown);
-    if (!grown) {
-      x->rc = dw_fail_nomem(cap * sizeof *grown);
-      return 1;
-    }
-    x->seg = grown;
-    x->cap = cap;
-  }
-  x->seg[x->count++] = s;
-  return 0;
-}
-
-static int by_seq(const void *a, const void *b) {
-  const struct found *x = a, *y = b;
-  return x->seq < y->seq ? -1 : x->seq > y->seq;
-}
 
 static int open_segment(const struct wal_find *f, const struct found *s, struct env_file **file, char **path) {
   char name[WAL_SEGMENT_NAME_BYTES];
@@ -311,25 +286,22 @@ static int look(struct finder *x, size_t i, const struct wal_pos *before, struct
   return rc;
 }
 
-/* The row that ends with the newest segment, as recovery takes it. */
-static void keep_row(struct finder *x) {
-  size_t first = x->count - 1;
-  while (first > 0 && x->seg[first - 1].seq + 1 == x->seg[first].seq &&
-         x->seg[first - 1].first_lsn <= x->seg[first].first_lsn)
-    first--;
-  memmove(x->seg, x->seg + first, (x->count - first) * sizeof *x->seg);
-  x->count -= first;
+/* Lists the segments that recovery would use. */
+static int list_segments(struct finder *x) {
+  struct segment_list l = {0};
+  int rc = segment_list_read(x->f->env, x->f->dir, &l);
+  const size_t first = segment_list_log_start(&l), count = l.count - first;
+  if (rc == DW_OK && count && !(x->seg = calloc(count, sizeof *x->seg))) rc = dw_fail_nomem(count * sizeof *x->seg);
+  for (size_t i = first; x->seg && i < l.count; i++)
+    x->seg[x->count++] = (struct found){.first_lsn = l.at[i].first_lsn, .seq = l.at[i].seq};
+  free(l.at);
+  return rc;
 }
 
 int wal_find_damage(const struct wal_find *f) {
   struct finder x = {.f = f};
-  int rc = f->env->ops->list(f->env, f->dir, on_name, &x);
-  if (rc == DW_OK) rc = x.rc;
+  int rc = list_segments(&x);
   if (rc == DW_OK && !x.count) rc = dw_fail(DW_NOT_FOUND, "%s: the directory contains no WAL segments", f->dir);
-  if (rc == DW_OK) {
-    qsort(x.seg, x.count, sizeof *x.seg, by_seq);
-    keep_row(&x);
-  }
   for (size_t i = 0; rc == DW_OK && i < x.count; i++) rc = read_header(f, &x.seg[i]);
   struct wal_pos end = {0};
   bool walked = false; /* the segment before was: `end` is where it ends */

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "wal/internal.h"
+#include "wal/segment_list.h"
 
 struct next_segment {
   uint64_t after; /* seq */
@@ -43,50 +44,18 @@ int wal_exists(struct env *env, const char *dir, bool *yes) {
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-struct row {
-  struct next_segment *seg; /* `after` is not used */
-  size_t count, cap;
-  int rc;
-};
-
-static int add_to_row(void *arg, const char *name, bool is_dir) {
-  struct row *r = arg;
-  struct next_segment s = {.found = true};
-  if (is_dir || !segment_name_parse(name, &s.first_lsn, &s.seq)) return 0;
-  if (r->count == r->cap) {
-    size_t cap = r->cap ? 2 * r->cap : 64;
-    struct next_segment *grown = realloc(r->seg, cap * sizeof *grown);
-    if (!grown) {
-      r->rc = dw_fail_nomem(cap * sizeof *grown);
-      return 1;
-    }
-    r->seg = grown;
-    r->cap = cap;
-  }
-  r->seg[r->count++] = s;
-  return 0;
-}
-
-static int by_seq(const void *a, const void *b) {
-  const struct next_segment *x = a, *y = b;
-  return x->seq < y->seq ? -1 : x->seq > y->seq;
-}
-
 /* Where the row that ends with the newest segment begins; *before: segments that are not of it. Or, further on, the
  * last one that begins before a boundary of the LSN `from`. */
 static int find_first(struct env *env, const char *dir, dw_lsn from, struct next_segment *first, uint64_t *before) {
-  struct row r = {0};
-  int rc = env->ops->list(env, dir, add_to_row, &r);
-  if (rc == DW_OK) rc = r.rc;
-  if (rc == DW_OK && r.count) {
-    qsort(r.seg, r.count, sizeof *r.seg, by_seq);
-    size_t i = r.count - 1;
-    while (i > 0 && r.seg[i - 1].seq + 1 == r.seg[i].seq && r.seg[i - 1].first_lsn <= r.seg[i].first_lsn) i--;
+  struct segment_list l = {0};
+  int rc = segment_list_read(env, dir, &l);
+  if (rc == DW_OK && l.count) {
+    size_t i = segment_list_log_start(&l);
     *before = i;
-    while (i + 1 < r.count && r.seg[i + 1].first_lsn <= from) i++;
-    *first = r.seg[i];
+    while (i + 1 < l.count && l.at[i + 1].first_lsn <= from) i++;
+    *first = (struct next_segment){.found = true, .first_lsn = l.at[i].first_lsn, .seq = l.at[i].seq};
   }
-  free(r.seg);
+  free(l.at);
   return rc;
 }
 

@@ -25,23 +25,16 @@
 #include <string.h>
 
 #include "wal/internal.h"
-
-struct found_segment {
-  dw_lsn first_lsn;
-  uint64_t seq;
-};
+#include "wal/segment_list.h"
 
 struct listing {
   struct wal *w;
-  struct found_segment *found;
-  size_t count, cap;
+  struct segment_list found;
   char leftover[64]; /* a file that a crash left and that is of no use */
-  int rc;
 };
 
 static int list_entry(void *arg, const char *name, bool is_dir) {
   struct listing *l = arg;
-  struct found_segment f;
   uint64_t spare;
   if (is_dir) return 0;
   if (strcmp(name, "segment.tmp") == 0 || strcmp(name, WAL_REPAIR_TMP) == 0 || strcmp(name, WAL_RESERVE) == 0 ||
@@ -60,30 +53,18 @@ static int list_entry(void *arg, const char *name, bool is_dir) {
     }
     return 0;
   }
-  if (!segment_name_parse(name, &f.first_lsn, &f.seq)) return 0;
-  if (l->count == l->cap) {
-    size_t cap = l->cap ? 2 * l->cap : 64;
-    struct found_segment *grown = realloc(l->found, cap * sizeof *grown);
-    if (!grown) {
-      l->rc = dw_fail_nomem(cap * sizeof *grown);
-      return 1;
-    }
-    l->found = grown;
-    l->cap = cap;
-  }
-  l->found[l->count++] = f;
-  return 0;
+  return segment_list_add(&l->found, name, is_dir);
 }
 
 /* Lists; removes leftovers one by one, since a directory is not changed while it is listed. */
 static int list_directory(struct listing *l) {
   struct wal *w = l->w;
   for (;;) {
-    l->count = 0;
+    l->found.count = 0;
     l->leftover[0] = '\0';
     while (w->spare_count) free(w->spares[--w->spare_count]);
     int rc = w->env->ops->list(w->env, w->dir, list_entry, l);
-    if (rc == DW_OK) rc = l->rc;
+    if (rc == DW_OK) rc = l->found.rc;
     if (rc || !l->leftover[0]) return rc;
     char path[4096];
     int n = snprintf(path, sizeof path, "%s/%s", w->dir, l->leftover);
@@ -91,11 +72,6 @@ static int list_directory(struct listing *l) {
     rc = w->env->ops->unlink(w->env, path);
     if (rc) return rc;
   }
-}
-
-static int by_seq(const void *a, const void *b) {
-  const struct found_segment *x = a, *y = b;
-  return x->seq < y->seq ? -1 : x->seq > y->seq;
 }
 
 /* Spares of another size (segment_bytes was changed) or that can't be opened are of no use. */
@@ -118,7 +94,7 @@ static void check_spares(struct wal *w) {
   w->spare_count = kept;
 }
 
-static int load_segment(struct wal *w, const struct found_segment *f, struct segment **out) {
+static int load_segment(struct wal *w, const struct listed_segment *f, struct segment **out) {
   struct segment_header named = {.first_lsn = f->first_lsn, .seq = f->seq};
   struct segment *s = segment_alloc(w->dir, &named);
   if (!s) return DW_NO_MEMORY;
@@ -169,13 +145,13 @@ static int drop_segments(struct wal *w, size_t n) {
 static int load_segments(struct wal *w) {
   struct listing l = {.w = w};
   int rc = list_directory(&l);
-  if (l.count) qsort(l.found, l.count, sizeof *l.found, by_seq);
-  for (size_t i = 0; rc == DW_OK && i < l.count; i++) {
+  segment_list_sort(&l.found);
+  for (size_t i = 0; rc == DW_OK && i < l.found.count; i++) {
     struct segment *s = NULL;
-    rc = load_segment(w, &l.found[i], &s);
+    rc = load_segment(w, &l.found.at[i], &s);
     if (rc == DW_OK && (rc = segment_push(w, s))) segment_free(w, s);
   }
-  free(l.found);
+  free(l.found.at);
   if (rc) return rc;
   size_t first = w->count ? w->count - 1 : 0;
   while (first > 0 && w->segments[first - 1]->h.seq + 1 == w->segments[first]->h.seq &&
@@ -235,8 +211,6 @@ static int walk_segment(struct wal *w, struct segment *s, struct frame_scan *sca
   s->end = s->synced = scan->off;
   s->end_pos = scan->pos;
   s->end_known = true;
-  walk->rec->segments++;
-  walk->rec->scanned_bytes += s->end;
   return DW_OK;
 }
 

@@ -280,7 +280,7 @@ static int check_result(struct wal_repair *r) {
                          .pos = segment_start(&r->d.h),
                          .salt = r->d.h.salt};
   struct wal_damage d = r->d;
-  d.holes = d.kept_blocks = 0;
+  d.holes = 0;
   int rc = r->env->ops->size(r->out, &s.limit);
   if (rc == DW_OK) rc = damage_walk(&s, &d);
   if (rc == DW_OK && (d.holes || d.hopeless[0])) rc = misfit(r, "the rebuilt file is still damaged or incomplete");

@@ -38,7 +38,6 @@ struct wal_damage {
   uint64_t holes;
   struct wal_hole hole[WAL_HOLES_SHOWN]; /* the first ones */
   uint64_t truncations;                  /* of the log in use when this was looked at: one that was cut since is another */
-  uint64_t kept_blocks;                  /* valid ones */
   char hopeless[200]; /* "" or why no peer can help */
 };
 

@@ -98,7 +98,7 @@ struct wal_recovery {
   dw_lsn oldest_lsn;       /* first LSN held, 0 if none */
   uint64_t torn_bytes;     /* cut, reported */
   uint64_t torn_blocks;    /* whole blocks behind the hole that were cut (case D) */
-  uint64_t scanned_bytes, blocks, segments;
+  uint64_t blocks;
 };
 
 /* Is there a log in `dir`? It has a segment then; the folder alone is none. */

@@ -18,6 +18,7 @@
 #include "engine/collections/operation.h"
 #include "engine/format/value_header.h"
 #include "wal/base/bytes.h"
+#include "wal/base/index/hash_index.h"
 
 #define COLLECTION_MEMBER_BYTES (1u << 20) /* the largest field of a hash, or member of a set or sorted set */
 #define COLLECTION_VALUE_BYTES (62u << 20) /* the largest value of a hash, element of a list, or entry of a stream */
@@ -49,9 +50,7 @@ struct keyspace {
 /* The records of a large collection that have changed since it was opened. Private to records.c. */
 struct record_changes {
   struct buf bytes;
-  struct record_change *entries;
-  uint32_t *slots;
-  size_t count, cap;
+  struct hash_index index; /* an array of struct record_change */
 };
 
 struct collection {

@@ -2,13 +2,11 @@
  * record that one command changes many times, such as a tree page, is logged once. */
 #include "engine/collections/records.h"
 
-#include <stdlib.h>
-
 #include "engine/collections/encoding.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/engine.h"
 #include "engine/txn/conditional_write.h"
-#include "wal/base/hash.h"
+#include "wal/base/index/key_hash.h"
 #include "wal/base/status.h"
 
 /* Every change logs a small collection again, and every lookup searches it from the start. */
@@ -19,8 +17,9 @@
 enum { CHANGE_PUT = 1, CHANGE_DELETE = 2 }; /* with both, the put is logged first */
 
 struct record_change {
+  struct hash_link link;
   size_t at; /* the offset of the key in `bytes`; the value follows it */
-  uint32_t klen, vlen, room, hash;
+  uint32_t klen, vlen, room;
   uint8_t does;
 };
 
@@ -61,26 +60,10 @@ static struct slice stored_key(const struct collection *c, struct slice key, uin
 
 /* ---- the changes of a large collection ------------------------------------------------------------- */
 
-/* Returns the key's slot, or the empty one where it would go. The table is never more than half full. */
-static uint32_t *find_slot(const struct record_changes *t, uint32_t hash, struct slice key) {
-  for (size_t i = hash & (t->cap - 1);; i = (i + 1) & (t->cap - 1)) {
-    if (!t->slots[i]) return &t->slots[i];
-    const struct record_change *e = &t->entries[t->slots[i] - 1];
-    if (e->hash == hash && slice_equal(key, (struct slice){t->bytes.data + e->at, e->klen})) return &t->slots[i];
-  }
-}
-
-/* The slots follow the entries in one allocation. */
-static int grow_table(struct record_changes *t) {
-  const size_t cap = t->cap ? 2 * t->cap : 16, bytes = cap / 2 * sizeof *t->entries + cap * sizeof *t->slots;
-  struct record_change *entries = realloc(t->entries, bytes);
-  if (!entries) return dw_fail_nomem(bytes);
-  t->entries = entries;
-  t->slots = memset(entries + cap / 2, 0, cap * sizeof *t->slots);
-  t->cap = cap;
-  for (uint32_t i = 0; i < t->count; i++)
-    *find_slot(t, entries[i].hash, (struct slice){t->bytes.data + entries[i].at, entries[i].klen}) = i + 1;
-  return DW_OK;
+static struct record_change *find_change(const struct record_changes *t, uint64_t hash, struct slice key) {
+  struct record_change *e = hash_index_first(&t->index, hash);
+  while (e && !slice_equal(key, (struct slice){t->bytes.data + e->at, e->klen})) e = hash_index_next(&e->link);
+  return e;
 }
 
 static size_t total_size(const struct slice *parts, size_t count) {
@@ -94,18 +77,20 @@ static int add_change(struct record_changes *t, uint8_t does, struct slice key, 
   const size_t n = total_size(parts, count);
   if (t->bytes.len + n > 2 * (size_t)DW_MAX_BATCH_BYTES) /* about half of the bytes may be outgrown copies */
     return dw_fail(DW_INVALID, "the batch would exceed the size limit of %u bytes", DW_MAX_BATCH_BYTES);
-  int rc = 2 * (t->count + 1) > t->cap ? grow_table(t) : DW_OK;
-  if (rc) return rc;
-  const uint32_t hash = (uint32_t)hash64(key.data, key.n);
-  uint32_t *slot = find_slot(t, hash, key);
-  struct record_change *e = &t->entries[*slot ? *slot - 1 : t->count];
-  if (!*slot || n > e->room) {
-    const size_t room = *slot ? 2 * n : n; /* a record that has grown once will probably grow again */
-    if ((rc = buf_reserve(&t->bytes, key.n + room + (t->count ? 0 : FIRST_BYTES)))) return rc;
-    *e = (struct record_change){.at = t->bytes.len, .klen = (uint32_t)key.n, .room = (uint32_t)room, .hash = hash};
+  const uint64_t hash = key_hash(key.data, key.n);
+  struct record_change *e = find_change(t, hash, key);
+  const bool is_new = !e;
+  if (is_new && !(e = hash_index_new_entry(&t->index, sizeof *e))) return dw_fail_nomem(sizeof *e);
+  if (is_new || n > e->room) {
+    const size_t room = is_new ? n : 2 * n; /* a record that has grown once will probably grow again */
+    const int rc = buf_reserve(&t->bytes, key.n + room + (t->index.count ? 0 : FIRST_BYTES));
+    if (rc) return rc;
+    if (is_new) hash_index_add(&t->index, &e->link, hash);
+    e->at = t->bytes.len;
+    e->klen = (uint32_t)key.n;
+    e->room = (uint32_t)room;
     memcpy(t->bytes.data + e->at, key.data, key.n);
     t->bytes.len += key.n + room;
-    if (!*slot) *slot = (uint32_t)++t->count;
   }
   e->does = does;
   e->vlen = (uint32_t)n;
@@ -117,16 +102,16 @@ static int add_change(struct record_changes *t, uint8_t does, struct slice key, 
 
 static void free_changes(struct record_changes *t) {
   buf_free(&t->bytes);
-  free(t->entries);
-  *t = (struct record_changes){0};
+  hash_index_free(&t->index);
 }
 
 int records_write(struct collection *c) {
   const struct record_changes *t = &c->changes;
+  const struct record_change *entries = t->index.entries;
   uint8_t room[COLLECTION_ID_BYTES + RECORD_KEY_BYTES];
   int rc = DW_OK;
-  for (size_t i = 0; rc == DW_OK && i < t->count; i++) {
-    const struct record_change *e = &t->entries[i];
+  for (size_t i = 0; rc == DW_OK && i < t->index.count; i++) {
+    const struct record_change *e = &entries[i];
     const uint8_t *bytes = t->bytes.data + e->at;
     const struct slice key = stored_key(c, (struct slice){bytes, e->klen}, room);
     if (e->does & CHANGE_PUT)
@@ -198,9 +183,8 @@ int records_get(struct collection *c, struct slice key, struct slice *value) {
   struct place p;
   if (!c->large) return find_inline(c, key, value, &p) ? give(c, *value, value) : DW_NOT_FOUND;
   const struct record_changes *t = &c->changes;
-  const uint32_t slot = t->count ? *find_slot(t, (uint32_t)hash64(key.data, key.n), key) : 0;
-  if (slot) {
-    const struct record_change *e = &t->entries[slot - 1];
+  const struct record_change *e = t->index.count ? find_change(t, key_hash(key.data, key.n), key) : NULL;
+  if (e) {
     if (e->does & CHANGE_DELETE) return DW_NOT_FOUND;
     return give(c, (struct slice){t->bytes.data + e->at + e->klen, e->vlen}, value);
   }

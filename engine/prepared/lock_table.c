@@ -1,15 +1,18 @@
 /* See lock_table.h. Keys are in a hash table, and so is each holder's id, as a key of NS_PREPARED. Ranges are rare, and
- * are in a list. */
+ * all have the same hash. */
 #include "engine/prepared/lock_table.h"
 
 #include <stdlib.h>
 
 #include "engine/store/store.h"
+#include "wal/base/index/key_hash.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
+#define RANGE_HASH 0u
+
 struct held_lock {
-  LIST_ENTRY(held_lock) link;
+  struct hash_link link;
   struct lock_holder *holder;
   struct key_lock lock;
 };
@@ -22,29 +25,8 @@ struct lock_holder {
   struct held_lock locks[]; /* the first stands for the id; the encoded locks follow the last */
 };
 
-static struct lock_list *bucket_of(const struct lock_table *t, struct slice key) {
-  return &t->buckets[hash64(key.data, key.n) & (t->bucket_count - 1)];
-}
-
-static int reserve(struct lock_table *t, size_t keys) {
-  struct lock_list *old = t->buckets;
-  const size_t old_count = t->bucket_count;
-  size_t count = greatest(old_count, 64);
-  while (count < keys) count *= 2;
-  if (count == old_count) return DW_OK;
-  struct lock_list *buckets = calloc(count, sizeof *buckets);
-  if (!buckets) return dw_fail_nomem(count * sizeof *buckets);
-  t->buckets = buckets;
-  t->bucket_count = count;
-  for (size_t i = 0; i < old_count; i++) {
-    for (struct held_lock *h = LIST_FIRST(&old[i]), *next; h; h = next) {
-      struct lock_list *bucket = bucket_of(t, h->lock.key);
-      next = LIST_NEXT(h, link);
-      LIST_INSERT_HEAD(bucket, h, link);
-    }
-  }
-  free(old);
-  return DW_OK;
+static uint64_t hash_of(const struct key_lock *l) {
+  return l->flags & LOCK_RANGE ? RANGE_HASH : key_hash(l->key.data, l->key.n);
 }
 
 static size_t *counter_of(struct lock_table *t, const struct held_lock *h) {
@@ -55,17 +37,15 @@ int lock_table_add(struct lock_table *t, const dw_token *id, uint32_t user, stru
   size_t count = 1;
   struct key_lock l;
   for (struct slice rest = locks; key_lock_next(&rest, &l);) count++;
-  if (reserve(t, t->key_count + count)) return DW_NO_MEMORY;
   const size_t bytes = sizeof(struct lock_holder) + count * sizeof(struct held_lock) + locks.n;
-  struct lock_holder *holder = malloc(bytes);
+  struct lock_holder *holder = hash_index_reserve(&t->locks, count) ? malloc(bytes) : NULL;
   if (!holder) return dw_fail_nomem(bytes);
   *holder = (struct lock_holder){.id = *id, .user = user, .count = count, .bytes = bytes};
   if (locks.n) locks.data = memcpy(holder->locks + count, locks.data, locks.n);
   l = (struct key_lock){.ns = NS_PREPARED, .key = {holder->id.bytes, sizeof *id}};
   for (struct held_lock *h = holder->locks; h < holder->locks + count; h++, key_lock_next(&locks, &l)) {
-    struct lock_list *list = l.flags & LOCK_RANGE ? &t->ranges : bucket_of(t, l.key);
     *h = (struct held_lock){.holder = holder, .lock = l};
-    LIST_INSERT_HEAD(list, h, link);
+    hash_index_add(&t->locks, &h->link, hash_of(&l));
     ++*counter_of(t, h);
     holder->ranges += (l.flags & LOCK_RANGE) != 0;
   }
@@ -77,7 +57,7 @@ int lock_table_add(struct lock_table *t, const dw_token *id, uint32_t user, stru
 
 static struct lock_holder *find(const struct lock_table *t, const dw_token *id) {
   const struct slice key = {id->bytes, sizeof *id};
-  for (struct held_lock *h = t->buckets ? LIST_FIRST(bucket_of(t, key)) : NULL; h; h = LIST_NEXT(h, link))
+  for (struct held_lock *h = hash_index_first(&t->locks, key_hash(key.data, key.n)); h; h = hash_index_next(&h->link))
     if (h->lock.ns == NS_PREPARED && slice_equal(h->lock.key, key)) return h->holder;
   return NULL;
 }
@@ -97,7 +77,7 @@ void lock_table_remove(struct lock_table *t, const dw_token *id) {
   struct lock_holder *holder = find(t, id);
   if (!holder) return;
   for (struct held_lock *h = holder->locks; h < holder->locks + holder->count; h++) {
-    LIST_REMOVE(h, link);
+    hash_index_remove(&t->locks, &h->link);
     --*counter_of(t, h);
   }
   LIST_REMOVE(holder, link);
@@ -111,8 +91,8 @@ void lock_table_clear(struct lock_table *t) {
     next = LIST_NEXT(holder, link);
     free(holder);
   }
-  free(t->buckets);
-  *t = (struct lock_table){.buckets = NULL};
+  hash_index_free(&t->locks);
+  *t = (struct lock_table){0};
 }
 
 /* ---- conflicts ------------------------------------------------------------------------------------- */
@@ -144,8 +124,9 @@ const dw_token *lock_table_search(const struct lock_table *t, bool (*matches)(co
   return id;
 }
 
-static const dw_token *conflict_in(const struct lock_list *list, const struct key_lock *wanted, const dw_token *id) {
-  for (const struct held_lock *h = LIST_FIRST(list); h; h = LIST_NEXT(h, link))
+static const dw_token *conflict_in(const struct lock_table *t, uint64_t hash, const struct key_lock *wanted,
+                                   const dw_token *id) {
+  for (const struct held_lock *h = hash_index_first(&t->locks, hash); h; h = hash_index_next(&h->link))
     if (conflicts(wanted, &h->lock)) id = higher(id, &h->holder->id);
   return id;
 }
@@ -153,5 +134,5 @@ static const dw_token *conflict_in(const struct lock_list *list, const struct ke
 const dw_token *lock_table_conflict(const struct lock_table *t, const struct key_lock *wanted) {
   if (!t->holder_count) return NULL;
   if (wanted->flags & LOCK_RANGE) return lock_table_search(t, conflicts, wanted);
-  return conflict_in(&t->ranges, wanted, conflict_in(bucket_of(t, wanted->key), wanted, NULL));
+  return conflict_in(t, RANGE_HASH, wanted, conflict_in(t, hash_of(wanted), wanted, NULL));
 }

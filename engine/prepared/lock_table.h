@@ -5,13 +5,13 @@
 #include <sys/queue.h>
 
 #include "engine/prepared/record.h"
+#include "wal/base/index/hash_index.h"
 
 /* It starts zeroed. */
 struct lock_table {
-  LIST_HEAD(lock_list, held_lock) * buckets;
-  struct lock_list ranges;
+  struct hash_index locks;
   LIST_HEAD(, lock_holder) holders;
-  size_t bucket_count, key_count, range_count, holder_count, bytes;
+  size_t key_count, range_count, holder_count, bytes;
 };
 
 /* Copies the encoded locks. Errors: DW_NO_MEMORY. */

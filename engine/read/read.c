@@ -13,6 +13,7 @@
 #include "engine/read/consistency.h"
 #include "engine/store/large_values.h"
 #include "wal/base/hash.h"
+#include "wal/base/index/key_hash.h"
 #include "wal/base/status.h"
 
 /* A reader has a seat in the store, or is counted in `calls`, at any moment: whoever closes the engine finds it. The
@@ -89,7 +90,7 @@ void engine_look_ahead(dw_engine *e, uint8_t ns, const struct engine_key *keys, 
   for (size_t i = 0; i < n && i < LOOK_AHEAD; i++) {
     if (!keys[i].data || keys[i].n >= sizeof internal) continue;
     memcpy(internal + 1, keys[i].data, keys[i].n);
-    hashes[count++] = hash64(internal, keys[i].n + 1);
+    hashes[count++] = key_hash(internal, keys[i].n + 1);
   }
   struct store *store = store_enter(e, &ticket);
   if (store->ops->ahead) store->ops->ahead(store, hashes, count);

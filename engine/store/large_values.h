@@ -17,6 +17,7 @@
 #include <stdint.h>
 
 #include "wal/base/bytes.h"
+#include "wal/base/hash.h"
 
 #define LARGE_VALUE_BYTES ((size_t)256 << 10) /* a smaller value is read within the round trip of a small command */
 
@@ -31,6 +32,11 @@ size_t large_values_size(const struct large_values *, uint64_t hash);
 /* If the key's large value was deleted or replaced by a small one, returns its size, once. Otherwise returns 0. */
 size_t large_values_take_deleted(struct large_values *, uint64_t hash);
 bool large_values_any(const struct large_values *); /* false if no large value has been recorded */
+
+/* Like large_values_note, but hashes the key if that is necessary. The table is stored, so it cannot use key_hash. */
+static inline void large_values_note_key(struct large_values *l, const void *key, size_t klen, size_t size) {
+  if (size >= LARGE_VALUE_BYTES || large_values_any(l)) large_values_note(l, hash64(key, klen), size);
+}
 
 /* Serialization, so that the table can be kept in the store. large_values_load ignores data that it does not
  * understand. */

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "wal/base/hash.h"
+#include "wal/base/index/key_hash.h"
 
 #define MAX_BUCKETS 4096u
 
@@ -46,11 +46,11 @@ static const struct prefetch_entry *find(const struct prefetch_set *s, uint64_t 
 }
 
 const struct prefetch_entry *prefetch_set_find(const struct prefetch_set *s, const void *key, size_t klen) {
-  return find(s, hash64(key, klen), key, klen);
+  return find(s, key_hash(key, klen), key, klen);
 }
 
 struct prefetch_entry *prefetch_set_add(struct prefetch_set *s, const void *key, size_t klen) {
-  const uint64_t hash = hash64(key, klen);
+  const uint64_t hash = key_hash(key, klen);
   struct prefetch_entry *e = find(s, hash, key, klen) ? NULL : allocate(s, sizeof *e + klen);
   if (!e) return NULL;
   *e = (struct prefetch_entry){.next_in_bucket = s->buckets[hash & s->mask], .hash = hash, .klen = klen};

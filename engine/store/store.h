@@ -131,16 +131,13 @@ struct store_ops {
   /* Hands the value to `see` where it stands, without a copy, and returns what that returns; or DW_NOT_FOUND. The bytes
    * are valid until `see` returns, which must not come back to the store. */
   int (*look)(struct store *, const void *key, size_t klen, store_see_fn see, void *arg);
-  /* Keys with these hashes (hash64) are about to be looked up: what that takes of memory is fetched for all of them at once. Has
+  /* Keys with these hashes (key_hash) are about to be looked up: what that takes of memory is fetched for all of them at once. Has
    * no other effect, and waits for nothing. NULL: there is nothing to fetch. */
   void (*ahead)(struct store *, const uint64_t *hashes, size_t n);
   /* See prefetch_set.h; a store has both of these or neither. `in_memory` returns true if a lookup of the key would not
    * reach RocksDB. `prefetch` reads the entry's key and returns DW_OK, or the error of the lookup. */
   bool (*in_memory)(struct store *, const void *key, size_t klen);
   int (*prefetch)(struct store *, struct prefetch_set *, struct prefetch_entry *);
-  /* DW_NOT_FOUND, DW_NO_MEMORY, or a malloc'd copy that the caller frees through free_value. */
-  int (*get)(struct store *, const void *key, size_t klen, char **val, size_t *vlen);
-  void (*free_value)(char *val);
   /* The marker as applied (persisted = false) or as it stands in files that survive a crash. A new store: lsn 0,
    * epoch 0, zero chain. */
   int (*marker)(struct store *, bool persisted, struct wal_pos *);
@@ -220,8 +217,6 @@ struct store_copy {
   size_t n;
 };
 int store_copy_value(void *arg, const char *val, size_t n);
-/* `get` and `free_value` of every implementation: `look`, and such a copy. */
-int store_get_copy(struct store *, const void *key, size_t klen, char **val, size_t *vlen);
 void store_free_copy(char *val);
 
 const struct store_ops *store_front(void); /* RocksDB behind a thread and two tables of recent writes: front.c */

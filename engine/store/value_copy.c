@@ -14,15 +14,6 @@ int store_copy_value(void *arg, const char *val, size_t n) {
   return DW_OK;
 }
 
-int store_get_copy(struct store *s, const void *key, size_t klen, char **val, size_t *vlen) {
-  struct store_copy c = {0};
-  int rc = s->ops->look(s, key, klen, store_copy_value, &c);
-  if (rc) return rc;
-  *val = c.val;
-  *vlen = c.n;
-  return DW_OK;
-}
-
 void store_free_copy(char *val) {
   free(val);
 }

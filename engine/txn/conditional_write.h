@@ -62,7 +62,7 @@ int write_view_check_still_missing(struct write_view *, uint8_t ns, const void *
  * A caller with a large read set uses this to choose the cheaper check. */
 int write_view_count_since(struct write_view *, const dw_point *, size_t *n);
 struct logged_op {
-  uint64_t hash;           /* hash64 of the key */
+  uint64_t hash;           /* key_hash of the key */
   const uint8_t *key, *to; /* both include the namespace. If `to` is not NULL, the range [key, to) was deleted */
   size_t klen, to_n;
 };

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "engine/store/store.h"
-#include "wal/base/hash.h"
+#include "wal/base/index/key_hash.h"
 
 #define FIRST_CHANGES 256u
 #define FIRST_BYTES 16384u
@@ -168,7 +168,7 @@ static void make_space(struct recent_writes *t, uint32_t n) {
 void recent_writes_add(struct recent_writes *t, dw_lsn lsn, const struct wal_op *op) {
   struct recent_write c = {.lsn = lsn, .klen = op->klen, .vlen = op->vlen, .type = op->type};
   c.kept = op->type == OP_DELETE_RANGE || (op->type == OP_PUT && op->vlen <= t->value_bytes);
-  c.hash = op->type == OP_DELETE_RANGE ? 0 : hash64(op->key, op->klen);
+  c.hash = op->type == OP_DELETE_RANGE ? 0 : key_hash(op->key, op->klen);
   make_space(t, bytes_of(&c));
   if (!fits(t, bytes_of(&c))) {
     recent_writes_clear(t, lsn);
@@ -196,7 +196,7 @@ static bool range_has(const struct recent_writes *t, const struct recent_write *
 const struct recent_write *recent_writes_find_skipping_deletes(const struct recent_writes *t, const void *key,
                                                                size_t klen, dw_lsn since) {
   if (t->first == t->end) return NULL;
-  const uint64_t hash = hash64(key, klen);
+  const uint64_t hash = key_hash(key, klen);
   uint64_t i = t->buckets[wrap(hash, t->cap)], r = t->ranges;
   while (i != NONE && i >= t->first) {
     const struct recent_write *c = change_at(t, i);

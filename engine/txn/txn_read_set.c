@@ -6,17 +6,16 @@
 
 #include "engine/prepared/leader.h"
 #include "engine/store/store.h"
-#include "wal/base/hash.h"
+#include "wal/base/index/hash_index.h"
+#include "wal/base/index/key_hash.h"
 #include "wal/base/status.h"
 
-#define LISTED_KEYS 16u /* up to this many keys are searched linearly */
 #define FIRST_RANGES 32u
 #define OPEN UINT32_MAX
 
 struct key_read {
-  uint64_t hash;
-  size_t at; /* in `bytes` */
-  uint32_t klen;
+  struct hash_link link;
+  size_t end; /* in `bytes`. The key begins where the previous one ends */
 };
 
 struct range_read {
@@ -30,9 +29,7 @@ struct txn_reads {
   bool closed, everything;
 
   struct buf bytes;
-  struct key_read *keys;
-  uint32_t keys_n, keys_cap;
-  uint32_t *table; /* 2 * keys_cap slots with an index into `keys` plus 1, or 0 if free. NULL up to LISTED_KEYS */
+  struct hash_index keys; /* an array of struct key_read */
 
   struct buf bounds;
   struct range_read *ranges; /* the first merged_n are sorted and disjoint */
@@ -68,8 +65,7 @@ void read_set_unref(struct txn_reads *r) {
   }
   buf_free(&r->bytes);
   buf_free(&r->bounds);
-  free(r->keys);
-  free(r->table);
+  hash_index_free(&r->keys);
   free(r->ranges);
   free(r);
 }
@@ -83,60 +79,37 @@ void read_set_add_all(struct txn_reads *r) {
 }
 
 size_t read_set_bytes(const struct txn_reads *r) {
-  size_t n = r->bytes.cap + r->bounds.cap + r->keys_cap * sizeof *r->keys + r->ranges_cap * sizeof *r->ranges;
-  if (r->table) n += 2 * (size_t)r->keys_cap * sizeof *r->table;
+  size_t n = r->bytes.cap + r->bounds.cap + r->ranges_cap * sizeof *r->ranges;
+  n += r->keys.capacity * (sizeof(struct key_read) + sizeof(struct hash_link *));
   for (const struct range_scan *s = r->scans; s; s = s->next) n += sizeof *s + s->from.cap + s->to.cap;
   return n;
 }
 
 /* ---- keys ---------------------------------------------------------------------------------- */
 
-static bool is_key(const struct txn_reads *r, uint32_t i, uint64_t hash, const uint8_t *key, size_t klen) {
-  const struct key_read *k = &r->keys[i];
-  return k->hash == hash && k->klen == klen && memcmp(r->bytes.data + k->at, key, klen) == 0;
-}
-
-/* Returns the key's slot in the hash table, or the free slot where it belongs. */
-static uint32_t *slot_of(const struct txn_reads *r, uint64_t hash, const uint8_t *key, size_t klen) {
-  const uint32_t mask = 2 * r->keys_cap - 1;
-  uint32_t at = (uint32_t)hash & mask;
-  while (r->table[at] && !is_key(r, r->table[at] - 1, hash, key, klen)) at = (at + 1) & mask;
-  return &r->table[at];
+static struct slice key_at(const struct txn_reads *r, size_t i) {
+  const struct key_read *keys = r->keys.entries;
+  const size_t at = i ? keys[i - 1].end : 0;
+  return (struct slice){r->bytes.data + at, keys[i].end - at};
 }
 
 static bool has_key(const struct txn_reads *r, uint64_t hash, const uint8_t *key, size_t klen) {
-  if (r->table) return *slot_of(r, hash, key, klen);
-  for (uint32_t i = 0; i < r->keys_n; i++)
-    if (is_key(r, i, hash, key, klen)) return true;
+  const struct key_read *keys = r->keys.entries;
+  for (const struct key_read *k = hash_index_first(&r->keys, hash); k; k = hash_index_next(&k->link))
+    if (slice_equal(key_at(r, (size_t)(k - keys)), (struct slice){key, klen})) return true;
   return false;
 }
 
-static bool grow_keys(struct txn_reads *r) {
-  const uint32_t cap = r->keys_cap ? 2 * r->keys_cap : 4;
-  struct key_read *keys = cap < OPEN / 4 ? realloc(r->keys, cap * sizeof *keys) : NULL;
-  if (!keys) return false;
-  r->keys = keys;
-  uint32_t *table = cap > LISTED_KEYS ? calloc(2 * (size_t)cap, sizeof *table) : NULL;
-  if (cap > LISTED_KEYS && !table) return false;
-  free(r->table);
-  r->table = table;
-  r->keys_cap = cap;
-  for (uint32_t i = 0; table && i < r->keys_n; i++)
-    *slot_of(r, keys[i].hash, r->bytes.data + keys[i].at, keys[i].klen) = i + 1;
-  return true;
-}
-
 void read_set_add_key(struct txn_reads *r, const uint8_t *key, size_t klen) {
-  const uint64_t hash = hash64(key, klen);
+  const uint64_t hash = key_hash(key, klen);
   if (r->closed || r->everything || has_key(r, hash, key, klen)) return;
-  const size_t at = r->bytes.len;
-  if ((r->keys_n == r->keys_cap && !grow_keys(r)) || buf_append(&r->bytes, key, klen)) {
+  struct key_read *k = hash_index_new_entry(&r->keys, sizeof *k);
+  if (!k || buf_append(&r->bytes, key, klen)) {
     r->everything = true;
     return;
   }
-  r->keys[r->keys_n] = (struct key_read){hash, at, (uint32_t)klen};
-  if (r->table) *slot_of(r, hash, key, klen) = r->keys_n + 1;
-  r->keys_n++;
+  k->end = r->bytes.len;
+  hash_index_add(&r->keys, &k->link, hash);
 }
 
 /* ---- ranges -------------------------------------------------------------------------------- */
@@ -279,9 +252,9 @@ static bool meets_range(const struct txn_reads *r, const uint8_t *from, size_t f
 /* Returns true if a deleted range overlaps the set. Its end may be the start of the next namespace. */
 static bool deletes_read(const struct txn_reads *r, const uint8_t *from, size_t from_n, const uint8_t *to,
                          size_t to_n) {
-  for (uint32_t i = 0; i < r->keys_n; i++) {
-    const uint8_t *key = r->bytes.data + r->keys[i].at;
-    if (key_cmp(from, from_n, key, r->keys[i].klen) <= 0 && key_cmp(key, r->keys[i].klen, to, to_n) < 0) return true;
+  for (size_t i = 0; i < r->keys.count; i++) {
+    const struct slice key = key_at(r, i);
+    if (key_cmp(from, from_n, key.data, key.n) <= 0 && key_cmp(key.data, key.n, to, to_n) < 0) return true;
   }
   if (*from != NS_USER || !r->ranges_n) return false;
   if (*to != NS_USER) return end_cmp(r, &r->ranges[r->ranges_n - 1], from + 1, from_n - 1) > 0;
@@ -291,7 +264,7 @@ static bool deletes_read(const struct txn_reads *r, const uint8_t *from, size_t 
 static bool conflicts(void *arg, const struct logged_op *c) {
   const struct txn_reads *r = arg;
   if (c->to) return deletes_read(r, c->key, c->klen, c->to, c->to_n);
-  if (r->keys_n && has_key(r, c->hash, c->key, c->klen)) return true;
+  if (r->keys.count && has_key(r, c->hash, c->key, c->klen)) return true;
   return r->ranges_n && *c->key == NS_USER && meets_range(r, c->key + 1, c->klen - 1, NULL, 0);
 }
 
@@ -303,9 +276,9 @@ static bool any(void *arg, const struct logged_op *c) {
 int read_set_lock(const struct txn_reads *r, struct write_view *v) {
   if (r->everything) return prepare_note_read(v, &(struct key_lock){.flags = LOCK_RANGE, .ns = NS_USER});
   int rc = DW_OK;
-  for (uint32_t i = 0; i < r->keys_n && rc == DW_OK; i++) {
-    const uint8_t *key = r->bytes.data + r->keys[i].at;
-    rc = prepare_note_read(v, &(struct key_lock){.ns = *key, .key = {key + 1, r->keys[i].klen - 1}});
+  for (size_t i = 0; i < r->keys.count && rc == DW_OK; i++) {
+    const struct slice key = key_at(r, i);
+    rc = prepare_note_read(v, &(struct key_lock){.ns = *key.data, .key = {key.data + 1, key.n - 1}});
   }
   for (size_t i = 0; i < r->ranges_n && rc == DW_OK; i++) {
     const struct range_read *a = &r->ranges[i];
@@ -320,11 +293,10 @@ int read_set_validate(const struct txn_reads *r, struct write_view *v) {
   int rc = write_view_count_since(v, &r->at, &behind);
   if (rc || !behind) return rc;
   if (r->everything) return write_view_check_since(v, &r->at, any, NULL);
-  if (r->ranges_n || behind < r->keys_n) return write_view_check_since(v, &r->at, conflicts, (void *)(uintptr_t)r);
-  for (uint32_t i = 0; i < r->keys_n && rc == DW_OK; i++) {
-    const struct key_read *k = &r->keys[i];
-    const uint8_t *key = r->bytes.data + k->at;
-    rc = write_view_check_unchanged(v, *key, key + 1, k->klen - 1, &r->at);
+  if (r->ranges_n || behind < r->keys.count) return write_view_check_since(v, &r->at, conflicts, (void *)(uintptr_t)r);
+  for (size_t i = 0; i < r->keys.count && rc == DW_OK; i++) {
+    const struct slice key = key_at(r, i);
+    rc = write_view_check_unchanged(v, *key.data, key.data + 1, key.n - 1, &r->at);
   }
   return rc;
 }

@@ -5,76 +5,53 @@
 #include <string.h>
 
 #include "engine/store/store.h"
-#include "wal/base/hash.h"
+#include "wal/base/index/key_hash.h"
 #include "wal/base/status.h"
-
-#define MIN_BUCKETS 64u
 
 /* It exists while it has entries. */
 struct wait_queue {
-  LIST_ENTRY(wait_queue) in_bucket;
-  TAILQ_ENTRY(wait_queue) in_ready;
+  struct hash_link link; /* with the hash of the key alone */
+  TAILQ_ENTRY(wait_queue) in_all, in_ready;
   TAILQ_HEAD(, awaited_key) entries;
   bool ready;
   uint8_t ns, kind;
-  uint64_t hash; /* of the key alone */
   size_t key_n, group_n;
   uint8_t bytes[]; /* the key and the group */
 };
 
 void wait_table_init(struct wait_table *t) {
-  *t = (struct wait_table){.buckets = NULL};
+  *t = (struct wait_table){.queues = 0};
   pthread_mutex_init(&t->mu, NULL);
+  TAILQ_INIT(&t->all);
   TAILQ_INIT(&t->ready);
 }
 
 void wait_table_free(struct wait_table *t) {
   pthread_mutex_destroy(&t->mu);
-  free(t->buckets);
+  hash_index_free(&t->by_key);
 }
 
 /* ---- queues; these functions require the lock ------------------------------------------------------ */
-
-static struct wait_bucket *bucket_of(const struct wait_table *t, uint64_t hash) {
-  return &t->buckets[hash & (t->bucket_count - 1)];
-}
 
 static bool same_bytes(const void *a, size_t a_n, const void *b, size_t b_n) {
   return a_n == b_n && (!a_n || memcmp(a, b, a_n) == 0);
 }
 
-static bool grow(struct wait_table *t) {
-  struct wait_bucket *old = t->buckets;
-  const size_t old_count = t->bucket_count, count = old_count ? 2 * old_count : MIN_BUCKETS;
-  struct wait_bucket *buckets = calloc(count, sizeof *buckets);
-  if (!buckets) return false;
-  t->buckets = buckets;
-  t->bucket_count = count;
-  for (size_t i = 0; i < old_count; i++) {
-    for (struct wait_queue *q = LIST_FIRST(&old[i]), *next; q; q = next) {
-      next = LIST_NEXT(q, in_bucket);
-      LIST_INSERT_HEAD(bucket_of(t, q->hash), q, in_bucket);
-    }
-  }
-  free(old);
-  return true;
-}
-
 /* Finds or creates the queue. NULL: out of memory. */
 static struct wait_queue *queue_for(struct wait_table *t, const struct key_wait *w, const struct awaited_key *k) {
-  const uint64_t hash = hash64(k->data, k->n);
-  if (t->queues >= t->bucket_count && !grow(t)) return NULL;
-  struct wait_queue *q = LIST_FIRST(bucket_of(t, hash));
-  for (; q; q = LIST_NEXT(q, in_bucket))
+  const uint64_t hash = key_hash(k->data, k->n);
+  struct wait_queue *q = hash_index_first(&t->by_key, hash);
+  for (; q; q = hash_index_next(&q->link))
     if (q->ns == k->ns && q->kind == w->kind && same_bytes(q->bytes, q->key_n, k->data, k->n) &&
         same_bytes(q->bytes + q->key_n, q->group_n, w->group, w->group_n))
       return q;
-  if (!(q = malloc(sizeof *q + k->n + w->group_n))) return NULL;
-  *q = (struct wait_queue){.ns = k->ns, .kind = w->kind, .hash = hash, .key_n = k->n, .group_n = w->group_n};
+  if (!hash_index_reserve(&t->by_key, 1) || !(q = malloc(sizeof *q + k->n + w->group_n))) return NULL;
+  *q = (struct wait_queue){.ns = k->ns, .kind = w->kind, .key_n = k->n, .group_n = w->group_n};
   if (k->n) memcpy(q->bytes, k->data, k->n);
   if (w->group_n) memcpy(q->bytes + k->n, w->group, w->group_n);
   TAILQ_INIT(&q->entries);
-  LIST_INSERT_HEAD(bucket_of(t, hash), q, in_bucket);
+  hash_index_add(&t->by_key, &q->link, hash);
+  TAILQ_INSERT_TAIL(&t->all, q, in_all);
   t->queues++;
   t->queues_in[q->ns]++;
   return q;
@@ -92,7 +69,8 @@ static void unlink_keys(struct wait_table *t, struct key_wait *w, size_t count) 
     TAILQ_REMOVE(&q->entries, k, link);
     if (!TAILQ_EMPTY(&q->entries)) continue;
     set_ready(t, q, false);
-    LIST_REMOVE(q, in_bucket);
+    hash_index_remove(&t->by_key, &q->link);
+    TAILQ_REMOVE(&t->all, q, in_all);
     t->queues--;
     t->queues_in[q->ns]--;
     free(q);
@@ -101,13 +79,12 @@ static void unlink_keys(struct wait_table *t, struct key_wait *w, size_t count) 
 }
 
 static void note_namespaces(struct wait_table *t, uint8_t first, uint8_t last) {
-  for (size_t i = 0; i < t->bucket_count; i++)
-    for (struct wait_queue *q = LIST_FIRST(&t->buckets[i]); q; q = LIST_NEXT(q, in_bucket))
-      if (q->ns >= first && q->ns <= last) set_ready(t, q, true);
+  for (struct wait_queue *q = TAILQ_FIRST(&t->all); q; q = TAILQ_NEXT(q, in_all))
+    if (q->ns >= first && q->ns <= last) set_ready(t, q, true);
 }
 
 static void note_key(struct wait_table *t, uint8_t ns, const uint8_t *key, size_t n) {
-  for (struct wait_queue *q = LIST_FIRST(bucket_of(t, hash64(key, n))); q; q = LIST_NEXT(q, in_bucket))
+  for (struct wait_queue *q = hash_index_first(&t->by_key, key_hash(key, n)); q; q = hash_index_next(&q->link))
     if (q->ns == ns && same_bytes(q->bytes, q->key_n, key, n)) set_ready(t, q, true);
 }
 

@@ -7,16 +7,16 @@
 #include <stdatomic.h>
 
 #include "engine/txn/key_waits.h"
+#include "wal/base/index/hash_index.h"
 
 struct store_body;
 
 struct wait_table {
   atomic_size_t queues; /* their number; may be read without the lock */
   pthread_mutex_t mu;
-  LIST_HEAD(wait_bucket, wait_queue) * buckets;
-  size_t bucket_count;
-  TAILQ_HEAD(, wait_queue) ready;
-  uint32_t queues_in[256]; /* by namespace */
+  struct hash_index by_key;
+  TAILQ_HEAD(, wait_queue) all, ready; /* oldest first */
+  uint32_t queues_in[256];             /* by namespace */
 };
 
 void wait_table_init(struct wait_table *);

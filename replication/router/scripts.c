@@ -2,11 +2,11 @@
 #include "replication/router/scripts.h"
 
 #include "replication/client/request.h"
-#include "wal/base/hash.h"
+#include "wal/base/index/key_hash.h"
 
 void known_scripts_add(struct known_scripts *s, const uint8_t *text, size_t n) {
   if (n > ROUTER_SCRIPT_BYTES) return;
-  const uint64_t hash = hash64(text, n);
+  const uint64_t hash = key_hash(text, n);
   for (unsigned i = 0; i < s->count; i++)
     if (s->at[i].hash == hash) return;
   while (s->count == ROUTER_SCRIPTS || s->commands.len + n > ROUTER_SCRIPT_BYTES) {

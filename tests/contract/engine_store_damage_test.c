@@ -164,7 +164,7 @@ static int open_and_read(const char *dir, bool read_only) {
     char *val;
     size_t n;
     (void)f.ops->marker(s, true, &pos);
-    if (f.ops->get(s, "\1last", 5, &val, &n) == DW_OK) f.ops->free_value(val);
+    if (store_get_copy(s, "\1last", 5, &val, &n) == DW_OK) store_free_copy(val);
   } else {
     history_check(f.ops, s, 500);
     ck_assert_uint_eq(damage_reports, 0);

@@ -312,8 +312,8 @@ static void *read_consistently(void *arg) {
     if (applied.lsn < last) return "marker behind the data";
     char *val;
     size_t n;
-    int rc = f.ops->get(f.store, "\1last", 5, &val, &n);
-    if (rc == DW_OK) f.ops->free_value(val);
+    int rc = store_get_copy(f.store, "\1last", 5, &val, &n);
+    if (rc == DW_OK) store_free_copy(val);
     if (rc != DW_OK && rc != DW_NOT_FOUND) return "get failed";
   }
   return NULL;

@@ -82,10 +82,10 @@ START_TEST(several_bodies_and_system_operations_are_one_write) {
   ck_assert_uint_eq(marker_lsn(&f, false), 2);
   char *val;
   size_t n;
-  ck_assert_int_eq(f.ops->get(f.store, "\0epoch.1", 8, &val, &n), DW_NOT_FOUND);
-  ck_assert_int_eq(f.ops->get(f.store, "\0epoch.2", 8, &val, &n), DW_OK);
+  ck_assert_int_eq(store_get_copy(f.store, "\0epoch.1", 8, &val, &n), DW_NOT_FOUND);
+  ck_assert_int_eq(store_get_copy(f.store, "\0epoch.2", 8, &val, &n), DW_OK);
   ck_assert_uint_eq(n, 0);
-  f.ops->free_value(val);
+  store_free_copy(val);
   /* Only a marker: what an epoch block amounts to. */
   pos = pos_at(3);
   ck_assert_int_eq(f.ops->write(f.store, NULL, 0, system, 1, &pos), DW_OK);
@@ -123,9 +123,9 @@ START_TEST(an_empty_value_is_not_a_missing_one) {
   for (int round = 0; round < 2; round++) { /* from memory, then from files */
     char *val = NULL;
     size_t n = 99;
-    ck_assert_int_eq(f.ops->get(f.store, "\1empty", 6, &val, &n), DW_OK);
+    ck_assert_int_eq(store_get_copy(f.store, "\1empty", 6, &val, &n), DW_OK);
     ck_assert_uint_eq(n, 0);
-    f.ops->free_value(val);
+    store_free_copy(val);
     ck_assert_int_eq(f.ops->flush(f.store, true), DW_OK);
   }
   batch_free(&b);
@@ -174,10 +174,10 @@ START_TEST(keys_of_64_KiB_and_values_of_64_MiB_come_back_whole) {
   ck_assert_int_eq(f.ops->flush(f.store, true), DW_OK);
   fixture_reopen(&f);
   size_t n;
-  ck_assert_int_eq(f.ops->get(f.store, key, DW_MAX_KEY_BYTES + 1, &val, &n), DW_OK);
+  ck_assert_int_eq(store_get_copy(f.store, key, DW_MAX_KEY_BYTES + 1, &val, &n), DW_OK);
   ck_assert_uint_eq(n, DW_MAX_VALUE_BYTES);
   ck_assert(memcmp(val, big, n) == 0);
-  f.ops->free_value(val);
+  store_free_copy(val);
   struct store_iter *it;
   ck_assert_int_eq(f.ops->iter_create(f.store, NS_USER, &it), DW_OK);
   f.ops->iter_seek(it, key + 1, DW_MAX_KEY_BYTES);

@@ -16,6 +16,7 @@
 #include "replication/stream/checkpoint_transfer.h"
 #include "tests/support/check_main.h"
 #include "tests/support/faults/fault_calls.h"
+#include "tests/support/fixtures/store_fixture.h"
 #include "wal/base/status.h"
 
 static char root[200], source_dir[256], incoming[256];
@@ -125,9 +126,9 @@ static void verify(const struct wal_pos *pos) {
   for (int i = 0; i < 20; i++) {
     char key[16] = {NS_USER};
     snprintf(key + 1, sizeof key - 1, "key-%d", i);
-    rc = ops->get(s, key, 1 + strlen(key + 1), &val, &n);
+    rc = store_get_copy(s, key, 1 + strlen(key + 1), &val, &n);
     FAULT_CHECK(rc == DW_OK && n == 5000, "%s is not in it", key + 1);
-    ops->free_value(val);
+    store_free_copy(val);
   }
   ops->close(s);
 }

@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "engine/store/prefetch_set.h"
-#include "wal/base/hash.h"
+#include "wal/base/index/key_hash.h"
 #include "wal/base/page_alloc.h"
 
 #define MIN_BYTES (256u << 10)
@@ -269,7 +269,7 @@ void row_cache_invalidate(struct row_cache *c, const struct store_body *bodies, 
     size_t off = 0;
     struct wal_op op;
     while (body_next_op(bodies[i].data, bodies[i].n, &off, &op) == DW_OK) {
-      hashes[count++] = hash64(op.key, op.klen);
+      hashes[count++] = key_hash(op.key, op.klen);
       if (count == LOCK_BATCH) invalidate_batch(c, hashes, count), count = 0;
     }
   }
@@ -301,7 +301,7 @@ bool row_cache_needs_eviction(struct row_cache *c) {
 
 /* Clears the record's slot, or points it to a copy if the record had a hit. Requires mu. */
 static void evict_record(struct row_cache *c, struct record *r, size_t bytes, size_t *moved) {
-  const uint64_t hash = hash64(r->data, r->klen), slot = slot_for(c, hash, r);
+  const uint64_t hash = key_hash(r->data, r->klen), slot = slot_for(c, hash, r);
   atomic_uint_fast64_t *slots = bucket_of(c, hash);
   for (unsigned i = 0; i < WAYS; i++) {
     if (atomic_load_explicit(&slots[i], memory_order_relaxed) != slot) continue;

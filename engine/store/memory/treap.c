@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "engine/store/store.h"
-#include "wal/base/hash.h"
+#include "wal/base/index/key_hash.h"
 #include "wal/base/status.h"
 
 static int cmp(const void *key, size_t klen, const struct treap_node *n) {
@@ -120,7 +120,7 @@ int treap_put(struct treap_node **root, const void *key, uint32_t klen, const vo
   atomic_init(&e->refs, 1);
   e->klen = klen;
   e->vlen = vlen;
-  e->priority = hash64(key, klen);
+  e->priority = key_hash(key, klen);
   if (klen) memcpy(e->data, key, klen);
   if (vlen) memcpy(e->data + klen, val, vlen);
   struct treap_node *changed;

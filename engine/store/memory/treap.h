@@ -2,8 +2,8 @@
  *
  * A version is a pointer to its root (NULL: empty) with a reference count; taking a snapshot is treap_ref. A
  * change copies the nodes on the path from the root to the place (O(log n)) and leaves the old version as it
- * was. Priorities are hashes of the keys, so equal contents have equal shapes whatever the order of writes: no
- * random numbers, and simulations repeat exactly.
+ * was. Priorities are seeded hashes of the keys, so a client cannot make the tree deep. Its shape differs between
+ * processes, but no result depends on the shape.
  *
  * Different versions may be used, referenced and released by different threads at once.
  */

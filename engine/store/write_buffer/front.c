@@ -68,7 +68,7 @@ static void note_bodies(struct front *f, const struct store_body *bodies, size_t
     size_t off = 0;
     struct wal_op op;
     while (body_next_op(bodies[i].data, bodies[i].n, &off, &op) == DW_OK)
-      front_note_size(f, op.key, op.klen, op.type == OP_PUT ? op.vlen : 0);
+      large_values_note_key(f->large, op.key, op.klen, op.type == OP_PUT ? op.vlen : 0);
   }
 }
 
@@ -617,8 +617,6 @@ static const struct store_ops front_ops = {
     .ahead = front_ahead,
     .in_memory = front_in_memory,
     .prefetch = front_prefetch,
-    .get = store_get_copy,
-    .free_value = store_free_copy,
     .marker = front_marker,
     .flush = front_flush,
     .checkpoint = front_checkpoint,

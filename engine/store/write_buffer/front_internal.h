@@ -14,7 +14,6 @@
 #include "engine/store/write_buffer/memtable.h"
 #include "engine/store/write_pacing.h"
 #include "wal/base/bytes.h"
-#include "wal/base/hash.h"
 #include "wal/base/thread_pool.h"
 
 struct front {
@@ -62,11 +61,6 @@ struct front {
 
 static inline struct front *front_of(struct store *s) {
   return (struct front *)s;
-}
-
-/* Records the size of a value that was written or read (large_values.h). */
-static inline void front_note_size(struct front *f, const void *key, size_t klen, size_t size) {
-  if (size >= LARGE_VALUE_BYTES || large_values_any(f->large)) large_values_note(f->large, hash64(key, klen), size);
 }
 
 void front_moved(struct front *); /* Wakes the waiting threads, and schedules the job if there is work. Requires mu. */

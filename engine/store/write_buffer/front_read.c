@@ -5,6 +5,7 @@
 #include "engine/store/prefetch_set.h"
 #include "engine/store/run.h"
 #include "engine/store/write_buffer/front_internal.h"
+#include "wal/base/index/key_hash.h"
 #include "wal/base/status.h"
 
 /* The key is not in memory, so the store's files must be read. */
@@ -98,7 +99,7 @@ static int look_under(struct front *f, uint64_t hash, const void *key, size_t kl
   int rc = f->under->ops->look(f->under, key, klen, see_file, &seen);
   if (rc == DW_WOULD_BLOCK) return rc;
   if (rc == DW_NOT_FOUND && !seen.there) keep(&seen, NULL);
-  front_note_size(f, key, klen, seen.n); /* the value may predate the hints, or come from a checkpoint */
+  large_values_note_key(f->large, key, klen, seen.n); /* the value may predate the hints, or come from a checkpoint */
   return rc;
 }
 
@@ -120,7 +121,7 @@ static int look_beyond_memory(struct front *f, unsigned seat, uint64_t hash, con
 int front_look(struct store *s, const void *key, size_t klen, store_see_fn see, void *arg) {
   struct front *f = front_of(s);
   if (front_empty(f)) return look_beyond_memory(f, 0, 0, key, klen, see, arg);
-  const uint64_t hash = hash64(key, klen);
+  const uint64_t hash = key_hash(key, klen);
   struct store_point p;
   look_begins(f, &p);
   int rc = look_in_memory(f, &p, hash, key, klen, see, arg);
@@ -163,7 +164,7 @@ static inline bool is_in_memory(struct front *f, uint64_t hash, const void *key,
 
 bool front_in_memory(struct store *s, const void *key, size_t klen) {
   uint64_t sent;
-  return is_in_memory(front_of(s), hash64(key, klen), key, klen, &sent);
+  return is_in_memory(front_of(s), key_hash(key, klen), key, klen, &sent);
 }
 
 struct prefetching {
@@ -203,7 +204,7 @@ bool front_point_begin(struct store *s, struct store_point *p) {
 int front_point_look(struct store *s, const struct store_point *p, const void *key, size_t klen, store_see_fn see,
                      void *arg) {
   struct front *f = front_of(s);
-  const uint64_t hash = p->visible || p->full || f->cache ? hash64(key, klen) : 0;
+  const uint64_t hash = p->visible || p->full || f->cache ? key_hash(key, klen) : 0;
   int rc = look_in_memory(f, p, hash, key, klen, see, arg);
   return rc == ASK_FILES ? look_beyond_memory(f, p->ticket / 2, hash, key, klen, see, arg) : rc;
 }

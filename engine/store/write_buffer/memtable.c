@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "wal/base/hash.h"
+#include "wal/base/index/key_hash.h"
 #include "wal/base/page_alloc.h"
 #include "wal/base/status.h"
 
@@ -111,10 +111,10 @@ void memtable_add(struct memtable *p, const struct store_body *bodies, size_t n,
     size_t end = p->len + bodies[i].n, off = p->len;
     struct wal_op op;
     for (; body_next_op(p->in->data, end, &off, &op) == DW_OK; p->len = off) {
-      const uint64_t hash = hash64(op.key, op.klen);
+      const uint64_t hash = key_hash(op.key, op.klen);
       p->entries[p->count++] = (struct memtable_entry){
           .next = (uint32_t)(hash & (p->size.heads - 1)), .tag = (uint32_t)(hash >> 32), .at = (uint32_t)p->len};
-      large_values_note(large, hash, op.type == OP_PUT ? op.vlen : 0);
+      large_values_note_key(large, op.key, op.klen, op.type == OP_PUT ? op.vlen : 0);
     }
   }
   link_entries(p, first);

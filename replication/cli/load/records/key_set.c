@@ -1,9 +1,10 @@
-/* See key_set.h. The table uses linear probing, and 0 marks a free slot. */
+/* See key_set.h. The table uses linear probing, and 0 marks a free slot. A hash_index would need three times
+ * the memory. */
 #include "replication/cli/load/records/key_set.h"
 
 #include <stdlib.h>
-#include <xxhash.h>
 
+#include "wal/base/index/key_hash.h"
 #include "wal/base/status.h"
 
 static uint64_t *find_slot(const struct key_set *set, uint64_t hash) {
@@ -26,7 +27,7 @@ static int grow(struct key_set *set) {
 int key_set_add(struct key_set *set, unsigned db, struct slice key, bool *found) {
   const int rc = set->count >= set->size / 8 * 5 ? grow(set) : DW_OK;
   if (rc) return rc;
-  const uint64_t mixed = XXH3_64bits(key.data, key.n) + db, hash = mixed ? mixed : 1;
+  const uint64_t mixed = key_hash(key.data, key.n) + db, hash = mixed ? mixed : 1;
   uint64_t *slot = find_slot(set, hash);
   *found = *slot != 0;
   if (!*found && set->count < KEY_SET_MAX) {

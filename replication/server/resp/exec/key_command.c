@@ -80,7 +80,7 @@ static int look_at_point(struct key_command *e, const uint8_t *key, size_t klen,
 
 /* Returns the value that this job has put and not yet added to its batch, or NULL. */
 static const struct overlay_entry *buffered_value(const struct key_command *e, const uint8_t *key, size_t klen) {
-  const struct overlay_entry *own = e->over.count ? overlay_find(&e->over, e->db, key, klen) : NULL;
+  const struct overlay_entry *own = e->over.index.count ? overlay_find(&e->over, e->db, key, klen) : NULL;
   return own && own->val ? own : NULL;
 }
 
@@ -159,8 +159,8 @@ static int add_to_batch(struct key_command *e, const struct overlay_entry *v) {
 
 static int add_buffered_values(struct key_command *e) {
   int rc = DW_OK;
-  for (size_t i = 0; rc == DW_OK && i < e->over.count; i++)
-    if (overlay_is_live(&e->over, &e->over.entries[i])) rc = add_to_batch(e, &e->over.entries[i]);
+  for (size_t i = 0; rc == DW_OK && i < e->over.index.count; i++)
+    if (overlay_is_live(&e->over, &overlay_entries(&e->over)[i])) rc = add_to_batch(e, &overlay_entries(&e->over)[i]);
   return rc;
 }
 
@@ -195,7 +195,7 @@ static int put(struct key_command *e, struct overlay_entry *v, bool copy) {
 
 int key_put_until(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                   uint64_t deadline_ms) {
-  return put(e, &(struct overlay_entry){key, val, klen, vlen, .deadline_ms = deadline_ms}, false);
+  return put(e, &(struct overlay_entry){.key = key, val, klen, vlen, .deadline_ms = deadline_ms}, false);
 }
 
 int key_put(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen) {
@@ -204,7 +204,8 @@ int key_put(struct key_command *e, const uint8_t *key, size_t klen, const uint8_
 
 int key_put_modified(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                      uint64_t deadline_ms) {
-  return put(e, &(struct overlay_entry){key, val, klen, vlen, deadline_ms, .first_reserved = e->first_reserved}, true);
+  return put(e, &(struct overlay_entry){.key = key, val, klen, vlen, deadline_ms, .first_reserved = e->first_reserved},
+             true);
 }
 
 /* At a point, an increment would be logged as a plain put, which overwrites the steps of other clusters. */
@@ -218,7 +219,7 @@ int key_check_increment(struct key_command *e, const uint8_t *key, size_t klen, 
 int key_put_incremented(struct key_command *e, const uint8_t *key, size_t klen, const uint8_t *val, size_t vlen,
                         int64_t by) {
   const struct overlay_entry *own = buffered_value(e, key, klen);
-  struct overlay_entry v = {key, val, klen, vlen, e->deadline_ms, e->first_reserved, .delta = by};
+  struct overlay_entry v = {.key = key, val, klen, vlen, e->deadline_ms, e->first_reserved, .delta = by};
   v.is_increment = !own || (own->is_increment && !__builtin_add_overflow(own->delta, by, &v.delta));
   const int rc = e->log ? DW_OK : key_check_increment(e, key, klen, false);
   return rc ? rc : put(e, &v, true);

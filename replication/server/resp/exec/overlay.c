@@ -4,39 +4,24 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "wal/base/hash.h"
+#include "wal/base/index/key_hash.h"
 #include "wal/base/status.h"
 
 /* Equal keys of two databases never have equal hashes. */
-static uint32_t hash_of(unsigned db, const uint8_t *key, size_t klen) {
-  return (uint32_t)hash64(key, klen) + db;
+static uint64_t hash_of(unsigned db, const uint8_t *key, size_t klen) {
+  return key_hash(key, klen) + db;
 }
 
-/* The key's place, or the empty one where it would go. */
-static uint32_t *place(const struct overlay *o, uint32_t hash, const uint8_t *key, size_t klen) {
-  for (size_t i = hash & (o->cap - 1);; i = (i + 1) & (o->cap - 1)) {
-    if (!o->slots[i]) return &o->slots[i];
-    const struct overlay_entry *e = &o->entries[o->slots[i] - 1];
-    if (e->hash == hash && e->klen == klen && memcmp(e->key, key, klen) == 0) return &o->slots[i];
-  }
-}
-
-/* The slots follow the entries in one allocation. */
-static int grow(struct overlay *o) {
-  const size_t cap = o->cap ? 2 * o->cap : 16, bytes = cap / 2 * sizeof *o->entries + cap * sizeof *o->slots;
-  struct overlay_entry *entries = realloc(o->entries, bytes);
-  if (!entries) return dw_fail_nomem(bytes);
-  o->entries = entries;
-  o->slots = memset(entries + cap / 2, 0, cap * sizeof *o->slots);
-  o->cap = cap;
-  for (uint32_t i = 0; i < o->count; i++) *place(o, entries[i].hash, entries[i].key, entries[i].klen) = i + 1;
-  return DW_OK;
+static struct overlay_entry *find(const struct overlay *o, uint64_t hash, const uint8_t *key, size_t klen) {
+  struct overlay_entry *e = hash_index_first(&o->index, hash);
+  while (e && (e->klen != klen || memcmp(e->key, key, klen) != 0)) e = hash_index_next(&e->link);
+  return e;
 }
 
 const struct overlay_entry *overlay_find(const struct overlay *o, unsigned db, const uint8_t *key, size_t klen) {
   static const struct overlay_entry deleted;
-  const uint32_t slot = o->count ? *place(o, hash_of(db, key, klen), key, klen) : 0;
-  if (slot && o->entries[slot - 1].flushes == o->flushes[db]) return &o->entries[slot - 1];
+  const struct overlay_entry *e = o->index.count ? find(o, hash_of(db, key, klen), key, klen) : NULL;
+  if (e && e->flushes == o->flushes[db]) return e;
   return o->flushes[db] ? &deleted : NULL;
 }
 
@@ -51,30 +36,38 @@ static int make_copy(struct overlay_entry *e, size_t cap) {
   return DW_OK;
 }
 
-int overlay_set(struct overlay *o, const struct overlay_entry *to, bool copy) {
-  int rc = 2 * (o->count + 1) > o->cap ? grow(o) : DW_OK;
-  if (rc) return rc;
+static int replace(struct overlay *o, struct overlay_entry *old, const struct overlay_entry *to, bool copy) {
   struct overlay_entry made = *to;
-  made.hash = hash_of(to->db, to->key, to->klen);
+  made.link = old->link;
   made.flushes = o->flushes[to->db];
-  uint32_t *slot = place(o, made.hash, to->key, to->klen);
-  const struct overlay_entry *old = *slot ? &o->entries[*slot - 1] : NULL;
-  if (old && old->val == to->val && old->vlen == to->vlen) {
+  if (old->val == to->val && old->vlen == to->vlen) {
     made.key = old->key;
     made.copy = old->copy;
     made.copy_cap = old->copy_cap;
   } else {
-    if (copy && (rc = make_copy(&made, to->klen + to->vlen))) return rc;
-    if (old) free(old->copy);
+    if (copy && make_copy(&made, to->klen + to->vlen)) return DW_NO_MEMORY;
+    free(old->copy);
   }
-  o->bytes += old ? to->vlen - old->vlen : to->klen + to->vlen;
-  if (!old) *slot = (uint32_t)++o->count;
-  o->entries[*slot - 1] = made;
+  o->bytes += to->vlen - old->vlen;
+  *old = made;
+  return DW_OK;
+}
+
+int overlay_set(struct overlay *o, const struct overlay_entry *to, bool copy) {
+  const uint64_t hash = hash_of(to->db, to->key, to->klen);
+  struct overlay_entry *e = find(o, hash, to->key, to->klen);
+  if (e) return replace(o, e, to, copy);
+  if (!(e = hash_index_new_entry(&o->index, sizeof *e))) return dw_fail_nomem(sizeof *e);
+  *e = *to;
+  e->flushes = o->flushes[to->db];
+  if (copy && make_copy(e, to->klen + to->vlen)) return DW_NO_MEMORY;
+  o->bytes += to->klen + to->vlen;
+  hash_index_add(&o->index, &e->link, hash);
   return DW_OK;
 }
 
 uint8_t *overlay_extend(struct overlay *o, const struct overlay_entry *found, size_t vlen) {
-  struct overlay_entry *e = &o->entries[found - o->entries];
+  struct overlay_entry *e = &overlay_entries(o)[found - overlay_entries(o)];
   if (e->klen + vlen > e->copy_cap) {
     uint8_t *old = e->copy;
     if (make_copy(e, e->klen + vlen + e->vlen / 2)) return NULL;
@@ -91,7 +84,7 @@ void overlay_flush(struct overlay *o, unsigned db) {
 }
 
 void overlay_free(struct overlay *o) {
-  for (size_t i = 0; i < o->count; i++) free(o->entries[i].copy);
-  free(o->entries);
+  for (size_t i = 0; i < o->index.count; i++) free(overlay_entries(o)[i].copy);
+  hash_index_free(&o->index);
   *o = (struct overlay){0};
 }

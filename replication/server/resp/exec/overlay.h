@@ -7,9 +7,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "wal/base/index/hash_index.h"
 #include "wal/format.h"
 
 struct overlay_entry {
+  struct hash_link link; /* overlay.c's */
   const uint8_t *key, *val; /* val NULL: deleted */
   size_t klen, vlen;
   uint64_t deadline_ms;
@@ -19,20 +21,20 @@ struct overlay_entry {
   bool is_increment; /* only increments have changed the value */
   /* overlay.c's */
   uint32_t flushes; /* of its database, before it */
-  uint32_t hash;
   uint8_t *copy; /* the key followed by the value; NULL: both are borrowed */
   size_t copy_cap;
 };
 
-/* Zero-initialise. An open hash table, never more than half full. */
+/* It starts zeroed. */
 struct overlay {
-  struct overlay_entry *entries; /* in the order in which the keys were first written */
-  uint32_t *slots;               /* `cap` indexes into `entries`, counted from 1; 0: an empty place */
-  size_t count, cap;
-  size_t bytes; /* the total length of the keys and values in `entries` */
+  struct hash_index index; /* an array of the entries, in the order in which the keys were first written */
+  size_t bytes; /* the total length of the keys and values of the entries */
   uint32_t flushes[DATABASES];
 };
 
+static inline struct overlay_entry *overlay_entries(const struct overlay *o) {
+  return o->index.entries;
+}
 /* NULL: not written. Valid until the next overlay_set. */
 const struct overlay_entry *overlay_find(const struct overlay *, unsigned db, const uint8_t *key, size_t klen);
 /* DW_OK or DW_NO_MEMORY. Without `copy`, key and value are borrowed until overlay_free. With it, the value may be one
@@ -42,7 +44,7 @@ int overlay_set(struct overlay *, const struct overlay_entry *, bool copy);
  * not initialized. The entry must have a value and `vlen` must not be less than its length. Growing a value step by
  * step takes linear time. */
 uint8_t *overlay_extend(struct overlay *, const struct overlay_entry *, size_t vlen);
-/* True if an element of `entries` has a value, and its database has not been flushed since. */
+/* True if an entry has a value, and its database has not been flushed since. */
 static inline bool overlay_is_live(const struct overlay *o, const struct overlay_entry *e) {
   return e->val && e->flushes == o->flushes[e->db];
 }

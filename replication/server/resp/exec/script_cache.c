@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "wal/base/hash.h"
+#include "wal/base/index/key_hash.h"
 #include "wal/base/status.h"
 
 void script_cache_init(struct script_cache *c, size_t max_bytes) {
@@ -36,7 +36,7 @@ void script_cache_clear(struct script_cache *c) {
 }
 
 static size_t bucket_of(const char *sha) {
-  return hash64(sha, SHA_DIGITS) % SCRIPT_CACHE_BUCKETS;
+  return key_hash(sha, SHA_DIGITS) % SCRIPT_CACHE_BUCKETS;
 }
 
 /* Finds the script and marks it as the most recently used. */

@@ -4,15 +4,14 @@
 #include <search.h>
 #include <stdlib.h>
 
-#include "wal/base/hash.h"
+#include "wal/base/index/key_hash.h"
 
-#define BUCKETS 16384u
 #define INTEREST_BYTES 112u /* of TRACKING_OVERHEAD_BYTES: the struct and its tree node */
 
 /* It exists while a client is interested in it. */
 struct name {
+  struct hash_link link;
   enum interest_kind kind;
-  uint32_t hash;
   struct slice text;
   void *by_client; /* a tree of its interests */
   LIST_HEAD(, interest) interests;
@@ -32,47 +31,27 @@ void tracking_table_init(struct tracking_table *t) {
 
 /* ---- names ----------------------------------------------------------------------------------------- */
 
-static int compare_names(const void *left, const void *right) {
-  const struct name *a = left, *b = right;
-  if (a->hash != b->hash) return a->hash < b->hash ? -1 : 1;
-  if (a->kind != b->kind) return a->kind < b->kind ? -1 : 1;
-  if (a->text.n != b->text.n) return a->text.n < b->text.n ? -1 : 1;
-  return a->text.n ? memcmp(a->text.data, b->text.data, a->text.n) : 0;
-}
-
-static struct name name_of(enum interest_kind kind, struct slice text) {
-  return (struct name){.kind = kind, .hash = (uint32_t)hash64(text.data, text.n), .text = text};
-}
-
-static struct name *find_name(const struct tracking_table *t, struct name wanted) {
-  void *const *node = t->buckets ? tfind(&wanted, &t->buckets[wanted.hash % BUCKETS], compare_names) : NULL;
-  return node ? *node : NULL;
+static struct name *find_name(const struct tracking_table *t, enum interest_kind kind, struct slice text) {
+  struct name *name = hash_index_first(&t->by_name, key_hash(text.data, text.n));
+  while (name && (name->kind != kind || !slice_equal(name->text, text))) name = hash_index_next(&name->link);
+  return name;
 }
 
 static size_t name_bytes(const struct name *name) {
   return TRACKING_OVERHEAD_BYTES - INTEREST_BYTES + name->text.n;
 }
 
-static void free_buckets_if_empty(struct tracking_table *t) {
-  if (t->names[INTEREST_KEY] || t->names[INTEREST_PREFIX]) return;
-  free((void *)t->buckets);
-  t->buckets = NULL;
-}
-
-static struct name *open_name(struct tracking_table *t, struct name wanted) {
-  struct name *name = find_name(t, wanted);
+static struct name *open_name(struct tracking_table *t, enum interest_kind kind, struct slice text) {
+  struct name *name = find_name(t, kind, text);
   if (name) return name;
-  if (!t->buckets) t->buckets = (void **)calloc(BUCKETS, sizeof *t->buckets);
-  if (t->buckets && (name = malloc(sizeof *name + wanted.text.n))) {
-    *name = wanted;
-    name->text.data = (const uint8_t *)(name + 1);
-    if (wanted.text.n) memcpy(name + 1, wanted.text.data, wanted.text.n);
-  }
-  if (!name || !tsearch(name, &t->buckets[name->hash % BUCKETS], compare_names)) {
+  name = malloc(sizeof *name + text.n);
+  if (!name || !hash_index_reserve(&t->by_name, 1)) {
     free(name);
-    free_buckets_if_empty(t);
     return NULL;
   }
+  *name = (struct name){.kind = kind, .text = {(const uint8_t *)(name + 1), text.n}};
+  if (text.n) memcpy(name + 1, text.data, text.n);
+  hash_index_add(&t->by_name, &name->link, key_hash(text.data, text.n));
   t->names[name->kind]++;
   t->bytes[name->kind] += name_bytes(name);
   if (name->kind == INTEREST_PREFIX) t->prefix_lengths[name->text.n]++;
@@ -81,12 +60,12 @@ static struct name *open_name(struct tracking_table *t, struct name wanted) {
 
 static void close_name(struct tracking_table *t, struct name *name) {
   if (!LIST_EMPTY(&name->interests)) return;
-  tdelete(name, &t->buckets[name->hash % BUCKETS], compare_names);
+  hash_index_remove(&t->by_name, &name->link);
   t->names[name->kind]--;
   t->bytes[name->kind] -= name_bytes(name);
   if (name->kind == INTEREST_PREFIX) t->prefix_lengths[name->text.n]--;
   free(name);
-  free_buckets_if_empty(t);
+  if (!t->by_name.count) hash_index_free(&t->by_name);
 }
 
 /* ---- interests ------------------------------------------------------------------------------------- */
@@ -131,7 +110,7 @@ static void remove_interest(struct tracking_table *t, struct interest *i) {
 
 bool tracking_table_add(struct tracking_table *t, struct table_client *client, enum interest_kind kind,
                         struct slice text) {
-  struct name *name = open_name(t, name_of(kind, text));
+  struct name *name = open_name(t, kind, text);
   struct interest *i = find_interest(name, client);
   if (i && kind == INTEREST_KEY) TAILQ_REMOVE(&t->by_age, i, by_age);
   if (!i && name) i = create_interest(t, name, client);
@@ -140,7 +119,7 @@ bool tracking_table_add(struct tracking_table *t, struct table_client *client, e
 }
 
 void tracking_table_remove_key(struct tracking_table *t, struct table_client *client, struct slice key) {
-  struct interest *i = find_interest(find_name(t, name_of(INTEREST_KEY, key)), client);
+  struct interest *i = find_interest(find_name(t, INTEREST_KEY, key), client);
   if (i) remove_interest(t, i);
 }
 
@@ -152,15 +131,15 @@ bool tracking_table_remove_any(struct tracking_table *t, struct table_client *cl
 }
 
 static void tell_prefix(const struct tracking_table *t, struct slice key, size_t n, interest_fn tell, void *arg) {
-  const struct name *name = find_name(t, name_of(INTEREST_PREFIX, (struct slice){key.data, n}));
+  const struct name *name = find_name(t, INTEREST_PREFIX, (struct slice){key.data, n});
   for (struct interest *i = name ? LIST_FIRST(&name->interests) : NULL; i; i = LIST_NEXT(i, of_name))
-    tell(arg, i->client, key, name->hash | 1);
+    tell(arg, i->client, key, (uint32_t)name->link.hash | 1);
 }
 
 void tracking_table_key_changed(struct tracking_table *t, struct slice key, interest_fn tell, void *arg) {
   for (size_t n = 0, left = t->names[INTEREST_PREFIX]; left && n <= key.n; left -= t->prefix_lengths[n++])
     if (t->prefix_lengths[n]) tell_prefix(t, key, n, tell, arg);
-  const struct name *name = t->names[INTEREST_KEY] ? find_name(t, name_of(INTEREST_KEY, key)) : NULL;
+  const struct name *name = t->names[INTEREST_KEY] ? find_name(t, INTEREST_KEY, key) : NULL;
   for (struct interest *i = name ? LIST_FIRST(&name->interests) : NULL, *next; i; i = next) {
     next = LIST_NEXT(i, of_name);
     tell(arg, i->client, key, 0);

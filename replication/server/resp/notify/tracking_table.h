@@ -1,14 +1,14 @@
 /* Which clients must be told about a change of which key. An interest is a client's entry for one key or one prefix.
  * As in Redis, names are shared by all databases.
  *
- * This module does no I/O and takes no lock. Each hash bucket is a balanced tree, so a client cannot slow down lookups
- * by its choice of names. */
+ * This module does no I/O and takes no lock. */
 #ifndef DW_RESP_NOTIFY_TRACKING_TABLE_H
 #define DW_RESP_NOTIFY_TRACKING_TABLE_H
 
 #include <sys/queue.h>
 
 #include "engine/collections/collection.h"
+#include "wal/base/index/hash_index.h"
 
 #define TRACKING_PREFIX_BYTES 1024u
 #define TRACKING_OVERHEAD_BYTES 208u /* about what a name and one interest in it use, besides the name's bytes */
@@ -30,7 +30,7 @@ struct tracking_table {
   size_t names[INTEREST_KINDS], interests[INTEREST_KINDS], bytes[INTEREST_KINDS];
 
   /* The rest is private. */
-  void **buckets;                                     /* NULL while the table is empty */
+  struct hash_index by_name;
   TAILQ_HEAD(interests_by_age, interest) by_age;      /* the interests in keys, least recently read first */
   uint32_t prefix_lengths[TRACKING_PREFIX_BYTES + 1]; /* how many prefixes have each length */
 };

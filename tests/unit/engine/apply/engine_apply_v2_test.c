@@ -12,6 +12,7 @@
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
+#include "tests/support/fixtures/store_fixture.h"
 #include "wal/base/status.h"
 
 static const uint64_t tag = 0x1122334455667788u;
@@ -160,9 +161,9 @@ static uint32_t marker_version(void) {
   size_t n;
   ck_assert_int_eq(engine_checkpoint_create(e, "copy", &copy), DW_OK);
   ck_assert_int_eq(store_rocksdb()->open(copy.path, &so, &s), DW_OK);
-  ck_assert_int_eq(s->ops->get(s, STORE_MARKER_KEY, STORE_MARKER_KEY_BYTES, &val, &n), DW_OK);
+  ck_assert_int_eq(store_get_copy(s, STORE_MARKER_KEY, STORE_MARKER_KEY_BYTES, &val, &n), DW_OK);
   const uint32_t version = get_u32((const uint8_t *)val);
-  s->ops->free_value(val);
+  store_free_copy(val);
   s->ops->close(s);
   return version;
 }

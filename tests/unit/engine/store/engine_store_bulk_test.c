@@ -52,9 +52,9 @@ static void assert_all_from(dw_lsn lsn) {
     char key[5] = {NS_USER}, *val;
     size_t n;
     memcpy(key + 1, &i, sizeof i);
-    ck_assert_int_eq(f.ops->get(f.store, key, sizeof key, &val, &n), DW_OK);
+    ck_assert_int_eq(store_get_copy(f.store, key, sizeof key, &val, &n), DW_OK);
     ck_assert_msg(val[0] == (char)lsn && n == VALUE_BYTES, "key %u is from %d", i, val[0]);
-    f.ops->free_value(val);
+    store_free_copy(val);
   }
 }
 

@@ -10,7 +10,7 @@
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
 #include "tests/support/fixtures/store_fixture.h"
-#include "wal/base/hash.h"
+#include "wal/base/index/key_hash.h"
 
 /* ---- by itself ------------------------------------------------------------------------------ */
 
@@ -28,11 +28,11 @@ static void teardown_alone(void) {
 }
 
 static bool keep(uint64_t ticket, const char *key, const char *val) {
-  return row_cache_insert(c, ticket, hash64(key, strlen(key)), key, strlen(key), val, strlen(val));
+  return row_cache_insert(c, ticket, key_hash(key, strlen(key)), key, strlen(key), val, strlen(val));
 }
 
 static uint64_t ask(const char *key) {
-  return row_cache_ticket(c, hash64(key, strlen(key)));
+  return row_cache_ticket(c, key_hash(key, strlen(key)));
 }
 
 static const char *find(const char *key) {
@@ -40,7 +40,7 @@ static const char *find(const char *key) {
   const char *val;
   size_t n;
   unsigned ticket = readers_enter(&readers);
-  bool found = row_cache_find(c, ticket / 2, hash64(key, strlen(key)), key, strlen(key), &val, &n);
+  bool found = row_cache_find(c, ticket / 2, key_hash(key, strlen(key)), key, strlen(key), &val, &n);
   if (found) snprintf(out, sizeof out, "%.*s", (int)n, val);
   readers_leave(&readers, ticket);
   return found ? out : "-";
@@ -213,7 +213,7 @@ static bool values_at_once(unsigned pair, unsigned *a, unsigned *b) {
 static void look_ahead(unsigned pair) {
   char key[33] = {NS_USER};
   uint64_t hashes[2];
-  for (unsigned i = 0; i < 2; i++) hashes[i] = hash64(key, 1 + key_of(key + 1, sizeof key - 1, pair, "ab"[i]));
+  for (unsigned i = 0; i < 2; i++) hashes[i] = key_hash(key, 1 + key_of(key + 1, sizeof key - 1, pair, "ab"[i]));
   f.ops->ahead(f.store, hashes, 2);
 }
 
@@ -449,6 +449,7 @@ START_TEST(the_status_tells_what_the_cache_did) {
 END_TEST
 
 int main(void) {
+  key_hash_seed("fixed", 5); /* a full bucket drops a record, so what stays in the cache depends on the hash */
   Suite *s = suite_create("store_cache");
   TCase *t = tcase_create("alone"), *in_front = tcase_create("in front of the store"),
         *in_engine = tcase_create("in an engine");
