@@ -13,7 +13,7 @@
 #include "bench/support/cluster.h"
 #include "bench/support/load.h"
 #include "bench/support/rocks.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "wal/format.h"
 
 static int records = 100000;

@@ -1,13 +1,13 @@
 /* Fuzzes the parser for positions of the change feed. An accepted text is the one that formatting gives, and a node
  * resumes a reader only at a position that it has. */
-#include "engine/feed/position.h"
+#include "engine/log_readers/position.h"
 #include "fuzz/support/fuzz.h"
 
 static const struct epoch_record epochs[] = {
     {.epoch = 1}, {.epoch = 2, .start.lsn = 10}, {.epoch = 5, .start.lsn = 20}};
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
-  const struct feed_history history = {.epochs = epochs, .count = 3, .end = 30, .primary = size % 2};
+  const struct log_history history = {.epochs = epochs, .count = 3, .end = 30, .primary = size % 2};
   char text[DW_POSITION_BYTES];
   dw_position p, ours;
   dw_dropped dropped;

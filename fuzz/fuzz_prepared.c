@@ -1,6 +1,6 @@
 /* Fuzzes the stored records of prepared transactions. An accepted record round-trips, its locks conflict with
  * themselves in the lock table, and no step turns one outcome into the other. */
-#include "engine/prepared/lock_table.h"
+#include "engine/conditional/lock_table.h"
 #include "engine/prepared/rules.h"
 #include "fuzz/support/fuzz.h"
 

@@ -26,8 +26,15 @@ hits=$(grep -rlE '#include.*rocksdb/c\.h' engine wal replication | grep -v '^eng
 hits=$(find engine wal replication -type f -printf '%h\n' | sort | uniq -c | awk '$1 > 35')
 [ -z "$hits" ] || complain "these folders have more than 35 files; split them by subject:"$'\n'"$hits"
 
+# Features, and all layers above them, know neither the engine's layout nor its commit mutex.
+mapfile -t features < <(sed -n '/^# Features/,/^# Replication/{/^#/!p}' tests/folder_order.txt | tr ' ' '\n')
+[ ${#features[@]} -gt 0 ] || complain "tests/folder_order.txt lists no features"
+mapfile -t inside < <(grep -rlF '#include "engine/core/internal.h"' engine --include='*.h')
+hits=$(printf '#include "%s"\n' engine/core/internal.h "${inside[@]}" | grep -rnFf - "${features[@]}" engine/encryption replication)
+[ -z "$hits" ] || complain "features use engine/core/access.h instead of the engine's layout:"$'\n'"$hits"
+
 # Other engine folders may read these members of the engine, but only their owner assigns to them.
-for owned in tenure:role gate:commit writers:commit apply_busy:apply; do
+for owned in tenure:role quorum:role gate:commit writers:commit apply_busy:apply; do
   hits=$(grep -rnE "\be->${owned%:*}(\.[a-z_.]+)?( [-+|&]?= |\+\+|--)" engine | grep -v "^engine/${owned#*:}/")
   [ -z "$hits" ] || complain "only engine/${owned#*:}/ may change e->${owned%:*}:"$'\n'"$hits"
 done

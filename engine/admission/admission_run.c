@@ -1,6 +1,7 @@
 /* See admission_run.h. */
 #include "engine/admission/admission_run.h"
 
+#include "dabbawal_policy.h"
 #include "engine/commit/pipeline.h"
 #include "engine/core/cancel_guard.h"
 #include "engine/core/internal.h"
@@ -39,7 +40,7 @@ uint64_t engine_overload_target_ns(dw_engine *e) {
 
 enum write_priority admission_priority(const dw_engine *e, enum write_priority priority) {
   const bool on = atomic_load_explicit(&e->has_overload_target, memory_order_relaxed) ||
-                  atomic_load_explicit(&e->policies.has_priorities, memory_order_relaxed);
+                  atomic_load_explicit(&e->write_rules.has_priorities, memory_order_relaxed);
   return on ? priority : PRIORITY_EXEMPT;
 }
 

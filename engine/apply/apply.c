@@ -25,10 +25,9 @@
 #include "engine/maintenance/disk_space.h"
 #include "engine/read/key_count.h"
 #include "engine/role/epochs.h"
-#include "engine/txn/wait_table.h"
+#include "engine/conditional/wait_table.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
-#include "engine/membership/member_options.h"
 
 /* The cursor must stand at the applied boundary again: after a failed store write its blocks were consumed. */
 static int cursor_reset(dw_engine *e) {
@@ -112,7 +111,8 @@ static void apply_took(dw_engine *e, const struct apply_batch *b) {
   assert(b->end.lsn <= e->gate.commit); /* only the holder of the apply role lowers the commit LSN */
   /* First: a thread that saw the upgrade's LSN applied with the old format would start a second upgrade. */
   if (b->newer.tag) publish_format(e, engine_features(e) | b->newer.features);
-  if (b->newer.policies || (b->newer.users && policies_in_use(&e->policies))) policies_invalidate(&e->policies);
+  if (b->newer.rules || (b->newer.users && write_rules_in_use(&e->write_rules)))
+    write_rules_invalidate(&e->write_rules);
   e->applied = b->end;
   delay_batch_applied(e, b->commit_time, b->part.lsn ? &b->part : NULL);
   applied_show(e);
@@ -124,7 +124,8 @@ static void apply_took(dw_engine *e, const struct apply_batch *b) {
 }
 
 void format_shown(dw_engine *e) {
-  if ((engine_features(e) | e->store->store->features) & BLOCK_FEATURE_POLICIES) policies_invalidate(&e->policies);
+  if ((engine_features(e) | e->store->store->features) & e->write_rules.feature)
+    write_rules_invalidate(&e->write_rules);
   publish_format(e, e->store->store->features);
 }
 

@@ -30,7 +30,7 @@ int v2_summarize(struct v2_summary *w, const struct store_body *bodies, size_t f
       if (op.type == OP_DELETE_RANGE) w->ranged = i + 1;
       w->flushes |= v2_is_flush(&op);
       w->users |= op.key[0] == NS_USERS;
-      w->policies |= op.key[0] == NS_POLICIES;
+      w->rules |= op.key[0] == NS_POLICIES;
       if (op.key[0] != NS_CLUSTER) continue;
       w->features |= format_key_feature(&op);
       int rc = format_key_is(&op) ? format_key_read(op.val, op.vlen, &w->tag) : DW_OK;

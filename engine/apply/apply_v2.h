@@ -23,7 +23,7 @@ struct v2_summary {
   size_t ranged;     /* number of bodies up to and including the last with a range delete; 0 if none */
   bool flushes;      /* one of the ranges covers a whole database */
   bool users;        /* a key of NS_USERS changes */
-  bool policies;     /* the policies change */
+  bool rules;        /* the write rules change */
   uint64_t tag;      /* the value tag of an upgrade to format 2 in this batch; 0 if there is none */
   uint32_t features; /* the features that this batch enables */
 };

@@ -17,7 +17,6 @@
 #include "wal/base/bytes.h"
 #include "wal/base/rfc3339.h"
 #include "wal/base/status.h"
-#include "engine/membership/member_options.h"
 
 #define MS 1000000u
 

@@ -61,4 +61,14 @@ static inline struct slice buf_slice(const struct buf *b) {
   return (struct slice){b->data, b->len};
 }
 
+static inline int append_slice(struct buf *out, struct slice s) {
+  return s.n ? buf_append(out, s.data, s.n) : DW_OK;
+}
+
+static inline int append_with_length(struct buf *out, struct slice s) {
+  uint8_t length[VARINT64_BYTES];
+  const int rc = buf_append(out, length, varint64_put(length, s.n));
+  return rc ? rc : append_slice(out, s);
+}
+
 #endif

@@ -9,7 +9,7 @@
 
 #include "engine/collections/encoding.h"
 #include "engine/collections/records.h"
-#include "engine/merge/merge.h"
+#include "engine/conditional/write_trigger.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
@@ -178,7 +178,8 @@ int map_put(struct collection *c, struct slice field, struct slice value, uint64
 int map_add_member(struct collection *c, struct slice member, uint64_t *added, bool *stored) {
   struct map_entry e;
   const int rc = map_find(c, member, &e);
-  if (rc || (e.found && !(c->keyspace.log && merge_links_key(c->keyspace.log, c->key.data, c->key.n)))) return rc;
+  if (rc || (e.found && !(c->keyspace.log && write_view_has_trigger(c->keyspace.log, c->key.data, c->key.n))))
+    return rc;
   *added += !e.found;
   *stored = true;
   return map_store(c, &e, (struct slice){0});

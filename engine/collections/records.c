@@ -5,7 +5,7 @@
 #include "engine/collections/encoding.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/engine.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "wal/base/index/key_hash.h"
 #include "wal/base/status.h"
 

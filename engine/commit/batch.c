@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
-#include "engine/txn/batch_plan.h"
 #include "wal/base/status.h"
 #include "wal/wal.h"
 
@@ -68,7 +67,7 @@ dw_batch *dw_batch_create(void) {
 void dw_batch_destroy(dw_batch *b) {
   if (!b) return;
   wal_block_unref(b->built);
-  plan_free(b->plan);
+  if (b->plan) b->plan_ops->free(b->plan);
   buf_free(&b->body);
   free(b);
 }
@@ -76,7 +75,7 @@ void dw_batch_destroy(dw_batch *b) {
 void dw_batch_clear(dw_batch *b) {
   if (!b) return;
   wal_block_unref(b->built);
-  plan_free(b->plan);
+  if (b->plan) b->plan_ops->free(b->plan);
   *b = (dw_batch){.body = {.data = b->body.data, .cap = b->body.cap}, .clears = b->clears + 1};
 }
 

@@ -16,6 +16,20 @@ enum batch_kind {
 };
 #define BATCH_NEWER_BLOCK 2u
 
+/* What writes and frees a batch that has a plan. */
+struct plan_ops {
+  int (*write)(dw_engine *, const dw_write_options *, const dw_batch *, dw_lsn *);
+  int (*write_async)(dw_engine *, const dw_write_options *, const dw_batch *, bool tries, dw_commit_fn fn, void *arg);
+  void (*free)(struct plan *);
+};
+
+/* The key that a conditional write will change, if that is known before the write is decided. */
+struct likely_key {
+  const void *data;
+  size_t n;
+  bool keeps_priority; /* the writer has chosen the priority, so the key's rules do not change it */
+};
+
 struct dw_batch {
   struct buf body; /* the extension's items, then op records: wal/format.h */
   uint32_t ops;
@@ -25,6 +39,8 @@ struct dw_batch {
   uint64_t tag; /* the values are as a cluster with this value tag stores them; 0: as users gave them */
   uint32_t clears; /* times that it was emptied */
   struct plan *plan; /* batch_plan.h; NULL: it asks for nothing else */
+  const struct plan_ops *plan_ops; /* set together with `plan` */
+  const struct likely_key *likely_key; /* borrowed; may be NULL */
   struct wal_block *built; /* engine_write_ahead has made it of the body, which is gone, all but its length; or NULL */
 };
 

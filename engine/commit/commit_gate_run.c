@@ -43,7 +43,7 @@ void commit_follow(dw_engine *e) {
 
 void commit_take_tail(dw_engine *e, struct commit_gate *tail, bool answered) {
   gate_take(&e->gate, tail, engine_now_ns(e) + e->tuned.ack_timeout_ms * 1000000ull, answered);
-  membership_release_forced(e);
+  quorum_release_forced(e);
   gate_advance(&e->gate, engine_now_ns(e));
 }
 

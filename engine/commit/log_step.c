@@ -18,15 +18,18 @@
 #include "engine/commit/priority_order.h"
 #include "engine/commit/write.h"
 #include "engine/commit/write_user.h"
+#include "engine/conditional/key_locks.h"
 #include "engine/core/background.h"
 #include "engine/core/c_locale.h"
 #include "engine/core/internal.h"
+#include "engine/encryption/encryption.h"
 #include "engine/maintenance/disk_reserve.h"
 #include "engine/maintenance/disk_space.h"
+#include "engine/modules/system_records.h"
 #include "engine/role/lease_end.h"
 #include "engine/role/role.h"
-#include "engine/txn/conditional_write_internal.h"
-#include "engine/txn/wait_table.h"
+#include "engine/conditional/conditional_write_internal.h"
+#include "engine/conditional/wait_table.h"
 #include "wal/base/bytes.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
@@ -49,7 +52,7 @@ static int refuse_newer(const dw_engine *e, const struct write_request *r) {
 /* What "certainly not done" promises is checked right before logging. past_lease: the lease has ended meanwhile. mu
  * held. */
 static int check_request(dw_engine *e, struct write_request *r, bool past_lease) {
-  int rc = e->membership.newest.record ? membership_admit(e, r) : DW_OK;
+  int rc = e->quorum.set ? quorum_check_write(e, r) : DW_OK;
   if (rc == DW_OK && past_lease) rc = write_refuse_past_lease(e, &r->need);
   if (rc == DW_OK && r->need.mode == DW_SYNC && gate_lacking(&e->gate, &r->need)) rc = write_refuse_few(e, &r->need);
   if (rc == DW_OK) rc = refuse_newer(e, r);
@@ -77,7 +80,7 @@ struct run {
  * on its way to the followers. What is too large for a pack zstd shrinks nearly as well alone, and the log on disk is
  * the smaller. Encrypted blocks are never packed. */
 static int level_for(const dw_engine *e, size_t bytes) {
-  if (atomic_load_explicit(&e->encryption.log_key, memory_order_relaxed)) return e->tuned.zstd_level;
+  if (encryption_log_key(e)) return e->tuned.zstd_level;
   return e->opt.listen && WAL_BLOCK_HEADER_BYTES + bytes <= WAL_PACK_BLOCK_BYTES ? 0 : e->tuned.zstd_level;
 }
 
@@ -212,7 +215,7 @@ static bool logged(dw_engine *e, struct request_list *group, const struct run *r
     gate_push(&e->gate, &(struct gate_entry){.last_lsn = block_last_lsn(h),
                                              .commits = h->commit_count,
                                              .need = h->need,
-                                             .membership = block_has_membership(h),
+                                             .membership = block_changes_quorum(h),
                                              .deadline_ns = now + runs[i].timeout_ns});
     e->unapplied_bytes += block_total_bytes(h);
     pipeline_await(e, h);
@@ -280,7 +283,7 @@ static void decided(dw_engine *e, struct conditional_group *turn, int rc, struct
     request_list_join(&turn->later, &e->writers.queue);
     request_list_take(&e->writers.queue, &turn->later);
   }
-  if (rc) prepared_invalidate(e);
+  if (rc) key_locks_invalidate(e);
   if (turn->locked.head || e->writers.lock_waits.list.head) lock_waits_update(e, &turn->locked, done);
   if (rc) dw_fail_again(rc, &why);
 }
@@ -310,23 +313,19 @@ static int append_as_is(dw_engine *e, struct wal_block **blocks, size_t n, uint6
 }
 
 static int append(dw_engine *e, struct run *runs, struct wal_block **blocks, size_t n, uint64_t epoch, dw_lsn commit) {
-  if (!e->encryption.ring) return append_as_is(e, blocks, n, epoch, commit);
-  uint64_t log_key = atomic_load(&e->encryption.log_key);
-  int rc = encryption_encrypt_blocks(e, blocks, n, &log_key);
+  if (!encryption_ring(e)) return append_as_is(e, blocks, n, epoch, commit);
+  const int rc = encryption_encrypt_blocks(e, blocks, n);
   for (size_t i = 0; i < n; i++) runs[i].block = blocks[i];
-  if (rc == DW_OK) rc = append_as_is(e, blocks, n, epoch, commit);
-  if (rc == DW_OK) encryption_use_log_key(e, log_key);
-  return rc;
+  return rc ? rc : append_as_is(e, blocks, n, epoch, commit);
 }
 
-/* Residency rules in the blocks take effect before any later write is logged. */
-static int append_and_obey(dw_engine *e, struct run *runs, struct wal_block **blocks, size_t n, uint64_t epoch,
-                           dw_lsn commit) {
-  struct found_rules rules = {0};
-  int rc = residency_find_in(blocks, n, &rules);
-  if (rc == DW_OK) rc = append(e, runs, blocks, n, epoch, commit);
-  if (rc == DW_OK) residency_swap(e, &rules);
-  buf_free(&rules.record);
+/* Decodes the system records in blocks that will follow LSN `last`. */
+static int find_records(dw_engine *e, struct wal_block *const *blocks, size_t n, dw_lsn last,
+                        struct record_search *out) {
+  int rc = DW_OK;
+  *out = (struct record_search){.engine = e, .cluster_id = e->node.cluster_id, .features = e->modules.record_features};
+  for (size_t i = 0; rc == DW_OK && i < n; last += blocks[i++]->h.commit_count)
+    rc = system_records_find_in(out, blocks[i], last + 1);
   return rc;
 }
 
@@ -381,7 +380,7 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   }
   const size_t bytes = group.bytes, count = group.count;
   const uint64_t cost = e->admission.has_critical ? request_list_cost(&group) : 0;
-  dw_lsn commit = e->gate.commit;
+  dw_lsn commit = e->gate.commit, written = e->gate.written;
   uint64_t epoch = e->tenure.epoch;
   const bool deletes_only = disk_space_deletes_only(e);
   const bool exact = conditional_writes_active(e, &group);
@@ -402,10 +401,17 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
     n = decide(e, &turn, runs);
   }
   size_t built = 0;
-  while (built < n && (rc = run_block(e, &runs[built], wall)) == DW_OK) blocks[built] = runs[built].block, built++;
+  uint32_t features = 0;
+  for (; built < n && (rc = run_block(e, &runs[built], wall)) == DW_OK; built++) {
+    blocks[built] = runs[built].block;
+    features |= runs[built].features;
+  }
   if (rc == DW_OK && deletes_only) rc = reserve_admit(e, blocks, n);
   disk_begin_at(e, DISK_APPEND, exact ? engine_now_ns(e) : start); /* a long script is not a hung disk */
-  if (rc == DW_OK && n) rc = append_and_obey(e, runs, blocks, n, epoch, commit);
+  struct record_search records;
+  const bool has_records = rc == DW_OK && features & e->modules.record_features;
+  if (has_records) rc = find_records(e, blocks, n, written, &records);
+  if (rc == DW_OK && n) rc = append(e, runs, blocks, n, epoch, commit);
   disk_end(e, DISK_APPEND);
   if (rc == DW_NO_SPACE) {
     (void)disk_space_refused(e, rc, true);
@@ -417,8 +423,12 @@ void log_step(dw_engine *e, bool in_call, struct request_list *done) {
   uint64_t now = engine_now_ns(e);
   if (rc == DW_OK && n) sync = logged(e, &group, runs, n, now);
   if (exact) decided(e, &turn, rc, done);
+  if (has_records) {
+    if (rc == DW_OK) system_records_install(&e->modules, &records);
+    if (rc == DW_OK && block_changes_quorum(&runs[n - 1].block->h)) quorum_logged(e, done);
+    system_records_free(&records);
+  }
   if (rc == DW_OK && n) {
-    if (block_has_membership(&runs[n - 1].block->h)) membership_logged(e, runs[n - 1].block->h.first_lsn, done);
     const bool awaited = e->awaited_lsn >= runs[0].block->h.first_lsn;
     ships = awaited && in_call && bytes <= SHIP_BYTES && e->rops && e->rops->ship;
     if (e->rops && !ships) e->rops->log_grew(e->rctx, awaited);

@@ -20,7 +20,7 @@
 #include "engine/commit/drain.h"
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
-#include "engine/feed/feeds.h"
+#include "engine/log_readers/log_readers.h"
 #include "engine/role/role.h"
 #include "wal/base/status.h"
 
@@ -130,7 +130,7 @@ void engine_stop(dw_engine *e, int rc, struct request_list *done) {
 
 void pipeline_moved(dw_engine *e) {
   if (e->moved_waiters) pthread_cond_broadcast(&e->moved_cond);
-  if (e->feed_watches) feeds_wake(e);
+  if (e->waiting_log_readers) log_readers_wake(e);
 }
 
 bool pipeline_wait_moved(dw_engine *e, uint64_t until_ns) {

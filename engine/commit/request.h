@@ -8,8 +8,8 @@
 #include "engine/admission/admission.h"
 #include "engine/commit/batch.h"
 #include "engine/core/engine.h"
-#include "engine/policy/policy.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/commit/write_rules.h"
+#include "engine/conditional/conditional_write.h"
 #include "wal/base/status.h"
 
 enum request_state { REQUEST_QUEUED, REQUEST_TAKEN, REQUEST_LOGGED, REQUEST_DONE, REQUEST_LOCKED };
@@ -48,10 +48,10 @@ struct write_request {
   void *plan;             /* the argument of `decide` */
   bool made;              /* the log leader built the body, at `made_at` in its `bodies`; valid for this group only */
   bool decided;           /* nothing is logged, and `verdict` is the result */
-  bool behind_lock;       /* it waits only because an earlier write does (prepared/lock_waits.h) */
+  bool behind_lock;       /* it waits only because an earlier write does (conditional/lock_waits.h) */
   int verdict;
   size_t made_at;
-  dw_token lock_holder; /* the prepared transaction for which it has last waited, or all zero */
+  dw_token lock_holder; /* of the lock for which it has last waited, or all zero */
 
   int rc;
   enum error_reason reason;

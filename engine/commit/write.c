@@ -23,11 +23,8 @@
 #include "engine/commit/write_user.h"
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
-#include "engine/policy/policy_write.h"
 #include "engine/role/lease_end.h"
 #include "engine/role/role.h"
-#include "engine/txn/batch_plan.h"
-#include "engine/txn/token_internal.h"
 #include "wal/base/status.h"
 
 /* Released programs pass both options, so the write is not refused. */
@@ -58,7 +55,7 @@ static int need_from_options(dw_engine *e, const dw_write_options *wo, struct bl
   const bool implies_sync = regions || (usual.mode == DW_ASYNC && (acks || wo->ack));
   need->mode = (uint8_t)(wo->mode ? wo->mode : implies_sync ? DW_SYNC : usual.mode);
   need->ack = (uint8_t)(wo->ack ? wo->ack : usual.ack);
-  need->acks = (uint16_t)(acks ? acks : atomic_load_explicit(&e->membership.acks, memory_order_relaxed));
+  need->acks = (uint16_t)(acks ? acks : atomic_load_explicit(&e->quorum.acks, memory_order_relaxed));
   need->default_acks = !acks;
   need->regions = (uint8_t)regions;
   need->durability = (uint8_t)(wo->durability ? wo->durability : usual.durability);
@@ -152,9 +149,9 @@ int write_change_need(dw_engine *e, struct write_request *r, const struct block_
   return refuse_now(e, need);
 }
 
-static int apply_policies(dw_engine *e, const dw_batch *b, struct write_request *r) {
+static int apply_rules(dw_engine *e, const dw_batch *b, struct write_request *r) {
   r->asked = r->need;
-  return policies_in_use(&e->policies) ? policy_before_queue(e, b, r) : DW_OK;
+  return write_rules_in_use(&e->write_rules) ? e->write_rules.before_queue(e, b, r) : DW_OK;
 }
 
 int engine_settled(dw_engine *e, const dw_write_options *wo) {
@@ -191,8 +188,8 @@ static bool time_out(dw_engine *e, struct write_request *r, struct request_list 
     if (e->writers.waiting == r) e->writers.waiting = NULL;
     pthread_cond_broadcast(&e->writers.space_cond);
     request_stop_stream(r);
-    if (token_valid(&r->lock_holder))
-      rc = lock_waits_fail(r);
+    if (lock_waits_has_waited(r))
+      rc = lock_waits_fail(e, r);
     else if (r->queued_ns < e->tenure.followers_due_ns && gate_lacking(&e->gate, &r->need))
       rc = write_refuse_few(e, &r->need);
     else
@@ -395,7 +392,7 @@ static int write_and_wait(dw_engine *e, const dw_write_options *wo, const dw_bat
   rc = need_from_options(e, wo, &r.need, &r.timeout_ns);
   if (rc) return rc;
   if (b->ops == 0 && !x) return DW_OK;
-  if ((rc = apply_policies(e, b, &r))) return rc;
+  if ((rc = apply_rules(e, b, &r))) return rc;
   if (b->body.len >= LARGE_WRITE_BYTES && (rc = prepare_large(e, &r))) return rc;
   r.queued_ns = engine_now_ns(e);
   r.deadline_ns = request_deadline(&r, r.queued_ns);
@@ -474,13 +471,18 @@ int dw_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, dw_lsn
   CANCEL_GUARD;
   if (lsn) *lsn = 0;
   if (!e || !b) return dw_fail_null("dw_write", e ? "the batch" : "the engine");
-  return b->plan ? plan_write(e, wo, b, lsn) : write_batch(e, wo, b, NULL, lsn);
+  return b->plan ? b->plan_ops->write(e, wo, b, lsn) : write_batch(e, wo, b, NULL, lsn);
 }
 
 int conditional_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, const struct conditional_write *x,
                       dw_lsn *lsn) {
   static const dw_batch nothing;
   return write_batch(e, wo, b ? b : &nothing, x, lsn);
+}
+
+int conditional_write_key(dw_engine *e, const dw_write_options *wo, const void *key, size_t n,
+                          const struct conditional_write *x, dw_lsn *lsn) {
+  return write_batch(e, wo, &(dw_batch){.likely_key = &(struct likely_key){key, n, false}}, x, lsn);
 }
 
 /* mu held. */
@@ -534,7 +536,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
     if (taken) free(b->body.data);
     return DW_OK;
   }
-  if (tries && !policies_in_use(&e->policies)) { /* who is refused often need not copy as often */
+  if (tries && !write_rules_in_use(&e->write_rules)) { /* who is refused often need not copy as often */
     pthread_mutex_lock(&e->mu);
     rc = refuse_full(e, &need);
     pthread_mutex_unlock(&e->mu);
@@ -562,7 +564,7 @@ static int queue_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
                               .arg = arg,
                               .decide = x ? x->decide : NULL,
                               .plan = x ? x->arg : NULL};
-  if ((rc = apply_policies(e, b, r))) {
+  if ((rc = apply_rules(e, b, r))) {
     free(r);
     return rc;
   }
@@ -611,7 +613,7 @@ static int write_async(dw_engine *e, const dw_write_options *wo, const dw_batch 
 static int call_async(const char *name, dw_engine *e, const dw_write_options *wo, const dw_batch *b,
                       enum body_kind kind, dw_commit_fn fn, void *arg) {
   if (!e || !b) return dw_fail_null(name, e ? "the batch" : "the engine");
-  if (b->plan) return plan_write_async(e, wo, b, kind == BODY_TRIED, fn, arg);
+  if (b->plan) return b->plan_ops->write_async(e, wo, b, kind == BODY_TRIED, fn, arg);
   const unsigned call = engine_call_begin(e);
   int rc = write_async(e, wo, b, kind, NULL, fn, arg);
   engine_call_end(e, call);

@@ -1,12 +1,15 @@
-/* Accessors for engine code that needs a few fields of the engine but not its mutex or its layout (internal.h).
- * Any thread may call them. engine.h has more, such as engine_env, engine_options and engine_role. */
+/* What features, and other code that does not need the engine's layout (internal.h), may ask of the core. Any thread
+ * may call these functions. engine.h has more, such as engine_env, engine_options and engine_role. */
 #ifndef DW_ENGINE_CORE_ACCESS_H
 #define DW_ENGINE_CORE_ACCESS_H
 
 #include "engine/core/engine.h"
+#include "engine/core/live_options.h"
+#include "engine/modules/modules.h"
 
 /* These values are constant while the engine is open. */
 const char *engine_dir(const dw_engine *);
+const char *engine_dir_name(const dw_engine *); /* as the program gave it, for messages */
 const struct store_ops *engine_store_ops(const dw_engine *);
 bool engine_has_threads(const dw_engine *);
 struct handle_list *engine_holders(const dw_engine *); /* the open iterators, snapshots and transactions */
@@ -16,5 +19,46 @@ uint64_t engine_value_tag(const dw_engine *);
 
 /* Returns the applied position. Data that is read afterwards includes everything up to it, and possibly more. */
 dw_point engine_applied_point(const dw_engine *);
+
+uint64_t engine_mono_ns(dw_engine *);
+static inline bool engine_is_primary(dw_engine *e) {
+  return engine_role(e) == DW_PRIMARY;
+}
+/* Returns the end of the log that this primary found when it opened or was promoted, or 0 on a follower. */
+dw_lsn engine_inherited_lsn(const dw_engine *);
+/* The flag is set while long work on the log or the store should end, because the engine closes or replaces them. */
+const atomic_bool *engine_cancel_flag(const dw_engine *);
+void engine_wake_maintenance(dw_engine *);
+/* Like engine_wal, for the `install` function of a system record, which runs with the commit mutex held. */
+struct wal *engine_wal_during_install(const dw_engine *);
+
+/* ---- These take the commit mutex, so the caller must not hold it. ------------------------------------ */
+
+struct hash128 engine_cluster_id(dw_engine *); /* all zero on a follower that has not joined a cluster */
+uint32_t engine_generation(dw_engine *);       /* of the log and the store; a bootstrap begins the next one */
+dw_lsn engine_commit_lsn(dw_engine *);
+dw_lsn engine_archived_lsn(dw_engine *);
+struct store_health engine_store_health(dw_engine *); /* from the last poll of the store */
+/* Returns epoch_record_hash of the newest epoch that is not after `epoch`, or else of the oldest one. An `epoch` of 0
+ * selects the newest. Returns 0 if there is none. */
+uint64_t engine_epoch_hash_upto(dw_engine *, uint64_t epoch);
+/* Says why a primary's sync writes have fewer copies than usual, as in "the cluster ...", or returns NULL. */
+const char *engine_weakness(dw_engine *);
+
+/* Waits until the monotonic time. Returns false, at once, if the engine is stopping. */
+bool engine_sleep_until(dw_engine *, uint64_t until_ns);
+
+/* Returns the log, and keeps a bootstrap from replacing it until engine_log_leave. Returns NULL if there is no log of
+ * this generation, or if it is being replaced. */
+struct wal *engine_log_enter(dw_engine *, uint32_t generation);
+void engine_log_leave(dw_engine *);
+
+/* Tells, without waiting, when all writes that were decided before some moment are applied. */
+struct apply_barrier {
+  dw_lsn lsn;
+  uint32_t group; /* that was being decided at that moment, or 0 */
+};
+struct apply_barrier engine_barrier_now(dw_engine *);
+bool engine_barrier_passed(dw_engine *, struct apply_barrier *);
 
 #endif

@@ -32,8 +32,6 @@
 #include "engine/commit/write_burst.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
-#include "engine/encryption/key_usage.h"
-#include "engine/erasure/erasure.h"
 #include "engine/expiry/sweep.h"
 #include "engine/lifecycle/applied_lsn_file.h"
 #include "engine/lifecycle/store_reopen.h"
@@ -45,8 +43,7 @@
 #include "engine/role/lease_end.h"
 #include "engine/role/parting.h"
 #include "engine/role/role.h"
-#include "engine/txn/reservations.h"
-#include "engine/txn/token_gc.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 
@@ -417,7 +414,6 @@ static void poll_store(dw_engine *e, bool has_log) {
   pthread_mutex_unlock(&e->mu);
   if (has_log && rc == DW_OK) disk_space_step(e, ref->store, &health, &persisted);
   store_ref_put(ref);
-  if (has_log && e->encryption.ring) key_usage_check_log(e);
 }
 
 /* For who opens the directory beside us; applied_lsn_file.h. A primary's commits that wait for nobody need no note:
@@ -449,7 +445,7 @@ void background_maintain(dw_engine *e, bool has_log) {
     parting_notice_deletions(e);
   }
   known_save(e, false);
-  reservations_step(e);
+  EACH_MODULE(m) if (m->maintain) m->maintain(e, has_log);
   lease_touch_disk(e);
 }
 
@@ -476,7 +472,9 @@ static uint64_t maint_next(dw_engine *e) {
   const uint64_t now = engine_now_ns(e), sync = e->background.last_sync_ns + e->tuned.sync_interval_ms * 1000000ull;
   const bool syncs = e->wal && !e->log_users.installing && !e->trouble.failed_rc, yields = disk_space_can_shrink_log(e);
   const uint64_t soon = syncs && sync < now + MAINT_NS ? sync : now + MAINT_NS;
-  const uint64_t every = yields ? GIVE_WAY_NS : REST_NS, touch = lease_next_touch(e), due = reservations_next(e);
+  const uint64_t every = yields ? GIVE_WAY_NS : REST_NS, touch = lease_next_touch(e);
+  uint64_t due = UINT64_MAX;
+  EACH_MODULE(m) if (m->maintain_due_ns) due = least(due, m->maintain_due_ns(e));
   uint64_t late = now - now % every + every; /* all engines at once */
   if (touch < late) late = touch;
   if (due < late) late = due > soon ? due : soon;
@@ -495,14 +493,13 @@ static void maint_run(void *arg) {
     e->log_users.maint_busy = false;
     pipeline_moved(e);
   }
-  const uint64_t next = maint_next(e), tokens = token_table_next(e);
+  const uint64_t next = maint_next(e);
   uint64_t count = key_count_next(e);
-  if (tokens < count) count = tokens;
+  EACH_MODULE(m) if (m->scan_due_ns) count = least(count, m->scan_due_ns(e));
   pthread_mutex_unlock(&e->mu);
   thread_pool_schedule_at(&e->background.scrub, e->env, count);
   thread_pool_schedule_at(&e->background.maint, e->env, next);
   sweep_wake(e);
-  erasures_wake(e);
 }
 
 /* ---- all of them -------------------------------------------------------------------------------- */
@@ -567,7 +564,7 @@ bool engine_step(dw_engine *e) {
     background_tick(e, &done);
     pthread_mutex_unlock(&e->mu);
     background_maintain(e, e->wal != NULL);
-    token_table_step(e);
+    EACH_MODULE(m) if (m->scan) m->scan(e);
     sweep_run(e);
     scrub_step(e);
     pthread_mutex_lock(&e->mu);

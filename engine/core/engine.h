@@ -23,9 +23,9 @@
 #include "engine/format/format_upgrade_policy.h"
 #include "engine/format/value_header.h"
 #include "engine/maintenance/repair.h"
-#include "engine/membership/membership.h"
 #include "engine/role/diverged.h"
 #include "engine/role/known_nodes.h"
+#include "engine/role/quorum.h"
 #include "engine/store/store.h"
 #include "wal/base/env.h"
 #include "wal/wal.h"
@@ -105,6 +105,10 @@ int engine_open(const char *dir, const dw_options *, const struct engine_config 
 /* Installs the hooks; once, before the first write. NULL detaches (before engine_close). */
 void engine_attach(dw_engine *, const struct replication_ops *, void *ctx);
 void *engine_replication(dw_engine *); /* the ctx */
+/* Replication's background services, which also exist without the hooks; NULL if there are none. Any thread; no lock. */
+struct node_services;
+void engine_set_services(dw_engine *, struct node_services *);
+struct node_services *engine_services(const dw_engine *);
 int engine_refuse_read_only(const dw_engine *); /* DW_READ_ONLY if it was opened for that, else DW_OK */
 int engine_close(dw_engine *);
 /* DW_INVALID: the engine was open when this process was forked, and is the parent's. */

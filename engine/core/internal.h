@@ -56,20 +56,17 @@
 #include "engine/commit/in_doubt_timer.h"
 #include "engine/commit/recent_acks.h"
 #include "engine/commit/request.h"
+#include "engine/commit/write_rules.h"
+#include "engine/conditional/lock_waits.h"
 #include "engine/core/disk_watchdog.h"
 #include "engine/core/engine.h"
 #include "engine/core/latency_stats.h"
 #include "engine/core/live_options.h"
 #include "engine/core/memory_plan.h"
 #include "engine/core/store_damage.h"
-#include "engine/encryption/encryption.h"
 #include "engine/lifecycle/identity.h"
 #include "engine/maintenance/archive_hooks.h"
-#include "engine/membership/membership_state.h"
-#include "engine/policy/policies.h"
-#include "engine/prepared/leader.h"
-#include "engine/prepared/lock_waits.h"
-#include "engine/residency/residency.h"
+#include "engine/modules/modules.h"
 #include "engine/role/epochs.h"
 #include "engine/role/history.h"
 #include "engine/store/readers.h"
@@ -142,6 +139,7 @@ struct tenure {
   uint32_t restrict_acks;               /* engine_restrict */
   atomic_uint_fast64_t recovered_lsn;   /* primary: the log's end as it was found at open or promotion; 0 on a follower. Read without mu */
   atomic_uint_fast64_t doubt_lsn;       /* primary: the last one that was answered in doubt: it may be applied yet. Read without mu */
+  atomic_uint tail_features;            /* the flags of the blocks that were not applied when this node became primary. Read without mu */
   /* The last disk check of lease_touch_disk. Only the maintenance job uses these. */
   uint64_t touched_ns;
   dw_lsn touched_lsn;
@@ -180,6 +178,8 @@ struct parting {
 };
 
 struct dw_engine {
+  struct modules modules; /* must be first */
+
   /* Constant after engine_open. */
   struct env *env;
   const struct store_ops *sops;
@@ -223,6 +223,7 @@ struct dw_engine {
   pthread_mutex_t mu;
   const struct replication_ops *rops; /* mu */
   void *rctx;
+  struct node_services *_Atomic services;
   bool stopping; /* mu; dw_stop: nobody waits any more */
   bool closing;  /* mu */
 
@@ -230,11 +231,8 @@ struct dw_engine {
   struct tenure tenure;   /* only engine/role/ changes it */
   struct history_state history;
   bool apply_busy;        /* mu; a thread holds the apply role. Only engine/apply/ changes it */
-  struct membership_state membership; /* only engine/membership/ changes it */
-  struct encryption encryption;
-  struct policies policies;
-  struct residency residency;
-  struct prepared_state prepared;
+  struct quorum_state quorum; /* only engine/role/ changes it */
+  struct write_rules write_rules;
   struct admission admission; /* mu */
   atomic_bool has_overload_target;
   struct trouble trouble;
@@ -256,11 +254,7 @@ struct dw_engine {
   struct key_count *key_count;       /* read/key_count.h */
   struct known *known;               /* role/known_nodes_run.h */
   struct conditional_writes *conditional_writes;               /* txn/conditional_write.h */
-  struct reservations *reservations; /* txn/reservations.h */
-  struct token_table *tokens;        /* txn/token_gc.h */
-  struct feeds *feeds;               /* feed/feeds.h */
-  struct merge *merge;               /* merge/merge.h */
-  struct erasures *erasures;         /* erasure/erasure.h */
+  struct log_reader_list *log_readers; /* log_readers/log_readers.h */
 
   /* How far the log is committed and applied: mu. */
   struct commit_gate gate;    /* only engine/commit/ changes it */
@@ -282,7 +276,7 @@ struct dw_engine {
   unsigned next_long_lag;
   pthread_cond_t moved_cond;  /* readers and dw_wait: applied, marks or freshness moved */
   unsigned moved_waiters;
-  struct feed_watch *feed_watches; /* feed/feeds.h: readers that wait without a thread */
+  struct log_reader *waiting_log_readers; /* those that wait without a thread */
   /* What reads without mu go by (read.c), set under mu. */
   atomic_uint_fast64_t applied_lsn; /* == shown_lsn() */
   atomic_uint_fast64_t applied_epoch;
@@ -299,6 +293,8 @@ struct dw_engine {
    * and it with them. */
   atomic_bool stop_asking;
 };
+
+_Static_assert(offsetof(struct dw_engine, modules) == 0, "MODULE_STATE relies on it");
 
 static inline bool is_primary(const dw_engine *e) { return atomic_load_explicit(&e->role, memory_order_acquire) == DW_PRIMARY; }
 

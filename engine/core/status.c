@@ -16,9 +16,7 @@
 #include "engine/maintenance/scrub_run.h"
 #include "engine/read/key_count.h"
 #include "engine/role/role.h"
-#include "engine/txn/token_gc.h"
 #include "wal/base/status.h"
-#include "engine/membership/member_options.h"
 
 void engine_identity(dw_engine *e, struct engine_identity *out) {
   pthread_mutex_lock(&e->mu);
@@ -27,7 +25,7 @@ void engine_identity(dw_engine *e, struct engine_identity *out) {
                                   .cluster_id = e->node.cluster_id,
                                   .incarnation = e->node.incarnation,
                                   .node_id = e->node.node_id};
-  snprintf(out->region, sizeof out->region, "%s", membership_region(e));
+  snprintf(out->region, sizeof out->region, "%s", quorum_region(e));
   pthread_mutex_unlock(&e->mu);
 }
 
@@ -149,7 +147,7 @@ static void status_members(const dw_engine *e, dw_status *s) {
   dw_member *self = &s->members[0];
   s->member_count = 1;
   *self = (dw_member){.node_id = s->node_id, .role = s->role, .priority = engine_priority(e)};
-  snprintf(self->region, sizeof self->region, "%s", membership_region(e));
+  snprintf(self->region, sizeof self->region, "%s", quorum_region(e));
   if (e->opt.client_address) snprintf(self->client_address, sizeof self->client_address, "%s", e->opt.client_address);
   if (s->role != DW_PRIMARY) return;
   s->primary_node = s->fenced ? s->promised_node : s->node_id;
@@ -245,7 +243,7 @@ static void fill_status(dw_engine *e, dw_status *s, size_t size) {
   s->role = (dw_role)atomic_load(&e->role);
   s->node_id = e->node.node_id;
   memcpy(s->cluster_id, e->node.cluster_id.b, 16);
-  snprintf(s->region, sizeof s->region, "%s", membership_region(e));
+  snprintf(s->region, sizeof s->region, "%s", quorum_region(e));
   s->epoch = e->tenure.epoch;
   s->promised_epoch = e->node.promised_epoch;
   s->promised_node = e->node.promised_node;
@@ -288,7 +286,7 @@ static void fill_status(dw_engine *e, dw_status *s, size_t size) {
   }
   if (size >= offsetof(dw_status, features) + sizeof s->features)
     snprintf(s->features, sizeof s->features, "%s", block_feature_names(engine_features(e)).text);
-  if (size >= offsetof(dw_status, token_reach_ms) + sizeof s->token_reach_ms) token_table_status(e, s);
+  EACH_MODULE(m) if (m->status) m->status(e, s, size);
   if (size >= offsetof(dw_status, measured_bytes) + sizeof s->measured_bytes) sweep_status(e, s);
   if (size >= offsetof(dw_status, archive_error) + sizeof s->archive_error) archiving_status(e, s, size);
   if (size >= offsetof(dw_status, delayed_nodes) + sizeof s->delayed_nodes) delay_status(e, s, size);

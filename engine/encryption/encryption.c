@@ -1,19 +1,14 @@
-/* See encryption.h and dabbawal_encryption.h. */
+/* See encryption.h. */
 #include "engine/encryption/encryption.h"
 
 #include <stdlib.h>
 
-#include "engine/commit/batch_v2.h"
-#include "engine/commit/pipeline.h"
-#include "engine/core/internal.h"
-#include "engine/format/features.h"
+#include "engine/core/access.h"
+#include "engine/encryption/key_usage.h"
+#include "engine/lifecycle/identity.h"
+#include "engine/modules/system_records.h"
 #include "engine/role/known_nodes_run.h"
 #include "engine/store/store_files.h"
-
-#define CONFIRM_NS 30000000000ull /* how long `keys enable` waits for the other nodes */
-#define CONFIRM_POLL_NS 10000000ull
-#define RECORD_NAME "ring"
-static const uint8_t record_key[] = {NS_KEYS, 'r', 'i', 'n', 'g'};
 
 int key_source_of(const dw_master_key *k, struct key_source *out) {
   if (!k || (k->file != NULL) + (k->command != NULL) + (k->fn != NULL) != 1)
@@ -22,25 +17,16 @@ int key_source_of(const dw_master_key *k, struct key_source *out) {
   return DW_OK;
 }
 
-uint64_t encryption_log_key(const dw_engine *e) {
-  return atomic_load(&e->encryption.log_key);
-}
-
-void encryption_use_log_key(dw_engine *e, uint64_t log_key) {
-  atomic_store(&e->encryption.log_key, log_key);
-  if (e->wal) wal_set_encrypted(e->wal, log_key != 0);
-}
-
 uint32_t encryption_node_flags(const dw_engine *e) {
-  const bool has_key = e->encryption.ring && !atomic_load(&e->encryption.locked_out);
+  const bool has_key = encryption_of(e)->ring && !atomic_load(&encryption_of(e)->locked_out);
   return (has_key ? NODE_HAS_MASTER_KEY : 0) | (encryption_log_key(e) ? NODE_LOG_ENCRYPTED : 0);
 }
 
-int encryption_open_ring(dw_engine *e) {
+int encryption_open_ring(dw_engine *e, const struct key_source *source, bool writable) {
   struct key_ring *ring = NULL;
-  const int rc = key_ring_open(e->env, e->dir, !e->read_only, e->encryption.source, &ring);
-  if (key_source_set(e->encryption.source))
-    e->encryption.ring = ring;
+  const int rc = key_ring_open(engine_env(e), engine_dir(e), writable, source, &ring);
+  if (key_source_set(source))
+    encryption_of(e)->ring = ring;
   else
     key_ring_close(ring);
   return rc;
@@ -53,25 +39,21 @@ static int check_store_file(void *ring, const struct store_file_key *file) {
 }
 
 int encryption_check_store(dw_engine *e) {
-  char *dir = path_generation(e->dir, "store", e->node.generation);
+  char *dir = path_generation(engine_dir(e), "store", engine_generation(e));
   if (!dir) return DW_NO_MEMORY;
-  const int rc = store_files_by_key(dir, check_store_file, e->encryption.ring);
+  const int rc = store_files_by_key(dir, check_store_file, encryption_of(e)->ring);
   free(dir);
-  return rc == DW_BAD_KEY ? dw_fail_prefix(rc, "%s", e->name) : DW_OK; /* the store reports other errors better */
+  return rc == DW_BAD_KEY ? dw_fail_prefix(rc, "%s", engine_dir_name(e))
+                          : DW_OK; /* the store reports other errors better */
 }
 
-void encryption_close_ring(dw_engine *e) {
-  cipher_free(e->encryption.encryptor.cipher);
-  key_ring_close(e->encryption.ring);
-}
-
-static int no_master_key(void) {
+int encryption_lacks_master_key(void) {
   return dw_fail(DW_BAD_KEY, "encryption needs the cluster's master key, but this node has none; restart it with "
                              "--key-file or --key-command (dw_open_encrypted in the C API)");
 }
 
 int encryption_check_promotion(const dw_engine *e) {
-  if (!atomic_load(&e->encryption.locked_out)) return DW_OK;
+  if (!atomic_load(&encryption_of(e)->locked_out)) return DW_OK;
   return dw_fail(DW_BAD_KEY,
                  "this node cannot become primary: it lacks the cluster's master key; restart it with that key");
 }
@@ -79,42 +61,16 @@ int encryption_check_promotion(const dw_engine *e) {
 /* A node that has no data keys saves the record as its key ring. It then needs the master key to open again, so a
  * restart does not turn it into a candidate that would write plain text. */
 static void lock_out(dw_engine *e, const char *record, size_t n) {
-  if (atomic_exchange(&e->encryption.locked_out, true) || key_ring_current(e->encryption.ring)) return;
+  if (atomic_exchange(&encryption_of(e)->locked_out, true) || key_ring_current(encryption_of(e)->ring)) return;
   const struct dw_message why = dw_error_keep();
-  if (env_write_file_atomic(e->env, e->dir, KEY_RING_FILE, record, n))
+  if (env_write_file_atomic(engine_env(e), engine_dir(e), KEY_RING_FILE, record, n))
     engine_log(e, DW_LOG_WARN, "cannot record that the cluster is encrypted: %s", dw_last_error());
   dw_fail_again(DW_BAD_KEY, &why);
 }
 
-struct search {
-  dw_engine *e;
-  uint64_t *log_key;
-  uint64_t master_id; /* of the last record found */
-  bool received;      /* the records come from another node */
-};
-
-static int take_record(void *arg, const char *record, size_t n) {
-  struct search *s = arg;
-  struct key_ring *ring = s->e->encryption.ring;
-  int rc = key_ring_peek(record, n, &s->master_id, s->log_key);
-  if (rc) return rc;
-  rc = ring ? key_ring_merge(ring, record, n) : no_master_key();
-  if (s->received && rc == DW_BAD_KEY) lock_out(s->e, record, n);
-  if (s->received && rc == DW_OK) atomic_store(&s->e->encryption.locked_out, false);
-  return rc;
-}
-
-struct key_ring *encryption_ring(const dw_engine *e) {
-  return e->encryption.ring;
-}
-
-int encryption_add_to_checkpoint(dw_engine *e, const char *dir) {
-  return key_ring_current(e->encryption.ring) ? key_ring_write_file(e->encryption.ring, dir) : DW_OK;
-}
-
 /* Switches to the primary's master key. This node has all data keys, so it can go on even if it cannot switch. */
 static void follow_master_key(dw_engine *e, uint64_t master_id) {
-  struct key_ring *ring = e->encryption.ring;
+  struct key_ring *ring = encryption_of(e)->ring;
   if (!master_id || master_id == key_ring_master_id(ring)) return;
   if (key_ring_rewrap(ring))
     engine_log(e, DW_LOG_WARN, "this node still uses its previous master key: %s", dw_last_error());
@@ -125,30 +81,45 @@ static void follow_master_key(dw_engine *e, uint64_t master_id) {
                (unsigned long long)master_id, (unsigned long long)key_ring_master_id(ring));
 }
 
-static int take_received_record(void *search, const void *record, size_t n) {
-  return take_record(search, record, n);
+/* Adds the record's keys to the ring, durably. `received` says that it comes from another node. */
+static int take_record(dw_engine *e, const char *record, size_t n, bool received, uint64_t *log_key) {
+  struct key_ring *ring = encryption_of(e)->ring;
+  uint64_t master_id;
+  int rc = key_ring_peek(record, n, &master_id, log_key);
+  if (rc) return rc;
+  rc = ring ? key_ring_merge(ring, record, n) : encryption_lacks_master_key();
+  if (received && rc == DW_BAD_KEY) lock_out(e, record, n);
+  if (rc || !received) return rc;
+  atomic_store(&encryption_of(e)->locked_out, false);
+  follow_master_key(e, master_id);
+  return DW_OK;
+}
+
+int encryption_add_to_checkpoint(dw_engine *e, const char *dir) {
+  return key_ring_current(encryption_of(e)->ring) ? key_ring_write_file(encryption_of(e)->ring, dir) : DW_OK;
+}
+
+static int take_checkpoint_record(void *engine, const void *record, size_t n) {
+  return take_record(engine, record, n, true, &(uint64_t){0});
 }
 
 int encryption_take_from_checkpoint(dw_engine *e, const char *dir) {
-  uint64_t unused;
-  struct search s = {.e = e, .log_key = &unused, .received = true};
-  const int rc = key_ring_take_file(e->env, dir, take_received_record, &s);
-  if (rc == DW_OK) follow_master_key(e, s.master_id);
-  if (rc == DW_BAD_KEY) e->encryption.bad_checkpoint = dw_error_keep();
+  const int rc = key_ring_take_file(engine_env(e), dir, take_checkpoint_record, e);
+  if (rc == DW_BAD_KEY) encryption_of(e)->bad_checkpoint = dw_error_keep();
   return rc;
 }
 
 /* A node that has a log could be promoted, so it downloads one checkpoint, whose key ring lock_out saves. */
 int encryption_check_download(dw_engine *e, uint32_t features) {
-  if (!(features & BLOCK_FEATURE_ENCRYPTION) || e->encryption.ring || e->wal) return DW_OK;
-  const int rc = no_master_key();
-  atomic_store(&e->encryption.locked_out, true);
-  e->encryption.bad_checkpoint = dw_error_keep();
+  if (!(features & BLOCK_FEATURE_ENCRYPTION) || encryption_of(e)->ring || engine_wal(e)) return DW_OK;
+  const int rc = encryption_lacks_master_key();
+  atomic_store(&encryption_of(e)->locked_out, true);
+  encryption_of(e)->bad_checkpoint = dw_error_keep();
   return rc;
 }
 
 int encryption_check_reconnect(dw_engine *e) {
-  struct encryption *state = &e->encryption;
+  struct encryption *state = encryption_of(e);
   if (!state->bad_checkpoint.text[0]) return DW_OK;
   if (!state->ring || !key_ring_source_changed(state->ring)) return dw_fail_again(DW_BAD_KEY, &state->bad_checkpoint);
   state->bad_checkpoint.text[0] = '\0';
@@ -160,24 +131,7 @@ static bool may_hold_record(const struct block_header *h) {
 }
 
 static int visit_records(const struct wal_block *b, int (*visit)(void *, const char *, size_t), void *arg) {
-  if (!may_hold_record(&b->h)) return DW_OK;
-  struct buf scratch = {0};
-  struct wal_commit c;
-  struct wal_op op;
-  const uint8_t *raw = NULL;
-  size_t n = 0, at = 0;
-  int rc = wal_block_raw(b, &scratch, &raw, &n);
-  while (rc == DW_OK && payload_next_commit(raw, n, &at, &c) == DW_OK)
-    for (size_t op_at = 0; rc == DW_OK && body_next_op(c.body, c.body_bytes, &op_at, &op) == DW_OK;)
-      if (op.type == OP_PUT && op.klen == sizeof record_key && memcmp(op.key, record_key, op.klen) == 0)
-        rc = visit(arg, (const char *)op.val, op.vlen);
-  buf_free(&scratch);
-  return rc;
-}
-
-static int search_block(struct search *s, const struct wal_block *b) {
-  if (!(b->h.flags & BLOCK_SEALED)) return visit_records(b, take_record, s);
-  return s->e->encryption.ring ? key_ring_check(s->e->encryption.ring, b->h.key_id) : no_master_key();
+  return may_hold_record(&b->h) ? block_each_put(b, NS_KEYS, KEY_RECORD_NAME, visit, arg) : DW_OK;
 }
 
 static int merge_record(void *ring, const char *record, size_t n) {
@@ -188,190 +142,65 @@ int encryption_collect_keys(struct key_ring *ring, const struct wal_block *b) {
   return b->h.flags & BLOCK_SEALED ? key_ring_check(ring, b->h.key_id) : visit_records(b, merge_record, ring);
 }
 
-int encryption_find_in(dw_engine *e, struct wal_block *const *blocks, size_t n, uint64_t *log_key) {
-  struct search s = {.e = e, .log_key = log_key, .received = true};
-  int rc = DW_OK;
-  for (size_t i = 0; rc == DW_OK && i < n; i++) rc = search_block(&s, blocks[i]);
-  if (rc == DW_OK) follow_master_key(e, s.master_id);
-  return rc;
-}
-
-int encryption_find(dw_engine *e, struct store *store, struct wal *wal, const struct wal_pos *from, dw_lsn upto,
-                    uint64_t *log_key) {
-  struct search s = {.e = e, .log_key = log_key};
-  struct wal_cursor *cursor = NULL;
-  struct wal_block *block;
-  int rc = store->ops->look(store, record_key, sizeof record_key, take_record, &s);
-  if (rc == DW_NOT_FOUND) rc = DW_OK;
-  if (rc || !wal) return rc;
-  rc = wal_cursor_open(wal, from, &cursor);
-  while (rc == DW_OK && (rc = wal_cursor_next(cursor, upto, &block)) == DW_OK) {
-    rc = search_block(&s, block);
-    wal_block_unref(block);
-  }
-  wal_cursor_close(cursor);
-  return rc == DW_NOT_FOUND ? DW_OK : rc;
+static int see_log_key(void *log_key, const char *record, size_t n) {
+  return key_ring_peek(record, n, &(uint64_t){0}, log_key);
 }
 
 /* Membership records hold no user data, and tools read them without a key. */
-int encryption_encrypt_blocks(dw_engine *e, struct wal_block **blocks, size_t n, uint64_t *log_key) {
-  struct encryption *state = &e->encryption;
-  struct search s = {.e = e, .log_key = log_key};
+int encryption_encrypt_blocks(dw_engine *e, struct wal_block **blocks, size_t n) {
+  struct encryption *state = encryption_of(e);
+  uint64_t log_key = encryption_log_key(e);
   int rc = DW_OK;
   for (size_t i = 0; rc == DW_OK && i < n; i++) {
     if (may_hold_record(&blocks[i]->h)) {
-      rc = search_block(&s, blocks[i]);
-    } else if (*log_key && !block_has_membership(&blocks[i]->h)) {
-      rc = block_encryptor_prepare(&state->encryptor, e->env, state->ring, *log_key);
+      rc = visit_records(blocks[i], see_log_key, &log_key);
+    } else if (log_key && !block_changes_quorum(&blocks[i]->h)) {
+      rc = block_encryptor_prepare(&state->encryptor, engine_env(e), state->ring, log_key);
       if (rc == DW_OK) rc = wal_block_encrypt(&state->encryptor, &blocks[i]);
     }
   }
   return rc;
 }
 
-static int write_record(dw_engine *e, dw_mode mode) {
-  const dw_write_options options = {.mode = mode, .durability = DW_DURABILITY_DISK};
-  struct buf record = {0};
-  dw_batch batch = {0};
-  int rc = key_ring_export(e->encryption.ring, &record);
-  if (rc == DW_OK) rc = batch_put_in(&batch, NS_KEYS, RECORD_NAME, strlen(RECORD_NAME), record.data, record.len);
-  if (rc == DW_OK) rc = features_require(e, &batch, BLOCK_FEATURE_ENCRYPTION);
-  if (rc == DW_OK) rc = dw_write(e, &options, &batch, NULL);
-  wal_block_unref(batch.built);
-  buf_free(&batch.body);
-  buf_free(&record);
-  return rc;
+/* ---- the key record as a system record --------------------------------------------------------- */
+
+/* An encrypted block holds no key record, but this node must have its key. */
+static int check_block(dw_engine *e, const struct wal_block *b) {
+  if (!(b->h.flags & BLOCK_SEALED)) return DW_OK;
+  const int rc =
+      encryption_of(e)->ring ? key_ring_check(encryption_of(e)->ring, b->h.key_id) : encryption_lacks_master_key();
+  return rc ? rc : DW_NOT_FOUND;
 }
 
-/* No follower is connected yet, so these commits wait for none. After a crash between them, the log has only the
- * upgrade, and the ring has its key. */
-int encryption_start(dw_engine *e) {
-  struct key_ring *ring = e->encryption.ring;
-  if (!ring || !is_primary(e) || atomic_load(&e->encryption.log_key)) return DW_OK;
-  pthread_mutex_lock(&e->mu);
-  const bool is_new = e->gate.written <= (key_ring_current(ring) ? 1u : 0u);
-  pthread_mutex_unlock(&e->mu);
-  if (!is_new) {
-    engine_log(e, DW_LOG_WARN,
-               "this node has a master key, but the cluster is not encrypted yet; run `dabbawal keys enable`");
-    return DW_OK;
-  }
-  int rc = key_ring_current(ring) ? DW_OK : key_ring_generate(ring);
-  if (rc == DW_OK) rc = features_upgrade_empty_log(e);
-  return rc ? rc : write_record(e, DW_ASYNC);
+static int decode(const struct record_search *s, const char *record, size_t n, void **log_key) {
+  *log_key = malloc(sizeof(uint64_t));
+  return *log_key ? take_record(s->engine, record, n, s->received, *log_key) : dw_fail_nomem(sizeof(uint64_t));
 }
 
-/* A follower without a master key would stop at the key record, and writes that need it would stop too. */
-static int check_nodes_have_keys(dw_engine *e) {
-  struct upgrade_decision d;
-  known_check_feature(e, NODE_HAS_MASTER_KEY, &d);
-  if (!d.blockers) return DW_OK;
-  return dw_fail(DW_BAD_KEY,
-                 "nothing was changed: %snode %llu (%s) has no master key. Restart it with --key-file or "
-                 "--key-command, or remove it from the cluster",
-                 d.node[0].behind ? "a follower of " : "", (unsigned long long)d.node[0].node_id,
-                 d.node[0].address[0] ? d.node[0].address : "address unknown");
+static void install(dw_engine *e, const void *decoded) {
+  const uint64_t log_key = decoded ? *(const uint64_t *)decoded : 0;
+  atomic_store(&encryption_of(e)->log_key, log_key);
+  struct wal *wal = engine_wal_during_install(e);
+  if (wal) wal_set_encrypted(wal, log_key != 0);
 }
 
-/* A follower that misses the key record does not know that the cluster is encrypted, and could be promoted. */
-static int check_followers_connected(dw_engine *e) {
-  dw_status *status = malloc(sizeof *status);
-  if (!status) return dw_fail_nomem(sizeof *status);
-  int rc = dw_status_get(e, status);
-  for (uint32_t i = 0; rc == DW_OK && i < status->follower_count; i++) {
-    const dw_follower_status *f = &status->followers[i];
-    if (f->state == DW_PEER_DISCONNECTED || f->state == DW_PEER_REFUSED)
-      rc = dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
-                   "nothing was changed: node %llu (%s) is not following, so it would not learn that the cluster is "
-                   "encrypted. Start it, or remove it with `dabbawal member remove` or `dabbawal forget`",
-                   (unsigned long long)f->node_id, f->address);
-  }
-  free(status);
-  return rc;
-}
-
-/* Returns false if the engine is stopping. */
-static bool pause_between_polls(dw_engine *e) {
-  const uint64_t until_ns = engine_now_ns(e) + CONFIRM_POLL_NS;
-  pthread_mutex_lock(&e->mu);
-  while (!e->stopping && !e->closing && pipeline_wait_moved(e, until_ns)) continue;
-  const bool runs = !e->stopping && !e->closing;
-  pthread_mutex_unlock(&e->mu);
-  return runs;
-}
-
-static int unconfirmed(int rc, const struct upgrade_node *node, const char *problem) {
-  dw_fail(rc, "the cluster is encrypted now, but %snode %llu (%s) %s, and then run this command again",
-          node->behind ? "a follower of " : "", (unsigned long long)node->node_id,
-          node->address[0] ? node->address : "address unknown", problem);
-  return dw_fail_in_doubt(rc, 0);
-}
-
-/* A node that has the key record cannot start without the master key. */
-static int await_all_nodes(dw_engine *e) {
-  const uint64_t until_ns = engine_now_ns(e) + CONFIRM_NS;
-  struct upgrade_decision d;
-  do {
-    known_check_feature(e, NODE_HAS_MASTER_KEY, &d);
-    if (d.blockers) return unconfirmed(DW_BAD_KEY, &d.node[0], "lacks its master key. Give it that key");
-    known_check_feature(e, NODE_LOG_ENCRYPTED, &d);
-  } while (d.blockers && engine_now_ns(e) < until_ns && pause_between_polls(e));
-  return d.blockers ? unconfirmed(DW_TIMEOUT, &d.node[0], "has not confirmed it. Do not promote it; let it catch up")
-                    : DW_OK;
-}
-
-static int change_keys(dw_engine *e, dw_key_change change) {
-  struct key_ring *ring = e->encryption.ring;
-  const bool encrypted = atomic_load(&e->encryption.log_key) != 0;
-  if (change == DW_KEYS_ENABLE && encrypted) return DW_OK;
-  if (change != DW_KEYS_ENABLE && !encrypted)
-    return dw_fail(DW_INVALID, "there is no key to rotate: the cluster is not encrypted; run `dabbawal keys enable`");
-  if (!is_primary(e))
-    return change == DW_KEYS_ROTATE_MASTER
-               ? key_ring_rewrap(ring)
-               : dw_fail(DW_READ_ONLY, "this node is a follower; change the keys on the primary");
-  int rc = features_check(e, BLOCK_FEATURE_ENCRYPTION);
-  if (rc == DW_OK && !encrypted) rc = check_nodes_have_keys(e);
-  if (rc == DW_OK && !encrypted) rc = check_followers_connected(e);
-  if (rc == DW_OK) rc = engine_upgrade_before_write(e);
-  if (rc == DW_OK) rc = change == DW_KEYS_ROTATE_MASTER ? key_ring_rewrap(ring) : key_ring_generate(ring);
-  if (rc) return rc;
-  rc = write_record(e, DW_MODE_DEFAULT);
-  if (rc && change == DW_KEYS_ROTATE_MASTER) {
-    dw_fail_prefix(rc, "this node already needs the new master key, so keep both keys and run the command again");
-    return dw_fail_in_doubt(rc, dw_error()->lsn);
-  }
-  if (rc == DW_OK)
-    engine_log(e, DW_LOG_INFO, "new data is encrypted with data key %016llx, which master key %016llx wraps",
-               (unsigned long long)key_ring_current(ring), (unsigned long long)key_ring_master_id(ring));
-  return rc;
-}
-
-int dw_keys_change(dw_engine *e, dw_key_change change) {
-  CANCEL_GUARD;
-  if (!e) return dw_fail_null("dw_keys_change", "the engine");
-  if ((unsigned)change > DW_KEYS_ROTATE_MASTER) return dw_fail(DW_INVALID, "dw_keys_change: the change is unknown");
-  if (!e->encryption.ring) return no_master_key();
-  int rc = engine_ours(e);
-  if (rc) return rc;
-  const unsigned call = engine_call_begin(e);
-  pthread_mutex_lock(&e->encryption.change_mu);
-  rc = change_keys(e, change);
-  pthread_mutex_unlock(&e->encryption.change_mu);
-  if (rc == DW_OK && change == DW_KEYS_ENABLE && is_primary(e)) rc = await_all_nodes(e);
-  engine_call_end(e, call);
-  return rc;
-}
-
-int dw_keys_list(dw_engine *e, uint64_t *master_id, dw_data_key *keys, size_t capacity, size_t *count) {
-  CANCEL_GUARD;
-  if (!e || !master_id || !count || (capacity && !keys)) return dw_fail_null("dw_keys_list", "an argument");
-  const uint64_t current = atomic_load(&e->encryption.log_key);
-  dw_data_key k = {0};
-  *master_id = key_ring_master_id(e->encryption.ring);
-  for (*count = 0; key_ring_at(e->encryption.ring, *count, &k.id, &k.created_ns); ++*count) {
-    k.current = k.id == current;
-    if (*count < capacity) keys[*count] = k;
-  }
+static int init(dw_engine *e) {
+  pthread_mutex_init(&encryption_of(e)->change_mu, NULL);
   return DW_OK;
 }
+
+static void destroy(dw_engine *e) {
+  cipher_free(encryption_of(e)->encryptor.cipher);
+  key_ring_close(encryption_of(e)->ring);
+  pthread_mutex_destroy(&encryption_of(e)->change_mu);
+}
+
+static const struct system_record key_record = {
+    BLOCK_FEATURE_ENCRYPTION, NS_KEYS, KEY_RECORD_NAME, check_block, decode, install};
+
+const struct engine_module encryption_module = {.state_bytes = sizeof(struct encryption),
+                                                .record = &key_record,
+                                                .init = init,
+                                                .start = encryption_start,
+                                                .destroy = destroy,
+                                                .maintain = key_usage_check_log};

@@ -6,14 +6,12 @@
 #define DW_ENGINE_ENCRYPTION_ENCRYPTION_H
 
 #include "dabbawal_encryption.h"
+#include "engine/modules/modules.h"
 #include "wal/base/status.h"
 #include "wal/crypto/block_cipher.h"
 #include "wal/wal.h"
 
-struct store;
-
 struct encryption {
-  const struct key_source *source;  /* borrowed, and valid only during engine_open */
   struct key_ring *ring;            /* constant after open; NULL if this node has no master key */
   atomic_uint_fast64_t log_key;     /* the data key of the newest key record; 0: the log is not encrypted */
   atomic_bool locked_out;           /* this follower could not unwrap the last key record that it received */
@@ -24,31 +22,36 @@ struct encryption {
   pthread_mutex_t change_mu;        /* allows one dw_keys_change at a time; taken without other locks */
 };
 
+static inline struct encryption *encryption_of(const dw_engine *e) {
+  return MODULE_STATE(e, encryption);
+}
+
 /* Converts the public struct. Error: DW_INVALID. */
 int key_source_of(const dw_master_key *, struct key_source *out);
 
 /* Returns the id of the data key for new log blocks, or 0 if the log is not encrypted. Any thread. */
-uint64_t encryption_log_key(const dw_engine *);
+static inline uint64_t encryption_log_key(const dw_engine *e) {
+  return atomic_load(&encryption_of(e)->log_key);
+}
 
-/* For the log's appender: sets that key, after the log has changed. */
-void encryption_use_log_key(dw_engine *, uint64_t log_key);
-
+static inline bool encryption_locked_out(const dw_engine *e) {
+  return atomic_load(&encryption_of(e)->locked_out);
+}
 /* Returns DW_BAD_KEY if this node must not become primary, because it lacks the master key. Any thread. */
 int encryption_check_promotion(const dw_engine *);
 
 /* Returns NODE_HAS_MASTER_KEY and NODE_LOG_ENCRYPTED, as far as they apply to this node. Any thread. */
 uint32_t encryption_node_flags(const dw_engine *);
 
-/* Opens the key ring, and writes nothing. */
-int encryption_open_ring(dw_engine *);
+/* Opens the key ring, and writes nothing. The source may be NULL. */
+int encryption_open_ring(dw_engine *, const struct key_source *, bool writable);
 /* Returns DW_BAD_KEY if the ring lacks a key of the store. Call it before the open changes any file. */
 int encryption_check_store(dw_engine *);
-/* At the end of open: encrypts a new cluster, or warns that the key is not used. */
-int encryption_start(dw_engine *);
-void encryption_close_ring(dw_engine *);
 
 /* Returns the node's key ring, which is valid until the engine closes, or NULL if the node has no master key. */
-struct key_ring *encryption_ring(const dw_engine *);
+static inline struct key_ring *encryption_ring(const dw_engine *e) {
+  return encryption_of(e)->ring;
+}
 
 /* A checkpoint carries the wrapped key ring as a file, because its own key record is encrypted. The first function adds
  * that file if there are data keys. The second moves its keys into the node's ring, and may return DW_BAD_KEY. */
@@ -62,21 +65,19 @@ int encryption_take_from_checkpoint(dw_engine *, const char *dir);
 int encryption_check_download(dw_engine *, uint32_t features);
 int encryption_check_reconnect(dw_engine *);
 
-/* These two add the keys of all records that they find to the ring, durably, and set *log_key if they find a record.
- * They return DW_BAD_KEY if this node cannot decrypt the data. Call them without the engine's mutex. */
-
-/* Reads a store, and the log from the store's position up to LSN `upto`. `wal` may be NULL. */
-int encryption_find(dw_engine *, struct store *, struct wal *, const struct wal_pos *from, dw_lsn upto,
-                    uint64_t *log_key);
-/* Reads blocks that are about to be appended. */
-int encryption_find_in(dw_engine *, struct wal_block *const *, size_t n, uint64_t *log_key);
-
 /* For a reader of a log that has no engine: adds the keys of a key record to the ring, or checks that the ring has the
  * key of an encrypted block. Error: DW_BAD_KEY. */
 int encryption_collect_keys(struct key_ring *, const struct wal_block *);
 
-/* For the log leader of a node that has a ring: replaces the blocks with encrypted ones as needed. *log_key is the key
- * before the blocks, and becomes the key after them. */
-int encryption_encrypt_blocks(dw_engine *, struct wal_block **, size_t n, uint64_t *log_key);
+/* For the log leader of a node that has a ring: replaces the blocks with encrypted ones as needed. */
+int encryption_encrypt_blocks(dw_engine *, struct wal_block **, size_t n);
+
+/* ---- within this folder ---- */
+
+#define KEY_RECORD_NAME "ring" /* in NS_KEYS */
+/* Returns DW_BAD_KEY, with a message for a node that has no master key. */
+int encryption_lacks_master_key(void);
+/* At the end of open: encrypts a new cluster, or warns that the key is not used. */
+int encryption_start(dw_engine *);
 
 #endif

@@ -4,8 +4,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
 #include "engine/core/store_ref.h"
+#include "engine/encryption/encryption.h"
+#include "engine/lifecycle/identity.h"
 #include "engine/role/diverged.h"
 #include "engine/store/store_files.h"
 
@@ -35,7 +37,7 @@ static bool has_user_data(const struct wal_block *b) {
   struct wal_op op;
   const uint8_t *raw = NULL;
   size_t n = 0, at = 0;
-  if (b->h.kind != BLOCK_COMMITS || block_has_membership(&b->h)) return false;
+  if (b->h.kind != BLOCK_COMMITS || block_changes_quorum(&b->h)) return false;
   bool found = wal_block_raw(b, &scratch, &raw, &n) != DW_OK;
   while (!found && payload_next_commit(raw, n, &at, &c) == DW_OK)
     for (size_t op_at = 0; !found && body_next_op(c.body, c.body_bytes, &op_at, &op) == DW_OK;)
@@ -66,20 +68,19 @@ static int see_store_file(void *arg, const struct store_file_key *file) {
 static int see_log_block(void *arg, const char *path, uint64_t offset, const struct wal_block *b) {
   struct walk *w = arg;
   (void)offset;
-  w->rc = key_usage_add_block(&w->usage, path + strlen(w->e->dir) + 1, b);
+  w->rc = key_usage_add_block(&w->usage, path + strlen(engine_dir(w->e)) + 1, b);
   return w->rc;
 }
 
 static int walk_log(struct walk *w) {
   dw_engine *e = w->e;
   struct wal_inspect_report report;
-  pthread_mutex_lock(&e->mu);
-  const bool has_log = e->wal != NULL;
-  char *dir = path_generation(e->dir, "wal", e->node.generation);
-  pthread_mutex_unlock(&e->mu);
+  const bool has_log = engine_wal(e) != NULL;
+  char *dir = path_generation(engine_dir(e), "wal", engine_generation(e));
   if (!dir) return DW_NO_MEMORY;
   const int rc =
-      has_log ? wal_inspect(e->env, dir, &(struct wal_inspect){.on_block = see_log_block, .arg = w}, &report) : DW_OK;
+      has_log ? wal_inspect(engine_env(e), dir, &(struct wal_inspect){.on_block = see_log_block, .arg = w}, &report)
+              : DW_OK;
   free(dir);
   return w->rc ? w->rc : rc;
 }
@@ -92,8 +93,8 @@ static int see_diverged_file(void *arg, const char *file, int rc, const struct d
   char name[sizeof w->usage.name];
   (void)listed;
   snprintf(name, sizeof name, "diverged/%s", file);
-  char *path = path_join(w->e->dir, name);
-  if (rc == DW_OK) rc = path ? diverged_open(w->e->env, path, &header, &f) : DW_NO_MEMORY;
+  char *path = path_join(engine_dir(w->e), name);
+  if (rc == DW_OK) rc = path ? diverged_open(engine_env(w->e), path, &header, &f) : DW_NO_MEMORY;
   free(path);
   if (rc) return 0; /* `dabbawal diverged list` reports damaged files */
   while (w->rc == DW_OK && diverged_next(f, &b) == DW_OK) {
@@ -110,26 +111,27 @@ int key_usage_of_engine(dw_engine *e, key_usage_fn *visit, void *arg) {
   int rc = store_files_by_key(ref->dir, see_store_file, &w);
   store_ref_put(ref);
   if (rc == DW_OK) rc = walk_log(&w);
-  if (rc == DW_OK) rc = diverged_list(e->env, e->dir, see_diverged_file, &w);
+  if (rc == DW_OK) rc = diverged_list(engine_env(e), engine_dir(e), see_diverged_file, &w);
   buf_free(&w.usage.seen);
   return w.rc ? w.rc : rc;
 }
 
 /* All plain user data precedes the first key record, so this reads only the first few blocks. */
-void key_usage_check_log(dw_engine *e) {
-  struct encryption *state = &e->encryption;
+void key_usage_check_log(dw_engine *e, bool has_log) {
+  struct encryption *state = encryption_of(e);
   struct wal_stat log;
   struct wal_cursor *cursor = NULL;
   struct wal_block *b;
+  if (!has_log || !state->ring) return;
   if (!encryption_log_key(e)) {
     state->checked_from_lsn = 0;
     state->log_all_encrypted = false;
     return;
   }
-  wal_stat(e->wal, &log);
+  wal_stat(engine_wal(e), &log);
   if (state->checked_from_lsn == log.oldest.lsn + 1) return;
   bool plain = false, encrypted = false;
-  int rc = wal_cursor_open(e->wal, &log.oldest, &cursor);
+  int rc = wal_cursor_open(engine_wal(e), &log.oldest, &cursor);
   while (rc == DW_OK && !plain && !encrypted && (rc = wal_cursor_next(cursor, UINT64_MAX, &b)) == DW_OK) {
     encrypted = b->h.flags & BLOCK_FEATURE_ENCRYPTION;
     plain = !encrypted && has_user_data(b);
@@ -148,14 +150,13 @@ const char *encryption_state_name(enum encryption_state state) {
 }
 
 void key_usage_progress(dw_engine *e, struct encryption_progress *out) {
-  const struct encryption *state = &e->encryption;
+  const struct encryption *state = encryption_of(e);
   out->log_key = encryption_log_key(e);
   out->log_has_plain_data = out->log_key && !state->log_all_encrypted;
-  pthread_mutex_lock(&e->mu);
-  const bool store_done = e->trouble.health.rewritten_key == key_ring_current(state->ring);
-  out->store_plain_bytes = e->trouble.health.plain_bytes;
-  out->store_old_key_bytes = e->trouble.health.old_key_bytes;
-  pthread_mutex_unlock(&e->mu);
+  const struct store_health store = engine_store_health(e);
+  const bool store_done = store.rewritten_key == key_ring_current(state->ring);
+  out->store_plain_bytes = store.plain_bytes;
+  out->store_old_key_bytes = store.old_key_bytes;
   if (state->locked_out)
     out->state = ENCRYPTION_NO_KEY;
   else if (!out->log_key)

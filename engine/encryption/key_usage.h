@@ -28,7 +28,7 @@ int key_usage_add_block(struct key_usage *, const char *name,
 int key_usage_of_engine(dw_engine *, key_usage_fn *, void *arg);
 
 /* For the maintenance job, while it may use the log: notes whether the log still begins with plain user data. */
-void key_usage_check_log(dw_engine *);
+void key_usage_check_log(dw_engine *, bool has_log);
 
 enum encryption_state {
   ENCRYPTION_OFF,

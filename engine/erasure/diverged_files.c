@@ -4,8 +4,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
+#include "engine/encryption/encryption.h"
 #include "engine/erasure/internal.h"
+#include "engine/lifecycle/identity.h"
 #include "engine/merge/exchange.h"
 #include "engine/prepared/record.h"
 #include "engine/txn/reservations.h"
@@ -80,7 +82,8 @@ static int filter_block(struct rewrite *w, struct wal_block **block) {
   if (rc || !changed) return rc;
   if (h.version < BATCH_NEWER_BLOCK) h.version = BATCH_NEWER_BLOCK;
   rc = wal_block_create(&h, w->payload.data, w->payload.len, 1, &made);
-  if (rc == DW_OK && h.key_id) rc = block_encryptor_prepare(&w->encryptor, w->e->env, w->e->encryption.ring, h.key_id);
+  if (rc == DW_OK && h.key_id)
+    rc = block_encryptor_prepare(&w->encryptor, engine_env(w->e), encryption_of(w->e)->ring, h.key_id);
   if (rc == DW_OK && h.key_id) rc = wal_block_encrypt(&w->encryptor, &made);
   wal_block_unref(rc ? made : *block);
   if (rc) return rc;
@@ -98,14 +101,15 @@ static int copy_blocks(struct rewrite *w, const char *path, struct env_file *to)
   struct diverged_file *from = NULL;
   struct wal_block *block;
   uint8_t head[DIVERGED_HEADER_BYTES];
-  int rc = diverged_open(w->e->env, path, h, &from);
+  int rc = diverged_open(engine_env(w->e), path, h, &from);
   if (rc) return rc;
   h->bytes = 0;
   h->end.chain = h->from.chain;
   while (rc == DW_OK && (rc = diverged_next(from, &block)) == DW_OK) {
     if ((rc = filter_block(w, &block)) == DW_OK && to) {
       block_header_seal(&block->h, &h->end.chain, block->bytes);
-      rc = env_pwrite(w->e->env, to, DIVERGED_HEADER_BYTES + h->bytes, block->bytes, block_total_bytes(&block->h));
+      rc = env_pwrite(engine_env(w->e), to, DIVERGED_HEADER_BYTES + h->bytes, block->bytes,
+                      block_total_bytes(&block->h));
       h->end.chain = block->h.chain;
       h->bytes += block_total_bytes(&block->h);
     }
@@ -114,11 +118,11 @@ static int copy_blocks(struct rewrite *w, const char *path, struct env_file *to)
   diverged_close(from);
   if (rc != DW_NOT_FOUND) return rc;
   diverged_header_encode(h, head);
-  return to ? env_pwrite(w->e->env, to, 0, head, sizeof head) : DW_OK;
+  return to ? env_pwrite(engine_env(w->e), to, 0, head, sizeof head) : DW_OK;
 }
 
 static int replace_file(struct rewrite *w, const char *dir, const char *path) {
-  struct env *env = w->e->env;
+  struct env *env = engine_env(w->e);
   struct env_file *old = NULL, *made = NULL;
   char *temporary = path_join(dir, "erasure.tmp");
   int rc = temporary ? env->ops->open(env, temporary, ENV_CREATE, &made) : DW_NO_MEMORY;
@@ -138,7 +142,7 @@ static int replace_file(struct rewrite *w, const char *dir, const char *path) {
 static int erase_in_file(void *arg, const char *name, int header_rc, const struct diverged_header *header) {
   struct rewrite *w = arg;
   (void)header;
-  char *dir = path_join(w->e->dir, DIVERGED_DIR), *path = dir ? path_join(dir, name) : NULL;
+  char *dir = path_join(engine_dir(w->e), DIVERGED_DIR), *path = dir ? path_join(dir, name) : NULL;
   w->changed = false;
   int rc = header_rc ? header_rc : path ? copy_blocks(w, path, NULL) : DW_NO_MEMORY;
   if (rc == DW_OK && w->changed && (rc = replace_file(w, dir, path)) == DW_OK)
@@ -150,7 +154,7 @@ static int erase_in_file(void *arg, const char *name, int header_rc, const struc
 
 int diverged_files_erase(dw_engine *e, struct erasure_set *set) {
   struct rewrite w = {.e = e, .set = set};
-  const int rc = diverged_list(e->env, e->dir, erase_in_file, &w);
+  const int rc = diverged_list(engine_env(e), engine_dir(e), erase_in_file, &w);
   cipher_free(w.encryptor.cipher);
   buf_free(&w.scratch);
   buf_free(&w.payload);

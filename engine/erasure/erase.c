@@ -3,11 +3,11 @@
 #include <stdlib.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/key_locks.h"
+#include "engine/core/access.h"
 #include "engine/core/cancel_guard.h"
-#include "engine/core/internal.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
-#include "engine/prepared/prepared.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
@@ -95,7 +95,7 @@ int erasures_list_open(dw_engine *e, dw_erasure *out, size_t cap, size_t *count,
   int rc = erasure_summary_applied(e, &s);
   if (rc == DW_OK && s.open) rc = list(e, false, &l);
   if (l.count == STATUS_SAMPLE && s.open > STATUS_SAMPLE) {
-    const uint64_t of_all_ms = atomic_load(&e->erasures->oldest_open_ms);
+    const uint64_t of_all_ms = atomic_load(&erasures_of(e)->oldest_open_ms);
     if (of_all_ms) l.oldest_ms = least(l.oldest_ms, of_all_ms);
     l.count = (size_t)s.open;
   }
@@ -157,7 +157,7 @@ static int visit_key(void *arg, struct slice key, struct slice value) {
 static int decide_unlocked(void *arg, struct write_view *v, dw_batch *out) {
   const struct request *q = arg;
   (void)out;
-  return prepared_await_key(v, q->name.data, q->name.n, q->prefix);
+  return write_view_await_key(v, q->name.data, q->name.n, q->prefix);
 }
 
 /* These are ordinary deletes, so merge rules, policies, feeds and client caches treat them as such. */

@@ -12,18 +12,12 @@
 #include "dabbawal_erasure.h"
 #include "dabbawal_collections.h"
 #include "engine/erasure/record.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 
 struct known_node;
 
-/* ---- for the engine -------------------------------------------------------------------------------- */
+/* ---- for a restore --------------------------------------------------------------------------------- */
 
-int erasures_create(dw_engine *); /* returns DW_NO_MEMORY on failure; erasures_destroy is safe after that */
-void erasures_destroy(dw_engine *);
-void erasures_wake(dw_engine *); /* for the maintenance job */
-void erasures_stop(dw_engine *); /* waits for the background job, once the engine is stopping */
-/* Segments that end at or below the result must no longer be kept for readers. */
-dw_lsn erasures_trim_lsn(dw_engine *);
 /* For a restored primary that has no other user. Applies the archived erasures that it lacks and that were recorded
  * after time_ms, and counts them. The caller must then rewrite the store and drop the log. */
 int erasures_reapply(dw_engine *, const struct erasure_set *, uint64_t time_ms, uint64_t *applied);

@@ -5,6 +5,7 @@
 #include <pthread.h>
 
 #include "engine/collections/collection.h"
+#include "engine/core/access.h"
 #include "engine/erasure/erasure.h"
 #include "engine/erasure/progress.h"
 #include "wal/base/thread_pool.h"
@@ -37,6 +38,10 @@ struct erasures {
   dw_lsn seen_lsn; /* summary.changed_lsn at the last run */
   uint64_t due_ns, changed_ns, commit_ns, clean_ns;
 };
+
+static inline struct erasures *erasures_of(const dw_engine *e) {
+  return MODULE_STATE(e, erasures);
+}
 
 /* ---- table.c: the records in NS_ERASURES ----------------------------------------------------------- */
 

@@ -1,9 +1,10 @@
 /* The background job. Every node purges its own files; the primary also advances the erasures' records. */
 #include <stdlib.h>
 
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
+#include "engine/maintenance/retention.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
@@ -15,15 +16,11 @@
 /* ---- facts ----------------------------------------------------------------------------------------- */
 
 dw_lsn erasures_purged_lsn(dw_engine *e) {
-  return atomic_load(&e->erasures->purged_lsn);
-}
-
-dw_lsn erasures_trim_lsn(dw_engine *e) {
-  return atomic_load(&e->erasures->trim_lsn);
+  return atomic_load(&erasures_of(e)->purged_lsn);
 }
 
 void erasures_note_archived(dw_engine *e, dw_lsn lsn) {
-  atomic_store(&e->erasures->archived_lsn, lsn);
+  atomic_store(&erasures_of(e)->archived_lsn, lsn);
 }
 
 /* Requires the module's mu. Returns report_count for an unknown node. */
@@ -34,7 +31,7 @@ static size_t find_report(const struct erasures *x, uint64_t node_id) {
 }
 
 void erasures_note_node(dw_engine *e, uint64_t node_id, dw_lsn purged_lsn) {
-  struct erasures *x = e->erasures;
+  struct erasures *x = erasures_of(e);
   pthread_mutex_lock(&x->mu);
   size_t i = find_report(x, node_id);
   if (i == KNOWN_NODES_MAX) i = node_id % KNOWN_NODES_MAX; /* the other node reports again when it reconnects */
@@ -47,7 +44,7 @@ void erasures_note_node(dw_engine *e, uint64_t node_id, dw_lsn purged_lsn) {
 }
 
 static dw_lsn node_purged_lsn(dw_engine *e, uint64_t node_id) {
-  struct erasures *x = e->erasures;
+  struct erasures *x = erasures_of(e);
   pthread_mutex_lock(&x->mu);
   const size_t i = find_report(x, node_id);
   const dw_lsn lsn = i < x->report_count ? x->reports[i].purged_lsn : 0;
@@ -65,27 +62,27 @@ dw_lsn erasures_report(dw_engine *e, bool (*answers_for)(void *arg, const struct
     const dw_lsn lsn = answers_for(arg, k) ? node_purged_lsn(e, k->node_id) : UINT64_MAX;
     if (lsn < lowest) lowest = lsn, slowest = k->node_id;
   }
-  pthread_mutex_lock(&e->erasures->mu);
-  e->erasures->slowest_follower = slowest;
-  pthread_mutex_unlock(&e->erasures->mu);
+  pthread_mutex_lock(&erasures_of(e)->mu);
+  erasures_of(e)->slowest_follower = slowest;
+  pthread_mutex_unlock(&erasures_of(e)->mu);
   return lowest;
 }
 
 /* A node counts until it is removed or forgotten, however long it has been away: its disk still holds the keys. A
  * follower lists only the node that delays its report, and keeps no log for it. */
 static int gather_nodes(dw_engine *e, uint64_t slowest_follower, struct gathered_facts *g) {
-  const bool primary = is_primary(e);
+  const bool primary = engine_is_primary(e);
   struct known_nodes *known = malloc(sizeof *known);
   if (!known) return dw_fail_nomem(sizeof *known);
   engine_known_nodes(e, known);
   for (const struct known_node *k = known->node; k < known->node + known->count; k++) {
     if (!primary && k->node_id != slowest_follower) continue;
     struct erasure_node *node = &g->nodes[g->facts.node_count++];
-    *node = (struct erasure_node){.id = k->node_id,
-                                  .purged_lsn = node_purged_lsn(e, k->node_id),
-                                  .applied_lsn = k->applied_lsn,
-                                  .expected = primary &&
-                                              known_node_expected(k, g->facts.now_ms * MS, e->tuned.retain_ms, false)};
+    *node = (struct erasure_node){
+        .id = k->node_id,
+        .purged_lsn = node_purged_lsn(e, k->node_id),
+        .applied_lsn = k->applied_lsn,
+        .expected = primary && known_node_expected(k, g->facts.now_ms * MS, engine_live_options(e)->retain_ms, false)};
     memcpy(node->address, k->address, sizeof node->address);
   }
   free(known);
@@ -93,15 +90,16 @@ static int gather_nodes(dw_engine *e, uint64_t slowest_follower, struct gathered
 }
 
 int erasure_gather_facts(dw_engine *e, dw_snapshot *snapshot, struct gathered_facts **out) {
-  struct erasures *x = e->erasures;
+  struct erasures *x = erasures_of(e);
   struct gathered_facts *g = *out = malloc(sizeof *g);
   uint64_t own;
   if (!g) return dw_fail_nomem(sizeof *g);
-  g->facts = (struct erasure_facts){.now_ms = e->env->ops->wall_ns(e->env) / MS,
-                                    .clusters = g->clusters,
-                                    .nodes = g->nodes,
-                                    .purged_lsn = erasures_purged_lsn(e),
-                                    .archived_lsn = e->opt.archive ? atomic_load(&x->archived_lsn) : UINT64_MAX};
+  g->facts =
+      (struct erasure_facts){.now_ms = engine_env(e)->ops->wall_ns(engine_env(e)) / MS,
+                             .clusters = g->clusters,
+                             .nodes = g->nodes,
+                             .purged_lsn = erasures_purged_lsn(e),
+                             .archived_lsn = engine_options(e)->archive ? atomic_load(&x->archived_lsn) : UINT64_MAX};
   pthread_mutex_lock(&x->mu);
   g->facts.cleaning = x->cleaning;
   g->facts.purging = x->purging;
@@ -165,11 +163,11 @@ static int carry_out(struct cleanup *c, enum erasure_action action) {
 }
 
 static int clean_if_due(struct cleanup *c) {
-  struct erasures *x = c->e->erasures;
-  const uint64_t began_ns = engine_now_ns(c->e);
+  struct erasures *x = erasures_of(c->e);
+  const uint64_t began_ns = engine_mono_ns(c->e);
   if (began_ns < x->clean_ns) return DW_OK;
   const int rc = carry_out(c, ERASURE_CLEAN);
-  const uint64_t now_ns = engine_now_ns(c->e);
+  const uint64_t now_ns = engine_mono_ns(c->e);
   if (rc || c->waiting.text[0]) x->clean_ns = now_ns + greatest(1000 * MS, (now_ns - began_ns) * CLEAN_IDLE_FACTOR);
   publish(x, &x->cleaning, &c->waiting);
   return rc;
@@ -192,7 +190,7 @@ static int advance_erasures(dw_engine *e, bool *any_purging) {
     *any_purging |= r->stage == ERASURE_CLEANED;
     if (action != ERASURE_WAIT) rc = erasure_set_add(&due[action], r);
   }
-  if (rc == DW_OK) atomic_store(&e->erasures->oldest_open_ms, oldest_ms);
+  if (rc == DW_OK) atomic_store(&erasures_of(e)->oldest_open_ms, oldest_ms);
   for (int action = ERASURE_CLOSE; action > ERASURE_WAIT; action--) {
     struct cleanup c = {.e = e, .set = &due[action], .now_ms = rc ? 0 : g->facts.now_ms};
     if (rc == DW_OK) rc = action == ERASURE_CLEAN ? clean_if_due(&c) : carry_out(&c, (enum erasure_action)action);
@@ -213,21 +211,21 @@ static int decide_empty_commit(void *arg, struct write_view *v, dw_batch *out) {
 /* A node begins a new log segment, and readers leave the old one, only when a commit arrives. So an idle primary logs
  * commits that change nothing. */
 static int keep_log_moving(dw_engine *e, uint64_t pause_ns) {
-  struct erasures *x = e->erasures;
-  if (engine_now_ns(e) < x->commit_ns + pause_ns) return DW_OK;
-  x->commit_ns = engine_now_ns(e);
+  struct erasures *x = erasures_of(e);
+  if (engine_mono_ns(e) < x->commit_ns + pause_ns) return DW_OK;
+  x->commit_ns = engine_mono_ns(e);
   return conditional_write(e, NULL, NULL, &(struct conditional_write){decide_empty_commit, NULL}, NULL);
 }
 
 static void run_primary(dw_engine *e, const struct erasure_summary *s, uint64_t pause_ns) {
   struct erasure_reason failure;
-  if (!s->open) atomic_store(&e->erasures->oldest_open_ms, 0);
+  if (!s->open) atomic_store(&erasures_of(e)->oldest_open_ms, 0);
   bool purging = erasures_purged_lsn(e) < s->cleaned_lsn;
   int rc = s->open ? advance_erasures(e, &purging) : DW_OK;
   if (rc == DW_OK && purging) rc = keep_log_moving(e, pause_ns);
   if (rc == DW_OK) return;
   erasure_set_reason(&failure, "a retry after this error: %s", dw_error_keep().text);
-  publish(e->erasures, &e->erasures->cleaning, &failure);
+  publish(erasures_of(e), &erasures_of(e)->cleaning, &failure);
 }
 
 /* ---- the job --------------------------------------------------------------------------------------- */
@@ -235,45 +233,55 @@ static void run_primary(dw_engine *e, const struct erasure_summary *s, uint64_t 
 /* The pauses grow while nothing changes, because a node or a cluster may be away for days. */
 static void run(void *arg) {
   dw_engine *e = arg;
-  struct erasures *x = e->erasures;
+  struct erasures *x = erasures_of(e);
   struct erasure_summary s;
   struct erasure_reason reason = {""};
-  const uint64_t now_ns = engine_now_ns(e);
+  const uint64_t now_ns = engine_mono_ns(e);
   if (engine_goes_on(e) || erasure_summary_applied(e, &s) || (s.changed_lsn == x->seen_lsn && now_ns < x->due_ns))
     return;
   const unsigned step = x->purge.step;
   purge_run(e, s.cleaned_lsn, &reason);
   publish(x, &x->purging, &reason);
-  if (s.changed_lsn != x->seen_lsn || step != x->purge.step) x->changed_ns = engine_now_ns(e);
+  if (s.changed_lsn != x->seen_lsn || step != x->purge.step) x->changed_ns = engine_mono_ns(e);
   x->seen_lsn = s.changed_lsn;
-  const uint64_t pause_ns = least(PAUSE_MIN_NS + (engine_now_ns(e) - x->changed_ns) / 16, PAUSE_MAX_NS);
-  if (is_primary(e))
+  const uint64_t pause_ns = least(PAUSE_MIN_NS + (engine_mono_ns(e) - x->changed_ns) / 16, PAUSE_MAX_NS);
+  if (engine_is_primary(e))
     run_primary(e, &s, pause_ns);
   else
     atomic_store(&x->oldest_open_ms, 0);
-  x->due_ns = engine_now_ns(e) + pause_ns;
-  if (s.open || reason.text[0]) thread_pool_schedule_at(&x->job, e->env, x->due_ns + MS);
+  x->due_ns = engine_mono_ns(e) + pause_ns;
+  if (s.open || reason.text[0]) thread_pool_schedule_at(&x->job, engine_env(e), x->due_ns + MS);
 }
 
-int erasures_create(dw_engine *e) {
-  if (!(e->erasures = calloc(1, sizeof *e->erasures))) return dw_fail_nomem(sizeof *e->erasures);
-  e->erasures->job = (struct thread_pool_job){.run = run, .arg = e};
-  pthread_mutex_init(&e->erasures->mu, NULL);
+static int init(dw_engine *e) {
+  erasures_of(e)->job = (struct thread_pool_job){.run = run, .arg = e};
+  pthread_mutex_init(&erasures_of(e)->mu, NULL);
   return DW_OK;
 }
 
-void erasures_destroy(dw_engine *e) {
-  if (e->erasures) pthread_mutex_destroy(&e->erasures->mu);
-  free(e->erasures);
+static void destroy(dw_engine *e) {
+  pthread_mutex_destroy(&erasures_of(e)->mu);
 }
 
-void erasures_wake(dw_engine *e) {
-  if (engine_features(e) & BLOCK_FEATURE_ERASURE) thread_pool_schedule(&e->erasures->job);
+static void wake(dw_engine *e, bool has_log) {
+  (void)has_log;
+  if (engine_has_threads(e) && engine_features(e) & BLOCK_FEATURE_ERASURE) thread_pool_schedule(&erasures_of(e)->job);
 }
 
-void erasures_stop(dw_engine *e) {
-  thread_pool_cancel(&e->erasures->job);
+static void stop(dw_engine *e) {
+  thread_pool_cancel(&erasures_of(e)->job);
 }
+
+static void release_log(dw_engine *e, struct retention_in *log) {
+  log->erased = atomic_load(&erasures_of(e)->trim_lsn);
+}
+
+const struct engine_module erasures_module = {.state_bytes = sizeof(struct erasures),
+                                              .init = init,
+                                              .stop = stop,
+                                              .destroy = destroy,
+                                              .maintain = wake,
+                                              .retain_log = release_log};
 
 /* ---- after a restore ------------------------------------------------------------------------------- */
 

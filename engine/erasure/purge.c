@@ -4,12 +4,13 @@
  * brings another node's files, so the record also names the directory's generation. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
-#include "engine/commit/pipeline.h"
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
 #include "engine/core/store_ref.h"
 #include "engine/erasure/internal.h"
-#include "engine/feed/feeds.h"
+#include "engine/lifecycle/identity.h"
+#include "engine/log_readers/log_readers.h"
 #include "engine/lifecycle/store_reopen.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
@@ -35,30 +36,14 @@ static int flush_store(dw_engine *e) {
 
 /* ---- the log --------------------------------------------------------------------------------------- */
 
-/* Keeps a bootstrap from replacing the log. Returns NULL if one is under way. */
-static struct wal *enter_log(dw_engine *e, const struct purge *p) {
-  pthread_mutex_lock(&e->mu);
-  struct wal *wal = e->log_users.installing || e->node.generation != p->generation ? NULL : e->wal;
-  e->log_users.syncers += wal != NULL;
-  pthread_mutex_unlock(&e->mu);
-  return wal;
-}
-
-static void leave_log(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
-  e->log_users.syncers--;
-  pipeline_moved(e);
-  pthread_mutex_unlock(&e->mu);
-}
-
 static int look_at_log(dw_engine *e, struct purge *p, bool begin, enum wal_purge *state) {
-  struct wal *wal = enter_log(e, p);
+  struct wal *wal = engine_log_enter(e, p->generation);
   *state = WAL_PURGE_ROLLING;
   if (!wal) return DW_OK;
   const int rc = begin ? wal_purge_begin(wal) : DW_OK;
   p->asked |= begin && rc == DW_OK;
   if (rc == DW_OK) *state = wal_purge_state(wal, &p->end_lsn);
-  leave_log(e);
+  engine_log_leave(e);
   return rc;
 }
 
@@ -66,13 +51,13 @@ static int look_at_log(dw_engine *e, struct purge *p, bool begin, enum wal_purge
 static int begin_segment(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
   enum wal_purge state;
   const int rc = look_at_log(e, p, !p->asked, &state);
-  if (rc || (state != WAL_PURGE_ROLLING && applied_point(e).lsn > p->end_lsn)) return rc;
+  if (rc || (state != WAL_PURGE_ROLLING && engine_applied_point(e).lsn > p->end_lsn)) return rc;
   return waits(reason, "the next commit, which begins a new log segment on this node");
 }
 
 static int check_readers(dw_engine *e, const struct purge *p, struct erasure_reason *reason) {
   struct gathered_facts *g = NULL;
-  struct log_readers readers = {.feed_lsn = feeds_oldest_lsn(e), .consumer_lsn = UINT64_MAX};
+  struct log_readers readers = {.feed_lsn = log_readers_oldest_lsn(e), .consumer_lsn = UINT64_MAX};
   size_t count = 0;
   dw_consumer *consumers = calloc(DW_MAX_CONSUMERS, sizeof *consumers);
   if (!consumers) return dw_fail_nomem(DW_MAX_CONSUMERS * sizeof *consumers);
@@ -97,14 +82,13 @@ static int trim_log(dw_engine *e, struct purge *p, struct erasure_reason *reason
   enum wal_purge state;
   int rc = look_at_log(e, p, false, &state);
   if (rc || state == WAL_PURGE_COMPLETE || (rc = check_readers(e, p, reason))) return rc;
-  atomic_store(&e->erasures->trim_lsn, p->end_lsn);
-  pthread_mutex_lock(&e->mu);
-  const bool unarchived = e->opt.archive && e->archiving.archived.lsn <= p->end_lsn;
+  atomic_store(&erasures_of(e)->trim_lsn, p->end_lsn);
+  struct engine_positions at;
+  engine_positions(e, &at);
+  const bool unarchived = engine_options(e)->archive && engine_archived_lsn(e) <= p->end_lsn;
   /* Trimming keeps one more commit if the store was last flushed before the current epoch began. */
-  const bool unflushed = e->persisted_lsn <= p->end_lsn + 1;
-  pthread_mutex_unlock(&e->mu);
-  if (unflushed && (rc = flush_store(e))) return rc;
-  stir(e);
+  if (at.persisted_lsn <= p->end_lsn + 1 && (rc = flush_store(e))) return rc;
+  engine_wake_maintenance(e);
   return waits(reason, unarchived ? "the archive to store the old log"
                                   : "the old log to be trimmed; a connected follower may still be reading it");
 }
@@ -116,15 +100,8 @@ static int trim_log(dw_engine *e, struct purge *p, struct erasure_reason *reason
 static int reopen_store(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
   const int rc = p->asked ? DW_OK : flush_store(e);
   if (rc) return rc;
-  pthread_mutex_lock(&e->mu);
-  if (!p->asked) reopen_request(e);
+  const bool pending = reopen_on_request(e, !p->asked);
   p->asked = true;
-  const uint64_t until_ns = engine_now_ns(e) + 100000000u;
-  while (e->apply_busy && pipeline_wait_moved(e, until_ns)) continue;
-  if (!e->log_users.installing && reopen_due(e)) reopen_step(e);
-  pipeline_kick(e);
-  const bool pending = reopen_is_requested(e);
-  pthread_mutex_unlock(&e->mu);
   return pending ? waits(reason, "this node to reopen its store") : DW_OK;
 }
 
@@ -141,8 +118,8 @@ static int await_space(dw_engine *e, struct erasure_reason *reason) {
   struct store_ref *ref = store_ref_get(e);
   ref->store->ops->health(ref->store, &health);
   store_ref_put(ref);
-  if (e->env->ops->disk_space) (void)e->env->ops->disk_space(e->env, e->dir, &disk);
-  const int rc = e->env->ops->list(e->env, e->dir, count_stores, &stores);
+  if (engine_env(e)->ops->disk_space) (void)engine_env(e)->ops->disk_space(engine_env(e), engine_dir(e), &disk);
+  const int rc = engine_env(e)->ops->list(engine_env(e), engine_dir(e), count_stores, &stores);
   const uint64_t written = stores > 1 ? health.sst_bytes : least(health.sst_bytes, (uint64_t)COMPACTION_BYTES);
   const uint64_t needed = written + written / 4;
   if (rc || disk.free_bytes >= needed) return rc;
@@ -160,7 +137,7 @@ static int rewrite_store(dw_engine *e, struct purge *p, struct erasure_reason *r
     return waits(reason, "this node to rewrite its store");
   }
   struct store_ref *ref = store_ref_get(e);
-  rc = ref->store->ops->rewrite ? ref->store->ops->rewrite(ref->store, &e->stop_asking) : DW_OK;
+  rc = ref->store->ops->rewrite ? ref->store->ops->rewrite(ref->store, engine_cancel_flag(e)) : DW_OK;
   store_ref_put(ref);
   return rc;
 }
@@ -184,9 +161,9 @@ static int count_entries(void *count, const char *name, bool is_dir) {
 
 static int count_in(dw_engine *e, const char *name, unsigned *count) {
   bool exists = false;
-  char *path = path_join(e->dir, name);
-  int rc = path ? e->env->ops->exists(e->env, path, &exists) : DW_NO_MEMORY;
-  if (rc == DW_OK && exists) rc = e->env->ops->list(e->env, path, count_entries, count);
+  char *path = path_join(engine_dir(e), name);
+  int rc = path ? engine_env(e)->ops->exists(engine_env(e), path, &exists) : DW_NO_MEMORY;
+  if (rc == DW_OK && exists) rc = engine_env(e)->ops->list(engine_env(e), path, count_entries, count);
   free(path);
   return rc;
 }
@@ -195,7 +172,7 @@ static int count_in(dw_engine *e, const char *name, unsigned *count) {
 static int await_copies(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
   unsigned stores = 0, checkpoints = 0, incoming = 0;
   (void)p;
-  int rc = e->env->ops->list(e->env, e->dir, count_stores, &stores);
+  int rc = engine_env(e)->ops->list(engine_env(e), engine_dir(e), count_stores, &stores);
   if (rc == DW_OK) rc = count_in(e, "checkpoints", &checkpoints);
   if (rc == DW_OK) rc = count_in(e, "incoming/store", &incoming);
   if (rc) return rc;
@@ -210,9 +187,9 @@ static int await_copies(dw_engine *e, struct purge *p, struct erasure_reason *re
 static dw_lsn load_record(dw_engine *e, uint32_t generation) {
   uint8_t *bytes = NULL;
   size_t n = 0;
-  char *path = path_join(e->dir, PURGED_FILE);
-  const bool valid = path && env_read_file(e->env, path, PURGED_BYTES, &bytes, &n) == DW_OK && n == PURGED_BYTES &&
-                     get_u64(bytes) == generation && get_u64(bytes + 16) == hash64(bytes, 16);
+  char *path = path_join(engine_dir(e), PURGED_FILE);
+  const bool valid = path && env_read_file(engine_env(e), path, PURGED_BYTES, &bytes, &n) == DW_OK &&
+                     n == PURGED_BYTES && get_u64(bytes) == generation && get_u64(bytes + 16) == hash64(bytes, 16);
   const dw_lsn lsn = valid ? get_u64(bytes + 8) : 0;
   free(bytes);
   free(path);
@@ -225,7 +202,7 @@ static int save_record(dw_engine *e, struct purge *p, struct erasure_reason *rea
   put_u64(bytes, p->generation);
   put_u64(bytes + 8, p->target_lsn);
   put_u64(bytes + 16, hash64(bytes, 16));
-  return env_write_file_atomic(e->env, e->dir, PURGED_FILE, bytes, sizeof bytes);
+  return env_write_file_atomic(engine_env(e), engine_dir(e), PURGED_FILE, bytes, sizeof bytes);
 }
 
 static step_fn *const steps[] = {begin_segment,  reopen_store, rewrite_store, reopen_store,
@@ -233,11 +210,9 @@ static step_fn *const steps[] = {begin_segment,  reopen_store, rewrite_store, re
 #define STEPS (sizeof steps / sizeof *steps)
 
 void purge_run(dw_engine *e, dw_lsn cleaned_lsn, struct erasure_reason *reason) {
-  struct erasures *x = e->erasures;
+  struct erasures *x = erasures_of(e);
   struct purge *p = &x->purge;
-  pthread_mutex_lock(&e->mu);
-  const uint32_t generation = e->node.generation;
-  pthread_mutex_unlock(&e->mu);
+  const uint32_t generation = engine_generation(e);
   if (p->generation != generation) {
     *p = (struct purge){.generation = generation};
     atomic_store(&x->trim_lsn, 0);

@@ -8,9 +8,9 @@
 #include "engine/collections/peek.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/pipeline.h"
+#include "engine/conditional/key_locks.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
-#include "engine/merge/merge.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
@@ -151,7 +151,7 @@ static int delete_candidates(struct sweep *s, struct write_view *v, bool expired
   for (struct candidates *d; (d = next_candidate(s, &at));) {
     if (deadline_passed(d->record.deadline_ms, s->now_ms) != expired) continue;
     int rc = write_view_check_unchanged(v, d->record.ns, d->key, d->record.klen, &s->point);
-    d->should_delete = rc == DW_OK && !prepared_locks_key(v, d->record.ns, d->key, d->record.klen);
+    d->should_delete = rc == DW_OK && !write_view_is_locked(v, d->record.ns, d->key, d->record.klen);
     if (d->should_delete) rc = batch_delete_in(out, d->record.ns, d->key, d->record.klen);
     if (rc && rc != DW_CONFLICT) return rc;
   }
@@ -264,7 +264,8 @@ void sweep_run(void *arg) {
   dw_engine *e = arg;
   struct sweep *s = e->sweep;
   if (atomic_load(&s->writing) || !is_active_primary(e)) return;
-  const uint64_t upkeep = least(merge_upkeep_step(e, s->epoch), merge_tasks_step(e));
+  uint64_t upkeep = UINT64_MAX;
+  EACH_MODULE(m) if (m->sweep) upkeep = least(upkeep, m->sweep(e, s->epoch));
   if (upkeep != UINT64_MAX) call_at(e, upkeep);
   const uint64_t due = sweep_expired_next(e),
                  eviction = s->eviction ? eviction_next(s->eviction, atomic_load(&s->put_bytes)) : UINT64_MAX;

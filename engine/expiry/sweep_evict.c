@@ -8,7 +8,6 @@
 
 #include "engine/core/internal.h"
 #include "engine/expiry/sweep.h"
-#include "engine/merge/merge.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
@@ -62,7 +61,8 @@ void sweep_evict_put(dw_engine *e, const struct sweep_record *r, uint64_t writte
 static bool should_evict(void *arg, const struct sweep_record *r) {
   dw_engine *e = arg;
   struct sweep *s = e->sweep;
-  if (merge_upkeep_is_linked(e, r->key, r->klen)) return false; /* it does not count towards the limit either */
+  /* A pinned key does not count towards the limit either. */
+  EACH_MODULE(m) if (m->pins_key && m->pins_key(e, r->key, r->klen)) return false;
   const uint64_t hash = hash_of(r);
   const unsigned used = atomic_load_explicit(&s->used[hash & s->used_mask], memory_order_relaxed);
   return eviction_visit(s->eviction, eviction_rank(e->opt.evict, r->deadline_ms, s->now_ms, used, hash), r->bytes);

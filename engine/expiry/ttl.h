@@ -8,7 +8,7 @@
 #ifndef DW_ENGINE_EXPIRY_TTL_H
 #define DW_ENGINE_EXPIRY_TTL_H
 
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 
 #define TTL_HINT_BYTES 2u
 
@@ -21,12 +21,5 @@ int ttl_add_hint(struct write_view *, dw_batch *out, uint8_t ns, const void *key
 /* Like ttl_add_hint, for a plain batch in format 2. Adds nothing if the store has the hint. Any thread may call it. */
 int ttl_add_hint_to_batch(dw_engine *, dw_batch *, uint8_t ns, const void *key);
 uint64_t ttl_value_tag(const dw_engine *); /* the value tag for batch_put_head; 0 in format 1 */
-
-/* An entry in a batch's plan: operation number `op` is a put with a TTL. */
-struct plan_ttl {
-  uint32_t op;
-  bool relative; /* `ms` counts from the commit time instead of the Unix epoch */
-  uint64_t ms;
-};
 
 #endif

@@ -6,7 +6,7 @@
 #include "engine/commit/write_user.h"
 #include "engine/core/engine.h"
 #include "engine/expiry/swept.h"
-#include "engine/feed/position.h"
+#include "engine/log_readers/position.h"
 
 void commit_changes_begin(struct commit_changes *x) {
   const struct commit_source *s = x->source;
@@ -66,7 +66,7 @@ static int open_store(struct commit_changes *x, dw_change *out) {
   const struct collection *m = &x->change.metadata;
   struct buf owner = {0};
   dw_position taken;
-  int rc = feeds_snapshot(s->engine, &s->at, &s->dropped, &x->snapshot, &taken);
+  int rc = log_position_snapshot(s->engine, &s->at, &s->dropped, &x->snapshot, &taken);
   if (rc) return rc;
   position_extend(&s->at, &taken);
   if (taken.lsn > s->at.lsn) {

@@ -1,7 +1,7 @@
 /* See commit_source.h. */
 #include "engine/feed/commit_source.h"
 
-#include "engine/feed/position.h"
+#include "engine/log_readers/position.h"
 
 int commit_source_next(struct commit_source *s) {
   if (!s->batch.count || s->at.lsn == s->batch.last) return DW_NOT_FOUND;
@@ -24,11 +24,11 @@ int commit_source_next(struct commit_source *s) {
 
 int commit_source_read(struct commit_source *s) {
   s->next_block = s->offset = s->payload_bytes = 0;
-  if (s->scratch.cap > FEED_BATCH_BYTES) buf_free(&s->scratch);
-  return feeds_read(s->engine, &s->watch, &s->at, &s->batch, &s->dropped);
+  if (s->scratch.cap > LOG_BATCH_BYTES) buf_free(&s->scratch);
+  return log_reader_read(s->engine, &s->watch, &s->at, &s->batch, &s->dropped);
 }
 
 void commit_source_free(struct commit_source *s) {
-  feed_batch_clear(&s->batch);
+  log_batch_clear(&s->batch);
   buf_free(&s->scratch);
 }

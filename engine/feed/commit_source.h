@@ -2,15 +2,15 @@
 #ifndef DW_ENGINE_FEED_COMMIT_SOURCE_H
 #define DW_ENGINE_FEED_COMMIT_SOURCE_H
 
-#include "engine/feed/feeds.h"
+#include "engine/log_readers/log_readers.h"
 
 /* Zero-initialize the struct, and set the first two fields. */
 struct commit_source {
   dw_engine *engine;
   dw_position at;     /* after the commit that was taken last */
   dw_dropped dropped; /* set with DW_DIVERGED */
-  struct feed_watch watch;
-  struct feed_batch batch;
+  struct log_reader watch;
+  struct log_batch batch;
   /* The commit that was taken last, and its block. They are valid until the next call. */
   struct wal_commit commit;
   const struct block_header *block;

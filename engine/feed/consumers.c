@@ -5,11 +5,13 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/store_ref.h"
-#include "engine/feed/feeds.h"
-#include "engine/feed/position.h"
+#include "engine/log_readers/log_readers.h"
+#include "engine/log_readers/position.h"
+#include "engine/maintenance/retention.h"
+#include "engine/modules/modules.h"
 #include "engine/read/consistency.h"
 #include "engine/read/read.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "wal/base/minmax.h"
 
 #define RECORD_BYTES 65u
@@ -147,10 +149,14 @@ static int scan_store(dw_engine *e, struct scan *s) {
   return rc;
 }
 
-uint64_t consumers_retained_bytes(dw_engine *e, const struct wal_segment_info *segments, size_t n) {
-  struct scan s = {.segments = segments, .segment_count = n};
-  return scan_store(e, &s) ? UINT64_MAX : s.retained_bytes;
+/* Keeps the newest part of the log that the consumers need, within their limits. After a read error it keeps
+ * all of it, so that the log is trimmed only by a later step or for a full disk. */
+static void retain_log(dw_engine *e, struct retention_in *log) {
+  struct scan s = {.segments = log->segments, .segment_count = log->n};
+  log->consumer_bytes = scan_store(e, &s) ? UINT64_MAX : s.retained_bytes;
 }
+
+const struct engine_module consumers_module = {.retain_log = retain_log};
 
 int dw_consumer_list(dw_engine *e, const dw_read_options *ro, dw_consumer *out, size_t cap, size_t *count) {
   CANCEL_GUARD;
@@ -159,7 +165,7 @@ int dw_consumer_list(dw_engine *e, const dw_read_options *ro, dw_consumer *out, 
   if (engine_ours(e)) return DW_INVALID;
   const unsigned call = engine_call_begin(e);
   int rc = read_consistent(e, ro);
-  struct wal_segment_info *segments = rc ? NULL : feeds_segments(e, &s.segment_count);
+  struct wal_segment_info *segments = rc ? NULL : log_list_segments(e, &s.segment_count);
   s.segments = segments;
   if (rc == DW_OK) rc = scan_store(e, &s);
   engine_call_end(e, call);
@@ -231,9 +237,9 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
 static int check_position(dw_engine *e, struct consumer_write *w) {
   dw_dropped dropped;
   if (w->action == REMOVE || engine_role(e) != DW_PRIMARY) return DW_OK;
-  int rc = w->position ? DW_OK : feeds_now(e, &w->consumer.position);
+  int rc = w->position ? DW_OK : log_position_now(e, &w->consumer.position);
   if (w->position) w->consumer.position = *w->position;
-  if (rc == DW_OK) rc = feeds_check(e, &w->consumer.position, &dropped, &w->epoch);
+  if (rc == DW_OK) rc = log_position_check(e, &w->consumer.position, &dropped, &w->epoch);
   if (rc == DW_TIMEOUT) w->epoch = 0;
   return rc == DW_TIMEOUT ? DW_OK : rc;
 }

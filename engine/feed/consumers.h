@@ -17,10 +17,6 @@
 /* Reads a consumer's record from this node's store, without its lag. Errors: DW_NOT_FOUND, DW_INVALID (the name). */
 int consumer_find(dw_engine *, const char *name, dw_consumer *);
 
-/* Returns how many bytes of the newest log the consumers need, within their limits. After a read error it returns
- * UINT64_MAX, so that the log is trimmed only by a later step or for a full disk. */
-uint64_t consumers_retained_bytes(dw_engine *, const struct wal_segment_info *, size_t n);
-
 static inline bool is_consumer_commit(const struct wal_commit *c) {
   struct wal_op op;
   size_t at = 0;

@@ -52,9 +52,9 @@ static uint64_t now_ns(const dw_feed *f) {
 
 static void release(struct open_handle *open_handle) {
   dw_feed *f = (dw_feed *)open_handle;
-  feeds_unwatch(f->source.engine, &f->source.watch);
-  feeds_leave_archive(f->source.engine, &f->source.watch);
-  if (!f->snapshot_only) feeds_unregister(f->source.engine, &f->source.watch);
+  log_reader_unwatch(f->source.engine, &f->source.watch);
+  log_reader_leave_archive(f->source.engine, &f->source.watch);
+  if (!f->snapshot_only) log_reader_unregister(f->source.engine, &f->source.watch);
 }
 
 static int check_options(dw_engine *e, const dw_feed_options *o) {
@@ -87,16 +87,17 @@ static int find_start(dw_feed *f, const dw_feed_options *o) {
   dw_dropped dropped;
   if (o->from) {
     *at = *o->from;
-    return feeds_check(e, at, &dropped, NULL) == DW_INVALID ? DW_INVALID : DW_OK; /* dw_feed_next reports the rest */
+    return log_position_check(e, at, &dropped, NULL) == DW_INVALID ? DW_INVALID
+                                                                   : DW_OK; /* dw_feed_next reports the rest */
   }
   int rc = read_consistent(e, &o->read);
   if (rc == DW_OK && o->consumer) rc = consumer_find(e, o->consumer, &consumer);
   if (rc) return rc;
   *at = consumer.position;
-  if (!consumer.snapshot && !(o->flags & SNAPSHOT_FLAGS)) return o->consumer ? DW_OK : feeds_now(e, at);
+  if (!consumer.snapshot && !(o->flags & SNAPSHOT_FLAGS)) return o->consumer ? DW_OK : log_position_now(e, at);
   f->stage = BEFORE_SNAPSHOT;
   f->snapshot.with_expired = !f->snapshot_only;
-  return feeds_snapshot(e, NULL, NULL, &f->snapshot.snapshot, at);
+  return log_position_snapshot(e, NULL, NULL, &f->snapshot.snapshot, at);
 }
 
 static int create(dw_engine *e, const dw_feed_options *o, dw_feed **out) {
@@ -117,8 +118,8 @@ static int create(dw_engine *e, const dw_feed_options *o, dw_feed **out) {
   }
   f->position = f->source.at;
   f->reported_lsn = f->position.lsn;
-  if (!f->snapshot_only) feeds_register(e, &f->source.watch, f->position.lsn);
-  handle_register(&f->open_handle, feeds_handles(e), release);
+  if (!f->snapshot_only) log_reader_register(e, &f->source.watch, f->position.lsn);
+  handle_register(&f->open_handle, log_readers_handles(e), release);
   *out = f;
   return DW_OK;
 }
@@ -206,7 +207,7 @@ uint32_t feed_pause_ms(const dw_feed *f) {
 static void wait_for_commits(dw_feed *f, uint64_t now, uint64_t until) {
   const uint64_t awake = least(f->read_ns + feed_pause_ms(f) * MS, until);
   if (awake > now) (void)nanosleep(&(struct timespec){.tv_nsec = (long)(awake - now)}, NULL);
-  feeds_wait(f->source.engine, &f->source.watch, until);
+  log_reader_wait(f->source.engine, &f->source.watch, until);
 }
 
 static int next_in_log(dw_feed *f, uint32_t wait_ms) {
@@ -221,7 +222,7 @@ static int next_in_log(dw_feed *f, uint32_t wait_ms) {
     const uint64_t report_ns = unreported ? f->reported_ns + f->progress_ns : UINT64_MAX;
     if (now >= report_ns || (unreported && time_is_up && f->source.batch.more)) return report_progress(f);
     const bool caught_up = f->source.batch.count && !f->source.batch.more;
-    feed_batch_clear(&f->source.batch);
+    log_batch_clear(&f->source.batch);
     if (caught_up && time_is_up) return DW_TIMEOUT;
     /* Reading at once would make a reader that keeps up take the engine's mutex for every commit. */
     if (caught_up && now < deadline) wait_for_commits(f, now, least(deadline, report_ns));
@@ -284,13 +285,13 @@ void feed_set_permission(dw_feed *f, feed_permission_fn may_read, void *arg) {
 
 bool feed_watch(dw_feed *f, void (*wake)(void *), void *arg) {
   if (!handle_enter(&f->open_handle)) return false;
-  const bool waits = feeds_watch(f->source.engine, &f->source.watch, wake, arg);
+  const bool waits = log_reader_watch(f->source.engine, &f->source.watch, wake, arg);
   handle_leave_exclusive(&f->open_handle);
   return waits;
 }
 
 void feed_unwatch(dw_feed *f) {
   if (!handle_enter(&f->open_handle)) return;
-  feeds_unwatch(f->source.engine, &f->source.watch);
+  log_reader_unwatch(f->source.engine, &f->source.watch);
   handle_leave_exclusive(&f->open_handle);
 }

@@ -1,4 +1,9 @@
-/* What the server and the archive need from the change feed, beyond dabbawal_feed.h.
+/* What the server needs from the change feed, beyond dabbawal_feed.h. The feed reads through log_readers/log_readers.h.
+ *
+ *   feed.c             the public functions, filters, progress and waiting
+ *   snapshot_changes   a store snapshot -> changes       commit_changes   a commit -> changes
+ *   elements           a stored collection -> changes    commit_source    the log or the archive -> commits
+ *   consumers          named consumers
  *
  * dw_feed_open and dw_feed_next may read the disk or the archive even if they do not wait, so an event loop must leave
  * them to a worker. One call of dw_feed_next with a wait_ms of 0 does a bounded amount of work. */
@@ -23,27 +28,5 @@ void feed_set_permission(dw_feed *, feed_permission_fn may_read, void *arg);
 uint32_t feed_pause_ms(const dw_feed *);
 bool feed_watch(dw_feed *, void (*wake)(void *arg), void *arg);
 void feed_unwatch(dw_feed *); /* accepts a feed that is not watched */
-
-/* ---- the archive ----------------------------------------------------------------------------------- */
-
-struct wal_block;
-
-/* Reads commits that the log no longer has. */
-struct feed_archive {
-  int (*open)(dw_engine *, void **reader); /* does not access the archive */
-  /* Returns a reference to the block that holds the commit, or DW_NOT_FOUND if it is not archived. Blocks. A reader's
-   * LSNs only rise. */
-  int (*read)(void *reader, uint64_t epoch, dw_lsn, struct wal_block **);
-  void (*cancel)(void *reader); /* makes `read` fail soon. Any thread may call it, with the engine's mutex held */
-  void (*close)(void *reader);
-};
-/* Call it before the engine is shared. The table is borrowed. */
-void feed_set_archive(dw_engine *, const struct feed_archive *);
-
-/* ---- links ----------------------------------------------------------------------------------------- */
-
-/* Store and return a pointer for replication/links/. Any thread. */
-void feed_set_link_service(dw_engine *, void *);
-void *feed_link_service(dw_engine *);
 
 #endif

@@ -16,7 +16,6 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/core/internal.h"
 #include "engine/format/features.h"
-#include "engine/membership/membership.h"
 #include "engine/read/consistency.h"
 #include "engine/role/known_nodes_run.h"
 #include "wal/base/bytes.h"

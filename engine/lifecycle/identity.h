@@ -36,7 +36,7 @@ struct node_file {
   uint64_t promised_node;  /* whom it was promised to; 0 with no promise */
   uint64_t own_epoch;      /* the last one begun by this directory, also if its record has left the log since; 0: none */
   bool follows;            /* made as a follower, or told to follow, and has begun no epoch since */
-  bool removed;            /* this incarnation was removed from the cluster (engine/membership/removed.h) */
+  bool removed;            /* this incarnation was removed from the cluster (engine/role/removed.h) */
   uint64_t lacks_lsn, lacks_epoch; /* it had the log up to here, and a checkpoint from before that took its place: until
                                       that is here again its word is worth nothing. 0: nothing is lacking */
 };

@@ -29,9 +29,9 @@
 #include "engine/core/logger.h"
 #include "engine/core/options.h"
 #include "engine/core/store_ref.h"
-#include "engine/erasure/erasure.h"
+#include "engine/encryption/encryption.h"
 #include "engine/expiry/sweep.h"
-#include "engine/feed/feeds.h"
+#include "engine/log_readers/log_readers.h"
 #include "engine/format/features.h"
 #include "engine/format/format_key.h"
 #include "engine/lifecycle/copy_detect.h"
@@ -41,9 +41,8 @@
 #include "engine/maintenance/disk_reserve.h"
 #include "engine/maintenance/disk_space.h"
 #include "engine/maintenance/scrub_run.h"
-#include "engine/membership/member_options.h"
-#include "engine/membership/removed.h"
-#include "engine/merge/merge.h"
+#include "engine/modules/system_records.h"
+#include "engine/role/removed.h"
 #include "engine/read/key_count.h"
 #include "engine/read/open_handles.h"
 #include "engine/role/epochs.h"
@@ -51,8 +50,6 @@
 #include "engine/role/parting.h"
 #include "engine/role/role.h"
 #include "engine/store/large_values.h"
-#include "engine/txn/reservations.h"
-#include "engine/txn/token_gc.h"
 #include "wal/base/fork_guard.h"
 #include "wal/base/status.h"
 
@@ -70,7 +67,7 @@ static void wal_damaged(void *arg) {
 
 static int open_store_as(dw_engine *e, const char *dir, bool must_exist, bool loading, struct store **out) {
   struct store_options so = {.env = e->env,
-                             .keys = e->encryption.ring,
+                             .keys = encryption_ring(e),
                              .large = e->large,
                              .pacing = &e->pacing,
                              .counts = e->latency_stats.on ? &e->latency_stats.blocks : NULL,
@@ -172,7 +169,7 @@ static void keep_others_out(dw_engine *e, bool there, bool new) {
 }
 
 /* LOCK and NODE. *there: the directory was, before. */
-static int open_directory(dw_engine *e, const char *const *own_files, bool *there) {
+static int open_directory(dw_engine *e, const char *const *own_files, const struct key_source *key, bool *there) {
   int rc = e->env->ops->exists(e->env, e->name, there);
   if (rc == DW_OK) rc = e->env->ops->mkdir(e->env, e->name);
   if (rc == DW_OK) rc = engine_hold_directory(e);
@@ -189,7 +186,7 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
   }
   free(lock);
   bool new = rc == DW_NOT_FOUND;
-  int key_rc = rc == DW_OK || new ? encryption_open_ring(e) : DW_OK; /* before anything changes */
+  int key_rc = rc == DW_OK || new ? encryption_open_ring(e, key, true) : DW_OK; /* before anything changes */
   if (key_rc == DW_OK && rc == DW_OK) key_rc = encryption_check_store(e);
   if (key_rc) return key_rc;
   if (new) {
@@ -218,7 +215,7 @@ static int open_directory(dw_engine *e, const char *const *own_files, bool *ther
   if (rc == DW_OK && save) rc = node_file_save(e->env, e->dir, &e->node);
   if (rc == DW_OK && save) known_mark_new(e);
   if (rc == DW_OK && new) rc = copy_detect_open(e); /* behind NODE, without which nothing may stand there */
-  if (rc == DW_OK && new && (is_primary(e) && e->encryption.ring)) rc = key_ring_generate(e->encryption.ring);
+  if (rc == DW_OK && new && (is_primary(e) && encryption_ring(e))) rc = key_ring_generate(encryption_ring(e));
   bool delayed = false;
   if (rc == DW_OK) rc = node_dir_clean(e->env, e->dir, e->node.generation, &delayed);
   if (rc == DW_OK) rc = delay_open(e, delayed);
@@ -277,15 +274,24 @@ static int replay(dw_engine *e, dw_lsn commit) {
   return rc ? rc : apply_until(e, commit, UINT64_MAX);
 }
 
+/* Installs the system records that have these features. Without a log, it reads only the store. */
+static int load_records(dw_engine *e, uint32_t features, struct wal *wal) {
+  struct record_search records = {.engine = e, .cluster_id = e->node.cluster_id, .features = features};
+  const int rc = system_records_find(&records, e->store->store, wal, &e->applied, UINT64_MAX);
+  if (rc == DW_OK) system_records_install(&e->modules, &records);
+  system_records_free(&records);
+  return rc;
+}
+
+void engine_load_stored_records(dw_engine *e) {
+  (void)load_records(e, e->modules.record_features & ~BLOCK_FEATURE_ENCRYPTION, NULL);
+}
+
 /* Applies what is known to be committed, and puts the rest into the commit gate. */
 static int engine_replay(dw_engine *e, const struct wal_recovery *rec) {
   store_marker_at_genesis(&e->applied, &e->node.cluster_id);
-  uint64_t log_key = 0;
-  int rc = encryption_find(e, e->store->store, rec->block_flags & BLOCK_FEATURE_ENCRYPTION ? e->wal : NULL, &e->applied,
-                           UINT64_MAX, &log_key);
-  encryption_use_log_key(e, log_key);
-  if (rc == DW_OK) rc = membership_open(e, rec->block_flags & BLOCK_FEATURE_MEMBERSHIP);
-  if (rc == DW_OK) rc = residency_open(e, rec->block_flags & BLOCK_FEATURE_RESIDENCY);
+  const uint32_t with_records = e->modules.record_features;
+  int rc = load_records(e, with_records, rec->block_flags & with_records ? e->wal : NULL);
   if (rc == DW_OK) rc = role_decide(e, rec);
   if (rc) return rc;
   role_forget_lack(e, &rec->end);
@@ -373,8 +379,8 @@ static int open_or_repair(dw_engine *e, const struct wal_pos *base, const struct
     int rc = engine_open_wal(e, &e->node, base, reach, rec, &e->wal);
     if (rc != DW_CORRUPT && rc != DW_IO) return rc; /* DW_IO: perhaps a sector that can't be read any more */
     if (round == 0) dw_error_copy(first, sizeof first);
-    (void)membership_open(e, false); /* the store's record is the newest that can be read */
-    const struct block_source source = membership_block_source(e);
+    engine_load_stored_records(e); /* they are the newest that can be read, and may name the peers */
+    const struct block_source source = quorum_block_source(e);
     if (!source.count) return rc == DW_IO ? rc : dw_fail(rc, "%s; no peer is configured to repair the log from", first);
     if (round < REPAIR_ROUNDS && repair_log(e, &source, reach, deadline, why, sizeof why) == DW_OK) continue;
     if (rc == DW_IO && !why[0]) return dw_fail(rc, "%s", first);
@@ -407,13 +413,10 @@ static int init_state(dw_engine *e) {
   pthread_mutex_init(&e->retire_mu, NULL);
   pthread_mutex_init(&e->upgrade_mu, NULL);
   pthread_mutex_init(&e->store_damage.mu, NULL);
-  pthread_mutex_init(&e->encryption.change_mu, NULL);
   pthread_cond_init(&e->background.log.cond, NULL);
   pthread_cond_init(&e->background.apply.cond, NULL);
   pthread_cond_init(&e->moved_cond, NULL);
   atomic_init(&e->fresh_as_of, UINT64_MAX);
-  policies_init(&e->policies);
-  residency_init(&e->residency);
   role_init(e);
   pipeline_init(e);
   int rc = cluster_time_create(e);
@@ -423,25 +426,15 @@ static int init_state(dw_engine *e) {
   if (rc == DW_OK) rc = key_count_create(e);
   if (rc == DW_OK) rc = known_create(e);
   if (rc == DW_OK) rc = conditional_writes_create(e);
-  if (rc == DW_OK) rc = reservations_create(e);
-  if (rc == DW_OK) rc = token_table_create(e);
-  if (rc == DW_OK) rc = feeds_create(e);
-  if (rc == DW_OK) rc = merge_create(e);
-  if (rc == DW_OK) rc = erasures_create(e);
-  return rc;
+  if (rc == DW_OK) rc = log_readers_create(e);
+  return rc ? rc : modules_create(e, &e->modules);
 }
 
 static void free_engine(dw_engine *e) {
-  erasures_destroy(e);
-  merge_destroy(e);
-  feeds_destroy(e);
-  free(e->tokens);
-  free(e->reservations);
+  modules_destroy(e, &e->modules);
+  log_readers_destroy(e);
   conditional_writes_destroy(e);
   known_destroy(e);
-  membership_free(e);
-  policies_free(&e->policies);
-  residency_free(&e->residency);
   free(e->key_count);
   free(e->scrub);
   free(e->space);
@@ -452,8 +445,6 @@ static void free_engine(dw_engine *e) {
   pthread_cond_destroy(&e->moved_cond);
   pthread_cond_destroy(&e->background.apply.cond);
   pthread_cond_destroy(&e->background.log.cond);
-  encryption_close_ring(e);
-  pthread_mutex_destroy(&e->encryption.change_mu);
   pthread_mutex_destroy(&e->store_damage.mu);
   pthread_mutex_destroy(&e->upgrade_mu);
   pthread_mutex_destroy(&e->retire_mu);
@@ -462,9 +453,9 @@ static void free_engine(dw_engine *e) {
   free(e);
 }
 
-static int open_to_write(dw_engine *e, const char *const *own_files) {
+static int open_to_write(dw_engine *e, const char *const *own_files, const struct key_source *key) {
   bool there = false;
-  int rc = open_directory(e, own_files, &there);
+  int rc = open_directory(e, own_files, key, &there);
   if (rc == DW_OK && there) reserve_open(e);
   if (rc == DW_OK) removed_open(e);
   if (rc == DW_OK) rc = known_open(e);
@@ -480,7 +471,7 @@ static int open_to_write(dw_engine *e, const char *const *own_files) {
   if (rc == DW_OK && e->threads) key_count_if_small(e);
   if (rc == DW_OK && e->threads) rc = background_start(e);
   if (rc == DW_OK && e->threads) key_count_await(e);
-  if (rc == DW_OK && e->threads) rc = encryption_start(e);
+  EACH_MODULE(m) if (rc == DW_OK && e->threads && m->start) rc = m->start(e);
   return rc;
 }
 
@@ -504,7 +495,8 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
   if (!e) return dw_fail_nomem(sizeof *e);
   e->env = config && config->env ? config->env : env_posix();
   e->host = config ? config->host : NULL;
-  if (config) e->encryption.source = config->key_source || !e->host ? config->key_source : &e->host->key_source;
+  const struct key_source *key = config ? config->key_source : NULL;
+  if (!key && e->host) key = &e->host->key_source;
   e->latency_stats.on = e->host != NULL;
   e->history.opening_gap = config ? (dw_history_gap)config->gap : DW_GAP_NONE;
   e->threads = config ? config->threads : true;
@@ -530,16 +522,16 @@ int engine_open(const char *dir, const dw_options *opt, const struct engine_conf
   }
   live_options_store(&e->tuned, &e->opt);
   atomic_init(&e->role, (int)e->opt.role);
-  atomic_init(&e->membership.acks, e->opt.acks);
+  atomic_init(&e->quorum.acks, e->opt.acks);
   e->name = strdup(dir);
   scrub_init(e);
   rc = e->name ? engine_logger_open(e) : dw_fail_nomem(strlen(dir));
   if (rc == DW_OK && !(e->holders = handle_list_create())) rc = DW_NO_MEMORY;
   if (rc == DW_OK) rc = sweep_open(e);
   if (rc == DW_OK && config && config->read_only)
-    rc = open_to_read(e);
+    rc = open_to_read(e, key);
   else if (rc == DW_OK)
-    rc = open_to_write(e, config ? config->own_files : NULL);
+    rc = open_to_write(e, config ? config->own_files : NULL, key);
   if (rc) {
     const struct dw_message why = dw_error_keep();
     e->source = NULL; /* the caller's again */
@@ -566,7 +558,7 @@ void dw_stop(dw_engine *e) {
   pipeline_fail_all(e, DW_CLOSED, "the engine is closing", &done);
   pipeline_wake_queuers(e);
   pipeline_moved(e);
-  feeds_stop(e);
+  log_readers_stop(e);
   if (e->rops && e->rops->stopping) e->rops->stopping(e->rctx);
   pthread_mutex_unlock(&e->mu);
   pipeline_wake(&done);
@@ -610,8 +602,8 @@ int engine_close(dw_engine *e) {
   pthread_mutex_lock(&e->mu);
   e->stopping = e->closing = true;
   pthread_mutex_unlock(&e->mu);
-  if (e->background.manned) erasures_stop(e);
-  feeds_close(e);
+  EACH_MODULE(m) if (e->background.manned && m->stop) m->stop(e);
+  log_readers_close(e);
   background_stop(e);
   daemon_hooks_await_reads(e, false);
   pthread_mutex_lock(&e->mu);

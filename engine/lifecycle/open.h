@@ -12,4 +12,7 @@ int engine_open_store(dw_engine *, const char *dir, bool must_exist, struct stor
 int engine_open_wal(dw_engine *, const struct node_file *of, const struct wal_pos *base,
                     const struct wal_pos *must_reach, struct wal_recovery *, struct wal **);
 
+/* Installs the store's system records, except the key record, which could change the key ring. Ignores errors. */
+void engine_load_stored_records(dw_engine *);
+
 #endif

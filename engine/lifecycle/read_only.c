@@ -19,6 +19,7 @@
 #include "engine/commit/commit_gate_run.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
+#include "engine/encryption/encryption.h"
 #include "engine/format/format_key.h"
 #include "engine/lifecycle/applied_lsn_file.h"
 #include "engine/lifecycle/open.h"
@@ -40,7 +41,7 @@ int engine_refuse_read_only(const dw_engine *e) {
 
 static int open_files(dw_engine *e, struct store **out) {
   struct store_options so = {.env = e->env,
-                             .keys = e->encryption.ring,
+                             .keys = encryption_ring(e),
                              .block_cache_bytes = e->opt.block_cache_bytes,
                              .read_only = true,
                              .beside = true,
@@ -111,9 +112,8 @@ static int show(dw_engine *e, const struct wal_overlay *log) {
     dw_fail(DW_UNSUPPORTED, "%s", log->newer);
     apply_newer_release(e);
   }
-  /* The data must stay readable in any case, and nothing depends on the members here. */
-  (void)membership_open(e, false);
-  (void)residency_open(e, false);
+  /* The data must stay readable in any case, and nothing depends on these records here. */
+  engine_load_stored_records(e);
   return DW_OK;
 }
 
@@ -175,13 +175,13 @@ static int open_with_retries(dw_engine *e) {
   return DW_OK;
 }
 
-int open_to_read(dw_engine *e) {
+int open_to_read(dw_engine *e, const struct key_source *key) {
   bool there = false;
   e->read_only = true;
   int rc = e->env->ops->exists(e->env, e->name, &there);
   if (rc == DW_OK && !there) rc = dw_fail(DW_NOT_FOUND, "%s does not exist", e->name);
   if (rc == DW_OK) rc = engine_hold_directory(e);
-  if (rc == DW_OK) rc = encryption_open_ring(e);
+  if (rc == DW_OK) rc = encryption_open_ring(e, key, false);
   if (rc) return rc;
   if ((rc = open_with_retries(e))) return rc;
   if (parting_count(e))

@@ -3,8 +3,9 @@
 #define DW_ENGINE_LIFECYCLE_READ_ONLY_H
 
 #include "dabbawal.h"
+#include "wal/crypto/master_key.h"
 
 /* Completes engine_open for a read-only engine. */
-int open_to_read(dw_engine *);
+int open_to_read(dw_engine *, const struct key_source *);
 
 #endif

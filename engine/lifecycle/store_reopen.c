@@ -62,15 +62,6 @@ void reopen_skip_pause(dw_engine *e) {
   e->reopen->next_ns = 0;
 }
 
-void reopen_request(dw_engine *e) {
-  e->reopen->requested = true;
-  e->reopen->next_ns = 0;
-}
-
-bool reopen_is_requested(const dw_engine *e) {
-  return e->reopen->requested;
-}
-
 const struct wal_pos *reopen_keeps_log(const dw_engine *e) {
   return e->reopen->keeps ? &e->reopen->keep : NULL;
 }
@@ -226,4 +217,19 @@ void reopen_step(dw_engine *e) {
   free(m.tmp);
   free(m.dir);
   pthread_mutex_lock(&e->mu);
+}
+
+bool reopen_on_request(dw_engine *e, bool begin) {
+  pthread_mutex_lock(&e->mu);
+  if (begin) {
+    e->reopen->requested = true;
+    e->reopen->next_ns = 0;
+  }
+  const uint64_t until_ns = engine_now_ns(e) + 100000000u;
+  while (e->apply_busy && pipeline_wait_moved(e, until_ns)) continue;
+  if (!e->log_users.installing && reopen_due(e)) reopen_step(e);
+  pipeline_kick(e);
+  const bool pending = e->reopen->requested;
+  pthread_mutex_unlock(&e->mu);
+  return pending;
 }

@@ -18,9 +18,9 @@ void reopen_works(dw_engine *);
 void reopen_reset(dw_engine *);
 /* Ends the pause before the next attempt. */
 void reopen_skip_pause(dw_engine *);
-/* Asks for a reopen of a store that works, for an erasure. The request stands until a reopen has succeeded. */
-void reopen_request(dw_engine *);
-bool reopen_is_requested(const dw_engine *);
+/* Reopens a store that works, which drops its caches and old metadata. A request (`begin`) stands until a reopen has
+ * succeeded, and each call makes at most one attempt. Returns true while it stands. Call it without the mutex. */
+bool reopen_on_request(dw_engine *, bool begin);
 /* Returns the position beyond which the log must not be trimmed, or NULL if a reopen does not need the log. */
 const struct wal_pos *reopen_keeps_log(const dw_engine *);
 

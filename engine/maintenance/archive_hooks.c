@@ -9,7 +9,6 @@
 #include "engine/core/internal.h"
 #include "engine/maintenance/disk_space_internal.h"
 #include "engine/maintenance/retention.h"
-#include "engine/membership/member_options.h"
 
 #define MET_FILE "ARCHIVE"
 #define MET_MAX_BYTES 4096u

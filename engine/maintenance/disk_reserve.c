@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/collections/peek.h"
+#include "engine/conditional/key_locks.h"
 #include "engine/core/access.h"
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
@@ -86,27 +87,24 @@ static bool op_adds_data(uint64_t tag, const struct wal_op *op) {
 }
 
 /* In rising order of the need for free space. */
-enum growth { ADDS_NOTHING, ADDS_PREPARED_DATA, ADDS_DATA };
-
-static bool is_prepared_writes(const struct wal_op *op) {
-  return op->key[0] == NS_PREPARED && op->klen > 1 && op->key[1] == KIND_WRITES;
-}
+enum growth { ADDS_NOTHING, ADDS_PROMISED_DATA, ADDS_DATA };
 
 /* Puts into the engine's own namespaces do not count: they are small, and deletes need some of them, such as an
  * idempotency token or the upgrade to format 2. Puts of elements are judged by the put of their collection's key, which
- * is in the same commit. A prepare counts, because it promises that its commit will be accepted. */
-static enum growth growth_of_commit(uint64_t tag, const struct wal_commit *c) {
+ * is in the same commit. A write that takes locks counts, because it promises that its commit will be accepted. */
+static enum growth growth_of_commit(dw_engine *e, const struct wal_commit *c) {
   enum growth growth = ADDS_NOTHING;
   struct wal_op op;
   for (size_t at = 0; body_next_op(c->body, c->body_bytes, &at, &op) == DW_OK;) {
-    if (is_prepared_writes(&op)) return op.type == OP_PUT ? ADDS_DATA : growth ? ADDS_PREPARED_DATA : ADDS_NOTHING;
-    if (!growth && op_adds_data(tag, &op)) growth = ADDS_DATA;
+    if (engine_key_locks(e)->owner->holds_writes(&op))
+      return op.type == OP_PUT ? ADDS_DATA : growth ? ADDS_PROMISED_DATA : ADDS_NOTHING;
+    if (!growth && op_adds_data(engine_value_tag(e), &op)) growth = ADDS_DATA;
   }
   return growth;
 }
 
 /* A block that cannot be read counts as data. */
-static enum growth growth_of_block(uint64_t tag, const struct wal_block *b, struct buf *scratch) {
+static enum growth growth_of_block(dw_engine *e, const struct wal_block *b, struct buf *scratch) {
   enum growth most = ADDS_NOTHING;
   const uint8_t *raw;
   size_t raw_n;
@@ -114,7 +112,7 @@ static enum growth growth_of_block(uint64_t tag, const struct wal_block *b, stru
   if (b->h.kind != BLOCK_COMMITS) return ADDS_NOTHING;
   if (wal_block_raw(b, scratch, &raw, &raw_n)) return ADDS_DATA;
   for (size_t at = 0; most != ADDS_DATA && payload_next_commit(raw, raw_n, &at, &c) == DW_OK;) {
-    const enum growth one = growth_of_commit(tag, &c);
+    const enum growth one = growth_of_commit(e, &c);
     if (one > most) most = one;
   }
   return most;
@@ -124,7 +122,7 @@ static enum growth growth_of(dw_engine *e, struct wal_block **blocks, size_t n) 
   struct buf scratch = {0};
   enum growth most = ADDS_NOTHING;
   for (size_t i = 0; i < n && most != ADDS_DATA; i++) {
-    const enum growth one = growth_of_block(engine_value_tag(e), blocks[i], &scratch);
+    const enum growth one = growth_of_block(e, blocks[i], &scratch);
     if (one > most) most = one;
   }
   buf_free(&scratch);
@@ -140,7 +138,7 @@ bool reserve_borrow(dw_engine *e, struct wal_block **blocks, size_t n) {
   for (size_t i = 0; i < n; i++) bytes += block_total_bytes(&blocks[i]->h);
   if (bytes < WAL_SMALL_SEGMENT_BYTES) bytes = WAL_SMALL_SEGMENT_BYTES;
   pthread_mutex_lock(&e->mu);
-  const bool promised = !is_primary(e) || growth == ADDS_PREPARED_DATA;
+  const bool promised = !is_primary(e) || growth == ADDS_PROMISED_DATA;
   const bool lent = reserve_plan_lend(&r->plan, r->held, bytes, growth != ADDS_NOTHING, promised);
   pthread_mutex_unlock(&e->mu);
   if (lent) {

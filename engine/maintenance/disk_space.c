@@ -16,9 +16,7 @@
 
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
-#include "engine/erasure/erasure.h"
-#include "engine/feed/consumers.h"
-#include "engine/feed/feeds.h"
+#include "engine/log_readers/log_readers.h"
 #include "engine/maintenance/disk_reserve.h"
 #include "engine/maintenance/disk_reserve_policy.h"
 #include "engine/maintenance/disk_space_internal.h"
@@ -26,7 +24,6 @@
 #include "engine/maintenance/retention.h"
 #include "engine/role/known_nodes_run.h"
 #include "wal/base/status.h"
-#include "engine/membership/member_options.h"
 
 #define IDLE_NS 5000000000ull
 #define LOOK_NS 250000000u /* between measurements while there are writes */
@@ -251,9 +248,8 @@ void disk_space_step(dw_engine *e, struct store *store, const struct store_healt
                             .retain_ns = e->tuned.retain_ms * 1000000ull,
                             .now_ns = engine_now_ns(e)};
   archiving_retention(e, &in);
-  in.erased = erasures_trim_lsn(e);
-  in.consumer_bytes = consumers_retained_bytes(e, segments, n);
-  if (feeds_in_use(e, in.retain_ns)) { /* a feed is treated like a follower that is offline */
+  EACH_MODULE(m) if (m->retain_log) m->retain_log(e, &in);
+  if (log_readers_in_use(e, in.retain_ns)) { /* a feed is treated like a follower that is offline */
     in.keep_for_absent = true;
     in.retain_bytes = e->tuned.retain_bytes;
   }

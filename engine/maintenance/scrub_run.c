@@ -18,9 +18,7 @@
 #include "engine/core/internal.h"
 #include "engine/maintenance/scrub.h"
 #include "engine/read/key_count.h"
-#include "engine/txn/token_gc.h"
 #include "wal/base/status.h"
-#include "engine/membership/member_options.h"
 
 struct scrub {
   /* Only the scrub job uses these. */
@@ -143,7 +141,7 @@ static void try_repair(dw_engine *e, struct wal *w, const struct node_file *node
     pthread_mutex_unlock(&e->mu);
   }
   char *dir = path_generation(e->dir, "wal", node->generation);
-  const struct block_source source = membership_block_source(e);
+  const struct block_source source = quorum_block_source(e);
   struct repair_run run = {.env = e->env,
                            .dir = dir,
                            .cluster_id = node->cluster_id,
@@ -259,7 +257,7 @@ void scrub_run(void *arg) {
     e->log_users.scrub_busy = true;
     pthread_mutex_unlock(&e->mu);
     key_count_step(e);
-    token_table_step(e);
+    EACH_MODULE(m) if (m->scan) m->scan(e);
     scrub_step(e);
     pthread_mutex_lock(&e->mu);
     e->log_users.scrub_busy = false;

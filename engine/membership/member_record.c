@@ -167,3 +167,8 @@ uint32_t member_record_voter_regions(const struct member_record *r) {
     count += m->state == DW_MEMBER_VOTER && m->region[0] && !region_counted_before(r, m);
   return count;
 }
+
+struct member_summary member_record_summary(const struct member_record *r) {
+  return (struct member_summary){(dw_mode)r->mode, r->acks, member_record_count(r, DW_MEMBER_VOTER),
+                                 member_record_voter_regions(r)};
+}

@@ -66,6 +66,14 @@ const struct member_entry *member_record_find(const struct member_record *, uint
 const struct member_entry *member_record_by_id(const struct member_record *, uint64_t node_id);
 uint32_t member_record_count(const struct member_record *, dw_member_state);
 uint32_t member_record_voter_regions(const struct member_record *); /* the named regions that have a voter */
+/* What promotions assume. */
+struct member_summary {
+  dw_mode mode;
+  uint32_t acks;
+  uint32_t voters;  /* including the primary */
+  uint32_t regions; /* that have voters */
+};
+struct member_summary member_record_summary(const struct member_record *);
 /* Returns the BLOCK_FEATURE_* flags that a node must support to read the record. */
 uint32_t member_record_features(const struct member_record *);
 static inline uint32_t member_record_region_timeout_ms(const struct member_record *r) {

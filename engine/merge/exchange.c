@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
 #include "engine/merge/state.h"
 
 #define ORIGIN_BYTES sizeof(struct merge_origin_bytes)
@@ -48,10 +48,10 @@ static int summarize_prefix(const struct merge_state *s, struct slice prefix, st
 }
 
 static int not_ready(dw_engine *e, const struct merge_state *s, struct slice prefix) {
-  char why[sizeof e->merge->blocked];
-  pthread_mutex_lock(&e->mu);
-  memcpy(why, e->merge->blocked, sizeof why);
-  pthread_mutex_unlock(&e->mu);
+  char why[sizeof merge_of(e)->blocked];
+  pthread_mutex_lock(&merge_of(e)->blocked_mu);
+  memcpy(why, merge_of(e)->blocked, sizeof why);
+  pthread_mutex_unlock(&merge_of(e)->blocked_mu);
   return dw_fail(DW_NOT_FOUND, "the cluster %s is still preparing the existing keys of the prefix \"%s\"%s%s", s->name,
                  merge_printable(prefix).text, *why ? ", and cannot continue: " : "", why);
 }
@@ -212,7 +212,7 @@ int merge_link_prefixes(struct write_view *v, dw_batch *out, struct merge_prefix
   for (size_t i = 0; rc == DW_OK && i < p.count; i++) {
     if (merge_rows_match(settings, ROW_LINKED, slice_of_bytes(p.at[i]))) continue;
     const struct merge_row linked = merge_row_of(ROW_LINKED, slice_of_bytes(p.at[i]));
-    m->flags.loaded = false;
+    m->trigger->loaded = false;
     rc = merge_rows_add(settings, &linked);
   }
   if (rc || settings->count == before) return rc;
@@ -360,7 +360,7 @@ int merge_note_skipped(struct write_view *v, dw_batch *out, dw_bytes progress) {
   if (rc == DW_OK && find_skipped(&m->state, &sent, seen, &row))
     rc = merge_rows_raise(&m->state.progress, &row, &changed);
   merge_rows_free(&sent);
-  if (changed) m->flags.loaded = false;
+  if (changed) m->trigger->loaded = false;
   if (rc || !changed) return rc;
   rc = merge_save_settings(m, v, out); /* links read the summary again before they send such a commit */
   return rc ? rc : merge_save_progress(m, out);
@@ -398,7 +398,7 @@ int merge_incoming_origin(struct write_view *v, dw_batch *out, struct merge_pref
     seen.holder = m->state.cluster;
     seen.origin = (struct merge_origin){get_u64(origin.cluster), get_u64(origin.id)};
     seen.number = lsn;
-    m->flags.loaded = false;
+    m->trigger->loaded = false;
     rc = merge_rows_raise(&m->state.progress, &seen, &changed);
   }
   return rc || !changed ? rc : merge_save_progress(m, out);
@@ -422,7 +422,7 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
   }
   merge_rows_free(&rows);
   if (changed) merge_remove_forgotten(&m->state, &changed);
-  if (changed || moved) m->flags.loaded = false;
+  if (changed || moved) m->trigger->loaded = false;
   if (rc == DW_OK && moved) rc = merge_save_settings(m, v, out);
   return rc || !changed ? rc : merge_save_progress(m, out);
 }

@@ -6,7 +6,7 @@
 
 #include "dabbawal_merge.h"
 #include "engine/collections/collection.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 
 /* Borrowed prefixes, which apply to all databases. The empty prefix includes all keys. */
 struct merge_prefixes {

@@ -1,7 +1,7 @@
 /* Checks the existing keys of a prefix before it is linked (exchange.h). */
 #include <inttypes.h>
 
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
 #include "engine/merge/state.h"
 #include "engine/txn/counter.h"
 
@@ -44,7 +44,7 @@ static int check_database(const struct check *c, unsigned database, struct slice
   int rc =
       engine_snapshot_iter(c->snapshot, database_ns(database), &(dw_range){prefix.data, prefix.n, NULL, 0}, false, &it);
   if (rc) return rc;
-  for (dw_iter_seek_first(it); rc == DW_OK && dw_iter_valid(it) && engine_now_ns(c->e) < c->until_ns;
+  for (dw_iter_seek_first(it); rc == DW_OK && dw_iter_valid(it) && engine_mono_ns(c->e) < c->until_ns;
        dw_iter_next(it)) {
     key.data = (const uint8_t *)dw_iter_key(it, &key.n);
     if (!slice_begins(key, prefix)) break;
@@ -60,7 +60,7 @@ static int check_database(const struct check *c, unsigned database, struct slice
 }
 
 int merge_check_existing_keys(dw_engine *e, struct merge_prefixes p) {
-  struct check c = {.e = e, .until_ns = engine_now_ns(e) + CHECK_NS};
+  struct check c = {.e = e, .until_ns = engine_mono_ns(e) + CHECK_NS};
   int rc = dw_snapshot_create(e, NULL, &c.snapshot);
   if (rc == DW_OK) rc = merge_state_read(e, &(struct keyspace){.snapshot = c.snapshot}, &c.state);
   for (size_t i = 0; i < p.count; i++) {

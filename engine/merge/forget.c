@@ -107,7 +107,7 @@ int merge_decide_forget(void *arg, struct write_view *v, dw_batch *out) {
   bool changed = false;
   int rc = merge_begin(v, &m);
   if (rc || merge_is_forgotten(&m->state, cluster) || (rc = check_forgettable(&m->state, f, cluster))) return rc;
-  m->flags.loaded = false;
+  m->trigger->loaded = false;
   if ((rc = forget(&m->state, cluster, m->state.cluster, &changed))) return rc;
   merge_remove_forgotten(&m->state, &changed);
   return merge_save_progress(m, out);

@@ -80,7 +80,7 @@ int merge_key_store(struct merge *m, dw_batch *out, const struct merge_record *r
 
 int merge_key_drop(struct merge *m, dw_batch *out, bool *changed) {
   int rc = DW_OK;
-  m->flags.loaded = false;
+  m->trigger->loaded = false;
   for (uint32_t i = 0; rc == DW_OK && i < m->record.entries_n; i++) {
     const struct merge_entry *entry = &m->record.entries[i];
     const struct merge_row row = {.kind = ROW_DROPPED, .origin = entry->origin, .number = entry->lsn};

@@ -3,7 +3,7 @@
 #include "engine/collections/changes.h"
 #include "engine/collections/map.h"
 #include "engine/commit/batch.h"
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
 #include "engine/expiry/swept.h"
 #include "engine/feed/filter.h"
 #include "engine/merge/state.h"
@@ -19,7 +19,8 @@ struct local {
 
 static const struct merge_update deletion = {.kind = MERGE_DELETE};
 
-bool merge_touches(const struct merge *m, const uint8_t *body, size_t n) {
+static bool touches(const dw_engine *e, const uint8_t *body, size_t n) {
+  const struct merge *m = merge_of(e);
   struct wal_op op;
   for (size_t at = 0; m->state.any_linked && at < n && body_next_op(body, n, &at, &op) == DW_OK;)
     if (ns_is_database(op.key[0]) &&
@@ -28,24 +29,25 @@ bool merge_touches(const struct merge *m, const uint8_t *body, size_t n) {
   return false;
 }
 
-bool merge_has_key(const struct merge *m, const uint8_t *key, size_t klen) {
-  return merge_is_linked(&m->state, (struct slice){key, klen});
+static bool has_key(const dw_engine *e, const uint8_t *key, size_t klen) {
+  return merge_is_linked(&merge_of(e)->state, (struct slice){key, klen});
 }
 
-static __attribute__((noinline)) bool ignores_each(const struct merge *m, const uint8_t *body, size_t n) {
+static __attribute__((noinline)) bool ignores_each(const dw_engine *e, const uint8_t *body, size_t n) {
   struct wal_op op;
   for (size_t at = 0; at < n;)
     if (body_next_op(body, n, &at, &op) || !ns_is_database(op.key[0]) || op.type == OP_DELETE_RANGE ||
-        merge_has_key(m, op.key + 1, op.klen - 1))
+        has_key(e, op.key + 1, op.klen - 1))
       return false;
   return true;
 }
 
 /* One operation on a short key begins with its type, the key's length, the namespace and the key. */
-bool merge_ignores(const struct merge *m, const uint8_t *body, size_t n, uint32_t ops) {
+static bool ignores(const dw_engine *e, const uint8_t *body, size_t n, uint32_t ops) {
+  const struct merge *m = merge_of(e);
   if (ops == 1 && body[0] != OP_DELETE_RANGE && body[1] < 0x80 && body[2] == NS_USER && !m->state.first_bytes[body[3]])
     return true;
-  return ignores_each(m, body, n);
+  return ignores_each(e, body, n);
 }
 
 static int check_home(const struct merge_state *s, struct slice key) {
@@ -66,10 +68,9 @@ static int check_increment(const struct merge_state *s, struct slice key, bool i
                  is_fraction ? "home:CLUSTER" : "counter or home:CLUSTER");
 }
 
-int merge_check_increment(struct write_view *v, const void *key, size_t klen, bool is_fraction) {
-  const struct merge_state *s = &write_view_engine(v)->merge->state;
+static int check_key_increment(struct write_view *v, const void *key, size_t klen, bool is_fraction) {
+  const struct merge_state *s = &merge_of(write_view_engine(v))->state;
   const struct slice name = {key, klen};
-  if (!merge_links_key(v, key, klen)) return DW_OK;
   const int rc = check_home(s, name);
   return rc ? rc : check_increment(s, name, is_fraction);
 }
@@ -274,7 +275,8 @@ static int apply_changes(struct local *l, const struct wal_commit *commit) {
   return rc;
 }
 
-int merge_local_write(struct merge *m, struct write_view *v, const struct merge_local_write *w, dw_batch *out) {
+static int add_records(struct write_view *v, const struct triggering_write *w, dw_batch *out) {
+  struct merge *m = merge_of(write_view_engine(v));
   struct local l = {.m = m, .view = v, .out = out};
   write_view_read_from_group(v);
   int rc = apply_changes(&l, &w->own);
@@ -282,3 +284,16 @@ int merge_local_write(struct merge *m, struct write_view *v, const struct merge_
   if (rc == DW_OK) rc = apply_changes(&l, &w->decided);
   return rc ? rc : merge_save_mark(m, v, out);
 }
+
+static bool owns_op(const struct wal_op *op) {
+  return op->key[0] >= NS_MERGE_RULES && op->key[0] <= NS_CONFLICTS;
+}
+
+const struct trigger_ops merge_trigger = {.feature = BLOCK_FEATURE_MULTI_PRIMARY,
+                                          .begin = merge_prepare,
+                                          .has_key = has_key,
+                                          .touches = touches,
+                                          .ignores = ignores,
+                                          .check_increment = check_key_increment,
+                                          .run = add_records,
+                                          .owns_op = owns_op};

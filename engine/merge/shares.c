@@ -4,10 +4,11 @@
 
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/core/access.h"
 #include "engine/core/cancel_guard.h"
-#include "engine/core/internal.h"
 #include "engine/merge/rules/stock.h"
 #include "engine/merge/tasks.h"
+#include "engine/role/history.h"
 
 /* In NS_CLUSTER: the id of the cluster that may use this cluster's shares. */
 static const struct slice owner_key = {(const uint8_t *)"shares", 6};
@@ -40,9 +41,9 @@ static void find_sellers(const struct merge_state *s, struct slice key, struct s
 /* ---- lost history ---------------------------------------------------------------------------------- */
 
 static int compare_owner(void *arg, const struct value_head *head, const char *val, size_t n) {
-  const dw_engine *e = arg;
+  const struct hash128 id = engine_cluster_id(arg);
   (void)head;
-  return n == sizeof e->node.cluster_id && memcmp(val, &e->node.cluster_id, n) == 0 ? DW_OK : DW_STALE;
+  return n == sizeof id && memcmp(val, &id, n) == 0 ? DW_OK : DW_STALE;
 }
 
 static int compare_gap(void *epoch, const struct value_head *head, const char *val, size_t n) {
@@ -61,11 +62,11 @@ static int check_owner(struct merge *m, struct write_view *v) {
 }
 
 static int put_owner(struct merge *m, dw_batch *out) {
-  const struct hash128 *id = &m->engine->node.cluster_id;
+  const struct hash128 id = engine_cluster_id(m->engine);
   uint8_t gap[sizeof(uint64_t)];
   put_u64(gap, history_get(m->engine).gap_epoch);
   const int rc = get_u64(gap) ? batch_put_in(out, NS_CLUSTER, gap_key.data, gap_key.n, gap, sizeof gap) : DW_OK;
-  return rc ? rc : batch_put_in(out, NS_CLUSTER, owner_key.data, owner_key.n, id, sizeof *id);
+  return rc ? rc : batch_put_in(out, NS_CLUSTER, owner_key.data, owner_key.n, &id, sizeof id);
 }
 
 int shares_note_owner(struct merge *m, struct write_view *v, dw_batch *out) {

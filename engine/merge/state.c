@@ -7,23 +7,26 @@
 
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
-#include "engine/core/internal.h"
+#include "engine/conditional/key_locks.h"
+#include "engine/core/access.h"
 #include "engine/merge/tasks.h"
+#include "wal/base/minmax.h"
 
 static const uint8_t SETTINGS_KEY = 's', PROGRESS_KEY = 'p', MARK_KEY = 'o', ABSENCE_KEY = 'a';
 #define MARK_BYTES 16u /* the origin's id, and the LSN */
 
-int merge_create(dw_engine *e) {
-  e->merge = calloc(1, sizeof *e->merge);
-  if (!e->merge) return dw_fail_nomem(sizeof *e->merge);
-  e->merge->engine = e;
-  const int rc = merge_tasks_create(e->merge);
-  return rc ? rc : merge_upkeep_create(e->merge);
+static int init(dw_engine *e) {
+  struct merge *m = merge_of(e);
+  pthread_mutex_init(&m->blocked_mu, NULL);
+  m->engine = e;
+  m->trigger = engine_write_trigger(e);
+  m->trigger->ops = &merge_trigger;
+  const int rc = merge_tasks_create(m);
+  return rc ? rc : merge_upkeep_create(m);
 }
 
-void merge_destroy(dw_engine *e) {
-  struct merge *m = e->merge;
-  if (!m) return;
+static void destroy(dw_engine *e) {
+  struct merge *m = merge_of(e);
   merge_upkeep_destroy(m);
   merge_tasks_destroy(m);
   merge_state_free(&m->state);
@@ -34,8 +37,19 @@ void merge_destroy(dw_engine *e) {
   buf_free(&m->stored);
   buf_free(&m->encoded);
   buf_free(&m->fields);
-  free(m);
+  pthread_mutex_destroy(&m->blocked_mu);
 }
+
+static uint64_t sweep(dw_engine *e, uint64_t epoch) {
+  const uint64_t upkeep_ns = merge_upkeep_step(e, epoch);
+  return least(upkeep_ns, merge_tasks_step(e, epoch));
+}
+
+const struct engine_module merge_module = {.state_bytes = sizeof(struct merge),
+                                           .init = init,
+                                           .destroy = destroy,
+                                           .sweep = sweep,
+                                           .pins_key = merge_upkeep_is_linked};
 
 void merge_state_free(struct merge_state *s) {
   merge_rows_free(&s->settings);
@@ -68,9 +82,8 @@ static void find_name(dw_engine *e, struct merge_state *s) {
   const struct merge_row *named = merge_rows_match(&s->settings, ROW_NAME, (struct slice){0});
   char id[33];
   if (!named) {
-    pthread_mutex_lock(&e->mu);
-    hash128_hex(&e->node.cluster_id, id);
-    pthread_mutex_unlock(&e->mu);
+    const struct hash128 cluster_id = engine_cluster_id(e);
+    hash128_hex(&cluster_id, id);
     id[16] = '\0';
   }
   snprintf(s->name, sizeof s->name, "%s", named ? named->name : id);
@@ -148,47 +161,37 @@ struct merge_text merge_cluster_name(const struct merge_state *s, uint64_t clust
 /* Every opening and promotion begins an epoch. Its record has a random number and the time, so a restored or copied
  * directory does not repeat an origin. */
 struct merge_origin merge_origin_of(dw_engine *e, uint64_t cluster, uint64_t epoch) {
-  struct merge_origin origin = {cluster, 0};
-  pthread_mutex_lock(&e->mu);
-  size_t n = e->epochs.count;
-  while (n > 1 && epoch && e->epochs.records[n - 1].epoch > epoch) n--;
-  if (n) origin.id = epoch_record_hash(&e->epochs.records[n - 1]);
-  pthread_mutex_unlock(&e->mu);
-  return origin;
+  return (struct merge_origin){cluster, engine_epoch_hash_upto(e, epoch)};
 }
 
 /* ---- the log leader's copy ------------------------------------------------------------------------- */
 
-int merge_prepare(struct merge *m, struct write_view *v) {
-  m->flags.internal = m->wrote = false;
+int merge_prepare(struct write_view *v) {
+  struct merge *m = merge_of(write_view_engine(v));
+  m->trigger->internal = m->wrote = false;
   m->record_bytes = 0;
-  if (m->flags.loaded) return DW_OK;
+  if (m->trigger->loaded) return DW_OK;
   const int rc = merge_state_read(m->engine, &(struct keyspace){.log = v}, &m->state);
   if (rc) return rc;
   m->origin = merge_origin_of(m->engine, m->state.cluster, write_view_epoch(v));
-  m->flags.loaded = true;
-  m->flags.in_use = m->state.settings.count != 0;
+  m->trigger->loaded = true;
+  m->trigger->in_use = m->state.settings.count != 0;
   return DW_OK;
 }
 
-bool merge_links_key(struct write_view *v, const void *key, size_t klen) {
-  const struct merge *m = write_view_engine(v)->merge;
-  return m->flags.in_use && merge_is_linked(&m->state, (struct slice){key, klen});
-}
-
 int merge_begin(struct write_view *v, struct merge **out) {
-  struct merge *m = *out = write_view_engine(v)->merge;
+  struct merge *m = *out = merge_of(write_view_engine(v));
   write_view_read_from_group(v);
-  const int rc = m->flags.in_use ? DW_OK : merge_prepare(m, v);
-  m->flags.internal = true;
+  const int rc = m->trigger->in_use ? DW_OK : merge_prepare(v);
+  m->trigger->internal = true;
   return rc;
 }
 
 /* The write may still fail, so the leader reads the rows again before the next one. */
 static int save(struct merge *m, dw_batch *out, uint8_t ns, const uint8_t *key, const struct merge_rows *rows) {
   int rc = DW_OK;
-  m->flags.loaded = false;
-  m->flags.in_use = true;
+  m->trigger->loaded = false;
+  m->trigger->in_use = true;
   merge_tasks_note_state(m);
   m->encoded.len = 0;
   for (size_t i = 0; rc == DW_OK && i < rows->count; i++) rc = merge_row_encode(&rows->at[i], &m->encoded);
@@ -209,8 +212,8 @@ static bool is_at_home(const struct merge_state *s, const struct key_lock *l) {
 }
 
 int merge_check_lock(struct write_view *v, const struct key_lock *l, bool *linked) {
-  const struct merge *m = write_view_engine(v)->merge;
-  const struct merge_row *r = m->flags.in_use ? linked_row(&m->state, l) : NULL;
+  const struct merge *m = merge_of(write_view_engine(v));
+  const struct merge_row *r = m->trigger->in_use ? linked_row(&m->state, l) : NULL;
   *linked = r != NULL;
   if (!r || is_at_home(&m->state, l)) return DW_OK;
   if (l->flags & LOCK_RANGE)
@@ -228,9 +231,9 @@ static bool breaks_lock(const void *state, const struct key_lock *l) {
 }
 
 int merge_save_settings(struct merge *m, struct write_view *v, dw_batch *out) {
-  m->flags.loaded = false;
+  m->trigger->loaded = false;
   int rc = write_view_require_all_keys(v); /* more keys may be linked now */
-  if (rc == DW_OK) rc = prepared_await_matching(v, breaks_lock, &m->state);
+  if (rc == DW_OK) rc = write_view_await_matching(v, breaks_lock, &m->state);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_MULTI_PRIMARY);
   if (rc == DW_OK) rc = shares_note_owner(m, v, out);
   if (rc) return rc;

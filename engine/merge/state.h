@@ -4,11 +4,14 @@
 #define DW_ENGINE_MERGE_STATE_H
 
 #include "engine/collections/encoding.h"
+#include "engine/core/access.h"
 #include "engine/merge/exchange.h"
 #include "engine/merge/merge.h"
 #include "engine/merge/rules/hybrid_clock.h"
 #include "engine/merge/rules/rules.h"
 #include "engine/store/store.h"
+
+#include <pthread.h>
 
 /* The settings and the progress are both lists of rows. */
 enum merge_row_kind {
@@ -112,7 +115,7 @@ static inline bool merge_is_linked(const struct merge_state *s, struct slice key
 
 /* Only the holder of the log role uses this, except for `upkeep`, `tasks` and `blocked`. */
 struct merge {
-  struct merge_log_flags flags; /* must be first */
+  struct write_trigger *trigger;
   dw_engine *engine;
   struct merge_state state;
   struct merge_origin origin;
@@ -123,8 +126,25 @@ struct merge {
   struct buf record_key, stored, encoded, fields;
   struct merge_upkeep *upkeep;
   struct merge_tasks *tasks;
-  char blocked[256]; /* guarded by the engine's mutex: why an existing key cannot be linked, or "" */
+  pthread_mutex_t blocked_mu; /* guards the next field; no other lock is taken under it */
+  char blocked[256];          /* why an existing key cannot be linked, or "" */
 };
+
+static inline struct merge *merge_of(const dw_engine *e) {
+  return MODULE_STATE(e, merge);
+}
+
+/* The engine's write trigger: it gives each write to a linked key its merge records (local_write.c). */
+extern const struct trigger_ops merge_trigger;
+int merge_prepare(struct write_view *); /* its `begin` */
+
+/* For the sweep's job (expiry/sweep.h). Each runs one step if it is due, and returns the monotonic time of the next
+ * one, or UINT64_MAX. They call sweep_wake when they have new work. The first gives records to existing keys, and
+ * collects garbage. The second moves shares of `bounded` stock and runs the resolver (tasks.h). */
+uint64_t merge_upkeep_step(dw_engine *, uint64_t epoch);
+uint64_t merge_tasks_step(dw_engine *, uint64_t epoch);
+/* Returns true if the key was linked at the last step of the upkeep. */
+bool merge_upkeep_is_linked(dw_engine *, const void *key, size_t klen);
 
 /* Gets the leader's state for a decide function of this folder. The write is then not treated as a local write. */
 int merge_begin(struct write_view *, struct merge **);

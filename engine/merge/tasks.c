@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
 #include "wal/base/hash.h"
@@ -38,8 +38,7 @@ struct merge_tasks {
   size_t batch_done; /* the bytes of those that the write has handled */
   bool incomplete;   /* the write has left out a move, because followers are missing */
   bool scanning, scan_waits;
-  dw_lsn scan_after;   /* the scan waits until this LSN is applied */
-  uint64_t scan_group; /* if not 0, it first waits until the log leader has logged this group */
+  struct apply_barrier scan_after; /* the scan waits until it has passed */
   struct buf scan_from;
   struct resolution found[RESOLUTIONS], ready[RESOLUTIONS];
   size_t found_n, ready_n, run_n; /* the resolver has run for the first run_n of `ready` */
@@ -76,11 +75,11 @@ void merge_tasks_destroy(struct merge *m) {
 }
 
 struct resolver *merge_tasks_resolver(dw_engine *e) {
-  return &e->merge->tasks->resolver;
+  return &merge_of(e)->tasks->resolver;
 }
 
 void merge_tasks_rescan(dw_engine *e) {
-  atomic_store(&e->merge->tasks->rescan, true);
+  atomic_store(&merge_of(e)->tasks->rescan, true);
   sweep_wake(e);
 }
 
@@ -190,7 +189,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
 }
 
 static void finish_write(dw_engine *e, int rc) {
-  struct merge_tasks *t = e->merge->tasks;
+  struct merge_tasks *t = merge_of(e)->tasks;
   free_resolutions(t->ready);
   if (rc) t->found_n = 0, t->batch_done = t->batch.len;
   memcpy(t->ready, t->found, sizeof t->ready);
@@ -201,7 +200,7 @@ static void finish_write(dw_engine *e, int rc) {
     buf_free(&t->batch);
   else
     buf_consume(&t->batch, t->batch_done);
-  if ((rc || t->incomplete) && !t->retry_ns) t->retry_ns = engine_now_ns(e) + RETRY_NS;
+  if ((rc || t->incomplete) && !t->retry_ns) t->retry_ns = engine_mono_ns(e) + RETRY_NS;
   t->incomplete = false;
 }
 
@@ -209,7 +208,7 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
   dw_engine *e = arg;
   (void)lsn;
   finish_write(e, rc);
-  atomic_store(&e->merge->tasks->writing, false);
+  atomic_store(&merge_of(e)->tasks->writing, false);
   sweep_wake(e);
 }
 
@@ -246,7 +245,7 @@ static bool in_task_range(const struct merge_state *s, struct slice record_key) 
 
 /* Adds the next records' keys to the batch. The write checks them in log order. */
 static int scan(dw_engine *e, const struct merge_state *s) {
-  struct merge_tasks *t = e->merge->tasks;
+  struct merge_tasks *t = merge_of(e)->tasks;
   uint8_t next[1 + DW_MAX_PREFIX_BYTES];
   dw_iter *it;
   const dw_range range = {t->scan_from.data, t->scan_from.len, NULL, 0};
@@ -277,16 +276,16 @@ static int scan(dw_engine *e, const struct merge_state *s) {
 }
 
 static void run_resolvers(dw_engine *e, const struct merge_state *s) {
-  struct merge_tasks *t = e->merge->tasks;
-  const uint64_t end_ns = engine_now_ns(e) + RESOLVER_STEP_NS;
+  struct merge_tasks *t = merge_of(e)->tasks;
+  const uint64_t end_ns = engine_mono_ns(e) + RESOLVER_STEP_NS;
   do {
     resolver_run(e, &t->resolver, s, &t->ready[t->run_n++]);
-  } while (t->run_n < t->ready_n && engine_now_ns(e) < end_ns);
+  } while (t->run_n < t->ready_n && engine_mono_ns(e) < end_ns);
 }
 
 /* Returns DW_NOT_FOUND if no rule has tasks. */
 static int prepare_write(dw_engine *e) {
-  struct merge_tasks *t = e->merge->tasks;
+  struct merge_tasks *t = merge_of(e)->tasks;
   struct merge_state s = {0};
   uint8_t first[1 + DW_MAX_PREFIX_BYTES];
   int rc = merge_state_read_applied(e, &s);
@@ -301,11 +300,8 @@ static int prepare_write(dw_engine *e) {
 }
 
 /* Returns true if there is work. */
-static bool collect_work(dw_engine *e, uint64_t now_ns) {
-  struct merge_tasks *t = e->merge->tasks;
-  pthread_mutex_lock(&e->mu);
-  const uint64_t epoch = e->tenure.epoch;
-  pthread_mutex_unlock(&e->mu);
+static bool collect_work(dw_engine *e, uint64_t epoch, uint64_t now_ns) {
+  struct merge_tasks *t = merge_of(e)->tasks;
   const bool retry = t->retry_ns && t->retry_ns <= now_ns;
   if (retry || epoch != t->epoch) atomic_store(&t->rescan, true);
   if (retry) t->retry_ns = 0;
@@ -323,31 +319,24 @@ static bool collect_work(dw_engine *e, uint64_t now_ns) {
 /* A scan reads the store, so it begins only when the change that asked for it has been applied. Returns true while it
  * waits for that. */
 static bool begin_scan(dw_engine *e) {
-  struct merge_tasks *t = e->merge->tasks;
+  struct merge_tasks *t = merge_of(e)->tasks;
   if (t->scanning) return false;
   if (!t->scan_waits && atomic_exchange(&t->rescan, false)) {
-    pthread_mutex_lock(&e->mu);
     t->scan_waits = true;
-    t->scan_after = e->gate.written;
-    t->scan_group = e->writers.log_busy ? e->writers.group : 0;
-    pthread_mutex_unlock(&e->mu);
+    t->scan_after = engine_barrier_now(e);
   }
   if (!t->scan_waits) return false;
-  pthread_mutex_lock(&e->mu);
-  const bool deciding = t->scan_group && e->writers.log_busy && e->writers.group == t->scan_group;
-  if (t->scan_group && !deciding) t->scan_after = e->gate.written, t->scan_group = 0;
-  t->scan_waits = deciding || e->applied.lsn < least(t->scan_after, e->gate.written);
-  pthread_mutex_unlock(&e->mu);
+  t->scan_waits = !engine_barrier_passed(e, &t->scan_after);
   t->scanning = !t->scan_waits;
   t->scan_from.len = 0;
   return t->scan_waits;
 }
 
-uint64_t merge_tasks_step(dw_engine *e) {
-  struct merge_tasks *t = e->merge->tasks;
+uint64_t merge_tasks_step(dw_engine *e, uint64_t epoch) {
+  struct merge_tasks *t = merge_of(e)->tasks;
   if (!(engine_features(e) & BLOCK_FEATURE_MULTI_PRIMARY) || atomic_load(&t->writing)) return UINT64_MAX;
-  const uint64_t now_ns = engine_now_ns(e);
-  const bool work = collect_work(e, now_ns), scan_waits = begin_scan(e);
+  const uint64_t now_ns = engine_mono_ns(e);
+  const bool work = collect_work(e, epoch, now_ns), scan_waits = begin_scan(e);
   if (!work && !t->scanning) return scan_waits ? now_ns + SCAN_POLL_NS : t->retry_ns ? t->retry_ns : UINT64_MAX;
   int rc = prepare_write(e);
   if (rc == DW_NOT_FOUND || (rc == DW_OK && t->run_n < t->ready_n)) return now_ns;

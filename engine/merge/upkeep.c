@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/collections/records.h"
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
 #include "engine/merge/stability.h"
@@ -65,12 +65,12 @@ void merge_upkeep_settings_changed(struct merge *m, dw_lsn lsn) {
 }
 
 void merge_collect_soon(dw_engine *e) {
-  atomic_store(&e->merge->upkeep->collect_soon, true);
+  atomic_store(&merge_of(e)->upkeep->collect_soon, true);
   sweep_wake(e);
 }
 
 bool merge_upkeep_is_linked(dw_engine *e, const void *key, size_t klen) {
-  return merge_is_linked(&e->merge->upkeep->state, (struct slice){key, klen});
+  return merge_is_linked(&merge_of(e)->upkeep->state, (struct slice){key, klen});
 }
 
 /* ---- the write ------------------------------------------------------------------------------------- */
@@ -93,7 +93,7 @@ static int collect(struct merge *m, struct write_view *v, dw_batch *out, struct 
     return rc ? rc : merge_key_show(v, out, &k, rule, &(struct merge_visible){0});
   }
   if (garbage == GARBAGE_UNLISTED && stability_find_unlisted(&at, &m->record, &unlisted)) {
-    m->flags.loaded = false;
+    m->trigger->loaded = false;
     return merge_rows_raise(&m->state.progress, &unlisted, changed);
   }
   /* A cluster that only pulls would keep a fold that a failover has lost, and add the next one to it. */
@@ -125,7 +125,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   for (struct slice rest = buf_slice(&u->chosen); rc == DW_OK && !u->next_slots && take_bytes(&rest, &key);)
     rc = u->adopting ? adopt(m, v, out, key) : collect(m, v, out, key, &dropped);
   for (struct merge_row row; rc == DW_OK && !u->adopting && stability_next_retired(&m->state, m->origin, &row);) {
-    m->flags.loaded = false;
+    m->trigger->loaded = false;
     rc = merge_rows_raise(&m->state.progress, &row, &dropped);
   }
   if (rc == DW_OK && u->aged) {
@@ -141,9 +141,9 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
 }
 
 static void finish_step(dw_engine *e, int rc) {
-  struct merge *m = e->merge;
+  struct merge *m = merge_of(e);
   struct merge_upkeep *u = m->upkeep;
-  const uint64_t now = engine_now_ns(e);
+  const uint64_t now = engine_mono_ns(e);
   if (rc == DW_OK && u->next_slots) {
     u->at_end = false;
     u->next.len = 0;
@@ -152,9 +152,9 @@ static void finish_step(dw_engine *e, int rc) {
   if (u->adopting) {
     char why[sizeof m->blocked] = "";
     if (rc) dw_error_copy(why, sizeof why);
-    pthread_mutex_lock(&e->mu);
+    pthread_mutex_lock(&m->blocked_mu);
     memcpy(m->blocked, why, sizeof why);
-    pthread_mutex_unlock(&e->mu);
+    pthread_mutex_unlock(&m->blocked_mu);
   }
   u->next_ns = rc ? now + RETRY_NS : 0;
   if (rc || u->chosen.len) u->collected = 0; /* a pruned record may be ready to fold */
@@ -173,7 +173,7 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
   dw_engine *e = arg;
   (void)lsn;
   finish_step(e, rc);
-  atomic_store(&e->merge->upkeep->writing, false);
+  atomic_store(&merge_of(e)->upkeep->writing, false);
   sweep_wake(e);
 }
 
@@ -246,11 +246,11 @@ static bool begin_step(struct merge_upkeep *u, uint64_t now) {
 
 /* Returns true if it has started a write, which then owns the state. */
 static bool step(dw_engine *e, uint64_t now) {
-  struct merge_upkeep *u = e->merge->upkeep;
+  struct merge_upkeep *u = merge_of(e)->upkeep;
   dw_snapshot *snapshot = NULL;
   int rc = merge_state_and_absence_read(e, &u->state, &u->absence);
   u->aged = false;
-  u->now_ms = e->env->ops->wall_ns(e->env) / MS;
+  u->now_ms = engine_env(e)->ops->wall_ns(engine_env(e)) / MS;
   if (rc == DW_OK && u->state.any_linked) rc = stability_age(&u->state, &u->absence, u->now_ms, &u->aged);
   u->origin = merge_origin_of(e, u->state.cluster, u->epoch);
   const bool idle = rc == DW_OK && !begin_step(u, now);
@@ -277,13 +277,13 @@ static bool step(dw_engine *e, uint64_t now) {
 }
 
 uint64_t merge_upkeep_step(dw_engine *e, uint64_t epoch) {
-  struct merge_upkeep *u = e->merge->upkeep;
+  struct merge_upkeep *u = merge_of(e)->upkeep;
   uint_fast64_t changed_at = atomic_load(&u->settings_lsn);
   if (atomic_load(&u->writing)) return UINT64_MAX;
-  const dw_lsn applied = atomic_load(&e->applied_lsn);
-  const bool inherits = applied < atomic_load(&e->tenure.recovered_lsn);
+  const dw_lsn applied = engine_applied_point(e).lsn;
+  const bool inherits = applied < engine_inherited_lsn(e);
   if (!changed_at && !inherits && !(engine_features(e) & BLOCK_FEATURE_MULTI_PRIMARY)) return UINT64_MAX;
-  const uint64_t now = engine_now_ns(e);
+  const uint64_t now = engine_mono_ns(e);
   if (inherits) return engine_format(e) > 1 ? now + RETRY_NS : UINT64_MAX;
   if (u->epoch != epoch) {
     u->epoch = epoch;

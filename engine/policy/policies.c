@@ -4,7 +4,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
+#include "engine/membership/membership.h"
+#include "engine/modules/system_records.h"
+#include "engine/policy/policy_write.h"
 #include "engine/settings/prefix_table.h"
 #include "engine/txn/reservations.h"
 #include "wal/base/status.h"
@@ -17,25 +20,11 @@ struct policy_table {
   uint32_t user_ids[DW_MAX_POLICIES]; /* by position in `record`; 0 if there is no such user */
 };
 
-struct policies *engine_policies(dw_engine *e) {
-  return &e->policies;
-}
-
 static void table_free(struct policy_table *t) {
   if (!t) return;
   prefix_table_free(&t->prefixes);
   free(t->record.at);
   free(t);
-}
-
-void policies_init(struct policies *p) {
-  pthread_mutex_init(&p->load_mu, NULL);
-}
-
-void policies_free(struct policies *p) {
-  table_free(p->table);
-  buf_free(&p->tail);
-  pthread_mutex_destroy(&p->load_mu);
 }
 
 /* ---- loading ----------------------------------------------------------------------------------------- */
@@ -74,17 +63,18 @@ static int see_record(void *record, const char *val, size_t n) {
 }
 
 static int read_newest_record(dw_engine *e, struct policy_record *out) {
-  const struct buf *tail = &e->policies.tail;
+  const struct buf *tail = &engine_policies(e)->tail;
   const int rc = engine_look(e, NULL, NS_POLICIES, POLICY_RECORD_KEY, strlen(POLICY_RECORD_KEY), see_record, out);
   if (rc && rc != DW_NOT_FOUND) return rc;
-  if (!e->policies.has_tail || tail->len < sizeof out->version || get_u64(tail->data) <= out->version) return DW_OK;
+  if (!engine_policies(e)->has_tail || tail->len < sizeof out->version || get_u64(tail->data) <= out->version)
+    return DW_OK;
   free(out->at);
   return policy_record_decode(tail->data, tail->len, out);
 }
 
 /* Requires load_mu. */
 static int load(dw_engine *e, uint64_t changes) {
-  struct policies *all = &e->policies;
+  struct policies *all = engine_policies(e);
   struct policy_table *t = calloc(1, sizeof *t);
   if (!t) return dw_fail_nomem(sizeof *t);
   int rc = read_newest_record(e, &t->record);
@@ -94,8 +84,8 @@ static int load(dw_engine *e, uint64_t changes) {
     t->has_priorities |= p->priority != DW_POLICY_PRIORITY_UNSET;
   }
   if (rc == DW_OK) {
-    if (!t->record.count) all->empty_at = changes;
-    all->has_priorities = t->has_priorities;
+    if (!t->record.count) all->rules->empty_at = changes;
+    all->rules->has_priorities = t->has_priorities;
     t = atomic_exchange(&all->table, t);
     all->loaded = changes;
     readers_await(&all->readers);
@@ -105,41 +95,61 @@ static int load(dw_engine *e, uint64_t changes) {
 }
 
 static int refresh(dw_engine *e) {
-  struct policies *all = &e->policies;
-  if (all->loaded == all->changes) return DW_OK;
+  struct policies *all = engine_policies(e);
+  if (all->loaded == all->rules->changes) return DW_OK;
   pthread_mutex_lock(&all->load_mu);
-  const uint64_t changes = all->changes;
+  const uint64_t changes = all->rules->changes;
   const int rc = all->loaded == changes ? DW_OK : load(e, changes);
   pthread_mutex_unlock(&all->load_mu);
   return rc;
 }
 
-int policies_read_tail(struct policies *all, const struct wal_block *b) {
-  struct buf scratch = {0};
-  struct wal_commit c;
-  struct wal_op op;
-  const uint8_t *raw = NULL;
-  size_t n = 0;
+/* ---- the module -------------------------------------------------------------------------------------- */
+
+static int see_tail_record(void *policies, const char *val, size_t n) {
+  struct policies *all = policies;
+  all->tail.len = 0;
+  all->has_tail = true;
+  return buf_append(&all->tail, val, n);
+}
+
+/* A new primary must obey a policy that its predecessor has confirmed, even before it has applied that change. */
+static int read_tail(dw_engine *e, const struct wal_block *b) {
+  struct policies *all = engine_policies(e);
   if (!(b->h.flags & BLOCK_FEATURE_POLICIES)) return DW_OK;
-  int rc = wal_block_raw(b, &scratch, &raw, &n);
   pthread_mutex_lock(&all->load_mu);
-  for (size_t at = 0; rc == DW_OK && payload_next_commit(raw, n, &at, &c) == DW_OK;) {
-    for (size_t op_at = 0; rc == DW_OK && body_next_op(c.body, c.body_bytes, &op_at, &op) == DW_OK;) {
-      if (op.type != OP_PUT || op.key[0] != NS_POLICIES) continue;
-      all->tail.len = 0;
-      rc = buf_append(&all->tail, op.val, op.vlen);
-      all->has_tail = true;
-    }
-  }
-  policies_invalidate(all);
+  const int rc = block_each_put(b, NS_POLICIES, POLICY_RECORD_KEY, see_tail_record, all);
+  write_rules_invalidate(all->rules);
   pthread_mutex_unlock(&all->load_mu);
-  buf_free(&scratch);
   return rc;
 }
 
-void policies_forget_tail(struct policies *all) {
-  if (atomic_exchange(&all->has_tail, false)) policies_invalidate(all);
+static void forget_tail(dw_engine *e) {
+  struct policies *all = engine_policies(e);
+  if (atomic_exchange(&all->has_tail, false)) write_rules_invalidate(all->rules);
 }
+
+static int init(dw_engine *e) {
+  struct policies *all = engine_policies(e);
+  pthread_mutex_init(&all->load_mu, NULL);
+  all->rules = engine_write_rules(e);
+  policy_write_register(all->rules);
+  membership_set_check(e, policies_check_membership);
+  return DW_OK;
+}
+
+static void destroy(dw_engine *e) {
+  struct policies *all = engine_policies(e);
+  table_free(all->table);
+  buf_free(&all->tail);
+  pthread_mutex_destroy(&all->load_mu);
+}
+
+const struct engine_module policies_module = {.state_bytes = sizeof(struct policies),
+                                              .init = init,
+                                              .destroy = destroy,
+                                              .read_tail = read_tail,
+                                              .forget_tail = forget_tail};
 
 /* ---- looking up -------------------------------------------------------------------------------------- */
 
@@ -147,8 +157,8 @@ int policy_lookup_begin(dw_engine *e, uint32_t user, struct policy_lookup *l) {
   static const struct policy_table none;
   const int rc = refresh(e);
   if (rc) return rc;
-  *l = (struct policy_lookup){.owner = &e->policies, .ticket = readers_enter(&e->policies.readers)};
-  const struct policy_table *t = atomic_load(&e->policies.table);
+  *l = (struct policy_lookup){.owner = engine_policies(e), .ticket = readers_enter(&engine_policies(e)->readers)};
+  const struct policy_table *t = atomic_load(&engine_policies(e)->table);
   l->table = t = t ? t : &none;
   for (size_t i = t->first_user; user && i < t->record.count; i++)
     if (t->user_ids[i] == user) l->user = rule_of(&t->record.at[i]);
@@ -161,7 +171,7 @@ void policy_lookup_end(struct policy_lookup *l) {
 
 uint32_t policy_write_rate(dw_engine *e, uint32_t user) {
   struct policy_lookup l;
-  if (!policies_in_use(&e->policies) || policy_lookup_begin(e, user, &l)) return 0;
+  if (!policies_in_use(e) || policy_lookup_begin(e, user, &l)) return 0;
   policy_lookup_end(&l);
   return l.user.write_rate;
 }

@@ -6,44 +6,31 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "engine/modules/modules.h"
 #include "engine/policy/policy_record.h"
 #include "engine/store/readers.h"
 
-struct member_record;
 struct policy_table;
 
 struct policies {
-  atomic_uint_fast64_t changes;          /* increases whenever the policies may have changed */
-  atomic_uint_fast64_t loaded, empty_at; /* `changes` when `table` was read, and when it was last found empty */
+  struct write_rules *rules;   /* constant */
+  atomic_uint_fast64_t loaded; /* rules->changes when `table` was read */
   struct policy_table *_Atomic table;
   pthread_mutex_t load_mu; /* held while `table` is replaced; guards `tail` */
   struct buf tail;         /* the newest record that was in the log, but not applied, when this node became primary */
   atomic_bool has_tail;
-  atomic_bool has_priorities; /* in `table` */
-  unsigned changing;          /* the engine's mutex: calls of dw_policy_set that are in progress */
+  atomic_uint changing; /* calls of dw_policy_set that are in progress */
   atomic_uint_fast64_t weakened_reads;
   struct readers readers; /* of `table` */
 };
 
-struct policies *engine_policies(dw_engine *);
-void policies_init(struct policies *);
-void policies_free(struct policies *);
-
-/* Returns false if there is certainly no policy. This is all that policies cost a cluster without any. */
-static inline bool policies_in_use(const struct policies *p) {
-  return atomic_load_explicit(&p->changes, memory_order_acquire) !=
-         atomic_load_explicit(&p->empty_at, memory_order_acquire);
+static inline struct policies *engine_policies(const dw_engine *e) {
+  return MODULE_STATE(e, policies);
 }
-/* Call it after the store's policies or users have changed, and before that is announced. Takes no lock. */
-static inline void policies_invalidate(struct policies *p) {
-  atomic_fetch_add(&p->changes, 1);
+/* Returns false if there is certainly no policy. */
+static inline bool policies_in_use(const dw_engine *e) {
+  return write_rules_in_use(engine_policies(e)->rules);
 }
-/* A new primary must obey a policy that its predecessor has confirmed, even before it has applied that change. Call
- * policies_read_tail with each unapplied block before the first write, and policies_forget_tail before the first block
- * and at demotion; it takes no lock. Errors: DW_CORRUPT, DW_NO_MEMORY. */
-struct wal_block;
-int policies_read_tail(struct policies *, const struct wal_block *);
-void policies_forget_tail(struct policies *);
 
 /* ---- looking up -------------------------------------------------------------------------------------- */
 

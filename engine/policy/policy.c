@@ -35,7 +35,7 @@ void commit_policy_apply(const struct commit_policy *p, bool writer_chose_mode, 
 
 /* A promotion asks all but `acks` voters, so it finds every write that at least `acks` followers have stored. In async
  * mode it asks only the candidate. */
-int write_policy_check(const struct write_policy *p, const struct promotion_rule *rule) {
+int write_policy_check(const struct write_policy *p, const struct member_summary *rule) {
   if (p->mode < DW_SEMI_SYNC) return DW_OK;
   if (rule->mode == DW_ASYNC)
     return dw_fail(DW_INVALID, "the cluster is in async mode, so a promotion could lose writes that have met the "

@@ -6,27 +6,23 @@
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/conditional_write.h"
+#include "engine/core/access.h"
 #include "engine/core/cancel_guard.h"
-#include "engine/core/internal.h"
 #include "engine/format/features.h"
+#include "engine/membership/membership.h"
 #include "engine/policy/policies.h"
 #include "wal/base/status.h"
 
-static struct promotion_rule rule_of_record(const struct member_record *r) {
-  return (struct promotion_rule){(dw_mode)r->mode, r->acks, member_record_count(r, DW_MEMBER_VOTER),
-                                 member_record_voter_regions(r)};
-}
-
-static struct promotion_rule current_rule(dw_engine *e) {
-  struct promotion_rule rule = {e->opt.mode, e->opt.acks, e->opt.peers ? 2 : 0, 0};
-  for (const char *p = e->opt.peers; p && *p; p++) rule.voters += *p == ','; /* at most: it may name this node, too */
-  pthread_mutex_lock(&e->mu);
-  if (e->membership.newest.record) rule = rule_of_record(e->membership.newest.record);
-  pthread_mutex_unlock(&e->mu);
+static struct member_summary current_rule(dw_engine *e) {
+  const dw_options *o = engine_options(e);
+  struct member_summary rule = {o->mode, o->acks, o->peers ? 2 : 0, 0};
+  for (const char *p = o->peers; p && *p; p++) rule.voters += *p == ','; /* at most: it may name this node, too */
+  (void)engine_membership_summary(e, &rule);
   return rule;
 }
 
-static int check_against(const dw_policy *p, const struct promotion_rule *rule) {
+static int check_against(const dw_policy *p, const struct member_summary *rule) {
   const struct write_policy write = policy_for_writes(p);
   return write_policy_check(&write, rule);
 }
@@ -34,11 +30,8 @@ static int check_against(const dw_policy *p, const struct promotion_rule *rule) 
 int policies_check_membership(dw_engine *e, const struct member_record *record) {
   struct policy_record all;
   if (record->forced) return DW_OK;
-  pthread_mutex_lock(&e->mu);
-  const bool busy = e->policies.changing;
-  pthread_mutex_unlock(&e->mu);
-  if (busy) return dw_fail(DW_LOCKED, "a policy is being set; try again");
-  const struct promotion_rule before = current_rule(e), after = rule_of_record(record);
+  if (engine_policies(e)->changing) return dw_fail(DW_LOCKED, "a policy is being set; try again");
+  const struct member_summary before = current_rule(e), after = member_record_summary(record);
   int rc = policies_copy(e, &all);
   for (size_t i = 0; rc == DW_OK && i < all.count; i++)
     if (check_against(&all.at[i], &before) == DW_OK && check_against(&all.at[i], &after))
@@ -54,7 +47,7 @@ int dw_policy_list(dw_engine *e, dw_policy *out, size_t cap, size_t *count) {
   if (engine_ours(e)) return DW_INVALID;
   const unsigned call = engine_call_begin(e);
   const int rc = policies_copy(e, &all);
-  const struct promotion_rule rule = all.count ? current_rule(e) : (struct promotion_rule){0};
+  const struct member_summary rule = all.count ? current_rule(e) : (struct member_summary){0};
   engine_call_end(e, call);
   for (size_t i = 0; i < all.count && i < cap; i++) {
     out[i] = all.at[i];
@@ -87,7 +80,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   if (rc == DW_NOT_FOUND) rc = policy_record_decode(NULL, 0, &record);
   if (rc == DW_OK) rc = policy_record_change(&record, change->policy, change->remove);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_POLICIES);
-  if (rc == DW_OK) rc = features_require(change->e, out, BLOCK_FEATURE_POLICIES); /* for policies_read_tail */
+  if (rc == DW_OK) rc = features_require(change->e, out, BLOCK_FEATURE_POLICIES); /* for read_tail in policies.c */
   if (rc == DW_OK) rc = policy_record_encode(&record, &value);
   if (rc == DW_OK) rc = batch_put_in(out, NS_POLICIES, POLICY_RECORD_KEY, klen, value.data, value.len);
   buf_free(&value);
@@ -101,7 +94,7 @@ static int write_change(const dw_write_options *wo, struct policy_change *change
 
 /* Also upgrades the data format, once the policy has passed. */
 static int prepare_set(dw_engine *e, const dw_policy *p) {
-  const struct promotion_rule rule = current_rule(e);
+  const struct member_summary rule = current_rule(e);
   uint32_t user = 0;
   int rc = check_against(p, &rule);
   if (rc == DW_OK && p->kind == DW_POLICY_USER) rc = policy_find_user(e, p, &user);
@@ -119,16 +112,12 @@ int dw_policy_set(dw_engine *e, const dw_write_options *wo, const dw_policy *p) 
   if (rc || (rc = policy_validate(p))) return rc;
   if (p->mode == DW_SYNC) options.mode = DW_SYNC; /* a failover must not lose the policy either */
   const unsigned call = engine_call_begin(e);
-  pthread_mutex_lock(&e->mu);
-  e->policies.changing++;
-  if (e->membership.writing) rc = dw_fail(DW_LOCKED, "a membership change is in progress; try again");
-  pthread_mutex_unlock(&e->mu);
-  if (!is_primary(e)) rc = dw_fail(DW_READ_ONLY, "this node is not the primary: set policies on the primary");
+  engine_policies(e)->changing++;
+  if (engine_membership_writing(e)) rc = dw_fail(DW_LOCKED, "a membership change is in progress; try again");
+  if (!engine_is_primary(e)) rc = dw_fail(DW_READ_ONLY, "this node is not the primary: set policies on the primary");
   if (rc == DW_OK) rc = prepare_set(e, p);
   if (rc == DW_OK) rc = write_change(&options, &(struct policy_change){e, p, false});
-  pthread_mutex_lock(&e->mu);
-  e->policies.changing--;
-  pthread_mutex_unlock(&e->mu);
+  engine_policies(e)->changing--;
   engine_call_end(e, call);
   return rc;
 }

@@ -5,7 +5,7 @@
 
 #include "engine/commit/log_step.h"
 #include "engine/commit/write.h"
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
 #include "engine/txn/batch_plan.h"
 
 _Static_assert((int)DW_POLICY_BULK == PRIORITY_BULK && (int)DW_POLICY_CRITICAL == PRIORITY_CRITICAL,
@@ -14,26 +14,17 @@ _Static_assert((int)DW_POLICY_BULK == PRIORITY_BULK && (int)DW_POLICY_CRITICAL =
 _Thread_local const struct policy_lookup *policy_hint_of_thread;
 
 bool policy_hint_begin(dw_engine *e, struct policy_lookup *hint) {
-  return policies_in_use(&e->policies) && policy_lookup_begin(e, write_user(e), hint) == DW_OK;
-}
-
-int policy_write_key(dw_engine *e, const dw_write_options *wo, const void *key, size_t n,
-                     const struct conditional_write *write, dw_lsn *lsn) {
-  struct policy_lookup hint;
-  if (policy_hint_begin(e, &hint)) {
-    policy_lookup_key(&hint, key, n);
-    policy_lookup_end(&hint);
-    policy_hint_of_thread = &hint;
-  }
-  const int rc = conditional_write(e, wo, NULL, write, lsn);
-  policy_hint_of_thread = NULL;
-  return rc;
+  return policies_in_use(e) && policy_lookup_begin(e, write_user(e), hint) == DW_OK;
 }
 
 static struct block_need need_under(const dw_engine *e, const struct write_request *r) {
   struct block_need need = r->asked;
   commit_policy_apply(&r->policy, !need.from_default, (uint16_t)engine_default_acks(e), &need);
   return need;
+}
+
+static void add_key(void *lookup, const void *key, size_t n) {
+  policy_lookup_key(lookup, key, n);
 }
 
 static int look_up_batch(dw_engine *e, const dw_batch *b, uint32_t user, struct policy_lookup *l) {
@@ -51,14 +42,16 @@ static int look_up_batch(dw_engine *e, const dw_batch *b, uint32_t user, struct 
   if (rc == DW_OK) rc = policy_lookup_begin(e, user, l);
   if (rc == DW_OK) {
     policy_lookup_body(l, c.body, c.body_bytes);
-    if (b->plan) adds_look_up_policies(b->plan, l);
+    if (b->plan) adds_each_key(b->plan, add_key, l);
+    if (b->likely_key) policy_lookup_key(l, b->likely_key->data, b->likely_key->n);
+    if (b->likely_key && b->likely_key->keeps_priority) l->priority = DW_POLICY_PRIORITY_UNSET;
     policy_lookup_end(l);
   }
   buf_free(&scratch);
   return rc;
 }
 
-int policy_before_queue(dw_engine *e, const dw_batch *b, struct write_request *r) {
+static int before_queue(dw_engine *e, const dw_batch *b, struct write_request *r) {
   struct policy_lookup own;
   const struct policy_lookup *l = r->decide ? policy_hint_of_thread : NULL;
   policy_hint_of_thread = NULL; /* a blocking writer may go on to submit writes for others */
@@ -79,7 +72,7 @@ static void limit(struct write_policy *p, const struct write_policy *most) {
   if (p->regions > most->regions) p->regions = most->regions;
 }
 
-int policy_after_decide(dw_engine *e, struct write_request *r, const uint8_t *own, size_t own_n, const dw_batch *out,
+static int after_decide(dw_engine *e, struct write_request *r, const uint8_t *own, size_t own_n, const dw_batch *out,
                         const struct write_policy *most, bool *changed) {
   struct policy_lookup l;
   *changed = false;
@@ -95,4 +88,10 @@ int policy_after_decide(dw_engine *e, struct write_request *r, const uint8_t *ow
   r->policy = l.write;
   const struct block_need need = need_under(e, r);
   return log_change_need(e, r, &need);
+}
+
+void policy_write_register(struct write_rules *rules) {
+  rules->feature = BLOCK_FEATURE_POLICIES;
+  rules->before_queue = before_queue;
+  rules->after_decide = after_decide;
 }

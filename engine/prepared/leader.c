@@ -2,17 +2,15 @@
 #include "engine/prepared/leader.h"
 
 #include "engine/commit/batch_v2.h"
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
 #include "engine/format/features.h"
 #include "engine/prepared/gap_time.h"
+#include "engine/role/history.h"
 #include "wal/base/status.h"
 
-static struct prepared_state *state_of(const struct write_view *v) {
-  return &write_view_engine(v)->prepared;
-}
+static int load_locks(struct write_view *);
 
-void prepared_state_free(struct prepared_state *p) {
-  lock_table_clear(&p->locks);
+static void free_buffers(struct prepared_state *p) {
   buf_free(&p->stored);
   buf_free(&p->used);
   buf_free(&p->writes);
@@ -30,7 +28,7 @@ static int see_record(void *arg, const struct value_head *head, const char *val,
 
 /* gap_time_set_context adds the rest. */
 struct prepared_context prepared_context_at(dw_engine *e, uint64_t now_ms) {
-  return (struct prepared_context){.cluster = prepared_cluster_id(e), .now_ms = now_ms};
+  return (struct prepared_context){.cluster = engine_cluster_id(e), .now_ms = now_ms};
 }
 
 static int see_gap_time(void *gap_time, const struct value_head *head, const char *val, size_t n) {
@@ -60,7 +58,7 @@ int prepared_record_load(struct write_view *v, const dw_token *id, struct prepar
   dw_history history;
   struct gap_time gap;
   *c = prepared_context_at(write_view_engine(v), write_view_now_ms(v));
-  int rc = prepared_load(v);
+  int rc = load_locks(v);
   if (rc) return rc;
   write_view_read_from_group(v);
   if ((rc = load_gap_time(v, &history, &gap))) return rc;
@@ -91,19 +89,12 @@ int prepared_record_put(dw_batch *out, const dw_token *id, const struct prepared
 
 /* ---- keeping the table equal to the log ------------------------------------------------------------ */
 
-void prepared_invalidate(dw_engine *e) {
-  struct prepared_state *p = &e->prepared;
-  p->loaded = false;
-  p->released = true;
-  p->in_use = p->epoch || (engine_features(e) | p->tail_features) & BLOCK_FEATURE_TWO_PHASE_COMMIT;
-}
-
 static int add_locks(struct prepared_state *p, const uint8_t *key, struct slice value) {
   struct prepared_record r;
   dw_token id;
   memcpy(&id, key + 1, sizeof id);
   const int rc = prepared_record_decode(value, &r);
-  return rc ? rc : lock_table_add(&p->locks, &id, r.writer, r.locks);
+  return rc ? rc : lock_table_add(&p->locks->table, &id, r.writer, r.locks);
 }
 
 struct loading {
@@ -117,14 +108,14 @@ static int see_locks(void *arg, const struct value_head *head, const char *val, 
   return add_locks(l->p, l->key, (struct slice){(const uint8_t *)val, n});
 }
 
-int prepared_load(struct write_view *v) {
+static int load_locks(struct write_view *v) {
   static const uint8_t bounds[] = {KIND_PREPARED, KIND_PREPARED + 1};
   struct loading l = {.p = state_of(v)};
   dw_snapshot *keys = NULL;
   dw_iter *it = NULL;
   size_t n;
-  if (l.p->loaded) return DW_OK;
-  lock_table_clear(&l.p->locks);
+  if (l.p->locks->loaded) return DW_OK;
+  lock_table_clear(&l.p->locks->table);
   int rc = write_view_key_snapshot(v, NS_PREPARED, &keys);
   if (rc == DW_OK) rc = engine_snapshot_iter(keys, NS_PREPARED, &(dw_range){bounds, 1, bounds + 1, 1}, true, &it);
   if (rc == DW_OK) dw_iter_seek_first(it);
@@ -136,75 +127,66 @@ int prepared_load(struct write_view *v) {
   dw_iter_destroy(it);
   dw_snapshot_destroy(keys);
   if (rc) return rc;
-  l.p->loaded = true;
-  l.p->epoch = write_view_epoch(v);
-  l.p->in_use = l.p->locks.holder_count != 0;
+  l.p->locks->loaded = true;
+  l.p->locks->epoch = write_view_epoch(v);
+  l.p->locks->in_use = l.p->locks->table.holder_count != 0;
   return DW_OK;
 }
 
-void prepared_note_logged(dw_engine *e, const uint8_t *body, size_t n) {
-  struct prepared_state *p = &e->prepared;
+static void note_logged(dw_engine *e, const uint8_t *body, size_t n) {
+  struct prepared_state *p = prepared_of(e);
   struct wal_op op;
   dw_token id;
-  for (size_t at = 0; p->loaded && body_next_op(body, n, &at, &op) == DW_OK;) {
+  for (size_t at = 0; p->locks->loaded && body_next_op(body, n, &at, &op) == DW_OK;) {
     if (op.key[0] != NS_PREPARED || op.key[1] != KIND_PREPARED) continue;
-    const size_t head = op.type == OP_PUT ? value_head_bytes(e->value_tag, op.val, op.vlen) : 0;
+    const size_t head = op.type == OP_PUT ? value_head_bytes(engine_value_tag(e), op.val, op.vlen) : 0;
     if (op.type != OP_PUT) {
       memcpy(&id, op.key + 2, sizeof id);
-      lock_table_remove(&p->locks, &id);
-      p->released = true;
+      lock_table_remove(&p->locks->table, &id);
+      p->locks->released = true;
     } else if (add_locks(p, op.key + 1, (struct slice){op.val + head, op.vlen - head})) {
-      prepared_invalidate(e);
+      key_locks_invalidate(e);
     }
   }
-  if (p->loaded) p->in_use = p->locks.holder_count != 0;
-  if (p->stored.cap + p->used.cap + p->writes.cap < 65536) return;
-  buf_free(&p->stored);
-  buf_free(&p->used);
-  buf_free(&p->writes);
+  if (p->locks->loaded) p->locks->in_use = p->locks->table.holder_count != 0;
+  if (p->stored.cap + p->used.cap + p->writes.cap >= 65536) free_buffers(p);
 }
 
-/* ---- checking writes ------------------------------------------------------------------------------- */
+/* ---- the module ------------------------------------------------------------------------------------ */
 
-int prepared_await(struct write_view *v, const dw_token *holder) {
-  if (!holder) return DW_OK;
-  write_view_prepared(v)->waits = true;
-  state_of(v)->holder = *holder;
-  return dw_fail(DW_WOULD_BLOCK, "this write must wait for a prepared transaction");
+static bool holds_writes(const struct wal_op *op) {
+  return op->key[0] == NS_PREPARED && op->klen > 1 && op->key[1] == KIND_WRITES;
 }
 
-int prepared_check_write(struct write_view *v, struct slice operations) {
-  const dw_token *holder = NULL;
-  struct wal_op op;
-  for (size_t at = 0; !holder && at < operations.n && body_next_op(operations.data, operations.n, &at, &op) == DW_OK;) {
-    if (!ns_is_database(op.key[0])) continue;
-    const struct key_lock wanted = key_lock_of_op(&op);
-    holder = lock_table_conflict(&state_of(v)->locks, &wanted);
-  }
-  return prepared_await(v, holder);
+static int timed_out(const dw_token *holder, bool behind) {
+  return dw_fail(DW_TIMEOUT,
+                 "nothing was written: %s locked by the prepared transaction %s; try again, or see "
+                 "'dabbawal prepared list'",
+                 behind ? "an earlier write of this client waits for a key that is" : "a key is",
+                 prepared_id_text(holder).text);
 }
 
-int prepared_await_matching(struct write_view *v, bool (*matches)(const void *arg, const struct key_lock *),
-                            const void *arg) {
-  return prepared_await(v, lock_table_search(&state_of(v)->locks, matches, arg));
+static int init(dw_engine *e) {
+  static const struct lock_owner owner = {.feature = BLOCK_FEATURE_TWO_PHASE_COMMIT,
+                                          .releasing = prepared_step_decide,
+                                          .load = load_locks,
+                                          .note_read = prepare_note_read,
+                                          .take = prepare_take,
+                                          .store = prepare_store,
+                                          .note_logged = note_logged,
+                                          .holds_writes = holds_writes,
+                                          .timed_out = timed_out};
+  struct prepared_state *p = prepared_of(e);
+  pthread_mutex_init(&p->summary_mu, NULL);
+  p->locks = engine_key_locks(e);
+  p->locks->owner = &owner;
+  return DW_OK;
 }
 
-static const dw_token *holder_of(struct write_view *v, uint8_t ns, struct slice key) {
-  return lock_table_conflict(&state_of(v)->locks, &(struct key_lock){.flags = LOCK_WRITTEN, .ns = ns, .key = key});
+static void destroy(dw_engine *e) {
+  free_buffers(prepared_of(e));
+  pthread_mutex_destroy(&prepared_of(e)->summary_mu);
 }
 
-bool prepared_locks_key(struct write_view *v, uint8_t ns, const void *key, size_t klen) {
-  return holder_of(v, ns, (struct slice){key, klen}) != NULL;
-}
-
-static bool meets_prefix(const void *prefix, const struct key_lock *l) {
-  return key_lock_meets_prefix(l, *(const struct slice *)prefix);
-}
-
-int prepared_await_key(struct write_view *v, const void *key, size_t klen, bool prefix) {
-  const struct slice name = {key, klen};
-  const dw_token *holder = NULL;
-  if (prefix) return prepared_await_matching(v, meets_prefix, &name);
-  for (unsigned db = 0; !holder && db < DATABASES; db++) holder = holder_of(v, database_ns(db), name);
-  return prepared_await(v, holder);
-}
+const struct engine_module prepared_state_module = {
+    .state_bytes = sizeof(struct prepared_state), .init = init, .destroy = destroy};

@@ -1,33 +1,14 @@
 /* Reads the records of prepared transactions, on any node. */
 #include "engine/clock/cluster_time.h"
+#include "engine/core/access.h"
 #include "engine/core/cancel_guard.h"
-#include "engine/core/internal.h"
 #include "engine/feed/filter.h"
 #include "engine/format/features.h"
 #include "engine/prepared/gap_time.h"
+#include "engine/prepared/leader.h"
+#include "engine/role/history.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
-
-struct hash128 prepared_cluster_id(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
-  const struct hash128 id = e->node.cluster_id;
-  pthread_mutex_unlock(&e->mu);
-  return id;
-}
-
-void prepared_set_resolver(dw_engine *e, void (*wake)(dw_engine *), void *resolver) {
-  e->prepared.resolver = resolver;
-  e->prepared.wake_resolver = wake;
-}
-
-void *prepared_resolver(dw_engine *e) {
-  return e->prepared.resolver;
-}
-
-void prepared_wake_resolver(dw_engine *e) {
-  void (*const wake)(dw_engine *) = e->prepared.wake_resolver;
-  if (wake) wake(e);
-}
 
 static void copy_text(char *to, struct slice text) {
   if (text.n) memcpy(to, text.data, text.n);

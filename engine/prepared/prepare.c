@@ -1,7 +1,7 @@
 /* Turns a decided write into the records of a prepared transaction (leader.h). It looks only at what the write reads
  * through its view and at what it would log, so it covers every API and every command. */
 #include "engine/commit/batch_v2.h"
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
 #include "engine/feed/filter.h"
 #include "engine/merge/merge.h"
 #include "engine/prepared/gap_time.h"
@@ -11,35 +11,18 @@
 #define MAX_TABLE_BYTES (256u << 20)
 #define MAX_TABLE_RANGES 1024u /* each written key is compared with each range */
 
-static struct prepared_state *state_of(const struct write_view *v) {
-  return &write_view_engine(v)->prepared;
-}
-
 /* ---- protection ------------------------------------------------------------------------------------ */
 
-static bool is_async(const dw_engine *e) {
-  return live_commit_defaults(&e->tuned).mode == DW_ASYNC;
-}
-
-/* Says why a failover could lose a write that has the cluster's strongest protection, or returns NULL. */
-static const char *weakness_of(dw_engine *e) {
-  if (is_async(e)) return "is in async mode";
-  pthread_mutex_lock(&e->mu);
-  const struct ack_marks *marks = &e->gate.marks;
-  const char *weakness = e->gate.degraded_pairs                        ? "has degraded to async mode"
-                         : marks->regions.reduced                      ? "has continued without one of its regions"
-                         : !marks->connected && engine_default_acks(e) ? "has no connected follower"
-                                                                       : NULL;
-  pthread_mutex_unlock(&e->mu);
-  return weakness;
+static bool is_async(dw_engine *e) {
+  return live_commit_defaults(engine_live_options(e)).mode == DW_ASYNC;
 }
 
 int prepared_protect(struct write_view *v, unsigned flags) {
   const bool accepts_risk = flags & (DW_PREPARED_ACCEPT_RISK | DW_PREPARED_FORCE);
   dw_engine *e = write_view_engine(v);
-  const char *weakness = weakness_of(e);
+  const char *weakness = engine_weakness(e);
   if (weakness && accepts_risk) return write_view_require_copies(v, 0);
-  if (weakness && write_view_prepared(v)->prepares)
+  if (weakness && write_view_locking(v)->takes)
     return dw_fail(DW_NOT_ENOUGH_FOLLOWERS,
                    "nothing was prepared: the cluster %s, so the loss of its primary could lose the transaction; use "
                    "sync mode with enough followers, or accept the risk",
@@ -59,7 +42,7 @@ int write_view_prepare(struct write_view *v, const dw_token *id, const dw_prepar
   if (rc == DW_OK) rc = rules_prepare(&c, id, o, &state_of(v)->record);
   state_of(v)->used.len = 0;
   state_of(v)->id = *id;
-  write_view_prepared(v)->prepares = true;
+  write_view_locking(v)->takes = true;
   return rc;
 }
 
@@ -115,7 +98,7 @@ static int note_writes(struct write_view *v, struct slice operations) {
 
 /* A prepare waits only for earlier ids. So transactions cannot wait for each other in a cycle, even across clusters. */
 static int check_locks(struct write_view *v, struct slice locks) {
-  const struct lock_table *t = &state_of(v)->locks;
+  const struct lock_table *t = &state_of(v)->locks->table;
   const dw_token *awaited = NULL;
   size_t ranges = 0;
   if (locks.n > DW_MAX_PREPARED_BYTES) return too_large("bytes of locked keys", DW_MAX_PREPARED_BYTES);
@@ -135,7 +118,7 @@ static int check_locks(struct write_view *v, struct slice locks) {
         "retry-after-ms=1000 nothing was prepared: %zu transactions with %zu locks are prepared already; see "
         "'dabbawal prepared list'",
         t->holder_count, t->key_count - t->holder_count + t->range_count);
-  return prepared_await(v, awaited);
+  return write_view_await_holder(v, awaited);
 }
 
 static bool exceeds_share(struct lock_usage own, struct lock_usage added, struct lock_usage all) {
@@ -184,7 +167,7 @@ int prepare_store(struct write_view *v, uint32_t user, struct write_policy polic
   out->tag = write_view_tag(v);
   p->record.writer = user;
   p->record.policy = policy;
-  int rc = check_share(&p->locks, user, p->record.locks);
+  int rc = check_share(&p->locks->table, user, p->record.locks);
   if (rc == DW_OK) rc = prepared_protect(v, p->record.flags);
   p->record.copies = write_view_chosen_copies(v);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_TWO_PHASE_COMMIT);

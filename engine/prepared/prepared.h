@@ -4,7 +4,7 @@
 #define DW_ENGINE_PREPARED_PREPARED_H
 
 #include "dabbawal_prepared.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 
 /* ---- preparing ------------------------------------------------------------------------------------- */
 
@@ -41,26 +41,16 @@ int prepared_step_decide(void *step, struct write_view *, dw_batch *out);
 
 /* ---- reading; any thread, on any node -------------------------------------------------------------- */
 
-struct hash128 prepared_cluster_id(dw_engine *); /* takes the engine's mutex */
-
 /* Calls `fn` for each entry of dw_prepared_list until it returns an error. Without read options, it costs nothing until
  * the first prepare. */
 int prepared_each(dw_engine *, const dw_read_options *, int (*fn)(void *arg, const dw_prepared *), void *arg);
 
-/* Replication registers what resolves transactions in the background. dw_txn_prepare calls `wake`, if it is not NULL,
- * after its write. */
-void prepared_set_resolver(dw_engine *, void (*wake)(dw_engine *), void *resolver);
-void *prepared_resolver(dw_engine *);
-void prepared_wake_resolver(dw_engine *);
+/* Makes dw_txn_prepare call `wake` after its write, for whatever resolves transactions in the background. */
+void prepared_on_prepare(dw_engine *, void (*wake)(dw_engine *));
 
 /* ---- for decide functions -------------------------------------------------------------------------- */
 
 /* Gets the id of the user who prepared the transaction. Returns DW_NOT_FOUND unless dw_prepared_list would list it. */
 int prepared_owner(struct write_view *, const dw_token *id, uint32_t *user_id);
-
-bool prepared_locks_key(struct write_view *, uint8_t ns, const void *key, size_t klen);
-/* If the key, or with `prefix` a key that begins with it, is locked in any database, makes the write wait for that lock
- * and returns an error, which the decide function must return. */
-int prepared_await_key(struct write_view *, const void *key, size_t klen, bool prefix);
 
 #endif

@@ -3,9 +3,9 @@
 #define DW_ENGINE_PREPARED_RECORD_H
 
 #include "dabbawal_prepared.h"
-#include "engine/collections/encoding.h"
-#include "engine/policy/policy.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/commit/write_rules.h"
+#include "engine/conditional/key_lock.h"
+#include "engine/conditional/conditional_write.h"
 #include "wal/format.h"
 
 /* A key in NS_PREPARED is one of these bytes and the id. An id has at most one of the first three kinds. */
@@ -35,17 +35,6 @@ struct prepared_record {
 enum prepared_kind prepared_kind_of(const struct prepared_record *);
 int prepared_record_encode(const struct prepared_record *, struct buf *out);
 int prepared_record_decode(struct slice, struct prepared_record *); /* DW_CORRUPT or DW_UNSUPPORTED */
-
-enum { LOCK_WRITTEN = 1, LOCK_RANGE = 2, LOCK_LINKED = 4 /* the key was linked at the prepare */ };
-struct key_lock {
-  uint8_t flags, ns;
-  struct slice key, end; /* a range excludes `end`; an empty bound is open */
-};
-int key_lock_encode(const struct key_lock *, struct buf *out);
-bool key_lock_next(struct slice *locks, struct key_lock *); /* takes the first one; false at the end or if it is bad */
-struct key_lock key_lock_of_op(const struct wal_op *);
-/* Appends the locks to `out` in sorted order, with one lock for each key or range. */
-int key_locks_merge(struct slice locks, struct buf *out);
 
 /* The writes are stored as the commit that they will become: its extension, and then two runs of operations. */
 int prepared_writes_encode(struct slice extension, struct slice first, struct slice second, struct buf *out);

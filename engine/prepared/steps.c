@@ -4,13 +4,15 @@
 #include "engine/admission/admission_run.h"
 #include "engine/clock/cluster_time.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/core/access.h"
 #include "engine/core/cancel_guard.h"
-#include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/membership/membership.h"
+#include "engine/policy/policies.h"
 #include "engine/prepared/id_mark.h"
 #include "engine/prepared/leader.h"
 #include "engine/role/history.h"
+#include "engine/txn/batch_plan.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
@@ -52,7 +54,7 @@ static int delete_expired_from(struct prepared_state *p, struct store_iter *it, 
 /* An outcome never changes, so the store is recent enough. An error in reading it must not fail the step. */
 static int delete_expired(dw_engine *e, uint64_t now_ms, dw_batch *out) {
   static const uint8_t end = KIND_OUTCOME + 1;
-  struct prepared_state *p = &e->prepared;
+  struct prepared_state *p = prepared_of(e);
   struct store_iter *it;
   int rc = DW_OK;
   if (now_ms < p->expire_ms) return DW_OK;
@@ -115,16 +117,11 @@ static int follow_policies(struct write_view *v, const dw_token *id, const struc
 }
 
 /* Lowers the copies to those that the cluster's voters can give. */
-static int follow_members(dw_engine *e, struct chosen_copies *copies) {
-  struct member_record *m = malloc(sizeof *m);
-  dw_lsn lsn;
-  if (!m) return dw_fail_nomem(sizeof *m);
-  if (engine_membership_get(e, m, &lsn)) {
-    copies->acks = (uint8_t)least(copies->acks, member_record_count(m, DW_MEMBER_VOTER) - 1);
-    copies->regions = (uint8_t)least(copies->regions, greatest(member_record_voter_regions(m), 1u) - 1);
-  }
-  free(m);
-  return DW_OK;
+static void follow_members(dw_engine *e, struct chosen_copies *copies) {
+  struct member_summary members;
+  if (!engine_membership_summary(e, &members)) return;
+  copies->acks = (uint8_t)least(copies->acks, members.voters - 1);
+  copies->regions = (uint8_t)least(copies->regions, greatest(members.regions, 1u) - 1);
 }
 
 /* A step is as durable as its prepare, unless the risk is accepted, or an operator has since relaxed the policy or
@@ -139,14 +136,14 @@ static int protect(struct write_view *v, const struct prepared_step *s, const st
   if (rc == DW_OK) rc = write_view_require_chosen(v, copies);
   if (rc != DW_NOT_ENOUGH_FOLLOWERS) return rc;
   if (!was_prepared || flags & (DW_PREPARED_ACCEPT_RISK | DW_PREPARED_FORCE)) return DW_OK;
-  rc = follow_members(write_view_engine(v), &copies);
-  return rc ? rc : write_view_require_chosen(v, copies);
+  follow_members(write_view_engine(v), &copies);
+  return write_view_require_chosen(v, copies);
 }
 
 int prepared_step_decide(void *step, struct write_view *v, dw_batch *out) {
   struct prepared_step *s = step;
   dw_engine *e = write_view_engine(v);
-  struct prepared_record *r = &e->prepared.record;
+  struct prepared_record *r = &prepared_of(e)->record;
   struct prepared_context c;
   bool changed = false;
   int rc = s->check ? s->check(s, v, out) : DW_OK;
@@ -156,14 +153,15 @@ int prepared_step_decide(void *step, struct write_view *v, dw_batch *out) {
   if (rc) return rc;
   const enum prepared_kind was = prepared_kind_of(r);
   if ((rc = rules_step(&c, s, r, &changed)) || !changed) return rc;
-  write_view_prepared(v)->finishes = true;
+  write_view_locking(v)->releases = true;
+  write_view_locking(v)->most = &r->policy;
   if (s->action != PREPARED_FORGET) rc = protect(v, s, r, was == KIND_PREPARED); /* a lost forget is repeated */
   if (rc == DW_OK && s->action == PREPARED_COMMIT) rc = add_writes(v, &s->id, r->writer, out);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_TWO_PHASE_COMMIT);
   if (rc == DW_OK) rc = delete_expired(e, c.now_ms, out);
   if (rc == DW_OK && was == KIND_PREPARED) rc = delete_record(out, KIND_WRITES, &s->id);
   if (rc == DW_OK && was != KIND_OUTCOME && was != prepared_kind_of(r)) rc = delete_record(out, was, &s->id);
-  if (memcmp(&s->id, &e->prepared.expire_from, sizeof s->id) < 0) revisit(&e->prepared, &s->id, c.now_ms);
+  if (memcmp(&s->id, &prepared_of(e)->expire_from, sizeof s->id) < 0) revisit(prepared_of(e), &s->id, c.now_ms);
   return rc ? rc : prepared_record_put(out, &s->id, r);
 }
 
@@ -178,13 +176,42 @@ int dw_prepared_make_id(dw_engine *e, dw_token *id) {
   if (engine_ours(e)) return DW_INVALID;
   const uint64_t gap_epoch = history_get(e).gap_epoch;
   const int rc = dw_token_make(id);
-  if (rc == DW_OK && is_primary(e)) token_set_ms(id, cluster_time_for_id_ms(e));
+  if (rc == DW_OK && engine_is_primary(e)) token_set_ms(id, cluster_time_for_id_ms(e));
   if (rc || !gap_epoch) return rc;
   const unsigned n = counter++;
   id->bytes[6] = (uint8_t)(0x70 | (n >> 8 & 0x0f));
   id->bytes[7] = (uint8_t)n;
   id_mark(id, gap_epoch);
   return DW_OK;
+}
+
+void prepared_on_prepare(dw_engine *e, void (*wake)(dw_engine *)) {
+  prepared_of(e)->wake_resolver = wake;
+}
+
+static void wake_resolver(dw_engine *e) {
+  void (*const wake)(dw_engine *) = prepared_of(e)->wake_resolver;
+  if (wake) wake(e);
+}
+
+struct prepare_call {
+  const dw_token *id;
+  const dw_prepare_options *options;
+};
+
+static int begin_prepare(const void *arg, struct write_view *v) {
+  const struct prepare_call *call = arg;
+  return write_view_prepare(v, call->id, call->options);
+}
+
+int dw_txn_prepare(dw_txn *t, const dw_write_options *wo, const dw_token *id, const dw_prepare_options *o,
+                   dw_lsn *lsn) {
+  CANCEL_GUARD;
+  if (lsn) *lsn = 0;
+  if (!t || !id) return dw_fail_null("dw_txn_prepare", t ? "the id" : "the transaction");
+  if (prepare_check(id, o)) return DW_INVALID;
+  const struct prepare_call call = {id, o};
+  return txn_commit_locking(t, wo, &(struct plan_locking){begin_prepare, wake_resolver, &call}, lsn);
 }
 
 static int run(const char *name, dw_engine *e, const dw_write_options *wo, const dw_token *id, struct prepared_step *s,

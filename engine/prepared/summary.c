@@ -1,7 +1,8 @@
 /* See summary.h. */
 #include "engine/prepared/summary.h"
 
-#include "engine/core/internal.h"
+#include "engine/core/access.h"
+#include "engine/prepared/leader.h"
 #include "wal/base/minmax.h"
 #include "wal/base/thread.h"
 
@@ -28,11 +29,11 @@ static int count_all(dw_engine *e, struct prepared_summary *out) {
 }
 
 int prepared_summary_get(dw_engine *e, struct prepared_summary *out) {
-  pthread_mutex_lock(&e->mu);
-  const struct prepared_summary_cache cache = e->prepared.summary;
-  pthread_mutex_unlock(&e->mu);
+  pthread_mutex_lock(&prepared_of(e)->summary_mu);
+  const struct prepared_summary_cache cache = prepared_of(e)->summary;
+  pthread_mutex_unlock(&prepared_of(e)->summary_mu);
   if (!cache.expensive) return count_all(e, out);
-  const uint64_t since_ms = (engine_now_ns(e) - cache.counted_ns) / 1000000;
+  const uint64_t since_ms = (engine_mono_ns(e) - cache.counted_ns) / 1000000;
   *out = cache.summary;
   if (out->count) out->oldest_ms += since_ms;
   if (out->unconfirmed) out->oldest_unconfirmed_ms += since_ms;
@@ -40,8 +41,8 @@ int prepared_summary_get(dw_engine *e, struct prepared_summary *out) {
 }
 
 void prepared_summary_refresh(dw_engine *e) {
-  const struct prepared_summary_cache *last = &e->prepared.summary;
-  struct prepared_summary_cache c = {.counted_ns = engine_now_ns(e), .counted_at = applied_point(e)};
+  const struct prepared_summary_cache *last = &prepared_of(e)->summary;
+  struct prepared_summary_cache c = {.counted_ns = engine_mono_ns(e), .counted_at = engine_applied_point(e)};
   const bool unchanged = c.counted_at.lsn == last->counted_at.lsn && c.counted_at.epoch == last->counted_at.epoch;
   if (unchanged || c.counted_ns < last->next_ns) return;
   const uint64_t before_ns = thread_cpu_ns();
@@ -52,7 +53,7 @@ void prepared_summary_refresh(dw_engine *e) {
   } else {
     c = (struct prepared_summary_cache){0}; /* callers then count, and meet the error themselves */
   }
-  pthread_mutex_lock(&e->mu);
-  e->prepared.summary = c;
-  pthread_mutex_unlock(&e->mu);
+  pthread_mutex_lock(&prepared_of(e)->summary_mu);
+  prepared_of(e)->summary = c;
+  pthread_mutex_unlock(&prepared_of(e)->summary_mu);
 }

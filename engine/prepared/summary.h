@@ -13,7 +13,7 @@ struct prepared_summary {
   uint64_t unconfirmed, oldest_unconfirmed_ms;
 };
 
-/* It starts zeroed. Only prepared_summary_refresh writes it, with the engine's mutex held. */
+/* It starts zeroed. Only prepared_summary_refresh writes it. */
 struct prepared_summary_cache {
   struct prepared_summary summary;
   bool expensive;

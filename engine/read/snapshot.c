@@ -15,8 +15,8 @@
 #include "engine/read/open_handles.h"
 #include "engine/read/read.h"
 #include "engine/store/over.h"
-#include "engine/txn/conditional_write_internal.h"
-#include "engine/txn/recent_writes.h"
+#include "engine/conditional/conditional_write_internal.h"
+#include "engine/conditional/recent_writes.h"
 #include "wal/base/status.h"
 
 struct dw_snapshot {

@@ -2,46 +2,38 @@
 #include "engine/residency/residency.h"
 
 #include "engine/commit/batch_v2.h"
-#include "engine/core/internal.h"
-#include "engine/core/store_ref.h"
+#include "engine/core/access.h"
 #include "engine/format/features.h"
+#include "engine/modules/system_records.h"
+#include "engine/conditional/conditional_write.h"
 #include "wal/base/status.h"
 
-static const uint8_t record_key[] = {NS_RESIDENCY, 'a', 'l', 'l'};
-_Static_assert(sizeof record_key == sizeof RESIDENCY_RECORD_KEY, "the key must match RESIDENCY_RECORD_KEY");
+#include <stdlib.h>
+#include <string.h>
 
 struct residency *engine_residency(dw_engine *e) {
-  return &e->residency;
-}
-
-void residency_init(struct residency *r) {
-  pthread_mutex_init(&r->mu, NULL);
-}
-
-void residency_free(struct residency *r) {
-  buf_free(&r->record);
-  pthread_mutex_destroy(&r->mu);
+  return MODULE_STATE(e, residency);
 }
 
 /* ---- checks ------------------------------------------------------------------------------------------ */
 
 static dw_bytes lock_record(dw_engine *e) {
-  pthread_mutex_lock(&e->residency.mu);
-  return (dw_bytes){e->residency.record.data, e->residency.record.len};
+  pthread_mutex_lock(&engine_residency(e)->mu);
+  return engine_residency(e)->record;
 }
 
 static int unlock_record(dw_engine *e, int rc) {
-  pthread_mutex_unlock(&e->residency.mu);
+  pthread_mutex_unlock(&engine_residency(e)->mu);
   return rc;
 }
 
 static int count_refusal(dw_engine *e, int rc) {
-  if (rc) e->residency.refusals++;
+  if (rc) engine_residency(e)->refusals++;
   return rc;
 }
 
 int residency_check_change(dw_engine *e, const struct recipient *to) {
-  return residency_in_use(&e->residency) ? unlock_record(e, residency_decide(lock_record(e), to)) : DW_OK;
+  return residency_in_use(engine_residency(e)) ? unlock_record(e, residency_decide(lock_record(e), to)) : DW_OK;
 }
 
 int residency_check(dw_engine *e, const struct recipient *to) {
@@ -49,7 +41,7 @@ int residency_check(dw_engine *e, const struct recipient *to) {
 }
 
 int residency_check_archive(dw_engine *e, dw_bytes url) {
-  if (!residency_in_use(&e->residency)) return DW_OK;
+  if (!residency_in_use(engine_residency(e))) return DW_OK;
   const struct residency_title title = residency_title(DW_RESIDENCY_ARCHIVE, url);
   const dw_bytes record = lock_record(e);
   const struct recipient to = {.who = title.text, .regions = residency_archive_regions(record, url)};
@@ -70,75 +62,51 @@ int residency_copy(dw_engine *e, bool only_rules, struct buf *out) {
   return unlock_record(e, rc);
 }
 
-/* ---- finding the newest record ----------------------------------------------------------------------- */
+/* ---- the rules as a system record -------------------------------------------------------------------- */
 
-static int see_record(void *found_rules, const char *val, size_t n) {
-  struct found_rules *f = found_rules;
-  const int rc = residency_record_check((dw_bytes){val, n});
-  f->found = true;
-  f->record.len = 0;
-  return rc || !n ? rc : buf_append(&f->record, val, n);
+struct decoded {
+  size_t n;
+  char bytes[];
+};
+
+static int decode(const struct record_search *s, const char *value, size_t n, void **out) {
+  (void)s;
+  struct decoded *d = *out = malloc(sizeof *d + n);
+  if (!d) return dw_fail_nomem(sizeof *d + n);
+  d->n = n;
+  if (n) memcpy(d->bytes, value, n);
+  return residency_record_check((dw_bytes){value, n});
 }
 
-static int search_block(const struct wal_block *b, struct found_rules *out) {
-  struct buf scratch = {0};
-  struct wal_commit c;
-  struct wal_op op;
-  const uint8_t *raw = NULL;
-  size_t n = 0;
-  int rc = wal_block_raw(b, &scratch, &raw, &n);
-  for (size_t at = 0; rc == DW_OK && payload_next_commit(raw, n, &at, &c) == DW_OK;)
-    for (size_t op_at = 0; rc == DW_OK && body_next_op(c.body, c.body_bytes, &op_at, &op) == DW_OK;)
-      if (op.type == OP_PUT && op.klen == sizeof record_key && memcmp(op.key, record_key, op.klen) == 0)
-        rc = see_record(out, (const char *)op.val, op.vlen);
-  buf_free(&scratch);
-  return rc;
-}
-
-int residency_find_in(struct wal_block *const *blocks, size_t n, struct found_rules *out) {
-  int rc = DW_OK;
-  for (size_t i = 0; rc == DW_OK && i < n; i++)
-    if (blocks[i]->h.flags & BLOCK_FEATURE_RESIDENCY) rc = search_block(blocks[i], out);
-  return rc;
-}
-
-int residency_find(struct store *store, struct wal *wal, const struct wal_pos *from, dw_lsn upto,
-                   struct found_rules *out) {
-  struct wal_cursor *cursor = NULL;
-  struct wal_block *block;
-  out->found = true;
-  int rc = store->ops->look(store, record_key, sizeof record_key, see_record, out);
-  if (wal && (rc == DW_OK || rc == DW_NOT_FOUND)) rc = wal_cursor_open(wal, from, &cursor);
-  while (wal && rc == DW_OK && (rc = wal_cursor_next(cursor, upto, &block)) == DW_OK) {
-    rc = residency_find_in(&block, 1, out);
-    wal_block_unref(block);
-  }
-  wal_cursor_close(cursor);
-  return rc == DW_NOT_FOUND ? DW_OK : rc;
-}
-
-void residency_swap(dw_engine *e, struct found_rules *other) {
-  struct residency *r = &e->residency;
+static void install(dw_engine *e, const void *decoded) {
+  struct residency *r = engine_residency(e);
+  const struct decoded *d = decoded;
+  const dw_bytes next = d ? (dw_bytes){d->bytes, d->n} : (dw_bytes){0};
   struct residency_entry entry;
   unsigned rules = 0;
-  if (!other->found) return;
-  const struct buf next = other->record;
-  for (dw_bytes rest = {next.data, next.len}; residency_next(&rest, &entry);) rules += entry.kind == DW_RESIDENCY_RULE;
+  for (dw_bytes rest = next; residency_next(&rest, &entry);) rules += entry.kind == DW_RESIDENCY_RULE;
   pthread_mutex_lock(&r->mu);
-  other->record = r->record;
+  const bool changes = next.size || r->record.size;
   r->record = next;
   r->rules = rules;
-  if (next.len || other->record.len) r->changes++;
+  r->changes += changes;
   pthread_mutex_unlock(&r->mu);
 }
 
-int residency_open(dw_engine *e, bool in_log) {
-  struct found_rules found = {0};
-  const int rc = residency_find(e->store->store, in_log ? e->wal : NULL, &e->applied, UINT64_MAX, &found);
-  if (rc == DW_OK) residency_swap(e, &found);
-  buf_free(&found.record);
-  return rc;
+static int init(dw_engine *e) {
+  pthread_mutex_init(&engine_residency(e)->mu, NULL);
+  return DW_OK;
 }
+
+static void destroy(dw_engine *e) {
+  pthread_mutex_destroy(&engine_residency(e)->mu);
+}
+
+static const struct system_record rules_record = {
+    BLOCK_FEATURE_RESIDENCY, NS_RESIDENCY, RESIDENCY_RECORD_KEY, NULL, decode, install};
+
+const struct engine_module residency_module = {
+    .state_bytes = sizeof(struct residency), .record = &rules_record, .init = init, .destroy = destroy};
 
 /* ---- writing ----------------------------------------------------------------------------------------- */
 
@@ -147,26 +115,26 @@ struct change {
   bool remove;
 };
 
-static int see_logged_record(void *found_rules, const struct value_head *head, const char *val, size_t n) {
+static int see_logged_record(void *record, const struct value_head *head, const char *val, size_t n) {
   (void)head;
-  return see_record(found_rules, val, n);
+  const int rc = residency_record_check((dw_bytes){val, n});
+  return rc || !n ? rc : buf_append(record, val, n);
 }
 
 static int decide(void *arg, struct write_view *v, dw_batch *out) {
   const struct change *change = arg;
   const size_t klen = strlen(RESIDENCY_RECORD_KEY);
-  struct found_rules now = {0};
-  struct buf next = {0};
+  struct buf now = {0}, next = {0};
   int rc = write_view_get(v, NS_RESIDENCY, RESIDENCY_RECORD_KEY, klen, see_logged_record, &now);
   if (rc == DW_OK || rc == DW_NOT_FOUND)
-    rc = residency_record_change((dw_bytes){now.record.data, now.record.len}, change->entry, change->remove, &next);
+    rc = residency_record_change((dw_bytes){now.data, now.len}, change->entry, change->remove, &next);
   /* Losing the removal of a rule is safe, and it must not wait for a follower that the rule has cut off. */
   const bool removes_rule = change->remove && change->entry->kind == DW_RESIDENCY_RULE;
   if (rc == DW_OK && !removes_rule) rc = write_view_require_failover_safety(v);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_RESIDENCY);
   if (rc == DW_OK) rc = features_require(write_view_engine(v), out, BLOCK_FEATURE_RESIDENCY); /* marks every change */
   if (rc == DW_OK) rc = batch_put_in(out, NS_RESIDENCY, RESIDENCY_RECORD_KEY, klen, next.data, next.len);
-  buf_free(&now.record);
+  buf_free(&now);
   buf_free(&next);
   return rc;
 }

@@ -11,14 +11,9 @@
 
 #include "engine/residency/residency_rules.h"
 
-struct store;
-struct wal;
-struct wal_block;
-struct wal_pos;
-
 struct residency {
   pthread_mutex_t mu; /* guards `record`; no other lock is taken under it */
-  struct buf record;
+  dw_bytes record;
   atomic_uint rules;             /* the entries of `record` that are rules */
   atomic_uint_fast64_t changes;  /* increases whenever `record` is replaced */
   atomic_uint_fast64_t refusals; /* how often this node has refused to send data */
@@ -43,25 +38,5 @@ int residency_copy(dw_engine *, bool only_rules, struct buf *out);
 /* Changes the record on a primary, and waits for the commit. It does not check the existing copies. Errors: those of
  * residency_record_change and dw_residency_set. */
 int residency_write(dw_engine *, const dw_write_options *, const struct residency_entry *, bool remove);
-
-/* ---- for the engine itself --------------------------------------------------------------------------- */
-
-void residency_init(struct residency *);
-void residency_free(struct residency *);
-
-/* A record that is about to take effect. It starts as all zero, and the caller frees `record`. */
-struct found_rules {
-  bool found;
-  struct buf record;
-};
-/* Finds the newest record in these blocks. Errors: DW_CORRUPT, DW_NO_MEMORY, DW_BAD_KEY. */
-int residency_find_in(struct wal_block *const *, size_t n, struct found_rules *);
-/* Finds the newest record in a store, and in the log from `from` up to LSN `upto`. `wal` may be NULL. If there is none,
- * it finds the empty record. Reads the disk. */
-int residency_find(struct store *, struct wal *, const struct wal_pos *from, dw_lsn upto, struct found_rules *);
-/* Puts the record into effect if one was found, and leaves the previous one in its place. */
-void residency_swap(dw_engine *, struct found_rules *);
-/* Loads the rules at open. `in_log` says whether the unapplied log may contain some. Reads the disk. */
-int residency_open(dw_engine *, bool in_log);
 
 #endif

@@ -12,7 +12,6 @@
 #include <string.h>
 
 #include "engine/core/internal.h"
-#include "engine/membership/membership.h"
 #include "wal/base/status.h"
 
 #define SAVE_NS 1000000000ull
@@ -301,33 +300,11 @@ bool known_followers(dw_engine *e) {
   return any;
 }
 
-/* Appends the addresses of the membership record's other members, in the form of the `peers` option. Appends nothing if
- * there is no record. */
-static int member_addresses(dw_engine *e, struct buf *out) {
-  struct engine_identity self;
-  dw_lsn lsn;
-  if (!engine_voters(e)) return DW_OK;
-  struct member_record *record = malloc(sizeof *record);
-  if (!record) return dw_fail_nomem(sizeof *record);
-  engine_identity(e, &self);
-  const bool found = engine_membership_get(e, record, &lsn);
-  int rc = DW_OK;
-  for (uint32_t i = 0; found && rc == DW_OK && i < record->count; i++) {
-    const struct member_entry *m = &record->entry[i];
-    if (m->state == DW_MEMBER_REMOVED || member_is(m, self.node_id, &self.incarnation)) continue;
-    rc = buf_append(out, m->address, strlen(m->address));
-    if (rc == DW_OK) rc = buf_append(out, ",", 1);
-  }
-  if (found && rc == DW_OK) rc = buf_append(out, "", 1);
-  free(record);
-  return rc;
-}
-
 static void check_support(dw_engine *e, uint32_t feature, bool finish, struct upgrade_decision *out) {
   struct known *k = e->known;
   const bool unsure = e->opt.listen && known_followers(e);
   struct buf members = {0};
-  const bool members_unknown = member_addresses(e, &members) != DW_OK;
+  const bool members_unknown = quorum_peer_addresses(e, &members) != DW_OK;
   struct upgrade_input q = {.format = feature ? WAL_BLOCK_FEATURED : UPGRADE_FORMAT,
                             .feature = feature,
                             .finish = finish,

@@ -20,12 +20,14 @@
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
+#include "engine/encryption/encryption.h"
 #include "engine/format/features.h"
 #include "engine/lifecycle/open.h"
 #include "engine/lifecycle/store_reopen.h"
 #include "engine/maintenance/disk_reserve.h"
 #include "engine/maintenance/disk_space.h"
 #include "engine/maintenance/scrub_run.h"
+#include "engine/modules/system_records.h"
 #include "engine/role/epochs.h"
 #include "engine/role/history.h"
 #include "engine/role/parting.h"
@@ -71,8 +73,7 @@ static int reserve_epochs(dw_engine *e, struct wal_block **blocks, size_t n) {
   return rc;
 }
 
-/* `members` is the newest membership record in the blocks, if they have one. It gets the record that it replaces. */
-static int append_blocks(dw_engine *e, struct wal_block **blocks, size_t n, struct logged_record *members) {
+static int append_blocks(dw_engine *e, struct wal_block **blocks, size_t n, struct record_search *records) {
   disk_begin(e, DISK_APPEND);
   int rc = wal_append_sealed(e->wal, blocks, n);
   if (rc == DW_NO_SPACE && reserve_borrow(e, blocks, n)) rc = wal_append_sealed(e->wal, blocks, n);
@@ -94,7 +95,7 @@ static int append_blocks(dw_engine *e, struct wal_block **blocks, size_t n, stru
   assert(blocks[0]->h.first_lsn > e->gate.written);
   assert(last->epoch >= e->tenure.epoch);
   commit_log_reached(e, block_last_lsn(last), 0, engine_now_ns(e));
-  if (members->record) membership_swap(e, members);
+  if (records->features) system_records_install(&e->modules, records);
   e->tenure.epoch = last->epoch;
   e->unapplied_bytes += bytes;
   if (commit > e->known_commit) e->known_commit = commit;
@@ -111,23 +112,18 @@ static int append_blocks(dw_engine *e, struct wal_block **blocks, size_t n, stru
 }
 
 int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
-  struct logged_record members = {0};
   int rc = check_follower(e);
   if (rc || n == 0) return rc;
   uint32_t flags = 0;
   for (size_t i = 0; i < n; i++) flags |= blocks[i]->h.flags;
   rc = features_readable(e->supported_features, flags, "the received log");
-  uint64_t log_key = 0;
-  if (rc == DW_OK && flags & BLOCK_FEATURE_ENCRYPTION) rc = encryption_find_in(e, blocks, n, &log_key);
+  struct record_search records = {
+      .engine = e, .cluster_id = e->node.cluster_id, .features = flags & e->modules.record_features, .received = true};
+  for (size_t i = 0; rc == DW_OK && records.features && i < n; i++)
+    rc = system_records_find_in(&records, blocks[i], blocks[i]->h.first_lsn);
   if (rc == DW_OK) rc = reserve_epochs(e, blocks, n);
-  if (rc == DW_OK) rc = membership_find_in(&e->node.cluster_id, blocks, n, &members);
-  struct found_rules rules = {0};
-  if (rc == DW_OK) rc = residency_find_in(blocks, n, &rules);
-  if (rc == DW_OK) rc = append_blocks(e, blocks, n, &members);
-  if (rc == DW_OK) residency_swap(e, &rules);
-  buf_free(&rules.record);
-  if (rc == DW_OK && log_key) encryption_use_log_key(e, log_key);
-  free(members.record);
+  if (rc == DW_OK) rc = append_blocks(e, blocks, n, &records);
+  if (records.features) system_records_free(&records);
   return rc;
 }
 
@@ -211,18 +207,13 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
   pthread_mutex_lock(&e->mu);
   apply_role_take(e);
   dw_lsn from = e->gate.written;
-  const bool cuts_members = e->membership.newest.lsn > pos->lsn;
+  struct record_search records = {
+      .engine = e, .cluster_id = e->node.cluster_id, .features = system_records_after(&e->modules, pos->lsn)};
   pthread_mutex_unlock(&e->mu);
-  struct logged_record members = {0};
   rc = check_unapplied(e, pos);
   if (rc == DW_OK) rc = check_boundary(e, pos);
-  if (rc == DW_OK && cuts_members)
-    rc = membership_find(&e->node.cluster_id, e->store->store, e->wal, &e->applied, pos->lsn, &members);
-  uint64_t log_key = 0;
-  if (rc == DW_OK && e->encryption.ring)
-    rc = encryption_find(e, e->store->store, e->wal, &e->applied, pos->lsn, &log_key);
-  struct found_rules rules = {0};
-  if (rc == DW_OK && e->residency.changes) rc = residency_find(e->store->store, e->wal, &e->applied, pos->lsn, &rules);
+  if (rc == DW_OK && records.features)
+    rc = system_records_find(&records, e->store->store, e->wal, &e->applied, pos->lsn);
   if (rc == DW_OK) rc = parting_keep(e, p, NULL);
   if (rc == DW_OK) {
     if (history_get(e).gap_epoch > pos->epoch) before_gap_is_dropped(e);
@@ -241,9 +232,7 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
                  (unsigned long long)from);
     e->parting.parted = false;
     commit_log_truncated(e, pos->lsn);
-    if (cuts_members) membership_swap(e, &members);
-    residency_swap(e, &rules);
-    encryption_use_log_key(e, log_key);
+    system_records_install(&e->modules, &records);
     e->known_commit = e->gate.commit; /* what was heard was about the dropped tail */
     e->tenure.epoch = pos->epoch;
     e->trouble.log_newer = false;       /* or it is met again */
@@ -254,8 +243,7 @@ int engine_replica_truncate(dw_engine *e, const struct engine_parting *p) {
   }
   apply_role_release(e);
   pthread_mutex_unlock(&e->mu);
-  free(members.record);
-  buf_free(&rules.record);
+  system_records_free(&records);
   return rc ? replica_failed(e, rc) : DW_OK;
 }
 
@@ -336,9 +324,7 @@ struct install {
   struct wal *wal;
   uint64_t carried; /* bytes that the log holds beyond the store's boundary */
   struct epoch_list epochs;
-  struct logged_record members;
-  struct found_rules rules;
-  uint64_t log_key;
+  struct record_search records;
   uint64_t time; /* no block that the store has is later */
   bool named;    /* NODE may name it */
 };
@@ -347,8 +333,7 @@ static void install_free(struct install *in) {
   store_ref_put(in->store);
   if (in->wal) (void)wal_close(in->wal);
   free(in->epochs.records);
-  free(in->members.record);
-  buf_free(&in->rules.record);
+  system_records_free(&in->records);
   free(in->staged);
   free(in->store_dir);
   free(in->wal_dir);
@@ -406,9 +391,9 @@ static int install_build(dw_engine *e, struct install *in, const struct wal_pos 
   struct wal_pos lacks = {.lsn = in->node.lacks_lsn, .epoch = in->node.lacks_epoch};
   if (rc == DW_OK) rc = parting_carry(e, pos, in->wal, &in->carried, &lacks);
   if (rc == DW_OK) rc = epochs_read(in->wal, pos, &in->epochs);
-  if (rc == DW_OK) rc = membership_find(&in->node.cluster_id, store, in->wal, pos, UINT64_MAX, &in->members);
-  if (rc == DW_OK) rc = residency_find(store, in->wal, pos, UINT64_MAX, &in->rules);
-  if (rc == DW_OK) rc = encryption_find(e, store, in->wal, pos, UINT64_MAX, &in->log_key);
+  in->records =
+      (struct record_search){.engine = e, .cluster_id = in->node.cluster_id, .features = e->modules.record_features};
+  if (rc == DW_OK) rc = system_records_find(&in->records, store, in->wal, pos, UINT64_MAX);
   in->node.lacks_lsn = lacks.lsn;
   in->node.lacks_epoch = lacks.epoch;
   return rc;
@@ -470,9 +455,7 @@ static void install_switch(dw_engine *e, struct install *in, const struct wal_po
   e->epochs = in->epochs;
   in->epochs = old_epochs;
   e->node = in->node;
-  membership_swap(e, &in->members);
-  residency_swap(e, &in->rules);
-  encryption_use_log_key(e, in->log_key);
+  system_records_install(&e->modules, &in->records);
   e->applied = *pos;
   e->stored_time = in->time;
   cluster_time_set_bound(e, in->time);

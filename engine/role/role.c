@@ -26,7 +26,8 @@
 #include "engine/commit/commit_gate_run.h"
 #include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
-#include "engine/membership/removed.h"
+#include "engine/encryption/encryption.h"
+#include "engine/role/removed.h"
 #include "engine/role/epochs.h"
 #include "engine/role/successor_check.h"
 #include "wal/base/status.h"
@@ -41,12 +42,12 @@ static struct block_need tail_need(const dw_engine *e, const struct block_header
   if (need.from_default)
     need = (struct block_need){.mode = (uint8_t)usual.mode,
                                .ack = (uint8_t)usual.ack,
-                               .acks = (uint16_t)(usual.mode == DW_ASYNC ? 0 : membership_acks_at(e, h->first_lsn)),
+                               .acks = (uint16_t)(usual.mode == DW_ASYNC ? 0 : quorum_acks_at(e, h->first_lsn)),
                                .from_default = true};
   if (ours && need.mode > h->need.mode) need = h->need;
   /* A voter that a later record removes never receives this primary's epoch, so it cannot acknowledge the block. */
   const uint32_t voters = engine_voters(e);
-  if (h->first_lsn < e->membership.newest.lsn && need.acks >= voters) need.acks = (uint16_t)(voters - 1);
+  if (quorum_is_newer(e, h->first_lsn) && need.acks >= voters) need.acks = (uint16_t)(voters - 1);
   need.durability = DW_DURABILITY_OS; /* recovery synced it */
   return need;
 }
@@ -79,10 +80,14 @@ static int tail_add(const dw_engine *e, struct log_tail *t, const struct wal_blo
   gate_push(&t->gate, &(struct gate_entry){.last_lsn = block_last_lsn(h),
                                            .commits = h->commit_count,
                                            .need = tail_need(e, h, t->ours),
-                                           .membership = membership_gates(e, h)});
+                                           .membership = quorum_gates(e, h)});
   t->bytes += block_total_bytes(h);
   t->semi_sync |= h->need.mode == DW_SEMI_SYNC;
   return DW_OK;
+}
+
+static void forget_tail(dw_engine *e) {
+  EACH_MODULE(m) if (m->forget_tail) m->forget_tail(e);
 }
 
 /* From the disk, perhaps, and as much as was not committed: without mu, the apply role held or nobody else about. Makes
@@ -90,13 +95,13 @@ static int tail_add(const dw_engine *e, struct log_tail *t, const struct wal_blo
 static int tail_read(dw_engine *e, struct log_tail *t) {
   struct wal_cursor *cursor;
   struct wal_block *block;
-  policies_forget_tail(&e->policies);
+  forget_tail(e);
   int rc = wal_cursor_open(e->wal, &e->applied, &cursor);
   if (rc) return rc;
   while (rc == DW_OK && (rc = wal_cursor_next(cursor, UINT64_MAX, &block)) == DW_OK) {
     rc = tail_add(e, t, block);
-    if (rc == DW_OK) rc = policies_read_tail(&e->policies, block);
-    e->prepared.tail_features |= block->h.flags;
+    EACH_MODULE(m) if (rc == DW_OK && m->read_tail) rc = m->read_tail(e, block);
+    e->tenure.tail_features |= block->h.flags;
     wal_block_unref(block);
   }
   wal_cursor_close(cursor);
@@ -707,7 +712,7 @@ int engine_demote(dw_engine *e) {
   gate_restart(e);
   atomic_store_explicit(&e->fresh_as_of, UINT64_MAX, memory_order_release);
   atomic_store(&e->role, DW_FOLLOWER);
-  policies_forget_tail(&e->policies);
+  forget_tail(e);
   delay_lift(e, false);
   e->tenure.fenced = e->tenure.ceased = e->tenure.handed_over = false;
   apply_role_release(e);

@@ -11,7 +11,6 @@
 #include <stdlib.h>
 
 #include "engine/core/internal.h"
-#include "engine/membership/member_options.h"
 
 #define MAX_REQUESTS 64 /* maximum requests per peer; each returns several blocks */
 
@@ -33,7 +32,7 @@ static bool fetch_next(dw_engine *e, size_t peer, struct block_ask *ask, bool *n
 
 bool role_has_successor(dw_engine *e) {
   bool newer = false;
-  const size_t peers = membership_block_source(e).count;
+  const size_t peers = quorum_block_source(e).count;
   for (size_t i = 0; i < peers && !newer; i++) {
     struct block_ask ask = {e->node.cluster_id, e->node.node_id, e->applied, e->gate.written, e->node.incarnation};
     for (int k = 0; k < MAX_REQUESTS && fetch_next(e, i, &ask, &newer); k++) {

@@ -6,7 +6,6 @@
 
 #include "engine/commit/batch.h"
 #include "engine/expiry/ttl.h"
-#include "engine/prepared/prepared.h"
 #include "engine/read/prefetch.h"
 #include "engine/txn/token_internal.h"
 #include "engine/txn/txn_read_set.h"
@@ -33,12 +32,6 @@ void plan_free(struct plan *p) {
   if (!p) return;
   plan_clear(p);
   free(p);
-}
-
-struct plan *plan_of(dw_batch *b) {
-  if (!b->plan) b->plan = calloc(1, sizeof *b->plan);
-  if (!b->plan) dw_fail_nomem(sizeof *b->plan);
-  return b->plan;
 }
 
 /* ---- the batch's own operations ---------------------------------------------------------------------- */
@@ -123,8 +116,8 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   bool repeats = false;
   r->result = (struct plan_result){.failed = UINT32_MAX};
   write_view_use_prefetched(v, r->prefetched);
-  int rc = p->prepare_id ? write_view_prepare(v, p->prepare_id, p->prepare_options) : DW_OK;
-  if (rc == DW_OK && p->prepare_id && p->reads) rc = read_set_lock(p->reads, v);
+  int rc = p->locking ? p->locking->begin(p->locking->arg, v) : DW_OK;
+  if (rc == DW_OK && p->locking && p->reads) rc = read_set_lock(p->reads, v);
   if (rc == DW_OK && p->has_token) rc = token_check(v, &p->token, &r->result, NULL, &repeats);
   if (rc || repeats) return rc;
   if (p->reads) rc = read_set_validate(p->reads, v);
@@ -135,7 +128,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
 }
 
 static bool needs_format_2(const struct plan *p) {
-  return p->has_token || p->ttls.len || p->prepare_id;
+  return p->has_token || p->ttls.len || p->locking;
 }
 
 static void prefetch_keys(dw_engine *e, struct run *r) {
@@ -145,7 +138,7 @@ static void prefetch_keys(dw_engine *e, struct run *r) {
   adds_prefetch(p, e, &r->prefetched);
 }
 
-int plan_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, dw_lsn *lsn) {
+static int plan_write(dw_engine *e, const dw_write_options *wo, const dw_batch *b, dw_lsn *lsn) {
   struct run r = {b->plan, {.failed = UINT32_MAX}, NULL};
   dw_lsn at = 0;
   const unsigned call = engine_call_begin(e);
@@ -174,8 +167,8 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
   free(a);
 }
 
-int plan_write_async(dw_engine *e, const dw_write_options *wo, const dw_batch *b, bool tries, dw_commit_fn fn,
-                     void *arg) {
+static int plan_write_async(dw_engine *e, const dw_write_options *wo, const dw_batch *b, bool tries, dw_commit_fn fn,
+                            void *arg) {
   if (!fn) return dw_fail(DW_INVALID, "the callback of an asynchronous write must not be NULL");
   int rc = needs_format_2(b->plan) ? engine_format_ahead(e, false) : DW_OK;
   if (rc) return rc;
@@ -190,4 +183,12 @@ int plan_write_async(dw_engine *e, const dw_write_options *wo, const dw_batch *b
     free(a);
   }
   return rc;
+}
+
+struct plan *plan_of(dw_batch *b) {
+  static const struct plan_ops ops = {plan_write, plan_write_async, plan_free};
+  b->plan_ops = &ops;
+  if (!b->plan) b->plan = calloc(1, sizeof *b->plan);
+  if (!b->plan) dw_fail_nomem(sizeof *b->plan);
+  return b->plan;
 }

@@ -5,11 +5,26 @@
 #ifndef DW_ENGINE_TXN_BATCH_PLAN_H
 #define DW_ENGINE_TXN_BATCH_PLAN_H
 
-#include "dabbawal_prepared.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "wal/base/bytes.h"
 
 struct txn_reads;
+
+/* An entry in a batch's plan: operation number `op` is a put with a TTL. */
+struct plan_ttl {
+  uint32_t op;
+  bool relative; /* `ms` counts from the commit time instead of the Unix epoch */
+  uint64_t ms;
+};
+
+/* Makes a transaction lock its keys instead of changing them (conditional/key_locks.h). */
+struct plan_locking {
+  int (*begin)(const void *arg, struct write_view *); /* runs first when the write is decided */
+  void (*logged)(dw_engine *);                        /* runs after a write that got an LSN */
+  const void *arg;
+};
+/* Like dw_txn_commit (txn.c). */
+int txn_commit_locking(dw_txn *, const dw_write_options *, const struct plan_locking *, dw_lsn *);
 
 struct plan {
   struct txn_reads *reads; /* a transaction's read set, which must be unchanged; NULL if nothing was read */
@@ -17,11 +32,10 @@ struct plan {
   uint32_t conditions_n;
   struct buf adds; /* encoded by counter.c */
   uint32_t adds_n;
-  struct buf ttls; /* an array of struct plan_ttl (ttl.h), in operation order */
+  struct buf ttls; /* an array of struct plan_ttl, in operation order */
   bool has_token;
-  dw_token token;             /* valid if has_token is set */
-  const dw_token *prepare_id; /* borrowed, like the next field; set only during dw_txn_prepare */
-  const dw_prepare_options *prepare_options;
+  dw_token token;                     /* valid if has_token is set */
+  const struct plan_locking *locking; /* borrowed; set only during txn_commit_locking */
 };
 void plan_free(struct plan *);    /* accepts NULL */
 struct plan *plan_of(dw_batch *); /* creates the plan if needed; if out of memory, sets the error and returns NULL */
@@ -38,10 +52,6 @@ void plan_result_publish(const struct plan_result *); /* publishes the result to
  * definitely failed, unless the error is DW_CONFLICT. */
 void plan_result_finish(struct plan_result *, int rc, dw_lsn);
 
-/* Implement dw_write and its asynchronous variants for a batch that has a plan. */
-int plan_write(dw_engine *, const dw_write_options *, const dw_batch *, dw_lsn *);
-int plan_write_async(dw_engine *, const dw_write_options *, const dw_batch *, bool tries, dw_commit_fn fn, void *arg);
-
 /* A cursor that copies the batch's own operations (write_view_batch) to `out` in parts, and adds their TTLs. */
 struct plan_own {
   const struct plan *plan;
@@ -55,8 +65,8 @@ int plan_copy_own(struct plan_own *, uint32_t ops, dw_batch *out); /* stops at `
 /* These load the keys that the conditions and the increments will read (prefetch_now). */
 void conditions_prefetch(const struct plan *, dw_engine *, struct prefetch_set **);
 void adds_prefetch(const struct plan *, dw_engine *, struct prefetch_set **);
-struct policy_lookup;
-void adds_look_up_policies(const struct plan *, struct policy_lookup *); /* adds the counters' keys to the lookup */
+/* Calls `visit` with the key of each increment. */
+void adds_each_key(const struct plan *, void (*visit)(void *arg, const void *key, size_t n), void *arg);
 /* Checks the conditions (condition.c). On DW_CONFLICT, sets *failed to the index of the condition that failed. */
 int conditions_check(const struct plan *, struct write_view *, uint32_t *failed);
 /* Adds the counter increments to `out`, interleaved in order with the batch's own operations (counter.c). */

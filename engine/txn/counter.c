@@ -8,7 +8,6 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/cancel_guard.h"
-#include "engine/policy/policy_write.h"
 #include "engine/read/prefetch.h"
 #include "wal/base/status.h"
 
@@ -165,12 +164,12 @@ void adds_prefetch(const struct plan *p, dw_engine *e, struct prefetch_set **set
   }
 }
 
-void adds_look_up_policies(const struct plan *p, struct policy_lookup *l) {
+void adds_each_key(const struct plan *p, void (*visit)(void *, const void *, size_t), void *arg) {
   const uint8_t *at = p->adds.data;
   for (uint32_t i = 0; i < p->adds_n; i++) {
     struct add a;
     at = take(at, &a);
-    policy_lookup_key(l, a.key, a.klen);
+    visit(arg, a.key, a.klen);
   }
 }
 
@@ -233,7 +232,7 @@ int dw_add(dw_engine *e, const dw_write_options *wo, const void *key, size_t kle
   if (rc == DW_OK) rc = check_bounds(bounds);
   const unsigned call = engine_call_begin(e);
   if (rc == DW_OK) prefetch_now(e, &o.prefetched, NS_USER, key, klen);
-  if (rc == DW_OK) rc = policy_write_key(e, wo, key, klen, &(struct conditional_write){decide, &o}, &at);
+  if (rc == DW_OK) rc = conditional_write_key(e, wo, key, klen, &(struct conditional_write){decide, &o}, &at);
   engine_call_end(e, call);
   prefetch_set_free(o.prefetched);
   plan_result_finish(&o.result, rc, at);

@@ -5,9 +5,9 @@
 
 #include "engine/admission/admission_run.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/commit/write_rules.h"
+#include "engine/conditional/write_trigger.h"
 #include "engine/core/cancel_guard.h"
-#include "engine/merge/merge.h"
-#include "engine/policy/policy_write.h"
 #include "engine/read/prefetch.h"
 #include "engine/txn/token_internal.h"
 #include "wal/base/bytes.h"
@@ -108,7 +108,7 @@ static int refund(struct write_view *v, dw_batch *out, const struct reservation 
   if (rc == DW_OK && (!head.first_reserved || head.first_reserved > r->reserved))
     rc = write_view_get(v, NS_RESERVATIONS, key, reservation_due_key(r, key), see_bound, &bound);
   if (rc || bound) return rc == DW_NOT_FOUND || rc == DW_WRONG_TYPE ? DW_OK : rc;
-  rc = merge_check_increment(v, r->key.data, r->key.len, false);
+  rc = write_view_check_increment(v, r->key.data, r->key.len, false);
   return rc ? rc : counter_add(v, out, NS_USER, r->key.data, r->key.len, r->amount, NULL, &left, notes);
 }
 
@@ -177,18 +177,12 @@ static int get_applied(dw_engine *e, const dw_token *id, struct reservation *r) 
 int reservation_write(dw_engine *e, const dw_write_options *wo, const dw_token *id,
                       const struct conditional_write *write, dw_lsn *lsn) {
   struct reservation r = {.state = 0};
-  struct policy_lookup hint;
   const unsigned call = engine_call_begin(e);
-  if (policies_in_use(engine_policies(e)) && engine_ours(e) == DW_OK && get_applied(e, id, &r) == DW_OK &&
-      policy_hint_begin(e, &hint)) {
-    policy_lookup_key(&hint, r.key.data, r.key.len);
-    policy_lookup_end(&hint);
-    hint.priority = DW_POLICY_PRIORITY_UNSET; /* the caller has chosen it */
-    policy_hint_of_thread = &hint;
-  }
+  const bool has_key =
+      write_rules_in_use(engine_write_rules(e)) && engine_ours(e) == DW_OK && get_applied(e, id, &r) == DW_OK;
+  const struct likely_key key = {r.key.data, r.key.len, .keeps_priority = true};
+  const int rc = conditional_write(e, wo, &(dw_batch){.likely_key = has_key ? &key : NULL}, write, lsn);
   buf_free(&r.key);
-  const int rc = conditional_write(e, wo, NULL, write, lsn);
-  policy_hint_of_thread = NULL;
   engine_call_end(e, call);
   return rc;
 }
@@ -289,7 +283,7 @@ static int run(struct asked *a, const dw_write_options *wo, write_decide_fn deci
   dw_lsn at = 0;
   const struct conditional_write write = {decide, a};
   const int rc = a->end ? reservation_write(a->e, wo, a->id, &write, &at)
-                        : policy_write_key(a->e, wo, a->key, a->klen, &write, &at);
+                        : conditional_write_key(a->e, wo, a->key, a->klen, &write, &at);
   prefetch_set_free(a->prefetched);
   plan_result_finish(&a->result, rc, at);
   if (lsn) *lsn = at;

@@ -73,13 +73,7 @@ int reservation_finish(dw_engine *, const dw_write_options *, const dw_token *id
 
 /* ---- reservations_expire.c -------------------------------------------------------------------------------- */
 
-/* Allocates the module's state, which the engine releases with free. Returns DW_NO_MEMORY on failure. */
-int reservations_create(dw_engine *);
 /* Reports that the commit about to be logged at this LSN makes a record due at due_ms. Requires the log role. */
 void reservations_schedule(dw_engine *, dw_lsn, uint64_t due_ms);
-/* Expires the reservations that are due. The maintenance job calls it without the engine's mutex. */
-void reservations_step(dw_engine *);
-/* Returns the monotonic time of the next work, or UINT64_MAX if none is known. Requires the engine's mutex. */
-uint64_t reservations_next(dw_engine *);
 
 #endif

@@ -14,6 +14,7 @@
 
 #include "engine/clock/cluster_time.h"
 #include "engine/commit/batch_v2.h"
+#include "engine/conditional/key_locks.h"
 #include "engine/core/internal.h"
 #include "engine/core/store_ref.h"
 #include "engine/txn/reservations.h"
@@ -37,11 +38,6 @@ struct reservations {
   dw_lsn mark_lsn;
 };
 
-int reservations_create(dw_engine *e) {
-  e->reservations = calloc(1, sizeof *e->reservations);
-  return e->reservations ? DW_OK : dw_fail_nomem(sizeof *e->reservations);
-}
-
 #define GROUP 200u
 #define AGAIN_NS 1000000000ull /* after a write that failed, changed nothing, or left locked records behind */
 
@@ -61,8 +57,8 @@ static void sooner(atomic_uint_fast64_t *at, uint64_t ms) {
 }
 
 void reservations_schedule(dw_engine *e, dw_lsn lsn, uint64_t due_ms) {
-  atomic_store(&e->reservations->lsn, lsn);
-  sooner(&e->reservations->next_ms, due_ms);
+  atomic_store(&MODULE_STATE(e, reservations)->lsn, lsn);
+  sooner(&MODULE_STATE(e, reservations)->next_ms, due_ms);
 }
 
 /* ---- refunding --------------------------------------------------------------------------------------- */
@@ -74,7 +70,7 @@ static int refund(struct due_group *g, struct write_view *v, dw_batch *out, cons
   if (rc == DW_OK && r.due_ms == d->ms && r.due_ms <= write_view_now_ms(v)) {
     if (r.state != RESERVATION_HELD)
       rc = reservation_forget(out, &r);
-    else if (prepared_locks_key(v, NS_USER, r.key.data, r.key.len))
+    else if (write_view_is_locked(v, NS_USER, r.key.data, r.key.len))
       g->skips = true; /* a later pass refunds it */
     else
       rc = reservation_end(g->e, v, out, &r, RESERVATION_EXPIRED, notes);
@@ -95,9 +91,10 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
   struct due_group *g = arg;
   dw_engine *e = g->e;
   const bool goes_on = rc == DW_OK && (g->skips ? g->n == GROUP : lsn != 0);
-  if (goes_on && g->skips) e->reservations->resume = g->due[GROUP - 1]; /* or locked records could fill every group */
-  atomic_store(&e->reservations->again_ns, goes_on ? 0 : engine_now_ns(e) + AGAIN_NS);
-  atomic_store(&e->reservations->busy, false);
+  if (goes_on && g->skips)
+    MODULE_STATE(e, reservations)->resume = g->due[GROUP - 1]; /* or locked records could fill every group */
+  atomic_store(&MODULE_STATE(e, reservations)->again_ns, goes_on ? 0 : engine_now_ns(e) + AGAIN_NS);
+  atomic_store(&MODULE_STATE(e, reservations)->busy, false);
   free(g);
   stir(e);
 }
@@ -149,7 +146,7 @@ static void move_on(struct reservations *r, const struct due_group *g, uint64_t 
 }
 
 static int look(dw_engine *e, uint64_t now_ms, struct due_group *g) {
-  struct reservations *r = e->reservations;
+  struct reservations *r = MODULE_STATE(e, reservations);
   uint64_t next;
   const uint64_t block_ms = cluster_time_last(e) / 1000000u; /* must be read before r->lsn */
   atomic_store(&r->next_ms, UINT64_MAX);                     /* reservations_schedule may lower it from here on */
@@ -173,7 +170,7 @@ static bool writes_here(const dw_engine *e) {
 /* Returns true if this node is the active primary. Restarts the scan in a new epoch, because earlier writes were not
  * tracked. */
 static bool is_active_primary(dw_engine *e) {
-  struct reservations *r = e->reservations;
+  struct reservations *r = MODULE_STATE(e, reservations);
   pthread_mutex_lock(&e->mu);
   const bool primary = writes_here(e);
   if (primary && r->epoch != e->tenure.epoch) {
@@ -186,8 +183,9 @@ static bool is_active_primary(dw_engine *e) {
   return primary;
 }
 
-void reservations_step(dw_engine *e) {
-  struct reservations *r = e->reservations;
+static void reservations_step(dw_engine *e, bool has_log) {
+  (void)has_log;
+  struct reservations *r = MODULE_STATE(e, reservations);
   if (!is_active_primary(e) || atomic_load(&r->busy) || engine_now_ns(e) < atomic_load(&r->again_ns)) return;
   const uint64_t now_ms = cluster_time_estimate(e) / 1000000u;
   if (atomic_load(&r->next_ms) > now_ms) return;
@@ -205,8 +203,8 @@ void reservations_step(dw_engine *e) {
   free(g);
 }
 
-uint64_t reservations_next(dw_engine *e) {
-  struct reservations *r = e->reservations;
+static uint64_t reservations_next(dw_engine *e) {
+  struct reservations *r = MODULE_STATE(e, reservations);
   const uint64_t next_ms = atomic_load(&r->next_ms), again_ns = atomic_load(&r->again_ns);
   if (!writes_here(e) || atomic_load(&r->busy) || next_ms == UINT64_MAX) return UINT64_MAX;
   const uint64_t now_ms = cluster_time_estimate(e) / 1000000u, now_ns = engine_now_ns(e),
@@ -214,3 +212,6 @@ uint64_t reservations_next(dw_engine *e) {
   const uint64_t due_ns = left_ms < DW_MAX_HOLD_MS ? now_ns + left_ms * 1000000u : UINT64_MAX;
   return due_ns > again_ns ? due_ns : again_ns;
 }
+
+const struct engine_module reservations_module = {
+    .state_bytes = sizeof(struct reservations), .maintain = reservations_step, .maintain_due_ns = reservations_next};

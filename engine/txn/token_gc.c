@@ -4,7 +4,6 @@
  * and further old ones if the table exceeds token_bytes, but never tokens from the last minute. It works in chunks.
  * Each chunk is one commit that deletes a range and raises the floor past it. No state is needed when a store is
  * opened. */
-#include "engine/txn/token_gc.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -25,11 +24,6 @@ struct token_table {
   uint32_t taking; /* the number of tokens that are being removed */
   dw_token to;     /* the removal covers all tokens before this one */
 };
-
-int token_table_create(dw_engine *e) {
-  e->tokens = calloc(1, sizeof *e->tokens);
-  return e->tokens ? DW_OK : dw_fail_nomem(sizeof *e->tokens);
-}
 
 #define CHUNK_TOKENS 10000u      /* tokens per chunk; the applier expands the range into single deletes */
 #define PAUSE_NS 20000000u       /* between chunks */
@@ -75,7 +69,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
 
 static void answered(void *arg, int rc, dw_lsn lsn) {
   dw_engine *e = arg;
-  struct token_table *t = e->tokens;
+  struct token_table *t = MODULE_STATE(e, token_table);
   const uint64_t next = engine_now_ns(e) + (rc == DW_OK && lsn ? PAUSE_NS : LOOK_NS);
   pthread_mutex_lock(&e->mu);
   if (rc == DW_OK && lsn) {
@@ -188,8 +182,9 @@ static int survey(dw_engine *e, struct store *store, bool counts, struct survey 
   return rc;
 }
 
-uint64_t token_table_next(const dw_engine *e) {
-  const struct token_table *t = e->tokens;
+/* Returns UINT64_MAX if nothing was written since the last check. Requires mu. */
+static uint64_t token_table_next(dw_engine *e) {
+  const struct token_table *t = MODULE_STATE(e, token_table);
   if (engine_format(e) < BATCH_NEWER_BLOCK || t->taking || t->applied == e->applied.lsn) return UINT64_MAX;
   return t->next_ns;
 }
@@ -199,8 +194,8 @@ static uint64_t count_rest(uint64_t took_ns) {
   return rest < LOOK_NS ? LOOK_NS : rest > REST_MAX_NS ? REST_MAX_NS : rest;
 }
 
-void token_table_step(dw_engine *e) {
-  struct token_table *t = e->tokens;
+static void token_table_step(dw_engine *e) {
+  struct token_table *t = MODULE_STATE(e, token_table);
   const uint64_t start = engine_now_ns(e);
   pthread_mutex_lock(&e->mu);
   const bool due = token_table_next(e) <= start, counts = start >= t->count_ns;
@@ -227,8 +222,9 @@ void token_table_step(dw_engine *e) {
   if (takes) remove_chunk(e, t);
 }
 
-void token_table_status(dw_engine *e, dw_status *s) {
-  const struct token_table *t = e->tokens;
+static void token_table_status(dw_engine *e, dw_status *s, size_t size) {
+  if (size < offsetof(dw_status, token_reach_ms) + sizeof s->token_reach_ms) return;
+  const struct token_table *t = MODULE_STATE(e, token_table);
   const uint64_t now = cluster_time_last(e) / 1000000u;
   pthread_mutex_lock(&e->mu);
   s->tokens = t->count;
@@ -236,3 +232,8 @@ void token_table_status(dw_engine *e, dw_status *s) {
       t->floor_ms < now && now - t->floor_ms < e->tuned.token_ms ? now - t->floor_ms : e->tuned.token_ms;
   pthread_mutex_unlock(&e->mu);
 }
+
+const struct engine_module token_table_module = {.state_bytes = sizeof(struct token_table),
+                                                 .scan = token_table_step,
+                                                 .scan_due_ns = token_table_next,
+                                                 .status = token_table_status};

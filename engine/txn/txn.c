@@ -12,7 +12,6 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/core/access.h"
 #include "engine/core/live_options.h"
-#include "engine/prepared/prepared.h"
 #include "engine/read/iterator.h"
 #include "engine/read/open_handles.h"
 #include "engine/read/read.h"
@@ -186,7 +185,7 @@ static int commit(dw_txn *t, const dw_write_options *wo, dw_lsn *lsn) {
   int rc = use(t);
   if (rc) return rc;
   if (writes(t) && (rc = close_reads(t)) == DW_OK) rc = dw_write(t->e, wo, &t->batch, &at);
-  if (at && t->batch.plan && t->batch.plan->prepare_id) prepared_wake_resolver(t->e);
+  if (at && t->batch.plan && t->batch.plan->locking) t->batch.plan->locking->logged(t->e);
   handle_leave_exclusive(&t->open_handle);
   t->ended = rc == DW_OK || rc == DW_CONFLICT || at;
   if (!t->ended && t->reads) read_set_close(t->reads, false);
@@ -200,18 +199,12 @@ int dw_txn_commit(dw_txn *t, const dw_write_options *wo, dw_lsn *lsn) {
   return t ? commit(t, wo, lsn) : dw_fail_null("dw_txn_commit", "the transaction");
 }
 
-int dw_txn_prepare(dw_txn *t, const dw_write_options *wo, const dw_token *id, const dw_prepare_options *o,
-                   dw_lsn *lsn) {
-  CANCEL_GUARD;
-  if (lsn) *lsn = 0;
-  if (!t || !id) return dw_fail_null("dw_txn_prepare", t ? "the id" : "the transaction");
-  if (prepare_check(id, o)) return DW_INVALID;
+int txn_commit_locking(dw_txn *t, const dw_write_options *wo, const struct plan_locking *locking, dw_lsn *lsn) {
   struct plan *p = plan_of(&t->batch);
   if (!p) return DW_NO_MEMORY;
-  p->prepare_id = id;
-  p->prepare_options = o;
+  p->locking = locking;
   const int rc = commit(t, wo, lsn);
-  p->prepare_id = NULL;
+  p->locking = NULL;
   return rc;
 }
 

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/prepared/leader.h"
+#include "engine/conditional/key_locks.h"
 #include "engine/store/store.h"
 #include "wal/base/index/hash_index.h"
 #include "wal/base/index/key_hash.h"
@@ -274,16 +274,16 @@ static bool any(void *arg, const struct logged_op *c) {
 }
 
 int read_set_lock(const struct txn_reads *r, struct write_view *v) {
-  if (r->everything) return prepare_note_read(v, &(struct key_lock){.flags = LOCK_RANGE, .ns = NS_USER});
+  if (r->everything) return write_view_lock_read(v, &(struct key_lock){.flags = LOCK_RANGE, .ns = NS_USER});
   int rc = DW_OK;
   for (size_t i = 0; i < r->keys.count && rc == DW_OK; i++) {
     const struct slice key = key_at(r, i);
-    rc = prepare_note_read(v, &(struct key_lock){.ns = *key.data, .key = {key.data + 1, key.n - 1}});
+    rc = write_view_lock_read(v, &(struct key_lock){.ns = *key.data, .key = {key.data + 1, key.n - 1}});
   }
   for (size_t i = 0; i < r->ranges_n && rc == DW_OK; i++) {
     const struct range_read *a = &r->ranges[i];
     const struct slice from = {bound(r, a->from), a->from_n}, to = {bound(r, a->to), a->to_n == OPEN ? 0 : a->to_n};
-    rc = prepare_note_read(v, &(struct key_lock){LOCK_RANGE, NS_USER, from, to});
+    rc = write_view_lock_read(v, &(struct key_lock){LOCK_RANGE, NS_USER, from, to});
   }
   return rc;
 }

@@ -9,7 +9,7 @@
 
 #include <stdatomic.h>
 
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "wal/base/bytes.h"
 
 struct txn_reads;

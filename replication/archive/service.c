@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "engine/core/engine.h"
+#include "engine/log_readers/log_readers.h"
 #include "replication/archive/backup/backup.h"
 #include "replication/archive/log/archive_erasures.h"
 #include "replication/archive/log/archiver_run.h"
@@ -111,7 +112,7 @@ int archive_service_start(dw_engine *e) {
     return dw_fail_prefix(rc, "cannot start archiving (option `archive`)");
   }
   engine_set_archiver(e, s);
-  feed_set_archive(e, archive_for_feeds());
+  log_readers_set_archive(e, archive_for_feeds());
   return DW_OK;
 }
 

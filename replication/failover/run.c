@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "engine/core/engine.h"
-#include "engine/membership/removed.h"
+#include "engine/role/removed.h"
 #include "replication/failover/coordinator.h"
 #include "replication/failover/coordinator_health.h"
 #include "replication/failover/keys.h"

@@ -4,7 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "engine/membership/removed.h"
+#include "engine/role/removed.h"
 #include "replication/membership/region_record.h"
 #include "replication/tls/cert_name.h"
 

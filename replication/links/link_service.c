@@ -3,9 +3,9 @@
 
 #include <stdlib.h>
 
-#include "engine/feed/feed.h"
 #include "engine/format/features.h"
 #include "replication/links/link_runner.h"
+#include "replication/util/node_services.h"
 #include "wal/base/minmax.h"
 #include "wal/base/service/service.h"
 
@@ -21,6 +21,11 @@ struct link_service {
   struct link_runner *runners[DW_MAX_LINKS];
   size_t count;
 };
+
+static struct link_service *service_of(const dw_engine *e) {
+  const struct node_services *services = engine_services(e);
+  return services ? services->links : NULL;
+}
 
 /* Requires mu, except on the service's thread. */
 static struct link_runner *find_runner(const struct link_service *s, const char *name) {
@@ -82,18 +87,18 @@ int link_service_create(dw_engine *e) {
   s->listed = UINT64_MAX;
   pthread_mutex_init(&s->mu, NULL);
   service_init(&s->thread, engine_env(e));
-  feed_set_link_service(e, s);
+  engine_services(e)->links = s;
   link_service_check(e);
   return DW_OK;
 }
 
 void link_service_check(dw_engine *e) {
-  struct link_service *s = engine_features(e) & BLOCK_FEATURE_MULTI_PRIMARY ? feed_link_service(e) : NULL;
+  struct link_service *s = engine_features(e) & BLOCK_FEATURE_MULTI_PRIMARY ? service_of(e) : NULL;
   if (s) (void)service_start(&s->thread, run, s, "dw-links");
 }
 
 void link_service_refresh(dw_engine *e) {
-  struct link_service *s = feed_link_service(e);
+  struct link_service *s = service_of(e);
   if (!s) return;
   link_service_check(e);
   pthread_mutex_lock(&s->mu);
@@ -103,7 +108,7 @@ void link_service_refresh(dw_engine *e) {
 }
 
 void link_service_describe(dw_engine *e, dw_link *l) {
-  struct link_service *s = feed_link_service(e);
+  struct link_service *s = service_of(e);
   const bool runs = s && engine_role(e) == DW_PRIMARY;
   l->state = l->paused ? DW_LINK_PAUSED : runs ? DW_LINK_CONNECTING : DW_LINK_STANDBY;
   if (!runs) return;
@@ -114,14 +119,14 @@ void link_service_describe(dw_engine *e, dw_link *l) {
 }
 
 void link_service_stop(dw_engine *e) {
-  struct link_service *s = feed_link_service(e);
+  struct link_service *s = service_of(e);
   if (s) service_stop(&s->thread);
 }
 
 void link_service_destroy(dw_engine *e) {
-  struct link_service *s = feed_link_service(e);
+  struct link_service *s = service_of(e);
   if (!s) return;
-  feed_set_link_service(e, NULL);
+  engine_services(e)->links = NULL;
   service_destroy(&s->thread);
   pthread_mutex_destroy(&s->mu);
   free(s);

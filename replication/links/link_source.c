@@ -87,9 +87,9 @@ static void end_comparison(struct link_source *s) {
 void link_source_destroy(struct link_source *s) {
   if (!s) return;
   end_comparison(s);
-  feeds_unwatch(s->e, &s->log.watch);
-  feeds_leave_archive(s->e, &s->log.watch);
-  if (s->admitted) feeds_unregister(s->e, &s->log.watch);
+  log_reader_unwatch(s->e, &s->log.watch);
+  log_reader_leave_archive(s->e, &s->log.watch);
+  if (s->admitted) log_reader_unregister(s->e, &s->log.watch);
   commit_source_free(&s->log);
   merge_filter_destroy(s->known.at_start);
   merge_filter_destroy(s->known.sent);
@@ -178,7 +178,7 @@ static int queue_erasure(void *entries, dw_bytes record) {
 
 /* Reads this cluster's state at a new snapshot, which the caller destroys, also after an error. */
 static int read_summary(struct link_source *s, uint64_t now_ns, dw_snapshot **snapshot, dw_position *at) {
-  int rc = feeds_snapshot(s->e, NULL, NULL, snapshot, at);
+  int rc = log_position_snapshot(s->e, NULL, NULL, snapshot, at);
   if (rc == DW_OK) rc = merge_summary_read(s->e, *snapshot, link_merge_prefixes(&s->prefixes), &s->summary);
   if (rc) return rc == DW_NOT_FOUND ? start_keeping_records(s) : rc;
   if ((rc = erasures_export(s->e, *snapshot, &s->erasures_lsn, queue_erasure, &s->erasures))) return rc;
@@ -261,7 +261,7 @@ static int resume(struct link_source *s) {
     s->log.at = s->log.dropped.resume;
     rc = commit_source_read(&s->log);
   }
-  if (rc == DW_TIMEOUT) rc = feeds_check(s->e, &s->log.at, &s->log.dropped, NULL);
+  if (rc == DW_TIMEOUT) rc = log_position_check(s->e, &s->log.at, &s->log.dropped, NULL);
   return rc == DW_OK || rc == DW_NO_MEMORY || rc == DW_CLOSED ? rc : DW_NOT_FOUND;
 }
 
@@ -273,7 +273,7 @@ static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *
     return permanent(s,
                      dw_fail(DW_INVALID, "this node belongs to the cluster that pulls, or to a copy of it; remove the "
                                          "link and add one to another cluster"));
-  feeds_register(s->e, &s->log.watch, s->hello.position.lsn);
+  log_reader_register(s->e, &s->log.watch, s->hello.position.lsn);
   s->admitted = true;
   int rc = read_summary(s, now_ns, &s->snapshot, &now);
   if (rc || ((rc = resume(s)) && rc != DW_NOT_FOUND)) return rc;
@@ -285,7 +285,7 @@ static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *
     end_comparison(s);
     m->flags = LINK_HAS_POSITION;
   } else {
-    feed_batch_clear(&s->log.batch);
+    log_batch_clear(&s->log.batch);
     s->log.at = now;
     m->progress = link_bytes_of(&s->summary.progress);
   }
@@ -440,9 +440,9 @@ uint64_t link_source_due_ns(const struct link_source *s) {
 }
 
 bool link_source_watch(struct link_source *s, void (*wake)(void *), void *arg) {
-  return s->throttled || feeds_watch(s->e, &s->log.watch, wake, arg);
+  return s->throttled || log_reader_watch(s->e, &s->log.watch, wake, arg);
 }
 
 void link_source_unwatch(struct link_source *s) {
-  feeds_unwatch(s->e, &s->log.watch);
+  log_reader_unwatch(s->e, &s->log.watch);
 }

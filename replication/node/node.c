@@ -24,6 +24,7 @@
 #include "replication/protocol/node_name.h"
 #include "replication/node/repair_source.h"
 #include "replication/util/address.h"
+#include "replication/util/node_services.h"
 #include "wal/base/status.h"
 
 #define COLLECT_NS 1000000u
@@ -391,7 +392,9 @@ int(dw_open)(const char *dir, const dw_options *opt, dw_engine **out) {
 
 /* Closes the engine if that fails. */
 static int start_services(dw_engine *e, dw_engine **out) {
-  int rc = archive_service_start(e);
+  struct node_services *services = calloc(1, sizeof *services);
+  engine_set_services(e, services);
+  int rc = services ? archive_service_start(e) : dw_fail_nomem(sizeof *services);
   if (rc == DW_OK) rc = link_service_create(e);
   if (rc == DW_OK) rc = two_phase_resolver_create(e);
   const struct dw_message why = dw_error_keep();
@@ -469,5 +472,8 @@ int node_close_engine(dw_engine *e) {
   }
   link_service_destroy(e);
   two_phase_resolver_destroy(e);
-  return engine_close(e);
+  struct node_services *services = engine_services(e);
+  const int rc = engine_close(e);
+  free(services);
+  return rc;
 }

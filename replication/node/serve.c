@@ -451,7 +451,7 @@ static bool on_read_log(struct peer *p, size_t max) {
   if (p->withheld) rc = DW_NOT_FOUND;
   while (rc == DW_OK && count < READ_BLOCKS && (count == 0 || bytes < max)) {
     rc = wal_cursor_next(p->cursor, UINT64_MAX, &blocks[count]);
-    if (rc == DW_OK && block_has_membership(&blocks[count]->h) && removal_withholds(p, blocks[count])) {
+    if (rc == DW_OK && block_changes_quorum(&blocks[count]->h) && removal_withholds(p, blocks[count])) {
       wal_block_unref(blocks[count]);
       p->withheld = true;
       rc = DW_NOT_FOUND; /* the log ends here for this follower */

@@ -34,7 +34,7 @@
 #include "replication/util/text.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
-#include "engine/membership/member_options.h"
+#include "engine/membership/membership.h"
 
 #define FINISH_MS 2000u /* for writes under way, at the end */
 #define HEAR_MS 500u    /* for their answers, once nothing is waited for any more */

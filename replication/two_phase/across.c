@@ -1,5 +1,6 @@
 /* dw_commit_across, which drives coordinator.h, and dw_recover_across. In each round, the remote participants get their
  * requests first, so that they work at the same time as the embedded ones. */
+#include "engine/core/access.h"
 #include "engine/core/engine.h"
 #include "engine/prepared/id_mark.h"
 #include "engine/prepared/record.h"
@@ -29,7 +30,7 @@ struct across {
 };
 
 static void cluster_id_text(dw_engine *e, char out[DW_CLUSTER_ID_BYTES]) {
-  const struct hash128 id = prepared_cluster_id(e);
+  const struct hash128 id = engine_cluster_id(e);
   hash128_hex(&id, out);
 }
 
@@ -303,9 +304,9 @@ int dw_recover_across(dw_engine *const *engines, size_t count) {
     if (!engines || !engines[i]) return dw_fail_null("dw_recover_across", "an engine");
     const int rc = engine_ours(engines[i]);
     if (rc) return rc;
-    const struct hash128 own = prepared_cluster_id(engines[i]);
+    const struct hash128 own = engine_cluster_id(engines[i]);
     for (size_t k = 0; k < i; k++) { /* drop_decision would count that cluster's commit twice */
-      const struct hash128 other = prepared_cluster_id(engines[k]);
+      const struct hash128 other = engine_cluster_id(engines[k]);
       if (memcmp(&own, &other, sizeof own) == 0)
         return dw_fail(DW_INVALID, "engines %zu and %zu have the same cluster id; give each cluster's primary once", k,
                        i);

@@ -10,6 +10,7 @@
 #include "engine/prepared/summary.h"
 #include "replication/two_phase/frozen_ages.h"
 #include "replication/two_phase/resolver_worker.h"
+#include "replication/util/node_services.h"
 #include "wal/base/minmax.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/service/service.h"
@@ -128,6 +129,11 @@ static void run(void *resolver) {
   if (shared->wake_fd >= 0) close(shared->wake_fd);
 }
 
+static struct resolver *resolver_of(const dw_engine *e) {
+  const struct node_services *services = engine_services(e);
+  return services ? services->resolver : NULL;
+}
+
 int two_phase_resolver_create(dw_engine *e) {
   struct resolver *r = calloc(1, sizeof *r);
   if (!r) return dw_fail_nomem(sizeof *r);
@@ -136,18 +142,19 @@ int two_phase_resolver_create(dw_engine *e) {
   deciders_init(&r->shared.deciders);
   pthread_mutex_init(&r->shared.mu, NULL);
   service_init(&r->thread, engine_env(e));
-  prepared_set_resolver(e, two_phase_resolver_check, r);
+  engine_services(e)->resolver = r;
+  prepared_on_prepare(e, two_phase_resolver_check);
   two_phase_resolver_check(e);
   return DW_OK;
 }
 
 void two_phase_resolver_check(dw_engine *e) {
-  struct resolver *r = engine_features(e) & BLOCK_FEATURE_TWO_PHASE_COMMIT ? prepared_resolver(e) : NULL;
+  struct resolver *r = engine_features(e) & BLOCK_FEATURE_TWO_PHASE_COMMIT ? resolver_of(e) : NULL;
   if (r) (void)service_start(&r->thread, run, r, "dw-resolver");
 }
 
 dw_token two_phase_resolver_oldest(dw_engine *e) {
-  struct resolver *r = prepared_resolver(e);
+  struct resolver *r = resolver_of(e);
   if (!r) return (dw_token){{0}};
   pthread_mutex_lock(&r->shared.mu);
   const dw_token oldest = r->oldest;
@@ -156,16 +163,16 @@ dw_token two_phase_resolver_oldest(dw_engine *e) {
 }
 
 void two_phase_resolver_stop(dw_engine *e) {
-  struct resolver *r = prepared_resolver(e);
+  struct resolver *r = resolver_of(e);
   if (!r) return;
   atomic_store(&r->shared.stopping, true);
   service_stop(&r->thread);
 }
 
 void two_phase_resolver_destroy(dw_engine *e) {
-  struct resolver *r = prepared_resolver(e);
+  struct resolver *r = resolver_of(e);
   if (!r) return;
-  prepared_set_resolver(e, NULL, NULL);
+  engine_services(e)->resolver = NULL;
   service_destroy(&r->thread);
   pthread_mutex_destroy(&r->shared.mu);
   free(r);

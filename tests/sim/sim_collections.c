@@ -14,7 +14,7 @@
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/format_key.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "tests/sim/sim.h"
 #include "wal/base/status.h"
 

@@ -1,10 +1,10 @@
-/* Simulates conditional writes (engine/txn/conditional_write.h): batches with conditions, read-modify-write steps,
- * pairs of keys that are written only if they are unchanged since they were read, and transactions that also read a
- * range. They compete for a few keys in bursts, mixed with plain writes.
+/* Simulates conditional writes (engine/conditional/conditional_write.h): batches with conditions, read-modify-write
+ * steps, pairs of keys that are written only if they are unchanged since they were read, and transactions that also
+ * read a range. They compete for a few keys in bursts, mixed with plain writes.
  *
  * The simulator checks every block: the conditions of a commit must hold for the history before it. It also checks the
  * replies: a reported conflict must be with a committed write, which must then survive like an acknowledged write. */
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "tests/sim/sim.h"
 
 #include <stdlib.h>
@@ -229,7 +229,7 @@ static void add_op(struct world *w, struct wreq *q, unsigned key, bool deletes) 
   struct rng *r = &w->r_exact;
   uint32_t bytes = (uint32_t)rng_between(r, 16, 60);
   if (rng_percent(r, 8))
-    bytes = 5000; /* not remembered, engine/txn/write_tracking.c: who needs it waits for the store */
+    bytes = 5000; /* not remembered, engine/conditional/write_tracking.c: who needs it waits for the store */
   if (w->plan.even && w->plan.value_max >= 16) bytes = w->plan.value_max;
   q->op[q->ops++] = (struct sim_op){.key = (uint8_t)key, .value = deletes ? 0 : model_value_new(w, bytes)};
 }

@@ -10,7 +10,7 @@
 #include "engine/core/engine.h"
 #include "engine/format/features.h"
 #include "engine/lifecycle/identity.h"
-#include "engine/lifecycle/restore_dir.h"
+#include "engine/restore/restore_dir.h"
 #include "engine/read/store_checksum.h"
 #include "replication/archive/backup/restore_nearest.h"
 #include "replication/archive/backup/restore_range.h"

@@ -1,6 +1,6 @@
 /* Restores a data directory from an archive. See docs/operations/backup/backups.md.
  *
- *   plan (restore_plan.h) -> download and check chunks -> replay the log -> finish (engine/lifecycle/restore_dir.h)
+ *   plan (restore_plan.h) -> download and check chunks -> replay the log -> finish (engine/restore/restore_dir.h)
  *
  * An interrupted restore leaves a directory that cannot be opened. The same call resumes it: after the last replayed
  * round of

@@ -5,7 +5,7 @@
 
 #include "engine/core/engine.h"
 #include "engine/encryption/encryption.h"
-#include "engine/membership/removed.h"
+#include "engine/role/removed.h"
 #include "replication/archive/log/catalog.h"
 #include "wal/base/service/clock.h"
 

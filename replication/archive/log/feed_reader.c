@@ -71,7 +71,7 @@ static void close_reader(void *reader) {
   free(r);
 }
 
-const struct feed_archive *archive_for_feeds(void) {
-  static const struct feed_archive archive = {open_reader, read_block, cancel_reader, close_reader};
+const struct log_archive *archive_for_feeds(void) {
+  static const struct log_archive archive = {open_reader, read_block, cancel_reader, close_reader};
   return &archive;
 }

@@ -1,10 +1,10 @@
-/* Lets the change feed read commits from the archive (struct feed_archive in engine/feed/feed.h). A reader holds the
- * catalog and one log object. */
+/* Lets the change feed read commits from the archive (struct log_archive in engine/log_readers/log_readers.h). A reader
+ * holds the catalog and one log object. */
 #ifndef DW_ARCHIVE_LOG_FEED_READER_H
 #define DW_ARCHIVE_LOG_FEED_READER_H
 
-#include "engine/feed/feed.h"
+#include "engine/log_readers/log_readers.h"
 
-const struct feed_archive *archive_for_feeds(void);
+const struct log_archive *archive_for_feeds(void);
 
 #endif

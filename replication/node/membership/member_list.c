@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/membership/removed.h"
+#include "engine/role/removed.h"
 #include "replication/node/node.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"

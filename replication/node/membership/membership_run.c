@@ -27,7 +27,7 @@ static int load(struct node *n, uint64_t changes) {
 /* The commit LSN counts only if it is of the same log as the record, which a worker may replace at any time. */
 static bool is_committed(struct node *n) {
   const struct node_membership *m = &n->membership;
-  return engine_membership_committed(n->e, m->pending_lsn) && engine_membership_changes(n->e) == m->changes;
+  return engine_membership_committed(n->e, m->pending_lsn) && engine_quorum_changes(n->e) == m->changes;
 }
 
 static void committed(struct node *n) {
@@ -45,7 +45,7 @@ static void committed(struct node *n) {
 
 int membership_refresh(struct node *n) {
   struct node_membership *m = &n->membership;
-  const uint64_t changes = engine_membership_changes(n->e);
+  const uint64_t changes = engine_quorum_changes(n->e);
   int rc = changes == m->changes ? DW_OK : load(n, changes);
   if (rc == DW_OK && m->record && m->pending_lsn && is_committed(n)) committed(n);
   if (rc || !m->outdated) return rc;

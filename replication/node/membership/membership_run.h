@@ -30,7 +30,7 @@ struct member_request {
 
 struct node_membership {
   struct member_record *record;       /* the newest record, or NULL */
-  uint64_t changes;                   /* engine_membership_changes when `record` was copied */
+  uint64_t changes;                   /* engine_quorum_changes when `record` was copied */
   dw_lsn pending_lsn;                 /* the LSN of the record until it is known to be committed, then 0 */
   bool outdated;                      /* the node's peers do not match the record yet */
   unsigned views;                     /* counts how often the peers were replaced */

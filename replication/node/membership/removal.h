@@ -3,7 +3,7 @@
 #ifndef DW_NODE_MEMBERSHIP_REMOVAL_H
 #define DW_NODE_MEMBERSHIP_REMOVAL_H
 
-#include "engine/membership/removed.h"
+#include "engine/role/removed.h"
 #include "replication/protocol/message.h"
 
 #define UPSTREAM_REMOVED "the upstream node was removed from the cluster; follow a member instead"

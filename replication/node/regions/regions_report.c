@@ -39,7 +39,7 @@ static bool all_voters_sync(const struct node *n) {
 /* A policy for the empty prefix sets the mode of ordinary writes, as the node's own mode does. */
 static bool policy_weakens_all_writes(dw_engine *e) {
   struct policy_lookup lookup;
-  if (!policies_in_use(engine_policies(e)) || policy_lookup_begin(e, 0, &lookup) != DW_OK) return false;
+  if (!policies_in_use(e) || policy_lookup_begin(e, 0, &lookup) != DW_OK) return false;
   policy_lookup_key(&lookup, "", 0);
   policy_lookup_end(&lookup);
   return lookup.write.minimum.mode && lookup.write.minimum.mode != DW_SYNC;

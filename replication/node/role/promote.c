@@ -17,7 +17,7 @@
 
 #include "engine/encryption/encryption.h"
 #include "engine/maintenance/forecast.h"
-#include "engine/membership/removed.h"
+#include "engine/role/removed.h"
 #include "engine/role/history.h"
 #include "replication/election/promotion.h"
 #include "replication/node/node.h"
@@ -33,7 +33,7 @@
 struct candidate {
   struct promotion p;
   struct voters voters; /* of the membership record when the promotion began */
-  uint64_t changes;     /* engine_membership_changes at that time */
+  uint64_t changes;     /* engine_quorum_changes at that time */
   unsigned views;       /* node_membership.views; while it is the same, peer i is n->ids.at[i] */
   struct engine_identity id;
   char own[MSG_ADDRESS_BYTES];
@@ -272,7 +272,7 @@ void promote_begun(struct node *n, int rc, const char *why) {
 /* The log may gain or lose a membership record until the stream has ended. */
 static bool same_members(struct node *n) {
   struct candidate *c = n->candidate;
-  if (engine_membership_changes(n->e) == c->changes) return true;
+  if (engine_quorum_changes(n->e) == c->changes) return true;
   promotion_members_changed(&c->p);
   return false;
 }

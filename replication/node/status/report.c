@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/membership/removed.h"
+#include "engine/role/removed.h"
 #include "engine/role/known_nodes_run.h"
 #include "replication/health/health.h"
 #include "replication/node/node.h"

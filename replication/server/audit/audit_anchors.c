@@ -11,7 +11,6 @@
 #include "replication/server/users/users.h"
 #include "wal/base/service/service.h"
 #include "wal/base/status.h"
-#include "engine/membership/member_options.h"
 
 #define KEY_BYTES (8u + ANCHOR_CURSOR_BYTES)
 #define ROW_VERSION 1u

@@ -322,8 +322,7 @@ static bool strong_enough(struct conn *c, enum handled *h) {
 /* ---- dispatch ------------------------------------------------------------------------------------ */
 
 static bool reads_by_policy(const struct conn *c) {
-  return c->read_source == READ_BY_POLICY ||
-         (c->read_source == READ_BY_DEFAULT && policies_in_use(engine_policies(c->s->e)));
+  return c->read_source == READ_BY_POLICY || (c->read_source == READ_BY_DEFAULT && policies_in_use(c->s->e));
 }
 
 static enum handled run_handler(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {

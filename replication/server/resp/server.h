@@ -1,5 +1,5 @@
 /* The RESP front end: any Redis client is a client. A few threads with their connections, on the public API (dabbawal.h) and
- * on what the engine has for its front ends besides: writes that are decided in the log's order (engine/txn/conditional_write.h), values that are
+ * on what the engine has for its front ends besides: writes that are decided in the log's order (engine/conditional/conditional_write.h), values that are
  * looked at where they stand, and who is primary (engine/core/engine.h). */
 #ifndef DW_RESP_SERVER_H
 #define DW_RESP_SERVER_H

@@ -126,7 +126,7 @@ void policy_status_get(dw_engine *e, struct policy_status *out) {
   dw_policy *all;
   size_t count;
   *out = (struct policy_status){.weakened_reads = engine_policies(e)->weakened_reads};
-  if (!policies_in_use(engine_policies(e))) return;
+  if (!policies_in_use(e)) return;
   const bool overloaded = engine_overloaded(e);
   out->rc = list_all(e, &all, &count);
   out->count = count;

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "engine/commit/batch_v2.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "replication/server/users/internal.h"
 #include "wal/base/status.h"
 

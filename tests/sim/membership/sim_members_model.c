@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/membership/removed.h"
+#include "engine/role/removed.h"
 #include "wal/base/status.h"
 
 typedef unsigned long long ull;
@@ -304,7 +304,7 @@ static bool same_record(const struct member_record *a, const struct member_recor
 static void check_newest_record(struct sim_node *n, const struct sim_config *c) {
   struct sim_members *m = n->w->members;
   struct sim_member *me = &m->node[n->idx];
-  const uint64_t changes = engine_membership_changes(n->e);
+  const uint64_t changes = engine_quorum_changes(n->e);
   if (me->checked == c && me->checked_changes == changes && me->checked_life == n->life) return;
   me->checked = c;
   me->checked_changes = changes;

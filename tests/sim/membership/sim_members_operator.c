@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/membership/removed.h"
+#include "engine/role/removed.h"
 #include "wal/base/status.h"
 
 #define FOR_GOOD UINT64_MAX /* until the faults end and a new machine takes the address */

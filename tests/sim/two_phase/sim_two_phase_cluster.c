@@ -200,7 +200,7 @@ void bank_create(struct bank *b) {
   bank_replicate(b);
   BANK_MUST(b, engine_upgrade_async(b->primary->e, true, note_result, &result));
   await_result(b, &result);
-  const struct hash128 id = prepared_cluster_id(b->primary->e);
+  const struct hash128 id = engine_cluster_id(b->primary->e);
   hash128_hex(&id, b->cluster_id);
 }
 

@@ -1,12 +1,12 @@
 /* Blocking commands, as the rest of the server sees them. The commands themselves use key_block.h.
  *
  * A connection has a waiter from the start of such a command until its reply. A write stays in the connection's queue
- * all that time, and the engine runs it again (engine/txn/key_waits.h). A read stays in the input, and the loop
+ * all that time, and the engine runs it again (engine/conditional/key_waits.h). A read stays in the input, and the loop
  * dispatches it again. Call these functions on the connection's loop, unless a comment says otherwise. */
 #ifndef DW_RESP_BLOCKING_BLOCKING_H
 #define DW_RESP_BLOCKING_BLOCKING_H
 
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 
 struct conn;
 struct pending_write;

@@ -2,7 +2,7 @@
 #ifndef DW_RESP_BLOCKING_WAITER_H
 #define DW_RESP_BLOCKING_WAITER_H
 
-#include "engine/txn/key_waits.h"
+#include "engine/conditional/key_waits.h"
 #include "replication/server/resp/blocking/blocking.h"
 #include "replication/server/resp/blocking/key_block.h"
 #include "replication/server/resp/conn.h"

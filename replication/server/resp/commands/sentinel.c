@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/membership/removed.h"
+#include "engine/role/removed.h"
 #include "replication/health/delay_status.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"

@@ -188,7 +188,7 @@ static int put(struct key_command *e, struct overlay_entry *v, bool copy) {
   v->db = e->db;
   if (!v->val) v->val = (const uint8_t *)"";
   /* Each write to a linked key is logged, so that an increment stays one if another command follows it. */
-  if (!buffers_puts(e) || (e->log && merge_links_key(e->log, v->key, v->klen))) return add_to_batch(e, v);
+  if (!buffers_puts(e) || (e->log && write_view_has_trigger(e->log, v->key, v->klen))) return add_to_batch(e, v);
   rc = overlay_set(&e->over, v, copy || e->script);
   return rc ? rc : check_batch_size(e);
 }
@@ -210,7 +210,7 @@ int key_put_modified(struct key_command *e, const uint8_t *key, size_t klen, con
 
 /* At a point, an increment would be logged as a plain put, which overwrites the steps of other clusters. */
 int key_check_increment(struct key_command *e, const uint8_t *key, size_t klen, bool is_fraction) {
-  if (e->log) return merge_check_increment(e->log, key, klen, is_fraction);
+  if (e->log) return write_view_check_increment(e->log, key, klen, is_fraction);
   if (!(engine_features(e->job->server->e) & BLOCK_FEATURE_MULTI_PRIMARY)) return DW_OK;
   e->needs_log_order = true;
   return dw_fail(DW_INVALID, "a counter cannot be changed by a read-only command");

@@ -1,7 +1,7 @@
 /* Runs commands that read or write keys. They can see the data in one of two ways:
  *
  *   in log order  The log leader runs the command, which sees every logged write and may base its own writes on
- *                 what it reads (engine/txn/conditional_write.h).
+ *                 what it reads (engine/conditional/conditional_write.h).
  *   at a point    The command sees one consistent read position. This serves read-only transactions, and commands
  *                 with large values that a worker prepares (large_command.c).
  *
@@ -13,7 +13,7 @@
 #define DW_RESP_EXEC_KEY_COMMAND_H
 
 #include "engine/core/engine.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "replication/server/resp/exec/command_context.h"
 
 /* Runs one command, and turns DW_WRONG_TYPE into its reply. */

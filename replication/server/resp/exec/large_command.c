@@ -282,7 +282,7 @@ static enum handled ends(struct conn *c) {
 }
 
 static int admit_write(struct conn *c, struct large_command *k) {
-  const int rc = policies_in_use(engine_policies(c->s->e)) ? command_policy_of_job(c, k->job, &k->policy) : DW_OK;
+  const int rc = policies_in_use(c->s->e) ? command_policy_of_job(c, k->job, &k->policy) : DW_OK;
   k->w.source = admission_source(c, k->bytes);
   return rc ? rc : admission_charge_user(c);
 }

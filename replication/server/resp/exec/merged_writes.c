@@ -2,7 +2,7 @@
 #include "replication/server/resp/exec/merged_writes.h"
 
 #include "replication/server/config/event_classes.h"
-#include "engine/txn/key_waits.h"
+#include "engine/conditional/key_waits.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/large_write.h"

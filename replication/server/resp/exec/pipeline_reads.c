@@ -3,8 +3,8 @@
  * A read must see the connection's earlier writes and none of its later ones. Waiting for the earlier ones to commit
  * achieves that, but it also holds back the later ones, which then need a sync of their own. So a read that has a write
  * after it in the input goes through the engine's write queue instead, as an exact write that writes nothing
- * (engine/txn/conditional_write.h). The log leader runs it between its neighbors, and the engine releases the answer
- * once everything that it saw is committed.
+ * (engine/conditional/conditional_write.h). The log leader runs it between its neighbors, and the engine releases the
+ * answer once everything that it saw is committed.
  *
  *   GET, TTL, EVAL_RO, a read-only EXEC...   the log leader makes the reply
  *   SCAN, KEYS, DBSIZE, RANDOMKEY            the log leader takes a snapshot, which a worker reads after the commit

@@ -13,7 +13,7 @@
 #ifndef DW_RESP_EXEC_TOKEN_H
 #define DW_RESP_EXEC_TOKEN_H
 
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "replication/server/resp/command.h"
 #include "wal/base/bytes.h"
 

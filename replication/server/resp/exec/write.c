@@ -213,7 +213,7 @@ static int send_it(struct conn *c, struct pending_write *p, dw_batch *batch, enu
   if (kind == SEND_COPY) return engine_write_async(e, &c->write, batch, queue_committed, p);
   if (kind == SEND_TAKING) return engine_write_taking(e, &c->write, batch, queue_committed, p);
   const struct conditional_write write = {p->waiter ? decide_or_wait : decide, p};
-  if (policies_in_use(engine_policies(e))) return send_job_with_policy(c, p, &write);
+  if (policies_in_use(e)) return send_job_with_policy(c, p, &write);
   return conditional_write_async(e, &c->write, NULL, &write, true, queue_committed, p);
 }
 

@@ -69,7 +69,7 @@ static int look_up_transaction(struct conn *c, struct policy_lookup *l) {
 }
 
 bool command_policy_is_bulk(struct conn *c, const struct cmd *cmd) {
-  if (!atomic_load_explicit(&engine_policies(c->s->e)->has_priorities, memory_order_relaxed)) return false;
+  if (!atomic_load_explicit(&engine_write_rules(c->s->e)->has_priorities, memory_order_relaxed)) return false;
   struct policy_lookup l = {0};
   const int rc =
       c->txn.open ? look_up_transaction(c, &l) : look_up_command(c, cmd, resp_find(cmd->argv[0], cmd->argl[0]), &l);

@@ -13,7 +13,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/core/access.h"
 #include "engine/format/features.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "tests/support/check_main.h"
 #include "tests/support/faults/own_time.h"
 #include "tests/support/fixtures/engine_fixture.h"

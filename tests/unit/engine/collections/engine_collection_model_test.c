@@ -4,7 +4,7 @@
 
 #include "engine/collections/list.h"
 #include "engine/collections/zset.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
 

@@ -1,4 +1,4 @@
-/* A relay moves callbacks and the results of writes to the thread that serves it: engine/core/relay.c. */
+/* A relay moves callbacks and the results of writes to the thread that serves it: engine/relay/relay.c. */
 #include <poll.h>
 #include <pthread.h>
 #include <string.h>

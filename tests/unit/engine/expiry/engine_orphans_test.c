@@ -9,7 +9,7 @@
 #include "engine/core/store_ref.h"
 #include "engine/expiry/orphan_stats.h"
 #include "engine/expiry/sweep.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/faults/own_time.h"

@@ -1,7 +1,7 @@
 /* Tests the positions of the change feed: their text form, and what a node's history says about them. */
 #include <string.h>
 
-#include "engine/feed/position.h"
+#include "engine/log_readers/position.h"
 #include "tests/support/check_main.h"
 
 #define EPOCH(term, step, after)                                                                                       \
@@ -11,23 +11,23 @@
 static const struct epoch_record seen[] = {EPOCH(0, 5, 0), EPOCH(1, 5, 10), EPOCH(1, 6, 20), EPOCH(1, 9, 20),
                                            EPOCH(2, 5, 30)};
 
-static struct feed_history history_of(const struct epoch_record *epochs, size_t count, dw_lsn end) {
-  return (struct feed_history){.cluster = {{1}}, .epochs = epochs, .count = count, .end = end};
+static struct log_history history_of(const struct epoch_record *epochs, size_t count, dw_lsn end) {
+  return (struct log_history){.cluster = {{1}}, .epochs = epochs, .count = count, .end = end};
 }
 
 static dw_position seen_at(dw_lsn lsn) {
-  const struct feed_history h = history_of(seen, 5, 100);
+  const struct log_history h = history_of(seen, 5, 100);
   dw_position p;
   ck_assert_int_eq(position_at(&h, lsn, &p, NULL), DW_OK);
   return p;
 }
 
-static int check(const struct feed_history *h, dw_position p) {
+static int check(const struct log_history *h, dw_position p) {
   dw_dropped dropped;
   return position_check(h, &p, &dropped);
 }
 
-static void expect_dropped(const struct feed_history *h, dw_position p, dw_lsn first, dw_lsn last, int exact) {
+static void expect_dropped(const struct log_history *h, dw_position p, dw_lsn first, dw_lsn last, int exact) {
   const dw_position resume = seen_at(first - 1);
   dw_dropped d;
   ck_assert_int_eq(position_check(h, &p, &d), DW_DIVERGED);
@@ -51,7 +51,7 @@ START_TEST(the_text_form_round_trips_and_every_cut_is_refused) {
 END_TEST
 
 START_TEST(a_node_that_is_only_behind_makes_the_reader_wait) {
-  struct feed_history h = history_of(seen, 2, 15);
+  struct log_history h = history_of(seen, 2, 15);
   ck_assert_int_eq(check(&h, seen_at(15)), DW_OK);
   ck_assert_int_eq(check(&h, seen_at(16)), DW_TIMEOUT);
   ck_assert_int_eq(check(&h, seen_at(25)), DW_TIMEOUT);
@@ -63,21 +63,21 @@ END_TEST
 
 START_TEST(dropped_commits_are_named) {
   const struct epoch_record epochs[] = {seen[0], seen[1], EPOCH(3, 5, 15)};
-  const struct feed_history h = history_of(epochs, 3, 100);
+  const struct log_history h = history_of(epochs, 3, 100);
   ck_assert_int_eq(check(&h, seen_at(15)), DW_OK);
   expect_dropped(&h, seen_at(16), 16, 16, 1);
   expect_dropped(&h, seen_at(25), 16, 25, 1); /* the node knows only the epoch before */
   expect_dropped(&h, seen_at(35), 1, 35, 0);  /* it knows neither */
 
   const struct epoch_record longer[] = {seen[0], seen[1], EPOCH(3, 5, 24)};
-  const struct feed_history other = history_of(longer, 3, 100);
+  const struct log_history other = history_of(longer, 3, 100);
   expect_dropped(&other, seen_at(22), 21, 22, 1);
 }
 END_TEST
 
 START_TEST(an_older_copy_of_the_primary_does_not_make_the_reader_wait_for_ever) {
   struct epoch_record epochs[] = {seen[0], seen[1], EPOCH(1, 7, 12)};
-  struct feed_history h = history_of(epochs, 3, 100);
+  struct log_history h = history_of(epochs, 3, 100);
   h.primary = true;
   expect_dropped(&h, seen_at(25), 13, 25, 1);
   h.alone = true;
@@ -89,7 +89,7 @@ END_TEST
 
 START_TEST(a_position_covers_data_that_was_read_ahead) {
   const struct epoch_record epochs[] = {seen[0], seen[1], EPOCH(3, 5, 15)};
-  const struct feed_history h = history_of(epochs, 3, 100);
+  const struct log_history h = history_of(epochs, 3, 100);
   const dw_position horizon = seen_at(22);
   dw_position p = seen_at(12);
   position_extend(&p, &horizon);
@@ -104,7 +104,7 @@ START_TEST(a_position_covers_data_that_was_read_ahead) {
 END_TEST
 
 START_TEST(foreign_and_forgotten_positions_are_errors) {
-  struct feed_history h = history_of(seen + 3, 2, 100);
+  struct log_history h = history_of(seen + 3, 2, 100);
   ck_assert_int_eq(check(&h, seen_at(25)), DW_OK);
   ck_assert_int_eq(check(&h, seen_at(15)), DW_STALE);
   h.cluster.b[0]++;

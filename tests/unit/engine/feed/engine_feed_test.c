@@ -10,7 +10,7 @@
 #include "engine/commit/batch_v2.h"
 #include "engine/commit/write_user.h"
 #include "engine/feed/feed.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"

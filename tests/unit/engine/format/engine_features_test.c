@@ -5,7 +5,7 @@
 #include "engine/commit/large_write.h"
 #include "engine/core/internal.h"
 #include "engine/format/features.h"
-#include "engine/txn/conditional_write.h"
+#include "engine/conditional/conditional_write.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"

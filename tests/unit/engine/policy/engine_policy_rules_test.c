@@ -84,7 +84,7 @@ START_TEST(a_policy_replaces_the_default_only_if_it_covers_all_keys) {
 END_TEST
 
 START_TEST(a_policy_that_the_cluster_cannot_keep_is_refused) {
-  const struct promotion_rule five = {DW_SYNC, 2, 5, 2}, async = {DW_ASYNC, 1, 3, 1};
+  const struct member_summary five = {DW_SYNC, 2, 5, 2}, async = {DW_ASYNC, 1, 3, 1};
   const struct write_policy refused[] = {{DW_SYNC, 1, 0}, {DW_SYNC, 5, 0}, {DW_SYNC, 0, 2}};
   for (size_t i = 0; i < sizeof refused / sizeof *refused; i++)
     ck_assert_int_eq(write_policy_check(&refused[i], &five), DW_INVALID);

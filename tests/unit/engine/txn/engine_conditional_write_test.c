@@ -1,6 +1,6 @@
-/* Tests conditional writes (engine/txn/conditional_write.h): which data they see and when they complete, also with a
- * refused append, a large value and many threads. */
-#include "engine/txn/conditional_write.h"
+/* Tests conditional writes (engine/conditional/conditional_write.h): which data they see and when they complete, also
+ * with a refused append, a large value and many threads. */
+#include "engine/conditional/conditional_write.h"
 
 #include <pthread.h>
 #include <stdio.h>

@@ -6,11 +6,12 @@
 #include "engine/collections/map.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/admission/admission_run.h"
+#include "engine/conditional/key_locks.h"
 #include "engine/core/internal.h"
 #include "engine/erasure/internal.h"
 #include "engine/expiry/sweep.h"
 #include "engine/format/features.h"
-#include "engine/lifecycle/restore_dir.h"
+#include "engine/restore/restore_dir.h"
 #include "engine/maintenance/disk_reserve.h"
 #include "engine/merge/exchange.h"
 #include "engine/prepared/id_mark.h"
@@ -46,7 +47,7 @@ static void start(void) {
   options.durability = DW_DURABILITY_OS;
   open_engine();
   OK(engine_upgrade(e, true, NULL));
-  const struct hash128 cluster = prepared_cluster_id(e);
+  const struct hash128 cluster = engine_cluster_id(e);
   hash128_hex(&cluster, own_cluster);
   a = make_id(1), b = make_id(2), c = make_id(3);
 }
@@ -169,7 +170,7 @@ START_TEST(writes_appear_at_the_commit_and_steps_can_be_repeated) {
   expect("k", "new"), expect("other", NULL);
   FAILS(abort_it(&a), DW_CONFLICT, "already committed");
   FAILS(commit(&b), DW_CONFLICT, "already aborted");
-  ck_assert(!listed() && !e->prepared.in_use);
+  ck_assert(!listed() && !engine_key_locks(e)->in_use);
 }
 END_TEST
 
@@ -361,7 +362,7 @@ END_TEST
 
 /* Returns true if a primary that accepts only deletes would accept the last block of the log. */
 static bool full_disk_accepts_last_write(void) {
-  const struct hash128 cluster = prepared_cluster_id(e);
+  const struct hash128 cluster = engine_cluster_id(e);
   const struct wal_pos genesis = wal_genesis(&cluster);
   struct wal_cursor *cursor;
   int rc = DW_NOT_FOUND;
@@ -661,7 +662,7 @@ END_TEST
 static void restore_with(const struct erasure_set *erasures) {
   struct restore_dir *r;
   struct wal_cursor *cursor;
-  const struct hash128 cluster = prepared_cluster_id(e);
+  const struct hash128 cluster = engine_cluster_id(e);
   const struct wal_pos genesis = wal_genesis(&cluster);
   snprintf(dir, sizeof dir, "%s/restored", root);
   OK(restore_dir_begin(config.env, dir, RESTORE_DIR_ROUND_BYTES, &r));
@@ -774,7 +775,7 @@ START_TEST(a_slow_clock_at_a_gap_invents_no_decision) {
     restore_with(NULL);
   else
     OK(dw_declare_copy(e));
-  const struct hash128 cluster = prepared_cluster_id(e);
+  const struct hash128 cluster = engine_cluster_id(e);
   hash128_hex(&cluster, own_cluster);
   ck_assert(decision(&lost, own_cluster) == DW_TXN_UNKNOWN);
   OK(dw_prepared_abort(e, NULL, &lost, RISK, NULL));

@@ -1,5 +1,5 @@
-/* Compares the table of recent writes (engine/txn/recent_writes.h) with a complete list of the writes. */
-#include "engine/txn/recent_writes.h"
+/* Compares the table of recent writes (engine/conditional/recent_writes.h) with a complete list of the writes. */
+#include "engine/conditional/recent_writes.h"
 
 #include <stdio.h>
 #include <string.h>

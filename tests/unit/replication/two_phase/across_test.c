@@ -140,7 +140,7 @@ END_TEST
 
 /* The caller stops after _i of the two commits. */
 START_TEST(test_recovery_finishes_an_interrupted_transaction) {
-  const struct hash128 cluster = prepared_cluster_id(engines[0]);
+  const struct hash128 cluster = engine_cluster_id(engines[0]);
   char decider[DW_CLUSTER_ID_BYTES];
   dw_token id;
   size_t listed;

@@ -1,0 +1,128 @@
+/* See lock_waits.h. */
+#include "engine/conditional/lock_waits.h"
+
+#include "engine/admission/admission_run.h"
+#include "engine/commit/pipeline.h"
+#include "engine/conditional/key_locks.h"
+#include "engine/core/internal.h"
+
+#define MAX_WORKERS 8u /* half of a Redis server's worker threads */
+
+/* What the waiting writes hold. They may take only a part of it, so that other writes still get in. */
+struct usage {
+  size_t count, bytes, workers;
+};
+
+/* A connection's blocking write runs on a worker. */
+static struct usage with(struct usage u, const struct write_request *r) {
+  return (struct usage){u.count + 1, u.bytes + (r->body_bytes ? r->body_bytes : r->expected_bytes),
+                        u.workers + (r->stream && !r->fn)};
+}
+
+/* A Redis server admits no more writes once its clients have half of the queue's bytes in flight. */
+static bool is_too_much(const dw_engine *e, struct usage u) {
+  return u.count > e->memory.queue_count / 16 || u.bytes >= e->memory.queue / (u.count == 1 ? 2 : 4) ||
+         u.workers > MAX_WORKERS;
+}
+
+static const void *source_of(const struct write_request *r) {
+  return r->stream ? (const void *)r->stream : r->thread;
+}
+
+static unsigned source_bit(const struct write_request *r) {
+  return (unsigned)((uintptr_t)source_of(r) * 0x9e3779b97f4a7c15ull >> 52);
+}
+
+/* A step such as a commit never waits, because it may be what releases the lock. */
+bool lock_waits_follow(const dw_engine *e, const struct request_list *waiting, struct write_request *r) {
+  if (!source_of(r) || r->decide == engine_key_locks(e)->owner->releasing) return false;
+  for (const struct write_request *earlier = waiting->head; earlier; earlier = earlier->next) {
+    if (source_of(earlier) != source_of(r)) continue;
+    r->lock_holder = earlier->lock_holder;
+    return r->behind_lock = true;
+  }
+  return false;
+}
+
+void lock_waits_mark(dw_engine *e, struct request_list *group) {
+  const struct lock_waits *w = &e->writers.lock_waits;
+  for (struct write_request *r = group->head; r; r = r->next)
+    if (w->sources[source_bit(r) / 64] >> source_bit(r) % 64 & 1) (void)lock_waits_follow(e, &w->list, r);
+}
+
+bool lock_waits_has_waited(const struct write_request *r) {
+  return memcmp(&r->lock_holder, &(dw_token){{0}}, sizeof r->lock_holder) != 0;
+}
+
+int lock_waits_fail(const dw_engine *e, const struct write_request *r) {
+  return engine_key_locks(e)->owner->timed_out(&r->lock_holder, r->behind_lock);
+}
+
+static void refuse(dw_engine *e, struct write_request *r, struct request_list *done) {
+  request_stop_stream(r);
+  pipeline_finish(e, r, lock_waits_fail(e, r), done);
+}
+
+static void add(struct lock_waits *w, struct write_request *r) {
+  w->sources[source_bit(r) / 64] |= 1ull << source_bit(r) % 64;
+  request_list_push(&w->list, r);
+}
+
+/* No group may be in the middle of being decided, or a write in it could overtake a requeued one. */
+static void requeue(dw_engine *e, bool check_locks) {
+  struct lock_waits *w = &e->writers.lock_waits;
+  const struct key_locks *locks = engine_key_locks(e);
+  struct request_list all, ready;
+  request_list_take(&all, &w->list);
+  request_list_init(&ready);
+  memset(w->sources, 0, sizeof w->sources);
+  for (struct write_request *r; (r = request_list_pop(&all));) {
+    if ((r->behind_lock && w->timed_out) ||
+        (check_locks && !(locks->loaded && lock_table_has(&locks->table, &r->lock_holder)))) {
+      r->state = REQUEST_QUEUED;
+      r->behind_lock = false;
+      request_list_push(&ready, r);
+    } else {
+      add(w, r);
+    }
+  }
+  w->timed_out = false;
+  request_list_join(&ready, &e->writers.queue);
+  request_list_take(&e->writers.queue, &ready);
+}
+
+void lock_waits_update(dw_engine *e, struct request_list *locked, struct request_list *done) {
+  struct lock_waits *w = &e->writers.lock_waits;
+  struct usage used = {0};
+  for (const struct write_request *r = locked->head ? w->list.head : NULL; r; r = r->next) used = with(used, r);
+  for (struct write_request *r; (r = request_list_pop(locked));) {
+    if (is_too_much(e, with(used, r))) {
+      refuse(e, r, done);
+      w->timed_out = true;
+      continue;
+    }
+    used = with(used, r);
+    if (r->admitted_cost) admission_leave(e, r); /* its wait is no sign of overload */
+    r->state = REQUEST_LOCKED;
+    add(w, r);
+  }
+  if (engine_key_locks(e)->released || w->timed_out) requeue(e, true);
+  engine_key_locks(e)->released = false;
+}
+
+void lock_waits_expire(dw_engine *e, uint64_t now_ns, struct request_list *done) {
+  struct lock_waits *w = &e->writers.lock_waits;
+  struct request_list all;
+  request_list_take(&all, &w->list);
+  for (struct write_request *r; (r = request_list_pop(&all));) {
+    if (r->queued_ns + r->timeout_ns > now_ns) {
+      request_list_push(&w->list, r);
+    } else {
+      refuse(e, r, done);
+      w->timed_out = true;
+    }
+  }
+  if (!w->timed_out || e->writers.log_busy) return;
+  requeue(e, false);
+  pipeline_kick(e);
+}

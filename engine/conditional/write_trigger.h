@@ -1,0 +1,48 @@
+/* A trigger lets a module refuse writes to some keys, or add records of its own to their commits. The log leader runs
+ * it after a write's decide function, and only while it is `in_use`. Everything here requires the log role. */
+#ifndef DW_ENGINE_CONDITIONAL_WRITE_TRIGGER_H
+#define DW_ENGINE_CONDITIONAL_WRITE_TRIGGER_H
+
+#include "engine/conditional/conditional_write.h"
+#include "wal/format.h"
+
+/* A write after its decide function. */
+struct triggering_write {
+  struct wal_commit own, decided;     /* the request's own operations, and those that follow them */
+  const struct wal_added *increments; /* in rising order; they refer to `decided` */
+  size_t increments_n;
+};
+
+struct trigger_ops {
+  uint32_t feature; /* the BLOCK_FEATURE_* of a log in which keys may have the trigger */
+
+  /* Runs before each write is decided. Sets `loaded` and `in_use`, and has the errors of write_view_get. */
+  int (*begin)(struct write_view *);
+  bool (*has_key)(const dw_engine *, const uint8_t *key, size_t klen);
+  /* Returns true if the operations may change such a key. */
+  bool (*touches)(const dw_engine *, const uint8_t *body, size_t n);
+  /* Returns true if the `ops` operations change only single keys of databases, and no such key. */
+  bool (*ignores)(const dw_engine *, const uint8_t *body, size_t n, uint32_t ops);
+  int (*check_increment)(struct write_view *, const void *key, size_t klen, bool is_fraction);
+  /* Refuses the write, or adds the module's records to `out`, which the view reads and which starts empty. `out` may
+   * also get copies of the write's operations. Only those for which `owns_op` returns true are logged. */
+  int (*run)(struct write_view *, const struct triggering_write *, dw_batch *out);
+  bool (*owns_op)(const struct wal_op *);
+};
+
+struct write_trigger {
+  const struct trigger_ops *ops; /* the module sets it in its `init` (modules/modules.h) */
+  bool loaded;                   /* the module's settings match the log */
+  bool in_use;                   /* the log has settings, or may have */
+  bool internal;                 /* the current write is the module's own, so the trigger does not run */
+};
+struct write_trigger *engine_write_trigger(const dw_engine *);
+
+/* ---- for decide functions -------------------------------------------------------------------------- */
+
+bool write_view_has_trigger(struct write_view *, const void *key, size_t klen);
+/* Returns the error with which the trigger would refuse an increment of the key. For a decide function that must know
+ * this in advance, or whose increment is a fraction. */
+int write_view_check_increment(struct write_view *, const void *key, size_t klen, bool is_fraction);
+
+#endif

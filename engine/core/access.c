@@ -1,0 +1,137 @@
+/* See access.h. */
+#include "engine/core/access.h"
+
+#include "engine/commit/pipeline.h"
+#include "engine/core/internal.h"
+#include "wal/base/minmax.h"
+
+const char *engine_dir_name(const dw_engine *e) {
+  return e->name;
+}
+
+uint64_t engine_mono_ns(dw_engine *e) {
+  return engine_now_ns(e);
+}
+
+dw_lsn engine_inherited_lsn(const dw_engine *e) {
+  return atomic_load(&e->tenure.recovered_lsn);
+}
+
+const atomic_bool *engine_cancel_flag(const dw_engine *e) {
+  return &e->stop_asking;
+}
+
+void engine_wake_maintenance(dw_engine *e) {
+  stir(e);
+}
+
+struct wal *engine_wal_during_install(const dw_engine *e) {
+  return e->wal;
+}
+
+struct hash128 engine_cluster_id(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const struct hash128 id = e->node.cluster_id;
+  pthread_mutex_unlock(&e->mu);
+  return id;
+}
+
+uint32_t engine_generation(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const uint32_t generation = e->node.generation;
+  pthread_mutex_unlock(&e->mu);
+  return generation;
+}
+
+dw_lsn engine_commit_lsn(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const dw_lsn lsn = e->gate.commit;
+  pthread_mutex_unlock(&e->mu);
+  return lsn;
+}
+
+dw_lsn engine_archived_lsn(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const dw_lsn lsn = e->archiving.archived.lsn;
+  pthread_mutex_unlock(&e->mu);
+  return lsn;
+}
+
+struct store_health engine_store_health(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const struct store_health health = e->trouble.health;
+  pthread_mutex_unlock(&e->mu);
+  return health;
+}
+
+uint64_t engine_epoch_hash_upto(dw_engine *e, uint64_t epoch) {
+  pthread_mutex_lock(&e->mu);
+  size_t n = e->epochs.count;
+  while (n > 1 && epoch && e->epochs.records[n - 1].epoch > epoch) n--;
+  const uint64_t hash = n ? epoch_record_hash(&e->epochs.records[n - 1]) : 0;
+  pthread_mutex_unlock(&e->mu);
+  return hash;
+}
+
+const char *engine_weakness(dw_engine *e) {
+  if (live_commit_defaults(&e->tuned).mode == DW_ASYNC) return "is in async mode";
+  pthread_mutex_lock(&e->mu);
+  const struct ack_marks *marks = &e->gate.marks;
+  const char *weakness = e->gate.degraded_pairs                        ? "has degraded to async mode"
+                         : marks->regions.reduced                      ? "has continued without one of its regions"
+                         : !marks->connected && engine_default_acks(e) ? "has no connected follower"
+                                                                       : NULL;
+  pthread_mutex_unlock(&e->mu);
+  return weakness;
+}
+
+bool engine_sleep_until(dw_engine *e, uint64_t until_ns) {
+  pthread_mutex_lock(&e->mu);
+  while (!e->stopping && pipeline_wait_moved(e, until_ns)) continue;
+  const bool runs = !e->stopping;
+  pthread_mutex_unlock(&e->mu);
+  return runs;
+}
+
+struct wal *engine_log_enter(dw_engine *e, uint32_t generation) {
+  pthread_mutex_lock(&e->mu);
+  struct wal *wal = e->log_users.installing || e->node.generation != generation ? NULL : e->wal;
+  e->log_users.syncers += wal != NULL;
+  pthread_mutex_unlock(&e->mu);
+  return wal;
+}
+
+void engine_log_leave(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  e->log_users.syncers--;
+  pipeline_moved(e);
+  pthread_mutex_unlock(&e->mu);
+}
+
+struct apply_barrier engine_barrier_now(dw_engine *e) {
+  pthread_mutex_lock(&e->mu);
+  const struct apply_barrier b = {e->gate.written, e->writers.log_busy ? e->writers.group : 0};
+  pthread_mutex_unlock(&e->mu);
+  return b;
+}
+
+bool engine_barrier_passed(dw_engine *e, struct apply_barrier *b) {
+  pthread_mutex_lock(&e->mu);
+  const bool deciding = b->group && e->writers.log_busy && e->writers.group == b->group;
+  if (b->group && !deciding) *b = (struct apply_barrier){e->gate.written, 0};
+  const bool passed = !deciding && e->applied.lsn >= least(b->lsn, e->gate.written);
+  pthread_mutex_unlock(&e->mu);
+  return passed;
+}
+
+struct write_rules *engine_write_rules(dw_engine *e) {
+  return &e->write_rules;
+}
+
+void engine_set_services(dw_engine *e, struct node_services *services) {
+  e->services = services;
+}
+
+struct node_services *engine_services(const dw_engine *e) {
+  return e->services;
+}
