@@ -14,10 +14,10 @@
 _Thread_local struct write_source write_source_of_thread;
 
 void engine_set_overload_target(dw_engine *e, uint32_t ms) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   e->admission.target_ns = (uint64_t)ms * 1000000;
   e->has_overload_target = ms != 0;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 int dw_overload_target_set(dw_engine *e, uint32_t ms) {
@@ -32,9 +32,9 @@ int dw_overload_target_set(dw_engine *e, uint32_t ms) {
 }
 
 uint64_t engine_overload_target_ns(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const uint64_t target_ns = admission_target_ns(&e->admission);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return target_ns;
 }
 
@@ -79,9 +79,9 @@ int admission_enter(dw_engine *e, struct write_request *r) {
 }
 
 bool engine_admits_bulk(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const bool admits = allows_now(e, PRIORITY_BULK);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return admits;
 }
 

@@ -4,6 +4,7 @@
 
 #include "dabbawal.h"
 #include "engine/admission/admission.h"
+#include "engine/core/commit_mutex.h"
 
 struct write_request;
 
@@ -26,16 +27,17 @@ void engine_set_overload_target(dw_engine *, uint32_t ms);
 enum write_priority admission_priority(const dw_engine *, enum write_priority priority);
 
 /* Admits a request that is not exempt and is about to be queued, or returns DW_OVERLOADED. Requires mu. */
-int admission_enter(dw_engine *, struct write_request *);
+REQUIRES_MU int admission_enter(dw_engine *, struct write_request *);
 /* Slows a blocking bulk writer: waits until it would be admitted, for at most the target. Requires mu, and releases it
  * while it waits. */
-void admission_delay(dw_engine *, const struct write_request *);
-void admission_leave(dw_engine *, struct write_request *); /* For an admitted request that is answered. Requires mu. */
+REQUIRES_MU void admission_delay(dw_engine *, const struct write_request *);
+REQUIRES_MU void admission_leave(dw_engine *,
+                                 struct write_request *); /* For an admitted request that is answered. Requires mu. */
 
 /* Returns true if this node has refused a write within the last second. Any thread; takes no lock. */
 bool engine_overloaded(dw_engine *);
 
 /* Returns the recent latency of writes, divided by the target. Requires mu. */
-double admission_saturation(dw_engine *);
+REQUIRES_MU double admission_saturation(dw_engine *);
 
 #endif

@@ -14,15 +14,15 @@
 #define REPLAY_MAX_BYTES (64u << 20)
 
 /* Applies one batch. Requires mu and a free apply role. Releases mu during the store write. */
-void apply_step(dw_engine *, struct request_list *done);
+REQUIRES_MU void apply_step(dw_engine *, struct request_list *done);
 /* Waits for the apply role and takes it. Nothing is applied until apply_role_release. Both require mu. */
 void apply_role_take(dw_engine *);
 void apply_role_release(dw_engine *);
 
 /* Clears the store's error state. Requires mu. */
-void apply_works(dw_engine *);
+REQUIRES_MU void apply_works(dw_engine *);
 /* Records that the store refused a write, with this thread's error message. Requires mu. */
-void apply_refused(dw_engine *, int rc);
+REQUIRES_MU void apply_refused(dw_engine *, int rc);
 /* Records that a follower's log continues with data that this release cannot apply, as this thread's error message
  * describes. Reads continue. Requires mu, except at open. */
 void apply_newer_release(dw_engine *);

@@ -146,24 +146,24 @@ int delay_after_open(dw_engine *e) {
 
 /* Rewrites the state files after a demotion, a failed promotion or a checkpoint. Requires mu, and releases it
  * meanwhile. */
-static void rewrite_state_files(dw_engine *e) {
+REQUIRES_MU static void rewrite_state_files(dw_engine *e) {
   const dw_hold hold = e->delay.machine.hold;
   apply_role_take(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   delay_publish_applied(e, &e->applied, &e->delay.part);
   const int rc = e->delay.noted ? DW_OK : save_delay_file(e, true, &hold);
   if (rc && !e->delay.note_failed)
     engine_log(e, DW_LOG_WARN, "cannot write the DELAY file that marks this node as a delayed follower; will retry: %s",
                dw_last_error());
   e->delay.note_failed = rc != DW_OK;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   apply_role_release(e);
 }
 
 void delay_step(dw_engine *e) {
   const struct delay *d = &e->delay.machine;
   if (!lags(e)) return;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   if (!e->apply_busy && (!e->delay.noted || e->delay.note_is_old) && delay_lags(d)) rewrite_state_files(e);
   read_clocks(e);
   if (pipeline_can_apply(e)) background_apply(e);
@@ -174,7 +174,7 @@ void delay_step(dw_engine *e) {
                "until the hold is released",
                delay_hold_text(&d->hold).text, (ull)d->shown_lsn);
   }
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 void delay_batch_applied(dw_engine *e, uint64_t time, const struct delay_part *part) {
@@ -189,17 +189,17 @@ void delay_batch_applied(dw_engine *e, uint64_t time, const struct delay_part *p
 
 void engine_primary_answered(dw_engine *e, uint64_t wall_ns, uint64_t round_trip_ns) {
   if (!e->opt.apply_delay_ms) return;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const uint64_t mono = engine_now_ns(e);
   if (mono > round_trip_ns) e->delay.heard_ns = mono - round_trip_ns;
   delay_heard(&e->delay.machine, wall_ns, mono);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 uint64_t engine_primary_heard(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const uint64_t heard_ns = e->delay.heard_ns;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return heard_ns ? heard_ns : UINT64_MAX;
 }
 
@@ -213,7 +213,7 @@ int delay_refuse_read(const dw_engine *e, dw_consistency level) {
 
 void delay_status(dw_engine *e, dw_status *s, size_t size) {
   const struct delay *d = &e->delay.machine;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   if (e->rops && e->rops->delayed) e->rops->delayed(e->rctx, s);
   if (lags(e)) {
     const uint64_t mono = engine_now_ns(e), heard = e->delay.heard_ns;
@@ -226,13 +226,13 @@ void delay_status(dw_engine *e, dw_status *s, size_t size) {
     s->hold = d->hold;
     s->hold_reached = delay_hold_reached(d, e->gate.commit);
   }
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 /* ---- holding ---------------------------------------------------------------------------------- */
 
 /* mu held. */
-static int may_hold(const dw_engine *e) {
+REQUIRES_MU static int may_hold(const dw_engine *e) {
   if (is_primary(e) || e->delay.machine.lifted)
     return dw_fail(DW_INVALID, "this node is, or is becoming, the primary; only a delayed follower can be held");
   if (!e->opt.apply_delay_ms)
@@ -251,7 +251,7 @@ static bool stops_no_later(const struct delay *d, const dw_hold *hold) {
 
 /* `saved` is the result of writing DIR/DELAY. If that failed, a hold that stops no later than the current one still
  * takes effect, because the unwanted commit may be applied soon. Requires mu. */
-static int take_hold(dw_engine *e, const dw_hold *hold, int saved) {
+REQUIRES_MU static int take_hold(dw_engine *e, const dw_hold *hold, int saved) {
   struct delay *d = &e->delay.machine;
   if (saved && !stops_no_later(d, hold))
     return dw_fail_prefix(saved, "cannot save the hold, so it is unchanged, although a restart may load the new one");
@@ -271,12 +271,12 @@ static int take_hold(dw_engine *e, const dw_hold *hold, int saved) {
 
 static int change_hold(dw_engine *e, const dw_hold *asked) {
   dw_hold hold;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   int rc = may_hold(e);
   if (rc == DW_OK && !e->threads && e->apply_busy)
     rc = dw_fail(DW_LOCKED, "another engine operation is in progress; try again");
   if (rc) {
-    pthread_mutex_unlock(&e->mu);
+    engine_unlock(e);
     return rc;
   }
   e->delay.wanted++; /* otherwise an applier with a backlog never releases the role */
@@ -284,15 +284,15 @@ static int change_hold(dw_engine *e, const dw_hold *asked) {
   e->delay.wanted--;
   if ((rc = may_hold(e)) == DW_OK && (rc = delay_check_hold(&e->delay.machine, asked, &hold)) == DW_OK) {
     e->delay.holding = true;
-    pthread_mutex_unlock(&e->mu);
+    engine_unlock(e);
     if (e->delay.note_is_old) delay_publish_applied(e, &e->applied, &e->delay.part);
     rc = save_delay_file(e, true, &hold);
-    pthread_mutex_lock(&e->mu);
+    engine_lock(e);
     e->delay.holding = false;
     rc = take_hold(e, &hold, rc);
   }
   apply_role_release(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return rc;
 }
 
@@ -310,9 +310,9 @@ int dw_hold_at(dw_engine *e, const dw_hold *hold) {
 void delay_apply_due(dw_engine *e) {
   struct request_list done;
   request_list_init(&done);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   while (pipeline_can_apply(e)) apply_step(e, &done);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   pipeline_wake(&done);
 }
 
@@ -352,9 +352,9 @@ static int refuse_install(const dw_engine *e) {
 }
 
 int engine_takes_checkpoint(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const int rc = refuse_install(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return rc;
 }
 

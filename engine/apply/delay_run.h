@@ -7,6 +7,7 @@
 
 #include "engine/apply/delay.h"
 #include "engine/apply/delay_file.h"
+#include "engine/core/commit_mutex.h"
 
 /* Guarded by mu unless stated otherwise. */
 struct delay_run {
@@ -34,7 +35,7 @@ int delay_after_open(dw_engine *); /* creates or removes DIR/DELAY to match the 
 void delay_step(dw_engine *); /* periodic work for the maintenance job; call without mu */
 /* Reports that a batch is in the store. `time` is that of its latest commit, or 0 if it has none. `part` is NULL if
  * the batch ends with a whole block. Requires mu. */
-void delay_batch_applied(dw_engine *, uint64_t time, const struct delay_part *part);
+REQUIRES_MU void delay_batch_applied(dw_engine *, uint64_t time, const struct delay_part *part);
 /* Publishes the applied position for read-only opens and for the next open (applied_lsn_file.h). Call it before the
  * batch becomes visible, so that a client that has seen the hold reached never finds less in the directory. Requires
  * the apply role; mu must not be held. */
@@ -44,7 +45,7 @@ void delay_status(dw_engine *, dw_status *, size_t status_size); /* call without
 
 /* Applies what is committed and due, in an engine without threads. Call it without mu. Unlike engine_step it runs no
  * maintenance, which would trim the log by the caller's options instead of the node's. dw_status shows the progress. */
-void delay_apply_due(dw_engine *);
+WITHOUT_MU void delay_apply_due(dw_engine *);
 
 /* ---- Promotion and checkpoints. These require mu. ---- */
 /* Returns true if the log has diverged from the primary's and a checkpoint will replace it. Commits applied from

@@ -54,13 +54,13 @@ void commit_force_membership(dw_engine *e, dw_lsn lsn, uint16_t default_acks, ui
 struct sleeper engine_take_acks(dw_engine *e, const struct ack_marks *marks) {
   struct request_list done;
   request_list_init(&done);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   gate_marks(&e->gate, marks);
   pipeline_advance(e);
   pipeline_complete(e, &done);
   const struct sleeper sleeper = pipeline_call(e);
   pipeline_moved(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   pipeline_wake(&done);
   return sleeper;
 }

@@ -38,14 +38,14 @@ int dw_drain(dw_engine *e, uint32_t timeout_ms) {
         "dw_drain cannot be called from a write callback, because it would wait for that callback to return");
   uint64_t until_ns = engine_now_ns(e) + timeout_ms * 1000000ull;
   const unsigned call = engine_call_begin(e);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   struct drain d = {.next = e->writers.drains, .upto = e->writers.accepted, .left = e->writers.unanswered};
   e->writers.drains = &d;
   for (bool in_time = timeout_ms > 0; d.left && in_time;) in_time = pipeline_wait_moved(e, until_ns);
   struct drain **p = &e->writers.drains;
   while (*p != &d) p = &(*p)->next;
   *p = d.next;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   engine_call_end(e, call);
   if (!d.left) return DW_OK;
   return dw_fail(DW_TIMEOUT, "dw_drain timed out: %llu earlier writes have not completed yet and are still in progress",
@@ -76,18 +76,18 @@ int dw_sync(dw_engine *e, dw_lsn *synced) {
   dw_lsn durable = 0;
   int rc = DW_OK;
   const unsigned call = engine_call_begin(e);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   while (e->log_users.installing) pipeline_wait_moved(e, UINT64_MAX); /* this log is about to be replaced */
   if (e->wal) {
     e->log_users.syncers++;
-    pthread_mutex_unlock(&e->mu);
+    engine_unlock(e);
     rc = wal_sync(e->wal, &durable);
-    pthread_mutex_lock(&e->mu);
+    engine_lock(e);
     e->log_users.syncers--;
     commit_sync_finished(e, rc, &done);
     pipeline_moved(e);
   }
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   pipeline_wake(&done);
   engine_call_end(e, call);
   if (rc == DW_OK && synced) *synced = durable;

@@ -8,8 +8,8 @@
 void drain_accepted(dw_engine *, struct write_request *);
 /* Reports that `n` writes with numbers up to `number` were answered. Number 0 means that all of them are older than
  * any dw_drain that is waiting. */
-void drain_answered(dw_engine *, uint64_t number, size_t n);
+REQUIRES_MU void drain_answered(dw_engine *, uint64_t number, size_t n);
 /* Handles the result `rc` of wal_sync. */
-void commit_sync_finished(dw_engine *, int rc, struct request_list *done);
+REQUIRES_MU void commit_sync_finished(dw_engine *, int rc, struct request_list *done);
 
 #endif

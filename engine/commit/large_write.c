@@ -33,10 +33,10 @@ static void await_store(dw_engine *e, const struct write_request *r) {
   bool keep_waiting = e->threads;
   while (keep_waiting && !engine_takes_now(e, &b)) {
     const uint64_t now = engine_now_ns(e);
-    pthread_mutex_lock(&e->mu);
+    engine_lock(e);
     keep_waiting = now < until && !e->stopping && !e->trouble.failed_rc && !e->trouble.store_error_rc && is_primary(e);
     if (keep_waiting) pipeline_wait_moved(e, now + POLL_NS);
-    pthread_mutex_unlock(&e->mu);
+    engine_unlock(e);
   }
 }
 

@@ -10,15 +10,15 @@
 
 /* Logs one group. Requires mu and a free log role, and releases mu during I/O. `in_call` is true in a writer's own
  * call, which dw_close waits for. */
-void log_step(dw_engine *, bool in_call, struct request_list *done);
+REQUIRES_MU void log_step(dw_engine *, bool in_call, struct request_list *done);
 
 /* Gives a request of the current group another need. Returns the error that the request must get, if any. Requires the
  * log role; call it without mu. The caller then asks log_fits_woken whether the group has room. */
-int log_change_need(dw_engine *, struct write_request *, const struct block_need *);
+WITHOUT_MU int log_change_need(dw_engine *, struct write_request *, const struct block_need *);
 
 /* Builds one block from `commits` consecutive requests. The caller fills in the acknowledgement policy later. Call it
  * without mu. */
-int log_build(dw_engine *, const struct write_request *first, uint32_t commits, struct wal_block **out);
+WITHOUT_MU int log_build(dw_engine *, const struct write_request *first, uint32_t commits, struct wal_block **out);
 /* Like log_build, from an encoded payload (wal/format.h) that is laid out in `memory` as wal_block_take requires. */
 int log_block(dw_engine *, uint8_t *memory, size_t n, uint32_t commits, struct wal_block **out);
 

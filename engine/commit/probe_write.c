@@ -46,13 +46,13 @@ static bool confirmed(dw_engine *e, dw_lsn lsn) {
                                   .ack = (uint8_t)usual.ack,
                                   .acks = (uint16_t)engine_default_acks(e),
                                   .default_acks = true};
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const bool connected = need.mode == DW_SEMI_SYNC
                              ? e->gate.marks.connected >= need.acks || gate_is_degraded(&e->gate, &need)
                              : !gate_lacking(&e->gate, &need);
   /* A full disk accepts deletes, so the probe would succeed while other writes fail. */
   const bool yes = connected && e->applied.lsn >= lsn && gate_acked(&e->gate, &need, lsn) && !disk_space_refusal(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return yes;
 }
 

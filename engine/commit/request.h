@@ -79,14 +79,14 @@ static inline int request_check_stream(const struct write_request *r) {
 enum request_signal { SIGNAL_NONE, SIGNAL_NOTIFIED, SIGNAL_DONE, SIGNAL_ASLEEP };
 struct request_list;
 /* Wakes the writer because a role may be free. Requires mu. */
-void request_notify(struct write_request *);
+REQUIRES_MU void request_notify(struct write_request *);
 /* Like request_notify, but the caller passes the result to engine_wake after releasing mu. */
 struct sleeper request_notify_deferred(struct write_request *);
 /* Wakes the writers of answered requests and empties the list. Call it without mu. */
-void requests_done(struct request_list *done);
+WITHOUT_MU void requests_done(struct request_list *done);
 /* Sleeps until the request is signalled or the monotonic deadline passes. If `soon` is set, spins briefly first.
  * Call it without mu. Returns true if the request is answered; the writer can then read the result without mu. */
-bool request_wait(struct env *, struct write_request *, bool soon, uint64_t deadline_ns);
+WITHOUT_MU bool request_wait(struct env *, struct write_request *, bool soon, uint64_t deadline_ns);
 bool request_done(struct write_request *);
 
 struct request_list {

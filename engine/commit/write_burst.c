@@ -28,8 +28,8 @@ void write_burst_queued(dw_engine *e, const struct write_request *r) {
 void write_burst_end(dw_engine *e) {
   if (!deferred) return;
   deferred = false;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   pthread_cond_t *job = background_log_soon(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   if (job) pthread_cond_signal(job);
 }

@@ -20,10 +20,10 @@ struct write_request;
 void write_burst_enable(bool);
 bool write_burst_enabled(void);
 /* Wakes the engine if the calling thread has queued writes since its last call. Call it without the engine's mutex. */
-void write_burst_end(dw_engine *);
+WITHOUT_MU void write_burst_end(dw_engine *);
 
 /* For write.c, after it has queued an asynchronous write: wakes the log job, or defers that. Requires the engine's
  * mutex. */
-void write_burst_queued(dw_engine *, const struct write_request *);
+REQUIRES_MU void write_burst_queued(dw_engine *, const struct write_request *);
 
 #endif

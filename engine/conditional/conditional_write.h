@@ -148,6 +148,6 @@ void conditional_writes_destroy(dw_engine *);
 /* Starts tracking recent writes. Call it before a read that a conditional write will depend on. */
 void conditional_writes_track(dw_engine *);
 /* Frees memory that has not been used recently. Requires the engine's mutex. */
-void conditional_writes_trim(dw_engine *, uint64_t now_ns);
+REQUIRES_MU void conditional_writes_trim(dw_engine *, uint64_t now_ns);
 
 #endif

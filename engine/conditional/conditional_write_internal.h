@@ -22,8 +22,9 @@ struct conditional_group {
 
 /* Returns true if the group has conditional writes, or if recent writes must be tracked. */
 bool conditional_writes_active(const dw_engine *, const struct request_list *group);
-void conditional_writes_decide(
-    dw_engine *, struct conditional_group *); /* requires the log role; call it without the engine's mutex */
+WITHOUT_MU void
+conditional_writes_decide(dw_engine *,
+                          struct conditional_group *); /* requires the log role; call it without the engine's mutex */
 
 /* For a woken write, which joins a group without passing through the queue (log_step.c). The first function makes the
  * checks of the queue, and returns the error that the write must get. The second returns false if the group has no room

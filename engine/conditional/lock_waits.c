@@ -58,7 +58,7 @@ int lock_waits_fail(const dw_engine *e, const struct write_request *r) {
   return engine_key_locks(e)->owner->timed_out(&r->lock_holder, r->behind_lock);
 }
 
-static void refuse(dw_engine *e, struct write_request *r, struct request_list *done) {
+REQUIRES_MU static void refuse(dw_engine *e, struct write_request *r, struct request_list *done) {
   request_stop_stream(r);
   pipeline_finish(e, r, lock_waits_fail(e, r), done);
 }

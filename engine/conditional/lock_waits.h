@@ -5,6 +5,7 @@
 #define DW_ENGINE_CONDITIONAL_LOCK_WAITS_H
 
 #include "engine/commit/request.h"
+#include "engine/core/commit_mutex.h"
 
 struct lock_waits {
   struct request_list list;
@@ -13,15 +14,15 @@ struct lock_waits {
 };
 
 /* Sets `behind_lock` in the requests that must wait behind a waiting one. Call it before the group is decided. */
-void lock_waits_mark(dw_engine *, struct request_list *group);
+REQUIRES_MU void lock_waits_mark(dw_engine *, struct request_list *group);
 /* Returns true, and sets `behind_lock`, if the request must wait behind one in the list. */
 bool lock_waits_follow(const dw_engine *, const struct request_list *waiting, struct write_request *);
 /* Takes the requests that have met a lock, and requeues those whose wait is over. Requires the log role. */
-void lock_waits_update(dw_engine *, struct request_list *locked, struct request_list *done);
+REQUIRES_MU void lock_waits_update(dw_engine *, struct request_list *locked, struct request_list *done);
 /* Answers the waiting writes whose deadline has passed. */
-void lock_waits_expire(dw_engine *, uint64_t now_ns, struct request_list *done);
+REQUIRES_MU void lock_waits_expire(dw_engine *, uint64_t now_ns, struct request_list *done);
 bool lock_waits_has_waited(const struct write_request *);
 /* Returns DW_TIMEOUT, with a message that names the holder for which the request has waited. */
-int lock_waits_fail(const dw_engine *, const struct write_request *);
+REQUIRES_MU int lock_waits_fail(const dw_engine *, const struct write_request *);
 
 #endif

@@ -185,7 +185,7 @@ int write_view_find_hint(struct write_view *v, const uint8_t hint[2]) {
 static bool in_history(struct write_view *v, const dw_point *p) {
   dw_engine *e = v->e;
   if (p->epoch == v->turn->epoch) return p->lsn < v->lsn;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   bool known = p->lsn == 0, ends = false;
   dw_lsn end = e->tenure.recovered_lsn;
   for (size_t i = 0; i < e->epochs.count && !ends; i++) {
@@ -193,7 +193,7 @@ static bool in_history(struct write_view *v, const dw_point *p) {
     if (known && r->epoch > p->epoch) end = r->start.lsn, ends = true;
     known |= r->epoch == p->epoch;
   }
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return known && p->lsn <= end;
 }
 

@@ -30,97 +30,97 @@ struct wal *engine_wal_during_install(const dw_engine *e) {
 }
 
 struct hash128 engine_cluster_id(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const struct hash128 id = e->node.cluster_id;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return id;
 }
 
 uint32_t engine_generation(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const uint32_t generation = e->node.generation;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return generation;
 }
 
 dw_lsn engine_commit_lsn(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const dw_lsn lsn = e->gate.commit;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return lsn;
 }
 
 dw_lsn engine_archived_lsn(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const dw_lsn lsn = e->archiving.archived.lsn;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return lsn;
 }
 
 struct store_health engine_store_health(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const struct store_health health = e->trouble.health;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return health;
 }
 
 uint64_t engine_epoch_hash_upto(dw_engine *e, uint64_t epoch) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   size_t n = e->epochs.count;
   while (n > 1 && epoch && e->epochs.records[n - 1].epoch > epoch) n--;
   const uint64_t hash = n ? epoch_record_hash(&e->epochs.records[n - 1]) : 0;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return hash;
 }
 
 const char *engine_weakness(dw_engine *e) {
   if (live_commit_defaults(&e->tuned).mode == DW_ASYNC) return "is in async mode";
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const struct ack_marks *marks = &e->gate.marks;
   const char *weakness = e->gate.degraded_pairs                        ? "has degraded to async mode"
                          : marks->regions.reduced                      ? "has continued without one of its regions"
                          : !marks->connected && engine_default_acks(e) ? "has no connected follower"
                                                                        : NULL;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return weakness;
 }
 
 bool engine_sleep_until(dw_engine *e, uint64_t until_ns) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   while (!e->stopping && pipeline_wait_moved(e, until_ns)) continue;
   const bool runs = !e->stopping;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return runs;
 }
 
 struct wal *engine_log_enter(dw_engine *e, uint32_t generation) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   struct wal *wal = e->log_users.installing || e->node.generation != generation ? NULL : e->wal;
   e->log_users.syncers += wal != NULL;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return wal;
 }
 
 void engine_log_leave(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   e->log_users.syncers--;
   pipeline_moved(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 struct apply_barrier engine_barrier_now(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const struct apply_barrier b = {e->gate.written, e->writers.log_busy ? e->writers.group : 0};
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return b;
 }
 
 bool engine_barrier_passed(dw_engine *e, struct apply_barrier *b) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const bool deciding = b->group && e->writers.log_busy && e->writers.group == b->group;
   if (b->group && !deciding) *b = (struct apply_barrier){e->gate.written, 0};
   const bool passed = !deciding && e->applied.lsn >= least(b->lsn, e->gate.written);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return passed;
 }
 

@@ -34,31 +34,31 @@ struct wal *engine_wal_during_install(const dw_engine *);
 
 /* ---- These take the commit mutex, so the caller must not hold it. ------------------------------------ */
 
-struct hash128 engine_cluster_id(dw_engine *); /* all zero on a follower that has not joined a cluster */
-uint32_t engine_generation(dw_engine *);       /* of the log and the store; a bootstrap begins the next one */
-dw_lsn engine_commit_lsn(dw_engine *);
-dw_lsn engine_archived_lsn(dw_engine *);
-struct store_health engine_store_health(dw_engine *); /* from the last poll of the store */
+WITHOUT_MU struct hash128 engine_cluster_id(dw_engine *); /* all zero on a follower that has not joined a cluster */
+WITHOUT_MU uint32_t engine_generation(dw_engine *); /* of the log and the store; a bootstrap begins the next one */
+WITHOUT_MU dw_lsn engine_commit_lsn(dw_engine *);
+WITHOUT_MU dw_lsn engine_archived_lsn(dw_engine *);
+WITHOUT_MU struct store_health engine_store_health(dw_engine *); /* from the last poll of the store */
 /* Returns epoch_record_hash of the newest epoch that is not after `epoch`, or else of the oldest one. An `epoch` of 0
  * selects the newest. Returns 0 if there is none. */
-uint64_t engine_epoch_hash_upto(dw_engine *, uint64_t epoch);
+WITHOUT_MU uint64_t engine_epoch_hash_upto(dw_engine *, uint64_t epoch);
 /* Says why a primary's sync writes have fewer copies than usual, as in "the cluster ...", or returns NULL. */
-const char *engine_weakness(dw_engine *);
+WITHOUT_MU const char *engine_weakness(dw_engine *);
 
 /* Waits until the monotonic time. Returns false, at once, if the engine is stopping. */
-bool engine_sleep_until(dw_engine *, uint64_t until_ns);
+WITHOUT_MU bool engine_sleep_until(dw_engine *, uint64_t until_ns);
 
 /* Returns the log, and keeps a bootstrap from replacing it until engine_log_leave. Returns NULL if there is no log of
  * this generation, or if it is being replaced. */
-struct wal *engine_log_enter(dw_engine *, uint32_t generation);
-void engine_log_leave(dw_engine *);
+WITHOUT_MU struct wal *engine_log_enter(dw_engine *, uint32_t generation);
+WITHOUT_MU void engine_log_leave(dw_engine *);
 
 /* Tells, without waiting, when all writes that were decided before some moment are applied. */
 struct apply_barrier {
   dw_lsn lsn;
   uint32_t group; /* that was being decided at that moment, or 0 */
 };
-struct apply_barrier engine_barrier_now(dw_engine *);
-bool engine_barrier_passed(dw_engine *, struct apply_barrier *);
+WITHOUT_MU struct apply_barrier engine_barrier_now(dw_engine *);
+WITHOUT_MU bool engine_barrier_passed(dw_engine *, struct apply_barrier *);
 
 #endif

@@ -8,15 +8,15 @@ int background_start(dw_engine *);
 void background_stop(dw_engine *);
 
 /* Samples the commit path for commit_watchdog.h. Requires mu. */
-struct commit_stall background_check_stall(dw_engine *);
+REQUIRES_MU struct commit_stall background_check_stall(dw_engine *);
 
 /* Wakes the log job, for queued requests that no writer thread will log. Requires mu. */
-void background_log(dw_engine *);
+REQUIRES_MU void background_log(dw_engine *);
 /* Chooses the job that will log the queued asynchronous requests. Returns a condition variable to signal, or NULL, as
  * background_apply_soon does. Requires mu. */
-pthread_cond_t *background_log_soon(dw_engine *);
+REQUIRES_MU pthread_cond_t *background_log_soon(dw_engine *);
 /* Wakes the apply job, to apply commits, run callbacks or reopen the store. Requires mu. */
-void background_apply(dw_engine *);
+REQUIRES_MU void background_apply(dw_engine *);
 /* Like background_apply, but if the job's thread is waiting, returns its condition variable. The caller signals it
  * after releasing mu, so that the thread does not block on mu at once. Returns NULL if there is nothing to signal. */
 pthread_cond_t *background_apply_soon(dw_engine *);
@@ -25,6 +25,6 @@ void background_scrub(dw_engine *);
 
 /* Runs one round of maintenance: syncs, prepares and trims the log, and flushes the store. Call it without mu.
  * `has_log` tells whether the engine had a log when the caller last held mu. */
-void background_maintain(dw_engine *, bool has_log);
+WITHOUT_MU void background_maintain(dw_engine *, bool has_log);
 
 #endif

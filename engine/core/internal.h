@@ -296,6 +296,9 @@ struct dw_engine {
 
 _Static_assert(offsetof(struct dw_engine, modules) == 0, "MODULE_STATE relies on it");
 
+ACQUIRES_MU static inline void engine_lock(dw_engine *e) { pthread_mutex_lock(&e->mu); }
+RELEASES_MU static inline void engine_unlock(dw_engine *e) { pthread_mutex_unlock(&e->mu); }
+
 static inline bool is_primary(const dw_engine *e) { return atomic_load_explicit(&e->role, memory_order_acquire) == DW_PRIMARY; }
 
 static inline uint64_t engine_now_ns(dw_engine *e) { return e->env->ops->mono_ns(e->env); }

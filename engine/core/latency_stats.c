@@ -24,12 +24,12 @@ void latency_stats_add_rate_refusal(dw_engine *e) {
 
 void latency_stats_read(dw_engine *e, struct latency_snapshot *out) {
   const struct latency_stats *m = &e->latency_stats;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const struct store_health store = e->trouble.health;
   const double saturation = admission_saturation(e);
   uint64_t refusals = atomic_load_explicit(&m->rate_refusals, memory_order_relaxed);
   for (unsigned i = 0; i < PRIORITY_COUNT; i++) refusals += e->admission.refused[i];
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   *out = (struct latency_snapshot){.block_hits = atomic_load_explicit(&m->blocks.hits, memory_order_relaxed),
                                    .block_misses = atomic_load_explicit(&m->blocks.misses, memory_order_relaxed),
                                    .saturation = saturation,

@@ -9,6 +9,7 @@
 #include <stdbool.h>
 
 #include "dabbawal.h"
+#include "engine/core/commit_mutex.h"
 #include "engine/store/block_cache_stats.h"
 #include "wal/base/histogram.h"
 
@@ -27,7 +28,7 @@ struct latency_stats {
 
 struct write_request;
 /* Records the latency of an answered request. */
-void latency_stats_add_commit(dw_engine *, const struct write_request *); /* Requires mu and `on`. */
+REQUIRES_MU void latency_stats_add_commit(dw_engine *, const struct write_request *); /* Requires mu and `on`. */
 
 /* Counts a write that a user's rate limit has refused. Any thread. */
 void latency_stats_add_rate_refusal(dw_engine *);

@@ -25,11 +25,11 @@ int engine_set_live_options(dw_engine *e, const dw_options *wanted) {
     return dw_fail(
         DW_INVALID,
         "cannot change the mode: this node was started in async mode, and leaving async mode requires a restart");
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   live_options_store(&e->tuned, &o);
   commit_update_timeout(e);
   stir(e);
   background_scrub(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return DW_OK;
 }

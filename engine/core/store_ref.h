@@ -25,7 +25,7 @@ struct store *store_enter(dw_engine *, unsigned *ticket);
 void store_leave(dw_engine *, unsigned ticket);
 
 /* Installs another store and returns the old one, which the caller passes to store_retire. Requires mu. */
-struct store_ref *store_replace(dw_engine *, struct store_ref *);
+REQUIRES_MU struct store_ref *store_replace(dw_engine *, struct store_ref *);
 /* Waits until no reader is inside the replaced store, then drops the reference. Accepts NULL. The caller must not hold
  * mu, because a reader may be waiting for a hung disk. */
 void store_retire(dw_engine *, struct store_ref *replaced);

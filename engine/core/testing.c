@@ -6,12 +6,12 @@
 #include "engine/role/known_nodes_run.h"
 
 struct engine_test_state engine_test_state(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const struct engine_test_state state = {.moved_waiters = e->moved_waiters,
                                           .syncers = e->log_users.syncers,
                                           .maint_busy = e->log_users.maint_busy,
                                           .known_save_pending = known_first_save_pending(e),
                                           .pin_lsn = e->space->pin_lsn};
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return state;
 }

@@ -194,12 +194,12 @@ static void finish_step(dw_engine *e, int rc) {
 }
 
 static void call_at(dw_engine *e, uint64_t ns) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   if (e->background.manned && ns <= engine_now_ns(e))
     thread_pool_schedule(&e->background.sweep);
   else if (e->background.manned)
     thread_pool_schedule_at(&e->background.sweep, e->env, ns);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 static void answered(void *arg, int rc, dw_lsn lsn) {
@@ -216,10 +216,10 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
  * tracked. */
 static bool is_active_primary(dw_engine *e) {
   struct sweep *s = e->sweep;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const bool primary = is_primary(e) && !e->tenure.fenced && !e->stopping;
   const uint64_t epoch = e->tenure.epoch;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   if (!primary || s->epoch == epoch) return primary;
   s->epoch = epoch;
   sweep_orphans_reset(&s->orphans);
@@ -231,9 +231,9 @@ static bool is_active_primary(dw_engine *e) {
 }
 
 static void throttle_writers(dw_engine *e, bool held) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   pipeline_throttle(e, held);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 /* If `behind` is true, the write is submitted even when it is empty, because it gives the throttled writers their

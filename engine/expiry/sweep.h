@@ -23,8 +23,9 @@
 int sweep_open(dw_engine *);                                          /* returns DW_NO_MEMORY on failure */
 void sweep_close(dw_engine *);                                        /* no sweep write may be in progress */
 void sweep_applied(dw_engine *, const struct store_body *, size_t n); /* called by the primary's applier */
-void sweep_run(void *engine); /* the background job: runs one step if it is due. Call it without the engine's mutex */
-void sweep_wake(dw_engine *); /* wakes that job. Call it without the engine's mutex */
+WITHOUT_MU void
+sweep_run(void *engine); /* the background job: runs one step if it is due. Call it without the engine's mutex */
+WITHOUT_MU void sweep_wake(dw_engine *); /* wakes that job. Call it without the engine's mutex */
 void sweep_status(dw_engine *, dw_status *);
 
 /* Reports that a key, given with its namespace, was read. Does nothing without a size limit. Any thread may call it. */

@@ -127,9 +127,9 @@ int sweep_orphans_step(dw_engine *e, struct store *store) {
   const uint64_t start_ns = engine_now_ns(e);
   struct scan s = {.o = o, .tag = store_value_tag(store)};
   s.budget = orphan_begin_step(&o->plan, e->sweep->point.lsn, atomic_load(&o->put));
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   o->step = (struct orphan_step){.disk_full = disk_space_needs_reserve(e)};
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   o->to.id_n = o->owners_deleted = 0;
   int rc = store->ops->snap_create(store, &s.snap);
   if (rc) return rc;

@@ -7,6 +7,7 @@
 #define DW_ENGINE_FORMAT_FEATURES_H
 
 #include "engine/commit/batch.h"
+#include "engine/core/commit_mutex.h"
 
 /* Returns the features that the applied part of the log requires. Any thread; takes no lock. */
 uint32_t engine_features(const dw_engine *);
@@ -20,7 +21,7 @@ int features_readable(uint32_t supported, uint32_t flags, const char *what);
 
 /* Returns DW_OK if `feature` is enabled, or if all nodes have reported that they support it. Otherwise returns
  * DW_UNSUPPORTED with a message that names a node. Does not block. Call it without the engine's mutex. */
-int features_check(dw_engine *, uint32_t feature);
+WITHOUT_MU int features_check(dw_engine *, uint32_t feature);
 
 /* Starts the upgrade to format 2 for a forced change: no node can block it, and it commits without acknowledgements.
  * Does not block. Errors: those of engine_upgrade_async. */

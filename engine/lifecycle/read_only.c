@@ -150,10 +150,10 @@ static int try_open(dw_engine *e, bool patient) {
 
 static void pause_for(dw_engine *e, uint64_t ns) {
   const uint64_t until = engine_now_ns(e) + ns;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   while (env_cond_wait(e->env, &e->moved_cond, &e->mu, until)) {
   }
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 static int open_with_retries(dw_engine *e) {

@@ -105,7 +105,7 @@ struct reopen_attempt {
 
 /* Waits for the maintenance job, so that no log trimming still uses old limits. Requires mu, and releases it while
  * waiting. */
-static void await_maint(dw_engine *e) {
+REQUIRES_MU static void await_maint(dw_engine *e) {
   e->log_users.installing++;
   while (e->log_users.maint_busy) pipeline_wait_moved(e, UINT64_MAX);
   e->log_users.installing--;
@@ -126,11 +126,11 @@ static int keep_log(dw_engine *e, struct reopen_attempt *m) {
   struct wal_pos persisted;
   int rc = m->old->store->ops->marker(m->old->store, true, &persisted);
   if (rc) return rc;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   e->reopen->keep = persisted;
   e->reopen->keeps = true;
   await_maint(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return DW_OK;
 }
 
@@ -156,7 +156,7 @@ static int make_store(dw_engine *e, struct reopen_attempt *m) {
 }
 
 /* Requires mu and the apply role. The maintenance job must not be running. */
-static void replace(dw_engine *e, struct reopen_attempt *m) {
+REQUIRES_MU static void replace(dw_engine *e, struct reopen_attempt *m) {
   m->old = store_replace(e, m->made);
   m->old->delete_on_release = true;
   m->made = NULL;
@@ -176,10 +176,10 @@ static void give_up(dw_engine *e, struct reopen_attempt *m) {
   store_ref_put(m->made);
   m->made = NULL;
   const bool gone = m->tmp && m->dir && remove_made(e, m) == DW_OK;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   if (gone) e->reopen->keeps = false; /* otherwise the next step removes the copy, or the next open uses it */
   if (!e->stopping) engine_log(e, DW_LOG_WARN, "cannot reopen the store; will retry: %s", why);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 void reopen_step(dw_engine *e) {
@@ -189,14 +189,14 @@ void reopen_step(dw_engine *e) {
   apply_role_take(e);                     /* stops applying, and keeps other threads from replacing the store or log */
   struct reopen_attempt m = {
       .old = e->store, .generation = e->node.generation, .number = r->number + 1, .end = e->applied};
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 
   m.tmp = path_store_new(e->dir, m.generation);
   m.dir = path_store(e->dir, m.generation, m.number);
   int rc = !m.tmp || !m.dir ? DW_NO_MEMORY : fixable ? make_store(e, &m) : remove_made(e, &m);
   if (rc) give_up(e, &m);
 
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   struct store_ref *old = NULL;
   if (rc == DW_OK && !fixable) r->keeps = false;
   if (rc == DW_OK && fixable) {
@@ -212,15 +212,15 @@ void reopen_step(dw_engine *e) {
   r->pause_ns = 2 * r->pause_ns < PAUSE_MAX_NS ? 2 * r->pause_ns : PAUSE_MAX_NS;
   r->next_ns = engine_now_ns(e) + r->pause_ns;
   apply_role_release(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   store_retire(e, old); /* closes it, unless iterators are left */
   free(m.tmp);
   free(m.dir);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
 }
 
 bool reopen_on_request(dw_engine *e, bool begin) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   if (begin) {
     e->reopen->requested = true;
     e->reopen->next_ns = 0;
@@ -230,6 +230,6 @@ bool reopen_on_request(dw_engine *e, bool begin) {
   if (!e->log_users.installing && reopen_due(e)) reopen_step(e);
   pipeline_kick(e);
   const bool pending = e->reopen->requested;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return pending;
 }

@@ -26,6 +26,6 @@ const struct wal_pos *reopen_keeps_log(const dw_engine *);
 
 bool reopen_due(dw_engine *);
 /* Makes one attempt, after reopen_due has returned true. Releases the mutex and blocks for as long as replay takes. */
-void reopen_step(dw_engine *);
+REQUIRES_MU void reopen_step(dw_engine *);
 
 #endif

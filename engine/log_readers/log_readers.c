@@ -44,10 +44,10 @@ void log_readers_stop(dw_engine *e) {
 }
 
 void log_readers_close(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   log_readers_stop(e);
   pipeline_moved(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   (void)handle_list_close(e->log_readers->handles);
   e->log_readers->handles = NULL;
 }
@@ -62,16 +62,16 @@ void log_readers_set_archive(dw_engine *e, const struct log_archive *archive) {
 
 void log_reader_register(dw_engine *e, struct log_reader *w, dw_lsn lsn) {
   atomic_fetch_add(&e->log_readers->open, 1);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   w->position = lsn;
   LIST_INSERT_HEAD(&e->log_readers->readers, w, reader);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 void log_reader_unregister(dw_engine *e, struct log_reader *w) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   LIST_REMOVE(w, reader);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   atomic_store(&e->log_readers->closed_ns, engine_now_ns(e));
   atomic_fetch_sub(&e->log_readers->open, 1);
 }
@@ -79,9 +79,9 @@ void log_reader_unregister(dw_engine *e, struct log_reader *w) {
 dw_lsn log_readers_oldest_lsn(dw_engine *e) {
   const struct log_reader *w;
   dw_lsn oldest = UINT64_MAX;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   LIST_FOREACH(w, &e->log_readers->readers, reader) oldest = least(oldest, w->position);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return oldest;
 }
 
@@ -94,7 +94,7 @@ bool log_readers_in_use(dw_engine *e, uint64_t within_ns) {
 /* ---- positions ------------------------------------------------------------------------------------- */
 
 /* Requires mu, and is valid while it is held. */
-static struct log_history history_of(const dw_engine *e) {
+REQUIRES_MU static struct log_history history_of(const dw_engine *e) {
   return (struct log_history){.cluster = e->node.cluster_id,
                               .epochs = e->epochs.records,
                               .count = e->epochs.count,
@@ -108,35 +108,35 @@ static bool has_cluster(const dw_engine *e) {
 }
 
 /* Requires mu. */
-static int check_locked(dw_engine *e, const dw_position *p, dw_dropped *dropped) {
+REQUIRES_MU static int check_locked(dw_engine *e, const dw_position *p, dw_dropped *dropped) {
   const struct log_history history = history_of(e);
   return has_cluster(e) ? position_check(&history, p, dropped) : DW_TIMEOUT;
 }
 
 int log_position_check(dw_engine *e, const dw_position *p, dw_dropped *dropped, uint64_t *epoch) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const int rc = check_locked(e, p, dropped);
   if (epoch) *epoch = e->tenure.epoch;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return rc;
 }
 
 /* Requires mu. */
-static int position_locked(dw_engine *e, dw_lsn lsn, dw_position *p) {
+REQUIRES_MU static int position_locked(dw_engine *e, dw_lsn lsn, dw_position *p) {
   const struct log_history history = history_of(e);
   if (!has_cluster(e)) return dw_fail(DW_STALE, "this follower has not joined a cluster yet, so it has no data");
   return position_at(&history, lsn, p, NULL);
 }
 
 int log_position_now(dw_engine *e, dw_position *p) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const int rc = position_locked(e, shown_lsn(e), p);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return rc;
 }
 
 /* Requires mu. */
-static int check_within(dw_engine *e, const dw_position *within, dw_dropped *dropped, dw_lsn lsn) {
+REQUIRES_MU static int check_within(dw_engine *e, const dw_position *within, dw_dropped *dropped, dw_lsn lsn) {
   const int rc = check_locked(e, within, dropped);
   if (rc != DW_TIMEOUT && (rc || lsn >= position_horizon(within))) return rc;
   return dw_fail(DW_STALE, "this node has replaced its data with an older checkpoint; open the feed again");
@@ -147,16 +147,16 @@ int log_position_snapshot(dw_engine *e, const dw_position *within, dw_dropped *d
                           dw_position *p) {
   for (;;) {
     dw_snapshot *snapshot;
-    pthread_mutex_lock(&e->mu);
+    engine_lock(e);
     const uint32_t generation = e->node.generation;
-    pthread_mutex_unlock(&e->mu);
+    engine_unlock(e);
     int rc = dw_snapshot_create(e, NULL, &snapshot);
     if (rc) return rc;
-    pthread_mutex_lock(&e->mu);
+    engine_lock(e);
     const bool replaced = generation != e->node.generation;
     rc = position_locked(e, dw_snapshot_lsn(snapshot), p);
     if (rc == DW_OK && within) rc = check_within(e, within, dropped, p->lsn);
-    pthread_mutex_unlock(&e->mu);
+    engine_unlock(e);
     if (rc == DW_OK && !replaced) {
       *out = snapshot;
       return DW_OK;
@@ -168,11 +168,11 @@ int log_position_snapshot(dw_engine *e, const dw_position *within, dw_dropped *d
 
 struct wal_segment_info *log_list_segments(dw_engine *e, size_t *n) {
   struct wal_segment_info *segments = NULL;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const size_t cap = e->wal ? wal_segments(e->wal, NULL, 0) : 0;
   if (cap) segments = malloc(cap * sizeof *segments);
   *n = segments ? least(wal_segments(e->wal, segments, cap), cap) : 0;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return segments;
 }
 
@@ -236,19 +236,19 @@ static int enter_archive(dw_engine *e, struct log_reader *w) {
     free(use);
     return rc;
   }
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   LIST_INSERT_HEAD(&e->log_readers->archive_uses, use, link);
   if (e->stopping) log_readers_stop(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   w->archive = use;
   return DW_OK;
 }
 
 void log_reader_leave_archive(dw_engine *e, struct log_reader *w) {
   if (!w->archive) return;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   LIST_REMOVE(w->archive, link);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   e->log_readers->archive->close(w->archive->reader);
   free(w->archive);
   w->archive = NULL;
@@ -271,13 +271,13 @@ static int read_archive(dw_engine *e, struct log_reader *w, dw_lsn lsn, struct l
 }
 
 /* Requires mu. */
-static dw_point current_state(const dw_engine *e) {
+REQUIRES_MU static dw_point current_state(const dw_engine *e) {
   return (dw_point){e->tenure.epoch, shown_lsn(e)};
 }
 
 /* Decides which commits the batch may have. Requires mu. */
-static int plan_batch(dw_engine *e, struct log_reader *w, const dw_position *p, struct log_batch *b,
-                      dw_dropped *dropped) {
+REQUIRES_MU static int plan_batch(dw_engine *e, struct log_reader *w, const dw_position *p, struct log_batch *b,
+                                  dw_dropped *dropped) {
   const struct log_history history = history_of(e);
   const dw_lsn applied = shown_lsn(e);
   dw_lsn epoch_end = 0;
@@ -298,18 +298,18 @@ int log_reader_read(dw_engine *e, struct log_reader *w, const dw_position *p, st
                     dw_dropped *dropped) {
   log_batch_clear(b);
   b->more = false;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   w->position = p->lsn;
   int rc = plan_batch(e, w, p, b, dropped);
   struct wal *wal = e->wal;
   e->log_users.syncers += rc == DW_OK;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   if (rc) return rc;
   rc = read_log(wal, p->lsn, b);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   e->log_users.syncers--;
   if (e->log_users.installing) pipeline_moved(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   if (rc == DW_OK) log_reader_leave_archive(e, w);
   if (rc == DW_NOT_FOUND) rc = read_archive(e, w, p->lsn, b);
   b->more = b->last < w->seen.lsn;
@@ -319,19 +319,19 @@ int log_reader_read(dw_engine *e, struct log_reader *w, const dw_position *p, st
 /* ---- waiting --------------------------------------------------------------------------------------- */
 
 /* Requires mu. */
-static bool is_due(const dw_engine *e, const struct log_reader *w) {
+REQUIRES_MU static bool is_due(const dw_engine *e, const struct log_reader *w) {
   const dw_point now = current_state(e);
   return e->stopping || (!e->log_users.installing && (now.lsn != w->seen.lsn || now.epoch != w->seen.epoch));
 }
 
 void log_reader_wait(dw_engine *e, const struct log_reader *w, uint64_t until_ns) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   while (!is_due(e, w) && pipeline_wait_moved(e, until_ns)) continue;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 /* Requires mu. */
-static void unlink_watch(struct log_reader *w) {
+REQUIRES_MU static void unlink_watch(struct log_reader *w) {
   if (!w->link) return;
   *w->link = w->next;
   if (w->next) w->next->link = w->link;
@@ -339,7 +339,7 @@ static void unlink_watch(struct log_reader *w) {
 }
 
 bool log_reader_watch(dw_engine *e, struct log_reader *w, void (*wake)(void *), void *arg) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   unlink_watch(w);
   const bool waits = !is_due(e, w);
   if (waits) {
@@ -350,14 +350,14 @@ bool log_reader_watch(dw_engine *e, struct log_reader *w, void (*wake)(void *), 
     w->link = &e->waiting_log_readers;
     e->waiting_log_readers = w;
   }
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return waits;
 }
 
 void log_reader_unwatch(dw_engine *e, struct log_reader *w) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   unlink_watch(w);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 void log_readers_wake(dw_engine *e) {

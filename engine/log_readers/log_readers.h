@@ -7,15 +7,16 @@
 #include <sys/queue.h>
 
 #include "dabbawal_feed.h"
+#include "engine/core/commit_mutex.h"
 #include "wal/wal.h"
 
 /* ---- for the rest of the engine -------------------------------------------------------------------- */
 
 int log_readers_create(dw_engine *); /* returns DW_NO_MEMORY on failure */
 void log_readers_destroy(dw_engine *);
-void log_readers_stop(dw_engine *);  /* cancels reads of the archive. Requires mu */
-void log_readers_close(dw_engine *); /* revokes all feeds. Call it without mu, once the engine is stopping */
-void log_readers_wake(dw_engine *);  /* calls the watches that are due. Requires mu */
+REQUIRES_MU void log_readers_stop(dw_engine *); /* cancels reads of the archive. Requires mu */
+WITHOUT_MU void log_readers_close(dw_engine *); /* revokes all feeds. Call it without mu, once the engine is stopping */
+REQUIRES_MU void log_readers_wake(dw_engine *); /* calls the watches that are due. Requires mu */
 /* Returns true if a feed is open, or was closed less than `within_ns` ago. */
 bool log_readers_in_use(dw_engine *, uint64_t within_ns);
 /* Returns the position of the open feed or link that is furthest behind in the log, or UINT64_MAX. */
@@ -71,7 +72,7 @@ void log_batch_clear(struct log_batch *);
 void log_reader_wait(dw_engine *, const struct log_reader *, uint64_t until_ns);
 /* Returns false if a read may find something new already. Otherwise calls wake(arg) once, with mu held, when it may or
  * when the engine stops, unless log_reader_unwatch has returned before. */
-bool log_reader_watch(dw_engine *, struct log_reader *, void (*wake)(void *arg), void *arg);
+WITHOUT_MU bool log_reader_watch(dw_engine *, struct log_reader *, void (*wake)(void *arg), void *arg);
 void log_reader_unwatch(dw_engine *, struct log_reader *);
 void log_reader_leave_archive(dw_engine *, struct log_reader *); /* closes the reader of the archive, if there is one */
 

@@ -22,7 +22,7 @@
 /* ---- the committed log ----------------------------------------------------------------------- */
 
 /* mu held. */
-static size_t epochs_before(const dw_engine *e, dw_lsn lsn) {
+REQUIRES_MU static size_t epochs_before(const dw_engine *e, dw_lsn lsn) {
   size_t n = e->epochs.count;
   while (n > 0 && e->epochs.records[n - 1].start.lsn >= lsn) n--;
   return n;
@@ -31,7 +31,7 @@ static size_t epochs_before(const dw_engine *e, dw_lsn lsn) {
 int engine_committed_log(dw_engine *e, struct committed_log *out) {
   uint32_t followers;
   engine_known_count(e, &followers, NULL);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   int rc = e->wal ? DW_OK : dw_fail(DW_NOT_FOUND, "this follower has not joined a cluster yet");
   if (rc == DW_OK) {
     struct wal_stat st;
@@ -46,7 +46,7 @@ int engine_committed_log(dw_engine *e, struct committed_log *out) {
     const size_t epochs = epochs_before(e, e->gate.commit);
     if (epochs) rc = buf_append(&out->epochs, e->epochs.records, epochs * sizeof *e->epochs.records);
   }
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return rc;
 }
 
@@ -66,45 +66,45 @@ static int read_blocks(struct wal *wal, dw_lsn commit_lsn, struct wal_pos *end,
 }
 
 /* A follower's tail may have been truncated and rewritten since the commit LSN was read. Requires mu. */
-static bool still_committed(const dw_engine *e, const struct wal_pos *pos) {
+REQUIRES_MU static bool still_committed(const dw_engine *e, const struct wal_pos *pos) {
   const size_t n = epochs_before(e, pos->lsn);
   return pos->lsn <= e->gate.commit && (n == 0 || e->epochs.records[n - 1].epoch == pos->epoch);
 }
 
 int engine_read_committed(dw_engine *e, const struct wal_pos *from, int (*take)(void *, const struct wal_block *),
                           void *arg) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   if (e->log_users.installing || !e->wal) {
-    pthread_mutex_unlock(&e->mu);
+    engine_unlock(e);
     return dw_fail(DW_STALE, "cannot read the log for archiving while the node replaces its log or store; try again");
   }
   e->log_users.syncers++;
   struct wal *wal = e->wal;
   const dw_lsn commit_lsn = e->gate.commit;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   struct wal_pos end = *from;
   int rc = read_blocks(wal, commit_lsn, &end, take, arg);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   if (rc == DW_OK && end.lsn > from->lsn && !still_committed(e, &end))
     rc = dw_fail(DW_STALE, "while the log was being read for archiving, it was truncated before LSN %" PRIu64, end.lsn);
   e->log_users.syncers--;
   pipeline_moved(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return rc;
 }
 
 /* ---- reports from the archiver ---- */
 
 void engine_archived(dw_engine *e, const struct archived *now) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   e->archiving.archived = *now;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 void engine_archive_gaps(dw_engine *e, const struct archive_gaps *gaps) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   e->archiving.gaps = *gaps;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 void engine_set_archiver(dw_engine *e, void *archiver) {
@@ -137,9 +137,9 @@ void archiving_retention(dw_engine *e, struct retention_in *in) {
   if (!e->opt.archive) return;
   const uint64_t least = KEPT_SEGMENTS * e->opt.segment_bytes;
   in->archive_bytes = e->tuned.retain_bytes > least ? e->tuned.retain_bytes : least;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   in->archived = e->archiving.archived.lsn;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 /* Also starts the lag timer, because an archiver that hangs in a call cannot see that commits are waiting. */
@@ -152,7 +152,7 @@ void archiving_record_space(dw_engine *e, const struct retention_in *in, const s
 }
 
 /* mu held. */
-static void report_gap(dw_engine *e, dw_status *s) {
+REQUIRES_MU static void report_gap(dw_engine *e, dw_status *s) {
   const struct archiving *a = &e->archiving;
   struct wal_stat st = {0};
   if (e->wal) wal_stat(e->wal, &st);
@@ -170,7 +170,7 @@ static void report_gap(dw_engine *e, dw_status *s) {
 void archiving_status(dw_engine *e, dw_status *s, size_t size) {
   if (!e->opt.archive || e->read_only) return;
   const uint64_t wall_ns = e->env->ops->wall_ns(e->env);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const struct archiving *a = &e->archiving;
   const struct archived *at = &a->archived;
   const uint64_t now_ns = engine_now_ns(e);
@@ -187,5 +187,5 @@ void archiving_status(dw_engine *e, dw_status *s, size_t size) {
     memcpy(s->archive_maintenance_error, a->gaps.error, sizeof s->archive_maintenance_error);
   }
   report_gap(e, s);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }

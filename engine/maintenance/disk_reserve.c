@@ -51,18 +51,18 @@ void reserve_step(dw_engine *e, struct store *store, const struct store_health *
                           .disk = disk,
                           .store = health};
   struct reserve_out out;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   in.reopening = r->reopen;
   reserve_plan_step(&r->plan, &in, &out);
   const bool blocked = r->plan.blocked;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 
   const uint64_t held = resize(e, in.held, out.size);
   if (out.reclaim) {
     r->pause_compactions = false;
     store->ops->reclaim(store, out.how);
   }
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   r->held = held;
   if (out.reopen) {
     r->pause_compactions = true;
@@ -70,7 +70,7 @@ void reserve_step(dw_engine *e, struct store *store, const struct store_health *
     reopen_skip_pause(e);
     background_apply(e);
   }
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   if (held != in.held) disk->free = free_bytes(e);
   disk->reserve_bytes = held;
   disk->reserve_owed = out.owed;
@@ -137,10 +137,10 @@ bool reserve_borrow(dw_engine *e, struct wal_block **blocks, size_t n) {
   uint64_t bytes = 0;
   for (size_t i = 0; i < n; i++) bytes += block_total_bytes(&blocks[i]->h);
   if (bytes < WAL_SMALL_SEGMENT_BYTES) bytes = WAL_SMALL_SEGMENT_BYTES;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const bool promised = !is_primary(e) || growth == ADDS_PROMISED_DATA;
   const bool lent = reserve_plan_lend(&r->plan, r->held, bytes, growth != ADDS_NOTHING, promised);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   if (lent) {
     const uint64_t needed = bytes + RESERVE_FILE_SLACK_BYTES, free = free_bytes(e);
     if (free < needed) (void)reserve_file_release(e->env, e->dir, needed - free);

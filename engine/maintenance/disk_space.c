@@ -54,9 +54,9 @@ static struct wal_segment_info *list_segments(dw_engine *e, size_t *n) {
  * it. While the store may have persisted that commit but not the record, the segment that ends with the record must
  * stay. Otherwise the log would begin after the store's applied position. */
 static dw_lsn not_needed(dw_engine *e, const struct wal_pos *persisted) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   bool record_behind = persisted->epoch < e->tenure.epoch;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return persisted->lsn && record_behind ? persisted->lsn - 1 : persisted->lsn;
 }
 
@@ -71,7 +71,7 @@ static void measure_disk(dw_engine *e, struct space_in *in) {
 }
 
 /* mu held. */
-static void describe(dw_engine *e, const struct space_in *in, char *out, size_t cap) {
+REQUIRES_MU static void describe(dw_engine *e, const struct space_in *in, char *out, size_t cap) {
   disk_space_describe(in, &e->space->share, e->name, e->space->why, out, cap);
   if (e->space->log_refused) snprintf(e->space->text, sizeof e->space->text, "%s", out);
   if (e->trouble.store_error_rc == DW_NO_SPACE && !e->trouble.failed_rc)
@@ -82,21 +82,21 @@ int disk_space_refused(dw_engine *e, int rc, bool by_log) {
   if (rc != DW_NO_SPACE) return rc;
   char why[200], text[256];
   dw_error_copy(why, sizeof why);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   struct space_in in = e->space->in;
   memcpy(e->space->why, why, sizeof why);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   measure_disk(e, &in);
   in.log_refused |= by_log;
   in.store_refused |= !by_log;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   bool first = by_log && !e->space->log_refused;
   if (by_log) {
     e->space->log_refused = true;
     e->space->refused_ns = engine_now_ns(e);
   }
   describe(e, &in, text, sizeof text);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   if (first) engine_log(e, DW_LOG_ERROR, "writes are refused because the log has no disk space: %s (%s)", text, why);
   return dw_fail(rc, "%s", text);
 }
@@ -104,11 +104,11 @@ int disk_space_refused(dw_engine *e, int rc, bool by_log) {
 /* Call when the file for the next segment exists or is not needed. */
 static void log_has_space(dw_engine *e) {
   e->space->disk_full = false;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   bool over =
       e->space->log_refused && !disk_space_deletes_only(e) && engine_now_ns(e) - e->space->refused_ns >= REFUSED_NS;
   if (over) e->space->log_refused = false;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   if (over) engine_log(e, DW_LOG_INFO, "the disk has free space again, and the log accepts writes");
 }
 
@@ -136,9 +136,9 @@ void disk_space_prepare_segment(dw_engine *e) {
 }
 
 static void note_flushing(dw_engine *e, bool flushing) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   e->trouble.flushing = flushing;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 static void flush_store(dw_engine *e, struct store *store) {
@@ -218,10 +218,10 @@ static void trim(dw_engine *e, dw_lsn lsn) {
 static bool promoted_recently(dw_engine *e) {
   const uint64_t now = e->env->ops->wall_ns(e->env);
   uint64_t since = 0;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   for (size_t i = e->epochs.count; i-- > 0 && !since;)
     if (e->epochs.records[i].reason == EPOCH_PROMOTED) since = e->epochs.records[i].wall_ns;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return since && (now < since || now - since < e->tuned.retain_ms * 1000000ull);
 }
 
@@ -263,10 +263,10 @@ void disk_space_step(dw_engine *e, struct store *store, const struct store_healt
   disk.segment_bytes = retention_segment_bytes(e->opt.segment_bytes, log.segment_bytes, disk.total,
                                                health->sst_bytes + log.log_bytes, e->space->bytes_per_s);
   wal_resize(e->wal, disk.segment_bytes);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   disk.log_refused = e->space->disk_full || e->space->log_refused;
   disk.store_refused = e->trouble.store_error_rc == DW_NO_SPACE;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   reserve_step(e, store, health, log.end_bytes, &disk);
   disk_space_evaluate(&disk, &space);
   wal_room(e->wal, space.for_log);
@@ -276,14 +276,14 @@ void disk_space_step(dw_engine *e, struct store *store, const struct store_healt
   if (flush_fits) flush_if_due(e, store, health, &in, space.lacking && !disk.store_refused);
 
   dw_lsn unpinned = retention_trim_lsn(&in);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   in.pinned = e->space->pin_lsn;
   dw_lsn lsn = retention_trim_lsn(&in);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   const bool full =
       e->space->disk_full || disk.store_refused; /* the log or the store; once one fails, the other is idle */
   const bool spares = full && !lsn && space.for_log < disk.segment_bytes && wal_drop_spares(e->wal);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   /* Only if nothing else can be freed, report the oldest segment so that the follower that pins it is disconnected.
    * The next segment follows if that is not enough. */
   e->space->crowded_lsn = full && !lsn && !spares && unpinned ? segments[0].last_lsn + 1 : 0;
@@ -296,7 +296,7 @@ void disk_space_step(dw_engine *e, struct store *store, const struct store_healt
     describe(e, &disk, text, sizeof text);
   }
   const bool unreported = disk_space_deletes_only(e) && !e->space->log_refused;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   if (unreported) (void)disk_space_refused(e, reserve_refuse(e), true);
   if (lsn) trim(e, lsn);
   free(segments);
@@ -305,10 +305,10 @@ void disk_space_step(dw_engine *e, struct store *store, const struct store_healt
 /* ---- for other modules ------------------------------------------------------------------------ */
 
 dw_lsn engine_pin_log(dw_engine *e, dw_lsn lsn) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   e->space->pin_lsn = lsn;
   dw_lsn crowded = e->space->crowded_lsn;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return crowded;
 }
 

@@ -16,7 +16,7 @@ void forecast_record_disk(dw_engine *e, uint64_t free_for_log) {
 void engine_disk_usage(dw_engine *e, struct disk_usage_report *out) {
   const struct disk_space_state *r = e->space;
   *out = (struct disk_usage_report){0};
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   if (r->in.free != UINT64_MAX && r->in.total) {
     const struct trouble *t = &e->trouble;
     const bool store_full = t->store_error_rc == DW_NO_SPACE, full = r->log_refused || store_full;
@@ -32,13 +32,13 @@ void engine_disk_usage(dw_engine *e, struct disk_usage_report *out) {
                                    .only_store_full = store_full && !t->failed_rc && !t->log_damaged && !t->log_newer,
                                    .forecast = disk_trend_forecast(&r->trend)};
   }
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 /* ---- writes in doubt -------------------------------------------------------------------------- */
 
 /* mu held. */
-static struct in_doubt_report check_in_doubt(dw_engine *e, uint64_t now_ns) {
+REQUIRES_MU static struct in_doubt_report check_in_doubt(dw_engine *e, uint64_t now_ns) {
   const dw_lsn answered = e->tenure.doubt_lsn, found = e->tenure.recovered_lsn, commit = e->gate.commit;
   const dw_lsn last = !is_primary(e) ? 0 : answered > found ? answered : found;
   const uint64_t ns = in_doubt_timer(&e->in_doubt_timer, e->tenure.epoch, commit, last, now_ns);
@@ -52,20 +52,20 @@ void forecast_tick(dw_engine *e, uint64_t now_ns) {
 }
 
 void engine_in_doubt_report(dw_engine *e, struct in_doubt_report *out) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   *out = check_in_doubt(e, engine_now_ns(e));
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 /* ---- the applier -------------------------------------------------------------------------- */
 
 bool engine_applier_progress(dw_engine *e, struct applier_progress *out) {
   if (!e->threads) return false;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   *out = (struct applier_progress){.commit_lsn = e->gate.commit,
                                    .applied_lsn = e->applied.lsn,
                                    .store_waits = e->trouble.health.write_stopped ||
                                                   e->trouble.health.delayed_write_rate || e->trouble.store_error_rc};
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return true;
 }

@@ -7,6 +7,7 @@
 #define DW_ENGINE_MAINTENANCE_FORECAST_H
 
 #include "dabbawal.h"
+#include "engine/core/commit_mutex.h"
 #include "engine/maintenance/disk_forecast.h"
 
 struct disk_usage_report {
@@ -44,6 +45,6 @@ bool engine_applier_progress(dw_engine *, struct applier_progress *);
 
 /* For the engine's jobs. Both require mu. */
 void forecast_record_disk(dw_engine *, uint64_t free_for_log); /* call after updating struct disk_space */
-void forecast_tick(dw_engine *, uint64_t now_ns);
+REQUIRES_MU void forecast_tick(dw_engine *, uint64_t now_ns);
 
 #endif

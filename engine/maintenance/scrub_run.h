@@ -13,14 +13,14 @@ void scrub_init(dw_engine *);
 /* The thread pool's job. */
 void scrub_run(void *engine);
 /* Does one small step of checking or repairing. Call it without mu. */
-void scrub_step(dw_engine *);
+WITHOUT_MU void scrub_step(dw_engine *);
 /* Forgets the log before it is replaced or closed. Requires mu, except at close. No step may be running. */
 void scrub_drop(dw_engine *);
 
 /* Fills in the scrub fields of the status. Requires mu. */
-void scrub_status(const dw_engine *, dw_status *);
+REQUIRES_MU void scrub_status(const dw_engine *, dw_status *);
 /* Returns the result of scrub_given_up (scrub.h) for the current damage. Requires mu. */
-dw_lsn scrub_lost_lsn(const dw_engine *);
+REQUIRES_MU dw_lsn scrub_lost_lsn(const dw_engine *);
 
 /* These count and log damage and repairs, also those at open. Call them without mu. */
 void scrub_count(dw_engine *, uint64_t found, uint64_t repaired, uint64_t blocks);

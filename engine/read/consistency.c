@@ -32,7 +32,7 @@ struct read_goal {
 };
 
 /* mu held. */
-static uint64_t staleness_now(dw_engine *e, uint64_t now) {
+REQUIRES_MU static uint64_t staleness_now(dw_engine *e, uint64_t now) {
   if (is_primary(e) && !engine_lease_holds(e)) return UINT64_MAX;
   if (is_primary(e)) {
     if (e->tenure.fenced || e->applied.lsn < e->tenure.recovered_lsn) return UINT64_MAX;
@@ -41,7 +41,7 @@ static uint64_t staleness_now(dw_engine *e, uint64_t now) {
   return follower_staleness(e, now);
 }
 
-static int stale(dw_engine *e, const struct read_goal *goal, uint64_t staleness) {
+REQUIRES_MU static int stale(dw_engine *e, const struct read_goal *goal, uint64_t staleness) {
   if (e->tenure.fenced) {
     role_refuse_fenced(e, "this primary is fenced, so another node may have newer data");
     return dw_fail_prefix(DW_STALE, "stale");
@@ -71,7 +71,7 @@ static dw_lsn primary_goal(dw_engine *e, bool settled);
 /* Waits until the goal holds or the deadline has passed. */
 static int wait_for(dw_engine *e, struct read_goal *goal, uint64_t deadline) {
   int rc = DW_OK;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   for (;;) {
     uint64_t now = engine_now_ns(e);
     uint64_t staleness = goal->staleness_ns == UINT64_MAX ? 0 : staleness_now(e, now);
@@ -85,7 +85,7 @@ static int wait_for(dw_engine *e, struct read_goal *goal, uint64_t deadline) {
     }
     pipeline_wait_moved(e, deadline);
   }
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return rc;
 }
 
@@ -159,10 +159,10 @@ int read_consistent(dw_engine *e, const dw_read_options *ro) {
       return dw_fail(
           DW_STALE,
           "only the primary can serve a settled read, because a follower does not know which writes are in doubt");
-    pthread_mutex_lock(&e->mu);
+    engine_lock(e);
     const struct replication_ops *rops = e->rops;
     void *rctx = e->rctx;
-    pthread_mutex_unlock(&e->mu);
+    engine_unlock(e);
     if (!rops)
       return dw_fail(
           DW_STALE,

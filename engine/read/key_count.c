@@ -281,10 +281,10 @@ int key_count_now(dw_engine *e, uint8_t ns, const atomic_bool *stop, uint64_t *k
 }
 
 bool key_count_databases(dw_engine *e, struct database_count out[DATABASES]) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const bool known = e->key_count->known;
   memcpy(out, e->key_count->databases, sizeof e->key_count->databases);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return known;
 }
 
@@ -300,11 +300,11 @@ void key_count_step(dw_engine *e) {
   struct key_count *k = e->key_count;
   struct store_ref *ref = store_ref_get(e);
   const uint64_t start = engine_now_ns(e);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const dw_lsn applied = e->applied.lsn;
   const bool other = k->of != ref->store; /* a bootstrap has replaced it */
   const bool due = other || (applied != k->applied && start >= k->next_ns);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   uint64_t keys = 0;
   if (due) {
     const uint64_t cpu = thread_cpu_ns();
@@ -316,7 +316,7 @@ void key_count_step(dw_engine *e) {
       keys += found[db].keys;
     }
     const uint64_t now = engine_now_ns(e);
-    pthread_mutex_lock(&e->mu);
+    engine_lock(e);
     k->next_ns = now + (rc ? RETRY_NS : rest_ns(thread_cpu_ns() - cpu, now - start));
     if (rc == DW_OK) {
       k->keys = keys;
@@ -326,7 +326,7 @@ void key_count_step(dw_engine *e) {
       k->known = true;
     }
     pipeline_moved(e);
-    pthread_mutex_unlock(&e->mu);
+    engine_unlock(e);
   }
   store_ref_put(ref);
 }
@@ -339,7 +339,7 @@ void key_count_if_small(dw_engine *e) {
 
 void key_count_await(dw_engine *e) {
   const uint64_t deadline = engine_now_ns(e) + FIRST_WAIT_NS;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   while (!e->key_count->known && engine_now_ns(e) < deadline) pipeline_wait_moved(e, deadline);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }

@@ -4,6 +4,7 @@
 
 #include <stdatomic.h>
 
+#include "engine/core/commit_mutex.h"
 #include "engine/store/store.h"
 
 /* Up to this many keys are counted exactly. Larger counts are estimated from samples and from the space used. */
@@ -28,14 +29,14 @@ bool key_count_databases(dw_engine *, struct database_count out[DATABASES]);
 /* Allocates the cache, which the engine releases with free. Returns DW_NO_MEMORY on failure. */
 int key_count_create(dw_engine *);
 /* Counts the keys if a count is due. Call it without mu. */
-void key_count_step(dw_engine *);
+WITHOUT_MU void key_count_step(dw_engine *);
 /* Returns when the next count is due, or UINT64_MAX if nothing was written since the last one. Requires mu. */
-uint64_t key_count_next(const dw_engine *);
+REQUIRES_MU uint64_t key_count_next(const dw_engine *);
 /* Makes the next count due at once. Requires mu. */
-void key_count_expire(dw_engine *);
+REQUIRES_MU void key_count_expire(dw_engine *);
 /* Returns the number of keys in all databases. Before the first count, returns `estimate`, or 0 if there may be
  * collections. Requires mu. */
-uint64_t key_count_total(const dw_engine *, uint64_t estimate);
+REQUIRES_MU uint64_t key_count_total(const dw_engine *, uint64_t estimate);
 /* At open, before the background jobs start: counts at once if the store is small. */
 void key_count_if_small(dw_engine *);
 /* At open, after the background jobs have started: waits briefly for the first count. */

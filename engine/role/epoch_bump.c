@@ -40,7 +40,7 @@ static int begin_after(dw_engine *e, uint64_t last, dw_lsn commit) {
 static int begin_above(dw_engine *e, uint64_t above, bool declared) {
   struct request_list done;
   request_list_init(&done);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   int rc = check_above(e, above);
   if (rc == DW_OK && !e->threads && e->writers.log_busy)
     rc = dw_fail(DW_LOCKED, "another engine operation is in progress; try again");
@@ -50,9 +50,9 @@ static int begin_above(dw_engine *e, uint64_t above, bool declared) {
     const dw_lsn commit = e->gate.commit;
     const uint64_t taken = epochs_last_taken(e);
     const bool begins = rc == DW_OK && e->tenure.epoch <= above;
-    pthread_mutex_unlock(&e->mu);
+    engine_unlock(e);
     if (begins) rc = begin_after(e, above > taken ? above : taken, commit);
-    pthread_mutex_lock(&e->mu);
+    engine_lock(e);
     if (begins && rc) role_not_begun(e, rc, &done);
     if (begins && rc == DW_OK && e->rops) e->rops->log_grew(e->rctx, true);
     if (begins && rc == DW_OK && !declared)
@@ -62,7 +62,7 @@ static int begin_above(dw_engine *e, uint64_t above, bool declared) {
                  (ull)e->tenure.epoch, (ull)above);
     log_role_release(e);
   }
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   pipeline_wake(&done);
   return rc;
 }
@@ -72,8 +72,8 @@ int engine_begin_above(dw_engine *e, uint64_t above) {
 }
 
 int engine_begin_after_gap(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const uint64_t epoch = e->tenure.epoch;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return begin_above(e, epoch, true);
 }

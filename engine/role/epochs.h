@@ -28,7 +28,7 @@ bool epochs_of_block(const struct wal_block *, struct epoch_record *);
 bool epochs_contradict(const struct epoch_list *, const struct epoch_list *, uint64_t upto);
 
 /* Appends and syncs the first block of an epoch. Call it without the engine's mutex. */
-int epoch_start(dw_engine *, uint64_t epoch, uint32_t reason, dw_history_gap, dw_lsn commit_lsn);
+WITHOUT_MU int epoch_start(dw_engine *, uint64_t epoch, uint32_t reason, dw_history_gap, dw_lsn commit_lsn);
 /* Returns the highest epoch in the log or the history. */
 uint64_t epochs_last(const dw_engine *);
 /* Like epochs_last, but includes an epoch that this node reserved and did not begin. */

@@ -12,9 +12,9 @@
 /* ---- the answer ------------------------------------------------------------------------------------ */
 
 dw_history history_get(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const struct epoch_record gap = e->epochs.last_gap;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return (dw_history){.unverified = history_unverified(e),
                       .gap = (dw_history_gap)gap.gap,
                       .gap_epoch = gap.epoch,
@@ -27,10 +27,10 @@ bool history_unverified(dw_engine *e) {
 }
 
 bool history_may_lack_writes(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const struct epoch_record *last = e->epochs.count ? &e->epochs.records[e->epochs.count - 1] : NULL;
   const bool replaced = last && last->node_id == e->node.node_id && last->epoch > e->node.own_epoch;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return replaced || history_unverified(e);
 }
 
@@ -111,9 +111,9 @@ int dw_declare_copy(dw_engine *e) {
   if (e->read_only) return dw_fail(DW_READ_ONLY, "nothing was done: this engine was opened read-only");
   const unsigned call = engine_call_begin(e);
   int rc = history_suspect(e);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const bool writes = is_primary(e) && !e->tenure.fenced;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   if (rc == DW_OK && writes) rc = engine_begin_after_gap(e);
   engine_call_end(e, call);
   return rc;

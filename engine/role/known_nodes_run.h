@@ -28,7 +28,7 @@ void known_follower_listens(dw_engine *, uint64_t node_id, const char *address);
 /* Returns true if any node has, or may have, followed this one. */
 bool known_followers(dw_engine *);
 /* Evaluates whether the known nodes allow the upgrade to format 2. Call it without the engine's mutex. */
-void known_check_upgrade(dw_engine *, bool finish, struct upgrade_decision *);
+WITHOUT_MU void known_check_upgrade(dw_engine *, bool finish, struct upgrade_decision *);
 /* Evaluates whether the known nodes allow a feature to be enabled. */
 void known_check_feature(dw_engine *, uint32_t feature, struct upgrade_decision *);
 

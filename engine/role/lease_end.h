@@ -5,7 +5,7 @@
 #include "engine/core/engine.h"
 
 /* Returns true once writes must be acknowledged by followers or refused. Requires mu. */
-bool lease_writes_over(dw_engine *);
+REQUIRES_MU bool lease_writes_over(dw_engine *);
 /* Checks that an idle primary's disk still responds. For the maintenance job, without mu. */
 void lease_touch_disk(dw_engine *);
 /* Returns when that check is due, or UINT64_MAX if it is not needed. For the maintenance job, with mu. */

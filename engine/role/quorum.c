@@ -16,9 +16,9 @@ static void announce(dw_engine *e) {
 }
 
 void engine_quorum_announce(dw_engine *e) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   announce(e);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 void quorum_set(dw_engine *e, const struct quorum *q) {
@@ -71,7 +71,7 @@ struct block_source quorum_block_source(dw_engine *e) {
   const char *addresses[DW_MAX_MEMBERS];
   size_t n = 0;
   if (!source.set_members || !engine_voters(e)) return source;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const struct quorum *q = e->quorum.set;
   for (size_t i = 0; q && i < q->peer_count && n < DW_MAX_MEMBERS; i++) {
     if (!q->peers[i].node_id || q->peers[i].node_id == e->node.node_id) continue;
@@ -79,7 +79,7 @@ struct block_source quorum_block_source(dw_engine *e) {
     addresses[n] = text[n];
     n++;
   }
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   source.count = source.set_members(source.ctx, addresses, n);
   return source;
 }
@@ -87,14 +87,14 @@ struct block_source quorum_block_source(dw_engine *e) {
 int quorum_peer_addresses(dw_engine *e, struct buf *out) {
   int rc = DW_OK;
   if (!engine_voters(e)) return DW_OK;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const struct quorum *q = e->quorum.set;
   for (size_t i = 0; q && rc == DW_OK && i < q->peer_count; i++) {
     rc = buf_append(out, q->peers[i].address, strlen(q->peers[i].address));
     if (rc == DW_OK) rc = buf_append(out, ",", 1);
   }
   if (q && rc == DW_OK) rc = buf_append(out, "", 1);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return rc;
 }
 
@@ -143,7 +143,7 @@ void quorum_release_forced(dw_engine *e) {
 }
 
 /* An OK would tell these writers that their followers have the write. */
-static void fail_overridden_writes(dw_engine *e, const struct quorum *forced, struct request_list *done) {
+REQUIRES_MU static void fail_overridden_writes(dw_engine *e, const struct quorum *forced, struct request_list *done) {
   for (struct write_request *r = e->writers.pending.head, *next; r; r = next) {
     next = r->next;
     const bool overridden =
@@ -167,7 +167,7 @@ void engine_quorum_override(dw_engine *e, uint32_t voters, uint32_t acks) {
   const struct quorum forced = {.voters = voters, .acks = acks};
   struct request_list done;
   request_list_init(&done);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   /* A primary without a lease commits only what followers acknowledge. */
   if (is_primary(e) && !e->tenure.fenced && !e->tenure.restrict_acks && !lease_writes_over(e)) {
     fail_overridden_writes(e, &forced, &done);
@@ -176,6 +176,6 @@ void engine_quorum_override(dw_engine *e, uint32_t voters, uint32_t acks) {
     pipeline_kick(e);
     pipeline_moved(e);
   }
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   pipeline_wake(&done);
 }

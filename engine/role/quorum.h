@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 
 #include "dabbawal.h"
+#include "engine/core/commit_mutex.h"
 #include "engine/maintenance/repair.h"
 #include "wal/base/bytes.h"
 #include "wal/format.h"
@@ -58,10 +59,10 @@ uint32_t engine_priority(const dw_engine *);
 /* The quorum is borrowed until the next call. NULL returns to the options. Requires mu, except at open. */
 void quorum_set(dw_engine *, const struct quorum *);
 /* Calls replication_ops.membership_changed, as quorum_set does. Takes mu. */
-void engine_quorum_announce(dw_engine *);
+WITHOUT_MU void engine_quorum_announce(dw_engine *);
 /* Stops the logged writes from waiting for more followers than a forced quorum of this size allows, before its record
  * is logged. Takes mu. */
-void engine_quorum_override(dw_engine *, uint32_t voters, uint32_t acks);
+WITHOUT_MU void engine_quorum_override(dw_engine *, uint32_t voters, uint32_t acks);
 
 /* ---- For the core. ---------------------------------------------------------------------------- */
 
@@ -77,19 +78,19 @@ struct quorum_state {
 
 /* Returns the nodes to fetch log blocks from. The result is valid until the next call, so only the opening thread and
  * then the scrub job may call it. Takes mu. */
-struct block_source quorum_block_source(dw_engine *);
+WITHOUT_MU struct block_source quorum_block_source(dw_engine *);
 /* Appends the peers' addresses in the form of the `peers` option, or nothing if no quorum is set. Takes mu. */
-int quorum_peer_addresses(dw_engine *, struct buf *out);
+WITHOUT_MU int quorum_peer_addresses(dw_engine *, struct buf *out);
 
 /* The next four require mu. */
 
 /* Returns this node's region, which is valid until mu is released. */
-const char *quorum_region(const dw_engine *);
+REQUIRES_MU const char *quorum_region(const dw_engine *);
 /* Just before a write is logged under a quorum: gives it the quorum's `acks` unless it chose its own. Returns
  * DW_NOT_ENOUGH_FOLLOWERS if it needs more followers than the quorum has. */
-int quorum_check_write(dw_engine *, struct write_request *);
+REQUIRES_MU int quorum_check_write(dw_engine *, struct write_request *);
 /* The primary has logged the quorum's record, and has put it into the commit gate. */
-void quorum_logged(dw_engine *, struct request_list *done);
+REQUIRES_MU void quorum_logged(dw_engine *, struct request_list *done);
 /* If the quorum is forced, releases what it overrides in the commit gate. */
 void quorum_release_forced(dw_engine *);
 

@@ -21,18 +21,18 @@ int engine_refuse_removed(const dw_engine *e) {
 int engine_mark_removed(dw_engine *e) {
   struct request_list done;
   request_list_init(&done);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   atomic_store(&e->quorum.removed, true);
   role_cease_if_removed(e, &done);
   const bool stored = e->node.removed;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   pipeline_wake(&done);
   if (stored) return DW_OK;
 
   pthread_mutex_lock(&e->node_mu);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   struct node_file node = e->node;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   node.removed = node.follows = true;
   const int rc = role_save_node(e, &node);
   pthread_mutex_unlock(&e->node_mu);

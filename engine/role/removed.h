@@ -8,6 +8,7 @@
 #include <stdbool.h>
 
 #include "dabbawal.h"
+#include "engine/core/commit_mutex.h"
 
 #define REMOVED_ADVICE                                                                                                 \
   "To use it again, stop it, empty its data directory or run 'dabbawal new-identity DIR', start it as a follower, "    \
@@ -25,6 +26,6 @@ int engine_refuse_removed(const dw_engine *);
 /* Marks this node as removed. A primary stops acknowledging writes before anything is written to disk. After an error
  * (DW_IO, DW_NO_SPACE) the mark lasts only until the engine closes, so call it again. Blocks on the disk unless the
  * mark is already stored. Call it without the engine's mutex. */
-int engine_mark_removed(dw_engine *);
+WITHOUT_MU int engine_mark_removed(dw_engine *);
 
 #endif

@@ -33,22 +33,22 @@ int role_save_node(dw_engine *, const struct node_file *);
 
 /* Handles the error `rc` from beginning an epoch: stops the engine if the log has failed. Keeps this thread's error
  * message. */
-void role_not_begun(dw_engine *, int rc, struct request_list *done);
+REQUIRES_MU void role_not_begun(dw_engine *, int rc, struct request_list *done);
 /* Returns DW_FENCED with a message that starts with `what`. */
-int role_refuse_fenced(const dw_engine *, const char *what);
+REQUIRES_MU int role_refuse_fenced(const dw_engine *, const char *what);
 /* Answers all unanswered writes with DW_FENCED and the message of role_refuse_fenced. */
-void role_fail_writes(dw_engine *, const char *what, struct request_list *done);
+REQUIRES_MU void role_fail_writes(dw_engine *, const char *what, struct request_list *done);
 /* Makes a primary stop acknowledging writes for good if this node was removed from the cluster. */
-void role_cease_if_removed(dw_engine *, struct request_list *done);
+REQUIRES_MU void role_cease_if_removed(dw_engine *, struct request_list *done);
 /* Records that the write with this LSN was answered as in doubt. */
-void role_note_in_doubt(dw_engine *, dw_lsn);
+REQUIRES_MU void role_note_in_doubt(dw_engine *, dw_lsn);
 /* For the tick: refuses the writes that a switchover still holds if the new primary is overdue. */
-void role_release_held(dw_engine *, uint64_t now_ns, struct request_list *done);
+REQUIRES_MU void role_release_held(dw_engine *, uint64_t now_ns, struct request_list *done);
 /* For the tick: ends a pause (engine_pause) whose time is over. */
-void role_expire_pause(dw_engine *, uint64_t now_ns);
+REQUIRES_MU void role_expire_pause(dw_engine *, uint64_t now_ns);
 /* Returns true if a write that lacks followers should stay queued instead of being refused (engine_expect_followers).
  */
-bool role_awaits_followers(const dw_engine *, const struct block_need *);
+REQUIRES_MU bool role_awaits_followers(const dw_engine *, const struct block_need *);
 
 /* Returns true if a log that ends at `end` still lacks data that this node once had (identity.h). Needs no lock. */
 bool role_lacks(const struct node_file *, const struct wal_pos *end);

@@ -163,7 +163,7 @@ static int look(dw_engine *e, uint64_t now_ms, struct due_group *g) {
 }
 
 /* mu held. */
-static bool writes_here(const dw_engine *e) {
+REQUIRES_MU static bool writes_here(const dw_engine *e) {
   return is_primary(e) && !e->tenure.fenced && engine_format(e) >= BATCH_NEWER_BLOCK;
 }
 
@@ -171,7 +171,7 @@ static bool writes_here(const dw_engine *e) {
  * tracked. */
 static bool is_active_primary(dw_engine *e) {
   struct reservations *r = MODULE_STATE(e, reservations);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const bool primary = writes_here(e);
   if (primary && r->epoch != e->tenure.epoch) {
     r->epoch = e->tenure.epoch;
@@ -179,7 +179,7 @@ static bool is_active_primary(dw_engine *e) {
     sooner(&r->next_ms, 0);
     if (atomic_load(&r->lsn) < e->gate.written) atomic_store(&r->lsn, e->gate.written);
   }
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   return primary;
 }
 
@@ -203,7 +203,7 @@ static void reservations_step(dw_engine *e, bool has_log) {
   free(g);
 }
 
-static uint64_t reservations_next(dw_engine *e) {
+REQUIRES_MU static uint64_t reservations_next(dw_engine *e) {
   struct reservations *r = MODULE_STATE(e, reservations);
   const uint64_t next_ms = atomic_load(&r->next_ms), again_ns = atomic_load(&r->again_ns);
   if (!writes_here(e) || atomic_load(&r->busy) || next_ms == UINT64_MAX) return UINT64_MAX;

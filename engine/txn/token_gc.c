@@ -71,7 +71,7 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
   dw_engine *e = arg;
   struct token_table *t = MODULE_STATE(e, token_table);
   const uint64_t next = engine_now_ns(e) + (rc == DW_OK && lsn ? PAUSE_NS : LOOK_NS);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   if (rc == DW_OK && lsn) {
     t->count -= t->count < t->taking ? t->count : t->taking;
     t->floor_ms = token_ms(t->to.bytes);
@@ -79,7 +79,7 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
   t->taking = 0;
   t->next_ns = next;
   const bool manned = e->background.manned;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   if (manned) thread_pool_schedule_at(&e->background.scrub, e->env, next);
 }
 
@@ -87,10 +87,10 @@ static void remove_chunk(dw_engine *e, struct token_table *t) {
   const dw_write_options soon = {.mode = DW_ASYNC, .durability = DW_DURABILITY_OS};
   const struct conditional_write x = {decide, t};
   if (conditional_write_async(e, &soon, NULL, &x, true, answered, e) == DW_OK) return;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   t->taking = 0;
   t->next_ns = engine_now_ns(e) + LOOK_NS;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 /* ---- finding old tokens ------------------------------------------------------------------------------ */
@@ -183,7 +183,7 @@ static int survey(dw_engine *e, struct store *store, bool counts, struct survey 
 }
 
 /* Returns UINT64_MAX if nothing was written since the last check. Requires mu. */
-static uint64_t token_table_next(dw_engine *e) {
+REQUIRES_MU static uint64_t token_table_next(dw_engine *e) {
   const struct token_table *t = MODULE_STATE(e, token_table);
   if (engine_format(e) < BATCH_NEWER_BLOCK || t->taking || t->applied == e->applied.lsn) return UINT64_MAX;
   return t->next_ns;
@@ -197,17 +197,17 @@ static uint64_t count_rest(uint64_t took_ns) {
 static void token_table_step(dw_engine *e) {
   struct token_table *t = MODULE_STATE(e, token_table);
   const uint64_t start = engine_now_ns(e);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const bool due = token_table_next(e) <= start, counts = start >= t->count_ns;
   const dw_lsn applied = e->applied.lsn;
   struct survey s = {.count = t->count};
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   if (!due) return;
   struct store_ref *ref = store_ref_get(e);
   const int rc = survey(e, ref->store, counts, &s);
   store_ref_put(ref);
   const uint64_t now = engine_now_ns(e);
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   t->next_ns = now + LOOK_NS;
   if (rc == DW_OK) {
     if (counts) t->count_ns = now + count_rest(now - start);
@@ -218,7 +218,7 @@ static void token_table_step(dw_engine *e) {
     t->taking = is_primary(e) && !e->tenure.fenced ? s.take : 0;
   }
   const bool takes = t->taking;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   if (takes) remove_chunk(e, t);
 }
 
@@ -226,11 +226,11 @@ static void token_table_status(dw_engine *e, dw_status *s, size_t size) {
   if (size < offsetof(dw_status, token_reach_ms) + sizeof s->token_reach_ms) return;
   const struct token_table *t = MODULE_STATE(e, token_table);
   const uint64_t now = cluster_time_last(e) / 1000000u;
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   s->tokens = t->count;
   s->token_reach_ms =
       t->floor_ms < now && now - t->floor_ms < e->tuned.token_ms ? now - t->floor_ms : e->tuned.token_ms;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 const struct engine_module token_table_module = {.state_bytes = sizeof(struct token_table),

@@ -21,7 +21,7 @@ from cache import cache_directory  # noqa: E402
 BUILD = Path(sys.argv[1]).resolve()
 CACHE = cache_directory("clang-tidy")
 # The analyzer gives a function up after so many steps: a tenth of its default, in a quarter of the time.
-COMMAND = ["clang-tidy", "-p", str(BUILD), "--quiet", *(f"--extra-arg={w}" for w in "-Xclang -analyzer-config -Xclang max-nodes=20000".split())]
+COMMAND = ["clang-tidy", "-p", str(BUILD), "--quiet", *(f"--extra-arg={w}" for w in "-Wthread-safety -Xclang -analyzer-config -Xclang max-nodes=20000".split())]
 # The analyzer spends much of its time in page faults. Huge pages, and a heap that is not trimmed, avoid most of them.
 HEAP = "glibc.malloc.hugetlb=1:glibc.malloc.top_pad=67108864:glibc.malloc.trim_threshold=1073741824"
 INCLUDE = re.compile(rb'^\s*#\s*include\s*["<]([^">]+)', re.M)
