@@ -40,7 +40,7 @@ find_package(Threads REQUIRED)
 pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash)
 pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv)
-pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3) # the library takes the headers alone: wal/base/dynlib.h
+pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3) # the library takes the headers alone: wal/base/process/dynlib.h
 pkg_check_modules(CJSON IMPORTED_TARGET libcjson) # of these two as well
 pkg_check_modules(CURL IMPORTED_TARGET libcurl>=7.87)
 if(DW_PROGRAMS)
@@ -114,7 +114,7 @@ else()
   list(FILTER REPLICATION_SOURCES EXCLUDE REGEX "^replication/failover/(etcd|etcd_json|json_library|keys)\\.c")
 endif()
 set(PROGRAM_SOURCES ${REPLICATION_SOURCES})
-list(FILTER PROGRAM_SOURCES INCLUDE REGEX "^replication/((server|cli|manual|router)/|failover/(status|password_prompt)\\.c|util/json\\.c)")
+list(FILTER PROGRAM_SOURCES INCLUDE REGEX "^replication/((server|cli|manual|router)/|failover/(status|connect/password_prompt)\\.c|util/json\\.c)")
 list(REMOVE_ITEM REPLICATION_SOURCES ${PROGRAM_SOURCES})
 list(FILTER PROGRAM_SOURCES EXCLUDE REGEX "^replication/(manual/|server/main_|server/resp/lua/|(cli|router)/main\\.)") # added further down
 

@@ -6,8 +6,8 @@
  *      lose no readable commit. */
 #include "fuzz/support/fuzz.h"
 #include "replication/archive/log/day_index.h"
-#include "replication/archive/log/merge.h"
-#include "replication/archive/log/reader.h"
+#include "replication/archive/log/merging/merge.h"
+#include "replication/archive/log/reading/reader.h"
 #include "tests/support/faults/mem_env.h"
 #include "tests/support/models/memlog.h"
 

@@ -7,7 +7,7 @@
  * The input is parsed as a record, then as space-separated words, each of which is used as a rule and as a key. */
 #include "engine/store/store.h"
 #include "fuzz/support/fuzz.h"
-#include "replication/server/resp/command_catalog.h"
+#include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/users/acl_rules.h"
 #include "wal/base/hash.h"
 

@@ -52,7 +52,7 @@ pure=(
   engine/expiry/{expiry_map,eviction_policy}.c
   engine/format/format_upgrade_policy.c
   engine/maintenance/{disk_forecast,retention,scrub}.c
-  replication/archive/log/{archiver,day_index,merge_plan,object}.c
+  replication/archive/log/{archiver,day_index,merging/merge_plan,object}.c
   replication/cli/drill/drill_check.c
   replication/cli/load/{load_command,load_resp,load_rewrite,load_value}.c
   replication/cli/load/records/*.c
@@ -65,12 +65,12 @@ pure=(
   replication/server/drill/drill_machine.c
   replication/server/process/watchdog.c
   replication/server/rdb/*.c
-  replication/server/resp/{memory_budget,acl_check}.c
+  replication/server/resp/{memory_budget,access/acl_check}.c
   replication/server/resp/protocol/{codec,glob,discard}.c
   replication/server/resp/pubsub/channels.c
   replication/server/status/{status_fields,field_table,findings/*}.c
   replication/server/users/{user_record,acl_rules,login_throttle}.c
-  replication/stream/*.c
+  replication/stream/{,acks/}*.c
   replication/tls/{cert_binding,cert_name}.c
   replication/util/*.c
   wal/{format,format_payload,pack}.c

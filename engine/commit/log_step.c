@@ -15,9 +15,9 @@
 
 #include "engine/clock/cluster_time.h"
 #include "engine/commit/pipeline.h"
-#include "engine/commit/priority_order.h"
+#include "engine/admission/priority_order.h"
 #include "engine/commit/write.h"
-#include "engine/commit/write_user.h"
+#include "engine/commit/submit/write_user.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/core/background.h"
 #include "engine/core/c_locale.h"

@@ -17,7 +17,7 @@
 #include <string.h>
 
 #include "engine/admission/admission_run.h"
-#include "engine/commit/drain.h"
+#include "engine/commit/submit/drain.h"
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
 #include "engine/log_readers/log_readers.h"

@@ -1,5 +1,5 @@
-/* Marks the functions that depend on the commit mutex (`mu` in internal.h). `./dw lint` has Clang check each call in the
- * files that use engine_lock and engine_unlock. Other compilers ignore the marks.
+/* Marks the functions that depend on the commit mutex (`mu` in internal.h). `./dw lint` has Clang check each call in
+ * the files that use engine_lock and engine_unlock. Other compilers ignore the marks.
  *
  * Clang cannot name a struct's member in C, so one symbol stands for the mutex of whichever engine a function has. */
 #ifndef DW_ENGINE_CORE_COMMIT_MUTEX_H

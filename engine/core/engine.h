@@ -19,7 +19,7 @@
 #include "engine/commit/recent_acks.h"
 #include "engine/core/cancel_guard.h"
 #include "engine/core/commit_mutex.h"
-#include "engine/core/commit_watchdog.h"
+#include "engine/core/diagnostics/commit_watchdog.h"
 #include "engine/core/daemon_hooks.h"
 #include "engine/format/format_upgrade_policy.h"
 #include "engine/format/value_header.h"

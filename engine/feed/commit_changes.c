@@ -2,8 +2,8 @@
 #include "engine/feed/commit_changes.h"
 
 #include "engine/collections/records.h"
-#include "engine/commit/probe_write.h"
-#include "engine/commit/write_user.h"
+#include "engine/commit/submit/probe_write.h"
+#include "engine/commit/submit/write_user.h"
 #include "engine/core/engine.h"
 #include "engine/expiry/swept.h"
 #include "engine/log_readers/position.h"

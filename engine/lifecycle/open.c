@@ -26,7 +26,7 @@
 #include "engine/commit/pipeline.h"
 #include "engine/core/background.h"
 #include "engine/core/internal.h"
-#include "engine/core/logger.h"
+#include "engine/core/diagnostics/logger.h"
 #include "engine/core/options.h"
 #include "engine/core/store_ref.h"
 #include "engine/encryption/encryption.h"
@@ -50,7 +50,7 @@
 #include "engine/role/parting.h"
 #include "engine/role/role.h"
 #include "engine/store/large_values.h"
-#include "wal/base/fork_guard.h"
+#include "wal/base/process/fork_guard.h"
 #include "wal/base/status.h"
 
 #define REPAIR_AT_OPEN_NS 60000000000ull /* no new question to a peer after that */

@@ -10,7 +10,7 @@
 #include "engine/core/internal.h"
 #include "engine/lifecycle/store_reopen.h"
 #include "engine/maintenance/disk_space_internal.h"
-#include "wal/base/reserve_file.h"
+#include "wal/base/files/reserve_file.h"
 #include "wal/base/status.h"
 
 static uint64_t free_bytes(dw_engine *e) {

@@ -17,7 +17,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 
-#include "wal/base/fork_guard.h"
+#include "wal/base/process/fork_guard.h"
 
 struct handle_list;
 

@@ -12,8 +12,8 @@
 #include "dabbawal_relay.h"
 #include "engine/core/cancel_guard.h"
 #include "engine/txn/batch_plan.h"
-#include "wal/base/fork_guard.h"
-#include "wal/base/standard_fds.h"
+#include "wal/base/process/fork_guard.h"
+#include "wal/base/process/standard_fds.h"
 #include "wal/base/status.h"
 
 #define RETRY_MS 10

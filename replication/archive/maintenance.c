@@ -6,8 +6,8 @@
 
 #include "engine/core/engine.h"
 #include "replication/archive/backup/backup.h"
-#include "replication/archive/log/merge.h"
-#include "replication/archive/log/timeline.h"
+#include "replication/archive/log/merging/merge.h"
+#include "replication/archive/log/reading/timeline.h"
 #include "wal/base/service/clock.h"
 
 #define BASE_BACK_OFF_INTERVALS 6u

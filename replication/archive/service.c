@@ -8,7 +8,7 @@
 #include "replication/archive/backup/backup.h"
 #include "replication/archive/log/archive_erasures.h"
 #include "replication/archive/log/archiver_run.h"
-#include "replication/archive/log/feed_reader.h"
+#include "replication/archive/log/reading/feed_reader.h"
 #include "replication/archive/maintenance.h"
 #include "wal/base/minmax.h"
 #include "wal/base/service/clock.h"

@@ -8,7 +8,7 @@
 #include <sys/stat.h>
 
 #include "dabbawal_encryption.h"
-#include "replication/failover/password_input.h"
+#include "replication/failover/connect/password_input.h"
 #include "replication/server/resp/client/dial.h"
 #include "replication/util/values.h"
 #include "wal/base/status.h"

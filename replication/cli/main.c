@@ -9,7 +9,7 @@
 #include "replication/cli/help.h"
 #include "replication/server/config/config.h"
 #include "replication/server/process/build_info.h"
-#include "wal/base/standard_fds.h"
+#include "wal/base/process/standard_fds.h"
 
 /* Turns a failed write to stdout into a failing exit code. Otherwise a user might delete data in the belief that the
  * redirected output is a complete copy. */

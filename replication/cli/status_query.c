@@ -6,7 +6,7 @@
 
 #include "replication/cli/connect_options.h"
 #include "replication/failover/etcd_json.h"
-#include "replication/failover/password_input.h"
+#include "replication/failover/connect/password_input.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/server/status/status_fields.h"
 #include "replication/util/text.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "replication/cli/request.h"
-#include "replication/failover/password_input.h"
+#include "replication/failover/connect/password_input.h"
 #include "replication/server/config/config.h"
 #include "replication/server/resp/client/call.h"
 #include "replication/server/users/acl_rules.h"

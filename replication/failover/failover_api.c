@@ -6,8 +6,8 @@
 #include "dabbawal_admin.h"
 #include "engine/core/daemon_hooks.h"
 #include "engine/core/live_options.h"
-#include "engine/core/logger.h"
-#include "engine/core/logger_queue.h"
+#include "engine/core/diagnostics/logger.h"
+#include "engine/core/diagnostics/logger_queue.h"
 #include "engine/core/options.h"
 #include "engine/encryption/encryption.h"
 #include "replication/failover/coordinated.h"
@@ -16,7 +16,7 @@
 #include "replication/util/address.h"
 #include "replication/util/sized_struct.h"
 #include "replication/util/text.h"
-#include "wal/base/standard_fds.h"
+#include "wal/base/process/standard_fds.h"
 #include "wal/base/status.h"
 
 #define COORDINATOR SIZED_STRUCT(dw_coordinator, wait_ms)

@@ -1,11 +1,12 @@
-/* cJSON, loaded on first use (wal/base/dynlib.h). Include this header in place of cJSON's. A program that does not
- * link cJSON must get DW_OK from json_library_load before it calls any of the functions; opening a coordinator does. */
+/* cJSON, loaded on first use (wal/base/process/dynlib.h). Include this header in place of cJSON's. A program that does
+ * not link cJSON must get DW_OK from json_library_load before it calls any of the functions; opening a coordinator
+ * does. */
 #ifndef DW_FAILOVER_JSON_LIBRARY_H
 #define DW_FAILOVER_JSON_LIBRARY_H
 
 #include <cjson/cJSON.h>
 
-#include "wal/base/dynlib.h"
+#include "wal/base/process/dynlib.h"
 
 // clang-format off
 #define JSON_FUNCTIONS(F) \

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/core/disk_watchdog.h"
+#include "engine/core/diagnostics/disk_watchdog.h"
 #include "engine/core/engine.h"
 #include "engine/membership/membership.h"
 #include "replication/node/regions/regions_run.h"

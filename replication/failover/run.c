@@ -16,7 +16,7 @@
 #include "replication/failover/coordinator_health.h"
 #include "replication/failover/keys.h"
 #include "replication/failover/machine_node.h"
-#include "replication/failover/resolver.h"
+#include "replication/failover/connect/resolver.h"
 #include "replication/node/regions/regions_run.h"
 #include "replication/node/role/change_role.h"
 #include "replication/node/role/role_events.h"

@@ -1,11 +1,11 @@
-/* libcurl, loaded on first use (wal/base/dynlib.h). Include this header in place of libcurl's. */
+/* libcurl, loaded on first use (wal/base/process/dynlib.h). Include this header in place of libcurl's. */
 #ifndef DW_NET_CURL_LIBRARY_H
 #define DW_NET_CURL_LIBRARY_H
 
 #define CURL_DISABLE_TYPECHECK /* its macros have the names of the functions */
 #include <curl/curl.h>
 
-#include "wal/base/dynlib.h"
+#include "wal/base/process/dynlib.h"
 
 #undef curl_easy_setopt
 #undef curl_easy_getinfo

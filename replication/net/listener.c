@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "replication/util/address.h"
-#include "wal/base/fork_guard.h"
+#include "wal/base/process/fork_guard.h"
 #include "wal/base/status.h"
 
 #define QUEUE 511           /* who waits to be accepted; the kernel's own limit counts, too */

@@ -20,7 +20,7 @@
 #include "replication/net/listener.h"
 #include "replication/net/transport.h"
 #include "replication/util/address.h"
-#include "wal/base/fork_guard.h"
+#include "wal/base/process/fork_guard.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 

@@ -6,7 +6,7 @@
 #include <sys/resource.h>
 #include <uv.h>
 
-#include "replication/failover/password_input.h"
+#include "replication/failover/connect/password_input.h"
 #include "replication/router/router.h"
 #include "replication/server/http/http_accept.h"
 #include "replication/util/values.h"

@@ -3,7 +3,7 @@
 
 #include "replication/client/request.h"
 #include "replication/router/client.h"
-#include "replication/server/resp/command_catalog.h"
+#include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/exec/refused_multi.h"
 
 #define POLICIES_RETRY_MS 1000u

@@ -26,7 +26,7 @@
 #include "replication/server/process/stop_watchdog.h"
 #include "replication/server/role_hook.h"
 #include "replication/server/systemd_notify.h"
-#include "wal/base/standard_fds.h"
+#include "wal/base/process/standard_fds.h"
 #include "wal/base/status.h"
 #include "wal/base/thread.h"
 

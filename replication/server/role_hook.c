@@ -12,7 +12,7 @@
 #include "replication/util/text.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
-#include "wal/base/subprocess.h"
+#include "wal/base/process/subprocess.h"
 
 #define STOPPING_NS NS_PER_S
 #define KILL_NS NS_PER_S /* a process that waits for a hung disk does not die */

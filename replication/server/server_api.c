@@ -14,7 +14,7 @@
 #include "replication/server/metrics/metrics.h"
 #include "replication/server/process/process_info.h"
 #include "replication/util/sized_struct.h"
-#include "wal/base/standard_fds.h"
+#include "wal/base/process/standard_fds.h"
 #include "wal/base/status.h"
 #include "wal/crypto/cipher.h"
 

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "replication/stream/ack_quorum.h"
-#include "replication/stream/ack_voters.h"
+#include "replication/stream/acks/ack_voters.h"
 
 void quorum_init(struct ack_quorum *q) {
   *q = (struct ack_quorum){0};

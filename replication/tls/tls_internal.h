@@ -10,7 +10,7 @@
 
 #include "replication/tls/tls.h"
 #include "replication/util/address.h"
-#include "wal/base/dynlib.h"
+#include "wal/base/process/dynlib.h"
 
 /* clang-format off */
 #define OPENSSL_FUNCTIONS(F) \

@@ -134,7 +134,8 @@ __attribute__((constructor)) static void begin(void) {
   await_end();
 }
 
-/* The daemon reaches its directory through a descriptor (wal/base/dir_handle.h): the name that the recording knows. */
+/* The daemon reaches its directory through a descriptor (wal/base/files/dir_handle.h): the name that the recording
+ * knows. */
 static const char *named(const char *path, char buf[2048]) {
   static const char links[] = "/proc/thread-self/fd/";
   if (log_fd < 0 || !path || strncmp(path, links, sizeof links - 1) != 0) return path;

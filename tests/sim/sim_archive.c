@@ -8,7 +8,7 @@
 
 #include "replication/archive/bucket/bucket_internal.h"
 #include "replication/archive/log/day_index.h"
-#include "replication/archive/log/merge.h"
+#include "replication/archive/log/merging/merge.h"
 
 typedef unsigned long long ull;
 

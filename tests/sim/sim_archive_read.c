@@ -1,7 +1,7 @@
 /* Reads the archive up to a random commit or time while the nodes archive and merge, and compares the result with the
  * model. The blocks must match one history byte for byte and reach back as far as the archive does. If two histories
  * fit the target, the reader must report the ambiguity. */
-#include "replication/archive/log/reader.h"
+#include "replication/archive/log/reading/reader.h"
 #include "tests/sim/sim_archive.h"
 
 typedef unsigned long long ull;

@@ -6,7 +6,7 @@
  *                  or four if a primary may continue without the coordinator, unless the hourly failover limit is
  * reached. clean stop     A handover takes at most three seconds if etcd, the network and the nodes' workers are fast.
  */
-#include "engine/core/disk_watchdog.h"
+#include "engine/core/diagnostics/disk_watchdog.h"
 #include "tests/sim/failover/sim_fetch.h"
 #include "tests/sim/failover/sim_lease.h"
 

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "wal/base/reserve_file.h"
+#include "wal/base/files/reserve_file.h"
 #include "wal/base/status.h"
 
 int env_pread_exact(struct env *env, struct env_file *f, const char *path, uint64_t off, void *buf, size_t n) {

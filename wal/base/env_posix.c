@@ -18,10 +18,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "wal/base/dir_handle.h"
+#include "wal/base/files/dir_handle.h"
 #include "wal/base/env.h"
-#include "wal/base/file_perms.h"
-#include "wal/base/fork_guard.h"
+#include "wal/base/files/file_perms.h"
+#include "wal/base/process/fork_guard.h"
 #include "wal/base/status.h"
 
 #define FILE_MODE 0640

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "wal/base/dir_handle.h"
+#include "wal/base/files/dir_handle.h"
 
 static _Thread_local struct dw_message message;
 

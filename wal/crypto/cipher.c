@@ -8,7 +8,7 @@
 #include <string.h>
 #include <sys/mman.h>
 
-#include "wal/base/dynlib.h"
+#include "wal/base/process/dynlib.h"
 #include "wal/base/page_alloc.h"
 #include "wal/base/status.h"
 

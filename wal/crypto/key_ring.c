@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "wal/base/fork_guard.h"
+#include "wal/base/process/fork_guard.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 

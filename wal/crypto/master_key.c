@@ -11,7 +11,7 @@
 #include "wal/base/bytes.h"
 #include "wal/base/env.h"
 #include "wal/base/status.h"
-#include "wal/base/subprocess.h"
+#include "wal/base/process/subprocess.h"
 
 #define COMMAND_TIMEOUT_S 30u
 

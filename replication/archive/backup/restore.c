@@ -16,7 +16,7 @@
 #include "replication/archive/backup/restore_range.h"
 #include "replication/archive/log/archive_erasures.h"
 #include "replication/archive/log/archive_keys.h"
-#include "replication/archive/log/reader.h"
+#include "replication/archive/log/reading/reader.h"
 #include "replication/archive/log/unreadable.h"
 #include "wal/base/rfc3339.h"
 #include "wal/base/service/clock.h"

@@ -6,7 +6,7 @@
 #include "engine/encryption/encryption.h"
 #include "replication/archive/backup/restore.h"
 #include "replication/util/sized_struct.h"
-#include "wal/base/standard_fds.h"
+#include "wal/base/process/standard_fds.h"
 #include "wal/base/status.h"
 
 #define OPTIONS SIZED_STRUCT(dw_restore_options, arg)

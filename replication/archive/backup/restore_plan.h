@@ -9,7 +9,7 @@
 #define DW_ARCHIVE_BACKUP_RESTORE_PLAN_H
 
 #include "replication/archive/backup/backup_list.h"
-#include "replication/archive/log/timeline.h"
+#include "replication/archive/log/reading/timeline.h"
 
 struct restore_plan {
   const struct base_info *base; /* points into the list; NULL if the log is replayed from the cluster's first commit */

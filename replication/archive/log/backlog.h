@@ -11,7 +11,7 @@
 #ifndef DW_ARCHIVE_LOG_BACKLOG_H
 #define DW_ARCHIVE_LOG_BACKLOG_H
 
-#include "replication/archive/log/reader.h"
+#include "replication/archive/log/reading/reader.h"
 
 struct backlog {
   struct wal_pos end;

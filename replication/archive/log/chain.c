@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "replication/archive/log/reader.h"
+#include "replication/archive/log/reading/reader.h"
 
 /* Finds the block of a valid object that ends at `lsn` and, unless `chain` is NULL, has that chain hash. */
 static bool find_end(const struct buf *object, dw_lsn lsn, const struct hash128 *chain, struct wal_pos *out) {

@@ -12,7 +12,7 @@
 #include "engine/collections/changes.h"
 #include "engine/collections/list.h"
 #include "engine/collections/zset.h"
-#include "engine/commit/write_user.h"
+#include "engine/commit/submit/write_user.h"
 #include "engine/format/format_key.h"
 #include "engine/lifecycle/identity.h"
 #include "replication/cli/commands.h"

@@ -7,7 +7,7 @@
 
 #include "replication/membership/region_settings.h"
 #include "replication/node/node.h"
-#include "replication/stream/ack_voters.h"
+#include "replication/stream/acks/ack_voters.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
 

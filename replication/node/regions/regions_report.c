@@ -6,7 +6,7 @@
 
 #include "engine/policy/policies.h"
 #include "replication/node/node.h"
-#include "replication/stream/ack_voters.h"
+#include "replication/stream/acks/ack_voters.h"
 #include "replication/util/audit.h"
 
 static uint32_t connected_in(const struct node *n, unsigned id) {

@@ -1,7 +1,7 @@
 /* See regions_run.h. */
 #include "replication/election/promotion.h"
 #include "replication/node/node.h"
-#include "replication/stream/ack_voters.h"
+#include "replication/stream/acks/ack_voters.h"
 
 /* ---- the mailbox ------------------------------------------------------------------------------ */
 

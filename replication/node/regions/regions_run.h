@@ -5,7 +5,7 @@
 
 #include <pthread.h>
 
-#include "replication/stream/region_sync.h"
+#include "replication/stream/acks/region_sync.h"
 
 struct audit;
 struct node;

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "engine/commit/probe_write.h"
+#include "engine/commit/submit/probe_write.h"
 #include "replication/election/failover_outcome.h"
 #include "replication/node/node.h"
 #include "replication/node/role/role_events.h"

@@ -3,9 +3,9 @@
 
 #include <stdlib.h>
 
-#include "engine/core/latency_stats.h"
+#include "engine/core/diagnostics/latency_stats.h"
 #include "replication/node/node.h"
-#include "replication/stream/ack_latency.h"
+#include "replication/stream/acks/ack_latency.h"
 
 _Static_assert(DW_ACK_DURABLE == DW_ACK_RECEIVED + 1 && DW_ACK_APPLIED == DW_ACK_RECEIVED + 2, "levels in this order");
 

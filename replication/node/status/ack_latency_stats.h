@@ -1,5 +1,5 @@
-/* Acknowledgement latency histograms (replication/stream/ack_latency.h) for each follower connection since its last
- * HELLO. They are kept only if the engine measures latencies (engine/core/latency_stats.h). */
+/* Acknowledgement latency histograms (replication/stream/acks/ack_latency.h) for each follower connection since its
+ * last HELLO. They are kept only if the engine measures latencies (engine/core/diagnostics/latency_stats.h). */
 #ifndef DW_NODE_STATUS_ACK_LATENCY_STATS_H
 #define DW_NODE_STATUS_ACK_LATENCY_STATS_H
 

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 
 #include "dabbawal.h"
-#include "engine/core/latency_stats.h"
+#include "engine/core/diagnostics/latency_stats.h"
 #include "engine/expiry/orphan_stats.h"
 #include "replication/node/status/ack_latency_stats.h"
 #include "replication/server/drill/drill.h"

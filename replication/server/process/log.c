@@ -11,10 +11,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "engine/core/logger_queue.h"
+#include "engine/core/diagnostics/logger_queue.h"
 #include "replication/server/process/recent_events.h"
 #include "replication/util/text.h"
-#include "wal/base/file_perms.h"
+#include "wal/base/files/file_perms.h"
 #include "wal/base/status.h"
 
 struct logger {

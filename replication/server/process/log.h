@@ -1,6 +1,6 @@
 /* The daemons' log: one line per event, "2026-11-23T14:05:01.123Z INFO  text", to stderr or a file.
  *
- * Nobody waits for it: lines go through a queue (engine/core/logger_queue.h), which the engine shares.
+ * Nobody waits for it: lines go through a queue (engine/core/diagnostics/logger_queue.h), which the engine shares.
  */
 #ifndef DW_CMD_LOG_H
 #define DW_CMD_LOG_H

@@ -4,7 +4,7 @@
 #ifndef DW_PROCESS_RECENT_EVENTS_H
 #define DW_PROCESS_RECENT_EVENTS_H
 
-#include "engine/core/logger_queue.h"
+#include "engine/core/diagnostics/logger_queue.h"
 
 #define EVENTS_KEPT 100u
 #define EVENT_TEXT_BYTES 512u /* a longer line is truncated and ends in "..." */

@@ -19,7 +19,7 @@
 
 #include "engine/role/history.h"
 #include "replication/net/listener.h"
-#include "replication/server/resp/auth.h"
+#include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/clients.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "replication/server/resp/blocking/blocking.h"
-#include "replication/server/resp/command_catalog.h"
+#include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/pubsub/channels.h"

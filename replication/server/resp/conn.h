@@ -18,7 +18,7 @@
 #include "dabbawal.h"
 #include "engine/admission/admission.h"
 #include "engine/store/write_pacing.h"
-#include "replication/server/resp/auth.h"
+#include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/commands/watch.h"
 #include "replication/server/resp/exec/token.h"

@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "engine/commit/write_burst.h"
+#include "engine/commit/submit/write_burst.h"
 #include "engine/core/c_locale.h"
 #include "replication/net/listener.h"
 #include "replication/server/resp/accept.h"
@@ -22,7 +22,7 @@
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/exec/write.h"
-#include "replication/server/resp/exec/write_admission.h"
+#include "replication/server/resp/exec/writes/write_admission.h"
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"

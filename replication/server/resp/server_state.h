@@ -9,7 +9,7 @@
 #include "replication/net/listener.h"
 #include "replication/server/resp/clients.h"
 #include "replication/server/resp/exec/scan_cursors.h"
-#include "replication/server/resp/exec/write_admission.h"
+#include "replication/server/resp/exec/writes/write_admission.h"
 #include "replication/server/resp/memory_budget.h"
 #include "replication/server/resp/server.h"
 #include "replication/server/resp/stats.h"

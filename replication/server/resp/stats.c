@@ -19,8 +19,8 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "replication/server/resp/acl_check.h"
-#include "replication/server/resp/auth.h"
+#include "replication/server/resp/access/acl_check.h"
+#include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/dispatch.h"

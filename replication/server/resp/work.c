@@ -21,10 +21,10 @@
 
 #include <stdlib.h>
 
-#include "engine/commit/write_user.h"
+#include "engine/commit/submit/write_user.h"
 #include "engine/core/c_locale.h"
 #include "engine/core/engine.h"
-#include "replication/server/resp/auth.h"
+#include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/loop.h"

@@ -20,7 +20,7 @@ struct work {
   struct conn *c;
   struct resp_loop *l;
   dw_engine *e;
-  uint32_t user;              /* the user id recorded with its writes (engine/commit/write_user.h) */
+  uint32_t user;              /* the user id recorded with its writes (engine/commit/submit/write_user.h) */
   struct write_source source; /* of its writes; all zero makes them exempt from admission control */
   atomic_bool cancel;         /* the result is no longer needed, so `run` should return soon */
   bool waits;                 /* it may wait forever, so it is also cancelled when the client closes its side */

@@ -2,7 +2,7 @@
 #ifndef DW_STATUS_LATENCY_JSON_H
 #define DW_STATUS_LATENCY_JSON_H
 
-#include "engine/core/latency_stats.h"
+#include "engine/core/diagnostics/latency_stats.h"
 #include "replication/server/status/client_metrics.h"
 
 /* Takes ownership of `status`, a malloc'd JSON object, and returns it with "latency" appended, or NULL if out of

@@ -18,7 +18,7 @@
 #include "tests/support/check_main.h"
 #include "tests/support/cluster.h"
 #include "tests/support/faults/own_mounts.h"
-#include "wal/base/reserve_file.h"
+#include "wal/base/files/reserve_file.h"
 
 #define VALUE_BYTES 50000u
 #define MIB (1ull << 20)

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "engine/commit/probe_write.h"
+#include "engine/commit/submit/probe_write.h"
 #include "engine/core/engine.h"
 #include "replication/node/role/role_events.h"
 #include "tests/support/await.h"

@@ -1,5 +1,5 @@
 /* Pipelines: clients that send everything before they read (replication/server/resp/conn_unread_replies.c), and reads
- * between writes (replication/server/resp/exec/pipeline_reads.c).
+ * between writes (replication/server/resp/exec/reads/pipeline_reads.c).
  */
 #include <stdarg.h>
 #include <stdatomic.h>

@@ -3,8 +3,8 @@
 
 #include "engine/commit/batch_v2.h"
 #include "engine/core/engine.h"
-#include "replication/server/resp/acl_check.h"
-#include "replication/server/resp/command_catalog.h"
+#include "replication/server/resp/access/acl_check.h"
+#include "replication/server/resp/access/command_catalog.h"
 #include "tests/integration/resp/resp_users_fixture.h"
 #include "tests/support/await.h"
 #include "tests/support/has_lua.h"

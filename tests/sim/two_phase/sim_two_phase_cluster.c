@@ -1,5 +1,6 @@
 /* One cluster of the two-phase worlds: its primary, its follower, and what can happen to them. */
 #include "engine/admission/admission_run.h"
+#include "engine/core/access.h"
 #include "engine/format/features.h"
 #include "engine/role/history.h"
 #include "tests/sim/two_phase/sim_two_phase.h"

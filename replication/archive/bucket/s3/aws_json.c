@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "wal/base/dynlib.h"
+#include "wal/base/process/dynlib.h"
 #include "wal/base/rfc3339.h"
 #include "wal/base/status.h"
 

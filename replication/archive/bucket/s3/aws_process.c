@@ -7,7 +7,7 @@
 
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
-#include "wal/base/subprocess.h"
+#include "wal/base/process/subprocess.h"
 
 /* Reads what is available. Returns false at the end of the output, or when `out` is full. */
 static bool read_available(int fd, struct buf *out) {

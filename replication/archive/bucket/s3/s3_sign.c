@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "wal/base/dynlib.h"
+#include "wal/base/process/dynlib.h"
 #include "wal/base/status.h"
 
 #define SHA256_BYTES 32

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "wal/base/bytes.h"
-#include "wal/base/dynlib.h"
+#include "wal/base/process/dynlib.h"
 #include "wal/base/status.h"
 
 int s3_xml_malformed(const char *why) {

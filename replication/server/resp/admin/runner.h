@@ -5,8 +5,8 @@
 #ifndef DW_RESP_ADMIN_RUNNER_H
 #define DW_RESP_ADMIN_RUNNER_H
 
-#include "replication/server/resp/acl_check.h"
-#include "replication/server/resp/auth.h"
+#include "replication/server/resp/access/acl_check.h"
+#include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/protocol/map_entries.h"
 #include "replication/server/resp/work.h"

@@ -6,10 +6,10 @@
 
 #include "replication/server/resp/blocking/waiter.h"
 #include "replication/server/resp/dispatch.h"
-#include "replication/server/resp/exec/format_upgrade.h"
+#include "replication/server/resp/exec/writes/format_upgrade.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/write.h"
-#include "replication/server/resp/exec/write_admission.h"
+#include "replication/server/resp/exec/writes/write_admission.h"
 #include "replication/server/resp/server_state.h"
 #include "wal/base/status.h"
 

@@ -4,7 +4,7 @@
  * in the engine, or dispatches the read one last time. */
 #include <stdlib.h>
 
-#include "replication/server/resp/acl_check.h"
+#include "replication/server/resp/access/acl_check.h"
 #include "replication/server/resp/blocking/waiter.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"

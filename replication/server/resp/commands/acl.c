@@ -4,8 +4,8 @@
 #include <stdlib.h>
 
 #include "replication/server/resp/admin/runner.h"
-#include "replication/server/resp/auth.h"
-#include "replication/server/resp/command_catalog.h"
+#include "replication/server/resp/access/auth.h"
+#include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/dispatch.h"

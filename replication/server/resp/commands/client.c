@@ -5,7 +5,7 @@
 
 #include "replication/server/resp/blocking/blocking.h"
 #include "replication/server/resp/clients.h"
-#include "replication/server/resp/command_catalog.h"
+#include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/commands/session.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"

@@ -13,7 +13,7 @@
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
-#include "replication/server/resp/exec/pipeline_reads.h"
+#include "replication/server/resp/exec/reads/pipeline_reads.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"

@@ -3,8 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/server/resp/acl_check.h"
-#include "replication/server/resp/command_catalog.h"
+#include "replication/server/resp/access/acl_check.h"
+#include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/commands/session.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"

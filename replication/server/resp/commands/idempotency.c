@@ -7,7 +7,7 @@
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/exec/token.h"
-#include "replication/server/resp/exec/write_admission.h"
+#include "replication/server/resp/exec/writes/write_admission.h"
 #include "replication/server/resp/server_state.h"
 
 #define REPEATING_MAX 1024u /* a router has at most this many requests of one client in flight */

@@ -15,7 +15,7 @@
 #include "engine/policy/policies.h"
 #include "engine/read/key_count.h"
 #include "engine/role/history.h"
-#include "replication/server/resp/auth.h"
+#include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/clients.h"
 #include "replication/server/resp/commands/config.h"
 #include "replication/server/resp/conn.h"

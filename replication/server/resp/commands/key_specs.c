@@ -3,8 +3,8 @@
 
 #include <stdio.h>
 
-#include "replication/server/resp/acl_check.h"
-#include "replication/server/resp/command_catalog.h"
+#include "replication/server/resp/access/acl_check.h"
+#include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/data_commands/expire.h"
 #include "replication/server/resp/protocol/map_entries.h"
 

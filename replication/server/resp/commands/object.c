@@ -9,7 +9,7 @@
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/exec/point.h"
+#include "replication/server/resp/exec/reads/read_command.h"
 #include "replication/server/resp/protocol/map_entries.h"
 #include "replication/server/resp/role.h"
 #include "wal/base/status.h"

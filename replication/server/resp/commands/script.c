@@ -8,8 +8,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/server/resp/acl_check.h"
-#include "replication/server/resp/auth.h"
+#include "replication/server/resp/access/acl_check.h"
+#include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"

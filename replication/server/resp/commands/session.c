@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "replication/server/resp/auth.h"
+#include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/clients.h"
 #include "replication/server/resp/commands/info.h"
 #include "replication/server/resp/commands/txn.h"

@@ -1,6 +1,6 @@
 /* DW.TOKEN and DW.ONCE, and the rules that decide which command an idempotency token applies to. See exec/token.h. */
 #include "replication/server/resp/commands/txn.h"
-#include "replication/server/resp/command_catalog.h"
+#include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/handlers.h"
@@ -10,7 +10,7 @@
 
 #include "engine/prepared/record.h"
 #include "engine/txn/token_internal.h"
-#include "replication/server/resp/acl_check.h"
+#include "replication/server/resp/access/acl_check.h"
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/server_state.h"
 

@@ -10,7 +10,7 @@
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/exec/large_read.h"
+#include "replication/server/resp/exec/reads/large_read.h"
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/work.h"

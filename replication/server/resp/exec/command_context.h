@@ -93,7 +93,7 @@ int key_reply_reserve(struct key_command *, size_t n, bool *fits);
 int key_reply_value(struct key_command *, int rc, const uint8_t *val, size_t vlen);
 
 /* The context of a command that iterates over a database (CMD_WALKS). Such a command must itself skip the keys that the
- * user may not read. The executor also uses this struct for other reads outside a job (point.h). */
+ * user may not read. The executor also uses this struct for other reads outside a job (reads/read_command.h). */
 struct reading {
   const struct cmd *cmd;
   struct buf *out;

@@ -9,7 +9,7 @@
  *
  * Read-only scripts also run here. The connection waits in the meantime, so its replies stay in order. */
 #include "engine/policy/policy_write.h"
-#include "replication/server/resp/acl_check.h"
+#include "replication/server/resp/access/acl_check.h"
 #include "replication/server/resp/exec/large_command.h"
 
 #include <stdio.h>
@@ -24,8 +24,8 @@
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/dispatch.h"
 #include "replication/server/resp/exec/key_command.h"
-#include "replication/server/resp/exec/large_write.h"
-#include "replication/server/resp/exec/merged_writes.h"
+#include "replication/server/resp/exec/writes/large_write.h"
+#include "replication/server/resp/exec/writes/merged_writes.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/policy/command_policy.h"

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 #include "engine/read/prefetch.h"
-#include "replication/server/resp/acl_check.h"
+#include "replication/server/resp/access/acl_check.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/data_commands/expire.h"

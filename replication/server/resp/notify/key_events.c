@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "engine/collections/changes.h"
-#include "engine/commit/probe_write.h"
+#include "engine/commit/submit/probe_write.h"
 #include "engine/expiry/swept.h"
 #include "replication/server/config/event_classes.h"
 #include "replication/server/resp/notify/string_command.h"

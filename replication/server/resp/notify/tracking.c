@@ -3,8 +3,8 @@
 
 #include "engine/apply/apply_listeners.h"
 #include "engine/collections/changes.h"
-#include "engine/commit/probe_write.h"
-#include "replication/server/resp/acl_check.h"
+#include "engine/commit/submit/probe_write.h"
+#include "replication/server/resp/access/acl_check.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/notify/tracker.h"
 #include "replication/server/resp/server_state.h"

@@ -2,7 +2,7 @@
 #include "replication/server/resp/policy/command_policy.h"
 
 #include "engine/admission/admission_run.h"
-#include "replication/server/resp/acl_check.h"
+#include "replication/server/resp/access/acl_check.h"
 #include "replication/server/resp/commands/txn.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
@@ -48,7 +48,7 @@ static void adopt(struct conn *c, const struct policy_lookup *l) {
   if (uses_default && c->read.consistency == DW_EVENTUAL) c->read = conn_default_read(c->s);
   raise_options(&c->read, weakens ? &l->overloaded : &l->read);
   if (weakens && !c->current.first_try_ns) atomic_fetch_add(&l->owner->weakened_reads, 1);
-  c->read_source = policies_in_use(l->owner) ? READ_BY_POLICY : READ_BY_DEFAULT;
+  c->read_source = policies_in_use(c->s->e) ? READ_BY_POLICY : READ_BY_DEFAULT;
   if (c->read_source == READ_BY_DEFAULT) c->read = conn_default_read(c->s);
 }
 

@@ -7,7 +7,7 @@
 #include "replication/failover/machine.h"
 #include "replication/node/pubsub_relay.h"
 #include "replication/protocol/pubsub_sharded.h"
-#include "replication/server/resp/auth.h"
+#include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/loop.h"

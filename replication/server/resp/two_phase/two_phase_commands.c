@@ -1,7 +1,7 @@
 /* The table of the two-phase commit commands, and those of them that run on a worker: DW.PREPARED and DW.FORCE. */
 #include <stdio.h>
 
-#include "engine/commit/write_user.h"
+#include "engine/commit/submit/write_user.h"
 #include "engine/prepared/record.h"
 #include "replication/server/resp/admin/runner.h"
 #include "replication/server/resp/commands/txn.h"

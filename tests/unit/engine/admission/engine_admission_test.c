@@ -5,7 +5,7 @@
 
 #include "engine/admission/admission_run.h"
 #include "engine/commit/pipeline.h"
-#include "engine/commit/priority_order.h"
+#include "engine/admission/priority_order.h"
 #include "engine/core/internal.h"
 #include "tests/support/check_main.h"
 

@@ -1,7 +1,7 @@
 /* Bursts of asynchronous writes: when the engine is woken, and which job logs them. */
 #include <stdatomic.h>
 
-#include "engine/commit/write_burst.h"
+#include "engine/commit/submit/write_burst.h"
 #include "engine/core/internal.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"

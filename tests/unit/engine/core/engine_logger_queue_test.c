@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/core/logger_queue.h"
+#include "engine/core/diagnostics/logger_queue.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "wal/base/status.h"

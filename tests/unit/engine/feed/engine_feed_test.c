@@ -8,7 +8,7 @@
 #include "engine/collections/stream.h"
 #include "engine/collections/zset.h"
 #include "engine/commit/batch_v2.h"
-#include "engine/commit/write_user.h"
+#include "engine/commit/submit/write_user.h"
 #include "engine/feed/feed.h"
 #include "engine/conditional/conditional_write.h"
 #include "tests/support/await.h"

@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "engine/commit/large_write.h"
+#include "engine/commit/submit/large_write.h"
 #include "engine/core/internal.h"
 #include "engine/format/features.h"
 #include "engine/conditional/conditional_write.h"

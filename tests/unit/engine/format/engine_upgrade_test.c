@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "engine/commit/batch_v2.h"
-#include "engine/commit/large_write.h"
+#include "engine/commit/submit/large_write.h"
 #include "engine/core/internal.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"

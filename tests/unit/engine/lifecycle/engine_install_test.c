@@ -8,7 +8,7 @@
 
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
-#include "wal/base/dir_handle.h"
+#include "wal/base/files/dir_handle.h"
 
 /* The epoch that a manifest names becomes the log's; the store that came with it knows better. */
 START_TEST(a_checkpoint_is_installed_only_at_the_boundary_that_its_store_names) {

@@ -11,7 +11,7 @@
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/engine_fixture.h"
-#include "wal/base/dir_handle.h"
+#include "wal/base/files/dir_handle.h"
 
 /* ---- what is there again ----------------------------------------------------------------------- */
 

@@ -1,8 +1,8 @@
 /* Tests reading an archive: its catalog, the timeline that leads to a target, the blocks on that timeline, and removal.
  * Commit n of epoch 1 has the timestamp n seconds, unless a test says otherwise. */
 #include "replication/archive/log/day_index.h"
-#include "replication/archive/log/merge.h"
-#include "replication/archive/log/reader.h"
+#include "replication/archive/log/merging/merge.h"
+#include "replication/archive/log/reading/reader.h"
 #include "replication/archive/log/removal.h"
 #include "tests/support/fixtures/archive_fixture.h"
 #include "tests/support/check_main.h"

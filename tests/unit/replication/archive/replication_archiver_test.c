@@ -3,7 +3,7 @@
 #include "engine/maintenance/retention.h"
 #include "replication/archive/log/archiver.h"
 #include "replication/archive/log/day_index.h"
-#include "replication/archive/log/merge.h"
+#include "replication/archive/log/merging/merge.h"
 #include "tests/support/fixtures/archive_fixture.h"
 #include "tests/support/check_main.h"
 #include "tests/support/faults/mem_env.h"

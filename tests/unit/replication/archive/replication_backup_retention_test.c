@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "replication/archive/backup/remove.h"
-#include "replication/archive/log/merge.h"
+#include "replication/archive/log/merging/merge.h"
 #include "replication/archive/backup/restore_plan.h"
 #include "replication/archive/backup/verify.h"
 #include "tests/sim/sim_rand.h"

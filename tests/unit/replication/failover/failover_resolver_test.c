@@ -14,7 +14,7 @@
 
 #include "dabbawal.h"
 #include "replication/failover/coordinator.h"
-#include "replication/failover/resolver.h"
+#include "replication/failover/connect/resolver.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "wal/base/env.h"

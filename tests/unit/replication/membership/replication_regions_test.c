@@ -1,5 +1,5 @@
 /* Tests the rules for regions: settings, acknowledgements, promises, and the primary's record of who is in sync. */
-#include "replication/stream/region_sync.h"
+#include "replication/stream/acks/region_sync.h"
 #include "tests/support/check_main.h"
 #include "tests/unit/replication/membership/voter_fixture.h"
 #include "wal/base/status.h"

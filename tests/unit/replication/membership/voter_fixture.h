@@ -3,7 +3,7 @@
 #define DW_TESTS_VOTER_FIXTURE_H
 
 #include "replication/election/promotion.h"
-#include "replication/stream/ack_voters.h"
+#include "replication/stream/acks/ack_voters.h"
 #include "tests/unit/replication/membership/member_records.h"
 
 #define RECORD_LSN 10

@@ -1,5 +1,5 @@
 /* Compares a follower's measured acknowledgement latency with the time that each shipment really waited. */
-#include "replication/stream/ack_latency.h"
+#include "replication/stream/acks/ack_latency.h"
 #include "tests/support/check_main.h"
 
 #define US 1000ull

@@ -3,6 +3,7 @@
 
 #include "dabbawal_admin.h"
 #include "dabbawal_two_phase.h"
+#include "engine/core/access.h"
 #include "engine/prepared/id_mark.h"
 #include "engine/prepared/prepared.h"
 #include "replication/two_phase/coordinator.h"

@@ -21,9 +21,9 @@
 
 #include "tests/support/check_main.h"
 #include "wal/base/env.h"
-#include "wal/base/dir_handle.h"
-#include "wal/base/file_perms.h"
-#include "wal/base/standard_fds.h"
+#include "wal/base/files/dir_handle.h"
+#include "wal/base/files/file_perms.h"
+#include "wal/base/process/standard_fds.h"
 #include "wal/base/status.h"
 
 static char root[300];

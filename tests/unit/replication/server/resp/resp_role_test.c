@@ -12,7 +12,7 @@
 
 #include "engine/core/engine.h"
 #include "replication/net/net.h"
-#include "replication/server/resp/exec/large_write.h"
+#include "replication/server/resp/exec/writes/large_write.h"
 #include "replication/server/resp/server.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"

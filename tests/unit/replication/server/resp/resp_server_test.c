@@ -281,7 +281,7 @@ static void expect_equal_ends(int from) {
   ck_assert_msg(n > one && memcmp(first, got + n - one, one) == 0, "the ends of the array differ");
 }
 
-/* Few keys are read by gets (replication/server/resp/exec/point.h), many through an iterator. */
+/* Few keys are read by gets (replication/server/resp/exec/reads/read_command.h), many through an iterator. */
 START_TEST(test_mget_and_exec_never_see_half_of_a_commit) {
   const int between[] = {50, 200};
   struct client c = {0};

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "replication/server/resp/command_catalog.h"
+#include "replication/server/resp/access/command_catalog.h"
 #include "tests/support/check_main.h"
 #include "tests/support/doc.h"
 

@@ -6,7 +6,7 @@
 
 #include "engine/core/engine.h"
 #include "replication/server/resp/client/call.h"
-#include "replication/server/resp/exec/large_write.h"
+#include "replication/server/resp/exec/writes/large_write.h"
 #include "replication/server/resp/exec/overlay.h"
 #include "tests/support/check_main.h"
 #include "tests/support/has_lua.h"
