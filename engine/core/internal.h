@@ -253,7 +253,7 @@ struct dw_engine {
   struct scrub *scrub;               /* maintenance/scrub_run.h */
   struct key_count *key_count;       /* read/key_count.h */
   struct known *known;               /* role/known_nodes_run.h */
-  struct conditional_writes *conditional_writes;               /* txn/conditional_write.h */
+  struct conditional_writes *conditional_writes;               /* conditional/conditional_write.h */
   struct log_reader_list *log_readers; /* log_readers/log_readers.h */
 
   /* How far the log is committed and applied: mu. */

@@ -1,4 +1,4 @@
-/* Takes the applied commits after a position, one at a time, from batches of blocks (feeds.h). */
+/* Takes the applied commits after a position, one at a time, from batches of blocks (log_readers.h). */
 #ifndef DW_ENGINE_FEED_COMMIT_SOURCE_H
 #define DW_ENGINE_FEED_COMMIT_SOURCE_H
 

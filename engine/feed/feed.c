@@ -1,4 +1,4 @@
-/* The dw_feed functions. feeds.h has an overview of the folder. */
+/* The dw_feed functions. feed.h has an overview of the folder. */
 #include "engine/feed/feed.h"
 
 #include <stdlib.h>
