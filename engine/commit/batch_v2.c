@@ -150,6 +150,7 @@ int batch_escape_in_place(dw_batch *b, uint64_t tag) {
   if (rc == DW_OK && fit == &room) {
     buf_free(&b->body);
     room.plan = b->plan;
+    room.plan_ops = b->plan_ops;
     *b = room;
     return DW_OK;
   }

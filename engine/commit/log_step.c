@@ -314,9 +314,11 @@ static int append_as_is(dw_engine *e, struct wal_block **blocks, size_t n, uint6
 
 static int append(dw_engine *e, struct run *runs, struct wal_block **blocks, size_t n, uint64_t epoch, dw_lsn commit) {
   if (!encryption_ring(e)) return append_as_is(e, blocks, n, epoch, commit);
-  const int rc = encryption_encrypt_blocks(e, blocks, n);
+  int rc = encryption_encrypt_blocks(e, blocks, n);
   for (size_t i = 0; i < n; i++) runs[i].block = blocks[i];
-  return rc ? rc : append_as_is(e, blocks, n, epoch, commit);
+  if (rc == DW_OK) rc = append_as_is(e, blocks, n, epoch, commit);
+  if (rc == DW_OK) encryption_appended(e->wal, blocks, n);
+  return rc;
 }
 
 /* Decodes the system records in blocks that will follow LSN `last`. */

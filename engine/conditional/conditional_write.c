@@ -60,7 +60,7 @@ static int apply_rules(dw_engine *e, struct write_view *v, struct write_request 
   bool changed = false;
   int rc = v->drop ? DW_OK : write_view_batch(v, &own, &own_n);
   if (rc == DW_OK)
-    rc = e->write_rules.after_decide(e, r, own, own_n, &e->conditional_writes->out, v->locking.most, &changed);
+    rc = e->write_rules.after_decide(e, r, own, own_n, &e->conditional_writes->out, v->locking.policy_limit, &changed);
   if (rc == DW_OK && changed) v->next_group = !log_fits_woken(v->turn, v->kept->count, v->last_kept, r);
   return rc;
 }

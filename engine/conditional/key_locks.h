@@ -31,7 +31,7 @@ struct lock_owner {
 
 /* It starts zeroed. */
 struct key_locks {
-  const struct lock_owner *owner; /* the module sets it in its `init` (modules/modules.h) */
+  const struct lock_owner *owner; /* exactly one module sets it, in its `init` (modules/modules.h) */
   bool in_use;                    /* a lock is held, or may be, so each write must be checked */
   bool loaded;                    /* `table` matches the log */
   bool released;                  /* a lock may have been released since the waiting writes were last looked at */
@@ -46,10 +46,10 @@ void key_locks_invalidate(dw_engine *);
 
 /* What the view of one write notes. It is small, because every tracked write has a view. */
 struct locking_write {
-  bool takes;                      /* it takes locks instead of changing its keys */
-  bool releases;                   /* no lock can hold it up */
-  bool waits;                      /* for `awaited` */
-  const struct write_policy *most; /* if not NULL, the write rules ask no more of it */
+  bool takes;                              /* it takes locks instead of changing its keys */
+  bool releases;                           /* no lock can hold it up */
+  bool waits;                              /* for `awaited` */
+  const struct write_policy *policy_limit; /* if not NULL, the write rules ask no more of it */
 };
 struct locking_write *write_view_locking(struct write_view *);
 /* Adds a key or range to the locks of a write that takes locks. Has the errors of the owner's `note_read`. */

@@ -31,7 +31,7 @@ struct trigger_ops {
 };
 
 struct write_trigger {
-  const struct trigger_ops *ops; /* the module sets it in its `init` (modules/modules.h) */
+  const struct trigger_ops *ops; /* exactly one module sets it, in its `init` (modules/modules.h) */
   bool loaded;                   /* the module's settings match the log */
   bool in_use;                   /* the log has settings, or may have */
   bool internal;                 /* the current write is the module's own, so the trigger does not run */

@@ -68,9 +68,11 @@ static void lock_out(dw_engine *e, const char *record, size_t n) {
   dw_fail_again(DW_BAD_KEY, &why);
 }
 
-/* Switches to the primary's master key. This node has all data keys, so it can go on even if it cannot switch. */
-static void follow_master_key(dw_engine *e, uint64_t master_id) {
+/* This node has all data keys, so it can go on even if it cannot switch. */
+void encryption_follow_master_key(dw_engine *e) {
   struct key_ring *ring = encryption_of(e)->ring;
+  const uint64_t master_id = encryption_of(e)->received_master_id;
+  encryption_of(e)->received_master_id = 0;
   if (!master_id || master_id == key_ring_master_id(ring)) return;
   if (key_ring_rewrap(ring))
     engine_log(e, DW_LOG_WARN, "this node still uses its previous master key: %s", dw_last_error());
@@ -91,7 +93,7 @@ static int take_record(dw_engine *e, const char *record, size_t n, bool received
   if (received && rc == DW_BAD_KEY) lock_out(e, record, n);
   if (rc || !received) return rc;
   atomic_store(&encryption_of(e)->locked_out, false);
-  follow_master_key(e, master_id);
+  encryption_of(e)->received_master_id = master_id;
   return DW_OK;
 }
 
@@ -105,6 +107,7 @@ static int take_checkpoint_record(void *engine, const void *record, size_t n) {
 
 int encryption_take_from_checkpoint(dw_engine *e, const char *dir) {
   const int rc = key_ring_take_file(engine_env(e), dir, take_checkpoint_record, e);
+  if (rc == DW_OK) encryption_follow_master_key(e);
   if (rc == DW_BAD_KEY) encryption_of(e)->bad_checkpoint = dw_error_keep();
   return rc;
 }
@@ -160,6 +163,11 @@ int encryption_encrypt_blocks(dw_engine *e, struct wal_block **blocks, size_t n)
     }
   }
   return rc;
+}
+
+void encryption_appended(struct wal *wal, struct wal_block *const *blocks, size_t n) {
+  while (n && !(blocks[n - 1]->h.flags & BLOCK_FEATURE_ENCRYPTION)) n--;
+  if (n) wal_set_encrypted(wal, true);
 }
 
 /* ---- the key record as a system record --------------------------------------------------------- */

@@ -16,6 +16,8 @@ struct encryption {
   atomic_uint_fast64_t log_key;     /* the data key of the newest key record; 0: the log is not encrypted */
   atomic_bool locked_out;           /* this follower could not unwrap the last key record that it received */
   struct dw_message bad_checkpoint; /* the follower's: why it lacked the key for the last checkpoint, or empty */
+  uint64_t received_master_id;      /* the follower's: of the last key record, until it has switched to that key */
+  uint64_t next_check_ns;           /* the maintenance job's: when it looks at the next field again */
   atomic_bool log_all_encrypted;    /* the log is known to hold no plain user data */
   dw_lsn checked_from_lsn;          /* the maintenance job's: the log's first LSN when it last checked that */
   struct block_encryptor encryptor; /* the log leader's */
@@ -71,6 +73,11 @@ int encryption_collect_keys(struct key_ring *, const struct wal_block *);
 
 /* For the log leader of a node that has a ring: replaces the blocks with encrypted ones as needed. */
 int encryption_encrypt_blocks(dw_engine *, struct wal_block **, size_t n);
+/* Tells the log that it is encrypted, if the appended blocks show that. The first time, this deletes spare files, so
+ * the appender calls it before it takes the commit mutex to install the key record. */
+void encryption_appended(struct wal *, struct wal_block *const *, size_t n);
+/* For a follower, after it has searched received blocks: switches to the master key of the last key record in them. */
+void encryption_follow_master_key(dw_engine *);
 
 /* ---- within this folder ---- */
 

@@ -11,6 +11,8 @@
 #include "engine/role/diverged.h"
 #include "engine/store/store_files.h"
 
+#define CHECK_LOG_NS 250000000u
+
 int key_usage_describe(struct buf *text, const char *kind, const char *name, uint64_t key_id) {
   char line[300];
   const int n =
@@ -122,7 +124,8 @@ void key_usage_check_log(dw_engine *e, bool has_log) {
   struct wal_stat log;
   struct wal_cursor *cursor = NULL;
   struct wal_block *b;
-  if (!has_log || !state->ring) return;
+  if (!has_log || !state->ring || engine_mono_ns(e) < state->next_check_ns) return;
+  state->next_check_ns = engine_mono_ns(e) + CHECK_LOG_NS;
   if (!encryption_log_key(e)) {
     state->checked_from_lsn = 0;
     state->log_all_encrypted = false;

@@ -284,7 +284,10 @@ static int load_records(dw_engine *e, uint32_t features, struct wal *wal) {
 }
 
 void engine_load_stored_records(dw_engine *e) {
-  (void)load_records(e, e->modules.record_features & ~BLOCK_FEATURE_ENCRYPTION, NULL);
+  /* One at a time, so that a damaged record does not hide the others. */
+  EACH_MODULE(m) {
+    if (m->record && m->record->feature != BLOCK_FEATURE_ENCRYPTION) (void)load_records(e, m->record->feature, NULL);
+  }
 }
 
 /* Applies what is known to be committed, and puts the rest into the commit gate. */

@@ -23,7 +23,7 @@ struct engine_module {
   int (*init)(dw_engine *);     /* before the options and the directory are read; an error fails the open */
   int (*start)(dw_engine *);    /* at the end of the open of an engine with threads; likewise */
   void (*stop)(dw_engine *);    /* such an engine closes; waits for the module's own jobs */
-  void (*destroy)(dw_engine *); /* also after `init` has failed */
+  void (*destroy)(dw_engine *); /* only for a module with state; also after `init` has failed */
 
   /* A node that becomes primary first calls `forget_tail`, and then `read_tail` with each block that is not applied
    * yet. It calls `forget_tail` again, with mu, when it is demoted. */

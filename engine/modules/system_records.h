@@ -32,7 +32,7 @@ struct system_record {
    * to skip the block, or an error. */
   int (*check_block)(dw_engine *, const struct wal_block *);
   /* Sets *decoded to one allocation, which the engine frees, also after an error. Leaving it NULL ignores the record.
-   * Runs without mu. */
+   * Runs without mu. Any lasting effect must be harmless if the record is never installed. */
   int (*decode)(const struct record_search *, const char *value, size_t n, void **decoded);
   /* Puts the record into effect; NULL means that there is none. It stays valid until the next call has returned. Runs
    * with mu, or while the engine opens. */

@@ -154,7 +154,7 @@ int prepared_step_decide(void *step, struct write_view *v, dw_batch *out) {
   const enum prepared_kind was = prepared_kind_of(r);
   if ((rc = rules_step(&c, s, r, &changed)) || !changed) return rc;
   write_view_locking(v)->releases = true;
-  write_view_locking(v)->most = &r->policy;
+  write_view_locking(v)->policy_limit = &r->policy;
   if (s->action != PREPARED_FORGET) rc = protect(v, s, r, was == KIND_PREPARED); /* a lost forget is repeated */
   if (rc == DW_OK && s->action == PREPARED_COMMIT) rc = add_writes(v, &s->id, r->writer, out);
   if (rc == DW_OK) rc = write_view_require_feature(v, out, BLOCK_FEATURE_TWO_PHASE_COMMIT);

@@ -30,8 +30,8 @@ struct quorum {
   bool needs_regions; /* sync writes wait for other regions */
   bool has_priority;  /* `priority` overrides this node's option */
   uint32_t priority;
-  const char *region; /* of this node; NULL keeps its option */
-  const struct quorum_node *peers;
+  const char *region;              /* of this node; NULL keeps its option */
+  const struct quorum_node *peers; /* all other members, also those that do not vote */
   size_t peer_count;
 };
 

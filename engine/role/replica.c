@@ -79,6 +79,7 @@ static int append_blocks(dw_engine *e, struct wal_block **blocks, size_t n, stru
   if (rc == DW_NO_SPACE && reserve_borrow(e, blocks, n)) rc = wal_append_sealed(e->wal, blocks, n);
   disk_end(e, DISK_APPEND);
   if (rc) return replica_failed(e, disk_space_refused(e, rc, true));
+  if (encryption_ring(e)) encryption_appended(e->wal, blocks, n);
   const struct block_header *last = &blocks[n - 1]->h;
   dw_lsn commit = 0;
   bool awaited = false;
@@ -121,6 +122,7 @@ int engine_replica_append(dw_engine *e, struct wal_block **blocks, size_t n) {
       .engine = e, .cluster_id = e->node.cluster_id, .features = flags & e->modules.record_features, .received = true};
   for (size_t i = 0; rc == DW_OK && records.features && i < n; i++)
     rc = system_records_find_in(&records, blocks[i], blocks[i]->h.first_lsn);
+  if (rc == DW_OK && encryption_ring(e)) encryption_follow_master_key(e);
   if (rc == DW_OK) rc = reserve_epochs(e, blocks, n);
   if (rc == DW_OK) rc = append_blocks(e, blocks, n, &records);
   if (records.features) system_records_free(&records);
