@@ -184,10 +184,10 @@ END_TEST
 
 /* Pretends that the class has more writes in flight than any window allows. */
 static void fill_window(enum write_priority priority) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   e->admission.in_flight[priority] += 1ull << 40;
   e->admission.total += 1ull << 40;
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 START_TEST(overload_refuses_bulk_then_normal_writes_and_the_end_of_a_reservation_last) {
@@ -210,9 +210,9 @@ START_TEST(overload_refuses_bulk_then_normal_writes_and_the_end_of_a_reservation
 END_TEST
 
 static void hold_log(bool held) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   pipeline_throttle(e, held);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 START_TEST(a_critical_write_is_logged_before_those_of_other_connections_only) {

@@ -255,11 +255,11 @@ START_TEST(retry_hints_are_spread_and_bounded) {
 END_TEST
 
 static void hold_log(dw_engine *e, bool held) {
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   e->admission.window = 1;
   e->admission.finished_ns = UINT64_MAX / 2; /* so that the window does not end for being idle */
   pipeline_throttle(e, held);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
 }
 
 START_TEST(a_refused_write_is_not_done_and_keeps_its_token) {
