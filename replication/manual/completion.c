@@ -164,8 +164,9 @@ static const struct shell fish = {fish_begin, fish_command, fish_option, fish_ar
 /* ---- the walk through the tables ----------------------------------------------------------------- */
 
 static void daemon_options(FILE *f, const struct shell *s, enum daemon_kind kind) {
+  const struct option_list list = kind == DAEMON_ROUTER ? router_option_list : NODE_OPTIONS;
   s->begin(f, config_program(kind));
-  for (const struct option *o = option_table; o < option_table + option_count; o++) {
+  for (const struct option *o = list.at; o < list.at + list.count; o++) {
     const struct option_facts facts = option_facts(o);
     char name[64];
     snprintf(name, sizeof name, "--%s", o->name);
@@ -213,6 +214,7 @@ static void all_programs(FILE *f, const struct shell *s) {
   tool(f, s);
   daemon_options(f, s, DAEMON_PRIMARY);
   daemon_options(f, s, DAEMON_FOLLOWER);
+  daemon_options(f, s, DAEMON_ROUTER);
 }
 
 void completion_bash(FILE *f) {
@@ -233,4 +235,8 @@ void completion_fish_primary(FILE *f) {
 
 void completion_fish_follower(FILE *f) {
   daemon_options(f, &fish, DAEMON_FOLLOWER);
+}
+
+void completion_fish_router(FILE *f) {
+  daemon_options(f, &fish, DAEMON_ROUTER);
 }

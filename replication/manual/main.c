@@ -16,13 +16,15 @@ static const struct {
              {"@daemon-exit-codes@\n", man_daemon_exit_codes},
              {"@primary-options@\n", man_primary_options},
              {"@follower-options@\n", man_follower_options},
+             {"@router-options@\n", man_router_options},
              {"@settings@\n", man_settings},
              {"@sample@\n", sample_settings},
              {"@bash@\n", completion_bash},
              {"@zsh@\n", completion_zsh},
              {"@fish-tool@\n", completion_fish_tool},
              {"@fish-primary@\n", completion_fish_primary},
-             {"@fish-follower@\n", completion_fish_follower}};
+             {"@fish-follower@\n", completion_fish_follower},
+             {"@fish-router@\n", completion_fish_router}};
 
 static bool skip(const char **text, const char *word) {
   const bool there = strncmp(*text, word, strlen(word)) == 0;

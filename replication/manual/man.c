@@ -144,7 +144,8 @@ static void option(FILE *f, const struct option *o, bool in_file) {
 }
 
 static void options(FILE *f, unsigned kinds, bool in_file) {
-  for (const struct option *o = option_table; o < option_table + option_count; o++) {
+  const struct option_list list = kinds == DAEMON_ROUTER ? router_option_list : NODE_OPTIONS;
+  for (const struct option *o = list.at; o < list.at + list.count; o++) {
     if (o->group) fprintf(f, ".SS %s\n", o->group);
     if ((o->kinds & kinds) && (!in_file || option_facts(o).setting)) option(f, o, in_file);
   }
@@ -156,6 +157,10 @@ void man_primary_options(FILE *f) {
 
 void man_follower_options(FILE *f) {
   options(f, DAEMON_FOLLOWER, false);
+}
+
+void man_router_options(FILE *f) {
+  options(f, DAEMON_ROUTER, false);
 }
 
 void man_settings(FILE *f) {

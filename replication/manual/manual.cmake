@@ -32,7 +32,7 @@ if(DW_INSTALL)
   install(FILES ${manual}/dabbawal-primary.8 ${manual}/dabbawal-follower.8 ${manual}/dabbawal-router.8 DESTINATION ${CMAKE_INSTALL_MANDIR}/man8)
   install(FILES ${manual}/dabbawal.conf DESTINATION ${CMAKE_INSTALL_DATADIR}/dabbawal)
   install(FILES ${manual}/_dabbawal DESTINATION ${DW_ZSH_COMPLETIONS})
-  foreach(program dabbawal dabbawal-primary dabbawal-follower) # bash and fish look for a file of the program's name
+  foreach(program dabbawal dabbawal-primary dabbawal-follower dabbawal-router) # bash and fish look for a file of the program's name
     install(FILES ${manual}/dabbawal.bash DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions RENAME ${program})
     install(FILES ${manual}/${program}.fish DESTINATION ${CMAKE_INSTALL_DATADIR}/fish/vendor_completions.d)
   endforeach()

@@ -19,6 +19,7 @@ struct read_level {
   enum read_kind kind;
   uint64_t value; /* READ_BOUNDED: milliseconds; READ_SESSION: an LSN; otherwise 0 */
 };
+#define LATEST_LSN UINT64_MAX /* the LSN of the default level, which stands for the read point (read_point.h) */
 
 enum breaker_state { BREAKER_CLOSED, BREAKER_OPEN, BREAKER_RECOVERING };
 

@@ -42,6 +42,7 @@ void client_accept(void *arg, struct tp_conn *conn, const char *peer) {
 }
 
 static void client_free(struct client *c) {
+  reads_stop_waiting(c);
   forward_close_links(c, NO_NODE);
   wire_close(&c->wire);
   resp_parser_free(&c->parser);
@@ -291,6 +292,14 @@ void clients_tick(struct router *r) {
     wire_trim(&c->wire);
     for (uint64_t rest = c->linked; rest; rest &= rest - 1) wire_trim(&c->links[__builtin_ctzll(rest)]->wire);
     count_memory(c);
+  }
+}
+
+void clients_forget_cluster(struct router *r) {
+  struct client *c;
+  LIST_FOREACH(c, &r->clients, all) {
+    forward_forget_cluster(c);
+    client_wake(c);
   }
 }
 

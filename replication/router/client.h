@@ -56,6 +56,7 @@ struct request {
   enum route route;
   enum effect effect;
   struct read_level level;
+  uint64_t ticket; /* of a read; see read_point_ticket */
   struct attempts attempts;
   bool reads, blocks, weakened;
   bool wrap; /* the router adds DW.ONCE and `token` */
@@ -89,6 +90,8 @@ struct link {
 struct client {
   struct router *router;
   LIST_ENTRY(client) all;
+  LIST_ENTRY(client) readers;
+  bool awaits_point; /* it is in that list */
   struct client *next_dirty;
   bool dirty, closing, pinned;
   bool leaves;        /* the router closes the connection once all requests are answered */
@@ -156,7 +159,13 @@ void request_answer_locally(struct client *);
 /* Sends the reply to the first request and removes that request. `from_node` is false for the router's own errors. */
 void request_finish(struct client *, const void *reply, size_t n, bool from_node);
 
+/* reads.c */
+enum point_verdict reads_decide(struct client *, const struct request *); /* after POINT_WAIT, the client is woken */
+uint64_t reads_session_lsn(struct client *, const struct request *);      /* call once for each attempt */
+void reads_stop_waiting(struct client *);
+
 /* forward.c */
+void forward_forget_cluster(struct client *);
 void forward_receive(struct client *);
 void forward_send(struct client *);
 void forward_close_links(struct client *, int except);

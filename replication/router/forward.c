@@ -55,6 +55,19 @@ static void abandon_node(struct client *c, const char *why, bool node_failed) {
                   "node. Unanswered writes are in doubt. Connect again");
 }
 
+/* A restored cluster may have lost a write together with its token, so it cannot tell whether the write has run. */
+void forward_forget_cluster(struct client *c) {
+  if (c->node != NO_NODE) abandon_node(c, "the cluster was restored", false);
+  forward_close_links(c, NO_NODE);
+  snprintf(c->problem, sizeof c->problem, "the cluster was restored");
+  c->last_lsn = c->avoid = 0;
+  for (size_t i = c->head; i < c->tail; i++) {
+    struct request *q = request_at(c, i);
+    q->attempts.has_token &= !q->attempts.maybe_done;
+    q->token_made &= q->attempts.maybe_done;
+  }
+}
+
 /* ---- replies --------------------------------------------------------------------------------------- */
 
 static bool starts_with(const uint8_t *reply, size_t n, const char *text) {
@@ -371,6 +384,8 @@ static int choose_node(struct client *c, const struct request *q) {
   for (size_t i = 0; q->effect == LOADS_POLICIES && i < r->v.node_count; i++)
     want.avoid |= (uint64_t)(r->v.nodes[i].applied_lsn < r->policies.lsn) << i;
   const int follower = balance_choose(r->v.candidates, r->v.node_count, &want, r->v.now_ms, &r->random);
+  const enum point_verdict verdict = follower == NO_NODE ? POINT_FOLLOWER : reads_decide(c, q);
+  if (verdict != POINT_FOLLOWER) return verdict == POINT_PRIMARY ? primary : NO_NODE;
   if (follower != NO_NODE || primary != NO_NODE) return follower == NO_NODE ? primary : follower;
   if (c->avoid) c->not_before_ms = r->v.now_ms + retry_pause_ms(c->failures); /* then each follower is tried again */
   c->avoid = 0;
@@ -380,7 +395,7 @@ static int choose_node(struct client *c, const struct request *q) {
 /* Sends DW.READ unless the link is already set to the level that the request needs. */
 static void set_read_level(struct client *c, struct link *l, struct request *q) {
   struct read_level level = q->level;
-  if (level.kind == READ_SESSION && level.value < c->router->v.mark.lsn) level.value = c->router->v.mark.lsn;
+  if (level.kind == READ_SESSION) level.value = reads_session_lsn(c, q);
   /* A new primary may still be applying its log, and a replaced one may not know it yet. STRONG covers both. */
   if (c->on_primary && level.kind == READ_SESSION) level = (struct read_level){READ_STRONG, 0};
   if (l->has_level && l->level.kind == level.kind && l->level.value == level.value) return;
@@ -398,8 +413,16 @@ static void set_read_level(struct client *c, struct link *l, struct request *q) 
 }
 
 /* The primary judges a token by cluster time, which differs from any clock after a restore or a wrong clock. */
-static void make_token(const struct router *r, struct link *l, struct request *q) {
-  if (dw_token_make(&q->token)) l->wire.out_of_memory = true;
+static void make_token(struct router *r, struct link *l, struct request *q) {
+  /* Random bytes cost a system call, so the tokens of one millisecond count up from one random value. */
+  uint8_t *counter = r->token.bytes + sizeof r->token.bytes - 4;
+  if (r->token_ms == r->v.now_ms)
+    put_u32(counter, get_u32(counter) + 1);
+  else if (dw_token_make(&r->token))
+    l->wire.out_of_memory = true;
+  else
+    r->token_ms = r->v.now_ms;
+  q->token = r->token;
   if (r->id_time_offset_ms) token_set_ms(&q->token, r->v.now_ms + r->id_time_offset_ms);
   q->token_made = true;
 }
@@ -433,7 +456,7 @@ static void send_request(struct client *c, struct link *l, struct request *q) {
 }
 
 /* True if the request may join those that are already in flight. */
-static bool may_join(const struct client *c, const struct request *q) {
+static bool may_join(struct client *c, const struct request *q) {
   if (q->route == TO_ROUTER || q->route == TO_PINNED || retry_decide(&q->attempts, false) != RETRY_SEND) return false;
   if (q->effect == WAITS_FOR_FOLLOWERS || (q->effect == EXECUTES && c->watch_lost)) return false;
   if (request_at(c, c->sent - 1)->blocks) return false; /* a token must not age behind a blocking command */
@@ -441,7 +464,8 @@ static bool may_join(const struct client *c, const struct request *q) {
   if (request_at(c, c->sent - 1)->effect == OPENS_MULTI && !c->links[c->node]->has_multi) return false;
   if (!c->multi_count && must_load_scripts(c, c->links[c->node])) return false;
   if (c->on_primary) return !c->failures; /* after a failure, one request finds out whether the node works */
-  return q->route == TO_READER && q->level.kind < READ_STRONG && c->router->now_us - c->began_us < FOLLOWER_TURN_US;
+  return q->route == TO_READER && q->level.kind < READ_STRONG && c->router->now_us - c->began_us < FOLLOWER_TURN_US &&
+         reads_decide(c, q) == POINT_FOLLOWER;
 }
 
 /* Answers the first request with an error if it cannot be sent again, or has waited too long. */

@@ -1,5 +1,4 @@
 /* dabbawal-router: the command line, startup, the event loop's pump, and shutdown. */
-#include <getopt.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,101 +6,46 @@
 #include <uv.h>
 
 #include "replication/failover/connect/password_input.h"
+#include "replication/router/options.h"
 #include "replication/router/router.h"
 #include "replication/server/http/http_accept.h"
-#include "replication/util/values.h"
 
 #define TICK_MS 10u
-#define TOKEN_TIMEOUT_MS 50000u /* nodes are only sure to remember a token for one minute */
-
-static const char usage[] =
-    "Usage: dabbawal-router --nodes HOST:PORT[,HOST:PORT...] --resp [HOST:]PORT [OPTION...]\n"
-    "A proxy for Redis clients that sends writes to the primary, spreads reads over followers, and hides failovers.\n\n"
-    "  --nodes LIST          the --resp addresses of some nodes; the router discovers the others\n"
-    "  --resp ADDRESS        where clients connect; a port alone means 127.0.0.1\n"
-    "  --http ADDRESS        where /status, /metrics, /healthz and /readyz are served\n"
-    "  --region NAME         prefer nodes in this region for reads\n"
-    "  --timeout TIME        how long a request is held and retried (default 30s, at most 50s)\n"
-    "  --read-timeout TIME   how long a follower may be silent before the read goes elsewhere (default 500ms)\n"
-    "  --no-tokens           do not add idempotency tokens; an interrupted write then fails with INDOUBT\n"
-    "  --user NAME           the user for the router's own probes (default: default)\n"
-    "  --password-file FILE  that user's password\n"
-    "  --tls-ca FILE         connect to the nodes with TLS, and trust this CA\n"
-    "  --resp-tls-dir DIR    require TLS from clients, with ca.crt, tls.crt and tls.key from this directory\n"
-    "  --allow-remote        allow --resp and --http on addresses other than loopback\n"
-    "  --max-clients N       the most client connections (default 10000)\n"
-    "  --client-memory SIZE  the most buffer memory for one client (default 256M)\n"
-    "  --memory SIZE         the most buffer memory for all clients (default 1G)\n"
-    "  --help, --version\n";
-
-struct arguments {
-  char *nodes, *resp, *http;
-  const char *password_file, *tls_ca, *tls_dir;
-  bool allow_remote;
-};
 
 static _Noreturn void quit(int code, const char *what, const char *why) {
   fprintf(stderr, "dabbawal-router: %s: %s\n", what, why);
   exit(code);
 }
 
-static void set_address(char **field, char *parsed, const char *option) {
-  if (!parsed) quit(2, option, dw_last_error());
-  free(*field);
-  *field = parsed;
-}
-
-static uint64_t duration(const char *option, const char *text) {
-  uint64_t ms;
-  if (!parse_duration_ms(text, &ms) || ms < TICK_MS || ms > TOKEN_TIMEOUT_MS)
-    quit(2, option, "give a time from 10ms to 50s");
-  return ms;
-}
-
-static uint64_t size(const char *option, const char *text) {
-  uint64_t bytes;
-  if (!parse_size(text, &bytes) || bytes < 1u << 20) quit(2, option, "give a size of at least 1M");
-  return bytes;
-}
-
-static void parse_arguments(int argc, char **argv, struct arguments *a, struct router_options *o) {
-  static const struct option options[] = {
-      {"nodes", 1, NULL, 'n'},       {"resp", 1, NULL, 'r'},          {"http", 1, NULL, 'H'},
-      {"region", 1, NULL, 'g'},      {"timeout", 1, NULL, 't'},       {"read-timeout", 1, NULL, 'T'},
-      {"no-tokens", 0, NULL, 'k'},   {"user", 1, NULL, 'u'},          {"password-file", 1, NULL, 'p'},
-      {"tls-ca", 1, NULL, 'c'},      {"resp-tls-dir", 1, NULL, 'd'},  {"allow-remote", 0, NULL, 'a'},
-      {"max-clients", 1, NULL, 'x'}, {"client-memory", 1, NULL, 'm'}, {"memory", 1, NULL, 'M'},
-      {"help", 0, NULL, 'h'},        {"version", 0, NULL, 'v'},       {0}};
-  for (int option; (option = getopt_long(argc, argv, "h", options, NULL)) != -1;) {
-    switch (option) {
-    case 'n': set_address(&a->nodes, parse_addresses(optarg), "--nodes"); break;
-    case 'r': set_address(&a->resp, parse_address(optarg), "--resp"); break;
-    case 'H': set_address(&a->http, parse_address(optarg), "--http"); break;
-    case 'g': o->region = optarg; break;
-    case 't': o->timeout_ms = duration("--timeout", optarg); break;
-    case 'T': o->read_timeout_ms = duration("--read-timeout", optarg); break;
-    case 'k': o->tokens = false; break;
-    case 'u': o->user = optarg; break;
-    case 'p': a->password_file = optarg; break;
-    case 'c': a->tls_ca = optarg; break;
-    case 'd': a->tls_dir = optarg; break;
-    case 'a': a->allow_remote = true; break;
-    case 'x':
-      if (!parse_number(optarg, 1, 1000000, &o->max_clients))
-        quit(2, "--max-clients", "give a number from 1 to 1000000");
-      break;
-    case 'm': o->client_memory = size("--client-memory", optarg); break;
-    case 'M': o->memory = size("--memory", optarg); break;
-    case 'h': fputs(usage, stdout); exit(0);
-    case 'v': printf("dabbawal-router %s\n", dw_version()); exit(0);
-    default: quit(2, "invalid command line", "see dabbawal-router --help");
-    }
+static void print_lines(struct buf *lines) {
+  for (size_t at = 0, n; at < lines->len; at += n + 1) {
+    const char *line = (const char *)lines->data + at, *end = memchr(line, '\n', lines->len - at);
+    n = end ? (size_t)(end - line) : lines->len - at;
+    fprintf(stderr, "dabbawal-router: %.*s\n", (int)n, line);
   }
-  if (optind < argc) quit(2, argv[optind], "unexpected argument; see dabbawal-router --help");
-  if (!a->nodes || !a->resp) quit(2, "--nodes and --resp are required", "see dabbawal-router --help");
+  buf_free(lines);
+}
+
+static void load_options(int argc, char **argv, struct router_config *a, struct router_options *o) {
+  struct buf errors = {0}, warnings = {0};
+  const int rc = config_load_router(router_option_list, a, argc, argv, &errors, &warnings);
+  print_lines(&warnings);
+  print_lines(&errors);
+  if (rc) quit(rc == DW_INVALID ? 2 : 1, dw_last_error(), "see dabbawal-router --help");
+  if (a->help) router_help(stdout);
+  if (a->version && !a->help) printf("dabbawal-router %s\n", dw_version());
+  if (a->help || a->version) exit(0);
   if (!a->nodes[0] || address_check_peers(a->nodes))
     quit(2, "--nodes", a->nodes[0] ? dw_last_error() : "the list is empty");
-  o->nodes = a->nodes;
+  *o = (struct router_options){.nodes = a->nodes,
+                               .region = a->region ? a->region : "",
+                               .user = a->user ? a->user : "default",
+                               .timeout_ms = a->timeout_ms,
+                               .read_timeout_ms = a->read_timeout_ms,
+                               .client_memory = a->client_memory,
+                               .memory = a->memory,
+                               .max_clients = a->max_clients,
+                               .tokens = !a->no_tokens};
 }
 
 /* A node without users trusts connections from its own machine, and the router would pass that trust on. */
@@ -115,7 +59,7 @@ static void require_loopback(const char *address) {
        "other machines could reach the cluster through this address. Create users, then add --allow-remote");
 }
 
-static void open_credentials(const struct arguments *a, struct router_options *o) {
+static void open_credentials(const struct router_config *a, struct router_options *o) {
   static struct secret password;
   if (a->password_file && secret_from_file(a->password_file, &password)) quit(2, "--password-file", dw_last_error());
   if (a->password_file) o->password = password.text;
@@ -147,6 +91,7 @@ static void pump(void *arg) {
     pthread_mutex_unlock(&r->report_lock);
   }
   clients_run(r);
+  members_ask_read_point(r);
   /* One more millisecond, because the loop's timers may fire that much too early. */
   transport_pump_at(r->transport, (r->next_tick_ms + 1) * 1000000, r->now_us * 1000);
 }
@@ -156,18 +101,11 @@ static void accept_failed(void *arg, const char *why) {
 }
 
 int main(int argc, char **argv) {
-  static struct router r = {.opt = {.region = "",
-                                    .user = "default",
-                                    .timeout_ms = 30000,
-                                    .read_timeout_ms = 500,
-                                    .client_memory = 256u << 20,
-                                    .memory = 1u << 30,
-                                    .max_clients = 10000,
-                                    .tokens = true},
-                            .report_lock = PTHREAD_MUTEX_INITIALIZER,
-                            .report.primary = NO_NODE};
-  static struct arguments a;
-  parse_arguments(argc, argv, &a, &r.opt);
+  static struct router r = {.report_lock = PTHREAD_MUTEX_INITIALIZER, .report.primary = NO_NODE};
+  static struct router_config a;
+  load_options(argc, argv, &a, &r.opt);
+  r.v.point.level = (enum default_read)a.default_read;
+  r.v.point.wait_ms = a.timeout_ms / 2 < READ_POINT_WAIT_MS ? a.timeout_ms / 2 : READ_POINT_WAIT_MS;
   if (!a.allow_remote) require_loopback(a.resp), require_loopback(a.http);
   sigset_t signals;
   sigemptyset(&signals);

@@ -1,6 +1,7 @@
 /* Finds the cluster's nodes and their roles. Each node is asked for INFO REPLICATION on a connection of its own, so a
  * node that hangs delays no other probe. */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "replication/client/request.h"
 #include "replication/router/router.h"
@@ -36,6 +37,20 @@ static void add_named_nodes(struct router *r, dw_bytes info) {
   for (unsigned i = 0; node_info_next_follower(info, &i, address);) add_node(r, address);
 }
 
+/* A router without --region cannot tell which of several regions it is in. */
+static bool primary_is_near(const struct router *r) {
+  if (r->opt.region[0]) return r->v.candidates[r->v.primary].local;
+  const char *region = r->v.nodes[r->v.primary].region;
+  for (size_t i = 0; i < r->v.node_count; i++)
+    if (r->v.nodes[i].up && strcmp(r->v.nodes[i].region, region) != 0) return false;
+  return true;
+}
+
+static bool may_ask_read_point(const struct router *r) {
+  if (r->v.primary == NO_NODE || !r->v.nodes[r->v.primary].up || !r->v.nodes[r->v.primary].has_read_point) return false;
+  return r->v.point.level == DEFAULT_READ_AUTO ? primary_is_near(r) : r->v.point.level == DEFAULT_READ_STRONG;
+}
+
 static void update_candidates(struct router *r) {
   for (size_t i = 0; i < r->v.node_count; i++) {
     const struct node_facts *n = &r->v.nodes[i];
@@ -43,6 +58,7 @@ static void update_candidates(struct router *r) {
     r->v.candidates[i].serves = n->up && !n->is_primary && !n->delayed && n->epoch == r->v.mark.epoch;
     r->v.candidates[i].local = r->opt.region[0] && strcmp(n->region, r->opt.region) == 0;
   }
+  r->v.point.available = may_ask_read_point(r);
 }
 
 /* A node reads its LSN before its counter, so only the next probe's LSN is sure to include a change. */
@@ -65,12 +81,33 @@ static void note_primary(struct router *r, int index, dw_bytes info, bool was_up
     r->v.primary_changes += r->v.primary != NO_NODE;
     for (size_t i = 0; i < r->v.node_count; i++) r->probes[i].goal_lsn = 0;
   }
+  if (!same_epoch || !was_up || index != r->v.primary) read_point_primary_found(&r->v.point, same_epoch);
+  r->v.point.wanted |= r->v.point.waiting_since_ms != 0; /* reads that have stopped waiting do not ask */
+  restore_primary_seen(&r->restore, (size_t)index, r->v.now_ms);
   r->v.primary = index;
   r->scripts.on_primary &= same_epoch && was_up;
   const uint64_t log_end = node_info_number(info, "master_repl_offset");
   r->id_time_offset_ms = node_info_time_offset(info, r->v.now_ms);
   mark_primary_seen(&r->v.mark, n->epoch, log_end, r->probes[index].acks);
   note_policies(r, node_info_number(info, "dw_policy_changes"), log_end, !same_epoch || !was_up);
+}
+
+/* Forgets the router's cluster if the node is the primary of one that has been restored in its place. */
+static void follow_restore(struct router *r, size_t index, dw_bytes info) {
+  char id[DW_CLUSTER_ID_BYTES] = "", any[DW_CLUSTER_ID_BYTES] = "";
+  node_info_text(info, "master_replid", id, sizeof id);
+  restore_node_seen(&r->restore, index, id, node_info_number(info, "dw_epoch"), r->v.now_ms);
+  if (!restore_own_is_gone(&r->restore, r->v.now_ms)) return;
+  add_named_nodes(r, info); /* the restored primary may have a new address */
+  if (node_info_standing(info, any, 0) != NODE_IS_PRIMARY || !restore_detected(&r->restore, index, r->v.now_ms)) return;
+  logger_line(r->log, DW_LOG_WARN, "the cluster was restored or replaced; switching to the one at %s",
+              r->v.nodes[index].address);
+  clients_forget_cluster(r);
+  for (size_t i = 0; i < r->v.node_count; i++) r->v.nodes[i].up = false; /* until each has answered again */
+  r->cluster_id[0] = 0;
+  r->v.mark.epoch = r->v.mark.lsn = 0;
+  r->v.primary = NO_NODE;
+  r->v.primary_changes++;
 }
 
 /* Returns NULL, or the reason why the node cannot be used. */
@@ -83,16 +120,18 @@ static const char *take_info(struct probe *p, dw_bytes info) {
   snprintf(n->region, sizeof n->region, "%.*s", (int)region.size, region.data ? (const char *)region.data : "");
   if (!region.data) return "it is not a dabbawal node that supports the router";
   text_printable(n->region);
+  follow_restore(r, (size_t)index, info);
   const enum node_standing standing = node_info_standing(info, r->cluster_id, r->v.mark.epoch);
   n->is_primary = standing == NODE_IS_PRIMARY || standing == NODE_IS_REPLACED;
-  if (standing == NODE_IN_OTHER_CLUSTER)
-    return "it has not joined this router's cluster. If the cluster was restored from a backup, restart the router";
+  if (standing == NODE_IN_OTHER_CLUSTER) return "it has not joined this router's cluster";
+  if (standing == NODE_IS_REPLACED && index == r->v.primary) return "it has returned to an earlier epoch";
   const bool was_up = n->up;
   n->up = true;
   n->overloaded = node_info_number(info, "dw_overloaded");
   n->epoch = node_info_number(info, "dw_epoch");
   n->gap_epoch = node_info_number(info, "dw_gap_epoch");
   n->checks_gaps = node_info_number(info, "dw_id_time_ms"); /* one release added both */
+  n->has_read_point = node_info_number(info, "dw_read_point");
   n->applied_lsn = node_info_number(info, "dw_applied_lsn");
   n->delayed = node_info_number(info, "dw_apply_delay_ms");
   c->staleness_ms = node_info_number(info, "dw_staleness_ms");
@@ -110,15 +149,30 @@ static const char *take_info(struct probe *p, dw_bytes info) {
   return NULL;
 }
 
-static void probe_failed(struct probe *p, const char *why) {
+/* `lsn` is negative if the node has given none. */
+static void take_read_point(struct probe *p, long long lsn) {
+  struct router *r = p->router;
+  if (!r->v.point.in_flight || p->point_number != r->v.point.asked) return;
+  if (lsn < 0) {
+    read_point_failed(&r->v.point); /* the waiting reads ask again at the next tick */
+    return;
+  }
+  read_point_answered(&r->v.point, (uint64_t)lsn);
+  clients_wake_readers(r);
+}
+
+/* `answered`: the node works, but the router must not use it. */
+static void probe_failed(struct probe *p, const char *why, bool answered) {
   struct router *r = p->router;
   struct node_facts *n = &r->v.nodes[p - r->probes];
   if (strncmp(why, p->complaint, sizeof p->complaint - 1) != 0)
     logger_line(r->log, DW_LOG_WARN, "cannot use the node %s: %s", n->address, why);
   snprintf(p->complaint, sizeof p->complaint, "%s", why);
-  p->awaited = 0;
+  if (p->points) take_read_point(p, -1);
+  p->awaited = p->points = 0;
   p->scan = (struct reply_scan){0};
   n->up = false;
+  r->restore.nodes[p - r->probes].answers &= answered;
   wire_close(&p->wire);
   update_candidates(r);
 }
@@ -131,25 +185,33 @@ static void probe_changed(void *arg) {
 static void read_replies(struct probe *p) {
   struct buf *in = &p->wire.in;
   const char *why = NULL;
+  bool answered = false;
   struct scanned_reply reply;
   while (!why && in->len) {
     const int rc = reply_scan(&p->scan, &node_replies, in->data, in->len, &reply);
     if (rc == DW_WOULD_BLOCK && in->len < PROBE_REPLY_BYTES) break;
-    if (rc || !p->awaited) {
+    const bool is_point = !rc && p->points && in->data[0] == ':';
+    if (is_point) {
+      if (!--p->points) take_read_point(p, strtoll((const char *)in->data + 1, NULL, 10));
+      buf_consume(in, reply.size);
+      continue;
+    }
+    if (rc || !(p->awaited || (p->points && in->data[0] == '-'))) {
       why = "it does not answer in the Redis protocol; --nodes takes the addresses of --resp";
       break;
     }
     char *text = (char *)in->data;
     text[reply.size - 2] = 0;
-    p->awaited--;
+    p->awaited -= p->awaited > 0;
     if (text[0] == '-')
       why = strncmp(text, "-NOAUTH", 7) ? text + 1 : "it needs a login; give --user and --password-file";
     if (text[0] == '$') why = take_info(p, reply.text);
+    answered = text[0] == '$';
     if (!why) buf_consume(in, reply.size);
   }
   if (!why) wire_flush(&p->wire);
   wire_read(&p->wire, true);
-  if (why || p->wire.error[0]) probe_failed(p, why ? why : p->wire.error);
+  if (why || p->wire.error[0]) probe_failed(p, why ? why : p->wire.error, why && answered);
 }
 
 static void send_probe(struct probe *p, const char *address) {
@@ -170,6 +232,16 @@ static void send_probe(struct probe *p, const char *address) {
   read_replies(p);
 }
 
+void members_ask_read_point(struct router *r) {
+  if (!read_point_ask(&r->v.point)) return;
+  struct probe *p = &r->probes[r->v.primary];
+  wire_command(&p->wire, "DW.READPOINT %llu", (unsigned long long)r->v.mark.epoch);
+  p->points++;
+  p->point_number = r->v.point.asked;
+  wire_flush(&p->wire);
+  if (p->wire.error[0]) probe_changed(p);
+}
+
 void members_run(struct router *r) {
   r->probe_news = false;
   for (size_t i = 0; i < r->v.node_count; i++) {
@@ -185,10 +257,11 @@ void members_tick(struct router *r) {
     const uint64_t age_ms = (r->now_us - p->sent_us) / 1000;
     if (!n->address[0]) continue;
     if (p->awaited) {
-      if (age_ms > PROBE_TIMEOUT_MS) probe_failed(p, "it does not answer");
+      if (age_ms > PROBE_TIMEOUT_MS) probe_failed(p, "it does not answer", false);
     } else if (!p->seed && !n->up && (int)i != r->v.primary && r->v.now_ms - p->named_ms > FORGET_MS) {
       *n = (struct node_facts){0};
       r->v.candidates[i] = (struct candidate){0};
+      r->restore.nodes[i] = (struct sighting){0};
     } else if (age_ms >= (n->up && !primary_is_up(&r->v) ? SEARCH_INTERVAL_MS : PROBE_INTERVAL_MS)) {
       send_probe(p, n->address);
     }

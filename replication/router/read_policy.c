@@ -57,7 +57,7 @@ void read_policies_free(struct read_policies *p) {
 static struct read_level level_of(const struct read_policies *p, const struct cmd *cmd, const struct cmd_spec *spec,
                                   bool overloaded) {
   struct read_level level = p->has_user ? p->user.at[overloaded] : (struct read_level){READ_EVENTUAL, 0};
-  const struct read_level otherwise = p->has_user ? level : (struct read_level){READ_SESSION, 0};
+  const struct read_level otherwise = p->has_user ? level : (struct read_level){READ_SESSION, LATEST_LSN};
   if (!p->prefixes.count) return otherwise;
   const struct key_range keys = command_keys(cmd, spec, NULL);
   if (keys.first >= keys.end || spec->flags & CMD_SCRIPT || spec->rights & SORT_PATTERNS)

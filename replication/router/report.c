@@ -14,6 +14,8 @@ static const struct field_spec router_fields[] = {
     {FIELD(struct router_view, reads), METRIC_COUNTER, "router_reads_total", "Read commands received."},
     {FIELD(struct router_view, weakened_reads), METRIC_COUNTER, "router_weakened_reads_total",
      "Reads that a policy has weakened because the primary was overloaded."},
+    {FIELD(struct router_view, session_reads), METRIC_COUNTER, "router_session_reads_total",
+     "Reads at the default level that were sent to a follower without the primary's read point."},
     {FIELD(struct router_view, writes), METRIC_COUNTER, "router_writes_total",
      "Write commands and writing transactions received."},
     {FIELD(struct router_view, retries), METRIC_COUNTER, "router_retries_total",
@@ -35,6 +37,7 @@ static char *status_page(const struct router *r, const struct router_view *v) {
   json_u64(root, "epoch", v->mark.epoch);
   json_u64(root, "acknowledged_lsn", v->mark.lsn);
   json_bool(root, "primary_overloaded", primary_is_overloaded(v));
+  json_bool(root, "strong_reads", read_point_is_strong(&v->point, v->now_ms));
   json_bool(root, "tokens", r->opt.tokens);
   json_fields(root, router_fields, v);
   cJSON *nodes = cJSON_AddArrayToObject(root, "nodes");
@@ -94,6 +97,8 @@ static char *metrics_page(const struct router *r, const struct router_view *v) {
   snprintf(x.base, sizeof x.base, "region=\"%s\"", expose_label(r->opt.region).text);
   expose_gauge(&x, "router_has_primary", primary_is_up(v), "1 if the router can reach a primary.");
   expose_gauge(&x, "router_primary_overloaded", primary_is_overloaded(v), "1 while policies may weaken reads.");
+  expose_gauge(&x, "router_strong_reads", read_point_is_strong(&v->point, v->now_ms),
+               "1 while reads at the default level see the writes of all routers.");
   expose_fields(&x, router_fields, v);
   node_metrics(&x, v);
   if (x.no_memory || buf_append(&out, "", 1)) buf_free(&out);

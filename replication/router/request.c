@@ -144,6 +144,7 @@ static void classify_by_flags(struct client *c, const struct cmd *cmd, const str
     if (inner) q->blocks = traits_of(inner)->blocks;
   } else if (spec->flags & CMD_READ) {
     q->reads = true;
+    q->ticket = read_point_ticket(&c->router->v.point);
     if (!c->has_level)
       q->level = read_policies_level(&c->policies, cmd, spec, primary_is_overloaded(&c->router->v), &q->weakened);
     if (!t->needs_primary && !c->parsed.watching) q->route = TO_READER;

@@ -9,6 +9,8 @@
 #include "replication/client/node_info.h"
 #include "replication/client/reply_scan.h"
 #include "replication/router/balance.h"
+#include "replication/router/read_point.h"
+#include "replication/router/restore.h"
 #include "replication/router/retry.h"
 #include "replication/router/scripts.h"
 #include "replication/router/wire.h"
@@ -32,7 +34,8 @@ struct node_facts {
   char address[ADDRESS_BYTES]; /* "": the slot is free */
   char region[DW_REGION_BYTES];
   bool up, is_primary, delayed, overloaded;
-  bool checks_gaps; /* its release takes GAP in DW.ROUTED */
+  bool checks_gaps;    /* its release takes GAP in DW.ROUTED */
+  bool has_read_point; /* its release has DW.READPOINT */
   uint64_t epoch, gap_epoch, applied_lsn;
   uint64_t reads, failures;
 };
@@ -44,6 +47,8 @@ struct probe {
   bool seed, has_news;
   char complaint[200];        /* the failure that was logged last; "" after a success */
   unsigned awaited;           /* replies */
+  unsigned points;            /* replies to DW.READPOINT, which are not among those */
+  uint64_t point_number;      /* of the last of these requests */
   uint64_t sent_us, acks;     /* `acks`: see mark_primary_seen */
   uint64_t named_ms;          /* when the node last answered, or another node named it */
   uint64_t goal_lsn, goal_ms; /* a position of the primary, and when it was noted; the lag is measured against it */
@@ -56,8 +61,9 @@ struct router_view {
   size_t node_count;
   int primary; /* the node with the highest epoch that claimed the role, or NO_NODE */
   struct session_mark mark;
+  struct read_point point;
   uint64_t now_ms, clients, memory_bytes;
-  uint64_t reads, weakened_reads, writes, retries, timeouts, in_doubt, primary_changes, memory_closes;
+  uint64_t reads, weakened_reads, session_reads, writes, retries, timeouts, in_doubt, primary_changes, memory_closes;
 };
 
 struct client;
@@ -67,6 +73,7 @@ struct router {
   struct transport *transport;
   struct router_view v;
   struct probe probes[ROUTER_NODES];
+  struct restore_watch restore;
   struct known_scripts scripts;
   struct {
     uint64_t version; /* increases when clients must load their policies again */
@@ -76,9 +83,12 @@ struct router {
   } policies;
   char cluster_id[DW_CLUSTER_ID_BYTES];
   uint64_t id_time_offset_ms; /* the primary's time for tokens minus v.now_ms, or 0 if its release does not report it */
+  dw_token token;             /* the last one that was made */
+  uint64_t token_ms;          /* when */
   uint64_t now_us, next_tick_ms, next_trim_ms, random;
   LIST_HEAD(, client) clients;
-  struct client *dirty; /* the clients that have something to do */
+  LIST_HEAD(, client) readers; /* those that wait for a read point */
+  struct client *dirty;        /* the clients that have something to do */
   bool probe_news;
   atomic_bool stop;
   pthread_mutex_t report_lock;
@@ -89,6 +99,7 @@ struct router {
 void members_start(struct router *);
 void members_run(struct router *); /* reads the replies to probes */
 void members_tick(struct router *);
+void members_ask_read_point(struct router *); /* if reads wait for one */
 void members_stop(struct router *);
 static inline bool primary_is_up(const struct router_view *v) {
   return v->primary != NO_NODE && v->nodes[v->primary].up && v->nodes[v->primary].is_primary;
@@ -103,6 +114,10 @@ void client_accept(void *router, struct tp_conn *, const char *peer);
 void clients_run(struct router *);  /* serves the dirty clients */
 void clients_tick(struct router *); /* makes clients check their deadlines and the primary */
 void clients_stop(struct router *);
+void clients_forget_cluster(struct router *); /* call before the router switches to a restored cluster */
+
+/* reads.c */
+void clients_wake_readers(struct router *);
 
 /* report.c: the HTTP server */
 struct http_acceptor;

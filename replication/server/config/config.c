@@ -37,9 +37,11 @@ struct given {
 };
 
 struct loading {
-  struct config *c, usual; /* usual: the defaults */
+  struct config *c, usual; /* of a node; usual: the defaults */
+  struct option_list options;
+  void *values; /* the struct that the options describe */
   enum daemon_kind kind;
-  struct buf *errors;
+  struct buf *errors, *warnings;
   bool failed, no_memory;
   bool unread; /* the file, or its end: what is missing may stand there */
   struct given given[OPTIONS_MAX];
@@ -82,11 +84,12 @@ static void warn(struct loading *l, const struct place *at, const char *fmt, ...
 static void warn(struct loading *l, const struct place *at, const char *fmt, ...) {
   va_list ap;
   va_start(ap, fmt);
-  add_line(l, &l->c->warnings, at, fmt, ap);
+  add_line(l, l->warnings, at, fmt, ap);
   va_end(ap);
 }
 
 const char *config_program(enum daemon_kind kind) {
+  if (kind == DAEMON_ROUTER) return "dabbawal-router";
   return kind == DAEMON_PRIMARY ? "dabbawal-primary" : "dabbawal-follower";
 }
 
@@ -112,14 +115,15 @@ static const char *advice_for_redis_setting(const char *name) {
 /* What to say about a name that is not in the table, or is the other program's. */
 static void unknown(struct loading *l, const struct place *at, const char *name, size_t i) {
   const char *dashes = at ? "" : "--";
-  if (i < option_count) {
+  if (i < l->options.count) {
     enum daemon_kind other = l->kind == DAEMON_PRIMARY ? DAEMON_FOLLOWER : DAEMON_PRIMARY;
     complain(l, at, "%s%s is an option of %s, not of %s", dashes, name, config_program(other), config_program(l->kind));
     return;
   }
-  const char *meant = NULL, *advice = advice_for_redis_setting(name);
-  for (size_t j = 0; j < option_count && !meant; j++)
-    if ((option_table[j].kinds & l->kind) && close_spelling(name, option_table[j].name)) meant = option_table[j].name;
+  const char *meant = NULL, *advice = l->c ? advice_for_redis_setting(name) : NULL;
+  for (size_t j = 0; j < l->options.count && !meant; j++)
+    if ((l->options.at[j].kinds & l->kind) && close_spelling(name, l->options.at[j].name))
+      meant = l->options.at[j].name;
   if (advice)
     complain(l, at, "unknown option %s%s: %s", dashes, name, advice);
   else if (meant)
@@ -135,7 +139,7 @@ static bool says_ms(const char *name, size_t n) {
 }
 
 static bool store_string(struct loading *l, const struct option *o, char *s) {
-  char **field = (char **)(void *)((char *)l->c + o->offset);
+  char **field = (char **)(void *)((char *)l->values + o->offset);
   if (!s) {
     l->no_memory = true;
     return false;
@@ -174,13 +178,13 @@ static bool take_amount(struct loading *l, const struct option *o, const struct 
     return false;
   }
   /* Options in "MS" are short times; in the others ten times the default is nothing unusual. */
-  uint64_t most = option_number(&l->usual, o) * (strcmp(o->arg, "MS") == 0 ? 1 : 10);
+  uint64_t most = (l->c ? option_number(&l->usual, o) : o->usual) * (strcmp(o->arg, "MS") == 0 ? 1 : 10);
   if (strcmp(o->name, "apply-delay") == 0) most = o->max; /* 3600 is meant to be an hour */
   char words[200];
-  if (!size && !l->given[o - option_table].in_ms &&
+  if (!size && !l->given[o - l->options.at].in_ms &&
       doubtful_duration(text, most < o->max ? most : o->max, words, sizeof words))
     warn(l, at, "%s", words);
-  option_store(l->c, o, v);
+  option_store(l->values, o, v);
   return true;
 }
 
@@ -191,7 +195,7 @@ static bool take_number(struct loading *l, const struct option *o, const struct 
     complain(l, at, "'%.200s' is not a number from %lld to %llu", text, (long long)o->min, (unsigned long long)o->max);
     return false;
   }
-  option_store(l->c, o, minus ? 0 - v : v);
+  option_store(l->values, o, minus ? 0 - v : v);
   return true;
 }
 
@@ -265,7 +269,7 @@ static bool take_events(struct loading *l, const struct option *o, const struct 
   }
   if (classes & (EVENTS_NEW_KEY | EVENTS_KEY_MISS))
     warn(l, at, "the classes n and m have no effect: this server publishes no new or keymiss events");
-  option_store(l->c, o, classes);
+  option_store(l->values, o, classes);
   return true;
 }
 
@@ -285,7 +289,7 @@ static bool take(struct loading *l, const struct option *o, const struct place *
   case OPTION_EVENTS: return take_events(l, o, at, text);
   case OPTION_WORD:
     if (word_value(o, text, &v, all, sizeof all)) {
-      option_store(l->c, o, v);
+      option_store(l->values, o, v);
       return true;
     }
     complain(l, at, "'%.200s' is not a valid value; use %s", text, all);
@@ -295,13 +299,25 @@ static bool take(struct loading *l, const struct option *o, const struct place *
       complain(l, at, "'%.200s' is neither yes nor no", text);
       return false;
     }
-    option_store(l->c, o, strcmp(text, "no") != 0);
+    option_store(l->values, o, strcmp(text, "no") != 0);
     return true;
   }
   return false;
 }
 
 /* ---- flags ------------------------------------------------------------------------------------- */
+
+/* The router also accepts a flag that is abbreviated, if only one name starts that way. */
+static size_t find_flag(const struct loading *l, const char *name, size_t n) {
+  size_t k = option_find_in(l->options, name, n), matches = 0;
+  if (k < l->options.count || l->kind != DAEMON_ROUTER) return k;
+  for (size_t i = 0; i < l->options.count; i++) {
+    if (strncmp(l->options.at[i].name, name, n) != 0) continue;
+    k = i;
+    matches++;
+  }
+  return matches == 1 ? k : l->options.count;
+}
 
 static void take_flags(struct loading *l, int argc, char **argv) {
   for (int i = 1; i < argc; i++) {
@@ -313,16 +329,16 @@ static void take_flags(struct loading *l, int argc, char **argv) {
     name += arg[1] == '-' ? 2 : 1;
     size_t n = strcspn(name, "=");
     const char *value = name[n] == '=' ? name + n + 1 : NULL;
-    size_t k = option_find(name, n);
+    size_t k = find_flag(l, name, n);
     char shown[81];
     snprintf(shown, sizeof shown, "%.*s", (int)(n < 80 ? n : 80), name);
-    if (k == option_count || !(option_table[k].kinds & l->kind)) {
+    if (k == l->options.count || !(l->options.at[k].kinds & l->kind)) {
       unknown(l, NULL, shown, k);
       /* Its value is not one more mistake. */
       if (!value && i + 1 < argc && strncmp(argv[i + 1], "--", 2) != 0) i++;
       continue;
     }
-    const struct option *o = &option_table[k];
+    const struct option *o = &l->options.at[k];
     struct place at = {.name = o->name};
     if (o->type == OPTION_FLAG) {
       if (value)
@@ -343,9 +359,9 @@ static void take_flags(struct loading *l, int argc, char **argv) {
 
 /* The last of several counts, as everywhere. */
 static void store_flags(struct loading *l) {
-  for (size_t k = 0; k < option_count; k++) {
-    struct place at = {.name = option_table[k].name};
-    if (l->flag_value[k] && !take(l, &option_table[k], &at, l->flag_value[k])) l->given[k].bad = true;
+  for (size_t k = 0; k < l->options.count; k++) {
+    struct place at = {.name = l->options.at[k].name};
+    if (l->flag_value[k] && !take(l, &l->options.at[k], &at, l->flag_value[k])) l->given[k].bad = true;
   }
 }
 
@@ -372,16 +388,16 @@ static void take_line(struct loading *l, struct place *at, char *text) {
   if (!*name && !value) return;
   if (!value) {
     const size_t n = strcspn(name, " "); /* what follows a word that is not ours may be Redis' password */
-    const bool hidden = name[n] && option_find(name, n) == option_count;
+    const bool hidden = name[n] && option_find_in(l->options, name, n) == l->options.count;
     complain(l, at, "'%.*s%s': expected name = value", hidden && n < 200 ? (int)n : 200, name, hidden ? " ..." : "");
     return;
   }
-  size_t k = option_find(name, strlen(name));
-  if (k == option_count || !(option_table[k].kinds & l->kind)) {
+  size_t k = option_find_in(l->options, name, strlen(name));
+  if (k == l->options.count || !(l->options.at[k].kinds & l->kind)) {
     unknown(l, at, name, k);
     return;
   }
-  const struct option *o = &option_table[k];
+  const struct option *o = &l->options.at[k];
   at->name = o->name;
   if (strncmp(value, "\xe2\x80", 2) == 0 && value[2] && strchr("\x98\x99\x9c\x9d\x9e", value[2]))
     warn(l, at,
@@ -475,14 +491,18 @@ static void note_origins(struct loading *l) {
   }
 }
 
-static void cross_checks(struct loading *l) {
-  const struct config *c = l->c;
-  for (size_t k = 0; k < option_count; k++) {
-    const struct option *o = &option_table[k];
-    bool told = c->coordinator && strcmp(o->name, "primary") == 0; /* by the coordinator */
+static void check_required(struct loading *l) {
+  for (size_t k = 0; k < l->options.count; k++) {
+    const struct option *o = &l->options.at[k];
+    bool told = l->c && l->c->coordinator && strcmp(o->name, "primary") == 0; /* by the coordinator */
     if ((o->required & l->kind) && !told && !l->unread && !l->given[k].flag && !l->given[k].line)
       complain(l, NULL, "the required option --%s %s is missing. %s", o->name, o->arg, o->help);
   }
+}
+
+static void cross_checks(struct loading *l) {
+  const struct config *c = l->c;
+  check_required(l);
   if (ok(l, "heartbeat") && ok(l, "peer-timeout") && c->engine.peer_timeout_ms < 2 * c->engine.heartbeat_ms)
     complain(l, &(struct place){.name = "peer-timeout"},
              "%ums is too short; it must be at least twice --heartbeat, which is %ums", c->engine.peer_timeout_ms,
@@ -553,18 +573,42 @@ void config_init(struct config *c, enum daemon_kind kind) {
   c->engine.role = kind == DAEMON_PRIMARY ? DW_PRIMARY : DW_FOLLOWER;
 }
 
+/* False: --help or --version was given, so nothing else counts. */
+static bool take_flags_and_file(struct loading *l, int argc, char **argv) {
+  take_flags(l, argc, argv);
+  if (option_number(l->values, &l->options.at[option_find_in(l->options, "help", 4)]) ||
+      option_number(l->values, &l->options.at[option_find_in(l->options, "version", 7)])) {
+    l->errors->len = 0;
+    return false;
+  }
+  const char *file = l->flag_value[option_find_in(l->options, "config", 6)];
+  if (file) take_file(l, file);
+  store_flags(l);
+  return true;
+}
+
+static int outcome(const struct loading *l) {
+  if (l->no_memory) return dw_fail_nomem(0);
+  return l->failed ? dw_fail(DW_INVALID, "the configuration is invalid") : DW_OK;
+}
+
+int config_load_router(struct option_list options, void *values, int argc, char **argv, struct buf *errors,
+                       struct buf *warnings) {
+  struct loading l = {
+      .options = options, .values = values, .kind = DAEMON_ROUTER, .errors = errors, .warnings = warnings};
+  for (const struct option *o = options.at; o < options.at + options.count; o++)
+    if (o->usual) option_store(values, o, o->usual);
+  if (!take_flags_and_file(&l, argc, argv)) return DW_OK;
+  check_required(&l);
+  return outcome(&l);
+}
+
 int config_load(struct config *c, enum daemon_kind kind, int argc, char **argv, struct buf *errors) {
-  struct loading l = {.c = c, .kind = kind, .errors = errors};
+  struct loading l = {
+      .c = c, .options = NODE_OPTIONS, .values = c, .kind = kind, .errors = errors, .warnings = &c->warnings};
   config_init(c, kind);
   l.usual = *c;
-  take_flags(&l, argc, argv);
-  if (c->help || c->version) {
-    errors->len = 0;
-    return DW_OK;
-  }
-  const char *file = l.flag_value[option_find("config", 6)];
-  if (file) take_file(&l, file);
-  store_flags(&l);
+  if (!take_flags_and_file(&l, argc, argv)) return DW_OK;
   note_origins(&l);
   forget_self(&c->peers, c->listen);
   forget_self(&c->peers, c->advertise);
@@ -576,14 +620,14 @@ int config_load(struct config *c, enum daemon_kind kind, int argc, char **argv, 
   c->engine.peers = c->peers;
   c->engine.auto_rejoin = c->auto_rejoin;
   c->engine.client_address = c->client_address;
-  if (l.no_memory) return dw_fail_nomem(0);
-  return l.failed ? dw_fail(DW_INVALID, "the configuration is invalid") : DW_OK;
+  return outcome(&l);
 }
 
 int config_value(enum daemon_kind kind, const char *name, const char *text, uint64_t *value, struct buf *warnings) {
   struct buf errors = {0};
   struct config c = {.warnings = *warnings};
-  struct loading l = {.c = &c, .kind = kind, .errors = &errors};
+  struct loading l = {
+      .c = &c, .options = NODE_OPTIONS, .values = &c, .kind = kind, .errors = &errors, .warnings = &c.warnings};
   const size_t k = option_find(name, strlen(name));
   const struct option *o = &option_table[k];
   config_init(&l.usual, kind);

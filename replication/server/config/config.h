@@ -12,7 +12,7 @@
 #include "replication/util/values.h"
 #include "wal/base/bytes.h"
 
-enum daemon_kind { DAEMON_PRIMARY = 1, DAEMON_FOLLOWER = 2 };
+enum daemon_kind { DAEMON_PRIMARY = 1, DAEMON_FOLLOWER = 2, DAEMON_ROUTER = 4 };
 
 /* What a process returns; --help lists them. */
 enum {
@@ -93,7 +93,7 @@ struct option {
   const char *arg;   /* placeholder in --help */
   const char *help;
   const char *group; /* heading in --help; NULL: as the one before */
-  size_t offset, width; /* of the field in struct config; width 4 or 8 for numbers */
+  size_t offset, width; /* of the field in struct config, or in struct router_config; width 4 or 8 for numbers */
   int64_t min;
   uint64_t max;
   const struct option_word *words;
@@ -103,6 +103,15 @@ struct option {
 extern const struct option option_table[];
 extern const size_t option_count;
 
+/* The nodes' table, or the router's. It has at most OPTIONS_MAX rows, among them "config", "help" and "version". */
+struct option_list {
+  const struct option *at;
+  size_t count;
+};
+#define NODE_OPTIONS ((struct option_list){option_table, option_count})
+/* Like config_load, for the router's table. `values` is the zeroed struct that its rows describe. */
+int config_load_router(struct option_list, void *values, int argc, char **argv, struct buf *errors, struct buf *warnings);
+
 /* config.c, config_help.c */
 void config_init(struct config *, enum daemon_kind);                               /* the defaults */
 void option_show(const struct option *, uint64_t value, char *out, size_t cap);    /* "64MiB", "10s" */
@@ -110,9 +119,10 @@ void option_show(const struct option *, uint64_t value, char *out, size_t cap); 
 /* config_value.c */
 #define OPTION_TEXT_BYTES 600
 size_t option_find(const char *name, size_t n); /* its row, also by its alias; option_count: there is none */
+size_t option_find_in(struct option_list, const char *name, size_t n); /* likewise; its count: there is none */
 bool option_is_setting(const struct option *);  /* not for the command line alone, as --help and --config */
-uint64_t option_number(const struct config *, const struct option *); /* these two: of a field that is no string */
-void option_store(struct config *, const struct option *, uint64_t value);
+uint64_t option_number(const void *values, const struct option *); /* these two: of a field that is no string */
+void option_store(void *values, const struct option *, uint64_t value);
 bool option_same(const struct config *, const struct config *, const struct option *);
 /* As the file would have it, in one spelling for each value, but without the password of a URL. In `room`, static, or the
  * config's own. NULL: not given. */

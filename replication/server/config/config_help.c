@@ -44,17 +44,22 @@ static void amount_facts(const struct option *o, uint64_t usual, struct option_f
     snprintf(facts->range, sizeof facts->range, "%s or more", low);
 }
 
-struct option_facts option_facts(const struct option *o) {
-  struct option_facts facts = {.setting = option_is_setting(o)};
+static uint64_t default_of(const struct option *o) {
+  if (o->kinds == DAEMON_ROUTER || o->type <= OPTION_ADDRESS) return o->usual;
   struct config c;
   config_init(&c, DAEMON_PRIMARY); /* a follower has the same defaults */
-  if (o->type == OPTION_NUMBER || o->type == OPTION_SIZE || o->type == OPTION_TIME)
-    amount_facts(o, option_number(&c, o), &facts);
+  return option_number(&c, o);
+}
+
+struct option_facts option_facts(const struct option *o) {
+  struct option_facts facts = {.setting = option_is_setting(o)};
+  const uint64_t usual = default_of(o);
+  if (o->type == OPTION_NUMBER || o->type == OPTION_SIZE || o->type == OPTION_TIME) amount_facts(o, usual, &facts);
   if (o->type == OPTION_FLAG && facts.setting) snprintf(facts.usual, sizeof facts.usual, "no");
   for (const struct option_word *w = o->words; w && w->word; w++) {
     const size_t n = strlen(facts.words);
     snprintf(facts.words + n, sizeof facts.words - n, "%s%s", n ? "|" : "", w->word);
-    if (w->value == option_number(&c, o)) snprintf(facts.usual, sizeof facts.usual, "%s", w->word);
+    if (w->value == usual) snprintf(facts.usual, sizeof facts.usual, "%s", w->word);
   }
   return facts;
 }
@@ -80,6 +85,13 @@ static void help_option(FILE *f, const struct option *o) {
   text_wrap_entry(f, name, o->arg, HELP_COLUMN, text);
 }
 
+void config_help_options(FILE *f, struct option_list list, enum daemon_kind kind) {
+  for (const struct option *o = list.at; o < list.at + list.count; o++) {
+    if (o->group) fprintf(f, "\n%s\n", o->group);
+    if (o->kinds & kind) help_option(f, o);
+  }
+}
+
 void config_help(FILE *f, enum daemon_kind kind) {
   fprintf(f,
           kind == DAEMON_PRIMARY ? "usage: %s --data DIR --listen HOST:PORT [options]\n\nRuns a primary node, "
@@ -87,10 +99,7 @@ void config_help(FILE *f, enum daemon_kind kind) {
                                  : "usage: %s --data DIR --primary HOST:PORT [options]\n\nRuns a follower node, "
                                    "which replicates the primary's log and serves reads.\n",
           config_program(kind));
-  for (const struct option *o = option_table; o < option_table + option_count; o++) {
-    if (o->group) fprintf(f, "\n%s\n", o->group);
-    if (o->kinds & kind) help_option(f, o);
-  }
+  config_help_options(f, NODE_OPTIONS, kind);
   fputc('\n', f);
   text_wrap(
       f, "", "",

@@ -13,6 +13,9 @@ struct option_facts {
 };
 struct option_facts option_facts(const struct option *);
 
+/* Prints the options that this program has, under their headings. */
+void config_help_options(FILE *, struct option_list, enum daemon_kind);
+
 /* Returns a static description of exit code `i`, or NULL if `i` is greater than the highest code. */
 const char *config_exit_code(size_t i);
 

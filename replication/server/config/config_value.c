@@ -4,22 +4,26 @@
 #include "replication/server/config/config.h"
 #include "replication/server/config/event_classes.h"
 
-size_t option_find(const char *name, size_t n) {
-  for (size_t i = 0; i < option_count; i++) {
-    const struct option *o = &option_table[i];
+size_t option_find_in(struct option_list list, const char *name, size_t n) {
+  for (size_t i = 0; i < list.count; i++) {
+    const struct option *o = &list.at[i];
     if ((strlen(o->name) == n && memcmp(o->name, name, n) == 0) ||
         (o->alias && strlen(o->alias) == n && memcmp(o->alias, name, n) == 0))
       return i;
   }
-  return option_count;
+  return list.count;
+}
+
+size_t option_find(const char *name, size_t n) {
+  return option_find_in(NODE_OPTIONS, name, n);
 }
 
 bool option_is_setting(const struct option *o) {
   return !(o->type == OPTION_FLAG && !o->max) && strcmp(o->name, "config") != 0;
 }
 
-uint64_t option_number(const struct config *c, const struct option *o) {
-  const char *field = (const char *)c + o->offset;
+uint64_t option_number(const void *values, const struct option *o) {
+  const char *field = (const char *)values + o->offset;
   if (o->type == OPTION_FLAG) return *(const bool *)field;
   uint64_t v = 0;
   uint32_t v32;
@@ -27,8 +31,8 @@ uint64_t option_number(const struct config *c, const struct option *o) {
   return o->width == 8 ? v : v32;
 }
 
-void option_store(struct config *c, const struct option *o, uint64_t v) {
-  void *field = (char *)c + o->offset;
+void option_store(void *values, const struct option *o, uint64_t v) {
+  void *field = (char *)values + o->offset;
   const uint32_t v32 = (uint32_t)v;
   if (o->type == OPTION_FLAG)
     *(bool *)field = v != 0;

@@ -418,8 +418,10 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *b) {
     if (n < 0 || c->input.dropped > END_BYTES) conn_drop(c);
     return;
   }
+  const size_t before = c->input.buf.len;
   if (n > 0 && c->tls) n = conn_tls_decrypt(c, b->base, (size_t)n);
   if (n > 0) c->input.buf.len += (size_t)n;
+  c->input.since_strong += c->input.buf.len - before;
   if (!c->heard && n > 0 && accept_reject_tls(c)) c->input.used = c->input.buf.len;
   if (n == UV_ENOBUFS && c->blocking.reason == BLOCK_NONE && !c->input.parsed && c->input.parser.expect > 0) {
     refuse_command(

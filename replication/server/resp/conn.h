@@ -48,6 +48,8 @@ struct conn_input {
   const char *parse_error; /* sent after the commands before it have been answered */
   struct resp_skip skip;   /* discards the rest of a refused command */
   uint64_t dropped;        /* bytes that have arrived since `quit` was set */
+  size_t since_strong;     /* bytes that have arrived since the last wait for a strong read began */
+  bool strong_met;         /* that wait has succeeded */
 };
 
 struct conn_output {

@@ -290,13 +290,21 @@ static void strong_after(struct work *w) {
   struct strong_work *k = (struct strong_work *)w;
   w->c->current.strong_done = true;
   w->c->current.strong_rc = k->rc;
+  w->c->input.strong_met = k->rc == DW_OK;
   memcpy(w->c->current.strong_error, k->error, sizeof k->error);
   free(k);
 }
 
+/* One wait on a follower serves all commands that had arrived when it began, so a pipeline costs one round trip. */
+static bool arrived_before_last_wait(const struct conn *c) {
+  const struct conn_input *in = &c->input;
+  return in->strong_met && c->read.consistency == DW_STRONG && server_role(c->s) == DW_FOLLOWER &&
+         in->buf.len - in->used >= in->parsed_bytes + in->since_strong;
+}
+
 /* True: the command may read. False with *h set: it waits, or has been refused. */
 static bool strong_enough(struct conn *c, enum handled *h) {
-  if (!waits_in_thread(c->read.consistency)) return true;
+  if (!waits_in_thread(c->read.consistency) || arrived_before_last_wait(c)) return true;
   if (c->current.strong_done && c->current.strong_rc == DW_OK) return true;
   if (!c->current.strong_done && server_role(c->s) == DW_PRIMARY &&
       (c->read.consistency == DW_SETTLED ? engine_settled(c->s->e, NULL) == DW_OK : engine_strong_now(c->s->e)))
@@ -314,6 +322,8 @@ static bool strong_enough(struct conn *c, enum handled *h) {
   k->w.run = strong_run;
   k->w.after = strong_after;
   k->ro = c->read;
+  c->input.strong_met = false;
+  c->input.since_strong = 0;
   work_start(c, &k->w);
   *h = HANDLE_LATER;
   return false;

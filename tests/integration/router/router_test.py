@@ -172,7 +172,7 @@ def a_change_of_keys_is_not_repeated(processes):
     # The log must say why a node is not used, although it has reported another reason before.
     primary.kill()
     Node(processes, "other", ports=(primary.listen, primary.resp, primary.http)).start()
-    router.await_log("restart the router")
+    router.await_log("has not joined this router's cluster")
 
 
 def refused_writes_keep_their_order(processes):
@@ -482,9 +482,6 @@ def limits(processes):
     seed = f"--nodes={node.address}"
     assert "--allow-remote" in run("dabbawal-router", seed, "--resp=*:0", code=2)
     assert "50s" in run("dabbawal-router", seed, "--resp=0", "--timeout=2m", code=2)
-    for option in {w for w in run("dabbawal-router", "--help").split() if w.startswith("--") and w[-1].isalpha()}:
-        with open(f"{SOURCE}/replication/manual/templates/dabbawal-router.8.in") as page:
-            assert option.replace("-", "\\-") in page.read(), option
 
 
 play(commands_and_sessions, failovers_are_hidden, scripts_and_pinning, refused_writes_keep_their_order, lost_replies,

@@ -59,6 +59,20 @@ static enum handled cmd_dw_routed(struct conn *c, const struct cmd *cmd) {
   return reply_ok(c, cmd);
 }
 
+/* A refusal is no error, because the router sends this on its probe connection and gives that up after an error. */
+static enum handled cmd_dw_readpoint(struct conn *c, const struct cmd *cmd) {
+  uint64_t epoch;
+  if (!cmd_number(cmd, 1, 0, INT64_MAX, &epoch)) return conn_error(c, NOT_AN_INTEGER);
+  const bool has_lease = engine_lease_holds(c->s->e);
+  struct engine_positions now;
+  engine_positions(c->s->e, &now);
+  /* After a restart, the log may have acknowledged writes that are not yet committed again. */
+  const bool sure =
+      has_lease && now.role == DW_PRIMARY && !now.fenced && now.epoch == epoch && now.strong_lsn <= now.commit_lsn;
+  resp_int(&c->output.buf, sure ? (long long)now.commit_lsn : -1);
+  return HANDLED;
+}
+
 static const char read_usage[] = "ERR usage: DW.READ <EVENTUAL|BOUNDED ms|SESSION lsn|STRONG|SETTLED|DEFAULT> [WAIT "
                                  "ms]; with STRONG or SETTLED, WAIT can be at most 60000 ms";
 
@@ -339,6 +353,7 @@ static struct cmd_spec specs[] = {
     COMMAND("wait", 3, 0, ANY_USER, cmd_wait, NULL, NO_KEY, "generic", "numreplicas timeout", "Waits until the given number of followers have this connection's writes, or until the timeout (in milliseconds) ends. Returns how many followers have the writes. Inside MULTI, it does not wait.", SAME),
     COMMAND("dw.lsn", 1, CMD_PIPELINE, ANY_USER, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "Returns the log sequence number (LSN) of this connection's last write.", "Not in Redis."),
     COMMAND("dw.routed", -2, CMD_BAD_MULTI, ANYBODY, cmd_dw_routed, NULL, NO_KEY, "dabbawal", "lsn [REPEATS] [GAP epoch]", "Used by `dabbawal-router`. Sets the LSN of this connection's last write, and extends the protocol: `@lsn` precedes the reply to a write, and an error that a retry may overcome starts with `!` and ends the connection. With REPEATS, that includes OVERLOADED. GAP gives `dw_gap_epoch` as it was when the router's client connected.", "Not in Redis."),
+    COMMAND("dw.readpoint", 2, CMD_BAD_MULTI, ANY_USER, cmd_dw_readpoint, NULL, NO_KEY, "dabbawal", "epoch", "Used by `dabbawal-router`. Returns an LSN that covers every acknowledged write, or -1 unless the node is sure to be the primary of that epoch.", "Not in Redis."),
     COMMAND("dw.read", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_read, NULL, NO_KEY, "dabbawal", "level [WAIT ms]", "Sets the consistency level for this connection's reads: `EVENTUAL`, `BOUNDED ms`, `SESSION lsn`, `STRONG`, `SETTLED` or `DEFAULT`. WAIT sets how long a read may wait for the node to reach that level.", "Not in Redis."),
     COMMAND("dw.mode", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [REGIONS r] [level] [OS | DISK] [TIMEOUT ms]", "Sets what this connection's writes wait for before they are acknowledged. The mode is `ASYNC`, `SEMISYNC n`, `SYNC n` or `DEFAULT`, where n is a number of followers. `REGIONS r` makes `SYNC n` also wait for voters in r other regions, from 1 to 7. In place of the mode, it selects sync mode with the cluster's number of followers. The level is the state that a write must reach on those followers: `RECEIVED`, `DURABLE` or `APPLIED`. On a node in async mode, `DEFAULT` with a level selects sync mode. DISK waits for an fsync on the primary, and OS only for the write to the operating system.", "Not in Redis."),
     COMMAND("dw.bulk", 1, CMD_BAD_MULTI, ANY_USER, cmd_dw_bulk, NULL, NO_KEY, "dabbawal", "", "Marks this connection's writes as bulk work, until `RESET`. Under overload or a rate limit they yield to other writes, and wait instead of being refused.", "Not in Redis."),
