@@ -4,6 +4,7 @@
 #include "fuzz/support/fuzz.h"
 #include "replication/client/node_info.h"
 #include "replication/client/reply_scan.h"
+#include "replication/router/pubsub_frame.h"
 #include "replication/router/read_policy.h"
 #include "replication/server/resp/feed/change_wire.h"
 #include "replication/server/resp/protocol/codec.h"
@@ -81,6 +82,8 @@ static void scan(enum reply_dialect dialect, const uint8_t *p, size_t n, size_t 
   CHECK(reply_scan(&(struct reply_scan){0}, &limits, copy, n, &whole) == rc);
   CHECK(whole.kind == last.kind && whole.size == last.size && whole.text.size == last.text.size && whole.size <= n);
   if (rc == DW_OK) {
+    const struct topic_name name = pubsub_frame_parse(copy, whole.size).name;
+    CHECK(!name.bytes || name.bytes + name.n <= copy + whole.size);
     CHECK((const uint8_t *)whole.text.data + whole.text.size <= copy + whole.size);
     CHECK(reply_scan(&(struct reply_scan){0}, &limits, copy, whole.size - 1, &last) == DW_WOULD_BLOCK);
   }

@@ -18,6 +18,7 @@ struct applied_commit {
   dw_lsn lsn;
   uint64_t tag; /* the cluster's value tag */
   struct wal_commit commit;
+  bool originates_here; /* this node logged it as the primary, so no other node says the same */
 };
 
 struct apply_listener {
@@ -38,7 +39,8 @@ void apply_listeners_demand(dw_engine *, int change);
 
 struct apply_listeners {
   atomic_int demand;
-  pthread_mutex_t mu; /* guards the list and is held during calls; taken after the engine's mutex */
+  atomic_uint_fast64_t led_epoch; /* the epoch in which this node last stepped down as the primary */
+  pthread_mutex_t mu;             /* guards the list and is held during calls; taken after the engine's mutex */
   LIST_HEAD(, apply_listener) list;
 };
 struct apply_listeners *apply_listeners_of(dw_engine *); /* write_tracking.c, with the readers that wait for keys */

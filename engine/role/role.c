@@ -14,6 +14,7 @@
  * Why a promoted node keeps everything that its log holds, and what then still waits for acknowledgements:
  * docs/internals/decisions/0007-epochs-promises-promotion.md.
  */
+#include "engine/apply/apply_listeners.h"
 #include "engine/role/role.h"
 
 #include <assert.h>
@@ -711,6 +712,7 @@ int engine_demote(dw_engine *e) {
   }
   gate_restart(e);
   atomic_store_explicit(&e->fresh_as_of, UINT64_MAX, memory_order_release);
+  apply_listeners_of(e)->led_epoch = e->tenure.epoch;
   atomic_store(&e->role, DW_FOLLOWER);
   forget_tail(e);
   delay_lift(e, false);

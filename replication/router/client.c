@@ -3,9 +3,12 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <uv.h>
 
 #include "replication/client/request.h"
+#include "replication/server/resp/clients.h"
 
+#define RESUME_PAUSE_MS 100u
 #define WINDOW_BYTES (2u << 20)
 
 void client_wake(void *arg) {
@@ -24,6 +27,14 @@ void client_end(struct client *c, const char *error) {
   client_wake(c);
 }
 
+/* A random start keeps the IDs of different routers apart. They stay below 2^53, so that JavaScript can hold them. */
+static uint64_t next_client_id(struct router *r) {
+  uint64_t start = r->random;
+  if (r->last_client_id) return ++r->last_client_id;
+  (void)uv_random(NULL, NULL, &start, sizeof start, 0, NULL);
+  return r->last_client_id = ROUTED_ID_MIN + (start >> 12);
+}
+
 void client_accept(void *arg, struct tp_conn *conn, const char *peer) {
   struct router *r = arg;
   struct client *c = malloc(sizeof *c);
@@ -33,6 +44,7 @@ void client_accept(void *arg, struct tp_conn *conn, const char *peer) {
   }
   *c = (struct client){.router = r, .wire = {.changed = client_wake, .owner = c}, .node = NO_NODE};
   if (r->v.primary != NO_NODE) c->gap_epoch = r->v.nodes[r->v.primary].gap_epoch;
+  c->id = next_client_id(r);
   snprintf(c->peer, sizeof c->peer, "%s", peer);
   resp_parser_init(&c->parser);
   LIST_INSERT_HEAD(&r->clients, c, all);
@@ -43,6 +55,7 @@ void client_accept(void *arg, struct tp_conn *conn, const char *peer) {
 
 static void client_free(struct client *c) {
   reads_stop_waiting(c);
+  subscriptions_close(c);
   forward_close_links(c, NO_NODE);
   wire_close(&c->wire);
   resp_parser_free(&c->parser);
@@ -136,6 +149,19 @@ static int insert_policy_request(struct client *c) {
   return DW_OK;
 }
 
+/* An idle client must also learn that its cache is out of date. The link that this request opens tells it. */
+static void resume_tracking(struct client *c) {
+  static const char command[] = "PING\r\n";
+  const struct router_view *v = &c->router->v;
+  const size_t size = sizeof command - 1;
+  if (c->node != NO_NODE || c->head != c->tail || c->parsed.multi || !primary_is_up(v) || v->now_ms < c->resume_ms)
+    return;
+  if (!queue_has_room(c) || replace_input(c, 0, command, size)) return;
+  *request_at(c, c->tail++) = (struct request){.size = size, .effect = NO_EFFECT, .muted = true};
+  c->tail_at += size;
+  c->resume_ms = v->now_ms + RESUME_PAUSE_MS;
+}
+
 static bool needs_policies(const struct client *c) {
   const struct router *r = c->router;
   return !c->has_level && (c->policies_version != r->policies.version || r->v.now_ms >= c->policies_until_ms);
@@ -153,6 +179,7 @@ static int take_command(struct client *c, size_t size) {
   c->router->v.weakened_reads += q->weakened;
   c->router->v.writes += q->attempts.changes;
   c->tail++;
+  c->parsed.replies = q->replies;
   q->size = size;
   c->tail_at += size;
   return DW_OK;
@@ -161,6 +188,7 @@ static int take_command(struct client *c, size_t size) {
 static void parse_requests(struct client *c) {
   if (c->head == c->tail) c->parsed.barrier = false;
   if (held_back(c)) return;
+  if (client_tracks(c)) resume_tracking(c);
   const size_t window = window_bytes(c);
   while (!c->pinned && !c->parsed.barrier && c->tail_at < c->wire.in.len && c->tail_at - c->head_at < window &&
          queue_has_room(c)) {
@@ -197,6 +225,7 @@ static void count_memory(struct client *c) {
   for (size_t i = 0; i < SETUP_SLOTS; i++) bytes += c->setup[i].cap;
   for (uint64_t rest = c->linked; rest; rest &= rest - 1)
     bytes += sizeof(struct link) + wire_memory(&c->links[__builtin_ctzll(rest)]->wire);
+  if (c->subscriptions) bytes += subscriptions_memory(c);
   c->router->v.memory_bytes += bytes - c->memory;
   c->memory = bytes;
 }
@@ -209,6 +238,7 @@ static void evict(struct client *c, const char *option) {
   client_end(c, "OOM the router closed this connection, which used too much memory. Unanswered writes are in doubt");
   wire_flush(&c->wire);
   forward_close_links(c, NO_NODE);
+  subscriptions_close(c);
   wire_close(&c->wire);
   r->v.memory_bytes -= c->memory;
   c->memory = 0;
@@ -242,6 +272,7 @@ static void wait_for_client(struct client *c) {
 static void serve(struct client *c) {
   if (c->held_since_ms) wait_for_client(c);
   if (c->closing) return;
+  if (c->subscriptions) subscriptions_run(c);
   forward_receive(c);
   size_t answered;
   do { /* the router's own answers make room for more requests */
@@ -274,6 +305,7 @@ void clients_run(struct router *r) {
       continue;
     }
     forward_close_links(c, NO_NODE);
+    subscriptions_close(c);
     wire_read(&c->wire, false);
     wire_flush(&c->wire);
     const bool can_send = !c->wire.error[0] && (!c->wire.tls || tls_ready(c->wire.tls));
@@ -287,7 +319,9 @@ void clients_tick(struct router *r) {
   if (trim) r->next_trim_ms = r->v.now_ms + 1000;
   LIST_FOREACH(c, &r->clients, all) {
     if (c->head != c->tail || c->node != NO_NODE || c->closing || c->held_since_ms) client_wake(c);
+    if (c->subscriptions || client_tracks(c)) client_wake(c);
     if (!trim || c->closing) continue;
+    if (c->subscriptions) subscriptions_trim(c);
     c->refused_by = 0;
     wire_trim(&c->wire);
     for (uint64_t rest = c->linked; rest; rest &= rest - 1) wire_trim(&c->links[__builtin_ctzll(rest)]->wire);

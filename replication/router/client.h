@@ -13,6 +13,7 @@
 
 #include "replication/router/read_policy.h"
 #include "replication/router/router.h"
+#include "replication/router/subscriptions.h"
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/protocol/codec.h"
 
@@ -20,10 +21,11 @@
 
 enum route {
   TO_PRIMARY,
-  TO_READER, /* a follower that meets the read level, or the primary */
-  TO_ANY,    /* the primary, or a follower while there is none */
-  TO_ROUTER, /* the router answers */
-  TO_PINNED  /* from here on the connection belongs to the current primary, and nothing is retried */
+  TO_READER,   /* a follower that meets the read level, or the primary */
+  TO_ANY,      /* the primary, or a follower while there is none */
+  TO_ROUTER,   /* the router answers */
+  TO_LISTENER, /* the primary, on the connection that has the subscriptions */
+  TO_PINNED    /* from here on the connection belongs to the current primary, and nothing is retried */
 };
 
 /* What the reply to a request means for the session. Each of the first ones has a slot in client.setup. */
@@ -34,12 +36,15 @@ enum effect {
   SETS_NAME,
   SETS_MODE,
   SETS_BULK,
+  SETS_TRACKING,
   SETUP_SLOTS,
   NO_EFFECT = SETUP_SLOTS,
   RESETS,
   SETS_READ_LEVEL,
   CLEARS_READ_LEVEL,
   LOADS_POLICIES, /* the router inserted the request, and the client does not see its reply */
+  SETS_REPLIES,
+  TELLS_ID,
   QUITS,
   MALFORMED,
   WAITS_FOR_FOLLOWERS,
@@ -50,6 +55,12 @@ enum effect {
   EXECUTES,
   DISCARDS
 };
+
+static inline bool listeners_need(enum effect slot) {
+  return slot == SETS_LOGIN || slot == SETS_PROTOCOL || slot == SETS_NAME;
+}
+
+enum replies { REPLIES_ON, REPLIES_OFF, REPLIES_SKIP }; /* CLIENT REPLY */
 
 struct request {
   size_t size; /* in the client's input */
@@ -67,6 +78,10 @@ struct request {
   bool refused;  /* TO_ROUTER: it belongs to a transaction whose MULTI was refused */
   int selects;   /* QUEUES: the database that a queued SELECT names, or -1 */
   bool flushes_scripts;
+  bool muted; /* the client does not get the reply */
+  bool publishes;
+  uint32_t receivers;       /* of a PUBLISH that a replaced primary has answered */
+  enum replies replies;     /* the mode after this request */
   uint32_t text_at, text_n; /* where the request has a script, or the client name of HELLO; text_n is 0 if none */
   dw_token token;
   unsigned prefix; /* the number of replies to the router's own commands that come before this request's reply */
@@ -96,6 +111,9 @@ struct client {
   bool dirty, closing, pinned;
   bool leaves;        /* the router closes the connection once all requests are answered */
   uint64_t gap_epoch; /* of the primary when the client connected; the node checks prepares against it */
+  uint64_t id;        /* its CLIENT ID on every node */
+  struct subscriptions *subscriptions; /* NULL until it needs listeners */
+  uint64_t resume_ms;                  /* the earliest time for the next attempt to resume tracking */
   struct wire wire;
   char peer[ADDRESS_SOCKET_BYTES];
   size_t memory;
@@ -115,6 +133,7 @@ struct client {
   struct {
     bool barrier; /* nothing more is parsed until the queue is empty */
     bool multi, multi_writes, multi_refused, watching;
+    enum replies replies;
   } parsed;
   /* The session after the last answered request */
   struct buf setup[SETUP_SLOTS];
@@ -147,6 +166,11 @@ struct client {
 
 static inline struct request *request_at(const struct client *c, size_t i) {
   return &c->queue[i & (c->capacity - 1)];
+}
+
+/* A client with CLIENT TRACKING keeps its link to the primary, and reads only there. */
+static inline bool client_tracks(const struct client *c) {
+  return c->setup[SETS_TRACKING].len;
 }
 
 /* client.c */

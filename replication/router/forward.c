@@ -4,6 +4,7 @@
 
 #include "engine/txn/token_internal.h"
 #include "replication/router/client.h"
+#include "replication/router/publishes.h"
 #include "replication/util/error_reply.h"
 
 #define FOLLOWER_WAIT_MS 50u   /* how long a follower may wait to reach the read level */
@@ -141,6 +142,7 @@ static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_
   const bool stopped = answers_request ? q->effect == QUEUES || starts_with(reply, n, "!OVERLOADED ")
                                        : !l->setup && l->replayed && c->multi_count;
   for (size_t i = c->head; i < c->sent && stopped; i++) request_at(c, i)->attempts.in_flight = false;
+  publishes_refused(c, c->head);
   /* The router can replace its own token, but not the client's token or transaction id. */
   if (answers_request && !q->wrap && error_reply_parse(reply + 1, n - 1).reason == REASON_ID_TIME) {
     reply[0] = '-';
@@ -180,6 +182,28 @@ static bool take_multi(struct client *c, struct link *l, const uint8_t *reply, s
   return false;
 }
 
+/* The only push on a RESP2 link says that the target of its invalidations is gone. A node would close the connection.
+ */
+static void take_push(struct client *c, const uint8_t *push, size_t n) {
+  if (c->resp3)
+    wire_put(&c->wire, push, n);
+  else
+    client_end(c, NULL);
+}
+
+/* An idle link can be the target of another client's invalidations. Returns false if it has any other input. */
+static bool take_idle_pushes(struct client *c, struct link *l) {
+  struct buf *in = &l->wire.in;
+  struct scanned_reply push;
+  size_t at = 0;
+  for (; at < in->len && in->data[at] == '>' &&
+         reply_scan(&l->scan, &node_replies, in->data + at, in->len - at, &push) == DW_OK;
+       at += push.size)
+    take_push(c, in->data + at, push.size);
+  if (at) buf_consume(in, at);
+  return !in->len || in->data[0] == '>';
+}
+
 /* Returns false if the link has been closed. */
 static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t n) {
   if (reply[0] == '@') {
@@ -192,6 +216,10 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
   if (c->pinned) {
     if (reply[0] == '!') reply[0] = '-';
     wire_put(&c->wire, reply, n);
+    return true;
+  }
+  if (reply[0] == '>') {
+    take_push(c, reply, n);
     return true;
   }
   if (c->head == c->tail || (c->head == c->sent && !l->setup && !l->replayed)) {
@@ -244,31 +272,32 @@ static bool followers_could_serve(const struct client *c) {
     const struct request *q = request_at(c, i);
     if (q->route != TO_ANY && (q->route != TO_READER || q->level.kind >= READ_STRONG)) return false;
   }
-  return !c->multi_count && !c->watching;
+  return !c->multi_count && !c->watching && !client_tracks(c);
 }
 
 void forward_receive(struct client *c) {
   const struct router_view *v = &c->router->v;
   if (c->node != NO_NODE) {
     /* An acknowledgement from a replaced primary must not reach the client: the new primary may lack the write. */
-    if ((c->on_primary && c->node != v->primary) || c->links[c->node]->epoch != v->mark.epoch)
-      abandon_node(c, "the primary has changed", false);
-    else
+    if ((!c->on_primary || c->node == v->primary) && c->links[c->node]->epoch == v->mark.epoch)
       read_link(c, c->links[c->node]);
+    else if (publishes_settle(c))
+      abandon_node(c, "the primary has changed", false);
   }
   if (c->node != NO_NODE && !c->on_primary && c->head != c->tail &&
       v->now_ms - c->heard_ms > c->router->opt.read_timeout_ms)
     abandon_node(c, "the follower did not answer within --read-timeout", true);
   if (c->node != NO_NODE && c->head != c->tail && c->on_primary && !primary_is_up(v) && followers_could_serve(c))
     abandon_node(c, "the primary is not available", false);
-  /* Transactions, watches and pinned connections keep their link between requests. */
-  if (c->node != NO_NODE && c->head == c->sent && !c->pinned && !c->multi_count && !c->watching &&
+  /* Transactions, watches, tracking and pinned connections keep their link between requests. */
+  if (c->node != NO_NODE && c->head == c->sent && !c->pinned && !client_tracks(c) && !c->multi_count && !c->watching &&
       !c->links[c->node]->setup && !c->links[c->node]->replayed && !c->links[c->node]->fresh)
     leave_node(c);
   for (uint64_t rest = c->linked; rest; rest &= rest - 1) {
     const int node = __builtin_ctzll(rest);
-    const struct link *l = c->links[node];
-    if (node != c->node && (l->wire.error[0] || l->wire.in.len || l->epoch != v->mark.epoch)) close_link(c, node);
+    struct link *l = c->links[node];
+    if (node != c->node && (!take_idle_pushes(c, l) || l->wire.error[0] || l->epoch != v->mark.epoch))
+      close_link(c, node);
   }
 }
 
@@ -346,7 +375,9 @@ static bool enter_node(struct client *c, int node) {
     wire_dial(&l->wire, r->transport, r->v.nodes[node].address, r->opt.node_tls);
     char gap[32] = "";
     if (r->v.nodes[node].checks_gaps) snprintf(gap, sizeof gap, " GAP %llu", (ull)c->gap_epoch);
-    wire_command(&l->wire, "DW.ROUTED %llu%s%s", (ull)c->last_lsn, has_repeats(c) ? " REPEATS" : "", gap);
+    char id[32] = "";
+    if (r->v.nodes[node].takes_listeners) snprintf(id, sizeof id, " ID %llu", (ull)c->id);
+    wire_command(&l->wire, "DW.ROUTED %llu%s%s%s", (ull)c->last_lsn, has_repeats(c) ? " REPEATS" : "", gap, id);
     for (size_t i = 0; i < SETUP_SLOTS; i++) {
       if (c->setup[i].len) wire_put(&l->wire, c->setup[i].data, c->setup[i].len);
       l->setup += c->setup[i].len > 0;
@@ -377,7 +408,8 @@ static int choose_node(struct client *c, const struct request *q) {
   struct router *r = c->router;
   const int primary = primary_is_up(&r->v) ? r->v.primary : NO_NODE;
   const bool follower_will_do = q->route == TO_READER || (q->route == TO_ANY && primary == NO_NODE);
-  if (!follower_will_do || c->multi_count || c->watching || (c->failures >= FOLLOWER_ATTEMPTS && primary != NO_NODE))
+  if (!follower_will_do || client_tracks(c) || c->multi_count || c->watching ||
+      (c->failures >= FOLLOWER_ATTEMPTS && primary != NO_NODE))
     return primary;
   struct read_request want = {q->route == TO_ANY ? (struct read_level){READ_EVENTUAL, 0} : q->level,
                               c->avoid | c->refused_by, primary != NO_NODE && r->v.candidates[primary].local};
@@ -457,6 +489,7 @@ static void send_request(struct client *c, struct link *l, struct request *q) {
 
 /* True if the request may join those that are already in flight. */
 static bool may_join(struct client *c, const struct request *q) {
+  if (q->route == TO_LISTENER || q->effect == SETS_TRACKING) return false; /* they may have to pin */
   if (q->route == TO_ROUTER || q->route == TO_PINNED || retry_decide(&q->attempts, false) != RETRY_SEND) return false;
   if (q->effect == WAITS_FOR_FOLLOWERS || (q->effect == EXECUTES && c->watch_lost)) return false;
   if (request_at(c, c->sent - 1)->blocks) return false; /* a token must not age behind a blocking command */
@@ -506,6 +539,7 @@ static void pin(struct client *c, struct link *l, struct request *q) {
   l->replayed += q->prefix;
   if (l->replayed) return;
   if (c->watch_lost) client_end(c, "UNAVAILABLE the keys that this connection watched were lost in a failover");
+  if (q->muted) wire_command(&l->wire, "CLIENT REPLY %s", q->replies == REPLIES_OFF ? "OFF" : "SKIP");
   c->pinned = true;
   c->tail = c->head;
   c->tail_at = c->head_at;
@@ -518,6 +552,11 @@ static bool start_first(struct client *c) {
     request_answer_locally(c);
     return true;
   }
+  if (primary_needs_pinning(&c->router->v)) {
+    if (client_tracks(c)) client_end(c, NULL);
+    if (q->route == TO_LISTENER || q->effect == SETS_TRACKING) q->route = TO_PINNED;
+  }
+  if (q->route == TO_LISTENER) return subscriptions_answer(c);
   if (c->node == NO_NODE) {
     const int node = c->router->v.now_ms < c->not_before_ms ? NO_NODE : choose_node(c, q);
     if (node == NO_NODE || !enter_node(c, node)) return false;

@@ -132,6 +132,7 @@ static const char *take_info(struct probe *p, dw_bytes info) {
   n->gap_epoch = node_info_number(info, "dw_gap_epoch");
   n->checks_gaps = node_info_number(info, "dw_id_time_ms"); /* one release added both */
   n->has_read_point = node_info_number(info, "dw_read_point");
+  n->takes_listeners = node_info_number(info, "dw_takes_listeners");
   n->applied_lsn = node_info_number(info, "dw_applied_lsn");
   n->delayed = node_info_number(info, "dw_apply_delay_ms");
   c->staleness_ms = node_info_number(info, "dw_staleness_ms");

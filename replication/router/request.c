@@ -3,6 +3,7 @@
 
 #include "replication/client/request.h"
 #include "replication/router/client.h"
+#include "replication/router/tracking_setup.h"
 #include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/exec/refused_multi.h"
 
@@ -33,14 +34,15 @@ static const struct rule {
     {"exec", NULL, TO_PRIMARY, EXECUTES},
     {"dw.prepare", NULL, TO_PRIMARY, EXECUTES},
     {"discard", NULL, TO_PRIMARY, DISCARDS},
-    {"subscribe", NULL, TO_PINNED, NO_EFFECT},
-    {"psubscribe", NULL, TO_PINNED, NO_EFFECT},
-    {"ssubscribe", NULL, TO_PINNED, NO_EFFECT},
-    {"unsubscribe", NULL, TO_PINNED, NO_EFFECT}, /* these three send one reply for each argument */
-    {"punsubscribe", NULL, TO_PINNED, NO_EFFECT},
-    {"sunsubscribe", NULL, TO_PINNED, NO_EFFECT},
-    {"client", "tracking", TO_PINNED, NO_EFFECT},
-    {"client", "reply", TO_PINNED, NO_EFFECT},
+    {"subscribe", NULL, TO_LISTENER, NO_EFFECT},
+    {"psubscribe", NULL, TO_LISTENER, NO_EFFECT},
+    {"ssubscribe", NULL, TO_LISTENER, NO_EFFECT},
+    {"unsubscribe", NULL, TO_LISTENER, NO_EFFECT},
+    {"punsubscribe", NULL, TO_LISTENER, NO_EFFECT},
+    {"sunsubscribe", NULL, TO_LISTENER, NO_EFFECT},
+    {"client", "tracking", TO_PRIMARY, SETS_TRACKING},
+    {"client", "reply", TO_PRIMARY, SETS_REPLIES},
+    {"client", "id", TO_PRIMARY, TELLS_ID},
     {"dw.token", "", TO_PINNED, NO_EFFECT}, /* with any argument */
     {"dw.feed", NULL, TO_PINNED, NO_EFFECT},
     {"dw.backup", NULL, TO_PINNED, NO_EFFECT},
@@ -110,6 +112,8 @@ static void classify_in_multi(struct client *c, const struct cmd *cmd, const str
     /* Only the router's own token can be used to find out whether a watched transaction ran. */
     q->attempts.has_token = q->wrap || (once && !c->parsed.watching);
   } else if (q->effect != DISCARDS && q->effect != RESETS && q->effect != QUITS) {
+    /* Only the reply to EXEC would tell whether tracking has changed. */
+    if (q->effect == SETS_TRACKING) *q = (struct request){.route = TO_PINNED, .effect = NO_EFFECT, .level = q->level};
     if (q->route == TO_PINNED && !(spec->flags & CMD_BAD_MULTI)) return;
     c->parsed.multi_writes |= q->attempts.changes;
     const bool harmless = q->effect == OPENS_MULTI || q->effect == WATCHES; /* their errors abort nothing */
@@ -150,6 +154,7 @@ static void classify_by_flags(struct client *c, const struct cmd *cmd, const str
     if (!t->needs_primary && !c->parsed.watching) q->route = TO_READER;
   } else {
     q->attempts.changes = may_change(cmd, spec);
+    q->publishes = spec->rights & ON_CHANNEL;
   }
 }
 
@@ -172,7 +177,7 @@ static void classify_script(struct client *c, const struct cmd *cmd, struct requ
   if (loads || cmd_is(cmd, 0, "eval")) note_text(c, cmd, loads ? 2 : 1, q);
 }
 
-void request_classify(struct client *c, const struct cmd *cmd, struct request *q) {
+static void classify_command(struct client *c, const struct cmd *cmd, struct request *q) {
   const struct cmd_spec *spec = resp_find(cmd->argv[0], cmd->argl[0]);
   /* A node of a newer release may know a command that the router does not, and that command may write. */
   *q = (struct request){.effect = NO_EFFECT,
@@ -209,6 +214,37 @@ void request_classify(struct client *c, const struct cmd *cmd, struct request *q
   c->parsed.barrier = q->route == TO_ROUTER || q->route == TO_PINNED || q->effect < SETUP_SLOTS || q->effect == RESETS;
 }
 
+/* In RESP2, the node refuses most commands of a subscriber. In RESP3, PING is answered after the earlier messages. */
+static bool goes_to_listener(const struct client *c, const struct cmd *cmd) {
+  if (!subscriptions_exist(c) || c->parsed.multi) return false;
+  if (c->resp3) return cmd_is(cmd, 0, "ping") && !client_tracks(c);
+  return !cmd_is(cmd, 0, "quit") && !(cmd->argc == 1 && cmd_is(cmd, 0, "reset"));
+}
+
+/* The router applies CLIENT REPLY itself, because it needs every reply. The node reports a wrong argument. */
+static void classify_replies(const struct client *c, const struct cmd *cmd, struct request *q) {
+  q->muted = c->parsed.replies != REPLIES_ON && q->effect != RESETS;
+  q->replies = q->muted && c->parsed.replies == REPLIES_OFF ? REPLIES_OFF : REPLIES_ON;
+  if (q->effect != SETS_REPLIES || cmd->argc != 3) return;
+  if (cmd_is(cmd, 2, "on"))
+    q->replies = REPLIES_ON;
+  else if (cmd_is(cmd, 2, "off") || cmd_is(cmd, 2, "skip"))
+    q->replies = cmd_is(cmd, 2, "off") || q->replies == REPLIES_OFF ? REPLIES_OFF : REPLIES_SKIP;
+  else
+    return;
+  q->muted = q->replies != REPLIES_ON;
+  q->route = TO_ROUTER;
+}
+
+void request_classify(struct client *c, const struct cmd *cmd, struct request *q) {
+  if (goes_to_listener(c, cmd))
+    *q = (struct request){.route = TO_LISTENER, .effect = NO_EFFECT};
+  else
+    classify_command(c, cmd, q);
+  if (c->parsed.replies != REPLIES_ON || q->effect == SETS_REPLIES) classify_replies(c, cmd, q);
+  c->parsed.barrier |= q->route == TO_LISTENER;
+}
+
 static void remember(struct client *c, struct buf *into, const void *bytes, size_t n) {
   if (buf_append(into, bytes, n)) c->wire.out_of_memory = true;
 }
@@ -216,6 +252,7 @@ static void remember(struct client *c, struct buf *into, const void *bytes, size
 static void remember_setting(struct client *c, enum effect slot, const void *bytes, size_t n) {
   c->setup[slot].len = 0;
   remember(c, &c->setup[slot], bytes, n);
+  if (c->subscriptions && listeners_need(slot)) subscriptions_send_setting(c, bytes, n);
   forward_close_links(c, c->node);
 }
 
@@ -240,6 +277,7 @@ static void refuse_transaction(struct client *c) {
     const bool ends = q->effect == EXECUTES || q->effect == DISCARDS;
     /* An EXEC that may have run in an earlier attempt has no token any more, so it fails as in doubt. */
     *q = (struct request){.size = q->size,
+                          .muted = q->muted,
                           .route = TO_ROUTER,
                           .effect = ends ? q->effect : NO_EFFECT,
                           .attempts = {.changes = q->attempts.changes, .maybe_done = q->attempts.maybe_done},
@@ -254,7 +292,11 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
   const uint8_t *bytes = c->wire.in.data + c->head_at;
   const bool ok = type != '-';
   char text[32];
-  if (q->effect < SETUP_SLOTS && ok) {
+  if (q->effect == SETS_TRACKING) {
+    if (ok && tracking_setup_update(&c->setup[SETS_TRACKING], bytes, q->size)) c->wire.out_of_memory = true;
+  } else if (q->effect == TELLS_ID) {
+    if (ok && c->resp3) subscriptions_await_redirects(c);
+  } else if (q->effect < SETUP_SLOTS && ok) {
     remember_setting(c, q->effect, bytes, q->size);
     if (q->effect == SETS_LOGIN) c->policies_until_ms = 0;
     if (type == '%' || type == '*') { /* the reply to HELLO, which may also have been the login */
@@ -264,6 +306,7 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
     }
   } else if (q->effect == RESETS && ok) {
     for (size_t i = 0; i < SETUP_SLOTS; i++) buf_free(&c->setup[i]);
+    subscriptions_close(c);
     c->resp3 = false;
     c->has_level = c->parsed.multi_refused = false;
     c->policies_until_ms = 0;
@@ -297,7 +340,7 @@ void request_finish(struct client *c, const void *reply, size_t n, bool from_nod
     const bool loaded = read_policies_load(&c->policies, reply, n);
     c->policies_until_ms = loaded ? UINT64_MAX : c->router->v.now_ms + POLICIES_RETRY_MS;
     if (!from_node) c->policies_version = c->router->policies.version; /* the read must not wait a second time */
-  } else {
+  } else if (!q->muted) {
     wire_put(&c->wire, reply, n);
   }
   if (q->text_n && q->effect >= SETUP_SLOTS && text[0] != '-')
@@ -307,7 +350,7 @@ void request_finish(struct client *c, const void *reply, size_t n, bool from_nod
   /* The commands that were pipelined after one of these would run as another user, in another database, or without
    * their watched keys. */
   const bool needed = q->effect < SETUP_SLOTS || q->effect == RESETS || q->effect == WATCHES;
-  if (!from_node && (needed || q->route == TO_PINNED)) client_end(c, NULL);
+  if (!from_node && (needed || q->route == TO_PINNED || q->route == TO_LISTENER)) client_end(c, NULL);
   c->head_at += q->size;
   if (c->sent == c->head++) {
     c->sent = c->head;
@@ -322,6 +365,8 @@ void request_answer_locally(struct client *c) {
   char text[200] = "+OK\r\n";
   if (q->effect == MALFORMED)
     snprintf(text, sizeof text, "-ERR %s\r\n", c->parse_error);
+  else if (q->publishes)
+    snprintf(text, sizeof text, ":%u\r\n", q->receivers);
   else if (q->refused && q->effect != DISCARDS)
     snprintf(text, sizeof text, "-%s\r\n", q->effect == EXECUTES ? REFUSED_MULTI_ENDS : REFUSED_MULTI);
   else if (q->effect == SETS_READ_LEVEL && !q->valid)

@@ -34,8 +34,9 @@ struct node_facts {
   char address[ADDRESS_BYTES]; /* "": the slot is free */
   char region[DW_REGION_BYTES];
   bool up, is_primary, delayed, overloaded;
-  bool checks_gaps;    /* its release takes GAP in DW.ROUTED */
-  bool has_read_point; /* its release has DW.READPOINT */
+  bool checks_gaps;     /* its release takes GAP in DW.ROUTED */
+  bool has_read_point;  /* its release has DW.READPOINT */
+  bool takes_listeners; /* its release takes ID and LISTENS in DW.ROUTED */
   uint64_t epoch, gap_epoch, applied_lsn;
   uint64_t reads, failures;
 };
@@ -86,6 +87,7 @@ struct router {
   dw_token token;             /* the last one that was made */
   uint64_t token_ms;          /* when */
   uint64_t now_us, next_tick_ms, next_trim_ms, random;
+  uint64_t last_client_id;
   LIST_HEAD(, client) clients;
   LIST_HEAD(, client) readers; /* those that wait for a read point */
   struct client *dirty;        /* the clients that have something to do */
@@ -103,6 +105,11 @@ void members_ask_read_point(struct router *); /* if reads wait for one */
 void members_stop(struct router *);
 static inline bool primary_is_up(const struct router_view *v) {
   return v->primary != NO_NODE && v->nodes[v->primary].up && v->nodes[v->primary].is_primary;
+}
+
+/* True if the primary's release cannot move subscriptions and tracking to another node. */
+static inline bool primary_needs_pinning(const struct router_view *v) {
+  return primary_is_up(v) && !v->nodes[v->primary].takes_listeners;
 }
 
 static inline bool primary_is_overloaded(const struct router_view *v) {

@@ -43,6 +43,13 @@ bool clients_add(struct conn *c) {
   return welcome;
 }
 
+void clients_set_routed_id(struct conn *c, uint64_t id, bool listens) {
+  pthread_mutex_lock(&c->s->clients.mu);
+  c->id = id;
+  c->listens = listens;
+  pthread_mutex_unlock(&c->s->clients.mu);
+}
+
 void clients_remove(struct conn *c) {
   if (!c->listed) return;
   struct clients *all = &c->s->clients;

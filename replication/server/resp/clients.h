@@ -8,7 +8,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define NAME_MAX_BYTES 4096u /* for CLIENT SETNAME */
+#define ROUTED_ID_MIN (1ull << 48) /* routers choose IDs from here on, which a node's counter does not reach */
+#define NAME_MAX_BYTES 4096u       /* for CLIENT SETNAME */
 
 struct conn;
 struct resp_loop;
@@ -30,6 +31,8 @@ bool client_is_blocked(const struct conn *); /* requires clients.mu, except on t
 
 /* On the connection's loop. */
 bool clients_add(struct conn *); /* false: there are too many clients, and the caller must refuse this one */
+void clients_set_routed_id(struct conn *, uint64_t id,
+                           bool listens); /* all connections of a router's client share it */
 void clients_remove(struct conn *);
 int clients_name(struct conn *, const void *name, size_t n); /* copies the name; DW_OK or DW_NO_MEMORY */
 void clients_show(struct conn *);                            /* updates conn.shown, which other loops read */

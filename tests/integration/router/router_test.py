@@ -138,7 +138,8 @@ def failovers_are_hidden(processes):
     Raw(router).send(f"SCAN {cursor}").expect("-ERR")
     router.client().rpush("jobs", "job")
     blocked.expect("*2", "$4", "jobs", "$3", "job\r")
-    subscriber.skip_to("-UNAVAILABLE").expect_end()
+    assert router.client().publish("news", "again") == 1
+    subscriber.skip_to("again")
     waiting.send("WAIT 1 0").expect("-UNAVAILABLE")
     assert router.status()["retries"] and not router.status()["in_doubt"]
     router.stop()
@@ -156,7 +157,7 @@ def scripts_and_pinning(processes):
     Raw(router).send(f"EVALSHA {script} 0").expect(":7")
     assert "cmdstat_script:calls=1," in node.ask("INFO", "commandstats")  # once for the primary, not for each client
     # The read level is set before the connection is pinned.
-    Raw(router).send("DW.READ SETTLED", "CLIENT TRACKING ON", "GET none").expect("+OK", "+OK", "$-1")
+    Raw(router).send("DW.READ SETTLED", "MULTI", "CLIENT TRACKING ON", "EXEC", "GET none").skip_to("*1").expect("+OK", "$-1")
     assert "cmdstat_dw.read:calls=1," in node.ask("INFO", "commandstats")
 
 

@@ -110,6 +110,7 @@ static bool matches(const struct filter *f, const struct conn *c) {
   char local[DW_ADDRESS_BYTES];
   const long long id = (long long)c->id;
   if ((f->id && f->id != id) || c == f->except) return false;
+  if (c->listens && !is_subscribed(c)) return false; /* a router's spare connection */
   if (f->ids && !bsearch(&id, f->ids, f->id_count, sizeof id, by_number)) return false;
   if (f->addr && !is_text(f->cmd, f->addr, c->peer)) return false;
   if (f->user && !is_text(f->cmd, f->user, user_of(c, f->users))) return false;
@@ -276,7 +277,7 @@ static enum handled client_unblock(struct conn *c, const struct cmd *cmd) {
   } else {
     pthread_mutex_lock(&c->s->clients.mu);
     for (struct conn *o = c->s->clients.head; o; o = o->all_next)
-      if (o->id == (uint64_t)id) unblocked = waiter_unblock(o, error ? WAIT_UNBLOCKED : WAIT_TIMED_OUT);
+      if (o->id == (uint64_t)id) unblocked |= waiter_unblock(o, error ? WAIT_UNBLOCKED : WAIT_TIMED_OUT);
     pthread_mutex_unlock(&c->s->clients.mu);
     resp_int(&c->output.buf, unblocked);
   }

@@ -142,6 +142,7 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   /* dw_commit_across and the router read these. */
   add(b, "dw_gap_epoch:%llu\r\ndw_id_time_ms:%llu\r\n", (unsigned long long)gap_epoch,
       (unsigned long long)cluster_time_for_id_ms(c->s->e));
+  add(b, "dw_takes_listeners:1\r\n");
   if (s->staleness_ms == UINT64_MAX)
     add(b, "dw_staleness_ms:-1\r\n");
   else

@@ -182,8 +182,10 @@ static enum handled cmd_publish(struct conn *c, const struct cmd *cmd) {
   int rc = message_of(cmd, &m);
   if (rc == DW_OK && c->queue.count)
     rc = queue_message(c, &m);
+  else if (rc == DW_OK && delivery_refuses(c))
+    rc = dw_fail(DW_READ_ONLY, "this node is not the primary");
   else if (rc == DW_OK)
-    resp_int(&c->output.buf, (long long)delivery_publish(c->s, &m));
+    resp_int(&c->output.buf, (long long)delivery_publish(c, &m));
   if (rc) reply_rc(c, rc, dw_error());
   delivery_after_publish(c);
   return HANDLED;

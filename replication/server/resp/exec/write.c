@@ -88,9 +88,13 @@ int queue_message(struct conn *c, const struct pubsub_item *m) {
 
 /* Also for a client that is gone: its writes were done, too. */
 static void publish(struct conn *c, struct pending_write *p) {
-  if (p->job && p->rc == DW_OK) delivery_publish_all(c->s, &p->job->news);
+  if (p->job && p->rc == DW_OK) delivery_publish_all(c, &p->job->news);
   if (!p->publishes) return;
-  const size_t reached = delivery_publish_all(c->s, &p->reply);
+  if (delivery_refuses(c)) {
+    p->rc = DW_READ_ONLY;
+    return;
+  }
+  const size_t reached = delivery_publish_all(c, &p->reply);
   p->reply.len = 0;
   if (!c->closing) resp_int(&p->reply, (long long)reached);
 }

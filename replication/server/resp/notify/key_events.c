@@ -20,7 +20,7 @@ struct publisher {
   enum string_command command;
   struct added_walk increments;
   struct buf channel;
-  bool lost;
+  bool originates_here, lost;
 };
 
 struct event_key {
@@ -38,9 +38,9 @@ static void publish_on(struct publisher *p, const char *prefix, uint8_t ns, stru
     p->lost = true;
     return;
   }
-  channels_publish(p->channels,
-                   &(struct pubsub_item){
-                       .channel = p->channel.data, .channel_n = p->channel.len, .text = text.data, .text_n = text.n});
+  const struct pubsub_item m = {
+      .channel = p->channel.data, .channel_n = p->channel.len, .text = text.data, .text_n = text.n};
+  (p->originates_here ? channels_publish : channels_publish_unrouted)(p->channels, &m);
 }
 
 static void publish(struct publisher *p, uint32_t class, const char *event, struct event_key key) {
@@ -156,8 +156,11 @@ static void publish_delete(struct publisher *p, const struct change *c) {
 bool key_events_publish(struct channels *channels, uint32_t classes, const struct applied_commit *applied) {
   if (!channels_topics(channels, TOPIC_CHANNEL) && !channels_topics(channels, TOPIC_PATTERN)) return true;
   const struct wal_commit *commit = &applied->commit;
-  struct publisher p = {
-      .channels = channels, .classes = classes, .commit = commit, .command = string_command_of_commit(commit)};
+  struct publisher p = {.channels = channels,
+                        .classes = classes,
+                        .commit = commit,
+                        .command = string_command_of_commit(commit),
+                        .originates_here = applied->originates_here};
   struct change_reader r = changes_begin(applied->tag, commit->body, commit->body_bytes);
   struct change c;
   int rc;

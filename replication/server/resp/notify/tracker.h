@@ -37,14 +37,16 @@ struct tracker {
   unsigned refs;
   struct invalidations own, redirected; /* the inboxes; the second is filled by other connections */
   bool woken;
+  bool listens; /* it was a router's listener when it last became a target */
   TAILQ_ENTRY(tracker) in_woken;
   LIST_ENTRY(tracker) in_active;
 
   /* Only the connection's loop uses the rest. */
   bool caching_command; /* CLIENT CACHING applies to the next command */
   bool target_gone;
-  bool missed;       /* it could not receive messages in RESP2, because it had no subscription */
-  struct user *user; /* a reference; the user whose permissions have filtered BCAST so far */
+  bool has_redirected; /* the current target has been sent something */
+  bool missed;         /* it could not receive messages in RESP2, because it had no subscription */
+  struct user *user;   /* a reference; the user whose permissions have filtered BCAST so far */
   bool user_changed;
   size_t unread_bytes; /* at most this much of its unsent output is invalidations */
   struct buf own_lsns; /* for NOLOOP: the commits of the connection that may be in `own`, in ascending order */
@@ -79,6 +81,10 @@ void tracker_set_woken(struct tracker *, bool woken);           /* lists it for 
 void inbox_add_key(struct tracker *, struct invalidations *inbox, struct invalidation, const uint8_t *key);
 void inbox_add_all_keys(struct tracker *, struct invalidations *inbox);
 struct invalidations inbox_take(struct tracker *, struct invalidations *inbox); /* the caller frees the list */
+
+/* Finds the connection with that ID, preferring a router's listener, and sets *target to a reference. Returns NULL or
+ * the error to send. Call it without the mutex. */
+const char *tracker_find_target(struct conn *, uint64_t id, struct tracker **target);
 
 /* Turns tracking on, or changes the mode and the target. Takes over the reference to the target. Call it on the
  * connection's loop, without the mutex. */

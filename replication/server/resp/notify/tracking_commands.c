@@ -16,6 +16,7 @@ struct request {
   long long target_id;
   struct slice prefixes[PREFIXES_MAX];
   size_t prefix_count;
+  bool resumes; /* a router repeats the command on a new connection */
 };
 
 static unsigned mode_of(const struct conn *c) {
@@ -25,7 +26,7 @@ static unsigned mode_of(const struct conn *c) {
 
 /* ---- checking a request; these functions return NULL or the error to send ---------------------------- */
 
-static const char *parse_options(const struct cmd *cmd, struct request *r) {
+static const char *parse_options(const struct conn *c, const struct cmd *cmd, struct request *r) {
   for (size_t i = 3; i < cmd->argc; i++) {
     const bool has_value = i + 1 < cmd->argc;
     if (cmd_is(cmd, i, "REDIRECT") && has_value) {
@@ -44,6 +45,8 @@ static const char *parse_options(const struct cmd *cmd, struct request *r) {
       r->mode |= TRACK_OPTOUT;
     } else if (cmd_is(cmd, i, "NOLOOP")) {
       r->mode |= TRACK_NOLOOP;
+    } else if (c->routed && cmd_is(cmd, i, "RESUME")) {
+      r->resumes = true;
     } else {
       return SYNTAX_ERROR;
     }
@@ -60,12 +63,13 @@ static const char *check_mode(const struct request *r, unsigned old) {
   return ((r->mode | old) & both) == both ? SWITCH_ERROR("OPTIN/OPTOUT mode") : NULL;
 }
 
-/* Sets *target to a reference. Another user's connection must not get this one's key names, or unexpected messages. */
-static const char *find_target(struct conn *c, uint64_t id, struct tracker **target) {
+/* Another user's connection must not get this one's key names, or unexpected messages. */
+const char *tracker_find_target(struct conn *c, uint64_t id, struct tracker **target) {
   const char *error = NULL;
   pthread_mutex_lock(&c->s->clients.mu);
-  struct conn *other = c->s->clients.head;
-  while (other && other->id != id) other = other->all_next;
+  struct conn *other = NULL;
+  for (struct conn *o = c->s->clients.head; o; o = o->all_next)
+    if (o->id == id && (!other || (o->listens && !other->listens))) other = o;
   tracking_lock(c->s->tracking);
   if (!other)
     error = "ERR The client ID you want redirect to does not exist";
@@ -75,6 +79,7 @@ static const char *find_target(struct conn *c, uint64_t id, struct tracker **tar
     (*target)->refs++;
   else
     error = NO_MEMORY;
+  if (!error) (*target)->listens = other->listens;
   tracking_unlock(c->s->tracking);
   pthread_mutex_unlock(&c->s->clients.mu);
   return error;
@@ -130,25 +135,35 @@ static bool prepare(struct conn *c, const struct request *r) {
   return done;
 }
 
+/* Any key may have changed since the earlier connection was lost, and so may a CLIENT CACHING YES. */
+static void resume(struct tracker *t) {
+  t->caching_command = t->mode & TRACK_OPTIN;
+  tracking_lock(t->all);
+  inbox_add_all_keys(t, &t->own);
+  tracking_unlock(t->all);
+}
+
 static enum handled turn_on(struct conn *c, const struct cmd *cmd, struct request *r) {
   struct tracker *target = NULL;
   const uint64_t id = (uint64_t)r->target_id;
   const char *error = check_mode(r, mode_of(c));
   if (!error && !check_prefixes(c, r)) return HANDLED;
   if (r->mode & TRACK_BCAST && !r->prefix_count) r->prefixes[r->prefix_count++] = (struct slice){cmd->argv[0], 0};
-  if (!error && id && id != c->id) error = find_target(c, id, &target);
+  /* A resumed connection looks for its target when it sends the invalidation below. */
+  if (!error && id && id != c->id && !r->resumes) error = tracker_find_target(c, id, &target);
   if (!error && !prepare(c, r)) error = NO_MEMORY;
   if (error) {
     tracker_release(target);
     return conn_error(c, "%s", error);
   }
   tracking_on(c, r->mode, target, id);
+  if (r->resumes) resume(c->tracker);
   return reply_ok(c, cmd);
 }
 
 enum handled client_tracking(struct conn *c, const struct cmd *cmd) {
   struct request r = {.mode = TRACK_ON};
-  const char *error = parse_options(cmd, &r);
+  const char *error = parse_options(c, cmd, &r);
   if (c->closing) return HANDLED; /* an earlier command of the same transaction has closed the connection */
   if (!error && cmd_is(cmd, 2, "ON")) return turn_on(c, cmd, &r);
   if (error || !cmd_is(cmd, 2, "OFF")) return conn_error(c, "%s", error ? error : SYNTAX_ERROR);

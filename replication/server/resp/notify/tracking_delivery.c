@@ -1,5 +1,6 @@
 /* The part of tracking.h that runs on a connection's loop: when invalidations are sent, which ones, and to whom. */
 #include "engine/apply/apply_listeners.h"
+#include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/blocking/blocking.h"
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/loop.h"
@@ -29,7 +30,7 @@ void tracking_on(struct conn *c, unsigned mode, struct tracker *target, uint64_t
     t->all->clients++;
   }
   tracking_unlock(t->all);
-  t->target_gone = t->caching_command = false;
+  t->target_gone = t->caching_command = t->has_redirected = false;
   if (was_on) return;
   t->user = user_hold(c->access.login.user);
   apply_listeners_demand(c->s->e, 1);
@@ -193,10 +194,10 @@ static void send_all(struct conn *c, struct tracker *t, const struct invalidatio
   for (size_t at = 0; at < in->list.len && !c->closing;) send_keys(c, &in->list, &at);
 }
 
-/* RESP2 has no way to report this. */
+/* RESP2 has no way to report this. A router closes its client's connection when it gets the push. */
 static void report_lost_target(struct conn *c, struct tracker *t) {
   t->target_gone = true;
-  if (c->proto == RESP2) {
+  if (c->proto == RESP2 && !c->routed) {
     server_log(c->s, DW_LOG_INFO, "RESP: closed the connection of %s because its CLIENT TRACKING target is gone",
                c->peer);
     conn_drop(c);
@@ -208,16 +209,34 @@ static void report_lost_target(struct conn *c, struct tracker *t) {
   }
 }
 
+/* A router's client keeps its ID while its connections to this node come and go. Returns true if the target has changed
+ * after it was sent invalidations, which may be lost. */
+static bool follow_routed_target(struct conn *c, struct tracker *t) {
+  struct tracker *found = NULL, *old = t->target;
+  tracking_lock(t->all);
+  const bool settled = old && old->c && old->listens;
+  tracking_unlock(t->all);
+  if (settled || tracker_find_target(c, t->target_id, &found)) return false;
+  const bool changed = found != old;
+  tracking_lock(t->all);
+  t->target = found;
+  tracker_unref(old);
+  tracking_unlock(t->all);
+  return changed && t->has_redirected;
+}
+
 /* The replies go to the socket first, although the client may still read the two connections in either order. */
 static void redirect(struct conn *c, struct tracker *t, const struct invalidations *in) {
   struct invalidation head;
   struct slice key;
   flush_out(c);
   if (c->closing) return;
+  const bool missed = (!t->target || t->target_id >= ROUTED_ID_MIN) && follow_routed_target(c, t);
   struct tracker *target = t->target;
+  t->has_redirected = true;
   tracking_lock(t->all);
-  const bool open = target->c != NULL;
-  if (open && in->all_keys) inbox_add_all_keys(target, &target->redirected);
+  const bool open = target && target->c;
+  if (open && (in->all_keys || missed)) inbox_add_all_keys(target, &target->redirected);
   for (size_t at = 0; open && next_entry(&in->list, &at, &head, &key);)
     inbox_add_key(target, &target->redirected, head, key.data);
   tracking_unlock(t->all);
@@ -232,7 +251,7 @@ static void deliver_own(struct conn *c, struct tracker *t, struct invalidations 
   buf_free(&t->own_lsns);
   if (!own->all_keys && !own->list.len) return;
   if ((t->mode & (TRACK_NOLOOP | TRACK_BCAST)) == TRACK_NOLOOP) end_interests(t, &own->list);
-  if (t->target)
+  if (t->target_id && t->target_id != c->id)
     redirect(c, t, own);
   else
     send_all(c, t, own);
@@ -308,10 +327,16 @@ bool tracking_before_command(struct conn *c) {
   return !c->closing;
 }
 
-/* As in Redis, CLIENT CACHING applies to a whole transaction, and lasts through other CLIENT commands. */
+/* As in Redis, CLIENT CACHING applies to a whole transaction, and lasts through other CLIENT commands. It also lasts
+ * through the commands that a router inserts. */
+static bool keeps_caching(const struct conn *c, const struct cmd_spec *spec) {
+  if (c->txn.open || !spec) return c->txn.open;
+  return name_is_among(spec->name, c->routed ? " client dw.read dw.policy dw.outcome dw.repeating " : " client ");
+}
+
 void tracking_after_command(struct conn *c, const struct cmd_spec *spec) {
   struct tracker *t = c->tracker;
-  if (t->caching_command && !c->txn.open && !(spec && strcmp(spec->name, "client") == 0)) t->caching_command = false;
+  if (t->caching_command && !keeps_caching(c, spec)) t->caching_command = false;
   if (c->quit) tracking_close(c);
 }
 

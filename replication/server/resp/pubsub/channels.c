@@ -24,7 +24,7 @@ LIST_HEAD(subscriptions, subscription);
 struct topic {
   struct topic_name name;
   struct subscriptions subscriptions;
-  size_t count;
+  size_t count, routed; /* all subscriptions, and those of routers' listeners */
   LIST_ENTRY(topic) of_kind;
   uint8_t bytes[];
 };
@@ -52,6 +52,7 @@ struct subscriber {
   struct channels *all;
   void *owner;
   unsigned loop;
+  bool routed;
   void *tree; /* only the subscriber's loop uses this field and the next three */
   struct subscriptions subscriptions[TOPIC_KINDS];
   size_t count[TOPIC_KINDS], bytes;
@@ -185,9 +186,10 @@ static bool inbox_add(struct inbox *in, const struct topic *t, struct message *m
 }
 
 /* Adds the message to the inboxes of the topic's subscribers. m is NULL if there was no memory for the message. */
-static void add_to_inboxes(struct channels *all, const struct topic *t, struct message *m) {
+static void add_to_inboxes(struct channels *all, const struct topic *t, struct message *m, bool routed_too) {
   for (struct subscription *sub = LIST_FIRST(&t->subscriptions); sub; sub = LIST_NEXT(sub, of_topic)) {
     struct subscriber *who = sub->who;
+    if (who->routed && !routed_too) continue;
     struct line *line = &all->lines[who->loop];
     who->inbox.lost = who->inbox.lost || !m || !inbox_add(&who->inbox, t, m);
     if (who->woken) continue;
@@ -198,17 +200,17 @@ static void add_to_inboxes(struct channels *all, const struct topic *t, struct m
   }
 }
 
-static size_t reach(struct channels *all, const struct pubsub_item *news, bool posts) {
+static size_t reach(struct channels *all, const struct pubsub_item *news, bool posts, bool routed_too) {
   struct message *m = posts ? message_create(news) : NULL;
   const enum topic_kind kind = pubsub_is_sharded(news) ? TOPIC_SHARDED : TOPIC_CHANNEL;
   pthread_mutex_lock(&all->mu);
   const struct topic *t = find(&all->tree, &(struct topic_name){kind, news->channel, news->channel_n});
-  size_t n = t ? t->count : 0;
-  if (t && posts) add_to_inboxes(all, t, m);
+  size_t n = t ? t->count - (routed_too ? 0 : t->routed) : 0;
+  if (t && posts) add_to_inboxes(all, t, m, routed_too);
   for (t = LIST_FIRST(&all->topics[TOPIC_PATTERN]); t && kind == TOPIC_CHANNEL; t = LIST_NEXT(t, of_kind)) {
     if (!resp_glob(t->bytes, t->name.n, news->channel, news->channel_n)) continue;
-    n += t->count;
-    if (posts) add_to_inboxes(all, t, m);
+    n += t->count - (routed_too ? 0 : t->routed);
+    if (posts) add_to_inboxes(all, t, m, routed_too);
   }
   pthread_mutex_unlock(&all->mu);
   message_unref(m);
@@ -216,11 +218,15 @@ static size_t reach(struct channels *all, const struct pubsub_item *news, bool p
 }
 
 size_t channels_publish(struct channels *all, const struct pubsub_item *news) {
-  return reach(all, news, true);
+  return reach(all, news, true, true);
+}
+
+size_t channels_publish_unrouted(struct channels *all, const struct pubsub_item *news) {
+  return reach(all, news, true, false);
 }
 
 size_t channels_audience(struct channels *all, const struct pubsub_item *news) {
-  return reach(all, news, false);
+  return reach(all, news, false, true);
 }
 
 size_t channels_woken(struct channels *all, unsigned loop) {
@@ -266,6 +272,10 @@ struct subscriber *subscriber_create(struct channels *all, unsigned loop, void *
   return who;
 }
 
+void subscriber_set_routed(struct subscriber *who) {
+  who->routed = true;
+}
+
 static bool join(struct subscription *sub, struct subscriber *who, const struct topic_name *name) {
   struct topic *t = topic_open(who->all, name);
   if (!t) return false;
@@ -276,6 +286,7 @@ static bool join(struct subscription *sub, struct subscriber *who, const struct 
   }
   LIST_INSERT_HEAD(&t->subscriptions, sub, of_topic);
   t->count++;
+  t->routed += who->routed;
   return true;
 }
 
@@ -305,6 +316,7 @@ void subscriber_remove(struct subscriber *who, const struct topic_name *name) {
   pthread_mutex_lock(&who->all->mu);
   LIST_REMOVE(sub, of_topic);
   sub->topic->count--;
+  sub->topic->routed -= who->routed;
   topic_close(who->all, sub->topic);
   pthread_mutex_unlock(&who->all->mu);
   free(sub);

@@ -30,7 +30,8 @@ struct channels *channels_create(unsigned loops, void (*wake)(void *arg, unsigne
 void channels_free(struct channels *); /* all subscribers must have been freed; accepts NULL */
 
 struct subscriber *subscriber_create(struct channels *, unsigned loop, void *owner); /* NULL: out of memory */
-void subscriber_free(struct subscriber *); /* also frees its subscriptions and inbox */
+void subscriber_set_routed(struct subscriber *); /* see channels_publish_unrouted; call before subscriber_add */
+void subscriber_free(struct subscriber *);       /* also frees its subscriptions and inbox */
 /* DW_OK, even if already subscribed, or DW_NO_MEMORY */
 int subscriber_add(struct subscriber *, const struct topic_name *);
 void subscriber_remove(struct subscriber *, const struct topic_name *);
@@ -48,6 +49,8 @@ bool subscriber_collect(struct subscriber *, hear_fn hear);
 
 size_t channels_publish(struct channels *,
                         const struct pubsub_item *); /* returns the number of matching subscriptions */
+/* The same, but leaves out the routers' listeners, which get only the messages that originate on a primary. */
+size_t channels_publish_unrouted(struct channels *, const struct pubsub_item *);
 size_t channels_audience(struct channels *,
                          const struct pubsub_item *);        /* returns the same number without publishing */
 size_t channels_woken(struct channels *, unsigned loop);     /* the number of the loop's subscribers with messages */

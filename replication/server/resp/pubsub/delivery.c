@@ -56,22 +56,29 @@ void delivery_metrics(struct resp_server *s, struct resp_metrics *m) {
   m->messages_dropped_total = pubsub_relay_dropped(s->delivery.node);
 }
 
-size_t delivery_publish(struct resp_server *s, const struct pubsub_item *m) {
+size_t delivery_publish(const struct conn *c, const struct pubsub_item *m) {
+  struct resp_server *s = c->s;
   pubsub_relay_publish(s->delivery.node, m); /* relay first, so that a local subscriber's response cannot overtake it */
-  return channels_publish(s->delivery.channels, m);
+  /* A router's request was accepted by a primary, even if the role has changed since. */
+  if (c->routed || server_role(s) == DW_PRIMARY) return channels_publish(s->delivery.channels, m);
+  return channels_publish_unrouted(s->delivery.channels, m);
 }
 
-size_t delivery_publish_all(struct resp_server *s, const struct buf *items) {
+size_t delivery_publish_all(const struct conn *c, const struct buf *items) {
   size_t reached = 0;
   struct pubsub_item m;
-  for (size_t at = 0; pubsub_item_next(items, &at, &m) == DW_OK;) reached += delivery_publish(s, &m);
+  for (size_t at = 0; pubsub_item_next(items, &at, &m) == DW_OK;) reached += delivery_publish(c, &m);
   return reached;
+}
+
+bool delivery_refuses(const struct conn *c) {
+  return c->routed && (c->quit || server_role(c->s) != DW_PRIMARY);
 }
 
 /* A client that only publishes never gets READONLY. It would stay at a former primary, whose messages reach no other
  * node. */
 void delivery_after_publish(struct conn *c) {
-  if (c->was_master && server_role(c->s) != DW_PRIMARY) c->leave = true;
+  if (c->was_master && !c->routed && server_role(c->s) != DW_PRIMARY) c->leave = true;
 }
 
 /* ---- to a connection ------------------------------------------------------------------------------- */
@@ -142,7 +149,7 @@ bool delivery_collect(struct conn *c) {
 static void from_the_primary(struct resp_server *s) {
   struct buf items = pubsub_relay_take(s->delivery.node);
   struct pubsub_item m;
-  for (size_t at = 0; pubsub_item_next(&items, &at, &m) == DW_OK;) channels_publish(s->delivery.channels, &m);
+  for (size_t at = 0; pubsub_item_next(&items, &at, &m) == DW_OK;) channels_publish_unrouted(s->delivery.channels, &m);
   buf_free(&items);
 }
 
@@ -203,7 +210,7 @@ static void drop_cut_off_subscribers(struct resp_loop *l, const dw_status *v) {
   if (l->cut_off_ticks < CUT_OFF_TICKS) return;
   l->cut_off_ticks = 0;
   for (struct conn *c = l->conns; c; c = c->next) {
-    if (!c->pubsub.subscriber || c->closing || hears_only_sentinel(c)) continue;
+    if (!c->pubsub.subscriber || c->closing || c->listens || hears_only_sentinel(c)) continue;
     conn_drop(c);
     dropped++;
   }
@@ -265,7 +272,7 @@ static void on_watch(uv_timer_t *t) {
   memcpy(l->watched, v->primary_client, sizeof l->watched);
   if (!before[0]) return;
   for (struct conn *c = l->conns; c; c = c->next)
-    if (c->pubsub.subscriber && !tell_switch(c, before, l->watched)) delivery_disconnect_slow(c);
+    if (c->pubsub.subscriber && !c->listens && !tell_switch(c, before, l->watched)) delivery_disconnect_slow(c);
 }
 
 void delivery_watch(struct resp_loop *l) {
@@ -284,6 +291,7 @@ int delivery_join(struct conn *c) {
   if (c->pubsub.subscriber) return DW_OK;
   c->pubsub.subscriber = subscriber_create(c->s->delivery.channels, c->l->index, c);
   if (!c->pubsub.subscriber) return dw_fail_nomem(0);
+  if (c->listens) subscriber_set_routed(c->pubsub.subscriber);
   delivery_watch(c->l);
   return DW_OK;
 }

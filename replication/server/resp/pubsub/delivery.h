@@ -29,12 +29,15 @@ void delivery_metrics(struct resp_server *, struct resp_metrics *);
 bool is_sentinel_channel(const uint8_t *channel,
                          size_t n); /* true for Sentinel's channels, where only the node may publish */
 
-/* These publish one message, or a list in the format of pubsub_item.h. They return the number of matching
+/* These publish a connection's message, or a list in the format of pubsub_item.h. They return the number of matching
  * subscriptions on this node. Any thread may call them. */
-size_t delivery_publish(struct resp_server *, const struct pubsub_item *);
-size_t delivery_publish_all(struct resp_server *, const struct buf *items);
+size_t delivery_publish(const struct conn *, const struct pubsub_item *);
+size_t delivery_publish_all(const struct conn *, const struct buf *items);
 
 /* Call the following functions on the connection's loop. */
+/* True if a router must send its PUBLISH again, because this node is not the primary or has refused an earlier request.
+ */
+bool delivery_refuses(const struct conn *);
 int delivery_join(struct conn *);     /* creates its subscriber if it has none; DW_OK or DW_NO_MEMORY */
 void delivery_leave(struct conn *);   /* frees the subscriber; for the last UNSUBSCRIBE, RESET and disconnection */
 bool delivery_collect(struct conn *); /* moves its inbox to the output buffer; false: the connection was closed */

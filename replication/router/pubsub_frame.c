@@ -1,0 +1,47 @@
+/* See pubsub_frame.h. */
+#include "replication/router/pubsub_frame.h"
+
+#include <string.h>
+
+#include "replication/router/router.h"
+
+const char *pubsub_command(bool subscribes, enum topic_kind kind) {
+  static const char *const names[2][TOPIC_KINDS] = {{"unsubscribe", "punsubscribe", "sunsubscribe"},
+                                                    {"subscribe", "psubscribe", "ssubscribe"}};
+  return names[subscribes][kind];
+}
+
+/* Returns the string at *at and advances *at. The data is NULL if there is no string. */
+static dw_bytes next_string(const uint8_t *value, size_t n, size_t *at) {
+  struct reply_header h;
+  if (reply_header_parse(&node_replies, value + *at, n - *at, &h) || h.kind != '$') return (dw_bytes){0};
+  *at += h.size + h.body;
+  return (dw_bytes){value + *at - h.body, h.body - 2};
+}
+
+static bool equals(dw_bytes bytes, const char *text) {
+  return bytes.data && bytes.size == strlen(text) && memcmp(bytes.data, text, bytes.size) == 0;
+}
+
+struct pubsub_frame pubsub_frame_parse(const uint8_t *value, size_t n) {
+  static const char *const messages[TOPIC_KINDS] = {"message", "pmessage", "smessage"};
+  struct reply_header h;
+  if (reply_header_parse(&node_replies, value, n, &h) || !h.values) return (struct pubsub_frame){.kind = FRAME_REPLY};
+  size_t at = h.size;
+  const dw_bytes word = next_string(value, n, &at), text = next_string(value, n, &at);
+  if (equals(word, "invalidate") || (equals(word, "message") && equals(text, "__redis__:invalidate")))
+    return (struct pubsub_frame){.kind = FRAME_INVALIDATION};
+  for (enum topic_kind kind = TOPIC_CHANNEL; kind < TOPIC_KINDS; kind++) {
+    const struct topic_name name = {kind, text.data, text.size};
+    if (equals(word, messages[kind])) return (struct pubsub_frame){FRAME_MESSAGE, name};
+    if (equals(word, pubsub_command(true, kind))) return (struct pubsub_frame){FRAME_SUBSCRIBED, name};
+    if (equals(word, pubsub_command(false, kind))) return (struct pubsub_frame){FRAME_UNSUBSCRIBED, name};
+  }
+  return (struct pubsub_frame){.kind = FRAME_REPLY};
+}
+
+bool pubsub_access_denied(const uint8_t *error, size_t n) {
+  const uint8_t *space = memchr(error, ' ', n);
+  const dw_bytes code = {error, space ? (size_t)(space - error) : 0};
+  return equals(code, "-NOPERM") || equals(code, "-WRONGPASS") || equals(code, "-NOAUTH");
+}

@@ -1,0 +1,338 @@
+/* See subscriptions.h. */
+#include "replication/router/subscriptions.h"
+
+#include <stdlib.h>
+
+#include "replication/client/request.h"
+#include "replication/router/client.h"
+#include "replication/router/pubsub_frame.h"
+
+#define REDIAL_MS 100u
+
+struct listener {
+  struct wire wire;
+  struct reply_scan scan;
+  unsigned marks;         /* that have not been answered */
+  uint64_t marked_ms;     /* since when there have been such marks */
+  uint64_t not_before_ms; /* while it is closed */
+  bool open;
+  bool waits; /* its next message waits for another listener */
+};
+
+struct subscriptions {
+  struct channels *channels;
+  struct subscriber *confirmed;
+  struct listener *listeners[ROUTER_NODES];
+  int relayed;   /* the node whose messages go to the client, or NO_NODE */
+  bool draining; /* that node has been sent a mark, so that another can take over */
+  int asked;     /* the node that has been sent the first request, or NO_NODE */
+  bool answered;
+  struct buf answer; /* that node's replies, and the messages among them */
+  bool awaits_redirects;
+  uint64_t working_ms; /* when the primary last had a listener */
+};
+
+static struct subscriptions *subscriptions_of(struct client *c) {
+  if (c->subscriptions) return c->subscriptions;
+  struct subscriptions *s = malloc(sizeof *s);
+  struct channels *channels = s ? channels_create(1, NULL, NULL) : NULL;
+  struct subscriber *confirmed = channels ? subscriber_create(channels, 0, NULL) : NULL;
+  if (!confirmed) {
+    channels_free(channels);
+    free(s);
+    c->wire.out_of_memory = true;
+    return NULL;
+  }
+  *s = (struct subscriptions){.channels = channels,
+                              .confirmed = confirmed,
+                              .relayed = NO_NODE,
+                              .asked = NO_NODE,
+                              .working_ms = c->router->v.now_ms};
+  return c->subscriptions = s;
+}
+
+bool subscriptions_exist(const struct client *c) {
+  return c->subscriptions && subscriber_bytes(c->subscriptions->confirmed);
+}
+
+void subscriptions_await_redirects(struct client *c) {
+  if (subscriptions_of(c)) c->subscriptions->awaits_redirects = true;
+  client_wake(c);
+}
+
+/* ---- listeners ------------------------------------------------------------------------------------- */
+
+/* Returns NULL unless the listener is open. */
+static struct listener *listener_at(const struct client *c, int node) {
+  struct listener *l = node == NO_NODE ? NULL : c->subscriptions->listeners[node];
+  return l && l->open ? l : NULL;
+}
+
+static void send_mark(struct client *c, struct listener *l) {
+  wire_command(&l->wire, "DW.ROUTED 0 MARK");
+  if (!l->marks++) l->marked_ms = c->router->v.now_ms;
+  wire_flush(&l->wire);
+  if (l->wire.error[0]) client_wake(c);
+}
+
+static void send_change(struct listener *l, bool subscribes, const struct topic_name *name) {
+  const char *command = pubsub_command(subscribes, name->kind);
+  const void *argv[] = {command, name->bytes};
+  if (resp_command_append(&l->wire.out, 2, argv, (size_t[]){strlen(command), name->n})) l->wire.out_of_memory = true;
+}
+
+static void open_listener(struct client *c, int node) {
+  struct router *r = c->router;
+  struct subscriptions *s = c->subscriptions;
+  if (!s->listeners[node]) s->listeners[node] = calloc(1, sizeof(struct listener));
+  struct listener *l = s->listeners[node];
+  if (!l || l->open || r->v.now_ms < l->not_before_ms) return;
+  *l = (struct listener){.wire = {.changed = client_wake, .owner = c}, .open = true};
+  wire_dial(&l->wire, r->transport, r->v.nodes[node].address, r->opt.node_tls);
+  wire_command(&l->wire, "DW.ROUTED 0 ID %llu LISTENS", (unsigned long long)c->id);
+  for (enum effect slot = 0; slot < SETUP_SLOTS; slot++)
+    if (listeners_need(slot) && c->setup[slot].len) wire_put(&l->wire, c->setup[slot].data, c->setup[slot].len);
+  for (enum topic_kind kind = TOPIC_CHANNEL; kind < TOPIC_KINDS; kind++)
+    for (const struct topic_name *name = NULL; (name = subscriber_next(s->confirmed, kind, name));)
+      send_change(l, true, name);
+  send_mark(c, l);
+}
+
+static void open_listeners(struct client *c) {
+  const struct router_view *v = &c->router->v;
+  for (int node = 0; node < (int)v->node_count; node++) {
+    const struct node_facts *n = &v->nodes[node];
+    if (n->up && n->takes_listeners && (!n->delayed || n->is_primary)) open_listener(c, node);
+  }
+}
+
+static void close_listener(struct client *c, int node, uint64_t pause_ms) {
+  struct subscriptions *s = c->subscriptions;
+  wire_close(&s->listeners[node]->wire);
+  *s->listeners[node] = (struct listener){.not_before_ms = c->router->v.now_ms + pause_ms};
+  s->draining = false;
+  if (s->relayed == node) s->relayed = NO_NODE;
+  if (s->asked != node || s->answered) return;
+  s->asked = NO_NODE; /* the client has seen nothing of the answer, so the request can be sent again */
+  buf_free(&s->answer);
+}
+
+void subscriptions_send_setting(struct client *c, const void *command, size_t n) {
+  for (int node = 0; node < (int)c->router->v.node_count; node++) {
+    struct listener *l = listener_at(c, node);
+    if (!l) continue;
+    wire_put(&l->wire, command, n);
+    send_mark(c, l);
+  }
+}
+
+/* ---- messages and replies -------------------------------------------------------------------------- */
+
+/* Makes `node` the one that is relayed. Returns false while earlier messages may still come from another. */
+static bool take_over(struct client *c, int node) {
+  struct subscriptions *s = c->subscriptions;
+  const struct router *r = c->router;
+  if (s->relayed == node) return true;
+  if (s->asked != NO_NODE) return false;
+  struct listener *old = listener_at(c, s->relayed);
+  if (old && r->v.nodes[s->relayed].up) {
+    if (!s->draining) send_mark(c, old);
+    s->draining = true;
+    if (old->marks && r->v.now_ms - old->marked_ms < r->opt.timeout_ms) return false;
+  }
+  s->relayed = node;
+  s->draining = false;
+  return true;
+}
+
+/* Calls `take` for each reply and message of the answer. */
+static void walk_answer(struct client *c, void (*take)(struct client *, const struct pubsub_frame *, dw_bytes)) {
+  const struct buf *answer = &c->subscriptions->answer;
+  struct reply_scan scan = {0};
+  struct scanned_reply reply;
+  for (size_t at = 0;
+       at < answer->len && reply_scan(&scan, &node_replies, answer->data + at, answer->len - at, &reply) == DW_OK;
+       at += reply.size) {
+    const struct pubsub_frame frame = pubsub_frame_parse(answer->data + at, reply.size);
+    take(c, &frame, (dw_bytes){answer->data + at, reply.size});
+  }
+}
+
+static void record_change(struct client *c, const struct pubsub_frame *frame, dw_bytes bytes) {
+  struct subscriptions *s = c->subscriptions;
+  const bool subscribes = frame->kind == FRAME_SUBSCRIBED;
+  (void)bytes;
+  if ((!subscribes && frame->kind != FRAME_UNSUBSCRIBED) || !frame->name.bytes) return;
+  if (!subscribes)
+    subscriber_remove(s->confirmed, &frame->name);
+  else if (subscriber_add(s->confirmed, &frame->name))
+    c->wire.out_of_memory = true;
+  for (int node = 0; node < (int)c->router->v.node_count; node++) {
+    struct listener *l = node == s->asked ? NULL : listener_at(c, node);
+    if (l) send_change(l, subscribes, &frame->name);
+  }
+}
+
+static void take_answer(struct client *c) {
+  c->subscriptions->answered = true;
+  walk_answer(c, record_change);
+  for (int node = 0; node < (int)c->router->v.node_count; node++) {
+    struct listener *l = listener_at(c, node);
+    if (l && l->wire.out.len) send_mark(c, l);
+  }
+}
+
+/* A node that did not answer the UNSUBSCRIBE may still have sent messages, which the client would take for replies. */
+static bool is_expected(const struct client *c, const struct pubsub_frame *frame) {
+  if (frame->kind == FRAME_INVALIDATION) return c->resp3 || subscriptions_exist(c);
+  return subscriber_has(c->subscriptions->confirmed, &frame->name);
+}
+
+/* A follower may not know a new user yet, so only the primary's verdict is final. */
+static void take_error(struct client *c, int node, const uint8_t *reply, size_t n) {
+  const struct router_view *v = &c->router->v;
+  const bool is_primary = node == v->primary && primary_is_up(v);
+  if (is_primary && pubsub_access_denied(reply, n)) client_end(c, NULL);
+  close_listener(c, node, is_primary ? REDIAL_MS : 10 * REDIAL_MS);
+}
+
+/* Returns false if the frame has to wait, or if the listener has been closed. */
+static bool take_frame(struct client *c, int node, const uint8_t *bytes, size_t n) {
+  struct subscriptions *s = c->subscriptions;
+  struct listener *l = s->listeners[node];
+  const bool answering = s->asked == node && !s->answered;
+  if (bytes[0] == '@') {
+    l->marks -= l->marks > 0;
+    if (answering) take_answer(c);
+    return true;
+  }
+  const struct pubsub_frame frame = pubsub_frame_parse(bytes, n);
+  const bool is_message = frame.kind == FRAME_MESSAGE || frame.kind == FRAME_INVALIDATION;
+  if (is_message && !take_over(c, node)) {
+    l->waits = true;
+    return false;
+  }
+  if (is_message ? s->answer.len > 0 : answering) {
+    if (buf_append(&s->answer, bytes, n)) c->wire.out_of_memory = true;
+  } else if (is_message) {
+    if (is_expected(c, &frame)) wire_put(&c->wire, bytes, n);
+  } else if (bytes[0] == '-' || bytes[0] == '!') {
+    take_error(c, node, bytes, n);
+  }
+  return l->open;
+}
+
+static void read_listener(struct client *c, int node) {
+  const struct router_view *v = &c->router->v;
+  struct listener *l = listener_at(c, node);
+  if (!l) return;
+  struct buf *in = &l->wire.in;
+  struct scanned_reply reply;
+  size_t at = 0;
+  int rc = DW_OK;
+  l->waits = false;
+  while (!c->closing && at < in->len &&
+         (rc = reply_scan(&l->scan, &node_replies, in->data + at, in->len - at, &reply)) == DW_OK &&
+         take_frame(c, node, in->data + at, reply.size))
+    at += reply.size;
+  if (!l->open) return;
+  buf_consume(in, at);
+  wire_flush(&l->wire);
+  wire_read(&l->wire, true);
+  const bool gone =
+      !v->nodes[node].address[0] || (c->subscriptions->asked == node && node != v->primary && !v->nodes[node].up);
+  if (rc == DW_CORRUPT || gone || (l->wire.error[0] && !l->waits))
+    close_listener(c, node, REDIAL_MS);
+  else if (!v->nodes[node].up && !l->marks)
+    send_mark(c, l); /* an idle connection would not notice that the node's machine has restarted */
+}
+
+void subscriptions_run(struct client *c) {
+  struct subscriptions *s = c->subscriptions;
+  const struct router_view *v = &c->router->v;
+  const int first = s->relayed;
+  read_listener(c, first);
+  for (int node = 0; node < (int)v->node_count; node++) /* a former primary has the older messages */
+    if (node != first && node != v->primary) read_listener(c, node);
+  if (v->primary != first) read_listener(c, v->primary);
+  if (c->closing) return;
+  if (subscriptions_exist(c) || s->awaits_redirects) open_listeners(c);
+  const struct listener *l = primary_is_up(v) ? listener_at(c, v->primary) : NULL;
+  if (!subscriptions_exist(c) || (l && !l->marks)) s->working_ms = v->now_ms;
+  if (v->now_ms - s->working_ms > c->router->opt.timeout_ms || (subscriptions_exist(c) && primary_needs_pinning(v)))
+    client_end(c, NULL);
+}
+
+/* ---- the client's requests ------------------------------------------------------------------------- */
+
+static void ask_primary(struct client *c) {
+  const struct router_view *v = &c->router->v;
+  open_listeners(c);
+  struct listener *l = primary_is_up(v) ? listener_at(c, v->primary) : NULL;
+  if (!l || !take_over(c, v->primary) || l->marks) return;
+  wire_put(&l->wire, c->wire.in.data + c->head_at, request_at(c, c->head)->size);
+  send_mark(c, l);
+  c->subscriptions->asked = v->primary;
+}
+
+/* A switchover may follow the confirmation at once. Nodes in other regions and slow nodes are not waited for. */
+static bool others_are_ready(const struct client *c) {
+  const struct router *r = c->router;
+  for (int node = 0; node < (int)r->v.node_count; node++) {
+    const struct listener *l = listener_at(c, node);
+    if (l && l->marks && !l->waits && r->v.nodes[node].up && (!r->opt.region[0] || r->v.candidates[node].local) &&
+        r->v.now_ms - l->marked_ms < r->opt.read_timeout_ms)
+      return false;
+  }
+  return true;
+}
+
+/* CLIENT REPLY suppresses neither messages nor confirmations. */
+static void relay(struct client *c, const struct pubsub_frame *frame, dw_bytes bytes) {
+  if (frame->kind != FRAME_REPLY || !request_at(c, c->head)->muted) wire_put(&c->wire, bytes.data, bytes.size);
+}
+
+bool subscriptions_answer(struct client *c) {
+  struct subscriptions *s = subscriptions_of(c);
+  if (s && s->asked == NO_NODE) ask_primary(c);
+  if (!s || !s->answered || !others_are_ready(c)) return false;
+  walk_answer(c, relay);
+  buf_free(&s->answer);
+  s->asked = NO_NODE;
+  s->answered = false;
+  request_at(c, c->head)->muted = true;
+  request_finish(c, "+OK\r\n", 5, true);
+  /* In RESP2, a subscriber can run nothing that needs a link. */
+  if (!c->resp3 && c->node == NO_NODE && subscriptions_exist(c)) forward_close_links(c, NO_NODE);
+  client_wake(c); /* other listeners may have waited for this */
+  return true;
+}
+
+/* ---- memory ---------------------------------------------------------------------------------------- */
+
+void subscriptions_trim(struct client *c) {
+  for (int node = 0; node < (int)c->router->v.node_count; node++)
+    if (listener_at(c, node)) wire_trim(&c->subscriptions->listeners[node]->wire);
+}
+
+size_t subscriptions_memory(const struct client *c) {
+  const struct subscriptions *s = c->subscriptions;
+  size_t bytes = sizeof *s + subscriber_bytes(s->confirmed) + s->answer.cap;
+  for (size_t node = 0; node < c->router->v.node_count; node++)
+    if (s->listeners[node]) bytes += sizeof(struct listener) + wire_memory(&s->listeners[node]->wire);
+  return bytes;
+}
+
+void subscriptions_close(struct client *c) {
+  struct subscriptions *s = c->subscriptions;
+  if (!s) return;
+  for (size_t node = 0; node < ROUTER_NODES; node++) {
+    if (s->listeners[node]) wire_close(&s->listeners[node]->wire);
+    free(s->listeners[node]);
+  }
+  subscriber_free(s->confirmed);
+  channels_free(s->channels);
+  buf_free(&s->answer);
+  free(s);
+  c->subscriptions = NULL;
+}

@@ -1,0 +1,32 @@
+/* Keeps a client's Pub/Sub subscriptions across changes of the primary.
+ *
+ * Besides its links, a subscriber has a listener connection to every node that could become the primary. A node sends
+ * a listener only the messages that originate there (DW.ROUTED LISTENS), so each message arrives once, even before the
+ * router knows of a new primary. One listener at a time is relayed. Before another takes over, a mark (a request that
+ * is answered after all earlier messages) drains the first, which keeps the messages in order.
+ *
+ * The primary answers the client's commands. What it confirms is recorded, and repeated on the other listeners. */
+#ifndef DW_ROUTER_SUBSCRIPTIONS_H
+#define DW_ROUTER_SUBSCRIPTIONS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+struct client;
+struct subscriptions;
+
+bool subscriptions_exist(const struct client *);
+/* Keeps listeners open even without subscriptions, so that CLIENT TRACKING REDIRECT finds the client on any node. */
+void subscriptions_await_redirects(struct client *);
+/* Works on the first request, whose route is TO_LISTENER. Returns true if it has been answered. */
+bool subscriptions_answer(struct client *);
+
+/* These require that client.subscriptions is not NULL. */
+void subscriptions_run(struct client *); /* opens listeners and relays their messages */
+void subscriptions_send_setting(struct client *, const void *command, size_t n);
+void subscriptions_trim(struct client *);
+size_t subscriptions_memory(const struct client *);
+
+void subscriptions_close(struct client *);
+
+#endif

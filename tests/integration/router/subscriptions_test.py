@@ -1,0 +1,122 @@
+"""Tests Pub/Sub, tracking and CLIENT REPLY through the router. Usage: subscriptions_test.py SOURCE_DIR BUILD_DIR [TEST...]"""
+# test: asan tsan coverage
+
+import concurrent.futures
+import sys
+import threading
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Router, kill_and_promote
+from processes import await_
+from routed import Raw, new_cluster, switch_over
+from scenes import play
+
+
+def start_router(processes, nodes):
+    return Router(processes, nodes[0]).start("--timeout=50s", "--read-timeout=30s").await_followers(len(nodes) - 1)
+
+
+def await_listeners(nodes, channel, count):
+    await_("a subscription on each node", lambda: all(n.ask("PUBSUB", "NUMSUB", channel)[1] == count for n in nodes))
+
+
+def switchovers_lose_no_message(processes):
+    nodes = new_cluster(processes, 3, "--mode=sync", "--acks=1")
+    for node in nodes:
+        node.ask("CONFIG", "SET", "notify-keyspace-events", "K$")
+    routers = [start_router(processes, nodes) for _ in range(2)]
+    plain, events, resp3 = (Raw(routers[0]) for _ in range(3))
+    assert plain.call("SUBSCRIBE", "news") == ["subscribe", "news", 1]
+    events.call("PSUBSCRIBE", "__keyspace@0__:*")
+    resp3.call("HELLO", 3)
+    resp3.send("PSUBSCRIBE n*").skip_to(":1")
+    await_listeners(nodes, "news", 1)
+    stop, sent = threading.Event(), [0]
+
+    def publish():
+        clients = [Raw(router) for router in routers]
+        while not stop.is_set():
+            n = sent[0]
+            commands = (f"PUBLISH news {n}", f"SET k{n} 1", f"PUBLISH news {n + 1}", f"PUBLISH news {n + 2}")
+            assert clients[n % 2].pipeline(*commands) == [2, "OK", 2, 2]
+            sent[0] += 3
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        publisher = pool.submit(publish)
+        try:
+            for old, new in ((0, 1), (1, 2), (2, 0)):
+                switch_over(nodes[old], nodes[new])
+                await_("more messages", lambda goal=sent[0] + 30: sent[0] > goal or publisher.done())
+                for router in routers:
+                    router.await_primary(nodes[new])
+                    router.await_ready().await_followers(2)
+        finally:
+            stop.set()
+        publisher.result()
+    for n in range(sent[0]):
+        assert plain.reply() == ["message", "news", str(n)]
+        resp3.expect(">4", "$8", "pmessage", "$2", "n*", "$4", "news", "$", f"{n}\r")
+        assert n % 3 or events.reply()[2] == f"__keyspace@0__:k{n}"
+    assert plain.call("PING") == events.call("PING") == ["pong", ""]
+    assert resp3.call("INCR", "n") == 1
+
+
+def commands_match_a_node(processes):
+    nodes = new_cluster(processes, 2)
+    router = start_router(processes, nodes)
+    session = ("UNSUBSCRIBE", "SUBSCRIBE a b", "SSUBSCRIBE s", "PSUBSCRIBE p*", "PING x", "GET none", "CLIENT REPLY OFF",
+               "UNSUBSCRIBE a", "PUNSUBSCRIBE", "SUNSUBSCRIBE", "UNSUBSCRIBE", "CLIENT REPLY ON", "CLIENT REPLY SKIP", "GET none",
+               "ECHO 1", "CLIENT REPLY OFF", "NOSUCH", "SUBSCRIBE a", "PING", "RESET", "CLIENT REPLY x", "MULTI", "SUBSCRIBE a",
+               "EXEC", "QUIT")
+    for protocol in (2, 3):
+        clients = [Raw(server) for server in (nodes[0], router)]
+        for c in clients:
+            c.call("HELLO", protocol)
+        direct, routed = (c.send(*session).file.read() for c in clients)
+        assert direct == routed, (direct, routed)
+    subscriber = Raw(router).send("SUBSCRIBE news").skip_to(":1")
+    await_listeners(nodes, "news", 1)
+    assert nodes[1].ask("PUBLISH", "news", "local") == 0
+    assert nodes[0].ask("PUBLISH", "news", "direct") == 1
+    assert subscriber.reply()[2] == "direct"
+    subscriber.close()
+    await_listeners(nodes, "news", 0)
+
+
+def state_survives_a_failover(processes):
+    nodes = new_cluster(processes, 3, "--mode=sync", "--acks=1")
+    router, other = (start_router(processes, nodes) for _ in range(2))
+    writer, cache, broadcast, redirecting, target = Raw(router), Raw(router), Raw(router), Raw(router), Raw(other)
+    target_id = target.call("CLIENT", "ID")
+    redirecting.send(f"CLIENT TRACKING ON REDIRECT {target_id}", "GET r").expect("+OK", "$-1")
+    target.call("SUBSCRIBE", "__redis__:invalidate")
+    for c in (cache, broadcast):
+        c.call("HELLO", 3)
+    cache.send("CLIENT TRACKING ON OPTIN").expect("+OK")
+    broadcast.send("CLIENT TRACKING ON BCAST PREFIX a", "CLIENT TRACKING ON BCAST PREFIX b").expect("+OK", "+OK")
+    muted = Raw(router).send("CLIENT REPLY OFF", "INCR m")
+    subscriber = Raw(router).send("SSUBSCRIBE news").skip_to(":1")
+    await_listeners(nodes, "__redis__:invalidate", 1)
+
+    def check_invalidations():
+        cache.send("CLIENT CACHING YES", "GET a").expect("+OK", "_")
+        redirecting.send("GET a").expect("$-1")
+        writer.send("MULTI", "SET a 1", "DEL a", "EXEC").skip_to(":1")
+        for c in (cache, broadcast):
+            c.expect(">2", "$10", "invalidate", "*").skip_to("a\r")
+        assert target.reply() == ["message", "__redis__:invalidate", ["a"]]
+
+    check_invalidations()
+    kill_and_promote(*nodes)
+    for c in (cache, broadcast):
+        c.skip_to("_")
+    assert target.reply() == ["message", "__redis__:invalidate", None]
+    check_invalidations()
+    muted.send("INCR m", "CLIENT REPLY ON", "GET m").expect("+OK", "$1", "2")
+    assert writer.call("SPUBLISH", "news", "hello") == 1
+    assert subscriber.reply() == ["smessage", "news", "hello"]
+    target.call("UNSUBSCRIBE")
+    assert target.call("CLIENT", "ID") == target_id
+
+
+play(switchovers_lose_no_message, commands_match_a_node, state_survives_a_failover)
