@@ -31,11 +31,8 @@ int dw_overload_target_set(dw_engine *e, uint32_t ms) {
   return rc;
 }
 
-uint64_t engine_overload_target_ns(dw_engine *e) {
-  engine_lock(e);
-  const uint64_t target_ns = admission_target_ns(&e->admission);
-  engine_unlock(e);
-  return target_ns;
+uint64_t engine_write_timeout_ns(dw_engine *e, const dw_write_options *wo) {
+  return (uint64_t)(wo->timeout_ms ? wo->timeout_ms : e->tuned.ack_timeout_ms) * 1000000;
 }
 
 enum write_priority admission_priority(const dw_engine *e, enum write_priority priority) {
@@ -81,6 +78,14 @@ int admission_enter(dw_engine *e, struct write_request *r) {
 bool engine_admits_bulk(dw_engine *e) {
   engine_lock(e);
   const bool admits = allows_now(e, PRIORITY_BULK);
+  engine_unlock(e);
+  return admits;
+}
+
+bool engine_admits(dw_engine *e, enum write_priority priority) {
+  engine_lock(e);
+  const bool admits = allows_now(e, priority);
+  if (!admits) e->admission.overloaded_until_ns = e->admission.now_ns + OVERLOADED_NS;
   engine_unlock(e);
   return admits;
 }

@@ -14,11 +14,14 @@ struct write_source {
   struct write_stream *stream;  /* NULL: the embedding program or the engine, whose writes keep their common order */
   enum write_priority priority; /* a policy can replace it, unless it is bulk */
   uint32_t expected_bytes;      /* of a conditional write, whose operations are not known yet */
-  bool has_waited;              /* for engine_admits_bulk, so the write is not refused */
+  bool has_waited;              /* engine_admits has accepted it, so the write is not refused */
 };
 extern _Thread_local struct write_source write_source_of_thread;
-bool engine_admits_bulk(dw_engine *);            /* Any thread. */
-uint64_t engine_overload_target_ns(dw_engine *); /* Any thread. */
+bool engine_admits_bulk(dw_engine *); /* For work that is meant to wait, which is no sign of overload. Any thread. */
+/* For a front end that delays a write until it is admitted. A "no" counts for engine_overloaded. Any thread. */
+bool engine_admits(dw_engine *, enum write_priority);
+/* Returns the timeout of a write with these options. Any thread. */
+uint64_t engine_write_timeout_ns(dw_engine *, const dw_write_options *);
 
 /* Sets the latency target; 0 means the default. Any thread. */
 void engine_set_overload_target(dw_engine *, uint32_t ms);
@@ -34,7 +37,7 @@ REQUIRES_MU void admission_delay(dw_engine *, const struct write_request *);
 REQUIRES_MU void admission_leave(dw_engine *,
                                  struct write_request *); /* For an admitted request that is answered. Requires mu. */
 
-/* Returns true if this node has refused a write within the last second. Any thread; takes no lock. */
+/* Returns true if this node has refused or delayed a write within the last second. Any thread; takes no lock. */
 bool engine_overloaded(dw_engine *);
 
 /* Returns the recent latency of writes, divided by the target. Requires mu. */

@@ -70,7 +70,7 @@ cli_table cli_policy = {
    "primary. The first policy upgrades the cluster to data format 3.\nmode=async|semi-sync|sync, acks=N and "
    "ack-regions=N are the minimum for writes. read=eventual|bounded:TIME|session|strong is the default for reads, and "
    "overload-staleness=TIME allows reads that stale under overload. priority=critical|normal|bulk decides which writes "
-   "are refused first under overload. write-rate=N limits a user to N writes per second.",
+   "are delayed first under overload. write-rate=N limits a user to N writes per second.",
    FLAGS(SWITCH("--for-user", flag.for_user,
                 "PREFIX is the name of a user, and the policy is for that user's commands")), .data = "SET"},
   {"policy", "remove", "NODE PREFIX", 2, 2, change, CLI_ACTS | CLI_DIALS, "remove a policy",

@@ -60,7 +60,7 @@ const struct option option_table[] = {
   QUORUM_OPTIONS(ENGINE_LIVE, ENGINE_FIXED)
   {"ack", NULL, OPTION_WORD, BOTH, 0, "LEVEL", "What a follower must have done with a write for its acknowledgement to count: received it, synced it to disk (durable), or made it visible to reads (applied).", NULL, FIELD(engine.ack), 0, 0, ack_words, LIVE},
   COMMIT_OPTIONS(ENGINE_LIVE, ENGINE_FIXED)
-  {"overload-target", NULL, OPTION_TIME, BOTH, 0, "MS", "Refuse writes with -OVERLOADED when their latency would otherwise stay above this. Set it to at least four times the latency of a write on an idle cluster. 0 means that no write is refused, unless a policy has a priority.", NULL, FIELD(overload_target_ms), 0, 60000, NULL, LIVE},
+  {"overload-target", NULL, OPTION_TIME, BOTH, 0, "MS", "Hold writes back when their latency would otherwise stay above this, and refuse them with -OVERLOADED after --ack-timeout. Set it to at least four times the latency of a write on an idle cluster. 0 means that no write is held back, unless a policy has a priority.", NULL, FIELD(overload_target_ms), 0, 60000, NULL, LIVE},
   {"durability", NULL, OPTION_WORD, BOTH, 0, "WHAT", "When a write counts as stored on this node. disk syncs the log to disk before replying OK. os only hands the write to the operating system, so a power failure can lose it.", NULL, FIELD(engine.durability), 0, 0, durability_words, LIVE},
 
   STORAGE_OPTIONS(ENGINE_LIVE, ENGINE_FIXED)

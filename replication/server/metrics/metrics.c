@@ -140,7 +140,7 @@ static void store_metrics(struct exposition *x) {
   expose_counter(x, "write_pacing_delays_total", m->pacing_delays,
                  "Writes after which a bulk writer had to wait, because the store was behind.");
   expose_family(x, "write_saturation_ratio", METRIC_GAUGE,
-                "Recent write latency divided by --overload-target. Writes are refused at about 1. 0 if admission "
+                "Recent write latency divided by --overload-target. Writes are delayed at about 1. 0 if admission "
                 "control is off.");
   expose_print(x, "dabbawal_write_saturation_ratio{%s} %.3f\n", x->base, m->saturation);
   expose_counter(x, "overload_refusals_total", m->overload_refusals,

@@ -535,7 +535,7 @@ static void tidy_input(struct conn *c) {
   if (c->input.pinned) return;
   if (c->input.used == c->input.buf.len) {
     c->input.used = c->input.buf.len = 0;
-    c->blocking.slowed_until_ns = 0;
+    c->blocking.delayed_since_ns = 0;
     if (c->input.parser.cap > 4096) resp_parser_free(&c->input.parser); /* once there was a command of many arguments */
     if (!c->l->spare_in.data && c->input.buf.cap >= IN_CHUNK && c->input.buf.cap <= (1u << 20) && !c->needs_login) {
       c->l->spare_in = c->input.buf;

@@ -107,7 +107,7 @@ enum block {
   BLOCK_KEYS,      /* a change of the keys that a blocking read waits for */
   BLOCK_WAIT,      /* followers, for WAIT */
   BLOCK_READ,      /* the consistency that DW.READ ... WAIT asked for, or anything else that the timer retries */
-  BLOCK_PACING,    /* its turn to write, while the store is behind */
+  BLOCK_PACING,    /* its turn to write, while the store is behind or the primary is overloaded */
   BLOCK_MEMORY,    /* memory for the rest of the command, or for its reply */
   BLOCK_END        /* the client to disconnect; no more commands will run */
 };
@@ -122,8 +122,8 @@ struct conn_blocking {
   uint32_t wait_replicas;             /* BLOCK_WAIT */
   struct work *work;                  /* BLOCK_WORK */
   struct paced_writer paced;          /* BLOCK_PACING */
-  uint64_t slowed_until_ns;           /* bulk writes in the current input may wait until then; 0: none has waited */
-  bool bulk_admitted;                 /* the next write is bulk by policy, and there was room for it */
+  uint64_t delayed_since_ns;          /* since when overload has admitted no write of the current input, or 0 */
+  bool admitted;                      /* admission control has accepted the next write */
   struct waiter *waiter;              /* the blocking command in progress (blocking/blocking.h), or NULL */
   atomic_int wait_state;              /* its enum wait_state; any thread */
 };

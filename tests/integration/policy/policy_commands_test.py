@@ -159,8 +159,8 @@ def a_user_has_a_policy_and_cannot_change_it(n1, n2):
     assert root.set("a", 1)
 
 
-def overload_refuses_bulk_writes_first_and_weakens_reads_visibly(n1, n2):
-    start_sync(n1, n2, flags=("--overload-target", "1ms"))
+def overload_delays_bulk_writes_and_weakens_reads_visibly(n1, n2):
+    start_sync(n1, n2, flags=("--overload-target", "1ms", "--ack-timeout", "10m"))
     set_policy(n1, "log:", "priority=bulk")
     set_policy(n1, "pay:", "priority=critical", "read=strong", "overload-staleness=1h")
     assert n1.redis.get("pay:1") is None and n1.metric("policy_weakened_reads_total") == [0]
@@ -169,10 +169,9 @@ def overload_refuses_bulk_writes_first_and_weakens_reads_visibly(n1, n2):
         flood = n1.redis.pipeline(transaction=False)
         for _ in range(300):
             flood.set("log:1", 1).incr("log:n")
-        replies = flood.incr("pay:n").execute(raise_on_error=False)
-        assert not isinstance(replies[-1], Exception), replies[-1]
+        flood.incr("pay:n").execute()
         n1.redis.get("pay:1")
-        return ("OVERLOADED" in str(replies) and n1.status()["policies"]["weakened"] == 1 and
+        return (n1.status()["policies"]["weakened"] == 1 and
                 n1.redis.execute_command("DW.POLICY", "READS")[2:4] == [b"bounded", 3600000] and n1.metric("policy_weakened_reads_total")[0])
     await_("overload", overloaded)
     await_("the end of the overload", lambda: n1.metric("policies_weakened") == [0])
@@ -208,15 +207,16 @@ def a_lagging_quorum_refuses_every_kind_of_async_write_except_critical_ones(n1, 
     confirmed = new_id()
     n1.redis.execute_command("DW.RESERVE", confirmed, "n", 1, 600000)
     n2.freeze()
+    n1.redis.execute_command("CONFIG", "SET", "ack-timeout", "50ms")  # how long a write waits before it is refused
     for words in each_path_of_a_write("n"):
         await_refusal(n1.redis, words)
-    # A bulk pipeline is slowed for one target, in which a few writes fit. The rest is refused.
-    flood, began = n1.redis.pipeline(transaction=False), time.monotonic()
+    flood = n1.redis.pipeline(transaction=False)
     for _ in range(50):
         flood.set("log:1", 1).rpush("log:list", 1).rpush("log:list", 2)
     replies = flood.execute(raise_on_error=False)
-    assert time.monotonic() - began >= 1 and "OVERLOADED" in str(replies)
-    assert n1.redis.llen("log:list") == sum(type(r) is int for r in replies)
+    assert "OVERLOADED" in str(replies)
+    n1.redis.execute_command("CONFIG", "SET", "ack-timeout", "10m")
+    assert 0 <= n1.redis.llen("log:list") - sum(type(r) is int for r in replies) <= str(replies).count("INDOUBT")
     for words in each_path_of_a_write("pay:n"):
         n1.redis.execute_command(*words)
     session(n1, "DW.MODE", "ASYNC").execute_command("DW.CONFIRM", confirmed)
@@ -263,5 +263,5 @@ def restoring_keys_waits_for_the_rate_limit(n1, n2):
 
 play(no_client_undercuts_a_policy, a_new_primary_obeys_a_policy_that_it_has_not_applied, policies_survive_a_switchover_and_choose_the_read_level,
      bad_input_is_refused_and_changes_are_audited, a_user_has_a_policy_and_cannot_change_it,
-     overload_refuses_bulk_writes_first_and_weakens_reads_visibly, a_lagging_quorum_refuses_every_kind_of_async_write_except_critical_ones,
+     overload_delays_bulk_writes_and_weakens_reads_visibly, a_lagging_quorum_refuses_every_kind_of_async_write_except_critical_ones,
      the_policy_of_a_user_limits_the_rate_of_every_kind_of_write, restoring_keys_waits_for_the_rate_limit)

@@ -112,7 +112,7 @@ ADMIN_COMMAND(start_reserve) = {
 
 static enum handled cmd_dw_reserve(struct conn *c, const struct cmd *cmd) {
   if (c->db) return conn_error(c, "ERR DW.RESERVE works in database 0 only");
-  return admission_bulk_waits(c) ? HANDLE_LATER : start_reserve(c, cmd);
+  return admission_overload_waits(c, cmd) ? HANDLE_LATER : start_reserve(c, cmd);
 }
 
 /* The rate limit must not keep a user from ending a reservation. */

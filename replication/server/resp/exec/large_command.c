@@ -320,7 +320,8 @@ enum handled large_job_run(struct conn *c, struct job *j, size_t keys, bool writ
 }
 
 enum handled large_command_run(struct conn *c, const struct cmd *cmd) {
-  if (!c->current.large_command && c->current.spec->flags & CMD_WRITE && admission_bulk_waits(c)) return HANDLE_LATER;
+  if (!c->current.large_command && c->current.spec->flags & CMD_WRITE && admission_overload_waits(c, cmd))
+    return HANDLE_LATER;
   struct job *j = c->current.large_command || c->queue.count ? NULL : job_borrow(cmd);
   if (c->current.large_command) /* the input may have moved since */
     memcpy(c->current.large_command->job->argv, cmd->argv, cmd->argc * sizeof *cmd->argv);

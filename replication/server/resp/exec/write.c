@@ -328,14 +328,14 @@ enum handled run_write_command(struct conn *c, const struct cmd *cmd) {
 enum handled run_mergeable_write(struct conn *c, const struct cmd *cmd) {
   if (c->current.large_command) return large_command_run(c, cmd);
   if (format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
-  if (c->bulk && large_command_needed(c, cmd) && admission_bulk_waits(c)) return HANDLE_LATER;
   struct job *j = admission_user_rate(c) ? NULL : merged_job_create(c, cmd); /* a rate limit counts each command */
   if (!j) return run_write_command(c, cmd);
-  if (large_command_needed(c, cmd)) return large_job_run(c, j, 1, true);
-  if (cold_keys_before(c, cmd) || !admission_request(c, cmd)) {
+  const bool large = large_command_needed(c, cmd);
+  if (large ? admission_overload_waits(c, cmd) : cold_keys_before(c, cmd) || !admission_request(c, cmd)) {
     job_free(j);
     return HANDLE_LATER;
   }
+  if (large) return large_job_run(c, j, 1, true);
   write_job(c, j, cmd, j->bytes.len);
   return HANDLED;
 }

@@ -68,12 +68,12 @@ static int look_up_transaction(struct conn *c, struct policy_lookup *l) {
   return rc;
 }
 
-bool command_policy_is_bulk(struct conn *c, const struct cmd *cmd) {
-  if (!atomic_load_explicit(&engine_write_rules(c->s->e)->has_priorities, memory_order_relaxed)) return false;
+enum write_priority command_policy_priority(struct conn *c, const struct cmd *cmd) {
+  if (!atomic_load_explicit(&engine_write_rules(c->s->e)->has_priorities, memory_order_relaxed)) return PRIORITY_NORMAL;
   struct policy_lookup l = {0};
   const int rc =
       c->txn.open ? look_up_transaction(c, &l) : look_up_command(c, cmd, resp_find(cmd->argv[0], cmd->argl[0]), &l);
-  return rc == DW_OK && l.priority == DW_POLICY_BULK;
+  return rc == DW_OK && l.priority ? (enum write_priority)l.priority : PRIORITY_NORMAL;
 }
 
 bool command_policy_read(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {

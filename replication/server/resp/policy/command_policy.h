@@ -2,6 +2,7 @@
 #ifndef DW_RESP_POLICY_COMMAND_POLICY_H
 #define DW_RESP_POLICY_COMMAND_POLICY_H
 
+#include "engine/admission/admission.h"
 #include "engine/policy/policies.h"
 #include "replication/server/resp/command.h"
 
@@ -11,8 +12,8 @@ struct job;
  * if the policies cannot be read; the error has then been sent. */
 bool command_policy_read(struct conn *, const struct cmd *, const struct cmd_spec *);
 
-/* Returns true if the policies make this write command, or this EXEC, bulk work. */
-bool command_policy_is_bulk(struct conn *, const struct cmd *);
+/* Returns the priority that the policies give this write command, or this EXEC. The default is PRIORITY_NORMAL. */
+enum write_priority command_policy_priority(struct conn *, const struct cmd *);
 
 /* Looks up the keys that a job declares, for policy_hint_of_thread. Errors: those of policy_lookup_begin. */
 int command_policy_of_job(struct conn *, const struct job *, struct policy_lookup *);

@@ -180,7 +180,7 @@ static enum handled start_step(struct conn *c, const struct cmd *cmd, enum prepa
     return conn_error(c, "NOPERM this user has no permissions to run the '%s' command", name_of(action));
   }
   if (format_upgrade_needed(c, cmd)) return format_upgrade_await(c);
-  if (c->queue.count && !admission_request(c, cmd)) return HANDLE_LATER;
+  if (c->queue.count && !admission_request_capacity(c)) return HANDLE_LATER;
   struct two_phase_job *t = create(c, cmd);
   if (!t) return HANDLED;
   t->step.action = action;

@@ -8,6 +8,9 @@
  * writers also join a line; otherwise busy clients would take all freed capacity and starve the waiting ones. When
  * writes complete, the loops are woken and resume as many connections as the limits allow.
  *
+ * Under overload, a connection waits until the engine admits its next write, and is not read meanwhile. The engine
+ * refuses the write only after that wait has reached the write's timeout.
+ *
  * While the store is behind, a connection that writes in bulk also waits for its turn (engine/store/write_pacing.h). */
 #include "replication/server/resp/exec/writes/write_admission.h"
 
@@ -24,6 +27,8 @@
 #include "wal/base/status.h"
 
 #define SECOND_NS 1000000000ull
+#define LONG_WAIT_NS 100000000ull  /* from here on, a delayed write goes before newer ones */
+#define WAITER_GONE_NS 20000000ull /* twice the longest interval at which a loop retries its connections */
 
 void admission_init(struct room *r, const struct memory_plan *plan) {
   r->max_count = plan->queue_count / 2 < SERVER_INFLIGHT_MAX ? plan->queue_count / 2 : SERVER_INFLIGHT_MAX;
@@ -78,42 +83,55 @@ int admission_charge_user(struct conn *c) {
   return DW_OK;
 }
 
-/* After DW.BULK a connection waits instead of being refused, because a refusal would reorder its pipeline. */
-bool admission_bulk_waits(struct conn *c) {
-  if (!c->bulk || c->l->finishing) return false;
+/* After DW.BULK a connection waits without a time limit, also for its user's rate limit. */
+static bool bulk_waits(struct conn *c) {
   const bool within_rate = !admission_user_rate(c) || *user_account(c) <= server_now_ns() + SECOND_NS;
   if (within_rate && (!admission_priority(c->s->e, PRIORITY_BULK) || engine_admits_bulk(c->s->e))) return false;
   poll_begin(c, BLOCK_PACING);
   return true;
 }
 
-/* Slows a write that is bulk by policy before the engine refuses it. A whole pipeline waits for at most the target,
- * because more important commands may be behind it. Worker threads wait inside the engine instead. */
-static bool policy_bulk_waits(struct conn *c, const struct cmd *cmd) {
-  const bool bulk = !c->bulk && !c->l->finishing && command_policy_is_bulk(c, cmd);
-  c->blocking.bulk_admitted = bulk && engine_admits_bulk(c->s->e);
-  if (!bulk || c->blocking.bulk_admitted) return false;
-  const uint64_t now = server_now_ns();
-  if (!c->blocking.slowed_until_ns) c->blocking.slowed_until_ns = now + engine_overload_target_ns(c->s->e);
-  if (now >= c->blocking.slowed_until_ns) return false;
+/* A long pipeline would take all capacity that becomes free. So while a write of the same priority has waited long,
+ * those that have waited less than half as long stand back. A race between loops only changes who goes first. */
+static bool admitted_in_turn(struct conn *c, enum write_priority priority, uint64_t since, uint64_t now) {
+  struct longest_wait *longest = &c->s->room.longest[priority];
+  const uint64_t oldest = now < longest->seen_ns + WAITER_GONE_NS ? least(longest->since_ns, now) : now;
+  if (now - oldest > LONG_WAIT_NS && now - since < (now - oldest) / 2) return false;
+  if (engine_admits(c->s->e, priority)) return true;
+  if (since <= oldest) {
+    longest->since_ns = since;
+    longest->seen_ns = now;
+  }
+  return false;
+}
+
+/* Only an admitted write restarts the time, so that a pipeline that makes no progress waits for one timeout in all. */
+bool admission_overload_waits(struct conn *c, const struct cmd *cmd) {
+  struct conn_blocking *b = &c->blocking;
+  b->admitted = false;
+  if (c->l->finishing) return false;
+  if (c->bulk) return bulk_waits(c);
+  if (!admission_priority(c->s->e, PRIORITY_NORMAL)) return false;
+  const uint64_t now = server_now_ns(), since = b->delayed_since_ns ? b->delayed_since_ns : now;
+  b->admitted = admitted_in_turn(c, command_policy_priority(c, cmd), since, now);
+  b->delayed_since_ns = b->admitted ? 0 : since;
+  if (b->admitted || now - since >= engine_write_timeout_ns(c->s->e, &c->write)) return false;
   poll_begin(c, BLOCK_PACING);
   return true;
 }
 
 struct write_source admission_source(struct conn *c, size_t bytes) {
-  const bool has_waited = c->bulk || c->blocking.bulk_admitted;
-  c->blocking.bulk_admitted = false;
+  const bool has_waited = c->bulk || c->blocking.admitted;
+  c->blocking.admitted = false;
   return (struct write_source){.stream = &c->write_stream,
                                .priority = admission_priority(c->s->e, c->bulk ? PRIORITY_BULK : PRIORITY_NORMAL),
                                .expected_bytes = (uint32_t)least(bytes, INT32_MAX),
                                .has_waited = has_waited};
 }
 
-bool admission_request(struct conn *c, const struct cmd *cmd) {
+bool admission_request_capacity(struct conn *c) {
   struct room *r = &c->s->room;
   struct conn_list *line = &c->l->line;
-  if (c->blocking.paced.next_ns && waits_for_pacing(c)) return false;
-  if (admission_bulk_waits(c) || policy_bulk_waits(c, cmd)) return false;
   if (admission_has_capacity(c->s) &&
       (c->blocking.has_turn || !atomic_load_explicit(&r->waiters, memory_order_relaxed)))
     return true;
@@ -127,6 +145,11 @@ bool admission_request(struct conn *c, const struct cmd *cmd) {
   atomic_fetch_add(&r->waiters, 1);
   if (admission_has_capacity(c->s)) uv_async_send(&c->l->wake); /* a write that completed just now saw no waiter */
   return false;
+}
+
+bool admission_request(struct conn *c, const struct cmd *cmd) {
+  if (c->blocking.paced.next_ns && waits_for_pacing(c)) return false;
+  return !admission_overload_waits(c, cmd) && admission_request_capacity(c);
 }
 
 void admission_leave_line(struct conn *c) {

@@ -27,6 +27,9 @@ struct room {
   size_t max_bytes;                               /* likewise; the last admitted write may exceed it */
   struct pacing *pacing;                          /* the engine's */
   _Atomic uint64_t user_paid_ns[USER_RATE_SLOTS]; /* when each user's writes are paid for */
+  struct longest_wait {
+    _Atomic uint64_t since_ns, seen_ns; /* when the wait began, and when it was last seen to go on */
+  } longest[PRIORITY_COUNT];            /* of the writes that overload delays */
 };
 
 void admission_init(struct room *, const struct memory_plan *);
@@ -34,7 +37,9 @@ bool admission_has_capacity(const struct resp_server *); /* true if both limits 
 /* Asks to start one write. False: the handler must return HANDLE_LATER, and runs again when there is capacity. */
 bool admission_request(struct conn *, const struct cmd *);
 /* The part of admission_request that a write on a worker thread needs too. True: return HANDLE_LATER. */
-bool admission_bulk_waits(struct conn *);
+bool admission_overload_waits(struct conn *, const struct cmd *);
+/* The other part, for a write that overload must not delay. False: return HANDLE_LATER. */
+bool admission_request_capacity(struct conn *);
 /* Describes the connection's next write, which has about this size, to the engine. */
 struct write_source admission_source(struct conn *, size_t bytes);
 uint32_t admission_user_rate(struct conn *); /* the user's limit in writes per second, or 0 */
