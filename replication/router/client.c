@@ -62,6 +62,7 @@ static void client_free(struct client *c) {
   for (size_t i = 0; i < SETUP_SLOTS; i++) buf_free(&c->setup[i]);
   buf_free(&c->multi);
   buf_free(&c->words);
+  buf_free(&c->named_scripts.digests);
   read_policies_free(&c->policies);
   c->router->v.clients--;
   c->router->v.memory_bytes -= c->memory;
@@ -222,6 +223,7 @@ static void drop_answered_input(struct client *c) {
 static void count_memory(struct client *c) {
   size_t bytes = sizeof *c + wire_memory(&c->wire) + c->multi.cap + c->words.cap + c->policies.bytes +
                  c->capacity * sizeof *c->queue + c->parser.cap * sizeof *c->parser.args;
+  bytes += c->named_scripts.digests.cap;
   for (size_t i = 0; i < SETUP_SLOTS; i++) bytes += c->setup[i].cap;
   for (uint64_t rest = c->linked; rest; rest &= rest - 1)
     bytes += sizeof(struct link) + wire_memory(&c->links[__builtin_ctzll(rest)]->wire);
@@ -338,6 +340,7 @@ void clients_forget_cluster(struct router *r) {
 }
 
 void clients_stop(struct router *r) {
+  scan_positions_free(&r->scans);
   r->dirty = NULL;
   for (struct client *c = LIST_FIRST(&r->clients), *next; c; c = next) {
     next = LIST_NEXT(c, all);

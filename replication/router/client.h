@@ -77,11 +77,13 @@ struct request {
   bool prepares; /* EXECUTES: the command is DW.PREPARE */
   bool refused;  /* TO_ROUTER: it belongs to a transaction whose MULTI was refused */
   int selects;   /* QUEUES: the database that a queued SELECT names, or -1 */
-  bool flushes_scripts;
-  bool muted; /* the client does not get the reply */
+  bool muted;    /* the client does not get the reply */
   bool publishes;
-  uint32_t receivers;       /* of a PUBLISH that a replaced primary has answered */
-  enum replies replies;     /* the mode after this request */
+  uint32_t receivers;   /* of a PUBLISH that a replaced primary has answered */
+  enum replies replies; /* the mode after this request */
+  bool flushes_scripts, loads_script;
+  bool scans; /* it is a SCAN with `cursor` */
+  uint64_t cursor;
   uint32_t text_at, text_n; /* where the request has a script, or the client name of HELLO; text_n is 0 if none */
   dw_token token;
   unsigned prefix; /* the number of replies to the router's own commands that come before this request's reply */
@@ -94,7 +96,8 @@ struct link {
   unsigned setup, replayed; /* replies still to come, for the session's setup and then for scripts and a transaction */
   unsigned scripts;         /* how many of the `replayed` replies are for scripts */
   struct read_level level;
-  bool has_level, scripts_sent;
+  uint64_t scripts_version; /* for which scripts were loaded last; see scripts_version() */
+  bool has_level;
   bool repeating; /* the last command of the setup is DW.REPEATING */
   bool fresh;     /* no request has been sent yet */
   bool reopening; /* the last of the `replayed` replies is for MULTI, and the queued commands wait for it */
@@ -143,6 +146,7 @@ struct client {
   bool resp3, watching, watch_lost, uses_scripts;
   bool has_level; /* the client has chosen `level` with DW.READ */
   struct read_level level;
+  struct named_scripts named_scripts;
   struct read_policies policies;
   uint64_t policies_version;  /* of the router, when they were requested */
   uint64_t policies_until_ms; /* when they must be loaded again even if they have not changed */

@@ -204,6 +204,11 @@ static bool take_idle_pushes(struct client *c, struct link *l) {
   return !in->len || in->data[0] == '>';
 }
 
+static void take_script_reply(struct router *r, struct link *l, const uint8_t *reply, size_t n) {
+  l->scripts--;
+  known_scripts_take_reply(&r->scripts, (struct slice){reply, n}, r->primary_term, script_cache_bytes(r));
+}
+
 /* Returns false if the link has been closed. */
 static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t n) {
   if (reply[0] == '@') {
@@ -238,7 +243,7 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
     --*(l->setup ? &l->setup : &q->prefix);
   } else if (l->replayed) {
     l->replayed--;
-    if (l->scripts && !--l->scripts) c->router->scripts.on_primary |= reply[0] != '-';
+    if (l->scripts) take_script_reply(c->router, l, reply, n);
     if (l->reopening && !l->replayed && !take_reopening(c, l, reply, n)) return false;
   } else if (q->effect == OPENS_MULTI) {
     if (!take_multi(c, l, reply, n)) return false;
@@ -343,17 +348,24 @@ static void revoke_skipped_writes(struct client *c, struct link *l) {
   l->repeating = true;
 }
 
+/* Changes when the client may need other scripts, or the primary may have lost them. */
+static uint64_t scripts_version(const struct client *c) {
+  return c->named_scripts.version + c->router->primary_term;
+}
+
 static bool must_load_scripts(const struct client *c, const struct link *l) {
-  return c->on_primary && c->uses_scripts && !l->scripts_sent && !c->router->scripts.on_primary;
+  return c->on_primary && c->uses_scripts && l->scripts_version != scripts_version(c);
 }
 
 /* The link must have no open transaction, and must await no replies except those of its setup. */
 static void load_scripts(struct client *c, struct link *l) {
-  const struct known_scripts *known = &c->router->scripts;
+  struct router *r = c->router;
   if (!must_load_scripts(c, l)) return;
-  if (known->count) wire_put(&l->wire, known->commands.data, known->commands.len);
-  l->replayed = l->scripts = known->count;
-  l->scripts_sent = true;
+  if (known_scripts_load(&r->scripts, &c->named_scripts, r->primary_term, r->v.nodes[r->v.primary].has_scan_after,
+                         &l->wire.out, &l->scripts))
+    l->wire.out_of_memory = true;
+  l->replayed = l->scripts;
+  l->scripts_version = scripts_version(c);
 }
 
 static bool has_repeats(const struct client *c) {
@@ -469,6 +481,16 @@ static void put_with_token(struct link *l, const struct request *q, const uint8_
   wire_put(&l->wire, args, q->size - (size_t)(args - bytes));
 }
 
+/* Sends a SCAN whose cursor is from an earlier primary. Returns false for any other request. */
+static bool put_resumed_scan(struct client *c, struct link *l, const struct request *q, const uint8_t *bytes) {
+  const struct router *r = c->router;
+  if (!q->scans || !r->v.nodes[c->node].has_scan_after) return false;
+  const int rc =
+      scan_positions_resume(&r->scans, q->cursor, r->primary_term, (struct slice){bytes, q->size}, &l->wire.out);
+  l->wire.out_of_memory |= rc == DW_NO_MEMORY;
+  return rc != DW_NOT_FOUND;
+}
+
 static void send_request(struct client *c, struct link *l, struct request *q) {
   const uint8_t *bytes = c->wire.in.data + c->sent_at;
   l->fresh = false;
@@ -480,7 +502,7 @@ static void send_request(struct client *c, struct link *l, struct request *q) {
     wire_command(&l->wire, "DISCARD");
   else if (q->wrap)
     put_with_token(l, q, bytes);
-  else
+  else if (!put_resumed_scan(c, l, q, bytes))
     wire_put(&l->wire, bytes, q->size);
   q->attempts.in_flight = !q->conflict;
   c->sent++;

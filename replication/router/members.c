@@ -85,7 +85,7 @@ static void note_primary(struct router *r, int index, dw_bytes info, bool was_up
   r->v.point.wanted |= r->v.point.waiting_since_ms != 0; /* reads that have stopped waiting do not ask */
   restore_primary_seen(&r->restore, (size_t)index, r->v.now_ms);
   r->v.primary = index;
-  r->scripts.on_primary &= same_epoch && was_up;
+  r->primary_term += !same_epoch || !was_up;
   const uint64_t log_end = node_info_number(info, "master_repl_offset");
   r->id_time_offset_ms = node_info_time_offset(info, r->v.now_ms);
   mark_primary_seen(&r->v.mark, n->epoch, log_end, r->probes[index].acks);
@@ -133,6 +133,7 @@ static const char *take_info(struct probe *p, dw_bytes info) {
   n->checks_gaps = node_info_number(info, "dw_id_time_ms"); /* one release added both */
   n->has_read_point = node_info_number(info, "dw_read_point");
   n->takes_listeners = node_info_number(info, "dw_takes_listeners");
+  n->has_scan_after = node_info_number(info, "dw_scan_after");
   n->applied_lsn = node_info_number(info, "dw_applied_lsn");
   n->delayed = node_info_number(info, "dw_apply_delay_ms");
   c->staleness_ms = node_info_number(info, "dw_staleness_ms");

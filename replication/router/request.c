@@ -5,6 +5,7 @@
 #include "replication/router/client.h"
 #include "replication/router/tracking_setup.h"
 #include "replication/server/resp/access/command_catalog.h"
+#include "replication/server/resp/data_commands/numbers.h"
 #include "replication/server/resp/exec/refused_multi.h"
 
 #define POLICIES_RETRY_MS 1000u
@@ -171,10 +172,17 @@ static void classify_hello(const struct client *c, const struct cmd *cmd, struct
 }
 
 static void classify_script(struct client *c, const struct cmd *cmd, struct request *q) {
-  const bool loads = cmd->argc == 3 && cmd_is(cmd, 0, "script") && cmd_is(cmd, 1, "load");
+  const bool manages = cmd_is(cmd, 0, "script");
+  size_t digests = 0, end = 0;
   c->uses_scripts = true;
-  q->flushes_scripts = cmd_is(cmd, 0, "script") && cmd_is(cmd, 1, "flush");
-  if (loads || cmd_is(cmd, 0, "eval")) note_text(c, cmd, loads ? 2 : 1, q);
+  q->loads_script = manages && cmd->argc == 3 && cmd_is(cmd, 1, "load");
+  q->flushes_scripts = manages && cmd_is(cmd, 1, "flush");
+  if (q->loads_script || cmd_is(cmd, 0, "eval") || cmd_is(cmd, 0, "eval_ro")) note_text(c, cmd, manages ? 2 : 1, q);
+  if (cmd_is(cmd, 0, "evalsha") || cmd_is(cmd, 0, "evalsha_ro")) digests = 1, end = 2;
+  if (manages && (cmd_is(cmd, 1, "exists") || cmd_is(cmd, 1, "show"))) digests = 2, end = cmd->argc;
+  for (size_t i = digests; i < least(end, digests + NAMED_SCRIPTS); i++)
+    known_scripts_name(&c->router->scripts, &c->named_scripts, (struct slice){cmd->argv[i], cmd->argl[i]},
+                       c->router->primary_term);
 }
 
 static void classify_command(struct client *c, const struct cmd *cmd, struct request *q) {
@@ -207,6 +215,8 @@ static void classify_command(struct client *c, const struct cmd *cmd, struct req
     c->parsed.watching = q->effect == WATCHES || (c->parsed.watching && q->effect != UNWATCHES && q->effect != RESETS);
   }
   if (spec && traits_of(spec)->scripting) classify_script(c, cmd, q);
+  if (q->reads && spec && spec->flags & CMD_WALKS && cmd_is(cmd, 0, "scan") && cmd->argc % 2 == 0)
+    q->scans = cmd_cursor(cmd, 1, &q->cursor);
   q->reads |= q->effect == OPENS_MULTI; /* the level cannot be set inside a transaction */
   if (q->effect == SETS_READ_LEVEL) q->valid = parse_read_level(cmd, &q->level);
   if (q->valid && cmd_is(cmd, 1, "default")) q->effect = CLEARS_READ_LEVEL;
@@ -333,6 +343,15 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
   }
 }
 
+/* The stored reply to a repeated EVAL does not put its script into the primary's cache. */
+static void remember_script(struct client *c, const struct request *q) {
+  struct router *r = c->router;
+  const bool on_primary = c->on_primary && !q->attempts.maybe_done;
+  known_scripts_add(&r->scripts, (struct slice){c->wire.in.data + c->head_at + q->text_at, q->text_n}, q->loads_script,
+                    on_primary ? r->primary_term : 0, script_cache_bytes(r));
+  c->named_scripts.version += !on_primary;
+}
+
 void request_finish(struct client *c, const void *reply, size_t n, bool from_node) {
   const struct request *q = request_at(c, c->head);
   const uint8_t *text = reply;
@@ -343,8 +362,8 @@ void request_finish(struct client *c, const void *reply, size_t n, bool from_nod
   } else if (!q->muted) {
     wire_put(&c->wire, reply, n);
   }
-  if (q->text_n && q->effect >= SETUP_SLOTS && text[0] != '-')
-    known_scripts_add(&c->router->scripts, c->wire.in.data + c->head_at + q->text_at, q->text_n);
+  if (q->text_n && q->effect >= SETUP_SLOTS && text[0] != '-') remember_script(c, q);
+  if (q->scans) scan_positions_note(&c->router->scans, q->cursor, c->router->primary_term, reply, n);
   if (q->flushes_scripts && text[0] != '-') known_scripts_clear(&c->router->scripts);
   if (q->effect != NO_EFFECT) apply_effect(c, q, n == 5 && text[0] == '*' && text[1] == '-' ? '_' : text[0]);
   /* The commands that were pipelined after one of these would run as another user, in another database, or without

@@ -12,10 +12,12 @@
 #include "replication/router/read_point.h"
 #include "replication/router/restore.h"
 #include "replication/router/retry.h"
+#include "replication/router/scan_positions.h"
 #include "replication/router/scripts.h"
 #include "replication/router/wire.h"
 #include "replication/server/process/log.h"
 #include "replication/util/address.h"
+#include "wal/base/minmax.h"
 
 /* A client's memory limit bounds the size of its replies. */
 static const struct reply_limits node_replies = {
@@ -37,6 +39,7 @@ struct node_facts {
   bool checks_gaps;     /* its release takes GAP in DW.ROUTED */
   bool has_read_point;  /* its release has DW.READPOINT */
   bool takes_listeners; /* its release takes ID and LISTENS in DW.ROUTED */
+  bool has_scan_after;  /* its release has SCAN AFTER and SCRIPT SHOW */
   uint64_t epoch, gap_epoch, applied_lsn;
   uint64_t reads, failures;
 };
@@ -75,7 +78,10 @@ struct router {
   struct router_view v;
   struct probe probes[ROUTER_NODES];
   struct restore_watch restore;
+  /* Increases when the primary changes or was unreachable. It may then lack the earlier scripts and cursors. */
+  uint64_t primary_term;
   struct known_scripts scripts;
+  struct scan_positions scans;
   struct {
     uint64_t version; /* increases when clients must load their policies again */
     uint64_t lsn;     /* a follower that has applied this LSN knows the current policies */
@@ -110,6 +116,11 @@ static inline bool primary_is_up(const struct router_view *v) {
 /* True if the primary's release cannot move subscriptions and tracking to another node. */
 static inline bool primary_needs_pinning(const struct router_view *v) {
   return primary_is_up(v) && !v->nodes[v->primary].takes_listeners;
+}
+
+static inline size_t script_cache_bytes(const struct router *r) {
+  const uint64_t by_total = r->opt.memory / 32, by_client = r->opt.client_memory / 8; /* a client may load them all */
+  return least(least(by_total, by_client), ROUTER_SCRIPT_BYTES);
 }
 
 static inline bool primary_is_overloaded(const struct router_view *v) {

@@ -143,6 +143,7 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   add(b, "dw_gap_epoch:%llu\r\ndw_id_time_ms:%llu\r\n", (unsigned long long)gap_epoch,
       (unsigned long long)cluster_time_for_id_ms(c->s->e));
   add(b, "dw_takes_listeners:1\r\n");
+  add(b, "dw_scan_after:1\r\n"); /* tells routers that SCAN AFTER and SCRIPT SHOW exist */
   if (s->staleness_ms == UINT64_MAX)
     add(b, "dw_staleness_ms:-1\r\n");
   else

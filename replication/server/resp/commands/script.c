@@ -220,6 +220,12 @@ static enum handled script_exists(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
+static enum handled script_show(struct conn *c, const struct cmd *cmd) {
+  if (scripts_show(c->s->scripts, cmd->argv[2], cmd->argl[2], &c->output.buf) == DW_NOT_FOUND)
+    return conn_error(c, "NOSCRIPT No matching script.");
+  return HANDLED;
+}
+
 static enum handled script_flush(struct conn *c, const struct cmd *cmd) {
   if (cmd->argc > 3 || (cmd->argc == 3 && !cmd_is(cmd, 2, "SYNC") && !cmd_is(cmd, 2, "ASYNC")))
     return conn_error(c, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
@@ -237,6 +243,7 @@ static const struct subcommand script_subs[] = {
      "Adds a script to this node's script cache and returns its SHA-1 digest.", 0},
     {"exists", -3, READ_OR_WRITE, script_exists, "<sha1> [<sha1> ...]",
      "Reports for each SHA-1 digest whether the script is in this node's script cache.", 0},
+    {"show", 3, READ_OR_WRITE, script_show, "<sha1>", "Returns the text of a script in this node's script cache.", 0},
     {"flush", -2, PERM_ADMIN, script_flush, "[ASYNC | SYNC]", "Removes all scripts from this node's script cache.", 0},
     {"kill", 2, PERM_ADMIN, script_kill, "", "Stops the scripts that are running now and discards their writes.", 0},
 };

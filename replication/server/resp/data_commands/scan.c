@@ -93,6 +93,8 @@ struct scan_options parse_scan(const struct cmd *cmd) {
         o.error = NOT_AN_INTEGER;
       else if (o.count < 1)
         o.error = "ERR syntax error";
+    } else if (pair && cmd_is(cmd, i, "AFTER")) {
+      o.after = (struct slice){cmd->argv[i + 1], cmd->argl[i + 1]};
     } else if (pair && cmd_is(cmd, i, "TYPE")) {
       o.types = 0;
       for (unsigned type = VALUE_BYTES; type <= VALUE_STREAM; type++)
@@ -103,6 +105,20 @@ struct scan_options parse_scan(const struct cmd *cmd) {
   }
   if (o.count > SCAN_COUNT_MAX) o.count = SCAN_COUNT_MAX;
   return o;
+}
+
+/* A router's client cannot know that the node has changed, so its scan starts over, which may only repeat keys. Only
+ * the primary does that: a scan that alternates between nodes would otherwise never end. */
+int scan_locate(dw_engine *e, struct cursors *cursors, bool routed, struct scan_call *k) {
+  const struct scan_options *o = &k->o;
+  if (routed && cursors_is_foreign(cursors, o->cursor))
+    return engine_role(e) == DW_PRIMARY ? DW_OK : dw_fail(DW_STALE, "the SCAN cursor belongs to another node");
+  if (o->cursor) return cursors_find(cursors, o->cursor, &k->from, &k->n);
+  if (!o->after.n) return DW_OK;
+  k->n = o->after.n + 1; /* the smallest greater key ends with an added zero byte */
+  if (!(k->from = calloc(1, k->n))) return dw_fail_nomem(k->n);
+  memcpy(k->from, o->after.data, o->after.n);
+  return DW_OK;
 }
 
 /* Collects the keys for one call, up to about `max_bytes`, and the key to continue at. The iterator includes expired
@@ -301,7 +317,7 @@ int count_keys(const struct reading *r, long long *count) {
 
 /* ---- between pipelined writes, in transactions and in scripts -------------------------------------- */
 
-static int walk_scan(struct reading *r, struct cursors *cursors) {
+static int walk_scan(struct reading *r, struct cursors *cursors, bool routed) {
   struct scan_call k = {.o = parse_scan(r->cmd),
                         .ro = r->ro,
                         .snapshot = r->snapshot,
@@ -312,7 +328,7 @@ static int walk_scan(struct reading *r, struct cursors *cursors) {
                         .ns = database_ns(r->db),
                         .max_bytes = OUT_SOFT};
   if (k.o.error) return resp_error(r->out, "%s", k.o.error);
-  int rc = k.o.cursor ? cursors_find(cursors, k.o.cursor, &k.from, &k.n) : DW_OK;
+  int rc = scan_locate(r->e, cursors, routed, &k);
   if (rc == DW_INVALID) return resp_error(r->out, "ERR %s", dw_last_error()); /* a transaction continues */
   if (rc == DW_OK) rc = scan_some(r->e, &k);
   if (rc == DW_OK) rc = scan_reply(cursors, r->out, &k);
@@ -326,15 +342,15 @@ static int walk_count(struct reading *r) {
   return rc ? rc : resp_int(r->out, count);
 }
 
-int walk_run(struct reading *r, struct cursors *cursors) {
-  if (cmd_is(r->cmd, 0, "scan")) return walk_scan(r, cursors);
+int walk_run(struct reading *r, struct cursors *cursors, bool routed) {
+  if (cmd_is(r->cmd, 0, "scan")) return walk_scan(r, cursors, routed);
   if (cmd_is(r->cmd, 0, "keys")) return read_matching_keys(r);
   return cmd_is(r->cmd, 0, "dbsize") ? walk_count(r) : read_random_key(r);
 }
 
 /* clang-format off */
 static struct cmd_spec specs[] = {
-    COMMAND("scan", -2, CMD_READ | CMD_WALKS, PERM_READ, cmd_scan, walk_in_job, NO_KEY, "generic", "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Returns the next page of keys in sorted order, and a cursor for the following page.", "A key that exists for the whole scan is returned exactly once. A node remembers the cursors of 8,000 unfinished scans; beyond that, the least recently used cursor is dropped, and using it returns an error."),
+    COMMAND("scan", -2, CMD_READ | CMD_WALKS, PERM_READ, cmd_scan, walk_in_job, NO_KEY, "generic", "cursor [MATCH pattern] [COUNT count] [TYPE type] [AFTER key]", "Returns the next page of keys in sorted order, and a cursor for the following page. With cursor 0, AFTER starts the scan after the given key.", "A key that exists for the whole scan is returned exactly once. A node remembers the cursors of 8,000 unfinished scans; beyond that, the least recently used cursor is dropped, and using it returns an error. AFTER is not in Redis."),
     COMMAND("keys", 2, CMD_READ | CMD_WALKS, PERM_READ, cmd_keys, walk_in_job, NO_KEY, "generic", "pattern", "Returns all keys that match a pattern, in sorted order and from one point in time.", "Does not block other clients, except in a transaction or script that writes. A transaction or script can examine at most 1,000,000 keys."),
     COMMAND("randomkey", 1, CMD_READ | CMD_WALKS, PERM_READ, cmd_randomkey, walk_in_job, NO_KEY, "generic", "", "Returns a randomly chosen key of the selected database.", "The choice is not uniform: a key with a rare prefix is returned more often than other keys."),
     COMMAND("dbsize", 1, CMD_READ | CMD_WALKS, PERM_READ | EVERY_KEY, cmd_dbsize, walk_in_job, NO_KEY, "server", "", "Returns the number of keys in the selected database.", "The count is exact up to 100,000 keys. Above that it is an estimate, usually within a few percent. The `db0:keys=` field of INFO can be a few seconds old, and is an estimate above 20,000 keys."),

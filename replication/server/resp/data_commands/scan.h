@@ -3,6 +3,7 @@
 #ifndef DW_RESP_DATA_COMMANDS_SCAN_H
 #define DW_RESP_DATA_COMMANDS_SCAN_H
 
+#include "engine/collections/collection.h"
 #include "replication/server/resp/exec/command_context.h"
 
 struct cursors;
@@ -12,8 +13,9 @@ struct scan_options {
   const uint8_t *match; /* borrowed from the command; NULL: no MATCH */
   size_t match_n;
   long long count;
-  unsigned types;    /* bit i: return keys whose type is the VALUE_* i */
-  const char *error; /* the error reply if the arguments are invalid, else NULL */
+  struct slice after; /* likewise: a new scan starts after this key; empty: at the first key */
+  unsigned types;     /* bit i: return keys whose type is the VALUE_* i */
+  const char *error;  /* the error reply if the arguments are invalid, else NULL */
 };
 struct scan_options parse_scan(const struct cmd *);
 
@@ -35,6 +37,9 @@ struct scan_call {
   size_t found;
   struct buf next; /* the key to continue at; empty: the scan is complete */
 };
+/* Sets `from` and `n` for the call's cursor. `routed`: the client is a router. Errors: those of cursors_find, and
+ * DW_STALE if the router should ask another node. */
+int scan_locate(dw_engine *, struct cursors *, bool routed, struct scan_call *);
 /* Reads one page of keys, and fills in `keys`, `found` and `next`. */
 int scan_some(dw_engine *, struct scan_call *);
 int scan_reply(struct cursors *, struct buf *out,
@@ -47,7 +52,7 @@ int count_keys(const struct reading *, long long *count); /* DBSIZE */
 
 /* Runs any command that has CMD_WALKS, into an empty r->out. If r->takes exceeds r->room afterwards, the reply is
  * incomplete: run the command again with that much room. */
-int walk_run(struct reading *r, struct cursors *);
+int walk_run(struct reading *r, struct cursors *, bool routed);
 /* The key_command_fn of those commands, for transactions and scripts (exec/scan_command.c). */
 int walk_in_job(struct key_command *, const struct cmd *);
 

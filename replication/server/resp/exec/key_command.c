@@ -347,6 +347,7 @@ struct job *job_borrow(const struct cmd *cmd) {
 void job_attach(struct job *j, struct conn *c) {
   j->db = c->db;
   j->server = c->s;
+  j->routed = c->routed;
   j->scripts = c->s->scripts;
   j->channels = c->s->delivery.channels;
   auth_attach_user(c, j);

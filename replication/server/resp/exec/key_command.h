@@ -43,6 +43,7 @@ struct job {
   size_t scripts_held;        /* bytes reserved with scripts_reserve_reply */
   struct channels *channels;  /* borrowed from the server */
   struct resp_server *server; /* set by job_attach */
+  bool routed;                /* the client is a router */
   struct user *user;          /* a reference to the user whose permissions scripts have; NULL: no restrictions */
   const struct conn *audit_conn;   /* the connection to name in the audit log if a script is denied a command */
   struct buf news;                 /* messages from the last run, to pass to delivery_publish_all after the commit */

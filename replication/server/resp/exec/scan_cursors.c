@@ -1,7 +1,6 @@
 /* See scan_cursors.h. The low bits of a cursor are its slot number, and the high bits are a unique serial number. */
 #include "replication/server/resp/exec/scan_cursors.h"
 
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -99,10 +98,22 @@ static struct scan *same_first(const struct cursors *all, const void *key, size_
   return NULL;
 }
 
+static bool was_issued(const struct cursors *all, uint64_t serial) {
+  return ((serial - all->start - 1) & SERIAL_MASK) < all->serial - all->start;
+}
+
+bool cursors_is_foreign(struct cursors *all, uint64_t number) {
+  const uint64_t serial = number / SCAN_SLOTS;
+  pthread_mutex_lock(&all->mu);
+  const bool foreign = serial && serial <= SERIAL_MASK && !was_issued(all, serial);
+  pthread_mutex_unlock(&all->mu);
+  return foreign;
+}
+
 /* Returns an error that explains why the cursor is unknown. */
 static int refuse(const struct cursors *all, uint64_t number) {
   uint64_t serial = number / SCAN_SLOTS, begun = all->at[number % SCAN_SLOTS].begun;
-  if (((serial - all->start - 1) & SERIAL_MASK) >= all->serial - all->start)
+  if (!was_issued(all, serial))
     return dw_fail(
         DW_INVALID,
         "invalid cursor: this server has not issued that SCAN cursor since it started. Restart the scan with cursor 0");

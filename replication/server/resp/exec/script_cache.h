@@ -18,6 +18,7 @@ struct script {
   TAILQ_ENTRY(script) by_age;
   unsigned refs; /* one for the cache, and one for each run in progress */
   bool loaded;
+  uint64_t term; /* only in a router: the primary_term in which the primary had the script */
   char sha[SHA_DIGITS];
   size_t n;
   uint8_t text[];

@@ -63,6 +63,15 @@ bool scripts_know(struct scripts *s, const uint8_t *sha, size_t n) {
   return known;
 }
 
+int scripts_show(struct scripts *s, const uint8_t *sha, size_t n, struct buf *reply) {
+  pthread_mutex_lock(&s->mu);
+  struct script *script = find(s, sha, n);
+  const int rc = script ? resp_bulk(reply, script->text, script->n) : DW_NOT_FOUND;
+  script_unref(script);
+  pthread_mutex_unlock(&s->mu);
+  return rc;
+}
+
 bool scripts_kill(struct scripts *s) {
   pthread_mutex_lock(&s->mu);
   const bool any = !LIST_EMPTY(&s->running);

@@ -29,6 +29,8 @@ struct script_run {
 int scripts_run(struct scripts *, struct script_run *);
 
 bool scripts_know(struct scripts *, const uint8_t *sha, size_t n);
+/* Appends a cached script's text as a bulk string. Returns DW_OK, DW_NOT_FOUND or DW_NO_MEMORY. */
+int scripts_show(struct scripts *, const uint8_t *sha, size_t n, struct buf *reply);
 void scripts_forget(struct scripts *);
 bool scripts_kill(struct scripts *); /* stops all running scripts; false: there are none */
 

@@ -297,12 +297,12 @@ static int walk(struct late_read *k) {
                       .cmd = &cmd,
                       .out = &p->reply,
                       .room = OUT_SOFT};
-  int rc = walk_run(&r, k->cursors);
+  int rc = walk_run(&r, k->cursors, p->job->routed);
   while (rc == DW_OK && r.bytes_needed > r.room) {
     r.room = r.bytes_needed;
     p->reply.len = 0;
     rc = hold_reply(p, r.room);
-    if (rc == DW_OK) rc = walk_run(&r, k->cursors);
+    if (rc == DW_OK) rc = walk_run(&r, k->cursors, p->job->routed);
   }
   return end_reply(p, rc);
 }

@@ -67,7 +67,7 @@ enum handled cmd_scan(struct conn *c, const struct cmd *cmd) {
                         .ns = database_ns(c->db),
                         .max_bytes = soft_limit(c, OUT_SOFT)};
   if (k.o.error) return conn_error(c, "%s", k.o.error);
-  int rc = k.o.cursor ? cursors_find(&c->s->cursors, k.o.cursor, &k.from, &k.n) : DW_OK;
+  int rc = scan_locate(c->s->e, &c->s->cursors, c->routed, &k);
   /* Skipping forbidden keys may take long, and stepping over a large value reads all of it. */
   if (rc == DW_OK && (k.user || engine_any_large_value(c->s->e))) return scan_on_worker(c, &k);
   memory_reads_begin(NULL);
@@ -124,7 +124,7 @@ static int walk_and_reply(struct key_command *e, struct reading *r) {
   bool fits = false;
   r->keys_left = &keys_left;
   r->out = &reply;
-  int rc = walk_run(r, &e->job->server->cursors);
+  int rc = walk_run(r, &e->job->server->cursors, e->job->routed);
   e->keys_walked = JOB_KEYS_MAX - keys_left;
   if (rc == DW_OK && keys_left < 0)
     rc = dw_fail(DW_INVALID,
