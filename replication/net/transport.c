@@ -64,6 +64,7 @@ struct tp_conn {
   int fd;                              /* of tcp */
   bool closed, reading, writing, dead; /* dead: eof was said */
   bool established;
+  bool half_open; /* the peer has only ended its output, as far as is known */
   unsigned holds; /* libuv requests under way */
   size_t rest;    /* bytes of the write under way */
   uv_write_t write;
@@ -425,6 +426,7 @@ static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *buf) {
   struct tp_conn *c = s->data;
   wake_up(c->t);
   if (c->closed || n == 0) return;
+  c->half_open = n == UV_EOF;
   if (n < 0)
     say_eof(c, n == UV_EOF ? "closed the connection" : uv_strerror((int)n));
   else
@@ -449,6 +451,7 @@ static void on_written(uv_write_t *req, int status) {
   if (c->closed) {
     conn_release(c);
   } else if (status) {
+    c->half_open = false;
     say_eof(c, uv_strerror(status));
   } else {
     c->ev->drained(c->owner, c->rest);
@@ -478,8 +481,16 @@ static int start_rest(struct tp_conn *c, const struct iovec *iov, int n, size_t 
   return 0;
 }
 
+bool conn_can_send(const struct tp_conn *c) {
+  return c->tcp && (!c->dead || c->half_open);
+}
+
+void conn_end_sending(struct tp_conn *c) {
+  if (c->tcp) (void)shutdown(c->fd, SHUT_WR); /* if the socket has failed, eof() follows */
+}
+
 ssize_t conn_send(struct tp_conn *c, const struct iovec *iov, int n, const char **why) {
-  if (c->writing || !c->tcp || c->dead || n <= 0) return 0;
+  if (c->writing || !conn_can_send(c) || n <= 0) return 0;
   if (n > SEND_IOVECS) n = SEND_IOVECS;
   uv_buf_t bufs[SEND_IOVECS];
   size_t total = 0, budget = 64u << 20; /* an iovec's length is an unsigned int to libuv: whole blocks fit */

@@ -85,6 +85,9 @@ void conn_read(struct tp_conn *, bool on);
  * -1: the socket failed, *why says how. 0 also while an earlier rest is still being written, and if the peer has hung up
  * but may have said something: eof() follows when that has been read. */
 ssize_t conn_send(struct tp_conn *, const struct iovec *, int n, const char **why);
+/* Stays true after eof() if the peer may have shut down only its sending side. */
+bool conn_can_send(const struct tp_conn *);
+void conn_end_sending(struct tp_conn *); /* shuts down the sending side; nothing may be left to write */
 bool conn_writing(const struct tp_conn *); /* a rest is being written */
 void conn_close(struct tp_conn *);         /* frees it in time; NULL is fine */
 

@@ -21,7 +21,8 @@ void client_wake(void *arg) {
 
 void client_end(struct client *c, const char *error) {
   if (c->closing) return;
-  if (error && resp_error(&c->wire.out, "%s", error)) c->wire.out_of_memory = true;
+  const bool awaits_reply = !c->pinned && c->wire.in.len > c->head_at;
+  if (error && awaits_reply && resp_error(&c->wire.out, "%s", error)) c->wire.out_of_memory = true;
   c->closing = true;
   c->closing_ms = c->router->v.now_ms;
   client_wake(c);
@@ -49,7 +50,10 @@ void client_accept(void *arg, struct tp_conn *conn, const char *peer) {
   resp_parser_init(&c->parser);
   LIST_INSERT_HEAD(&r->clients, c, all);
   wire_accept(&c->wire, conn, peer, r->opt.client_tls);
-  if (++r->v.clients > r->opt.max_clients) client_end(c, "ERR max number of clients reached");
+  if (++r->v.clients > r->opt.max_clients) { /* as on a node, the error answers the first command */
+    wire_command(&c->wire, "-ERR max number of clients reached");
+    client_end(c, NULL);
+  }
   client_wake(c);
 }
 
@@ -63,6 +67,7 @@ static void client_free(struct client *c) {
   buf_free(&c->multi);
   buf_free(&c->words);
   buf_free(&c->named_scripts.digests);
+  buf_free(&c->blocking.ids);
   read_policies_free(&c->policies);
   c->router->v.clients--;
   c->router->v.memory_bytes -= c->memory;
@@ -108,12 +113,11 @@ static int replace_input(struct client *c, size_t size, const void *bytes, size_
   return DW_OK;
 }
 
-/* Describes the command that the parser has found at offset `at` of the input. */
-static int parsed_command(struct client *c, size_t at, struct cmd *cmd) {
-  const size_t argc = c->parser.argc;
+int client_command(struct client *c, const struct resp_parser *parser, size_t at, struct cmd *cmd) {
+  const size_t argc = parser->argc;
   if (buf_reserve(&c->words, (argc + 1) * (sizeof(uint8_t *) + sizeof(size_t)))) return DW_NO_MEMORY;
   *cmd = (struct cmd){argc, (const uint8_t **)c->words.data, (size_t *)(c->words.data + argc * sizeof(uint8_t *))};
-  for (size_t i = 0; i < argc; i++) cmd->argv[i] = resp_arg_at(&c->parser, c->wire.in.data + at, i, &cmd->argl[i]);
+  for (size_t i = 0; i < argc; i++) cmd->argv[i] = resp_arg_at(parser, c->wire.in.data + at, i, &cmd->argl[i]);
   return DW_OK;
 }
 
@@ -127,7 +131,7 @@ static int rewrite_as_arrays(struct client *c) {
   size_t at = c->tail_at, size;
   int rc = DW_OK;
   while (rc == DW_OK && resp_parse(&c->parser, in->data + at, in->len - at, &size, &error) == RESP_COMMAND) {
-    rc = parsed_command(c, at, &cmd);
+    rc = client_command(c, &c->parser, at, &cmd);
     if (rc == DW_OK && cmd.argc) rc = resp_command_append(&arrays, cmd.argc, (const void *const *)cmd.argv, cmd.argl);
     at += size;
   }
@@ -171,7 +175,7 @@ static bool needs_policies(const struct client *c) {
 static int take_command(struct client *c, size_t size) {
   struct cmd cmd;
   if (c->parser.is_inline || !c->parser.argc) return rewrite_as_arrays(c);
-  if (parsed_command(c, c->tail_at, &cmd)) return DW_NO_MEMORY;
+  if (client_command(c, &c->parser, c->tail_at, &cmd)) return DW_NO_MEMORY;
   struct request *q = request_at(c, c->tail);
   request_classify(c, &cmd, q);
   const bool is_read = q->reads && q->effect == NO_EFFECT;
@@ -223,7 +227,7 @@ static void drop_answered_input(struct client *c) {
 static void count_memory(struct client *c) {
   size_t bytes = sizeof *c + wire_memory(&c->wire) + c->multi.cap + c->words.cap + c->policies.bytes +
                  c->capacity * sizeof *c->queue + c->parser.cap * sizeof *c->parser.args;
-  bytes += c->named_scripts.digests.cap;
+  bytes += c->named_scripts.digests.cap + c->blocking.ids.cap;
   for (size_t i = 0; i < SETUP_SLOTS; i++) bytes += c->setup[i].cap;
   for (uint64_t rest = c->linked; rest; rest &= rest - 1)
     bytes += sizeof(struct link) + wire_memory(&c->links[__builtin_ctzll(rest)]->wire);
@@ -284,10 +288,12 @@ static void serve(struct client *c) {
   } while (c->head != answered && !c->closing);
   if (c->leaves && c->head == c->tail) client_end(c, NULL);
   drop_answered_input(c);
-  const bool was_held = held_back(c);
+  const bool was_held = held_back(c), had_ended = client_input_ended(c);
   wire_flush(&c->wire);
+  if (client_input_ended(c) && !wire_can_send(&c->wire)) wire_drop_unsent(&c->wire);
+  if (c->wire.out_of_memory || (had_ended && !was_held && c->head == c->tail && !c->pinned)) client_end(c, NULL);
   const bool held = held_back(c), waits = c->head != c->tail || c->pinned || held;
-  if (c->wire.error[0] || was_held != held) client_wake(c);
+  if (had_ended != client_input_ended(c) || was_held != held) client_wake(c);
   if (!held) c->held_since_ms = 0;
   if (held && !c->held_since_ms) wait_for_client(c);
   for (uint64_t rest = c->linked; rest; rest &= rest - 1) {
@@ -302,7 +308,7 @@ void clients_run(struct router *r) {
   for (struct client *c; (c = r->dirty);) {
     r->dirty = c->next_dirty;
     c->dirty = false;
-    if (!c->closing && !c->wire.error[0]) {
+    if (!c->closing) {
       serve(c);
       continue;
     }
@@ -310,8 +316,8 @@ void clients_run(struct router *r) {
     subscriptions_close(c);
     wire_read(&c->wire, false);
     wire_flush(&c->wire);
-    const bool can_send = !c->wire.error[0] && (!c->wire.tls || tls_ready(c->wire.tls));
-    if (!can_send || !wire_unsent(&c->wire) || r->v.now_ms - c->closing_ms > r->opt.timeout_ms) client_free(c);
+    if (!wire_can_send(&c->wire) || !wire_unsent(&c->wire) || r->v.now_ms - c->closing_ms > r->opt.timeout_ms)
+      client_free(c);
   }
 }
 

@@ -11,6 +11,8 @@
 #ifndef DW_ROUTER_CLIENT_H
 #define DW_ROUTER_CLIENT_H
 
+#include "replication/router/blocking.h"
+#include "replication/router/ordering.h"
 #include "replication/router/read_policy.h"
 #include "replication/router/router.h"
 #include "replication/router/subscriptions.h"
@@ -76,6 +78,7 @@ struct request {
   bool conflict; /* EXECUTES: DISCARD was sent in its place, because the watched keys were lost */
   bool prepares; /* EXECUTES: the command is DW.PREPARE */
   bool refused;  /* TO_ROUTER: it belongs to a transaction whose MULTI was refused */
+  bool harmless; /* refused: a node that has refused the MULTI refuses it too, so that node may answer */
   int selects;   /* QUEUES: the database that a queued SELECT names, or -1 */
   bool muted;    /* the client does not get the reply */
   bool publishes;
@@ -85,6 +88,8 @@ struct request {
   bool scans; /* it is a SCAN with `cursor` */
   uint64_t cursor;
   uint32_t text_at, text_n; /* where the request has a script, or the client name of HELLO; text_n is 0 if none */
+  struct key_summary keys_read;
+  size_t after; /* it is not sent until `head` has reached this index */
   dw_token token;
   unsigned prefix; /* the number of replies to the router's own commands that come before this request's reply */
 };
@@ -98,11 +103,13 @@ struct link {
   struct read_level level;
   uint64_t scripts_version; /* for which scripts were loaded last; see scripts_version() */
   bool has_level;
-  bool repeating; /* the last command of the setup is DW.REPEATING */
-  bool fresh;     /* no request has been sent yet */
-  bool reopening; /* the last of the `replayed` replies is for MULTI, and the queued commands wait for it */
-  bool has_multi; /* the node has accepted a MULTI on this link */
-  size_t seen;    /* bytes of wire.in at the last look */
+  bool repeating;   /* the last command of the setup is DW.REPEATING */
+  bool fresh;       /* no request has been sent yet */
+  bool reopening;   /* the last of the `replayed` replies is for MULTI, and the queued commands wait for it */
+  bool has_multi;   /* the node has accepted a MULTI on this link */
+  bool refuses;     /* the node has refused a MULTI, and refuses the rest of that transaction */
+  bool interrupted; /* the router has shut down its sending side; see blocking.h */
+  size_t seen;      /* bytes of wire.in at the last look */
 };
 
 struct client {
@@ -137,12 +144,15 @@ struct client {
     bool barrier; /* nothing more is parsed until the queue is empty */
     bool multi, multi_writes, multi_refused, watching;
     enum replies replies;
+    struct key_summary multi_keys;
+    size_t reads_end; /* the index after that of the last read */
   } parsed;
   /* The session after the last answered request */
   struct buf setup[SETUP_SLOTS];
   struct buf multi;     /* the queued commands of the open transaction */
   unsigned multi_count; /* their number, plus one for MULTI */
   int multi_selects;
+  bool multi_accepted; /* the last MULTI since the login succeeded */
   bool resp3, watching, watch_lost, uses_scripts;
   bool has_level; /* the client has chosen `level` with DW.READ */
   struct read_level level;
@@ -151,6 +161,7 @@ struct client {
   uint64_t policies_version;  /* of the router, when they were requested */
   uint64_t policies_until_ms; /* when they must be loaded again even if they have not changed */
   uint64_t last_lsn, last_epoch;
+  struct blocking blocking;
 
   struct link *links[ROUTER_NODES];
   uint64_t linked; /* a bit for each entry of `links` that is not NULL */
@@ -177,9 +188,17 @@ static inline bool client_tracks(const struct client *c) {
   return c->setup[SETS_TRACKING].len;
 }
 
+/* True if the client has closed the connection or its sending side. The commands that it has sent still run. */
+static inline bool client_input_ended(const struct client *c) {
+  return c->wire.error[0];
+}
+
 /* client.c */
+/* Describes the command that the parser has found at offset `at` of the input. Valid until the next call. */
+int client_command(struct client *, const struct resp_parser *, size_t at, struct cmd *);
 void client_wake(void *client);
-void client_end(struct client *, const char *error); /* closes after sending the replies so far and the error, if any */
+/* Closes after sending the replies so far. The error may be NULL, and is sent only if a request awaits a reply. */
+void client_end(struct client *, const char *error);
 
 /* request.c */
 void request_classify(struct client *, const struct cmd *, struct request *);

@@ -51,9 +51,7 @@ static void abandon_node(struct client *c, const char *why, bool node_failed) {
   }
   close_link(c, c->node);
   leave_node(c);
-  if (c->pinned)
-    client_end(c, "UNAVAILABLE the router lost the primary, and cannot move subscriptions or similar state to another "
-                  "node. Unanswered writes are in doubt. Connect again");
+  if (c->pinned) client_end(c, NULL);
 }
 
 /* A restored cluster may have lost a write together with its token, so it cannot tell whether the write has run. */
@@ -115,6 +113,12 @@ static void take_result(struct client *c, const uint8_t *reply, size_t n) {
     request_finish(c, c->resp3 ? "_\r\n" : "*-1\r\n", c->resp3 ? 3 : 5, true);
     return;
   }
+  if (q->wrap && q->attempts.maybe_done && c->links[c->node]->repeating && !c->committed &&
+      starts_with(reply, n, "-CONFLICT ")) { /* DW.REPEATING has revoked the token */
+    static const char refused[] = "-TRYAGAIN nothing was done: the node refused the write, and its reason was lost\r\n";
+    request_finish(c, refused, sizeof refused - 1, true);
+    return;
+  }
   /* An error without "@" before it is not the stored reply, so it says nothing about the earlier attempt. NOSCRIPT
    * does, because the node looks for the token before it looks for the script. */
   if (q->attempts.maybe_done && reply[0] == '-' && !c->committed && !starts_with(reply, n, "-NOSCRIPT ")) {
@@ -170,12 +174,17 @@ static bool take_reopening(struct client *c, struct link *l, const uint8_t *repl
   return true;
 }
 
-/* After a refusal, the router takes over from the node in refusing the rest of the transaction, so the link must not
- * be used again. Returns false if it has been closed. */
+/* After a refusal, the node refuses the rest of the transaction. The router does that instead if the node's release
+ * does not, or if it has already parsed that rest. Returns false if the link has been closed. */
 static bool take_multi(struct client *c, struct link *l, const uint8_t *reply, size_t n) {
   take_result(c, reply, n);
   l->has_multi = reply[0] != '-';
   if (l->has_multi) return true;
+  const bool node_refuses = c->router->v.nodes[c->node].checks_gaps;
+  l->refuses = node_refuses && c->head == c->tail;
+  if (l->refuses) return true;
+  for (size_t i = c->head; node_refuses && i < c->sent && request_at(c, i)->refused; i++)
+    request_at(c, i)->attempts.in_flight = false;
   if (c->sent != c->head) abandon_node(c, "the node refused MULTI", false);
   c->watch_lost |= c->watching;
   forward_close_links(c, NO_NODE);
@@ -207,6 +216,28 @@ static bool take_idle_pushes(struct client *c, struct link *l) {
 static void take_script_reply(struct router *r, struct link *l, const uint8_t *reply, size_t n) {
   l->scripts--;
   known_scripts_take_reply(&r->scripts, (struct slice){reply, n}, r->primary_term, script_cache_bytes(r));
+}
+
+/* Gives up a link that has no requests in flight. */
+static void drop_link(struct client *c) {
+  c->watch_lost |= c->watching;
+  close_link(c, c->node);
+  leave_node(c);
+}
+
+static void take_interrupted(struct client *c, const uint8_t *reply, size_t n) {
+  struct request *q = request_at(c, c->head);
+  const bool nothing = reply[0] == '_' || starts_with(reply, n, "*-1");
+  if (nothing && c->blocking.renews) {
+    q->attempts.in_flight = q->attempts.maybe_done = q->token_made = false;
+    c->blocking.delayed = true;
+    c->sent = c->head;
+    c->sent_at = c->head_at;
+  } else {
+    take_result(c, reply, n);
+    if (nothing && client_input_ended(c)) client_end(c, NULL); /* as on a node, the later commands do not run */
+  }
+  drop_link(c);
 }
 
 /* Returns false if the link has been closed. */
@@ -245,6 +276,11 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
     l->replayed--;
     if (l->scripts) take_script_reply(c->router, l, reply, n);
     if (l->reopening && !l->replayed && !take_reopening(c, l, reply, n)) return false;
+  } else if (q->blocks && c->blocking.lookups) {
+    blocking_take_lookup(c, reply, n);
+  } else if (l->interrupted) {
+    take_interrupted(c, reply, n);
+    return false;
   } else if (q->effect == OPENS_MULTI) {
     if (!take_multi(c, l, reply, n)) return false;
   } else {
@@ -296,7 +332,8 @@ void forward_receive(struct client *c) {
     abandon_node(c, "the primary is not available", false);
   /* Transactions, watches, tracking and pinned connections keep their link between requests. */
   if (c->node != NO_NODE && c->head == c->sent && !c->pinned && !client_tracks(c) && !c->multi_count && !c->watching &&
-      !c->links[c->node]->setup && !c->links[c->node]->replayed && !c->links[c->node]->fresh)
+      !c->links[c->node]->setup && !c->links[c->node]->replayed && !c->links[c->node]->fresh &&
+      !c->links[c->node]->refuses)
     leave_node(c);
   for (uint64_t rest = c->linked; rest; rest &= rest - 1) {
     const int node = __builtin_ctzll(rest);
@@ -496,13 +533,14 @@ static void send_request(struct client *c, struct link *l, struct request *q) {
   l->fresh = false;
   q->prefix = 0;
   if (q->reads) set_read_level(c, l, q);
-  q->conflict = q->effect == EXECUTES && c->watch_lost && !q->attempts.maybe_done;
+  q->conflict = q->effect == EXECUTES && c->watch_lost && !q->attempts.maybe_done && !q->refused;
   if (q->wrap && !q->token_made) make_token(c->router, l, q);
+  const bool rewritten = q->blocks && blocking_send(c, l);
   if (q->conflict)
     wire_command(&l->wire, "DISCARD");
   else if (q->wrap)
     put_with_token(l, q, bytes);
-  else if (!put_resumed_scan(c, l, q, bytes))
+  else if (!rewritten && !put_resumed_scan(c, l, q, bytes))
     wire_put(&l->wire, bytes, q->size);
   q->attempts.in_flight = !q->conflict;
   c->sent++;
@@ -514,6 +552,7 @@ static bool may_join(struct client *c, const struct request *q) {
   if (q->route == TO_LISTENER || q->effect == SETS_TRACKING) return false; /* they may have to pin */
   if (q->route == TO_ROUTER || q->route == TO_PINNED || retry_decide(&q->attempts, false) != RETRY_SEND) return false;
   if (q->effect == WAITS_FOR_FOLLOWERS || (q->effect == EXECUTES && c->watch_lost)) return false;
+  if (q->after > c->head || c->links[c->node]->refuses) return false;
   if (request_at(c, c->sent - 1)->blocks) return false; /* a token must not age behind a blocking command */
   /* A node of an earlier release runs what follows a refused MULTI, unless it has accepted one on the same link. */
   if (request_at(c, c->sent - 1)->effect == OPENS_MULTI && !c->links[c->node]->has_multi) return false;
@@ -535,10 +574,11 @@ static bool fail_first(struct client *c) {
   const bool late = !blocked && r->v.now_ms - c->waiting_ms >= r->opt.timeout_ms;
   if (late && c->node != NO_NODE) abandon_node(c, "the node did not answer", true);
   const enum retry_verdict verdict = retry_decide(&q->attempts, late);
-  const bool wait_lost =
-      q->effect == WAITS_FOR_FOLLOWERS && c->head == c->sent && c->last_lsn && c->last_epoch != r->v.mark.epoch;
+  const bool wait_lost = q->effect == WAITS_FOR_FOLLOWERS && c->head == c->sent && c->last_lsn &&
+                         c->last_epoch != r->v.mark.epoch &&
+                         !epoch_starts_include(&r->epoch_starts, c->last_epoch, c->last_lsn);
   if (verdict == RETRY_SEND && !wait_lost) return false;
-  const char *why = verdict == RETRY_SEND ? "UNAVAILABLE cannot wait for a write that an earlier primary acknowledged"
+  const char *why = verdict == RETRY_SEND ? "UNAVAILABLE the new primary may lack the last write of this connection"
                     : verdict == RETRY_FAIL_NOT_DONE ? "TIMEOUT certainly not done: no node served the request in time"
                     : late ? "INDOUBT the write may have taken effect, but no primary confirmed it in time"
                            : "INDOUBT the command may have taken effect, and cannot be repeated without a token";
@@ -570,10 +610,12 @@ static void pin(struct client *c, struct link *l, struct request *q) {
 /* Sends the first request if nothing is in flight. Returns false if it has to wait. */
 static bool start_first(struct client *c) {
   struct request *q = request_at(c, c->head);
-  if (q->route == TO_ROUTER) {
+  const bool node_refuses = c->node != NO_NODE && c->links[c->node]->refuses;
+  if (q->route == TO_ROUTER && !(q->harmless && node_refuses)) {
     request_answer_locally(c);
     return true;
   }
+  if (node_refuses && q->effect == OPENS_MULTI) drop_link(c); /* the node would refuse DW.READ */
   if (primary_needs_pinning(&c->router->v)) {
     if (client_tracks(c)) client_end(c, NULL);
     if (q->route == TO_LISTENER || q->effect == SETS_TRACKING) q->route = TO_PINNED;
@@ -585,14 +627,16 @@ static bool start_first(struct client *c) {
   }
   struct link *l = c->links[c->node];
   if (l->setup || l->reopening) return false;
-  if (!c->multi_count && !l->replayed) load_scripts(c, l);
+  if (!c->multi_count && !l->replayed && !l->refuses) load_scripts(c, l);
   (q->route == TO_PINNED ? pin : send_request)(c, l, q);
   return q->route != TO_PINNED;
 }
 
 void forward_send(struct client *c) {
   while (!c->closing && c->head != c->tail) {
-    if (fail_first(c)) continue;
+    const struct request *first = request_at(c, c->head);
+    if (first->blocks || first->effect == LOADS_POLICIES) blocking_check_first(c);
+    if (c->closing || fail_first(c)) continue;
     if (c->head != c->sent || !start_first(c)) break;
   }
   if (c->closing || c->node == NO_NODE) return;
@@ -604,5 +648,11 @@ void forward_send(struct client *c) {
     c->head_at = c->sent_at = c->tail_at = c->wire.in.len;
   }
   wire_flush(&l->wire);
+  if (c->head != c->sent && request_at(c, c->head)->blocks) blocking_interrupt_if_due(c, l);
+  if (c->pinned && client_input_ended(c) && c->head_at == c->wire.in.len && !wire_unsent(&l->wire)) {
+    if (!l->interrupted) wire_end_sending(&l->wire); /* the node answers the rest, and then closes */
+    l->interrupted = true;
+    if (!wire_can_send(&c->wire)) client_end(c, NULL);
+  }
   if (l->wire.error[0]) client_wake(c);
 }

@@ -88,6 +88,8 @@ static void note_primary(struct router *r, int index, dw_bytes info, bool was_up
   r->primary_term += !same_epoch || !was_up;
   const uint64_t log_end = node_info_number(info, "master_repl_offset");
   r->id_time_offset_ms = node_info_time_offset(info, r->v.now_ms);
+  r->token_reach_ms = node_info_number(info, "dw_token_reach_ms");
+  epoch_starts_load(&r->epoch_starts, info);
   mark_primary_seen(&r->v.mark, n->epoch, log_end, r->probes[index].acks);
   note_policies(r, node_info_number(info, "dw_policy_changes"), log_end, !same_epoch || !was_up);
 }

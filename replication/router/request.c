@@ -125,14 +125,15 @@ static void classify_in_multi(struct client *c, const struct cmd *cmd, const str
   c->parsed.multi = c->parsed.watching = false;
 }
 
-/* The router refuses these commands itself, because they could reach a node that has not seen the MULTI. */
-static void classify_refused(struct client *c, const struct cmd *cmd, struct request *q) {
+/* These commands must not reach a node that has not seen the MULTI, so the router refuses them if the link is lost. */
+static void classify_refused(struct client *c, const struct cmd *cmd, const struct cmd_spec *spec, struct request *q) {
   const bool ends = command_ends_transaction(cmd);
   *q = (struct request){.route = TO_ROUTER,
                         .effect = !ends                       ? NO_EFFECT
                                   : cmd_is(cmd, 0, "discard") ? DISCARDS
                                                               : EXECUTES,
-                        .refused = true};
+                        .refused = true,
+                        .harmless = !spec || !command_runs_after_refused_multi(cmd, spec)};
   c->parsed.multi_refused = !ends;
   c->parsed.watching &= !ends;
   c->parsed.barrier = true;
@@ -201,7 +202,7 @@ static void classify_command(struct client *c, const struct cmd *cmd, struct req
     classify_by_flags(c, cmd, spec, q);
   }
   if (c->parsed.multi_refused && (!spec || q->route == TO_PINNED || !command_runs_after_refused_multi(cmd, spec))) {
-    classify_refused(c, cmd, q);
+    classify_refused(c, cmd, spec, q);
     return;
   }
   if (c->parsed.multi) {
@@ -222,6 +223,9 @@ static void classify_command(struct client *c, const struct cmd *cmd, struct req
   if (q->valid && cmd_is(cmd, 1, "default")) q->effect = CLEARS_READ_LEVEL;
   if (q->effect == SETS_PROTOCOL) classify_hello(c, cmd, q);
   c->parsed.barrier = q->route == TO_ROUTER || q->route == TO_PINNED || q->effect < SETUP_SLOTS || q->effect == RESETS;
+  /* The reply to MULTI decides what the next commands mean. */
+  c->parsed.barrier |= q->effect == OPENS_MULTI && !c->multi_accepted;
+  ordering_classify(c, cmd, spec, q);
 }
 
 /* In RESP2, the node refuses most commands of a subscriber. In RESP3, PING is answered after the earlier messages. */
@@ -302,6 +306,8 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
   const uint8_t *bytes = c->wire.in.data + c->head_at;
   const bool ok = type != '-';
   char text[32];
+  if (q->effect == OPENS_MULTI || q->effect == SETS_LOGIN || q->effect == RESETS)
+    c->multi_accepted = q->effect == OPENS_MULTI && ok;
   if (q->effect == SETS_TRACKING) {
     if (ok && tracking_setup_update(&c->setup[SETS_TRACKING], bytes, q->size)) c->wire.out_of_memory = true;
   } else if (q->effect == TELLS_ID) {
@@ -322,7 +328,7 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
     c->policies_until_ms = 0;
     end_transaction(c);
     forward_close_links(c, c->node);
-    c->links[c->node]->has_level = false;
+    c->links[c->node]->has_level = c->links[c->node]->refuses = false;
   } else if (q->effect == WATCHES || q->effect == UNWATCHES) {
     c->watching = q->effect == WATCHES || (c->watching && !ok);
     c->watch_lost &= c->watching;
@@ -339,6 +345,7 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
   } else if (q->effect == EXECUTES || q->effect == DISCARDS) {
     if (type == '*' && c->multi_count && c->multi_selects >= 0)
       remember_setting(c, SETS_DATABASE, text, (size_t)snprintf(text, sizeof text, "SELECT %d\r\n", c->multi_selects));
+    if (c->node != NO_NODE) c->links[c->node]->refuses = false;
     end_transaction(c);
   }
 }

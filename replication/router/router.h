@@ -9,6 +9,7 @@
 #include "replication/client/node_info.h"
 #include "replication/client/reply_scan.h"
 #include "replication/router/balance.h"
+#include "replication/router/epoch_starts.h"
 #include "replication/router/read_point.h"
 #include "replication/router/restore.h"
 #include "replication/router/retry.h"
@@ -36,7 +37,7 @@ struct node_facts {
   char address[ADDRESS_BYTES]; /* "": the slot is free */
   char region[DW_REGION_BYTES];
   bool up, is_primary, delayed, overloaded;
-  bool checks_gaps;     /* its release takes GAP in DW.ROUTED */
+  bool checks_gaps;     /* its release takes GAP in DW.ROUTED, and refuses what follows a refused MULTI */
   bool has_read_point;  /* its release has DW.READPOINT */
   bool takes_listeners; /* its release takes ID and LISTENS in DW.ROUTED */
   bool has_scan_after;  /* its release has SCAN AFTER and SCRIPT SHOW */
@@ -90,8 +91,10 @@ struct router {
   } policies;
   char cluster_id[DW_CLUSTER_ID_BYTES];
   uint64_t id_time_offset_ms; /* the primary's time for tokens minus v.now_ms, or 0 if its release does not report it */
-  dw_token token;             /* the last one that was made */
-  uint64_t token_ms;          /* when */
+  uint64_t token_reach_ms;    /* the age at which the primary forgets tokens, or 0 likewise */
+  struct epoch_starts epoch_starts;
+  dw_token token;    /* the last one that was made */
+  uint64_t token_ms; /* when */
   uint64_t now_us, next_tick_ms, next_trim_ms, random;
   uint64_t last_client_id;
   LIST_HEAD(, client) clients;

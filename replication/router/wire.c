@@ -80,9 +80,13 @@ void wire_command(struct wire *w, const char *fmt, ...) {
   wire_put(w, "\r\n", 2);
 }
 
+static bool can_encrypt(const struct tls *tls) {
+  return tls_ready(tls) && (tls_failure(tls) == TLS_NO_FAILURE || tls_failure(tls) == TLS_PEER_CLOSED);
+}
+
 /* Moves the next bytes into `sending`. Returns false if there are none. */
 static bool refill(struct wire *w) {
-  if (w->tls && w->out.len && tls_ready(w->tls) && tls_failure(w->tls) == TLS_NO_FAILURE) {
+  if (w->tls && w->out.len && can_encrypt(w->tls)) {
     size_t taken = 0;
     if (tls_encrypt(w->tls, &(struct iovec){w->out.data, w->out.len}, 1, w->out.len, &w->encrypted, &taken))
       fail(w, dw_last_error());
@@ -101,9 +105,24 @@ void wire_flush(struct wire *w) {
     const char *why;
     const ssize_t n = conn_send(w->conn, &(struct iovec){w->sending.data + w->sent, w->sending.len - w->sent}, 1, &why);
     if (n < 0) fail(w, why);
+    w->send_failed |= n < 0;
     if (n <= 0) return;
     w->sent += (size_t)n;
   }
+}
+
+bool wire_can_send(const struct wire *w) {
+  return w->connected && !w->out_of_memory && !w->send_failed && conn_can_send(w->conn) &&
+         (!w->tls || can_encrypt(w->tls));
+}
+
+void wire_drop_unsent(struct wire *w) {
+  w->out.len = w->encrypted.len = 0;
+  if (w->connected && !conn_writing(w->conn)) w->sent = w->sending.len;
+}
+
+void wire_end_sending(struct wire *w) {
+  if (w->connected) conn_end_sending(w->conn);
 }
 
 size_t wire_unsent(const struct wire *w) {

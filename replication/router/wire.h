@@ -11,7 +11,7 @@ struct wire {
   struct buf in, out;            /* plain text */
   struct buf encrypted, sending; /* `sending` stays in place while the socket writes it */
   size_t sent;                   /* bytes of `sending` */
-  bool connected, out_of_memory;
+  bool connected, out_of_memory, send_failed;
   char error[200]; /* not empty: the connection has ended, and the owner must close it after using `in` */
   /* Called after every event. It must not free the wire. */
   void (*changed)(void *owner);
@@ -27,6 +27,10 @@ void wire_put(struct wire *, const void *, size_t n);
 /* Appends a command whose words are separated by single spaces. The text must be shorter than 128 bytes. */
 void wire_command(struct wire *, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 void wire_flush(struct wire *);
+/* Stays true after `error` is set if the peer may have shut down only its sending side. */
+bool wire_can_send(const struct wire *);
+void wire_drop_unsent(struct wire *);
+void wire_end_sending(struct wire *); /* shuts down the sending side; nothing may be unsent */
 size_t wire_unsent(const struct wire *);
 size_t wire_memory(const struct wire *);
 void wire_trim(struct wire *); /* frees large buffers that are empty */

@@ -136,7 +136,7 @@ def failovers_are_hidden(processes):
     blocked.expect("*2", "$4", "jobs", "$3", "job\r")
     assert router.client().publish("news", "again") == 1
     subscriber.skip_to("again")
-    waiting.send("WAIT 1 0").expect("-UNAVAILABLE")
+    waiting.send("WAIT 1 0").expect(":1")
     assert router.status()["retries"] and not router.status()["in_doubt"]
     router.stop()
 
@@ -295,7 +295,7 @@ def lost_replies(processes):
     primary.kill()
     untokened.expect("-INDOUBT")
     Raw(hasty).send("INCR d").expect("-TIMEOUT certainly not done")
-    halfway = Raw(hasty).send("MULTI", "INCR d").expect("-TIMEOUT", "-TIMEOUT")
+    halfway = Raw(hasty).send("MULTI", "INCR d").expect("-TIMEOUT", "-ERR nothing was done")
     follower.thaw()
     primary.start("--mode=sync", "--acks=1", f"--peers={follower.peer}")
     halfway.send("INCR d", "EXEC").expect("-ERR nothing was done", "-EXECABORT")
@@ -424,7 +424,7 @@ def logins_and_tls(processes):
     # A client can log in after a MULTI that failed, and must then end that transaction.
     late = Raw(router).send("MULTI").expect("-NOAUTH").send("AUTH app app-password", "SET app:db 0").expect("+OK", "-ERR nothing was done")
     late.send("DISCARD", "SELECT 3", "SET app:db 3").expect("+OK", "+OK", "+OK")
-    piped = Raw(router).send("MULTI", "SET app:db 0").expect("-NOAUTH", "-ERR nothing was done")
+    piped = Raw(router).send("MULTI", "SET app:db 0").expect("-NOAUTH", "-NOAUTH")
     piped.send("AUTH app app-password", "SET app:db 0", "EXEC", "GET app:db").expect("+OK", "-ERR nothing was done", "-EXECABORT", "$-1")
     # As in Redis, a malformed MULTI has no effect on the commands after it.
     piped.send("MULTI", "EXEC").expect("+OK", "*0").send("MULTI x", "INCR app:n", "EXEC", "INCR app:n")

@@ -144,6 +144,11 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
       (unsigned long long)cluster_time_for_id_ms(c->s->e));
   add(b, "dw_takes_listeners:1\r\n");
   add(b, "dw_scan_after:1\r\n"); /* tells routers that SCAN AFTER and SCRIPT SHOW exist */
+  add(b, "dw_token_reach_ms:%llu\r\ndw_epoch_starts:", (unsigned long long)s->token_reach_ms); /* for routers */
+  struct epoch_record epochs[16];
+  for (size_t i = engine_last_epochs(c->s->e, epochs, sizeof epochs / sizeof *epochs); i--;) /* oldest first */
+    add(b, "%llu=%llu%s", (unsigned long long)epochs[i].epoch, (unsigned long long)epochs[i].start.lsn, i ? "," : "");
+  add(b, "\r\n");
   if (s->staleness_ms == UINT64_MAX)
     add(b, "dw_staleness_ms:-1\r\n");
   else

@@ -1,0 +1,23 @@
+/* See epoch_starts.h. */
+#include "replication/router/epoch_starts.h"
+
+#include <stdlib.h>
+
+#include "replication/client/node_info.h"
+
+void epoch_starts_load(struct epoch_starts *s, dw_bytes info) {
+  char text[EPOCH_STARTS_MAX * 42], *next = text; /* epoch=lsn,epoch=lsn, oldest first */
+  s->count = 0;
+  if (!node_info_text(info, "dw_epoch_starts", text, sizeof text)) return;
+  do {
+    s->at[s->count].epoch = strtoull(next, &next, 10);
+    if (*next++ != '=') return;
+    s->at[s->count++].lsn = strtoull(next, &next, 10);
+  } while (*next++ == ',' && s->count < EPOCH_STARTS_MAX);
+}
+
+bool epoch_starts_include(const struct epoch_starts *s, uint64_t epoch, uint64_t lsn) {
+  for (size_t i = 1; i < s->count; i++)
+    if (s->at[i - 1].epoch == epoch) return lsn <= s->at[i].lsn;
+  return false;
+}

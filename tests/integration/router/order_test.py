@@ -1,0 +1,189 @@
+"""Tests that repeats and closed connections are invisible. Usage: order_test.py SOURCE_DIR BUILD_DIR [TEST...]"""
+# test: asan tsan coverage lua
+
+import contextlib
+import pathlib
+import socket
+import sys
+import threading
+import time
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Node, Router, kill_and_promote
+from processes import HOST, await_
+from routed import Raw, new_cluster, switch_over
+from scenes import PASSWORD, add_user, play
+
+
+class Relay:
+    """Stands between the router and a node, and can lose the replies of a connection."""
+
+    def __init__(self, node):
+        self.node, self.word, self.muted = node, None, None
+        self.listener = socket.create_server((HOST, 0))
+        self.address = f"{HOST}:{self.listener.getsockname()[1]}"
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        while True:
+            router = self.listener.accept()[0]
+            with contextlib.suppress(OSError):
+                node = socket.create_connection((HOST, self.node.resp))
+                for ends in ((router, node), (node, router)):
+                    threading.Thread(target=self.copy, args=ends, daemon=True).start()
+
+    def copy(self, source, target):
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 20):
+                if self.word and self.word in data:
+                    self.word, self.muted = None, source
+                if target is not self.muted:
+                    target.sendall(data)
+        with contextlib.suppress(OSError):
+            target.shutdown(socket.SHUT_WR)
+
+    def mute_from(self, word):
+        self.word, self.muted = word, None
+
+    def cut(self):
+        self.muted.shutdown(socket.SHUT_RDWR)
+
+
+def await_blocked(node, count):
+    await_(f"{count} blocked clients", lambda: f"blocked_clients:{count}\r" in node.ask("INFO", "clients"))
+
+
+def half_close(client):
+    client.socket.shutdown(socket.SHUT_WR)
+    return client
+
+
+def a_repeated_read_sees_no_later_write(processes):
+    node = Node(processes, "n0")
+    relay = Relay(node)
+    node.start(f"--client-address={relay.address}")
+    c = Raw(Router(processes, relay).start("--timeout=50s"))
+    c.send("DW.READ STRONG").expect("+OK")  # no request for policies may interrupt a pipeline
+    for read, write, replies in (
+        (["GET k"], ["SET k new"], ["old", "OK"]),
+        (["MGET a k"], ["DEL b k"], [["old", "old"], 1]),
+        (["EXISTS k"], ["FLUSHDB"], [1, "OK"]),
+        (["GET k"], ["EVAL \"return redis.call('del', 'k')\" 0"], ["old", 1]),
+        (["MULTI", "GET k", "EXEC"], ["MULTI", "DEL k", "EXEC"], ["OK", "QUEUED", ["old"], "OK", "QUEUED", [1]]),
+        (["WATCH k"], ["SET k new", "MULTI", "SET a new", "EXEC"], ["OK", "OK", "OK", "QUEUED", None]),
+    ):
+        c.send("MSET a old k old", "MULTI", "EXEC").expect("+OK", "+OK", "*0")
+        relay.mute_from(b"marker")
+        c.send("SET marker 1", *read, "SET other 1", *write)
+        await_("a write to another key to pass the read", lambda: relay.muted and node.ask("GET", "other") == "1")
+        relay.cut()
+        got = [c.reply() for _ in range(len(replies) + 2)]
+        del got[1 + len(read)]
+        assert got[1:] == replies, (read, got)
+        node.ask("DEL", "other")
+
+
+def a_closed_client_is_served_as_by_a_node(processes):
+    node, = new_cluster(processes, 1)
+    router = Router(processes, node).start("--timeout=50s")
+    for i in range(20):
+        Raw(router).send(f"RPUSH closed {i}", "GET k", f"RPUSH closed {i}").close()
+    await_("the writes to run", lambda: node.ask("LLEN", "closed") == 40)
+    for server in (node, router):
+        node.ask("FLUSHALL")
+        c = half_close(Raw(server).send(*["INCR n"] * 3000, "RPUSH l a", "BLPOP l 0", "WAIT 5 0", "BLPOP l 0", "INCR n"))
+        c.skip_to(":3000").expect(":1", "*2", "$1", "l", "$1", "a", ":0", "*-1").expect_end()
+        assert node.ask("GET", "n") == "3000"
+        half_close(Raw(server).send("CLIENT REPLY ON", "INCR n")).expect("+OK", ":3001").expect_end()
+        c = Raw(server).send("BLPOP l 0")
+        await_blocked(node, 1)
+        c.close()
+        await_blocked(node, 0)
+
+    # The client leaves while there is no primary, and an element is waiting when the primary returns.
+    node.ask("RPUSH", "jobs", "job")
+    node.stop()
+    await_("the router to miss the primary", lambda: not router.ok("/readyz"))
+    half_close(Raw(router).send("BLPOP jobs 0")).expect_end()
+    writer = half_close(Raw(router).send("RPUSH jobs second"))
+    node.start()
+    writer.expect(":2").expect_end()
+
+
+def a_refused_multi_is_as_on_a_node(processes):
+    node, = new_cluster(processes, 1)
+    add_user(node, "root")
+    node.login = ("root", PASSWORD)
+    add_user(node, "app", "+@all", "-multi", "~app:*")
+    pathlib.Path("password").write_text(PASSWORD)
+    router = Router(processes, node).start("--user=root", "--password-file=password")
+    app, root = f"AUTH app '{PASSWORD}'", f"AUTH root '{PASSWORD}'"
+    for commands in (
+        ["MULTI", "SET k 1", "PING", root, "SET k 1", "EXEC", "GET k"],
+        ["MULTI", "DISCARD", root, "GET k"],
+        ["MULTI", root, "MULTI", "GET k", "EXEC", "GET k"],
+        [app, "MULTI", "NOSUCH", "GET", "GET other", "SET app:k 1", "PING", "SELECT 1", "DW.READ STRONG", "EXEC", "GET app:k"],
+        [app, "WATCH app:k", "MULTI", "MULTI", "SET app:k 1", "EXEC x", "GET app:k", "EXEC"],
+        [app, "MULTI", "RESET", root, "GET k"],
+    ):
+        replies = [half_close(Raw(server).send(*commands)).file.read() for server in (node, router)]
+        assert replies[0] == replies[1], replies
+
+
+def waiting_goes_on_at_a_new_primary(processes):
+    old, new, third = new_cluster(processes, 3, "--mode=sync", "--acks=1")
+    router = Router(processes, old).start("--timeout=50s").await_followers(2)
+    writer = Raw(router).send("XADD full 1-1 a b").expect("$3", "1-1")
+    readers = [Raw(router).send(f"XREAD BLOCK 0 STREAMS {streams}") for streams in ("full $", "full other empty 5-5 $ $")]
+    await_blocked(old, 2)
+    Raw(router).send("PING").expect("+PONG")
+    router.freeze()
+    switch_over(old, new)
+    new.call("XADD", "full", "2-1", "a", "b")
+    new.call("XADD", "empty", "1-1", "a", "b")
+    router.thaw()
+    assert readers[0].reply() == [["full", [["2-1", ["a", "b"]]]]]
+    assert readers[1].reply() == [["empty", [["1-1", ["a", "b"]]]]]
+    writer.send("WAIT 2 0").expect(":2")
+
+    # The next primary lacks this write, and WAIT must not confirm it.
+    for node in (old, third):
+        node.stop()
+    writer.send("DW.MODE ASYNC", "SET lost 1").expect("+OK", "+OK")
+    new.kill()
+    for node in (old, third):
+        node.start(*node.flags)
+    kill_and_promote(new, old, third, force=True)
+    writer.send("WAIT 1 0").expect("-UNAVAILABLE")
+
+
+def a_timeout_keeps_its_deadline(processes):
+    """The deadlines pass while there is no primary. The commands must then end before a shorter one that starts later."""
+    node, = new_cluster(processes, 1)
+    router = Router(processes, node).start("--timeout=50s")
+    node.call("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
+    commands = ("BLPOP l 6", "BZMPOP 6.0 1 z MIN", "XREAD BLOCK 6000 STREAMS s $", "XREADGROUP GROUP g c BLOCK 6000 STREAMS s >", "WAIT 1 6000")
+    node.stop()
+    began = time.monotonic()
+    clients = [Raw(router).send(command, "PING") for command in commands]
+    await_("the deadline", lambda: time.monotonic() > began + 6.5)
+    node.start()
+    Raw(router).send("SET k 1").expect("+OK")
+    reference = Raw(node).send("BLPOP l 5", "SET late 1")
+    for c in clients:
+        c.expect(("*-1", ":0"), "+PONG")
+    assert node.ask("GET", "late") is None
+    reference.close()
+
+
+def a_long_pop_gets_new_tokens(processes):
+    node, = new_cluster(processes, 1, "--token-retain=60s")
+    router = Router(processes, node).start("--timeout=50s")
+    c = Raw(router).send("BLPOP jobs 0")
+    await_("the pop to be sent again", lambda: "cmdstat_dw.routed:calls=2," in node.ask("INFO", "commandstats"))
+    node.call("RPUSH", "jobs", "first", "second")
+    assert c.reply() == ["jobs", "first"] and node.ask("LLEN", "jobs") == 1
+
+
+play(a_repeated_read_sees_no_later_write, a_closed_client_is_served_as_by_a_node, a_refused_multi_is_as_on_a_node,
+     waiting_goes_on_at_a_new_primary, a_timeout_keeps_its_deadline, a_long_pop_gets_new_tokens)
