@@ -5,7 +5,7 @@
 
 #include "wal/base/status.h"
 
-static int add_to(dw_batch *b, const struct batch_record *r) {
+int batch_add_op(dw_batch *b, const struct batch_record *r) {
   int rc = batch_add_record(&b->body, r);
   if (rc) return rc;
   b->ops++;
@@ -25,7 +25,7 @@ static int put(dw_batch *b, uint8_t ns, const void *key, size_t klen, const stru
   int rc = check(ns, key, klen, val, vlen);
   if (rc) return rc;
   const size_t hlen = head ? value_head_put(b->tag, head, bytes) : 0;
-  return add_to(b, &(struct batch_record){OP_PUT, ns, key, klen, bytes, val, hlen, vlen});
+  return batch_add_op(b, &(struct batch_record){OP_PUT, ns, key, klen, bytes, val, hlen, vlen});
 }
 
 static const struct value_head empty;
@@ -47,7 +47,7 @@ int batch_put_head(dw_batch *b, uint64_t tag, uint8_t ns, const void *key, size_
 
 int batch_delete_in(dw_batch *b, uint8_t ns, const void *key, size_t klen) {
   int rc = check(ns, key, klen, NULL, 0);
-  return rc ? rc : add_to(b, &(struct batch_record){.type = OP_DELETE, .ns = ns, .key = key, .klen = klen});
+  return rc ? rc : batch_add_op(b, &(struct batch_record){.type = OP_DELETE, .ns = ns, .key = key, .klen = klen});
 }
 
 int batch_delete_range(dw_batch *b, uint8_t ns, const dw_range *range) {
@@ -65,7 +65,7 @@ int batch_delete_range(dw_batch *b, uint8_t ns, const dw_range *range) {
     const int c = n ? memcmp(r.key, r.val, n) : 0;
     if (c > 0 || (c == 0 && r.klen >= r.vlen)) return DW_OK;
   }
-  return add_to(b, &r);
+  return batch_add_op(b, &r);
 }
 
 int batch_extend(dw_batch *b, uint8_t type, const void *val, size_t n) {

@@ -13,6 +13,8 @@
 #include "engine/format/value_header.h"
 
 int batch_put_in(dw_batch *, uint8_t ns, const void *key, size_t klen, const void *val, size_t vlen);
+/* Checks only the size of the batch, and does not escape a value. For internal records. */
+int batch_add_op(dw_batch *, const struct batch_record *);
 int batch_delete_in(dw_batch *, uint8_t ns, const void *key, size_t klen);
 /* Deletes the keys that are in the range when the batch is applied, including earlier puts of this batch. NULL means
  * the whole namespace. Split a range with many keys: each range is applied atomically, as one delete for each key,

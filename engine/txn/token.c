@@ -316,19 +316,30 @@ bool token_has_reply(const struct token_record *r, size_t record_bytes) {
          (r->result.added_n > 2 && r->result.added[0] == TOKEN_RESULT_IS_TEXT);
 }
 
+void token_encode_no_reply(dw_lsn lsn, const uint8_t *head, uint8_t record[TOKEN_NO_REPLY_BYTES]) {
+  record[0] = TOKEN_DONE;
+  put_u64(record + 1, lsn);
+  record[FIXED_BYTES] = 2;
+  put_u64(record + FIXED_BYTES + 1, (uint64_t)TOKEN_RESULT_IS_TEXT);
+  put_u64(record + FIXED_BYTES + 9, 0);
+  if (head) memcpy(record + FIXED_BYTES + 17, head, TOKEN_EXTRA_HEAD_BYTES);
+}
+
+static int see_without_reply(void *arg, const struct value_head *head, const char *val, size_t n) {
+  uint8_t record[TOKEN_NO_REPLY_BYTES];
+  struct token_record r = {0};
+  (void)head;
+  const int rc = token_record_see(&r, val, n);
+  if (rc) return rc;
+  const bool has_head = n - r.extra_at >= TOKEN_EXTRA_HEAD_BYTES;
+  token_encode_no_reply(r.lsn, has_head ? (const uint8_t *)val + r.extra_at : NULL, record);
+  return buf_append(arg, record, sizeof record - (has_head ? 0 : TOKEN_EXTRA_HEAD_BYTES));
+}
+
 int token_drop_reply(struct write_view *v, const uint8_t token[TOKEN_BYTES], dw_batch *out) {
-  uint8_t value[FIXED_BYTES + 17 + TOKEN_EXTRA_HEAD_BYTES] = {TOKEN_DONE};
-  struct token_record r;
-  struct buf extra = {0};
-  dw_token t;
-  memcpy(t.bytes, token, TOKEN_BYTES);
-  const int rc = look(v, &t, &r, &extra);
-  const size_t head = extra.len < TOKEN_EXTRA_HEAD_BYTES ? 0 : TOKEN_EXTRA_HEAD_BYTES;
-  put_u64(value + 1, r.lsn);
-  value[FIXED_BYTES] = 2;
-  put_u64(value + FIXED_BYTES + 1, (uint64_t)TOKEN_RESULT_IS_TEXT);
-  if (head) memcpy(value + FIXED_BYTES + 17, extra.data, head);
-  buf_free(&extra);
-  if (rc) return rc == DW_NOT_FOUND ? DW_OK : rc;
-  return batch_put_in(out, NS_TOKENS, token, TOKEN_BYTES, value, FIXED_BYTES + 17 + head);
+  struct buf record = {0};
+  int rc = write_view_get(v, NS_TOKENS, token, TOKEN_BYTES, see_without_reply, &record);
+  if (rc == DW_OK) rc = batch_put_in(out, NS_TOKENS, token, TOKEN_BYTES, record.data, record.len);
+  buf_free(&record);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
 }

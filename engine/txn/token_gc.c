@@ -3,7 +3,7 @@
  * Every node counts the tokens periodically for its status. The primary removes tokens that are older than token_ms,
  * and further old ones if the table exceeds token_bytes, but never tokens from the last minute. It works in chunks.
  * Each chunk is one commit that deletes a range and raises the floor past it. No state is needed when a store is
- * opened. */
+ * opened. The same commits remove the long replies that are due. */
 
 #include <stdlib.h>
 #include <string.h>
@@ -16,13 +16,15 @@
 #include "engine/txn/token_internal.h"
 #include "wal/base/status.h"
 
-/* Guarded by the engine's mutex. `to` is constant while `taking` is not 0. */
+/* Guarded by the engine's mutex. `to` and `replies` are constant while `removing` is set. */
 struct token_table {
   uint64_t count, floor_ms; /* the results of the last check */
   dw_lsn applied;           /* the applied LSN at that check */
   uint64_t next_ns, count_ns;
+  bool removing;
   uint32_t taking; /* the number of tokens that are being removed */
   dw_token to;     /* the removal covers all tokens before this one */
+  struct due_replies replies;
 };
 
 #define CHUNK_TOKENS 10000u      /* tokens per chunk; the applier expands the range into single deletes */
@@ -31,6 +33,7 @@ struct token_table {
 #define COUNT_REST 200u          /* the pause after a count, as a multiple of its duration */
 #define REST_MAX_NS 10000000000u /* the longest such pause, because tokens accumulate meanwhile */
 #define SAMPLE 256u              /* tokens sampled to estimate the record size */
+#define SAMPLE_BYTES (16u << 20) /* the most bytes to read for that */
 #define RECORD_BYTES 27u         /* the size of a record without counter values */
 
 static const char floor_key[] = CLUSTER_TOKENS_KEY;
@@ -61,7 +64,8 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   const struct token_table *t = arg;
   dw_token floor;
   int rc = token_floor(v, &floor);
-  if (rc || memcmp(floor.bytes, t->to.bytes, TOKEN_BYTES) >= 0) return rc;
+  if (rc == DW_OK) rc = token_remove_due_replies(v, &t->replies, &floor, out); /* before the range is deleted */
+  if (rc || !t->taking || memcmp(floor.bytes, t->to.bytes, TOKEN_BYTES) >= 0) return rc;
   if (token_ms(t->to.bytes) + TOKEN_MIN_KEEP_MS > write_view_now_ms(v)) return DW_OK;
   rc = batch_delete_range(out, NS_TOKENS, &(dw_range){floor.bytes, TOKEN_BYTES, t->to.bytes, TOKEN_BYTES});
   return rc ? rc : batch_put_in(out, NS_CLUSTER, floor_key, FLOOR_KEY_BYTES, t->to.bytes, TOKEN_BYTES);
@@ -72,11 +76,11 @@ static void answered(void *arg, int rc, dw_lsn lsn) {
   struct token_table *t = MODULE_STATE(e, token_table);
   const uint64_t next = engine_now_ns(e) + (rc == DW_OK && lsn ? PAUSE_NS : LOOK_NS);
   engine_lock(e);
-  if (rc == DW_OK && lsn) {
+  if (rc == DW_OK && lsn && t->taking) {
     t->count -= t->count < t->taking ? t->count : t->taking;
     t->floor_ms = token_ms(t->to.bytes);
   }
-  t->taking = 0;
+  t->removing = false;
   t->next_ns = next;
   const bool manned = e->background.manned;
   engine_unlock(e);
@@ -88,7 +92,7 @@ static void remove_chunk(dw_engine *e, struct token_table *t) {
   const struct conditional_write x = {decide, t};
   if (conditional_write_async(e, &soon, NULL, &x, true, answered, e) == DW_OK) return;
   engine_lock(e);
-  t->taking = 0;
+  t->removing = false;
   t->next_ns = engine_now_ns(e) + LOOK_NS;
   engine_unlock(e);
 }
@@ -99,6 +103,7 @@ struct survey {
   dw_token floor, to;
   uint64_t count, record_bytes;
   uint32_t take; /* the number of tokens to remove, all before `to` */
+  struct due_replies replies;
 };
 
 static int see_stored_floor(void *arg, const char *val, size_t n) {
@@ -140,17 +145,26 @@ static void step_over(dw_token *t) {
   }
 }
 
+/* The bytes of a record that count towards token_bytes. */
+static size_t counted_bytes(const char *val, size_t n) {
+  struct token_record r = {0};
+  const bool is_long = n > TOKEN_REPLY_BYTES && token_record_see(&r, val, n) == DW_OK &&
+                       n - r.extra_at > TOKEN_EXTRA_HEAD_BYTES + TOKEN_REPLY_BYTES;
+  return is_long ? TOKEN_NO_REPLY_BYTES : n;
+}
+
 /* Scans the oldest tokens and determines how many to remove. */
 static void walk(const dw_engine *e, struct store_iter *it, uint64_t now_ms, struct survey *s) {
   const struct store_ops *ops = it->ops;
   const uint64_t keep = e->tuned.token_ms, max_bytes = e->tuned.token_bytes;
-  uint64_t excess = 0, bytes = 0, seen = 0;
+  uint64_t excess = 0, bytes = 0, bytes_read = 0, seen = 0;
   size_t klen, vlen;
-  for (ops->iter_seek(it, s->floor.bytes, TOKEN_BYTES); ops->iter_valid(it) && seen < SAMPLE;
-       ops->iter_next(it), seen++) {
+  for (ops->iter_seek(it, s->floor.bytes, TOKEN_BYTES);
+       ops->iter_valid(it) && seen < SAMPLE && bytes_read < SAMPLE_BYTES; ops->iter_next(it), seen++) {
     ops->iter_key(it, &klen);
-    ops->iter_value(it, &vlen);
-    bytes += 1 + klen + vlen;
+    const char *val = ops->iter_value(it, &vlen);
+    bytes += 1 + klen + counted_bytes(val, vlen);
+    bytes_read += vlen;
   }
   s->record_bytes = seen ? bytes / seen : RECORD_BYTES;
   if (s->count * s->record_bytes > max_bytes)
@@ -174,9 +188,11 @@ static int survey(dw_engine *e, struct store *store, bool counts, struct survey 
   struct store_iter *it;
   int rc = look_at_floor(store, &s->floor);
   if (rc == DW_OK && counts) rc = key_count(store, NS_TOKENS, &e->stop_asking, &s->count);
+  const uint64_t now_ms = cluster_time_last(e) / 1000000u;
+  if (rc == DW_OK) rc = token_find_due_replies(store, now_ms, &s->replies);
   if (rc == DW_OK) rc = store->ops->iter_create(store, NS_TOKENS, &it);
   if (rc) return rc;
-  walk(e, it, cluster_time_last(e) / 1000000u, s);
+  walk(e, it, now_ms, s);
   rc = it->ops->iter_status(it);
   it->ops->iter_destroy(it);
   return rc;
@@ -185,7 +201,7 @@ static int survey(dw_engine *e, struct store *store, bool counts, struct survey 
 /* Returns UINT64_MAX if nothing was written since the last check. Requires mu. */
 REQUIRES_MU static uint64_t token_table_next(dw_engine *e) {
   const struct token_table *t = MODULE_STATE(e, token_table);
-  if (engine_format(e) < BATCH_NEWER_BLOCK || t->taking || t->applied == e->applied.lsn) return UINT64_MAX;
+  if (engine_format(e) < BATCH_NEWER_BLOCK || t->removing || t->applied == e->applied.lsn) return UINT64_MAX;
   return t->next_ns;
 }
 
@@ -215,9 +231,11 @@ static void token_table_step(dw_engine *e) {
     t->count = s.count;
     t->floor_ms = token_ms(s.floor.bytes);
     t->to = s.to;
-    t->taking = is_primary(e) && !e->tenure.fenced ? s.take : 0;
+    t->taking = s.take;
+    t->replies = s.replies;
+    t->removing = is_primary(e) && !e->tenure.fenced && (s.take || s.replies.count);
   }
-  const bool takes = t->taking;
+  const bool takes = t->removing;
   engine_unlock(e);
   if (takes) remove_chunk(e, t);
 }

@@ -3,6 +3,7 @@
  *   NS_TOKENS   token:16                 -> kind:u8 lsn:u64 added_n:varint added_n * value:u64  extra
  *   NS_CLUSTER  CLUSTER_TOKENS_KEY       -> floor:16
  *   NS_CLUSTER  CLUSTER_GIVEN_UP_KEY     -> the highest token that dw_outcome has revoked:16
+ *   NS_CLUSTER  TOKEN_REMOVAL_PREFIX commit_ms:6 token:16  -> the token's record without its long reply
  *
  * `extra` is the rest of the record. It belongs to the Redis front end (replication/server/resp/exec/token_reply.c).
  *
@@ -52,6 +53,9 @@ int token_record_see(void *record, const char *val, size_t n); /* a store_see_fn
 #define TOKEN_EXTRA_HEAD_BYTES 9u
 #define TOKEN_RESULT_IS_TEXT INT64_MIN
 bool token_has_reply(const struct token_record *, size_t record_bytes);
+/* Encodes the record of a write whose reply is not stored. If `head` is NULL, the head's bytes are left unset. */
+#define TOKEN_NO_REPLY_BYTES (26u + TOKEN_EXTRA_HEAD_BYTES)
+void token_encode_no_reply(dw_lsn, const uint8_t *head, uint8_t record[TOKEN_NO_REPLY_BYTES]);
 /* Removes the reply. A retry is then told that the write was done, but that its reply was not stored. */
 int token_drop_reply(struct write_view *, const uint8_t token[TOKEN_BYTES], dw_batch *out);
 
@@ -59,9 +63,31 @@ int token_drop_reply(struct write_view *, const uint8_t token[TOKEN_BYTES], dw_b
  * a write was refused, and repeating it now would overwrite the later one. Blocks; the errors are dw_write's. */
 int token_revoke_skipped(dw_engine *, const dw_write_options *, const dw_token *, size_t count, dw_lsn *lsn);
 
-/* ---- the table (token_gc.c) ------------------------------------------------------------------------ */
+/* ---- long replies (token_long_reply.c) -------------------------------------------------------------- */
+
+/* A reply up to TOKEN_REPLY_BYTES lives as long as its token. A longer one is removed after TOKEN_LONG_REPLY_MS, and
+ * does not count towards token_bytes, because a single one could displace all older tokens. */
+#define TOKEN_REPLY_BYTES 65536u
+#define TOKEN_LONG_REPLY_BYTES (DW_MAX_VALUE_BYTES + 256u) /* the largest value, with the protocol's framing */
+#define TOKEN_LONG_REPLY_MS 120000u                        /* well above the time for which a router retries */
+#define TOKEN_REMOVAL_PREFIX "long-reply:"
+#define TOKEN_REMOVAL_KEY_BYTES (sizeof TOKEN_REMOVAL_PREFIX - 1 + 6 + TOKEN_BYTES)
+#define TOKEN_DUE_MAX 256u
 
 struct store;
+struct due_replies {
+  uint32_t count;
+  uint8_t keys[TOKEN_DUE_MAX][TOKEN_REMOVAL_KEY_BYTES];
+};
+
+/* Like token_record_write, with `head` and `reply` as the extra bytes. DW_INVALID: the reply is too long, or the batch
+ * has no room for it. */
+int token_record_long_reply(struct write_view *, const dw_token *, const uint8_t head[TOKEN_EXTRA_HEAD_BYTES],
+                            const struct buf *reply, dw_batch *out);
+int token_find_due_replies(struct store *, uint64_t now_ms, struct due_replies *);
+int token_remove_due_replies(struct write_view *, const struct due_replies *, const dw_token *floor, dw_batch *out);
+
+/* ---- the table (token_gc.c) ------------------------------------------------------------------------ */
 
 /* Reads the floor through the view. The floor is all zero if no token was ever removed. */
 int token_floor(struct write_view *, dw_token *);

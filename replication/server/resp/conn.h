@@ -144,6 +144,7 @@ struct conn_memory {
 /* The command that is running. This state survives HANDLE_LATER. */
 struct conn_command {
   const struct cmd_spec *spec; /* NULL: the command is unknown */
+  bool inner_rejected;         /* the command that DW.ONCE wraps did not reach its handler */
   uint64_t begun_ns;
   uint64_t first_try_ns;               /* 0 unless the command had to wait */
   bool answers_later;                  /* a write or a work item will reply and record the command's duration */

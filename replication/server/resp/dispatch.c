@@ -402,7 +402,7 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
     reply_rc(c, DW_RESIDENCY, dw_error());
   } else if (c->txn.open && spec->flags & CMD_BAD_MULTI) {
     conn_error(c, "ERR Command not allowed inside a transaction");
-  } else if (c->pubsub.subscriber && c->proto == RESP2 && !(spec->flags & CMD_PUBSUB)) {
+  } else if (c->pubsub.subscriber && c->proto == RESP2 && !(spec->flags & CMD_PUBSUB) && !cmd_is(cmd, 0, "dw.once")) {
     conn_error(
         c,
         "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this "
@@ -427,8 +427,8 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
 }
 
 enum handled resp_run_inner(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec) {
-  bool rejected;
-  return run(c, cmd, spec, &rejected);
+  c->current.inner_rejected = false;
+  return run(c, cmd, spec, &c->current.inner_rejected);
 }
 
 enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
@@ -466,7 +466,10 @@ enum handled resp_dispatch(struct conn *c, const struct cmd *cmd) {
   if (c->current.large_read) large_read_discard(c);
   if (c->current.large_command) large_command_free(c);
   if (rejected || tokens_in_use(&c->tokens)) tokens_command_ended(c, cmd, spec, rejected);
-  stats_ran(c, cmd, rejected, errors);
+  if (c->current.spec == spec)
+    stats_ran(c, cmd, rejected, errors);
+  else /* DW.ONCE has run the command that it wraps */
+    stats_ran(c, &(struct cmd){cmd->argc - 2, cmd->argv + 2, cmd->argl + 2}, c->current.inner_rejected, errors);
   if (c->output.mode) reply_mode_command_done(c);
   if (c->tracker) tracking_after_command(c, spec);
   return h;

@@ -208,12 +208,14 @@ static enum handled cmd_dw_once(struct conn *c, const struct cmd *cmd) {
     return refuse(c, cmd, "DW.ONCE can be used only with a command that writes keys, or with EXEC");
   if (t->next.source && memcmp(&t->next.id, &id, sizeof id) != 0)
     return refuse(c, cmd, "the token of DW.ONCE differs from the token that DW.TOKEN set for this write");
+  c->current.spec = spec; /* statistics and CLIENT LIST show the wrapped command */
   if (c->queue.count && spec && !(spec->flags & CMD_PIPELINE)) {
     set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
   }
   forget_retry(t, &id);
-  t->current = (struct write_token){FROM_DW_ONCE, id};
+  /* Recording a token is a write, and a transaction of a user who may not write has nothing to repeat. */
+  if (!exec || auth_has_permissions(c, PERM_WRITE)) t->current = (struct write_token){FROM_DW_ONCE, id};
   return resp_run_inner(c, &inner, spec);
 }
 

@@ -352,8 +352,8 @@ void job_attach(struct job *j, struct conn *c) {
   j->channels = c->s->delivery.channels;
   auth_attach_user(c, j);
   if (c->tracker) j->tracker = tracking_of_reads(c);
-  /* An idempotency token may need all the space that a commit has for extension items. */
-  if (events_are_on(c->s->opt.keyspace_events) && !j->array && !c->tokens.current.source) {
+  j->must_keep_reply = c->routed && c->tokens.current.source == FROM_DW_ONCE;
+  if (events_are_on(c->s->opt.keyspace_events) && !j->array) {
     const struct cmd cmd = job_command(j, 0);
     j->string_command = (uint8_t)string_command_of(&cmd);
   }

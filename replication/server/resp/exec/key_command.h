@@ -38,6 +38,7 @@ struct job {
   uint64_t watched_ms;        /* when the first watched key expires, which counts as a change; 0: never */
   bool lost;                  /* a watched key has changed, so the job had no effect */
   bool lacks_script;          /* the last run had an EVALSHA of an unknown script */
+  bool must_keep_reply;       /* a router may repeat it, so it fails unless its token can store the reply */
   struct scripts *scripts;    /* borrowed from the server */
   uint64_t scripts_began_ns;  /* when this run's first script started; its scripts share one time limit */
   size_t scripts_held;        /* bytes reserved with scripts_reserve_reply */

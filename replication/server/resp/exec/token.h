@@ -17,7 +17,6 @@
 #include "replication/server/resp/command.h"
 #include "wal/base/bytes.h"
 
-#define TOKEN_REPLY_BYTES 65536u /* the longest reply that is stored for a repeat, measured in RESP3 */
 #define NOT_A_TOKEN "ERR invalid idempotency token: it must be a version 7 UUID, given as text or as 16 bytes"
 
 struct job;
@@ -61,7 +60,8 @@ bool token_argument(struct conn *, const struct cmd *, size_t i, dw_token *);
 uint64_t job_fingerprint(const struct job *);
 uint64_t command_fingerprint(const struct cmd *, unsigned db);
 /* Like job_run in log order, but records the reply under the token, or returns the recorded reply for a repeat.
- * Returns DW_INVALID if the token was used with a different command. Other errors are those of token_check. */
+ * Returns DW_INVALID if the token was used with a different command, or if the job must keep a reply that is too
+ * long. Other errors are those of token_check. */
 int token_run_job(const struct write_token *, struct job *, struct key_command *);
 /* Records the token of a command that is idempotent by itself and so makes its own reply. With DW.TOKEN a program
  * may use one token to reserve and then to confirm, so there the command is compared only if it `reserves`. Errors

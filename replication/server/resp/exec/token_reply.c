@@ -5,8 +5,9 @@
  *
  * strict is 1 if a different command must be refused whichever way the token is given. The reply is in RESP3, which
  * loses nothing when it is converted to RESP2, or in the first client's protocol if the job has collection commands.
- * It is left out if it is +OK or an integer, or longer than
- * TOKEN_REPLY_BYTES. Records written through the C API have no extra bytes, so their command cannot be compared. */
+ * It is left out if it is +OK or an integer. One that is longer than TOKEN_REPLY_BYTES is stored only for a router,
+ * and only for a short time. Records written through the C API have no extra bytes, so their command cannot be
+ * compared. */
 #include <ctype.h>
 #include <stdlib.h>
 
@@ -116,11 +117,20 @@ static int check_same_command(const struct write_token *t, const struct buf *ext
   return dw_fail(DW_INVALID, "nothing was done: this idempotency token was already used with a different command");
 }
 
-static int repeat(struct key_command *e, const struct plan_result *result, const struct buf *extra) {
-  e->reply->len = 0;
-  const int rc = extra->len > EXTRA_HEAD_BYTES
-                     ? resp_raw(e->reply, extra->data + EXTRA_HEAD_BYTES, extra->len - EXTRA_HEAD_BYTES)
-                     : reply_from_short_form(e->reply, result);
+/* Takes the memory of `extra` if it holds the reply. */
+static int repeat(struct job *j, struct key_command *e, const struct plan_result *result, struct buf *extra) {
+  int rc = DW_OK;
+  /* The job may have run before and been postponed, and another attempt may have committed since. */
+  j->lost = false;
+  buf_free(&j->news);
+  buf_free(e->reply);
+  if (extra->len > EXTRA_HEAD_BYTES) {
+    buf_consume(extra, EXTRA_HEAD_BYTES);
+    *e->reply = *extra;
+    *extra = (struct buf){0};
+  } else {
+    rc = reply_from_short_form(e->reply, result);
+  }
   return rc ? rc : resp_convert(e->reply, e->proto);
 }
 
@@ -136,6 +146,18 @@ static bool has_collection_command(const struct job *j) {
   return false;
 }
 
+/* A reply that a repeat could not get might hold the only copy of a popped element, so the job must not commit. */
+static int record_long_reply(const struct write_token *t, struct key_command *e, const struct buf *head) {
+  const size_t bytes = e->reply->len;
+  const int rc = token_record_long_reply(e->log, &t->id, head->data, e->reply, e->out);
+  if (rc) buf_free(e->reply); /* the error reply may be queued for a long time */
+  if (rc != DW_INVALID) return rc;
+  return dw_fail(DW_INVALID,
+                 "nothing was done: the reply of %zu bytes is too long to be stored for a retry. Through a router, the "
+                 "reply to a write can have %u bytes, and %u together with the written data. Request less data at once",
+                 bytes, TOKEN_LONG_REPLY_BYTES, DW_MAX_BATCH_BYTES);
+}
+
 static int first_try(const struct write_token *t, struct job *j, struct key_command *e, uint64_t fingerprint,
                      struct buf *extra) {
   const enum resp_proto proto = e->proto;
@@ -149,6 +171,10 @@ static int first_try(const struct write_token *t, struct job *j, struct key_comm
     return resp_convert(e->reply, proto);
   shorten(e->reply, &result);
   rc = begin_extra(extra, t->source == FROM_DW_ONCE, fingerprint);
+  if (rc == DW_OK && j->must_keep_reply && e->reply->len > TOKEN_REPLY_BYTES) {
+    rc = record_long_reply(t, e, extra);
+    return rc ? rc : resp_convert(e->reply, proto);
+  }
   if (rc == DW_OK && is_text(&result) && e->reply->len <= TOKEN_REPLY_BYTES)
     rc = buf_append(extra, e->reply->data, e->reply->len);
   if (rc == DW_OK) rc = resp_convert(e->reply, proto);
@@ -164,7 +190,7 @@ int token_run_job(const struct write_token *t, struct job *j, struct key_command
   bool repeats;
   int rc = token_check(e->log, &t->id, &result, &extra, &repeats);
   if (rc == DW_OK && repeats) rc = check_same_command(t, &extra, fingerprint);
-  if (rc == DW_OK) rc = repeats ? repeat(e, &result, &extra) : first_try(t, j, e, fingerprint, &extra);
+  if (rc == DW_OK) rc = repeats ? repeat(j, e, &result, &extra) : first_try(t, j, e, fingerprint, &extra);
   buf_free(&extra);
   return rc;
 }

@@ -189,8 +189,6 @@ static void collect_own(struct collector *k, const struct cmd *cmd, const struct
   if (token->source) collect_key(k, NS_TOKENS, token->id.bytes, sizeof token->id.bytes);
   if (j)
     collect_job(k, j);
-  else if (token->source == FROM_DW_ONCE) /* current.spec is that of DW.ONCE */
-    collect_next(k, cmd);
   else
     collect_command(k, cmd, k->c->current.spec);
 }

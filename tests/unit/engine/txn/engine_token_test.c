@@ -392,6 +392,62 @@ START_TEST(the_oldest_go_when_their_time_is_over_and_are_not_taken_for_new) {
 }
 END_TEST
 
+struct long_reply {
+  dw_token token;
+  struct buf reply;
+  size_t stored; /* the bytes of the reply that a repeat has found */
+};
+
+static int write_long_reply(void *arg, struct write_view *v, dw_batch *out) {
+  static const uint8_t head[TOKEN_EXTRA_HEAD_BYTES];
+  struct long_reply *r = arg;
+  struct plan_result result;
+  struct buf extra = {0};
+  bool repeats;
+  const int rc = token_check(v, &r->token, &result, &extra, &repeats);
+  r->stored = repeats ? extra.len - sizeof head : 0;
+  buf_free(&extra);
+  return rc || repeats ? rc : token_record_long_reply(v, &r->token, head, &r->reply, out);
+}
+
+static dw_lsn send_long_reply(struct long_reply *r) {
+  struct answer a = {0};
+  const struct conditional_write write = {write_long_reply, r};
+  ck_assert_int_eq(conditional_write_async(e, NULL, NULL, &write, false, on_commit, &a), DW_OK);
+  step();
+  ck_assert(a.called && a.rc == DW_OK);
+  return a.lsn;
+}
+
+static void collect_after(uint64_t ms) {
+  for (int i = 0; i < 3; i++) {
+    ahead_ns += (i ? 1100 : ms) * 1000000u;
+    put("k", "v");
+    step();
+  }
+}
+
+START_TEST(a_long_reply_displaces_no_token_and_is_removed_before_its_own) {
+  static const char bytes[3 * TOKEN_REPLY_BYTES];
+  struct answer a;
+  const dw_token older = old_token(2 * HOUR_MS);
+  struct long_reply r = {.token = old_token(HOUR_MS)}; /* as of a command that has blocked */
+  ck_assert_int_eq(buf_append(&r.reply, bytes, sizeof bytes), DW_OK);
+  options.token_bytes = TOKEN_REPLY_BYTES;
+  stepwise(DW_ASYNC);
+  ck_assert_int_eq(pay_async(NULL, &older, "older", &a), DW_OK);
+  step();
+  const dw_lsn lsn = send_long_reply(&r);
+  for (int i = 0; i < 2; i++) {
+    collect_after(TOKEN_LONG_REPLY_MS * 3 / 4);
+    ck_assert_uint_eq(tokens(), 2);
+    ck_assert_uint_eq(send_long_reply(&r), lsn);
+    ck_assert_uint_eq(r.stored, i ? 0 : sizeof bytes);
+  }
+  buf_free(&r.reply);
+}
+END_TEST
+
 START_TEST(too_many_go_piece_by_piece_but_none_of_the_last_minute) {
   enum { N = 25000 };
   static struct answer a[N];
@@ -506,6 +562,7 @@ int main(void) {
   tcase_add_test(t, the_outcome_of_a_pending_write_is_in_doubt_until_it_commits);
   tcase_add_test(t, tokens_that_are_too_old_or_too_new_are_refused);
   tcase_add_test(t, the_oldest_go_when_their_time_is_over_and_are_not_taken_for_new);
+  tcase_add_test(t, a_long_reply_displaces_no_token_and_is_removed_before_its_own);
   tcase_add_test(t, too_many_go_piece_by_piece_but_none_of_the_last_minute);
   tcase_add_test(t, payments_that_many_threads_retry_after_time_outs_are_booked_once);
   suite_add_tcase(s, t);

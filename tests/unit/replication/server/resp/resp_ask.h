@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/txn/token_internal.h"
 #include "replication/server/resp/exec/token.h"
 #include "tests/support/fixtures/resp_fixture.h"
 #include "tests/support/resp_talk.h"
