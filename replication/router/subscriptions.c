@@ -192,7 +192,7 @@ static bool is_expected(const struct client *c, const struct pubsub_frame *frame
 static void take_error(struct client *c, int node, const uint8_t *reply, size_t n) {
   const struct router_view *v = &c->router->v;
   const bool is_primary = node == v->primary && primary_is_up(v);
-  if (is_primary && pubsub_access_denied(reply, n)) client_end(c, NULL);
+  if (is_primary && pubsub_error_is_final(reply, n)) client_end(c, NULL);
   close_listener(c, node, is_primary ? REDIAL_MS : 10 * REDIAL_MS);
 }
 

@@ -11,7 +11,7 @@
 #include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/loop.h"
-#include "replication/server/resp/pubsub/channels.h"
+#include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
 
 #define LOCAL_MORE 16u /* a node that is full still takes its administrators */
@@ -119,6 +119,6 @@ void clients_close_killed(struct resp_loop *l) {
   if (!atomic_exchange(&l->any_killed, false)) return;
   for (struct conn *c = l->conns, *next; c; c = next) {
     next = c->next;
-    if (atomic_load(&c->killed)) conn_drop(c);
+    if (atomic_load(&c->killed)) delivery_disconnect(c);
   }
 }

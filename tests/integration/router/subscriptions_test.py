@@ -79,7 +79,8 @@ def commands_match_a_node(processes):
     assert nodes[1].ask("PUBLISH", "news", "local") == 0
     assert nodes[0].ask("PUBLISH", "news", "direct") == 1
     assert subscriber.reply()[2] == "direct"
-    subscriber.close()
+    assert Raw(router).call("CLIENT", "KILL", "TYPE", "pubsub") == 1
+    subscriber.expect_end()
     await_listeners(nodes, "news", 0)
 
 
@@ -94,9 +95,12 @@ def state_survives_a_failover(processes):
         c.call("HELLO", 3)
     cache.send("CLIENT TRACKING ON OPTIN").expect("+OK")
     broadcast.send("CLIENT TRACKING ON BCAST PREFIX a", "CLIENT TRACKING ON BCAST PREFIX b").expect("+OK", "+OK")
+    single = Raw(router)
+    single.call("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "a", "REDIRECT", single.call("CLIENT", "ID"))
+    single.call("SUBSCRIBE", "__redis__:invalidate")
     muted = Raw(router).send("CLIENT REPLY OFF", "INCR m")
     subscriber = Raw(router).send("SSUBSCRIBE news").skip_to(":1")
-    await_listeners(nodes, "__redis__:invalidate", 1)
+    await_listeners(nodes, "__redis__:invalidate", 2)
 
     def check_invalidations():
         cache.send("CLIENT CACHING YES", "GET a").expect("+OK", "_")
@@ -105,12 +109,13 @@ def state_survives_a_failover(processes):
         for c in (cache, broadcast):
             c.expect(">2", "$10", "invalidate", "*").skip_to("a\r")
         assert target.reply() == ["message", "__redis__:invalidate", ["a"]]
+        assert set(single.reply()[2]) == {"a"}
 
     check_invalidations()
     kill_and_promote(*nodes)
     for c in (cache, broadcast):
         c.skip_to("_")
-    assert target.reply() == ["message", "__redis__:invalidate", None]
+    assert target.reply() == single.reply() == ["message", "__redis__:invalidate", None]
     check_invalidations()
     muted.send("INCR m", "CLIENT REPLY ON", "GET m").expect("+OK", "$1", "2")
     assert writer.call("SPUBLISH", "news", "hello") == 1

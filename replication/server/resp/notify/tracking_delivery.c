@@ -216,7 +216,7 @@ static bool follow_routed_target(struct conn *c, struct tracker *t) {
   tracking_lock(t->all);
   const bool settled = old && old->c && old->listens;
   tracking_unlock(t->all);
-  if (settled || tracker_find_target(c, t->target_id, &found)) return false;
+  if (settled || tracker_find_target(c, t->target_id ? t->target_id : c->id, &found)) return false;
   const bool changed = found != old;
   tracking_lock(t->all);
   t->target = found;
@@ -231,7 +231,7 @@ static void redirect(struct conn *c, struct tracker *t, const struct invalidatio
   struct slice key;
   flush_out(c);
   if (c->closing) return;
-  const bool missed = (!t->target || t->target_id >= ROUTED_ID_MIN) && follow_routed_target(c, t);
+  const bool missed = (!t->target || c->routed || t->target_id >= ROUTED_ID_MIN) && follow_routed_target(c, t);
   struct tracker *target = t->target;
   t->has_redirected = true;
   tracking_lock(t->all);
@@ -251,7 +251,8 @@ static void deliver_own(struct conn *c, struct tracker *t, struct invalidations 
   buf_free(&t->own_lsns);
   if (!own->all_keys && !own->list.len) return;
   if ((t->mode & (TRACK_NOLOOP | TRACK_BCAST)) == TRACK_NOLOOP) end_interests(t, &own->list);
-  if (t->target_id && t->target_id != c->id)
+  /* The subscription that a router's client needs in RESP2 is on its listener. */
+  if ((t->target_id && t->target_id != c->id) || (c->id >= ROUTED_ID_MIN && !can_receive(c)))
     redirect(c, t, own);
   else
     send_all(c, t, own);

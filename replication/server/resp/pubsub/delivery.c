@@ -124,6 +124,13 @@ static bool hear(void *conn, const struct topic_name *pattern, const struct pubs
   return !resp_lost();
 }
 
+void delivery_disconnect(struct conn *c) {
+  if (c->listens && !c->closing &&
+      resp_error(&c->output.buf, "DISCONNECT the node has closed this connection") == DW_OK)
+    flush_out(c);
+  conn_drop(c);
+}
+
 void delivery_disconnect_slow(struct conn *c) {
   atomic_fetch_add(&c->s->delivery.slow_disconnect, 1);
   server_log(c->s, DW_LOG_WARN,
@@ -229,7 +236,7 @@ static void drop_subscribers_of_lost_events(struct resp_loop *l) {
                "RESP: disconnected subscriber %s because it has missed keyspace notifications: this node has replaced "
                "its data with a copy of the primary's, or ran out of memory",
                c->peer);
-    conn_drop(c);
+    delivery_disconnect(c);
   }
   l->gaps_watched = gaps;
 }
