@@ -57,7 +57,7 @@ set(FAULT_CALLS
   _mark_point clock_gettime pthread_cond_clockwait syscall open pwrite pwritev malloc calloc realloc strdup ZSTD_createCCtx ZSTD_createDCtx XXH3_createState
   ZSTD_compressCCtx ZSTD_decompressDCtx ZSTD_compressStream2 ZSTD_decompressStream pthread_create read pread fdatasync fsync fstat lstat ftruncate fallocate
   rename unlink mkdir rmdir flock getrandom opendir readdir socket bind listen getsockname getaddrinfo accept4
-  uv_loop_init uv_async_init uv_poll_init uv_tcp_init uv_tcp_open uv_tcp_connect uv_getaddrinfo uv_read_start
+  uv_loop_init uv_async_init uv_poll_init uv_tcp_init uv_tcp_open uv_tcp_connect uv_read_start
   uv_write uv_try_write uv_queue_work rocksdb_open rocksdb_open_for_read_only rocksdb_get_pinned rocksdb_write
   rocksdb_sstfilewriter_open rocksdb_sstfilewriter_finish rocksdb_ingest_external_file
   rocksdb_flush rocksdb_checkpoint_object_create rocksdb_checkpoint_create rocksdb_iter_get_error)

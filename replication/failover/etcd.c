@@ -6,8 +6,8 @@
  * followed, proxies of the environment are not used.
  *
  * libcurl looks up no names: on a name server that hangs it would wait for each connection anew, though the address has
- * been the same for months. resolver.h keeps the last good ones, and hands them to it under the name that stands in the
- * URL, which is also the name that a certificate must have.
+ * been the same for months. dns_cache.h keeps the last good ones, and hands them to it under the name that stands in
+ * the URL, which is also the name that a certificate must have.
  *
  * With a user, the password buys a token, which goes with each request. etcd forgets tokens (after minutes, at a
  * restart, when users change): a request that is refused for that has done nothing, and is made again with a new one.
@@ -15,9 +15,7 @@
  * until it has reached that index. So the token is also replaced after a read or a lease renewal has timed out.
  * To check a password takes etcd a tenth of a second, so one that was refused is not sent again for LOGIN_PAUSE_MS.
  */
-#include <arpa/inet.h>
 #include <errno.h>
-#include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -28,7 +26,6 @@
 #include "replication/failover/etcd_json.h"
 #include "replication/failover/json_library.h"
 #include "replication/failover/connect/password_input.h"
-#include "replication/failover/connect/resolver.h"
 #include "replication/net/curl_library.h"
 #include "replication/util/address.h"
 #include "wal/base/status.h"
@@ -48,7 +45,6 @@ struct etcd {
   unsigned endpoints, current;
   CURL *curl;
   struct curl_slist *headers, *addresses; /* addresses: of the current endpoint, if it has a name */
-  struct resolver *resolver;
   struct buf ask, answer;
   bool tls;
   char *user, *password_file; /* NULL: none */
@@ -85,17 +81,12 @@ static uint64_t now_ms(void) {
 /* Tells libcurl the addresses of the current endpoint: "host:port:address,address". */
 static int name_endpoint(struct etcd *c, unsigned timeout_ms) {
   const char *name = c->endpoint[c->current];
-  struct name_addresses found;
-  char line[ADDRESS_BYTES + RESOLVER_ADDRESSES * (INET6_ADDRSTRLEN + 3)], host[INET6_ADDRSTRLEN];
-  int rc = resolver_find(c->resolver, name, timeout_ms, &found);
+  struct dns_answer found;
+  for (unsigned i = 0; i < c->endpoints; i++) dns_prefetch(c->endpoint[i]);
+  int rc = dns_wait(name, DNS_CACHED, timeout_ms, NULL, &found);
   if (rc) return dw_fail_prefix(rc == DW_INVALID ? DW_IO : rc, "etcd at %s", name);
-  size_t n = (size_t)snprintf(line, sizeof line, "%s", name);
-  for (unsigned i = 0; i < found.count; i++)
-    if (getnameinfo((struct sockaddr *)&found.at[i], found.len[i], host, sizeof host, NULL, 0, NI_NUMERICHOST) == 0 &&
-        !strchr(host, '%')) /* libcurl takes no zones */
-      n += (size_t)snprintf(line + n, sizeof line - n, "%c[%s]", i ? ',' : ':', host);
   curl.curl_slist_free_all(c->addresses);
-  c->addresses = name[0] == '[' ? NULL : curl.curl_slist_append(NULL, line);
+  c->addresses = resolved_for_curl(name, &found);
   curl.curl_easy_setopt(c->curl, CURLOPT_RESOLVE, c->addresses);
   return DW_OK;
 }
@@ -341,7 +332,6 @@ static void etcd_destroy(struct coordinator *base) {
   if (c->curl) curl.curl_easy_cleanup(c->curl);
   curl.curl_slist_free_all(c->headers);
   curl.curl_slist_free_all(c->addresses);
-  resolver_destroy(c->resolver);
   buf_free(&c->ask);
   buf_free(&c->answer);
   free(c->user);
@@ -384,8 +374,7 @@ static int take_url(struct etcd *c, const char *url) {
 
 static int start_curl(struct etcd *c) {
   c->curl = curl.curl_easy_init();
-  c->resolver = resolver_create(RESOLVER_REFRESH_MS);
-  if (!c->curl || !c->resolver) return dw_fail_nomem(0);
+  if (!c->curl) return dw_fail_nomem(0);
   curl.curl_easy_setopt(c->curl, CURLOPT_NOSIGNAL, 1L);
   curl.curl_easy_setopt(c->curl, CURLOPT_OPENSOCKETFUNCTION, open_curl_socket);
   curl.curl_easy_setopt(c->curl, CURLOPT_POST, 1L);

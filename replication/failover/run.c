@@ -16,7 +16,7 @@
 #include "replication/failover/coordinator_health.h"
 #include "replication/failover/keys.h"
 #include "replication/failover/machine_node.h"
-#include "replication/failover/connect/resolver.h"
+#include "replication/net/dns_cache.h"
 #include "replication/node/regions/regions_run.h"
 #include "replication/node/role/change_role.h"
 #include "replication/node/role/role_events.h"
@@ -36,7 +36,6 @@ enum promotion_state { PROMOTION_NONE, PROMOTION_RUNS, PROMOTION_DONE };
 struct failover_run {
   struct failover_run_options opt;
   struct coordinator *coordinator;
-  struct resolver *resolver; /* of leaders */
   char prefix[COORD_KEY_BYTES];
   pthread_t thread, promoter;
 
@@ -331,11 +330,11 @@ static bool refuses(const struct sockaddr *a, socklen_t len) {
 }
 
 /* Only if all its addresses do. */
-static bool probe(struct failover_run *r, const char *address) {
-  struct name_addresses found;
-  if (resolver_find(r->resolver, address, PROBE_MS, &found) != DW_OK) return false;
+static bool probe(const char *address) {
+  struct dns_answer found;
+  if (dns_wait(address, DNS_CACHED, PROBE_MS, NULL, &found) != DW_OK) return false;
   bool all = found.count > 0;
-  for (unsigned i = 0; i < found.count && all; i++) all = refuses((struct sockaddr *)&found.at[i], found.len[i]);
+  for (unsigned i = 0; i < found.count && all; i++) all = refuses(&found.at[i].any, dns_address_size(&found.at[i]));
   return all;
 }
 
@@ -428,8 +427,7 @@ static int look(struct failover_run *r, unsigned timeout_ms) {
   }
   coord_entries_free(&list);
   if (rc == DW_NOT_FOUND) rc = DW_IO; /* of the whole service, not of a lease */
-  struct name_addresses soon;         /* known by the time that it has to be probed, whatever name servers do then */
-  if (rc == DW_OK && r->view.has_leader) (void)resolver_find(r->resolver, r->view.leader.address, 0, &soon);
+  if (rc == DW_OK && r->view.has_leader) dns_prefetch(r->view.leader.address); /* for a later probe */
   return rc;
 }
 
@@ -452,7 +450,7 @@ static void ask(struct failover_run *r, const struct failover_action *a) {
   case FO_LOOK: answer.rc = look(r, ms); break;
   case FO_AGE: answer.rc = c->ops->age(c, a->lease, ms, &idle_ms); break;
   case FO_SURVEY: answer.rc = c->ops->survey(c, ms, &survey); break;
-  case FO_PROBE: answer.done = probe(r, a->address); break;
+  case FO_PROBE: answer.done = probe(a->address); break;
   default: answer.rc = run_txn(r, a, ms, &answer.done); break;
   }
   answer.ttl_ns = ttl_ms * MS;
@@ -574,10 +572,9 @@ int failover_run_start(const struct failover_run_options *o, struct failover_run
   pthread_cond_init(&r->followed, NULL);
   int rc = failover_prefix(o->cluster, r->prefix);
   if (rc == DW_OK) rc = coordinator_open_with(o->url, &o->access, &r->coordinator);
-  r->resolver = resolver_create(RESOLVER_REFRESH_MS);
   r->machine = failover_create(&r->opt.machine);
   r->engine_status = malloc(sizeof *r->engine_status);
-  if (rc == DW_OK && (!r->machine || !r->engine_status || !r->resolver)) rc = dw_fail_nomem(sizeof *r->engine_status);
+  if (rc == DW_OK && (!r->machine || !r->engine_status)) rc = dw_fail_nomem(sizeof *r->engine_status);
   if (rc == DW_OK && o->on_primary)
     rc = role_events_create_primary(env_posix(), o->on_primary, o->on_primary_arg, &r->primary_events);
   if (rc == DW_OK) rc = thread_start(&r->thread, run_main, r, "dw-failover");
@@ -727,7 +724,6 @@ void failover_run_free(struct failover_run *r) {
   role_events_close(r->primary_events, ROLE_EVENTS_CLOSE_MS);
   failover_destroy(r->machine);
   if (r->coordinator) r->coordinator->ops->destroy(r->coordinator);
-  resolver_destroy(r->resolver);
   free(r->engine_status);
   pthread_cond_destroy(&r->wake);
   pthread_cond_destroy(&r->decided);

@@ -13,6 +13,7 @@
 #include "replication/links/link_message.h"
 #include "replication/links/link_puller.h"
 #include "replication/links/link_socket.h"
+#include "replication/net/dns_cache.h"
 #include "replication/util/address.h"
 #include "replication/util/error_reply.h"
 #include "wal/base/minmax.h"
@@ -96,6 +97,7 @@ static const struct reply_limits limits = {
     .dialect = REPLY_STRINGS, .line_bytes = 2048, .length = LINK_MESSAGE_MAX_BYTES, .reply_bytes = UINT64_MAX};
 
 struct session {
+  uint64_t prefetch_ns;
   struct link_runner *runner;
   struct link_puller *puller;
   struct link_socket socket;
@@ -159,6 +161,10 @@ static int turn(struct session *c) {
   const uint64_t now = env_mono_ns(engine_env(r->e)),
                  silence_ms = greatest(engine_options(r->e)->peer_timeout_ms, SILENCE_MIN_MS);
   uint64_t due_ns;
+  if (now >= c->prefetch_ns) { /* the remote cluster's next primary is one of these */
+    c->prefetch_ns = now + DNS_PREFETCH_MS * NS_PER_MS;
+    dns_prefetch(r->link.remotes);
+  }
   int rc = link_puller_step(c->puller, now, &due_ns);
   if (rc || (rc = send_requests(c))) return rc;
   if (is_connected(&r->report) && !r->report.cannot_merge) publish(r, DW_OK, "");

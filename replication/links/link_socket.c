@@ -12,7 +12,7 @@
 #include "engine/core/access.h"
 #include "engine/core/engine.h"
 #include "replication/client/request.h"
-#include "replication/net/net.h"
+#include "replication/net/dns_cache.h"
 #include "wal/base/minmax.h"
 #include "wal/base/service/clock.h"
 
@@ -77,21 +77,22 @@ static int use_credentials(struct link_socket *s, const struct link_login *l, co
 
 /* ---- the socket ------------------------------------------------------------------------------------ */
 
-static int start_connecting(struct link_socket *s, const char *address, unsigned attempt) {
-  struct addrinfo *found;
-  int rc = net_resolve(address, &found);
+/* Leaves `unresolved` set if the name has no answer yet. */
+static int start_connecting(struct link_socket *s) {
+  struct dns_answer found;
+  const int rc = dns_find(s->unresolved, DNS_FRESH, &found);
+  if (rc == DW_WOULD_BLOCK) {
+    s->retry_ms = found.retry_ms;
+    return DW_OK;
+  }
   if (rc) return rc;
-  const struct addrinfo *a = found;
-  unsigned count = 1;
-  for (const struct addrinfo *other = found->ai_next; other; other = other->ai_next) count++;
-  for (attempt %= count; attempt && a->ai_next; attempt--) a = a->ai_next;
-  s->io.fd = socket(a->ai_family, a->ai_socktype | SOCK_CLOEXEC | SOCK_NONBLOCK, a->ai_protocol);
-  if (s->io.fd < 0 || (connect(s->io.fd, a->ai_addr, a->ai_addrlen) && errno != EINPROGRESS))
-    rc = dw_fail_errno(errno, "cannot connect");
-  else
-    (void)setsockopt(s->io.fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
-  freeaddrinfo(found);
-  return rc;
+  s->unresolved[0] = 0;
+  const union dns_address *a = &found.at[s->attempt % found.count];
+  s->io.fd = socket(a->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+  if (s->io.fd < 0 || (connect(s->io.fd, &a->any, dns_address_size(a)) && errno != EINPROGRESS))
+    return dw_fail_errno(errno, "cannot connect");
+  (void)setsockopt(s->io.fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+  return DW_OK;
 }
 
 int link_socket_open(struct link_socket *s, dw_engine *e, const dw_link *l, const char *address, unsigned attempt,
@@ -104,9 +105,10 @@ int link_socket_open(struct link_socket *s, dw_engine *e, const dw_link *l, cons
 
 int link_socket_connect(struct link_socket *s, struct env *env, const struct link_login *l, const char *address,
                         unsigned attempt, int wake_fd) {
-  *s = (struct link_socket){.io.fd = -1, .env = env, .wake_fd = wake_fd};
+  *s = (struct link_socket){.io.fd = -1, .env = env, .wake_fd = wake_fd, .attempt = attempt};
+  snprintf(s->unresolved, sizeof s->unresolved, "%s", address);
   int rc = l->credentials[0] ? use_credentials(s, l, address) : DW_OK;
-  if (rc == DW_OK) rc = start_connecting(s, address, attempt);
+  if (rc == DW_OK) rc = start_connecting(s);
   s->heard_ns = env_mono_ns(s->env);
   return rc;
 }
@@ -119,9 +121,11 @@ void link_socket_close(struct link_socket *s) {
 int link_socket_wait(struct link_socket *s, bool receives, uint64_t until_ns) {
   struct connection_events events;
   eventfd_t wakes;
-  int rc = connection_send(&s->io);
+  int rc = s->unresolved[0] ? start_connecting(s) : DW_OK;
+  if (rc == DW_OK && !s->unresolved[0]) rc = connection_send(&s->io);
   if (rc) return rc;
-  const uint64_t wait_ms = (until_ns - least(env_mono_ns(s->env), until_ns) + 999999u) / 1000000u;
+  uint64_t wait_ms = (until_ns - least(env_mono_ns(s->env), until_ns) + 999999u) / 1000000u;
+  if (s->unresolved[0]) wait_ms = least(wait_ms, s->retry_ms);
   rc = connection_wait(&s->io, receives, (const int[]){s->wake_fd, -1}, (int)wait_ms, &events);
   if (events.woken) (void)eventfd_read(s->wake_fd, &wakes);
   if (events.received) s->heard_ns = env_mono_ns(s->env);

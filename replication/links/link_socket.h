@@ -1,10 +1,10 @@
-/* A connection to the Redis port of a remote node, with credentials. Another thread can interrupt every wait, except
- * for the lookup of a host name. */
+/* A connection to the Redis port of a remote node, with credentials. Another thread can interrupt every wait. */
 #ifndef DW_LINKS_LINK_SOCKET_H
 #define DW_LINKS_LINK_SOCKET_H
 
 #include "dabbawal_links.h"
 #include "replication/client/connection.h"
+#include "replication/util/address.h"
 
 /* A link's setting names only a directory in here, so a user who may add links cannot make the node send other files.
  */
@@ -16,6 +16,8 @@ struct link_socket {
   /* The rest is private. */
   struct env *env;
   int wake_fd;
+  char unresolved[ADDRESS_BYTES]; /* the address, until the DNS cache has answered */
+  unsigned attempt, retry_ms;
   struct tls_context *tls_context;
 };
 

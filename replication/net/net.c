@@ -1,39 +1,31 @@
 #include "replication/net/net.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/time.h>
 #include <unistd.h>
 
-#include "replication/util/address.h"
+#include "replication/net/dns_cache.h"
 #include "wal/base/status.h"
-
-int net_resolve(const char *text, struct addrinfo **out) {
-  struct address a;
-  int rc = address_parse(text, &a);
-  if (rc) return rc;
-  struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
-  int err = getaddrinfo(a.host[0] ? a.host : NULL, a.port, &hints, out);
-  return err ? dw_fail(DW_INVALID, "%s: %s", text, gai_strerror(err)) : DW_OK;
-}
 
 /* A socket with a time limit is not restarted after a signal, or after the kernel has finished work for io_uring. The
  * attempt goes on meanwhile, and another call waits for it. Returns 0 or an errno value. */
-static int connect_fully(int fd, const struct addrinfo *a) {
-  while (connect(fd, a->ai_addr, a->ai_addrlen) != 0 && errno != EISCONN)
+static int connect_fully(int fd, const union dns_address *a) {
+  while (connect(fd, &a->any, dns_address_size(a)) != 0 && errno != EISCONN)
     if (errno != EINTR) return errno == EINPROGRESS || errno == EALREADY ? ETIMEDOUT : errno;
   return 0;
 }
 
 int net_connect(const char *text, unsigned timeout_ms, int *out) {
-  struct addrinfo *found = NULL;
-  int rc = net_resolve(text, &found), err = 0;
+  struct dns_answer found;
+  int rc = dns_wait(text, DNS_FRESH, UINT_MAX, NULL, &found), err = 0;
   if (rc) return rc;
   *out = -1;
-  for (const struct addrinfo *a = found; a && *out < 0; a = a->ai_next) {
-    int fd = socket(a->ai_family, a->ai_socktype | SOCK_CLOEXEC, a->ai_protocol);
+  for (const union dns_address *a = found.at; a < found.at + found.count && *out < 0; a++) {
+    int fd = socket(a->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (fd < 0) {
       err = errno;
       continue;
@@ -49,6 +41,5 @@ int net_connect(const char *text, unsigned timeout_ms, int *out) {
     else
       *out = fd;
   }
-  freeaddrinfo(found);
   return *out >= 0 ? DW_OK : dw_fail_errno(err, "cannot connect to %s", text);
 }

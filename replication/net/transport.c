@@ -5,7 +5,6 @@
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <netdb.h>
 #include <netinet/in.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -17,6 +16,7 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "replication/net/dns_cache.h"
 #include "replication/net/listener.h"
 #include "replication/net/transport.h"
 #include "replication/util/address.h"
@@ -69,8 +69,10 @@ struct tp_conn {
   size_t rest;    /* bytes of the write under way */
   uv_write_t write;
   uv_connect_t connect;
-  uv_getaddrinfo_t resolve;
-  struct addrinfo *found, *next;
+  uv_timer_t resolve; /* polls the DNS cache */
+  char *address;      /* NULL: accepted, or resolved */
+  struct dns_answer found;
+  unsigned tried; /* addresses of `found` */
   char why[200];
 };
 
@@ -227,6 +229,10 @@ void transport_pump_at(struct transport *t, uint64_t at_ns, uint64_t now_ns) {
   uv_timer_start(&t->timer, on_timer, at_ns > now_ns ? (at_ns - now_ns + 999999) / 1000000 : 0, 0);
 }
 
+void transport_prefetch(const char *address) {
+  dns_prefetch(address);
+}
+
 void transport_pump_again(struct transport *t) {
   if (!t->finished) uv_idle_start(&t->again, on_again);
 }
@@ -291,7 +297,7 @@ static int conn_open(struct transport *t, struct tp_conn **out) {
   struct tp_conn *c = calloc(1, sizeof *c);
   if (!c) return UV_ENOMEM;
   c->t = t;
-  c->write.data = c->connect.data = c->resolve.data = c;
+  c->write.data = c->connect.data = c;
   *out = c;
   return 0;
 }
@@ -376,7 +382,6 @@ void transport_stop_listening(struct transport *t) {
 
 static void conn_release(struct tp_conn *c) {
   if (!c->closed || c->holds) return;
-  if (c->found) uv_freeaddrinfo(c->found);
   free(c);
 }
 
@@ -395,11 +400,24 @@ static void drop_socket(struct tp_conn *c) {
   c->tcp = NULL;
 }
 
+static void on_resolve_closed(uv_handle_t *h) {
+  struct tp_conn *c = h->data;
+  c->holds--;
+  conn_release(c);
+}
+
+static void stop_resolving(struct tp_conn *c) {
+  if (!c->address) return;
+  free(c->address);
+  c->address = NULL;
+  uv_close((uv_handle_t *)&c->resolve, on_resolve_closed);
+}
+
 void conn_close(struct tp_conn *c) {
   if (!c || c->closed) return;
   c->closed = true;
   drop_socket(c);
-  uv_cancel((uv_req_t *)&c->resolve); /* fails if it is not under way */
+  stop_resolving(c);
   conn_release(c);
 }
 
@@ -559,9 +577,8 @@ static void on_connect(uv_connect_t *req, int status) {
 
 static void dial_next(struct tp_conn *c) {
   const bool isolated = c->t->isolation.on;
-  struct addrinfo *ai = isolated ? NULL : c->next;
   if (isolated) snprintf(c->why, sizeof c->why, ISOLATED_TEXT);
-  if (!ai) {
+  if (isolated || c->tried == c->found.count) {
     c->dead = true;
     c->holds++; /* the owner closes it while it reads why */
     c->ev->connected(c->owner, c->why);
@@ -569,25 +586,25 @@ static void dial_next(struct tp_conn *c) {
     conn_release(c);
     return;
   }
-  c->next = ai->ai_next;
+  const struct sockaddr *to = &c->found.at[c->tried++].any;
   int err = conn_socket(c);
-  if (!err) err = uv_tcp_connect(&c->connect, c->tcp, ai->ai_addr, on_connect);
+  if (!err) err = uv_tcp_connect(&c->connect, c->tcp, to, on_connect);
   if (err)
     dial_failed(c, err);
   else
     c->holds++;
 }
 
-static void on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *found) {
-  struct tp_conn *c = req->data;
+static void on_resolve(uv_timer_t *h) {
+  struct tp_conn *c = h->data;
   wake_up(c->t);
-  c->holds--;
-  c->found = c->next = status ? NULL : found;
-  if (c->closed) {
-    conn_release(c);
+  const int rc = dns_find(c->address, DNS_FRESH, &c->found);
+  if (rc == DW_WOULD_BLOCK) {
+    uv_timer_start(h, on_resolve, c->found.retry_ms, 0);
     return;
   }
-  snprintf(c->why, sizeof c->why, "%s", status ? uv_strerror(status) : "the host name resolves to no address");
+  if (rc) dw_error_copy(c->why, sizeof c->why);
+  stop_resolving(c);
   dial_next(c);
 }
 
@@ -596,11 +613,14 @@ struct tp_conn *transport_connect(struct transport *t, const char *address, cons
   struct tp_conn *c;
   if (address_parse(address, &a) || conn_open(t, &c)) return NULL;
   conn_attach(c, ev, owner);
-  struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
-  if (uv_getaddrinfo(&t->loop, &c->resolve, on_resolved, a.host[0] ? a.host : "localhost", a.port, &hints)) {
+  c->address = strdup(address);
+  if (!c->address) {
     free(c);
     return NULL;
   }
+  uv_timer_init(&t->loop, &c->resolve);
+  c->resolve.data = c;
+  uv_timer_start(&c->resolve, on_resolve, 0, 0);
   c->holds++;
   return c;
 }

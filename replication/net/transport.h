@@ -50,6 +50,8 @@ int transport_create(const struct transport_events *, struct transport **); /* D
 int transport_listen(struct transport *, const char *address, uint16_t *port);
 int transport_start(struct transport *); /* the thread runs */
 void transport_wake(struct transport *); /* a pump comes soon; cheap if one is due anyway */
+/* dns_prefetch, which the simulator replaces together with the rest of the network. */
+void transport_prefetch(const char *address);
 /* Simulates a network partition, for drills. Shortly after the call, each connection ends with eof(), and dialling fails. Peers
  * are not told: their connections, also new ones, stay silent until the isolation ends. Not after transport_finish. */
 void transport_isolate(struct transport *, bool on);

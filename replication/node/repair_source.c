@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <netdb.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,6 +10,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "replication/net/dns_cache.h"
 #include "replication/stream/fetcher.h"
 #include "replication/tls/tls.h"
 #include "replication/util/address.h"
@@ -85,11 +85,11 @@ static int wait_for(struct repair_source *s, short events, const atomic_bool *st
   }
 }
 
-static int connect_one(struct repair_source *s, const struct addrinfo *a, const atomic_bool *stop) {
-  s->fd = socket(a->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+static int connect_one(struct repair_source *s, const union dns_address *a, const atomic_bool *stop) {
+  s->fd = socket(a->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   if (s->fd < 0) return dw_fail_errno(errno, "socket");
   s->heard_ns = now_ns(s);
-  if (connect(s->fd, a->ai_addr, a->ai_addrlen) == 0) return DW_OK;
+  if (connect(s->fd, &a->any, dns_address_size(a)) == 0) return DW_OK;
   if (errno != EINPROGRESS) return dw_fail_errno(errno, "cannot connect");
   int rc = wait_for(s, POLLOUT, stop, "no connection"), err = 0;
   socklen_t len = sizeof err;
@@ -98,19 +98,14 @@ static int connect_one(struct repair_source *s, const struct addrinfo *a, const 
 }
 
 static int dial(struct repair_source *s, size_t peer, const struct block_ask *ask, const atomic_bool *stop) {
-  struct address a;
-  struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_family = AF_UNSPEC}, *found = NULL;
-  int rc = address_parse(s->peer[peer], &a);
-  if (rc) return rc;
-  errno = 0;
-  int err = getaddrinfo(a.host, a.port, &hints, &found);
-  if (err) return address_lookup_failed(err, "cannot resolve", s->peer[peer]);
-  rc = dw_fail(DW_IO, "the host name has no address");
-  for (const struct addrinfo *i = found; rc && rc != DW_CLOSED && i; i = i->ai_next) {
+  struct dns_answer found;
+  int rc = dns_wait(s->peer[peer], DNS_FRESH, s->timeout_ms, stop, &found);
+  if (rc) return dw_fail_prefix(rc == DW_INVALID ? DW_IO : rc, "cannot resolve the host name");
+  rc = DW_IO;
+  for (unsigned i = 0; rc && rc != DW_CLOSED && i < found.count; i++) {
     hang_up(s);
-    rc = connect_one(s, i, stop);
+    rc = connect_one(s, &found.at[i], stop);
   }
-  freeaddrinfo(found);
   s->at = peer;
   struct fetcher_config cfg = {.node_id = ask->node_id, .cluster_id = ask->cluster_id, .incarnation = ask->incarnation};
   return rc ? rc : fetcher_create(&cfg, &s->f);

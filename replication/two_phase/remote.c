@@ -7,6 +7,7 @@
 #include "replication/client/primary_search.h"
 #include "replication/client/reply_scan.h"
 #include "replication/client/request.h"
+#include "replication/net/dns_cache.h"
 #include "replication/two_phase/remote_list.h"
 #include "replication/util/address.h"
 #include "replication/util/error_reply.h"
@@ -221,6 +222,7 @@ static int ask_seed(void *arg, struct primary_search *search) {
 
 int remote_connect(struct remote *r, uint64_t deadline_ms) {
   char address[ADDRESS_BYTES];
+  dns_prefetch(r->addresses); /* the cluster's next primary is one of these */
   if (r->lacks_followers) (void)leave_node(r, DW_NOT_ENOUGH_FOLLOWERS);
   /* Nothing is outstanding, so an error or any input means that the node has given up on the connection. */
   if (r->connected && (link_socket_wait(&r->socket, true, 0) || r->socket.io.in.len > r->consumed))

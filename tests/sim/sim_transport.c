@@ -358,6 +358,10 @@ void transport_pump_at(struct transport *t, uint64_t at_ns, uint64_t now_ns) {
   if (t->timer_ns != UINT64_MAX && !t->in_turn) turn_at(t, t->timer_ns);
 }
 
+void transport_prefetch(const char *address) {
+  (void)address;
+}
+
 void transport_pump_again(struct transport *t) {
   t->again = true;
 }

@@ -12,6 +12,7 @@
 
 #include "replication/election/lookout.h"
 #include "replication/election/promotion.h"
+#include "replication/net/dns_cache.h"
 #include "replication/node/node.h"
 #include "replication/node/role/asker.h"
 #include "replication/node/role/change_role.h"
@@ -24,6 +25,7 @@ struct look {
   struct lookout l;
   uint64_t lost_ns;         /* since when nothing confirms the data; 0: something does */
   uint64_t search_until_ns; /* look_longest_log wants the peers to be asked until then */
+  uint64_t prefetch_ns;     /* when to resolve the peers' names again */
   size_t count;
   struct asker peer[LOOKOUT_PEERS];
   struct wal_pos
@@ -169,12 +171,20 @@ bool look_longest_log(struct node *n, char address[DW_ADDRESS_BYTES]) {
   return longest != &own.tail;
 }
 
+/* A follower has no connection to most of its peers, but must reach them to be promoted. */
+static void prefetch_peers(struct look *k, uint64_t now_ns) {
+  if (now_ns < k->prefetch_ns) return;
+  k->prefetch_ns = now_ns + DNS_PREFETCH_MS * 1000000ull;
+  for (size_t i = 0; i < k->count; i++) transport_prefetch(k->peer[i].address);
+}
+
 uint64_t look_pump(struct node *n, uint64_t now_ns) {
   struct look *k = n->look;
   struct engine_positions pos;
   struct engine_promise promise;
   size_t which;
   if (!k || n->stopping || engine_removed(n->e)) return UINT64_MAX;
+  prefetch_peers(k, now_ns);
   engine_positions(n->e, &pos);
   if (pos.tail.epoch == 0) return UINT64_MAX; /* of no cluster yet */
   engine_promised(n->e, &promise);

@@ -299,10 +299,6 @@ WRAP(FAULT_NET, int, uv_tcp_init, (uv_loop_t * l, uv_tcp_t *t), (l, t), -now.err
 WRAP(FAULT_NET, int, uv_tcp_open, (uv_tcp_t * t, uv_os_sock_t fd), (t, fd), -now.err)
 WRAP(FAULT_NET, int, uv_tcp_connect, (uv_connect_t * r, uv_tcp_t *t, const struct sockaddr *a, uv_connect_cb cb),
      (r, t, a, cb), -now.err)
-WRAP(FAULT_NET, int, uv_getaddrinfo,
-     (uv_loop_t * l, uv_getaddrinfo_t *r, uv_getaddrinfo_cb cb, const char *host, const char *port,
-      const struct addrinfo *hints),
-     (l, r, cb, host, port, hints), -now.err)
 WRAP(FAULT_NET, int, uv_read_start, (uv_stream_t * s, uv_alloc_cb a, uv_read_cb r), (s, a, r), -now.err)
 WRAP(FAULT_NET, int, uv_write, (uv_write_t * r, uv_stream_t *s, const uv_buf_t b[], unsigned n, uv_write_cb cb),
      (r, s, b, n, cb), -now.err)

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "replication/archive/bucket/s3/s3_next_hop.h"
 #include "replication/net/curl_library.h"
 #include "wal/base/thread.h"
 
@@ -111,6 +112,9 @@ static int set_up(struct s3_http *h, const struct s3_http_request *r, struct cur
   curl.curl_easy_setopt(e, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
   curl.curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L);
   curl.curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L);
+#if CURL_AT_LEAST_VERSION(7, 87, 0)
+  curl.curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L); /* do not wait for a lookup of its own that hangs */
+#endif
   curl.curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_curl_socket);
   curl.curl_easy_setopt(e, CURLOPT_BUFFERSIZE, 262144L);
   curl.curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT, CONNECT_S);
@@ -122,6 +126,22 @@ static int set_up(struct s3_http *h, const struct s3_http_request *r, struct cur
   curl.curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, on_body);
   curl.curl_easy_setopt(e, CURLOPT_WRITEDATA, h);
   return failed ? dw_fail(DW_NO_MEMORY, "libcurl rejected the options of the request") : DW_OK;
+}
+
+/* If a proxy's name has no answer, libcurl may still find that it does not need the proxy. */
+static int resolve(struct s3_http *h, const struct bucket *owner, struct curl_slist **resolved) {
+  char address[ADDRESS_BYTES];
+  struct dns_answer found;
+  const enum s3_next_hop hop = s3_next_hop(h->request->url, !h->request->local, address);
+  if (hop == S3_HOP_NONE) return DW_OK;
+  const unsigned timeout_ms = (h->request->local ? LOCAL_TIMEOUT_S : CONNECT_S) * 1000;
+  const int rc = dns_wait(address, DNS_FRESH, timeout_ms, &owner->cancelled, &found);
+  if (rc == DW_CLOSED) return bucket_check_cancelled(owner);
+  if (rc && hop == S3_HOP_PROXY) return DW_OK;
+  if (rc) return dw_fail_prefix(rc == DW_INVALID ? DW_IO : rc, "cannot resolve the host name");
+  *resolved = resolved_for_curl(address, &found);
+  curl.curl_easy_setopt(h->easy, CURLOPT_RESOLVE, *resolved);
+  return DW_OK;
 }
 
 static int transfer(struct s3_http *h, const struct bucket *owner, CURLcode *result) {
@@ -157,7 +177,7 @@ static int create(struct s3_http **out) {
 
 int s3_http_exchange(struct s3_http **http, const struct bucket *owner, const struct s3_http_request *r,
                      struct s3_http_answer *a) {
-  struct curl_slist *headers = NULL;
+  struct curl_slist *headers = NULL, *resolved = NULL;
   CURLcode result = CURLE_OK;
   *a = (struct s3_http_answer){0};
   int rc = *http ? DW_OK : create(http);
@@ -168,8 +188,10 @@ int s3_http_exchange(struct s3_http **http, const struct bucket *owner, const st
   h->enough = false, h->rc = DW_OK, h->why[0] = 0;
   rc = header_list(r->headers, &headers);
   if (rc == DW_OK) rc = set_up(h, r, headers);
+  if (rc == DW_OK) rc = resolve(h, owner, &resolved);
   if (rc == DW_OK) rc = transfer(h, owner, &result);
   curl.curl_slist_free_all(headers);
+  curl.curl_slist_free_all(resolved);
   if (rc || h->rc) return rc ? rc : h->rc;
   if (result && !h->enough) {
     a->lasting =
