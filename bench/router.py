@@ -2,7 +2,8 @@
 """Measures dabbawal-router in front of a primary and three followers, on loopback.
 
   latency     the median time of a GET by one client, through the router and directly to a follower
-  throughput  pipelined GETs through the router, and through HAProxy in TCP mode to the same followers
+  throughput  pipelined GETs through the router at its default level, and through HAProxy in TCP mode to the same followers
+  writes      pipelined SETs through the router, and directly to the primary
   shares      each follower's share of the reads
   slow        the share of a follower in the 2 s after it has been slowed by 50 ms
 
@@ -50,6 +51,7 @@ class Cluster:
 
     def __init__(self, processes: Processes, programs: str, relays: list[Wan]) -> None:
         self.port, self.http, listen, primary = free_ports(4)
+        self.primary: int = primary
         self.followers: list[int] = free_ports(3)
         self.advertised = [relay.expose("remote", port) for relay, port in zip(relays, self.followers, strict=False)] or self.followers
         processes.run("primary", f"{programs}/dabbawal-primary", f"--data={processes.dir}/primary",
@@ -64,9 +66,12 @@ class Cluster:
         load(primary, "set", 5 * KEYS, 10, 16)
         await_("the followers", lambda: len(n := self.nodes()) == 4 and len({x["applied_lsn"] for x in n}) == 1)
 
-    def nodes(self) -> list[dict]:
+    def status(self) -> dict:
         with urllib.request.urlopen(f"http://{HOST}:{self.http}/status", timeout=PATIENCE_S) as page:
-            return json.load(page)["nodes"]
+            return json.load(page)
+
+    def nodes(self) -> list[dict]:
+        return self.status()["nodes"]
 
     def reads(self) -> list[int]:
         counts = {n["address"]: n["reads"] for n in self.nodes()}
@@ -105,6 +110,23 @@ def throughput(processes: Processes, args: argparse.Namespace) -> None:
     ours, our_cpu, theirs, their_cpu = (statistics.median(column) for column in zip(*pairs, strict=True))
     print(f"throughput: router {ours:.0f}/s ({our_cpu:.0f} ns of CPU each), HAProxy {theirs:.0f}/s ({their_cpu:.0f} ns); "
           f"{statistics.median(p[0] / p[2] for p in pairs):.2f}x (target: at least 0.8x)")
+    if weaker := cluster.status().get("session_reads"):
+        print(f"throughput: {weaker} reads fell back to the session level, so the result is too good")
+
+
+def writes(processes: Processes, args: argparse.Namespace) -> None:
+    cluster, requests = Cluster(processes, args.bin, []), args.requests // 10
+
+    def measure(port: int) -> float:
+        rate = load(port, "set", requests, 50, args.pipeline)[0]
+        await_("the followers", lambda: len({n["applied_lsn"] for n in cluster.nodes()}) == 1)  # so that they do not slow the next run
+        return rate
+
+    before = cpu_ns(cluster.router)
+    pairs = [(measure(cluster.port), measure(cluster.primary)) for _ in range(args.rounds)]
+    routed, direct = (statistics.median(side) for side in zip(*pairs, strict=True))
+    print(f"writes: router {routed:.0f}/s ({(cpu_ns(cluster.router) - before) / requests / args.rounds:.0f} ns of CPU each), "
+          f"directly {direct:.0f}/s; {statistics.median(p[0] / p[1] for p in pairs):.2f}x (target: at least 0.7x)")
 
 
 def shares(processes: Processes, args: argparse.Namespace) -> None:
@@ -128,15 +150,15 @@ def slow(processes: Processes, args: argparse.Namespace) -> None:
 
 
 def main() -> None:
-    cases = {case.__name__: case for case in (latency, throughput, shares, slow)}
+    cases = {case.__name__: case for case in (latency, throughput, writes, shares, slow)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--bin", default="build/release", help="the directory of the programs")
-    parser.add_argument("--case", choices=cases, help="run only this case")
+    parser.add_argument("--case", choices=cases, action="append", help="run only this case; may be repeated")
     parser.add_argument("--rounds", type=int, default=5, help="pairs of measurements")
-    parser.add_argument("--requests", type=int, default=2000000, help="GETs in one measurement; latency uses a hundredth")
-    parser.add_argument("--pipeline", type=int, default=16, help="GETs in flight for each of the 50 clients of throughput")
+    parser.add_argument("--requests", type=int, default=2000000, help="GETs in one measurement; writes uses a tenth, and latency a hundredth")
+    parser.add_argument("--pipeline", type=int, default=16, help="commands in flight for each of the 50 clients of throughput and writes")
     args = parser.parse_args()
-    for name in [args.case] if args.case else cases:
+    for name in args.case or cases:
         with Processes("router") as processes:
             cases[name](processes, args)
 

@@ -194,6 +194,7 @@ TYPED = {
     "dabbawal-primary --insecure --data ": {"a-dir"},
     "dabbawal-primary --data=a": {"a-dir"},
     "dabbawal-follower --config ": {"a-dir", "a-file"},
+    "dabbawal-router --default-read ": {"auto", "strong", "session"},
 }
 
 BASH = r"""
@@ -255,7 +256,7 @@ def the_shells_complete(folder):
         os.makedirs(made)
     open(f"{cwd}/a-file", "w").close()
     shutil.copy(f"{MANUAL}/_dabbawal", f"{share}/zsh")
-    for program in ("dabbawal", *DAEMONS):
+    for program in ("dabbawal", "dabbawal-router", *DAEMONS):
         shutil.copy(f"{MANUAL}/dabbawal.bash", f"{share}/bash-completion/completions/{program}")
         shutil.copy(f"{MANUAL}/{program}.fish", f"{share}/fish/vendor_completions.d")
     env = {"PATH": f"{BUILD}:/usr/bin:/bin", "HOME": folder, "XDG_DATA_HOME": share, "XDG_DATA_DIRS": share, "TERM": "vt100", "LC_ALL": "C.UTF-8"}

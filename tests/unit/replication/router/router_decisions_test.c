@@ -1,5 +1,7 @@
-/* The router's state machines: follower choice, the circuit breaker, retries and read policies. */
+/* The router's state machines: follower choice, the circuit breaker, retries, read levels and restores. */
+#include "replication/router/read_point.h"
 #include "replication/router/read_policy.h"
+#include "replication/router/restore.h"
 #include "replication/router/retry.h"
 #include "tests/support/check_main.h"
 
@@ -127,6 +129,7 @@ START_TEST(the_strictest_policy_applies) {
   ck_assert_int_eq(level_of(&p, "a1", "a2", false).kind, READ_EVENTUAL);
   ck_assert_uint_eq(level_of(&p, "a1", "ab", false).value, 70);
   ck_assert_int_eq(level_of(&p, "a1", "x", false).kind, READ_SESSION);
+  ck_assert_uint_eq(level_of(&p, "a1", "x", false).value, LATEST_LSN);
   ck_assert_int_eq(level_of(&p, "ab", "x", false).kind, READ_STRONG);
   ck_assert(level_of(&p, "a1", "p", false).kind == READ_STRONG && !weakened);
   ck_assert(level_of(&p, "a1", "p", true).value == 900 && weakened);
@@ -136,6 +139,60 @@ START_TEST(the_strictest_policy_applies) {
   ck_assert(!read_policies_load(&p, (const uint8_t *)"-NOPERM\r\n", 9));
   ck_assert_int_eq(level_of(&p, "a1", "a2", true).kind, READ_STRONG);
   read_policies_free(&p);
+}
+END_TEST
+
+START_TEST(a_read_uses_only_a_point_requested_after_it_arrived) {
+  struct read_point p = {.wait_ms = 500, .available = true};
+  const uint64_t early = read_point_ticket(&p);
+  ck_assert(!read_point_ask(&p) && read_point_decide(&p, early, 1) == POINT_WAIT && read_point_ask(&p));
+  const uint64_t late = read_point_ticket(&p);
+  ck_assert(read_point_decide(&p, late, 2) == POINT_WAIT && !read_point_ask(&p));
+  read_point_answered(&p, 7);
+  ck_assert(read_point_decide(&p, early, 3) == POINT_FOLLOWER && read_point_lsn(&p, 3) == 7);
+  ck_assert(read_point_decide(&p, late, 3) == POINT_WAIT && read_point_ask(&p));
+  read_point_failed(&p);
+  ck_assert_int_eq(read_point_decide(&p, late, 502), POINT_WAIT);
+  ck_assert(read_point_decide(&p, late, 503) == POINT_FOLLOWER && !read_point_lsn(&p, 503));
+  p.level = DEFAULT_READ_STRONG;
+  ck_assert(read_point_decide(&p, late, 503) == POINT_PRIMARY && read_point_lsn(&p, 503) == 7);
+}
+END_TEST
+
+/* Node 0 is the primary of "own" in epoch 2, node 1 follows it, and node 2 is the primary of another cluster. */
+static void watch_cluster(struct restore_watch *w) {
+  *w = (struct restore_watch){0};
+  restore_node_seen(w, 0, "own", 2, 1);
+  restore_primary_seen(w, 0, 1);
+  restore_node_seen(w, 1, "own", 2, 1);
+  restore_node_seen(w, 2, "foreign", 9, 1);
+}
+
+START_TEST(a_new_cluster_counts_once_the_old_one_is_gone) {
+  const uint64_t later = 1 + RESTORE_WAIT_MS;
+  struct restore_watch w;
+  watch_cluster(&w);
+  w.nodes[0].answers = false;
+  restore_node_seen(&w, 3, "new", 1, 2);
+  ck_assert(!restore_detected(&w, 3, later));
+  w.nodes[1].answers = false;
+  ck_assert(!restore_detected(&w, 3, later - 1) && restore_detected(&w, 3, later));
+  restore_node_seen(&w, 4, "foreign", 10, later);
+  ck_assert(!restore_detected(&w, 2, later) && !restore_detected(&w, 4, later));
+}
+END_TEST
+
+START_TEST(a_lower_epoch_counts_only_if_the_last_primary_has_it) {
+  const uint64_t later = 1 + RESTORE_WAIT_MS;
+  struct restore_watch w;
+  watch_cluster(&w);
+  restore_node_seen(&w, 3, "own", 1, 1);
+  w.nodes[0].answers = w.nodes[1].answers = false;
+  ck_assert(!restore_detected(&w, 3, 1000 * later));
+  restore_node_seen(&w, 0, "own", 1, later);
+  ck_assert(restore_detected(&w, 3, later));
+  restore_node_seen(&w, 1, "own", 2, later);
+  ck_assert(!restore_detected(&w, 3, 1000 * later));
 }
 END_TEST
 
@@ -150,6 +207,9 @@ int main(void) {
   tcase_add_test(t, only_safe_requests_are_repeated);
   tcase_add_test(t, the_mark_follows_a_shorter_log_but_not_an_outdated_probe);
   tcase_add_test(t, the_strictest_policy_applies);
+  tcase_add_test(t, a_read_uses_only_a_point_requested_after_it_arrived);
+  tcase_add_test(t, a_new_cluster_counts_once_the_old_one_is_gone);
+  tcase_add_test(t, a_lower_epoch_counts_only_if_the_last_primary_has_it);
   suite_add_tcase(s, t);
   return check_main(s);
 }
