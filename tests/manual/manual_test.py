@@ -129,7 +129,7 @@ def each_command_parses_the_options_of_its_rows_and_no_others():
 
 def man_pages_are_clean_and_whole():
     shown = {}
-    for page in ("dabbawal.1", "dabbawal.conf.5", *(f"{d}.8" for d in DAEMONS)):
+    for page in ("dabbawal.1", "dabbawal.conf.5", "dabbawal-router.8", *(f"{d}.8" for d in DAEMONS)):
         path = f"{MANUAL}/{page}"
         lint = run("mandoc", "-Tlint", "-Wwarning", path)
         assert not lint.stdout + lint.stderr, lint
@@ -141,7 +141,7 @@ def man_pages_are_clean_and_whole():
     for option in options_in(tool("help", "all").stdout):
         assert re.search(rf"^ +{option}\b", shown["dabbawal.1"], re.M), option
     assert r"\t, \n" in " ".join(shown["dabbawal.1"].split())
-    for daemon in DAEMONS:
+    for daemon in ("dabbawal-router", *DAEMONS):
         for option in options_in(run(f"{BUILD}/{daemon}", "--help").stdout):
             assert re.search(rf"^ +(\S+, )?{option}\b", shown[f"{daemon}.8"], re.M), option
     for name in re.findall(r"^#([a-z-]+) =", read(f"{MANUAL}/dabbawal.conf"), re.M):
