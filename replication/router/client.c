@@ -21,7 +21,7 @@ void client_wake(void *arg) {
 
 void client_end(struct client *c, const char *error) {
   if (c->closing) return;
-  const bool awaits_reply = !c->pinned && c->wire.in.len > c->head_at;
+  const bool awaits_reply = !c->pinned && c->parsed.replies == REPLIES_ON && c->wire.in.len > c->head_at;
   if (error && awaits_reply && resp_error(&c->wire.out, "%s", error)) c->wire.out_of_memory = true;
   c->closing = true;
   c->closing_ms = c->router->v.now_ms;
@@ -211,6 +211,26 @@ static void parse_requests(struct client *c) {
       return;
     }
   }
+}
+
+bool client_parse_again(struct client *c, enum replies replies) {
+  for (size_t i = c->head; i < c->tail; i++)
+    if (i < c->sent || request_at(c, i)->attempts.maybe_done) return false;
+  const struct request *last = request_at(c, c->tail - 1);
+  if (last->effect == LOADS_POLICIES) { /* the client did not send it */
+    c->tail_at -= last->size;
+    if (replace_input(c, last->size, NULL, 0)) c->wire.out_of_memory = true;
+    c->policies_until_ms = 0;
+  }
+  resp_parser_free(&c->parser); /* it may have stopped inside a command */
+  c->tail = c->parsed.reads_end = c->head;
+  c->tail_at = c->head_at;
+  c->blocking.request = 0;
+  c->parsed.multi = false;
+  c->parsed.multi_refused = true;
+  c->parsed.watching = c->watching;
+  c->parsed.replies = replies;
+  return true;
 }
 
 /* Moves the rest of the input only when that costs no more than the bytes that are dropped. */

@@ -152,7 +152,6 @@ struct client {
   struct buf multi;     /* the queued commands of the open transaction */
   unsigned multi_count; /* their number, plus one for MULTI */
   int multi_selects;
-  bool multi_accepted; /* the last MULTI since the login succeeded */
   bool resp3, watching, watch_lost, uses_scripts;
   bool has_level; /* the client has chosen `level` with DW.READ */
   struct read_level level;
@@ -196,6 +195,9 @@ static inline bool client_input_ended(const struct client *c) {
 /* client.c */
 /* Describes the command that the parser has found at offset `at` of the input. Valid until the next call. */
 int client_command(struct client *, const struct resp_parser *, size_t at, struct cmd *);
+/* After a refused MULTI, the requests behind it must be classified again, because they are not queued. Returns false
+ * if that is too late. `replies` is the mode after the MULTI. */
+bool client_parse_again(struct client *, enum replies replies);
 void client_wake(void *client);
 /* Closes after sending the replies so far. The error may be NULL, and is sent only if a request awaits a reply. */
 void client_end(struct client *, const char *error);

@@ -175,13 +175,14 @@ static bool take_reopening(struct client *c, struct link *l, const uint8_t *repl
 }
 
 /* After a refusal, the node refuses the rest of the transaction. The router does that instead if the node's release
- * does not, or if it has already parsed that rest. Returns false if the link has been closed. */
+ * does not, or if it has already sent that rest. Returns false if the link has been closed. */
 static bool take_multi(struct client *c, struct link *l, const uint8_t *reply, size_t n) {
+  const enum replies replies = request_at(c, c->head)->replies;
   take_result(c, reply, n);
   l->has_multi = reply[0] != '-';
   if (l->has_multi) return true;
   const bool node_refuses = c->router->v.nodes[c->node].checks_gaps;
-  l->refuses = node_refuses && c->head == c->tail;
+  l->refuses = client_parse_again(c, replies) && node_refuses;
   if (l->refuses) return true;
   for (size_t i = c->head; node_refuses && i < c->sent && request_at(c, i)->refused; i++)
     request_at(c, i)->attempts.in_flight = false;

@@ -223,8 +223,6 @@ static void classify_command(struct client *c, const struct cmd *cmd, struct req
   if (q->valid && cmd_is(cmd, 1, "default")) q->effect = CLEARS_READ_LEVEL;
   if (q->effect == SETS_PROTOCOL) classify_hello(c, cmd, q);
   c->parsed.barrier = q->route == TO_ROUTER || q->route == TO_PINNED || q->effect < SETUP_SLOTS || q->effect == RESETS;
-  /* The reply to MULTI decides what the next commands mean. */
-  c->parsed.barrier |= q->effect == OPENS_MULTI && !c->multi_accepted;
   ordering_classify(c, cmd, spec, q);
 }
 
@@ -306,8 +304,6 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
   const uint8_t *bytes = c->wire.in.data + c->head_at;
   const bool ok = type != '-';
   char text[32];
-  if (q->effect == OPENS_MULTI || q->effect == SETS_LOGIN || q->effect == RESETS)
-    c->multi_accepted = q->effect == OPENS_MULTI && ok;
   if (q->effect == SETS_TRACKING) {
     if (ok && tracking_setup_update(&c->setup[SETS_TRACKING], bytes, q->size)) c->wire.out_of_memory = true;
   } else if (q->effect == TELLS_ID) {

@@ -110,6 +110,13 @@ def a_closed_client_is_served_as_by_a_node(processes):
     writer.expect(":2").expect_end()
 
 
+def an_idle_client_gets_no_error(processes):
+    node, = new_cluster(processes, 1)
+    c = Raw(Router(processes, node).start()).send(f"DW.TOKEN {node.call('DW.TOKEN')}").expect("+OK")  # pins it
+    node.kill()
+    c.expect_end()
+
+
 def a_refused_multi_is_as_on_a_node(processes):
     node, = new_cluster(processes, 1)
     add_user(node, "root")
@@ -186,4 +193,5 @@ def a_long_pop_gets_new_tokens(processes):
 
 
 play(a_repeated_read_sees_no_later_write, a_closed_client_is_served_as_by_a_node, a_refused_multi_is_as_on_a_node,
-     waiting_goes_on_at_a_new_primary, a_timeout_keeps_its_deadline, a_long_pop_gets_new_tokens)
+     an_idle_client_gets_no_error, waiting_goes_on_at_a_new_primary, a_timeout_keeps_its_deadline,
+     a_long_pop_gets_new_tokens)

@@ -295,7 +295,7 @@ def lost_replies(processes):
     primary.kill()
     untokened.expect("-INDOUBT")
     Raw(hasty).send("INCR d").expect("-TIMEOUT certainly not done")
-    halfway = Raw(hasty).send("MULTI", "INCR d").expect("-TIMEOUT", "-ERR nothing was done")
+    halfway = Raw(hasty).send("MULTI", "INCR d").expect("-TIMEOUT", "-TIMEOUT")
     follower.thaw()
     primary.start("--mode=sync", "--acks=1", f"--peers={follower.peer}")
     halfway.send("INCR d", "EXEC").expect("-ERR nothing was done", "-EXECABORT")
