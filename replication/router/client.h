@@ -11,8 +11,8 @@
 #ifndef DW_ROUTER_CLIENT_H
 #define DW_ROUTER_CLIENT_H
 
-#include "replication/router/blocking.h"
-#include "replication/router/ordering.h"
+#include "replication/router/repeats/blocking.h"
+#include "replication/router/repeats/ordering.h"
 #include "replication/router/read_policy.h"
 #include "replication/router/router.h"
 #include "replication/router/subscriptions.h"
@@ -108,7 +108,7 @@ struct link {
   bool reopening;   /* the last of the `replayed` replies is for MULTI, and the queued commands wait for it */
   bool has_multi;   /* the node has accepted a MULTI on this link */
   bool refuses;     /* the node has refused a MULTI, and refuses the rest of that transaction */
-  bool interrupted; /* the router has shut down its sending side; see blocking.h */
+  bool interrupted; /* the router has shut down its sending side; see repeats/blocking.h */
   size_t seen;      /* bytes of wire.in at the last look */
 };
 

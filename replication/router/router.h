@@ -9,7 +9,7 @@
 #include "replication/client/node_info.h"
 #include "replication/client/reply_scan.h"
 #include "replication/router/balance.h"
-#include "replication/router/epoch_starts.h"
+#include "replication/router/repeats/epoch_starts.h"
 #include "replication/router/read_point.h"
 #include "replication/router/restore.h"
 #include "replication/router/retry.h"

@@ -1,5 +1,5 @@
 /* See ordering.h. */
-#include "replication/router/ordering.h"
+#include "replication/router/repeats/ordering.h"
 
 #include "replication/router/client.h"
 #include "wal/base/hash.h"

@@ -1,5 +1,5 @@
 /* See epoch_starts.h. */
-#include "replication/router/epoch_starts.h"
+#include "replication/router/repeats/epoch_starts.h"
 
 #include <stdlib.h>
 

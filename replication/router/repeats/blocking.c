@@ -1,5 +1,5 @@
 /* See blocking.h. */
-#include "replication/router/blocking.h"
+#include "replication/router/repeats/blocking.h"
 
 #include <stdlib.h>
 
