@@ -4,7 +4,7 @@
 #include "fuzz/support/fuzz.h"
 #include "replication/client/node_info.h"
 #include "replication/client/reply_scan.h"
-#include "replication/router/pubsub_frame.h"
+#include "replication/router/pubsub/pubsub_frame.h"
 #include "replication/router/read_policy.h"
 #include "replication/server/resp/feed/change_wire.h"
 #include "replication/server/resp/protocol/codec.h"

@@ -15,7 +15,7 @@
 #include "replication/router/repeats/ordering.h"
 #include "replication/router/read_policy.h"
 #include "replication/router/router.h"
-#include "replication/router/subscriptions.h"
+#include "replication/router/pubsub/subscriptions.h"
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/protocol/codec.h"
 

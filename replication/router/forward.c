@@ -4,7 +4,7 @@
 
 #include "engine/txn/token_internal.h"
 #include "replication/router/client.h"
-#include "replication/router/publishes.h"
+#include "replication/router/pubsub/publishes.h"
 #include "replication/util/error_reply.h"
 
 #define FOLLOWER_WAIT_MS 50u   /* how long a follower may wait to reach the read level */

@@ -3,7 +3,7 @@
 
 #include "replication/client/request.h"
 #include "replication/router/client.h"
-#include "replication/router/tracking_setup.h"
+#include "replication/router/pubsub/tracking_setup.h"
 #include "replication/server/resp/access/command_catalog.h"
 #include "replication/server/resp/data_commands/numbers.h"
 #include "replication/server/resp/exec/refused_multi.h"

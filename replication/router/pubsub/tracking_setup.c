@@ -1,5 +1,5 @@
 /* See tracking_setup.h. */
-#include "replication/router/tracking_setup.h"
+#include "replication/router/pubsub/tracking_setup.h"
 
 #include <strings.h>
 

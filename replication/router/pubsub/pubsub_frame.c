@@ -1,5 +1,5 @@
 /* See pubsub_frame.h. */
-#include "replication/router/pubsub_frame.h"
+#include "replication/router/pubsub/pubsub_frame.h"
 
 #include <string.h>
 

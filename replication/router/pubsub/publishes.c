@@ -1,5 +1,5 @@
 /* See publishes.h. */
-#include "replication/router/publishes.h"
+#include "replication/router/pubsub/publishes.h"
 
 #include <stdlib.h>
 

@@ -1,11 +1,11 @@
 /* See subscriptions.h. */
-#include "replication/router/subscriptions.h"
+#include "replication/router/pubsub/subscriptions.h"
 
 #include <stdlib.h>
 
 #include "replication/client/request.h"
 #include "replication/router/client.h"
-#include "replication/router/pubsub_frame.h"
+#include "replication/router/pubsub/pubsub_frame.h"
 
 #define REDIAL_MS 100u
 
