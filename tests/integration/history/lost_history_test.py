@@ -202,7 +202,7 @@ def a_late_prepare_cannot_contradict_a_lost_abort(old, new):
         assert decision(old, late) == "aborted"
     kill_and_promote(old, new, force=True)
     router.await_primary(new)
-    callers[-1][1].call("UNSUBSCRIBE")  # from here on, the router passes this connection's bytes on without parsing them
+    callers[-1][1].pipeline("MULTI", "CLIENT TRACKING OFF", "EXEC")  # pins the connection, so the router parses nothing more
 
     for server, client, late, other, next_one in callers:
         assert try_prepare(client, new.call("DW.TOKEN"), *as_decider) == prepared
