@@ -395,6 +395,13 @@ static bool must_load_scripts(const struct client *c, const struct link *l) {
   return c->on_primary && c->uses_scripts && l->scripts_version != scripts_version(c);
 }
 
+/* A script cannot be loaded inside a transaction, so the transaction starts again on a new link. That would lose
+ * watched and tracked keys. */
+static bool must_reopen_for_scripts(struct client *c) {
+  return c->multi_count && !c->watching && !client_tracks(c) && must_load_scripts(c, c->links[c->node]) &&
+         known_scripts_missing(&c->router->scripts, &c->named_scripts, c->router->primary_term);
+}
+
 /* The link must have no open transaction, and must await no replies except those of its setup. */
 static void load_scripts(struct client *c, struct link *l) {
   struct router *r = c->router;
@@ -557,7 +564,7 @@ static bool may_join(struct client *c, const struct request *q) {
   if (request_at(c, c->sent - 1)->blocks) return false; /* a token must not age behind a blocking command */
   /* A node of an earlier release runs what follows a refused MULTI, unless it has accepted one on the same link. */
   if (request_at(c, c->sent - 1)->effect == OPENS_MULTI && !c->links[c->node]->has_multi) return false;
-  if (!c->multi_count && must_load_scripts(c, c->links[c->node])) return false;
+  if (c->multi_count ? must_reopen_for_scripts(c) : must_load_scripts(c, c->links[c->node])) return false;
   if (c->on_primary) return !c->failures; /* after a failure, one request finds out whether the node works */
   return q->route == TO_READER && q->level.kind < READ_STRONG && c->router->now_us - c->began_us < FOLLOWER_TURN_US &&
          reads_decide(c, q) == POINT_FOLLOWER;
@@ -622,6 +629,7 @@ static bool start_first(struct client *c) {
     if (q->route == TO_LISTENER || q->effect == SETS_TRACKING) q->route = TO_PINNED;
   }
   if (q->route == TO_LISTENER) return subscriptions_answer(c);
+  if (c->node != NO_NODE && must_reopen_for_scripts(c)) drop_link(c);
   if (c->node == NO_NODE) {
     const int node = c->router->v.now_ms < c->not_before_ms ? NO_NODE : choose_node(c, q);
     if (node == NO_NODE || !enter_node(c, node)) return false;

@@ -216,6 +216,7 @@ static void classify_command(struct client *c, const struct cmd *cmd, struct req
     c->parsed.watching = q->effect == WATCHES || (c->parsed.watching && q->effect != UNWATCHES && q->effect != RESETS);
   }
   if (spec && traits_of(spec)->scripting) classify_script(c, cmd, q);
+  c->uses_scripts |= q->effect == WATCHES; /* after MULTI it would be too late to load them */
   if (q->reads && spec && spec->flags & CMD_WALKS && cmd_is(cmd, 0, "scan") && cmd->argc % 2 == 0)
     q->scans = cmd_cursor(cmd, 1, &q->cursor);
   q->reads |= q->effect == OPENS_MULTI; /* the level cannot be set inside a transaction */

@@ -51,6 +51,14 @@ void known_scripts_name(struct known_scripts *s, struct named_scripts *named, st
   if (buf_append(&named->digests, digest, SHA_DIGITS) == DW_OK) named->version += !script;
 }
 
+bool known_scripts_missing(struct known_scripts *s, const struct named_scripts *named, uint64_t term) {
+  for (size_t at = 0; at < named->digests.len; at += SHA_DIGITS) {
+    const struct script *script = find(s, named->digests.data + at);
+    if (script && script->term != term) return true;
+  }
+  return false;
+}
+
 static int put(struct buf *out, unsigned *count, const char *subcommand, const void *argument, size_t n) {
   ++*count;
   return resp_command_append(out, 3, (const void *[]){"SCRIPT", subcommand, argument},

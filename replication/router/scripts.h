@@ -11,7 +11,7 @@
 
 #define ROUTER_SCRIPT_BYTES (32u << 20)
 #define NAMED_SCRIPTS 1024u /* for each client */
-/* A client can name a script after MULTI, when it is too late to load it. So recent scripts are loaded in advance. */
+/* Recent scripts are loaded in advance, for other routers and for transactions that cannot be started again. */
 #define PRELOADED_SCRIPTS 256u
 #define PRELOADED_BYTES (256u << 10)
 
@@ -33,6 +33,8 @@ void known_scripts_add(struct known_scripts *, struct slice text, bool by_script
 void known_scripts_clear(struct known_scripts *);
 
 void known_scripts_name(struct known_scripts *, struct named_scripts *, struct slice digest, uint64_t term);
+/* True if the router has a script that the client has named, and that the primary may lack. */
+bool known_scripts_missing(struct known_scripts *, const struct named_scripts *, uint64_t term);
 /* Appends the commands that a client needs before its requests, and counts them. `may_ask`: the primary has SCRIPT
  * SHOW. Returns DW_OK or DW_NO_MEMORY. */
 int known_scripts_load(struct known_scripts *, const struct named_scripts *, uint64_t term, bool may_ask,

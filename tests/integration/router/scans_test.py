@@ -87,7 +87,9 @@ def scripts_are_loaded_again(processes):
         kill_and_promote(*nodes)
         assert queued.call("EXEC") == [0]
     assert router.call("SCRIPT", "EXISTS", digests[1], "0" * 40, digests[2].upper()) == [1, 0, 1]
-    assert router.pipeline("MULTI", ("EVALSHA", digests[3], 0), "EXEC")[2] == [3]
+    with router.connect() as late:
+        late.pipeline("MULTI", "INCR n")
+        assert late.pipeline(("EVALSHA", digests[3], 0), "EXEC") == ["QUEUED", [1, 3]]
     assert router.pipeline(*(("EVALSHA", digest, 0) for digest in (large, foreign, *digests))) == [-1, -2, *range(400)]
     assert router.call("SCRIPT", "SHOW", foreign) == "return -2"
     router.call("SCRIPT", "FLUSH")
