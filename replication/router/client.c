@@ -361,6 +361,7 @@ void clients_forget_cluster(struct router *r) {
   struct client *c;
   LIST_FOREACH(c, &r->clients, all) {
     forward_forget_cluster(c);
+    if (c->subscriptions) subscriptions_forget_cluster(c);
     client_wake(c);
   }
 }

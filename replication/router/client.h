@@ -160,6 +160,7 @@ struct client {
   uint64_t policies_version;  /* of the router, when they were requested */
   uint64_t policies_until_ms; /* when they must be loaded again even if they have not changed */
   uint64_t last_lsn, last_epoch;
+  uint64_t min_ticket; /* replaces the older tickets of reads that still wait */
   struct blocking blocking;
 
   struct link *links[ROUTER_NODES];

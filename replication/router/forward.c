@@ -101,6 +101,8 @@ static void take_result(struct client *c, const uint8_t *reply, size_t n) {
     breaker_success(&r->v.candidates[c->node], r->v.now_ms);
   }
   c->sampled = true;
+  /* This reply may show writes that were acknowledged after the reads behind it arrived. */
+  if (c->on_primary || q->blocks) c->min_ticket = read_point_ticket(&r->v.point);
   r->v.nodes[c->node].reads += q->reads && q->effect == NO_EFFECT;
   /* The node refuses such a prepare until the client connects again. */
   c->leaves |= q->prepares && starts_with(reply, n, "-CONFLICT ") && c->gap_epoch != r->v.nodes[c->node].gap_epoch;
@@ -192,10 +194,13 @@ static bool take_multi(struct client *c, struct link *l, const uint8_t *reply, s
   return false;
 }
 
-/* The only push on a RESP2 link says that the target of its invalidations is gone. A node would close the connection.
- */
+/* Tells a RESP2 link that the target of its invalidations is gone. A node would close the client's connection. */
+static bool is_empty_push(const uint8_t *reply, size_t n) {
+  return starts_with(reply, n, ">0\r\n");
+}
+
 static void take_push(struct client *c, const uint8_t *push, size_t n) {
-  if (c->resp3)
+  if (c->resp3 && !is_empty_push(push, n))
     wire_put(&c->wire, push, n);
   else
     client_end(c, NULL);
@@ -250,7 +255,7 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
     mark_acknowledged(&c->router->v.mark, c->last_lsn);
     return true;
   }
-  if (c->pinned) {
+  if (c->pinned && !is_empty_push(reply, n)) {
     if (reply[0] == '!') reply[0] = '-';
     wire_put(&c->wire, reply, n);
     return true;
@@ -317,11 +322,17 @@ static bool followers_could_serve(const struct client *c) {
   return !c->multi_count && !c->watching && !client_tracks(c);
 }
 
+/* False if the current link leads to a primary that has been replaced, or is from an earlier epoch. */
+static bool link_is_current(const struct client *c) {
+  const struct router_view *v = &c->router->v;
+  return (!c->on_primary || c->node == v->primary) && c->links[c->node]->epoch == v->mark.epoch;
+}
+
 void forward_receive(struct client *c) {
   const struct router_view *v = &c->router->v;
   if (c->node != NO_NODE) {
     /* An acknowledgement from a replaced primary must not reach the client: the new primary may lack the write. */
-    if ((!c->on_primary || c->node == v->primary) && c->links[c->node]->epoch == v->mark.epoch)
+    if (link_is_current(c))
       read_link(c, c->links[c->node]);
     else if (publishes_settle(c))
       abandon_node(c, "the primary has changed", false);
@@ -557,6 +568,7 @@ static void send_request(struct client *c, struct link *l, struct request *q) {
 
 /* True if the request may join those that are already in flight. */
 static bool may_join(struct client *c, const struct request *q) {
+  if (!link_is_current(c)) return false; /* it stays open only for the replies to PUBLISH */
   if (q->route == TO_LISTENER || q->effect == SETS_TRACKING) return false; /* they may have to pin */
   if (q->route == TO_ROUTER || q->route == TO_PINNED || retry_decide(&q->attempts, false) != RETRY_SEND) return false;
   if (q->effect == WAITS_FOR_FOLLOWERS || (q->effect == EXECUTES && c->watch_lost)) return false;

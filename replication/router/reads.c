@@ -6,10 +6,14 @@ void reads_stop_waiting(struct client *c) {
   c->awaits_point = false;
 }
 
+static uint64_t ticket_of(const struct client *c, const struct request *q) {
+  return q->ticket > c->min_ticket ? q->ticket : c->min_ticket;
+}
+
 enum point_verdict reads_decide(struct client *c, const struct request *q) {
   struct router *r = c->router;
   if (q->route != TO_READER || q->level.kind != READ_SESSION || q->level.value != LATEST_LSN) return POINT_FOLLOWER;
-  const enum point_verdict verdict = read_point_decide(&r->v.point, q->ticket, r->v.now_ms);
+  const enum point_verdict verdict = read_point_decide(&r->v.point, ticket_of(c, q), r->v.now_ms);
   if (verdict == POINT_WAIT && !c->awaits_point) {
     c->awaits_point = true;
     LIST_INSERT_HEAD(&r->readers, c, readers);
@@ -22,7 +26,7 @@ uint64_t reads_session_lsn(struct client *c, const struct request *q) {
   uint64_t lsn = q->level.value;
   if (lsn == LATEST_LSN) {
     lsn = read_point_lsn(&v->point, v->now_ms);
-    v->session_reads += !c->on_primary && (v->point.answered < q->ticket || lsn != v->point.lsn);
+    v->session_reads += !c->on_primary && (v->point.answered < ticket_of(c, q) || lsn != v->point.lsn);
   }
   return lsn > v->mark.lsn ? lsn : v->mark.lsn;
 }

@@ -117,6 +117,11 @@ static void close_listener(struct client *c, int node, uint64_t pause_ms) {
   buf_free(&s->answer);
 }
 
+void subscriptions_forget_cluster(struct client *c) {
+  for (int node = 0; node < (int)ROUTER_NODES; node++)
+    if (listener_at(c, node)) close_listener(c, node, 0);
+}
+
 void subscriptions_send_setting(struct client *c, const void *command, size_t n) {
   for (int node = 0; node < (int)c->router->v.node_count; node++) {
     struct listener *l = listener_at(c, node);

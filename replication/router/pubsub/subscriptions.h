@@ -24,6 +24,7 @@ bool subscriptions_answer(struct client *);
 /* These require that client.subscriptions is not NULL. */
 void subscriptions_run(struct client *); /* opens listeners and relays their messages */
 void subscriptions_send_setting(struct client *, const void *command, size_t n);
+void subscriptions_forget_cluster(struct client *); /* closes the listeners, and keeps the subscriptions */
 void subscriptions_trim(struct client *);
 size_t subscriptions_memory(const struct client *);
 

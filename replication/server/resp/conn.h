@@ -190,6 +190,7 @@ struct conn {
   bool routed;  /* the client is a router (DW.ROUTED) */
   bool repeats; /* the router may send writes that it has sent before */
   bool listens; /* it is a router's listener (router/pubsub/subscriptions.h); written under clients.mu */
+  bool marked;  /* the listener has sent its first mark, which ends its setup */
   struct conn_tokens tokens;
   struct backup_checkpoint *backup; /* the checkpoint that DW.BACKUP serves, or NULL */
   struct feed_reader *feed;         /* the feed that DW.FEED has opened, or NULL */

@@ -384,6 +384,12 @@ void resp_refused_unread(struct conn *c, const uint8_t *name, size_t n) {
   tokens_command_ended(c, &cmd, name ? resp_find(name, n) : NULL, true);
 }
 
+/* CLIENT LIST leaves out a listener without subscriptions, so a listener must not be able to do anything else. */
+static bool listener_may_run(const struct cmd *cmd, const struct cmd_spec *spec) {
+  return spec->flags & CMD_PUBSUB || cmd_is(cmd, 0, "auth") || cmd_is(cmd, 0, "hello") ||
+         (cmd_is(cmd, 0, "client") && cmd_is(cmd, 1, "setname"));
+}
+
 /* *rejected: it got no further than here. */
 static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_spec *spec, bool *rejected) {
   bool queueing = c->txn.open && !(spec && spec->flags & CMD_NO_MULTI);
@@ -408,6 +414,8 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
         "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this "
         "context",
         spec->name);
+  } else if (c->listens && !listener_may_run(cmd, spec)) {
+    conn_error(c, "ERR Can't execute '%s': a router's listener can only log in and subscribe", spec->name);
   } else if (spec->flags & CMD_WRITE && server_role(c->s) == DW_FOLLOWER && !c->current.large_command) {
     /* A command that a worker has run reports its own result: READONLY would make the client repeat the write. */
     reply_rc(c, DW_READ_ONLY, &(struct dw_message){0});

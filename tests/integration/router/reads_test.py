@@ -73,6 +73,20 @@ def a_strong_pipeline_waits_once(processes):
     reader.expect("*-1", "$", "99").send("DW.READ STRONG WAIT 10", "GET k").expect("+OK", "-STALE")
 
 
+def a_read_behind_a_blocking_command_is_fresh(processes):
+    primary, _ = new_cluster(processes, 2)
+    router = Router(processes, primary).start("--default-read=strong", "--timeout=50s").await_followers(1)
+    reader = Raw(router).send("GET k").expect("$-1").send("XREAD BLOCK 0 STREAMS s 0", "GET k")
+    await_("the read to block", lambda: "blocked_clients:1" in primary.ask("INFO", "clients"))
+    points = calls(primary, "dw.readpoint")
+    await_("a newer read point", lambda: router.call("GET", "k") is None and calls(primary, "dw.readpoint") > points)
+    before = calls(primary, "dw.readpoint") + calls(primary, "get")
+    primary.pipeline("SET k 1", "XADD s * f v")
+    assert reader.reply() and reader.reply() == "1"
+    # The follower may have had the key by chance, so check that the router has asked the primary.
+    assert calls(primary, "dw.readpoint") + calls(primary, "get") > before
+
+
 def a_new_cluster_is_followed(processes):
     primary, follower = new_cluster(processes, 2, "--mode=sync", "--acks=1", "--ack-timeout=50s")
     foreign = Node(processes, "foreign")
@@ -127,4 +141,5 @@ def options_come_from_a_file(processes):
 
 
 play(reads_see_the_writes_of_others, the_default_keeps_reads_available_and_local, a_strong_pipeline_waits_once,
-     a_new_cluster_is_followed, an_earlier_epoch_is_followed, options_come_from_a_file)
+     a_read_behind_a_blocking_command_is_fresh, a_new_cluster_is_followed, an_earlier_epoch_is_followed,
+     options_come_from_a_file)

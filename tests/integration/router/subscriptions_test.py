@@ -2,6 +2,7 @@
 # test: asan tsan coverage
 
 import concurrent.futures
+import re
 import sys
 import threading
 
@@ -9,7 +10,9 @@ sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import Router, kill_and_promote
 from processes import await_
 from routed import Raw, new_cluster, switch_over
-from scenes import play
+from scenes import PASSWORD, add_user, play
+
+ROUTED_ID = 1 << 48
 
 
 def start_router(processes, nodes):
@@ -124,4 +127,65 @@ def state_survives_a_failover(processes):
     assert target.call("CLIENT", "ID") == target_id
 
 
-play(switchovers_lose_no_message, commands_match_a_node, state_survives_a_failover)
+def open_listener(node, *setup):
+    """Connects to the node as a router does for the client ROUTED_ID."""
+    return Raw(node).send(f"DW.ROUTED 0 ID {ROUTED_ID} LISTENS", *setup, "DW.ROUTED 0 MARK").skip_to("@0")
+
+
+def a_listener_has_no_privileges(processes):
+    node, = new_cluster(processes, 1)
+    add_user(node, "root")
+    node.login = ("root", PASSWORD)
+    for user in ("app", "other"):
+        assert node.ask("ACL", "SETUSER", user, "on", ">app-password", "+@read", "+@write", "~*") == "OK"
+    target, impostor = (open_listener(node, f"HELLO 3 AUTH {user} app-password") for user in ("app", "other"))
+    impostor.send("SET k 1", "GET k", "CLIENT TRACKING ON", "CLIENT SETNAME x").expect("-ERR", "-ERR", "-ERR", "+OK")
+    cache = Raw(node).send("AUTH app app-password", f"CLIENT TRACKING ON REDIRECT {ROUTED_ID}", "GET k", "SET k 2")
+    cache.expect("+OK", "+OK", "$-1", "+OK")
+    target.expect(">2", "$10", "invalidate", "*1", "$1", "k")
+    impostor.send("PING").expect("+PONG")
+    assert node.ask("CLIENT", "KILL", "USER", "other") == 1
+    impostor.file.read()
+
+
+def caching_survives_a_lost_link(processes):
+    node, = new_cluster(processes, 1)
+    cache = Raw(start_router(processes, [node]))
+    cache.call("HELLO", 3, "SETNAME", "cache")
+    cache.send("CLIENT TRACKING ON OPTIN", "CLIENT CACHING YES").expect("+OK", "+OK")
+    node.ask("CLIENT", "KILL", re.search(r" addr=(\S+) .* name=cache ", node.ask("CLIENT", "LIST"))[1])
+    cache.expect(">2", "$10", "invalidate", "_").send("GET k").expect("_")
+    node.set("k", 1)
+    cache.send("PING").expect(">2", "$10", "invalidate", "*1", "$1", "k", "+PONG")
+
+
+def a_new_listener_invalidates_all_keys(processes):
+    node, = new_cluster(processes, 1)
+    listeners = [open_listener(node, "SUBSCRIBE __redis__:invalidate")]
+    cache = Raw(node).send(f"CLIENT TRACKING ON REDIRECT {ROUTED_ID}").expect("+OK")
+    for key, node_notices in (("a", True), ("b", False)):
+        cache.send(f"GET {key}", f"SET {key} 1").expect("$-1", "+OK")
+        assert listeners[-1].reply()[2] == [key]
+        if node_notices:
+            listeners[-1].close()
+        listeners.append(open_listener(node, "SUBSCRIBE __redis__:invalidate"))
+        cache.call("PING")
+        assert listeners[-1].call("PING") == ["message", "__redis__:invalidate", None]
+        assert listeners[-1].reply() == ["pong", ""]
+
+
+def a_lost_target_ends_a_resp2_client(processes):
+    node, = new_cluster(processes, 1)
+    router, target = start_router(processes, [node]), Raw(node)
+    track = f"CLIENT TRACKING ON BCAST REDIRECT {target.call('CLIENT', 'ID')}"
+    behind_old_router = Raw(node).send("DW.ROUTED 0", track).expect("+OK", "+OK")
+    pinned = Raw(router).send("MULTI", track, "EXEC").expect("+OK", "+QUEUED", "*1", "+OK")
+    routed = Raw(router).send(track).expect("+OK")
+    target.send("QUIT").expect("+OK").expect_end()
+    node.set("k", 1)
+    for c in (pinned, behind_old_router, routed):
+        assert c.file.readline() == b""
+
+
+play(switchovers_lose_no_message, commands_match_a_node, state_survives_a_failover, a_listener_has_no_privileges,
+     caching_survives_a_lost_link, a_new_listener_invalidates_all_keys, a_lost_target_ends_a_resp2_client)

@@ -105,12 +105,22 @@ static int by_number(const void *a, const void *b) {
   return (x > y) - (x < y);
 }
 
+/* A router's listener without subscriptions can only wait, and its client has another connection for its commands. */
+static bool is_spare(const struct conn *c) {
+  return c->listens && !is_subscribed(c);
+}
+
+/* SKIPME also covers the listener of a router's client, because the router would close that client. */
+static bool is_skipped(const struct filter *f, const struct conn *c) {
+  return c == f->except ||
+         (f->except && c->listens && c->id == f->except->id && c->access.shown == f->except->access.shown);
+}
+
 /* Replication does not use Redis connections, so the types master, replica and slave match nothing. */
 static bool matches(const struct filter *f, const struct conn *c) {
   char local[DW_ADDRESS_BYTES];
   const long long id = (long long)c->id;
-  if ((f->id && f->id != id) || c == f->except) return false;
-  if (c->listens && !is_subscribed(c)) return false; /* a router's spare connection */
+  if ((f->id && f->id != id) || is_skipped(f, c)) return false;
   if (f->ids && !bsearch(&id, f->ids, f->id_count, sizeof id, by_number)) return false;
   if (f->addr && !is_text(f->cmd, f->addr, c->peer)) return false;
   if (f->user && !is_text(f->cmd, f->user, user_of(c, f->users))) return false;
@@ -180,7 +190,7 @@ static enum handled client_list(struct conn *c, const struct cmd *cmd) {
   f.users = acquire_users(c);
   pthread_mutex_lock(&c->s->clients.mu);
   for (const struct conn *o = c->s->clients.head; o; o = o->all_next)
-    if (matches(&f, o)) client_line(o, f.users, &all);
+    if (!is_spare(o) && matches(&f, o)) client_line(o, f.users, &all);
   pthread_mutex_unlock(&c->s->clients.mu);
   table_release(f.users);
   free(f.ids);
@@ -234,7 +244,7 @@ static bool kill_filter(struct conn *c, const struct cmd *cmd, struct filter *f)
  * loops. */
 static enum handled client_kill(struct conn *c, const struct cmd *cmd) {
   struct filter f = {.cmd = cmd, .except = cmd->argc == 3 ? NULL : c, .users = acquire_users(c)};
-  long long killed = 0;
+  long long killed = 0, spares = 0;
   if (cmd->argc == 3) f.addr = 2;
   if (cmd->argc > 3 && !kill_filter(c, cmd, &f)) {
     table_release(f.users);
@@ -243,7 +253,7 @@ static enum handled client_kill(struct conn *c, const struct cmd *cmd) {
   pthread_mutex_lock(&c->s->clients.mu);
   for (struct conn *o = c->s->clients.head; o; o = o->all_next) {
     if (!matches(&f, o) || atomic_load(&o->killed)) continue;
-    killed++;
+    ++*(is_spare(o) ? &spares : &killed);
     if (o == c) {
       c->quit = true;
       continue;
@@ -254,6 +264,7 @@ static enum handled client_kill(struct conn *c, const struct cmd *cmd) {
   }
   pthread_mutex_unlock(&c->s->clients.mu);
   table_release(f.users);
+  if (!killed) killed = spares; /* a router's client counts once */
   if (cmd->argc > 3)
     resp_int(&c->output.buf, killed);
   else if (killed)

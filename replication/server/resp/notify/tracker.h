@@ -37,16 +37,16 @@ struct tracker {
   unsigned refs;
   struct invalidations own, redirected; /* the inboxes; the second is filled by other connections */
   bool woken;
-  bool listens; /* it was a router's listener when it last became a target */
+  bool listens;        /* it was a router's listener when it last became a target */
+  bool has_redirected; /* the current target has been sent something */
   TAILQ_ENTRY(tracker) in_woken;
   LIST_ENTRY(tracker) in_active;
 
   /* Only the connection's loop uses the rest. */
   bool caching_command; /* CLIENT CACHING applies to the next command */
   bool target_gone;
-  bool has_redirected; /* the current target has been sent something */
-  bool missed;         /* it could not receive messages in RESP2, because it had no subscription */
-  struct user *user;   /* a reference; the user whose permissions have filtered BCAST so far */
+  bool missed;       /* it could not receive messages in RESP2, because it had no subscription */
+  struct user *user; /* a reference; the user whose permissions have filtered BCAST so far */
   bool user_changed;
   size_t unread_bytes; /* at most this much of its unsent output is invalidations */
   struct buf own_lsns; /* for NOLOOP: the commits of the connection that may be in `own`, in ascending order */

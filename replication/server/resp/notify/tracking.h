@@ -59,6 +59,8 @@ void tracking_wrote(struct conn *, dw_lsn);               /* call when one of it
 void tracking_deliver(struct conn *);                     /* call before its output is sent; may close the connection */
 void tracking_off(struct conn *);                         /* it remains the target of other connections */
 void tracking_close(struct conn *);                       /* call when it can receive nothing more; may be repeated */
+/* Call when a router's listener is set up. Invalidations that went to its predecessor may be lost. */
+void tracking_listener_ready(struct conn *);
 
 /* ---- subcommands of CLIENT (tracking_commands.c); they accept a connection without a tracker ---------- */
 

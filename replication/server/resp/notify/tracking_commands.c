@@ -63,13 +63,18 @@ static const char *check_mode(const struct request *r, unsigned old) {
   return ((r->mode | old) & both) == both ? SWITCH_ERROR("OPTIN/OPTOUT mode") : NULL;
 }
 
+/* Several connections can have the ID of a router's client. Any client can claim it, so the user matters most. */
+static int target_rank(const struct conn *c, const struct conn *target) {
+  return 2 * (target->access.shown == c->access.shown) + target->listens;
+}
+
 /* Another user's connection must not get this one's key names, or unexpected messages. */
 const char *tracker_find_target(struct conn *c, uint64_t id, struct tracker **target) {
   const char *error = NULL;
   pthread_mutex_lock(&c->s->clients.mu);
   struct conn *other = NULL;
   for (struct conn *o = c->s->clients.head; o; o = o->all_next)
-    if (o->id == id && (!other || (o->listens && !other->listens))) other = o;
+    if (o->id == id && (!other || target_rank(c, o) > target_rank(c, other))) other = o;
   tracking_lock(c->s->tracking);
   if (!other)
     error = "ERR The client ID you want redirect to does not exist";

@@ -23,6 +23,7 @@ void tracking_on(struct conn *c, unsigned mode, struct tracker *target, uint64_t
   tracker_unref(t->target);
   t->target = target;
   t->target_id = target_id;
+  t->has_redirected = false;
   t->mode = mode;
   t->entry.keeps_interests = mode & TRACK_NOLOOP;
   if (!was_on) {
@@ -30,7 +31,7 @@ void tracking_on(struct conn *c, unsigned mode, struct tracker *target, uint64_t
     t->all->clients++;
   }
   tracking_unlock(t->all);
-  t->target_gone = t->caching_command = t->has_redirected = false;
+  t->target_gone = t->caching_command = false;
   if (was_on) return;
   t->user = user_hold(c->access.login.user);
   apply_listeners_demand(c->s->e, 1);
@@ -194,17 +195,20 @@ static void send_all(struct conn *c, struct tracker *t, const struct invalidatio
   for (size_t at = 0; at < in->list.len && !c->closing;) send_keys(c, &in->list, &at);
 }
 
-/* RESP2 has no way to report this. A router closes its client's connection when it gets the push. */
+/* RESP2 has no way to report this. A router that has given an ID closes its client's connection when it gets an
+ * empty push. If the node closed the link instead, that router would resume tracking on a new one. */
 static void report_lost_target(struct conn *c, struct tracker *t) {
   t->target_gone = true;
-  if (c->proto == RESP2 && !c->routed) {
+  if (c->proto == RESP2 && c->id < ROUTED_ID_MIN) {
     server_log(c->s, DW_LOG_INFO, "RESP: closed the connection of %s because its CLIENT TRACKING target is gone",
                c->peer);
     conn_drop(c);
   } else if (begin_push(c, 0)) {
-    resp_push(&c->output.buf, RESP3, 2);
-    resp_bulk_str(&c->output.buf, "tracking-redir-broken");
-    resp_int(&c->output.buf, (long long)t->target_id);
+    resp_push(&c->output.buf, RESP3, c->proto == RESP3 ? 2 : 0);
+    if (c->proto == RESP3) {
+      resp_bulk_str(&c->output.buf, "tracking-redir-broken");
+      resp_int(&c->output.buf, (long long)t->target_id);
+    }
     end_push(c);
   }
 }
@@ -217,12 +221,27 @@ static bool follow_routed_target(struct conn *c, struct tracker *t) {
   const bool settled = old && old->c && old->listens;
   tracking_unlock(t->all);
   if (settled || tracker_find_target(c, t->target_id ? t->target_id : c->id, &found)) return false;
-  const bool changed = found != old;
   tracking_lock(t->all);
+  const bool missed = found != old && t->has_redirected;
   t->target = found;
   tracker_unref(old);
   tracking_unlock(t->all);
-  return changed && t->has_redirected;
+  return missed;
+}
+
+void tracking_listener_ready(struct conn *c) {
+  struct tracking *all = c->s->tracking;
+  if (!all || !all->clients) return;
+  pthread_mutex_lock(&c->s->clients.mu); /* for the IDs */
+  tracking_lock(all);
+  for (struct tracker *t = LIST_FIRST(&all->active); t; t = LIST_NEXT(t, in_active)) {
+    if ((t->target_id ? t->target_id : t->c->id) != c->id || t->c->access.shown != c->access.shown) continue;
+    if (!t->target || t->target == c->tracker) continue;
+    t->target->listens = false; /* look for the target again, because a broken connection can still seem open */
+    if (t->has_redirected) inbox_add_all_keys(t, &t->own);
+  }
+  tracking_unlock(all);
+  pthread_mutex_unlock(&c->s->clients.mu);
 }
 
 /* The replies go to the socket first, although the client may still read the two connections in either order. */
@@ -233,8 +252,8 @@ static void redirect(struct conn *c, struct tracker *t, const struct invalidatio
   if (c->closing) return;
   const bool missed = (!t->target || c->routed || t->target_id >= ROUTED_ID_MIN) && follow_routed_target(c, t);
   struct tracker *target = t->target;
-  t->has_redirected = true;
   tracking_lock(t->all);
+  t->has_redirected = true;
   const bool open = target && target->c;
   if (open && (in->all_keys || missed)) inbox_add_all_keys(target, &target->redirected);
   for (size_t at = 0; open && next_entry(&in->list, &at, &head, &key);)
@@ -329,9 +348,11 @@ bool tracking_before_command(struct conn *c) {
 }
 
 /* As in Redis, CLIENT CACHING applies to a whole transaction, and lasts through other CLIENT commands. It also lasts
- * through the commands that a router inserts. */
+ * through the commands that a router inserts. PING and SCRIPT may also be the client's own, so only YES lasts through
+ * them: tracking a key too many is harmless. */
 static bool keeps_caching(const struct conn *c, const struct cmd_spec *spec) {
   if (c->txn.open || !spec) return c->txn.open;
+  if (c->routed && c->tracker->mode & TRACK_OPTIN && name_is_among(spec->name, " ping script ")) return true;
   return name_is_among(spec->name, c->routed ? " client dw.read dw.policy dw.outcome dw.repeating " : " client ");
 }
 
