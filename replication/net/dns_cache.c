@@ -20,6 +20,7 @@
 struct name {
   char host[ADDRESS_HOST_BYTES];
   uint64_t began_ms, ended_ms, took_ms, used_ms;
+  uint64_t missing_ms;     /* since when all lookups have said that the name does not exist, or 0 */
   const char *why;         /* static text */
   int rc;                  /* of the last lookup */
   struct dns_answer known; /* the last good answer */
@@ -32,13 +33,19 @@ static unsigned name_count, forks_seen;
 
 /* ---- lookups --------------------------------------------------------------------------------------- */
 
-static void finish_lookup(struct name *name, const struct dns_answer *found, int rc, const char *why) {
+static void finish_lookup(struct name *name, const struct dns_answer *found, int rc, bool missing, const char *why) {
   fork_guard_lock();
   if (rc == DW_OK) name->known = *found;
   name->rc = rc;
   name->why = why;
   name->ended_ms = monotonic_ms();
   name->took_ms = name->ended_ms - name->began_ms;
+  if (!missing)
+    name->missing_ms = 0;
+  else if (!name->missing_ms)
+    name->missing_ms = name->ended_ms;
+  else if (name->ended_ms - name->missing_ms >= DNS_DELETED_MS)
+    name->known.count = 0;
   name->busy = false;
   fork_guard_unlock();
 }
@@ -53,7 +60,7 @@ static void *lookup_main(void *arg) {
       memcpy(&found.at[found.count++], a->ai_addr, least(a->ai_addrlen, sizeof found.at[0]));
   if (!err) freeaddrinfo(list);
   const int failure = err == EAI_MEMORY ? DW_NO_MEMORY : DW_INVALID;
-  finish_lookup(name, &found, found.count ? DW_OK : failure,
+  finish_lookup(name, &found, found.count ? DW_OK : failure, err == EAI_NONAME,
                 err ? gai_strerror(err) : "the host name resolves to no address");
   return NULL;
 }
@@ -63,7 +70,7 @@ static void start_lookup(struct name *name) {
   if (thread_start(&thread, lookup_main, name, "dw-lookup") == DW_OK)
     pthread_detach(thread); /* a lookup cannot be canceled */
   else
-    finish_lookup(name, NULL, DW_NO_MEMORY, "cannot start a thread for the DNS lookup");
+    finish_lookup(name, NULL, DW_NO_MEMORY, false, "cannot start a thread for the DNS lookup");
 }
 
 /* ---- the cache ------------------------------------------------------------------------------------- */

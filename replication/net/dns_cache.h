@@ -1,6 +1,7 @@
 /* Resolves the host names of all outgoing connections, so that a name server that hangs stops nothing that was working.
  *
- * The process has one cache. A name keeps its last good answer until a lookup gives another one. Each lookup runs on
+ * The process has one cache. A name keeps its last good answer until a lookup gives another one, or until all lookups
+ * for DNS_DELETED_MS have said that it does not exist: its address may then go to another host. Each lookup runs on
  * its own detached thread, at most one for each name, and nothing ever joins it. Callers poll for the answer, so they
  * can give up at any time. A forked child keeps the answers and starts its own lookups. Thread-safe. */
 #ifndef DW_NET_DNS_CACHE_H
@@ -13,6 +14,7 @@
 #define DNS_NAMES 256u    /* in the cache, which also limits the threads */
 #define DNS_ADDRESSES 16u /* for each name */
 #define DNS_PREFETCH_MS 10000u
+#define DNS_DELETED_MS 300000u
 
 union dns_address {
   struct sockaddr any;

@@ -1,5 +1,5 @@
 /* Tests host name resolution when the name server hangs, gives wrong answers or is down. This file defines its own
- * getaddrinfo, which libcurl also calls. */
+ * getaddrinfo, which libcurl also calls, and its own clock_gettime. */
 #include <arpa/inet.h>
 #include <check.h>
 #include <netdb.h>
@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -31,6 +32,14 @@ static bool hangs;             /* mu */
 static int hanging;            /* mu: threads that wait for an answer */
 static atomic_uint answer = 1; /* "db" is 127.0.0.<answer>; 0: there is no such name */
 static atomic_uint asked;
+static atomic_int failure = EAI_NONAME; /* returned if `answer` is 0 */
+static atomic_uint skipped_s;
+
+int clock_gettime(clockid_t clock, struct timespec *now) {
+  const int rc = (int)syscall(SYS_clock_gettime, clock, now);
+  if (rc == 0) now->tv_sec += skipped_s;
+  return rc;
+}
 
 int getaddrinfo(const char *host, const char *port, const struct addrinfo *hints, struct addrinfo **out) {
   struct in_addr a;
@@ -46,7 +55,7 @@ int getaddrinfo(const char *host, const char *port, const struct addrinfo *hints
   } else if (inet_aton(host, &a)) {
     last = ntohl(a.s_addr) & 255;
   }
-  if (!last) return EAI_NONAME;
+  if (!last) return failure;
   struct {
     struct addrinfo info;
     struct sockaddr_in at;
@@ -87,6 +96,7 @@ static void setup(void) {
   hang(false);
   answer = 1;
   asked = 0;
+  failure = EAI_NONAME;
 }
 static void teardown(void) {
   hang(false);
@@ -111,7 +121,7 @@ static bool still(unsigned last) {
   return true;
 }
 
-START_TEST(a_name_keeps_its_last_good_address_whatever_the_name_server_does) {
+START_TEST(a_name_keeps_its_last_good_address_while_the_name_server_fails) {
   ck_assert_uint_eq(find("db:70", 60000), 1);
   answer = 2;
   AWAIT("the new address", find("db:70", 0) == 2);
@@ -129,6 +139,29 @@ START_TEST(a_name_keeps_its_last_good_address_whatever_the_name_server_does) {
   answer = 3;
   hang(false);
   AWAIT("the answer", find("db:70", 0) == 3);
+}
+END_TEST
+
+/* Skips time, and returns the result once a lookup has ended with this error. */
+static int resolve_after(unsigned seconds, int error) {
+  failure = error;
+  skipped_s += seconds;
+  return dns_wait("db:70", (struct dns_policy){1000, 600000}, 60000, NULL, &found);
+}
+
+START_TEST(a_name_that_stays_deleted_loses_its_address) {
+  const unsigned limit_s = DNS_DELETED_MS / 1000;
+  ck_assert_uint_eq(find("db:70", 60000), 1);
+  answer = 0;
+  ck_assert_int_eq(resolve_after(limit_s, EAI_NONAME), DW_OK);
+  for (int i = 0; i < 2; i++) ck_assert_int_eq(resolve_after(limit_s, EAI_AGAIN), DW_OK);
+  ck_assert_int_eq(resolve_after(limit_s, EAI_NONAME), DW_OK); /* the failures have restarted the time */
+  ck_assert_int_eq(resolve_after(limit_s / 2, EAI_NONAME), DW_OK);
+  ck_assert_int_eq(resolve_after(limit_s / 2, EAI_NONAME), DW_INVALID);
+  answer = 2;
+  ck_assert_int_eq(resolve_after(1, EAI_NONAME), DW_OK);
+  answer = 0;
+  ck_assert_int_eq(resolve_after(1, EAI_NONAME), DW_OK);
 }
 END_TEST
 
@@ -378,7 +411,8 @@ int main(void) {
   TCase *t = tcase_create("names");
   tcase_add_checked_fixture(t, setup, teardown);
   tcase_set_timeout(t, 120);
-  tcase_add_test(t, a_name_keeps_its_last_good_address_whatever_the_name_server_does);
+  tcase_add_test(t, a_name_keeps_its_last_good_address_while_the_name_server_fails);
+  tcase_add_test(t, a_name_that_stays_deleted_loses_its_address);
   tcase_add_test(t, a_name_that_was_never_resolved_is_waited_for_no_longer_than_allowed);
   tcase_add_test(t, a_changed_address_is_used_at_the_first_attempt);
   tcase_add_test(t, names_make_room_for_each_other_but_not_while_they_are_looked_up);
