@@ -6,6 +6,8 @@
 #include "replication/client/reply_scan.h"
 #include "replication/router/pubsub/pubsub_frame.h"
 #include "replication/router/read_policy.h"
+#include "replication/router/repeats/epoch_starts.h"
+#include "replication/router/scan_positions.h"
 #include "replication/server/resp/feed/change_wire.h"
 #include "replication/server/resp/protocol/codec.h"
 #include "replication/two_phase/remote_list.h"
@@ -98,6 +100,18 @@ static void read_contents(const uint8_t *p, size_t n) {
   struct read_policies policies = {0};
   read_policies_load(&policies, p, n);
   read_policies_free(&policies);
+  struct epoch_starts starts;
+  epoch_starts_load(&starts, (dw_bytes){p, n});
+  CHECK(starts.count <= EPOCH_STARTS_MAX);
+}
+
+/* A reply to SCAN: the position that is noted is part of the reply. */
+static void read_scan_page(const uint8_t *p, size_t n) {
+  struct scan_positions s = {0};
+  scan_positions_note(&s, 0, 1, p, n);
+  for (size_t i = 0; s.all && i < SCAN_POSITIONS; i++)
+    CHECK(!s.all[i].n || (s.all[i].n <= SCAN_POSITION_BYTES && memmem(p, n, s.all[i].key, s.all[i].n)));
+  scan_positions_free(&s);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
@@ -112,6 +126,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
   CHECK(error.rc != DW_OK);
   for (enum reply_dialect d = REPLY_STRINGS; size && d <= REPLY_ROUTED; d++) scan(d, p, size, piece);
   if (size) read_contents(p, size);
+  read_scan_page(p, size);
   int rc = read_all(p, size, size ? size : 1, &whole);
   CHECK(rc == DW_OK || rc == DW_CORRUPT);
   CHECK(read_all(p, size, piece, &pieces) == rc);
