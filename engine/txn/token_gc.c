@@ -14,6 +14,7 @@
 #include "engine/core/store_ref.h"
 #include "engine/read/key_count.h"
 #include "engine/txn/token_internal.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 /* Guarded by the engine's mutex. `to` and `replies` are constant while `removing` is set. */
@@ -21,6 +22,7 @@ struct token_table {
   uint64_t count, floor_ms; /* the results of the last check */
   dw_lsn applied;           /* the applied LSN at that check */
   uint64_t next_ns, count_ns;
+  uint64_t reply_ns; /* when the earliest long reply is due, or 0 if there is none */
   bool removing;
   uint32_t taking; /* the number of tokens that are being removed */
   dw_token to;     /* the removal covers all tokens before this one */
@@ -189,7 +191,8 @@ static int survey(dw_engine *e, struct store *store, bool counts, struct survey 
   int rc = look_at_floor(store, &s->floor);
   if (rc == DW_OK && counts) rc = key_count(store, NS_TOKENS, &e->stop_asking, &s->count);
   const uint64_t now_ms = cluster_time_last(e) / 1000000u;
-  if (rc == DW_OK) rc = token_find_due_replies(store, now_ms, &s->replies);
+  /* The time of the last block stands still while nothing is written. */
+  if (rc == DW_OK) rc = token_find_due_replies(store, cluster_time_estimate(e) / 1000000u, &s->replies);
   if (rc == DW_OK) rc = store->ops->iter_create(store, NS_TOKENS, &it);
   if (rc) return rc;
   walk(e, it, now_ms, s);
@@ -198,11 +201,12 @@ static int survey(dw_engine *e, struct store *store, bool counts, struct survey 
   return rc;
 }
 
-/* Returns UINT64_MAX if nothing was written since the last check. Requires mu. */
+/* Returns UINT64_MAX if nothing was written since the last check and no long reply awaits removal. Requires mu. */
 REQUIRES_MU static uint64_t token_table_next(dw_engine *e) {
   const struct token_table *t = MODULE_STATE(e, token_table);
-  if (engine_format(e) < BATCH_NEWER_BLOCK || t->removing || t->applied == e->applied.lsn) return UINT64_MAX;
-  return t->next_ns;
+  if (engine_format(e) < BATCH_NEWER_BLOCK || t->removing) return UINT64_MAX;
+  if (t->applied != e->applied.lsn) return t->next_ns;
+  return t->reply_ns && is_primary(e) && !e->tenure.fenced ? greatest(t->reply_ns, t->next_ns) : UINT64_MAX;
 }
 
 static uint64_t count_rest(uint64_t took_ns) {
@@ -233,6 +237,7 @@ static void token_table_step(dw_engine *e) {
     t->to = s.to;
     t->taking = s.take;
     t->replies = s.replies;
+    t->reply_ns = s.replies.wait_ms == UINT64_MAX ? 0 : now + least(s.replies.wait_ms, TOKEN_LONG_REPLY_MS) * 1000000u;
     t->removing = is_primary(e) && !e->tenure.fenced && (s.take || s.replies.count);
   }
   const bool takes = t->removing;

@@ -4,6 +4,7 @@
  *   NS_CLUSTER  CLUSTER_TOKENS_KEY       -> floor:16
  *   NS_CLUSTER  CLUSTER_GIVEN_UP_KEY     -> the highest token that dw_outcome has revoked:16
  *   NS_CLUSTER  TOKEN_REMOVAL_PREFIX commit_ms:6 token:16  -> the token's record without its long reply
+ *   NS_CLUSTER  TOKEN_LONG_RATE_KEY      -> the time in microseconds when the whole burst is available again:u64
  *
  * `extra` is the rest of the record. It belongs to the Redis front end (replication/server/resp/exec/token_reply.c).
  *
@@ -70,6 +71,10 @@ int token_revoke_skipped(dw_engine *, const dw_write_options *, const dw_token *
 #define TOKEN_REPLY_BYTES 65536u
 #define TOKEN_LONG_REPLY_BYTES (DW_MAX_VALUE_BYTES + 256u) /* the largest value, with the protocol's framing */
 #define TOKEN_LONG_REPLY_MS 120000u                        /* well above the time for which a router retries */
+/* Limits on storing long replies. With TOKEN_LONG_REPLY_MS, they allow 4 GiB at a time. */
+#define TOKEN_LONG_BYTES_PER_S (32u << 20)
+#define TOKEN_LONG_BURST_BYTES (256u << 20)
+#define TOKEN_LONG_RATE_KEY "long-reply-rate"
 #define TOKEN_REMOVAL_PREFIX "long-reply:"
 #define TOKEN_REMOVAL_KEY_BYTES (sizeof TOKEN_REMOVAL_PREFIX - 1 + 6 + TOKEN_BYTES)
 #define TOKEN_DUE_MAX 256u
@@ -77,11 +82,12 @@ int token_revoke_skipped(dw_engine *, const dw_write_options *, const dw_token *
 struct store;
 struct due_replies {
   uint32_t count;
+  uint64_t wait_ms; /* until the earliest reply is due, or UINT64_MAX if there is none */
   uint8_t keys[TOKEN_DUE_MAX][TOKEN_REMOVAL_KEY_BYTES];
 };
 
 /* Like token_record_write, with `head` and `reply` as the extra bytes. DW_INVALID: the reply is too long, or the batch
- * has no room for it. */
+ * has no room for it. DW_OVERLOADED: too many bytes of long replies were stored recently. */
 int token_record_long_reply(struct write_view *, const dw_token *, const uint8_t head[TOKEN_EXTRA_HEAD_BYTES],
                             const struct buf *reply, dw_batch *out);
 int token_find_due_replies(struct store *, uint64_t now_ms, struct due_replies *);

@@ -152,5 +152,22 @@ def a_reply_that_cannot_be_stored_changes_nothing(processes):
     assert last_reply(node.connect(), request(words, node.call("DW.TOKEN"))).endswith(b":1\r\n")  # only a router needs the reply
 
 
+def a_long_reply_is_not_stored_if_nothing_changed(processes):
+    node = Node(processes, "n").start()
+    value = "v" * 100000
+    node.call("SET", "k", value)
+    for line in "EVAL return(redis.call('GET','k')) 0", "SET k new NX GET", "GET k ; PING ; DEL none":
+        commands = request(line.split(), node.call("DW.TOKEN"))
+        assert value.encode() in last_reply(as_router(node), commands)
+        says(last_reply(as_router(node), commands)[:200].decode(), "-TRYAGAIN nothing was changed")
+    once = "DW.ONCE", node.call("DW.TOKEN"), "SET", "k", "new", "NX", "GET"
+    client = Router(processes, node).start().connect()
+    assert client.call(*once) == value
+    node.call("DEL", "k")
+    says(client.ask(*once), "TRYAGAIN nothing was changed")
+    assert node.call("EXISTS", "k") == 0  # a delayed attempt must not write after the client has seen no change
+
+
 play(writes_look_the_same_with_a_token, a_client_is_shown_with_its_own_command, a_reader_is_denied_its_own_command,
-     noloop_hides_a_write_with_a_token, the_next_primary_repeats_a_long_reply, a_reply_that_cannot_be_stored_changes_nothing)
+     noloop_hides_a_write_with_a_token, the_next_primary_repeats_a_long_reply, a_reply_that_cannot_be_stored_changes_nothing,
+     a_long_reply_is_not_stored_if_nothing_changed)

@@ -6,8 +6,8 @@
  * strict is 1 if a different command must be refused whichever way the token is given. The reply is in RESP3, which
  * loses nothing when it is converted to RESP2, or in the first client's protocol if the job has collection commands.
  * It is left out if it is +OK or an integer. One that is longer than TOKEN_REPLY_BYTES is stored only for a router,
- * and only for a short time. Records written through the C API have no extra bytes, so their command cannot be
- * compared. */
+ * only if the job had an effect, and only for a short time. Records written through the C API have no extra bytes, so
+ * their command cannot be compared. */
 #include <ctype.h>
 #include <stdlib.h>
 
@@ -158,6 +158,16 @@ static int record_long_reply(const struct write_token *t, struct key_command *e,
                  bytes, TOKEN_LONG_REPLY_BYTES, DW_MAX_BATCH_BYTES);
 }
 
+/* For a job without effect, an error takes the place of a long reply. The token must still be used up: a delayed
+ * attempt could otherwise write after the client has seen that nothing changed. */
+static int record_no_effect(const struct write_token *t, struct key_command *e, struct buf *extra) {
+  static const char error[] =
+      "-TRYAGAIN nothing was changed, and the long reply was not stored. Send a new request\r\n";
+  const struct plan_result result = {.failed = UINT32_MAX, .added_n = 2, .added = {AS_TEXT}};
+  const int rc = buf_append(extra, error, sizeof error - 1);
+  return rc ? rc : token_record_write(e->log, &t->id, &result, extra, e->out);
+}
+
 static int first_try(const struct write_token *t, struct job *j, struct key_command *e, uint64_t fingerprint,
                      struct buf *extra) {
   const enum resp_proto proto = e->proto;
@@ -172,7 +182,7 @@ static int first_try(const struct write_token *t, struct job *j, struct key_comm
   shorten(e->reply, &result);
   rc = begin_extra(extra, t->source == FROM_DW_ONCE, fingerprint);
   if (rc == DW_OK && j->must_keep_reply && e->reply->len > TOKEN_REPLY_BYTES) {
-    rc = record_long_reply(t, e, extra);
+    rc = had_effect ? record_long_reply(t, e, extra) : record_no_effect(t, e, extra);
     return rc ? rc : resp_convert(e->reply, proto);
   }
   if (rc == DW_OK && is_text(&result) && e->reply->len <= TOKEN_REPLY_BYTES)

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "engine/commit/batch_v2.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
 #include "tests/support/fixtures/role_fixture.h"
@@ -448,6 +449,66 @@ START_TEST(a_long_reply_displaces_no_token_and_is_removed_before_its_own) {
 }
 END_TEST
 
+/* The first write with a token upgrades the format. */
+static void open_with_tokens(void) {
+  struct answer a;
+  const dw_token first = new_token();
+  stepwise(DW_ASYNC);
+  ck_assert_int_eq(pay_async(NULL, &first, "first", &a), DW_OK);
+  step();
+}
+
+START_TEST(a_long_reply_is_removed_when_writes_have_stopped) {
+  static const char bytes[2 * TOKEN_REPLY_BYTES];
+  struct long_reply r = {.token = new_token()};
+  ck_assert_int_eq(buf_append(&r.reply, bytes, sizeof bytes), DW_OK);
+  open_with_tokens();
+  send_long_reply(&r);
+  for (int i = 0; i < 2; i++) {
+    ahead_ns += TOKEN_LONG_REPLY_MS * 3 / 4 * 1000000ull;
+    step();
+  }
+  send_long_reply(&r);
+  ck_assert_uint_eq(r.stored, 0);
+  buf_free(&r.reply);
+}
+END_TEST
+
+static int use_up_burst(void *arg, struct write_view *v, dw_batch *out) {
+  uint8_t full_at[8];
+  (void)arg;
+  put_u64(full_at, write_view_now_ms(v) * 1000 + TOKEN_LONG_BURST_BYTES / TOKEN_LONG_BYTES_PER_S * 1000000ull);
+  return batch_put_in(out, NS_CLUSTER, TOKEN_LONG_RATE_KEY, sizeof TOKEN_LONG_RATE_KEY - 1, full_at, sizeof full_at);
+}
+
+static int run_now(struct conditional_write write) {
+  struct answer a = {0};
+  const int rc = conditional_write_async(e, NULL, NULL, &write, false, on_commit, &a);
+  step();
+  ck_assert(rc || a.called);
+  return rc ? rc : a.rc;
+}
+
+START_TEST(long_replies_are_stored_at_a_limited_rate) {
+  static const char bytes[TOKEN_LONG_BYTES_PER_S / 100];
+  struct long_reply r = {.token = new_token()};
+  const struct conditional_write write = {write_long_reply, &r};
+  ck_assert_int_eq(buf_append(&r.reply, bytes, sizeof bytes), DW_OK);
+  open_with_tokens();
+  ck_assert_int_eq(run_now((struct conditional_write){use_up_burst, NULL}), DW_OK);
+  for (int i = 0; i < 2; i++) {
+    ck_assert_int_eq(run_now(write), DW_OVERLOADED);
+    ahead_ns += 12000000;
+    ck_assert_int_eq(run_now(write), DW_OK);
+    ck_assert_uint_eq(r.stored, 0); /* the refusal has left the token unused */
+    ck_assert_int_eq(run_now(write), DW_OK);
+    ck_assert_uint_eq(r.stored, sizeof bytes);
+    r.token = new_token();
+  }
+  buf_free(&r.reply);
+}
+END_TEST
+
 START_TEST(too_many_go_piece_by_piece_but_none_of_the_last_minute) {
   enum { N = 25000 };
   static struct answer a[N];
@@ -563,6 +624,8 @@ int main(void) {
   tcase_add_test(t, tokens_that_are_too_old_or_too_new_are_refused);
   tcase_add_test(t, the_oldest_go_when_their_time_is_over_and_are_not_taken_for_new);
   tcase_add_test(t, a_long_reply_displaces_no_token_and_is_removed_before_its_own);
+  tcase_add_test(t, a_long_reply_is_removed_when_writes_have_stopped);
+  tcase_add_test(t, long_replies_are_stored_at_a_limited_rate);
   tcase_add_test(t, too_many_go_piece_by_piece_but_none_of_the_last_minute);
   tcase_add_test(t, payments_that_many_threads_retry_after_time_outs_are_booked_once);
   suite_add_tcase(s, t);
