@@ -149,8 +149,10 @@ static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_
                                        : !l->setup && l->replayed && c->multi_count;
   for (size_t i = c->head; i < c->sent && stopped; i++) request_at(c, i)->attempts.in_flight = false;
   publishes_refused(c, c->head);
+  /* An interrupted DW.WAIT ends with this error, and so would each repeat. */
+  const bool wait_ended = l->interrupted && q->effect == WAITS_FOR_FOLLOWERS && starts_with(reply, n, "!INDOUBT ");
   /* The router can replace its own token, but not the client's token or transaction id. */
-  if (answers_request && !q->wrap && error_reply_parse(reply + 1, n - 1).reason == REASON_ID_TIME) {
+  if (answers_request && (wait_ended || (!q->wrap && error_reply_parse(reply + 1, n - 1).reason == REASON_ID_TIME))) {
     reply[0] = '-';
     take_result(c, reply, n);
   }
@@ -233,6 +235,10 @@ static void drop_link(struct client *c) {
 
 static void take_interrupted(struct client *c, const uint8_t *reply, size_t n) {
   struct request *q = request_at(c, c->head);
+  if (c->blocking.revokes && starts_with(reply, n, "-CONFLICT ")) {
+    reply = (const uint8_t *)(c->resp3 ? "_\r\n" : "*-1\r\n");
+    n = c->resp3 ? 3 : 5;
+  }
   const bool nothing = reply[0] == '_' || starts_with(reply, n, "*-1");
   if (nothing && c->blocking.renews) {
     q->attempts.in_flight = q->attempts.maybe_done = q->token_made = false;
@@ -284,7 +290,7 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
     if (l->reopening && !l->replayed && !take_reopening(c, l, reply, n)) return false;
   } else if (q->blocks && c->blocking.lookups) {
     blocking_take_lookup(c, reply, n);
-  } else if (l->interrupted) {
+  } else if (l->interrupted || (q->blocks && c->blocking.revokes)) {
     take_interrupted(c, reply, n);
     return false;
   } else if (q->effect == OPENS_MULTI) {
@@ -363,6 +369,12 @@ static void put_token(struct link *l, const struct request *q) {
   wire_put(&l->wire, "\r\n", 2);
 }
 
+static void put_outcome(struct link *l, const struct request *q) {
+  static const char start[] = "*2\r\n$10\r\nDW.OUTCOME\r\n";
+  wire_put(&l->wire, start, sizeof start - 1);
+  put_token(l, q);
+}
+
 /* A new link watches nothing, so a watched transaction must not run on it. But if its EXEC was already sent, it may
  * have run. DW.OUTCOME revokes the token unless it did, so that the repeated EXEC gets the first reply or CONFLICT. */
 static void revoke_watched_exec(struct client *c, struct link *l) {
@@ -371,9 +383,7 @@ static void revoke_watched_exec(struct client *c, struct link *l) {
     if (q->effect == UNWATCHES || q->effect == DISCARDS) return;
     if (q->effect != EXECUTES) continue;
     if (!q->attempts.maybe_done || !q->wrap) return;
-    static const char start[] = "*2\r\n$10\r\nDW.OUTCOME\r\n";
-    wire_put(&l->wire, start, sizeof start - 1);
-    put_token(l, q);
+    put_outcome(l, q);
     l->setup++;
     return;
   }
@@ -555,6 +565,10 @@ static void send_request(struct client *c, struct link *l, struct request *q) {
   q->conflict = q->effect == EXECUTES && c->watch_lost && !q->attempts.maybe_done && !q->refused;
   if (q->wrap && !q->token_made) make_token(c->router, l, q);
   const bool rewritten = q->blocks && blocking_send(c, l);
+  if (q->blocks && c->blocking.revokes) {
+    put_outcome(l, q);
+    q->prefix++;
+  }
   if (q->conflict)
     wire_command(&l->wire, "DISCARD");
   else if (q->wrap)
@@ -571,7 +585,7 @@ static bool may_join(struct client *c, const struct request *q) {
   if (!link_is_current(c)) return false; /* it stays open only for the replies to PUBLISH */
   if (q->route == TO_LISTENER || q->effect == SETS_TRACKING) return false; /* they may have to pin */
   if (q->route == TO_ROUTER || q->route == TO_PINNED || retry_decide(&q->attempts, false) != RETRY_SEND) return false;
-  if (q->effect == WAITS_FOR_FOLLOWERS || (q->effect == EXECUTES && c->watch_lost)) return false;
+  if (q->blocks || (q->effect == EXECUTES && c->watch_lost)) return false;
   if (q->after > c->head || c->links[c->node]->refuses) return false;
   if (request_at(c, c->sent - 1)->blocks) return false; /* a token must not age behind a blocking command */
   /* A node of an earlier release runs what follows a refused MULTI, unless it has accepted one on the same link. */
@@ -654,6 +668,7 @@ static bool start_first(struct client *c) {
 }
 
 void forward_send(struct client *c) {
+  blocking_note_outage(c);
   while (!c->closing && c->head != c->tail) {
     const struct request *first = request_at(c, c->head);
     if (first->blocks || first->effect == LOADS_POLICIES) blocking_check_first(c);

@@ -49,7 +49,8 @@ static void describe(struct blocking *b, struct cmd cmd) {
   double unit_ms = 1;
   const bool once = cmd.argc > 2 && cmd_is(&cmd, 0, "dw.once");
   if (once) cmd = (struct cmd){cmd.argc - 2, cmd.argv + 2, cmd.argl + 2};
-  if (cmd.argc < 3 || cmd_is(&cmd, 0, "dw.wait")) return;
+  b->waits = cmd.argc && cmd_is(&cmd, 0, "dw.wait");
+  if (cmd.argc < 3 || b->waits) return;
   if (cmd_is(&cmd, 0, "xread") || cmd_is(&cmd, 0, "xreadgroup")) {
     const size_t first_key = stream_options(&cmd, &timeout_at), keys = (cmd.argc - first_key) / 2;
     if (timeout_at && !once && cmd_is(&cmd, 0, "xread"))
@@ -69,6 +70,7 @@ static struct blocking *state_of(struct client *c, size_t index, size_t at) {
   const uint64_t began_ms = b->policy_request == index ? b->policy_began_ms : 0;
   *b = (struct blocking){.request = index + 1,
                          .began_ms = began_ms,
+                         .after_outage = b->after_outage,
                          .delayed = began_ms && c->router->v.now_ms - began_ms > UNNOTICED_DELAY_MS};
   describe(b, arguments(c, at, request_at(c, index)->size));
   return b;
@@ -116,9 +118,11 @@ static void send_with_ids(const struct buf *ids, struct link *l, const struct cm
 
 bool blocking_send(struct client *c, struct link *l) {
   struct blocking *b = state_of(c, c->sent, c->sent_at);
+  const struct request *q = request_at(c, c->sent);
   b->renews = false;
+  b->revokes = b->waits && q->wrap && q->attempts.maybe_done && client_input_ended(c);
   if (!b->dollars) return false;
-  const struct cmd cmd = arguments(c, c->sent_at, request_at(c, c->sent)->size);
+  const struct cmd cmd = arguments(c, c->sent_at, q->size);
   const size_t keys = (cmd.argc - stream_options(&cmd, &(size_t){0})) / 2;
   const bool known = cmd.argc && b->ids.len && !b->lookups;
   if (known)
@@ -130,8 +134,16 @@ bool blocking_send(struct client *c, struct link *l) {
 
 /* ---- interrupting ---------------------------------------------------------------------------------- */
 
+void blocking_note_outage(struct client *c) {
+  if (c->head != c->tail)
+    c->blocking.after_outage |= c->failures || !primary_is_up(&c->router->v);
+  else if (c->tail_at == c->wire.in.len)
+    c->blocking.after_outage = false;
+}
+
 void blocking_check_first(struct client *c) {
-  if (request_at(c, c->head)->effect == LOADS_POLICIES) {
+  const struct request *q = request_at(c, c->head);
+  if (q->effect == LOADS_POLICIES) {
     /* If the policies change meanwhile, a second request follows the first. */
     if (!c->blocking.policy_request || c->blocking.policy_request < c->head)
       c->blocking.policy_began_ms = c->router->v.now_ms;
@@ -141,10 +153,13 @@ void blocking_check_first(struct client *c) {
   struct blocking *b = state_of(c, c->head, c->head_at);
   if (!b->began_ms) b->began_ms = c->router->v.now_ms;
   b->delayed |= c->failures || !primary_is_up(&c->router->v);
-  /* Sent now, a pop could take an element that arrived after the client had left. */
-  if (client_input_ended(c) && b->waits && b->delayed && c->head == c->sent &&
-      request_at(c, c->head)->effect != WAITS_FOR_FOLLOWERS)
+  if (!client_input_ended(c) || !b->waits || c->head != c->sent || q->effect == WAITS_FOR_FOLLOWERS) return;
+  /* Sent now, a pop could take an element that arrived after the client had left. One that may have run is repeated
+   * with its token revoked, but the router must not revoke a token of the client. */
+  if (!q->attempts.maybe_done && (b->delayed || b->after_outage))
     client_end(c, NULL);
+  else if (q->attempts.maybe_done && !q->wrap)
+    client_end(c, "INDOUBT the command may have taken effect, and is not repeated for a closed connection");
 }
 
 /* A token must stay valid through a failover. A pop with a new token goes to the end of the node's queue, so tokens are
@@ -160,7 +175,7 @@ static bool token_is_aging(const struct router *r, const dw_token *token) {
 void blocking_interrupt_if_due(struct client *c, struct link *l) {
   struct blocking *b = &c->blocking;
   const struct request *q = request_at(c, c->head);
-  if (!b->waits || l->interrupted || wire_unsent(&l->wire)) return;
+  if (!b->waits || b->revokes || l->interrupted || wire_unsent(&l->wire)) return;
   const bool ends =
       client_input_ended(c) || (b->delayed && b->timeout_ms && c->router->v.now_ms - b->began_ms >= b->timeout_ms);
   b->renews = !ends && q->wrap && !c->watching && token_is_aging(c->router, &q->token); /* a new link watches nothing */

@@ -4,7 +4,8 @@
  * It interrupts the command instead, by shutting down the sending side of the link. The node then answers at once, with
  * the result if there is one, and otherwise as after a timeout. A pop that got nil has certainly taken nothing.
  *
- * Nothing is sent behind a blocking command, so a client has at most one in progress. */
+ * A blocking command is alone on its link, so a client has at most one in progress, and it can always be interrupted.
+ */
 #ifndef DW_ROUTER_BLOCKING_H
 #define DW_ROUTER_BLOCKING_H
 
@@ -17,6 +18,8 @@ struct blocking {
   bool waits;          /* false for XREAD without BLOCK, for example */
   bool delayed;        /* the node's timer started later than `began_ms` */
   bool renews;         /* it was interrupted in order to get a new token */
+  bool revokes;        /* DW.OUTCOME precedes this attempt, which gets the stored reply or CONFLICT at once */
+  bool after_outage;   /* the pipeline that the client is sending has had to wait for a node */
   unsigned dollars;    /* the IDs of XREAD that are "$" */
   unsigned lookups;    /* of those IDs, whose replies are still to come */
   struct buf ids;      /* what they stand for, as bulk strings */
@@ -28,6 +31,8 @@ struct blocking {
 struct client;
 struct link;
 
+/* Call before any requests are sent, also if there are none. */
+void blocking_note_outage(struct client *);
 /* Call while the first request blocks or loads policies. Ends a client that has left if its pop must not be sent. */
 void blocking_check_first(struct client *);
 /* Call before sending a blocking request. Returns true if it has sent the request itself. */

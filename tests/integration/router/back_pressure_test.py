@@ -1,12 +1,13 @@
 """An overloaded primary slows its clients down before it refuses writes. Usage: back_pressure_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: asan tsan coverage
 
+import socket
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import Router
 from processes import await_, eventually
-from routed import new_cluster
+from routed import Raw, new_cluster
 from scenes import play
 
 COUNT = 1000
@@ -35,4 +36,26 @@ def pipelines_wait_for_a_lagging_follower(processes):
         assert [client.reply() for _ in range(COUNT)] == ["OK"] * COUNT
 
 
-play(pipelines_wait_for_a_lagging_follower)
+def a_closed_client_takes_nothing_after_a_delay(processes):
+    primary, follower = new_cluster(processes, 2, "--mode=sync", "--acks=1", "--ack-timeout=10m", "--overload-target=100ms")
+    primary.call("DW.POLICY", "SET", "PREFIX", "jobs", "priority=critical")
+    primary.call("RPUSH", "done", "first", "second")
+    once = f"DW.ONCE {primary.call('DW.TOKEN')} BLPOP done 0"
+    assert Raw(primary).send(once).reply() == ["done", "first"]
+    pops = (["BLPOP jobs 0"], ["SET x 1", "BLPOP jobs 0"], [once])
+    clients = [Raw(primary).send("DW.MODE ASYNC", "DW.BULK").expect("+OK", "+OK") for _ in pops]
+    hasty = Raw(primary).send("DW.MODE ASYNC TIMEOUT 1").expect("+OK")
+    follower.freeze()
+    eventually("overload", lambda: hasty.ask("SET", "hasty", 1), lambda text: text.startswith("OVERLOADED"))
+    for c, commands in zip(clients, pops, strict=True):
+        c.send("PING", *commands).expect("+PONG").socket.shutdown(socket.SHUT_WR)
+    Raw(primary).send("DW.MODE ASYNC", "RPUSH jobs a b").expect("+OK", ":2")
+    follower.thaw()
+    primary.call("CONFIG", "SET", "overload-target", "60s")
+    clients[0].expect("*-1").expect_end()
+    clients[1].expect("+OK", "*-1").expect_end()
+    assert clients[2].reply() == ["done", "first"]  # a repeat still gets its stored reply
+    assert primary.call("LLEN", "jobs") == 2
+
+
+play(pipelines_wait_for_a_lagging_follower, a_closed_client_takes_nothing_after_a_delay)

@@ -2,6 +2,7 @@
 # test: asan tsan coverage lua
 
 import contextlib
+import hashlib
 import pathlib
 import socket
 import sys
@@ -49,6 +50,13 @@ class Relay:
         self.muted.shutdown(socket.SHUT_RDWR)
 
 
+def relayed(processes):
+    node = Node(processes, "n0")
+    relay = Relay(node)
+    node.start(f"--client-address={relay.address}")
+    return node, relay, Router(processes, relay).start("--timeout=50s")
+
+
 def await_blocked(node, count):
     await_(f"{count} blocked clients", lambda: f"blocked_clients:{count}\r" in node.ask("INFO", "clients"))
 
@@ -59,10 +67,8 @@ def half_close(client):
 
 
 def a_repeated_read_sees_no_later_write(processes):
-    node = Node(processes, "n0")
-    relay = Relay(node)
-    node.start(f"--client-address={relay.address}")
-    c = Raw(Router(processes, relay).start("--timeout=50s"))
+    node, relay, router = relayed(processes)
+    c = Raw(router)
     c.send("DW.READ STRONG").expect("+OK")  # no request for policies may interrupt a pipeline
     for read, write, replies in (
         (["GET k"], ["SET k new"], ["old", "OK"]),
@@ -108,6 +114,53 @@ def a_closed_client_is_served_as_by_a_node(processes):
     writer = half_close(Raw(router).send("RPUSH jobs second"))
     node.start()
     writer.expect(":2").expect_end()
+
+
+def a_closed_client_takes_nothing_after_an_outage(processes):
+    node, = new_cluster(processes, 1)
+    router = Router(processes, node).start("--timeout=50s")
+    node.ask("RPUSH", "jobs", "job")
+    node.stop()
+    await_("the router to miss the primary", lambda: not router.ok("/readyz"))
+    clients = [half_close(Raw(router).send(*before, "BLPOP jobs 0")) for before in (["SET x 1"], ["SET x 1", "GET x", "PING"])]
+    node.start()
+    for c in clients:
+        assert b"job" not in c.expect("+OK").file.read()
+    assert node.ask("LLEN", "jobs") == 1
+
+
+def a_half_closed_client_gets_a_lost_reply(processes):
+    node, relay, router = relayed(processes)
+    node.call("RPUSH", "l", "a")
+    for replies in (("*2", "$1", "l", "$1", "a", ":1"), ("*-1",)):
+        relay.mute_from(b"BLPOP")
+        c = Raw(router).send("BLPOP l 0", "INCR n")
+        await_("the pop to run", lambda: relay.muted and node.ask("LLEN", "l") == 0)
+        half_close(c).expect(*replies).expect_end()  # the node closes the link, and its reply never arrives
+        assert node.ask("GET", "n") == "1"
+
+
+def a_refused_write_is_not_repeated_out_of_order(processes):
+    node, relay, router = relayed(processes)
+    script = "return redis.call('set', 'k', 'earlier')"
+    write = f"EVALSHA {hashlib.sha1(script.encode()).hexdigest()} 0"
+    c = Raw(router).send(write).expect("-NOSCRIPT")
+    relay.mute_from(b"marker")
+    c.send("SET marker 1", write, "SET k later")
+    await_("the later write", lambda: relay.muted and node.ask("GET", "k") == "later")
+    node.call("SCRIPT", "LOAD", script)
+    relay.cut()
+    c.expect("+OK", "-TRYAGAIN", "+OK")
+    assert node.ask("GET", "k") == "later"
+
+
+def a_closed_client_stops_waiting_for_a_commit(processes):
+    node, = new_cluster(processes, 1)
+    router = Router(processes, node).start("--timeout=50s")
+    lsn = node.set("k", 1)
+    for server in (node, router):
+        c = Raw(server).send("DW.MODE SYNC 1").expect("+OK")
+        half_close(c.send(f"DW.WAIT {lsn} 86400000")).expect("-INDOUBT").expect_end()
 
 
 def an_idle_client_gets_no_error(processes):
@@ -193,5 +246,7 @@ def a_long_pop_gets_new_tokens(processes):
 
 
 play(a_repeated_read_sees_no_later_write, a_closed_client_is_served_as_by_a_node, a_refused_multi_is_as_on_a_node,
+     a_closed_client_takes_nothing_after_an_outage, a_half_closed_client_gets_a_lost_reply,
+     a_refused_write_is_not_repeated_out_of_order, a_closed_client_stops_waiting_for_a_commit,
      an_idle_client_gets_no_error, waiting_goes_on_at_a_new_primary, a_timeout_keeps_its_deadline,
      a_long_pop_gets_new_tokens)

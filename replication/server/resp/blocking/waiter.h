@@ -11,6 +11,7 @@ struct waiter {
   /* Constant while the command runs */
   struct conn *c;
   bool writes, began_on_primary;
+  bool delayed; /* admission control has delayed this write, or one before it */
   uint64_t begun_ns;
   int fd;
   void (*ended)(struct conn *); /* set if the read waits for no keys; called when the command ends in any way */

@@ -41,13 +41,18 @@ bool admission_has_capacity(const struct resp_server *s) {
   return atomic_load(&s->room.inflight) < s->room.max_count && atomic_load(&s->room.bytes) < s->room.max_bytes;
 }
 
+static bool delay(struct conn *c) {
+  c->blocking.was_delayed = true;
+  poll_begin(c, BLOCK_PACING);
+  return true;
+}
+
 static bool waits_for_pacing(struct conn *c) {
   if (!pacing_active(c->s->room.pacing) || c->l->finishing || server_now_ns() >= c->blocking.paced.next_ns) {
     c->blocking.paced.next_ns = 0;
     return false;
   }
-  poll_begin(c, BLOCK_PACING);
-  return true;
+  return delay(c);
 }
 
 /* The daemon's general limit spares administrators. */
@@ -87,8 +92,7 @@ int admission_charge_user(struct conn *c) {
 static bool bulk_waits(struct conn *c) {
   const bool within_rate = !admission_user_rate(c) || *user_account(c) <= server_now_ns() + SECOND_NS;
   if (within_rate && (!admission_priority(c->s->e, PRIORITY_BULK) || engine_admits_bulk(c->s->e))) return false;
-  poll_begin(c, BLOCK_PACING);
-  return true;
+  return delay(c);
 }
 
 /* A long pipeline would take all capacity that becomes free. So while a write of the same priority has waited long,
@@ -116,8 +120,7 @@ bool admission_overload_waits(struct conn *c, const struct cmd *cmd) {
   b->admitted = admitted_in_turn(c, command_policy_priority(c, cmd), since, now);
   b->delayed_since_ns = b->admitted ? 0 : since;
   if (b->admitted || now - since >= engine_write_timeout_ns(c->s->e, &c->write)) return false;
-  poll_begin(c, BLOCK_PACING);
-  return true;
+  return delay(c);
 }
 
 struct write_source admission_source(struct conn *c, size_t bytes) {
@@ -136,6 +139,7 @@ bool admission_request_capacity(struct conn *c) {
       (c->blocking.has_turn || !atomic_load_explicit(&r->waiters, memory_order_relaxed)))
     return true;
   set_block(c, BLOCK_ADMISSION);
+  c->blocking.was_delayed = true;
   c->blocking.line_prev = line->tail;
   c->blocking.line_next = NULL;
   *(line->tail ? &line->tail->blocking.line_next : &line->head) = c;
