@@ -7,6 +7,7 @@
 
 #include "replication/client/request.h"
 #include "replication/server/resp/clients.h"
+#include "replication/server/resp/exec/closing.h"
 
 #define RESUME_PAUSE_MS 100u
 #define WINDOW_BYTES (2u << 20)
@@ -176,6 +177,12 @@ static int take_command(struct client *c, size_t size) {
   struct cmd cmd;
   if (c->parser.is_inline || !c->parser.argc) return rewrite_as_arrays(c);
   if (client_command(c, &c->parser, c->tail_at, &cmd)) return DW_NO_MEMORY;
+  if (looks_like_http(&cmd)) {
+    if (!c->leaves)
+      logger_line(c->router->log, DW_LOG_WARN, "closed the connection from %s, which sent an HTTP request", c->peer);
+    c->leaves = c->parsed.barrier = true;
+    return DW_OK;
+  }
   struct request *q = request_at(c, c->tail);
   request_classify(c, &cmd, q);
   const bool is_read = q->reads && q->effect == NO_EFFECT;
@@ -199,8 +206,14 @@ static void parse_requests(struct client *c) {
          queue_has_room(c)) {
     const char *error;
     size_t size;
-    const enum resp_result result =
-        resp_parse(&c->parser, c->wire.in.data + c->tail_at, c->wire.in.len - c->tail_at, &size, &error);
+    struct buf *in = &c->wire.in;
+    if (c->oversized.rest.args && oversized_discard(&c->oversized, in, c->tail_at) == RESP_ERROR) {
+      client_end(c, NULL);
+      return;
+    }
+    enum resp_result result = resp_parse(&c->parser, in->data + c->tail_at, in->len - c->tail_at, &size, &error);
+    const bool oversized = result == RESP_ERROR && oversized_replace(&c->oversized, &c->parser, in, c->tail_at, error);
+    if (oversized) result = resp_parse(&c->parser, in->data + c->tail_at, in->len - c->tail_at, &size, &error);
     if (result == RESP_MORE) return;
     if (result == RESP_ERROR) {
       c->parse_error = error;
@@ -209,6 +222,8 @@ static void parse_requests(struct client *c) {
     } else if (take_command(c, size)) {
       c->wire.out_of_memory = true;
       return;
+    } else if (oversized) {
+      request_at(c, c->tail - 1)->oversized = c->parsed.barrier = true;
     }
   }
 }
@@ -299,6 +314,7 @@ static void serve(struct client *c) {
   if (c->held_since_ms) wait_for_client(c);
   if (c->closing) return;
   if (c->subscriptions) subscriptions_run(c);
+  const size_t first = c->head;
   forward_receive(c);
   size_t answered;
   do { /* the router's own answers make room for more requests */
@@ -306,6 +322,7 @@ static void serve(struct client *c) {
     if (!c->closing) parse_requests(c);
     forward_send(c);
   } while (c->head != answered && !c->closing);
+  if (c->subscriptions && c->head != first) client_wake(c); /* messages may have waited for those replies */
   if (c->leaves && c->head == c->tail) client_end(c, NULL);
   drop_answered_input(c);
   const bool was_held = held_back(c), had_ended = client_input_ended(c);

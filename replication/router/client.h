@@ -11,9 +11,10 @@
 #ifndef DW_ROUTER_CLIENT_H
 #define DW_ROUTER_CLIENT_H
 
+#include "replication/router/oversized.h"
+#include "replication/router/read_policy.h"
 #include "replication/router/repeats/blocking.h"
 #include "replication/router/repeats/ordering.h"
-#include "replication/router/read_policy.h"
 #include "replication/router/router.h"
 #include "replication/router/pubsub/subscriptions.h"
 #include "replication/server/resp/command.h"
@@ -74,13 +75,15 @@ struct request {
   bool reads, blocks, weakened;
   bool wrap; /* the router adds DW.ONCE and `token` */
   bool token_made;
-  bool valid;    /* SETS_READ_LEVEL: the arguments are valid */
-  bool conflict; /* EXECUTES: DISCARD was sent in its place, because the watched keys were lost */
-  bool prepares; /* EXECUTES: the command is DW.PREPARE */
-  bool refused;  /* TO_ROUTER: it belongs to a transaction whose MULTI was refused */
-  bool harmless; /* refused: a node that has refused the MULTI refuses it too, so that node may answer */
-  int selects;   /* QUEUES: the database that a queued SELECT names, or -1 */
-  bool muted;    /* the client does not get the reply */
+  bool known;     /* QUEUES: the router knows a command of that name */
+  bool oversized; /* it stands for a command that was too large; see oversized.h */
+  bool valid;     /* SETS_READ_LEVEL: the arguments are valid */
+  bool conflict;  /* EXECUTES: DISCARD was sent in its place, because the watched keys were lost */
+  bool prepares;  /* EXECUTES: the command is DW.PREPARE */
+  bool refused;   /* TO_ROUTER: it belongs to a transaction whose MULTI was refused */
+  bool harmless;  /* refused: a node that has refused the MULTI refuses it too, so that node may answer */
+  int selects;    /* QUEUES: the database that a queued SELECT names, or -1 */
+  bool muted;     /* the client does not get the reply */
   bool publishes;
   uint32_t receivers;   /* of a PUBLISH that a replaced primary has answered */
   enum replies replies; /* the mode after this request */
@@ -137,6 +140,7 @@ struct client {
   size_t head_at, sent_at, tail_at;
   struct resp_parser parser;
   const char *parse_error;
+  struct oversized oversized;
   struct buf words; /* argv and argl of the command that is being classified */
 
   /* The session after the last parsed request */
@@ -152,6 +156,7 @@ struct client {
   struct buf multi;     /* the queued commands of the open transaction */
   unsigned multi_count; /* their number, plus one for MULTI */
   int multi_selects;
+  bool multi_aborted; /* a queued command has failed, and the transaction has certainly not run */
   bool resp3, watching, watch_lost, uses_scripts;
   bool has_level; /* the client has chosen `level` with DW.READ */
   struct read_level level;

@@ -5,6 +5,8 @@
 #include "engine/txn/token_internal.h"
 #include "replication/router/client.h"
 #include "replication/router/pubsub/publishes.h"
+#include "replication/server/resp/exec/refused_multi.h"
+#include "replication/server/resp/exec/closing.h"
 #include "replication/util/error_reply.h"
 
 #define FOLLOWER_WAIT_MS 50u   /* how long a follower may wait to reach the read level */
@@ -93,6 +95,18 @@ static bool take_setup_error(struct client *c, const uint8_t *reply, size_t n) {
   return false;
 }
 
+static bool has_repeats(const struct client *c) {
+  for (size_t i = c->head; i < c->tail; i++)
+    if (request_at(c, i)->attempts.maybe_done) return true;
+  return false;
+}
+
+/* True if the error to a queued command shows that no attempt of its transaction has run. An earlier attempt may have
+ * met another state, such as other permissions, or a node that knows more commands. */
+static bool aborts_all_attempts(const struct client *c, const struct request *q, const uint8_t *error, size_t n) {
+  return !has_repeats(c) || (q->known && c->router->v.nodes[c->node].takes_listeners && starts_with(error, n, "-ERR "));
+}
+
 static void take_result(struct client *c, const uint8_t *reply, size_t n) {
   struct router *r = c->router;
   const struct request *q = request_at(c, c->head);
@@ -109,6 +123,13 @@ static void take_result(struct client *c, const uint8_t *reply, size_t n) {
   if (q->conflict && q->prepares) {
     static const char lost[] = "-CONFLICT nothing was prepared: the connection that watched the keys was lost\r\n";
     request_finish(c, lost, sizeof lost - 1, true);
+    return;
+  }
+  if (q->effect == QUEUES && reply[0] == '-') c->multi_aborted |= aborts_all_attempts(c, q, reply, n);
+  if (q->effect == EXECUTES && !q->prepares && c->multi_aborted &&
+      (q->conflict || (q->attempts.maybe_done && reply[0] == '-'))) {
+    static const char aborted[] = "-" FAILED_QUEUEING_ENDS "\r\n";
+    request_finish(c, aborted, sizeof aborted - 1, true);
     return;
   }
   if (q->conflict || (q->effect == EXECUTES && !q->prepares && c->watch_lost && starts_with(reply, n, "-CONFLICT "))) {
@@ -255,9 +276,11 @@ static void take_interrupted(struct client *c, const uint8_t *reply, size_t n) {
 /* Returns false if the link has been closed. */
 static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t n) {
   if (reply[0] == '@') {
-    c->last_lsn = strtoull((const char *)reply + 1, NULL, 10);
-    c->last_epoch = l->epoch;
+    const uint64_t lsn = strtoull((const char *)reply + 1, NULL, 10);
     c->committed = true;
+    if (!lsn) return true; /* the write is invalid, so no attempt has run */
+    c->last_lsn = lsn;
+    c->last_epoch = l->epoch;
     mark_acknowledged(&c->router->v.mark, c->last_lsn);
     return true;
   }
@@ -315,6 +338,10 @@ static void read_link(struct client *c, struct link *l) {
   }
   buf_consume(in, at);
   l->seen = in->len;
+  if (reports_kill(in)) {
+    client_end(c, NULL);
+    return;
+  }
   if (rc == DW_CORRUPT || l->wire.error[0])
     abandon_node(c, l->wire.error[0] ? l->wire.error : "the node sent a malformed reply", true);
 }
@@ -356,8 +383,9 @@ void forward_receive(struct client *c) {
   for (uint64_t rest = c->linked; rest; rest &= rest - 1) {
     const int node = __builtin_ctzll(rest);
     struct link *l = c->links[node];
-    if (node != c->node && (!take_idle_pushes(c, l) || l->wire.error[0] || l->epoch != v->mark.epoch))
-      close_link(c, node);
+    if (node == c->node || (take_idle_pushes(c, l) && !l->wire.error[0] && l->epoch == v->mark.epoch)) continue;
+    if (reports_kill(&l->wire.in)) client_end(c, NULL);
+    close_link(c, node);
   }
 }
 
@@ -432,12 +460,6 @@ static void load_scripts(struct client *c, struct link *l) {
     l->wire.out_of_memory = true;
   l->replayed = l->scripts;
   l->scripts_version = scripts_version(c);
-}
-
-static bool has_repeats(const struct client *c) {
-  for (size_t i = c->head; i < c->tail; i++)
-    if (request_at(c, i)->attempts.maybe_done) return true;
-  return false;
 }
 
 static bool enter_node(struct client *c, int node) {

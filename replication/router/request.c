@@ -119,7 +119,9 @@ static void classify_in_multi(struct client *c, const struct cmd *cmd, const str
     c->parsed.multi_writes |= q->attempts.changes;
     const bool harmless = q->effect == OPENS_MULTI || q->effect == WATCHES; /* their errors abort nothing */
     const bool selects = q->effect == SETS_DATABASE && !cmd_database(cmd, 1, &db);
-    *q = (struct request){.effect = harmless ? NO_EFFECT : QUEUES, .selects = selects ? (int)db : -1};
+    *q = (struct request){.effect = harmless ? NO_EFFECT : QUEUES,
+                          .selects = selects ? (int)db : -1,
+                          .known = spec || resp_find(cmd->argv[0], cmd->argl[0])};
     return;
   }
   c->parsed.multi = c->parsed.watching = false;
@@ -278,7 +280,7 @@ static void remember_name(struct client *c, const uint8_t *name, size_t n) {
 static void end_transaction(struct client *c) {
   buf_free(&c->multi);
   c->multi_count = 0;
-  c->watching = c->watch_lost = false;
+  c->watching = c->watch_lost = c->multi_aborted = false;
 }
 
 /* Refuses the rest of a transaction whose MULTI has failed. The connection stays open, because a client that connects
@@ -363,6 +365,8 @@ void request_finish(struct client *c, const void *reply, size_t n, bool from_nod
     const bool loaded = read_policies_load(&c->policies, reply, n);
     c->policies_until_ms = loaded ? UINT64_MAX : c->router->v.now_ms + POLICIES_RETRY_MS;
     if (!from_node) c->policies_version = c->router->policies.version; /* the read must not wait a second time */
+  } else if (q->oversized && from_node) {
+    wire_put(&c->wire, c->oversized.reply, strlen(c->oversized.reply));
   } else if (!q->muted) {
     wire_put(&c->wire, reply, n);
   }

@@ -40,9 +40,8 @@ struct pubsub_frame pubsub_frame_parse(const uint8_t *value, size_t n) {
   return (struct pubsub_frame){.kind = FRAME_REPLY};
 }
 
-bool pubsub_error_is_final(const uint8_t *error, size_t n) {
+bool pubsub_access_denied(const uint8_t *error, size_t n) {
   const uint8_t *space = memchr(error, ' ', n);
   const dw_bytes code = {error, space ? (size_t)(space - error) : 0};
-  return equals(code, "-NOPERM") || equals(code, "-WRONGPASS") || equals(code, "-NOAUTH") ||
-         equals(code, "-DISCONNECT");
+  return equals(code, "-NOPERM") || equals(code, "-WRONGPASS") || equals(code, "-NOAUTH");
 }

@@ -12,6 +12,6 @@ struct pubsub_frame {
 /* Takes one complete value, as reply_scan has found it. */
 struct pubsub_frame pubsub_frame_parse(const uint8_t *value, size_t n);
 const char *pubsub_command(bool subscribes, enum topic_kind);
-bool pubsub_error_is_final(const uint8_t *error, size_t n); /* subscribing again would not help, or is not wanted */
+bool pubsub_access_denied(const uint8_t *error, size_t n); /* by its error code */
 
 #endif

@@ -6,6 +6,7 @@
 #include "replication/client/request.h"
 #include "replication/router/client.h"
 #include "replication/router/pubsub/pubsub_frame.h"
+#include "replication/server/resp/exec/closing.h"
 
 #define REDIAL_MS 100u
 
@@ -30,6 +31,8 @@ struct subscriptions {
   struct buf answer; /* that node's replies, and the messages among them */
   bool awaits_redirects;
   uint64_t working_ms; /* when the primary last had a listener */
+  bool holds;          /* messages wait for the replies to the requests before `held_until` */
+  size_t held_until;
 };
 
 static struct subscriptions *subscriptions_of(struct client *c) {
@@ -197,8 +200,21 @@ static bool is_expected(const struct client *c, const struct pubsub_frame *frame
 static void take_error(struct client *c, int node, const uint8_t *reply, size_t n) {
   const struct router_view *v = &c->router->v;
   const bool is_primary = node == v->primary && primary_is_up(v);
-  if (is_primary && pubsub_error_is_final(reply, n)) client_end(c, NULL);
+  if (is_primary && pubsub_access_denied(reply, n)) client_end(c, NULL);
   close_listener(c, node, is_primary ? REDIAL_MS : 10 * REDIAL_MS);
+}
+
+static bool hold_has_ended(const struct client *c) {
+  return c->head >= c->subscriptions->held_until || c->head == c->sent || request_at(c, c->head)->blocks;
+}
+
+/* A request in flight may have published the message, and a node would send its reply first. Requests that are sent
+ * later do not count, so that a steady pipeline cannot hold messages back. */
+static bool follows_replies(struct client *c) {
+  struct subscriptions *s = c->subscriptions;
+  if (!s->holds) s->held_until = c->sent;
+  s->holds = true;
+  return !hold_has_ended(c);
 }
 
 /* Returns false if the frame has to wait, or if the listener has been closed. */
@@ -213,7 +229,7 @@ static bool take_frame(struct client *c, int node, const uint8_t *bytes, size_t 
   }
   const struct pubsub_frame frame = pubsub_frame_parse(bytes, n);
   const bool is_message = frame.kind == FRAME_MESSAGE || frame.kind == FRAME_INVALIDATION;
-  if (is_message && !take_over(c, node)) {
+  if (is_message && (follows_replies(c) || !take_over(c, node))) {
     l->waits = true;
     return false;
   }
@@ -242,6 +258,7 @@ static void read_listener(struct client *c, int node) {
     at += reply.size;
   if (!l->open) return;
   buf_consume(in, at);
+  if (reports_kill(in)) client_end(c, NULL);
   wire_flush(&l->wire);
   wire_read(&l->wire, true);
   const bool gone =
@@ -261,6 +278,7 @@ void subscriptions_run(struct client *c) {
     if (node != first && node != v->primary) read_listener(c, node);
   if (v->primary != first) read_listener(c, v->primary);
   if (c->closing) return;
+  s->holds = s->holds && !hold_has_ended(c);
   if (subscriptions_exist(c) || s->awaits_redirects) open_listeners(c);
   const struct listener *l = primary_is_up(v) ? listener_at(c, v->primary) : NULL;
   if (!subscriptions_exist(c) || (l && !l->marks)) s->working_ms = v->now_ms;

@@ -43,6 +43,7 @@
 #include "replication/server/resp/feed/feed_commands.h"
 #include "replication/server/resp/links/link_commands.h"
 #include "replication/server/resp/loop.h"
+#include "replication/server/resp/exec/closing.h"
 #include "replication/server/resp/memory_budget.h"
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/pubsub/delivery.h"
@@ -253,6 +254,7 @@ static void set_reading(struct conn *c, bool on);
 static void conn_end(struct conn *c) {
   uv_os_fd_t fd;
   if (c->blocking.reason == BLOCK_END) return;
+  if (atomic_load(&c->killed)) conn_report_kill(c);
   if (c->tls) conn_tls_shutdown(c);
   if (c->input.eof || (!c->listed && c->l->turned_away == TURNED_AWAY) ||
       uv_fileno((const uv_handle_t *)&c->tcp, &fd) || shutdown(fd, SHUT_WR)) {
@@ -275,6 +277,14 @@ static bool send_now(struct conn *c, size_t *done) {
   const int sent = uv_try_write((uv_stream_t *)&c->tcp, &b, 1);
   *done = sent > 0 ? (size_t)sent : 0;
   return sent >= 0 || sent == UV_EAGAIN;
+}
+
+void conn_report_kill(struct conn *c) {
+  size_t done;
+  if (!c->routed || c->closing || c->output.sending || c->blocking.reason == BLOCK_END) return;
+  if (c->output.mode) reply_mode_discard(c);
+  if (buf_append(&c->output.buf, (const char[]){ROUTED_KILLED, '\r', '\n'}, 3) == DW_OK) (void)send_now(c, &done);
+  c->output.buf.len = 0;
 }
 
 /* One write per burst. */
@@ -443,11 +453,6 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *b) {
     set_reading(c, false);
   if (!c->closing && c->output.stalled) unread_watch(c);
   if (!c->closing) memory_update(c);
-}
-
-/* Redis' protection against browsers that are made to speak to a local port. */
-static bool looks_like_http(const struct cmd *cmd) {
-  return cmd_is(cmd, 0, "POST") || cmd_is(cmd, 0, "Host:");
 }
 
 /* Runs the command that the parser holds. */

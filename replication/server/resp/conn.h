@@ -231,7 +231,9 @@ struct conn {
 
 dw_read_options conn_default_read(const struct resp_server *); /* the read options of a new connection */
 void conn_drop(struct conn *);                                 /* closes the connection */
-void conn_unref(struct conn *);                                /* the last reference frees it */
+/* Tells a router to close its client, if the socket has room. The connection must then be closed. */
+void conn_report_kill(struct conn *);
+void conn_unref(struct conn *); /* the last reference frees it */
 /* True if the client will send nothing more. Also works while so much input waits that the socket is not read. */
 bool conn_ended(const struct conn *);
 void conn_hear_no_more(struct conn *); /* stops reading from the socket for good */

@@ -12,6 +12,7 @@
 #include "replication/server/resp/access/acl_check.h"
 #include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/blocking/blocking.h"
+#include "replication/server/resp/clients.h"
 #include "replication/server/resp/exec/refused_multi.h"
 #include "replication/server/resp/commands/txn.h"
 #include "replication/server/resp/commands/watch.h"
@@ -74,6 +75,13 @@ const char *cmd_database(const struct cmd *c, size_t i, unsigned *db) {
   return NULL;
 }
 
+/* True if an earlier attempt of a router's write must have failed too, because its arguments are invalid. The errors
+ * that depend on the node's state have other codes, or come from reply_rc. Only routers that set IDs expect "@0". */
+static bool rejects_repeat(const struct conn *c, const char *error) {
+  return c->repeats && c->id >= ROUTED_ID_MIN && c->tokens.current.source == FROM_DW_ONCE && c->current.spec &&
+         c->current.spec->flags & CMD_WRITE && strncmp(error, "ERR ", 4) == 0;
+}
+
 enum handled conn_error(struct conn *c, const char *fmt, ...) {
   char line[700];
   va_list ap;
@@ -82,6 +90,7 @@ enum handled conn_error(struct conn *c, const char *fmt, ...) {
   va_end(ap);
   count_up(&c->l->counts.errors);
   stats_error(c->l, line, strlen(line));
+  if (rejects_repeat(c, line)) resp_raw(&c->output.buf, "@0\r\n", 4);
   resp_error(&c->output.buf, "%s", line);
   conn_said(c);
   return HANDLED;

@@ -2,7 +2,6 @@
 # test: asan tsan coverage
 
 import concurrent.futures
-import re
 import sys
 import threading
 
@@ -151,9 +150,9 @@ def a_listener_has_no_privileges(processes):
 def caching_survives_a_lost_link(processes):
     node, = new_cluster(processes, 1)
     cache = Raw(start_router(processes, [node]))
-    cache.call("HELLO", 3, "SETNAME", "cache")
+    cache.call("HELLO", 3)
     cache.send("CLIENT TRACKING ON OPTIN", "CLIENT CACHING YES").expect("+OK", "+OK")
-    node.ask("CLIENT", "KILL", re.search(r" addr=(\S+) .* name=cache ", node.ask("CLIENT", "LIST"))[1])
+    node.restart()
     cache.expect(">2", "$10", "invalidate", "_").send("GET k").expect("_")
     node.set("k", 1)
     cache.send("PING").expect(">2", "$10", "invalidate", "*1", "$1", "k", "+PONG")

@@ -256,6 +256,7 @@ static enum handled client_kill(struct conn *c, const struct cmd *cmd) {
     ++*(is_spare(o) ? &spares : &killed);
     if (o == c) {
       c->quit = true;
+      atomic_store(&c->killed, c->routed);
       continue;
     }
     atomic_store(&o->killed, true);

@@ -18,6 +18,7 @@
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/large_command.h"
 #include "replication/server/resp/exec/reads/pipeline_reads.h"
+#include "replication/server/resp/exec/refused_multi.h"
 #include "replication/server/resp/exec/token.h"
 #include "replication/server/resp/exec/write.h"
 #include "replication/server/resp/exec/writes/write_admission.h"
@@ -243,7 +244,7 @@ static enum handled end_transaction(struct conn *c, const struct cmd *cmd, bool 
   if (!c->txn.open || c->txn.aborted) {
     const bool bad = c->txn.aborted;
     if (c->txn.open) txn_leave(c);
-    return conn_error(c, bad        ? "EXECABORT Transaction discarded because of previous errors."
+    return conn_error(c, bad        ? FAILED_QUEUEING_ENDS
                          : prepares ? "ERR DW.PREPARE without MULTI"
                                     : "ERR EXEC without MULTI");
   }

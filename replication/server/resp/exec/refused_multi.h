@@ -7,6 +7,7 @@
 #define REFUSED_MULTI                                                                                                  \
   "ERR nothing was done, because the MULTI before this command was refused. Send DISCARD to continue"
 #define REFUSED_MULTI_ENDS "EXECABORT Transaction discarded because its MULTI was refused."
+#define FAILED_QUEUEING_ENDS "EXECABORT Transaction discarded because of previous errors."
 
 static inline bool command_ends_transaction(const struct cmd *cmd) {
   return cmd_is(cmd, 0, "exec") || cmd_is(cmd, 0, "discard") || cmd_is(cmd, 0, "dw.prepare") ||

@@ -125,9 +125,7 @@ static bool hear(void *conn, const struct topic_name *pattern, const struct pubs
 }
 
 void delivery_disconnect(struct conn *c) {
-  if (c->listens && !c->closing &&
-      resp_error(&c->output.buf, "DISCONNECT the node has closed this connection") == DW_OK)
-    flush_out(c);
+  conn_report_kill(c);
   conn_drop(c);
 }
 

@@ -49,7 +49,7 @@ void delivery_run(struct resp_loop *); /* call after a wake-up; delivers the wai
  * False: there is no memory for it. */
 bool delivery_begin_push(struct conn *, size_t bytes);
 void delivery_end_push(struct conn *);
-/* Closes a connection on purpose. A router's listener is told so, because the router would subscribe again. */
+/* Closes a connection on purpose. A router is told so, because it would reconnect. */
 void delivery_disconnect(struct conn *);
 void delivery_disconnect_slow(struct conn *); /* closes a connection that would lose a message, and logs that */
 /* The loop's timer runs while there have been more calls of the first function than of the second. */

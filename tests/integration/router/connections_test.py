@@ -1,0 +1,74 @@
+"""A connection to a router ends, goes on and gets its own messages in the same way as a connection to a node.
+
+Usage: connections_test.py SOURCE_DIR BUILD_DIR [TEST...]
+"""
+# test: asan tsan coverage
+
+import contextlib
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Router
+from processes import await_
+from routed import Raw, new_cluster
+from scenes import play
+
+TOO_LARGE = b"x" * ((64 << 20) + 1)
+
+
+def node_and_router(processes):
+    node = new_cluster(processes, 1)[0]
+    return node, Router(processes, node).start()
+
+
+def expect_closed(client):
+    with contextlib.suppress(ConnectionResetError):
+        client.expect_end()
+
+
+def killed_clients_are_closed(processes):
+    for server in node_and_router(processes):
+        idle, blocked, in_multi = clients = [Raw(server) for _ in range(3)]
+        ids = [client.call("CLIENT", "ID") for client in clients]
+        in_multi.send("MULTI", "INCR n").expect("+OK", "+QUEUED")
+        blocked.send("BLPOP jobs 0")
+        await_("the client to block", lambda server=server: "blocked_clients:1" in server.call("INFO", "clients"))
+        for client, number in zip((idle, blocked, in_multi), ids, strict=True):
+            assert server.call("CLIENT", "KILL", "ID", number) == 1
+            expect_closed(client)
+        assert server.pipeline(["RPUSH", "jobs", "a"], ["LPOP", "jobs"], ["GET", "n"]) == [1, "a", None]
+
+        own = Raw(server)
+        own.send(f"CLIENT KILL ID {own.call('CLIENT', 'ID')} SKIPME no", "INCR n").expect(":1")
+        expect_closed(own)
+        assert server.call("GET", "n") is None
+
+
+def http_requests_run_nothing(processes):
+    for server in node_and_router(processes):
+        expect_closed(Raw(server).send("POST / HTTP/1.1", "Host: localhost", "", "SET k 1"))
+        assert server.call("GET", "k") is None
+
+
+def oversized_commands_fail_alone(processes):
+    replies = []
+    for server in node_and_router(processes):
+        commands = "SET k 1", "MULTI", ["SET", "k", TOO_LARGE, "XX"], "INCR k", "EXEC", "GET k"
+        client = Raw(server).send(*commands)
+        replies.append([client.raw() for _ in commands])
+    assert replies[0] == replies[1] and replies[0][-1] == b"$1\r\n1\r\n", replies
+
+
+def own_messages_follow_the_reply(processes):
+    for server in node_and_router(processes):
+        client = Raw(server)
+        client.call("HELLO", 3)
+        client.call("SUBSCRIBE", "news")
+        for i in range(1, 51):
+            client.send("MULTI", "INCR n", "PUBLISH news hello", "EXEC")
+            assert [client.reply() for _ in range(5)][3:] == [[i, 1], ["message", "news", "hello"]]
+        client.call("DEL", "n")
+        client.call("UNSUBSCRIBE")
+
+
+play(killed_clients_are_closed, http_requests_run_nothing, oversized_commands_fail_alone, own_messages_follow_the_reply)
