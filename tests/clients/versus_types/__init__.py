@@ -1,4 +1,4 @@
-"""The command generators of versus.py, one module for each data type. `g` is its Generator, and words are bytes.
+"""The command generators of versus_sequences.py, one module for each data type. `g` is its Generator, and words are bytes.
 
 A module defines:
   fill(g, key)   Returns commands that create a collection at a key that does not exist. g.size() chooses the number of elements.
@@ -9,5 +9,5 @@ A module defines:
                  is called only if they differ and neither is an error. `earlier` lists the commands that have run before, each as
                  (command, our reply), so a random reply can be checked against the contents that were read just before it.
 
-versus.py adds pipelines, transactions, scripts, keys of other types, and the commands that work on any key.
+versus_sequences.py adds pipelines, transactions, scripts, keys of other types, and the commands that work on any key.
 """
