@@ -170,8 +170,8 @@ static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_
                                        : !l->setup && l->replayed && c->multi_count;
   for (size_t i = c->head; i < c->sent && stopped; i++) request_at(c, i)->attempts.in_flight = false;
   publishes_refused(c, c->head);
-  /* An interrupted DW.WAIT ends with this error, and so would each repeat. */
-  const bool wait_ended = l->interrupted && q->effect == WAITS_FOR_FOLLOWERS && starts_with(reply, n, "!INDOUBT ");
+  /* This is the result of a DW.WAIT. A repeat would end with TIMEOUT, which says that nothing was done. */
+  const bool wait_ended = q->effect == WAITS_FOR_FOLLOWERS && starts_with(reply, n, "!INDOUBT ");
   /* The router can replace its own token, but not the client's token or transaction id. */
   if (answers_request && (wait_ended || (!q->wrap && error_reply_parse(reply + 1, n - 1).reason == REASON_ID_TIME))) {
     reply[0] = '-';

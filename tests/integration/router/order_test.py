@@ -160,6 +160,7 @@ def a_closed_client_stops_waiting_for_a_commit(processes):
     lsn = node.set("k", 1)
     for server in (node, router):
         c = Raw(server).send("DW.MODE SYNC 1").expect("+OK")
+        c.send(f"DW.WAIT {lsn} 1").expect("-INDOUBT")
         half_close(c.send(f"DW.WAIT {lsn} 86400000")).expect("-INDOUBT").expect_end()
 
 
