@@ -126,7 +126,7 @@ endfunction()
 
 # Tests that end their process, or need it to be new.
 set(NEEDS_PROCESSES
-  "^(server_promises|replication_disk|replication_full_disk|engine_acks|engine_open|engine_store|engine_store_damage|engine_trim|replication_read_only|replication_shipper|replication_receiver)_test$")
+  "^(server_promises|replication_dns_cache|replication_disk|replication_full_disk|engine_acks|engine_open|engine_store|engine_store_damage|engine_trim|replication_read_only|replication_shipper|replication_receiver)_test$")
 file(GLOB_RECURSE TEST_SOURCES CONFIGURE_DEPENDS unit/*_test.c contract/*_test.c integration/*_test.c faults/*_test.c)
 if(DW_SANITIZE) # they have a pthread_create of their own, too; and what their threads lock stays locked in a child
   list(FILTER TEST_SOURCES EXCLUDE REGEX "replication_(few_threads|fork)_test")

@@ -86,6 +86,13 @@ def commands_match_a_node(processes):
     await_listeners(nodes, "news", 0)
 
 
+def past_flushes(client):
+    """Skips invalidations of all keys. One failover can cause several, because a new primary may refuse the first link."""
+    while isinstance(reply := client.reply(), list) and reply[-1] is None:
+        pass
+    return reply
+
+
 def state_survives_a_failover(processes):
     nodes = new_cluster(processes, 3, "--mode=sync", "--acks=1")
     router, other = (start_router(processes, nodes) for _ in range(2))
@@ -105,13 +112,15 @@ def state_survives_a_failover(processes):
     await_listeners(nodes, "__redis__:invalidate", 2)
 
     def check_invalidations():
-        cache.send("CLIENT CACHING YES", "GET a").expect("+OK", "_")
+        cache.send("CLIENT CACHING YES", "GET a")
+        assert [past_flushes(cache), past_flushes(cache)] == ["OK", None]
         redirecting.send("GET a").expect("$-1")
         writer.send("MULTI", "SET a 1", "DEL a", "EXEC").skip_to(":1")
         for c in (cache, broadcast):
-            c.expect(">2", "$10", "invalidate", "*").skip_to("a\r")
-        assert target.reply() == ["message", "__redis__:invalidate", ["a"]]
-        assert set(single.reply()[2]) == {"a"}
+            kind, keys = past_flushes(c)
+            assert (kind, set(keys)) == ("invalidate", {"a"})
+        assert past_flushes(target) == ["message", "__redis__:invalidate", ["a"]]
+        assert set(past_flushes(single)[2]) == {"a"}
 
     check_invalidations()
     kill_and_promote(*nodes)
