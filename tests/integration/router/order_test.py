@@ -197,9 +197,13 @@ def waiting_goes_on_at_a_new_primary(processes):
     writer = Raw(router).send("XADD full 1-1 a b").expect("$3", "1-1")
     readers = [Raw(router).send(f"XREAD BLOCK 0 STREAMS {streams}") for streams in ("full $", "full other empty 5-5 $ $")]
     await_blocked(old, 2)
+    waiting = Raw(old).send("DW.ROUTED 0", "WAIT 3 0").expect("+OK")
+    await_blocked(old, 3)
     Raw(router).send("PING").expect("+PONG")
     router.freeze()
     switch_over(old, new)
+    waiting.expect("!UNBLOCKED")  # "!" makes a router repeat the command
+    Raw(old).send("DW.ROUTED 0", "WAIT 1 0").expect("+OK", "!ERR")
     new.call("XADD", "full", "2-1", "a", "b")
     new.call("XADD", "empty", "1-1", "a", "b")
     router.thaw()

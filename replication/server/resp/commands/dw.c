@@ -327,10 +327,18 @@ static long long followers_with(const struct conn *c, const dw_status *st) {
   return n;
 }
 
+/* A router sends the WAIT to the new primary instead. */
+static void refuse_wait_on_follower(struct conn *c, const char *error) {
+  const size_t at = c->output.buf.len;
+  conn_error(c, "%s", error);
+  if (!c->txn.open) conn_mark_retryable(c, &c->output.buf, at);
+}
+
 bool wait_check(struct conn *c, const dw_status *st, uint64_t now_ns) {
   long long n = followers_with(c, st);
   if (server_role(c->s) == DW_FOLLOWER) { /* nobody will ever follow it that far */
-    conn_error(c, "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)");
+    refuse_wait_on_follower(
+        c, "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)");
     return true;
   }
   if (n < (long long)c->blocking.wait_replicas && now_ns < c->blocking.deadline_ns && !conn_ended(c)) return false;
@@ -341,10 +349,10 @@ bool wait_check(struct conn *c, const dw_status *st, uint64_t now_ns) {
 static enum handled cmd_wait(struct conn *c, const struct cmd *cmd) {
   long long replicas, ms;
   if (server_role(c->s) == DW_FOLLOWER) {
-    conn_error(c,
-               "ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is "
-               "configured to be writable (which is not the default) writes to replicas are just local and are not "
-               "propagated.");
+    refuse_wait_on_follower(
+        c, "ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is "
+           "configured to be writable (which is not the default) writes to replicas are just local and are not "
+           "propagated.");
     return HANDLED;
   }
   if (!cmd_int(cmd, 1, &replicas)) {
