@@ -170,7 +170,7 @@ static bool begin_message(struct conn *c, size_t key_bytes) {
 /* Sends the message that begins with the entry at *at, and advances *at. With BCAST, it has the consecutive keys that
  * one commit has changed under one prefix. */
 static void send_keys(struct conn *c, const struct buf *list, size_t *at) {
-  struct invalidation first, head;
+  struct invalidation first = {0}, head;
   struct slice key;
   size_t end = *at, count = 1;
   (void)next_entry(list, &end, &first, &key);
