@@ -1,6 +1,7 @@
 """An overloaded primary slows its clients down before it refuses writes. Usage: back_pressure_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: asan tsan coverage
 
+import re
 import socket
 import sys
 
@@ -45,12 +46,25 @@ def a_closed_client_takes_nothing_after_a_delay(processes):
     pops = (["BLPOP jobs 0"], ["SET x 1", "BLPOP jobs 0"], [once])
     clients = [Raw(primary).send("DW.MODE ASYNC", "DW.BULK").expect("+OK", "+OK") for _ in pops]
     hasty = Raw(primary).send("DW.MODE ASYNC TIMEOUT 1").expect("+OK")
+
+    def send_until_logged(*commands):
+        def log_end():
+            return re.search(r"master_repl_offset:(\d+)", primary.ask("INFO", "replication"))[1]
+
+        before, client = log_end(), Raw(primary)
+        client.send(*commands)
+        await_("the write to be logged", lambda: log_end() != before)
+        return client
+
     follower.freeze()
+    holder = send_until_logged("DW.BULK", "SET held 1")  # overload admits a bulk write only while no other is in flight
     eventually("overload", lambda: hasty.ask("SET", "hasty", 1), lambda text: text.startswith("OVERLOADED"))
     for c, commands in zip(clients, pops, strict=True):
         c.send("PING", *commands).expect("+PONG").socket.shutdown(socket.SHUT_WR)
-    Raw(primary).send("DW.MODE ASYNC", "RPUSH jobs a b").expect("+OK", ":2")
+    producer = send_until_logged("RPUSH jobs a b")
     follower.thaw()
+    holder.expect("+OK", "+OK")
+    producer.expect(":2")
     primary.call("CONFIG", "SET", "overload-target", "60s")
     clients[0].expect("*-1").expect_end()
     clients[1].expect("+OK", "*-1").expect_end()
