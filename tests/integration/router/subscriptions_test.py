@@ -113,7 +113,7 @@ def state_survives_a_failover(processes):
 
     def check_invalidations():
         cache.send("CLIENT CACHING YES", "GET a")
-        assert [past_flushes(cache), past_flushes(cache)] == ["OK", None]
+        assert (replies := [past_flushes(cache), past_flushes(cache)]) == ["OK", None], replies
         redirecting.send("GET a").expect("$-1")
         writer.send("MULTI", "SET a 1", "DEL a", "EXEC").skip_to(":1")
         for c in (cache, broadcast):
@@ -123,6 +123,8 @@ def state_survives_a_failover(processes):
         assert set(past_flushes(single)[2]) == {"a"}
 
     check_invalidations()
+    # A new primary that still had to apply that write would invalidate its key once more.
+    await_("the followers to apply it", lambda: len({node.status()["applied_lsn"] for node in nodes}) == 1)
     kill_and_promote(*nodes)
     for c in (cache, broadcast):
         c.skip_to("_")
