@@ -128,8 +128,10 @@ static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_
   const bool stopped = answers_request ? q->effect == QUEUES || starts_with(reply, n, "!OVERLOADED ")
                                        : !l->setup && l->replayed && c->multi_count;
   for (size_t i = c->head; i < c->sent && stopped; i++) request_at(c, i)->attempts.in_flight = false;
+  /* This is the result of a DW.WAIT. A repeat would end with TIMEOUT, which says that nothing was done. */
+  const bool wait_ended = q->effect == WAITS_FOR_FOLLOWERS && starts_with(reply, n, "!INDOUBT ");
   /* The router can replace its own token, but not the client's token or transaction id. */
-  if (answers_request && !q->wrap && error_reply_parse(reply + 1, n - 1).reason == REASON_ID_TIME) {
+  if (answers_request && (wait_ended || (!q->wrap && error_reply_parse(reply + 1, n - 1).reason == REASON_ID_TIME))) {
     reply[0] = '-';
     take_result(c, reply, n);
   }

@@ -487,7 +487,14 @@ def limits(processes):
             assert option.replace("-", "\\-") in page.read(), option
 
 
+def a_write_in_doubt_stays_in_doubt_for_dw_wait(processes):
+    node, = new_cluster(processes, 1)
+    c = Raw(Router(processes, node).start("--timeout=50s")).send("DW.MODE SYNC 1").expect("+OK")
+    c.send(f"DW.WAIT {node.set('k', 1)} 1", "PING").expect("-INDOUBT", "+PONG")
+
+
 play(commands_and_sessions, failovers_are_hidden, scripts_and_pinning, refused_writes_keep_their_order, lost_replies,
           hung_follower_and_lost_tail, a_hung_primary_does_not_stop_reads, policies_and_overload,
           a_refused_write_is_not_repeated_after_a_later_one, a_change_of_keys_is_not_repeated, a_full_follower_is_passed_over, logins_and_tls, limits,
-          an_old_id_is_refused_at_once, a_transaction_with_its_own_token_waits_for_a_strong_read, a_refused_prepare_is_not_in_doubt)
+          an_old_id_is_refused_at_once, a_transaction_with_its_own_token_waits_for_a_strong_read, a_refused_prepare_is_not_in_doubt,
+          a_write_in_doubt_stays_in_doubt_for_dw_wait)
