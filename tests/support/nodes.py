@@ -22,6 +22,7 @@ import signal
 import socket
 import ssl
 import subprocess
+import time
 
 from processes import HOST, PATIENCE_S, await_, eventually, fetch, free_ports
 
@@ -330,8 +331,19 @@ class Node(RespServer):
                 if not str(error).startswith("NOAUTH"):
                     raise
             await_(f"the local socket of {self.name}", lambda: os.path.exists(local))
-        with Client(local) as client:
+        with self.connect_when_listening(local) as client:
             return client.call(*words)
+
+    def connect_when_listening(self, path):
+        """The file of a Unix socket appears at bind(), and connections are refused until listen()."""
+        deadline = time.monotonic() + 2
+        while True:
+            try:
+                return Client(path)
+            except ConnectionRefusedError:
+                if not self.is_running() or time.monotonic() > deadline:
+                    raise
+                time.sleep(0.01)
 
     def status(self):
         return json.loads(self.admin("DW.STATUS"))
