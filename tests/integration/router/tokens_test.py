@@ -128,7 +128,7 @@ def as_router(node):
 
 
 def the_next_primary_repeats_a_long_reply(processes):
-    old, new = new_cluster(processes, 2)
+    old, new = new_cluster(processes, 2, "--ack-timeout=60s")  # the largest value takes many seconds under TSan
     job = "j" * 100000
     old.pipeline(("RPUSH", "jobs", *[job] * 3), ("SET", "value", job), ("SETRANGE", "largest", LARGEST_VALUE - 1, "x"))
     lines = "BRPOP jobs 0", "GETSET value new", "LPOP jobs ; DEL none", "EVAL return(redis.call('LPOP','jobs')) 0", "GETDEL largest"
