@@ -25,6 +25,13 @@ def runnable_threads():
     return int(Path("/proc/loadavg").read_text().split()[3].split("/")[0]) - 1
 
 
+def idle_seconds():
+    """Returns how long the CPUs of this process have been idle, in total."""
+    own = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+    rows = (line.split() for line in Path("/proc/stat").read_text().splitlines())
+    return sum(int(row[4]) + int(row[5]) for row in rows if row[0] in own) / os.sysconf("SC_CLK_TCK")
+
+
 def other_load():
     """Returns how many threads of other programs compute all the time."""
     counts = []
@@ -36,8 +43,8 @@ def other_load():
 
 class Queue:
     """Tests with timers misfire when they wait for a CPU. So a further one starts only while the running ones have fewer runnable threads
-    than there are CPUs. Tests that only compute take the rest of the CPU time, at the lowest priority. If other programs leave none, they
-    run like the others."""
+    than there are CPUs, or leave half a CPU idle, as threads that wake up together do.
+    Tests that only compute take the rest of the CPU time, at the lowest priority. If other programs leave none, they run like the others."""
 
     def __init__(self, tests, full_stacks):
         self.other_load = other_load()
@@ -47,17 +54,23 @@ class Queue:
         self.running = []
         self.full_stacks = full_stacks
         self.demand = 0.0  # the moving average of the tests' runnable threads, without those of low priority
+        self.idle_cpus = 0.0  # a moving average too
+        self.last_idle = time.monotonic(), idle_seconds()
         self.last_start = 0.0
 
     def measure_demand(self):
         runnable = runnable_threads() - self.other_load - sum(job.test.is_background for job in self.running)
         self.demand += (max(runnable, 0) - self.demand) * TICK_S / SETTLE_S
+        (then, idle_then), self.last_idle = self.last_idle, (time.monotonic(), idle_seconds())
+        now, idle_now = self.last_idle
+        self.idle_cpus += ((idle_now - idle_then) / (now - then) - self.idle_cpus) * TICK_S / SETTLE_S
 
     def has_room(self, in_background):
         running = sum(job.test.is_background == in_background for job in self.running)
         if running < CPUS or in_background:
             return running < CPUS
-        return running < MAX_TIMED and self.demand < CPUS and time.monotonic() > self.last_start + SETTLE_S
+        has_spare_cpu = self.demand < CPUS or self.idle_cpus > 0.5
+        return running < MAX_TIMED and has_spare_cpu and time.monotonic() > self.last_start + SETTLE_S
 
     def is_ready(self, test):
         if any(test.locks & job.test.locks for job in self.running):
