@@ -28,7 +28,7 @@ struct erasure_filter {
   struct merge_state merge;
 
   /* The highest values in both sets. */
-  dw_lsn last_lsn, recorded_lsn, cleaned_lsn;
+  dw_lsn last_lsn, recorded_lsn, cleaned_lsn, purged_lsn;
   uint64_t recorded_ms;
 };
 
@@ -40,7 +40,10 @@ static void summarize(struct erasure_filter *f, const struct erasure_set *set) {
     f->last_lsn = greatest(f->last_lsn, r->changed_lsn);
     f->recorded_lsn = greatest(f->recorded_lsn, r->recorded_lsn);
     f->cleaned_lsn = greatest(f->cleaned_lsn, r->cleaned_lsn);
+    f->purged_lsn = greatest(f->purged_lsn, r->purged_lsn);
     f->recorded_ms = greatest(f->recorded_ms, r->recorded_ms);
+    /* If a position depended on whether the keys match a reader's prefix, the reader could spell them out. */
+    if (r->purged_lsn) f->relied_lsn = greatest(f->relied_lsn, r->recorded_lsn);
   }
 }
 
@@ -76,15 +79,13 @@ struct log_search {
   int rc;
 };
 
-/* The later stages of a record tell nothing new about what is erased. */
 static int search_commit(struct log_search *s, const struct wal_commit *commit) {
   struct wal_op op;
   struct erasure r;
   int rc = DW_OK;
   for (size_t at = 0; rc == DW_OK && body_next_op(commit->body, commit->body_bytes, &at, &op) == DW_OK;) {
     if (op.type != OP_PUT || op.key[0] != NS_ERASURES || op.klen < 2 || op.key[1] != 'o') continue; /* see table.c */
-    if ((rc = erasure_decode(op.val, op.vlen, &r)) == DW_OK && r.stage <= ERASURE_CLEANED)
-      rc = erasure_set_add(s->set, &r);
+    if ((rc = erasure_decode(op.val, op.vlen, &r)) == DW_OK) rc = erasure_set_add(s->set, &r);
   }
   return rc;
 }
@@ -153,6 +154,7 @@ struct judgement {
   enum erasure_verdict verdict;
   const struct erasure *last; /* the last recorded of those that affect the data, or NULL */
   dw_lsn cleaned_lsn;         /* the lowest of those that are cleaned */
+  bool purged;                /* all nodes have purged one of them */
 };
 
 /* Older values of a linked key can arrive from other clusters until the erasure is cleaned. */
@@ -170,17 +172,23 @@ static void weigh(void *arg, struct erasure *r) {
   if (verdict > j->verdict) j->verdict = verdict;
   if (verdict == DATA_KEPT) return;
   if (!j->last || r->recorded_lsn > j->last->recorded_lsn) j->last = r;
+  j->purged |= j->age.lsn < r->purged_lsn; /* a reopened erasure also covers later commits */
   if (r->cleaned_lsn) j->cleaned_lsn = least(j->cleaned_lsn, r->cleaned_lsn);
 }
 
 /* Without an engine, the linked prefixes are unknown. */
-static int judge(struct erasure_filter *f, struct slice key, struct data_age age, struct judgement *j) {
+static int match(struct erasure_filter *f, struct slice key, struct data_age age, struct judgement *j) {
   *j = (struct judgement){.age = age, .cleaned_lsn = UINT64_MAX};
   int rc = update(f, age.lsn);
   if (rc || !f->last_lsn || age.lsn > f->last_lsn) return rc;
   j->linked = !f->e || merge_is_linked(&f->merge, key);
   rc = erasure_set_each_match(&f->stored, key.data, key.n, weigh, j);
-  if (rc == DW_OK) rc = erasure_set_each_match(&f->logged, key.data, key.n, weigh, j);
+  return rc ? rc : erasure_set_each_match(&f->logged, key.data, key.n, weigh, j);
+}
+
+/* For data that the reader would get unless it is erased. */
+static int judge(struct erasure_filter *f, struct slice key, struct data_age age, struct judgement *j) {
+  const int rc = match(f, key, age, j);
   if (j->last) f->relied_lsn = greatest(f->relied_lsn, j->last->recorded_lsn);
   return rc;
 }
@@ -203,6 +211,20 @@ int erasure_filter_is_settled(struct erasure_filter *f, struct slice key, dw_lsn
   struct judgement j;
   const int rc = judge(f, key, (struct data_age){.lsn = lsn}, &j);
   *settled = j.cleaned_lsn <= f->created_lsn;
+  return rc;
+}
+
+/* This node's own purge counts too, because a follower may apply the later stages long after they were logged. */
+int erasure_filter_any_purged(struct erasure_filter *f, dw_lsn lsn, bool *any) {
+  const int rc = update(f, lsn);
+  *any = lsn <= f->last_lsn && lsn <= greatest(f->purged_lsn, erasures_purged_lsn(f->e));
+  return rc;
+}
+
+int erasure_filter_is_purged(struct erasure_filter *f, struct slice key, dw_lsn lsn, bool *purged) {
+  struct judgement j;
+  const int rc = match(f, key, (struct data_age){.lsn = lsn}, &j);
+  *purged = j.purged || j.cleaned_lsn <= erasures_purged_lsn(f->e);
   return rc;
 }
 

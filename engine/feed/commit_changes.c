@@ -1,6 +1,8 @@
 /* See commit_changes.h. */
 #include "engine/feed/commit_changes.h"
 
+#include <inttypes.h>
+
 #include "engine/collections/records.h"
 #include "engine/commit/submit/probe_write.h"
 #include "engine/commit/submit/write_user.h"
@@ -8,10 +10,11 @@
 #include "engine/expiry/swept.h"
 #include "engine/log_readers/position.h"
 
-void commit_changes_begin(struct commit_changes *x) {
+int commit_changes_begin(struct commit_changes *x) {
   const struct commit_source *s = x->source;
   x->reader = changes_begin(s->batch.tag, s->commit.body, s->commit.body_bytes);
   x->stage = NEXT_CHANGE;
+  return erasure_filter_any_purged(x->filter->erasures, s->at.lsn, &x->may_name_purged);
 }
 
 void commit_changes_describe(const struct commit_changes *x, dw_change *out) {
@@ -54,6 +57,28 @@ static int check_removal(const struct commit_changes *x, const dw_change *c) {
   const int rc =
       erasure_filter_is_settled(x->filter->erasures, (struct slice){c->key.data, c->key.size}, c->lsn, &settled);
   return rc || !settled ? rc : DW_NOT_FOUND;
+}
+
+/* Returns DW_STALE if the reader may hold a key that it can no longer be told to delete. The feed's prefix must not
+ * matter, or a reader could find the name by trying prefixes. */
+static int check_purged(const struct commit_changes *x, uint8_t ns, struct slice key) {
+  const dw_lsn lsn = x->source->at.lsn;
+  bool purged, settled = false;
+  int rc = erasure_filter_is_purged(x->filter->erasures, key, lsn, &purged);
+  if (rc || !purged || !filter_permits_key(x->filter, ns, key)) return rc;
+  if (x->began_empty) rc = erasure_filter_is_settled(x->filter->erasures, key, lsn, &settled);
+  if (rc || settled) return rc;
+  return dw_fail(DW_STALE,
+                 "the reader is too far behind: LSN %" PRIu64
+                 " changes a key that was erased since, so the feed can no "
+                 "longer name it; discard the reader's data, and start again with a snapshot",
+                 lsn);
+}
+
+static int check_purged_keys(const struct commit_changes *x) {
+  const struct change *c = &x->change;
+  const int rc = check_purged(x, c->ns, c->key);
+  return rc || c->kind != CHANGE_COLLECTION || !c->old_ns ? rc : check_purged(x, c->old_ns, c->old_key);
 }
 
 /* ---- elements from the store ----------------------------------------------------------------------- */
@@ -205,6 +230,8 @@ static int begin_change(struct commit_changes *x, dw_change *out) {
   const struct change *c = &x->change;
   if (c->kind == CHANGE_INTERNAL) return DW_NOT_FOUND;
   if (c->kind == CHANGE_RANGE) return describe_range(x, out);
+  int rc = x->may_name_purged ? check_purged_keys(x) : DW_OK;
+  if (rc) return rc;
   if (c->kind == CHANGE_COLLECTION) return begin_collection(x, out);
   if (!filter_has_key(x->filter, c->ns, c->key)) return DW_NOT_FOUND;
   if (c->kind == CHANGE_KEY_DELETED) {
@@ -212,7 +239,7 @@ static int begin_change(struct commit_changes *x, dw_change *out) {
     describe_key(x, DW_CHANGE_DELETE, c->ns, c->key, reasons[delete_reason_of(&x->source->commit, c->index)], out);
     return DW_OK;
   }
-  int rc = judge_key(x, c->key, &x->verdict);
+  rc = judge_key(x, c->key, &x->verdict);
   if (rc || (rc = check_erased(x, NULL, &c->value))) return rc;
   describe_key(x, DW_CHANGE_STRING, c->ns, c->key, "set", out);
   out->deadline_ms = c->head.deadline_ms;

@@ -4,7 +4,8 @@
  * outside its filter, or because it applies the commit a second time. So they are read from the store, where they may
  * have changed since. The commits that changed them follow in the feed, and applying those again does no harm.
  *
- * Erased values are left out. Their deletes stay, unless the reader cannot have the keys. */
+ * Erased values are left out. Their deletes stay, unless the reader cannot have the keys. Once the erasure is purged,
+ * a reader that would need them gets DW_STALE instead. */
 #ifndef DW_ENGINE_FEED_COMMIT_CHANGES_H
 #define DW_ENGINE_FEED_COMMIT_CHANGES_H
 
@@ -24,6 +25,7 @@ struct commit_changes {
   struct change change;
   struct element_cursor cursor;
   enum erasure_verdict verdict; /* on the current change's key */
+  bool may_name_purged;         /* the commit is older than a purged erasure */
   bool needs_elements;          /* they must come from the store */
   dw_change key;                /* the fields that all changes of the current collection share */
   struct buf fields;
@@ -33,7 +35,7 @@ struct commit_changes {
 };
 
 /* Begins with the commit that the source has just taken. */
-void commit_changes_begin(struct commit_changes *);
+int commit_changes_begin(struct commit_changes *);
 /* Returns DW_NOT_FOUND at the end of the commit. */
 int commit_changes_next(struct commit_changes *, dw_change *);
 /* Sets the fields that all changes of the commit share, and zeroes the others. */

@@ -205,7 +205,7 @@ static int next_in_batch(dw_feed *f) {
     if (f->stage == BETWEEN_COMMITS) {
       if ((rc = commit_source_next(&f->source))) return rc;
       if (is_consumer_commit(&f->source.commit)) continue;
-      commit_changes_begin(&f->changes);
+      if ((rc = commit_changes_begin(&f->changes))) return rc;
       f->stage = IN_COMMIT;
       f->commit_matched = false;
     }

@@ -23,11 +23,15 @@ static inline bool filter_has_database(const struct feed_filter *f, unsigned dat
   return f->databases >> database & 1;
 }
 
-static inline bool filter_has_key(const struct feed_filter *f, uint8_t ns, struct slice key) {
+/* Ignores the prefix. */
+static inline bool filter_permits_key(const struct feed_filter *f, uint8_t ns, struct slice key) {
   const unsigned database = database_of_ns(ns);
-  return filter_has_database(f, database) && key.n >= f->prefix.n &&
-         slice_equal(f->prefix, (struct slice){key.data, f->prefix.n}) &&
-         (!f->may_read || f->may_read(f->arg, database, key.data, key.n));
+  return filter_has_database(f, database) && (!f->may_read || f->may_read(f->arg, database, key.data, key.n));
+}
+
+static inline bool filter_has_key(const struct feed_filter *f, uint8_t ns, struct slice key) {
+  return key.n >= f->prefix.n && slice_equal(f->prefix, (struct slice){key.data, f->prefix.n}) &&
+         filter_permits_key(f, ns, key);
 }
 
 #endif

@@ -72,6 +72,7 @@ class Consumer(threading.Thread):
             with self.lock, open(f"{self.world.dir}/{self.name}.log", "a") as log:
                 if self.ending:
                     return
+                log_start = log.tell()
                 start = ["--from", self.position] if self.position and not self.wants_snapshot else ["--snapshot"]
                 self.wants_snapshot, self.position = False, None if "--snapshot" in start else self.position
                 self.process = subprocess.Popen(["dabbawal", "feed", self.region.addresses, "--consumer", "feed", *start], stdout=subprocess.PIPE,
@@ -80,6 +81,9 @@ class Consumer(threading.Thread):
                 for text in self.process.stdout:
                     if text.endswith(b"\n"):
                         self.take(json.loads(text))
+            with self.lock, open(f"{self.world.dir}/{self.name}.log", "rb") as log:
+                log.seek(log_start)  # an erasure does not wait for a consumer that has exceeded its limit
+                self.wants_snapshot |= self.process.returncode == 1 and b"was erased since" in log.read()
             time.sleep(1.5)
 
     def take(self, line):

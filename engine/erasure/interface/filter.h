@@ -43,6 +43,11 @@ void erasure_filter_extend_position(const struct erasure_filter *, dw_position *
 /* Sets *settled if an erasure that was cleaned before the filter was created covers this commit's change of the key.
  * The filter has then never let an erased value from before that commit pass. */
 int erasure_filter_is_settled(struct erasure_filter *, struct slice key, dw_lsn, bool *settled);
+/* Sets *any if a commit at this LSN may name a key for which erasure_filter_is_purged is true. It hashes nothing. */
+int erasure_filter_any_purged(struct erasure_filter *, dw_lsn, bool *any);
+/* Sets *purged if an erasure covers this commit's change of the key, and has stopped waiting for this node's readers.
+ * Not even the name of the key may be given out then. The filter must have an engine. */
+int erasure_filter_is_purged(struct erasure_filter *, struct slice key, dw_lsn, bool *purged);
 /* For DATA_ERASED_UNLESS_STORED. With a field and a value, asks for that element of a hash or a set; with only a value,
  * for that string; with neither, for the key. */
 int erasure_filter_is_stored(struct erasure_filter *, uint8_t ns, struct slice key, const struct slice *field,

@@ -5,7 +5,7 @@ import sys
 import threading
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import Markers, await_complete, erase, erasures
+from markers import Markers, archive_a_write, await_complete, await_reason, erase, erasures
 from nodes import dabbawal, tool
 from processes import await_
 from scenes import play, says
@@ -36,6 +36,53 @@ def a_reader_is_told_if_a_failover_brings_back_what_it_has_missed(old, new):
     done = tool("feed", new.resp, "--from", commit["position"], "--no-follow")
     assert done.returncode, done
     says(done.stderr, "start again with a snapshot")
+
+
+def no_reader_learns_the_names_after_the_erasure(node, follower):
+    def read(source, *start):
+        done = tool("feed", source.resp, *start, "--no-follow")
+        assert m["name"] not in done.stdout + done.stderr, done
+        return done
+
+    def now():
+        with node.connect() as reader:
+            return reader.call("DW.FEED", "OPEN")
+
+    m, archive = Markers(), ("--archive", f"file://{node.processes.dir}/archive", "--archive-interval", "50ms")
+    node.start(*archive)
+    follower.start(*archive, "--primary", node.listen)
+    node.await_followers(1, counting=False)
+    node.set("kept", 1)
+    before = now()
+    key = f"user:{m['name']}"
+    node.pipeline(("SET", f"{key}:a", 1), ("HSET", f"{key}:b", "f", 1), ("SADD", f"{key}:c", "e"), ("SET", "other", 1))
+    node.call("DW.FEED", "CREATE", "copy")
+    holding = now()
+    node.pipeline(("RENAME", f"{key}:b", "renamed"), ("SREM", f"{key}:c", "e"))
+    erase(node, "--prefix", key)
+    await_reason(node, "the consumer copy")
+    follower.await_lsn("applied_lsn", node.status()["commit_lsn"])
+    assert dabbawal("feed", follower.resp, "--consumer", "copy", "--no-follow", "--prefix", key).count(m["name"]) >= 2
+
+    def has_acknowledged():
+        dabbawal("feed", node.resp, "--consumer", "copy", "--no-follow")
+        return erasures(node)[0]["state"] == "complete"
+    await_("the erasure to complete", has_acknowledged)
+    archive_a_write(node)
+    assert read(node, "--consumer", "copy").returncode == 0
+    node.call("DW.FEED", "CREATE", "again", "FROM", 0)
+    for source in (node, follower):
+        for start in (("--from", before), ("--from", holding), ("--from", holding, "--prefix", "no such key")):
+            says(read(source, *start).stderr, "BEHIND", "erased", "snapshot")
+        assert read(source, "--from", before, "--db", 1).returncode == 0
+        says(read(source, "--from", 0).stdout, '"kept"', '"other"', '"renamed"')
+    says(read(node, "--consumer", "again").stderr, "BEHIND")
+
+    def first_position(prefix):
+        with node.connect() as reader:
+            reader.call("DW.FEED", "OPEN", "FROM", 0, "PREFIX", prefix)
+            return reader.call("DW.FEED", "READ")[0][-1]
+    assert first_position("user:") == first_position("nobody:"), "a position must not confirm a part of a name"
 
 
 def linked_clusters_agree_on_the_writes_during_an_erasure(east, west):
@@ -73,4 +120,5 @@ def linked_clusters_agree_on_the_writes_during_an_erasure(east, west):
     assert not left, left
 
 
-play(a_reader_is_told_if_a_failover_brings_back_what_it_has_missed, linked_clusters_agree_on_the_writes_during_an_erasure)
+play(a_reader_is_told_if_a_failover_brings_back_what_it_has_missed, no_reader_learns_the_names_after_the_erasure,
+     linked_clusters_agree_on_the_writes_during_an_erasure)

@@ -281,6 +281,9 @@ def no_path_gives_erased_data(old, primary, delayed, remote, late):
     says(dabbawal("diverged", "replay", "copy.blocks", "--to", primary.resp, "--dry-run"), "a key of the erasure", '"lost"')
     assert primary.redis.keys("erased:*") == [b"erased:string"]
 
+    position = json.loads(consumed[primary].splitlines()[-1])["position"]
+    assert applied(consumed[primary] + feed(primary, "--from", position, "--db", 0)) == stored(primary)
+
     remote.redis.hset("linked:erased:hash", "new", "newer")  # its commit also shows the erased field
     s.links("resume")
     dabbawal("hold", delayed.resp, "--release")
@@ -293,7 +296,8 @@ def no_path_gives_erased_data(old, primary, delayed, remote, late):
         assert applied(whole := feed(node, "--from", 0, "--db", 0)) == stored(node)
         assert not re.search("erased:(small|large|deleted|renamed|conflict|unseen)", whole), whole
         position = json.loads(earlier.splitlines()[-1])["position"]
-        assert applied(earlier + feed(node, "--from", position, "--db", 0)) == stored(node)
+        says(rest := dabbawal("feed", node.resp, "--no-follow", "--from", position, code=1), "start again with a snapshot")
+        assert "erased:" not in rest, rest
     assert stored(primary, "*erased:*") == {"erased:string": "newer", "linked:erased:hash": {"new": "newer"}}
     with primary.connect() as reader:
         reader.call("DW.FEED", "OPEN", "FROM", 0, "RENAMES")
