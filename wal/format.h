@@ -300,7 +300,8 @@ bool added_walk_has(struct added_walk *, uint32_t op, int64_t *delta);
 int payload_validate(const uint8_t *payload, size_t n, uint32_t commit_count, unsigned version, uint64_t *ops);
 
 /* ---- epoch record -------------------------------------------------------------------------- */
-enum epoch_reason { EPOCH_CREATED = 1, EPOCH_OPENED = 2, EPOCH_PROMOTED = 3 };
+/* EPOCH_RECOVERED is EPOCH_OPENED after a run that did not close its log, and so may have lost the end of it. */
+enum epoch_reason { EPOCH_CREATED = 1, EPOCH_OPENED = 2, EPOCH_PROMOTED = 3, EPOCH_RECOVERED = 4 };
 struct epoch_record {
   uint64_t epoch;
   uint64_t node_id;

@@ -204,6 +204,7 @@ struct consumer_write {
   const dw_position *position; /* NULL means now */
   dw_consumer consumer;        /* what to store */
   uint64_t epoch;              /* in which the position was checked; 0 if it was not */
+  bool misses_notice;          /* it is removed while its reader may still hold dropped commits */
 };
 
 static int see_record(void *arg, const struct value_head *head, const char *val, size_t n) {
@@ -244,11 +245,14 @@ static int get_removed(struct write_view *v, const char *name, struct removed *r
   return rc == DW_NOT_FOUND ? DW_OK : rc;
 }
 
-static int remove_consumer(struct write_view *v, const char *name, const struct record *old, dw_batch *out) {
+static int remove_consumer(const struct consumer_write *w, struct write_view *v, const struct record *old,
+                           dw_batch *out) {
+  const char *name = w->name;
   struct removed r;
   int rc = get_removed(v, name, &r);
   if (rc) return rc;
-  const dw_lsn delivered = old->consumer.snapshot ? 0 : old->gap.exists ? old->gap.after : old->consumer.position.lsn;
+  const bool needs_snapshot = old->consumer.snapshot || w->misses_notice;
+  const dw_lsn delivered = needs_snapshot ? 0 : old->gap.exists ? old->gap.after : old->consumer.position.lsn;
   put_u64(r.record + SUMMARY_BYTES, r.name_hash);
   put_u64(r.record + SUMMARY_BYTES + 8, delivered);
   rc = batch_put_in(out, NS_CONSUMERS, removed_key, sizeof removed_key, r.record, r.size);
@@ -301,7 +305,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   }
   c->acknowledged_ms = write_view_now_ms(v);
   if ((rc = put_summary(w, v, out, &last_change))) return rc;
-  if (w->action == REMOVE) return remove_consumer(v, w->name, &r, out);
+  if (w->action == REMOVE) return remove_consumer(w, v, &r, out);
   const bool starts_now = w->action == CREATE && !w->position && !c->snapshot;
   if (starts_now && (rc = find_gap(v, w->name, last_change, &r.gap))) return rc;
   return batch_put_in(out, NS_CONSUMERS, w->name, n, record, encode_record(&r, record));
@@ -318,12 +322,20 @@ static int check_position(dw_engine *e, struct consumer_write *w) {
   return rc == DW_TIMEOUT ? DW_OK : rc;
 }
 
+static bool has_failover_notice(dw_engine *e, const char *name) {
+  dw_consumer c;
+  struct consumer_gap gap;
+  dw_lsn kept;
+  return consumer_find(e, name, &c, &gap) == DW_OK && log_find_failover(e, &c.position.epoch, &kept);
+}
+
 static int submit(const char *function, dw_engine *e, const dw_write_options *wo, struct consumer_write *w) {
   dw_lsn lsn;
   if (!e || !w->name) return dw_fail_null(function, e ? "the name" : "the engine");
   int rc = engine_ours(e);
   if (rc || (rc = check_name(w->name))) return rc;
   const unsigned call = engine_call_begin(e);
+  w->misses_notice = w->action == REMOVE && has_failover_notice(e, w->name);
   rc = check_position(e, w);
   if (rc == DW_OK && w->action == CREATE) rc = engine_format_ahead(e, true);
   if (rc == DW_OK) rc = conditional_write(e, wo, NULL, &(struct conditional_write){decide, w}, &lsn);
@@ -340,7 +352,9 @@ int dw_consumer_create(dw_engine *e, const dw_write_options *wo, const char *nam
   if (o.from && o.snapshot) return dw_fail(DW_INVALID, "a consumer can begin at a position or a snapshot, not at both");
   w.consumer.retain_bytes = o.retain_bytes ? o.retain_bytes : DW_CONSUMER_RETAIN_BYTES;
   w.consumer.snapshot = o.snapshot != 0;
-  return submit("dw_consumer_create", e, wo, &w);
+  dw_write_options synced = wo ? *wo : (dw_write_options){0};
+  synced.durability = DW_DURABILITY_DISK; /* a consumer that a power failure undoes could get no notice of it */
+  return submit("dw_consumer_create", e, &synced, &w);
 }
 
 int dw_consumer_ack(dw_engine *e, const dw_write_options *wo, const char *name, const dw_position *position) {

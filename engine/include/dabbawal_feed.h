@@ -52,8 +52,8 @@ typedef enum {
   DW_CHANGE_PROGRESS,        /* nothing matched the filter up to `position`, which is NULL during a snapshot */
   DW_CHANGE_SNAPSHOT_BEGIN,  /* discard all data; everything that existed at `lsn` follows */
   DW_CHANGE_SNAPSHOT_END,    /* the snapshot is complete; `position` is where it was taken */
-  /* A failover kept the commits up to `lsn`. Undo any later ones that you received before this change, or take a new
-   * snapshot. Only for a named consumer, or with DW_FEED_FAILOVERS. */
+  /* A failover, or a crash of the primary, kept the commits up to `lsn`. Undo any later ones that you received before
+   * this change, or take a new snapshot. Only for a named consumer, or with DW_FEED_FAILOVERS. */
   DW_CHANGE_FAILOVER,
   /* The consumer was removed at `lsn`, and created again at the present. The commits between are not delivered. */
   DW_CHANGE_SKIPPED
@@ -155,8 +155,9 @@ DW_API void dw_feed_close(dw_feed *); /* accepts NULL */
  * final; open a new feed at the last position to try again.
  *   DW_TIMEOUT    this node has applied nothing more
  *   DW_NOT_FOUND  the end of DW_FEED_SNAPSHOT_ONLY
- *   DW_DIVERGED   a failover or a restore dropped commits that the reader has seen; call dw_feed_dropped
- *   DW_STALE      the reader is too far behind: neither this node nor the archive has the next commit
+ *   DW_DIVERGED   a crash, a failover or a restore dropped commits that the reader has seen; call dw_feed_dropped
+ *   DW_STALE      the reader is too far behind: neither this node nor the archive has the next commit, or that commit
+ *                 names a key whose erasure has finished. Start again with a snapshot
  *   DW_INVALID    the position belongs to another cluster
  *   DW_CLOSED     dw_stop or dw_close was called
  * Also DW_IO, DW_CORRUPT, DW_UNSUPPORTED and DW_NO_MEMORY. */

@@ -4,6 +4,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "dabbawal_admin.h"
+
 /* ---- text ------------------------------------------------------------------------------------------ */
 
 const char *dw_position_format(const dw_position *p, char text[DW_POSITION_BYTES]) {
@@ -119,13 +121,13 @@ static int report_dropped(const struct log_history *h, const dw_position *p, dw_
   d->exact = exact && !p->history[POSITION_AHEAD] && position_at(h, common, &d->resume, NULL) == DW_OK;
   if (!d->exact)
     return dw_fail(DW_DIVERGED,
-                   "a failover or a restore dropped commits up to LSN %" PRIu64
+                   "a crash, a failover or a restore dropped commits up to LSN %" PRIu64
                    " that the reader has seen, and this node cannot tell which; start again with a snapshot",
                    d->last);
   char text[DW_POSITION_BYTES];
   d->first = common + 1;
   return dw_fail(DW_DIVERGED,
-                 "a failover or a restore dropped the commits from LSN %" PRIu64 " to %" PRIu64
+                 "a crash, a failover or a restore dropped the commits from LSN %" PRIu64 " to %" PRIu64
                  ", which the reader has seen; undo them and continue from %s, or start again with a snapshot",
                  d->first, d->last, dw_position_format(&d->resume, text));
 }
@@ -161,14 +163,16 @@ int position_check(const struct log_history *h, const dw_position *p, dw_dropped
                  position_horizon(p), h->end);
 }
 
-/* An epoch record does not say how far the old primary had got, so every promotion counts. */
+/* An epoch record does not say how far the old primary had got, so every promotion and every crash counts.
+ * A copy can be declared after it has begun to run, so any earlier start may have been that of the copy. */
 bool history_find_failover(const struct log_history *h, uint64_t *epoch, dw_lsn *kept) {
   const uint64_t after = *epoch;
-  bool found = false;
+  bool found = false, copied = false;
   for (size_t i = h->count; i-- > 0 && h->epochs[i].epoch > after;) {
     const struct epoch_record *r = &h->epochs[i];
     if (r->epoch > *epoch) *epoch = r->epoch;
-    if (r->reason != EPOCH_PROMOTED && !r->gap) continue;
+    copied |= r->gap == DW_GAP_COPY;
+    if (r->reason == EPOCH_CREATED || (r->reason == EPOCH_OPENED && !r->gap && !copied)) continue;
     *kept = r->start.lsn;
     found = true;
   }

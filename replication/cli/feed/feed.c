@@ -128,8 +128,8 @@ static void warn_of_notice(const struct session *s, const dw_change *change) {
   const unsigned long long lsn = change->lsn;
   if (change->kind == DW_CHANGE_FAILOVER)
     cli_wrong("feed",
-              "warning: a failover kept the commits up to LSN %llu. If an earlier run printed later ones, they were "
-              "dropped; undo them, or start again with --snapshot",
+              "warning: a crash or a failover kept the commits up to LSN %llu. If an earlier run printed later ones, "
+              "they were dropped; undo them, or start again with --snapshot",
               lsn);
   if (change->kind == DW_CHANGE_SKIPPED)
     cli_wrong("feed",

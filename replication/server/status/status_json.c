@@ -139,8 +139,10 @@ static bool add_upgrade(cJSON *o, const dw_status *s, const struct status_epochs
 }
 
 static const char *reason_of(uint32_t reason) {
-  static const char *const names[] = {
-      [EPOCH_CREATED] = "created", [EPOCH_OPENED] = "opened", [EPOCH_PROMOTED] = "promoted"};
+  static const char *const names[] = {[EPOCH_CREATED] = "created",
+                                      [EPOCH_OPENED] = "opened",
+                                      [EPOCH_PROMOTED] = "promoted",
+                                      [EPOCH_RECOVERED] = "opened"};
   return reason && reason < sizeof names / sizeof *names ? names[reason] : "unknown";
 }
 

@@ -1,9 +1,10 @@
 """Tests that a consumer of the change feed is not stalled by a hung node, and loses nothing without being told."""
-# test: seconds=30
+# test: seconds=40
 
 import json
 import pathlib
 import re
+import shutil
 import signal
 import sys
 
@@ -12,9 +13,11 @@ from nodes import await_failover_ready, dabbawal, tool
 from processes import await_
 from scenes import play, says
 
+SMALL_LOG = ("--durability", "os", "--segment-bytes", "256KiB")  # cheap to copy
+
 
 def start_async_pair(n1, n2):
-    common = ("--peers", f"{n1.listen},{n2.listen}", "--durability", "os")
+    common = ("--peers", f"{n1.listen},{n2.listen}", *SMALL_LOG)
     n1.start(*common, "--mode", "async")
     n2.start(*common, "--primary", n1.listen)
     await_failover_ready(n1, n2)
@@ -152,6 +155,89 @@ def a_restart_by_name_is_told_of_a_failover(n1, n2):
     assert run_once(n2)[0] == []
 
 
+def lose_the_log_tail(node, position, *readers):
+    """Imitates a power failure after the readers have got a commit that is not on the disk. Returns their positions."""
+    node.freeze()
+    shutil.copytree(node.dir, "on disk", ignore=shutil.ignore_patterns("*.sock"))
+    node.thaw()
+    lost = node.set("lost", 1)
+    positions = []
+    for reader in readers:
+        reader.await_lsn("applied_lsn", lost)
+        positions.append(json.loads(dabbawal("feed", reader.resp, "--from", position, "--no-follow").splitlines()[-1])["position"])
+        assert "lost" in run_once(reader)[0] or len(positions) > 1
+    node.kill()
+    for store in pathlib.Path(node.dir).glob("store-*"):  # it may have been flushed since
+        shutil.rmtree(store)
+    shutil.copytree("on disk", node.dir, dirs_exist_ok=True)  # in place, so that the node does not see a copy
+    return lost, positions
+
+
+def a_consumer_is_told_of_commits_that_a_power_failure_dropped(n1, n2):
+    start_async_pair(n1, n2)
+    n1.restart()
+    n2.await_lsn("applied_lsn", n1.set("second", 1))
+    names, lines, _ = run_once(n1)
+    assert names == ["first", "commit", "second", "commit"], "a clean restart drops nothing"
+    lost, positions = lose_the_log_tail(n1, lines[-1]["position"], n2, n1)
+    n2.stop()
+    n1.start().restart()
+    assert not n1.call("EXISTS", "lost")
+    n1.pipeline(*[("SET", "new", 1)] * 5)
+    notice = first_change(n1, "CONSUMER", "copy")
+    assert notice["kind"] == "failover" and lines[-1]["lsn"] <= notice["lsn"] < lost, notice
+    assert {epoch["reason"] for epoch in n1.status()["epochs"]} == {"created", "opened"}
+    n2.start(*n2.flags, "--auto-rejoin")
+    await_("the rejoin", lambda: n2.ask("GET", "new") == "1")
+    for node, position in zip((n1, n2), positions, strict=True):
+        says(tool("feed", node.resp, "--from", position, "--no-follow").stdout, f'"dropped","first":{notice["lsn"] + 1},')
+    with n2.connect() as reader:
+        reader.call("DW.FEED", "OPEN", "CONSUMER", "copy")
+        says(reader.ask("DW.FEED", "READ"), "BEHIND")  # the rejoin has replaced its log
+    says(run_once(n1)[2], "a crash", f"up to LSN {notice['lsn']}")
+    assert run_once(n1)[0] == []
+
+
+def a_consumer_that_is_created_again_after_a_power_failure_is_told(node):
+    node.start(*SMALL_LOG)
+    node.call("DW.FEED", "CREATE", "copy")
+    node.set("first", 1)
+    lose_the_log_tail(node, run_once(node)[1][-1]["position"], node)
+    node.start().pipeline(("DW.FEED", "REMOVE", "copy"), ("DW.FEED", "CREATE", "copy"))
+    assert run_once(node)[0] == ["skipped"]
+
+
+def a_consumer_is_told_of_a_copy_and_of_a_restore(node, copy, restored):
+    url = f"file://{node.processes.dir}/archive"
+    node.start(*SMALL_LOG)
+    node.set("earlier", 1)
+    node.call("DW.FEED", "CREATE", "copy")
+    kept = node.set("first", 1)
+    dabbawal("backup", url, "--from", node.resp)
+    node.stop()
+    shutil.copytree(node.dir, "old")
+    lost = node.start().set("lost", 1)
+    position = run_once(node)[1][-1]["position"]
+    node.stop()
+
+    for declared_late in (False, True):
+        shutil.copytree("old", copy.dir)
+        if declared_late:  # imitates a snapshot that has replaced the original, which cannot be detected
+            pathlib.Path(copy.dir, "PLACE").unlink()
+        copy.start().pipeline(*[("SET", "new", 1)] * 5)
+        if declared_late:
+            dabbawal("declare-copy", copy.address)
+        notice = first_change(copy, "CONSUMER", "copy")
+        assert notice["kind"] == "failover" and kept <= notice["lsn"] < lost, notice
+        says(tool("feed", copy.resp, "--from", position, "--no-follow").stdout, f'"dropped","first":{notice["lsn"] + 1},')
+        shutil.rmtree(copy.stop().dir)
+
+    dabbawal("restore", url, restored.dir)
+    restored.start()
+    for start in (("--from", position), ("--consumer", "copy")):
+        says(dabbawal("feed", restored.resp, *start, "--no-follow", code=1), "another cluster")
+
+
 def a_csv_export_warns_of_formulas(node):
     def export(*options):
         done = tool("export", node.resp, "--format", "csv", *options)
@@ -171,4 +257,6 @@ def a_csv_export_warns_of_formulas(node):
 
 play(a_hung_node_is_left_after_seconds, an_acknowledgement_to_a_hung_primary_is_given_up_after_seconds,
      a_cut_line_is_removed_and_other_text_is_kept, a_consumer_that_is_created_again_is_told_what_it_skips,
-     a_restart_by_name_is_told_of_a_failover, a_csv_export_warns_of_formulas)
+     a_restart_by_name_is_told_of_a_failover, a_consumer_is_told_of_commits_that_a_power_failure_dropped,
+     a_consumer_that_is_created_again_after_a_power_failure_is_told, a_consumer_is_told_of_a_copy_and_of_a_restore,
+     a_csv_export_warns_of_formulas)
