@@ -79,9 +79,9 @@ static void reload_password(struct router *r, const char *path) {
   struct stat file;
   struct secret current;
   if (!path || stat(path, &file) || !S_ISREG(file.st_mode) || secret_from_file(path, &current)) return;
-  pthread_mutex_lock(&r->report_lock);
+  pthread_mutex_lock(&r->shared_lock);
   password = current;
-  pthread_mutex_unlock(&r->report_lock);
+  pthread_mutex_unlock(&r->shared_lock);
   secret_wipe(&current);
 }
 
@@ -100,9 +100,9 @@ static void pump(void *arg) {
     r->next_tick_ms = r->v.now_ms + TICK_MS;
     members_tick(r);
     clients_tick(r);
-    pthread_mutex_lock(&r->report_lock);
+    pthread_mutex_lock(&r->shared_lock);
     r->report = r->v;
-    pthread_mutex_unlock(&r->report_lock);
+    pthread_mutex_unlock(&r->shared_lock);
   }
   clients_run(r);
   members_ask_read_point(r);
@@ -115,7 +115,7 @@ static void accept_failed(void *arg, const char *why) {
 }
 
 int main(int argc, char **argv) {
-  static struct router r = {.report_lock = PTHREAD_MUTEX_INITIALIZER, .report.primary = NO_NODE};
+  static struct router r = {.shared_lock = PTHREAD_MUTEX_INITIALIZER, .report.primary = NO_NODE};
   static struct router_config a;
   load_options(argc, argv, &a, &r.opt);
   r.v.point.level = (enum default_read)a.default_read;

@@ -231,11 +231,11 @@ static void send_probe(struct probe *p, const char *address) {
   if (!p->wire.conn) {
     wire_dial(&p->wire, r->transport, address, r->opt.node_tls);
     if (r->opt.password) {
-      pthread_mutex_lock(&r->report_lock);
+      pthread_mutex_lock(&r->shared_lock);
       const void *argv[] = {"AUTH", r->opt.user, r->opt.password};
       const size_t argl[] = {4, strlen(r->opt.user), strlen(r->opt.password)};
       p->wire.out_of_memory |= resp_command_append(&p->wire.out, 3, argv, argl) != DW_OK;
-      pthread_mutex_unlock(&r->report_lock);
+      pthread_mutex_unlock(&r->shared_lock);
       p->awaited++;
     }
   }

@@ -114,9 +114,9 @@ static enum MHD_Result on_request(void *arg, struct MHD_Connection *c, const cha
     *upload_size = 0;
     return MHD_YES;
   }
-  pthread_mutex_lock(&r->report_lock);
+  pthread_mutex_lock(&r->shared_lock);
   const struct router_view v = r->report;
-  pthread_mutex_unlock(&r->report_lock);
+  pthread_mutex_unlock(&r->shared_lock);
   const char *type = "text/plain; charset=utf-8";
   unsigned status = MHD_HTTP_OK;
   char *body;

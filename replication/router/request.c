@@ -52,7 +52,7 @@ static const struct rule {
 #define RULES (sizeof rules / sizeof *rules)
 
 struct traits {
-  bool known, has_rule, blocks, needs_primary, own_token, scripting, idempotent;
+  bool known, has_rule, blocks, needs_primary, own_token, scripting, idempotent, groups;
 };
 
 static const struct traits *traits_of(const struct cmd_spec *spec) {
@@ -68,6 +68,7 @@ static const struct traits *traits_of(const struct cmd_spec *spec) {
   t->scripting = strcmp(spec->group, "scripting") == 0;
   t->own_token = strncmp(spec->args, "token", 5) == 0;
   t->idempotent = name_is_among(spec->name, " dw.commit dw.abort dw.decision ");
+  t->groups = write_groups_take(spec);
   return t;
 }
 
@@ -155,7 +156,7 @@ static void classify_by_flags(struct client *c, const struct cmd *cmd, const str
     q->attempts.changes = true;
     q->wrap = c->router->opt.tokens && !t->own_token && !t->idempotent;
     q->attempts.has_token = q->wrap || t->own_token || t->idempotent;
-    if (q->wrap && !c->parsed.watching) q->group = write_groups_classify(cmd, spec);
+    if (t->groups && q->wrap && !c->parsed.watching) q->group = write_groups_classify(cmd, spec);
     const struct cmd_spec *inner = cmd_is(cmd, 0, "dw.once") ? resp_find(cmd->argv[2], cmd->argl[2]) : NULL;
     if (inner) q->blocks = traits_of(inner)->blocks;
   } else if (spec->flags & CMD_READ) {

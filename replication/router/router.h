@@ -1,4 +1,5 @@
-/* The state of dabbawal-router. One event loop thread owns all of it, except `report`. See docs/guides/router.md. */
+/* The state of dabbawal-router. One event loop thread owns all of it, except what `shared_lock` guards. See
+ * docs/guides/router.md. */
 #ifndef DW_ROUTER_ROUTER_H
 #define DW_ROUTER_ROUTER_H
 
@@ -27,7 +28,7 @@ static const struct reply_limits node_replies = {
 
 struct router_options {
   const char *nodes, *region;
-  const char *user, *password; /* for probes only; a NULL password means no login. report_lock guards its text */
+  const char *user, *password; /* for probes only; a NULL password means no login */
   uint64_t timeout_ms, read_timeout_ms, client_memory, memory, max_clients;
   bool tokens;
   struct tls_context *node_tls, *client_tls; /* NULL: plain text */
@@ -106,8 +107,8 @@ struct router {
   struct client *dirty;        /* the clients that have something to do */
   bool probe_news;
   atomic_bool stop;
-  pthread_mutex_t report_lock;
-  struct router_view report; /* a recent copy of `v` for the HTTP thread */
+  pthread_mutex_t shared_lock; /* guards `report`, and the text of opt.password, which the main thread reloads */
+  struct router_view report;   /* a recent copy of `v` for the HTTP thread */
 };
 
 /* members.c: finds the nodes and probes them */

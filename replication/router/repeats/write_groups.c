@@ -13,10 +13,12 @@
 static const char commands[] =
     " set setex psetex setnx incr incrby decr decrby del unlink hset hmset hincrby hdel sadd srem ";
 
+bool write_groups_take(const struct cmd_spec *spec) {
+  return name_is_among(spec->name, commands);
+}
+
 struct group_member write_groups_classify(const struct cmd *cmd, const struct cmd_spec *spec) {
-  static enum { UNKNOWN, LISTED, NOT_LISTED } listed[COMMANDS_MAX]; /* only the loop thread uses it */
-  if (!listed[spec->index]) listed[spec->index] = name_is_among(spec->name, commands) ? LISTED : NOT_LISTED;
-  bool fits = listed[spec->index] == LISTED && cmd->argl[1] && (spec->last_key == 1 || cmd->argc == 2);
+  bool fits = cmd->argl[1] && (spec->last_key == 1 || cmd->argc == 2);
   for (size_t i = 3; fits && spec->rights & GET_READS && i < cmd->argc; i++) fits = !cmd_is(cmd, i, "get");
   return fits ? (struct group_member){spec, hash64(cmd->argv[1], cmd->argl[1]), 0} : (struct group_member){0};
 }

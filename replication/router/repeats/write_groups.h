@@ -17,7 +17,8 @@ struct group_member {
 struct client;
 struct link;
 
-/* For a write that gets the router's token, outside a transaction. */
+bool write_groups_take(const struct cmd_spec *); /* true if groups may consist of this command */
+/* For such a command when it gets the router's token, outside a transaction. */
 struct group_member write_groups_classify(const struct cmd *, const struct cmd_spec *);
 /* Call before the next request is sent. Decides whether it begins a group, and returns the group's size or 0. */
 unsigned write_groups_form(struct client *);
