@@ -7,6 +7,7 @@
 #include "wal/base/status.h"
 
 #define SERIAL_MASK ((1ull << 39) - 1) /* with the 14 bits of the slot, a cursor has 53 bits */
+#define SERIAL_MIN (1u << 18)          /* cursors start at 2^32, so a small or truncated number is not taken for one */
 #define SHARED_LOOKED_AT 8u            /* how many recent first pages are searched for an entry to share */
 
 _Static_assert(2 * SCANS_MAX + SCANS_ENDED_MAX < SCAN_SLOTS && SCAN_SLOTS == 1u << 14,
@@ -16,7 +17,7 @@ static const uint32_t room[SCAN_SORTS] = {SCANS_MAX, SCANS_MAX, SCANS_ENDED_MAX}
 
 void cursors_init(struct cursors *all, uint32_t start) {
   pthread_mutex_init(&all->mu, NULL);
-  all->start = all->serial = start;
+  all->start = all->serial = start < SERIAL_MIN ? start + SERIAL_MIN : start;
 }
 
 void cursors_free(struct cursors *all) {
@@ -81,7 +82,7 @@ static bool set(struct cursors *all, struct scan *s, const void *key, size_t n) 
   if (!copy) return false;
   memcpy(copy, key, n);
   s->newest = (struct cursor){.key = copy, .n = n};
-  all->serial += (all->serial & SERIAL_MASK) == SERIAL_MASK ? 2 : 1; /* skip serial number 0 */
+  all->serial += (all->serial & SERIAL_MASK) == SERIAL_MASK ? 1 + SERIAL_MIN : 1;
   s->newest.number = (all->serial & SERIAL_MASK) * SCAN_SLOTS + (uint64_t)(s - all->at);
   return true;
 }
@@ -105,7 +106,7 @@ static bool was_issued(const struct cursors *all, uint64_t serial) {
 bool cursors_is_foreign(struct cursors *all, uint64_t number) {
   const uint64_t serial = number / SCAN_SLOTS;
   pthread_mutex_lock(&all->mu);
-  const bool foreign = serial && serial <= SERIAL_MASK && !was_issued(all, serial);
+  const bool foreign = serial >= SERIAL_MIN && serial <= SERIAL_MASK && !was_issued(all, serial);
   pthread_mutex_unlock(&all->mu);
   return foreign;
 }

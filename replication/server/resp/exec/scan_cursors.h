@@ -61,7 +61,7 @@ void cursors_free(struct cursors *);
 /* Sets *key and *n to a copy of the cursor's key, which the caller frees. Returns DW_OK, DW_NO_MEMORY, or DW_INVALID
  * if the cursor never existed or is too old; the error message says which. */
 int cursors_find(struct cursors *, uint64_t number, uint8_t **key, size_t *n);
-/* True if the number looks like a cursor, but this server has not issued it since it started. */
+/* True if another server may have issued the number, and this one has not since it started. */
 bool cursors_is_foreign(struct cursors *, uint64_t number);
 /* Records that the call with cursor `from` (0 for the first page) returned a page, and that the scan continues at
  * `key`. Returns the next cursor, which may have been returned before, or 0 if out of memory. */
