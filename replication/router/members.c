@@ -21,6 +21,7 @@ static struct probe *add_node(struct router *r, const char *address) {
     if (!r->v.nodes[i].address[0]) slot = i;
     if (strcmp(r->v.nodes[i].address, address) != 0) continue;
     r->probes[i].named_ms = r->v.now_ms;
+    r->v.nodes[i].removed = false;
     return &r->probes[i];
   }
   if (slot == ROUTER_NODES || address_check_peer(address)) return NULL;
@@ -72,6 +73,27 @@ static void note_policies(struct router *r, uint64_t changes, uint64_t log_end, 
   r->policies.just_changed = changed;
 }
 
+static bool has_id(dw_bytes ids, uint64_t id) {
+  char text[24];
+  const size_t n = (size_t)snprintf(text, sizeof text, "%llu", (unsigned long long)id);
+  for (const char *at = ids.data, *end = at + ids.size, *comma;; at = comma + 1) {
+    comma = memchr(at, ',', (size_t)(end - at));
+    if ((size_t)((comma ? comma : end) - at) == n && memcmp(at, text, n) == 0) return true;
+    if (!comma) return false;
+  }
+}
+
+/* A node that is only down stays in the primary's list. One that follows another follower is never in it. */
+static void note_removed_nodes(struct router *r, dw_bytes info) {
+  const dw_bytes ids = node_info_value(info, "dw_node_ids");
+  for (size_t i = 0; ids.size && i < r->v.node_count; i++) {
+    struct node_facts *n = &r->v.nodes[i];
+    const bool listed = has_id(ids, n->id);
+    n->removed = !listed && (n->listed || n->removed) && !r->probes[i].seed;
+    n->listed = listed;
+  }
+}
+
 static void note_primary(struct router *r, int index, dw_bytes info, bool was_up) {
   const struct node_facts *n = &r->v.nodes[index];
   const bool same_epoch = r->v.primary != NO_NODE && n->epoch == r->v.mark.epoch;
@@ -90,6 +112,7 @@ static void note_primary(struct router *r, int index, dw_bytes info, bool was_up
   r->id_time_offset_ms = node_info_time_offset(info, r->v.now_ms);
   r->token_reach_ms = node_info_number(info, "dw_token_reach_ms");
   epoch_starts_load(&r->epoch_starts, info);
+  note_removed_nodes(r, info);
   mark_primary_seen(&r->v.mark, n->epoch, log_end, r->probes[index].acks);
   note_policies(r, node_info_number(info, "dw_policy_changes"), log_end, !same_epoch || !was_up);
 }
@@ -137,6 +160,7 @@ static const char *take_info(struct probe *p, dw_bytes info) {
   const bool was_up = n->up;
   n->up = true;
   n->overloaded = node_info_number(info, "dw_overloaded");
+  n->id = node_info_number(info, "dw_node_ids"); /* its own comes first */
   n->epoch = node_info_number(info, "dw_epoch");
   n->gap_epoch = node_info_number(info, "dw_gap_epoch");
   n->checks_gaps = node_info_number(info, "dw_id_time_ms"); /* one release added both */

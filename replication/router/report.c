@@ -30,6 +30,11 @@ static const struct field_spec router_fields[] = {
      "Connections closed because of a memory limit."},
     {0}};
 
+/* A removed node keeps its slot for a while, because clients may still have links to it. */
+static bool is_shown(const struct node_facts *n) {
+  return n->address[0] && (n->up || !n->removed);
+}
+
 static char *status_page(const struct router *r, const struct router_view *v) {
   static const char *const breakers[] = {"closed", "open", "recovering"};
   cJSON *root = cJSON_CreateObject();
@@ -43,7 +48,7 @@ static char *status_page(const struct router *r, const struct router_view *v) {
   cJSON *nodes = cJSON_AddArrayToObject(root, "nodes");
   for (size_t i = 0; nodes && i < v->node_count; i++) {
     const struct node_facts *n = &v->nodes[i];
-    if (!n->address[0]) continue;
+    if (!is_shown(n)) continue;
     cJSON *node = json_append_object(nodes);
     json_text(node, "address", n->address);
     json_text(node, "region", n->region);
@@ -84,7 +89,7 @@ static void node_metrics(struct exposition *x, const struct router_view *v) {
                                (double)c->lag_ms / 1e3,
                                (double)n->reads,
                                (double)n->failures};
-      if (n->address[0])
+      if (is_shown(n))
         expose_print(x, "dabbawal_%s{%s,address=\"%s\"} %.15g\n", x->family, x->base, expose_label(n->address).text,
                      values[f]);
     }

@@ -44,6 +44,9 @@ struct node_facts {
   bool takes_listeners; /* its release takes ID, LISTENS and PROBES in DW.ROUTED */
   bool has_scan_after;  /* its release has SCAN AFTER and SCRIPT SHOW */
   bool takes_groups;    /* it accepts DW.GROUP at present */
+  bool listed;          /* the primary had it among its nodes at the last probe */
+  bool removed;         /* it has left that list, and no node has named it since */
+  uint64_t id;          /* 0 if its release does not report it */
   uint64_t epoch, gap_epoch, applied_lsn;
   uint64_t reads, failures;
 };

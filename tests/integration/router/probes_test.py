@@ -1,11 +1,11 @@
-"""The clients of a router do not see the connections on which routers probe a node. Usage: probes_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+"""What a router's probes find, and that its clients do not see them. Usage: probes_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: asan tsan coverage
 
 import re
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Router
+from nodes import Router, dabbawal
 from processes import await_
 from routed import Raw, new_cluster
 from scenes import play, says
@@ -38,4 +38,19 @@ def only_a_direct_client_can_kill_a_probe(processes):
     Raw(node).send("SUBSCRIBE news", "DW.ROUTED 0 PROBES").skip_to(":1").expect("-ERR")
 
 
-play(routed_clients_see_only_clients, only_a_direct_client_can_kill_a_probe)
+def a_removed_node_leaves_the_pages(processes):
+    primary, removed, stopped = new_cluster(processes, 3)
+    router = Router(processes, primary).start().await_followers(2)
+    for _ in range(2):  # a probe of the primary must follow those of the followers
+        lsn = router.node(primary)["applied_lsn"]
+        primary.call("INCR", "n")
+        await_("a probe of the primary", lambda lsn=lsn: router.node(primary)["applied_lsn"] > lsn)
+    dabbawal("member", "remove", primary.address, removed.peer, "--force")
+    stopped.kill()
+    await_("the router to miss the node", lambda: router.node(stopped)["role"] == "down")
+    removed.kill()
+    await_("the removed node to disappear", lambda: removed.address not in router.get("/metrics") + router.get("/status"))
+    says(router.get("/metrics"), f'node_up{{region="",address="{stopped.address}"}} 0')
+
+
+play(routed_clients_see_only_clients, only_a_direct_client_can_kill_a_probe, a_removed_node_leaves_the_pages)

@@ -145,7 +145,9 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   add(b, "dw_gap_epoch:%llu\r\ndw_id_time_ms:%llu\r\n", (unsigned long long)gap_epoch,
       (unsigned long long)cluster_time_for_id_ms(c->s->e));
   add(b, "dw_router_protocol:2\r\n"); /* see struct node_facts in router/router.h */
-  add(b, "dw_token_reach_ms:%llu\r\ndw_epoch_starts:", (unsigned long long)s->token_reach_ms); /* for routers */
+  add(b, "dw_node_ids:%llu", (unsigned long long)s->node_id); /* then its followers, also the disconnected ones */
+  for (uint32_t i = 0; i < s->follower_count; i++) add(b, ",%llu", (unsigned long long)s->followers[i].node_id);
+  add(b, "\r\ndw_token_reach_ms:%llu\r\ndw_epoch_starts:", (unsigned long long)s->token_reach_ms); /* for routers */
   struct epoch_record epochs[16];
   for (size_t i = engine_last_epochs(c->s->e, epochs, sizeof epochs / sizeof *epochs); i--;) /* oldest first */
     add(b, "%llu=%llu%s", (unsigned long long)epochs[i].epoch, (unsigned long long)epochs[i].start.lsn, i ? "," : "");
