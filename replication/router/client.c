@@ -10,6 +10,7 @@
 #include "replication/server/resp/exec/closing.h"
 
 #define RESUME_PAUSE_MS 100u
+#define IDLE_LINKS_PER_TICK 32u /* after a failover, the logins of idle clients must not crowd out the others */
 #define WINDOW_BYTES (2u << 20)
 
 void client_wake(void *arg) {
@@ -47,6 +48,7 @@ void client_accept(void *arg, struct tp_conn *conn, const char *peer) {
   *c = (struct client){.router = r, .wire = {.changed = client_wake, .owner = c}, .node = NO_NODE};
   if (r->v.primary != NO_NODE) c->gap_epoch = r->v.nodes[r->v.primary].gap_epoch;
   c->id = next_client_id(r);
+  c->idle_link_ms = r->v.now_ms + IDLE_LINK_PAUSE_MS;
   snprintf(c->peer, sizeof c->peer, "%s", peer);
   resp_parser_init(&c->parser);
   LIST_INSERT_HEAD(&r->clients, c, all);
@@ -375,7 +377,9 @@ void clients_tick(struct router *r) {
   struct client *c;
   const bool trim = r->v.now_ms >= r->next_trim_ms;
   if (trim) r->next_trim_ms = r->v.now_ms + 1000;
+  unsigned opened = 0;
   LIST_FOREACH(c, &r->clients, all) {
+    if (opened < IDLE_LINKS_PER_TICK) opened += forward_open_idle_link(c);
     if (c->head != c->tail || c->node != NO_NODE || c->closing || c->held_since_ms) client_wake(c);
     if (c->subscriptions || client_tracks(c)) client_wake(c);
     if (!trim || c->closing) continue;

@@ -23,7 +23,8 @@
 #include "replication/server/resp/command.h"
 #include "replication/server/resp/protocol/codec.h"
 
-#define CLIENT_REQUESTS 1024u /* parsed requests without a reply; a power of two */
+#define IDLE_LINK_PAUSE_MS 1000u /* between attempts, and before the first, which a short connection then saves */
+#define CLIENT_REQUESTS 1024u    /* parsed requests without a reply; a power of two */
 
 enum route {
   TO_PRIMARY,
@@ -118,7 +119,8 @@ struct link {
   bool has_multi;   /* the node has accepted a MULTI on this link */
   bool refuses;     /* the node has refused a MULTI, and refuses the rest of that transaction */
   bool interrupted; /* the router has shut down its sending side; see repeats/blocking.h */
-  size_t seen;      /* bytes of wire.in at the last look */
+  bool revoked; /* the last reply was NOAUTH despite a login; if the node now closes the link, the client ends too */
+  size_t seen;  /* bytes of wire.in at the last look */
 };
 
 struct client {
@@ -167,7 +169,8 @@ struct client {
   size_t multi_name_at, multi_name_n; /* where `multi` has its last CLIENT SETNAME; the length is 0 if none */
   bool multi_aborted;                 /* a queued command has failed, and the transaction has certainly not run */
   bool resp3, watching, watch_lost, uses_scripts;
-  bool has_level; /* the client has chosen `level` with DW.READ */
+  bool lacks_login; /* a node has refused to load scripts for that reason, and no request has succeeded since */
+  bool has_level;   /* the client has chosen `level` with DW.READ */
   struct read_level level;
   struct named_scripts named_scripts;
   struct read_policies policies;
@@ -179,8 +182,10 @@ struct client {
   bool groups_declined; /* a node has declined a group of its writes, so it gets no more of them */
 
   struct link *links[ROUTER_NODES];
-  uint64_t linked; /* a bit for each entry of `links` that is not NULL */
-  int node;        /* the node of the requests in flight, or NO_NODE */
+  uint64_t linked;            /* a bit for each entry of `links` that is not NULL */
+  uint64_t idle_link_ms;      /* the earliest time for the next forward_open_idle_link */
+  uint64_t idle_refused_term; /* the primary_term in which the node refused the setup of such a link */
+  int node;                   /* the node of the requests in flight, or NO_NODE */
   bool on_primary;
   bool committed;         /* the node has announced an LSN for the next reply */
   bool had_no_effect;     /* that LSN was 0: no attempt of the write has changed anything */
@@ -234,6 +239,9 @@ void reads_stop_waiting(struct client *);
 void forward_forget_cluster(struct client *);
 void forward_receive(struct client *);
 void forward_send(struct client *);
+/* Connects the client to the primary without a request, so that CLIENT LIST and CLIENT KILL find it there. Its requests
+ * to followers do not wait for that. Returns false if no such link is due. */
+bool forward_open_idle_link(struct client *);
 void forward_close_links(struct client *, int except);
 
 #endif

@@ -116,11 +116,15 @@ static bool take_refusal(struct client *c, struct link *l, uint8_t *reply, size_
   return false;
 }
 
+/* After a failover, all clients log in at once, and a node that has just started may not have its users yet. */
+static bool setup_may_succeed_later(const uint8_t *error, size_t n) {
+  return starts_with(error, n, "-TRYAGAIN ") || starts_with(error, n, "-LOADING ");
+}
+
 /* True if the reply is a refusal that another attempt may overcome. */
 static bool is_refusal(const struct client *c, const uint8_t *reply, size_t n) {
   if (reply[0] != '-' || c->committed) return reply[0] == '!';
-  /* After a failover, all clients log in at once, and a node that has just started may not have its users yet. */
-  return c->links[c->node]->setup && (starts_with(reply, n, "-TRYAGAIN ") || starts_with(reply, n, "-LOADING "));
+  return c->links[c->node]->setup && setup_may_succeed_later(reply, n);
 }
 
 /* Takes the reply to a MULTI that the router has sent again. Returns false if the link has been closed. */
@@ -163,24 +167,53 @@ static void take_push(struct client *c, const uint8_t *push, size_t n) {
     client_end(c, NULL);
 }
 
-/* An idle link can be the target of another client's invalidations. Returns false if it has any other input. */
-static bool take_idle_pushes(struct client *c, struct link *l) {
-  struct buf *in = &l->wire.in;
-  struct scanned_reply push;
-  size_t at = 0;
-  for (; at < in->len && in->data[at] == '>' &&
-         reply_scan(&l->scan, &node_replies, in->data + at, in->len - at, &push) == DW_OK;
-       at += push.size)
-    take_push(c, in->data + at, push.size);
-  if (at) buf_consume(in, at);
-  return !in->len || in->data[0] == '>';
+/* An idle link gets the replies to its setup, and can be the target of another client's invalidations. Returns false
+ * if it must be closed. */
+static bool take_idle_reply(struct client *c, int node, const uint8_t *reply, size_t n) {
+  struct link *l = c->links[node];
+  if (reply[0] == '>') {
+    take_push(c, reply, n);
+    return true;
+  }
+  if (l->setup && reply[0] != '-' && reply[0] != '!') {
+    l->setup--;
+    return true;
+  }
+  if (node != c->router->v.primary || reply[0] != '-' || setup_may_succeed_later(reply, n)) return false;
+  c->idle_refused_term = c->router->primary_term; /* each attempt would add a line to the node's logs */
+  /* The session must not stay out of the reach of CLIENT KILL, and work again once its user is enabled. */
+  if (starts_with(reply, n, "-WRONGPASS ")) client_end(c, NULL);
+  return false;
 }
 
-static void take_script_reply(struct client *c, struct link *l, const uint8_t *reply, size_t n) {
+/* Returns false if the link must be closed. */
+static bool read_idle_link(struct client *c, int node) {
+  struct link *l = c->links[node];
+  struct buf *in = &l->wire.in;
+  struct scanned_reply reply;
+  size_t at = 0;
+  int rc = DW_OK;
+  for (; at < in->len && (rc = reply_scan(&l->scan, &node_replies, in->data + at, in->len - at, &reply)) == DW_OK;
+       at += reply.size)
+    if (!take_idle_reply(c, node, in->data + at, reply.size)) return false;
+  if (at) buf_consume(in, at);
+  if (reports_kill(in)) client_end(c, NULL);
+  if (l->setup) wire_flush(&l->wire);
+  return rc != DW_CORRUPT && !l->wire.error[0] && l->epoch == c->router->v.mark.epoch;
+}
+
+/* Returns false if the link has been closed. */
+static bool take_script_reply(struct client *c, struct link *l, const uint8_t *reply, size_t n) {
   struct router *r = c->router;
+  if (starts_with(reply, n, "-NOAUTH ")) { /* the node closes the link if a script is long or the login was revoked */
+    c->lacks_login = true;
+    forward_drop_link(c);
+    return false;
+  }
   l->scripts--;
   if (starts_with(reply, n, "-NOPERM ")) known_scripts_deny(&r->scripts, &c->setup[SETS_LOGIN], r->primary_term);
   known_scripts_take_reply(&r->scripts, (struct slice){reply, n}, r->primary_term, script_cache_bytes(r));
+  return true;
 }
 
 static void take_interrupted(struct client *c, const uint8_t *reply, size_t n) {
@@ -263,7 +296,7 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
     --*(l->setup ? &l->setup : &q->prefix);
   } else if (l->replayed) {
     l->replayed--;
-    if (l->scripts) take_script_reply(c, l, reply, n);
+    if (l->scripts && !take_script_reply(c, l, reply, n)) return false;
     if (l->reopening && !l->replayed && !take_reopening(c, l, reply, n)) return false;
   } else if (q->blocks && c->blocking.lookups) {
     blocking_take_lookup(c, reply, n);
@@ -277,6 +310,7 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
   } else if (q->effect == OPENS_MULTI) {
     if (!take_multi(c, l, reply, n)) return false;
   } else {
+    l->revoked = starts_with(reply, n, "-NOAUTH ") && c->setup[SETS_LOGIN].len && q->effect != LOADS_POLICIES;
     take_result(c, reply, n);
   }
   c->committed = false;
@@ -296,7 +330,7 @@ static void read_link(struct client *c, struct link *l) {
   }
   buf_consume(in, at);
   l->seen = in->len;
-  if (reports_kill(in)) {
+  if (reports_kill(in) || (l->revoked && l->wire.error[0])) {
     client_end(c, NULL);
     return;
   }
@@ -334,9 +368,6 @@ void forward_receive(struct client *c) {
     forward_leave_node(c);
   for (uint64_t rest = c->linked; rest; rest &= rest - 1) {
     const int node = __builtin_ctzll(rest);
-    struct link *l = c->links[node];
-    if (node == c->node || (take_idle_pushes(c, l) && !l->wire.error[0] && l->epoch == v->mark.epoch)) continue;
-    if (reports_kill(&l->wire.in)) client_end(c, NULL);
-    forward_close_link(c, node);
+    if (node != c->node && !read_idle_link(c, node)) forward_close_link(c, node);
   }
 }

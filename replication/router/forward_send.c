@@ -72,7 +72,7 @@ static uint64_t scripts_version(const struct client *c) {
 }
 
 static bool must_load_scripts(const struct client *c, const struct link *l) {
-  return c->on_primary && c->uses_scripts && l->scripts_version != scripts_version(c);
+  return c->on_primary && c->uses_scripts && !c->lacks_login && l->scripts_version != scripts_version(c);
 }
 
 /* A script cannot be loaded inside a transaction, so the transaction starts again on a new link. That would lose
@@ -94,26 +94,47 @@ static void load_scripts(struct client *c, struct link *l) {
   l->scripts_version = scripts_version(c);
 }
 
+/* Connects, and restores the settings of the client's connection. Returns NULL if there is no memory. */
+static struct link *open_link(struct client *c, int node) {
+  struct router *r = c->router;
+  struct link *l = c->links[node] = calloc(1, sizeof *l);
+  if (!l) return NULL;
+  c->linked |= 1ull << node;
+  *l = (struct link){.wire = {.changed = client_wake, .owner = c}, .epoch = r->v.mark.epoch, .setup = 1, .fresh = true};
+  wire_dial(&l->wire, r->transport, r->v.nodes[node].address, r->opt.node_tls);
+  char gap[32] = "";
+  if (r->v.nodes[node].checks_gaps) snprintf(gap, sizeof gap, " GAP %llu", (ull)c->gap_epoch);
+  char id[32] = "";
+  if (r->v.nodes[node].takes_listeners) snprintf(id, sizeof id, " ID %llu", (ull)c->id);
+  wire_command(&l->wire, "DW.ROUTED %llu%s%s%s", (ull)c->last_lsn, forward_has_repeats(c) ? " REPEATS" : "", gap, id);
+  for (size_t i = 0; i < SETUP_SLOTS; i++) {
+    if (c->setup[i].len) wire_put(&l->wire, c->setup[i].data, c->setup[i].len);
+    l->setup += c->setup[i].len > 0;
+  }
+  return l;
+}
+
+bool forward_open_idle_link(struct client *c) {
+  const struct router *r = c->router;
+  const int node = r->v.primary;
+  if (!primary_is_up(&r->v) || c->links[node] || !r->v.nodes[node].takes_listeners) return false;
+  if (c->closing || r->v.now_ms < c->idle_link_ms || c->idle_refused_term == r->primary_term) return false;
+  /* These connect by themselves. A link for repeats also needs more setup. */
+  if (client_tracks(c) || subscriptions_exist(c) || (c->node != NO_NODE && c->on_primary) || forward_has_repeats(c))
+    return false;
+  if (c->subscriptions && subscriptions_connecting(c, node)) return false;
+  c->idle_link_ms = r->v.now_ms + IDLE_LINK_PAUSE_MS;
+  client_wake(c);
+  return open_link(c, node);
+}
+
 static bool enter_node(struct client *c, int node) {
   struct router *r = c->router;
   c->on_primary = node == r->v.primary && r->v.nodes[node].is_primary;
   if (c->on_primary && (c->watch_lost || c->multi_count)) forward_close_link(c, node);
   struct link *l = c->links[node];
   if (!l) {
-    if (!(l = c->links[node] = calloc(1, sizeof *l))) return false;
-    c->linked |= 1ull << node;
-    *l = (struct link){
-        .wire = {.changed = client_wake, .owner = c}, .epoch = r->v.mark.epoch, .setup = 1, .fresh = true};
-    wire_dial(&l->wire, r->transport, r->v.nodes[node].address, r->opt.node_tls);
-    char gap[32] = "";
-    if (r->v.nodes[node].checks_gaps) snprintf(gap, sizeof gap, " GAP %llu", (ull)c->gap_epoch);
-    char id[32] = "";
-    if (r->v.nodes[node].takes_listeners) snprintf(id, sizeof id, " ID %llu", (ull)c->id);
-    wire_command(&l->wire, "DW.ROUTED %llu%s%s%s", (ull)c->last_lsn, forward_has_repeats(c) ? " REPEATS" : "", gap, id);
-    for (size_t i = 0; i < SETUP_SLOTS; i++) {
-      if (c->setup[i].len) wire_put(&l->wire, c->setup[i].data, c->setup[i].len);
-      l->setup += c->setup[i].len > 0;
-    }
+    if (!(l = open_link(c, node))) return false;
     if (c->on_primary && !r->v.nodes[node].checks_gaps) check_multi_for_groups(c, l);
     if (c->on_primary) revoke_watched_exec(c, l);
     if (c->multi_count) { /* the read level cannot be changed inside a transaction */
@@ -336,6 +357,7 @@ static bool start_first(struct client *c) {
   struct link *l = c->links[c->node];
   if (l->setup || l->reopening) return false;
   if (!c->multi_count && !l->replayed && !l->refuses) load_scripts(c, l);
+  if (l->scripts) return false; /* the node may refuse them and close the link, which would leave a write in doubt */
   (q->route == TO_PINNED ? pin : send_request)(c, l, q);
   return q->route != TO_PINNED;
 }

@@ -323,7 +323,7 @@ static void apply_effect(struct client *c, const struct request *q, uint8_t type
     if (ok && c->resp3) subscriptions_await_redirects(c);
   } else if (q->effect < SETUP_SLOTS && ok) {
     remember_setting(c, q->effect, bytes, q->size);
-    if (q->effect == SETS_LOGIN) c->policies_until_ms = 0;
+    if (q->effect == SETS_LOGIN) c->policies_until_ms = c->idle_refused_term = 0;
     if (type == '%' || type == '*') { /* the reply to HELLO, which may also have been the login */
       c->resp3 = type == '%';
       remember_setting(c, SETS_PROTOCOL, c->resp3 ? "HELLO 3\r\n" : "HELLO 2\r\n", 9);
@@ -387,6 +387,7 @@ void request_finish(struct client *c, const void *reply, size_t n, bool from_nod
   } else if (!q->muted) {
     wire_put(&c->wire, reply, n);
   }
+  if (from_node && text[0] != '-') c->lacks_login = false;
   if (q->text_n && q->effect >= SETUP_SLOTS && text[0] != '-') remember_script(c, q);
   if (q->scans) scan_positions_note(&c->router->scans, q->cursor, c->router->primary_term, reply, n);
   if (q->flushes_scripts && text[0] != '-') known_scripts_clear(&c->router->scripts);

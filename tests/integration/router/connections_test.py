@@ -10,7 +10,7 @@ import signal
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Router, attempt
+from nodes import Router, attempt, dabbawal
 from processes import await_
 from routed import Raw, new_cluster
 from scenes import PASSWORD, add_user, play
@@ -123,6 +123,36 @@ def logins_and_permissions_change(processes):
     expect_closed(selected)
 
 
-play(a_name_set_in_a_transaction_is_kept, a_cache_is_not_left_without_invalidations, logins_and_permissions_change,
+def sessions_can_be_ended_after_a_switchover(processes):
+    old, new = new_cluster(processes, 2)
+    for user in "root", "killed", "disabled", "deleted":
+        add_user(old, user, "+@all", "~*", "&*")
+    pathlib.Path("password").write_text(PASSWORD)
+    router = Router(processes, old).start("--timeout=50s", "--user=root", "--password-file=password").await_followers(1)
+    router.login = "root", PASSWORD
+
+    def session(user, *commands):
+        client = Raw(router)
+        client.pipeline(("AUTH", user, PASSWORD), ("CLIENT", "SETNAME", "session"), *commands)
+        return client
+
+    killed = [session("killed", *commands) for commands in (["SET k 1"], ["GET k"], ["MULTI", "INCR n"], ["WATCH k"], ["SUBSCRIBE news"])]
+    revoked = [[session(user, command) for command in ("GET k", "SET k 1", "SUBSCRIBE news")] for user in ("disabled", "deleted")]
+    dabbawal("switchover", old.address, new.address, "--user=root", "--password-file=password")
+    router.await_primary(new)
+    await_("the new primary to list every session", lambda: router.call("CLIENT", "LIST").count("name=session") == 11)
+    assert router.call("CLIENT", "KILL", "USER", "killed") == len(killed)
+    for client in killed:
+        expect_closed(client)
+
+    router.pipeline("ACL SETUSER disabled off", "ACL DELUSER deleted", "SET k secret", "PUBLISH news secret")
+    for reader, writer, subscriber in revoked:
+        expect_closed(reader.send("GET k").expect(("-NOAUTH", "-WRONGPASS")))
+        expect_closed(writer.send("INCR n", "LPUSH jobs a").expect("-NOAUTH"))
+        expect_closed(subscriber)
+    assert router.call("EXISTS", "n", "jobs") == 0
+
+
+play(sessions_can_be_ended_after_a_switchover, a_name_set_in_a_transaction_is_kept, a_cache_is_not_left_without_invalidations, logins_and_permissions_change,
      killed_clients_are_closed, http_requests_run_nothing, oversized_commands_fail_alone, own_messages_follow_the_reply,
      a_client_cannot_hide_or_change_its_id)

@@ -7,7 +7,7 @@ import sys
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import Router, kill_and_promote
 from processes import eventually
-from routed import new_cluster, switch_over
+from routed import Raw, new_cluster, switch_over
 from scenes import PASSWORD, add_user, play
 
 KEYS = [f"key:{i:03}" for i in range(200)]
@@ -70,7 +70,8 @@ def scans_go_on(processes):
     assert set(long.finish()) == set(long_keys)
     for scan in repeating:
         assert set(scan.finish()) - {"1"} == set(KEYS)
-    assert "invalid cursor" in router.ask("SCAN", 7)
+    for cursor in 7, 123456789, 2**32 - 1, 2**53, -1:  # no node issues these
+        assert "invalid cursor" in router.ask("SCAN", cursor) and "invalid cursor" in nodes[0].ask("SCAN", cursor), cursor
     assert router.call("SCAN", 0, "MATCH", "key:*", "AFTER", KEYS[-2]) == ["0", KEYS[-1:]]
     router.stop()
 
@@ -113,4 +114,22 @@ def a_user_without_script_does_not_fill_the_audit_log(processes):
     assert log.count('"what":"script|show"') <= 1 + router.log().count("cannot use the node"), log
 
 
-play(scans_go_on, scripts_are_loaded_again, a_user_without_script_does_not_fill_the_audit_log)
+def a_missing_login_is_reported_at_once(processes):
+    node, = new_cluster(processes, 1)
+    add_user(node, "root")
+    pathlib.Path("password").write_text(PASSWORD)
+    router = Router(processes, node).start("--user=root", "--password-file=password")
+    client, revoked = Raw(router), Raw(router)
+    add_user(node, "app")
+    revoked.call("AUTH", "app", PASSWORD)
+    digest = revoked.call("SCRIPT", "LOAD", "return 1 --" + "x" * 5000)  # too long for a connection without a login
+    node.stop()
+    node.start()
+    client.send(f"EVALSHA {digest} 0", "WATCH k").expect("-NOAUTH", "-NOAUTH")
+    revoked.call("PING")
+    node.admin("ACL", "DELUSER", "app")
+    revoked.send(f"EVALSHA {digest} 0").expect(("-NOAUTH", "-WRONGPASS"))
+    assert client.pipeline(("AUTH", "root", PASSWORD), ("EVALSHA", digest, 0)) == ["OK", 1]
+
+
+play(scans_go_on, scripts_are_loaded_again, a_user_without_script_does_not_fill_the_audit_log, a_missing_login_is_reported_at_once)
