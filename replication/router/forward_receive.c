@@ -299,7 +299,7 @@ static bool take_reply(struct client *c, struct link *l, uint8_t *reply, size_t 
     if (l->scripts && !take_script_reply(c, l, reply, n)) return false;
     if (l->reopening && !l->replayed && !take_reopening(c, l, reply, n)) return false;
   } else if (q->blocks && c->blocking.lookups) {
-    blocking_take_lookup(c, reply, n);
+    blocking_take_lookup(c, l, reply, n);
   } else if (may_run_again(c, reply, n)) {
     q->attempts.in_flight = q->attempts.maybe_done = q->token_made = false;
     forward_abandon_node(c, "the reply was not stored", false);

@@ -78,8 +78,13 @@ static struct blocking *state_of(struct client *c, size_t index, size_t at) {
 
 /* ---- XREAD with "$" -------------------------------------------------------------------------------- */
 
-/* The lookups precede the first attempt on its link, so they cost no round trip. */
-static void send_lookups(struct client *c, struct link *l, const struct cmd *cmd, size_t keys) {
+static size_t stream_count(const struct cmd *cmd) {
+  return (cmd->argc - stream_options(cmd, &(size_t){0})) / 2;
+}
+
+/* XREAD waits for their replies. If it blocked first and they were lost, its repeat would miss the entries between. */
+static void send_lookups(struct client *c, struct link *l, const struct cmd *cmd) {
+  const size_t keys = stream_count(cmd);
   c->blocking.ids.len = 0;
   c->blocking.lookups = c->blocking.dollars;
   for (size_t i = cmd->argc - keys; i < cmd->argc; i++) {
@@ -89,18 +94,8 @@ static void send_lookups(struct client *c, struct link *l, const struct cmd *cmd
   }
 }
 
-void blocking_take_lookup(struct client *c, const uint8_t *reply, size_t n) {
-  struct reply_header h = {0};
-  size_t at = 0;
-  while (reply_header_parse(&node_replies, reply + at, n - at, &h) == DW_OK && h.values) at += h.size;
-  struct buf *ids = &c->blocking.ids;
-  const int rc = h.kind == '$' ? buf_append(ids, reply + at, h.size + (size_t)h.body)
-                               : resp_bulk_str(ids, h.kind == '-' ? "$" : "0-0");
-  if (rc) c->wire.out_of_memory = true;
-  c->blocking.lookups--;
-}
-
-static void send_with_ids(const struct buf *ids, struct link *l, const struct cmd *cmd, size_t keys) {
+static void send_with_ids(const struct buf *ids, struct link *l, const struct cmd *cmd) {
+  const size_t keys = stream_count(cmd);
   struct buf *out = &l->wire.out;
   struct reply_header h;
   size_t at = 0;
@@ -116,6 +111,19 @@ static void send_with_ids(const struct buf *ids, struct link *l, const struct cm
   if (rc) l->wire.out_of_memory = true;
 }
 
+void blocking_take_lookup(struct client *c, struct link *l, const uint8_t *reply, size_t n) {
+  struct reply_header h = {0};
+  size_t at = 0;
+  while (reply_header_parse(&node_replies, reply + at, n - at, &h) == DW_OK && h.values) at += h.size;
+  struct buf *ids = &c->blocking.ids;
+  const int rc = h.kind == '$' ? buf_append(ids, reply + at, h.size + (size_t)h.body)
+                               : resp_bulk_str(ids, h.kind == '-' ? "$" : "0-0");
+  if (rc) c->wire.out_of_memory = true;
+  if (--c->blocking.lookups) return;
+  const struct cmd cmd = arguments(c, c->head_at, request_at(c, c->head)->size);
+  if (cmd.argc) send_with_ids(ids, l, &cmd);
+}
+
 bool blocking_send(struct client *c, struct link *l) {
   struct blocking *b = state_of(c, c->sent, c->sent_at);
   const struct request *q = request_at(c, c->sent);
@@ -123,13 +131,11 @@ bool blocking_send(struct client *c, struct link *l) {
   b->revokes = b->waits && q->wrap && q->attempts.maybe_done && client_input_ended(c);
   if (!b->dollars) return false;
   const struct cmd cmd = arguments(c, c->sent_at, q->size);
-  const size_t keys = (cmd.argc - stream_options(&cmd, &(size_t){0})) / 2;
-  const bool known = cmd.argc && b->ids.len && !b->lookups;
-  if (known)
-    send_with_ids(&b->ids, l, &cmd, keys);
+  if (cmd.argc && b->ids.len && !b->lookups)
+    send_with_ids(&b->ids, l, &cmd);
   else
-    send_lookups(c, l, &cmd, keys);
-  return known;
+    send_lookups(c, l, &cmd);
+  return true;
 }
 
 /* ---- interrupting ---------------------------------------------------------------------------------- */
@@ -175,7 +181,7 @@ static bool token_is_aging(const struct router *r, const dw_token *token) {
 void blocking_interrupt_if_due(struct client *c, struct link *l) {
   struct blocking *b = &c->blocking;
   const struct request *q = request_at(c, c->head);
-  if (!b->waits || b->revokes || l->interrupted || wire_unsent(&l->wire)) return;
+  if (!b->waits || b->revokes || b->lookups || l->interrupted || wire_unsent(&l->wire)) return;
   const bool ends =
       client_input_ended(c) || (b->delayed && b->timeout_ms && c->router->v.now_ms - b->began_ms >= b->timeout_ms);
   b->renews = !ends && q->wrap && !c->watching && token_is_aging(c->router, &q->token); /* a new link watches nothing */

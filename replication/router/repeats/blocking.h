@@ -35,9 +35,10 @@ struct link;
 void blocking_note_outage(struct client *);
 /* Call while the first request blocks or loads policies. Ends a client that has left if its pop must not be sent. */
 void blocking_check_first(struct client *);
-/* Call before sending a blocking request. Returns true if it has sent the request itself. */
+/* Call before sending a blocking request. Returns true if this module sends the request itself. */
 bool blocking_send(struct client *, struct link *);
-void blocking_take_lookup(struct client *, const uint8_t *reply, size_t n);
+/* Sends the request after the last lookup. */
+void blocking_take_lookup(struct client *, struct link *, const uint8_t *reply, size_t n);
 /* Interrupts the first request, which must be a blocking one in flight, if it has to end now. */
 void blocking_interrupt_if_due(struct client *, struct link *);
 

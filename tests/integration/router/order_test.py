@@ -156,6 +156,19 @@ def a_refused_multi_is_as_on_a_node(processes):
         assert replies[0] == replies[1], replies
 
 
+def a_reader_does_not_block_before_its_position_is_known(processes):
+    node, relay, router = relayed(processes)
+    node.call("XADD", "s", "1-1", "a", "b")
+    relay.mute_from(b"XREVRANGE")
+    reader = Raw(router).send("XREAD BLOCK 0 STREAMS s $")
+    await_("the lookup", lambda: "cmdstat_xrevrange" in node.call("INFO", "commandstats"))
+    assert "blocked_clients:0\r" in node.call("INFO", "clients")  # or else it would miss an entry that is added now
+    relay.cut()
+    await_blocked(node, 1)
+    node.call("XADD", "s", "2-1", "a", "b")
+    assert reader.reply() == [["s", [["2-1", ["a", "b"]]]]]
+
+
 def waiting_goes_on_at_a_new_primary(processes):
     old, new, third = new_cluster(processes, 3, "--mode=sync", "--acks=1", "--ack-timeout=50s")
     router = Router(processes, old).start("--timeout=50s").await_followers(2)
@@ -226,4 +239,4 @@ play(a_repeated_read_sees_no_later_write, a_closed_client_is_served_as_by_a_node
      a_closed_client_takes_nothing_after_an_outage, a_half_closed_client_gets_a_lost_reply,
      a_refused_write_is_not_repeated_out_of_order, a_closed_client_stops_waiting_for_a_commit,
      an_idle_client_gets_no_error, waiting_goes_on_at_a_new_primary, a_timeout_keeps_its_deadline,
-     a_long_pop_gets_new_tokens)
+     a_long_pop_gets_new_tokens, a_reader_does_not_block_before_its_position_is_known)
