@@ -15,7 +15,7 @@
 static int on_reply(void *arg, const struct resp_reader *reply) {
   struct erased_keys *x = arg;
   x->reply = reply;
-  if (!reply->has_error) return DW_OK;
+  if (!reply->has_error || x->probing) return DW_OK;
   const enum error_reason reason = error_reply_parse(reply->text.data, reply->text.len).reason;
   x->older_release = reason == REASON_UNKNOWN_COMMAND;
   x->denied = reason == REASON_PERMISSION_DENIED;
@@ -24,15 +24,44 @@ static int on_reply(void *arg, const struct resp_reader *reply) {
                  reply->text.len < 300 ? (int)reply->text.len : 300, (const char *)reply->text.data);
 }
 
-static void warn(struct erased_keys *x) {
+static int exchange(struct erased_keys *x, size_t argc, const void *const *argv, const size_t *argl) {
+  int rc = x->client ? DW_OK : resp_client_open_bulk(x->address, TIMEOUT_MS, REPLY_BYTES, on_reply, x, &x->client);
+  x->probing = argc == 1;
+  if (rc == DW_OK) rc = cli_queue(x->client, argc, argv, argl);
+  for (x->reply = NULL; rc == DW_OK && !x->reply;) rc = resp_client_pump(x->client);
+  return rc;
+}
+
+static int refuse(const struct erased_keys *x) {
+  return dw_fail(DW_INVALID,
+                 "%s has erasures, and denies DW.ERASED to this user, so erased keys could come back. The user needs "
+                 "that command, and the read permission on the keys",
+                 x->address);
+}
+
+/* An older release tells only a user with the monitor permission whether it has erasures. */
+static int check_older_release(struct erased_keys *x) {
   cJSON *list = NULL;
-  if (x->warned) return;
-  x->warned = true;
+  if (x->listed) return DW_OK;
+  x->listed = true;
   const int rc = cli_request_json(x->address, TIMEOUT_MS, "DW.ERASE LIST", &list);
-  if (rc == DW_OK ? cJSON_GetArraySize(list) > 0 : x->denied || dw_error_reason() != REASON_UNKNOWN_COMMAND)
-    cli_wrong(x->command, "warning: %s %s, so this command may bring erased keys back; erase them again afterwards",
-              x->address, x->denied ? "denies DW.ERASED to this user" : "runs an older release without DW.ERASED");
+  const bool any = rc == DW_OK && cJSON_GetArraySize(list) > 0;
+  const bool unknown = rc && (x->denied || dw_error_reason() != REASON_UNKNOWN_COMMAND);
   cJSON_Delete(list);
+  if (any && x->denied) return refuse(x);
+  if (any || unknown)
+    cli_wrong(x->command,
+              "warning: %s runs an older release %s, so this command may bring erased keys back; erase them again "
+              "afterwards",
+              x->address, x->denied ? "and denies DW.ERASED to this user" : "without DW.ERASED");
+  return DW_OK;
+}
+
+/* Succeeds if the cluster has no erasure, so that the answers do not matter. */
+static int check_denied(struct erased_keys *x) {
+  const int rc = exchange(x, 1, (const void *[]){"DW.ERASED"}, (size_t[]){strlen("DW.ERASED")});
+  if (rc || x->reply->has_error) return rc ? rc : check_older_release(x);
+  return x->reply->text.len == 1 && x->reply->text.data[0] == '0' ? DW_OK : refuse(x);
 }
 
 static bool parse_answers(const struct resp_reader *reply, size_t count, struct last_erasure *answers) {
@@ -53,12 +82,10 @@ int erased_keys_ask(struct erased_keys *x, const struct slice *keys, size_t coun
   memset(answers, 0, count * sizeof *answers);
   if (!count || x->older_release) return DW_OK;
   for (size_t i = 0; i < count; i++) argv[1 + i] = keys[i].data, argl[1 + i] = keys[i].n;
-  int rc = x->client ? DW_OK : resp_client_open_bulk(x->address, TIMEOUT_MS, REPLY_BYTES, on_reply, x, &x->client);
-  if (rc == DW_OK) rc = cli_queue(x->client, 1 + count, argv, argl);
-  for (x->reply = NULL; rc == DW_OK && !x->reply;) rc = resp_client_pump(x->client);
+  const int rc = exchange(x, 1 + count, argv, argl);
   if (rc) return rc;
-  if (x->reply->has_error) warn(x);
-  if (x->reply->has_error || parse_answers(x->reply, count, answers)) return DW_OK;
+  if (x->reply->has_error) return x->denied ? check_denied(x) : check_older_release(x);
+  if (parse_answers(x->reply, count, answers)) return DW_OK;
   return dw_fail(DW_CORRUPT, "%s sent an invalid reply to DW.ERASED", x->address);
 }
 

@@ -11,10 +11,10 @@ struct erased_keys {
   const char *address, *command; /* `command` is the CLI command's name, for a warning */
   struct resp_client *client;
   const struct resp_reader *reply;
-  bool older_release, denied, warned;
+  bool older_release, denied, probing, listed;
 };
-/* Sets one answer for each key. If the primary is too old to answer, or the user may not ask, the answers are empty,
- * and a warning is printed unless the cluster has no erasures. */
+/* Sets one answer for each key. Fails if the user may not ask and the cluster has erasures. If the primary is too old
+ * to tell, the answers are empty, and a warning is printed unless the cluster is known to have no erasures. */
 int erased_keys_ask(struct erased_keys *, const struct slice *keys, size_t count, struct last_erasure *answers);
 void erased_keys_close(struct erased_keys *);
 

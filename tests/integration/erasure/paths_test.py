@@ -335,5 +335,20 @@ def a_user_learns_only_of_erasures_of_keys_that_it_may_read(node):
         says(user.ask("DW.ERASED", "b:1", "a:1"), "NOPERM")
 
 
+def a_user_who_may_not_ask_cannot_bring_keys_back(node):
+    node.start().set("customer", "old")
+    node.stop()
+    shutil.copytree(node.dir, "copy")
+    add_user(node.start(), "admin", "~*", "+@all")
+    with node.connect(login=("admin", PASSWORD)) as admin:
+        admin.call("ACL", "SETUSER", "limited", "on", f">{PASSWORD}", "~*", "+@read", "+@write", "-dw.erased")
+        words, env = ("restore", "copy", "--keys", "", "--into", node.resp, "--user", "limited"), {"DABBAWAL_PASSWORD": PASSWORD}
+        admin.call("DEL", "customer")
+        assert "warning" not in dabbawal(*words, env=env) and admin.call("GET", "customer") == "old"
+        admin.call("DW.ERASE", "KEY", "customer")
+        says(dabbawal(*words, env=env, code=1), "denies DW.ERASED")
+        assert not admin.call("EXISTS", "customer")
+
+
 play(no_path_gives_erased_data, a_feed_converges_if_keys_are_written_during_their_erasure,
-     a_user_learns_only_of_erasures_of_keys_that_it_may_read)
+     a_user_learns_only_of_erasures_of_keys_that_it_may_read, a_user_who_may_not_ask_cannot_bring_keys_back)

@@ -325,7 +325,8 @@ static const struct user_record *app_of_older_release(void) {
 static void check_denial(int app, const struct cmd_spec *spec, const struct subcommand *sub) {
   const uint8_t *argv[8] = {(const uint8_t *)spec->name};
   size_t argl[8] = {spec->name_n};
-  const struct cmd cmd = {(size_t)abs(sub ? sub->arity : spec->arity), argv, argl};
+  const bool needs_key = strcmp(spec->name, "dw.erased") == 0; /* without one, every user may run it */
+  const struct cmd cmd = {(size_t)abs(sub ? sub->arity : spec->arity) + needs_key, argv, argl};
   char line[100];
   size_t n = (size_t)snprintf(line, sizeof line, "%s", spec->name);
   for (size_t i = 1; i < cmd.argc; i++) {

@@ -70,9 +70,15 @@ static bool hands_over(const struct user_record *u, const struct cmd *cmd) {
   return u->id == USER_ID_NODE && cmd->argc == 4 && cmd_is(cmd, 1, "HANDOVER") && cmd_is(cmd, 2, "TIMEOUT");
 }
 
+/* A tool that may not ask which keys are erased must still learn whether it can safely go on. */
+static bool asks_for_any_erasure(const struct cmd *cmd, const struct cmd_spec *spec) {
+  return cmd->argc == 1 && strcmp(spec->name, "dw.erased") == 0;
+}
+
 enum denial acl_check_command(const struct user_record *u, const struct cmd *cmd, const struct cmd_spec *spec) {
   const struct subcommand *sub = subcommand_of(cmd, spec);
   const unsigned asks = sub ? sub->rights : spec->rights, rights = asks & PERMS_ALL;
+  if (asks_for_any_erasure(cmd, spec)) return ACL_ALLOWED;
   if (u->command_rules_n && command_denied(u, catalog_entry(spec, sub))) return ACL_DENIED_COMMAND;
   if (asks & (ANYBODY | ANY_USER) || (asks & NODES_HAND_OVER && hands_over(u, cmd))) return ACL_ALLOWED;
   if (asks & READ_OR_WRITE) return user_has(u, PERM_READ) || user_has(u, PERM_WRITE) ? ACL_ALLOWED : ACL_DENIED_COMMAND;
