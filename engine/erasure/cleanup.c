@@ -71,10 +71,23 @@ static int visit_key(void *arg, struct slice key, struct slice value) {
   struct cleanup *c = arg;
   struct erasure *r;
   (void)value;
-  const int rc = erasure_set_match(c->set, key.data, key.n, &r);
+  int rc = erasure_set_match(c->set, key.data, key.n, &r);
   if (rc || !r || r->remote) return rc;
-  r->keys++;
-  return cleanup_queue(c, key);
+  const enum later_part part = later_writes_find(c->later, c->ns, key);
+  const uint64_t kept = c->kept;
+  c->kept += part == LATER_WHOLE_KEY;
+  if (part != LATER_WHOLE_KEY) rc = cleanup_queue(c, key);
+  if (rc == DW_OK && part == LATER_ELEMENTS) rc = cleanup_flush(c); /* one collection may fill a commit */
+  r->keys += c->kept == kept;
+  return rc;
+}
+
+static int decide_restored_key(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice key) {
+  bool kept;
+  if (later_writes_find(c->later, c->ns, key) == LATER_NOTHING) return cleanup_decide_delete(c, v, out, key);
+  const int rc = later_writes_remove_older(c->later, &(struct keyspace){.log = v, .out = out}, c->ns, key, &kept);
+  c->kept += kept;
+  return rc;
 }
 
 /* The other clusters have erased the keys already, so the deletes need no merge records and no `home`. */
@@ -84,23 +97,39 @@ static int bypass_merge_rules(struct write_view *v, dw_batch *out) {
   return merge_begin(v, &m);
 }
 
+struct lock_check {
+  struct cleanup *c;
+  uint64_t prepared_ms;
+};
+
 /* A range does not tell which keys it holds, and would keep them from being deleted. */
-static int see_lock(void *set, const dw_lock *l) {
+static int see_lock(void *arg, const dw_lock *l) {
+  const struct lock_check *k = arg;
   struct erasure *r = NULL;
-  const int rc = l->is_range ? DW_OK : erasure_set_match(set, l->key.data, l->key.size, &r);
-  return rc == DW_OK && (l->is_range || r) ? DW_CONFLICT : rc;
+  const int rc = l->is_range ? DW_OK : erasure_set_match(k->c->set, l->key.data, l->key.size, &r);
+  return rc == DW_OK && (l->is_range || (r && (r->remote || k->prepared_ms <= r->requested_ms))) ? DW_CONFLICT : rc;
 }
 
-/* Aborts a prepared transaction that may hold an erased key. Its commit would bring the key back. */
+static int keep_locked_key(void *arg, const dw_lock *l) {
+  struct cleanup *c = arg;
+  struct erasure *r;
+  const int rc = erasure_set_match(c->set, l->key.data, l->key.size, &r);
+  return rc || !r ? rc
+                  : later_writes_add_key(c->later, database_ns(l->database), (struct slice){l->key.data, l->key.size});
+}
+
+/* Aborts a prepared transaction that may hold an erased key. Its commit would bring the key back. One that was prepared
+ * after the erasure is a later write, and its keys cannot be changed while it holds them. */
 static int abort_if_erased(void *arg, const dw_prepared *p) {
   struct cleanup *c = arg;
-  const int rc = dw_prepared_locks(c->e, NULL, &p->id, see_lock, c->set);
+  const int rc = dw_prepared_locks(c->e, NULL, &p->id, see_lock, &(struct lock_check){c, p->prepared_ms});
+  if (rc == DW_OK) return dw_prepared_locks(c->e, NULL, &p->id, keep_locked_key, c);
   return rc == DW_CONFLICT ? dw_prepared_abort(c->e, NULL, &p->id, DW_PREPARED_FORCE, NULL) : rc;
 }
 
 static int delete_restored_keys(struct cleanup *c) {
   int rc = erasure_set_count(c->set) ? prepared_each(c->e, NULL, abort_if_erased, c) : DW_OK;
-  c->decide = cleanup_decide_delete;
+  c->decide = decide_restored_key;
   c->finish = bypass_merge_rules;
   for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) {
     c->ns = database_ns(db);
@@ -161,6 +190,7 @@ static int visit_reservation(void *arg, struct slice key, struct slice value) {
   if (key.n != 1 + RESERVATION_ID_BYTES) return DW_OK; /* an entry of the due-time index */
   int rc = reservation_read((const char *)value.data, value.n, &held);
   if (rc == DW_OK) rc = erasure_set_match(c->set, held.key.data, held.key.len, &r);
+  if (r && c->restoring && later_writes_find(c->later, NS_USER, buf_slice(&held.key)) == LATER_WHOLE_KEY) r = NULL;
   /* Another cluster's erasure may have left the counter, because it is not linked or has a newer value. */
   if (rc == DW_OK && r && r->remote) {
     rc = find_stored(c, NS_USER, buf_slice(&held.key), NULL);

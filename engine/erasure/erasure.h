@@ -2,8 +2,10 @@
  *
  *   erase.c      dw_erase deletes the keys and logs the record (record.h, table.c)
  *   filter.c     keeps erased data from the readers of old data (interface/filter.h)
+ *   log_search.c finds the erasures for it that no engine has applied
  *   job.c        the background job; on the primary it carries out the decisions of progress.h
  *   cleanup.c    deletes the other records that hold the keys; linked_keys.c has the part for linked keys
+ *   later_writes.c  finds what a restore must keep of erased keys
  *   purge.c      each node removes the deleted data from its own files; diverged_files.c has the part for DIR/diverged
  *
  * Any thread may call these functions, without the engine's mutex. */
@@ -17,10 +19,23 @@
 
 /* ---- for a restore --------------------------------------------------------------------------------- */
 
+struct later_writes;
+
+/* Erasures from another timeline that are older than the last restored commit. */
+struct concurrent_erasures {
+  struct erasure_set set;
+  /* Calls later_writes_add_block for all restored commits after this time. Returns DW_NOT_FOUND if it cannot; the
+   * erasures are then not applied. */
+  int (*read_log)(void *arg, uint64_t after_ms, struct later_writes *);
+  void *arg;
+  uint64_t keys_kept; /* out: those that keep later writes */
+};
+
 /* For a restored primary that has no other user. Applies the erasures that it lacks, and counts them and their keys.
- * *keys is UINT64_MAX if one came from a linked cluster, because those keys are not counted.
+ * *keys is UINT64_MAX if one came from a linked cluster, because those keys are not counted. `concurrent` may be NULL.
  * The caller must then rewrite the store and drop the log. */
-int erasures_reapply(dw_engine *, const struct erasure_set *, uint64_t *applied, uint64_t *keys);
+int erasures_reapply(dw_engine *, const struct erasure_set *later, struct concurrent_erasures *concurrent,
+                     uint64_t *applied, uint64_t *keys);
 
 /* ---- for replication ------------------------------------------------------------------------------- */
 

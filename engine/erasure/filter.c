@@ -6,6 +6,7 @@
 #include "engine/collections/map.h"
 #include "engine/collections/records.h"
 #include "engine/erasure/internal.h"
+#include "engine/erasure/log_search.h"
 #include "engine/format/features.h"
 #include "engine/lifecycle/identity.h"
 #include "engine/log_readers/log_readers.h"
@@ -17,7 +18,7 @@
 
 struct erasure_filter {
   dw_engine *e;              /* may be NULL */
-  struct erasure_set logged; /* from a log directory */
+  struct erasure_set logged; /* from a log directory, or from the files of a store */
   /* The store's erasures that have changed since from_lsn. Earlier ones cannot affect later commits, so a reader that
    * keeps up holds none. */
   struct erasure_set stored;
@@ -72,52 +73,40 @@ static int update(struct erasure_filter *f, dw_lsn lsn) {
   return rc;
 }
 
-struct log_search {
-  struct erasure_set *set;
-  dw_lsn last_lsn;
-  struct buf scratch;
-  int rc;
-};
+static int fail_unchecked(const struct log_search *s) {
+  return dw_fail(DW_CORRUPT, "cannot check for erasures, because a part of the log cannot be read (%.600s)",
+                 s->why.text);
+}
 
-static int search_commit(struct log_search *s, const struct wal_commit *commit) {
-  struct wal_op op;
-  struct erasure r;
-  int rc = DW_OK;
-  for (size_t at = 0; rc == DW_OK && body_next_op(commit->body, commit->body_bytes, &at, &op) == DW_OK;) {
-    if (op.type != OP_PUT || op.key[0] != NS_ERASURES || op.klen < 2 || op.key[1] != 'o') continue; /* see table.c */
-    if ((rc = erasure_decode(op.val, op.vlen, &r)) == DW_OK) rc = erasure_set_add(s->set, &r);
-  }
+int erasure_filter_add_directory(struct erasure_filter *f, struct env *env, const char *dir, const char *log_dir,
+                                 dw_lsn from) {
+  const dw_lsn stored_lsn = dir ? erasures_search_store(env, dir, &f->logged) : 0;
+  struct log_search s = {.set = &f->logged,
+                         .after = greatest(stored_lsn, from ? from - 1 : 0),
+                         .last = UINT64_MAX,
+                         .from_start = from != 0};
+  int rc = erasures_search_log(env, log_dir, &s);
+  /* A running node may have moved that part of the log into its store in the meantime. */
+  if (rc == DW_OK && s.unread_lsn > s.after && (!dir || s.unread_lsn > erasures_search_store(env, dir, &f->logged)))
+    rc = fail_unchecked(&s);
+  summarize(f, &f->logged);
   return rc;
 }
 
-static int search_block(void *arg, const char *path, uint64_t offset, const struct wal_block *b) {
-  struct log_search *s = arg;
-  struct wal_commit commit;
-  const uint8_t *raw = NULL;
-  size_t n = 0;
-  (void)path, (void)offset;
-  if (b->h.first_lsn > s->last_lsn) return 1;
-  if (b->h.kind == BLOCK_COMMITS) s->rc = wal_block_raw(b, &s->scratch, &raw, &n);
-  for (size_t at = 0; s->rc == DW_OK && at < n;)
-    if ((s->rc = payload_next_commit(raw, n, &at, &commit)) == DW_OK) s->rc = search_commit(s, &commit);
-  return s->rc;
-}
-
-static int search_log(struct erasure_filter *f, struct env *env, const char *dir, dw_lsn after, dw_lsn last) {
-  struct log_search s = {.set = &f->logged, .last_lsn = last};
-  struct wal_inspect_report report = {0};
-  const struct wal_inspect how = {.on_block = search_block, .arg = &s, .from = after + 1, .skip = true};
-  int rc = wal_inspect(env, dir, &how, &report);
-  if (s.rc) rc = s.rc;
-  buf_free(&s.scratch);
+static int add_unapplied_log(struct erasure_filter *f, dw_lsn last) {
+  struct log_search s = {.set = &f->logged, .after = f->created_lsn, .last = last};
+  char *dir = path_generation(engine_dir(f->e), "wal", engine_generation(f->e));
+  int rc = dir ? erasures_search_log(engine_env(f->e), dir, &s) : DW_NO_MEMORY;
+  free(dir);
   summarize(f, &f->logged);
-  /* Data is recovered from damaged directories, and a copy of a store may have no log. */
-  if (rc == DW_CORRUPT || rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED || rc == DW_BAD_KEY) rc = DW_OK;
-  return rc || !erasure_set_count(&f->logged) ? rc : read_links(f);
+  if (rc == DW_OK && erasure_set_count(&f->logged)) rc = read_links(f);
+  /* A copy of a store may have no log. */
+  if (rc || s.no_log || s.unread_lsn <= engine_applied_point(f->e).lsn) return rc;
+  return erasures_of(f->e)->accepts_damage ? DW_OK : fail_unchecked(&s);
 }
 
-int erasure_filter_add_log(struct erasure_filter *f, struct env *env, const char *log_dir, dw_lsn after) {
-  return search_log(f, env, log_dir, after, UINT64_MAX);
+void erasure_filter_accept_damage(dw_engine *e) {
+  erasures_of(e)->accepts_damage = true;
 }
 
 /* A running node ignores uncommitted records. If they were truncated, no deletes would follow what it has left out. */
@@ -130,11 +119,7 @@ int erasure_filter_create(dw_engine *e, struct erasure_filter **out) {
   f->created_lsn = engine_applied_point(e).lsn;
   const bool read_only = engine_refuse_read_only(e) != DW_OK;
   if (!read_only && (!engine_options(e)->apply_delay_ms || engine_is_primary(e))) return DW_OK;
-  char *dir = path_generation(engine_dir(e), "wal", engine_generation(e));
-  const int rc = dir ? search_log(f, engine_env(e), dir, f->created_lsn, read_only ? UINT64_MAX : engine_commit_lsn(e))
-                     : DW_NO_MEMORY;
-  free(dir);
-  return rc;
+  return add_unapplied_log(f, read_only ? UINT64_MAX : engine_commit_lsn(e));
 }
 
 void erasure_filter_destroy(struct erasure_filter *f) {

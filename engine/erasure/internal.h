@@ -7,6 +7,7 @@
 #include "engine/collections/collection.h"
 #include "engine/core/access.h"
 #include "engine/erasure/erasure.h"
+#include "engine/erasure/later_writes.h"
 #include "engine/erasure/progress.h"
 #include "wal/base/thread_pool.h"
 
@@ -24,6 +25,7 @@ struct erasures {
   struct thread_pool_job job;
   atomic_uint_fast64_t purged_lsn, trim_lsn, archived_lsn;
   atomic_uint_fast64_t oldest_open_ms; /* the earliest recorded_ms at the job's last run; 0 on a follower */
+  bool accepts_damage;                 /* see erasure_filter_accept_damage */
 
   pthread_mutex_t mu; /* guards the next fields; taken after all other locks */
   struct erasure_reason cleaning, purging;
@@ -76,7 +78,9 @@ struct cleanup {
   dw_snapshot *snapshot;
   const dw_write_options *options;
   struct erasure_set *set;
-  bool restoring; /* nothing is worth waiting for */
+  bool restoring;             /* nothing is worth waiting for */
+  struct later_writes *later; /* set if `restoring` */
+  uint64_t kept;              /* the number of keys that stay because of those */
   uint64_t now_ms;
   /* If the pass has left something for later, the erasures that were recorded from waiting_lsn on must wait. */
   struct erasure_reason waiting;

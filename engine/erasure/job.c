@@ -263,10 +263,27 @@ static int find_missing(dw_engine *e, const struct erasure_set *archived, struct
   return rc;
 }
 
-int erasures_reapply(dw_engine *e, const struct erasure_set *archived, uint64_t *applied, uint64_t *keys) {
+/* Adds the missing ones to w->erasures, and finds the writes that came after them. */
+static int add_concurrent(dw_engine *e, const struct concurrent_erasures *concurrent, struct later_writes *w) {
+  uint64_t first_ms = UINT64_MAX;
+  const size_t before = erasure_set_count(w->erasures);
+  const int rc = find_missing(e, &concurrent->set, w->erasures);
+  for (size_t i = before; i < erasure_set_count(w->erasures); i++)
+    first_ms = least(first_ms, erasure_set_at(w->erasures, i)->requested_ms);
+  return rc || first_ms == UINT64_MAX ? rc : concurrent->read_log(concurrent->arg, first_ms, w);
+}
+
+int erasures_reapply(dw_engine *e, const struct erasure_set *later, struct concurrent_erasures *concurrent,
+                     uint64_t *applied, uint64_t *keys) {
   struct erasure_set set = {0};
-  struct cleanup c = {.e = e, .set = &set, .restoring = true};
-  int rc = find_missing(e, archived, &set);
+  struct later_writes writes = {.erasures = &set, .tag = engine_value_tag(e)};
+  struct cleanup c = {.e = e, .set = &set, .restoring = true, .later = &writes};
+  int rc = find_missing(e, later, &set);
+  if (rc == DW_OK && concurrent) rc = add_concurrent(e, concurrent, &writes);
+  if (rc == DW_NOT_FOUND) { /* applying the concurrent ones could now delete later writes */
+    set.bytes.len = writes.notes.len = 0;
+    rc = find_missing(e, later, &set);
+  }
   *applied = erasure_set_count(&set);
   if (rc == DW_OK && *applied) rc = engine_upgrade(e, true, NULL);
   if (rc == DW_OK && *applied)
@@ -277,6 +294,8 @@ int erasures_reapply(dw_engine *e, const struct erasure_set *archived, uint64_t 
   *keys = 0;
   for (size_t i = 0; i < *applied && *keys != UINT64_MAX; i++)
     *keys = erasure_set_at(&set, i)->remote ? UINT64_MAX : *keys + erasure_set_at(&set, i)->keys;
+  if (concurrent) concurrent->keys_kept = c.kept;
+  later_writes_free(&writes);
   buf_free(&set.bytes);
   return rc ? dw_fail_prefix(rc, "cannot apply the archived erasures") : DW_OK;
 }

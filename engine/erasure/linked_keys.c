@@ -184,8 +184,12 @@ static int decide_drop(struct cleanup *c, struct write_view *v, dw_batch *out, s
   struct loaded l;
   const int rc = load(c, v, record_key, &l);
   if (rc || !l.m->stored.len) return rc;
-  if (c->restoring && !l.erasure->remote) return drop_record(l.m, out);
   const bool older = hybrid_time_ms(merge_record_time(&l.m->record)) <= l.erasure->requested_ms;
+  if (c->restoring && !l.erasure->remote) {
+    const enum later_part part = later_writes_find(c->later, database_ns(l.key.database), l.key.key);
+    const bool stays = part != LATER_NOTHING && (!older || l.m->record.sums_n);
+    return stays ? DW_OK : drop_record(l.m, out);
+  }
   if (!l.shown.exists && older) return drop_record(l.m, out);
   if (!c->restoring && has_older_loser(&l))
     cleanup_postpone(c, l.erasure->recorded_lsn, "all linked clusters to see a newer value of an erased key");

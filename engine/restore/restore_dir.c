@@ -455,7 +455,7 @@ static int apply_erasures(struct restore_dir *r, struct restore_dir_end *end) {
   if (rc == DW_OK) rc = close_log(r);
   if (rc == DW_OK) rc = open_engine(r, DW_PRIMARY, &e);
   if (rc) return rc;
-  rc = close_engine(e, erasures_reapply(e, end->erasures, &end->erasures_applied, &end->keys_erased));
+  rc = close_engine(e, erasures_reapply(e, end->erasures, end->concurrent, &end->erasures_applied, &end->keys_erased));
   if (rc == DW_OK) rc = rewrite_store(r);
   return rc ? rc : env_remove_tree(r->env, r->log);
 }
@@ -476,6 +476,11 @@ static void keep_unapplied(dw_engine *e, struct buf *names) {
   names->len = kept * sizeof *all;
 }
 
+static bool has_erasures(const struct restore_dir_end *end) {
+  return end->erasures &&
+         (erasure_set_count(end->erasures) || (end->concurrent && erasure_set_count(&end->concurrent->set)));
+}
+
 static int make_node(struct restore_dir *r, struct restore_dir_end *end) {
   dw_engine *e = NULL;
   const bool closed = cluster_id_is_protected(&r->node.cluster_id);
@@ -485,7 +490,7 @@ static int make_node(struct restore_dir *r, struct restore_dir_end *end) {
   if (rc == DW_OK) rc = node_file_save(r->env, r->work, &r->node);
   if (rc == DW_OK) rc = write_empty_known_file(r);
   end->pos = r->stored;
-  if (rc == DW_OK && end->erasures && erasure_set_count(end->erasures) && r->stored.lsn) rc = apply_erasures(r, end);
+  if (rc == DW_OK && has_erasures(end) && r->stored.lsn) rc = apply_erasures(r, end);
   if (rc == DW_OK) rc = open_log(r, 256u << 10);
   if (rc == DW_OK) rc = close_log(r);
   if (rc == DW_OK) rc = open_engine(r, end->rejoin ? DW_FOLLOWER : DW_PRIMARY, &e);

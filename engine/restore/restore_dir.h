@@ -17,6 +17,7 @@
 #define RESTORE_DIR_UNFINISHED "restore-unfinished"
 #define RESTORE_DIR_ROUND_BYTES (512u << 20)
 
+struct concurrent_erasures;
 struct erasure_set;
 struct key_ring;
 struct key_source;
@@ -61,12 +62,13 @@ struct restore_dir_end {
   bool rejoin;      /* in: true for a follower of the old cluster, false for the primary of a new one */
   bool stands;      /* in: expiry may be frozen (time_freeze.h); out: it is frozen */
   bool no_commits;  /* in: do not add the commits that start to encrypt the log of a plain cluster */
-  const struct erasure_set *erasures; /* in: those to apply unless the data has them; may be NULL */
-  uint64_t erasures_applied;          /* out */
-  uint64_t keys_erased;               /* out: by those erasures; UINT64_MAX if unknown */
-  struct buf unapplied;               /* in: struct erasure_name; out: those that the directory lacks */
-  struct buf prepared;                /* out: the dw_token of each prepared transaction; the caller frees it */
-  struct hash128 cluster;             /* out, like the next two fields */
+  const struct erasure_set *erasures;     /* in: those to apply unless the data has them; may be NULL */
+  struct concurrent_erasures *concurrent; /* in and out: more of them; may be NULL */
+  uint64_t erasures_applied;              /* out */
+  uint64_t keys_erased;                   /* out: by those erasures; UINT64_MAX if unknown */
+  struct buf unapplied;                   /* in: struct erasure_name; out: those that the directory lacks */
+  struct buf prepared;                    /* out: the dw_token of each prepared transaction; the caller frees it */
+  struct hash128 cluster;                 /* out, like the next two fields */
   uint64_t node_id;
   struct wal_pos pos; /* the position after the last commit */
 };

@@ -16,13 +16,19 @@
 struct env;
 struct erasure_filter;
 
-/* Without an engine, the filter knows only what erasure_filter_add_log finds. The caller destroys it, also after an
- * error. A delayed follower or a read-only engine may have erasures in the part of its log that is not applied, so this
- * function reads that part. */
+/* Without an engine, the filter knows only what erasure_filter_add_directory finds. The caller destroys it, also after
+ * an error. A delayed follower or a read-only engine may have erasures in the part of its log that is not applied, so
+ * this function reads that part. It returns DW_CORRUPT if it cannot read all of it. */
 int erasure_filter_create(dw_engine *, struct erasure_filter **);
 void erasure_filter_destroy(struct erasure_filter *); /* accepts NULL; does not use the engine */
-/* Adds the erasures that a log directory has after this LSN. It reads a damaged log as far as it can. */
-int erasure_filter_add_log(struct erasure_filter *, struct env *, const char *log_dir, dw_lsn after);
+/* Makes erasure_filter_create succeed with the erasures that it can find. Only for a read-only engine that no other
+ * thread uses, and for a caller that has told its user of the damage. */
+void erasure_filter_accept_damage(dw_engine *);
+/* Adds the erasures in a data directory's store and log. `dir` is NULL if there is only a log. `from` is the first LSN
+ * of this log that the caller reads, or 0 for data of another history. Returns DW_CORRUPT if damage may hide an
+ * erasure. The filter then still works, with those that were found. */
+int erasure_filter_add_directory(struct erasure_filter *, struct env *, const char *dir, const char *log_dir,
+                                 dw_lsn from);
 
 /* When data was written. LSNs of another history cannot be compared, so its data has an LSN of 0 and a time. */
 struct data_age {

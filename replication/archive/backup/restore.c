@@ -8,6 +8,8 @@
 
 #include "engine/encryption/encryption.h"
 #include "engine/core/engine.h"
+#include "engine/erasure/erasure.h"
+#include "engine/erasure/later_writes.h"
 #include "engine/format/features.h"
 #include "engine/lifecycle/identity.h"
 #include "engine/restore/restore_dir.h"
@@ -18,6 +20,7 @@
 #include "replication/archive/log/archive_keys.h"
 #include "replication/archive/log/reading/reader.h"
 #include "replication/archive/log/unreadable.h"
+#include "wal/base/minmax.h"
 #include "wal/base/rfc3339.h"
 #include "wal/base/service/clock.h"
 
@@ -82,6 +85,11 @@ static int goes_on(void *arg) {
     if (r->opt->progress(r->opt->arg, done, all, left_ms)) return dw_fail(DW_CLOSED, "the restore was interrupted");
   }
   return bucket_check_cancelled(r->bucket);
+}
+
+/* Whether the error is about the data. Otherwise the cause is outside, such as an outage or Ctrl-C. */
+static bool is_bad_data(int rc) {
+  return rc == DW_CORRUPT || rc == DW_DIVERGED || rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED;
 }
 
 /* ---- the base backup ---- */
@@ -215,6 +223,73 @@ static int replay_log(struct run *r, const struct wal_pos *from) {
   return rc;
 }
 
+/* ---- the commits that may have followed an erasure ---- */
+
+struct log_start {
+  uint64_t after_ms;
+  struct wal_pos pos; /* the latest one that has no commit from after that time before it, if first_ms <= after_ms */
+  uint64_t first_ms;  /* the earliest time for which there is such a position, or UINT64_MAX */
+};
+
+static void consider_start(const struct run *r, struct log_start *s, const struct wal_pos *pos, uint64_t time_ns) {
+  if (!timeline_has(&r->plan.timeline, pos)) return;
+  s->first_ms = least(s->first_ms, time_ns / NS_PER_MS);
+  if (time_ns / NS_PER_MS <= s->after_ms && pos->lsn >= s->pos.lsn) s->pos = *pos;
+}
+
+/* The position may be before the base backup that is restored. */
+static struct log_start find_log_start(const struct run *r, uint64_t after_ms) {
+  const struct wal_pos genesis = wal_genesis(&r->opt->cluster);
+  struct log_start s = {.after_ms = after_ms, .first_ms = UINT64_MAX};
+  consider_start(r, &s, &genesis, 0);
+  for (size_t i = 0; i < r->bases.count; i++) consider_start(r, &s, &r->bases.all[i].pos, r->bases.all[i].time_ns);
+  for (size_t i = 0; i < r->catalog.object_count; i++) {
+    const struct object_header *h = &r->catalog.objects[i].h;
+    if (r->catalog.objects[i].usable) consider_start(r, &s, &h->from, h->first_ns);
+  }
+  return s;
+}
+
+static int read_later_writes(void *arg, uint64_t after_ms, struct later_writes *writes) {
+  struct run *r = arg;
+  const struct log_start start = find_log_start(r, after_ms);
+  struct archive_reader *reader = NULL;
+  struct wal_block *b;
+  int rc = start.first_ms > after_ms ? dw_fail(DW_NOT_FOUND, "that log has been removed")
+                                     : archive_reader_open(&r->catalog, &r->plan.timeline, &start.pos, &reader);
+  while (rc == DW_OK && archive_reader_pos(reader).lsn < r->plan.stop_lsn) {
+    if ((rc = goes_on(r)) || (rc = archive_reader_next(reader, &b))) break;
+    rc = encryption_collect_keys(r->keys, b);
+    if (rc == DW_OK) rc = later_writes_add_block(writes, b, r->plan.stop_lsn);
+    wal_block_unref(b);
+  }
+  archive_reader_close(reader);
+  if (!is_bad_data(rc) && rc != DW_BAD_KEY) return rc;
+  say(r, "warning: cannot tell which keys were written after an erasure: %s", dw_error_keep().text);
+  return DW_NOT_FOUND;
+}
+
+/* Whether a later epoch has left the restored timeline before its last commit. */
+static bool is_abandoned(const struct run *r) {
+  for (size_t i = 0; i < r->catalog.run_count; i++) {
+    const struct catalog_run *run = &r->catalog.runs[i];
+    if (run->to.epoch > r->plan.stop_epoch && run->from.lsn < r->plan.stop_lsn) return true;
+  }
+  return false;
+}
+
+static void say_order(const struct run *r, const struct restore_dir_end *end) {
+  const uint64_t kept = end->concurrent->keys_kept;
+  if (kept)
+    say(r,
+        "warning: kept %llu erased key%s that this timeline wrote after the erasure. Such a key can still hold older "
+        "data, for example after APPEND or EXPIRE; erase it again if it must go",
+        (ull)kept, kept == 1 ? "" : "s");
+  if (end->erasures_applied && (kept || is_abandoned(r)))
+    say(r, "a failover has left this timeline behind, so the clocks of two primaries decided which of its writes came "
+           "before an erasure");
+}
+
 /* ---- the whole restore ---- */
 
 static void say_prepared(struct run *r, const struct buf *ids) {
@@ -241,8 +316,9 @@ static int list_erasures(void *arg, const struct hash128 *cluster) {
 /* The erasures of other clusters are only reported. Such a cluster may be unrelated, or a copy for tests. */
 static int load_erasures(struct run *r, struct erasure_set *later, struct restore_dir_end *end) {
   const struct restore_options *o = r->opt;
-  const struct restore_point point = {r->plan.stop_epoch, end->time_ns / NS_PER_MS};
-  const int rc = archive_erasures_load(r->bucket, &o->cluster, r->keys, point, o->say, o->arg, later, &end->unapplied);
+  const struct restore_point point = {r->plan.stop_epoch, r->plan.stop_ns / NS_PER_MS, find_log_start(r, 0).first_ms};
+  const int rc = archive_erasures_load(r->bucket, &o->cluster, r->keys, point, o->say, o->arg, later,
+                                       &end->concurrent->set, &end->unapplied);
   if (rc) return rc;
   if (catalog_other_clusters(r->bucket, &o->cluster, list_erasures, &(struct listing){r->bucket, &end->unapplied}))
     say(r, "warning: the erasures of the archive's other clusters were not checked: %s", dw_error_keep().text);
@@ -262,7 +338,8 @@ static void say_unapplied(struct run *r, const struct buf *names) {
         !hash128_eq(&all[first].cluster, &r->opt->cluster)
             ? "If that cluster has had the same data, for example through a restore, erase the keys again"
         : r->opt->rejoin ? "The node erases them when it catches up with its cluster"
-                         : "A failover may have lost that part of the history; erase the keys again");
+                         : "A failover may have lost that part of the history, or the archive lacks the log that shows "
+                           "which values are newer; erase the keys again");
   }
 }
 
@@ -274,6 +351,8 @@ static int finish(struct run *r) {
                                 .stands = !r->opt->go_on,
                                 .no_commits = r->opt->prove};
   struct erasure_set erasures = {0};
+  struct concurrent_erasures concurrent = {.read_log = read_later_writes, .arg = r};
+  end.concurrent = &concurrent;
   int rc = r->opt->prove ? DW_OK : load_erasures(r, &erasures, &end);
   end.erasures = &erasures;
   if (rc == DW_OK) rc = restore_dir_finish(r->restore_dir, &end);
@@ -282,11 +361,13 @@ static int finish(struct run *r) {
   else if (rc == DW_OK && end.erasures_applied)
     say(r, "applied %llu later erasure%s again, which deleted %llu key%s", (ull)end.erasures_applied,
         end.erasures_applied == 1 ? "" : "s", (ull)end.keys_erased, end.keys_erased == 1 ? "" : "s");
+  if (rc == DW_OK) say_order(r, &end);
   if (rc == DW_OK) say_unapplied(r, &end.unapplied);
   if (rc == DW_OK) say_prepared(r, &end.prepared);
   buf_free(&end.unapplied);
   buf_free(&end.prepared);
   buf_free(&erasures.bytes);
+  buf_free(&concurrent.set.bytes);
   r->report->cluster = end.cluster;
   r->report->node_id = end.node_id;
   r->report->frozen_ns = end.stands ? end.time_ns : 0;
@@ -310,11 +391,6 @@ static int resume(struct run *r, const struct wal_pos *from) {
   say(r, "continuing after LSN %llu, which an earlier run had restored", (ull)from->lsn);
   const int rc = store_checksum_of(r->env, restore_dir_store(r->restore_dir), goes_on, r, &sum);
   return rc == DW_OK || rc == DW_CLOSED || rc == DW_NO_MEMORY ? rc : DW_CORRUPT;
-}
-
-/* Whether the error is about the data. Otherwise the cause is outside, such as an outage or Ctrl-C. */
-static bool is_bad_data(int rc) {
-  return rc == DW_CORRUPT || rc == DW_DIVERGED || rc == DW_NOT_FOUND || rc == DW_UNSUPPORTED;
 }
 
 static int restore_dir(struct run *r, const char *dir, bool may_resume) {

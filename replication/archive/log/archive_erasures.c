@@ -236,10 +236,22 @@ static int decode_object(const struct buf *object, const struct key_ring *ring, 
   return rc ? rc : decode_content(plain, n, r, epoch);
 }
 
-/* Data of the erasure's own epoch, or of an earlier one, can lack it only by not having reached it, whatever the clocks
- * say. Data of a later epoch lacks it because a failover lost it, and may have newer values of the keys. */
-static bool may_be_later(const struct erasure *r, uint64_t epoch, struct restore_point point) {
-  return epoch >= point.epoch || r->recorded_ms >= point.time_ms;
+static int read_object(struct bucket *bucket, const char *name, const struct key_ring *ring, struct erasure *r,
+                       uint64_t *epoch) {
+  struct buf object = {0};
+  int rc = bucket_get(bucket, name, ERASURE_OBJECT_BYTES, &object);
+  if (unreadable_explain(bucket, rc)) rc = DW_CORRUPT;
+  if (rc == DW_OK) rc = decode_object(&object, ring, r, epoch);
+  buf_free(&object);
+  return rc;
+}
+
+int archive_erasures_check(struct bucket *bucket, const struct hash128 *cluster, const struct hash128 *id,
+                           const struct key_ring *ring) {
+  struct erasure r;
+  uint64_t epoch;
+  const int rc = read_object(bucket, record_name(cluster, id).text, ring, &r, &epoch);
+  return rc == DW_CORRUPT ? DW_NOT_FOUND : rc == DW_BAD_KEY || rc == DW_UNSUPPORTED ? DW_OK : rc;
 }
 
 struct loading {
@@ -248,23 +260,31 @@ struct loading {
   void (*say)(void *arg, const char *sentence);
   void *arg;
   struct restore_point point;
-  struct erasure_set *later;
+  const struct hash128 *cluster;
+  struct erasure_set *later, *concurrent;
   struct buf *names;
 };
 
+/* Data of the erasure's own epoch can lack it only by not having reached it, whatever the clocks say. Data of a later
+ * epoch lacks it because a failover lost it, and the cluster has gone on with the keys. A timeline of an earlier epoch
+ * may have gone on after the erasure, and only its log tells which values are newer. Linked keys have their own times.
+ */
+static int sort_erasure(const struct loading *l, const struct erasure *r, uint64_t epoch) {
+  if (epoch == l->point.epoch || r->recorded_ms >= l->point.time_ms) return erasure_set_add(l->later, r);
+  if (epoch < l->point.epoch) return DW_OK;
+  if (r->remote) return erasure_set_add(l->later, r);
+  return r->requested_ms >= l->point.log_ms ? erasure_set_add(l->concurrent, r) : DW_OK;
+}
+
 static int load_object(void *arg, const struct bucket_entry *entry) {
   const struct loading *l = arg;
-  struct buf object = {0};
   struct erasure r = {0};
   uint64_t epoch = 0;
   char line[1100];
   if (!bucket_name_valid(entry->name)) return DW_OK;
-  int rc = bucket_get(l->bucket, entry->name, ERASURE_OBJECT_BYTES, &object);
-  if (unreadable_explain(l->bucket, rc)) rc = DW_CORRUPT;
-  if (rc == DW_OK) rc = decode_object(&object, l->ring, &r, &epoch);
-  buf_free(&object);
-  if (rc == DW_OK && may_be_later(&r, epoch, l->point)) rc = erasure_set_add(l->later, &r);
-  if (rc == DW_OK) return add_name(l->names, entry);
+  int rc = read_object(l->bucket, entry->name, l->ring, &r, &epoch);
+  if (rc == DW_OK) rc = sort_erasure(l, &r, epoch);
+  if (rc == DW_OK) return buf_append(l->names, &(struct erasure_name){*l->cluster, r.id}, sizeof(struct erasure_name));
   if (rc != DW_CORRUPT && rc != DW_BAD_KEY && rc != DW_UNSUPPORTED) return rc;
   snprintf(line, sizeof line,
            "warning: cannot apply the erasure %.400s, so its keys may be back; erase them again: %.500s", entry->name,
@@ -275,7 +295,7 @@ static int load_object(void *arg, const struct bucket_entry *entry) {
 
 int archive_erasures_load(struct bucket *bucket, const struct hash128 *cluster, const struct key_ring *ring,
                           struct restore_point point, void (*say)(void *, const char *), void *arg,
-                          struct erasure_set *later, struct buf *names) {
-  struct loading l = {bucket, ring, say, arg, point, later, names};
+                          struct erasure_set *later, struct erasure_set *concurrent, struct buf *names) {
+  struct loading l = {bucket, ring, say, arg, point, cluster, later, concurrent, names};
   return bucket_list(bucket, archive_name(cluster, FOLDER).text, NULL, load_object, &l);
 }

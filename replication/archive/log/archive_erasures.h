@@ -39,18 +39,24 @@ int archive_erasures_import(struct bucket *, const struct hash128 *cluster, cons
 
 /* Returns DW_OK if the archive has this record, or DW_NOT_FOUND. */
 int archive_erasures_find(struct bucket *, const struct hash128 *cluster, const struct hash128 *id);
+/* Like archive_erasures_find, but a record that a restore could not read counts as missing. One whose data key is not
+ * in the ring cannot be checked, and counts as present. */
+int archive_erasures_check(struct bucket *, const struct hash128 *cluster, const struct hash128 *id,
+                           const struct key_ring *);
 /* Adds a struct erasure_name for each record of the cluster. Needs no key. */
 int archive_erasures_list(struct bucket *, const struct hash128 *cluster, struct buf *names);
 
 /* The last commit of a restore. */
 struct restore_point {
   uint64_t epoch, time_ms;
+  uint64_t log_ms; /* the archive has all commits that lead to it from after this time */
 };
-/* Adds the erasures that may be later than the point to `later`, and a struct erasure_name for each one that it can
- * read to `names`. One that is damaged, or whose data key is lost, must not prevent a restore: it is reported to `say`,
- * which may be NULL. Returns the bucket's errors. */
+/* Adds the erasures that may be later than the point to `later`, and those that may have come before the last commits
+ * of an abandoned timeline to `concurrent`. Adds a struct erasure_name for each one that it can read to `names`. One
+ * that is damaged, or whose data key is lost, must not prevent a restore: it is reported to `say`, which may be NULL.
+ * Returns the bucket's errors. */
 int archive_erasures_load(struct bucket *, const struct hash128 *cluster, const struct key_ring *, struct restore_point,
                           void (*say)(void *arg, const char *sentence), void *arg, struct erasure_set *later,
-                          struct buf *names);
+                          struct erasure_set *concurrent, struct buf *names);
 
 #endif

@@ -106,10 +106,11 @@ static void print_backups(const cJSON *r) {
   }
   print_field(r, "archive_error", "The list of backups is incomplete: ", "\n");
   if (cJSON_GetArraySize(backups))
-    print_field(r, "archive", "These copies in ",
-                field_false(r, "record_archived")
-                    ? " may still hold the keys. A restore does NOT erase them until the archive has the record.\n"
-                    : " may still hold the keys. A restore erases them again.\n");
+    print_field(
+        r, "archive", "These copies in ",
+        field_false(r, "record_archived")
+            ? " may still hold the keys. A restore does NOT erase them until the archive has an intact record.\n"
+            : " may still hold the keys. A restore erases them again, except with --rejoin.\n");
   else if (!*field_text(r, "archive_error"))
     print_field(r, "archive", "No backup of this cluster in ", " holds the keys.\n");
   cJSON_ArrayForEach(copy, backups) {
@@ -122,6 +123,8 @@ static void print_backups(const cJSON *r) {
       print_time(copy, "until_ms", "until the first pruning after ");
     else
       printf("until it is pruned; give --keep to see the date");
+    if (field_true(copy, "other_timeline"))
+      printf(". It has commits of another timeline, whose restore may NOT erase all of the keys");
     putchar('\n');
   }
   print_other_clusters(r);

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "engine/erasure/interface/filter.h"
 #include "replication/cli/cli.h"
 #include "replication/cli/connect_options.h"
 #include "replication/cli/export/export_format.h"
@@ -114,6 +115,7 @@ static void export_output_close(struct export_output *o) {
 
 struct export {
   bool strong;
+  bool unchecked;             /* damage may hide an erasure */
   struct feed_client *client; /* NULL: the source is a directory */
   dw_engine *engine;
   dw_feed *feed;
@@ -128,8 +130,13 @@ static int open_source(struct export *x, const char *dir, const char *address, c
   dw_feed_options options = {.flags = DW_FEED_SNAPSHOT_ONLY, .prefix = {prefix, strlen(prefix)}};
   if (address && x->strong) options.read.consistency = DW_STRONG;
   if (address) return feed_client_open(address, &options, &x->client);
-  const int rc = cli_open_read_only(dir, &x->engine);
-  return rc ? rc : dw_feed_open(x->engine, &options, &x->feed);
+  int rc = cli_open_read_only(dir, &x->engine);
+  if (rc || (rc = dw_feed_open(x->engine, &options, &x->feed)) != DW_CORRUPT) return rc;
+  /* A damaged directory may be the last copy of the data. */
+  cli_wrong("export", "warning: %s", dw_last_error());
+  x->unchecked = true;
+  erasure_filter_accept_damage(x->engine);
+  return dw_feed_open(x->engine, &options, &x->feed);
 }
 
 static int flush(struct export *x) {
@@ -171,7 +178,7 @@ static int report_success(const struct export *x) {
               "warning: a spreadsheet may run %llu of the cells as formulas; to open the file in one, export it with "
               "--escape-formulas",
               (ull)x->writer.formulas);
-  return EXIT_OK;
+  return x->unchecked ? cli_fail("export", EXIT_RUNTIME, "the export is complete, but may hold erased data") : EXIT_OK;
 }
 
 static int run(struct export *x, const char *source, const char *address, const char *prefix, const char *path) {

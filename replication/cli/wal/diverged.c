@@ -65,13 +65,16 @@ static int list(const char *what) {
 
 /* ---- show -------------------------------------------------------------------------------------- */
 
-/* Returns NULL if the file is not in a data directory that can be opened. */
-static dw_engine *open_owner(const char *path) {
+static int find_erasures(const char *path, struct erasure_filter *erasures, bool *unchecked) {
   const char *slash = strrchr(path, '/');
   char dir[PATH_MAX];
-  dw_engine *e = NULL;
   snprintf(dir, sizeof dir, "%.*s..", slash ? (int)(slash - path + 1) : 0, path);
-  return cli_open_read_only(dir, &e) == DW_OK ? e : NULL;
+  const int rc = cli_find_erasures("diverged show", dir, 0, erasures, unchecked);
+  if (rc == DW_OK || rc == DW_NO_MEMORY) return rc;
+  *unchecked = rc != DW_NOT_FOUND;
+  cli_wrong("diverged show", "warning: cannot check for erasures, so erased data is shown too: %s",
+            *unchecked ? dw_last_error() : "the file is not in a data directory");
+  return DW_OK;
 }
 
 static int show(const char *path, bool values) {
@@ -88,8 +91,9 @@ static int show(const char *path, bool values) {
          h.complete ? "complete"
                     : "NOT complete: some diverged writes are missing from this file, because that part of the log had "
                       "already been deleted");
-  dw_engine *owner = open_owner(path);
-  rc = erasure_filter_create(owner, &erasures);
+  bool unchecked = false;
+  rc = erasure_filter_create(NULL, &erasures);
+  if (rc == DW_OK) rc = find_erasures(path, erasures, &unchecked);
   while (rc == DW_OK && (rc = diverged_next(f, &b)) == DW_OK) {
     rc = cli_dump_block(NULL, 0, b, 0, values, erasures, &scratch, &h.value_tag);
     wal_block_unref(b);
@@ -98,8 +102,8 @@ static int show(const char *path, bool values) {
   diverged_close(f);
   const struct dw_message why = dw_error_keep();
   erasure_filter_destroy(erasures);
-  (void)dw_close(owner);
-  return rc == DW_NOT_FOUND ? DW_OK : dw_fail_again(rc, &why);
+  rc = rc == DW_NOT_FOUND ? DW_OK : dw_fail_again(rc, &why);
+  return unchecked ? cli_fail_unchecked(rc) : rc;
 }
 
 static struct {

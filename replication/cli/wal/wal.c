@@ -3,9 +3,11 @@
  *
  * DIR is a data directory (then the log of the generation that NODE names, or the newest one if NODE is gone) or a log
  * directory itself. Nothing is written or locked. */
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 
 #include "engine/apply/apply_v2.h"
@@ -66,6 +68,34 @@ static int find_log(const char *dir, char **out) {
   if (!l.newest) return dw_fail(DW_NOT_FOUND, "%s: not a dabbawal data directory or log directory", dir);
   *out = path_generation(dir, "wal", l.newest);
   return *out ? DW_OK : DW_NO_MEMORY;
+}
+
+/* Whether `log` is the log that the NODE file in `dir` names. */
+static bool is_log_of(const char *dir, const char *log) {
+  struct stat given, named;
+  char *current = NULL;
+  const bool same = find_log(dir, &current) == DW_OK && stat(current, &named) == 0 && stat(log, &given) == 0 &&
+                    named.st_dev == given.st_dev && named.st_ino == given.st_ino;
+  free(current);
+  return same;
+}
+
+int cli_find_erasures(const char *command, const char *dir, dw_lsn from, struct erasure_filter *filter,
+                      bool *unchecked) {
+  char parent[PATH_MAX], *log = NULL;
+  snprintf(parent, sizeof parent, "%s/..", dir);
+  int rc = find_log(dir, &log);
+  if (rc == DW_OK && strcmp(dir, log) == 0) dir = is_log_of(parent, log) ? parent : NULL;
+  if (rc == DW_OK) rc = erasure_filter_add_directory(filter, env_posix(), dir, log, from);
+  free(log);
+  *unchecked = rc == DW_CORRUPT;
+  if (*unchecked) cli_wrong(command, "warning: %s", dw_last_error());
+  return *unchecked ? DW_OK : rc;
+}
+
+int cli_fail_unchecked(int rc) {
+  return rc ? dw_fail_prefix(rc, "the output may hold erased data")
+            : dw_fail(DW_CORRUPT, "the output may hold erased data, because not all erasures could be read");
 }
 
 /* ---- dump -------------------------------------------------------------------------------------- */
@@ -312,14 +342,16 @@ static int dump(const char *dir, const char *log, dw_lsn from, bool values, bool
       .who = who ? &writers : NULL, .values = values, .from = from, .tag = format_key_of(env_posix(), dir)};
   struct wal_inspect how = {.on_block = on_block, .arg = &d, .from = from};
   struct wal_inspect_report r = {0};
+  bool unchecked = false;
   int rc = erasure_filter_create(NULL, &d.erasures); /* an erasure is logged after the commits that it affects */
-  if (rc == DW_OK) rc = erasure_filter_add_log(d.erasures, env_posix(), log, from ? from - 1 : 0);
+  if (rc == DW_OK) rc = cli_find_erasures("wal dump", dir, from ? from : 1, d.erasures, &unchecked);
   if (rc == DW_OK) rc = wal_inspect(env_posix(), log, &how, &r);
   const struct dw_message why = dw_error_keep();
   erasure_filter_destroy(d.erasures);
   buf_free(&d.scratch);
   if (writers.e) (void)dw_close(writers.e);
-  return dw_fail_again(d.rc ? d.rc : rc, &why);
+  rc = dw_fail_again(d.rc ? d.rc : rc, &why);
+  return unchecked ? cli_fail_unchecked(rc) : rc;
 }
 
 static struct {

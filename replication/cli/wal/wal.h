@@ -19,4 +19,10 @@ int cli_wal_verify(const char *log, const char *ask);
 /* dir: as the user gave it; it must be a data directory, so that it can be locked. */
 int cli_wal_repair(const char *dir, const char *log, const char *from);
 
+/* Calls erasure_filter_add_directory for a data directory or a log directory, and returns DW_NOT_FOUND for any other.
+ * If damage may hide an erasure, it prints a warning and sets *unchecked. */
+int cli_find_erasures(const char *command, const char *dir, dw_lsn from, struct erasure_filter *, bool *unchecked);
+/* Returns the error with which a command must end after that. `rc` is its own result. */
+int cli_fail_unchecked(int rc);
+
 #endif

@@ -6,12 +6,13 @@ import itertools
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import archive_a_write, await_complete, erase, report
-from nodes import dabbawal, tool
+from markers import Markers, archive_a_write, await_complete, erase, report, token
+from nodes import dabbawal
 from processes import HOST, await_, free_ports
 from scenes import SOURCE, play, says
 
@@ -61,7 +62,13 @@ def a_skipped_backup_stores_them_too(node):
     archive_a_write(node)
     back_up(node, url)
     assert report(node, erasure)["record_archived"]
-    next(pathlib.Path("archive").glob("*/erasures/*")).unlink()
+    record = next(pathlib.Path("archive").glob("*/erasures/*"))
+    damaged = record.read_bytes()[:-1]
+    record.unlink()
+    record.write_bytes(damaged)
+    says(dabbawal("erasure", "status", node.resp, erasure), "does NOT erase them until")
+    says(restore(url, "--to-lsn", lsn)[0], "cannot apply the erasure")
+    record.unlink()
     says(dabbawal("erasure", "status", node.resp, erasure), "does NOT erase them until")
     says(dabbawal("backup", url, "--from", node.resp), "no new base backup is needed")
     assert SECRET not in restore(url, "--to-lsn", lsn)[1]
@@ -84,20 +91,66 @@ def split(old, new, url):
     new.start("--node-id", 2, "--primary", *free_ports(1), *archiving(url))  # nothing listens there
 
 
-def an_abandoned_timeline_obeys_an_erasure_that_is_older_than_its_end(old, new):
+def fill(r, name, value, filler):
+    """Adds the value to a collection of each type."""
+    r.hset(f"customer:{name} hash", mapping={value: value, **dict.fromkeys(filler, SECRET)})
+    r.sadd(f"customer:{name} set", value, *filler)
+    r.zadd(f"customer:{name} zset", {value: 1, **dict.fromkeys(filler, 2)})
+    r.rpush(f"customer:{name} list", value, *filler)
+    r.lpush(f"customer:{name} list", value)
+    r.xadd(f"customer:{name} stream", {"field": value + " " * 20 * len(filler)})
+    r.xgroup_create(f"customer:{name} stream", value)
+
+
+def an_abandoned_timeline_keeps_only_what_it_wrote_after_an_erasure(old, new, restored):
     url = f"file://{old.processes.dir}/archive"
     split(old, new, url)
-    epoch = old.status()["epoch"]
+    epoch, r, filler = old.status()["epoch"], old.redis, [f"{SECRET}{i}" for i in range(80)]
+    for name, more in (("small", []), ("large", filler), ("grown", []), ("untouched", [])):
+        fill(r, name, SECRET, more)
+    r.mset({"customer:overwritten": SECRET, "customer:old": SECRET})
+    old.client(db=1).set("customer:new", SECRET)
     old.freeze()
     dabbawal("promote", new.resp, "--force")
-    tool("erase", new.resp, "customer")  # it is in doubt if the node counts on the old primary
-    await_("both records", lambda: len(list(pathlib.Path("archive").glob("*/erasures/*"))) == 2)
-    new.stop()
+    dabbawal("forget", new.resp, 1, code=None)
+    erasure = erase(new, "--prefix", "customer")
+    await_complete(new, 2)
+    archive_a_write(new)
     old.thaw()
-    lsn = old.set("written", "after the erasure")
-    back_up(old, url)
+    early = old.set("written", "after the erasure")
+    r.mset({"customer:overwritten": "later", "customer:new": "later"})
+    for name in ("small", "large", "fresh"):
+        fill(r, name, "later", [])
+    many = {f"later{i}" for i in range(80)}
+    r.sadd("customer:grown set", *many)
+    r.rpush("customer:grown list", *sorted(many))
+    r.expire("customer:untouched hash", 3600)
+    prepared = token()
+    old.pipeline(("MULTI",), ("SET", "customer:prepared", "later"), ("DW.PREPARE", prepared, "ACCEPTRISK"))
+    archive_a_write(old)
+    lsn = back_up(old, url)  # the restore does not replay the later writes, but must find them
+    old.stop()
+
+    said, data = restore(url, "--epoch", epoch, "--to-lsn", early)
+    assert "applied 1 later erasure" in said and "kept" not in said and "after the erasure" in data and "customer" not in data, (said, data)
+    said = dabbawal("restore", url, restored.dir, "--epoch", epoch, "--to-lsn", lsn)
+    says(said, "warning: kept 19 erased keys", "clocks of two primaries", "1 prepared transaction")
+    assert not Markers(secret=SECRET).find(restored.dir)
+    c = restored.start().client(decode_responses=True)
+    assert c.mget("customer:overwritten", "customer:new", "customer:old") == ["later", "later", None]
+    for name in ("customer:small", "customer:large", "customer:fresh"):
+        assert (c.hgetall(f"{name} hash"), c.smembers(f"{name} set")) == ({"later": "later"}, {"later"})
+        assert (c.zrange(f"{name} zset", 0, -1), c.lrange(f"{name} list", 0, -1)) == (["later"], ["later"] * 2)
+        assert [e[1] for e in c.xrange(f"{name} stream")] == [{"field": "later"}] and len(c.xinfo_groups(f"{name} stream")) == 1
+    assert c.smembers("customer:grown set") == many and c.lrange("customer:grown list", 0, -1) == sorted(many)
+
+    copies = report(new, erasure)["backups"]
+    says(" ".join(copy["name"] for copy in copies if copy["other_timeline"]), f"{lsn}-", "the archived log")
+    says(dabbawal("erasure", "status", new.resp, erasure), "may NOT erase all")
+    new.stop()
+    shutil.rmtree(next(pathlib.Path("archive").glob("*/log")))
     said, data = restore(url, "--epoch", epoch, "--to-lsn", lsn)
-    assert "applied 1 later erasure" in said and "after the erasure" in data and SECRET not in data, (said, data)
+    assert f"such as {erasure}, was not applied" in said and "customer:new" in data, (said, data)
 
 
 def an_erasure_that_a_failover_has_lost_is_named(old, new):
@@ -182,5 +235,5 @@ def older_clusters_in_s3(old, new):
         assert f"such as {erasure}, was not applied" in said and "stays" in data and SECRET not in data, (said, data)
 
 
-play(a_backup_stores_the_erasures, a_skipped_backup_stores_them_too, an_abandoned_timeline_obeys_an_erasure_that_is_older_than_its_end,
+play(a_backup_stores_the_erasures, a_skipped_backup_stores_them_too, an_abandoned_timeline_keeps_only_what_it_wrote_after_an_erasure,
      an_erasure_that_a_failover_has_lost_is_named, older_clusters_in_a_directory, older_clusters_in_s3)

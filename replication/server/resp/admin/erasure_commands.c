@@ -4,7 +4,9 @@
 
 #include "dabbawal_residency.h"
 #include "engine/core/engine.h"
+#include "engine/encryption/encryption.h"
 #include "engine/erasure/erasure.h"
+#include "engine/log_readers/log_readers.h"
 #include "engine/residency/residency_rules.h"
 #include "replication/archive/backup/retention_policy.h"
 #include "replication/archive/log/archive_erasures.h"
@@ -17,6 +19,8 @@
 #define LISTED_NODES_MAX 50000u /* the list ends early once its erasures name so many unpurged nodes */
 
 struct inquiry {
+  dw_engine *e;
+  dw_lsn applied_lsn;
   dw_erasure erasure;
   bool has_policy;
   struct retention_policy policy;
@@ -26,12 +30,12 @@ struct inquiry {
 
 /* The copy serves restores to the times from from_ns until the base backup `next`, which may be NULL. */
 static bool add_copy(const struct inquiry *k, cJSON *list, const char *name, uint64_t from_ns,
-                     const struct base_info *next) {
+                     const struct base_info *next, bool abandoned) {
   cJSON *o = cJSON_CreateObject();
   const uint64_t until_ms =
       next && k->has_policy ? retention_keeps_until(&k->policy, from_ns, next->time_ns) / 1000000u : 0;
   return cJSON_AddItemToArray(list, o) && cJSON_AddStringToObject(o, "name", name) &&
-         cJSON_AddBoolToObject(o, "needs_new_backup", !next) &&
+         cJSON_AddBoolToObject(o, "needs_new_backup", !next) && cJSON_AddBoolToObject(o, "other_timeline", abandoned) &&
          (until_ms ? cJSON_AddNumberToObject(o, "until_ms", (double)until_ms) : cJSON_AddNullToObject(o, "until_ms"));
 }
 
@@ -39,6 +43,20 @@ static bool add_copy(const struct inquiry *k, cJSON *list, const char *name, uin
  * finds the copies of commits that a failover has lost, whose LSNs may be higher. */
 static bool may_hold_keys(const dw_erasure *r, dw_lsn lsn, uint64_t time_ns) {
   return !r->purged_lsn || lsn < r->purged_lsn || time_ns / 1000000u < r->purged_ms;
+}
+
+/* Returns the epoch of this node's commit with that LSN, or `otherwise` if it has none. */
+static uint64_t epoch_at(const struct inquiry *k, dw_lsn lsn, uint64_t otherwise) {
+  dw_position p;
+  return lsn && lsn <= k->applied_lsn && log_position_at(k->e, lsn, &p) == DW_OK ? p.epoch : otherwise;
+}
+
+/* A timeline that a failover has left behind can go on for any time without the erasure. One that ends in the epoch of
+ * the purge shares this node's history up to there. */
+static bool is_on_other_timeline(const struct inquiry *k, const struct wal_pos *pos) {
+  if (pos->epoch == epoch_at(k, k->erasure.purged_lsn, 0)) return false;
+  return pos->epoch < epoch_at(k, least(pos->lsn, k->applied_lsn), 0) ||
+         pos->epoch > epoch_at(k, pos->lsn + 1, UINT64_MAX);
 }
 
 /* Returns the earliest base backup that is not older than time_ns and has at least this LSN, other than `except`. */
@@ -57,19 +75,23 @@ static bool add_copies(const struct inquiry *k, cJSON *list, const struct bases 
   size_t objects = 0;
   uint64_t from_ns = UINT64_MAX, clean_ns = UINT64_MAX;
   dw_lsn log_end = 0;
+  bool any_abandoned = false;
   char name[80];
   for (size_t i = 0; i < bases->count; i++) {
     const struct base_info *b = &bases->all[i];
-    if (!may_hold_keys(&k->erasure, b->pos.lsn, b->time_ns)) {
+    const bool abandoned = is_on_other_timeline(k, &b->pos);
+    if (!abandoned && !may_hold_keys(&k->erasure, b->pos.lsn, b->time_ns)) {
       clean_ns = least(clean_ns, b->time_ns);
       continue;
     }
     from_ns = least(from_ns, b->time_ns);
-    if (!add_copy(k, list, b->name.text, b->time_ns, next_base(bases, b, b->time_ns, 0))) return false;
+    if (!add_copy(k, list, b->name.text, b->time_ns, next_base(bases, b, b->time_ns, 0), abandoned)) return false;
   }
   for (size_t i = 0; i < log->object_count; i++) {
     const struct catalog_object *o = &log->objects[i];
-    if (o->gone || !may_hold_keys(&k->erasure, o->h.from.lsn + 1, o->h.first_ns)) continue;
+    const bool abandoned = is_on_other_timeline(k, &o->h.to);
+    if (o->gone || (!abandoned && !may_hold_keys(&k->erasure, o->h.from.lsn + 1, o->h.first_ns))) continue;
+    any_abandoned |= abandoned;
     from_ns = least(from_ns, o->h.first_ns);
     log_end = greatest(log_end, o->h.to.lsn);
     objects++;
@@ -77,7 +99,7 @@ static bool add_copies(const struct inquiry *k, cJSON *list, const struct bases 
   if (!objects) return true;
   snprintf(name, sizeof name, "the archived log (%zu objects)", objects);
   /* An object is pruned only as a whole, and may end long after the purge. */
-  return add_copy(k, list, name, from_ns, next_base(bases, NULL, clean_ns, log_end));
+  return add_copy(k, list, name, from_ns, next_base(bases, NULL, clean_ns, log_end), any_abandoned);
 }
 
 struct survey {
@@ -108,7 +130,7 @@ static int add_record(const struct survey *s, const struct hash128 *cluster, cJS
   char text[33];
   (void)archive_name_hash(&at, '\0', &id);
   hash128_hex(cluster, text);
-  const int rc = archive_erasures_find(s->bucket, cluster, &id);
+  const int rc = archive_erasures_check(s->bucket, cluster, &id, encryption_ring(s->k->e));
   if (!cJSON_AddStringToObject(o, "cluster_id", text) || !cJSON_AddBoolToObject(o, "record_archived", rc == DW_OK))
     return dw_fail_nomem(sizeof *o);
   return rc == DW_NOT_FOUND ? DW_OK : rc;
@@ -217,6 +239,10 @@ static int parse_policy(struct admin_call *call) {
 
 static int status(struct admin_call *call) {
   struct inquiry *k = call->state;
+  struct engine_positions now;
+  engine_positions(call->e, &now);
+  k->e = call->e;
+  k->applied_lsn = now.applied.lsn;
   int rc = dw_erasure_get(call->e, admin_arg(call, 2).data, &k->erasure);
   cJSON *o = rc ? NULL : erasure_json(&k->erasure);
   if (o) rc = erasure_add_unpurged_nodes(call->e, &k->erasure, o);

@@ -686,7 +686,7 @@ static void restore_with(const struct erasure_set *erasures) {
 
 START_TEST(a_restored_decider_answers_unknown_and_keeps_no_erased_key) {
   const dw_prepare_options o = {.decider = own_cluster, .participants = 2, .flags = RISK};
-  struct erasure erased = {.recorded_ms = BEGIN_MS + 1};
+  struct erasure erased = {.requested_ms = BEGIN_MS + 1, .recorded_ms = BEGIN_MS + 1};
   struct erasure_set set = {0};
   dw_prepared entry;
   start();

@@ -1,0 +1,109 @@
+/* See log_search.h. table.c describes the keys of the records. */
+#include "engine/erasure/log_search.h"
+
+#include <stdlib.h>
+
+#include "engine/lifecycle/identity.h"
+#include "engine/store/store.h"
+#include "wal/base/minmax.h"
+#include "wal/salvage.h"
+
+static bool is_record(const void *key, size_t klen) {
+  return klen && (*(const char *)key == 'o' || *(const char *)key == 'c');
+}
+
+/* ---- the log --------------------------------------------------------------------------------------- */
+
+struct reading {
+  struct log_search *search;
+  dw_lsn first_lsn; /* of the first block, or 0 */
+  bool damaged;
+  struct buf scratch;
+  int rc;
+};
+
+static void note_damage(struct reading *r, dw_lsn unread_lsn) {
+  if (!r->damaged) r->search->why = dw_error_keep();
+  r->damaged = true;
+  r->search->unread_lsn = greatest(r->search->unread_lsn, least(unread_lsn, r->search->last));
+}
+
+static int search_commit(struct reading *r, const struct wal_commit *commit) {
+  struct wal_op op;
+  struct erasure found;
+  int rc = DW_OK;
+  for (size_t at = 0; rc == DW_OK && body_next_op(commit->body, commit->body_bytes, &at, &op) == DW_OK;) {
+    if (op.type != OP_PUT || op.key[0] != NS_ERASURES || !is_record(op.key + 1, op.klen - 1)) continue;
+    if ((rc = erasure_decode(op.val, op.vlen, &found)) == DW_OK) rc = erasure_set_add(r->search->set, &found);
+  }
+  return rc;
+}
+
+static int search_block(void *arg, const char *path, uint64_t offset, const struct wal_block *b) {
+  struct reading *r = arg;
+  struct wal_commit commit;
+  const uint8_t *raw = NULL;
+  size_t n = 0;
+  (void)path, (void)offset;
+  if (!r->first_lsn) r->first_lsn = b->h.first_lsn;
+  if (b->h.first_lsn > r->search->last) return 1;
+  int rc = b->h.kind == BLOCK_COMMITS ? wal_block_raw(b, &r->scratch, &raw, &n) : DW_OK;
+  for (size_t at = 0; rc == DW_OK && at < n;)
+    if ((rc = payload_next_commit(raw, n, &at, &commit)) == DW_OK) rc = search_commit(r, &commit);
+  if (rc == DW_NO_MEMORY) return r->rc = rc;
+  if (rc) note_damage(r, block_last_lsn(&b->h));
+  return 0;
+}
+
+int erasures_search_log(struct env *env, const char *dir, struct log_search *s) {
+  struct reading r = {.search = s};
+  struct wal_inspect_report report = {0};
+  const struct wal_inspect how = {.on_block = search_block, .arg = &r, .from = s->after + 1, .skip = true};
+  int rc = wal_inspect(env, dir, &how, &report);
+  const dw_lsn before = r.first_lsn ? r.first_lsn - 1 : report.first.lsn;
+  const bool begins_late = before > s->after && !s->from_start;
+  s->no_log = rc == DW_NOT_FOUND;
+  if (rc == DW_OK && begins_late) rc = dw_fail(DW_CORRUPT, "%s: a part of the log is missing", dir);
+  if (rc && rc != DW_NO_MEMORY && !r.rc) {
+    dw_lsn missing = UINT64_MAX;
+    note_damage(&r, begins_late ? before : 0);
+    if (!s->no_log && (rc = wal_salvage(env, dir, &how, &missing))) missing = UINT64_MAX;
+    if (!report.power_cut) note_damage(&r, missing); /* nothing behind such a gap was ever durable here */
+  }
+  buf_free(&r.scratch);
+  return rc == DW_NO_MEMORY ? rc : r.rc;
+}
+
+/* ---- the store ------------------------------------------------------------------------------------- */
+
+static int load_records(struct store *s, struct erasure_set *set) {
+  struct store_iter *it;
+  struct erasure found;
+  int rc = s->ops->iter_create(s, NS_ERASURES, &it);
+  if (rc) return rc;
+  for (s->ops->iter_first(it); rc == DW_OK && s->ops->iter_valid(it); s->ops->iter_next(it)) {
+    size_t klen, n;
+    const char *key = s->ops->iter_key(it, &klen), *value = s->ops->iter_value(it, &n);
+    if (is_record(key, klen) && (rc = erasure_decode(value, n, &found)) == DW_OK) rc = erasure_set_add(set, &found);
+  }
+  if (rc == DW_OK) rc = s->ops->iter_status(it);
+  s->ops->iter_destroy(it);
+  return rc;
+}
+
+dw_lsn erasures_search_store(struct env *env, const char *dir, struct erasure_set *set) {
+  const struct store_options options = {.env = env, .read_only = true, .beside = true, .must_exist = true};
+  struct node_file node;
+  struct wal_pos applied;
+  struct store *s;
+  char *path = NULL;
+  int rc = node_file_load(env, dir, &node);
+  if (rc == DW_OK) rc = store_dir_present(env, dir, node.generation, &path);
+  if (rc == DW_OK) rc = store_rocksdb()->open(path, &options, &s);
+  free(path);
+  if (rc) return 0;
+  rc = s->ops->marker(s, false, &applied);
+  if (rc == DW_OK) rc = load_records(s, set);
+  s->ops->close(s);
+  return rc ? 0 : applied.lsn;
+}

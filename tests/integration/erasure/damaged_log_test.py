@@ -1,0 +1,108 @@
+"""Tests that damage in a log does not hide an erasure unnoticed.   usage: damaged_log_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: coverage
+
+import contextlib
+import pathlib
+import re
+import shutil
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from markers import erase
+from nodes import dabbawal, tool
+from scenes import play, says
+
+SECRET = "passport-Vj4Hn8Bd2Ys"
+UNCHECKED = "cannot check for erasures"
+
+
+def block_of(directory, lsn):
+    """Returns the file and the offset."""
+    name, offset = re.search(rf"^(\S+):(\d+) block LSN {lsn}\.\.", dabbawal("wal", "dump", directory), re.MULTILINE).groups()
+    return next(pathlib.Path(directory).glob(f"wal-*/{name}")), int(offset)
+
+
+@contextlib.contextmanager
+def flipped(path, offset):
+    def flip():
+        with path.open("r+b") as file:
+            file.seek(offset)
+            byte = file.read(1)[0]
+            file.seek(offset)
+            file.write(bytes([byte ^ 0xff]))
+    flip()
+    yield
+    flip()
+
+
+def assert_hidden(*words, unchecked):
+    done = tool(*words)
+    assert done.returncode and SECRET not in done.stdout and (UNCHECKED in done.stderr) == unchecked, done
+    assert ("may hold erased data" in done.stderr) == unchecked, done
+    return done.stdout
+
+
+def a_delayed_follower_has_the_erasure_only_in_its_log(primary, delayed):
+    primary.start("--node-id", 1)
+    delayed.start("--node-id", 2, "--primary", primary.listen, "--apply-delay", "1ms")
+    erase(primary, "enables the feature")
+    primary.set("other", "stays")
+    delayed.await_lsn("applied_lsn", primary.set("customer", SECRET))
+    dabbawal("hold", delayed.resp)
+    primary.set("before", "the damage")
+    lsn = primary.set("damaged", 1)
+    erase(primary, "customer")
+    delayed.await_lsn("commit_lsn", primary.set("last", 1))
+    with flipped(*(place := block_of(delayed.dir, lsn))):
+        says(dabbawal("export", delayed.resp, code=1), UNCHECKED)
+        says(dabbawal("feed", delayed.resp, "--no-follow", "--snapshot", code=1), UNCHECKED)
+        delayed.stop()
+        says(assert_hidden("export", delayed.dir, unchecked=True), "stays")
+        says(assert_hidden("wal", "dump", delayed.dir, unchecked=True), "the damage")
+        says(dabbawal("restore", delayed.dir, "--keys", "", "--into", primary.resp, code=1), UNCHECKED)
+    assert SECRET not in dabbawal("export", delayed.dir)
+    with flipped(place[0], 20):  # the segment's header
+        assert SECRET not in dabbawal("wal", "dump", delayed.dir, code=None)
+
+
+def the_store_has_the_erasure(old, new):
+    old.start("--node-id", 1)
+    new.start("--node-id", 2, "--primary", old.listen)
+    new.await_lsn("applied_lsn", old.set("first", 1))
+    new.stop()
+    old.set("customer", SECRET)
+    old.stop()
+    new.start()
+    dabbawal("promote", new.resp, "--force")
+    old.start("--node-id", 1, "--primary", new.listen, "--auto-rejoin", "--apply-delay", "1ms")
+    new.await_followers(1, counting=False)
+    diverged = next(pathlib.Path(old.dir).glob("diverged/*.blocks"))
+    shutil.copy(diverged, "copy.blocks")
+    says(dabbawal("diverged", "show", "copy.blocks"), SECRET, UNCHECKED)
+    old.await_lsn("applied_lsn", new.set("customer", SECRET))
+    dabbawal("hold", old.resp)
+    new.set("before", "the damage")
+    lsn = new.set("damaged", 1)
+    erase(new, "customer")
+    old.await_lsn("commit_lsn", new.set("last", 1))
+    old.stop()
+    assert SECRET not in dabbawal("diverged", "show", diverged)
+    with flipped(*block_of(old.dir, lsn)):
+        assert_hidden("diverged", "show", diverged, unchecked=True)
+
+    # With the store of a node that has applied the erasure, the same damage hides nothing.
+    new.stop()
+    store = next(pathlib.Path(old.dir).glob("store-*"))
+    shutil.rmtree(store)
+    shutil.copytree(next(pathlib.Path(new.dir).glob("store-*")), store)
+    path, offset = block_of(old.dir, lsn)
+    with flipped(path, offset):
+        assert SECRET not in dabbawal("diverged", "show", diverged)
+        says(assert_hidden("wal", "dump", old.dir, unchecked=False), "the damage")
+    with path.open("r+b") as file:
+        file.truncate(offset)
+    for directory in (old.dir, path.parent):
+        assert SECRET not in dabbawal("wal", "dump", directory, code=None)
+
+
+play(a_delayed_follower_has_the_erasure_only_in_its_log, the_store_has_the_erasure)
