@@ -90,7 +90,9 @@ struct request {
   int selects;    /* QUEUES: the database that a queued SELECT names, or -1 */
   bool muted;     /* the client does not get the reply */
   bool publishes;
-  uint64_t sequence;    /* of a PUBLISH; see resp/pubsub/message_id.h */
+  bool echoes;          /* it publishes a message that this client is subscribed to */
+  uint32_t messages;    /* EXECUTES: how many the transaction publishes; 0 if it has a script */
+  uint64_t sequence;    /* of its first message; see resp/pubsub/message_id.h */
   uint32_t receivers;   /* of a PUBLISH that a replaced primary has answered */
   enum replies replies; /* the mode after this request */
   bool flushes_scripts, loads_script;
@@ -157,6 +159,8 @@ struct client {
   struct {
     bool barrier; /* nothing more is parsed until the queue is empty */
     bool multi, multi_writes, multi_refused, watching;
+    bool multi_scripts;
+    uint32_t multi_messages;
     enum replies replies;
     struct key_summary multi_keys;
     size_t reads_end; /* the index after that of the last read */

@@ -258,6 +258,7 @@ static void send_request(struct client *c, struct link *l, struct request *q) {
     put_outcome(l, q);
     q->prefix++;
   }
+  if (q->messages && !q->conflict) publishes_number_transaction(c, q);
   if (q->conflict)
     wire_command(&l->wire, "DISCARD");
   else if (q->wrap)
@@ -336,6 +337,7 @@ static void pin(struct client *c, struct link *l, struct request *q) {
 /* Sends the first request if nothing is in flight. Returns false if it has to wait. */
 static bool start_first(struct client *c) {
   struct request *q = request_at(c, c->head);
+  if (c->subscriptions && subscriptions_await_messages(c)) return false;
   const bool node_refuses = c->node != NO_NODE && c->links[c->node]->refuses;
   if (q->route == TO_ROUTER && !(q->harmless && node_refuses)) {
     request_answer_locally(c);

@@ -117,6 +117,7 @@ static void classify_in_multi(struct client *c, const struct cmd *cmd, const str
     q->route = TO_PRIMARY;
     q->attempts.changes = c->parsed.multi_writes;
     q->wrap = !once && spec && c->parsed.multi_writes && c->router->opt.tokens;
+    if (q->wrap && !c->parsed.multi_scripts) q->messages = c->parsed.multi_messages;
     /* Only the router's own token can be used to find out whether a watched transaction ran. */
     q->attempts.has_token = q->wrap || (once && !c->parsed.watching);
   } else if (q->effect != DISCARDS && q->effect != RESETS && q->effect != QUITS) {
@@ -124,6 +125,8 @@ static void classify_in_multi(struct client *c, const struct cmd *cmd, const str
     if (q->effect == SETS_TRACKING) *q = (struct request){.route = TO_PINNED, .effect = NO_EFFECT, .level = q->level};
     if (q->route == TO_PINNED && !(spec->flags & CMD_BAD_MULTI)) return;
     c->parsed.multi_writes |= q->attempts.changes;
+    c->parsed.multi_scripts |= spec && traits_of(spec)->scripting;
+    c->parsed.multi_messages += q->publishes;
     const bool harmless = q->effect == OPENS_MULTI || q->effect == WATCHES; /* their errors abort nothing */
     const bool selects = q->effect == SETS_DATABASE && !cmd_database(cmd, 1, &db);
     *q = (struct request){.effect = harmless ? NO_EFFECT : QUEUES,
@@ -222,7 +225,8 @@ static void classify_command(struct client *c, const struct cmd *cmd, struct req
     q->effect = NO_EFFECT;
   } else if (rule) {
     c->parsed.multi = q->effect == OPENS_MULTI;
-    c->parsed.multi_writes = false;
+    c->parsed.multi_writes = c->parsed.multi_scripts = false;
+    c->parsed.multi_messages = 0;
     c->parsed.multi_refused &= q->effect != OPENS_MULTI;
     c->parsed.watching = q->effect == WATCHES || (c->parsed.watching && q->effect != UNWATCHES && q->effect != RESETS);
   }
@@ -266,7 +270,8 @@ void request_classify(struct client *c, const struct cmd *cmd, struct request *q
   else
     classify_command(c, cmd, q);
   if (c->parsed.replies != REPLIES_ON || q->effect == SETS_REPLIES) classify_replies(c, cmd, q);
-  c->parsed.barrier |= q->route == TO_LISTENER;
+  q->echoes = (q->publishes && subscriptions_match(c, cmd)) || (q->messages && subscriptions_exist(c));
+  c->parsed.barrier |= q->route == TO_LISTENER || q->echoes;
 }
 
 static void remember(struct client *c, struct buf *into, const void *bytes, size_t n) {
@@ -389,6 +394,7 @@ void request_finish(struct client *c, const void *reply, size_t n, bool from_nod
   }
   if (from_node && text[0] != '-') c->lacks_login = false;
   if (q->text_n && q->effect >= SETUP_SLOTS && text[0] != '-') remember_script(c, q);
+  if (q->echoes) subscriptions_await_echo(c);
   if (q->scans) scan_positions_note(&c->router->scans, q->cursor, c->router->primary_term, reply, n);
   if (q->flushes_scripts && text[0] != '-') known_scripts_clear(&c->router->scripts);
   if (q->effect != NO_EFFECT) apply_effect(c, q, n == 5 && text[0] == '*' && text[1] == '-' ? '_' : text[0]);

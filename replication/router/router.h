@@ -42,6 +42,7 @@ struct node_facts {
   bool checks_gaps;     /* its release takes GAP in DW.ROUTED, and refuses what follows a refused MULTI */
   bool has_read_point;  /* its release has DW.READPOINT */
   bool takes_listeners; /* its release takes ID, LISTENS and PROBES in DW.ROUTED */
+  bool takes_resumes;   /* its release takes RESUMES and EXEC in DW.ROUTED */
   bool has_scan_after;  /* its release has SCAN AFTER and SCRIPT SHOW */
   bool takes_groups;    /* it accepts DW.GROUP at present */
   bool listed;          /* the primary had it among its nodes at the last probe */

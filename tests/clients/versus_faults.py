@@ -60,6 +60,10 @@ class Relay:
                     if trap.cuts:
                         break
                 target.sendall(data)
+        if direction == REQUESTS and link["subscribes"]:  # the other thread must still copy what a killed node has sent
+            with contextlib.suppress(OSError):
+                target.shutdown(socket.SHUT_WR)
+            return
         for end in source, target:
             with contextlib.suppress(OSError):
                 end.shutdown(socket.SHUT_RDWR)

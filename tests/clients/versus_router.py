@@ -37,7 +37,7 @@ from versus_sequences import COMPARE, DATABASES, EXCHANGE, MODULES, SCRIPT, Gene
 ALLOWED = {
     "WAIT": "counts followers, and the plain node has none",
     "watch lost": "a transaction fails, as if a key had changed, if a fault came between its WATCH and its EXEC",
-    "missed message": "a subscriber misses messages while a killed primary is replaced, but gets none twice or out of order",
+    "overtaken message": "on any node, a message that waits for earlier writes can follow the events of later writes of its pipeline",
 }
 CHANNELS = [b"news", b"sport", b"\0\r\n"]
 BULK_WRITES = [command.split() for command in (b"SET 5", b"SET x NX PXAT 9999999999999", b"SET 6 GET", b"INCR", b"DECRBY 7", b"DEL",
@@ -46,6 +46,7 @@ CONTENTS = {b"+string\r\n": lambda key: [[b"GET", key]], b"+zset\r\n": lambda ke
             **{b"+%s\r\n" % name: MODULES[module].contents
                for name, module in ((b"hash", "hashes"), (b"list", "lists"), (b"set", "sets"), (b"stream", "streams"))}}
 SCRIPT_SHA = hashlib.sha1(SCRIPT).hexdigest().encode()
+PIPELINED_MESSAGE = b"news\r\n$1\r\nx\r\n"  # of versus_types/keyspace.py
 NIL = b"*-1\r\n", b"_\r\n"
 FAULTS = options.faults.split(",")
 HAS_LUA = os.environ.get("DW_LUA") != "OFF"
@@ -139,17 +140,13 @@ class Session:
             plain, name = receive(pair.plain), command[0].upper()
             if name == b"EXEC" and sent[i] == [b"DISCARD"] and plain == b"+OK\r\n":
                 continue
-            if name in (b"PUBLISH", b"SPUBLISH") and self.fault == "kill" and routed == b":0\r\n":
-                continue  # compare_events counts the missed message
             if not plain == routed == b"+QUEUED\r\n" and (found := difference(command, plain, routed, self.earlier, inner[i])):
                 raise Mismatch(f"command {i + 1} of the last {len(commands)}: {show(found[0])}", short(found[1]), short(found[2]))
         return replies
 
-    def events_until_mark(self, subscriber, publisher, may_miss):
+    def events_until_mark(self, subscriber, publisher):
         """Returns what a subscriber has received so far."""
         mark, events = b"mark %d" % self.marks, []
-        if may_miss:
-            await_("the router to subscribe again", lambda: publisher.call("PUBSUB", "NUMSUB", "marks")[1])
         publisher.call("PUBLISH", "marks", mark)
         while not (event := receive(subscriber)).endswith(mark + b"\r\n"):
             events.append(event)
@@ -159,18 +156,14 @@ class Session:
 
     def compare_events(self):
         self.marks += 1
-        plain = self.events_until_mark(self.subscriber.plain, self.d.plain, False)
-        routed = self.events_until_mark(self.subscriber.routed, self.d.routed, self.fault == "kill")
-        at = 0
-        for event in plain:
-            if routed[at:at + 1] == [event]:
-                at += 1
-            elif self.fault == "kill":
-                allow("missed message")
-            else:
+        plain = self.events_until_mark(self.subscriber.plain, self.d.plain)
+        routed = self.events_until_mark(self.subscriber.routed, self.d.routed)
+        if plain != routed and sorted(plain) == sorted(routed):
+            plain, routed = ([event for event in events if not event.endswith(PIPELINED_MESSAGE)] for events in (plain, routed))
+            allow("overtaken message")
+        for at in range(max(len(plain), len(routed))):
+            if plain[at:at + 1] != routed[at:at + 1]:
                 raise Mismatch(f"event {at + 1} since the last comparison", list(map(short, plain[at:at + 3])), list(map(short, routed[at:at + 3])))
-        if routed[at:]:
-            raise Mismatch("an event that the plain node has not sent there", list(map(short, plain[at:at + 3])), list(map(short, routed[at:at + 3])))
 
     def compare_data(self):
         for database in DATABASES:

@@ -29,11 +29,12 @@ def endure(world, region, rng):
 @step
 def crash(world, region, rng):
     node = victim(region, rng)
-    world.kill(node)
-    endure(world, region, rng)
-    if rng.random() < 0.7:
-        region.mark()  # the other two must take writes without it
-    world.start(node)
+    with world.subscribers[region].missing_nothing():
+        world.kill(node)
+        endure(world, region, rng)
+        if rng.random() < 0.7:
+            region.mark()  # the other two must take writes without it
+        world.start(node)
 
 
 @step

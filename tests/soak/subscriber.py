@@ -58,7 +58,7 @@ class Subscriber(threading.Thread):
 
     @contextlib.contextmanager
     def missing_nothing(self):
-        """For one planned switchover. A busy machine can add a failover, which may lose messages."""
+        """For one switchover or one killed node. A busy machine can add a failover of a node that hangs, which may lose messages."""
         if not self.world.is_upgraded:
             yield
             return
@@ -72,4 +72,4 @@ class Subscriber(threading.Thread):
         self.hurries = False
         lost = [message for message, outcome in self.unheard.copy().items() if outcome == DONE and since < message < until]
         verify(ROUTER, not lost or self.subscribed_at > since or self.region.status()["epoch"] > epoch + 1,
-               f"{self.name} missed {len(lost)} messages in a planned switchover")
+               f"{self.name} missed {len(lost)} messages in a switchover or crash")

@@ -5,7 +5,7 @@
 #include <uv.h>
 
 #include "replication/router/client.h"
-#include "replication/router/pubsub/seen_messages.h"
+#include "replication/server/resp/pubsub/message_id.h"
 
 /* Counts nanoseconds and never repeats a value, so a sequence number also tells when its message was first sent. */
 static uint64_t next_number(struct router *r) {
@@ -34,19 +34,44 @@ void publishes_release_id(struct client *c) {
   c->publisher = 0;
 }
 
+static void put_id(struct client *c, struct request *q) {
+  const uint64_t number = next_number(c->router);
+  if (!q->attempts.maybe_done) q->sequence = number;
+  uint8_t id[MESSAGE_ID_BYTES];
+  message_id_encode(&(struct message_id){c->publisher, q->sequence, q->attempts.maybe_done ? number : 0, 0}, id);
+  struct wire *w = &c->links[c->node]->wire;
+  if (resp_bulk(&w->out, id, sizeof id)) w->out_of_memory = true;
+}
+
+static bool is_remembered(const struct router *r, const struct request *q) {
+  return q->sequence && r->now_us / 1000 < q->sequence / 1000000 + PUBLISH_REPEAT_MS;
+}
+
+void publishes_number_transaction(struct client *c, struct request *q) {
+  struct router *r = c->router;
+  if (!r->v.nodes[c->node].takes_resumes || (q->attempts.maybe_done && !is_remembered(r, q)) ||
+      !(c->publisher || take_id(c))) {
+    q->sequence = 0; /* this attempt may publish without IDs, so no later one may repeat the messages */
+    return;
+  }
+  static const char start[] = "*3\r\n$9\r\nDW.ROUTED\r\n", end[] = "$4\r\nEXEC\r\n";
+  struct wire *w = &c->links[c->node]->wire;
+  wire_put(w, start, sizeof start - 1);
+  put_id(c, q);
+  wire_put(w, end, sizeof end - 1);
+  r->publishers.clock += q->messages;
+  q->prefix++;
+}
+
 bool publishes_send(struct client *c, struct request *q, const uint8_t *command) {
   struct router *r = c->router;
   q->attempts.has_token = r->opt.tokens && r->v.nodes[c->node].takes_listeners && (c->publisher || take_id(c));
   if (!q->attempts.has_token) return false;
-  const uint64_t number = next_number(r);
-  if (!q->attempts.maybe_done) q->sequence = number;
-  uint8_t id[MESSAGE_ID_BYTES];
-  message_id_encode(&(struct message_id){c->publisher, q->sequence, q->attempts.maybe_done ? number : 0, 0}, id);
   static const char start[] = "*5\r\n$9\r\nDW.ROUTED\r\n";
   struct wire *w = &c->links[c->node]->wire;
   const uint8_t *words = (const uint8_t *)memchr(command, '\n', q->size) + 1;
   wire_put(w, start, sizeof start - 1);
-  if (resp_bulk(&w->out, id, sizeof id)) w->out_of_memory = true;
+  put_id(c, q);
   wire_put(w, words, q->size - (size_t)(words - command));
   return true;
 }
@@ -54,8 +79,7 @@ bool publishes_send(struct client *c, struct request *q, const uint8_t *command)
 bool publishes_may_send(const struct client *c, const struct request *q) {
   const struct router *r = c->router;
   if (!q->attempts.maybe_done) return true;
-  return r->v.primary != NO_NODE && r->v.nodes[r->v.primary].takes_listeners &&
-         r->now_us / 1000 < q->sequence / 1000000 + PUBLISH_REPEAT_MS;
+  return r->v.primary != NO_NODE && r->v.nodes[r->v.primary].takes_listeners && is_remembered(r, q);
 }
 
 void publishes_refused(struct client *c, size_t first) {

@@ -1,8 +1,8 @@
 /* Sends PUBLISH and SPUBLISH, and decides whether they can be repeated.
  *
  * A message has no token, because it is not logged. It has an ID instead, by which the subscribers' routers drop a
- * duplicate (resp/pubsub/message_id.h). A repeat reaches no other subscribers, so the router avoids one where it can:
- * it learns from a replaced primary which messages that node has published. */
+ * duplicate (resp/pubsub/message_id.h). A repeat may not reach other subscribers, so the router avoids one where it
+ * can: it learns from a replaced primary which messages that node has published. */
 #ifndef DW_ROUTER_PUBLISHES_H
 #define DW_ROUTER_PUBLISHES_H
 
@@ -21,6 +21,8 @@ struct publishers {
 
 /* Sends the request with an ID on the current link. Returns false if the caller must send it without one. */
 bool publishes_send(struct client *, struct request *, const uint8_t *command);
+/* Call before sending an EXEC whose transaction publishes. A repeat of it then publishes the messages again. */
+void publishes_number_transaction(struct client *, struct request *);
 /* False if sending the request again could deliver its message twice. */
 bool publishes_may_send(const struct client *, const struct request *);
 void publishes_release_id(struct client *); /* call when it has no more requests */

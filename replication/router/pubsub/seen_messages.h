@@ -5,9 +5,6 @@
 #include "replication/server/resp/pubsub/message_id.h"
 #include "wal/base/index/hash_index.h"
 
-#define PUBLISH_REPEAT_MS 60000u /* a PUBLISH is not repeated later than this after it was first sent */
-#define SEEN_MESSAGES_MS (2ull * PUBLISH_REPEAT_MS) /* a silent publisher is kept for one to two such periods */
-
 /* It starts zeroed. */
 struct seen_messages {
   struct hash_index current, previous; /* the publishers of this period, and those of the one before */

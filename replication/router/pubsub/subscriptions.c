@@ -4,12 +4,15 @@
 #include <stdlib.h>
 
 #include "replication/client/request.h"
+#include "replication/protocol/pubsub_sharded.h"
 #include "replication/router/client.h"
 #include "replication/router/pubsub/pubsub_frame.h"
 #include "replication/router/pubsub/seen_messages.h"
 #include "replication/server/resp/exec/closing.h"
 
 #define REDIAL_MS 100u
+#define QUIET_MS 50u   /* after this silence, all that a failed node has sent has been read */
+#define ROUNDING_MS 2u /* of the router's clock and the node's */
 
 struct listener {
   struct wire wire;
@@ -18,7 +21,8 @@ struct listener {
   uint64_t marked_ms;     /* since when there have been such marks */
   uint64_t not_before_ms; /* while it is closed */
   struct message_id id;   /* of its next message */
-  bool open, heard;
+  uint64_t heard_ms;      /* when this listener or an earlier one on the node last got something */
+  bool open, heard, resumes;
   bool waits; /* its next message waits for another listener */
 };
 
@@ -36,12 +40,17 @@ struct subscriptions {
   bool holds;          /* messages wait for the replies to the requests before `held_until` */
   size_t held_until;
   struct seen_messages seen;
+  uint64_t events_end; /* the position of the last keyspace event that the client has had or must not get; 0: unknown */
+  uint64_t standby_end;   /* that of the last standby event that it has had */
+  int standby_node;       /* which has sent it */
+  uint64_t subscribed_ms; /* when it last added a subscription */
+  int echoing; /* the node whose listener must answer its marks before the next request is sent, or NO_NODE */
 };
 
 static struct subscriptions *subscriptions_of(struct client *c) {
   if (c->subscriptions) return c->subscriptions;
   struct subscriptions *s = malloc(sizeof *s);
-  struct channels *channels = s ? channels_create(1, NULL, NULL) : NULL;
+  struct channels *channels = s ? channels_create(1, NULL, NULL, NULL) : NULL;
   struct subscriber *confirmed = channels ? subscriber_create(channels, 0, NULL) : NULL;
   if (!confirmed) {
     channels_free(channels);
@@ -53,12 +62,21 @@ static struct subscriptions *subscriptions_of(struct client *c) {
                               .confirmed = confirmed,
                               .relayed = NO_NODE,
                               .asked = NO_NODE,
+                              .echoing = NO_NODE,
                               .working_ms = c->router->v.now_ms};
   return c->subscriptions = s;
 }
 
 bool subscriptions_exist(const struct client *c) {
   return c->subscriptions && subscriber_bytes(c->subscriptions->confirmed);
+}
+
+bool subscriptions_match(const struct client *c, const struct cmd *publish) {
+  const struct pubsub_item m = {.channel = publish->argv[1],
+                                .channel_n = publish->argl[1],
+                                .hops = cmd_is(publish, 0, "spublish") ? PUBSUB_SHARDED : 0};
+  return subscriptions_exist(c) && m.channel_n <= PUBSUB_CHANNEL_MAX &&
+         channels_audience(c->subscriptions->channels, &m);
 }
 
 void subscriptions_await_redirects(struct client *c) {
@@ -86,6 +104,21 @@ static void send_mark(struct client *c, struct listener *l) {
   if (l->wire.error[0]) client_wake(c);
 }
 
+void subscriptions_await_echo(struct client *c) {
+  const int primary = c->router->v.primary;
+  struct listener *l = c->subscriptions ? listener_at(c, primary) : NULL;
+  if (!l) return;
+  send_mark(c, l);
+  c->subscriptions->echoing = primary;
+}
+
+bool subscriptions_await_messages(struct client *c) {
+  struct subscriptions *s = c->subscriptions;
+  const struct listener *l = listener_at(c, s->echoing);
+  if (!l || !l->marks || !c->router->v.nodes[s->echoing].up) s->echoing = NO_NODE;
+  return s->echoing != NO_NODE;
+}
+
 static void send_change(struct listener *l, bool subscribes, const struct topic_name *name) {
   const char *command = pubsub_command(subscribes, name->kind);
   const void *argv[] = {command, name->bytes};
@@ -98,9 +131,15 @@ static void open_listener(struct client *c, int node) {
   if (!s->listeners[node]) s->listeners[node] = calloc(1, sizeof(struct listener));
   struct listener *l = s->listeners[node];
   if (!l || l->open || r->v.now_ms < l->not_before_ms) return;
-  *l = (struct listener){.wire = {.changed = client_wake, .owner = c}, .open = true};
+  *l = (struct listener){.wire = {.changed = client_wake, .owner = c},
+                         .heard_ms = l->heard_ms,
+                         .open = true,
+                         .resumes = r->v.nodes[node].takes_resumes};
   wire_dial(&l->wire, r->transport, r->v.nodes[node].address, r->opt.node_tls);
   wire_command(&l->wire, "DW.ROUTED 0 ID %llu LISTENS", (unsigned long long)c->id);
+  const uint64_t since_ms = greatest(l->heard_ms, s->subscribed_ms) + ROUNDING_MS;
+  if (l->resumes)
+    wire_command(&l->wire, "DW.ROUTED %llu RESUMES", (unsigned long long)(greatest(r->v.now_ms, since_ms) - since_ms));
   for (enum effect slot = 0; slot < SETUP_SLOTS; slot++)
     if (listeners_need(slot) && c->setup[slot].len) wire_put(&l->wire, c->setup[slot].data, c->setup[slot].len);
   for (enum topic_kind kind = TOPIC_CHANNEL; kind < TOPIC_KINDS; kind++)
@@ -122,7 +161,8 @@ static void open_listeners(struct client *c) {
 static void close_listener(struct client *c, int node, uint64_t pause_ms) {
   struct subscriptions *s = c->subscriptions;
   wire_close(&s->listeners[node]->wire);
-  *s->listeners[node] = (struct listener){.not_before_ms = c->router->v.now_ms + pause_ms};
+  *s->listeners[node] =
+      (struct listener){.not_before_ms = c->router->v.now_ms + pause_ms, .heard_ms = s->listeners[node]->heard_ms};
   s->draining = false;
   if (s->relayed == node) s->relayed = NO_NODE;
   if (s->asked != node || s->answered) return;
@@ -131,6 +171,7 @@ static void close_listener(struct client *c, int node, uint64_t pause_ms) {
 }
 
 void subscriptions_forget_cluster(struct client *c) {
+  c->subscriptions->events_end = c->subscriptions->standby_end = 0;
   for (int node = 0; node < (int)ROUTER_NODES; node++)
     if (listener_at(c, node)) close_listener(c, node, 0);
 }
@@ -157,6 +198,8 @@ static bool take_over(struct client *c, int node) {
     if (!s->draining) send_mark(c, old);
     s->draining = true;
     if (old->marks && r->v.now_ms - old->marked_ms < r->opt.timeout_ms) return false;
+  } else if (old && r->v.now_ms - old->heard_ms < QUIET_MS) {
+    return false;
   }
   s->relayed = node;
   s->draining = false;
@@ -181,6 +224,7 @@ static void record_change(struct client *c, const struct pubsub_frame *frame, dw
   const bool subscribes = frame->kind == FRAME_SUBSCRIBED;
   (void)bytes;
   if ((!subscribes && frame->kind != FRAME_UNSUBSCRIBED) || !frame->name.bytes) return;
+  if (subscribes) s->subscribed_ms = c->router->v.now_ms;
   if (!subscribes)
     subscriber_remove(s->confirmed, &frame->name);
   else if (subscriber_add(s->confirmed, &frame->name))
@@ -227,9 +271,22 @@ static bool follows_replies(struct client *c) {
   return !hold_has_ended(c);
 }
 
+/* An event arrives once for each subscription that it matches. A former primary that hung may send it late. */
+static bool is_duplicate_event(struct subscriptions *s, uint64_t position, bool standby) {
+  if (standby && position == s->standby_end && s->relayed == s->standby_node) return false;
+  if (position <= s->standby_end || (standby && (!s->events_end || position <= s->events_end))) return true;
+  s->events_end = greatest(s->events_end, position);
+  if (standby) s->standby_end = position, s->standby_node = s->relayed;
+  return false;
+}
+
 static bool is_duplicate(struct client *c, struct listener *l) {
-  const int rc = l->id.publisher ? seen_messages_add(&c->subscriptions->seen, &l->id) : DW_OK;
+  const struct message_id id = l->id;
   l->id = (struct message_id){0};
+  if (!l->resumes) c->subscriptions->events_end = 0; /* its events have no positions */
+  if (l->resumes && id.publisher == EVENT_PUBLISHER)
+    return is_duplicate_event(c->subscriptions, id.sequence, id.attempt);
+  const int rc = id.publisher ? seen_messages_add(&c->subscriptions->seen, &id) : DW_OK;
   c->wire.out_of_memory |= rc == DW_NO_MEMORY;
   return rc != DW_OK;
 }
@@ -240,7 +297,10 @@ static bool take_frame(struct client *c, int node, const uint8_t *bytes, size_t 
   struct listener *l = s->listeners[node];
   const bool answering = s->asked == node && !s->answered;
   l->heard = true;
+  l->heard_ms = c->router->v.now_ms;
   if (bytes[0] == '@') {
+    const uint64_t position = strtoull((const char *)bytes + 1, NULL, 10);
+    s->events_end = answering && !position ? 0 : greatest(s->events_end, position);
     l->marks -= l->marks > 0;
     if (answering) take_answer(c);
     return true;
@@ -282,8 +342,8 @@ static void read_listener(struct client *c, int node) {
   if (!l->open) return;
   buf_consume(in, at);
   if (reports_kill(in)) client_end(c, NULL);
+  wire_read(&l->wire, true); /* first, so that a failed write does not discard what a crashed node has sent */
   wire_flush(&l->wire);
-  wire_read(&l->wire, true);
   /* A node that hangs must not deliver a message after its repeat has been forgotten. */
   const bool hangs = l->marks && v->now_ms - l->marked_ms > c->router->opt.timeout_ms;
   const bool replaced = c->subscriptions->asked == node && node != v->primary;

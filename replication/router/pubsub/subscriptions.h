@@ -5,6 +5,9 @@
  * router knows of a new primary. One listener at a time is relayed. Before another takes over, a mark (a request that
  * is answered after all earlier messages) drains the first, which keeps the messages in order.
  *
+ * After a crash, a node sends a listener what it may have missed (DW.ROUTED RESUMES, resp/pubsub/channels.h). Keyspace
+ * events have positions, by which the router drops those that the former primary has sent.
+ *
  * The primary answers the client's commands. What it confirms is recorded, and repeated on the other listeners. */
 #ifndef DW_ROUTER_SUBSCRIPTIONS_H
 #define DW_ROUTER_SUBSCRIPTIONS_H
@@ -13,9 +16,14 @@
 #include <stddef.h>
 
 struct client;
+struct cmd;
 struct subscriptions;
 
 bool subscriptions_exist(const struct client *);
+bool subscriptions_match(const struct client *, const struct cmd *publish);
+/* A node sends a client its own message before the reply to its next command. Call this after answering a request that
+ * has published such a message. subscriptions_await_messages is then true until the message has been relayed. */
+void subscriptions_await_echo(struct client *);
 /* Keeps listeners open even without subscriptions, so that CLIENT TRACKING REDIRECT finds the client on any node. */
 void subscriptions_await_redirects(struct client *);
 /* Works on the first request, whose route is TO_LISTENER. Returns true if it has been answered. */
@@ -23,6 +31,7 @@ bool subscriptions_answer(struct client *);
 
 /* These require that client.subscriptions is not NULL. */
 void subscriptions_run(struct client *); /* opens listeners and relays their messages */
+bool subscriptions_await_messages(struct client *);
 /* True until the node has answered on a new listener. Until then, it counts the listener towards --max-clients. */
 bool subscriptions_connecting(const struct client *, int node);
 void subscriptions_send_setting(struct client *, const void *command, size_t n);

@@ -290,7 +290,7 @@ void conn_report_kill(struct conn *c) {
 /* One write per burst. */
 void flush_out(struct conn *c) {
   if (c->output.mode) reply_mode_discard(c);
-  if (c->closing || c->output.sending) return;
+  if ((c->pubsub.ticket && delivery_holds_replies(c)) || c->closing || c->output.sending) return;
   if (c->output.buf.len || (c->output.encrypted.len && c->blocking.reason != BLOCK_END)) {
     size_t done = 0;
     c->output.pushed = 0;
@@ -326,18 +326,30 @@ static bool make_reply_room(struct conn *c) {
 /* The end of a turn of the loop. A connection that is flushed may find room to go on, and be dirty again: in the next
  * turn, so that one who asks for much and reads fast does not keep the others waiting. */
 void flush_dirty(struct resp_loop *l) {
-  struct conn *now = l->dirty;
+  struct conn *now = l->dirty, *held = NULL;
   l->dirty = NULL;
   for (struct conn *c; (c = now);) {
     now = c->output.dirty_next;
     if (c->tracker) tracking_deliver(c);
     c->output.dirty = false;
     flush_out(c);
+    if (c->pubsub.ticket) {
+      c->output.dirty = true;
+      c->output.dirty_next = held;
+      held = c;
+      continue;
+    }
     if (!c->closing) memory_update(c);
     if (!c->closing && c->output.stalled && c->blocking.reason == BLOCK_NONE && make_reply_room(c)) run_commands(c);
     if (!c->closing && c->output.sending) unread_watch(c);
   }
   if (l->dirty) uv_async_send(&l->wake);
+  delivery_flushed(l);
+  for (struct conn *c; (c = held);) { /* these stay dirty, and the loop that they wait for wakes this one */
+    held = c->output.dirty_next;
+    c->output.dirty_next = l->dirty;
+    l->dirty = c;
+  }
 }
 
 /* ---- input ------------------------------------------------------------------------------------- */

@@ -134,7 +134,9 @@ struct conn_blocking {
 struct conn_pubsub {
   struct subscriber *subscriber; /* NULL: the connection has no subscriptions */
   uint64_t behind_since_ns;      /* when the backlog of unread messages became large; 0: it is small */
-  struct message_id id;          /* of the PUBLISH that is running */
+  struct message_id id;          /* of the PUBLISH that is running, or of the open transaction */
+  uint64_t ticket;               /* its replies wait for channels_are_sent; 0: they do not */
+  uint64_t resumes_ms;           /* of a listener: from when it wants the backlog; 0: it has not sent RESUMES */
 };
 
 /* The connection's share of --client-memory (conn_memory.h). All sizes are in bytes. */

@@ -99,6 +99,7 @@ enum handled conn_error(struct conn *c, const char *fmt, ...) {
 void conn_wrote(struct conn *c, dw_lsn lsn) {
   if (!lsn) return;
   c->last_lsn = lsn;
+  if (c->routed) delivery_hold_replies(c); /* for its keyspace events */
   const size_t at = c->output.buf.len;
   if (c->routed && resp_int(&c->output.buf, (long long)lsn) == DW_OK) c->output.buf.data[at] = '@';
 }
@@ -418,6 +419,7 @@ static enum handled run(struct conn *c, const struct cmd *cmd, const struct cmd_
              client_region_check(c, NULL, spec->name, (dw_bytes){cmd->argv[1], cmd->argl[1]}, true)) {
     reply_rc(c, DW_RESIDENCY, dw_error());
   } else if (c->txn.open && spec->flags & CMD_BAD_MULTI) {
+    if (take_transaction_id(c, cmd)) return reply_ok(c, cmd);
     conn_error(c, "ERR Command not allowed inside a transaction");
   } else if (c->pubsub.subscriber && c->proto == RESP2 && !(spec->flags & CMD_PUBSUB) && !cmd_is(cmd, 0, "dw.once")) {
     conn_error(

@@ -47,6 +47,7 @@ struct resp_server {
     struct node *node;                    /* relays messages between nodes (pubsub_relay.h) */
     atomic_bool heard;                    /* the relay has messages for the first loop */
     atomic_uint_fast64_t slow_disconnect; /* slow subscribers that were disconnected */
+    pthread_mutex_t relaying;             /* held while the primary's messages are passed to `channels` */
   } delivery;
 
   struct budget memory;

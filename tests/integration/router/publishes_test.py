@@ -15,13 +15,13 @@ def start_router(processes, nodes, *flags, name="router"):
     return Router(processes, nodes[0], name=name).start("--timeout=50s", "--read-timeout=30s", *flags).await_followers(len(nodes) - 1)
 
 
-def relayed_cluster(processes, count):
+def relayed_cluster(processes, count, *flags):
     """Routers reach the primary through the relay."""
     nodes = [Node(processes, "n0")]
     nodes += [Node(processes, f"n{i}", nodes[0]) for i in range(1, count)]
     relay = Relay(nodes[0])
     for node in nodes:
-        node.start(*(peers(*nodes) if count > 1 else ()), *[f"--client-address={relay.address}"] * (node is nodes[0]))
+        node.start(*flags, *(peers(*nodes) if count > 1 else ()), *[f"--client-address={relay.address}"] * (node is nodes[0]))
     nodes[0].await_followers(count - 1, counting=False)
     return nodes, relay
 
@@ -33,22 +33,104 @@ def expect_messages(subscriber, *texts):
 def a_repeat_after_a_kill_arrives_once(processes):
     nodes, relay = relayed_cluster(processes, 3)
     routers = [start_router(processes, [relay, *nodes[1:]], name=f"router{i}") for i in range(2)]
-    publisher, subscriber, direct = Raw(routers[0]), Raw(routers[1]), Raw(nodes[1])
+    publisher, subscriber, direct = Raw(routers[0]), Raw(routers[1]), {node: Raw(node) for node in nodes[1:]}
     subscriber.pipeline("SUBSCRIBE news", "PSUBSCRIBE n*", "PSUBSCRIBE *s", "SSUBSCRIBE shard")
-    direct.call("SUBSCRIBE", "news")
+    for c in direct.values():
+        c.call("SUBSCRIBE", "news")
     await_("a subscription on each node", lambda: all(n.ask("PUBSUB", "SHARDNUMSUB", "shard")[1] for n in nodes))
     publisher.call("SET", "k", 1)
     relay.mute_from(b"*5\r\n$9\r\nDW.ROUTED")
     publisher.send("PUBLISH news 1", "INCR n", "SPUBLISH shard 2", "PUBLISH news 3")
     expect_messages(subscriber, *"1112333")
-    expect_messages(direct, *"13")
+    for c in direct.values():
+        expect_messages(c, *"13")
     nodes[0].freeze()
     publisher.send("PUBLISH news 4")
-    kill_and_promote(*nodes)
-    publisher.expect(":3", ":1", ":1", ":3", ":")
+    new = kill_and_promote(*nodes)
+    publisher.expect(":4", ":1", ":1", ":4", ":4")
     expect_messages(subscriber, *"444")
     assert subscriber.call("PING") == ["pong", ""]
-    assert direct.call("PING") in (["pong", ""], ["message", "news", "4"])
+    expect_messages(direct[new], "4")
+    assert direct[new].call("PING") == ["pong", ""]
+
+
+def a_reply_waits_for_the_subscribers_sockets(processes):
+    node, = new_cluster(processes, 1, "--resp-threads=2", "--notify-keyspace-events=E$")
+    router = start_router(processes, [node])
+    publisher, subscribers = Raw(router), [Raw(router).send("SUBSCRIBE news __keyevent@0__:set").skip_to(":2") for _ in range(50)]
+    for commands in (["PUBLISH news x"], ["MULTI", "PUBLISH news x", "EXEC"], ["SET x 1"]) * 5:
+        publisher.pipeline(*commands)
+        node.freeze()
+        for c in subscribers:
+            expect_messages(c, "x")
+        node.thaw()
+
+
+def a_new_primary_sends_the_missing_events(processes):
+    nodes, relay = relayed_cluster(processes, 3, "--notify-keyspace-events=E$", "--mode=sync", "--acks=1")
+    router = start_router(processes, [relay, *nodes[1:]])
+    writer, subscriber, latecomer = (Raw(router) for _ in range(3))
+    subscriber.pipeline("SUBSCRIBE __keyevent@0__:set", "PSUBSCRIBE __keyevent*")
+    await_("a subscription on each node", lambda: all(n.ask("PUBSUB", "NUMPAT") for n in nodes))
+    writer.call("SET", "a", 1)
+    expect_messages(subscriber, *"aa")
+    relay.mute_from(b"mute")
+    subscriber.send("PING mute")
+    await_("the relay to drop the subscriber's events", lambda: relay.muted)
+    latecomer.call("SUBSCRIBE", "__keyevent@0__:set")
+    writer.call("MSET", "b", 1, "c", 1)
+    expect_messages(latecomer, *"bc")
+    kill_and_promote(*nodes)
+    expect_messages(subscriber, *"bbcc", "mute")
+    writer.call("SET", "d", 1)
+    expect_messages(subscriber, *"dd")
+    expect_messages(latecomer, "d")
+
+
+def a_repeated_transaction_publishes_once(processes):
+    nodes, relay = relayed_cluster(processes, 3, "--mode=sync", "--acks=1")
+    routers = [start_router(processes, [relay, *nodes[1:]], name=f"router{i}") for i in range(2)]
+    publisher, early, late = Raw(routers[0]), Raw(routers[1]), Raw(routers[1])
+    early.call("SUBSCRIBE", "news")
+    publisher.pipeline("MULTI", "PUBLISH news 1", "INCR n", "PUBLISH news 2")
+    relay.mute_from(b"EXEC")
+    publisher.send("EXEC")
+    expect_messages(early, *"12")
+    routers[0].freeze()
+    kill_and_promote(*nodes)
+    late.call("SUBSCRIBE", "news")  # it stands for a subscriber to which the first attempt was not delivered
+    routers[0].thaw()
+    assert publisher.reply() == [1, 1, 1]
+    publisher.call("PUBLISH", "news", "end")
+    expect_messages(late, "1", "2", "end")
+    expect_messages(early, "end")
+
+
+def a_restarted_node_keeps_messages_for_late_subscribers(processes):
+    node, = new_cluster(processes, 1, "--notify-keyspace-events=E$")
+    routers = [start_router(processes, [node], name=f"router{i}") for i in range(2)]
+    publisher, subscriber = Raw(routers[0]), Raw(routers[1])
+    publisher.call("PUBLISH", "news", "early")
+    subscriber.pipeline("SUBSCRIBE news", "PSUBSCRIBE __keyevent*")
+    routers[1].freeze()
+    node.kill()
+    node.start()
+    publisher.pipeline("PUBLISH news a", "PUBLISH sport x")
+    publisher.call("SET", "b", 1)
+    routers[1].thaw()
+    expect_messages(subscriber, *"ab")
+    assert subscriber.call("PING") == ["pong", ""]
+
+
+def a_client_gets_its_own_message_before_later_replies(processes):
+    node, = new_cluster(processes, 1)
+    for server in (node, start_router(processes, [node])):
+        c = Raw(server)
+        c.call("HELLO", 3)
+        c.send(f"SUBSCRIBE own{server.resp}").skip_to(":1")
+        c.send(*[f"PUBLISH own{server.resp} x", "ECHO y"] * 3)
+        for _ in range(3):
+            c.expect(":1", ">3").skip_to("x").expect("$1", "y")
 
 
 def a_repeat_on_the_same_node_arrives_once(processes):
@@ -64,7 +146,7 @@ def a_repeat_on_the_same_node_arrives_once(processes):
         for c in subscribers:
             expect_messages(c, text)
         relay.cut()
-        publisher.expect("-ERR cannot publish", ":1")
+        publisher.expect("-ERR cannot publish", ":2")
     assert Raw(router).call("PUBLISH", "news", "end") == 2
     for c in subscribers:
         expect_messages(c, "end")
@@ -121,4 +203,6 @@ def a_subscriber_needs_only_one_client_slot(processes):
 
 
 play(a_repeat_after_a_kill_arrives_once, a_repeat_on_the_same_node_arrives_once, a_user_cannot_suppress_the_messages_of_another,
-     a_subscriber_needs_only_one_client_slot)
+     a_subscriber_needs_only_one_client_slot, a_reply_waits_for_the_subscribers_sockets, a_new_primary_sends_the_missing_events,
+     a_repeated_transaction_publishes_once, a_restarted_node_keeps_messages_for_late_subscribers,
+     a_client_gets_its_own_message_before_later_replies)

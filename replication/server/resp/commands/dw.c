@@ -55,19 +55,26 @@ static void take_routed_id(struct conn *c, struct cmd *cmd) {
 static enum handled cmd_dw_routed(struct conn *c, const struct cmd *whole) {
   if (whole->argc == 5 && (cmd_is(whole, 2, "PUBLISH") || cmd_is(whole, 2, "SPUBLISH")))
     return publish_with_id(c, whole);
+  if (whole->argc == 3 && cmd_is(whole, 2, "EXEC")) return reply_ok(c, whole); /* no transaction is open */
   if (c->queue.count) {
     set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
   }
+  channels_open_backlog(c->s->delivery.channels);
   if (whole->argc == 3 && cmd_is(whole, 2, "PROBES") && !c->pubsub.subscriber && !c->tracker && !c->listens) {
     clients_set_probe(c);
     return reply_ok(c, whole);
   }
   if (whole->argc == 3 && cmd_is(whole, 2, "MARK") && c->listens) {
-    if (!c->marked) tracking_listener_ready(c);
-    c->marked = true;
-    resp_raw(&c->output.buf, "@0\r\n", 4);
+    delivery_answer_mark(c);
     return HANDLED;
+  }
+  uint64_t absent_ms;
+  if (whole->argc == 3 && cmd_is(whole, 2, "RESUMES") && c->listens && !c->pubsub.subscriber &&
+      cmd_number(whole, 1, 0, INT64_MAX, &absent_ms)) {
+    const uint64_t now_ms = server_now_ns() / 1000000;
+    c->pubsub.resumes_ms = absent_ms < now_ms ? now_ms - absent_ms : 1;
+    return reply_ok(c, whole);
   }
   struct cmd rest = *whole, *cmd = &rest;
   if (!c->routed) take_routed_id(c, cmd);
@@ -391,7 +398,7 @@ static enum handled cmd_wait(struct conn *c, const struct cmd *cmd) {
 static struct cmd_spec specs[] = {
     COMMAND("wait", 3, 0, ANY_USER, cmd_wait, NULL, NO_KEY, "generic", "numreplicas timeout", "Waits until the given number of followers have this connection's writes, or until the timeout (in milliseconds) ends. Returns how many followers have the writes. Inside MULTI, it does not wait.", SAME),
     COMMAND("dw.lsn", 1, CMD_PIPELINE, ANY_USER, cmd_dw_lsn, NULL, NO_KEY, "dabbawal", "", "Returns the log sequence number (LSN) of this connection's last write.", "Not in Redis."),
-    COMMAND("dw.routed", -2, CMD_PIPELINE | CMD_PUBSUB | CMD_BAD_MULTI, ANYBODY, cmd_dw_routed, NULL, NO_KEY, "dabbawal", "lsn [REPEATS] [GAP epoch] [ID id [LISTENS]]", "Used by `dabbawal-router`. Sets the LSN of this connection's last write, and extends the protocol: `@lsn` precedes the reply to a write, and an error that a retry may overcome starts with `!` and ends the connection. With REPEATS, that includes OVERLOADED. GAP gives `dw_gap_epoch` as it was when the router's client connected. ID sets the client ID, in a connection's first `DW.ROUTED` only. `@0` then precedes an error that shows that no attempt of a repeated write had an effect. With LISTENS, the connection can only log in and subscribe, subscriptions get only the messages that originate on this node as the primary, and `DW.ROUTED 0 MARK` is answered with `@0` after all earlier messages. `DW.ROUTED id PUBLISH channel message` (or SPUBLISH) gives a message an ID, by which routers recognize a repeat. After `DW.ROUTED 0 PROBES`, a connection can only send INFO and DW.READPOINT, and the clients of routers do not see it.", "Not in Redis."),
+    COMMAND("dw.routed", -2, CMD_PIPELINE | CMD_PUBSUB | CMD_BAD_MULTI, ANYBODY, cmd_dw_routed, NULL, NO_KEY, "dabbawal", "lsn [REPEATS] [GAP epoch] [ID id [LISTENS]]", "Used by `dabbawal-router`. Sets the LSN of this connection's last write, and extends the protocol: `@lsn` precedes the reply to a write, and an error that a retry may overcome starts with `!` and ends the connection. With REPEATS, that includes OVERLOADED. GAP gives `dw_gap_epoch` as it was when the router's client connected. ID sets the client ID, in a connection's first `DW.ROUTED` only. `@0` then precedes an error that shows that no attempt of a repeated write had an effect. With LISTENS, the connection can only log in and subscribe, subscriptions get only the messages that originate on this node as the primary, and `DW.ROUTED 0 MARK` is answered with `@0` after all earlier messages. `DW.ROUTED id PUBLISH channel message` (or SPUBLISH) gives a message an ID, by which routers recognize a repeat. `DW.ROUTED id EXEC` does that for the messages of the open transaction. After `DW.ROUTED ms RESUMES`, a listener also gets what the node has kept of the messages of the last `ms` milliseconds and of a former primary's keyspace events, and a primary answers a mark with the position of its last event. After `DW.ROUTED 0 PROBES`, a connection can only send INFO and DW.READPOINT, and the clients of routers do not see it.", "Not in Redis."),
     COMMAND("dw.readpoint", 2, CMD_BAD_MULTI, ANY_USER, cmd_dw_readpoint, NULL, NO_KEY, "dabbawal", "epoch", "Used by `dabbawal-router`. Returns an LSN that covers every acknowledged write, or -1 unless the node is sure to be the primary of that epoch.", "Not in Redis."),
     COMMAND("dw.read", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_read, NULL, NO_KEY, "dabbawal", "level [WAIT ms]", "Sets the consistency level for this connection's reads: `EVENTUAL`, `BOUNDED ms`, `SESSION lsn`, `STRONG`, `SETTLED` or `DEFAULT`. WAIT sets how long a read may wait for the node to reach that level.", "Not in Redis."),
     COMMAND("dw.mode", -2, CMD_BAD_MULTI, ANY_USER, cmd_dw_mode, NULL, NO_KEY, "dabbawal", "mode [REGIONS r] [level] [OS | DISK] [TIMEOUT ms]", "Sets what this connection's writes wait for before they are acknowledged. The mode is `ASYNC`, `SEMISYNC n`, `SYNC n` or `DEFAULT`, where n is a number of followers. `REGIONS r` makes `SYNC n` also wait for voters in r other regions, from 1 to 7. In place of the mode, it selects sync mode with the cluster's number of followers. The level is the state that a write must reach on those followers: `RECEIVED`, `DURABLE` or `APPLIED`. On a node in async mode, `DEFAULT` with a level selects sync mode. DISK waits for an fsync on the primary, and OS only for the write to the operating system.", "Not in Redis."),

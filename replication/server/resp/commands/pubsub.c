@@ -192,12 +192,33 @@ static enum handled cmd_publish(struct conn *c, const struct cmd *cmd) {
   return HANDLED;
 }
 
+static bool take_id(struct conn *c, const struct cmd *cmd) {
+  const struct message_id id = message_id_decode(cmd->argv[1], cmd->argl[1]);
+  if (!c->routed || !id.publisher || id.publisher == EVENT_PUBLISHER) return false;
+  c->pubsub.id = id;
+  c->pubsub.id.user = auth_user_id(c);
+  return true;
+}
+
+bool take_transaction_id(struct conn *c, const struct cmd *cmd) {
+  return cmd->argc == 3 && cmd_is(cmd, 0, "dw.routed") && cmd_is(cmd, 2, "EXEC") && take_id(c, cmd);
+}
+
+int repeat_transaction_messages(struct job *j) {
+  int rc = DW_OK;
+  j->repeats_messages = true;
+  for (uint32_t k = 0; rc == DW_OK && k < j->count; k++) {
+    const struct cmd cmd = job_command(j, k);
+    struct pubsub_item m;
+    if ((cmd_is(&cmd, 0, "publish") || cmd_is(&cmd, 0, "spublish")) && message_of(&cmd, &m) == DW_OK)
+      rc = pubsub_item_put(&j->news, &m);
+  }
+  return rc;
+}
+
 enum handled publish_with_id(struct conn *c, const struct cmd *cmd) {
   const struct cmd inner = {cmd->argc - 2, cmd->argv + 2, cmd->argl + 2};
-  struct message_id id = message_id_decode(cmd->argv[1], cmd->argl[1]);
-  if (!c->routed || !id.publisher) return conn_error(c, SYNTAX_ERROR);
-  id.user = auth_user_id(c);
-  c->pubsub.id = id;
+  if (!take_id(c, cmd)) return conn_error(c, SYNTAX_ERROR);
   c->current.spec = resp_find(inner.argv[0], inner.argl[0]); /* statistics and CLIENT LIST show the wrapped command */
   const enum handled h = resp_run_inner(c, &inner, c->current.spec);
   c->pubsub.id = (struct message_id){0};

@@ -34,6 +34,7 @@
 void txn_leave(struct conn *c) {
   c->txn.open = c->txn.aborted = c->txn.refused = c->txn.group = false;
   c->txn.count = 0;
+  c->pubsub.id = (struct message_id){0};
   tokens_use_up(&c->tokens);
   buf_free(&c->txn.commands);
   watches_clear(&c->txn.watches);
@@ -186,7 +187,7 @@ static enum handled read_here(struct conn *c, struct job *j, size_t keys) {
     return HANDLE_LATER;
   }
   const bool later = read_later(c, rc);
-  if (rc == DW_OK) delivery_publish_all(c, &j->news);
+  if (rc == DW_OK) delivery_publish_job(c, j);
   if (rc == DW_OK && j->news.len) delivery_after_publish(c);
   if (rc && !later) reply_rc(c, rc, dw_error());
   if (rc == DW_OK && j->selects) c->db = j->selected;

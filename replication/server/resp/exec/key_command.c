@@ -351,6 +351,7 @@ void job_attach(struct job *j, struct conn *c) {
   j->stream = &c->write_stream;
   j->scripts = c->s->scripts;
   j->channels = c->s->delivery.channels;
+  if (j->array) j->message_id = c->pubsub.id;
   auth_attach_user(c, j);
   if (c->tracker) j->tracker = tracking_of_reads(c);
   j->must_keep_reply = c->routed && c->tokens.current.source == FROM_DW_ONCE;

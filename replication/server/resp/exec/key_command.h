@@ -15,6 +15,7 @@
 #include "engine/core/engine.h"
 #include "engine/conditional/conditional_write.h"
 #include "replication/server/resp/exec/command_context.h"
+#include "replication/server/resp/pubsub/message_id.h"
 
 /* Runs one command, and turns DW_WRONG_TYPE into its reply. */
 int key_command_run(key_command_fn, struct key_command *, const struct cmd *);
@@ -49,7 +50,9 @@ struct job {
   struct write_stream *stream; /* the connection's */
   struct user *user;           /* a reference to the user whose permissions scripts have; NULL: no restrictions */
   const struct conn *audit_conn;   /* the connection to name in the audit log if a script is denied a command */
-  struct buf news;                 /* messages from the last run, to pass to delivery_publish_all after the commit */
+  struct buf news;                 /* messages from the last run, for delivery_publish_job */
+  struct message_id message_id;    /* of the first of them; zeroed unless a router has numbered them */
+  bool repeats_messages;           /* an earlier attempt has committed, and may have published them */
   struct tracker *tracker;         /* gets the keys that its scripts read (notify/tracking.h); may be NULL */
   struct two_phase_job *two_phase; /* owned; set if the job is a prepare or a later step */
   uint8_t string_command;          /* to record in its commit (notify/string_command.h); 0: none */

@@ -18,6 +18,7 @@
 #include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/script_cache.h"
 #include "replication/server/resp/exec/token.h"
+#include "replication/server/resp/pubsub/delivery.h"
 #include "wal/base/hash.h"
 #include "wal/base/status.h"
 
@@ -138,6 +139,8 @@ static int repeat(struct job *j, struct key_command *e, const struct plan_result
   } else {
     rc = reply_from_short_form(e->reply, result);
   }
+  /* The primary may have crashed between the commit and the delivery. */
+  if (rc == DW_OK && j->message_id.attempt && e->reply->data[0] == '*') rc = repeat_transaction_messages(j);
   return rc ? rc : resp_convert(e->reply, e->proto);
 }
 

@@ -20,6 +20,8 @@ struct publisher {
   enum string_command command;
   struct added_walk increments;
   struct buf channel;
+  dw_lsn lsn;
+  size_t events; /* of the commit so far */
   bool originates_here, lost;
 };
 
@@ -40,7 +42,7 @@ static void publish_on(struct publisher *p, const char *prefix, uint8_t ns, stru
   }
   const struct pubsub_item m = {
       .channel = p->channel.data, .channel_n = p->channel.len, .text = text.data, .text_n = text.n};
-  (p->originates_here ? channels_publish : channels_publish_unrouted)(p->channels, &m);
+  channels_publish_event(p->channels, &m, event_position(p->lsn, p->events++), p->originates_here);
 }
 
 static void publish(struct publisher *p, uint32_t class, const char *event, struct event_key key) {
@@ -154,11 +156,12 @@ static void publish_delete(struct publisher *p, const struct change *c) {
 
 /* As in Redis, emptying a database has no event. */
 bool key_events_publish(struct channels *channels, uint32_t classes, const struct applied_commit *applied) {
-  if (!channels_topics(channels, TOPIC_CHANNEL) && !channels_topics(channels, TOPIC_PATTERN)) return true;
+  if (!channels_want_events(channels)) return true;
   const struct wal_commit *commit = &applied->commit;
   struct publisher p = {.channels = channels,
                         .classes = classes,
                         .commit = commit,
+                        .lsn = applied->lsn,
                         .command = string_command_of_commit(commit),
                         .originates_here = applied->originates_here};
   struct change_reader r = changes_begin(applied->tag, commit->body, commit->body_bytes);

@@ -9,9 +9,14 @@
 
 #include "replication/protocol/pubsub_sharded.h"
 #include "replication/server/resp/protocol/glob.h"
+#include "replication/server/resp/pubsub/direct_filter.h"
 #include "wal/base/status.h"
 
-#define SUBSCRIPTION_BYTES 256u /* the overhead besides the name: the subscription, its topic and two tree nodes */
+#define SUBSCRIPTION_BYTES 256u    /* the overhead besides the name: the subscription, its topic and two tree nodes */
+#define STANDBY_BYTES (256u << 10) /* a listener has one to two times this much of standby events */
+#define BACKLOG_MS 30000u
+#define BACKLOG_BYTES (4u << 20)
+#define BACKLOG_ENTRY_BYTES 256u /* the overhead of a message; it also limits the time that catching up takes */
 
 struct subscription {
   struct topic_name name; /* must be first, as in a topic, because the trees compare it; the topic owns the bytes */
@@ -29,7 +34,13 @@ struct topic {
   uint8_t bytes[];
 };
 
-enum audience { DIRECT = 1, LISTENERS = 2, EVERYBODY = DIRECT | LISTENERS };
+enum audience {
+  DIRECT = 1,
+  LISTENERS = 2,
+  STANDBY = 4,
+  EVERYBODY = DIRECT | LISTENERS,
+  DIRECT_AND_STANDBY = DIRECT | STANDBY
+};
 
 struct message {
   atomic_size_t refs;
@@ -55,42 +66,82 @@ struct subscriber {
   struct channels *all;
   void *owner;
   unsigned loop;
-  bool routed;
+  bool routed, resumes;
   void *tree; /* only the subscriber's loop uses this field and the next three */
   struct subscriptions subscriptions[TOPIC_KINDS];
   size_t count[TOPIC_KINDS], bytes;
-  struct inbox inbox; /* channels.mu guards this field and the next two */
-  bool woken;
+  struct inbox inbox;      /* channels.mu guards this field and the following ones */
+  struct inbox standby[2]; /* the older events, and the newer ones */
+  bool catches_up, woken;
   TAILQ_ENTRY(subscriber) in_line;
 };
 
 struct line {
   TAILQ_HEAD(, subscriber) woken;
   atomic_size_t count; /* read without mu, so a loop that wakes for another reason takes no lock */
+  /* The tickets of the last message for one of the loop's listeners, and of what the loop has dealt with. */
+  atomic_uint_fast64_t posted, sent;
+  uint64_t collected; /* only the loop uses it */
+  atomic_bool waits;  /* for channels_are_sent */
+};
+
+struct backlog_entry {
+  struct message *message;
+  enum audience to;
+  uint64_t at_ms;
+};
+
+struct backlog {
+  struct buf entries;
+  size_t bytes;
+  uint64_t until_ms; /* 0: it is closed */
 };
 
 struct channels {
   void (*wake)(void *arg, unsigned loop);
   void *arg;
-  pthread_mutex_t mu; /* guards the fields below and the topics */
+  uint64_t (*now_ms)(void);
+  unsigned loops;
+  atomic_bool backlog_was_opened;
+  atomic_uint_fast64_t ticket; /* written under mu */
+  pthread_mutex_t mu;          /* guards the fields below and the topics */
   void *tree;
   LIST_HEAD(, topic) topics[TOPIC_KINDS];
   size_t count[TOPIC_KINDS];
+  struct backlog backlog;
+  struct direct_filter direct;
   struct line lines[];
 };
 
-struct channels *channels_create(unsigned loops, void (*wake)(void *arg, unsigned loop), void *arg) {
+struct channels *channels_create(unsigned loops, void (*wake)(void *arg, unsigned loop), void *arg,
+                                 uint64_t (*now_ms)(void)) {
   struct channels *all = calloc(1, sizeof *all + loops * sizeof *all->lines);
   if (!all) return NULL;
   all->wake = wake;
   all->arg = arg;
+  all->now_ms = now_ms;
+  all->loops = loops;
   pthread_mutex_init(&all->mu, NULL);
   for (unsigned i = 0; i < loops; i++) TAILQ_INIT(&all->lines[i].woken);
   return all;
 }
 
+static void message_unref(struct message *m) {
+  if (m && atomic_fetch_sub(&m->refs, 1) == 1) free(m);
+}
+
+static void backlog_close(struct backlog *b) {
+  const struct backlog_entry *entries = (const void *)b->entries.data;
+  for (size_t i = 0; i < b->entries.len / sizeof *entries; i++) message_unref(entries[i].message);
+  buf_free(&b->entries);
+  b->until_ms = 0;
+}
+
 void channels_free(struct channels *all) {
-  if (all) pthread_mutex_destroy(&all->mu);
+  if (!all) return;
+  backlog_close(&all->backlog);
+  direct_filter_free(&all->direct);
+  pthread_mutex_destroy(&all->mu);
   free(all);
 }
 
@@ -139,6 +190,13 @@ size_t channels_topics(struct channels *all, enum topic_kind kind) {
   return n;
 }
 
+bool channels_want_events(struct channels *all) {
+  pthread_mutex_lock(&all->mu);
+  const bool wanted = all->count[TOPIC_CHANNEL] || all->count[TOPIC_PATTERN] || all->backlog.until_ms;
+  pthread_mutex_unlock(&all->mu);
+  return wanted;
+}
+
 size_t channels_subscribers(struct channels *all, const struct topic_name *name) {
   pthread_mutex_lock(&all->mu);
   const struct topic *t = find(&all->tree, name);
@@ -174,10 +232,6 @@ static struct message *message_create(const struct pubsub_item *from, const stru
   return m;
 }
 
-static void message_unref(struct message *m) {
-  if (m && atomic_fetch_sub(&m->refs, 1) == 1) free(m);
-}
-
 static bool inbox_add(struct inbox *in, const struct topic *t, struct message *m) {
   const struct inbox_entry l = {m, t->name.kind, t->name.kind == TOPIC_PATTERN ? (uint32_t)t->name.n : 0};
   in->bytes += sizeof l + l.pattern_n + m->news.channel_n + m->news.text_n;
@@ -189,18 +243,85 @@ static bool inbox_add(struct inbox *in, const struct topic *t, struct message *m
   return true;
 }
 
-/* Adds the message to the inboxes of the topic's subscribers. m is NULL if there was no memory for the message. */
-static void add_to_inboxes(struct channels *all, const struct topic *t, struct message *m, enum audience to) {
+/* Frees the inbox. See subscriber_collect. */
+static bool inbox_drain(struct inbox *in, hear_fn hear, void *owner) {
+  bool hears = hear && !in->lost;
+  for (size_t at = 0; at < in->entries.len;) {
+    struct inbox_entry l;
+    memcpy(&l, in->entries.data + at, sizeof l);
+    const struct topic_name pattern = {l.kind, in->entries.data + at + sizeof l, l.pattern_n};
+    hears = hears && hear(owner, l.kind == TOPIC_PATTERN ? &pattern : NULL, &l.message->news, &l.message->id);
+    message_unref(l.message);
+    at += sizeof l + l.pattern_n;
+  }
+  buf_free(&in->entries);
+  *in = (struct inbox){0};
+  return hears;
+}
+
+static void keep_standby(struct subscriber *who, const struct topic *t, struct message *m) {
+  if (who->standby[1].bytes > STANDBY_BYTES) {
+    (void)inbox_drain(&who->standby[0], NULL, NULL);
+    who->standby[0] = who->standby[1];
+    who->standby[1] = (struct inbox){0};
+  }
+  if (m) (void)inbox_add(&who->standby[1], t, m);
+}
+
+static void release_standby(struct subscriber *who) {
+  for (struct inbox *in = who->standby; in < who->standby + 2; in++) {
+    if (!in->entries.len) continue;
+    if (buf_append(&who->inbox.entries, in->entries.data, in->entries.len))
+      who->inbox.lost = true;
+    else
+      in->entries.len = 0; /* its references have moved */
+    who->inbox.bytes += in->bytes;
+    (void)inbox_drain(in, NULL, NULL);
+  }
+}
+
+/* m is NULL if there was no memory for the message. Returns true if the subscriber's inbox has changed. */
+static bool post(struct subscriber *who, const struct topic *t, struct message *m, enum audience to) {
+  struct channels *all = who->all;
+  struct line *line = &all->lines[who->loop];
+  if (who->catches_up && all->backlog.until_ms) return false;
+  if (who->resumes && to & STANDBY) keep_standby(who, t, m);
+  if (!(to & (who->routed ? LISTENERS : DIRECT))) return false;
+  if (who->resumes) release_standby(who);
+  who->inbox.lost = who->inbox.lost || !m || !inbox_add(&who->inbox, t, m);
+  if (who->woken) return true;
+  who->woken = true;
+  TAILQ_INSERT_TAIL(&line->woken, who, in_line);
+  atomic_fetch_add(&line->count, 1);
+  all->wake(all->arg, who->loop);
+  return true;
+}
+
+static void backlog_add(struct backlog *b, struct message *m, enum audience to, uint64_t now_ms) {
+  const struct backlog_entry entry = {m, to, now_ms};
+  if (m) b->bytes += BACKLOG_ENTRY_BYTES + m->news.channel_n + m->news.text_n;
+  if (!m || entry.at_ms >= b->until_ms || b->bytes > BACKLOG_BYTES || buf_append(&b->entries, &entry, sizeof entry))
+    backlog_close(b);
+  else
+    atomic_fetch_add(&m->refs, 1);
+}
+
+struct posting {
+  struct message *message;
+  enum audience to;
+  bool filtered; /* the direct_filter has been asked, or need not be */
+  uint64_t ticket;
+};
+
+static void add_to_inboxes(struct channels *all, const struct topic *t, struct posting *p) {
+  if (!p->filtered && p->message && t->count > t->routed) {
+    if (!direct_filter_admit(&all->direct, &p->message->news, &p->message->id, all->now_ms())) p->to &= LISTENERS;
+    p->filtered = true;
+  }
   for (struct subscription *sub = LIST_FIRST(&t->subscriptions); sub; sub = LIST_NEXT(sub, of_topic)) {
-    struct subscriber *who = sub->who;
-    if (!(to & (who->routed ? LISTENERS : DIRECT))) continue;
-    struct line *line = &all->lines[who->loop];
-    who->inbox.lost = who->inbox.lost || !m || !inbox_add(&who->inbox, t, m);
-    if (who->woken) continue;
-    who->woken = true;
-    TAILQ_INSERT_TAIL(&line->woken, who, in_line);
-    atomic_fetch_add(&line->count, 1);
-    all->wake(all->arg, who->loop);
+    if (!post(sub->who, t, p->message, p->to) || !sub->who->routed) continue;
+    p->ticket = all->ticket + 1;
+    all->lines[sub->who->loop].posted = p->ticket;
   }
 }
 
@@ -208,32 +329,40 @@ static size_t subscriptions_in(const struct topic *t, enum audience to) {
   return (to & DIRECT ? t->count - t->routed : 0) + (to & LISTENERS ? t->routed : 0);
 }
 
+static struct topic_name name_of(const struct pubsub_item *m) {
+  return (struct topic_name){pubsub_is_sharded(m) ? TOPIC_SHARDED : TOPIC_CHANNEL, m->channel, m->channel_n};
+}
+
 /* Only counts if `id` is NULL. */
 static size_t reach(struct channels *all, const struct pubsub_item *news, const struct message_id *id,
                     enum audience to) {
   const bool posts = id != NULL;
-  struct message *m = posts ? message_create(news, id) : NULL;
-  const enum topic_kind kind = pubsub_is_sharded(news) ? TOPIC_SHARDED : TOPIC_CHANNEL;
+  struct posting p = {posts ? message_create(news, id) : NULL, to, posts && id->publisher == EVENT_PUBLISHER, 0};
+  const struct topic_name name = name_of(news);
   pthread_mutex_lock(&all->mu);
-  const struct topic *t = find(&all->tree, &(struct topic_name){kind, news->channel, news->channel_n});
+  if (posts && all->backlog.until_ms && to != DIRECT) backlog_add(&all->backlog, p.message, to, all->now_ms());
+  const struct topic *t = find(&all->tree, &name);
   size_t n = t ? subscriptions_in(t, to) : 0;
-  if (t && posts) add_to_inboxes(all, t, m, to);
-  for (t = LIST_FIRST(&all->topics[TOPIC_PATTERN]); t && kind == TOPIC_CHANNEL; t = LIST_NEXT(t, of_kind)) {
+  if (t && posts) add_to_inboxes(all, t, &p);
+  for (t = LIST_FIRST(&all->topics[TOPIC_PATTERN]); t && name.kind == TOPIC_CHANNEL; t = LIST_NEXT(t, of_kind)) {
     if (!resp_glob(t->bytes, t->name.n, news->channel, news->channel_n)) continue;
     n += subscriptions_in(t, to);
-    if (posts) add_to_inboxes(all, t, m, to);
+    if (posts) add_to_inboxes(all, t, &p);
   }
+  if (p.ticket) all->ticket = p.ticket; /* last, so that a loop that reads it finds all its subscribers woken */
   pthread_mutex_unlock(&all->mu);
-  message_unref(m);
+  message_unref(p.message);
   return n;
 }
 
-size_t channels_publish(struct channels *all, const struct pubsub_item *news) {
-  return reach(all, news, &(struct message_id){0}, EVERYBODY);
+void channels_publish_event(struct channels *all, const struct pubsub_item *event, uint64_t position,
+                            bool originates_here) {
+  const struct message_id id = {EVENT_PUBLISHER, position, !originates_here, 0};
+  reach(all, event, &id, originates_here ? EVERYBODY : DIRECT_AND_STANDBY);
 }
 
-size_t channels_publish_with_id(struct channels *all, const struct pubsub_item *news, const struct message_id *id) {
-  return reach(all, news, id, id->attempt ? LISTENERS : EVERYBODY);
+size_t channels_publish(struct channels *all, const struct pubsub_item *news, const struct message_id *id) {
+  return reach(all, news, id, EVERYBODY);
 }
 
 size_t channels_publish_unrouted(struct channels *all, const struct pubsub_item *news) {
@@ -266,17 +395,49 @@ bool subscriber_collect(struct subscriber *who, hear_fn hear) {
   }
   who->woken = false;
   pthread_mutex_unlock(&who->all->mu);
-  bool hears = hear && !in.lost;
-  for (size_t at = 0; at < in.entries.len;) {
-    struct inbox_entry l;
-    memcpy(&l, in.entries.data + at, sizeof l);
-    const struct topic_name pattern = {l.kind, in.entries.data + at + sizeof l, l.pattern_n};
-    hears = hears && hear(who->owner, l.kind == TOPIC_PATTERN ? &pattern : NULL, &l.message->news, &l.message->id);
-    message_unref(l.message);
-    at += sizeof l + l.pattern_n;
+  return inbox_drain(&in, hear, who->owner);
+}
+
+void channels_open_backlog(struct channels *all) {
+  if (atomic_load(&all->backlog_was_opened)) return;
+  pthread_mutex_lock(&all->mu);
+  if (!atomic_exchange(&all->backlog_was_opened, true)) all->backlog.until_ms = all->now_ms() + BACKLOG_MS;
+  pthread_mutex_unlock(&all->mu);
+}
+
+/* ---- tickets --------------------------------------------------------------------------------------- */
+
+uint64_t channels_ticket(struct channels *all) {
+  return all->ticket;
+}
+
+static bool lines_have_sent(struct channels *all, uint64_t ticket) {
+  for (const struct line *line = all->lines; line < all->lines + all->loops; line++) {
+    const uint64_t sent = line->sent;
+    if (sent < ticket && sent < line->posted) return false;
   }
-  buf_free(&in.entries);
-  return hears;
+  return true;
+}
+
+bool channels_are_sent(struct channels *all, uint64_t ticket, unsigned loop) {
+  if (lines_have_sent(all, ticket)) return true;
+  all->lines[loop].waits = true;
+  return lines_have_sent(all, ticket); /* the other loop may have looked at `waits` just before */
+}
+
+void channels_begin_sending(struct channels *all, unsigned loop) {
+  all->lines[loop].collected = all->ticket;
+}
+
+void channels_end_sending(struct channels *all, unsigned loop) {
+  struct line *line = &all->lines[loop];
+  if (line->sent != line->collected) {
+    line->sent = line->collected;
+    for (unsigned i = 0; i < all->loops; i++)
+      if (atomic_exchange(&all->lines[i].waits, false)) all->wake(all->arg, i);
+  }
+  /* A message for a subscriber that was already woken has not woken the loop. */
+  if (line->posted > line->collected) all->wake(all->arg, loop);
 }
 
 /* ---- subscribers ----------------------------------------------------------------------------------- */
@@ -287,8 +448,37 @@ struct subscriber *subscriber_create(struct channels *all, unsigned loop, void *
   return who;
 }
 
-void subscriber_set_routed(struct subscriber *who) {
+void subscriber_set_routed(struct subscriber *who, bool resumes, bool catches_up) {
   who->routed = true;
+  who->resumes = resumes;
+  who->catches_up = catches_up;
+}
+
+void subscriber_release_standby(struct subscriber *who) {
+  pthread_mutex_lock(&who->all->mu);
+  release_standby(who);
+  pthread_mutex_unlock(&who->all->mu);
+}
+
+static void post_matches(struct subscriber *who, const struct backlog_entry *e) {
+  const struct pubsub_item *m = &e->message->news;
+  const struct topic_name name = name_of(m);
+  const struct subscription *sub = find(&who->tree, &name);
+  if (sub) post(who, sub->topic, e->message, e->to);
+  if (name.kind != TOPIC_CHANNEL) return;
+  for (sub = LIST_FIRST(&who->subscriptions[TOPIC_PATTERN]); sub; sub = LIST_NEXT(sub, of_subscriber))
+    if (resp_glob(sub->name.bytes, sub->name.n, name.bytes, name.n)) post(who, sub->topic, e->message, e->to);
+}
+
+void subscriber_catch_up(struct subscriber *who, uint64_t since_ms) {
+  struct backlog *b = &who->all->backlog;
+  pthread_mutex_lock(&who->all->mu);
+  who->catches_up = false;
+  if (who->all->now_ms() >= b->until_ms) backlog_close(b);
+  const struct backlog_entry *entries = (const void *)b->entries.data;
+  for (size_t i = 0; i < b->entries.len / sizeof *entries; i++)
+    if (entries[i].at_ms >= since_ms) post_matches(who, &entries[i]);
+  pthread_mutex_unlock(&who->all->mu);
 }
 
 static bool join(struct subscription *sub, struct subscriber *who, const struct topic_name *name) {
@@ -340,6 +530,7 @@ void subscriber_remove(struct subscriber *who, const struct topic_name *name) {
 void subscriber_free(struct subscriber *who) {
   for (enum topic_kind kind = TOPIC_CHANNEL; kind < TOPIC_KINDS; kind++)
     for (const struct topic_name *name; (name = subscriber_next(who, kind, NULL));) subscriber_remove(who, name);
+  subscriber_release_standby(who);
   (void)subscriber_collect(who, NULL);
   free(who);
 }

@@ -1,11 +1,18 @@
 /* The subscriptions of all of a server's connections, and each subscriber's inbox of undelivered messages. This
- * module uses no sockets or clock. Any thread may call the channels_* functions.
+ * module does no I/O. Any thread may call the channels_* functions.
  *
  *   channels_publish -> copies the message once -> adds a reference to the inbox for each matching subscription
  *                    -> wakes the subscriber's loop, which calls channels_next_woken and subscriber_collect
  *
  * One lock covers everything, so all subscribers receive messages in the same order. Names are stored in balanced
- * trees, so a client cannot slow down lookups by its choice of names. */
+ * trees, so a client cannot slow down lookups by its choice of names.
+ *
+ * Three things keep a crash of the primary from taking messages away from the routers' listeners:
+ *
+ *   tickets   A router gets its reply only after the listeners' sockets have the messages, so a message that is lost
+ *             belongs to a request that the router repeats.
+ *   standby   A follower keeps a listener's most recent keyspace events, and sends them if it becomes the primary.
+ *   backlog   After a start, the node keeps all messages for a while, for the listeners that have not connected yet. */
 #ifndef DW_RESP_PUBSUB_CHANNELS_H
 #define DW_RESP_PUBSUB_CHANNELS_H
 
@@ -25,14 +32,19 @@ struct topic_name {
   size_t n;
 };
 
-/* `wake` is called, with the lock held, when a subscriber of that loop gets a message. Returns NULL if out of
- * memory. */
-struct channels *channels_create(unsigned loops, void (*wake)(void *arg, unsigned loop), void *arg);
+/* `wake` is called, with the lock held, when a subscriber of that loop gets a message. Both functions may be NULL
+ * if nothing is published. Returns NULL if out of memory. */
+struct channels *channels_create(unsigned loops, void (*wake)(void *arg, unsigned loop), void *arg,
+                                 uint64_t (*now_ms)(void));
 void channels_free(struct channels *); /* all subscribers must have been freed; accepts NULL */
 
 struct subscriber *subscriber_create(struct channels *, unsigned loop, void *owner); /* NULL: out of memory */
-void subscriber_set_routed(struct subscriber *); /* see channels_publish_unrouted; call before subscriber_add */
-void subscriber_free(struct subscriber *);       /* also frees its subscriptions and inbox */
+/* Marks a router's listener; call before subscriber_add. One that `resumes` has standby events. One that `catches_up`
+ * gets its messages from the backlog, if there is one, until subscriber_catch_up. */
+void subscriber_set_routed(struct subscriber *, bool resumes, bool catches_up);
+void subscriber_catch_up(struct subscriber *, uint64_t since_ms); /* takes the backlog from that time on */
+void subscriber_release_standby(struct subscriber *);             /* moves those events to its inbox */
+void subscriber_free(struct subscriber *);                        /* also frees its subscriptions and inbox */
 /* DW_OK, even if already subscribed, or DW_NO_MEMORY */
 int subscriber_add(struct subscriber *, const struct topic_name *);
 void subscriber_remove(struct subscriber *, const struct topic_name *);
@@ -49,16 +61,25 @@ typedef bool (*hear_fn)(void *owner, const struct topic_name *pattern, const str
                         const struct message_id *);
 bool subscriber_collect(struct subscriber *, hear_fn hear);
 
-size_t channels_publish(struct channels *,
-                        const struct pubsub_item *); /* returns the number of matching subscriptions */
-/* The same for a message with an ID. Only the routers' listeners get a repeat. */
-size_t channels_publish_with_id(struct channels *, const struct pubsub_item *, const struct message_id *);
+void channels_publish_event(struct channels *, const struct pubsub_item *, uint64_t position, bool originates_here);
+/* Returns the number of matching subscriptions. */
+size_t channels_publish(struct channels *, const struct pubsub_item *, const struct message_id *);
 /* The same, but leaves out the routers' listeners, which get only the messages that originate on a primary. */
 size_t channels_publish_unrouted(struct channels *, const struct pubsub_item *);
 size_t channels_audience(struct channels *,
                          const struct pubsub_item *);        /* returns the same number without publishing */
 size_t channels_woken(struct channels *, unsigned loop);     /* the number of the loop's subscribers with messages */
 void *channels_next_woken(struct channels *, unsigned loop); /* the owner of the longest-waiting one; NULL: none */
+
+uint64_t channels_ticket(struct channels *); /* covers the listeners' messages so far; 0: there were none */
+/* True if the loops have sent all that the ticket covers. Otherwise `loop` is woken when they have sent more. */
+bool channels_are_sent(struct channels *, uint64_t ticket, unsigned loop);
+/* A loop calls the first before it serves its woken subscribers, and the second after it has written to its sockets. */
+void channels_begin_sending(struct channels *, unsigned loop);
+void channels_end_sending(struct channels *, unsigned loop);
+
+void channels_open_backlog(struct channels *); /* only the first call has an effect */
+bool channels_want_events(struct channels *);  /* false: nobody could get a keyspace event */
 
 size_t channels_topics(struct channels *, enum topic_kind);
 size_t channels_subscribers(struct channels *, const struct topic_name *);

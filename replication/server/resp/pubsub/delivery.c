@@ -10,6 +10,7 @@
 #include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
+#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/notify/key_events.h"
 #include "replication/server/resp/notify/notify.h"
@@ -37,8 +38,13 @@ static void on_heard(void *server) {
   wake_loop(s, 0);
 }
 
+static uint64_t clock_ms(void) {
+  return server_now_ns() / 1000000;
+}
+
 int delivery_start(struct resp_server *s) {
-  s->delivery.channels = channels_create(s->loop_count, wake_loop, s);
+  s->delivery.relaying = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+  s->delivery.channels = channels_create(s->loop_count, wake_loop, s, clock_ms);
   if (!s->delivery.channels) return dw_fail_nomem(0);
   s->delivery.node = engine_replication(s->e);
   pubsub_relay_listen(s->delivery.node, on_heard, s);
@@ -56,21 +62,46 @@ void delivery_metrics(struct resp_server *s, struct resp_metrics *m) {
   m->messages_dropped_total = pubsub_relay_dropped(s->delivery.node);
 }
 
-size_t delivery_publish(const struct conn *c, const struct pubsub_item *m, const struct message_id *id) {
+static void from_the_primary(struct resp_server *s) {
+  pthread_mutex_lock(&s->delivery.relaying);
+  struct buf items = pubsub_relay_take(s->delivery.node);
+  struct pubsub_item m;
+  for (size_t at = 0; pubsub_item_next(&items, &at, &m) == DW_OK;) channels_publish_unrouted(s->delivery.channels, &m);
+  pthread_mutex_unlock(&s->delivery.relaying);
+  buf_free(&items);
+}
+
+size_t delivery_publish(struct conn *c, const struct pubsub_item *m, const struct message_id *id) {
   struct resp_server *s = c->s;
   /* Relay first, so that a local subscriber's response cannot overtake it. Followers may already have a repeat. */
   if (!id->attempt) pubsub_relay_publish(s->delivery.node, m);
+  if (id->attempt) from_the_primary(s); /* the direct_filter must know what the former primary has relayed */
   /* A router's request was accepted by a primary, even if the role has changed since. */
-  if (c->routed || server_role(s) == DW_PRIMARY) return channels_publish_with_id(s->delivery.channels, m, id);
-  return channels_publish_unrouted(s->delivery.channels, m);
+  if (!c->routed && server_role(s) != DW_PRIMARY) return channels_publish_unrouted(s->delivery.channels, m);
+  const size_t reached = channels_publish(s->delivery.channels, m, id);
+  if (c->routed) delivery_hold_replies(c);
+  return reached;
 }
 
-size_t delivery_publish_all(const struct conn *c, const struct buf *items) {
-  size_t reached = 0;
+void delivery_publish_job(struct conn *c, const struct job *j) {
+  struct message_id id = j->message_id;
   struct pubsub_item m;
-  for (size_t at = 0; pubsub_item_next(items, &at, &m) == DW_OK;)
-    reached += delivery_publish(c, &m, &(struct message_id){0});
-  return reached;
+  if (!j->repeats_messages) id.attempt = 0; /* no earlier attempt has committed, so none has published */
+  for (size_t at = 0; pubsub_item_next(&j->news, &at, &m) == DW_OK; id.sequence++) delivery_publish(c, &m, &id);
+}
+
+void delivery_hold_replies(struct conn *c) {
+  c->pubsub.ticket = channels_ticket(c->s->delivery.channels);
+}
+
+bool delivery_holds_replies(struct conn *c) {
+  if (c->closing || c->l->stopping || channels_are_sent(c->s->delivery.channels, c->pubsub.ticket, c->l->index))
+    c->pubsub.ticket = 0;
+  return c->pubsub.ticket;
+}
+
+void delivery_flushed(struct resp_loop *l) {
+  if (l->s->delivery.channels) channels_end_sending(l->s->delivery.channels, l->index);
 }
 
 bool delivery_refuses(const struct conn *c) {
@@ -126,7 +157,7 @@ static bool hear(void *conn, const struct topic_name *pattern, const struct pubs
   if (c->quit) return true; /* nothing may follow the connection's last reply */
   if (key_of_event(m, &key) && !auth_may_read_key(c, key.data, key.n)) return true;
   if (!keeps_up(c, bytes) || !delivery_begin_push(c, bytes)) return false;
-  if (c->listens && id->publisher) push_id(c, id);
+  if (c->listens && id->publisher && (id->publisher != EVENT_PUBLISHER || c->pubsub.resumes_ms)) push_id(c, id);
   resp_push(&c->output.buf, c->proto, pattern ? 4 : 3);
   resp_bulk_str(&c->output.buf, pattern ? "pmessage" : pubsub_is_sharded(m) ? "smessage" : "message");
   if (pattern) resp_bulk(&c->output.buf, pattern->bytes, pattern->n);
@@ -159,15 +190,24 @@ static void check_permissions(struct conn *c) {
 
 bool delivery_collect(struct conn *c) {
   check_permissions(c);
-  if (c->pubsub.subscriber && !subscriber_collect(c->pubsub.subscriber, hear)) delivery_disconnect_slow(c);
+  struct subscriber *who = c->pubsub.subscriber;
+  if (who && c->pubsub.resumes_ms && server_role(c->s) == DW_PRIMARY) subscriber_release_standby(who);
+  if (who && !subscriber_collect(who, hear)) delivery_disconnect_slow(c);
   return !c->closing;
 }
 
-static void from_the_primary(struct resp_server *s) {
-  struct buf items = pubsub_relay_take(s->delivery.node);
-  struct pubsub_item m;
-  for (size_t at = 0; pubsub_item_next(&items, &at, &m) == DW_OK;) channels_publish_unrouted(s->delivery.channels, &m);
-  buf_free(&items);
+/* The position tells the router which standby events are older than a subscription. */
+void delivery_answer_mark(struct conn *c) {
+  struct engine_positions now = {0};
+  const bool resumes = c->pubsub.resumes_ms;
+  if (resumes) engine_positions(c->s->e, &now);
+  if (!c->marked) tracking_listener_ready(c);
+  if (!c->marked && resumes && c->pubsub.subscriber) subscriber_catch_up(c->pubsub.subscriber, c->pubsub.resumes_ms);
+  c->marked = true;
+  if (!delivery_collect(c)) return;
+  const uint64_t position = resumes && now.role == DW_PRIMARY ? event_position(now.applied.lsn, EVENT_INDEX_MAX) : 0;
+  const size_t at = c->output.buf.len;
+  if (resp_int(&c->output.buf, (long long)position) == DW_OK) c->output.buf.data[at] = '@';
 }
 
 /* Serves each subscriber that is waiting now, once. One that gets more messages in the meantime wakes the loop
@@ -176,6 +216,7 @@ void delivery_run(struct resp_loop *l) {
   struct channels *all = l->s->delivery.channels;
   if (!all) return; /* the server could not start */
   if (l->index == 0 && atomic_exchange(&l->s->delivery.heard, false)) from_the_primary(l->s);
+  channels_begin_sending(all, l->index);
   for (size_t n = channels_woken(all, l->index); n; n--) {
     struct conn *c = channels_next_woken(all, l->index);
     if (!c || !delivery_collect(c) || c->output.buf.len < IN_CHUNK) continue;
@@ -283,6 +324,9 @@ static void on_watch(uv_timer_t *t) {
   const dw_status *v = loop_view(l, true);
   drop_cut_off_subscribers(l, v);
   drop_subscribers_of_lost_events(l);
+  /* A new primary has standby events to send, and it may apply its last ones some time after the promotion. */
+  for (struct conn *c = l->conns; v->role == DW_PRIMARY && c; c = c->next)
+    if (c->pubsub.resumes_ms && c->pubsub.subscriber) (void)delivery_collect(c);
   tracking_watch(l, cut_off(l->s, v) || (v->role != DW_PRIMARY && v->primary_state != DW_PEER_STREAMING));
   if (!v->primary_client[0] || strcmp(v->primary_client, l->watched) == 0) return;
   char before[DW_ADDRESS_BYTES];
@@ -309,7 +353,8 @@ int delivery_join(struct conn *c) {
   if (c->pubsub.subscriber) return DW_OK;
   c->pubsub.subscriber = subscriber_create(c->s->delivery.channels, c->l->index, c);
   if (!c->pubsub.subscriber) return dw_fail_nomem(0);
-  if (c->listens) subscriber_set_routed(c->pubsub.subscriber);
+  const bool resumes = c->pubsub.resumes_ms;
+  if (c->listens) subscriber_set_routed(c->pubsub.subscriber, resumes, resumes && !c->marked);
   delivery_watch(c->l);
   return DW_OK;
 }

@@ -19,6 +19,7 @@
 #include "replication/server/resp/pubsub/channels.h"
 
 struct conn;
+struct job;
 struct resp_loop;
 struct resp_metrics;
 struct resp_server;
@@ -30,15 +31,22 @@ void delivery_metrics(struct resp_server *, struct resp_metrics *);
 bool is_sentinel_channel(const uint8_t *channel,
                          size_t n); /* true for Sentinel's channels, where only the node may publish */
 
-/* These publish a connection's message, or a list in the format of pubsub_item.h. They return the number of matching
- * subscriptions on this node. Any thread may call them. */
-size_t delivery_publish(const struct conn *, const struct pubsub_item *, const struct message_id *);
-size_t delivery_publish_all(const struct conn *, const struct buf *items);
-
 /* Runs "DW.ROUTED id PUBLISH channel message", or the same with SPUBLISH. */
 enum handled publish_with_id(struct conn *, const struct cmd *);
+/* Call inside MULTI. Returns false unless the command is "DW.ROUTED id EXEC". */
+bool take_transaction_id(struct conn *, const struct cmd *);
+/* Collects the messages of a transaction that an earlier attempt has committed. DW_OK or DW_NO_MEMORY. */
+int repeat_transaction_messages(struct job *);
 
 /* Call the following functions on the connection's loop. */
+/* Returns the number of matching subscriptions on this node. */
+size_t delivery_publish(struct conn *, const struct pubsub_item *, const struct message_id *);
+void delivery_publish_job(struct conn *, const struct job *); /* call after it has committed */
+/* Makes a router's replies wait until the listeners' sockets have all messages so far. */
+void delivery_hold_replies(struct conn *);
+bool delivery_holds_replies(struct conn *); /* if so, the loop is woken when that may have changed */
+void delivery_flushed(struct resp_loop *);  /* call after writing to the loop's sockets */
+void delivery_answer_mark(struct conn *);   /* runs "DW.ROUTED 0 MARK" */
 /* True if a router must send its PUBLISH again, because this node is not the primary or has refused an earlier request.
  */
 bool delivery_refuses(const struct conn *);

@@ -1,14 +1,21 @@
 /* Identifies a message that a router publishes, so that the router can repeat a PUBLISH whose reply was lost.
  *
  * The router sends "DW.ROUTED id PUBLISH channel message". The node sets `user`, and sends the routers' listeners
- * ["id", id] before each copy of the message. Their routers drop the duplicates. Nothing would do that for other
- * subscribers, so they get only first attempts. */
+ * ["id", id] before each copy of the message. Their routers drop the duplicates. For other subscribers, see
+ * direct_filter.h. "DW.ROUTED id EXEC" inside MULTI numbers the transaction's messages, starting at that ID.
+ *
+ * A keyspace event has the publisher EVENT_PUBLISHER, and its event_position as the sequence. Its attempt is 1 if it
+ * comes from a node that has not logged its commit, so that the former primary may have sent it too. */
 #ifndef DW_RESP_PUBSUB_MESSAGE_ID_H
 #define DW_RESP_PUBSUB_MESSAGE_ID_H
 
 #include "wal/base/bytes.h"
 
 #define MESSAGE_ID_BYTES 28u
+#define EVENT_PUBLISHER 2u /* the publishers of routers are odd */
+#define EVENT_INDEX_MAX 0xffffu
+#define PUBLISH_REPEAT_MS 60000u /* a PUBLISH is not repeated later than this after it was first sent */
+#define SEEN_MESSAGES_MS (2ull * PUBLISH_REPEAT_MS) /* a message is remembered for one to two such periods */
 
 /* It is zeroed for a message without an ID. */
 struct message_id {
@@ -17,6 +24,11 @@ struct message_id {
   uint64_t attempt;  /* 0, unless an earlier attempt may have been published; then it differs for each attempt */
   uint32_t user;     /* keeps a user from suppressing the messages of another */
 };
+
+/* Orders the events of all commits. It is the same on every node. */
+static inline uint64_t event_position(uint64_t lsn, size_t index) {
+  return lsn * (EVENT_INDEX_MAX + 1) + (index < EVENT_INDEX_MAX ? index : EVENT_INDEX_MAX);
+}
 
 static inline void message_id_encode(const struct message_id *id, uint8_t bytes[MESSAGE_ID_BYTES]) {
   put_u64(bytes, id->publisher);
