@@ -6,6 +6,7 @@
  *   job.c        the background job; on the primary it carries out the decisions of progress.h
  *   cleanup.c    deletes the other records that hold the keys; linked_keys.c has the part for linked keys
  *   later_writes.c  finds what a restore must keep of erased keys
+ *   links.c      exchanges the records with linked clusters; arrivals.c keeps out the erased data that links bring
  *   purge.c      each node removes the deleted data from its own files; diverged_files.c has the part for DIR/diverged
  *
  * Any thread may call these functions, without the engine's mutex. */
@@ -48,13 +49,6 @@ void erasures_note_node(dw_engine *, uint64_t node_id, dw_lsn purged_lsn);
 int erasures_changed(dw_engine *, dw_snapshot *, dw_lsn *lsn, struct erasure_set *);
 /* Reports that the archive has all erasures that erasures_changed has returned up to this LSN. */
 void erasures_note_archived(dw_engine *, dw_lsn);
-
-/* For a link's source: like erasures_changed, but calls `send` with the record of each linked erasure. */
-int erasures_export(dw_engine *, dw_snapshot *, dw_lsn *lsn, int (*send)(void *arg, dw_bytes record), void *arg);
-/* For a link's decide function: merges such a record. Adds nothing if this cluster knows all of it.
- * `new_link` says that the connection began with the link's first snapshot. */
-int erasures_import(struct write_view *, dw_batch *out, dw_bytes record, const dw_bytes *prefixes, size_t count,
-                    bool new_link);
 
 /* True on a primary that has an open erasure. Does no I/O. */
 bool erasures_in_progress(dw_engine *);

@@ -113,9 +113,15 @@ int linked_delete_older_of_others(struct cleanup *);
 int linked_clean(struct cleanup *);
 /* Sets `linked` and requested_ms of a new erasure. That time is not before any write that this cluster has seen. */
 int linked_describe(struct write_view *, struct slice name, struct erasure *);
-/* Gets this cluster's id, and the other clusters unless `others` is NULL. */
-int linked_clusters(dw_engine *, const struct keyspace *, uint64_t *own,
-                    struct erasure_cluster others[ERASURE_MAX_CLUSTERS], size_t *count);
+/* Gets the other clusters whose confirmations can arrive here. */
+int linked_clusters(dw_engine *, dw_snapshot *, struct erasure_cluster others[ERASURE_MAX_CLUSTERS], size_t *count);
+/* Removes the values that are older than the erasure, unless their cluster was new to `names` (merge_knew) or the
+ * erasure spares them. Returns true if there were any. */
+struct merge_record;
+struct merge_rows;
+struct merge_state;
+bool linked_drop_older(const struct merge_state *, const struct merge_rows *names, const struct erasure *,
+                       struct slice key, struct merge_record *);
 
 /* ---- purge.c and diverged_files.c ------------------------------------------------------------------ */
 

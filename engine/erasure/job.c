@@ -30,7 +30,6 @@ bool erasures_in_progress(dw_engine *e) {
 int erasure_gather_facts(dw_engine *e, dw_snapshot *snapshot, struct gathered_facts **out) {
   struct erasures *x = erasures_of(e);
   struct gathered_facts *g = *out = malloc(sizeof *g);
-  uint64_t own;
   if (!g) return dw_fail_nomem(sizeof *g);
   g->facts =
       (struct erasure_facts){.now_ms = engine_env(e)->ops->wall_ns(engine_env(e)) / MS,
@@ -45,7 +44,7 @@ int erasure_gather_facts(dw_engine *e, dw_snapshot *snapshot, struct gathered_fa
   pthread_mutex_unlock(&x->mu);
   const int rc = erasure_gather_nodes(e, slowest_follower, g);
   if (rc || !snapshot) return rc;
-  return linked_clusters(e, &(struct keyspace){.snapshot = snapshot}, &own, g->clusters, &g->facts.cluster_count);
+  return linked_clusters(e, snapshot, g->clusters, &g->facts.cluster_count);
 }
 
 static void publish(struct erasures *x, struct erasure_reason *field, const struct erasure_reason *reason) {
@@ -73,9 +72,11 @@ static int decide_advance(void *arg, struct write_view *v, dw_batch *out) {
     if ((rc = erasure_get(&(struct keyspace){.log = v}, &done->id, &r, &closed))) break;
     if (closed || r.stage != done->stage || r.recorded_lsn >= a->waiting_lsn) continue;
     /* A link has widened the scope since the pass began. */
-    if (r.scoped != done->scoped ||
+    if (r.scoped != done->scoped || r.earlier_peers != done->earlier_peers ||
         !slice_equal((struct slice){r.scope.bytes, r.scope.n}, (struct slice){done->scope.bytes, done->scope.n}))
       continue;
+    /* A link may have stored a record that the pass has not seen. */
+    if (a->action == ERASURE_CLEAN && r.linked && r.changed_lsn != done->changed_lsn) continue;
     if (a->action != ERASURE_CLOSE) r.stage = (enum erasure_stage)(r.stage + 1);
     if (a->action == ERASURE_CLEAN) r.cleaned_lsn = write_view_lsn(v);
     if (a->action == ERASURE_MARK_PURGED) r.purged_lsn = write_view_lsn(v), r.purged_ms = write_view_now_ms(v);

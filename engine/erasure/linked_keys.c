@@ -1,4 +1,5 @@
 /* The part of an erasure that concerns linked keys: their merge records and the conflict log. */
+#include "engine/collections/records.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
 #include "engine/merge/state.h"
@@ -14,24 +15,55 @@ int linked_describe(struct write_view *v, struct slice name, struct erasure *r) 
     r->linked |= slice_begins(name, row_prefix(row)) || (r->prefix_len && slice_begins(row_prefix(row), name));
   }
   r->requested_ms = write_view_now_ms(v);
+  r->links_checked = r->linked;
   if (!r->linked) return DW_OK;
   r->requested_ms = hybrid_time_ms(hybrid_clock_next(&m->clock, r->requested_ms));
   return DW_OK;
 }
 
-int linked_clusters(dw_engine *e, const struct keyspace *k, uint64_t *own,
-                    struct erasure_cluster others[ERASURE_MAX_CLUSTERS], size_t *count) {
+struct cluster_list {
+  struct erasure_cluster *at;
+  size_t count;
+};
+
+static int note_puller(void *arg, dw_copy *copy) {
+  const struct cluster_list *l = arg;
+  for (size_t i = 0; i < l->count; i++) l->at[i].unreachable &= strcmp(l->at[i].name, copy->name) != 0;
+  return DW_OK;
+}
+
+static bool has_own_writes(const struct merge_state *s, uint64_t cluster) {
+  EACH_ROW(r, &s->progress, ROW_SEEN) {
+    if (r->holder == cluster && r->origin.cluster == s->cluster && r->number) return true;
+  }
+  return false;
+}
+
+static int has_links(const struct keyspace *k, bool *any) {
+  struct value_head head;
+  struct buf count = {0};
+  const struct slice key = {(const uint8_t *)MERGE_LINK_COUNT_KEY, strlen(MERGE_LINK_COUNT_KEY)};
+  const int rc = keyspace_get(k, NS_CLUSTER, key, &head, &count);
+  *any = rc == DW_OK && count.len && count.data[0];
+  buf_free(&count);
+  return rc == DW_NOT_FOUND ? DW_OK : rc;
+}
+
+int linked_clusters(dw_engine *e, dw_snapshot *snapshot, struct erasure_cluster others[ERASURE_MAX_CLUSTERS],
+                    size_t *count) {
+  const struct keyspace k = {.snapshot = snapshot};
   struct merge_state s = {0};
-  const int rc = merge_state_read(e, k, &s);
-  *own = s.cluster;
+  bool pulls = false;
+  int rc = merge_state_read(e, &k, &s);
+  if (rc == DW_OK && s.any_linked) rc = has_links(&k, &pulls);
   EACH_ROW(r, &s.progress, ROW_NAME) {
-    if (!others || *count == ERASURE_MAX_CLUSTERS || r->holder == s.cluster || merge_is_forgotten(&s, r->holder))
+    if (!pulls || *count == ERASURE_MAX_CLUSTERS || r->holder == s.cluster || merge_is_forgotten(&s, r->holder))
       continue;
-    others[*count].id = r->holder;
+    others[*count] = (struct erasure_cluster){.id = r->holder, .unreachable = !has_own_writes(&s, r->holder)};
     memcpy(others[(*count)++].name, r->name, sizeof r->name);
   }
   merge_state_free(&s);
-  return rc;
+  return rc || !*count ? rc : linked_copies_visit(e, note_puller, &(struct cluster_list){others, *count});
 }
 
 struct unpurged_clusters {
@@ -110,39 +142,85 @@ static int load(struct cleanup *c, struct write_view *v, struct slice record_key
   return DW_OK;
 }
 
-/* An erasure that was complete before the link existed is not about this cluster's data. The link's snapshot has
- * removed the copies of what it erased, but a restore brings those back. A reopened erasure must not remove what
- * another cluster has spared in this way. */
-static bool is_spared(const struct cleanup *c, const struct erasure *r, const struct merge_record *record) {
-  for (uint32_t i = 0; c->restoring && i < r->peer_count; i++) {
-    if (!(r->earlier_peers >> i & 1)) continue;
-    for (uint32_t j = 0; j < record->entries_n; j++)
-      if (record->entries[j].kind != MERGE_NO_VERSION && record->entries[j].origin.cluster == r->peers[i].cluster)
-        return false;
-    for (uint32_t j = 0; j < record->sums_n; j++)
-      if (record->sums[j].origin.cluster == r->peers[i].cluster) return false;
+/* Increments have no time, so a counter that survives the requester's own delete is left alone. */
+bool linked_drop_older(const struct merge_state *s, const struct merge_rows *names, const struct erasure *r,
+                       struct slice key, struct merge_record *record) {
+  const enum merge_rule_kind kind = merge_rule_of(s, key).kind;
+  bool dropped = false;
+  if (r->earlier_peers || (record->sums_n && (kind == MERGE_COUNTER || kind == MERGE_BOUNDED))) return false;
+  for (uint32_t i = 0; i < record->entries_n; i++) {
+    struct merge_entry *e = &record->entries[i];
+    if (e->kind != MERGE_VALUE || hybrid_time_ms(e->time) >= r->requested_ms ||
+        (e->origin.cluster != s->cluster && !merge_knew(names, e->origin.cluster, r->requested_ms)))
+      continue;
+    merge_entry_drop_version(e);
+    dropped = true;
   }
-  return r->earlier_peers || r->cleaned_lsn;
+  return dropped;
 }
 
-/* Removes a value that the requesting cluster had not seen yet. Like an expiry, this leaves no tombstone that could
- * beat a newer write. Increments have no time, so a counter that survives the requester's own delete is left alone. A
- * restored counter has not had that delete. */
+struct removal {
+  struct loaded loaded;
+  bool also_own_erasures, changed;
+};
+
+/* A reopened erasure must not remove what another cluster has spared and sent since then. */
+static void drop_for(void *arg, struct erasure *r) {
+  struct removal *x = arg;
+  struct merge *m = x->loaded.m;
+  const struct merge_entry *shown = x->loaded.shown.source;
+  const bool was_shown = shown && shown->kind != MERGE_NO_VERSION;
+  if (!(r->remote || x->also_own_erasures) || r->cleaned_lsn) return;
+  x->changed |= linked_drop_older(&m->state, &m->state.progress, r, x->loaded.key.key, &m->record);
+  r->keys += was_shown && shown->kind == MERGE_NO_VERSION;
+}
+
+/* Removes the values that the requesting cluster had not seen yet. Like an expiry, this leaves no tombstone that could
+ * beat a newer write. */
 static int remove_older(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key,
                         bool also_own_erasures) {
+  struct removal x = {.also_own_erasures = also_own_erasures};
+  struct loaded *l = &x.loaded;
+  int rc = load(c, v, record_key, l);
+  if (rc == DW_OK) rc = erasure_set_each_match(c->set, l->key.key.data, l->key.key.n, drop_for, &x);
+  if (rc || !x.changed) return rc;
+  const struct merge_writer writer = merge_writer_of(l->m, v);
+  const struct merge_entry *before = l->shown.source;
+  merge_visible(&l->m->record, &l->rule, &l->shown);
+  if (l->shown.source != before) rc = merge_key_show(v, out, &l->key, l->rule, &l->shown);
+  if (rc == DW_OK) rc = merge_touch(&l->m->record, &writer);
+  return rc ? rc : merge_key_store(l->m, out, &l->m->record);
+}
+
+/* An erasure that is older than a link is not about this cluster's data. The link's snapshot has removed the copies of
+ * what it erased, but a restore brings those back. Nor is it about a cluster that this one heard of later. */
+static bool took_part(const struct merge_state *s, const struct erasure *r, uint64_t cluster) {
+  for (uint32_t i = 0; i < r->peer_count; i++)
+    if (r->earlier_peers >> i & 1 && r->peers[i].cluster == cluster) return true;
+  return !r->earlier_peers &&
+         (merge_knew(&s->progress, cluster, r->requested_ms) || !merge_knew(&s->progress, cluster, UINT64_MAX));
+}
+
+/* A restored key has not had the requester's own delete, so a counter goes too. */
+static int remove_restored(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key) {
   struct loaded l;
+  bool covered = false;
   int rc = load(c, v, record_key, &l);
-  if (rc || !(l.erasure->remote || also_own_erasures) || !l.shown.exists || (l.m->record.sums_n && !c->restoring) ||
-      hybrid_time_ms(merge_record_time(&l.m->record)) >= l.erasure->requested_ms ||
-      is_spared(c, l.erasure, &l.m->record))
-    return rc;
+  if (rc || !l.erasure->remote || !l.shown.exists) return rc;
+  const struct merge_record *record = &l.m->record;
+  for (uint32_t i = 0; i < record->entries_n; i++)
+    covered |= record->entries[i].kind != MERGE_NO_VERSION &&
+               took_part(&l.m->state, l.erasure, record->entries[i].origin.cluster);
+  for (uint32_t i = 0; i < record->sums_n; i++)
+    covered |= took_part(&l.m->state, l.erasure, record->sums[i].origin.cluster);
+  if (!covered || hybrid_time_ms(merge_record_time(record)) >= l.erasure->requested_ms) return DW_OK;
   l.erasure->keys++;
   rc = merge_key_update(l.m, v, out, &l.key, &(struct merge_update){.kind = MERGE_EXPIRE});
   return rc ? rc : merge_key_show(v, out, &l.key, l.rule, &(struct merge_visible){0});
 }
 
 static int decide_older(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key) {
-  return remove_older(c, v, out, record_key, false);
+  return c->restoring ? remove_restored(c, v, out, record_key) : remove_older(c, v, out, record_key, false);
 }
 
 static int decide_any_older(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key) {
@@ -174,7 +252,7 @@ static bool has_older_loser(const struct loaded *l) {
   const struct merge_record *record = &l->m->record;
   for (const struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++)
     if (e->kind == MERGE_VALUE && e != merge_winner(record, &l->rule) &&
-        hybrid_time_ms(e->time) < l->erasure->requested_ms)
+        hybrid_time_ms(e->time) < l->erasure->requested_ms && took_part(&l->m->state, l->erasure, e->origin.cluster))
       return true;
   return false;
 }

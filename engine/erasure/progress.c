@@ -21,9 +21,14 @@ void erasure_set_reason(struct erasure_reason *reason, const char *format, ...) 
 static bool cluster_is_behind(const struct erasure *r, const struct erasure_facts *f, enum erasure_stage stage,
                               struct erasure_reason *reason) {
   for (size_t i = 0; r->linked && i < f->cluster_count; i++) {
-    if (erasure_peer_stage(r, f->clusters[i].id) >= stage) continue;
-    erasure_set_reason(reason, "the cluster %s to confirm that it has %s; this needs a link in each direction",
-                       f->clusters[i].name, stage == ERASURE_PURGED ? "purged its files" : "deleted the keys");
+    const enum erasure_stage reached = erasure_peer_stage(r, f->clusters[i].id);
+    /* If it has this cluster's own erasure, then there is a way to it after all. */
+    if (reached >= stage || (f->clusters[i].unreachable && (r->remote || reached == ERASURE_RECEIVED))) continue;
+    erasure_set_reason(reason, "the cluster %s to confirm that it has %s; this needs a link in each direction%s",
+                       f->clusters[i].name, stage == ERASURE_PURGED ? "purged its files" : "deleted the keys",
+                       reached == ERASURE_RECEIVED && (r->earlier_peers || r->purged_ms)
+                           ? ", and an upgrade if that cluster runs an older release"
+                           : "");
     return true;
   }
   return false;

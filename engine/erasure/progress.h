@@ -3,7 +3,8 @@
  *   RECEIVED --delete older values--> DELETED --all clusters have deleted; clean up--> CLEANED
  *            --all nodes have purged their files; archived--> PURGED --all clusters have purged--> closed
  *
- * Cleaning waits for the linked clusters, because their earlier writes of the keys may still be on the way. */
+ * Cleaning waits for the linked clusters, because their earlier writes of the keys may still be on the way. It
+ * does not wait for a cluster that cannot get the erasure, and the status names that one instead. */
 #ifndef DW_ENGINE_ERASURE_PROGRESS_H
 #define DW_ENGINE_ERASURE_PROGRESS_H
 
@@ -18,6 +19,7 @@ struct erasure_reason {
 struct erasure_cluster {
   uint64_t id;
   char name[DW_CLUSTER_NAME_BYTES];
+  bool unreachable; /* nothing shows that it gets this cluster's changes */
 };
 
 /* Another node of this cluster. */

@@ -12,6 +12,7 @@
 #define FLAG_SCOPED 4u
 #define FLAG_WIDENED 8u
 #define FLAG_EXTENDED 16u /* earlier_peers and the scope follow the peers, where older releases ignore them */
+#define FLAG_LINKS_CHECKED 32u
 #define EXTENSION_BYTES 10u
 #define PEER_BYTES 9u
 #define HASHED_PIECE 64u /* the most that cipher_derive takes */
@@ -22,7 +23,7 @@ size_t erasure_encode(const struct erasure *r, uint8_t out[ERASURE_RECORD_MAX_BY
                                      r->recorded_lsn, r->cleaned_lsn, r->purged_lsn,  r->changed_lsn};
   out[0] = VERSION;
   out[1] = (uint8_t)((r->linked ? FLAG_LINKED : 0) | (r->remote ? FLAG_REMOTE : 0) | (r->scoped ? FLAG_SCOPED : 0) |
-                     (r->widened ? FLAG_WIDENED : 0));
+                     (r->widened ? FLAG_WIDENED : 0) | (r->links_checked ? FLAG_LINKS_CHECKED : 0));
   out[2] = (uint8_t)r->stage;
   out[3] = (uint8_t)r->peer_count;
   put_u32(out + 4, r->prefix_len);
@@ -79,6 +80,7 @@ int erasure_decode(const void *bytes, size_t n, struct erasure *r) {
     r->peers[r->peer_count++] = (struct erasure_peer){get_u64(p), (enum erasure_stage)p[8]};
   }
   r->widened = in[1] & FLAG_WIDENED;
+  r->links_checked = in[1] & FLAG_LINKS_CHECKED;
   if (!(in[1] & FLAG_EXTENDED)) return DW_OK;
   r->scoped = in[1] & FLAG_SCOPED;
   const size_t at = PEERS_AT + (size_t)in[3] * PEER_BYTES;
@@ -117,29 +119,44 @@ static bool append_prefix(struct erasure_scope *s, const void *prefix, size_t n)
   return true;
 }
 
-/* If there is no room, the longest prefixes are shortened, because erased keys must not survive. */
-static bool add_prefix(struct erasure *r, const void *prefix, size_t n) {
-  if (in_scope(r, prefix, n)) return false;
-  for (size_t limit = DW_MAX_PREFIX_BYTES; n && !append_prefix(&r->scope, prefix, n); n = least(n, limit)) {
-    const struct erasure_scope old = r->scope;
-    limit--;
-    r->scope.n = 0;
-    for (size_t at = 0; at < old.n; at += 1u + old.bytes[at])
-      (void)append_prefix(&r->scope, old.bytes + at + 1, least((size_t)old.bytes[at], limit));
-  }
-  if (!n) r->scoped = false, r->scope.n = 0;
-  return true;
+static bool extends(const uint8_t *entry, dw_bytes prefix) {
+  return entry[0] >= prefix.size && (!prefix.size || memcmp(entry + 1, prefix.data, prefix.size) == 0);
 }
 
-bool erasure_widen(struct erasure *r, const struct erasure *theirs, const dw_bytes *prefixes, size_t count) {
-  const uint8_t *s = theirs->scope.bytes;
-  bool grown = false;
-  for (const dw_bytes *p = prefixes; p < prefixes + count; p++) {
-    if (in_scope(theirs, p->data, p->size)) grown |= add_prefix(r, p->data, p->size);
-    for (size_t at = 0; at < theirs->scope.n; at += 1u + s[at])
-      if (s[at] > p->size && memcmp(s + at + 1, p->data, p->size) == 0) grown |= add_prefix(r, s + at + 1, s[at]);
+enum erasure_widening erasure_widen(struct erasure *r, dw_bytes prefix, uint64_t earlier_peers) {
+  const uint8_t *s = r->scope.bytes;
+  const bool spares = earlier_peers != 0, spared = r->earlier_peers != 0;
+  struct erasure_scope others = {0};
+  if (in_scope(r, prefix.data, prefix.size) && (spares || !spared)) return SCOPE_UNCHANGED;
+  for (size_t at = 0; at < r->scope.n; at += 1u + s[at])
+    if (!extends(s + at, prefix)) (void)append_prefix(&others, s + at + 1, s[at]);
+  const bool has_others = r->scoped ? others.n != 0 : prefix.size != 0;
+  if (spares != spared && (spares ? r->scope.n != 0 : has_others)) return SCOPE_REFUSED;
+  if (prefix.size && !append_prefix(&others, prefix.data, prefix.size)) return SCOPE_REFUSED;
+  r->scope = others;
+  r->scoped = prefix.size != 0;
+  r->earlier_peers = spares ? r->earlier_peers | earlier_peers : 0;
+  return SCOPE_GROWN;
+}
+
+int erasure_each_carried(const struct erasure *r, const dw_bytes *prefixes, size_t count,
+                         int (*visit)(void *, dw_bytes), void *arg) {
+  const uint8_t *s = r->scope.bytes;
+  int rc = DW_OK;
+  for (const dw_bytes *p = prefixes; rc == DW_OK && p < prefixes + count; p++) {
+    if (in_scope(r, p->data, p->size)) rc = visit(arg, *p);
+    for (size_t at = 0; rc == DW_OK && at < r->scope.n; at += 1u + s[at])
+      if (s[at] > p->size && extends(s + at, *p)) rc = visit(arg, (dw_bytes){s + at + 1, s[at]});
   }
-  return grown;
+  return rc;
+}
+
+struct hash128 erasure_part_id(const struct erasure *r, dw_bytes prefix, bool spares) {
+  uint8_t head[sizeof r->digest + 9];
+  memcpy(head, r->digest, sizeof r->digest);
+  put_u64(head + sizeof r->digest, r->requested_ms);
+  head[sizeof head - 1] = spares;
+  return hash128_pair(head, sizeof head, prefix.data, prefix.size);
 }
 
 /* ---- matching -------------------------------------------------------------------------------------- */
@@ -160,6 +177,12 @@ static int hash_name(const struct erasure *r, const uint8_t *name, size_t n, uin
 int erasure_set_name(struct erasure *r, const void *name, size_t n, bool prefix) {
   r->prefix_len = prefix ? (uint32_t)n : 0;
   return hash_name(r, name, n, r->digest);
+}
+
+bool erasure_may_match(const struct erasure *r, dw_bytes prefix) {
+  uint8_t digest[CIPHER_KEY_BYTES];
+  return !r->prefix_len || prefix.size < r->prefix_len || hash_name(r, prefix.data, r->prefix_len, digest) != DW_OK ||
+         memcmp(digest, r->digest, sizeof digest) == 0;
 }
 
 int erasure_set_add(struct erasure_set *s, const struct erasure *r) {

@@ -42,9 +42,10 @@ struct erasure {
     uint16_t n;
     uint8_t bytes[ERASURE_SCOPE_BYTES]; /* (length:u8 prefix)* */
   } scope;
-  /* Not 0 if it was complete before a link on its way here existed. It then has a bit for each of the peers that took
-   * part in it, and spares the values of all other clusters. */
+  /* Not 0 if it was requested before a link on its way here existed. It then has a bit for each of the peers that had
+   * it before that link, and spares the values of all other clusters. */
   uint64_t earlier_peers;
+  bool links_checked; /* false if an older release has written the record, so that earlier_peers may be missing */
 
   uint32_t peer_count;
   struct erasure_peer {
@@ -60,8 +61,20 @@ enum erasure_stage erasure_peer_stage(const struct erasure *, uint64_t cluster);
 /* Raises a linked cluster's stage. Returns true if the record has changed. */
 bool erasure_raise_peer(struct erasure *, uint64_t cluster, enum erasure_stage);
 
-/* Adds the keys that `theirs` covers and a link with these prefixes carries. Returns true if the scope has grown. */
-bool erasure_widen(struct erasure *, const struct erasure *theirs, const dw_bytes *prefixes, size_t count);
+/* Visits the prefixes of the keys that the erasure covers and a link with these prefixes carries. */
+int erasure_each_carried(const struct erasure *, const dw_bytes *prefixes, size_t count,
+                         int (*visit)(void *arg, dw_bytes prefix), void *arg);
+enum erasure_widening {
+  SCOPE_UNCHANGED,
+  SCOPE_GROWN,
+  SCOPE_REFUSED /* the record has no room, or would spare the wrong values; the prefix needs a record of its own */
+};
+/* Adds a prefix, for which the erasure has these earlier_peers. The scope never covers more than was added. */
+enum erasure_widening erasure_widen(struct erasure *, dw_bytes prefix, uint64_t earlier_peers);
+/* Returns the id for the record of a refused prefix. All clusters get the same one, so links cannot multiply them. */
+struct hash128 erasure_part_id(const struct erasure *, dw_bytes prefix, bool spares);
+/* Returns false if the hash shows that no key with this prefix is erased. */
+bool erasure_may_match(const struct erasure *, dw_bytes prefix);
 
 /* Sets the digest and prefix_len from the secret. Errors: those of cipher_load. */
 int erasure_set_name(struct erasure *, const void *name, size_t n, bool prefix);

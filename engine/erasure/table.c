@@ -1,4 +1,4 @@
-/* The records in NS_ERASURES, and their exchange with linked clusters.
+/* The records in NS_ERASURES.
  *
  *   "s"    -> secret:32 total:u64 open:u64 last_ms:u64 changed_lsn:u64 cleaned_lsn:u64
  *   "n" cluster -> the roster (nodes.c)
@@ -168,76 +168,4 @@ int erasures_changed(dw_engine *e, dw_snapshot *snapshot, dw_lsn *lsn, struct er
 uint64_t erasures_last_ms(dw_engine *e) {
   struct erasure_summary s;
   return erasure_summary_applied(e, &s) ? UINT64_MAX : s.last_ms;
-}
-
-/* ---- links ----------------------------------------------------------------------------------------- */
-
-int erasures_export(dw_engine *e, dw_snapshot *snapshot, dw_lsn *lsn, int (*send)(void *, dw_bytes), void *arg) {
-  struct erasure_set set = {0};
-  uint8_t bytes[ERASURE_RECORD_MAX_BYTES];
-  uint64_t own = 0;
-  int rc = erasures_changed(e, snapshot, lsn, &set);
-  if (rc == DW_OK && set.bytes.len) rc = linked_clusters(e, &(struct keyspace){.snapshot = snapshot}, &own, NULL, NULL);
-  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&set); i++) {
-    struct erasure *r = erasure_set_at(&set, i);
-    (void)erasure_raise_peer(r, own, r->purged_ms ? ERASURE_PURGED : r->stage); /* also if it was reopened */
-    if (r->linked) rc = send(arg, (dw_bytes){bytes, erasure_encode(r, bytes)});
-  }
-  buf_free(&set.bytes);
-  return rc;
-}
-
-/* Returns the bits of those of our peers that completed the erasure before a link on its way here existed. */
-static uint64_t earlier_peers(const struct erasure *ours, const struct erasure *theirs, bool new_link) {
-  uint64_t bits = 0;
-  for (uint32_t i = 0; i < theirs->peer_count; i++) {
-    const bool purged_before = new_link && theirs->purged_ms && theirs->peers[i].stage == ERASURE_PURGED;
-    if (!(theirs->earlier_peers ? theirs->earlier_peers >> i & 1 : purged_before)) continue;
-    for (uint32_t j = 0; j < ours->peer_count; j++)
-      bits |= (uint64_t)(ours->peers[j].cluster == theirs->peers[i].cluster) << j;
-  }
-  return bits;
-}
-
-int erasures_import(struct write_view *v, dw_batch *out, dw_bytes record, const dw_bytes *prefixes, size_t count,
-                    bool new_link) {
-  const struct keyspace k = {.log = v};
-  struct erasure theirs, ours;
-  uint64_t own = 0;
-  bool closed;
-  int rc = erasure_decode(record.data, record.size, &theirs);
-  if (rc == DW_OK) rc = linked_clusters(write_view_engine(v), &k, &own, NULL, NULL);
-  if (rc == DW_OK) rc = erasure_get(&k, &theirs.id, &ours, &closed);
-  const bool unknown = rc == DW_NOT_FOUND;
-  bool changed = unknown;
-  if (rc && !unknown) return rc;
-  if (unknown) {
-    ours = (struct erasure){.id = theirs.id,
-                            .prefix_len = theirs.prefix_len,
-                            .linked = true,
-                            .requested_ms = theirs.requested_ms,
-                            .remote = true,
-                            .scoped = true};
-    memcpy(ours.secret, theirs.secret, sizeof ours.secret);
-    memcpy(ours.digest, theirs.digest, sizeof ours.digest);
-    closed = false;
-  }
-  const uint32_t known_peers = ours.peer_count;
-  for (uint32_t i = 0; i < theirs.peer_count; i++)
-    if (theirs.peers[i].cluster != own)
-      changed |= erasure_raise_peer(&ours, theirs.peers[i].cluster, theirs.peers[i].stage);
-  /* The cleaning did not wait for this cluster, so its older values and its deletes may have arrived afterwards. */
-  if (ours.peer_count > known_peers && ours.stage >= ERASURE_CLEANED) {
-    ours.stage = ERASURE_DELETED;
-    closed = false;
-  }
-  if (erasure_widen(&ours, &theirs, prefixes, count)) { /* the work begins again for the added keys */
-    ours.earlier_peers = earlier_peers(&ours, &theirs, new_link);
-    ours.widened = !unknown;
-    ours.stage = ERASURE_RECEIVED;
-    ours.purged_ms = ours.cleaned_lsn = ours.purged_lsn = 0;
-    changed = true;
-    closed = false;
-  }
-  return changed ? erasure_put(v, out, &ours, closed) : DW_OK;
 }

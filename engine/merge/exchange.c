@@ -283,8 +283,15 @@ static bool is_retired(void *arg, struct merge_origin origin) {
   return merge_rows_seen(h->rows, EVERY_CLUSTER, h->key, origin) != 0;
 }
 
-int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_bytes record,
-                   const struct merge_filter *source) {
+/* Later writes to the key must still overwrite what the other clusters have. */
+static int discard_joined(struct merge *m, dw_batch *out) {
+  bool changed = false;
+  const int rc = merge_note_dropped(m, &m->joined, &changed);
+  return rc || !changed ? rc : merge_save_progress(m, out);
+}
+
+int merge_incoming_checked(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_bytes record,
+                           const struct merge_filter *source, merge_check_fn check, void *arg) {
   struct merge *m;
   struct merge_key k;
   bool changed = false;
@@ -299,12 +306,19 @@ int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_
   bool cancelled = merge_record_remove_dropped(&m->incoming, &m->record, held, &own);
   rc = merge_join(&m->joined, &m->record, &m->incoming, &changed);
   if (rc == DW_OK && source) cancelled |= cancel_dropped(m, &k, source);
+  if (rc == DW_OK && check && (changed || cancelled) && (rc = check(arg, m, &k, &cancelled)) == DW_NOT_FOUND)
+    return discard_joined(m, out);
   if (rc == DW_OK && cancelled) rc = pass_on(m, v);
   if (rc == DW_OK && cancelled && source) rc = name_dropped(m, &k, source);
   if (rc || !(changed || cancelled)) return rc;
   const struct merge_entry *fold = merge_new_lost_fold(&m->record, &m->incoming, &m->joined, is_retired, &own);
   if (fold) rc = merge_log_conflict(m, v, out, fold, merge_winner(&m->joined, &rule));
   return rc ? rc : store_joined(m, v, out, &k, rule);
+}
+
+int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_bytes record,
+                   const struct merge_filter *source) {
+  return merge_incoming_checked(v, out, record_key, record, source, NULL, NULL);
 }
 
 int merge_incoming_end(struct write_view *v, dw_batch *out) {
@@ -315,13 +329,24 @@ int merge_incoming_end(struct write_view *v, dw_batch *out) {
 
 /* ---- progress -------------------------------------------------------------------------------------- */
 
-static int learn_name(struct merge_state *s, struct merge_row name, bool *changed) {
+static int learn_name(struct merge_state *s, struct merge_row name, uint64_t now_ms, bool *changed) {
   if (name.holder == s->cluster) return DW_OK;
   EACH_ROW(r, &s->progress, ROW_NAME)
   if (r->holder == name.holder) return DW_OK;
   name.number = 0;
+  name.origin.id = now_ms;
   *changed = true;
   return merge_rows_add(&s->progress, &name);
+}
+
+int merge_incoming_names(struct write_view *v, dw_batch *out, const struct merge_filter *source) {
+  struct merge *m;
+  bool changed = false;
+  int rc = merge_begin(v, &m);
+  EACH_ROW(r, &source->rows, ROW_NAME)
+  if (rc == DW_OK) rc = learn_name(&m->state, *r, write_view_now_ms(v), &changed);
+  if (changed) m->trigger->loaded = false;
+  return rc || !changed ? rc : merge_save_progress(m, out);
 }
 
 static bool lacks(const struct merge_state *s, const struct merge_row *r) {
@@ -413,7 +438,7 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
   const uint64_t sender = sender_of(&rows);
   for (size_t i = 0; rc == DW_OK && i < rows.count; i++) {
     const struct merge_row *r = &rows.at[i];
-    if (r->kind == ROW_NAME) rc = learn_name(&m->state, *r, &changed);
+    if (r->kind == ROW_NAME) rc = learn_name(&m->state, *r, write_view_now_ms(v), &changed);
     if (!merge_prefixes_match(p, row_prefix(r))) continue;
     if (r->kind == ROW_SEEN && !merge_agreed_heir(&m->state, r->holder, row_prefix(r)))
       rc = learn_seen(&m->state, &rows, *r, sender, &changed);

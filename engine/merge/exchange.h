@@ -8,6 +8,9 @@
 #include "engine/collections/collection.h"
 #include "engine/conditional/conditional_write.h"
 
+/* The value of this key of NS_CLUSTER begins with the number of this cluster's links, in one byte. */
+#define MERGE_LINK_COUNT_KEY "link-count"
+
 /* Borrowed prefixes, which apply to all databases. The empty prefix includes all keys. */
 struct merge_prefixes {
   const dw_bytes *at;
@@ -90,6 +93,9 @@ int merge_incoming(struct write_view *, dw_batch *out, dw_bytes record_key, dw_b
                    const struct merge_filter *source);
 /* Call it once, after the write's last merge_incoming. */
 int merge_incoming_end(struct write_view *, dw_batch *out);
+/* Notes the clusters in the progress of a snapshot. An erasure covers only the values of clusters that were known when
+ * it was requested, so call it before the snapshot's records. */
+int merge_incoming_names(struct write_view *, dw_batch *out, const struct merge_filter *source);
 /* Notes that this cluster has the writes of a summary's origin up to the LSN. */
 int merge_incoming_origin(struct write_view *, dw_batch *out, struct merge_prefixes, struct merge_origin_bytes, dw_lsn);
 /* A snapshot brings no tombstone that its source has dropped, so this cluster's log cannot pass those deletes on. This

@@ -78,14 +78,18 @@ int merge_key_store(struct merge *m, dw_batch *out, const struct merge_record *r
   return batch_put_in(out, NS_MERGE_STATE, m->record_key.data, m->record_key.len, m->encoded.data, m->encoded.len);
 }
 
-int merge_key_drop(struct merge *m, dw_batch *out, bool *changed) {
+int merge_note_dropped(struct merge *m, const struct merge_record *r, bool *changed) {
   int rc = DW_OK;
   m->trigger->loaded = false;
-  for (uint32_t i = 0; rc == DW_OK && i < m->record.entries_n; i++) {
-    const struct merge_entry *entry = &m->record.entries[i];
-    const struct merge_row row = {.kind = ROW_DROPPED, .origin = entry->origin, .number = entry->lsn};
+  for (uint32_t i = 0; rc == DW_OK && i < r->entries_n; i++) {
+    const struct merge_row row = {.kind = ROW_DROPPED, .origin = r->entries[i].origin, .number = r->entries[i].lsn};
     rc = merge_rows_raise(&m->state.progress, &row, changed);
   }
+  return rc;
+}
+
+int merge_key_drop(struct merge *m, dw_batch *out, bool *changed) {
+  const int rc = merge_note_dropped(m, &m->record, changed);
   merge_record_clear(&m->record);
   return rc ? rc : merge_key_store(m, out, &m->record);
 }

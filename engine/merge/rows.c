@@ -89,6 +89,12 @@ struct merge_row *merge_rows_match(const struct merge_rows *rows, uint8_t kind, 
   return best;
 }
 
+bool merge_knew(const struct merge_rows *rows, uint64_t cluster, uint64_t time_ms) {
+  EACH_ROW(r, rows, ROW_NAME)
+  if (r->holder == cluster) return r->origin.id <= time_ms;
+  return false;
+}
+
 bool merge_rows_ready(const struct merge_rows *rows, struct slice prefix) {
   EACH_ROW(r, rows, ROW_LINKED)
   if (r->number && slice_begins(prefix, row_prefix(r))) return true;

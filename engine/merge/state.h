@@ -15,7 +15,7 @@
 
 /* The settings and the progress are both lists of rows. */
 enum merge_row_kind {
-  ROW_NAME = 'n',      /* a cluster's `name`. `number` is 1 for this cluster, which in a summary is the sender */
+  ROW_NAME = 'n',      /* a cluster's `name`; see merge_knew. `number` is 1 for this cluster, or a summary's sender */
   ROW_RULE = 'r',      /* `prefix` has `rule`; `name` is its cluster, `number` its version, `holder` its moves */
   ROW_LINKED = 'l',    /* `prefix` is linked; `number` is 1 once all of its keys have records */
   ROW_SEEN = 's',      /* the cluster `holder` has the writes of `origin` within `prefix` up to the LSN `number` */
@@ -70,6 +70,9 @@ struct merge_row *merge_rows_match(const struct merge_rows *, uint8_t kind, stru
 /* Adds a ROW_SEEN or ROW_DROPPED unless another implies it, and removes those that it implies. */
 int merge_rows_raise(struct merge_rows *, const struct merge_row *, bool *changed);
 dw_lsn merge_rows_seen(const struct merge_rows *, uint64_t holder, struct slice key, struct merge_origin);
+/* Returns true if the rows' cluster had heard of the other one by this time. A ROW_NAME has that time as `origin.id`,
+ * or 0 if an older release has added it. */
+bool merge_knew(const struct merge_rows *, uint64_t cluster, uint64_t time_ms);
 /* Returns true if all keys with the prefix have records. */
 bool merge_rows_ready(const struct merge_rows *, struct slice prefix);
 /* Parses a rule's text into a ROW_RULE, and the reverse. A NULL row is the default rule. */
@@ -168,6 +171,8 @@ int merge_key_load(struct merge *, struct write_view *, const struct merge_key *
 int merge_key_store(struct merge *, dw_batch *out, const struct merge_record *);
 /* Deletes the loaded record, and notes its writes in the progress. The caller saves the progress if *changed is set. */
 int merge_key_drop(struct merge *, dw_batch *out, bool *changed);
+/* The part of that which changes the progress. */
+int merge_note_dropped(struct merge *, const struct merge_record *, bool *changed);
 /* A change of the rule can make another of the loaded record's versions win. This function then shows that version and
  * logs the losers. Call it before the record loses a version. */
 int merge_key_apply_rule(struct merge *, struct write_view *, dw_batch *out, const struct merge_key *);
@@ -186,6 +191,14 @@ int merge_key_adopt_part(struct merge *, struct write_view *, dw_batch *out, con
 /* Returns DW_UNSUPPORTED, with a message, if the rule cannot merge a value of that type, or its expiry time. */
 int merge_check_value(const struct merge_state *, struct slice key, const struct value_head *,
                       dw_engine *for_label /* see merge_key_label */);
+
+/* ---- exchange.c ------------------------------------------------------------------------------------ */
+
+/* Sees `joined` before it replaces the loaded record. It may remove versions, and then sets *cancelled. It returns
+ * DW_NOT_FOUND to discard the record. */
+typedef int (*merge_check_fn)(void *arg, struct merge *, const struct merge_key *, bool *cancelled);
+int merge_incoming_checked(struct write_view *, dw_batch *out, dw_bytes record_key, dw_bytes record,
+                           const struct merge_filter *source, merge_check_fn, void *arg);
 
 /* ---- forget.c -------------------------------------------------------------------------------------- */
 

@@ -19,12 +19,18 @@ static const struct field layouts[LINK_ALIVE + 1][20] = {
     [LINK_HELLO] = {NUMBER(version), NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(prefixes),
                     BYTES(rules), BYTES(progress), POSITION, NUMBER(bytes_per_s), BYTES(residency)},
     [LINK_COMPARE] = {BYTES(from), BYTES(to), HASH(digest)},
-    [LINK_WELCOME] = {NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(progress), POSITION},
+    [LINK_WELCOME] = {NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(progress), POSITION,
+                      BYTES(history)},
     [LINK_REFUSAL] = {NUMBER(flags), BYTES(text)},
     [LINK_RECORDS] = {NUMBER(flags), BYTES(to), BYTES(entries)},
     [LINK_CHANGES] = {POSITION, NUMBER(end_lsn), NUMBER(clock_ms), BYTES(progress), BYTES(entries)},
 };
 /* clang-format on */
+
+/* Older releases do not send it. */
+static bool is_optional(const struct field *f) {
+  return f->offset == offsetof(struct link_message, history);
+}
 
 static int append_bytes(struct buf *out, dw_bytes bytes) {
   return bytes.size ? buf_append(out, bytes.data, bytes.size) : DW_OK;
@@ -51,7 +57,7 @@ static int encode_field(const struct field *f, const void *value, struct buf *ou
 int link_message_encode(const struct link_message *m, struct buf *out) {
   int rc = buf_append(out, &(uint8_t){(uint8_t)m->type}, 1);
   for (const struct field *f = layouts[m->type]; rc == DW_OK && f->kind; f++)
-    rc = encode_field(f, (const char *)m + f->offset, out);
+    if (!is_optional(f) || m->history.size) rc = encode_field(f, (const char *)m + f->offset, out);
   return rc;
 }
 
@@ -86,6 +92,7 @@ int link_message_decode(const void *bytes, size_t n, struct link_message *m) {
     return dw_fail(DW_UNSUPPORTED, "a link message has the unknown type %u; upgrade this cluster", *type);
   *m = (struct link_message){.type = (enum link_message_type) * type};
   for (const struct field *f = layouts[m->type]; f->kind; f++) {
+    if (is_optional(f) && !rest.size) break;
     if (!decode_field(f, &rest, (char *)m + f->offset)) return damaged();
     if (m->type == LINK_HELLO && m->version != LINK_PROTOCOL)
       return dw_fail(DW_UNSUPPORTED, "the clusters use different versions of the link protocol; upgrade the older one");

@@ -20,7 +20,7 @@ enum link_message_type {
   LINK_COMPARE,   /* from to digest: asks for the records of this range, unless they have this digest */
   LINK_STREAM,    /* asks for all commits after the position in LINK_WELCOME. It is the last request */
   /* From the source */
-  LINK_WELCOME, /* flags cluster name origin progress position */
+  LINK_WELCOME, /* flags cluster name origin progress position [history] */
   LINK_REFUSAL, /* flags text: ends the connection */
   LINK_RECORDS, /* flags to entries: all records from the end of the last answer up to `to` */
   LINK_CHANGES, /* position end_lsn clock_ms progress entries: whole commits, or none */
@@ -32,7 +32,8 @@ enum link_flags {
   LINK_PERMANENT = 2,    /* REFUSAL: an operator must act */
   LINK_SAME = 4,         /* RECORDS: the digests are equal, so it has no entries */
   LINK_LAST = 8,         /* RECORDS: it completes the answer to a COMPARE */
-  LINK_NOT_PRIMARY = 16  /* REFUSAL: another node of the cluster may accept */
+  LINK_NOT_PRIMARY = 16, /* REFUSAL: another node of the cluster may accept */
+  LINK_CHECKS_ERASURES = 32 /* HELLO: an erasure that is older than the link deletes none of the puller's own values */
 };
 
 /* A decoded message points into its bytes. Fields that its type does not have are zero. */
@@ -46,6 +47,7 @@ struct link_message {
   dw_bytes rules;         /* the puller's merge rules within the prefixes */
   dw_bytes residency;     /* the puller's residency rules (engine/residency/residency_rules.h) */
   dw_bytes progress;      /* the writes that the sender has; in CHANGES it is empty unless it has changed */
+  dw_bytes history;       /* of the source's links from the puller (engine/erasure/links.h) */
   dw_position position;   /* in the source's log */
   uint64_t bytes_per_s;
   dw_lsn end_lsn;    /* the source's last commit */

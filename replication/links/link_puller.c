@@ -25,7 +25,6 @@ struct link_puller {
   enum { GREETING, AWAITING_WELCOME, COMPARING, STARTING_STREAM, STREAMING } stage;
   dw_link link;
   struct link_place place; /* as it was stored at the start */
-  bool new_link;           /* it had never completed a snapshot by then */
   uint8_t prefix_room[LINK_PREFIXES_BYTES];
   dw_bytes prefix_bytes;
   struct link_prefixes prefixes;
@@ -103,7 +102,6 @@ static int prepare(struct link_puller *p, const char *name) {
   if (rc || (rc = link_settings_find(p->opt.engine, name, &p->link, &p->place))) return rc;
   if (p->link.paused) return dw_fail(DW_STALE, "the link is paused");
   struct env *env = engine_env(p->opt.engine);
-  p->new_link = !p->place.has_position;
   /* The other clusters have stopped keeping tombstones for a cluster that was away for so long. */
   if (env_wall_ms(env) > p->place.stored_ms + DW_MAX_ABSENCE_MS) p->place.has_position = false;
   p->prefix_bytes = link_settings_prefixes(&p->link, p->prefix_room);
@@ -148,7 +146,7 @@ static struct link_message hello(struct link_puller *p) {
   engine_identity(p->opt.engine, &self);
   return (struct link_message){.type = LINK_HELLO,
                                .version = LINK_PROTOCOL,
-                               .flags = p->place.has_position ? LINK_HAS_POSITION : 0,
+                               .flags = LINK_CHECKS_ERASURES | (p->place.has_position ? LINK_HAS_POSITION : 0),
                                .cluster = self.cluster_id,
                                .name = {p->summary.name, strlen(p->summary.name)},
                                .origin = link_bytes_of(&p->summary.origin),
@@ -218,7 +216,7 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
                                         .snapshot_progress = m->progress,
                                         .place = p->place,
                                         .origin = origin,
-                                        .new_link = p->new_link,
+                                        .history = m->history,
                                         .epoch = p->epoch,
                                         .wake = p->opt.wake,
                                         .arg = p->opt.arg};

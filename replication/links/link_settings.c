@@ -9,9 +9,10 @@
 
 #define SETTING_KEY "link:"
 #define PLACE_KEY "link-at:"
-#define COUNT_KEY "link-count" /* count:u8, and the LSN at which it was written */
+#define COUNT_KEY MERGE_LINK_COUNT_KEY /* count:u8, and the LSN at which it was written */
 #define SETTING_HEAD_BYTES 10u
-#define PLACE_BYTES 89u
+#define PLACE_BYTES 97u
+#define SINCE_AT 89u /* older releases end the record here */
 #define FLAG_PAUSED 1u
 
 struct key {
@@ -128,13 +129,14 @@ int link_settings_list(dw_engine *e, const dw_read_options *ro, dw_link *out, si
 
 static int decode_place(void *place, const char *val, size_t n) {
   struct link_place *p = place;
-  if (n < PLACE_BYTES) return damaged();
+  if (n < SINCE_AT) return damaged();
   *p = (struct link_place){.generation = get_u64(val),
                            .sequence = get_u64(val + 8),
                            .has_position = val[16],
                            .stored_ms = get_u64(val + 81),
 
                            .position = {.lsn = get_u64(val + 33), .epoch = get_u64(val + 41)}};
+  p->since_ms = n < PLACE_BYTES ? p->stored_ms : get_u64(val + SINCE_AT);
   memcpy(&p->origin, val + 17, sizeof p->origin);
   for (size_t i = 0; i < 4; i++) p->position.history[i] = get_u64(val + 49 + 8 * i);
   return DW_OK;
@@ -151,6 +153,7 @@ int link_place_put(dw_batch *out, const char *name, const struct link_place *p) 
   put_u64(record + 41, p->position.epoch);
   for (size_t i = 0; i < 4; i++) put_u64(record + 49 + 8 * i, p->position.history[i]);
   put_u64(record + 81, p->stored_ms);
+  put_u64(record + SINCE_AT, p->since_ms);
   return batch_put_in(out, NS_CLUSTER, key.text, key.n, record, sizeof record);
 }
 

@@ -4,11 +4,13 @@
 #include <stdlib.h>
 
 #include "engine/erasure/erasure.h"
+#include "engine/erasure/links.h"
 #include "engine/feed/commit_source.h"
 #include "engine/format/features.h"
 #include "replication/client/reply_scan.h"
 #include "replication/links/link_digest.h"
 #include "replication/links/link_records.h"
+#include "replication/links/link_settings.h"
 #include "replication/stream/rate_limit.h"
 #include "wal/base/hash.h"
 #include "wal/base/minmax.h"
@@ -55,8 +57,9 @@ struct link_source {
   uint64_t summary_ns;
   struct buf sent_progress;
   struct buf erasures; /* entries that wait, like the progress, until the puller has the commits up to summary_lsn */
-  dw_lsn erasures_lsn;
-  bool sent_end; /* the last message reported the end of the log */
+  struct erasure_export export;
+  dw_lsn purged_lsn; /* of this node, when check_purged last looked */
+  bool sent_end;     /* the last message reported the end of the log */
 
   struct buf entries;
   struct rate_limit limit;
@@ -183,7 +186,8 @@ static int read_summary(struct link_source *s, uint64_t now_ns, dw_snapshot **sn
   int rc = log_position_snapshot(s->e, NULL, NULL, snapshot, at);
   if (rc == DW_OK) rc = merge_summary_read(s->e, *snapshot, link_merge_prefixes(&s->prefixes), &s->summary);
   if (rc) return rc == DW_NOT_FOUND ? start_keeping_records(s) : rc;
-  if ((rc = erasures_export(s->e, *snapshot, &s->erasures_lsn, queue_erasure, &s->erasures))) return rc;
+  if (!s->export.start_lsn) s->export.start_lsn = at->lsn;
+  if ((rc = erasures_export(s->e, *snapshot, &s->export, queue_erasure, &s->erasures))) return rc;
   s->summary_lsn = at->lsn;
   s->summary_ns = now_ns;
   s->summary_unsent = !link_bytes_equal(link_bytes_of(&s->summary.progress), link_bytes_of(&s->sent_progress));
@@ -197,6 +201,17 @@ static int check_skipped(const struct link_source *s) {
   if (rc || !needed) return rc;
   return dw_fail(DW_NOT_FOUND, "this cluster has taken a snapshot with deletes that are not in its log, so the link "
                                "connects again to compare the keys");
+}
+
+/* Returns DW_NOT_FOUND if the commits after this LSN name keys whose erasure has purged this cluster's files. The
+ * archive still has those commits, but a snapshot brings the same deletes without the names. */
+static int check_purged(struct link_source *s, dw_lsn lsn) {
+  bool purged;
+  s->purged_lsn = erasures_purged_lsn(s->e);
+  const int rc = erasures_purged_after(s->e, lsn, &purged);
+  if (rc || !purged) return rc;
+  return dw_fail(DW_NOT_FOUND,
+                 "an erasure has purged the link's next commits, so it connects again to compare the keys");
 }
 
 static uint64_t skipped_hash(const struct link_source *s) {
@@ -222,6 +237,10 @@ static int unexpected(void) {
   return dw_fail(DW_INVALID, "the puller sent a link message that is not valid at this point");
 }
 
+static uint64_t puller_cluster(const struct link_source *s) {
+  return s->hello.origin.size == sizeof(struct merge_origin_bytes) ? get_u64(s->hello.origin.data) : 0;
+}
+
 static int take_hello(struct link_source *s, const void *message, size_t n, uint64_t now_ns) {
   const int rc = keep_request(&s->hello_bytes, message, n, &s->hello);
   if (rc) return rc;
@@ -229,6 +248,9 @@ static int take_hello(struct link_source *s, const void *message, size_t n, uint
   rate_limit_set(&s->limit, s->hello.bytes_per_s, now_ns);
   s->stage = WELCOMING;
   s->known.origin = s->hello.origin;
+  s->export = (struct erasure_export){.puller = puller_cluster(s),
+                                      .older_release = !(s->hello.flags & LINK_CHECKS_ERASURES),
+                                      .start_lsn = s->hello.position.lsn};
   return merge_filter_create(s->hello.origin, s->hello.progress, &s->known.at_start);
 }
 
@@ -256,7 +278,7 @@ void link_source_request(struct link_source *s, const void *message, size_t n, u
 static int resume(struct link_source *s) {
   if (!(s->hello.flags & LINK_HAS_POSITION)) return DW_NOT_FOUND;
   int rc = check_skipped(s);
-  if (rc) return rc;
+  if (rc || (rc = check_purged(s, s->hello.position.lsn))) return rc;
   s->log.at = s->hello.position;
   rc = commit_source_read(&s->log);
   if (rc == DW_DIVERGED && s->log.dropped.exact) {
@@ -265,6 +287,25 @@ static int resume(struct link_source *s) {
   }
   if (rc == DW_TIMEOUT) rc = log_position_check(s->e, &s->log.at, &s->log.dropped, NULL);
   return rc == DW_OK || rc == DW_NO_MEMORY || rc == DW_CLOSED ? rc : DW_NOT_FOUND;
+}
+
+/* Lists this cluster's own links from the puller. They tell which of the puller's erasures cover the values here. */
+static int write_history(struct link_source *s, struct buf *out) {
+  struct link_place place;
+  struct link_prefixes prefixes;
+  uint8_t room[LINK_PREFIXES_BYTES];
+  size_t count = 0;
+  dw_link *links = malloc(DW_MAX_LINKS * sizeof *links);
+  if (!links) return dw_fail_nomem(DW_MAX_LINKS * sizeof *links);
+  int rc = link_settings_list(s->e, NULL, links, DW_MAX_LINKS, &count);
+  for (size_t i = 0; rc == DW_OK && i < least(count, (size_t)DW_MAX_LINKS); i++) {
+    rc = link_place_find(s->e, links[i].name, &place);
+    if (rc || !place.since_ms || get_u64(place.origin.cluster) != puller_cluster(s)) continue;
+    (void)link_prefixes_decode(link_settings_prefixes(&links[i], room), &prefixes);
+    rc = erasure_history_add(out, link_bytes_of(&s->summary.progress), link_merge_prefixes(&prefixes), place.since_ms);
+  }
+  free(links);
+  return rc;
 }
 
 static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *m) {
@@ -279,11 +320,13 @@ static int welcome(struct link_source *s, uint64_t now_ns, struct link_message *
   s->admitted = true;
   int rc = erasure_filter_create(s->e, &s->erasure_filter);
   if (rc == DW_OK) rc = read_summary(s, now_ns, &s->snapshot, &now);
+  if (rc == DW_OK) rc = write_history(s, &s->entries);
   if (rc || ((rc = resume(s)) && rc != DW_NOT_FOUND)) return rc;
   *m = (struct link_message){.type = LINK_WELCOME,
                              .cluster = self.cluster_id,
                              .name = {s->summary.name, strlen(s->summary.name)},
-                             .origin = link_bytes_of(&s->summary.origin)};
+                             .origin = link_bytes_of(&s->summary.origin),
+                             .history = link_bytes_of(&s->entries)};
   if (rc == DW_OK) {
     end_comparison(s);
     m->flags = LINK_HAS_POSITION;
@@ -354,8 +397,9 @@ static bool changes_summary(const struct wal_commit *c) {
 /* Takes whole commits from at most one batch of the log. */
 static int take_commits(struct link_source *s, size_t bytes, uint64_t now_ns) {
   bool rules_changed = false;
-  int rc = commit_source_next(&s->log);
-  if (rc == DW_NOT_FOUND) {
+  int rc = s->purged_lsn == erasures_purged_lsn(s->e) ? DW_OK : check_purged(s, s->log.at.lsn);
+  if (rc) return rc;
+  if ((rc = commit_source_next(&s->log)) == DW_NOT_FOUND) {
     const bool outdated = !s->summary_unsent && s->summary_lsn < s->changed_lsn && now_ns - s->summary_ns >= SUMMARY_NS;
     if (outdated && (rc = refresh_summary(s, now_ns))) return rc;
     rc = commit_source_read(&s->log);

@@ -8,7 +8,7 @@
 #include "engine/admission/admission_run.h"
 #include "engine/policy/policy_write.h"
 #include "engine/read/prefetch.h"
-#include "engine/erasure/erasure.h"
+#include "engine/erasure/links.h"
 #include "replication/links/link_records.h"
 
 #define WRITES_IN_FLIGHT 4u
@@ -24,7 +24,8 @@ struct write {
   struct link_batch batch;
   struct link_place place;         /* after the write */
   struct prefetch_set *prefetched; /* this cluster's records of the batch's keys; may be NULL */
-  bool done;                       /* guarded by mu */
+  struct erasure_suspects suspects;
+  bool done; /* guarded by mu */
   int rc;
   struct dw_message why;
 };
@@ -37,7 +38,7 @@ struct link_writer {
   struct merge_filter *snapshot_progress; /* may be NULL */
   struct link_prefixes prefixes;
   uint64_t epoch;
-  bool new_link;
+  struct erasure_link *erasures;
 
   /* The sequence number of the last write that was not refused. Only decide uses it. The stored number alone could be
    * from a write of the previous connection that was not yet applied when this one began. */
@@ -69,6 +70,7 @@ static void drop_reference(struct link_writer *w) {
   batch_free(&w->next);
   buf_free(&w->prefix_bytes);
   merge_filter_destroy(w->snapshot_progress);
+  erasure_link_destroy(w->erasures);
   pthread_mutex_destroy(&w->mu);
   free(w);
 }
@@ -90,12 +92,12 @@ int link_writer_create(const struct link_writer_options *o, struct link_writer *
   int rc = link_bytes_keep(&w->prefix_bytes, o->prefixes);
   if (rc == DW_OK && o->snapshot_progress.size)
     rc = merge_filter_create((dw_bytes){0}, o->snapshot_progress, &w->snapshot_progress);
+  if (rc == DW_OK) rc = erasure_link_create(o->engine, get_u64(o->origin.cluster), o->history, &w->erasures);
   if (rc) {
     link_writer_destroy(w);
     return rc;
   }
   w->place.origin = o->origin;
-  w->new_link = o->new_link;
   w->accepted = o->place.sequence;
   (void)link_prefixes_decode(link_bytes_of(&w->prefix_bytes), &w->prefixes);
   *out = w;
@@ -115,22 +117,30 @@ bool link_writer_is_idle(const struct link_writer *w) {
 }
 
 /* Sets *partly if the write has no room for the whole batch. */
-static int merge_batch(const struct link_writer *w, const struct link_batch *b, struct write_view *v, dw_batch *out,
-                       bool *partly) {
+static int merge_batch(const struct link_writer *w, const struct write *write, uint64_t since_ms, struct write_view *v,
+                       dw_batch *out, bool *partly) {
+  const struct link_batch *b = &write->batch;
+  struct erasure_arrival arrival = {.link = w->erasures,
+                                    .suspects = &write->suspects,
+                                    .prefixes = link_merge_prefixes(&w->prefixes),
+                                    .since_ms = since_ms,
+                                    .in_snapshot = !b->has_position || b->ends_snapshot,
+                                    .view = v,
+                                    .out = out};
   struct link_entry entry;
   struct slice key;
-  int rc = DW_OK;
+  int rc = erasure_arrival_begin(&arrival);
   for (dw_bytes rest = link_bytes_of(&b->entries); rc == DW_OK && !*partly && link_entry_next(&rest, &entry);) {
     if (link_entry_is(&entry, LINK_COMMIT_END_KEY))
       *partly = rest.size && out->body.len >= WRITE_BYTES;
     else if (out->body.len >= WRITE_MAX_BYTES)
       *partly = true;
     else if (link_entry_is(&entry, LINK_ERASURE_KEY))
-      rc = erasures_import(v, out, entry.record, w->prefixes.at, w->prefixes.count, w->new_link);
+      rc = erasure_arrival_import(&arrival, entry.record);
     else if (!link_record_matches(&w->prefixes, entry.key, &key))
       rc = dw_fail(DW_CORRUPT, "the source sent a key that is outside the link's prefixes");
     else
-      rc = merge_incoming(v, out, entry.key, entry.record, w->snapshot_progress);
+      rc = erasure_arrival_merge(&arrival, entry.key, entry.record, w->snapshot_progress);
   }
   if (rc == DW_OK) rc = merge_incoming_end(v, out);
   if (rc || *partly || !b->progress.len) return rc;
@@ -153,9 +163,13 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   /* An origin that has ended may have sent commits without the progress that includes them, and then lost them. */
   if (stored.has_position && memcmp(&stored.origin, &write->place.origin, sizeof stored.origin) != 0)
     rc = merge_incoming_origin(v, out, link_merge_prefixes(&w->prefixes), stored.origin, stored.position.lsn);
+  if (rc == DW_OK && !stored.has_position && w->snapshot_progress)
+    rc = merge_incoming_names(v, out, w->snapshot_progress);
   bool partly = false;
+  if (!stored.since_ms) stored.since_ms = write_view_now_ms(v);
+  const uint64_t since_ms = stored.since_ms;
   write_view_use_prefetched(v, write->prefetched);
-  if (rc == DW_OK) rc = merge_batch(w, &write->batch, v, out, &partly);
+  if (rc == DW_OK) rc = merge_batch(w, write, since_ms, v, out, &partly);
   write_view_end_group_if_slow(v);
   if (rc == DW_OK && partly) { /* the next connection gets the batch again, and its merged part then adds nothing */
     write->batch.has_position = false;
@@ -164,6 +178,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   }
   stored = write->place;
   stored.stored_ms = write_view_now_ms(v);
+  stored.since_ms = since_ms;
   return rc ? rc : link_place_put(out, w->name, &stored);
 }
 
@@ -172,6 +187,7 @@ static void completed(void *arg, int rc, dw_lsn lsn) {
   struct link_writer *w = write->writer;
   (void)lsn;
   prefetch_set_free(write->prefetched);
+  buf_free(&write->suspects.list);
   pthread_mutex_lock(&w->mu);
   write->done = true;
   write->rc = rc;
@@ -205,6 +221,14 @@ static void hint_policy(const struct link_writer *w, struct policy_lookup *hint)
   policy_hint_of_thread = hint;
 }
 
+static int find_suspects(const struct link_writer *w, struct erasure_suspects *out) {
+  struct link_entry entry;
+  int rc = erasure_suspects_begin(w->erasures, out);
+  for (dw_bytes rest = link_bytes_of(&w->next.entries); rc == DW_OK && out->total && link_entry_next(&rest, &entry);)
+    rc = erasure_suspects_add(w->erasures, out, entry.key, entry.record);
+  return rc;
+}
+
 /* Under overload a link is bulk work: it waits, and its changes stay at the source. */
 int link_writer_submit(struct link_writer *w) {
   const enum write_priority priority = admission_priority(w->e, PRIORITY_BULK);
@@ -212,6 +236,7 @@ int link_writer_submit(struct link_writer *w) {
   struct write *write = &w->writes[(w->oldest + w->count) % WRITES_IN_FLIGHT];
   *write = (struct write){.writer = w, .batch = w->next, .place = w->place};
   write->prefetched = prefetch_records(w);
+  int rc = find_suspects(w, &write->suspects);
   write->place.sequence++;
   write->place.has_position = w->next.has_position;
   write->place.position = w->next.position;
@@ -221,13 +246,14 @@ int link_writer_submit(struct link_writer *w) {
   struct policy_lookup hint;
   hint_policy(w, &hint);
   write_source_of_thread = (struct write_source){&w->stream, priority, (uint32_t)write->batch.entries.len, true};
-  const int rc =
-      conditional_write_async(w->e, NULL, NULL, &(struct conditional_write){decide, write}, true, completed, write);
+  if (rc == DW_OK)
+    rc = conditional_write_async(w->e, NULL, NULL, &(struct conditional_write){decide, write}, true, completed, write);
   write_source_of_thread = (struct write_source){0};
   policy_hint_of_thread = NULL;
   if (rc) {
     write->batch = (struct link_batch){0};
     prefetch_set_free(write->prefetched);
+    buf_free(&write->suspects.list);
     pthread_mutex_lock(&w->mu);
     w->references--;
     pthread_mutex_unlock(&w->mu);

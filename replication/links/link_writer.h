@@ -24,7 +24,7 @@ struct link_writer_options {
   dw_bytes snapshot_progress;       /* of the source at its snapshot; empty if the link needs none */
   struct link_place place;          /* as it is stored */
   struct merge_origin_bytes origin; /* of the source */
-  bool new_link;                    /* it has never completed a snapshot */
+  dw_bytes history;                 /* from its WELCOME */
   uint64_t epoch;                   /* writes fail in any other epoch */
   /* Called when a write has completed, on any thread, but not after link_writer_destroy. May be NULL. */
   void (*wake)(void *arg);

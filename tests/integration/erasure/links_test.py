@@ -80,27 +80,31 @@ def a_new_link_removes_only_copies_of_what_was_erased_before(a, c, d, restored):
     assert keys(restore(c, url, lsn, restored)) == [b"cust:own"]
 
 
-def what_arrives_after_an_erasure_is_purged_again(a, c):
+def older_values_stay_out_after_an_erasure_is_complete(a, c):
     m = Markers()
     for node, name in ((a, "a"), (c, "c")):
         dabbawal("merge", "name", node.start().resp, name)
         dabbawal("merge", "set", node.resp, "cust:set", "set")
     dabbawal("link", "add", c.resp, "in", a.resp)
-    c.set("cust:own", m["value"])
+    c.set(f"cust:{m['key']}", m["value"])
     a.redis.sadd("cust:set", m["member"])
     await_("the link", lambda: c.redis.exists("cust:set"))
     dabbawal("link", "pause", c.resp, "in")
     erase(a, "--prefix", "cust:")
     await_complete(a)
     purged_ms = erasures(a)[0]["purged_ms"]
+    c.set("cust:with a newer value", 1)
     dabbawal("link", "add", a.resp, "in", c.resp)
-    await_("the older value", lambda: a.redis.exists("cust:own"))
+    await_("the link back", lambda: "streaming" in dabbawal("link", "list", a.resp))
+    assert keys(a) == [b"cust:with a newer value"]
+    assert not (found := m.find(a.dir)), found
     dabbawal("link", "resume", c.resp, "in")
     await_("a second purge", lambda: erasures(a)[0]["purged_ms"] > purged_ms)
     for node in (a, c):
         await_complete(node)
+    assert keys(a) == keys(c)
     assert not (found := m.find(a.dir, c.dir)), found
 
 
 play(an_erasure_covers_only_what_its_links_carry, a_new_link_removes_only_copies_of_what_was_erased_before,
-     what_arrives_after_an_erasure_is_purged_again)
+     older_values_stay_out_after_an_erasure_is_complete)

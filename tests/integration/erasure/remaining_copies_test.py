@@ -5,7 +5,7 @@ import pathlib
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import archive_a_write, await_complete, await_reason, erase, erasures, report
+from markers import archive_a_write, await_complete, erase, report
 from nodes import dabbawal
 from processes import await_, eventually
 from scenes import play, says
@@ -63,28 +63,17 @@ def a_cluster_that_only_pulls_is_named(source, puller):
     await_complete(source)
     await_complete(puller)
     says(dabbawal("erasure", "status", source.resp, erasure), "not purged: cluster puller has not confirmed")
-    assert report(puller, erasure)["unpurged_clusters"] == []
-
-
-def a_link_back_ends_the_wait_of_a_cluster_that_only_pulls(source, puller):
-    link_one_way(source, puller)
-    erasure = erase(puller, "customer")
-    await_reason(puller, "the cluster source")
-    assert erasures(puller)[0]["state"] == "deleting" and source.redis.exists("customer")
-    dabbawal("link", "add", source.resp, "in", puller.resp)
-    await_complete(puller)
-    assert not source.redis.exists("customer") and report(puller, erasure)["unpurged_clusters"] == []
+    await_("the source's confirmation", lambda: not report(puller, erasure)["unpurged_clusters"])
 
 
 def a_forgotten_cluster_is_named(source, puller):
     link_one_way(source, puller)
     erasure = erase(puller, "customer")
     dabbawal("link", "remove", puller.resp, "in")
-    await_reason(puller, "the cluster source")
     dabbawal("merge", "forget", puller.resp, "source")
     await_complete(puller)
     says(dabbawal("erasure", "status", puller.resp, erasure), "not purged: cluster source was forgotten")
 
 
 play(the_archives_of_other_nodes_are_named_as_not_checked, a_backup_is_due_after_a_purge, a_backup_is_due_after_the_store_is_encrypted,
-     a_cluster_that_only_pulls_is_named, a_link_back_ends_the_wait_of_a_cluster_that_only_pulls, a_forgotten_cluster_is_named)
+     a_cluster_that_only_pulls_is_named, a_forgotten_cluster_is_named)

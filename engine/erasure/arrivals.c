@@ -1,0 +1,181 @@
+/* Keeps the erased values and names that a link brings out of this cluster (links.h). They come from clusters that do
+ * not have the erasure yet, and possibly after it is complete. */
+#include <stdlib.h>
+
+#include "engine/erasure/internal.h"
+#include "engine/erasure/links.h"
+#include "engine/format/features.h"
+#include "engine/merge/state.h"
+#include "wal/base/minmax.h"
+
+struct erasure_link {
+  dw_engine *e;
+  uint64_t source;
+  /* The source's progress, for merge_knew, and a ROW_LINKED for each prefix that it pulls from this cluster. The
+   * `number` of such a row is the time of its link's first commit. */
+  struct merge_rows history;
+
+  /* Only the puller's thread uses the rest. */
+  struct erasure_set set;
+  dw_lsn changed_lsn;
+  uint64_t requested_ms; /* the latest in the set */
+  struct merge_record record;
+};
+
+struct suspect {
+  const void *record_key;
+  struct hash128 id;
+};
+
+int erasure_history_add(struct buf *history, dw_bytes progress, struct merge_prefixes p, uint64_t since_ms) {
+  int rc = history->len ? DW_OK : buf_append(history, progress.data, progress.size);
+  for (size_t i = 0; rc == DW_OK && i < p.count; i++) {
+    struct merge_row row = merge_row_of(ROW_LINKED, slice_of_bytes(p.at[i]));
+    row.number = since_ms;
+    rc = merge_row_encode(&row, history);
+  }
+  return rc;
+}
+
+int erasure_link_create(dw_engine *e, uint64_t source, dw_bytes history, struct erasure_link **out) {
+  struct erasure_link *l = *out = calloc(1, sizeof *l);
+  if (!l) return dw_fail_nomem(sizeof *l);
+  l->e = e;
+  l->source = source;
+  return merge_rows_decode(&l->history, slice_of_bytes(history));
+}
+
+void erasure_link_destroy(struct erasure_link *l) {
+  if (!l) return;
+  merge_rows_free(&l->history);
+  merge_record_free(&l->record);
+  buf_free(&l->set.bytes);
+  free(l);
+}
+
+/* ---- on the puller's thread ------------------------------------------------------------------------ */
+
+static int load_linked(struct erasure_link *l) {
+  struct erasure_set all = {0};
+  int rc = erasures_changed(l->e, NULL, &(dw_lsn){0}, &all);
+  buf_free(&l->set.bytes);
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&all); i++) {
+    const struct erasure *r = erasure_set_at(&all, i);
+    if (!r->linked) continue;
+    l->requested_ms = greatest(l->requested_ms, r->requested_ms);
+    rc = erasure_set_add(&l->set, r);
+  }
+  buf_free(&all.bytes);
+  return rc;
+}
+
+int erasure_suspects_begin(struct erasure_link *l, struct erasure_suspects *out) {
+  struct erasure_summary s;
+  int rc = erasure_summary_applied(l->e, &s);
+  if (rc == DW_OK && s.changed_lsn != l->changed_lsn) rc = load_linked(l);
+  l->changed_lsn = rc ? 0 : s.changed_lsn;
+  *out = (struct erasure_suspects){.total = s.total, .changed_lsn = s.changed_lsn};
+  return rc;
+}
+
+/* A record without versions has no time, so it may be old. */
+static uint64_t oldest_ms(const struct merge_record *r) {
+  uint64_t oldest = UINT64_MAX;
+  for (uint32_t i = 0; i < r->entries_n; i++)
+    if (r->entries[i].kind != MERGE_NO_VERSION) oldest = least(oldest, hybrid_time_ms(r->entries[i].time));
+  return oldest == UINT64_MAX ? 0 : oldest;
+}
+
+struct search {
+  struct erasure_suspects *suspects;
+  const void *record_key;
+  uint64_t oldest_ms;
+  int rc;
+};
+
+static void add_suspect(void *arg, struct erasure *r) {
+  struct search *s = arg;
+  const struct suspect suspect = {s->record_key, r->id};
+  if (s->rc == DW_OK && s->oldest_ms <= r->requested_ms)
+    s->rc = buf_append(&s->suspects->list, &suspect, sizeof suspect);
+}
+
+int erasure_suspects_add(struct erasure_link *l, struct erasure_suspects *out, dw_bytes record_key, dw_bytes record) {
+  struct merge_key k;
+  if (!l->set.bytes.len || !record.size || !merge_key_parse(slice_of_bytes(record_key), &k)) return DW_OK;
+  int rc = merge_record_decode(&l->record, record.data, record.size);
+  if (rc) return rc;
+  struct search s = {out, record_key.data, oldest_ms(&l->record), DW_OK};
+  if (s.oldest_ms <= l->requested_ms) rc = erasure_set_each_match(&l->set, k.key.data, k.key.n, add_suspect, &s);
+  return rc ? rc : s.rc;
+}
+
+/* ---- in the link's write --------------------------------------------------------------------------- */
+
+/* An erasure that the suspects lack finds the write's records when it cleans, unless it has done so already. */
+int erasure_arrival_begin(const struct erasure_arrival *a) {
+  struct erasure_summary s;
+  if (!(engine_features(a->link->e) & BLOCK_FEATURE_ERASURE)) return DW_OK;
+  const int rc = erasure_summary_get(&(struct keyspace){.log = a->view}, &s);
+  if (rc || s.total == a->suspects->total || s.cleaned_lsn <= a->suspects->changed_lsn) return rc;
+  return dw_fail(DW_STALE, "an erasure has overtaken the link's changes, so the link fetches them again");
+}
+
+static const struct suspect *suspect_at(const struct erasure_arrival *a, size_t i) {
+  const struct buf *list = &a->suspects->list;
+  return i < list->len / sizeof(struct suspect) ? (const struct suspect *)(const void *)list->data + i : NULL;
+}
+
+static bool source_pulled(const struct erasure_link *l, struct slice key, uint64_t time_ms) {
+  EACH_ROW(row, &l->history, ROW_LINKED) {
+    if (row->number <= time_ms && slice_begins(key, row_prefix(row))) return true;
+  }
+  return false;
+}
+
+/* A link in either direction must be older than the erasure. Once the source has confirmed the erasure, the older
+ * values that it still sends are those of a newly linked cluster. */
+static bool drop_older(const struct erasure_arrival *a, struct merge *m, const struct erasure *r, struct slice key) {
+  bool dropped = false;
+  if (erasure_peer_stage(r, a->link->source) >= ERASURE_DELETED) return false;
+  if (a->since_ms <= r->requested_ms) dropped = linked_drop_older(&m->state, &m->state.progress, r, key, &m->joined);
+  if (source_pulled(a->link, key, r->requested_ms))
+    dropped |= linked_drop_older(&m->state, &a->link->history, r, key, &m->joined);
+  return dropped;
+}
+
+/* Returns true if the write would store the name of an erased key again, and nothing newer. */
+static bool brings_only_name(const struct merge *m, const struct erasure *r, struct slice key) {
+  const struct merge_rule rule = merge_rule_of(&m->state, key);
+  return !m->stored.len && merge_can_drop(&m->joined, &rule) &&
+         hybrid_time_ms(merge_record_time(&m->joined)) <= r->requested_ms;
+}
+
+/* A stream brings each value before its delete, so the delete of a key without a record has nothing to do. A snapshot
+ * does not: its deletes must stop the values that other links bring, and are cleaned up again. */
+static int check(void *arg, struct merge *m, const struct merge_key *k, bool *cancelled) {
+  const struct erasure_arrival *a = arg;
+  const struct keyspace log = {.log = a->view};
+  struct erasure r;
+  bool closed, dropped = false;
+  int rc = DW_OK;
+  for (size_t i = a->first; rc == DW_OK && i < a->next; i++)
+    if ((rc = erasure_get(&log, &suspect_at(a, i)->id, &r, &closed)) == DW_OK) dropped |= drop_older(a, m, &r, k->key);
+  *cancelled |= dropped;
+  for (size_t i = a->first; rc == DW_OK && i < a->next; i++) {
+    rc = erasure_get(&log, &suspect_at(a, i)->id, &r, &closed);
+    if (rc || r.stage == ERASURE_RECEIVED || !brings_only_name(m, &r, k->key)) continue;
+    if (r.stage >= ERASURE_CLEANED && (dropped || !a->in_snapshot)) return DW_NOT_FOUND;
+    if (r.stage == ERASURE_DELETED && r.changed_lsn == write_view_lsn(a->view)) return DW_OK;
+    r.stage = ERASURE_DELETED;
+    return erasure_put(a->view, a->out, &r, false);
+  }
+  return rc == DW_NOT_FOUND ? dw_fail(DW_STALE, "this cluster has lost an erasure") : rc;
+}
+
+int erasure_arrival_merge(struct erasure_arrival *a, dw_bytes record_key, dw_bytes record,
+                          const struct merge_filter *source) {
+  a->first = a->next;
+  while (suspect_at(a, a->next) && suspect_at(a, a->next)->record_key == record_key.data) a->next++;
+  return merge_incoming_checked(a->view, a->out, record_key, record, source, a->first < a->next ? check : NULL, a);
+}

@@ -1,0 +1,153 @@
+/* The exchange of erasures' records with linked clusters (links.h). */
+#include "engine/erasure/links.h"
+
+#include "engine/erasure/internal.h"
+#include "engine/merge/state.h"
+
+/* ---- sending --------------------------------------------------------------------------------------- */
+
+/* An older release cannot be trusted to spare its own values, so it gets no erasure that may be older than its link. */
+static bool is_withheld(const struct erasure *r, const struct erasure_export *x) {
+  return x->older_release && erasure_peer_stage(r, x->puller) == ERASURE_RECEIVED &&
+         (r->earlier_peers || (r->purged_ms && r->recorded_lsn <= x->start_lsn));
+}
+
+int erasures_export(dw_engine *e, dw_snapshot *snapshot, struct erasure_export *x, int (*send)(void *, dw_bytes),
+                    void *arg) {
+  struct erasure_set set = {0};
+  struct merge_state s = {0};
+  uint8_t bytes[ERASURE_RECORD_MAX_BYTES];
+  int rc = erasures_changed(e, snapshot, &x->sent_lsn, &set);
+  if (rc == DW_OK && set.bytes.len) rc = merge_state_read(e, &(struct keyspace){.snapshot = snapshot}, &s);
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&set); i++) {
+    struct erasure *r = erasure_set_at(&set, i);
+    (void)erasure_raise_peer(r, s.cluster, r->purged_ms ? ERASURE_PURGED : r->stage); /* also if it was reopened */
+    if (r->linked && !is_withheld(r, x)) rc = send(arg, (dw_bytes){bytes, erasure_encode(r, bytes)});
+  }
+  merge_state_free(&s);
+  buf_free(&set.bytes);
+  return rc;
+}
+
+int erasures_purged_after(dw_engine *e, dw_lsn lsn, bool *purged) {
+  struct erasure_set set = {0};
+  const int rc = erasures_changed(e, NULL, &(dw_lsn){lsn}, &set);
+  *purged = false;
+  for (size_t i = 0; i < erasure_set_count(&set); i++) {
+    const struct erasure *r = erasure_set_at(&set, i);
+    *purged |= r->linked && r->cleaned_lsn > lsn &&
+               (r->purged_lsn > r->cleaned_lsn || r->cleaned_lsn <= erasures_purged_lsn(e));
+  }
+  buf_free(&set.bytes);
+  return rc;
+}
+
+/* ---- receiving ------------------------------------------------------------------------------------- */
+
+struct copy {
+  struct erasure record;
+  bool unknown, closed, changed;
+};
+
+struct import {
+  const struct erasure_arrival *arrival;
+  struct erasure theirs;
+  uint64_t own; /* this cluster */
+  bool spares;  /* the erasure is older than a link on its way here */
+  struct copy ours;
+};
+
+/* An older release does not say whether the links behind it are new. But this cluster hears of another one as soon as
+ * links connect the two. */
+static bool is_older_than_links(const struct import *im, const struct merge_state *s) {
+  const struct erasure *r = &im->theirs;
+  for (uint32_t i = 0; !r->links_checked && i < r->peer_count; i++)
+    if (r->peers[i].cluster != im->own && !merge_knew(&s->progress, r->peers[i].cluster, r->requested_ms)) return true;
+  return r->earlier_peers || im->arrival->since_ms > r->requested_ms;
+}
+
+/* Loads or creates this cluster's record with the id, and adds the stages of the other clusters. */
+static int open_copy(const struct import *im, const struct hash128 *id, struct copy *c) {
+  const struct erasure *theirs = &im->theirs;
+  struct erasure *r = &c->record;
+  const int rc = erasure_get(&(struct keyspace){.log = im->arrival->view}, id, r, &c->closed);
+  c->changed = c->unknown = rc == DW_NOT_FOUND;
+  if (rc && !c->unknown) return rc;
+  if (c->unknown) {
+    *r = (struct erasure){.id = *id,
+                          .prefix_len = theirs->prefix_len,
+                          .linked = true,
+                          .requested_ms = theirs->requested_ms,
+                          .remote = true,
+                          .scoped = true,
+                          .links_checked = true};
+    memcpy(r->secret, theirs->secret, sizeof r->secret);
+    memcpy(r->digest, theirs->digest, sizeof r->digest);
+    c->closed = false;
+  }
+  const uint32_t known_peers = r->peer_count;
+  for (uint32_t i = 0; i < theirs->peer_count; i++)
+    if (theirs->peers[i].cluster != im->own)
+      c->changed |= erasure_raise_peer(r, theirs->peers[i].cluster, theirs->peers[i].stage);
+  /* The cleaning did not wait for this cluster, so its older values and its deletes may have arrived afterwards. */
+  if (r->peer_count > known_peers && r->stage >= ERASURE_CLEANED) {
+    r->stage = ERASURE_DELETED;
+    c->closed = false;
+  }
+  return DW_OK;
+}
+
+static int save_copy(const struct import *im, struct copy *c) {
+  return c->changed ? erasure_put(im->arrival->view, im->arrival->out, &c->record, c->closed) : DW_OK;
+}
+
+/* Returns the bits of those of our peers that had the erasure before the new link. The last bit stands in if there are
+ * none, because the result must not be 0. */
+static uint64_t earlier_peers(const struct erasure *ours, const struct erasure *theirs) {
+  uint64_t bits = 0;
+  for (uint32_t i = 0; i < theirs->peer_count; i++) {
+    if (theirs->earlier_peers && !(theirs->earlier_peers >> i & 1)) continue;
+    for (uint32_t j = 0; j < ours->peer_count; j++)
+      bits |= (uint64_t)(ours->peers[j].cluster == theirs->peers[i].cluster) << j;
+  }
+  return bits ? bits : 1ull << (ERASURE_MAX_CLUSTERS - 1);
+}
+
+/* The work begins again for the added keys. Returns false if the record cannot take them. */
+static bool widen(const struct import *im, struct copy *c, dw_bytes prefix) {
+  struct erasure *r = &c->record;
+  const enum erasure_widening result = erasure_widen(r, prefix, im->spares ? earlier_peers(r, &im->theirs) : 0);
+  if (result != SCOPE_GROWN) return result == SCOPE_UNCHANGED;
+  r->widened = !c->unknown;
+  r->stage = ERASURE_RECEIVED;
+  r->purged_ms = r->cleaned_lsn = r->purged_lsn = 0;
+  c->changed = true;
+  c->closed = false;
+  return true;
+}
+
+/* A prefix that has a record of its own keeps it, because that record needs the other clusters' stages too. */
+static int import_prefix(void *arg, dw_bytes prefix) {
+  struct import *im = arg;
+  struct copy part = {.unknown = true};
+  const struct hash128 id = erasure_part_id(&im->theirs, prefix, im->spares);
+  const bool is_part = hash128_eq(&id, &im->theirs.id);
+  const int rc = is_part ? DW_OK : open_copy(im, &id, &part);
+  if (rc) return rc;
+  if (part.unknown && (widen(im, &im->ours, prefix) || is_part || !erasure_may_match(&im->theirs, prefix)))
+    return DW_OK;
+  (void)widen(im, &part, prefix);
+  return save_copy(im, &part);
+}
+
+int erasure_arrival_import(const struct erasure_arrival *a, dw_bytes record) {
+  struct import im = {.arrival = a};
+  struct merge *m;
+  int rc = erasure_decode(record.data, record.size, &im.theirs);
+  if (rc || (rc = merge_begin(a->view, &m))) return rc;
+  im.own = m->state.cluster;
+  im.spares = is_older_than_links(&im, &m->state);
+  rc = open_copy(&im, &im.theirs.id, &im.ours);
+  if (rc == DW_OK) rc = erasure_each_carried(&im.theirs, a->prefixes.at, a->prefixes.count, import_prefix, &im);
+  return rc ? rc : save_copy(&im, &im.ours);
+}

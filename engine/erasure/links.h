@@ -1,0 +1,61 @@
+/* What links need from erasure. docs/internals/erasure.md has the rule for the values that an erasure covers. */
+#ifndef DW_ENGINE_ERASURE_LINKS_H
+#define DW_ENGINE_ERASURE_LINKS_H
+
+#include "engine/merge/exchange.h"
+
+/* ---- for a link's source --------------------------------------------------------------------------- */
+
+struct erasure_export {
+  uint64_t puller;    /* its cluster */
+  bool older_release; /* it may delete its own values for an erasure that is older than its link */
+  dw_lsn start_lsn;   /* where its link was when it connected */
+  dw_lsn sent_lsn;    /* 0 at first */
+};
+/* Calls `send` with the record of each linked erasure that has changed since the last call. */
+int erasures_export(dw_engine *, dw_snapshot *, struct erasure_export *, int (*send)(void *arg, dw_bytes record),
+                    void *arg);
+/* Sets *purged if a linked erasure has purged this node's files of commits after the LSN. */
+int erasures_purged_after(dw_engine *, dw_lsn, bool *purged);
+/* A history tells the puller since when the source has pulled from it. This adds one such link. `progress` is that of
+ * the source's summary. */
+int erasure_history_add(struct buf *history, dw_bytes progress, struct merge_prefixes, uint64_t since_ms);
+
+/* ---- for a link's puller --------------------------------------------------------------------------- */
+
+/* The state of one connection. It holds the linked erasures, in 1.3 KB each. */
+struct erasure_link;
+int erasure_link_create(dw_engine *, uint64_t source, dw_bytes history, struct erasure_link **);
+void erasure_link_destroy(struct erasure_link *); /* accepts NULL; does not use the engine */
+
+/* The merge records of one write that an erasure may cover. The puller's thread finds them, so that the log leader
+ * hashes no keys. */
+struct erasure_suspects {
+  struct buf list;    /* the caller frees it */
+  uint64_t total;     /* the number of erasures in this cluster; if it is 0, there is nothing to add */
+  dw_lsn changed_lsn; /* of the last change to them */
+};
+int erasure_suspects_begin(struct erasure_link *, struct erasure_suspects *);
+/* The key's bytes must stay where they are until the write is done. */
+int erasure_suspects_add(struct erasure_link *, struct erasure_suspects *, dw_bytes record_key, dw_bytes record);
+
+/* For one call of a link's decide function. Zero the fields after `out`. */
+struct erasure_arrival {
+  const struct erasure_link *link;
+  const struct erasure_suspects *suspects;
+  struct merge_prefixes prefixes;
+  uint64_t since_ms; /* the time of the link's first commit */
+  bool in_snapshot;
+  struct write_view *view;
+  dw_batch *out;
+  size_t first, next; /* the suspects of the current record */
+};
+/* Returns DW_STALE if the suspects are too old. */
+int erasure_arrival_begin(const struct erasure_arrival *);
+/* Merges the record of an erasure. Adds nothing if this cluster knows all of it. */
+int erasure_arrival_import(const struct erasure_arrival *, dw_bytes record);
+/* Like merge_incoming, but leaves out erased values and names. Pass the records in the order of the suspects. */
+int erasure_arrival_merge(struct erasure_arrival *, dw_bytes record_key, dw_bytes record,
+                          const struct merge_filter *source);
+
+#endif
