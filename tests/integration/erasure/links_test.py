@@ -51,7 +51,8 @@ def an_erasure_covers_only_what_its_links_carry(a, c, d, restored):
     for node in (c, d):
         await_complete(node)
         assert keys(node) == [b"cust:own", b"cust:y:1", b"cust:y:own"], keys(node)
-    says(dabbawal("erasure", "list", c.resp), "from a linked cluster  1 key ")
+    # Either of the two can be the first to remove the key.
+    says(dabbawal("erasure", "list", c.resp) + dabbawal("erasure", "list", d.resp), "from a linked cluster  1 key ")
     dabbawal("link", "resume", c.resp, "y")
     await_("the second link's keys to go", lambda: keys(c) == keys(d) == [b"cust:own"])
     for node in (a, c, d):
