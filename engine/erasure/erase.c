@@ -6,6 +6,7 @@
 #include "engine/conditional/key_locks.h"
 #include "engine/core/access.h"
 #include "engine/core/cancel_guard.h"
+#include "engine/core/live_options.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
 #include "wal/base/minmax.h"
@@ -249,6 +250,12 @@ static int delete_late_keys(const struct request *q, struct write_view *v, dw_ba
   return rc ? rc : l.rc;
 }
 
+/* In async mode any peer can be promoted alone, also one that this node does not know and therefore does not expect. */
+static bool unknown_peer_can_take_over(dw_engine *e, const struct write_view *v) {
+  char address[KNOWN_ADDRESS_BYTES];
+  return live_commit_defaults(write_view_options(v)).mode == DW_ASYNC && erasure_find_unknown_peer(e, address);
+}
+
 /* All of a cluster's erasures share one secret, so that a restore hashes each key only once. */
 static int decide_record(void *arg, struct write_view *v, dw_batch *out) {
   struct request *q = arg;
@@ -257,6 +264,7 @@ static int decide_record(void *arg, struct write_view *v, dw_batch *out) {
   int rc = write_view_require_failover_safety(v);
   q->unprotected = rc == DW_NOT_ENOUGH_FOLLOWERS; /* a node that is down must not delay the purge of the others */
   if (q->unprotected) rc = DW_OK;
+  q->unprotected |= unknown_peer_can_take_over(q->deletes.e, v);
   if (rc == DW_OK) rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
   if (rc == DW_OK && memcmp(s.secret, none, sizeof none) != 0) memcpy(q->record.secret, s.secret, sizeof s.secret);
   if (rc == DW_OK) rc = erasure_set_name(&q->record, q->name.data, q->name.n, q->prefix);

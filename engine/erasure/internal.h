@@ -24,6 +24,7 @@ struct purge {
 struct erasures {
   struct thread_pool_job job;
   atomic_uint_fast64_t purged_lsn, trim_lsn, archived_lsn;
+  atomic_uint purged_generation;       /* of the data directory that purged_lsn describes */
   atomic_uint_fast64_t oldest_open_ms; /* the earliest recorded_ms at the job's last run; 0 on a follower */
   bool accepts_damage;                 /* see erasure_filter_accept_damage */
 
@@ -145,6 +146,8 @@ int erasure_gather_facts(dw_engine *, dw_snapshot *, struct gathered_facts **);
 /* ---- nodes.c --------------------------------------------------------------------------------------- */
 
 int erasure_gather_nodes(dw_engine *, uint64_t slowest_follower, struct gathered_facts *);
+/* Finds a node of `peers` whose id this node does not know. It may hold data: a crash can lose a new known node. */
+bool erasure_find_unknown_peer(dw_engine *, char address[KNOWN_ADDRESS_BYTES]);
 /* Reads the logged roster from this node's store. */
 int erasure_roster_applied(dw_engine *, struct roster *);
 int erasure_roster_cache(dw_engine *); /* updates the module's copy */

@@ -16,7 +16,9 @@
 /* ---- facts ----------------------------------------------------------------------------------------- */
 
 dw_lsn erasures_purged_lsn(dw_engine *e) {
-  return atomic_load(&erasures_of(e)->purged_lsn);
+  const uint32_t generation = atomic_load(&erasures_of(e)->purged_generation);
+  const dw_lsn lsn = atomic_load(&erasures_of(e)->purged_lsn);
+  return lsn && generation == engine_generation(e) ? lsn : 0; /* the job may not have noticed a bootstrap yet */
 }
 
 void erasures_note_archived(dw_engine *e, dw_lsn lsn) {

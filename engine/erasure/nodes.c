@@ -1,11 +1,13 @@
 /* See nodes.h. The logged roster's key is "n" and the cluster's id, so a restored cluster begins with an empty one. */
 #include "engine/erasure/nodes.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/erasure/internal.h"
+#include "engine/format/format_upgrade_policy.h"
 #include "engine/role/known_nodes_run.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
@@ -176,6 +178,18 @@ dw_lsn erasures_report(dw_engine *e, enum node_contact (*contact)(void *arg, uin
   return lowest;
 }
 
+bool erasure_find_unknown_peer(dw_engine *e, char address[KNOWN_ADDRESS_BYTES]) {
+  struct upgrade_decision nodes;
+  if (engine_voters(e) || !engine_options(e)->peers) return false; /* a membership record has the voters' ids */
+  known_check_feature(e, BLOCK_FEATURE_ERASURE, &nodes);
+  for (const struct upgrade_node *n = nodes.node; n < nodes.node + nodes.count; n++) {
+    if (n->node_id) continue;
+    snprintf(address, KNOWN_ADDRESS_BYTES, "%s", n->address);
+    return true;
+  }
+  return false;
+}
+
 /* A node counts until it is removed or forgotten, however long it has been away: its disk still holds the keys. A
  * follower lists only the node that delays its report, and keeps no log for it. */
 int erasure_gather_nodes(dw_engine *e, uint64_t slowest_follower, struct gathered_facts *g) {
@@ -204,5 +218,6 @@ int erasure_gather_nodes(dw_engine *e, uint64_t slowest_follower, struct gathere
     memcpy(node->address, n->address, sizeof node->address);
   }
   free(own);
+  if (primary) (void)erasure_find_unknown_peer(e, g->facts.unknown_peer);
   return DW_OK;
 }

@@ -48,7 +48,10 @@ static bool node_is_behind(const struct erasure *r, const struct erasure_facts *
                        node->id, node->address);
     return true;
   }
-  return false;
+  if (!f->unknown_peer[0]) return false;
+  erasure_set_reason(reason, "the node at %s to respond. If its disk is destroyed, take it out of --peers",
+                     f->unknown_peer);
+  return true;
 }
 
 enum erasure_action erasure_next(const struct erasure *r, const struct erasure_facts *f,

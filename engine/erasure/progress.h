@@ -36,7 +36,8 @@ struct erasure_facts {
   const struct erasure_cluster *clusters; /* the other ones */
   const struct erasure_node *nodes;
   size_t cluster_count, node_count;
-  dw_lsn purged_lsn;   /* of this node */
+  char unknown_peer[KNOWN_ADDRESS_BYTES]; /* a peer whose id is not known, or "" */
+  dw_lsn purged_lsn;                      /* of this node */
   dw_lsn archived_lsn; /* the archive has the erasures that were recorded up to here; UINT64_MAX without an archive */
   struct erasure_reason cleaning, purging; /* what delays this node's own work */
 };

@@ -14,6 +14,7 @@
 #include "engine/lifecycle/store_copies.h"
 #include "engine/lifecycle/store_reopen.h"
 #include "engine/maintenance/log_purge.h"
+#include "engine/role/diverged.h"
 #include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
@@ -150,6 +151,22 @@ static int await_copies(dw_engine *e, struct purge *p, struct erasure_reason *re
   return rc || !holder ? rc : waits(reason, holder);
 }
 
+/* Otherwise a power failure could bring back a deleted file. Writing the record syncs the data directory itself. */
+static int sync_deletions(dw_engine *e, struct purge *p, struct erasure_reason *reason) {
+  struct env *env = engine_env(e);
+  char *dirs[] = {path_generation(engine_dir(e), "wal", p->generation), path_join(engine_dir(e), "checkpoints"),
+                  path_join(engine_dir(e), "incoming"), path_join(engine_dir(e), DIVERGED_DIR)};
+  int rc = DW_OK;
+  (void)reason;
+  for (size_t i = 0; i < sizeof dirs / sizeof *dirs; i++) {
+    bool exists = false;
+    if (rc == DW_OK) rc = dirs[i] ? env->ops->exists(env, dirs[i], &exists) : DW_NO_MEMORY;
+    if (rc == DW_OK && exists) rc = env->ops->sync_dir(env, dirs[i]);
+    free(dirs[i]);
+  }
+  return rc;
+}
+
 /* ---- the sequence ---------------------------------------------------------------------------------- */
 
 static dw_lsn load_record(dw_engine *e, uint32_t generation) {
@@ -173,8 +190,8 @@ static int save_record(dw_engine *e, struct purge *p, struct erasure_reason *rea
   return env_write_file_atomic(engine_env(e), engine_dir(e), PURGED_FILE, bytes, sizeof bytes);
 }
 
-static step_fn *const steps[] = {begin_segment,  reopen_store, rewrite_store, reopen_store,
-                                 erase_diverged, trim_log,     await_copies,  save_record};
+static step_fn *const steps[] = {begin_segment, reopen_store, rewrite_store,  reopen_store, erase_diverged,
+                                 trim_log,      await_copies, sync_deletions, save_record};
 #define STEPS (sizeof steps / sizeof *steps)
 
 void purge_run(dw_engine *e, dw_lsn cleaned_lsn, struct erasure_reason *reason) {
@@ -185,6 +202,7 @@ void purge_run(dw_engine *e, dw_lsn cleaned_lsn, struct erasure_reason *reason) 
     *p = (struct purge){.generation = generation};
     atomic_store(&x->trim_lsn, 0);
     atomic_store(&x->purged_lsn, load_record(e, generation));
+    atomic_store(&x->purged_generation, generation);
   }
   if (!p->target_lsn && cleaned_lsn > atomic_load(&x->purged_lsn)) p->target_lsn = cleaned_lsn;
   if (!p->target_lsn) return;

@@ -106,13 +106,12 @@ static void answered(struct node *n, size_t i, uint64_t node_id, const struct ha
   n->judge = true; /* Even an unchanged answer can decide the status of another follower. */
 }
 
-/* A peer that follows through a relay has no other way to report its purge. In another term, its LSNs may belong to
- * another history. */
+/* A peer that follows through a relay has no other way to report its purge. In another epoch, even of the same term,
+ * its LSNs may belong to another history. */
 static void note_purge(struct node *n, const struct msg_fenced *m) {
   struct engine_positions own;
   engine_positions(n->e, &own);
-  if (m->role == DW_FOLLOWER && !peer_identity_follows(n, m->node_id) &&
-      epoch_term(m->durable.epoch) == epoch_term(own.tail.epoch))
+  if (m->role == DW_FOLLOWER && !peer_identity_follows(n, m->node_id) && m->durable.epoch == own.tail.epoch)
     erasures_note_node(n->e, m->node_id, m->formats.purged_lsn);
 }
 
