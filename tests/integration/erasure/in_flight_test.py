@@ -85,6 +85,28 @@ def no_reader_learns_the_names_after_the_erasure(node, follower):
     assert first_position("user:") == first_position("nobody:"), "a position must not confirm a part of a name"
 
 
+def erase_under_load(node, prefix, markers):
+    stop = threading.Event()
+
+    def write(writer):
+        for i in range(100):
+            key = f"{prefix}{writer}:{i}"
+            node.redis.set(key, markers[key])
+            if stop.is_set():
+                break
+
+    writers = [threading.Thread(target=write, args=(i,)) for i in range(4)]
+    for writer in writers:
+        writer.start()
+    try:
+        await_("some writes", lambda: node.redis.exists(f"{prefix}3:2"))
+        node.call("DW.ERASE", "PREFIX", prefix)
+    finally:
+        stop.set()
+        for writer in writers:
+            writer.join()
+
+
 def linked_clusters_agree_on_the_writes_during_an_erasure(east, west):
     for node, name in ((east, "east"), (west, "west")):
         dabbawal("merge", "name", node.start().resp, name)
@@ -92,28 +114,12 @@ def linked_clusters_agree_on_the_writes_during_an_erasure(east, west):
         dabbawal("link", "add", node.resp, "in", other.resp)
     east.set("card:first", 1)
     await_("the link", lambda: west.redis.exists("card:first"))
-    m, stop = Markers(), threading.Event()
-
-    def write(writer):
-        for i in range(100):
-            key = f"card:{writer}:{i}"
-            east.redis.set(key, m[key])
-            if stop.is_set():
-                break
-
-    writers = [threading.Thread(target=write, args=(i,)) for i in range(4)]
-    for writer in writers:
-        writer.start()
-    await_("some writes", lambda: east.redis.dbsize() > 10)
-    try:
-        east.call("DW.ERASE", "PREFIX", "card:")
-    finally:
-        stop.set()
-        for writer in writers:
-            writer.join()
+    m = Markers()
+    for i in range(8):  # not every erasure meets a write between its scan and its record
+        erase_under_load(east, f"card:{i}:", m)
     east.set("last", 1)
     await_("the link", lambda: west.redis.exists("last"))
-    await_complete(west)
+    await_complete(west, 8)
     kept = {key.decode() for key in east.redis.keys("card:*")}
     assert kept == {key.decode() for key in west.redis.keys("card:*")}
     left = set().union(*m.find(east.dir).values()) - kept
