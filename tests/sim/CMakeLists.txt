@@ -6,7 +6,8 @@ set(sim_objects $<TARGET_OBJECTS:dw_sim_objects> $<TARGET_OBJECTS:dw_wal> $<TARG
   $<FILTER:$<TARGET_OBJECTS:dw_replication>,EXCLUDE,net/transport|net/listener|s3/bucket_s3|replication/failover/[^m]>)
 add_executable(dw_sim ${sim_objects})
 set_target_properties(dw_sim PROPERTIES LINKER_LANGUAGE C)
-target_link_libraries(dw_sim PRIVATE dw_flags ${DW_LIBS})
+set(sim_wraps -Wl,--wrap=request_wait,--wrap=thread_pool_schedule_at) # for erasure/sim_task.c
+target_link_libraries(dw_sim PRIVATE dw_flags ${DW_LIBS} ${sim_wraps})
 if(DW_SANITIZE)
   target_link_libraries(dw_sim PRIVATE dw_sanitizer_hooks)
 endif()
@@ -19,6 +20,7 @@ if(DW_SANITIZE STREQUAL "thread")
   set(region_seeds 3)
   set(collection_seeds 2)
   set(link_seeds 2)
+  set(erasure_seeds 2)
   set(replays 0)
 elseif(DW_COVERAGE) # what more of them run is a matter of order, not of lines
   set(seeds 120)
@@ -26,6 +28,7 @@ elseif(DW_COVERAGE) # what more of them run is a matter of order, not of lines
   set(region_seeds 20)
   set(collection_seeds 6)
   set(link_seeds 20)
+  set(erasure_seeds 6)
   set(replays 5)
 elseif(DW_SANITIZE)
   set(seeds 300)
@@ -33,6 +36,7 @@ elseif(DW_SANITIZE)
   set(region_seeds 20)
   set(collection_seeds 6)
   set(link_seeds 20)
+  set(erasure_seeds 6)
   set(replays 20)
 else()
   set(seeds 2500)
@@ -40,6 +44,7 @@ else()
   set(region_seeds 200)
   set(collection_seeds 40)
   set(link_seeds 300)
+  set(erasure_seeds 40)
   set(replays 100)
 endif()
 function(dw_sim_test name first_seed count)
@@ -67,11 +72,14 @@ dw_sim_test(two_phase 80000001 ${link_seeds} --twice)
 dw_sim_test(disasters 120000001 ${link_seeds})
 # The seeds from 110000000 on have voters that cannot be promoted, from which a candidate must fetch commits.
 dw_sim_test(fetch 110000001 ${collection_seeds})
+# The seeds from 130000000 on erase keys.
+dw_sim_test(erasure 130000201 ${erasure_seeds})
 if(replays)
   dw_sim_test(replay 5001 ${replays} --twice)
   math(EXPR member_replays "(${replays} + 4) / 8")
   dw_sim_test(members_replay 10005001 ${member_replays} --twice)
   dw_sim_test(regions_replay 30005001 ${member_replays} --twice)
+  dw_sim_test(erasure_replay 130005001 3 --twice)
   dw_sim_test(links_replay 70005001 ${member_replays} --twice)
 endif()
 
@@ -83,7 +91,7 @@ FLAGS='${DW_LINKER} ${CMAKE_C_FLAGS} -O0 -D_GNU_SOURCE -fno-strict-aliasing -fvi
 SOURCE='${PROJECT_SOURCE_DIR}'
 PATCHES='${PROJECT_SOURCE_DIR}/tests/mutants/sim'
 OBJECTS='$<JOIN:${sim_objects}, >'
-LIBS='${ROCKSDB_LIB} $<JOIN:${ZSTD_LINK_LIBRARIES};${XXHASH_LINK_LIBRARIES};${UV_LINK_LIBRARIES}, > -lstdc++ -lpthread -lm'
+LIBS='${ROCKSDB_LIB} $<JOIN:${ZSTD_LINK_LIBRARIES};${XXHASH_LINK_LIBRARIES};${UV_LINK_LIBRARIES}, > -lstdc++ -lpthread -lm ${sim_wraps}'
 ")
   add_test(NAME sim.mutants COMMAND ${DW_PYTHON} -B ${PROJECT_SOURCE_DIR}/tests/mutants/run.py ${CMAKE_CURRENT_BINARY_DIR}/mutants.env)
   set_tests_properties(sim.mutants PROPERTIES TIMEOUT 1800 LABELS "script;computes" COST 200)

@@ -24,6 +24,7 @@
  *   sim_archive*.c   archivers, and readings of what they wrote: sim_archive.h
  *   sim_delay.c      a follower that lags on purpose, and is held
  *   membership/      changes of the members: sim_members.h
+ *   erasure/         erasures within one cluster: sim_erasure.h
  *   regions/         the loss of regions: sim_regions.h
  *   sim_model.c      what was written: every block ever made, as a tree of histories
  *   sim_epochs.c     who began which epoch, and what a promotion must not lose
@@ -289,6 +290,7 @@ struct sim_node {
   /* as last seen */
   struct rec *applied, *commit;
   dw_lsn oldest; /* boundary that its log begins with */
+  dw_lsn idle_pin; /* what its followers needed before the current engine step */
   uint64_t semi_unacked; /* commits of this life without the acks that semi-sync asks for */
   uint64_t refused_ns, failed_ns, down_ns;
   unsigned open_failures;
@@ -310,6 +312,7 @@ struct sim_node {
   uint32_t held_stamp;           /* of the look at what its log held before any of it went */
   uint64_t told_ns;
   bool told_rejoin, keeping, switching, sealed, rotted, miscounted;
+  bool rewritten; /* an erasure has changed a file in diverged/, so its blocks are no longer those of the model */
 
   struct sim_disk *backup; /* NULL: none; up to backup_tail */
   struct rec *backup_tail;
@@ -345,6 +348,7 @@ struct sim_stats {
       region_promotions, reduced_writes, region_writes, keys_deleted, survivals, collection_writes, cleaned,
       feed_comparisons, feed_undos, feed_snapshots, linked_writes, linked_conflicts, linked_sales, linked_snapshots,
       linked_failovers, linked_lost, linked_restores, transfers, transfers_committed, callers_died, resolved,
+      erasures, erasures_acked, erasures_complete, erasure_rewrites,
       guarded; /* acknowledged sync writes that a promotion had to have, each counted with each promotion */
 };
 
@@ -406,6 +410,7 @@ struct world {
   struct sim_feed *feed;       /* likewise */
   struct sim_members *members; /* NULL if the members never change */
   struct sim_regions *regions; /* NULL if the nodes have no regions */
+  struct sim_erasures *erasures; /* NULL if nothing is erased */
   struct sim_lag {
     struct rng r;
     dw_hold hold; /* that it was told, and has noted */

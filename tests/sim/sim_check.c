@@ -177,11 +177,14 @@ static void note_parting(struct world *w, struct sim_node *n) {
 /* Whatever the disk has room for: who is connected is let go first. */
 static void check_held(struct world *w, struct sim_node *n, dw_lsn oldest) {
   const dw_lsn was = n->oldest, pin = engine_test_state(n->e).pin_lsn;
+  /* A trim for an erasure syncs, so a follower can connect after it has begun. */
+  const bool came_late = w->erasures && oldest <= n->idle_pin;
+  if (!n->in_engine) n->idle_pin = pin;
   n->oldest = oldest;
   if (oldest <= was || n->replaced_ns == w->now) return;
   w->st.trims++;
   if (disk_tight(n->disk)) w->st.trims_for_room++;
-  if (oldest > pin)
+  if (oldest > pin && !came_late)
     world_violation(w, n, "held log", "the log starts behind LSN %llu, a connected follower needs it from LSN %llu on",
                     (ull)oldest, (ull)pin);
 }

@@ -24,6 +24,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tests/sim/erasure/sim_erasure.h"
+
 typedef unsigned long long ull;
 
 const struct begun *epochs_find(const struct world *w, uint64_t epoch) {
@@ -118,6 +120,7 @@ void epochs_begun(struct world *w, struct sim_node *n, struct rec *r, uint32_t r
   if (reason == EPOCH_PROMOTED) regions_begun(n, b);
   members_begun(n, b);
   lease_begun(w, n, r, reason);
+  erasure_check_epochs(n);
   if (reason == EPOCH_PROMOTED && n->asking && n->ask.promote && n->ask.opt.handover) {
     const struct begun *before = epochs_find(w, r->parent->epoch);
     if (before && before->at < n->ask_ns) b->from = before->node; /* else promoted by itself meanwhile */

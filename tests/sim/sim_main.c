@@ -29,7 +29,8 @@ static void usage(FILE *to) {
               "Seeds from 70000000 to 79999999 run three linked clusters.\n"
               "Seeds from 80000000 to 89999999 move money between three clusters with two-phase commit.\n"
               "Seeds from 110000000 to 119999999 have voters that cannot be promoted.\n"
-              "Seeds from 120000000 to 129999999 run two-phase commit while clusters lose history or a site.\n");
+              "Seeds from 120000000 to 129999999 run two-phase commit while clusters lose history or a site.\n"
+              "Seeds from 130000000 to 139999999 erase keys.\n");
 }
 
 static double seconds(void) {
@@ -170,6 +171,8 @@ static void report(const struct sim_stats *s, double took) {
   printf("collections: %llu writes, %llu records deleted by the cleanup\n", (ull)s->collection_writes, (ull)s->cleaned);
   printf("change feed: %llu comparisons, dropped commits undone %llu times, %llu snapshots\n", (ull)s->feed_comparisons,
          (ull)s->feed_undos, (ull)s->feed_snapshots);
+  printf("erasures: %llu recorded, %llu returned OK, %llu complete; %llu files of diverged writes rewritten\n",
+         (ull)s->erasures, (ull)s->erasures_acked, (ull)s->erasures_complete, (ull)s->erasure_rewrites);
   printf("archive: %llu puts, %llu merged away, gaps %llu; readings %llu, two histories fitted %llu\n",
          (ull)s->archived, (ull)s->merged, (ull)s->archive_gaps, (ull)s->restored, (ull)s->two_histories);
   printf("writes %llu: OK %llu, in doubt %llu, not done %llu; blocks %llu; reads %llu (stale %llu), iterators %llu\n",

@@ -18,6 +18,7 @@
 
 #include "engine/format/format_key.h"
 #include "engine/format/value_header.h"
+#include "tests/sim/erasure/sim_erasure.h"
 #include "wal/base/bytes.h"
 #include "wal/base/hash.h"
 #include "wal/wal.h"
@@ -142,6 +143,7 @@ uint32_t model_value_new(struct world *w, uint32_t bytes) {
     w->values = realloc(w->values, w->values_cap * sizeof *w->values);
   }
   w->values[w->values_n] = (struct sim_value){.bytes = bytes, .salt = (uint32_t)rng_next(&w->r_work)};
+  if (w->erasures) w->values[w->values_n].salt = ERASURE_MARKER;
   return w->values_n++;
 }
 
@@ -255,7 +257,7 @@ static struct wreq *step(struct sim_node *n, struct rec *r, const struct wal_com
   struct wal_op op;
   if (c->op_count != 1 || body_next_op(c->body, c->body_bytes, &off, &op) || !format_key_is(&op)) return NULL;
   if (r->tag) world_violation(w, n, "one value tag", "LSN %llu is a second step", (unsigned long long)r->first_lsn);
-  struct wreq *q = w->members ? members_upgrade(n) : newer_step_of(w, n);
+  struct wreq *q = w->members ? members_upgrade(n) : w->erasures ? erasure_upgrade(n) : newer_step_of(w, n);
   if (format_key_read(op.val, op.vlen, &r->tag) || r->commits != 1 || c->ext || !q)
     world_violation(w, n, "releases", "LSN %llu is no step that anybody asked for", (unsigned long long)r->first_lsn);
   return q;
@@ -277,6 +279,7 @@ static void decode(struct sim_node *n, struct rec *r, struct wal_block *b) {
       world_violation(w, n, "block", "it holds fewer commits than it says");
     struct wreq *q = step(n, r, &c);
     if (!q) q = members_own_commit(n, r, &c);
+    if (!q) q = erasure_own_commit(n, r, &c);
     if (!q) q = expiry_swept(w, &c);
     if (!q) q = collections_cleaned(w, &c);
     if (!q) q = who_wrote(w, &c);

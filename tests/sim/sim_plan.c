@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "tests/sim/erasure/sim_erasure.h"
 #include "tests/sim/failover/sim_fetch.h"
 
 uint64_t plan_pick(struct rng *r, const uint64_t *of, size_t n) {
@@ -113,7 +114,7 @@ void plan_draw(struct world *w) {
   draw_options(p, r);
   draw_load(p, r);
   draw_faults(p, r);
-  if (members_plan(w)) return;
+  if (erasure_plan(w) || members_plan(w)) return;
   if (rng_percent(r, 15)) plan_churn(p, r);
   p->promotions = p->failover || rng_percent(&w->r_role, 30);
   p->role_gap_ns = PICK(&w->r_role, 300 * MS, 1 * SEC, 3 * SEC);
@@ -184,6 +185,7 @@ void plan_print(const struct world *w) {
     printf("  plan: collections with elements of %u B, cleanup steps of %u\n", p->element_bytes, p->cleanup_work);
   if (p->delay_ms) printf("  plan: n%u lags by %u ms\n", p->nodes - 1, p->delay_ms);
   if (p->tuned) printf("  plan: modes change while nodes run\n");
+  if (w->erasures) printf("  plan: erasures, at most %.0f s apart\n", (double)w->erasures->gap_ns / 1e9);
   if (p->news) printf("  plan: messages\n");
   if (p->archive) printf("  plan: an archive, every %llu ms\n", (unsigned long long)o->archive_ms);
   if (p->disk_bytes) printf("  plan: disks of %llu B\n", (unsigned long long)p->disk_bytes);

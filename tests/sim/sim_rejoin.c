@@ -20,6 +20,7 @@
 #include <string.h>
 
 #include "engine/role/diverged.h"
+#include "tests/sim/erasure/sim_erasure.h"
 #include "wal/base/hash.h"
 
 typedef unsigned long long ull;
@@ -240,6 +241,7 @@ static void in_diverged(struct sim_node *n, enum disk_step step, const char *pat
   struct world *w = n->w;
   bool container = ends_with(name, ".blocks");
   if (container && step == DISK_REMOVES) world_violation(w, n, "diverged writes", "%s is removed", path);
+  if (container && erasure_rewrites(n, step, name)) return;
   if (step == DISK_CREATED) trouble(w, n, "while it keeps what only it has");
   if (!container || step != DISK_RENAMED) return;
   disk_each(n->disk, DIVERGED_PATH, false, container_appears, &(struct appeared){n, name});
@@ -321,7 +323,7 @@ static void count(void *arg, const char *name, struct inode *i, const uint8_t *b
 static void check_counts(struct world *w, struct sim_node *n) {
   struct counted k = {.w = w};
   dw_status s;
-  if (n->rotted || n->miscounted) return;
+  if (n->rotted || n->miscounted || n->rewritten) return;
   disk_each(n->disk, DIVERGED_PATH, false, count, &k);
   dw_status_get(n->e, &s);
   if (s.diverged_files != k.files || s.diverged_commits != k.commits)
@@ -373,7 +375,7 @@ void rejoin_wiped(struct world *w, struct sim_node *n) {
     r->given = (uint16_t)(r->given & ~bit(n));
   }
   n->replaced_ns = w->now;
-  n->sealed = n->switching = n->keeping = n->told_rejoin = n->rotted = false;
+  n->sealed = n->switching = n->keeping = n->told_rejoin = n->rotted = n->rewritten = false;
 }
 
 /* ---- the operator ------------------------------------------------------------------------------- */
@@ -391,7 +393,7 @@ void rejoin_operate(struct world *w, struct sim_node *n, const struct sim_node *
 
 void rejoin_check_files(struct world *w, struct sim_node *n) {
   check_counts(w, n);
-  if (n->rotted) return;
+  if (n->rotted || n->rewritten) return;
   for (struct rec *r = w->recs; r; r = r->all_next) r->saved = (uint16_t)(r->saved & ~bit(n));
   disk_each(n->disk, DIVERGED_PATH, true, container_saved, n);
   for (const struct rec *r = w->recs; r; r = r->all_next)

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "engine/core/live_options.h"
+#include "tests/sim/erasure/sim_erasure.h"
 #include "wal/base/status.h"
 
 typedef unsigned long long ull;
@@ -40,7 +41,8 @@ static void draw_ops(struct world *w, struct wreq *q) {
     uint32_t bytes = (uint32_t)rng_below(r, w->plan.value_max + 1);
     if (w->plan.even) bytes = w->plan.value_max;
     if (rng_ppm(r, w->plan.big_ppm)) bytes = (uint32_t)rng_between(r, 60000, 200000);
-    q->op[i].value = rng_percent(r, 15) && !w->plan.even ? 0 : model_value_new(w, bytes);
+    if (w->erasures) bytes += ERASURE_VALUE_BYTES;
+    q->op[i].value = rng_percent(r, 15) && !w->plan.even && !w->erasures ? 0 : model_value_new(w, bytes);
   }
 }
 

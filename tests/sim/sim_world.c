@@ -11,6 +11,7 @@
 
 #include "engine/core/internal.h"
 #include "replication/node/node.h"
+#include "tests/sim/erasure/sim_erasure.h"
 #include "tests/sim/failover/sim_fetch.h"
 #include "wal/base/status.h"
 
@@ -328,6 +329,7 @@ static void gone(struct world *w, struct sim_node *n) {
   roles_gone(n);
   n->state = NODE_CLOSING;
   n->life++;
+  erasure_node_gone(n);
 }
 
 /* What had been asked of it may still have been done while it closed. */
@@ -463,7 +465,7 @@ static void settle(struct world *w) {
     next_look = w->now + 200 * MS;
     faults_operate(w);
     if (!w->calm.waits && workload_idle(w) && check_converged(w) && archive_converged(w) && members_converged(w) &&
-        regions_converged(w))
+        regions_converged(w) && erasure_converged(w))
       break;
     if (w->now > patience)
       world_violation(w, NULL, "liveness",
@@ -496,6 +498,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   lag_start(w);
   members_start(w);
   regions_start(w);
+  erasure_start(w);
   uint64_t end = w->now + w->plan.run_ns;
   while (w->now < end && w->heap_n) run_one(w);
 
@@ -516,6 +519,7 @@ void world_run(struct world *w, uint64_t seed, bool trace, struct sim_stats *sum
   lease_free(w);
   members_free(w);
   feed_free(w);
+  erasure_free(w);
   free(w->regions);
   model_free(w);
   free(w->heap);

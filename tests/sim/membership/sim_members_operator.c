@@ -78,11 +78,11 @@ static void draw_world(struct world *w) {
 bool members_plan(struct world *w) {
   const uint64_t range = w->seed / MEMBERS_FIRST_SEED;
   const struct plan *p = &w->plan;
-  if (range < 1 || range > 4) return false;
+  if ((range < 1 || range > 4) && !w->erasures) return false;
   struct sim_members *m = w->members = calloc(1, sizeof *m);
   m->rng = rng_make(w->seed, 29);
   m->check_rules = range % 2;
-  (w->seed < REGIONS_FIRST_SEED ? draw_world : regions_plan)(w);
+  (w->seed < REGIONS_FIRST_SEED || w->erasures ? draw_world : regions_plan)(w);
   m->first = (struct sim_config){.mode = p->opt.mode, .acks = p->opt.acks, .voters = (1u << p->named) - 1};
   return true;
 }
