@@ -117,8 +117,13 @@ int erasure_arrival_begin(const struct erasure_arrival *a) {
   struct erasure_summary s;
   if (!(engine_features(a->link->e) & BLOCK_FEATURE_ERASURE)) return DW_OK;
   const int rc = erasure_summary_get(&(struct keyspace){.log = a->view}, &s);
-  if (rc || s.total == a->suspects->total || s.cleaned_lsn <= a->suspects->changed_lsn) return rc;
-  return dw_fail(DW_STALE, "an erasure has overtaken the link's changes, so the link fetches them again");
+  if (rc || s.total == a->suspects->total) return rc;
+  if (s.cleaned_lsn > a->suspects->changed_lsn)
+    return dw_fail(DW_STALE, "an erasure has overtaken the link's changes, so the link fetches them again");
+  struct erasures *x = erasures_of(a->link->e);
+  x->unchecked_lsn = write_view_lsn(a->view);
+  x->unchecked_epoch = write_view_epoch(a->view);
+  return DW_OK;
 }
 
 static const struct suspect *suspect_at(const struct erasure_arrival *a, size_t i) {

@@ -62,10 +62,13 @@ struct advance {
   enum erasure_action action;
   dw_lsn waiting_lsn; /* erasures that were recorded from here on stay as they are */
   uint64_t epoch;     /* in which the action was carried out; in another one, its commits may be lost */
+  dw_lsn seen_lsn;    /* the action has seen at least the commits up to here */
 };
 
 static int decide_advance(void *arg, struct write_view *v, dw_batch *out) {
   const struct advance *a = arg;
+  const struct erasures *x = erasures_of(write_view_engine(v));
+  const bool missed_write = x->unchecked_epoch == a->epoch && x->unchecked_lsn > a->seen_lsn;
   int rc = write_view_epoch(v) == a->epoch ? DW_OK : dw_fail(DW_STALE, "this node's role has changed");
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(a->set); i++) {
     const struct erasure *done = erasure_set_at(a->set, i);
@@ -78,7 +81,10 @@ static int decide_advance(void *arg, struct write_view *v, dw_batch *out) {
         !slice_equal((struct slice){r.scope.bytes, r.scope.n}, (struct slice){done->scope.bytes, done->scope.n}))
       continue;
     /* A link may have stored a record that the pass has not seen. */
-    if (a->action == ERASURE_CLEAN && r.linked && r.changed_lsn != done->changed_lsn) continue;
+    if (a->action == ERASURE_CLEAN && r.linked && (missed_write || r.changed_lsn != done->changed_lsn)) {
+      if (missed_write) rc = erasure_put(v, out, &r, false); /* uses up that LSN if the link's write was empty */
+      continue;
+    }
     if (a->action != ERASURE_CLOSE) r.stage = (enum erasure_stage)(r.stage + 1);
     if (a->action == ERASURE_CLEAN) r.cleaned_lsn = write_view_lsn(v);
     if (a->action == ERASURE_MARK_PURGED) r.purged_lsn = write_view_lsn(v), r.purged_ms = write_view_now_ms(v);
@@ -96,7 +102,7 @@ static uint64_t current_epoch(dw_engine *e) {
 
 /* Sets c->waiting if the action has to be repeated later for some erasures. */
 static int carry_out(struct cleanup *c, enum erasure_action action) {
-  struct advance a = {c->set, action, UINT64_MAX, current_epoch(c->e)};
+  struct advance a = {c->set, action, UINT64_MAX, current_epoch(c->e), engine_applied_point(c->e).lsn};
   if (!erasure_set_count(c->set)) return DW_OK;
   const int rc = action == ERASURE_DELETE  ? cleanup_delete_older(c)
                  : action == ERASURE_CLEAN ? cleanup_other_records(c)
