@@ -4,7 +4,7 @@
 #   programs (replication/cli, server, router) -> replication -> engine -> wal -> (os, zstd, xxHash)
 # Users link one libdabbawal (static or shared) made of the first three layers' objects, or libdabbawal-server, which adds the ports.
 cmake_minimum_required(VERSION 3.20)
-project(dabbawal VERSION 0.2.0 LANGUAGES C CXX) # CXX: two files in engine/store/rocksdb/
+project(dabbawal VERSION 0.2.0 LANGUAGES C CXX) # CXX: three files in engine/store/rocksdb/
 
 set(CMAKE_C_STANDARD 17)
 set(CMAKE_C_STANDARD_REQUIRED ON)
@@ -142,7 +142,7 @@ if(ENGINE_SOURCES)
     set(rocksdb_standard -std=c++20)
   endif()
   # RocksDB may be built without RTTI, and its C++ headers are not clean under our warnings.
-  set_source_files_properties(engine/store/rocksdb/encrypted_env.cc PROPERTIES
+  set_source_files_properties(engine/store/rocksdb/encrypted_file_system.cc engine/store/rocksdb/store_env.cc PROPERTIES
     COMPILE_OPTIONS "${rocksdb_standard};-fno-rtti;-fno-sanitize=vptr")
   list(APPEND DW_LAYERS dw_engine)
 endif()

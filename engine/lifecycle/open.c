@@ -74,6 +74,7 @@ static int open_store_as(dw_engine *e, const char *dir, bool must_exist, bool lo
                              .counts = e->latency_stats.on ? &e->latency_stats.blocks : NULL,
                              .damaged = store_damage_note,
                              .damaged_arg = e,
+                             .writes_refused = disk_space_writes_refused(e),
                              .loading = loading,
                              .pause_compactions = disk_space_pauses_compactions(e),
                              .block_cache_bytes = e->opt.block_cache_bytes,

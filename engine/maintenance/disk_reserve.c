@@ -55,6 +55,7 @@ void reserve_step(dw_engine *e, struct store *store, const struct store_health *
   in.reopening = r->reopen;
   reserve_plan_step(&r->plan, &in, &out);
   const bool blocked = r->plan.blocked;
+  r->writes_refused = reserve_deletes_only(&r->plan) || disk->log_refused || disk->store_refused;
   engine_unlock(e);
 
   const uint64_t held = resize(e, in.held, out.size);
@@ -75,6 +76,7 @@ void reserve_step(dw_engine *e, struct store *store, const struct store_health *
   disk->reserve_bytes = held;
   disk->reserve_owed = out.owed;
   disk->store_refused |= blocked;
+  disk->compaction_lacks = blocked && health->compactions_held ? health->rewrite_lacks_bytes : 0;
 }
 
 /* Removing elements from a collection also puts its metadata, and may move other elements. */

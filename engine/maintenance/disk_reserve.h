@@ -6,12 +6,13 @@
 #include "engine/core/engine.h"
 #include "engine/maintenance/disk_reserve_policy.h"
 
-/* Guarded by the engine's mu, except for the atomic field. */
+/* Guarded by the engine's mu, except for the atomic fields. */
 struct reserve {
   struct reserve_plan plan;
   uint64_t held;                 /* size of the file when it was last checked */
   bool reopen;                   /* asks store_reopen.c to replace the store; it clears this when it has tried */
   atomic_bool pause_compactions; /* for a store that is opened now */
+  atomic_bool writes_refused;    /* see store_options */
 };
 
 /* Before the store is opened. If the disk is nearly full, releases the reserve, because opening writes files. */

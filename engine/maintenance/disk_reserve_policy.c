@@ -107,13 +107,22 @@ static void reclaim_if_idle(struct reserve_plan *p, const struct reserve_in *in,
 }
 
 /* The more data arrives after compactions have stopped, the more must be deleted before one fits again. RocksDB counts
- * an error for each compaction that it refuses, once per second. On a small disk that is too late, because there one
- * compaction rewrites most of the store. */
+ * an error for each compaction that it refuses, once per second. On a small disk it is too late to wait for a failure,
+ * because there one compaction rewrites most of the store. */
 static bool compactions_blocked(const struct reserve_plan *p, const struct reserve_in *in) {
   const uint64_t files = in->store->sst_bytes;
   const bool may_not_fit = files > in->disk->total / 5 * 2 && in->disk->free + in->held < least(files, MAX_BYTES);
   return in->store->unmerged_files > STORE_MERGE_FILES + 1 &&
-         (p->blocked || may_not_fit || in->store->compactions_paused || in->store->background_errors > p->errors);
+         (p->blocked || may_not_fit || in->store->compactions_paused || in->store->compactions_held ||
+          in->store->background_errors > p->errors);
+}
+
+/* Deleted data justifies the reserve before a write is refused, if the next log segment would not fit anyway. */
+static bool garbage_is_stuck(const struct reserve_in *in) {
+  struct space space;
+  disk_space_evaluate(in->disk, &space);
+  const bool waits = in->store->rewrite_lacks_bytes && space.for_log < in->disk->segment_bytes;
+  return in->store->has_garbage && (waits || in->store->background_errors);
 }
 
 void reserve_plan_step(struct reserve_plan *p, const struct reserve_in *in, struct reserve_out *out) {
@@ -123,7 +132,7 @@ void reserve_plan_step(struct reserve_plan *p, const struct reserve_in *in, stru
   p->blocked = compactions_blocked(p, in);
   p->errors = store->background_errors;
   const bool is_short = disk_is_short(in->disk);
-  const bool store_troubled = store->compactions_paused || (store->background_errors && store->has_garbage);
+  const bool store_troubled = store->compactions_paused || garbage_is_stuck(in);
   const bool full =
       is_short && (reserve_deletes_only(p) || in->disk->log_refused || in->disk->store_refused || store_troubled);
 

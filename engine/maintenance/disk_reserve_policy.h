@@ -6,9 +6,9 @@
  *
  *   WATCH --disk full, garbage exists--> release the reserve --> [REOPEN] --> COMPACT --> WATCH: refill the reserve
  *
- * REOPEN is needed after RocksDB has run out of space. It then refuses any compaction until as much is free as the
- * compaction's input, however little the output would be. Only a new handle forgets that error. Its automatic
- * compactions stay paused until an attempt succeeds, because each failure fills the disk for a moment.
+ * REOPEN is needed after RocksDB has run out of space, as in a flush. It then refuses any compaction until as much is
+ * free as the compaction's input, however little the output would be. Only a new handle forgets that error. Its
+ * automatic compactions stay paused until an attempt succeeds, because each failure fills the disk for a moment.
  */
 #ifndef DW_ENGINE_MAINTENANCE_DISK_RESERVE_POLICY_H
 #define DW_ENGINE_MAINTENANCE_DISK_RESERVE_POLICY_H

@@ -357,6 +357,10 @@ bool disk_space_pauses_compactions(const dw_engine *e) {
   return e->space->reserve.pause_compactions;
 }
 
+const atomic_bool *disk_space_writes_refused(const dw_engine *e) {
+  return &e->space->reserve.writes_refused;
+}
+
 bool disk_space_wants_reopen(const dw_engine *e) {
   return e->space->reserve.reopen;
 }

@@ -23,6 +23,8 @@ int disk_space_refused(dw_engine *, int rc, bool by_log);
 void disk_space_note_file_rewrite(dw_engine *, uint64_t needed_bytes);
 /* Returns true if a store that is opened now must start with its compactions paused. */
 bool disk_space_pauses_compactions(const dw_engine *);
+/* Returns the flag for store_options.writes_refused. */
+const atomic_bool *disk_space_writes_refused(const dw_engine *);
 
 /* ---- These require mu. ---- */
 

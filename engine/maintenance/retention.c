@@ -154,7 +154,10 @@ void disk_space_describe(const struct space_in *in, const struct retention_share
     const uint64_t used = in->total - least(in->free, in->total);
     snprintf(others, sizeof others, ", other files %llu MB", mb(used > ours ? used - ours : 0));
   }
-  if (space.needed)
+  if (in->compaction_lacks)
+    n = snprintf(out, cap, "No space left for %.64s: free %llu MB more for a compaction", dir,
+                 mb(greatest(in->compaction_lacks, space.needed)));
+  else if (space.needed)
     n = snprintf(out, cap, "No space left for %.64s: free %llu MB more", dir, mb(space.needed));
   else
     n = snprintf(out, cap, "%.110s; try again once there is space", why);

@@ -51,6 +51,7 @@ struct space_in {
   uint64_t segment_bytes, memtable_bytes, store_bytes;
   uint64_t reserve_bytes, reserve_owed; /* size of the reserve file; the part of `free` that must go back into it */
   bool log_refused, store_refused;      /* a write failed for lack of space, whatever `free` says */
+  uint64_t compaction_lacks;            /* writes are refused until a compaction has this many more free bytes */
 };
 struct space {
   uint64_t for_log; /* bytes that new log files may use; the store needs the rest, or the log could never be trimmed */

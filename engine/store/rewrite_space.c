@@ -5,13 +5,25 @@
 #include "wal/base/status.h"
 
 #define COMPACTION_BYTES (2ull << 30) /* about the most that one compaction writes before it frees its input */
+#define DELETES_BYTES (256u << 10)    /* for the log records of deletes, and for the store's list of files */
 
-/* The output may be compressed less than the input. The writes that arrive meanwhile need space for the log and for a
- * flush. */
+/* The writes that arrive meanwhile need space for the log and for a flush. */
+static uint64_t for_writes(uint64_t memtable_bytes, uint64_t disk_bytes) {
+  return least(2 * memtable_bytes, disk_bytes / 8);
+}
+
+/* The output may be compressed less than the input. */
 uint64_t rewrite_space_needed(const struct rewrite_size *s, uint64_t disk_bytes) {
   const uint64_t written = s->input_stays ? s->input_bytes : least(s->input_bytes, COMPACTION_BYTES);
-  const uint64_t for_writes = !written ? 0 : least(2 * s->memtable_bytes, disk_bytes / 8);
-  return written + written / 4 + for_writes;
+  return written ? written + written / 4 + for_writes(s->memtable_bytes, disk_bytes) : 0;
+}
+
+/* The log refuses writes at half of the full margin (disk_space_evaluate). A small compaction may use half of what is
+ * free above that, so that a nearly full disk can still drop its deleted data. */
+uint64_t rewrite_space_margin(uint64_t memtable_bytes, uint64_t disk_bytes, uint64_t written_bytes,
+                              bool writes_refused) {
+  const uint64_t full = for_writes(memtable_bytes, disk_bytes);
+  return least(full, writes_refused ? DELETES_BYTES : full / 2 + written_bytes);
 }
 
 struct env_space rewrite_space_measure(struct env *env, const char *dir) {

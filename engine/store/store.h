@@ -44,6 +44,9 @@ struct store_options {
   /* Encrypts new files with its current key, and must outlive the store. NULL: files are plain, but a read-only store
    * can use any ring that is open in this process. */
   const struct key_ring *keys;
+  /* True while the owner refuses writes for lack of space; it must outlive the store. Until then, compactions leave space
+   * for writes (rewrite_space.h). NULL: compactions are not limited. */
+  const atomic_bool *writes_refused;
   uint64_t block_cache_bytes; /* 0: no cache */
   uint64_t record_cache_bytes; /* of these, at most, store_front keeps for records that were read lately; 0: half of them */
   uint64_t memtable_bytes;    /* flushes by itself when about so much is unflushed; 0: RocksDB 64 MiB, memory never */
@@ -76,6 +79,7 @@ struct store_health {
   bool has_garbage;         /* an urgent compaction would probably free space */
   bool reclaiming;          /* a request is being carried out */
   bool compactions_paused;  /* store_options.pause_compactions still applies */
+  bool compactions_held;    /* a compaction was stopped for lack of space, and the store has not caught up since */
   uint64_t deleting_writes; /* writes with deletes since open */
   uint64_t plain_bytes, old_key_bytes; /* of files that await rewriting with the current data key */
   uint64_t rewritten_key;              /* the last data key that all files were found to have, or 0 */

@@ -26,9 +26,9 @@
 #include "engine/store/prefetch_set.h"
 #include "engine/store/rocksdb/bulk.h"
 #include "engine/store/rocksdb/cache_admission.h"
-#include "engine/store/rocksdb/encrypted_env.h"
 #include "engine/store/rocksdb/rocksdb_internal.h"
 #include "engine/store/rocksdb/rocksdb_process.h"
+#include "engine/store/rocksdb/store_env.h"
 #include "engine/store/sort.h"
 
 #include <errno.h>
@@ -66,7 +66,7 @@ static bool starts_with(const char *s, const char *prefix) {
  * so that a directory called "lock" means nothing. */
 static int code_of(const char *msg) {
   if (dw_says_none_left(msg)) return DW_NO_MEMORY; /* whatever it could not do for that reason */
-  if (strstr(msg, ENCRYPTED_ENV_ERROR)) return DW_BAD_KEY;
+  if (strstr(msg, STORE_ENV_KEY_ERROR)) return DW_BAD_KEY;
   if (starts_with(msg, "Corruption")) return DW_CORRUPT;
   if (starts_with(msg, "IO error: No space left")) return DW_NO_SPACE;
   if (starts_with(msg, "Result incomplete: IO error: No space left")) return DW_NO_SPACE; /* during a write stall */
@@ -408,7 +408,7 @@ static void rocks_free(struct rocks *r) {
   if (r->write) rocksdb_writeoptions_destroy(r->write);
   if (r->cache) rocksdb_cache_destroy(r->cache);
   bulk_destroy(r->bulk);
-  if (!atomic_load(&exit_guard_closed)) encrypted_env_destroy(r->encrypted); /* at exit, RocksDB stays open */
+  if (!atomic_load(&exit_guard_closed)) store_env_destroy(r->env); /* at exit, RocksDB stays open */
   pthread_mutex_destroy(&r->seen_mu);
   buf_free(&r->batch);
   buf_free(&r->sort);
@@ -515,7 +515,7 @@ static void rocks_cached_in_front(struct store *s, uint64_t bytes) {
 static int rocks_flush(struct store *s, bool wait) {
   struct rocks *r = rocks_of(s);
   if (r->read_only) return fail_read_only(r, "flush");
-  if (!r->reclaim.paused && rocks_property(r->db, "rocksdb.background-errors") &&
+  if (!r->reclaim.paused && !r->space.paused && (r->space.held || space_other_errors(r)) &&
       bulk_level0_files(r->db) >= FLUSH_MAX_FILES)
     return dw_fail(DW_NO_SPACE,
                    "%s: cannot flush: compactions have failed, and too many level-0 files are waiting for compaction",
@@ -660,7 +660,7 @@ static int rocks_copy(struct store *s, const char *dir) {
 static void rocks_health(struct store *s, struct store_health *h) {
   struct rocks *r = rocks_of(s);
   reclaim_health(r, h); /* first: the other fields then show the result of a finished compaction */
-  h->background_errors = rocks_property(r->db, "rocksdb.background-errors");
+  h->background_errors = space_other_errors(r);
   h->write_stopped = rocks_property(r->db, "rocksdb.is-write-stopped") != 0;
   h->delayed_write_rate = rocks_property(r->db, "rocksdb.actual-delayed-write-rate");
   h->memtable_bytes = rocks_property(r->db, "rocksdb.cur-size-all-mem-tables");

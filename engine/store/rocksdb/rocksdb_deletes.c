@@ -136,6 +136,12 @@ bool deletes_due(struct rocks *r, enum store_reclaim how) {
   return due && how != STORE_RECLAIM_COUNT;
 }
 
+void deletes_plan_again(struct rocks *r) {
+  pthread_mutex_lock(&r->deletes.mu);
+  r->deletes.planned = false;
+  pthread_mutex_unlock(&r->deletes.mu);
+}
+
 void deletes_health(struct rocks *r, struct store_health *h) {
   struct deletes *d = &r->deletes;
   pthread_mutex_lock(&d->mu);
@@ -200,7 +206,7 @@ bool deletes_compact(struct rocks *r, bool urgent) {
       note_span(r, &g->spans[i++]);
   }
   free(g);
-  /* After a failure, only an urgent request or another delete causes a retry. */
+  /* After a failure, only an urgent request, another delete or deletes_plan_again causes a retry. */
   pthread_mutex_lock(&d->mu);
   d->planned = d->writes == writes;
   pthread_mutex_unlock(&d->mu);

@@ -6,9 +6,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "engine/store/rocksdb/encrypted_env.h"
 #include "engine/store/rocksdb/rocksdb_internal.h"
 #include "engine/store/rocksdb/rocksdb_process.h"
+#include "engine/store/rocksdb/store_env.h"
 #include "engine/store/store_files.h"
 #include "wal/base/status.h"
 #include "wal/crypto/key_ring.h"
@@ -34,11 +34,12 @@ static int check_key(void *arg, const struct store_file_key *file) {
 int rocks_encryption_open(struct rocks *r, const struct store_options *opt) {
   struct key_check check = {.ring = opt->keys};
   r->keys = opt->keys;
-  if (!opt->keys && !opt->read_only) return DW_OK;
-  if (store_files_by_key(r->dir, check_key, &check) == DW_BAD_KEY) return dw_fail_prefix(DW_BAD_KEY, "%s", r->dir);
-  if (!opt->keys && !check.found) return DW_OK;
-  r->encrypted = encrypted_env_create(opt->keys);
-  return r->encrypted ? DW_OK : dw_fail_nomem(sizeof *r);
+  if ((opt->keys || opt->read_only) && store_files_by_key(r->dir, check_key, &check) == DW_BAD_KEY)
+    return dw_fail_prefix(DW_BAD_KEY, "%s", r->dir);
+  r->encrypted = opt->keys || check.found;
+  if (!r->encrypted && !opt->writes_refused) return DW_OK;
+  r->env = store_env_create(r->encrypted, opt->keys);
+  return r->env ? DW_OK : dw_fail_nomem(sizeof *r);
 }
 
 static int refuse_encrypted(void *arg, const struct store_file_key *file) {
@@ -54,9 +55,8 @@ int rocks_encryption_explain(const struct rocks *r, int rc) {
 }
 
 int rocks_encryption_attach(const struct rocks *r, rocksdb_options_t **options) {
-  if (!r->encrypted || (*options = encrypted_env_attach(r->encrypted, *options))) return DW_OK;
-  return dw_fail(DW_UNSUPPORTED, "%s: cannot encrypt the store: RocksDB did not accept the encrypting file system",
-                 r->dir);
+  if (!r->env || (*options = store_env_attach(r->env, *options))) return DW_OK;
+  return dw_fail(DW_UNSUPPORTED, "%s: cannot open the store: RocksDB did not accept a custom file system", r->dir);
 }
 
 /* ---- rewriting ---- */
@@ -76,7 +76,6 @@ static int rewrite_tables(struct rocks *r, enum compaction_purpose purpose, uint
                           bool *found) {
   const rocksdb_livefiles_t *files = rocksdb_livefiles(r->db);
   const uint64_t until_ns = now_ns() + STEP_NS;
-  struct compaction c = {.purpose = purpose, .urgent = !stop};
   int rc = DW_OK;
   *found = false;
   for (int i = 0; rc == DW_OK && i < rocksdb_livefiles_count(files); i++) {
@@ -86,8 +85,9 @@ static int rewrite_tables(struct rocks *r, enum compaction_purpose purpose, uint
     rc = store_file_key_of(path, &file);
     if (purpose == FOR_NEW_KEY && *found && (r->reclaim.asked || now_ns() > until_ns)) rc = DW_WOULD_BLOCK;
     if (rc || !file.bytes || (file_number(files, i) > last && file.key_id == key_ring_current(r->keys))) continue;
-    c.first = rocksdb_livefiles_smallestkey(files, i, &c.first_n);
-    c.last = rocksdb_livefiles_largestkey(files, i, &c.last_n);
+    struct compaction c = compaction_of_file(files, i);
+    c.purpose = purpose;
+    c.urgent = !stop;
     *found = true;
     rc = stop && atomic_load(stop) ? DW_CLOSED : space_rewrite_range(r, &c);
   }

@@ -6,7 +6,7 @@
  *   rocksdb_iter.c     iterators and snapshots
  *   rocksdb_reclaim.c  the job that frees disk space, and the cleanup of emptied namespaces
  *   rocksdb_deletes.c  the cleanup of deleted keys
- *   rocksdb_space.c    whether a compaction fits on the disk
+ *   rocksdb_space.c    keeps compactions from filling the disk
  *   rocksdb_encryption.c  encryption, and the rewriting of files
  *
  * They share one store_ops table, so an iterator can be used through its store's operations or its own. */
@@ -70,6 +70,17 @@ struct compaction_space {
   uint64_t memtable_bytes;
   _Atomic uint64_t claimed;                     /* bytes, by the running compactions */
   _Atomic uint64_t needed[COMPACTION_PURPOSES]; /* the free bytes that a waiting compaction needs, or 0 */
+  const atomic_bool *writes_refused;            /* see store_options; NULL: running compactions are not limited */
+  _Atomic uint64_t written;                     /* bytes, by compactions since none was last seen running */
+  _Atomic uint64_t stops;                       /* compactions that were stopped for lack of space */
+  _Atomic uint64_t stopped_lacks;               /* this many more free bytes are enough for them */
+  atomic_bool stopped_while_refused;            /* the last one had the space that is otherwise kept for writes */
+  atomic_bool reclaim_stopped;                  /* one of them may have been the reclaim job's */
+  atomic_bool paused;                           /* automatic compactions are off after a stop */
+  atomic_bool held;                             /* they are paused, or have not caught up since */
+  /* Only the job uses the next three fields. They describe the last stop. */
+  uint64_t seen_stops, stop_ns, store_bytes;
+  struct thread_pool_job job;
 };
 
 struct rocks {
@@ -87,13 +98,13 @@ struct rocks {
   void *damaged_arg;
   struct buf batch, sort; /* the writer's buffers, reused between writes */
   struct bulk *bulk;
-  const struct key_ring *keys;     /* may be NULL */
-  struct encrypted_env *encrypted; /* NULL if RocksDB uses the files directly */
+  const struct key_ring *keys; /* may be NULL */
+  struct store_env *env;       /* NULL if RocksDB uses the files directly */
   struct reclaim reclaim;
   struct deletes deletes;
   struct compaction_space space;
   size_t file_bytes;
-  bool read_only, loading, slow_batches;
+  bool read_only, loading, slow_batches, encrypted;
   pthread_mutex_t seen_mu; /* guards the next two */
   uint64_t seen_version;   /* the version of RocksDB's file set; 0 if none was seen yet */
   struct wal_pos seen;     /* the applied position in those files */
@@ -130,19 +141,26 @@ void reclaim_close(struct rocks *);
 void reclaim_write(struct rocks *, rocksdb_writebatch_t *, uint32_t spaces, char **err);
 void rocks_reclaim(struct store *, enum store_reclaim); /* store_ops */
 void reclaim_health(struct rocks *, struct store_health *);
+bool reclaim_schedule(struct rocks *, struct thread_pool_job *); /* any thread; false if the job will not run */
+void reclaim_again(struct rocks *); /* runs the job, also for work that was stopped for lack of space */
+bool reclaim_set_automatic(struct rocks *, bool on); /* switches automatic compactions; false after an error */
 bool reclaim_snapshot_before(struct rocks *, uint64_t sequence);
 /* Compacts the files that overlap the range, on all levels. Called by the reclaim job. Returns false if the
  * compaction may have failed. */
 bool reclaim_range(struct rocks *, const char *first, size_t first_n, const char *last, size_t last_n);
 
 /* rocksdb_space.c */
+void space_open(struct rocks *, const struct store_options *);
+void space_close(struct rocks *);                                         /* the caller then cancels the job */
+struct compaction compaction_of_file(const rocksdb_livefiles_t *, int i); /* only the range is set */
 /* Like reclaim_range. Returns DW_NO_SPACE if it must wait for disk space, and DW_IO if it may have failed. */
 int space_rewrite_range(struct rocks *, const struct compaction *);
-uint64_t space_lacking(struct rocks *);  /* for store_health */
-int rocks_check_rewrite(struct store *); /* store_ops */
+void space_health(struct rocks *, struct store_health *);
+uint64_t space_other_errors(struct rocks *); /* RocksDB's background errors, without the stopped compactions */
+int rocks_check_rewrite(struct store *);     /* store_ops */
 
 /* rocksdb_encryption.c */
-int rocks_encryption_open(struct rocks *, const struct store_options *); /* before RocksDB opens; changes no file */
+int rocks_encryption_open(struct rocks *, const struct store_options *); /* creates `env`; changes no file */
 int rocks_encryption_attach(const struct rocks *, rocksdb_options_t **); /* replaces the options; NULL after an error */
 int rocks_encryption_explain(const struct rocks *,
                              int rc);               /* turns a failed open into DW_BAD_KEY if that is the cause */
@@ -154,6 +172,7 @@ void deletes_begin_write(struct rocks *, const struct store_body *, size_t n);
 void deletes_end_write(struct rocks *, bool written);
 bool deletes_due(struct rocks *, enum store_reclaim); /* true if deletes_compact is worth calling; thread-safe */
 bool deletes_compact(struct rocks *, bool urgent);    /* for the job; blocks; false if a compaction failed */
+void deletes_plan_again(struct rocks *);              /* a failed compaction is worth another try */
 void deletes_health(struct rocks *, struct store_health *);
 
 /* rocksdb_iter.c: store_ops */

@@ -33,7 +33,7 @@ bool reclaim_range(struct rocks *r, const char *first, size_t first_n, const cha
   return !atomic_load(&r->reclaim.stop) && rocks_property(r->db, "rocksdb.background-errors") == errors;
 }
 
-/* If it fails, the next urgent request or the next open tries again. */
+/* If it fails, the next run of the job or the next open tries again. */
 static bool compact_namespaces(struct rocks *r, uint32_t spaces) {
   for (unsigned ns = 0; ns < 32; ns++) {
     const char from = (char)ns, to = (char)(ns + 1);
@@ -70,12 +70,13 @@ static bool free_emptied(struct rocks *r) {
   return true;
 }
 
-static void resume_compactions(struct rocks *r) {
-  const char *name = "disable_auto_compactions", *value = "false";
+bool reclaim_set_automatic(struct rocks *r, bool on) {
+  const char *name = "disable_auto_compactions", *value = on ? "false" : "true";
   char *err = NULL;
   rocksdb_set_options(r->db, 1, &name, &value, &err);
-  r->reclaim.paused = err != NULL; /* then the engine asks again */
+  const bool ok = !err;
   rocksdb_free(err);
+  return ok;
 }
 
 /* Files that are being written or that an iterator holds cannot be replaced yet, so the job checks again later. */
@@ -96,27 +97,43 @@ static void run(void *arg) {
   struct reclaim *k = &r->reclaim;
   if (!process_enter()) return;
   k->running = true;
+  const uint64_t stops = r->space.stops;
   const unsigned asked = atomic_exchange(&k->asked, 0);
   const bool urgent = asked >> STORE_RECLAIM_URGENT & 1;
-  bool done = (k->paused && !urgent) || free_emptied(r);
+  const bool waits = k->paused ? !urgent : r->space.reclaim_stopped && !asked;
+  bool done = waits || free_emptied(r);
   if (asked && done) done = deletes_compact(r, urgent);
-  if (urgent && done && k->paused && !k->stop) resume_compactions(r);
+  if (asked && done) r->space.reclaim_stopped = false;
+  if (!done && r->space.stops != stops) {
+    r->space.reclaim_stopped = true;
+    (void)reclaim_schedule(r, &r->space.job);
+  }
+  if (urgent && done && k->paused && !k->stop)
+    k->paused = !reclaim_set_automatic(r, true); /* or the engine asks again */
   k->running = false;
   rewrite_old_files(r);
   process_leave();
 }
 
-/* Schedules the job, from any thread. Returns false if it will not run. A store in bulk-load mode is skipped,
- * because it is reopened soon. */
-static bool schedule_job(struct rocks *r) {
+/* A store in bulk-load mode is skipped, because it is reopened soon. */
+bool reclaim_schedule(struct rocks *r, struct thread_pool_job *job) {
   struct reclaim *k = &r->reclaim;
   if (r->loading) return false;
   if (!k->joined) {
     if (thread_pool_acquire(store_thread_uncounted) != DW_OK) return false;
     if (atomic_exchange(&k->joined, true)) thread_pool_release(); /* another thread was faster */
   }
-  thread_pool_schedule(&k->job);
+  thread_pool_schedule(job);
   return true;
+}
+
+static bool schedule_job(struct rocks *r) {
+  return reclaim_schedule(r, &r->reclaim.job);
+}
+
+void reclaim_again(struct rocks *r) {
+  if (atomic_exchange(&r->space.reclaim_stopped, false)) deletes_plan_again(r);
+  (void)schedule_job(r);
 }
 
 static void notice_new_key(struct rocks *r) {
@@ -144,7 +161,7 @@ void reclaim_health(struct rocks *r, struct store_health *h) {
   h->rewritten_key = k->rewritten_key;
   h->plain_bytes = k->plain_bytes;
   h->old_key_bytes = k->old_key_bytes;
-  h->rewrite_lacks_bytes = space_lacking(r);
+  space_health(r, h);
   h->compactions_paused = k->paused;
   deletes_health(r, h);
   h->has_garbage |= k->spaces != 0;
@@ -160,7 +177,7 @@ void reclaim_write(struct rocks *r, rocksdb_writebatch_t *wb, uint32_t spaces, c
   if (!*err) {
     k->spaces |= spaces;
     k->sequence = rocksdb_get_latest_sequence_number(r->db);
-    (void)schedule_job(r);
+    reclaim_again(r);
   }
   pthread_mutex_unlock(&k->mu);
 }
@@ -175,10 +192,9 @@ void reclaim_open(struct rocks *r, const struct store_options *opt) {
   pthread_mutex_init(&k->mu, NULL);
   pthread_mutex_init(&r->deletes.mu, NULL);
   r->deletes.large = opt->large;
-  r->space.env = opt->env;
-  r->space.memtable_bytes = opt->memtable_bytes ? opt->memtable_bytes : DEFAULT_MEMTABLE_BYTES;
   k->paused = opt->pause_compactions;
   k->job = (struct thread_pool_job){.run = run, .arg = r};
+  space_open(r, opt);
   if (r->read_only) return;
   pthread_mutex_lock(&k->mu);
   (void)rocks_look_with(r, r->read, EMPTIED_KEY, sizeof EMPTIED_KEY - 1, see_spaces,
@@ -190,6 +206,7 @@ void reclaim_open(struct rocks *r, const struct store_options *opt) {
 
 void reclaim_close(struct rocks *r) {
   struct reclaim *k = &r->reclaim;
+  space_close(r);
   if (k->joined) {
     atomic_store(&k->stop, true);
     if (process_enter()) {
@@ -197,6 +214,7 @@ void reclaim_close(struct rocks *r) {
       process_leave();
     }
     thread_pool_cancel(&k->job);
+    thread_pool_cancel(&r->space.job);
     thread_pool_release();
   }
   pthread_mutex_destroy(&k->mu);

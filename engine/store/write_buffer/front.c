@@ -511,7 +511,8 @@ static void front_health(struct store *s, struct store_health *h) {
     h->memtable_bytes += memtables[i]->len;
     h->approximate_keys += memtables[i]->count;
   }
-  const bool compacts = !h->compactions_paused && !h->background_errors; /* otherwise waiting would not help */
+  /* Waiting helps only if compactions run. */
+  const bool compacts = !h->compactions_paused && !h->compactions_held && !h->background_errors;
   f->load.level0_files = compacts ? h->unmerged_files : 0;
   f->load.compaction_backlog_bytes = compacts ? h->merge_backlog_bytes : 0;
   set_pace(f);

@@ -179,6 +179,9 @@ START_TEST(a_rewrite_needs_space_for_what_it_keeps) {
   ck_assert_uint_eq(rewrite_space_needed(&s, disk), 127 * gib);
   s.input_bytes = 0;
   ck_assert_uint_eq(rewrite_space_needed(&s, disk), 0);
+  ck_assert_uint_eq(rewrite_space_margin(gib, disk, 5 * gib, false), 2 * gib);
+  ck_assert_uint_eq(rewrite_space_margin(gib, disk, 100, false), gib + 100);
+  ck_assert_uint_eq(rewrite_space_margin(gib, disk, 5 * gib, true), 256 << 10);
 }
 END_TEST
 

@@ -13,6 +13,7 @@
 #include "dabbawal_collections.h"
 #include "engine/commit/batch_v2.h"
 #include "engine/core/engine.h"
+#include "engine/core/store_ref.h"
 #include "engine/maintenance/forecast.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -183,7 +184,7 @@ START_TEST(writes_resume_after_a_large_hash_or_its_fields_are_removed_with_no_fr
 }
 END_TEST
 
-/* Here compactions fail, and RocksDB refuses further ones until the store is reopened. */
+/* Here compactions stop fitting before the disk is full. */
 START_TEST(a_disk_that_the_data_has_filled_accepts_deletes_and_then_writes) {
   if (!mounted) return;
   open_on_disk(primary);
@@ -273,6 +274,81 @@ START_TEST(an_idle_node_frees_the_space_of_deleted_keys) {
 }
 END_TEST
 
+static struct store_health health(void) {
+  struct store_health h = {0};
+  struct store_ref *ref = store_ref_get(primary->e);
+  ref->store->ops->health(ref->store, &h);
+  store_ref_put(ref);
+  return h;
+}
+
+/* The new file spans all keys, so its compaction rewrites the whole store. */
+static void add_file(void) {
+  struct store_ref *ref = store_ref_get(primary->e);
+  for (unsigned key = 0; key < KEYS; key += KEYS - 1)
+    ck_assert_msg(dw_put(primary->e, NULL, &key, sizeof key, "", 0, NULL) == DW_OK, "%s", dw_last_error());
+  ck_assert_msg(ref->store->ops->flush(ref->store, true) == DW_OK, "%s", dw_last_error());
+  store_ref_put(ref);
+}
+
+/* Leaves 8 MB of compacted data, and 4 MiB of free space. Removing the file `other` frees more. */
+static void open_on_tight_disk(char *other, size_t cap) {
+  open_on_disk(primary);
+  put_keys(primary, 0);
+  struct store_ref *ref = store_ref_get(primary->e);
+  ck_assert_int_eq(ref->store->ops->rewrite(ref->store, NULL), DW_OK);
+  store_ref_put(ref);
+  AWAIT("the old files to be removed", health().sst_bytes < 9 * MIB && free_bytes() > 16 * MIB);
+  snprintf(other, cap, "%s/other", disk);
+  const int fd = open(other, O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
+  ck_assert_int_eq(posix_fallocate(fd, 0, (off_t)(free_bytes() - 4 * MIB)), 0);
+  close(fd);
+}
+
+/* Fails if the node was harmed first. */
+static bool compaction_waits(void) {
+  const struct store_health h = health();
+  ck_assert_msg(free_bytes() > MIB / 2, "a compaction has filled the disk");
+  ck_assert_uint_eq(h.background_errors, 0);
+  return h.rewrite_lacks_bytes > 0;
+}
+
+START_TEST(an_automatic_compaction_that_does_not_fit_leaves_space_for_writes) {
+  if (!mounted) return;
+  char other[500];
+  open_on_tight_disk(other, sizeof other);
+  while (health().unmerged_files < STORE_MERGE_FILES) add_file();
+  AWAIT("the compaction to wait", compaction_waits());
+  while (health().unmerged_files <= STORE_MERGE_FILES + 1) add_file();
+  AWAIT("writes to be refused with the reason",
+        dw_put(primary->e, NULL, "x", 1, "", 0, NULL) == DW_NO_SPACE && strstr(dw_last_error(), "for a compaction"));
+  AWAIT("a delete", delete_keys(0, 1) == DW_OK);
+  ck_assert_int_eq(unlink(other), 0);
+  await_writable();
+  AWAIT("the compaction", health().unmerged_files < STORE_MERGE_FILES && !compaction_waits());
+}
+END_TEST
+
+/* Returns true if the compaction waits. */
+static bool reclaim_and_write(void) {
+  struct store_ref *ref = store_ref_get(primary->e);
+  ref->store->ops->reclaim(ref->store, STORE_RECLAIM_IDLE);
+  store_ref_put(ref);
+  ck_assert_msg(dw_put(primary->e, NULL, "x", 1, "", 0, NULL) == DW_OK, "%s", dw_last_error());
+  return compaction_waits();
+}
+
+START_TEST(a_compaction_for_deletes_that_does_not_fit_waits_for_space) {
+  if (!mounted) return;
+  char other[500];
+  open_on_tight_disk(other, sizeof other);
+  ck_assert_int_eq(delete_keys(0, KEYS / 5), DW_OK);
+  AWAIT("the compaction to wait", reclaim_and_write());
+  ck_assert_int_eq(unlink(other), 0);
+  AWAIT("the space to come back", !reclaim_and_write() && health().sst_bytes < 7 * MIB);
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("ways out of a full disk");
   TCase *t = tcase_create("full");
@@ -285,6 +361,12 @@ int main(void) {
   tcase_add_test(t, a_full_follower_gets_past_puts_to_the_deletes_and_frees_its_space);
   tcase_add_test(t, a_hold_can_be_set_and_released_with_no_free_bytes);
   tcase_add_test(t, an_idle_node_frees_the_space_of_deleted_keys);
+  suite_add_tcase(s, t);
+  t = tcase_create("compactions");
+  tcase_set_timeout(t, 120);
+  tcase_add_checked_fixture(t, setup, teardown);
+  tcase_add_test(t, an_automatic_compaction_that_does_not_fit_leaves_space_for_writes);
+  tcase_add_test(t, a_compaction_for_deletes_that_does_not_fit_waits_for_space);
   suite_add_tcase(s, t);
   return check_main(s);
 }

@@ -405,8 +405,8 @@ static void look_at_rewrite(const struct look *l) {
   struct finding *f =
       findings_add(l->all, "rewrite-needs-space", FINDING_WARNING, l->id,
                    "Node %s needs %s more free disk space to rewrite its files", l->name, words_bytes(lacks).text);
-  sentences_add(f->advice, "Enlarge the disk, or remove unrelated files. Until then, encryption, key rotation and "
-                           "erasure may wait. Writes continue");
+  sentences_add(f->advice, "Enlarge the disk, or remove unrelated files. Until then, encryption, key rotation, erasure "
+                           "and compactions may wait. Writes continue until too many files await compaction");
 }
 
 static void look_at_limit(const struct look *l, const char *object, const char *used, const char *name,

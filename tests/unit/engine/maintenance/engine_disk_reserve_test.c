@@ -94,6 +94,22 @@ START_TEST(a_failed_attempt_is_repeated_soon_only_after_more_deletes) {
 }
 END_TEST
 
+START_TEST(a_held_compaction_stops_puts_only_when_files_pile_up_or_the_log_is_out_of_space) {
+  disk.free = 20 * MIB;
+  store.compactions_held = store.has_garbage = true;
+  store.rewrite_lacks_bytes = 100 * MIB;
+  store.unmerged_files = STORE_MERGE_FILES + 1;
+  step(250);
+  ck_assert(!reserve_deletes_only(&plan));
+  if (_i)
+    store.unmerged_files++;
+  else
+    disk.free = 9 * MIB;
+  step(250);
+  ck_assert(reserve_deletes_only(&plan) && urgent() && !out.reopen);
+}
+END_TEST
+
 START_TEST(puts_resume_during_a_long_compaction_once_there_is_space) {
   disk.free = 0;
   disk.log_refused = store.has_garbage = true;
@@ -152,6 +168,7 @@ int main(void) {
   tcase_add_test(t, the_size_follows_the_data_and_the_free_space);
   tcase_add_test(t, the_reserve_is_released_only_for_garbage_and_refilled_before_puts_resume);
   tcase_add_test(t, a_failed_attempt_is_repeated_soon_only_after_more_deletes);
+  tcase_add_loop_test(t, a_held_compaction_stops_puts_only_when_files_pile_up_or_the_log_is_out_of_space, 0, 2);
   tcase_add_test(t, puts_resume_during_a_long_compaction_once_there_is_space);
   tcase_add_test(t, an_old_error_does_not_stop_puts_on_a_disk_with_space);
   tcase_add_test(t, a_stopped_store_without_garbage_gets_only_what_it_needs);

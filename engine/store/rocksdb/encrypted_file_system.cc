@@ -1,13 +1,12 @@
-/* See encrypted_env.h. This file is compiled without RTTI, because RocksDB may have been.
+/* See encrypted_file_system.hpp. This file is compiled without RTTI, because RocksDB may have been.
  *
  * The file classes derive from RocksDB's interfaces and not from its wrappers. A method that a later release adds then
  * gets the default implementation, and cannot bypass the cipher. */
-#include "engine/store/rocksdb/encrypted_env.h"
+#include "engine/store/rocksdb/encrypted_file_system.hpp"
 
 #include <algorithm>
 #include <rocksdb/env.h>
 #include <rocksdb/file_system.h>
-#include <rocksdb/utilities/object_registry.h>
 #include <utility>
 
 #include "dabbawal.h"
@@ -255,51 +254,8 @@ private:
   call_order order_;
 };
 
-/* The C API can select an environment only by a registered name. This variable tells the factory which one is meant. */
-thread_local Env *attaching;
-
-/* Each copy of this library in a process registers its own name. */
-std::string register_factory() {
-  const std::string name = "dabbawal-encrypted-" + std::to_string(reinterpret_cast<uintptr_t>(&register_factory));
-  ObjectLibrary::Default()->AddFactory<Env>(name, [](const std::string &, std::unique_ptr<Env> *, std::string *) {
-    return std::exchange(attaching, nullptr);
-  });
-  return "env=" + name;
-}
-
 } // namespace
 
-struct encrypted_env {
-  std::unique_ptr<Env> env;
-};
-
-encrypted_env *encrypted_env_create(const key_ring *ring) {
-  try {
-    return new encrypted_env{NewCompositeEnv(std::make_shared<encrypted_file_system>(ring))};
-  } catch (...) {
-    return nullptr;
-  }
-}
-
-void encrypted_env_destroy(encrypted_env *e) {
-  delete e;
-}
-
-rocksdb_options_t *encrypted_env_attach(encrypted_env *e, rocksdb_options_t *options) {
-  rocksdb_options_t *attached = nullptr;
-  char *err = nullptr;
-  bool done = false;
-  try {
-    static const std::string *const setting = new std::string(register_factory()); /* outlives exit handlers */
-    attached = rocksdb_options_create();
-    attaching = e->env.get();
-    rocksdb_get_options_from_string(options, setting->c_str(), attached, &err);
-    done = !err && !attaching; /* if RocksDB ignored the setting, it would write plain files */
-  } catch (...) {
-    done = false;
-  }
-  rocksdb_free(err);
-  rocksdb_options_destroy(options);
-  if (!done && attached) rocksdb_options_destroy(attached);
-  return done ? attached : nullptr;
+std::shared_ptr<FileSystem> encrypted_file_system_create(const key_ring *ring) {
+  return std::make_shared<encrypted_file_system>(ring);
 }
