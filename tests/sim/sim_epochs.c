@@ -116,7 +116,8 @@ void epochs_begun(struct world *w, struct sim_node *n, struct rec *r, uint32_t r
     engine_known_careful(n->e, &all);
     b->acks = all.acks;
   }
-  b->forced = n->asking && n->ask.promote && n->ask.opt.force;
+  b->by_hand = n->asking && n->ask.promote;
+  b->forced = b->by_hand && n->ask.opt.force;
   if (reason == EPOCH_PROMOTED) regions_begun(n, b);
   members_begun(n, b);
   lease_begun(w, n, r, reason);

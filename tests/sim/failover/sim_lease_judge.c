@@ -162,7 +162,7 @@ void lease_begun(struct world *w, struct sim_node *n, const struct rec *rec, uin
                     (ull)rec->epoch);
   /* The stream of a node that an operator promoted at the same time may have used up the claimed term. */
   const struct begun *last = epochs_find(w, rec->parent->epoch);
-  bool raced = last && last->node != n->idx && w->lease->run[last->node].by_hand && last->epoch != e->kv.record.epoch;
+  bool raced = last && last->node != n->idx && last->by_hand && last->epoch != e->kv.record.epoch;
   bool claimed =
       e->claimed_by == n->idx && (reason != EPOCH_PROMOTED || raced || e->kv.record.term > rec->parent->epoch >> 32);
   if (!claimed && !lost)
