@@ -274,28 +274,41 @@ START_TEST(an_idle_node_frees_the_space_of_deleted_keys) {
 }
 END_TEST
 
+static struct cluster_node *tight; /* the node on the disk, after open_on_tight_disk */
+
 static struct store_health health(void) {
   struct store_health h = {0};
-  struct store_ref *ref = store_ref_get(primary->e);
+  struct store_ref *ref = store_ref_get(tight->e);
   ref->store->ops->health(ref->store, &h);
   store_ref_put(ref);
   return h;
 }
 
+static int flush_store(void) {
+  struct store_ref *ref = store_ref_get(tight->e);
+  const int rc = ref->store->ops->flush(ref->store, true);
+  store_ref_put(ref);
+  return rc;
+}
+
 /* The new file spans all keys, so its compaction rewrites the whole store. */
 static void add_file(void) {
-  struct store_ref *ref = store_ref_get(primary->e);
   for (unsigned key = 0; key < KEYS; key += KEYS - 1)
     ck_assert_msg(dw_put(primary->e, NULL, &key, sizeof key, "", 0, NULL) == DW_OK, "%s", dw_last_error());
-  ck_assert_msg(ref->store->ops->flush(ref->store, true) == DW_OK, "%s", dw_last_error());
-  store_ref_put(ref);
+  if (tight == primary) {
+    ck_assert_msg(flush_store() == DW_OK, "%s", dw_last_error());
+    return;
+  }
+  await_same(primary, follower);
+  AWAIT("a flush", flush_store() == DW_OK); /* with many files, it is refused while a compaction is retried */
 }
 
 /* Leaves 8 MB of compacted data, and 4 MiB of free space. Removing the file `other` frees more. */
-static void open_on_tight_disk(char *other, size_t cap) {
-  open_on_disk(primary);
-  put_keys(primary, 0);
-  struct store_ref *ref = store_ref_get(primary->e);
+static void open_on_tight_disk(struct cluster_node *n, char *other, size_t cap) {
+  tight = n;
+  open_on_disk(n);
+  put_keys(n, 0);
+  struct store_ref *ref = store_ref_get(n->e);
   ck_assert_int_eq(ref->store->ops->rewrite(ref->store, NULL), DW_OK);
   store_ref_put(ref);
   AWAIT("the old files to be removed", health().sst_bytes < 9 * MIB && free_bytes() > 16 * MIB);
@@ -316,7 +329,7 @@ static bool compaction_waits(void) {
 START_TEST(an_automatic_compaction_that_does_not_fit_leaves_space_for_writes) {
   if (!mounted) return;
   char other[500];
-  open_on_tight_disk(other, sizeof other);
+  open_on_tight_disk(primary, other, sizeof other);
   while (health().unmerged_files < STORE_MERGE_FILES) add_file();
   AWAIT("the compaction to wait", compaction_waits());
   while (health().unmerged_files <= STORE_MERGE_FILES + 1) add_file();
@@ -326,6 +339,35 @@ START_TEST(an_automatic_compaction_that_does_not_fit_leaves_space_for_writes) {
   ck_assert_int_eq(unlink(other), 0);
   await_writable();
   AWAIT("the compaction", health().unmerged_files < STORE_MERGE_FILES && !compaction_waits());
+}
+END_TEST
+
+#define STALL_FILES 70u /* with so many, RocksDB stops writes while compactions are on */
+enum { UNTIL_FULL, UNTIL_FILES_PILE_UP, ENDS };
+
+START_TEST(a_follower_whose_compaction_waits_catches_up_once_there_is_space) {
+  if (!mounted) return;
+  char other[500];
+  node_open(primary);
+  node_follow(follower, primary);
+  open_on_tight_disk(follower, other, sizeof other);
+  while (health().unmerged_files < STORE_MERGE_FILES) add_file();
+  AWAIT("the compaction to wait", compaction_waits());
+  while (health().unmerged_files <= STORE_MERGE_FILES + 1) add_file();
+  if (_i == UNTIL_FULL) {
+    for (unsigned key = 0; key < KEYS; key++) AWAIT("a put", put(KEYS + key) == DW_OK);
+    AWAIT("the follower to stop", dw_problems(follower->e, NULL, 0) & DW_PROBLEM_DISK_FULL);
+    ck_assert(!has(follower, 2 * KEYS - 1));
+  } else {
+    for (unsigned i = 0; i < STALL_FILES; i++) add_file();
+  }
+  ck_assert_int_eq(unlink(other), 0);
+  ck_assert_int_eq(mount("tmpfs", disk, "tmpfs", MS_REMOUNT, "size=96m"), 0);
+  AWAIT("a put", put(0) == DW_OK);
+  await_same(primary, follower);
+  AWAIT("the compaction", health().unmerged_files < STORE_MERGE_FILES && !health().compactions_held);
+  AWAIT("the problem to end", !(dw_problems(follower->e, NULL, 0) & DW_PROBLEM_DISK_FULL));
+  assert_equal_data(primary, follower);
 }
 END_TEST
 
@@ -341,7 +383,7 @@ static bool reclaim_and_write(void) {
 START_TEST(a_compaction_for_deletes_that_does_not_fit_waits_for_space) {
   if (!mounted) return;
   char other[500];
-  open_on_tight_disk(other, sizeof other);
+  open_on_tight_disk(primary, other, sizeof other);
   ck_assert_int_eq(delete_keys(0, KEYS / 5), DW_OK);
   AWAIT("the compaction to wait", reclaim_and_write());
   ck_assert_int_eq(unlink(other), 0);
@@ -367,6 +409,11 @@ int main(void) {
   tcase_add_checked_fixture(t, setup, teardown);
   tcase_add_test(t, an_automatic_compaction_that_does_not_fit_leaves_space_for_writes);
   tcase_add_test(t, a_compaction_for_deletes_that_does_not_fit_waits_for_space);
+  suite_add_tcase(s, t);
+  t = tcase_create("follower");
+  tcase_set_timeout(t, 120);
+  tcase_add_checked_fixture(t, setup, teardown);
+  tcase_add_loop_test(t, a_follower_whose_compaction_waits_catches_up_once_there_is_space, 0, ENDS);
   suite_add_tcase(s, t);
   return check_main(s);
 }
