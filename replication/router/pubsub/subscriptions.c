@@ -50,7 +50,7 @@ struct subscriptions {
 static struct subscriptions *subscriptions_of(struct client *c) {
   if (c->subscriptions) return c->subscriptions;
   struct subscriptions *s = malloc(sizeof *s);
-  struct channels *channels = s ? channels_create(1, NULL, NULL, NULL) : NULL;
+  struct channels *channels = s ? channels_create(1, NULL, NULL, NULL, NULL) : NULL;
   struct subscriber *confirmed = channels ? subscriber_create(channels, 0, NULL) : NULL;
   if (!confirmed) {
     channels_free(channels);

@@ -1,11 +1,12 @@
 """Tests how the router repeats PUBLISH, and its subscribers' connections. Usage: publishes_test.py SOURCE_DIR BUILD_DIR [TEST...]"""
 # test: asan tsan coverage
 
+import json
 import struct
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Node, Router, attempt, kill_and_promote, peers
+from nodes import Node, Router, attempt, kill_and_promote, peers, tool
 from processes import await_
 from routed import Raw, Relay, new_cluster
 from scenes import PASSWORD, add_user, play
@@ -122,6 +123,15 @@ def a_restarted_node_keeps_messages_for_late_subscribers(processes):
     assert subscriber.call("PING") == ["pong", ""]
 
 
+def the_backlog_does_not_name_erased_keys(processes):
+    node, = new_cluster(processes, 1, "--notify-keyspace-events=EA")
+    listener = Raw(node).send(f"DW.ROUTED 0 ID {1 << 48} LISTENS", "DW.ROUTED 60000 RESUMES").expect("+OK", "+OK")
+    node.call("SET", "customer", 1)
+    await_("the erasure", lambda: tool("erase", node.resp, "customer").returncode == 0)
+    await_("its completion", lambda: json.loads(node.call("DW.ERASE", "LIST"))[0]["state"] == "complete")
+    listener.send("PSUBSCRIBE __keyevent*", "DW.ROUTED 0 MARK").skip_to(":1").expect("@")
+
+
 def a_client_gets_its_own_message_before_later_replies(processes):
     node, = new_cluster(processes, 1)
     for server in (node, start_router(processes, [node])):
@@ -205,4 +215,4 @@ def a_subscriber_needs_only_one_client_slot(processes):
 play(a_repeat_after_a_kill_arrives_once, a_repeat_on_the_same_node_arrives_once, a_user_cannot_suppress_the_messages_of_another,
      a_subscriber_needs_only_one_client_slot, a_reply_waits_for_the_subscribers_sockets, a_new_primary_sends_the_missing_events,
      a_repeated_transaction_publishes_once, a_restarted_node_keeps_messages_for_late_subscribers,
-     a_client_gets_its_own_message_before_later_replies)
+     a_client_gets_its_own_message_before_later_replies, the_backlog_does_not_name_erased_keys)

@@ -8,12 +8,15 @@
 #include <sys/queue.h>
 
 #include "replication/protocol/pubsub_sharded.h"
+#include "replication/server/resp/memory_budget.h"
 #include "replication/server/resp/protocol/glob.h"
 #include "replication/server/resp/pubsub/direct_filter.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 #define SUBSCRIPTION_BYTES 256u    /* the overhead besides the name: the subscription, its topic and two tree nodes */
-#define STANDBY_BYTES (256u << 10) /* a listener has one to two times this much of standby events */
+#define STANDBY_BYTES (512u << 10) /* a listener with more standby events loses the older half */
+#define BUDGET_SHARE 8u            /* all standby events may use this fraction of the budget, and so may the backlog */
 #define BACKLOG_MS 30000u
 #define BACKLOG_BYTES (4u << 20)
 #define BACKLOG_ENTRY_BYTES 256u /* the overhead of a message; it also limits the time that catching up takes */
@@ -44,6 +47,7 @@ enum audience {
 
 struct message {
   atomic_size_t refs;
+  size_t standby_refs; /* guarded by channels.mu */
   struct message_id id;
   struct pubsub_item news; /* points into `bytes` */
   uint8_t bytes[];
@@ -70,8 +74,9 @@ struct subscriber {
   void *tree; /* only the subscriber's loop uses this field and the next three */
   struct subscriptions subscriptions[TOPIC_KINDS];
   size_t count[TOPIC_KINDS], bytes;
-  struct inbox inbox;      /* channels.mu guards this field and the following ones */
-  struct inbox standby[2]; /* the older events, and the newer ones */
+  struct inbox inbox; /* channels.mu guards this field and the following ones */
+  struct inbox standby;
+  LIST_ENTRY(subscriber) with_standby; /* it is in that list while it has standby events */
   bool catches_up, woken;
   TAILQ_ENTRY(subscriber) in_line;
 };
@@ -94,13 +99,14 @@ struct backlog_entry {
 struct backlog {
   struct buf entries;
   size_t bytes;
-  uint64_t until_ms; /* 0: it is closed */
+  atomic_uint_fast64_t until_ms; /* 0: it is closed; also read without mu */
 };
 
 struct channels {
   void (*wake)(void *arg, unsigned loop);
   void *arg;
   uint64_t (*now_ms)(void);
+  struct budget *budget;
   unsigned loops;
   atomic_bool backlog_was_opened;
   atomic_uint_fast64_t ticket; /* written under mu */
@@ -109,17 +115,21 @@ struct channels {
   LIST_HEAD(, topic) topics[TOPIC_KINDS];
   size_t count[TOPIC_KINDS];
   struct backlog backlog;
+  LIST_HEAD(, subscriber) with_standby;
+  size_t standby_bytes; /* their entries, and each message once */
+  size_t held;          /* of the budget */
   struct direct_filter direct;
   struct line lines[];
 };
 
 struct channels *channels_create(unsigned loops, void (*wake)(void *arg, unsigned loop), void *arg,
-                                 uint64_t (*now_ms)(void)) {
+                                 uint64_t (*now_ms)(void), struct budget *budget) {
   struct channels *all = calloc(1, sizeof *all + loops * sizeof *all->lines);
   if (!all) return NULL;
   all->wake = wake;
   all->arg = arg;
   all->now_ms = now_ms;
+  all->budget = budget;
   all->loops = loops;
   pthread_mutex_init(&all->mu, NULL);
   for (unsigned i = 0; i < loops; i++) TAILQ_INIT(&all->lines[i].woken);
@@ -134,7 +144,17 @@ static void backlog_close(struct backlog *b) {
   const struct backlog_entry *entries = (const void *)b->entries.data;
   for (size_t i = 0; i < b->entries.len / sizeof *entries; i++) message_unref(entries[i].message);
   buf_free(&b->entries);
+  b->bytes = 0;
   b->until_ms = 0;
+}
+
+static size_t kept_limit(const struct channels *all) {
+  return all->budget->limit / BUDGET_SHARE;
+}
+
+/* Call with the lock, after standby events or the backlog have changed. */
+static void count_kept(struct channels *all) {
+  if (all->budget) budget_update(all->budget, &all->held, all->standby_bytes + all->backlog.bytes);
 }
 
 void channels_free(struct channels *all) {
@@ -223,6 +243,7 @@ static struct message *message_create(const struct pubsub_item *from, const stru
   struct message *m = malloc(sizeof *m + from->channel_n + from->text_n);
   if (!m) return NULL;
   atomic_init(&m->refs, 1);
+  m->standby_refs = 0;
   m->id = *id;
   m->news = *from;
   m->news.channel = m->bytes;
@@ -232,9 +253,17 @@ static struct message *message_create(const struct pubsub_item *from, const stru
   return m;
 }
 
+static size_t message_bytes(const struct message *m) {
+  return sizeof *m + m->news.channel_n + m->news.text_n;
+}
+
+static size_t entry_bytes(const struct inbox_entry *l) {
+  return sizeof *l + l->pattern_n + l->message->news.channel_n + l->message->news.text_n;
+}
+
 static bool inbox_add(struct inbox *in, const struct topic *t, struct message *m) {
   const struct inbox_entry l = {m, t->name.kind, t->name.kind == TOPIC_PATTERN ? (uint32_t)t->name.n : 0};
-  in->bytes += sizeof l + l.pattern_n + m->news.channel_n + m->news.text_n;
+  in->bytes += entry_bytes(&l);
   if (in->bytes > UNREAD_MAX || buf_reserve(&in->entries, sizeof l + l.pattern_n)) return false;
   memcpy(in->entries.data + in->entries.len, &l, sizeof l);
   memcpy(in->entries.data + in->entries.len + sizeof l, t->bytes, l.pattern_n);
@@ -259,25 +288,60 @@ static bool inbox_drain(struct inbox *in, hear_fn hear, void *owner) {
   return hears;
 }
 
-static void keep_standby(struct subscriber *who, const struct topic *t, struct message *m) {
-  if (who->standby[1].bytes > STANDBY_BYTES) {
-    (void)inbox_drain(&who->standby[0], NULL, NULL);
-    who->standby[0] = who->standby[1];
-    who->standby[1] = (struct inbox){0};
+/* Removes the oldest standby events until at most `bytes` are left. The subscriber must have some. */
+static void trim_standby(struct subscriber *who, size_t bytes) {
+  struct channels *all = who->all;
+  struct buf *entries = &who->standby.entries, rest = {0};
+  size_t at = 0;
+  while (at < entries->len && who->standby.bytes > bytes) {
+    struct inbox_entry l;
+    memcpy(&l, entries->data + at, sizeof l);
+    at += sizeof l + l.pattern_n;
+    who->standby.bytes -= entry_bytes(&l);
+    if (!--l.message->standby_refs) all->standby_bytes -= message_bytes(l.message);
+    message_unref(l.message);
   }
-  if (m) (void)inbox_add(&who->standby[1], t, m);
+  all->standby_bytes -= entries->cap;
+  buf_consume(entries, at);
+  if (!entries->len || buf_append(&rest, entries->data, entries->len) == DW_OK) { /* frees the unused capacity */
+    buf_free(entries);
+    *entries = rest;
+  }
+  all->standby_bytes += entries->cap;
+  if (!entries->len) LIST_REMOVE(who, with_standby);
+}
+
+static void keep_standby(struct subscriber *who, const struct topic *t, struct message *m) {
+  struct channels *all = who->all;
+  const struct inbox before = who->standby;
+  if (!m || !inbox_add(&who->standby, t, m)) {
+    who->standby.bytes = before.bytes;
+    return;
+  }
+  if (!before.entries.len) LIST_INSERT_HEAD(&all->with_standby, who, with_standby);
+  all->standby_bytes += who->standby.entries.cap - before.entries.cap + (m->standby_refs++ ? 0 : message_bytes(m));
+  if (who->standby.bytes > STANDBY_BYTES) trim_standby(who, STANDBY_BYTES / 2);
+  /* All listeners give up events, or the idle ones would keep the memory from the others. */
+  while (all->standby_bytes > kept_limit(all))
+    for (struct subscriber *s = LIST_FIRST(&all->with_standby), *next; s; s = next) {
+      next = LIST_NEXT(s, with_standby);
+      trim_standby(s, s->standby.bytes / 2);
+    }
 }
 
 static void release_standby(struct subscriber *who) {
-  for (struct inbox *in = who->standby; in < who->standby + 2; in++) {
-    if (!in->entries.len) continue;
-    if (buf_append(&who->inbox.entries, in->entries.data, in->entries.len))
-      who->inbox.lost = true;
-    else
-      in->entries.len = 0; /* its references have moved */
-    who->inbox.bytes += in->bytes;
-    (void)inbox_drain(in, NULL, NULL);
+  const struct buf *entries = &who->standby.entries;
+  if (!entries->len) return;
+  const bool copied = buf_append(&who->inbox.entries, entries->data, entries->len) == DW_OK;
+  who->inbox.lost |= !copied;
+  for (size_t at = 0; copied && at < entries->len;) {
+    struct inbox_entry l;
+    memcpy(&l, entries->data + at, sizeof l);
+    atomic_fetch_add(&l.message->refs, 1);
+    at += sizeof l + l.pattern_n;
   }
+  who->inbox.bytes += who->standby.bytes;
+  trim_standby(who, 0);
 }
 
 /* m is NULL if there was no memory for the message. Returns true if the subscriber's inbox has changed. */
@@ -297,10 +361,12 @@ static bool post(struct subscriber *who, const struct topic *t, struct message *
   return true;
 }
 
-static void backlog_add(struct backlog *b, struct message *m, enum audience to, uint64_t now_ms) {
-  const struct backlog_entry entry = {m, to, now_ms};
+static void backlog_add(struct channels *all, struct message *m, enum audience to) {
+  struct backlog *b = &all->backlog;
+  const struct backlog_entry entry = {m, to, all->now_ms()};
+  const size_t limit = least(BACKLOG_BYTES, kept_limit(all));
   if (m) b->bytes += BACKLOG_ENTRY_BYTES + m->news.channel_n + m->news.text_n;
-  if (!m || entry.at_ms >= b->until_ms || b->bytes > BACKLOG_BYTES || buf_append(&b->entries, &entry, sizeof entry))
+  if (!m || entry.at_ms >= b->until_ms || b->bytes > limit || buf_append(&b->entries, &entry, sizeof entry))
     backlog_close(b);
   else
     atomic_fetch_add(&m->refs, 1);
@@ -340,7 +406,7 @@ static size_t reach(struct channels *all, const struct pubsub_item *news, const 
   struct posting p = {posts ? message_create(news, id) : NULL, to, posts && id->publisher == EVENT_PUBLISHER, 0};
   const struct topic_name name = name_of(news);
   pthread_mutex_lock(&all->mu);
-  if (posts && all->backlog.until_ms && to != DIRECT) backlog_add(&all->backlog, p.message, to, all->now_ms());
+  if (posts && all->backlog.until_ms && to != DIRECT) backlog_add(all, p.message, to);
   const struct topic *t = find(&all->tree, &name);
   size_t n = t ? subscriptions_in(t, to) : 0;
   if (t && posts) add_to_inboxes(all, t, &p);
@@ -349,6 +415,7 @@ static size_t reach(struct channels *all, const struct pubsub_item *news, const 
     n += subscriptions_in(t, to);
     if (posts) add_to_inboxes(all, t, &p);
   }
+  count_kept(all);
   if (p.ticket) all->ticket = p.ticket; /* last, so that a loop that reads it finds all its subscribers woken */
   pthread_mutex_unlock(&all->mu);
   message_unref(p.message);
@@ -405,6 +472,15 @@ void channels_open_backlog(struct channels *all) {
   pthread_mutex_unlock(&all->mu);
 }
 
+void channels_expire_backlog(struct channels *all) {
+  const uint64_t until_ms = all->backlog.until_ms;
+  if (!until_ms || all->now_ms() < until_ms) return;
+  pthread_mutex_lock(&all->mu);
+  backlog_close(&all->backlog);
+  count_kept(all);
+  pthread_mutex_unlock(&all->mu);
+}
+
 /* ---- tickets --------------------------------------------------------------------------------------- */
 
 uint64_t channels_ticket(struct channels *all) {
@@ -457,6 +533,7 @@ void subscriber_set_routed(struct subscriber *who, bool resumes, bool catches_up
 void subscriber_release_standby(struct subscriber *who) {
   pthread_mutex_lock(&who->all->mu);
   release_standby(who);
+  count_kept(who->all);
   pthread_mutex_unlock(&who->all->mu);
 }
 
@@ -470,14 +547,18 @@ static void post_matches(struct subscriber *who, const struct backlog_entry *e) 
     if (resp_glob(sub->name.bytes, sub->name.n, name.bytes, name.n)) post(who, sub->topic, e->message, e->to);
 }
 
-void subscriber_catch_up(struct subscriber *who, uint64_t since_ms) {
+void subscriber_catch_up(struct subscriber *who, uint64_t since_ms, uint64_t after_position) {
   struct backlog *b = &who->all->backlog;
+  channels_expire_backlog(who->all);
   pthread_mutex_lock(&who->all->mu);
   who->catches_up = false;
-  if (who->all->now_ms() >= b->until_ms) backlog_close(b);
   const struct backlog_entry *entries = (const void *)b->entries.data;
-  for (size_t i = 0; i < b->entries.len / sizeof *entries; i++)
-    if (entries[i].at_ms >= since_ms) post_matches(who, &entries[i]);
+  for (size_t i = 0; i < b->entries.len / sizeof *entries; i++) {
+    const struct message_id *id = &entries[i].message->id;
+    if (entries[i].at_ms >= since_ms && (id->publisher != EVENT_PUBLISHER || id->sequence > after_position))
+      post_matches(who, &entries[i]);
+  }
+  count_kept(who->all);
   pthread_mutex_unlock(&who->all->mu);
 }
 

@@ -12,7 +12,9 @@
  *   tickets   A router gets its reply only after the listeners' sockets have the messages, so a message that is lost
  *             belongs to a request that the router repeats.
  *   standby   A follower keeps a listener's most recent keyspace events, and sends them if it becomes the primary.
- *   backlog   After a start, the node keeps all messages for a while, for the listeners that have not connected yet. */
+ *   backlog   After a start, the node keeps all messages for a while, for the listeners that have not connected yet.
+ *
+ * Standby events and the backlog count towards the memory budget, and each may use an eighth of it. */
 #ifndef DW_RESP_PUBSUB_CHANNELS_H
 #define DW_RESP_PUBSUB_CHANNELS_H
 
@@ -22,6 +24,7 @@
 
 #define UNREAD_MAX (32u << 20) /* the most bytes of messages that may wait for one subscriber */
 
+struct budget;
 struct channels;
 struct subscriber; /* only the thread of its loop creates, changes and frees it */
 
@@ -32,19 +35,20 @@ struct topic_name {
   size_t n;
 };
 
-/* `wake` is called, with the lock held, when a subscriber of that loop gets a message. Both functions may be NULL
- * if nothing is published. Returns NULL if out of memory. */
+/* `wake` is called, with the lock held, when a subscriber of that loop gets a message. Both functions and the budget
+ * may be NULL if nothing is published. Returns NULL if out of memory. */
 struct channels *channels_create(unsigned loops, void (*wake)(void *arg, unsigned loop), void *arg,
-                                 uint64_t (*now_ms)(void));
+                                 uint64_t (*now_ms)(void), struct budget *);
 void channels_free(struct channels *); /* all subscribers must have been freed; accepts NULL */
 
 struct subscriber *subscriber_create(struct channels *, unsigned loop, void *owner); /* NULL: out of memory */
 /* Marks a router's listener; call before subscriber_add. One that `resumes` has standby events. One that `catches_up`
  * gets its messages from the backlog, if there is one, until subscriber_catch_up. */
 void subscriber_set_routed(struct subscriber *, bool resumes, bool catches_up);
-void subscriber_catch_up(struct subscriber *, uint64_t since_ms); /* takes the backlog from that time on */
-void subscriber_release_standby(struct subscriber *);             /* moves those events to its inbox */
-void subscriber_free(struct subscriber *);                        /* also frees its subscriptions and inbox */
+/* Takes the backlog from that time on, without the keyspace events up to that position. */
+void subscriber_catch_up(struct subscriber *, uint64_t since_ms, uint64_t after_position);
+void subscriber_release_standby(struct subscriber *); /* moves those events to its inbox */
+void subscriber_free(struct subscriber *);            /* also frees its subscriptions and inbox */
 /* DW_OK, even if already subscribed, or DW_NO_MEMORY */
 int subscriber_add(struct subscriber *, const struct topic_name *);
 void subscriber_remove(struct subscriber *, const struct topic_name *);
@@ -78,8 +82,9 @@ bool channels_are_sent(struct channels *, uint64_t ticket, unsigned loop);
 void channels_begin_sending(struct channels *, unsigned loop);
 void channels_end_sending(struct channels *, unsigned loop);
 
-void channels_open_backlog(struct channels *); /* only the first call has an effect */
-bool channels_want_events(struct channels *);  /* false: nobody could get a keyspace event */
+void channels_open_backlog(struct channels *);   /* only the first call has an effect */
+void channels_expire_backlog(struct channels *); /* frees it if its time is over */
+bool channels_want_events(struct channels *);    /* false: nobody could get a keyspace event */
 
 size_t channels_topics(struct channels *, enum topic_kind);
 size_t channels_subscribers(struct channels *, const struct topic_name *);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "engine/core/engine.h"
+#include "engine/erasure/erasure.h"
 #include "replication/failover/machine.h"
 #include "replication/node/pubsub_relay.h"
 #include "replication/protocol/pubsub_sharded.h"
@@ -44,7 +45,7 @@ static uint64_t clock_ms(void) {
 
 int delivery_start(struct resp_server *s) {
   s->delivery.relaying = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
-  s->delivery.channels = channels_create(s->loop_count, wake_loop, s, clock_ms);
+  s->delivery.channels = channels_create(s->loop_count, wake_loop, s, clock_ms, &s->memory);
   if (!s->delivery.channels) return dw_fail_nomem(0);
   s->delivery.node = engine_replication(s->e);
   pubsub_relay_listen(s->delivery.node, on_heard, s);
@@ -196,13 +197,19 @@ bool delivery_collect(struct conn *c) {
   return !c->closing;
 }
 
+/* Events from before a purge may name erased keys. */
+static void catch_up(struct conn *c) {
+  subscriber_catch_up(c->pubsub.subscriber, c->pubsub.resumes_ms,
+                      event_position(erasures_purged_lsn(c->s->e), EVENT_INDEX_MAX));
+}
+
 /* The position tells the router which standby events are older than a subscription. */
 void delivery_answer_mark(struct conn *c) {
   struct engine_positions now = {0};
   const bool resumes = c->pubsub.resumes_ms;
   if (resumes) engine_positions(c->s->e, &now);
   if (!c->marked) tracking_listener_ready(c);
-  if (!c->marked && resumes && c->pubsub.subscriber) subscriber_catch_up(c->pubsub.subscriber, c->pubsub.resumes_ms);
+  if (!c->marked && resumes && c->pubsub.subscriber) catch_up(c);
   c->marked = true;
   if (!delivery_collect(c)) return;
   const uint64_t position = resumes && now.role == DW_PRIMARY ? event_position(now.applied.lsn, EVENT_INDEX_MAX) : 0;
@@ -216,6 +223,7 @@ void delivery_run(struct resp_loop *l) {
   struct channels *all = l->s->delivery.channels;
   if (!all) return; /* the server could not start */
   if (l->index == 0 && atomic_exchange(&l->s->delivery.heard, false)) from_the_primary(l->s);
+  channels_expire_backlog(all);
   channels_begin_sending(all, l->index);
   for (size_t n = channels_woken(all, l->index); n; n--) {
     struct conn *c = channels_next_woken(all, l->index);
