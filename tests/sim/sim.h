@@ -1,5 +1,4 @@
-/* The simulator's world: one thread, one seed, virtual time. docs/contributing/simulation.md says what it does and
- * checks.
+/* The simulator's world: one thread, one seed, virtual time. docs/contributing/simulation.md says what it does and checks.
  *
  *   sim_main.c       command line, many seeds, sums
  *   sim_world.c      events in order of virtual time; nodes: opening, stepping, crashing, closing
@@ -69,8 +68,8 @@ struct plan {
   unsigned named; /* the first so many are in everybody's `peers`; the others follow, and are never promoted */
   int upstream[SIM_NODES];
   dw_options opt;
-  uint16_t more_acks;    /* nodes whose own setting asks for one follower more */
-  uint16_t older;        /* nodes that play an older release at first, sim_releases.c; bit: node */
+  uint16_t more_acks; /* nodes whose own setting asks for one follower more */
+  uint16_t older;     /* nodes that play an older release at first, sim_releases.c; bit: node */
   uint64_t run_ns;       /* faults and load go on so long */
   uint64_t write_gap_ns; /* between writes, on average */
   uint64_t read_gap_ns;
@@ -81,37 +80,37 @@ struct plan {
   uint32_t delay_ns_max; /* network */
   uint32_t job_ns_max, step_ns_max, pause_pct;
   uint64_t fault_gap_ns; /* between events of sim_faults.c; 0: none */
-  uint64_t disk_bytes;   /* of each node's disk; 0: large enough */
+  uint64_t disk_bytes; /* of each node's disk; 0: large enough */
   bool crashes, power, wipes, partitions, cuts, disk_errors, full, rot, stalls, wall_jumps, failover;
   bool lost_clocks; /* wall clocks stand in 1970, 2038 or at another day */
-  bool promotions;  /* sim_roles.c */
+  bool promotions; /* sim_roles.c */
   uint64_t role_gap_ns;
-  bool newer;             /* somebody makes the step to format 2, sim_newer.c */
-  bool exact;             /* sim_exact.c */
-  bool tokens;            /* sim_token.c */
-  bool counters;          /* sim_count.c */
-  bool expiry;            /* sim_expiry.c */
+  bool newer;           /* somebody makes the step to format 2, sim_newer.c */
+  bool exact;           /* sim_exact.c */
+  bool tokens;          /* sim_token.c */
+  bool counters;        /* sim_count.c */
+  bool expiry;          /* sim_expiry.c */
   uint32_t element_bytes; /* sim_collections.c; 0: there are no collections */
   uint32_t cleanup_work;  /* the size of the cleanup's steps */
-  bool feed;              /* sim_feed.c */
-  bool news;              /* sim_news.c */
-  bool tuned;             /* sim_settings.c */
-  bool archive;           /* sim_archive.c */
-  uint32_t delay_ms;      /* of the last node, sim_delay.c; 0: none */
-  bool hangs;             /* disks that do not answer */
-  bool rejoins;           /* sim_rejoin.c */
-  uint32_t auto_rejoin;   /* nodes whose settings say so; bit: node */
+  bool feed;            /* sim_feed.c */
+  bool news;            /* sim_news.c */
+  bool tuned;           /* sim_settings.c */
+  bool archive;         /* sim_archive.c */
+  uint32_t delay_ms;    /* of the last node, sim_delay.c; 0: none */
+  bool hangs;           /* disks that do not answer */
+  bool rejoins;         /* sim_rejoin.c */
+  uint32_t auto_rejoin; /* nodes whose settings say so; bit: node */
   uint32_t rejoin_trouble_pct;
   bool restores, same_luck; /* sim_restore.c */
-  struct disk_rates rates;  /* while disk errors are on */
+  struct disk_rates rates; /* while disk errors are on */
 };
 uint64_t plan_pick(struct rng *, const uint64_t *of, size_t n);
 #define PICK(r, ...)                                                                                                   \
   plan_pick((r), (const uint64_t[]){__VA_ARGS__}, sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))
 void plan_draw(struct world *);
-void plan_churn(struct plan *, struct rng *);       /* a log that turns over all the time */
+void plan_churn(struct plan *, struct rng *); /* a log that turns over all the time */
 uint32_t plan_acks(const struct world *, int node); /* its own setting */
-uint16_t plan_named(const struct world *);          /* the nodes that are in `peers`; bit: node */
+uint16_t plan_named(const struct world *); /* the nodes that are in `peers`; bit: node */
 void plan_print(const struct world *);
 
 /* ---- the model -------------------------------------------------------------------------------- */
@@ -125,20 +124,20 @@ struct rec {
   uint64_t epoch, wall_ns;
   uint32_t depth, branch, commits, life; /* life: node_life of the primary that made it */
   uint8_t version;
-  uint64_t tag;              /* the value tag of the history up to it; 0: still of format 1 */
-  struct sim_config *config; /* the newest membership record up to it; NULL if there is none */
+  uint64_t tag;                       /* the value tag of the history up to it; 0: still of format 1 */
+  struct sim_config *config;          /* the newest membership record up to it; NULL if there is none */
   struct block_need need;
   struct wreq **who;                  /* per commit */
   uint16_t written, durable, applied; /* nodes that ever had it so; bit: node */
-  uint16_t kept; /* nodes whose log has it still: neither lost with the power, nor with the disk, nor dropped */
-  uint16_t away; /* nodes that had it, and let it go by command: they promise nothing before it is there again */
+  uint16_t kept;         /* nodes whose log has it still: neither lost with the power, nor with the disk, nor dropped */
+  uint16_t away;         /* nodes that had it, and let it go by command: they promise nothing before it is there again */
   uint16_t saved, given; /* nodes that have it in a diverged file; that gave it up in their logs */
   uint32_t held;         /* stamp of the last look at a log that found it */
   bool committed, archived;
   uint32_t state[SIM_ALL_KEYS]; /* value ids after it; 0: no such key */
-  uint64_t ends[SIM_ENDING];    /* deadlines; 0: no such key */
+  uint64_t ends[SIM_ENDING]; /* deadlines; 0: no such key */
   int64_t count[SIM_COUNTERS];
-  uint8_t counted;                                /* bit: counter that is there */
+  uint8_t counted; /* bit: counter that is there */
   const struct sim_items *items[SIM_COLLECTIONS]; /* NULL or empty: no such key */
 };
 
@@ -162,15 +161,15 @@ struct wreq {
   bool newer;         /* it can't be said in format 1 */
   bool step, finish;  /* it is the step to format 2; without asking whether all can read it */
   bool has_put;
-  bool lost;           /* acknowledged, then lost by a primary that had not promised more and went on */
-  uint64_t relied;     /* not 0: it is committed, and a primary of this epoch was the first to answer somebody by it */
+  bool lost; /* acknowledged, then lost by a primary that had not promised more and went on */
+  uint64_t relied; /* not 0: it is committed, and a primary of this epoch was the first to answer somebody by it */
   uint64_t fenced_for; /* not 0: it was left in doubt when its primary was fenced for this epoch */
-  uint64_t sent;       /* number, in the order in which they were queued */
-  struct sim_exact *exact;   /* NULL: it asks for nothing */
-  struct sim_adds *adds;     /* NULL: none */
+  uint64_t sent;           /* number, in the order in which they were queued */
+  struct sim_exact *exact; /* NULL: it asks for nothing */
+  struct sim_adds *adds;   /* NULL: none */
   struct sim_change *change; /* of a collection; NULL: none */
-  uint32_t life_ms;          /* of what it puts besides, sim_expiry.c; 0: for ever */
-  bool locks;                /* only if that is not there */
+  uint32_t life_ms;        /* of what it puts besides, sim_expiry.c; 0: for ever */
+  bool locks;              /* only if that is not there */
   bool named;
   dw_token token; /* its name */
   bool asks;      /* what became of that name, and brings nothing itself */
@@ -191,7 +190,7 @@ bool model_before(const struct world *, const struct rec *a, const struct rec *b
 struct rec *model_common(const struct world *, struct rec *a, struct rec *b);
 uint32_t model_value_new(struct world *, uint32_t bytes);
 void model_value_bytes(const struct world *, uint32_t value, uint8_t *out);
-void model_ext(const struct wreq *, uint8_t *out);              /* the only item of its extension */
+void model_ext(const struct wreq *, uint8_t *out); /* the only item of its extension */
 size_t model_key(unsigned key, char out[8]);                    /* with its namespace */
 void model_request(struct world *, struct wreq *);              /* hashes and remembers it */
 void model_mark(struct rec *, size_t offset_of_mask, int node); /* it and what is before it */
@@ -215,18 +214,18 @@ struct begun {
   int node;
   int from; /* handed over by this node; -1: not */
   bool forced;
-  bool by_hand;      /* an operator asked for the promotion */
-  bool outside;      /* a removed node began it in async mode, and the cluster must ignore it */
-  uint32_t acks;     /* promoted: the fewest that it knew of */
+  bool by_hand;  /* an operator asked for the promotion */
+  bool outside;  /* a removed node began it in async mode, and the cluster must ignore it */
+  uint32_t acks; /* promoted: the fewest that it knew of */
   uint64_t acked_ns; /* in region worlds, when a sync write of this epoch was first acknowledged; else 0 */
 };
 /* A block that begins an epoch is about to be written for the first time. */
 void epochs_begun(struct world *, struct sim_node *, struct rec *, uint32_t reason);
 const struct begun *epochs_find(const struct world *, uint64_t epoch);
-void epochs_acked(struct world *, struct sim_node *, struct wreq *);           /* answered OK just now */
+void epochs_acked(struct world *, struct sim_node *, struct wreq *); /* answered OK just now */
 void epochs_fenced_in_doubt(struct world *, struct sim_node *, struct wreq *); /* answered DW_FENCED with an LSN */
 void epochs_relied(struct world *, struct sim_node *, struct wreq *); /* an answer to somebody else stands on it */
-bool epochs_twice(const struct world *, uint64_t epoch);              /* two histories have an epoch of this number */
+bool epochs_twice(const struct world *, uint64_t epoch);             /* two histories have an epoch of this number */
 /* This node's log gives up what is not before `to`. */
 void epochs_dropped(struct world *, struct sim_node *, struct rec *tail, const struct rec *to);
 void epochs_reopened(struct world *, struct sim_node *); /* a primary that goes on with what its disk has */
@@ -278,12 +277,12 @@ struct sim_node {
   /* ground truth, from the disk */
   struct rec *tail, *durable;
   struct inode *tail_inode;
-  struct rec *cut_to;  /* it follows a primary that does not have the tail: so far it may be cut */
-  bool damaged;        /* bytes have rotted since it was last made good */
-  uint64_t stall_ns;   /* its threads do not run until then */
-  uint64_t freeze_ns;  /* the whole process does not, as after SIGSTOP */
-  uint64_t hang_ns;    /* the next sync of its log takes so long */
-  uint64_t hung_ns;    /* until then its disk does not answer, and whoever called waits */
+  struct rec *cut_to; /* it follows a primary that does not have the tail: so far it may be cut */
+  bool damaged;       /* bytes have rotted since it was last made good */
+  uint64_t stall_ns;  /* its threads do not run until then */
+  uint64_t freeze_ns; /* the whole process does not, as after SIGSTOP */
+  uint64_t hang_ns;   /* the next sync of its log takes so long */
+  uint64_t hung_ns;   /* until then its disk does not answer, and whoever called waits */
   uint64_t answers_ns; /* since when it does again */
   uint32_t wipes;
   uint8_t reads; /* the newest format, of the release that it was opened with last; 0: never */
@@ -291,18 +290,18 @@ struct sim_node {
 
   /* as last seen */
   struct rec *applied, *commit;
-  dw_lsn oldest;         /* boundary that its log begins with */
-  dw_lsn idle_pin;       /* what its followers needed before the current engine step */
+  dw_lsn oldest; /* boundary that its log begins with */
+  dw_lsn idle_pin; /* what its followers needed before the current engine step */
   uint64_t semi_unacked; /* commits of this life without the acks that semi-sync asks for */
   uint64_t refused_ns, failed_ns, down_ns;
   unsigned open_failures;
   unsigned openings; /* since it was last up, this one included */
 
   /* its role: as last seen, and what somebody has asked of it */
-  uint64_t promised, forgot;  /* epochs: promised; promised and lost with the disk */
+  uint64_t promised, forgot; /* epochs: promised; promised and lost with the disk */
   uint64_t promised_for_good; /* the highest that another node, or an epoch that has begun, relies on */
-  uint64_t role_ns;           /* since when it has its role */
-  uint64_t ceased_ns;         /* when it last became one that acknowledges nothing: fenced, or a follower */
+  uint64_t role_ns;          /* since when it has its role */
+  uint64_t ceased_ns;        /* when it last became one that acknowledges nothing: fenced, or a follower */
   bool fenced;
   bool asking;
   struct role_request ask;
@@ -344,13 +343,13 @@ struct sim_stats {
   uint64_t promotions_asked, promotions, handovers_asked, handovers, begun, fencings, demotions, forced, freezes,
       refollows, leases_taken, lease_failovers, etcd_cuts, by_hand, partings, partial, rejoined, kept_commits,
       rejoin_trouble, restores, trims, trims_for_room, stores_mended, hangs, steps, finished, held_up, newer, stepped,
-      conflicts, named, repeats, never, added, ending, swept, heard, archived, merged, restored, two_histories,
-      archive_gaps, delayed, holds, held_inside, changes_asked, records, changes, changes_forced, votes, removals,
-      replacements, acks_changes, mode_changes, promoted_pending, promoted_removed, region_losses, reductions,
-      region_returns, region_promotions, reduced_writes, region_writes, keys_deleted, survivals, collection_writes,
-      cleaned, feed_comparisons, feed_undos, feed_snapshots, linked_writes, linked_conflicts, linked_sales,
-      linked_snapshots, linked_failovers, linked_lost, linked_restores, transfers, transfers_committed, callers_died,
-      resolved, erasures, erasures_acked, erasures_complete, erasure_rewrites,
+      conflicts, named, repeats, never, added, ending, swept, heard, archived, merged, restored, two_histories, archive_gaps,
+      delayed, holds, held_inside, changes_asked, records, changes, changes_forced, votes, removals, replacements,
+      acks_changes, mode_changes, promoted_pending, promoted_removed, region_losses, reductions, region_returns,
+      region_promotions, reduced_writes, region_writes, keys_deleted, survivals, collection_writes, cleaned,
+      feed_comparisons, feed_undos, feed_snapshots, linked_writes, linked_conflicts, linked_sales, linked_snapshots,
+      linked_failovers, linked_lost, linked_restores, transfers, transfers_committed, callers_died, resolved,
+      erasures, erasures_acked, erasures_complete, erasure_rewrites,
       guarded; /* acknowledged sync writes that a promotion had to have, each counted with each promotion */
 };
 
@@ -371,8 +370,7 @@ struct sim_regions;
 struct world {
   uint64_t seed, now, step;
   struct plan plan;
-  struct rng r_plan, r_net, r_sched, r_work, r_fault, r_role, r_lease, r_rejoin, r_restore, r_named, r_store, r_hang,
-      r_clock, r_newer, r_exact, r_token, r_count, r_expiry, r_news, r_settings, r_collections;
+  struct rng r_plan, r_net, r_sched, r_work, r_fault, r_role, r_lease, r_rejoin, r_restore, r_named, r_store, r_hang, r_clock, r_newer, r_exact, r_token, r_count, r_expiry, r_news, r_settings, r_collections;
   struct event *heap;
   size_t heap_n, heap_cap;
   uint64_t seq;
@@ -409,10 +407,10 @@ struct world {
   struct begun *begun;
   size_t begun_n, begun_cap;
 
-  struct sim_archive *archive;   /* NULL: there is none */
-  struct sim_feed *feed;         /* likewise */
-  struct sim_members *members;   /* NULL if the members never change */
-  struct sim_regions *regions;   /* NULL if the nodes have no regions */
+  struct sim_archive *archive; /* NULL: there is none */
+  struct sim_feed *feed;       /* likewise */
+  struct sim_members *members; /* NULL if the members never change */
+  struct sim_regions *regions; /* NULL if the nodes have no regions */
   struct sim_erasures *erasures; /* NULL if nothing is erased */
   struct sim_lag {
     struct rng r;
@@ -421,11 +419,11 @@ struct world {
     uint32_t wipes, generation;
     dw_lsn allowed; /* so much it may show, whatever the time */
     uint64_t ahead; /* as time_ahead, with the primaries' wall clocks */
-  } lag;            /* sim_delay.c */
+  } lag; /* sim_delay.c */
 
   struct sim_lease *lease; /* NULL: nodes have no coordinator */
   struct {
-    int leader;         /* who is lost */
+    int leader; /* who is lost */
     bool stops, waits;  /* waits: for somebody else who leads */
     bool idle;          /* and nobody writes meanwhile */
     uint32_t failovers; /* on record before */
@@ -461,7 +459,7 @@ struct node *node_driver(const struct sim_node *);
 
 /* sim_releases.c */
 void releases_plan(struct world *);
-uint8_t releases_opens(struct world *, struct sim_node *);             /* what it reads from now on */
+uint8_t releases_opens(struct world *, struct sim_node *); /* what it reads from now on */
 bool releases_upgrades(const struct world *, const struct sim_node *); /* the operator is to restart it for that */
 void releases_check(struct world *, struct sim_node *);
 bool releases_converged(struct world *);
@@ -493,8 +491,7 @@ void token_start(struct world *);
 void token_opened(struct sim_node *);
 bool token_is(const struct wal_op *); /* the record of a name: nobody knows its LSN before */
 void token_commit(struct world *, struct sim_node *, const struct rec *, uint32_t i); /* as exactly_commit */
-bool token_repeats(struct world *, struct sim_node *, struct wreq *,
-                   dw_lsn); /* it was answered OK; false: it was logged itself */
+bool token_repeats(struct world *, struct sim_node *, struct wreq *, dw_lsn); /* it was answered OK; false: it was logged itself */
 void token_never(struct world *, struct sim_node *, struct wreq *, dw_lsn); /* answered DW_NOT_FOUND */
 bool token_refused(struct world *, struct sim_node *, struct wreq *); /* answered DW_CONFLICT; false: it has no name */
 
@@ -502,21 +499,17 @@ bool token_refused(struct world *, struct sim_node *, struct wreq *); /* answere
 void count_plan(struct world *);
 void count_start(struct world *);
 bool count_is(const struct wal_op *); /* a sum: nobody knows it before */
-void count_commit(struct world *, struct sim_node *, struct rec *, uint32_t i,
-                  const struct wal_commit *); /* as exactly_commit */
+void count_commit(struct world *, struct sim_node *, struct rec *, uint32_t i, const struct wal_commit *); /* as exactly_commit */
 void count_acked(struct world *, struct sim_node *, const struct wreq *);
 bool count_refused(struct world *, struct sim_node *, const struct wreq *); /* as token_refused */
-bool count_shown(struct world *, struct sim_node *, const struct rec *at, const char *key, size_t klen, const char *val,
-                 size_t vlen);
+bool count_shown(struct world *, struct sim_node *, const struct rec *at, const char *key, size_t klen, const char *val, size_t vlen);
 
 /* sim_expiry.c */
 void expiry_plan(struct world *);
 void expiry_start(struct world *);
 bool expiry_is(const struct wal_op *); /* nobody knows its bytes before */
-struct wreq *expiry_swept(struct world *,
-                          const struct wal_commit *); /* one for the primary's own deletes; NULL: it is none */
-void expiry_commit(struct world *, struct sim_node *, struct rec *, uint32_t i,
-                   const struct wal_commit *);                          /* as exactly_commit */
+struct wreq *expiry_swept(struct world *, const struct wal_commit *); /* one for the primary's own deletes; NULL: it is none */
+void expiry_commit(struct world *, struct sim_node *, struct rec *, uint32_t i, const struct wal_commit *); /* as exactly_commit */
 void expiry_time_said(struct world *, uint64_t time, uint64_t true_ns); /* by a primary */
 void expiry_look(struct world *, struct sim_node *);                    /* after anything it did */
 bool expiry_converged(struct world *);
@@ -525,10 +518,8 @@ bool expiry_converged(struct world *);
 void collections_plan(struct world *);
 void collections_start(struct world *);
 bool collections_is(const struct wal_op *); /* the primary builds the operation, so the writer does not know it */
-struct wreq *collections_cleaned(struct world *,
-                                 const struct wal_commit *); /* for a commit of the cleanup; else NULL */
-void collections_commit(struct world *, struct sim_node *, struct rec *, uint32_t i,
-                        const struct wal_commit *);       /* as exactly_commit */
+struct wreq *collections_cleaned(struct world *, const struct wal_commit *); /* for a commit of the cleanup; else NULL */
+void collections_commit(struct world *, struct sim_node *, struct rec *, uint32_t i, const struct wal_commit *); /* as exactly_commit */
 void collections_look(struct world *, struct sim_node *); /* after anything it did */
 bool collections_converged(struct world *);
 
@@ -548,8 +539,7 @@ void settings_plan(struct world *);
 void settings_start(struct world *);
 void settings_change(struct world *, struct sim_node *); /* gives the node a random mode */
 bool settings_lowered(const struct sim_node *); /* what goes by its settings may be committed without followers */
-void settings_acked(struct world *, struct sim_node *, const struct wreq *,
-                    unsigned holders); /* answered OK just now */
+void settings_acked(struct world *, struct sim_node *, const struct wreq *, unsigned holders); /* answered OK just now */
 
 /* sim_archive.c */
 void archive_plan(struct world *);
@@ -560,9 +550,9 @@ void archive_end(struct world *); /* reads it to 20 points, and frees it */
 /* sim_delay.c */
 void lag_plan(struct world *);
 void lag_start(struct world *);
-uint64_t lag_of(const struct sim_node *);                 /* its apply_delay_ms */
-void lag_watch_sample(struct world *, struct sim_node *); /* after anything it did */
-bool lag_inside_block(const struct sim_node *);           /* it shows a state that the model has no record of */
+uint64_t lag_of(const struct sim_node *);           /* its apply_delay_ms */
+void lag_watch_sample(struct world *, struct sim_node *);   /* after anything it did */
+bool lag_inside_block(const struct sim_node *);     /* it shows a state that the model has no record of */
 
 /* sim_transport.c */
 void net_init(struct world *);
@@ -573,10 +563,10 @@ bool net_cut_one(struct world *); /* some connection breaks at any byte */
 
 /* sim_workload.c */
 void workload_start(struct world *);
-void workload_write(struct world *, struct sim_node *);         /* one more, there */
+void workload_write(struct world *, struct sim_node *); /* one more, there */
 struct sim_node *workload_target(struct world *, struct rng *); /* whom a client takes for the primary */
-/* A write without operations, which may be sent later: then comes workload_expect, and workload_refused if nothing is
- * to be heard of it. */
+/* A write without operations, which may be sent later: then comes workload_expect, and workload_refused if nothing is to
+ * be heard of it. */
 struct wreq *workload_request(struct world *, struct rng *needs);
 int workload_add(const struct world *, const struct sim_op *, unsigned ops, dw_batch *); /* users' puts and deletes */
 void workload_expect(struct world *, struct sim_node *, struct wreq *);
