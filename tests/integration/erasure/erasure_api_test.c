@@ -54,7 +54,7 @@ static void expect(const struct erasure *r, const struct erasure_facts *f, enum 
 }
 
 START_TEST(each_stage_waits_for_those_who_still_have_the_keys) {
-  const struct erasure_cluster west = {7, "west"};
+  const struct erasure_cluster west = {.id = 7, .name = "west"};
   struct erasure_node node = {.id = 2, .purged_lsn = 19};
   struct erasure r = {.linked = true, .recorded_lsn = 10, .cleaned_lsn = 20};
   struct erasure_facts f = {.clusters = &west, .cluster_count = 1, .nodes = &node, .node_count = 1};
