@@ -14,12 +14,13 @@
 #define REBUILT_BYTES (32u << 20) /* must fit into one commit */
 #define ELEMENT_BYTES 64u         /* roughly what the log needs for an element, besides its data */
 #define WHOLE_KEY 0u
+#define LOCKED 2u
 
 /* ---- the notes ------------------------------------------------------------------------------------- */
 
 struct note {
   struct hash128 key;
-  uint64_t element; /* WHOLE_KEY, or an odd hash */
+  uint64_t element; /* WHOLE_KEY, LOCKED, or an odd hash */
 };
 
 static struct hash128 key_hash(uint8_t ns, struct slice key) {
@@ -77,7 +78,12 @@ static bool has_note(struct later_writes *w, struct note note, int (*compare)(co
 }
 
 int later_writes_add_key(struct later_writes *w, uint8_t ns, struct slice key) {
-  return add_note(w, key_hash(ns, key), WHOLE_KEY);
+  const int rc = add_note(w, key_hash(ns, key), WHOLE_KEY);
+  return rc ? rc : add_note(w, key_hash(ns, key), LOCKED);
+}
+
+bool later_writes_is_locked(struct later_writes *w, uint8_t ns, struct slice key) {
+  return has_note(w, (struct note){key_hash(ns, key), LOCKED}, by_note);
 }
 
 enum later_part later_writes_find(struct later_writes *w, uint8_t ns, struct slice key) {

@@ -20,8 +20,9 @@ void later_writes_free(struct later_writes *);
 /* Notes the commits of a block up to the LSN `last`. Returns the errors of decoding it, or DW_UNSUPPORTED if there are
  * more than 2 million such keys and elements. */
 int later_writes_add_block(struct later_writes *, const struct wal_block *, dw_lsn last);
-/* Notes that the key must stay as it is. Has the same limit. */
+/* Notes that a prepared transaction holds the key, so that it must stay as it is. Has the same limit. */
 int later_writes_add_key(struct later_writes *, uint8_t ns, struct slice key);
+bool later_writes_is_locked(struct later_writes *, uint8_t ns, struct slice key);
 
 enum later_part { LATER_NOTHING, LATER_ELEMENTS, LATER_WHOLE_KEY };
 enum later_part later_writes_find(struct later_writes *, uint8_t ns, struct slice key);

@@ -161,7 +161,7 @@ bool linked_drop_older(const struct merge_state *s, const struct merge_rows *nam
 
 struct removal {
   struct loaded loaded;
-  bool also_own_erasures, changed;
+  bool also_own_erasures, counts, changed;
 };
 
 /* A reopened erasure must not remove what another cluster has spared and sent since then. */
@@ -172,7 +172,7 @@ static void drop_for(void *arg, struct erasure *r) {
   const bool was_shown = shown && shown->kind != MERGE_NO_VERSION;
   if (!(r->remote || x->also_own_erasures) || r->cleaned_lsn) return;
   x->changed |= linked_drop_older(&m->state, &m->state.progress, r, x->loaded.key.key, &m->record);
-  r->keys += was_shown && shown->kind == MERGE_NO_VERSION;
+  r->keys += x->counts && was_shown && shown->kind == MERGE_NO_VERSION;
 }
 
 /* Removes the values that the requesting cluster had not seen yet. Like an expiry, this leaves no tombstone that could
@@ -182,11 +182,13 @@ static int remove_older(struct cleanup *c, struct write_view *v, dw_batch *out, 
   struct removal x = {.also_own_erasures = also_own_erasures};
   struct loaded *l = &x.loaded;
   int rc = load(c, v, record_key, l);
+  x.counts = !c->restoring || !l->key.has_field; /* a restore counts whole keys */
   if (rc == DW_OK) rc = erasure_set_each_match(c->set, l->key.key.data, l->key.key.n, drop_for, &x);
   if (rc || !x.changed) return rc;
   const struct merge_writer writer = merge_writer_of(l->m, v);
   const struct merge_entry *before = l->shown.source;
   merge_visible(&l->m->record, &l->rule, &l->shown);
+  if (c->kept && x.counts && before && !l->shown.exists) c->kept--;
   if (l->shown.source != before) rc = merge_key_show(v, out, &l->key, l->rule, &l->shown);
   if (rc == DW_OK) rc = merge_touch(&l->m->record, &writer);
   return rc ? rc : merge_key_store(l->m, out, &l->m->record);
@@ -201,11 +203,18 @@ static bool took_part(const struct merge_state *s, const struct erasure *r, uint
          (merge_knew(&s->progress, cluster, r->requested_ms) || !merge_knew(&s->progress, cluster, UINT64_MAX));
 }
 
+/* A later commit of an abandoned timeline may be a link's, and hold a value that is older than the erasure. */
+static bool may_keep_older(struct cleanup *c, const struct merge_key *k) {
+  const uint8_t ns = database_ns(k->database);
+  return later_writes_find(c->later, ns, k->key) != LATER_NOTHING && !later_writes_is_locked(c->later, ns, k->key);
+}
+
 /* A restored key has not had the requester's own delete, so a counter goes too. */
 static int remove_restored(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice record_key) {
   struct loaded l;
   bool covered = false;
   int rc = load(c, v, record_key, &l);
+  if (rc == DW_OK && !l.erasure->remote && may_keep_older(c, &l.key)) return remove_older(c, v, out, record_key, true);
   if (rc || !l.erasure->remote || !l.shown.exists) return rc;
   const struct merge_record *record = &l.m->record;
   for (uint32_t i = 0; i < record->entries_n; i++)
@@ -262,12 +271,11 @@ static int decide_drop(struct cleanup *c, struct write_view *v, dw_batch *out, s
   struct loaded l;
   const int rc = load(c, v, record_key, &l);
   if (rc || !l.m->stored.len) return rc;
-  const bool older = hybrid_time_ms(merge_record_time(&l.m->record)) <= l.erasure->requested_ms;
   if (c->restoring && !l.erasure->remote) {
     const enum later_part part = later_writes_find(c->later, database_ns(l.key.database), l.key.key);
-    const bool stays = part != LATER_NOTHING && (!older || l.m->record.sums_n);
-    return stays ? DW_OK : drop_record(l.m, out);
+    return part != LATER_NOTHING && !merge_can_drop(&l.m->record, &l.rule) ? DW_OK : drop_record(l.m, out);
   }
+  const bool older = hybrid_time_ms(merge_record_time(&l.m->record)) <= l.erasure->requested_ms;
   if (!l.shown.exists && older) return drop_record(l.m, out);
   if (!c->restoring && has_older_loser(&l))
     cleanup_postpone(c, l.erasure->recorded_lsn, "all linked clusters to see a newer value of an erased key");

@@ -91,6 +91,17 @@ def split(old, new, url):
     new.start("--node-id", 2, "--primary", *free_ports(1), *archiving(url))  # nothing listens there
 
 
+def erase_on_the_other_timeline(old, new):
+    old.freeze()
+    dabbawal("promote", new.resp, "--force")
+    dabbawal("forget", new.resp, 1, code=None)
+    erasure = erase(new, "--prefix", "customer")
+    await_complete(new, 2)
+    archive_a_write(new)
+    old.thaw()
+    return erasure
+
+
 def fill(r, name, value, filler):
     """Adds the value to a collection of each type."""
     r.hset(f"customer:{name} hash", mapping={value: value, **dict.fromkeys(filler, SECRET)})
@@ -110,13 +121,7 @@ def an_abandoned_timeline_keeps_only_what_it_wrote_after_an_erasure(old, new, re
         fill(r, name, SECRET, more)
     r.mset({"customer:overwritten": SECRET, "customer:old": SECRET})
     old.client(db=1).set("customer:new", SECRET)
-    old.freeze()
-    dabbawal("promote", new.resp, "--force")
-    dabbawal("forget", new.resp, 1, code=None)
-    erasure = erase(new, "--prefix", "customer")
-    await_complete(new, 2)
-    archive_a_write(new)
-    old.thaw()
+    erasure = erase_on_the_other_timeline(old, new)
     early = old.set("written", "after the erasure")
     r.mset({"customer:overwritten": "later", "customer:new": "later"})
     for name in ("small", "large", "fresh"):
@@ -151,6 +156,48 @@ def an_abandoned_timeline_keeps_only_what_it_wrote_after_an_erasure(old, new, re
     shutil.rmtree(next(pathlib.Path("archive").glob("*/log")))
     said, data = restore(url, "--epoch", epoch, "--to-lsn", lsn)
     assert f"such as {erasure}, was not applied" in said and "customer:new" in data, (said, data)
+
+
+def an_abandoned_timeline_loses_the_older_values_that_its_link_brought_later(old, new, other, restored):
+    url = f"file://{old.processes.dir}/archive"
+    split(old, new, url)
+    epoch, r = old.status()["epoch"], old.redis
+    for node, name in ((old, "here"), (other.start(), "other")):
+        dabbawal("merge", "name", node.resp, name)
+        dabbawal("merge", "set", node.resp, "customer:linked:hash", "hash")
+        dabbawal("merge", "set", node.resp, "customer:linked:locked", "home:here")
+    other.set("customer:linked:early", SECRET)
+    dabbawal("link", "add", old.resp, "in", other.resp, "--prefix", "customer:linked:")
+    await_("the link", lambda: r.exists("customer:linked:early"))
+    dabbawal("link", "pause", old.resp, "in")
+    other.redis.mset({"customer:linked:late": SECRET, "customer:linked:conflict": SECRET})
+    other.redis.hset("customer:linked:hash", "late", SECRET)
+    r.hset("customer:linked:hash", mapping={"old": SECRET, SECRET: "deleted later"})
+    r.mset({"customer:old stock": 100, "customer:stock": 100, "customer:linked:locked": "older"})
+    old.call("DW.RESERVE", older := token(), "customer:old stock", 3, 3600000)
+    erase_on_the_other_timeline(old, new)
+    old.call("DW.RESERVE", later := token(), "customer:stock", 3, 3600000)
+    r.set("customer:linked:conflict", "later")
+    r.hset("customer:linked:hash", "new", "later")
+    r.hdel("customer:linked:hash", SECRET)
+    other.set("customer:linked:newer", "later")
+    dabbawal("link", "resume", old.resp, "in")
+    await_("the link", lambda: r.exists("customer:linked:newer"))
+    dabbawal("link", "pause", old.resp, "in")
+    old.pipeline(("MULTI",), ("SET", "customer:linked:locked", "later"), ("DW.PREPARE", token(), "ACCEPTRISK"))
+    lsn = archive_a_write(old)
+    back_up(old, url)
+    old.stop()
+
+    said = dabbawal("restore", url, restored.dir, "--epoch", epoch, "--to-lsn", lsn)
+    assert not Markers(secret=SECRET).find(restored.dir)
+    says(said, "which deleted 4 keys", "kept 5 erased keys", "1 prepared transaction")
+    c = restored.start().client(decode_responses=True)
+    assert c.mget(f"customer:linked:{k}" for k in ("early", "late", "conflict", "newer")) == [None, None, "later", "later"]
+    assert c.hgetall("customer:linked:hash") == {"new": "later"}
+    says(restored.ask("DW.CANCEL", older), "does not exist")
+    restored.call("DW.CANCEL", later)
+    assert c.mget("customer:old stock", "customer:stock") == [None, "100"]
 
 
 def an_erasure_that_a_failover_has_lost_is_named(old, new):
@@ -236,4 +283,5 @@ def older_clusters_in_s3(old, new):
 
 
 play(a_backup_stores_the_erasures, a_skipped_backup_stores_them_too, an_abandoned_timeline_keeps_only_what_it_wrote_after_an_erasure,
-     an_erasure_that_a_failover_has_lost_is_named, older_clusters_in_a_directory, older_clusters_in_s3)
+     an_abandoned_timeline_loses_the_older_values_that_its_link_brought_later, an_erasure_that_a_failover_has_lost_is_named,
+     older_clusters_in_a_directory, older_clusters_in_s3)
