@@ -1,5 +1,6 @@
-/* Fuzzes what the two sides of a link read from each other: the messages and the prefixes. An accepted message encodes
- * to the bytes that it was read from. */
+/* Fuzzes what the two sides of a link read from each other: the messages, the prefixes and the history. An accepted
+ * message encodes to the bytes that it was read from. */
+#include "engine/erasure/links.h"
 #include "fuzz/support/fuzz.h"
 #include "replication/links/link_message.h"
 #include "replication/links/link_prefixes.h"
@@ -11,6 +12,13 @@ static void check_prefixes(dw_bytes encoded) {
   if (!link_prefixes_decode(encoded, &p)) return;
   CHECK(link_prefixes_encode(p.at, p.count, again, &n) == DW_OK);
   CHECK(link_bytes_equal(encoded, (dw_bytes){again, n}));
+}
+
+static void check_history(dw_bytes history) {
+  struct erasure_link *l;
+  const int rc = erasure_link_create(NULL, 1, history, &l);
+  CHECK(rc == DW_OK || rc == DW_CORRUPT || rc == DW_INVALID);
+  erasure_link_destroy(l);
 }
 
 static void check_message(dw_bytes bytes) {
@@ -25,6 +33,7 @@ static void check_message(dw_bytes bytes) {
   for (dw_bytes rest = m.entries; link_entry_next(&rest, &entry);) CHECK(link_entry_append(&entries, &entry) == DW_OK);
   CHECK(link_bytes_equal(m.entries, link_bytes_of(&entries)));
   check_prefixes(m.prefixes);
+  check_history(m.history);
   buf_free(&again);
   buf_free(&entries);
 }

@@ -4,6 +4,7 @@
  * to do and the same end, and the log takes an append. What it refuses: nothing of it was changed, and it is refused
  * again. Input: variant 1 byte (fuzz/support/logs.h), then steps: 1 byte says which, arguments follow. */
 #include "fuzz/support/logs.h"
+#include "wal/salvage.h"
 
 struct damage {
   struct mem_env *m;
@@ -270,12 +271,26 @@ static void check_opened(struct damage *d, struct wal *w, const struct wal_recov
   CHECK(wal_close(w) == DW_OK);
 }
 
+static int check_salvaged(void *arg, const char *path, uint64_t offset, const struct wal_block *b) {
+  size_t n;
+  CHECK(mem_env_bytes(arg, path, &n) && offset + block_total_bytes(&b->h) <= n);
+  return 0;
+}
+
+static void check_salvage(const struct damage *d) {
+  dw_lsn missing;
+  const int rc =
+      wal_salvage(d->opt.env, LOG_DIR, &(struct wal_inspect){.on_block = check_salvaged, .arg = d->m}, &missing);
+  CHECK(rc == DW_OK || rc == DW_CORRUPT || rc == DW_UNSUPPORTED);
+}
+
 static void check(struct damage *d) {
   struct wal_recovery rec, again;
   struct wal_inspect_report before;
   struct wal *w;
   int seen = wal_inspect(d->opt.env, LOG_DIR, &(struct wal_inspect){0}, &before);
   struct hash128 sum = files_hash(d->m), sum2;
+  check_salvage(d);
   int rc = wal_open(LOG_DIR, &d->opt, &rec, &w);
   if (rc == DW_OK) {
     check_opened(d, w, &rec, seen, &before);
