@@ -120,9 +120,8 @@ int erasure_arrival_begin(const struct erasure_arrival *a) {
   if (rc || s.total == a->suspects->total) return rc;
   if (s.cleaned_lsn > a->suspects->changed_lsn)
     return dw_fail(DW_STALE, "an erasure has overtaken the link's changes, so the link fetches them again");
-  struct erasures *x = erasures_of(a->link->e);
-  x->unchecked_lsn = write_view_lsn(a->view);
-  x->unchecked_epoch = write_view_epoch(a->view);
+  unchecked_writes_add(&erasures_of(a->link->e)->unchecked, write_view_epoch(a->view), write_view_lsn(a->view),
+                       a->suspects->changed_lsn);
   return DW_OK;
 }
 

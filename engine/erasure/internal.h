@@ -28,9 +28,7 @@ struct erasures {
   atomic_uint_fast64_t oldest_open_ms; /* the earliest recorded_ms at the job's last run; 0 on a follower */
   bool accepts_damage;                 /* see erasure_filter_accept_damage */
 
-  /* The last write of a link that was checked against too few erasures. Only the log leader uses these. */
-  dw_lsn unchecked_lsn;
-  uint64_t unchecked_epoch;
+  struct unchecked_writes unchecked; /* only the log leader uses it */
 
   pthread_mutex_t mu; /* guards the next fields; taken after all other locks */
   struct erasure_reason cleaning, purging;

@@ -67,8 +67,9 @@ struct advance {
 
 static int decide_advance(void *arg, struct write_view *v, dw_batch *out) {
   const struct advance *a = arg;
-  const struct erasures *x = erasures_of(write_view_engine(v));
-  const bool missed_write = x->unchecked_epoch == a->epoch && x->unchecked_lsn > a->seen_lsn;
+  struct erasures *x = erasures_of(write_view_engine(v));
+  const dw_lsn checked_lsn =
+      a->action == ERASURE_CLEAN ? unchecked_writes_end_pass(&x->unchecked, a->epoch, a->seen_lsn) : UINT64_MAX;
   int rc = write_view_epoch(v) == a->epoch ? DW_OK : dw_fail(DW_STALE, "this node's role has changed");
   for (size_t i = 0; rc == DW_OK && i < erasure_set_count(a->set); i++) {
     const struct erasure *done = erasure_set_at(a->set, i);
@@ -81,6 +82,7 @@ static int decide_advance(void *arg, struct write_view *v, dw_batch *out) {
         !slice_equal((struct slice){r.scope.bytes, r.scope.n}, (struct slice){done->scope.bytes, done->scope.n}))
       continue;
     /* A link may have stored a record that the pass has not seen. */
+    const bool missed_write = r.recorded_lsn > checked_lsn;
     if (a->action == ERASURE_CLEAN && r.linked && (missed_write || r.changed_lsn != done->changed_lsn)) {
       if (missed_write) rc = erasure_put(v, out, &r, false); /* uses up that LSN if the link's write was empty */
       continue;

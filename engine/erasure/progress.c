@@ -112,3 +112,22 @@ bool erasure_log_is_needed(const struct log_readers *r, dw_lsn cleaned_lsn, dw_l
     return false;
   return true;
 }
+
+static void join_groups(struct unchecked_group *to, struct unchecked_group from) {
+  to->checked_lsn = to->last_lsn ? least(to->checked_lsn, from.checked_lsn) : from.checked_lsn;
+  to->last_lsn = greatest(to->last_lsn, from.last_lsn);
+}
+
+void unchecked_writes_add(struct unchecked_writes *u, uint64_t epoch, dw_lsn lsn, dw_lsn checked_lsn) {
+  if (u->epoch != epoch) *u = (struct unchecked_writes){.epoch = epoch};
+  join_groups(&u->recent, (struct unchecked_group){lsn, checked_lsn});
+}
+
+dw_lsn unchecked_writes_end_pass(struct unchecked_writes *u, uint64_t epoch, dw_lsn seen_lsn) {
+  struct unchecked_group missed = {0, UINT64_MAX};
+  if (u->epoch != epoch) return UINT64_MAX;
+  if (u->earlier.last_lsn > seen_lsn) join_groups(&missed, u->earlier);
+  if (u->recent.last_lsn > seen_lsn) join_groups(&missed, u->recent);
+  *u = (struct unchecked_writes){.epoch = epoch, .earlier = missed};
+  return missed.checked_lsn;
+}

@@ -77,4 +77,17 @@ bool erasure_log_is_needed(const struct log_readers *, dw_lsn cleaned_lsn, dw_ls
 
 void erasure_set_reason(struct erasure_reason *, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
+/* The writes of links that were checked against too few erasures. Zero it at first. */
+struct unchecked_writes {
+  uint64_t epoch;
+  struct unchecked_group {
+    dw_lsn last_lsn;    /* 0 if the group is empty */
+    dw_lsn checked_lsn; /* all its writes were checked against the erasures that were recorded up to here */
+  } earlier, recent;    /* before and after the end of the last cleaning pass */
+};
+void unchecked_writes_add(struct unchecked_writes *, uint64_t epoch, dw_lsn, dw_lsn checked_lsn);
+/* Ends a cleaning pass that has seen the commits up to seen_lsn. It must be repeated for the erasures that were
+ * recorded after the returned LSN. The others go on, so a steady stream of new erasures cannot delay them for ever. */
+dw_lsn unchecked_writes_end_pass(struct unchecked_writes *, uint64_t epoch, dw_lsn seen_lsn);
+
 #endif

@@ -79,6 +79,19 @@ START_TEST(each_stage_waits_for_those_who_still_have_the_keys) {
 END_TEST
 
 /* Day 4 is the first Monday of 1970, and day 31 is the first of February. */
+START_TEST(a_links_write_delays_only_the_erasures_that_it_was_not_checked_against) {
+  struct unchecked_writes u = {0};
+  unchecked_writes_add(&u, 1, 20, 5);
+  unchecked_writes_add(&u, 1, 30, 25);
+  ck_assert_uint_eq(unchecked_writes_end_pass(&u, 1, 10), 5);
+  ck_assert_uint_eq(unchecked_writes_end_pass(&u, 1, 15), 5); /* the writes are still not applied */
+  unchecked_writes_add(&u, 1, 50, 35);
+  ck_assert_uint_eq(unchecked_writes_end_pass(&u, 1, 40), 35);
+  ck_assert_uint_eq(unchecked_writes_end_pass(&u, 2, 40), UINT64_MAX);
+  ck_assert_uint_eq(unchecked_writes_end_pass(&u, 1, 50), UINT64_MAX);
+}
+END_TEST
+
 START_TEST(a_backup_is_kept_as_long_as_any_point_in_time_that_needs_it) {
   const struct retention_policy policy = {.hours = 24, .weeks = 2, .months = 1};
   ck_assert_uint_eq(retention_keeps_until(&policy, 5 * DAY_NS, 6 * DAY_NS), 7 * DAY_NS);
@@ -230,6 +243,7 @@ int main(void) {
   tcase_set_timeout(t, 180);
   tcase_add_test(t, the_latest_erasure_that_covers_a_key_is_found);
   tcase_add_test(t, each_stage_waits_for_those_who_still_have_the_keys);
+  tcase_add_test(t, a_links_write_delays_only_the_erasures_that_it_was_not_checked_against);
   tcase_add_test(t, a_backup_is_kept_as_long_as_any_point_in_time_that_needs_it);
   tcase_add_test(t, a_snapshot_keeps_its_data_and_the_erasure_open_while_writes_continue);
   tcase_add_test(t, the_record_separates_the_erased_writes_from_the_kept_ones);
