@@ -43,6 +43,7 @@ struct subscriptions {
   uint64_t events_end; /* the position of the last keyspace event that the client has had or must not get; 0: unknown */
   uint64_t standby_end;   /* that of the last standby event that it has had */
   int standby_node;       /* which has sent it */
+  uint64_t standby_term;  /* the router's primary_term at that time */
   uint64_t subscribed_ms; /* when it last added a subscription */
   int echoing; /* the node whose listener must answer its marks before the next request is sent, or NO_NODE */
 };
@@ -272,11 +273,15 @@ static bool follows_replies(struct client *c) {
 }
 
 /* An event arrives once for each subscription that it matches. A former primary that hung may send it late. */
-static bool is_duplicate_event(struct subscriptions *s, uint64_t position, bool standby) {
+static bool is_duplicate_event(struct client *c, uint64_t position, bool standby) {
+  struct subscriptions *s = c->subscriptions;
+  const bool from_later_primary = s->relayed == c->router->v.primary && c->router->primary_term > s->standby_term;
+  /* In async mode, a further failover can take commits back, and their positions are then used again. */
+  if (!standby && from_later_primary && position <= s->standby_end) s->events_end = s->standby_end = 0;
   if (standby && position == s->standby_end && s->relayed == s->standby_node) return false;
   if (position <= s->standby_end || (standby && (!s->events_end || position <= s->events_end))) return true;
   s->events_end = greatest(s->events_end, position);
-  if (standby) s->standby_end = position, s->standby_node = s->relayed;
+  if (standby) s->standby_end = position, s->standby_node = s->relayed, s->standby_term = c->router->primary_term;
   return false;
 }
 
@@ -284,8 +289,7 @@ static bool is_duplicate(struct client *c, struct listener *l) {
   const struct message_id id = l->id;
   l->id = (struct message_id){0};
   if (!l->resumes) c->subscriptions->events_end = 0; /* its events have no positions */
-  if (l->resumes && id.publisher == EVENT_PUBLISHER)
-    return is_duplicate_event(c->subscriptions, id.sequence, id.attempt);
+  if (l->resumes && id.publisher == EVENT_PUBLISHER) return is_duplicate_event(c, id.sequence, id.attempt);
   const int rc = id.publisher ? seen_messages_add(&c->subscriptions->seen, &id) : DW_OK;
   c->wire.out_of_memory |= rc == DW_NO_MEMORY;
   return rc != DW_OK;
