@@ -182,6 +182,8 @@ static int remove_older(struct cleanup *c, struct write_view *v, dw_batch *out, 
   struct removal x = {.also_own_erasures = also_own_erasures};
   struct loaded *l = &x.loaded;
   int rc = load(c, v, record_key, l);
+  /* After a change of the rule, the key may still show a value that loses now. */
+  const bool may_show_loser = rc == DW_OK && !l->key.has_field && merge_has_conflict(&l->m->record, &l->rule);
   x.counts = !c->restoring || !l->key.has_field; /* a restore counts whole keys */
   if (rc == DW_OK) rc = erasure_set_each_match(c->set, l->key.key.data, l->key.key.n, drop_for, &x);
   if (rc || !x.changed) return rc;
@@ -189,7 +191,7 @@ static int remove_older(struct cleanup *c, struct write_view *v, dw_batch *out, 
   const struct merge_entry *before = l->shown.source;
   merge_visible(&l->m->record, &l->rule, &l->shown);
   if (c->kept && x.counts && before && !l->shown.exists) c->kept--;
-  if (l->shown.source != before) rc = merge_key_show(v, out, &l->key, l->rule, &l->shown);
+  if (l->shown.source != before || may_show_loser) rc = merge_key_show(v, out, &l->key, l->rule, &l->shown);
   if (rc == DW_OK) rc = merge_touch(&l->m->record, &writer);
   return rc ? rc : merge_key_store(l->m, out, &l->m->record);
 }
