@@ -198,8 +198,13 @@ static int erase(struct cli_call *c) {
   int rc = feed_nodes_discover(&nodes, 0);
   feed_nodes_free(&nodes);
   char id[DW_ERASURE_ID_BYTES] = "";
-  const char *primary = rc ? "" : nodes.at[nodes.primary_index];
-  if (rc == DW_OK) rc = ask(primary, ERASE_MS, WORDS("DW.ERASE", flag.prefix ? "PREFIX" : "KEY", name), &started, id);
+  /* During a switchover a router reports no primary, but holds a write until there is one. A node refuses it. */
+  const bool no_primary = rc == DW_READ_ONLY && nodes.named == 1;
+  const struct dw_message search = dw_error_keep();
+  const char *primary = nodes.at[rc ? 0 : nodes.primary_index];
+  if (rc == DW_OK || no_primary)
+    rc = ask(primary, ERASE_MS, WORDS("DW.ERASE", flag.prefix ? "PREFIX" : "KEY", name), &started, id);
+  if (rc && no_primary && !dw_error()->in_doubt) dw_fail_prefix(rc, "%s", search.text);
   const bool in_doubt = id[0] != 0;
   if (rc && !(in_doubt && flag.wait))
     return cli_fail("erase", EXIT_RUNTIME, "%s%s", dw_last_error(),
