@@ -1,6 +1,7 @@
 /* What a decide function sees and may ask for: the write_view_* functions of conditional_write.h. */
 #include <string.h>
 
+#include "engine/commit/failover_safety.h"
 #include "engine/commit/log_step.h"
 #include "engine/core/store_ref.h"
 #include "engine/expiry/sweep.h"
@@ -9,7 +10,6 @@
 #include "engine/read/snapshot.h"
 #include "engine/store/prefetch_set.h"
 #include "engine/conditional/conditional_write_state.h"
-#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 
 #define SLOW_GROUP_NS 20000000u
@@ -357,23 +357,12 @@ int write_view_require_feature(struct write_view *v, dw_batch *out, uint32_t fea
   return rc ? rc : features_require(v->e, out, feature);
 }
 
-static uint32_t followers_to_expect(dw_engine *e) {
-  struct known_node nodes[DW_MAX_ACKS];
-  const uint32_t voters = engine_voters(e);
-  return voters ? voters - 1 : (uint32_t)engine_known_expected(e, nodes, DW_MAX_ACKS);
-}
-
 static bool is_async(const dw_engine *e) {
   return live_commit_defaults(&e->tuned).mode == DW_ASYNC;
 }
 
-/* In async mode a promotion asks only the candidate, so every follower must have the write. */
 int write_view_require_failover_safety(struct write_view *v) {
-  dw_engine *e = v->e;
-  /* A node that was just promoted may know no follower yet, so only a membership record proves that there is none. */
-  const bool alone = engine_voters(e) == 1;
-  return write_view_require_copies(v, is_async(e) || alone ? (uint32_t)least(followers_to_expect(e), DW_MAX_ACKS)
-                                                           : engine_default_acks(e));
+  return write_view_require_copies(v, failover_safe_copies(v->e));
 }
 
 static struct block_need in_sync_mode(struct block_need need) {

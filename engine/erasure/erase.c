@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "engine/commit/batch_v2.h"
+#include "engine/commit/failover_safety.h"
 #include "engine/conditional/key_locks.h"
 #include "engine/core/access.h"
 #include "engine/core/cancel_guard.h"
@@ -181,10 +182,10 @@ struct request {
   struct cleanup deletes; /* must be first */
   struct slice name;
   bool prefix;
-  bool unprotected; /* too few followers were connected, so a failover can lose the record */
-  dw_lsn lsn;       /* of the record; 0 unless it was logged */
-  unsigned passes;  /* the finished passes over the keys */
-  dw_point scanned; /* the last pass has deleted the keys that existed here */
+  bool unprotected;             /* an unknown peer can be promoted without the record */
+  struct awaited_commit commit; /* of the record; its LSN is 0 unless it was logged */
+  unsigned passes;              /* the finished passes over the keys */
+  dw_point scanned;             /* the last pass has deleted the keys that existed here */
   struct erasure record;
 };
 
@@ -261,11 +262,10 @@ static int decide_record(void *arg, struct write_view *v, dw_batch *out) {
   struct request *q = arg;
   static const uint8_t none[CIPHER_KEY_BYTES];
   struct erasure_summary s = {0};
-  int rc = write_view_require_failover_safety(v);
-  q->unprotected = rc == DW_NOT_ENOUGH_FOLLOWERS; /* a node that is down must not delay the purge of the others */
-  if (q->unprotected) rc = DW_OK;
-  q->unprotected |= unknown_peer_can_take_over(q->deletes.e, v);
-  if (rc == DW_OK) rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
+  q->commit.epoch = write_view_epoch(v);
+  q->commit.copies = failover_safe_copies(q->deletes.e);
+  q->unprotected = unknown_peer_can_take_over(q->deletes.e, v);
+  int rc = erasure_summary_get(&(struct keyspace){.log = v}, &s);
   if (rc == DW_OK && memcmp(s.secret, none, sizeof none) != 0) memcpy(q->record.secret, s.secret, sizeof s.secret);
   if (rc == DW_OK) rc = erasure_set_name(&q->record, q->name.data, q->name.n, q->prefix);
   if (rc == DW_OK) rc = linked_describe(v, q->name, &q->record);
@@ -277,7 +277,7 @@ static int delete_and_record(dw_engine *e, const dw_write_options *options, stru
   while (q->passes < PASSES_MAX) {
     int rc = delete_keys(q);
     if (rc) return rc;
-    rc = conditional_write(e, options, NULL, &(struct conditional_write){decide_record, q}, &q->lsn);
+    rc = conditional_write(e, options, NULL, &(struct conditional_write){decide_record, q}, &q->commit.lsn);
     if (rc != DW_CONFLICT) return rc;
   }
   return dw_fail(DW_CONFLICT, "writes arrive faster than the erasure can check them; try again at a quieter time");
@@ -295,19 +295,21 @@ static int erase(dw_engine *e, const dw_write_options *given, struct request *q)
   if (rc == DW_OK) rc = engine_format_ahead(e, true);
   if (rc == DW_OK && engine_features(e) & BLOCK_FEATURE_TWO_PHASE_COMMIT)
     rc = conditional_write(e, &options, NULL, &(struct conditional_write){decide_unlocked, q}, NULL);
-  return rc ? rc : delete_and_record(e, &options, q);
+  if (rc == DW_OK) rc = delete_and_record(e, &options, q);
+  /* The record is an ordinary write, because a hung follower must delay neither other writes nor the purge. */
+  return rc || q->unprotected ? rc : failover_safety_await(e, &q->commit, options.timeout_ms);
 }
 
 /* An erasure that a failover can undo is not acknowledged, because the keys would return unnoticed. */
 static int explain_outcome(int rc, const struct request *q) {
   if (rc == DW_OK && q->unprotected) rc = dw_fail(DW_TIMEOUT, "too few followers are connected");
-  if (rc == DW_OK || (!q->lsn && !q->deletes.may_have_written)) return rc;
-  if (q->lsn)
+  if (rc == DW_OK || (!q->commit.lsn && !q->deletes.may_have_written)) return rc;
+  if (q->commit.lsn)
     dw_fail_prefix(
         rc, "the erasure is recorded and continues, but until it is complete, a failover can bring its keys back");
   else
     dw_fail_prefix(rc, "the erasure was not recorded, but some of its keys may be deleted");
-  return dw_fail_in_doubt(rc, q->lsn);
+  return dw_fail_in_doubt(rc, q->commit.lsn);
 }
 
 int dw_erase(dw_engine *e, const dw_write_options *wo, const void *key, size_t klen, unsigned flags, dw_erasure *out) {
@@ -324,7 +326,7 @@ int dw_erase(dw_engine *e, const dw_write_options *wo, const void *key, size_t k
   const unsigned call = engine_call_begin(e);
   const int rc = explain_outcome(erase(e, wo, &q), &q);
   if (out) *out = (dw_erasure){0};
-  if (out && q.lsn) describe(&q.record, &(struct erasure_facts){0}, out);
+  if (out && q.commit.lsn) describe(&q.record, &(struct erasure_facts){0}, out);
   engine_call_end(e, call);
   return rc;
 }

@@ -39,7 +39,7 @@ typedef struct dw_erasure {
  * written after it has returned are not affected. The options and `out` may be NULL. After an error, some of the keys
  * may be deleted: call it again. If out->lsn is then not 0, the erasure is in doubt: it is logged and continues, but
  * a failover can undo it until it is complete. That is also the result, with DW_TIMEOUT, if the replication mode lets
- * writes continue without the followers that a failover could choose, and they are not connected.
+ * writes continue without the followers that a failover could choose, and they are not connected or time out.
  * Errors: DW_INVALID (an empty key or prefix, or an unknown flag), DW_UNSUPPORTED (a node is too old, or OpenSSL is
  * missing), DW_NOT_HOME, and those of dw_write. */
 DW_API int dw_erase(dw_engine *, const dw_write_options *, const void *key, size_t klen, unsigned flags,

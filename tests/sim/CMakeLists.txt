@@ -6,7 +6,7 @@ set(sim_objects $<TARGET_OBJECTS:dw_sim_objects> $<TARGET_OBJECTS:dw_wal> $<TARG
   $<FILTER:$<TARGET_OBJECTS:dw_replication>,EXCLUDE,net/transport|net/listener|s3/bucket_s3|replication/failover/[^m]>)
 add_executable(dw_sim ${sim_objects})
 set_target_properties(dw_sim PROPERTIES LINKER_LANGUAGE C)
-set(sim_wraps -Wl,--wrap=request_wait,--wrap=thread_pool_schedule_at) # for erasure/sim_task.c
+set(sim_wraps -Wl,--wrap=request_wait,--wrap=pipeline_wait_moved,--wrap=thread_pool_schedule_at) # for erasure/sim_task.c
 target_link_libraries(dw_sim PRIVATE dw_flags ${DW_LIBS} ${sim_wraps})
 if(DW_SANITIZE)
   target_link_libraries(dw_sim PRIVATE dw_sanitizer_hooks)

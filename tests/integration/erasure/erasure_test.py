@@ -9,8 +9,8 @@ import time
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from markers import Markers, archive_a_write, await_complete, await_reason, erase, erasures, report, token
 from nodes import dabbawal, start_cluster, tool
-from processes import await_, free_ports
-from scenes import play, refusal, says
+from processes import HOST, await_, eventually, free_ports
+from scenes import play, pretender, refusal, says
 
 
 def an_erasure_waits_for_a_follower_and_survives_a_failover(n1, n2, n3):
@@ -76,6 +76,43 @@ def an_erasure_that_a_failover_can_lose_is_not_acknowledged(n1, n2):
     await_("the record of an erasure with a reused LSN", lambda: list(archive.glob(f"*/erasures/{again}")))
     await_complete(n1, 2)
     says(str(report(n1, again)["backups"]), lost_backup)
+
+
+def check_that_only_the_erasure_fails(mode, n1, n2, n3, hung):
+    start_cluster((n1, n2, n3), "--mode", mode)
+    n1.await_followers(2, counting=False)
+    erase(n1, "enables the feature")
+    n1.set("key", 1)
+    for node in hung:
+        node.freeze()
+    with n1.connect() as hasty:
+        hasty.call("DW.MODE", "DEFAULT", "TIMEOUT", 200)
+        reply = eventually("the record", lambda: hasty.ask("DW.ERASE", "KEY", "key"), lambda text: " id=" in text)
+    says(reply, "INDOUBT lsn=", "a failover can bring its keys back")
+    n1.set("other", 1)
+    assert not n1.redis.exists("key") and len(erasures(n1)) == 2
+    for node in hung:
+        node.thaw()
+    await_complete(n1, 2)
+
+
+def a_hung_follower_fails_only_the_erasure_in_async_mode(n1, n2, n3):
+    check_that_only_the_erasure_fails("async", n1, n2, n3, hung=[n3])
+
+
+def hung_followers_fail_only_the_erasure_in_semi_sync_mode(n1, n2, n3):
+    check_that_only_the_erasure_fails("semi-sync", n1, n2, n3, hung=[n2, n3])
+
+
+def an_erasure_is_left_to_a_router_that_has_no_primary_yet(follower):
+    def as_in_a_switchover(connection, request):
+        text = b"role:slave\r\n" if b"INFO" in request else b'{"id":"%s","keys":1}' % (b"7" * 32)
+        connection.sendall(b"$%d\r\n%s\r\n" % (len(text), text))
+    port, unused = free_ports(2)
+    with pretender(port, as_in_a_switchover):
+        says(dabbawal("erase", f"{HOST}:{port}", "key"), "7" * 32)
+    follower.start("--primary", unused)
+    says(dabbawal("erase", follower.resp, "key", code=1), "does not know of a working primary")
 
 
 def an_erasure_waits_for_a_consumer_and_overwrites_the_log(node):
@@ -167,5 +204,7 @@ def bad_input_erases_nothing(node, follower):
 
 
 play(an_erasure_waits_for_a_follower_and_survives_a_failover, an_erasure_finds_the_nodes_behind_a_relay,
-     an_erasure_that_a_failover_can_lose_is_not_acknowledged, an_erasure_waits_for_a_consumer_and_overwrites_the_log,
+     an_erasure_that_a_failover_can_lose_is_not_acknowledged, a_hung_follower_fails_only_the_erasure_in_async_mode,
+     hung_followers_fail_only_the_erasure_in_semi_sync_mode, an_erasure_is_left_to_a_router_that_has_no_primary_yet,
+     an_erasure_waits_for_a_consumer_and_overwrites_the_log,
      an_erasure_continues_after_kill_9_and_spares_newer_values, an_erasure_does_not_wait_for_a_forgotten_cluster, bad_input_erases_nothing)

@@ -1,7 +1,8 @@
-/* See sim_task.h. The linker redirects two production functions to this file (tests/sim/CMakeLists.txt). */
+/* See sim_task.h. The linker redirects three production functions to this file (tests/sim/CMakeLists.txt). */
 #include "tests/sim/erasure/sim_task.h"
 
 #include "engine/commit/request.h"
+#include "engine/core/internal.h"
 #include "wal/base/thread_pool.h"
 
 static _Thread_local struct sim_task *current;
@@ -14,22 +15,39 @@ static bool is_signalled(struct write_request *r) {
   return atomic_load(&r->signal) != SIGNAL_NONE;
 }
 
+static void pause_task(struct sim_task *t, struct write_request *r, uint64_t deadline_ns) {
+  t->waits = true;
+  t->request = r;
+  t->deadline_ns = deadline_ns;
+  sem_post(&t->paused);
+  await(&t->resumed);
+  t->waits = false;
+  t->request = NULL;
+}
+
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
 bool __real_request_wait(struct env *, struct write_request *, bool soon, uint64_t deadline_ns);
 bool __wrap_request_wait(struct env *, struct write_request *, bool soon, uint64_t deadline_ns);
+bool __real_pipeline_wait_moved(dw_engine *, uint64_t until_ns);
+bool __wrap_pipeline_wait_moved(dw_engine *, uint64_t until_ns);
 void __wrap_thread_pool_schedule_at(struct thread_pool_job *, struct env *, uint64_t until_ns);
 
 bool __wrap_request_wait(struct env *env, struct write_request *r, bool soon, uint64_t deadline_ns) {
   struct sim_task *t = current;
   if (t && !is_signalled(r)) {
-    t->request = r;
-    t->deadline_ns = deadline_ns;
-    sem_post(&t->paused);
-    await(&t->resumed);
-    t->request = NULL;
+    pause_task(t, r, deadline_ns);
     if (!is_signalled(r)) return false;
   }
   return __real_request_wait(env, r, soon, deadline_ns);
+}
+
+/* The task continues at each poll, which its caller takes for a spurious wakeup. */
+bool __wrap_pipeline_wait_moved(dw_engine *e, uint64_t until_ns) {
+  if (!current) return __real_pipeline_wait_moved(e, until_ns);
+  pthread_mutex_unlock(&e->mu);
+  pause_task(current, NULL, until_ns);
+  pthread_mutex_lock(&e->mu);
+  return engine_now_ns(e) < until_ns;
 }
 
 /* There is no thread pool: the simulator decides when a job runs. */
@@ -73,7 +91,7 @@ static void resume(struct sim_task *t) {
   enter(n);
   sem_post(&t->resumed);
   await(&t->paused);
-  if (!t->request) {
+  if (!t->waits) {
     pthread_join(t->thread, NULL);
     sem_destroy(&t->resumed);
     sem_destroy(&t->paused);

@@ -1,7 +1,7 @@
 /* Runs production code that waits for its own writes, such as dw_erase and the erasure job.
  *
  * A task has a thread only to keep its stack. The simulator hands control to it and waits until it returns or needs
- * the answer to a write, so one thread runs at a time and the run stays deterministic. */
+ * the answer to a write or its acknowledgements, so one thread runs at a time and the run stays deterministic. */
 #ifndef DW_SIM_TASK_H
 #define DW_SIM_TASK_H
 
@@ -15,7 +15,8 @@ struct write_request;
 struct sim_task {
   struct sim_node *node; /* NULL if the task is not in progress */
   void (*run)(struct sim_node *);
-  struct write_request *request; /* that it waits for */
+  bool waits;
+  struct write_request *request; /* that it waits for; NULL if it waits for acknowledgements */
   uint64_t deadline_ns;          /* of that wait, on the node's clock */
   pthread_t thread;
   sem_t resumed, paused;
