@@ -173,6 +173,47 @@ int dw_erasure_unpurged_nodes(dw_engine *e, const char *id, dw_unpurged_node *ou
   return rc == DW_NOT_FOUND ? dw_fail(rc, "this node has no erasure %s", id) : rc;
 }
 
+int erasures_each_with_kept_keys(dw_engine *e, int (*visit)(void *, const char *, uint64_t), void *arg) {
+  struct erasure_set all = {0};
+  char id[DW_ERASURE_ID_BYTES];
+  int rc = erasures_changed(e, NULL, &(dw_lsn){0}, &all);
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&all); i++) {
+    const struct erasure *r = erasure_set_at(&all, i);
+    bool kept = r->kept_keys != 0;
+    for (size_t k = 0; kept && k < erasure_set_count(&all); k++)
+      kept = !erasure_is_repeated_by(r, erasure_set_at(&all, k));
+    hash128_hex(&r->id, id);
+    if (kept) rc = visit(arg, id, r->kept_keys);
+  }
+  buf_free(&all.bytes);
+  return rc;
+}
+
+struct kept_keys {
+  const char *id;
+  uint64_t count;
+};
+
+static int note_kept_keys(void *arg, const char *id, uint64_t keys) {
+  struct kept_keys *k = arg;
+  if (strcmp(id, k->id) == 0) k->count = keys;
+  return DW_OK;
+}
+
+int dw_erasure_kept_keys(dw_engine *e, const char *id, uint64_t *count) {
+  CANCEL_GUARD;
+  struct kept_keys k = {id, 0};
+  if (!e || !id || !count)
+    return dw_fail_null("dw_erasure_kept_keys", e ? "the id or the output pointer" : "the engine");
+  int rc = dw_erasure_get(e, id, &(dw_erasure){0});
+  if (rc) return rc;
+  const unsigned call = engine_call_begin(e);
+  rc = erasures_each_with_kept_keys(e, note_kept_keys, &k);
+  engine_call_end(e, call);
+  *count = k.count;
+  return rc;
+}
+
 /* ---- erasing --------------------------------------------------------------------------------------- */
 
 #define PASSES_MAX 16u

@@ -60,6 +60,8 @@ uint64_t erasures_last_ms(dw_engine *);
 /* Visits, once each, the other clusters that may have had an erasure's keys and have not confirmed their purge. */
 int erasure_each_unpurged_cluster(dw_engine *, const struct hash128 *id,
                                   int (*visit)(void *arg, const char *name, bool forgotten), void *arg);
+/* Visits the erasures for which dw_erasure_kept_keys is not 0, until `visit` returns an error. */
+int erasures_each_with_kept_keys(dw_engine *, int (*visit)(void *arg, const char *id, uint64_t keys), void *arg);
 const char *erasure_state_name(dw_erasure_state);
 
 #endif

@@ -91,6 +91,7 @@ static int decide_advance(void *arg, struct write_view *v, dw_batch *out) {
     if (a->action == ERASURE_CLEAN) r.cleaned_lsn = write_view_lsn(v);
     if (a->action == ERASURE_MARK_PURGED) r.purged_lsn = write_view_lsn(v), r.purged_ms = write_view_now_ms(v);
     r.keys = done->keys;
+    r.kept_keys = greatest(r.kept_keys, done->kept_keys);
     rc = erasure_put(v, out, &r, a->action == ERASURE_CLOSE);
   }
   return rc;
@@ -106,6 +107,8 @@ static uint64_t current_epoch(dw_engine *e) {
 static int carry_out(struct cleanup *c, enum erasure_action action) {
   struct advance a = {c->set, action, UINT64_MAX, current_epoch(c->e), engine_applied_point(c->e).lsn};
   if (!erasure_set_count(c->set)) return DW_OK;
+  for (size_t i = 0; i < erasure_set_count(c->set); i++)
+    erasure_set_at(c->set, i)->kept_keys = 0; /* this pass counts */
   const int rc = action == ERASURE_DELETE  ? cleanup_delete_older(c)
                  : action == ERASURE_CLEAN ? cleanup_other_records(c)
                                            : DW_OK;

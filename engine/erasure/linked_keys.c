@@ -2,6 +2,7 @@
 #include "engine/collections/records.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
+#include "engine/merge/rules/sums.h"
 #include "engine/merge/state.h"
 #include "engine/residency/linked_copies.h"
 
@@ -162,7 +163,33 @@ bool linked_drop_older(const struct merge_state *s, const struct merge_rows *nam
 struct removal {
   struct loaded loaded;
   bool also_own_erasures, counts, changed;
+  bool overwritten; /* another cluster has replaced a write of this one, possibly with a value that is made from it */
 };
+
+static bool has_overwritten_write(const struct merge *m) {
+  for (const struct merge_entry *e = m->record.entries; e && e < m->record.entries + m->record.entries_n; e++)
+    if (e->origin.cluster == m->state.cluster && e->kind == MERGE_NO_VERSION) return true;
+  return false;
+}
+
+/* For the pass in which this cluster applies the erasure. A record does not tell SET from EXPIRE or APPEND, so any
+ * string that the cluster has written until now may hold erased data. A value that has lost a conflict counts too,
+ * because the conflict log has it. Fields and members are always written as a whole. */
+static bool may_hold_erased_data(const struct removal *x, const struct erasure *r) {
+  const struct loaded *l = &x->loaded;
+  const struct merge_record *record = &l->m->record;
+  const uint64_t own = l->m->state.cluster;
+  bool has_value = false;
+  for (const struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++) {
+    if (e->kind != MERGE_VALUE && e->kind != MERGE_FOLDED) continue;
+    if (e->origin.cluster == own && (!l->key.has_field || hybrid_time_ms(e->time) < r->requested_ms)) return true;
+    has_value = true;
+  }
+  for (const struct merge_sum *s = record->sums; s && s < record->sums + record->sums_n; s++)
+    if (s->origin.cluster == own && s->account != MERGE_ACCOUNT_REQUESTS && sum_counts(s) && l->shown.exists)
+      return true;
+  return has_value && x->overwritten && !l->key.has_field && l->rule.kind != MERGE_COUNTER;
+}
 
 /* A reopened erasure must not remove what another cluster has spared and sent since then. */
 static void drop_for(void *arg, struct erasure *r) {
@@ -172,6 +199,7 @@ static void drop_for(void *arg, struct erasure *r) {
   const bool was_shown = shown && shown->kind != MERGE_NO_VERSION;
   if (!(r->remote || x->also_own_erasures) || r->cleaned_lsn) return;
   x->changed |= linked_drop_older(&m->state, &m->state.progress, r, x->loaded.key.key, &m->record);
+  r->kept_keys += !x->also_own_erasures && may_hold_erased_data(x, r);
   r->keys += x->counts && was_shown && shown->kind == MERGE_NO_VERSION;
 }
 
@@ -184,6 +212,7 @@ static int remove_older(struct cleanup *c, struct write_view *v, dw_batch *out, 
   int rc = load(c, v, record_key, l);
   /* After a change of the rule, the key may still show a value that loses now. */
   const bool may_show_loser = rc == DW_OK && !l->key.has_field && merge_has_conflict(&l->m->record, &l->rule);
+  x.overwritten = rc == DW_OK && has_overwritten_write(l->m);
   x.counts = !c->restoring || !l->key.has_field; /* a restore counts whole keys */
   if (rc == DW_OK) rc = erasure_set_each_match(c->set, l->key.key.data, l->key.key.n, drop_for, &x);
   if (rc || !x.changed) return rc;
@@ -292,8 +321,11 @@ static int visit_conflict(void *arg, const dw_conflict *conflict) {
   uint8_t id[8];
   put_u64(id, conflict->id);
   const int rc = erasure_set_match(c->set, conflict->key.data, conflict->key.size, &r);
-  if (rc || !r || (conflict->written_ms > r->requested_ms && conflict->time_ms > r->recorded_ms)) return rc;
-  return cleanup_queue(c, (struct slice){id, sizeof id});
+  if (rc || !r) return rc;
+  if (conflict->written_ms <= r->requested_ms || conflict->time_ms <= r->recorded_ms)
+    return cleanup_queue(c, (struct slice){id, sizeof id});
+  r->kept_keys = !c->restoring; /* the value may be made from an erased one, and its key may no longer show that */
+  return DW_OK;
 }
 
 static int decide_conflict(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice id) {

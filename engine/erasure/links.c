@@ -3,6 +3,7 @@
 
 #include "engine/erasure/internal.h"
 #include "engine/merge/state.h"
+#include "wal/base/minmax.h"
 
 /* ---- sending --------------------------------------------------------------------------------------- */
 
@@ -89,6 +90,8 @@ static int open_copy(const struct import *im, const struct hash128 *id, struct c
   for (uint32_t i = 0; i < theirs->peer_count; i++)
     if (theirs->peers[i].cluster != im->own)
       c->changed |= erasure_raise_peer(r, theirs->peers[i].cluster, theirs->peers[i].stage);
+  c->changed |= theirs->kept_keys > r->kept_keys;
+  r->kept_keys = greatest(r->kept_keys, theirs->kept_keys);
   /* The cleaning did not wait for this cluster, so its older values and its deletes may have arrived afterwards. */
   if (r->peer_count > known_peers && r->stage >= ERASURE_CLEANED) {
     r->stage = ERASURE_DELETED;

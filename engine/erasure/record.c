@@ -13,6 +13,7 @@
 #define FLAG_WIDENED 8u
 #define FLAG_EXTENDED 16u /* earlier_peers and the scope follow the peers, where older releases ignore them */
 #define FLAG_LINKS_CHECKED 32u
+#define FLAG_KEPT_KEYS 64u /* their number ends the record, where older releases ignore it */
 #define EXTENSION_BYTES 10u
 #define PEER_BYTES 9u
 #define HASHED_PIECE 64u /* the most that cipher_derive takes */
@@ -36,12 +37,17 @@ size_t erasure_encode(const struct erasure *r, uint8_t out[ERASURE_RECORD_MAX_BY
     put_u64(p, r->peers[i].cluster);
     p[8] = (uint8_t)r->peers[i].stage;
   }
-  if (!r->scoped && !r->earlier_peers) return (size_t)(p - out);
-  out[1] |= FLAG_EXTENDED;
-  put_u64(p, r->earlier_peers);
-  put_u16(p + 8, r->scope.n);
-  memcpy(p + EXTENSION_BYTES, r->scope.bytes, r->scope.n);
-  return (size_t)(p - out) + EXTENSION_BYTES + r->scope.n;
+  if (r->scoped || r->earlier_peers) {
+    out[1] |= FLAG_EXTENDED;
+    put_u64(p, r->earlier_peers);
+    put_u16(p + 8, r->scope.n);
+    memcpy(p + EXTENSION_BYTES, r->scope.bytes, r->scope.n);
+    p += EXTENSION_BYTES + r->scope.n;
+  }
+  if (!r->kept_keys) return (size_t)(p - out);
+  out[1] |= FLAG_KEPT_KEYS;
+  put_u64(p, r->kept_keys);
+  return (size_t)(p - out) + 8;
 }
 
 static int damaged(void) {
@@ -81,10 +87,17 @@ int erasure_decode(const void *bytes, size_t n, struct erasure *r) {
   }
   r->widened = in[1] & FLAG_WIDENED;
   r->links_checked = in[1] & FLAG_LINKS_CHECKED;
-  if (!(in[1] & FLAG_EXTENDED)) return DW_OK;
-  r->scoped = in[1] & FLAG_SCOPED;
-  const size_t at = PEERS_AT + (size_t)in[3] * PEER_BYTES;
-  return decode_extension(in + at, n - at, r);
+  size_t at = PEERS_AT + (size_t)in[3] * PEER_BYTES;
+  if (in[1] & FLAG_EXTENDED) {
+    r->scoped = in[1] & FLAG_SCOPED;
+    const int rc = decode_extension(in + at, n - at, r);
+    if (rc) return rc;
+    at += EXTENSION_BYTES + r->scope.n;
+  }
+  if (!(in[1] & FLAG_KEPT_KEYS)) return DW_OK;
+  if (n - at < 8) return damaged();
+  r->kept_keys = get_u64(in + at);
+  return DW_OK;
 }
 
 enum erasure_stage erasure_peer_stage(const struct erasure *r, uint64_t cluster) {
@@ -183,6 +196,16 @@ bool erasure_may_match(const struct erasure *r, dw_bytes prefix) {
   uint8_t digest[CIPHER_KEY_BYTES];
   return !r->prefix_len || prefix.size < r->prefix_len || hash_name(r, prefix.data, r->prefix_len, digest) != DW_OK ||
          memcmp(digest, r->digest, sizeof digest) == 0;
+}
+
+bool erasure_is_repeated_by(const struct erasure *r, const struct erasure *later) {
+  const uint8_t *s = r->scope.bytes;
+  if (later->requested_ms <= r->requested_ms || later->stage < ERASURE_CLEANED ||
+      memcmp(later->digest, r->digest, sizeof r->digest) != 0)
+    return false;
+  for (size_t at = 0; at < r->scope.n; at += 1u + s[at])
+    if (!in_scope(later, s + at + 1, s[at])) return false;
+  return r->scoped || !later->scoped;
 }
 
 int erasure_set_add(struct erasure_set *s, const struct erasure *r) {

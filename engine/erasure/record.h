@@ -28,6 +28,8 @@ struct erasure {
   uint32_t prefix_len; /* 0 for a single key */
   bool linked;         /* it may cover linked keys, so links carry it */
   uint64_t requested_ms;
+  /* The most keys that any one cluster has kept although it had changed them before it had the erasure. */
+  uint64_t kept_keys;
 
   /* These describe the cluster that stores the record. */
   bool remote; /* it was requested in another cluster */
@@ -75,6 +77,9 @@ enum erasure_widening erasure_widen(struct erasure *, dw_bytes prefix, uint64_t 
 struct hash128 erasure_part_id(const struct erasure *, dw_bytes prefix, bool spares);
 /* Returns false if the hash shows that no key with this prefix is erased. */
 bool erasure_may_match(const struct erasure *, dw_bytes prefix);
+
+/* Returns true if `later` has deleted all keys that the erasure covers once more. */
+bool erasure_is_repeated_by(const struct erasure *, const struct erasure *later);
 
 /* Sets the digest and prefix_len from the secret. Errors: those of cipher_load. */
 int erasure_set_name(struct erasure *, const void *name, size_t n, bool prefix);

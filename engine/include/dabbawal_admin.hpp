@@ -64,6 +64,8 @@ DABBAWAL_FIND(dw_erasure, erasure_get, (const engine &db, const std::string &id)
               detail::output<dw_erasure>(dw_erasure_get, db.handle(), id.c_str()));
 DABBAWAL_CALL(std::vector<dw_unpurged_node>, erasure_unpurged_nodes, (const engine &db, const std::string &id),
               detail::listed<dw_unpurged_node>(dw_erasure_unpurged_nodes, db.handle(), id.c_str()));
+DABBAWAL_CALL(std::uint64_t, erasure_kept_keys, (const engine &db, const std::string &id),
+              detail::output<std::uint64_t>(dw_erasure_kept_keys, db.handle(), id.c_str()));
 
 /* ---- policies ---- */
 

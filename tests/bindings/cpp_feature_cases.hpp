@@ -172,7 +172,7 @@ START_TEST(settings_policies_residency_and_erasure_are_administered) {
   db.write(batch().put("user:1", "a").put("user:2", "b"));
   const dw_erasure erasure = admin::erase(db, "user:", DW_ERASE_PREFIX);
   ck_assert(erasure.keys == 2 && admin::erasure_list(db).size() == 1 && admin::erasure_get(db, erasure.id)->prefix);
-  ck_assert(admin::erasure_unpurged_nodes(db, erasure.id).empty());
+  ck_assert(admin::erasure_unpurged_nodes(db, erasure.id).empty() && admin::erasure_kept_keys(db, erasure.id) == 0);
 }
 END_TEST
 

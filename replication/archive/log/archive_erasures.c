@@ -43,7 +43,9 @@ static int encode_object(dw_engine *e, const struct erasure *r, struct erasure_o
   uint8_t plain[ERASURE_RECORD_MAX_BYTES];
   struct engine_positions now;
   struct cipher *cipher = NULL;
-  const size_t n = erasure_encode(r, plain) + 8;
+  struct erasure archived = *r;
+  archived.kept_keys = 0; /* an older release would read it as the epoch */
+  const size_t n = erasure_encode(&archived, plain) + 8;
   engine_positions(e, &now);
   put_u64(plain + n - 8, now.applied.epoch);
   put_u64(o->bytes, key_id);

@@ -348,6 +348,20 @@ static void check_unpurged(struct review *r, const cJSON *node) {
   FIX(r, f, "erasure", "list", r->primary);
 }
 
+/* This is only a note, because the keys may hold nothing but newer data. */
+static void check_kept_keys(struct review *r, const cJSON *erasure) {
+  const char *id = field_text(erasure, "id");
+  const double count = field_number(erasure, "keys");
+  char about[NODE_ID_BYTES];
+  snprintf(about, sizeof about, "#%.16s", id);
+  struct finding *f = findings_add(r->all, "erasure-kept-keys", FINDING_NOTE, about,
+                                   "The erasure %.32s has kept at least %.0f linked key%s that may hold erased data",
+                                   id, count, count > 1 ? "s" : "");
+  sentences_add(f->advice, "A cluster changed such a key before it had the erasure. Erase again, which also removes "
+                           "newer values. This command shows the erasures");
+  FIX(r, f, "erasure", "list", r->primary);
+}
+
 void compliance_find_violations(const struct diagnosis *d, const cJSON *report, uint64_t max_key_age_ms,
                                 struct findings *all) {
   struct review r = {.d = d, .report = report, .all = all, .primary = d->leader ? d->leader->resp : ""};
@@ -365,6 +379,7 @@ void compliance_find_violations(const struct diagnosis *d, const cJSON *report, 
   check_failover_drill(&r);
   check_erasures(&r);
   cJSON_ArrayForEach(one, field_list(field_object(report, "erasures"), "unpurged_nodes")) check_unpurged(&r, one);
+  cJSON_ArrayForEach(one, field_list(field_object(report, "erasures"), "kept_keys")) check_kept_keys(&r, one);
   if (!field_true(report, "complete"))
     sentences_add(findings_add(all, "incomplete", FINDING_WARNING, "", "Some facts could not be checked")->advice,
                   "The report lists them as not checked. It needs every node to answer, and the admin permission");

@@ -901,6 +901,7 @@ dw_erase = Function("dw_erase", INT, ADDRESS, Pointer(dw_write_options), DATA, U
 dw_erasure_list = Function("dw_erasure_list", INT, ADDRESS, Output(dw_erasure), SIZE, Output(SIZE))
 dw_erasure_get = Function("dw_erasure_get", INT, ADDRESS, TEXT, Output(dw_erasure))
 dw_erasure_unpurged_nodes = Function("dw_erasure_unpurged_nodes", INT, ADDRESS, TEXT, Output(dw_unpurged_node), SIZE, Output(SIZE))
+dw_erasure_kept_keys = Function("dw_erasure_kept_keys", INT, ADDRESS, TEXT, Output(U64))
 dw_coordinator_init = Function("dw_coordinator_init", VOID, Output(dw_coordinator), SIZE)
 dw_open_coordinated = Function("dw_open_coordinated", INT, TEXT, Pointer(dw_options), SIZE, Pointer(dw_coordinator), SIZE, Output(ADDRESS))
 dw_primary_get = Function("dw_primary_get", INT, ADDRESS, Output(dw_primary))

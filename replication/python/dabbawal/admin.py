@@ -190,6 +190,10 @@ class Administration(Node):
     def erasure_list(self) -> list[records.Erasure]:
         return self._list(_c.dw_erasure_list)
 
+    def erasure_kept_keys(self, erasure_id: Data) -> int:
+        """The number of linked keys that stay and may still hold erased data."""
+        return self._fetch(_c.dw_erasure_kept_keys, erasure_id)
+
     def erasure_unpurged_nodes(self, erasure_id: Data) -> list[records.UnpurgedNode]:
         """The nodes that were removed or forgotten before they had confirmed the erasure."""
         return self._list(_c.dw_erasure_unpurged_nodes, erasure_id)

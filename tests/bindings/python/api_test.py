@@ -451,6 +451,7 @@ class Clusters(Case):
         erasure = db.erase("user:", prefix=True)
         self.assertEqual((erasure.keys, len(db), db.erasure_get(erasure.id).id, db.erasure_list()[0].id), (2, 0, erasure.id, erasure.id))
         self.assertEqual(db.erasure_unpurged_nodes(erasure.id), [])
+        self.assertEqual(db.erasure_kept_keys(erasure.id), 0)
 
     def test_links_conflicts_and_resolvers(self):
         east, west = (self.server(n) for n in "ew")

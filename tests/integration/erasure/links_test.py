@@ -1,11 +1,13 @@
 """Tests which keys an erasure removes in linked clusters.   usage: links_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: coverage
 
+import json
 import sys
+import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import Markers, archive_a_write, await_complete, erase, erasures
-from nodes import dabbawal
+from markers import Markers, archive_a_write, await_complete, erase, erasures, report
+from nodes import dabbawal, tool
 from processes import await_
 from scenes import play, says
 
@@ -107,5 +109,87 @@ def older_values_stay_out_after_an_erasure_is_complete(a, c):
     assert not (found := m.find(a.dir, c.dir)), found
 
 
+def link_with_counters(a, c):
+    """`c` pulls from `a`."""
+    for node, name in ((a, "a"), (c, "c")):
+        dabbawal("merge", "name", node.start().resp, name)
+        dabbawal("merge", "set", node.resp, "cust:count", "counter")
+    dabbawal("link", "add", c.resp, "in", a.resp)
+
+
+def kept_keys(node):
+    return [r["kept_keys"] for r in erasures(node)]
+
+
+def keys_that_changed_before_the_erasure_arrived_are_reported(a, c):
+    m = Markers()
+    link_with_counters(a, c)
+    dabbawal("link", "add", a.resp, "in", c.resp)
+    for name in ("expire", "both", "set", "unchanged"):
+        a.set(f"cust:{name}", m[name])
+    c.set("tick", 1)
+    await_("the links", lambda: len(keys(c)) == 4 and a.redis.exists("tick"))
+    dabbawal("link", "pause", c.resp, "in")
+    erasure = erase(a, "--prefix", "cust:")
+    a.set("cust:set", "newer")
+    c.redis.incrby("cust:count", 5)
+    c.redis.expire("cust:expire", 9999)
+    c.redis.append("cust:both", "c")
+    await_("the older value to return", lambda: a.redis.exists("cust:both"))
+    a.redis.append("cust:both", "a")
+    dabbawal("link", "resume", c.resp, "in")
+    for node in (a, c):
+        await_complete(node)
+        assert kept_keys(node) == [3] and report(node, erasure)["kept_keys"] == 3, erasures(node)
+        assert node.redis.get("cust:set") == b"newer" and len(keys(node)) == 4
+    says(dabbawal("erasure", "list", a.resp), "not erased: at least 3 linked keys", "Erase again")
+    says(tool("doctor", a.resp, "--compliance").stdout, "has kept at least 3 linked keys")
+    erase(a, "--prefix", "cust:")
+    for node in (a, c):
+        await_complete(node, 2)
+        assert kept_keys(node) == [0, 0] and not keys(node)
+    assert json.loads(tool("doctor", a.resp, "--compliance", "--json").stdout)["erasures"]["kept_keys"] == []
+    assert not (found := m.find(a.dir, c.dir)), found
+
+
+def erased_data_that_stays_only_in_the_conflict_log_is_reported(a, c):
+    m = Markers()
+    link_with_counters(a, c)
+    dabbawal("link", "add", a.resp, "in", c.resp)
+    a.set("cust:1", m["value"])
+    c.set("tick", 1)
+    await_("the links", lambda: keys(c) and a.redis.exists("tick"))
+    for node in (a, c):
+        dabbawal("link", "pause", node.resp, "in")
+    erase(a, "cust:1")
+    c.redis.expire("cust:1", 9999)
+    c.set("after the change", 1)
+    expired_s = time.time()
+    await_("a later time", lambda: time.time() > expired_s + 0.01)
+    a.set("cust:1", "newer")
+    dabbawal("link", "resume", a.resp, "in")
+    await_("the conflict", lambda: a.redis.exists("after the change"))
+    c.redis.delete("cust:1")
+    dabbawal("link", "resume", c.resp, "in")
+    await_complete(a)
+    assert kept_keys(a) == [1] and m.find(a.dir), erasures(a)
+
+
+def a_counter_that_returns_from_its_source_is_reported(a, c):
+    link_with_counters(a, c)
+    a.redis.incrby("cust:count", 1000)
+    await_("the link", lambda: keys(c))
+    erase(c, "cust:count")
+    await_complete(c)
+    a.redis.incrby("cust:count", 1)
+    await_("the counter to return", lambda: keys(c))
+    dabbawal("link", "add", a.resp, "in", c.resp)
+    await_("the report", lambda: kept_keys(a) == kept_keys(c) == [1])
+    erase(c, "cust:count")
+    await_("the second erasure", lambda: kept_keys(a) == kept_keys(c) == [0, 0])
+    assert not keys(a) and not keys(c)
+
+
 play(an_erasure_covers_only_what_its_links_carry, a_new_link_removes_only_copies_of_what_was_erased_before,
-     older_values_stay_out_after_an_erasure_is_complete)
+     older_values_stay_out_after_an_erasure_is_complete, keys_that_changed_before_the_erasure_arrived_are_reported,
+     erased_data_that_stays_only_in_the_conflict_log_is_reported, a_counter_that_returns_from_its_source_is_reported)

@@ -212,6 +212,16 @@ static int add_other_copies(dw_engine *e, const char *id_text, cJSON *o) {
 
 /* ---- the command ----------------------------------------------------------------------------------- */
 
+static int set_kept_keys(void *list, const char *id, uint64_t keys) {
+  cJSON *o;
+  cJSON_ArrayForEach(o, (cJSON *)list) {
+    if (strcmp(cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "id")), id) != 0) continue;
+    cJSON_DeleteItemFromObjectCaseSensitive(o, "kept_keys");
+    return json_u64(o, "kept_keys", keys) ? DW_OK : dw_fail_nomem(sizeof *o);
+  }
+  return DW_OK;
+}
+
 static int list(struct admin_call *call) {
   size_t count = 0;
   cJSON *out = cJSON_CreateArray();
@@ -219,11 +229,12 @@ static int list(struct admin_call *call) {
   int rc = all ? dw_erasure_list(call->e, all, LISTED_MAX, &count) : dw_fail_nomem(LISTED_MAX * sizeof *all);
   for (size_t i = 0, nodes = 0; rc == DW_OK && i < count && i < LISTED_MAX && nodes < LISTED_NODES_MAX; i++) {
     cJSON *o = erasure_json(&all[i]);
-    rc = cJSON_AddItemToArray(out, o) ? erasure_add_unpurged_nodes(call->e, &all[i], o) : dw_fail_nomem(sizeof *all);
+    rc = cJSON_AddItemToArray(out, o) && json_u64(o, "kept_keys", 0) ? erasure_add_unpurged_nodes(call->e, &all[i], o)
+                                                                     : dw_fail_nomem(sizeof *all);
     nodes += (size_t)cJSON_GetArraySize(cJSON_GetObjectItemCaseSensitive(o, "unpurged_nodes"));
   }
   free(all);
-  return admin_reply_json(call, out, rc);
+  return admin_reply_json(call, out, rc ? rc : erasures_each_with_kept_keys(call->e, set_kept_keys, out));
 }
 ADMIN_COMMAND(list_command) = {.run = list, .operators = true, .reply_error = reply_change};
 
@@ -244,8 +255,12 @@ static int status(struct admin_call *call) {
   k->e = call->e;
   k->applied_lsn = now.applied.lsn;
   int rc = dw_erasure_get(call->e, admin_arg(call, 2).data, &k->erasure);
+  uint64_t kept = 0;
+  if (rc == DW_OK) rc = dw_erasure_kept_keys(call->e, k->erasure.id, &kept);
   cJSON *o = rc ? NULL : erasure_json(&k->erasure);
-  if (o) rc = erasure_add_unpurged_nodes(call->e, &k->erasure, o);
+  if (o)
+    rc =
+        json_u64(o, "kept_keys", kept) ? erasure_add_unpurged_nodes(call->e, &k->erasure, o) : dw_fail_nomem(sizeof *o);
   if (o && rc == DW_OK) rc = add_other_copies(call->e, k->erasure.id, o);
   return admin_reply_json(call, o, o && rc == DW_OK ? add_backups(call->e, k, o) : rc);
 }

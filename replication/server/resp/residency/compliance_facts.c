@@ -10,6 +10,7 @@
 #include "dabbawal_encryption.h"
 #include "engine/core/engine.h"
 #include "engine/encryption/encryption.h"
+#include "engine/erasure/erasure.h"
 #include "engine/erasure/nodes.h"
 #include "replication/archive/backup/archive_key_usage.h"
 #include "replication/archive/backup/prune.h"
@@ -202,6 +203,16 @@ static int add_unpurged_nodes(cJSON *all, dw_engine *e) {
   return list ? erasures_each_unpurged_node(e, add_unpurged_node, list) : unless_out_of_memory(false);
 }
 
+static int add_kept_keys_of(void *list, const char *id, uint64_t keys) {
+  cJSON *o = json_append_object(list);
+  return unless_out_of_memory(json_text(o, "id", id) && json_u64(o, "keys", keys));
+}
+
+static int add_kept_keys(cJSON *all, dw_engine *e) {
+  cJSON *list = cJSON_AddArrayToObject(all, "kept_keys");
+  return list ? erasures_each_with_kept_keys(e, add_kept_keys_of, list) : unless_out_of_memory(false);
+}
+
 /* ---- the command ------------------------------------------------------------------------------------- */
 
 static bool note_error(cJSON *errors, const char *part, int rc) {
@@ -219,6 +230,7 @@ static int add_facts(cJSON *o, dw_engine *e, const struct resp_options *server) 
       note_error(errors, "the copies", residency_json_fill(o, e)) && note_error(errors, "the keys", add_keys(o, e)) &&
       note_error(errors, "the diverged writes", add_diverged(o, e)) &&
       note_error(errors, "the unpurged nodes", add_unpurged_nodes(o, e)) &&
+      note_error(errors, "the keys that erasures have kept", add_kept_keys(o, e)) &&
       note_error(errors, "the users", add_users(o, server->users)) &&
       note_error(errors, "the audit log", add_audit(o, e, dir)) && note_error(errors, "the drills", add_drills(o, dir));
   free(dir);
