@@ -24,10 +24,10 @@ static int await_copies(dw_engine *e, const struct awaited_commit *c, uint32_t t
   const bool by_default = !is_async(e) && c->copies == engine_default_acks(e);
   const struct block_need need = {
       .mode = DW_SYNC, .ack = DW_ACK_DURABLE, .acks = (uint16_t)c->copies, .default_acks = by_default};
-  pthread_mutex_lock(&e->mu);
+  engine_lock(e);
   const bool too_few =
       !gate_acked(&e->gate, &need, c->lsn) && gate_lacking(&e->gate, &need) && !role_awaits_followers(e, &need);
-  pthread_mutex_unlock(&e->mu);
+  engine_unlock(e);
   if (too_few) return dw_fail(DW_TIMEOUT, "too few followers are connected");
   const dw_write_options options = {
       .mode = DW_SYNC, .ack = DW_ACK_DURABLE, .acks = by_default ? 0 : c->copies, .timeout_ms = timeout_ms};
