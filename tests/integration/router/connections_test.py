@@ -28,6 +28,13 @@ def expect_closed(client):
         client.expect_end()
 
 
+def expect_revoked(client, *commands):
+    """There is no reply if the primary first refuses the login of the router's idle connection."""
+    with contextlib.suppress(ConnectionError):
+        replies = client.send(*commands).file.readlines()
+        assert all(reply.startswith((b"-NOAUTH", b"-WRONGPASS")) for reply in replies), replies
+
+
 def killed_clients_are_closed(processes):
     for server in node_and_router(processes):
         idle, blocked, in_multi = clients = [Raw(server) for _ in range(3)]
@@ -147,8 +154,8 @@ def sessions_can_be_ended_after_a_switchover(processes):
 
     router.pipeline("ACL SETUSER disabled off", "ACL DELUSER deleted", "SET k secret", "PUBLISH news secret")
     for reader, writer, subscriber in revoked:
-        expect_closed(reader.send("GET k").expect(("-NOAUTH", "-WRONGPASS")))
-        expect_closed(writer.send("INCR n", "LPUSH jobs a").expect("-NOAUTH"))
+        expect_revoked(reader, "GET k")
+        expect_revoked(writer, "INCR n", "LPUSH jobs a")
         expect_closed(subscriber)
     assert router.call("EXISTS", "n", "jobs") == 0
 
