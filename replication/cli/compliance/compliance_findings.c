@@ -5,6 +5,7 @@
 #include "replication/cli/status/doctor_internal.h"
 #include "replication/tls/cert_name.h"
 #include "replication/util/address.h"
+#include "wal/base/hash.h"
 
 struct review {
   const struct diagnosis *d;
@@ -348,6 +349,20 @@ static void check_unpurged(struct review *r, const cJSON *node) {
   FIX(r, f, "erasure", "list", r->primary);
 }
 
+static void check_unpurged_cluster(struct review *r, const cJSON *cluster) {
+  const char *name = field_text(cluster, "name");
+  const double count = field_number(cluster, "erasures");
+  char about[NODE_ID_BYTES];
+  snprintf(about, sizeof about, "#%016llx", (unsigned long long)hash64(name, strlen(name)));
+  struct finding *f =
+      findings_add(r->all, "unpurged-cluster", FINDING_NOTE, about,
+                   "The linked cluster %.64s has not confirmed %.0f erasure%s, and may still hold the keys", name,
+                   count, count > 1 ? "s" : "");
+  sentences_add(f->advice, "Over a link in one direction, no confirmation can arrive. Check that cluster, and erase "
+                           "the keys there too if it has them. This command shows the erasures");
+  FIX(r, f, "erasure", "list", r->primary);
+}
+
 /* This is only a note, because the keys may hold nothing but newer data. */
 static void check_kept_keys(struct review *r, const cJSON *erasure) {
   const char *id = field_text(erasure, "id");
@@ -379,6 +394,8 @@ void compliance_find_violations(const struct diagnosis *d, const cJSON *report, 
   check_failover_drill(&r);
   check_erasures(&r);
   cJSON_ArrayForEach(one, field_list(field_object(report, "erasures"), "unpurged_nodes")) check_unpurged(&r, one);
+  const cJSON *clusters = field_list(field_object(report, "erasures"), "unpurged_clusters");
+  cJSON_ArrayForEach(one, clusters) check_unpurged_cluster(&r, one);
   cJSON_ArrayForEach(one, field_list(field_object(report, "erasures"), "kept_keys")) check_kept_keys(&r, one);
   if (!field_true(report, "complete"))
     sentences_add(findings_add(all, "incomplete", FINDING_WARNING, "", "Some facts could not be checked")->advice,

@@ -255,6 +255,9 @@ static bool add_replicated(cJSON *report, const struct diagnosis *d, const struc
          add_copy_of(erasures, "unpurged_nodes", reply, "unpurged_nodes") &&
          (!reported || !reply || field_list(reply, "unpurged_nodes") ||
           add_limit(report, "The nodes that were removed or forgotten before they had confirmed an erasure.")) &&
+         add_copy_of(erasures, "unpurged_clusters", reply, "unpurged_clusters") &&
+         (!reported || !reply || field_list(reply, "unpurged_clusters") ||
+          add_limit(report, "The linked clusters that have not confirmed an erasure.")) &&
          add_copy_of(erasures, "kept_keys", reply, "kept_keys") &&
          (!reported || !reply || field_list(reply, "kept_keys") ||
           add_limit(report, "The linked keys that a cluster changed before it had their erasure.")) &&

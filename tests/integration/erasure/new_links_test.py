@@ -10,9 +10,9 @@ import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from markers import Markers, archive_a_write, await_complete, await_reason, erase, erasures, report
-from nodes import dabbawal, encode, read_reply
+from nodes import dabbawal, encode, read_reply, tool
 from processes import HOST, PATIENCE_S, await_, free_ports
-from scenes import play
+from scenes import play, says
 
 HELLO, STREAM, CHANGES = 1, 3, 7
 
@@ -210,6 +210,7 @@ def a_cluster_that_only_pulls_completes_and_keeps_older_values_out(source, pulle
     erasure = erase(puller, "--prefix", "cust:")
     await_complete(puller)
     assert [cluster["name"] for cluster in report(puller, erasure)["unpurged_clusters"]] == ["source"]
+    says(tool("doctor", puller.resp, "--compliance").stdout, "The linked cluster source has not confirmed 1 erasure")
     source.set("cust:newer", 1)
     dabbawal("link", "resume", puller.resp, "in")
     deliver(source, puller)

@@ -203,6 +203,31 @@ static int add_unpurged_nodes(cJSON *all, dw_engine *e) {
   return list ? erasures_each_unpurged_node(e, add_unpurged_node, list) : unless_out_of_memory(false);
 }
 
+static int count_unpurged_cluster(void *list, const char *name, bool forgotten) {
+  cJSON *o;
+  (void)forgotten;
+  cJSON_ArrayForEach(o, (cJSON *)list) {
+    if (strcmp(cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "name")), name) != 0) continue;
+    cJSON *count = cJSON_GetObjectItemCaseSensitive(o, "erasures");
+    cJSON_SetNumberHelper(count, count->valuedouble + 1);
+    return DW_OK;
+  }
+  o = json_append_object(list);
+  return unless_out_of_memory(json_text(o, "name", name) && cJSON_AddNumberToObject(o, "erasures", 1));
+}
+
+static int add_unpurged_clusters(cJSON *all, dw_engine *e) {
+  struct erasure_set set = {0};
+  cJSON *list = cJSON_AddArrayToObject(all, "unpurged_clusters");
+  int rc = list ? erasures_changed(e, NULL, &(dw_lsn){0}, &set) : unless_out_of_memory(false);
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&set); i++) {
+    const struct erasure *r = erasure_set_at(&set, i);
+    if (r->linked) rc = erasure_each_unpurged_cluster(e, &r->id, count_unpurged_cluster, list);
+  }
+  buf_free(&set.bytes);
+  return rc;
+}
+
 static int add_kept_keys_of(void *list, const char *id, uint64_t keys) {
   cJSON *o = json_append_object(list);
   return unless_out_of_memory(json_text(o, "id", id) && json_u64(o, "keys", keys));
@@ -230,6 +255,7 @@ static int add_facts(cJSON *o, dw_engine *e, const struct resp_options *server) 
       note_error(errors, "the copies", residency_json_fill(o, e)) && note_error(errors, "the keys", add_keys(o, e)) &&
       note_error(errors, "the diverged writes", add_diverged(o, e)) &&
       note_error(errors, "the unpurged nodes", add_unpurged_nodes(o, e)) &&
+      note_error(errors, "the unpurged clusters", add_unpurged_clusters(o, e)) &&
       note_error(errors, "the keys that erasures have kept", add_kept_keys(o, e)) &&
       note_error(errors, "the users", add_users(o, server->users)) &&
       note_error(errors, "the audit log", add_audit(o, e, dir)) && note_error(errors, "the drills", add_drills(o, dir));
