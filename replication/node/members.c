@@ -38,6 +38,7 @@ void members_setup(struct node *n) {
 void members_heard(struct node *n, const struct msg_members *m, uint64_t epoch, const char *upstream) {
   const struct msg_member *before = members_primary(&n->members.told), *primary = members_primary(m);
   const bool new_primary = primary && (!before || before->node_id != primary->node_id);
+  peer_identity_members_heard(n, m);
   members_told(&n->members, m, upstream);
   if (new_primary)
     engine_log(n->e, DW_LOG_INFO, "the primary is %s (node %llu)",

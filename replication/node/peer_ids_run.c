@@ -151,6 +151,15 @@ void peer_identity_new_follower(struct node *n, const struct peer *p) {
   n->judge = true;
 }
 
+/* A node that joins with an unknown id may have replaced a peer, which cannot be forgotten until that is noticed. */
+void peer_identity_members_heard(struct node *n, const struct msg_members *m) {
+  if (n->membership.record || !n->members.told.count) return;
+  for (const struct msg_member *one = m->member; one < m->member + m->count; one++)
+    if (one->node_id != n->members.self.node_id && !members_find(&n->members.told, one->node_id) &&
+        peer_ids_lacks(&n->ids, one->node_id))
+      peer_ids_newcomer(&n->ids, node_now(n));
+}
+
 /* Warns if the primary is not among this node's peers. The primary's log is one of the copies behind every
  * acknowledged write, so a promotion must ask it. Only the follower can detect that its own list lacks the primary. */
 static void check_primary_is_peer(struct node *n) {
