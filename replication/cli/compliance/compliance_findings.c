@@ -280,6 +280,24 @@ static void check_plain_backups(struct review *r, const cJSON *archive) {
   }
 }
 
+static void check_lost_erasures(struct review *r, const cJSON *archive) {
+  const cJSON *one, *lost = field_list(archive, "lost_erasures");
+  char about[NODE_ID_BYTES];
+  bool certain = false;
+  const int count = cJSON_GetArraySize(lost);
+  if (!count) return;
+  cJSON_ArrayForEach(one, lost) certain |= !field_true(one, "maybe_repeated");
+  struct finding *f =
+      findings_add(r->all, "erasure-lost", certain ? FINDING_WARNING : FINDING_NOTE, unique(r, about),
+                   "The cluster has lost %d erasure%s that the archive %s records, so erased keys may be back", count,
+                   count > 1 ? "s" : "", field_text(archive, "url"));
+  sentences_add(f->advice,
+                "A failover or a start from an old copy causes this. %s. This command shows the remaining erasures",
+                certain ? "Find the requests in your own records by their ids, and erase the keys again"
+                        : "Later erasures may have repeated them, so check that in your own records");
+  FIX(r, f, "erasure", "list", r->primary);
+}
+
 static void check_backups(struct review *r, const cJSON *archive) {
   const char *url = field_text(archive, "url"), *id = field_id(archive, "node_id");
   const struct doctor_node *n = doctor_node_by_id(r->d, id);
@@ -300,6 +318,7 @@ static void check_backups(struct review *r, const cJSON *archive) {
     FIX_OFFLINE(f, "backups", url, "--cluster", field_text(r->report, "cluster_id"), "--keep", policy);
   }
   check_plain_backups(r, archive);
+  check_lost_erasures(r, archive);
   if (test ? !*field_text(test, "why") : !field_true(r->report, "complete")) return;
   f = findings_add(r->all, "restore-test", FINDING_WARNING, "", "%s",
                    test ? "The last restore test failed" : "No audit log records a restore test");

@@ -137,8 +137,8 @@ static void print_users(FILE *f, const cJSON *users) {
   }
 }
 
-static void print_clusters(FILE *f, const cJSON *clusters) {
-  const cJSON *one;
+static void print_contents(FILE *f, const cJSON *archive) {
+  const cJSON *one, *clusters = field_list(archive, "clusters");
   cJSON_ArrayForEach(one, clusters) {
     const bool is_own = one == clusters->child;
     if (!is_own) line(f, "  it also holds cluster %s", field_text(one, "cluster_id"));
@@ -146,6 +146,9 @@ static void print_clusters(FILE *f, const cJSON *clusters) {
       line(f, "  %s%.0f base backups are not encrypted", is_own ? "" : "  ", field_number(one, "plain_backups"));
     if (field_true(one, "plain_log")) line(f, "  %sthe archived log has unencrypted data", is_own ? "" : "  ");
   }
+  const cJSON *lost = field_list(archive, "lost_erasures");
+  cJSON_ArrayForEach(one, lost)
+      line(f, "  it records the erasure %s, which the cluster has lost", field_text(one, "id"));
 }
 
 static void print_backups(FILE *f, const cJSON *report) {
@@ -162,7 +165,7 @@ static void print_backups(FILE *f, const cJSON *report) {
     if (field_number(one, "overdue_backups") >= 0)
       line(f, "  beyond the policy %s: %.0f base backups and %.0f log objects", field_text(report, "retention_policy"),
            field_number(one, "overdue_backups"), field_number(one, "overdue_log_objects"));
-    print_clusters(f, field_list(one, "clusters"));
+    print_contents(f, one);
   }
 }
 

@@ -13,6 +13,7 @@
 
 static const char *const never_checked[] = {
     "Copies that permitted clients have made, exports, disk snapshots, and backups in archives that were not declared.",
+    "Erasures that a failover or a start from an old copy has undone, and that no archive records.",
     "Whether the regions that operators have confirmed, certified or declared are true.",
     "Old versions of objects that a bucket keeps, and the chunks of unfinished backups.",
     "Nodes that were refused more than a day ago, or before the refusing node last started. See its audit log.",
@@ -187,6 +188,8 @@ static bool name_unchecked_backups(cJSON *report, const cJSON *archive) {
       !*field_text(archive, "error") || add_gap(report, "The backups in %s: %s.", url, field_text(archive, "error"));
   if (fine && !clusters)
     fine = add_limit(report, "Whether the backups in %s are encrypted, and its other clusters.", url);
+  if (fine && !field_list(archive, "lost_erasures"))
+    fine = add_limit(report, "Whether %s records erasures that the cluster has lost.", url);
   cJSON_ArrayForEach(one, clusters) {
     const char *id = field_text(one, "cluster_id");
     if (fine && one != clusters->child)

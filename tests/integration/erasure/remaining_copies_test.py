@@ -1,12 +1,14 @@
 """Tests that an erasure names its remaining copies, and the ways to end them.   usage: remaining_copies_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
 # test: coverage
 
+import json
 import pathlib
+import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from markers import archive_a_write, await_complete, erase, report
-from nodes import dabbawal
+from nodes import dabbawal, tool
 from processes import await_, eventually
 from scenes import play, says
 
@@ -49,6 +51,42 @@ def a_backup_is_due_after_the_store_is_encrypted(node):
     eventually("a skipped backup", lambda: dabbawal("backup", url, "--from", node.resp), lambda said: SKIPPED in said)
 
 
+def lost_erasures(node):
+    """Returns their ids, and the levels of the findings about them."""
+    facts = json.loads(tool("doctor", node.resp, "--compliance", "--json").stdout)
+    assert any("no archive records" in sentence for sentence in facts["not_checked"]), facts
+    return ([one["id"] for one in facts["backups"][0]["lost_erasures"]],
+            [one["level"] for one in facts["findings"] if one["finding"] == "erasure-lost"])
+
+
+def erasures_that_an_old_copy_lacks_are_reported_until_they_are_repeated(node):
+    url = f"file://{node.processes.dir}/archive"
+
+    def lose_an_erasure(key):
+        node.set(key, 1)
+        node.stop()
+        shutil.copytree(node.dir, key)
+        erasure = erase(node.start(), key)
+        dabbawal("backup", url, "--from", node.resp, "--max-replay", 0)
+        node.stop()
+        shutil.rmtree(node.dir)
+        shutil.move(key, node.dir)
+        assert node.start("--archive", url).redis.exists(key)
+        return erasure
+
+    node.start()
+    first = lose_an_erasure("first")
+    assert lost_erasures(node) == ([first], ["warning"])
+    says(tool("doctor", node.resp, "--compliance").stdout, f"the erasure {first}, which the cluster has lost")
+    erase(node, "first")
+    assert lost_erasures(node) == ([first], ["note"])
+    second = lose_an_erasure("second")
+    erase(node, "another")
+    assert lost_erasures(node) == (sorted([first, second]), ["warning"])
+    erase(node, "second")
+    eventually("the repetition", lambda: lost_erasures(node), lambda lost: lost == ([first], ["note"]))
+
+
 def link_one_way(source, puller):
     for node, name in ((source, "source"), (puller, "puller")):
         dabbawal("merge", "name", node.start().resp, name)
@@ -76,4 +114,5 @@ def a_forgotten_cluster_is_named(source, puller):
 
 
 play(the_archives_of_other_nodes_are_named_as_not_checked, a_backup_is_due_after_a_purge, a_backup_is_due_after_the_store_is_encrypted,
-     a_cluster_that_only_pulls_is_named, a_forgotten_cluster_is_named)
+     a_cluster_that_only_pulls_is_named, a_forgotten_cluster_is_named,
+     erasures_that_an_old_copy_lacks_are_reported_until_they_are_repeated)

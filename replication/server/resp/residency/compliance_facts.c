@@ -14,6 +14,7 @@
 #include "engine/erasure/nodes.h"
 #include "replication/archive/backup/archive_key_usage.h"
 #include "replication/archive/backup/prune.h"
+#include "replication/archive/log/lost_erasures.h"
 #include "replication/server/audit/audit_anchors.h"
 #include "replication/server/audit/audit_read.h"
 #include "replication/server/audit/audit_verify.h"
@@ -25,6 +26,7 @@
 #include "wal/crypto/key_ring.h"
 
 #define ARCHIVE_SEARCH_NS 20000000000ull /* the client waits for a minute */
+#define LOST_SEARCH_NS 10000000000ull
 
 static double age_ms(dw_engine *e, uint64_t then_ns) {
   const uint64_t now_ns = engine_env(e)->ops->wall_ns(engine_env(e)),
@@ -302,6 +304,25 @@ static int add_clusters(cJSON *o, dw_engine *e, struct bucket *bucket, const str
   return rc ? rc : catalog_other_clusters(bucket, own, add_cluster, &s);
 }
 
+/* The list is left out if it cannot be made, which the report names as not checked. */
+static int add_lost_erasures(cJSON *all, dw_engine *e, struct bucket *bucket, const struct hash128 *cluster) {
+  struct buf found = {0};
+  const bool known =
+      lost_erasures_find(e, bucket, cluster, env_mono_ns(engine_env(e)) + LOST_SEARCH_NS, &found) == DW_OK;
+  const struct lost_erasure *lost = (const struct lost_erasure *)(const void *)found.data;
+  cJSON *list = known ? cJSON_AddArrayToObject(all, "lost_erasures") : NULL;
+  bool added = list || !known;
+  for (size_t i = 0; added && known && i < found.len / sizeof *lost; i++) {
+    char id[33];
+    cJSON *o = json_append_object(list);
+    hash128_hex(&lost[i].id, id);
+    added = json_text(o, "id", id) && json_u64(o, "requested_ms", lost[i].requested_ms) &&
+            json_bool(o, "maybe_repeated", lost[i].maybe_repeated);
+  }
+  buf_free(&found);
+  return unless_out_of_memory(added);
+}
+
 /* The policy may be NULL. */
 static int add_backups(cJSON *o, dw_engine *e, const struct retention_policy *policy) {
   const char *url = engine_options(e)->archive;
@@ -312,6 +333,7 @@ static int add_backups(cJSON *o, dw_engine *e, const struct retention_policy *po
   engine_identity(e, &self);
   int rc = url ? bucket_open(engine_env(e), url, &bucket) : dw_fail(DW_INVALID, "this node has no archive");
   if (rc == DW_OK) rc = add_clusters(o, e, bucket, &self.cluster_id);
+  if (rc == DW_OK) rc = add_lost_erasures(o, e, bucket, &self.cluster_id);
   if (rc == DW_OK) rc = bases_list(bucket, &self.cluster_id, NULL, NULL, &bases);
   const bool checked = rc || !policy || bases.unread || add_overdue(o, engine_env(e), policy, bucket, &self.cluster_id);
   bucket_close(bucket);

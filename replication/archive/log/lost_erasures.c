@@ -1,0 +1,72 @@
+/* See lost_erasures.h. */
+#include "replication/archive/log/lost_erasures.h"
+
+#include <stdlib.h>
+
+#include "engine/core/engine.h"
+#include "engine/encryption/encryption.h"
+#include "engine/erasure/erasure.h"
+#include "wal/base/service/clock.h"
+#include "wal/base/status.h"
+
+_Static_assert(offsetof(struct erasure, id) == 0, "by_id compares an id with a record");
+
+static int by_id(const void *a, const void *b) {
+  return memcmp(a, b, sizeof(struct hash128));
+}
+
+static bool has(const struct erasure_set *own, const struct hash128 *id) {
+  const size_t count = erasure_set_count(own);
+  return count && bsearch(id, own->bytes.data, count, sizeof(struct erasure), by_id);
+}
+
+/* The read is strong, because a node that is merely behind lacks erasures too. */
+static int load_own(dw_engine *e, struct erasure_set *own) {
+  dw_snapshot *snapshot = NULL;
+  int rc = dw_snapshot_create(e, &(dw_read_options){.consistency = DW_STRONG}, &snapshot);
+  if (rc == DW_OK) rc = erasures_changed(e, snapshot, &(dw_lsn){0}, own);
+  dw_snapshot_destroy(snapshot);
+  if (own->bytes.len) qsort(own->bytes.data, erasure_set_count(own), sizeof(struct erasure), by_id);
+  return rc;
+}
+
+/* The secret of the hash comes with a cluster's first erasure, so it can be lost too. */
+static int add_unless_repeated(const struct erasure_set *own, const struct erasure *r, struct buf *lost) {
+  struct lost_erasure one = {.id = r->id, .requested_ms = r->requested_ms};
+  for (size_t i = 0; i < erasure_set_count(own); i++) {
+    const struct erasure *later = erasure_set_at(own, i);
+    if (erasure_is_repeated_by(r, later)) return DW_OK;
+    one.maybe_repeated |=
+        !r->requested_ms || (later->requested_ms > r->requested_ms && later->prefix_len == r->prefix_len &&
+                             memcmp(later->secret, r->secret, sizeof r->secret) != 0);
+  }
+  return buf_append(lost, &one, sizeof one);
+}
+
+/* A record whose name is not its id is a further copy of one, with a wider scope. */
+static int check_record(dw_engine *e, struct bucket *bucket, const struct erasure_name *name,
+                        const struct erasure_set *own, struct buf *lost) {
+  struct erasure r;
+  const int rc = archive_erasures_read(bucket, name, encryption_ring(e), &r);
+  if (rc == DW_CORRUPT || rc == DW_BAD_KEY || rc == DW_UNSUPPORTED)
+    return add_unless_repeated(own, &(struct erasure){.id = name->id}, lost);
+  return rc || !hash128_eq(&r.id, &name->id) ? rc : add_unless_repeated(own, &r, lost);
+}
+
+int lost_erasures_find(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster, uint64_t deadline_ns,
+                       struct buf *lost) {
+  struct buf names = {0};
+  struct erasure_set own = {0};
+  int rc = archive_erasures_list(bucket, cluster, &names); /* first, so that a new erasure does not look lost */
+  if (rc == DW_OK && names.len) rc = load_own(e, &own);
+  const struct erasure_name *name = (const struct erasure_name *)(const void *)names.data;
+  for (size_t i = 0; rc == DW_OK && i < names.len / sizeof *name; i++) {
+    if (lost->len == LOST_ERASURES_MAX * sizeof(struct lost_erasure)) break;
+    if (has(&own, &name[i].id)) continue;
+    rc = env_mono_ns(engine_env(e)) < deadline_ns ? check_record(e, bucket, &name[i], &own, lost)
+                                                  : dw_fail(DW_TIMEOUT, "the records take too long to read");
+  }
+  buf_free(&own.bytes);
+  buf_free(&names);
+  return rc;
+}

@@ -1,0 +1,20 @@
+/* Finds the erasures that an archive has and its cluster has lost, by a failover or a start from an old copy. */
+#ifndef DW_ARCHIVE_LOG_LOST_ERASURES_H
+#define DW_ARCHIVE_LOG_LOST_ERASURES_H
+
+#include "replication/archive/log/archive_erasures.h"
+
+#define LOST_ERASURES_MAX 1000u
+
+struct lost_erasure {
+  struct hash128 id;
+  uint64_t requested_ms; /* 0 if the record cannot be read */
+  bool maybe_repeated;   /* a later erasure may have the same name, but their hashes cannot be compared */
+};
+
+/* Adds a struct lost_erasure for each one that was not repeated, up to LOST_ERASURES_MAX. Blocks. Errors: those of the
+ * bucket and of a strong read, and DW_TIMEOUT after `deadline_ns`. */
+int lost_erasures_find(dw_engine *, struct bucket *, const struct hash128 *cluster, uint64_t deadline_ns,
+                       struct buf *lost);
+
+#endif
