@@ -142,6 +142,13 @@ static void declare_probe(struct probe *p) {
   p->declared = true;
 }
 
+static void complain(struct probe *p, const char *why) {
+  struct router *r = p->router;
+  if (strncmp(why, p->complaint, sizeof p->complaint - 1) != 0)
+    logger_line(r->log, DW_LOG_WARN, "cannot use the node %s: %s", r->v.nodes[p - r->probes].address, why);
+  snprintf(p->complaint, sizeof p->complaint, "%s", why);
+}
+
 /* Returns NULL, or the reason why the node cannot be used. */
 static const char *take_info(struct probe *p, dw_bytes info) {
   struct router *r = p->router;
@@ -179,7 +186,10 @@ static const char *take_info(struct probe *p, dw_bytes info) {
   }
   balance_sample(c, r->now_us - p->sent_us);
   p->named_ms = r->v.now_ms;
-  p->complaint[0] = 0;
+  if (standing == NODE_IS_REPLACED && restore_own_is_gone(&r->restore, r->v.now_ms))
+    complain(p, "it is the primary of an earlier epoch; if the later epoch was abandoned, restart the router");
+  else
+    p->complaint[0] = 0;
   add_named_nodes(r, info);
   update_candidates(r);
   return NULL;
@@ -201,9 +211,7 @@ static void take_read_point(struct probe *p, long long lsn) {
 static void probe_failed(struct probe *p, const char *why, bool answered) {
   struct router *r = p->router;
   struct node_facts *n = &r->v.nodes[p - r->probes];
-  if (strncmp(why, p->complaint, sizeof p->complaint - 1) != 0)
-    logger_line(r->log, DW_LOG_WARN, "cannot use the node %s: %s", n->address, why);
-  snprintf(p->complaint, sizeof p->complaint, "%s", why);
+  complain(p, why);
   if (p->points) take_read_point(p, -1);
   p->awaited = p->points = 0;
   p->declared = false;
