@@ -4,9 +4,12 @@
  * that free the most space, so the limit here applies to the bytes that are really written. */
 #include "engine/store/rocksdb/store_env.h"
 
+#include <map>
 #include <mutex>
 #include <rocksdb/env.h>
+#include <rocksdb/listener.h>
 #include <rocksdb/utilities/object_registry.h>
+#include <unistd.h>
 #include <utility>
 
 #include "engine/store/rocksdb/call_order.hpp"
@@ -88,6 +91,37 @@ IOStatus limited_file_system::NewWritableFile(const std::string &path, const Fil
   return s;
 }
 
+/* RocksDB keeps the finished files of a failed compaction for a second, and writes need their space now. They are only
+ * emptied, so that RocksDB still finds them when it deletes them. */
+class failed_output_remover : public EventListener {
+public:
+  void OnSubcompactionBegin(const SubcompactionJobInfo &job) override {
+    const concurrent_call call(order_);
+    const std::lock_guard<std::mutex> lock(mu_);
+    outputs_[job.job_id].clear();
+  }
+  void OnTableFileCreated(const TableFileCreationInfo &file) override {
+    const concurrent_call call(order_);
+    const std::lock_guard<std::mutex> lock(mu_);
+    const auto job = outputs_.find(file.job_id);
+    if (job != outputs_.end() && file.reason == TableFileCreationReason::kCompaction && file.status.ok())
+      job->second.push_back(file.file_path);
+  }
+  void OnSubcompactionCompleted(const SubcompactionJobInfo &job) override {
+    const concurrent_call call(order_);
+    const std::lock_guard<std::mutex> lock(mu_);
+    if (job.status.IsIOError())
+      for (const std::string &path : outputs_[job.job_id])
+        if (truncate(path.c_str(), 0) != 0) break; /* RocksDB deletes them anyway */
+    outputs_.erase(job.job_id);
+  }
+
+private:
+  std::mutex mu_;
+  std::map<int, std::vector<std::string>> outputs_; /* of the running compactions */
+  call_order order_;
+};
+
 /* The C API can select an environment only by a registered name. This variable tells the factory which one is meant. */
 thread_local Env *attaching;
 
@@ -97,7 +131,12 @@ std::string register_factory() {
   ObjectLibrary::Default()->AddFactory<Env>(name, [](const std::string &, std::unique_ptr<Env> *, std::string *) {
     return std::exchange(attaching, nullptr);
   });
-  return "env=" + name;
+  ObjectLibrary::Default()->AddFactory<EventListener>(
+      name, [](const std::string &, std::unique_ptr<EventListener> *guard, std::string *) {
+        *guard = std::make_unique<failed_output_remover>();
+        return guard->get();
+      });
+  return "env=" + name + ";listeners=" + name;
 }
 
 } // namespace
