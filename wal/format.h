@@ -300,7 +300,7 @@ bool added_walk_has(struct added_walk *, uint32_t op, int64_t *delta);
 int payload_validate(const uint8_t *payload, size_t n, uint32_t commit_count, unsigned version, uint64_t *ops);
 
 /* ---- epoch record -------------------------------------------------------------------------- */
-/* EPOCH_RECOVERED is EPOCH_OPENED after a run that did not close its log, and so may have lost the end of it. */
+/* Only older releases write EPOCH_RECOVERED. It is EPOCH_OPENED after a crash. */
 enum epoch_reason { EPOCH_CREATED = 1, EPOCH_OPENED = 2, EPOCH_PROMOTED = 3, EPOCH_RECOVERED = 4 };
 struct epoch_record {
   uint64_t epoch;

@@ -56,6 +56,8 @@ def follow(sql: sqlite3.Connection, node: redis.Redis) -> None:
     while True:
         reply = node.execute_command("DW.FEED", "READ", "BLOCK", 1000) or []
         changes = [c if isinstance(c, dict) else dict(zip(c[::2], c[1::2], strict=True)) for c in reply]
+        if any(c[b"kind"] == b"skipped" for c in changes):
+            raise redis.ResponseError("BEHIND the user's key patterns have changed")
         # A reply can end in the middle of a commit, so the transaction ends at its last position.
         last = next((c for c in reversed(changes) if b"position" in c), None)
         for change in changes:

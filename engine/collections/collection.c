@@ -30,7 +30,7 @@ int collection_parse(struct collection *c, const struct value_head *head, struct
   if (head->type == VALUE_BYTES || (c->type != VALUE_BYTES && c->type != head->type))
     return value_wrong_type(head->type);
   c->type = head->type;
-  c->deadline_ms = head->deadline_ms;
+  c->deadline_ms = c->saved_deadline_ms = head->deadline_ms;
   c->exists = true;
   if (c->type > VALUE_STREAM || !take_varint(&in, &operation) || operation > UINT8_MAX || !take_varint(&in, &flags) ||
       !take_varint(&in, &c->count) || !take_varint(&in, &c->previous_count) || !take_varint(&in, &c->put_records) ||
@@ -45,6 +45,8 @@ int collection_parse(struct collection *c, const struct value_head *head, struct
   c->complete = flags & FLAG_COMPLETE;
   *value = in;
   if (!c->large) return DW_OK;
+  c->renewed_ms = c->put_records; /* they share a field */
+  c->put_records = 0;
   if (!in.n || in.n > COLLECTION_ID_BYTES) return collection_damaged(c);
   memcpy(c->id, in.data, c->id_n = in.n);
   return DW_OK;
@@ -104,7 +106,7 @@ static int put_metadata(struct collection *c, uint64_t deadline_ms) {
   bytes[n++] = (uint8_t)((c->large ? FLAG_LARGE : 0) | (c->complete ? FLAG_COMPLETE : 0));
   n += varint64_put(bytes + n, c->count);
   n += varint64_put(bytes + n, c->previous_count);
-  n += varint64_put(bytes + n, c->put_records);
+  n += varint64_put(bytes + n, c->large ? c->renewed_ms : c->put_records);
   n += varint64_put(bytes + n, c->bytes);
   n += varint64_put(bytes + n, c->pages);
   bytes[n++] = fields;
@@ -136,6 +138,8 @@ int collection_save(struct collection *c, enum collection_operation operation) {
   c->complete = !c->id_n;
   c->previous_count = c->saved_count;
   c->put_records = c->large ? 0 : c->unsaved_records;
+  c->renewed_ms = !c->deadline_ms || c->deadline_ms > c->saved_deadline_ms ? c->saved_deadline_ms : 0;
+  c->saved_deadline_ms = c->deadline_ms;
   c->saved_count = c->count;
   c->unsaved_records = 0;
   c->exists = !empty;

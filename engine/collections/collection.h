@@ -67,6 +67,7 @@ struct collection {
   bool complete;           /* its commit holds all of the collection's records */
   uint64_t previous_count; /* the count before the command */
   uint64_t put_records;    /* if small: bit i is set if the command wrote record i */
+  uint64_t renewed_ms;     /* if large: the expiry time that the command has postponed or removed, or 0 */
 
   /* The rest is private to this folder. */
   struct keyspace keyspace;
@@ -76,6 +77,7 @@ struct collection {
   size_t id_n;
   uint64_t pages;                        /* the highest page number that tree.c has used */
   uint64_t saved_count, unsaved_records; /* become previous_count and put_records */
+  uint64_t saved_deadline_ms;            /* may become renewed_ms */
   struct buf inline_records;
   struct record_changes changes;
   struct buf value; /* the record that was read last */

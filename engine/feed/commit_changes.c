@@ -178,7 +178,9 @@ static int next_group_record(struct commit_changes *x, dw_change *out) {
 }
 
 static int next_stored_element(struct commit_changes *x, dw_change *out) {
+  const enum collection_operation operation = x->change.metadata.operation;
   *out = x->key;
+  if (operation == DID_EXPIRE || operation == DID_PERSIST) out->flags |= DW_CHANGE_UNCHANGED;
   const int rc = lister_next(&x->lister, out);
   if (rc != DW_NOT_FOUND) return rc;
   close_store(x);
@@ -196,6 +198,9 @@ static int begin_collection(struct commit_changes *x, dw_change *out) {
   const bool shown = rc == DW_OK;
   x->stage = shown ? NEXT_COLLECTION : NEXT_CHANGE;
   x->needs_elements = c->old_ns && !c->whole;
+  if (shown && x->may_lack_expired && !c->old_ns && !c->whole &&
+      (rc = renewals_check(&x->renewals, x->source->engine, &c->metadata, &x->needs_elements)))
+    return rc;
   if (!c->old_ns || !filter_has_key(x->filter, c->old_ns, c->old_key)) return DW_NOT_FOUND;
   if ((rc = judge_key(x, c->old_key, &old_verdict))) return rc;
   if (shown && x->needs_elements && x->renames && old_verdict == DATA_KEPT) {
@@ -224,11 +229,23 @@ static int describe_range(const struct commit_changes *x, dw_change *out) {
   return DW_OK;
 }
 
+/* Permissions are checked when a commit is read, so earlier changes do not affect a reader that began at 0. */
+static int describe_permission_change(const struct commit_changes *x, dw_change *out) {
+  const struct feed_filter *f = x->filter;
+  const struct wal_op *op = &x->change.op;
+  if (op->key[0] != NS_USERS || op->type != OP_DELETE || !f->changes_permission ||
+      (x->began_empty && x->source->at.lsn <= x->opened_lsn) ||
+      !f->changes_permission(f->arg, op->key + 1, op->klen - 1))
+    return DW_NOT_FOUND;
+  *out = (dw_change){.kind = DW_CHANGE_SKIPPED, .operation = ""};
+  return DW_OK;
+}
+
 static int begin_change(struct commit_changes *x, dw_change *out) {
   static const char *const reasons[] = {
       [DELETE_REQUESTED] = "del", [DELETE_EXPIRED] = "expired", [DELETE_EVICTED] = "evicted"};
   const struct change *c = &x->change;
-  if (c->kind == CHANGE_INTERNAL) return DW_NOT_FOUND;
+  if (c->kind == CHANGE_INTERNAL) return describe_permission_change(x, out);
   if (c->kind == CHANGE_RANGE) return describe_range(x, out);
   int rc = x->may_name_purged ? check_purged_keys(x) : DW_OK;
   if (rc) return rc;
@@ -270,5 +287,6 @@ int commit_changes_next(struct commit_changes *x, dw_change *out) {
 
 void commit_changes_free(struct commit_changes *x) {
   close_store(x);
+  renewals_free(&x->renewals);
   buf_free(&x->fields);
 }

@@ -4,6 +4,8 @@
  * outside its filter, or because it applies the commit a second time. So they are read from the store, where they may
  * have changed since. The commits that changed them follow in the feed, and applying those again does no harm.
  *
+ * The same is done when a commit renews a large collection that the reader may lack (renewals.h).
+ *
  * Erased values are left out. Their deletes stay, unless the reader cannot have the keys. Once the erasure is purged,
  * a reader that would need them gets DW_STALE instead. */
 #ifndef DW_ENGINE_FEED_COMMIT_CHANGES_H
@@ -12,14 +14,18 @@
 #include "engine/feed/commit_source.h"
 #include "engine/feed/elements.h"
 #include "engine/feed/filter.h"
+#include "engine/feed/renewals.h"
 
 /* Zero-initialize the struct, and set the first fields. */
 struct commit_changes {
   struct commit_source *source;
   const struct feed_filter *filter;
-  bool renames;     /* DW_FEED_RENAMES */
-  bool began_empty; /* the reader has no keys except those from this feed */
+  bool renames;          /* DW_FEED_RENAMES */
+  bool began_empty;      /* the reader has no keys except those from this feed */
+  dw_lsn opened_lsn;     /* the last commit that was applied before the feed was opened */
+  bool may_lack_expired; /* the reader's position may be that of DW_FEED_SNAPSHOT_ONLY */
   /* The rest is private. */
+  struct renewals renewals;
   enum { NEXT_CHANGE, NEXT_COLLECTION, NEXT_ELEMENT, NEXT_GROUP_RECORD, NEXT_STORED_ELEMENT } stage;
   struct change_reader reader;
   struct change change;

@@ -21,6 +21,7 @@
 #define MAX_REMOVED 256u
 #define FLAG_SNAPSHOT 1u
 #define FLAG_GAP 2u
+#define FLAG_UNKNOWN_NAME 4u
 
 static const char summary_key[1], removed_key[2] = {0, 1};
 
@@ -43,7 +44,8 @@ static int damaged(void) {
 /* Returns the size. */
 static size_t encode_record(const struct record *r, uint8_t out[RECORD_BYTES + GAP_BYTES]) {
   const dw_consumer *c = &r->consumer;
-  out[0] = (uint8_t)((c->snapshot ? FLAG_SNAPSHOT : 0) | (r->gap.exists ? FLAG_GAP : 0));
+  out[0] = (uint8_t)((c->snapshot ? FLAG_SNAPSHOT : 0) | (r->gap.exists ? FLAG_GAP : 0) |
+                     (r->gap.unknown_name ? FLAG_UNKNOWN_NAME : 0));
   put_u64(out + 1, c->retain_bytes);
   put_u64(out + 9, c->acknowledged_ms);
   put_u64(out + 17, c->position.lsn);
@@ -60,6 +62,7 @@ static int decode_record(void *record, const char *val, size_t n) {
   r->gap.exists = (uint8_t)val[0] & FLAG_GAP;
   if (r->gap.exists && n < RECORD_BYTES + GAP_BYTES) return damaged();
   r->gap.after = r->gap.exists ? get_u64(val + RECORD_BYTES) : 0;
+  r->gap.unknown_name = (uint8_t)val[0] & FLAG_UNKNOWN_NAME;
   c->snapshot = (uint8_t)val[0] & FLAG_SNAPSHOT;
   c->retain_bytes = get_u64(val + 1);
   c->acknowledged_ms = get_u64(val + 9);
@@ -95,6 +98,17 @@ int consumer_find(dw_engine *e, const char *name, dw_consumer *out, struct consu
   *out = r.consumer;
   *gap = r.gap;
   return rc == DW_NOT_FOUND ? no_such_consumer(name) : rc;
+}
+
+bool consumer_commit_requests_snapshot(const struct wal_commit *commit, uint64_t tag, const char *name) {
+  const size_t n = strlen(name);
+  struct wal_op op;
+  for (size_t at = 0; body_next_op(commit->body, commit->body_bytes, &at, &op) == DW_OK;) {
+    if (op.type != OP_PUT || op.klen != 1 + n || memcmp(op.key + 1, name, n) != 0) continue;
+    const size_t skip = value_head_bytes(tag, op.val, op.vlen);
+    return skip < op.vlen && op.val[skip] & FLAG_SNAPSHOT;
+  }
+  return false;
 }
 
 struct scan {
@@ -230,7 +244,7 @@ static int see_removed(void *arg, const struct value_head *head, const char *val
   (void)head;
   for (size_t at = SUMMARY_BYTES; at + REMOVED_ENTRY_BYTES <= n; at += REMOVED_ENTRY_BYTES) {
     if (get_u64(val + at) == r->name_hash) {
-      r->found = (struct consumer_gap){true, get_u64(val + at + 8)};
+      r->found = (struct consumer_gap){.exists = true, .after = get_u64(val + at + 8)};
     } else if (r->size < sizeof r->record) {
       memcpy(r->record + r->size, val + at, REMOVED_ENTRY_BYTES);
       r->size += REMOVED_ENTRY_BYTES;
@@ -259,10 +273,16 @@ static int remove_consumer(const struct consumer_write *w, struct write_view *v,
   return rc ? rc : batch_delete_in(out, NS_CONSUMERS, name, strlen(name));
 }
 
-static int find_gap(struct write_view *v, const char *name, dw_lsn last_change, struct consumer_gap *gap) {
+/* If an epoch has begun since the removal, it may have dropped a later consumer of this name with all that it read. */
+static int find_gap(struct write_view *v, const char *name, dw_lsn last_change, struct record *created) {
+  const dw_lsn epoch_start = created->consumer.position.history[POSITION_EPOCH_START];
   struct removed r;
   const int rc = get_removed(v, name, &r);
-  if (rc == DW_OK && r.found.after < last_change) *gap = r.found;
+  const bool full = r.size == sizeof r.record;
+  if (!r.found.exists)
+    created->gap = (struct consumer_gap){.exists = full, .unknown_name = !full};
+  else if (r.found.after < last_change || r.found.after < epoch_start)
+    created->gap = r.found;
   return rc;
 }
 
@@ -298,16 +318,17 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
     return dw_fail(DW_STALE, "nothing was written: this node does not have the position's commit, or its role has just "
                              "changed; try again on the current primary");
   if (w->action == ACKNOWLEDGE) {
-    if (!c->snapshot && w->position->lsn <= c->position.lsn) return DW_OK;
+    /* A snapshot can have the stored LSN. An earlier position may come from a reader that has had no snapshot. */
+    if (w->position->lsn < c->position.lsn || (w->position->lsn == c->position.lsn && !c->snapshot)) return DW_OK;
     c->position = *w->position;
     c->snapshot = 0;
-    r.gap.exists = false;
+    r.gap = (struct consumer_gap){0};
   }
   c->acknowledged_ms = write_view_now_ms(v);
   if ((rc = put_summary(w, v, out, &last_change))) return rc;
   if (w->action == REMOVE) return remove_consumer(w, v, &r, out);
   const bool starts_now = w->action == CREATE && !w->position && !c->snapshot;
-  if (starts_now && (rc = find_gap(v, w->name, last_change, &r.gap))) return rc;
+  if (starts_now && (rc = find_gap(v, w->name, last_change, &r))) return rc;
   return batch_put_in(out, NS_CONSUMERS, w->name, n, record, encode_record(&r, record));
 }
 
@@ -326,7 +347,9 @@ static bool has_failover_notice(dw_engine *e, const char *name) {
   dw_consumer c;
   struct consumer_gap gap;
   dw_lsn kept;
-  return consumer_find(e, name, &c, &gap) == DW_OK && log_find_failover(e, &c.position.epoch, &kept);
+  if (consumer_find(e, name, &c, &gap)) return false;
+  uint64_t epoch = consumer_known_epoch(&c.position, &gap);
+  return log_find_failover(e, &epoch, &kept);
 }
 
 static int submit(const char *function, dw_engine *e, const dw_write_options *wo, struct consumer_write *w) {

@@ -37,7 +37,8 @@ struct dw_feed {
   uint64_t read_ns;                  /* when the last batch was read */
   bool commit_matched, batch_matched;
 
-  struct consumer_gap gap; /* is reported first */
+  char consumer[DW_CONSUMER_NAME_BYTES]; /* empty unless the feed was opened by name */
+  struct consumer_gap gap;               /* is reported first */
   bool reports_failovers;
   uint64_t checked_epoch; /* the failovers up to it need no report */
 
@@ -90,13 +91,16 @@ static int find_start(dw_feed *f, const dw_feed_options *o) {
   dw_consumer consumer = {0};
   dw_dropped dropped;
   if (o->from) {
+    f->changes.opened_lsn = engine_applied_point(e).lsn;
     *at = *o->from;
     return log_position_check(e, at, &dropped, NULL) == DW_INVALID ? DW_INVALID
                                                                    : DW_OK; /* dw_feed_next reports the rest */
   }
   int rc = read_consistent(e, &o->read);
+  f->changes.opened_lsn = engine_applied_point(e).lsn;
   if (rc == DW_OK && o->consumer) rc = consumer_find(e, o->consumer, &consumer, &f->gap);
   if (rc) return rc;
+  if (o->consumer) memcpy(f->consumer, o->consumer, strlen(o->consumer)); /* consumer_find has checked its length */
   *at = consumer.position;
   if (!consumer.snapshot && !(o->flags & SNAPSHOT_FLAGS)) return o->consumer ? DW_OK : log_position_now(e, at);
   f->stage = BEFORE_SNAPSHOT;
@@ -126,7 +130,8 @@ static int create(dw_engine *e, const dw_feed_options *o, dw_feed **out) {
   f->position = f->source.at;
   f->reported_lsn = f->position.lsn;
   f->reports_failovers = o->flags & DW_FEED_FAILOVERS || (o->consumer && f->stage != BEFORE_SNAPSHOT);
-  f->checked_epoch = f->position.epoch;
+  f->checked_epoch = consumer_known_epoch(&f->position, &f->gap);
+  f->changes.may_lack_expired = (o->from || o->consumer) && f->stage != BEFORE_SNAPSHOT && f->position.lsn;
   if (!f->snapshot_only) log_reader_register(e, &f->source.watch, f->position.lsn);
   handle_register(&f->open_handle, log_readers_handles(e), release);
   *out = f;
@@ -198,13 +203,22 @@ static int next_in_snapshot(dw_feed *f) {
   return report(f, DW_CHANGE_SNAPSHOT_END);
 }
 
+/* A node that is behind may have opened the feed with the position of an earlier consumer of the same name. */
+static bool misses_snapshot(const dw_feed *f) {
+  return f->consumer[0] && f->source.at.lsn > f->changes.opened_lsn &&
+         consumer_commit_requests_snapshot(&f->source.commit, f->source.batch.tag, f->consumer);
+}
+
 /* Returns DW_NOT_FOUND at the end of the batch. */
 static int next_in_batch(dw_feed *f) {
   for (;;) {
     int rc;
     if (f->stage == BETWEEN_COMMITS) {
       if ((rc = commit_source_next(&f->source))) return rc;
-      if (is_consumer_commit(&f->source.commit)) continue;
+      if (is_consumer_commit(&f->source.commit)) {
+        if (misses_snapshot(f)) return report_notice(f, DW_CHANGE_SKIPPED, 0);
+        continue;
+      }
       if ((rc = commit_changes_begin(&f->changes))) return rc;
       f->stage = IN_COMMIT;
       f->commit_matched = false;
@@ -253,11 +267,12 @@ static int next_in_log(dw_feed *f, uint32_t wait_ms) {
     if (caught_up && now < deadline) wait_for_commits(f, now, least(deadline, report_ns));
     rc = commit_source_read(&f->source);
     has_read = true;
-    /* This follows the read, so that the report comes before any commit of the new primary. */
+    /* This follows the read, so that the report comes before any commit of the new primary. An epoch from before the
+     * position is found only for a consumer that may replace a dropped one, whose reader can rely on nothing. */
     dw_lsn kept;
     if (f->reports_failovers && (rc == DW_OK || rc == DW_TIMEOUT) &&
         log_find_failover(f->source.engine, &f->checked_epoch, &kept))
-      return report_notice(f, DW_CHANGE_FAILOVER, kept);
+      return report_notice(f, DW_CHANGE_FAILOVER, kept < f->position.lsn ? 0 : kept);
     if (rc == DW_OK) {
       f->read_ns = now_ns(f);
       f->batch_matched = false;
@@ -308,8 +323,10 @@ int dw_feed_dropped(const dw_feed *f, dw_dropped *out) {
 
 /* ---- for the server -------------------------------------------------------------------------------- */
 
-void feed_set_permission(dw_feed *f, feed_permission_fn may_read, void *arg) {
+void feed_set_permission(dw_feed *f, feed_permission_fn may_read, feed_permission_change_fn changes_permission,
+                         void *arg) {
   f->filter.may_read = may_read;
+  f->filter.changes_permission = changes_permission;
   f->filter.arg = arg;
 }
 

@@ -3,7 +3,7 @@
  *   feed.c             the public functions, filters, progress and waiting
  *   snapshot_changes   a store snapshot -> changes       commit_changes   a commit -> changes
  *   elements           a stored collection -> changes    commit_source    the log or the archive -> commits
- *   consumers          named consumers
+ *   consumers          named consumers                   renewals         expired collections that a reader lacks
  *
  * dw_feed_open and dw_feed_next may read the disk or the archive even if they do not wait, so an event loop must leave
  * them to a worker. One call of dw_feed_next with a wait_ms of 0 does a bounded amount of work. */
@@ -17,7 +17,11 @@
 /* Hides the keys for which `may_read` returns false, from the next change on. It is called inside dw_feed_next, without
  * locks. Range deletes are always delivered; they cover a whole database or the feed's prefix. */
 typedef bool (*feed_permission_fn)(void *arg, unsigned database, const void *key, size_t klen);
-void feed_set_permission(dw_feed *, feed_permission_fn may_read, void *arg);
+/* Returns true if a commit that deletes this key of NS_USERS has changed which keys the reader may read. The feed then
+ * reports DW_CHANGE_SKIPPED. */
+typedef bool (*feed_permission_change_fn)(void *arg, const void *key, size_t klen);
+void feed_set_permission(dw_feed *, feed_permission_fn may_read, feed_permission_change_fn /* may be NULL */,
+                         void *arg);
 
 /* Waiting without a thread. After dw_feed_next has returned DW_TIMEOUT, let feed_pause_ms pass, and then call
  * feed_watch. The pause limits how often a reader is woken, which keeps the cost for writers low.

@@ -8,9 +8,10 @@
 #include "wal/format.h"
 
 struct feed_filter {
-  uint32_t databases;              /* a bit for each one */
-  struct slice prefix, prefix_end; /* the range of keys; an empty bound is no bound */
-  feed_permission_fn may_read;     /* may be NULL */
+  uint32_t databases;                           /* a bit for each one */
+  struct slice prefix, prefix_end;              /* the range of keys; an empty bound is no bound */
+  feed_permission_fn may_read;                  /* may be NULL */
+  feed_permission_change_fn changes_permission; /* may be NULL */
   void *arg;
   struct erasure_filter *erasures;
 };

@@ -52,10 +52,12 @@ typedef enum {
   DW_CHANGE_PROGRESS,        /* nothing matched the filter up to `position`, which is NULL during a snapshot */
   DW_CHANGE_SNAPSHOT_BEGIN,  /* discard all data; everything that existed at `lsn` follows */
   DW_CHANGE_SNAPSHOT_END,    /* the snapshot is complete; `position` is where it was taken */
-  /* A failover, or a crash of the primary, kept the commits up to `lsn`. Undo any later ones that you received before
-   * this change, or take a new snapshot. Only for a named consumer, or with DW_FEED_FAILOVERS. */
+  /* A failover, or any start of the primary, kept the commits up to `lsn`. Undo any later ones that you received before
+   * this change, or take a new snapshot. If `lsn` is 0, the consumer may replace one whose creation was dropped, so
+   * take a new snapshot unless the reader is new. Only for a named consumer, or with DW_FEED_FAILOVERS. */
   DW_CHANGE_FAILOVER,
-  /* The consumer was removed at `lsn`, and created again at the present. The commits between are not delivered. */
+  /* The consumer was removed at `lsn`, and created again at the present. The commits between are not delivered. If
+   * `lsn` is 0, any earlier change may be missing, so take a new snapshot. */
   DW_CHANGE_SKIPPED
 } dw_change_kind;
 
@@ -67,8 +69,9 @@ enum {
   DW_CHANGE_REMOVED = 2,
   /* An element that the commit did not change. It is listed because of DW_CHANGE_RESET. */
   DW_CHANGE_UNCHANGED = 4,
-  /* A collection: it was renamed, and the log does not have its elements. Those that follow were read at the later LSN
-   * `exact_at`; there are none if the collection was gone by then. The key is exact again once the feed gets there. */
+  /* A collection: it was renamed or renewed, and the log does not have its elements. Those that follow were read at the
+   * later LSN `exact_at`; there are none if the collection was gone by then. The key is exact again once the feed gets
+   * there. */
   DW_CHANGE_AHEAD = 8,
   /* The change is part of a snapshot. */
   DW_CHANGE_IN_SNAPSHOT = 16

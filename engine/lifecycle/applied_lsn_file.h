@@ -14,10 +14,4 @@ int applied_lsn_file_write(struct env *, struct env_file *lock, const struct wal
 /* Returns false if there is no record, or if it is being written. */
 bool applied_lsn_file_read(struct env *, const char *dir, struct wal_pos *);
 
-/* A second record says where a primary closed its log. The log cannot show this, because a power failure can leave any
- * sync marker at its end. Each run begins an epoch, so the record of an earlier run never matches the end of the log.
- */
-void log_end_record_write(struct env *, struct env_file *lock, const struct wal_pos *end);
-bool log_end_record_matches(struct env *, const char *dir, const struct wal_pos *end);
-
 #endif

@@ -34,7 +34,6 @@
 #include "engine/log_readers/log_readers.h"
 #include "engine/format/features.h"
 #include "engine/format/format_key.h"
-#include "engine/lifecycle/applied_lsn_file.h"
 #include "engine/lifecycle/copy_detect.h"
 #include "engine/lifecycle/open_parallel_sync.h"
 #include "engine/lifecycle/read_only.h"
@@ -598,15 +597,6 @@ void engine_await_calls(dw_engine *e) {
   await_readers(e);
 }
 
-/* Only the primary that began the last epoch knows that none of its commits are missing. */
-static int close_log(dw_engine *e, bool began_epoch) {
-  struct wal_stat st;
-  wal_stat(e->wal, &st);
-  const int rc = wal_close(e->wal);
-  if (rc == DW_OK && began_epoch) log_end_record_write(e->env, e->lock, &st.end);
-  return rc;
-}
-
 int engine_close(dw_engine *e) {
   struct request_list done;
   daemon_hooks_await_reads(e, true);
@@ -615,7 +605,6 @@ int engine_close(dw_engine *e) {
   atomic_store(&e->stop_asking, true);
   pthread_mutex_lock(&e->mu);
   e->stopping = e->closing = true;
-  const bool began_epoch = e->background.manned && is_primary(e) && !e->tenure.fenced;
   pthread_mutex_unlock(&e->mu);
   EACH_MODULE(m) if (e->background.manned && m->stop) m->stop(e);
   log_readers_close(e);
@@ -635,7 +624,7 @@ int engine_close(dw_engine *e) {
   wal_cursor_close(e->apply_cursor);
   scrub_drop(e);
   if (e->source && e->source->destroy) e->source->destroy(e->source->ctx);
-  if (e->wal) rc = close_log(e, began_epoch);
+  if (e->wal) rc = wal_close(e->wal);
   const unsigned left = handle_list_close(e->holders);
   if (left)
     engine_log(e, DW_LOG_INFO,

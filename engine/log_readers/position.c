@@ -4,8 +4,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "dabbawal_admin.h"
-
 /* ---- text ------------------------------------------------------------------------------------------ */
 
 const char *dw_position_format(const dw_position *p, char text[DW_POSITION_BYTES]) {
@@ -163,16 +161,15 @@ int position_check(const struct log_history *h, const dw_position *p, dw_dropped
                  position_horizon(p), h->end);
 }
 
-/* An epoch record does not say how far the old primary had got, so every promotion and every crash counts.
- * A copy can be declared after it has begun to run, so any earlier start may have been that of the copy. */
+/* An epoch record does not say how far the old primary had got. Even a clean restart counts, because a disk that was
+ * rolled back to a snapshot looks the same. */
 bool history_find_failover(const struct log_history *h, uint64_t *epoch, dw_lsn *kept) {
   const uint64_t after = *epoch;
-  bool found = false, copied = false;
+  bool found = false;
   for (size_t i = h->count; i-- > 0 && h->epochs[i].epoch > after;) {
     const struct epoch_record *r = &h->epochs[i];
     if (r->epoch > *epoch) *epoch = r->epoch;
-    copied |= r->gap == DW_GAP_COPY;
-    if (r->reason == EPOCH_CREATED || (r->reason == EPOCH_OPENED && !r->gap && !copied)) continue;
+    if (r->reason == EPOCH_CREATED && !r->gap) continue;
     *kept = r->start.lsn;
     found = true;
   }

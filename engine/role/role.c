@@ -28,7 +28,6 @@
 #include "engine/commit/pipeline.h"
 #include "engine/core/internal.h"
 #include "engine/encryption/encryption.h"
-#include "engine/lifecycle/applied_lsn_file.h"
 #include "engine/role/removed.h"
 #include "engine/role/epochs.h"
 #include "engine/role/successor_check.h"
@@ -500,9 +499,6 @@ int role_open(dw_engine *e, const struct wal_recovery *rec) {
                    "promote it. No data is lost",
                    e->dir, (ull)epoch_term(epochs_last_taken(e)));
   const dw_history_gap gap = opening_gap(e, reason);
-  /* An engine without threads belongs to a tool or a test, and does not record how it ends. */
-  if (reason == EPOCH_OPENED && e->threads && !log_end_record_matches(e->env, e->dir, &rec->end))
-    reason = EPOCH_RECOVERED;
   if (epoch != e->noted_epoch) rc = role_save(e, epoch, false);
   cluster_time_begin(e);
   return rc ? rc : epoch_start(e, epoch, reason, gap, e->gate.commit);

@@ -126,12 +126,18 @@ static int report_dropped(struct session *s, const struct feed_client *client) {
 /* The operator must see these, even if the program that reads the lines ignores them. */
 static void warn_of_notice(const struct session *s, const dw_change *change) {
   const unsigned long long lsn = change->lsn;
-  if (change->kind == DW_CHANGE_FAILOVER)
+  if (change->kind == DW_CHANGE_FAILOVER && !lsn)
+    cli_wrong("feed", "warning: if this consumer is new, nothing is lost. If it replaces one that the cluster has "
+                      "forgotten, start again with --snapshot");
+  else if (change->kind == DW_CHANGE_FAILOVER)
     cli_wrong("feed",
-              "warning: a crash or a failover kept the commits up to LSN %llu. If an earlier run printed later ones, "
-              "they were dropped; undo them, or start again with --snapshot",
+              "warning: a restart or a failover of the primary kept the commits up to LSN %llu. Unless an earlier run "
+              "printed later ones, nothing is lost; otherwise undo those, or start again with --snapshot",
               lsn);
-  if (change->kind == DW_CHANGE_SKIPPED)
+  else if (change->kind == DW_CHANGE_SKIPPED && !lsn)
+    cli_wrong("feed", "warning: changes may be missing, because the consumer was created again or the user's key "
+                      "patterns were changed; to get all data, start again with --snapshot");
+  else if (change->kind == DW_CHANGE_SKIPPED)
     cli_wrong("feed",
               "warning: the consumer %s was removed at LSN %llu and created again, so it has skipped the commits "
               "between; to get their data, start again with --snapshot",
@@ -191,7 +197,8 @@ static int read_node(struct session *s) {
   if (rc == DW_OK) rc = open_feed(s, client);
   if (rc == DW_OK) {
     s->opened = true;
-    s->has_position = feed_client_position(client, &s->position) == DW_OK;
+    /* Until it has printed a position, a consumer reconnects by name, or it would miss its notices. */
+    if (!s->options.consumer) s->has_position = feed_client_position(client, &s->position) == DW_OK;
     (void)feed_nodes_discover(&s->nodes, s->node);
     s->checked_ms = monotonic_ms();
     rc = read_changes(s, client);

@@ -72,6 +72,25 @@ bool user_covers_prefix(const struct user_record *u, unsigned rights, const void
   return !lacks;
 }
 
+static bool has_read_pattern(const struct user_record *u, const struct pattern *wanted) {
+  struct pattern p;
+  for (size_t at = 0; pattern_next(u, &at, &p);)
+    if (p.kind & PERM_READ && (is_star(&p) || (p.n == wanted->n && memcmp(p.text, wanted->text, p.n) == 0)))
+      return true;
+  return false;
+}
+
+static bool has_read_patterns_of(const struct user_record *u, const struct user_record *other) {
+  struct pattern p;
+  for (size_t at = 0; pattern_next(other, &at, &p);)
+    if (p.kind & PERM_READ && !has_read_pattern(u, &p)) return false;
+  return true;
+}
+
+bool user_same_read_patterns(const struct user_record *a, const struct user_record *b) {
+  return has_read_patterns_of(a, b) && has_read_patterns_of(b, a);
+}
+
 bool user_may_channel(const struct user_record *u, const void *channel, size_t n, bool literally) {
   struct pattern p;
   for (size_t at = 0; pattern_next(u, &at, &p);) {

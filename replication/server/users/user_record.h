@@ -4,7 +4,10 @@
  *             "n" id:u32 (big-endian) -> name                                 never deleted
  *             "u" name -> version:u8 id:u32 flags:u8 rights:u8 cost:u8 salt:16 count:u8 count * hash:32 pattern*
  *             "v" name -> version:u8 fingerprint:u64 on:u8 rights:u8 n:u16 n bytes of command rules pattern*
+ *             "w" name                                                       never stored
  *             pattern := kind:u8 n:u8 n bytes
+ *
+ * A commit that changes which keys a user may read deletes "w", as a mark for that user's change feeds.
  *
  * Only a user with command rules (command_rules.h) has a "v" record. Releases without command rules do not read it,
  * so that user's "u" record holds reduced permissions (user_fallback), and "v" holds the real ones. The fingerprint
@@ -64,6 +67,8 @@ bool user_may_key(const struct user_record *, unsigned rights, const void *key, 
 bool user_may_every_key(const struct user_record *, unsigned rights);
 /* Returns true if patterns of the form TEXT* grant read or write access, or both, to every key with the prefix. */
 bool user_covers_prefix(const struct user_record *, unsigned rights, const void *prefix, size_t n);
+/* Returns true if both have the same patterns for reading. It ignores their permissions. */
+bool user_same_read_patterns(const struct user_record *, const struct user_record *);
 bool user_has(const struct user_record *, unsigned rights); /* ignores patterns */
 /* Checks only the channel patterns. With `literally`, `channel` is itself a pattern and must equal one of the
  * user's, unless the user has all channels. */
@@ -80,7 +85,8 @@ enum {
   KEY_NAME = 'n',
   KEY_STAMP = USERS_STAMP_KEY,
   KEY_USER = USER_RECORD_KEY,
-  KEY_RULES = 'v'
+  KEY_RULES = 'v',
+  KEY_READS_CHANGED = 'w'
 }; /* first byte of each key */
 #define NAME_KEY_BYTES 5u
 void name_key(uint32_t id, uint8_t key[NAME_KEY_BYTES]);

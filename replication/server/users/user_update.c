@@ -69,8 +69,9 @@ static int put_user(const struct draft *d, const struct user_record *u) {
 }
 
 static int delete_user(dw_batch *b, const struct user_record *u) {
-  const int rc = write_record(b, KEY_USER, u->name, NULL);
-  return rc ? rc : write_record(b, KEY_RULES, u->name, NULL);
+  int rc = write_record(b, KEY_USER, u->name, NULL);
+  if (rc == DW_OK) rc = write_record(b, KEY_RULES, u->name, NULL);
+  return rc ? rc : write_record(b, KEY_READS_CHANGED, u->name, NULL); /* the name may return with other patterns */
 }
 
 /* ---- setting ----------------------------------------------------------------------------------------- */
@@ -119,12 +120,15 @@ static int draft_set(struct draft *d) {
   struct user_record u = {0};
   if (before) u = before->is;
   int rc = before ? DW_OK : begin_user(d, &u);
+  const struct user_record old = u; /* a new user has no patterns, except for the implicit `default` */
   if (rc == DW_OK) rc = apply_rules(d->c, &u);
   if (rc) return rc;
   const bool matters = !d->t->count || (before && before->is.flags & USER_ON && before->is.rights & PERM_ADMIN);
   if (matters && !administers(d, &u) && !another_administers(d, 1)) return refuse_lock_out(d);
   rc = acl_format_user(&u, false, &d->c->told);
-  return rc ? rc : put_user(d, &u);
+  if (rc == DW_OK) rc = put_user(d, &u);
+  if (rc || (!before && !old.patterns_n) || user_same_read_patterns(&old, &u)) return rc;
+  return write_record(d->batch, KEY_READS_CHANGED, u.name, NULL);
 }
 
 /* ---- deleting ---------------------------------------------------------------------------------------- */

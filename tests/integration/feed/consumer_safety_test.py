@@ -6,11 +6,12 @@ import pathlib
 import re
 import shutil
 import signal
+import socket
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import await_failover_ready, dabbawal, tool
-from processes import await_
+from nodes import HOST, await_failover_ready, dabbawal, read_reply, tool
+from processes import PATIENCE_S, await_
 from scenes import play, says
 
 SMALL_LOG = ("--durability", "os", "--segment-bytes", "256KiB")  # cheap to copy
@@ -37,9 +38,9 @@ def await_output(pattern):
     return await_(pattern, lambda: re.search(pattern, pathlib.Path("feed.log").read_text()))
 
 
-def run_once(node):
+def run_once(node, consumer="copy"):
     """Returns the key or the action of each line, the lines, and the warnings."""
-    done = tool("feed", node.resp, "--consumer", "copy", "--no-follow")
+    done = tool("feed", node.resp, "--consumer", consumer, "--no-follow")
     assert done.returncode == 0, done
     lines = [line for line in map(json.loads, done.stdout.splitlines()) if line["action"] != "progress"]
     return [line.get("key", line["action"]) for line in lines], lines, done.stderr
@@ -50,6 +51,12 @@ def first_change(node, *start):
         client.call("DW.FEED", "OPEN", *start)
         changes = client.call("DW.FEED", "READ", "COUNT", 1)
     return dict(zip(changes[0][::2], changes[0][1::2], strict=True)) if changes else {}
+
+
+def notice_of_new_consumer(node, name):
+    node.call("DW.FEED", "CREATE", name)
+    change = first_change(node, "CONSUMER", name)
+    return change if change.get("kind") in ("failover", "skipped") else {}
 
 
 def a_hung_node_is_left_after_seconds(n1, n2):
@@ -112,7 +119,7 @@ def a_consumer_that_is_created_again_is_told_what_it_skips(node):
     assert notice["kind"] == "skipped" and seen <= notice["lsn"] < acknowledged_lsn(node), notice
     node.set("new", 1)
     names, lines, warnings = run_once(node)
-    assert names == ["skipped", "new", "commit"] and lines[0]["lsn"] == notice["lsn"], lines
+    assert names == ["skipped", "failover", "new", "commit"] and lines[0]["lsn"] == notice["lsn"], lines
     says(warnings, "created again", "--snapshot")
     assert run_once(node)[0] == []
 
@@ -123,7 +130,11 @@ def a_consumer_that_is_created_again_is_told_what_it_skips(node):
     node.call("DW.FEED", "REMOVE", "copy")
     node.pipeline(*(("DW.FEED", verb, f"other{i}") for i in range(255) for verb in ("CREATE", "REMOVE")))
     node.call("DW.FEED", "CREATE", "copy")
-    assert run_once(node)[0] == ["skipped"], "the last 256 removed consumers are remembered"
+    notice = first_change(node, "CONSUMER", "copy")
+    assert notice["kind"] == "skipped" and notice["lsn"] > 0, "the last 256 removed consumers are remembered"
+    node.pipeline(("DW.FEED", "REMOVE", "copy"), ("DW.FEED", "CREATE", "last"), ("DW.FEED", "REMOVE", "last"), ("DW.FEED", "CREATE", "other0"))
+    assert first_change(node, "CONSUMER", "other0") == {"kind": "skipped", "lsn": 0}, "it is forgotten"
+    node.call("DW.FEED", "CREATE", "copy")
     create_again("FROM", 0)
     assert "skipped" not in run_once(node)[0]
 
@@ -178,7 +189,7 @@ def a_consumer_is_told_of_commits_that_a_power_failure_dropped(n1, n2):
     n1.restart()
     n2.await_lsn("applied_lsn", n1.set("second", 1))
     names, lines, _ = run_once(n1)
-    assert names == ["first", "commit", "second", "commit"], "a clean restart drops nothing"
+    assert names == ["failover", "first", "commit", "second", "commit"] and lines[0]["lsn"] >= lines[2]["lsn"], lines
     lost, positions = lose_the_log_tail(n1, lines[-1]["position"], n2, n1)
     n2.stop()
     n1.start().restart()
@@ -194,7 +205,7 @@ def a_consumer_is_told_of_commits_that_a_power_failure_dropped(n1, n2):
     with n2.connect() as reader:
         reader.call("DW.FEED", "OPEN", "CONSUMER", "copy")
         says(reader.ask("DW.FEED", "READ"), "BEHIND")  # the rejoin has replaced its log
-    says(run_once(n1)[2], "a crash", f"up to LSN {notice['lsn']}")
+    says(run_once(n1)[2], "a restart", f"up to LSN {notice['lsn']}")
     assert run_once(n1)[0] == []
 
 
@@ -217,25 +228,87 @@ def a_consumer_is_told_of_a_copy_and_of_a_restore(node, copy, restored):
     node.stop()
     shutil.copytree(node.dir, "old")
     lost = node.start().set("lost", 1)
+    node.call("DW.FEED", "CREATE", "later")
     position = run_once(node)[1][-1]["position"]
     node.stop()
 
-    for declared_late in (False, True):
+    for undetected in (False, True):
         shutil.copytree("old", copy.dir)
-        if declared_late:  # imitates a snapshot that has replaced the original, which cannot be detected
+        if undetected:  # imitates a snapshot that has replaced the original
             pathlib.Path(copy.dir, "PLACE").unlink()
         copy.start().pipeline(*[("SET", "new", 1)] * 5)
-        if declared_late:
-            dabbawal("declare-copy", copy.address)
         notice = first_change(copy, "CONSUMER", "copy")
         assert notice["kind"] == "failover" and kept <= notice["lsn"] < lost, notice
         says(tool("feed", copy.resp, "--from", position, "--no-follow").stdout, f'"dropped","first":{notice["lsn"] + 1},')
+        assert notice_of_new_consumer(copy, "later") == {"kind": "failover", "lsn": 0}
+        if undetected:
+            assert run_once(copy)[1][0] == {"action": "failover", "lsn": notice["lsn"]}
+            newest = copy.set("new", 2)
+            dabbawal("declare-copy", copy.address)
+            assert first_change(copy, "CONSUMER", "copy")["lsn"] >= newest, "the declaration drops nothing more"
         shutil.rmtree(copy.stop().dir)
 
     dabbawal("restore", url, restored.dir)
     restored.start()
     for start in (("--from", position), ("--consumer", "copy")):
         says(dabbawal("feed", restored.resp, *start, "--no-follow", code=1), "another cluster")
+    restored.set("new", 1)
+    assert (notice := notice_of_new_consumer(restored, "later")) == {"kind": "failover", "lsn": 0}, notice
+
+
+def a_consumer_whose_creation_a_failover_dropped_is_told(n1, n2):
+    start_async_pair(n1, n2)
+    assert notice_of_new_consumer(n1, "quiet") == {}, "the first primary has dropped nothing"
+    n2.await_lsn("applied_lsn", n1.set("kept", 1))
+    n1.call("DW.FEED", "REMOVE", "quiet")
+    n2.await_status("the removal", lambda status: len(status["consumers"]) == 1)
+    n2.stop()
+    n1.pipeline(("DW.FEED", "CREATE", "dropped"), ("DW.FEED", "CREATE", "twice"))
+    n1.kill()
+    n2.start()
+    dabbawal("promote", n2.resp, "--force")
+    n2.set("missed", 1)
+    assert notice_of_new_consumer(n2, "dropped") == {"kind": "failover", "lsn": 0}
+    n2.pipeline(("DW.FEED", "CREATE", "twice"), ("DW.FEED", "REMOVE", "twice"))
+    assert notice_of_new_consumer(n2, "twice") == {"kind": "skipped", "lsn": 0}
+    n2.set("new", 1)
+    names, _, warnings = run_once(n2, "dropped")
+    assert names == ["failover", "new", "commit"], names
+    says(warnings, "if this consumer is new")
+    assert run_once(n2, "dropped")[0] == []
+
+
+def a_consumer_keeps_its_notice_if_the_first_read_fails(node):
+    node.start(*SMALL_LOG).pipeline(("DW.FEED", "CREATE", "copy"), ("SET", "missed", 1), ("DW.FEED", "REMOVE", "copy"), ("DW.FEED", "CREATE", "copy"))
+    with socket.create_server((HOST, 0)) as failing:
+        failing.settimeout(PATIENCE_S)
+        reader = node.processes.run("feed", "dabbawal", "feed", f"{HOST}:{failing.getsockname()[1]},{node.address}", "--consumer", "copy", "--no-follow")
+        connection = failing.accept()[0]
+    with connection, connection.makefile("rb") as commands, node.connect() as client:
+        while b"READ" not in (command := read_reply(commands)[1]):
+            connection.sendall(client.send(command).raw())
+    assert reader.wait(PATIENCE_S) == 0
+    says(pathlib.Path("feed.log").read_text(), "reconnecting", '"skipped"')
+
+
+def a_change_of_key_patterns_is_reported(node):
+    def kinds(*start):
+        with node.connect(login=("anna", "secret")) as anna:
+            anna.call("DW.FEED", "OPEN", *start)
+            return [change[1] for reply in iter(lambda: anna.call("DW.FEED", "READ"), None) for change in reply if change[1] != "progress"]
+
+    def after(*commands):
+        with node.connect() as admin:
+            position = admin.call("DW.FEED", "OPEN")
+            admin.pipeline(*(("ACL", *command.split()) for command in commands))
+        return kinds("FROM", position)
+
+    node.start(*SMALL_LOG)
+    assert after("SETUSER default on nopass", "SETUSER anna on >secret ~a:* +@read") == []
+    assert after("SETUSER anna %W~b:* &news +@write", "SETUSER annabel ~a:*", "SETUSER annabel ~b:*") == []
+    for commands in (["SETUSER anna ~b:*"], ["SETUSER anna resetkeys ~a:*"], ["DELUSER anna", "SETUSER anna on >secret ~* +@read"]):
+        assert after(*commands) == ["skipped", "commit"], commands
+    assert kinds("FROM", 0) == []
 
 
 def a_csv_export_warns_of_formulas(node):
@@ -259,4 +332,5 @@ play(a_hung_node_is_left_after_seconds, an_acknowledgement_to_a_hung_primary_is_
      a_cut_line_is_removed_and_other_text_is_kept, a_consumer_that_is_created_again_is_told_what_it_skips,
      a_restart_by_name_is_told_of_a_failover, a_consumer_is_told_of_commits_that_a_power_failure_dropped,
      a_consumer_that_is_created_again_after_a_power_failure_is_told, a_consumer_is_told_of_a_copy_and_of_a_restore,
-     a_csv_export_warns_of_formulas)
+     a_consumer_whose_creation_a_failover_dropped_is_told, a_consumer_keeps_its_notice_if_the_first_read_fails,
+     a_change_of_key_patterns_is_reported, a_csv_export_warns_of_formulas)

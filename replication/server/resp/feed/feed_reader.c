@@ -57,6 +57,13 @@ static bool may_read(void *arg, unsigned database, const void *key, size_t klen)
   return !r->denied && (!r->login.user || user_may_key(user_is(r->login.user), PERM_READ, key, klen));
 }
 
+static bool changes_permission(void *arg, const void *key, size_t klen) {
+  struct feed_reader *r = arg;
+  (void)users_allow(r->users, &r->login, PERM_READ); /* the commit may have given the connection its first user */
+  const char *name = login_name(&r->login), *bytes = key;
+  return klen == 1 + strlen(name) && bytes[0] == KEY_READS_CHANGED && memcmp(bytes + 1, name, klen - 1) == 0;
+}
+
 /* The feed has checked the key, but that may have been during an earlier READ. */
 static bool is_visible(struct feed_reader *r, const dw_change *c) {
   if (c->kind == DW_CHANGE_DELETE_RANGE || c->kind >= DW_CHANGE_COMMIT) return true;
@@ -121,7 +128,7 @@ void feed_reader_attach(struct conn *c, dw_feed *feed, dw_bytes prefix) {
   r->feed = feed;
   r->prefix = (dw_bytes){prefix.size ? memcpy(r + 1, prefix.data, prefix.size) : NULL, prefix.size};
   r->users = c->s->opt.users;
-  feed_set_permission(feed, may_read, r);
+  feed_set_permission(feed, may_read, changes_permission, r);
   uv_timer_init(&c->l->uv, &r->timer);
   r->timer.data = c;
   c->feed = r;

@@ -314,7 +314,7 @@ static bool unless_secret(void *arg, unsigned database, const void *key, size_t 
 START_TEST(a_filter_hides_keys_and_narrows_a_flush) {
   put("a-secret", "0");
   OPEN(.flags = DW_FEED_SNAPSHOT, .prefix = {"a", 1}, .databases = 1 | 4);
-  feed_set_permission(feed, unless_secret, NULL);
+  feed_set_permission(feed, unless_secret, NULL, NULL);
   put("a1", "1");
   put("b1", "2");
   put("a-secret", "3");
@@ -338,7 +338,7 @@ END_TEST
 START_TEST(a_renamed_large_collection_arrives_with_its_elements) {
   edit("secret", VALUE_LIST, push_large, "x");
   OPEN(.flags = _i ? DW_FEED_RENAMES : 0);
-  feed_set_permission(feed, unless_secret, NULL);
+  feed_set_permission(feed, unless_secret, NULL, NULL);
   edit("secret", VALUE_LIST, rename_to, "a");
   EXPECT("rename_to[a,100]! 0=x +99 ; ");
   edit("a", VALUE_LIST, rename_to, "b");
@@ -393,6 +393,34 @@ START_TEST(a_read_only_engine_gives_a_snapshot_whose_position_is_valid_on_the_no
   OK(engine_close(reader));
   OPEN(.from = &end);
   EXPECT("later=2 ; ");
+}
+END_TEST
+
+static int expire_at(struct collection *c, const void *ms) {
+  c->deadline_ms = *(const uint64_t *)ms;
+  return collection_save(c, c->deadline_ms ? DID_EXPIRE : DID_PERSIST);
+}
+
+/* Logs a renewal whose old expiry time has passed, without racing the clock. */
+static int expire_and_renew(struct collection *c, const void *ms) {
+  OK(expire_at(c, &(uint64_t){1}));
+  return expire_at(c, ms);
+}
+
+START_TEST(a_renewed_large_collection_is_sent_once_to_a_reader_that_may_lack_it) {
+  const uint64_t late = dw_now_ms(e) + 10 * LONG_WAIT_MS, later = late + 1, never = 0;
+  edit("l", VALUE_LIST, push_large, "x");
+  open_feed(NULL);
+  const dw_position start = position();
+  edit("l", VALUE_LIST, expire_at, &late);
+  edit("l", VALUE_LIST, expire_at, &later);
+  edit("l", VALUE_LIST, expire_and_renew, _i ? &never : &late);
+  edit("l", VALUE_LIST, expire_and_renew, &late);
+  ck_assert_ptr_null(strchr(drain(), '!'));
+  OPEN(.from = &start);
+  EXPECT(
+      _i ? "expire[l,100] ; expire[l,100] ; expire[l,100] persist[l,100]!^ ~0=x +99 ; expire[l,100] expire[l,100] ; "
+         : "expire[l,100] ; expire[l,100] ; expire[l,100] expire[l,100]!^ ~0=x +99 ; expire[l,100] expire[l,100] ; ");
 }
 END_TEST
 
@@ -467,8 +495,9 @@ START_TEST(a_consumer_continues_where_it_has_acknowledged) {
   ck_assert_uint_eq(first_consumer().lag, 2);
   close_engine();
   open_engine();
+  put("c", "3");
   OPEN(.consumer = "index", .progress_ms = 1);
-  EXPECT("b=2 ; ");
+  EXPECT("failover b=2 ; c=3 ; ");
   const dw_position second = position();
   OK(dw_consumer_ack(e, NULL, "index", &second));
   OK(dw_consumer_create(e, NULL, "other", NULL));
@@ -494,6 +523,44 @@ START_TEST(a_consumer_continues_where_it_has_acknowledged) {
   put("d", "4");
   OPEN(.consumer = "index");
   EXPECT("skipped d=4 ; ");
+}
+END_TEST
+
+/* The same happens to a feed that a follower opens with a consumer's old record. */
+START_TEST(an_open_feed_is_told_that_its_consumer_now_needs_a_snapshot) {
+  const dw_consumer_options with_snapshot = {.snapshot = 1};
+  OK(dw_consumer_create(e, NULL, "index", NULL));
+  OPEN(.consumer = "index");
+  const dw_position old = position();
+  OK(dw_consumer_create(e, NULL, "other", &with_snapshot));
+  put("a", "1");
+  OK(dw_consumer_remove(e, NULL, "index"));
+  OK(dw_consumer_create(e, NULL, "index", &with_snapshot));
+  EXPECT("a=1 ; skipped ");
+  OK(dw_consumer_ack(e, NULL, "index", &old));
+  ck_assert(first_consumer().snapshot);
+}
+END_TEST
+
+START_TEST(a_restart_may_have_dropped_a_consumer_that_was_created_after_the_removal) {
+  OK(engine_upgrade(e, false, NULL));
+  put("a", "1");
+  OK(dw_consumer_create(e, NULL, "index", NULL));
+  OK(dw_consumer_remove(e, NULL, "index"));
+  close_engine();
+  open_engine();
+  OK(dw_consumer_create(e, NULL, "other", NULL));
+  OK(dw_consumer_create(e, NULL, "index", NULL));
+  OPEN(.consumer = "index");
+  EXPECT("skipped ");
+}
+END_TEST
+
+START_TEST(the_creation_of_a_consumer_is_synced) {
+  OK(engine_upgrade(e, false, NULL));
+  put("a", "1");
+  OK(dw_consumer_create(e, &(dw_write_options){.durability = DW_DURABILITY_OS}, "index", NULL));
+  ck_assert_uint_eq(status()->durable_lsn, at(e).tail.lsn);
 }
 END_TEST
 
@@ -573,9 +640,13 @@ int main(void) {
   tcase_add_loop_test(t, a_renamed_large_collection_arrives_with_its_elements, 0, 2);
   tcase_add_test(t, changes_follow_a_snapshot_without_a_gap_or_an_overlap);
   tcase_add_test(t, a_read_only_engine_gives_a_snapshot_whose_position_is_valid_on_the_node);
+  tcase_add_loop_test(t, a_renewed_large_collection_is_sent_once_to_a_reader_that_may_lack_it, 0, 2);
   tcase_add_test(t, a_watch_is_called_once);
   tcase_add_test(t, closing_the_engine_ends_a_wait);
   tcase_add_test(t, a_consumer_continues_where_it_has_acknowledged);
+  tcase_add_test(t, an_open_feed_is_told_that_its_consumer_now_needs_a_snapshot);
+  tcase_add_test(t, a_restart_may_have_dropped_a_consumer_that_was_created_after_the_removal);
+  tcase_add_test(t, the_creation_of_a_consumer_is_synced);
   tcase_add_test(t, bad_arguments_write_nothing);
   suite_add_tcase(s, t);
   t = tcase_create("options");
