@@ -253,14 +253,14 @@ int erasure_filter_is_stored(struct erasure_filter *f, uint8_t ns, struct slice 
 
 /* A snapshot from after the erasure's record shows no more than any read did then. */
 int erasure_filter_snapshot_key(struct erasure_filter *f, uint8_t ns, struct slice key, dw_lsn lsn, bool changes_follow,
-                                bool *erased) {
+                                enum erasure_verdict *verdict) {
   struct judgement j;
   bool stored = false;
   int rc = judge(f, key, (struct data_age){.lsn = lsn + 1}, &j);
-  *erased = j.last && j.last->recorded_lsn > lsn;
-  if (rc == DW_OK && *erased && j.verdict != DATA_ERASED && changes_follow)
-    rc = erasure_filter_is_stored(f, ns, key, NULL, NULL, &stored);
-  *erased &= !stored;
+  *verdict = j.last && j.last->recorded_lsn > lsn ? j.verdict : DATA_KEPT;
+  if (rc || *verdict != DATA_ERASED_UNLESS_STORED || !changes_follow) return rc;
+  rc = erasure_filter_is_stored(f, ns, key, NULL, NULL, &stored);
+  *verdict = stored ? DATA_KEPT : DATA_ERASED;
   return rc;
 }
 

@@ -8,6 +8,7 @@
 #include "engine/feed/commit_changes.h"
 #include "engine/feed/consumers.h"
 #include "engine/feed/snapshot_changes.h"
+#include "engine/log_readers/position.h"
 #include "engine/read/consistency.h"
 #include "engine/read/open_handles.h"
 #include "wal/base/minmax.h"
@@ -197,9 +198,10 @@ static int next_in_snapshot(dw_feed *f) {
     f->stage = IN_SNAPSHOT;
     return DW_OK;
   }
-  snapshot_changes_free(&f->snapshot);
   f->stage = f->snapshot_only ? ENDED : BETWEEN_COMMITS;
   update_position(f);
+  if (f->snapshot.omitted_linked_key) position_mark_incomplete(&f->position);
+  snapshot_changes_free(&f->snapshot);
   return report(f, DW_CHANGE_SNAPSHOT_END);
 }
 

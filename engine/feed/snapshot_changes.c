@@ -58,15 +58,16 @@ int snapshot_changes_next(struct snapshot_changes *s, const struct feed_filter *
       .kind = DW_CHANGE_PROGRESS, .flags = DW_CHANGE_IN_SNAPSHOT, .lsn = dw_snapshot_lsn(s->snapshot), .operation = ""};
   for (unsigned skipped = 0; skipped < MAX_SKIPPED_KEYS; skipped++) {
     struct slice key;
-    bool erased;
+    enum erasure_verdict verdict;
     int rc = next_key(s, f);
     if (rc) return rc;
     key.data = (const uint8_t *)dw_iter_key(s->it, &key.n);
     const uint8_t ns = database_ns(s->database);
     if (!filter_has_key(f, ns, key)) continue;
     const bool changes_follow = s->with_expired;
-    if ((rc = erasure_filter_snapshot_key(f->erasures, ns, key, out->lsn, changes_follow, &erased))) return rc;
-    if (!erased) return describe_key(s, key, out);
+    if ((rc = erasure_filter_snapshot_key(f->erasures, ns, key, out->lsn, changes_follow, &verdict))) return rc;
+    if (verdict == DATA_KEPT) return describe_key(s, key, out);
+    s->omitted_linked_key |= verdict == DATA_ERASED_UNLESS_STORED;
   }
   return DW_OK;
 }

@@ -12,6 +12,8 @@ struct snapshot_changes {
   /* Include expired keys that are not deleted yet. A commit after the snapshot may still change them, because the
    * primary's time is not exactly this node's. */
   bool with_expired;
+  /* A result: a linked key was omitted although it may keep values, which no later commit would deliver. */
+  bool omitted_linked_key;
   /* The rest is private. */
   unsigned database;
   dw_iter *it;

@@ -25,6 +25,12 @@ static inline dw_lsn position_horizon(const dw_position *p) {
   return p->lsn + p->history[POSITION_AHEAD];
 }
 
+/* Marks the position of a snapshot that lacks data, so that no feed continues from it. No log reaches this horizon, so
+ * older releases deliver nothing from it either. */
+static inline void position_mark_incomplete(dw_position *p) {
+  p->history[POSITION_AHEAD] = UINT64_MAX - p->lsn;
+}
+
 struct log_history {
   struct hash128 cluster;
   const struct epoch_record *epochs; /* oldest first; the oldest ones may be missing */
@@ -42,7 +48,7 @@ int position_at(const struct log_history *, dw_lsn lsn, dw_position *, dw_lsn *e
  *   DW_OK        the log has the position's commits
  *   DW_TIMEOUT   it may get them later
  *   DW_DIVERGED  some were dropped; sets *dropped
- *   DW_STALE     the position is older than the oldest epoch
+ *   DW_STALE     the position is older than the oldest epoch, or is marked as incomplete
  *   DW_INVALID   it is not a position of this cluster */
 int position_check(const struct log_history *, const dw_position *, dw_dropped *dropped);
 

@@ -59,9 +59,10 @@ int erasure_filter_is_purged(struct erasure_filter *, struct slice key, dw_lsn, 
 int erasure_filter_is_stored(struct erasure_filter *, uint8_t ns, struct slice key, const struct slice *field,
                              const struct slice *value, bool *stored);
 
-/* For a key in the snapshot at this LSN. Unless changes follow the snapshot, a doubtful key counts as erased. */
+/* For a key in the snapshot at this LSN. If changes follow the snapshot, the store decides about a doubtful key, and
+ * the verdict is never DATA_ERASED_UNLESS_STORED. */
 int erasure_filter_snapshot_key(struct erasure_filter *, uint8_t ns, struct slice key, dw_lsn, bool changes_follow,
-                                bool *erased);
+                                enum erasure_verdict *);
 /* For an operation outside the databases. Most do not tell whose data they hold, so any later erasure counts. */
 int erasure_filter_system_op(struct erasure_filter *, const struct wal_op *, struct data_age, bool *erased);
 /* For a merge record in the log. If it is erased, a later record of the log replaces it. */

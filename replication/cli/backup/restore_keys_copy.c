@@ -259,10 +259,10 @@ static int drop_erased(struct run *r) {
   int rc = erased_keys_ask(&r->primary, keys, n, last);
   r->n = 0;
   for (size_t k = 0; rc == DW_OK && k < n; k++) {
-    bool erased;
+    enum erasure_verdict verdict;
     rc = erasure_filter_snapshot_key(r->erasures, database_ns(r->db), keys[k], dw_snapshot_lsn(r->snapshot), false,
-                                     &erased);
-    if (erased || source_lacks(r, &last[k]))
+                                     &verdict);
+    if (verdict != DATA_KEPT || source_lacks(r, &last[k]))
       r->count[FATE_ERASED]++;
     else
       r->items[r->n++] = r->items[k];

@@ -190,6 +190,28 @@ def a_counter_that_returns_from_its_source_is_reported(a, c):
     assert not keys(a) and not keys(c)
 
 
-play(an_erasure_covers_only_what_its_links_carry, a_new_link_removes_only_copies_of_what_was_erased_before,
+def exported_position(node, holds_secret):
+    lines = tool("export", node.resp).stdout
+    assert ("secret" in lines) == holds_secret, lines
+    return json.loads(lines.splitlines()[-1])["position"]
+
+
+def no_feed_continues_from_an_export_that_omitted_a_linked_key(a, c, delayed):
+    link_with_counters(a, c)
+    delayed.start("--node-id", 2, "--primary", c.listen, "--apply-delay", "1ms")
+    a.set("cust:1", "secret")
+    await_("the link and the follower", lambda: keys(c) and keys(delayed))
+    dabbawal("hold", delayed.resp)
+    whole = exported_position(delayed, holds_secret=True)
+    erase(a, "cust:1")
+    await_("the erasure", lambda: erasures(c))
+    delayed.await_lsn("commit_lsn", c.set("last", 1))
+    position = exported_position(delayed, holds_secret=False)
+    assert position.split("-")[0] == whole.split("-")[0]
+    says(dabbawal("feed", c.resp, "--no-follow", "--from", position, code=1), "omitted linked keys")
+
+
+play(no_feed_continues_from_an_export_that_omitted_a_linked_key, an_erasure_covers_only_what_its_links_carry,
+     a_new_link_removes_only_copies_of_what_was_erased_before,
      older_values_stay_out_after_an_erasure_is_complete, keys_that_changed_before_the_erasure_arrived_are_reported,
      erased_data_that_stays_only_in_the_conflict_log_is_reported, a_counter_that_returns_from_its_source_is_reported)
