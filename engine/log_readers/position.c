@@ -4,6 +4,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "dabbawal_admin.h"
+#include "engine/core/engine.h"
+
 /* ---- text ------------------------------------------------------------------------------------------ */
 
 const char *dw_position_format(const dw_position *p, char text[DW_POSITION_BYTES]) {
@@ -164,16 +167,24 @@ int position_check(const struct log_history *h, const dw_position *p, dw_dropped
                  position_horizon(p), h->end);
 }
 
+/* A primary is forced to succeed itself, or a term is missing, if another node may have been the primary meanwhile. A
+ * reader may have followed that node from any earlier LSN. */
+static bool may_override_other_primary(const struct epoch_record *before, const struct epoch_record *r) {
+  return r->gap == DW_GAP_FORCED &&
+         (r->node_id == before->node_id || epoch_term(r->epoch) > epoch_term(before->epoch) + 1);
+}
+
 /* An epoch record does not say how far the old primary had got. Even a clean restart counts, because a disk that was
  * rolled back to a snapshot looks the same. */
 bool history_find_failover(const struct log_history *h, uint64_t *epoch, dw_lsn *kept) {
   const uint64_t after = *epoch;
-  bool found = false;
+  bool found = false, unknown = false;
   for (size_t i = h->count; i-- > 0 && h->epochs[i].epoch > after;) {
     const struct epoch_record *r = &h->epochs[i];
     if (r->epoch > *epoch) *epoch = r->epoch;
     if (r->reason == EPOCH_CREATED && !r->gap) continue;
-    *kept = r->start.lsn;
+    unknown |= i && may_override_other_primary(r - 1, r);
+    *kept = unknown ? 0 : r->start.lsn;
     found = true;
   }
   return found;

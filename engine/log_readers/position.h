@@ -52,8 +52,9 @@ int position_at(const struct log_history *, dw_lsn lsn, dw_position *, dw_lsn *e
  *   DW_INVALID   it is not a position of this cluster */
 int position_check(const struct log_history *, const dw_position *, dw_dropped *dropped);
 
-/* Finds the first epoch after *epoch that may have dropped commits, and sets *kept to the last LSN before it. Returns
- * false if there is none. In both cases, it advances *epoch to the newest one. */
+/* Finds the first epoch after *epoch that may have dropped commits, and sets *kept to the last LSN before it, or to
+ * 0 if the reader may have seen another history. Returns false if there is none. In both cases, it advances *epoch to
+ * the newest one. */
 bool history_find_failover(const struct log_history *, uint64_t *epoch, dw_lsn *kept);
 
 /* Moves past the next commit. `in_epoch` is any position from position_at in that commit's epoch. */

@@ -127,8 +127,8 @@ static int report_dropped(struct session *s, const struct feed_client *client) {
 static void warn_of_notice(const struct session *s, const dw_change *change) {
   const unsigned long long lsn = change->lsn;
   if (change->kind == DW_CHANGE_FAILOVER && !lsn)
-    cli_wrong("feed", "warning: if this consumer is new, nothing is lost. If it replaces one that the cluster has "
-                      "forgotten, start again with --snapshot");
+    cli_wrong("feed", "warning: if this consumer is new, nothing is lost. Otherwise a failover may have dropped "
+                      "any commit that an earlier run printed, so start again with --snapshot");
   else if (change->kind == DW_CHANGE_FAILOVER)
     cli_wrong("feed",
               "warning: a restart or a failover of the primary kept the commits up to LSN %llu. Unless an earlier run "

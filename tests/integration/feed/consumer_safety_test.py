@@ -166,6 +166,22 @@ def a_restart_by_name_is_told_of_a_failover(n1, n2):
     assert run_once(n2)[0] == []
 
 
+def a_consumer_needs_a_snapshot_after_a_forced_promotion_is_undone(n1, n2):
+    start_async_pair(n1, n2)
+    n2.stop()
+    n1.set("undone by the reader", 1)
+    run_once(n1)
+    n1.stop()
+    dabbawal("promote", n2.start().resp, "--force")
+    assert first_change(n2, "CONSUMER", "copy")["lsn"] > 0
+    n2.stop()
+    dabbawal("follow", n1.start().resp, "nobody")
+    dabbawal("promote", n1.resp, "--force")
+    _, lines, warnings = run_once(n1)
+    assert lines[0] == {"action": "failover", "lsn": 0}, lines
+    says(warnings, "--snapshot")
+
+
 def lose_the_log_tail(node, position, *readers):
     """Imitates a power failure after the readers have got a commit that is not on the disk. Returns their positions."""
     node.freeze()
@@ -333,4 +349,4 @@ play(a_hung_node_is_left_after_seconds, an_acknowledgement_to_a_hung_primary_is_
      a_restart_by_name_is_told_of_a_failover, a_consumer_is_told_of_commits_that_a_power_failure_dropped,
      a_consumer_that_is_created_again_after_a_power_failure_is_told, a_consumer_is_told_of_a_copy_and_of_a_restore,
      a_consumer_whose_creation_a_failover_dropped_is_told, a_consumer_keeps_its_notice_if_the_first_read_fails,
-     a_change_of_key_patterns_is_reported, a_csv_export_warns_of_formulas)
+     a_change_of_key_patterns_is_reported, a_consumer_needs_a_snapshot_after_a_forced_promotion_is_undone, a_csv_export_warns_of_formulas)
