@@ -21,9 +21,8 @@
  *     health        what is wrong with it, told in the log              health_log.c
  *
  * Everything runs in the loop thread, but for: the hooks that the engine calls (node.c; they set a bit and wake the
- * loop), serve_ship (a writer's, in a turn of its own while the loop sleeps: transport.h), strong_await (waits), the
- * status hook (copies a snapshot), and jobs (locating a position, making and reading checkpoints, checking and
- * installing received ones), which touch nothing of the node but what their struct holds.
+ * loop), serve_ship (a writer's, in a turn of its own while the loop sleeps: transport.h), strong_await (waits), the status hook (copies a snapshot), and jobs (locating a position, making and reading
+ * checkpoints, checking and installing received ones), which touch nothing of the node but what their struct holds.
  *
  * The state machines decide; this layer only carries out. It keeps to the engine's locking rule by never holding a lock
  * of its own while it calls the engine: report_mu, strong_mu and herald.mu are leaves.
@@ -58,25 +57,15 @@
 #include "replication/stream/shipper.h"
 #include "replication/util/log_dedup.h"
 
-#define NODE_MAX_FOLLOWERS 64u /* connected at once; the next one is refused */
-#define NODE_MAX_CONNECTIONS                                                                                           \
-  160u                       /* with strangers that have said nothing yet: for the next one the oldest of them goes */
-#define NODE_MAX_FETCHERS 2u /* that repair their logs from ours at once; the next one is refused */
+#define NODE_MAX_FOLLOWERS 64u    /* connected at once; the next one is refused */
+#define NODE_MAX_CONNECTIONS 160u /* with strangers that have said nothing yet: for the next one the oldest of them goes */
+#define NODE_MAX_FETCHERS 2u      /* that repair their logs from ours at once; the next one is refused */
 #define NODE_CKPT_KEEP_NS 60000000000ull /* a checkpoint waits so long for its follower to come back */
-#define NODE_CKPT_KEPT 8u                /* so many wait at once; the oldest is dropped for the next one */
-#define EXPECTED_MAX 64u                 /* shown; of more the rest is not */
-#define NODE_STEPS 64                    /* actions of one machine before the others get their turn */
+#define NODE_CKPT_KEPT 8u         /* so many wait at once; the oldest is dropped for the next one */
+#define EXPECTED_MAX 64u          /* shown; of more the rest is not */
+#define NODE_STEPS 64             /* actions of one machine before the others get their turn */
 
-enum {
-  WAKE_GREW = 1,
-  WAKE_COMMIT = 2,
-  WAKE_APPLIED = 4,
-  WAKE_STRONG = 8,
-  WAKE_STOP = 16,
-  WAKE_NOW = 32,
-  WAKE_ROLE = 64,
-  WAKE_NEWS = 128
-};
+enum { WAKE_GREW = 1, WAKE_COMMIT = 2, WAKE_APPLIED = 4, WAKE_STRONG = 8, WAKE_STOP = 16, WAKE_NOW = 32, WAKE_ROLE = 64, WAKE_NEWS = 128 };
 
 struct node;
 struct follow;
@@ -154,7 +143,7 @@ struct peer {
   struct wal_cursor *cursor;
   struct node_ckpt *ckpt;
   struct ack_stats *meter; /* ack_latency_stats.h; NULL: its acks are not timed */
-  dw_lsn pin;              /* the log is needed from this boundary on; UINT64_MAX: not */
+  dw_lsn pin; /* the log is needed from this boundary on; UINT64_MAX: not */
   bool dirty, admitted, caught_up;
   bool guest;             /* link_is_guest */
   bool withheld;          /* the cursor has reached the record that removes this follower, so it gets no more blocks */
@@ -192,9 +181,9 @@ struct catch_up_limit {
 
 /* A requested role change; all but the first five fields under role_mu. The asker's, in place until it is done. */
 struct role_request {
-  bool promote;          /* else follow */
-  bool rejoin;           /* follow: what is applied gives way */
-  bool fetch;            /* follow: see change_role_fetch */
+  bool promote; /* else follow */
+  bool rejoin;  /* follow: what is applied gives way */
+  bool fetch;   /* follow: see change_role_fetch */
   bool was_last_primary; /* promote: see change_role_promote */
   dw_promote_options opt;
   char primary[DW_ADDRESS_BYTES]; /* follow: "": nobody */
@@ -211,7 +200,7 @@ struct role_change {
   enum { ROLE_IDLE, ROLE_LOOKING_AHEAD, ROLE_ENDING_STREAM, ROLE_DEMOTING, ROLE_PROMOTING } step;
   char primary[DW_ADDRESS_BYTES]; /* to follow then */
   bool rejoin;
-  bool job; /* demotion or promotion runs in a worker */
+  bool job;                       /* demotion or promotion runs in a worker */
   struct node *n;
   uint64_t epoch;
   dw_history_gap gap;
@@ -257,9 +246,9 @@ struct node {
 
   atomic_uint wake;       /* WAKE_* */
   atomic_bool collecting; /* the loop looks by itself soon: what nobody waits for need not wake it (node.c) */
-  atomic_bool serving;    /* somebody is connected: a primary without followers wakes nobody */
-  atomic_bool following;  /* somebody: n->follow is there */
-  atomic_bool hurry;      /* dw_stop: a change of role that waits is to end, and none begins any more */
+  atomic_bool serving; /* somebody is connected: a primary without followers wakes nobody */
+  atomic_bool following; /* somebody: n->follow is there */
+  atomic_bool hurry;     /* dw_stop: a change of role that waits is to end, and none begins any more */
 
   /* loop thread */
   bool stopping;
@@ -274,52 +263,51 @@ struct node {
   struct ack_quorum quorum;
   struct node_membership membership;
   struct node_regions regions;
-  struct peer_ids ids;      /* in the order of asker_peers */
-  bool judge;               /* whose word counts may have changed */
-  uint64_t unnamed_primary; /* node id; said already that no promotion here would ask it; 0: nobody */
-  struct sleeper acked;     /* a writer who goes on when the turn has ended */
+  struct peer_ids ids;          /* in the order of asker_peers */
+  bool judge;                   /* whose word counts may have changed */
+  uint64_t unnamed_primary;     /* node id; said already that no promotion here would ask it; 0: nobody */
+  struct sleeper acked;         /* a writer who goes on when the turn has ended */
   bool acks_changed, pins_changed, report_changed, report_urgent;
   uint64_t reported_ns, stranger_log_ns;
-  unsigned stranger_logs;  /* lines about strangers in this second */
-  struct log_dedup warned; /* of followers, by node id */
+  unsigned stranger_logs; /* lines about strangers in this second */
+  struct log_dedup warned;  /* of followers, by node id */
   struct node_ckpt *ckpts;
   struct catch_up_limit catch_up;
   struct sent_mark sent[DW_STATUS_MAX_FOLLOWERS];
   unsigned sent_count;
   uint32_t bootstraps;
   struct members members;
-  bool members_changed;                       /* somebody came, went or said something */
-  uint64_t told_epoch;                        /* of the log of who told us the members */
-  bool settings_due;                          /* theirs are to be noted */
-  char settings_said[SETTINGS_TEXT_BYTES];    /* in the log: how they differ */
+  bool members_changed;  /* somebody came, went or said something */
+  uint64_t told_epoch;   /* of the log of who told us the members */
+  bool settings_due;     /* theirs are to be noted */
+  char settings_said[SETTINGS_TEXT_BYTES]; /* in the log: how they differ */
   uint64_t bootstrap_bytes, bootstrap_reused; /* of the last one installed here */
-  struct known_node expected[EXPECTED_MAX];   /* as followers, there or not; as of the last report */
+  struct known_node expected[EXPECTED_MAX]; /* as followers, there or not; as of the last report */
   size_t expected_count;
-  uint64_t note_ns; /* the next look at who is there */
-  uint32_t problems,
-      was_well;            /* health_log.c's: DW_PROBLEM_* that were told, and those that were not there since ... */
-  uint64_t role_since_ns;  /* ... it has its role */
-  int judged_as;           /* this one */
-  uint64_t alone_since_ns; /* no other node could take over; 0: one could */
+  uint64_t note_ns;            /* the next look at who is there */
+  uint32_t problems, was_well; /* health_log.c's: DW_PROBLEM_* that were told, and those that were not there since ... */
+  uint64_t role_since_ns;      /* ... it has its role */
+  int judged_as;               /* this one */
+  uint64_t alone_since_ns;     /* no other node could take over; 0: one could */
   char takeover_said[READINESS_TEXT_BYTES]; /* in the log: what stands in the way */
-  bool rejoin;                              /* asked for, until it is done: what is applied here gives way */
-  struct follow *follow;                    /* NULL: no primary */
-  char primary[DW_ADDRESS_BYTES];           /* whom it follows, or followed before it became primary; "": nobody */
-  struct role_change role_change;           /* change_role.c's */
-  struct cycle_check *cycle_check;          /* follow_cycle_check.c's; NULL: nobody is asked */
-  struct follow_file settings_of_open;      /* role and `primary` as the program gave them */
-  bool was_told;                            /* DIR/FOLLOW is there */
-  bool moved;                               /* and says so (follow_file.h): a relay will not do */
-  uint64_t resume_ns;                       /* not before that is it tried again to follow `primary` */
-  uint64_t hands_over_to;                   /* node id: we pause for it ... */
-  uint64_t hands_over_until_ns;             /* ... so long */
-  uint64_t handed_over_epoch;    /* we were fenced by this one during the pause, so nothing was logged since: when it
-                                    begins we follow by ourselves. 0: none */
-  bool alone;                    /* it was told to follow nobody */
-  struct look *look;             /* look.c's; NULL: no peers are named */
-  struct candidate *candidate;   /* promote.c's; NULL: no promotion is under way */
-  struct take_over *take_over;   /* take_over.h */
-  struct role_watch *role_watch; /* role_watch.h; NULL without dw_options.on_role_change */
+  bool rejoin;                                /* asked for, until it is done: what is applied here gives way */
+  struct follow *follow; /* NULL: no primary */
+  char primary[DW_ADDRESS_BYTES]; /* whom it follows, or followed before it became primary; "": nobody */
+  struct role_change role_change; /* change_role.c's */
+  struct cycle_check *cycle_check;              /* follow_cycle_check.c's; NULL: nobody is asked */
+  struct follow_file settings_of_open;   /* role and `primary` as the program gave them */
+  bool was_told;                  /* DIR/FOLLOW is there */
+  bool moved;                     /* and says so (follow_file.h): a relay will not do */
+  uint64_t resume_ns;             /* not before that is it tried again to follow `primary` */
+  uint64_t hands_over_to;         /* node id: we pause for it ... */
+  uint64_t hands_over_until_ns;   /* ... so long */
+  uint64_t handed_over_epoch;     /* we were fenced by this one during the pause, so nothing was logged since: when it
+                                     begins we follow by ourselves. 0: none */
+  bool alone;                     /* it was told to follow nobody */
+  struct look *look;              /* look.c's; NULL: no peers are named */
+  struct candidate *candidate;    /* promote.c's; NULL: no promotion is under way */
+  struct take_over *take_over;    /* take_over.h */
+  struct role_watch *role_watch;  /* role_watch.h; NULL without dw_options.on_role_change */
 
   pthread_mutex_t strong_mu;
   struct strong_wait *strong; /* strong_mu */
@@ -337,15 +325,15 @@ struct node {
   struct role_request *asked; /* role_mu; not taken yet or under way */
 
   pthread_mutex_t report_mu;
-  struct node_report report;                    /* report_mu */
-  struct members members_report;                /* report_mu; a copy of members */
-  struct served_nodes served;                   /* report_mu */
-  struct served_nodes refused;                  /* report_mu; by a residency rule, and not admitted since */
-  struct ack_stats *ack_meters;                 /* report_mu; those of all peers */
-  struct anchors anchors;                       /* report_mu; audit_anchor_relay.h */
-  struct failover_readiness failover_readiness; /* report_mu; could another node take over? */
-  struct quorum_report quorum_report;           /* report_mu */
-  char settings_differ[SETTINGS_TEXT_BYTES];    /* report_mu; "": they do not */
+  struct node_report report;          /* report_mu */
+  struct members members_report; /* report_mu; a copy of members */
+  struct served_nodes served;    /* report_mu */
+  struct served_nodes refused;   /* report_mu; by a residency rule, and not admitted since */
+  struct ack_stats *ack_meters;  /* report_mu; those of all peers */
+  struct anchors anchors;        /* report_mu; audit_anchor_relay.h */
+  struct failover_readiness failover_readiness;      /* report_mu; could another node take over? */
+  struct quorum_report quorum_report; /* report_mu */
+  char settings_differ[SETTINGS_TEXT_BYTES]; /* report_mu; "": they do not */
 };
 
 static inline uint64_t node_now(const struct node *n) {
@@ -365,8 +353,7 @@ void serve_accept_failed(void *node, const char *why);
 /* Tells shippers what moved, carries out what they want. Returns when the next one wants a tick. */
 uint64_t serve_pump(struct node *, unsigned wake, uint64_t now_ns);
 void serve_pin_log(struct node *);
-/* Any thread, without locks: tells the shippers what moved and sends it, if the loop sleeps and that can be done at
- * once. */
+/* Any thread, without locks: tells the shippers what moved and sends it, if the loop sleeps and that can be done at once. */
 bool serve_ship(struct node *);
 /* Ends all followers' connections with this reason; no cursor is left when it returns (jobs may still open one: wait
  * for n->locates to become 0). */
@@ -395,7 +382,7 @@ void report_note_followers(struct node *);
 
 /* forecast.c: while a report is made. The peer is NULL if it is away */
 void forecast_sample_follower(struct peer *, const dw_follower_status *, const struct engine_positions *, bool delayed,
-                              struct follower_forecasts *);
+                      struct follower_forecasts *);
 
 /* health_log.c: at ticks */
 void health_pump(struct node *, uint64_t now_ns);
@@ -414,16 +401,16 @@ const char *follow_error(const struct node *);                     /* why the la
 void follow_destroy(struct node *);
 uint64_t follow_pump(struct node *, unsigned wake, bool tick, uint64_t now_ns);
 void follow_stop(struct node *);
-void follow_formats(struct node *);  /* members.self.formats have changed */
+void follow_formats(struct node *); /* members.self.formats have changed */
 void follow_priority(struct node *); /* likewise; the primary hears of it with the next connection */
 void follow_anchors(struct node *, const uint8_t *encoded, uint32_t count);
-bool follow_idle(const struct node *);    /* no connection and no job is left */
+bool follow_idle(const struct node *); /* no connection and no job is left */
 bool follow_stopped(const struct node *); /* follow_stop was called: it does nothing any more */
 /* No stream below `epoch` from here on; what it held is in the log when this returns. */
 void follow_fence(struct node *, uint64_t epoch, uint64_t node_id);
 bool follow_bootstrapping(const struct node *);
-bool follow_relayed(const struct node *);         /* the log comes from another follower */
-bool follow_cutting(const struct node *);         /* the log is being cut */
+bool follow_relayed(const struct node *); /* the log comes from another follower */
+bool follow_cutting(const struct node *); /* the log is being cut */
 uint64_t follow_fresh_as_of(const struct node *); /* UINT64_MAX: unknown */
 void follow_report(struct node *, struct node_report *);
 /* A probe on its way up for a cascaded follower; the answer goes to its shipper. */
@@ -435,32 +422,30 @@ uint64_t follow_probe(struct node *); /* a fresh probe of our own, 0: not now */
  * engine moves by engine_step; the transport that is linked decides about the rest. dw_close ends it. */
 int node_open_engine(const char *dir, const dw_options *, const struct engine_config *, dw_engine **);
 /* dw_open beside files of the program's own: engine_config.own_files, and .host. */
-int node_open_beside(const char *dir, const dw_options *, const char *const *own_files, const struct daemon_hooks *,
-                     dw_engine **);
+int node_open_beside(const char *dir, const dw_options *, const char *const *own_files, const struct daemon_hooks *, dw_engine **);
 int node_check_options(const dw_options *); /* the addresses and names, as opening does; accepts NULL */
 int node_close_engine(dw_engine *);         /* dw_close without daemon_hooks.close */
 
-/* follow_cycle_check.c: loop thread. May this node follow `primary`? While OPEN: cycle_check_pump again. FOUND: it may
- * not, with this thread's message. Then cycle_check_end. */
+/* follow_cycle_check.c: loop thread. May this node follow `primary`? While OPEN: cycle_check_pump again. FOUND: it may not, with this thread's
+ * message. Then cycle_check_end. */
 enum cycle_check_state { CYCLE_CHECK_OPEN, CYCLE_CHECK_NONE, CYCLE_CHECK_FOUND };
 enum cycle_check_state cycle_check_begin(struct node *, const char *primary, uint64_t now_ns);
 enum cycle_check_state cycle_check_pump(struct node *, uint64_t now_ns);
 void cycle_check_end(struct node *);
 
-/* change_role.c: any thread. begin: DW_LOCKED while another change is under way; poll until true, end in any case; `r`
- * stays in place from begin to end. */
+/* change_role.c: any thread. begin: DW_LOCKED while another change is under way; poll until true, end in any case; `r` stays in
+ * place from begin to end. */
 int change_role_begin(struct node *, struct role_request *);
 bool change_role_poll(struct node *, struct role_request *, int *rc); /* rc with this thread's message */
 void change_role_end(struct node *, struct role_request *);
 /* Loop thread. */
 void change_role_pump(struct node *, uint64_t now_ns);
-bool change_role_idle(const struct node *); /* no job is left */
-bool change_role_follow_told(struct node *,
-                             const char *primary); /* by a new primary; false: another change is under way */
-bool change_role_stream_ended(struct node *);      /* ends it; false: its jobs are not back yet, ask again */
+bool change_role_idle(const struct node *);                       /* no job is left */
+bool change_role_follow_told(struct node *, const char *primary); /* by a new primary; false: another change is under way */
+bool change_role_stream_ended(struct node *);                      /* ends it; false: its jobs are not back yet, ask again */
 void change_role_begin_epoch(struct node *, uint64_t epoch, dw_history_gap); /* promote_begun follows */
-void change_role_resume(struct node *);                                      /* follows n->primary again, if anybody */
-void change_role_answer(struct node *, int rc, const char *why);             /* the request is done */
+void change_role_resume(struct node *);                           /* follows n->primary again, if anybody */
+void change_role_answer(struct node *, int rc, const char *why);  /* the request is done */
 
 /* promote.c: loop thread */
 void promote_start(struct node *, const struct role_request *, uint64_t now_ns);
@@ -471,15 +456,14 @@ bool promote_yield(struct node *, uint64_t epoch, uint64_t node_id);
 void promote_stop(struct node *);
 uint32_t promote_priority(struct node *); /* the failover priority, or 0 if this follower is unfit to be the primary */
 const struct promotion *promote_current(const struct node *); /* NULL if none is under way */
-void promote_end_news(struct node *);                         /* of an epoch that has begun; else nothing happens */
+void promote_end_news(struct node *); /* of an epoch that has begun; else nothing happens */
 void promote_own_address(const struct node *, char out[MSG_ADDRESS_BYTES]);
 
 /* look.c: loop thread */
 int look_create(struct node *); /* call it again when the membership changes */
 void look_destroy(struct node *);
 void look_stop(struct node *);
-bool look_asked_all(
-    const struct node *); /* a round of questions has ended and none is running, or there are no peers */
+bool look_asked_all(const struct node *); /* a round of questions has ended and none is running, or there are no peers */
 uint64_t look_pump(struct node *, uint64_t now_ns); /* when the next one is due, besides ticks */
 
 /* peer_ids_run.c: loop thread, but for peer_identity_setup. i: the peer, in the order of asker_peers */
@@ -487,9 +471,8 @@ void peer_identity_reset(struct node *); /* starts over with the members of the 
 int peer_identity_setup(struct node *, const struct asker *peers, size_t count);
 void peer_identity_answered(struct node *, size_t i, const struct msg_fenced *);
 void peer_identity_learned(struct node *, size_t i, const struct msg_fenced *); /* by a promotion */
-void peer_identity_failed(struct node *, size_t i, uint64_t refuser);           /* node id; 0: nobody has refused */
-void peer_identity_new_follower(struct node *,
-                                const struct peer *); /* it said HELLO, or has acknowledged for the first time */
+void peer_identity_failed(struct node *, size_t i, uint64_t refuser); /* node id; 0: nobody has refused */
+void peer_identity_new_follower(struct node *, const struct peer *);      /* it said HELLO, or has acknowledged for the first time */
 bool peer_identity_follows(const struct node *, uint64_t node_id); /* it is connected here as an admitted follower */
 void peer_identity_members_heard(struct node *, const struct msg_members *); /* before members_told */
 void peer_identity_pump(struct node *, uint64_t now_ns, bool tick);
@@ -500,11 +483,9 @@ void fence_heard(struct node *, uint64_t epoch, uint64_t node_id);
 
 /* members.c: loop thread, but for members_status */
 void members_setup(struct node *);
-void members_heard(struct node *, const struct msg_members *, uint64_t epoch,
-                   const char *upstream); /* epoch: of its log */
-void members_careful(struct node *,
-                     struct node_settings *);  /* ours, and those that peers had: what a promotion counts with */
-void members_pump(struct node *, bool tick);   /* renews the list and tells it, if it has changed */
+void members_heard(struct node *, const struct msg_members *, uint64_t epoch, const char *upstream); /* epoch: of its log */
+void members_careful(struct node *, struct node_settings *); /* ours, and those that peers had: what a promotion counts with */
+void members_pump(struct node *, bool tick);                              /* renews the list and tells it, if it has changed */
 void members_delayed(void *node, dw_status *); /* replication_ops.delayed */
 void members_status(const struct members *, dw_status *);
 
@@ -514,8 +495,7 @@ void pubsub_relay_received(struct node *, const struct buf *items);
 
 /* readable_formats.c: loop thread */
 void formats_pump(struct node *); /* at ticks: tells what has changed. Ours stand in members.self */
-void formats_heard(struct node *, uint64_t node_id,
-                   const struct msg_formats *); /* of a node that engine_known_* was told of */
+void formats_heard(struct node *, uint64_t node_id, const struct msg_formats *); /* of a node that engine_known_* was told of */
 
 /* strong.c */
 /* Asks the primary for its commit_lsn without blocking: begin (DW_STALE: nobody to ask), poll until true (*lsn is set
@@ -531,6 +511,6 @@ void strong_lost(struct node *); /* probes under way are void: readers get a new
 
 /* report.c */
 uint64_t report_pump(struct node *, uint64_t now_ns, bool tick); /* when it is due */
-void report_status(void *node, dw_status *);                     /* the engine's hook: any thread */
+void report_status(void *node, dw_status *); /* the engine's hook: any thread */
 
 #endif
