@@ -419,7 +419,7 @@ static int rocks_marker(struct store *s, bool persisted, struct wal_pos *pos);
 
 static int start_bulk(struct rocks *r) {
   rocksdb_options_t *o = rocks_bulk_options();
-  const int rc = rocks_encryption_attach(r, &o);
+  const int rc = rocks_file_system_attach(r, &o);
   return rc || (r->bulk = bulk_create(r->dir, o)) ? rc : dw_fail_nomem(strlen(r->dir));
 }
 
@@ -435,7 +435,8 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
   r->file_bytes = opt->file_bytes ? opt->file_bytes : STORE_BULK_BYTES;
   bool same = false;
   int rc = same_bytes(&same);
-  if (rc == DW_OK) rc = rocks_encryption_open(r, opt);
+  if (rc == DW_OK) rc = rocks_encryption_check(r, opt);
+  if (rc == DW_OK) rc = rocks_file_system_create(r, opt);
   if (rc) {
     free(r);
     return rc;
@@ -457,7 +458,7 @@ static int open_db(const char *dir, const struct store_options *opt, struct stor
   r->cache_bytes = opt->block_cache_bytes;
   rocksdb_options_t *o = rocks_options(opt, r->cache);
   if (opt->pause_compactions) rocksdb_options_set_disable_auto_compactions(o, 1);
-  rc = rocks_encryption_attach(r, &o);
+  rc = rocks_file_system_attach(r, &o);
   if (rc == DW_OK) rc = process_open(o, dir, opt->read_only, &r->db, &err);
   if (err && !opt->read_only && bulk_restore(dir, err)) {
     rocksdb_free(err);

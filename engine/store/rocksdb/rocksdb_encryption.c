@@ -31,12 +31,17 @@ static int check_key(void *arg, const struct store_file_key *file) {
 }
 
 /* RocksDB would report a missing key as corruption. It also reports other errors better than this scan does. */
-int rocks_encryption_open(struct rocks *r, const struct store_options *opt) {
+int rocks_encryption_check(struct rocks *r, const struct store_options *opt) {
   struct key_check check = {.ring = opt->keys};
   r->keys = opt->keys;
   if ((opt->keys || opt->read_only) && store_files_by_key(r->dir, check_key, &check) == DW_BAD_KEY)
     return dw_fail_prefix(DW_BAD_KEY, "%s", r->dir);
   r->encrypted = opt->keys || check.found;
+  return DW_OK;
+}
+
+/* One custom file system both encrypts the files and stops compactions that would fill the disk. */
+int rocks_file_system_create(struct rocks *r, const struct store_options *opt) {
   if (!r->encrypted && !opt->writes_refused) return DW_OK;
   r->env = store_env_create(r->encrypted, opt->keys);
   return r->env ? DW_OK : dw_fail_nomem(sizeof *r);
@@ -54,7 +59,7 @@ int rocks_encryption_explain(const struct rocks *r, int rc) {
   return dw_fail_again(rc, &why);
 }
 
-int rocks_encryption_attach(const struct rocks *r, rocksdb_options_t **options) {
+int rocks_file_system_attach(const struct rocks *r, rocksdb_options_t **options) {
   if (!r->env || (*options = store_env_attach(r->env, *options))) return DW_OK;
   return dw_fail(DW_UNSUPPORTED, "%s: cannot open the store: RocksDB did not accept a custom file system", r->dir);
 }

@@ -160,8 +160,9 @@ uint64_t space_other_errors(struct rocks *); /* RocksDB's background errors, wit
 int rocks_check_rewrite(struct store *);     /* store_ops */
 
 /* rocksdb_encryption.c */
-int rocks_encryption_open(struct rocks *, const struct store_options *); /* creates `env`; changes no file */
-int rocks_encryption_attach(const struct rocks *, rocksdb_options_t **); /* replaces the options; NULL after an error */
+int rocks_encryption_check(struct rocks *, const struct store_options *);   /* sets `encrypted`; changes no file */
+int rocks_file_system_create(struct rocks *, const struct store_options *); /* sets `env` if the store needs one */
+int rocks_file_system_attach(const struct rocks *, rocksdb_options_t **);   /* replaces the options; NULL on an error */
 int rocks_encryption_explain(const struct rocks *,
                              int rc);               /* turns a failed open into DW_BAD_KEY if that is the cause */
 bool rocks_encryption_rewrite_step(struct rocks *); /* for the job; blocks; true if all files have the current key */
