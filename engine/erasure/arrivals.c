@@ -181,5 +181,5 @@ int erasure_arrival_merge(struct erasure_arrival *a, dw_bytes record_key, dw_byt
                           const struct merge_filter *source) {
   a->first = a->next;
   while (suspect_at(a, a->next) && suspect_at(a, a->next)->record_key == record_key.data) a->next++;
-  return merge_incoming_checked(a->view, a->out, record_key, record, source, a->first < a->next ? check : NULL, a);
+  return merge_incoming(a->view, a->out, record_key, record, source, a->first < a->next ? check : NULL, a);
 }

@@ -5,6 +5,7 @@
 #include "engine/core/access.h"
 #include "engine/erasure/internal.h"
 #include "engine/collections/peek.h"
+#include "engine/expiry/ttl.h"
 #include "engine/merge/state.h"
 #include "engine/prepared/prepared.h"
 #include "engine/txn/reservations.h"
@@ -235,6 +236,59 @@ static int decide_token(struct cleanup *c, struct write_view *v, dw_batch *out, 
   return token_drop_reply(v, token.data, out);
 }
 
+/* ---- the hints for expiry -------------------------------------------------------------------------- */
+
+struct hints {
+  bool hinted[UINT8_MAX + 1], used[UINT8_MAX + 1]; /* by the first byte of a key */
+  bool any;
+};
+
+static int note_hint(void *arg, struct slice hint, struct slice value) {
+  struct hints *h = arg;
+  (void)value;
+  if (hint.n == TTL_HINT_BYTES) h->any = h->hinted[hint.data[1]] = true;
+  return DW_OK;
+}
+
+static int find_used_bytes(struct cleanup *c, uint8_t ns, struct hints *h) {
+  dw_iter *it;
+  size_t n;
+  int rc = engine_snapshot_iter(c->snapshot, ns, NULL, true, &it);
+  if (rc) return rc;
+  for (unsigned next = 0; next <= UINT8_MAX; next++) {
+    dw_iter_seek(it, &(uint8_t){(uint8_t)next}, 1);
+    if (!dw_iter_valid(it)) break;
+    next = *(const uint8_t *)dw_iter_key(it, &n);
+    h->used[next] = true;
+  }
+  rc = dw_iter_status(it);
+  dw_iter_destroy(it);
+  return rc;
+}
+
+static int decide_hint(struct cleanup *c, struct write_view *v, dw_batch *out, struct slice hint) {
+  (void)v;
+  return batch_put_in(out, c->ns, hint.data, hint.n, NULL, 0);
+}
+
+/* A hint for a byte with which no key begins may be what is left of an erased key. Writers rely on it, so it cannot be
+ * deleted. Instead, all such bytes get a hint. Those that have one are logged too, or the gaps would show them. */
+static int disguise_hints(struct cleanup *c, uint8_t ns) {
+  struct hints h = {0};
+  bool with = false, without = false;
+  int rc = erasure_scan(c->snapshot, NS_DEADLINES, (struct slice){&ns, 1}, note_hint, &h);
+  if (rc || !h.any || (rc = find_used_bytes(c, ns, &h))) return rc;
+  for (unsigned i = 0; i <= UINT8_MAX; i++) {
+    with |= !h.used[i] && h.hinted[i];
+    without |= !h.used[i] && !h.hinted[i];
+  }
+  c->ns = NS_DEADLINES;
+  c->decide = decide_hint;
+  for (unsigned i = 0; rc == DW_OK && with && without && i <= UINT8_MAX; i++)
+    if (!h.used[i]) rc = cleanup_queue(c, (struct slice){(const uint8_t[]){ns, (uint8_t)i}, TTL_HINT_BYTES});
+  return rc ? rc : cleanup_flush(c);
+}
+
 /* ---- the passes ------------------------------------------------------------------------------------ */
 
 static int run_pass(struct cleanup *c, int (*pass)(struct cleanup *)) {
@@ -270,6 +324,7 @@ static int delete_other_records(struct cleanup *c) {
     c->decide = kinds[i].decide;
     rc = cleanup_scan(c, (struct slice){0}, kinds[i].visit);
   }
+  for (unsigned db = 0; rc == DW_OK && db < DATABASES; db++) rc = disguise_hints(c, database_ns(db));
   return rc ? rc : linked_clean(c);
 }
 

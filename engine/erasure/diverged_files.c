@@ -1,7 +1,6 @@
 /* Rewrites the files in DIR/diverged without the commits that name erased keys. The other commits may be acknowledged
  * writes that exist nowhere else, so they stay. A commit is removed as a whole, so that a replay cannot apply half of a
  * transaction. A placeholder keeps its LSN. */
-#include <stdlib.h>
 #include <string.h>
 
 #include "engine/commit/batch_v2.h"
@@ -13,7 +12,6 @@
 #include "engine/role/diverged.h"
 #include "engine/role/diverged_rewrite.h"
 #include "engine/txn/token_internal.h"
-#include "wal/base/minmax.h"
 #include "wal/base/status.h"
 #include "wal/crypto/block_cipher.h"
 
@@ -25,45 +23,18 @@ static const uint8_t PLACEHOLDER[] = {0, 1, 4, OP_DELETE, 2, NS_ERASURES, 'x'};
 struct rewrite {
   dw_engine *e;
   struct erasure_filter *filter;
-  struct data_age age; /* of the current block */
-  dw_lsn replaced_lsn; /* the first commit of the epoch that replaced the block's epoch; 0 if there is none */
-  struct epoch_record *epochs;
-  size_t epoch_count;
-  bool erased; /* the current commit must go */
+  const struct diverged_header *header; /* of the current file */
+  struct data_age age;                  /* of the current block */
+  bool erased;                          /* the current commit must go */
   struct buf scratch, payload;
   struct block_encryptor encryptor;
   int rc; /* of the file that stopped the listing */
 };
 
-/* The clocks of two primaries may disagree. So a commit also precedes all erasures of the epochs after its own. */
-static void set_age(struct rewrite *w, const struct block_header *h) {
-  w->age.written_ms = h->wall_ns / 1000000u;
-  w->replaced_lsn = 0;
-  for (size_t i = w->epoch_count; i > 0 && w->epochs[i - 1].epoch > h->epoch; i--)
-    w->replaced_lsn = w->epochs[i - 1].start.lsn + 1;
-}
-
-static int load_epochs(struct rewrite *w) {
-  const size_t count = engine_epochs(w->e, NULL, 0);
-  w->epochs = calloc(count + 1, sizeof *w->epochs);
-  if (!w->epochs) return dw_fail_nomem((count + 1) * sizeof *w->epochs);
-  const size_t now = engine_epochs(w->e, w->epochs, count);
-  w->epoch_count = least(count, now);
-  return DW_OK;
-}
-
-static int check_system_op(struct rewrite *w, const struct wal_op *op, bool *erased) {
-  const int rc = erasure_filter_system_op(w->filter, op, w->age, erased);
-  if (rc || *erased || !w->replaced_lsn) return rc;
-  return erasure_filter_system_op(w->filter, op, (struct data_age){.lsn = w->replaced_lsn}, erased);
-}
-
 static int check_key(void *arg, struct slice key) {
   struct rewrite *w = arg;
   enum erasure_verdict verdict;
-  int rc = erasure_filter_key(w->filter, key, w->age, &verdict);
-  if (rc == DW_OK && verdict == DATA_KEPT && w->replaced_lsn)
-    rc = erasure_filter_key(w->filter, key, (struct data_age){.lsn = w->replaced_lsn}, &verdict);
+  const int rc = erasure_filter_key(w->filter, key, w->age, &verdict);
   w->erased |= verdict == DATA_ERASED;
   return rc;
 }
@@ -73,7 +44,7 @@ static int check_cleanup(struct rewrite *w, const struct wal_commit *commit) {
   struct wal_op op, last = {0};
   for (size_t at = 0; body_next_op(commit->body, commit->body_bytes, &at, &op) == DW_OK; last = op)
     if (op.type != OP_DELETE || (op.key[0] != NS_ELEMENTS && op.key[0] != NS_OWNERS)) return DW_OK;
-  return last.key ? check_system_op(w, &last, &w->erased) : DW_OK;
+  return last.key ? erasure_filter_system_op(w->filter, &last, w->age, &w->erased) : DW_OK;
 }
 
 /* A stored reply may come from a key that the commit has only read. Zeros make it a token without results. `copy` is
@@ -86,7 +57,7 @@ static int clear_replies(struct rewrite *w, const struct wal_commit *commit, uin
     if (op.type != OP_PUT || op.key[0] != NS_TOKENS || op.klen != 1 + TOKEN_BYTES ||
         token_record_see(&t, (const char *)op.val, op.vlen) || !token_has_reply(&t, op.vlen))
       continue;
-    const int rc = check_system_op(w, &op, &erased);
+    const int rc = erasure_filter_system_op(w->filter, &op, w->age, &erased);
     if (rc) return rc;
     if (!erased) continue;
     memset(copy + (op.val - commit->body) + TOKEN_RESULTS_AT, 0, op.vlen - TOKEN_RESULTS_AT);
@@ -119,7 +90,7 @@ static int filter_block(void *arg, struct wal_block **block, bool *replaced) {
   bool changed = false;
   int rc = h.kind == BLOCK_COMMITS ? wal_block_raw(*block, &w->scratch, &raw, &n) : DW_OK;
   w->payload.len = 0;
-  set_age(w, &h);
+  w->age = erasure_age_of_diverged(w->header, &h);
   for (size_t at = 0, start = 0; rc == DW_OK && at < n; start = at)
     if ((rc = payload_next_commit(raw, n, &at, &commit)) == DW_OK)
       rc = filter_commit(w, &commit, (struct slice){raw + start, at - start}, &changed);
@@ -141,7 +112,7 @@ static int filter_block(void *arg, struct wal_block **block, bool *replaced) {
 
 static int erase_in_file(void *arg, const char *name, int header_rc, const struct diverged_header *header) {
   struct rewrite *w = arg;
-  (void)header;
+  w->header = header;
   bool changed = false;
   const int rc = header_rc ? header_rc : diverged_rewrite(w->e, name, filter_block, w, &changed);
   if (rc == DW_OK && changed)
@@ -152,13 +123,11 @@ static int erase_in_file(void *arg, const char *name, int header_rc, const struc
 int diverged_files_erase(dw_engine *e) {
   struct rewrite w = {.e = e};
   int rc = erasure_filter_create(e, &w.filter);
-  if (rc == DW_OK) rc = load_epochs(&w);
   if (rc == DW_OK) rc = diverged_list(engine_env(e), engine_dir(e), erase_in_file, &w);
   if (rc == DW_OK) rc = w.rc;
   if (rc != DW_NO_SPACE) disk_space_note_file_rewrite(e, 0);
   erasure_filter_destroy(w.filter);
   cipher_free(w.encryptor.cipher);
-  free(w.epochs);
   buf_free(&w.scratch);
   buf_free(&w.payload);
   return rc;

@@ -173,44 +173,80 @@ int dw_erasure_unpurged_nodes(dw_engine *e, const char *id, dw_unpurged_node *ou
   return rc == DW_NOT_FOUND ? dw_fail(rc, "this node has no erasure %s", id) : rc;
 }
 
-int erasures_each_with_kept_keys(dw_engine *e, int (*visit)(void *, const char *, uint64_t), void *arg) {
-  struct erasure_set all = {0};
-  char id[DW_ERASURE_ID_BYTES];
-  int rc = erasures_changed(e, NULL, &(dw_lsn){0}, &all);
-  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&all); i++) {
-    const struct erasure *r = erasure_set_at(&all, i);
-    bool kept = r->kept_keys != 0;
-    for (size_t k = 0; kept && k < erasure_set_count(&all); k++)
-      kept = !erasure_is_repeated_by(r, erasure_set_at(&all, k));
-    hash128_hex(&r->id, id);
-    if (kept) rc = visit(arg, id, r->kept_keys);
+/* Sorts the erasures of one name together, the latest first. */
+static int by_name(const void *x, const void *y) {
+  const struct erasure *a = x, *b = y;
+  const int order = memcmp(a->digest, b->digest, sizeof a->digest);
+  return order ? order : (a->requested_ms < b->requested_ms) - (a->requested_ms > b->requested_ms);
+}
+
+static int by_id(const void *a, const void *b) {
+  return strcmp(a, b);
+}
+
+static int find_kept_keys(struct erasure_set *all, struct buf *list) {
+  const size_t count = erasure_set_count(all);
+  int rc = DW_OK;
+  if (count) qsort(all->bytes.data, count, sizeof(struct erasure), by_name);
+  for (size_t i = 0, first = 0; rc == DW_OK && i < count; i++) {
+    const struct erasure *r = erasure_set_at(all, i);
+    struct kept_keys kept = {.count = r->kept_keys};
+    if (memcmp(r->digest, erasure_set_at(all, first)->digest, sizeof r->digest) != 0) first = i;
+    for (size_t k = first; kept.count && k < i; k++)
+      if (erasure_is_repeated_by(r, erasure_set_at(all, k))) kept.count = 0;
+    hash128_hex(&r->id, kept.id);
+    if (kept.count) rc = buf_append(list, &kept, sizeof kept);
   }
+  if (list->len) qsort(list->data, list->len / sizeof(struct kept_keys), sizeof(struct kept_keys), by_id);
+  return rc;
+}
+
+int erasures_kept_keys(dw_engine *e, struct buf *list) {
+  struct erasure_set all = {0};
+  int rc = erasures_changed(e, NULL, &(dw_lsn){0}, &all);
+  if (rc == DW_OK) rc = find_kept_keys(&all, list);
   buf_free(&all.bytes);
   return rc;
 }
 
-struct kept_keys {
-  const char *id;
-  uint64_t count;
-};
+uint64_t kept_keys_of(const struct buf *list, const char *id) {
+  const struct kept_keys *k = list->len ? bsearch(id, list->data, list->len / sizeof *k, sizeof *k, by_id) : NULL;
+  return k ? k->count : 0;
+}
 
-static int note_kept_keys(void *arg, const char *id, uint64_t keys) {
-  struct kept_keys *k = arg;
-  if (strcmp(id, k->id) == 0) k->count = keys;
+/* A caller asks for each erasure of a list, so the answers for all of them are cached until a record changes. */
+static int count_kept_keys(dw_engine *e, const char *id, uint64_t *count) {
+  struct erasures *x = erasures_of(e);
+  struct kept_cache fresh = {.generation = engine_generation(e)};
+  struct erasure_summary s;
+  int rc = erasure_summary_applied(e, &s);
+  if (rc) return rc;
+  fresh.changed_lsn = s.changed_lsn;
+  pthread_mutex_lock(&x->mu);
+  const bool cached = x->kept.generation == fresh.generation && x->kept.changed_lsn == fresh.changed_lsn;
+  *count = cached ? kept_keys_of(&x->kept.list, id) : 0;
+  pthread_mutex_unlock(&x->mu);
+  if (cached || (rc = erasures_kept_keys(e, &fresh.list))) {
+    buf_free(&fresh.list);
+    return rc;
+  }
+  *count = kept_keys_of(&fresh.list, id);
+  pthread_mutex_lock(&x->mu);
+  buf_free(&x->kept.list);
+  x->kept = fresh;
+  pthread_mutex_unlock(&x->mu);
   return DW_OK;
 }
 
 int dw_erasure_kept_keys(dw_engine *e, const char *id, uint64_t *count) {
   CANCEL_GUARD;
-  struct kept_keys k = {id, 0};
   if (!e || !id || !count)
     return dw_fail_null("dw_erasure_kept_keys", e ? "the id or the output pointer" : "the engine");
   int rc = dw_erasure_get(e, id, &(dw_erasure){0});
   if (rc) return rc;
   const unsigned call = engine_call_begin(e);
-  rc = erasures_each_with_kept_keys(e, note_kept_keys, &k);
+  rc = count_kept_keys(e, id, count);
   engine_call_end(e, call);
-  *count = k.count;
   return rc;
 }
 

@@ -29,7 +29,9 @@ struct concurrent_erasures {
    * erasures are then not applied. */
   int (*read_log)(void *arg, uint64_t after_ms, struct later_writes *);
   void *arg;
+  dw_lsn last_lsn;    /* of the restored commits */
   uint64_t keys_kept; /* out: those that keep later writes */
+  bool by_clocks;     /* in and out: an erasure that is applied is known to come from another timeline */
 };
 
 /* For a restored primary that has no other user. Applies the erasures that it lacks, and counts them and their keys.
@@ -57,11 +59,18 @@ int erasures_list_open(dw_engine *, dw_erasure *out, size_t cap, size_t *count, 
 /* Returns when the newest erasure was recorded in this cluster, in ms since the Unix epoch, or 0. */
 uint64_t erasures_last_ms(dw_engine *);
 
-/* Visits, once each, the other clusters that may have had an erasure's keys and have not confirmed their purge. */
-int erasure_each_unpurged_cluster(dw_engine *, const struct hash128 *id,
-                                  int (*visit)(void *arg, const char *name, bool forgotten), void *arg);
-/* Visits the erasures for which dw_erasure_kept_keys is not 0, until `visit` returns an error. */
-int erasures_each_with_kept_keys(dw_engine *, int (*visit)(void *arg, const char *id, uint64_t keys), void *arg);
+/* Visits, once each, the other clusters that may have had an erasure's keys and have not confirmed their purge. Without
+ * an id, it checks all erasures. */
+typedef int (*unpurged_cluster_fn)(void *arg, const char *name, bool forgotten, uint64_t erasures);
+int erasure_each_unpurged_cluster(dw_engine *, const struct hash128 *id, unpurged_cluster_fn, void *arg);
+
+struct kept_keys {
+  char id[DW_ERASURE_ID_BYTES]; /* must be first */
+  uint64_t count;
+};
+/* Fills an empty list with one for each erasure for which dw_erasure_kept_keys is not 0. The caller frees it. */
+int erasures_kept_keys(dw_engine *, struct buf *list);
+uint64_t kept_keys_of(const struct buf *list, const char *id);
 const char *erasure_state_name(dw_erasure_state);
 
 #endif

@@ -13,12 +13,14 @@
 #include "engine/log_readers/position.h"
 #include "engine/merge/state.h"
 #include "engine/prepared/record.h"
+#include "engine/role/diverged.h"
 #include "engine/txn/reservations.h"
 #include "wal/base/minmax.h"
 
 struct erasure_filter {
   dw_engine *e;              /* may be NULL */
   struct erasure_set logged; /* from a log directory, or from the files of a store */
+  struct buf epochs;         /* for those; see log_search.h */
   /* The store's erasures that have changed since from_lsn. Earlier ones cannot affect later commits, so a reader that
    * keeps up holds none. */
   struct erasure_set stored;
@@ -80,21 +82,24 @@ static int fail_unchecked(const struct log_search *s) {
 
 int erasure_filter_add_directory(struct erasure_filter *f, struct env *env, const char *dir, const char *log_dir,
                                  dw_lsn from) {
-  const dw_lsn stored_lsn = dir ? erasures_search_store(env, dir, &f->logged) : 0;
-  struct log_search s = {.set = &f->logged,
-                         .after = greatest(stored_lsn, from ? from - 1 : 0),
-                         .last = UINT64_MAX,
-                         .from_start = from != 0};
+  struct log_search s = {
+      .set = &f->logged, .epochs = &f->epochs, .data_dir = dir, .last = UINT64_MAX, .from_start = from != 0};
+  const dw_lsn stored_lsn = dir ? erasures_search_store(env, &s) : 0;
+  s.after = greatest(stored_lsn, from ? from - 1 : 0);
   int rc = erasures_search_log(env, log_dir, &s);
   /* A running node may have moved that part of the log into its store in the meantime. */
-  if (rc == DW_OK && s.unread_lsn > s.after && (!dir || s.unread_lsn > erasures_search_store(env, dir, &f->logged)))
+  if (rc == DW_OK && s.unread_lsn > s.after && (!dir || s.unread_lsn > erasures_search_store(env, &s)))
     rc = fail_unchecked(&s);
   summarize(f, &f->logged);
   return rc;
 }
 
 static int add_unapplied_log(struct erasure_filter *f, dw_lsn last) {
-  struct log_search s = {.set = &f->logged, .after = f->created_lsn, .last = last};
+  struct log_search s = {
+      .set = &f->logged, .epochs = &f->epochs, .data_dir = engine_dir(f->e), .after = f->created_lsn, .last = last};
+  struct engine_positions now;
+  engine_positions(f->e, &now);
+  if (last != UINT64_MAX) s.durable_lsn = least(last, now.durable_lsn);
   char *dir = path_generation(engine_dir(f->e), "wal", engine_generation(f->e));
   int rc = dir ? erasures_search_log(engine_env(f->e), dir, &s) : DW_NO_MEMORY;
   free(dir);
@@ -125,6 +130,7 @@ int erasure_filter_create(dw_engine *e, struct erasure_filter **out) {
 void erasure_filter_destroy(struct erasure_filter *f) {
   if (!f) return;
   buf_free(&f->logged.bytes);
+  buf_free(&f->epochs);
   buf_free(&f->stored.bytes);
   merge_state_free(&f->merge);
   free(f);
@@ -134,6 +140,7 @@ void erasure_filter_destroy(struct erasure_filter *f) {
 
 /* What the erasures that cover one key say about data of one age. */
 struct judgement {
+  const struct erasure_filter *filter;
   struct data_age age;
   bool linked;
   enum erasure_verdict verdict;
@@ -142,10 +149,36 @@ struct judgement {
   bool purged;                /* all nodes have purged one of them */
 };
 
+struct data_age erasure_age_of_diverged(const struct diverged_header *file, const struct block_header *block) {
+  const struct wal_pos *shared = wal_pos_before(&file->from, &file->parted) ? &file->from : &file->parted;
+  return (struct data_age){.written_ms = block->wall_ns / 1000000u, .shared = {shared->epoch, shared->lsn}};
+}
+
+/* The clocks of two primaries may disagree, so data is newer only if its own history has the erasure. The times still
+ * matter in a restored cluster, which uses positions again. */
+bool erasure_follows_diverged(dw_point record, uint64_t recorded_ms, struct data_age age) {
+  return age.written_ms <= recorded_ms || record.lsn > age.shared.lsn || record.epoch > age.shared.epoch;
+}
+
+/* Returns 0 for an epoch that is too old to be known. */
+static uint64_t epoch_at(const struct erasure_filter *f, dw_lsn lsn) {
+  const dw_point *starts = (const dw_point *)(const void *)f->epochs.data;
+  dw_position p;
+  uint64_t epoch = f->e && log_position_at(f->e, lsn, &p) == DW_OK ? p.epoch : 0;
+  for (size_t i = 0; i < f->epochs.len / sizeof *starts; i++)
+    if (starts[i].lsn < lsn) epoch = greatest(epoch, starts[i].epoch);
+  return epoch;
+}
+
+static bool follows_diverged(const struct erasure_filter *f, dw_lsn lsn, uint64_t recorded_ms, struct data_age age) {
+  return erasure_follows_diverged((dw_point){age.written_ms ? epoch_at(f, lsn) : 0, lsn}, recorded_ms, age);
+}
+
 /* Older values of a linked key can arrive from other clusters until the erasure is cleaned. */
-static enum erasure_verdict verdict_of(const struct erasure *r, bool linked, struct data_age age) {
+static enum erasure_verdict verdict_of(const struct erasure_filter *f, const struct erasure *r, bool linked,
+                                       struct data_age age) {
   if (r->remote && !linked) return DATA_KEPT;
-  if (!age.lsn) return age.written_ms <= r->recorded_ms ? DATA_ERASED : DATA_KEPT;
+  if (!age.lsn) return follows_diverged(f, r->recorded_lsn, r->recorded_ms, age) ? DATA_ERASED : DATA_KEPT;
   if (!r->remote && age.lsn <= r->recorded_lsn) return DATA_ERASED;
   const dw_lsn end_lsn = r->cleaned_lsn ? r->cleaned_lsn : r->changed_lsn;
   return linked && r->linked && age.lsn <= end_lsn ? DATA_ERASED_UNLESS_STORED : DATA_KEPT;
@@ -153,7 +186,7 @@ static enum erasure_verdict verdict_of(const struct erasure *r, bool linked, str
 
 static void weigh(void *arg, struct erasure *r) {
   struct judgement *j = arg;
-  const enum erasure_verdict verdict = verdict_of(r, j->linked, j->age);
+  const enum erasure_verdict verdict = verdict_of(j->filter, r, j->linked, j->age);
   if (verdict > j->verdict) j->verdict = verdict;
   if (verdict == DATA_KEPT) return;
   if (!j->last || r->recorded_lsn > j->last->recorded_lsn) j->last = r;
@@ -163,7 +196,7 @@ static void weigh(void *arg, struct erasure *r) {
 
 /* Without an engine, the linked prefixes are unknown. */
 static int match(struct erasure_filter *f, struct slice key, struct data_age age, struct judgement *j) {
-  *j = (struct judgement){.age = age, .cleaned_lsn = UINT64_MAX};
+  *j = (struct judgement){.filter = f, .age = age, .cleaned_lsn = UINT64_MAX};
   int rc = update(f, age.lsn);
   if (rc || !f->last_lsn || age.lsn > f->last_lsn) return rc;
   j->linked = !f->e || merge_is_linked(&f->merge, key);
@@ -273,7 +306,7 @@ static bool holds_user_data(uint8_t ns) {
 int erasure_filter_system_op(struct erasure_filter *f, const struct wal_op *op, struct data_age age, bool *erased) {
   const int rc = update(f, age.lsn);
   const bool earlier = age.lsn ? age.lsn <= f->cleaned_lsn || f->recorded_lsn > f->cleaned_lsn
-                               : f->recorded_ms && age.written_ms <= f->recorded_ms;
+                               : f->recorded_lsn && follows_diverged(f, f->recorded_lsn, f->recorded_ms, age);
   *erased = op->key[0] == NS_ERASURES || (earlier && holds_user_data(op->key[0]));
   return rc;
 }

@@ -21,6 +21,13 @@ struct purge {
   uint64_t ready_ns;   /* when the step that trims the log began */
 };
 
+/* The result of erasures_kept_keys for one state of the records. */
+struct kept_cache {
+  uint32_t generation;
+  dw_lsn changed_lsn;
+  struct buf list;
+};
+
 struct erasures {
   struct thread_pool_job job;
   atomic_uint_fast64_t purged_lsn, trim_lsn, archived_lsn;
@@ -34,6 +41,7 @@ struct erasures {
   struct erasure_reason cleaning, purging;
   uint64_t slowest_follower; /* the node that held erasures_report back the most, or 0 */
   struct roster *roster;     /* a copy of the logged one; it is set before purged_lsn */
+  struct kept_cache kept;
   size_t report_count;
   struct {
     uint64_t node_id;

@@ -229,6 +229,7 @@ static int init(dw_engine *e) {
 static void destroy(dw_engine *e) {
   pthread_mutex_destroy(&erasures_of(e)->mu);
   free(erasures_of(e)->roster);
+  buf_free(&erasures_of(e)->kept.list);
 }
 
 static void wake(dw_engine *e, bool has_log) {
@@ -278,12 +279,15 @@ static int find_missing(dw_engine *e, const struct erasure_set *archived, struct
 }
 
 /* Adds the missing ones to w->erasures, and finds the writes that came after them. */
-static int add_concurrent(dw_engine *e, const struct concurrent_erasures *concurrent, struct later_writes *w) {
+static int add_concurrent(dw_engine *e, struct concurrent_erasures *concurrent, struct later_writes *w) {
   uint64_t first_ms = UINT64_MAX;
   const size_t before = erasure_set_count(w->erasures);
   const int rc = find_missing(e, &concurrent->set, w->erasures);
-  for (size_t i = before; i < erasure_set_count(w->erasures); i++)
-    first_ms = least(first_ms, erasure_set_at(w->erasures, i)->requested_ms);
+  for (size_t i = 0; i < erasure_set_count(w->erasures); i++) {
+    const struct erasure *r = erasure_set_at(w->erasures, i);
+    concurrent->by_clocks |= i >= before || r->recorded_lsn <= concurrent->last_lsn;
+    if (i >= before) first_ms = least(first_ms, r->requested_ms);
+  }
   return rc || first_ms == UINT64_MAX ? rc : concurrent->read_log(concurrent->arg, first_ms, w);
 }
 

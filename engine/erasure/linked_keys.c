@@ -70,7 +70,8 @@ int linked_clusters(dw_engine *e, dw_snapshot *snapshot, struct erasure_cluster 
 struct unpurged_clusters {
   struct merge_state state;
   char last[DW_RESIDENCY_NAME_BYTES];
-  int (*visit)(void *arg, const char *name, bool forgotten);
+  uint64_t linked; /* the number of such erasures */
+  unpurged_cluster_fn visit;
   void *arg;
 };
 
@@ -82,25 +83,39 @@ static int visit_puller(void *arg, dw_copy *copy) {
   EACH_ROW(row, &u->state.progress, ROW_NAME) {
     if (strcmp(row->name, copy->name) == 0) return DW_OK;
   }
-  return u->visit(u->arg, copy->name, false);
+  return u->visit(u->arg, copy->name, false, u->linked);
 }
 
-int erasure_each_unpurged_cluster(dw_engine *e, const struct hash128 *id, int (*visit)(void *, const char *, bool),
-                                  void *arg) {
+static uint64_t count_unpurged(const struct erasure_set *set, uint64_t cluster) {
+  uint64_t count = 0;
+  for (size_t i = 0; i < erasure_set_count(set); i++)
+    count += erasure_set_at(set, i)->linked && erasure_peer_stage(erasure_set_at(set, i), cluster) < ERASURE_PURGED;
+  return count;
+}
+
+static int load_one(const struct keyspace *k, const struct hash128 *id, struct erasure_set *set) {
+  struct erasure r;
+  bool closed;
+  const int rc = erasure_get(k, id, &r, &closed);
+  return rc ? rc : erasure_set_add(set, &r);
+}
+
+int erasure_each_unpurged_cluster(dw_engine *e, const struct hash128 *id, unpurged_cluster_fn visit, void *arg) {
   struct unpurged_clusters u = {.visit = visit, .arg = arg};
   struct keyspace k = {0};
-  struct erasure r = {0};
-  bool closed;
+  struct erasure_set set = {0};
   int rc = dw_snapshot_create(e, NULL, &k.snapshot);
-  if (rc == DW_OK) rc = erasure_get(&k, id, &r, &closed);
-  if (rc == DW_OK && r.linked) rc = merge_state_read(e, &k, &u.state);
+  if (rc == DW_OK) rc = id ? load_one(&k, id, &set) : erasures_changed(e, k.snapshot, &(dw_lsn){0}, &set);
+  for (size_t i = 0; i < erasure_set_count(&set); i++) u.linked += erasure_set_at(&set, i)->linked;
+  if (rc == DW_OK && u.linked) rc = merge_state_read(e, &k, &u.state);
   dw_snapshot_destroy(k.snapshot);
   EACH_ROW(row, &u.state.progress, ROW_NAME) {
-    if (rc == DW_OK && row->holder != u.state.cluster && erasure_peer_stage(&r, row->holder) < ERASURE_PURGED)
-      rc = visit(arg, row->name, merge_is_forgotten(&u.state, row->holder));
+    const uint64_t count = row->holder == u.state.cluster ? 0 : count_unpurged(&set, row->holder);
+    if (rc == DW_OK && count) rc = visit(arg, row->name, merge_is_forgotten(&u.state, row->holder), count);
   }
-  if (rc == DW_OK && r.linked) rc = linked_copies_visit(e, visit_puller, &u);
+  if (rc == DW_OK && u.linked) rc = linked_copies_visit(e, visit_puller, &u);
   merge_state_free(&u.state);
+  buf_free(&set.bytes);
   return rc;
 }
 
@@ -174,15 +189,15 @@ static bool has_overwritten_write(const struct merge *m) {
 
 /* For the pass in which this cluster applies the erasure. A record does not tell SET from EXPIRE or APPEND, so any
  * string that the cluster has written until now may hold erased data. A value that has lost a conflict counts too,
- * because the conflict log has it. Fields and members are always written as a whole. */
-static bool may_hold_erased_data(const struct removal *x, const struct erasure *r) {
+ * because the conflict log has it. So does a field or a member, which may only seem newer because of a wrong clock. */
+static bool may_hold_erased_data(const struct removal *x) {
   const struct loaded *l = &x->loaded;
   const struct merge_record *record = &l->m->record;
   const uint64_t own = l->m->state.cluster;
   bool has_value = false;
   for (const struct merge_entry *e = record->entries; e && e < record->entries + record->entries_n; e++) {
     if (e->kind != MERGE_VALUE && e->kind != MERGE_FOLDED) continue;
-    if (e->origin.cluster == own && (!l->key.has_field || hybrid_time_ms(e->time) < r->requested_ms)) return true;
+    if (e->origin.cluster == own) return true;
     has_value = true;
   }
   for (const struct merge_sum *s = record->sums; s && s < record->sums + record->sums_n; s++)
@@ -199,7 +214,7 @@ static void drop_for(void *arg, struct erasure *r) {
   const bool was_shown = shown && shown->kind != MERGE_NO_VERSION;
   if (!(r->remote || x->also_own_erasures) || r->cleaned_lsn) return;
   x->changed |= linked_drop_older(&m->state, &m->state.progress, r, x->loaded.key.key, &m->record);
-  r->kept_keys += !x->also_own_erasures && may_hold_erased_data(x, r);
+  r->kept_keys += !x->also_own_erasures && may_hold_erased_data(x);
   r->keys += x->counts && was_shown && shown->kind == MERGE_NO_VERSION;
 }
 

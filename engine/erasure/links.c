@@ -5,6 +5,8 @@
 #include "engine/merge/state.h"
 #include "wal/base/minmax.h"
 
+#define CLOCK_TOLERANCE_MS 1000u
+
 /* ---- sending --------------------------------------------------------------------------------------- */
 
 /* An older release cannot be trusted to spare its own values, so it gets no erasure that may be older than its link. */
@@ -143,6 +145,19 @@ static int import_prefix(void *arg, dw_bytes prefix) {
   return save_copy(im, &part);
 }
 
+/* The link may have brought the request late. The time of the purge is recent, because it waits for this cluster. */
+static void check_clock(const struct import *im) {
+  const uint64_t their_ms = greatest(im->theirs.requested_ms, im->theirs.purged_ms);
+  const uint64_t now_ms = write_view_now_ms(im->arrival->view);
+  char id[DW_ERASURE_ID_BYTES];
+  if (their_ms <= now_ms + CLOCK_TOLERANCE_MS) return;
+  hash128_hex(&im->theirs.id, id);
+  engine_log(write_view_engine(im->arrival->view), DW_LOG_WARN,
+             "erasure %s: a linked cluster's clock is %llu s ahead of this one's, so values that were written here "
+             "after the request may be erased too",
+             id, (unsigned long long)((their_ms - now_ms) / 1000u));
+}
+
 int erasure_arrival_import(const struct erasure_arrival *a, dw_bytes record) {
   struct import im = {.arrival = a};
   struct merge *m;
@@ -151,6 +166,9 @@ int erasure_arrival_import(const struct erasure_arrival *a, dw_bytes record) {
   im.own = m->state.cluster;
   im.spares = is_older_than_links(&im, &m->state);
   rc = open_copy(&im, &im.theirs.id, &im.ours);
+  /* What this cluster writes from now on must be newer than the request, whatever its own clock says. */
+  if (im.ours.unknown) (void)hybrid_clock_next(&m->clock, im.theirs.requested_ms + 1);
+  if (im.ours.changed && im.ours.record.remote) check_clock(&im);
   if (rc == DW_OK) rc = erasure_each_carried(&im.theirs, a->prefixes.at, a->prefixes.count, import_prefix, &im);
   return rc ? rc : save_copy(&im, &im.ours);
 }

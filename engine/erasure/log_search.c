@@ -3,7 +3,9 @@
 
 #include <stdlib.h>
 
+#include "engine/lifecycle/applied_lsn_file.h"
 #include "engine/lifecycle/identity.h"
+#include "engine/role/epochs.h"
 #include "engine/store/store.h"
 #include "wal/base/minmax.h"
 #include "wal/salvage.h"
@@ -17,6 +19,7 @@ static bool is_record(const void *key, size_t klen) {
 struct reading {
   struct log_search *search;
   dw_lsn first_lsn; /* of the first block, or 0 */
+  dw_point end;     /* of the last block */
   bool damaged;
   struct buf scratch;
   int rc;
@@ -46,7 +49,10 @@ static int search_block(void *arg, const char *path, uint64_t offset, const stru
   size_t n = 0;
   (void)path, (void)offset;
   if (!r->first_lsn) r->first_lsn = b->h.first_lsn;
-  if (b->h.first_lsn > r->search->last) return 1;
+  if (b->h.epoch != r->end.epoch)
+    r->rc = buf_append(r->search->epochs, &(dw_point){b->h.epoch, b->h.first_lsn - 1}, sizeof(dw_point));
+  r->end = (dw_point){b->h.epoch, block_last_lsn(&b->h)};
+  if (r->rc || b->h.first_lsn > r->search->last) return 1;
   int rc = b->h.kind == BLOCK_COMMITS ? wal_block_raw(b, &r->scratch, &raw, &n) : DW_OK;
   for (size_t at = 0; rc == DW_OK && at < n;)
     if ((rc = payload_next_commit(raw, n, &at, &commit)) == DW_OK) rc = search_commit(r, &commit);
@@ -55,8 +61,19 @@ static int search_block(void *arg, const char *path, uint64_t offset, const stru
   return 0;
 }
 
+/* A position of an earlier epoch proves nothing, because the node may have dropped it in a failover. */
+static void check_end(struct reading *r, const struct wal_pos *last, struct wal_pos reached) {
+  const dw_lsn end_lsn = greatest(last->lsn, r->end.lsn);
+  if (reached.lsn <= end_lsn || reached.epoch < greatest(last->epoch, r->end.epoch)) return;
+  dw_fail(DW_CORRUPT, "the log ends at LSN %llu, but it had reached LSN %llu", (unsigned long long)end_lsn,
+          (unsigned long long)reached.lsn);
+  note_damage(r, reached.lsn);
+}
+
 int erasures_search_log(struct env *env, const char *dir, struct log_search *s) {
   struct reading r = {.search = s};
+  struct wal_pos visible; /* read first, because a running node advances it */
+  const bool has_visible = s->data_dir && applied_lsn_file_read(env, s->data_dir, &visible);
   struct wal_inspect_report report = {0};
   const struct wal_inspect how = {.on_block = search_block, .arg = &r, .from = s->after + 1, .skip = true};
   int rc = wal_inspect(env, dir, &how, &report);
@@ -70,6 +87,9 @@ int erasures_search_log(struct env *env, const char *dir, struct log_search *s) 
     if (!s->no_log && (rc = wal_salvage(env, dir, &how, &missing))) missing = UINT64_MAX;
     if (!report.power_cut) note_damage(&r, missing); /* nothing behind such a gap was ever durable here */
   }
+  /* After a power failure, the visible position can be ahead of a log that is whole. */
+  if (has_visible && report.same_boot) check_end(&r, &report.last, visible);
+  check_end(&r, &report.last, (struct wal_pos){.lsn = s->durable_lsn, .epoch = UINT64_MAX});
   buf_free(&r.scratch);
   return rc == DW_NO_MEMORY ? rc : r.rc;
 }
@@ -91,7 +111,17 @@ static int load_records(struct store *s, struct erasure_set *set) {
   return rc;
 }
 
-dw_lsn erasures_search_store(struct env *env, const char *dir, struct erasure_set *set) {
+static int load_epochs(struct store *s, struct buf *starts) {
+  struct epoch_list list = {0};
+  int rc = epochs_load(NULL, s, &list);
+  for (size_t i = 0; rc == DW_OK && i < list.count; i++)
+    rc = buf_append(starts, &(dw_point){list.records[i].epoch, list.records[i].start.lsn}, sizeof(dw_point));
+  free(list.records);
+  return rc;
+}
+
+dw_lsn erasures_search_store(struct env *env, const struct log_search *search) {
+  const char *dir = search->data_dir;
   const struct store_options options = {.env = env, .read_only = true, .beside = true, .must_exist = true};
   struct node_file node;
   struct wal_pos applied;
@@ -103,7 +133,8 @@ dw_lsn erasures_search_store(struct env *env, const char *dir, struct erasure_se
   free(path);
   if (rc) return 0;
   rc = s->ops->marker(s, false, &applied);
-  if (rc == DW_OK) rc = load_records(s, set);
+  if (rc == DW_OK) rc = load_records(s, search->set);
+  if (rc == DW_OK) rc = load_epochs(s, search->epochs);
   s->ops->close(s);
   return rc ? 0 : applied.lsn;
 }

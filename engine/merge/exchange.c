@@ -290,8 +290,8 @@ static int discard_joined(struct merge *m, dw_batch *out) {
   return rc || !changed ? rc : merge_save_progress(m, out);
 }
 
-int merge_incoming_checked(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_bytes record,
-                           const struct merge_filter *source, merge_check_fn check, void *arg) {
+int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_bytes record,
+                   const struct merge_filter *source, merge_check_fn check, void *arg) {
   struct merge *m;
   struct merge_key k;
   bool changed = false;
@@ -314,11 +314,6 @@ int merge_incoming_checked(struct write_view *v, dw_batch *out, dw_bytes record_
   const struct merge_entry *fold = merge_new_lost_fold(&m->record, &m->incoming, &m->joined, is_retired, &own);
   if (fold) rc = merge_log_conflict(m, v, out, fold, merge_winner(&m->joined, &rule));
   return rc ? rc : store_joined(m, v, out, &k, rule);
-}
-
-int merge_incoming(struct write_view *v, dw_batch *out, dw_bytes record_key, dw_bytes record,
-                   const struct merge_filter *source) {
-  return merge_incoming_checked(v, out, record_key, record, source, NULL, NULL);
 }
 
 int merge_incoming_end(struct write_view *v, dw_batch *out) {

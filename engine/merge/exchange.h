@@ -84,13 +84,18 @@ int merge_decide_rule(void *merge_rule_change, struct write_view *, dw_batch *ou
 int merge_link_prefixes(struct write_view *, dw_batch *out, struct merge_prefixes);
 /* Returns DW_CONFLICT if this cluster has forgotten the source of a link. Call it first in each write of the link. */
 int merge_check_source(struct write_view *, struct merge_origin_bytes);
+/* Sees the merge's `joined` before it replaces the loaded record. It may remove versions, and then sets *cancelled. It
+ * returns DW_NOT_FOUND to discard the record. */
+struct merge;
+typedef int (*merge_check_fn)(void *arg, struct merge *, const struct merge_key *, bool *cancelled);
 /* Joins another cluster's record. Adds nothing if this cluster has all of it. Returns DW_STALE while the key's prefix
  * is not ready (merge_summary_read).
  *
  * `source` may be NULL. Otherwise it has the source's progress at a snapshot that is not newer than the record, and the
- * record is empty if the source has none. What the source had seen by then and no longer has is cancelled here. */
+ * record is empty if the source has none. What the source had seen by then and no longer has is cancelled here.
+ * `check` may be NULL. */
 int merge_incoming(struct write_view *, dw_batch *out, dw_bytes record_key, dw_bytes record,
-                   const struct merge_filter *source);
+                   const struct merge_filter *source, merge_check_fn check, void *arg);
 /* Call it once, after the write's last merge_incoming. */
 int merge_incoming_end(struct write_view *, dw_batch *out);
 /* Notes the clusters in the progress of a snapshot. An erasure covers only the values of clusters that were known when

@@ -192,14 +192,6 @@ int merge_key_adopt_part(struct merge *, struct write_view *, dw_batch *out, con
 int merge_check_value(const struct merge_state *, struct slice key, const struct value_head *,
                       dw_engine *for_label /* see merge_key_label */);
 
-/* ---- exchange.c ------------------------------------------------------------------------------------ */
-
-/* Sees `joined` before it replaces the loaded record. It may remove versions, and then sets *cancelled. It returns
- * DW_NOT_FOUND to discard the record. */
-typedef int (*merge_check_fn)(void *arg, struct merge *, const struct merge_key *, bool *cancelled);
-int merge_incoming_checked(struct write_view *, dw_batch *out, dw_bytes record_key, dw_bytes record,
-                           const struct merge_filter *source, merge_check_fn, void *arg);
-
 /* ---- forget.c -------------------------------------------------------------------------------------- */
 
 struct merge_forget {

@@ -132,7 +132,7 @@ int epochs_load(dw_engine *e, struct store *store, struct epoch_list *l) {
   }
   if (rc == DW_OK) rc = store->ops->iter_status(it);
   store->ops->iter_destroy(it);
-  return rc ? dw_fail_prefix(rc, "%s: cannot load the epoch history", e->dir) : DW_OK;
+  return rc ? dw_fail_prefix(rc, "%s: cannot load the epoch history", e ? e->dir : "the store") : DW_OK;
 }
 
 uint64_t epochs_last(const dw_engine *e) {

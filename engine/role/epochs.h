@@ -12,7 +12,7 @@ struct epoch_list {
   struct epoch_record last_gap; /* the newest one with a gap, even if `records` has dropped it; or all zero */
 };
 
-/* Replaces the content of the list with the store's history. */
+/* Replaces the content of the list with the store's history. The engine may be NULL. */
 int epochs_load(dw_engine *, struct store *, struct epoch_list *);
 /* Reserves capacity, so that epochs_add cannot fail. Returns DW_NO_MEMORY on failure. */
 int epochs_reserve(struct epoch_list *, size_t more);

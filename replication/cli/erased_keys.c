@@ -1,11 +1,14 @@
 /* See erased_keys.h. */
 #include "replication/cli/erased_keys.h"
 
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "replication/cli/load/records/cell_text.h"
 #include "replication/cli/request.h"
 #include "replication/server/resp/client/call.h"
+#include "replication/server/status/status_fields.h"
 #include "replication/util/error_reply.h"
 #include "wal/base/status.h"
 
@@ -89,7 +92,42 @@ int erased_keys_ask(struct erased_keys *x, const struct slice *keys, size_t coun
   return dw_fail(DW_CORRUPT, "%s sent an invalid reply to DW.ERASED", x->address);
 }
 
+struct listed_record {
+  char id[DW_ERASURE_ID_BYTES]; /* must be first */
+  dw_point position;
+};
+
+static int by_id(const void *a, const void *b) {
+  return strcmp(a, b);
+}
+
+static void load_records(struct erased_keys *x) {
+  cJSON *list = NULL;
+  const cJSON *o;
+  x->has_records = true;
+  (void)cli_request_json(x->address, TIMEOUT_MS, "DW.ERASE LIST", &list);
+  cJSON_ArrayForEach(o, list) {
+    struct listed_record r = {
+        .position = {strtoull(field_id(o, "epoch"), NULL, 10), strtoull(field_id(o, "lsn"), NULL, 10)}};
+    const char *id = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "id"));
+    snprintf(r.id, sizeof r.id, "%s", id ? id : "");
+    if (r.position.lsn && buf_append(&x->records, &r, sizeof r)) break;
+  }
+  cJSON_Delete(list);
+  if (x->records.len)
+    qsort(x->records.data, x->records.len / sizeof(struct listed_record), sizeof(struct listed_record), by_id);
+}
+
+bool erased_keys_find_record(struct erased_keys *x, const char *id, dw_point *position) {
+  if (!x->has_records) load_records(x);
+  const struct listed_record *r =
+      x->records.len ? bsearch(id, x->records.data, x->records.len / sizeof *r, sizeof *r, by_id) : NULL;
+  if (r) *position = r->position;
+  return r != NULL;
+}
+
 void erased_keys_close(struct erased_keys *x) {
+  buf_free(&x->records);
   resp_client_close(x->client);
   x->client = NULL;
 }

@@ -12,10 +12,14 @@ struct erased_keys {
   struct resp_client *client;
   const struct resp_reader *reply;
   bool older_release, denied, probing, listed;
+  struct buf records; /* of the listed erasures, sorted by id */
+  bool has_records;
 };
 /* Sets one answer for each key. Fails if the user may not ask and the cluster has erasures. If the primary is too old
  * to tell, the answers are empty, and a warning is printed unless the cluster is known to have no erasures. */
 int erased_keys_ask(struct erased_keys *, const struct slice *keys, size_t count, struct last_erasure *answers);
+/* Gets the position of an erasure's record. Returns false if the primary does not tell it to this user. */
+bool erased_keys_find_record(struct erased_keys *, const char *id, dw_point *);
 void erased_keys_close(struct erased_keys *);
 
 #endif

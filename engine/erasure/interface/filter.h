@@ -13,6 +13,7 @@
 #include "engine/collections/collection.h"
 #include "wal/format.h"
 
+struct diverged_header;
 struct env;
 struct erasure_filter;
 
@@ -30,11 +31,16 @@ void erasure_filter_accept_damage(dw_engine *);
 int erasure_filter_add_directory(struct erasure_filter *, struct env *, const char *dir, const char *log_dir,
                                  dw_lsn from);
 
-/* When data was written. LSNs of another history cannot be compared, so its data has an LSN of 0 and a time. */
+/* When data was written. LSNs of another history cannot be compared, so its data has an LSN of 0. */
 struct data_age {
   dw_lsn lsn;
-  uint64_t written_ms;
+  uint64_t written_ms; /* for another history */
+  dw_point shared;     /* likewise: the last commit that both histories have */
 };
+/* Returns the age of the commits in a block of a diverged file. */
+struct data_age erasure_age_of_diverged(const struct diverged_header *, const struct block_header *);
+/* Returns true if an erasure with this record counts as later than data of another history. */
+bool erasure_follows_diverged(dw_point record, uint64_t recorded_ms, struct data_age);
 
 enum erasure_verdict {
   DATA_KEPT,

@@ -285,9 +285,9 @@ static void say_order(const struct run *r, const struct restore_dir_end *end) {
         "warning: kept %llu erased key%s that this timeline wrote after the erasure. Such a key can still hold older "
         "data, for example after APPEND or EXPIRE; erase it again if it must go",
         (ull)kept, kept == 1 ? "" : "s");
-  if (end->erasures_applied && (kept || is_abandoned(r)))
-    say(r, "a failover has left this timeline behind, so the clocks of two primaries decided which of its writes came "
-           "before an erasure");
+  if (end->erasures_applied && (end->concurrent->by_clocks || is_abandoned(r)))
+    say(r, "warning: an erasure comes from another timeline, so the clocks of two primaries decided which writes came "
+           "before it. If they disagreed, newer values of its keys are missing, or erased ones are back");
 }
 
 /* ---- the whole restore ---- */
@@ -317,8 +317,8 @@ static int list_erasures(void *arg, const struct hash128 *cluster) {
 static int load_erasures(struct run *r, struct erasure_set *later, struct restore_dir_end *end) {
   const struct restore_options *o = r->opt;
   const struct restore_point point = {r->plan.stop_epoch, r->plan.stop_ns / NS_PER_MS, find_log_start(r, 0).first_ms};
-  const int rc = archive_erasures_load(r->bucket, &o->cluster, r->keys, point, o->say, o->arg, later,
-                                       &end->concurrent->set, &end->unapplied);
+  const int rc = archive_erasures_load(r->bucket, &o->cluster, r->keys, point, o->say, o->arg, later, end->concurrent,
+                                       &end->unapplied);
   if (rc) return rc;
   if (catalog_other_clusters(r->bucket, &o->cluster, list_erasures, &(struct listing){r->bucket, &end->unapplied}))
     say(r, "warning: the erasures of the archive's other clusters were not checked: %s", dw_error_keep().text);
@@ -351,7 +351,7 @@ static int finish(struct run *r) {
                                 .stands = !r->opt->go_on,
                                 .no_commits = r->opt->prove};
   struct erasure_set erasures = {0};
-  struct concurrent_erasures concurrent = {.read_log = read_later_writes, .arg = r};
+  struct concurrent_erasures concurrent = {.read_log = read_later_writes, .arg = r, .last_lsn = r->plan.stop_lsn};
   end.concurrent = &concurrent;
   int rc = r->opt->prove ? DW_OK : load_erasures(r, &erasures, &end);
   end.erasures = &erasures;

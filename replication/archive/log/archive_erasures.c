@@ -268,7 +268,8 @@ struct loading {
   void *arg;
   struct restore_point point;
   const struct hash128 *cluster;
-  struct erasure_set *later, *concurrent;
+  struct erasure_set *later;
+  struct concurrent_erasures *concurrent;
   struct buf *names;
 };
 
@@ -277,10 +278,12 @@ struct loading {
  * may have gone on after the erasure, and only its log tells which values are newer. Linked keys have their own times.
  */
 static int sort_erasure(const struct loading *l, const struct erasure *r, uint64_t epoch) {
+  l->concurrent->by_clocks |= epoch && epoch < l->point.epoch && r->recorded_ms >= l->point.time_ms &&
+                              r->recorded_lsn > l->concurrent->last_lsn;
   if (epoch == l->point.epoch || r->recorded_ms >= l->point.time_ms) return erasure_set_add(l->later, r);
   if (epoch < l->point.epoch) return DW_OK;
   if (r->remote) return erasure_set_add(l->later, r);
-  return r->requested_ms >= l->point.log_ms ? erasure_set_add(l->concurrent, r) : DW_OK;
+  return r->requested_ms >= l->point.log_ms ? erasure_set_add(&l->concurrent->set, r) : DW_OK;
 }
 
 static int load_object(void *arg, const struct bucket_entry *entry) {
@@ -302,7 +305,7 @@ static int load_object(void *arg, const struct bucket_entry *entry) {
 
 int archive_erasures_load(struct bucket *bucket, const struct hash128 *cluster, const struct key_ring *ring,
                           struct restore_point point, void (*say)(void *, const char *), void *arg,
-                          struct erasure_set *later, struct erasure_set *concurrent, struct buf *names) {
+                          struct erasure_set *later, struct concurrent_erasures *concurrent, struct buf *names) {
   struct loading l = {bucket, ring, say, arg, point, cluster, later, concurrent, names};
   return bucket_list(bucket, archive_name(cluster, FOLDER).text, NULL, load_object, &l);
 }

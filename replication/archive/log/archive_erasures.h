@@ -59,6 +59,6 @@ struct restore_point {
  * Returns the bucket's errors. */
 int archive_erasures_load(struct bucket *, const struct hash128 *cluster, const struct key_ring *, struct restore_point,
                           void (*say)(void *arg, const char *sentence), void *arg, struct erasure_set *later,
-                          struct erasure_set *concurrent, struct buf *names);
+                          struct concurrent_erasures *concurrent, struct buf *names);
 
 #endif

@@ -1,31 +1,52 @@
-/* See replay_erased.h. The rule is that of engine/erasure/diverged_files.c, which cannot reach a copy of the file. */
+/* See replay_erased.h. The purge (engine/erasure/diverged_files.c) cannot reach a copy of the file. */
 #include "replication/cli/wal/replay_erased.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "engine/role/diverged.h"
+#include "replication/cli/cli.h"
 #include "replication/cli/erased_keys.h"
 #include "wal/base/status.h"
+
+struct commit {
+  dw_lsn lsn;
+  struct data_age age;
+};
 
 struct search {
   struct erased_keys primary;
   struct buf *found, scratch, key_bytes;
-  struct data_age age; /* of the current commit */
+  struct diverged_header header;
+  struct commit current;
   dw_lsn last_found;
   size_t count;
   struct slice keys[ERASED_KEYS_MAX]; /* only their lengths are set while `key_bytes` grows */
-  struct data_age ages[ERASED_KEYS_MAX];
+  struct commit commits[ERASED_KEYS_MAX];
   struct last_erasure answers[ERASED_KEYS_MAX];
 };
+
+/* The position of the record needs another request, so the times are tried first. */
+static bool is_erased(struct search *s, const struct commit *commit, const struct last_erasure *erasure) {
+  dw_point record = {0};
+  if (erasure_follows_diverged(record, erasure->recorded_ms, commit->age)) return true;
+  if (erased_keys_find_record(&s->primary, erasure->id, &record))
+    return erasure_follows_diverged(record, erasure->recorded_ms, commit->age);
+  cli_wrong(s->primary.command,
+            "warning: LSN %llu names a key of the erasure %s, and only the clocks say that it is newer, so erased "
+            "data may come back. An exact check needs the monitor permission and an upgraded primary",
+            (unsigned long long)commit->lsn, erasure->id);
+  return false;
+}
 
 static int ask(struct search *s) {
   for (size_t i = 0, at = 0; i < s->count; at += s->keys[i++].n) s->keys[i].data = s->key_bytes.data + at;
   int rc = erased_keys_ask(&s->primary, s->keys, s->count, s->answers);
   for (size_t i = 0; rc == DW_OK && i < s->count; i++) {
     const struct last_erasure *erasure = &s->answers[i];
-    if (!erasure->id[0] || s->ages[i].written_ms > erasure->recorded_ms || s->ages[i].lsn == s->last_found) continue;
-    s->last_found = s->ages[i].lsn;
+    const struct commit *commit = &s->commits[i];
+    if (!erasure->id[0] || commit->lsn == s->last_found || !is_erased(s, commit, erasure)) continue;
+    s->last_found = commit->lsn;
     printf("LSN %llu: skipped, it names a key of the erasure %s\n", (unsigned long long)s->last_found, erasure->id);
     rc = buf_append(s->found, &s->last_found, sizeof s->last_found);
   }
@@ -38,7 +59,7 @@ static int add_key(void *arg, struct slice key) {
   const int rc = buf_append(&s->key_bytes, key.data, key.n);
   if (rc) return rc;
   s->keys[s->count].n = key.n;
-  s->ages[s->count] = s->age;
+  s->commits[s->count] = s->current;
   return ++s->count == ERASED_KEYS_MAX ? ask(s) : DW_OK;
 }
 
@@ -47,21 +68,20 @@ static int search_block(struct search *s, const struct wal_block *b) {
   const uint8_t *raw = NULL;
   size_t n = 0;
   int rc = wal_block_raw(b, &s->scratch, &raw, &n);
-  s->age = (struct data_age){b->h.first_lsn, b->h.wall_ns / 1000000u};
-  for (size_t at = 0; rc == DW_OK && at < n; s->age.lsn++)
+  s->current = (struct commit){b->h.first_lsn, erasure_age_of_diverged(&s->header, &b->h)};
+  for (size_t at = 0; rc == DW_OK && at < n; s->current.lsn++)
     if ((rc = payload_next_commit(raw, n, &at, &commit)) == DW_OK) rc = erasure_each_key_of(&commit, add_key, s);
   return rc;
 }
 
 int replay_find_erased(const char *path, const char *address, struct buf *lsns) {
   struct diverged_file *file = NULL;
-  struct diverged_header header;
   struct wal_block *b;
   struct search *s = calloc(1, sizeof *s);
   if (!s) return dw_fail_nomem(sizeof *s);
   s->primary = (struct erased_keys){.address = address, .command = "diverged replay"};
   s->found = lsns;
-  int rc = diverged_open(env_posix(), path, &header, &file);
+  int rc = diverged_open(env_posix(), path, &s->header, &file);
   while (rc == DW_OK && (rc = diverged_next(file, &b)) == DW_OK) {
     if (b->h.kind == BLOCK_COMMITS) rc = search_block(s, b);
     wal_block_unref(b);

@@ -113,7 +113,7 @@ struct dump {
   dw_lsn from;
   uint64_t tag; /* what values with a header begin with */
   struct erasure_filter *erasures;
-  bool diverged; /* the LSNs belong to another history than the erasures */
+  const struct diverged_header *diverged; /* set if the LSNs belong to another history than the erasures */
   struct buf scratch;
   int rc;
 };
@@ -263,7 +263,7 @@ static int print_commits(struct dump *d, const struct block_header *h, const uin
     if (lsn < d->from) continue;
     added_walk_begin(&sums, &c);
     const bool swept = cli_swept(&c);
-    const struct data_age age = {d->diverged ? 0 : lsn, h->wall_ns / 1000000u};
+    const struct data_age age = d->diverged ? erasure_age_of_diverged(d->diverged, h) : (struct data_age){.lsn = lsn};
     while ((rc = changes_next(&reader, &change)) == DW_OK) {
       bool erased;
       if ((rc = is_erased(d, &change, age, &erased))) return rc;
@@ -317,10 +317,10 @@ static int dump_block(struct dump *d, const char *path, uint64_t off, const stru
   return rc ? rc : print_commits(d, &b->h, raw, n);
 }
 
-int cli_dump_block(const char *path, uint64_t off, const struct wal_block *b, dw_lsn from, bool values,
-                   struct erasure_filter *erasures, struct buf *scratch, uint64_t *tag) {
-  struct dump d = {.values = values, .from = from, .tag = *tag, .erasures = erasures, .diverged = !path};
-  const int rc = dump_block(&d, path, off, b, scratch);
+int cli_dump_diverged(const struct diverged_header *file, const struct wal_block *b, bool values,
+                      struct erasure_filter *erasures, struct buf *scratch, uint64_t *tag) {
+  struct dump d = {.values = values, .tag = *tag, .erasures = erasures, .diverged = file};
+  const int rc = dump_block(&d, NULL, 0, b, scratch);
   *tag = d.tag;
   return rc;
 }

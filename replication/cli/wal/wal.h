@@ -5,10 +5,9 @@
 #include "engine/erasure/interface/filter.h"
 #include "wal/wal.h"
 
-/* One block as `wal dump` shows it: a line for it, one for each operation of commits from `from` on. values: keys and
- * values whole. path NULL: a diverged block, without file and offset. */
-int cli_dump_block(const char *path, uint64_t off, const struct wal_block *, dw_lsn from, bool values,
-                   struct erasure_filter *, struct buf *scratch, uint64_t *tag);
+/* Prints a block of a diverged file like `wal dump`. `values` prints keys and values in full. */
+int cli_dump_diverged(const struct diverged_header *, const struct wal_block *, bool values, struct erasure_filter *,
+                      struct buf *scratch, uint64_t *tag);
 void cli_print_bytes(const uint8_t *, size_t n, bool whole); /* quoted, escaped; cut unless whole */
 void cli_print_database(uint8_t ns);   /* "(db 3) "; nothing for database 0 */
 void cli_print_deadline(uint64_t ms);  /* " until 2030-01-01T00:00:00.000Z"; nothing for 0 */

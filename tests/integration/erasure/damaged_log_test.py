@@ -8,8 +8,9 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import erase
+from markers import await_complete, erase
 from nodes import dabbawal, tool
+from processes import await_
 from scenes import play, says
 
 SECRET = "passport-Vj4Hn8Bd2Ys"
@@ -33,6 +34,10 @@ def flipped(path, offset):
     flip()
     yield
     flip()
+
+
+def position_in_lock(directory):
+    return int.from_bytes(pathlib.Path(directory, "LOCK").read_bytes()[72:80], "little")
 
 
 def assert_hidden(*words, unchecked):
@@ -105,4 +110,44 @@ def the_store_has_the_erasure(old, new):
         assert SECRET not in dabbawal("wal", "dump", directory, code=None)
 
 
-play(a_delayed_follower_has_the_erasure_only_in_its_log, the_store_has_the_erasure)
+def the_lock_file_shows_that_the_end_of_a_log_is_missing(primary, follower):
+    """An older store and log with a newer LOCK are what is left if a log is cut before the store is flushed."""
+    primary.start("--node-id", 1)
+    follower.start("--node-id", 2, "--primary", primary.listen)
+    follower.await_lsn("applied_lsn", primary.set("customer", SECRET))
+    shutil.copytree(follower.stop().dir, "copy")
+    says(dabbawal("export", "./copy"), SECRET)
+    follower.start()
+    erase(primary, "customer")
+    last = primary.set("last", 1)
+    await_("the follower's position", lambda: position_in_lock(follower.dir) >= last)
+    shutil.copy(f"{follower.stop().dir}/LOCK", "copy")
+    for words in (("export", "./copy"), ("wal", "dump", "copy")):
+        done = tool(*words)
+        assert done.returncode
+        says(done.stderr, UNCHECKED, "it had reached LSN", "may hold erased data")
+
+
+def a_follower_whose_log_was_cut_gets_the_erasure_again(primary, delayed):
+    primary.start("--node-id", 1)
+    delayed.start("--node-id", 2, "--primary", primary.listen, "--apply-delay", "1ms")
+    erase(primary, "enables the feature")
+    await_complete(primary)
+    delayed.await_lsn("applied_lsn", primary.set("customer", SECRET))
+    dabbawal("hold", delayed.resp)
+    lsn = primary.set("cut", 1)
+    erase(primary, "customer")
+    delayed.await_lsn("commit_lsn", last := primary.set("last", 1))
+    path, offset = block_of(delayed.dir, lsn)
+    with path.open("r+b") as file:
+        file.truncate(offset)
+        says(dabbawal("export", delayed.resp, code=1), UNCHECKED)
+        delayed.kill()
+        file.truncate(offset)  # the node may have appended more
+    says(dabbawal("export", delayed.dir), SECRET)  # like a copy from before the erasure
+    delayed.start().await_lsn("commit_lsn", last)
+    assert SECRET not in dabbawal("export", delayed.resp)
+
+
+play(a_delayed_follower_has_the_erasure_only_in_its_log, the_store_has_the_erasure,
+     the_lock_file_shows_that_the_end_of_a_log_is_missing, a_follower_whose_log_was_cut_gets_the_erasure_again)

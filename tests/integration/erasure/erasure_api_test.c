@@ -4,8 +4,9 @@
 #include <stdlib.h>
 
 #include "dabbawal_erasure.h"
+#include "engine/collections/records.h"
 #include "engine/core/engine.h"
-#include "engine/erasure/progress.h"
+#include "engine/erasure/internal.h"
 #include "replication/archive/backup/retention_policy.h"
 #include "tests/support/await.h"
 #include "tests/support/check_main.h"
@@ -237,6 +238,67 @@ START_TEST(a_purge_does_not_fill_the_disk) {
 }
 END_TEST
 
+/* Neither engine has an erasure, so no job runs that could notice the bootstrap. */
+START_TEST(a_node_does_not_report_the_purge_of_files_that_a_bootstrap_has_replaced) {
+  char root[] = "/tmp/dw-erasure-XXXXXX", path[4096], store[4200];
+  struct engine_checkpoint copy;
+  struct engine_identity id;
+  dw_options options;
+  dw_engine *nodes[2];
+  ck_assert(mkdtemp(root));
+  dw_options_init(&options);
+  for (unsigned i = 0; i < 2; i++) {
+    snprintf(path, sizeof path, "%s/%u", root, i);
+    options.role = i ? DW_FOLLOWER : DW_PRIMARY;
+    options.node_id = i + 1;
+    OK(engine_open(path, &options, &(struct engine_config){.threads = true}, &nodes[i]));
+  }
+  dw_engine *primary = nodes[0], *follower = nodes[1];
+  OK(dw_put(primary, NULL, "card", 4, "1", 1, NULL));
+  OK(engine_checkpoint_create(primary, "copy", &copy));
+  engine_identity(primary, &id);
+  atomic_store(&erasures_of(follower)->purged_lsn, 7);
+  atomic_store(&erasures_of(follower)->purged_generation, engine_generation(follower));
+  ck_assert_uint_eq(erasures_purged_lsn(follower), 7);
+  OK(engine_incoming(follower, path, sizeof path));
+  snprintf(store, sizeof store, "%s/store", path);
+  ck_assert_int_eq(rename(copy.path, store), 0);
+  OK(engine_install(follower, &id.cluster_id, &copy.pos));
+  ck_assert_uint_eq(erasures_purged_lsn(follower), 0);
+  for (unsigned i = 0; i < 2; i++) OK(engine_close(nodes[i]));
+  OK(env_remove_tree(env_posix(), root));
+}
+END_TEST
+
+static bool has_hint(uint8_t first) {
+  struct keyspace k = {0};
+  struct value_head head;
+  struct buf value = {0};
+  OK(dw_snapshot_create(e, NULL, &k.snapshot));
+  const int rc = keyspace_get(&k, NS_DEADLINES, (struct slice){(const uint8_t[]){NS_USER, first}, 2}, &head, &value);
+  dw_snapshot_destroy(k.snapshot);
+  buf_free(&value);
+  return rc == DW_OK;
+}
+
+START_TEST(the_hints_for_expiry_do_not_show_an_erased_key) {
+  char dir[] = "/tmp/dw-erasure-XXXXXX";
+  dw_options options;
+  dw_erasure started;
+  ck_assert(mkdtemp(dir));
+  dw_options_init(&options);
+  OK(engine_open(dir, &options, &(struct engine_config){.threads = true}, &e));
+  OK(dw_put_for(e, NULL, "x", 1, "1", 1, 86400000, NULL));
+  OK(dw_put(e, NULL, "kept", 4, "1", 1, NULL));
+  ck_assert(has_hint('x') && !has_hint('y'));
+  OK(dw_erase(e, NULL, "x", 1, 0, &started));
+  AWAIT("the end of the erasure", says(started.id, DW_ERASURE_COMPLETE, ""));
+  for (unsigned first = 0; first <= UINT8_MAX; first++) ck_assert(has_hint((uint8_t)first) == (first != 'k'));
+  OK(engine_close(e));
+  OK(env_remove_tree(env_posix(), dir));
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("erasure_api");
   TCase *t = tcase_create("core");
@@ -248,6 +310,8 @@ int main(void) {
   tcase_add_test(t, a_snapshot_keeps_its_data_and_the_erasure_open_while_writes_continue);
   tcase_add_test(t, the_record_separates_the_erased_writes_from_the_kept_ones);
   tcase_add_test(t, a_purge_does_not_fill_the_disk);
+  tcase_add_test(t, a_node_does_not_report_the_purge_of_files_that_a_bootstrap_has_replaced);
+  tcase_add_test(t, the_hints_for_expiry_do_not_show_an_erased_key);
   suite_add_tcase(s, t);
   return check_main(s);
 }

@@ -177,8 +177,7 @@ def an_erasure_does_not_wait_for_a_forgotten_cluster(here, lost):
     lost.kill()
     here.set("customer:new", 1)
     dabbawal("merge", "forget", here.resp, "lost")
-    dabbawal("link", "remove", here.resp, "in")
-    await_complete(here)
+    await_complete(here)  # with the link in place, because a cluster without links waits for no other
     assert here.redis.keys("customer*") == [b"customer:new"]
 
 

@@ -173,8 +173,9 @@ static int add_backups(dw_engine *e, const struct inquiry *k, cJSON *o) {
 
 /* ---- the copies that this node cannot check -------------------------------------------------------- */
 
-static int add_unpurged_cluster(void *list, const char *name, bool forgotten) {
+static int add_unpurged_cluster(void *list, const char *name, bool forgotten, uint64_t erasures) {
   cJSON *o = json_append_object(list);
+  (void)erasures;
   return json_text(o, "name", name) && json_bool(o, "forgotten", forgotten) ? DW_OK : dw_fail_nomem(sizeof *o);
 }
 
@@ -212,29 +213,30 @@ static int add_other_copies(dw_engine *e, const char *id_text, cJSON *o) {
 
 /* ---- the command ----------------------------------------------------------------------------------- */
 
-static int set_kept_keys(void *list, const char *id, uint64_t keys) {
-  cJSON *o;
-  cJSON_ArrayForEach(o, (cJSON *)list) {
-    if (strcmp(cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "id")), id) != 0) continue;
-    cJSON_DeleteItemFromObjectCaseSensitive(o, "kept_keys");
-    return json_u64(o, "kept_keys", keys) ? DW_OK : dw_fail_nomem(sizeof *o);
-  }
-  return DW_OK;
+/* `diverged replay` needs the position of the record. It is text, because a double cannot hold every epoch. */
+static int add_details(dw_engine *e, const dw_erasure *r, uint64_t kept, cJSON *o) {
+  dw_position p;
+  const uint64_t epoch = log_position_at(e, r->lsn, &p) == DW_OK ? p.epoch : 0;
+  const bool added = json_u64(o, "kept_keys", kept) && json_id(o, "lsn", r->lsn) && json_id_or_null(o, "epoch", epoch);
+  return added ? erasure_add_unpurged_nodes(e, r, o) : dw_fail_nomem(sizeof *o);
 }
 
 static int list(struct admin_call *call) {
   size_t count = 0;
+  struct buf kept = {0};
   cJSON *out = cJSON_CreateArray();
   dw_erasure *all = out ? calloc(LISTED_MAX, sizeof *all) : NULL;
   int rc = all ? dw_erasure_list(call->e, all, LISTED_MAX, &count) : dw_fail_nomem(LISTED_MAX * sizeof *all);
+  if (rc == DW_OK) rc = erasures_kept_keys(call->e, &kept);
   for (size_t i = 0, nodes = 0; rc == DW_OK && i < count && i < LISTED_MAX && nodes < LISTED_NODES_MAX; i++) {
     cJSON *o = erasure_json(&all[i]);
-    rc = cJSON_AddItemToArray(out, o) && json_u64(o, "kept_keys", 0) ? erasure_add_unpurged_nodes(call->e, &all[i], o)
-                                                                     : dw_fail_nomem(sizeof *all);
+    rc = cJSON_AddItemToArray(out, o) ? add_details(call->e, &all[i], kept_keys_of(&kept, all[i].id), o)
+                                      : dw_fail_nomem(sizeof *all);
     nodes += (size_t)cJSON_GetArraySize(cJSON_GetObjectItemCaseSensitive(o, "unpurged_nodes"));
   }
   free(all);
-  return admin_reply_json(call, out, rc ? rc : erasures_each_with_kept_keys(call->e, set_kept_keys, out));
+  buf_free(&kept);
+  return admin_reply_json(call, out, rc);
 }
 ADMIN_COMMAND(list_command) = {.run = list, .operators = true, .reply_error = reply_change};
 
@@ -258,9 +260,7 @@ static int status(struct admin_call *call) {
   uint64_t kept = 0;
   if (rc == DW_OK) rc = dw_erasure_kept_keys(call->e, k->erasure.id, &kept);
   cJSON *o = rc ? NULL : erasure_json(&k->erasure);
-  if (o)
-    rc =
-        json_u64(o, "kept_keys", kept) ? erasure_add_unpurged_nodes(call->e, &k->erasure, o) : dw_fail_nomem(sizeof *o);
+  if (o) rc = add_details(call->e, &k->erasure, kept, o);
   if (o && rc == DW_OK) rc = add_other_copies(call->e, k->erasure.id, o);
   return admin_reply_json(call, o, o && rc == DW_OK ? add_backups(call->e, k, o) : rc);
 }

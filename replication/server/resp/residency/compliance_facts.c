@@ -205,39 +205,35 @@ static int add_unpurged_nodes(cJSON *all, dw_engine *e) {
   return list ? erasures_each_unpurged_node(e, add_unpurged_node, list) : unless_out_of_memory(false);
 }
 
-static int count_unpurged_cluster(void *list, const char *name, bool forgotten) {
+static int count_unpurged_cluster(void *list, const char *name, bool forgotten, uint64_t erasures) {
   cJSON *o;
   (void)forgotten;
   cJSON_ArrayForEach(o, (cJSON *)list) {
     if (strcmp(cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(o, "name")), name) != 0) continue;
     cJSON *count = cJSON_GetObjectItemCaseSensitive(o, "erasures");
-    cJSON_SetNumberHelper(count, count->valuedouble + 1);
+    cJSON_SetNumberHelper(count, count->valuedouble + (double)erasures);
     return DW_OK;
   }
   o = json_append_object(list);
-  return unless_out_of_memory(json_text(o, "name", name) && cJSON_AddNumberToObject(o, "erasures", 1));
+  return unless_out_of_memory(json_text(o, "name", name) && cJSON_AddNumberToObject(o, "erasures", (double)erasures));
 }
 
 static int add_unpurged_clusters(cJSON *all, dw_engine *e) {
-  struct erasure_set set = {0};
   cJSON *list = cJSON_AddArrayToObject(all, "unpurged_clusters");
-  int rc = list ? erasures_changed(e, NULL, &(dw_lsn){0}, &set) : unless_out_of_memory(false);
-  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(&set); i++) {
-    const struct erasure *r = erasure_set_at(&set, i);
-    if (r->linked) rc = erasure_each_unpurged_cluster(e, &r->id, count_unpurged_cluster, list);
-  }
-  buf_free(&set.bytes);
-  return rc;
-}
-
-static int add_kept_keys_of(void *list, const char *id, uint64_t keys) {
-  cJSON *o = json_append_object(list);
-  return unless_out_of_memory(json_text(o, "id", id) && json_u64(o, "keys", keys));
+  return list ? erasure_each_unpurged_cluster(e, NULL, count_unpurged_cluster, list) : unless_out_of_memory(false);
 }
 
 static int add_kept_keys(cJSON *all, dw_engine *e) {
+  struct buf found = {0};
   cJSON *list = cJSON_AddArrayToObject(all, "kept_keys");
-  return list ? erasures_each_with_kept_keys(e, add_kept_keys_of, list) : unless_out_of_memory(false);
+  int rc = list ? erasures_kept_keys(e, &found) : unless_out_of_memory(false);
+  const struct kept_keys *kept = (const struct kept_keys *)(const void *)found.data;
+  for (size_t i = 0; rc == DW_OK && i < found.len / sizeof *kept; i++) {
+    cJSON *o = json_append_object(list);
+    rc = unless_out_of_memory(json_text(o, "id", kept[i].id) && json_u64(o, "keys", kept[i].count));
+  }
+  buf_free(&found);
+  return rc;
 }
 
 /* ---- the command ------------------------------------------------------------------------------------- */

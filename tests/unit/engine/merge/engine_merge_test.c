@@ -7,7 +7,7 @@
 #include "engine/collections/map.h"
 #include "engine/collections/records.h"
 #include "engine/commit/batch_v2.h"
-
+#include "engine/erasure/internal.h"
 #include "engine/merge/stability.h"
 #include "engine/txn/counter.h"
 #include "tests/support/await.h"
@@ -140,9 +140,9 @@ static int merge_side(const struct transfer *t, bool absent, struct write_view *
     record.data = dw_iter_value(it, &record.size);
     if (t->puller && !merge_filter_needs(t->puller, slice_of_bytes(linked), record)) continue;
     if (!absent)
-      rc = merge_incoming(v, out, key, record, streams ? NULL : t->filter);
+      rc = merge_incoming(v, out, key, record, streams ? NULL : t->filter, NULL, NULL);
     else if (engine_snapshot_look(t->source, NS_MERGE_STATE, key.data, key.size, &head, ignore, NULL))
-      rc = merge_incoming(v, out, key, (dw_bytes){0}, t->filter);
+      rc = merge_incoming(v, out, key, (dw_bytes){0}, t->filter, NULL, NULL);
   }
   dw_iter_destroy(it);
   return rc;
@@ -822,6 +822,26 @@ START_TEST(a_new_rule_chooses_the_same_winner_everywhere) {
 }
 END_TEST
 
+START_TEST(an_erasure_just_after_a_new_rule_removes_the_value_that_is_still_shown) {
+  struct erasure r = {.remote = true, .linked = true};
+  struct erasure_set erasures = {0};
+  OK(dw_merge_set_rule(engines[A], TEXT("x1"), "prefer:b", 0));
+  exchange();
+  OK(set(B, "x1", "erased"));
+  r.requested_ms = wall_ns(NULL) / 1000000u + 60000;
+  clock_ahead_ms += 120000;
+  OK(set(A, "x1", "newer"));
+  pull(A, B);
+  IS(A, "x1", "erased");
+  OK(erasure_set_name(&r, TEXT("x1"), false));
+  OK(erasure_set_add(&erasures, &r));
+  OK(dw_merge_set_rule(engines[A], TEXT("x1"), "lww", 0));
+  OK(cleanup_delete_older(&(struct cleanup){.e = engines[A], .set = &erasures}));
+  IS(A, "x1", "newer");
+  buf_free(&erasures.bytes);
+}
+END_TEST
+
 START_TEST(a_new_home_removes_the_record_of_a_key_that_expired_during_the_move) {
   OK(dw_put_for(engines[A], NULL, TEXT("xo"), TEXT("v"), 60000, NULL));
   exchange();
@@ -1080,6 +1100,7 @@ int main(void) {
   tcase_add_test(t, steps_are_not_folded_while_a_failover_can_lose_them);
   tcase_add_test(t, a_write_whose_progress_was_lost_is_collected);
   tcase_add_test(t, a_new_rule_chooses_the_same_winner_everywhere);
+  tcase_add_test(t, an_erasure_just_after_a_new_rule_removes_the_value_that_is_still_shown);
   tcase_add_test(t, a_new_home_removes_the_record_of_a_key_that_expired_during_the_move);
   tcase_add_test(t, a_write_after_a_lost_delete_ends_the_same_everywhere);
   tcase_add_test(t, a_tombstone_waits_a_limited_time_for_a_cluster_that_is_away);
