@@ -167,7 +167,7 @@ int erasure_arrival_import(const struct erasure_arrival *a, dw_bytes record) {
   im.spares = is_older_than_links(&im, &m->state);
   rc = open_copy(&im, &im.theirs.id, &im.ours);
   /* What this cluster writes from now on must be newer than the request, whatever its own clock says. */
-  if (im.ours.unknown) (void)hybrid_clock_next(&m->clock, im.theirs.requested_ms + 1);
+  if (rc == DW_OK && im.ours.unknown) rc = merge_advance_clock(m, a->view, a->out, im.theirs.requested_ms + 1);
   if (im.ours.changed && im.ours.record.remote) check_clock(&im);
   if (rc == DW_OK) rc = erasure_each_carried(&im.theirs, a->prefixes.at, a->prefixes.count, import_prefix, &im);
   return rc ? rc : save_copy(&im, &im.ours);

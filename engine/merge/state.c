@@ -12,7 +12,7 @@
 #include "engine/merge/tasks.h"
 #include "wal/base/minmax.h"
 
-static const uint8_t SETTINGS_KEY = 's', PROGRESS_KEY = 'p', MARK_KEY = 'o', ABSENCE_KEY = 'a';
+static const uint8_t SETTINGS_KEY = 's', PROGRESS_KEY = 'p', MARK_KEY = 'o', ABSENCE_KEY = 'a', CLOCK_KEY = 'c';
 #define MARK_BYTES 16u /* the origin's id, and the LSN */
 
 static int init(dw_engine *e) {
@@ -166,14 +166,25 @@ struct merge_origin merge_origin_of(dw_engine *e, uint64_t cluster, uint64_t epo
 
 /* ---- the log leader's copy ------------------------------------------------------------------------- */
 
+static int load_clock(struct merge *m, const struct keyspace *k) {
+  struct buf time = {0};
+  const int rc = m->state.settings.count ? get(k, NS_PEER_MARKS, &CLOCK_KEY, &time) : DW_OK;
+  if (time.len >= sizeof m->clock.last) hybrid_clock_observe(&m->clock, get_u64(time.data));
+  buf_free(&time);
+  return rc;
+}
+
 int merge_prepare(struct write_view *v) {
   struct merge *m = merge_of(write_view_engine(v));
   m->trigger->internal = m->wrote = false;
   m->record_bytes = 0;
   if (m->trigger->loaded) return DW_OK;
-  const int rc = merge_state_read(m->engine, &(struct keyspace){.log = v}, &m->state);
+  const struct keyspace k = {.log = v};
+  int rc = merge_state_read(m->engine, &k, &m->state);
   if (rc) return rc;
-  m->origin = merge_origin_of(m->engine, m->state.cluster, write_view_epoch(v));
+  const struct merge_origin origin = merge_origin_of(m->engine, m->state.cluster, write_view_epoch(v));
+  if (merge_origin_compare(origin, m->origin) && (rc = load_clock(m, &k))) return rc;
+  m->origin = origin;
   m->trigger->loaded = true;
   m->trigger->in_use = m->state.settings.count != 0;
   return DW_OK;
@@ -247,6 +258,12 @@ int merge_save_progress(struct merge *m, dw_batch *out) {
 
 int merge_save_absence(struct merge *m, dw_batch *out, const struct merge_rows *rows) {
   return save(m, out, NS_PEER_MARKS, &ABSENCE_KEY, rows);
+}
+
+int merge_advance_clock(struct merge *m, struct write_view *v, dw_batch *out, uint64_t to_ms) {
+  uint8_t time[sizeof m->clock.last];
+  put_u64(time, hybrid_clock_next(&m->clock, to_ms));
+  return to_ms <= write_view_now_ms(v) ? DW_OK : batch_put_in(out, NS_PEER_MARKS, &CLOCK_KEY, 1, time, sizeof time);
 }
 
 /* The mark of the previous origin moves into the progress before it is overwritten. */

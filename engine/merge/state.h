@@ -155,6 +155,8 @@ int merge_begin(struct write_view *, struct merge **);
 int merge_save_settings(struct merge *, struct write_view *, dw_batch *out);
 int merge_save_progress(struct merge *, dw_batch *out);
 int merge_save_absence(struct merge *, dw_batch *out, const struct merge_rows *);
+/* Gives all later writes at least this time, also after a restart or a failover. */
+int merge_advance_clock(struct merge *, struct write_view *, dw_batch *out, uint64_t to_ms);
 /* Logs the LSN of a write that has called merge_writer_of. Call it once, at the end. */
 int merge_save_mark(struct merge *, struct write_view *, dw_batch *out);
 

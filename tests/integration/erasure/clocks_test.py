@@ -142,10 +142,11 @@ def a_cluster_with_a_slow_clock_keeps_what_it_writes_after_the_erasure(a, c):
     await_("the erasure", lambda: erasures(c) and not c.redis.exists("customer:before it arrives"))
     c.await_log("clock is 3", "may be erased too")
     c.set("customer:after", "newer")
+    c.restart().set("customer:after a restart", "newer")
     dabbawal("link", "resume", a.resp, "in")
     for node in (a, c):
         await_complete(node)
-        assert node.redis.get("customer:after") == b"newer"
+        assert node.redis.mget("customer:after", "customer:after a restart") == [b"newer"] * 2
 
 
 play(diverged_writes_of_a_fast_clock_are_erased, a_restore_warns_if_a_fast_clock_keeps_erased_values,
