@@ -33,7 +33,8 @@ void apply_listeners_missed(dw_engine *e) {
 /* Reports the block's commits after LSN `after` and up to `last`. */
 static int tell_block(dw_engine *e, const struct wal_block *block, dw_lsn after, dw_lsn last, struct buf *scratch) {
   struct apply_listeners *all = apply_listeners_of(e);
-  struct applied_commit c = {.lsn = block->h.first_lsn, .tag = store_value_tag(e->store->store)};
+  struct applied_commit c = {
+      .lsn = block->h.first_lsn, .epoch = block->h.epoch, .tag = store_value_tag(e->store->store)};
   c.originates_here = is_primary(e) ? c.lsn > e->tenure.recovered_lsn : block->h.epoch == all->led_epoch;
   const uint8_t *raw;
   size_t n, at = 0;

@@ -16,6 +16,7 @@ struct apply_batch;
 
 struct applied_commit {
   dw_lsn lsn;
+  uint64_t epoch;
   uint64_t tag; /* the cluster's value tag */
   struct wal_commit commit;
   bool originates_here; /* this node logged it as the primary, so no other node says the same */

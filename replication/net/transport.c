@@ -440,11 +440,17 @@ static void on_alloc(uv_handle_t *h, size_t hint, uv_buf_t *buf) {
   *buf = uv_buf_init(c->t->read_buf, READ_BYTES);
 }
 
+/* libuv reports a reset as the end of the input if it arrives together with data. */
+static bool was_reset(const struct tp_conn *c) {
+  int error = 0;
+  return getsockopt(c->fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){sizeof error}) == 0 && error == ECONNRESET;
+}
+
 static void on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *buf) {
   struct tp_conn *c = s->data;
   wake_up(c->t);
   if (c->closed || n == 0) return;
-  c->half_open = n == UV_EOF;
+  c->half_open = n == UV_EOF && !was_reset(c);
   if (n < 0)
     say_eof(c, n == UV_EOF ? "closed the connection" : uv_strerror((int)n));
   else

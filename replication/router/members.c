@@ -173,6 +173,7 @@ static const char *take_info(struct probe *p, dw_bytes info) {
   n->checks_gaps = node_info_number(info, "dw_id_time_ms"); /* one release added both */
   n->has_read_point = n->takes_listeners = n->has_scan_after = node_info_number(info, "dw_router_protocol") >= 2;
   n->takes_resumes = node_info_number(info, "dw_router_protocol") >= 3;
+  n->reports_gaps = node_info_number(info, "dw_router_protocol") >= 4;
   n->takes_groups = node_info_number(info, "dw_takes_groups");
   n->applied_lsn = node_info_number(info, "dw_applied_lsn");
   n->delayed = node_info_number(info, "dw_apply_delay_ms");

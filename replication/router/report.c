@@ -28,6 +28,8 @@ static const struct field_spec router_fields[] = {
      "Changes of the primary or of its epoch."},
     {FIELD(struct router_view, memory_closes), METRIC_COUNTER, "router_memory_closes_total",
      "Connections closed because of a memory limit."},
+    {FIELD(struct router_view, subscriber_closes), METRIC_COUNTER, "router_subscriber_closes_total",
+     "Subscribers disconnected because they may have missed a message or keyspace event."},
     {0}};
 
 /* A removed node keeps its slot for a while, because clients may still have links to it. */

@@ -43,6 +43,7 @@ struct node_facts {
   bool has_read_point;  /* its release has DW.READPOINT */
   bool takes_listeners; /* its release takes ID, LISTENS and PROBES in DW.ROUTED */
   bool takes_resumes;   /* its release takes RESUMES and EXEC in DW.ROUTED */
+  bool reports_gaps;    /* its release takes RESUMES GAPS */
   bool has_scan_after;  /* its release has SCAN AFTER and SCRIPT SHOW */
   bool takes_groups;    /* it accepts DW.GROUP at present */
   bool listed;          /* the primary had it among its nodes at the last probe */
@@ -77,6 +78,7 @@ struct router_view {
   struct read_point point;
   uint64_t now_ms, clients, memory_bytes;
   uint64_t reads, weakened_reads, session_reads, writes, retries, timeouts, in_doubt, primary_changes, memory_closes;
+  uint64_t subscriber_closes;
 };
 
 struct client;

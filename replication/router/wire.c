@@ -24,6 +24,7 @@ static void on_input(void *arg, const void *data, size_t n) {
 
 static void on_eof(void *arg, const char *why) {
   struct wire *w = arg;
+  if (!w->error[0]) w->ended_cleanly = w->connected && conn_can_send(w->conn);
   fail(w, why);
   w->changed(w->owner);
 }

@@ -12,7 +12,8 @@ struct wire {
   struct buf encrypted, sending; /* `sending` stays in place while the socket writes it */
   size_t sent;                   /* bytes of `sending` */
   bool connected, out_of_memory, send_failed;
-  char error[200]; /* not empty: the connection has ended, and the owner must close it after using `in` */
+  bool ended_cleanly; /* all that the peer has written to its socket has arrived */
+  char error[200];    /* not empty: the connection has ended, and the owner must close it after using `in` */
   /* Called after every event. It must not free the wire. */
   void (*changed)(void *owner);
   void *owner;

@@ -94,10 +94,13 @@ def wrong_messages_are_found(world, east):
         connection.send(["PING"])
 
     subscriber = Subscriber(world, east)  # its thread does not run
-    subscriber.unheard, subscriber.router = {1: DONE, 2: DONE}, east.router.process
-    subscriber.hear(2)
+    subscriber.unheard, subscriber.router = {0.5: DONE, 2: DONE}, east.router.process
+    subscriber.counted_closes = subscriber.closes()
+    with surprises(world, "missed 1 messages and was not disconnected"):
+        subscriber.hear(2)
     with surprises(world, "heard before"):
         subscriber.hear(2)
+    subscriber.unheard[1] = DONE
     with surprises(world, "1 after 2"):
         subscriber.hear(1)
     with impatient(world), fails(ROUTER, "to get a message"):
@@ -105,8 +108,8 @@ def wrong_messages_are_found(world, east):
     subscriber.latest = math.inf
     with surprises(world, "was disconnected"):
         subscriber.judge_close()
-    with fails(ROUTER, "missed 1 messages"), subscriber.missing_nothing():
-        subscriber.unheard[time.monotonic()] = DONE
+    with fails(ROUTER, "disconnected in a switchover"), subscriber.missing_nothing():
+        subscriber.subscribed_at = time.monotonic()
 
 
 def wrong_replies_are_found(world, east):

@@ -5,6 +5,7 @@ import threading
 import time
 
 from clients import DONE, IN_DOUBT, Connection
+from nodes import attempt
 from violations import ROUTER, need, verify
 from world import ROUTER_TIMEOUT_S
 
@@ -18,6 +19,7 @@ class Subscriber(threading.Thread):
         super().__init__(name=f"{region.name}-subscriber", daemon=True)
         self.world, self.region, self.listener, self.publisher = world, region, Connection(region, True), Connection(region, True)
         self.unheard, self.latest, self.subscribed_at, self.router, self.hurries = {}, 0, 0, None, False
+        self.counted_closes = 0
 
     def run(self):
         while True:
@@ -26,10 +28,15 @@ class Subscriber(threading.Thread):
             time.sleep(0.002 if self.hurries else 0.2)
 
     def subscribe(self):
-        self.router, self.subscribed_at = self.region.router.process, time.monotonic()
+        self.router, self.counted_closes = self.region.router.process, self.closes()
         if self.listener.send(("SUBSCRIBE", CHANNEL))[0] != DONE:
             self.listener.close()
+        self.subscribed_at = time.monotonic()
         return self.listener.client
+
+    def closes(self):
+        """Returns how many subscribers the router has disconnected for a possible gap, or None if it does not answer."""
+        return (attempt(self.region.router.status) or {}).get("subscriber_closes")
 
     def exchange(self):
         message = time.monotonic()
@@ -45,20 +52,27 @@ class Subscriber(threading.Thread):
         outcome = self.unheard.pop(message, "heard before")
         self.world.expect(outcome in (DONE, IN_DOUBT), f"{self.name} got the message {message}, which was {outcome}")
         self.world.expect(message > self.latest or outcome != DONE, f"{self.name} got the message {message} after {self.latest}")
+        lost = [m for m, was in self.unheard.items() if was == DONE and self.subscribed_at < m < message]
+        self.world.expect(not lost, f"{self.name} missed {len(lost)} messages and was not disconnected")
+        for m in lost:
+            del self.unheard[m]
         self.latest = max(self.latest, message)
 
     def judge_close(self):
-        """A router disconnects a subscriber that has had no primary for --timeout."""
+        """A router disconnects a subscriber that has had no primary for --timeout, or that may have missed a message."""
         was_killed = self.region.router not in self.world.up or self.region.router.process is not self.router
         silent_s = time.monotonic() - max(self.latest, self.subscribed_at)
-        self.world.expect(was_killed or silent_s > ROUTER_TIMEOUT_S / 2, f"{self.name} was disconnected")
+        deadline = time.monotonic() + 3  # the status is a recent copy
+        while not (counted := (closes := self.closes()) is None or closes != self.counted_closes) and time.monotonic() < deadline:
+            time.sleep(0.05)
+        self.world.expect(was_killed or counted or silent_s > ROUTER_TIMEOUT_S / 2, f"{self.name} was disconnected")
 
     def await_message(self, since):
         self.world.until(f"{self.name} to get a message", lambda: need(self.latest > since or not self.world.is_upgraded, "none"), ROUTER)
 
     @contextlib.contextmanager
     def missing_nothing(self):
-        """For one switchover or one killed node. A busy machine can add a failover of a node that hangs, which may lose messages."""
+        """For one switchover or one killed node. A busy machine can add a failover of a node that hangs, which ends a subscription."""
         if not self.world.is_upgraded:
             yield
             return
@@ -66,10 +80,10 @@ class Subscriber(threading.Thread):
             self.world.until(f"{self.name} on {node.name}", lambda n=node: need(n.call("PUBSUB", "NUMSUB", CHANNEL)[1], "it is not there"), ROUTER)
         epoch, since, self.hurries = self.region.status()["epoch"], time.monotonic(), True
         self.await_message(since)
+        subscribed_at = self.subscribed_at
         yield
         until = time.monotonic()
         self.await_message(until)
         self.hurries = False
-        lost = [message for message, outcome in self.unheard.copy().items() if outcome == DONE and since < message < until]
-        verify(ROUTER, not lost or self.subscribed_at > since or self.region.status()["epoch"] > epoch + 1,
-               f"{self.name} missed {len(lost)} messages in a switchover or crash")
+        verify(ROUTER, self.subscribed_at == subscribed_at or self.region.status()["epoch"] > epoch + 1,
+               f"{self.name} was disconnected in a switchover or crash")

@@ -13,6 +13,7 @@ struct pubsub_frame {
 /* Takes one complete value, as reply_scan has found it. */
 struct pubsub_frame pubsub_frame_parse(const uint8_t *value, size_t n);
 const char *pubsub_command(bool subscribes, enum topic_kind);
+unsigned pubsub_may_miss(const struct subscriber *);       /* returns the set of enum missed that matters to it */
 bool pubsub_access_denied(const uint8_t *error, size_t n); /* by its error code */
 
 #endif

@@ -12,6 +12,8 @@
 
 #define REDIAL_MS 100u
 #define QUIET_MS 50u   /* after this silence, all that a failed node has sent has been read */
+#define PROOF_MS 1000u /* after this silence, a replaced primary that is down is not expected to end its connection */
+#define ANYTHING (MISSED_MESSAGES | MISSED_EVENTS)
 #define ROUNDING_MS 2u /* of the router's clock and the node's */
 
 struct listener {
@@ -22,8 +24,13 @@ struct listener {
   uint64_t not_before_ms; /* while it is closed */
   struct message_id id;   /* of its next message */
   uint64_t heard_ms;      /* when this listener or an earlier one on the node last got something */
-  bool open, heard, resumes;
-  bool waits; /* its next message waits for another listener */
+  uint64_t down_ms;       /* since when the node has not answered probes; 0: it does */
+  uint64_t lacks_events;  /* the node may lack the client's keyspace events up to this position */
+  bool open, heard, resumes, reports_gaps;
+  bool ready;      /* its first mark has been answered */
+  bool owes_proof; /* messages may be on their way, or may still originate on the node */
+  bool late;       /* the node may not yet have a subscription that the client has seen confirmed */
+  bool waits;      /* its next message waits for another listener */
 };
 
 struct subscriptions {
@@ -34,17 +41,25 @@ struct subscriptions {
   bool draining; /* that node has been sent a mark, so that another can take over */
   int asked;     /* the node that has been sent the first request, or NO_NODE */
   bool answered;
+  bool answer_subscribes;
   struct buf answer; /* that node's replies, and the messages among them */
   bool awaits_redirects;
   uint64_t working_ms; /* when the primary last had a listener */
+  bool needs_standby;  /* a primary has failed, perhaps before it had sent the events of its last commits */
   bool holds;          /* messages wait for the replies to the requests before `held_until` */
   size_t held_until;
   struct seen_messages seen;
   uint64_t events_end; /* the position of the last keyspace event that the client has had or must not get; 0: unknown */
-  uint64_t standby_end;   /* that of the last standby event that it has had */
-  int standby_node;       /* which has sent it */
-  uint64_t standby_term;  /* the router's primary_term at that time */
-  uint64_t subscribed_ms; /* when it last added a subscription */
+  uint64_t standby_end;      /* that of the last standby event that it has had */
+  int standby_node;          /* which has sent it */
+  uint32_t events_term;      /* the highest of the events that it has had (message_id.h); 0: unknown */
+  uint64_t standby_term;     /* the router's primary_term at that time */
+  uint64_t subscribed_ms;    /* when it last added a subscription */
+  uint64_t next_position_ms; /* the earliest time to ask the primary for its position again */
+  struct {
+    uint64_t term, epoch; /* of the last primary that had a listener; 0: none */
+    bool incomplete;      /* a node has been without one since */
+  } listened;
   int echoing; /* the node whose listener must answer its marks before the next request is sent, or NO_NODE */
 };
 
@@ -83,6 +98,13 @@ bool subscriptions_match(const struct client *c, const struct cmd *publish) {
 void subscriptions_await_redirects(struct client *c) {
   if (subscriptions_of(c)) c->subscriptions->awaits_redirects = true;
   client_wake(c);
+}
+
+/* `kinds` is a set of enum missed. As with Redis, the end of the connection tells the client of the gap. */
+static void may_have_missed(struct client *c, unsigned kinds) {
+  if (c->closing || !(kinds & pubsub_may_miss(c->subscriptions->confirmed))) return;
+  c->router->v.subscriber_closes++;
+  client_end(c, NULL);
 }
 
 /* ---- listeners ------------------------------------------------------------------------------------- */
@@ -135,12 +157,15 @@ static void open_listener(struct client *c, int node) {
   *l = (struct listener){.wire = {.changed = client_wake, .owner = c},
                          .heard_ms = l->heard_ms,
                          .open = true,
-                         .resumes = r->v.nodes[node].takes_resumes};
+                         .resumes = r->v.nodes[node].takes_resumes,
+                         .reports_gaps = r->v.nodes[node].reports_gaps,
+                         .late = !r->v.nodes[node].reports_gaps && subscriptions_exist(c)};
   wire_dial(&l->wire, r->transport, r->v.nodes[node].address, r->opt.node_tls);
   wire_command(&l->wire, "DW.ROUTED 0 ID %llu LISTENS", (unsigned long long)c->id);
   const uint64_t since_ms = greatest(l->heard_ms, s->subscribed_ms) + ROUNDING_MS;
   if (l->resumes)
-    wire_command(&l->wire, "DW.ROUTED %llu RESUMES", (unsigned long long)(greatest(r->v.now_ms, since_ms) - since_ms));
+    wire_command(&l->wire, "DW.ROUTED %llu RESUMES%s", (unsigned long long)(greatest(r->v.now_ms, since_ms) - since_ms),
+                 l->reports_gaps ? " GAPS" : "");
   for (enum effect slot = 0; slot < SETUP_SLOTS; slot++)
     if (listeners_need(slot) && c->setup[slot].len) wire_put(&l->wire, c->setup[slot].data, c->setup[slot].len);
   for (enum topic_kind kind = TOPIC_CHANNEL; kind < TOPIC_KINDS; kind++)
@@ -159,8 +184,18 @@ static void open_listeners(struct client *c) {
   }
 }
 
+static void check_end(struct client *c, const struct listener *l) {
+  if (!l->owes_proof) return;
+  c->subscriptions->needs_standby = true;
+  if (!l->reports_gaps)
+    may_have_missed(c, ANYTHING);
+  else if (!l->wire.ended_cleanly || l->wire.in.len)
+    may_have_missed(c, MISSED_MESSAGES);
+}
+
 static void close_listener(struct client *c, int node, uint64_t pause_ms) {
   struct subscriptions *s = c->subscriptions;
+  check_end(c, s->listeners[node]);
   wire_close(&s->listeners[node]->wire);
   *s->listeners[node] =
       (struct listener){.not_before_ms = c->router->v.now_ms + pause_ms, .heard_ms = s->listeners[node]->heard_ms};
@@ -173,6 +208,7 @@ static void close_listener(struct client *c, int node, uint64_t pause_ms) {
 
 void subscriptions_forget_cluster(struct client *c) {
   c->subscriptions->events_end = c->subscriptions->standby_end = 0;
+  c->subscriptions->listened.term = c->subscriptions->events_term = 0;
   for (int node = 0; node < (int)ROUTER_NODES; node++)
     if (listener_at(c, node)) close_listener(c, node, 0);
 }
@@ -188,12 +224,29 @@ void subscriptions_send_setting(struct client *c, const void *command, size_t n)
 
 /* ---- messages and replies -------------------------------------------------------------------------- */
 
+/* Call before using the events or the position of a node that has taken the place of the primary. */
+static void check_standby(struct client *c, const struct listener *l) {
+  struct subscriptions *s = c->subscriptions;
+  if (!s->needs_standby || (l->reports_gaps && l->lacks_events <= s->events_end)) return;
+  may_have_missed(c, MISSED_EVENTS);
+  s->needs_standby = false;
+}
+
+/* True if a node other than this one may yet turn out to have lost earlier messages. */
+static bool awaits_proof(const struct client *c, int node) {
+  for (int other = 0; other < (int)c->router->v.node_count; other++) {
+    const struct listener *l = other == node ? NULL : listener_at(c, other);
+    if (l && l->owes_proof && !l->waits && (l->marks || l->wire.error[0] || !c->router->v.nodes[other].up)) return true;
+  }
+  return false;
+}
+
 /* Makes `node` the one that is relayed. Returns false while earlier messages may still come from another. */
 static bool take_over(struct client *c, int node) {
   struct subscriptions *s = c->subscriptions;
   const struct router *r = c->router;
   if (s->relayed == node) return true;
-  if (s->asked != NO_NODE) return false;
+  if (s->asked != NO_NODE || awaits_proof(c, node)) return false;
   struct listener *old = listener_at(c, s->relayed);
   if (old && r->v.nodes[s->relayed].up) {
     if (!s->draining) send_mark(c, old);
@@ -225,7 +278,7 @@ static void record_change(struct client *c, const struct pubsub_frame *frame, dw
   const bool subscribes = frame->kind == FRAME_SUBSCRIBED;
   (void)bytes;
   if ((!subscribes && frame->kind != FRAME_UNSUBSCRIBED) || !frame->name.bytes) return;
-  if (subscribes) s->subscribed_ms = c->router->v.now_ms;
+  if (subscribes) s->subscribed_ms = c->router->v.now_ms, s->answer_subscribes = true;
   if (!subscribes)
     subscriber_remove(s->confirmed, &frame->name);
   else if (subscriber_add(s->confirmed, &frame->name))
@@ -273,14 +326,21 @@ static bool follows_replies(struct client *c) {
 }
 
 /* An event arrives once for each subscription that it matches. A former primary that hung may send it late. */
-static bool is_duplicate_event(struct client *c, uint64_t position, bool standby) {
+static bool is_duplicate_event(struct client *c, const struct message_id *id) {
   struct subscriptions *s = c->subscriptions;
+  const uint64_t position = id->sequence;
+  const bool standby = id->attempt;
   const bool from_later_primary = s->relayed == c->router->v.primary && c->router->primary_term > s->standby_term;
-  /* In async mode, a further failover can take commits back, and their positions are then used again. */
+  /* In async mode, a failover can take commits back, and their positions are then used again. The event's term tells
+   * that even before a probe has found the new primary, but two forced promotions can have the same term. */
+  if (s->events_term && id->user > s->events_term && position <= s->events_end)
+    s->events_end = position - 1, s->standby_end = 0;
   if (!standby && from_later_primary && position <= s->standby_end) s->events_end = s->standby_end = 0;
   if (standby && position == s->standby_end && s->relayed == s->standby_node) return false;
   if (position <= s->standby_end || (standby && (!s->events_end || position <= s->events_end))) return true;
-  s->events_end = greatest(s->events_end, position);
+  s->events_end = !standby && s->relayed == c->router->v.primary ? position : greatest(s->events_end, position);
+  s->needs_standby &= standby;
+  s->events_term = id->user ? (uint32_t)greatest(s->events_term, id->user) : 0;
   if (standby) s->standby_end = position, s->standby_node = s->relayed, s->standby_term = c->router->primary_term;
   return false;
 }
@@ -288,11 +348,30 @@ static bool is_duplicate_event(struct client *c, uint64_t position, bool standby
 static bool is_duplicate(struct client *c, struct listener *l) {
   const struct message_id id = l->id;
   l->id = (struct message_id){0};
-  if (!l->resumes) c->subscriptions->events_end = 0; /* its events have no positions */
-  if (l->resumes && id.publisher == EVENT_PUBLISHER) return is_duplicate_event(c, id.sequence, id.attempt);
+  if (!l->resumes) c->subscriptions->events_end = c->subscriptions->events_term = 0; /* its events have no positions */
+  if (l->resumes && id.publisher == EVENT_PUBLISHER) return is_duplicate_event(c, &id);
   const int rc = id.publisher ? seen_messages_add(&c->subscriptions->seen, &id) : DW_OK;
   c->wire.out_of_memory |= rc == DW_NO_MEMORY;
   return rc != DW_OK;
+}
+
+/* `position` is 0 unless the node has answered as the primary. */
+static void take_mark(struct client *c, int node, uint64_t position) {
+  struct subscriptions *s = c->subscriptions;
+  struct listener *l = s->listeners[node];
+  const bool answering = s->asked == node && !s->answered;
+  const bool is_primary = l->reports_gaps ? position != 0 : c->router->v.nodes[node].is_primary;
+  /* A former primary may claim the role after a restart, and one that has failed may yet make standby events needed. */
+  const bool takes_position = answering || (node == c->router->v.primary && !awaits_proof(c, node));
+  if (is_primary && takes_position) check_standby(c, l);
+  if ((is_primary || position) && l->late) may_have_missed(c, ANYTHING);
+  if (!is_primary && l->owes_proof) s->needs_standby = false;
+  if (takes_position) s->events_end = answering && !position ? 0 : greatest(s->events_end, position);
+  l->owes_proof = is_primary;
+  l->ready = true;
+  l->marks -= l->marks > 0;
+  l->late &= l->marks > 0;
+  if (answering) take_answer(c);
 }
 
 /* Returns false if the frame has to wait, or if the listener has been closed. */
@@ -303,13 +382,15 @@ static bool take_frame(struct client *c, int node, const uint8_t *bytes, size_t 
   l->heard = true;
   l->heard_ms = c->router->v.now_ms;
   if (bytes[0] == '@') {
-    const uint64_t position = strtoull((const char *)bytes + 1, NULL, 10);
-    s->events_end = answering && !position ? 0 : greatest(s->events_end, position);
-    l->marks -= l->marks > 0;
-    if (answering) take_answer(c);
+    take_mark(c, node, strtoull((const char *)bytes + 1, NULL, 10));
     return true;
   }
   const struct pubsub_frame frame = pubsub_frame_parse(bytes, n);
+  if (frame.kind == FRAME_MESSAGE_ID && frame.id.publisher == GAP_REPORT) {
+    l->lacks_events = greatest(l->lacks_events, frame.id.sequence);
+    if (frame.id.attempt) may_have_missed(c, (unsigned)frame.id.attempt);
+    return true;
+  }
   if (frame.kind == FRAME_MESSAGE_ID) {
     l->id = frame.id;
     return true;
@@ -319,7 +400,11 @@ static bool take_frame(struct client *c, int node, const uint8_t *bytes, size_t 
     l->waits = true;
     return false;
   }
-  if (is_message && is_duplicate(c, l)) return true;
+  if (frame.kind == FRAME_MESSAGE) {
+    l->owes_proof = true;
+    check_standby(c, l);
+  }
+  if (c->closing || (is_message && is_duplicate(c, l))) return true;
   if (is_message ? s->answer.len > 0 : answering) {
     if (buf_append(&s->answer, bytes, n)) c->wire.out_of_memory = true;
   } else if (is_message) {
@@ -328,6 +413,18 @@ static bool take_frame(struct client *c, int node, const uint8_t *bytes, size_t 
     take_error(c, node, bytes, n);
   }
   return l->open;
+}
+
+static bool is_gone(const struct client *c, int node) {
+  const struct router_view *v = &c->router->v;
+  const struct listener *l = listener_at(c, node);
+  const uint64_t timeout_ms = c->router->opt.timeout_ms;
+  const bool must_prove = l->owes_proof && !l->waits && node != v->primary;
+  if (!v->nodes[node].address[0]) return true;
+  if (v->nodes[node].up) return must_prove && l->marks && v->now_ms - greatest(l->marked_ms, l->heard_ms) > timeout_ms;
+  if (must_prove) return v->now_ms - greatest(l->down_ms, l->heard_ms) > PROOF_MS;
+  /* A node that hangs must not deliver a message after its repeat has been forgotten. */
+  return (c->subscriptions->asked == node && node != v->primary) || v->now_ms - l->down_ms > timeout_ms;
 }
 
 static void read_listener(struct client *c, int node) {
@@ -348,14 +445,48 @@ static void read_listener(struct client *c, int node) {
   if (reports_kill(in)) client_end(c, NULL);
   wire_read(&l->wire, true); /* first, so that a failed write does not discard what a crashed node has sent */
   wire_flush(&l->wire);
-  /* A node that hangs must not deliver a message after its repeat has been forgotten. */
-  const bool hangs = l->marks && v->now_ms - l->marked_ms > c->router->opt.timeout_ms;
-  const bool replaced = c->subscriptions->asked == node && node != v->primary;
-  const bool gone = !v->nodes[node].address[0] || (!v->nodes[node].up && (replaced || hangs));
-  if (rc == DW_CORRUPT || gone || (l->wire.error[0] && !l->waits))
+  const struct node_facts *n = &v->nodes[node];
+  const bool has_returned = n->up && l->down_ms;
+  l->down_ms = n->up ? 0 : l->down_ms ? l->down_ms : v->now_ms;
+  l->owes_proof |= l->ready && n->up && n->is_primary;
+  const bool can_prove = l->owes_proof && n->up && !n->is_primary && v->now_ms - l->marked_ms >= QUIET_MS;
+  /* An idle connection would not notice that the node's machine has restarted. A node that is down gets no mark,
+   * because unread input would turn its crash into a reset. */
+  if (rc == DW_CORRUPT || is_gone(c, node) || (l->wire.error[0] && !l->waits))
     close_listener(c, node, REDIAL_MS);
-  else if (!v->nodes[node].up && !l->marks)
-    send_mark(c, l); /* an idle connection would not notice that the node's machine has restarted */
+  else if (!l->marks && (has_returned || can_prove))
+    send_mark(c, l);
+}
+
+/* Each node must have the standby events from the client's position on, which a mark on the primary advances. */
+static void update_position(struct client *c, struct listener *primary) {
+  struct subscriptions *s = c->subscriptions;
+  const struct router_view *v = &c->router->v;
+  for (int node = 0; node < (int)v->node_count && !primary->marks && v->now_ms >= s->next_position_ms; node++) {
+    const struct listener *l = listener_at(c, node);
+    if (!l || l->lacks_events <= s->events_end) continue;
+    s->next_position_ms = v->now_ms + REDIAL_MS;
+    send_mark(c, primary);
+  }
+}
+
+/* A primary that has come and gone without a listener cannot report what was missed. `primary` may be NULL. */
+static void check_succession(struct client *c, const struct listener *primary) {
+  struct subscriptions *s = c->subscriptions;
+  const struct router *r = c->router;
+  if (primary && primary->ready) {
+    const bool skipped = r->primary_term > s->listened.term + 1 ||
+                         epoch_starts_between(&r->epoch_starts, s->listened.epoch, r->v.mark.epoch);
+    if (skipped && s->listened.term && s->listened.incomplete) may_have_missed(c, ANYTHING);
+    s->listened.term = r->primary_term;
+    s->listened.epoch = r->v.mark.epoch;
+    s->listened.incomplete = false;
+  }
+  if (!subscriptions_exist(c)) s->listened.term = 0;
+  for (int node = 0; node < (int)r->v.node_count; node++) {
+    const struct listener *l = listener_at(c, node);
+    s->listened.incomplete |= r->v.nodes[node].address[0] && !(l && l->ready);
+  }
 }
 
 void subscriptions_run(struct client *c) {
@@ -369,7 +500,13 @@ void subscriptions_run(struct client *c) {
   if (c->closing) return;
   s->holds = s->holds && !hold_has_ended(c);
   if (subscriptions_exist(c) || s->awaits_redirects) open_listeners(c);
-  const struct listener *l = primary_is_up(v) ? listener_at(c, v->primary) : NULL;
+  struct listener *l = primary_is_up(v) ? listener_at(c, v->primary) : NULL;
+  check_succession(c, l);
+  /* An idle primary is relayed too, so that it is drained before the next one. */
+  if (l && l->ready && !l->waits && take_over(c, v->primary) && !awaits_proof(c, v->primary)) {
+    check_standby(c, l);
+    if (l->resumes) update_position(c, l);
+  }
   if (!subscriptions_exist(c) || (l && !l->marks)) s->working_ms = v->now_ms;
   if (v->now_ms - s->working_ms > c->router->opt.timeout_ms || (subscriptions_exist(c) && primary_needs_pinning(v)))
     client_end(c, NULL);
@@ -408,6 +545,11 @@ bool subscriptions_answer(struct client *c) {
   struct subscriptions *s = subscriptions_of(c);
   if (s && s->asked == NO_NODE) ask_primary(c);
   if (!s || !s->answered || !others_are_ready(c)) return false;
+  for (int node = 0; s->answer_subscribes && node < (int)c->router->v.node_count; node++) {
+    struct listener *l = listener_at(c, node);
+    if (l && l->marks && !l->waits && node != s->asked) l->late = true;
+  }
+  s->answer_subscribes = false;
   walk_answer(c, relay);
   buf_free(&s->answer);
   s->asked = NO_NODE;

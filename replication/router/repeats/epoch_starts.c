@@ -21,3 +21,9 @@ bool epoch_starts_include(const struct epoch_starts *s, uint64_t epoch, uint64_t
     if (s->at[i - 1].epoch == epoch) return lsn <= s->at[i].lsn;
   return false;
 }
+
+bool epoch_starts_between(const struct epoch_starts *s, uint64_t after, uint64_t before) {
+  for (size_t i = 0; i < s->count; i++)
+    if (s->at[i].epoch > after && s->at[i].epoch < before) return true;
+  return false;
+}

@@ -19,5 +19,7 @@ struct epoch_starts {
 void epoch_starts_load(struct epoch_starts *, dw_bytes info);
 /* For a write of an earlier epoch. Returns false if the primary lacks it, or if the list does not reach back to it. */
 bool epoch_starts_include(const struct epoch_starts *, uint64_t epoch, uint64_t lsn);
+bool epoch_starts_between(const struct epoch_starts *, uint64_t after,
+                          uint64_t before); /* true if it lists such an epoch */
 
 #endif

@@ -107,7 +107,7 @@ void set_block(struct conn *c, enum block b) {
 void conn_drop(struct conn *c) {
   if (c->closing) return;
   c->closing = true;
-  if (c->tls) conn_tls_shutdown(c);
+  if (c->tls && !c->pubsub.wants_gaps) conn_tls_shutdown(c); /* a router must see whether the socket is reset */
   preauth_forget(&c->l->preauth, &c->unauthenticated);
   if (c->blocking.reason == BLOCK_END && !c->listed) c->l->turned_away--;
   set_block(c, BLOCK_NONE);
@@ -306,6 +306,7 @@ void flush_out(struct conn *c) {
     }
     if (c->output.buf.cap > IN_CHUNK) buf_free(&c->output.buf); /* empty, and too large to keep */
   }
+  if (c->pubsub.wants_gaps) delivery_note_unsent(c);
   clients_show(c);
   bool idle = c->blocking.reason == BLOCK_NONE && !c->input.parsed && c->input.buf.len == c->input.used;
   if ((c->quit || (c->leave && idle)) && !c->queue.count && !c->output.buf.len && !c->output.sending) conn_end(c);

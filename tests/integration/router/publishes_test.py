@@ -58,8 +58,10 @@ def a_repeat_after_a_kill_arrives_once(processes):
 def a_reply_waits_for_the_subscribers_sockets(processes):
     node, = new_cluster(processes, 1, "--resp-threads=2", "--notify-keyspace-events=E$")
     router = start_router(processes, [node])
-    publisher, subscribers = Raw(router), [Raw(router).send("SUBSCRIBE news __keyevent@0__:set").skip_to(":2") for _ in range(50)]
-    for commands in (["PUBLISH news x"], ["MULTI", "PUBLISH news x", "EXEC"], ["SET x 1"]) * 5:
+    routed, direct = Raw(router), Raw(node)
+    subscribers = [Raw(router).send("SUBSCRIBE news __keyevent@0__:set").skip_to(":2") for _ in range(50)]
+    plain, transaction = ["PUBLISH news x"], ["MULTI", "PUBLISH news x", "EXEC"]
+    for publisher, commands in ((routed, plain), (routed, transaction), (routed, ["SET x 1"]), (direct, plain), (direct, transaction)) * 5:
         publisher.pipeline(*commands)
         node.freeze()
         for c in subscribers:

@@ -60,7 +60,7 @@ static enum handled cmd_dw_routed(struct conn *c, const struct cmd *whole) {
     set_block(c, BLOCK_WRITES);
     return HANDLE_LATER;
   }
-  channels_open_backlog(c->s->delivery.channels);
+  delivery_open_backlog(c->s);
   if (whole->argc == 3 && cmd_is(whole, 2, "PROBES") && !c->pubsub.subscriber && !c->tracker && !c->listens) {
     clients_set_probe(c);
     return reply_ok(c, whole);
@@ -70,10 +70,12 @@ static enum handled cmd_dw_routed(struct conn *c, const struct cmd *whole) {
     return HANDLED;
   }
   uint64_t absent_ms;
-  if (whole->argc == 3 && cmd_is(whole, 2, "RESUMES") && c->listens && !c->pubsub.subscriber &&
+  const bool wants_gaps = whole->argc == 4 && cmd_is(whole, 3, "GAPS");
+  if ((whole->argc == 3 || wants_gaps) && cmd_is(whole, 2, "RESUMES") && c->listens && !c->pubsub.subscriber &&
       cmd_number(whole, 1, 0, INT64_MAX, &absent_ms)) {
     const uint64_t now_ms = server_now_ns() / 1000000;
     c->pubsub.resumes_ms = absent_ms < now_ms ? now_ms - absent_ms : 1;
+    c->pubsub.wants_gaps = wants_gaps;
     return reply_ok(c, whole);
   }
   struct cmd rest = *whole, *cmd = &rest;

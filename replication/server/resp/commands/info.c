@@ -144,7 +144,7 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   /* dw_commit_across and the router read these. */
   add(b, "dw_gap_epoch:%llu\r\ndw_id_time_ms:%llu\r\n", (unsigned long long)gap_epoch,
       (unsigned long long)cluster_time_for_id_ms(c->s->e));
-  add(b, "dw_router_protocol:3\r\n");                         /* see struct node_facts in router/router.h */
+  add(b, "dw_router_protocol:4\r\n");                         /* see struct node_facts in router/router.h */
   add(b, "dw_node_ids:%llu", (unsigned long long)s->node_id); /* then its followers, also the disconnected ones */
   for (uint32_t i = 0; i < s->follower_count; i++) add(b, ",%llu", (unsigned long long)s->followers[i].node_id);
   add(b, "\r\ndw_token_reach_ms:%llu\r\ndw_epoch_starts:", (unsigned long long)s->token_reach_ms); /* for routers */

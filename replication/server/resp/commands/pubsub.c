@@ -62,7 +62,9 @@ static int add(struct conn *c, const struct topic_name *name) {
     return dw_fail(DW_INVALID, "cannot subscribe: this connection has reached the limit of %u subscriptions",
                    SUBSCRIPTIONS_MAX);
   rc = memory_reserve(c, &none, name->n + 1); /* its existing subscriptions count too */
-  return rc ? rc : subscriber_add(c->pubsub.subscriber, name);
+  if (rc == DW_OK) rc = subscriber_add(c->pubsub.subscriber, name);
+  if (rc == DW_OK) delivery_subscribed(c, name);
+  return rc;
 }
 
 static enum handled subscribe(struct conn *c, const struct cmd *cmd, enum topic_kind kind) {
@@ -194,7 +196,7 @@ static enum handled cmd_publish(struct conn *c, const struct cmd *cmd) {
 
 static bool take_id(struct conn *c, const struct cmd *cmd) {
   const struct message_id id = message_id_decode(cmd->argv[1], cmd->argl[1]);
-  if (!c->routed || !id.publisher || id.publisher == EVENT_PUBLISHER) return false;
+  if (!c->routed || !id.publisher || id.publisher == EVENT_PUBLISHER || id.publisher == GAP_REPORT) return false;
   c->pubsub.id = id;
   c->pubsub.id.user = auth_user_id(c);
   return true;
@@ -233,6 +235,8 @@ static int edit_publish(struct key_command *e, const struct cmd *cmd) {
     return dw_fail(DW_INVALID, "a transaction or script can publish at most %u bytes of Pub/Sub messages",
                    PUBSUB_WAITING_MAX);
   int rc = pubsub_item_put(&e->job->news, &m);
+  /* The repeat of a numbered transaction publishes its messages again. Nothing does that for other jobs. */
+  if (rc == DW_OK && !e->job->message_id.publisher) rc = channels_announce(e->job->channels, &m, &e->job->announcement);
   return rc ? rc : resp_int(e->reply, (long long)channels_audience(e->job->channels, &m));
 }
 

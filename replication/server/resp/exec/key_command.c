@@ -23,6 +23,7 @@
 #include "replication/server/resp/exec/scripts.h"
 #include "replication/server/resp/notify/string_command.h"
 #include "replication/server/resp/notify/tracking.h"
+#include "replication/server/resp/pubsub/channels.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/two_phase/two_phase_job.h"
 #include "wal/base/page_alloc.h"
@@ -370,6 +371,7 @@ void job_free(struct job *j) {
   buf_free(&j->bytes);
   buf_free(&j->watched);
   buf_free(&j->news);
+  if (j->announcement) channels_end_announcement(j->channels, j->announcement);
   user_release(j->user);
   free(j);
 }

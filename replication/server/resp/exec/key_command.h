@@ -49,13 +49,14 @@ struct job {
   bool routed;                 /* the client is a router */
   struct write_stream *stream; /* the connection's */
   struct user *user;           /* a reference to the user whose permissions scripts have; NULL: no restrictions */
-  const struct conn *audit_conn;   /* the connection to name in the audit log if a script is denied a command */
-  struct buf news;                 /* messages from the last run, for delivery_publish_job */
-  struct message_id message_id;    /* of the first of them; zeroed unless a router has numbered them */
-  bool repeats_messages;           /* an earlier attempt has committed, and may have published them */
-  struct tracker *tracker;         /* gets the keys that its scripts read (notify/tracking.h); may be NULL */
-  struct two_phase_job *two_phase; /* owned; set if the job is a prepare or a later step */
-  uint8_t string_command;          /* to record in its commit (notify/string_command.h); 0: none */
+  const struct conn *audit_conn;     /* the connection to name in the audit log if a script is denied a command */
+  struct buf news;                   /* messages from the last run, for delivery_publish_job */
+  struct message_id message_id;      /* of the first of them; zeroed unless a router has numbered them */
+  struct announcement *announcement; /* owned; see channels_announce */
+  bool repeats_messages;             /* an earlier attempt has committed, and may have published them */
+  struct tracker *tracker;           /* gets the keys that its scripts read (notify/tracking.h); may be NULL */
+  struct two_phase_job *two_phase;   /* owned; set if the job is a prepare or a later step */
+  uint8_t string_command;            /* to record in its commit (notify/string_command.h); 0: none */
 };
 /* Returns the earlier of two expiry times, where 0 means never. */
 static inline uint64_t earlier_expiry(uint64_t a_ms, uint64_t b_ms) {

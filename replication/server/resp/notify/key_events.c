@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "engine/core/engine.h"
 #include "engine/collections/changes.h"
 #include "engine/commit/submit/probe_write.h"
 #include "engine/expiry/swept.h"
@@ -21,6 +22,7 @@ struct publisher {
   struct added_walk increments;
   struct buf channel;
   dw_lsn lsn;
+  uint32_t term;
   size_t events; /* of the commit so far */
   bool originates_here, lost;
 };
@@ -42,7 +44,7 @@ static void publish_on(struct publisher *p, const char *prefix, uint8_t ns, stru
   }
   const struct pubsub_item m = {
       .channel = p->channel.data, .channel_n = p->channel.len, .text = text.data, .text_n = text.n};
-  channels_publish_event(p->channels, &m, event_position(p->lsn, p->events++), p->originates_here);
+  channels_publish_event(p->channels, &m, event_position(p->lsn, p->events++), p->term, p->originates_here);
 }
 
 static void publish(struct publisher *p, uint32_t class, const char *event, struct event_key key) {
@@ -70,10 +72,14 @@ static bool may_match(const struct topic_name *t, const char *prefix) {
   return true;
 }
 
+bool topic_may_have_key_events(const struct topic_name *t) {
+  return t->kind != TOPIC_SHARDED && (may_match(t, BY_KEY) || may_match(t, BY_NAME));
+}
+
 bool subscribes_to_key_events(const struct subscriber *who) {
   for (enum topic_kind kind = TOPIC_CHANNEL; kind <= TOPIC_PATTERN; kind++)
     for (const struct topic_name *t = NULL; (t = subscriber_next(who, kind, t));)
-      if (may_match(t, BY_KEY) || may_match(t, BY_NAME)) return true;
+      if (topic_may_have_key_events(t)) return true;
   return false;
 }
 
@@ -156,12 +162,13 @@ static void publish_delete(struct publisher *p, const struct change *c) {
 
 /* As in Redis, emptying a database has no event. */
 bool key_events_publish(struct channels *channels, uint32_t classes, const struct applied_commit *applied) {
-  if (!channels_want_events(channels)) return true;
+  if (!channels_want_events(channels, applied->originates_here)) return true;
   const struct wal_commit *commit = &applied->commit;
   struct publisher p = {.channels = channels,
                         .classes = classes,
                         .commit = commit,
                         .lsn = applied->lsn,
+                        .term = (uint32_t)epoch_term(applied->epoch) + 1,
                         .command = string_command_of_commit(commit),
                         .originates_here = applied->originates_here};
   struct change_reader r = changes_begin(applied->tag, commit->body, commit->body_bytes);

@@ -11,6 +11,7 @@
 bool key_events_publish(struct channels *, uint32_t classes, const struct applied_commit *);
 /* Returns true, and sets *key, if the message is on one of the channels of events. */
 bool key_of_event(const struct pubsub_item *, struct slice *key);
+bool topic_may_have_key_events(const struct topic_name *);
 /* True if one of the subscriptions may match such a channel. Call it on the subscriber's loop. */
 bool subscribes_to_key_events(const struct subscriber *);
 

@@ -78,6 +78,12 @@ struct subscriber {
   struct inbox standby;
   LIST_ENTRY(subscriber) with_standby; /* it is in that list while it has standby events */
   bool catches_up, woken;
+  struct message_id gaps; /* its report */
+  bool gaps_changed;      /* since it was last collected */
+  uint64_t announced;     /* the number of the last announcement of a message for it */
+  atomic_bool resets;     /* what set_reset was last told; also read without mu */
+  void (*set_reset)(int, bool);
+  int socket;
   TAILQ_ENTRY(subscriber) in_line;
 };
 
@@ -96,7 +102,19 @@ struct backlog_entry {
   uint64_t at_ms;
 };
 
+struct announcement {
+  uint64_t number;
+  TAILQ_ENTRY(announcement) by_age;
+};
+
+/* When the last message and the last keyspace event originated on this node; 0: never. */
+struct last_origins {
+  uint64_t message_ms, event_ms;
+};
+
 struct backlog {
+  struct last_origins before; /* it was opened */
+  uint64_t position;          /* it lacks the keyspace events up to this one */
   struct buf entries;
   size_t bytes;
   atomic_uint_fast64_t until_ms; /* 0: it is closed; also read without mu */
@@ -115,6 +133,10 @@ struct channels {
   LIST_HEAD(, topic) topics[TOPIC_KINDS];
   size_t count[TOPIC_KINDS];
   struct backlog backlog;
+  struct last_origins origins;
+  uint64_t last_event; /* its position */
+  TAILQ_HEAD(, announcement) announcements;
+  uint64_t announced; /* the number of the last one */
   LIST_HEAD(, subscriber) with_standby;
   size_t standby_bytes; /* their entries, and each message once */
   size_t held;          /* of the budget */
@@ -132,6 +154,7 @@ struct channels *channels_create(unsigned loops, void (*wake)(void *arg, unsigne
   all->budget = budget;
   all->loops = loops;
   pthread_mutex_init(&all->mu, NULL);
+  TAILQ_INIT(&all->announcements);
   for (unsigned i = 0; i < loops; i++) TAILQ_INIT(&all->lines[i].woken);
   return all;
 }
@@ -210,9 +233,10 @@ size_t channels_topics(struct channels *all, enum topic_kind kind) {
   return n;
 }
 
-bool channels_want_events(struct channels *all) {
+bool channels_want_events(struct channels *all, bool originates_here) {
   pthread_mutex_lock(&all->mu);
   const bool wanted = all->count[TOPIC_CHANNEL] || all->count[TOPIC_PATTERN] || all->backlog.until_ms;
+  if (!wanted && originates_here) all->origins.event_ms = all->now_ms();
   pthread_mutex_unlock(&all->mu);
   return wanted;
 }
@@ -288,19 +312,30 @@ static bool inbox_drain(struct inbox *in, hear_fn hear, void *owner) {
   return hears;
 }
 
-/* Removes the oldest standby events until at most `bytes` are left. The subscriber must have some. */
-static void trim_standby(struct subscriber *who, size_t bytes) {
+static void note_gaps(struct subscriber *who, uint64_t position, unsigned missed) {
+  who->gaps_changed |= position > who->gaps.sequence || missed;
+  who->gaps.sequence = greatest(who->gaps.sequence, position);
+  who->gaps.attempt |= missed;
+}
+
+/* Removes the oldest standby events until at most `bytes` are left, or the next one is after `up_to`. The subscriber
+ * must have some. Returns the position of the last one that was removed. */
+static uint64_t remove_standby(struct subscriber *who, size_t bytes, uint64_t up_to) {
   struct channels *all = who->all;
   struct buf *entries = &who->standby.entries, rest = {0};
   size_t at = 0;
+  uint64_t last = 0;
   while (at < entries->len && who->standby.bytes > bytes) {
     struct inbox_entry l;
     memcpy(&l, entries->data + at, sizeof l);
+    if (l.message->id.sequence > up_to) break;
+    last = l.message->id.sequence;
     at += sizeof l + l.pattern_n;
     who->standby.bytes -= entry_bytes(&l);
     if (!--l.message->standby_refs) all->standby_bytes -= message_bytes(l.message);
     message_unref(l.message);
   }
+  if (!at) return 0;
   all->standby_bytes -= entries->cap;
   buf_consume(entries, at);
   if (!entries->len || buf_append(&rest, entries->data, entries->len) == DW_OK) { /* frees the unused capacity */
@@ -309,6 +344,21 @@ static void trim_standby(struct subscriber *who, size_t bytes) {
   }
   all->standby_bytes += entries->cap;
   if (!entries->len) LIST_REMOVE(who, with_standby);
+  return last;
+}
+
+static void trim_standby(struct subscriber *who, size_t bytes) {
+  note_gaps(who, remove_standby(who, bytes, UINT64_MAX), 0);
+}
+
+void channels_drop_standby(struct channels *all, uint64_t up_to_position) {
+  pthread_mutex_lock(&all->mu);
+  for (struct subscriber *s = LIST_FIRST(&all->with_standby), *next; s; s = next) {
+    next = LIST_NEXT(s, with_standby);
+    note_gaps(s, remove_standby(s, 0, up_to_position), 0);
+  }
+  count_kept(all);
+  pthread_mutex_unlock(&all->mu);
 }
 
 static void keep_standby(struct subscriber *who, const struct topic *t, struct message *m) {
@@ -316,6 +366,7 @@ static void keep_standby(struct subscriber *who, const struct topic *t, struct m
   const struct inbox before = who->standby;
   if (!m || !inbox_add(&who->standby, t, m)) {
     who->standby.bytes = before.bytes;
+    note_gaps(who, 0, MISSED_EVENTS);
     return;
   }
   if (!before.entries.len) LIST_INSERT_HEAD(&all->with_standby, who, with_standby);
@@ -341,23 +392,27 @@ static void release_standby(struct subscriber *who) {
     at += sizeof l + l.pattern_n;
   }
   who->inbox.bytes += who->standby.bytes;
-  trim_standby(who, 0);
+  remove_standby(who, 0, UINT64_MAX);
+}
+
+static void wake_subscriber(struct subscriber *who) {
+  struct line *line = &who->all->lines[who->loop];
+  if (who->woken) return;
+  who->woken = true;
+  TAILQ_INSERT_TAIL(&line->woken, who, in_line);
+  atomic_fetch_add(&line->count, 1);
+  who->all->wake(who->all->arg, who->loop);
 }
 
 /* m is NULL if there was no memory for the message. Returns true if the subscriber's inbox has changed. */
 static bool post(struct subscriber *who, const struct topic *t, struct message *m, enum audience to) {
   struct channels *all = who->all;
-  struct line *line = &all->lines[who->loop];
   if (who->catches_up && all->backlog.until_ms) return false;
   if (who->resumes && to & STANDBY) keep_standby(who, t, m);
   if (!(to & (who->routed ? LISTENERS : DIRECT))) return false;
   if (who->resumes) release_standby(who);
   who->inbox.lost = who->inbox.lost || !m || !inbox_add(&who->inbox, t, m);
-  if (who->woken) return true;
-  who->woken = true;
-  TAILQ_INSERT_TAIL(&line->woken, who, in_line);
-  atomic_fetch_add(&line->count, 1);
-  all->wake(all->arg, who->loop);
+  wake_subscriber(who);
   return true;
 }
 
@@ -407,6 +462,9 @@ static size_t reach(struct channels *all, const struct pubsub_item *news, const 
   const struct topic_name name = name_of(news);
   pthread_mutex_lock(&all->mu);
   if (posts && all->backlog.until_ms && to != DIRECT) backlog_add(all, p.message, to);
+  if (posts && id->publisher == EVENT_PUBLISHER) all->last_event = id->sequence;
+  if (posts && to & LISTENERS)
+    *(id->publisher == EVENT_PUBLISHER ? &all->origins.event_ms : &all->origins.message_ms) = all->now_ms();
   const struct topic *t = find(&all->tree, &name);
   size_t n = t ? subscriptions_in(t, to) : 0;
   if (t && posts) add_to_inboxes(all, t, &p);
@@ -422,9 +480,9 @@ static size_t reach(struct channels *all, const struct pubsub_item *news, const 
   return n;
 }
 
-void channels_publish_event(struct channels *all, const struct pubsub_item *event, uint64_t position,
+void channels_publish_event(struct channels *all, const struct pubsub_item *event, uint64_t position, uint32_t term,
                             bool originates_here) {
-  const struct message_id id = {EVENT_PUBLISHER, position, !originates_here, 0};
+  const struct message_id id = {EVENT_PUBLISHER, position, !originates_here, term};
   reach(all, event, &id, originates_here ? EVERYBODY : DIRECT_AND_STANDBY);
 }
 
@@ -456,19 +514,31 @@ bool subscriber_collect(struct subscriber *who, hear_fn hear) {
   pthread_mutex_lock(&who->all->mu);
   struct inbox in = who->inbox;
   who->inbox = (struct inbox){0};
+  const struct message_id gaps = who->gaps;
+  const bool reports = hear && who->set_reset && who->gaps_changed;
+  who->gaps_changed = false;
+  who->gaps.attempt = 0;
   if (who->woken) {
     TAILQ_REMOVE(&line->woken, who, in_line);
     atomic_fetch_sub(&line->count, 1);
   }
   who->woken = false;
   pthread_mutex_unlock(&who->all->mu);
+  if (reports && !hear(who->owner, NULL, NULL, &gaps)) in.lost = true;
   return inbox_drain(&in, hear, who->owner);
 }
 
-void channels_open_backlog(struct channels *all) {
-  if (atomic_load(&all->backlog_was_opened)) return;
+bool channels_backlog_was_opened(struct channels *all) {
+  return atomic_load(&all->backlog_was_opened);
+}
+
+void channels_open_backlog(struct channels *all, uint64_t position) {
   pthread_mutex_lock(&all->mu);
-  if (!atomic_exchange(&all->backlog_was_opened, true)) all->backlog.until_ms = all->now_ms() + BACKLOG_MS;
+  if (!atomic_exchange(&all->backlog_was_opened, true)) {
+    all->backlog.until_ms = all->now_ms() + BACKLOG_MS;
+    all->backlog.before = all->origins;
+    all->backlog.position = greatest(position, all->last_event);
+  }
   pthread_mutex_unlock(&all->mu);
 }
 
@@ -479,6 +549,78 @@ void channels_expire_backlog(struct channels *all) {
   backlog_close(&all->backlog);
   count_kept(all);
   pthread_mutex_unlock(&all->mu);
+}
+
+/* ---- messages that a crash would lose -------------------------------------------------------------- */
+
+static void set_resets(struct subscriber *who, bool resets) {
+  if (atomic_exchange(&who->resets, resets) != resets) who->set_reset(who->socket, resets);
+}
+
+void subscriber_set_unsent(struct subscriber *who, bool unsent) {
+  if (!who->set_reset || (!unsent && !who->resets)) return;
+  pthread_mutex_lock(&who->all->mu);
+  const struct announcement *oldest = TAILQ_FIRST(&who->all->announcements);
+  set_resets(who, unsent || who->woken || (oldest && oldest->number <= who->announced));
+  pthread_mutex_unlock(&who->all->mu);
+}
+
+static void visit_topic(const struct topic *t, void (*visit)(struct subscriber *, void *), void *arg) {
+  for (const struct subscription *sub = LIST_FIRST(&t->subscriptions); sub; sub = LIST_NEXT(sub, of_topic))
+    if (sub->who->set_reset) visit(sub->who, arg);
+}
+
+/* Visits the message's listeners that get reports of gaps. */
+static void visit_listeners(struct channels *all, const struct pubsub_item *m,
+                            void (*visit)(struct subscriber *, void *), void *arg) {
+  const struct topic_name name = name_of(m);
+  pthread_mutex_lock(&all->mu);
+  const struct topic *t = find(&all->tree, &name);
+  if (t && t->routed) visit_topic(t, visit, arg);
+  for (t = LIST_FIRST(&all->topics[TOPIC_PATTERN]); t && name.kind == TOPIC_CHANNEL; t = LIST_NEXT(t, of_kind))
+    if (t->routed && resp_glob(t->bytes, t->name.n, m->channel, m->channel_n)) visit_topic(t, visit, arg);
+  pthread_mutex_unlock(&all->mu);
+}
+
+struct announcing {
+  struct announcement *announcement;
+  bool failed;
+};
+
+static void announce_to(struct subscriber *who, void *arg) {
+  struct announcing *a = arg;
+  if (!a->announcement && (a->announcement = malloc(sizeof *a->announcement))) {
+    a->announcement->number = ++who->all->announced;
+    TAILQ_INSERT_TAIL(&who->all->announcements, a->announcement, by_age);
+  }
+  a->failed |= !a->announcement;
+  if (a->failed) return;
+  who->announced = greatest(who->announced, a->announcement->number);
+  set_resets(who, true);
+}
+
+int channels_announce(struct channels *all, const struct pubsub_item *m, struct announcement **announcement) {
+  struct announcing a = {*announcement, false};
+  if (channels_backlog_was_opened(all)) visit_listeners(all, m, announce_to, &a); /* or no router has connected */
+  *announcement = a.announcement;
+  return a.failed ? dw_fail_nomem(sizeof **announcement) : DW_OK;
+}
+
+void channels_end_announcement(struct channels *all, struct announcement *a) {
+  pthread_mutex_lock(&all->mu);
+  TAILQ_REMOVE(&all->announcements, a, by_age);
+  pthread_mutex_unlock(&all->mu);
+  free(a);
+}
+
+static void report_missed(struct subscriber *who, void *arg) {
+  (void)arg;
+  note_gaps(who, 0, MISSED_MESSAGES);
+  wake_subscriber(who);
+}
+
+void channels_abandon(struct channels *all, const struct pubsub_item *m) {
+  visit_listeners(all, m, report_missed, NULL);
 }
 
 /* ---- tickets --------------------------------------------------------------------------------------- */
@@ -520,7 +662,7 @@ void channels_end_sending(struct channels *all, unsigned loop) {
 
 struct subscriber *subscriber_create(struct channels *all, unsigned loop, void *owner) {
   struct subscriber *who = malloc(sizeof *who);
-  if (who) *who = (struct subscriber){.all = all, .loop = loop, .owner = owner};
+  if (who) *who = (struct subscriber){.all = all, .loop = loop, .owner = owner, .gaps = {.publisher = GAP_REPORT}};
   return who;
 }
 
@@ -528,6 +670,17 @@ void subscriber_set_routed(struct subscriber *who, bool resumes, bool catches_up
   who->routed = true;
   who->resumes = resumes;
   who->catches_up = catches_up;
+}
+
+void subscriber_report_gaps(struct subscriber *who, void (*set_reset)(int, bool), int socket) {
+  who->set_reset = set_reset;
+  who->socket = socket;
+}
+
+void subscriber_lacks_events(struct subscriber *who, uint64_t up_to_position) {
+  pthread_mutex_lock(&who->all->mu);
+  note_gaps(who, greatest(up_to_position, who->all->last_event), 0);
+  pthread_mutex_unlock(&who->all->mu);
 }
 
 void subscriber_release_standby(struct subscriber *who) {
@@ -547,19 +700,27 @@ static void post_matches(struct subscriber *who, const struct backlog_entry *e) 
     if (resp_glob(sub->name.bytes, sub->name.n, name.bytes, name.n)) post(who, sub->topic, e->message, e->to);
 }
 
-void subscriber_catch_up(struct subscriber *who, uint64_t since_ms, uint64_t after_position) {
+bool subscriber_catch_up(struct subscriber *who, uint64_t since_ms, uint64_t purged) {
   struct backlog *b = &who->all->backlog;
   channels_expire_backlog(who->all);
   pthread_mutex_lock(&who->all->mu);
   who->catches_up = false;
+  const bool is_open = b->until_ms;
+  const struct last_origins *lost = is_open ? &b->before : &who->all->origins;
+  note_gaps(who, is_open ? b->position : 0,
+            (lost->message_ms >= since_ms ? MISSED_MESSAGES : 0u) | (lost->event_ms >= since_ms ? MISSED_EVENTS : 0u));
   const struct backlog_entry *entries = (const void *)b->entries.data;
   for (size_t i = 0; i < b->entries.len / sizeof *entries; i++) {
     const struct message_id *id = &entries[i].message->id;
-    if (entries[i].at_ms >= since_ms && (id->publisher != EVENT_PUBLISHER || id->sequence > after_position))
+    const bool is_event = id->publisher == EVENT_PUBLISHER, is_due = entries[i].at_ms >= since_ms;
+    if (is_due && (!is_event || id->sequence > purged))
       post_matches(who, &entries[i]);
+    else if (is_event)
+      note_gaps(who, id->sequence, is_due && entries[i].to & LISTENERS ? MISSED_EVENTS : 0);
   }
   count_kept(who->all);
   pthread_mutex_unlock(&who->all->mu);
+  return is_open;
 }
 
 static bool join(struct subscription *sub, struct subscriber *who, const struct topic_name *name) {

@@ -2,12 +2,14 @@
 #include "replication/server/resp/pubsub/delivery.h"
 
 #include <stdio.h>
+#include <sys/socket.h>
 
 #include "engine/core/engine.h"
 #include "engine/erasure/erasure.h"
 #include "replication/failover/machine.h"
 #include "replication/node/pubsub_relay.h"
 #include "replication/protocol/pubsub_sharded.h"
+#include "replication/server/config/event_classes.h"
 #include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/conn_memory.h"
@@ -80,7 +82,7 @@ size_t delivery_publish(struct conn *c, const struct pubsub_item *m, const struc
   /* A router's request was accepted by a primary, even if the role has changed since. */
   if (!c->routed && server_role(s) != DW_PRIMARY) return channels_publish_unrouted(s->delivery.channels, m);
   const size_t reached = channels_publish(s->delivery.channels, m, id);
-  if (c->routed) delivery_hold_replies(c);
+  delivery_hold_replies(c);
   return reached;
 }
 
@@ -89,6 +91,12 @@ void delivery_publish_job(struct conn *c, const struct job *j) {
   struct pubsub_item m;
   if (!j->repeats_messages) id.attempt = 0; /* no earlier attempt has committed, so none has published */
   for (size_t at = 0; pubsub_item_next(&j->news, &at, &m) == DW_OK; id.sequence++) delivery_publish(c, &m, &id);
+}
+
+void delivery_abandon_job(const struct job *j) {
+  struct pubsub_item m;
+  for (size_t at = 0; j->announcement && pubsub_item_next(&j->news, &at, &m) == DW_OK;)
+    channels_abandon(j->channels, &m);
 }
 
 void delivery_hold_replies(struct conn *c) {
@@ -113,6 +121,47 @@ bool delivery_refuses(const struct conn *c) {
  * node. */
 void delivery_after_publish(struct conn *c) {
   if (c->was_master && !c->routed && server_role(c->s) != DW_PRIMARY) c->leave = true;
+}
+
+/* ---- gaps in what a listener gets ------------------------------------------------------------------ */
+
+/* No keyspace event so far has a later position. Returns 0 if events are off. */
+static uint64_t events_end(const struct resp_server *s) {
+  struct engine_positions now;
+  if (!events_are_on(s->opt.keyspace_events)) return 0;
+  engine_positions(s->e, &now);
+  return event_position(now.applied.lsn, EVENT_INDEX_MAX);
+}
+
+/* Events up to this position may name erased keys. */
+static uint64_t purged_position(const struct resp_server *s) {
+  const dw_lsn lsn = erasures_purged_lsn(s->e);
+  return lsn ? event_position(lsn, EVENT_INDEX_MAX) : 0;
+}
+
+void delivery_open_backlog(struct resp_server *s) {
+  if (!channels_backlog_was_opened(s->delivery.channels)) channels_open_backlog(s->delivery.channels, events_end(s));
+}
+
+static void catch_up(struct conn *c) {
+  struct subscriber *who = c->pubsub.subscriber;
+  if (!subscriber_catch_up(who, c->pubsub.resumes_ms, purged_position(c->s)))
+    subscriber_lacks_events(who, events_end(c->s));
+}
+
+/* The subscription has begun on the primary, and this node has not kept its events since then. */
+void delivery_subscribed(struct conn *c, const struct topic_name *name) {
+  if (c->pubsub.wants_gaps && c->marked && topic_may_have_key_events(name) && server_role(c->s) != DW_PRIMARY)
+    subscriber_lacks_events(c->pubsub.subscriber, events_end(c->s));
+}
+
+/* The kernel obeys this when it closes the socket of a process that has crashed. */
+static void set_reset(int socket, bool on) {
+  (void)setsockopt(socket, SOL_SOCKET, SO_LINGER, &(struct linger){.l_onoff = on}, sizeof(struct linger));
+}
+
+void delivery_note_unsent(struct conn *c) {
+  if (c->pubsub.subscriber) subscriber_set_unsent(c->pubsub.subscriber, c->output.sending || c->output.buf.len);
 }
 
 /* ---- to a connection ------------------------------------------------------------------------------- */
@@ -150,9 +199,21 @@ static void push_id(struct conn *c, const struct message_id *id) {
   resp_bulk(&c->output.buf, bytes, sizeof bytes);
 }
 
+static bool report_gaps(struct conn *c, const struct message_id *gaps) {
+  if (c->quit || !c->pubsub.wants_gaps) return true;
+  if (!delivery_begin_push(c, MESSAGE_FRAMING_BYTES)) return false;
+  push_id(c, gaps);
+  delivery_end_push(c);
+  return !resp_lost();
+}
+
 static bool hear(void *conn, const struct topic_name *pattern, const struct pubsub_item *m,
                  const struct message_id *id) {
   struct conn *c = conn;
+  if (!m) return report_gaps(c, id);
+  /* The timer may not have dropped this standby event yet. */
+  if (c->listens && id->publisher == EVENT_PUBLISHER && id->attempt && id->sequence <= purged_position(c->s))
+    return report_gaps(c, &(struct message_id){.publisher = GAP_REPORT, .sequence = id->sequence});
   const size_t bytes = MESSAGE_FRAMING_BYTES + (pattern ? pattern->n : 0) + m->channel_n + m->text_n;
   struct slice key;
   if (c->quit) return true; /* nothing may follow the connection's last reply */
@@ -197,12 +258,6 @@ bool delivery_collect(struct conn *c) {
   return !c->closing;
 }
 
-/* Events from before a purge may name erased keys. */
-static void catch_up(struct conn *c) {
-  subscriber_catch_up(c->pubsub.subscriber, c->pubsub.resumes_ms,
-                      event_position(erasures_purged_lsn(c->s->e), EVENT_INDEX_MAX));
-}
-
 /* The position tells the router which standby events are older than a subscription. */
 void delivery_answer_mark(struct conn *c) {
   struct engine_positions now = {0};
@@ -212,7 +267,8 @@ void delivery_answer_mark(struct conn *c) {
   if (!c->marked && resumes && c->pubsub.subscriber) catch_up(c);
   c->marked = true;
   if (!delivery_collect(c)) return;
-  const uint64_t position = resumes && now.role == DW_PRIMARY ? event_position(now.applied.lsn, EVENT_INDEX_MAX) : 0;
+  const uint64_t position =
+      resumes && now.role == DW_PRIMARY && !now.fenced ? event_position(now.applied.lsn, EVENT_INDEX_MAX) : 0;
   const size_t at = c->output.buf.len;
   if (resp_int(&c->output.buf, (long long)position) == DW_OK) c->output.buf.data[at] = '@';
 }
@@ -332,9 +388,12 @@ static void on_watch(uv_timer_t *t) {
   const dw_status *v = loop_view(l, true);
   drop_cut_off_subscribers(l, v);
   drop_subscribers_of_lost_events(l);
-  /* A new primary has standby events to send, and it may apply its last ones some time after the promotion. */
+  if (purged_position(l->s)) channels_drop_standby(l->s->delivery.channels, purged_position(l->s));
+  /* A new primary has standby events to send, and it may apply its last ones some time after the promotion. An
+   * announcement may have ended without a message. */
   for (struct conn *c = l->conns; v->role == DW_PRIMARY && c; c = c->next)
-    if (c->pubsub.resumes_ms && c->pubsub.subscriber) (void)delivery_collect(c);
+    if (c->pubsub.resumes_ms && c->pubsub.subscriber && delivery_collect(c) && !c->output.dirty)
+      delivery_note_unsent(c);
   tracking_watch(l, cut_off(l->s, v) || (v->role != DW_PRIMARY && v->primary_state != DW_PEER_STREAMING));
   if (!v->primary_client[0] || strcmp(v->primary_client, l->watched) == 0) return;
   char before[DW_ADDRESS_BYTES];
@@ -363,12 +422,20 @@ int delivery_join(struct conn *c) {
   if (!c->pubsub.subscriber) return dw_fail_nomem(0);
   const bool resumes = c->pubsub.resumes_ms;
   if (c->listens) subscriber_set_routed(c->pubsub.subscriber, resumes, resumes && !c->marked);
+  uv_os_fd_t socket;
+  if (c->pubsub.wants_gaps && !uv_fileno((const uv_handle_t *)&c->tcp, &socket)) {
+    set_reset(socket, false); /* an earlier subscriber of this connection may have left it on */
+    subscriber_report_gaps(c->pubsub.subscriber, set_reset, socket);
+  }
   delivery_watch(c->l);
   return DW_OK;
 }
 
 void delivery_leave(struct conn *c) {
   if (!c->pubsub.subscriber) return;
+  /* A node that goes on has messages that the listener no longer gets. */
+  if (c->closing)
+    subscriber_set_unsent(c->pubsub.subscriber, !c->l->stopping || c->output.sending || c->output.buf.len);
   subscriber_free(c->pubsub.subscriber);
   c->pubsub.subscriber = NULL;
   delivery_unwatch(c->l);

@@ -42,7 +42,12 @@ int repeat_transaction_messages(struct job *);
 /* Returns the number of matching subscriptions on this node. */
 size_t delivery_publish(struct conn *, const struct pubsub_item *, const struct message_id *);
 void delivery_publish_job(struct conn *, const struct job *); /* call after it has committed */
-/* Makes a router's replies wait until the listeners' sockets have all messages so far. */
+/* Call if it may have committed. Its messages are not published, so the routers disconnect their subscribers. */
+void delivery_abandon_job(const struct job *);
+void delivery_open_backlog(struct resp_server *);                   /* call when a router connects */
+void delivery_subscribed(struct conn *, const struct topic_name *); /* call after adding a new subscription */
+void delivery_note_unsent(struct conn *);                           /* call after writing to a listener's socket */
+/* Makes the connection's replies wait until the listeners' sockets have all messages so far. */
 void delivery_hold_replies(struct conn *);
 bool delivery_holds_replies(struct conn *); /* if so, the loop is woken when that may have changed */
 void delivery_flushed(struct resp_loop *);  /* call after writing to the loop's sockets */

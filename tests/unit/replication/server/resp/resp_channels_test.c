@@ -42,7 +42,7 @@ static struct subscriber *listener(uint8_t channel, uint64_t *last) {
 static void publish_events(uint8_t channel, uint64_t count) {
   const struct pubsub_item m = {.channel = &channel, .channel_n = 1, .text = text, .text_n = sizeof text};
   for (uint64_t position = 1; position <= count; position++) {
-    channels_publish_event(channels, &m, position, false);
+    channels_publish_event(channels, &m, position, 1, false);
     ck_assert_uint_le(budget.used, SHARE);
   }
 }
@@ -74,7 +74,7 @@ START_TEST(standby_events_are_counted_and_the_newest_stay) {
 END_TEST
 
 START_TEST(the_backlog_is_counted_until_it_expires_or_overflows) {
-  channels_open_backlog(channels);
+  channels_open_backlog(channels, 0);
   publish_events(0, 500);
   channels_expire_backlog(channels);
   ck_assert_uint_gt(budget.used, 500 * sizeof text);

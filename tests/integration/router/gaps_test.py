@@ -1,0 +1,278 @@
+"""Tests that the router disconnects a subscriber that may have missed something, and no other. Usage: gaps_test.py SOURCE_DIR BUILD_DIR [TEST...]"""
+# test: asan tsan coverage
+
+import contextlib
+import json
+import socket
+import struct
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from nodes import Node, Router, dabbawal, kill_and_promote, peers, tool
+from processes import await_
+from routed import Raw, Relay, new_cluster, switch_over
+from scenes import has_lua, play
+
+EVENTS, SETS = "--notify-keyspace-events=E$", "__keyevent@0__:set"
+SYNC = "--mode=sync", "--acks=1"
+
+
+class ResettingRelay(Relay):
+    """Resets a connection that sends "break", as a machine does that has restarted."""
+
+    def copy(self, source, target):
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 20):
+                if b"break" in data:
+                    source.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                    source.close()
+                    return
+                target.sendall(data)
+
+
+class EarlierRelease(Relay):
+    """Makes the node look like one that cannot report gaps."""
+
+    def copy(self, source, target):
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 20):
+                target.sendall(data.replace(b"dw_router_protocol:4", b"dw_router_protocol:3"))
+        with contextlib.suppress(OSError):
+            target.shutdown(socket.SHUT_WR)
+
+
+def start_router(processes, first, nodes):
+    return Router(processes, first).start("--timeout=50s", "--read-timeout=30s").await_followers(len(nodes) - 1)
+
+
+def cluster(processes, count, *flags):
+    nodes = new_cluster(processes, count, *flags)
+    return nodes, start_router(processes, nodes[0], nodes)
+
+
+def relayed_cluster(processes, count, *flags, kind=Relay):
+    """The router reaches the primary through the relay."""
+    nodes = [Node(processes, "n0")]
+    nodes += [Node(processes, f"n{i}", nodes[0]) for i in range(1, count)]
+    relay = kind(nodes[0])
+    for node in nodes:
+        node.start(*flags, *(peers(*nodes) if count > 1 else ()), *[f"--client-address={relay.address}"] * (node is nodes[0]))
+    nodes[0].await_followers(count - 1, counting=False)
+    return nodes, relay, start_router(processes, relay, nodes)
+
+
+def subscribe(router, channel):
+    """When this returns, the router has no request open on any node."""
+    c = Raw(router).send(f"SUBSCRIBE {channel}").skip_to(":1")
+    expect(c)
+    return c
+
+
+def expect(subscriber, *texts):
+    assert (got := [subscriber.reply()[-1] for _ in texts]) == list(texts), got
+    assert subscriber.call("PING") == ["pong", ""]
+
+
+def mute(relay, subscriber):
+    """The relay drops all that the primary sends to the subscriber from now on."""
+    relay.mute_from(b"mute")
+    subscriber.send("PING mute")
+    await_("the relay to mute the subscriber", lambda: relay.muted)
+
+
+def expect_closed(router, subscriber):
+    assert (line := subscriber.file.readline()) == b"", line
+    await_("the close to be counted", lambda: router.status()["subscriber_closes"] == 1)
+
+
+def a_broken_connection_closes_its_subscriber(processes):
+    *_, router = relayed_cluster(processes, 1, kind=ResettingRelay)
+    expect_closed(router, subscribe(router, "news").send("PING break"))
+    assert "dabbawal_router_subscriber_closes_total" in router.get("/metrics")
+
+
+def a_replaced_primary_that_hangs_closes_all_but_subscribers_of_events(processes):
+    nodes, router = cluster(processes, 3, EVENTS, *SYNC)
+    subscriber, events = subscribe(router, "news"), subscribe(router, SETS)
+    nodes[0].freeze()
+    dabbawal("promote", nodes[1].address, "--force")
+    nodes[1].call("PUBLISH", "news", "after a possible gap")
+    nodes[1].call("SET", "a", 1)
+    expect_closed(router, subscriber)
+    expect(events, "a")
+
+
+def a_crash_with_buffered_output_closes_its_subscriber(processes):
+    nodes, router = cluster(processes, 3)
+    subscriber, other = subscribe(router, "news"), subscribe(router, "sport")
+    router.freeze()
+    nodes[0].pipeline(*[("PUBLISH", "news", "x" * (1 << 20))] * 16, "PUBLISH sport a")
+    kill_and_promote(*nodes)
+    router.thaw()
+    assert subscriber.file.read().count(b"message") < 16
+    expect(other, "a")
+
+
+def a_crash_during_a_script_closes_the_subscribers_of_its_channel(processes):
+    if not has_lua():
+        return
+    nodes, router = cluster(processes, 3, *SYNC, "--ack-timeout=1h")
+    subscriber, other = subscribe(router, "news"), subscribe(router, "sport")
+    script, publisher = "redis.call('INCR', 'n') redis.call('PUBLISH', ARGV[1], 'a')", Raw(router)
+    publisher.call("EVAL", script, 0, "sport")
+    expect(other, "a")
+    for node in nodes[1:]:
+        node.freeze()
+    end = nodes[0].status()["commit_lsn"]
+    publisher.send(("EVAL", script, 0, "news"))
+    nodes[0].await_lsn("durable_lsn", end + 1)
+    nodes[0].kill()
+    for node in nodes[1:]:
+        node.thaw()
+    kill_and_promote(*nodes)
+    expect_closed(router, subscriber)
+    expect(other)
+
+
+def a_commit_in_doubt_closes_the_subscribers_of_its_messages(processes):
+    nodes, router = cluster(processes, 2, *SYNC)
+    subscriber = subscribe(router, "news")
+    nodes[0].call("CONFIG", "SET", "ack-timeout", "10ms")
+    nodes[1].freeze()
+    Raw(nodes[0]).send("MULTI", "INCR n", "PUBLISH news a", "EXEC").skip_to("-INDOUBT")
+    expect_closed(router, subscriber)
+
+
+def a_restart_closes_a_subscriber_that_lacks_events(processes):
+    (node,), relay, router = relayed_cluster(processes, 1, EVENTS)
+    behind, current, news = subscribe(router, SETS), subscribe(router, SETS), subscribe(router, "news")
+    mute(relay, behind)
+    node.call("SET", "a", 1)
+    expect(current, "a")
+    node.kill().start()
+    expect_closed(router, behind)
+    expect(current)
+    expect(news)
+
+
+def a_message_before_the_router_has_reconnected_closes_subscribers(processes):
+    (node,), router = cluster(processes, 1, EVENTS)
+    for channel, command in (("news", "PUBLISH news a"), (SETS, "SET a 1")):
+        subscriber = subscribe(router, channel)
+        router.freeze()
+        node.kill().start().pipeline(command)
+        router.thaw()
+        subscriber.expect_end()
+
+
+def an_overflow_of_the_backlog_closes_subscribers(processes):
+    (node,), router = cluster(processes, 1)
+    subscriber = subscribe(router, "news")
+    router.freeze()
+    node.kill().start().pipeline("DW.ROUTED 0", "PUBLISH news a", *[("PUBLISH", "sport", "x" * (1 << 20))] * 5)
+    router.thaw()
+    expect_closed(router, subscriber)
+
+
+def a_primary_that_the_router_has_never_reached_closes_subscribers(processes):
+    nodes, router = cluster(processes, 3)
+    nodes[1].stop()
+    await_("the router to notice", lambda: router.node(nodes[1])["role"] == "down")
+    subscriber = subscribe(router, "news")
+    router.freeze()
+    nodes[1].start()
+    nodes[0].await_followers(2, counting=False)
+    switch_over(nodes[0], nodes[1])
+    nodes[1].pipeline("PUBLISH news lost", "SET a 1")
+    nodes[1].await_followers(2, counting=False)
+    switch_over(nodes[1], nodes[2])
+    nodes[1].kill()
+    router.thaw()
+    expect_closed(router, subscriber)
+
+
+def a_message_between_two_restarts_closes_subscribers(processes):
+    (node,), router = cluster(processes, 1)
+    subscriber = subscribe(router, "news")
+    router.freeze()
+    node.kill().start().call("PUBLISH", "news", "lost")
+    node.kill().start()
+    router.thaw()
+    expect_closed(router, subscriber)
+
+
+def a_former_primary_that_returns_closes_nobody(processes):
+    nodes, router = cluster(processes, 3, "--notify-keyspace-events=Eg", *SYNC)
+    subscriber = subscribe(router, "__keyevent@0__:del")
+    nodes[0].pipeline("SET a 1", "SET b 1", "SET c 1")
+    new = kill_and_promote(*nodes)
+    router.await_primary(new)
+    nodes[0].start()
+    await_("the subscription on that node", lambda: nodes[0].call("PUBSUB", "NUMSUB", "__keyevent@0__:del")[1])
+    router.call("DEL", "a")
+    expect(subscriber, "a")
+
+
+def an_earlier_release_keeps_subscribers_only_in_a_switchover(processes):
+    nodes, _, router = relayed_cluster(processes, 3, kind=EarlierRelease)
+    subscriber = subscribe(router, "news")
+    for old, new in (nodes[:2], nodes[1::-1]):
+        switch_over(old, new)
+        new.await_followers(2, counting=False)
+        router.call("PUBLISH", "news", "a")
+        expect(subscriber, "a")
+    kill_and_promote(*nodes)
+    expect_closed(router, subscriber)
+
+
+def trimmed_standby_events_close_their_subscriber(processes):
+    nodes, relay, router = relayed_cluster(processes, 3, EVENTS, *SYNC)
+    subscriber = subscribe(router, SETS)
+    mute(relay, subscriber)
+    nodes[0].pipeline(*(("SET", f"{i:01000}", 1) for i in range(600)))
+    kill_and_promote(*nodes)
+    expect_closed(router, subscriber)
+
+
+def standby_events_do_not_name_erased_keys(processes):
+    nodes, relay, router = relayed_cluster(processes, 3, EVENTS, *SYNC)
+    behind, current = subscribe(router, SETS), subscribe(router, SETS)
+    mute(relay, behind)
+    nodes[0].call("SET", "customer", 1)
+    expect(current, "customer")
+    await_("the erasure", lambda: tool("erase", nodes[0].resp, "customer").returncode == 0)
+    await_("its completion", lambda: json.loads(nodes[0].call("DW.ERASE", "LIST"))[0]["state"] == "complete")
+    kill_and_promote(*nodes)
+    expect_closed(router, behind)
+    expect(current)
+
+
+def events_go_on_after_two_async_failovers(processes):
+    """The last primary lacks commits whose standby events the subscriber has had, and uses their positions again."""
+    nodes, relay, router = relayed_cluster(processes, 4, EVENTS)  # the fourth tells the last primary of the second epoch
+    subscriber, keys = subscribe(router, SETS), [f"k{i}" for i in range(20)]
+    nodes[2].stop()
+    await_("the router to notice", lambda: router.node(nodes[2])["role"] == "down")
+    mute(relay, subscriber)
+    nodes[1].await_lsn("applied_lsn", [nodes[0].set(key, 1) for key in keys][-1])
+    nodes[0].kill()
+    dabbawal("promote", nodes[1].address, "--force")
+    expect(subscriber, *keys, "mute")
+    await_("the second epoch", lambda: nodes[3].status()["epoch"] == nodes[1].status()["epoch"])
+    nodes[1].kill()
+    nodes[2].start()
+    await_("the subscription on that node", lambda: nodes[2].call("PUBSUB", "NUMSUB", SETS)[1])
+    router.freeze()  # so that the event arrives before the news of the promotion
+    dabbawal("promote", nodes[2].address, "--force")
+    assert nodes[2].set("new", 1) < len(keys)
+    router.thaw()
+    expect(subscriber, "new")
+
+
+play(a_broken_connection_closes_its_subscriber, a_replaced_primary_that_hangs_closes_all_but_subscribers_of_events,
+     a_crash_with_buffered_output_closes_its_subscriber, a_crash_during_a_script_closes_the_subscribers_of_its_channel,
+     a_commit_in_doubt_closes_the_subscribers_of_its_messages, a_restart_closes_a_subscriber_that_lacks_events,
+     a_message_before_the_router_has_reconnected_closes_subscribers, an_overflow_of_the_backlog_closes_subscribers,
+     a_primary_that_the_router_has_never_reached_closes_subscribers, an_earlier_release_keeps_subscribers_only_in_a_switchover,
+     a_message_between_two_restarts_closes_subscribers, a_former_primary_that_returns_closes_nobody,
+     trimmed_standby_events_close_their_subscriber, standby_events_do_not_name_erased_keys, events_go_on_after_two_async_failovers)
