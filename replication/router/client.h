@@ -96,6 +96,8 @@ struct request {
   uint32_t receivers;   /* of a PUBLISH that a replaced primary has answered */
   enum replies replies; /* the mode after this request */
   bool flushes_scripts, loads_script;
+  bool sets_events; /* it is a CONFIG SET of notify-keyspace-events to `event_classes` */
+  uint32_t event_classes;
   bool scans; /* it is a SCAN with `cursor` */
   uint64_t cursor;
   uint32_t text_at, text_n; /* where the request has a script, or the client name of HELLO; text_n is 0 if none */

@@ -160,7 +160,7 @@ static bool enter_node(struct client *c, int node) {
 
 static int choose_node(struct client *c, const struct request *q) {
   struct router *r = c->router;
-  const int primary = primary_is_up(&r->v) ? r->v.primary : NO_NODE;
+  const int primary = primary_is_up(&r->v) && !event_setting_pending(r, r->v.primary) ? r->v.primary : NO_NODE;
   const bool follower_will_do = q->route == TO_READER || (q->route == TO_ANY && primary == NO_NODE);
   if (!follower_will_do || client_tracks(c) || c->multi_count || c->watching ||
       (c->failures >= FOLLOWER_ATTEMPTS && primary != NO_NODE))

@@ -174,12 +174,16 @@ static const char *take_info(struct probe *p, dw_bytes info) {
   n->has_read_point = n->takes_listeners = n->has_scan_after = node_info_number(info, "dw_router_protocol") >= 2;
   n->takes_resumes = node_info_number(info, "dw_router_protocol") >= 3;
   n->reports_gaps = node_info_number(info, "dw_router_protocol") >= 4;
+  n->process = node_info_number(info, "dw_process");
+  n->event_classes = (uint32_t)node_info_number(info, "dw_event_classes");
+  n->events_from = node_info_number(info, "dw_events_from");
   n->takes_groups = node_info_number(info, "dw_takes_groups");
   n->applied_lsn = node_info_number(info, "dw_applied_lsn");
   n->delayed = node_info_number(info, "dw_apply_delay_ms");
   c->staleness_ms = node_info_number(info, "dw_staleness_ms");
   if (n->takes_listeners && !p->declared) declare_probe(p);
   if (standing == NODE_IS_PRIMARY) note_primary(r, index, info, was_up);
+  event_setting_probed(r, index);
   c->lag_ms = n->applied_lsn >= p->goal_lsn ? 0 : r->v.now_ms - p->goal_ms;
   if (!c->lag_ms && r->v.primary != NO_NODE) {
     p->goal_lsn = r->v.nodes[r->v.primary].applied_lsn;
@@ -296,6 +300,7 @@ void members_run(struct router *r) {
     if (r->probes[i].has_news) read_replies(&r->probes[i]);
     r->probes[i].has_news = false;
   }
+  event_setting_run(r);
 }
 
 void members_tick(struct router *r) {
@@ -314,6 +319,7 @@ void members_tick(struct router *r) {
       send_probe(p, n->address);
     }
   }
+  event_setting_run(r);
 }
 
 void members_start(struct router *r) {
@@ -327,4 +333,5 @@ void members_start(struct router *r) {
 
 void members_stop(struct router *r) {
   for (size_t i = 0; i < r->v.node_count; i++) wire_close(&r->probes[i].wire);
+  event_setting_free(&r->event_setting);
 }

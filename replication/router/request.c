@@ -171,6 +171,7 @@ static void classify_by_flags(struct client *c, const struct cmd *cmd, const str
   } else {
     q->attempts.changes = may_change(cmd, spec);
     q->publishes = spec->rights & ON_CHANNEL;
+    q->sets_events = event_setting_parse(cmd, &q->event_classes);
   }
 }
 
@@ -395,6 +396,8 @@ void request_finish(struct client *c, const void *reply, size_t n, bool from_nod
   if (from_node && text[0] != '-') c->lacks_login = false;
   if (q->text_n && q->effect >= SETUP_SLOTS && text[0] != '-') remember_script(c, q);
   if (q->echoes) subscriptions_await_echo(c);
+  if (q->sets_events && from_node && text[0] == '+')
+    event_setting_note(c->router, c->node, q->event_classes, &c->setup[SETS_LOGIN]);
   if (q->scans) scan_positions_note(&c->router->scans, q->cursor, c->router->primary_term, reply, n);
   if (q->flushes_scripts && text[0] != '-') known_scripts_clear(&c->router->scripts);
   if (q->effect != NO_EFFECT) apply_effect(c, q, n == 5 && text[0] == '*' && text[1] == '-' ? '_' : text[0]);

@@ -10,6 +10,7 @@
 #include "replication/client/node_info.h"
 #include "replication/client/reply_scan.h"
 #include "replication/router/balance.h"
+#include "replication/router/pubsub/event_setting.h"
 #include "replication/router/pubsub/publishes.h"
 #include "replication/router/repeats/epoch_starts.h"
 #include "replication/router/read_point.h"
@@ -39,16 +40,19 @@ struct node_facts {
   char address[ADDRESS_BYTES]; /* "": the slot is free */
   char region[DW_REGION_BYTES];
   bool up, is_primary, delayed, overloaded;
-  bool checks_gaps;     /* its release takes GAP in DW.ROUTED, and refuses what follows a refused MULTI */
-  bool has_read_point;  /* its release has DW.READPOINT */
-  bool takes_listeners; /* its release takes ID, LISTENS and PROBES in DW.ROUTED */
-  bool takes_resumes;   /* its release takes RESUMES and EXEC in DW.ROUTED */
-  bool reports_gaps;    /* its release takes RESUMES GAPS */
-  bool has_scan_after;  /* its release has SCAN AFTER and SCRIPT SHOW */
-  bool takes_groups;    /* it accepts DW.GROUP at present */
-  bool listed;          /* the primary had it among its nodes at the last probe */
-  bool removed;         /* it has left that list, and no node has named it since */
-  uint64_t id;          /* 0 if its release does not report it */
+  bool checks_gaps;       /* its release takes GAP in DW.ROUTED, and refuses what follows a refused MULTI */
+  bool has_read_point;    /* its release has DW.READPOINT */
+  bool takes_listeners;   /* its release takes ID, LISTENS and PROBES in DW.ROUTED */
+  bool takes_resumes;     /* its release takes RESUMES and EXEC in DW.ROUTED */
+  bool reports_gaps;      /* its release takes RESUMES GAPS */
+  bool has_scan_after;    /* its release has SCAN AFTER and SCRIPT SHOW */
+  bool takes_groups;      /* it accepts DW.GROUP at present */
+  bool listed;            /* the primary had it among its nodes at the last probe */
+  bool removed;           /* it has left that list, and no node has named it since */
+  uint64_t id;            /* 0 if its release does not report it */
+  uint64_t process;       /* changes when it restarts; 0 if its release reports neither this nor the next two */
+  uint32_t event_classes; /* its notify-keyspace-events */
+  uint64_t events_from;   /* up to this position (message_id.h), it may have had fewer classes */
   uint64_t epoch, gap_epoch, applied_lsn;
   uint64_t reads, failures;
 };
@@ -94,6 +98,7 @@ struct router {
   struct known_scripts scripts;
   struct scan_positions scans;
   struct publishers publishers;
+  struct event_setting event_setting;
   struct {
     uint64_t version; /* increases when clients must load their policies again */
     uint64_t lsn;     /* a follower that has applied this LSN knows the current policies */

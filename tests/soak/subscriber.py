@@ -38,6 +38,9 @@ class Subscriber(threading.Thread):
         """Returns how many subscribers the router has disconnected for a possible gap, or None if it does not answer."""
         return (attempt(self.region.router.status) or {}).get("subscriber_closes")
 
+    def hangs(self):
+        return self.region.router.log().count("it does not answer\n")
+
     def exchange(self):
         message = time.monotonic()
         self.unheard[message], _ = self.publisher.send(("PUBLISH", CHANNEL, message))
@@ -72,7 +75,7 @@ class Subscriber(threading.Thread):
 
     @contextlib.contextmanager
     def missing_nothing(self):
-        """For one switchover or one killed node. A busy machine can add a failover of a node that hangs, which ends a subscription."""
+        """For one switchover or one killed node. On a busy machine a node can also hang, which may end a subscription."""
         if not self.world.is_upgraded:
             yield
             return
@@ -80,10 +83,10 @@ class Subscriber(threading.Thread):
             self.world.until(f"{self.name} on {node.name}", lambda n=node: need(n.call("PUBSUB", "NUMSUB", CHANNEL)[1], "it is not there"), ROUTER)
         epoch, since, self.hurries = self.region.status()["epoch"], time.monotonic(), True
         self.await_message(since)
-        subscribed_at = self.subscribed_at
+        subscribed_at, hangs = self.subscribed_at, self.hangs()
         yield
         until = time.monotonic()
         self.await_message(until)
         self.hurries = False
-        verify(ROUTER, self.subscribed_at == subscribed_at or self.region.status()["epoch"] > epoch + 1,
+        verify(ROUTER, self.subscribed_at == subscribed_at or self.region.status()["epoch"] > epoch + 1 or self.hangs() > hangs,
                f"{self.name} was disconnected in a switchover or crash")

@@ -6,62 +6,14 @@
 #include "replication/client/request.h"
 #include "replication/protocol/pubsub_sharded.h"
 #include "replication/router/client.h"
+#include "replication/router/pubsub/gaps.h"
 #include "replication/router/pubsub/pubsub_frame.h"
-#include "replication/router/pubsub/seen_messages.h"
 #include "replication/server/resp/exec/closing.h"
 
 #define REDIAL_MS 100u
 #define QUIET_MS 50u   /* after this silence, all that a failed node has sent has been read */
-#define PROOF_MS 1000u /* after this silence, a replaced primary that is down is not expected to end its connection */
-#define ANYTHING (MISSED_MESSAGES | MISSED_EVENTS)
+#define PROOF_MS 1000u /* the least silence after which a replaced primary that is down is given up */
 #define ROUNDING_MS 2u /* of the router's clock and the node's */
-
-struct listener {
-  struct wire wire;
-  struct reply_scan scan;
-  unsigned marks;         /* that have not been answered */
-  uint64_t marked_ms;     /* since when there have been such marks */
-  uint64_t not_before_ms; /* while it is closed */
-  struct message_id id;   /* of its next message */
-  uint64_t heard_ms;      /* when this listener or an earlier one on the node last got something */
-  uint64_t down_ms;       /* since when the node has not answered probes; 0: it does */
-  uint64_t lacks_events;  /* the node may lack the client's keyspace events up to this position */
-  bool open, heard, resumes, reports_gaps;
-  bool ready;      /* its first mark has been answered */
-  bool owes_proof; /* messages may be on their way, or may still originate on the node */
-  bool late;       /* the node may not yet have a subscription that the client has seen confirmed */
-  bool waits;      /* its next message waits for another listener */
-};
-
-struct subscriptions {
-  struct channels *channels;
-  struct subscriber *confirmed;
-  struct listener *listeners[ROUTER_NODES];
-  int relayed;   /* the node whose messages go to the client, or NO_NODE */
-  bool draining; /* that node has been sent a mark, so that another can take over */
-  int asked;     /* the node that has been sent the first request, or NO_NODE */
-  bool answered;
-  bool answer_subscribes;
-  struct buf answer; /* that node's replies, and the messages among them */
-  bool awaits_redirects;
-  uint64_t working_ms; /* when the primary last had a listener */
-  bool needs_standby;  /* a primary has failed, perhaps before it had sent the events of its last commits */
-  bool holds;          /* messages wait for the replies to the requests before `held_until` */
-  size_t held_until;
-  struct seen_messages seen;
-  uint64_t events_end; /* the position of the last keyspace event that the client has had or must not get; 0: unknown */
-  uint64_t standby_end;      /* that of the last standby event that it has had */
-  int standby_node;          /* which has sent it */
-  uint32_t events_term;      /* the highest of the events that it has had (message_id.h); 0: unknown */
-  uint64_t standby_term;     /* the router's primary_term at that time */
-  uint64_t subscribed_ms;    /* when it last added a subscription */
-  uint64_t next_position_ms; /* the earliest time to ask the primary for its position again */
-  struct {
-    uint64_t term, epoch; /* of the last primary that had a listener; 0: none */
-    bool incomplete;      /* a node has been without one since */
-  } listened;
-  int echoing; /* the node whose listener must answer its marks before the next request is sent, or NO_NODE */
-};
 
 static struct subscriptions *subscriptions_of(struct client *c) {
   if (c->subscriptions) return c->subscriptions;
@@ -100,20 +52,7 @@ void subscriptions_await_redirects(struct client *c) {
   client_wake(c);
 }
 
-/* `kinds` is a set of enum missed. As with Redis, the end of the connection tells the client of the gap. */
-static void may_have_missed(struct client *c, unsigned kinds) {
-  if (c->closing || !(kinds & pubsub_may_miss(c->subscriptions->confirmed))) return;
-  c->router->v.subscriber_closes++;
-  client_end(c, NULL);
-}
-
 /* ---- listeners ------------------------------------------------------------------------------------- */
-
-/* Returns NULL unless the listener is open. */
-static struct listener *listener_at(const struct client *c, int node) {
-  struct listener *l = node == NO_NODE ? NULL : c->subscriptions->listeners[node];
-  return l && l->open ? l : NULL;
-}
 
 bool subscriptions_connecting(const struct client *c, int node) {
   const struct listener *l = listener_at(c, node);
@@ -156,6 +95,7 @@ static void open_listener(struct client *c, int node) {
   if (!l || l->open || r->v.now_ms < l->not_before_ms) return;
   *l = (struct listener){.wire = {.changed = client_wake, .owner = c},
                          .heard_ms = l->heard_ms,
+                         .history = l->history,
                          .open = true,
                          .resumes = r->v.nodes[node].takes_resumes,
                          .reports_gaps = r->v.nodes[node].reports_gaps,
@@ -163,9 +103,12 @@ static void open_listener(struct client *c, int node) {
   wire_dial(&l->wire, r->transport, r->v.nodes[node].address, r->opt.node_tls);
   wire_command(&l->wire, "DW.ROUTED 0 ID %llu LISTENS", (unsigned long long)c->id);
   const uint64_t since_ms = greatest(l->heard_ms, s->subscribed_ms) + ROUNDING_MS;
-  if (l->resumes)
-    wire_command(&l->wire, "DW.ROUTED %llu RESUMES%s", (unsigned long long)(greatest(r->v.now_ms, since_ms) - since_ms),
-                 l->reports_gaps ? " GAPS" : "");
+  const unsigned long long age_ms = greatest(r->v.now_ms, since_ms) - since_ms;
+  if (l->reports_gaps)
+    wire_command(&l->wire, "DW.ROUTED %llu RESUMES GAPS %llu", age_ms,
+                 l->history.complete ? (unsigned long long)l->history.process : 0);
+  else if (l->resumes)
+    wire_command(&l->wire, "DW.ROUTED %llu RESUMES", age_ms);
   for (enum effect slot = 0; slot < SETUP_SLOTS; slot++)
     if (listeners_need(slot) && c->setup[slot].len) wire_put(&l->wire, c->setup[slot].data, c->setup[slot].len);
   for (enum topic_kind kind = TOPIC_CHANNEL; kind < TOPIC_KINDS; kind++)
@@ -184,21 +127,14 @@ static void open_listeners(struct client *c) {
   }
 }
 
-static void check_end(struct client *c, const struct listener *l) {
-  if (!l->owes_proof) return;
-  c->subscriptions->needs_standby = true;
-  if (!l->reports_gaps)
-    may_have_missed(c, ANYTHING);
-  else if (!l->wire.ended_cleanly || l->wire.in.len)
-    may_have_missed(c, MISSED_MESSAGES);
-}
-
 static void close_listener(struct client *c, int node, uint64_t pause_ms) {
   struct subscriptions *s = c->subscriptions;
-  check_end(c, s->listeners[node]);
-  wire_close(&s->listeners[node]->wire);
-  *s->listeners[node] =
-      (struct listener){.not_before_ms = c->router->v.now_ms + pause_ms, .heard_ms = s->listeners[node]->heard_ms};
+  struct listener *l = s->listeners[node];
+  gaps_check_end(c, l);
+  wire_close(&l->wire);
+  l->history.checked |= l->owes_proof;
+  *l = (struct listener){
+      .not_before_ms = c->router->v.now_ms + pause_ms, .heard_ms = l->heard_ms, .history = l->history};
   s->draining = false;
   if (s->relayed == node) s->relayed = NO_NODE;
   if (s->asked != node || s->answered) return;
@@ -209,6 +145,7 @@ static void close_listener(struct client *c, int node, uint64_t pause_ms) {
 void subscriptions_forget_cluster(struct client *c) {
   c->subscriptions->events_end = c->subscriptions->standby_end = 0;
   c->subscriptions->listened.term = c->subscriptions->events_term = 0;
+  c->subscriptions->source.end = 0;
   for (int node = 0; node < (int)ROUTER_NODES; node++)
     if (listener_at(c, node)) close_listener(c, node, 0);
 }
@@ -224,29 +161,12 @@ void subscriptions_send_setting(struct client *c, const void *command, size_t n)
 
 /* ---- messages and replies -------------------------------------------------------------------------- */
 
-/* Call before using the events or the position of a node that has taken the place of the primary. */
-static void check_standby(struct client *c, const struct listener *l) {
-  struct subscriptions *s = c->subscriptions;
-  if (!s->needs_standby || (l->reports_gaps && l->lacks_events <= s->events_end)) return;
-  may_have_missed(c, MISSED_EVENTS);
-  s->needs_standby = false;
-}
-
-/* True if a node other than this one may yet turn out to have lost earlier messages. */
-static bool awaits_proof(const struct client *c, int node) {
-  for (int other = 0; other < (int)c->router->v.node_count; other++) {
-    const struct listener *l = other == node ? NULL : listener_at(c, other);
-    if (l && l->owes_proof && !l->waits && (l->marks || l->wire.error[0] || !c->router->v.nodes[other].up)) return true;
-  }
-  return false;
-}
-
 /* Makes `node` the one that is relayed. Returns false while earlier messages may still come from another. */
 static bool take_over(struct client *c, int node) {
   struct subscriptions *s = c->subscriptions;
   const struct router *r = c->router;
   if (s->relayed == node) return true;
-  if (s->asked != NO_NODE || awaits_proof(c, node)) return false;
+  if (s->asked != NO_NODE || gaps_await_proof(c, node)) return false;
   struct listener *old = listener_at(c, s->relayed);
   if (old && r->v.nodes[s->relayed].up) {
     if (!s->draining) send_mark(c, old);
@@ -284,8 +204,9 @@ static void record_change(struct client *c, const struct pubsub_frame *frame, dw
   else if (subscriber_add(s->confirmed, &frame->name))
     c->wire.out_of_memory = true;
   for (int node = 0; node < (int)c->router->v.node_count; node++) {
-    struct listener *l = node == s->asked ? NULL : listener_at(c, node);
-    if (l) send_change(l, subscribes, &frame->name);
+    struct listener *l = node == s->asked ? NULL : s->listeners[node];
+    if (l && subscribes) l->history.complete = false;
+    if (l && l->open) send_change(l, subscribes, &frame->name);
   }
 }
 
@@ -360,17 +281,12 @@ static void take_mark(struct client *c, int node, uint64_t position) {
   struct subscriptions *s = c->subscriptions;
   struct listener *l = s->listeners[node];
   const bool answering = s->asked == node && !s->answered;
-  const bool is_primary = l->reports_gaps ? position != 0 : c->router->v.nodes[node].is_primary;
-  /* A former primary may claim the role after a restart, and one that has failed may yet make standby events needed. */
-  const bool takes_position = answering || (node == c->router->v.primary && !awaits_proof(c, node));
-  if (is_primary && takes_position) check_standby(c, l);
-  if ((is_primary || position) && l->late) may_have_missed(c, ANYTHING);
-  if (!is_primary && l->owes_proof) s->needs_standby = false;
-  if (takes_position) s->events_end = answering && !position ? 0 : greatest(s->events_end, position);
-  l->owes_proof = is_primary;
+  gaps_take_mark(c, node, position, answering);
   l->ready = true;
   l->marks -= l->marks > 0;
   l->late &= l->marks > 0;
+  l->history.complete |= !l->marks;
+  l->history.checked = false;
   if (answering) take_answer(c);
 }
 
@@ -385,10 +301,16 @@ static bool take_frame(struct client *c, int node, const uint8_t *bytes, size_t 
     take_mark(c, node, strtoull((const char *)bytes + 1, NULL, 10));
     return true;
   }
+  if (bytes[0] == ':' && !l->ready) { /* the reply to RESUMES GAPS */
+    const uint64_t process = strtoull((const char *)bytes + 1, NULL, 10);
+    if (process != l->history.process) l->history = (struct listener_history){.process = process};
+    return true;
+  }
   const struct pubsub_frame frame = pubsub_frame_parse(bytes, n);
   if (frame.kind == FRAME_MESSAGE_ID && frame.id.publisher == GAP_REPORT) {
     l->lacks_events = greatest(l->lacks_events, frame.id.sequence);
-    if (frame.id.attempt) may_have_missed(c, (unsigned)frame.id.attempt);
+    l->earlier |= frame.id.user;
+    if (frame.id.attempt) gaps_close_if_missed(c, (unsigned)frame.id.attempt);
     return true;
   }
   if (frame.kind == FRAME_MESSAGE_ID) {
@@ -402,7 +324,7 @@ static bool take_frame(struct client *c, int node, const uint8_t *bytes, size_t 
   }
   if (frame.kind == FRAME_MESSAGE) {
     l->owes_proof = true;
-    check_standby(c, l);
+    gaps_check_standby(c, l);
   }
   if (c->closing || (is_message && is_duplicate(c, l))) return true;
   if (is_message ? s->answer.len > 0 : answering) {
@@ -422,7 +344,8 @@ static bool is_gone(const struct client *c, int node) {
   const bool must_prove = l->owes_proof && !l->waits && node != v->primary;
   if (!v->nodes[node].address[0]) return true;
   if (v->nodes[node].up) return must_prove && l->marks && v->now_ms - greatest(l->marked_ms, l->heard_ms) > timeout_ms;
-  if (must_prove) return v->now_ms - greatest(l->down_ms, l->heard_ms) > PROOF_MS;
+  if (must_prove)
+    return v->now_ms - greatest(l->down_ms, l->heard_ms) > greatest(PROOF_MS, c->router->opt.read_timeout_ms);
   /* A node that hangs must not deliver a message after its repeat has been forgotten. */
   return (c->subscriptions->asked == node && node != v->primary) || v->now_ms - l->down_ms > timeout_ms;
 }
@@ -441,6 +364,8 @@ static void read_listener(struct client *c, int node) {
          take_frame(c, node, in->data + at, reply.size))
     at += reply.size;
   if (!l->open) return;
+  struct subscriptions *s = c->subscriptions;
+  if (node == s->relayed && l->history.process == s->source.process) s->source.end = s->events_end;
   buf_consume(in, at);
   if (reports_kill(in)) client_end(c, NULL);
   wire_read(&l->wire, true); /* first, so that a failed write does not discard what a crashed node has sent */
@@ -464,28 +389,9 @@ static void update_position(struct client *c, struct listener *primary) {
   const struct router_view *v = &c->router->v;
   for (int node = 0; node < (int)v->node_count && !primary->marks && v->now_ms >= s->next_position_ms; node++) {
     const struct listener *l = listener_at(c, node);
-    if (!l || l->lacks_events <= s->events_end) continue;
+    if (!l || greatest(l->lacks_events, v->nodes[node].events_from) <= s->events_end) continue;
     s->next_position_ms = v->now_ms + REDIAL_MS;
     send_mark(c, primary);
-  }
-}
-
-/* A primary that has come and gone without a listener cannot report what was missed. `primary` may be NULL. */
-static void check_succession(struct client *c, const struct listener *primary) {
-  struct subscriptions *s = c->subscriptions;
-  const struct router *r = c->router;
-  if (primary && primary->ready) {
-    const bool skipped = r->primary_term > s->listened.term + 1 ||
-                         epoch_starts_between(&r->epoch_starts, s->listened.epoch, r->v.mark.epoch);
-    if (skipped && s->listened.term && s->listened.incomplete) may_have_missed(c, ANYTHING);
-    s->listened.term = r->primary_term;
-    s->listened.epoch = r->v.mark.epoch;
-    s->listened.incomplete = false;
-  }
-  if (!subscriptions_exist(c)) s->listened.term = 0;
-  for (int node = 0; node < (int)r->v.node_count; node++) {
-    const struct listener *l = listener_at(c, node);
-    s->listened.incomplete |= r->v.nodes[node].address[0] && !(l && l->ready);
   }
 }
 
@@ -501,10 +407,11 @@ void subscriptions_run(struct client *c) {
   s->holds = s->holds && !hold_has_ended(c);
   if (subscriptions_exist(c) || s->awaits_redirects) open_listeners(c);
   struct listener *l = primary_is_up(v) ? listener_at(c, v->primary) : NULL;
-  check_succession(c, l);
+  gaps_check_succession(c, l);
+  gaps_check_classes(c);
   /* An idle primary is relayed too, so that it is drained before the next one. */
-  if (l && l->ready && !l->waits && take_over(c, v->primary) && !awaits_proof(c, v->primary)) {
-    check_standby(c, l);
+  if (l && l->ready && !l->waits && take_over(c, v->primary) && !gaps_await_proof(c, v->primary)) {
+    gaps_check_standby(c, l);
     if (l->resumes) update_position(c, l);
   }
   if (!subscriptions_exist(c) || (l && !l->marks)) s->working_ms = v->now_ms;

@@ -8,9 +8,7 @@
  * After a crash, a node sends a listener what it may have missed (DW.ROUTED RESUMES, resp/pubsub/channels.h). Keyspace
  * events have positions, by which the router drops those that the former primary has sent.
  *
- * The client is disconnected if a gap cannot be excluded. A node that has been the primary owes its listener a proof
- * that all its messages have arrived: a mark that it answers as a follower, or a clean end of the connection. A node
- * reports what a new listener has missed (GAP_REPORT), and from which position on it has the standby events.
+ * The client is disconnected if a gap cannot be excluded (gaps.h).
  *
  * The primary answers the client's commands. What it confirms is recorded, and repeated on the other listeners. */
 #ifndef DW_ROUTER_SUBSCRIPTIONS_H

@@ -3,15 +3,18 @@
 
 import contextlib
 import json
+import re
 import socket
 import struct
 import sys
+import threading
+import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from nodes import Node, Router, dabbawal, kill_and_promote, peers, tool
 from processes import await_
 from routed import Raw, Relay, new_cluster, switch_over
-from scenes import has_lua, play
+from scenes import PASSWORD, add_user, has_lua, play
 
 EVENTS, SETS = "--notify-keyspace-events=E$", "__keyevent@0__:set"
 SYNC = "--mode=sync", "--acks=1"
@@ -41,8 +44,35 @@ class EarlierRelease(Relay):
             target.shutdown(socket.SHUT_WR)
 
 
-def start_router(processes, first, nodes):
-    return Router(processes, first).start("--timeout=50s", "--read-timeout=30s").await_followers(len(nodes) - 1)
+class StallingRelay(Relay):
+    """After stall(), holds back the next request for the backlog until resume()."""
+
+    def __init__(self, node):
+        self.stalls, self.age_s, self.resumed = False, None, threading.Event()
+        super().__init__(node)
+
+    def copy(self, source, target):
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 20):
+                if self.stalls and (request := re.search(rb"(\d+) RESUMES", data)):
+                    self.age_s = int(request[1]) / 1000
+                    self.resumed.wait()
+                target.sendall(data)
+        with contextlib.suppress(OSError):
+            target.shutdown(socket.SHUT_WR)
+
+    def stall(self, start_node):
+        self.stalls = True
+        start_node()
+        await_("the request", lambda: self.age_s is not None)
+
+    def resume(self):
+        time.sleep(self.age_s + 0.05)  # all messages so far are now older than the request says
+        self.resumed.set()
+
+
+def start_router(processes, first, nodes, *flags):
+    return Router(processes, first).start("--timeout=50s", *(flags or ["--read-timeout=30s"])).await_followers(len(nodes) - 1)
 
 
 def cluster(processes, count, *flags):
@@ -61,9 +91,10 @@ def relayed_cluster(processes, count, *flags, kind=Relay):
     return nodes, relay, start_router(processes, relay, nodes)
 
 
-def subscribe(router, channel):
-    """When this returns, the router has no request open on any node."""
+def subscribe(router, channel, *nodes):
+    """When this returns, the subscription is on all these nodes, even if one has stalled and the router has not waited for it."""
     c = Raw(router).send(f"SUBSCRIBE {channel}").skip_to(":1")
+    await_("the subscription on each node", lambda: len({node.call("PUBSUB", "NUMSUB", channel)[1] for node in nodes}) < 2)
     expect(c)
     return c
 
@@ -92,8 +123,9 @@ def a_broken_connection_closes_its_subscriber(processes):
 
 
 def a_replaced_primary_that_hangs_closes_all_but_subscribers_of_events(processes):
-    nodes, router = cluster(processes, 3, EVENTS, *SYNC)
-    subscriber, events = subscribe(router, "news"), subscribe(router, SETS)
+    nodes = new_cluster(processes, 3, EVENTS, *SYNC)
+    router = start_router(processes, nodes[0], nodes, "--read-timeout=1s")
+    subscriber, events = subscribe(router, "news"), subscribe(router, SETS, *nodes)
     nodes[0].freeze()
     dabbawal("promote", nodes[1].address, "--force")
     nodes[1].call("PUBLISH", "news", "after a possible gap")
@@ -104,7 +136,7 @@ def a_replaced_primary_that_hangs_closes_all_but_subscribers_of_events(processes
 
 def a_crash_with_buffered_output_closes_its_subscriber(processes):
     nodes, router = cluster(processes, 3)
-    subscriber, other = subscribe(router, "news"), subscribe(router, "sport")
+    subscriber, other = subscribe(router, "news"), subscribe(router, "sport", *nodes)
     router.freeze()
     nodes[0].pipeline(*[("PUBLISH", "news", "x" * (1 << 20))] * 16, "PUBLISH sport a")
     kill_and_promote(*nodes)
@@ -117,7 +149,7 @@ def a_crash_during_a_script_closes_the_subscribers_of_its_channel(processes):
     if not has_lua():
         return
     nodes, router = cluster(processes, 3, *SYNC, "--ack-timeout=1h")
-    subscriber, other = subscribe(router, "news"), subscribe(router, "sport")
+    subscriber, other = subscribe(router, "news"), subscribe(router, "sport", *nodes)
     script, publisher = "redis.call('INCR', 'n') redis.call('PUBLISH', ARGV[1], 'a')", Raw(router)
     publisher.call("EVAL", script, 0, "sport")
     expect(other, "a")
@@ -203,7 +235,7 @@ def a_message_between_two_restarts_closes_subscribers(processes):
 
 def a_former_primary_that_returns_closes_nobody(processes):
     nodes, router = cluster(processes, 3, "--notify-keyspace-events=Eg", *SYNC)
-    subscriber = subscribe(router, "__keyevent@0__:del")
+    subscriber = subscribe(router, "__keyevent@0__:del", *nodes)
     nodes[0].pipeline("SET a 1", "SET b 1", "SET c 1")
     new = kill_and_promote(*nodes)
     router.await_primary(new)
@@ -215,7 +247,7 @@ def a_former_primary_that_returns_closes_nobody(processes):
 
 def an_earlier_release_keeps_subscribers_only_in_a_switchover(processes):
     nodes, _, router = relayed_cluster(processes, 3, kind=EarlierRelease)
-    subscriber = subscribe(router, "news")
+    subscriber = subscribe(router, "news", *nodes)
     for old, new in (nodes[:2], nodes[1::-1]):
         switch_over(old, new)
         new.await_followers(2, counting=False)
@@ -236,7 +268,7 @@ def trimmed_standby_events_close_their_subscriber(processes):
 
 def standby_events_do_not_name_erased_keys(processes):
     nodes, relay, router = relayed_cluster(processes, 3, EVENTS, *SYNC)
-    behind, current = subscribe(router, SETS), subscribe(router, SETS)
+    behind, current = subscribe(router, SETS), subscribe(router, SETS, *nodes)
     mute(relay, behind)
     nodes[0].call("SET", "customer", 1)
     expect(current, "customer")
@@ -250,7 +282,7 @@ def standby_events_do_not_name_erased_keys(processes):
 def events_go_on_after_two_async_failovers(processes):
     """The last primary lacks commits whose standby events the subscriber has had, and uses their positions again."""
     nodes, relay, router = relayed_cluster(processes, 4, EVENTS)  # the fourth tells the last primary of the second epoch
-    subscriber, keys = subscribe(router, SETS), [f"k{i}" for i in range(20)]
+    subscriber, keys = subscribe(router, SETS, *nodes), [f"k{i}" for i in range(20)]
     nodes[2].stop()
     await_("the router to notice", lambda: router.node(nodes[2])["role"] == "down")
     mute(relay, subscriber)
@@ -269,7 +301,87 @@ def events_go_on_after_two_async_failovers(processes):
     expect(subscriber, "new")
 
 
-play(a_broken_connection_closes_its_subscriber, a_replaced_primary_that_hangs_closes_all_but_subscribers_of_events,
+def a_stalled_listener_gets_the_backlog_of_a_restarted_node(processes):
+    (node,), relay, router = relayed_cluster(processes, 1, kind=StallingRelay)
+    subscriber = subscribe(router, "news")
+    relay.stall(lambda: node.kill().start())
+    node.call("PUBLISH", "news", "a")
+    relay.resume()
+    expect(subscriber, "a")
+
+
+def a_stalled_first_listener_on_a_new_primary_closes_its_subscriber(processes):
+    (new, old), relay, router = relayed_cluster(processes, 2, kind=StallingRelay)
+    switch_over(new, old)
+    router.await_primary(old)
+    new.stop()
+    subscriber = subscribe(router, "news")
+    relay.stall(new.start)
+    old.await_followers(1, counting=False)
+    switch_over(old, new)
+    new.call("PUBLISH", "news", "a")
+    relay.resume()
+    expect_closed(router, subscriber)
+
+
+def classes_of(node):
+    return node.ask("CONFIG", "GET", "notify-keyspace-events")[1]
+
+
+def config_set_reaches_every_node_with_the_clients_login(processes):
+    nodes = new_cluster(processes, 2)
+    add_user(nodes[0], "root", "+@all", "~*", "&*")
+    for node in nodes:
+        node.login = ("root", PASSWORD)
+    add_user(nodes[0], "app")
+    (password_file := nodes[0].log_path.with_name("password")).write_text(PASSWORD)
+    router = start_router(processes, nodes[0], nodes, "--read-timeout=30s", "--user=root", f"--password-file={password_file}")
+    Raw(router).send(("AUTH", "app", PASSWORD), "CONFIG SET notify-keyspace-events E$", "QUIT").expect("+OK", "+OK", "+OK")
+    await_("the setting on the follower", lambda: classes_of(nodes[1]) == "$E")
+    nodes[1].kill().start()
+    await_("the setting after a restart", lambda: classes_of(nodes[1]) == "$E")
+    nodes[0].ask("ACL", "SETUSER", "app", "-config")
+    router.freeze()
+    nodes[1].kill().start()
+    await_("the follower to apply that", lambda: "-config" in str(nodes[1].ask("ACL", "GETUSER", "app")))
+    router.thaw()
+    await_("the refusal", lambda: "NOPERM" in str(nodes[1].ask("INFO", "errorstats")))
+    assert classes_of(nodes[1]) == ""
+
+
+def events_that_config_set_has_enabled_go_on(processes):
+    nodes, router = cluster(processes, 2)
+    router.call("CONFIG", "SET", "notify-keyspace-events", "E$")
+    await_("the setting on the follower", lambda: classes_of(nodes[1]) == "$E")
+    subscriber = subscribe(router, SETS, *nodes)
+    for key, change in (("a", lambda: switch_over(*nodes)), ("b", lambda: nodes[1].kill().start())):
+        change()
+        router.call("SET", key, 1)
+        expect(subscriber, key)
+    nodes[1].call("CONFIG", "SET", "notify-keyspace-events", "Eg$")  # this newer setting reaches no other node
+    news = subscribe(router, "news", *nodes)
+    nodes[1].await_followers(1, counting=False)
+    switch_over(nodes[1], nodes[0])
+    expect_closed(router, subscriber)
+    expect(news)
+    assert classes_of(nodes[1]) == "g$E"
+
+
+def classes_that_a_new_primary_gets_too_late_close_subscribers(processes):
+    nodes, router = cluster(processes, 2)
+    nodes[0].call("CONFIG", "SET", "notify-keyspace-events", "E$")
+    subscriber = subscribe(router, SETS, *nodes)
+    router.freeze()
+    switch_over(*nodes)
+    nodes[1].pipeline("SET lost 1", "CONFIG SET notify-keyspace-events E$")
+    router.thaw()
+    expect_closed(router, subscriber)
+
+
+play(a_stalled_listener_gets_the_backlog_of_a_restarted_node, a_stalled_first_listener_on_a_new_primary_closes_its_subscriber,
+     config_set_reaches_every_node_with_the_clients_login, events_that_config_set_has_enabled_go_on,
+     classes_that_a_new_primary_gets_too_late_close_subscribers,
+     a_broken_connection_closes_its_subscriber, a_replaced_primary_that_hangs_closes_all_but_subscribers_of_events,
      a_crash_with_buffered_output_closes_its_subscriber, a_crash_during_a_script_closes_the_subscribers_of_its_channel,
      a_commit_in_doubt_closes_the_subscribers_of_its_messages, a_restart_closes_a_subscriber_that_lacks_events,
      a_message_before_the_router_has_reconnected_closes_subscribers, an_overflow_of_the_backlog_closes_subscribers,

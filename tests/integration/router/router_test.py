@@ -102,7 +102,7 @@ class Load(threading.Thread):
 
 def failovers_are_hidden(processes):
     nodes = new_cluster(processes, 3, "--mode=sync", "--acks=1")
-    router = Router(processes, nodes[0]).start("--timeout=50s").await_followers(2)
+    router = Router(processes, nodes[0]).start("--timeout=50s", "--read-timeout=30s").await_followers(2)
     loads = [Load(router, f"count{i}") for i in range(3)]
     in_multi = Raw(router).send("SELECT 1", "MULTI", "INCR t").expect("+OK", "+OK", "+QUEUED")
     watching = Raw(router).send("WATCH w").expect("+OK")

@@ -17,6 +17,7 @@
 #include "replication/server/resp/exec/reads/pipeline_reads.h"
 #include "replication/server/resp/loop.h"
 #include "replication/server/resp/notify/tracking.h"
+#include "replication/server/resp/notify/notify.h"
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
@@ -69,14 +70,17 @@ static enum handled cmd_dw_routed(struct conn *c, const struct cmd *whole) {
     delivery_answer_mark(c);
     return HANDLED;
   }
-  uint64_t absent_ms;
-  const bool wants_gaps = whole->argc == 4 && cmd_is(whole, 3, "GAPS");
+  uint64_t absent_ms, process = 0;
+  const bool wants_gaps = whole->argc == 5 && cmd_is(whole, 3, "GAPS") && cmd_number(whole, 4, 0, INT64_MAX, &process);
   if ((whole->argc == 3 || wants_gaps) && cmd_is(whole, 2, "RESUMES") && c->listens && !c->pubsub.subscriber &&
       cmd_number(whole, 1, 0, INT64_MAX, &absent_ms)) {
     const uint64_t now_ms = server_now_ns() / 1000000;
-    c->pubsub.resumes_ms = absent_ms < now_ms ? now_ms - absent_ms : 1;
+    const bool restarted = process && process != notifications_process(c->s);
+    c->pubsub.resumes_ms = !restarted && absent_ms < now_ms ? now_ms - absent_ms : 1;
     c->pubsub.wants_gaps = wants_gaps;
-    return reply_ok(c, whole);
+    if (!wants_gaps) return reply_ok(c, whole);
+    resp_int(&c->output.buf, (long long)notifications_process(c->s));
+    return HANDLED;
   }
   struct cmd rest = *whole, *cmd = &rest;
   if (!c->routed) take_routed_id(c, cmd);

@@ -22,6 +22,7 @@
 #include "replication/server/resp/commands/txn.h"
 #include "replication/server/resp/conn.h"
 #include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/notify/notify.h"
 #include "replication/server/resp/notify/tracking.h"
 #include "replication/server/resp/role.h"
 #include "replication/server/resp/server_state.h"
@@ -144,6 +145,9 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   /* dw_commit_across and the router read these. */
   add(b, "dw_gap_epoch:%llu\r\ndw_id_time_ms:%llu\r\n", (unsigned long long)gap_epoch,
       (unsigned long long)cluster_time_for_id_ms(c->s->e));
+  const uint32_t classes = notifications_classes(c->s); /* before the position, which is stored first */
+  add(b, "dw_process:%llu\r\ndw_event_classes:%u\r\ndw_events_from:%llu\r\n",
+      (unsigned long long)notifications_process(c->s), classes, (unsigned long long)notifications_from(c->s));
   add(b, "dw_router_protocol:4\r\n");                         /* see struct node_facts in router/router.h */
   add(b, "dw_node_ids:%llu", (unsigned long long)s->node_id); /* then its followers, also the disconnected ones */
   for (uint32_t i = 0; i < s->follower_count; i++) add(b, ",%llu", (unsigned long long)s->followers[i].node_id);

@@ -2,7 +2,9 @@
 #include "replication/server/resp/notify/notify.h"
 
 #include <stdlib.h>
+#include <uv.h>
 
+#include "engine/core/engine.h"
 #include "replication/server/config/event_classes.h"
 #include "replication/server/resp/notify/key_events.h"
 #include "replication/server/resp/notify/tracking.h"
@@ -12,7 +14,9 @@
 struct notifications {
   struct apply_listener listener;
   bool events_on;
-  atomic_uint_fast64_t gaps;
+  atomic_uint_fast64_t gaps, from;
+  _Atomic uint32_t classes;
+  uint64_t process;
 };
 
 /* Invalidations come first, so that a client that reacts to an event does not find the old value in its cache. */
@@ -34,6 +38,10 @@ int notifications_start(struct resp_server *s) {
   s->notify = s->tracking ? calloc(1, sizeof *s->notify) : NULL;
   if (!s->notify) return dw_fail_nomem(sizeof *s->notify);
   s->notify->listener = (struct apply_listener){.applied = on_applied, .missed = on_missed, .arg = s};
+  uint64_t random = server_now_ns();
+  (void)uv_random(NULL, NULL, &random, sizeof random, 0, NULL);
+  s->notify->process = random >> 8 | 1;
+  s->notify->classes = s->opt.keyspace_events;
   apply_listener_add(s->e, &s->notify->listener);
   notifications_tune(s);
   return DW_OK;
@@ -46,7 +54,14 @@ static void set_events_on(struct resp_server *s, bool on) {
 
 void notifications_tune(struct resp_server *s) {
   if (!s->notify) return;
-  set_events_on(s, events_are_on(s->opt.keyspace_events));
+  const uint32_t classes = s->opt.keyspace_events;
+  set_events_on(s, events_are_on(classes));
+  if (classes & ~s->notify->classes) {
+    struct engine_positions now;
+    engine_positions(s->e, &now);
+    s->notify->from = event_position(now.applied.lsn, EVENT_INDEX_MAX);
+  }
+  s->notify->classes = classes;
   tracking_limits_changed(s->tracking);
 }
 
@@ -62,4 +77,16 @@ void notifications_free(struct resp_server *s) {
 
 uint64_t notifications_gaps(const struct resp_server *s) {
   return s->notify->gaps;
+}
+
+uint64_t notifications_process(const struct resp_server *s) {
+  return s->notify->process;
+}
+
+uint32_t notifications_classes(const struct resp_server *s) {
+  return s->notify->classes;
+}
+
+uint64_t notifications_from(const struct resp_server *s) {
+  return s->notify->from;
 }

@@ -16,4 +16,10 @@ void notifications_tune(
     struct resp_server *); /* call after the server's options have changed, from one thread at a time */
 uint64_t notifications_gaps(const struct resp_server *); /* how often events were lost; any thread */
 
+/* For routers: a number that differs after each start and is never 0, the classes of events that are published, and
+ * the position (pubsub/message_id.h) at which one was last added. */
+uint64_t notifications_process(const struct resp_server *);
+uint32_t notifications_classes(const struct resp_server *);
+uint64_t notifications_from(const struct resp_server *);
+
 #endif

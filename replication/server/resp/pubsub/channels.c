@@ -517,7 +517,7 @@ bool subscriber_collect(struct subscriber *who, hear_fn hear) {
   const struct message_id gaps = who->gaps;
   const bool reports = hear && who->set_reset && who->gaps_changed;
   who->gaps_changed = false;
-  who->gaps.attempt = 0;
+  who->gaps.attempt = who->gaps.user = 0;
   if (who->woken) {
     TAILQ_REMOVE(&line->woken, who, in_line);
     atomic_fetch_sub(&line->count, 1);
@@ -709,15 +709,19 @@ bool subscriber_catch_up(struct subscriber *who, uint64_t since_ms, uint64_t pur
   const struct last_origins *lost = is_open ? &b->before : &who->all->origins;
   note_gaps(who, is_open ? b->position : 0,
             (lost->message_ms >= since_ms ? MISSED_MESSAGES : 0u) | (lost->event_ms >= since_ms ? MISSED_EVENTS : 0u));
+  unsigned earlier = (lost->message_ms ? MISSED_MESSAGES : 0u) | (lost->event_ms ? MISSED_EVENTS : 0u);
   const struct backlog_entry *entries = (const void *)b->entries.data;
   for (size_t i = 0; i < b->entries.len / sizeof *entries; i++) {
     const struct message_id *id = &entries[i].message->id;
     const bool is_event = id->publisher == EVENT_PUBLISHER, is_due = entries[i].at_ms >= since_ms;
+    if (!is_due && entries[i].to & LISTENERS) earlier |= is_event ? MISSED_EVENTS : MISSED_MESSAGES;
     if (is_due && (!is_event || id->sequence > purged))
       post_matches(who, &entries[i]);
     else if (is_event)
       note_gaps(who, id->sequence, is_due && entries[i].to & LISTENERS ? MISSED_EVENTS : 0);
   }
+  who->gaps.user = earlier;
+  who->gaps_changed |= earlier != 0;
   count_kept(who->all);
   pthread_mutex_unlock(&who->all->mu);
   return is_open;

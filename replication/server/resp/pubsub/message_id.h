@@ -10,7 +10,7 @@
  *
  * An ID with the publisher GAP_REPORT has no message. It goes only to a listener that has sent RESUMES GAPS. Its
  * sequence is the position up to which the node may lack the listener's keyspace events, and its attempt is a set of
- * enum missed. */
+ * enum missed. Its user is another such set, for what originated before the time that RESUMES gave. */
 #ifndef DW_RESP_PUBSUB_MESSAGE_ID_H
 #define DW_RESP_PUBSUB_MESSAGE_ID_H
 
