@@ -123,7 +123,9 @@ static void open_listeners(struct client *c) {
     const struct node_facts *n = &v->nodes[node];
     /* A node with one free slot for this client would refuse one of two connections that arrive together. */
     const bool link_connects = c->links[node] && c->links[node]->setup;
-    if (n->up && n->takes_listeners && (!n->delayed || n->is_primary) && !link_connects) open_listener(c, node);
+    /* A replaced primary that does not know it yet may publish requests that are long past. */
+    const bool is_candidate = n->is_primary ? node == v->primary : !n->delayed;
+    if (n->up && n->takes_listeners && is_candidate && !link_connects) open_listener(c, node);
   }
 }
 

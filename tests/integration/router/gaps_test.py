@@ -324,6 +324,23 @@ def a_stalled_first_listener_on_a_new_primary_closes_its_subscriber(processes):
     expect_closed(router, subscriber)
 
 
+def a_new_subscriber_gets_no_message_of_a_replaced_primary(processes):
+    nodes, router = cluster(processes, 3)
+    nodes[0].freeze()
+    await_("the router to notice", lambda: router.node(nodes[0])["role"] == "down")
+    dabbawal("promote", nodes[1].address, "--force")
+    subscriber = subscribe(router, "news")
+    for process in (router, *nodes[1:]):
+        process.freeze()
+    nodes[0].thaw()
+    nodes[0].call("PUBLISH", "news", "stale")
+    for process in (router, *nodes[1:]):
+        process.thaw()
+    await_("the subscription on that node", lambda: nodes[0].call("PUBSUB", "NUMSUB", "news")[1])
+    router.call("PUBLISH", "news", "a")
+    expect(subscriber, "a")
+
+
 def classes_of(node):
     return node.ask("CONFIG", "GET", "notify-keyspace-events")[1]
 
@@ -380,7 +397,7 @@ def classes_that_a_new_primary_gets_too_late_close_subscribers(processes):
 
 play(a_stalled_listener_gets_the_backlog_of_a_restarted_node, a_stalled_first_listener_on_a_new_primary_closes_its_subscriber,
      config_set_reaches_every_node_with_the_clients_login, events_that_config_set_has_enabled_go_on,
-     classes_that_a_new_primary_gets_too_late_close_subscribers,
+     classes_that_a_new_primary_gets_too_late_close_subscribers, a_new_subscriber_gets_no_message_of_a_replaced_primary,
      a_broken_connection_closes_its_subscriber, a_replaced_primary_that_hangs_closes_all_but_subscribers_of_events,
      a_crash_with_buffered_output_closes_its_subscriber, a_crash_during_a_script_closes_the_subscribers_of_its_channel,
      a_commit_in_doubt_closes_the_subscribers_of_its_messages, a_restart_closes_a_subscriber_that_lacks_events,

@@ -700,7 +700,7 @@ static void post_matches(struct subscriber *who, const struct backlog_entry *e) 
     if (resp_glob(sub->name.bytes, sub->name.n, name.bytes, name.n)) post(who, sub->topic, e->message, e->to);
 }
 
-bool subscriber_catch_up(struct subscriber *who, uint64_t since_ms, uint64_t purged) {
+bool subscriber_catch_up(struct subscriber *who, uint64_t since_ms, uint64_t purged, bool only_events) {
   struct backlog *b = &who->all->backlog;
   channels_expire_backlog(who->all);
   pthread_mutex_lock(&who->all->mu);
@@ -713,7 +713,8 @@ bool subscriber_catch_up(struct subscriber *who, uint64_t since_ms, uint64_t pur
   const struct backlog_entry *entries = (const void *)b->entries.data;
   for (size_t i = 0; i < b->entries.len / sizeof *entries; i++) {
     const struct message_id *id = &entries[i].message->id;
-    const bool is_event = id->publisher == EVENT_PUBLISHER, is_due = entries[i].at_ms >= since_ms;
+    const bool is_event = id->publisher == EVENT_PUBLISHER;
+    const bool is_due = entries[i].at_ms >= since_ms && (is_event || !only_events);
     if (!is_due && entries[i].to & LISTENERS) earlier |= is_event ? MISSED_EVENTS : MISSED_MESSAGES;
     if (is_due && (!is_event || id->sequence > purged))
       post_matches(who, &entries[i]);

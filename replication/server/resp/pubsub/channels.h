@@ -54,8 +54,9 @@ void subscriber_report_gaps(struct subscriber *, void (*set_reset)(int socket, b
 /* Says whether its owner holds messages that the socket has not taken. Call it after each write. */
 void subscriber_set_unsent(struct subscriber *, bool unsent);
 void subscriber_lacks_events(struct subscriber *, uint64_t up_to_position);
-/* Takes the backlog from that time on, without the keyspace events up to `purged`. Returns false if there is none. */
-bool subscriber_catch_up(struct subscriber *, uint64_t since_ms, uint64_t purged);
+/* Takes the backlog from that time on, without the keyspace events up to `purged`. Returns false if there is none.
+ * `only_events` leaves out the other messages. */
+bool subscriber_catch_up(struct subscriber *, uint64_t since_ms, uint64_t purged, bool only_events);
 void subscriber_release_standby(struct subscriber *); /* moves those events to its inbox */
 void subscriber_free(struct subscriber *);            /* also frees its subscriptions and inbox */
 /* DW_OK, even if already subscribed, or DW_NO_MEMORY */

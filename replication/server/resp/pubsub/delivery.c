@@ -143,9 +143,11 @@ void delivery_open_backlog(struct resp_server *s) {
   if (!channels_backlog_was_opened(s->delivery.channels)) channels_open_backlog(s->delivery.channels, events_end(s));
 }
 
-static void catch_up(struct conn *c) {
+/* A former primary that hung may have published after its successor. If the listener has missed that node's time as
+ * the primary, its router notices. */
+static void catch_up(struct conn *c, bool is_primary) {
   struct subscriber *who = c->pubsub.subscriber;
-  if (!subscriber_catch_up(who, c->pubsub.resumes_ms, purged_position(c->s)))
+  if (!subscriber_catch_up(who, c->pubsub.resumes_ms, purged_position(c->s), c->pubsub.wants_gaps && !is_primary))
     subscriber_lacks_events(who, events_end(c->s));
 }
 
@@ -263,12 +265,12 @@ void delivery_answer_mark(struct conn *c) {
   struct engine_positions now = {0};
   const bool resumes = c->pubsub.resumes_ms;
   if (resumes) engine_positions(c->s->e, &now);
+  const bool is_primary = resumes && now.role == DW_PRIMARY && !now.fenced;
   if (!c->marked) tracking_listener_ready(c);
-  if (!c->marked && resumes && c->pubsub.subscriber) catch_up(c);
+  if (!c->marked && resumes && c->pubsub.subscriber) catch_up(c, is_primary);
   c->marked = true;
   if (!delivery_collect(c)) return;
-  const uint64_t position =
-      resumes && now.role == DW_PRIMARY && !now.fenced ? event_position(now.applied.lsn, EVENT_INDEX_MAX) : 0;
+  const uint64_t position = is_primary ? event_position(now.applied.lsn, EVENT_INDEX_MAX) : 0;
   const size_t at = c->output.buf.len;
   if (resp_int(&c->output.buf, (long long)position) == DW_OK) c->output.buf.data[at] = '@';
 }
