@@ -124,6 +124,7 @@ def rebuild_region(world, region, rng):
     survivor.insist("link", "remove", PRIMARY, old_name, done=lambda: old_name not in survivor.cli("link", "list", PRIMARY))
 
     region.merge_name, region.earlier_clusters = f"{region.name}-{world.round}", []
+    region.unpurged.clear()  # the new cluster gets the erasures over the link, but has never had the old one's nodes
     shutil.rmtree(region.archive.removeprefix("file://"))
     release_name(world, region)
     region.start_empty()
