@@ -82,6 +82,7 @@ if(DW_SANITIZE) # a third less to compile in each CI run; of lengths -O1 knows t
   target_compile_options(dw_flags INTERFACE -O1 -g1 -Wno-restrict -Wno-format-truncation)
   # The tests call internal functions in shared libraries: tests/CMakeLists.txt.
   target_compile_options(dw_flags INTERFACE $<$<COMPILE_LANGUAGE:C>:-fvisibility=default -fno-semantic-interposition>)
+  target_compile_definitions(dw_flags INTERFACE $<$<COMPILE_LANGUAGE:CXX>:DW_EXPORT_FOR_TESTS>)
 endif()
 if(DW_SANITIZE STREQUAL "address")
   target_compile_options(dw_flags INTERFACE -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer)

@@ -8,6 +8,10 @@
 #ifdef __cplusplus
 extern "C" {
 #endif
+/* The sanitizer builds let tests call internal functions, but keep the other symbols of C++ files hidden. */
+#ifdef DW_EXPORT_FOR_TESTS
+#pragma GCC visibility push(default)
+#endif
 
 #define STORE_ENV_KEY_ERROR "IO error: encryption: " /* begins RocksDB's message if a file's key is unavailable */
 
@@ -27,6 +31,9 @@ rocksdb_options_t *store_env_attach(struct store_env *, rocksdb_options_t *optio
  * automatic compaction after a second. A NULL function ends the calls, and waits for a call in progress. */
 void store_env_limit_compactions(struct store_env *, bool (*may_write)(void *arg, size_t bytes), void *arg);
 
+#ifdef DW_EXPORT_FOR_TESTS
+#pragma GCC visibility pop
+#endif
 #ifdef __cplusplus
 }
 #endif
