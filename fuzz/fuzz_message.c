@@ -5,6 +5,7 @@
 #include "fuzz/support/fuzz.h"
 #include "replication/protocol/checkpoint_manifest.h"
 #include "replication/protocol/message.h"
+#include "replication/protocol/message_departed.h"
 
 /* The bytes of the frame that is being looked at, and the sender it came from. */
 struct seen {
@@ -46,6 +47,10 @@ static void members(struct seen *x) {
   struct msg_members m, again;
   struct frame f = *x->f;
   if (msg_get_members(x->f, &m)) return;
+  static struct roster departed;
+  departed.count = 0;
+  msg_get_departed(x->f, &departed);
+  for (uint32_t i = 0; i < departed.count; i++) CHECK(!strpbrk(departed.node[i].address, " \r\n"));
   for (uint32_t i = 0; i < m.count; i++) {
     CHECK(m.member[i].node_id && strlen(m.member[i].client) < MSG_ADDRESS_BYTES &&
           !strpbrk(m.member[i].client, " \r\n"));

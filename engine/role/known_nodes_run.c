@@ -313,16 +313,35 @@ void known_drop(dw_engine *e, uint64_t node_id) {
   unlock_and_wake(e);
 }
 
-void known_roster(dw_engine *e, struct roster *out) {
+static void copy_roster(dw_engine *e, bool all_peers, struct roster *out) {
   struct known *k = e->known;
   pthread_mutex_lock(&k->mu);
   *out = k->roster;
   for (const struct known_node *n = k->list.node; n < k->list.node + k->list.count; n++) {
+    if (!all_peers && !n->follower && !n->member) continue;
     struct roster_node seen = {.id = n->node_id, .wall_ns = n->seen_wall_ns};
     memcpy(seen.address, n->address, sizeof seen.address);
     (void)roster_add(out, &seen);
   }
   pthread_mutex_unlock(&k->mu);
+}
+
+void known_roster(dw_engine *e, struct roster *out) {
+  copy_roster(e, true, out);
+}
+
+void known_roster_with_data(dw_engine *e, struct roster *out) {
+  copy_roster(e, false, out);
+}
+
+void known_roster_inherit(dw_engine *e, const struct roster_node *n) {
+  struct known *k = e->known;
+  if (!n->id || n->id == e->node.node_id) return;
+  pthread_mutex_lock(&k->mu);
+  const bool added = !known_nodes_find(&k->list, n->id) && !roster_find(&k->roster, n->id) && roster_add(&k->roster, n);
+  if (added) k->changed = k->roster_changed = true;
+  pthread_mutex_unlock(&k->mu);
+  if (added) stir(e);
 }
 
 void known_roster_set(dw_engine *e, uint64_t node_id, const char *address, bool forgotten) {

@@ -33,6 +33,10 @@ void known_drop(dw_engine *, uint64_t node_id);
 void known_roster(dw_engine *, struct roster *out);
 void known_roster_set(dw_engine *, uint64_t node_id, const char *address, bool forgotten);
 void known_roster_import(dw_engine *, const struct roster *);
+/* Like known_roster, but without the peers that have only answered a query. */
+void known_roster_with_data(dw_engine *, struct roster *out);
+/* Adds and saves a node that this one has only heard of. What it knows itself stays, so nothing undoes a `forget`. */
+void known_roster_inherit(dw_engine *, const struct roster_node *);
 
 /* Returns true if any node has, or may have, followed this one. */
 bool known_followers(dw_engine *);

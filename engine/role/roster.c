@@ -11,6 +11,7 @@
 #define CHECKSUM_BYTES 8u
 #define ADDRESS_AT 40u
 #define ENTRY_BYTES (ADDRESS_AT + KNOWN_ADDRESS_BYTES) /* a later release may write more, which is ignored */
+_Static_assert(HEAD_BYTES + ENTRY_BYTES + CHECKSUM_BYTES == ROSTER_PART_MIN_BYTES, "a part must hold a node");
 
 const struct roster_node *roster_find(const struct roster *r, uint64_t id) {
   for (uint32_t i = 0; i < r->count; i++)
@@ -56,13 +57,13 @@ bool roster_set(struct roster *r, uint64_t id, const char *address, bool forgott
   return roster_add(r, &n);
 }
 
-int roster_encode(const struct roster *r, struct buf *out) {
+static int encode(const struct roster_node *nodes, uint32_t count, struct buf *out) {
   uint8_t head[HEAD_BYTES], checksum[CHECKSUM_BYTES];
   const size_t start = out->len;
-  put_u32(head, r->count);
+  put_u32(head, count);
   put_u32(head + 4, ENTRY_BYTES);
   int rc = buf_append(out, head, sizeof head);
-  for (const struct roster_node *n = r->node; rc == DW_OK && n < r->node + r->count; n++) {
+  for (const struct roster_node *n = nodes; rc == DW_OK && n < nodes + count; n++) {
     uint8_t entry[ENTRY_BYTES] = {0};
     put_u64(entry, n->id);
     put_u64(entry + 8, n->wall_ns);
@@ -75,6 +76,17 @@ int roster_encode(const struct roster *r, struct buf *out) {
   if (rc) return rc;
   put_u64(checksum, hash64(out->data + start, out->len - start));
   return buf_append(out, checksum, sizeof checksum);
+}
+
+int roster_encode(const struct roster *r, struct buf *out) {
+  return encode(r->node, r->count, out);
+}
+
+int roster_encode_part(const struct roster *r, uint32_t *next, size_t max_bytes, struct buf *out) {
+  const size_t fit = (max_bytes - HEAD_BYTES - CHECKSUM_BYTES) / ENTRY_BYTES;
+  const uint32_t first = *next, count = (uint32_t)least(fit, (size_t)(r->count - first));
+  *next += count;
+  return encode(r->node + first, count, out);
 }
 
 int roster_decode(const void *bytes, size_t size, struct roster *r) {

@@ -10,6 +10,7 @@
 
 #define ROSTER_MAX KNOWN_NODES_MAX
 #define ROSTER_MAX_BYTES (64u << 10)
+#define ROSTER_PART_MIN_BYTES 120u /* a roster with one node */
 
 struct roster_node {
   uint64_t id;
@@ -35,6 +36,8 @@ bool roster_merge(struct roster *into, const struct roster *from); /* roster_add
 bool roster_set(struct roster *, uint64_t id, const char *address, bool forgotten, uint64_t wall_ns);
 
 int roster_encode(const struct roster *, struct buf *out);
+/* Encodes as many nodes from index *next on as fit, and advances *next. max_bytes >= ROSTER_PART_MIN_BYTES. */
+int roster_encode_part(const struct roster *, uint32_t *next, size_t max_bytes, struct buf *out);
 int roster_decode(const void *, size_t n, struct roster *); /* returns DW_CORRUPT, and then leaves it empty */
 
 #endif

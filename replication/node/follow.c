@@ -17,6 +17,7 @@
 #include "engine/role/history.h"
 #include "replication/checkpoint/checkpoint_reuse.h"
 #include "replication/node/bootstrap/archive_catch_up.h"
+#include "replication/node/departed.h"
 #include "replication/node/node.h"
 #include "replication/node/role/role_watch.h"
 #include "replication/stream/follower_reasons.h"
@@ -620,6 +621,7 @@ static void verify_history(struct node *n, dw_lsn primary_commit, uint64_t round
 static void on_members(struct node *n, const struct recv_action *a) {
   struct receiver_upstream upstream;
   members_heard(n, a->members, a->epoch, n->follow->upstream);
+  departed_heard(n, a->departed);
   receiver_upstream(n->follow->r, &upstream);
   const struct msg_member *m = members_find(a->members, upstream.node_id);
   if (m && m->formats.features & NODE_MAY_LACK_WRITES && !history_unverified(n->e) && history_suspect(n->e))

@@ -6,6 +6,7 @@
 #include "engine/role/known_nodes_run.h"
 #include "replication/membership/settings_mismatch.h"
 #include "replication/membership/priority_flags.h"
+#include "replication/node/departed.h"
 #include "replication/node/node.h"
 #include "replication/node/role/asker.h"
 
@@ -156,7 +157,10 @@ void members_pump(struct node *n, bool tick) {
   if (tick) note_priority(n);
   if (n->members.self.role != role) formats_pump(n); /* a new primary's followers must not get its earlier flags */
   const bool new_record = n->membership.listed_views != n->membership.views;
-  if (!n->members_changed && !new_record && n->members.self.role == role) return;
+  if (!n->members_changed && !new_record && n->members.self.role == role) {
+    if (tick && n->peers) departed_tell_all(n, false);
+    return;
+  }
   n->members_changed = false;
   n->membership.listed_views = n->membership.views;
   log_override(n);
@@ -174,14 +178,8 @@ void members_pump(struct node *n, bool tick) {
   n->members_report = n->members;
   pthread_mutex_unlock(&n->report_mu);
   if (changed || new_record) look_at_settings(n);
-  if (!changed) return;
-  note_settings(n);
-  for (struct peer *p = n->peers; p; p = p->next) {
-    if (!p->conn) continue;
-    shipper_members(p->ship, &n->members.list, node_now(n));
-    p->dirty = true;
-  }
-  transport_pump_again(n->t);
+  if (changed) note_settings(n);
+  departed_tell_all(n, changed);
 }
 
 void members_known_get(dw_engine *e, struct msg_members *out) {

@@ -41,6 +41,7 @@
 #include "replication/election/failover_readiness.h"
 #include "replication/health/forecast.h"
 #include "replication/health/quorum_report.h"
+#include "engine/role/roster.h"
 #include "replication/membership/members.h"
 #include "replication/membership/settings_mismatch.h"
 #include "replication/membership/uncounted_followers.h"
@@ -276,6 +277,7 @@ struct node {
   struct sent_mark sent[DW_STATUS_MAX_FOLLOWERS];
   unsigned sent_count;
   uint32_t bootstraps;
+  struct roster departed; /* what the followers are told (departed.h) */
   struct members members;
   bool members_changed;  /* somebody came, went or said something */
   uint64_t told_epoch;   /* of the log of who told us the members */

@@ -15,6 +15,7 @@
 #include "engine/erasure/erasure.h"
 #include "engine/role/known_nodes_run.h"
 #include "replication/node/audit_anchor_relay.h"
+#include "replication/node/departed.h"
 #include "replication/node/node.h"
 #include "replication/node/role/role_watch.h"
 #include "replication/node/status/ack_latency_stats.h"
@@ -120,7 +121,7 @@ void serve_accepted(struct node *n, struct node_link *conn, const char *name) {
   }
   p->conn = conn;
   p->guest = link_is_guest(conn);
-  shipper_members(p->ship, &n->members.list, node_now(n));
+  departed_tell(p);
   link_attach(conn, &peer_events, p);
   p->dirty = true;
   p->next = n->peers;

@@ -7,8 +7,10 @@
 #include <string.h>
 
 #include "replication/protocol/message.h"
+#include "replication/protocol/message_departed.h"
 #include "replication/protocol/node_name.h"
 #include "replication/util/address.h"
+#include "wal/base/minmax.h"
 
 static int bad(const char *what) {
   return dw_fail(DW_CORRUPT, "invalid cluster member data: %s", what);
@@ -116,11 +118,31 @@ int msg_member_decode(const uint8_t in[MSG_MEMBER_BYTES], struct msg_member *m) 
 #define MEMBER_NAME_AT (MSG_FORMATS_BYTES + 1u)             /* after that byte; sent only if some member has a name */
 #define MEMBER_FEATURES_AT (MEMBER_NAME_AT + DW_NAME_BYTES) /* sent only if some member supports features */
 #define MEMBER_MORE_BYTES (MEMBER_FEATURES_AT + MSG_FEATURES_BYTES)
-_Static_assert((MEMBER_MORE_BYTES - MSG_FORMATS_BYTES) * MSG_MEMBERS_MAX <= MSG_GROWTH_BYTES,
-               "older nodes must accept a full list");
+#define MEMBERS_MAX_BYTES (8 + 4 + MSG_MEMBERS_MAX * (MSG_MEMBER_BYTES + MSG_FORMATS_BYTES) + MSG_GROWTH_BYTES)
+_Static_assert((MEMBER_MORE_BYTES - MSG_FORMATS_BYTES) * MSG_MEMBERS_MAX + 4 + ROSTER_PART_MIN_BYTES <=
+                   MSG_GROWTH_BYTES,
+               "older nodes must accept a full list with a departed node");
+
+static int put_departed(uint8_t body[MEMBERS_MAX_BYTES], size_t *n, const struct roster *departed, uint32_t *next) {
+  struct buf part = {0};
+  const int rc = roster_encode_part(departed, next, MEMBERS_MAX_BYTES - *n - 4, &part);
+  if (rc == DW_OK) {
+    put_u32(body + *n, (uint32_t)part.len);
+    memcpy(body + *n + 4, part.data, part.len);
+    *n += 4 + part.len;
+  }
+  buf_free(&part);
+  return rc;
+}
 
 int msg_put_members(struct buf *b, const struct msg_sender *s, const struct msg_members *m) {
-  uint8_t p[8 + 4 + MSG_MEMBERS_MAX * (MSG_MEMBER_BYTES + MEMBER_MORE_BYTES)] = {0};
+  return msg_put_members_and_departed(b, s, m, NULL, NULL);
+}
+
+int msg_put_members_and_departed(struct buf *b, const struct msg_sender *s, const struct msg_members *m,
+                                 const struct roster *departed, uint32_t *next) {
+  uint8_t p[MEMBERS_MAX_BYTES] = {0};
+  int rc = DW_OK;
   size_t n = 8 + m->count * MSG_MEMBER_BYTES;
   put_u32(p, m->count);
   for (uint32_t i = 0; i < m->count; i++) msg_member_encode(&m->member[i], p + 8 + i * MSG_MEMBER_BYTES);
@@ -140,8 +162,11 @@ int msg_put_members(struct buf *b, const struct msg_sender *s, const struct msg_
       memcpy(p + n + MEMBER_NAME_AT, m->member[i].name, strnlen(m->member[i].name, DW_NAME_BYTES - 1));
       if (each == MEMBER_MORE_BYTES) msg_features_encode(&m->member[i].formats, p + n + MEMBER_FEATURES_AT);
     }
+    if (departed && *next < departed->count) rc = put_departed(p, &n, departed, next);
+  } else if (departed) {
+    *next = departed->count; /* this version has no room for them */
   }
-  return msg_put(b, s, MSG_MEMBERS, p, n);
+  return rc ? rc : msg_put(b, s, MSG_MEMBERS, p, n);
 }
 
 /* Behind the entries, if the sender speaks a version that has them: how many bytes there are for each member, and
@@ -179,4 +204,20 @@ int msg_get_members(const struct frame *f, struct msg_members *m) {
   if (primaries > 1) return bad("more than one primary is listed");
   m->count = count;
   return get_more(f, m);
+}
+
+void msg_get_departed(const struct frame *f, struct roster *into) {
+  const size_t count = get_u32(f->body), size = f->h.body_len;
+  size_t at = 8 + count * MSG_MEMBER_BYTES;
+  struct roster part;
+  if (size < at + 4) return;
+  at += 4 + count * get_u32(f->body + at);
+  if (size < at + 4 || get_u32(f->body + at) > size - at - 4) return;
+  if (roster_decode(f->body + at + 4, get_u32(f->body + at), &part)) return;
+  for (struct roster_node *n = part.node; n < part.node + part.count; n++) {
+    only_an_address(n->address);
+    n->wall_ns = least(n->wall_ns, (uint64_t)INT64_MAX); /* `forget` needs a later time */
+    n->purged_lsn = n->returned_lsn = 0;
+    (void)roster_add(into, n);
+  }
 }

@@ -430,7 +430,8 @@ static bool next_news(struct receiver *r, struct recv_action *a) {
     r->done_count--;
   } else if (r->members_changed) {
     r->members_changed = false;
-    *a = (struct recv_action){.type = RECV_MEMBERS, .epoch = r->members_epoch, .members = &r->members};
+    *a = (struct recv_action){
+        .type = RECV_MEMBERS, .epoch = r->members_epoch, .members = &r->members, .departed = &r->departed};
   } else if (r->fresh_changed) {
     r->fresh_changed = false;
     *a = (struct recv_action){.type = RECV_FRESH};

@@ -122,6 +122,7 @@ enum recv_action_type {
 struct recv_action {
   enum recv_action_type type;
   uint64_t epoch; /* RECV_MEMBERS: of the log of who says it */
+  const struct roster *departed; /* RECV_MEMBERS: the nodes that have left */
   union {
     struct hash128 adopt;
     struct {

@@ -81,6 +81,7 @@ static int on_members(struct receiver *r, const struct frame *f) {
   int rc = msg_get_members(f, &m);
   if (rc) return rc;
   r->members = m;
+  msg_get_departed(f, &r->departed);
   r->members_epoch = f->h.epoch;
   r->members_changed = true;
   return DW_OK;

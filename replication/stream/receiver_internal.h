@@ -12,6 +12,7 @@
 #define DW_REPLICATION_RECEIVER_INTERNAL_H
 
 #include "replication/stream/checkpoint_transfer.h"
+#include "replication/protocol/message_departed.h"
 #include "replication/stream/receiver.h"
 #include "replication/util/log_ring.h"
 
@@ -120,6 +121,7 @@ struct receiver {
   uint64_t round_trip_ns; /* of the last answered probe on this connection, or 0 */
   bool fresh_changed, probes_lost, members_changed;
   struct msg_members members;
+  struct roster departed; /* from all MEMBERS so far, because one may hold only a part */
   uint64_t members_epoch; /* of the log of who sent them */
   struct pubsub_in published;
   struct {

@@ -68,6 +68,8 @@ struct shipper {
   bool caught_up;
 
   const struct msg_members *members; /* the driver's */
+  const struct roster *departed;     /* likewise, or NULL */
+  uint32_t departed_sent;
   bool members_due;
 
   struct pubsub_out news;

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "engine/role/known_nodes_run.h"
 #include "replication/membership/removed_nodes.h"
 #include "replication/node/node.h"
 #include "wal/base/status.h"
@@ -92,6 +93,14 @@ static bool is_removed_node(void *node, const struct known_node *k) {
   return removal_committed(n, k->node_id, may_be_outdated ? NULL : &k->incarnation);
 }
 
+/* The record does not say when the node left. With the earliest time, any other statement about it wins. */
+static void add_to_roster(struct node *n, const struct member_entry *m) {
+  struct roster_node removed = {.id = m->node_id, .wall_ns = 1, .forgotten = true};
+  if (!removal_committed(n, m->node_id, NULL) || members_find(&n->members.list, m->node_id)) return;
+  snprintf(removed.address, sizeof removed.address, "%.63s", m->address);
+  known_roster_inherit(n->e, &removed);
+}
+
 static void forget_removed(struct node *n) {
   const struct member_record *r = n->membership.record;
   bool any = false, forgot = false;
@@ -99,6 +108,7 @@ static void forget_removed(struct node *n) {
     const struct member_entry *m = &r->entry[i];
     if (m->state != DW_MEMBER_REMOVED || !removal_committed(n, m->node_id, &m->incarnation)) continue;
     any = true;
+    add_to_roster(n, m);
     forgot |= quorum_forget(&n->quorum, m->node_id, &m->incarnation);
   }
   if (any) forgot |= engine_known_forget_if(n->e, is_removed_node, n);

@@ -4,6 +4,7 @@
 import json
 import os
 import shutil
+import struct
 import sys
 import time
 
@@ -17,6 +18,13 @@ from scenes import play, says
 def unpurged(node):
     """Returns the ids of the unpurged nodes of each erasure, the newest erasure first."""
     return [sorted(int(one["node_id"]) for one in erasure["unpurged_nodes"]) for erasure in erasures(node)]
+
+
+def forgotten_in_file(node):
+    if not os.path.exists(path := f"{node.dir}/ROSTER"):
+        return []
+    with open(path, "rb") as file:
+        return [node_id for node_id, flags in struct.iter_unpack("<Q24xQ64x", file.read()[8:-8]) if flags & 1]
 
 
 def join(node, node_id, upstream, primary=None):
@@ -71,6 +79,51 @@ def a_new_primary_waits_for_a_node_that_it_has_never_met(first, absent, last):
     compliance = json.loads(tool("doctor", last.resp, "--compliance", "--json").stdout)
     assert {one["node_id"]: one["erasures"] for one in compliance["erasures"]["unpurged_nodes"]} == {"1": 2, "2": 1}
     says(tool("doctor", last.resp, "--compliance").stdout, "Node 1 ", "before it had confirmed 2 erasures")
+
+
+def succeed(old, new, node_id):
+    """An empty node joins `old` and takes its place."""
+    join(new, node_id, old)
+    new.await_status("the members", lambda status: len(status["members"]) == 2)
+    old.kill()
+    dabbawal("promote", new.resp, "--force")
+
+
+def nodes_that_left_before_the_first_erasure_outlast_all_that_knew_them(first, forgotten, absent, second, third):
+    first.start("--node-id", 1)
+    for node_id, node in ((2, forgotten), (3, absent)):
+        join(node, node_id, first)
+        node.stop()
+        first.await_followers(0, counting=False)
+    dabbawal("forget", first.resp, 2)
+    succeed(first, second, 4)
+    second.restart()
+    succeed(second, third, 5)
+    dabbawal("forget", third.resp, 1)
+    dabbawal("forget", third.resp, 4)
+    start_erasure(third)
+    await_reason(third, "node 3 ")
+    dabbawal("forget", third.resp, 3)
+    await_complete(third)
+    assert unpurged(third) == [[1, 2, 3, 4]]
+
+
+def the_membership_record_names_a_removed_node_that_no_roster_has(n1, n2, n3):
+    start_cluster((n1, n2, n3), "--mode", "sync")
+    n1.await_followers(2)
+    eventually("the removal", lambda: tool("member", "remove", n1.resp, 3, "--force"), lambda done: done.returncode == 0)
+    n3.stop()
+    for node in (n1, n2):
+        await_("the removed node in the roster", lambda node=node: 3 in forgotten_in_file(node))
+    for node in (n1, n2):
+        node.stop()
+        os.unlink(f"{node.dir}/ROSTER")
+    for node in (n1, n2):
+        node.start()
+    n1.await_followers(1)
+    start_erasure(n1)
+    await_complete(n2)
+    assert unpurged(n2) == [[3]]
 
 
 def a_node_that_only_a_relay_knew_is_named(primary, relay, leaf):
@@ -154,4 +207,5 @@ def a_peer_that_was_rebuilt_empty_can_be_forgotten_on_all_nodes(n1, n2, n3):
 play(a_peer_that_was_rebuilt_empty_can_be_forgotten_on_all_nodes, a_diverged_file_that_cannot_be_rewritten_is_awaited,
      a_former_primary_is_awaited_after_a_restart_and_named_once_forgotten, a_new_primary_waits_for_a_node_that_it_has_never_met,
      a_node_that_only_a_relay_knew_is_named, a_delayed_follower_is_awaited_and_reads_past_the_roster,
-     a_removed_member_is_named, a_node_that_has_left_the_peers_is_awaited)
+     a_removed_member_is_named, a_node_that_has_left_the_peers_is_awaited,
+     nodes_that_left_before_the_first_erasure_outlast_all_that_knew_them, the_membership_record_names_a_removed_node_that_no_roster_has)

@@ -6,6 +6,7 @@
 
 #include "replication/membership/members.h"
 #include "replication/membership/settings_mismatch.h"
+#include "replication/protocol/message_departed.h"
 #include "replication/protocol/node_name.h"
 #include "tests/support/check_main.h"
 #include "tests/support/models/repl_sim.h"
@@ -505,6 +506,35 @@ static void send_name(const char *name, const char *expected) {
   buf_free(&b);
 }
 
+START_TEST(a_full_roster_travels_in_parts_that_older_releases_accept) {
+  static struct msg_members sent, got;
+  static struct roster departed, heard;
+  const struct msg_sender sender = {.version = MSG_VERSION_GROWS, .node_id = 1};
+  uint32_t min, max, next = 0;
+  ck_assert(msg_bounds(MSG_MEMBERS, &min, &max));
+  sent.count = MSG_MEMBERS_MAX;
+  for (uint32_t i = 0; i < sent.count; i++) sent.member[i] = member(i + 1, DW_FOLLOWER, "h:1");
+  sent.member[0].formats = (struct msg_formats){WAL_BLOCK_FEATURED, 1, 1, .features = 1};
+  for (uint64_t id = 100; id < 100 + ROSTER_MAX; id++) roster_set(&departed, id, id == 100 ? "a b" : "h:2", id % 2, id);
+  while (next < departed.count) {
+    struct buf b = {0};
+    ck_assert_int_eq(msg_put_members_and_departed(&b, &sender, &sent, &departed, &next), DW_OK);
+    struct frame f = {.body = b.data + MSG_HEADER_BYTES};
+    ck_assert(frame_header_decode(b.data, &f.h) == DW_OK && f.h.body_len <= max && msg_get_members(&f, &got) == DW_OK);
+    f.h.body_len--;
+    msg_get_departed(&f, &heard);
+    ck_assert_uint_lt(heard.count, next);
+    f.h.body_len++;
+    msg_get_departed(&f, &heard);
+    ck_assert_uint_eq(heard.count, next);
+    buf_free(&b);
+  }
+  const struct roster_node *last = roster_find(&heard, 99 + ROSTER_MAX);
+  ck_assert(last->forgotten && last->wall_ns == last->id && strcmp(last->address, "h:2") == 0);
+  ck_assert_str_eq(roster_find(&heard, 100)->address, "");
+}
+END_TEST
+
 START_TEST(a_valid_name_reaches_the_peer_and_any_other_is_dropped) {
   static const char *const valid[] = {"db-1.eu_west", "[::1]:7400", "x2345678901234567890123456789012345678901234567"};
   static const char *const invalid[] = {"", "12", "-x", "a b", "a\nb", "\033[2J", "<b>", "a\"b", "a,b", "\xc3\xa4"};
@@ -537,6 +567,7 @@ int main(void) {
   tcase_add_test(t, lists_stay_within_their_bounds);
   tcase_add_test(t, a_follower_hears_the_list_at_once_and_whenever_it_changes);
   tcase_add_test(t, an_older_follower_is_told_nothing);
+  tcase_add_test(t, a_full_roster_travels_in_parts_that_older_releases_accept);
   tcase_add_test(t, a_valid_name_reaches_the_peer_and_any_other_is_dropped);
   suite_add_tcase(s, t);
   return check_main(s);
