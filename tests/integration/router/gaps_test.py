@@ -373,6 +373,8 @@ def events_that_config_set_has_enabled_go_on(processes):
     subscriber = subscribe(router, SETS, *nodes)
     for key, change in (("a", lambda: switch_over(*nodes)), ("b", lambda: nodes[1].kill().start())):
         change()
+        # Until the router has the former primary's last setting, it cannot rule out a gap in a further restart.
+        await_("the router to probe the former primary", lambda: router.node(nodes[0])["role"] == "follower")
         router.call("SET", key, 1)
         expect(subscriber, key)
     nodes[1].call("CONFIG", "SET", "notify-keyspace-events", "Eg$")  # this newer setting reaches no other node
