@@ -18,7 +18,7 @@ int linked_describe(struct write_view *v, struct slice name, struct erasure *r) 
   r->requested_ms = write_view_now_ms(v);
   r->links_checked = r->linked;
   if (!r->linked) return DW_OK;
-  r->requested_ms = hybrid_time_ms(hybrid_clock_next(&m->clock, r->requested_ms));
+  r->requested_ms = hybrid_time_ms(hybrid_clock_next(&m->clock, merge_write_ms(v)));
   return DW_OK;
 }
 

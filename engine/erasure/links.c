@@ -153,8 +153,8 @@ static void check_clock(const struct import *im) {
   if (their_ms <= now_ms + CLOCK_TOLERANCE_MS) return;
   hash128_hex(&im->theirs.id, id);
   engine_log(write_view_engine(im->arrival->view), DW_LOG_WARN,
-             "erasure %s: a linked cluster's clock is %llu s ahead of this one's, so values that were written here "
-             "after the request may be erased too",
+             "erasure %s: a linked cluster's clock is %llu s ahead of this one's, so if the link was down "
+             "when that began, values that were written here after the request may be erased too",
              id, (unsigned long long)((their_ms - now_ms) / 1000u));
 }
 

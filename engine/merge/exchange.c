@@ -339,7 +339,7 @@ int merge_incoming_names(struct write_view *v, dw_batch *out, const struct merge
   bool changed = false;
   int rc = merge_begin(v, &m);
   EACH_ROW(r, &source->rows, ROW_NAME)
-  if (rc == DW_OK) rc = learn_name(&m->state, *r, write_view_now_ms(v), &changed);
+  if (rc == DW_OK) rc = learn_name(&m->state, *r, merge_write_ms(v), &changed);
   if (changed) m->trigger->loaded = false;
   return rc || !changed ? rc : merge_save_progress(m, out);
 }
@@ -433,7 +433,7 @@ int merge_incoming_progress(struct write_view *v, dw_batch *out, struct merge_pr
   const uint64_t sender = sender_of(&rows);
   for (size_t i = 0; rc == DW_OK && i < rows.count; i++) {
     const struct merge_row *r = &rows.at[i];
-    if (r->kind == ROW_NAME) rc = learn_name(&m->state, *r, write_view_now_ms(v), &changed);
+    if (r->kind == ROW_NAME) rc = learn_name(&m->state, *r, merge_write_ms(v), &changed);
     if (!merge_prefixes_match(p, row_prefix(r))) continue;
     if (r->kind == ROW_SEEN && !merge_agreed_heir(&m->state, r->holder, row_prefix(r)))
       rc = learn_seen(&m->state, &rows, *r, sender, &changed);

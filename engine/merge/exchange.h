@@ -7,6 +7,7 @@
 #include "dabbawal_merge.h"
 #include "engine/collections/collection.h"
 #include "engine/conditional/conditional_write.h"
+#include "engine/merge/rules/linked_clock.h"
 
 /* The value of this key of NS_CLUSTER begins with the number of this cluster's links, in one byte. */
 #define MERGE_LINK_COUNT_KEY "link-count"
@@ -53,6 +54,10 @@ void merge_summary_free(struct merge_summary *);
  * has forgotten the other. */
 int merge_rules_compare(const char *name, dw_bytes rules, const char *other_name, dw_bytes other_rules);
 
+/* These note the present time of a link's source, and return the time that the linked clusters share. Any thread. */
+void merge_note_time(dw_engine *, uint64_t source, struct linked_time);
+struct linked_time merge_time(dw_engine *, uint64_t wall_ms);
+
 /* Returns DW_INVALID, with a message that names the key, if linking the prefixes would include a key that its rule
  * cannot merge. Call it first, because linking cannot be undone and would refuse all writes to that key. It blocks, and
  * accepts the keys that it has not reached after 2 seconds. */
@@ -80,6 +85,8 @@ struct merge_rule_change {
 int merge_decide_name(void *name, struct write_view *, dw_batch *out);
 int merge_decide_rule(void *merge_rule_change, struct write_view *, dw_batch *out);
 
+/* Returns the shared time of the write. Use it for every time that is compared with one of another cluster. */
+uint64_t merge_write_ms(struct write_view *);
 /* Makes this cluster keep merge records for the prefixes. Adds nothing if it already does. */
 int merge_link_prefixes(struct write_view *, dw_batch *out, struct merge_prefixes);
 /* Returns DW_CONFLICT if this cluster has forgotten the source of a link. Call it first in each write of the link. */

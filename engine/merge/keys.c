@@ -19,9 +19,9 @@ struct merge_rule merge_rule_of(const struct merge_state *s, struct slice key) {
 }
 
 struct merge_writer merge_writer_of(struct merge *m, struct write_view *v) {
-  const uint64_t now_ms = write_view_now_ms(v);
+  const uint64_t time = hybrid_clock_next(&m->clock, merge_write_ms(v));
   m->wrote = true;
-  return (struct merge_writer){m->origin, write_view_lsn(v), hybrid_clock_next(&m->clock, now_ms), now_ms};
+  return (struct merge_writer){m->origin, write_view_lsn(v), time, write_view_now_ms(v)};
 }
 
 struct merge_key_label merge_key_label(dw_engine *e, struct slice key) {

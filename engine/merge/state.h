@@ -116,7 +116,7 @@ static inline bool merge_is_linked(const struct merge_state *s, struct slice key
   return key.n && s->first_bytes[key.data[0]] && merge_rows_match(&s->settings, ROW_LINKED, key);
 }
 
-/* Only the holder of the log role uses this, except for `upkeep`, `tasks` and `blocked`. */
+/* Only the holder of the log role uses this, except for `upkeep`, `tasks`, `blocked` and `linked_clock`. */
 struct merge {
   struct write_trigger *trigger;
   dw_engine *engine;
@@ -131,6 +131,8 @@ struct merge {
   struct merge_tasks *tasks;
   pthread_mutex_t blocked_mu; /* guards the next field; no other lock is taken under it */
   char blocked[256];          /* why an existing key cannot be linked, or "" */
+  pthread_mutex_t clock_mu;   /* likewise */
+  struct linked_clock linked_clock;
 };
 
 static inline struct merge *merge_of(const dw_engine *e) {

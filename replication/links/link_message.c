@@ -14,22 +14,27 @@ struct field {
 #define BYTES(name) {FIELD_BYTES, offsetof(struct link_message, name)}
 #define POSITION NUMBER(position.lsn), NUMBER(position.epoch), NUMBER(position.history[0]), \
   NUMBER(position.history[1]), NUMBER(position.history[2]), NUMBER(position.history[3])
+#define TIME NUMBER(time.ms), NUMBER(time.hops)
 
 static const struct field layouts[LINK_ALIVE + 1][20] = {
     [LINK_HELLO] = {NUMBER(version), NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(prefixes),
                     BYTES(rules), BYTES(progress), POSITION, NUMBER(bytes_per_s), BYTES(residency)},
     [LINK_COMPARE] = {BYTES(from), BYTES(to), HASH(digest)},
     [LINK_WELCOME] = {NUMBER(flags), HASH(cluster), BYTES(name), BYTES(origin), BYTES(progress), POSITION,
-                      BYTES(history)},
+                      BYTES(history), TIME},
     [LINK_REFUSAL] = {NUMBER(flags), BYTES(text)},
     [LINK_RECORDS] = {NUMBER(flags), BYTES(to), BYTES(entries)},
-    [LINK_CHANGES] = {POSITION, NUMBER(end_lsn), NUMBER(clock_ms), BYTES(progress), BYTES(entries)},
+    [LINK_CHANGES] = {POSITION, NUMBER(end_lsn), NUMBER(clock_ms), BYTES(progress), BYTES(entries), TIME},
 };
 /* clang-format on */
 
-/* Older releases do not send it. */
+/* A message of an older release may end before this field. */
 static bool is_optional(const struct field *f) {
-  return f->offset == offsetof(struct link_message, history);
+  return f->offset == offsetof(struct link_message, history) || f->offset == offsetof(struct link_message, time);
+}
+
+static bool ends_before(const struct link_message *m, const struct field *f) {
+  return is_optional(f) && !m->time.ms && (f->kind == FIELD_NUMBER || !m->history.size);
 }
 
 static int append_bytes(struct buf *out, dw_bytes bytes) {
@@ -56,8 +61,8 @@ static int encode_field(const struct field *f, const void *value, struct buf *ou
 
 int link_message_encode(const struct link_message *m, struct buf *out) {
   int rc = buf_append(out, &(uint8_t){(uint8_t)m->type}, 1);
-  for (const struct field *f = layouts[m->type]; rc == DW_OK && f->kind; f++)
-    if (!is_optional(f) || m->history.size) rc = encode_field(f, (const char *)m + f->offset, out);
+  for (const struct field *f = layouts[m->type]; rc == DW_OK && f->kind && !ends_before(m, f); f++)
+    rc = encode_field(f, (const char *)m + f->offset, out);
   return rc;
 }
 

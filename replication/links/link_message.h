@@ -1,6 +1,7 @@
 /* The messages between a link's puller and its source. Pure. docs/internals/multi-primary.md has the exchange.
  *
- *   message := type:u8 field*        a number is a u64, a position is six of them, bytes are length:u32 and the bytes
+ *   message := type:u8 field*        a number is a u64, a position is six of them, a time is two,
+ *                                    and bytes are length:u32 and the bytes
  *   entries := (length:varint key length:varint record)*
  *
  * Readers ignore bytes after the last field that they know, so that later releases can append fields. */
@@ -8,6 +9,7 @@
 #define DW_LINKS_LINK_MESSAGE_H
 
 #include "dabbawal_feed.h"
+#include "engine/merge/rules/linked_clock.h"
 #include "wal/base/bytes.h"
 #include "wal/base/hash.h"
 
@@ -20,10 +22,10 @@ enum link_message_type {
   LINK_COMPARE,   /* from to digest: asks for the records of this range, unless they have this digest */
   LINK_STREAM,    /* asks for all commits after the position in LINK_WELCOME. It is the last request */
   /* From the source */
-  LINK_WELCOME, /* flags cluster name origin progress position [history] */
+  LINK_WELCOME, /* flags cluster name origin progress position [history [time]] */
   LINK_REFUSAL, /* flags text: ends the connection */
   LINK_RECORDS, /* flags to entries: all records from the end of the last answer up to `to` */
-  LINK_CHANGES, /* position end_lsn clock_ms progress entries: whole commits, or none */
+  LINK_CHANGES, /* position end_lsn clock_ms progress entries [time]: whole commits, or none */
   LINK_ALIVE    /* the source has nothing else to send yet */
 };
 
@@ -50,9 +52,10 @@ struct link_message {
   dw_bytes history;       /* of the source's links from the puller (engine/erasure/links.h) */
   dw_position position;   /* in the source's log */
   uint64_t bytes_per_s;
-  dw_lsn end_lsn;    /* the source's last commit */
-  uint64_t clock_ms; /* the source's monotonic time when it sent the message */
-  dw_bytes from, to; /* keys of merge records; `to` is excluded, and an empty bound is no bound */
+  dw_lsn end_lsn;          /* the source's last commit */
+  uint64_t clock_ms;       /* the source's monotonic time when it sent the message */
+  struct linked_time time; /* the source's shared time then */
+  dw_bytes from, to;       /* keys of merge records; `to` is excluded, and an empty bound is no bound */
   struct hash128 digest;
   dw_bytes entries, text;
 };

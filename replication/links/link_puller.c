@@ -28,7 +28,7 @@ struct link_puller {
   uint8_t prefix_room[LINK_PREFIXES_BYTES];
   dw_bytes prefix_bytes;
   struct link_prefixes prefixes;
-  uint64_t epoch;
+  uint64_t epoch, source_cluster;
   dw_snapshot *local; /* until the stream begins */
   struct merge_summary summary;
   struct buf residency;       /* the rules that HELLO carries */
@@ -222,6 +222,8 @@ static int take_welcome(struct link_puller *p, const struct link_message *m) {
                                         .arg = p->opt.arg};
   const int rc = link_writer_create(&o, &p->writer);
   if (rc) return rc;
+  p->source_cluster = get_u64(origin.cluster);
+  merge_note_time(p->opt.engine, p->source_cluster, m->time);
   p->must_write = p->place.has_position && memcmp(&origin, &p->place.origin, sizeof origin) != 0;
   memcpy(r->source, source, sizeof source);
   r->connections++;
@@ -255,6 +257,8 @@ static int take_changes(struct link_puller *p, const struct link_message *m, uin
   struct link_batch *batch = link_writer_batch(p->writer);
   struct link_entry entry;
   const uint64_t sent_ns = earliest_arrival_ns(p, m->clock_ms, now_ns);
+  const uint64_t source_ms = m->time.ms ? m->time.ms + (now_ns - sent_ns) / NS_PER_MS : 0;
+  merge_note_time(p->opt.engine, p->source_cluster, (struct linked_time){source_ms, m->time.hops});
   int rc = m->entries.size ? buf_append(&batch->entries, m->entries.data, m->entries.size) : DW_OK;
   if (rc == DW_OK && m->progress.size) rc = link_bytes_keep(&batch->progress, m->progress);
   if (rc) return rc;

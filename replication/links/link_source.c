@@ -14,6 +14,7 @@
 #include "replication/stream/rate_limit.h"
 #include "wal/base/hash.h"
 #include "wal/base/minmax.h"
+#include "wal/base/service/clock.h"
 
 #define MESSAGE_BYTES (128u << 10) /* a message ends with the commit or record that exceeds it */
 #define SUMMARY_NS 20000000u       /* the least time between two reads of the progress */
@@ -467,6 +468,7 @@ int link_source_next(struct link_source *s, uint64_t now_ns, struct buf *out) {
   s->throttled = !allowance;
   s->at_end = false;
   if (rests) return DW_TIMEOUT;
+  const struct linked_time time = merge_time(s->e, env_wall_ms(engine_env(s->e))); /* as of now_ns */
   if (s->stage != REFUSING && allowance && answer(s, allowance, now_ns, &m)) refuse(s);
   if (s->stage == REFUSING) {
     m = (struct link_message){
@@ -476,6 +478,7 @@ int link_source_next(struct link_source *s, uint64_t now_ns, struct buf *out) {
   if (!m.type && now_ns - s->sent_ns >= LINK_HEARTBEAT_NS) m.type = LINK_ALIVE;
   s->at_end = s->stage == STREAMING && allowance && s->caught_up;
   if (!m.type) return s->throttled ? DW_TIMEOUT : DW_OK;
+  m.time = time;
   const int rc = link_message_encode(&m, out);
   if (m.type != LINK_ALIVE) rate_limit_charge(&s->limit, &s->share, out->len, now_ns);
   s->sent_ns = now_ns;

@@ -166,7 +166,7 @@ static int decide(void *arg, struct write_view *v, dw_batch *out) {
   if (rc == DW_OK && !stored.has_position && w->snapshot_progress)
     rc = merge_incoming_names(v, out, w->snapshot_progress);
   bool partly = false;
-  if (!stored.since_ms) stored.since_ms = write_view_now_ms(v);
+  if (!stored.since_ms) stored.since_ms = merge_write_ms(v);
   const uint64_t since_ms = stored.since_ms;
   write_view_use_prefetched(v, write->prefetched);
   if (rc == DW_OK) rc = merge_batch(w, write, since_ms, v, out, &partly);

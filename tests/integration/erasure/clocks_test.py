@@ -5,6 +5,7 @@ import pathlib
 import re
 import shutil
 import sys
+import time
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
 from markers import archive_a_write, await_complete, erase, erasures
@@ -149,6 +150,57 @@ def a_cluster_with_a_slow_clock_keeps_what_it_writes_after_the_erasure(a, c):
         assert node.redis.mget("customer:after", "customer:after a restart") == [b"newer"] * 2
 
 
+def pull(node, source):
+    dabbawal("link", "add", node.resp, source.name, source.resp)
+    source.set(f"for {node.name}", 1)
+    await_("the link", lambda: node.redis.exists(f"for {node.name}"))
+
+
+def pass_tolerance():
+    """A cluster knows another one's time only to within the delay of a message."""
+    time.sleep(1)
+
+
+def start_named(*nodes):
+    for node in nodes:
+        dabbawal("merge", "name", node.start().resp, node.name)
+
+
+def a_slow_cluster_keeps_what_it_writes_while_the_erasure_is_on_its_way(a, b, c):
+    """`c` learns the time of `a` only through `b`."""
+    run_ahead(a)
+    start_named(a, b, c)
+    a.set("customer:again", SECRET)
+    for node, source in ((b, a), (c, b), (a, b), (b, c)):
+        pull(node, source)
+    await_("the key", lambda: c.redis.exists("customer:again"))
+    for node, source in ((b, c), (c, b)):
+        dabbawal("link", "pause", node.resp, source.name)
+    c.set("customer:older", SECRET)
+    pass_tolerance()
+    erase(a, "--prefix", "customer:")
+    pass_tolerance()
+    c.redis.mset({"customer:again": "newer", "customer:new": "newer"})
+    for node, source in ((b, c), (c, b)):
+        dabbawal("link", "resume", node.resp, source.name)
+    for node in (a, b, c):
+        await_complete(node)
+        assert node.redis.mget("customer:older", "customer:again", "customer:new") == [None, b"newer", b"newer"], node.name
+
+
+def an_erasure_of_a_fast_cluster_spares_a_cluster_that_is_linked_later(a, b, c):
+    run_ahead(a)
+    start_named(a, b, c)
+    c.set("customer:own", "unrelated")
+    pull(b, a)
+    erase(a, "--prefix", "customer:")
+    pass_tolerance()
+    pull(c, a)
+    await_complete(c)
+    assert c.redis.get("customer:own") == b"unrelated"
+
+
 play(diverged_writes_of_a_fast_clock_are_erased, a_restore_warns_if_a_fast_clock_keeps_erased_values,
      a_restore_warns_if_a_fast_clock_removes_newer_values, a_restore_warns_if_it_applies_an_erasure_that_a_failover_has_lost,
-     older_values_of_a_cluster_with_a_fast_clock_are_reported, a_cluster_with_a_slow_clock_keeps_what_it_writes_after_the_erasure)
+     older_values_of_a_cluster_with_a_fast_clock_are_reported, a_cluster_with_a_slow_clock_keeps_what_it_writes_after_the_erasure,
+     a_slow_cluster_keeps_what_it_writes_while_the_erasure_is_on_its_way, an_erasure_of_a_fast_cluster_spares_a_cluster_that_is_linked_later)

@@ -101,6 +101,13 @@ static void connect_link(struct linked_link *l) {
   if (rc == DW_OK) MUST(l->from, link_source_create(cluster_engine(l->from), NULL, NULL, &l->source));
 }
 
+/* Older releases send no time. Half of the seeds do the same, so that the merge rules still meet wrong clocks. */
+static void drop_time(struct linked_link *l, struct buf *message) {
+  struct link_message m;
+  MUST(l->from, link_message_decode(message->data, message->len, &m));
+  if (m.time.ms) message->len -= sizeof m.time;
+}
+
 static void run_source(struct linked_link *l) {
   const uint64_t now_ns = cluster_mono_ns(l->from);
   struct buf out = {0};
@@ -110,6 +117,7 @@ static void run_source(struct linked_link *l) {
   }
   const int rc = link_source_next(l->source, now_ns, &out);
   l->answering = rc != DW_NOT_FOUND;
+  if (out.len && l->from->w->seed % 2) drop_time(l, &out);
   if (out.len) send_message(l, &l->answers, &out);
   buf_free(&out);
   if (rc == DW_CLOSED) end_source(l);

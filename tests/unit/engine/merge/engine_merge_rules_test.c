@@ -4,6 +4,7 @@
 
 #include "engine/format/value_header.h"
 #include "engine/merge/rules/hybrid_clock.h"
+#include "engine/merge/rules/linked_clock.h"
 #include "engine/merge/rules/stock.h"
 #include "engine/merge/stability.h"
 #include "tests/support/check_main.h"
@@ -495,12 +496,40 @@ START_TEST(records_are_stored_as_in_the_golden_file) {
 }
 END_TEST
 
+START_TEST(a_cluster_follows_the_fastest_clock_until_it_is_corrected) {
+  struct linked_clock a = {0}, b = {0};
+  uint64_t now = HOUR_MS; /* the right time, and also the monotonic one */
+  linked_clock_note(&b, 'a', (struct linked_time){now + LINKED_CLOCK_TOLERANCE_MS, 0}, now);
+  ck_assert_uint_eq(linked_clock_read(&b, now, now).ms, now);
+  ck_assert_uint_gt(linked_clock_read(&b, 0, now).ms, now); /* the own clock has jumped back */
+  linked_clock_note(&b, 'a', (struct linked_time){UINT64_MAX, 0}, now);
+  ck_assert_uint_eq(linked_clock_read(&b, now, now).ms, now);
+
+  linked_clock_note(&b, 'a', linked_clock_read(&a, now + HOUR_MS, now), now);
+  ck_assert_uint_eq(linked_clock_read(&b, now + DW_MAX_ABSENCE_MS, now + DW_MAX_ABSENCE_MS).hops, 0);
+  now += 500;
+  ck_assert_uint_eq(linked_clock_read(&b, now, now).ms, now + HOUR_MS);
+  ck_assert_uint_eq(linked_clock_read(&b, now + HOUR_MS, now).ms, now + HOUR_MS); /* the leads do not add up */
+  for (unsigned i = 0; i < LINKED_CLOCK_MAX_HOPS; i++, now += 500) {
+    linked_clock_note(&a, 'b', linked_clock_read(&b, now, now), now);
+    linked_clock_note(&b, 'a', linked_clock_read(&a, now, now), now);
+  }
+  ck_assert_uint_eq(linked_clock_read(&a, now, now).ms, now);
+  ck_assert_uint_eq(linked_clock_read(&b, now, now).ms, now);
+
+  for (uint64_t i = 0; i <= DW_MAX_LINKS; i++)
+    linked_clock_note(&a, i, (struct linked_time){now + HOUR_MS - 100 * i, 0}, now + i);
+  ck_assert_uint_eq(linked_clock_read(&a, now, now + 1).ms, now + HOUR_MS - 100); /* the first has made room */
+}
+END_TEST
+
 int main(void) {
   Suite *s = suite_create("engine_merge_rules");
   TCase *t = tcase_create("rules");
   tcase_set_timeout(t, 120);
   tcase_add_checked_fixture(t, NULL, free_sites);
   tcase_add_test(t, causality_decides_before_time);
+  tcase_add_test(t, a_cluster_follows_the_fastest_clock_until_it_is_corrected);
   tcase_add_loop_test(t, each_cluster_reports_a_loser_once, 0, 2);
   tcase_add_loop_test(t, a_later_delete_wins_but_an_expiry_or_a_removed_member_does_not, 0, 3);
   tcase_add_test(t, a_change_of_type_is_a_conflict);

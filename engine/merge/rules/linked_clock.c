@@ -1,0 +1,31 @@
+/* See linked_clock.h. */
+#include "engine/merge/rules/linked_clock.h"
+
+#include <stdbool.h>
+
+#include "dabbawal_merge.h"
+#include "engine/merge/rules/hybrid_clock.h"
+
+static struct source_clock *slot_of(struct linked_clock *c, uint64_t cluster) {
+  struct source_clock *oldest = c->sources;
+  for (struct source_clock *s = c->sources; s < c->sources + c->count; s++) {
+    if (s->cluster == cluster) return s;
+    if (s->monotonic_ms < oldest->monotonic_ms) oldest = s;
+  }
+  return c->count < DW_MAX_LINKS ? &c->sources[c->count++] : oldest;
+}
+
+void linked_clock_note(struct linked_clock *c, uint64_t cluster, struct linked_time time, uint64_t monotonic_ms) {
+  const bool usable = time.hops < LINKED_CLOCK_MAX_HOPS && time.ms <= hybrid_time_ms(HYBRID_TIME_MAX);
+  *slot_of(c, cluster) = (struct source_clock){cluster, monotonic_ms, {usable ? time.ms : 0, time.hops + 1}};
+}
+
+struct linked_time linked_clock_read(const struct linked_clock *c, uint64_t wall_ms, uint64_t monotonic_ms) {
+  struct linked_time fastest = {wall_ms, 0};
+  for (const struct source_clock *s = c->sources; s < c->sources + c->count; s++) {
+    const uint64_t age_ms = monotonic_ms - least(s->monotonic_ms, monotonic_ms);
+    if (s->time.ms && age_ms < DW_MAX_ABSENCE_MS && s->time.ms + age_ms > fastest.ms + LINKED_CLOCK_TOLERANCE_MS)
+      fastest = (struct linked_time){s->time.ms + age_ms, s->time.hops};
+  }
+  return fastest;
+}

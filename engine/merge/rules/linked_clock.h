@@ -1,0 +1,31 @@
+/* The time that linked clusters share: that of the fastest clock among them. Without it, the writes of a cluster with a
+ * slow clock would seem older than an erasure or a delete that came before them. Pure. */
+#ifndef DW_ENGINE_MERGE_RULES_LINKED_CLOCK_H
+#define DW_ENGINE_MERGE_RULES_LINKED_CLOCK_H
+
+#include "dabbawal_links.h"
+
+/* A time also travels in circles. This limit ends that once the clock that it came from has been corrected. */
+#define LINKED_CLOCK_MAX_HOPS 8u
+#define LINKED_CLOCK_TOLERANCE_MS 10u /* a smaller lead may be an error of the measurement */
+
+struct linked_time {
+  uint64_t ms;   /* since the Unix epoch */
+  uint64_t hops; /* the number of links that it has crossed; 0 for a cluster's own clock */
+};
+
+/* Zero-initialize it. It extrapolates with the monotonic clock, so a jump of the own wall clock does not affect it. */
+struct linked_clock {
+  struct source_clock {
+    uint64_t cluster, monotonic_ms;
+    struct linked_time time;
+  } sources[DW_MAX_LINKS];
+  size_t count;
+};
+
+/* Replaces what is known of a source's time. If there is no room, it drops the source that has been silent longest. */
+void linked_clock_note(struct linked_clock *, uint64_t cluster, struct linked_time, uint64_t monotonic_ms);
+/* Ignores the sources that have been silent for DW_MAX_ABSENCE_MS. */
+struct linked_time linked_clock_read(const struct linked_clock *, uint64_t wall_ms, uint64_t monotonic_ms);
+
+#endif
