@@ -33,6 +33,7 @@
 #include "replication/server/resp/commands/watch.h"
 #include "replication/server/resp/conn_memory.h"
 #include "replication/server/resp/dispatch.h"
+#include "replication/server/resp/exec/key_command.h"
 #include "replication/server/resp/exec/large_command.h"
 #include "replication/server/resp/exec/reads/large_read.h"
 #include "replication/server/resp/exec/writes/large_write.h"
@@ -287,11 +288,22 @@ void conn_report_kill(struct conn *c) {
   c->output.buf.len = 0;
 }
 
+/* True if the output has only the +OK and +QUEUED replies of a group that is being committed. The router has no use for
+ * them before the reply to EXEC, and sending them now would cost both sides a system call and a wake-up. */
+static bool only_acknowledges_group(const struct conn *c) {
+  static const char ok[] = "+OK\r\n", queued[] = "+QUEUED\r\n";
+  const struct pending_write *p = c->queue.head;
+  if (!p || !p->group || c->output.stalled || c->output.encrypted.len) return false;
+  return c->output.buf.len == strlen(ok) + p->job->count * strlen(queued) &&
+         memcmp(c->output.buf.data, ok, strlen(ok)) == 0;
+}
+
 /* One write per burst. */
 void flush_out(struct conn *c) {
   if (c->output.mode) reply_mode_discard(c);
   if ((c->pubsub.ticket && delivery_holds_replies(c)) || c->closing || c->output.sending) return;
-  if (c->output.buf.len || (c->output.encrypted.len && c->blocking.reason != BLOCK_END)) {
+  const bool has_output = c->output.buf.len || (c->output.encrypted.len && c->blocking.reason != BLOCK_END);
+  if (has_output && !only_acknowledges_group(c)) {
     size_t done = 0;
     c->output.pushed = 0;
     if (!send_now(c, &done)) {

@@ -221,23 +221,27 @@ void spoil_multi(struct conn *c) {
 
 /* MULTI: a copy of the command for EXEC. Of a spoiled transaction nothing is kept. DW_OK or DW_NO_MEMORY. */
 static int queue_command(struct conn *c, const struct cmd *cmd) {
-  uint8_t word[4];
+  struct buf *queue = &c->txn.commands;
   size_t bytes = 4;
   for (size_t i = 0; i < cmd->argc; i++) bytes += 4 + cmd->argl[i];
   if (c->txn.aborted) return DW_OK;
-  if (c->txn.commands.len + bytes > RESP_MAX_COMMAND)
+  if (queue->len + bytes > RESP_MAX_COMMAND)
     return dw_fail(DW_NO_MEMORY, "the commands queued since MULTI exceed the maximum size of a transaction; EXEC will "
                                  "fail. Use smaller transactions");
-  put_u32(word, (uint32_t)cmd->argc);
-  int rc = memory_reserve(c, &c->txn.commands, bytes);
-  if (rc == DW_OK) rc = buf_append(&c->txn.commands, word, 4);
-  for (size_t i = 0; rc == DW_OK && i < cmd->argc; i++) {
-    put_u32(word, (uint32_t)cmd->argl[i]);
-    rc = buf_append(&c->txn.commands, word, 4);
-    if (rc == DW_OK) rc = buf_append(&c->txn.commands, cmd->argv[i], cmd->argl[i]);
-  }
   c->txn.count++;
-  return rc;
+  int rc = memory_reserve(c, queue, bytes);
+  if (rc == DW_OK) rc = buf_reserve(queue, bytes);
+  if (rc) return rc;
+  uint8_t *at = queue->data + queue->len;
+  put_u32(at, (uint32_t)cmd->argc);
+  at += 4;
+  for (size_t i = 0; i < cmd->argc; i++) {
+    put_u32(at, (uint32_t)cmd->argl[i]);
+    if (cmd->argl[i]) memcpy(at + 4, cmd->argv[i], cmd->argl[i]);
+    at += 4 + cmd->argl[i];
+  }
+  queue->len += bytes;
+  return DW_OK;
 }
 
 /* ---- the consistency of reads -------------------------------------------------------------------- */

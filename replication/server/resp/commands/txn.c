@@ -29,7 +29,10 @@
 #include "replication/server/resp/pubsub/delivery.h"
 #include "replication/server/resp/server_state.h"
 #include "replication/server/resp/two_phase/two_phase_job.h"
+#include "wal/base/minmax.h"
 #include "wal/base/status.h"
+
+#define GROUP_RESERVED_BYTES 4096u
 
 void txn_leave(struct conn *c) {
   c->txn.open = c->txn.aborted = c->txn.refused = c->txn.group = false;
@@ -61,6 +64,8 @@ static enum handled cmd_dw_group(struct conn *c, const struct cmd *cmd) {
     return conn_error(c, "ERR nothing was done: the writes of this connection must be sent separately");
   }
   c->txn.group = true;
+  /* The group's commands are usually the rest of the input. If this fails, the queue grows as it does after MULTI. */
+  (void)buf_reserve(&c->txn.commands, least(c->input.buf.len - c->input.used, GROUP_RESERVED_BYTES));
   return cmd_multi(c, cmd);
 }
 
@@ -115,8 +120,9 @@ static struct job *job_from_queue(const struct conn *c, struct queue_summary *f)
       at += 4 + j->argl[args];
     }
     const struct cmd cmd = {argc, j->argv + j->begin[j->count], j->argl + j->begin[j->count]};
-    const bool has_keys = key_command_of(&cmd);
-    f->writes |= resp_find(cmd.argv[0], cmd.argl[0])->flags & CMD_WRITE;
+    const struct cmd_spec *spec = resp_find(cmd.argv[0], cmd.argl[0]);
+    const bool has_keys = spec->subs ? key_command_of(&cmd) : spec->key_command;
+    f->writes |= spec->flags & CMD_WRITE;
     f->publishes |= cmd_is(&cmd, 0, "publish") || cmd_is(&cmd, 0, "spublish");
     f->others |= !has_keys;
     f->newer |= format_upgrade_needed(c, &cmd);

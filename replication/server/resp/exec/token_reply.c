@@ -10,6 +10,7 @@
  * router, only if the job had an effect, and only for a short time. Records written through the C API have no extra
  * bytes, so their command cannot be compared. */
 #include <ctype.h>
+#include <endian.h>
 #include <stdlib.h>
 
 #include "engine/admission/admission.h"
@@ -29,10 +30,9 @@ enum { STRICT = 1, HAD_NO_EFFECT = 2 };
 
 /* ---- fingerprints ---------------------------------------------------------------------------------- */
 
+/* It does not use put_u64, because gcc 12 turns two adjacent calls of that into some 80 instructions. */
 static uint64_t mix(uint64_t hash, uint64_t more) {
-  uint8_t both[16];
-  put_u64(both, hash);
-  put_u64(both + 8, more);
+  const uint64_t both[] = {htole64(hash), htole64(more)};
   return hash64(both, sizeof both);
 }
 
@@ -148,10 +148,12 @@ static int repeat(struct job *j, struct key_command *e, const struct plan_result
  * pairs only in RESP3, and LPOP has two kinds of nil only in RESP2. */
 static bool has_collection_command(const struct job *j) {
   static const char *const groups[] = {"hash", "list", "set", "sorted-set", "stream"};
+  const char *checked = NULL;
   for (uint32_t k = 0; k < j->count; k++) {
     const char *group = resp_find(j->argv[j->begin[k]], j->argl[j->begin[k]])->group;
-    for (size_t i = 0; i < sizeof groups / sizeof *groups; i++)
+    for (size_t i = 0; group != checked && i < sizeof groups / sizeof *groups; i++)
       if (strcmp(group, groups[i]) == 0) return true;
+    checked = group;
   }
   return false;
 }

@@ -354,6 +354,7 @@ void write_job(struct conn *c, struct job *j, const struct cmd *cmd, size_t byte
     return;
   }
   p->job = j;
+  p->group = c->txn.group;
   if (c->prefetch.keys) p->loaded = loaded_keys_ref(c);
   job_attach(j, c);
   if (c->blocking.waiter) waiter_attach(c->blocking.waiter, p);

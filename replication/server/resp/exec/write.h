@@ -31,6 +31,7 @@ struct pending_write {
   struct pending_write *done_next; /* on the loop's stack of completed writes */
   struct conn *c;
   bool done;
+  bool group; /* its job is a router's group of writes (DW.GROUP) */
   int rc;
   dw_lsn lsn;
   char *error; /* the message for rc; NULL if there was no memory for it */
