@@ -28,6 +28,16 @@ uint64_t node_info_number(dw_bytes info, const char *name) {
   return strtoull(text, NULL, 10);
 }
 
+bool node_info_has_id(dw_bytes ids, uint64_t id) {
+  char text[24];
+  const size_t n = (size_t)snprintf(text, sizeof text, "%llu", (unsigned long long)id);
+  for (const char *at = ids.data, *end = at + ids.size, *comma;; at = comma + 1) {
+    comma = memchr(at, ',', (size_t)(end - at));
+    if ((size_t)((comma ? comma : end) - at) == n && memcmp(at, text, n) == 0) return true;
+    if (!comma) return false;
+  }
+}
+
 bool node_info_next_follower(dw_bytes info, unsigned *index, char address[ADDRESS_BYTES]) {
   char name[24], text[ADDRESS_BYTES];
   struct address a;

@@ -15,6 +15,7 @@ dw_bytes node_info_value(dw_bytes info, const char *name);
 bool node_info_text(dw_bytes info, const char *name, char *out, size_t cap);
 /* Returns 0 if the field is missing, and UINT64_MAX for -1, which means "unknown". */
 uint64_t node_info_number(dw_bytes info, const char *name);
+bool node_info_has_id(dw_bytes ids, uint64_t id); /* `ids` is a value that lists node ids, separated by commas */
 /* Copies the Redis address of the next follower. Start with *index = 0. Returns false after the last one. */
 bool node_info_next_follower(dw_bytes info, unsigned *index, char address[ADDRESS_BYTES]);
 /* Returns the cluster's time for tokens minus `now_ms`, or 0 if the node's release does not report that time. */

@@ -98,6 +98,7 @@ static void pump(void *arg) {
   if (r->probe_news) members_run(r);
   if (r->v.now_ms >= r->next_tick_ms) {
     r->next_tick_ms = r->v.now_ms + TICK_MS;
+    if (atomic_exchange(&r->accepts_restore, false)) members_accept_restore(r);
     members_tick(r);
     clients_tick(r);
     pthread_mutex_lock(&r->shared_lock);
@@ -126,6 +127,7 @@ int main(int argc, char **argv) {
   sigaddset(&signals, SIGINT);
   sigaddset(&signals, SIGTERM);
   sigaddset(&signals, SIGHUP);
+  sigaddset(&signals, SIGUSR2);
   pthread_sigmask(SIG_BLOCK, &signals, NULL);
   signal(SIGPIPE, SIG_IGN);
   struct rlimit files;
@@ -145,8 +147,10 @@ int main(int argc, char **argv) {
   logger_line(r.log, DW_LOG_INFO, "serving Redis clients on port %u", port);
   if (http) logger_line(r.log, DW_LOG_INFO, "serving HTTP on port %u", http_port);
 
-  for (int got; (got = sigtimedwait(&signals, NULL, &(struct timespec){.tv_sec = 1})) != SIGINT && got != SIGTERM;)
+  for (int got; (got = sigtimedwait(&signals, NULL, &(struct timespec){.tv_sec = 1})) != SIGINT && got != SIGTERM;) {
+    if (got == SIGUSR2) r.accepts_restore = true;
     reload_password(&r, a.password_file);
+  }
   r.stop = true; /* the next tick sees it */
   if (http) http_acceptor_close(http);
   transport_destroy(r.transport);

@@ -73,22 +73,12 @@ static void note_policies(struct router *r, uint64_t changes, uint64_t log_end, 
   r->policies.just_changed = changed;
 }
 
-static bool has_id(dw_bytes ids, uint64_t id) {
-  char text[24];
-  const size_t n = (size_t)snprintf(text, sizeof text, "%llu", (unsigned long long)id);
-  for (const char *at = ids.data, *end = at + ids.size, *comma;; at = comma + 1) {
-    comma = memchr(at, ',', (size_t)(end - at));
-    if ((size_t)((comma ? comma : end) - at) == n && memcmp(at, text, n) == 0) return true;
-    if (!comma) return false;
-  }
-}
-
 /* A node that is only down stays in the primary's list. One that follows another follower is never in it. */
 static void note_removed_nodes(struct router *r, dw_bytes info) {
   const dw_bytes ids = node_info_value(info, "dw_node_ids");
   for (size_t i = 0; ids.size && i < r->v.node_count; i++) {
     struct node_facts *n = &r->v.nodes[i];
-    const bool listed = has_id(ids, n->id);
+    const bool listed = node_info_has_id(ids, n->id);
     n->removed = !listed && (n->listed || n->removed) && !r->probes[i].seed;
     n->listed = listed;
   }
@@ -119,12 +109,16 @@ static void note_primary(struct router *r, int index, dw_bytes info, bool was_up
 
 /* Forgets the router's cluster if the node is the primary of one that has been restored in its place. */
 static void follow_restore(struct router *r, size_t index, dw_bytes info) {
-  char id[DW_CLUSTER_ID_BYTES] = "", any[DW_CLUSTER_ID_BYTES] = "";
-  node_info_text(info, "master_replid", id, sizeof id);
-  restore_node_seen(&r->restore, index, id, node_info_number(info, "dw_epoch"), r->v.now_ms);
+  char any[DW_CLUSTER_ID_BYTES] = "";
+  struct node_claim said = {.epoch = node_info_number(info, "dw_epoch"),
+                            .id = node_info_number(info, "dw_node_ids"),
+                            .is_primary = node_info_standing(info, any, 0) == NODE_IS_PRIMARY,
+                            .has_lease = node_info_number(info, "dw_has_lease")};
+  node_info_text(info, "master_replid", said.cluster, sizeof said.cluster);
+  restore_node_seen(&r->restore, index, &said, node_info_value(info, "dw_removed_ids"), r->v.now_ms);
   if (!restore_own_is_gone(&r->restore, r->v.now_ms)) return;
   add_named_nodes(r, info); /* the restored primary may have a new address */
-  if (node_info_standing(info, any, 0) != NODE_IS_PRIMARY || !restore_detected(&r->restore, index, r->v.now_ms)) return;
+  if (!said.is_primary || !restore_detected(&r->restore, index, r->v.now_ms)) return;
   logger_line(r->log, DW_LOG_WARN, "the cluster was restored or replaced; switching to the one at %s",
               r->v.nodes[index].address);
   clients_forget_cluster(r);
@@ -162,7 +156,11 @@ static const char *take_info(struct probe *p, dw_bytes info) {
   follow_restore(r, (size_t)index, info);
   const enum node_standing standing = node_info_standing(info, r->cluster_id, r->v.mark.epoch);
   n->is_primary = standing == NODE_IS_PRIMARY || standing == NODE_IS_REPLACED;
-  if (standing == NODE_IN_OTHER_CLUSTER) return "it has not joined this router's cluster";
+  const bool may_accept = r->restore.nodes[index].said.is_primary && restore_own_is_gone(&r->restore, r->v.now_ms);
+  if (standing == NODE_IN_OTHER_CLUSTER)
+    return may_accept ? "it has not joined this router's cluster; if its cluster has replaced that one, send the "
+                        "router SIGUSR2"
+                      : "it has not joined this router's cluster";
   if (standing == NODE_IS_REPLACED && index == r->v.primary) return "it has returned to an earlier epoch";
   const bool was_up = n->up;
   n->up = true;
@@ -191,8 +189,8 @@ static const char *take_info(struct probe *p, dw_bytes info) {
   }
   balance_sample(c, r->now_us - p->sent_us);
   p->named_ms = r->v.now_ms;
-  if (standing == NODE_IS_REPLACED && restore_own_is_gone(&r->restore, r->v.now_ms))
-    complain(p, "it is the primary of an earlier epoch; if the later epoch was abandoned, restart the router");
+  if (standing == NODE_IS_REPLACED && may_accept)
+    complain(p, "it is the primary of an earlier epoch; if the later epoch was abandoned, send the router SIGUSR2");
   else
     p->complaint[0] = 0;
   add_named_nodes(r, info);
@@ -303,6 +301,21 @@ void members_run(struct router *r) {
   event_setting_run(r);
 }
 
+void members_accept_restore(struct router *r) {
+  const char *why_not = restore_accept(&r->restore, r->v.now_ms);
+  if (why_not)
+    logger_line(r->log, DW_LOG_WARN, "ignored SIGUSR2: %s", why_not);
+  else
+    logger_line(r->log, DW_LOG_INFO, "got SIGUSR2; accepting the primary that answers");
+}
+
+/* While the cluster is silent, the router must remember which nodes could still be running in its last epoch. */
+static bool may_forget(const struct router *r, size_t i) {
+  const struct probe *p = &r->probes[i];
+  return !p->seed && !r->v.nodes[i].up && (int)i != r->v.primary && r->v.now_ms - p->named_ms > FORGET_MS &&
+         !restore_own_is_gone(&r->restore, r->v.now_ms);
+}
+
 void members_tick(struct router *r) {
   for (size_t i = 0; i < r->v.node_count; i++) {
     struct probe *p = &r->probes[i];
@@ -311,7 +324,7 @@ void members_tick(struct router *r) {
     if (!n->address[0]) continue;
     if (p->awaited) {
       if (age_ms > PROBE_TIMEOUT_MS) probe_failed(p, "it does not answer", false);
-    } else if (!p->seed && !n->up && (int)i != r->v.primary && r->v.now_ms - p->named_ms > FORGET_MS) {
+    } else if (may_forget(r, i)) {
       *n = (struct node_facts){0};
       r->v.candidates[i] = (struct candidate){0};
       r->restore.nodes[i] = (struct sighting){0};

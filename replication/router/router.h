@@ -118,6 +118,7 @@ struct router {
   struct client *dirty;        /* the clients that have something to do */
   bool probe_news;
   atomic_bool stop;
+  atomic_bool accepts_restore; /* the main thread has got SIGUSR2 */
   pthread_mutex_t shared_lock; /* guards `report`, and the text of opt.password, which the main thread reloads */
   struct router_view report;   /* a recent copy of `v` for the HTTP thread */
 };
@@ -126,6 +127,7 @@ struct router {
 void members_start(struct router *);
 void members_run(struct router *); /* reads the replies to probes */
 void members_tick(struct router *);
+void members_accept_restore(struct router *);
 void members_ask_read_point(struct router *); /* if reads wait for one */
 void members_stop(struct router *);
 static inline bool primary_is_up(const struct router_view *v) {

@@ -2,6 +2,7 @@
 # test: asan tsan coverage
 
 import pathlib
+import select
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
@@ -55,6 +56,20 @@ def a_repeated_group_runs_once(processes):
     assert node.call("MGET", "n0", "n1") == ["3", "2"]
 
 
+def a_group_is_answered_in_one_piece(processes):
+    """That saves system calls, but must not delay the reply to an earlier command."""
+    primary, follower = new_cluster(processes, 2, "--mode=sync", "--acks=1", "--ack-timeout=50s")
+    primary.await_followers(1)
+    quiet, earlier, lsn = Raw(primary), Raw(primary), primary.set("first", 1)
+    follower.freeze()
+    quiet.send("DW.GROUP", "SET a 1", "SET b 1", "EXEC")
+    primary.await_lsn("written_lsn", lsn + 1)
+    earlier.send("SELECT 0", "DW.GROUP", "SET c 1", "EXEC").expect("+OK")
+    assert not select.select([quiet.socket], [], [], 0)[0]
+    follower.thaw()
+    quiet.expect("+OK", "+QUEUED", "+QUEUED", "*2", "+OK", "+OK")
+
+
 def a_refusal_affects_only_its_write(processes):
     node, = new_cluster(processes, 1)
     add_user(node, "root")
@@ -76,4 +91,5 @@ def a_refusal_affects_only_its_write(processes):
     expect_separate_commits(root, "root:")
 
 
-play(writes_share_a_commit_and_keep_their_replies, a_repeated_group_runs_once, a_refusal_affects_only_its_write)
+play(writes_share_a_commit_and_keep_their_replies, a_repeated_group_runs_once, a_group_is_answered_in_one_piece,
+     a_refusal_affects_only_its_write)

@@ -7,7 +7,7 @@ import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from nodes import Node, Router, dabbawal, run
+from nodes import Node, Router, run
 from processes import await_
 from routed import Raw, new_cluster, switch_over
 from scenes import play, says
@@ -129,18 +129,6 @@ def an_earlier_epoch_is_followed(processes):
     c.send("GET k", "SET k again").expect("$5", "saved", "+OK")
 
 
-def an_ignored_primary_is_logged(processes):
-    first, second = new_cluster(processes, 2)
-    router = Router(processes, first).start().await_followers(1)
-    first.kill()
-    dabbawal("promote", second.address, "--force")
-    router.await_primary(second)
-    second.kill()
-    first.start()
-    router.await_log(f"{first.address}: it is the primary of an earlier epoch", "restart the router")
-    assert not router.ok("/readyz")
-
-
 def options_come_from_a_file(processes):
     node, = new_cluster(processes, 1)
     file = pathlib.Path("router.conf")
@@ -154,4 +142,4 @@ def options_come_from_a_file(processes):
 
 play(reads_see_the_writes_of_others, the_default_keeps_reads_available_and_local, a_strong_pipeline_waits_once,
      a_read_behind_a_blocking_command_is_fresh, a_new_cluster_is_followed, an_earlier_epoch_is_followed,
-     an_ignored_primary_is_logged, options_come_from_a_file)
+     options_come_from_a_file)

@@ -15,6 +15,7 @@
 #include "engine/policy/policies.h"
 #include "engine/read/key_count.h"
 #include "engine/role/history.h"
+#include "engine/role/known_nodes_run.h"
 #include "replication/server/resp/access/auth.h"
 #include "replication/server/resp/clients.h"
 #include "replication/server/resp/commands/config.h"
@@ -99,6 +100,23 @@ static unsigned priority_of(const dw_status *s) {
   return 0;
 }
 
+/* A router needs these to tell a restored primary from a replaced one (router/restore.h). */
+static void add_restore_evidence(const struct conn *c, struct buf *b) {
+  struct failover_report report = {0};
+  struct roster nodes;
+  const char *comma = "";
+  if (c->s->opt.failover) c->s->opt.failover(c->s->opt.failover_arg, &report);
+  /* The report is out of date after the process has been suspended, so the engine must check the deadline. */
+  add(b, "dw_has_lease:%d\r\ndw_removed_ids:", report.state == FO_LEADING && engine_lease_holds(c->s->e));
+  known_roster(c->s->e, &nodes);
+  for (const struct roster_node *n = nodes.node; n < nodes.node + nodes.count; n++) {
+    if (!n->forgotten) continue;
+    add(b, "%s%llu", comma, (unsigned long long)n->id);
+    comma = ",";
+  }
+  add(b, "\r\n");
+}
+
 static void info_replication(struct conn *c, struct buf *b, const dw_status *s) {
   char cluster[33], host[DW_ADDRESS_BYTES];
   int port;
@@ -156,6 +174,7 @@ static void info_replication(struct conn *c, struct buf *b, const dw_status *s) 
   for (size_t i = engine_last_epochs(c->s->e, epochs, sizeof epochs / sizeof *epochs); i--;) /* oldest first */
     add(b, "%llu=%llu%s", (unsigned long long)epochs[i].epoch, (unsigned long long)epochs[i].start.lsn, i ? "," : "");
   add(b, "\r\n");
+  if (view_is_master(s)) add_restore_evidence(c, b);
   if (s->staleness_ms == UINT64_MAX)
     add(b, "dw_staleness_ms:-1\r\n");
   else

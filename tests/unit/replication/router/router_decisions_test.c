@@ -1,4 +1,6 @@
 /* The router's state machines: follower choice, the circuit breaker, retries, read levels and restores. */
+#include <stdio.h>
+
 #include "replication/router/read_point.h"
 #include "replication/router/read_policy.h"
 #include "replication/router/restore.h"
@@ -159,13 +161,24 @@ START_TEST(a_read_uses_only_a_point_requested_after_it_arrived) {
 }
 END_TEST
 
+static void hear(struct restore_watch *w, size_t node, struct node_claim said, const char *removed, uint64_t now_ms) {
+  restore_node_seen(w, node, &said, (dw_bytes){removed, removed ? strlen(removed) : 0}, now_ms);
+}
+
+/* The node's id is 10 + node, and node 1 is the only follower. */
+static void see(struct restore_watch *w, size_t node, const char *cluster, uint64_t epoch, uint64_t now_ms) {
+  struct node_claim said = {.epoch = epoch, .id = 10 + node, .is_primary = node != 1};
+  snprintf(said.cluster, sizeof said.cluster, "%s", cluster);
+  hear(w, node, said, NULL, now_ms);
+}
+
 /* Node 0 is the primary of "own" in epoch 2, node 1 follows it, and node 2 is the primary of another cluster. */
 static void watch_cluster(struct restore_watch *w) {
   *w = (struct restore_watch){0};
-  restore_node_seen(w, 0, "own", 2, 1);
+  see(w, 0, "own", 2, 1);
   restore_primary_seen(w, 0, 1);
-  restore_node_seen(w, 1, "own", 2, 1);
-  restore_node_seen(w, 2, "foreign", 9, 1);
+  see(w, 1, "own", 2, 1);
+  see(w, 2, "foreign", 9, 1);
 }
 
 START_TEST(a_new_cluster_counts_once_the_old_one_is_gone) {
@@ -173,11 +186,11 @@ START_TEST(a_new_cluster_counts_once_the_old_one_is_gone) {
   struct restore_watch w;
   watch_cluster(&w);
   w.nodes[0].answers = false;
-  restore_node_seen(&w, 3, "new", 1, 2);
+  see(&w, 3, "new", 1, 2);
   ck_assert(!restore_detected(&w, 3, later));
   w.nodes[1].answers = false;
   ck_assert(!restore_detected(&w, 3, later - 1) && restore_detected(&w, 3, later));
-  restore_node_seen(&w, 4, "foreign", 10, later);
+  see(&w, 4, "foreign", 10, later);
   ck_assert(!restore_detected(&w, 2, later) && !restore_detected(&w, 4, later));
 }
 END_TEST
@@ -186,13 +199,81 @@ START_TEST(a_lower_epoch_counts_only_if_the_last_primary_has_it) {
   const uint64_t later = 1 + RESTORE_WAIT_MS;
   struct restore_watch w;
   watch_cluster(&w);
-  restore_node_seen(&w, 3, "own", 1, 1);
+  see(&w, 3, "own", 1, 1);
   w.nodes[0].answers = w.nodes[1].answers = false;
   ck_assert(!restore_detected(&w, 3, 1000 * later));
-  restore_node_seen(&w, 0, "own", 1, later);
+  see(&w, 0, "own", 1, later);
   ck_assert(restore_detected(&w, 3, later));
-  restore_node_seen(&w, 1, "own", 2, later);
+  see(&w, 1, "own", 2, later);
   ck_assert(!restore_detected(&w, 3, 1000 * later));
+}
+END_TEST
+
+#define LATER (1ull + RESTORE_WAIT_MS)
+static const struct node_claim earlier = {.cluster = "own", .epoch = 1, .id = 13, .is_primary = true};
+
+static void lose_cluster(struct restore_watch *w) {
+  w->nodes[0].answers = w->nodes[1].answers = false;
+}
+
+START_TEST(a_lease_counts_only_if_the_last_primary_had_it) {
+  struct node_claim leased = earlier;
+  struct restore_watch w;
+  leased.has_lease = true;
+  for (int had = 0; had < 2; had++) {
+    watch_cluster(&w);
+    hear(&w, 0, (struct node_claim){"own", 2, 10, true, had}, NULL, 1);
+    restore_primary_seen(&w, 0, 1);
+    see(&w, 0, "own", 2, 1); /* it gives up the lease before it stops */
+    restore_primary_seen(&w, 0, 1);
+    lose_cluster(&w);
+    hear(&w, 3, earlier, NULL, LATER);
+    ck_assert(!restore_detected(&w, 3, LATER));
+    hear(&w, 3, leased, NULL, LATER);
+    ck_assert(restore_detected(&w, 3, LATER) == had);
+  }
+}
+END_TEST
+
+START_TEST(all_later_nodes_must_have_returned_or_been_removed) {
+  const struct node_claim moved = {.cluster = "own", .epoch = 1, .id = 10};
+  struct restore_watch w;
+  watch_cluster(&w);
+  hear(&w, 3, earlier, "", 1);
+  hear(&w, 4, moved, NULL, 1); /* a copy */
+  see(&w, 0, "own", 2, 1);
+  lose_cluster(&w);
+  hear(&w, 3, earlier, NULL, LATER);
+  hear(&w, 3, earlier, "10,11", LATER); /* they may have been removed long ago */
+  ck_assert(!restore_detected(&w, 3, LATER));
+  hear(&w, 3, earlier, "", LATER);
+  hear(&w, 3, earlier, "10", LATER);
+  ck_assert(!restore_detected(&w, 3, LATER));
+  hear(&w, 3, earlier, "10,11", LATER);
+  ck_assert(restore_detected(&w, 3, LATER));
+  hear(&w, 3, earlier, "11", LATER);
+  ck_assert(!restore_detected(&w, 3, LATER));
+  hear(&w, 5, moved, NULL, LATER);
+  ck_assert(restore_detected(&w, 3, LATER));
+}
+END_TEST
+
+START_TEST(the_operator_accepts_one_primary_once) {
+  struct restore_watch w;
+  watch_cluster(&w);
+  hear(&w, 3, earlier, NULL, 1);
+  ck_assert(restore_accept(&w, LATER));
+  lose_cluster(&w);
+  ck_assert(!restore_detected(&w, 3, LATER));
+  see(&w, 4, "own", 0, LATER);
+  ck_assert(restore_accept(&w, LATER));
+  w.nodes[4].answers = false;
+  ck_assert(!restore_accept(&w, LATER) && restore_detected(&w, 3, LATER) && !restore_detected(&w, 2, LATER));
+  see(&w, 1, "own", 2, LATER);
+  lose_cluster(&w);
+  ck_assert(!restore_detected(&w, 3, 2 * LATER));
+  w.nodes[3].answers = false;
+  ck_assert(!restore_accept(&w, 2 * LATER) && restore_detected(&w, 2, 2 * LATER));
 }
 END_TEST
 
@@ -210,6 +291,9 @@ int main(void) {
   tcase_add_test(t, a_read_uses_only_a_point_requested_after_it_arrived);
   tcase_add_test(t, a_new_cluster_counts_once_the_old_one_is_gone);
   tcase_add_test(t, a_lower_epoch_counts_only_if_the_last_primary_has_it);
+  tcase_add_test(t, a_lease_counts_only_if_the_last_primary_had_it);
+  tcase_add_test(t, all_later_nodes_must_have_returned_or_been_removed);
+  tcase_add_test(t, the_operator_accepts_one_primary_once);
   suite_add_tcase(s, t);
   return check_main(s);
 }
