@@ -8,6 +8,7 @@
 #include "engine/core/access.h"
 #include "engine/core/cancel_guard.h"
 #include "engine/core/live_options.h"
+#include "engine/core/store_ref.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
 #include "wal/base/minmax.h"
@@ -253,6 +254,7 @@ int dw_erasure_kept_keys(dw_engine *e, const char *id, uint64_t *count) {
 /* ---- erasing --------------------------------------------------------------------------------------- */
 
 #define PASSES_MAX 16u
+#define FLUSHES_MAX 4u
 #define LATE_DELETES_BYTES (1u << 20) /* in the record's commit; more take another pass */
 
 struct request {
@@ -360,6 +362,21 @@ static int delete_and_record(dw_engine *e, const dw_write_options *options, stru
   return dw_fail(DW_CONFLICT, "writes arrive faster than the erasure can check them; try again at a quieter time");
 }
 
+/* The deletes and the record must not depend on the end of the log alone, because a start cannot tell that it is gone.
+ * A purge may replace the store during the flush, so the result is checked. */
+static int persist(dw_engine *e, dw_lsn lsn) {
+  for (unsigned flushes = 0; flushes <= FLUSHES_MAX; flushes++) {
+    struct wal_pos persisted;
+    struct store_ref *ref = store_ref_get(e);
+    int rc = ref->store->ops->marker(ref->store, true, &persisted);
+    const bool done = rc || persisted.lsn >= lsn;
+    if (!done) rc = ref->store->ops->flush(ref->store, true);
+    store_ref_put(ref);
+    if (done || rc) return rc ? dw_fail_prefix(rc, "cannot flush the store") : DW_OK;
+  }
+  return dw_fail(DW_TIMEOUT, "cannot flush the store, because it is being replaced");
+}
+
 static int erase(dw_engine *e, const dw_write_options *given, struct request *q) {
   struct env *env = engine_env(e);
   dw_write_options options = given ? *given : (dw_write_options){0};
@@ -373,6 +390,7 @@ static int erase(dw_engine *e, const dw_write_options *given, struct request *q)
   if (rc == DW_OK && engine_features(e) & BLOCK_FEATURE_TWO_PHASE_COMMIT)
     rc = conditional_write(e, &options, NULL, &(struct conditional_write){decide_unlocked, q}, NULL);
   if (rc == DW_OK) rc = delete_and_record(e, &options, q);
+  if (rc == DW_OK) rc = persist(e, q->commit.lsn);
   /* The record is an ordinary write, because a hung follower must delay neither other writes nor the purge. */
   return rc || q->unprotected ? rc : failover_safety_await(e, &q->commit, options.timeout_ms);
 }

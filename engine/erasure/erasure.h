@@ -6,6 +6,7 @@
  *   job.c        the background job; on the primary it carries out the decisions of progress.h
  *   cleanup.c    deletes the other records that hold the keys; linked_keys.c has the part for linked keys
  *   later_writes.c  finds what a restore must keep of erased keys
+ *   lost.c       notices and applies the erasures that a start from older data has lost
  *   links.c      exchanges the records with linked clusters; arrivals.c keeps out the erased data that links bring
  *   purge.c      each node removes the deleted data from its own files; diverged_files.c has the part for DIR/diverged
  *

@@ -226,6 +226,11 @@ static int init(dw_engine *e) {
   return DW_OK;
 }
 
+static int start(dw_engine *e) {
+  erasures_of(e)->opened_epoch = current_epoch(e);
+  return DW_OK;
+}
+
 static void destroy(dw_engine *e) {
   pthread_mutex_destroy(&erasures_of(e)->mu);
   free(erasures_of(e)->roster);
@@ -247,6 +252,7 @@ static void release_log(dw_engine *e, struct retention_in *log) {
 
 const struct engine_module erasures_module = {.state_bytes = sizeof(struct erasures),
                                               .init = init,
+                                              .start = start,
                                               .stop = stop,
                                               .destroy = destroy,
                                               .maintain = wake,

@@ -11,6 +11,7 @@
 #include "engine/log_readers/position.h"
 #include "engine/read/consistency.h"
 #include "engine/read/open_handles.h"
+#include "engine/role/withhold.h"
 #include "wal/base/minmax.h"
 
 #define MS 1000000ull
@@ -298,7 +299,8 @@ int dw_feed_next(dw_feed *f, uint32_t wait_ms, const dw_change **out) {
   if (f->error) return dw_fail_again(f->error, &f->why);
   if (f->stage == ENDED) return dw_fail(DW_NOT_FOUND, "the snapshot is complete");
   if (!handle_enter(&f->open_handle)) return over();
-  const int rc = f->stage <= IN_SNAPSHOT ? next_in_snapshot(f) : next_in_log(f, wait_ms);
+  int rc = withhold_check(f->source.engine);
+  if (rc == DW_OK) rc = f->stage <= IN_SNAPSHOT ? next_in_snapshot(f) : next_in_log(f, wait_ms);
   handle_leave_exclusive(&f->open_handle);
   if (rc == DW_TIMEOUT) return dw_fail(rc, "no new commit has been applied");
   if (rc) {

@@ -119,7 +119,7 @@ static int compare(dw_engine *e, struct env_file *f, const struct place_file *wa
   if (rc == DW_OK && same && is_snapshot(env, was, now)) {
     v->newly_detected = true;
     memcpy(now->copy_of, was->here.where, sizeof now->copy_of);
-    rc = history_suspect(e);
+    rc = history_declared(e) ? DW_OK : history_suspect(e);
     if (rc == DW_OK) rc = store(env, f, now);
   }
   memcpy(v->copy_of, now->copy_of, sizeof v->copy_of);

@@ -31,6 +31,7 @@
 #include "engine/core/store_ref.h"
 #include "engine/encryption/encryption.h"
 #include "engine/expiry/sweep.h"
+#include "engine/lifecycle/lost_log.h"
 #include "engine/log_readers/log_readers.h"
 #include "engine/format/features.h"
 #include "engine/format/format_key.h"
@@ -49,6 +50,7 @@
 #include "engine/role/known_nodes_run.h"
 #include "engine/role/parting.h"
 #include "engine/role/role.h"
+#include "engine/role/withhold.h"
 #include "engine/store/large_values.h"
 #include "wal/base/process/fork_guard.h"
 #include "wal/base/status.h"
@@ -401,6 +403,7 @@ static int open_log(dw_engine *e) {
   struct wal_pos genesis = wal_genesis(&e->node.cluster_id), reach = fresh ? genesis : e->applied;
   struct wal_recovery rec;
   int rc = open_or_repair(e, &genesis, &reach, &rec);
+  if (rc == DW_CORRUPT && !fresh) rc = lost_log_replace(e, &reach, &rec);
   if (rc) return rc;
   rc = features_readable(e->supported_features, rec.block_flags, "the log");
   if (rc) return dw_fail_prefix(rc, "%s", e->dir);
@@ -469,6 +472,7 @@ static int open_to_write(dw_engine *e, const char *const *own_files, const struc
   if (rc) return rc;
   rc = parallel_sync_end(&beside, there, open_store(e, false));
   if (rc == DW_OK) rc = open_log(e);
+  if (rc == DW_OK) rc = withhold_open(e);
   if (rc == DW_OK) rc = delay_after_open(e);
   if (rc == DW_OK) clock_file_load(e);
   if (rc == DW_OK) e->background.last_sync_ns = engine_now_ns(e);

@@ -15,6 +15,7 @@
 #include "engine/format/value_header.h"
 #include "engine/read/consistency.h"
 #include "engine/read/open_handles.h"
+#include "engine/role/withhold.h"
 #include "wal/base/status.h"
 
 struct dw_iter {
@@ -73,7 +74,8 @@ int iter_adopt(struct handle_list *in, struct store_ref *ref, struct store_iter 
 static int create(dw_engine *e, const dw_read_options *ro, uint8_t ns, const dw_range *range, bool stored,
                   dw_iter **out) {
   struct store_iter *it;
-  int rc = read_consistent(e, ro);
+  int rc = withhold_check_read(e, ns);
+  if (rc == DW_OK) rc = read_consistent(e, ro);
   if (rc) return rc;
   const dw_point point = engine_applied_point(e);
   const uint64_t now_ms = stored ? 0 : cluster_time_expiry_ms(e);

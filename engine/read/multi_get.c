@@ -13,6 +13,7 @@
 #include "engine/read/iterator.h"
 #include "engine/read/read.h"
 #include "engine/read/snapshot.h"
+#include "engine/role/withhold.h"
 #include "engine/store/prefetch_set.h"
 #include "wal/base/status.h"
 
@@ -35,7 +36,8 @@ struct engine_point {
 
 static int begin(struct engine_point *p) {
   struct store *store;
-  int rc = read_enter(p->e, p->ro, &store, &p->ticket);
+  int rc = withhold_check(p->e);
+  if (rc == DW_OK) rc = read_enter(p->e, p->ro, &store, &p->ticket);
   if (rc) return rc;
   if (!p->by_snapshot && store->ops->point_begin && store->ops->point_begin(store, &p->at)) {
     p->store = store;

@@ -11,6 +11,7 @@
 #include "engine/expiry/sweep.h"
 #include "engine/format/value_header.h"
 #include "engine/read/consistency.h"
+#include "engine/role/withhold.h"
 #include "engine/store/large_values.h"
 #include "wal/base/hash.h"
 #include "wal/base/index/key_hash.h"
@@ -68,6 +69,7 @@ int engine_look(dw_engine *e, const dw_read_options *ro, uint8_t ns, const void 
   struct read_key k;
   struct store *store;
   unsigned ticket;
+  if (e->tenure.withheld_lsn && withhold_check_read(e, ns)) return DW_STALE; /* the test saves a call */
   int rc = read_key(&k, ns, key, klen);
   if (rc) return rc;
   rc = read_enter(e, ro, &store, &ticket);

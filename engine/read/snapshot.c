@@ -14,6 +14,7 @@
 #include "engine/read/iterator.h"
 #include "engine/read/open_handles.h"
 #include "engine/read/read.h"
+#include "engine/role/withhold.h"
 #include "engine/store/over.h"
 #include "engine/conditional/conditional_write_internal.h"
 #include "engine/conditional/recent_writes.h"
@@ -61,6 +62,7 @@ void snap_point_drop(struct snap_point *p) {
 
 int snap_point_get(const struct snap_point *p, const struct read_key *k, size_t klen, struct store_copy *copy) {
   struct read_plain plain = {.store = p->ref->store, .see = store_copy_value, .arg = copy, .now_ms = p->now_ms};
+  if (withhold_check(p->e)) return DW_STALE;
   sweep_read(p->e, k->internal, klen + 1);
   return p->snap->ops->snap_look(p->snap, k->internal, klen + 1, read_see_plain, &plain);
 }
@@ -240,7 +242,8 @@ int engine_snapshot_look(dw_snapshot *s, uint8_t ns, const void *key, size_t kle
   rc = handle_enter(&s->open_handle) ? DW_OK : over();
   if (rc == DW_OK) {
     struct read_plain plain = {s->at.ref->store, see, arg, .now_ms = s->at.now_ms, .any_type = true};
-    rc = s->at.snap->ops->snap_look(s->at.snap, k.internal, klen + 1, read_see_plain, &plain);
+    rc = withhold_check_read(s->at.e, ns);
+    if (rc == DW_OK) rc = s->at.snap->ops->snap_look(s->at.snap, k.internal, klen + 1, read_see_plain, &plain);
     *head = plain.head;
     if (rc == DW_OK) sweep_read(s->at.e, k.internal, klen + 1);
     handle_leave(&s->open_handle);
@@ -265,7 +268,8 @@ int engine_snapshot_iter(dw_snapshot *s, uint8_t ns, const dw_range *range, bool
   if (!handle_enter(&s->open_handle)) return over();
   struct snap_point at = s->at;
   if (stored) at.now_ms = 0;
-  rc = at.snap->ops->snap_iter(at.snap, ns, s->flushed ? &(dw_range){"", 1, "", 1} : &r, &it);
+  rc = withhold_check_read(at.e, ns);
+  if (rc == DW_OK) rc = at.snap->ops->snap_iter(at.snap, ns, s->flushed ? &(dw_range){"", 1, "", 1} : &r, &it);
   if (rc == DW_OK && s->flushed && s->run) rc = store_over_create(it, ns, &r, &s->run, 1, &it);
   if (rc == DW_OK) rc = snap_point_adopt(&at, s->open_handle.in, it, out);
   if (rc == DW_OK) iter_show_collections(*out, true);

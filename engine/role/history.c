@@ -2,12 +2,15 @@
 #include "engine/role/history.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "engine/core/cancel_guard.h"
 #include "engine/core/internal.h"
+#include "engine/role/withhold.h"
 #include "wal/base/status.h"
 
 #define FILE_NAME "UNVERIFIED"
+#define DECLARED "declared\n" /* its content, if an operator has written it */
 
 /* ---- the answer ------------------------------------------------------------------------------------ */
 
@@ -58,6 +61,17 @@ int history_open(dw_engine *e) {
   free(path);
   if (exists) set_unverified(e);
   return rc;
+}
+
+bool history_declared(dw_engine *e) {
+  uint8_t *bytes = NULL;
+  size_t n = 0;
+  char *path = history_unverified(e) ? path_join(e->dir, FILE_NAME) : NULL;
+  const bool declared = path && env_read_file(e->env, path, strlen(DECLARED), &bytes, &n) == DW_OK &&
+                        n == strlen(DECLARED) && memcmp(bytes, DECLARED, n) == 0;
+  free(bytes);
+  free(path);
+  return declared;
 }
 
 int history_suspect(dw_engine *e) {
@@ -131,7 +145,8 @@ int dw_declare_copy_dir(const char *dir) {
   rc = path ? env->ops->lock(env, path, &lock) : DW_NO_MEMORY;
   free(path);
   if (rc) return rc;
-  rc = history_file_write(env, dir);
+  rc = env_write_file_atomic(env, dir, FILE_NAME, DECLARED, strlen(DECLARED));
+  if (rc == DW_OK) rc = withhold_forget(env, dir);
   env->ops->unlock(lock);
   return rc;
 }

@@ -33,6 +33,8 @@ const char *history_gap_text(dw_history_gap); /* such as "a forced promotion"; s
 int history_file_write(struct env *, const char *dir);
 /* At open: reads that file. */
 int history_open(dw_engine *);
+/* True if the node is unverified because of dw_declare_copy_dir. Reads the file. */
+bool history_declared(dw_engine *);
 /* Makes the node unverified. If the file cannot be written, that lasts only until the engine closes. */
 int history_suspect(dw_engine *);
 /* Reports that this follower has everything that its primary had committed at that monotonic time. */

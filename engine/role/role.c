@@ -31,6 +31,7 @@
 #include "engine/role/removed.h"
 #include "engine/role/epochs.h"
 #include "engine/role/successor_check.h"
+#include "engine/role/withhold.h"
 #include "wal/base/status.h"
 
 typedef unsigned long long ull;
@@ -255,10 +256,13 @@ void engine_cease(dw_engine *e) {
   pipeline_wake(&done);
 }
 
-void role_cease_if_removed(dw_engine *e, struct request_list *done) {
-  if (!engine_removed(e) || !is_primary(e)) return;
+void role_cease(dw_engine *e, const char *what, struct request_list *done) {
   e->tenure.ceased = true;
-  if (!e->tenure.fenced) cease(e, "this node was removed from the cluster", done);
+  if (!e->tenure.fenced) cease(e, what, done);
+}
+
+void role_cease_if_removed(dw_engine *e, struct request_list *done) {
+  if (engine_removed(e) && is_primary(e)) role_cease(e, "this node was removed from the cluster", done);
 }
 
 /* Blocks of a later epoch stand behind all that any history has of the one before it. */
@@ -555,6 +559,7 @@ static int catch_up(dw_engine *e, struct request_list *done) {
 
 int engine_sound(dw_engine *e) {
   char hang[160];
+  if (withhold_check(e)) return DW_STALE;
   pthread_mutex_lock(&e->mu);
   int rc =
       e->trouble.failed_rc ? dw_fail(DW_CLOSED, "the engine stopped: %s", e->trouble.failed)
@@ -574,6 +579,7 @@ static int check_promotion(dw_engine *e, uint64_t epoch) {
   if (is_primary(e) && !e->tenure.fenced) return dw_fail(DW_INVALID, "this node is the primary already");
   if (is_primary(e)) return dw_fail(DW_INVALID, "cannot promote a fenced primary; make it a follower first");
   if (engine_removed(e)) return engine_refuse_removed(e);
+  if (withhold_check(e)) return DW_STALE;
   if (encryption_check_promotion(e)) return DW_BAD_KEY;
   if (!e->wal) return dw_fail(DW_INVALID, "cannot promote: this follower has no data yet");
   if (e->trouble.failed_rc) return dw_fail(DW_CLOSED, "the engine stopped: %s", e->trouble.failed);

@@ -40,6 +40,8 @@ REQUIRES_MU int role_refuse_fenced(const dw_engine *, const char *what);
 REQUIRES_MU void role_fail_writes(dw_engine *, const char *what, struct request_list *done);
 /* Makes a primary stop acknowledging writes for good if this node was removed from the cluster. */
 REQUIRES_MU void role_cease_if_removed(dw_engine *, struct request_list *done);
+/* Fences this primary until it becomes a follower or is restarted. Its writes fail with `what`. */
+REQUIRES_MU void role_cease(dw_engine *, const char *what, struct request_list *done);
 /* Records that the write with this LSN was answered as in doubt. */
 REQUIRES_MU void role_note_in_doubt(dw_engine *, dw_lsn);
 /* For the tick: refuses the writes that a switchover still holds if the new primary is overdue. */

@@ -16,6 +16,7 @@
 #include "engine/read/open_handles.h"
 #include "engine/read/read.h"
 #include "engine/read/snapshot.h"
+#include "engine/role/withhold.h"
 #include "engine/store/over.h"
 #include "engine/txn/batch_plan.h"
 #include "engine/txn/txn_read_set.h"
@@ -128,6 +129,7 @@ static int iterate(dw_txn *t, const dw_range *range, dw_iter **out) {
   struct store_iter *it;
   int rc = take_point(t);
   if (rc == DW_OK && t->batch.ops) rc = txn_writes_sort(&t->writes, &t->batch);
+  if (rc == DW_OK) rc = withhold_check(t->at.e);
   if (rc == DW_OK) rc = t->at.snap->ops->snap_iter(t->at.snap, NS_USER, range, &it);
   if (rc == DW_OK && t->batch.ops) rc = store_over_create(it, NS_USER, range, t->writes.run, t->writes.n, &it);
   if (rc == DW_OK) rc = read_set_wrap_iter(t->reads, range, it, &it);

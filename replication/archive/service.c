@@ -6,6 +6,7 @@
 #include "engine/core/engine.h"
 #include "engine/log_readers/log_readers.h"
 #include "replication/archive/backup/backup.h"
+#include "replication/archive/erasure_check.h"
 #include "replication/archive/log/archive_erasures.h"
 #include "replication/archive/log/archiver_run.h"
 #include "replication/archive/log/reading/feed_reader.h"
@@ -23,6 +24,7 @@ struct archive_service {
   struct archiver_runner drive;                   /* used only by the archiver thread */
   struct archive_maintenance archive_maintenance; /* used only by the maintenance thread */
   struct archived_erasures erasures;              /* used only by the archiver thread */
+  struct erasure_check erasure_check;             /* after the start, used only by the maintenance thread */
   struct service archiver_thread, maintenance_thread;
   uint64_t round_ns;
 
@@ -67,6 +69,7 @@ static void run_maintenance(void *arg) {
     pthread_mutex_lock(&s->mu);
     const struct archiver_state turn = s->turn;
     pthread_mutex_unlock(&s->mu);
+    erasure_check_retry(&s->erasure_check, s->archive_maintenance.bucket);
     const bool lost = archive_maintenance_round(&s->archive_maintenance, &turn);
     next_ns = env_mono_ns(s->env) + s->round_ns;
     pthread_mutex_lock(&s->mu);
@@ -79,6 +82,7 @@ static void run_maintenance(void *arg) {
 static void stop_and_free(struct archive_service *s) {
   service_destroy(&s->archiver_thread); /* first, because it wakes the other thread */
   service_destroy(&s->maintenance_thread);
+  erasure_check_free(&s->erasure_check);
   archiver_runner_free(&s->drive);
   archive_maintenance_free(&s->archive_maintenance);
   bucket_close(s->drive.bucket);
@@ -105,6 +109,7 @@ int archive_service_start(dw_engine *e) {
   if (rc == DW_OK) rc = backup_open_bucket(e, opt->archive, &bucket);
   archiver_runner_init(&s->drive, e, bucket, &config);
   if (rc == DW_OK) rc = backup_open_bucket(e, opt->archive, &s->archive_maintenance.bucket);
+  if (rc == DW_OK) erasure_check_at_start(&s->erasure_check, e);
   if (rc == DW_OK) rc = service_start(&s->maintenance_thread, run_maintenance, s, "dw-keeper");
   if (rc == DW_OK) rc = service_start(&s->archiver_thread, run_archiver, s, "dw-archiver");
   if (rc) {

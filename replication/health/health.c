@@ -79,6 +79,10 @@ static void judge_stall(const struct commit_stall *stall, struct health *h) {
 
 static void judge_primary(const dw_status *s, const struct health_facts *f, struct health *h) {
   const struct engine_condition *c = &f->engine;
+  if (s->fenced && (!s->promised_node || s->promised_node == s->node_id)) {
+    add(h, DW_PROBLEM_FENCED, "this node is fenced and no longer accepts writes: its log gives the reason");
+    return;
+  }
   if (s->fenced) {
     add(h, DW_PROBLEM_FENCED,
         "this node is fenced and no longer accepts writes: node %llu is the primary, or is being promoted",

@@ -14,7 +14,9 @@
 #include <string.h>
 
 #include "engine/encryption/encryption.h"
+#include "engine/erasure/lost.h"
 #include "engine/role/history.h"
+#include "engine/role/withhold.h"
 #include "replication/checkpoint/checkpoint_reuse.h"
 #include "replication/node/bootstrap/archive_catch_up.h"
 #include "replication/node/departed.h"
@@ -201,7 +203,8 @@ static void fill_position(struct node *n, struct receiver_position *out) {
                                     .unshown = pos.touched.lsn - pos.applied.lsn,
                                     .durable_lsn = pos.durable_lsn,
                                     .commit_lsn = pos.commit_lsn,
-                                    .resume = ckpt_in_id(n->follow->in)};
+                                    .resume = ckpt_in_id(n->follow->in),
+                                    .erased_ms = erasures_evidence_ms(n->e)};
   struct epoch_record last[MSG_HELLO_EPOCHS];
   out->epoch_count = (uint32_t)engine_last_epochs(n->e, last, MSG_HELLO_EPOCHS);
   for (uint32_t i = 0; i < out->epoch_count; i++)
@@ -612,7 +615,9 @@ static void relays_lost(struct node *n) {
 /* Only a primary answers a probe. The log counts, and not what is applied, so a delayed follower catches up too. */
 static void verify_history(struct node *n, dw_lsn primary_commit, uint64_t round_trip_ns) {
   struct engine_positions pos;
-  if (!history_unverified(n->e) || receiver_state(n->follow->r) != DW_PEER_STREAMING) return;
+  if (receiver_state(n->follow->r) != DW_PEER_STREAMING) return;
+  withhold_note_primary(n->e, primary_commit);
+  if (!history_unverified(n->e)) return;
   engine_positions(n->e, &pos);
   if (pos.tail.lsn >= primary_commit) history_caught_up(n->e, node_now(n) - round_trip_ns);
 }

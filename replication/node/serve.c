@@ -13,7 +13,9 @@
 
 #include "engine/format/features.h"
 #include "engine/erasure/erasure.h"
+#include "engine/erasure/lost.h"
 #include "engine/role/known_nodes_run.h"
+#include "engine/role/withhold.h"
 #include "replication/node/audit_anchor_relay.h"
 #include "replication/node/departed.h"
 #include "replication/node/node.h"
@@ -285,6 +287,22 @@ static void begin_above(struct locate_job *j) {
            (unsigned long long)j->hello.node_id, (unsigned long long)d->above, j->why);
 }
 
+/* Cases C and G are those of a follower that has applied what this history lacks. A guest is not trusted. */
+static void check_erasures(const struct locate_job *j) {
+  const struct msg_hello *h = &j->hello;
+  if (j->relay || j->peer->guest || !h->erased_ms || (j->decision.which != 'C' && j->decision.which != 'G')) return;
+  erasures_check_follower(j->peer->n->e, j->epochs, j->epoch_count, h->node_id,
+                          (struct erasure_evidence){{h->applied.epoch, h->applied.lsn}, h->erased_ms});
+}
+
+/* No follower may get withheld data, or give up its own for it. */
+static void refuse_if_withheld(dw_engine *e, struct position_decision *d) {
+  if (withhold_check(e) == DW_OK) return;
+  *d = (struct position_decision){.kind = POSITION_REFUSE, .which = d->which, .code = DW_STALE};
+  dw_fail_prefix(DW_STALE, "the upstream node reports");
+  dw_error_copy(d->text, sizeof d->text);
+}
+
 /* Worker. */
 static void locate_run(void *arg) {
   struct locate_job *j = arg;
@@ -302,6 +320,7 @@ static void locate_run(void *arg) {
     j->pos.tail = st.end;
   }
   if (j->rc) dw_error_copy(j->why, sizeof j->why);
+  if (j->rc == DW_OK) check_erasures(j);
   if (j->rc == DW_OK && j->decision.above) begin_above(j);
 }
 
@@ -353,6 +372,7 @@ static void locate_done(void *arg) {
   j->cursor = NULL;
   if (j->rc == DW_OK) {
     if (pos.fenced) leave_it_to_the_successor(&j->decision);
+    refuse_if_withheld(n->e, &j->decision);
     refuse_an_older(n, &j->hello, pos.applied.lsn, &j->decision);
     quorum_located(&n->quorum, p, &j->decision);
     if (j->decision.kind == POSITION_STREAM || j->decision.kind == POSITION_TRUNCATE) p->pin = j->decision.pos.lsn;

@@ -219,6 +219,7 @@ struct msg_hello {
   uint32_t epoch_count; /* appended later; 0: an older follower, or it knows none */
   struct msg_epoch epochs[MSG_HELLO_EPOCHS]; /* the last ones of its log, newest first */
   struct msg_formats formats;                /* appended later */
+  uint64_t erased_ms; /* appended later: when its newest erasure was recorded; 0 if unknown */
 };
 
 enum msg_follows { FOLLOWS_STREAM = 1, FOLLOWS_TRUNCATE = 2, FOLLOWS_BOOTSTRAP = 3 };

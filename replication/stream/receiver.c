@@ -176,7 +176,8 @@ void recv_hello(struct receiver *r) {
                         .rejoin = recv_may_rejoin(r),
                         .hashes = r->pos.applied.lsn > 0,
                         .news = true,
-                        .formats = r->cfg.formats};
+                        .formats = r->cfg.formats,
+                        .erased_ms = r->pos.erased_ms};
   r->told_formats = r->cfg.formats;
   r->told_formats.purged_lsn = 0; /* HELLO does not carry it */
   if (r->pos.has_cluster) h.cluster_id = r->pos.cluster_id;

@@ -249,8 +249,8 @@ static int read_object(struct bucket *bucket, const char *name, const struct key
 }
 
 int archive_erasures_read(struct bucket *bucket, const struct erasure_name *name, const struct key_ring *ring,
-                          struct erasure *r) {
-  return read_object(bucket, record_name(&name->cluster, &name->id).text, ring, r, &(uint64_t){0});
+                          struct erasure *r, uint64_t *epoch) {
+  return read_object(bucket, record_name(&name->cluster, &name->id).text, ring, r, epoch);
 }
 
 int archive_erasures_check(struct bucket *bucket, const struct hash128 *cluster, const struct hash128 *id,

@@ -44,7 +44,8 @@ int archive_erasures_find(struct bucket *, const struct hash128 *cluster, const 
 int archive_erasures_check(struct bucket *, const struct hash128 *cluster, const struct hash128 *id,
                            const struct key_ring *);
 /* Errors: those of the bucket, and DW_CORRUPT, DW_BAD_KEY or DW_UNSUPPORTED if the record cannot be decoded. */
-int archive_erasures_read(struct bucket *, const struct erasure_name *, const struct key_ring *, struct erasure *);
+int archive_erasures_read(struct bucket *, const struct erasure_name *, const struct key_ring *, struct erasure *,
+                          uint64_t *epoch);
 /* Adds a struct erasure_name for each record of the cluster. Needs no key. */
 int archive_erasures_list(struct bucket *, const struct hash128 *cluster, struct buf *names);
 

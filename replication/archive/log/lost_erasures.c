@@ -3,9 +3,12 @@
 
 #include <stdlib.h>
 
+#include "dabbawal_admin.h"
 #include "engine/core/engine.h"
 #include "engine/encryption/encryption.h"
 #include "engine/erasure/erasure.h"
+#include "engine/erasure/lost.h"
+#include "wal/base/minmax.h"
 #include "wal/base/service/clock.h"
 #include "wal/base/status.h"
 
@@ -20,10 +23,9 @@ static bool has(const struct erasure_set *own, const struct hash128 *id) {
   return count && bsearch(id, own->bytes.data, count, sizeof(struct erasure), by_id);
 }
 
-/* The read is strong, because a node that is merely behind lacks erasures too. */
-static int load_own(dw_engine *e, struct erasure_set *own) {
+static int load_own(dw_engine *e, dw_consistency level, struct erasure_set *own) {
   dw_snapshot *snapshot = NULL;
-  int rc = dw_snapshot_create(e, &(dw_read_options){.consistency = DW_STRONG}, &snapshot);
+  int rc = dw_snapshot_create(e, &(dw_read_options){.consistency = level}, &snapshot);
   if (rc == DW_OK) rc = erasures_changed(e, snapshot, &(dw_lsn){0}, own);
   dw_snapshot_destroy(snapshot);
   if (own->bytes.len) qsort(own->bytes.data, erasure_set_count(own), sizeof(struct erasure), by_id);
@@ -47,7 +49,7 @@ static int add_unless_repeated(const struct erasure_set *own, const struct erasu
 static int check_record(dw_engine *e, struct bucket *bucket, const struct erasure_name *name,
                         const struct erasure_set *own, struct buf *lost) {
   struct erasure r;
-  const int rc = archive_erasures_read(bucket, name, encryption_ring(e), &r);
+  const int rc = archive_erasures_read(bucket, name, encryption_ring(e), &r, &(uint64_t){0});
   if (rc == DW_CORRUPT || rc == DW_BAD_KEY || rc == DW_UNSUPPORTED)
     return add_unless_repeated(own, &(struct erasure){.id = name->id}, lost);
   return rc || !hash128_eq(&r.id, &name->id) ? rc : add_unless_repeated(own, &r, lost);
@@ -57,8 +59,8 @@ int lost_erasures_find(dw_engine *e, struct bucket *bucket, const struct hash128
                        struct buf *lost) {
   struct buf names = {0};
   struct erasure_set own = {0};
-  int rc = archive_erasures_list(bucket, cluster, &names); /* first, so that a new erasure does not look lost */
-  if (rc == DW_OK && names.len) rc = load_own(e, &own);
+  int rc = archive_erasures_list(bucket, cluster, &names);         /* first, so that a new erasure does not look lost */
+  if (rc == DW_OK && names.len) rc = load_own(e, DW_STRONG, &own); /* a node that is behind lacks erasures too */
   const struct erasure_name *name = (const struct erasure_name *)(const void *)names.data;
   for (size_t i = 0; rc == DW_OK && i < names.len / sizeof *name; i++) {
     if (lost->len == LOST_ERASURES_MAX * sizeof(struct lost_erasure)) break;
@@ -67,6 +69,66 @@ int lost_erasures_find(dw_engine *e, struct bucket *bucket, const struct hash128
                                                   : dw_fail(DW_TIMEOUT, "the records take too long to read");
   }
   buf_free(&own.bytes);
+  buf_free(&names);
+  return rc;
+}
+
+/* ---- those that a start has lost ------------------------------------------------------------------- */
+
+struct history {
+  struct erasure_set own;
+  struct epoch_record *epochs;
+  size_t count;
+};
+
+static int load_history(dw_engine *e, struct history *h) {
+  const size_t cap = engine_epochs(e, NULL, 0);
+  if (!(h->epochs = calloc(cap, sizeof *h->epochs))) return dw_fail_nomem(cap * sizeof *h->epochs);
+  h->count = least(cap, engine_epochs(e, h->epochs, cap));
+  return load_own(e, DW_EVENTUAL, &h->own); /* erasure_lost_by excludes what is merely not applied yet */
+}
+
+static bool is_covered(const struct erasure_set *own, const struct erasure *r) {
+  for (size_t i = 0; i < erasure_set_count(own); i++)
+    if (erasure_is_repeated_by(r, erasure_set_at(own, i))) return true;
+  return has(own, &r->id);
+}
+
+/* A follower's copy that is opened as the primary counts as promoted, but is a start too. */
+static int add_if_lost_at_start(const struct history *h, const struct erasure *r, uint64_t epoch,
+                                struct lost_at_start *lost) {
+  const struct epoch_record *start =
+      erasure_lost_by(h->epochs, h->count, (struct erasure_evidence){{epoch, r->recorded_lsn}, r->recorded_ms});
+  if (!start || (start->reason == EPOCH_PROMOTED && start->gap != DW_GAP_COPY) || is_covered(&h->own, r)) return DW_OK;
+  lost->since_lsn = erasure_set_count(&lost->set) ? least(lost->since_lsn, start->start.lsn) : start->start.lsn;
+  lost->last_lsn = greatest(lost->last_lsn, r->recorded_lsn);
+  lost->any_own |= !r->remote;
+  lost->by_successor |= epoch_term(epoch) > epoch_term(start->epoch);
+  return erasure_set_add(&lost->set, r);
+}
+
+int lost_erasures_at_start(dw_engine *e, struct bucket *bucket, const struct hash128 *cluster,
+                           struct lost_at_start *lost) {
+  struct buf names = {0};
+  struct history h = {0};
+  int rc = archive_erasures_list(bucket, cluster, &names);
+  if (rc == DW_OK && names.len) rc = load_history(e, &h);
+  const struct erasure_name *name = (const struct erasure_name *)(const void *)names.data;
+  for (size_t i = 0; rc == DW_OK && i < names.len / sizeof *name; i++) {
+    struct erasure r;
+    uint64_t epoch;
+    if (has(&h.own, &name[i].id)) continue;
+    rc = archive_erasures_read(bucket, &name[i], encryption_ring(e), &r, &epoch);
+    if (rc == DW_OK) {
+      rc = add_if_lost_at_start(&h, &r, epoch, lost);
+    } else if (rc == DW_CORRUPT || rc == DW_BAD_KEY || rc == DW_UNSUPPORTED) {
+      engine_log(e, DW_LOG_WARN, "cannot read an archived erasure that this node lacks, so its keys may be back: %s",
+                 dw_error_keep().text);
+      rc = DW_OK;
+    }
+  }
+  free(h.epochs);
+  buf_free(&h.own.bytes);
   buf_free(&names);
   return rc;
 }

@@ -17,4 +17,15 @@ struct lost_erasure {
 int lost_erasures_find(dw_engine *, struct bucket *, const struct hash128 *cluster, uint64_t deadline_ns,
                        struct buf *lost);
 
+/* Zero-initialize it, and free set.bytes. */
+struct lost_at_start {
+  struct erasure_set set;
+  dw_lsn since_lsn;  /* where the first start that lost one began */
+  dw_lsn last_lsn;   /* the highest LSN at which one was recorded */
+  bool any_own;      /* one was requested in this cluster */
+  bool by_successor; /* one was recorded by a later primary */
+};
+/* For a primary. Finds those that a start has lost, and not a failover. Blocks. Errors: those of the bucket. */
+int lost_erasures_at_start(dw_engine *, struct bucket *, const struct hash128 *cluster, struct lost_at_start *);
+
 #endif

@@ -74,8 +74,8 @@ def restore_old_timeline(old, new, ahead):
     old.stop()
     promote(new, *IMPATIENT)
     erase_unconfirmed(new)
+    old.start().set("customer:new", "newer")  # before the archive has the erasure, which a start would apply
     dabbawal("backup", url, "--from", new.resp)
-    old.start().set("customer:new", "newer")
     lsn, epoch = archive_a_write(old), old.status()["epoch"]
     return dabbawal("restore", url, "restored", "--epoch", epoch, "--to-lsn", lsn), dabbawal("export", "./restored")
 

@@ -3,24 +3,17 @@
 
 import contextlib
 import pathlib
-import re
 import shutil
 import sys
 
 sys.path.insert(0, f"{sys.argv[1]}/tests/support")
-from markers import await_complete, erase
+from markers import await_complete, block_of, erase
 from nodes import dabbawal, tool
 from processes import await_
 from scenes import play, says
 
 SECRET = "passport-Vj4Hn8Bd2Ys"
 UNCHECKED = "cannot check for erasures"
-
-
-def block_of(directory, lsn):
-    """Returns the file and the offset."""
-    name, offset = re.search(rf"^(\S+):(\d+) block LSN {lsn}\.\.", dabbawal("wal", "dump", directory), re.MULTILINE).groups()
-    return next(pathlib.Path(directory).glob(f"wal-*/{name}")), int(offset)
 
 
 @contextlib.contextmanager

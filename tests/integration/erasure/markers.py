@@ -50,6 +50,12 @@ def readable(data):
     return b"".join(parts)
 
 
+def block_of(directory, lsn):
+    """Returns the file and the offset."""
+    name, offset = re.search(rf"^(\S+):(\d+) block LSN {lsn}\.\.", dabbawal("wal", "dump", directory), re.MULTILINE).groups()
+    return next(pathlib.Path(directory).glob(f"wal-*/{name}")), int(offset)
+
+
 def token(age_s=0):
     """An erasure leaves the reply of a token alone until it is a minute old."""
     return str(uuid.UUID(int=int((time.time() - age_s) * 1000) << 80 | 7 << 76 | 2 << 62 | random.getrandbits(62)))

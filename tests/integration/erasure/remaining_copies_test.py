@@ -59,19 +59,21 @@ def lost_erasures(node):
             [one["level"] for one in facts["findings"] if one["finding"] == "erasure-lost"])
 
 
-def erasures_that_an_old_copy_lacks_are_reported_until_they_are_repeated(node):
+def erasures_that_an_old_copy_lacks_are_reported_until_they_are_repeated(node, nobody):
     url = f"file://{node.processes.dir}/archive"
 
     def lose_an_erasure(key):
         node.set(key, 1)
         node.stop()
-        shutil.copytree(node.dir, key)
+        shutil.copytree(node.dir, key, ignore=shutil.ignore_patterns("PLACE", "FOLLOW"))  # an undetected copy
         erasure = erase(node.start(), key)
         dabbawal("backup", url, "--from", node.resp, "--max-replay", 0)
         node.stop()
         shutil.rmtree(node.dir)
         shutil.move(key, node.dir)
-        assert node.start("--archive", url).redis.exists(key)
+        node.start("--archive", url, "--primary", nobody.listen)  # a start as the primary would apply the erasure
+        dabbawal("promote", node.resp, "--force")
+        assert node.redis.exists(key)
         return erasure
 
     node.start()

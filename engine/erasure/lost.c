@@ -1,0 +1,111 @@
+/* See lost.h. */
+#include "engine/erasure/lost.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "engine/erasure/internal.h"
+#include "engine/format/features.h"
+#include "engine/role/withhold.h"
+#include "wal/base/status.h"
+#include "wal/wal.h"
+
+#define OPEN_ERASURES_READ 256u /* by the thread that serves replication */
+
+const struct epoch_record *erasure_lost_by(const struct epoch_record *epochs, size_t count,
+                                           struct erasure_evidence seen) {
+  size_t i = count;
+  while (i && epochs[i - 1].wall_ns / 1000000u >= seen.recorded_ms) i--;
+  if (!i || i == count || epochs[i].start.lsn >= seen.reached.lsn) return NULL;
+  if (seen.reached.epoch && epoch_term(seen.reached.epoch) < epoch_term(epochs[i - 1].epoch)) return NULL;
+  return epoch_term(epochs[i].epoch) == epoch_term(epochs[count - 1].epoch) ? &epochs[i] : NULL;
+}
+
+/* ---- evidence from followers ----------------------------------------------------------------------- */
+
+/* A record that has just arrived over a link may not be synced. A power failure can lose it, and the link then brings
+ * it again. */
+static bool may_be_unsynced(dw_engine *e) {
+  struct erasure_set open = {0};
+  dw_snapshot *snapshot = NULL;
+  if (!(engine_features(e) & BLOCK_FEATURE_MULTI_PRIMARY)) return false;
+  bool may = dw_snapshot_create(e, NULL, &snapshot) || erasure_load_some_open(snapshot, OPEN_ERASURES_READ, &open) ||
+             erasure_set_count(&open) == OPEN_ERASURES_READ;
+  for (size_t i = 0; i < erasure_set_count(&open); i++) may |= erasure_set_at(&open, i)->stage == ERASURE_RECEIVED;
+  dw_snapshot_destroy(snapshot);
+  buf_free(&open.bytes);
+  return may;
+}
+
+uint64_t erasures_evidence_ms(dw_engine *e) {
+  struct erasure_summary s;
+  return erasure_summary_applied(e, &s) || (s.open && may_be_unsynced(e)) ? 0 : s.last_ms;
+}
+
+/* An erasure that was applied again from the archive has kept only the time of its request. */
+static bool lacks_erasure(dw_engine *e, uint64_t recorded_ms) {
+  struct erasure_set own = {0};
+  bool lacks = erasures_changed(e, NULL, &(dw_lsn){0}, &own) == DW_OK;
+  for (size_t i = 0; lacks && i < erasure_set_count(&own); i++)
+    lacks = erasure_set_at(&own, i)->recorded_ms != recorded_ms && erasure_set_at(&own, i)->requested_ms != recorded_ms;
+  buf_free(&own.bytes);
+  return lacks;
+}
+
+/* A promotion can lose only an erasure that was in doubt, unless it was forced. Neither may stop the new primary. Nor
+ * may an epoch that it began while it ran, which any follower can cause. */
+void erasures_check_follower(dw_engine *e, const struct epoch_record *epochs, size_t count, uint64_t node_id,
+                             struct erasure_evidence seen) {
+  char why[240];
+  const struct epoch_record *start = erasure_lost_by(epochs, count, seen);
+  if (!start || start->reason == EPOCH_PROMOTED || start->epoch > erasures_of(e)->opened_epoch) return;
+  if (withhold_check(e) || !lacks_erasure(e, seen.recorded_ms)) return;
+  snprintf(why, sizeof why,
+           "it was started from older data, and lacks an erasure that node %" PRIu64
+           " has. Stop this node, promote that one, and rejoin this node as its follower",
+           node_id);
+  withhold_begin(e, seen.reached.lsn, why);
+  withhold_save(e); /* the follower does not come back once it is the primary */
+}
+
+/* ---- applying them again --------------------------------------------------------------------------- */
+
+static int find_later_writes(dw_engine *e, dw_lsn since_lsn, struct later_writes *w) {
+  struct wal_cursor *cursor;
+  struct wal_block *block;
+  struct wal *wal = engine_log_enter(e, engine_generation(e));
+  if (!wal) return dw_fail(DW_STALE, "this node's log is being replaced");
+  int rc = wal_cursor_open_near(wal, since_lsn, &cursor);
+  if (rc == DW_OK) {
+    while (rc == DW_OK && (rc = wal_cursor_next(cursor, UINT64_MAX, &block)) == DW_OK) {
+      rc = later_writes_add_block(w, block, UINT64_MAX);
+      wal_block_unref(block);
+    }
+    if (rc == DW_NOT_FOUND) rc = DW_OK; /* the end of the log */
+    wal_cursor_close(cursor);
+  }
+  engine_log_leave(e);
+  return rc == DW_UNSUPPORTED ? DW_NOT_FOUND : rc; /* there are too many to note */
+}
+
+static int decide_record(void *arg, struct write_view *v, dw_batch *out) {
+  struct erasure r = *(const struct erasure *)arg;
+  r.stage = ERASURE_DELETED;
+  r.purged_ms = r.cleaned_lsn = r.purged_lsn = 0;
+  return erasure_put(v, out, &r, false);
+}
+
+/* The records come last, so that the next start finds the erasures missing again if this one fails. */
+int erasures_apply_lost(dw_engine *e, struct erasure_set *set, dw_lsn since_lsn, uint64_t *kept) {
+  int rc = engine_upgrade(e, true, NULL);
+  struct later_writes writes = {.erasures = set, .tag = engine_value_tag(e)};
+  struct cleanup c = {.e = e, .set = set, .restoring = true, .later = &writes};
+  for (size_t i = 0; i < erasure_set_count(set); i++) erasure_set_at(set, i)->keys = 0;
+  if (rc == DW_OK) rc = find_later_writes(e, since_lsn, &writes);
+  if (rc == DW_OK) rc = cleanup_delete_older(&c);
+  for (size_t i = 0; rc == DW_OK && i < erasure_set_count(set); i++)
+    rc = conditional_write(e, NULL, NULL, &(struct conditional_write){decide_record, erasure_set_at(set, i)}, NULL);
+  *kept = c.kept;
+  later_writes_free(&writes);
+  return rc;
+}

@@ -1,0 +1,32 @@
+/* Erasures that a primary has lost because it started from an old copy of its directory, or with a log that lacks its
+ * end. Its archive or a follower may still know them. Any thread may call these functions, without the engine's mutex.
+ */
+#ifndef DW_ENGINE_ERASURE_LOST_H
+#define DW_ENGINE_ERASURE_LOST_H
+
+#include "engine/core/engine.h"
+#include "engine/erasure/record.h"
+
+/* Another history had an erasure from this time when it reached this position. The epoch is 0 if it is unknown. */
+struct erasure_evidence {
+  dw_point reached;
+  uint64_t recorded_ms;
+};
+
+/* For an erasure that the history with these epochs lacks. Returns the epoch that has left it behind, or NULL if the
+ * erasure belongs to a history that has run beside this one, or that a later promotion has overruled. No I/O. */
+const struct epoch_record *erasure_lost_by(const struct epoch_record *epochs, size_t count, struct erasure_evidence);
+
+/* For a follower's HELLO: when its newest erasure was recorded, or 0 if no primary must have kept that one. */
+uint64_t erasures_evidence_ms(dw_engine *);
+/* For a primary whose history differs from a follower's. Withholds the data (engine/role/withhold.h) if that shows
+ * that a start of this node has lost an erasure. Blocks. */
+void erasures_check_follower(dw_engine *, const struct epoch_record *epochs, size_t count, uint64_t node_id,
+                             struct erasure_evidence);
+
+/* For a primary that has no users yet. Deletes the keys, apart from what was written to them after `since_lsn`, and
+ * records the erasures again. *kept counts the keys with such writes. Returns DW_NOT_FOUND, and
+ * deletes nothing, if the log cannot show those writes. */
+int erasures_apply_lost(dw_engine *, struct erasure_set *, dw_lsn since_lsn, uint64_t *kept);
+
+#endif

@@ -1,0 +1,89 @@
+/* See withhold.h. */
+#include "engine/role/withhold.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "engine/commit/pipeline.h"
+#include "engine/core/internal.h"
+#include "engine/role/role.h"
+#include "wal/base/minmax.h"
+#include "wal/base/status.h"
+
+#define FILE_NAME "WITHHELD" /* one line: the LSN, and the reason for an operator */
+#define FILE_MAX_BYTES 4096u
+
+static void begin(dw_engine *e, dw_lsn lsn, const char *why, bool also_follower) {
+  struct request_list done;
+  request_list_init(&done);
+  engine_lock(e);
+  if ((also_follower || is_primary(e)) && !e->tenure.withheld_lsn) {
+    snprintf(e->tenure.withheld_why, sizeof e->tenure.withheld_why, "%s", why);
+    e->tenure.withheld_lsn = lsn;
+    engine_log(e, DW_LOG_ERROR, "this node refuses all reads and writes: %s", why);
+    if (is_primary(e)) role_cease(e, "this primary lacks a part of the cluster's history", &done);
+  }
+  engine_unlock(e);
+  pipeline_wake(&done);
+}
+
+void withhold_begin(dw_engine *e, dw_lsn lsn, const char *why) {
+  begin(e, lsn, why, false);
+}
+
+void withhold_save(dw_engine *e) {
+  char text[24 + sizeof e->tenure.withheld_why];
+  pthread_mutex_lock(&e->node_mu);
+  const unsigned long long lsn = e->tenure.withheld_lsn;
+  if (lsn) snprintf(text, sizeof text, "%llu %s\n", lsn, e->tenure.withheld_why);
+  if (lsn && env_write_file_atomic(e->env, e->dir, FILE_NAME, text, strlen(text)))
+    engine_log(e, DW_LOG_ERROR, "a restart will serve the data again: %s", dw_error_keep().text);
+  pthread_mutex_unlock(&e->node_mu);
+}
+
+/* Like copy detection, this applies only to real directories. A file that cannot be read counts too. */
+int withhold_open(dw_engine *e) {
+  char number[24] = "";
+  uint8_t *bytes = NULL;
+  size_t n = 0;
+  bool exists = false;
+  if (!e->env->ops->place) return DW_OK;
+  char *path = path_join(e->dir, FILE_NAME);
+  const int rc = path ? e->env->ops->exists(e->env, path, &exists) : DW_NO_MEMORY;
+  if (exists && env_read_file(e->env, path, FILE_MAX_BYTES, &bytes, &n) == DW_OK && n)
+    memcpy(number, bytes, least(n, sizeof number - 1));
+  if (exists)
+    begin(e, greatest((dw_lsn)strtoull(number, NULL, 10), (dw_lsn)1),
+          "it was started from older data, as the file " FILE_NAME " in its directory explains. Rejoin it as a "
+          "follower. To serve that data anyway, stop it and run 'dabbawal declare-copy DIR'",
+          true);
+  free(bytes);
+  free(path);
+  return rc;
+}
+
+int withhold_forget(struct env *env, const char *dir) {
+  char *path = path_join(dir, FILE_NAME);
+  const int rc = path ? env->ops->unlink(env, path) : DW_NO_MEMORY;
+  free(path);
+  return rc == DW_NOT_FOUND ? DW_OK : rc ? rc : env->ops->sync_dir(env, dir);
+}
+
+int withhold_check(const dw_engine *e) {
+  return e->tenure.withheld_lsn ? dw_fail(DW_STALE, "this node serves no data: %s", e->tenure.withheld_why) : DW_OK;
+}
+
+int withhold_check_read(const dw_engine *e, uint8_t ns) {
+  return ns_is_database(ns) ? withhold_check(e) : DW_OK;
+}
+
+void withhold_note_primary(dw_engine *e, dw_lsn commit_lsn) {
+  const dw_lsn lsn = e->tenure.withheld_lsn;
+  if (!lsn || e->applied_lsn < least(lsn, commit_lsn)) return;
+  pthread_mutex_lock(&e->node_mu);
+  (void)withhold_forget(e->env, e->dir); /* a file that stays makes the next start wait for a primary, which is safe */
+  e->tenure.withheld_lsn = 0;
+  pthread_mutex_unlock(&e->node_mu);
+  engine_log(e, DW_LOG_INFO, "this node has caught up with the primary, and serves reads again");
+}

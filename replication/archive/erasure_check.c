@@ -1,0 +1,93 @@
+/* See erasure_check.h. */
+#include "replication/archive/erasure_check.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "engine/core/access.h"
+#include "engine/erasure/lost.h"
+#include "engine/role/quorum.h"
+#include "engine/role/withhold.h"
+#include "replication/archive/backup/backup.h"
+#include "wal/base/service/clock.h"
+#include "wal/base/status.h"
+
+#define FIRST_ANSWER_NS 3000000000ull
+#define SEARCH_NS 60000000000ull
+
+static void search(void *arg) {
+  struct erasure_check *c = arg;
+  const struct hash128 cluster = engine_cluster_id(c->engine);
+  const int rc = archive_erasures_find(c->bucket, &cluster, &(struct hash128){{0}});
+  c->reachable = rc == DW_OK || rc == DW_NOT_FOUND;
+  c->finished = c->reachable && lost_erasures_at_start(c->engine, c->bucket, &cluster, &c->found) == DW_OK;
+}
+
+static void withhold(dw_engine *e, const struct lost_at_start *lost, const char *remedy) {
+  char why[400];
+  snprintf(why, sizeof why, "it was started from older data, and lacks an erasure that its archive has. %s", remedy);
+  withhold_begin(e, lost->last_lsn, why);
+}
+
+/* New commits would keep a former primary from simply following its successor. */
+static bool leave_to_successor(dw_engine *e, const struct lost_at_start *lost) {
+  const bool leaves = lost->by_successor && engine_clustered(e);
+  if (leaves) withhold(e, lost, "Let it follow the newer primary, or restore the cluster from the archive");
+  return leaves;
+}
+
+static void apply(dw_engine *e, struct lost_at_start *lost) {
+  char remedy[280];
+  uint64_t kept = 0;
+  const size_t count = erasure_set_count(&lost->set);
+  if (!count || leave_to_successor(e, lost)) return;
+  const int rc = erasures_apply_lost(e, &lost->set, lost->since_lsn, &kept);
+  const struct dw_message why = dw_error_keep();
+  if (rc == DW_OK) {
+    engine_log(e, DW_LOG_WARN,
+               "this node was started from older data, so it has applied %zu erasures from its archive again. %" PRIu64
+               " of their keys stay, because they were written since",
+               count, kept);
+  } else if (rc == DW_NOT_FOUND) { /* no restart would change that */
+    engine_log(e, DW_LOG_ERROR,
+               "an earlier start has lost %zu erasures, and the log no longer shows which of their keys were written "
+               "since. Erase the keys again; 'dabbawal doctor --compliance' lists the erasures",
+               count);
+  } else {
+    snprintf(remedy, sizeof remedy,
+             "Promote a follower that has it, or restore from the archive. Applying it failed: %.190s", why.text);
+    withhold(e, lost, remedy);
+  }
+}
+
+void erasure_check_at_start(struct erasure_check *c, dw_engine *e) {
+  struct env *env = engine_env(e);
+  c->engine = e;
+  service_init(&c->thread, env);
+  c->pending = engine_is_primary(e) && engine_epochs(e, NULL, 0) > 1;
+  if (!c->pending || backup_open_bucket(e, engine_options(e)->archive, &c->bucket)) return;
+  if (service_start(&c->thread, search, c, "dw-erasures")) return;
+  service_await_end(&c->thread, env_mono_ns(env) + FIRST_ANSWER_NS);
+  if (c->reachable) service_await_end(&c->thread, env_mono_ns(env) + SEARCH_NS);
+  bucket_cancel(c->bucket);
+  c->pending = !c->finished;
+  if (!c->pending) apply(e, &c->found);
+}
+
+void erasure_check_retry(struct erasure_check *c, struct bucket *bucket) {
+  struct lost_at_start lost = {0};
+  if (!c->pending) return;
+  const struct hash128 cluster = engine_cluster_id(c->engine);
+  c->pending = engine_is_primary(c->engine) && lost_erasures_at_start(c->engine, bucket, &cluster, &lost) != DW_OK;
+  /* A link brings another cluster's erasure again, which an ordinary power failure can lose. */
+  if (lost.any_own && !leave_to_successor(c->engine, &lost))
+    withhold(c->engine, &lost, "Restart this node, which applies it");
+  buf_free(&lost.set.bytes);
+}
+
+void erasure_check_free(struct erasure_check *c) {
+  if (!c->engine) return;
+  service_destroy(&c->thread);
+  bucket_close(c->bucket);
+  buf_free(&c->found.set.bytes);
+}

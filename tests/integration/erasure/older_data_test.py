@@ -1,0 +1,141 @@
+"""Tests that a primary that starts from older data does not serve erased keys.   usage: older_data_test.py SOURCE_DIR BUILD_DIR [SCENE...]"""
+# test: coverage
+
+import pathlib
+import shutil
+import sys
+
+sys.path.insert(0, f"{sys.argv[1]}/tests/support")
+from markers import Markers, await_complete, block_of, erase, erasures, token
+from nodes import dabbawal, tool
+from processes import await_, eventually
+from scenes import play, says
+
+MARKERS = Markers()
+SECRET = MARKERS["customer"]
+READS = (("GET", "customer"), ("MGET", "customer", "other"), ("SCAN", 0), ("KEYS", "*"), ("DUMP", "customer"), ("GETDEL", "customer"))
+
+
+def copy_and_restart(node):
+    node.set("other", "stays")
+    node.set("customer", SECRET)
+    shutil.copytree(node.stop().dir, "copy")
+    return node.start()
+
+
+def go_back_to_the_copy(node):
+    shutil.rmtree(node.stop().dir)
+    shutil.copytree("copy", node.dir)
+    return node
+
+
+def await_refusal(node, remedy):
+    says(eventually("a refusal", lambda: node.ask("GET", "other"), lambda reply: reply != "stays"), "STALE", remedy)
+    for words in READS:
+        assert str(reply := node.ask(*words)).lstrip("-").startswith(("STALE", "FENCED")), (words, reply)
+    assert SECRET not in tool("export", node.resp).stdout + tool("feed", node.resp, "--no-follow", "--from", 0).stdout
+
+
+def refused_start(node):
+    """Returns what the node has logged."""
+    node.start(wait=False)
+    await_("the start to end", lambda: not node.is_running() or node.is_ready())
+    assert not node.is_running(), node.call("GET", "customer")
+    return node.log()[node.log_start:]
+
+
+def a_declared_copy_keeps_a_damaged_log_that_has_newer_commits(node):
+    node.start().set("flushed", 1)
+    lsn = node.restart().set("damaged", 1)
+    node.set("newer", 1)
+    segment, offset = block_of(node.kill().dir, lsn)
+    with segment.open("r+b") as file:
+        file.seek(offset)
+        file.write(bytes(8))
+    dabbawal("declare-copy", node.dir)
+    says(refused_start(node), "corrupt WAL")
+    assert segment.exists()
+
+
+def the_store_has_an_erasure_that_the_log_has_lost(node):
+    node.start().set("other", "stays")
+    erase(node, "enables the feature")
+    await_complete(node)
+    node.call("DW.ONCE", token(), "GETSET", "other", "stays")  # its reply delays the purge, which would flush the store
+    lsn = node.set("customer", SECRET) + 1
+    erasure = erase(node, "customer")
+    node.kill()
+    segment, offset = block_of(node.dir, lsn)
+    with segment.open("r+b") as file:
+        file.truncate(offset)
+    for _ in ("cut", "deleted"):
+        says(refused_start(node), "declare-copy")
+        dabbawal("declare-copy", node.dir)
+        assert node.start().call("MGET", "customer", "other") == [None, "stays"]
+        assert erasure in [one["id"] for one in erasures(node)]
+        node.set("new", 1)
+        node.stop()
+        for path in segment.parent.iterdir():
+            path.unlink()
+
+
+def the_archive_has_the_erasure(node):
+    archive = pathlib.Path(node.processes.dir, "archive")
+    node.start("--archive", f"file://{archive}", "--archive-interval", "50ms").set("customer:2", "old")
+    erasure = erase(copy_and_restart(node), "--prefix", "customer")
+    await_complete(node)
+
+    assert go_back_to_the_copy(node).start().call("MGET", "customer", "other") == [None, "stays"]
+    assert [one["id"] for one in erasures(node)] == [erasure]
+    await_complete(node)
+    assert not MARKERS.find(node.dir)
+
+    # The archive answers only after the start, and after a new write to an erased key.
+    go_back_to_the_copy(node)
+    archive.rename("away")
+    archive.mkdir()
+    node.start().set("customer:2", "new")
+    pathlib.Path("away").rename(archive)
+    await_refusal(node, "Restart this node")
+    assert node.restart().call("MGET", "customer", "customer:2", "other") == [None, "new", "stays"]
+
+
+def a_follower_has_the_erasure(old, new, accepted):
+    old.start("--node-id", 1)
+    new.start("--node-id", 2, "--primary", old.listen, "--auto-rejoin")
+    old.await_followers(1, counting=False)
+    copy_and_restart(old).await_followers(1, counting=False)
+    erase(old, "customer")
+    await_complete(old)
+    for mode in ("async", "semi-sync", "sync"):
+        go_back_to_the_copy(old).start("--node-id", 1, "--mode", mode)
+        await_refusal(old, "node 2")
+        assert new.call("GET", "customer") is None
+    new.stop()
+    await_refusal(old.restart("--node-id", 1), "declare-copy")
+    dabbawal("declare-copy", shutil.copytree(old.stop().dir, accepted.dir))
+    assert accepted.start().call("GET", "customer") == SECRET
+    dabbawal("promote", new.start().resp, "--force")
+    old.start()
+    dabbawal("rejoin", old.resp, "--primary", new.listen)
+    eventually("the rejoin", lambda: old.ask("MGET", "customer", "other"), lambda reply: reply == [None, "stays"])
+    assert not pathlib.Path(old.dir, "WITHHELD").exists()
+
+
+def a_copy_of_the_cluster_does_not_stop_the_primary(primary, clone, stray):
+    copy_and_restart(primary.start("--node-id", 1))
+    shutil.move("copy", clone.dir)
+    clone.start("--node-id", 1)
+    stray.start("--node-id", 2, "--primary", clone.listen)
+    clone.await_followers(1, counting=False)
+    erase(clone, "customer")
+    await_complete(clone)
+    dabbawal("declare-copy", primary.resp)  # begins an epoch after the erasure, as the stray's higher epoch would
+    stray.restart("--node-id", 2, "--primary", primary.listen)
+    await_("the refusal", lambda: "refused" in stray.problems())
+    primary.set("other", "new")
+    assert primary.call("GET", "customer") == SECRET
+
+
+play(a_declared_copy_keeps_a_damaged_log_that_has_newer_commits, the_store_has_an_erasure_that_the_log_has_lost,
+     the_archive_has_the_erasure, a_follower_has_the_erasure, a_copy_of_the_cluster_does_not_stop_the_primary)
