@@ -9,6 +9,7 @@
 #include "engine/core/cancel_guard.h"
 #include "engine/core/live_options.h"
 #include "engine/core/store_ref.h"
+#include "engine/erasure/id_list.h"
 #include "engine/erasure/internal.h"
 #include "engine/format/features.h"
 #include "wal/base/minmax.h"
@@ -181,10 +182,6 @@ static int by_name(const void *x, const void *y) {
   return order ? order : (a->requested_ms < b->requested_ms) - (a->requested_ms > b->requested_ms);
 }
 
-static int by_id(const void *a, const void *b) {
-  return strcmp(a, b);
-}
-
 static int find_kept_keys(struct erasure_set *all, struct buf *list) {
   const size_t count = erasure_set_count(all);
   int rc = DW_OK;
@@ -198,7 +195,7 @@ static int find_kept_keys(struct erasure_set *all, struct buf *list) {
     hash128_hex(&r->id, kept.id);
     if (kept.count) rc = buf_append(list, &kept, sizeof kept);
   }
-  if (list->len) qsort(list->data, list->len / sizeof(struct kept_keys), sizeof(struct kept_keys), by_id);
+  id_list_sort(list, sizeof(struct kept_keys));
   return rc;
 }
 
@@ -211,7 +208,7 @@ int erasures_kept_keys(dw_engine *e, struct buf *list) {
 }
 
 uint64_t kept_keys_of(const struct buf *list, const char *id) {
-  const struct kept_keys *k = list->len ? bsearch(id, list->data, list->len / sizeof *k, sizeof *k, by_id) : NULL;
+  const struct kept_keys *k = id_list_find(list, sizeof *k, id);
   return k ? k->count : 0;
 }
 

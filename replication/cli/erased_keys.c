@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/erasure/id_list.h"
 #include "replication/cli/load/records/cell_text.h"
 #include "replication/cli/request.h"
 #include "replication/server/resp/client/call.h"
@@ -97,10 +98,6 @@ struct listed_record {
   dw_point position;
 };
 
-static int by_id(const void *a, const void *b) {
-  return strcmp(a, b);
-}
-
 static void load_records(struct erased_keys *x) {
   cJSON *list = NULL;
   const cJSON *o;
@@ -114,14 +111,12 @@ static void load_records(struct erased_keys *x) {
     if (r.position.lsn && buf_append(&x->records, &r, sizeof r)) break;
   }
   cJSON_Delete(list);
-  if (x->records.len)
-    qsort(x->records.data, x->records.len / sizeof(struct listed_record), sizeof(struct listed_record), by_id);
+  id_list_sort(&x->records, sizeof(struct listed_record));
 }
 
 bool erased_keys_find_record(struct erased_keys *x, const char *id, dw_point *position) {
   if (!x->has_records) load_records(x);
-  const struct listed_record *r =
-      x->records.len ? bsearch(id, x->records.data, x->records.len / sizeof *r, sizeof *r, by_id) : NULL;
+  const struct listed_record *r = id_list_find(&x->records, sizeof *r, id);
   if (r) *position = r->position;
   return r != NULL;
 }
